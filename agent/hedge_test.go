@@ -18,17 +18,17 @@ func TestGETOfAStoppedMemberIsAnsweredByAnother(t *testing.T) {
 	const file = "{head}\n[[farm]]\nname = \"web\"\nmember = [ { name = \"a\", url = %q }, { name = \"b\", url = %q } ]\n" +
 		"[[route]]\npath = \"/\"\nfarm = \"web\"\nchain = [\"byAge\"]\n%s"
 	stops := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/stop" {
+		if r.URL.RawQuery == "stop" {
 			<-r.Context().Done()
 		}
 	}))
 	t.Cleanup(stops.Close)
-	for more, want := range map[string]int{"": 200, "hedge = false\n[proxy]\nresponse_head = \"500ms\"\n": 504} {
+	for more, want := range map[string]int{"hedge = true": 200, "[proxy]\nresponse_head = \"500ms\"\n": 504} {
 		f := start(t, fmt.Sprintf(file, stops.URL, origin(t, "b").URL, more), Options{})
 		for range 200 { // they earn the budget, of which a busy machine spends some
 			_, _, _ = get(f.url + "/")
 		}
-		if status, text, err := get(f.url + "/stop"); status != want {
+		if status, text, err := get(f.url + "/?stop"); status != want {
 			t.Fatalf("with %q: %d %q, %v", more, status, text, err)
 		}
 		if want == 200 {

@@ -104,7 +104,7 @@ var noFarm node.Farm // never written
 
 // Under returns how many requests this agent itself has under way at the member, errors that count as such included.
 func (r *Request) Under(m *node.Member) float64 {
-	return float64(m.Live.Outstanding()) + float64(m.Live.Pending(r.Now, r.ErrorWindow))
+	return float64(m.Live.Outstanding()) + float64(m.Live.Pending(r.Now, r.ErrorWindow)) + r.overdueLoad(m)
 }
 
 // Fields reads the parts of a request that few steps ask for, so that nothing is parsed for those that do not.

@@ -109,7 +109,7 @@ func (req *Request) estimate(m *node.Member, weight float64, now int64) estimate
 		failed, forgotten := h.Since(m.Live, req.Now, req.ErrorWindow)
 		own, more, begun = own+failed, more+failed-forgotten, begun+failed
 	}
-	e.busy = max(own, h.InFlight+more) + (weight-1)*begun
+	e.busy = max(own, h.InFlight+more) + (weight-1)*begun + req.overdueLoad(m)
 	return e
 }
 

@@ -32,6 +32,7 @@ type perAttempt struct {
 	toAgent  bool      // which understands a hop
 	ended    bool
 	waiting  bool // for the head
+	overdue  bool // it was counted against the member, see checkOverdue
 	unserved bool // the request never reached the member
 	believed bool // what the response says of load and refusal counts, see checkSaid
 

@@ -31,7 +31,7 @@ func (x *exchange) attempts() error {
 				return nil
 			}
 		default:
-			x.at.keepPace()
+			x.at.recordResponseTime()
 			return nil
 		}
 	}

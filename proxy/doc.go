@@ -15,7 +15,7 @@
 //	choose   choose.go, elsewhere.go        the chain; where it leaves nobody, forwards and when_empty
 //	try      attempts.go, attempt.go        one member after another, and what each attempt counts as
 //	ask      talk.go, head.go, rewrite.go   the request as the member gets it, and the head of the response
-//	wait     wait.go, hedge.go, pace.go     time-outs, a client that goes, a second member beside a slow one
+//	wait     wait.go, overdue.go, hedge.go  time-outs, a client that goes, a second member beside a slow one
 //	relay    relay.go, tunnel.go            the response's body, or what follows a 101
 //	end      outcome.go, errors.go          what became of it, told once; the sentences that clients read
 //

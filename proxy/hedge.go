@@ -10,18 +10,20 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/socket"
 )
 
-// hedge is a second attempt beside one that is overdue (pace.go). The first answer below 500 counts, and the other attempt is cancelled.
-// A request has one hedge at most.
+// hedge is a second attempt beside an overdue one (overdue.go). A request has at most one.
+//
+// The copy wins, and the original is cancelled, only if the copy succeeds. Its redirect or 4xx may
+// be caused by the original ("link already used"), so it is used only if the original fails.
 //
 // It runs in a goroutine and on a copy of the exchange, so that no attempt need know of another, and a request that has none pays
 // nothing. The copy shares the request's head, which neither changes, and ends before the exchange goes on.
 type hedge struct {
 	twin    exchange
 	cancel  context.CancelFunc
-	good    atomic.Bool   // it has an answer that counts
+	good    atomic.Bool   // it succeeded
+	usable  bool          // it has a response below 500; valid after done is closed
 	done    chan struct{} // closed when twin is not touched any more
 	mistake any           // of ours, with which it ended
 }
@@ -35,7 +37,7 @@ const (
 // errOvertaken ends the attempt whose hedge has answered.
 var errOvertaken = errors.New("another member has answered first")
 
-// won reports whether there is a hedge, and it has an answer that counts.
+// won reports whether there is a hedge, and it succeeded.
 func (h *hedge) won() bool { return h != nil && h.good.Load() }
 
 // onlyReads reports whether the request is a plain GET or HEAD.
@@ -43,38 +45,21 @@ func (x *exchange) onlyReads() bool {
 	return (x.req.MethodID == h1.MethodGet || x.req.MethodID == h1.MethodHead) && x.body.none && len(x.req.Upgrade) == 0
 }
 
-// mayHedge reports whether another member could answer the request just as well. Over a hop there is no route.
+// hedges reports whether the route enables hedging.
+func (r *route) hedges() bool { return r.Hedge && !r.NoHedge }
+
+// mayHedge reports whether another member could answer the request just as well.
 func (x *exchange) mayHedge() bool {
-	switch {
-	case x.route == nil, x.route.NoHedge, x.out.Hedge != "", !x.onlyReads(), x.askedEnough():
-		return false
-	case x.at.live == nil, x.at.instead != nil: // there is no farm to measure it against
+	if !x.route.hedges() || x.out.Hedge != "" || !x.onlyReads() || x.askedEnough() {
 		return false
 	}
 	return !x.chosen.bound && (x.orders == nil || !x.orders.bound) && x.at.m.Tie == nil
 }
 
-// lookForHedge asks another member as well if it is time for that, or has the exchange look again. late: this host stood still.
-func (x *exchange) lookForHedge(now time.Time, late bool) {
-	if !x.at.waiting || !x.mayHedge() {
-		return
-	}
-	waited, h := now.Sub(x.at.asked), &x.h.hedging
-	if late {
-		x.wait.lookBy(now.Add(watchAfter))
-		return
-	}
-	x.wait.lookBy(now.Add(min(max(watchAfter, waited)/2, 2*time.Second)))
-	after := x.overdueAfter()
-	if waited < after {
-		x.wait.lookBy(x.at.asked.Add(after))
-		return
-	}
-	if after == 0 || h.budget.balance(now.Sub(h.since)) < hedgePrice || x.at.m.Look() == socket.SeenData {
-		return
-	}
-	farm := x.site.farmOf(x.h.cfg.Snapshot(), x.out.Farm)
-	if saysItIsWell(x.at.live, farm, now, waited) || !x.route.pace.lagsAlone(x.at.live, farm.Candidates, now, waited) {
+// tryHedge sends a copy of an overdue request to another member, if route and budget allow it.
+func (x *exchange) tryHedge(now time.Time) {
+	h := &x.h.hedging
+	if !x.mayHedge() || h.budget.balance(now.Sub(h.since)) < hedgePrice {
 		return
 	}
 	if len(x.bounces) > 0 {
@@ -123,7 +108,10 @@ func (h *hedge) run(first *alarm) {
 	case err != nil:
 	case t.res.Status >= 500, t.res.Status == 101: // nobody has asked for the latter
 		t.at.abandon()
+	case t.res.Status >= 300 && t.res.Status != 304:
+		h.usable = true
 	default:
+		h.usable = true
 		h.good.Store(true)
 		first.ring()
 	}
@@ -147,7 +135,7 @@ func (x *exchange) settleHedge(failure error) error {
 	defer x.endHedge()
 	x.tick()
 	x.out.count(&t.out)
-	if decided || !h.won() {
+	if decided || !h.usable || x.wait.gone.Load() {
 		x.note(&t.chosen)
 		return failure
 	}
@@ -223,4 +211,42 @@ func (f hedgeFront) watch(gone func()) (stop func()) {
 			<-done
 		}
 	}
+}
+
+// Each request that was answered within the last minute earns a fiftieth of a hedge.
+const (
+	hedgePrice = 50
+	budgetSpan = 10 * time.Second
+)
+
+// hedgeBudget is what was earned and spent in each of the last spans. What is counted while one begins may be lost.
+type hedgeBudget [time.Minute / budgetSpan]struct{ span, balance atomic.Int64 }
+
+// add adds to the balance, at that age of the handler.
+func (b *hedgeBudget) add(age time.Duration, n int64) {
+	span := int64(max(0, age) / budgetSpan)
+	part := &b[span%int64(len(b))]
+	if old := part.span.Load(); old < span && part.span.CompareAndSwap(old, span) {
+		part.balance.Store(0)
+	}
+	part.balance.Add(n)
+}
+
+func (b *hedgeBudget) balance(age time.Duration) (sum int64) {
+	for i := range b {
+		if int64(age/budgetSpan)-b[i].span.Load() < int64(len(b)) {
+			sum += b[i].balance.Load()
+		}
+	}
+	return sum
+}
+
+// spend pays for a hedge if it can, and says so.
+func (b *hedgeBudget) spend(age time.Duration) bool {
+	b.add(age, -hedgePrice)
+	if b.balance(age) < 0 {
+		b.add(age, hedgePrice)
+		return false
+	}
+	return true
 }

@@ -9,7 +9,7 @@ func TestTheBusyAreBetterThanWhoLags(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := newThreeAgents(l)
 		l.rawMember(deadAddr, swallows)
-		a.front.SetSite(l.toWeb("order www1 www2 dead", "limit 1 8"))
+		a.front.SetSite(l.hedgedSite("order www1 www2 dead", "limit 1 8"))
 		l.earn(1)
 		a.busy(1, 2)
 		a.busy(2, 2)

@@ -109,10 +109,15 @@ func (l *lab) steady(n int, every time.Duration, target string) (all []*Outcome,
 	return all, hedges
 }
 
+// hedgedSite is toWeb with hedging enabled.
+func (l *lab) hedgedSite(steps ...string) *Site {
+	return &Site{Routes: l.routes(Route{Farm: "web", Chain: l.chain(steps...), Hedge: true})}
+}
+
 // earn has so many requests answered in time as n hedges cost.
 func (l *lab) earn(n int) { l.steady(n*hedgePrice, usualTime+time.Millisecond, "/") }
 
-// With the default chain, at 200 GETs a second that take 20 ms. Without hedges each of the aims is missed.
+// With the default chain, at 200 GETs a second that take 20 ms.
 func TestOneMemberOfElevenLags(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
@@ -131,7 +136,7 @@ func TestOneMemberOfElevenLags(t *testing.T) {
 			t.Run(fmt.Sprintf("%s, hedge=%v", tc.name, !off), func(t *testing.T) {
 				inLab(t, func(t *testing.T, l *lab) {
 					l.reg = candidacy.Builtin()
-					route := Route{Farm: "web", Chain: l.chain(candidacy.DefaultChain()...), NoHedge: off}
+					route := Route{Farm: "web", Chain: l.chain(candidacy.DefaultChain()...), Hedge: !off}
 					members := l.pacedFarm(11, tc.nodes, &Site{Routes: l.routes(route)})
 					if tc.takes == blackHole {
 						l.steady(100, time.Millisecond, "/") // so that there are connections
@@ -144,8 +149,15 @@ func TestOneMemberOfElevenLags(t *testing.T) {
 					took := all[int(math.Ceil(tc.part*float64(len(all))))-1].Took
 					failed := len(slices.DeleteFunc(slices.Clone(all), func(o *Outcome) bool { return o.Status == 200 }))
 					t.Logf("of %d GETs %d failed and %d were hedged; %v within %v", len(all), failed, hedges, tc.part, took)
-					if met := failed == 0 && took < tc.within; met == off || hedges > len(all)/hedgePrice {
-						t.Errorf("the aim is met: %v", met)
+					reached := int(members[0].asked.Load())
+					t.Logf("%d reached the slow member", reached)
+					switch {
+					case reached > len(all)/100:
+						t.Error("the slow member keeps receiving requests")
+					case off && hedges > 0, hedges > len(all)/hedgePrice:
+						t.Error("too many hedges")
+					case !off && (failed > 0 || took >= tc.within):
+						t.Error("hedging does not hide the slow member")
 					}
 				})
 			})
@@ -153,7 +165,7 @@ func TestOneMemberOfElevenLags(t *testing.T) {
 	}
 }
 
-func TestFirstAnswerBelow500Counts(t *testing.T) {
+func TestHedgeWinner(t *testing.T) {
 	const ms, closes = time.Millisecond, 0
 	type does struct {
 		takes  time.Duration
@@ -165,7 +177,9 @@ func TestFirstAnswerBelow500Counts(t *testing.T) {
 		want          string
 	}{
 		{"the second is first", does{forEver, 200}, does{20 * ms, 200}, "200 m1 after 120ms, won, 2 attempts, failed 1 0, cancelled 1 0"},
-		{"be it with 404", does{forEver, 200}, does{20 * ms, 404}, "404 m1 after 120ms, won, 2 attempts, failed 1 0, cancelled 1 0"},
+		{"the copy's 404 waits", does{900 * ms, 200}, does{20 * ms, 404}, "200 m0 after 900ms, lost, 2 attempts, failed 0 0, cancelled 0 0"},
+		{"the copy's 302 waits", does{900 * ms, 200}, does{20 * ms, 302}, "200 m0 after 900ms, lost, 2 attempts, failed 0 0, cancelled 0 0"},
+		{"the copy's 404 replaces a 500", does{900 * ms, 500}, does{20 * ms, 404}, "404 m1 after 900ms, won, 2 attempts, failed 1 0, cancelled 0 0"},
 		{"the first is first", does{110 * ms, 200}, does{forEver, 200}, "200 m0 after 110ms, lost, 2 attempts, failed 0 0, cancelled 0 1"},
 		{"the second says 500", does{900 * ms, 200}, does{20 * ms, 500}, "200 m0 after 900ms, lost, 2 attempts, failed 0 1, cancelled 0 0"},
 		{"the first says 500", does{110 * ms, 500}, does{300 * ms, 200}, "200 m1 after 400ms, won, 2 attempts, failed 1 0, cancelled 0 0"},
@@ -176,7 +190,7 @@ func TestFirstAnswerBelow500Counts(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
-				m := l.pacedFarm(3, false, l.toWeb("order m0 m1 m2"))
+				m := l.pacedFarm(3, false, l.hedgedSite("order m0 m1 m2"))
 				l.earn(2)
 				m[0].is(tc.first.takes, tc.first.status)
 				m[1].is(tc.second.takes, tc.second.status)
@@ -195,7 +209,7 @@ func TestFirstAnswerBelow500Counts(t *testing.T) {
 // Whoever is first when both answer at one instant, the client gets one whole answer, and nothing stays counted.
 func TestHedgeAndFirstAttemptAnswerAtOnce(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		m := l.pacedFarm(2, false, l.toWeb("order m0 m1"))
+		m := l.pacedFarm(2, false, l.hedgedSite("order m0 m1"))
 		for range 10 {
 			m[0].is(usualTime, 200)
 			l.earn(1)
@@ -211,7 +225,7 @@ func TestHedgeAndFirstAttemptAnswerAtOnce(t *testing.T) {
 func TestClientThatGoesEndsBothAttempts(t *testing.T) {
 	for _, first := range []time.Duration{forEver, 200 * time.Millisecond} {
 		inLab(t, func(t *testing.T, l *lab) {
-			m := l.pacedFarm(2, false, l.toWeb("order m0 m1"))
+			m := l.pacedFarm(2, false, l.hedgedSite("order m0 m1"))
 			l.earn(1)
 			m[0].is(first, 500)
 			m[1].is(forEver, 200)
@@ -249,7 +263,7 @@ func TestWhatIsHedged(t *testing.T) {
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.reg = candidacy.Builtin()
-			s := l.toWeb(tc.step)
+			s := l.hedgedSite(tc.step)
 			s.Tries, s.Cookie = tc.tries, testCookie()
 			stay, err := s.Cookie.Sign(Instruction{Do: Stay, Target: "m0", Expires: time.Now().Add(time.Minute)}, time.Now())
 			if err != nil {
@@ -257,6 +271,7 @@ func TestWhatIsHedged(t *testing.T) {
 			}
 			m := l.pacedFarm(2, false, s)
 			l.earn(1)
+			l.send(request(strings.Fields(tc.request)[0], "/")) // the method has a history too
 			m[0].is(5*time.Second, 200)
 			m[1].is(5*time.Second, 200)
 			r := l.send(strings.Replace(tc.request, "STAY", stay, 1))
@@ -269,7 +284,7 @@ func TestWhatIsHedged(t *testing.T) {
 
 func TestNoHedgeWhenTheWholeFarmIsSlow(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		m := l.pacedFarm(5, false, l.toWeb("shuffle"))
+		m := l.pacedFarm(5, false, l.hedgedSite("shuffle"))
 		l.earn(4)
 		for i := range m {
 			m[i].is(2*time.Second, 200)
@@ -282,26 +297,64 @@ func TestNoHedgeWhenTheWholeFarmIsSlow(t *testing.T) {
 
 func TestASlowPageIsNoSlowMember(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.pacedFarm(2, false, l.toWeb("order m0 m1"))
+		l.pacedFarm(2, false, l.hedgedSite("order m0 m1"))
 		l.earn(4)
 		go l.get("/takes/1s")
 		if _, hedges := l.steady(120, 10*time.Millisecond, "/"); hedges > 0 {
 			t.Errorf("%d hedges at a member that answers others meanwhile", hedges)
 		}
-		// Where nothing else is asked for, it cannot be told from a member that is stopped: but for the first time only.
-		for i, want := range []int{1, 0, 0} {
+	})
+}
+
+func TestIdleMemberIsNotMistakenForStalled(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.pacedFarm(2, false, l.hedgedSite("order m0 m1"))
+		// A long poll: slow when first seen, and sometimes fast afterwards.
+		for _, path := range []string{"/takes/3s", "/takes/1ms", "/takes/2ms", "/takes/4s"} {
 			l.earn(1)
-			if _, hedges := l.steady(1, 0, "/takes/3s"); hedges != want {
-				t.Errorf("time %d: %d hedges, want %d", i+1, hedges, want)
+			_, hedges := l.steady(1, 0, path)
+			if overdue := l.liveOf("web", "m0").Overdue(time.Now()); hedges+overdue > 0 {
+				t.Errorf("%s: %d hedges, %d overdue", path, hedges, overdue)
 			}
 		}
 	})
 }
 
+func TestPathTimeIsNotLearnedFromWinningCopy(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		m := l.pacedFarm(2, false, l.hedgedSite("order m0 m1"))
+		l.earn(5)
+		m[0].is(400*time.Millisecond, 200) // m1 finds the result in a cache
+		if _, hedges := l.steady(5, time.Second, "/"); hedges != 1 {
+			t.Errorf("%d hedges, want only the first request to be hedged", hedges)
+		}
+	})
+}
+
+func TestLaggingMemberIsAvoidedUntilItRecovers(t *testing.T) {
+	for _, method := range []string{"GET", "POST"} {
+		inLab(t, func(t *testing.T, l *lab) {
+			l.reg = candidacy.Builtin()
+			m := l.pacedFarm(3, false, l.toWeb(candidacy.DefaultChain()...))
+			share := func(takes time.Duration) int64 {
+				m[0].is(takes, 200)
+				for i := range 300 {
+					l.send(request(method, fmt.Sprint("/item/", i)))
+				}
+				return m[0].asked.Load()
+			}
+			before, during, after := share(usualTime), share(time.Second), share(usualTime)
+			if before < 70 || during > 3 || after < 35 || l.liveOf("web", "m0").Failed() > 0 {
+				t.Errorf("%s: the member received %d, %d and %d of 300", method, before, during, after)
+			}
+		})
+	}
+}
+
 func TestHedgesKeepToTheirBudget(t *testing.T) {
 	for pause, want := range map[time.Duration]int{0: 3, time.Minute: 0} {
 		inLab(t, func(t *testing.T, l *lab) {
-			m := l.pacedFarm(2, false, l.toWeb("order m0 m1"))
+			m := l.pacedFarm(2, false, l.hedgedSite("order m0 m1"))
 			l.earn(3)
 			time.Sleep(pause)
 			m[0].is(5*time.Second, 200)
@@ -337,7 +390,7 @@ func TestHedgeAtOurOwnOriginIsCountedOnce(t *testing.T) {
 		l.serve(originAt(0), named("own"))
 		l.addPhysical("web", "p", "http://"+originAt(1))
 		l.addNode("front", frontAddr, "web")
-		s, own := l.toWeb("order p front"), origin("web", originAt(0))
+		s, own := l.hedgedSite("order p front"), origin("web", originAt(0))
 		s.Origins = []*Origin{own}
 		l.agent("front", frontAddr, s)
 		l.earn(1)

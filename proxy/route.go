@@ -46,7 +46,9 @@ type Route struct {
 	// ErrorOn are statuses, from 500 to 599, with which a member fails a request, as far as it is judged by that (byError).
 	// nil: [DefaultErrorOn].
 	ErrorOn []int
-	// NoHedge keeps a GET or HEAD that waits many times longer than its like from going to another member as well.
+	// Hedge sends a copy of an overdue GET or HEAD to a second member, so the request may run twice.
+	Hedge bool
+	// NoHedge disables hedging even if Hedge is set.
 	NoHedge bool
 }
 

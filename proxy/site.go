@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -84,6 +85,8 @@ type site struct {
 	listeners []listener
 	guards    guards
 
+	hasHedges bool // some route enables hedging
+
 	hidden       []string // see hiddenCookies
 	siftsCookies bool     // not every cookie of a client goes to every member
 }
@@ -127,6 +130,7 @@ func newSite(s *Site) *site {
 	for farm, r := range s.Physicals {
 		st.reach[farm] = &r
 	}
+	st.hasHedges = slices.ContainsFunc(s.Routes.list(), (*route).hedges)
 	st.hidden = hiddenCookies(s.Routes)
 	st.siftsCookies = s.Cookie != nil || len(st.hidden) > 0
 	for _, o := range s.Origins {

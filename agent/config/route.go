@@ -42,7 +42,9 @@ type Route struct {
 	RetryOn []int
 	// ErrorOn are statuses, from 500 to 599, that count as an error of the member, for byError. Default: [proxy.DefaultErrorOn].
 	ErrorOn []int
-	// NoHedge is hedge = false: a GET that waits many times longer than its like goes to no other member as well.
+	// Hedge is hedge = true: a copy of an overdue GET or HEAD is sent to a second member.
+	Hedge bool
+	// NoHedge is an explicit hedge = false. It overrides Hedge.
 	NoHedge bool
 }
 
@@ -90,7 +92,8 @@ func (p *parser) readRoute(s *section) {
 	r.Chain = p.readChain(s)
 	r.WhenEmpty = s.Word("when_empty", "", "self", "any", "503")
 	r.RetryOn = s.Statuses("retry_on", nil, "only 500, 502, 503, 504", func(n int64) bool { return n == 500 || 502 <= n && n <= 504 })
-	r.NoHedge = !s.FlagOr("hedge", true)
+	r.Hedge = s.Flag("hedge")
+	r.NoHedge = s.Has("hedge") && !r.Hedge
 	r.ErrorOn = s.Statuses("error_on", proxy.DefaultErrorOn(), "statuses from 500 to 599",
 		func(n int64) bool { return 500 <= n && n <= 599 })
 	p.cfg.Route, p.goals = append(p.cfg.Route, r), append(p.goals, g)

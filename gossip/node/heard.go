@@ -65,13 +65,13 @@ func (l *Live) begun(own float64) float64 {
 // Reckon returns how busy the member is by what it said last and by our own requests since then, each of which counts
 // weight times, and what a request costs there: the seconds that a slot needs for it (infinite if not known) and the part
 // of the slots that it takes. at is when it was said, as in Heard: if that is 0, the rest means nothing. Errors are not in
-// it: ok is false if there were any.
+// it, nor are overdue requests: ok is false if there were any.
 func (l *Live) Reckon(weight float64) (at int64, busy, seconds, part float64, ok bool) {
 	own := float64(l.outstanding.Load())
 	inFlight, then := unpack(l.heard.counts.Load())
 	seconds, part = unpack(l.heard.rates.Load())
 	busy = max(own, inFlight+own-then) + (weight-1)*l.begun(own)
-	return l.heard.at.Load(), busy, seconds, part, l.errors.Load() == nil
+	return l.heard.at.Load(), busy, seconds, part, l.errors.Load() == nil && l.overdue.Load() == 0
 }
 
 // LastHeard returns what was noted last; At is 0 if nothing was.

@@ -21,6 +21,8 @@ type Live struct {
 	refused     atomic.Uint64
 	latency     atomic.Int64 // ns
 	inTime      atomic.Int64 // when it last answered so, see Nanos; 0: never
+	overdue     atomic.Int64 // see MarkOverdue
+	overdueAt   atomic.Int64 // time of the last MarkOverdue, see Nanos
 
 	boot uint64 // of the node, as the last snapshot saw it; only NewSnapshot uses it
 }
@@ -103,7 +105,36 @@ func (l *Live) Answered(took time.Duration) {
 func (l *Live) Latency() time.Duration { return time.Duration(l.latency.Load()) }
 
 // AnsweredInTime notes that the member has answered a request about as soon as others of its like are.
-func (l *Live) AnsweredInTime(now time.Time) { l.inTime.Store(Nanos(now)) }
+// It resets the count of overdue requests.
+func (l *Live) AnsweredInTime(now time.Time) {
+	l.inTime.Store(Nanos(now))
+	if l.overdue.Load() != 0 {
+		l.overdue.Store(0)
+	}
+}
+
+// overdueExpiry is how long overdue requests count after the last one was seen waiting.
+const overdueExpiry = 3 * time.Second
+
+// MarkOverdue records that a request has waited at the member much longer than similar requests
+// do. It is called repeatedly while the request waits, and first is true on the first call.
+func (l *Live) MarkOverdue(now time.Time, first bool) {
+	if l.Overdue(now) == 0 {
+		l.overdue.Store(1)
+	} else if first {
+		l.overdue.Add(1)
+	}
+	l.overdueAt.Store(Nanos(now))
+}
+
+// Overdue returns the number of recent overdue requests since the member's last timely response.
+func (l *Live) Overdue(now time.Time) int {
+	n := l.overdue.Load()
+	if n == 0 || Nanos(now)-l.overdueAt.Load() > int64(overdueExpiry) {
+		return 0
+	}
+	return int(n)
+}
 
 // InTimeSince reports whether it has done so since then.
 func (l *Live) InTimeSince(then time.Time) bool {
