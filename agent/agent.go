@@ -41,6 +41,8 @@ type Options struct {
 	Sampler sampler.Sampler
 	// Log gets what the operator should know. Default: slog.Default().
 	Log *slog.Logger
+	// LogLevel, if not nil, is set to log.level at startup and by each successful reload.
+	LogLevel *slog.LevelVar
 	// Version is shown on the page.
 	Version string
 	// Note is shown at the top of the page, for a cluster whose figures are not what they seem.
@@ -129,6 +131,7 @@ func New(cfg *config.Config, opt Options) (_ *Agent, err error) {
 	a.defaults()
 	a.upgrades = make(chan chan upgradeResult)
 	a.config.Store(cfg)
+	a.applyLogLevel(cfg)
 	if err := a.takeState(cfg); err != nil {
 		closeAll(opt.Inherited)
 		return nil, err
@@ -160,6 +163,12 @@ func (a *Agent) defaults() {
 		a.log = slog.Default()
 	}
 	a.log = slog.New(hidingLog{a.log.Handler(), a.config.Load})
+}
+
+func (a *Agent) applyLogLevel(cfg *config.Config) {
+	if a.opt.LogLevel != nil {
+		a.opt.LogLevel.Set(cfg.Log.Level)
+	}
 }
 
 // dialFrom is the address that hops leave from: peers believe a hop only from the address that its sender announces.

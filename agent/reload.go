@@ -75,6 +75,7 @@ func (a *Agent) replace(cfg *config.Config) error {
 	}
 	a.handler.KeepFarms()
 	commit()
+	a.applyLogLevel(cfg)
 	a.changed()
 	a.waitForMerge() // who reloaded may rely on the farms that the file lists
 	return nil

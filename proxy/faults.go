@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"errors"
+	"log/slog"
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
@@ -27,7 +28,8 @@ func (at *attempt) note(mended h1.Faults) {
 
 func (at *attempt) noteFault(e *h1.Error, refused bool) {
 	x := at.x
-	x.h.cfg.Log.Debug("a member's answer is not what HTTP wants", "address", at.dest.Addr, "farm", x.out.Farm, "method", x.out.Method,
+	x.h.logLimited(slog.LevelDebug, "malformed response from a member",
+		"address", at.dest.Addr, "farm", x.out.Farm, "method", x.out.Method,
 		"path", x.path.Raw, "fault", e.Reason, "refused", refused)
 	if !at.toAgent {
 		x.out.Faults = append(x.out.Faults, Fault{Member: at.member, Farm: x.out.Farm, Kind: e.Reason, Text: e.Text, Refused: refused})

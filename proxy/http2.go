@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"iter"
+	"log/slog"
 	"net"
 	"slices"
 	"strings"
@@ -30,7 +31,8 @@ func (s *Server) toHTTP2(t *tracked, nc net.Conn) {
 
 func (c *h2Conn) carry() {
 	if err := c.engine.Serve(); err != nil {
-		c.s.h.cfg.Log.Debug("a connection of HTTP/2 was ended", "client", c.t.client.String(), "err", err)
+		c.s.h.logLimited(slog.LevelDebug, "HTTP/2 connection closed after a client error",
+			"client", c.t.client.String(), "err", err)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"io"
+	"log/slog"
 	"net"
 	"runtime/debug"
 	"strconv"
@@ -133,7 +134,7 @@ func (s *Server) beginProxied(t *tracked, cfg *serving) (early []byte, ok bool) 
 	if err != nil {
 		if !errors.Is(err, errNothingSent) {
 			s.badProxy.Add(1)
-			s.h.cfg.Log.Debug("no PROXY header", "from", t.client.String(), "err", err)
+			s.h.logLimited(slog.LevelDebug, "no PROXY header", "from", t.client.String(), "err", err)
 		}
 		return nil, false
 	}
@@ -152,11 +153,13 @@ func (s *Server) handshake(t *tracked, cfg *tls.Config, early []byte) bool {
 		t.nc, t.a.cert = tc, clientCertOf(tc)
 		return true
 	}
-	if errors.Is(err, io.EOF) {
-		return false // it was opened to see whether it can be
+	state := tc.ConnectionState()
+	if errors.Is(err, io.EOF) && state.Version == 0 {
+		return false // a TCP health check
 	}
 	s.badTLS.Add(1)
-	s.h.cfg.Log.Debug("no TLS", "client", t.client.String(), "err", err)
+	s.h.logLimited(slog.LevelDebug, "TLS handshake failed",
+		"client", t.client.String(), "server_name", state.ServerName, "err", err)
 	if bad, ok := errors.AsType[tls.RecordHeaderError](err); ok && bad.Conn != nil && looksLikeHTTP(bad.RecordHeader[:]) {
 		tellPlain(bad.Conn)
 	}

@@ -66,6 +66,7 @@ type Handler struct {
 	unproved  doubts       // nodes that do not prove what they say
 	brake     brake
 	date      date
+	logs      logLimiter
 	pseudonym string // in Via fields
 	via10     []byte // what we add to Via, by the version in which a message came
 	via11     []byte

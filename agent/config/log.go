@@ -1,16 +1,19 @@
 package config
 
 import (
+	"log/slog"
 	"path"
 	"strings"
 )
 
-// Log says where the lines about requests go, and what they look like.
+// Log configures the access log and the level of the agent's own log.
 type Log struct {
 	// Access is a file, or "-" for standard output. Default: none.
 	Access string
 	// Format is LogCombined or LogJSON. Default: LogCombined.
 	Format string
+	// Level is the lowest level that the agent's own log reports. Default: info.
+	Level slog.Level
 }
 
 // The formats of the access log.
@@ -23,6 +26,8 @@ func (p *parser) readLog(s *section) {
 	l := &p.cfg.Log
 	l.Access = p.readAccess(s)
 	l.Format = s.Word("format", LogCombined, LogCombined, LogJSON)
+	level := s.Word("level", "info", "debug", "info", "warn", "error")
+	_ = l.Level.UnmarshalText([]byte(level)) // slog knows all four names
 	if s.Has("format") && !s.Has("access") {
 		p.Odd(s.LineOf("format"), `log.format is that of no log: write access = "/var/log/backhand/access.log", too`)
 	}

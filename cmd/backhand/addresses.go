@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"log/slog"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -33,7 +34,7 @@ func addressesCommand() *cli.Command {
 			if a, err := config.AddressesOf(file); err != nil || len(a.Shared) == 0 {
 				return cmp.Or(err, usagef(`addresses: %s has none to share: write [addresses] shared = ["10.58.4.100"]`, file))
 			}
-			log := newLog(c.App.ErrWriter, c.Bool("json-log"))
+			log := newLog(c.App.ErrWriter, c.Bool("json-log"), slog.LevelInfo)
 			ctx, stop := untilSignal(c.Context, log)
 			defer stop()
 			return running.KeepAddresses(ctx, file, log)

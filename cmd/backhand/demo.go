@@ -26,7 +26,7 @@ func demoCommand() *cli.Command {
 			}
 			log := slog.New(slog.DiscardHandler)
 			if c.Bool("verbose") {
-				log = newLog(c.App.ErrWriter, false)
+				log = newLog(c.App.ErrWriter, false, slog.LevelInfo)
 			}
 			ctx, stop := untilSignal(c.Context, log)
 			defer stop()

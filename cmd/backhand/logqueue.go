@@ -22,10 +22,10 @@ const (
 )
 
 // newQueuedLog returns a log, and the function that writes what still waits, and ends it.
-func newQueuedLog(w io.Writer, asJSON bool) (*slog.Logger, func()) {
+func newQueuedLog(w io.Writer, asJSON bool, level slog.Leveler) (*slog.Logger, func()) {
 	q := &logQueue{lines: make(chan []byte, logLinesWaiting), quit: make(chan struct{}), done: make(chan struct{})}
-	go q.run(w, newLog(w, asJSON))
-	return newLog(q, asJSON), q.end
+	go q.run(w, newLog(w, asJSON, level))
+	return newLog(q, asJSON, level), q.end
 }
 
 // Write queues a line, or counts it as lost.

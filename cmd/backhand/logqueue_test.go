@@ -2,6 +2,7 @@ package main
 
 import (
 	"io"
+	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -10,7 +11,7 @@ import (
 func TestLogThatIsNotReadHoldsUpNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, w := io.Pipe()
-		log, end := newQueuedLog(w, false)
+		log, end := newQueuedLog(w, false, slog.LevelInfo)
 		log.Info("first")
 		synctest.Wait()
 		for range logLinesWaiting + 7 {

@@ -23,7 +23,7 @@ func runCommand() *cli.Command {
 		Name: "run", Usage: "run the agent",
 		Description: "Runs until SIGTERM or SIGINT: then it tells the cluster, finishes the requests under way and exits with 0; a\n" +
 			"second signal ends it at once. SIGHUP reloads the file, all of it or nothing. SIGUSR1 reopens the access log.",
-		Flags: []cli.Flag{configFlag(), jsonLogFlag()},
+		Flags: []cli.Flag{configFlag(), jsonLogFlag(), logLevelFlag()},
 		Action: noArgs(func(c *cli.Context) error {
 			return runAgent(c, agent.Options{}, config.ForRun())
 		}),
@@ -35,7 +35,7 @@ func announceCommand() *cli.Command {
 		Name: "announce", Usage: "measure and announce only: the web server of this host keeps its port",
 		Description: "For a host whose web server is to stay on port 80: node.address is then the web server's own address, and the\n" +
 			"others go to it directly. [[listen]] and [[route]] are not used.",
-		Flags: []cli.Flag{configFlag(), jsonLogFlag()},
+		Flags: []cli.Flag{configFlag(), jsonLogFlag(), logLevelFlag()},
 		Action: noArgs(func(c *cli.Context) error {
 			return runAgent(c, agent.Options{Announce: true}, config.ForAnnounce())
 		}),
@@ -46,8 +46,20 @@ func jsonLogFlag() cli.Flag {
 	return &cli.BoolFlag{Name: "json-log", Usage: "log as JSON, a line an event"}
 }
 
+func logLevelFlag() cli.Flag {
+	return &cli.StringFlag{
+		Name: "log-level", Usage: "log at `LEVEL` (debug, info, warn or error); overrides log.level",
+	}
+}
+
 // runAgent runs an agent until a signal ends it.
 func runAgent(c *cli.Context, opt agent.Options, purpose config.Option) (err error) {
+	level := new(slog.LevelVar)
+	if name := c.String("log-level"); name == "" {
+		opt.LogLevel = level
+	} else if level.UnmarshalText([]byte(name)) != nil {
+		return usagef("--log-level is %q: write debug, info, warn or error", name)
+	}
 	signals := catchSignals()
 	defer signals.release()
 	if opt.Process, err = agent.ThisProcess(); err != nil {
@@ -60,7 +72,7 @@ func runAgent(c *cli.Context, opt agent.Options, purpose config.Option) (err err
 	}()
 	file := c.String("config")
 	opt.Registry = candidacy.Builtin()
-	log, endLog := newQueuedLog(c.App.ErrWriter, c.Bool("json-log"))
+	log, endLog := newQueuedLog(c.App.ErrWriter, c.Bool("json-log"), level)
 	defer endLog()
 	opt.Log = log
 	opt.Version = version()
@@ -84,11 +96,12 @@ func runAgent(c *cli.Context, opt agent.Options, purpose config.Option) (err err
 }
 
 // newLog returns a log for people, or for programs.
-func newLog(w io.Writer, asJSON bool) *slog.Logger {
+func newLog(w io.Writer, asJSON bool, level slog.Leveler) *slog.Logger {
+	opts := &slog.HandlerOptions{Level: level}
 	if asJSON {
-		return slog.New(slog.NewJSONHandler(w, nil))
+		return slog.New(slog.NewJSONHandler(w, opts))
 	}
-	return slog.New(slog.NewTextHandler(w, nil))
+	return slog.New(slog.NewTextHandler(w, opts))
 }
 
 // untilSignal returns a context that the first SIGTERM or SIGINT ends. The second one ends the program at once, whatever is
