@@ -98,14 +98,14 @@ var answers = [reasons]struct {
 	noHost:        {"host", http.StatusBadRequest, "The request is to be redirected, and names no host."},
 	notAllowed:    {"allow", http.StatusForbidden, "This is not open to the address from which the request comes."},
 	noClientCert:  {"client_cert", http.StatusForbidden, "This needs a valid client certificate of an authority that is known here."},
-	tooOften:      {"rate", http.StatusTooManyRequests, "Too many requests came from this address; see the Retry-After field."},
+	tooOften:      {"rate", http.StatusTooManyRequests, "Too many requests came from this address (rate); see the Retry-After field."},
 	plainPassword: {"users_plain", http.StatusForbidden, "This needs a password, which is taken over https only."},
 	noPassword:    {"users", http.StatusUnauthorized, "This needs a user's name and password."},
 	wrongPassword: {"users_wrong", http.StatusUnauthorized, "This needs a user's name and password."},
 	passwordsBusy: {"users_busy", http.StatusServiceUnavailable, "Too many passwords are being checked now."},
 
 	malformed: {"malformed_request", http.StatusBadRequest, ""}, // these are the h1.Error's own
-	headSlow:  {"head_slow", http.StatusRequestTimeout, "The request's head did not arrive in time."},
+	headSlow:  {"head_slow", http.StatusRequestTimeout, "The request headers did not arrive in time (proxy.client_head)."},
 
 	badMethod: {"method", http.StatusMethodNotAllowed, "This server does not offer that method."},
 	badTarget: {"target", http.StatusBadRequest, "The request's target is not a path."},
@@ -117,8 +117,8 @@ var answers = [reasons]struct {
 	hopUnproved: {"proof", http.StatusMisdirectedRequest, "The request claims to come from a node of " +
 		"this cluster, and does not prove it."},
 	badBody:     {"body", http.StatusBadRequest, "The request's body could not be read."},
-	bodyTooLong: {"body_size", http.StatusRequestEntityTooLarge, "The request's body is longer than is allowed here."},
-	clientSlow:  {"slow", http.StatusRequestTimeout, "The request's body did not arrive in time."},
+	bodyTooLong: {"body_size", http.StatusRequestEntityTooLarge, "The request's body is longer than is allowed here (max_body)."},
+	clientSlow:  {"slow", http.StatusRequestTimeout, "The request's body did not arrive in time (proxy.client_idle)."},
 	clientGone:  {"client", StatusClientGone, ""},
 
 	noRoute:    {"route", http.StatusNotFound, "No route leads from this address and path to a farm."},
@@ -138,9 +138,9 @@ var answers = [reasons]struct {
 		"after a part of the body was sent that is too long to be sent again."},
 
 	noResources: {"resources", http.StatusServiceUnavailable, "This server has nothing left to make a connection " +
-		"with: no file descriptor, no port, no memory."},
+		"with: no file descriptor (ulimit -n), no port, no memory."},
 	queueFull: {"queue", http.StatusServiceUnavailable, "All connections to the member of the farm {farm} that was asked " +
-		"are in use, and none became free in time."},
+		"are in use, and none became free in time (connections, queue)."},
 	notConnected: {"connect", http.StatusBadGateway, "No member of the farm {farm} that was asked " +
 		"could be connected to."},
 	connectTimeout: {"connect_timeout", http.StatusGatewayTimeout, "No member of the farm {farm} that " +
@@ -155,11 +155,11 @@ var answers = [reasons]struct {
 	notHTTP: {"malformed", http.StatusBadGateway, "The member of the farm {farm} that was asked " +
 		"gave an answer that is no valid HTTP."},
 	headTimeout: {"timeout", http.StatusGatewayTimeout, "The member of the farm {farm} that was " +
-		"asked did not answer in time."},
+		"asked did not answer in time (response_head)."},
 	fellSilent: {"silent", http.StatusGatewayTimeout, "The member of the farm {farm} that was asked is not heard of any " +
 		"more, and did not answer."},
 	deadlinePassed: {"deadline", http.StatusOK, ""}, // that is how gRPC has it
-	overall:        {"total", http.StatusGatewayTimeout, "The request could not be answered in the time that it has."},
+	overall:        {"total", http.StatusGatewayTimeout, "The request could not be answered in time (proxy.total)."},
 	brokenOff: {"broken", http.StatusBadGateway, "The member of the farm {farm} that was asked " +
 		"broke off its answer."},
 }
@@ -224,6 +224,10 @@ func answerTo(r reason, err error, farm string) (status int, text string) {
 	case badReadings:
 		if e, ok := errors.AsType[*ambiguity](err); ok {
 			return a.status, strings.ReplaceAll(a.text, "{part}", strconv.Quote(e.part))
+		}
+	case membersRefused:
+		if errors.Is(err, errMemberFull) {
+			a.text += " A member has no free connection (serve.connections, ulimit -n)."
 		}
 	case notHTTP:
 		if e, ok := errors.AsType[*h1.Error](err); ok {

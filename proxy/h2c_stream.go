@@ -64,7 +64,8 @@ func (s *h2cStream) inform(status int, h textproto.MIMEHeader) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.heads) > interimMost {
+	const maxUnread = 32
+	if len(s.heads) > maxUnread {
 		return errInterim
 	}
 	s.heads = append(s.heads, head)

@@ -27,18 +27,36 @@ func (s *Server) take(nc net.Conn) {
 		return
 	}
 	if !s.conns.add(t, cfg.MaxConns) {
+		if !s.closing.Load() {
+			s.logRejected(t, "listen.connections")
+		}
 		s.h.room.leave()
 		_ = nc.Close()
 		return
 	}
 	header := cfg.ProxyFrom != nil && cfg.ProxyFrom(t.client.Addr())
-	if !header && !s.conns.count(t, cfg.MaxConnsPerAddr) {
+	if !header && !s.admitAddress(t, cfg) {
 		_ = nc.Close()
 		s.h.room.leave()
 		s.conns.remove(t)
 		return
 	}
 	go s.serve(t, cfg, header)
+}
+
+// admitAddress counts the connection against its client's limit and reports whether it fits.
+func (s *Server) admitAddress(t *tracked, cfg *serving) bool {
+	ok := s.conns.count(t, cfg.MaxConnsPerAddr)
+	if !ok {
+		s.logRejected(t, "listen.connections_per_address")
+	}
+	return ok
+}
+
+// logRejected names the setting behind a rejection for which there is no HTTP response.
+func (s *Server) logRejected(t *tracked, setting string) {
+	s.h.logLimited(slog.LevelWarn, "client rejected by a limit",
+		"client", t.client.String(), "setting", setting)
 }
 
 // serve serves a connection to its end.
@@ -142,7 +160,7 @@ func (s *Server) beginProxied(t *tracked, cfg *serving) (early []byte, ok bool) 
 		return early, true
 	}
 	t.client, t.local = h.client, h.local
-	return early, s.conns.count(t, cfg.MaxConnsPerAddr)
+	return early, s.admitAddress(t, cfg)
 }
 
 // handshake makes t.nc a connection of TLS.

@@ -35,14 +35,18 @@ type Reach struct {
 	// ProxyProtocol is the version of the header that a connection begins with, to tell the member who the client is: 1
 	// or 2; 0: none. Such a connection serves one client's connection only.
 	ProxyProtocol int
-	Conns         int           // connections to one member at once; over h2c, requests. 0: DefaultConns
+	Conns         int           // connections to one member at once; over h2c, requests. 0: no limit
 	Queue         time.Duration // for which a request waits until one is free. 0: DefaultQueue
 	Idle          time.Duration // for which an unused connection is kept. 0: DefaultIdle, to other agents 30 s
 }
 
-// The defaults of a Reach: 1024, 1 s and 4 s.
+// DefaultConns was the default of [Reach.Conns].
+//
+// Deprecated: Connections to members are not limited by default.
+const DefaultConns = 1024
+
+// The defaults of a Reach: 1 s and 4 s.
 const (
-	DefaultConns = pool.DefaultConns
 	DefaultQueue = pool.DefaultQueue
 	DefaultIdle  = pool.DefaultIdle
 )

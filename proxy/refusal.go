@@ -3,6 +3,7 @@ package proxy
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -37,6 +38,9 @@ const (
 	refusalMost = 4 << 10
 )
 
+// errMemberFull explains a "busy" refusal of a request that carried no load limit.
+var errMemberFull = errors.New("no free connection to its origin")
+
 // sentBack counts a refusal, which is no attempt and no error. That the origin there gave an unclear answer is both, as if it were
 // ours.
 func (at *attempt) sentBack(r reason) error {
@@ -53,14 +57,17 @@ func (at *attempt) sentBack(r reason) error {
 		x.missed.cause = causeBy(string(word), err)
 	}
 	load, heard := at.heardLoad()
-	busy := at.limit > 0 && r == membersRefused && string(x.res.Value(h1.BackhandRefused)) == refusedBusy
+	busy := r == membersRefused && string(x.res.Value(h1.BackhandRefused)) == refusedBusy
+	if busy && at.limit <= 0 {
+		err.cause = fmt.Errorf("%w: %w", err.cause, errMemberFull)
+	}
 	at.discardBody()
 	x.tick()
 	at.refused()
 	if heard { // this request is not in it
 		at.live.Heard(load, x.now)
 	}
-	if busy {
+	if busy && at.limit > 0 {
 		at.bounced()
 	}
 	if r == membersDisbelieve {

@@ -106,7 +106,8 @@ func (at *attempt) lastWords(err error) error {
 }
 
 // interimMost is how many interim responses a member may send for one request.
-const interimMost = 32
+// It allows "102 Processing" once per second for a quarter of an hour.
+const interimMost = 1000
 
 // readHead reads the head of the final response, of which a part has been read; interim ones are passed on.
 func (at *attempt) readHead() error {

@@ -258,7 +258,7 @@ retry_on = [503, 500]
 		t.Errorf("the origin is %v with %+v, want %+v", s.Origin, s.Reach, want)
 	}
 	f := c.Farm[0]
-	if f.Reach.SendProxy != 1 || f.Reach.Identity.Roots == nil || f.Reach.Connections != 1024 || f.Reach.Queue != time.Second ||
+	if f.Reach.SendProxy != 1 || f.Reach.Identity.Roots == nil || f.Reach.Connections != 0 || f.Reach.Queue != time.Second ||
 		f.Reach.Idle != 4*time.Second {
 		t.Errorf("the farm is reached by %+v", f.Reach)
 	}

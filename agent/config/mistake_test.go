@@ -21,8 +21,8 @@ var mistakes = []mistakeRow{
 	{"an unknown key that is like another", `[gossip]
 intervall = '1s'`, []string{"3: gossip.intervall is not known: did you mean interval?"}},
 	{
-		"an unknown key that is like no other", "[log]\nlevel = 3",
-		[]string{"3: log.level is not known: leave it away; log has access, format"},
+		"an unknown key that is like no other", "[log]\ncolour = 3",
+		[]string{"3: log.colour is not known: leave it away; log has access, format, level"},
 	},
 	{
 		"an unknown table", `[node]

@@ -25,7 +25,7 @@ type Identity struct {
 type Reach struct {
 	Identity  Identity
 	SendProxy int // version of the PROXY header that connections begin with: 1 or 2. Default 0: none
-	// Connections is how many there are to one member at once at most.
+	// Connections limits the concurrent connections to one member. Default 0: no limit.
 	Connections int
 	Queue       time.Duration // for which a request waits for a connection
 	Idle        time.Duration // for which an unused connection is kept
@@ -37,7 +37,7 @@ const maxReachConnections = 1000000
 func (p *parser) readReach(s *section, urls ...*url.URL) Reach {
 	r := Reach{
 		Identity:    p.readIdentity(s),
-		Connections: s.Integer("connections", proxy.DefaultConns, 1, maxReachConnections),
+		Connections: s.Integer("connections", 0, 1, maxReachConnections),
 		Queue:       s.Duration("queue", proxy.DefaultQueue, time.Millisecond, 10*time.Minute),
 		Idle:        s.Duration("idle", proxy.DefaultIdle, 100*time.Millisecond, time.Hour),
 	}

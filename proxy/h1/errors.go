@@ -80,9 +80,9 @@ const (
 
 // requestErrors are the errors by verdict. Each sentence holds for a request and for a response.
 var requestErrors = [verdicts]Error{
-	lineTooLong:       {414, "line_size", "The first line is too long."},
-	headTooLong:       {431, "head_size", "The header fields are too long."},
-	tooManyFields:     {431, "field_count", "There are too many header fields."},
+	lineTooLong:       {414, "line_size", "The first line is too long (proxy.max_line)."},
+	headTooLong:       {431, "head_size", "The header fields are too long (proxy.max_head)."},
+	tooManyFields:     {431, "field_count", "There are too many header fields (proxy.max_fields)."},
 	tooManyEmptyLines: {400, "empty_lines", "There are too many empty lines before the request."},
 	bareLF:            {400, "bare_lf", "A line does not end with CR LF."},
 	badLine:           {400, "start_line", "The first line does not have three parts with one space between them."},
@@ -118,7 +118,7 @@ var requestErrors = [verdicts]Error{
 
 	badConnection:  {400, "connection", "The Connection field is malformed."},
 	badOption:      {400, "connection_option", "The Connection field names a field that belongs to the message."},
-	tooManyOptions: {431, "connection_size", "The Connection field names too many options."},
+	tooManyOptions: {431, "connection_size", "The Connection field names too many options (proxy.max_fields)."},
 	badMaxForwards: {400, "max_forwards", "The Max-Forwards field does not hold one number."},
 	traceWithBody:  {400, "trace_body", "A TRACE request has a body."},
 	badStatus:      {502, "status", "The status is not a number from 100 to 599."},

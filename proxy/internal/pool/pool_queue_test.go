@@ -50,11 +50,12 @@ func texts(errs []error) []string {
 
 func TestPoolQueueDefaults(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
-		for range DefaultConns {
+		for range 2000 { // there is no limit by default
 			l.open()
 		}
+		l.reach = &Reach{Conns: 2000}
 		late := l.start(t.Context(), nil)
-		l.wantStats(1024, 0, 1)
+		l.wantStats(2000, 0, 1)
 		time.Sleep(time.Second)
 		if o := late.now(); !errors.Is(o.err, ErrQueueFull) || o.took != time.Second {
 			t.Errorf("got %+v, want to wait for 1 s", o)

@@ -51,7 +51,6 @@ type Reach struct {
 
 // The defaults of a Reach.
 const (
-	DefaultConns = 1024
 	DefaultQueue = time.Second
 	DefaultIdle  = 4 * time.Second // shorter than the other end keeps a connection: Apache does for 5 s
 )
@@ -244,7 +243,7 @@ func (d Destination) newSettings(r *Reach, connect time.Duration, from netip.Add
 	}
 	s := &Settings{
 		reach: r, Connect: connect, from: from,
-		conns: cmp.Or(r.Conns, DefaultConns), Queue: cmp.Or(r.Queue, DefaultQueue), Idle: cmp.Or(r.Idle, idle),
+		conns: cmp.Or(r.Conns, math.MaxInt), Queue: cmp.Or(r.Queue, DefaultQueue), Idle: cmp.Or(r.Idle, idle),
 	}
 	switch {
 	case !d.TLS:
