@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,11 +28,14 @@ const (
 	h2cWindow = 256 << 10 // bytes of a stream that nobody has read yet
 )
 
-// A connection from which nothing is heard is asked by PING whether there is somebody. Servers of gRPC take more than one
-// in 5 min amiss; a host that is gone is noticed earlier by TCP (see pool.Pool.Watch).
+// Timeouts of a connection. It sends no PINGs: net/http never stops their timer, which keeps a
+// closed connection in memory. TCP detects a host that is gone (pool.Pool.Watch), and a request
+// that times out retires its connection.
 const (
-	h2cPingAfter = 6 * time.Minute
-	h2cPingWait  = 15 * time.Second
+	// h2cSingleUseIdle is the idle timeout of a connection for one request. net/http keeps a closed
+	// connection in memory for that long.
+	h2cSingleUseIdle = 250 * time.Millisecond
+
 	h2cWriteWait = 10 * time.Minute // for which a connection may take nothing of what we send; a request has less
 	h2cSettle    = time.Minute      // for which a new one may be busy with something else, while requests go elsewhere
 )
@@ -87,17 +91,12 @@ type h2cDial struct {
 // done for this request. Errors are ctx's own, pool.ErrQueueFull, or of the dial.
 func (h *h2cConns) Open(ctx context.Context, s *pool.Settings, w *pool.Want) (_ pool.Stream, made bool, err error) {
 	if w.Header != nil || w.Upload && h.isWary() { // it is for this request only
-		c, err := h.dialH2C(ctx, s, w)
+		c, err := h.dialH2C(ctx, s, w, true)
 		if err != nil {
 			return nil, false, err
 		}
 		c.retired.Store(true)
-		st := c.stream()
-		if st == nil {
-			_ = c.Close()
-			return nil, false, pool.ErrQueueFull
-		}
-		return st, true, nil
+		return c.reservedStream(), true, nil
 	}
 	limit := max(s.Connect, w.Patience)
 	ctx, cancel := context.WithTimeoutCause(ctx, limit+s.Queue, pool.ErrQueueFull)
@@ -151,7 +150,7 @@ func (h *h2cConns) streamOrDial(s *pool.Settings) (st *h2cStream, making *h2cDia
 
 func (h *h2cConns) makeH2C(ctx context.Context, s *pool.Settings, d *h2cDial) {
 	defer d.cancel()
-	c, err := h.dialH2C(ctx, s, &pool.Want{Patience: h2cSettle})
+	c, err := h.dialH2C(ctx, s, &pool.Want{Patience: h2cSettle}, false)
 	h.mu.Lock()
 	h.making, d.err = nil, err
 	if err == nil {
@@ -161,11 +160,11 @@ func (h *h2cConns) makeH2C(ctx context.Context, s *pool.Settings, d *h2cDial) {
 	close(d.done)
 }
 
-// dialH2C makes a connection.
+// dialH2C makes a connection. A single-use one has its stream reserved, so it is never idle.
 //
 // To a member at h2c:// nothing is sent before its SETTINGS are there: until then it counts as one that could not be connected to,
 // so that one that hangs, or speaks another protocol, costs no request that must not run twice.
-func (h *h2cConns) dialH2C(ctx context.Context, s *pool.Settings, w *pool.Want) (*h2cConn, error) {
+func (h *h2cConns) dialH2C(ctx context.Context, s *pool.Settings, w *pool.Want, singleUse bool) (*h2cConn, error) {
 	limited, cancel := context.WithTimeout(ctx, max(s.Connect, w.Patience))
 	defer cancel()
 	nc, err := h.to.Dial(limited, s, w)
@@ -184,13 +183,19 @@ func (h *h2cConns) dialH2C(ctx context.Context, s *pool.Settings, w *pool.Want) 
 		Protocols:              new(http.Protocols),
 		HTTP2: &http.HTTP2Config{
 			MaxReceiveBufferPerStream: h2cWindow,
-			SendPingTimeout:           h2cPingAfter, PingTimeout: h2cPingWait, WriteByteTimeout: h2cWriteWait,
+			WriteByteTimeout:          h2cWriteWait,
 		},
+	}
+	if singleUse {
+		t.IdleConnTimeout = h2cSingleUseIdle
 	}
 	t.Protocols.SetUnencryptedHTTP2(true)
 	cc, err := t.NewClientConn(limited, "http", authorityOf(h.to.Addr))
 	if err == nil {
-		if err = settled.wait(limited); err == nil {
+		if singleUse {
+			err = cc.Reserve()
+		}
+		if err = cmp.Or(settled.wait(limited), err); err == nil {
 			c := &h2cConn{ClientConn: cc, of: h, lead: h.to.LeadOf(nc, h.now())}
 			h.to.Watch(nc, &c.gone)
 			return c, nil
@@ -268,6 +273,11 @@ func (c *h2cConn) stream() *h2cStream {
 	if c.Reserve() != nil {
 		return nil
 	}
+	return c.reservedStream()
+}
+
+// reservedStream returns the stream for an earlier call of Reserve.
+func (c *h2cConn) reservedStream() *h2cStream {
 	c.active.Add(1)
 	st := &h2cStream{conn: c, earlier: int(c.begun.Add(1) - 1), news: make(chan struct{}, 1)}
 	return st

@@ -120,7 +120,7 @@ func TestH2CResponsesThatAreNone(t *testing.T) {
 			m.head(stream, true, ":status", "200", "content-length", "4")
 		}, 200, "broken"},
 		{"no end of interim responses", func(m *frameMember, _ int, stream uint32) {
-			for range 50 {
+			for range interimMost + 1 {
 				m.head(stream, false, ":status", "103")
 			}
 		}, 502, "malformed"},

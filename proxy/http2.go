@@ -62,12 +62,16 @@ func (c *h2Conn) Serve(stream *h2.Stream) {
 // Limits are those of the site as it is now: a reload changes them for connections that are open.
 func (c *h2Conn) Limits() *h2.Limits { return &c.s.h.site.Load().http2 }
 
+// StreamRefused implements h2.Handler.
+func (c *h2Conn) StreamRefused() { c.s.logRejected(c.t, "proxy.max_streams") }
+
 // Panicked counts a mistake of ours.
 func (c *h2Conn) Panicked(r any) { c.s.panicked(c.t, "a request over HTTP/2", r) }
 
 func http2Limits(s *Site) h2.Limits {
 	return h2.Limits{
-		Heads: s.Limits, Head: s.ClientHead, KeepAlive: s.KeepAlive, Idle: s.ClientIdle,
+		Streams: s.MaxStreams,
+		Heads:   s.Limits, Head: s.ClientHead, KeepAlive: s.KeepAlive, Idle: s.ClientIdle,
 		WebSocket: slices.ContainsFunc(s.Protocols, func(p string) bool { return strings.EqualFold(p, "websocket") }),
 	}
 }

@@ -381,7 +381,7 @@ func TestRapidReset(t *testing.T) {
 		close(release)
 		time.Sleep(5 * time.Second)
 		synctest.Wait()
-		if most.Load() > h2.Streams || last != 0xb { // ENHANCE_YOUR_CALM
+		if most.Load() > h2.DefaultStreams || last != 0xb { // ENHANCE_YOUR_CALM
 			t.Errorf("%d handlers ran at once; closed with code %#x", most.Load(), last)
 		}
 		if st.s.Stats().Open != 0 {

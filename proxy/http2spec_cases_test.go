@@ -191,7 +191,7 @@ func specStreams() []specCase {
 		}},
 		{name: "5.1.2 more streams than allowed", want: append([]string{"RST REFUSED_STREAM"}, streamProtocol...), send: func(c *specConn) {
 			c.h2()
-			for i := range uint32(129) {
+			for i := range uint32(DefaultMaxStreams + 1) {
 				c.headers(2*i+1, true, specWait()...)
 			}
 		}},

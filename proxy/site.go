@@ -66,8 +66,9 @@ type Site struct {
 	// part of a response, of at most 64 KiB. Not of upgraded connections.
 	ClientIdle time.Duration
 
-	MaxBody int64      // bytes of a request's body. 0: no limit
-	Limits  *h1.Limits // of heads, on both sides. nil: the defaults of package h1
+	MaxStreams int        // concurrent streams of an HTTP/2 connection. 0: DefaultMaxStreams
+	MaxBody    int64      // bytes of a request's body. 0: no limit
+	Limits     *h1.Limits // of heads, on both sides. nil: the defaults of package h1
 }
 
 // site is a Site made ready.
@@ -93,6 +94,7 @@ type site struct {
 
 // The defaults of a Site.
 const (
+	DefaultMaxStreams   = h2.DefaultStreams
 	DefaultTries        = 3
 	DefaultConnect      = time.Second
 	DefaultResponseHead = time.Minute

@@ -31,10 +31,11 @@ type Proxy struct {
 	Idle       time.Duration // for which a client's connection waits for the next request
 	Drain      time.Duration // for which a stopping agent waits for requests under way
 
-	MaxBody   int64 // bytes of a request's body. 0: no limit
-	MaxHead   int   // bytes of a head, in both directions
-	MaxFields int   // field lines of a head
-	MaxLine   int   // bytes of a request line
+	MaxBody    int64 // bytes of a request's body. 0: no limit
+	MaxHead    int   // bytes of a head, in both directions
+	MaxFields  int   // field lines of a head
+	MaxLine    int   // bytes of a request line
+	MaxStreams int   // concurrent streams of an HTTP/2 connection
 }
 
 const maxHead = 1 << 20 // bytes, the most that proxy.max_head may be: each connection may make us hold as much
@@ -63,6 +64,7 @@ func (p *parser) readProxy(s *section) {
 	x.MaxHead = int(s.Size("max_head", h1.DefaultHead, 1<<10, maxHead))
 	x.MaxFields = s.Integer("max_fields", h1.DefaultFields, 8, 4096)
 	x.MaxLine = int(s.Size("max_line", int64(min(h1.DefaultLine, x.MaxHead)), 256, int64(x.MaxHead)))
+	x.MaxStreams = s.Integer("max_streams", proxy.DefaultMaxStreams, 1, 5000)
 	s.Close()
 }
 
@@ -72,7 +74,8 @@ func (x *Proxy) Site() *proxy.Site {
 		Trusted: x.TrustedProxies, ClientIP: x.ClientIP, Via: x.Via, Tries: x.Tries, Protocols: x.Upgrade,
 		Connect: x.Connect, ResponseHead: x.ResponseHead, ResponseIdle: x.ResponseIdle, Total: x.Total, TunnelIdle: x.TunnelIdle,
 		ClientHead: x.ClientHead, ClientIdle: x.ClientIdle, KeepAlive: x.Idle,
-		MaxBody: x.MaxBody, Limits: &h1.Limits{Head: x.MaxHead, Fields: x.MaxFields, Line: x.MaxLine},
+		MaxStreams: x.MaxStreams,
+		MaxBody:    x.MaxBody, Limits: &h1.Limits{Head: x.MaxHead, Fields: x.MaxFields, Line: x.MaxLine},
 	}
 }
 

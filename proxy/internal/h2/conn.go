@@ -1,6 +1,7 @@
 package h2
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"sync"
@@ -30,6 +31,8 @@ type Handler interface {
 	Serve(*Stream)
 	// Limits returns those that hold now.
 	Limits() *Limits
+	// StreamRefused reports a stream beyond Limits.Streams. It must not use the connection.
+	StreamRefused()
 	// Panicked is told of a mistake of ours, on the stack on which it was made.
 	Panicked(any)
 }
@@ -81,6 +84,9 @@ type Conn struct {
 	until time.Time // when the phase ends; zero: not by time
 	fault *fault    // with which it has failed
 
+	baseStreams int // Limits.Streams when the connection opened
+	maxStreams  int // the advertised limit, see makeRoomForWebSocket
+
 	streams   streams   // that are open for the client
 	unstarted []*Stream // of them, those that nobody serves yet
 	running   int       // streams that are being served, open or not
@@ -111,6 +117,8 @@ func (s *Server) NewConn(w Wire, h Handler) *Conn {
 	c := &Conn{server: s, wire: w, handler: h, spare: spareWindow, idleSince: now, headSince: now}
 	c.decoder.most, c.encoder.most = tableSize, tableSize
 	c.window, c.streamWindow = firstWindow, firstWindow
+	c.baseStreams = cmp.Or(h.Limits().Streams, DefaultStreams)
+	c.maxStreams = c.baseStreams
 	c.greet()
 	return c
 }
@@ -159,7 +167,7 @@ func (c *Conn) warn() {
 	}
 	c.appendGoAway(most31, noError, "")
 	c.control(pingFrame, 0, 0, []byte(leavePing))
-	if c.leftAt = time.Now(); c.running > 0 {
+	if c.leftAt = time.Now(); c.running > 0 || len(c.streams) > 0 {
 		c.enter(warned, roundTrip)
 	} else {
 		c.enter(warned, moment)
@@ -167,8 +175,8 @@ func (c *Conn) warn() {
 	c.flushAside()
 }
 
-func (c *Conn) finish() {
-	c.appendGoAway(c.taken, noError, "")
+func (c *Conn) finish(code Code, text string) {
+	c.appendGoAway(c.taken, code, text)
 	c.phase, c.until = finishing, time.Time{}
 	c.flushAside()
 }
@@ -267,7 +275,7 @@ func (c *Conn) look() {
 	switch {
 	case c.until.IsZero() || !due(c.until):
 	case c.phase == warned:
-		c.finish()
+		c.finish(noError, "")
 	case c.phase == lingering && c.fault == nil && now.Sub(c.idleSince) < lim.Idle && !c.wire.Delivered():
 		c.enter(lingering, moment)
 	default:

@@ -92,20 +92,10 @@ func TestGuards(t *testing.T) {
 		borne   uint32
 		counted string
 	}{
-		{"streams that are reset", nil, func(c *client, id uint32) {
-			c.get(id)
-			_ = c.WriteRSTStream(id, http2.ErrCodeCancel)
-		}, 1000, "resets 1"},
-		{"streams that we are made to reset", nil, func(c *client, id uint32) {
-			c.get(id)
-			_ = c.WriteWindowUpdate(id, 0)
-			c.hears()
-		}, 1000, "protocol 1001, resets 1"},
-		{"streams beyond the limit", nil, func(c *client, id uint32) { c.get(id); c.hears() }, Streams + 1000, "streams 1001, resets 1"},
 		{"empty frames of a head", begin, func(c *client, _ uint32) { _ = c.WriteContinuation(1, false, nil) }, 63, "head_frames 1"},
 		{"full ones", begin, func(c *client, _ uint32) { _ = c.WriteContinuation(1, false, make([]byte, 2<<10)) }, 36, "head_size 1"},
-		{"PING, unread", stuck, func(c *client, _ uint32) { _ = c.WritePing(false, [8]byte{}) }, 1000, "replies 1"},
-		{"SETTINGS, unread", stuck, func(c *client, _ uint32) { _ = c.WriteSettings() }, 1000, "replies 1"},
+		{"PING, unread", stuck, func(c *client, _ uint32) { _ = c.WritePing(false, [8]byte{}) }, mostReplies, "replies 1"},
+		{"SETTINGS, unread", stuck, func(c *client, _ uint32) { _ = c.WriteSettings() }, mostReplies, "replies 1"},
 		{"unknown frames", nil, func(c *client, _ uint32) { _ = c.WriteRawFrame(0x77, 0, 0, make([]byte, frameSize)) }, 500, "overhead 1"},
 		{"padding", func(c *client) { c.post(1) }, func(c *client, _ uint32) {
 			_ = c.WriteDataPadded(1, false, nil, make([]byte, 255))
@@ -132,6 +122,43 @@ func TestGuards(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestResetGuardLetsHealthyStreamsFinish(t *testing.T) {
+	for name, reset := range map[string]func(c *client, id uint32){
+		"by the client":     func(c *client, id uint32) { _ = c.WriteRSTStream(id, http2.ErrCodeCancel) },
+		"by a client error": func(c *client, id uint32) { _ = c.WriteWindowUpdate(id, 0) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			talk(t, echo, func(c *client) {
+				c.post(1)
+				goAways := map[uint32]string{1001: warning, 2001: "GOAWAY 4003 ENHANCE_YOUR_CALM"}
+				for i := uint32(1); i < 2100; i++ {
+					c.post(2*i + 1)
+					reset(c, 2*i+1)
+					got, want := c.hears(), goAways[i]
+					if !strings.Contains(got, want) || want == "" && strings.Contains(got, "GOAWAY") {
+						t.Fatalf("reset %d: got %q, want %q", i, got, want)
+					}
+				}
+				c.get(9999)
+				c.data(1, true, "")
+				c.wants("1 200 END, EOF")
+			})
+		})
+	}
+}
+
+func TestRefusedStreamsAreNotResets(t *testing.T) {
+	talk(t, echo, func(c *client) {
+		for i := range uint32(DefaultStreams + 3000) {
+			c.post(2*i + 1)
+		}
+		c.hears()
+		c.data(1, true, "")
+		c.wants("1 200 END")
+		c.counted("streams 3000")
+	})
 }
 
 // stuck has a reply stay on the wire.
@@ -174,7 +201,7 @@ func TestStreamsWaitWhileThoseThatWereResetFillTheLimit(t *testing.T) {
 		}
 		c.get(999)
 		c.wantsAfter(2*time.Second, "999 200, 999 'hello' END")
-		if n := begun.Load(); n != Streams+1 {
+		if n := begun.Load(); n != DefaultStreams+1 {
 			t.Errorf("%d streams were served", n)
 		}
 	})

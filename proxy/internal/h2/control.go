@@ -12,7 +12,7 @@ func (c *Conn) greet() {
 		p = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint16(p, id), uint32(value))
 	}
 	lim := c.handler.Limits()
-	set(setStreams, Streams)
+	set(setStreams, c.maxStreams)
 	set(setListSize, lim.list())
 	set(setNoOldPriorities, 1)
 	if lim.WebSocket {
@@ -103,7 +103,7 @@ func (c *Conn) takePing(f *frame) {
 	case f.flags&ack == 0:
 		c.control(pingFrame, ack, 0, f.payload)
 	case c.phase == warned && string(f.payload) == leavePing:
-		c.finish()
+		c.finish(noError, "")
 	}
 }
 

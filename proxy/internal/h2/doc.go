@@ -7,6 +7,7 @@
 //	hpack.go    fields as they come; hpack_encode.go: as they go
 //	head.go     from fields to a head, and what is refused on that way
 //	stream.go   a stream's life; body.go: its request's body; response.go: its response, and whose turn it is
+//	websocket.go  stream limits and closing of WebSockets
 //	write.go    frames as they go; due.go: those of several connections
 //	limits.go   what bounds a client, and the reasons by which it is counted
 //

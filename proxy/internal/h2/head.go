@@ -245,6 +245,9 @@ func appendCapitalized(b []byte, name string) []byte {
 		}
 		before = c
 	}
+	if strings.HasPrefix(name, "sec-websocket-") {
+		copy(written, "Sec-WebSocket-")
+	}
 	return b
 }
 

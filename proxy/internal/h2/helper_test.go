@@ -72,6 +72,7 @@ type client struct {
 var testLimits = Limits{Head: 10 * time.Second, KeepAlive: 75 * time.Second, Idle: time.Minute, WebSocket: true}
 
 func (c *client) Serve(s *Stream) { c.serve(s) }
+func (c *client) StreamRefused()  {}
 func (c *client) Limits() *Limits { return &testLimits }
 func (c *client) Panicked(r any)  { c.panics <- r }
 

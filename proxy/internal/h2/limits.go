@@ -6,13 +6,13 @@ import (
 	"backhand/proxy/h1"
 )
 
-// Streams is how many streams a client may have open, and how many are served at once, whether it has reset them or not.
-const Streams = 128
+// DefaultStreams is the default of Limits.Streams.
+const DefaultStreams = 250
 
 // What a connection may make us hold, in bytes.
 //
-// Bodies that nobody has read yet are bounded by the windows of their streams: Streams × firstWindow + spareWindow, 12 MiB. That of
-// the connection is larger, and opened as bytes come, so that streams that stall take nothing from the others.
+// Unread request bodies are bounded by the stream windows: Limits.Streams × firstWindow +
+// spareWindow. The connection window reopens as data arrives, so stalled streams block no others.
 const (
 	frameSize   = 16 << 10  // of a frame's payload, in both directions
 	tableSize   = 4 << 10   // of HPACK's table, in both directions
@@ -26,17 +26,16 @@ const (
 // What a connection may make us do.
 const (
 	mostHeadFrames = 64      // HEADERS and CONTINUATION of one head
-	mostReplies    = 1000    // frames that are no part of a response, and wait to be sent
+	mostReplies    = 10_000  // frames that are no part of a response, and wait to be sent
 	freeOverhead   = 1 << 20 // by which an eighth of all bytes that came may be more than the heads and bodies that passed
-
-	// Browsers give up what a page that is left has asked for. So a client may have mostResets streams reset before their response;
-	// one more for each that was answered, and for each resetEvery. Who waits a second before giving up never runs out.
-	mostResets = 1000
-	resetEvery = time.Second / Streams
 )
 
 // Limits are those that the file sets.
 type Limits struct {
+	// Streams limits a connection's open streams, and also its running handlers, which include
+	// those of streams that were reset. It is fixed when the connection opens. 0: DefaultStreams.
+	Streams int
+
 	Heads     *h1.Limits    // nil: the defaults
 	Head      time.Duration // for the preface, and from the first byte of a head to its last
 	KeepAlive time.Duration // for which a connection stays without a stream
@@ -103,8 +102,6 @@ func (c *Conn) excess() *fault {
 	switch {
 	case c.replies > mostReplies:
 		return &fault{enhanceYourCalm, manyReplies, "too many replies wait to be read"}
-	case c.resets > mostResets:
-		return &fault{enhanceYourCalm, manyResets, "too many streams were reset before their response"}
 	case c.came/8 > c.useful+c.sent+freeOverhead:
 		return &fault{enhanceYourCalm, muchOverhead, "too little of what comes belongs to requests"}
 	}
@@ -112,12 +109,25 @@ func (c *Conn) excess() *fault {
 }
 
 // countReset counts a stream that the client has ended before its response, or has made us end.
+//
+// Resets are normal: browsers leave pages and gRPC deadlines expire. The budget is four times the
+// stream limit. Each response restores one reset, and each second restores the stream limit. A
+// client over budget is asked to reconnect, and one that goes on resetting gets no further streams.
+// In both cases its open streams finish.
 func (c *Conn) countReset() {
+	rate := max(c.baseStreams, DefaultStreams)
+	budget, resetEvery := 4*rate, time.Second/time.Duration(rate)
 	now := time.Now()
 	if earned := now.Sub(c.resetsAt) / resetEvery; earned >= time.Duration(c.resets) {
 		c.resets, c.resetsAt = 0, now
 	} else {
 		c.resets, c.resetsAt = c.resets-int(earned), c.resetsAt.Add(earned*resetEvery)
 	}
-	c.resets++
+	switch c.resets++; {
+	case c.resets > budget && c.phase == serving:
+		c.count(manyResets)
+		c.warn()
+	case c.resets > 2*budget && c.phase == warned:
+		c.finish(enhanceYourCalm, "too many streams were reset before their response")
+	}
 }

@@ -68,9 +68,9 @@ func (c *Conn) takeBlock(p []byte, lim *Limits) *fault {
 	switch c.last = id; {
 	case c.phase == finishing: // the client learns from GOAWAY that it may ask elsewhere
 		c.drop(id, 0)
-	case len(c.streams) >= Streams:
+	case len(c.streams) >= c.maxStreams:
 		c.count(manyStreams)
-		c.countReset()
+		c.handler.StreamRefused()
 		c.controlNumber(resetFrame, id, uint32(refusedStream))
 		c.drop(id, firstWindow)
 	default:
@@ -100,6 +100,9 @@ func (c *Conn) open(l *list, lim *Limits) {
 	}
 	c.streams, c.taken = append(c.streams, numbered{s.id, s}), s.id
 	c.unstarted = append(c.unstarted, s)
+	if s.webSocket {
+		c.makeRoomForWebSocket()
+	}
 }
 
 func (c *Conn) takeTrailers(l *list, lim *Limits) *fault {
@@ -126,7 +129,7 @@ func (c *Conn) takeTrailers(l *list, lim *Limits) *fault {
 // startStreams has those served that wait for it. While streams that were reset fill the limit they wait on: so resets get a client no
 // more work at once than patience does (CVE-2023-44487), and one that has only changed its mind is refused nothing.
 func (c *Conn) startStreams() {
-	n := min(len(c.unstarted), Streams-c.running)
+	n := min(len(c.unstarted), c.maxStreams-c.running)
 	if n == 0 {
 		return
 	}

@@ -128,6 +128,9 @@ func (s *Stream) Finish(trailers []h1.Field) error {
 	if s.closeIfEnded(); s.body.cut {
 		s.reset(noError, errFinished)
 	}
+	if s.webSocket && !s.body.ended {
+		s.resetAfterGrace()
+	}
 	c.flush()
 	return nil
 }

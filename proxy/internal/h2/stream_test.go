@@ -95,7 +95,7 @@ func TestBodyThatIsDiscardedIsNotKeptAndNeverWhole(t *testing.T) {
 }
 
 func TestUploadsThatStallHoldUpNobody(t *testing.T) {
-	const last = 2*Streams - 1
+	const last = 2*DefaultStreams - 1
 	talk(t, func(s *Stream) {
 		if s.id == last {
 			n, _ := io.Copy(io.Discard, s)
@@ -127,12 +127,12 @@ func TestUploadsThatStallHoldUpNobody(t *testing.T) {
 		for id := uint32(1); id < last; id += 2 {
 			held += upload(id, 10<<20) - 100<<10
 		}
-		if held < 8<<20 || held > 12<<20 {
+		if held < 15<<20 || held > 20<<20 {
 			t.Errorf("%d bytes are held", held)
 		}
 		upload(last, 10<<20)
 		c.data(last, true, "")
-		c.wants("255 200, 255 '10485760' END")
+		c.wants("499 200, 499 '10485760' END")
 		c.data(1, false, "x")
 		c.wants("1 RST FLOW_CONTROL_ERROR")
 	})

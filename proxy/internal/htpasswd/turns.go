@@ -7,7 +7,7 @@ import (
 
 // Bounds of the waiting for a turn.
 const (
-	mostOfClient = 256 // twice the streams of a connection
+	mostOfClient = 500 // twice the streams of a connection
 	mostWaiting  = 4096
 	longestWait  = 10 * time.Second
 )
