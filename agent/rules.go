@@ -32,7 +32,7 @@ func frontSite(cfg *config.Config) (*proxy.Site, error) {
 	site.StatusPath, site.StatusUsers, site.StatusAllow = cfg.Status.Path, cfg.Status.Users, append([]netip.Prefix{}, cfg.Status.Allow...)
 	for _, l := range cfg.Listen {
 		site.Listeners = append(site.Listeners, proxy.Listener{
-			Name: l.Key(), Port: l.Port(), TLS: l.TLS(),
+			Name: l.Key(), Port: l.Port(), TLS: l.TLS(), BehindTLS: l.BehindTLS,
 			ToHTTPS: l.ToHTTPS, ClientCAs: l.ClientCAs, ResponseFields: l.ResponseFields,
 		})
 	}

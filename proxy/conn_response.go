@@ -174,18 +174,19 @@ func (f *h1Front) page() (*Server, *tracked) {
 	return f.c.s, f.c.t
 }
 
-// watch reads on while nothing else does. What comes is the next request, and is kept up to a buffer's size; if the
-// connection ends, the client is gone, unless it has said before that this is its last request: then it may have closed
-// only its own direction, and waits for the answer. (Others may, too, but those who go look just so; see halfClosed.)
+// watch reads from the connection while the request waits, to notice a disconnect. Any data is the
+// next request, and is kept up to the size of a buffer.
 func (f *h1Front) watch(gone func()) (stop func()) {
-	w := &watcher{c: f.c, stopped: make(chan struct{}), done: make(chan struct{}), patient: !f.x.req.Persistent()}
+	w := &watcher{c: f.c, x: f.x, stopped: make(chan struct{}), done: make(chan struct{})}
+	w.keepAlive = f.x.req.Persistent()
 	go w.run(gone)
 	return w.stop
 }
 
 type watcher struct {
-	c       *conn
-	patient bool
+	c         *conn
+	x         *exchange
+	keepAlive bool // further requests may follow
 
 	mu      sync.Mutex
 	stopped chan struct{} // closed by stop
@@ -195,9 +196,8 @@ type watcher struct {
 // halfClosed is for how long a client that has closed its direction gets an answer all the same: most have closed both.
 const halfClosed = time.Second
 
-// A client that has closed its direction of the connection is taken for gone a second later, if the answer has not begun by then:
-// most that look so have closed both. One that said "Connection: close", or speaks HTTP/1.0, or has sent more requests, gets its
-// answers however long they take.
+// run calls gone when the client disconnects. TCP does not tell a close from a half-close, so both
+// count as a disconnect after halfClosed, unless the client has pipelined further requests.
 func (w *watcher) run(gone func()) {
 	defer close(w.done)
 	c := w.c
@@ -207,10 +207,11 @@ func (w *watcher) run(gone func()) {
 			continue // there is more, or this was stopped, or an old deadline
 		}
 		c.ended = true
-		if err == io.EOF && (w.patient || c.Buffered()) {
+		if err == io.EOF && w.keepAlive && c.Buffered() {
 			return // what was read are other requests
 		}
 		if err == io.EOF {
+			w.x.wait.clientEOF.Store(true)
 			w.wait()
 		}
 		if err != io.EOF || !w.isStopped() {

@@ -243,8 +243,7 @@ func (x *exchange) identify() error {
 	if x.req.Has(h1.BackhandHop) {
 		return x.admitHop()
 	}
-	x.client.of(&x.req, x.a, x.site.Trusted)
-	x.out.Client = x.client.Client
+	x.identifyClient()
 	if x.site.Cookie != nil && x.req.Has(h1.Cookie) {
 		x.orders = x.site.Cookie.read(&x.req.Section, x.now)
 	}

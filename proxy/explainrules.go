@@ -23,7 +23,7 @@ func (s *site) listenerOf(q *Question) (found Listener) {
 		if strconv.Itoa(int(l.Port)) == port && q.Scheme != "" {
 			return l
 		}
-		if found.Name == "" && l.TLS == tls && q.Scheme != "" && portIn(q.Host) == "" {
+		if found.Name == "" && (l.TLS || l.BehindTLS) == tls && q.Scheme != "" && portIn(q.Host) == "" {
 			found = l
 		}
 	}

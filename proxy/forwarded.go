@@ -22,30 +22,52 @@ type forwarding struct {
 	elements  []string // Forwarded without peer, element by element
 }
 
-// of judges a request that did not come over a hop. What the client itself says of its past counts only if it is a
-// trusted proxy.
-func (f *forwarding) of(req *h1.Request, a *arrival, trusted []netip.Prefix) {
-	*f = forwarding{Client: a.peer, peer: a.peer, Proto: "http", Host: text(req.Host)}
-	if a.tls {
-		f.Proto = "https"
+// identifyClient determines the client's address, scheme and host for a request that did not come
+// over a hop.
+func (x *exchange) identifyClient() {
+	x.client.of(&x.req, x.a.peer, x.connectionScheme(), x.site)
+	x.out.Client = x.client.Client
+}
+
+// connectionScheme returns "https" if TLS ends here or is known to end in front of the listener.
+func (x *exchange) connectionScheme() string {
+	if x.a.tls || x.a.proxiedTLS || x.listener != nil && x.listener.BehindTLS {
+		return "https"
 	}
-	f.trusted = contains(trusted, a.peer)
+	return "http"
+}
+
+// of fills in f for a request from peer. Forwarding headers count only if peer is a trusted proxy.
+func (f *forwarding) of(req *h1.Request, peer netip.Addr, scheme string, s *site) {
+	*f = forwarding{Client: peer, peer: peer, Proto: scheme, Host: text(req.Host)}
+	f.trusted = contains(s.Trusted, peer)
 	if f.trusted {
-		f.inherit(&req.Section, trusted)
+		f.inherit(&req.Section, s.Trusted, s.ClientHeader)
 	}
 }
 
-// inherit takes over what a trusted proxy says: X-Forwarded-* first, Forwarded where they are silent.
+// namesClient reports whether proxies use a header of that name for the client's address.
+func (s *site) namesClient(name []byte) bool {
+	return saysClient(name) || sameField(name, s.ClientHeader)
+}
+
+// inherit takes over what a trusted proxy says: clientHeader first, then X-Forwarded-*, then
+// Forwarded.
 //
 // From a proxy in trusted_proxies that sends both X-Forwarded-For and Forwarded, which name different clients, the former is
 // believed and the latter made anew: an origin must see one client address, whichever field it reads.
-func (f *forwarding) inherit(s *h1.Section, trusted []netip.Prefix) {
+func (f *forwarding) inherit(s *h1.Section, trusted []netip.Prefix, clientHeader string) {
 	past, _ := rfc7239.Parse(fieldLines(s, h1.Forwarded))
 	var pastFor []string
 	for _, e := range past {
 		pastFor = append(pastFor, e.For)
 	}
-	f.addresses = splitList(fieldLines(s, h1.XForwardedFor))
+	if clientHeader != "" {
+		f.addresses = splitList((&requestFields{section: s}).AppendHeader(nil, clientHeader))
+	}
+	if len(f.addresses) == 0 {
+		f.addresses = splitList(fieldLines(s, h1.XForwardedFor))
+	}
 	if len(f.addresses) == 0 {
 		f.addresses = withoutHidden(pastFor)
 	}
@@ -149,8 +171,11 @@ func inherited(xProto []string, past []rfc7239.Element, proto, host string, xHos
 }
 
 func knownProto(s, otherwise string) string {
-	if s = strings.ToLower(s); s == "http" || s == "https" {
-		return s
+	switch strings.ToLower(s) {
+	case "http", "ws":
+		return "http"
+	case "https", "wss": // Traefik sends ws and wss for WebSockets
+		return "https"
 	}
 	return otherwise
 }

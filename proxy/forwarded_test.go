@@ -86,7 +86,8 @@ func TestForwarding(t *testing.T) {
 	trusted := []netip.Prefix{netip.MustParsePrefix("10.9.0.0/16"), netip.MustParsePrefix("2001:db8:9::/48")}
 	for _, tc := range forwardingCases {
 		var f forwarding
-		f.of(requestOf(tc.head...), &arrival{peer: netip.MustParseAddr(tc.peer), tls: tc.tls}, trusted)
+		scheme := map[bool]string{false: "http", true: "https"}[tc.tls]
+		f.of(requestOf(tc.head...), netip.MustParseAddr(tc.peer), scheme, newSite(&Site{Trusted: trusted}))
 		res, err := http.ReadResponse(bufio.NewReader(strings.NewReader("HTTP/1.0 200 OK\r\n"+string(f.append(nil, "backhand-feedface"))+"\r\n")), nil)
 		if err != nil {
 			t.Fatal(err)

@@ -82,6 +82,8 @@ type arrival struct {
 	proto  string                     // "HTTP/1.1"; "" for the version of the request's head
 	ties   *atomic.Pointer[pool.Ties] // of the connection; nil: there can be none
 
+	proxiedTLS bool // the PROXY header reports that the client used TLS
+
 	listener string      // its name
 	cert     *clientCert // that the client has shown; nil: none
 }

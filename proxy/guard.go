@@ -120,13 +120,15 @@ func (c comeBack) Error() string { return fmt.Sprintf("the next one in %d s", c.
 
 // guardStatus asks for the password of the status page. Who may not see it in any case gets no chance to guess.
 func (x *exchange) guardStatus() error {
-	if x.site.StatusUsers == "" {
+	if x.site.StatusUsers == "" && x.site.ClientHeader == "" { // the page checks X-Forwarded-For itself
 		return nil
 	}
-	x.client.of(&x.req, x.a, x.site.Trusted)
-	x.out.Client = x.client.Client
+	x.identifyClient()
 	if allow := x.site.StatusAllow; allow != nil && !x.supposed && !(contains(allow, x.a.peer) && contains(allow, x.client.Client)) {
 		return because(notAllowed, nil)
+	}
+	if x.site.StatusUsers == "" {
+		return nil
 	}
 	return x.checkPassword(x.site.StatusUsers)
 }

@@ -19,7 +19,7 @@ func (x *exchange) appendHead(b []byte, at *attempt) []byte {
 		if f.Named && f.ID != h1.CDNLoop || !passesOn(f) || f.ID == h1.MaxForwards && req.MaxForwards >= 0 {
 			continue
 		}
-		if !keep && (f.ID.Forwarder() || f.ID == h1.Unknown && saysClient(f.Name)) && !(trusted && x.keeps(f)) {
+		if !keep && (f.ID.Forwarder() || f.ID == h1.Unknown && x.site.namesClient(f.Name)) && !(trusted && x.keeps(f)) {
 			continue
 		}
 		switch {

@@ -4,6 +4,8 @@ import (
 	"io"
 	"strings"
 
+	"backhand/proxy"
+
 	"golang.org/x/net/http2"
 )
 
@@ -191,7 +193,7 @@ func specStreams() []specCase {
 		}},
 		{name: "5.1.2 more streams than allowed", want: append([]string{"RST REFUSED_STREAM"}, streamProtocol...), send: func(c *specConn) {
 			c.h2()
-			for i := range uint32(DefaultMaxStreams + 1) {
+			for i := range uint32(proxy.DefaultMaxStreams + 1) {
 				c.headers(2*i+1, true, specWait()...)
 			}
 		}},

@@ -156,6 +156,7 @@ func (s *Server) beginProxied(t *tracked, cfg *serving) (early []byte, ok bool) 
 		}
 		return nil, false
 	}
+	t.a.proxiedTLS = h.tls
 	if !h.client.IsValid() {
 		return early, true
 	}

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
@@ -96,13 +97,7 @@ func (x *exchange) appendPart(b []byte, p template.Part) []byte {
 
 // scheme returns by which the client came, also of a request that was refused before anybody looked.
 func (x *exchange) scheme() string {
-	switch {
-	case x.client.Proto != "":
-		return x.client.Proto
-	case x.a.tls:
-		return "https"
-	}
-	return "http"
+	return cmp.Or(x.client.Proto, x.connectionScheme())
 }
 
 // requestID returns 128 random bits in hexadecimal, the same for all that ask of one request.

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"slices"
 
 	"github.com/pires/go-proxyproto"
 
@@ -28,7 +29,10 @@ var errNothingSent = errors.New("closed without a byte")
 
 // proxyHeader is what a PROXY header says. The addresses are invalid if the socket's own are to be used: the proxy
 // speaks for itself (LOCAL), or the client came neither by TCP over IPv4 nor over IPv6 (UNKNOWN, UNSPEC, Unix sockets).
-type proxyHeader struct{ client, local netip.AddrPort }
+type proxyHeader struct {
+	client, local netip.AddrPort
+	tls           bool // the client connected to the proxy over TLS
+}
 
 // readProxyHeader reads a header of version 1 or 2 from the beginning of a connection, in as many pieces as it comes. It
 // holds on to no more than 16 KiB and sets no deadline. What was read beyond the header is early.
@@ -97,7 +101,16 @@ func parseProxyHeader(b []byte) (proxyHeader, error) {
 	if h.Command != proxyproto.PROXY || client.Addr().IsUnspecified() {
 		return proxyHeader{}, nil
 	}
-	return proxyHeader{client: client, local: local}, nil
+	return proxyHeader{client: client, local: local, tls: hasTLSFlag(h)}, nil
+}
+
+// hasTLSFlag reports whether a version 2 header has PP2_CLIENT_SSL set.
+func hasTLSFlag(h *proxyproto.Header) bool {
+	const clientSSL = 0x01
+	tlvs, _ := h.TLVs() // malformed TLVs count as absent
+	return slices.ContainsFunc(tlvs, func(t proxyproto.TLV) bool {
+		return t.Type == proxyproto.PP2_TYPE_SSL && len(t.Value) > 0 && t.Value[0]&clientSSL != 0
+	})
 }
 
 // appendProxyHeader appends the header of that version, 1 or 2, by which a member learns who the client is, and to which

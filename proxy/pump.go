@@ -282,7 +282,8 @@ func (x *exchange) requestTrailers(yield func(*h1.Field) bool) {
 	options := connectionOptions(&x.req.Section)
 	list := x.f.trailers()
 	for i := range list {
-		if f := &list[i]; passesInTrailers(f) && !names(options, f.Name) && !x.setsInRequest(f.Name) && !yield(f) {
+		if f := &list[i]; passesInTrailers(f) && !names(options, f.Name) && !x.setsInRequest(f.Name) &&
+			!x.site.namesClient(f.Name) && !yield(f) {
 			return
 		}
 	}

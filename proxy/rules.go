@@ -67,6 +67,8 @@ type Listener struct {
 	Name string // as in its ServerConfig
 	Port uint16 // that routes name; 0: it has none
 	TLS  bool
+	// BehindTLS declares that TLS ends in front of the listener, so its requests count as https.
+	BehindTLS bool
 	// ToHTTPS sends clients that came by http to https: but for our own pages, challenges of ACME, and routes that name the port.
 	ToHTTPS bool
 	// ClientCAs are the authorities whose certificates count where a route demands one. nil: none do.
@@ -85,7 +87,7 @@ type listener struct {
 func newListeners(s *Site) (list []listener) {
 	for _, l := range s.Listeners {
 		response, _ := newEdits(l.ResponseFields, true)
-		if l.ToHTTPS || l.ClientCAs != nil || len(response) > 0 || s.Routes != nil && s.Routes.byPort[l.Port] != nil {
+		if l.ToHTTPS || l.BehindTLS || l.ClientCAs != nil || len(response) > 0 || s.Routes != nil && s.Routes.byPort[l.Port] != nil {
 			list = append(list, listener{l, response})
 		}
 	}

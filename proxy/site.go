@@ -34,6 +34,9 @@ type Site struct {
 	HTTPSPort uint16     // at which clients are sent to https. 0: 443
 
 	Trusted []netip.Prefix // proxies that are believed about their clients
+	// ClientHeader names the header in which trusted proxies send the client's address, such as
+	// CF-Connecting-IP. If a request has it, it replaces X-Forwarded-For.
+	ClientHeader string
 	// ClientIP has members told in the field Client-IP, too, who the client is: the address that is the client's in chains and
 	// logs. What came in that field is replaced, also of a trusted proxy; over a hop it passes.
 	ClientIP bool
@@ -112,6 +115,7 @@ func DefaultProtocols() []string { return []string{"websocket"} }
 
 func newSite(s *Site) *site {
 	st := &site{Site: *s, listeners: newListeners(s)}
+	st.ClientHeader = strings.ToLower(s.ClientHeader)
 	st.Tries = cmp.Or(s.Tries, DefaultTries)
 	st.Connect = cmp.Or(s.Connect, DefaultConnect)
 	st.ResponseHead = cmp.Or(s.ResponseHead, DefaultResponseHead)

@@ -32,9 +32,10 @@ func (x *exchange) afterOthers() {
 // waits is how an exchange waits for its member: with time-outs, and such that it can be woken by those who find out
 // meanwhile that waiting is in vain.
 type waits struct {
-	unwatch func() // ends the watch of the client; nil: there is none
-	mayRing bool   // somebody else may ring the alarm
-	gone    atomic.Bool
+	unwatch   func() // ends the watch of the client; nil: there is none
+	mayRing   bool   // somebody else may ring the alarm
+	gone      atomic.Bool
+	clientEOF atomic.Bool // the client may only have half-closed, and still be reading
 
 	total  time.Time // when all must be over; zero: no limit
 	since  time.Time // from when the time-out of the present phase counts
@@ -177,7 +178,12 @@ func (x *exchange) lookAround(m *pool.Conn) (now time.Time, err error) {
 	}
 	now = x.tick()
 	if x.wait.gone.Load() {
-		return now, because(clientGone, nil)
+		// While the response flows, a failing write will show whether the client is really gone.
+		flowsUntil := x.wait.since.Add(halfClosed)
+		if x.status == 0 || !x.wait.clientEOF.Load() || !now.Before(flowsUntil) {
+			return now, because(clientGone, nil)
+		}
+		x.wait.lookAt = flowsUntil
 	}
 	if x.at.waiting && x.hedge.won() {
 		return now, errOvertaken

@@ -18,10 +18,20 @@ func (l Listen) Port() uint16 {
 
 func (l listener) speaksTLS() bool { return l.section.Has("certificates") }
 
+// mayServeHTTPS reports whether requests can count as https without a trusted proxy's header.
+func (l listener) mayServeHTTPS() bool {
+	return l.speaksTLS() || l.conf.BehindTLS || len(l.conf.ProxyProtocol) > 0
+}
+
 // readFront reads what a listener asks of clients, and does to their requests.
 func (p *parser) readFront(s *section, l *Listen) {
 	l.ToHTTPS = s.Word("redirect", "", "https") != ""
 	l.ResponseFields = p.readFields(s, "response_headers")
+	l.BehindTLS = s.Flag("behind_tls")
+	if l.BehindTLS && l.ToHTTPS {
+		p.Odd(s.LineOf("redirect"), "listen.redirect has no effect with behind_tls, because "+
+			"requests count as https: move it to the listener for plain HTTP")
+	}
 	l.MinTLS = p.readMinTLS(s)
 	if file, ok := s.Text("client_ca", `"/etc/backhand/clients.pem"`); ok {
 		l.ClientCA, l.ClientCAs = file, p.readClientCAs(s, file)

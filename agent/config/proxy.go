@@ -15,6 +15,7 @@ import (
 // packages proxy and h1.
 type Proxy struct {
 	TrustedProxies []netip.Prefix // whose X-Forwarded-* and Forwarded are passed on. Default: nobody's
+	ClientHeader   string         // in which trusted proxies send the client's address; "": X-Forwarded-For
 	ClientIP       bool           // members are told who the client is in the field Client-IP, too (mod_athena's client-ip)
 	Via            bool           // web servers are sent our Via, too, upon which many do not compress
 	Tries          int            // members that one request is offered to at most
@@ -44,6 +45,7 @@ func (p *parser) readProxy(s *section) {
 	const day = 24 * time.Hour
 	x := &p.cfg.Proxy
 	x.TrustedProxies = p.prefixes(s, "trusted_proxies")
+	x.ClientHeader = p.readClientHeader(s)
 	x.ClientIP = s.Flag("client_ip")
 	x.Via = s.Flag("via")
 	x.Tries = s.Integer("tries", proxy.DefaultTries, 1, 16)
@@ -74,9 +76,26 @@ func (x *Proxy) Site() *proxy.Site {
 		Trusted: x.TrustedProxies, ClientIP: x.ClientIP, Via: x.Via, Tries: x.Tries, Protocols: x.Upgrade,
 		Connect: x.Connect, ResponseHead: x.ResponseHead, ResponseIdle: x.ResponseIdle, Total: x.Total, TunnelIdle: x.TunnelIdle,
 		ClientHead: x.ClientHead, ClientIdle: x.ClientIdle, KeepAlive: x.Idle,
-		MaxStreams: x.MaxStreams,
-		MaxBody:    x.MaxBody, Limits: &h1.Limits{Head: x.MaxHead, Fields: x.MaxFields, Line: x.MaxLine},
+		MaxStreams: x.MaxStreams, ClientHeader: x.ClientHeader,
+		MaxBody: x.MaxBody, Limits: &h1.Limits{Head: x.MaxHead, Fields: x.MaxFields, Line: x.MaxLine},
 	}
+}
+
+func (p *parser) readClientHeader(s *section) string {
+	const key, example = "real_ip_header", `"CF-Connecting-IP"`
+	name, ok := s.Text(key, example)
+	name = strings.TrimSpace(name)
+	usable := []h1.ID{h1.Unknown, h1.XForwardedFor, h1.XForwardedOther}
+	switch {
+	case !ok:
+	case name == "" || !onlyOf(name, "-") || !slices.Contains(usable, h1.IDOf(name)):
+		p.Wrong(s.LineOf(key), "%s is %q: write the name of a header that holds only addresses, "+
+			"such as %s", s.Full(key), name, example)
+	case !s.Has("trusted_proxies"):
+		p.Odd(s.LineOf(key), "%s is accepted only from trusted proxies: add their networks to "+
+			"proxy.trusted_proxies", s.Full(key))
+	}
+	return name
 }
 
 // readUpgrade reads the protocols that a connection may be upgraded to. An empty list is not nil.

@@ -165,7 +165,7 @@ func (p *parser) checkPorts(s *section) {
 
 // wantsHTTPS warns of a key that is of no use if nobody can come by https.
 func (p *parser) wantsHTTPS(s *section, key string) {
-	if s.Has(key) && len(p.cfg.Proxy.TrustedProxies) == 0 && !slices.ContainsFunc(p.listens, listener.speaksTLS) {
+	if s.Has(key) && len(p.cfg.Proxy.TrustedProxies) == 0 && !slices.ContainsFunc(p.listens, listener.mayServeHTTPS) {
 		p.Odd(s.LineOf(key), "%s lets only those pass who come by https, and nobody can: add a [[listen]] with certificates, or name the proxy "+
 			"that ends TLS in proxy.trusted_proxies", s.Full(key))
 	}

@@ -94,6 +94,7 @@ var meanings = []struct{ what, text, want string }{
 	{"the Host of checks", frontend(`option httpchk GET /up HTTP/1.1\r\nHost:\ a.test` + "\nserver t 10.0.0.2:80 check"), `check = "/up"...check_host = "a.test"`},
 	{"files stay with a web server at a free port", server("root /www; location /a/ { proxy_pass http://127.0.0.1:8080; }"), `web server to http://127.0.0.1:8081...farm = "local"...LEFT TO THE WEB SERVER...root /www`},
 	{"without one its work is lost", proxied("gzip on;"), "NOT CONVERTED...gzip on"},
+	{"a CDN's client header", server("set_real_ip_from 10.1.0.0/16; real_ip_header CF-Connecting-IP; return 204;"), `real_ip_header = "CF-Connecting-IP"...10.1.0.0/16`},
 	{"a Unix socket", server("location / { proxy_pass http://unix:/run/a.sock:/; }"), `url = "unix:/run/a.sock"`},
 	{"the scheme of the client", server("return 301 $scheme://www.test$request_uri;"), `redirect = "{scheme}://www.test{uri}"`},
 	{"rates", "limit_req_zone $binary_remote_addr zone=z:1m rate=30r/m;\n" + proxied("limit_req zone=z burst=5;"), `rate = "30/m"...burst = 6`},

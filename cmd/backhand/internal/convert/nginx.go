@@ -126,8 +126,12 @@ func (n nginx) settings(s scope) {
 			n.the("[proxy]").set(k[1], duration(d.arg(0), time.Second), d)
 		}
 	}
-	if s.last("real_ip_header").is("*/x-forwarded-for") {
+	if header := s.last("real_ip_header"); !header.is("*/proxy_protocol") {
 		for _, d := range s.inner("set_real_ip_from") {
+			if !header.is("*/x-forwarded-for") {
+				name := cmp.Or(header.arg(0), "X-Real-IP") // nginx's default
+				n.the("[proxy]").set("real_ip_header", quote(name), cmp.Or(header, d))
+			}
 			n.the("[proxy]").include("trusted_proxies", quote(d.arg(0)), d)
 		}
 	}

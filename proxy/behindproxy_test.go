@@ -1,0 +1,89 @@
+package proxy
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestClientBehindAnotherProxy(t *testing.T) {
+	const cdn, client = "198.51.100.1", "203.0.113.9"
+	const behindTLS, proxied = "10.0.0.1:81", "10.0.0.1:82"
+	sslTLV := func(flags byte) string {
+		return proxyV2(0x21, 0x11, proxyAddrs4, []byte{0x20, 0, 5, flags, 0, 0, 0, 1})
+	}
+	spoofed := "X-Forwarded-For: 10.9.9.9\r\nCF-Connecting-IP: " + client
+	for _, tc := range []struct{ name, from, to, preamble, header, want string }{
+		{"wss", cdn, frontAddr, "", "X-Forwarded-Proto: WSS", "[https] [" + cdn + "] []"},
+		{"untrusted wss", clientAddr, frontAddr, "", "X-Forwarded-Proto: wss", "[http] [192.0.2.7] []"},
+		{"behind_tls", clientAddr, behindTLS, "", "X-Forwarded-Proto: http", "[https] [192.0.2.7] []"},
+		{"PROXY with TLS", cdn, proxied, sslTLV(1), "A: b", "[https] [192.0.2.7] []"},
+		{"PROXY without TLS", cdn, proxied, sslTLV(0), "A: b", "[http] [192.0.2.7] []"},
+		{"client header", cdn, frontAddr, "", spoofed, "[http] [203.0.113.9, 198.51.100.1] [203.0.113.9]"},
+		{"untrusted client header", clientAddr, frontAddr, "", spoofed, "[http] [192.0.2.7] []"},
+	} {
+		inLab(t, func(t *testing.T, l *lab) {
+			l.serve(ownAddr, http.HandlerFunc(echo))
+			s := l.toWeb()
+			s.Trusted, s.ClientHeader = []netip.Prefix{netip.MustParsePrefix(cdn + "/32")}, "CF-Connecting-IP"
+			s.Listeners = []Listener{{Name: "tls", BehindTLS: true}}
+			h := l.frontAndMember(s, Reach{})
+			l.listen(behindTLS, h, ServerConfig{Name: "tls"})
+			l.listen(proxied, h, ServerConfig{ProxyFrom: netip.Addr.IsValid})
+			c := l.conn(tc.from, tc.to)
+			write(t, c, tc.preamble+"GET / HTTP/1.1\r\nHost: x\r\n"+tc.header+"\r\n\r\n")
+			seen := l.read(c, "GET").body
+			got := fmt.Sprint(field(seen, "X-Forwarded-Proto"), field(seen, "X-Forwarded-For"),
+				field(seen, "Cf-Connecting-Ip"))
+			if got != tc.want {
+				t.Errorf("%s: got %s, want %s", tc.name, got, tc.want)
+			}
+		})
+	}
+}
+
+func TestStatusPageChecksClientHeader(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		proxies := []netip.Prefix{netip.MustParsePrefix(clientAddr + "/32")}
+		l.agent("front", frontAddr, &Site{
+			StatusPath: "/backhand/", Status: named("page"), StatusAllow: proxies,
+			Trusted: proxies, ClientHeader: "X-Client",
+		})
+		direct, outside := l.get("/backhand/"), l.get("/backhand/", "X-Client: 203.0.113.9")
+		if direct.StatusCode != 200 || outside.StatusCode != 403 {
+			t.Errorf("the proxy gets %d, its client %d", direct.StatusCode, outside.StatusCode)
+		}
+	})
+}
+
+func TestDisconnectCancelsLastRequest(t *testing.T) {
+	for _, version := range []string{"HTTP/1.0", "HTTP/1.1\r\nConnection: close"} {
+		for _, path := range []string{"/slow", "/events"} {
+			inLab(t, func(t *testing.T, l *lab) {
+				cancelled := make(chan struct{})
+				l.serve(ownAddr, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					if strings.HasPrefix(r.URL.Path, "/events") {
+						w.(http.Flusher).Flush()
+					}
+					<-r.Context().Done()
+					close(cancelled)
+				}))
+				l.frontAndMember(l.toWeb(), Reach{})
+				c := l.conn(clientAddr, frontAddr)
+				write(t, c, "GET "+path+" "+version+"\r\nHost: x\r\n\r\n")
+				go func() { _, _ = io.Copy(io.Discard, c) }()
+				time.Sleep(time.Second)
+				_ = c.Close()
+				select {
+				case <-cancelled:
+				case <-time.After(3 * halfClosed):
+					t.Errorf("%s %q is still running", path, version)
+				}
+			})
+		}
+	}
+}
