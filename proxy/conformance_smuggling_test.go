@@ -88,7 +88,7 @@ var refusals = []verdict{
 	{"9112-3.2 a fragment in the target", 400, "GET /a#b HTTP/1.1↵Host: a↵↵"},
 	{"9112-3.2 a NUL in the target", 400, "GET /\x00 HTTP/1.1↵Host: a↵↵"},
 	{"9112-3.2 a control character in the target", 400, "GET /\x01 HTTP/1.1↵Host: a↵↵"},
-	{"9112-3.2 octets outside ASCII in the target", 400, "GET /é HTTP/1.1↵Host: a↵↵"},
+	{"9112-3.2 invalid UTF-8 in the path", 400, "GET /\xe9 HTTP/1.1↵Host: a↵↵"},
 	{"9112-3.2 a path without its slash", 400, "GET index.html HTTP/1.1↵Host: a↵↵"},
 	{"9112-3.2 no Host", 400, "GET / HTTP/1.1↵↵"},
 	{"9112-3.2 no Host beside absolute form", 400, "GET http://a/ HTTP/1.1↵↵"},

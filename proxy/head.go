@@ -1,6 +1,8 @@
 package proxy
 
 import (
+	"bytes"
+	"slices"
 	"strconv"
 
 	"backhand/proxy/h1"
@@ -94,8 +96,8 @@ func (x *exchange) appendConnection(b []byte, at *attempt) []byte {
 		b = strconv.AppendInt(b, int64(req.MaxForwards)-1, 10)
 		b = append(b, "\r\n"...)
 	}
-	if req.ExpectContinue && !x.body.whole() {
-		b = append(b, "Expect: 100-continue\r\n"...)
+	if req.Has(h1.Expect) {
+		b = x.appendExpect(b)
 	}
 	if !at.dest.H2C { // in HTTP/2 there is no Upgrade (RFC 9113, section 8.6)
 		at.upgrade = x.upgrade()
@@ -116,6 +118,30 @@ func (x *exchange) appendConnection(b []byte, at *attempt) []byte {
 		b = h1.AppendContentLength(b, 0)
 	}
 	return h1.AppendEnd(b)
+}
+
+// appendExpect forwards "Expect: 100-continue" as the client spelled it, unless the agent has read
+// the body already and no signature covers the header.
+func (x *exchange) appendExpect(b []byte) []byte {
+	req := &x.req
+	pending := req.ExpectContinue && !x.body.whole()
+	if !pending && !(x.body.none && req.Minor > 0) && !signsExpect(req) {
+		return b
+	}
+	for i := range req.Fields {
+		if f := &req.Fields[i]; f.ID == h1.Expect && equalFold(f.Value, "100-continue") {
+			return f.Append(b)
+		}
+	}
+	return b
+}
+
+// signsExpect reports whether the request appears to list Expect among its signed headers, as AWS
+// signatures and HTTP message signatures (RFC 9421) can.
+func signsExpect(req *h1.Request) bool {
+	input, _ := req.Lookup("Signature-Input")
+	return slices.ContainsFunc([][]byte{req.Value(h1.Authorization), req.Query, input},
+		func(list []byte) bool { return bytes.Contains(list, []byte("expect")) })
 }
 
 // measureBody turns a body in chunks that is all here into one of known length: WSGI, FastCGI and CGI know no others, and many

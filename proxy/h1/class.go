@@ -26,7 +26,7 @@ func classes() (t [256]uint8) {
 			}
 		}
 		add(alnum || anyOf(c, "!#$%&'*+-.^_`|~"), isToken)
-		add(visible && c != '#', isTarget)
+		add(visible && c != '#' || c >= 0x80, isTarget)
 		add(alnum || anyOf(c, "-._~!$&'()*+,;="), isHost)
 		add('0' <= c && c <= '9' || 'a' <= c|0x20 && c|0x20 <= 'f', isHex)
 		add(visible || c >= 0x80 || c == ' ' || c == '\t', isText)

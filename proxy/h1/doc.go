@@ -32,7 +32,8 @@
 //   - Up to four empty lines before a first line are skipped.
 //   - Minor versions above 1 are read as 1.1 (RFC 9110, section 2.5); other majors are 505.
 //   - A target is made of 0x21 to 0x7E without '#'. Browsers send some of these that RFC 3986 wants encoded, such as
-//     '|' and '['; octets above 0x7E they encode, and so we refuse those. A '%' in a path must begin a valid encoding.
+//     '|' and '['. A '%' in a path must begin a valid encoding. A query may also contain any
+//     octet from 0x80 up, and a path any valid UTF-8 except white space and control characters.
 //   - Host must not be empty, nor percent-encoded, nor longer than 255 bytes, with a port from 1 to 65535 or none. In
 //     absolute form the target's authority stands and Host is ignored (section 3.2.2), but must be there and valid.
 //   - Content-Length may come once in a request, and not with Transfer-Encoding, as section 6.3 suggests. In a response equal

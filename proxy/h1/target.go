@@ -1,6 +1,10 @@
 package h1
 
-import "bytes"
+import (
+	"bytes"
+	"unicode"
+	"unicode/utf8"
+)
 
 // Form is the form of a request's target (RFC 9112, section 3.2).
 type Form uint8
@@ -55,6 +59,12 @@ func (r *Request) readPath(b []byte) verdict {
 	i := 0
 	for ; i < len(b) && b[i] != '?'; i++ {
 		switch {
+		case b[i] >= utf8.RuneSelf:
+			c, size := utf8.DecodeRune(b[i:])
+			if size == 1 || mayBeTrimmed(c) {
+				return badTarget
+			}
+			i += size - 1
 		case class[b[i]]&isTarget == 0:
 			return badTarget
 		case b[i] == '%' && (i+2 >= len(b) || class[b[i+1]]&class[b[i+2]]&isHex == 0):
@@ -67,6 +77,10 @@ func (r *Request) readPath(b []byte) verdict {
 	}
 	return fine
 }
+
+// mayBeTrimmed reports whether some servers strip the character from a path. With it, a request
+// could miss the access rules for /admin here and still reach /admin there.
+func mayBeTrimmed(c rune) bool { return unicode.IsSpace(c) || unicode.IsControl(c) || c == '\ufeff' }
 
 // readAbsoluteForm reads the form that clients use towards proxies, and which every recipient must accept.
 func (r *Request) readAbsoluteForm() verdict {
