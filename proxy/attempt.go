@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"net/netip"
 	"net/url"
 	"strings"
@@ -147,9 +148,11 @@ func (at *attempt) converse() error {
 			return err
 		}
 		if err = at.talk(); err == nil {
+			at.m.RecordResponse(at.asked, applyKeepAlive(x.res))
 			return nil
 		}
 		if err == socket.ErrNotQuiet {
+			at.m.RecordClose(at.asked)
 			at.drop()
 			at.waiting, at.asked = false, time.Time{}
 			tries--
@@ -157,6 +160,9 @@ func (at *attempt) converse() error {
 		}
 		at.waiting = at.waiting && !x.body.streaming() // for the member, and not for the client
 		x.body.stop()
+		if _, ours := errors.AsType[*problem](err); !ours && connectionLost(err) && !at.m.Buffered() {
+			at.m.RecordClose(at.asked)
+		}
 		if at.dest.H2C && socket.TimedOut(err) {
 			at.stream().conn.retire() // it is not sure that there is anybody
 		}
@@ -200,9 +206,10 @@ func (at *attempt) connect(p *pool.Pool, tries int) error {
 			return nil
 		}
 	}
+	var idle *pool.Conn
 	if at.reach.ProxyProtocol == 0 && !fresh && busy == nil {
-		if m := p.Take(x.now, name); m != nil {
-			at.m, at.asked = m, x.now
+		if idle = p.Take(x.now, name); idle != nil && (x.mayRepeat() || idle.SafeWithoutRetry(x.now)) {
+			at.m, at.asked = idle, x.now
 			return nil
 		}
 	}
@@ -215,6 +222,7 @@ func (at *attempt) connect(p *pool.Pool, tries int) error {
 	x.wait.alarm.expect(nil, cancel)
 	x.watchClient()
 	w := pool.Want{Header: at.proxyHeader(tries), Name: strings.Clone(name), Upload: !x.body.whole() && !x.isGRPC()}
+	w.NoRetry, w.Taken = !x.mayRepeat(), idle
 	var m *pool.Conn
 	var err error
 	if busy != nil {
@@ -224,7 +232,7 @@ func (at *attempt) connect(p *pool.Pool, tries int) error {
 		m, err = p.Open(ctx, w, at.dialled)
 	}
 	if at.waitsOn(err) {
-		w.Patience = x.responseHead()
+		w.Patience, w.Taken = x.responseHead(), nil
 		m, err = p.Open(ctx, w, at.dialled)
 	}
 	x.wait.alarm.expect(nil, nil)

@@ -26,7 +26,8 @@ type Pool struct {
 	reached    atomic.Int64 // when a connection was made, see node.Nanos
 	unanswered atomic.Int32 // dials in a row since then to which no answer came in time
 	secured    atomic.Int64 // when a handshake of TLS went well
-	streams    Streams      // nil: the member speaks HTTP/1
+	history    keepAliveHistory
+	streams    Streams // nil: the member speaks HTTP/1
 
 	mu        sync.Mutex // held for a few instructions only; connections are closed without it
 	conns     int        // idle ones included, and those that are being made
@@ -45,6 +46,11 @@ type Want struct {
 	Patience time.Duration
 
 	Upload bool // the request may have more of a body than is kept, and could not be sent again
+
+	// NoRetry says that the request fails if the member closes a reused connection under it.
+	NoRetry bool
+	// Taken is a connection from Take that is not SafeWithoutRetry. Open verifies or replaces it.
+	Taken *Conn
 }
 
 // fits reports whether a connection that was used before does.
@@ -69,7 +75,7 @@ func (p *Pool) Take(now time.Time, name string) *Conn {
 		return nil
 	}
 	c := p.idle[n]
-	if now.Sub(c.since) > p.settings.Load().Idle {
+	if now.Sub(c.since) > p.idleTimeout() {
 		old := slices.Clone(p.idle[:n+1]) // those before it even more so
 		p.idle = slices.Delete(p.idle, 0, n+1)
 		p.mu.Unlock()
@@ -87,10 +93,17 @@ func (p *Pool) Take(now time.Time, name string) *Conn {
 // blames), or ctx ended.
 //
 // Errors are ctx's own, ErrQueueFull, or a *DialError.
-func (p *Pool) Open(ctx context.Context, w Want, told func(error)) (*Conn, error) {
-	c, err := p.slot(ctx, w)
-	if c != nil || err != nil {
-		return c, err
+func (p *Pool) Open(ctx context.Context, w Want, told func(error)) (c *Conn, err error) {
+	if c = w.Taken; c == nil {
+		if c, err = p.slot(ctx, w); err != nil {
+			return nil, err
+		}
+	}
+	if c != nil {
+		if !w.NoRetry || c.verify(ctx) {
+			return c, nil
+		}
+		c.end() // the new connection takes its slot
 	}
 	s, begun := p.settings.Load(), p.all.Config.Now()
 	c, made, err := p.make(ctx, s, &w)
@@ -152,7 +165,7 @@ func (p *Pool) slot(ctx context.Context, w Want) (*Conn, error) {
 		p.conns++
 		p.mu.Unlock()
 		return nil, nil
-	case n >= 0 && now.Sub(p.idle[n].since) <= s.Idle:
+	case n >= 0 && now.Sub(p.idle[n].since) <= p.idleTimeout():
 		c := p.idle[n]
 		p.idle = slices.Delete(p.idle, n, n+1)
 		p.mu.Unlock()
@@ -244,6 +257,7 @@ func (p *Pool) putBack(c *Conn, now time.Time) {
 	p.mu.Lock()
 	s := p.settings.Load()
 	first := p.queue.Front()
+	c.since = now
 	switch {
 	case p.forgotten, p.conns > s.conns, !s.allow(c), first != nil && !first.Value.(*waiter).fits(c):
 		p.mu.Unlock()
@@ -252,10 +266,9 @@ func (p *Pool) putBack(c *Conn, now time.Time) {
 		p.serve(c)
 		p.mu.Unlock()
 	default:
-		c.since = now
 		p.idle = append(p.idle, c)
 		p.mu.Unlock()
-		p.all.sweepBy(now.Add(s.Idle))
+		p.all.sweepBy(now.Add(p.idleTimeout()))
 	}
 }
 
@@ -289,7 +302,7 @@ func (p *Pool) change(r *Reach, connect time.Duration, from netip.Addr) {
 // expire closes what was idle for too long, and returns when the next connection will have been.
 func (p *Pool) expire(now time.Time) (next time.Time) {
 	p.mu.Lock()
-	limit, n := p.settings.Load().Idle, 0
+	limit, n := p.idleTimeout(), 0
 	for n < len(p.idle) && now.Sub(p.idle[n].since) >= limit {
 		n++
 	}

@@ -1,0 +1,85 @@
+package proxy
+
+import (
+	"bufio"
+	"cmp"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+func TestKeepAliveRaces(t *testing.T) {
+	const ms, requests = time.Millisecond, 60
+	for _, tc := range []struct {
+		name, method, header string
+		perConn              int           // requests that the server answers on a connection
+		idle                 time.Duration // its idle timeout
+		closing              time.Duration // for how long it ignores requests before it closes
+		gap                  time.Duration // between requests
+		maxLost, maxDials    int
+	}{
+		{name: "keep-alive works", maxDials: 1},
+		{name: "keep-alive works at a lower rate", gap: 50 * ms, maxDials: 1},
+		{name: "no keep-alive", perConn: 1, closing: 50 * ms, maxDials: requests},
+		{name: "no keep-alive for some time", perConn: 1, closing: 120 * ms, gap: 100 * ms, maxDials: requests},
+		{name: "late close", perConn: 1, closing: 500 * ms, maxLost: 1, maxDials: requests},
+		{name: "request limit", perConn: 5, closing: 50 * ms, maxLost: 1, maxDials: requests / 4},
+		{name: "idle timeout", idle: 2 * time.Second, closing: 50 * ms, gap: 2010 * ms, maxDials: requests},
+		{name: "short idle timeout", idle: 200 * ms, closing: 50 * ms, gap: 210 * ms, maxDials: requests},
+		{
+			name: "announced timeout", method: "GET", header: "Keep-Alive: max=9, timeout=1\r\n",
+			idle: time.Second, closing: 50 * ms, gap: 1010 * ms, maxDials: requests,
+		},
+		{
+			name: "announced end", method: "GET", header: "Keep-Alive: max=0\r\n",
+			perConn: 1, closing: 50 * ms, maxDials: requests,
+		},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			inLab(t, func(t *testing.T, l *lab) {
+				var served, lost atomic.Int64
+				l.rawMember(ownAddr, func(_ int, c net.Conn, r *bufio.Reader) {
+					for range cmp.Or(tc.perConn, requests) {
+						_ = c.SetReadDeadline(time.Now().Add(cmp.Or(tc.idle, time.Minute)))
+						if _, err := http.ReadRequest(r); err != nil {
+							break
+						}
+						served.Add(1)
+						_, _ = io.WriteString(c, "HTTP/1.1 204 OK\r\n"+tc.header+"\r\n")
+					}
+					_ = c.SetReadDeadline(time.Now().Add(tc.closing))
+					if _, err := http.ReadRequest(r); err == nil {
+						lost.Add(1)
+					}
+				})
+				l.frontAndMember(l.toWeb(), Reach{Conns: 1})
+				for range requests {
+					l.send(request(cmp.Or(tc.method, "POST"), "/"))
+					time.Sleep(tc.gap)
+				}
+				dials := l.net.dialled(ownAddr)
+				if int(lost.Load()) > tc.maxLost || served.Load()+lost.Load() != requests || dials > tc.maxDials {
+					t.Errorf("%d served, %d lost, %d connections", served.Load(), lost.Load(), dials)
+				}
+			})
+		})
+	}
+}
+
+func FuzzKeepAlive(f *testing.F) {
+	f.Add(`max=0, Timeout = "5"`, uint16(5))
+	f.Add("timeout=99999999999,=,timeout", uint16(0))
+	f.Fuzz(func(t *testing.T, value string, seconds uint16) {
+		if timeout, _ := parseKeepAlive(value); timeout < 0 {
+			t.Errorf("%q: timeout %v", value, timeout)
+		}
+		timeout, last := parseKeepAlive(fmt.Sprintf("%s, timeout=%d", value, seconds))
+		if timeout != time.Duration(seconds)*time.Second || seconds == 0 && !last {
+			t.Errorf("%q with timeout=%d: %v, %v", value, seconds, timeout, last)
+		}
+	})
+}
