@@ -154,7 +154,7 @@ func TestSilentClients(t *testing.T) {
 				t.Fatalf("%s: %v after %v", tc.what, err, time.Since(start))
 			}
 			_, _ = io.Copy(io.Discard, res.Body)
-			if _, err := r.ReadByte(); err != io.EOF || time.Since(start) > tc.took+linger+time.Second {
+			if _, err := r.ReadByte(); err != io.EOF || time.Since(start) > tc.took+lingerIdle+time.Second {
 				t.Errorf("%s: the connection is closed with %v after %v", tc.what, err, time.Since(start))
 			}
 			o, live := l.outcome(), l.liveOf("web", "p")

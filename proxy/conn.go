@@ -287,19 +287,19 @@ func (f *h1Front) end() {
 	if !f.x.body.none {
 		c.ForgetDeadline() // setBodyDeadline has changed it
 	}
-	rest := unwanted{left: lingerMost}
+	var timer lingerTimer
 	switch {
 	case f.answer.broken:
 		c.last = true
 	case c.t.upgraded.Load():
 	case !f.body.done():
-		skipped := f.skipBody(&rest)
+		skipped := f.skipBody(&timer)
 		if !skipped {
 			c.last = true
-			f.linger(&rest)
+			f.linger(&timer)
 		}
 	case c.last && (c.Buffered() || f.refused):
-		f.linger(&rest)
+		f.linger(&timer)
 	}
 	f.head.Release()
 	f.out.Release()
@@ -307,61 +307,56 @@ func (f *h1Front) end() {
 	f.head, f.out, f.c, f.x = nil, nil, nil, nil
 }
 
-// unwanted is what a client may still send of a body of which nobody wants the rest.
-type unwanted struct {
-	until time.Time // zero: its time has not begun
-	left  int       // bytes
-}
-
-// The time that it takes, and how many bytes.
+// After an early response, the rest of the request body is read and discarded, because many clients
+// read nothing until they have sent it all. The times are the defaults of nginx.
 const (
-	linger     = 5 * time.Second
-	lingerMost = 16 << 20
+	lingerIdle  = 5 * time.Second  // between two reads
+	lingerTotal = 30 * time.Second // in total
+	maxSkip     = 16 << 20         // bytes; after a longer rest, an HTTP/1 connection is not reused
 )
 
-// by returns when its time ends, which begins now if it has not.
-func (u *unwanted) by() time.Time {
-	if u.until.IsZero() {
-		u.until = time.Now().Add(linger)
+// lingerTimer bounds the time spent on an unwanted request body. It starts on first use.
+type lingerTimer struct{ end time.Time }
+
+// deadline returns the deadline for the next read.
+func (t *lingerTimer) deadline() time.Time {
+	now := time.Now()
+	if t.end.IsZero() {
+		t.end = now.Add(lingerTotal)
 	}
-	return u.until
+	return now.Add(min(lingerIdle, t.end.Sub(now)))
 }
 
-// skipBody reads the rest of the request's body. It returns false if that takes too long, is too much, or goes wrong.
-func (f *h1Front) skipBody(rest *unwanted) bool {
-	if f.c.last || f.body.framing == h1.FramingLength && f.body.left > int64(rest.left) {
+// skipBody discards the rest of the request body and reports whether it reached the end.
+func (f *h1Front) skipBody(timer *lingerTimer) bool {
+	if f.c.last || f.body.framing == h1.FramingLength && f.body.left > maxSkip {
 		return false
 	}
 	b := socket.NewBuffer(bulk)
 	defer b.Release()
-	f.setBodyDeadline(rest.by())
-	for rest.left > 0 {
+	defer f.c.ForgetDeadline()
+	for skipped := 0; skipped < maxSkip; {
+		f.setBodyDeadline(timer.deadline())
 		n, err := f.readBody(b.Space())
-		rest.left -= n
+		if socket.TimedOut(err) {
+			timer.end = time.Now()
+		}
 		if err != nil {
-			f.c.ForgetDeadline()
 			return err == io.EOF
 		}
+		skipped += n
 	}
 	return false
 }
 
-// linger reads what the client still sends, for a while, after all that it gets was sent. Closed at once, with bytes
-// unread, the connection would be reset, and the client might never see the response.
-func (f *h1Front) linger(rest *unwanted) {
+// linger half-closes the connection and discards further input. Closing with unread data would
+// reset the connection, and the client might never see the response.
+func (f *h1Front) linger(timer *lingerTimer) {
 	c := f.c
-	if socket.HalfClose(c.Conn()) != nil {
-		return
-	}
-	if err := c.Conn().SetReadDeadline(rest.by()); err != nil {
-		return
-	}
-	for rest.left > 0 {
-		rest.left -= len(c.Data())
+	c.Least = 16 << 10
+	for err := socket.HalfClose(c.Conn()); err == nil; err = c.Fill() {
 		c.Discard()
-		if c.Fill() != nil {
-			return
-		}
+		f.setBodyDeadline(timer.deadline())
 	}
 }
 

@@ -131,20 +131,23 @@ func (f *h2Front) finish(trailers []h1.Field) error {
 	return f.sent(f.stream.Finish(trailers))
 }
 
-// giveUpBody is called before the last of the response is written. A stream whose request has succeeded without all of its body might
-// be reset at once (RFC 9113, section 8.1). But curl 7 wants to send the rest then, and reads nothing behind the response: so it gets the
-// window for that now, within the bounds of HTTP/1.
+// discardWindow is the flow control window for the rest of an unwanted request body.
+const discardWindow = 1 << 30
+
+// giveUpBody is called before the end of the response is written. RFC 9113, section 8.1, allows a
+// reset if the request body is incomplete then, but Java 17 and curl 7 hang unless they can send
+// all of it. curl reads no frame after the response, so the whole window is granted now.
 func (f *h2Front) giveUpBody() {
-	if x := f.x; !x.body.none && !f.unwanted && x.status/100 == 2 && !x.isGRPC() {
-		f.unwanted = f.stream.Discard(lingerMost)
+	if x := f.x; !x.body.none && !f.unwanted && x.reason != clientSlow && !x.isGRPC() {
+		f.unwanted = f.stream.Discard(discardWindow)
 	}
 }
 
-// skipBody waits a while for the end of a body that is not wanted.
+// skipBody waits for the end of an unwanted request body.
 func (f *h2Front) skipBody() {
-	if f.unwanted {
-		f.stream.SetReadDeadline(time.Now().Add(linger))
-		_, _ = f.stream.Read(nil)
+	var timer lingerTimer
+	for more := f.unwanted; more; {
+		more = f.stream.AwaitDiscarded(timer.deadline())
 	}
 }
 

@@ -93,8 +93,8 @@ func TestIdleHTTP2HasOneGoroutineAndEndsAtOnceOnShutdown(t *testing.T) {
 	})
 }
 
-func TestHTTP2BodyMayGoOnForAWhileAfterSuccess(t *testing.T) {
-	for path, want := range map[string]time.Duration{"/status/": linger, "/no-route": 0} {
+func TestHTTP2BodyMayGoOnForAWhileAfterResponse(t *testing.T) {
+	for path, want := range map[string]time.Duration{"/status/": lingerIdle, "/no-route": lingerIdle} {
 		inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
 			st.asPage(func(http.ResponseWriter, *http.Request) {})
 			c, begun := st.dial(clientAddr, ""), time.Now()

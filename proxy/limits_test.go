@@ -58,7 +58,7 @@ func TestSlowHeads(t *testing.T) {
 				t.Errorf("%s: %q after %v, want %q after %v", tc.what, got, time.Since(begun), tc.answer, tc.took)
 			}
 			_, _ = io.Copy(io.Discard, c.r)
-			if late := time.Since(begun) - tc.took; late > linger {
+			if late := time.Since(begun) - tc.took; late > lingerIdle {
 				t.Errorf("%s: closed %v after the answer, though it goes on", tc.what, late)
 			}
 			time.Sleep(2 * time.Second) // until drip sees it

@@ -221,8 +221,7 @@ func (p *pump) read(space []byte) []byte {
 //
 // A client that sends nothing of its body for 60 s gets 408, and one that takes nothing of a response for 60 s is cut off; upgraded
 // connections may be silent for an hour. Once the response has begun, and in gRPC from the beginning, the client may pause for as
-// long as the response may: a stream is idle only when nothing moves in either direction. Of a body that nobody wants the rest may
-// take 5 s, and 16 MiB, in all: then the connection is used on, or closed.
+// long as the response may: a stream is idle only when nothing moves in either direction.
 func (p *pump) wait(space []byte, now time.Time) (n int, err error) {
 	for {
 		p.x.f.setBodyDeadline(now.Add(p.x.site.ClientIdle))

@@ -22,16 +22,16 @@ type halfClosable struct{ net.Conn }
 
 func (halfClosable) CloseWrite() error { return nil }
 
-// A body of which nobody wants the rest has one time and one size in all, whether it is read so that the connection can be used on, or
+// A body of which nobody wants the rest has one time in all, whether it is read so that the connection can be used on, or
 // only so that the client can read its answer.
 func TestUnwantedBody(t *testing.T) {
 	for _, tc := range []struct {
-		what string
-		send func(c net.Conn) (sent int) // until the connection is closed
-		took time.Duration
-		most int // bytes
+		what  string
+		send  func(c net.Conn) (sent int) // until the connection is closed
+		took  time.Duration
+		least int // bytes
 	}{
-		{"that pauses", func(c net.Conn) int { return 0 }, linger, 0},
+		{"that pauses", func(c net.Conn) int { return 0 }, lingerIdle, 0},
 		{"that trickles", func(c net.Conn) (sent int) {
 			for ; ; sent++ {
 				time.Sleep(time.Second / 2)
@@ -39,15 +39,16 @@ func TestUnwantedBody(t *testing.T) {
 					return sent
 				}
 			}
-		}, linger, 10},
+		}, lingerTotal, 59},
 		{"that does not end", func(c net.Conn) (sent int) {
 			chunk := "10000\r\n" + strings.Repeat("x", 1<<16) + "\r\n"
 			for ; ; sent += 1 << 16 {
+				time.Sleep(50 * time.Millisecond)
 				if _, err := io.WriteString(c, chunk); err != nil {
 					return sent
 				}
 			}
-		}, 0, lingerMost + 1<<17},
+		}, lingerTotal, 2 * maxSkip},
 	} {
 		t.Run(tc.what, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
@@ -74,8 +75,8 @@ func TestUnwantedBody(t *testing.T) {
 				if took := time.Since(begun); took != tc.took {
 					t.Errorf("it may take %v, want %v", took, tc.took)
 				}
-				if n := <-sent; n > tc.most {
-					t.Errorf("it may have %d bytes, want %d", n, tc.most)
+				if n := <-sent; n < tc.least {
+					t.Errorf("it may have %d bytes, want at least %d", n, tc.least)
 				}
 			})
 		})

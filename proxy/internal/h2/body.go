@@ -178,8 +178,28 @@ func (s *Stream) Discard(n int) bool {
 	if b.unwanted, b.cut = true, s.length-b.came > int64(n); !b.cut {
 		b.window += n
 		s.c.controlNumber(windowFrame, s.id, uint32(n))
+		if missing := n - (connWindow - s.c.owed); missing > 0 {
+			s.c.owed -= missing
+			s.c.controlNumber(windowFrame, 0, uint32(missing))
+		}
 	}
 	return true
+}
+
+// AwaitDiscarded waits for more of a discarded body. It returns false when the body has ended, the
+// stream is lost or the deadline has passed.
+func (s *Stream) AwaitDiscarded(deadline time.Time) bool {
+	s.c.mu.Lock()
+	defer s.c.mu.Unlock()
+	b := &s.body
+	b.readBy.at = deadline
+	for before := b.came; s.err == nil && !b.ended && !b.readBy.passed(); {
+		if b.came > before {
+			return true
+		}
+		s.wait(&b.readBy, time.Time{})
+	}
+	return false
 }
 
 // SetReadDeadline makes a Read that has to wait return os.ErrDeadlineExceeded at that time. With a later one reading goes on.

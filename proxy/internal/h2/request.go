@@ -83,7 +83,7 @@ func (c *Conn) takeBlock(p []byte, lim *Limits) *fault {
 // drop notes that frames may still come for a stream that we have ended, with so many bytes of a body. The client is not to blame.
 func (c *Conn) drop(id uint32, window int) {
 	c.dropped = max(c.dropped, id)
-	c.useful += int64(window / 8)
+	c.useful += int64(min(window, connWindow) / 8)
 }
 
 // open opens the stream whose head was read.
