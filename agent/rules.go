@@ -28,6 +28,7 @@ func frontSite(cfg *config.Config) (*proxy.Site, error) {
 		return nil, fmt.Errorf("routes: %w", err)
 	}
 	site := cfg.Proxy.Site()
+	site.BufferDir = cmp.Or(site.BufferDir, cfg.Node.StateDir)
 	site.Routes, site.Cookie, site.HTTPSPort = table, cfg.Cookie, cfg.HTTPSPort
 	site.StatusPath, site.StatusUsers, site.StatusAllow = cfg.Status.Path, cfg.Status.Users, append([]netip.Prefix{}, cfg.Status.Allow...)
 	for _, l := range cfg.Listen {

@@ -350,7 +350,7 @@ func (at *attempt) end(result node.Result) {
 func (at *attempt) fail(r reason) {
 	result := node.Failed
 	switch r {
-	case clientGone, clientSlow, badBody, bodyTooLong, refusedTooLate:
+	case clientGone, clientSlow, badBody, bodyTooLong, bufferFailed, refusedTooLate:
 		result = node.GaveUp
 	case noResources, queueFull, unknownName:
 		at.unserved = true

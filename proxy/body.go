@@ -7,6 +7,7 @@ import (
 
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/spool"
 )
 
 // keepBody is how much of a request's body is kept, in bytes, so that it can be sent once more.
@@ -20,13 +21,15 @@ const fillFirst = 4 << 10
 // short is read before anything is sent, so that a slow client keeps no member waiting and its own faults come to light
 // first. Of any other the beginning is kept as it passes; that is done by a pump (pump.go), in a goroutine of its own.
 type requestBody struct {
-	x     *exchange
-	none  bool
-	asked bool           // the client was told to go on, or does not wait for that
-	pump  *pump          // what sends it to the member that is asked; nil: nobody does
-	kept  *socket.Buffer // the beginning; nil: nothing
-	read  int64          // what the client has sent of it
-	err   error          // with which it ended; io.EOF if well
+	x         *exchange
+	none      bool
+	asked     bool           // the client was told to go on, or does not wait for that
+	continued bool           // the agent itself sent 100 Continue
+	pump      *pump          // what sends it to the member that is asked; nil: nobody does
+	kept      *socket.Buffer // the beginning, or what follows spooled; nil: nothing
+	spooled   *spool.File    // the beginning of a buffered body; may be nil
+	read      int64          // what the client has sent of it
+	err       error          // with which it ended; io.EOF if well
 }
 
 func (b *requestBody) begin(x *exchange) {
@@ -35,22 +38,39 @@ func (b *requestBody) begin(x *exchange) {
 	b.asked = !x.req.ExpectContinue || x.f.hasReadAhead()
 }
 
-func (b *requestBody) release() { b.kept.Release() }
+func (b *requestBody) release() {
+	b.kept.Release()
+	b.spooled.Close()
+}
 
 // fill reads a body that is announced to be short. If the client wants to be asked for it (Expect: 100-continue), it is
 // asked when a member does.
 func (b *requestBody) fill() error {
 	x := b.x
 	switch {
-	case b.none || !b.asked:
+	case b.none:
+		return nil
+	case x.buffers(BufferRequest) && x.req.Length <= x.site.BufferMax && !isStream(&x.req.Section):
+		return b.readAll()
+	case !b.asked:
 		return nil
 	case x.req.Framing == h1.FramingChunked:
-		return b.fillAtHand()
+		return b.awaitShortBody()
 	case x.req.Length > keepBody:
 		return nil
 	}
-	want := int(x.req.Length)
-	b.kept = socket.NewBuffer(min(want, fillFirst))
+	if b.readIntoMemory(int(x.req.Length)); b.err == nil {
+		b.err = io.EOF
+	}
+	return b.fault()
+}
+
+// readIntoMemory reads until b.kept holds want bytes or b.err is set.
+func (b *requestBody) readIntoMemory(want int) {
+	x := b.x
+	if b.kept == nil {
+		b.kept = socket.NewBuffer(min(want, fillFirst))
+	}
 	var renewed time.Time
 	for b.err == nil && b.kept.Len() < want {
 		if len(b.kept.Space()) == 0 {
@@ -66,10 +86,6 @@ func (b *requestBody) fill() error {
 		b.took(n, err)
 	}
 	x.tick()
-	if b.err == nil {
-		b.err = io.EOF
-	}
-	return b.fault()
 }
 
 // bodyBy returns when the next part of a body must have come: the request's own end holds here, too.
@@ -81,19 +97,27 @@ func (x *exchange) bodyBy(now time.Time) time.Time {
 	return by
 }
 
-// atHand is how long a body of unknown length may take to count as one that came with its head. Most that are short do, in the next
-// segment or frame.
-const atHand = 2 * time.Millisecond
+// How long the agent waits for the end of a body of unknown length before it streams the body.
+const (
+	// shortBodyWait covers a round trip and a delayed ACK. It also delays the start of a duplex
+	// stream that isDuplex does not recognise.
+	shortBodyWait = 300 * time.Millisecond
+	// hopBodyWait applies after a hop, where the front has waited already.
+	hopBodyWait = 2 * time.Millisecond
+)
 
-// fillAtHand reads what has come of a chunked body already: if it is malformed, no member sees anything of the request,
-// and if that is all, it can be sent again, and has a length. Who speaks gRPC, or is to switch protocols, is not waited for: it
-// may be its turn only when the member has answered.
-func (b *requestBody) fillAtHand() error {
+// awaitShortBody reads the beginning of a body of unknown length. If the body ends in time, it can
+// be retried and is sent with Content-Length. If it is malformed, no member sees the request.
+func (b *requestBody) awaitShortBody() error {
 	x := b.x
-	if x.req.TETrailers || len(x.req.Upgrade) > 0 {
+	defer x.tick()
+	switch {
+	case x.isDuplex():
 		x.f.setBodyDeadline(socket.LongAgo)
-	} else {
-		x.f.setBodyDeadline(time.Now().Add(atHand))
+	case x.hop != nil:
+		x.f.setBodyDeadline(time.Now().Add(hopBodyWait))
+	default:
+		x.f.setBodyDeadline(time.Now().Add(shortBodyWait))
 	}
 	b.kept = socket.NewBuffer(fillFirst)
 	for b.err == nil && b.kept.Len() < keepBody {
@@ -140,11 +164,16 @@ func (b *requestBody) whole() bool {
 	return b.none || (b.pump == nil || b.pump.ended.Load()) && b.err == io.EOF && b.replayable()
 }
 
+// inMemory reports whether content returns the whole body.
+func (b *requestBody) inMemory() bool { return b.whole() && b.spooled == nil }
+
 // atOnce reports whether the body can be sent as it is kept, behind the head.
-func (b *requestBody) atOnce() bool { return b.whole() && b.x.req.Framing != h1.FramingChunked }
+func (b *requestBody) atOnce() bool { return b.inMemory() && b.x.req.Framing != h1.FramingChunked }
 
 // replayable reports whether the body can be sent from its beginning.
-func (b *requestBody) replayable() bool { return b.none || b.read == int64(b.keptBytes()) }
+func (b *requestBody) replayable() bool {
+	return b.none || b.read == b.spooled.Size()+int64(b.keptBytes())
+}
 
 func (b *requestBody) keptBytes() int {
 	if b.kept == nil {

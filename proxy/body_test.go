@@ -134,7 +134,7 @@ func TestSilentClients(t *testing.T) {
 	}{
 		{"in a small body", "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\r\n1234", 408, "slow", time.Minute, 0},
 		{"in a large body", "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 99999\r\n\r\n1234", 408, "slow", time.Minute, 1},
-		{"in a chunked body", pausingPost, 408, "slow", time.Minute + atHand, 1},
+		{"in a chunked body", pausingPost, 408, "slow", time.Minute + shortBodyWait, 1},
 		{"in a body that goes nowhere", "POST /else HTTP/1.1\r\nHost: none\r\nContent-Length: 5\r\n\r\n1234", 404, "route", 0, 0},
 		{"in a body that the status page gets", "POST /backhand/ HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\r\n1234", 200, "status", 0, 0},
 	} {

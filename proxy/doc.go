@@ -28,6 +28,7 @@
 //	what binds a client       cookie*.go, login.go, ties.go
 //	fields                    forwarded.go, via.go, fields.go, edits.go, placeholders.go
 //	URLs in responses         leadback.go, mapback.go
+//	slow clients              buffering.go
 //	members in HTTP/2         h2c*.go, grpc.go
 //	pages of our own          ownpages.go, page*.go
 //	where a request would go  explain*.go, trace.go

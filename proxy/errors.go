@@ -69,6 +69,8 @@ const (
 	noPassword
 	wrongPassword
 	passwordsBusy
+	tooLongToBuffer
+	bufferFailed
 	reasons // how many there are
 )
 
@@ -120,6 +122,11 @@ var answers = [reasons]struct {
 	bodyTooLong: {"body_size", http.StatusRequestEntityTooLarge, "The request's body is longer than is allowed here (max_body)."},
 	clientSlow:  {"slow", http.StatusRequestTimeout, "The request's body did not arrive in time (proxy.client_idle)."},
 	clientGone:  {"client", StatusClientGone, ""},
+
+	tooLongToBuffer: {"buffer_size", http.StatusRequestEntityTooLarge, "The request body has no " +
+		"Content-Length and is too large to buffer (proxy.buffer_max)."},
+	bufferFailed: {"buffer", http.StatusServiceUnavailable, "There is no space to buffer the " +
+		"request body (proxy.buffer_total, proxy.buffer_dir)."},
 
 	noRoute:    {"route", http.StatusNotFound, "No route leads from this address and path to a farm."},
 	nobodyLeft: {"empty", http.StatusServiceUnavailable, "No member of the farm {farm} can take the request now."},
@@ -305,7 +312,7 @@ func (x *exchange) answerFields() iter.Seq2[string, string] {
 			if why := x.refusedAs(); why != "" {
 				yield(fieldRefused, why)
 			}
-		case nobodyLeft, memberBound, membersRefused, refusedTooLate, queueFull, passwordsBusy:
+		case nobodyLeft, memberBound, membersRefused, refusedTooLate, queueFull, passwordsBusy, bufferFailed:
 			yield("Retry-After", "1")
 		case badMethod, generalOptions:
 			yield("Allow", "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS")

@@ -136,6 +136,7 @@ func (x *exchange) giveUp() {
 	x.endHedge()
 	x.wait.end()
 	x.body.stop()
+	x.body.spooled.Close()
 	if x.at.x != nil {
 		x.at.drop()
 		x.at.end(node.GaveUp)
@@ -296,6 +297,7 @@ func (x *exchange) forward() {
 		err = x.attempts()
 	}
 	if err != nil {
+		x.body.spooled.Close() // before the lingering close
 		x.fail(err)
 		return
 	}
@@ -313,7 +315,7 @@ func (x *exchange) fail(err error) {
 	case clientGone:
 		x.f.abort()
 		return
-	case clientSlow, badBody, bodyTooLong:
+	case clientSlow, badBody, bodyTooLong, tooLongToBuffer, bufferFailed:
 		x.f.closeAfter()
 	}
 	if x.hop != nil && x.refusedAs() != "" {

@@ -65,6 +65,9 @@ func (x *exchange) met(forwarded bool) (all []Met) {
 		all = append(all,
 			Met{"max_body", sizeText(x.maxBody()), from(x.layers.narrowest(hasMaxBody))},
 			Met{"response_head", x.responseHead().String(), from(x.layers.narrowest(hasResponseHead))})
+		if r := x.layers.narrowest(hasBuffer); r != nil {
+			all = append(all, Met{"buffer", string(r.Buffer), from(r)})
+		}
 		for _, r := range slices.Backward(x.layers) {
 			all = x.metEdits(all, "request_headers", r.request, from(r))
 		}

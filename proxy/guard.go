@@ -184,12 +184,13 @@ type Finding struct {
 }
 
 const (
-	findingRate  = "rate"
-	findingUsers = "users"
+	findingRate   = "rate"
+	findingUsers  = "users"
+	findingBuffer = "buffer"
 )
 
 // FindingKinds returns the kinds that findings have.
-func FindingKinds() []string { return []string{findingRate, findingUsers} }
+func FindingKinds() []string { return []string{findingRate, findingUsers, findingBuffer} }
 
 // Findings returns those that hold now.
 func (h *Handler) Findings() (out []Finding) {
@@ -203,5 +204,5 @@ func (h *Handler) Findings() (out []Finding) {
 			out = append(out, Finding{Kind: findingUsers, Text: fmt.Sprintf("users of %s are locked out until that file is mended: %v", path, err)})
 		}
 	}
-	return out
+	return append(out, h.bufferFindings()...)
 }

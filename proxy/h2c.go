@@ -337,7 +337,7 @@ func (at *attempt) startStream(head []byte, now time.Time) {
 	switch {
 	case x.body.none:
 		s.start(req, nil)
-	case x.body.whole():
+	case x.body.inMemory():
 		u := &h2cUpload{rest: x.body.content()}
 		u.finish(headerOf(x.requestTrailers))
 		s.start(req, u)

@@ -149,7 +149,7 @@ func signsExpect(req *h1.Request) bool {
 func (x *exchange) measureBody() {
 	req := &x.req
 	if req.Framing == h1.FramingChunked && x.body.whole() && !req.Has(h1.Trailer) && len(x.f.trailers()) == 0 {
-		req.Framing, req.Length = h1.FramingLength, int64(x.body.keptBytes())
+		req.Framing, req.Length = h1.FramingLength, x.body.read
 		x.body.none = req.Length == 0
 	}
 }

@@ -16,7 +16,7 @@ import (
 // gets no limit, nor does any if the body could not be sent once more.
 func (at *attempt) giveLimit(d *decision) {
 	x := at.x
-	if !at.toAgent || d.limit <= 0 || !d.others || x.insists || !x.body.whole() {
+	if !at.toAgent || d.limit <= 0 || !d.others || x.insists || !x.body.inMemory() {
 		return
 	}
 	if x.out.Refusals >= min(d.hops, x.site.Tries-1) {

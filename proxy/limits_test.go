@@ -141,7 +141,7 @@ func TestTricklingTrailers(t *testing.T) {
 		write(t, c, "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n")
 		go drip(c, "X: "+strings.Repeat("x", 1000))
 		got := l.read(c, "POST")
-		if o := l.outcome(); got.StatusCode != 408 || o.Took != time.Minute+atHand || l.liveOf("web", "p").Failed() != 0 {
+		if o := l.outcome(); got.StatusCode != 408 || o.Took != time.Minute+shortBodyWait || l.liveOf("web", "p").Failed() != 0 {
 			t.Errorf("%d, %q after %v", got.StatusCode, o.Reason, o.Took)
 		}
 	})

@@ -125,7 +125,7 @@ func (at *attempt) recordResponseTime() {
 		// The copy may be fast only because the original did the work. The request takes at least
 		// as long as the client has waited.
 		h.paths.record(x.pathKey(), x.out.Wait)
-	case x.body.whole():
+	case x.body.inMemory():
 		key := x.pathKey()
 		if x.onlyReads() {
 			inTime = x.route.pace.note(took)
@@ -154,7 +154,7 @@ func (x *exchange) overdueAfter() time.Duration {
 // and schedules the next check. paused reports that this process was not running for a while.
 func (x *exchange) checkOverdue(now time.Time, paused bool) {
 	at := &x.at
-	if !at.waiting || x.route == nil || at.live == nil || at.instead != nil || !x.body.whole() {
+	if !at.waiting || x.route == nil || at.live == nil || at.instead != nil || !x.body.inMemory() {
 		return
 	}
 	if paused {

@@ -13,6 +13,7 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/internal/pool"
+	"backhand/proxy/internal/spool"
 )
 
 // Config is what a handler keeps for life.
@@ -66,6 +67,7 @@ type Handler struct {
 	unproved  doubts       // nodes that do not prove what they say
 	brake     brake
 	date      date
+	spool     spool.Store
 	logs      logLimiter
 	pseudonym string // in Via fields
 	via10     []byte // what we add to Via, by the version in which a message came

@@ -179,6 +179,9 @@ func (p *pump) work(hold <-chan struct{}) error {
 		case <-t.C:
 		}
 	}
+	if err := p.sendSpooled(); err != nil {
+		return err
+	}
 	if err := p.send(p.x.body.content()); err != nil {
 		return err
 	}

@@ -43,17 +43,24 @@ func (x *exchange) relay() {
 	if x.res.Reason == nil {
 		x.res.Reason = noReason
 	}
+	buffered := x.buffersResponse() // before the route can remove X-Accel-Buffering
 	x.mapBack()
 	x.tellAgent("")
 	x.addCookie()
 	err := x.respond(x.via())
+	if err == nil && buffered {
+		x.relayBuffered()
+		return
+	}
 	if err == nil {
 		err = x.relayBody()
 	}
 	if err == nil {
 		err = x.f.finish(x.responseTrailers())
 	}
-	x.told(err)
+	if err = x.endAttempt(err); err != nil {
+		x.abortResponse(err)
+	}
 }
 
 // withhold answers in the place of a response that is of no use to this client. The member has done nothing wrong.
@@ -67,8 +74,9 @@ func (x *exchange) withhold(why error) {
 // noReason makes the front write no reason phrase, where nil would make it write the usual one.
 var noReason = []byte{}
 
-// told counts how the response ended.
-func (x *exchange) told(err error) {
+// endAttempt records how the member's response ended, and returns err as a problem. After a
+// complete response it releases the connection.
+func (x *exchange) endAttempt(err error) error {
 	at := &x.at
 	x.tick()
 	err = toldClient(err)
@@ -89,18 +97,23 @@ func (x *exchange) told(err error) {
 	if err == nil {
 		at.release()
 		at.end(result)
-		return
+		return nil
 	}
 	if e := unclear(err); e != nil {
 		at.noteFault(e, true)
 	}
 	at.end(result)
+	return err
+}
+
+// abortResponse ends an incomplete response so that the client notices.
+func (x *exchange) abortResponse(err error) {
 	x.reason, x.out.Err = reasonOf(err), err
 	if !x.endCall() {
 		x.f.abort()
 	}
 	x.body.stop()
-	at.drop()
+	x.at.drop()
 }
 
 // via returns what we add to the Via field of a response.

@@ -23,6 +23,7 @@ type Rules struct {
 
 	MaxBody      int64         // in place of the Site's, also behind a hop. 0: that; below 0: no limit
 	ResponseHead time.Duration // likewise. 0: that of the Site
+	Buffer       Buffering
 
 	RequestFields, ResponseFields []Field
 }
@@ -59,7 +60,7 @@ func (r Rate) Check() error {
 // IsZero reports whether the rules do nothing.
 func (r *Rules) IsZero() bool {
 	return r.Allow == nil && !r.ClientCert && r.Rate == Rate{} && r.Users == "" && r.MaxBody == 0 && r.ResponseHead == 0 &&
-		len(r.RequestFields)+len(r.ResponseFields) == 0
+		r.Buffer == "" && len(r.RequestFields)+len(r.ResponseFields) == 0
 }
 
 // Listener is what a site knows of one of its servers.

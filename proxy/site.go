@@ -72,6 +72,10 @@ type Site struct {
 	MaxStreams int        // concurrent streams of an HTTP/2 connection. 0: DefaultMaxStreams
 	MaxBody    int64      // bytes of a request's body. 0: no limit
 	Limits     *h1.Limits // of heads, on both sides. nil: the defaults of package h1
+
+	BufferDir   string // for the files of routes with [Rules.Buffer]. "": the system's temporary directory
+	BufferMax   int64  // bytes on disk per body. 0: DefaultBufferMax
+	BufferTotal int64  // bytes on disk in total. 0: DefaultBufferTotal
 }
 
 // site is a Site made ready.
@@ -98,6 +102,8 @@ type site struct {
 // The defaults of a Site.
 const (
 	DefaultMaxStreams   = h2.DefaultStreams
+	DefaultBufferMax    = 1 << 30
+	DefaultBufferTotal  = 4 << 30
 	DefaultTries        = 3
 	DefaultConnect      = time.Second
 	DefaultResponseHead = time.Minute
@@ -116,6 +122,8 @@ func DefaultProtocols() []string { return []string{"websocket"} }
 func newSite(s *Site) *site {
 	st := &site{Site: *s, listeners: newListeners(s)}
 	st.ClientHeader = strings.ToLower(s.ClientHeader)
+	st.BufferMax = cmp.Or(s.BufferMax, DefaultBufferMax)
+	st.BufferTotal = cmp.Or(s.BufferTotal, DefaultBufferTotal)
 	st.Tries = cmp.Or(s.Tries, DefaultTries)
 	st.Connect = cmp.Or(s.Connect, DefaultConnect)
 	st.ResponseHead = cmp.Or(s.ResponseHead, DefaultResponseHead)

@@ -166,6 +166,9 @@ var errHeadRoom = errors.New("the head of the response is longer than allowed")
 func (at *attempt) inform() error {
 	x := at.x
 	if x.res.Status == 100 {
+		if x.body.continued {
+			return nil
+		}
 		if p := x.body.pump; p != nil {
 			p.goOn()
 		}

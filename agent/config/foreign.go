@@ -39,6 +39,7 @@ var foreign = []struct{ keys, instead string }{
 	{"set_real_ip_from forward_for trusted_ips", `X-Forwarded-For is always sent; write trusted_proxies in [proxy] for those whose own is believed`},
 	{"client_ip_header client_ip_headers remote_ip_header", `write real_ip_header in [proxy]`},
 	{"http2_max_concurrent_streams max_concurrent_streams", `write max_streams in [proxy]`},
+	{"proxy_buffering proxy_request_buffering http_buffer_request", `write buffer in the [[route]]`},
 	{"accept_proxy", `write proxy_protocol in the [[listen]]`},
 	{"websocket websockets http2 preserve_host proxy_preserve_host pass_host_header", `leave it away, since that is so by itself`},
 	{"access_log custom_log log_file log_format", `write access and format in [log]`},

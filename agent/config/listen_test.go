@@ -211,7 +211,8 @@ upgrade = ['WebSocket', 'mqtt/5']
 	want := Proxy{
 		Tries: 3, Upgrade: []string{"websocket", "mqtt/5"}, Connect: time.Second, ResponseHead: time.Minute, ResponseIdle: time.Second,
 		Total: 2 * time.Minute, TunnelIdle: 24 * time.Hour, ClientHead: time.Second, ClientIdle: 2 * time.Second,
-		Idle: 75 * time.Second, Drain: 30 * time.Second, MaxBody: 10 << 20, MaxHead: 8 << 10, MaxFields: 50, MaxStreams: 250, MaxLine: 1000,
+		Idle: 75 * time.Second, Drain: 30 * time.Second, MaxBody: 10 << 20, MaxHead: 8 << 10, MaxFields: 50,
+		BufferMax: 1 << 30, BufferTotal: 4 << 30, MaxStreams: 250, MaxLine: 1000,
 	}
 	if d := cmp.Diff(want, c.Proxy); d != "" {
 		t.Errorf("(-want +got):\n%s", d)

@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"net/netip"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -37,6 +38,10 @@ type Proxy struct {
 	MaxFields  int   // field lines of a head
 	MaxLine    int   // bytes of a request line
 	MaxStreams int   // concurrent streams of an HTTP/2 connection
+
+	BufferDir   string // for the temporary files of buffered bodies. "": node.state_dir
+	BufferMax   int64  // bytes on disk per body
+	BufferTotal int64  // bytes on disk in total
 }
 
 const maxHead = 1 << 20 // bytes, the most that proxy.max_head may be: each connection may make us hold as much
@@ -67,7 +72,26 @@ func (p *parser) readProxy(s *section) {
 	x.MaxFields = s.Integer("max_fields", h1.DefaultFields, 8, 4096)
 	x.MaxLine = int(s.Size("max_line", int64(min(h1.DefaultLine, x.MaxHead)), 256, int64(x.MaxHead)))
 	x.MaxStreams = s.Integer("max_streams", proxy.DefaultMaxStreams, 1, 5000)
+
+	x.BufferDir = p.readBufferDir(s)
+	x.BufferMax = s.Size("buffer_max", proxy.DefaultBufferMax, 64<<10, 1<<50)
+	x.BufferTotal = s.Size("buffer_total", proxy.DefaultBufferTotal, 64<<10, 1<<50)
 	s.Close()
+}
+
+func (p *parser) readBufferDir(s *section) string {
+	const key = "buffer_dir"
+	dir, ok := readPlace(s, key, "/var/tmp")
+	if !ok {
+		return ""
+	}
+	if !path.IsAbs(dir) {
+		p.Wrong(s.LineOf(key), "%s is %q: write a path that begins with /", s.Full(key), dir)
+	} else if err := p.env.Writable(path.Join(dir, ".buffer")); err != nil {
+		p.Odd(s.LineOf(key), "%s %q is not writable: %v: give the directory to the agent's user",
+			s.Full(key), dir, err)
+	}
+	return dir
 }
 
 // Site returns a site with all that [proxy] says, and nothing else yet.
@@ -77,6 +101,7 @@ func (x *Proxy) Site() *proxy.Site {
 		Connect: x.Connect, ResponseHead: x.ResponseHead, ResponseIdle: x.ResponseIdle, Total: x.Total, TunnelIdle: x.TunnelIdle,
 		ClientHead: x.ClientHead, ClientIdle: x.ClientIdle, KeepAlive: x.Idle,
 		MaxStreams: x.MaxStreams, ClientHeader: x.ClientHeader,
+		BufferDir: x.BufferDir, BufferMax: x.BufferMax, BufferTotal: x.BufferTotal,
 		MaxBody: x.MaxBody, Limits: &h1.Limits{Head: x.MaxHead, Fields: x.MaxFields, Line: x.MaxLine},
 	}
 }

@@ -79,7 +79,7 @@ func (p *parser) readAnswer(s *section, r *Route) (noFarm bool) {
 			p.Wrong(s.LineOf(key), "route.%s is for a route that names its farm: write farm beside it, or leave it away", key)
 		}
 	}
-	for _, key := range []string{"request_headers", "max_body", "response_head"} {
+	for _, key := range []string{"request_headers", "max_body", "response_head", "buffer"} {
 		if s.Has(key) && r.answers() {
 			p.Odd(s.LineOf(key), "route.%s does nothing where no member is asked: leave it away", key)
 		}

@@ -20,6 +20,7 @@ import (
 // ruleKeys are those of which a route needs one to be of use without a farm.
 var ruleKeys = []string{
 	"name", "redirect", "answer", "allow", "client_cert", "rate", "burst", "users", "max_body", "response_head", "request_headers", "response_headers",
+	"buffer",
 }
 
 // readRules reads what a route asks of its requests, and changes in them.
@@ -28,6 +29,7 @@ func (p *parser) readRules(s *section) proxy.Rules {
 		Allow: p.prefixes(s, "allow"), ClientCert: s.Flag("client_cert"), Rate: p.readRate(s), Users: p.readUsers(s),
 		MaxBody: s.Size("max_body", 0, 0, 1<<50), ResponseHead: s.Duration("response_head", 0, 100*time.Millisecond, 24*time.Hour),
 		RequestFields: p.readFields(s, "request_headers"), ResponseFields: p.readFields(s, "response_headers"),
+		Buffer: proxy.Buffering(s.Word("buffer", "", "true", "false", "request", "response")),
 	}
 	if r.Allow == nil && s.Has("allow") {
 		r.Allow = []netip.Prefix{} // also where a template has given nothing yet

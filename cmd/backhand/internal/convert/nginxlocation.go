@@ -226,6 +226,9 @@ func (n nginx) pass(s scope, r *rule, d *directive, prefix string) {
 		d.note(Differs, "the path is replaced in whole segments only")
 	}
 	r.send(f, path, from...)
+	if d.name == "proxy_pass" {
+		setBuffering(s, r, d)
+	}
 	fields := s.inner("proxy_set_header grpc_set_header")
 	if !slices.ContainsFunc(fields, func(d *directive) bool { return d.is("*/host") }) {
 		r.field(request, "Host", host, false, true, d)
@@ -238,6 +241,20 @@ func (n nginx) pass(s scope, r *rule, d *directive, prefix string) {
 		r.field(response, d.arg(0), "", false, true, d)
 	}
 	n.addHeaders(s, r)
+}
+
+// setBuffering buffers the directions that nginx buffers for a proxy_pass: by default, both.
+func setBuffering(s scope, r *rule, pass *directive) {
+	requests, responses := s.last("proxy_request_buffering"), s.last("proxy_buffering")
+	switch {
+	case requests.is("*/off") && responses.is("*/off"):
+	case requests.is("*/off"):
+		r.set("buffer", quote("response"), requests, responses)
+	case responses.is("*/off"):
+		r.set("buffer", quote("request"), requests, responses)
+	default:
+		r.set("buffer", "true", pass, requests, responses)
+	}
 }
 
 func (n nginx) addHeaders(s scope, r *rule) {

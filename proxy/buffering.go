@@ -1,0 +1,215 @@
+package proxy
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"runtime/debug"
+	"time"
+
+	"backhand/proxy/h1"
+	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/spool"
+)
+
+// Buffering selects the bodies that the agent stores, so that slow clients do not occupy a member's
+// workers. The zero value inherits the setting of the enclosing route.
+type Buffering string
+
+// The values of Buffering, as the configuration file spells them.
+const (
+	BufferNone     Buffering = "false"
+	BufferRequest  Buffering = "request"  // read the whole request before choosing a member
+	BufferResponse Buffering = "response" // read the response at the member's speed
+	BufferBoth     Buffering = "true"
+)
+
+func hasBuffer(r *route) bool { return r.Buffer != "" }
+
+// buffers reports whether the route buffers the given direction of this request.
+func (x *exchange) buffers(direction Buffering) bool {
+	if !x.ruled {
+		return false
+	}
+	r := x.layers.narrowest(hasBuffer)
+	return r != nil && (r.Buffer == BufferBoth || r.Buffer == direction) && !x.isDuplex()
+}
+
+// isDuplex reports whether the client may wait for the response before it completes the request.
+func (x *exchange) isDuplex() bool { return x.isGRPC() || x.upgrade() != "" }
+
+// isStream reports whether the message asks not to be buffered, or has a type that may never end.
+func isStream(headers *h1.Section) bool {
+	mediaType, _, _ := bytes.Cut(headers.Value(h1.ContentType), []byte(";"))
+	mediaType = bytes.TrimSpace(mediaType)
+	buffering, _ := headers.Lookup("X-Accel-Buffering")
+	return equalFold(buffering, "no") || equalFold(mediaType, "text/event-stream") ||
+		equalFold(mediaType, "multipart/x-mixed-replace")
+}
+
+func (s *site) spoolConfig() spool.Config {
+	return spool.Config{Dir: s.BufferDir, MaxBody: s.BufferMax, MaxTotal: s.BufferTotal}
+}
+
+// readAll reads the whole request body: the end into b.kept, and anything before it into b.spooled.
+//
+// If space runs out, the rest of a body of known length is left to the pump. A body of unknown
+// length is rejected instead, because WSGI servers would take it for an empty one.
+func (b *requestBody) readAll() error {
+	x := b.x
+	if !b.asked {
+		b.asked, b.continued, x.req.ExpectContinue = true, true, false
+		if err := x.f.inform(&h1.Response{Status: 100}); err != nil {
+			return toldClient(err)
+		}
+	}
+	for {
+		if b.readIntoMemory(keepBody); b.err != nil {
+			return b.fault()
+		}
+		if b.spooled == nil {
+			b.spooled = x.h.spool.NewFile(x.site.spoolConfig())
+		}
+		switch err := b.spooled.Append(b.kept.Data()); {
+		case err == nil:
+			b.kept.Reset()
+		case x.req.Framing == h1.FramingLength:
+			return nil
+		case errors.Is(err, spool.ErrBodyLimit):
+			return because(tooLongToBuffer, err)
+		default:
+			return because(bufferFailed, err)
+		}
+	}
+}
+
+// sendSpooled sends the part of the request body that is in a file.
+func (p *pump) sendSpooled() error {
+	b := &p.x.body
+	if b.spooled == nil {
+		return nil
+	}
+	block := socket.NewBuffer(bulk)
+	defer block.Release()
+	for offset := int64(0); offset < b.spooled.Size(); offset += bulk {
+		part := block.Space()[:min(bulk, b.spooled.Size()-offset)]
+		if _, err := b.spooled.ReadAt(part, offset); err != nil {
+			b.err = because(bufferFailed, err)
+			return err
+		}
+		if err := p.send(part); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// buffersResponse reports whether the response body goes through relayBuffered. That is pointless
+// if all of it has been read already.
+func (x *exchange) buffersResponse() bool {
+	b := &x.at.body
+	return x.buffers(BufferResponse) && !b.done() && !isStream(&x.res.Section) &&
+		(b.framing != h1.FramingLength || b.left > int64(len(x.at.m.Data())))
+}
+
+// relayBuffered reads the response body at the member's speed while another goroutine sends it at
+// the client's speed. The attempt ends as soon as the member has sent everything.
+func (x *exchange) relayBuffered() {
+	x.f.tellWaits(nil) // the member does not wait for the client
+	x.wait.mayRing = true
+	pipe, sent := x.h.spool.NewPipe(x.site.spoolConfig()), make(chan error, 1)
+	defer pipe.CloseWrite() // after a panic
+	go func() { sent <- x.sendFromPipe(pipe) }()
+
+	readErr := x.readIntoPipe(pipe)
+	pipe.CloseWrite()
+	x.stopWatching()
+	x.wait.alarm.expect(nil, nil)
+	trailers := x.responseTrailers()
+	readErr = x.endAttempt(readErr)
+	x.body.stop()
+	x.at.drop()
+
+	err := cmp.Or(<-sent, readErr)
+	if err == nil {
+		err = x.f.finish(trailers)
+	}
+	if x.tick(); err != nil {
+		x.abortResponse(toldClient(err))
+	}
+}
+
+func (x *exchange) readIntoPipe(pipe *spool.Pipe) error {
+	body, m := &x.at.body, x.at.m
+	for !body.done() {
+		p, err := body.next(&m.Stream, bulk)
+		if err != nil {
+			return because(brokenOff, err)
+		}
+		if err := pipe.Write(p); err != nil {
+			return because(clientGone, err)
+		}
+		if body.done() || len(p) > 0 && len(m.Data()) > 0 {
+			continue
+		}
+		filled := m.Full()
+		if m.LetGo(); filled && !m.Buffered() {
+			m.Reserve(bulk)
+		}
+		if err := x.moreBody(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sendFromPipe runs in its own goroutine, and is the only writer to the client until it returns.
+func (x *exchange) sendFromPipe(pipe *spool.Pipe) (err error) {
+	defer func() {
+		if r := recover(); r != nil {
+			err = becausef(bufferFailed, "panic: %v", r)
+			x.h.cfg.Log.Error("panic while sending a buffered response; please report it",
+				"panic", r, "stack", string(debug.Stack()))
+		}
+		if pipe.CloseRead(); err != nil {
+			x.wait.gone.Store(true)
+			x.wait.alarm.ring()
+		}
+	}()
+	for {
+		if err := x.f.flush(); err != nil {
+			return err
+		}
+		block, err := pipe.Next()
+		if err == io.EOF {
+			return nil
+		} else if err != nil {
+			return because(bufferFailed, err)
+		}
+		x.sent += int64(block.Len())
+		err = x.f.write(block.Data())
+		if block.Release(); err != nil {
+			return err
+		}
+	}
+}
+
+// bufferFindings reports a recent failure to store a body.
+func (h *Handler) bufferFindings() []Finding {
+	const shownFor = 10 * time.Minute
+	f := h.spool.LastFailure()
+	if f == nil || time.Since(f.Time) > shownFor {
+		return nil
+	}
+	cause, fix := f.Err, "raise proxy.buffer_total"
+	if e, ok := errors.AsType[*os.PathError](cause); ok {
+		cause = fmt.Errorf("%s: %w", filepath.Dir(e.Path), e.Err)
+		fix = "set proxy.buffer_dir to a writable directory with free space"
+	}
+	text := fmt.Sprintf("bodies were streamed or rejected instead of buffered (%v): %s", cause, fix)
+	return []Finding{{Kind: findingBuffer, Text: text}}
+}

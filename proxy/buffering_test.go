@@ -1,0 +1,224 @@
+package proxy
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func randomBody(size int) []byte {
+	b := make([]byte, size)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(b)
+	return b
+}
+
+// slowReader delivers at most 50 kB per second.
+type slowReader struct{ io.Reader }
+
+func (r slowReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p[:min(len(p), 50_000)])
+	time.Sleep(time.Duration(n) * time.Second / 50_000)
+	return n, err
+}
+
+// bufferLab is a buffering front and a member agent before a web server.
+type bufferLab struct {
+	*lab
+	client *http.Transport
+	front  *Handler
+	busy   atomic.Int64 // for how long the web server worked on the last request
+}
+
+// inBufferLab runs the test over both HTTP versions, and checks that no disk space stays in use.
+func inBufferLab(t *testing.T, site Site, server http.HandlerFunc, test func(*testing.T, *bufferLab)) {
+	for _, version := range []string{"h1", "h2"} {
+		t.Run(version, func(t *testing.T) {
+			dir := t.TempDir()
+			inLab(t, func(t *testing.T, l *lab) {
+				b, s := &bufferLab{lab: l, client: l.h2()}, site
+				if version == "h1" {
+					b.client.Protocols = nil
+				}
+				b.client.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10}
+				b.client.ExpectContinueTimeout = time.Hour
+				l.serve(ownAddr, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					start := time.Now()
+					server(w, r)
+					b.busy.Store(int64(time.Since(start)))
+				}))
+				s.BufferDir = dir + s.BufferDir
+				s.Routes = l.routes(Route{Farm: "web", Chain: l.chain(), Rules: Rules{Buffer: BufferBoth}},
+					Route{Path: "/unbuffered", Rules: Rules{Buffer: BufferNone}})
+				b.front = l.frontAndMember(&s, Reach{})
+				test(t, b)
+				time.Sleep(time.Minute)
+				if files, _ := os.ReadDir(dir); len(files) > 0 || b.front.spool.Used() != 0 {
+					t.Errorf("%d files and %d bytes are left", len(files), b.front.spool.Used())
+				}
+			})
+		})
+	}
+}
+
+func (b *bufferLab) workerWasHeld() bool {
+	synctest.Wait()
+	return time.Duration(b.busy.Load()) > time.Second
+}
+
+func TestRequestBuffering(t *testing.T) {
+	const size, intact = 1_000_000, "1000000 true"
+	body := randomBody(size)
+	server := func(w http.ResponseWriter, r *http.Request) {
+		got, _ := io.ReadAll(r.Body)
+		fmt.Fprint(w, r.ContentLength, bytes.Equal(got, body))
+	}
+	for name, tc := range map[string]struct {
+		site          Site
+		length        int64
+		want          string
+		held, finding bool
+	}{
+		"with length":            {Site{}, size, intact, false, false},
+		"chunked":                {Site{}, -1, intact, false, false},
+		"body limit":             {Site{BufferMax: size / 2}, size, intact, true, false},
+		"body limit, chunked":    {Site{BufferMax: size / 2}, -1, "proxy.buffer_max", false, false},
+		"total limit":            {Site{BufferTotal: size / 2}, size, intact, true, true},
+		"total limit, chunked":   {Site{BufferTotal: size / 2}, -1, "proxy.buffer_total", false, true},
+		"no directory":           {Site{BufferDir: "/missing"}, size, intact, true, true},
+		"max_body still applies": {Site{MaxBody: size / 2}, -1, "max_body", false, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBufferLab(t, tc.site, server, func(t *testing.T, b *bufferLab) {
+				req := newRequest(t, "POST", "/", slowReader{bytes.NewReader(body)})
+				req.ContentLength = tc.length
+				req.Header.Set("Expect", "100-continue")
+				_, got := fetch(b.client, req)
+				held, findings := b.workerWasHeld(), b.front.Findings()
+				if !strings.Contains(got, tc.want) || held != tc.held || (findings != nil) != tc.finding {
+					t.Errorf("got %q, worker held: %v, findings: %v", got, held, findings)
+				}
+			})
+		})
+	}
+}
+
+func TestResponseBuffering(t *testing.T) {
+	const size = 2_000_000
+	body := randomBody(size)
+	server := func(w http.ResponseWriter, r *http.Request) {
+		for name, values := range r.URL.Query() {
+			w.Header()[name] = values
+		}
+		_, _ = w.Write(body)
+		if r.URL.Path == "/broken" {
+			w.(http.Flusher).Flush()
+			panic(http.ErrAbortHandler)
+		}
+		w.Header().Set(http.TrailerPrefix+"X-Sum", "7")
+	}
+	for name, tc := range map[string]struct {
+		site   Site
+		target string
+		held   bool
+	}{
+		"chunked":           {Site{}, "/", false},
+		"with length":       {Site{}, "/?Content-Length=2000000", false},
+		"broken":            {Site{}, "/broken", false},
+		"body limit":        {Site{BufferMax: size / 4}, "/", true},
+		"total limit":       {Site{BufferTotal: size / 4}, "/", true},
+		"no directory":      {Site{BufferDir: "/missing"}, "/", true},
+		"route opts out":    {Site{}, "/unbuffered", true},
+		"X-Accel-Buffering": {Site{}, "/?X-Accel-Buffering=no", true},
+		"event stream":      {Site{}, "/?Content-Type=text/event-stream", true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBufferLab(t, tc.site, server, func(t *testing.T, b *bufferLab) {
+				res, err := b.client.RoundTrip(newRequest(t, "GET", tc.target, nil))
+				if err != nil {
+					t.Fatal(err)
+				}
+				got, err := io.ReadAll(slowReader{res.Body})
+				if !bytes.Equal(got, body) || (err != nil) != (name == "broken") || b.workerWasHeld() != tc.held {
+					t.Errorf("%d bytes, %v, worker held: %v", len(got), err, b.workerWasHeld())
+				}
+				if tc.target == "/" && res.Trailer.Get("X-Sum") != "7" {
+					t.Errorf("trailers: %v", res.Trailer)
+				}
+			})
+		})
+	}
+}
+
+func TestBufferedResponseIsNotDelayedAndCanBeCancelled(t *testing.T) {
+	server := func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.WriteString(w, "first\n")
+		w.(http.Flusher).Flush()
+		time.Sleep(time.Second)
+		_, _ = w.Write(make([]byte, 1<<20))
+		<-r.Context().Done()
+	}
+	inBufferLab(t, Site{}, server, func(t *testing.T, b *bufferLab) {
+		start := time.Now()
+		res, err := b.client.RoundTrip(newRequest(t, "GET", "/", nil))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if line, _ := bufio.NewReader(res.Body).ReadString('\n'); line == "" || time.Since(start) >= time.Second {
+			t.Errorf("got %q after %v", line, time.Since(start))
+		}
+		time.Sleep(2 * time.Second)
+		_ = res.Body.Close()
+		time.Sleep(3 * time.Second)
+		if o := b.outcome(); o.Reason != "client" || b.busy.Load() == 0 || b.liveOf("web", "member").Failed() > 0 {
+			t.Errorf("%+v", o)
+		}
+	})
+}
+
+func TestBufferedRequestIsRetriedWhole(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		body := randomBody(5 * keepBody)
+		l.serve(originAt(0), http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			_, _ = io.CopyN(io.Discard, r.Body, 2*keepBody)
+			panic(http.ErrAbortHandler)
+		}))
+		l.serveH2C(h2cAddr, http.HandlerFunc(echo))
+		l.addPhysical("web", "a", "http://"+originAt(0))
+		l.addPhysical("web", "b", "h2c://"+h2cAddr)
+		route := Route{Farm: "web", Chain: l.chain("order a b"), Rules: Rules{Buffer: BufferRequest}}
+		l.agent("front", frontAddr, &Site{Routes: l.routes(route), BufferDir: t.TempDir()})
+		text := fmt.Sprintf("%x", body)
+		for method, retried := range map[string]bool{"PUT": true, "POST": false} {
+			_, got := fetch(l.h2(), newRequest(t, method, "/", strings.NewReader(text)))
+			if strings.Contains(got, text) != retried {
+				t.Errorf("%s: %.100q", method, got)
+			}
+		}
+	})
+}
+
+func TestLateShortBodyGetsContentLength(t *testing.T) {
+	// Firefox sends TE, and Java offers h2c. Neither makes the request a duplex stream.
+	for _, header := range []string{"A: b", "TE: trailers", "Connection: upgrade\r\nUpgrade: h2c"} {
+		inLab(t, func(t *testing.T, l *lab) {
+			l.serve(ownAddr, http.HandlerFunc(echo))
+			l.frontAndMember(l.toWeb(), Reach{})
+			c := l.conn(clientAddr, frontAddr)
+			write(t, c, "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n"+header+"\r\n\r\n")
+			time.Sleep(200 * time.Millisecond)
+			write(t, c, "5\r\nhello\r\n0\r\n\r\n")
+			if got := l.read(c, "POST").body; !strings.Contains(got, "Content-Length: 5\n") {
+				t.Errorf("with %q the origin received:\n%s", header, got)
+			}
+		})
+	}
+}

@@ -1,0 +1,104 @@
+// Package spool stores message bodies in unlinked temporary files, within a shared disk budget.
+package spool
+
+import (
+	"errors"
+	"os"
+	"sync/atomic"
+	"time"
+)
+
+// Errors for a write that would exceed a limit.
+var (
+	ErrBodyLimit  = errors.New("the body is larger than proxy.buffer_max")
+	ErrTotalLimit = errors.New("buffered bodies have reached proxy.buffer_total")
+)
+
+// Config says where files are created and how large they may grow.
+type Config struct {
+	Dir      string // "": the system's temporary directory
+	MaxBody  int64  // bytes per file
+	MaxTotal int64  // bytes of all files of a Store
+}
+
+// Store accounts for the disk space of its files. The zero value is ready to use.
+type Store struct {
+	used    atomic.Int64
+	failure atomic.Pointer[Failure]
+}
+
+// Failure is a write that failed for another reason than the size of its own body.
+type Failure struct {
+	Err  error
+	Time time.Time
+}
+
+// Used returns the total size of the open files.
+func (s *Store) Used() int64 { return s.used.Load() }
+
+// LastFailure returns the most recent failure, or nil.
+func (s *Store) LastFailure() *Failure { return s.failure.Load() }
+
+// File is a temporary file that is created by the first write. It is not safe for concurrent use.
+// A nil File is empty.
+type File struct {
+	store *Store
+	cfg   Config
+	file  *os.File
+	size  int64
+}
+
+// NewFile returns an empty file, which the caller must close.
+func (s *Store) NewFile(cfg Config) *File { return &File{store: s, cfg: cfg} }
+
+// Size returns the number of bytes in the file.
+func (f *File) Size() int64 {
+	if f == nil {
+		return 0
+	}
+	return f.size
+}
+
+// Append adds all of p to the file or, if it fails, nothing.
+func (f *File) Append(p []byte) error {
+	n := int64(len(p))
+	if f.size+n > f.cfg.MaxBody {
+		return ErrBodyLimit
+	}
+	err := ErrTotalLimit
+	if f.store.used.Add(n) <= f.cfg.MaxTotal {
+		err = f.writeAt(p, f.size)
+	}
+	if err != nil {
+		f.store.used.Add(-n)
+		f.store.failure.Store(&Failure{err, time.Now()})
+		return err
+	}
+	f.size += n
+	return nil
+}
+
+func (f *File) writeAt(p []byte, offset int64) (err error) {
+	if f.file == nil {
+		if f.file, err = os.CreateTemp(f.cfg.Dir, ".buffer-"); err != nil {
+			return err
+		}
+		if err := os.Remove(f.file.Name()); err != nil {
+			return err
+		}
+	}
+	_, err = f.file.WriteAt(p, offset)
+	return err
+}
+
+// ReadAt implements io.ReaderAt for offsets below Size.
+func (f *File) ReadAt(p []byte, offset int64) (int, error) { return f.file.ReadAt(p, offset) }
+
+// Close deletes the file and returns its space to the store.
+func (f *File) Close() {
+	if f != nil && f.file != nil {
+		_ = f.file.Close()
+		f.store.used.Add(-f.size)
+		f.file, f.size = nil, 0
+	}
+}
