@@ -3,6 +3,7 @@ package proxy
 import (
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/netip"
 	"strings"
@@ -86,4 +87,30 @@ func TestDisconnectCancelsLastRequest(t *testing.T) {
 			})
 		}
 	}
+}
+
+// halfClosedConn has received a request and then the end of its input.
+type halfClosedConn struct {
+	net.Conn
+	request io.Reader
+}
+
+func (c halfClosedConn) Read(p []byte) (int, error) { return c.request.Read(p) }
+
+func TestHalfClosedClientReceivesFlowingResponse(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.serve(ownAddr, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			for range 10 {
+				time.Sleep(halfClosed / 2)
+				_, _ = io.WriteString(w, "x")
+				w.(http.Flusher).Flush()
+			}
+		}))
+		l.frontAndMember(l.toWeb(), Reach{})
+		client, server := net.Pipe()
+		l.net.listeners[frontAddr].conns <- halfClosedConn{server, strings.NewReader("GET / HTTP/1.0\r\n\r\n")}
+		if got := l.read(client, "GET").body; len(got) != 10 {
+			t.Errorf("got %q", got)
+		}
+	})
 }

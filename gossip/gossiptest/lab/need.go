@@ -27,6 +27,8 @@ func requirements() []requirement {
 		{"php", file("/usr/lib/apache2/modules/libphp*.so"), "libapache2-mod-php"},
 		{"php-fpm", file("/usr/sbin/php-fpm*"), "php-fpm"},
 		{"chromium", program("chromium"), "chromium"},
+		{"firefox", program("firefox-esr"), "firefox-esr"},
+		{"java", program("javac"), "default-jdk-headless"},
 		{"keepalived", program("keepalived"), "keepalived"},
 		{"dnsmasq", program("dnsmasq"), "dnsmasq-base"},
 		{"lintian", program("lintian"), "lintian"},
@@ -43,7 +45,7 @@ func requirements() []requirement {
 }
 
 // Need names what the test needs of the machine: "root", "ip", "nft", "nginx", "apache2", "haproxy", "php" (Apache's module, and
-// the program), "php-fpm", "chromium", "curl", "nghttp", "h2load", "python3", "python3-h2", "systemd-analyze", "systemd-socket-activate". Such a test runs
+// the program), "php-fpm", "chromium", "firefox", "java", "curl", "nghttp", "h2load", "python3", "python3-h2", "systemd-analyze", "systemd-socket-activate". Such a test runs
 // only if the environment says BACKHAND_TEST=all, as .ci/run does: so the others take little time, and need nothing. There it
 // fails if something is missing, so that nothing is left out unseen.
 func Need(t testing.TB, what ...string) {
