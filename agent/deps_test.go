@@ -36,13 +36,14 @@ var arrows = map[string]string{
 	"candidacy/sim": "candidacy gossip/node",
 
 	"proxy": "candidacy gossip/node proxy/h1 proxy/internal/h2 proxy/internal/rfc7239 proxy/internal/socket proxy/internal/urlpath " +
-		"proxy/internal/htpasswd proxy/internal/pool proxy/internal/rate proxy/internal/template proxy/internal/when",
+		"proxy/internal/htpasswd proxy/internal/pool proxy/internal/rate proxy/internal/spool proxy/internal/template proxy/internal/when",
 	"proxy/h1": "",
 
 	"proxy/internal/h2":      "proxy/h1 proxy/internal/socket",
 	"proxy/internal/pool":    "gossip/node proxy/internal/socket",
 	"proxy/internal/rfc7239": "",
 	"proxy/internal/socket":  "",
+	"proxy/internal/spool":   "proxy/internal/socket",
 	"proxy/internal/urlpath": "",
 
 	"proxy/internal/htpasswd": "gossip/node",

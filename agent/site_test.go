@@ -83,7 +83,8 @@ max_line = "1200B"
 		StatusPath: "/backhand/", ClientIP: true, Via: true, Tries: 2, Protocols: []string{"mqtt"}, Connect: 1 * time.Second, ResponseHead: 2 * time.Second,
 		ResponseIdle: 3 * time.Second, Total: 4 * time.Second, TunnelIdle: 5 * time.Second, ClientHead: 6 * time.Second,
 		ClientIdle: 7 * time.Second, KeepAlive: 8 * time.Second, MaxBody: 9 << 20,
-		Limits: &h1.Limits{Head: 10 << 10, Fields: 11, Line: 1200},
+		Limits:     &h1.Limits{Head: 10 << 10, Fields: 11, Line: 1200},
+		MaxStreams: 250, BufferDir: cfg.Node.StateDir, BufferMax: 1 << 30, BufferTotal: 4 << 30,
 	}
 	apart := cmpopts.IgnoreFields(proxy.Site{}, "Routes", "Origins", "Status", "Physicals", "Agents")
 	if d := cmp.Diff(want, site, cmpopts.EquateComparable(netip.Prefix{}), apart); d != "" {
