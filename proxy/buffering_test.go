@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"net/http"
 	"os"
@@ -115,9 +116,7 @@ func TestResponseBuffering(t *testing.T) {
 	const size = 2_000_000
 	body := randomBody(size)
 	server := func(w http.ResponseWriter, r *http.Request) {
-		for name, values := range r.URL.Query() {
-			w.Header()[name] = values
-		}
+		maps.Copy(w.Header(), r.URL.Query())
 		_, _ = w.Write(body)
 		if r.URL.Path == "/broken" {
 			w.(http.Flusher).Flush()
