@@ -32,7 +32,7 @@ func (a *Agent) describe(now time.Time) node.Node {
 	n.Counts, n.Traffic = true, a.metrics.Traffic(now)
 	pushed := a.engine.Pushed(now)
 	for _, s := range a.origins.list() {
-		svc := s.service(now, a.muOf(s.cfg.Farm), a.log)
+		svc := s.service(now, a.snapshot.Load(), a.log)
 		svc.Pushed = pushed
 		n.Services = append(n.Services, svc)
 	}
@@ -40,19 +40,6 @@ func (a *Agent) describe(now time.Time) node.Node {
 	a.self.Store(&n)
 	a.mergeSoon()
 	return n
-}
-
-// muOf returns how many requests a second one busy slot of the farm's members completes, as the last snapshot has it; 0 if
-// that is not known.
-func (a *Agent) muOf(farm string) float64 {
-	s := a.snapshot.Load()
-	if s == nil {
-		return 0
-	}
-	if f := s.Farm(farm); f != nil {
-		return f.Mu
-	}
-	return 0
 }
 
 func (a *Agent) mergeSoon() {

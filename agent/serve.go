@@ -51,7 +51,10 @@ func (o *origins) Prepare(old, cfg *config.Config) (part.Change, error) {
 		}
 		stopProbes(before, kept)
 		for _, s := range next {
-			s.meter.SetSlots(s.cfg.Capacity, time.Now())
+			s.meter.Configure(node.MeterOptions{
+				Slots: s.cfg.Capacity, Learn: s.cfg.LearnCapacity,
+				Protect: s.cfg.OverloadProtection, Connections: s.cfg.Reach.Connections,
+			}, time.Now())
 			if s.stop == nil {
 				s.stop = g.Go(func(ctx context.Context) { s.origin.Run(ctx, cfg.Gossip.Interval, o.changed) })
 			}
@@ -160,11 +163,12 @@ func serveOf(serves []*serve, farm string) *serve {
 	return nil
 }
 
-// service returns what is announced of the farm, of which a busy slot completes mu requests a second as a rule; 0 if that
-// is not known.
-func (s *serve) service(now time.Time, mu float64, log *slog.Logger) node.Service {
+// service returns the announcement for the farm. snap is the last snapshot, or nil.
+func (s *serve) service(now time.Time, snap *node.Snapshot, log *slog.Logger) node.Service {
 	svc := node.Service{Farm: s.cfg.Farm, Workers: s.cfg.Workers, Weight: s.cfg.Weight}
-	s.meter.SetPrior(mu)
+	if snap != nil && snap.Farm(s.cfg.Farm) != nil {
+		s.meter.SetFarm(snap.Farm(s.cfg.Farm))
+	}
 	s.meter.Read(&svc, now)
 	svc.Ready, svc.Why = s.origin.Ready()
 	s.tell(&svc, log)

@@ -97,6 +97,11 @@ func (a *adviser) aboutHerd() {
 				"beat to the next, all nodes send all requests to the same member; write them before it, or \"auto\" instead of the "+
 				"whole chain", st.text)
 			return
+		case st.name == "byLoad" && !slices.ContainsFunc(a.steps, isPrediction):
+			a.say(st.number, "%q sorts by a figure that all nodes share: with more than about five requests per member and "+
+				"gossip.interval (K of 'backhand status'), they choose the same few members; add \"addPrediction\" after it, "+
+				"or replace the chain with \"auto\"", st.text)
+			return
 		case st.Sorts:
 			a.say(st.number, "%q sorts by what every node hears alike: where a member gets more than about five requests in one "+
 				"gossip.interval (K of 'backhand status'), all run to the same few members; \"auto\" does not", st.text)
@@ -104,6 +109,8 @@ func (a *adviser) aboutHerd() {
 		}
 	}
 }
+
+func isPrediction(st namedStep) bool { return st.name == "addPrediction" }
 
 // aboutAlone finds steps that have nothing to choose from. bySession leaves one only sometimes.
 func (a *adviser) aboutAlone() {

@@ -22,6 +22,7 @@ type Request struct {
 	Path   string     // with unreserved characters decoded
 	Client netip.Addr // the client as the origin will see it
 	Fields Fields     // header fields and query; nil if there are none
+	Stream bool       // it will probably stay open and mostly wait: a WebSocket, event stream or long poll
 
 	Now  time.Time
 	Rand *rand.Rand // never nil
@@ -52,10 +53,11 @@ type Request struct {
 	// ErrorWindow is set by a step that wants the errors of that time to count as requests that are still under way.
 	ErrorWindow time.Duration
 
-	tried    []*node.Member // so that no step brings one of them back; see AppendCandidates
-	prepared *prepared      // what the steps at the start of the chain left; nil: they have not run yet
-	digest   float64        // what the present step has found out ahead, see Step.Digest
-	values   []string       // of cookies, arguments or fields: memory for the step that runs
+	tried     []*node.Member // so that no step brings one of them back; see AppendCandidates
+	prepared  *prepared      // what the steps at the start of the chain left; nil: they have not run yet
+	digest    float64        // what the present step has found out ahead, see Step.Digest
+	byTraffic bool           // that step has ranked the candidates
+	values    []string       // of cookies, arguments or fields: memory for the step that runs
 }
 
 // Reset forgets the request but for Rand, and makes r ready for another one.
@@ -102,9 +104,9 @@ func (r *Request) farm() *node.Farm {
 
 var noFarm node.Farm // never written
 
-// Under returns how many requests this agent itself has under way at the member, errors that count as such included.
+// Under returns this agent's active requests at the member, plus the load that byError adds.
 func (r *Request) Under(m *node.Member) float64 {
-	return float64(m.Live.Outstanding()) + float64(m.Live.Pending(r.Now, r.ErrorWindow)) + r.overdueLoad(m)
+	return float64(m.Live.Active()) + r.errorLoad(m)
 }
 
 // Fields reads the parts of a request that few steps ask for, so that nothing is parsed for those that do not.

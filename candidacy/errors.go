@@ -7,16 +7,16 @@ import (
 	"backhand/gossip/node"
 )
 
-// defaultErrorWindow is as long as a member's agent counts an error among the requests under way there.
 const defaultErrorWindow = 5 * time.Second
 
 func byError() Spec {
 	return Spec{
 		Name: "byError", Usage: "byError [SECONDS]",
-		Doc: "Lets each request that a member has failed count as one that is still under way there for SECONDS (default 5; at " +
-			"most 60), in the steps behind it that look at this host's own requests: byTraffic, byWater, byBusyChildren of physicals. " +
-			"A member that fails at once would otherwise look idle, and draw all requests. What counts as failed: no connection, " +
-			"no answer in time, an answer that is malformed or breaks off, and the statuses in error_on of the route. " +
+		Doc: "Makes the following steps avoid unhealthy members. byTraffic puts a demoted member last: one that returns " +
+			"far more errors, 4xx or redirects than its farm. In byTraffic, byWater, and byBusyChildren of physicals, an error also " +
+			"counts as a request in flight for SECONDS (default 5; at most 60) or until the member's next success, unless the " +
+			"other members fail too. Errors are failed connections, timeouts, malformed or truncated responses, and the " +
+			"statuses in the route's error_on. " +
 			"Overdue requests count too, so that a stalled or lagging member stops receiving new requests.",
 		Source: ours, Example: "byError 5s",
 		Make: makeByError,
@@ -32,7 +32,10 @@ func makeByError(a *Args) Step {
 			return in
 		},
 		Note: func(req *Request, m *node.Member) string {
-			if n := m.Live.Pending(req.Now, window); n > 0 {
+			if !m.Demoted.IsZero() {
+				return "demoted for its response statuses"
+			}
+			if n := m.Live.RecentErrors(req.Now, window); n > 0 {
 				return fmt.Sprintf("%d failed", n)
 			}
 			if n := m.Live.Overdue(req.Now); n > 0 {
@@ -43,14 +46,22 @@ func makeByError(a *Args) Step {
 	}
 }
 
-// overdueLoad returns the load that byError adds for the member's overdue requests. Each one makes
-// the member look full. The penalty is finite so that, after a false alarm, the member still
-// receives requests once the others are busy.
-func (r *Request) overdueLoad(m *node.Member) float64 {
+// errorLoad returns the load that byError adds for the member's recent errors and overdue requests.
+// One overdue request may just be expensive, and counts twice; several make the member look full.
+// The penalty is finite, so that after a false alarm the member is still used once others are busy.
+func (r *Request) errorLoad(m *node.Member) float64 {
 	const minPenalty = 4
-	n := m.Live.Overdue(r.Now)
-	if n == 0 || r.ErrorWindow == 0 {
+	if r.ErrorWindow == 0 {
 		return 0
 	}
-	return float64(n) * max(minPenalty, m.Slots())
+	load := float64(m.Live.RecentErrors(r.Now, r.ErrorWindow))
+	if n := m.Live.Overdue(r.Now); n == 1 {
+		load++
+	} else if n > 1 {
+		load += float64(n) * max(minPenalty, m.Slots())
+	}
+	return load
 }
+
+// demoted reports whether the chain has byError and the member's results stand out from its farm's.
+func (r *Request) demoted(m *node.Member) bool { return r.ErrorWindow > 0 && !m.Demoted.IsZero() }

@@ -1,6 +1,7 @@
 package candidacy
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -10,15 +11,18 @@ import (
 const (
 	defaultHops = 2
 	maxHops     = 8
+	// anyLoad is a limit at which a member refuses only if it has no free connection.
+	anyLoad = 1e6
 )
 
 func orElse() Spec {
 	return Spec{
 		Name: "orElse", Usage: "orElse [HOPS [KAPPA]]",
-		Doc: "Lets the chosen member send the request back if it is busier than this host believed: than KAPPA times (default 1) " +
-			"what half of the members are, and with no slot free. Then the chain runs again without it. After HOPS members (default 2) " +
-			"have done so, the next one takes the request. It costs a round trip each, and only where the choice was wrong. It stands " +
-			"last in a chain. Members without an agent never refuse, nor does anybody where weights differ: a canary would get it.",
+		Doc: "Lets the chosen member refuse the request if it has no free connection, or if it is at capacity, busier than " +
+			"byTraffic expected, and above KAPPA times (default 1) the median cost of its farm. The chain then runs again " +
+			"without it. After HOPS refusals (default 2) the next member takes the request. Each refusal costs a round trip. " +
+			"It must be the last step. Members without an agent never refuse. If weights differ, members do not refuse for " +
+			"load, because a canary would receive those requests.",
 		Source: ours, Example: "orElse 2",
 		Make: makeOrElse,
 	}
@@ -31,11 +35,20 @@ func makeOrElse(a *Args) Step {
 		a.Fail("HOPS is %d, want at most %d", hops, maxHops)
 	}
 	limit := func(req *Request, m *node.Member) (most float64, ok bool) {
-		if !m.Answers() || m.Self || req.digest <= 0 || req.farm().Weighted {
+		switch farm := req.farm(); {
+		case !m.Answers() || m.Self || req.demoted(m):
 			return 0, false
+		case req.digest <= 0 || farm.Weighted || farm.Uncertain || req.Stream:
+			return anyLoad, m.Detailed()
 		}
 		e := req.estimate(m, 1, node.Nanos(req.Now))
-		return max(defaultKnee.reaches(kappa*req.digest*e.mu)*e.slots, e.slots-1), true
+		most = max(defaultKnee.reaches(kappa*req.digest*e.mu)*e.slots, e.slots-1)
+		if req.byTraffic {
+			// A member that is no busier than expected is still the best choice. In a burst it would
+			// otherwise refuse, and pass its requests on to busier ones.
+			most = max(most, min(e.busy+1, 1.5*float64(m.Live.Active())/cmp.Or(req.farm().Share, 1)))
+		}
+		return most, true
 	}
 	return Step{
 		OnlyFirst: true,
@@ -50,7 +63,7 @@ func makeOrElse(a *Args) Step {
 			return in
 		},
 		Note: func(req *Request, m *node.Member) string {
-			if most, ok := limit(req, m); ok {
+			if most, ok := limit(req, m); ok && most < anyLoad {
 				return fmt.Sprintf("may refuse above %.3g under way", most)
 			}
 			return ""
@@ -67,7 +80,7 @@ func usualCost(_ *node.Farm, in []*node.Member) float64 {
 		if m.Service == nil || m.Service.Mu <= 0 {
 			continue
 		}
-		list = append(list, ranked{figure: defaultKnee.at(float64(m.Service.InFlight)/m.Slots()) / m.Service.Mu})
+		list = append(list, ranked{figure: defaultKnee.at(float64(m.Service.Active())/m.Slots()) / m.Service.Mu})
 	}
 	*kept = list
 	if len(list) == 0 {

@@ -15,12 +15,16 @@ const (
 	kneeSlope = 0.75 // A: how much a slot more in use costs while some are free
 	kneePower = 3    // G: how fast it costs more when none is
 
-	// heardFor is for how long counts in full what a member has said. A member that gets no requests says nothing, and would
-	// else stay as busy as it was then for ever; but to forget it all at once makes it look as busy as any other, so that all
-	// fronts try it again (by simulation, with 100 fronts the mean rose by a fifth).
-	heardFor = 10 * time.Second
-	// heardHalves is how long what it said takes to become half of it after that.
-	heardHalves = time.Minute
+	// heardFor is how long the load in a response stands alone. After that, the member's newer beat
+	// may lower it: a member that looked busy gets no requests, and so cannot report otherwise. A
+	// beat never raises it, and so the fronts keep their different views and do not herd.
+	heardFor = time.Second
+	// sameSpeed is the factor within which a member counts as being as fast as its farm. Smaller
+	// differences are mostly noise, and would leave equal members without traffic at light load.
+	sameSpeed = 1.3
+	sameSize  = 1.45 // the same for learned capacities
+	// lastResort multiplies the cost of a member that is chosen only if there is no other.
+	lastResort = 1e12
 	// newcomer is by how much the score of a member that has said nothing is varied at random, up and down: it is guessed,
 	// and all nodes would guess the same and try it at the same moment.
 	newcomer = 0.25
@@ -29,13 +33,13 @@ const (
 func byTraffic() Spec {
 	return Spec{
 		Name: "byTraffic", Usage: "byTraffic [A [G [WEIGHT]]]",
-		Doc: "Sorts by how long a request more would have to wait: the requests under way at a member, as it said with its last " +
-			"response to this host and corrected by those that this host has sent it since, for each of its slots, and how fast " +
-			"those are. No two hosts have heard the same, so that they do not all choose the same member. While slots are free, a " +
-			"request more costs little (A, 0.75), else more and more (power G, 3). WEIGHT is how many a request of this host's " +
-			"own counts, since others send some, too: by default the whole cluster's requests for each of its own. Of physicals, " +
-			"which say nothing, the own requests under way are known: the fewest for each slot come first. Where members differ in weight, " +
-			"each gets its share, capacity times weight, as long as it neither fails nor falls behind.",
+		Doc: "Sorts by the expected response time, from each member's active requests, capacity and speed. " +
+			"The member reports them with every response, and this host adds the requests that it has sent since. " +
+			"Below capacity a request costs little more (A, 0.75); above it the cost grows with power G (3). " +
+			"WEIGHT is how many requests each of this host's own stands for; the default follows from its share of the traffic. " +
+			"Servers without an agent are sorted by this host's active requests per capacity. " +
+			"WebSockets, event streams and long polls go to the member with the fewest open connections. " +
+			"If members differ in weight, each gets its share as long as it neither fails nor falls behind.",
 		Source: ours, Example: "byTraffic",
 		Make: makeByTraffic,
 	}
@@ -91,34 +95,36 @@ type estimate struct {
 
 // estimate returns it. weight is how many requests one of our own stands for.
 func (req *Request) estimate(m *node.Member, weight float64, now int64) estimate {
+	if req.farm().Uncertain {
+		return estimate{busy: float64(m.Live.Active()), slots: 1, mu: 1}
+	}
 	h := m.Live.LastHeard()
 	if h.At == 0 {
 		return req.guess(m, weight)
 	}
-	own := float64(m.Live.Outstanding())
 	e := estimate{slots: h.Slots, mu: h.Mu, heard: h.At}
-	if age := now - h.At; age > int64(heardFor) {
-		e.slots, e.mu = m.Slots(), m.Mu() // by its beat
-		h.InFlight *= math.Exp2(-float64(age) / float64(heardHalves))
+	own, others := float64(m.Live.Active()), max(h.InFlight-h.Own, 0)
+	if s := m.Service; s != nil && now-h.At > int64(heardFor) && node.Nanos(m.Node.Heard) > h.At {
+		e.slots, e.mu = m.Slots(), m.Mu()
+		others = min(others, max(float64(s.Active()), math.Round(s.Average)))
 	}
-	if e.mu <= 0 || math.IsInf(e.mu, 0) {
-		e.mu = req.usualMu()
-	}
-	more, begun := own-h.Own, h.Begun
-	if req.ErrorWindow > 0 && m.Live.Failed() > 0 {
-		failed, forgotten := h.Since(m.Live, req.Now, req.ErrorWindow)
-		own, more, begun = own+failed, more+failed-forgotten, begun+failed
-	}
-	e.busy = max(own, h.InFlight+more) + (weight-1)*begun + req.overdueLoad(m)
+	e.mu = req.speed(e.mu)
+	e.busy = own + others + (weight-1)*h.Begun + weight*req.errorLoad(m)
 	return e
+}
+
+// speed returns the service rate to assume for a member that has measured mu.
+func (req *Request) speed(mu float64) float64 {
+	usual := req.farm().Mu
+	if mu <= 0 || mu > math.MaxFloat32 || mu < usual*sameSpeed && usual < mu*sameSpeed {
+		return req.usualMu()
+	}
+	return mu
 }
 
 // guess is the estimate of a member of which nothing was ever heard.
 func (req *Request) guess(m *node.Member, weight float64) estimate {
-	e := estimate{busy: weight * req.Under(m), slots: m.Slots(), mu: m.Mu(), guess: m.Answers()}
-	if e.mu <= 0 {
-		e.mu = req.usualMu()
-	}
+	e := estimate{busy: weight * req.Under(m), slots: m.Slots(), mu: req.speed(m.Mu()), guess: m.Answers()}
 	if e.guess {
 		e.busy += req.farm().Level * e.slots * e.mu // as busy as the others are
 	}
@@ -135,16 +141,61 @@ func (req *Request) usualMu() float64 {
 
 // score returns the cost of one request more. salt is the chance of this decision.
 func (t *traffic) score(req *Request, m *node.Member, weight float64, now int64, salt uint64) float64 {
+	handicap := req.handicap(m)
+	if req.Stream {
+		return handicap * req.streamCost(m)
+	}
 	// Nearly always this is all, and estimate would come to the same.
-	if at, busy, seconds, part, ok := m.Live.Reckon(weight); ok && now-at <= int64(heardFor) && seconds <= math.MaxFloat32 {
-		return t.at((busy+1)*part) * seconds
+	at, busy, seconds, part, ok := m.Live.Reckon(weight)
+	if ok && now-at <= int64(heardFor) && !req.farm().Uncertain {
+		return handicap * t.cost(req, m, busy, 1/part, req.speed(1/seconds))
 	}
 	e := req.estimate(m, weight, now)
-	s := t.at((e.busy+1)/e.slots) / e.mu
+	s := handicap * t.cost(req, m, e.busy, e.slots, e.mu)
 	if e.guess {
 		s *= 1 - newcomer + 2*newcomer*float64(node.Mix(salt^m.Hash)>>11)/(1<<53)
 	}
 	return s
+}
+
+// cost returns the cost of one more request at a member with that load, capacity and speed.
+func (t *traffic) cost(req *Request, m *node.Member, busy, slots, mu float64) float64 {
+	learned := m.Service != nil && m.Service.Learned && !req.farm().Uncertain
+	if usual := req.farm().LearnedSlots; learned && slots < usual*sameSize && usual < slots*sameSize {
+		slots = usual
+	}
+	fill := (busy + 1) / slots
+	if fill <= 1 && learned {
+		// Idle members tie, whatever they have learned. Capacity above the farm's median may be a
+		// guess, so it is used only when the others are full.
+		const idle = 0.25
+		trusted := min(slots, cmp.Or(req.farm().LearnedSlots, slots))
+		fill = min(idle+(1-idle)*busy/max(trusted-1, 1), 1+fill/100)
+	}
+	return t.at(fill) / mu
+}
+
+// streamCost ranks members for a long-lived request by the connections that this agent has open
+// there. The member's own count of streams is shared by all fronts, so it only breaks ties.
+func (req *Request) streamCost(m *node.Member) float64 {
+	open := 1 + req.Under(m) + float64(m.Live.Streams())
+	if m.Service == nil {
+		return open / m.Slots()
+	}
+	return (open + 1 - 1/float64(1+m.Service.Streams)) / m.Weight()
+}
+
+// handicap returns the factor by which health and free connections change the member's cost.
+func (req *Request) handicap(m *node.Member) float64 {
+	switch {
+	case req.demoted(m) && m.Live.ProbeDue() && m.Live.Active() == 0:
+		return 0
+	case req.demoted(m):
+		return lastResort * lastResort
+	case m.Full():
+		return lastResort
+	}
+	return 1
 }
 
 // weigh returns how many requests one of this node's own stands for.
@@ -162,9 +213,10 @@ func (t *traffic) sort(req *Request, in []*node.Member) []*node.Member {
 	if len(in) == 0 {
 		return in
 	}
+	req.byTraffic = true
 	weight, now, salt := t.weigh(req), node.Nanos(req.Now), req.Rand.Uint64()
 	var chosen *node.Member
-	if req.farm().Weighted {
+	if req.farm().Weighted && !req.Stream {
 		chosen = in[t.byWeight(req, in, weight, now, salt)]
 	}
 	slices.SortFunc(in, func(a, b *node.Member) int { return cmp.Compare(node.Mix(salt-a.Hash), node.Mix(salt-b.Hash)) })
@@ -181,8 +233,9 @@ func (t *traffic) first(req *Request, in []*node.Member) []*node.Member {
 	if len(in) == 0 {
 		return in
 	}
+	req.byTraffic = true
 	weight, now, salt := t.weigh(req), node.Nanos(req.Now), req.Rand.Uint64()
-	if req.farm().Weighted {
+	if req.farm().Weighted && !req.Stream {
 		i := t.byWeight(req, in, weight, now, salt)
 		in[0], in[i] = in[i], in[0]
 		return in
@@ -204,6 +257,9 @@ func winsTie(salt uint64, a, b *node.Member) bool {
 }
 
 func (t *traffic) note(req *Request, m *node.Member) string {
+	if req.Stream {
+		return fmt.Sprintf("%d streams from this host", m.Live.Streams())
+	}
 	now := node.Nanos(req.Now)
 	e := req.estimate(m, t.weigh(req), now)
 	how := "own requests only"
@@ -213,9 +269,15 @@ func (t *traffic) note(req *Request, m *node.Member) string {
 	case e.heard != 0:
 		how = "heard " + time.Duration(now-e.heard).Round(time.Millisecond).String() + " ago"
 	}
+	if m.Service != nil && m.Service.Learned {
+		how += ", capacity learned"
+	}
+	if _, streams, queued := m.Counts(); streams+queued > 0 {
+		how += fmt.Sprintf(", %d streams, %d queued", streams, queued)
+	}
 	if req.farm().Weighted {
 		how += fmt.Sprintf(", weight %g", m.Weight())
 	}
 	return fmt.Sprintf("cost %.3g, %.3g busy of %.3g, %.3g/s a slot, %s",
-		t.at((e.busy+1)/e.slots)/e.mu, e.busy, e.slots, e.mu, how)
+		t.cost(req, m, e.busy, e.slots, e.mu), e.busy, e.slots, e.mu, how)
 }

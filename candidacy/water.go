@@ -59,7 +59,7 @@ func (w water) level(farm *node.Farm, in []*node.Member) float64 {
 	requests, all := 0.0, 0.0
 	for _, m := range in {
 		if s := m.Service; s != nil {
-			requests += float64(s.InFlight) + w.horizon*m.Node.Interval.Seconds()*s.Arrivals
+			requests += float64(s.Active()) + w.horizon*m.Node.Interval.Seconds()*s.Arrivals
 			all += capacity(farm, m)
 		}
 	}
@@ -79,7 +79,7 @@ func (w water) underWay(req *Request, m *node.Member) float64 {
 	if m.Service == nil {
 		return req.Under(m)
 	}
-	return float64(m.Service.InFlight) + float64(m.Live.Pending(req.Now, req.ErrorWindow))
+	return float64(m.Service.Active()) + req.errorLoad(m)
 }
 
 func (w water) anyBelow(req *Request, in []*node.Member) bool {

@@ -24,7 +24,10 @@ func (t *traffic) byWeight(req *Request, in []*node.Member, own float64, now int
 	var othersBusy, othersDue float64
 	for i, m := range in {
 		busy := req.estimate(m, 1, now).busy
-		if full := (busy + 1) / due(m); full < leastFull {
+		if req.handicap(m) == 0 {
+			return i
+		}
+		if full := (busy + 1) / due(m) * req.handicap(m); full < leastFull {
 			freest, leastFull = i, full
 		}
 		if m.Weight() != turn {
@@ -39,7 +42,8 @@ func (t *traffic) byWeight(req *Request, in []*node.Member, own float64, now int
 	}
 	// Twice what the others' load explains, and on both sides as much as chance makes of small numbers.
 	const slack = 2
-	if m.Live.Pending(req.Now, req.ErrorWindow) > slack || req.estimate(m, 1, now).busy > slack+2*(othersBusy+slack)*due(m)/othersDue {
+	if req.demoted(m) || m.Full() || m.Live.RecentErrors(req.Now, req.ErrorWindow) > slack ||
+		req.estimate(m, 1, now).busy > slack+2*(othersBusy+slack)*due(m)/othersDue {
 		return freest
 	}
 	return best

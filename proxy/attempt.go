@@ -36,6 +36,7 @@ type perAttempt struct {
 	overdue  bool // it was counted against the member, see checkOverdue
 	unserved bool // the request never reached the member
 	believed bool // what the response says of load and refusal counts, see checkSaid
+	activityState
 
 	cookie  candidacy.MemberCookie
 	metered node.Metered // at our own origin
@@ -80,6 +81,7 @@ func (x *exchange) newAttempt(d *decision) *attempt {
 		at.dest.Speaks(d.member.URL.Scheme)
 		at.reach = x.site.physicals(d.member.Farm)
 	}
+	at.classify(d)
 	return at
 }
 
@@ -127,6 +129,7 @@ func (x *exchange) try(d *decision) error {
 		x.h.doubts.clear(at.member.Node.ID)
 	}
 	at.answered = x.tick()
+	at.classifyResponse()
 	if x.res.Status != 101 {
 		at.hear()
 	}
@@ -141,6 +144,11 @@ func (x *exchange) try(d *decision) error {
 // member at the very moment at which it is used again: then a request that may run twice takes another one.
 func (at *attempt) converse() error {
 	x := at.x
+	if at.metered.Queued() {
+		if err := at.awaitAdmission(); err != nil {
+			return err
+		}
+	}
 	p := at.pool()
 	for tries := 1; ; tries++ {
 		err := at.connect(p, tries)
@@ -311,7 +319,9 @@ func (at *attempt) begin() error {
 	}
 	if at.live != nil {
 		at.live.Start()
+		at.live.SetConnectionLimit(at.reach.Conns)
 	}
+	at.reportActivity()
 	return nil
 }
 
@@ -334,10 +344,12 @@ func (at *attempt) end(result node.Result) {
 	}
 	at.ended = true
 	now := at.x.now
+	at.endActivity(result)
 	if at.live != nil {
 		if result == node.Failed {
 			at.live.Fail(now)
 		}
+		at.live.RecordResult(now, result, at.pinned)
 		at.live.End()
 	}
 	if at.origin != nil {
@@ -352,7 +364,7 @@ func (at *attempt) fail(r reason) {
 	switch r {
 	case clientGone, clientSlow, badBody, bodyTooLong, bufferFailed, refusedTooLate:
 		result = node.GaveUp
-	case noResources, queueFull, unknownName:
+	case noResources, queueFull, overloaded, unknownName:
 		at.unserved = true
 		result = node.GaveUp
 	case overall:

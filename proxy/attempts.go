@@ -282,6 +282,8 @@ func (x *exchange) decideWithout(d *decision, gone []*node.Member) {
 	defer x.h.release(sc)
 	sc.ask(x.out.Method, x.host, x.path.Normal, x.client.Client)
 	sc.fields.section, sc.fields.query, sc.orders, sc.ties = &x.req.Section, x.query, x.orders, x.ties()
+	x.isStream = x.expectsStream()
+	sc.req.Stream = x.isStream
 	sc.tried, sc.ownTried = append(append(sc.tried, x.tried...), gone...), append(sc.ownTried, x.ownTried...)
 	x.site.choose(d, x.route, x.h.cfg.Snapshot(), x.now, sc, runQuickly)
 }

@@ -50,7 +50,7 @@ func (b *requestBody) fill() error {
 	switch {
 	case b.none:
 		return nil
-	case x.buffers(BufferRequest) && x.req.Length <= x.site.BufferMax && !isStream(&x.req.Section):
+	case x.buffers(BufferRequest) && x.req.Length <= x.site.BufferMax && !mustStream(&x.req.Section):
 		return b.readAll()
 	case !b.asked:
 		return nil

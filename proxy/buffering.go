@@ -42,8 +42,8 @@ func (x *exchange) buffers(direction Buffering) bool {
 // isDuplex reports whether the client may wait for the response before it completes the request.
 func (x *exchange) isDuplex() bool { return x.isGRPC() || x.upgrade() != "" }
 
-// isStream reports whether the message asks not to be buffered, or has a type that may never end.
-func isStream(headers *h1.Section) bool {
+// mustStream reports whether the message asks not to be buffered, or has a type that may never end.
+func mustStream(headers *h1.Section) bool {
 	mediaType, _, _ := bytes.Cut(headers.Value(h1.ContentType), []byte(";"))
 	mediaType = bytes.TrimSpace(mediaType)
 	buffering, _ := headers.Lookup("X-Accel-Buffering")
@@ -112,7 +112,7 @@ func (p *pump) sendSpooled() error {
 // if all of it has been read already.
 func (x *exchange) buffersResponse() bool {
 	b := &x.at.body
-	return x.buffers(BufferResponse) && !b.done() && !isStream(&x.res.Section) &&
+	return x.buffers(BufferResponse) && !b.done() && !mustStream(&x.res.Section) &&
 		(b.framing != h1.FramingLength || b.left > int64(len(x.at.m.Data())))
 }
 

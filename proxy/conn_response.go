@@ -210,7 +210,7 @@ func (w *watcher) run(gone func()) {
 		if err == io.EOF && w.keepAlive && c.Buffered() {
 			return // what was read are other requests
 		}
-		if err == io.EOF {
+		if err == io.EOF && w.x.hop == nil { // agents do not half-close
 			w.x.wait.clientEOF.Store(true)
 			w.wait()
 		}

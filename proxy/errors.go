@@ -71,6 +71,7 @@ const (
 	passwordsBusy
 	tooLongToBuffer
 	bufferFailed
+	overloaded
 	reasons // how many there are
 )
 
@@ -127,6 +128,9 @@ var answers = [reasons]struct {
 		"Content-Length and is too large to buffer (proxy.buffer_max)."},
 	bufferFailed: {"buffer", http.StatusServiceUnavailable, "There is no space to buffer the " +
 		"request body (proxy.buffer_total, proxy.buffer_dir)."},
+
+	overloaded: {"overload", http.StatusServiceUnavailable, "The member of the farm {farm} is " +
+		"overloaded, and the request timed out in its queue (serve.overload_protection, response_head)."},
 
 	noRoute:    {"route", http.StatusNotFound, "No route leads from this address and path to a farm."},
 	nobodyLeft: {"empty", http.StatusServiceUnavailable, "No member of the farm {farm} can take the request now."},
@@ -312,7 +316,7 @@ func (x *exchange) answerFields() iter.Seq2[string, string] {
 			if why := x.refusedAs(); why != "" {
 				yield(fieldRefused, why)
 			}
-		case nobodyLeft, memberBound, membersRefused, refusedTooLate, queueFull, passwordsBusy, bufferFailed:
+		case nobodyLeft, memberBound, membersRefused, refusedTooLate, queueFull, passwordsBusy, bufferFailed, overloaded:
 			yield("Retry-After", "1")
 		case badMethod, generalOptions:
 			yield("Allow", "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS")

@@ -34,6 +34,8 @@ type exchange struct {
 	id    [32]byte  // see requestID
 	asked *asked    // see conditions; nil until a route has one
 
+	spareClass requestClass // see class
+
 	hopSeen hop   // over which the request came, if it is believed; written before it is read, as the next one
 	claimed Claim // that is being signed, or checked
 }
@@ -55,7 +57,9 @@ type perRequest struct {
 	again    bool // counted as handed over again
 	orphan   bool // its member died, see noteDeath
 	isTwin   bool // it is the copy on which a hedge runs
+	isStream bool // see expectsStream
 	reason   reason
+	key      uint64       // see classKey; 0: not computed yet
 	status   int          // that was sent; 0: none
 	sent     int64        // bytes of the response's body
 	res      *h1.Response // the head of the response; nil: nothing of it has come

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"net/http"
 	"strings"
@@ -107,7 +108,7 @@ func TestFailures(t *testing.T) {
 					t.Errorf("%s (own origin: %v): failed %d, want %d; outstanding %d; outcome %d %q %v",
 						tc.what, own, live.Failed(), tc.want, live.Outstanding(), out.Status, out.Reason, out.Err)
 				}
-				if n := o.Meter.Load(time.Now()).InFlight; own && n != float64(tc.want) {
+				if n := math.Ceil(readMeter(o.Meter, time.Now().Add(time.Hour)).Errors); own && n != float64(tc.want) {
 					t.Errorf("%s: the meter counts %v, want %d error(s)", tc.what, n, tc.want)
 				}
 			})
@@ -171,7 +172,7 @@ func TestFailuresOverAHop(t *testing.T) {
 			if live.Failed() != uint64(tc.front) || live.Pending(time.Now(), time.Second) != tc.front {
 				t.Errorf("%s: the front counts %d, want %d", tc.what, live.Failed(), tc.front)
 			}
-			if n := own.Meter.Load(time.Now()).InFlight; n != float64(tc.agent) {
+			if n := math.Ceil(readMeter(own.Meter, time.Now().Add(time.Hour)).Errors); n != float64(tc.agent) {
 				t.Errorf("%s: the agent counts %v, want %d", tc.what, n, tc.agent)
 			}
 		})

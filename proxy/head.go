@@ -50,7 +50,7 @@ func (x *exchange) appendHead(b []byte, at *attempt) []byte {
 	}
 	b = x.appendMarks(b, at)
 	if at.toAgent {
-		b = x.appendHop(b, at)
+		b = at.appendKind(x.appendHop(b, at))
 	}
 	if at.asksLengthAside() {
 		b = append(b, fieldLength+": ?\r\n"...)

@@ -1,6 +1,8 @@
 package proxy
 
 import (
+	"context"
+	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -58,14 +60,55 @@ func (x *exchange) insist() {
 
 // beginAtOrigin counts the request at our own origin, unless the agent that handed it on wants it back then.
 func (at *attempt) beginAtOrigin() bool {
-	x, meter := at.x, at.origin.Meter
-	limit, ok := x.hopLimit()
-	if !ok {
-		at.metered = meter.Begin(at.start)
-		return true
+	job := node.Job{Class: at.x.classKey(), Limit: math.Inf(1), Stream: at.isStream, Pinned: at.pinned}
+	if limit, ok := at.x.hopLimit(); ok {
+		job.Limit = limit
 	}
-	at.metered, ok = meter.BeginWithin(at.start, limit)
-	return ok
+	return at.origin.Meter.Admit(&at.metered, at.start, job)
+}
+
+// awaitAdmission waits in the queue of an overloaded origin, for as long as the origin itself would
+// have had to answer. The request leaves the queue if its client disconnects.
+func (at *attempt) awaitAdmission() error {
+	x := at.x
+	if x.clientInCluster() {
+		at.metered.SkipQueue()
+		return nil
+	}
+	admitted := make(chan struct{})
+	at.metered.OnAdmit(func() { close(admitted) })
+	x.wait.from(x.now, x.responseHead())
+	ctx, cancel := context.WithDeadline(context.Background(), x.wait.deadline())
+	defer cancel()
+	x.wait.alarm.expect(nil, cancel)
+	x.watchClient()
+	defer x.stopWatching()
+	defer x.wait.alarm.expect(nil, nil)
+	// The meter has no timer, and must notice a stalled origin even if no other request arrives.
+	poll := time.NewTicker(250 * time.Millisecond)
+	defer poll.Stop()
+	for {
+		select {
+		case <-poll.C:
+			at.origin.Meter.Load(x.tick())
+		case <-admitted:
+			x.tick()
+			return nil
+		case <-ctx.Done():
+			at.unserved = true
+			return because(overloaded, nil)
+		}
+	}
+}
+
+// clientInCluster reports whether the client runs on a host of the cluster. It may be the
+// application calling itself, and must not queue behind the requests that wait for its result.
+func (x *exchange) clientInCluster() bool {
+	client := x.client.Client
+	return slices.ContainsFunc(x.h.cfg.Snapshot().Nodes, func(n *node.Node) bool {
+		// In a cluster on loopback addresses, all clients are local.
+		return !n.Addr.Addr().IsLoopback() && (client == n.Addr.Addr() || client.IsLoopback())
+	})
 }
 
 // hopLimit returns the limit that came over a believed hop. What is malformed is none.

@@ -62,51 +62,10 @@ func (p *pace) noteLong(t, usual int64) {
 	}
 }
 
-// pathTimes remembers how long each kind of request has recently taken at worst. It is a lossy
-// cache: each entry holds the upper half of a pathKey and a time in milliseconds.
-type pathTimes [4096]atomic.Uint64
-
-// pathKey identifies requests that probably take about the same time: those with the same route,
-// method and path. Segments that contain a digit are taken for IDs and all count as equal.
-func (x *exchange) pathKey() uint64 {
-	const prime = 1099511628211 // FNV-1a
-	key := uint64(x.route.index+1)<<8 | uint64(x.req.MethodID)
-	segment, isID := uint64(0), false
-	for _, c := range []byte(x.path.Normal) {
-		switch {
-		case c == '/':
-			key, segment, isID = (key^segment)*prime, 0, false
-		case isID || '0' <= c && c <= '9':
-			segment, isID = 1, true
-		default:
-			segment = (segment ^ uint64(c)) * prime
-		}
-	}
-	return node.Mix(key ^ segment)
-}
-
-// lookup returns the remembered time, or 0 if the key is unknown.
-func (p *pathTimes) lookup(key uint64) time.Duration {
-	if entry := p[key%uint64(len(p))].Load(); entry>>32 == key>>32 {
-		return time.Duration(uint32(entry)) * time.Millisecond
-	}
-	return 0
-}
-
-// record adds a response time. The remembered time rises at once and falls slowly, so that a long
-// poll that sometimes returns immediately is still known to be slow.
-func (p *pathTimes) record(key uint64, took time.Duration) {
-	old := p.lookup(key)
-	if next := max(min(took, time.Hour), old/4*3, quick); next != old {
-		p[key%uint64(len(p))].Store(key>>32<<32 | uint64(next.Milliseconds()))
-	}
-}
-
 // hedging is the state that all routes share.
 type hedging struct {
 	since  time.Time // when the handler was created
 	budget hedgeBudget
-	paths  pathTimes
 }
 
 // recordResponseTime learns from the response that the client receives.
@@ -124,14 +83,14 @@ func (at *attempt) recordResponseTime() {
 	case x.out.Hedge == hedgeWon:
 		// The copy may be fast only because the original did the work. The request takes at least
 		// as long as the client has waited.
-		h.paths.record(x.pathKey(), x.out.Wait)
+		x.class().recordWait(x.out.Wait)
 	case x.body.inMemory():
-		key := x.pathKey()
-		if x.onlyReads() {
+		class := x.class()
+		if x.onlyReads() && !at.isStream {
 			inTime = x.route.pace.note(took)
 		}
-		if x.res.Status < 400 || took > h.paths.lookup(key)+quick { // a fast rejection did no work
-			h.paths.record(key, took)
+		if x.res.Status < 400 || took > class.worstWait()+quick { // a fast rejection did no work
+			class.recordWait(took)
 		}
 	}
 	if inTime {
@@ -143,7 +102,7 @@ func (at *attempt) recordResponseTime() {
 // to compare it with. A path without history may simply be slow, and its member otherwise idle. So
 // it can only be overdue at a member that has other overdue requests.
 func (x *exchange) overdueAfter() time.Duration {
-	path, pace := x.h.hedging.paths.lookup(x.pathKey()), &x.route.pace
+	path, pace := x.class().worstWait(), &x.route.pace
 	if path == 0 && x.at.live.Overdue(x.now) == 0 {
 		return 0
 	}
@@ -175,7 +134,7 @@ func (x *exchange) checkOverdue(now time.Time, paused bool) {
 		!x.route.pace.lagsAlone(at.live, farm.Candidates, now, waited) {
 		return
 	}
-	if x.h.hedging.paths.lookup(x.pathKey()) > 0 { // an unknown path is no evidence
+	if x.class().worstWait() > 0 { // an unknown path is no evidence
 		at.live.MarkOverdue(now, !at.overdue)
 		at.overdue = true
 	}
@@ -212,7 +171,7 @@ func (p *pace) lagsAlone(member *node.Live, farm []*node.Member, now time.Time, 
 		case other.InTimeSince(since):
 			well++
 			slowest = max(slowest, other.Latency())
-		case other.Outstanding() > 0:
+		case other.Active() > 0:
 			lagging++
 		}
 	}

@@ -74,6 +74,7 @@ type Handler struct {
 	via11     []byte
 	via20     []byte
 	hedging   hedging
+	classes   requestClasses
 }
 
 // New returns a handler.

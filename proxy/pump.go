@@ -24,6 +24,7 @@ type pump struct {
 
 	start   time.Time    // from which moved counts
 	moved   atomic.Int64 // when the client has sent something last, or the member has taken it
+	reading atomic.Bool  // it waits for the client
 	pausing atomic.Bool  // the client may pause: see mayPause
 
 	seen    bool  // the exchange has noted its end
@@ -212,7 +213,9 @@ func (p *pump) read(space []byte) []byte {
 		space = b.kept.Space()
 		space = space[:min(len(space), keepBody-b.kept.Len())]
 	}
+	p.reading.Store(true)
 	n, err := p.wait(space, p.move())
+	p.reading.Store(false)
 	if keep {
 		b.kept.Add(n)
 	}

@@ -89,6 +89,8 @@ func (x *exchange) endAttempt(err error) error {
 		result = node.Failed
 	case err != nil:
 		result = node.GaveUp
+	case x.status >= 300 && x.status < 500 && x.status != 304:
+		result = node.Rejected
 	}
 	if f := at.body.mended(); f != 0 {
 		x.res.Close = true // the connection is not used again
@@ -188,6 +190,7 @@ func (x *exchange) moreBody() error {
 	m := x.at.m
 	now := x.tick()
 	x.wait.from(now, x.site.ResponseIdle)
+	x.at.recordRead(now)
 	err := x.more(m, now)
 	switch {
 	case err == nil:

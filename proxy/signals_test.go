@@ -67,7 +67,7 @@ func testLoadIsHeard(t *testing.T, proofs map[string]Proof) {
 		{"one in chunks", request("GET", "/chunked", "TE: trailers", "Connection: TE"), true, 200, 1, 1},
 		{"an error of the origin's", request("GET", "/500"), true, 500, 1, 1},
 		{"a response whose Connection names the field", request("GET", "/named"), true, 200, 1, 1},
-		{"an answer of the agent's own: the error counts as under way", request("POST", "/hangup"), true, 502, 1, 1},
+		{"an answer of the agent's own: one error is no load", request("POST", "/hangup"), true, 502, 0, 1},
 		{"an upgrade, which leaves both", request("GET", "/ws", upgrade), true, 101, 0, 0},
 		{"a refusal, which is in neither", request("GET", "/"), false, 503, 0, 0},
 	} {
@@ -223,7 +223,7 @@ func TestRequestsCountUntilTheirLastByte(t *testing.T) {
 				time.Sleep(5 * time.Millisecond)
 			}
 			live := l.liveOf("web", "www1")
-			if n := own.Meter.Load(time.Now()).InFlight; n != 1 || live.Outstanding() != 1 || front.InFlight() != 1 {
+			if n := readMeter(own.Meter, time.Now()).InFlight; n != 1 || live.Outstanding() != 1 || front.InFlight() != 1 {
 				t.Errorf("before the end: %v under way at the agent, %d at the front", n, live.Outstanding())
 			}
 			_, _ = io.Copy(io.Discard, res.Body)

@@ -26,6 +26,8 @@ func (x *exchange) switchProtocols() {
 		return
 	}
 	at.end(node.Completed) // what comes now is no request
+	at.countTunnel(1)
+	defer at.countTunnel(-1)
 	at.hear()
 	x.stopWatching()
 	x.status = 101

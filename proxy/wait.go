@@ -196,6 +196,7 @@ func (x *exchange) lookAround(m *pool.Conn) (now time.Time, err error) {
 		if err := x.lookForSilence(now); err != nil {
 			return now, err
 		}
+		x.at.checkActivity(now)
 		x.checkOverdue(now, late)
 	}
 	if t := x.wait.deadline(); !t.IsZero() && !now.Before(t) {

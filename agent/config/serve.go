@@ -16,6 +16,11 @@ type Serve struct {
 	// Capacity is how many requests the origin runs at full speed at once, up to 1e6: about its CPUs, or more if it mostly
 	// waits for others. Default: the CPUs, limits of the cgroup included.
 	Capacity float64
+	// LearnCapacity says that capacity is not configured, so Capacity is only the first guess.
+	LearnCapacity bool
+	// OverloadProtection makes the agent queue requests that an overloaded origin cannot take.
+	// Default: true, unless Reach.Connections is set.
+	OverloadProtection bool
 	// Weight is by which its share of the requests is multiplied, above 0 and up to 1e6. Default 1.
 	Weight float64
 	// Workers is the limit of its processes or threads, which is no capacity: it is only shown, and used by byBusyChildren.
@@ -49,6 +54,8 @@ func (p *parser) readServe(s *section) {
 	v.StatusURL = readPage(s, "status_url", `"http://127.0.0.1:8080/server-status?auto"`)
 	v.Default = s.Flag("default")
 	v.Reach = p.readReach(s, v.Origin)
+	v.LearnCapacity = !s.Has("capacity")
+	v.OverloadProtection = s.FlagOr("overload_protection", !s.Has("connections"))
 	p.cfg.Serve = append(p.cfg.Serve, v)
 	if len(p.cfg.Serve) == node.MaxFarms+1 {
 		p.Wrong(s.Line(), "one host serves at most %d farms: leave the others away", node.MaxFarms)

@@ -80,7 +80,9 @@ path = '/'
 farm = 'web'
 chain = ['removeSelf', 'byAge 6', 'byRandom', 'byLogWindow',
 'byLoad']`,
-			[]string{trust, `9: route.chain: "byLoad" sorts by what every node hears alike: where a member gets more than about five requests in one gossip.interval (K of 'backhand status'), all run to the same few members; "auto" does not`},
+			[]string{trust, `9: route.chain: "byLoad" sorts by a figure that all nodes share:` +
+				` with more than about five requests per member and gossip.interval (K of 'backhand status'), ` +
+				`they choose the same few members; add "addPrediction" after it, or replace the chain with "auto"`},
 		},
 		{"sorts by what nobody else knows", head + `[[route]]
 path = '/'

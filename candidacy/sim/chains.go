@@ -169,9 +169,12 @@ func (c *chains) ended(f *front, r *request) {
 		if m.Answers() || m.Self {
 			live.Heard(r.load, now)
 		}
+		result := node.Completed
 		if r.outcome == failed {
+			result = node.Failed
 			live.Fail(now)
 		}
+		live.RecordResult(now, result, false)
 	case refused:
 		// The member has not counted the request, so neither must we when we take note of what it says.
 		cf.brake.refusal(c.sim.now)

@@ -19,13 +19,19 @@ type Farm struct {
 	Level float64 // requests under way for each request a second that the members could complete; 0 if not known
 	Mu    float64 // requests a second that one busy slot completes: the median; 0 if not known
 
+	LearnedSlots float64 // the median of the learned capacities; 0 if there is none
+
+	// Uncertain says that the members' load reports may count waiting requests as work.
+	Uncertain bool
+
 	Fleet // the same in all farms of a snapshot
 
 	// Prepared is what chains have found out ahead of the requests, each under a key of its own: see package candidacy. It
 	// is written before the snapshot is published, and not any more then.
 	Prepared map[any]any
 
-	live *LiveSet // of the members; nil: not known
+	arrivals float64  // requests per second and member
+	live     *LiveSet // of the members; nil: not known
 }
 
 // Fleet is what of the whole cluster concerns every farm.
@@ -77,18 +83,43 @@ func newFleet(p *Parts, nodes []*Node) Fleet {
 	return f
 }
 
+// frontRank returns this node's place among the fronts, in an order on which all of them agree.
+func frontRank(p *Parts, nodes []*Node) (rank int) {
+	for _, n := range nodes {
+		if n.Stats.Dispatched > 0 && n.live(p.Taken) && slices.Compare(n.ID[:], p.Self[:]) < 0 {
+			rank++
+		}
+	}
+	return rank
+}
+
 // sum fills in what its members announced, taken together.
-func (f *Farm) sum(now time.Time) {
+func (f *Farm) sum(now time.Time, rank int) {
+	heard := make([]*Member, 0, len(f.Candidates))
 	inFlight, capacity, mus := f.Others.InFlight, f.Others.Capacity, slices.Clone(f.Others.Mus)
+	var learned []float64
 	for _, m := range f.Candidates {
 		f.Weighted = f.Weighted || m.Weight() != f.Candidates[0].Weight()
-		if m.Service == nil || m.Service.Mu <= 0 || !m.Self && !m.Node.live(now) {
+		if m.Node != nil && !m.Self && !m.Node.live(now) {
 			continue
 		}
+		heard = append(heard, m)
+		if m.Service == nil || m.Service.Mu <= 0 {
+			continue
+		}
+		if m.Service.Learned {
+			learned = append(learned, m.Service.Slots)
+		}
+		f.arrivals += m.Service.Arrivals / float64(len(f.Candidates))
 		mus = append(mus, m.Service.Mu)
 		inFlight += m.Service.Average
 		capacity += m.Service.Mu * max(m.Service.Slots, minSlots)
 	}
+	if slices.Sort(learned); len(learned) > 0 {
+		f.LearnedSlots = learned[(len(learned)-1)/2]
+	}
+	f.Uncertain = loadUncertain(heard)
+	f.demoteOutliers(heard, now, rank)
 	if len(mus) == 0 {
 		return
 	}

@@ -9,7 +9,7 @@ import (
 // Load is what an agent says of a farm that it serves with each response to another agent. What multicast says is known
 // to all alike, and a second old; this only to who was answered, and fresh (reference: balancing, 3.2).
 type Load struct {
-	InFlight float64 // requests under way at the origin, the one that is answered and the errors of the last seconds included
+	InFlight float64 // active and queued requests, the answered one included; see [Meter.Load]
 	Slots    float64 // requests that the origin runs at full speed at once
 	Mu       float64 // requests a second that one busy slot completes; 0 if not known
 }
@@ -47,7 +47,7 @@ type heard struct {
 
 // Heard notes what the member has said with a response, before the request is counted as ended.
 func (l *Live) Heard(load Load, now time.Time) {
-	l.heard.counts.Store(pack(load.InFlight, float64(l.Outstanding())))
+	l.heard.counts.Store(pack(load.InFlight, float64(l.Active())))
 	l.heard.chosen.Store(l.Chosen())
 	l.heard.rates.Store(pack(1/load.Mu, 1/max(load.Slots, minSlots)))
 	if n := l.Failed(); n > 0 {
@@ -65,13 +65,13 @@ func (l *Live) begun(own float64) float64 {
 // Reckon returns how busy the member is by what it said last and by our own requests since then, each of which counts
 // weight times, and what a request costs there: the seconds that a slot needs for it (infinite if not known) and the part
 // of the slots that it takes. at is when it was said, as in Heard: if that is 0, the rest means nothing. Errors are not in
-// it, nor are overdue requests: ok is false if there were any.
+// it, nor are overdue requests: ok is false if there were any since the last success.
 func (l *Live) Reckon(weight float64) (at int64, busy, seconds, part float64, ok bool) {
-	own := float64(l.outstanding.Load())
+	own := float64(l.Active())
 	inFlight, then := unpack(l.heard.counts.Load())
 	seconds, part = unpack(l.heard.rates.Load())
 	busy = max(own, inFlight+own-then) + (weight-1)*l.begun(own)
-	return l.heard.at.Load(), busy, seconds, part, l.errors.Load() == nil && l.overdue.Load() == 0
+	return l.heard.at.Load(), busy, seconds, part, l.failed.Load() == l.forgiven.Load() && l.overdue.Load() == 0
 }
 
 // LastHeard returns what was noted last; At is 0 if nothing was.
@@ -79,7 +79,7 @@ func (l *Live) LastHeard() Heard {
 	var h Heard
 	if h.At = l.heard.at.Load(); h.At != 0 {
 		h.InFlight, h.Own = unpack(l.heard.counts.Load())
-		h.Begun = l.begun(float64(l.Outstanding()))
+		h.Begun = l.begun(float64(l.Active()))
 		perRequest, perSlot := unpack(l.heard.rates.Load())
 		h.Slots, h.Mu = 1/perSlot, 1/perRequest
 		failed := l.heard.failed.Load()

@@ -8,23 +8,33 @@ import (
 // Live is what this agent itself knows of one member, request by request. It outlives snapshots. All methods may be
 // called at the same time by any number of goroutines; none takes a lock.
 type Live struct {
-	outstanding atomic.Int64
-	chosen      atomic.Uint64
-	heard       heard
-	errors      atomic.Pointer[errorLog] // nil until the first
-	unreachable atomic.Pointer[unreachable]
-	death       atomic.Pointer[time.Time] // the last one that counts as such, see Died; nil: none
-	latest      *atomic.Int64             // until when some member of the set is unreachable, see Nanos; nil: of no set
-	prediction  atomic.Uint64
-	since       atomic.Int64 // see Nanos; 0: it may not be chosen
-	failed      atomic.Uint64
-	refused     atomic.Uint64
-	latency     atomic.Int64 // ns
-	inTime      atomic.Int64 // when it last answered so, see Nanos; 0: never
-	overdue     atomic.Int64 // see MarkOverdue
-	overdueAt   atomic.Int64 // time of the last MarkOverdue, see Nanos
+	outstanding      atomic.Int64
+	chosen           atomic.Uint64
+	activities       [Waiting + 1]atomic.Int64 // requests by Activity; the entry of Working is not used
+	tunnels, maxOpen atomic.Int64
+	heard            heard
+	errors           atomic.Pointer[errorLog] // nil until the first
+	unreachable      atomic.Pointer[unreachable]
+	death            atomic.Pointer[time.Time] // the last one that counts as such, see Died; nil: none
+	latest           *atomic.Int64             // until when some member of the set is unreachable, see Nanos; nil: of no set
+	prediction       atomic.Uint64
+	since            atomic.Int64 // see Nanos; 0: it may not be chosen
+	failed           atomic.Uint64
+	refused          atomic.Uint64
+	latency          atomic.Int64 // ns
+	inTime           atomic.Int64 // when it last answered so, see Nanos; 0: never
+	overdue          atomic.Int64 // see MarkOverdue
+	overdueAt        atomic.Int64 // time of the last MarkOverdue, see Nanos
 
-	boot uint64 // of the node, as the last snapshot saw it; only NewSnapshot uses it
+	health        health
+	forgiven      atomic.Uint64 // failed, at the last success
+	goodAt, badAt atomic.Int64  // the last success while demoted, and the last bad result; see Nanos
+	demotedAt     atomic.Int64  // see Member.Demoted; 0: it is not
+	probeDue      atomic.Bool
+
+	probeTurn int    // only NewSnapshot uses it
+	probeSent uint64 // requests sent to the farm before the last probe
+	boot      uint64 // of the node, as the last snapshot saw it; only NewSnapshot uses it
 }
 
 // unreachable is a member whose last connect failed, or that declined. It is made on failure only, so that the path of a request that
@@ -45,6 +55,9 @@ const (
 func (l *Live) Start() {
 	l.outstanding.Add(1)
 	l.chosen.Add(1)
+	if l.probeDue.Load() {
+		l.probeDue.Store(false)
+	}
 }
 
 // End counts the end of a request counted by Start: its last byte was passed on, or it failed.

@@ -40,6 +40,9 @@ type Member struct {
 	Physical *Physical // as the snapshot was given it; nil for a node
 	Hash     uint64    // of Key: the same on every node and for ever
 
+	// Demoted is since when the member's [StatusMix] is much worse than its farm's, or zero.
+	Demoted time.Time
+
 	hostPort string // as HostPort returns it; "" if it was not made by NewSnapshot
 	path     string // as Path returns it
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"math"
 	"sync"
 	"time"
@@ -9,27 +10,39 @@ import (
 // Meter counts the requests that an agent hands to one of its origins, for the beats and for what each response says of
 // the load. Its methods may be called at the same time by any number of goroutines.
 type Meter struct {
-	mu       sync.Mutex // held for a few additions, once when a request begins and once when it ends
-	made     time.Time  // times below are since then
-	slots    float64
-	prior    float64 // see SetPrior
-	inFlight int
-	resting  int           // of these, how many the origin does not work for
-	at       time.Duration // up to when the integrals count
-	readAt   time.Duration
+	mu         sync.Mutex // held for a few additions, once when a request begins and once when it ends
+	made       time.Time  // times below are since then
+	slots      float64
+	prior      float64 // see SetPrior
+	usualSlots float64 // the farm's LearnedSlots
+	options    MeterOptions
+	inFlight   int
+	tunnels    int
+	resting    int           // of these, how many the origin does not work for
+	at         time.Duration // up to when the integrals count
+	readAt     time.Duration
 
 	// Since the last Read.
 	arrivals, completions, errors, refusals int
-	whole                                   float64 // integral over time of inFlight, in seconds
+	whole                                   float64 // integral over time of the active and queued requests, in seconds
 
 	// Over the last few seconds, see muDecay and lateTime.
 	done, worked float64       // completions, and the seconds that busy slots worked for them
 	decayed      time.Duration // up to when they have lost weight
+	idleDecay    time.Duration // replaces muDecay while the origin is idle, see SetFarm
 	late         lateErrors
+	health       health
 
 	// Since the start.
 	served    uint64
 	serveTime time.Duration // average of the last requests
+
+	firstAt  time.Duration // when the first request began
+	turnover turnover
+	limiter  limiter
+	meanCost float64 // the mean of the classes' typical times over recent requests, in seconds
+	fit      capacityFit
+	classes  classTimes
 }
 
 const (
@@ -47,7 +60,47 @@ const (
 )
 
 // NewMeter returns a meter of an origin that runs that many requests at full speed at once.
-func NewMeter(slots float64, now time.Time) *Meter { return &Meter{slots: slots, made: now} }
+func NewMeter(slots float64, now time.Time) *Meter {
+	return &Meter{slots: slots, made: now, idleDecay: muDecay}
+}
+
+// MeterOptions configure a Meter.
+type MeterOptions struct {
+	Slots       float64 // the origin's capacity or, with Learn, the first guess
+	Learn       bool    // measure the capacity
+	Protect     bool    // queue requests while the origin is overloaded, see [Metered.Queued]
+	Connections int     // the limit of connections to the origin; 0: none
+}
+
+// Configure applies the options. A learned capacity is kept unless the guess has changed.
+func (m *Meter) Configure(o MeterOptions, now time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.advance(now)
+	if !o.Learn || o.Slots != m.options.Slots {
+		m.slots = o.Slots
+	}
+	if m.options, m.limiter.enabled = o, o.Protect; !o.Protect {
+		m.limiter.limit = 0
+		m.admitQueued()
+	}
+}
+
+// SetFarm gives the meter the farm to compare its origin with. It includes SetPrior.
+func (m *Meter) SetFarm(f *Farm) {
+	m.SetPrior(f.Mu)
+	if f.Self != nil {
+		own := &f.Self.Live.health
+		m.health.compareWith(StatusMix{own.failed.usualShare(), own.rejected.usualShare()})
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.usualSlots = f.LearnedSlots
+	// An idle origin's speed is forgotten once it has missed this many requests. So a recovered
+	// member of a busy farm returns soon, and a quiet farm remembers its slow members.
+	const missed = 15
+	m.idleDecay = time.Duration(min(max(missed/f.arrivals, 1), 60) * float64(time.Second))
+}
 
 // SetSlots changes how many requests the origin runs at full speed at once: its file was reloaded.
 func (m *Meter) SetSlots(slots float64, now time.Time) {
@@ -73,61 +126,178 @@ func (m *Meter) SetPrior(mu float64) {
 // Result is how a request ended, as its origin is judged.
 type Result uint8
 
-// The results. A request that its client gave up or got wrong is GaveUp: no completion, and nobody's error. One that Failed
-// still counts as under way for five seconds in what is said of the load.
+// The results. GaveUp is a request that its client abandoned or got wrong; it is not an error.
 const (
 	Completed Result = iota
 	Failed
 	GaveUp
+	Rejected // completed with a redirect or a 4xx
 )
 
+// Job describes a request to a Meter.
+type Job struct {
+	Class  uint64  // equal for requests that probably take about the same time
+	Limit  float64 // refuse the request if Load is above this, or if no connection is free
+	Stream bool    // it is expected to wait rather than work, and starts resting
+	Pinned bool    // it could not have gone to another member
+}
+
 // Begin counts a request that is being handed to the origin, until the End of what it returns.
-func (m *Meter) Begin(now time.Time) Metered {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.begin(now)
-	return Metered{meter: m}
+func (m *Meter) Begin(now time.Time) (r Metered) {
+	m.Admit(&r, now, Job{Limit: math.Inf(1)})
+	return
 }
 
 // BeginWithin counts the request as Begin does, unless more than limit requests are under way already, as Load counts
 // them: then it returns false and has counted nothing, not even a refusal. Of many requests that come at once, no more get
 // in than the limit allows.
-func (m *Meter) BeginWithin(now time.Time, limit float64) (Metered, bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if float64(m.inFlight+m.late.count(now.Sub(m.made))) > limit {
-		return Metered{}, false
-	}
-	m.begin(now)
-	return Metered{meter: m}, true
+func (m *Meter) BeginWithin(now time.Time, limit float64) (r Metered, ok bool) {
+	ok = m.Admit(&r, now, Job{Limit: limit})
+	return
 }
 
-func (m *Meter) begin(now time.Time) {
+// Admit is BeginWithin for a described request, which it stores in r.
+// An infinite limit never refuses.
+func (m *Meter) Admit(r *Metered, now time.Time, job Job) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	m.advance(now)
+	noConnection := m.options.Connections > 0 && m.inFlight+m.tunnels >= m.options.Connections
+	if m.load() > job.Limit || noConnection && !math.IsInf(job.Limit, 1) {
+		return false
+	}
+	*r = Metered{meter: m, job: job, began: m.at, level: m.active() + 1, resting: job.Stream}
+	r.ended, m.firstAt = m.turnover.ended, cmp.Or(m.firstAt, m.at)
+	if job.Stream {
+		m.resting++
+	} else if m.countArrival(job.Class); m.mustQueue() && m.relativeCost(job.Class) > cheap {
+		r.waiter = m.limiter.queue.add(m.at)
+	}
 	m.inFlight++
 	m.arrivals++
+	return true
 }
 
-// rest counts by how many more requests are resting.
-func (m *Meter) rest(now time.Time, more int) {
+func (m *Meter) countArrival(class uint64) {
+	const unknown = 5 // seconds assumed for a class without samples
+	m.limiter.arrivals++
+	m.limiter.work += cmp.Or(m.classes.of(class).seconds, unknown)
+}
+
+// AddTunnels counts upgraded connections, which are no longer requests.
+func (m *Meter) AddTunnels(n int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.advance(now)
-	m.resting += more
+	m.tunnels += n
 }
 
-func (m *Meter) end(now time.Time, r Result, took time.Duration, forPeer, resting bool) {
+// active returns how many requests the origin works on.
+func (m *Meter) active() int { return m.inFlight - m.resting - m.limiter.queue.Len() }
+
+// load returns Load.InFlight.
+func (m *Meter) load() float64 {
+	n := m.inFlight - m.resting
+	if m.health.failed.positive() {
+		n += min(m.late.count(m.at), int(2*m.slots)+1)
+	}
+	return float64(n)
+}
+
+// cheap is the relativeCost up to which requests are never queued. Static files are usually served
+// without a worker.
+const cheap = 0.1
+
+// relativeCost returns the typical time of a class relative to the mean of all requests, up to 1.
+func (m *Meter) relativeCost(class uint64) float64 {
+	c, mean := m.classes.of(class), m.meanCost
+	if c.samples == 0 || c.seconds >= mean {
+		return 1
+	}
+	return c.seconds / mean
+}
+
+// measure learns from the response time of a successful request.
+func (m *Meter) measure(r *Metered) {
+	took := m.at - r.began
+	if took <= 0 || !m.options.Learn && !m.options.Protect {
+		return
+	}
+	class, level, cost := m.classes.of(r.job.Class), float64(r.level), m.relativeCost(r.job.Class)
+	logTime, known := math.Log(took.Seconds()), class.samples > 0
+	slowdown := logTime - class.logTime
+	if !known || r.level <= limitFor(m.slots) && m.limiter.limit == 0 {
+		class.add(logTime - math.Log(max(level/m.slots, 1)))
+	}
+	m.meanCost += (min(class.seconds, 20*cmp.Or(m.meanCost, class.seconds)) - m.meanCost) / 64
+	if !known || cost <= cheap {
+		return
+	}
+	m.turnover.add(level, r.ended)
+	if l := &m.limiter; l.limit == 0 || r.waiter != nil {
+		l.samples++
+		l.slowdown += slowdown
+	}
+	if m.options.Learn && !m.turnover.low() && !m.distrusted() {
+		m.fit.add(m.at, level, slowdown, cost*cost)
+		// A sudden crowd may be long polls, so it must not raise the capacity.
+		if slots := m.fit.refit(m.at, m.slots, m.usualSlots); slots < m.slots || float64(m.active()) < 2*m.turnover.passed+3 {
+			m.slots = slots
+		}
+	}
+}
+
+// countWork records the end of a request that the origin has worked on.
+func (m *Meter) countWork(r *Metered, result Result) {
+	took, rate := (m.at - r.began).Seconds(), m.rate()
+	if class := m.classes.of(r.job.Class); result == Completed || result == Rejected {
+		m.limiter.completions++
+	} else if class.samples > 0 && took > max(8*class.seconds, 1) {
+		m.limiter.timeouts++
+		m.limiter.queue.leftAt = m.at
+	}
+	if m.relativeCost(r.job.Class) > cheap {
+		m.turnover.ended++
+	}
+	switch {
+	case result == Rejected && m.turnover.low():
+	case result == Rejected && rate > 0:
+		// It may have skipped the work, so it must leave the speed as it is.
+		m.done += rate * took / max(float64(r.level)/m.slots, 1)
+	case result == Rejected:
+		m.done++
+	case result == Completed:
+		if !m.turnover.low() {
+			m.done++
+		}
+		if !r.rested && !r.resting {
+			m.measure(r)
+		}
+	}
+}
+
+func (m *Meter) end(r *Metered, now time.Time, result Result, took time.Duration, forPeer bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.advance(now)
 	m.inFlight--
-	if resting {
+	if r.resting {
 		m.resting--
 	}
-	switch r {
-	case Completed:
+	if w := r.waiter; w != nil && w.place != nil {
+		m.limiter.queue.remove(w)
+		m.limiter.queue.leftAt = m.at
+		return
+	} else if w != nil {
+		r.began, r.level, r.ended = w.since, w.level, w.ended
+	}
+	if !r.job.Stream {
+		m.countWork(r, result)
+	}
+	m.admitQueued()
+	m.health.add(result, r.job.Pinned)
+	switch result {
+	case Completed, Rejected:
 		m.completions++
-		m.done++
 	case Failed:
 		m.errors++
 		m.late.add(m.at)
@@ -149,22 +319,28 @@ func (m *Meter) Refuse() {
 	m.refusals++
 }
 
-// Load returns what is said of the origin with a response at the time now: what is under way, the errors of the last five
-// seconds included, and how fast the origin is. It costs little more than Begin.
+// Load returns the load to report with a response: the active and queued requests, the capacity
+// and the speed. While the origin fails much more often than its farm, its errors of the last five
+// seconds are added, up to about twice its capacity. That warns fronts before the next beat, and
+// is all that older fronts understand.
 func (m *Meter) Load(now time.Time) Load {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.advance(now)
-	return Load{InFlight: float64(m.inFlight + m.late.count(m.at)), Slots: m.slots, Mu: m.rate()}
+	return Load{InFlight: m.load(), Slots: m.slots, Mu: m.rate()}
 }
 
-// Read fills in the figures of s that the meter knows, and starts the next period. InFlight has the errors of the last five
-// seconds, Busy and Average have not.
+// Read fills in the figures of s that the meter knows, and starts the next period.
 func (m *Meter) Read(s *Service, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.advance(now)
-	s.Slots, s.InFlight, s.Busy = m.slots, m.inFlight+m.late.count(m.at), m.inFlight
+	s.Slots, s.InFlight, s.Busy = m.slots, m.inFlight, m.inFlight-m.limiter.queue.Len()
+	s.LoadDetail = LoadDetail{
+		Detailed: true, Learned: m.options.Learn, Outlier: m.health.outlier(), Mix: m.health.mix(),
+		Working: m.active(), Streams: m.resting + m.tunnels, Queued: m.limiter.queue.Len(),
+	}
+	s.Full = m.options.Connections > 0 && s.Streams >= m.options.Connections
 	s.Served, s.ServeTime = m.served, m.serveTime
 	s.Mu = m.rate()
 	period := (m.at - m.readAt).Seconds()
@@ -201,11 +377,18 @@ func (m *Meter) advance(now time.Time) {
 	m.at = at
 	weight := 1.0 // of what was worked in that time
 	if since := at - m.decayed; since >= decayStep {
-		weight = m.decay(since.Seconds() / muDecay.Seconds())
+		memory := m.idleDecay
+		if m.active() > 0 {
+			memory = muDecay
+		}
+		weight = m.decay(since.Seconds() / max(memory.Seconds(), 4*m.meanCost))
 		m.decayed = at
 	}
-	m.whole += float64(m.inFlight) * dt
-	m.worked += weight * min(float64(m.inFlight-m.resting), m.slots) * dt
+	m.whole += float64(m.inFlight-m.resting) * dt
+	if !m.turnover.low() {
+		m.worked += weight * min(float64(m.active()), m.slots) * dt
+	}
+	m.adjustLimit(dt)
 }
 
 // decay takes weight from what was done longer ago than that many times muDecay, and returns the weight that what was

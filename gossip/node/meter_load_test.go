@@ -14,31 +14,26 @@ func fails(m *Meter, now time.Time) {
 	r.End(now, Failed, 0, false)
 }
 
-func TestErrorsStayUnderWayForFiveSeconds(t *testing.T) {
-	m := NewMeter(4, at(0))
-	fails(m, at(0.2))
-	fails(m, at(3))
-	m.Begin(at(3))
-	for _, row := range []struct {
-		name string
-		at   float64
-		want float64
+func TestErrorsCountAsLoadOnlyAtAnOutlier(t *testing.T) {
+	for _, tc := range []struct {
+		name            string
+		errors          int
+		usual, at, want float64
 	}{
-		{"both errors and the request", 3, 3},
-		{"the first is not five seconds ago", 5.1, 3},
-		{"the first is more than half a second longer ago", 5.8, 2},
-		{"the second is not five seconds ago", 7.9, 2},
-		{"only the request is left", 8.6, 1},
-		{"for good", 1e6, 1},
+		{"occasional errors", 2, 0, 0, 0},
+		{"a series", 3, 0, 0, 3},
+		{"a long series is capped", 100, 0, 0, 9},
+		{"old errors expire", 100, 0, 6, 0},
+		{"the farm fails too", 100, 0.9, 0, 0},
 	} {
-		t.Run(row.name, func(t *testing.T) {
-			if got := m.Load(at(row.at)).InFlight; got != row.want {
-				t.Errorf("%v under way after %v s, want %v", got, row.at, row.want)
-			}
-			if s := read(m, at(row.at)); s.InFlight != int(row.want) {
-				t.Errorf("the beat says %d under way after %v s, want %v", s.InFlight, row.at, row.want)
-			}
-		})
+		m := NewMeter(4, at(0))
+		m.health.compareWith(StatusMix{Failed: tc.usual})
+		for range tc.errors {
+			fails(m, at(0))
+		}
+		if got := m.Load(at(tc.at)).InFlight; got != tc.want {
+			t.Errorf("%s: load %v, want %v", tc.name, got, tc.want)
+		}
 	}
 }
 
@@ -47,8 +42,8 @@ func TestErrorsAreNotInTheAverage(t *testing.T) {
 	for range 100 {
 		fails(m, at(0))
 	}
-	if s := read(m, at(2)); s.Average != 0 || s.InFlight != 100 || s.Errors != 50 || s.Mu != 0 {
-		t.Errorf("%v under way on average, %d now, %v errors a second, Mu %v; want 0, 100, 50, 0", s.Average, s.InFlight, s.Errors, s.Mu)
+	if s := read(m, at(2)); s.Average != 0 || s.InFlight != 0 || s.Errors != 50 || s.Mu != 0 {
+		t.Errorf("%v under way on average, %d now, %v errors a second, Mu %v; want 0, 0, 50, 0", s.Average, s.InFlight, s.Errors, s.Mu)
 	}
 }
 
@@ -97,7 +92,7 @@ func TestLoadSaysWhatTheBeatWould(t *testing.T) {
 	fails(m, at(end))
 	now := at(end + 0.3)
 	got := m.Load(now)
-	if s := read(m, now); got.InFlight != 2 || got.InFlight != float64(s.InFlight) || got.Slots != s.Slots || got.Mu != s.Mu {
+	if s := read(m, now); got.InFlight != 1 || got.InFlight != float64(s.InFlight) || got.Slots != s.Slots || got.Mu != s.Mu {
 		t.Errorf("load %+v, beat %+v", got, s)
 	}
 }
@@ -114,7 +109,7 @@ func TestBeginWithinALimit(t *testing.T) {
 		{"as many as the limit says", 3, 0, 3, true},
 		{"a limit between two numbers", 3, 0, 2.5, false},
 		{"one more than the limit", 4, 0, 3, false},
-		{"errors of the last seconds count", 2, 2, 3, false},
+		{"a series of errors counts", 1, 3, 3, false},
 		{"a limit below none", 0, 0, -1, false},
 		{"no limit", 1000, 0, math.Inf(1), true},
 	} {
@@ -137,8 +132,8 @@ func TestBeginWithinALimit(t *testing.T) {
 			}
 			r.End(at(1), GaveUp, time.Second, false)
 			s := read(m, at(1))
-			if s.InFlight != before || s.Refusals != 0 || s.Arrivals != float64(want) {
-				t.Errorf("afterwards %d under way, %v refused and %v arrived; want %d, 0 and %d", s.InFlight, s.Refusals, s.Arrivals, before, want)
+			if s.InFlight != row.underWay || s.Refusals != 0 || s.Arrivals != float64(want) {
+				t.Errorf("afterwards %d under way, %v refused and %v arrived; want %d, 0 and %d", s.InFlight, s.Refusals, s.Arrivals, row.underWay, want)
 			}
 		})
 	}

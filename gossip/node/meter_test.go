@@ -30,8 +30,8 @@ func TestMeterCountsOnePeriod(t *testing.T) {
 	third.End(at(4), GaveUp, time.Second, false)
 	m.Refuse()
 	s := read(m, at(4))
-	if s.Slots != 4 || s.InFlight != 2 {
-		t.Errorf("%v slots, %d in flight; want 4, and 2 with the one that failed just now", s.Slots, s.InFlight)
+	if s.Slots != 4 || s.InFlight != 1 {
+		t.Errorf("%v slots, %d in flight; want 4 and 1", s.Slots, s.InFlight)
 	}
 	if !near(s.Arrivals, 1) || !near(s.Completions, 0.25) || !near(s.Errors, 0.25) || !near(s.Refusals, 0.25) {
 		t.Errorf("a second: %v arrive, %v complete, %v fail, %v are refused", s.Arrivals, s.Completions, s.Errors, s.Refusals)

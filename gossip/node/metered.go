@@ -11,29 +11,78 @@ import "time"
 //	r.Work(now) // it did
 //	r.End(now, node.Completed, took, forPeer)
 type Metered struct {
-	_       noCopy
-	meter   *Meter // nil: no request
-	resting bool
+	_        noCopy
+	meter    *Meter // nil: no request
+	job      Job
+	began    time.Duration
+	level    int     // active requests when it began, itself included
+	ended    uint64  // turnover.ended when it began
+	waiter   *waiter // nil: it was not queued
+	resting  bool
+	rested   bool // for long enough to make its response time meaningless
+	restedAt time.Duration
 }
 
-// Rest says that the origin waits for the reader of its response, which takes no more: until Work or End the request still
-// counts as under way, but not as one that the origin works for, so that a slow reader does not make a slow origin.
-// Calling it again changes nothing.
-func (r *Metered) Rest(now time.Time) {
-	if r.meter == nil || r.resting {
-		return
+// Queued reports whether the request must wait for OnAdmit before it is sent to the origin.
+func (r *Metered) Queued() bool { return r.waiter != nil }
+
+// OnAdmit calls wake when a Queued request may be sent, at once if it already may. wake must not
+// block or use the meter. End removes a request from the queue.
+func (r *Metered) OnAdmit(wake func()) {
+	r.meter.mu.Lock()
+	defer r.meter.mu.Unlock()
+	if r.waiter.wake = wake; r.waiter.place == nil {
+		wake()
 	}
-	r.resting = true
-	r.meter.rest(now, 1)
 }
 
-// Work says that the reader took what it was given, and the origin goes on. Without a Rest before, it changes nothing.
-func (r *Metered) Work(now time.Time) {
-	if r.meter == nil || !r.resting {
+// SkipQueue admits a Queued request regardless of the limit.
+func (r *Metered) SkipQueue() {
+	r.meter.mu.Lock()
+	defer r.meter.mu.Unlock()
+	if r.waiter.place != nil {
+		r.meter.start(r.waiter)
+	}
+}
+
+// MarkStream says that the request has turned out to be a stream, so its duration is not measured.
+// If it has counted as work for long, the capacity measured beside it is too high and is discarded.
+func (r *Metered) MarkStream(now time.Time) {
+	m := r.meter
+	if m == nil || r.job.Stream {
 		return
 	}
-	r.resting = false
-	r.meter.rest(now, -1)
+	r.job.Stream = true
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.advance(now); m.options.Learn && m.at-r.began > time.Second && !r.resting {
+		m.fit, m.slots = capacityFit{}, min(m.slots, m.options.Slots)
+	}
+}
+
+// Rest says that the origin waits, for the client or for an event. Until Work or End the request
+// counts as a stream and not as load. Calling it again changes nothing.
+func (r *Metered) Rest(now time.Time) { r.setResting(now, true) }
+
+// Work says that the origin goes on. Without a Rest before, it changes nothing.
+func (r *Metered) Work(now time.Time) { r.setResting(now, false) }
+
+func (r *Metered) setResting(now time.Time, resting bool) {
+	m := r.meter
+	if m == nil || r.resting == resting {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.advance(now)
+	if r.resting = resting; resting {
+		m.resting++
+		r.restedAt = m.at
+		m.admitQueued()
+	} else {
+		m.resting--
+		r.rested = r.rested || m.at-r.restedAt > (m.at-r.began)/4
+	}
 }
 
 // End counts the end of the request, which took that long; forPeer says that it came over a hop. It may rest until then.
@@ -41,8 +90,8 @@ func (r *Metered) End(now time.Time, result Result, took time.Duration, forPeer 
 	if r.meter == nil {
 		return
 	}
-	r.meter.end(now, result, took, forPeer, r.resting)
-	r.meter, r.resting = nil, false
+	r.meter.end(r, now, result, took, forPeer)
+	*r = Metered{}
 }
 
 // noCopy makes go vet complain where the struct that has it is copied.

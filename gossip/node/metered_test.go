@@ -24,13 +24,13 @@ func TestARequestThatRestsCountsButIsNotWorkedFor(t *testing.T) {
 			r := m.Begin(at(0))
 			r.Rest(at(0.5))
 			r.End(at(1), Completed, time.Second, false)
-		}, 2, 0, 1},
+		}, 2, 0, 0.5},
 		{"one that rests in the middle", func(m *Meter) {
 			r := m.Begin(at(0))
 			r.Rest(at(0.25))
 			r.Work(at(0.75))
 			r.End(at(1), Completed, time.Second, false)
-		}, 2, 0, 1},
+		}, 2, 0, 0.5},
 		{"one that is told everything twice", func(m *Meter) {
 			r := m.Begin(at(0))
 			r.Work(at(0.1))
@@ -41,13 +41,13 @@ func TestARequestThatRestsCountsButIsNotWorkedFor(t *testing.T) {
 			r.End(at(1), Completed, time.Second, false)
 			r.End(at(1), Completed, time.Second, false)
 			r.Rest(at(1))
-		}, 2, 0, 1},
+		}, 2, 0, 0.5},
 		{"one beside one that rests for good", func(m *Meter) {
 			slow := m.Begin(at(0))
 			slow.Rest(at(0))
 			r := m.Begin(at(0))
 			r.End(at(1), Completed, time.Second, false)
-		}, 1, 1, 2},
+		}, 1, 1, 1},
 		{"no request at all", func(m *Meter) {
 			var r Metered
 			r.Rest(at(0))
@@ -125,7 +125,7 @@ func TestMeteredNeverMiscounts(t *testing.T) {
 					rt.Fatalf("%d under way, %d of them resting; want %d and %d",
 						m.inFlight, m.resting, len(working)+len(resting), len(resting))
 				}
-				if got := m.Load(now); got.InFlight != float64(m.inFlight) || got.Mu < 0 || math.IsNaN(got.Mu) {
+				if got := m.Load(now); got.InFlight != float64(len(working)) || got.Mu < 0 || math.IsNaN(got.Mu) {
 					rt.Fatalf("load %+v", got)
 				}
 			},

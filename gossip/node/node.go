@@ -174,8 +174,8 @@ type Service struct {
 	Mu       float64 // requests a second that one busy slot completes; 0 if not known
 	Workers  int     // limit of the origin's processes or threads; 0 if not known
 	Busy     int     // of these, how many are busy; requests under way, if only those are known
-	InFlight int     // requests now under way at the origin, as its agent counts them, and the errors of the last five seconds
-	Average  float64 // requests under way, averaged
+	InFlight int     // requests now under way at the origin, waiting and queued ones included
+	Average  float64 // requests that the origin works on or has queued, averaged
 
 	Arrivals    float64 // requests a second
 	Completions float64 // requests a second
@@ -185,5 +185,20 @@ type Service struct {
 	Served    uint64        // requests that came from other nodes, since Boot
 	ServeTime time.Duration // average time that those of about the last minute took
 
+	LoadDetail
+
 	Pushed []Stat // by programs on the host, by name, each name once; at most MaxFarmStats. At is not set of another node's
+}
+
+// LoadDetail separates the signals that make up an origin's load. Older agents do not announce it.
+type LoadDetail struct {
+	Detailed bool // the other fields are set
+	Learned  bool // the capacity, Slots, is measured and not configured
+	Full     bool // streams leave no connection for other requests
+	Outlier  bool // Mix is much worse than the farm's
+
+	Working int // requests that the origin works on
+	Streams int // waiting requests and upgraded connections
+	Queued  int // requests that the agent holds back because the origin is overloaded
+	Mix     StatusMix
 }

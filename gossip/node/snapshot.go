@@ -68,10 +68,10 @@ func NewSnapshot(p Parts) *Snapshot {
 		s.add(&Member{Key: ph.Farm + "/" + ph.Name, Name: ph.Name, Farm: ph.Farm, URL: ph.URL, Physical: ph}, p.Live)
 	}
 	slices.SortFunc(s.Farms, func(a, b *Farm) int { return strings.Compare(a.Name, b.Name) })
-	fleet := newFleet(&p, s.Nodes)
+	fleet, rank := newFleet(&p, s.Nodes), frontRank(&p, s.Nodes)
 	for _, f := range s.Farms {
 		f.Fleet, f.live, f.Others = fleet, p.Live, p.Others.of(f.Name)
-		f.sum(p.Taken)
+		f.sum(p.Taken, rank)
 	}
 	return s
 }

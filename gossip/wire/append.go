@@ -89,12 +89,13 @@ func appendParts(dst [][]byte, n *node.Node, cluster Hash, key uint8, pushed boo
 	for i := range n.Services {
 		p := &dst[len(dst)-1]
 		// The count of farms has one byte; MaxFarms is far below what that holds.
-		if grown := appendFarm(*p, &n.Services[i]); len(grown)+sizeOfPushed(telling(i+1)) <= room {
+		grown := appendFarm(*p, &n.Services[i])
+		if len(grown)+sizeOfPushed(telling(i+1))+sizeOfLoad(n.Services[here:i+1]) <= room {
 			*p = grown
 			(*p)[count]++
 			continue
 		}
-		*p = appendPushed(*p, telling(i))
+		*p = appendLoad(appendPushed(*p, telling(i)), n.Services[here:i], room)
 		dst, _ = begin(dst, n, cluster, key)
 		room, here = limit, i
 		p = &dst[len(dst)-1]
@@ -102,7 +103,7 @@ func appendParts(dst [][]byte, n *node.Node, cluster Hash, key uint8, pushed boo
 		(*p)[count]++
 	}
 	last := &dst[len(dst)-1]
-	*last = appendPushed(*last, telling(len(n.Services)))
+	*last = appendLoad(appendPushed(*last, telling(len(n.Services))), n.Services[here:], room)
 	dst[first] = appendKeys(appendLabels(dst[first], n.Labels), n.Keys)
 	return dst
 }

@@ -139,6 +139,16 @@
 //	8  a bit for each bucket of [backhand/gossip/node.WaitBucket] that is not empty, bit 0 for the first
 //	   for each of those, requests whose time to the head of the response was in it, count
 //
+// Type 6 is the [backhand/gossip/node.LoadDetail] of each farm block of its part, in their order.
+// It is omitted from a part that a single farm fills.
+//
+//	1  bit 0 the entry is valid, bit 1 capacity is learned, bit 2 no free connection, bit 3 outlier
+//	4  active requests
+//	4  open streams
+//	4  queued requests
+//	2  share of failed requests, in 65535ths
+//	2  share of redirects and 4xx, in 65535ths
+//
 // # Note
 //
 // A note is something that one agent tells all others at once, and that is no part of how it stands itself: what was said to it

@@ -11,6 +11,7 @@ import (
 )
 
 func FuzzParse(f *testing.F) {
+	f.Add(mustAppend(f, withLoadDetail(sample("web")))[0])
 	files, err := filepath.Glob(filepath.Join("testdata", "*.hex"))
 	if err != nil || len(files) == 0 {
 		f.Fatalf("%d golden files, %v", len(files), err)

@@ -109,7 +109,7 @@ func (p *Parser) extensions(r *reader, beat *Beat) {
 	if !r.ok() {
 		return
 	}
-	var seen [trafficType + 1]bool
+	var seen [loadType + 1]bool
 	for rest := (reader{b: r.b}); len(rest.b) > 0; {
 		kind, block := rest.u8(), rest.block()
 		if !block.ok() || int(kind) >= len(seen) || seen[kind] {
@@ -125,6 +125,8 @@ func (p *Parser) extensions(r *reader, beat *Beat) {
 			p.release(&block, &beat.Node)
 		case kind == trafficType:
 			p.traffic(&block, &beat.Node)
+		case kind == loadType:
+			readLoad(&block, beat.Node.Services)
 		case kind == pushedType:
 			p.pushed(&block, beat.Node.Services)
 		}
@@ -189,7 +191,7 @@ func (p *Parser) service(r *reader, s *node.Service) {
 	s.Workers, s.Busy, s.InFlight = r.count(), r.count(), r.count()
 	s.Served = r.u64()
 	s.ServeTime = r.duration(time.Microsecond)
-	s.Weight = r.weight()
+	s.Weight, s.LoadDetail = r.weight(), node.LoadDetail{}
 }
 
 // text reads a text, and returns the string that was made when the same bytes were read before.

@@ -141,7 +141,7 @@ func TestSlowReadersOverTCP(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if n := own.Meter.Load(h.cfg.Now()).InFlight; n != 1 {
+		if n := readMeter(own.Meter, h.cfg.Now()).InFlight; n != 1 {
 			t.Errorf("%s: %v under way", what, n)
 		}
 		if n, err := io.Copy(io.Discard, res.Body); n != size || err != nil {
@@ -169,4 +169,9 @@ func serveLoopback(t *testing.T, h *Handler) net.Listener {
 	go func() { defer close(done); _ = srv.Serve(ln) }()
 	t.Cleanup(func() { _ = srv.Close(); <-done; h.members.CloseIdle() })
 	return ln
+}
+
+func readMeter(m *node.Meter, now time.Time) (s node.Service) {
+	m.Read(&s, now)
+	return s
 }

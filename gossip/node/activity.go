@@ -1,0 +1,78 @@
+package node
+
+// Activity is what an open request means for its member's load.
+type Activity uint8
+
+// The activities.
+const (
+	Working   Activity = iota // the member works on it; every request starts so
+	Lingering                 // it has taken unusually long, and may be work or not
+	Waiting                   // it waits for an event or for its client
+)
+
+// ChangeActivity records a change in a request counted by Start. It must be Working again by End.
+func (l *Live) ChangeActivity(from, to Activity) {
+	l.activities[from].Add(-1)
+	l.activities[to].Add(1)
+}
+
+// AddTunnels counts upgraded connections, which are no longer requests.
+func (l *Live) AddTunnels(n int64) { l.tunnels.Add(n) }
+
+// Active returns how many of this agent's requests at the member are not Waiting.
+func (l *Live) Active() int64 { return l.outstanding.Load() - l.activities[Waiting].Load() }
+
+// Streams returns how many Waiting requests and upgraded connections this agent has at the member.
+func (l *Live) Streams() int64 { return l.activities[Waiting].Load() + l.tunnels.Load() }
+
+// SetConnectionLimit records how many connections this agent may open to the member; 0 is any.
+func (l *Live) SetConnectionLimit(n int) {
+	if l.maxOpen.Load() != int64(n) {
+		l.maxOpen.Store(int64(n))
+	}
+}
+
+// Full reports whether the member is known to have no free connection.
+func (m *Member) Full() bool {
+	if m.Service != nil && m.Service.Full {
+		return true
+	}
+	limit := m.Live.maxOpen.Load()
+	return limit > 0 && m.Live.Outstanding()+m.Live.tunnels.Load() >= limit
+}
+
+// Detailed reports whether the member announces a [LoadDetail].
+func (m *Member) Detailed() bool { return m.Answers() && m.Service.Detailed }
+
+// Active returns the work that the member has announced: its active and queued requests or, from
+// an older agent, all requests in flight.
+func (s *Service) Active() int {
+	if s.Detailed {
+		return s.Working + s.Queued
+	}
+	return s.InFlight
+}
+
+// loadUncertain reports whether the members' load reports may count waiting as work: because most
+// requests linger, or because an older agent holds waiting requests.
+func loadUncertain(members []*Member) bool {
+	var active, lingering, miscounted int64
+	for _, m := range members {
+		active += m.Live.Active()
+		lingering += m.Live.activities[Lingering].Load()
+		if m.Answers() && !m.Detailed() {
+			miscounted += m.Live.activities[Waiting].Load()
+		}
+	}
+	n := int64(len(members))
+	return lingering >= n && 3*lingering > active || miscounted > n
+}
+
+// Counts returns the member's active requests, open streams and queued requests: of all fronts if
+// it announces them, and otherwise of this agent.
+func (m *Member) Counts() (active, streams, queued int) {
+	if s := m.Service; m.Detailed() {
+		return s.Working, s.Streams, s.Queued
+	}
+	return int(m.Live.Active()), int(m.Live.Streams()), 0
+}

@@ -1,0 +1,141 @@
+package node
+
+import (
+	"math"
+	"slices"
+	"time"
+)
+
+// An origin with capacity c serves up to c requests at full speed. Beyond that, response time grows
+// in proportion to concurrency, whether the excess waits for a worker or shares the CPUs. The
+// capacity is learned by finding that bend in the response times.
+
+// levels are the concurrency buckets, and the capacities that can be learned.
+var levels = [...]float64{
+	1, 2, 3, 4, 5, 6, 7, 8, 10, 12, 14, 16, 20, 24, 28, 32, 40, 48, 56, 64, 80, 96, 128, 160, 200, 256,
+	320, 400, 512, 640, 800, 1024, 1536, 2048, 4096,
+}
+
+func levelOf(concurrency float64) int {
+	i, _ := slices.BinarySearch(levels[:], concurrency)
+	return min(i, len(levels)-1)
+}
+
+const (
+	refitEvery = 200 * time.Millisecond
+	// The weight of all samples is halved after halfLifeSamples, but at most once per minHalfLife.
+	halfLifeSamples = 600
+	minHalfLife     = 5 * time.Second
+	// significance is how much better, in variances, a capacity must fit to rule out another.
+	significance = 9
+	// minSlope is the least growth of response time with concurrency that counts as saturation.
+	minSlope = 0.7
+	// minLevelSamples is how many samples make a concurrency level count as tried.
+	minLevelSamples = 4
+)
+
+// capacityFit collects slowdowns, which are logarithms of relative response times, by concurrency.
+type capacityFit struct {
+	buckets        [len(levels)]struct{ weight, sum float64 }
+	squares, fresh float64
+	fitted, halved time.Duration
+}
+
+func (f *capacityFit) add(now time.Duration, concurrency, slowdown, weight float64) {
+	b := &f.buckets[levelOf(concurrency)]
+	b.weight += weight
+	b.sum += weight * slowdown
+	f.squares += weight * slowdown * slowdown
+	if f.fresh += weight; f.fresh < halfLifeSamples || now-f.halved < minHalfLife {
+		return
+	}
+	for i := range f.buckets {
+		f.buckets[i].weight /= 2
+		f.buckets[i].sum /= 2
+	}
+	f.squares, f.fresh, f.halved = f.squares/2, 0, now
+}
+
+// residual returns the squared error of the best curve that is flat up to capacity and rises after.
+func (f *capacityFit) residual(capacity float64) float64 {
+	var n, x, y, xx, xy float64
+	for i, b := range &f.buckets {
+		n, y = n+b.weight, y+b.sum
+		if b.weight > 0 && levels[i] > capacity {
+			excess := math.Log(levels[i] / capacity)
+			x, xx, xy = x+b.weight*excess, xx+b.weight*excess*excess, xy+b.sum*excess
+		}
+	}
+	xx, xy = xx-x*x/n, xy-x*y/n
+	slope := max(xy/(xx+1e-9), minSlope)
+	return f.squares - y*y/n - 2*slope*xy + slope*slope*xx
+}
+
+// refit returns the capacity to use from now on. It keeps the current one unless the samples rule
+// it out, or it has been reached and nothing higher has been tried. usual is the farm's median.
+func (f *capacityFit) refit(now time.Duration, current, usual float64) float64 {
+	if now-f.fitted < refitEvery {
+		return current
+	}
+	f.fitted = now
+	tried, samples := -1, 0.0
+	for i := len(levels) - 1; i >= 0; i-- {
+		if samples += f.buckets[i].weight; tried < 0 && samples >= minLevelSamples {
+			tried = i
+		}
+	}
+	if samples < 3*minLevelSamples {
+		return current
+	}
+	untried := min(tried+1, len(levels)-1)
+	best, least := current, math.Inf(1)
+	for _, c := range levels[:untried+1] {
+		if r := f.residual(c); r <= least {
+			best, least = c, r
+		}
+	}
+	const minVariance = 0.02 // so that a very regular origin does not make small effects significant
+	variance := max(least/samples, minVariance)
+	fits := func(c float64) bool { return f.residual(c) <= least+significance*variance }
+	switch {
+	case !fits(current):
+		return best
+	case current < usual && current <= levels[tried] && f.residual(usual) <= least+2*variance:
+		return usual
+	case (current < levels[tried] || current == levels[tried] && f.buckets[tried].weight >= 30) && f.residual(levels[untried]) <= least+variance:
+		return levels[untried]
+	}
+	return current
+}
+
+// turnover checks that the active requests are work. By Little's law, about as many requests end
+// during a request as were active when it began. If far fewer do, most of the active requests are
+// long polls that have not been recognised, and nothing can be learned from their number.
+type turnover struct {
+	ended         uint64  // requests since the start
+	level, passed float64 // recent means of the two numbers
+}
+
+func (t *turnover) add(level float64, endedBefore uint64) {
+	const memory = 8 // samples
+	t.level += (level - t.level) / memory
+	t.passed += (min(float64(t.ended-endedBefore), 8*level) - t.passed) / memory
+}
+
+func (t *turnover) low() bool { return t.level > 2.5*t.passed+3 }
+
+// classTimes holds the typical service time of each request class, so that a change in the mix of
+// requests is not taken for a slowdown. Classes may share an entry.
+type classTimes [128]classTime
+
+type classTime struct{ samples, logTime, seconds float64 }
+
+func (t *classTimes) of(class uint64) *classTime { return &t[class%uint64(len(t))] }
+
+// add updates the geometric mean.
+func (c *classTime) add(logTime float64) {
+	const memory = 500 // samples
+	c.samples = min(c.samples+1, memory)
+	c.logTime += (logTime - c.logTime) / c.samples
+	c.seconds = math.Exp(c.logTime)
+}

@@ -1,0 +1,229 @@
+package proxy
+
+import (
+	"bytes"
+	"time"
+
+	"backhand/gossip/node"
+	"backhand/proxy/h1"
+)
+
+// An open request is either work for its member or merely waiting. It waits while its client is
+// slow, and while it is a stream on which no data flows. Upgrades and GETs of text/event-stream are
+// streams from the start. Long polls and other streams are recognised by their class: many of its
+// requests are silent at once, and few end quickly. The front and the member's agent both apply
+// these rules.
+
+const (
+	lingerAfter = 2 * time.Second // of silence
+	// pollCrowd is how many requests of a class must linger at a member to count as streams.
+	pollCrowd = 8
+	// A response flows after flowReads reads with pauses between minFlowGap and maxFlowGap.
+	flowReads  = 3
+	minFlowGap = 5 * time.Millisecond
+	maxFlowGap = 400 * time.Millisecond
+)
+
+// fieldKind tells the member's agent what the front knows about a request: "stream", "pinned" or
+// both. It only affects statistics, so it is not signed. Older agents drop it.
+const fieldKind = "Backhand-Kind"
+
+// activityState is an attempt's part of that bookkeeping.
+type activityState struct {
+	activity      node.Activity // as reported to Live and Metered
+	isStream      bool
+	pinned        bool // the request could not have gone to another member
+	clientBlocked bool // the client does not take the response
+	uploading     bool // the client is slow to send the request
+	unusual       bool // it has lingered for much longer than is usual on its route
+	reads         uint8
+	lastRead      time.Time
+	lingersIn     *requestClass // counts the attempt as lingering; may be nil
+}
+
+var eventStream = []byte("text/event-stream")
+
+// expectsStream reports whether the request will probably stay open and mostly wait.
+func (x *exchange) expectsStream() bool {
+	if x.upgrade() != "" {
+		return true
+	}
+	if c := x.class(); c.streamUntil.Load() != 0 && c.isStream(x.uptime()) {
+		return true
+	}
+	accept, _ := x.req.Lookup("Accept")
+	return x.req.MethodID == h1.MethodGet && bytes.HasPrefix(accept, eventStream)
+}
+
+// classify sets what is known about the attempt before it is sent.
+func (at *attempt) classify(d *decision) {
+	x := at.x
+	if x.route != nil {
+		at.isStream, at.pinned = x.isStream, d.bound || !d.others
+		return
+	}
+	at.isStream, at.pinned = x.expectsStream(), x.hop == nil
+	if x.hop != nil && x.req.Has(h1.BackhandOther) {
+		kind, _ := x.req.Lookup(fieldKind)
+		at.pinned = bytes.Contains(kind, []byte("pinned"))
+		if !at.isStream && bytes.Contains(kind, []byte("stream")) {
+			at.isStream = true
+			update(&x.class().streamUntil, x.uptime()+classMemory)
+		}
+	}
+}
+
+func (at *attempt) appendKind(b []byte) []byte {
+	switch {
+	case at.isStream && at.pinned:
+		return h1.AppendField(b, fieldKind, "stream pinned")
+	case at.isStream:
+		return h1.AppendField(b, fieldKind, "stream")
+	case at.pinned:
+		return h1.AppendField(b, fieldKind, "pinned")
+	}
+	return b
+}
+
+// classifyResponse recognises an event stream that the client did not announce.
+func (at *attempt) classifyResponse() {
+	x := at.x
+	if x.res.Framing != h1.FramingLength && !at.isStream && x.req.MethodID == h1.MethodGet &&
+		bytes.HasPrefix(x.res.Value(h1.ContentType), eventStream) {
+		update(&x.class().streamUntil, x.uptime()+classMemory)
+		at.markStream()
+		at.reportActivity()
+	}
+}
+
+func (at *attempt) markStream() {
+	at.isStream = true
+	at.metered.MarkStream(at.x.now)
+}
+
+// WaitedFor is called while the client does not take the response, and again when it does.
+func (x *exchange) WaitedFor(yes bool) {
+	if at := &x.at; at.x != nil && !at.ended {
+		x.tick()
+		at.clientBlocked = yes
+		at.reportActivity()
+	}
+}
+
+// recordRead is called when a part of the response body has been passed on.
+func (at *attempt) recordRead(now time.Time) {
+	switch gap := now.Sub(at.lastRead); {
+	case gap > maxFlowGap:
+		at.reads = 0
+	case gap < minFlowGap:
+		return
+	case at.reads < flowReads:
+		if at.reads++; at.reads == flowReads {
+			at.stopLingering()
+			at.x.wait.lookBy(now.Add(2 * maxFlowGap))
+		}
+	}
+	at.lastRead = now
+	at.reportActivity()
+}
+
+// checkActivity reclassifies a request that has been open for a while, and schedules the next check.
+func (at *attempt) checkActivity(now time.Time) {
+	x := at.x
+	if at.ended {
+		return
+	}
+	if now.Sub(at.lastRead) > maxFlowGap {
+		at.reads = 0
+	}
+	at.uploading = x.body.streaming() && at.waiting && !x.isGRPC() && x.body.pump.reading.Load()
+	age, flows := now.Sub(at.asked), at.reads == flowReads
+	if !flows && !at.uploading {
+		class := x.class()
+		if age >= lingerAfter && at.lingersIn == nil && class != &x.spareClass {
+			at.lingersIn = class
+			if int(class.lingering.Add(1)) >= x.pollCrowd() {
+				update(&class.streamUntil, x.uptime()+classMemory)
+			}
+		}
+		if !at.isStream && class.isStream(x.uptime()) {
+			at.markStream()
+		}
+		at.unusual = at.lingersIn != nil && x.route != nil && age > 8*time.Duration(x.route.pace.usual.Load())
+	}
+	if at.reportActivity(); !at.isStream || flows || age < lingerAfter {
+		x.wait.lookBy(now.Add(min(max(age/4, 500*time.Millisecond), 5*time.Second)))
+	}
+}
+
+// pollCrowd returns the threshold for this agent. A front sees its share of all members' requests,
+// and decides at half of a member's threshold, so that the members learn it from the front together.
+// Requests that fit in a configured capacity may be slow jobs, and are no crowd.
+func (x *exchange) pollCrowd() int {
+	threshold := func(m *node.Member) float64 {
+		if m == nil || m.Service != nil && (m.Service.Learned || !m.Service.Detailed) {
+			return pollCrowd
+		}
+		return max(pollCrowd, 3*m.Slots())
+	}
+	farm := x.site.farmOf(x.h.cfg.Snapshot(), x.out.Farm)
+	if x.route == nil {
+		return int(threshold(farm.Self))
+	}
+	sum := 0.0
+	for _, m := range farm.Candidates {
+		sum += threshold(m)
+	}
+	return int(max(sum/2*farm.Share, pollCrowd))
+}
+
+func (at *attempt) stopLingering() {
+	if at.lingersIn != nil {
+		at.lingersIn.lingering.Add(-1)
+		at.lingersIn, at.unusual = nil, false
+	}
+}
+
+// reportActivity passes a change of the attempt's activity on to the counters.
+func (at *attempt) reportActivity() {
+	next := node.Working
+	switch {
+	case at.clientBlocked, at.uploading, at.isStream && at.reads < flowReads:
+		next = node.Waiting
+	case at.unusual:
+		next = node.Lingering
+	}
+	if next == at.activity {
+		return
+	}
+	if at.live != nil {
+		at.live.ChangeActivity(at.activity, next)
+	}
+	if at.activity = next; next == node.Waiting {
+		at.metered.Rest(at.x.now)
+	} else {
+		at.metered.Work(at.x.now)
+	}
+}
+
+// endActivity ends the bookkeeping, and lets the class learn from a successful request.
+func (at *attempt) endActivity(result node.Result) {
+	x := at.x
+	at.stopLingering()
+	if at.live != nil && at.activity != node.Working {
+		at.live.ChangeActivity(at.activity, node.Working)
+	}
+	if result == node.Completed && at.upgrade == "" {
+		x.class().recordEnd(x.uptime(), x.now.Sub(at.asked), at.reads == flowReads)
+	}
+}
+
+// countTunnel counts an upgraded connection as an open stream.
+func (at *attempt) countTunnel(n int) {
+	if at.live != nil {
+		at.live.AddTunnels(int64(n))
+	}
+	if at.origin != nil {
+		at.origin.Meter.AddTunnels(n)
+	}
+}
