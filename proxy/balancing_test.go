@@ -1,0 +1,124 @@
+package proxy
+
+import (
+	"flag"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+)
+
+var workloadSeed = flag.Uint64("workload.seed", 1, "seed of the requests in TestWorkload*")
+
+// forWorkloads plays each named workload with three fronts, and passes the result to check. A name
+// may end in "/agentless" or "/older" for members without an agent or without load details.
+//
+// Goroutine scheduling changes the results a little, so the bounds are looser than typical results.
+func forWorkloads(t *testing.T, names string, check func(*testing.T, workload, workloadResult)) {
+	for name := range strings.FieldsSeq(names) {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			base, variant, _ := strings.Cut(name, "/")
+			w := workloads[base]
+			if w.fronts, w.agentless = 3, variant == "agentless"; variant == "older" {
+				w.released = 2
+			}
+			got := w.play(t, *workloadSeed)
+			t.Log(got)
+			check(t, w, got)
+		})
+	}
+}
+
+// inFullSuite returns names if BACKHAND_TEST=all.
+func inFullSuite(names string) string {
+	if os.Getenv("BACKHAND_TEST") != "all" {
+		return ""
+	}
+	return " " + names
+}
+
+// checkMean compares a result with that of a baseline.
+func checkMean(t *testing.T, got workloadResult, baseline workload, maxRatio float64) {
+	t.Helper()
+	base := baseline.play(t, *workloadSeed)
+	t.Logf("ratio %.2f", got.mean/base.mean)
+	if got.mean > maxRatio*base.mean || got.failed > base.failed {
+		t.Errorf("want at most %v times the baseline: %v", maxRatio, base)
+	}
+}
+
+func TestWorkloadsAgainstLeastConnections(t *testing.T) {
+	for maxRatio, names := range map[float64]string{
+		1:    "quiet" + inFullSuite("two-slow unequal-hosts mostly-waiting"),
+		1.15: "broken-url" + inFullSuite("mixed llm all-recover polls/older"),
+	} {
+		forWorkloads(t, names, func(t *testing.T, w workload, got workloadResult) {
+			w.leastConn = true
+			checkMean(t, got, w, maxRatio)
+		})
+	}
+}
+
+func TestWorkloadsWithLearnedCapacity(t *testing.T) {
+	forWorkloads(t, "unequal-workers unequal-cpus", func(t *testing.T, w workload, got workloadResult) {
+		w.capacity = true
+		checkMean(t, got, w, 1.1)
+	})
+}
+
+func TestWorkloadsWithIdleStreams(t *testing.T) {
+	names := "events polls" + inFullSuite("events/agentless polls/agentless downloads")
+	forWorkloads(t, names, func(t *testing.T, _ workload, got workloadResult) {
+		if got.mean > 120 || got.failed > 0 {
+			t.Error("streams delay pages of 100 ms")
+		}
+	})
+	forWorkloads(t, "websockets websockets/agentless", func(t *testing.T, _ workload, got workloadResult) {
+		if 100*slices.Max(got.streams) > 115*slices.Min(got.streams) {
+			t.Error("streams are uneven")
+		}
+	})
+}
+
+func TestWorkloadsWithOneBadMember(t *testing.T) {
+	names := "404 500 302/agentless" + inFullSuite("302/older hung quiet-404")
+	forWorkloads(t, names, func(t *testing.T, _ workload, got workloadResult) {
+		if got.failed > 3 {
+			t.Error("more than 3% failed")
+		}
+	})
+}
+
+func TestWorkloadsUseEveryHealthyMember(t *testing.T) {
+	names := "light errors-end slowness-ends errors-end/agentless" + inFullSuite("scanner")
+	forWorkloads(t, names, func(t *testing.T, _ workload, got workloadResult) {
+		if 4*slices.Min(got.served) < slices.Max(got.served) {
+			t.Error("a member is left out")
+		}
+	})
+}
+
+func TestWorkloadsRecoverFromOverload(t *testing.T) {
+	forWorkloads(t, "thrash burst"+inFullSuite("overload"), func(t *testing.T, w workload, got workloadResult) {
+		if calm := w.flows[1].to; got.failed > 25 || got.lastFailure > calm+5 || got.maxQueue == 0 {
+			t.Error("the overload was not contained")
+		}
+	})
+}
+
+func TestWorkloadsUnharmedByOverloadProtection(t *testing.T) {
+	names := "slow-database traffic-rise slow-uploads" +
+		inFullSuite("burst-of-posts rise-of-searches poll-flood self-calls-nat rare-reports")
+	forWorkloads(t, names, func(t *testing.T, w workload, got workloadResult) {
+		if w.unprotected = true; got.maxQueue > 0 || got.failed > 0 {
+			checkMean(t, got, w, 1.15)
+		}
+	})
+	// This one is a real overload, in which the mean varies too much to compare two runs.
+	forWorkloads(t, "self-calls", func(t *testing.T, _ workload, got workloadResult) {
+		if got.failed > 0 || got.p99 > 5000 {
+			t.Error("inner requests waited behind their callers")
+		}
+	})
+}

@@ -1,0 +1,201 @@
+package proxy
+
+import (
+	"slices"
+)
+
+func servers(n int, s serverSpec) []serverSpec { return slices.Repeat([]serverSpec{s}, n) }
+
+func pages(rate, work float64) flow { return flow{kind: "page", rate: rate, work: work} }
+
+func (f flow) during(from, to float64) flow { f.from, f.to = from, to; return f }
+
+// crowd is about n clients that connect within four seconds and stay.
+func crowd(kind string, n float64) flow { return flow{kind: kind, rate: n / 4, work: 20, to: 4} }
+
+type workloadEvents = func(after func(float64), s []*modelServer)
+
+// withStatus makes the first n servers return the status at once between two times.
+func withStatus(n int, status int64, from, to float64) workloadEvents {
+	return func(after func(float64), all []*modelServer) {
+		status := status
+		for _, at := range []float64{from, to} {
+			after(at)
+			for _, s := range all[:n] {
+				s.status.Store(status)
+			}
+			status = 0
+		}
+	}
+}
+
+// slowing slows the first n servers between two times.
+func slowing(n int, factor, from, to float64) workloadEvents {
+	return func(after func(float64), all []*modelServer) {
+		factor := factor
+		for _, at := range []float64{from, to} {
+			after(at)
+			for _, s := range all[:n] {
+				s.slowBy(factor)
+			}
+			factor = 1
+		}
+	}
+}
+
+// firstJoinsLate keeps the first server away while a crowd connects.
+func firstJoinsLate(after func(float64), all []*modelServer) {
+	all[0].absent.Store(true)
+	after(4)
+	all[0].absent.Store(false)
+}
+
+var (
+	ordinary  = serverSpec{cpus: 4, workers: 4}
+	fourEqual = servers(4, ordinary)
+	sixEqual  = servers(6, ordinary)
+	twoSlow   = append(servers(2, serverSpec{cpus: 4, workers: 4, slowness: 3}), fourEqual...)
+	async     = servers(4, serverSpec{cpus: 4, workers: 10_000})
+	thrashing = servers(4, serverSpec{cpus: 4, cores: 4, workers: 150, thrash: 0.02})
+	samePools = []serverSpec{{cpus: 2, workers: 5}, {cpus: 4, workers: 5}, {cpus: 4, workers: 5}, {cpus: 16, workers: 5}}
+	sameHosts = []serverSpec{{cpus: 4, workers: 2}, ordinary, {cpus: 4, workers: 8}, {cpus: 4, workers: 16}}
+	browsing  = pages(96, 0.1) // 60% of fourEqual
+)
+
+var workloads = map[string]workload{
+	"two-slow": {servers: twoSlow, flows: []flow{pages(150, 0.1)}},
+	"quiet":    {servers: twoSlow, flows: []flow{pages(2, 0.1)}, to: 45},
+	"light": {
+		servers: samePools, flows: []flow{{kind: "page", rate: 10, work: 0.02, even: true}},
+	},
+	"mostly-waiting": {
+		servers: append(servers(3, serverSpec{cpus: 2, workers: 200}), serverSpec{cpus: 2, workers: 200, slowness: 2}),
+		flows:   []flow{pages(120, 0.5)},
+	},
+	"unequal-workers": {servers: sameHosts, flows: []flow{pages(112, 0.2)}},
+	"unequal-cpus":    {servers: samePools, flows: []flow{pages(93, 0.15)}},
+	"unequal-hosts": {
+		servers: []serverSpec{{cpus: 2, workers: 2}, ordinary, ordinary, {cpus: 16, workers: 16}},
+		flows:   []flow{pages(98, 0.2)},
+	},
+	"mixed": {
+		servers: fourEqual, flows: []flow{pages(180, 0.002), pages(19.6, 0.3), pages(0.4, 5)},
+	},
+	"llm": {
+		servers: servers(6, serverSpec{cpus: 32, workers: 8}),
+		flows:   []flow{{kind: "tokens", rate: 12.8, work: 3}}, from: 8, to: 40,
+	},
+
+	"events": {
+		servers: fourEqual,
+		flows:   []flow{browsing, crowd("events", 400)},
+		events:  firstJoinsLate, from: 6,
+	},
+	"polls": {
+		servers: fourEqual,
+		flows:   []flow{browsing, crowd("poll", 400)},
+		events:  firstJoinsLate, from: 6,
+	},
+	"downloads": {
+		servers: fourEqual,
+		flows:   []flow{browsing, crowd("download", 18)},
+		events:  firstJoinsLate, from: 6,
+	},
+	"websockets": {
+		servers: samePools,
+		flows:   []flow{pages(3, 0.1), crowd("websocket", 300), crowd("websocket", 150).during(8, 12)},
+		events:  firstJoinsLate,
+	},
+	"hung": {
+		servers: fourEqual,
+		flows:   []flow{browsing, crowd("poll", 100), {kind: "static", rate: 50, work: 0.002}},
+		events:  slowing(1, 1e4, 6, 99), timeout: 10,
+	},
+
+	"404": {
+		servers: sixEqual, flows: []flow{pages(24, 0.1)}, events: withStatus(1, 404, 3, 99),
+	},
+	"quiet-404": {
+		servers: sixEqual,
+		flows:   []flow{pages(1, 0.1)},
+		events:  withStatus(1, 404, 3, 999), from: 60, to: 260,
+	},
+	"302": {
+		servers: sixEqual, flows: []flow{pages(120, 0.1)}, events: withStatus(1, 302, 4, 99),
+	},
+	"500": {
+		servers: sixEqual, flows: []flow{pages(60, 0.1)}, events: withStatus(1, 500, 3, 99),
+	},
+	"scanner": {
+		servers: fourEqual,
+		flows:   []flow{browsing, {kind: "scan", rate: 300, from: 6, to: 14, unmeasured: true}},
+	},
+	"broken-url": {
+		servers: fourEqual,
+		flows:   []flow{pages(110, 0.1), {kind: "broken", rate: 22, unmeasured: true}},
+	},
+	"all-recover": {
+		servers: fourEqual, flows: []flow{browsing}, events: withStatus(4, 500, 3, 6), from: 7,
+	},
+	"errors-end": {
+		servers: fourEqual,
+		flows:   []flow{pages(60, 0.1)},
+		events:  withStatus(1, 500, 3, 10), from: 15, to: 18,
+	},
+	"slowness-ends": {
+		servers: fourEqual,
+		flows:   []flow{pages(60, 0.1)},
+		events:  slowing(1, 10, 3, 10), from: 15, to: 18,
+	},
+
+	"burst": {
+		servers: fourEqual,
+		flows:   []flow{pages(48, 0.2), pages(192, 0.2).during(5, 7)}, timeout: 2.5,
+	},
+	"burst-of-posts": {
+		servers: fourEqual,
+		flows:   []flow{pages(48, 0.2), {kind: "post", path: "page", rate: 100, work: 0.2, from: 5, to: 9}}, to: 14,
+	},
+	"overload": {
+		servers: fourEqual,
+		flows:   []flow{pages(56, 0.2), pages(48, 0.2).during(4, 24)}, timeout: 2.5, to: 44,
+	},
+	"thrash": {
+		servers: thrashing, flows: []flow{pages(56, 0.2), pages(104, 0.2).during(5, 7)}, timeout: 5,
+	},
+
+	"slow-database": {
+		servers: async, flows: []flow{browsing}, events: slowing(4, 10, 8, 18), timeout: 10,
+	},
+	"traffic-rise": {
+		servers: async, flows: []flow{pages(30, 0.3), pages(270, 0.3).during(8, 16)}, timeout: 5,
+	},
+	"rise-of-searches": {
+		servers: async,
+		flows:   []flow{pages(40, 0.05), {kind: "search", rate: 2, work: 1}, {kind: "search", rate: 100, work: 1, from: 8, to: 16}},
+		timeout: 10,
+	},
+	"poll-flood": {
+		servers: fourEqual,
+		flows:   []flow{browsing, crowd("poll", 5000*4).during(8, 9)}, timeout: 10,
+	},
+	"self-calls": {
+		servers: fourEqual,
+		flows:   []flow{{kind: "nested", rate: 80, work: 0.1}, {kind: "nested", rate: 160, work: 0.1, from: 8, to: 10}},
+		timeout: 10,
+	},
+	"self-calls-nat": {
+		servers: fourEqual,
+		flows:   []flow{{kind: "nested-nat", rate: 40, work: 0.1}, {kind: "nested-nat", rate: 100, work: 0.1, from: 8, to: 16}},
+		timeout: 10,
+	},
+	"slow-uploads": {
+		servers: fourEqual,
+		flows:   []flow{browsing, {kind: "upload", rate: 40, work: 0.02, from: 8, to: 14}},
+		timeout: 10,
+	},
+	"rare-reports": {
+		servers: fourEqual,
+		flows:   []flow{pages(64, 0.1), {kind: "report", rate: 0.15, work: 30, even: true}}, to: 60,
+	},
+}
