@@ -34,6 +34,11 @@ func (a *Agent) source() (*node.Snapshot, status.Info) {
 		Beats:           beats(a.gossip.Counters()),
 	}
 	info.Hide = func(v status.View) status.View { return hiddenView(cfg, v) }
+	snap := a.snapshot.Load()
+	info.FindingKinds = append(info.FindingKinds, findingDemoted, findingOverload)
+	if snap != nil {
+		info.Findings = append(info.Findings, loadFindings(snap)...)
+	}
 	a.parts.Show(&info, time.Now())
 	for _, r := range cfg.Route {
 		name := proxyRoute(r).Label()
@@ -48,7 +53,7 @@ func (a *Agent) source() (*node.Snapshot, status.Info) {
 			Dropped: r.Chain.Dropped(),
 		})
 	}
-	return a.snapshot.Load(), info
+	return snap, info
 }
 
 // warnings are those of the file, and what has turned out since.

@@ -27,6 +27,7 @@ type clusterCollector struct {
 	warnings, unauthenticated, snapshotAge, build, dropped, lost           *prometheus.Desc
 	open, accepted, closed, handshakes, http2, k, herds                    *prometheus.Desc
 	key, unsealed, otherKey, lackingKey, finding                           *prometheus.Desc
+	active, streams, queued, capacity, demoted                             *prometheus.Desc
 
 	said    *saidSeries
 	mirrors *mirrorSeries
@@ -56,9 +57,14 @@ func newClusterCollector(src Source, now func() time.Time) *clusterCollector {
 		latency: ofMember("backhand_member_latency_seconds",
 			"Time until the head of the member's answers, on average over the last of them; 0 if there was none."),
 		inFlight: ofMember("backhand_member_in_flight",
-			"Requests that are under way at the origin of the member, and its errors of the last 5 s, as it announced."),
-		handed: ofMember("backhand_member_requests_total", "Requests that this agent handed to the member."),
-		failed: ofMember("backhand_member_failures_total", "Requests of this agent that the member failed."),
+			"Requests in flight at the member, waiting and queued ones included, as it announced."),
+		active:   ofMember("backhand_member_active_requests", "Requests that the member is working on."),
+		streams:  ofMember("backhand_member_streams", "Waiting requests and upgraded connections."),
+		queued:   ofMember("backhand_member_queued_requests", "Requests held back by overload protection."),
+		capacity: ofMember("backhand_member_capacity", "The learned or configured capacity."),
+		demoted:  ofMember("backhand_member_demoted", "1 if it is demoted for its response statuses."),
+		handed:   ofMember("backhand_member_requests_total", "Requests that this agent handed to the member."),
+		failed:   ofMember("backhand_member_failures_total", "Requests of this agent that the member failed."),
 		refused: ofMember("backhand_member_refusals_total",
 			"Requests of this agent that the member sent back before it had asked its origin."),
 		omitted: d("backhand_series_omitted",
@@ -113,6 +119,7 @@ func (c *clusterCollector) descs() []*prometheus.Desc {
 		c.highWater, c.sent, c.received, c.rejected, c.ready, c.warnings, c.unauthenticated, c.snapshotAge, c.build,
 		c.dropped, c.lost, c.open, c.accepted, c.closed, c.handshakes, c.http2, c.k, c.herds,
 		c.key, c.unsealed, c.otherKey, c.lackingKey, c.finding,
+		c.active, c.streams, c.queued, c.capacity, c.demoted,
 	}, slices.Concat(c.said.descs(), c.mirrors.descs(), c.users.all)...)
 }
 
@@ -189,7 +196,12 @@ func (c *clusterCollector) collectMember(e *emitter, r *Row) {
 	e.gauge(c.candidate, truth(r.Candidate), r.Farm, r.Name, r.ID)
 	e.gauge(c.outstanding, float64(r.Outstanding), r.Farm, r.Name, r.ID)
 	e.gauge(c.latency, r.Latency, r.Farm, r.Name, r.ID)
+	e.gauge(c.active, float64(r.Active), r.Farm, r.Name, r.ID)
+	e.gauge(c.streams, float64(r.Streams), r.Farm, r.Name, r.ID)
+	e.gauge(c.demoted, truth(r.Demoted), r.Farm, r.Name, r.ID)
 	if r.Service != nil {
+		e.gauge(c.queued, float64(r.Queued), r.Farm, r.Name, r.ID)
+		e.gauge(c.capacity, r.Service.Slots, r.Farm, r.Name, r.ID)
 		e.gauge(c.inFlight, float64(r.Service.InFlight), r.Farm, r.Name, r.ID)
 	}
 	e.counter(c.handed, r.Chosen, r.Farm, r.Name, r.ID)

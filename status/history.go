@@ -192,7 +192,10 @@ func (h *History) count(m *memberNow, seconds float64) {
 	p.looked = h.looked
 	handed := p.chosen.moved(m.chosen) / seconds
 	if !m.member.Answers() {
-		w.requests, w.slots = handed, cmp.Or(handed*live.Latency().Seconds(), float64(live.Outstanding()))
+		w.requests, w.slots = handed, cmp.Or(handed*live.Latency().Seconds(), float64(live.Active()))
+		if live.Streams() > 0 { // the latency may be that of long polls
+			w.slots = float64(live.Active())
+		}
 	}
 	p.failedHere.add(p.failed.moved(live.Failed()) / seconds)
 	p.requests.add(w.requests)

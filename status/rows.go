@@ -51,6 +51,12 @@ type Row struct {
 	Refused     uint64  `json:"refused"`
 	Latency     float64 `json:"latency_seconds"` // until the head of its answers, on average of the last; 0: there was none
 
+	// The member's load: from all fronts if its agent reports it, otherwise from this one.
+	Active  int  `json:"active"`            // requests that it works on
+	Streams int  `json:"streams"`           // waiting requests and upgraded connections
+	Queued  int  `json:"queued"`            // requests that its agent holds back
+	Demoted bool `json:"demoted,omitempty"` // for its response statuses
+
 	// The last ten seconds: of all fronts if an agent counts for the member, else of this one.
 	Rate   float64  `json:"requests_per_second"`
 	Errors float64  `json:"errors_per_second"`
@@ -83,6 +89,7 @@ type Host struct {
 type Service struct {
 	Ready       bool    `json:"ready"`
 	Slots       float64 `json:"slots"`
+	Learned     bool    `json:"slots_learned,omitempty"`
 	Mu          float64 `json:"slot_rate_per_second"`
 	Workers     int     `json:"workers"` // 0 if not known
 	Idle        int     `json:"idle_workers"`
@@ -105,6 +112,8 @@ func (e entry) row(now time.Time) Row {
 		Outstanding: m.Live.Outstanding(), Chosen: e.chosen, Share: e.share(), Failed: m.Live.Failed(), Refused: m.Live.Refused(),
 		Latency: m.Live.Latency().Seconds(), Stats: newStats(m, now),
 	}
+	r.Active, r.Streams, r.Queued = m.Counts()
+	r.Demoted = !m.Demoted.IsZero()
 	if m.Node == nil {
 		r.Address = clean(m.HostPort())
 		if m.URL.Scheme == "https" {
@@ -147,7 +156,7 @@ func newLabels(list []node.Label) map[string]string {
 
 func newService(s *node.Service) *Service {
 	return &Service{
-		Ready: s.Ready, Slots: finite(s.Slots), Mu: finite(s.Mu),
+		Ready: s.Ready, Learned: s.Learned, Slots: finite(s.Slots), Mu: finite(s.Mu),
 		Workers: s.Workers, Idle: max(0, s.Workers-s.Busy), InFlight: s.InFlight, Average: finite(s.Average),
 		Arrivals: finite(s.Arrivals), Completions: finite(s.Completions),
 		Errors: finite(s.Errors), Refusals: finite(s.Refusals),

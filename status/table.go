@@ -2,6 +2,7 @@ package status
 
 import (
 	"cmp"
+	"fmt"
 	"html/template"
 	"net/url"
 	"regexp"
@@ -60,6 +61,7 @@ func (v *View) facts() []fact {
 		{"flight", "In flight", Row.inFlight, service(func(s *Service) float64 { return float64(s.InFlight) })},
 		{"share", "Sent from here", Row.requests, func(r *Row) float64 { return float64(r.Chosen) }},
 		{title: "Under way from here", text: Row.fromHere},
+		{title: "Load", text: Row.load},
 		{title: "Slots", text: Row.size},
 		{title: "Agent", text: Row.agent},
 		{title: "Standing", text: Row.standing},
@@ -203,9 +205,18 @@ func (r Row) busy() string {
 	return percent(*r.Busy)
 }
 
+func (r Row) load() string {
+	if r.Farm == "" {
+		return none
+	}
+	return fmt.Sprintf("%d active, %d streams, %d queued", r.Active, r.Streams, r.Queued)
+}
+
 // size says how much the member can do.
 func (r Row) size() string {
 	switch s := r.Service; {
+	case s != nil && s.Mu > 0 && s.Learned:
+		return plain(s.Slots) + " (learned), each serves " + rate(s.Mu) + "/s"
 	case s != nil && s.Mu > 0:
 		return plain(s.Slots) + ", each serves " + rate(s.Mu) + "/s"
 	case s != nil, r.Capacity > 0:
