@@ -145,6 +145,7 @@ func parseFlags(args []string, say io.Writer) (o options, err error) {
 	f.IntVar(&o.slow, "slow", 5, "of which so many are three times slower")
 	f.Float64Var(&o.void, "void", .6, "share of the machine's CPU time above which a measurement is void")
 	f.StringVar(&o.binary, "backhand", "", "a binary to measure, instead of one built from this clone")
+	f.BoolVar(&o.untuned, "untuned", false, "leave the members' capacity and connections unset")
 	f.BoolVar(&o.keep, "keep", false, "leave the folder with what was started, and what it said")
 	f.BoolVar(&o.simulate, "simulate", true, "play the traces of main and gossip in the simulator, too")
 	f.StringVar(&o.jsonFile, "json", "", "file for every measurement")

@@ -25,6 +25,7 @@ type options struct {
 	void      float64 // share of the machine's CPU time above which a row is void
 	binary    string  // backhand, if it is not to be built
 	jsonFile  string
+	untuned   bool // members have no capacity setting
 	keep      bool // the folder
 	simulate  bool
 }

@@ -103,6 +103,9 @@ const oneThread = "GOMAXPROCS=1"
 func (b *bed) startAgents(p *processes, t turn) error {
 	for i := range b.opt.members {
 		v := values{Name: fmt.Sprintf("m%d", i), Addr: address(memberHost(i)), Member: true, Slots: t.trace.Slots}
+		if b.opt.untuned {
+			v.Slots = 0
+		}
 		if err := b.startAgent(p, t, memberHost(i), roleAgents, v); err != nil {
 			return err
 		}
