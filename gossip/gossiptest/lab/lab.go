@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 )
 
 // Lab is a number of hosts on one wire. Its methods are for the goroutine of its test; those of its hosts that take no
@@ -85,6 +86,22 @@ func (l *Lab) plug(h *Host) {
 	l.at(h.Name, "addr", "add", h.Prefix.String(), "dev", h.Dev)
 	l.at(h.Name, "link", "set", h.Dev, "up")
 	l.route(h)
+	l.awaitCarrier(l.namespace(h.Name), h.Dev, h.port())
+}
+
+// awaitCarrier waits until an interface and its switch port are running. The kernel applies carrier
+// changes in the background, up to a second after the command that caused them.
+func (l *Lab) awaitCarrier(namespace, dev, port string) {
+	l.t.Helper()
+	for ns, dev := range map[string]string{namespace: dev, l.namespace("switch"): port} {
+		Eventually(l.t, 30*time.Second, func() error {
+			out, err := exec.Command("ip", "-n", ns, "link", "show", "dev", dev).CombinedOutput()
+			if err != nil || !strings.Contains(string(out), " state UP ") {
+				return errors.Join(fmt.Errorf("no carrier: %s", out), err)
+			}
+			return nil
+		})
+	}
 }
 
 // AddForeign adds a host whose address, such as 192.168.77.9/24, lies outside the lab's network, on the same wire: its

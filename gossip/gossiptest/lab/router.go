@@ -24,6 +24,7 @@ func Connect(t testing.TB, labs ...*Lab) {
 		l.at("switch", "link", "set", "router", "master", "br0", "up")
 		first.at("router", "addr", "add", netip.PrefixFrom(l.gateway(), l.subnet.Bits()).String(), "dev", dev)
 		first.at("router", "link", "set", dev, "up")
+		l.awaitCarrier(router, dev, "router")
 	}
 	for _, l := range labs {
 		for _, h := range l.hosts {
