@@ -96,7 +96,7 @@ type estimate struct {
 // estimate returns it. weight is how many requests one of our own stands for.
 func (req *Request) estimate(m *node.Member, weight float64, now int64) estimate {
 	if req.farm().Uncertain {
-		return estimate{busy: float64(m.Live.Active()), slots: 1, mu: 1}
+		return estimate{busy: float64(req.farm().ProbableWork(m)) + req.errorLoad(m), slots: 1, mu: 1}
 	}
 	h := m.Live.LastHeard()
 	if h.At == 0 {
@@ -109,8 +109,19 @@ func (req *Request) estimate(m *node.Member, weight float64, now int64) estimate
 		others = min(others, max(float64(s.Active()), math.Round(s.Average)))
 	}
 	e.mu = req.speed(e.mu)
-	e.busy = own + others + (weight-1)*h.Begun + weight*req.errorLoad(m)
+	e.busy = stressOwn(m, own+others+(weight-1)*h.Begun, weight) + weight*req.errorLoad(m)
 	return e
+}
+
+// stressOwn raises a member's load if this front has more than its share of it, and lowers it if
+// less. Otherwise fronts can settle on separate members, which is bad if their requests differ in
+// cost: those of one front may mostly wait for those of another.
+func stressOwn(m *node.Member, busy, weight float64) float64 {
+	const stress = 0.5
+	if weight <= 1 {
+		return busy
+	}
+	return busy + stress*min(weight-1, 1)*(float64(m.Live.Active())-busy/weight)
 }
 
 // speed returns the service rate to assume for a member that has measured mu.
@@ -148,7 +159,7 @@ func (t *traffic) score(req *Request, m *node.Member, weight float64, now int64,
 	// Nearly always this is all, and estimate would come to the same.
 	at, busy, seconds, part, ok := m.Live.Reckon(weight)
 	if ok && now-at <= int64(heardFor) && !req.farm().Uncertain {
-		return handicap * t.cost(req, m, busy, 1/part, req.speed(1/seconds))
+		return handicap * t.cost(req, m, stressOwn(m, busy, weight), 1/part, req.speed(1/seconds))
 	}
 	e := req.estimate(m, weight, now)
 	s := handicap * t.cost(req, m, e.busy, e.slots, e.mu)

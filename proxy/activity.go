@@ -24,8 +24,9 @@ const (
 	maxFlowGap = 400 * time.Millisecond
 )
 
-// fieldKind tells the member's agent what the front knows about a request: "stream", "pinned" or
-// both. It only affects statistics, so it is not signed. Older agents drop it.
+// fieldKind tells the member's agent what the front knows about a request: "work", "stream",
+// "pinned" or the last two. It only affects statistics, so it is not signed. Older agents drop it
+// and never send it.
 const fieldKind = "Backhand-Kind"
 
 // activityState is an attempt's part of that bookkeeping.
@@ -82,7 +83,7 @@ func (at *attempt) appendKind(b []byte) []byte {
 	case at.pinned:
 		return h1.AppendField(b, fieldKind, "pinned")
 	}
-	return b
+	return h1.AppendField(b, fieldKind, "work")
 }
 
 // classifyResponse recognises an event stream that the client did not announce.
@@ -149,7 +150,9 @@ func (at *attempt) checkActivity(now time.Time) {
 		if !at.isStream && class.isStream(x.uptime()) {
 			at.markStream()
 		}
-		at.unusual = at.lingersIn != nil && x.route != nil && age > 8*time.Duration(x.route.pace.usual.Load())
+		if at.lingersIn != nil && x.route != nil && age > 8*time.Duration(x.route.pace.usual.Load()) {
+			at.unusual = true
+		}
 	}
 	if at.reportActivity(); !at.isStream || flows || age < lingerAfter {
 		x.wait.lookBy(now.Add(min(max(age/4, 500*time.Millisecond), 5*time.Second)))

@@ -50,12 +50,28 @@ func checkMean(t *testing.T, got workloadResult, baseline workload, maxRatio flo
 
 func TestWorkloadsAgainstLeastConnections(t *testing.T) {
 	for maxRatio, names := range map[float64]string{
+		0.5:  "chatty-polls",
 		1:    "quiet" + inFullSuite("two-slow unequal-hosts mostly-waiting"),
-		1.15: "broken-url" + inFullSuite("mixed llm all-recover polls/older"),
+		1.15: "broken-url" + inFullSuite("mixed llm polls/older"),
 	} {
 		forWorkloads(t, names, func(t *testing.T, w workload, got workloadResult) {
 			w.leastConn = true
 			checkMean(t, got, w, maxRatio)
+		})
+	}
+}
+
+// An outage of the whole farm must leave no member looking busier or less healthy than the others.
+func TestWorkloadsAfterAnOutage(t *testing.T) {
+	for _, name := range []string{"all-recover", "all-blink"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w := workloads[name]
+			w.from, w.to = 7, 10
+			got := w.play(t, *workloadSeed)
+			if t.Log(got); got.failed > 0 || 2*slices.Min(got.served) < slices.Max(got.served) {
+				t.Error("a member did not get its share back")
+			}
 		})
 	}
 }
@@ -103,6 +119,14 @@ func TestWorkloadsRecoverFromOverload(t *testing.T) {
 	forWorkloads(t, "thrash burst"+inFullSuite("overload"), func(t *testing.T, w workload, got workloadResult) {
 		if calm := w.flows[1].to; got.failed > 25 || got.lastFailure > calm+5 || got.maxQueue == 0 {
 			t.Error("the overload was not contained")
+		}
+	})
+}
+
+func TestWorkloadsLiftAUselessLimit(t *testing.T) {
+	forWorkloads(t, "slower-and-busier", func(t *testing.T, _ workload, got workloadResult) {
+		if got.failed > 2 || got.mean > 1700 {
+			t.Error("the limit stayed on servers that answer any number of requests in 1.2 s")
 		}
 	})
 }

@@ -90,7 +90,7 @@ func (at *attempt) awaitAdmission() error {
 	for {
 		select {
 		case <-poll.C:
-			at.origin.Meter.Load(x.tick())
+			at.origin.Meter.WorkLoad(x.tick())
 		case <-admitted:
 			x.tick()
 			return nil

@@ -96,13 +96,17 @@ func (x *exchange) tellLoad() {
 	if o == nil {
 		return
 	}
-	x.load = appendLoad(x.load, x.ownLoad(o))
+	load := x.ownLoad(o)
+	if _, current := x.req.Lookup(fieldKind); !current {
+		load = o.Meter.Load(x.now) // older fronts have no health signal
+	}
+	x.load = appendLoad(x.load, load)
 	x.res.Fields = append(x.res.Fields, h1.Field{Name: loadName, Value: x.load}) // without ID, as all that we add ourselves
 }
 
 // ownLoad returns how busy our own origin is now. Chains of our own hear it, as they hear what other members say.
 func (x *exchange) ownLoad(o *Origin) node.Load {
-	l := o.Meter.Load(x.now)
+	l := o.Meter.WorkLoad(x.now)
 	if m := x.at.member; m != nil && m.Self {
 		m.Live.Heard(l, x.now)
 	}

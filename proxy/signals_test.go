@@ -153,6 +153,26 @@ func TestLoadsThatAreNotBelieved(t *testing.T) {
 	})
 }
 
+// Older fronts have no health signal, so a failing member reports its errors to them as load.
+func TestErrorsAreLoadOnlyForOlderFronts(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		_, member := twoAgents(l)
+		l.rawMember("127.0.0.1:8081", originOf)
+		member.SetSite(&Site{Origins: []*Origin{origin("web", "127.0.0.1:8081")}})
+		for range 4 {
+			l.sendTo("10.0.0.2:80", "10.0.0.1", request("POST", "/hangup", hopFrom("front")))
+		}
+		older := l.sendTo("10.0.0.2:80", "10.0.0.1", request("GET", "/500", hopFrom("front")))
+		if got := older.Header.Get(fieldLoad); !strings.HasPrefix(got, "n=5 ") {
+			t.Errorf("an older front got load %q, want n=5", got)
+		}
+		l.get("/500")
+		if got := l.liveOf("web", "www1").LastHeard().InFlight; got != 1 {
+			t.Errorf("a current front got load %v, want 1", got)
+		}
+	})
+}
+
 // An agent says its load to another one over HTTP/2 as well, and to nobody else.
 func TestLoadOverHTTP2(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {

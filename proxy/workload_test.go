@@ -96,6 +96,11 @@ var workloads = map[string]workload{
 		flows:   []flow{browsing, crowd("poll", 400)},
 		events:  firstJoinsLate, from: 6,
 	},
+	"chatty-polls": { // enough polls return at once to make their path look like work
+		servers: fourEqual,
+		flows:   []flow{browsing, crowd("poll", 400), {kind: "static", path: "poll", rate: 30, work: 0.005, unmeasured: true}},
+		events:  firstJoinsLate, from: 6,
+	},
 	"downloads": {
 		servers: fourEqual,
 		flows:   []flow{browsing, crowd("download", 18)},
@@ -137,6 +142,9 @@ var workloads = map[string]workload{
 	"all-recover": {
 		servers: fourEqual, flows: []flow{browsing}, events: withStatus(4, 500, 3, 6), from: 7,
 	},
+	"all-blink": {
+		servers: fourEqual, flows: []flow{browsing}, events: withStatus(4, 500, 6, 7), from: 7,
+	},
 	"errors-end": {
 		servers: fourEqual,
 		flows:   []flow{pages(60, 0.1)},
@@ -166,6 +174,11 @@ var workloads = map[string]workload{
 
 	"slow-database": {
 		servers: async, flows: []flow{browsing}, events: slowing(4, 10, 8, 18), timeout: 10,
+	},
+	"slower-and-busier": { // it looks like an overload until a limit has been tried
+		servers: async,
+		flows:   []flow{pages(30, 0.4), pages(90, 0.4).during(8, 38)},
+		events:  slowing(4, 3, 8, 38), timeout: 10, to: 40,
 	},
 	"traffic-rise": {
 		servers: async, flows: []flow{pages(30, 0.3), pages(270, 0.3).during(8, 16)}, timeout: 5,

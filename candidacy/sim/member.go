@@ -64,7 +64,7 @@ func (sim *simulation) reach(r *request) {
 		var ok bool
 		if r.metered, ok = m.meter.BeginWithin(now, r.limit); !ok {
 			m.meter.Refuse()
-			r.load = m.meter.Load(now)
+			r.load = m.meter.WorkLoad(now)
 			sim.respond(r, refused)
 			return
 		}
@@ -86,7 +86,7 @@ func (sim *simulation) complete(who int32) {
 	r := m.origin.finish(sim.now)
 	sim.done.set(who, m.origin.next())
 	now := sim.time()
-	r.load, r.others = m.meter.Load(now), m.origin.inFlight()
+	r.load, r.others = m.meter.WorkLoad(now), m.origin.inFlight()
 	r.metered.End(now, node.Completed, time.Duration(sim.now-r.asked), !sim.isLocal(r))
 	sim.respond(r, answered)
 }
@@ -95,7 +95,7 @@ func (sim *simulation) complete(who int32) {
 func (sim *simulation) answerError(r *request) {
 	m := sim.members[r.member]
 	now := sim.time()
-	r.load, r.others = m.meter.Load(now), m.origin.inFlight()
+	r.load, r.others = m.meter.WorkLoad(now), m.origin.inFlight()
 	r.metered.End(now, node.Failed, fastError, !sim.isLocal(r))
 	sim.respond(r, failed)
 }

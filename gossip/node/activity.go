@@ -1,5 +1,7 @@
 package node
 
+import "slices"
+
 // Activity is what an open request means for its member's load.
 type Activity uint8
 
@@ -53,19 +55,30 @@ func (s *Service) Active() int {
 	return s.InFlight
 }
 
-// loadUncertain reports whether the members' load reports may count waiting as work: because most
-// requests linger, or because an older agent holds waiting requests.
-func loadUncertain(members []*Member) bool {
+// assessLingering sets Uncertain if most requests linger, or if an older agent holds waiting
+// requests. If the median member has a crowd of lingering requests, they are probably long polls.
+func (f *Farm) assessLingering(members []*Member) {
+	const crowd = 8
 	var active, lingering, miscounted int64
+	var counts []int64
 	for _, m := range members {
-		active += m.Live.Active()
-		lingering += m.Live.activities[Lingering].Load()
+		own := m.Live.activities[Lingering].Load()
+		active, lingering, counts = active+m.Live.Active(), lingering+own, append(counts, own)
 		if m.Answers() && !m.Detailed() {
 			miscounted += m.Live.activities[Waiting].Load()
 		}
 	}
 	n := int64(len(members))
-	return lingering >= n && 3*lingering > active || miscounted > n
+	f.Uncertain = lingering >= n && 3*lingering > active || miscounted > n
+	if slices.Sort(counts); n > 0 && counts[(n-1)/2] >= crowd {
+		f.maxPolls = counts[(n-1)/2] * 5 / 4 // the cap keeps a hung member from looking idle
+	}
+}
+
+// ProbableWork returns this agent's active requests at the member, without the lingering ones that
+// are probably long polls. It replaces the member's load report while the farm is Uncertain.
+func (f *Farm) ProbableWork(m *Member) int64 {
+	return m.Live.Active() - min(m.Live.activities[Lingering].Load(), f.maxPolls)
 }
 
 // Counts returns the member's active requests, open streams and queued requests: of all fronts if

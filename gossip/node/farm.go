@@ -30,6 +30,7 @@ type Farm struct {
 	// is written before the snapshot is published, and not any more then.
 	Prepared map[any]any
 
+	maxPolls int64    // how many lingering requests of a member count as long polls
 	arrivals float64  // requests per second and member
 	live     *LiveSet // of the members; nil: not known
 }
@@ -118,7 +119,7 @@ func (f *Farm) sum(now time.Time, rank int) {
 	if slices.Sort(learned); len(learned) > 0 {
 		f.LearnedSlots = learned[(len(learned)-1)/2]
 	}
-	f.Uncertain = loadUncertain(heard)
+	f.assessLingering(heard)
 	f.demoteOutliers(heard, now, rank)
 	if len(mus) == 0 {
 		return

@@ -25,7 +25,9 @@ const (
 	// the verdict and one more bad result restores it.
 	enoughEvidence = 11
 	minUsualShare  = 0.01
-	shareMemory    = 32 // results
+	// maxUsualShare is the share of bad results in the farm at which no member stands out.
+	maxUsualShare = 0.5
+	shareMemory   = 32 // results
 )
 
 func (t *outlierTest) usualShare() float64 { return math.Float64frombits(t.usual.Load()) }
@@ -44,7 +46,9 @@ func (t *outlierTest) add(bad bool) {
 	share -= share / shareMemory
 	// The alternative is a member that also spoils half of the requests that succeed elsewhere.
 	if usual := max(t.usualShare(), minUsualShare); bad {
-		share, evidence = share+1.0/shareMemory, min(evidence+math.Log((1+usual)/2/usual), enoughEvidence)
+		if share += 1.0 / shareMemory; usual < maxUsualShare {
+			evidence = min(evidence+math.Log((1+usual)/2/usual), enoughEvidence)
+		}
 	} else if evidence = max(evidence-math.Ln2, 0); share < minUsualShare/10 {
 		share = 0
 	}
@@ -54,7 +58,8 @@ func (t *outlierTest) add(bad bool) {
 // compareWith sets the usual share, and drops evidence that the farm has caught up with.
 func (t *outlierTest) compareWith(usual float64) {
 	t.usual.Store(math.Float64bits(usual))
-	if share, evidence := unpack(t.state.Load()); evidence > 0 && share <= usual+min(usual, 1-usual)/4 {
+	share, evidence := unpack(t.state.Load())
+	if evidence > 0 && (usual >= maxUsualShare || share <= 1.25*usual) {
 		t.state.Store(pack(share, 0))
 	}
 }
@@ -128,7 +133,7 @@ func (m *Member) worstMix() StatusMix {
 
 func (s StatusMix) farAbove(usual StatusMix) bool {
 	above := func(share, usual float64) bool {
-		return usual < 0.5 && share > min(4*usual+0.08, (1+usual)/2)
+		return usual < maxUsualShare && share > min(4*usual+0.08, (1+usual)/2)
 	}
 	return above(s.Failed, usual.Failed) || above(s.Rejected, usual.Rejected)
 }

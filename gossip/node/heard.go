@@ -9,7 +9,7 @@ import (
 // Load is what an agent says of a farm that it serves with each response to another agent. What multicast says is known
 // to all alike, and a second old; this only to who was answered, and fresh (reference: balancing, 3.2).
 type Load struct {
-	InFlight float64 // active and queued requests, the answered one included; see [Meter.Load]
+	InFlight float64 // active and queued requests, the answered one included; see [Meter.WorkLoad]
 	Slots    float64 // requests that the origin runs at full speed at once
 	Mu       float64 // requests a second that one busy slot completes; 0 if not known
 }

@@ -148,8 +148,8 @@ func (m *Meter) Begin(now time.Time) (r Metered) {
 	return
 }
 
-// BeginWithin counts the request as Begin does, unless more than limit requests are under way already, as Load counts
-// them: then it returns false and has counted nothing, not even a refusal. Of many requests that come at once, no more get
+// BeginWithin counts the request as Begin does, unless the origin has more than limit active and queued
+// requests: then it returns false and has counted nothing, not even a refusal. Of many requests that come at once, no more get
 // in than the limit allows.
 func (m *Meter) BeginWithin(now time.Time, limit float64) (r Metered, ok bool) {
 	ok = m.Admit(&r, now, Job{Limit: limit})
@@ -172,6 +172,7 @@ func (m *Meter) Admit(r *Metered, now time.Time, job Job) bool {
 		m.resting++
 	} else if m.countArrival(job.Class); m.mustQueue() && m.relativeCost(job.Class) > cheap {
 		r.waiter = m.limiter.queue.add(m.at)
+		m.limiter.queued++
 	}
 	m.inFlight++
 	m.arrivals++
@@ -194,14 +195,8 @@ func (m *Meter) AddTunnels(n int) {
 // active returns how many requests the origin works on.
 func (m *Meter) active() int { return m.inFlight - m.resting - m.limiter.queue.Len() }
 
-// load returns Load.InFlight.
-func (m *Meter) load() float64 {
-	n := m.inFlight - m.resting
-	if m.health.failed.positive() {
-		n += min(m.late.count(m.at), int(2*m.slots)+1)
-	}
-	return float64(n)
-}
+// load returns the number of active and queued requests.
+func (m *Meter) load() float64 { return float64(m.inFlight - m.resting) }
 
 // cheap is the relativeCost up to which requests are never queued. Static files are usually served
 // without a worker.
@@ -233,10 +228,7 @@ func (m *Meter) measure(r *Metered) {
 		return
 	}
 	m.turnover.add(level, r.ended)
-	if l := &m.limiter; l.limit == 0 || r.waiter != nil {
-		l.samples++
-		l.slowdown += slowdown
-	}
+	m.limiter.addSample(r, slowdown)
 	if m.options.Learn && !m.turnover.low() && !m.distrusted() {
 		m.fit.add(m.at, level, slowdown, cost*cost)
 		// A sudden crowd may be long polls, so it must not raise the capacity.
@@ -253,6 +245,7 @@ func (m *Meter) countWork(r *Metered, result Result) {
 		m.limiter.completions++
 	} else if class.samples > 0 && took > max(8*class.seconds, 1) {
 		m.limiter.timeouts++
+		m.limiter.addEffect(r, math.Log(took/class.seconds))
 		m.limiter.queue.leftAt = m.at
 	}
 	if m.relativeCost(r.job.Class) > cheap {
@@ -319,15 +312,26 @@ func (m *Meter) Refuse() {
 	m.refusals++
 }
 
-// Load returns the load to report with a response: the active and queued requests, the capacity
-// and the speed. While the origin fails much more often than its farm, its errors of the last five
-// seconds are added, up to about twice its capacity. That warns fronts before the next beat, and
-// is all that older fronts understand.
-func (m *Meter) Load(now time.Time) Load {
+// WorkLoad returns the load to report with a response: the active and queued requests, the
+// capacity and the speed.
+func (m *Meter) WorkLoad(now time.Time) Load {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.advance(now)
 	return Load{InFlight: m.load(), Slots: m.slots, Mu: m.rate()}
+}
+
+// Load is WorkLoad for balancers that have no separate health signal, such as older agents. While
+// the origin fails much more often than its farm, its errors of the last five seconds count as
+// requests, up to about twice its capacity.
+func (m *Meter) Load(now time.Time) Load {
+	l := m.WorkLoad(now)
+	if m.health.failed.positive() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		l.InFlight += float64(min(m.late.count(m.at), int(2*m.slots)+1))
+	}
+	return l
 }
 
 // Read fills in the figures of s that the meter knows, and starts the next period.

@@ -109,7 +109,7 @@ func TestBeginWithinALimit(t *testing.T) {
 		{"as many as the limit says", 3, 0, 3, true},
 		{"a limit between two numbers", 3, 0, 2.5, false},
 		{"one more than the limit", 4, 0, 3, false},
-		{"a series of errors counts", 1, 3, 3, false},
+		{"errors do not count", 1, 3, 3, true},
 		{"a limit below none", 0, 0, -1, false},
 		{"no limit", 1000, 0, math.Inf(1), true},
 	} {

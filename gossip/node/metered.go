@@ -36,12 +36,13 @@ func (r *Metered) OnAdmit(wake func()) {
 	}
 }
 
-// SkipQueue admits a Queued request regardless of the limit.
+// SkipQueue admits a Queued request regardless of the limit. If many do, the limit is lifted.
 func (r *Metered) SkipQueue() {
 	r.meter.mu.Lock()
 	defer r.meter.mu.Unlock()
 	if r.waiter.place != nil {
 		r.meter.start(r.waiter)
+		r.meter.limiter.skipped++
 	}
 }
 

@@ -38,10 +38,31 @@ type limiter struct {
 	// When the origin last contradicted the model of a saturated server, and until when that counts.
 	distrustedAt, distrustUntil time.Duration
 
-	expected float64       // throughput that the limit must sustain
-	deficit  float64       // completions that are missing from it
-	fullAt   time.Duration // when the limit was last reached
-	drainBy  time.Duration // until then, low throughput is not held against the limit
+	effect limitEffect // since the origin last had no backlog
+
+	queued, skipped int           // requests that have entered the queue, and those that have then skipped it
+	expected        float64       // throughput that the limit must sustain
+	deficit         float64       // completions that are missing from it
+	fullAt          time.Duration // when the limit was last reached
+	drainBy         time.Duration // until then, low throughput is not held against the limit
+}
+
+// addSample records the slowdown of a successful request.
+func (l *limiter) addSample(r *Metered, slowdown float64) {
+	if l.limit == 0 || r.waiter != nil {
+		l.samples++
+		l.slowdown += slowdown
+	}
+	l.addEffect(r, slowdown)
+}
+
+// addEffect adds a request to the comparison of response times with and without a limit.
+func (l *limiter) addEffect(r *Metered, slowdown float64) {
+	if r.level > max(l.limit, limitFor(l.slots)) {
+		l.effect.unlimited.add(r.level, slowdown)
+	} else if r.waiter != nil {
+		l.effect.limited.add(r.level, slowdown)
+	}
 }
 
 // limitFor returns a limit that keeps an origin of that capacity busy.
@@ -62,6 +83,7 @@ func (m *Meter) adjustLimit(dt float64) {
 		l.throughput += (l.completions - l.throughput*(l.elapsed+dt)) /
 			(min((m.at-m.firstAt).Seconds(), throughputMemory) + l.elapsed + dt)
 		l.forget(0)
+		l.effect = limitEffect{}
 	default:
 		if l.elapsed += dt; l.elapsed > max(evidenceMemory, 16*m.meanCost) {
 			l.forget(0.5)
@@ -80,6 +102,9 @@ func (m *Meter) judgeBacklog(active int) {
 		l.engage(limit, m.at)
 	case l.baseline < minBaseline || m.at-m.firstAt < calmAfter:
 		l.slots = m.slots
+	case m.distrusted() && l.effect.proven(): // the limit was lifted in error
+		l.engage(limit, m.at)
+		l.drainBy = m.at + drainTime
 	case m.distrusted():
 		if active > limit {
 			l.distrustUntil = min(m.at+2*calmAfter, l.distrustedAt+maxDistrust)
@@ -95,7 +120,7 @@ func (m *Meter) judgeBacklog(active int) {
 }
 
 func (l *limiter) engage(limit int, now time.Duration) {
-	l.limit, l.deficit, l.fullAt = limit, 0, now
+	l.limit, l.deficit, l.fullAt, l.queued, l.skipped = limit, 0, now, 0, 0
 	l.forget(0)
 }
 
@@ -140,6 +165,10 @@ func (l *limiter) saturated(active int) bool {
 // collapsed reports whether nearly all requests time out, so that a limit can make nothing worse.
 func (l *limiter) collapsed() bool { return l.timeouts >= 8 && l.timeouts >= 4*l.samples }
 
+// callsItself reports whether many requests skip the queue. The admitted requests then mostly wait
+// for those, so their number does not show how busy the origin is.
+func (l *limiter) callsItself() bool { return l.skipped >= 3 && 5*l.skipped > l.queued }
+
 // checkLimit raises or lifts a limit that costs throughput or is no longer needed.
 func (m *Meter) checkLimit(dt float64) {
 	l := &m.limiter
@@ -152,7 +181,10 @@ func (m *Meter) checkLimit(dt float64) {
 	l.deficit = max(l.deficit-l.completions, 0)
 	l.completions, l.timeouts = 0, 0
 	switch measured := l.samples >= 12; {
-	case l.deficit > max(8, l.expected/4), m.at >= l.drainBy && l.samples >= 4 && l.slowerThan(5):
+	case l.deficit > max(8, l.expected/4), l.callsItself():
+		l.effect = limitEffect{} // these measurements must not bring the limit back
+		m.distrust()
+	case m.at >= l.drainBy && l.effect.useless():
 		m.distrust()
 	case measured && l.queue.Len() > 0 && !l.slowerThan(1.15): // the origin has idle workers
 		l.engage(l.limit+l.limit/4+1, m.at)
@@ -160,7 +192,7 @@ func (m *Meter) checkLimit(dt float64) {
 		l.forget(0)
 	case m.active() >= l.limit:
 		l.fullAt = m.at
-	case m.at-l.fullAt > calmAfter:
+	case m.at-l.fullAt > calmAfter && m.at >= l.drainBy:
 		l.limit = 0
 	}
 	m.admitQueued()
