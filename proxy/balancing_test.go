@@ -77,9 +77,9 @@ func TestWorkloadsAfterAnOutage(t *testing.T) {
 }
 
 func TestWorkloadsWithLearnedCapacity(t *testing.T) {
-	forWorkloads(t, "unequal-workers unequal-cpus", func(t *testing.T, w workload, got workloadResult) {
+	forWorkloads(t, "unequal-workers unequal-cpus cold-start", func(t *testing.T, w workload, got workloadResult) {
 		w.capacity = true
-		checkMean(t, got, w, 1.1)
+		checkMean(t, got, w, 1.07)
 	})
 }
 

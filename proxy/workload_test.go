@@ -74,6 +74,9 @@ var workloads = map[string]workload{
 	},
 	"unequal-workers": {servers: sameHosts, flows: []flow{pages(112, 0.2)}},
 	"unequal-cpus":    {servers: samePools, flows: []flow{pages(93, 0.15)}},
+	"cold-start": { // the application loads during its first requests
+		servers: sameHosts, flows: []flow{pages(112, 0.2)}, events: slowing(4, 1000, 0, 1.5), from: 10, to: 30,
+	},
 	"unequal-hosts": {
 		servers: []serverSpec{{cpus: 2, workers: 2}, ordinary, ordinary, {cpus: 16, workers: 16}},
 		flows:   []flow{pages(98, 0.2)},

@@ -30,6 +30,8 @@ const (
 	significance = 9
 	// minSlope is the least growth of response time with concurrency that counts as saturation.
 	minSlope = 0.7
+	// samplesPerSlot is how many new samples it takes to raise the capacity by one.
+	samplesPerSlot = 5
 	// minLevelSamples is how many samples make a concurrency level count as tried.
 	minLevelSamples = 4
 )
@@ -38,10 +40,15 @@ const (
 type capacityFit struct {
 	buckets        [len(levels)]struct{ weight, sum float64 }
 	squares, fresh float64
+	sinceRise      float64 // weight of the samples since the capacity last rose
+	// drift is how far the classes' typical times have moved, as they do after a cold start. It is
+	// added to new slowdowns, so that they remain comparable with the old ones.
+	drift          float64
 	fitted, halved time.Duration
 }
 
 func (f *capacityFit) add(now time.Duration, concurrency, slowdown, weight float64) {
+	f.sinceRise += weight
 	b := &f.buckets[levelOf(concurrency)]
 	b.weight += weight
 	b.sum += weight * slowdown
@@ -71,13 +78,27 @@ func (f *capacityFit) residual(capacity float64) float64 {
 	return f.squares - y*y/n - 2*slope*xy + slope*slope*xx
 }
 
-// refit returns the capacity to use from now on. It keeps the current one unless the samples rule
-// it out, or it has been reached and nothing higher has been tried. usual is the farm's median.
+// refit returns the capacity to use from now on. usual is the farm's median. The capacity rises only
+// as fast as samples arrive, because a backlog at an origin that is warming up looks like parallelism.
 func (f *capacityFit) refit(now time.Duration, current, usual float64) float64 {
 	if now-f.fitted < refitEvery {
 		return current
 	}
 	f.fitted = now
+	next := f.estimate(current, usual)
+	if next <= current {
+		return next
+	}
+	if next = min(next, 2*current, math.Floor(current+f.sinceRise/samplesPerSlot)); next <= current {
+		return current
+	}
+	f.sinceRise = 0
+	return next
+}
+
+// estimate returns the current capacity unless the samples rule it out, or it has been reached and
+// nothing higher has been tried.
+func (f *capacityFit) estimate(current, usual float64) float64 {
 	tried, samples := -1, 0.0
 	for i := len(levels) - 1; i >= 0; i-- {
 		if samples += f.buckets[i].weight; tried < 0 && samples >= minLevelSamples {
@@ -128,14 +149,19 @@ func (t *turnover) low() bool { return t.level > 2.5*t.passed+3 }
 // requests is not taken for a slowdown. Classes may share an entry.
 type classTimes [128]classTime
 
-type classTime struct{ samples, logTime, seconds float64 }
+type classTime struct {
+	samples, logTime, seconds float64
+	weight                    float64 // of all its samples in the capacityFit
+}
 
 func (t *classTimes) of(class uint64) *classTime { return &t[class%uint64(len(t))] }
 
-// add updates the geometric mean.
-func (c *classTime) add(logTime float64) {
+// add updates the geometric mean, and returns the change of its logarithm.
+func (c *classTime) add(logTime float64) (change float64) {
 	const memory = 500 // samples
 	c.samples = min(c.samples+1, memory)
-	c.logTime += (logTime - c.logTime) / c.samples
+	change = (logTime - c.logTime) / c.samples
+	c.logTime += change
 	c.seconds = math.Exp(c.logTime)
+	return change
 }

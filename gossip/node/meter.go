@@ -37,12 +37,13 @@ type Meter struct {
 	served    uint64
 	serveTime time.Duration // average of the last requests
 
-	firstAt  time.Duration // when the first request began
-	turnover turnover
-	limiter  limiter
-	meanCost float64 // the mean of the classes' typical times over recent requests, in seconds
-	fit      capacityFit
-	classes  classTimes
+	firstAt     time.Duration // when the first request began
+	turnover    turnover
+	limiter     limiter
+	meanCost    float64 // the mean of the classes' typical times over recent requests, in seconds
+	fit         capacityFit
+	classes     classTimes
+	classWeight float64 // the sum of the classes' weights
 }
 
 const (
@@ -220,8 +221,11 @@ func (m *Meter) measure(r *Metered) {
 	class, level, cost := m.classes.of(r.job.Class), float64(r.level), m.relativeCost(r.job.Class)
 	logTime, known := math.Log(took.Seconds()), class.samples > 0
 	slowdown := logTime - class.logTime
+	drift := m.fit.drift
 	if !known || r.level <= limitFor(m.slots) && m.limiter.limit == 0 {
-		class.add(logTime - math.Log(max(level/m.slots, 1)))
+		if change := class.add(logTime - math.Log(max(level/m.slots, 1))); known {
+			m.fit.drift += change * class.weight / max(m.classWeight, 1)
+		}
 	}
 	m.meanCost += (min(class.seconds, 20*cmp.Or(m.meanCost, class.seconds)) - m.meanCost) / 64
 	if !known || cost <= cheap {
@@ -229,8 +233,10 @@ func (m *Meter) measure(r *Metered) {
 	}
 	m.turnover.add(level, r.ended)
 	m.limiter.addSample(r, slowdown)
-	if m.options.Learn && !m.turnover.low() && !m.distrusted() {
-		m.fit.add(m.at, level, slowdown, cost*cost)
+	coldStart := r.ended == 0 // it began before the origin's first response
+	if m.options.Learn && !coldStart && !m.turnover.low() && !m.distrusted() {
+		m.fit.add(m.at, level, slowdown+drift, cost*cost)
+		class.weight, m.classWeight = class.weight+cost*cost, m.classWeight+cost*cost
 		// A sudden crowd may be long polls, so it must not raise the capacity.
 		if slots := m.fit.refit(m.at, m.slots, m.usualSlots); slots < m.slots || float64(m.active()) < 2*m.turnover.passed+3 {
 			m.slots = slots
