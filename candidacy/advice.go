@@ -86,8 +86,9 @@ func (a *adviser) members() int { return cmp.Or(a.Members, math.MaxInt) }
 // takes is not known from a file: a running agent warns of those that there are.
 func (a *adviser) aboutHerd() {
 	shuffled, narrowed := false, false
-	for _, st := range a.steps {
+	for i, st := range a.steps {
 		switch {
+		case a.Chain.reordersAfter(i):
 		case st.name == "byRandom" || st.name == "byCapacity" || st.name == "byWater":
 			shuffled = true
 		case st.name == "byLogWindow":
@@ -97,10 +98,11 @@ func (a *adviser) aboutHerd() {
 				"beat to the next, all nodes send all requests to the same member; write them before it, or \"auto\" instead of the "+
 				"whole chain", st.text)
 			return
-		case st.name == "byLoad" && !slices.ContainsFunc(a.steps, isPrediction):
+		case st.name == "byLoad" && a.hasStep("addPrediction") && a.hasStep("orElse"):
+		case st.name == "byLoad":
 			a.say(st.number, "%q sorts by a figure that all nodes share: with more than about five requests per member and "+
-				"gossip.interval (K of 'backhand status'), they choose the same few members; add \"addPrediction\" after it, "+
-				"or replace the chain with \"auto\"", st.text)
+				"gossip.interval (K of 'backhand status'), they choose the same few members; add \"byTraffic\" after it "+
+				"or, to keep choosing by load average, \"addPrediction\" and \"orElse\"", st.text)
 			return
 		case st.Sorts:
 			a.say(st.number, "%q sorts by what every node hears alike: where a member gets more than about five requests in one "+
@@ -110,7 +112,9 @@ func (a *adviser) aboutHerd() {
 	}
 }
 
-func isPrediction(st namedStep) bool { return st.name == "addPrediction" }
+func (a *adviser) hasStep(name string) bool {
+	return slices.ContainsFunc(a.steps, func(st namedStep) bool { return st.name == name })
+}
 
 // aboutAlone finds steps that have nothing to choose from. bySession leaves one only sometimes.
 func (a *adviser) aboutAlone() {

@@ -3,6 +3,7 @@ package candidacy
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"backhand/gossip/node"
@@ -76,10 +77,15 @@ func (c *Chain) plan() {
 // Text returns the steps as they were written, those that [Auto] stands for one by one.
 func (c *Chain) Text() []string { return slices.Clone(c.text) }
 
+// reordersAfter reports whether the step after step i is byTraffic, which replaces its order.
+func (c *Chain) reordersAfter(i int) bool {
+	return i+1 < len(c.text) && strings.Fields(c.text[i+1])[0] == "byTraffic"
+}
+
 // Sorts reports whether some step orders by figures that all nodes hear alike (see [Step]).
 func (c *Chain) Sorts() bool {
-	for _, s := range c.steps {
-		if s.Sorts {
+	for i, s := range c.steps {
+		if s.Sorts && !c.reordersAfter(i) {
 			return true
 		}
 	}

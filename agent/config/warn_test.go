@@ -82,7 +82,17 @@ chain = ['removeSelf', 'byAge 6', 'byRandom', 'byLogWindow',
 'byLoad']`,
 			[]string{trust, `9: route.chain: "byLoad" sorts by a figure that all nodes share:` +
 				` with more than about five requests per member and gossip.interval (K of 'backhand status'), ` +
-				`they choose the same few members; add "addPrediction" after it, or replace the chain with "auto"`},
+				`they choose the same few members; add "byTraffic" after it or, to keep choosing by load average, "addPrediction" and "orElse"`},
+		},
+		{"the classic chain with the recommended steps", head + `[[route]]
+path = '/'
+farm = 'web'
+chain = ['removeSelf', 'byAge 6', 'byRandom', 'byLogWindow', 'byLoad', 'byTraffic']
+[[route]]
+path = '/by-load'
+farm = 'web'
+chain = ['removeSelf', 'byAge 6', 'byRandom', 'byLogWindow', 'byLoad', 'addPrediction', 'orElse']`,
+			[]string{trust},
 		},
 		{"sorts by what nobody else knows", head + `[[route]]
 path = '/'
