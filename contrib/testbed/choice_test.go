@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -25,21 +24,22 @@ const (
 )
 
 func TestAutoIsNearTheIdeal(t *testing.T) {
-	r := short(t, keyIdeal, keyAuto)
-	if q := r.at(t, keyAuto).Mean / r.at(t, keyIdeal).Mean; q > nearTheIdeal {
-		t.Errorf("the mean of auto is %.3f times that of the ideal, want at most %v", q, nearTheIdeal)
-	}
+	compareAuto(t, keyIdeal, func(auto, ideal sample) error {
+		if q := auto.Mean / ideal.Mean; q > nearTheIdeal {
+			return fmt.Errorf("the mean of auto is %.3f times the ideal, want at most %v", q, nearTheIdeal)
+		}
+		return nil
+	})
 }
 
 func TestAutoBeatsLeastConn(t *testing.T) {
-	r := short(t, keyAuto, keyLeast)
-	auto, least := r.at(t, keyAuto), r.at(t, keyLeast)
-	if auto.Mean >= least.Mean {
-		t.Errorf("the mean of auto is %.1f ms, that of HAProxy's leastconn %.1f ms", auto.Mean, least.Mean)
-	}
-	if auto.P99 >= 1.1*least.P99 {
-		t.Errorf("p99 of auto is %.0f ms, that of HAProxy's leastconn %.0f ms", auto.P99, least.P99)
-	}
+	compareAuto(t, keyLeast, func(auto, least sample) error {
+		if auto.Mean >= least.Mean || auto.P99 >= 1.1*least.P99 {
+			return fmt.Errorf("mean and p99 are %.1f and %.0f ms with auto, %.1f and %.0f ms with leastconn",
+				auto.Mean, auto.P99, least.Mean, least.P99)
+		}
+		return nil
+	})
 }
 
 // Every policy takes what we write for it, hands every request on, to all members, and is known to the simulator.
@@ -79,32 +79,29 @@ func TestAMemberThatAnswers500IsSeen(t *testing.T) {
 	}
 }
 
-// short measures policies with four fronts. A machine that is busy with something else says nothing: once more, and then
-// the test could not be done.
-func short(t *testing.T, policies ...string) results {
+// compareAuto measures auto and another policy with four fronts. A busy machine costs auto more than
+// the others, so a void measurement can pass. If it fails the check, it is repeated.
+func compareAuto(t *testing.T, policy string, check func(auto, other sample) error) {
 	t.Helper()
-	why := ""
-	for range 2 {
-		r := command(t, "-scenarios", keyMain, "-fronts", "4", "-policies", strings.Join(policies, ","), "-simulate=false",
+	var err error
+	for range 3 {
+		r := command(t, "-scenarios", keyMain, "-fronts", "4", "-policies", keyAuto+","+policy, "-simulate=false",
 			"-mean", shortMean, "-secs", fmt.Sprint(shortSecs), "-warm", fmt.Sprint(shortWarm))
-		why = ""
-		for _, p := range policies {
-			s := r.at(t, p)
+		auto, other := r.at(t, keyAuto), r.at(t, policy)
+		for _, s := range []sample{auto, other} {
 			if s.Failed > 0 {
-				t.Errorf("%s: %.2f %% failed: %s", p, 100*s.Failed, s.Why)
-			}
-			if s.Void {
-				why = fmt.Sprintf("the machine is too busy to judge: %.0f %% of its CPU time was used, and requests were sent "+
-					"late by %.1f ms: run this where nothing else runs", 100*s.CPU, s.Late)
+				t.Errorf("%s: %.2f %% failed: %s", s.Policy, 100*s.Failed, s.Why)
 			}
 		}
-		if why == "" {
-			return r
+		if err = check(auto, other); err == nil {
+			return
 		}
-		t.Log(why)
+		if !auto.Void && !other.Void {
+			t.Fatal(err)
+		}
+		t.Logf("%v\n%s\n%s", err, auto.line(), other.line())
 	}
-	missing(t, errors.New(why))
-	return results{}
+	missing(t, fmt.Errorf("the machine is too busy to judge: %w", err))
 }
 
 // results are those of a run, of one repetition and one group.
