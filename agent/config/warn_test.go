@@ -84,7 +84,8 @@ chain = ['removeSelf', 'byAge 6', 'byRandom', 'byLogWindow',
 				` with more than about five requests per member and gossip.interval (K of 'backhand status'), ` +
 				`they choose the same few members; add "byTraffic" after it or, to keep choosing by load average, "addPrediction" and "orElse"`},
 		},
-		{"the classic chain with the recommended steps", head + `[[route]]
+		{
+			"the classic chain with the recommended steps", head + `[[route]]
 path = '/'
 farm = 'web'
 chain = ['removeSelf', 'byAge 6', 'byRandom', 'byLogWindow', 'byLoad', 'byTraffic']
