@@ -26,7 +26,8 @@ const (
 
 // fieldKind tells the member's agent what the front knows about a request: "work", "stream",
 // "pinned" or the last two. It only affects statistics, so it is not signed. Older agents drop it
-// and never send it.
+// and never send it. Without it, the member reports its errors as load, so "work" is sent only for
+// chains with byError.
 const fieldKind = "Backhand-Kind"
 
 // activityState is an attempt's part of that bookkeeping.
@@ -34,6 +35,7 @@ type activityState struct {
 	activity      node.Activity // as reported to Live and Metered
 	isStream      bool
 	pinned        bool // the request could not have gone to another member
+	byError       bool // the chain judges the member's health by itself
 	clientBlocked bool // the client does not take the response
 	uploading     bool // the client is slow to send the request
 	unusual       bool // it has lingered for much longer than is usual on its route
@@ -60,7 +62,7 @@ func (x *exchange) expectsStream() bool {
 func (at *attempt) classify(d *decision) {
 	x := at.x
 	if x.route != nil {
-		at.isStream, at.pinned = x.isStream, d.bound || !d.others
+		at.isStream, at.pinned, at.byError = x.isStream, d.bound || !d.others, d.byError
 		return
 	}
 	at.isStream, at.pinned = x.expectsStream(), x.hop == nil
@@ -82,8 +84,10 @@ func (at *attempt) appendKind(b []byte) []byte {
 		return h1.AppendField(b, fieldKind, "stream")
 	case at.pinned:
 		return h1.AppendField(b, fieldKind, "pinned")
+	case at.byError:
+		return h1.AppendField(b, fieldKind, "work")
 	}
-	return h1.AppendField(b, fieldKind, "work")
+	return b
 }
 
 // classifyResponse recognises an event stream that the client did not announce.

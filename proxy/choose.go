@@ -84,6 +84,7 @@ type decision struct {
 	others  bool // it has left others, too
 	bound   bool
 	predict bool
+	byError bool // the chain has that step
 	cookie  candidacy.MemberCookie
 }
 
@@ -155,6 +156,7 @@ func (s *site) chooseOf(d *decision, farm *node.Farm, rt *route, sc *scratch, ru
 		return
 	}
 	d.member, d.limit, d.hops, d.others, d.predict = left[0], sc.req.Limit, sc.req.Hops, len(left) > 1, sc.req.Predict
+	d.byError = sc.req.ErrorWindow > 0
 	d.bound = sc.req.Bound
 	if d.member.Self {
 		d.origin = own

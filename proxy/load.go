@@ -98,7 +98,7 @@ func (x *exchange) tellLoad() {
 	}
 	load := x.ownLoad(o)
 	if _, current := x.req.Lookup(fieldKind); !current {
-		load = o.Meter.Load(x.now) // older fronts have no health signal
+		load = o.Meter.Load(x.now) // the front does not judge health
 	}
 	x.load = appendLoad(x.load, load)
 	x.res.Fields = append(x.res.Fields, h1.Field{Name: loadName, Value: x.load}) // without ID, as all that we add ourselves
