@@ -10,6 +10,8 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"backhand/proxy/internal/netset"
 )
 
 // A client has its place in one row, which a seeded hash chooses. Where a row is full, the one is forgotten that owes least: a
@@ -80,9 +82,17 @@ func placeIn(row *[places]client, hash uint64) *client {
 // Key is who counts as one client.
 type Key uint64
 
-// KeyOf returns an address of IPv4 whole, and of IPv6 the first 64 bits: whoever has one of a /64 has them all.
+// localNAT64 is the range of prefixes for local IPv4/IPv6 translation (RFC 8215).
+var localNAT64 = netip.MustParsePrefix("64:ff9b:1::/48")
+
+// KeyOf returns the key for an IPv4 address or an IPv6 /64, because a client can use any address
+// of its /64. IPv4 clients behind a NAT64 gateway share a /64, but count separately.
 func KeyOf(addr netip.Addr) Key {
+	addr = netset.BehindNAT64(addr)
 	b := addr.As16()
+	if localNAT64.Contains(addr) { // the position of the IPv4 address depends on the prefix length
+		return Key(binary.BigEndian.Uint64(b[:8]) ^ binary.BigEndian.Uint64(b[8:])*0x9e3779b97f4a7c15)
+	}
 	if addr.Unmap().Is4() {
 		return 0xff<<56 | Key(binary.BigEndian.Uint32(b[12:])) // among those of multicast, from which nobody comes
 	}

@@ -93,3 +93,20 @@ func TestFunnel(t *testing.T) {
 		}
 	}
 }
+
+func TestClientsBehindNAT64HaveTheirOwnKeys(t *testing.T) {
+	for _, tc := range []struct {
+		a, b string
+		same bool
+	}{
+		{"64:ff9b::192.0.2.1", "64:ff9b::192.0.2.2", false},
+		{"64:ff9b::192.0.2.1", "192.0.2.1", true},
+		{"64:ff9b:1::192.0.2.1", "64:ff9b:1::192.0.2.2", false},
+		{"64:ff9b:1:c000:2:100::", "64:ff9b:1:c000:2:200::", false},
+		{"2001:db8::192.0.2.1", "2001:db8::192.0.2.2", true},
+	} {
+		if same := KeyOf(netip.MustParseAddr(tc.a)) == KeyOf(netip.MustParseAddr(tc.b)); same != tc.same {
+			t.Errorf("%s and %s share a key: %v, want %v", tc.a, tc.b, same, tc.same)
+		}
+	}
+}
