@@ -72,6 +72,8 @@ const (
 	tooLongToBuffer
 	bufferFailed
 	overloaded
+	clientDenied
+	noClients
 	reasons // how many there are
 )
 
@@ -100,6 +102,8 @@ var answers = [reasons]struct {
 	answered:      {"answer", 0, ""},
 	noHost:        {"host", http.StatusBadRequest, "The request is to be redirected, and names no host."},
 	notAllowed:    {"allow", http.StatusForbidden, "This is not open to the address from which the request comes."},
+	clientDenied:  {"deny", http.StatusForbidden, "Access from this address is denied."},
+	noClients:     {"clients", http.StatusForbidden, "This port accepts requests only from the load balancers (listen.clients)."},
 	noClientCert:  {"client_cert", http.StatusForbidden, "This needs a valid client certificate of an authority that is known here."},
 	tooOften:      {"rate", http.StatusTooManyRequests, "Too many requests came from this address (rate); see the Retry-After field."},
 	plainPassword: {"users_plain", http.StatusForbidden, "This needs a password, which is taken over https only."},

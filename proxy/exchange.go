@@ -82,6 +82,7 @@ type perRequest struct {
 	client forwarding
 
 	layers    layers
+	access    layers // the routes whose access rules apply
 	terms     routeTerms
 	otherHost string // that members are told; "": the client's
 	supposed  bool   // nobody has sent it, see Explain
@@ -249,6 +250,9 @@ func (x *exchange) identify() error {
 		return x.admitHop()
 	}
 	x.identifyClient()
+	if x.listener != nil && x.listener.NoClients {
+		return because(noClients, nil)
+	}
 	if x.site.Cookie != nil && x.req.Has(h1.Cookie) {
 		x.orders = x.site.Cookie.read(&x.req.Section, x.now)
 	}

@@ -3,6 +3,7 @@ package proxy
 import (
 	"cmp"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -49,16 +50,21 @@ func (x *exchange) met(forwarded bool) (all []Met) {
 			all = append(all, Met{"when", strings.Join(strings.Fields(r.When), " "), from(r)})
 		}
 	}
-	for r := range x.layers.holding(hasAllow) {
-		all = append(all, Met{"allow", cmp.Or(strings.Trim(fmt.Sprint(r.Allow), "[]"), "nobody"), from(r)})
+	for _, r := range x.access {
+		if hasDeny(r) {
+			all = append(all, Met{"deny", networksText(r.Deny), from(r)})
+		}
 	}
-	if r := x.layers.first(wantsCert); r != nil {
+	for r := range x.access.holding(hasAllow) {
+		all = append(all, Met{"allow", networksText(r.Allow), from(r)})
+	}
+	if r := x.access.first(wantsCert); r != nil {
 		all = append(all, Met{"client_cert", "demanded", from(r)})
 	}
-	for r := range x.layers.holding(hasRate) {
+	for r := range x.access.holding(hasRate) {
 		all = append(all, Met{"rate", r.Rate.String(), from(r)})
 	}
-	for r := range x.layers.holding(hasUsers) {
+	for r := range x.access.holding(hasUsers) {
 		all = append(all, Met{"users", r.Users, from(r)})
 	}
 	if forwarded {
@@ -96,6 +102,16 @@ func (x *exchange) metEdits(all []Met, key string, edits []edit, from string) []
 		all = append(all, Met{key, line, from})
 	}
 	return all
+}
+
+// networksText formats the first networks of a list, which may come from a large file.
+func networksText(list []netip.Prefix) string {
+	const maxShown = 32
+	text := cmp.Or(strings.Trim(fmt.Sprint(list[:min(len(list), maxShown)]), "[]"), "nobody")
+	if len(list) > maxShown {
+		text += fmt.Sprintf(" and %d more", len(list)-maxShown)
+	}
+	return text
 }
 
 func sizeText(n int64) string {

@@ -12,6 +12,7 @@ import (
 
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/htpasswd"
+	"backhand/proxy/internal/netset"
 	"backhand/proxy/internal/rate"
 	"backhand/proxy/internal/rfc7239"
 )
@@ -57,6 +58,7 @@ func newGuards(s *Site, old *site, now time.Time) guards {
 	return g
 }
 
+func hasDeny(r *route) bool   { return r.Deny != nil }
 func hasAllow(r *route) bool  { return r.Allow != nil }
 func wantsCert(r *route) bool { return r.ClientCert }
 func hasRate(r *route) bool   { return r.Rate.Requests > 0 }
@@ -66,17 +68,23 @@ func hasUsers(r *route) bool  { return r.Users != "" }
 // asked about is not counted, and is taken to bring what it needs.
 func (x *exchange) guard() error {
 	client := x.client.Client
-	for r := range x.layers.holding(hasAllow) {
-		if !contains(r.Allow, client) && !(x.supposed && client.IsUnspecified()) {
+	anyClient := x.supposed && client.IsUnspecified()
+	for _, r := range x.access {
+		if hasDeny(r) && !anyClient && (r.denied.Contains(client) || r.denied.Contains(netset.BehindNAT64(client))) {
+			return because(clientDenied, nil)
+		}
+	}
+	for r := range x.access.holding(hasAllow) {
+		if !r.allowed.Contains(client) && !anyClient {
 			return because(notAllowed, nil)
 		}
 	}
-	if x.layers.first(wantsCert) != nil && !(x.supposed && x.listener != nil && x.listener.ClientCAs != nil) {
+	if x.access.first(wantsCert) != nil && !(x.supposed && x.listener != nil && x.listener.ClientCAs != nil) {
 		if err := x.verifyCert(); err != nil {
 			return because(noClientCert, err)
 		}
 	}
-	for r := range x.layers.holding(hasRate) {
+	for r := range x.access.holding(hasRate) {
 		if x.supposed {
 			break
 		}
@@ -86,7 +94,7 @@ func (x *exchange) guard() error {
 			return because(tooOften, comeBack(wait))
 		}
 	}
-	for r := range x.layers.holding(hasUsers) {
+	for r := range x.access.holding(hasUsers) {
 		if err := x.checkPassword(r.Users); err != nil {
 			return err
 		}

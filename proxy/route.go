@@ -8,9 +8,11 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync"
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
+	"backhand/proxy/internal/netset"
 	"backhand/proxy/internal/urlpath"
 	"backhand/proxy/internal/when"
 )
@@ -36,7 +38,9 @@ type Route struct {
 	// To is what members get in place of Path, in whole segments, and with what comes behind it as it came: of Path "/reports"
 	// and To "/app", "/reports/a%2Fb?c" is "/app/a%2Fb?c". A slash at the end of either does not count. What members say of
 	// their URLs is mapped back (see mapback.go). "": the path stays as it is.
-	To    string
+	To string
+	// Chain chooses the member. On a route without a farm it counts only if Inherit is set, and then
+	// replaces the chain of the route that supplies the farm.
 	Chain *candidacy.Chain
 	// WhenEmpty is what happens if the chain leaves nobody: "self", "any" or "503". "" is self if this host serves the
 	// farm and its origin is up; else, if all are down, a member whose check got no answer (see [node.Farm.LastResort]); else 503.
@@ -75,13 +79,17 @@ type route struct {
 	to     string   // To, without slash at the end
 	whole  bool     // it speaks of parameters itself, so that those of requests count
 
-	index             int            // in the list that it came in
-	decides           bool           // it says where its requests go
-	fence             bool           // it refuses by files or by a condition, and goes before longer paths
-	ruled             bool           // there is more to it than a farm
-	when              when.Condition // nil: always
-	target            *target        // of Redirect; nil: none
+	index             int             // in the list that it came in
+	decides           bool            // it says where its requests go
+	fence             bool            // it refuses by files or by a condition, and goes before longer paths
+	ruled             bool            // there is more to it than a farm
+	when              *when.Condition // nil: always
+	target            *target         // of Redirect; nil: none
 	request, response []edit
+
+	hostNames       []string    // see hosts
+	allowed, denied *netset.Set // of Allow and Deny
+	withFarm        sync.Map    // see applyChain
 }
 
 // Label returns what metrics, logs and pages call the route: its name, or else its hosts, path, patterns and ports. A condition
@@ -111,6 +119,12 @@ func (r *route) check() (errs []error) {
 		p = "/"
 	}
 	r.prefix = strings.TrimRight(urlpath.Normal(p), "/")
+	for _, h := range r.Host {
+		r.hostNames = append(r.hostNames, hostName(h))
+	}
+	if len(r.Host) == 0 {
+		r.hostNames = []string{""}
+	}
 	r.whole = strings.Contains(p+strings.Join(r.Files, ""), ";")
 	for _, f := range r.Files {
 		if _, err := path.Match(f, ""); err != nil || f == "" || strings.Contains(f, "/") {
@@ -190,15 +204,19 @@ func (r *route) keys() []string {
 }
 
 // hosts returns the host names of the route in the form in which they are compared; "" is any.
-func (r *route) hosts() []string {
-	if len(r.Host) == 0 {
-		return []string{""}
+func (r *route) hosts() []string { return r.hostNames }
+
+func hasOwnChain(r *route) bool { return !r.decides && r.Chain != nil && r.Inherit != InheritDefault }
+
+// applyChain returns a route like base, which has a farm, with the chain of r.
+func (r *route) applyChain(base *route) *route {
+	known, ok := r.withFarm.Load(base)
+	if !ok {
+		derived := &route{Route: base.Route, label: base.label, prefix: base.prefix, to: base.to}
+		derived.Chain = r.Chain
+		known, _ = r.withFarm.LoadOrStore(base, derived)
 	}
-	var hosts []string
-	for _, h := range r.Host {
-		hosts = append(hosts, hostName(h))
-	}
-	return hosts
+	return known.(*route)
 }
 
 // A route's path matches with and without a slash at its end: "/app/" is "/app". A file pattern may match any segment of the path,
@@ -223,7 +241,7 @@ func (r *route) matches(s *search) bool {
 		return true
 	}
 	s.req.Path = bare
-	return r.when(s.req)
+	return r.when.Holds(s.req)
 }
 
 func (r *route) matchesFile(reading string) bool {

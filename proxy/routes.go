@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"backhand/proxy/internal/netset"
 	"backhand/proxy/internal/urlpath"
 	"backhand/proxy/internal/when"
 )
@@ -36,9 +37,11 @@ type hostRoutes struct {
 func NewRoutes(list []Route) (*Routes, error) {
 	rs := &Routes{byPort: map[uint16]*hostRoutes{}}
 	seen := map[string]bool{}
+	sets := netset.Cache{}
 	var errs []error
 	for i, r := range list {
 		rt := &route{Route: r, label: r.Label(), index: i}
+		rt.allowed, rt.denied = sets.Get(r.Allow), sets.Get(r.Deny)
 		errs = append(errs, rt.check()...)
 		for _, key := range rt.keys() {
 			if seen[key] {
@@ -111,11 +114,30 @@ type search struct {
 	reading string // the path as some read it
 	bare    string // without the parameters of its segments, which count only for routes that speak of some
 	ways    urlpath.Ways
+
+	inheriting bool // the deciding route was found, and the search continues for access rules
+	done       bool
 }
 
 // layers are the routes that a request meets: the one that matches and, as long as that does not say where it goes, the one that
-// would have matched without it.
+// would have matched without it. If the deciding route inherits, the routes that it inherits from
+// follow; see split.
 type layers []*route
+
+// split returns the routes that determine the request's farm and settings, and the routes whose
+// access rules apply.
+func (ls layers) split() (routing, access layers) {
+	routing, access = ls, ls
+	for i, r := range slices.Backward(ls) {
+		if r.decides {
+			routing = ls[:i+1]
+		}
+		if r.Inherit == InheritNothing {
+			access = ls[:i+1]
+		}
+	}
+	return routing, access
+}
 
 // last returns the route that says where the request goes; nil if none does.
 func (ls layers) last() *route {
@@ -184,9 +206,10 @@ func (hs *hostRoutes) find(ls layers, s *search) layers {
 	return s.among(ls, hs.anyHost)
 }
 
-// among adds those of a list that match, until one says where the request goes.
+// among adds those of a list that match, until one says where the request goes and does not
+// inherit. Inheritance passes through routes that respond themselves.
 func (s *search) among(ls layers, list []*route) layers {
-	if ls.last() != nil {
+	if s.done {
 		return ls
 	}
 	for _, r := range list {
@@ -195,7 +218,10 @@ func (s *search) among(ls layers, list []*route) layers {
 		}
 		ls = append(ls, r)
 		if r.decides {
-			break
+			s.inheriting = r.Inherit == InheritAccess || s.inheriting && r.Farm == ""
+			if s.done = !s.inheriting; s.done {
+				break
+			}
 		}
 	}
 	return ls
@@ -204,7 +230,13 @@ func (s *search) among(ls layers, list []*route) layers {
 // excepted reports whether a fence yields: among the conditions of one path the order of the file holds for it, too.
 func (s *search) excepted(fence *route, list []*route) bool {
 	r := layers(list).first(func(r *route) bool { return r.decides && !r.fence && r.matches(s) })
-	return r != nil && r.When != "" && r.prefix == fence.prefix && r.index < fence.index && (len(r.Files) > 0 || len(fence.Files) == 0)
+	return r != nil && overridesFence(r, fence)
+}
+
+// overridesFence reports whether r is a conditional route that precedes a refusal of the same path.
+func overridesFence(r, fence *route) bool {
+	return fence.fence && r.When != "" && r.prefix == fence.prefix && r.index < fence.index &&
+		(len(r.Files) > 0 || len(fence.Files) == 0)
 }
 
 // findRoute returns the layers of a request. Its path must lead to them in all its readings: whoever serves it may have any.
@@ -223,7 +255,7 @@ func (rs *Routes) findRoute(ls layers, s search, path *urlpath.Path) (layers, er
 }
 
 // findRoute finds out where the request of a client goes, and under which rules.
-func (x *exchange) findRoute() (err error) {
+func (x *exchange) findRoute() error {
 	s := search{host: hostName(x.host)}
 	if x.listener != nil {
 		s.port = x.listener.Port
@@ -231,16 +263,20 @@ func (x *exchange) findRoute() (err error) {
 	if rs := x.site.Routes; rs != nil && rs.asks {
 		s.req = x.conditions(s.host)
 	}
-	x.layers, err = x.site.Routes.findRoute(x.room[:], s, &x.path)
+	found, err := x.site.Routes.findRoute(x.room[:], s, &x.path)
 	if err != nil {
 		return err
 	}
+	x.layers, x.access = found.split()
 	if len(x.layers) > 0 {
 		x.out.Route, x.ruled = x.layers[0].label, x.layers[0].ruled
 	}
 	switch rt := x.layers.last(); {
 	case rt != nil && rt.Farm != "":
 		x.route, x.out.Farm = rt, rt.Farm
+		if own := x.layers.narrowest(hasOwnChain); own != nil {
+			x.route = own.applyChain(rt)
+		}
 	case rt == nil && x.site.fallback != nil:
 		x.out.Farm = x.site.fallback.Farm
 	}

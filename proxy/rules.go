@@ -13,6 +13,11 @@ import (
 // Rules are what a route asks of its requests, and changes in them. They are followed once, by the agent at which the client comes
 // in, in the order in which they stand here. The zero value does nothing.
 type Rules struct {
+	// Inherit says whether the access rules of the enclosing routes apply too. The access rules are
+	// Deny, Allow, ClientCert, Rate and Users.
+	Inherit Inheritance
+	// Deny lists the networks whose clients get 403, even if Allow includes them.
+	Deny []netip.Prefix
 	// Allow is from where clients may come, as trusted proxies tell it; others get 403. nil: from anywhere. Empty: from nowhere.
 	Allow []netip.Prefix
 	// ClientCert demands a certificate of the listener's ClientCAs; others get 403.
@@ -27,6 +32,17 @@ type Rules struct {
 
 	RequestFields, ResponseFields []Field
 }
+
+// Inheritance says whether a route keeps the access rules of the routes that its requests would
+// have matched without it.
+type Inheritance uint8
+
+// The values of [Rules.Inherit].
+const (
+	InheritDefault Inheritance = iota // only a route without a farm or a response inherits
+	InheritAccess                     // the route inherits
+	InheritNothing                    // the route does not inherit, and that is intended
+)
 
 // Rate is how many requests one client may make at one agent: an address of IPv4, or a /64 of IPv6. Further ones get 429.
 type Rate struct {
@@ -59,7 +75,8 @@ func (r Rate) Check() error {
 
 // IsZero reports whether the rules do nothing.
 func (r *Rules) IsZero() bool {
-	return r.Allow == nil && !r.ClientCert && r.Rate == Rate{} && r.Users == "" && r.MaxBody == 0 && r.ResponseHead == 0 &&
+	return r.Inherit == InheritDefault && r.Deny == nil && r.Allow == nil &&
+		!r.ClientCert && r.Rate == Rate{} && r.Users == "" && r.MaxBody == 0 && r.ResponseHead == 0 &&
 		r.Buffer == "" && len(r.RequestFields)+len(r.ResponseFields) == 0
 }
 
@@ -70,6 +87,8 @@ type Listener struct {
 	TLS  bool
 	// BehindTLS declares that TLS ends in front of the listener, so its requests count as https.
 	BehindTLS bool
+	// NoClients limits the listener to hops, messages from other agents and the status path.
+	NoClients bool
 	// ToHTTPS sends clients that came by http to https: but for our own pages, challenges of ACME, and routes that name the port.
 	ToHTTPS bool
 	// ClientCAs are the authorities whose certificates count where a route demands one. nil: none do.
@@ -88,7 +107,7 @@ type listener struct {
 func newListeners(s *Site) (list []listener) {
 	for _, l := range s.Listeners {
 		response, _ := newEdits(l.ResponseFields, true)
-		if l.ToHTTPS || l.BehindTLS || l.ClientCAs != nil || len(response) > 0 || s.Routes != nil && s.Routes.byPort[l.Port] != nil {
+		if l.NoClients || l.ToHTTPS || l.BehindTLS || l.ClientCAs != nil || len(response) > 0 || s.Routes != nil && s.Routes.byPort[l.Port] != nil {
 			list = append(list, listener{l, response})
 		}
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	mostBytes    = 4 << 20     // of a file
+	mostBytes    = 16 << 20    // of a file, as in package config
 	mostPassword = 256         // bytes; htpasswd takes no more, and some hashes cost by the square of it
 	readEvery    = time.Second // at most, and only while it is asked
 )

@@ -1,6 +1,10 @@
 package urlpath
 
-import "strings"
+import (
+	"fmt"
+	"path"
+	"strings"
+)
 
 // NormalPattern returns a pattern of segments as Normal has them: with encoded what must be, and nothing else.
 func NormalPattern(pattern string) string {
@@ -18,6 +22,32 @@ func NormalPattern(pattern string) string {
 			b = appendNormal(b, pattern[i:i+size])
 		}
 		i += size
+	}
+	return string(b)
+}
+
+// PatternRegexp translates a result of NormalPattern to a regular expression for one segment.
+func PatternRegexp(pattern string) string {
+	var b []byte
+	for len(pattern) > 0 {
+		if pattern[0] == '*' {
+			b, pattern = append(b, "[^/]*"...), pattern[1:]
+			continue
+		}
+		// The shortest valid prefix matches one character. List the characters that it accepts.
+		n := 1
+		for ; n < len(pattern); n++ {
+			if _, err := path.Match(pattern[:n], ""); err == nil {
+				break
+			}
+		}
+		b = append(b, `[\x00`...) // never in a path, and keeps the class from being empty
+		for c := byte('!'); c <= '~'; c++ {
+			if ok, _ := path.Match(pattern[:n], string(c)); ok && c != '/' {
+				b = fmt.Appendf(b, `\x%02x`, c)
+			}
+		}
+		b, pattern = append(b, ']'), pattern[n:]
 	}
 	return string(b)
 }

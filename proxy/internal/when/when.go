@@ -1,6 +1,6 @@
 // Package when decides conditions over a request, written in the language of byExpr.
 //
-// The library reads the text; what it finds is made into closures here, since its machine knows one value a name. A field, a cookie
+// The library reads the text; what it finds is made into a Condition here, since its machine knows one value a name. A field, a cookie
 // or an argument may come several times, and servers differ in which they take. So a comparison holds if it does for any of the
 // values, and a negated one if that does: a second value never gets a request past a route that refuses the first.
 package when
@@ -11,7 +11,6 @@ import (
 	"maps"
 	"net/netip"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/expr-lang/expr/ast"
@@ -32,11 +31,9 @@ type Request struct {
 	Client                            netip.Addr
 	Fields                            Fields
 
-	values []string
+	values  []string
+	decoded []byte
 }
-
-// Condition reports whether it holds. Any number of goroutines may call it.
-type Condition func(*Request) bool
 
 const (
 	mostBytes = 16 << 10 // lists of robots are long
@@ -44,7 +41,7 @@ const (
 )
 
 // Compile reads a condition. An error says where it is wrong.
-func Compile(source string) (Condition, error) {
+func Compile(source string) (*Condition, error) {
 	if len(source) > mostBytes {
 		return nil, fmt.Errorf("it has %d bytes: write at most %d", len(source), mostBytes)
 	}
@@ -121,20 +118,23 @@ func (c *compiler) resolve(p part) part {
 	return p
 }
 
-// condition returns whether a part can come out as want. Negations are thus carried down to the comparisons.
-func (c *compiler) condition(p part, want bool) Condition {
+// condition returns the condition that p can come out as want. This pushes negations down to the
+// comparisons.
+func (c *compiler) condition(p part, want bool) *Condition {
 	p = c.resolve(p)
 	switch n := p.Node.(type) {
 	case *ast.BoolNode:
-		return func(*Request) bool { return n.Value == want }
+		if n.Value == want {
+			return All()
+		}
+		return Any()
 	case *ast.UnaryNode:
 		if n.Operator == "!" || n.Operator == "not" {
 			return c.condition(p.at(n.Node), !want)
 		}
 	case *ast.ConditionalNode:
 		yes, no := c.condition(p.at(n.Cond), true), c.condition(p.at(n.Cond), false)
-		a, b := c.condition(p.at(n.Exp1), want), c.condition(p.at(n.Exp2), want)
-		return func(r *Request) bool { return yes(r) && a(r) || no(r) && b(r) }
+		return Any(All(yes, c.condition(p.at(n.Exp1), want)), All(no, c.condition(p.at(n.Exp2), want)))
 	case *ast.BinaryNode:
 		and := n.Operator == "&&" || n.Operator == "and"
 		if !and && n.Operator != "||" && n.Operator != "or" {
@@ -142,47 +142,65 @@ func (c *compiler) condition(p part, want bool) Condition {
 		}
 		a, b := c.condition(p.at(n.Left), want), c.condition(p.at(n.Right), want)
 		if and == want {
-			return func(r *Request) bool { return a(r) && b(r) }
+			return All(a, b)
 		}
-		return func(r *Request) bool { return a(r) || b(r) }
+		return Any(a, b)
 	}
 	c.refuse(p, `this is no condition: write a comparison, such as header("X-Key") != "", and behind not, put it in parentheses`)
 	return nil
 }
 
-var comparisons = map[string]func(a, b string) bool{
-	"==": func(a, b string) bool { return a == b }, "contains": strings.Contains, "startsWith": strings.HasPrefix, "endsWith": strings.HasSuffix,
+// comparisons has each string operator, and the format of the equivalent regular expression.
+var comparisons = map[string]struct {
+	match  func(a, b string) bool
+	format string
+}{
+	"==":         {func(a, b string) bool { return a == b }, "^%s$"},
+	"contains":   {strings.Contains, "%s"},
+	"startsWith": {strings.HasPrefix, "^%s"},
+	"endsWith":   {strings.HasSuffix, "%s$"},
 }
 
-func (c *compiler) comparison(p part, n *ast.BinaryNode, want bool) Condition {
+func (c *compiler) comparison(p part, n *ast.BinaryNode, want bool) *Condition {
 	op, left, right := n.Operator, c.resolve(p.at(n.Left)), c.resolve(p.at(n.Right))
 	if op == "!=" {
 		op, want = "==", !want
 	}
 	_, isFixed := right.Node.(*ast.StringNode)
-	switch compare := comparisons[op]; {
+	how, known := comparisons[op]
+	switch {
 	case nameOf(left) == "client" && (op == "in" || op == "==" && isFixed):
-		return c.networks(right, want)
+		return clientTest(c.networks(right), want)
+	case !known && op != "in" && op != "matches":
+		c.refuse(p, "%s is not for use here: write ==, !=, in, contains, startsWith, endsWith or matches", op)
+		return nil
+	}
+	switch o := c.operand(left); {
 	case op == "in":
 		set := map[string]bool{}
+		var quoted []string
 		for _, item := range c.list(right) {
-			set[spelt(left, c.fixed(item))] = true
+			s := o.normalize(c.fixed(item))
+			set[s], quoted = true, append(quoted, regexp.QuoteMeta(s))
 		}
-		return c.text(left).any(func(s string) bool { return set[s] }, want)
+		pattern := "^(?:" + strings.Join(quoted, "|") + ")$"
+		return o.compare(func(s string) bool { return set[s] }, pattern, want)
 	case op == "matches":
-		re, err := regexp.Compile(c.fixed(right))
+		pattern := c.fixed(right)
+		re, err := regexp.Compile(pattern)
 		if err != nil {
 			c.refuse(right, "%v", err)
 		}
-		return c.text(left).any(re.MatchString, want)
-	case compare == nil:
-		c.refuse(p, "%s is not for use here: write ==, !=, in, contains, startsWith, endsWith or matches", op)
-		return nil
+		// A pattern such as ^[^%]*$ is about the encoding, and must not see the decoded path.
+		encoded := strings.Contains(pattern, "%") && isASCII(pattern) && !strings.Contains(pattern, " ")
+		o.decodes = o.subject.name == "path" && !encoded
+		return o.compare(re.MatchString, pattern, want)
 	case isFixed:
-		with := spelt(left, c.fixed(right))
-		return c.text(left).any(func(s string) bool { return compare(s, with) }, want)
+		with := o.normalize(c.fixed(right))
+		pattern := fmt.Sprintf(how.format, regexp.QuoteMeta(with))
+		return o.compare(func(s string) bool { return how.match(s, with) }, pattern, want)
 	default:
-		return anyPair(c.text(left), c.text(right), compare, want)
+		return comparePair(o, c.operand(right), how.match, want)
 	}
 }
 
@@ -209,9 +227,8 @@ func (c *compiler) fixed(p part) string {
 	return ""
 }
 
-// networks returns whether the client is in one of a list.
-func (c *compiler) networks(p part, want bool) Condition {
-	var list []netip.Prefix
+// networks reads a list of addresses and networks.
+func (c *compiler) networks(p part) (list []netip.Prefix) {
 	for _, item := range c.list(p) {
 		network, err := netip.ParsePrefix(c.fixed(item))
 		if a, errAddr := netip.ParseAddr(c.fixed(item)); errAddr == nil {
@@ -221,7 +238,5 @@ func (c *compiler) networks(p part, want bool) Condition {
 		}
 		list = append(list, network)
 	}
-	return func(r *Request) bool {
-		return slices.ContainsFunc(list, func(n netip.Prefix) bool { return n.Contains(r.Client) }) == want
-	}
+	return list
 }

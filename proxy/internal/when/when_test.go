@@ -18,7 +18,7 @@ func request() *Request {
 	return &Request{
 		Method: "POST", Scheme: "https", Host: "example.com", Path: "/api/12/caf%C3%A9", Query: "do=view&do=delete",
 		Client: netip.MustParseAddr("10.1.2.3"),
-		Fields: fields{"hUser-Agent": {"BadBot/1"}, "hOrigin": {"https://example.com"}, "cbeta": {"1"}, "qdo": {"view", "delete"}},
+		Fields: fields{"huser-agent": {"BadBot/1"}, "horigin": {"https://example.com"}, "cbeta": {"1"}, "qdo": {"view", "delete"}},
 	}
 }
 
@@ -29,6 +29,14 @@ var conditions = map[string]bool{
 	`!(method == "POST" and scheme == "http")`:         true,
 	"path matches `^/api/\\d+/`":                       true,
 	`path not matches "^/api"`:                         false,
+	`path matches "/café$"`:                            true,
+	`path matches "caf%C3%A9"`:                         true,
+	`path not matches "café"`:                          false,
+	`path matches "^[^%]*$"`:                           false,
+	`lower(path) endsWith "/café"`:                     true,
+	`lower(path) endsWith "%c3%a9"`:                    true,
+	`upper(path) in ["/API/12/CAFÉ"]`:                  true,
+	`lower(path) != "/api/12/café"`:                    false,
 	`path endsWith "/café"`:                            true,
 	`lower(header("User-Agent")) contains "badbot"`:    true,
 	`header("User-Agent") startsWith "bad"`:            false,
@@ -48,7 +56,7 @@ var conditions = map[string]bool{
 
 func TestConditions(t *testing.T) {
 	for source, want := range conditions {
-		if holds, err := Compile(source); err != nil || holds(request()) != want {
+		if holds, err := Compile(source); err != nil || holds.Holds(request()) != want {
 			t.Errorf("%s: %v, want %v", source, err, want)
 		}
 	}
@@ -80,7 +88,7 @@ func TestMistakes(t *testing.T) {
 func TestDecidingAllocatesNothing(t *testing.T) {
 	holds, _ := Compile(`method in ["POST"] && query("do") == "delete" && client in ["10.0.0.0/8"] && header("Origin") endsWith host`)
 	r := request()
-	if n := testing.AllocsPerRun(100, func() { holds(r) }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() { holds.Holds(r) }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
 }
@@ -92,7 +100,7 @@ func FuzzCompile(f *testing.F) {
 	f.Fuzz(func(t *testing.T, source string) {
 		holds, err := Compile(source)
 		fails, errNot := Compile("not (" + source + "\n)")
-		if err == nil && errNot == nil && !holds(request()) && !fails(request()) {
+		if err == nil && errNot == nil && !holds.Holds(request()) && !fails.Holds(request()) {
 			t.Error("neither it nor its negation holds")
 		}
 	})

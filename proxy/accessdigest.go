@@ -1,0 +1,75 @@
+package proxy
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"slices"
+)
+
+// AccessDigests returns a digest of the access rules for each farm that clients can reach through
+// the site. The digest is 0 for a farm without rules. Agents compare digests to find a host that
+// serves what another host protects.
+//
+// Digests are sent to other hosts, so they must not reveal secrets. They do not depend on
+// passwords or on the values with which conditions compare headers, cookies and the query, and
+// they are too short to identify a path or a network. They also ignore port numbers and file
+// names, which may differ between hosts with the same rules.
+func (s *Site) AccessDigests() map[string]uint16 {
+	if !slices.ContainsFunc(s.Listeners, func(l Listener) bool { return !l.NoClients }) {
+		return nil
+	}
+	rules := map[string][]string{}
+	fallback := newSite(s).fallback
+	everything := &route{hostNames: []string{""}}
+	if slices.ContainsFunc(s.Routes.list(), func(r *route) bool { return r.decides && covers(r, everything) }) {
+		fallback = nil
+	}
+	if fallback != nil {
+		rules[fallback.Farm] = nil
+	}
+	for _, r := range s.Routes.list() {
+		if _, known := rules[r.Farm]; r.Farm != "" && !known {
+			rules[r.Farm] = nil
+		}
+		rule := r.accessOutline()
+		if rule == "" {
+			continue
+		}
+		farms := s.Routes.farmsOf(r)
+		if fallback != nil && r.Farm == "" && farms == nil {
+			farms = []string{fallback.Farm}
+		}
+		for _, farm := range farms {
+			rules[farm] = append(rules[farm], rule)
+		}
+	}
+	digests := map[string]uint16{}
+	for farm, list := range rules {
+		if digests[farm] = 0; slices.ContainsFunc(list, func(rule string) bool { return rule[0] == '+' }) {
+			sum := sha256.Sum256(fmt.Append(nil, slices.Sorted(slices.Values(list))))
+			digests[farm] = max(1, binary.BigEndian.Uint16(sum[:]))
+		}
+	}
+	return digests
+}
+
+// accessOutline describes the scope and the access rules of a route. It begins with + for a route
+// that restricts access and with - for one that only opens. It is "" for all other routes.
+func (r *route) accessOutline() string {
+	refuses := r.Answer/100 == 4 && !r.matchesAllPaths()
+	b := []byte("+")
+	if !refuses && !hasAllow(r) && !hasDeny(r) && !wantsCert(r) && !hasRate(r) && !hasUsers(r) {
+		if r.Inherit != InheritNothing {
+			return ""
+		}
+		b[0] = '-'
+	}
+	b = fmt.Appendln(b, len(r.Listen) > 0, slices.Sorted(slices.Values(r.hosts())), r.prefix,
+		slices.Sorted(slices.Values(r.files)), refuses, r.ClientCert, r.Rate, hasUsers(r),
+		r.Inherit == InheritNothing, r.allowed.Checksum(), r.denied.Checksum())
+	if r.when != nil {
+		b = r.when.AppendOutline(b)
+	}
+	return string(b)
+}

@@ -1,0 +1,397 @@
+package proxy
+
+import (
+	"cmp"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"backhand/proxy/internal/urlpath"
+	"backhand/proxy/internal/when"
+)
+
+// Bypass describes requests that a route is meant to cover but that are served without its rules.
+type Bypass struct {
+	Route    int      // index of the route whose rules are skipped
+	Settings []string // the skipped settings, by their names in the configuration file
+	// By is the index of the route that serves the requests, or -1 if no route matches and the local
+	// origin serves them.
+	By int
+	// OtherPort reports that the route is limited to some ports, and By serves its URLs on another.
+	OtherPort bool
+	// Example is such a request, as in "GET http://example.com/cart".
+	Example string
+	// Unproven reports that the conditions were too complex to confirm or rule out the bypass. The
+	// example is then approximate.
+	Unproven bool
+}
+
+const (
+	maxBypasses = 100 // reported per site
+	maxProbes   = 32  // requests tried for one rule, route, port and host
+	// maxSolvedNetworks is the longest allow list for which the example's client is chosen from
+	// outside the list.
+	maxSolvedNetworks = 64
+)
+
+// Bypasses returns the ways around the rules of the site's routes, except for those that a route
+// with [InheritNothing] declares intended. It returns at most 100.
+//
+// For each rule and each route that could take its requests, a solver proposes a request that
+// matches both, and the router decides whether the rule applies. If a third route interferes, the
+// search continues without the requests of that route.
+func (s *Site) Bypasses() []Bypass {
+	a := audit{site: newSite(s), conditions: map[*route]*when.Condition{}}
+	for _, p := range s.Routes.list() {
+		kinds := slices.DeleteFunc(slices.Clone(ruleKinds), func(k ruleKind) bool {
+			return !k.in(p) || k.inheritable && p.fence // which refuses all clients anyway
+		})
+		if len(kinds) == 0 {
+			continue
+		}
+		for _, o := range s.Routes.list() {
+			if o != p && o.Farm != "" && o.Inherit != InheritNothing && overlap(p, o) {
+				a.checkOvertaking(p, o, kinds)
+			}
+		}
+		a.checkOtherEntrances(p, kinds)
+	}
+	return a.found
+}
+
+// ruleKind is a kind of rule that a route can have.
+type ruleKind struct {
+	setting     string
+	in          func(*route) bool
+	equal       func(a, b *route) bool
+	replaceable bool // the same setting in a narrower route replaces it
+	inheritable bool // it is an access rule
+}
+
+var ruleKinds = []ruleKind{
+	{"deny", hasDeny, func(a, b *route) bool { return a.denied.Equal(b.denied) }, false, true},
+	{"allow", hasAllow, func(a, b *route) bool { return a.allowed.Equal(b.allowed) }, true, true},
+	{"client_cert", wantsCert, func(_, _ *route) bool { return true }, false, true},
+	{"rate", hasRate, func(a, b *route) bool { return a.Rate == b.Rate }, true, true},
+	{"users", hasUsers, func(a, b *route) bool { return a.Users == b.Users }, true, true},
+	{"", hasOtherRules, repeats, false, false},
+}
+
+// hasOtherRules reports whether a route without a farm does something other than access control.
+// A response for all remaining requests does not count: other routes are meant to precede it.
+func hasOtherRules(r *route) bool {
+	if r.decides {
+		return r.Farm == "" && !r.matchesAllPaths()
+	}
+	other := r.Rules
+	other.Allow, other.Deny, other.ClientCert, other.Rate, other.Users = nil, nil, false, Rate{}, ""
+	other.Inherit = InheritDefault
+	return r.Redirect != "" || !other.IsZero()
+}
+
+// repeats reports whether r takes the place of p, a route without a farm, for some hosts or ports.
+func repeats(r, p *route) bool {
+	restricts := hasAllow(r) || hasUsers(r) || wantsCert(r)
+	return samePaths(r, p) && (restricts || r.Farm == "" && r.decides == p.decides)
+}
+
+// keeps reports whether a request that meets the route r is still subject to this rule of p, or to
+// a deliberate replacement.
+func (k ruleKind) keeps(r, p *route) bool {
+	if r == p || r.Inherit == InheritNothing {
+		return true
+	}
+	return (k.in(r) || !k.inheritable) && (k.equal(r, p) || k.replaceable && (narrower(r, p) > 0 || samePaths(r, p)))
+}
+
+// audit is the state of one call of Bypasses.
+type audit struct {
+	site       *site
+	solver     when.Solver
+	conditions map[*route]*when.Condition // see matchCondition
+	found      []Bypass
+}
+
+// probe asks whether requests that meet a condition reach the route by without a rule of p.
+type probe struct {
+	kind      ruleKind
+	p, by     *route // by is nil for the local origin
+	listener  Listener
+	host      string // a host name, a wildcard or "" for any host
+	condition *when.Condition
+}
+
+// checkOvertaking looks for requests of p that o takes first.
+func (a *audit) checkOvertaking(p, o *route, kinds []ruleKind) {
+	for _, k := range kinds {
+		if k.keeps(o, p) || k.inheritable && o.Inherit == InheritAccess {
+			continue
+		}
+		for _, l := range a.listenersOf(p, o) {
+			for _, host := range commonHosts(p, o) {
+				// A narrower route is a deliberate exception to a response or a header. It may be one
+				// to an access rule too, but that has to be declared.
+				overtakes := listRank(o, host) > listRank(p, host) && (narrower(o, p) <= 0 || p.fence)
+				if k.inheritable && precedes(o, p, host) || overtakes || isException(o, p, host) {
+					a.run(probe{k, p, o, l, host, when.All(a.matchCondition(p), a.matchCondition(o))})
+				}
+			}
+		}
+	}
+}
+
+// checkOtherEntrances looks for requests that differ from those of p only in their host or port
+// and reach the same servers: as the fallback when no route matches, or by a route for all ports.
+func (a *audit) checkOtherEntrances(p *route, kinds []ruleKind) {
+	if len(p.Host)+len(p.Listen) == 0 {
+		return
+	}
+	farms := a.site.Routes.farmsOf(p)
+	fallback := a.site.fallback
+	toFallback := fallback != nil && (slices.Contains(farms, fallback.Farm) || !p.decides && farms == nil)
+	for _, k := range kinds {
+		if !k.inheritable && p.Answer < 400 {
+			continue
+		}
+		for _, l := range a.listenersOf() {
+			if l.ToHTTPS && !l.BehindTLS {
+				continue
+			}
+			if toFallback {
+				a.run(probe{k, p, nil, l, "", pathCondition(p)})
+			}
+			if p.listensOn(l.Port) {
+				continue
+			}
+			for _, o := range a.site.Routes.list() {
+				if len(o.Listen) > 0 || o.Farm == "" || k.keeps(o, p) || !overlap(p, o) ||
+					p.Answer < 400 && !slices.Contains(farms, o.Farm) {
+					continue
+				}
+				for _, host := range commonHosts(p, o) {
+					a.run(probe{k, p, o, l, host, when.All(a.matchCondition(p), a.matchCondition(o))})
+				}
+			}
+		}
+	}
+}
+
+// listenersOf returns the listeners on which clients can reach all the given routes.
+func (a *audit) listenersOf(routes ...*route) []Listener {
+	all := slices.Clone(a.site.Listeners)
+	if len(all) == 0 {
+		all = []Listener{{Port: 80}}
+	}
+	return slices.DeleteFunc(all, func(l Listener) bool {
+		return l.NoClients || slices.ContainsFunc(routes, func(r *route) bool { return !r.listensOn(l.Port) })
+	})
+}
+
+// run records a bypass if it finds a request for the probe.
+func (a *audit) run(pr probe) {
+	b := Bypass{Route: pr.p.index, By: -1}
+	if pr.by != nil {
+		b.By, b.OtherPort = pr.by.index, !pr.p.listensOn(pr.listener.Port)
+	}
+	settings := settingsOf(pr.kind, pr.p)
+	known := slices.IndexFunc(a.found, func(o Bypass) bool { return o.Route == b.Route && o.By == b.By })
+	if len(a.found) == maxBypasses || known >= 0 && slices.Contains(a.found[known].Settings, settings[0]) {
+		return
+	}
+	req, verdict := a.findRequest(pr)
+	switch {
+	case verdict == when.Impossible:
+	case known >= 0:
+		a.found[known].Settings = append(a.found[known].Settings, settings...)
+	default:
+		b.Settings, b.Example, b.Unproven = settings, describe(req, pr.listener), verdict == when.Unknown
+		a.found = append(a.found, b)
+	}
+}
+
+// settingsOf returns the names of the settings of a kind that a route has.
+func settingsOf(k ruleKind, r *route) (names []string) {
+	for name, isSet := range map[string]bool{
+		"redirect": r.Redirect != "", "answer": r.Answer != 0 && r.Redirect == "",
+		"max_body": hasMaxBody(r), "response_head": hasResponseHead(r), "buffer": hasBuffer(r),
+		"request_headers": len(r.request) > 0, "response_headers": len(r.response) > 0,
+	} {
+		if isSet {
+			names = append(names, name)
+		}
+	}
+	if slices.Sort(names); k.inheritable {
+		return []string{k.setting}
+	}
+	return names
+}
+
+func (a *audit) findRequest(pr probe) (req *when.Request, verdict when.Verdict) {
+	goals, hints := a.initialGoals(pr)
+	for range maxProbes {
+		if req, verdict = a.solver.Solve(when.All(goals...), hints); verdict != when.Found {
+			return req, verdict
+		}
+		path := req.Path
+		ls := a.site.Routes.find(nil, search{port: pr.listener.Port, host: req.Host, req: req}, path, 0)
+		req.Path = path
+		obstacle := pr.obstacleIn(ls)
+		if obstacle == nil {
+			if pr.by != nil && !slices.Contains(ls, pr.by) {
+				break // a route with path parameters, which matchCondition only approximates
+			}
+			return req, when.Found
+		}
+		goals = append(goals, when.Not(a.blockedBy(obstacle, pr)))
+	}
+	return req, when.Unknown
+}
+
+// blockedBy returns the condition that an obstacle prevents the bypass. A route that responds
+// itself does so only if no inheriting route serves the request first.
+func (a *audit) blockedBy(obstacle *route, pr probe) *when.Condition {
+	all := []*when.Condition{a.matchCondition(obstacle)}
+	if !obstacle.decides || obstacle.Farm != "" || !pr.kind.inheritable || pr.by == nil {
+		return all[0]
+	}
+	for _, r := range a.site.Routes.list() {
+		if r.Farm == "" || r.Inherit != InheritAccess || !r.listensOn(pr.listener.Port) {
+			continue
+		}
+		for _, host := range commonHosts(r, obstacle) {
+			if isException(r, obstacle, host) || precedes(r, obstacle, host) && !pr.kind.keeps(obstacle, pr.p) {
+				all = append(all, when.Not(when.All(hostCondition(host), a.matchCondition(r))))
+			}
+		}
+	}
+	return when.All(all...)
+}
+
+// obstacleIn returns the first of a request's routes that prevents the bypass, or nil.
+func (pr probe) obstacleIn(ls layers) *route {
+	served := false
+	for _, r := range ls {
+		passes := pr.kind.inheritable && pr.by != nil && (r.Inherit == InheritAccess && r.Farm != "" || served && r.Farm == "")
+		plainRedirect := r.Redirect == RedirectHTTPS && !pr.listener.TLS && !pr.p.listensOn(pr.listener.Port)
+		switch {
+		case pr.kind.keeps(r, pr.p) || plainRedirect:
+			return r
+		case r == pr.by && (r.Inherit != InheritAccess || !pr.kind.inheritable):
+			return nil
+		case r != pr.by && r.decides && !passes:
+			return r
+		}
+		served = served || r.decides
+	}
+	return nil
+}
+
+// The forms of a normalized request.
+var (
+	validMethod = when.Matches("method", `^[A-Z]+$`)
+	validHost   = when.Matches("host", `^[a-z0-9_:-]+(\.[a-z0-9_-]+)*$`)
+	validPath   = when.All(when.Matches("path", `^/`), when.Not(when.Matches("path", `//|/\.\.?(/|$)`)))
+	overHTTPS   = when.Matches("scheme", `^https$`)
+	overAny     = when.Matches("scheme", `^https?$`)
+)
+
+// initialGoals returns the conditions for a probe's request, and values that make a readable one.
+func (a *audit) initialGoals(pr probe) (goals []*when.Condition, hints map[string][]string) {
+	goals = []*when.Condition{validMethod, validHost, validPath, overAny, pr.condition}
+	hints = map[string][]string{"method": {"GET", "POST"}, "scheme": {"http", "https"}}
+	if pr.listener.TLS || pr.listener.BehindTLS {
+		goals = append(goals, overHTTPS)
+	}
+	if a.site.StatusPath != "" {
+		goals = append(goals, when.Not(prefixCondition(urlpath.Normal(a.site.StatusPath))))
+	}
+	if pr.kind.setting == "allow" && len(pr.p.Allow) > 0 && len(pr.p.Allow) <= maxSolvedNetworks {
+		goals = append(goals, when.Not(when.ClientIn(pr.p.Allow)))
+	}
+	by := cmp.Or(pr.by, pr.p)
+	if pr.host != "" {
+		goals = append(goals, hostCondition(pr.host))
+	}
+	for _, h := range slices.Concat(pr.p.hosts(), by.hosts()) { // each of these has its own probe
+		if pr.by != nil && h != pr.host && hostCovers(pr.host, h) {
+			goals = append(goals, when.Not(hostCondition(h)))
+		}
+	}
+	hints["host"] = []string{strings.Replace(cmp.Or(pr.host, "example.com"), "*", "www", 1), "192.0.2.1"}
+	if pr.by == nil {
+		hints["host"] = []string{"192.0.2.1"}
+	}
+	prefix := max(pr.p.prefix, by.prefix) // one begins with the other
+	hints["path"] = []string{cmp.Or(prefix, "/"), prefix + "/x"}
+	sample := strings.NewReplacer("*", "x", "?", "x")
+	for _, f := range slices.Concat(pr.p.files, by.files) {
+		hints["path"] = append(hints["path"], urlpath.Normal(prefix+"/"+sample.Replace(f)))
+	}
+	return goals, hints
+}
+
+// matchCondition returns the condition that a request matches the route, apart from its port.
+func (a *audit) matchCondition(r *route) *when.Condition {
+	if a.conditions[r] == nil {
+		var hosts []*when.Condition
+		for _, h := range r.hosts() {
+			hosts = append(hosts, hostCondition(h))
+		}
+		a.conditions[r] = when.All(when.Any(hosts...), pathCondition(r))
+	}
+	return a.conditions[r]
+}
+
+func hostCondition(host string) *when.Condition {
+	if host == "" {
+		return when.All()
+	}
+	if suffix, isWildcard := strings.CutPrefix(host, "*"); isWildcard {
+		return when.Matches("host", quotePattern(suffix)+"$")
+	}
+	return when.Matches("host", "^"+quotePattern(host)+"$")
+}
+
+func prefixCondition(prefix string) *when.Condition {
+	return when.Matches("path", "^"+quotePattern(strings.TrimRight(prefix, "/"))+"(/|$)")
+}
+
+func quotePattern(s string) string { return regexp.QuoteMeta(strings.ToValidUTF8(s, "")) }
+
+// pathCondition returns the condition for a route's path, files and when. It ignores path
+// parameters, and so holds for more requests than a route that names some.
+func pathCondition(r *route) *when.Condition {
+	all := []*when.Condition{prefixCondition(urlpath.WithoutParameters(r.prefix))}
+	if len(r.files) > 0 && !r.whole {
+		var patterns []string
+		for _, f := range r.files {
+			patterns = append(patterns, urlpath.PatternRegexp(f))
+		}
+		all = append(all, when.Matches("path", "(^|/)("+strings.Join(patterns, "|")+")(/|$)"))
+	}
+	if r.when != nil {
+		all = append(all, r.when)
+	}
+	return when.All(all...)
+}
+
+// describe formats a request for a message.
+func describe(r *when.Request, l Listener) string {
+	host := r.Host
+	if strings.Contains(host, ":") {
+		host = "[" + host + "]"
+	}
+	if l.Port != 0 && l.Port != map[string]uint16{"http": 80, "https": 443}[r.Scheme] {
+		host += ":" + strconv.Itoa(int(l.Port))
+	}
+	s := r.Method + " " + r.Scheme + "://" + host + r.Path
+	if extras := r.Extras(); extras != nil {
+		s += " with a matching " + strings.Join(extras, " and ")
+	}
+	if r.Client.IsValid() && r.Client != netip.MustParseAddr("203.0.113.7") {
+		s += " from " + r.Client.String()
+	}
+	return s
+}

@@ -1,0 +1,102 @@
+package when
+
+import (
+	"net/netip"
+	"regexp"
+	"slices"
+)
+
+// Condition is a boolean expression over a request. It is safe for concurrent use.
+type Condition struct {
+	op    operator
+	parts []*Condition
+	test  *test // set if op is opTest
+}
+
+type operator uint8
+
+const (
+	opAll operator = iota
+	opAny
+	opNot
+	opTest
+)
+
+// test is one comparison. It holds if the comparison comes out as want for any value of the
+// operand. All fields but holds describe it to the Solver, which cannot reason about a test that
+// has neither accepts nor networks.
+type test struct {
+	holds func(*Request) bool
+	want  bool
+
+	operand  operand
+	accepts  func(value string) bool // applies the comparison to one value of the subject
+	pattern  string                  // the comparison as a regular expression
+	networks []netip.Prefix          // for a test of the client's address
+}
+
+// All returns the conjunction of parts, which is true if there are none.
+func All(parts ...*Condition) *Condition { return &Condition{op: opAll, parts: parts} }
+
+// Any returns the disjunction of parts, which is false if there are none.
+func Any(parts ...*Condition) *Condition { return &Condition{op: opAny, parts: parts} }
+
+// Not returns the negation of c.
+func Not(c *Condition) *Condition { return &Condition{op: opNot, parts: []*Condition{c}} }
+
+// Matches returns the condition that the method, scheme, host or encoded path matches a regular
+// expression. It panics if the expression is invalid.
+func Matches(name, pattern string) *Condition {
+	o := operand{subject: subject{name: name}}
+	return o.compare(regexp.MustCompile(pattern).MatchString, pattern, true)
+}
+
+// ClientIn returns the condition that the client's address is in one of the networks.
+func ClientIn(networks []netip.Prefix) *Condition { return clientTest(networks, true) }
+
+func clientTest(networks []netip.Prefix, want bool) *Condition {
+	holds := func(r *Request) bool {
+		contains := func(n netip.Prefix) bool { return n.Contains(r.Client) }
+		return slices.ContainsFunc(networks, contains) == want
+	}
+	return &Condition{op: opTest, test: &test{holds: holds, want: want, networks: networks}}
+}
+
+// Holds reports whether the request meets the condition.
+func (c *Condition) Holds(r *Request) bool {
+	switch c.op {
+	case opTest:
+		return c.test.holds(r)
+	case opNot:
+		return !c.parts[0].Holds(r)
+	}
+	for _, p := range c.parts {
+		if p.Holds(r) == (c.op == opAny) {
+			return c.op == opAny
+		}
+	}
+	return c.op == opAll
+}
+
+// AppendOutline appends a description of the condition that omits the values with which headers,
+// cookies and the query are compared, because they may be secrets.
+func (c *Condition) AppendOutline(b []byte) []byte {
+	b = append(b, byte(c.op), '(')
+	for _, p := range c.parts {
+		b = p.AppendOutline(b)
+	}
+	if t := c.test; t != nil {
+		s := t.operand.subject
+		b = append(append(b, s.name...), s.key...)
+		if s.key == "" && s.name != "query" {
+			b = append(b, t.pattern...)
+		}
+		for _, n := range t.networks {
+			b = n.AppendTo(b)
+		}
+		if !t.want {
+			b = append(b, '!')
+		}
+	}
+	return append(b, ')')
+}

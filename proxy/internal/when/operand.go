@@ -1,0 +1,215 @@
+package when
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"unsafe"
+
+	"github.com/expr-lang/expr/ast"
+	"golang.org/x/net/idna"
+)
+
+// subject names a part of a request: {"path", ""} or {"header", "origin"}.
+type subject struct{ name, key string }
+
+// operand is one side of a comparison.
+type operand struct {
+	subject  subject // zero for a constant
+	constant string
+	change   func(string) string // strings.ToLower, strings.ToUpper or nil
+	decodes  bool                // the comparison is also tried on the decoded path
+}
+
+var (
+	names = map[string]func(*Request) string{
+		"method": func(r *Request) string { return r.Method },
+		"scheme": func(r *Request) string { return r.Scheme },
+		"host":   func(r *Request) string { return r.Host },
+		"path":   func(r *Request) string { return r.Path },
+		"query":  func(r *Request) string { return r.Query },
+		"client": func(r *Request) string { return r.Client.String() },
+	}
+	lookups = map[string]func(Fields, []string, string) []string{
+		"header": Fields.AppendHeader, "cookie": Fields.AppendCookies, "query": Fields.AppendQuery,
+	}
+	changes = map[string]func(string) string{"lower": strings.ToLower, "upper": strings.ToUpper}
+)
+
+// nameOf returns the identifier in lower case, or "" if p is not an identifier.
+func nameOf(p part) string {
+	if n, ok := p.Node.(*ast.IdentifierNode); ok {
+		return strings.ToLower(n.Value)
+	}
+	return ""
+}
+
+func (c *compiler) operand(p part) operand {
+	var function string
+	var args []ast.Node
+	switch n := p.Node.(type) {
+	case *ast.StringNode:
+		return operand{constant: n.Value}
+	case *ast.UnaryNode:
+		c.refuse(p, "%s is for the next word only: put the comparison behind it in parentheses", n.Operator)
+	case *ast.CallNode:
+		function, args = nameOf(p.at(n.Callee)), n.Arguments
+	case *ast.BuiltinNode:
+		function, args = n.Name, n.Arguments
+	}
+	switch {
+	case names[nameOf(p)] != nil:
+		return operand{subject: subject{name: nameOf(p)}}
+	case lookups[function] != nil && len(args) == 1:
+		key := c.fixed(c.resolve(p.at(args[0])))
+		if key == "" {
+			return operand{} // no header, cookie or argument has an empty name
+		}
+		if function == "header" {
+			key = strings.ToLower(key)
+		}
+		return operand{subject: subject{function, key}}
+	case changes[function] != nil && len(args) == 1:
+		o := c.operand(c.resolve(p.at(args[0])))
+		o.change, o.decodes = changes[function], o.subject.name == "path"
+		return o
+	}
+	c.refuse(p, `%s is not known here: write method, scheme, host, path, query, client, header("NAME"), cookie("NAME"), query("NAME"), `+
+		`lower(...), upper(...) or a text in quotes`, p.Node)
+	return operand{}
+}
+
+// normalize returns a constant in the form that the operand's values have. Otherwise
+// method == "post" or path == "/old files" could never hold.
+func (o operand) normalize(s string) string {
+	switch name := o.subject.name; {
+	case name == "host" && !isASCII(s):
+		domain := strings.TrimPrefix(s, ".")
+		if ascii, err := idna.Lookup.ToASCII(domain); err == nil {
+			return o.changed(s[:len(s)-len(domain)] + ascii)
+		}
+	case o.change != nil:
+	case name == "method":
+		return strings.ToUpper(s)
+	case name == "host", name == "scheme":
+		return strings.ToLower(s)
+	case name == "path":
+		var b []byte
+		for _, c := range []byte(s) {
+			if c < ' ' || c == 0x7f || isEncodedText(c) {
+				b = fmt.Appendf(b, "%%%02X", c)
+			} else {
+				b = append(b, c)
+			}
+		}
+		return string(b)
+	}
+	return s
+}
+
+func isASCII(s string) bool { return !strings.ContainsFunc(s, func(r rune) bool { return r > '~' }) }
+
+// isEncodedText reports whether c is ordinary text that a path must percent-encode.
+func isEncodedText(c byte) bool {
+	return c == ' ' || c >= 0x80 || strings.IndexByte("\"<>[\\]^`{|}", c) >= 0
+}
+
+// appendDecoded decodes the ordinary text in a path. Delimiters, percent signs and control
+// characters stay encoded, so the path keeps its structure.
+func appendDecoded(b []byte, path string) []byte {
+	for i := 0; i < len(path); i++ {
+		c := path[i]
+		if c == '%' && i+2 < len(path) && isHex(path[i+1]) && isHex(path[i+2]) {
+			if n, _ := strconv.ParseUint(path[i+1:i+3], 16, 8); isEncodedText(byte(n)) {
+				c, i = byte(n), i+2
+			}
+		}
+		b = append(b, c)
+	}
+	return b
+}
+
+func isHex(c byte) bool { return '0' <= c && c <= '9' || 'A' <= c && c <= 'F' }
+
+func (o operand) changed(s string) string {
+	if o.change == nil {
+		return s
+	}
+	return o.change(s)
+}
+
+// valuesFunc appends at least one value, which is "" for a missing part of the request.
+type valuesFunc func(dst []string, r *Request) []string
+
+// values returns the function that reads the operand's values, before any change of case.
+func (o operand) values() valuesFunc {
+	switch get, lookup := names[o.subject.name], lookups[o.subject.name]; {
+	case o.subject.key != "":
+		return func(dst []string, r *Request) []string {
+			if all := lookup(r.Fields, dst, o.subject.key); len(all) > len(dst) {
+				return all
+			}
+			return append(dst, "")
+		}
+	case get != nil:
+		return func(dst []string, r *Request) []string { return append(dst, get(r)) }
+	}
+	return func(dst []string, _ *Request) []string { return append(dst, o.constant) }
+}
+
+// compare returns the test that match comes out as want for any value of the operand. pattern is
+// a regular expression that is equivalent to match.
+func (o operand) compare(match func(string) bool, pattern string, want bool) *Condition {
+	accepts := func(value string, scratch *[]byte) bool {
+		if match(o.changed(value)) {
+			return true
+		}
+		if !o.decodes || !strings.Contains(value, "%") {
+			return false
+		}
+		*scratch = appendDecoded((*scratch)[:0], value)
+		return match(o.changed(unsafe.String(unsafe.SliceData(*scratch), len(*scratch))))
+	}
+	values := o.values()
+	t := &test{want: want, operand: o, pattern: pattern}
+	t.holds = func(r *Request) bool {
+		r.values = values(r.values[:0], r)
+		return slices.ContainsFunc(r.values, func(v string) bool { return accepts(v, &r.decoded) == want })
+	}
+	if name := o.subject.name; name != "" && name != "client" {
+		t.accepts = func(value string) bool { return accepts(value, new([]byte)) }
+	}
+	return &Condition{op: opTest, test: t}
+}
+
+// comparePair is compare for two operands that both depend on the request.
+func comparePair(left, right operand, match func(a, b string) bool, want bool) *Condition {
+	leftValues, rightValues := left.values(), right.values()
+	holds := func(r *Request) bool {
+		as := leftValues(r.values[:0], r)
+		r.values = rightValues(as, r)
+		for i, v := range r.values {
+			if i < len(as) {
+				r.values[i] = left.changed(v)
+			} else {
+				r.values[i] = right.changed(v)
+			}
+		}
+		as, bs := firstAndLast(r.values[:len(as)]), firstAndLast(r.values[len(as):])
+		return slices.ContainsFunc(as, func(a string) bool {
+			return slices.ContainsFunc(bs, func(b string) bool { return match(a, b) == want })
+		})
+	}
+	return &Condition{op: opTest, test: &test{holds: holds, want: want, operand: left}}
+}
+
+// firstAndLast keeps the first few values and the last, one of which a server will use. A header
+// section is large enough for millions of pairs.
+func firstAndLast(values []string) []string {
+	const maxValues = 16
+	if len(values) <= maxValues {
+		return values
+	}
+	return append(values[:maxValues-1], values[len(values)-1])
+}

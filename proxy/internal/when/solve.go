@@ -1,0 +1,230 @@
+package when
+
+import (
+	"maps"
+	"net/netip"
+	"regexp/syntax"
+	"slices"
+)
+
+// Verdict is the result of a search for a request.
+type Verdict uint8
+
+// The verdicts.
+const (
+	Impossible Verdict = iota // no request meets the condition
+	Found
+	Unknown // the search ran out of steps, or the condition compares two parts of the request
+)
+
+// Bounds on the work of a Solver. A step takes less than a microsecond.
+const (
+	maxStepsPerSearch = 200_000
+	maxSteps          = 50_000_000
+)
+
+// Solver finds requests that meet conditions. The zero value is ready to use.
+//
+// It enumerates the branches of a condition. Within a branch each part of the request is
+// constrained by regular languages, whose intersection findString searches.
+type Solver struct {
+	steps, limit int
+	hints        map[string][]string
+	unsure       bool // a branch was abandoned without a result
+	request      *Request
+	programs     map[string]*syntax.Prog // by pattern
+}
+
+// goal is a condition with the truth value that it must have.
+type goal struct {
+	*Condition
+	truth bool
+}
+
+// constraint demands that a test's comparison comes out as accepted for a value.
+type constraint struct {
+	*test
+	accepted bool
+	every    bool // of a subject with several values all must comply, not just one
+}
+
+func (c constraint) allows(value string) bool { return c.accepts(value) == c.accepted }
+
+// assignment is a partial solution. Its slices are shared between branches and never modified.
+type assignment struct {
+	constraints map[subject][]constraint
+	values      map[subject][]string
+	clientGoals []goal
+}
+
+// Solve searches for a request that meets c. hints has the values to try first for "method",
+// "scheme", "host" and "path". With the verdict Unknown the request is only an approximation.
+func (s *Solver) Solve(c *Condition, hints map[string][]string) (*Request, Verdict) {
+	s.hints, s.unsure, s.limit = hints, false, min(s.steps+maxStepsPerSearch, maxSteps)
+	start := assignment{constraints: map[subject][]constraint{}, values: map[subject][]string{}}
+	switch {
+	case s.search(start, c, []goal{{c, true}}):
+		return s.request, Found
+	case s.unsure:
+		return s.newRequest(start, netip.Addr{}), Unknown
+	}
+	return nil, Impossible
+}
+
+// step counts work and reports whether the search may continue.
+func (s *Solver) step(n int) bool {
+	s.steps += n
+	s.unsure = s.unsure || s.steps > s.limit
+	return s.steps <= s.limit
+}
+
+// search extends a to a solution of whole. It first adds all goals that leave no choice, so that
+// contradictions end a branch early.
+func (s *Solver) search(a assignment, whole *Condition, goals []goal) bool {
+	a.constraints, a.values = maps.Clone(a.constraints), maps.Clone(a.values)
+	var choices []goal
+	var changed []subject
+	for i := 0; i < len(goals) && s.step(1); i++ {
+		switch g := goals[i]; {
+		case g.op == opNot:
+			goals = append(goals, goal{g.parts[0], !g.truth})
+		case g.op != opTest && (len(g.parts) == 1 || (g.op == opAll) == g.truth):
+			for _, p := range g.parts {
+				goals = append(goals, goal{p, g.truth})
+			}
+		case g.op != opTest:
+			choices = append(choices, g)
+		case g.test.networks != nil:
+			a.clientGoals = append(slices.Clip(a.clientGoals), g)
+		case g.test.accepts != nil:
+			about := g.test.operand.subject
+			c := constraint{g.test, g.test.want == g.truth, !g.truth}
+			a.constraints[about] = append(slices.Clip(a.constraints[about]), c)
+			if !slices.Contains(changed, about) {
+				changed = append(changed, about)
+			}
+		}
+	}
+	for _, about := range changed {
+		if a.values[about] = s.findValues(about, a); a.values[about] == nil {
+			return false
+		}
+	}
+	client := s.findClient(a.clientGoals)
+	if !client.IsValid() || !s.step(1) {
+		return false
+	}
+	if s.request = s.newRequest(a, client); whole.Holds(s.request) {
+		return true
+	}
+	if len(choices) == 0 {
+		s.unsure = true // the request fails a test that the solver cannot reason about
+		return false
+	}
+	return slices.ContainsFunc(choices[0].parts, func(p *Condition) bool {
+		return s.search(a, whole, append([]goal{{p, choices[0].truth}}, choices[1:]...))
+	})
+}
+
+// findValues returns values of a subject that meet its constraints, or nil.
+func (s *Solver) findValues(about subject, a assignment) []string {
+	all := a.constraints[about]
+	likely := slices.Concat(a.values[about], s.hints[about.name])
+	if value, ok := s.findString(all, likely, about.name == "path"); ok {
+		return []string{value}
+	}
+	if about.key == "" {
+		return nil
+	}
+	// A header, cookie or argument can occur several times, with one value for each test.
+	var values []string
+	onEvery := slices.DeleteFunc(slices.Clone(all), func(c constraint) bool { return !c.every })
+	for _, c := range all {
+		if !c.every {
+			value, ok := s.findString(append(slices.Clip(onEvery), c), values, false)
+			if !ok {
+				return nil
+			}
+			values = append(values, value)
+		}
+	}
+	return values
+}
+
+// findClient returns an address that meets the goals, or the zero Addr. The result of a goal can
+// only change at the edges of its networks, so those are the candidates.
+func (s *Solver) findClient(goals []goal) netip.Addr {
+	candidates := []netip.Addr{
+		netip.MustParseAddr("203.0.113.7"), netip.MustParseAddr("2001:db8::7"),
+		netip.IPv4Unspecified(), netip.IPv6Unspecified(),
+	}
+	networks := 0
+	for _, g := range goals {
+		for _, n := range g.test.networks {
+			candidates = append(candidates, n.Masked().Addr(), addressAfter(n))
+			networks++
+		}
+	}
+	for _, addr := range candidates {
+		r := &Request{Client: addr}
+		fails := func(g goal) bool { return g.Holds(r) != g.truth }
+		if addr.IsValid() && s.step(1+networks/32) && !slices.ContainsFunc(goals, fails) {
+			return addr
+		}
+	}
+	return netip.Addr{}
+}
+
+// addressAfter returns the first address after a network, or the zero Addr if there is none.
+func addressAfter(n netip.Prefix) netip.Addr {
+	b := n.Addr().AsSlice()
+	for bit := max(n.Bits(), 0); bit < 8*len(b); bit++ {
+		b[bit/8] |= 0x80 >> (bit % 8)
+	}
+	last, _ := netip.AddrFromSlice(b)
+	return last.Next()
+}
+
+func (s *Solver) newRequest(a assignment, client netip.Addr) *Request {
+	value := func(name string) string {
+		return slices.Concat(a.values[subject{name: name}], s.hints[name], []string{""})[0]
+	}
+	return &Request{
+		Method: value("method"), Scheme: value("scheme"), Host: value("host"), Path: value("path"),
+		Query: value("query"), Client: client, Fields: solvedFields(a.values),
+	}
+}
+
+// solvedFields implements Fields for a request that a Solver has found.
+type solvedFields map[subject][]string
+
+func (f solvedFields) AppendHeader(dst []string, name string) []string {
+	return append(dst, f[subject{"header", name}]...)
+}
+
+func (f solvedFields) AppendCookies(dst []string, name string) []string {
+	return append(dst, f[subject{"cookie", name}]...)
+}
+
+func (f solvedFields) AppendQuery(dst []string, name string) []string {
+	return append(dst, f[subject{"query", name}]...)
+}
+
+// Extras names the headers, cookies and query arguments of a request that a Solver has found, as
+// in "cookie canary". It omits their values, which may be secrets.
+func (r *Request) Extras() (extras []string) {
+	fields, _ := r.Fields.(solvedFields)
+	for about, values := range fields {
+		switch {
+		case !slices.ContainsFunc(values, func(v string) bool { return v != "" }):
+		case about.name == "query" && about.key == "":
+			extras = append(extras, "query")
+		case about.name == "query":
+			extras = append(extras, "query argument "+about.key)
+		case about.key != "":
+			extras = append(extras, about.name+" "+about.key)
+		}
+	}
+	slices.Sort(extras)
+	return extras
+}

@@ -1,0 +1,134 @@
+package proxy
+
+import (
+	"math"
+	"slices"
+	"strings"
+
+	"backhand/proxy/internal/urlpath"
+)
+
+// This file compares the scopes of routes without looking at a request.
+
+func (r *route) listensOn(port uint16) bool {
+	return len(r.Listen) == 0 || slices.Contains(r.Listen, port)
+}
+
+func (r *route) matchesAllPaths() bool { return r.prefix == "" && len(r.Files) == 0 && r.When == "" }
+
+// samePaths reports whether two routes differ at most in their hosts and ports.
+func samePaths(a, b *route) bool {
+	return a.prefix == b.prefix && a.When == b.When && slices.Equal(a.files, b.files)
+}
+
+// prefixCovers reports whether the path prefix outer includes inner.
+func prefixCovers(outer, inner string) bool {
+	rest, ok := strings.CutPrefix(inner, outer)
+	return ok && (rest == "" || rest[0] == '/')
+}
+
+// hostCovers reports whether the host name or wildcard outer includes inner. "" is any host.
+func hostCovers(outer, inner string) bool {
+	return outer == "" || outer == inner || outer[0] == '*' && strings.HasSuffix(inner, outer[1:])
+}
+
+// matchesHost reports whether the route includes a host name or wildcard.
+func (r *route) matchesHost(host string) bool {
+	return slices.ContainsFunc(r.hosts(), func(h string) bool { return hostCovers(h, host) })
+}
+
+// commonHosts returns the host names and wildcards of either route that both routes include.
+func commonHosts(a, b *route) (common []string) {
+	for _, r := range [...]*route{a, b} {
+		for _, h := range r.hosts() {
+			if a.matchesHost(h) && b.matchesHost(h) && !slices.Contains(common, h) {
+				common = append(common, h)
+			}
+		}
+	}
+	return common
+}
+
+// overlap reports whether the ports, hosts and paths of two routes allow a request to match both.
+func overlap(a, b *route) bool {
+	x, y := a.prefix, b.prefix
+	if a.whole || b.whole {
+		x, y = urlpath.WithoutParameters(x), urlpath.WithoutParameters(y)
+	}
+	return (prefixCovers(x, y) || prefixCovers(y, x)) &&
+		(len(a.Listen) == 0 || slices.ContainsFunc(a.Listen, b.listensOn)) &&
+		(slices.ContainsFunc(a.hosts(), b.matchesHost) || slices.ContainsFunc(b.hosts(), a.matchesHost))
+}
+
+// listRank orders the lists in which [Routes.find] meets routes for a host: the highest first.
+func listRank(r *route, host string) (rank int) {
+	for _, h := range r.hosts() {
+		switch {
+		case h == "" || !hostCovers(h, host):
+		case h[0] == '*':
+			rank = max(rank, len(h))
+		default:
+			rank = math.MaxInt16
+		}
+	}
+	if len(r.Listen) > 0 {
+		rank += math.MaxInt16 + 1
+	}
+	return rank
+}
+
+// precedes reports whether the router tries a before b for a host that both include.
+func precedes(a, b *route, host string) bool {
+	if x, y := listRank(a, host), listRank(b, host); x != y {
+		return x > y
+	}
+	if order := moreSpecific(a, b); order != 0 {
+		return order < 0
+	}
+	return a.index < b.index
+}
+
+// isException reports whether r takes requests for a host away from a refusal in the same list.
+func isException(r, fence *route, host string) bool {
+	return overridesFence(r, fence) && listRank(r, host) == listRank(fence, host)
+}
+
+// covers reports whether outer matches every request that inner matches.
+func covers(outer, inner *route) bool {
+	missesPort := func(port uint16) bool { return !outer.listensOn(port) }
+	missesHost := func(host string) bool { return !outer.matchesHost(host) }
+	return len(outer.Files) == 0 && outer.When == "" && prefixCovers(outer.prefix, inner.prefix) &&
+		(len(outer.Listen) == 0 || len(inner.Listen) > 0 && !slices.ContainsFunc(inner.Listen, missesPort)) &&
+		!slices.ContainsFunc(inner.hosts(), missesHost)
+}
+
+// Farms returns the farms that can serve requests to which the rules of the i-th route apply.
+func (rs *Routes) Farms(i int) []string { return rs.farmsOf(rs.all[i]) }
+
+func (rs *Routes) farmsOf(r *route) (farms []string) {
+	if r.Farm != "" {
+		farms = append(farms, r.Farm)
+	}
+	var candidates, covering []*route
+	for _, o := range rs.all {
+		if o == r || o.Farm == "" || !overlap(r, o) {
+			continue
+		}
+		if r.Farm == "" || o.Inherit == InheritAccess {
+			candidates = append(candidates, o)
+		}
+		if covers(o, r) {
+			covering = append(covering, o)
+		}
+	}
+	for _, o := range candidates {
+		hosts := commonHosts(r, o)
+		shadows := func(c *route) bool {
+			return c != o && !slices.ContainsFunc(hosts, func(h string) bool { return !precedes(c, o, h) })
+		}
+		if !slices.Contains(farms, o.Farm) && !slices.ContainsFunc(covering, shadows) {
+			farms = append(farms, o.Farm)
+		}
+	}
+	return farms
+}
