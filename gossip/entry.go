@@ -37,9 +37,10 @@ type entry struct {
 	proved time.Time // when that was
 	told   *told     // what came of its notes; nil: none did
 
-	parts uint8
-	round uint32 // counts sequences
-	seen  uint64 // a bit for each part of the newest sequence that came
+	parts       uint8
+	round       uint32 // counts sequences
+	accessRound uint32 // the last round that had access digests
+	seen        uint64 // a bit for each part of the newest sequence that came
 
 	// detail is the node as it announced itself, but for what stands above; nil: nobody looks. Its Labels are never written
 	// to, since what was published shares them.
@@ -82,9 +83,9 @@ func (e *entry) take(b *wire.Beat, from netip.Addr, at time.Time) {
 		e.detail = new(node.Node)
 	}
 	if e.detail != nil {
-		labels, release := e.detail.Labels, e.detail.Release // which not every part has
+		labels, release, access := e.detail.Labels, e.detail.Release, e.detail.Access // which not every part has
 		*e.detail = *n
-		e.detail.Traffic = nil
+		e.detail.Traffic, e.detail.Access = nil, access
 		e.detail.Labels, e.detail.Release, e.detail.Services, e.detail.Keys = labels, release, nil, nil
 	}
 }

@@ -257,10 +257,24 @@ func (t *Table) merge(e *entry, b *wire.Beat) {
 	e.seen |= bit(b.Part)
 	whole := e.seen == bit(e.parts)<<1-1
 	t.mergeTraffic(e, b, whole)
+	e.mergeAccess(b.Node.Access, whole)
 	if whole {
 		e.settle()
 	}
 	t.services += len(e.farms)
+}
+
+// mergeAccess stores the access digests of a part, and drops them after a whole beat without any.
+func (e *entry) mergeAccess(digests []node.AccessDigest, whole bool) {
+	switch {
+	case e.detail == nil:
+	case len(digests) > 0:
+		if e.accessRound = e.round; !slices.Equal(e.detail.Access, digests) {
+			e.detail.Access = slices.Clone(digests) // published nodes share the old slice
+		}
+	case whole && e.accessRound != e.round:
+		e.detail.Access = nil
+	}
 }
 
 // held returns a copy of the keys that a node holds; most hold the same, and share it.

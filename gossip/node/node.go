@@ -72,6 +72,8 @@ type Node struct {
 	Stats    Stats
 	Services []Service // the farms it serves, in the order of its file
 
+	Access []AccessDigest // of the farms for which it accepts clients; none from older agents
+
 	Counts  bool      // the agent says how its clients fare; the first that were released do not
 	Traffic []Traffic // each farm once, those without requests not; a beat has the first MaxFarms
 

@@ -64,6 +64,7 @@ func Append(dst [][]byte, n *node.Node, cluster Hash, keys *Keyring) ([][]byte, 
 		dst = appendParts(dst[:first], n, cluster, key, false)
 	}
 	dst = appendRelease(dst, first, n, cluster, key)
+	dst = appendAccess(dst, first, n, cluster, key)
 	dst = appendTraffic(dst, first, n, cluster, key)
 	for i := first; i < len(dst); i++ {
 		dst[i][bodyAt], dst[i][bodyAt+1] = uint8(i-first+1), uint8(len(dst)-first)

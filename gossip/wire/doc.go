@@ -149,6 +149,12 @@
 //	2  share of failed requests, in 65535ths
 //	2  share of redirects and 4xx, in 65535ths
 //
+// Type 7 lists the farms for which the agent accepts clients, at most 100, in any one part that has
+// room. It is omitted if there are none. For each farm:
+//
+//	4  [backhand/gossip/node.FarmHash] of its name
+//	2  digest of the access rules that apply to it; 0 if there are none
+//
 // # Note
 //
 // A note is something that one agent tells all others at once, and that is no part of how it stands itself: what was said to it

@@ -37,7 +37,7 @@ func NewParser(cluster Hash) *Parser {
 }
 
 // Parse reads one datagram into beat, whose former content it overwrites; the memory of Services, of what was Pushed of them,
-// of Labels, Traffic and Keys is used again. It keeps no reference to b, and does not change it. Of a sealed beat nothing but the
+// of Labels, Traffic, Access and Keys is used again. It keeps no reference to b, and does not change it. Of a sealed beat nothing but the
 // header is looked at before it is opened, which takes the key that the header names; in mode [Enforce] no body of one that is
 // not sealed is looked at. After an error, which matches one of the Err variables, the content of beat means nothing.
 //
@@ -78,7 +78,7 @@ func (p *Parser) body(b []byte, key uint8, beat *Beat) error {
 	}
 	beat.Parts = min(beat.Parts, MaxParts) // those beyond are not taken
 	services, labels, held := beat.Node.Services[:0], beat.Node.Labels[:0], beat.Node.Keys[:0]
-	beat.Node = node.Node{Traffic: beat.Node.Traffic[:0]}
+	beat.Node = node.Node{Traffic: beat.Node.Traffic[:0], Access: beat.Node.Access[:0]}
 	block := r.block()
 	p.node(&block, &beat.Node)
 	r.inherit(&block)
@@ -109,7 +109,7 @@ func (p *Parser) extensions(r *reader, beat *Beat) {
 	if !r.ok() {
 		return
 	}
-	var seen [loadType + 1]bool
+	var seen [accessType + 1]bool
 	for rest := (reader{b: r.b}); len(rest.b) > 0; {
 		kind, block := rest.u8(), rest.block()
 		if !block.ok() || int(kind) >= len(seen) || seen[kind] {
@@ -127,6 +127,8 @@ func (p *Parser) extensions(r *reader, beat *Beat) {
 			p.traffic(&block, &beat.Node)
 		case kind == loadType:
 			readLoad(&block, beat.Node.Services)
+		case kind == accessType:
+			readAccess(&block, &beat.Node)
 		case kind == pushedType:
 			p.pushed(&block, beat.Node.Services)
 		}
