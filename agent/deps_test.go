@@ -36,7 +36,7 @@ var arrows = map[string]string{
 	"candidacy/sim": "candidacy gossip/node",
 
 	"proxy": "candidacy gossip/node proxy/h1 proxy/internal/h2 proxy/internal/rfc7239 proxy/internal/socket proxy/internal/urlpath " +
-		"proxy/internal/htpasswd proxy/internal/pool proxy/internal/rate proxy/internal/spool proxy/internal/template proxy/internal/when",
+		"proxy/internal/htpasswd proxy/internal/netset proxy/internal/pool proxy/internal/rate proxy/internal/spool proxy/internal/template proxy/internal/when",
 	"proxy/h1": "",
 
 	"proxy/internal/h2":      "proxy/h1 proxy/internal/socket",
@@ -47,9 +47,10 @@ var arrows = map[string]string{
 	"proxy/internal/urlpath": "",
 
 	"proxy/internal/htpasswd": "gossip/node",
-	"proxy/internal/rate":     "",
+	"proxy/internal/netset":   "",
+	"proxy/internal/rate":     "proxy/internal/netset",
 	"proxy/internal/template": "",
-	"proxy/internal/when":     "",
+	"proxy/internal/when":     "proxy/internal/urlpath",
 
 	"status":                 "candidacy gossip/node status/internal/asking",
 	"status/internal/asking": "",

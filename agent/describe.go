@@ -30,6 +30,9 @@ func (a *Agent) describe(now time.Time) node.Node {
 		n.By, n.Why = last.By, last.Why
 	}
 	n.Counts, n.Traffic = true, a.metrics.Traffic(now)
+	if !a.opt.Announce {
+		n.Access = accessDigests(cfg)
+	}
 	pushed := a.engine.Pushed(now)
 	for _, s := range a.origins.list() {
 		svc := s.service(now, a.snapshot.Load(), a.log)

@@ -21,11 +21,14 @@ func (a *Agent) findings(now time.Time) []status.Finding {
 		out = append(out, status.Finding{Kind: f.Kind, Text: f.Text, Since: f.Since})
 	}
 	out = slices.Concat(out, a.notices.List(now), absences(a.config.Load(), now), unansweredNames(a.names),
-		statisticsAlike(a.config.Load(), a.snapshot.Load(), now))
+		bypassFindings(a.config.Load()), statisticsAlike(a.config.Load(), a.snapshot.Load(), now))
+	s := a.snapshot.Load()
+	if s != nil {
+		out = append(out, accessDifferences(a.config.Load(), s, s.Clock(now))...)
+	}
 	if now.Sub(a.started) < clusterAfter {
 		return out
 	}
-	s := a.snapshot.Load()
 	cfg, clock := a.config.Load(), s.Clock(now)
 	return slices.Concat(out, nobodyHeard(cfg, s, now.Sub(a.started)), a.files.findings(s, now), idleFarms(cfg, s, clock), sameNames(s, clock),
 		otherVersions(s, clock), staleFigures(s, clock))
@@ -154,6 +157,7 @@ const (
 func noticeKinds() []string {
 	return []string{
 		noticeControl, noticeFigures, neighbours.FindingHeartbeat, noticeKeys, listeners.Finding, noticePaused, noticeReload, noticeShared, noticeState, noticeRoom, noticeUpgrade,
+		findingAccess, findingAccessDiffers,
 		findingAddress, findingCertificate, findingClosed, findingFarm, findingFile, findingLookup, findingName, findingNobody, findingStatistic, findingVersion,
 	}
 }

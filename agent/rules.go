@@ -34,7 +34,7 @@ func frontSite(cfg *config.Config) (*proxy.Site, error) {
 	for _, l := range cfg.Listen {
 		site.Listeners = append(site.Listeners, proxy.Listener{
 			Name: l.Key(), Port: l.Port(), TLS: l.TLS(), BehindTLS: l.BehindTLS,
-			ToHTTPS: l.ToHTTPS, ClientCAs: l.ClientCAs, ResponseFields: l.ResponseFields,
+			NoClients: l.NoClients, ToHTTPS: l.ToHTTPS, ClientCAs: l.ClientCAs, ResponseFields: l.ResponseFields,
 		})
 	}
 	return site, nil
@@ -61,12 +61,18 @@ func ExplainFile(cfg *config.Config, q Question) (Explanation, error) {
 	return hidden(cfg, proxy.New(proxy.Config{Snapshot: func() *node.Snapshot { return nobody }}, site).Explain(q)), nil
 }
 
-// farmRoutes returns the routes that name a farm.
+// farmRoutes returns the routes that name a farm, and a route that only sets a chain once for each
+// farm that it inherits.
 func farmRoutes(cfg *config.Config) iter.Seq[config.Route] {
 	return func(yield func(config.Route) bool) {
-		for i := range cfg.Route {
-			if cfg.Route[i].Farm != "" && !yield(cfg.Route[i]) {
+		for _, r := range cfg.Route {
+			if r.Farm != "" && !yield(r) {
 				return
+			}
+			for _, r.Farm = range r.InheritedFarms {
+				if !yield(r) {
+					return
+				}
 			}
 		}
 	}

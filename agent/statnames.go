@@ -52,7 +52,7 @@ farms:
 // statisticsRead returns those that the chains of a farm name, by their lower case.
 func statisticsRead(cfg *config.Config, farm string) map[string]string {
 	var steps []string
-	for _, r := range cfg.Route {
+	for r := range farmRoutes(cfg) {
 		if r.Farm == farm && r.Chain != nil {
 			steps = append(steps, r.Chain.Text()...)
 		}

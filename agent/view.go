@@ -43,6 +43,9 @@ func (a *Agent) source() (*node.Snapshot, status.Info) {
 	for _, r := range cfg.Route {
 		name := proxyRoute(r).Label()
 		totals := a.metrics.Route(name)
+		if r.InheritedFarms != nil {
+			r.Farm = r.InheritedFarms[0]
+		}
 		if r.Farm == "" {
 			info.Routes = append(info.Routes, status.Route{Name: name, Chain: []string{inPlaceOfChain(r)}, Requests: totals.Requests})
 			continue
@@ -58,7 +61,8 @@ func (a *Agent) source() (*node.Snapshot, status.Info) {
 
 // warnings are those of the file, and what has turned out since.
 func (a *Agent) warnings(cfg *config.Config) []string {
-	all := slices.Clone(cfg.Warnings)
+	isFinding := func(w string) bool { return slices.Contains(cfg.Access.Warnings, w) }
+	all := slices.DeleteFunc(slices.Clone(cfg.Warnings), isFinding)
 	if n := a.gossip.Counters().Clones; n > 0 {
 		all = append(all, fmt.Sprintf("%d beats came from another agent with this node's id: is its state_dir a copy of ours? "+
 			"Remove it there and restart that agent", n))

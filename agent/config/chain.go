@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 
@@ -66,7 +67,7 @@ func (p *parser) warnChains() {
 		uses, tables = append(uses, u), append(tables, s)
 	}
 	for i, r := range p.cfg.Route {
-		add(p.route[i], r.Chain, r.Farm)
+		add(p.route[i], r.Chain, cmp.Or(r.Farm, cmp.Or(r.InheritedFarms...)))
 	}
 	for i, f := range p.cfg.Farm {
 		if p.athena != nil { // else it is not used, which warnFarm says

@@ -40,6 +40,8 @@ type Config struct {
 	// Warnings are what works and is most likely not meant, each a line to show to the user: "backhand.toml:12: ...".
 	Warnings []string
 
+	Access Access
+
 	hide func(string) string // nil: there is nothing to hide
 
 	// HTTPSPort is where clients are sent to https: that of the first listener with TLS; 0 for 443, if one has that or there is none.

@@ -73,9 +73,9 @@ func openFiles() int {
 	return int(min(limit.Cur, math.MaxInt32)) // RLIM_INFINITY is the largest number
 }
 
-// maxFile is the most bytes that a file which the configuration names may have; the system's bundle of authorities has
-// a quarter of it.
-const maxFile = 1 << 20
+// maxFile limits the size of a file that the configuration names. The largest are lists of
+// networks, and this is enough for half a million.
+const maxFile = 16 << 20
 
 // readFile reads a regular file. What is none, such as a pipe, might keep us waiting.
 func readFile(file string) ([]byte, error) {

@@ -35,7 +35,7 @@ var foreign = []struct{ keys, instead string }{
 	{"header headers add_header set_header proxy_set_header header_up header_down", `write request_headers or response_headers in the [[route]]`},
 	{"limit_req rate_limit", `write rate in the [[route]]`},
 	{"auth auth_basic basic_auth auth_basic_user_file htpasswd", `write users = an htpasswd file in the [[route]]`},
-	{"return respond deny redir whitelist allowlist", `write answer = 403, redirect or allow in a [[route]]`},
+	{"return respond deny redir whitelist allowlist blacklist blocklist denylist", `write answer = 403, redirect, allow or deny in a [[route]]`},
 	{"set_real_ip_from forward_for trusted_ips", `X-Forwarded-For is always sent; write trusted_proxies in [proxy] for those whose own is believed`},
 	{"client_ip_header client_ip_headers remote_ip_header", `write real_ip_header in [proxy]`},
 	{"http2_max_concurrent_streams max_concurrent_streams", `write max_streams in [proxy]`},

@@ -42,6 +42,8 @@ type Listen struct {
 	// Mode is the permissions of a Unix socket: who may write to it may connect. Default 0660.
 	Mode fs.FileMode
 
+	// NoClients is clients = false: only hops, agent traffic and the status path are accepted.
+	NoClients bool
 	// BehindTLS declares that TLS ends in front of the listener, so its requests count as https.
 	BehindTLS bool
 	// ToHTTPS sends clients to https, see [proxy.Listener].

@@ -138,7 +138,7 @@ certificates = { cert = '/c/good.pem', key = '/c/good.key' }`,
 		},
 		{
 			"an unknown key of listen", "[[listen]]\naddress = ':80'\nbacklog = 5",
-			[]string{"4: listen.backlog is not known: leave it away; listen has address, behind_tls, certificates, client_ca, connections, connections_per_address, min_tls, mode, peers, proxy_protocol, redirect, response_headers"},
+			[]string{"4: listen.backlog is not known: leave it away; listen has address, behind_tls, certificates, client_ca, clients, connections, connections_per_address, min_tls, mode, peers, proxy_protocol, redirect, response_headers"},
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {

@@ -27,6 +27,7 @@ func (l listener) mayServeHTTPS() bool {
 func (p *parser) readFront(s *section, l *Listen) {
 	l.ToHTTPS = s.Word("redirect", "", "https") != ""
 	l.ResponseFields = p.readFields(s, "response_headers")
+	l.NoClients = !s.FlagOr("clients", true)
 	l.BehindTLS = s.Flag("behind_tls")
 	if l.BehindTLS && l.ToHTTPS {
 		p.Odd(s.LineOf("redirect"), "listen.redirect has no effect with behind_tls, because "+

@@ -54,6 +54,7 @@ func Parse(name string, text []byte, env Env, reg *candidacy.Registry, opts ...O
 	top := document.Read(name, text, env.LookupEnv)
 	top.Instead = instead
 	p := &parser{Findings: top.Findings, env: env, reg: reg, cfg: &Config{Hash: hashOf(text)}}
+	p.networkFiles = map[string]networkFile{}
 	for _, o := range opts {
 		o(p)
 	}
@@ -93,6 +94,8 @@ type parser struct {
 	atSocket bool // a [[listen]] that was read is a Unix socket
 	cfg      *Config
 	listens  []listener
+
+	networkFiles map[string]networkFile // by path
 
 	// The tables as they were read, for the lines of what is judged after all of them; serve, farm and route have the order
 	// that cfg has.
@@ -158,6 +161,7 @@ func (p *parser) parse(top *section) {
 	p.nameRoutes()
 	p.checkOrigins()
 	p.checkTaken()
+	p.checkAccess()
 	p.warn()
 	p.closedListeners()
 	p.standAlone()
@@ -207,6 +211,7 @@ func (p *parser) warn() {
 	p.warnAthena()
 	p.warnChains()
 	p.warnLiterals()
+	p.warnMisplacedSettings()
 	for i, r := range p.cfg.Route {
 		p.warnRoute(p.route[i], r)
 	}

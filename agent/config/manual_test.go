@@ -59,8 +59,10 @@ func TestFilesInTheManualLoad(t *testing.T) {
 				addresses[0] = "10.58.4.2/24"
 			}
 			env := withAnyFile(t, host(addresses...))
-			if _, err := Parse(name, []byte(f), env, candidacy.Builtin(), ForRun()); err != nil {
+			if c, err := Parse(name, []byte(f), env, candidacy.Builtin(), ForRun()); err != nil {
 				t.Errorf("%s, file %d:\n%v", name, i+1, err)
+			} else if c.Access.Warnings != nil {
+				t.Errorf("%s, file %d: %q", name, i+1, c.Access.Warnings)
 			}
 		}
 	}

@@ -40,23 +40,28 @@ func (p *parser) prefixes(s *section, key string) []netip.Prefix {
 
 // prefixLines also returns in which line each stands.
 func (p *parser) prefixLines(s *section, key string) (out []netip.Prefix, lines []int) {
-	for _, it := range s.Names(key, `"10.58.4.0/24"`) {
+	return p.parseNetworks(s.Full(key), s.Names(key, `"10.58.4.0/24"`))
+}
+
+// parseNetworks parses the entries of a setting, and returns the line of each network.
+func (p *parser) parseNetworks(key string, items []document.Item) (out []netip.Prefix, lines []int) {
+	for _, it := range items {
 		words := []string{it.Text}
 		if isTemplate(it.Text) {
-			words = p.evaluateAll(s.Full(key), it.Line, it.Text)
+			words = p.evaluateAll(key, it.Line, it.Text)
 		} else if strings.EqualFold(it.Text, "localhost") {
 			words = []string{"127.0.0.1", "::1"}
 		}
 		for _, w := range words {
 			x, err := prefix(w)
 			if err != nil {
-				p.Wrong(it.Line, "%s: %v", s.Full(key), err)
+				p.Wrong(it.Line, "%s: %v", key, err)
 				continue
 			}
 			if isTemplate(it.Text) {
 				x = p.env.networkOf(x)
 			} else {
-				p.warnNetwork(s.Full(key), it, x)
+				p.warnNetwork(key, it, x)
 			}
 			out, lines = append(out, x), append(lines, it.Line)
 		}

@@ -39,6 +39,8 @@ type Proxy struct {
 	MaxLine    int   // bytes of a request line
 	MaxStreams int   // concurrent streams of an HTTP/2 connection
 
+	NoCompareAccess bool // compare_access = false: other agents may have other access rules
+
 	BufferDir   string // for the temporary files of buffered bodies. "": node.state_dir
 	BufferMax   int64  // bytes on disk per body
 	BufferTotal int64  // bytes on disk in total
@@ -53,6 +55,7 @@ func (p *parser) readProxy(s *section) {
 	x.ClientHeader = p.readClientHeader(s)
 	x.ClientIP = s.Flag("client_ip")
 	x.Via = s.Flag("via")
+	x.NoCompareAccess = !s.FlagOr("compare_access", true)
 	x.Tries = s.Integer("tries", proxy.DefaultTries, 1, 16)
 	x.Upgrade = p.readUpgrade(s)
 

@@ -28,6 +28,8 @@ type Route struct {
 	proxy.Rules
 
 	Farm string // "": it names none, and what follows does not count
+	// InheritedFarms are the farms from which a route with a chain but no farm can choose.
+	InheritedFarms []string
 	// To is the path that members see in place of Path, without slash at the end, but for "/"; "" leaves the path as it is. In
 	// the file it is a URL, to = "http://farm_one/reports/", of which the host is the farm. A host that is none, and has a dot or
 	// a port, is a farm by itself: Config.Farm has one called host:port then, whose only member it is.
@@ -90,6 +92,9 @@ func (p *parser) readRoute(s *section) {
 		g = p.readFarmOf(s, &r)
 	}
 	r.Chain = p.readChain(s)
+	if s.Has("inherit") && !s.Has("chain") && !s.Has("farm") && !s.Has("to") {
+		r.Chain = nil // see proxy.Route.Chain
+	}
 	r.WhenEmpty = s.Word("when_empty", "", "self", "any", "503")
 	r.RetryOn = s.Statuses("retry_on", nil, "only 500, 502, 503, 504", func(n int64) bool { return n == 500 || 502 <= n && n <= 504 })
 	r.Hedge = s.Flag("hedge")
@@ -165,7 +170,6 @@ func (p *parser) warnRoute(s *section, r Route) {
 		p.Odd(s.LineOf("path"),
 			"route.path %q is below status.path %q and gets no request: move one of them", r.Path, p.cfg.Status.Path)
 	}
-	p.warnPassedBy(s, r)
 	p.warnCircle(s, r)
 	if r.Farm == "" || p.Broken || p.mayServe(r.Farm) {
 		return

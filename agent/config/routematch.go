@@ -75,7 +75,7 @@ func (p *parser) readAnswer(s *section, r *Route) (noFarm bool) {
 	s.Get("farm") // known, for what is misspelt
 	s.Get("to")
 	for _, key := range farmKeys {
-		if s.Has(key) {
+		if s.Has(key) && (key != "chain" || r.answers()) {
 			p.Wrong(s.LineOf(key), "route.%s is for a route that names its farm: write farm beside it, or leave it away", key)
 		}
 	}
@@ -169,49 +169,6 @@ func (p *parser) wantsHTTPS(s *section, key string) {
 		p.Odd(s.LineOf(key), "%s lets only those pass who come by https, and nobody can: add a [[listen]] with certificates, or name the proxy "+
 			"that ends TLS in proxy.trusted_proxies", s.Full(key))
 	}
-}
-
-// warnPassedBy warns of a route with rules whose requests another route takes first: it looks as if it held for them.
-func (p *parser) warnPassedBy(s *section, r Route) {
-	catchesRest := r.Path == "/" && r.When == "" && len(r.Files) == 0
-	if !slices.ContainsFunc(ruleKeys, s.Has) || r.answers() && catchesRest {
-		return
-	}
-	fence := r.Answer >= 400 && (r.When != "" || len(r.Files) > 0)
-	for j, o := range p.cfg.Route {
-		repeats := func(x Route) bool {
-			return (x.Farm == "" || x.Allow != nil || x.Users != "" || x.ClientCert) &&
-				x.Path == r.Path && x.When == r.When && share(x.Files, r.Files) && share(x.Host, o.Host) && share(x.Listen, o.Listen)
-		}
-		key := goesBefore(o, r)
-		switch guards := r.Allow != nil && o.Allow == nil || r.Users != "" && o.Users == "" || r.ClientCert && !o.ClientCert; {
-		case o.Farm == "":
-		case r.Farm != "" && !(guards && o.Farm == r.Farm && key != "" && !catchesRest): // other servers, or meant to differ
-		case key != "" && (isBelow(r.Path, o.Path) || fence && isBelow(o.Path, r.Path)) && !slices.ContainsFunc(p.cfg.Route, repeats):
-			p.Odd(s.Line(), "this route does not hold for what that in line %d takes, which goes first by its %s: write it with the same %[2]s, too",
-				p.route[j].Line(), key)
-			return
-		case guards && r.Farm == "" && (key != "" || share(o.Host, r.Host) && share(o.Listen, r.Listen)) && isBelow(o.Path, r.Path) &&
-			(o.Path != r.Path || len(r.Files) == 0 && (len(o.Files) > 0 || o.When != "" && r.When == "")):
-			p.Odd(s.Line(), "this route does not guard what that in line %d takes, which goes first and has a farm of its own: write the same "+
-				"there or, if that is to be open, name the farm here", p.route[j].Line())
-			return
-		}
-	}
-}
-
-// goesBefore returns the key by which one route takes requests from another, whatever their paths; "" if it does not.
-func goesBefore(o, r Route) string {
-	narrower := len(o.Host) > 0 && len(r.Host) == 0 || !share(o.Host, r.Host) && slices.ContainsFunc(r.Host, func(pattern string) bool {
-		return pattern[0] == '*' && slices.ContainsFunc(o.Host, func(h string) bool { return strings.HasSuffix(h, pattern[1:]) })
-	})
-	switch {
-	case len(o.Listen) > 0 && len(r.Listen) == 0 && (narrower || len(o.Host) == 0 || share(o.Host, r.Host)):
-		return "listen"
-	case narrower && share(o.Listen, r.Listen):
-		return "host"
-	}
-	return ""
 }
 
 // isBelow reports whether a path is a prefix, or below it.

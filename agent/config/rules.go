@@ -20,19 +20,25 @@ import (
 // ruleKeys are those of which a route needs one to be of use without a farm.
 var ruleKeys = []string{
 	"name", "redirect", "answer", "allow", "client_cert", "rate", "burst", "users", "max_body", "response_head", "request_headers", "response_headers",
-	"buffer",
+	"buffer", "deny", "inherit", "chain",
 }
 
 // readRules reads what a route asks of its requests, and changes in them.
 func (p *parser) readRules(s *section) proxy.Rules {
 	r := proxy.Rules{
-		Allow: p.prefixes(s, "allow"), ClientCert: s.Flag("client_cert"), Rate: p.readRate(s), Users: p.readUsers(s),
+		Inherit: readInherit(s), ClientCert: s.Flag("client_cert"), Rate: p.readRate(s), Users: p.readUsers(s),
 		MaxBody: s.Size("max_body", 0, 0, 1<<50), ResponseHead: s.Duration("response_head", 0, 100*time.Millisecond, 24*time.Hour),
 		RequestFields: p.readFields(s, "request_headers"), ResponseFields: p.readFields(s, "response_headers"),
 		Buffer: proxy.Buffering(s.Word("buffer", "", "true", "false", "request", "response")),
 	}
-	if r.Allow == nil && s.Has("allow") {
-		r.Allow = []netip.Prefix{} // also where a template has given nothing yet
+	var allowOK, denyOK bool
+	r.Allow, allowOK = p.readClientNetworks(s, "allow")
+	r.Deny, denyOK = p.readClientNetworks(s, "deny")
+	if !allowOK {
+		r.Allow = []netip.Prefix{}
+	}
+	if !denyOK {
+		r.Deny = []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")}
 	}
 	if r.MaxBody == 0 && s.Has("max_body") {
 		r.MaxBody = -1

@@ -60,7 +60,8 @@ func TestMistakesAndWarningsOfRules(t *testing.T) {
 		{"redirect = 'example.com'", "write a URL"},
 		{"redirect = ''", "write a URL"},
 		{"redirect = 'https://$host'", "write {host} for $host"},
-		{"rate = '1/s'\nchain = ['byRandom']", "f:4: route.chain is for a route that names its farm"},
+		{"rate = '1/s'\nhedge = true", "f:4: route.hedge is for a route that names its farm"},
+		{"answer = 403\nchain = ['byRandom']", "f:4: route.chain is for a route that names its farm"},
 		{"answer = 403\nlisten = 81", "no [[listen]] has that port"},
 		{"answer = 403\nlisten = '127.0.0.1:80'", "for all addresses of a port"},
 		{"answer = 403\nwhen = 'methd == \"GET\"'", "f:4: route.when: column 1"},
@@ -81,11 +82,12 @@ func TestMistakesAndWarningsOfRules(t *testing.T) {
 		{"answer = 403" + tlsListener + "client_ca = '/a.pem'", "warning: f:7: listen.client_ca only asks"},
 		{"users = '/etc/backhand/users'", "warning: f:3: route.users lets only those pass who come by https"},
 		{"redirect = '/app'", "warning: f:3: route.redirect \"/app\" is below"},
-		{"path = '/a'\nrate = '1/s'" + next + "host = 'a.test'", "warning: f:2: this route does not hold for what that in line 5 takes"},
-		{"path = '/a'\nallow = []\nfarm = 'web'" + next + "host = 'a.test'", "warning: f:2: this route does not hold"},
-		{"files = '.git'\nanswer = 403" + next + "host = 'a.test'\npath = '/a'", "warning: f:2: this route does not hold"},
-		{"host = 'a.test'\nallow = []" + next + "listen = 80", "warning: f:2: this route does not hold"},
-		{"path = '/a'\nallow = []" + next + "path = '/a/b'", "warning: f:2: this route does not guard what that in line 5 takes"},
+		{"path = '/a'\nrate = '1/s'" + next + "host = 'a.test'", "warning: f:4: route.rate does not apply to GET http://a.test/a, because the route in line 5"},
+		{"path = '/a'\nallow = []\nfarm = 'web'" + next + "host = 'a.test'", "warning: f:4: route.allow does not apply"},
+		{"files = '.git'\nanswer = 403" + next + "host = 'a.test'\npath = '/a'", "warning: f:4: route.answer does not apply"},
+		{"host = 'a.test'\nallow = []" + next + "listen = 80", "warning: f:4: route.allow does not apply"},
+		{"path = '/a'\nallow = []" + next + "path = '/a/b'", "warning: f:4: route.allow does not apply to GET http://example.com/a/b"},
+		{"path = '/a'\nmax_body = 0" + next + "host = 'a.test'", "warning: f:4: route.max_body does not apply"},
 	} {
 		c, err := withRoute(t, tc[0])
 		got := fmt.Sprint(err)

@@ -182,7 +182,7 @@ func TestFilesOfTheRealSystem(t *testing.T) {
 	if text, err := readFile(file); err != nil || len(text) != 3 {
 		t.Errorf("a file gives %q, %v", text, err)
 	}
-	for name, want := range map[string]string{large: "more than 1048576", pipe: "is no file", dir: "is no file"} {
+	for name, want := range map[string]string{large: "more than 16777216", pipe: "is no file", dir: "is no file"} {
 		if _, err := readFile(name); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s gives %v, want %q", name, err, want)
 		}

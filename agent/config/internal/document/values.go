@@ -118,13 +118,20 @@ func (s *Section) Texts(key, example string) []Item {
 // stays whole.
 func (s *Section) Names(key, example string) (out []Item) {
 	for _, it := range s.Texts(key, example) {
-		names := strings.FieldsFunc(it.Text, func(r rune) bool { return r == ',' || r == ';' || unicode.IsSpace(r) })
-		if len(names) == 0 || strings.Contains(it.Text, "{{") {
-			names = []string{it.Text}
-		}
-		for _, name := range names {
-			out = append(out, Item{Text: name, Line: it.Line})
-		}
+		out = append(out, it.Split()...)
+	}
+	return out
+}
+
+// Split returns the names in an item, which commas, semicolons or spaces separate. A template stays
+// whole.
+func (it Item) Split() (out []Item) {
+	names := strings.FieldsFunc(it.Text, func(r rune) bool { return r == ',' || r == ';' || unicode.IsSpace(r) })
+	if len(names) == 0 || strings.Contains(it.Text, "{{") {
+		return []Item{it}
+	}
+	for _, name := range names {
+		out = append(out, Item{Text: name, Line: it.Line})
 	}
 	return out
 }

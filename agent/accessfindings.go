@@ -1,0 +1,84 @@
+package agent
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"backhand/agent/config"
+	"backhand/gossip/node"
+	"backhand/status"
+)
+
+const (
+	findingAccess        = "access"         // a request can bypass an access rule of this agent
+	findingAccessDiffers = "access_differs" // another agent serves a farm under other rules
+
+	// maxAccessFindings limits each kind, to leave room for other findings.
+	maxAccessFindings = 8
+)
+
+// bypassFindings reports the access warnings of the configuration.
+func bypassFindings(cfg *config.Config) (found []status.Finding) {
+	for i, text := range cfg.Access.Warnings {
+		if i == maxAccessFindings {
+			text = "more access rules can be bypassed; run backhand check to list them"
+			return append(found, status.Finding{Kind: findingAccess, Text: text})
+		}
+		found = append(found, status.Finding{Kind: findingAccess, Text: text})
+	}
+	return found
+}
+
+// accessDigests returns the digests that this agent announces. If there are too many, farms with
+// access rules have priority.
+func accessDigests(cfg *config.Config) (list []node.AccessDigest) {
+	for farm, digest := range cfg.Access.Digests {
+		list = append(list, node.AccessDigest{Farm: node.FarmHash(farm), Rules: digest})
+	}
+	slices.SortFunc(list, func(a, b node.AccessDigest) int {
+		return cmp.Or(cmp.Compare(min(b.Rules, 1), min(a.Rules, 1)), cmp.Compare(a.Farm, b.Farm))
+	})
+	return list[:min(len(list), node.MaxAccessDigests)]
+}
+
+// accessDifferences reports, for each farm, the agents that accept clients under other access rules
+// than this one. Agents of older releases announce no rules and are not compared.
+func accessDifferences(cfg *config.Config, s *node.Snapshot, now time.Time) (found []status.Finding) {
+	farms := map[uint32]string{}
+	for farm := range cfg.Access.Digests {
+		farms[node.FarmHash(farm)] = farm
+	}
+	others := map[string][]string{}
+	for _, n := range s.Nodes {
+		if n.ID == s.Self || n.Untrusted || !isThere(s, n, now) {
+			continue
+		}
+		for _, d := range n.Access {
+			if farm, ok := farms[d.Farm]; ok && d.Rules != cfg.Access.Digests[farm] {
+				others[farm] = append(others[farm], describeRules(n.Name, n.Addr.String(), d.Rules))
+			}
+		}
+	}
+	for _, farm := range slices.Sorted(maps.Keys(others))[:min(len(others), maxAccessFindings)] {
+		other := slices.Min(others[farm])
+		if more := len(others[farm]) - 1; more > 0 {
+			other += fmt.Sprintf(" (and %d more)", more)
+		}
+		self := describeRules(cfg.Node.Name, cfg.Node.Address.String(), cfg.Access.Digests[farm])
+		const remedy = "set clients = false on the listeners of hosts that clients must not use, give " +
+			"all other hosts the same rules, or set proxy.compare_access = false if the difference is intended"
+		found = append(found, status.Finding{Kind: findingAccessDiffers, Remedy: remedy, Text: fmt.Sprintf(
+			"%s and %s accept clients for farm %s with different access rules; %s", self, other, farm, remedy)})
+	}
+	return found
+}
+
+func describeRules(name, address string, digest uint16) string {
+	if digest == 0 {
+		return fmt.Sprintf("%s (%s, no rules)", name, address)
+	}
+	return fmt.Sprintf("%s (%s)", name, address)
+}

@@ -1,0 +1,164 @@
+package config
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"backhand/proxy"
+)
+
+// Access is the result of analyzing the access rules of all routes together.
+type Access struct {
+	// Warnings are the lines of [Config.Warnings] about access rules that do not apply as written.
+	Warnings []string
+	// Digests has the result of [proxy.Site.AccessDigests], or nil if proxy.compare_access is false.
+	Digests map[string]uint16
+}
+
+// accessKeys are the settings that inherit = true passes on.
+var accessKeys = []string{"deny", "allow", "client_cert", "rate", "users"}
+
+// readInherit reads route.inherit. A route that sets a chain without a farm inherits by default.
+func readInherit(s *section) proxy.Inheritance {
+	switch inherit := s.Flag("inherit"); {
+	case inherit, !s.Has("inherit") && s.Has("chain") && !s.Has("farm") && !s.Has("to"):
+		return proxy.InheritAccess
+	case s.Has("inherit"):
+		return proxy.InheritNothing
+	}
+	return proxy.InheritDefault
+}
+
+// checkAccess analyzes the routes with the proxy's own router, so they must be free of errors.
+func (p *parser) checkAccess() {
+	if len(p.Mistakes()) > 0 {
+		return
+	}
+	site, err := p.routingSite()
+	if err != nil {
+		p.Wrong(1, "%v", err)
+		return
+	}
+	for _, b := range site.Bypasses() {
+		p.warnBypass(b)
+	}
+	hasClients := func(l proxy.Listener) bool { return !l.NoClients }
+	onlyHops := len(site.Listeners) > 0 && !slices.ContainsFunc(site.Listeners, hasClients)
+	for i := range p.cfg.Route {
+		r, s := &p.cfg.Route[i], p.route[i]
+		if r.Farm == "" && s.Has("chain") {
+			if r.InheritedFarms = site.Routes.Farms(i); r.InheritedFarms == nil {
+				p.Wrong(s.LineOf("chain"), "route.chain has no farm to choose from, because no "+
+					`enclosing route names one: add farm = "NAME" to this route`)
+			}
+		}
+		if onlyHops && (slices.ContainsFunc(accessKeys, s.Has) || r.Answer >= 400) {
+			p.warnAccess(s.Line(), "this route never applies, because every listener has clients = false "+
+				"and requests from other agents skip routes: move it to the load balancers")
+		}
+	}
+	if !p.cfg.Proxy.NoCompareAccess {
+		p.cfg.Access.Digests = site.AccessDigests()
+	}
+}
+
+// routingSite returns a site with the settings that determine where a request goes.
+func (p *parser) routingSite() (*proxy.Site, error) {
+	var list []proxy.Route
+	for _, r := range p.cfg.Route {
+		list = append(list, proxy.Route{
+			Listen: r.Listen, Host: r.Host, Path: r.Path, Files: r.Files, When: r.When, Name: r.Name,
+			Redirect: r.Redirect, Answer: r.Answer, Rules: r.Rules, Farm: r.Farm, Chain: r.Chain,
+		})
+	}
+	routes, err := proxy.NewRoutes(list)
+	site := &proxy.Site{Routes: routes, StatusPath: p.cfg.Status.Path}
+	for _, l := range p.listens {
+		site.Listeners = append(site.Listeners, proxy.Listener{
+			Port: l.port, TLS: l.speaksTLS(), BehindTLS: l.conf.BehindTLS, ToHTTPS: l.conf.ToHTTPS,
+			NoClients: l.conf.NoClients,
+		})
+	}
+	for _, s := range p.cfg.Serve {
+		site.Origins = append(site.Origins, &proxy.Origin{Farm: s.Farm, Default: s.Default})
+	}
+	return site, err
+}
+
+func (p *parser) warnBypass(b proxy.Bypass) {
+	s, key := p.route[b.Route], b.Settings[0]
+	problem := "route." + strings.Join(b.Settings, " and route.")
+	switch {
+	case b.Unproven:
+		problem += " may not apply to requests like " + b.Example
+	case len(b.Settings) > 1:
+		problem += " do not apply to " + b.Example
+	default:
+		problem += " does not apply to " + b.Example
+	}
+	isAccessRule := slices.Contains(accessKeys, key)
+	var cause, fix string
+	switch {
+	case b.By < 0:
+		cause = "no route matches and the local origin serves it"
+		fix = `remove host and listen from this route, or add a route with path = "/" and either ` +
+			"answer = 404 to refuse all unmatched requests or a farm if the opening is intended"
+	case b.OtherPort:
+		cause = fmt.Sprintf("the route in line %d serves it on another port", p.route[b.By].Line())
+		fix = "remove listen from this route, or add inherit = false to that route if the opening is intended"
+	default:
+		cause = fmt.Sprintf("the route in line %d takes it first", p.route[b.By].Line())
+		fix = "add inherit = true to that route, or inherit = false if the opening is intended"
+		if r, by := p.cfg.Route[b.Route], p.cfg.Route[b.By]; !isAccessRule {
+			fix = "repeat this route with the host and listen of that route"
+			if share(r.Host, by.Host) && share(r.Listen, by.Listen) {
+				fix = "move this route above that one"
+			}
+			fix += ", or add inherit = false to that route if this is intended"
+		}
+	}
+	warn := p.Odd
+	if isAccessRule || p.cfg.Route[b.Route].Answer >= 400 {
+		warn = p.warnAccess
+	}
+	warn(s.LineOf(key), "%s, because %s: %s", problem, cause, fix)
+}
+
+// warnAccess adds a warning that a running agent also reports as a finding.
+func (p *parser) warnAccess(line int, format string, args ...any) {
+	p.Odd(line, format, args...)
+	p.cfg.Access.Warnings = append(p.cfg.Access.Warnings, Mistake(p.At(line, format, args)).String())
+}
+
+// warnMisplacedSettings warns about a setting that was appended to a route or listener below a
+// table such as [route.response_headers], where TOML makes it a header.
+func (p *parser) warnMisplacedSettings() {
+	owners := slices.Clone(p.route)
+	for _, l := range p.listens {
+		owners = append(owners, l.section)
+	}
+	for _, s := range owners {
+		for _, name := range []string{"request_headers", "response_headers"} {
+			if _, known := p.Asked[s.Full(name)]; !known || !s.Has(name) || s.Get(name) == nil {
+				continue
+			}
+			if v := s.Get(name); v.Raw != nil || v.IsList {
+				continue // reported as an error
+			}
+			table := s.Section(name)
+			for _, key := range table.Keys() {
+				if _, isSetting := p.Asked[s.Full(key)]; !isSetting || table.LineOf(key) == table.Line() {
+					continue
+				}
+				warn := p.Odd
+				if slices.Contains(accessKeys, key) || key == "answer" {
+					warn = p.warnAccess
+				}
+				warn(table.LineOf(key), "%s is sent as a header, because it is below [%s]: move it above "+
+					"line %d to make it a setting, or capitalize it if a header is meant",
+					key, table.Name(), table.Line())
+			}
+		}
+	}
+}

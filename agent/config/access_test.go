@@ -1,0 +1,185 @@
+package config
+
+import (
+	"fmt"
+	"io/fs"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	"backhand/candidacy"
+)
+
+// withRoutes parses a configuration whose routes are inline tables, one per line from line 3 on.
+func withRoutes(t *testing.T, routes, rest string, files map[string]string, opts ...Option) (*Config, error) {
+	env := withAnyFile(t, host("10.58.4.1/24"))
+	readOther := env.ReadFile
+	env.ReadFile = func(name string) ([]byte, error) {
+		if text, ok := files[name]; ok {
+			return []byte(text), nil
+		} else if strings.HasSuffix(name, ".txt") {
+			return nil, fs.ErrNotExist
+		}
+		return readOther(name)
+	}
+	text := "cluster = 'c'\nroute = [\n{ " + strings.ReplaceAll(routes, " | ", " },\n{ ") + " }]\n" +
+		"[[farm]]\nname = 'web'\nmember = [{ name = 'a', url = 'http://10.58.4.9' }]\n" +
+		"[[listen]]\naddress = ':80'\n" + rest
+	return Parse("f", []byte(text), env, candidacy.Builtin(), opts...)
+}
+
+const localOrigin = "\n[node]\naddress = '10.58.4.1:80'\n[[serve]]\nfarm = 'app'\norigin = 'http://127.0.0.1:8080'\n"
+
+func TestAccessWarnings(t *testing.T) {
+	const site, office = "path = '/', farm = 'web'", ", allow = ['192.0.2.0/24']"
+	for _, tc := range []struct{ routes, rest, want string }{
+		{site + office + " | path = '/cart', farm = 'web'", "", "f:3: route.allow does not apply to GET " +
+			"http://example.com/cart, because the route in line 4 takes it first: add inherit = true"},
+		{site + office + " | path = '/cart', farm = 'web', inherit = true", "", ""},
+		{site + office + " | path = '/cart', farm = 'web', inherit = false", "", ""},
+		{site + office + " | path = '/cart', chain = ['byHash client']", "", ""},
+		{site + office + " | path = '/cart', farm = 'web', allow = ['10.0.0.0/8']", "", ""},
+		{site + office + " | path = '/cart', redirect = 'https://example.com'", "", ""},
+		{site + office + ", rate = '1/s' | files = '*.php', farm = 'web'", "", "route.allow and route.rate do not apply to GET http://example.com/x.php"},
+		{site + ", deny = '192.0.2.1' | path = '/a', farm = 'web', deny = '192.0.2.2'", "", "route.deny does not apply"},
+		{site + office + ` | when = 'cookie("canary") == "s3cret"', farm = 'web'`, "", "GET http://example.com/ with a matching cookie canary,"},
+		{site + office + ` | when = 'client in ["192.0.2.0/25"]', farm = 'web'`, "", ""},
+		{site + office + ` | when = 'header("Origin") == host', farm = 'web'`, "", "may not apply to requests like"},
+		{"files = '*.php', farm = 'web' | files = 'login.php'" + office, "", "f:4: route.allow does not apply to GET http://example.com/login.php"},
+		{"files = '*.css', farm = 'web' | when = 'path == \"/login\"', rate = '1/s'", "", ""},
+		{"path = '/admin'" + office + " | host = '*.test', farm = 'web'", "", "GET http://www.test/admin"},
+		{"path = '/admin'" + office + " | host = 'a.test', farm = 'web' | host = 'a.test', path = '/admin', answer = 404", "", ""},
+		{"files = '.git', answer = 403 | host = 'a.test', farm = 'web'", "", "route.answer does not apply to GET http://a.test/.git"},
+		{`when = 'cookie("canary") != ""', farm = 'web' | when = 'path contains ".git"', answer = 403`, "", "move this route above that one"},
+		{`when = 'path contains ".git"', answer = 403 | when = 'cookie("canary") != ""', farm = 'web'`, "", ""},
+		{"path = '/'" + office + " | files = 'a', answer = 403 | path = '/a', farm = 'web' | host = 'a.test', farm = 'web', inherit = true", "", "route.allow does not apply to GET http://a.test/a,"},
+		{"path = '/', answer = 404 | host = 'a.test', farm = 'web'", "", ""},
+		{"path = '/admin', answer = 403 | path = '/admin/logo', farm = 'web'", "", ""},
+		{"host = 'a.test', farm = 'app'" + office, localOrigin, "GET http://192.0.2.1/, because no route matches"},
+		{"host = 'a.test', farm = 'app'" + office + " | path = '/', answer = 404", localOrigin, ""},
+		{"host = 'a.test', farm = 'web'" + office, localOrigin, ""},
+		{"listen = 8443, farm = 'app'" + office, tlsListener + localOrigin, "GET http://192.0.2.1/, because no route matches"},
+		{"listen = 8443, farm = 'app'" + office, "redirect = 'https'" + tlsListener + localOrigin, ""},
+		{site + " | listen = 8443, path = '/admin'" + office, tlsListener, "the route in line 3 serves it on another port"},
+		{"path = '/admin'" + office, "clients = false" + localOrigin, "f:3: this route never applies"},
+		{site + " | listen = 8443, path = '/admin'" + office, "redirect = 'https'" + tlsListener, ""},
+	} {
+		c, err := withRoutes(t, tc.routes, tc.rest, nil)
+		if err != nil {
+			t.Errorf("%s: %v", tc.routes, err)
+			continue
+		}
+		got := strings.Join(c.Access.Warnings, "\n")
+		if !strings.Contains(got, tc.want) || (got == "") != (tc.want == "") || strings.Contains(got, "s3cret") {
+			t.Errorf("%s:\n got %s\nwant %s", tc.routes, got, tc.want)
+		}
+		if got != "" && !slices.Contains(c.Warnings, c.Access.Warnings[0]) {
+			t.Errorf("%s: check does not print the warning", tc.routes)
+		}
+	}
+}
+
+func TestSettingBelowAHeaderTableIsReported(t *testing.T) {
+	for text, want := range map[string]string{
+		"[route.response_headers]\nallow = ['192.0.2.0/24']": "f:6: allow is sent as a header",
+		"[route.request_headers]\nmax_body = '1MiB'":         "move it above line 5",
+		"[route.response_headers]\nAllow = 'GET'":            "",
+		"response_headers = { allow = 'GET' }":               "",
+	} {
+		c, err := withRoute(t, "path = '/'\nfarm = 'web'\n"+text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Join(c.Warnings, "\n"); !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("%s: got %q, want %q", text, got, want)
+		}
+	}
+}
+
+func TestChainWithoutAFarm(t *testing.T) {
+	c, err := withRoutes(t, "path = '/', farm = 'web' | path = '/a', farm = 'app' | path = '/a/b', chain = ['byRandom']", localOrigin, nil)
+	if err != nil || !slices.Equal(c.Route[2].InheritedFarms, []string{"app"}) {
+		t.Errorf("got %+v, %v; want the farm app", c, err)
+	}
+	_, err = withRoutes(t, "path = '/a', farm = 'web' | path = '/b', chain = ['byRandom']", "", nil)
+	if !strings.Contains(fmt.Sprint(err), "f:4: route.chain has no farm to choose from") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestNetworksFromFiles(t *testing.T) {
+	var large strings.Builder
+	for i := range 100_000 {
+		fmt.Fprintf(&large, "2001:db8:%x:%x::/64 ; listed\n", i>>16, i&0xffff)
+	}
+	files := map[string]string{
+		"/large.txt": large.String(), "/empty.txt": "# nothing yet\n", "/bad.txt": "10.0.0.0/8\nhunter2\n",
+		"/windows list.txt": "\ufeff# office\r\n 192.0.2.0/24\r\n\r\n10.0.0.1 # gateway",
+	}
+	c, err := withRoutes(t, "allow = ['/windows list.txt', '::1'], deny = '/large.txt' | path = '/a', allow = '/empty.txt'", "", files)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r := c.Route[0]; fmt.Sprint(r.Allow) != "[::1/128 192.0.2.0/24 10.0.0.1/32]" || len(r.Deny) != 100_000 {
+		t.Errorf("allow %v and %d denied networks", r.Allow, len(r.Deny))
+	}
+	if allow := c.Route[1].Allow; allow == nil || len(allow) > 0 {
+		t.Errorf("an empty file allows %#v, want no client", allow)
+	}
+	for file, want := range map[string]string{"/bad.txt": "/bad.txt:2 is not an address", "/lost.txt": "does not exist"} {
+		routes := "allow = ['::1', '" + file + "'] | path = '/a', deny = '" + file + "'"
+		if _, err := withRoutes(t, routes, "", files); !strings.Contains(fmt.Sprint(err), want) || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("%s: got %v, want %s", file, err, want)
+		}
+		c, err := withRoutes(t, routes, "", files, Lenient())
+		if err != nil {
+			t.Fatalf("%s keeps the agent from starting: %v", file, err)
+		}
+		if allow, deny := c.Route[0].Allow, c.Route[1].Deny; allow == nil || len(allow) > 0 ||
+			fmt.Sprint(deny) != "[0.0.0.0/0 ::/0]" || len(c.Absent) != 2 {
+			t.Errorf("%s: allow %v, deny %v, findings %v; want both routes closed", file, allow, deny, c.Absent)
+		}
+	}
+}
+
+func FuzzNetworkFile(f *testing.F) {
+	f.Add([]byte("# office\r\n192.0.2.0/24 ; a\n::1\n"))
+	f.Fuzz(func(t *testing.T, text []byte) {
+		networks, _ := parseNetworkFile("f", text)
+		if slices.ContainsFunc(networks, func(n netip.Prefix) bool { return !n.IsValid() || n != n.Masked() }) {
+			t.Errorf("%q gives %v", text, networks)
+		}
+	})
+}
+
+func TestAccessDigests(t *testing.T) {
+	const site = "path = '/', farm = 'web' | path = '/api', farm = 'app' | "
+	digests := func(routes, rest string) map[string]uint16 {
+		c, err := withRoutes(t, routes, rest+localOrigin, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return c.Access.Digests
+	}
+	for _, tc := range []struct{ a, b, differing string }{
+		{"path = '/a', allow = ['10.0.0.0/8']", "path = '/a/', allow = ['10.128.0.0/9', '10.0.0.0/9'], name = 'x'", ""},
+		{"path = '/a', allow = ['10.0.0.0/8']", "path = '/a', allow = ['10.0.0.0/9']", "web"},
+		{"path = '/api/a', rate = '1/s'", "path = '/api/a', max_body = 0", "app"},
+		{"files = '.git', answer = 403", "files = '.svn', answer = 403", "app web"},
+		{`when = 'header("X-Key") != "one"', answer = 403`, `when = 'header("X-Key") != "two"', answer = 403`, ""},
+		{`when = 'method == "PUT"', answer = 403`, `when = 'method == "POST"', answer = 403`, "app web"},
+	} {
+		a, b := digests(site+tc.a, ""), digests(site+tc.b, "")
+		differing := slices.DeleteFunc(slices.Sorted(maps.Keys(a)), func(farm string) bool { return a[farm] == b[farm] })
+		if got := strings.Join(differing, " "); got != tc.differing {
+			t.Errorf("%s and %s differ for %q, want %q", tc.a, tc.b, got, tc.differing)
+		}
+	}
+	for _, rest := range []string{"clients = false", "[proxy]\ncompare_access = false"} {
+		if got := digests("path = '/', farm = 'web'", rest); got != nil {
+			t.Errorf("with %s the agent announces %v", rest, got)
+		}
+	}
+}
