@@ -17,7 +17,10 @@ func checkCommand() *cli.Command {
 		Description: "Prints every mistake of the file, each with its line and what to do about it, and exits with 2 if there is one.\n" +
 			"Warnings name what works and is most likely not meant. If an agent runs by the file, it is asked whom the file's keys\n" +
 			"would cut off from it.",
-		Flags:  []cli.Flag{configFlag(), &cli.BoolFlag{Name: "announce", Usage: "check it for 'backhand announce'"}, jsonFlag()},
+		Flags: []cli.Flag{
+			configFlag(), &cli.BoolFlag{Name: "announce", Usage: "check it for 'backhand announce'"},
+			&cli.BoolFlag{Name: "strict", Usage: "also exit with 2 if there are warnings"}, jsonFlag(),
+		},
 		Action: withArgs(0, 1, checkFile),
 	}
 }
@@ -55,11 +58,19 @@ func checkFile(c *cli.Context) error {
 	if text, err := agent.NewClient(cfg.Node.StateDir).CutOff(c.Context, cfg); err == nil && text != "" {
 		found.Warnings = append(found.Warnings, text)
 	}
+	var failure error
+	if c.Bool("strict") && len(found.Warnings) > 0 {
+		found.Good, failure = false, exitCode(exitUsage)
+	}
 	if c.Bool("json") {
-		return printJSON(c.App.Writer, found)
+		return errors.Join(printJSON(c.App.Writer, found), failure)
 	}
 	for _, w := range found.Warnings {
 		fmt.Fprintf(c.App.Writer, "warning: %s\n", w)
+	}
+	if failure != nil {
+		fmt.Fprintf(c.App.Writer, "%s has warnings, which --strict does not allow\n", found.File)
+		return failure
 	}
 	fmt.Fprintf(c.App.Writer, "%s is good: %s\n", found.File, found.Summary)
 	return nil

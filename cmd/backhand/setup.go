@@ -37,6 +37,7 @@ func setupCommand() *cli.Command {
 			configFlag(),
 			&cli.BoolFlag{Name: "balancer", Usage: "this host takes clients, and balances their requests"},
 			&cli.StringFlag{Name: "origin", Usage: "this host serves, from the web server at that `URL`, such as " + usualOrigin},
+			&cli.BoolFlag{Name: "no-clients", Usage: "this host accepts requests only from the balancers, so that their access rules hold"},
 			&cli.StringSliceFlag{Name: "shared", Usage: "a free `ADDRESS` that the balancers share; may be repeated"},
 			&cli.StringFlag{Name: "cluster", Value: "web", Usage: "the `CLUSTER`, alike on all hosts"},
 			&cli.StringFlag{Name: "farm", Value: "web", Usage: "the `FARM` that is served or balanced"},
@@ -164,7 +165,9 @@ func (s *settingUp) chooseMove() (err error) {
 	}
 	var move *setup.Move
 	to, _ := netip.ParseAddrPort(strings.TrimSuffix(strings.TrimPrefix(s.wish.Origin, "http://"), "/"))
-	if to.Addr() != setup.Loopback || s.wish.Address.Port() != 80 {
+	if s.wish.NoClients {
+		err = errors.New("with --no-clients a move would take the site off this host")
+	} else if to.Addr() != setup.Loopback || s.wish.Address.Port() != 80 {
 		err = errors.New("a move is from port 80 to an --origin such as " + usualOrigin)
 	} else {
 		move, err = setup.PlanMove(s.c.Context, s.holder, to.Port())
@@ -282,7 +285,7 @@ func (s *settingUp) sayOthers() {
 	if s.wish.KeyFile != "" {
 		keys = "--keys - < " + shellWord(s.wish.KeyFile)
 	}
-	fmt.Fprintf(s.w, "\nFor each other web server (add --move where nginx or Apache has port 80):\n%s%s --start %s\n",
+	fmt.Fprintf(s.w, "\nFor each other web server (add --move where nginx or Apache has port 80, else --no-clients):\n%s%s --start %s\n",
 		line, flag("origin", cmp.Or(s.wish.Origin, usualOrigin)), keys)
 	fmt.Fprintf(s.w, "For each other balancer:\n%s --balancer%s --start %s\n", line, flag("shared", s.wish.Shared...), keys)
 	fmt.Fprintf(s.w, "Then: backhand status, or the map at http://%v/backhand/\n", s.wish.Address)

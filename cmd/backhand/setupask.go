@@ -128,6 +128,7 @@ func (s *settingUp) chooseRole() error {
 	c, w := s.c, &s.wish
 	w.Cluster, w.Farm = c.String("cluster"), c.String("farm")
 	w.Balancer, w.Origin, w.Shared = c.Bool("balancer"), c.String("origin"), c.StringSlice("shared")
+	w.NoClients = c.Bool("no-clients")
 	if s.answers != nil {
 		if err := s.askRole(); err != nil {
 			return err
@@ -136,6 +137,11 @@ func (s *settingUp) chooseRole() error {
 	switch {
 	case !w.Balancer && w.Origin == "":
 		return usagef("setup: a host that neither serves nor balances needs no agent")
+	case w.NoClients && w.Balancer:
+		return usagef("setup: a balancer needs clients: remove --no-clients")
+	case w.NoClients && c.Bool("move"):
+		return usagef("setup: --move keeps the site available on this host: remove --no-clients, " +
+			"and set clients = false in [[listen]] when all clients use the balancers")
 	case !w.Balancer && len(w.Shared) > 0:
 		return usagef("setup: shared addresses are for balancers: add --balancer")
 	case isPort(w.Origin):
@@ -156,6 +162,10 @@ func (s *settingUp) askRole() error {
 		return err
 	}
 	w.Balancer, err = s.confirm("Do clients come to this host, to be balanced?", "yes")
+	// A web server that holds the port still has clients of its own.
+	if err == nil && serves && !w.Balancer && !w.NoClients && s.holder == "" {
+		w.NoClients, err = s.confirm("Refuse clients that bypass the balancers and their access rules?", "yes")
+	}
 	if !w.Balancer || len(w.Shared) > 0 {
 		return err
 	}

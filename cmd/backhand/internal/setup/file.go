@@ -22,6 +22,7 @@ type Wish struct {
 	KeyFile       string   // "": no keys
 	Origin        string   // "": it serves nothing itself
 	Balancer      bool
+	NoClients     bool // only other agents may send requests
 	Shared        []string
 }
 
@@ -49,6 +50,13 @@ keys = {{toml .}}
 {{end}}
 [[listen]]
 address = ":{{.Address.Port}}"
+{{if .NoClients -}}
+# Clients must use the balancers, where the access rules apply.
+clients = false
+{{else if not .Balancer -}}
+# Clients that connect here skip the access rules of the balancers. To refuse them:
+# clients = false
+{{end -}}
 {{with .Origin}}
 # The web server of this host.
 [[serve]]

@@ -18,6 +18,13 @@ nft 'add table inet t; add chain inet t c { type filter hook input priority 0; }
 exits 0 backhand setup -n --origin 8080 --peer 10.58.9.2
 said 'firewall .*UDP port 4445'
 said 'accept = .*10.58.9.2/32'
+said '^# clients = false'
+exits 2 backhand setup --balancer --no-clients
+exits 2 backhand setup --origin 8080 --move --no-clients
+exits 0 backhand setup -n --origin 8080 --no-clients
+said '^clients = false'
+exits 0 script -qec 'backhand setup -n' /dev/null <<<$'\ny\n\nn\n\n\nno'
+said '^clients = false'
 ip addr add fd00::1/64 dev eth0 nodad
 exits 0 backhand setup -n --balancer --address fd00::/64
 said 'address = ".fd00::1.:80"'
