@@ -107,7 +107,7 @@ func TestWorkloadsWithOneBadMember(t *testing.T) {
 }
 
 func TestWorkloadsUseEveryHealthyMember(t *testing.T) {
-	names := "light errors-end slowness-ends errors-end/agentless" + inFullSuite("scanner")
+	names := "light light-cold errors-end slowness-ends errors-end/agentless" + inFullSuite("scanner")
 	forWorkloads(t, names, func(t *testing.T, _ workload, got workloadResult) {
 		if 4*slices.Min(got.served) < slices.Max(got.served) {
 			t.Error("a member is left out")

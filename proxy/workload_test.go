@@ -68,6 +68,10 @@ var workloads = map[string]workload{
 	"light": {
 		servers: samePools, flows: []flow{{kind: "page", rate: 10, work: 0.02, even: true}},
 	},
+	"light-cold": { // the first request of most members is slow
+		servers: samePools, flows: []flow{{kind: "page", rate: 30, work: 0.002, even: true}},
+		events: slowing(3, 20, 0, 1), from: 10, to: 30,
+	},
 	"mostly-waiting": {
 		servers: append(servers(3, serverSpec{cpus: 2, workers: 200}), serverSpec{cpus: 2, workers: 200, slowness: 2}),
 		flows:   []flow{pages(120, 0.5)},

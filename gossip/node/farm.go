@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -30,9 +31,10 @@ type Farm struct {
 	// is written before the snapshot is published, and not any more then.
 	Prepared map[any]any
 
-	maxPolls int64    // how many lingering requests of a member count as long polls
-	arrivals float64  // requests per second and member
-	live     *LiveSet // of the members; nil: not known
+	maxPolls  int64    // how many lingering requests of a member count as long polls
+	currentMu float64  // see medianByTraffic
+	arrivals  float64  // requests per second and member
+	live      *LiveSet // of the members; nil: not known
 }
 
 // Fleet is what of the whole cluster concerns every farm.
@@ -126,6 +128,26 @@ func (f *Farm) sum(now time.Time, rank int) {
 	}
 	slices.Sort(mus)
 	f.Level, f.Mu = inFlight/capacity, mus[len(mus)/2]
+	f.currentMu = medianByTraffic(heard)
+}
+
+// medianByTraffic returns the speed of the member that served the median request of the last beats,
+// or 0 if there were no requests. It reorders members.
+func medianByTraffic(members []*Member) float64 {
+	members = slices.DeleteFunc(members, func(m *Member) bool {
+		return m.Mu() <= 0 || m.Service.Completions <= 0
+	})
+	slices.SortFunc(members, func(a, b *Member) int { return cmp.Compare(a.Mu(), b.Mu()) })
+	var rest float64
+	for _, m := range members {
+		rest += m.Service.Completions / 2
+	}
+	for _, m := range members {
+		if rest -= m.Service.Completions; rest <= 0 {
+			return m.Mu()
+		}
+	}
+	return 0
 }
 
 // hash returns the same number for the same bytes, on every node and for ever: FNV-1a, of 64 bits. Its place in the standard

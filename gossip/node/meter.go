@@ -89,7 +89,9 @@ func (m *Meter) Configure(o MeterOptions, now time.Time) {
 
 // SetFarm gives the meter the farm to compare its origin with. It includes SetPrior.
 func (m *Meter) SetFarm(f *Farm) {
-	m.SetPrior(f.Mu)
+	// Idle members report their prior. If they are the majority, the plain median never changes, and
+	// one slow first response could keep them idle forever.
+	m.SetPrior(max(f.Mu, f.currentMu))
 	if f.Self != nil {
 		own := &f.Self.Live.health
 		m.health.compareWith(StatusMix{own.failed.usualShare(), own.rejected.usualShare()})
