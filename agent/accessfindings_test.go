@@ -36,6 +36,9 @@ allow = ["192.0.2.0/24"]
 path = "/cart"
 chain = ["byHash client"]
 [[route]]
+path = "/admin/health"
+inherit = false
+[[route]]
 path = "/admin/export"
 farm = "web"
 `
@@ -61,6 +64,7 @@ farm = "web"
 	}
 
 	responds(front, "/admin", 403)
+	responds(front, "/admin/health", 200)
 	responds(front, "/admin/export", 200)
 	front.hasFinding(findingAccess, "route.allow does not apply to GET "+strings.Replace(front.url, "127.0.0.1", "example.com", 1)+"/admin/export")
 	reload(front, frontFile+"inherit = true\n")

@@ -120,6 +120,9 @@ func (rs *routes) forgetClients(site *proxy.Site) {
 }
 
 func proxyRoute(r config.Route) proxy.Route {
+	if r.Farm == "" && r.InheritedFarms == nil {
+		r.Chain = nil // the default chain must not replace the chain of the enclosing route
+	}
 	return proxy.Route{
 		Name: r.Name, Listen: r.Listen, When: r.When, Redirect: r.Redirect, Answer: r.Answer, Rules: r.Rules,
 		Host: r.Host, Path: r.Path, Files: r.Files, Farm: r.Farm, To: r.To, Chain: r.Chain, WhenEmpty: r.WhenEmpty,

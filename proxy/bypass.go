@@ -3,7 +3,6 @@ package proxy
 import (
 	"cmp"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -29,20 +28,21 @@ type Bypass struct {
 }
 
 const (
-	maxBypasses = 100 // reported per site
-	maxProbes   = 32  // requests tried for one rule, route, port and host
+	maxBypasses = 10 // reported per route
+	maxProbes   = 32 // requests tried for one rule, route, port and host
 	// maxSolvedNetworks is the longest allow list for which the example's client is chosen from
 	// outside the list.
 	maxSolvedNetworks = 64
 )
 
 // Bypasses returns the ways around the rules of the site's routes, except for those that a route
-// with [InheritNothing] declares intended. It returns at most 100.
+// with [InheritNothing] declares intended. It returns at most ten for a route, and only one for
+// settings that do not restrict access.
 //
 // For each rule and each route that could take its requests, a solver proposes a request that
 // matches both, and the router decides whether the rule applies. If a third route interferes, the
 // search continues without the requests of that route.
-func (s *Site) Bypasses() []Bypass {
+func (s *Site) Bypasses() (all []Bypass) {
 	a := audit{site: newSite(s), conditions: map[*route]*when.Condition{}}
 	for _, p := range s.Routes.list() {
 		kinds := slices.DeleteFunc(slices.Clone(ruleKinds), func(k ruleKind) bool {
@@ -51,14 +51,16 @@ func (s *Site) Bypasses() []Bypass {
 		if len(kinds) == 0 {
 			continue
 		}
+		a.found = nil
 		for _, o := range s.Routes.list() {
 			if o != p && o.Farm != "" && o.Inherit != InheritNothing && overlap(p, o) {
 				a.checkOvertaking(p, o, kinds)
 			}
 		}
 		a.checkOtherEntrances(p, kinds)
+		all = append(all, a.found...)
 	}
-	return a.found
+	return all
 }
 
 // ruleKind is a kind of rule that a route can have.
@@ -111,7 +113,7 @@ type audit struct {
 	site       *site
 	solver     when.Solver
 	conditions map[*route]*when.Condition // see matchCondition
-	found      []Bypass
+	found      []Bypass                   // for the current route
 }
 
 // probe asks whether requests that meet a condition reach the route by without a rule of p.
@@ -150,7 +152,7 @@ func (a *audit) checkOtherEntrances(p *route, kinds []ruleKind) {
 	}
 	farms := a.site.Routes.farmsOf(p)
 	fallback := a.site.fallback
-	toFallback := fallback != nil && (slices.Contains(farms, fallback.Farm) || !p.decides && farms == nil)
+	toFallback := fallback != nil && (slices.Contains(farms, fallback.Farm) || p.Farm == "" && farms == nil)
 	for _, k := range kinds {
 		if !k.inheritable && p.Answer < 400 {
 			continue
@@ -196,8 +198,10 @@ func (a *audit) run(pr probe) {
 		b.By, b.OtherPort = pr.by.index, !pr.p.listensOn(pr.listener.Port)
 	}
 	settings := settingsOf(pr.kind, pr.p)
-	known := slices.IndexFunc(a.found, func(o Bypass) bool { return o.Route == b.Route && o.By == b.By })
-	if len(a.found) == maxBypasses || known >= 0 && slices.Contains(a.found[known].Settings, settings[0]) {
+	known := slices.IndexFunc(a.found, func(o Bypass) bool { return o.By == b.By })
+	restricts := pr.kind.inheritable || pr.p.Answer >= 400
+	if len(a.found) == maxBypasses || !restricts && len(a.found) > 0 ||
+		known >= 0 && slices.Contains(a.found[known].Settings, settings[0]) {
 		return
 	}
 	req, verdict := a.findRequest(pr)
@@ -342,39 +346,6 @@ func (a *audit) matchCondition(r *route) *when.Condition {
 		a.conditions[r] = when.All(when.Any(hosts...), pathCondition(r))
 	}
 	return a.conditions[r]
-}
-
-func hostCondition(host string) *when.Condition {
-	if host == "" {
-		return when.All()
-	}
-	if suffix, isWildcard := strings.CutPrefix(host, "*"); isWildcard {
-		return when.Matches("host", quotePattern(suffix)+"$")
-	}
-	return when.Matches("host", "^"+quotePattern(host)+"$")
-}
-
-func prefixCondition(prefix string) *when.Condition {
-	return when.Matches("path", "^"+quotePattern(strings.TrimRight(prefix, "/"))+"(/|$)")
-}
-
-func quotePattern(s string) string { return regexp.QuoteMeta(strings.ToValidUTF8(s, "")) }
-
-// pathCondition returns the condition for a route's path, files and when. It ignores path
-// parameters, and so holds for more requests than a route that names some.
-func pathCondition(r *route) *when.Condition {
-	all := []*when.Condition{prefixCondition(urlpath.WithoutParameters(r.prefix))}
-	if len(r.files) > 0 && !r.whole {
-		var patterns []string
-		for _, f := range r.files {
-			patterns = append(patterns, urlpath.PatternRegexp(f))
-		}
-		all = append(all, when.Matches("path", "(^|/)("+strings.Join(patterns, "|")+")(/|$)"))
-	}
-	if r.when != nil {
-		all = append(all, r.when)
-	}
-	return when.All(all...)
 }
 
 // describe formats a request for a message.

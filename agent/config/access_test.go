@@ -60,6 +60,7 @@ func TestAccessWarnings(t *testing.T) {
 		{"host = 'a.test', farm = 'app'" + office, localOrigin, "GET http://192.0.2.1/, because no route matches"},
 		{"host = 'a.test', farm = 'app'" + office + " | path = '/', answer = 404", localOrigin, ""},
 		{"host = 'a.test', farm = 'web'" + office, localOrigin, ""},
+		{"host = 'a.test', path = '/admin', answer = 403", localOrigin, "GET http://192.0.2.1/admin, because no route matches"},
 		{"listen = 8443, farm = 'app'" + office, tlsListener + localOrigin, "GET http://192.0.2.1/, because no route matches"},
 		{"listen = 8443, farm = 'app'" + office, "redirect = 'https'" + tlsListener + localOrigin, ""},
 		{site + " | listen = 8443, path = '/admin'" + office, tlsListener, "the route in line 3 serves it on another port"},

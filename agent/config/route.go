@@ -92,9 +92,6 @@ func (p *parser) readRoute(s *section) {
 		g = p.readFarmOf(s, &r)
 	}
 	r.Chain = p.readChain(s)
-	if s.Has("inherit") && !s.Has("chain") && !s.Has("farm") && !s.Has("to") {
-		r.Chain = nil // see proxy.Route.Chain
-	}
 	r.WhenEmpty = s.Word("when_empty", "", "self", "any", "503")
 	r.RetryOn = s.Statuses("retry_on", nil, "only 500, 502, 503, 504", func(n int64) bool { return n == 500 || 502 <= n && n <= 504 })
 	r.Hedge = s.Flag("hedge")
