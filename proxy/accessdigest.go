@@ -57,16 +57,15 @@ func (s *Site) AccessDigests() map[string]uint16 {
 // accessOutline describes the scope and the access rules of a route. It begins with + for a route
 // that restricts access and with - for one that only opens. It is "" for all other routes.
 func (r *route) accessOutline() string {
-	refuses := r.Answer/100 == 4 && !r.matchesAllPaths()
 	b := []byte("+")
-	if !refuses && !hasAllow(r) && !hasDeny(r) && !wantsCert(r) && !hasRate(r) && !hasUsers(r) {
+	if !deniesAccess(r) && !hasAllow(r) && !hasDeny(r) && !wantsCert(r) && !hasRate(r) && !hasUsers(r) {
 		if r.Inherit != InheritNothing {
 			return ""
 		}
 		b[0] = '-'
 	}
 	b = fmt.Appendln(b, len(r.Listen) > 0, slices.Sorted(slices.Values(r.hosts())), r.prefix,
-		slices.Sorted(slices.Values(r.files)), refuses, r.ClientCert, r.Rate, hasUsers(r),
+		slices.Sorted(slices.Values(r.files)), deniesAccess(r), r.ClientCert, r.Rate, hasUsers(r),
 		r.Inherit == InheritNothing, r.allowed.Checksum(), r.denied.Checksum())
 	if r.when != nil {
 		b = r.when.AppendOutline(b)

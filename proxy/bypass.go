@@ -15,11 +15,13 @@ import (
 type Bypass struct {
 	Route    int      // index of the route whose rules are skipped
 	Settings []string // the skipped settings, by their names in the configuration file
-	// By is the index of the route that serves the requests, or -1 if no route matches and the local
-	// origin serves them.
+	// By is the index of the route that serves the requests or replaces the rules. It is -1 if no
+	// route matches and the local origin serves them.
 	By int
-	// OtherPort reports that the route is limited to some ports, and By serves its URLs on another.
-	OtherPort bool
+	// Elsewhere reports that the requests differ from the route's in their host or port.
+	Elsewhere bool
+	// Inheritable reports that the settings are access rules, which [InheritAccess] passes on.
+	Inheritable bool
 	// Example is such a request, as in "GET http://example.com/cart".
 	Example string
 	// Unproven reports that the conditions were too complex to confirm or rule out the bypass. The
@@ -46,14 +48,14 @@ func (s *Site) Bypasses() (all []Bypass) {
 	a := audit{site: newSite(s), conditions: map[*route]*when.Condition{}}
 	for _, p := range s.Routes.list() {
 		kinds := slices.DeleteFunc(slices.Clone(ruleKinds), func(k ruleKind) bool {
-			return !k.in(p) || k.inheritable && p.fence // which refuses all clients anyway
+			return !k.in(p) || deniesAccess(p) && k.setting != "answer" // other rules make no difference
 		})
 		if len(kinds) == 0 {
 			continue
 		}
 		a.found = nil
 		for _, o := range s.Routes.list() {
-			if o != p && o.Farm != "" && o.Inherit != InheritNothing && overlap(p, o) {
+			if o != p && (o.Farm != "" || !o.decides) && overlap(p, o) {
 				a.checkOvertaking(p, o, kinds)
 			}
 		}
@@ -65,19 +67,26 @@ func (s *Site) Bypasses() (all []Bypass) {
 
 // ruleKind is a kind of rule that a route can have.
 type ruleKind struct {
-	setting     string
+	setting     string // "" for all settings that are not access rules
 	in          func(*route) bool
-	equal       func(a, b *route) bool
-	replaceable bool // the same setting in a narrower route replaces it
-	inheritable bool // it is an access rule
+	preserves   func(r, p *route) bool // r has the rule of p, or a deliberate replacement
+	replaceable bool                   // see layers.holding
+	inheritable bool
 }
 
 var ruleKinds = []ruleKind{
-	{"deny", hasDeny, func(a, b *route) bool { return a.denied.Equal(b.denied) }, false, true},
-	{"allow", hasAllow, func(a, b *route) bool { return a.allowed.Equal(b.allowed) }, true, true},
-	{"client_cert", wantsCert, func(_, _ *route) bool { return true }, false, true},
-	{"rate", hasRate, func(a, b *route) bool { return a.Rate == b.Rate }, true, true},
-	{"users", hasUsers, func(a, b *route) bool { return a.Users == b.Users }, true, true},
+	{"deny", hasDeny, func(r, p *route) bool { return r.denied.Equal(p.denied) }, false, true},
+	{"allow", hasAllow, func(r, p *route) bool {
+		return hasAllow(r) && (withinPaths(r, p) || r.allowed.Equal(p.allowed))
+	}, true, true},
+	{"client_cert", wantsCert, func(r, _ *route) bool { return wantsCert(r) }, false, true},
+	{"rate", hasRate, func(r, p *route) bool {
+		return hasRate(r) && (withinPaths(r, p) || r.Rate == p.Rate)
+	}, true, true},
+	{"users", hasUsers, func(r, p *route) bool {
+		return hasUsers(r) && (withinPaths(r, p) || r.Users == p.Users)
+	}, true, true},
+	{"answer", deniesAccess, repeats, false, true},
 	{"", hasOtherRules, repeats, false, false},
 }
 
@@ -102,10 +111,7 @@ func repeats(r, p *route) bool {
 // keeps reports whether a request that meets the route r is still subject to this rule of p, or to
 // a deliberate replacement.
 func (k ruleKind) keeps(r, p *route) bool {
-	if r == p || r.Inherit == InheritNothing {
-		return true
-	}
-	return (k.in(r) || !k.inheritable) && (k.equal(r, p) || k.replaceable && (narrower(r, p) > 0 || samePaths(r, p)))
+	return r == p || r.Inherit == InheritNothing || k.preserves(r, p)
 }
 
 // audit is the state of one call of Bypasses.
@@ -123,12 +129,14 @@ type probe struct {
 	listener  Listener
 	host      string // a host name, a wildcard or "" for any host
 	condition *when.Condition
+	elsewhere bool // see Bypass
 }
 
-// checkOvertaking looks for requests of p that o takes first.
+// checkOvertaking looks for requests of p that match o first and so lose a rule.
 func (a *audit) checkOvertaking(p, o *route, kinds []ruleKind) {
 	for _, k := range kinds {
-		if k.keeps(o, p) || k.inheritable && o.Inherit == InheritAccess {
+		replaces := k.replaceable && k.in(o) && narrower(o, p) > 0
+		if o.Farm == "" && !replaces || k.keeps(o, p) || k.inheritable && o.Inherit == InheritAccess {
 			continue
 		}
 		for _, l := range a.listenersOf(p, o) {
@@ -137,48 +145,55 @@ func (a *audit) checkOvertaking(p, o *route, kinds []ruleKind) {
 				// to an access rule too, but that has to be declared.
 				overtakes := listRank(o, host) > listRank(p, host) && (narrower(o, p) <= 0 || p.fence)
 				if k.inheritable && precedes(o, p, host) || overtakes || isException(o, p, host) {
-					a.run(probe{k, p, o, l, host, when.All(a.matchCondition(p), a.matchCondition(o))})
+					both := when.All(a.matchCondition(p), a.matchCondition(o))
+					a.run(probe{k, p, o, l, host, both, false})
 				}
 			}
 		}
 	}
 }
 
-// checkOtherEntrances looks for requests that differ from those of p only in their host or port
-// and reach the same servers: as the fallback when no route matches, or by a route for all ports.
+// checkOtherEntrances looks for requests that differ from those of p only in their host or port and
+// reach the same farm. Routes for entirely different hosts are other sites, and do not count.
 func (a *audit) checkOtherEntrances(p *route, kinds []ruleKind) {
 	if len(p.Host)+len(p.Listen) == 0 {
 		return
 	}
-	farms := a.site.Routes.farmsOf(p)
-	fallback := a.site.fallback
-	toFallback := fallback != nil && (slices.Contains(farms, fallback.Farm) || p.Farm == "" && farms == nil)
-	for _, k := range kinds {
-		if !k.inheritable && p.Answer < 400 {
+	farms, fallback := a.site.Routes.farmsOf(p), a.site.fallback
+	var others []*route
+	for _, o := range a.site.Routes.list() {
+		if o != p && slices.Contains(farms, o.Farm) && overlapOnAnyPort(p, o) {
+			others = append(others, o)
+		}
+	}
+	for _, l := range a.listenersOf() {
+		if l.ToHTTPS && !a.mayBeHTTPS(l) {
 			continue
 		}
-		for _, l := range a.listenersOf() {
-			if l.ToHTTPS && !l.BehindTLS {
+		outside := pathCondition(p)
+		if p.listensOn(l.Port) {
+			outside = when.All(outside, when.Not(hostsCondition(p)))
+		}
+		for _, k := range kinds {
+			if !k.inheritable {
 				continue
 			}
-			if toFallback {
-				a.run(probe{k, p, nil, l, "", pathCondition(p)})
+			if fallback != nil && (slices.Contains(farms, fallback.Farm) || p.Farm == "" && farms == nil) {
+				a.run(probe{k, p, nil, l, "", outside, true})
 			}
-			if p.listensOn(l.Port) {
-				continue
-			}
-			for _, o := range a.site.Routes.list() {
-				if len(o.Listen) > 0 || o.Farm == "" || k.keeps(o, p) || !overlap(p, o) ||
-					p.Answer < 400 && !slices.Contains(farms, o.Farm) {
-					continue
-				}
-				for _, host := range commonHosts(p, o) {
-					a.run(probe{k, p, o, l, host, when.All(a.matchCondition(p), a.matchCondition(o))})
+			for _, o := range others {
+				for _, host := range o.hosts() {
+					if o.listensOn(l.Port) && !k.keeps(o, p) && !(p.listensOn(l.Port) && p.matchesHost(host)) {
+						a.run(probe{k, p, o, l, host, when.All(outside, a.matchCondition(o)), true})
+					}
 				}
 			}
 		}
 	}
 }
+
+// mayBeHTTPS reports whether requests on a listener can escape a redirect to HTTPS.
+func (a *audit) mayBeHTTPS(l Listener) bool { return l.TLS || l.BehindTLS || len(a.site.Trusted) > 0 }
 
 // listenersOf returns the listeners on which clients can reach all the given routes.
 func (a *audit) listenersOf(routes ...*route) []Listener {
@@ -193,14 +208,16 @@ func (a *audit) listenersOf(routes ...*route) []Listener {
 
 // run records a bypass if it finds a request for the probe.
 func (a *audit) run(pr probe) {
-	b := Bypass{Route: pr.p.index, By: -1}
+	b := Bypass{Route: pr.p.index, By: -1, Elsewhere: pr.elsewhere, Inheritable: pr.kind.inheritable}
 	if pr.by != nil {
-		b.By, b.OtherPort = pr.by.index, !pr.p.listensOn(pr.listener.Port)
+		b.By = pr.by.index
 	}
 	settings := settingsOf(pr.kind, pr.p)
-	known := slices.IndexFunc(a.found, func(o Bypass) bool { return o.By == b.By })
-	restricts := pr.kind.inheritable || pr.p.Answer >= 400
-	if len(a.found) == maxBypasses || !restricts && len(a.found) > 0 ||
+	known := slices.IndexFunc(a.found, func(o Bypass) bool {
+		return o.By == b.By && o.Elsewhere == b.Elsewhere && o.Inheritable == b.Inheritable
+	})
+	isOther := func(o Bypass) bool { return !o.Inheritable }
+	if len(a.found) == maxBypasses || isOther(b) && slices.ContainsFunc(a.found, isOther) ||
 		known >= 0 && slices.Contains(a.found[known].Settings, settings[0]) {
 		return
 	}
@@ -241,7 +258,7 @@ func (a *audit) findRequest(pr probe) (req *when.Request, verdict when.Verdict) 
 		path := req.Path
 		ls := a.site.Routes.find(nil, search{port: pr.listener.Port, host: req.Host, req: req}, path, 0)
 		req.Path = path
-		obstacle := pr.obstacleIn(ls)
+		obstacle := a.findObstacle(pr, ls)
 		if obstacle == nil {
 			if pr.by != nil && !slices.Contains(ls, pr.by) {
 				break // a route with path parameters, which matchCondition only approximates
@@ -253,19 +270,22 @@ func (a *audit) findRequest(pr probe) (req *when.Request, verdict when.Verdict) 
 	return req, when.Unknown
 }
 
-// blockedBy returns the condition that an obstacle prevents the bypass. A route that responds
-// itself does so only if no inheriting route serves the request first.
+// blockedBy returns the condition that an obstacle prevents the bypass. A redirect or response does
+// so only if no inheriting route serves the request first.
 func (a *audit) blockedBy(obstacle *route, pr probe) *when.Condition {
 	all := []*when.Condition{a.matchCondition(obstacle)}
-	if !obstacle.decides || obstacle.Farm != "" || !pr.kind.inheritable || pr.by == nil {
+	if !obstacle.decides || obstacle.Farm != "" || deniesAccess(obstacle) || !pr.kind.inheritable || pr.by == nil {
 		return all[0]
+	}
+	if pr.kind.keeps(obstacle, pr.p) && pr.by.Farm != "" {
+		return all[0] // an inheriting route would get the rule from it
 	}
 	for _, r := range a.site.Routes.list() {
 		if r.Farm == "" || r.Inherit != InheritAccess || !r.listensOn(pr.listener.Port) {
 			continue
 		}
 		for _, host := range commonHosts(r, obstacle) {
-			if isException(r, obstacle, host) || precedes(r, obstacle, host) && !pr.kind.keeps(obstacle, pr.p) {
+			if precedes(r, obstacle, host) {
 				all = append(all, when.Not(when.All(hostCondition(host), a.matchCondition(r))))
 			}
 		}
@@ -273,21 +293,29 @@ func (a *audit) blockedBy(obstacle *route, pr probe) *when.Condition {
 	return when.All(all...)
 }
 
-// obstacleIn returns the first of a request's routes that prevents the bypass, or nil.
-func (pr probe) obstacleIn(ls layers) *route {
-	served := false
+// findObstacle returns the first of a request's routes that prevents the bypass, or nil.
+func (a *audit) findObstacle(pr probe, ls layers) *route {
+	served, reached := false, false
 	for _, r := range ls {
-		passes := pr.kind.inheritable && pr.by != nil && (r.Inherit == InheritAccess && r.Farm != "" || served && r.Farm == "")
-		plainRedirect := r.Redirect == RedirectHTTPS && !pr.listener.TLS && !pr.p.listensOn(pr.listener.Port)
+		inherits := r.Inherit == InheritAccess && r.Farm != "" && pr.kind.inheritable && pr.by != nil
 		switch {
-		case pr.kind.keeps(r, pr.p) || plainRedirect:
+		case pr.elsewhere && r.Redirect == RedirectHTTPS && !a.mayBeHTTPS(pr.listener):
 			return r
-		case r == pr.by && (r.Inherit != InheritAccess || !pr.kind.inheritable):
+		case r.decides && r.Farm == "" && (!served || deniesAccess(r)):
+			return r
+		case pr.kind.keeps(r, pr.p) && (!reached || pr.elsewhere):
+			return r
+		case r == pr.by && r.Farm != "" && !inherits:
 			return nil
-		case r != pr.by && r.decides && !passes:
+		case r.Farm != "" && !inherits && !reached:
 			return r
 		}
-		served = served || r.decides
+		served, reached = served || r.decides, reached || r == pr.by
+	}
+	// The rule survives its replacement by pr.by if an inheriting route has replaced that in turn.
+	if slices.Contains(slices.Collect(ls.holding(pr.kind.in)), pr.p) {
+		inheritor := ls.first(func(r *route) bool { return pr.kind.in(r) && r.Inherit == InheritAccess })
+		return cmp.Or(inheritor, pr.p)
 	}
 	return nil
 }
@@ -305,7 +333,7 @@ var (
 func (a *audit) initialGoals(pr probe) (goals []*when.Condition, hints map[string][]string) {
 	goals = []*when.Condition{validMethod, validHost, validPath, overAny, pr.condition}
 	hints = map[string][]string{"method": {"GET", "POST"}, "scheme": {"http", "https"}}
-	if pr.listener.TLS || pr.listener.BehindTLS {
+	if l := pr.listener; l.TLS || l.BehindTLS || l.ToHTTPS && pr.elsewhere {
 		goals = append(goals, overHTTPS)
 	}
 	if a.site.StatusPath != "" {
@@ -319,12 +347,12 @@ func (a *audit) initialGoals(pr probe) (goals []*when.Condition, hints map[strin
 		goals = append(goals, hostCondition(pr.host))
 	}
 	for _, h := range slices.Concat(pr.p.hosts(), by.hosts()) { // each of these has its own probe
-		if pr.by != nil && h != pr.host && hostCovers(pr.host, h) {
+		if !pr.elsewhere && h != pr.host && hostCovers(pr.host, h) {
 			goals = append(goals, when.Not(hostCondition(h)))
 		}
 	}
 	hints["host"] = []string{strings.Replace(cmp.Or(pr.host, "example.com"), "*", "www", 1), "192.0.2.1"}
-	if pr.by == nil {
+	if pr.elsewhere && pr.host == "" && len(pr.p.Host) > 0 || pr.by == nil {
 		hints["host"] = []string{"192.0.2.1"}
 	}
 	prefix := max(pr.p.prefix, by.prefix) // one begins with the other
@@ -339,11 +367,7 @@ func (a *audit) initialGoals(pr probe) (goals []*when.Condition, hints map[strin
 // matchCondition returns the condition that a request matches the route, apart from its port.
 func (a *audit) matchCondition(r *route) *when.Condition {
 	if a.conditions[r] == nil {
-		var hosts []*when.Condition
-		for _, h := range r.hosts() {
-			hosts = append(hosts, hostCondition(h))
-		}
-		a.conditions[r] = when.All(when.Any(hosts...), pathCondition(r))
+		a.conditions[r] = when.All(hostsCondition(r), pathCondition(r))
 	}
 	return a.conditions[r]
 }

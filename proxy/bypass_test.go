@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -15,8 +16,6 @@ import (
 	"backhand/candidacy"
 	"backhand/gossip/node"
 )
-
-var accessSettings = []string{"deny", "allow", "client_cert", "rate", "users"}
 
 // drawRoutes returns a valid route table. Each access rule has a value of its own.
 func drawRoutes(t *rapid.T, chain *candidacy.Chain) (list []Route) {
@@ -34,13 +33,11 @@ func drawRoutes(t *rapid.T, chain *candidacy.Chain) (list []Route) {
 				InheritDefault, InheritDefault, InheritDefault, InheritAccess, InheritAccess, InheritNothing,
 			}).Draw(t, "inherit")},
 		}
-		switch action := oneOf("action", "web", "web", "api", "rules", "rules", "403", "204"); action {
+		switch action := oneOf("action", "web", "web", "api", "rules", "rules", "403", "204", "503"); action {
 		case "web", "api":
 			r.Farm, r.Chain = action, chain
-		case "403":
-			r.Answer = 403
-		case "204":
-			r.Answer = 204
+		case "403", "204", "503":
+			r.Answer, _ = strconv.Atoi(action)
 		}
 		own := netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}), 32)
 		for setting := range strings.FieldsSeq(oneOf("rules", "", "", "", "allow", "deny", "rate", "client_cert", "users", "allow rate")) {
@@ -122,23 +119,27 @@ func TestEveryBypassIsReportedOrDeclared(t *testing.T) {
 			for i, r := range list {
 				declared = declared || r.Inherit == InheritNothing && matches[i](q)
 			}
-			if e.Farm == "" || declared {
+			if e.Farm == "" || declared || slices.ContainsFunc(e.Rules, func(m Met) bool { return m.Key == "answer" }) {
 				continue
 			}
 			for i, r := range site.Routes.list() {
 				toFallback := e.Chosen != nil && r.Farm == "web" && matchesElsewhere[i](q)
 				for setting, isSet := range map[string]bool{
 					"deny": r.Deny != nil, "allow": r.Allow != nil, "client_cert": r.ClientCert,
-					"rate": r.Rate != Rate{}, "users": r.Users != "", "answer": r.fence,
+					"rate": r.Rate != Rate{}, "users": r.Users != "", "answer": deniesAccess(r),
 				} {
 					replaced := slices.ContainsFunc(e.Rules, func(m Met) bool {
-						return m.Key == setting || setting == "answer" && slices.Contains(accessSettings, m.Key)
+						j := slices.IndexFunc(list, func(o Route) bool { return m.From == "route "+o.Name })
+						return j >= 0 && (m.Key == setting || setting == "answer" && m.Key != "when") &&
+							(m.Key == "client_cert" || withinPaths(site.Routes.list()[j], r))
 					})
-					if !isSet || r.fence != (setting == "answer") || !toFallback && !matches[i](q) || replaced {
+					if !isSet || deniesAccess(r) != (setting == "answer") || !toFallback && !matches[i](q) || replaced {
 						continue
 					}
 					if !slices.ContainsFunc(reported, func(b Bypass) bool {
-						return b.Route == i && slices.Contains(b.Settings, setting)
+						// The report may be about a route that has deliberately replaced the rule.
+						standsIn := matches[b.Route](q) && withinPaths(site.Routes.list()[b.Route], r)
+						return (b.Route == i || standsIn) && slices.Contains(b.Settings, setting)
 					}) {
 						t.Fatalf("%+v is served without %s of route %d; reported: %+v", q, setting, i, reported)
 					}
@@ -175,7 +176,7 @@ func TestEveryReportedBypassIsReal(t *testing.T) {
 			q := Question{Method: words[0], Scheme: u.Scheme, Host: u.Host, Target: u.EscapedPath(), RouteOnly: true}
 			q.Client, _ = netip.ParseAddr(words[len(words)-1])
 			e := explain(q)
-			stoppedByOtherRule := e.Status == 403 && e.Answer != ""
+			stoppedByOtherRule := e.Status >= 400 && e.Answer != "" // or by the lack of a farm
 			if e.Farm == "" && !stoppedByOtherRule || slices.ContainsFunc(e.Rules, func(m Met) bool {
 				return m.Key == b.Settings[0] && m.From == fmt.Sprint("route ", list[b.Route].Name)
 			}) {
@@ -193,7 +194,7 @@ func TestInheritClosesEveryBypassByARoute(t *testing.T) {
 			list[i].Inherit = InheritAccess
 		}
 		for _, b := range siteWith(t, false, list...).Bypasses() {
-			if !b.OtherPort && slices.Contains(accessSettings, b.Settings[0]) {
+			if !b.Elsewhere && b.Inheritable {
 				t.Fatalf("%+v", b)
 			}
 		}
@@ -212,6 +213,9 @@ func TestInheritedAccessRules(t *testing.T) {
 			Route{Path: "/partners", Farm: "web", Rules: Rules{Inherit: InheritAccess, Allow: networks("0.0.0.0/0")}},
 			Route{Path: "/health", Rules: open},
 			Route{Path: "/health/db", Farm: "web", Rules: inherit},
+			Route{Files: []string{"*.sql"}, Rules: Rules{Allow: networks(office + "/32")}},
+			Route{Path: "/private", Answer: 403},
+			Route{Path: "/private", When: `query("canary") != ""`, Farm: "web", Rules: inherit},
 			Route{Path: "/old", Answer: 410},
 			Route{Path: "/old/kept", Farm: "web", Rules: inherit},
 		), echo)
@@ -226,6 +230,9 @@ func TestInheritedAccessRules(t *testing.T) {
 			{"64:ff9b::" + banned, "/partners", "403 Access from this address is denied"},
 			{visitor, "/health", "200 GET /root/health"},
 			{visitor, "/health/db", "200"},
+			{visitor, "/partners/dump.sql", "403"},
+			{office, "/partners/dump.sql", "200"},
+			{office, "/private?canary=1", "403"},
 			{visitor, "/old/kept", "403"},
 			{office, "/old/kept", "200"},
 		} {

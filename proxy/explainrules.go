@@ -50,7 +50,10 @@ func (x *exchange) met(forwarded bool) (all []Met) {
 			all = append(all, Met{"when", strings.Join(strings.Fields(r.When), " "), from(r)})
 		}
 	}
-	for _, r := range x.access {
+	for i, r := range x.access {
+		if i >= len(x.layers) && deniesAccess(r) {
+			all = append(all, Met{"answer", strconv.Itoa(r.Answer), from(r)})
+		}
 		if hasDeny(r) {
 			all = append(all, Met{"deny", networksText(r.Deny), from(r)})
 		}

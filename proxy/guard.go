@@ -64,10 +64,21 @@ func wantsCert(r *route) bool { return r.ClientCert }
 func hasRate(r *route) bool   { return r.Rate.Requests > 0 }
 func hasUsers(r *route) bool  { return r.Users != "" }
 
+// deniesAccess reports whether the route's response is an access rule. That excludes a response for
+// all remaining requests, and a status such as 404 for a whole path.
+func deniesAccess(r *route) bool {
+	return (r.Answer == 401 || r.Answer == 403) && !r.matchesAllPaths() || r.fence && r.Answer < 500
+}
+
 // guard returns why the client is not let in. The rate goes before the password, so that it bounds guessing. A request that is only
 // asked about is not counted, and is taken to bring what it needs.
 func (x *exchange) guard() error {
 	client := x.client.Client
+	for i := len(x.layers); i < len(x.access); i++ {
+		if inherited := x.access[i]; deniesAccess(inherited) {
+			return because(answered, ownStatus(inherited.Answer))
+		}
+	}
 	anyClient := x.supposed && client.IsUnspecified()
 	for _, r := range x.access {
 		if hasDeny(r) && !anyClient && (r.denied.Contains(client) || r.denied.Contains(netset.BehindNAT64(client))) {

@@ -21,6 +21,13 @@ func samePaths(a, b *route) bool {
 	return a.prefix == b.prefix && a.When == b.When && slices.Equal(a.files, b.files)
 }
 
+// withinPaths reports whether outer includes all paths of inner, whatever their hosts and ports.
+func withinPaths(inner, outer *route) bool {
+	isOtherFile := func(f string) bool { return !slices.Contains(outer.files, f) }
+	return prefixCovers(outer.prefix, inner.prefix) && (outer.When == "" || outer.When == inner.When) &&
+		(len(outer.files) == 0 || len(inner.files) > 0 && !slices.ContainsFunc(inner.files, isOtherFile))
+}
+
 // prefixCovers reports whether the path prefix outer includes inner.
 func prefixCovers(outer, inner string) bool {
 	rest, ok := strings.CutPrefix(inner, outer)
@@ -51,12 +58,15 @@ func commonHosts(a, b *route) (common []string) {
 
 // overlap reports whether the ports, hosts and paths of two routes allow a request to match both.
 func overlap(a, b *route) bool {
+	return (len(a.Listen) == 0 || slices.ContainsFunc(a.Listen, b.listensOn)) && overlapOnAnyPort(a, b)
+}
+
+func overlapOnAnyPort(a, b *route) bool {
 	x, y := a.prefix, b.prefix
 	if a.whole || b.whole {
 		x, y = urlpath.WithoutParameters(x), urlpath.WithoutParameters(y)
 	}
 	return (prefixCovers(x, y) || prefixCovers(y, x)) &&
-		(len(a.Listen) == 0 || slices.ContainsFunc(a.Listen, b.listensOn)) &&
 		(slices.ContainsFunc(a.hosts(), b.matchesHost) || slices.ContainsFunc(b.hosts(), a.matchesHost))
 }
 

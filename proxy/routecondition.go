@@ -10,6 +10,14 @@ import (
 
 // These functions express the scope of a route as a condition for [when.Solver].
 
+func hostsCondition(r *route) *when.Condition {
+	var hosts []*when.Condition
+	for _, h := range r.hosts() {
+		hosts = append(hosts, hostCondition(h))
+	}
+	return when.Any(hosts...)
+}
+
 func hostCondition(host string) *when.Condition {
 	if host == "" {
 		return when.All()

@@ -156,12 +156,14 @@ func (ls layers) first(has func(*route) bool) *route {
 }
 
 // holding yields the routes whose guard of some kind holds. One is replaced only by a route for a narrower part of the paths: what is
-// said of a whole port or host must not open what is closed below it.
+// said of a whole port or host must not open what is closed below it. A route with InheritAccess
+// replaces only the rules of routes that include all of its paths.
 func (ls layers) holding(has func(*route) bool) iter.Seq[*route] {
 	return func(yield func(*route) bool) {
 		var before *route
 		for _, r := range ls {
-			if !has(r) || before != nil && narrower(before, r) > 0 {
+			if !has(r) || before != nil && narrower(before, r) > 0 &&
+				(before.Inherit != InheritAccess || withinPaths(before, r)) {
 				continue
 			}
 			before = r
@@ -236,7 +238,7 @@ func (s *search) excepted(fence *route, list []*route) bool {
 // overridesFence reports whether r is a conditional route that precedes a refusal of the same path.
 func overridesFence(r, fence *route) bool {
 	return fence.fence && r.When != "" && r.prefix == fence.prefix && r.index < fence.index &&
-		(len(r.Files) > 0 || len(fence.Files) == 0)
+		(len(r.Files) > 0 || len(fence.Files) == 0) && r.Inherit != InheritAccess
 }
 
 // findRoute returns the layers of a request. Its path must lead to them in all its readings: whoever serves it may have any.

@@ -14,7 +14,7 @@ import (
 // in, in the order in which they stand here. The zero value does nothing.
 type Rules struct {
 	// Inherit says whether the access rules of the enclosing routes apply too. The access rules are
-	// Deny, Allow, ClientCert, Rate and Users.
+	// Deny, Allow, ClientCert, Rate, Users, and an Answer that refuses access.
 	Inherit Inheritance
 	// Deny lists the networks whose clients get 403, even if Allow includes them.
 	Deny []netip.Prefix

@@ -35,6 +35,13 @@ func (p *parser) checkAccess() {
 	if len(p.Mistakes()) > 0 {
 		return
 	}
+	for i, r := range p.cfg.Route {
+		if r.Farm == "" && r.Name == "" && r.Redirect == "" && r.Answer == 0 && r.Rules.IsZero() {
+			p.Wrong(p.route[i].Line(), "this route has no farm and no rule: add one, or write "+
+				"inherit = false to drop the access rules of the enclosing routes")
+			return
+		}
+	}
 	site, err := p.routingSite()
 	if err != nil {
 		p.Wrong(1, "%v", err)
@@ -73,7 +80,7 @@ func (p *parser) routingSite() (*proxy.Site, error) {
 		})
 	}
 	routes, err := proxy.NewRoutes(list)
-	site := &proxy.Site{Routes: routes, StatusPath: p.cfg.Status.Path}
+	site := &proxy.Site{Routes: routes, StatusPath: p.cfg.Status.Path, Trusted: p.cfg.Proxy.TrustedProxies}
 	for _, l := range p.listens {
 		site.Listeners = append(site.Listeners, proxy.Listener{
 			Port: l.port, TLS: l.speaksTLS(), BehindTLS: l.conf.BehindTLS, ToHTTPS: l.conf.ToHTTPS,
@@ -97,29 +104,25 @@ func (p *parser) warnBypass(b proxy.Bypass) {
 	default:
 		problem += " does not apply to " + b.Example
 	}
-	isAccessRule := slices.Contains(accessKeys, key)
 	var cause, fix string
-	switch {
-	case b.By < 0:
+	if b.By < 0 {
 		cause = "no route matches and the local origin serves it"
-		fix = `remove host and listen from this route, or add a route with path = "/" and either ` +
-			"answer = 404 to refuse all unmatched requests or a farm if the opening is intended"
-	case b.OtherPort:
-		cause = fmt.Sprintf("the route in line %d serves it on another port", p.route[b.By].Line())
-		fix = "remove listen from this route, or add inherit = false to that route if the opening is intended"
-	default:
-		cause = fmt.Sprintf("the route in line %d takes it first", p.route[b.By].Line())
-		fix = "add inherit = true to that route, or inherit = false if the opening is intended"
-		if r, by := p.cfg.Route[b.Route], p.cfg.Route[b.By]; !isAccessRule {
-			fix = "repeat this route with the host and listen of that route"
-			if share(r.Host, by.Host) && share(r.Listen, by.Listen) {
-				fix = "move this route above that one"
-			}
-			fix += ", or add inherit = false to that route if this is intended"
+		fix = `add a route with a farm for each host that this agent serves, and a route with path = "/" ` +
+			"and answer = 404 for all other requests"
+	} else {
+		other := fmt.Sprintf("the route in line %d", p.route[b.By].Line())
+		cause, fix = other+" matches first", "add inherit = true to that route to keep the rule"
+		switch {
+		case b.Elsewhere:
+			cause = other + " serves the same farm for another host or port"
+			fix = "extend the rule to that host and port"
+		case !b.Inheritable:
+			fix = "repeat the setting for the host and port of that route"
 		}
+		fix += ", or mark that route with inherit = false if this is intended"
 	}
 	warn := p.Odd
-	if isAccessRule || p.cfg.Route[b.Route].Answer >= 400 {
+	if b.Inheritable {
 		warn = p.warnAccess
 	}
 	warn(s.LineOf(key), "%s, because %s: %s", problem, cause, fix)

@@ -76,7 +76,7 @@ func (p *parser) readAnswer(s *section, r *Route) (noFarm bool) {
 	s.Get("to")
 	for _, key := range farmKeys {
 		if s.Has(key) && (key != "chain" || r.answers()) {
-			p.Wrong(s.LineOf(key), "route.%s is for a route that names its farm: write farm beside it, or leave it away", key)
+			p.Wrong(s.LineOf(key), "route.%s is for a route that names its farm: add farm and inherit = true, or remove it", key)
 		}
 	}
 	for _, key := range []string{"request_headers", "max_body", "response_head", "buffer"} {

@@ -53,6 +53,7 @@ func TestMistakesAndWarningsOfRules(t *testing.T) {
 	for _, tc := range [][2]string{
 		{"rate = '10'", `f:3: route.rate is "10": write requests in a time`},
 		{"rate = '1.000/s'", "write requests in a time"},
+		{"client_cert = false", "f:2: this route has no farm and no rule"},
 		{"burst = 5", "burst without route.rate"},
 		{"answer = 301", "say where it leads"},
 		{"answer = 403\nredirect = '/a'", "a redirect has the status"},
