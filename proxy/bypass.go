@@ -314,7 +314,7 @@ func (a *audit) findObstacle(pr probe, ls layers) *route {
 	}
 	// The rule survives its replacement by pr.by if an inheriting route has replaced that in turn.
 	if slices.Contains(slices.Collect(ls.holding(pr.kind.in)), pr.p) {
-		inheritor := ls.first(func(r *route) bool { return pr.kind.in(r) && r.Inherit == InheritAccess })
+		inheritor := ls.first(func(r *route) bool { return pr.kind.in(r) && r.keepsUnrelatedRules() })
 		return cmp.Or(inheritor, pr.p)
 	}
 	return nil

@@ -156,14 +156,15 @@ func (ls layers) first(has func(*route) bool) *route {
 }
 
 // holding yields the routes whose guard of some kind holds. One is replaced only by a route for a narrower part of the paths: what is
-// said of a whole port or host must not open what is closed below it. A route with InheritAccess
-// replaces only the rules of routes that include all of its paths.
+// said of a whole port or host must not open what is closed below it. A route that inherits
+// explicitly, or whose response is passed over, replaces only the rules of routes that include all
+// of its paths.
 func (ls layers) holding(has func(*route) bool) iter.Seq[*route] {
 	return func(yield func(*route) bool) {
 		var before *route
 		for _, r := range ls {
 			if !has(r) || before != nil && narrower(before, r) > 0 &&
-				(before.Inherit != InheritAccess || withinPaths(before, r)) {
+				(!before.keepsUnrelatedRules() || withinPaths(before, r)) {
 				continue
 			}
 			before = r
@@ -172,6 +173,10 @@ func (ls layers) holding(has func(*route) bool) iter.Seq[*route] {
 			}
 		}
 	}
+}
+
+func (r *route) keepsUnrelatedRules() bool {
+	return r.Inherit == InheritAccess || r.decides && r.Farm == ""
 }
 
 // narrowest returns, of the routes that have something, the first for the narrowest part of the paths, or nil.
@@ -232,7 +237,8 @@ func (s *search) among(ls layers, list []*route) layers {
 // excepted reports whether a fence yields: among the conditions of one path the order of the file holds for it, too.
 func (s *search) excepted(fence *route, list []*route) bool {
 	r := layers(list).first(func(r *route) bool { return r.decides && !r.fence && r.matches(s) })
-	return r != nil && overridesFence(r, fence)
+	// An inheriting route passes over responses, so they cannot exempt it.
+	return r != nil && overridesFence(r, fence) && !(s.inheriting && r.Farm == "")
 }
 
 // overridesFence reports whether r is a conditional route that precedes a refusal of the same path.
