@@ -60,7 +60,7 @@ func convertFile(c *cli.Context) error {
 	}
 	for _, r := range result.Remarks {
 		if r.Kind == convert.Lost || r.Kind == convert.Differs {
-			fmt.Fprintf(c.App.ErrWriter, "%s: %v\n", r.Kind, r)
+			fmt.Fprintf(c.App.ErrWriter, "%s: %v\n", r.Heading(), r)
 		}
 	}
 	if result.Origin != "" {

@@ -10,20 +10,49 @@ import (
 )
 
 const (
-	apacheStays = "alias* scriptalias* directoryindex add* remove* index* readmename headername default* *languagepriority typesconfig mime* " +
-		"errordocument usecanonicalname traceenable php_* sethandler setenv* browsermatch* expires* deflate* userdir extendedstatus"
+	apacheFiles = "alias* scriptalias* directory* index* readmename headername default* *languagepriority " +
+		"typesconfig mime* usecanonical* php_* phpinidir sethandler userdir extendedstatus forcetype " +
+		"addtype addhandler addlanguage addcharset addencoding addicon* addalt* adddescription remove* " +
+		"action script scriptsock scriptlog* cgi* fallbackresource fileetag contentdigest multiviews* " +
+		"dav* wsgi* fcgid* fastcgi* passenger* suexec* virtualdocumentroot* virtualscriptalias* " +
+		"checkspelling checkcaseonly xbithack ssi* acceptpathinfo allowoverridelist seerequesttail " +
+		"xsendfile* addmoduleinfo proxyfcgi* <directory* <files*"
+	apacheFilters = "add*filter* set*filter filter* substitute* adddefaultcharset errordocument setenv* " +
+		"passenv unsetenv browsermatch* expires* deflate* brotli* jk*"
 	apacheNeedless = "define loadmodule addmodule clearmodulelist serverroot servertype serveradmin servertokens serversignature user group pidfile mutex " +
 		"defaultruntimedir errorlog loglevel logformat hostnamelookups keepalive maxkeepaliverequests startservers m??spare* thread* maxclients maxrequest* " +
 		"maxconnectionsperchild namevirtualhost documentroot options allowoverride accessfilename proxyrequests/off proxypassreverse* proxypreservehost " +
 		"rewriteengine sslproxyengine sslsession* sslrandomseed sslhonorcipherorder protocols authname remoteipheader/x-forwarded-for " +
-		"backhandconnectionpools backhandloglevel backhandmoderatorpidfile backhandselfredirect/off athshmfile athengine/off"
+		"backhandconnectionpools backhandloglevel backhandmoderatorpidfile backhandselfredirect/off athshmfile athengine/off " +
+		"traceenable/on traceenable/extended"
 )
+
+// apacheDenies reports whether a directive is an access rule or can hide one.
+func apacheDenies(d *directive) bool {
+	return restrictsAccess(d) || d.is("include* secruleengine/on authmerging proxyblock sslocspenable "+
+		"sslcarevocationfile sslcarevocationpath mellonenable/auth shibrequestsetting/requiresession")
+}
+
+// restrictsAccess reports whether one of Apache's own access rules denies any request.
+func restrictsAccess(d *directive) bool {
+	if d.name == "order" { // allow,deny denies by default
+		return !d.is("*/deny*") && !slices.ContainsFunc(d.parent.all("allow"), func(allow *directive) bool {
+			return strings.EqualFold(allow.arg(1), "all")
+		})
+	}
+	return d.is("require deny sslrequire* sslverifyclient/require") && !grantsAll(d)
+}
+
+func grantsAll(d *directive) bool {
+	return d.is("require/all") && strings.EqualFold(d.arg(1), "granted")
+}
 
 // apache is the conversion of the main server, or of a virtual host.
 type apache struct {
 	*converter
 	server   scope
 	sections []section
+	budget   int // rules that may still be made for combinations of patterns
 }
 
 func convertApache(c *converter, top *directive) {
@@ -41,6 +70,9 @@ func convertApache(c *converter, top *directive) {
 	if !whole && (hosts == nil || slices.ContainsFunc(hosts, onlyStatus)) {
 		open = append(open, netip.AddrPortFrom(netip.Addr{}, 80))
 		c.listener(open[0], nil)
+	}
+	for _, d := range top.all("rewritecond rewriterule") {
+		d.otherwise(Needless, "virtual hosts do not inherit it")
 	}
 	c.cluster(scope{top}.with(hosts...), open)
 	c.apacheSettings(scope{top}.with(hosts...))
@@ -100,20 +132,42 @@ func (c *converter) virtualHost(d *directive, open []netip.AddrPort, whole bool)
 }
 
 func (a *apache) convert(st *site, open []netip.AddrPort) {
-	if on := a.server.last("sslengine"); on.is("*/on") {
-		for _, b := range st.binds {
-			for _, at := range append(slices.Clip(open), b.at) {
-				if at.Port() == b.at.Port() && a.sockets[at] != nil {
-					a.secure(a.listener(at, nil), on)
-				}
+	engine := a.server.last("sslengine")
+	for _, b := range st.binds {
+		on := engine
+		if engine == nil && a.isHTTPS(b.at.Port()) {
+			on = a.server.last("sslcertificatefile")
+		}
+		for _, at := range append(slices.Clip(open), b.at) {
+			if on != nil && !on.is("sslengine/off sslengine/optional") && at.Port() == b.at.Port() && a.sockets[at] != nil {
+				a.secure(a.listener(at, nil), on)
 			}
 		}
 	}
 	st.rules = a.rewrites()
 	if !slices.ContainsFunc(st.rules, func(r *rule) bool { return r.match == everything }) {
-		st.rules = append(st.rules, a.paths()...)
+		paths := a.paths()
+		proxied := func(r *rule) bool { return !r.local && r.get("farm")+r.get("to") != "" }
+		if d := a.server.last("traceenable"); d.is("*/off") && slices.ContainsFunc(paths, proxied) {
+			r := newRule(everything.and(`method == "TRACE"`), d)
+			r.set("answer", "405")
+			st.rules = append(st.rules, r)
+		} else if d.is("*/off") {
+			d.otherwise(Stays, "")
+		}
+		st.rules = append(st.rules, paths...)
 	}
 	a.sites = append(a.sites, st)
+}
+
+// isHTTPS reports whether Apache uses TLS on a port without SSLEngine, given a certificate.
+func (a *apache) isHTTPS(port uint16) bool {
+	for _, d := range a.server[0].all("listen") {
+		if at, _ := addressOf(d.arg(0)); at.Port() == port && d.arg(1) != "" {
+			return strings.EqualFold(d.arg(1), "https")
+		}
+	}
+	return port == 443 || a.server.last("protocol").is("*/https")
 }
 
 func (a *apache) secure(t *table, on *directive) {
@@ -138,7 +192,7 @@ func (a *apache) secure(t *table, on *directive) {
 	}
 	versions(t, d, allows("tlsv1") || allows("tlsv1.1"), allows("tlsv1.2"))
 	if d := a.server.last("sslcacertificatefile"); d != nil {
-		t.set("client_ca", quote(a.absolute(d.arg(0))), d)
+		a.clientCA(t, a.absolute(d.arg(0)), d)
 	}
 }
 
@@ -176,6 +230,7 @@ func (c *converter) cluster(s scope, open []netip.AddrPort) {
 func (c *converter) statusPage(d, handler *directive, accepts []*directive) {
 	t, r := c.the("[status]"), newRule(everything)
 	t.set("path", quote(strings.TrimSuffix(d.arg(0), "/")+"/"), d, handler)
+	d.has(func(d *directive) bool { d.checked = true; return false }) // status.allow is never open
 	if (&apache{converter: c}).guard(scope{d}, r); !r.shut {
 		t.from = r.from
 		for _, e := range r.entries {
@@ -205,7 +260,10 @@ func (c *converter) apacheSettings(s scope) {
 	}
 	for _, d := range s.all("remoteipinternalproxy remoteiptrustedproxy") {
 		for _, network := range d.args {
-			if s.last("remoteipheader").is("*/x-forwarded-for") {
+			if header := s.last("remoteipheader"); header != nil {
+				if !header.is("*/x-forwarded-for") {
+					c.the("[proxy]").set("real_ip_header", quote(header.arg(0)), header)
+				}
 				c.the("[proxy]").include("trusted_proxies", quote(network), d)
 			}
 		}
@@ -285,7 +343,7 @@ func (a *apache) balancer(name string, pass *directive) *farm {
 func knownOptions(d *directive, known string) {
 	for _, option := range d.args {
 		if name, _, is := strings.Cut(option, "="); is && !slices.Contains(strings.Fields(known), strings.ToLower(name)) {
-			d.note(Lost, "its option "+option)
+			d.note(Lost, noOption(option))
 		}
 	}
 }

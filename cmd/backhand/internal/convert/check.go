@@ -21,61 +21,82 @@ var anyHost = config.Env{
 	ReadSecret: func(string) ([]byte, fs.FileMode, error) { return nil, 0, fs.ErrNotExist },
 }
 
-// check reads the result as an agent does, and moves what that refuses to the list. So no bound of the file is known twice.
-func (c *converter) check() error {
-	for {
-		lines := c.lines()
-		var b strings.Builder
-		for _, l := range lines {
-			if l.entry == nil || !slices.Contains(ofTheHost, l.entry.key) {
-				b.WriteString(l.text)
+// check parses the result as an agent does, withdraws the settings that it rejects, and reports
+// whether there were any. So no bound of the configuration file is known twice.
+func (c *converter) check() (changed bool, _ error) {
+	lines := c.lines()
+	var b strings.Builder
+	for _, l := range lines {
+		if l.entry == nil || !slices.Contains(ofTheHost, l.entry.key) {
+			b.WriteString(l.text)
+		}
+		b.WriteString("\n")
+	}
+	_, err := config.Parse("", []byte(b.String()), anyHost, candidacy.Builtin(), config.Lenient())
+	mistakes, found := errors.AsType[*config.Errors](err)
+	if !found {
+		return false, err
+	}
+	// One mistake a table, and that of a key before that of the whole: the others may follow from it.
+	// Later routes repeat the conditions of earlier ones, so only the first bad match is withdrawn.
+	mended, widened := map[*table]bool{}, false
+	for _, whole := range []bool{false, true} {
+		for _, m := range *mistakes {
+			l := lines[min(max(m.Line, 1), len(lines))-1]
+			if l.table == nil || mended[l.table] || whole != (l.entry == nil) {
+				continue
 			}
-			b.WriteString("\n")
-		}
-		_, err := config.Parse("", []byte(b.String()), anyHost, candidacy.Builtin(), config.Lenient())
-		mistakes, found := errors.AsType[*config.Errors](err)
-		if !found {
-			return err
-		}
-		// One mistake a table, and that of a key before that of the whole: the others may follow from it.
-		mended := map[*table]bool{}
-		for _, whole := range []bool{false, true} {
-			for _, m := range *mistakes {
-				if l := lines[min(max(m.Line, 1), len(lines))-1]; l.table != nil && !mended[l.table] && whole == (l.entry == nil) {
-					c.withdraw(l, m.Message)
-					mended[l.table] = true
-				}
+			mended[l.table] = true
+			if r := l.table.source; r == nil || !whole && l.entry.key != "path" && l.entry.key != "when" {
+				c.withdraw(l, m.Message)
+			} else if !widened {
+				r.widen(l.entry, m.Message)
+				widened = true
 			}
 		}
-		if len(mended) == 0 {
-			return fmt.Errorf("an agent would not take the result: %s", (*mistakes)[0].Message)
+	}
+	if len(mended) == 0 {
+		return false, fmt.Errorf("an agent would not take the result: %s", (*mistakes)[0].Message)
+	}
+	return true, nil
+}
+
+// withdraw removes a rejected line. A route is closed if the line decides where its requests go or
+// which of them pass.
+func (c *converter) withdraw(l line, why string) {
+	t, from := l.table, l.table.from
+	if l.entry != nil && l.entry.from != nil {
+		from = l.entry.from
+	}
+	if r := t.source; r != nil {
+		if slices.Contains(strings.Fields("allow rate burst farm to redirect answer"), l.entry.key) {
+			r.closeAll(from, why)
+			return
 		}
+		t = &r.table
+	}
+	if l.entry == nil {
+		c.tables = slices.DeleteFunc(c.tables, func(o *table) bool { return o == t })
+	}
+	t.entries = slices.DeleteFunc(t.entries, func(e *entry) bool { return e == l.entry })
+	for _, d := range from {
+		d.note(Lost, why)
 	}
 }
 
-// withdraw takes a line out. A route neither gets wider by that, nor leaves its requests to another one if that can be helped.
-func (c *converter) withdraw(l line, why string) {
-	t, from, key := l.table, l.table.from, ""
-	if l.entry != nil {
-		if key = l.entry.key; l.entry.from != nil {
-			from = l.entry.from
-		}
+// widen closes a rule whose path or condition is rejected, together with the requests around it.
+func (r *rule) widen(rejected *entry, why string) {
+	if r.when == "" || rejected != nil && rejected.key == "path" {
+		r.path = "/"
 	}
-	matches := func(key string) bool { return slices.Contains([]string{"listen", "host", "path", "when"}, key) }
-	switch route := t.header == "[[route]]"; {
-	case key == "" || route && (matches(key) || key == "answer" && l.entry.value == "403"):
-		c.tables = slices.DeleteFunc(c.tables, func(o *table) bool { return o == t })
-		if route && (t.get("answer") >= "400" || t.get("allow")+t.get("users") != "") {
-			why += leftOpen
-		}
-	case route && slices.Contains([]string{"allow", "farm", "to", "redirect", "answer"}, key):
-		t.entries = slices.DeleteFunc(t.entries, func(e *entry) bool { return !matches(e.key) })
-		t.set("answer", "403", from...)
-		why += closed
-	default:
-		t.entries = slices.DeleteFunc(t.entries, func(e *entry) bool { return e == l.entry })
-	}
+	r.match = match{path: r.path}
+	r.closeAll(r.from, why)
+}
+
+// closeAll closes the rule on account of several directives.
+func (r *rule) closeAll(from []*directive, why string) {
+	r.markClosed(nil)
 	for _, d := range from {
-		d.note(Lost, why)
+		r.close(d, why)
 	}
 }

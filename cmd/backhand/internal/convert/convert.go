@@ -4,12 +4,14 @@
 //	apache*.go, nginx*.go, haproxy*.go        what each program means by them, as sites, farms and listeners
 //	site.go, rule.go, farm.go                 those as tables: rules of which the first that matches counts become routes
 //	table.go, check.go                        the text, from which goes what an agent would not take
+//	closure.go, reasons.go                    the final pass, and why directives are not converted
 //
-// Nothing is dropped silently, by construction: a directive stands beside a line of the result, or it is in the list. Where it
-// cannot be said who is let in, nobody is.
+// No directive is dropped silently: it appears beside a line of the result or in the list of
+// remarks. A directive that could deny a request and is not converted closes its scope with 403.
 package convert
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"path/filepath"
@@ -43,11 +45,33 @@ type Remark struct {
 	Line int    `json:"line"`
 	Text string `json:"text"`
 	Why  string `json:"why,omitempty"`
+	// Closed names the scope that answers 403 because the directive could deny requests and is not
+	// converted. Such remarks are of kind Lost and come first.
+	Closed string `json:"closed,omitempty"`
+}
+
+// Heading returns the title under which the remark is listed.
+func (r Remark) Heading() string {
+	if r.Closed != "" {
+		return "closed with 403"
+	}
+	return string(r.Kind)
 }
 
 // String returns it as one line, without its kind.
 func (r Remark) String() string {
-	return strings.TrimSuffix(fmt.Sprintf("%s:%d: %s -- %s", r.File, r.Line, r.Text, r.Why), " -- ")
+	s := strings.TrimSuffix(fmt.Sprintf("%s:%d: %s -- %s", r.File, r.Line, r.Text, r.Why), " -- ")
+	if r.Closed != "" {
+		s += "; closes " + r.Closed
+	}
+	return s
+}
+
+func (r Remark) rank() int {
+	if r.Closed != "" {
+		return -1
+	}
+	return slices.Index(kinds, r.Kind)
 }
 
 // Result is the new file, and the list that also stands at its end.
@@ -60,21 +84,36 @@ type Result struct {
 
 // dialect is one of the programs.
 type dialect struct {
-	parse           func(file, text string) ([]*directive, error)
-	convert         func(*converter, *directive)
-	stays, needless string // patterns of directives, by blanks
+	parse   func(file, text string) ([]*directive, error)
+	convert func(*converter, *directive)
+	denies  func(*directive) bool // reports whether the directive is an access rule
+	reasons []reason
+
+	// Patterns of directives, separated by spaces.
+	diverts  string // redirect a request or change its path
+	files    string // affect only requests that the web server serves itself
+	filters  string // are carried out by the web server, also for proxied requests
+	needless string
 }
 
 var dialects = map[string]dialect{
-	"apache":  {parseApache, convertApache, apacheStays, apacheNeedless},
-	"nginx":   {parseNginx, convertNginx, nginxStays, nginxNeedless},
-	"haproxy": {parseHAProxy, convertHAProxy, "", haproxyNeedless},
+	"apache": {
+		parseApache, convertApache, apacheDenies, apacheReasons,
+		"rewriterule redirect* proxypassmatch", apacheFiles, apacheFilters, apacheNeedless,
+	},
+	"nginx": {
+		parseNginx, convertNginx, nginxDenies, nginxReasons,
+		nginxDiverts, nginxFiles, nginxFilters, nginxNeedless,
+	},
+	"haproxy": {parseHAProxy, convertHAProxy, haproxyDenies, haproxyReasons, "", "", "", haproxyNeedless},
 }
 
 // converter is one conversion.
 type converter struct {
 	Options
-	dir     string // of which relative paths are
+	dialect dialect
+	dir     string   // of which relative paths are
+	roots   []string // where the relative includes of a site file are tried, after dir
 	glob    func(pattern string) ([]string, error)
 	files   int               // that were included
 	modules []string          // that Apache loads
@@ -105,11 +144,10 @@ func (c *converter) run(file string, text []byte) (_ *Result, err error) {
 			c.Origin = fmt.Sprint("http://127.0.0.1:", port)
 		}
 	}
-	dialects[c.From].convert(c, top)
-	if err := c.writeSites(); err != nil {
-		return nil, fmt.Errorf("%s: %w", file, err)
-	}
-	if err := c.check(); err != nil {
+	top.link(new(int))
+	c.dialect = dialects[c.From]
+	c.dialect.convert(c, top)
+	if err := c.finish(top); err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
 	r := &Result{From: c.From, Remarks: []Remark{}}
@@ -123,9 +161,30 @@ func (c *converter) run(file string, text []byte) (_ *Result, err error) {
 		}
 	}
 	c.list(top.block, said, r)
-	slices.SortStableFunc(r.Remarks, func(a, b Remark) int { return slices.Index(kinds, a.Kind) - slices.Index(kinds, b.Kind) })
+	slices.SortStableFunc(r.Remarks, func(a, b Remark) int { return a.rank() - b.rank() })
 	r.TOML = c.text(filepath.Base(file), r)
 	return r, nil
+}
+
+// finish closes the scopes of unconverted access rules and writes the routes. It repeats until an
+// agent accepts the result, because a rejected setting can close another scope.
+func (c *converter) finish(top *directive) error {
+	for _, r := range c.rules() {
+		for _, block := range r.scope {
+			block.hasRules = true
+		}
+	}
+	c.closeScopes(top)
+	c.separateAddresses()
+	for range maxRounds {
+		if err := c.writeSites(); err != nil {
+			return err
+		}
+		if changed, err := c.check(); err != nil || !changed && !c.closeScopes(top) {
+			return err
+		}
+	}
+	return errors.New("an agent would reject too many of the settings: convert fewer sites at once")
 }
 
 // usesPort reports whether a directive listens at a port of loopback, or sends something there.
@@ -139,22 +198,30 @@ func usesPort(d *directive, port int) bool {
 // list adds the remarks about directives, and one for each that nobody has seen to.
 func (c *converter) list(block []*directive, said map[*directive]bool, r *Result) {
 	for _, d := range block {
-		switch known := dialects[c.From]; {
+		switch known := c.dialect; {
 		case said[d] || d.notes != nil || d.frame:
 		case d.spare != note{}:
 			d.note(d.spare.kind, d.spare.why)
+		case d.converted:
+			d.note(Needless, "its requests get 403, or an earlier rule or another site takes them")
 		case d.is(known.needless):
 			d.note(Needless, "")
-		case d.is(known.stays):
+		case d.is(known.files), d.is(known.filters):
 			d.note(Stays, "")
+		case d.parent.closed != "":
+			d.note(Lost, "it is part of "+d.parent.text+", which is closed")
 		default:
-			d.note(Lost, "")
+			d.note(Lost, c.reasonFor(d))
 		}
 		for _, n := range d.notes {
-			if n.kind == Stays && r.Origin == "" {
-				n = note{Lost, "a web server's work: let the members do it"}
+			remark := Remark{Kind: n.kind, File: d.file, Line: d.line, Text: d.text, Why: n.why}
+			if n.kind == Stays {
+				n = c.webServerNote(d, n.why)
+				remark.Kind, remark.Why = n.kind, n.why
+			} else if n.kind == Lost {
+				remark.Closed = d.closed
 			}
-			r.Remarks = append(r.Remarks, Remark{n.kind, d.file, d.line, d.text, n.why})
+			r.Remarks = append(r.Remarks, remark)
 		}
 		c.list(d.block, said, r)
 	}

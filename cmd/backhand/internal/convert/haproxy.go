@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -13,7 +14,26 @@ import (
 
 const haproxyNeedless = "daemon user group uid gid chroot pidfile master-worker nbthread nbproc cpu-map log tune.* ca-base crt-base stats/socket stats/timeout " +
 	"stats/refresh stats/enable stats/realm stats/hide-version stats/show-* mode/http option/forwardfor option/redispatch option/dontlognull " +
-	"option/http-keep-alive option/http-server-close option/splice-* http-reuse hash-type description"
+	"option/http-keep-alive option/http-server-close option/splice-* http-reuse hash-type description acl"
+
+// haproxyHarmless are the actions that neither answer a request nor change how it is routed.
+const haproxyHarmless = "/allow /accept /*-header /replace-value /set-var* /unset-var* /capture /track-sc* " +
+	"/sc-* /cache-* /set-log-level /set-nice /set-tos /set-mark /set-priority-* /set-timeout /set-status " +
+	"/*-acl /*-map /do-resolve* /early-hint /disable-l7-retry /wait-for-* /strict-mode /inspect-delay " +
+	"/send-spoe-group /*bandwidth-limit /expect-*"
+
+// haproxyDenies reports whether a directive can answer a request or change its path or client.
+func haproxyDenies(d *directive) bool {
+	switch {
+	case d.is("tcp-re*/inspect-delay"):
+		return false
+	case d.is("tcp-re*"):
+		return !(&directive{args: d.from(1)}).is(haproxyHarmless)
+	case d.is("http-request http-response"):
+		return !(&directive{args: d.args}).is(haproxyHarmless)
+	}
+	return d.is("block redirect req*deny req*tarpit req*rep rsp*deny stats/auth stats/http-request .if")
+}
 
 // haproxy is the conversion of one file.
 type haproxy struct {
@@ -48,6 +68,12 @@ func convertHAProxy(c *converter, top *directive) {
 			}
 		}
 	}
+	for _, section := range top.block {
+		uri, _, _ := strings.Cut(cmp.Or(scope{section}.last("stats/uri").arg(1), "/haproxy?"), "?")
+		for _, d := range section.all("stats/auth stats/http-request") {
+			d.only = around("^"+regexp.QuoteMeta(uri), false)
+		}
+	}
 	for _, s := range fronts {
 		st := &site{}
 		var demands *directive // a client's certificate
@@ -56,14 +82,33 @@ func convertHAProxy(c *converter, top *directive) {
 				demands = d
 			}
 		}
+		if demands != nil && slices.ContainsFunc(s.all("bind"), func(d *directive) bool { return d.after("verify") != "required" }) {
+			demands.note(Differs, "a client certificate is required on all ports of this frontend")
+		}
 		h.settings(s)
 		st.rules = h.frontend(s)
 		for _, r := range st.rules {
-			if demands != nil && r.get("farm") != "" {
+			if r.scope = s.with(r.scope...); demands != nil && !r.refuses() {
 				r.set("client_cert", "true", demands)
 			}
 		}
 		c.sites = append(c.sites, st)
+	}
+	used := map[*directive]bool{}
+	for _, r := range c.rules() {
+		for _, d := range r.scope {
+			used[d] = true
+		}
+	}
+	for _, d := range top.all("defaults backend") {
+		if !used[d] && d.spare == (note{}) {
+			d.otherwise(Needless, "no frontend uses this section")
+			if top.has(func(e *directive) bool {
+				return e.is("*_backend") && (e.arg(0) == d.arg(0) || strings.Contains(e.arg(0), "%"))
+			}) {
+				d.otherwise(Lost, "only a rule that is not converted uses this section")
+			}
+		}
 	}
 }
 
@@ -97,16 +142,25 @@ func (h haproxy) bind(s scope, st *site, d *directive) {
 			case "ssl", "v4v6", "v6only", "tfo", "no-sslv3", "no-tlsv10", "no-tlsv11":
 			case "alpn", "name", "verify", "ssl-min-ver":
 				i++
+			case "crl-file":
+				i++
+				d.fail(noCRL)
+			case "crt-list", "ca-verify-file", "interface", "namespace":
+				i++
+				d.fail(noOption(d.args[i-1]) + ", which can restrict clients: write this [[listen]] by hand")
+			case "ciphers", "ciphersuites", "curves", "ecdhe":
+				i++
+				d.note(Lost, noCiphers)
 			case "crt":
 				i++
 				h.certificates(t, h.file("crt-base", d.arg(i)), d)
 			case "ca-file":
 				i++
-				t.set("client_ca", quote(h.file("ca-base", d.arg(i))), d)
+				h.clientCA(t, h.file("ca-base", d.arg(i)), d)
 			case "accept-proxy":
 				d.note(Lost, "name who sends the PROXY protocol in listen.proxy_protocol")
 			default:
-				d.note(Lost, "its option "+d.args[i])
+				d.note(Lost, noOption(d.args[i]))
 			}
 		}
 		if slices.Contains(d.args, "ssl") {
@@ -209,7 +263,7 @@ func readOptions(into map[string]serverOption, d *directive, first int) {
 		}
 	}
 	if unknown != nil {
-		d.note(Lost, "its options "+strings.Join(unknown, " "))
+		d.note(Lost, noOption(strings.Join(unknown, " ")))
 	}
 }
 

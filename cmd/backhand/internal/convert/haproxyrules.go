@@ -14,10 +14,16 @@ func (h haproxy) frontend(s scope) []*rule {
 	in := s[len(s)-1]
 	rules := h.early(s, everything)
 	for _, d := range in.all("use_backend") {
-		if _, when, acls, ok := condition(s, d); ok {
+		_, when, acls, ok := condition(s, d)
+		back := h.backends[d.arg(0)]
+		if ok {
 			rules = append(rules, h.backend(s, d.arg(0), everything.and(when), append([]*directive{d}, acls...)...)...)
+		} else if back.all("server") == nil || slices.ContainsFunc(back.all("*"), haproxyDenies) {
+			r := newRule(everything.and(when), acls...)
+			r.close(d, "its backend denies requests, and "+noCondition)
+			rules = append(rules, r)
 		} else {
-			d.note(Lost, "the condition cannot be said")
+			d.note(Lost, noCondition)
 		}
 	}
 	if d := s.last("default_backend"); d != nil {
@@ -34,14 +40,15 @@ func (h haproxy) frontend(s scope) []*rule {
 func (h haproxy) backend(front scope, name string, m match, from ...*directive) (rules []*rule) {
 	r, back := newRule(m, from...), h.backends[name]
 	if back == nil {
-		r.close(from[0], "there is no backend of that name with mode http")
+		r.close(from[0], "there is no backend of that name with mode http: write a route for it")
 		return []*rule{r}
 	}
 	if in := back[len(back)-1]; in != front[len(front)-1] {
 		rules, in.frame = h.early(back, m), true
 	}
+	r.scope = back
 	for _, early := range rules {
-		early.from = slices.Concat(early.from, from)
+		early.from, early.scope = slices.Concat(early.from, from), back
 	}
 	if back.all("server") == nil {
 		r.set("answer", "503")
@@ -67,16 +74,27 @@ func (h haproxy) backend(front scope, name string, m match, from ...*directive) 
 			d.note(Lost, "a field is changed for a whole route: add one with this condition")
 		}
 	}
+	for _, d := range front.with(back...).all("option/forwardfor") {
+		if name := d.after("header"); name != "" {
+			r.field(request, name, "{client}", false, true, d)
+		}
+		if slices.Contains(d.args, "if-none") || d.after("except") != "" {
+			d.note(Differs, "the client's address is always sent: see proxy.trusted_proxies")
+		}
+	}
 	return append(rules, r)
 }
 
 // early returns the rules of a section that answer a request themselves.
 func (h haproxy) early(s scope, m match) (rules []*rule) {
-	for _, kind := range []string{"tcp-request/connection", "tcp-request/session", "tcp-request/content", "monitor-uri", "block req*deny", "http-request", "redirect"} {
-		rest := m // what no earlier rule of the kind has let pass
+	for _, kind := range []string{"tcp-request/connection", "tcp-request/session", "tcp-request/content", "monitor-uri", "block req*deny req*tarpit", "http-request", "redirect"} {
+		rest, allowed := m, false // what no earlier rule of the kind has let pass
 		var passed []*directive
-	kind:
 		for _, d := range s.all(kind) {
+			if allowed {
+				d.otherwise(Needless, "an earlier rule allows all requests")
+				continue
+			}
 			words, when, acls, ok := condition(s, d)
 			switch d.name {
 			case "http-request":
@@ -91,18 +109,20 @@ func (h haproxy) early(s scope, m match) (rules []*rule) {
 			switch verb := action.arg(0); {
 			case verb == "auth":
 				r.close(d, "put the users into a file of htpasswd, and name that in users")
-			case !ok && refuses && counters.MatchString(d.text+textOf(acls)):
-				d.note(Lost, "there are no stick tables: rate in a route limits each client")
-				continue
-			case !ok && refuses, strings.HasPrefix(verb, "req"), strings.HasPrefix(verb, "lua."):
-				r.close(d, "the condition cannot be said")
+			case !ok && haproxyDenies(d) && counters.MatchString(d.text+textOf(acls)):
+				r.close(d, noCounters)
+			case !ok && haproxyDenies(d), strings.HasPrefix(verb, "req"):
+				r.close(d, noCondition)
 			case !ok:
+				if verb == "allow" || verb == "accept" {
+					d.note(Lost, noCondition)
+				}
 				continue
 			case verb == "allow" || verb == "accept":
-				if d.otherwise(Needless, ""); when == "" {
-					break kind
+				if d.otherwise(Needless, ""); when != "" {
+					rest, passed = rest.and(not(when)), r.from
 				}
-				rest, passed = rest.and(not(when)), r.from
+				allowed = when == ""
 				continue
 			case verb == "monitor-uri":
 				r.match = rest.and("path == " + strconv.Quote(d.arg(0)))
@@ -112,9 +132,16 @@ func (h haproxy) early(s scope, m match) (rules []*rule) {
 				if r.set("answer", number(status)); len(words) > 3 || verb != "deny" && verb != "return" {
 					d.note(Differs, "the answer is the status "+status+" alone")
 				}
-			case verb != "redirect" || !haproxyRedirect(r, action, d):
+			case verb == "redirect":
+				if !haproxyRedirect(r, action, d) {
+					r.close(d, "its target or options have no equivalent: write a route with redirect")
+				}
+			case haproxyDenies(d):
+				r.close(d, h.reasonFor(d))
+			default:
 				continue
 			}
+			r.early = d
 			rules = append(rules, r)
 		}
 	}
@@ -200,6 +227,9 @@ func condition(s scope, d *directive) (action []string, when string, acls []*dir
 			term, from = named(s, w)
 			acls = append(acls, from...)
 		}
+		if testsChangedHeader(s, d, term) {
+			term = ""
+		}
 		if term != "" && negated {
 			term = not(term)
 		}
@@ -213,6 +243,17 @@ func condition(s scope, d *directive) (action []string, when string, acls []*dir
 		when = not(when)
 	}
 	return d.args[:i], when, acls, ok
+}
+
+// testsChangedHeader reports whether a condition of d tests a header that HAProxy may have changed
+// by then. Routes see the headers as the client sent them.
+func testsChangedHeader(s scope, d *directive, when string) bool {
+	when = strings.ToLower(when)
+	return slices.ContainsFunc(s.all("http-request/*-header http-request/replace-value"), func(e *directive) bool {
+		name := strings.ToLower(e.arg(1))
+		return (d.name != "http-request" || e.order < d.order) && (strings.Contains(when, "header("+strconv.Quote(name)) ||
+			name == "host" && strings.Contains(when, "host "))
+	})
 }
 
 // named returns the condition of an acl, of whose lines one must hold; "" if it cannot be said.
@@ -232,6 +273,8 @@ func named(s scope, name string) (when string, from []*directive) {
 		return `method in ["GET", "HEAD"]`, nil
 	case is:
 		return "method == " + strconv.Quote(method), nil
+	case name == "HTTP" || name == "TRUE":
+		return "true", nil
 	case name == "LOCALHOST":
 		return clientIn([]string{"127.0.0.0/8", "::1"}), nil
 	}
@@ -263,8 +306,20 @@ func criterion(words []string) string {
 		return `scheme == "https"`
 	case what != "" && how == "found":
 		return what + ` != ""`
-	case what == "" || len(values) == 0:
+	case what == "" || len(values) == 0 || defined.MatchString(strings.Join(values, "")):
 		return ""
+	case strings.HasPrefix(d.arg(0), "url_beg") && strings.Contains(strings.Join(values, ""), "?"):
+		return ""
+	case m[1] == "hdr" && what != "host" && slices.Contains([]string{"", "str", "beg", "end"}, how):
+		// hdr tests each element of a list that is separated by commas.
+		pattern := "(" + strings.ReplaceAll(regexp.QuoteMeta(strings.Join(values, "\n")), "\n", "|") + ")"
+		if how != "end" {
+			pattern = `(^|,)\s*` + pattern
+		}
+		if how != "beg" {
+			pattern += `\s*(,|$)`
+		}
+		return compared(what, "reg", []string{pattern}, anyCase)
 	case what == "client":
 		return clientIn(values)
 	case what == "host" && strings.Contains(strings.Join(values, ""), ":"):

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -45,7 +44,7 @@ func runConverted(t *testing.T, h *lab.Host, program, file string) {
 func ask(client *http.Client, address, request string) string {
 	words := strings.Fields(request)
 	req, _ := http.NewRequest(words[0], "http://"+address+words[2], nil)
-	req.Host, req.Close, req.Header["User-Agent"] = words[1], true, words[3:]
+	req.Host, req.Header["User-Agent"] = words[1], words[3:]
 	res, err := client.Do(req)
 	if err != nil {
 		return err.Error()
@@ -96,13 +95,8 @@ func TestConvertedFilesAnswerAsTheProgramsDo(t *testing.T) {
 	}
 	dir := t.TempDir()
 	data, _ := filepath.Abs("testdata")
-	apache := []string{"apache2", "-X", "-d", dir, "-C", "User nobody", "-C", "Group nogroup", "-C", "DefaultRuntimeDir " + dir}
-	for module := range strings.FieldsSeq("mpm_event authz_core authz_host access_compat alias headers rewrite proxy proxy_http proxy_balancer slotmem_shm lbmethod_byrequests") {
-		apache = append(apache, "-C", fmt.Sprintf("LoadModule %s_module /usr/lib/apache2/modules/mod_%[1]s.so", module))
-	}
-	for file, command := range map[string][]string{
-		"nginx.conf": {"nginx", "-p", dir, "-e", os.DevNull, "-g", "master_process off;", "-c"}, "haproxy.cfg": {"haproxy", "-db", "-f"}, "httpd.conf": append(apache, "-f"),
-	} {
+	for file, name := range map[string]string{"nginx.conf": "nginx", "haproxy.cfg": "haproxy", "httpd.conf": "apache"} {
+		command := programCommand(name, dir)
 		t.Run(file, func(t *testing.T) {
 			p := l.Host(1).Start(t, command[0], append(command[1:], filepath.Join(data, file))...)
 			defer p.Signal(syscall.SIGKILL)

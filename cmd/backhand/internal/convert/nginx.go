@@ -3,6 +3,7 @@ package convert
 import (
 	"cmp"
 	"net/http"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -10,13 +11,28 @@ import (
 )
 
 const (
-	nginxStays = "root alias index try_files autoindex* fastcgi_* uwsgi_* scgi_* gzip* brotli* expires etag charset* error_page log_not_found " +
-		"open_file_cache* stub_status ssi*"
+	nginxFiles = "root alias index try_files autoindex* fastcgi_* uwsgi_* scgi_* etag log_not_found " +
+		"open_file_cache* stub_status gzip_static brotli_static if_modified_since disable_symlinks " +
+		"random_index dav_* create_full_put_path min_delete_depth mp4* flv empty_gif memcached_* " +
+		"passenger_* fancyindex*"
+	nginxFilters = "gzip gzip_[^s]* brotli brotli_[^s]* expires *charset* error_page ssi*"
+	nginxDiverts = "return rewrite rewrite_by_lua* content_by_lua* js_content perl"
+	nginxGuards  = "deny auth_basic auth_request auth_jwt access_by_lua* js_access secure_link " +
+		"modsecurity internal limit_req limit_conn return/[45]* ssl_verify_client/on ssl_crl " +
+		"ssl_ocsp ssl_client_hello_by_lua* server_rewrite_by_lua*"
 	nginxNeedless = "user worker_* pid events use multi_accept daemon master_process load_module error_log sendfile* tcp_no* *_hash_* types default_type " +
 		"server_tokens http2 proxy_http_version proxy_buffer* proxy_busy_* proxy_request_buffering proxy_redirect/off proxy_redirect/default *_temp_* " +
 		"client_*_buffer_size keepalive keepalive_requests zone ssl_session_* ssl_prefer_server_ciphers ssl_dhparam ssl_protocols real_ip_recursive " +
-		"real_ip_header/x-forwarded-for limit_req_status/429 auth_basic/off auth_request/off satisfy/all ssl_verify_client/off"
+		"real_ip_header/x-forwarded-for limit_req_status/429 auth_basic/off auth_request/off satisfy/all ssl_verify_client/off " +
+		"gzip/off expires/off charset/off ssi/off"
 )
+
+func nginxDenies(d *directive) bool {
+	if d.name == "include" {
+		return path.Base(d.arg(0)) != "mime.types"
+	}
+	return d.is(nginxGuards)
+}
 
 // nginx is the conversion of one server.
 type nginx struct {
@@ -28,8 +44,16 @@ type nginx struct {
 func convertNginx(c *converter, top *directive) {
 	all := cmp.Or(scope{top}.last("http"), top) // a file of sites-enabled has none
 	all.frame = true
+	for _, d := range top.block { // directives outside http cannot deny a request
+		if all != top && d != all {
+			d.has(func(d *directive) bool { d.checked = true; return false })
+		}
+	}
 	for _, d := range top.all("stream mail") {
 		d.otherwise(Lost, "only HTTP is carried")
+	}
+	for _, d := range all.all("map geo geoip2 split_clients charset_map match upstream") {
+		d.has(func(d *directive) bool { d.checked = true; return false })
 	}
 	for _, d := range all.all("map/$http_upgrade") {
 		d.otherwise(Needless, "WebSocket passes by itself")
@@ -37,18 +61,35 @@ func convertNginx(c *converter, top *directive) {
 	for _, server := range all.all("server") {
 		n, s := nginx{c, all, &site{}}, scope{all, server}
 		server.frame = true
-		n.names(server)
 		n.listen(s)
+		n.names(server)
 		n.settings(s)
-		n.site.rules = slices.Concat(n.rewrites(s, everything), n.locations(s, everything))
+		final, tentative := n.locations(s, everything)
+		n.site.rules = slices.Concat(n.rewrites(s, everything), final, tentative)
 		if !slices.ContainsFunc(n.site.rules, func(r *rule) bool { return r.match == everything }) {
 			n.site.rules = append(n.site.rules, n.content(s, everything, "")...)
 		}
+		n.requireCertificate(s)
 		c.sites = append(c.sites, n.site)
 	}
 	for _, d := range all.all("upstream") {
 		if name := d.arg(0); c.farms[ownServer] != nil && cmp.Or(c.farms["http "+name], c.farms["https "+name], c.farms["h2c "+name]) == nil {
 			d.otherwise(Stays, "")
+		}
+	}
+}
+
+func (n nginx) requireCertificate(s scope) {
+	d := s.last("ssl_verify_client")
+	if !d.is("*/on") {
+		return
+	}
+	if s.last("ssl_client_certificate") == nil {
+		d.fail("there is no ssl_client_certificate: set listen.client_ca and route.client_cert")
+	}
+	for _, r := range n.site.rules {
+		if !r.refuses() {
+			r.set("client_cert", "true", d)
 		}
 	}
 }
@@ -59,6 +100,11 @@ func (n nginx) names(server *directive) {
 			switch {
 			case name == "_" || name == "":
 				d.otherwise(Needless, "")
+			case name[0] == '.' && slices.ContainsFunc(n.sites, func(o *site) bool {
+				return slices.Equal(o.ports(), n.site.ports()) &&
+					(slices.Contains(o.hosts, name[1:]) || slices.Contains(o.hosts, "*"+name))
+			}):
+				d.note(Needless, "nginx ignores "+name+", which conflicts with an earlier name")
 			case name[0] == '.':
 				n.site.name(d, name[1:])
 				n.site.name(d, "*"+name)
@@ -94,7 +140,7 @@ func (n nginx) listen(s scope) {
 				}
 			case "ssl", "http2", "ipv6only", "reuseport", "deferred", "backlog":
 			default:
-				d.note(Lost, "its option "+option)
+				d.note(Lost, noOption(option))
 			}
 		}
 		if on := s.last("ssl/on"); slices.Contains(d.args, "ssl") || on != nil || t.get("certificates") != "" {
@@ -113,7 +159,7 @@ func (n nginx) secure(s scope, t *table, on *directive) {
 	d := s.last("ssl_protocols")
 	versions(t, d, slices.Contains(d.from(0), "TLSv1") || slices.Contains(d.from(0), "TLSv1.1"), slices.Contains(d.from(0), "TLSv1.2"))
 	if d := s.last("ssl_client_certificate"); d != nil {
-		t.set("client_ca", quote(n.absolute(d.arg(0))), d)
+		n.clientCA(t, n.absolute(d.arg(0)), d)
 	}
 }
 
@@ -142,21 +188,21 @@ func (n nginx) settings(s scope) {
 	}
 }
 
-// farm returns that of an upstream, or of one server.
-func (n nginx) farm(scheme, host string, pass *directive) *farm {
+// farm returns that of an upstream, or of one server. base is the path of its members' URLs.
+func (n nginx) farm(scheme, host, base string, pass *directive) *farm {
 	all := n.http.all("upstream")
 	i := slices.IndexFunc(all, func(d *directive) bool { return d.arg(0) == host })
 	if i < 0 {
-		return n.single(scheme+"://"+host, pass)
+		return n.single(scheme+"://"+host+base, pass)
 	}
-	f, isNew := n.converter.farm(scheme+" "+host, host, all[i])
+	f, isNew := n.converter.farm(scheme+" "+host+base, host+base, all[i])
 	if !isNew {
 		return f
 	}
 	for _, d := range all[i].block {
 		switch d.name {
 		case "server":
-			n.server(f, scheme, d)
+			n.server(f, scheme, base, d)
 		case "least_conn":
 			d.note(Needless, byLoad)
 		case "random":
@@ -172,10 +218,12 @@ func (n nginx) farm(scheme, host string, pass *directive) *farm {
 	return f
 }
 
-func (n nginx) server(f *farm, scheme string, d *directive) {
+func (n nginx) server(f *farm, scheme, base string, d *directive) {
 	url, weight := d.arg(0), ""
 	if !strings.HasPrefix(url, "unix:") {
-		url = scheme + "://" + withPort(url, "80")
+		url = scheme + "://" + withPort(url, "80") + base
+	} else if base != "" {
+		url += ":" + base
 	}
 	for _, option := range d.from(1) {
 		switch name, value, _ := strings.Cut(option, "="); name {
@@ -188,7 +236,7 @@ func (n nginx) server(f *farm, scheme string, d *directive) {
 			d.note(Differs, "members that fail are avoided for some seconds, by byError")
 		case "backup", "resolve":
 		default:
-			d.note(Lost, "its option "+option)
+			d.note(Lost, noOption(option))
 		}
 	}
 	n.member(f, "", url, weight, slices.Contains(d.args, "backup"), d)

@@ -2,15 +2,13 @@ package convert
 
 import (
 	"cmp"
+	"path"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 )
-
-// nginxGuards decide who is let in, in ways that the file has no key for.
-const nginxGuards = "auth_request auth_jwt access_by_lua* secure_link modsecurity"
 
 var locationForm = regexp.MustCompile(`^(=|\^~|~\*|~|@)?(?s)(.*)$`)
 
@@ -19,9 +17,11 @@ func location(d *directive) (kind, path string) {
 	return m[1], m[2]
 }
 
-// locations returns the rules of those in a block, in nginx's order: whole paths, prefixes with ^~, patterns, other prefixes.
-func (n nginx) locations(s scope, outer match) []*rule {
-	var whole, firm, patterns, prefixes []*rule
+// locations returns the rules of the locations in a block, in nginx's order. Final rules, from
+// exact locations and patterns, end nginx's search. Tentative ones, from prefixes, yield to the
+// patterns of the enclosing blocks.
+func (n nginx) locations(s scope, outer match) (final, tentative []*rule) {
+	var exact, nested, firm, patterns []*rule
 	all := s[len(s)-1].all("location")
 	length := func(d *directive) int {
 		if kind, path := location(d); !strings.HasPrefix(kind, "~") {
@@ -30,44 +30,76 @@ func (n nginx) locations(s scope, outer match) []*rule {
 		return -1
 	}
 	slices.SortStableFunc(all, func(a, b *directive) int { return length(b) - length(a) })
-	var loose []string // prefixes to which patterns are preferred
-	spared := ""       // what patterns do not apply to, beside firm
+	var longer, loose []string // all prefixes so far, and those that yield to patterns
+	spared := ""               // excludes the ^~ prefixes that are not in firm
 	for _, d := range all {
-		switch kind, path := location(d); kind {
+		kind, path := location(d)
+		in := s.with(d)
+		switch kind {
 		case "@":
 			d.otherwise(Stays, "")
+			continue
 		case "=":
-			whole = append(whole, n.location(s.with(d), match{path: path, when: "path == " + strconv.Quote(path), exact: true}, path)...)
+			exact = append(exact, n.location(in, exactly(path), path)...)
 		case "~", "~*":
 			if when, ok := pathPattern(path, kind == "~*"); ok {
-				patterns = append(patterns, n.location(s.with(d), outer.and(and(when, spared)), "")...)
-			} else if d.holds("deny return auth_basic internal " + nginxGuards) {
-				d.note(Lost, "the pattern needs more than RE2"+leftOpen)
+				m := outer.and(and(when, spared))
+				first, rest := n.locations(in, m)
+				patterns = slices.Concat(patterns, first, rest, n.location(in, m, ""))
+			} else if d.only = around(path, kind == "~*"); s.all(nginxGuards) != nil {
+				d.fail(needsPCRE) // it inherits access rules that other locations may override
 			} else {
-				d.note(Lost, "the pattern needs more than RE2")
+				d.note(Lost, needsPCRE)
 			}
-			if len(s) > 2 && s[1].all("location/~*") != nil {
-				d.note(Differs, "the patterns of the server go before this one")
-			}
+			continue
 		default:
-			var within []string
-			for _, p := range loose {
-				if strings.HasPrefix(p, path) {
-					within = append(within, not("path startsWith "+strconv.Quote(p)))
-				}
+			first, rest := n.locations(in, beginning(path))
+			for _, r := range first {
+				r.match = r.and(outside(longer, path))
 			}
-			rules := n.location(s.with(d), beginning(path), path)
-			switch {
+			nested, rest = append(nested, first...), append(rest, n.location(in, beginning(path), path)...)
+			switch except := outside(loose, path); {
 			case kind == "":
-				loose, prefixes = append(loose, path), append(prefixes, rules...)
-			case within == nil:
-				firm = append(firm, rules...)
+				loose, tentative = append(loose, path), append(tentative, rest...)
+			case except == "" && len(s) == 2:
+				firm = append(firm, rest...)
 			default:
-				spared, prefixes = and(spared, not(and(append(within, "path startsWith "+strconv.Quote(path))...))), append(prefixes, rules...)
+				spared = and(spared, not(and(except, "path startsWith "+strconv.Quote(path))))
+				tentative = append(tentative, rest...)
 			}
+			longer = append(longer, path)
+		}
+		exact = append(exact, slashRedirect(in, all)...)
+	}
+	return slices.Concat(exact, nested, firm, patterns), tentative
+}
+
+// outside returns the condition that a path begins with none of the prefixes that extend parent.
+func outside(prefixes []string, parent string) (when string) {
+	for _, p := range prefixes {
+		if strings.HasPrefix(p, parent) {
+			when = and(when, not("path startsWith "+strconv.Quote(p)))
 		}
 	}
-	return slices.Concat(whole, firm, patterns, prefixes)
+	return when
+}
+
+// slashRedirect returns the rule by which nginx redirects /app to a proxied location /app/, unless
+// a sibling location is named /app.
+func slashRedirect(s scope, siblings []*directive) []*rule {
+	d := s[len(s)-1]
+	_, path := location(d)
+	bare, ok := strings.CutSuffix(path, "/")
+	if !ok || bare == "" || d.all("*_pass") == nil || slices.ContainsFunc(siblings, func(o *directive) bool {
+		kind, name := location(o)
+		return name == bare && !strings.HasPrefix(kind, "~")
+	}) {
+		return nil
+	}
+	r := newRule(exactly(bare), d)
+	r.scope, r.early = s, d
+	r.move(path, "301", d)
+	return []*rule{r}
 }
 
 var notFollowed = regexp.MustCompile(`^([^|()]*)\(\?!([\w/-]+)\)(\.\*)?$`)
@@ -85,9 +117,30 @@ func pathPattern(pattern string, anyCase bool) (string, bool) {
 	return matches("path", m[1]+"("+strings.Join(differs, "|")+")", anyCase)
 }
 
+// location returns the rules of a location, without those of the locations inside it.
 func (n nginx) location(s scope, m match, prefix string) []*rule {
-	rules := slices.Concat(n.locations(s, m), n.rewrites(s, m))
+	if d := s.last("internal"); d != nil {
+		r := newRule(m, s[len(s)-1])
+		r.scope = s
+		r.refuse(d)
+		d.note(Differs, "clients get 403, and X-Accel-Redirect of members is not followed")
+		return []*rule{r}
+	}
+	in := s[len(s)-1]
+	var rules []*rule
+	for _, d := range in.all("limit_except") { // other methods skip the location's rewrites
+		methods := d.args
+		if slices.Contains(methods, "GET") {
+			methods = append(slices.Clip(methods), "HEAD")
+		}
+		others := m.and(not("method in " + listOf(methods, strconv.Quote)))
+		rules = append(rules, n.content(s.with(d), others, prefix)...)
+	}
+	rules = append(rules, n.rewrites(s, m)...)
 	if slices.ContainsFunc(rules, func(r *rule) bool { return r.match == m }) {
+		for _, d := range slices.Concat(s.all("allow"), in.all("*_pass")) {
+			d.otherwise(Needless, "return answers first")
+		}
 		return rules
 	}
 	return append(rules, n.content(s, m, prefix)...)
@@ -97,28 +150,28 @@ func (n nginx) location(s scope, m match, prefix string) []*rule {
 func (n nginx) rewrites(s scope, m match) (rules []*rule) {
 	in := s[len(s)-1]
 	for _, d := range in.block {
-		var r *rule
+		var found []*rule
 		switch d.name {
 		case "if":
 			if when, ok := n.condition(d); ok {
+				d.frame, d.only.when = true, when
 				rules = append(rules, n.rewrites(s.with(d), m.and(when))...)
-				d.frame = true
-			} else if d.holds("return/4*") {
-				r = newRule(m, in)
-				r.close(d, "the condition cannot be said")
+			} else {
+				d.note(Lost, noCondition)
 			}
 		case "return":
-			r = newRule(m, in)
-			n.answer(r, d)
+			found = []*rule{newRule(m)}
+			n.answer(found[0], d)
 		case "rewrite":
+			d.only = around(d.arg(0), false)
 			status := map[string]string{"permanent": "301", "redirect": "302"}[d.arg(2)]
 			if url, ok := n.text(d.arg(1)); ok && (status != "" || strings.Contains(url, "://")) {
-				if r = rewritten(m, d.arg(0), url, cmp.Or(status, "302"), false, d); r != nil {
-					r.from = append(r.from, in)
-				}
+				found = rewritten(m, d.arg(0), url, cmp.Or(status, "302"), false, d)
 			}
 		}
-		if r != nil {
+		for _, r := range found {
+			r.from, r.early = append(slices.Clip(r.from), in), d
+			r.scope = slices.DeleteFunc(slices.Clone(s), func(d *directive) bool { return d.name == "if" })
 			n.addHeaders(s, r)
 			rules = append(rules, r)
 		}
@@ -133,7 +186,7 @@ func (n nginx) answer(r *rule, d *directive) {
 	}
 	switch url, known := n.text(target); {
 	case strings.HasPrefix(status, "30") && (!known || strings.Contains(url, "$")):
-		r.close(d, "there is no placeholder for that value")
+		r.close(d, "there is no placeholder for that value: write a route with redirect")
 	case strings.HasPrefix(status, "30"):
 		r.redirect(url, status, d)
 	case status == "444":
@@ -153,6 +206,9 @@ func (n nginx) condition(d *directive) (when string, ok bool) {
 	words := strings.Split(strings.TrimSuffix(strings.TrimSuffix(text, ")"), "\x00"), "\x00")
 	p, _ := n.text(words[0])
 	what := subject(p)
+	if words[0] == "$https" && len(words) == 3 && strings.HasSuffix(words[1], "=") {
+		what, words[2] = "scheme", map[string]string{"on": "https", "": "http"}[words[2]]
+	}
 	switch {
 	case what == "":
 		return "", false
@@ -171,61 +227,106 @@ func (n nginx) condition(d *directive) (when string, ok bool) {
 	return when, ok
 }
 
-// content returns the rule by which requests are served, and before it those that refuse some.
+// content returns the rules by which requests are served, and before them those that refuse some.
 func (n nginx) content(s scope, m match, prefix string) []*rule {
 	in := s[len(s)-1]
 	r := newRule(m, in)
+	r.scope = s
 	rules := n.guard(s, r)
-	switch pass := (scope{in}).last("proxy_pass grpc_pass"); {
+	if d := s.last("client_max_body_size"); d != nil && !r.shut {
+		r.set("max_body", size(d.arg(0)), d)
+	}
+	if d := s.last("*_read_timeout"); d != nil && !r.shut {
+		r.set("response_head", duration(d.arg(0), time.Second), d)
+	}
+	own := scope{in}
+	if in.name == "limit_except" {
+		own = s[len(s)-2:]
+	}
+	switch pass := own.last("proxy_pass grpc_pass"); {
 	case r.shut:
+		pass.otherwise(Needless, "its location denies all requests")
 	case pass != nil:
-		n.pass(s, r, pass, prefix)
+		if d := own.last("try_files"); d != nil {
+			r.close(d, "the agent cannot look for files before it proxies: move this to the members")
+		}
+		return append(rules, n.pass(s, r, pass, prefix)...)
 	case s.all("root alias try_files *_pass stub_status") == nil:
+		r.entries = nil
 		r.set("answer", "404")
 	default:
 		r.send(n.own(), "")
-		for _, d := range slices.Concat(s.inner("add_header"), in.all("rewrite if set")) {
+		r.local = true
+		for _, d := range slices.Concat(s.inner("add_header"), in.all("set")) {
 			d.otherwise(Stays, "")
 		}
-	}
-	if d := s.last("client_max_body_size"); d != nil && !r.refuses() {
-		r.set("max_body", size(d.arg(0)), d)
-	}
-	if d := s.last("*_read_timeout"); d != nil && !r.refuses() {
-		r.set("response_head", duration(d.arg(0), time.Second), d)
 	}
 	return append(rules, r)
 }
 
-func (n nginx) pass(s scope, r *rule, d *directive, prefix string) {
-	url := strings.TrimSuffix(d.arg(0), "$request_uri")
+// pass returns the rules that proxy the requests of r.
+func (n nginx) pass(s scope, r *rule, d *directive, prefix string) (rules []*rule) {
+	url, keepsURI := strings.CutSuffix(d.arg(0), "$request_uri")
 	if d.name == "grpc_pass" {
 		url = "h2c://" + strings.TrimPrefix(url, "grpc://")
 	}
-	var f *farm
-	scheme, host, path, ok := splitURL(url)
-	if socket, is := strings.CutPrefix(url, "http://unix:"); is {
-		socket, path, _ = strings.Cut(socket, ":")
-		f, host = n.single("unix:"+socket, d), "localhost"
+	scheme, host, to, ok := splitURL(url)
+	farm := func(base string) *farm { return n.farm(scheme, host, base, d) }
+	if socket, is := strings.CutPrefix(url, "http://unix:"); is && !strings.Contains(url, "$") {
+		socket, to, _ = strings.Cut(socket, ":")
+		host, farm = "localhost", n.socketFarm(socket, d)
 	} else if !ok || strings.Count(url, "://") > 1 {
 		r.close(d, "want a fixed URL with http://, https:// or grpc://")
-		return
-	} else if f = n.farm(scheme, host, d); scheme == "https" {
+	} else if scheme == "https" {
 		d.note(Differs, verified)
 	}
-	from := []*directive{d}
+	if r.shut {
+		return []*rule{r}
+	}
+	n.proxySettings(s, r, d, host)
+	// replace adds the rules for a changed path, and reports whether they take all requests of r.
+	replace := func(old, to string, by *directive) bool {
+		switch dir, file := path.Split(to + strings.TrimPrefix(r.path, old)); {
+		case !r.exact || !strings.HasPrefix(r.path, old):
+		case file == "" && dir != "" && !strings.HasSuffix(r.path, "/"):
+			// Only a member's URL can supply a path with a trailing slash for one without.
+			r.send(farm(strings.TrimSuffix(dir, "/")), "/", d, by)
+			rules = append(rules, r)
+			return true
+		case strings.HasSuffix(r.path, "/") && strings.HasPrefix(file, "index."):
+			by.note(Differs, "a route cannot replace "+r.path+" with a file: the server is asked for "+dir)
+			old, to = r.path, dir
+		}
+		rules = append(rules, r.replacePrefix(old, to, by, func(r *rule, to string) {
+			r.send(farm(""), to, d, by)
+		})...)
+		return strings.HasPrefix(r.prefix(), old)
+	}
 	for _, e := range s[len(s)-1].all("rewrite") {
-		if old, to, ok := replacesPrefix(e.arg(0), e.arg(1)); ok && e.arg(2) == "break" && prefix != "" && below(old, prefix) && below(prefix, old) {
-			path, from = to, append(from, e)
+		old, onto, ok := replacesPrefix(e.arg(0), e.arg(1))
+		if ok && e.arg(2) == "break" && !keepsURI && !strings.Contains(onto, "://") && replace(old, onto, e) {
+			return rules
 		}
 	}
-	if path == prefix {
-		path = ""
-	} else if path != "" && prefix != "" && r.path != prefix {
-		r.match = match{path: prefix}
-		d.note(Differs, "the path is replaced in whole segments only")
+	switch {
+	case keepsURI && to != "":
+		replace("", to, d)
+	case to == "" || to == prefix:
+		r.send(farm(""), "", d)
+		rules = append(rules, r)
+	default:
+		replace(prefix, to, d)
 	}
-	r.send(f, path, from...)
+	return rules
+}
+
+// socketFarm returns a function that gives the farm of a Unix socket for a base path.
+func (n nginx) socketFarm(socket string, d *directive) func(base string) *farm {
+	return func(base string) *farm { return n.single(strings.TrimSuffix("unix:"+socket+":"+base, ":"), d) }
+}
+
+// proxySettings sets the buffering and the headers of a proxied rule.
+func (n nginx) proxySettings(s scope, r *rule, d *directive, host string) {
 	if d.name == "proxy_pass" {
 		setBuffering(s, r, d)
 	}
@@ -267,38 +368,13 @@ func (n nginx) addHeaders(s scope, r *rule) {
 // guard says who is let in, and returns the rules that refuse some before it.
 func (n nginx) guard(s scope, r *rule) []*rule {
 	rules := addresses(s.inner("allow deny"), r)
-	for _, d := range s[len(s)-1].all("limit_except") {
-		methods := d.args
-		if slices.Contains(methods, "GET") {
-			methods = append(slices.Clip(methods), "HEAD")
-		}
-		others := newRule(r.and(not("method in "+listOf(methods, strconv.Quote))), d)
-		if len(d.block) == 1 && d.block[0].is("deny/all") {
-			others.refuse(d.block[0])
-		} else {
-			others.close(d, "only deny all can be said in it")
-		}
-		rules = append(rules, others)
-	}
 	if on, file := s.last("auth_basic"), s.last("auth_basic_user_file"); on != nil && on.arg(0) != "off" {
 		r.set("users", quote(n.absolute(file.arg(0))), on, file)
 		on.note(Differs, basic)
-		s.last("satisfy/any").note(Lost, "address and password must both be right")
-	}
-	if d := s.last("ssl_verify_client"); d.arg(0) == "on" {
-		r.set("client_cert", "true", d)
+		s.last("satisfy/any").note(Differs, "address and password must both be right")
 	}
 	for _, d := range s.inner("limit_req") {
 		n.rate(r, d)
-	}
-	for name := range strings.FieldsSeq(nginxGuards) {
-		if d := s.last(name); d != nil && d.arg(0) != "off" {
-			r.close(d, "there is no such check")
-		}
-	}
-	if d := s.last("internal"); d != nil {
-		r.refuse(d)
-		d.note(Differs, "clients get 403, and X-Accel-Redirect of members is not followed")
 	}
 	return rules
 }
@@ -314,6 +390,7 @@ func addresses(list []*directive, r *rule) []*rule {
 		}
 		denied = nil
 	}
+	(&directive{block: list}).otherwise(Needless, "")
 	for i, d := range list {
 		switch {
 		case d.is("deny/all") && allowed == nil:
@@ -322,11 +399,9 @@ func addresses(list []*directive, r *rule) []*rule {
 		case d.is("deny/all"):
 			r.set("allow", listOf(allowed, quote), list[:i+1]...)
 		case d.is("allow/all"):
-			d.otherwise(Needless, "")
 		case d.name == "allow":
 			flush()
 			allowed = append(allowed, d.arg(0))
-			d.otherwise(Needless, "")
 		default:
 			denied = append(denied, d.arg(0))
 		}
@@ -353,12 +428,14 @@ func (d *directive) option(name string) string {
 }
 
 func (n nginx) rate(r *rule, d *directive) {
-	for _, zone := range n.http.all("limit_req_zone/$*remote_addr") {
-		if strings.HasPrefix(zone.option("zone"), d.option("zone")+":") {
+	for _, zone := range n.http.all("limit_req_zone/$remote_addr limit_req_zone/$binary_remote_addr") {
+		if strings.HasPrefix(zone.option("zone"), d.option("zone")+":") && r.get("rate") == "" {
 			burst, _ := strconv.Atoi(d.option("burst"))
 			r.set("rate", quote(strings.Replace(zone.option("rate"), "r/", "/", 1)), zone, d)
 			r.set("burst", strconv.Itoa(burst+1), d)
 			d.note(Differs, "each route counts by itself, nothing is delayed, and the answer is 429")
+			return
 		}
 	}
+	d.fail("a route has one rate, counted by client address: set rate and burst")
 }

@@ -11,10 +11,12 @@ import (
 
 // site is a virtual host, a server or a frontend.
 type site struct {
-	hosts []string
-	names []*directive // that say them
-	binds []bind
-	rules []*rule // the first that matches counts; the last matches all
+	hosts    []string
+	names    []*directive  // that say them
+	patterns []hostPattern // names that route.host cannot express
+	standIn  bool          // it closes the names of another site, and is never the default
+	binds    []bind
+	rules    []*rule // the first that matches counts; the last matches all
 }
 
 // bind is where a site takes requests.
@@ -26,14 +28,64 @@ type bind struct {
 
 var hostForm = regexp.MustCompile(`^(\*\.)?[a-z0-9][a-z0-9._-]*$`)
 
+// hostPattern is a regular expression for host names.
+type hostPattern struct {
+	text string
+	from *directive
+}
+
 func (s *site) name(d *directive, host string) {
-	switch host = strings.ToLower(host); {
-	case !hostForm.MatchString(host):
-		d.note(Lost, host+" is neither a name nor *. and a domain")
-	case !slices.Contains(s.hosts, host):
-		s.hosts = append(s.hosts, host)
+	switch lower := strings.ToLower(host); {
+	case strings.HasPrefix(host, "~"):
+		s.patterns = append(s.patterns, hostPattern{host[1:], d})
+	case !hostForm.MatchString(lower):
+		glob := strings.NewReplacer(`\*`, ".*", `\?`, ".").Replace(regexp.QuoteMeta(lower))
+		s.patterns = append(s.patterns, hostPattern{"^" + glob + "$", d})
+	case !slices.Contains(s.hosts, lower):
+		s.hosts = append(s.hosts, lower)
 	}
 	s.names = append(s.names, d)
+}
+
+// restricts reports whether the site denies any request.
+func (s *site) restricts() bool {
+	return slices.ContainsFunc(s.rules, func(r *rule) bool {
+		return r.refuses() && r.entries[0].from != nil || r.early != nil && r.refuses() ||
+			r.get("allow")+r.get("users")+r.get("client_cert")+r.get("rate") != ""
+	})
+}
+
+// patternRules returns the site's rules for the hosts that its patterns match.
+func (s *site) patternRules() (rules []*rule) {
+	for _, p := range s.patterns {
+		when, ok := matches("host", p.text, true)
+		switch {
+		case ok && !strings.Contains(p.text, `\$`):
+			for _, r := range s.rules {
+				copied := r.clone(r.and(when))
+				copied.source, copied.from = r, append(slices.Clip(r.from), p.from)
+				rules = append(rules, copied)
+			}
+		case s.restricts():
+			r := newRule(everything)
+			r.close(p.from, "the name has a variable or needs more than RE2: list the hosts")
+			p.from.closed = "all hosts on its ports that no site names"
+			rules = append(rules, r)
+		default:
+			p.from.note(Lost, "the name has a variable or needs more than RE2: list the hosts")
+		}
+	}
+	return rules
+}
+
+// takesHost reports whether the site gets the requests for a host that a later site also names.
+// Apache uses the first site that matches; nginx prefers an exact name to a pattern.
+func (c *converter) takesHost(s *site, host string) bool {
+	return slices.Contains(s.hosts, host) || c.From == "apache" &&
+		((&site{hosts: []string{host}}).within(s) || slices.ContainsFunc(s.patterns, func(p hostPattern) bool {
+			ok, _ := regexp.MatchString(p.text, host)
+			return ok
+		}))
 }
 
 // addressOf reads "80", "*:80", ":::80", "[::]:80", "10.0.0.1:80" and "10.0.0.1".
@@ -81,6 +133,20 @@ func (c *converter) listener(at netip.AddrPort, d *directive) *table {
 	return t
 }
 
+// clientCA sets the CA for client certificates. Routes do not tell the listeners of a port apart,
+// so a port can have only one.
+func (c *converter) clientCA(t *table, file string, d *directive) {
+	address := t.get("address")
+	for _, o := range c.tables {
+		samePort := strings.HasSuffix(o.get("address"), address[strings.LastIndexByte(address, ':'):])
+		if other := o.get("client_ca"); samePort && other != "" && other != quote(file) {
+			d.fail("the port already has the client CA " + other + ": give this site its own port")
+			return
+		}
+	}
+	t.set("client_ca", quote(file), d)
+}
+
 func (c *converter) certificate(t *table, cert, key string, from ...*directive) {
 	t.include("certificates", fmt.Sprintf("{ cert = %s, key = %s }", quote(c.absolute(cert)), quote(c.absolute(key))), from...)
 }
@@ -113,75 +179,127 @@ func (s *site) within(other *site) bool {
 	})
 }
 
-// dropInnerBinds sees to sites that differ from others by their address alone, which routes do not. One for an inner network
-// must not become public by that.
-func (c *converter) dropInnerBinds() {
-	var all []bind
+// separateAddresses handles sites that differ from others only by their address, which routes
+// ignore. A site on an inner address must not become public, and the requests that a site denies
+// must not go to another site instead.
+func (c *converter) separateAddresses() {
+	const why = "routes go by port and host, not by address"
+	binds := map[*site][]bind{}
 	for _, s := range c.sites {
-		all = append(all, s.binds...)
+		binds[s] = slices.Clone(s.binds)
 	}
+	var standIns []*site
 	for _, s := range c.sites {
-		own := slices.Clone(s.binds)
 		s.binds = slices.DeleteFunc(s.binds, func(b bind) bool {
-			a := b.at.Addr()
-			if !a.IsValid() || !slices.ContainsFunc(all, func(o bind) bool {
-				return o.at.Port() == b.at.Port() && !slices.ContainsFunc(own, func(b bind) bool { return b.at == o.at })
-			}) {
+			a, shared, sameName := b.at.Addr(), false, s.hosts == nil
+			for _, o := range c.sites {
+				if slices.ContainsFunc(binds[o], func(other bind) bool {
+					return other.at.Port() == b.at.Port() &&
+						!slices.ContainsFunc(binds[s], func(own bind) bool { return own.at == other.at })
+				}) {
+					shared = true
+					sameName = sameName || slices.ContainsFunc(s.hosts, func(h string) bool { return c.takesHost(o, h) })
+				}
+			}
+			if !a.IsValid() || !shared {
 				return false
 			}
-			if a.IsPrivate() || a.IsLoopback() {
-				b.from.note(Lost, "routes go by port and host, not by address: give this site a port of its own")
-				return true
+			inner := a.IsPrivate() || a.IsLoopback()
+			if !inner && (!sameName || !s.restricts()) {
+				b.from.note(Differs, why)
+				return false
 			}
-			b.from.note(Differs, "routes go by port and host, not by address")
-			return false
+			b.from.note(Lost, why+": give this site a port of its own")
+			if s.restricts() && !a.IsLoopback() && b.from != nil {
+				standIn := &site{hosts: s.hosts, binds: []bind{{at: b.at}}, standIn: true}
+				standIn.rules, b.from.closed = []*rule{newRule(everything)}, "its hosts on that port"
+				if standIn.rules[0].markClosed(b.from); s.hosts == nil {
+					standIn.patterns = []hostPattern{{from: b.from}}
+					b.from.closed = "all hosts on that port that no site names"
+				}
+				standIns = append(standIns, standIn)
+			}
+			return true
 		})
 	}
+	c.sites = append(standIns, c.sites...)
 }
 
 // writeSites makes the routes. At each port one site also has the hosts that no other names.
 func (c *converter) writeSites() error {
-	c.dropInnerBinds()
+	c.tables, c.size = slices.DeleteFunc(c.tables, func(t *table) bool { return t.source != nil }), 0
 	defaults, open := map[uint16]*site{}, map[uint16]bool{}
 	for at := range c.sockets {
 		open[at.Port()] = true
 	}
-	byPort := false
+	byPort, byPattern := false, map[uint16][]*rule{}
 	for _, s := range c.sites {
 		for _, b := range s.binds {
-			if b.isDefault || defaults[b.at.Port()] == nil {
+			if old := defaults[b.at.Port()]; b.isDefault || old == nil || old.standIn {
 				defaults[b.at.Port()] = s
 			}
 		}
-		byPort = byPort || len(s.binds) > 0 && len(s.ports()) != len(open)
+		for _, p := range s.ports() {
+			byPattern[p] = append(byPattern[p], s.patternRules()...)
+		}
+		byPort = byPort || len(s.binds) > 0 && len(s.ports()) != len(open) ||
+			s.patterns != nil && len(open) > 1
 	}
 	for _, s := range defaults {
 		byPort = byPort || slices.ContainsFunc(s.ports(), func(p uint16) bool { return defaults[p] != s })
 	}
-	for _, s := range c.sites {
-		rules, err := c.ordered(s.rules)
-		if err != nil {
-			return err
-		}
-		ports := s.ports()
-		rest := slices.DeleteFunc(s.ports(), func(p uint16) bool { return defaults[p] != s })
-		if s.hosts != nil && ports != nil && (slices.ContainsFunc(c.sites, s.within) || len(rest) < len(ports)) {
-			c.writeRoutes(s, rules, s.hosts, ports, byPort)
-		}
-		if len(rest) > 0 {
-			c.writeRoutes(s, rules, nil, rest, byPort)
-			for _, d := range s.names {
-				d.otherwise(Needless, "this site takes all hosts that no other names")
+	for i, s := range c.sites {
+		var groups []routeGroup
+		add := func(hosts []string, port uint16, rules []*rule) {
+			j := slices.IndexFunc(groups, func(g routeGroup) bool {
+				return slices.Equal(g.hosts, hosts) && slices.Equal(g.rules, rules)
+			})
+			if j < 0 {
+				j, groups = len(groups), append(groups, routeGroup{hosts: hosts, rules: rules})
 			}
+			groups[j].ports = append(groups[j].ports, port)
+		}
+		for _, p := range s.ports() {
+			hosts := slices.DeleteFunc(slices.Clone(s.hosts), func(host string) bool {
+				return slices.ContainsFunc(c.sites[:i], func(o *site) bool {
+					return c.takesHost(o, host) && slices.Contains(o.ports(), p)
+				})
+			})
+			isDefault := defaults[p] == s
+			if len(hosts) > 0 && (!isDefault || byPattern[p] != nil || slices.ContainsFunc(c.sites, s.within)) {
+				add(hosts, p, s.rules)
+			}
+			if isDefault {
+				add(nil, p, slices.Concat(byPattern[p], s.rules))
+			}
+			for _, d := range s.names {
+				if d.otherwise(Needless, "an earlier site has the same name"); isDefault {
+					d.otherwise(Needless, "this site takes all hosts that no other names")
+				}
+			}
+		}
+		for _, g := range groups {
+			routes, err := c.ordered(g.rules)
+			if err != nil {
+				return err
+			}
+			c.writeRoutes(s, routes, g.hosts, g.ports, byPort)
 		}
 	}
 	return nil
 }
 
+// routeGroup is the rules for some hosts, or for all others, on some ports.
+type routeGroup struct {
+	hosts []string
+	ports []uint16
+	rules []*rule
+}
+
 func (c *converter) writeRoutes(s *site, rules []*rule, hosts []string, ports []uint16, byPort bool) {
 	for _, r := range rules {
 		t := c.add("[[route]]", r.from...)
-		if byPort {
+		if t.source = r.source; byPort {
 			t.set("listen", listOf(ports, func(p uint16) string { return fmt.Sprint(p) }))
 		}
 		if hosts != nil {

@@ -1,7 +1,9 @@
 package convert
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
@@ -16,8 +18,9 @@ import (
 const MaxSize = 4 << 20
 
 const (
-	maxFiles = 2000
-	maxDepth = 32 // of blocks, and of files that include others
+	maxFiles  = 2000
+	maxRounds = 200 // of withdrawing settings that an agent rejects
+	maxDepth  = 32  // of blocks, and of files that include others
 )
 
 // directive is one statement of the source. Its methods take nil for one that is not there.
@@ -32,6 +35,37 @@ type directive struct {
 	notes []note
 	spare note // what is said of it if nothing else is
 	frame bool // it only holds others
+
+	parent    *directive
+	order     int    // position in the configuration, with includes expanded
+	only      match  // a condition that holds for all requests to which it applies
+	hasRules  bool   // it is a block in the scope of some rule
+	converted bool   // a rule or a table was made from it
+	failed    bool   // see fail
+	checked   bool   // the final pass has dealt with it
+	closed    string // the scope that answers 403 on its account
+}
+
+// link sets the parent and the order of all directives inside d.
+func (d *directive) link(count *int) {
+	for _, e := range d.block {
+		*count++
+		e.parent, e.order = d, *count
+		e.link(count)
+	}
+}
+
+// inside reports whether d, or a block around it, matches one of the patterns.
+func (d *directive) inside(patterns string) bool {
+	return d != nil && (d.is(patterns) || d.parent.inside(patterns))
+}
+
+// lostReason returns the first recorded reason why d is not converted, or "".
+func (d *directive) lostReason() string {
+	if i := slices.IndexFunc(d.notes, func(n note) bool { return n.kind == Lost }); i >= 0 {
+		return d.notes[i].why
+	}
+	return ""
 }
 
 type note struct {
@@ -178,7 +212,33 @@ func (c *converter) read(file string, saved []byte, within []string) ([]*directi
 	if err != nil {
 		return nil, err
 	}
+	if within == nil && !slices.Contains(mainFiles[c.From], file) &&
+		(&directive{block: block}).all("http events serverroot loadmodule") == nil {
+		c.findRoot()
+	}
 	return c.expand(block, append(slices.Clip(within), file))
+}
+
+var (
+	mainFiles = map[string][]string{
+		"nginx":  {"nginx.conf"},
+		"apache": {"apache2.conf", "httpd.conf", "conf/httpd.conf"},
+	}
+	usualRoots = map[string][]string{"nginx": {"/etc/nginx"}, "apache": {"/etc/apache2", "/etc/httpd"}}
+)
+
+// findRoot finds the directory against which the program resolves the relative paths of a site
+// file: the nearest one above it that has the main configuration file.
+func (c *converter) findRoot() {
+	for _, up := range []string{".", "..", "../.."} {
+		for _, name := range mainFiles[c.From] {
+			if found, _ := c.glob(filepath.Join(c.dir, up, name)); found != nil {
+				c.dir, c.roots = filepath.Join(c.dir, up), []string{c.dir}
+				return
+			}
+		}
+	}
+	c.roots = append([]string{filepath.Dir(c.dir)}, usualRoots[c.From]...)
 }
 
 // expand puts what is included, or depends on a module, behind the directive that says so.
@@ -193,6 +253,7 @@ func (c *converter) expand(block []*directive, within []string) (out []*directiv
 				return v
 			})
 		}
+		d.link(new(int))
 		if d.is("<ifmodule <ifdefine <ifversion") && !c.counts(d) {
 			d.note(Differs, "as far as the files tell this does not hold, so all in it is left out")
 			d.block = nil
@@ -202,7 +263,7 @@ func (c *converter) expand(block []*directive, within []string) (out []*directiv
 		}
 		switch d.name {
 		case "serverroot":
-			c.dir = c.absolute(d.arg(0))
+			c.dir, c.roots = c.absolute(d.arg(0)), nil
 		case "loadmodule":
 			c.modules = append(c.modules, moduleName.Replace(d.arg(0)))
 		case "define":
@@ -232,45 +293,96 @@ func (c *converter) counts(d *directive) bool {
 	_, is := c.defined[name]
 	switch module := moduleName.Replace(name); d.name {
 	case "<ifversion":
-		is = !strings.HasPrefix(name, "<")
+		version := d.arg(len(d.args) - 1)
+		order := strings.Compare("2.4", version[:min(3, len(version))])
+		if order == 0 && len(version) > 3 { // assume a recent 2.4
+			order = 1
+		}
+		is = strings.Contains(name, []string{"<", "=", ">"}[order+1]) || name == "2.4"
 	case "<ifmodule":
-		is = len(c.modules) < 10 || slices.Contains(c.modules, module) || !negated && d.holds("multicaststats backhand customlog "+apacheGuards)
+		is = len(c.modules) < 10 || slices.Contains(c.modules, module) ||
+			!negated && (d.holds("multicaststats backhand customlog") || d.has(restrictsAccess))
 	}
 	return is != negated
 }
 
-func (c *converter) include(d *directive, within []string) (out []*directive, _ error) {
-	pattern := c.absolute(d.arg(0))
-	files, _ := c.glob(pattern + "/*") // a directory stands for all in it
-	if files == nil || strings.Contains(pattern, "*") {
-		files, _ = c.glob(pattern)
+// include returns the directives of the files that d names. A file that cannot be read is noted,
+// so that the final pass closes the block around d.
+func (c *converter) include(d *directive, within []string) ([]*directive, error) {
+	const fix = ": convert on the host that has it, as a user who may read it"
+	d.frame = true
+	wildcard := strings.ContainsAny(d.arg(0), "*?[")
+	optional := wildcard || d.name == "includeoptional"
+	for _, root := range append([]string{c.dir}, c.roots...) {
+		pattern := filepath.Clean(d.arg(0))
+		if !filepath.IsAbs(pattern) {
+			pattern = filepath.Join(root, pattern)
+		}
+		if files, _ := c.glob(pattern); files != nil {
+			files = slices.DeleteFunc(files, func(file string) bool { // * does not match a leading dot
+				return filepath.Base(file)[0] == '.' && filepath.Base(pattern)[0] != '.'
+			})
+			return c.readFiles(d, files, within)
+		}
+		if _, err := os.ReadDir(filepath.Dir(pattern)); errors.Is(err, fs.ErrPermission) && optional {
+			d.note(Lost, "its directory cannot be read"+fix)
+			return nil, nil
+		}
+		if dirs, _ := c.glob(filepath.Dir(pattern)); dirs != nil && optional {
+			d.note(Needless, "no file matches")
+			return nil, nil
+		}
 	}
-	folder, _ := c.glob(filepath.Dir(pattern))
-	if d.frame = true; files == nil && folder != nil && strings.Contains(pattern, "*") {
-		d.note(Needless, "no file matches")
-	} else if files == nil {
-		d.note(Lost, "there is no such file: convert on the host that has it")
+	if rootIsKnown := len(c.roots) < 2; optional && (rootIsKnown || filepath.IsAbs(d.arg(0))) {
+		d.note(Differs, "its directory does not exist, so nothing is included"+fix)
+	} else {
+		d.note(Lost, "there is no such file"+fix)
 	}
+	return nil, nil
+}
+
+// readFiles reads the files of an include, and all files in those that are directories.
+func (c *converter) readFiles(d *directive, files, within []string) (out []*directive, _ error) {
 	for _, file := range files {
 		name := strings.TrimPrefix(file, c.dir+"/")
 		if c.files++; c.files > maxFiles || len(within) > maxDepth || slices.Contains(within, name) {
 			return nil, fmt.Errorf("%s:%d: %s includes itself, or there are more than %d files: include fewer", d.file, d.line, name, maxFiles)
 		}
-		if st, err := os.Stat(file); err != nil || !st.Mode().IsRegular() || st.Size() > MaxSize {
-			d.note(Lost, name+" is no configuration file")
+		var more []*directive
+		text, children, err := readPath(file)
+		switch {
+		case err != nil:
+			d.note(Lost, err.Error()+": make it readable and convert again")
 			continue
+		case children != nil:
+			more, err = c.readFiles(d, children, append(slices.Clip(within), name))
+		default:
+			more, err = c.read(name, text, within)
 		}
-		text, err := os.ReadFile(file)
-		if err != nil {
-			return nil, fmt.Errorf("%s:%d: %w: run this as a user who may read it", d.file, d.line, err)
-		}
-		more, err := c.read(name, text, within)
 		if err != nil {
 			return nil, err
 		}
 		out = append(out, more...)
 	}
 	return out, nil
+}
+
+// readPath returns the contents of a file, or the paths in a directory.
+func readPath(file string) (text []byte, children []string, _ error) {
+	switch st, err := os.Stat(file); {
+	case err != nil:
+		return nil, nil, err
+	case st.IsDir():
+		entries, err := os.ReadDir(file)
+		for _, e := range entries {
+			children = append(children, filepath.Join(file, e.Name()))
+		}
+		return nil, children, err
+	case !st.Mode().IsRegular() || st.Size() > MaxSize:
+		return nil, nil, fmt.Errorf("%s is not a configuration file", file)
+	}
+	text, err := os.ReadFile(file)
+	return text, nil, err
 }
 
 func (c *converter) absolute(file string) string {

@@ -16,6 +16,7 @@ type table struct {
 	header  string
 	from    []*directive
 	entries []*entry
+	source  *rule // of a route
 }
 
 // entry is a key with its value in TOML, or one element of its list.
@@ -144,8 +145,8 @@ func (c *converter) text(file string, r *Result) string {
 		}
 	}
 	for i, remark := range r.Remarks {
-		if i == 0 || remark.Kind != r.Remarks[i-1].Kind {
-			fmt.Fprintf(&b, "\n# %s\n", strings.ToUpper(string(remark.Kind)))
+		if i == 0 || remark.Heading() != r.Remarks[i-1].Heading() {
+			fmt.Fprintf(&b, "\n# %s\n", strings.ToUpper(remark.Heading()))
 		}
 		fmt.Fprintf(&b, "#   %v\n", remark)
 	}

@@ -1,0 +1,154 @@
+package convert
+
+import (
+	"flag"
+	"fmt"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"backhand/agent/agenttest"
+	"backhand/gossip/gossiptest/lab"
+)
+
+var (
+	firstSeed = flag.Uint64("first-seed", 1, "first seed of the generated configurations")
+	seeds     = flag.Uint64("seeds", 24, "number of generated configurations for each program")
+)
+
+const requestsPerSeed = 200
+
+// programCommand returns the command that runs a program in the foreground, in one process. The
+// configuration file is its last argument.
+func programCommand(program, dir string) []string {
+	switch program {
+	case "nginx":
+		return []string{"nginx", "-p", dir, "-e", os.DevNull, "-g", "master_process off;", "-c"}
+	case "haproxy":
+		return []string{"haproxy", "-db", "-f"}
+	}
+	command := []string{"apache2", "-X", "-d", dir, "-C", "User nobody", "-C", "Group nogroup", "-C", "DefaultRuntimeDir " + dir}
+	for module := range strings.FieldsSeq("mpm_event authz_core authz_host access_compat alias headers " +
+		"rewrite proxy proxy_http proxy_balancer slotmem_shm lbmethod_byrequests") {
+		command = append(command, "-C", fmt.Sprintf("LoadModule %s_module /usr/lib/apache2/modules/mod_%[1]s.so", module))
+	}
+	return append(command, "-f")
+}
+
+// Each program runs generated configurations on host 1, and the agent runs their conversions on
+// host 4. Every request must get the same status, backend and path from both, unless convert
+// reported a reason for the difference. No remark excuses serving a request that was denied.
+func TestGeneratedConfigurationsAnswerAsTheProgramsDo(t *testing.T) {
+	lab.Need(t, "root", "ip", "nft", "nginx", "haproxy", "apache2")
+	agent, l := agenttest.BuildAgent(t), lab.New(t, 4)
+	for port := 9001; port <= 9004; port++ {
+		echo(t, l.Host(1), port)
+		echo(t, l.Host(4), port)
+	}
+	for _, p := range []struct {
+		name     string
+		generate func(generator) string
+	}{{"nginx", generator.nginx}, {"apache", generator.apache}, {"haproxy", generator.haproxy}} {
+		ran, exact := 0, 0
+		for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+			t.Run(fmt.Sprint(p.name, "/", seed), func(t *testing.T) {
+				g := newGenerator(seed)
+				if ran++; compareWithProgram(t, l, agent, p.name, p.generate(g), g) {
+					exact++
+				}
+			})
+		}
+		t.Logf("%s: %d of %d configurations converted exactly", p.name, exact, ran)
+		if ran >= 20 && exact*3 < ran*2 {
+			t.Errorf("%s: only %d of %d configurations converted exactly, want two thirds", p.name, exact, ran)
+		}
+	}
+}
+
+// compareWithProgram reports whether the configuration converts without any closure or difference.
+func compareWithProgram(t *testing.T, l *lab.Lab, agent, program, text string, g generator) bool {
+	dir := t.TempDir()
+	result, err := Convert(dir+"/source", []byte(text), Options{From: program})
+	if err != nil {
+		t.Fatalf("%v in\n%s", err, text)
+	}
+	write(t, dir+"/source", text)
+	write(t, dir+"/backhand.toml", result.TOML+"[node]\nstate_dir = "+quote(dir))
+	command := programCommand(program, dir)
+	defer func() {
+		if t.Failed() {
+			t.Logf("source:\n%s\nresult:\n%s", text, result.TOML)
+		}
+	}()
+	processes := map[string]*lab.Process{
+		"10.58.4.1:80": l.Host(1).Start(t, command[0], append(command[1:], dir+"/source")...),
+		"10.58.4.4:80": l.Host(4).Start(t, agent, "run", "--config", dir+"/backhand.toml"),
+	}
+	defer func() {
+		for _, p := range processes {
+			_ = p.Signal(syscall.SIGKILL)
+			<-p.Done()
+		}
+	}()
+	for address, p := range processes {
+		lab.Eventually(t, time.Minute, func() error {
+			if p.ExitCode() >= 0 {
+				t.Fatalf("%v has exited", p)
+			}
+			conn, err := l.Host(2).Dial(t.Context(), "tcp", address)
+			if err == nil {
+				conn.Close()
+			}
+			return err
+		})
+	}
+	clients := []*http.Client{l.Host(2).HTTPClient(t), l.Host(3).HTTPClient(t)}
+	reported := slices.DeleteFunc(result.Remarks, func(r Remark) bool {
+		return r.Kind != Lost && r.Kind != Differs || strings.Contains(r.Text+r.Why, "geo $inside")
+	})
+	for _, r := range reported {
+		t.Logf("%s: %v", r.Heading(), r)
+	}
+	exact, failures := len(reported) == 0, 0
+	for i := 0; i < requestsPerSeed && failures < 3; i++ {
+		request := g.request()
+		want, got := ask(clients[i%2], "10.58.4.1", request), ask(clients[i%2], "10.58.4.4", request)
+		// nginx makes a relative redirect absolute.
+		want = strings.Replace(want, " http://"+strings.Fields(request)[1]+"/", " /", 1)
+		if got != want && !slices.ContainsFunc(reported, func(r Remark) bool { return explains(r, want, got) }) {
+			t.Errorf("host %d, %s: got %q, and %s answers %q", 2+i%2, request, got, program, want)
+			failures++
+		}
+	}
+	return exact
+}
+
+// explains reports whether a remark accounts for the agent's answering got instead of want.
+func explains(r Remark, want, got string) bool {
+	served, wasServed := strings.HasPrefix(got, "200 900"), strings.HasPrefix(want, "200 900")
+	about := func(words ...string) bool {
+		return slices.ContainsFunc(words, func(w string) bool { return strings.Contains(r.Text+r.Why, w) })
+	}
+	switch {
+	case served && want >= "400":
+		return false
+	case r.Closed != "":
+		return got == "403 "
+	case about("get 403"):
+		return got == "403 "
+	case about("without the slash"): // the same backend, and a path that differs only by slashes
+		return strings.ReplaceAll(want, "/", "") == strings.ReplaceAll(got, "/", "")
+	case about("-header", "RequestHeader"):
+		return served && wasServed && want[:strings.LastIndex(want, "/")] == got[:strings.LastIndex(got, "/")]
+	case r.Kind != Lost:
+		return false
+	case about("use_backend", "location ~"): // the request goes elsewhere
+		return true
+	}
+	// A lost rule that allows requests leaves them to later rules.
+	return !served && about("allow", "granted", "Allow")
+}
