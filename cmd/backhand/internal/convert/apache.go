@@ -16,20 +16,23 @@ const (
 		"action script scriptsock scriptlog* cgi* fallbackresource fileetag contentdigest multiviews* " +
 		"dav* wsgi* fcgid* fastcgi* passenger* suexec* virtualdocumentroot* virtualscriptalias* " +
 		"checkspelling checkcaseonly xbithack ssi* acceptpathinfo allowoverridelist seerequesttail " +
-		"xsendfile* addmoduleinfo proxyfcgi* <directory* <files*"
+		"xsendfile* jk* fancyindexing modmime* addmoduleinfo proxyfcgi* <directory* <files*"
+	apacheDiverts = "rewriterule redirect redirectmatch redirectpermanent redirecttemp proxypass " +
+		"proxypassmatch luahook* luaquickhandler luamaphandler"
 	apacheFilters = "add*filter* set*filter filter* substitute* adddefaultcharset errordocument setenv* " +
-		"passenv unsetenv browsermatch* expires* deflate* brotli* jk*"
+		"passenv unsetenv browsermatch* expires* deflate* brotli* charset* extfilter* *putsed"
 	apacheNeedless = "define loadmodule addmodule clearmodulelist serverroot servertype serveradmin servertokens serversignature user group pidfile mutex " +
 		"defaultruntimedir errorlog loglevel logformat hostnamelookups keepalive maxkeepaliverequests startservers m??spare* thread* maxclients maxrequest* " +
 		"maxconnectionsperchild namevirtualhost documentroot options allowoverride accessfilename proxyrequests/off proxypassreverse* proxypreservehost " +
 		"rewriteengine sslproxyengine sslsession* sslrandomseed sslhonorcipherorder protocols authname remoteipheader/x-forwarded-for " +
 		"backhandconnectionpools backhandloglevel backhandmoderatorpidfile backhandselfredirect/off athshmfile athengine/off " +
-		"traceenable/on traceenable/extended"
+		"traceenable proxypassinherit"
 )
 
 // apacheDenies reports whether a directive is an access rule or can hide one.
 func apacheDenies(d *directive) bool {
-	return restrictsAccess(d) || d.is("include* secruleengine/on authmerging proxyblock sslocspenable "+
+	return restrictsAccess(d) || d.is("include* secruleengine/on secfilterengine/on authmerging "+
+		"allowmethods proxyblock wsgiaccessscript fcgidaccesschecker sslocspenable "+
 		"sslcarevocationfile sslcarevocationpath mellonenable/auth shibrequestsetting/requiresession")
 }
 
@@ -118,7 +121,9 @@ func (c *converter) virtualHost(d *directive, open []netip.AddrPort, whole bool)
 			c.listener(at, d)
 			st.binds = append(st.binds, bind{at: at, from: d})
 		}
-		if len(st.binds) == before {
+		if !ok && d.has(apacheDenies) { // its requests go to another site
+			d.fail(noAddress + ", or *")
+		} else if len(st.binds) == before {
 			d.note(Lost, noAddress+" that has a Listen")
 		}
 	}

@@ -254,13 +254,18 @@ type target struct {
 }
 
 func (a *apache) targetOf(p string) (t target) {
-	for _, d := range slices.Backward(a.server.all("proxypass")) { // the first counts
+	server := a.server
+	if server.last("proxypassinherit").is("*/off") {
+		server = server[len(server)-1:]
+	}
+	for _, d := range slices.Backward(server.all("proxypass")) { // the first counts
 		if strings.HasPrefix(d.arg(0), "/") && covers(d.arg(0), p) {
 			t = target{pass: d, old: d.arg(0), url: d.arg(1)}
 		}
 	}
 	for _, s := range a.sections {
 		if pass := s.all("proxypass"); pass != nil && s.rank == rankLocation && s.when == "" && covers(s.path, p) {
+			pass[0].otherwise(Needless, overruled)
 			t = target{pass: pass[0], old: s.path, url: pass[0].arg(0)}
 		}
 	}

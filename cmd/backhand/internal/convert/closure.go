@@ -112,7 +112,7 @@ func (c *converter) closeScope(d *directive, threat threat) (found bool) {
 	switch {
 	case found:
 		d.note(Lost, cmp.Or(d.lostReason(), c.reasonFor(d)))
-		d.closed = describeScope(block, only)
+		d.closed = describeScope(block, only.when != "")
 	case local:
 		d.notes, d.spare = nil, note{Stays, ""}
 	case d.notes == nil:
@@ -154,12 +154,12 @@ func (r *rule) governedBy(d, block *directive) bool {
 	return true
 }
 
-func describeScope(block *directive, only match) string {
+func describeScope(block *directive, partly bool) string {
 	name := "all sites"
-	if block.parent != nil && block.name != "http" {
+	if block != nil && block.parent != nil && block.name != "http" {
 		name = fmt.Sprintf("%s (%s:%d)", block.text, block.file, block.line)
 	}
-	if only.when != "" {
+	if partly {
 		return "the matching requests of " + name
 	}
 	return name
@@ -169,7 +169,7 @@ func describeScope(block *directive, only match) string {
 func (r *rule) close(d *directive, why string) {
 	if r.markClosed(d); d != nil {
 		d.note(Lost, why)
-		d.closed, d.checked = cmp.Or(d.closed, "the routes that cite this line"), true
+		d.closed, d.checked = cmp.Or(d.closed, describeScope(d.parent, true)), true
 	}
 }
 

@@ -99,7 +99,7 @@ type dialect struct {
 var dialects = map[string]dialect{
 	"apache": {
 		parseApache, convertApache, apacheDenies, apacheReasons,
-		"rewriterule redirect* proxypassmatch", apacheFiles, apacheFilters, apacheNeedless,
+		apacheDiverts, apacheFiles, apacheFilters, apacheNeedless,
 	},
 	"nginx": {
 		parseNginx, convertNginx, nginxDenies, nginxReasons,
@@ -111,18 +111,19 @@ var dialects = map[string]dialect{
 // converter is one conversion.
 type converter struct {
 	Options
-	dialect dialect
-	dir     string   // of which relative paths are
-	roots   []string // where the relative includes of a site file are tried, after dir
-	glob    func(pattern string) ([]string, error)
-	files   int               // that were included
-	modules []string          // that Apache loads
-	defined map[string]string // by its Define
-	tables  []*table
-	sites   []*site
-	farms   map[string]*farm
-	sockets map[netip.AddrPort]*table
-	size    int // of the conditions that keep rules in order
+	dialect     dialect
+	dir         string   // of which relative paths are
+	roots       []string // where the relative includes of a site file are tried, after dir
+	rootGuessed bool     // the main configuration file was not found
+	glob        func(pattern string) ([]string, error)
+	files       int               // that were included
+	modules     []string          // that Apache loads
+	defined     map[string]string // by its Define
+	tables      []*table
+	sites       []*site
+	farms       map[string]*farm
+	sockets     map[netip.AddrPort]*table
+	size        int // of the conditions that keep rules in order
 }
 
 // Convert converts the text of a file, and reads the files that it includes. An error means that it cannot be read at all.

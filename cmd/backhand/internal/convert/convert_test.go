@@ -102,6 +102,15 @@ var meanings = []struct{ what, text, want string }{
 	{"the scheme of the client", server("return 301 $scheme://www.test$request_uri;"), `redirect = "{scheme}://www.test{uri}"`},
 	{"rates", "limit_req_zone $binary_remote_addr zone=z:1m rate=30r/m;\n" + proxied("limit_req zone=z burst=5;"), `rate = "30/m"...burst = 6`},
 	{"what an agent refuses is listed", proxied("proxy_read_timeout soon;"), "NOT CONVERTED...proxy_read_timeout soon -- route.response_head"},
+	{"compression is lost for proxied requests", server("gzip on; location /a/ { root /www; } location / { proxy_pass http://10.0.0.1; }"), "NOT CONVERTED...gzip on -- proxied requests no longer"},
+	{"so are error pages", server("error_page 502 /a/e; location /a/ { root /www; } location / { proxy_pass http://10.0.0.1; }"), "NOT CONVERTED...error_page 502 /a/e -- proxied"},
+	{"compression of files stays", server("location /a/ { root /www; gzip on; } location / { proxy_pass http://10.0.0.1; }"), "LEFT TO THE WEB SERVER...gzip on"},
+	{"Apache implies TLS on port 443", "<VirtualHost *:443>\nSSLCertificateFile /a.pem\n</VirtualHost>", `{ cert = "/a.pem"`},
+	{"and on a port for https", "Listen 8443 https\nSSLCertificateFile /a.pem", `{ cert = "/a.pem"`},
+	{"the header of forwardfor", frontend("option forwardfor header X-Client"), `request_headers."X-Client" = "{client}"`},
+	{"an index file becomes its directory", server("location = / { proxy_pass http://10.0.0.1/app/index.html; }"), `to = "http://at-10-0-0-1/app/"...is asked for /app/`},
+	{"TRACE stays off", passed("TraceEnable Off"), `when = 'method == "TRACE"' answer = 405`},
+	{"an unknown keyword has a reason", frontend("frobnicate 3"), "frobnicate 3 -- convert knows no equivalent"},
 	{"passwords are not copied", frontend("stats auth admin:secret"), "stats auth ."},
 	{"TCP is not carried", "listen db\nbind :5432", "bind :5432 -- only mode http"},
 }
@@ -141,6 +150,15 @@ func FuzzConvert(f *testing.F) {
 	for _, c := range meanings {
 		f.Add(c.text)
 	}
+	for _, c := range closures {
+		f.Add(c.text)
+	}
+	for seed := range uint64(8) {
+		g := newGenerator(seed)
+		f.Add(g.nginx())
+		f.Add(g.apache())
+		f.Add(g.haproxy())
+	}
 	f.Fuzz(func(t *testing.T, text string) {
 		r, err := alone("f", text)
 		if err != nil {
@@ -148,6 +166,14 @@ func FuzzConvert(f *testing.F) {
 		}
 		if _, err := toml.Decode(r.TOML, new(map[string]any)); err != nil {
 			t.Fatalf("%v in\n%s", err, r.TOML)
+		}
+		for i, remark := range r.Remarks {
+			if remark.Kind == Lost && remark.Why == "" {
+				t.Errorf("%v has no reason", remark)
+			}
+			if remark.Closed != "" && i > 0 && r.Remarks[i-1].Closed == "" {
+				t.Errorf("%v is closed, and is listed after %v", remark, r.Remarks[i-1])
+			}
 		}
 		block, _ := (&converter{glob: func(string) ([]string, error) { return nil, nil }}).read("f", []byte(text), nil)
 		(&directive{name: "http", block: block}).has(func(d *directive) bool {

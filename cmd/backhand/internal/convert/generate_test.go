@@ -131,14 +131,14 @@ func (g generator) nginxLocations(parent string, depth int) string {
 }
 
 func (g generator) nginxContent(prefix string, exact bool) string {
-	text := g.maybe(3, g.nginxAddresses()) + g.maybe(8, g.nginxRewrite()) +
-		g.maybe(6, "limit_except GET {\n"+g.pick("deny all;\n", g.nginxAddresses())+"}\n") +
-		g.rare("internal;", "auth_request /b/x;")
+	text := g.maybe(3, g.nginxAddresses()) + g.maybe(8, g.nginxRewrite()) + g.rare("internal;", "auth_request /b/x;")
+	if g.IntN(10) == 0 {
+		return text + g.maybe(4, "limit_except GET { deny all; }\n") + "return " + g.pick("204", "403", "404") + ";\n"
+	}
+	text += g.maybe(6, "limit_except GET {\n"+g.nginxAddresses()+"}\n")
 	pass := "proxy_pass http://" + g.backend()
 	replaceable := strings.HasSuffix(prefix, "/") || exact || g.exotic && prefix != ""
 	switch n := g.IntN(10); {
-	case n == 0:
-		return text + "return " + g.pick("204", "403", "404") + ";\n"
 	case n < 3 && replaceable:
 		return text + pass + g.replacement(prefix) + ";\n"
 	case n == 3 && exact && !strings.HasSuffix(prefix, "/"):

@@ -14,12 +14,12 @@ const (
 	nginxFiles = "root alias index try_files autoindex* fastcgi_* uwsgi_* scgi_* etag log_not_found " +
 		"open_file_cache* stub_status gzip_static brotli_static if_modified_since disable_symlinks " +
 		"random_index dav_* create_full_put_path min_delete_depth mp4* flv empty_gif memcached_* " +
-		"passenger_* fancyindex*"
+		"passenger_* fancyindex* hls* f4f*"
 	nginxFilters = "gzip gzip_[^s]* brotli brotli_[^s]* expires *charset* error_page ssi*"
 	nginxDiverts = "return rewrite rewrite_by_lua* content_by_lua* js_content perl"
 	nginxGuards  = "deny auth_basic auth_request auth_jwt access_by_lua* js_access secure_link " +
 		"modsecurity internal limit_req limit_conn return/[45]* ssl_verify_client/on ssl_crl " +
-		"ssl_ocsp ssl_client_hello_by_lua* server_rewrite_by_lua*"
+		"ssl_ocsp ssl_reject_handshake ssl_client_hello_by_lua* server_rewrite_by_lua*"
 	nginxNeedless = "user worker_* pid events use multi_accept daemon master_process load_module error_log sendfile* tcp_no* *_hash_* types default_type " +
 		"server_tokens http2 proxy_http_version proxy_buffer* proxy_busy_* proxy_request_buffering proxy_redirect/off proxy_redirect/default *_temp_* " +
 		"client_*_buffer_size keepalive keepalive_requests zone ssl_session_* ssl_prefer_server_ciphers ssl_dhparam ssl_protocols real_ip_recursive " +

@@ -69,7 +69,7 @@ func (n nginx) locations(s scope, outer match) (final, tentative []*rule) {
 			}
 			longer = append(longer, path)
 		}
-		exact = append(exact, slashRedirect(in, all)...)
+		exact = append(exact, slashRedirect(in, outer, all)...)
 	}
 	return slices.Concat(exact, nested, firm, patterns), tentative
 }
@@ -86,19 +86,24 @@ func outside(prefixes []string, parent string) (when string) {
 
 // slashRedirect returns the rule by which nginx redirects /app to a proxied location /app/, unless
 // a sibling location is named /app.
-func slashRedirect(s scope, siblings []*directive) []*rule {
+func slashRedirect(s scope, outer match, siblings []*directive) []*rule {
 	d := s[len(s)-1]
 	_, path := location(d)
 	bare, ok := strings.CutSuffix(path, "/")
-	if !ok || bare == "" || d.all("*_pass") == nil || slices.ContainsFunc(siblings, func(o *directive) bool {
+	taken := slices.ContainsFunc(siblings, func(o *directive) bool {
 		kind, name := location(o)
 		return name == bare && !strings.HasPrefix(kind, "~")
-	}) {
+	})
+	if !ok || taken || d.all("*_pass") == nil || !strings.HasPrefix(bare, outer.prefix()) {
 		return nil
 	}
 	r := newRule(exactly(bare), d)
 	r.scope, r.early = s, d
-	r.move(path, "301", d)
+	if internal := s.last("internal"); internal != nil {
+		r.refuse(internal)
+	} else {
+		r.move(path, "301", d)
+	}
 	return []*rule{r}
 }
 

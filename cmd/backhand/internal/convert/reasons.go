@@ -39,8 +39,9 @@ var nginxReasons = []reason{
 	{"proxy_cache* proxy_no_cache proxy_store* proxy_ignore_headers slice", noCache},
 	{"ssl_crl ssl_ocsp*", noCRL},
 	{"ssl_verify_* ssl_client_certificate", "set listen.client_ca, and client_cert in a route"},
+	{"ssl_reject_handshake", "the agent always completes the handshake: let the route answer 403"},
 	{"ssl ssl_certificate*", "it applies to no TLS listener: see listen.certificates"},
-	{"ssl_* http2_* http3* quic_*", noCiphers},
+	{"ssl_*", noCiphers},
 	{"proxy_ssl_* grpc_ssl_*", noMemberTLS},
 	{"proxy_intercept_errors grpc_intercept_errors recursive_error_pages", noErrorPages},
 	{"proxy_next_upstream* grpc_next_upstream*", noRetryRules},
@@ -54,7 +55,7 @@ var nginxReasons = []reason{
 		"proxy_* grpc_* client_* large_client_* keepalive_* lingering_* reset_timedout_* send_lowat " +
 			"output_buffers postpone_output aio* directio* read_ahead *_pool_size max_ranges " +
 			"chunked_* subrequest_* thread_pool accept_mutex* pcre_jit timer_resolution env " +
-			"lock_file working_directory debug_* msie_* queue ntlm",
+			"lock_file working_directory debug_* msie_* queue ntlm http2_* http3* quic_* spdy_*",
 		noTuning,
 	},
 	{"limit_rate*", "the agent does not limit bandwidth"},
@@ -66,13 +67,14 @@ var nginxReasons = []reason{
 	{"set map geo geoip* split_clients valid_referers referer_* *_browser* uninitialized_*", noVariables},
 	{"if limit_except", noCondition},
 	{"rewrite return break", noRewrite},
-	{"log_* access_log rewrite_log open_log_* vhost_traffic_* otel_* opentracing* status_zone", noLogOptions},
+	{"log_* access_log rewrite_log open_log_* vhost_traffic_* otel_* opentracing* status*", noLogOptions},
 	{"real_ip_* set_real_ip_from", noClientIP},
 	{"resolver*", noResolver},
 	{"sub_filter* add_*_body addition_types gunzip* image_filter* xslt_* pagespeed zstd*", noBodyEdits},
 	{"*_in_redirect absolute_redirect", "redirects are sent as route.redirect has them"},
 	{"underscores_in_headers ignore_invalid_headers merge_slashes", "the agent's parser has no such option"},
 	{"hash sticky least_time fair health_check check*", "set route.chain, and check in [[farm]]"},
+	{"include", "the file cannot be read"},
 	{"upstream", "no converted proxy_pass uses it"},
 	{"server listen server_name location internal", "it is outside a block in which it has a meaning"},
 }
@@ -87,10 +89,12 @@ var apacheReasons = []reason{
 	{"md* <mdomain*", `use certificates = ["auto"] and [acme]`},
 	{
 		"require <require* order allow deny satisfy sslrequire auth* <auth* anonymous* ldap* " +
-			"session* oidc* mellon* shib* cas* krb* gssapi* proxyblock",
+			"session* oidc* mellon* shib* cas* krb* gssapi* proxyblock *accessscript *accesschecker",
 		noAuth,
 	},
-	{"ssl* gnutls* h2* protocolshonororder", noCiphers},
+	{"ssl* gnutls*", noCiphers},
+	{"lua*", noScripts},
+	{"allowmethods", "write a route with a when on method and answer = 405"},
 	{"sec*", noWAF},
 	{"rewritecond", "it belongs to a RewriteRule that is not converted"},
 	{"rewrite* redirect* proxypassmatch", noRewrite},
@@ -99,12 +103,14 @@ var apacheReasons = []reason{
 	{"proxyerroroverride", noErrorPages},
 	{"proxyhtml* xml2* modpagespeed*", noBodyEdits},
 	{"proxyrequests proxyremote* noproxy proxydomain allowconnect", "the agent is not a forward proxy"},
-	{"<proxy* proxypass proxyset balancer*", "no converted ProxyPass uses it"},
+	{"<proxy* proxyset balancer*", "no converted ProxyPass uses it"},
+	{"proxypass", "only a ProxyPass for a fixed path is converted: write a route with when"},
 	{"*timeout", "timeouts are set in [proxy] and by route.response_head"},
 	{"limitrequest* limitxmlrequestbody", "set max_body, max_head, max_fields or max_line in [proxy]"},
 	{
 		"proxy* serverlimit listen?* *buffersize accept* enable* rlimit* max* scoreboardfile " +
-			"lockfile coredump* chrootdir async* limitinternalrecursion flush* dbd* loadfile",
+			"lockfile coredump* chrootdir async* limitinternalrecursion flush* dbd* loadfile " +
+			"h2* protocolshonororder keptbodysize memcache* redis* watchdog* heartbeat* mmapfile port",
 		noTuning,
 	},
 	{"*log log* errorlogformat bufferedlogs dumpio* identitycheck", noLogOptions},

@@ -28,7 +28,7 @@ type bind struct {
 
 var hostForm = regexp.MustCompile(`^(\*\.)?[a-z0-9][a-z0-9._-]*$`)
 
-// hostPattern is a regular expression for host names.
+// hostPattern is a regular expression for host names. An empty one matches all.
 type hostPattern struct {
 	text string
 	from *directive
@@ -57,10 +57,14 @@ func (s *site) restricts() bool {
 
 // patternRules returns the site's rules for the hosts that its patterns match.
 func (s *site) patternRules() (rules []*rule) {
+	const why = "the name has a variable or needs more than RE2: list the hosts"
 	for _, p := range s.patterns {
 		when, ok := matches("host", p.text, true)
+		if p.text == "" {
+			when = ""
+		}
 		switch {
-		case ok && !strings.Contains(p.text, `\$`):
+		case ok && !strings.Contains(p.text, `\$`): // an escaped $ comes from a variable in the name
 			for _, r := range s.rules {
 				copied := r.clone(r.and(when))
 				copied.source, copied.from = r, append(slices.Clip(r.from), p.from)
@@ -68,11 +72,11 @@ func (s *site) patternRules() (rules []*rule) {
 			}
 		case s.restricts():
 			r := newRule(everything)
-			r.close(p.from, "the name has a variable or needs more than RE2: list the hosts")
+			r.close(p.from, why)
 			p.from.closed = "all hosts on its ports that no site names"
 			rules = append(rules, r)
 		default:
-			p.from.note(Lost, "the name has a variable or needs more than RE2: list the hosts")
+			p.from.note(Lost, why)
 		}
 	}
 	return rules
@@ -84,7 +88,7 @@ func (c *converter) takesHost(s *site, host string) bool {
 	return slices.Contains(s.hosts, host) || c.From == "apache" &&
 		((&site{hosts: []string{host}}).within(s) || slices.ContainsFunc(s.patterns, func(p hostPattern) bool {
 			ok, _ := regexp.MatchString(p.text, host)
-			return ok
+			return ok && p.text != ""
 		}))
 }
 

@@ -212,9 +212,10 @@ func (c *converter) read(file string, saved []byte, within []string) ([]*directi
 	if err != nil {
 		return nil, err
 	}
-	if within == nil && !slices.Contains(mainFiles[c.From], file) &&
-		(&directive{block: block}).all("http events serverroot loadmodule") == nil {
-		c.findRoot()
+	isMain := (&directive{block: block}).all("http events serverroot loadmodule") != nil ||
+		c.From == "apache" && slices.Contains(mainFiles[c.From], file)
+	if within == nil && !isMain {
+		c.findRoot(file)
 	}
 	return c.expand(block, append(slices.Clip(within), file))
 }
@@ -228,17 +229,18 @@ var (
 )
 
 // findRoot finds the directory against which the program resolves the relative paths of a site
-// file: the nearest one above it that has the main configuration file.
-func (c *converter) findRoot() {
+// file: the nearest one above it that has the main configuration file. Without one, the
+// usual directories are tried.
+func (c *converter) findRoot(site string) {
 	for _, up := range []string{".", "..", "../.."} {
 		for _, name := range mainFiles[c.From] {
-			if found, _ := c.glob(filepath.Join(c.dir, up, name)); found != nil {
+			if found, _ := c.glob(filepath.Join(c.dir, up, name)); found != nil && found[0] != c.absolute(site) {
 				c.dir, c.roots = filepath.Join(c.dir, up), []string{c.dir}
 				return
 			}
 		}
 	}
-	c.roots = append([]string{filepath.Dir(c.dir)}, usualRoots[c.From]...)
+	c.roots, c.rootGuessed = append([]string{filepath.Dir(c.dir)}, usualRoots[c.From]...), true
 }
 
 // expand puts what is included, or depends on a module, behind the directive that says so.
@@ -263,7 +265,7 @@ func (c *converter) expand(block []*directive, within []string) (out []*directiv
 		}
 		switch d.name {
 		case "serverroot":
-			c.dir, c.roots = c.absolute(d.arg(0)), nil
+			c.dir, c.roots, c.rootGuessed = c.absolute(d.arg(0)), nil, false
 		case "loadmodule":
 			c.modules = append(c.modules, moduleName.Replace(d.arg(0)))
 		case "define":
@@ -333,7 +335,7 @@ func (c *converter) include(d *directive, within []string) ([]*directive, error)
 			return nil, nil
 		}
 	}
-	if rootIsKnown := len(c.roots) < 2; optional && (rootIsKnown || filepath.IsAbs(d.arg(0))) {
+	if optional && (!c.rootGuessed || filepath.IsAbs(d.arg(0))) {
 		d.note(Differs, "its directory does not exist, so nothing is included"+fix)
 	} else {
 		d.note(Lost, "there is no such file"+fix)
