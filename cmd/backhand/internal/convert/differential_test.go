@@ -85,8 +85,8 @@ func compareWithProgram(t *testing.T, l *lab.Lab, agent, program, text string, g
 		}
 	}()
 	processes := map[string]*lab.Process{
-		"10.58.4.1:80": l.Host(1).Start(t, command[0], append(command[1:], dir+"/source")...),
-		"10.58.4.4:80": l.Host(4).Start(t, agent, "run", "--config", dir+"/backhand.toml"),
+		"10.58.4.1": l.Host(1).Start(t, command[0], append(command[1:], dir+"/source")...),
+		"10.58.4.4": l.Host(4).Start(t, agent, "run", "--config", dir+"/backhand.toml"),
 	}
 	defer func() {
 		for _, p := range processes {
@@ -99,11 +99,14 @@ func compareWithProgram(t *testing.T, l *lab.Lab, agent, program, text string, g
 			if p.ExitCode() >= 0 {
 				t.Fatalf("%v has exited", p)
 			}
-			conn, err := l.Host(2).Dial(t.Context(), "tcp", address)
-			if err == nil {
+			for _, port := range []string{":80", ":81"} {
+				conn, err := l.Host(2).Dial(t.Context(), "tcp", address+port)
+				if err != nil {
+					return err
+				}
 				conn.Close()
 			}
-			return err
+			return nil
 		})
 	}
 	clients := []*http.Client{l.Host(2).HTTPClient(t), l.Host(3).HTTPClient(t)}
@@ -115,12 +118,13 @@ func compareWithProgram(t *testing.T, l *lab.Lab, agent, program, text string, g
 	}
 	exact, failures := len(reported) == 0, 0
 	for i := 0; i < requestsPerSeed && failures < 3; i++ {
-		request := g.request()
-		want, got := ask(clients[i%2], "10.58.4.1", request), ask(clients[i%2], "10.58.4.4", request)
+		request, port := g.request(), g.pick("", ":81")
+		want := ask(clients[i%2], "10.58.4.1"+port, request)
+		got := ask(clients[i%2], "10.58.4.4"+port, request)
 		// nginx makes a relative redirect absolute.
-		want = strings.Replace(want, " http://"+strings.Fields(request)[1]+"/", " /", 1)
+		want = strings.Replace(want, " http://"+strings.Fields(request)[1]+port+"/", " /", 1)
 		if got != want && !slices.ContainsFunc(reported, func(r Remark) bool { return explains(r, want, got) }) {
-			t.Errorf("host %d, %s: got %q, and %s answers %q", 2+i%2, request, got, program, want)
+			t.Errorf("host %d%s, %s: got %q, and %s answers %q", 2+i%2, port, request, got, program, want)
 			failures++
 		}
 	}

@@ -57,6 +57,14 @@ func (g generator) pattern() string {
 	return g.pick(`\.php$`, `^/a/`, `/b`, `^/a/b/.*\.php$`, `/\.git`, `^/(a|b)/?$`, `/c/`, `^/b/a`)
 }
 
+// ports returns the ports of a site. The first site has both.
+func (g generator) ports(site int) []string {
+	if site == 0 {
+		return []string{"80", "81"}
+	}
+	return strings.Fields(g.pick("80", "81", "80 81"))
+}
+
 // replacement returns a path that replaces prefix.
 func (g generator) replacement(prefix string) string {
 	to := g.pick("/v", "/v/w", "/a")
@@ -83,8 +91,11 @@ func (g generator) nginx() string {
 		"geo $inside { default 0; 10.58.4.2 1; }\n" + g.maybe(6, g.nginxAddresses())
 	isDefault := g.IntN(4)
 	for i := range 1 + g.IntN(3) {
-		text += "server {\nlisten 80" + map[bool]string{true: " default_server"}[i == isDefault] + ";\n" +
-			"server_name " + g.pick("one.test", "two.test", ".two.test", "*.test", "www.*", `~^x\.`) + ";\n" +
+		text += "server {\n"
+		for _, port := range g.ports(i) {
+			text += "listen " + port + map[bool]string{true: " default_server"}[i == isDefault] + ";\n"
+		}
+		text += "server_name " + g.pick("one.test", "two.test", ".two.test", "*.test", "www.*", `~^x\.`) + ";\n" +
 			g.maybe(4, g.nginxAddresses()) + g.rare("auth_request /b/x;") +
 			g.maybe(4, g.nginxRewrite()) + g.nginxLocations("", 0) +
 			"location / {\n" + g.nginxContent("/", false) + "}\n}\n"
@@ -152,9 +163,11 @@ func (g generator) nginxContent(prefix string, exact bool) string {
 }
 
 func (g generator) apache() string {
-	text := "ServerName main.test\nPidFile httpd.pid\nErrorLog error.log\nListen 80\n" + g.repeat(1, g.apacheSection)
-	for range 1 + g.IntN(3) {
-		text += "<VirtualHost *:80>\nServerName " + g.pick("one.test", "two.test", "three.test") + "\n" +
+	text := "ServerName main.test\nPidFile httpd.pid\nErrorLog error.log\nListen 80\nListen 81\n" +
+		g.repeat(1, g.apacheSection)
+	for i := range 1 + g.IntN(3) {
+		text += "<VirtualHost *:" + strings.Join(g.ports(i), " *:") + ">\nServerName " +
+			g.pick("one.test", "two.test", "three.test") + "\n" +
 			g.maybe(2, "ServerAlias "+g.pick("*.two.test", "*.test", "www.*")+"\n") +
 			"RewriteEngine On\n" + g.repeat(1, g.apacheRewrite)
 		text += g.repeat(3, func() string {
@@ -198,7 +211,7 @@ func (g generator) apacheSection() string {
 
 func (g generator) haproxy() string {
 	text := "global\nmaxconn 100\ndefaults base\nmode http\ntimeout connect 30s\ntimeout client 30s\ntimeout server 30s\n" +
-		"frontend www\nbind :80\n" + g.haproxyACLs() + g.haproxyRules() +
+		"frontend www\nbind :80,:81\n" + g.haproxyACLs() + g.haproxyRules() +
 		g.repeat(4, func() string { return "use_backend b" + g.pick("0", "1", "2") + g.haproxyCondition() }) +
 		g.maybe(4, "redirect prefix http://new.test code 301"+g.haproxyCondition()) +
 		g.maybe(4, "option forwardfor header X-Note\n") + "default_backend b0\n"

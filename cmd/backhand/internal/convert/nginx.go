@@ -61,8 +61,8 @@ func convertNginx(c *converter, top *directive) {
 	for _, server := range all.all("server") {
 		n, s := nginx{c, all, &site{}}, scope{all, server}
 		server.frame = true
-		n.listen(s)
 		n.names(server)
+		n.listen(s)
 		n.settings(s)
 		final, tentative := n.locations(s, everything)
 		n.site.rules = slices.Concat(n.rewrites(s, everything), final, tentative)
@@ -100,12 +100,8 @@ func (n nginx) names(server *directive) {
 			switch {
 			case name == "_" || name == "":
 				d.otherwise(Needless, "")
-			case name[0] == '.' && slices.ContainsFunc(n.sites, func(o *site) bool {
-				return slices.Equal(o.ports(), n.site.ports()) &&
-					(slices.Contains(o.hosts, name[1:]) || slices.Contains(o.hosts, "*"+name))
-			}):
-				d.note(Needless, "nginx ignores "+name+", which conflicts with an earlier name")
 			case name[0] == '.':
+				n.site.domains = append(n.site.domains, strings.ToLower(name[1:]))
 				n.site.name(d, name[1:])
 				n.site.name(d, "*"+name)
 			default:

@@ -1,6 +1,7 @@
 package convert
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"regexp"
@@ -14,6 +15,7 @@ type site struct {
 	hosts    []string
 	names    []*directive  // that say them
 	patterns []hostPattern // names that route.host cannot express
+	domains  []string      // nginx's .example.com, which is ignored if either of its names is taken
 	standIn  bool          // it closes the names of another site, and is never the default
 	binds    []bind
 	rules    []*rule // the first that matches counts; the last matches all
@@ -252,7 +254,8 @@ func (c *converter) writeSites() error {
 	for _, s := range defaults {
 		byPort = byPort || slices.ContainsFunc(s.ports(), func(p uint16) bool { return defaults[p] != s })
 	}
-	for i, s := range c.sites {
+	earlier := map[uint16]*site{} // the names that earlier sites have taken
+	for _, s := range c.sites {
 		var groups []routeGroup
 		add := func(hosts []string, port uint16, rules []*rule) {
 			j := slices.IndexFunc(groups, func(g routeGroup) bool {
@@ -264,11 +267,13 @@ func (c *converter) writeSites() error {
 			groups[j].ports = append(groups[j].ports, port)
 		}
 		for _, p := range s.ports() {
+			taken := cmp.Or(earlier[p], &site{})
 			hosts := slices.DeleteFunc(slices.Clone(s.hosts), func(host string) bool {
-				return slices.ContainsFunc(c.sites[:i], func(o *site) bool {
-					return c.takesHost(o, host) && slices.Contains(o.ports(), p)
-				})
+				domain := strings.TrimPrefix(host, "*.")
+				return c.takesHost(taken, host) || slices.Contains(s.domains, domain) &&
+					(c.takesHost(taken, domain) || c.takesHost(taken, "*."+domain))
 			})
+			earlier[p] = &site{hosts: append(taken.hosts, hosts...), patterns: append(taken.patterns, s.patterns...)}
 			isDefault := defaults[p] == s
 			if len(hosts) > 0 && (!isDefault || byPattern[p] != nil || slices.ContainsFunc(c.sites, s.within)) {
 				add(hosts, p, s.rules)
