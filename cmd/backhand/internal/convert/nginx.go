@@ -119,7 +119,9 @@ func (n nginx) listen(s scope) {
 	for _, d := range all {
 		at, ok := addressOf(d.arg(0))
 		if !ok || slices.Contains(d.args, "quic") {
-			d.note(Lost, noAddress+" of TCP")
+			if d.note(Lost, noAddress+" of TCP"); !ok {
+				n.site.bindByName(at, d)
+			}
 			continue
 		}
 		t, b := n.listener(at, d), bind{at: at, from: d}

@@ -25,7 +25,16 @@ type site struct {
 type bind struct {
 	at        netip.AddrPort // without an address: all
 	isDefault bool
+	byName    bool // the source has a host name in place of the address, so only the port is known
 	from      *directive
+}
+
+// bindByName records an address that the source gives as a host name. The site gets no routes for it,
+// but separateAddresses keeps its denied requests from going to another site.
+func (s *site) bindByName(at netip.AddrPort, d *directive) {
+	if at.Port() != 0 {
+		s.binds = append(s.binds, bind{at: netip.AddrPortFrom(netip.IPv4Unspecified(), at.Port()), byName: true, from: d})
+	}
 }
 
 var hostForm = regexp.MustCompile(`^(\*\.)?[a-z0-9][a-z0-9._-]*$`)
@@ -207,10 +216,11 @@ func (c *converter) separateAddresses() {
 					sameName = sameName || slices.ContainsFunc(s.hosts, func(h string) bool { return c.takesHost(o, h) })
 				}
 			}
-			if !a.IsValid() || !shared {
-				return false
+			hasPort := func(own bind) bool { return !own.byName && own.at.Port() == b.at.Port() }
+			if !a.IsValid() || !shared || b.byName && slices.ContainsFunc(binds[s], hasPort) {
+				return b.byName
 			}
-			inner := a.IsPrivate() || a.IsLoopback()
+			inner := a.IsPrivate() || a.IsLoopback() || b.byName
 			if !inner && (!sameName || !s.restricts()) {
 				b.from.note(Differs, why)
 				return false
