@@ -265,15 +265,26 @@ func (a *audit) findRequest(pr probe) (req *when.Request, verdict when.Verdict) 
 			}
 			return req, when.Found
 		}
-		goals = append(goals, when.Not(a.blockedBy(obstacle, pr)))
+		goals = append(goals, when.Not(a.blockedBy(obstacle, pr, req.Host)))
 	}
 	return req, when.Unknown
 }
 
 // blockedBy returns the condition that an obstacle prevents the bypass. A redirect or response does
 // so only if no inheriting route serves the request first.
-func (a *audit) blockedBy(obstacle *route, pr probe) *when.Condition {
+func (a *audit) blockedBy(obstacle *route, pr probe, host string) *when.Condition {
 	all := []*when.Condition{a.matchCondition(obstacle)}
+	if pr.by != nil && pr.by.decides && isException(pr.by, obstacle, host) {
+		// The exception has failed because another route of the same list matches before it.
+		var earlier []*when.Condition
+		for _, r := range a.site.Routes.list() {
+			if r.decides && !r.fence && r.listensOn(pr.listener.Port) &&
+				listRank(r, host) == listRank(obstacle, host) && precedes(r, pr.by, host) {
+				earlier = append(earlier, a.matchCondition(r))
+			}
+		}
+		return when.All(all[0], when.Any(earlier...))
+	}
 	if !obstacle.decides || obstacle.Farm != "" || deniesAccess(obstacle) || !pr.kind.inheritable || pr.by == nil {
 		return all[0]
 	}

@@ -55,6 +55,7 @@ func TestAccessWarnings(t *testing.T) {
 		{`when = 'cookie("canary") != ""', farm = 'web' | when = 'path contains ".git"', answer = 403`, "", "route.answer does not apply"},
 		{`when = 'path contains ".git"', answer = 403 | when = 'cookie("canary") != ""', farm = 'web'`, "", ""},
 		{"path = '/'" + office + " | files = 'a', answer = 503 | path = '/a', farm = 'web' | host = 'a.test', farm = 'web', inherit = true", "", "route.allow does not apply to GET http://a.test/a,"},
+		{`path = '/a', farm = 'web' | when = 'path matches "^/(a|bb)/"', farm = 'web' | when = 'method == "GET"', answer = 403`, "", "GET http://example.com/bb/,"},
 		{"path = '/', answer = 404 | host = 'a.test', farm = 'web'", "", ""},
 		{"path = '/admin', answer = 403 | path = '/admin/logo', farm = 'web'", "", "route.answer does not apply"},
 		{"path = '/api', answer = 404 | path = '/api/v1', farm = 'web'", "", ""},
