@@ -23,7 +23,7 @@ exits 2 backhand setup --balancer --no-clients
 exits 2 backhand setup --origin 8080 --move --no-clients
 exits 0 backhand setup -n --origin 8080 --no-clients
 said '^clients = false'
-exits 0 script -qec 'backhand setup -n' /dev/null <<<$'\ny\n\nn\n\n\nno'
+exits 0 script -qec 'backhand setup -n' /dev/null <<<$'y\n\nn\n\n\nno'
 said '^clients = false'
 ip addr add fd00::1/64 dev eth0 nodad
 exits 0 backhand setup -n --balancer --address fd00::/64
