@@ -3,10 +3,12 @@ package proxy
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"maps"
 	"math/rand/v2"
+	"net"
 	"net/http"
 	"os"
 	"strings"
@@ -31,6 +33,18 @@ func (r slowReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// lateErrorConn delays write errors. The lab's pipes cannot half-close, so without the delay the
+// error of a rejected upload would race with the response.
+type lateErrorConn struct{ net.Conn }
+
+func (c lateErrorConn) Write(p []byte) (int, error) {
+	n, err := c.Conn.Write(p)
+	if err != nil {
+		time.Sleep(time.Second)
+	}
+	return n, err
+}
+
 // bufferLab is a buffering front and a member agent before a web server.
 type bufferLab struct {
 	*lab
@@ -47,7 +61,12 @@ func inBufferLab(t *testing.T, site Site, server http.HandlerFunc, test func(*te
 			inLab(t, func(t *testing.T, l *lab) {
 				b, s := &bufferLab{lab: l, client: l.h2()}, site
 				if version == "h1" {
+					dial := b.client.DialContext
 					b.client.Protocols = nil
+					b.client.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
+						conn, err := dial(ctx, network, addr)
+						return lateErrorConn{conn}, err
+					}
 				}
 				b.client.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10}
 				b.client.ExpectContinueTimeout = time.Hour
