@@ -21,19 +21,20 @@ func absences(cfg *config.Config, now time.Time) (out []status.Finding) {
 	for _, x := range cfg.Absent {
 		switch {
 		case x.Closes != "":
-			out = append(out, status.Finding{Kind: findingClosed, Text: x.String() + "; until then " + x.Closes})
+			out = append(out, newFinding(findingClosed, x.String()+"; until then "+x.Closes,
+				"fix the file that this setting names"))
 		case x.Certificate:
-			out = append(out, status.Finding{Kind: findingCertificate, Text: x.Message + "; it is tried again until it can be used, and no other " +
-				"certificate waits for it"})
-		case x.Listen == "": // else a port is not open, which is said there
-			out = append(out, status.Finding{Kind: findingAddress, Text: x.Message + "; the agent takes it over as soon as it is there, and does " +
-				"without what needs it until then"})
+			out = append(out, newFinding(findingCertificate, x.Message+"; other certificates are not affected",
+				"fix the certificate's files, which the agent keeps retrying"))
+		case x.Listen == "": // otherwise the listener reports that its port is not open
+			out = append(out, newFinding(findingAddress, x.Message+"; the agent runs without the address "+
+				"until it appears", "add the address to an interface, or correct the setting"))
 		}
 	}
 	for _, l := range cfg.Listen {
 		for _, c := range l.Certificates {
 			if text := c.Expiry(l.Certificates, now); text != "" {
-				out = append(out, status.Finding{Kind: findingCertificate, Text: text})
+				out = append(out, status.Finding{Kind: findingCertificate, Text: text, Remedy: c.ExpiryRemedy(now)})
 			}
 		}
 	}

@@ -22,12 +22,12 @@ const (
 
 // bypassFindings reports the access warnings of the configuration.
 func bypassFindings(cfg *config.Config) (found []status.Finding) {
-	for i, text := range cfg.Access.Warnings {
+	for i, w := range cfg.Access.Warnings {
 		if i == maxAccessFindings {
-			text = "more access rules can be bypassed; run backhand check to list them"
-			return append(found, status.Finding{Kind: findingAccess, Text: text})
+			return append(found, newFinding(findingAccess, "more access rules can be bypassed",
+				"run backhand check to list them"))
 		}
-		found = append(found, status.Finding{Kind: findingAccess, Text: text})
+		found = append(found, status.Finding{Kind: findingAccess, Text: w.Text, Remedy: w.Remedy})
 	}
 	return found
 }
@@ -70,8 +70,8 @@ func accessDifferences(cfg *config.Config, s *node.Snapshot, now time.Time) (fou
 		self := describeRules(cfg.Node.Name, cfg.Node.Address.String(), cfg.Access.Digests[farm])
 		const remedy = "set clients = false on the listeners of hosts that clients must not use, give " +
 			"all other hosts the same rules, or set proxy.compare_access = false if the difference is intended"
-		found = append(found, status.Finding{Kind: findingAccessDiffers, Remedy: remedy, Text: fmt.Sprintf(
-			"%s and %s accept clients for farm %s with different access rules; %s", self, other, farm, remedy)})
+		problem := fmt.Sprintf("%s and %s accept clients for farm %s with different access rules", self, other, farm)
+		found = append(found, newFinding(findingAccessDiffers, problem, remedy))
 	}
 	return found
 }

@@ -43,7 +43,7 @@ func (s *sharing) Mend(*part.Group) {
 	for _, addr := range a.config.Load().Addresses.Shared {
 		if st := s.board.Standing(addr, now); st.Lasting {
 			wrong[addr.String()] = true
-			a.notices.Say(noticeShared, addr.String(), st.Fault, now)
+			a.notices.Say(noticeShared, addr.String(), st.Problem, st.Remedy, now)
 		}
 	}
 	a.notices.Keep(noticeShared, func(addr string) bool { return wrong[addr] })
@@ -130,7 +130,7 @@ func (s *sharing) serveList(w http.ResponseWriter, _ *http.Request) {
 	list := []SharedAddress{}
 	for _, addr := range s.agent.config.Load().Addresses.Shared {
 		st := s.board.Standing(addr, time.Now())
-		list = append(list, SharedAddress{addr, names(st.Holders), names(st.Spares), st.Fault})
+		list = append(list, SharedAddress{addr, names(st.Holders), names(st.Spares), st.Fault()})
 	}
 	writeJSON(w, list)
 }

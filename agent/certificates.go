@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/url"
@@ -96,24 +97,29 @@ func (c *certificates) Show(info *status.Info, now time.Time) {
 	switch {
 	case !c.agent.orders(cfg) || c.manager.Shares() && c.agent.channel.InForce() || len(c.fronts()) == 0:
 	case cfg.ACME.Secret == nil:
-		wrong = append(wrong, "other fronts get certificates, too, and orders fail whenever the authority's question comes to one of them; "+
-			"give all fronts the same acme.secret")
+		wrong = append(wrong, newFinding(findingCertificate, "other load balancers also order "+
+			"certificates, and an order fails if the CA's challenge reaches one of them",
+			"give all load balancers the same acme.secret"))
 	default:
-		wrong = append(wrong, "each front orders certificates of its own, which Let's Encrypt allows for at most 5; "+channel.ErrNoKeys.Error())
+		wrong = append(wrong, newFinding(findingCertificate, "each load balancer orders its own "+
+			"certificates, which Let's Encrypt allows for at most 5",
+			`set gossip.keys with key_mode = "enforce", so that they can share certificates`))
 	}
-	for _, text := range wrong {
-		info.Findings = append(info.Findings, status.Finding{Kind: findingCertificate, Text: node.Printable(text)})
+	for _, f := range wrong {
+		f.Text, f.Remedy = node.Printable(f.Text), node.Printable(f.Remedy)
+		info.Findings = append(info.Findings, f)
 	}
 }
 
-func failureOf(s acme.State, now time.Time) string {
+func failureOf(s acme.State, now time.Time) status.Finding {
 	const minute = "2006-01-02 15:04 UTC"
 	how := "there is no certificate for " + s.Name
 	if s.Until.After(now) {
-		how = fmt.Sprintf("the certificate for %s ends at %s and is not renewed yet", s.Name, s.Until.UTC().Format(minute))
+		how = fmt.Sprintf("the certificate for %s expires at %s and has not been renewed", s.Name, s.Until.UTC().Format(minute))
 	}
 	if s.Next.After(now) {
-		how += " (next try: " + s.Next.UTC().Format(minute) + ")"
+		how += " (next attempt: " + s.Next.UTC().Format(minute) + ")"
 	}
-	return how + ": " + s.Trouble
+	cause, remedy := s.Failure()
+	return newFinding(findingCertificate, how+": "+cause, cmp.Or(remedy, "see the agent's log"))
 }

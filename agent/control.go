@@ -53,8 +53,9 @@ func (c *control) Mend(g *part.Group) {
 	}
 	listeners.RemoveOnClose(ln, true)
 	if c.ln = ln; err != nil {
-		a.notices.Say(noticeControl, "", "commands such as status and drain do not reach this agent, since its socket in state_dir cannot be opened ("+
-			err.Error()+"): see that the agent can write there; until then SIGHUP reloads", time.Now())
+		a.notices.Say(noticeControl, "", "cannot open the control socket in state_dir, so commands such "+
+			"as status and drain cannot reach this agent: "+err.Error(),
+			"let the agent write to state_dir, and reload with SIGHUP in the meantime", time.Now())
 		return
 	}
 	a.notices.Over(noticeControl, "")

@@ -36,33 +36,35 @@ func (a *Agent) sample(cfg *config.Config, now time.Time) node.Stats {
 }
 
 func (a *Agent) noteFigures(err error, now time.Time) {
-	const what = "some figures of this host cannot be read, and chains that go by them judge it by its last ones or by the load average"
+	const what = "cannot read some of this host's load metrics, so chains use the last values or the load average"
 	a.trouble.Note(a.log, what, err)
 	if err == nil {
 		a.notices.Over(noticeFigures, "")
 		return
 	}
-	remedy := ""
+	remedy := "check that /proc and the cgroup files are readable"
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
-		remedy = "; let the agent see all of /proc, in a unit of systemd with ProcSubset=all"
+		remedy = "give the agent access to all of /proc (ProcSubset=all in its systemd unit)"
 	}
-	a.notices.Say(noticeFigures, "", what+remedy+": "+err.Error(), now)
+	a.notices.Say(noticeFigures, "", what+": "+err.Error(), remedy, now)
 }
 
 func (a *Agent) noteDistortion(d sampler.Distortion, now time.Time) {
-	note := func(about string, holds bool, format string, args ...any) {
+	note := func(about string, holds bool, remedy, format string, args ...any) {
 		if holds {
-			a.notices.Say(noticeFigures, about, fmt.Sprintf(format, args...), now)
+			a.notices.Say(noticeFigures, about, fmt.Sprintf(format, args...), remedy, now)
 		} else {
 			a.notices.Over(noticeFigures, about)
 		}
 	}
-	const own = "which is the cgroup limit of the agent's own unit %s and not the web server's"
-	note("cpus", d.CPUs > 0, "this host announces %.3g CPUs, "+own+": take CPUQuota off the unit, or write serve.capacity", d.CPUs, d.Unit)
-	note("memory", d.Memory > 0, "this host announces %d MiB of memory, "+own+": take MemoryMax off the unit if chains go by memory", d.Memory>>20, d.Unit)
+	const own = "which is the cgroup limit of the agent's own unit %s, not of the web server"
+	note("cpus", d.CPUs > 0, "remove CPUQuota from the unit, or set serve.capacity",
+		"this host announces %.3g CPUs, "+own, d.CPUs, d.Unit)
+	note("memory", d.Memory > 0, "remove MemoryMax from the unit if a chain uses memory",
+		"this host announces %d MiB of memory, "+own, d.Memory>>20, d.Unit)
 	note("steal", d.Stolen >= muchStolen || d.Stolen >= muchStolen/2 && a.notices.Has(noticeFigures, "steal"),
-		"the hypervisor gives %.0f %% of this whole host's CPU time to others (steal), so it can do less than its CPUs and speed say: "+
-			"move it, or lower serve.capacity", 100*d.Stolen)
+		"move the virtual machine, or lower serve.capacity",
+		"the hypervisor steals %.0f%% of this host's CPU time, so the host is slower than it announces", 100*d.Stolen)
 }
 
 // staleFigures tells of peers that announce old figures of their hosts.
@@ -76,5 +78,6 @@ func staleFigures(s *node.Snapshot, now time.Time) []status.Finding {
 	if names == nil {
 		return nil
 	}
-	return []status.Finding{{Kind: noticeFigures, Text: fmt.Sprintf("some hosts cannot be measured, and announce old figures (%s): backhand status there says why", shortList(names))}}
+	problem := fmt.Sprintf("some hosts announce stale load metrics (%s)", shortList(names))
+	return []status.Finding{newFinding(noticeFigures, problem, "run backhand status on them to see why")}
 }

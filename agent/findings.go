@@ -7,8 +7,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/listeners"
-	"backhand/agent/internal/neighbours"
+	"backhand/agent/internal/part"
 	"backhand/agent/internal/spelling"
 	"backhand/gossip/node"
 	"backhand/status"
@@ -18,7 +17,7 @@ import (
 func (a *Agent) findings(now time.Time) []status.Finding {
 	var out []status.Finding
 	for _, f := range a.gossip.Findings(now) {
-		out = append(out, status.Finding{Kind: f.Kind, Text: f.Text, Since: f.Since})
+		out = append(out, status.Finding{Kind: f.Kind, Text: f.Text, Remedy: f.Remedy, Since: f.Since})
 	}
 	out = slices.Concat(out, a.notices.List(now), absences(a.config.Load(), now), unansweredNames(a.names),
 		bypassFindings(a.config.Load()), statisticsAlike(a.config.Load(), a.snapshot.Load(), now))
@@ -32,6 +31,11 @@ func (a *Agent) findings(now time.Time) []status.Finding {
 	cfg, clock := a.config.Load(), s.Clock(now)
 	return slices.Concat(out, nobodyHeard(cfg, s, now.Sub(a.started)), a.files.findings(s, now), idleFarms(cfg, s, clock), sameNames(s, clock),
 		otherVersions(s, clock), staleFigures(s, clock))
+}
+
+// newFinding returns a finding whose start time is unknown.
+func newFinding(kind, problem, remedy string) status.Finding {
+	return part.NewFinding(kind, problem, remedy, time.Time{})
 }
 
 // isThere reports whether a node is neither silent nor leaving.
@@ -49,7 +53,8 @@ func nobodyHeard(cfg *config.Config, s *node.Snapshot, running time.Duration) []
 	if g.Memberlist != nil {
 		where = "join of [gossip.memberlist], " + where
 	}
-	return []status.Finding{{Kind: findingNobody, Text: "no other agent is heard: if one runs, compare " + where + " on both, and run backhand doctor"}}
+	return []status.Finding{newFinding(findingNobody, "no beats from other agents are received",
+		"if one is running, compare "+where+" on both hosts, and run backhand doctor")}
 }
 
 // The kinds of findings about the cluster.
@@ -72,32 +77,35 @@ func idleFarms(cfg *config.Config, s *node.Snapshot, now time.Time) (out []statu
 		seen = append(seen, r.Farm)
 		f := s.Farm(r.Farm)
 		if f == nil || len(f.Members) == 0 {
-			out = append(out, status.Finding{Kind: findingFarm, Text: nobodyServes(r, s)})
+			out = append(out, emptyFarmFinding(r, s))
 		} else if down := f.LastResort(now); len(down) > 0 && r.WhenEmpty == "" && f.Forwards.Down.IsZero() {
-			out = append(out, status.Finding{Kind: findingFarm, Text: fmt.Sprintf("requests for the farm %q go to members that are down, since nobody else is "+
-				"there: their checks get no connection, or no answer (%s); if the members are well, mend the check", f.Name, whyIdle(f, now))})
+			problem := fmt.Sprintf("all members of farm %q fail their health check without a response "+
+				"(%s), so requests are sent to them as a last resort", f.Name, whyIdle(f, now))
+			out = append(out, newFinding(findingFarm, problem, "if the members are healthy, fix the health check"))
 		} else if why := whyIdle(f, now); why != "" {
-			out = append(out, status.Finding{Kind: findingFarm, Text: fmt.Sprintf("no member of the farm %q takes requests: %s", f.Name, why)})
+			problem := fmt.Sprintf("no member of farm %q is available: %s", f.Name, why)
+			out = append(out, newFinding(findingFarm, problem, "start, enable or undrain a member"))
 		}
 	}
 	return out
 }
 
-func nobodyServes(r config.Route, s *node.Snapshot) string {
+func emptyFarmFinding(r config.Route, s *node.Snapshot) status.Finding {
 	var names []string
 	for _, f := range s.Farms {
 		if len(f.Members) > 0 {
 			names = append(names, f.Name)
 		}
 	}
-	text := fmt.Sprintf("no member serves the farm %q, to which the route %s leads: ", r.Farm, proxyRoute(r).Label())
-	switch like := spelling.Nearest(r.Farm, names); {
-	case like != "":
-		return text + fmt.Sprintf("did you mean %q?", like)
-	case len(names) == 0:
-		return text + "no other host was heard that serves any; backhand doctor says whether beats arrive, and on the others [[serve]] names what they serve"
+	problem := fmt.Sprintf("farm %q of route %s has no members", r.Farm, proxyRoute(r).Label())
+	remedy := "use one of the existing farms: " + strings.Join(names[:min(len(names), 8)], ", ")
+	if like := spelling.Nearest(r.Farm, names); like != "" {
+		remedy = fmt.Sprintf("did you mean %q?", like)
+	} else if len(names) == 0 {
+		remedy = "check that the web servers have a [[serve]] table for it, and run backhand doctor " +
+			"to see whether their beats arrive"
 	}
-	return text + "there are " + strings.Join(names[:min(len(names), 8)], ", ")
+	return newFinding(findingFarm, problem, remedy)
 }
 
 // whyIdle returns why no member of a farm takes requests, each reason with how many there are; "" if some member does.
@@ -114,7 +122,7 @@ func whyIdle(f *node.Farm, now time.Time) string {
 		case why == "":
 			return ""
 		case why == node.Draining.String():
-			why = "draining (backhand undrain on the host ends that)"
+			why = "draining (until backhand undrain)"
 		}
 		count[why]++
 	}
@@ -137,8 +145,9 @@ func sameNames(s *node.Snapshot, now time.Time) (out []status.Finding) {
 	for name, at := range byName {
 		if len(at) > 1 {
 			slices.Sort(at)
-			out = append(out, status.Finding{Kind: findingName, Text: fmt.Sprintf("%d nodes have the name %q, so that cookies, logs and commands cannot "+
-				"tell them apart: give each its own, by node.name or the host's name: %s", len(at), name, strings.Join(at[:min(len(at), 8)], ", "))})
+			problem := fmt.Sprintf("%d nodes have the name %q (%s), so cookies, logs and commands cannot "+
+				"tell them apart", len(at), name, strings.Join(at[:min(len(at), 8)], ", "))
+			out = append(out, newFinding(findingName, problem, "give each a unique node.name or host name"))
 		}
 	}
 	slices.SortFunc(out, func(a, b status.Finding) int { return strings.Compare(a.Text, b.Text) })
@@ -153,11 +162,3 @@ const (
 	noticeReload  = "reload"  // the file has changed, and could not be taken over
 	noticeState   = "state"   // state_dir cannot be written
 )
-
-func noticeKinds() []string {
-	return []string{
-		noticeControl, noticeFigures, neighbours.FindingHeartbeat, noticeKeys, listeners.Finding, noticePaused, noticeReload, noticeShared, noticeState, noticeRoom, noticeUpgrade,
-		findingAccess, findingAccessDiffers,
-		findingAddress, findingCertificate, findingClosed, findingFarm, findingFile, findingLookup, findingName, findingNobody, findingStatistic, findingVersion,
-	}
-}

@@ -109,7 +109,8 @@ func (k *keys) reread(file string) error {
 		}
 	default:
 		if err := k.cutOff(&cfg); err != nil {
-			k.agent.notices.Say(noticeKeys, "", "the key file "+file+" has changed and is not taken over yet: "+err.Error(), time.Now())
+			k.agent.notices.Say(noticeKeys, "", "the key file "+file+" changed but was not applied: "+err.Error(),
+				"correct the key file", time.Now())
 			return err
 		}
 		k.agent.config.Store(&cfg)
@@ -143,8 +144,8 @@ func (k *keys) cutOffBy(keys *status.Keys) error {
 
 // broken says, in the log and on the page, that a key file which has changed cannot be used.
 func (k *keys) broken(file string, err error, now time.Time) {
-	k.agent.notices.Say(noticeKeys, "", "the key file "+file+" has changed and cannot be used, so that the keys from before stay; correct it: "+
-		inShort(err), now)
+	k.agent.notices.Say(noticeKeys, "", "the key file "+file+" changed and is invalid, so the previous "+
+		"keys stay in use: "+inShort(err), "correct the key file", now)
 	k.agent.log.Warn("the key file has changed and cannot be used; the keys from before stay until it is corrected",
 		"file", file, "err", inShort(err))
 }

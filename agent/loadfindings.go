@@ -32,19 +32,19 @@ func loadFindings(snap *node.Snapshot) (found []status.Finding) {
 				overloaded = append(overloaded, m.Name)
 			}
 		}
-		add := func(kind, format string, names []string) {
+		add := func(kind, format, remedy string, names []string) {
 			const maxNames = 5
 			if len(names) > maxNames {
 				names = append(names[:maxNames], "others")
 			}
 			if len(names) > 0 {
-				text := fmt.Sprintf(format, strings.Join(names, ", "), f.Name)
-				found = append(found, status.Finding{Kind: kind, Text: text})
+				problem := fmt.Sprintf(format, strings.Join(names, ", "), f.Name)
+				found = append(found, newFinding(kind, problem, remedy))
 			}
 		}
 		add(findingDemoted, "demoted %s for returning far more errors, 4xx or redirects than the rest of "+
-			"farm %s; check that the application is deployed and configured there", demoted)
-		add(findingOverload, "requests are queued at %s because farm %s is overloaded; "+
+			"farm %s", "check that the application is deployed and configured there", demoted)
+		add(findingOverload, "requests are queued at %s because farm %s is overloaded",
 			"add servers if this lasts", overloaded)
 	}
 	return found

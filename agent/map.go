@@ -35,7 +35,6 @@ func (m *mapPart) Run(ctx context.Context) { m.history.Run(ctx) }
 
 func (m *mapPart) Show(info *status.Info, _ time.Time) {
 	info.History = m.history
-	info.FindingKinds = append(info.FindingKinds, status.FindingMap)
 	cfg := m.config()
 	beyond := func(p netip.Prefix) bool {
 		return !p.Addr().IsLoopback() && !(p.IsSingleIP() && p.Addr() == cfg.Node.Address.Addr())
@@ -43,8 +42,9 @@ func (m *mapPart) Show(info *status.Info, _ time.Time) {
 	if cfg.Gossip.Alone() || len(cfg.Listen) == 0 || cfg.Node.Address.Addr().IsLoopback() || slices.ContainsFunc(cfg.Status.Allow, beyond) {
 		return
 	}
-	info.Findings = append(info.Findings, status.Finding{Kind: status.FindingMap, Text: "only this host itself may look at its map, so that " +
-		"nobody can turn to it when another agent is dead; add the operators' network to status.allow"})
+	info.Findings = append(info.Findings, newFinding(status.FindingMap, "this status page is reachable "+
+		"only from its own host, so it cannot stand in when another agent is down",
+		"add the operators' network to status.allow"))
 }
 
 // noteSaid makes an event of the state that somebody has given to a physical or a farm.

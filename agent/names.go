@@ -66,7 +66,7 @@ func unansweredNames(book *lookup.Book) []status.Finding {
 		if len(list) == 8 {
 			continue
 		}
-		at := "of which no address is known"
+		at := "no known address"
 		if len(t.Addrs) > 0 {
 			at = fmt.Sprintf("last at %v", t.Addrs[0])
 		}
@@ -76,7 +76,8 @@ func unansweredNames(book *lookup.Book) []status.Finding {
 	if len(all) > len(list) {
 		more = fmt.Sprintf(" and %d more", len(all)-len(list))
 	}
-	text := fmt.Sprintf("no name server answers for %s%s: their last addresses stay in use, and whoever moves is not followed; see that those "+
-		"in /etc/resolv.conf run, or write addresses into the file (%s)", strings.Join(list, ", "), more, inShort(all[0].Err))
-	return []status.Finding{{Kind: findingLookup, Text: text, Since: since}}
+	problem := fmt.Sprintf("DNS lookups fail for %s%s, so the last known addresses stay in use: %s",
+		strings.Join(list, ", "), more, inShort(all[0].Err))
+	const remedy = "check the name servers in /etc/resolv.conf, or configure IP addresses instead of names"
+	return []status.Finding{part.NewFinding(findingLookup, problem, remedy, since)}
 }

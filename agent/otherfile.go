@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"backhand/agent/internal/part"
 	"backhand/gossip/node"
 	"backhand/status"
 )
@@ -82,8 +83,10 @@ func otherFiles(s *node.Snapshot, now, since time.Time) (out []status.Finding) {
 			continue
 		}
 		slices.Sort(others)
-		out = append(out, status.Finding{Kind: findingFile, Since: since, Text: fmt.Sprintf("%d of %d hosts that %s run by another file than the "+
-			"rest: if that is not meant, copy the file there and reload: %s", len(others), len(nodes), role, strings.Join(others[:min(len(others), 8)], ", "))})
+		problem := fmt.Sprintf("%d of %d hosts that %s use a different configuration file than the rest: %s",
+			len(others), len(nodes), role, strings.Join(others[:min(len(others), 8)], ", "))
+		const remedy = "if this is not intended, copy the file to them and reload"
+		out = append(out, part.NewFinding(findingFile, problem, remedy, since))
 	}
 	slices.SortFunc(out, func(a, b status.Finding) int { return strings.Compare(a.Text, b.Text) })
 	return out

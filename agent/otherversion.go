@@ -35,6 +35,7 @@ func otherVersions(s *node.Snapshot, now time.Time) []status.Finding {
 	if others == nil {
 		return nil
 	}
-	return []status.Finding{{Kind: findingVersion, Text: fmt.Sprintf("not all hosts run one version of backhand (%s; the rest %s): "+
-		"they work together, but finish the upgrade before the file gets new keys", shortList(others), most)}}
+	problem := fmt.Sprintf("hosts run different but compatible versions of backhand (%s; the rest %s)",
+		shortList(others), most)
+	return []status.Finding{newFinding(findingVersion, problem, "finish the upgrade before using new settings")}
 }

@@ -21,9 +21,9 @@ const (
 func (a *Agent) stoodStill(ctx context.Context, d time.Duration) {
 	now := time.Now()
 	a.store.StoodStill(d, now)
-	text := fmt.Sprintf("this agent stood still for %v, and answered nobody meanwhile: look for a virtual machine that was moved, saved or suspended, "+
-		"for SIGSTOP, and for a host without any CPU to spare", d.Round(100*time.Millisecond))
-	a.notices.SayUntil(now.Add(pauseShown), noticePaused, text, now.Add(-d))
-	a.log.Warn(text)
+	problem := fmt.Sprintf("this agent was paused for %v and served no requests", d.Round(100*time.Millisecond))
+	const remedy = "check for a migrated or suspended virtual machine, SIGSTOP, or CPU starvation"
+	a.notices.SayUntil(now.Add(pauseShown), noticePaused, problem, remedy, now.Add(-d))
+	a.log.Warn(problem + "; " + remedy)
 	part.Sleep(ctx, catchUp)
 }

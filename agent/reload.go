@@ -56,7 +56,8 @@ func (a *Agent) reload(anyway bool) error {
 
 // notReloaded says on the map that the file as it stands is not the one in use, until one can be taken over.
 func (a *Agent) notReloaded(err error) {
-	a.notices.Say(noticeReload, "", "the file was not taken over, and the agent goes on as it was; correct it and reload: "+inShort(err), time.Now())
+	a.notices.Say(noticeReload, "", "reload failed, so the previous configuration stays in use: "+
+		inShort(err), "correct the configuration file and reload", time.Now())
 }
 
 // replace opens what is new, and once nothing can fail any more, swaps.

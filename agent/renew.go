@@ -34,12 +34,13 @@ func (a *Agent) followCertificates(ctx context.Context) {
 			continue
 		}
 		read, err = seen, a.renewCertificates()
-		const what = "a certificate's file has changed and cannot be used, so that the one from before stays"
+		const what = "a certificate file changed and is unusable, so the previous certificate stays in use"
 		if said.Note(a.log, what, err); err == nil {
 			a.notices.Over(findingCertificate, "files")
 			continue
 		}
-		a.notices.Say(findingCertificate, "files", fmt.Sprintf("%s: %.1000s", what, strings.ReplaceAll(err.Error(), "\n", "; ")), time.Now())
+		problem := fmt.Sprintf("%s: %.1000s", what, strings.ReplaceAll(err.Error(), "\n", "; "))
+		a.notices.Say(findingCertificate, "files", problem, "install a valid certificate and key", time.Now())
 	}
 }
 

@@ -77,12 +77,13 @@ func (r *room) measure(now time.Time) {
 		return
 	}
 	r.waited = waited
-	why := fmt.Sprintf("may have only %d files open: raise that (LimitNOFILE, ulimit -n)", size.Files)
+	limit, setting := fmt.Sprintf("%d file descriptors", size.Files), "LimitNOFILE or ulimit -n"
 	if size.Most(r.agent.handler.InFlight()) == size.Conns {
-		why = fmt.Sprintf("may use only %d MiB of memory: raise that (MemoryMax, the container's limit)", r.limit>>20)
+		limit, setting = fmt.Sprintf("%d MiB of memory", r.limit>>20), "MemoryMax or the container's limit"
 	}
-	r.agent.notices.SayUntil(now.Add(roomShown), noticeRoom, "clients have had to wait or were refused, since the agent "+why+
-		", or set connections_per_address if a few have them all", now)
+	r.agent.notices.SayUntil(now.Add(roomShown), noticeRoom,
+		"client connections were delayed or rejected because the agent is limited to "+limit,
+		"raise "+setting+", or set connections_per_address if a few clients hold most connections", now)
 }
 
 // setLimit has the collector work harder before the kernel ends the process, which also counts sockets and the program itself.

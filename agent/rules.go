@@ -109,8 +109,7 @@ func locksOut(old, cfg *config.Config) error {
 
 // Show adds what keeps the rules of routes from doing what they are meant to.
 func (rs *routes) Show(info *status.Info, _ time.Time) {
-	info.FindingKinds = append(info.FindingKinds, proxy.FindingKinds()...)
 	for _, f := range rs.agent.handler.Findings() {
-		info.Findings = append(info.Findings, status.Finding{Kind: f.Kind, Text: f.Text, Since: f.Since})
+		info.Findings = append(info.Findings, status.Finding{Kind: f.Kind, Text: f.Text, Remedy: f.Remedy, Since: f.Since})
 	}
 }

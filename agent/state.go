@@ -315,8 +315,8 @@ type remembering struct {
 func (d remembering) Mend(*part.Group) {
 	anew, err := d.state.regain()
 	if err != nil {
-		d.notices.Say(noticeState, "", "state_dir was removed and cannot be made again, so that commands do not reach this agent: make it for "+
-			"the agent's user, or restart the agent: "+err.Error(), time.Now())
+		d.notices.Say(noticeState, "", "state_dir was removed and cannot be recreated, so commands cannot "+
+			"reach this agent: "+err.Error(), "create it for the agent's user, or restart the agent", time.Now())
 		return
 	}
 	if anew {
@@ -331,13 +331,12 @@ func (d remembering) Mend(*part.Group) {
 		d.notices.Over(noticeState, "")
 		return
 	}
-	then := "it is tried again until it can be"
+	remedy := "check that the disk is not full or read-only and that the agent's user can write there"
 	if d.state.dir == "" {
-		then = "then restart the agent, which commands do not reach until then"
+		remedy += ", then restart the agent so that commands can reach it"
 	}
-	d.notices.Say(noticeState, "", "state_dir cannot be used as it should be, so that a restart may forget this node's id, that it drains, and "+
-		"the states of physicals: see that "+
-		"its disk is neither full nor read-only, and that the agent's user may write there; "+then+": "+err.Error(), time.Now())
+	d.notices.Say(noticeState, "", "cannot use state_dir, so a restart may lose this node's id, its drain "+
+		"state and the states of physicals: "+err.Error(), remedy, time.Now())
 }
 
 // Drain tries a last time.

@@ -38,8 +38,9 @@ farms:
 				}
 				lower := strings.ToLower(v.Name)
 				if other := spelt[lower]; other != "" && other != v.Name {
-					out = append(out, status.Finding{Kind: findingStatistic, Text: fmt.Sprintf("%s of farm %s has the statistic %s, and %s is pushed or read by a "+
-						"chain, too: these are two, since lower and upper case differ; use one spelling", m.Name, f.Name, v.Name, other)})
+					problem := fmt.Sprintf("%s in farm %s has the statistic %s, but %s is also pushed or used by "+
+						"a chain, and names are case-sensitive", m.Name, f.Name, v.Name, other)
+					out = append(out, newFinding(findingStatistic, problem, "use one spelling"))
 					continue farms
 				}
 				spelt[lower] = v.Name

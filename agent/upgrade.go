@@ -82,8 +82,8 @@ func (a *Agent) serveUpgrade(w http.ResponseWriter, r *http.Request) {
 func (a *Agent) upgrade(ctx context.Context, result chan<- upgradeResult) (replaced bool) {
 	next, version, err := a.handOver(ctx)
 	if err != nil {
-		a.notices.Say(noticeUpgrade, "", "an upgrade has failed, and the agent goes on as it was; a restart may fail alike, so correct this and "+
-			"run backhand upgrade again: "+err.Error(), time.Now())
+		a.notices.Say(noticeUpgrade, "", "the upgrade failed and the old process is still serving; a restart "+
+			"may fail the same way: "+err.Error(), "fix the error and run backhand upgrade again", time.Now())
 		a.log.Error("not upgraded; the agent goes on as it was", "err", err)
 		if !isMistakes(err) {
 			err = fmt.Errorf("not upgraded; the agent goes on as it was: %w", err)

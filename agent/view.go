@@ -28,14 +28,12 @@ func (a *Agent) source() (*node.Snapshot, status.Info) {
 		Unauthenticated: unauthenticated(cfg, a.keys.ring.Load()),
 		Keys:            a.keys.shown(),
 		Findings:        a.findings(time.Now()),
-		FindingKinds:    append(gossip.FindingKinds(), noticeKinds()...),
 		Faults:          a.metrics.Faults(),
 		Requests:        a.metrics.Total().Requests,
 		Beats:           beats(a.gossip.Counters()),
 	}
 	info.Hide = func(v status.View) status.View { return hiddenView(cfg, v) }
 	snap := a.snapshot.Load()
-	info.FindingKinds = append(info.FindingKinds, findingDemoted, findingOverload)
 	if snap != nil {
 		info.Findings = append(info.Findings, loadFindings(snap)...)
 	}
@@ -61,7 +59,9 @@ func (a *Agent) source() (*node.Snapshot, status.Info) {
 
 // warnings are those of the file, and what has turned out since.
 func (a *Agent) warnings(cfg *config.Config) []string {
-	isFinding := func(w string) bool { return slices.Contains(cfg.Access.Warnings, w) }
+	isFinding := func(w string) bool {
+		return slices.ContainsFunc(cfg.Access.Warnings, func(a config.AccessWarning) bool { return a.Text == w })
+	}
 	all := slices.DeleteFunc(slices.Clone(cfg.Warnings), isFinding)
 	if n := a.gossip.Counters().Clones; n > 0 {
 		all = append(all, fmt.Sprintf("%d beats came from another agent with this node's id: is its state_dir a copy of ours? "+

@@ -79,8 +79,10 @@ func (t *twin) finding(id node.ID, now time.Time) (Finding, bool) {
 	if t.last.IsZero() || now.Sub(t.last) > twinFor {
 		return Finding{}, false
 	}
-	return Finding{FindingClone, fmt.Sprintf(
-		"another agent has our node id %s: %q at %v, whose beats come from %v; to everybody else the two are one node, so if the "+
-			"disk of one host was copied to the other, stop the agent on one of them, remove its state_dir, and start it again",
-		id.Short(), t.name, t.addr, t.from), t.since}, true
+	problem := fmt.Sprintf("another agent has this node's id %s: %q at %v, sending beats from %v; "+
+		"other agents treat the two as one node", id.Short(), t.name, t.addr, t.from)
+	return newFinding(FindingClone, problem, cloneRemedy, t.since), true
 }
+
+const cloneRemedy = "if one host is a disk copy of the other, stop the agent on one of them, " +
+	"remove its state_dir and start it again"

@@ -8,11 +8,16 @@ import (
 	"time"
 )
 
-// Finding is something that is wrong with the network, or with this host in it.
+// Finding is a problem with the network, or with this host's connection to it.
 type Finding struct {
-	Kind  string    // one of FindingKinds
-	Text  string    // what is wrong, and what to do about it, in one sentence
-	Since time.Time // when it was like that first
+	Kind   string    // one of FindingKinds
+	Text   string    // the problem, followed by Remedy
+	Since  time.Time // when the problem began
+	Remedy string    // how to fix the problem
+}
+
+func newFinding(kind, problem, remedy string, since time.Time) Finding {
+	return Finding{Kind: kind, Text: problem + "; " + remedy, Since: since, Remedy: remedy}
 }
 
 // The kinds of findings.
@@ -40,16 +45,15 @@ func (g *Gossiper) Findings(now time.Time) []Finding {
 		return nil
 	}
 	var all []Finding
+	const outageRemedy = "check the network interface and its routes, and run backhand doctor"
 	for _, l := range links {
 		if since, err := l.health.outage(); err != nil {
-			all = append(all, Finding{
-				FindingOutage, fmt.Sprintf("beats to %v do not leave this host, which tries on: %v", l, err), since,
-			})
+			problem := fmt.Sprintf("cannot send beats to %v (retrying): %v", l, err)
+			all = append(all, newFinding(FindingOutage, problem, outageRemedy, since))
 		}
 		if since, err := l.health.unreadable(); err != nil {
-			all = append(all, Finding{
-				FindingOutage, fmt.Sprintf("beats to %v cannot be received, which is tried on: %v", l, err), since,
-			})
+			problem := fmt.Sprintf("cannot receive beats on %v (retrying): %v", l, err)
+			all = append(all, newFinding(FindingOutage, problem, outageRemedy, since))
 		}
 	}
 	for _, l := range links {
@@ -73,20 +77,20 @@ func (g *Gossiper) Findings(now time.Time) []Finding {
 }
 
 func (g *Gossiper) loopbackFinding(l *link, addr netip.Addr, since time.Time) Finding {
-	why := "look for a firewall on this host that drops what comes in for that port"
+	remedy := "check whether a firewall on this host drops incoming packets for that port"
 	if addr.IsValid() && !g.accepts(addr.Unmap()) {
-		why = fmt.Sprintf("gossip.accept does not name this host's own address %v; add its network there", addr)
+		remedy = fmt.Sprintf("add the network of this host's own address %v to gossip.accept", addr)
 	}
-	return Finding{FindingLoopback, fmt.Sprintf(
-		"beats to %v leave this host, but unlike they should they do not come back to it, so those of others will hardly come either: %s",
-		l, why), since}
+	problem := fmt.Sprintf("this host does not receive its own beats to %v, so it probably does not "+
+		"receive beats from other hosts either", l)
+	return newFinding(FindingLoopback, problem, remedy, since)
 }
 
 func aloneFinding(nodes int, since time.Time) Finding {
-	return Finding{FindingAlone, fmt.Sprintf(
-		"all %d peers that were heard fell silent at once, so rather this host is cut off than all of them are gone, and those to which "+
-			"TCP still connects stay in use: look at its cable and its switch port, at firewalls on the gossip port, and run "+
-			"backhand doctor", nodes), since}
+	problem := fmt.Sprintf("all %d peers went silent at once, so this host is probably cut off; "+
+		"peers that still accept TCP connections stay in use", nodes)
+	return newFinding(FindingAlone, problem, "check this host's cable and switch port and any "+
+		"firewall on the gossip port, and run backhand doctor", since)
 }
 
 // groups returns the destinations of multicast.

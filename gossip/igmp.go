@@ -130,15 +130,18 @@ func (s *snooping) told() bool {
 
 // finding says what is wrong with the switch behind those destinations.
 func (s *snooping) finding(to string) Finding {
-	const text = "%s like a switch that snoops IGMP but hears no querier: %s fell silent %v after we had joined %s, while our own " +
-		"beats come back; let a router or switch of this VLAN be IGMP querier, or turn IGMP snooping off there, or send by unicast " +
-		"(gossip.peers or memberlist); until then the group is joined anew once a minute, which is only a crutch"
+	const format = "%s like a switch with IGMP snooping but no querier: %s went silent %v after " +
+		"this host joined %s, although it receives its own beats; as a workaround, the agent rejoins " +
+		"the group every minute"
+	const remedy = "enable an IGMP querier on a router or switch in this VLAN, disable IGMP snooping, " +
+		"or use unicast (gossip.peers or memberlist)"
 	looks, who := "this looks", fmt.Sprintf("all %d peers", len(s.lost))
 	if s.phase == proven {
-		looks = "the network behaves, twice in a row,"
+		looks = "the network has twice behaved"
 	}
 	if len(s.lost) == 1 {
 		who = "the only peer"
 	}
-	return Finding{Kind: FindingIGMP, Since: s.since, Text: fmt.Sprintf(text, looks, who, s.took.Round(time.Second), to)}
+	problem := fmt.Sprintf(format, looks, who, s.took.Round(time.Second), to)
+	return newFinding(FindingIGMP, problem, remedy, s.since)
 }

@@ -47,8 +47,8 @@ func (l *lateness) finding() (Finding, bool) {
 	if !l.told {
 		return Finding{}, false
 	}
-	return Finding{Kind: FindingLate, Since: l.first, Text: fmt.Sprintf(
-		"beats leave this host more than half an interval late, up to %v, so that peers may take it for silent: it has too little "+
-			"CPU for what runs on it; take load off it, or let the agent go first (LimitNICE=-15 or CPUWeight= in its unit)",
-		l.worst.Round(time.Millisecond))}, true
+	problem := fmt.Sprintf("this host is short of CPU and sends beats up to %v late, more than half "+
+		"an interval, so peers may consider it silent", l.worst.Round(time.Millisecond))
+	return newFinding(FindingLate, problem, "reduce the load on this host, or raise the agent's "+
+		"priority (LimitNICE=-15 or CPUWeight= in its systemd unit)", l.first), true
 }

@@ -80,10 +80,9 @@ func (t *Table) rivalFindings(now time.Time) (all []Finding) {
 		if e.detail != nil {
 			name = fmt.Sprintf("%q", e.detail.Name)
 		}
-		all = append(all, Finding{FindingClone, fmt.Sprintf(
-			"two agents have the node id %s, so that only one of them gets requests: %s at %v, and %q, whose beats come from %v; if the disk of one host "+
-				"was copied to the other, stop the agent on one of them, remove its state_dir, and start it again",
-			key.id.Short(), name, e.addr, r.name, key.from), r.since})
+		problem := fmt.Sprintf("two agents have the node id %s, so only one of them gets requests: "+
+			"%s at %v, and %q, sending beats from %v", key.id.Short(), name, e.addr, r.name, key.from)
+		all = append(all, newFinding(FindingClone, problem, cloneRemedy, r.since))
 	}
 	slices.SortFunc(all, func(a, b Finding) int { return a.Since.Compare(b.Since) })
 	return all

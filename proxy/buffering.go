@@ -210,6 +210,6 @@ func (h *Handler) bufferFindings() []Finding {
 		cause = fmt.Errorf("%s: %w", filepath.Dir(e.Path), e.Err)
 		fix = "set proxy.buffer_dir to a writable directory with free space"
 	}
-	text := fmt.Sprintf("bodies were streamed or rejected instead of buffered (%v): %s", cause, fix)
-	return []Finding{{Kind: findingBuffer, Text: text}}
+	problem := fmt.Sprintf("bodies were streamed or rejected instead of buffered (%v)", cause)
+	return []Finding{newFinding(findingBuffer, problem, fix, time.Time{})}
 }

@@ -195,11 +195,16 @@ func parseBasic(line string) (name, password string, ok bool) {
 // CheckUsers returns what is wrong with the content of an htpasswd file.
 func CheckUsers(content []byte) []error { return htpasswd.Mistakes(content) }
 
-// Finding is something that keeps rules from doing what they are meant to.
+// Finding is a problem that keeps a route's rules from working as intended.
 type Finding struct {
-	Kind  string // one of FindingKinds
-	Text  string // what is wrong, and what to do
-	Since time.Time
+	Kind   string // one of FindingKinds
+	Text   string // the problem, followed by Remedy
+	Since  time.Time
+	Remedy string // how to fix the problem
+}
+
+func newFinding(kind, problem, remedy string, since time.Time) Finding {
+	return Finding{Kind: kind, Text: problem + "; " + remedy, Since: since, Remedy: remedy}
 }
 
 const (
@@ -215,12 +220,15 @@ func FindingKinds() []string { return []string{findingRate, findingUsers, findin
 func (h *Handler) Findings() (out []Finding) {
 	g, now := &h.site.Load().guards, h.cfg.Now()
 	if addr, since, ok := g.funnel.Found(now); ok {
-		out = append(out, Finding{findingRate, fmt.Sprintf("most requests that a rate counts come from %v, which sends X-Forwarded-For, so that "+
-			"all its clients share one limit: if it is a proxy of yours, add it to proxy.trusted_proxies", addr), since})
+		problem := fmt.Sprintf("most rate-limited requests come from %v, which sends X-Forwarded-For, "+
+			"so all of its clients share one limit", addr)
+		const remedy = "if it is your proxy, add it to proxy.trusted_proxies"
+		out = append(out, newFinding(findingRate, problem, remedy, since))
 	}
 	for _, path := range slices.Sorted(maps.Keys(g.users)) {
 		if err := g.users[path].Err(now); err != nil {
-			out = append(out, Finding{Kind: findingUsers, Text: fmt.Sprintf("users of %s are locked out until that file is mended: %v", path, err)})
+			problem := fmt.Sprintf("users in %s cannot log in: %v", path, err)
+			out = append(out, newFinding(findingUsers, problem, "fix the password file", time.Time{}))
 		}
 	}
 	return append(out, h.bufferFindings()...)

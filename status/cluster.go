@@ -219,8 +219,14 @@ func (c *clusterCollector) collectAgent(e *emitter, info Info, now time.Time) {
 	for _, f := range newFindings(info, now) {
 		e.gauge(c.finding, 1, f.Kind)
 	}
-	for _, kind := range append(slices.Clone(info.FindingKinds), FindingAnswers) {
-		e.gauge(c.finding, 0, clean(kind)) // unless it was given
+	// Kinds without a current finding are exported as 0.
+	for _, kind := range findingKinds {
+		if !kind.outlook {
+			e.gauge(c.finding, 0, kind.name)
+		}
+	}
+	for _, kind := range info.FindingKinds {
+		e.gauge(c.finding, 0, clean(kind))
 	}
 	e.counter(c.sent, info.Beats.Sent)
 	e.counter(c.received, info.Beats.Received)

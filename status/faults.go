@@ -143,16 +143,19 @@ func faultFindings(all []FaultCount, now time.Time) (out []Finding) {
 			more++
 			continue
 		}
-		text := "%s (farm %s) writes answers that are not what HTTP wants (%s; last %s): they are mended on their way, but each costs a " +
-			"new connection; correct the server or the script there"
+		format := "%s (farm %s) sends malformed responses (%s; last at %s); they are normalized, but " +
+			"each one costs a new connection"
 		if first.Refused {
-			text = "%s (farm %s) writes answers that can be read in two ways (%s; last %s), for which clients get 502; correct the " +
-				"script that does it"
+			format = "%s (farm %s) sends ambiguous responses (%s; last at %s), so clients get 502"
 		}
-		out = append(out, Finding{Kind: FindingAnswers, Text: fmt.Sprintf(text, first.Member, first.Farm, strings.Join(kinds, ", "), path)})
+		const remedy = "fix the server or script that generates them"
+		problem := fmt.Sprintf(format, first.Member, first.Farm, strings.Join(kinds, ", "), path)
+		out = append(out, Finding{Kind: FindingAnswers, Text: problem + "; " + remedy, Remedy: remedy})
 	}
 	if more > 0 {
-		out = append(out, Finding{Kind: FindingAnswers, Text: fmt.Sprintf("%d members more write such answers; view.json lists them", more)})
+		const remedy = "see view.json for the list"
+		text := fmt.Sprintf("%d more members send malformed responses; %s", more, remedy)
+		out = append(out, Finding{Kind: FindingAnswers, Text: text, Remedy: remedy})
 	}
 	return out
 }

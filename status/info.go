@@ -31,7 +31,7 @@ type Info struct {
 	Unauthenticated bool
 	Keys            *Keys     // nil: none
 	Findings        []Finding // what has turned out to be wrong
-	FindingKinds    []string  // all the kinds that there may be, for metrics that also say what is not wrong
+	FindingKinds    []string  // additional kinds that an embedding program reports, for the metrics
 
 	Faults []FaultCount // what was wrong with the answers of members, see [Metrics.Faults]
 

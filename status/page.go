@@ -191,7 +191,7 @@ func (p page) Lately() some[Event] {
 func (p page) LookOut() some[Finding] {
 	all := slices.Concat(p.Findings, p.Outlook)
 	for _, w := range p.Warnings {
-		all = append(all, Finding{Kind: "warning", Text: w, Remedy: remedyIn(w)})
+		all = append(all, Finding{Kind: "warning", Text: w})
 	}
 	slices.SortStableFunc(all, func(a, b Finding) int { return cmp.Compare(b.Level, a.Level) })
 	return firstOf(all, 12, p.Choice, "findings")

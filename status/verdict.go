@@ -165,7 +165,7 @@ func (y *survey) clusterCauses() (all []cause) {
 		add(causeKey{kind: oldSnapshot}, self+" has no news", "what it knows of the cluster is old", y.snapshot.Taken)
 	}
 	for _, f := range y.info.Findings {
-		if text := grave(f.Kind); text != "" {
+		if text := findingHeadline(f.Kind); text != "" {
 			add(causeKey{graveFinding, f.Kind}, self+" "+text, cut(newFinding(f).fault(), 90), f.Since)
 		}
 	}

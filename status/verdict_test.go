@@ -144,14 +144,11 @@ func TestHowManyCouldBeLost(t *testing.T) {
 	}
 }
 
-func TestTheRemedyIsTheEndOfTheText(t *testing.T) {
-	for text, want := range map[string]string{
-		"the file is wrong; correct it and reload: line 3": "correct it and reload: line 3",
-		`nobody serves "wbe": did you mean "web"?`:         `did you mean "web"?`,
-		"the port is taken; it is tried again":             "",
-	} {
-		if f := newFinding(Finding{Text: text}); f.Remedy != want || f.Text != text {
-			t.Errorf("%q: %+v", text, f)
+func TestRemedyDoesNotDependOnWording(t *testing.T) {
+	for _, remedy := range []string{"", "increase the limit", "delete it"} {
+		f := newFinding(Finding{Text: "the disk is full; add space; " + remedy, Remedy: remedy})
+		if f.Remedy != remedy || f.fault() != "the disk is full; add space" {
+			t.Errorf("remedy %q: got %+v with the problem %q", remedy, f, f.fault())
 		}
 	}
 }

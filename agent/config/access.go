@@ -11,7 +11,7 @@ import (
 // Access is the result of analyzing the access rules of all routes together.
 type Access struct {
 	// Warnings are the lines of [Config.Warnings] about access rules that do not apply as written.
-	Warnings []string
+	Warnings []AccessWarning
 	// Digests has the result of [proxy.Site.AccessDigests], or nil if proxy.compare_access is false.
 	Digests map[string]uint16
 }
@@ -62,7 +62,7 @@ func (p *parser) checkAccess() {
 		}
 		if onlyHops && (slices.ContainsFunc(accessKeys, s.Has) || r.Answer >= 400) {
 			p.warnAccess(s.Line(), "this route never applies, because every listener has clients = false "+
-				"and requests from other agents skip routes: move it to the load balancers")
+				"and requests from other agents skip routes", "move it to the load balancers")
 		}
 	}
 	if !p.cfg.Proxy.NoCompareAccess {
@@ -121,17 +121,28 @@ func (p *parser) warnBypass(b proxy.Bypass) {
 		}
 		fix += ", or mark that route with inherit = false if this is intended"
 	}
-	warn := p.Odd
+	warn := p.warnWithRemedy
 	if b.Inheritable {
 		warn = p.warnAccess
 	}
-	warn(s.LineOf(key), "%s, because %s: %s", problem, cause, fix)
+	warn(s.LineOf(key), problem+", because "+cause, fix)
+}
+
+// AccessWarning is a warning about an access rule.
+type AccessWarning struct {
+	Text   string // the line in [Config.Warnings]
+	Remedy string // the end of Text, which says how to fix the problem
+}
+
+func (p *parser) warnWithRemedy(line int, problem, remedy string) {
+	p.Odd(line, "%s: %s", problem, remedy)
 }
 
 // warnAccess adds a warning that a running agent also reports as a finding.
-func (p *parser) warnAccess(line int, format string, args ...any) {
-	p.Odd(line, format, args...)
-	p.cfg.Access.Warnings = append(p.cfg.Access.Warnings, Mistake(p.At(line, format, args)).String())
+func (p *parser) warnAccess(line int, problem, remedy string) {
+	p.warnWithRemedy(line, problem, remedy)
+	text := Mistake(p.At(line, "%s: %s", []any{problem, remedy})).String()
+	p.cfg.Access.Warnings = append(p.cfg.Access.Warnings, AccessWarning{text, remedy})
 }
 
 // warnMisplacedSettings warns about a setting that was appended to a route or listener below a
@@ -154,13 +165,14 @@ func (p *parser) warnMisplacedSettings() {
 				if _, isSetting := p.Asked[s.Full(key)]; !isSetting || table.LineOf(key) == table.Line() {
 					continue
 				}
-				warn := p.Odd
+				warn := p.warnWithRemedy
 				if slices.Contains(accessKeys, key) || key == "answer" {
 					warn = p.warnAccess
 				}
-				warn(table.LineOf(key), "%s is sent as a header, because it is below [%s]: move it above "+
-					"line %d to make it a setting, or capitalize it if a header is meant",
-					key, table.Name(), table.Line())
+				warn(table.LineOf(key),
+					fmt.Sprintf("%s is sent as a header, because it is below [%s]", key, table.Name()),
+					fmt.Sprintf("move it above line %d to make it a setting, or capitalize it if a header "+
+						"is meant", table.Line()))
 			}
 		}
 	}

@@ -81,11 +81,18 @@ func TestAccessWarnings(t *testing.T) {
 			t.Errorf("%s: %v", tc.routes, err)
 			continue
 		}
-		got := strings.Join(c.Access.Warnings, "\n")
+		var lines []string
+		for _, w := range c.Access.Warnings {
+			lines = append(lines, w.Text)
+			if w.Remedy == "" || !strings.HasSuffix(w.Text, w.Remedy) {
+				t.Errorf("%q does not end with its remedy %q", w.Text, w.Remedy)
+			}
+		}
+		got := strings.Join(lines, "\n")
 		if !strings.Contains(got, tc.want) || (got == "") != (tc.want == "") || strings.Contains(got, "s3cret") {
 			t.Errorf("%s:\n got %s\nwant %s", tc.routes, got, tc.want)
 		}
-		if got != "" && !slices.Contains(c.Warnings, c.Access.Warnings[0]) {
+		if got != "" && !slices.Contains(c.Warnings, lines[0]) {
 			t.Errorf("%s: check does not print the warning", tc.routes)
 		}
 	}

@@ -160,13 +160,24 @@ func (p *parser) warnExpiry(line int, what string, c *x509.Certificate) {
 // expiry says that a certificate is not valid now, or not for long; "" if all is well.
 func expiry(what string, c *x509.Certificate, now time.Time) string {
 	const day = "2006-01-02 15:04"
+	remedy := expiryRemedy(c, now)
 	switch left := c.NotAfter.Sub(now); {
 	case now.Before(c.NotBefore):
-		return fmt.Sprintf("%s is not valid before %s UTC: correct the clock, or wait", what, c.NotBefore.UTC().Format(day))
+		return fmt.Sprintf("%s is not valid before %s UTC: %s", what, c.NotBefore.UTC().Format(day), remedy)
 	case left <= 0:
-		return fmt.Sprintf("%s expired at %s UTC: renew it", what, c.NotAfter.UTC().Format(day))
+		return fmt.Sprintf("%s expired at %s UTC: %s", what, c.NotAfter.UTC().Format(day), remedy)
 	case left < warnBefore:
-		return fmt.Sprintf("%s expires at %s UTC: renew it", what, c.NotAfter.UTC().Format(day))
+		return fmt.Sprintf("%s expires at %s UTC: %s", what, c.NotAfter.UTC().Format(day), remedy)
 	}
 	return ""
+}
+
+// ExpiryRemedy returns the advice that ends a non-empty result of [Certificate.Expiry].
+func (c Certificate) ExpiryRemedy(now time.Time) string { return expiryRemedy(c.Pair.Leaf, now) }
+
+func expiryRemedy(c *x509.Certificate, now time.Time) string {
+	if now.Before(c.NotBefore) {
+		return "correct the clock, or wait"
+	}
+	return "renew it"
 }

@@ -55,7 +55,6 @@ func (l *Log) Reopen() { l.writer.Load().Reopen() }
 
 // Show tells of lines that were lost, and why they still are.
 func (l *Log) Show(info *status.Info, _ time.Time) {
-	info.FindingKinds = append(info.FindingKinds, finding)
 	w := l.writer.Load()
 	if w == nil {
 		return

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/internal/part"
 	"backhand/proxy"
 	"backhand/status"
 )
@@ -76,8 +77,9 @@ func (l *writer) note(err error) {
 	case err == nil:
 		l.broken.Store(nil)
 	case l.broken.Load() == nil:
-		l.broken.Store(&status.Finding{Kind: finding, Since: time.Now(), Text: fmt.Sprintf("the access log cannot be written, and its lines are lost (%v): "+
-			"see that its disk is neither full nor read-only, that the agent's user may write there, and that a pipe has a reader", err)})
+		problem := fmt.Sprintf("cannot write the access log, so lines are being lost: %v", err)
+		l.broken.Store(new(part.NewFinding(finding, problem, "check that the disk is not full or "+
+			"read-only, that the agent's user can write the file, and that a pipe has a reader", time.Now())))
 	}
 }
 

@@ -8,11 +8,14 @@ import (
 	"log/slog"
 	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"backhand/agent/internal/part"
 	"backhand/gossip/node"
+	"backhand/status"
 )
 
 // Config is what a manager keeps for life.
@@ -174,8 +177,18 @@ type State struct {
 	Trouble   string // why the last order failed, and what to do
 }
 
+// Failure splits Trouble into the cause and the remedy. Stored records and other agents carry the
+// two in one string, separated by the first "; ".
+func (s State) Failure() (cause, remedy string) {
+	cause, remedy, _ = strings.Cut(s.Trouble, "; ")
+	return cause, remedy
+}
+
+// Finding is the kind of findings about certificates.
+const Finding = "certificate"
+
 // Report returns how it stands with each name, and what else is wrong: sentences with their remedy, not trusted.
-func (m *Manager) Report() (states []State, wrong []string) {
+func (m *Manager) Report() (states []State, wrong []status.Finding) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := m.now.Load()
@@ -186,17 +199,21 @@ func (m *Manager) Report() (states []State, wrong []string) {
 			st.Until, st.OrderedBy = r.cert.pair.Leaf.NotAfter, r.cert.OrderedBy
 		}
 		if r.unkept != nil && wrong == nil {
-			wrong = append(wrong, fmt.Sprintf("certificates cannot be kept, so that a restart may order them again, which authorities "+
-				"allow only a few times a week (%v); let the agent write to node.state_dir", r.unkept))
+			problem := fmt.Sprintf("cannot store certificates (%v), so a restart may order them again, "+
+				"which CAs allow only a few times per week", r.unkept)
+			const remedy = "let the agent write to node.state_dir"
+			wrong = append(wrong, part.NewFinding(Finding, problem, remedy, time.Time{}))
 		}
 		states = append(states, st)
 	}
 	for _, f := range m.fronts {
 		if f.err != nil && time.Since(f.failing) > stagger {
-			wrong = append(wrong, fmt.Sprintf("certificates are not shared with %s; %v", f.node.Name, f.err))
+			problem := fmt.Sprintf("certificates are not shared with %s: %v", f.node.Name, f.err)
+			const remedy = "check that it is reachable and has the same gossip.keys and acme.secret"
+			wrong = append(wrong, part.NewFinding(Finding, problem, remedy, time.Time{}))
 		}
 	}
-	slices.Sort(wrong)
+	slices.SortFunc(wrong, func(a, b status.Finding) int { return strings.Compare(a.Text, b.Text) })
 	return states, wrong
 }
 

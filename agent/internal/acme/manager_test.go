@@ -207,7 +207,7 @@ func TestAFrontWithAnotherSecretGetsNothingAndOrdersItsOwn(t *testing.T) {
 				w.pass(2 * time.Minute)
 				w.wantOrders(1, 2)
 				if _, wrong := w.running[1].Report(); !strings.Contains(fmt.Sprint(wrong), "front2; it has "+want) {
-					w.t.Errorf("findings: %q", wrong)
+					w.t.Errorf("findings: %v", wrong)
 				}
 			})
 		})
@@ -249,7 +249,7 @@ func TestADiskThatFailsCostsNoCertificate(t *testing.T) {
 		w.start(1, 2)
 		w.pass(time.Minute)
 		if _, wrong := w.running[1].Report(); w.running[1].Certificate("") == nil || !strings.Contains(fmt.Sprint(wrong), "cannot be kept") {
-			w.t.Errorf("nothing is served, or the findings are %q", wrong)
+			w.t.Errorf("nothing is served, or the findings are %v", wrong)
 		}
 		os.Remove(w.dirs[1])
 		w.running[1].Mend()

@@ -140,7 +140,7 @@ func (w *world) wantShared() {
 		states, wrong := m.Report()
 		for _, st := range states {
 			if time.Until(st.Until) < 80*day || st.Trouble != "" || wrong != nil {
-				w.t.Fatalf("front %d at %v: %+v, %q", i, time.Now(), st, wrong)
+				w.t.Fatalf("front %d at %v: %+v, %v", i, time.Now(), st, wrong)
 			}
 			for j, other := range w.running {
 				if c := other.Certificate(st.Name); c == nil || !c.Leaf.Equal(m.Certificate(st.Name).Leaf) {

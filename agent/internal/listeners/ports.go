@@ -273,8 +273,8 @@ func (ps *Ports) openPending() {
 			err = p.sock.renew(ln)
 		}
 		if err != nil {
-			ps.Notices.Say(Finding, key, "nobody reaches this agent at "+p.conf.Address+", which is tried again until it can be opened: "+
-				p.error(err).Error(), time.Now())
+			ps.Notices.Say(Finding, key, "not listening on "+p.conf.Address+" (retrying): "+
+				p.error(err).Error(), "make the address available, or change listen.address", time.Now())
 			continue
 		}
 		ps.sayListening(p)

@@ -50,7 +50,8 @@ func (h *Heartbeat) Prepare(old, cfg *config.Config) (part.Change, error) {
 // opened goes on with the sockets or, if they could not be opened, without.
 func (h *Heartbeat) opened(cfg *config.Config, links heartbeat.Links, err error) {
 	if err != nil {
-		h.notices.Say(FindingHeartbeat, "", "no heartbeats are heard or sent, which is tried again until it can be: "+err.Error(), time.Now())
+		h.notices.Say(FindingHeartbeat, "", "cannot send or receive Apache heartbeats (retrying): "+
+			err.Error(), "check the addresses in [heartbeat] and the network interface", time.Now())
 		return
 	}
 	h.Monitor.Set(serviceOf(cfg.Heartbeat), links)

@@ -22,14 +22,20 @@ type notice struct {
 	until time.Time // when it is over by itself; zero: never
 }
 
-// Say notes that something is wrong, or that something else is with the same. Text is one sentence: what, and what to do.
-func (n *Notices) Say(kind, about, text string, now time.Time) {
-	n.put(notice{Finding: status.Finding{Kind: kind, Text: text, Since: now}, about: about})
+// NewFinding returns a finding whose text is the problem followed by the remedy. A zero since
+// means that the start of the problem is unknown.
+func NewFinding(kind, problem, remedy string, since time.Time) status.Finding {
+	return status.Finding{Kind: kind, Text: problem + "; " + remedy, Remedy: remedy, Since: since}
 }
 
-// SayUntil is Say for what is over already, but is to be read by somebody.
-func (n *Notices) SayUntil(until time.Time, kind, text string, since time.Time) {
-	n.put(notice{Finding: status.Finding{Kind: kind, Text: text, Since: since}, until: until})
+// Say records a problem and its remedy, replacing any earlier one with the same kind and subject.
+func (n *Notices) Say(kind, about, problem, remedy string, now time.Time) {
+	n.put(notice{Finding: NewFinding(kind, problem, remedy, now), about: about})
+}
+
+// SayUntil records a problem that has already ended but stays visible until the given time.
+func (n *Notices) SayUntil(until time.Time, kind, problem, remedy string, since time.Time) {
+	n.put(notice{Finding: NewFinding(kind, problem, remedy, since), until: until})
 }
 
 func (n *Notices) put(v notice) {

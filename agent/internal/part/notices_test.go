@@ -24,17 +24,17 @@ func TestNoticesHoldUntilTheyAreOver(t *testing.T) {
 		}
 	}
 	check(0)
-	n.Say("file", "a", "a is broken", start)
-	n.Say("file", "b", "b is broken", start)
-	n.SayUntil(start.Add(time.Minute), "pause", "it was long", start)
-	check(59*time.Second, "file: a is broken", "file: b is broken", "pause: it was long")
-	n.Say("file", "a", "a is broken otherwise", start.Add(time.Second))
+	n.Say("file", "a", "a is broken", "fix it", start)
+	n.Say("file", "b", "b is broken", "fix it", start)
+	n.SayUntil(start.Add(time.Minute), "pause", "it was long", "fix it", start)
+	check(59*time.Second, "file: a is broken; fix it", "file: b is broken; fix it", "pause: it was long; fix it")
+	n.Say("file", "a", "a is broken otherwise", "fix it", start.Add(time.Second))
 	if since := n.List(start)[0].Since; !since.Equal(start) {
 		t.Errorf("a is broken since %v", since)
 	}
-	check(time.Minute, "file: a is broken otherwise", "file: b is broken")
+	check(time.Minute, "file: a is broken otherwise; fix it", "file: b is broken; fix it")
 	if !n.Over("file", "a") || n.Over("file", "a") {
 		t.Error("what was wrong can be over once")
 	}
-	check(time.Hour, "file: b is broken")
+	check(time.Hour, "file: b is broken; fix it")
 }

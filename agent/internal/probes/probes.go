@@ -115,7 +115,7 @@ func (p *Prober) try(ctx context.Context, m *node.Member) (mended bool) {
 	delete(p.failed, id)
 	if there && ctx.Err() == nil { // else it has died, which the map says
 		problem, remedy := Explain(m, err)
-		p.failed[id] = status.Finding{Kind: Finding, Text: problem + ": " + remedy, Since: since}
+		p.failed[id] = part.NewFinding(Finding, problem, remedy, since)
 	}
 	return failed && err == nil
 }
@@ -131,7 +131,7 @@ func (p *Prober) Show(info *status.Info, _ time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	all := slices.SortedFunc(maps.Values(p.failed), func(a, b status.Finding) int { return a.Since.Compare(b.Since) })
-	info.Findings, info.FindingKinds = append(info.Findings, all[:min(len(all), most)]...), append(info.FindingKinds, Finding)
+	info.Findings = append(info.Findings, all[:min(len(all), most)]...)
 }
 
 // Explain says what it means that the probe of a node has failed, and what to do.

@@ -117,8 +117,16 @@ func (b *Board) Owes(now time.Time) bool {
 // Standing is how it stands with an address.
 type Standing struct {
 	Holders, Spares []node.ID
-	Fault           string // what is wrong, and what to do
+	Problem, Remedy string // empty if nothing is wrong
 	Lasting         bool   // the fault is no move under way
+}
+
+// Fault returns the problem followed by its remedy, or "" if nothing is wrong.
+func (s Standing) Fault() string {
+	if s.Problem == "" {
+		return ""
+	}
+	return s.Problem + "; " + s.Remedy
 }
 
 // Standing looks at an address.
@@ -133,15 +141,18 @@ func (b *Board) Standing(a netip.Addr, now time.Time) (s Standing) {
 			s.Spares = append(s.Spares, id)
 		}
 	}
-	const remedy = "start 'backhand addresses' (backhand-addresses.service) on each balancer; if it runs, see 'backhand doctor'"
+	s.Remedy = "start 'backhand addresses' (backhand-addresses.service) on each balancer, or run " +
+		"'backhand doctor' if it is already running"
 	switch _, keeps := b.claims[b.self]; {
 	case keeps && b.troubles[a] != "":
-		s.Fault = fmt.Sprintf("shared address %v: %s", a, b.troubles[a])
+		s.Problem = fmt.Sprintf("shared address %v: %s", a, b.troubles[a])
+		s.Remedy = "see the log of backhand-addresses.service"
 	case len(s.Holders) == 0:
-		s.Fault = fmt.Sprintf("no node holds the shared address %v: %s", a, remedy)
+		s.Problem = fmt.Sprintf("no node holds the shared address %v", a)
 	case len(s.Holders)+len(s.Spares) == 1:
-		s.Fault = fmt.Sprintf("no second node could take over the shared address %v: %s", a, remedy)
+		s.Problem = fmt.Sprintf("no second node could take over the shared address %v", a)
 	default:
+		s.Remedy = ""
 		delete(b.wrong, a)
 		return s
 	}

@@ -145,7 +145,7 @@ func (w *world) after(seconds float64, want string) {
 
 func (h *host) finds(want string) {
 	h.t.Helper()
-	if got := h.board.Standing(h.settings.Shared[0], time.Now()).Fault; !strings.Contains(got, want) || want == "" && got != "" {
+	if got := h.board.Standing(h.settings.Shared[0], time.Now()).Fault(); !strings.Contains(got, want) || want == "" && got != "" {
 		h.t.Errorf("%s finds %q, want %q", h.name, got, want)
 	}
 }

@@ -1,0 +1,247 @@
+package status
+
+// findingKind describes one value of [Finding.Kind].
+type findingKind struct {
+	name string
+	// headline follows the agent's name in the verdict. Only kinds that can affect users without
+	// showing in the request metrics have one.
+	headline string
+	// outlook marks a risk that this package derives for [View.Outlook]. It has no metric.
+	outlook bool
+	// meaning and fix are Markdown for contrib/docs/findings.md, which is generated from them.
+	meaning, fix string
+}
+
+// findingHeadline returns the verdict's text for a kind, or "" if the kind does not affect it.
+func findingHeadline(kind string) string {
+	for _, k := range findingKinds {
+		if k.name == kind {
+			return k.headline
+		}
+	}
+	return ""
+}
+
+// findingKinds lists every kind that backhand reports. Alerts depend on the names.
+var findingKinds = []findingKind{
+	{
+		name:    "access",
+		meaning: "A request can bypass an access rule because another route matches first.",
+		fix:     "Follow the warning that `backhand check` prints. See [security](security.md).",
+	},
+	{
+		name:    "access_differs",
+		meaning: "Another agent accepts clients for the same farm with different access rules.",
+		fix:     "Set `clients = false` on its listeners, or give both agents the same rules.",
+	},
+	{
+		name: "address",
+		meaning: "The configuration names an IP address that no interface has yet. The agent runs " +
+			"without it.",
+		fix: "Add the address to an interface, or correct the setting.",
+	},
+	{
+		name:     "alone",
+		headline: "receives no beats",
+		meaning:  "All peers went silent at once, so this host is probably cut off.",
+		fix:      "Check the link and firewalls on the gossip port. Run `backhand doctor`.",
+	},
+	{
+		name:    "answers",
+		meaning: "A member sends malformed or ambiguous HTTP responses.",
+		fix:     "Fix the server or script. See [HTTP compliance](http.md).",
+	},
+	{
+		name:    "buffer",
+		meaning: "Bodies could not be buffered in the last 10 minutes.",
+		fix:     "Raise `proxy.buffer_total`, or make `proxy.buffer_dir` writable.",
+	},
+	{
+		name:     "certificate",
+		headline: "has a certificate problem",
+		meaning: "A certificate is unusable, expires soon, or could not be ordered, stored or " +
+			"shared.",
+		fix: "Follow the remedy in the finding. See [TLS](tls.md).",
+	},
+	{
+		name:     "clone",
+		headline: "sees a duplicate node id",
+		meaning:  "Two agents have the same node id, usually because a disk was copied.",
+		fix:      "Stop one agent, remove its `state_dir` and start it again.",
+	},
+	{
+		name:     "closed",
+		headline: "has disabled a protected feature",
+		meaning: "A key, token, password, network or CA file is unreadable. The feature it " +
+			"protects rejects all requests.",
+		fix: "Fix the path or the permissions of that file.",
+	},
+	{
+		name:    "control",
+		meaning: "The control socket cannot be opened, so commands cannot reach the agent.",
+		fix:     "Let the agent write to `state_dir`. `SIGHUP` still reloads.",
+	},
+	{
+		name: "demoted",
+		meaning: "A member gets less traffic because it returns far more errors, 4xx or redirects " +
+			"than its farm.",
+		fix: "Check the application on that member.",
+	},
+	{
+		name:    "farm",
+		meaning: "A route's farm has no members, or none is available.",
+		fix:     "Check the farm name, the health checks and the drain state.",
+	},
+	{
+		name:    "figures",
+		meaning: "Load metrics are unreadable, stale, or distorted by a cgroup limit or CPU steal.",
+		fix:     "Follow the remedy in the finding.",
+	},
+	{
+		name:    "file",
+		meaning: "Hosts with the same role use different configuration files.",
+		fix:     "Copy the intended file to each host and reload.",
+	},
+	{
+		name:    "heartbeat",
+		meaning: "The socket for Apache mod_heartbeat messages cannot be opened.",
+		fix:     "Check the addresses in `[heartbeat]`.",
+	},
+	{
+		name:     "hop",
+		headline: "cannot reach all peers",
+		meaning:  "Beats from a node arrive, but requests cannot be forwarded to it.",
+		fix:      "Check its `node.address`, `gossip.accept`, keys and firewall.",
+	},
+	{
+		name:    "igmp",
+		meaning: "A switch stops delivering multicast, typically IGMP snooping without a querier.",
+		fix:     "Enable a querier, or use unicast. See [networking](networking.md).",
+	},
+	{
+		name:    "keys",
+		meaning: "The key file changed but is invalid, or would cut this agent off from its peers.",
+		fix:     "Correct the file. See [cluster keys](keys.md).",
+	},
+	{
+		name:    "late",
+		meaning: "Beats are sent late because the host is short of CPU.",
+		fix:     "Reduce the load, or raise the agent's priority.",
+	},
+	{
+		name:     "listen",
+		headline: "has a failed listener",
+		meaning:  "A listener cannot be opened. The agent keeps retrying.",
+		fix:      "Free the port, or change `listen.address`.",
+	},
+	{
+		name:    "log",
+		meaning: "The access log cannot be written, and lines are lost.",
+		fix:     "Check disk space, permissions and the reader of the pipe.",
+	},
+	{
+		name:    "lookup",
+		meaning: "DNS lookups fail. The last known addresses stay in use.",
+		fix:     "Check the name servers in `/etc/resolv.conf`.",
+	},
+	{
+		name:     "loopback",
+		headline: "cannot exchange beats",
+		meaning:  "The agent does not receive its own multicast or broadcast beats.",
+		fix:      "Check the host firewall and `gossip.accept`.",
+	},
+	{
+		name: "map",
+		meaning: "The status page is reachable only from its own host. This is information, not a " +
+			"fault.",
+		fix: "Add the operators' network to `status.allow`.",
+	},
+	{
+		name:    "name",
+		meaning: "Two nodes have the same name.",
+		fix:     "Give each a unique `node.name` or host name.",
+	},
+	{
+		name:     "nobody",
+		headline: "receives no beats",
+		meaning:  "Gossip is configured, but no other agent has been seen.",
+		fix:      "Compare `cluster`, `gossip.accept` and the keys. Run `backhand doctor`.",
+	},
+	{
+		name:     "outage",
+		headline: "cannot exchange beats",
+		meaning:  "Sending or receiving beats fails, for example because the interface is down.",
+		fix:      "Check the interface and its routes.",
+	},
+	{
+		name:    "overload",
+		meaning: "Requests are queued because a farm is overloaded.",
+		fix:     "Add servers if this lasts.",
+	},
+	{
+		name:    "paused",
+		meaning: "The agent's process or host was recently paused.",
+		fix:     "Check for VM migration, `SIGSTOP` or CPU starvation.",
+	},
+	{
+		name:    "rate",
+		meaning: "Most rate-limited requests come from one proxy, so its clients share a limit.",
+		fix:     "Add your proxy to `proxy.trusted_proxies`.",
+	},
+	{
+		name:    "reload",
+		meaning: "The last reload failed. The previous configuration is still in use.",
+		fix:     "Run `backhand check`, correct the file and reload.",
+	},
+	{
+		name: "room",
+		meaning: "Connections were delayed or rejected because of the file descriptor or memory " +
+			"limit.",
+		fix: "Raise the limit. See [limits](limits.md).",
+	},
+	{
+		name:     "shared",
+		headline: "has a shared address problem",
+		meaning:  "A shared address has no holder or no standby, or cannot be configured.",
+		fix: "Run `backhand addresses` on each balancer. See [high " +
+			"availability](high-availability.md).",
+	},
+	{
+		name:    "spare",
+		outlook: true,
+		meaning: "A farm cannot afford to lose a member.",
+		fix:     "Bring a member back, or add one.",
+	},
+	{
+		name: "state",
+		meaning: "`state_dir` is missing or not writable. A restart may lose the node id and drain " +
+			"state.",
+		fix: "Check disk space and permissions.",
+	},
+	{
+		name:    "statistic",
+		meaning: "Two pushed statistics differ only in case.",
+		fix:     "Use one spelling.",
+	},
+	{
+		name:    "uncounted",
+		outlook: true,
+		meaning: "Some agents are too old to report their traffic, so cluster totals omit it.",
+		fix:     "Upgrade those agents.",
+	},
+	{
+		name:    "upgrade",
+		meaning: "`backhand upgrade` failed. The old process is still serving.",
+		fix:     "Fix the reported error before the next restart, and upgrade again.",
+	},
+	{
+		name:    "users",
+		meaning: "A basic authentication password file is invalid, so its users cannot log in.",
+		fix:     "Fix the file.",
+	},
+	{
+		name:    "version",
+		meaning: "Hosts run different versions of backhand.",
+		fix:     "Finish the upgrade before using new settings.",
+	},
+}
