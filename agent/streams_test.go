@@ -16,10 +16,10 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// recipe returns the file in contrib/docs/streams.md that has this text.
+// recipe returns the file in contrib/docs/streaming.md that has this text.
 func recipe(t *testing.T, with string) string {
 	t.Helper()
-	page, err := os.ReadFile("../contrib/docs/streams.md")
+	page, err := os.ReadFile("../contrib/docs/streaming.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,7 @@ import (
 var update = flag.Bool("update", false, "write what the manual takes from the code")
 
 func TestManualHasTheFunctionsOfTheCode(t *testing.T) {
-	const file, head = "../contrib/docs/chains.md", "| step | what it does |\n| --- | --- |\n"
+	const file, head = "../contrib/docs/candidacy-functions.md", "| step | what it does |\n| --- | --- |\n"
 	read := func(name string) string {
 		b, err := os.ReadFile(name)
 		if err != nil {

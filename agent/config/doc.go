@@ -5,7 +5,7 @@
 // are those of the packages that use them; nothing is judged twice.
 //
 // Each table of the TOML has one file here, named after it, with its struct, its reading and its checks; load.go has their order.
-// A new key is a field and a line there, and a line in contrib/docs/file.md, which a test holds to the keys and their defaults.
+// A new key is a field and a line there, and a line in contrib/docs/configuration.md, which a test holds to the keys and their defaults.
 // What several tables share is in address.go, chain.go, path.go, reach.go, secret.go and template.go. The text itself, with its
 // lines and spellings, is read by package internal/document.
 package config

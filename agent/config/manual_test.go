@@ -108,7 +108,7 @@ func TestTestsThatTheManualNamesExist(t *testing.T) {
 }
 
 func TestManualNamesEveryFigure(t *testing.T) {
-	_, table, _ := strings.Cut(page(t, "chains.md"), "| figures | of |")
+	_, table, _ := strings.Cut(page(t, "candidacy-functions.md"), "| figures | of |")
 	table, _, _ = strings.Cut(table, "\n\n")
 	for _, f := range node.Figures() {
 		if !strings.Contains(table, "`"+f.Name+"`") {
@@ -118,7 +118,7 @@ func TestManualNamesEveryFigure(t *testing.T) {
 }
 
 func TestManualNamesEveryFunction(t *testing.T) {
-	table := page(t, "chains.md")
+	table := page(t, "candidacy-functions.md")
 	for _, s := range candidacy.Builtin().Specs() {
 		if !strings.Contains(table, "`"+s.Name) {
 			t.Errorf("the manual does not name %s", s.Name)

@@ -10,11 +10,11 @@ import (
 	"backhand/candidacy"
 )
 
-// reference returns what the first file of file.md says of each table, and all keys that the code asks for while it reads that file,
+// reference returns what the first file of configuration.md says of each table, and all keys that the code asks for while it reads that file,
 // with their defaults.
 func reference(t *testing.T) (tables, asked map[string]string) {
 	t.Helper()
-	_, file, _ := strings.Cut(page(t, "file.md"), "```toml\n")
+	_, file, _ := strings.Cut(page(t, "configuration.md"), "```toml\n")
 	file, _, _ = strings.Cut(file, "```")
 	tables = map[string]string{}
 	header, name := regexp.MustCompile(`^(?:# )?\[+([\w.]+)\]`), ""
@@ -24,7 +24,7 @@ func reference(t *testing.T) (tables, asked map[string]string) {
 		}
 		tables[name] += line
 	}
-	top := document.Read("file.md", []byte(file), nil)
+	top := document.Read("configuration.md", []byte(file), nil)
 	p := &parser{Findings: top.Findings, env: withAnyFile(t, host("10.58.4.1/24")), reg: candidacy.Builtin(), cfg: &Config{}}
 	p.parse(top)
 	if len(p.Asked) < 100 {
@@ -54,7 +54,7 @@ func TestManualHasEveryKeyWithItsDefault(t *testing.T) {
 		}
 		text := tables[table]
 		if tables[full] == "" && !has(text, "") {
-			t.Errorf("file.md does not name %s in its table", full)
+			t.Errorf("configuration.md does not name %s in its table", full)
 		}
 		if def == "" || slices.Contains(depends, full) {
 			continue
@@ -64,7 +64,7 @@ func TestManualHasEveryKeyWithItsDefault(t *testing.T) {
 		}
 		def = strings.TrimSuffix(def, ".0")
 		if !has(text, ` *= `+regexp.QuoteMeta(def)+`[\s,]`) && !has(text, `.*[Dd]efault:? "?`+regexp.QuoteMeta(strings.Trim(def, `"`))+`[^\w]`) {
-			t.Errorf("file.md has neither %s = %s nor \"Default: %[2]s\" in that line", full, def)
+			t.Errorf("configuration.md has neither %s = %s nor \"Default: %[2]s\" in that line", full, def)
 		}
 	}
 }
@@ -74,7 +74,7 @@ func TestKeysInTheManualsCommentsExist(t *testing.T) {
 	for table, text := range tables {
 		for _, m := range regexp.MustCompile(`(?m)^# (\w+) *=`).FindAllStringSubmatch(text, -1) {
 			if _, is := asked[strings.TrimPrefix(table+"."+m[1], ".")]; !is {
-				t.Errorf("file.md has %s in [%s], which is no key there", m[1], table)
+				t.Errorf("configuration.md has %s in [%s], which is no key there", m[1], table)
 			}
 		}
 	}

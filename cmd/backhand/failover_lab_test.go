@@ -94,7 +94,7 @@ func (b *twoBalancers) start(i int, command string) *lab.Process {
 }
 
 func (b *twoBalancers) keepalived(i int, address string) *lab.Process {
-	recipe := strings.Replace(manualBlock(b.t, "failover.md", "keepalived"), sharedV4+"/32", map[string]string{sharedV4: sharedV4 + "/32", sharedV6: sharedV6 + "/128"}[address], 1)
+	recipe := strings.Replace(manualBlock(b.t, "high-availability.md", "keepalived"), sharedV4+"/32", map[string]string{sharedV4: sharedV4 + "/32", sharedV6: sharedV6 + "/128"}[address], 1)
 	return b.Host(i).Start(b.t, "keepalived", "-nlGP", "-f", b.write(b.file(i, "conf"), recipe), "-p", b.file(i, "pid"), "-r", b.file(i, "vrrp"))
 }
 
@@ -167,7 +167,7 @@ func TestFailover(t *testing.T) {
 }
 
 func sharedAddressesMove(t *testing.T) {
-	b := newTwoBalancers(t, manualBlock(t, "failover.md", "toml"))
+	b := newTwoBalancers(t, manualBlock(t, "high-availability.md", "toml"))
 	both := func(holder int) {
 		t.Helper()
 		b.heldBy(holder, sharedV4)
@@ -204,7 +204,7 @@ func sharedAddressesMove(t *testing.T) {
 }
 
 func addressInUseIsLeftAlone(t *testing.T) {
-	b := newTwoBalancers(t, manualBlock(t, "failover.md", "toml"))
+	b := newTwoBalancers(t, manualBlock(t, "high-availability.md", "toml"))
 	b.do(2, "ip", "addr", "add", sharedV4+"/24", "dev", "eth0")
 	b.do(2, "ip", "addr", "add", sharedV6+"/128", "dev", "eth0", "nodad")
 	ifi, err := b.Host(2).Interface()
@@ -243,7 +243,7 @@ func recipeForKeepalived(t *testing.T) {
 // byName starts the manual's name server, and returns who runs a command at the client that asks no other.
 func (b *twoBalancers) byName() func(command string) string {
 	dns := b.Host(3).Start(b.t, "dnsmasq", "--no-daemon", "--no-resolv", "--no-hosts", "--local=/example.com/", "--no-round-robin",
-		"--conf-file="+b.write(b.file(3, "dns"), manualBlock(b.t, "failover.md", "dnsmasq")))
+		"--conf-file="+b.write(b.file(3, "dns"), manualBlock(b.t, "high-availability.md", "dnsmasq")))
 	if err := dns.WaitFor(b.t.Context(), "started"); err != nil {
 		b.t.Fatal(err)
 	}

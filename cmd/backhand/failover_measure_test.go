@@ -44,7 +44,7 @@ func (b *twoBalancers) longestGap(address string, during func()) (gap time.Durat
 	return max(gap, end.Sub(last))
 }
 
-// TestMeasureFailover makes the table of contrib/docs/failover.md.
+// TestMeasureFailover makes the table of contrib/docs/high-availability.md.
 func TestMeasureFailover(t *testing.T) {
 	lab.Need(t, "keepalived", "curl")
 	for name, mishap := range map[string]func(b *twoBalancers, i int){

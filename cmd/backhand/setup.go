@@ -175,7 +175,7 @@ func (s *settingUp) chooseMove() (err error) {
 	agreed := false
 	if err != nil {
 		fmt.Fprintf(s.w, "\n%s has to leave port %d by hand: %v.\nHave it listen on loopback, and take the client's address from "+
-			"X-Forwarded-For (neighbours.md of the manual).\n", s.holder, s.wish.Address.Port(), err)
+			"X-Forwarded-For (web-servers.md of the manual).\n", s.holder, s.wish.Address.Port(), err)
 	} else {
 		fmt.Fprintf(s.w, "\nThis is how %s moves to %v (--move does it); its other ports, such as 443, stay its own:\n", s.holder, to)
 		move.Show(s.w)

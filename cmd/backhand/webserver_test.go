@@ -23,7 +23,7 @@ import (
 // people copy is what was tried.
 func inManual(t *testing.T, language, words string) string {
 	t.Helper()
-	text, err := os.ReadFile("../../contrib/docs/neighbours.md")
+	text, err := os.ReadFile("../../contrib/docs/web-servers.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,7 +32,7 @@ func inManual(t *testing.T, language, words string) string {
 			return block
 		}
 	}
-	t.Fatalf("contrib/docs/neighbours.md has no example in %s with %q", language, words)
+	t.Fatalf("contrib/docs/web-servers.md has no example in %s with %q", language, words)
 	return ""
 }
 

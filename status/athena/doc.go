@@ -2,5 +2,5 @@
 // the engine, push statistics and set states. It owns the paths, the grammar, the codes and the replies; who is chosen, and
 // what becomes of an update, is its [Engine]'s business.
 //
-// The reference of the interface is contrib/docs/engine.md.
+// The reference of the interface is contrib/docs/athena-api.md.
 package athena

@@ -96,14 +96,14 @@ func TestManyAskAtOnce(t *testing.T) {
 }
 
 func TestTheManualHasAllCodes(t *testing.T) {
-	text, err := os.ReadFile("../../contrib/docs/engine.md")
+	text, err := os.ReadFile("../../contrib/docs/athena-api.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, table := range []string{physTable().help(), farmTable().help(), engineTable().help()} {
 		want := "```\n" + table + "```"
 		if !strings.Contains(string(text), want) {
-			t.Errorf("engine.md lacks this table:\n%s", want)
+			t.Errorf("athena-api.md lacks this table:\n%s", want)
 		}
 	}
 	h, _ := newHandler()

@@ -12,7 +12,7 @@ import (
 	"backhand/proxy"
 )
 
-// jsonLines renders one JSON object a line, as contrib/docs/operation.md describes it. New keys go to the end.
+// jsonLines renders one JSON object a line, as contrib/docs/logging.md describes it. New keys go to the end.
 type jsonLines struct {
 	handler slog.Handler
 	attrs   sync.Pool // of *[jsonAttrs]slog.Attr

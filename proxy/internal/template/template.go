@@ -13,7 +13,7 @@ import (
 // Name is what a placeholder stands for.
 type Name uint8
 
-// The placeholders. contrib/docs/front.md says what each is.
+// The placeholders. contrib/docs/headers.md says what each is.
 const (
 	Text Name = iota // none
 	Client
