@@ -22,7 +22,7 @@ type Use struct {
 type Advice struct {
 	Use  int    // index of the chain among those given to [Advise]
 	Step int    // among those of [Chain.Text], counted from 1; 0: the chain as a whole
-	Text string // what happens and what to write. Of a whole chain it goes on from its name: "has no byAge: ..."
+	Text string // what happens and what to write. Of a whole chain it goes on from its name: "has no byAge, ..."
 }
 
 // Advise looks at all chains of a site together, since one may read the cookie that another gives.
@@ -94,19 +94,21 @@ func (a *adviser) aboutHerd() {
 		case st.name == "byLogWindow":
 			narrowed = shuffled
 		case st.Sorts && !narrowed:
-			a.say(st.number, "%q sorts by what every node hears alike, without byRandom and byLogWindow before it: from one "+
-				"beat to the next, all nodes send all requests to the same member; write them before it, or \"auto\" instead of the "+
-				"whole chain", st.text)
+			a.say(st.number, "%q sorts by a metric that all nodes share, so between beats they all "+
+				"choose the same member; add \"byRandom\" and \"byLogWindow\" before it, or replace "+
+				"the chain with \"auto\"", st.text)
 			return
 		case st.name == "byLoad" && a.hasStep("addPrediction") && a.hasStep("orElse"):
 		case st.name == "byLoad":
-			a.say(st.number, "%q sorts by a figure that all nodes share: with more than about five requests per member and "+
-				"gossip.interval (K of 'backhand status'), they choose the same few members; add \"byTraffic\" after it "+
-				"or, to keep choosing by load average, \"addPrediction\" and \"orElse\"", st.text)
+			a.say(st.number, "%q sorts by a metric that all nodes share: above about five requests "+
+				"per member per gossip.interval (K in 'backhand status'), they choose the same few "+
+				"members; add \"byTraffic\" after it or, to keep choosing by load average, "+
+				"\"addPrediction\" and \"orElse\"", st.text)
 			return
 		case st.Sorts:
-			a.say(st.number, "%q sorts by what every node hears alike: where a member gets more than about five requests in one "+
-				"gossip.interval (K of 'backhand status'), all run to the same few members; \"auto\" does not", st.text)
+			a.say(st.number, "%q sorts by a metric that all nodes share: above about five requests "+
+				"per member per gossip.interval (K in 'backhand status'), they choose the same few "+
+				"members; use \"auto\" to avoid this", st.text)
 			return
 		}
 	}
@@ -138,8 +140,8 @@ func (a *adviser) aboutAlone() {
 			if behind.OnlyFirst || behind.name == "addSelf" || strings.HasPrefix(behind.name, "HTTPRedirect") {
 				continue
 			}
-			a.say(behind.number, "%q stands behind %q, which leaves one, so that it has nothing to choose from: put it "+
-				"before, or leave it away", behind.text, st.text)
+			a.say(behind.number, "%q comes after %q, which leaves only one candidate: "+
+				"move it earlier or remove it", behind.text, st.text)
 			return
 		}
 		return
@@ -160,14 +162,14 @@ func (a *adviser) aboutAge() {
 		switch age := args.Age("SECONDS", Age{Time: defaultAge}); {
 		case args.done() != nil: // the chain is right, so this byAge is another program's own
 		case age.Beats > 0 && age.Beats < 3:
-			a.say(st.number, "%q drops a member after one or two lost beats; write 3b or more", st.text)
+			a.say(st.number, "%q drops a member after one or two lost beats; use 3b or more", st.text)
 		case age.Beats == 0 && age.Time < 3*interval:
-			a.say(st.number, "%q is less than three beats of %s; write %s or more, or 3b",
+			a.say(st.number, "%q is less than three beat intervals of %s; use %s or more, or 3b",
 				st.text, interval, 3*interval)
 		}
 	}
 	if !has("byAge") && !has("off") && !a.OnlyPhysicals {
-		a.say(0, "has no byAge: nodes that have died stay candidates; write \"byAge 6b\" as the first step or after "+
-			"removeSelf")
+		a.say(0, "has no byAge, so dead nodes remain candidates; add \"byAge 6b\" as the first "+
+			"step or after removeSelf")
 	}
 }

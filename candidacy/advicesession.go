@@ -12,11 +12,12 @@ func (a *adviser) aboutGiven(reads []string) {
 			continue
 		}
 		if who := CookieOwner(st.Gives); who != "" {
-			a.say(st.number, "%q: %s may set a cookie of that name, so that ours gets another one; write \"bySession\" and "+
-				"\"addSession\" without a name", st.text, who)
+			a.say(st.number, "%q: %s may set a cookie with this name, so backhand will use a "+
+				"different name; use \"bySession\" and \"addSession\" without a name", st.text, who)
 		}
 		if !slices.Contains(reads, st.Gives) && len(a.reads) == 0 {
-			a.say(st.number, "%q gives a cookie that no step reads; write %q before the steps that choose", st.text, reading(st))
+			a.say(st.number, "%q sets a cookie that no step reads; add %q before the steps that "+
+				"choose a member", st.text, reading(st))
 		}
 	}
 }
@@ -35,10 +36,12 @@ func (a *adviser) aboutRead(gives []string) {
 		i := slices.IndexFunc(a.steps, func(g namedStep) bool { return g.Gives != "" && !slices.Contains(a.reads, g.Gives) })
 		switch {
 		case i >= 0:
-			a.say(st.number, "%q does not read the cookie that %q gives: write %q", st.text, a.steps[i].text, reading(a.steps[i]))
+			a.say(st.number, "%q does not read the cookie that %q sets: use %q",
+				st.text, a.steps[i].text, reading(a.steps[i]))
 		case len(st.Reads) == 1 && namesNobody(st.Reads[0]):
-			a.say(st.number, "%q never finds a member: no value of the cookie %s names one, and no chain has an addSession; write "+
-				"\"bySession\" here, and \"addSession\" at the end of the chain", st.text, st.Reads[0])
+			a.say(st.number, "%q never finds a member: the cookie %s does not identify one, and no "+
+				"addSession sets it; use \"bySession\" here and add \"addSession\" at the end of "+
+				"the chain", st.text, st.Reads[0])
 		}
 	}
 }
@@ -69,8 +72,8 @@ func (a *adviser) aboutWindow() {
 	}
 	for _, st := range a.steps[window:] {
 		if len(st.Reads) > 0 {
-			a.say(st.number, "%q stands behind %q, which drops most members, whoever has the session: put it before",
-				st.text, a.steps[window].text)
+			a.say(st.number, "%q comes after %q, which may drop the member that holds the session: "+
+				"move it earlier", st.text, a.steps[window].text)
 		}
 	}
 }

@@ -14,10 +14,12 @@ const defaultAge = 5 * time.Second
 func byAge() Spec {
 	return Spec{
 		Name: "byAge", Usage: "byAge [SECONDS]",
-		Doc: "Drops members of which the last news is older than SECONDS (default 5; also 500ms, or 6b: for as long as six " +
-			"of the member's own beats take, so that six in a row were missed). Age is the time since the beat came plus how old its " +
-			"figures were when it was sent. This host itself is never too old, and a physical has no beat: both stay. A physical is " +
-			"out when its expect_update says so.",
+		Doc: "Drops members whose last beat is older than SECONDS. The default is 5. SECONDS can " +
+			"also be a duration (`500ms`) or a number of the member's beat intervals: `6b` drops " +
+			"a member that has missed six beats in a row.\n\n" +
+			"The age is the time since the beat arrived, plus the age of its metrics when it was " +
+			"sent. This host and physicals are never dropped. To expire a physical, set " +
+			"`expect_update`.",
 		Source: whitePaper, Example: "byAge 6",
 		Make: makeByAge,
 	}

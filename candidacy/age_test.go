@@ -28,8 +28,8 @@ func TestByAge(t *testing.T) {
 }
 
 func TestByAgeRefusesWhatIsNoAge(t *testing.T) {
-	const want = ", want seconds (6), a duration (500ms) or beats (6b), above 0, at most 24h or 10000b (usage: byAge [SECONDS])"
-	wants := map[string]string{"byAge 6 7": `byAge: "7" is one argument too many (usage: byAge [SECONDS])`}
+	const want = ", want seconds (6), a duration (500ms) or beats (6b), above 0 and at most 24h or 10000b (usage: byAge [SECONDS])"
+	wants := map[string]string{"byAge 6 7": `byAge: unexpected argument "7" (usage: byAge [SECONDS])`}
 	for _, w := range []string{
 		"0", "-5", "x", "6x", "b", "0b", "-1b", "10001b", "25h", "86401", "nan", "inf", "1e300", "1e-12", "0x", "NaNb", "infb",
 	} {

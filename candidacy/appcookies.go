@@ -38,8 +38,8 @@ var appCookies = []struct{ pattern, owner string }{
 	{"cakephp", "CakePHP"},
 	{"cfid", "ColdFusion"},
 	{"cftoken", "ColdFusion"},
-	{"serverid", "HAProxy, by the examples in its manual,"},
-	{"routeid", "Apache's balancer, by the examples in its manual,"},
+	{"serverid", "HAProxy"},
+	{"routeid", "Apache's mod_proxy_balancer"},
 	{"awsalb*", "Amazon's load balancer"},
 	{"awselb*", "Amazon's load balancer"},
 }

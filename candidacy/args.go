@@ -71,7 +71,7 @@ func (a *Args) Int(name string, def, low int) int {
 	}
 	v, err := strconv.Atoi(w)
 	if err != nil || v < low || v > 1e9 {
-		a.Fail("%s is %q, want a whole number from %d to 1000000000", name, w, low)
+		a.Fail("%s is %q, want an integer from %d to 1000000000", name, w, low)
 		return def
 	}
 	return v
@@ -112,7 +112,8 @@ func (a *Args) Age(name string, def Age) Age {
 	if d, err := parseSeconds(w); err == nil && d > 0 && d <= maxAge {
 		return Age{Time: d}
 	}
-	a.Fail("%s is %q, want seconds (6), a duration (500ms) or beats (6b), above 0, at most 24h or %db", name, w, maxBeats)
+	a.Fail("%s is %q, want seconds (6), a duration (500ms) or beats (6b), above 0 and "+
+		"at most 24h or %db", name, w, maxBeats)
 	return def
 }
 
@@ -124,7 +125,7 @@ func (a *Args) Seconds(name string, def, most time.Duration) time.Duration {
 	}
 	d, err := parseSeconds(w)
 	if err != nil || d <= 0 || d > most {
-		a.Fail("%s is %q, want seconds (5) or a duration (500ms), above 0, at most %v", name, w, most)
+		a.Fail("%s is %q, want seconds (5) or a duration (500ms), above 0 and at most %v", name, w, most)
 		return def
 	}
 	return d
@@ -167,7 +168,7 @@ func (a *Args) Fail(format string, args ...any) {
 // done returns the first mistake; words that nobody asked for are one.
 func (a *Args) done() error {
 	if a.err == nil && a.text != "" {
-		a.Fail("%q is one argument too many", a.Word(""))
+		a.Fail("unexpected argument %q", a.Word(""))
 	}
 	return a.err
 }

@@ -29,6 +29,6 @@ const (
 	whitePaper   = "mod_backhand white paper (CNDS-2000-2)"
 	builtinsH    = "mod_backhand, builtins.h"
 	announcement = "mod_backhand 1.0.9, announcement"
-	ours         = "backhand; reference: balancing, 3.4"
+	ours         = "backhand"
 	book         = "Apache: The Definitive Guide, 3rd edition"
 )

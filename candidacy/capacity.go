@@ -10,10 +10,13 @@ import (
 func byCapacity() Spec {
 	return Spec{
 		Name: "byCapacity", Usage: "byCapacity",
-		Doc: "Shuffles, as byRandom does, but members that can do more are likelier to come first. Each does so in proportion to its " +
-			"slots (requests that it runs at full speed at once) times the requests a second that a busy slot completes. Both are as " +
-			"the member announced them, or in the file (capacity and weight of a physical); the second is the farm's median where it " +
-			"is not known.",
+		Doc: "Shuffles the candidates, weighted by throughput (weighted random). A member's " +
+			"chance of coming first is proportional to its capacity, times its weight, times its " +
+			"speed.\n\n" +
+			"Capacity is the number of requests that it serves at once at full speed (its " +
+			"slots). Speed is the requests per second that one busy slot completes. Nodes report " +
+			"these values in their beats; for physicals, set `capacity` and `weight`. An unknown " +
+			"speed counts as the farm's median.",
 		Source: ours + "; weighted sampling: Efraimidis and Spirakis, 2006", Example: "byCapacity",
 		Make: makeByCapacity,
 	}

@@ -81,7 +81,7 @@ func TestByCapacityBearsNonsense(t *testing.T) {
 	if got := sorted(selectFrom(candidacytest.Request(f), "byCapacity")); !slices.Equal(got, []string{"www1", "www2", "www3"}) {
 		t.Errorf("left %q", got)
 	}
-	checkErrors(t, map[string]string{"byCapacity 1": `byCapacity: "1" is one argument too many (usage: byCapacity)`})
+	checkErrors(t, map[string]string{"byCapacity 1": `byCapacity: unexpected argument "1" (usage: byCapacity)`})
 }
 
 func TestByWater(t *testing.T) {
@@ -160,7 +160,7 @@ func TestByWaterRefusesBadHorizons(t *testing.T) {
 		"byWater x":    `byWater: H is "x", want a number from 0 to 1e9 (usage: byWater [H])`,
 		"byWater -1":   `byWater: H is "-1", want a number from 0 to 1e9 (usage: byWater [H])`,
 		"byWater 1001": `byWater: H is 1001, want at most 1000 beats (usage: byWater [H])`,
-		"byWater 1 2":  `byWater: "2" is one argument too many (usage: byWater [H])`,
+		"byWater 1 2":  `byWater: unexpected argument "2" (usage: byWater [H])`,
 	})
 }
 
@@ -177,6 +177,6 @@ func Example_byWater() {
 	explain("www1 slots=4 mu=10 inflight=8 arrivals=30\nwww2 slots=2 mu=10 inflight=1 arrivals=15", "byWater")
 	// Unordered output:
 	// byWater
-	//   www1 (room 28: 4 slots, 10/s each, level 0.9s, 8 under way)
-	//   www2 (room 17: 2 slots, 10/s each, level 0.9s, 1 under way)
+	//   www1 (spare 28: 4 slots, 10/s each, level 0.9s, 8 in flight)
+	//   www2 (spare 17: 2 slots, 10/s each, level 0.9s, 1 in flight)
 }

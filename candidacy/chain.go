@@ -38,7 +38,7 @@ func (e *StepError) Unwrap() error { return e.Err }
 // Parse makes a chain of its steps, as they stand in the file. It returns every mistake, not only the first.
 func (r *Registry) Parse(lines []string) (*Chain, []*StepError) {
 	if len(lines) > MaxSteps {
-		return nil, []*StepError{{Step: MaxSteps + 1, Err: fmt.Errorf("a chain has at most %d steps", MaxSteps)}}
+		return nil, []*StepError{{Step: MaxSteps + 1, Err: fmt.Errorf("a chain can have at most %d steps", MaxSteps)}}
 	}
 	c := new(Chain)
 	var errs []*StepError

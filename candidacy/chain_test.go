@@ -21,10 +21,10 @@ func TestParseReportsEveryMistake(t *testing.T) {
 		t.Error("there is a chain in spite of mistakes")
 	}
 	want := []string{
-		`step 2: no function is named "by_age"; it is spelt byAge`,
-		`step 3: byAge: SECONDS is "x", want seconds (6), a duration (500ms) or beats (6b), above 0, at most 24h or 10000b (usage: byAge [SECONDS])`,
-		`step 5: the step is empty, want the name of a function`,
-		`step 6: byLoad: "2" is one argument too many (usage: byLoad [BIAS])`,
+		`step 2: unknown function "by_age"; did you mean byAge?`,
+		`step 3: byAge: SECONDS is "x", want seconds (6), a duration (500ms) or beats (6b), above 0 and at most 24h or 10000b (usage: byAge [SECONDS])`,
+		`step 5: empty step, want a function name`,
+		`step 6: byLoad: unexpected argument "2" (usage: byLoad [BIAS])`,
 	}
 	var got []string
 	for _, err := range errs {
@@ -57,7 +57,7 @@ func TestParseBoundsTheNumberOfSteps(t *testing.T) {
 		t.Errorf("%d steps: %v", len(most), errs)
 	}
 	_, errs := candidacy.Builtin().Parse(append(most, "byRandom"))
-	if len(errs) != 1 || errs[0].Error() != "step 65: a chain has at most 64 steps" {
+	if len(errs) != 1 || errs[0].Error() != "step 65: a chain can have at most 64 steps" {
 		t.Errorf("%d steps: %v", len(most)+1, errs)
 	}
 }

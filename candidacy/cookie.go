@@ -22,13 +22,22 @@ const (
 func addSession() Spec {
 	return Spec{
 		Name: "addSession", Usage: "addSession [NAME [ATTRIBUTE ...]]",
-		Doc: "Gives a client the cookie NAME (default BACKHAND) that leads it back to the member that has served it. It does so where a " +
-			"bySession NAME stands in front of the steps that choose; the application need not do anything. The cookie is set when the " +
-			"client has none, or when another member has served it. It is HttpOnly, SameSite=Lax, for Path=/, and ends with the " +
-			"browser; ATTRIBUTE is any of " + cookieAttributes + " (at most 400 days). Without Secure it counts by http and by https, so " +
-			"that a client that uses both stays with its member. It never takes the place of an application's cookie: where NAME is " +
-			"one, as PHPSESSID is, ours gets a name of its own (" + apart("PHPSESSID") + "), which bySession NAME reads as well. It says nothing of the member's address. " +
-			"It is not signed: a client can choose its member by it, and nothing else. Candidates and their order stay as they are.",
+		Doc: "Sets a sticky session cookie that identifies the member that served the request. " +
+			"NAME is the cookie name (default BACKHAND). Put `bySession NAME` before the steps " +
+			"that choose a member, so that the cookie is read. The application needs no " +
+			"changes.\n\n" +
+			"The cookie is set when the client has none, or when a different member served the " +
+			"request. By default it has `HttpOnly`, `SameSite=Lax` and `Path=/`, expires when " +
+			"the browser closes, and works over both HTTP and HTTPS.\n\n" +
+			"ATTRIBUTE is `Secure`, `SameSite=Lax`, `SameSite=Strict`, `SameSite=None`, " +
+			"`Partitioned`, `Max-Age=SECONDS` (at most 400 days), `Path=PATH` or " +
+			"`Domain=DOMAIN`.\n\n" +
+			"An application's cookie is never overwritten. If the application uses NAME, the " +
+			"agent derives another name (" + apart(defaultSession) + " for PHPSESSID), which " +
+			"`bySession NAME` also reads.\n\n" +
+			"The cookie does not reveal the member's address. It is not signed, so a client can " +
+			"use it to pick a member, but for nothing else. This step does not change the " +
+			"candidates.",
 		Source: "backhand", Example: "addSession BACKHAND",
 		Make: makeAddSession,
 	}
@@ -47,7 +56,7 @@ func makeAddSession(a *Args) Step {
 		Note: func(req *Request, m *node.Member) string {
 			pair, _, _ := strings.Cut(line(req, m), ";")
 			if pair == "" {
-				return "the client has its cookie"
+				return "the client already has the cookie"
 			}
 			return "cookie " + pair
 		},
@@ -68,7 +77,7 @@ type cookie struct {
 func parseCookie(a *Args) *cookie {
 	c := &cookie{name: strings.TrimSuffix(a.Word(defaultCookie), "=")}
 	if !isToken(c.name) || len(c.name) > maxSessionName {
-		a.Fail("NAME is %q, want the name of a cookie, at most %d bytes", c.name, maxSessionName)
+		a.Fail("NAME is %q, want a cookie name of at most %d bytes", c.name, maxSessionName)
 	}
 	c.apart = apart(c.name)
 	c.taken.Store(CookieOwner(c.name) != "")
@@ -82,7 +91,7 @@ func parseCookie(a *Args) *cookie {
 			value = strings.ToUpper(value[:1]) + strings.ToLower(value[1:])
 		}
 		if !validAttribute(key, value, w) {
-			a.Fail("%q is no attribute of a cookie, want %s", w, cookieAttributes)
+			a.Fail("invalid cookie attribute %q, want %s", w, cookieAttributes)
 		}
 		given[key] = value
 	}
@@ -90,9 +99,9 @@ func parseCookie(a *Args) *cookie {
 	_, partitioned := given["partitioned"]
 	switch {
 	case given["samesite"] == "None" && !secure:
-		a.Fail("browsers take SameSite=None only with Secure")
+		a.Fail("browsers reject SameSite=None without Secure: add Secure")
 	case partitioned && !secure:
-		a.Fail("browsers take Partitioned only with Secure")
+		a.Fail("browsers reject Partitioned without Secure: add Secure")
 	}
 	for _, key := range []string{"Path", "Domain", "Max-Age", "SameSite"} {
 		if v, ok := given[strings.ToLower(key)]; ok {

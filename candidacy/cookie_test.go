@@ -40,7 +40,7 @@ func TestAddSessionLeadsBack(t *testing.T) {
 			t.Errorf("the session of %s goes to %s", m.Name, candidacytest.Names(got))
 		}
 		if again := req.Session.Line(req, m); again != "" {
-			t.Errorf("%s: the client has its cookie, and gets %q", m.Name, again)
+			t.Errorf("%s: the client already has the cookie, and gets %q", m.Name, again)
 		}
 		for _, other := range f.Members {
 			if other != m && req.Session.Line(req, other) == "" {
@@ -84,16 +84,16 @@ func TestAddSessionAttributes(t *testing.T) {
 
 func TestAddSessionRefusesMistakes(t *testing.T) {
 	const usage = " (usage: addSession [NAME [ATTRIBUTE ...]])"
-	wants := map[string]string{"addSession s SameSite=None": "addSession: browsers take SameSite=None only with Secure" + usage}
-	wants["addSession ="] = `addSession: NAME is "", want the name of a cookie, at most 64 bytes` + usage
+	wants := map[string]string{"addSession s SameSite=None": "addSession: browsers reject SameSite=None without Secure: add Secure" + usage}
+	wants["addSession ="] = `addSession: NAME is "", want a cookie name of at most 64 bytes` + usage
 	for _, name := range []string{"a=b", "a;b", "ä", strings.Repeat("a", 65)} {
-		wants["addSession "+name] = fmt.Sprintf("addSession: NAME is %q, want the name of a cookie, at most 64 bytes", name) + usage
+		wants["addSession "+name] = fmt.Sprintf("addSession: NAME is %q, want a cookie name of at most 64 bytes", name) + usage
 	}
 	for _, w := range []string{
 		"Secure=", "Secure=no", "HttpOnly", "SameSite=loose", "SameSite", "Max-Age=0", "Max-Age=-1", "Max-Age=1h", "Max-Age=34560001", "Max-Age=",
 		"Path=a", "Path=", "Path=/;Domain=x", "Path=/ä", `Path=/"`, "Path=/a;b", "Path=/" + strings.Repeat("a", 255), "Domain=", "Domain=a_b", "Domain=.a",
 	} {
-		wants["addSession s "+w] = fmt.Sprintf("addSession: %q is no attribute of a cookie, want Secure, SameSite=Lax, SameSite=Strict, "+
+		wants["addSession s "+w] = fmt.Sprintf("addSession: invalid cookie attribute %q, want Secure, SameSite=Lax, SameSite=Strict, "+
 			"SameSite=None, Partitioned, Max-Age=SECONDS, Path=PATH or Domain=DOMAIN", w) + usage
 	}
 	checkErrors(t, wants)
@@ -105,6 +105,6 @@ func Example_addSession() {
 	explainRequest(req, "addSession")
 	// Output:
 	// addSession
-	//   www1 (the client has its cookie)
+	//   www1 (the client already has the cookie)
 	//   www2 (cookie BACKHAND=m5a36c2549999ab75)
 }

@@ -10,11 +10,16 @@ import (
 func byCost() Spec {
 	return Spec{
 		Name: "byCost", Usage: "byCost",
-		Doc: "Sorts by cost, lowest first: n^(part of the memory in use) + n^(load / mark). The more of something is used up, the " +
-			"steeper its cost rises, so that a host short of either is spared. n is how many members of the farm may be chosen, at least " +
-			"2. Load is the load average of the last minute, in terms of the fastest host's CPUs. The mark is the highest such " +
-			"load in the cluster rounded up to a power of two; it falls by half in ten minutes. Memory that a node does not " +
-			"announce counts as all in use. Physicals, of which nothing is known, come last in the order they had.",
+		Doc: "Sorts by a cost that combines memory use and load average, lowest first. The cost " +
+			"is `n^memory + n^(load / mark)`. It rises steeply as either resource runs out, so a " +
+			"host that is short of one gets fewer requests.\n\n" +
+			"- `n` is the number of eligible members in the farm, at least 2.\n" +
+			"- `memory` is the fraction of memory in use, or 1 if the node does not report it.\n" +
+			"- `load` is the 1-minute load average, scaled to the CPU speed of the fastest " +
+			"host.\n" +
+			"- `mark` is the highest such load in the cluster, rounded up to a power of two. It " +
+			"halves in ten minutes.\n\n" +
+			"Physicals have no cost. They come last and keep their order.",
 		Source: whitePaper + "; Amir, Awerbuch, Borgstrom: A Cost-Benefit Framework, 1998", Example: "byCost",
 		Make: makeByCost,
 	}

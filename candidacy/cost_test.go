@@ -55,7 +55,7 @@ func TestByCostBearsNonsense(t *testing.T) {
 }
 
 func TestByCostTakesNoArguments(t *testing.T) {
-	checkErrors(t, map[string]string{"byCost 1": `byCost: "1" is one argument too many (usage: byCost)`})
+	checkErrors(t, map[string]string{"byCost 1": `byCost: unexpected argument "1" (usage: byCost)`})
 }
 
 func TestAddPrediction(t *testing.T) {
@@ -106,7 +106,7 @@ func TestAddPredictionMayStandAnywhere(t *testing.T) {
 	if selectFrom(req, "byLoad"); req.Predict {
 		t.Error("byLoad alone predicts")
 	}
-	checkErrors(t, map[string]string{"addPrediction 1": `addPrediction: "1" is one argument too many (usage: addPrediction)`})
+	checkErrors(t, map[string]string{"addPrediction 1": `addPrediction: unexpected argument "1" (usage: addPrediction)`})
 }
 
 func Example_byCost() {
@@ -127,5 +127,5 @@ func Example_addPrediction() {
 	//   www1 (load 0.20 + 3 predicted)
 	// addPrediction
 	//   www2
-	//   www1 (3 since its beat)
+	//   www1 (3 since its last beat)
 }

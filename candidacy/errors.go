@@ -12,12 +12,17 @@ const defaultErrorWindow = 5 * time.Second
 func byError() Spec {
 	return Spec{
 		Name: "byError", Usage: "byError [SECONDS]",
-		Doc: "Makes the following steps avoid unhealthy members. byTraffic puts a demoted member last: one that returns " +
-			"far more errors, 4xx or redirects than its farm. In byTraffic, byWater, and byBusyChildren of physicals, an error also " +
-			"counts as a request in flight for SECONDS (default 5; at most 60) or until the member's next success, unless the " +
-			"other members fail too. Errors are failed connections, timeouts, malformed or truncated responses, and the " +
-			"statuses in the route's error_on. " +
-			"Overdue requests count too, so that a stalled or lagging member stops receiving new requests.",
+		Doc: "Makes later steps avoid unhealthy members (passive health checking). It drops no " +
+			"candidates itself.\n\n" +
+			"- byTraffic puts demoted members last. A member is demoted when it returns far more " +
+			"errors, 4xx responses or redirects than the rest of its farm.\n" +
+			"- Each error counts as an in-flight request for SECONDS (default 5, at most 60) or " +
+			"until the member's next success, unless the other members fail too. This affects " +
+			"byTraffic, byWater and, for physicals, byBusyChildren.\n" +
+			"- Overdue requests also count as extra load, so a stalled or slow member stops " +
+			"receiving new requests.\n\n" +
+			"Errors are failed connections, timeouts, malformed or truncated responses, and the " +
+			"statuses in the route's `error_on`.",
 		Source: ours, Example: "byError 5s",
 		Make: makeByError,
 	}

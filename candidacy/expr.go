@@ -16,15 +16,23 @@ import (
 func byExpr() Spec {
 	return Spec{
 		Name: "byExpr", Usage: "byExpr EXPRESSION",
-		Doc: "Decides by an expression of your own over each candidate, in the language of expr-lang/expr. A condition keeps those " +
-			"for which it holds; a number sorts, lowest first, and leaves those with the same number in their order. It may name the " +
-			"figures that byStat knows, each a number (load1, cpus, in_flight, outstanding, age in seconds, ...), and stat(\"NAME\"), the " +
-			"statistic that programs push under that name; name, zone, label(\"KEY\") and, of the request, method, host, path and " +
-			"client, which are texts; self and has(\"KEY\"), whether there is such a label, which are conditions; numbers and texts; " +
-			"+ - * / **, comparisons, and or not in, contains, startsWith, endsWith, matches with a fixed pattern, ? :, let, abs, ceil, " +
-			"floor, round, min and max. A figure that is not known of a candidate (of a physical, those that only beats tell; a " +
-			"statistic that nobody pushes) is no number: a comparison with it does not hold, but for !=. " +
-			"A candidate for which the number is none, or is infinite as 1/0 is, comes last. At most 512 bytes.",
+		Doc: "Filters or sorts the candidates by an expression. A condition keeps the candidates " +
+			"for which it is true. A number sorts them, lowest first; ties keep their order.\n\n" +
+			"EXPRESSION is at most 512 bytes long and uses a subset of the expr-lang/expr " +
+			"language:\n\n" +
+			"- Member metrics (numbers): every metric of byStat, such as `load1`, `cpus` and " +
+			"`in_flight`. `stat(\"NAME\")` is a custom statistic pushed by a program.\n" +
+			"- Member strings: `name`, `zone` and `label(\"KEY\")`.\n" +
+			"- Member conditions: `self` (it is this host) and `has(\"KEY\")` (it has the " +
+			"label).\n" +
+			"- Request strings: `method`, `host`, `path` and `client`.\n" +
+			"- Literals: numbers, quoted strings, `true` and `false`.\n" +
+			"- Operators: `+ - * / **`, comparisons, `and`, `or`, `not`, `in`, `contains`, " +
+			"`startsWith`, `endsWith`, `matches` (with a literal pattern), `? :` and `let`.\n" +
+			"- Functions: `abs`, `ceil`, `floor`, `round`, `min` and `max`.\n\n" +
+			"An unknown metric is NaN, so every comparison with it is false, except `!=`. " +
+			"Examples are the load average of a physical and a statistic that was never pushed. " +
+			"A candidate whose result is NaN, or infinite like `1/0`, sorts last.",
 		Source: "backhand; the language: expr-lang.org", Example: `byExpr load1 / cpus < 2 && zone != "b"`,
 		Make: makeByExpr,
 	}
@@ -42,7 +50,7 @@ func makeByExpr(a *Args) Step {
 		return Step{}
 	}
 	if e.class == condition {
-		return Step{Run: e.keep, Note: e.note, Why: "does not hold", Ahead: e.ahead()}
+		return Step{Run: e.keep, Note: e.note, Why: "condition is false", Ahead: e.ahead()}
 	}
 	return Step{Run: e.sort, First: e.first, Note: e.note, Sorts: e.herds()}
 }

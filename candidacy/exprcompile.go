@@ -30,7 +30,7 @@ func compileExpr(source string) (*expression, error) {
 	case len(source) > maxExpr:
 		return nil, fmt.Errorf("EXPRESSION is %d bytes long, want at most %d", len(source), maxExpr)
 	case !utf8.ValidString(source):
-		return nil, errors.New("EXPRESSION is no valid UTF-8")
+		return nil, errors.New("EXPRESSION is not valid UTF-8")
 	}
 	names := exprNames()
 	options := []expr.Option{expr.Env(exprTypes(names)), expr.MaxNodes(maxExprNodes), expr.DisableAllBuiltins()}
@@ -80,9 +80,9 @@ func exprError(source string, err error) error {
 	case isName:
 		message = exprHint(name)
 	case strings.Contains(message, "exceeds maximum allowed nodes"):
-		message = fmt.Sprintf("it has too many parts, want at most %d", maxExprNodes)
+		message = fmt.Sprintf("too complex, want at most %d operands and operators", maxExprNodes)
 	case strings.HasPrefix(message, fieldOfStat):
-		message = fmt.Sprintf("a statistic that programs push is %s(%q) here", statFunc, strings.TrimPrefix(message, fieldOfStat))
+		message = fmt.Sprintf("use %s(%q) to read a pushed statistic", statFunc, strings.TrimPrefix(message, fieldOfStat))
 	case strings.Contains(message, mismatch):
 		before, after, _ := strings.Cut(message, mismatch)
 		message = before + mismatch + strings.NewReplacer("float64", "number", "int", "number", "bool", "condition").Replace(after)
@@ -100,10 +100,10 @@ const (
 func exprHint(name string) string {
 	for _, n := range exprNames() {
 		if strings.EqualFold(n.name, name) || n.name == strings.ReplaceAll(strings.ToLower(name), "-", "_") {
-			return fmt.Sprintf("no figure is named %q; it is spelt %s", name, n.name)
+			return fmt.Sprintf("unknown metric %q; did you mean %s?", name, n.name)
 		}
 	}
-	return fmt.Sprintf("no figure is named %q; 'backhand functions byStat' lists them", name)
+	return fmt.Sprintf("unknown metric %q; 'backhand functions byStat' lists them", name)
 }
 
 // exprCheck goes through an expression of which the library has found the types right.
@@ -146,13 +146,13 @@ func (c *exprCheck) check(n ast.Node) class {
 		c.lets[n.Name] = c.check(n.Value)
 		return c.check(n.Expr)
 	}
-	return c.refuse(n, "%s is not for use here", cmp.Or(strings.TrimSpace(n.String()), "this"))
+	return c.refuse(n, "%s is not supported", cmp.Or(strings.TrimSpace(n.String()), "this"))
 }
 
 // builtin lets functions of numbers pass. The library has more than we switched on: those that go through lists.
 func (c *exprCheck) builtin(n *ast.BuiltinNode) class {
 	if !slices.Contains(exprFuncs(), n.Name) {
-		return c.refuse(n, "%s is not for use here", n.Name)
+		return c.refuse(n, "%s is not supported", n.Name)
 	}
 	for _, a := range n.Arguments {
 		c.want(a, number)
@@ -173,11 +173,11 @@ func (c *exprCheck) identifier(n *ast.IdentifierNode) class {
 	}
 	i := slices.IndexFunc(c.names, func(e exprName) bool { return e.name == n.Value })
 	if i < 0 {
-		return c.refuse(n, "%s is not for use here", n.Value)
+		return c.refuse(n, "%s is not supported", n.Value)
 	}
 	if c.names[i].class == function {
 		word, _, example := argumentOf(n.Value)
-		return c.refuse(n, `%s is a function, want a %s behind it: %s(%q)`, n.Value, word, n.Value, example)
+		return c.refuse(n, `%s is a function and needs a %s, as in %s(%q)`, n.Value, word, n.Value, example)
 	}
 	c.use(c.names[i])
 	return c.names[i].class
@@ -198,7 +198,7 @@ func (c *exprCheck) unary(n *ast.UnaryNode) class {
 		c.want(n.Node, number)
 		return number
 	}
-	return c.refuse(n, "%s is not for use here", n.Operator)
+	return c.refuse(n, "%s is not supported", n.Operator)
 }
 
 func (c *exprCheck) binary(n *ast.BinaryNode) class {
@@ -219,7 +219,7 @@ func (c *exprCheck) binary(n *ast.BinaryNode) class {
 	case "matches":
 		c.want(n.Left, text)
 		if _, isFixed := n.Right.(*ast.StringNode); !isFixed {
-			return c.refuse(n.Right, "the pattern is %s, want a text in quotes", n.Right)
+			return c.refuse(n.Right, "the pattern is %s, want a quoted string", n.Right)
 		}
 		return condition
 	case "==", "!=":
@@ -229,7 +229,7 @@ func (c *exprCheck) binary(n *ast.BinaryNode) class {
 	case "in":
 		return c.in(n)
 	}
-	return c.refuse(n, "%s is not for use here", n.Operator)
+	return c.refuse(n, "%s is not supported", n.Operator)
 }
 
 // in is for lists that are written out, so that nobody makes a long one.
@@ -237,10 +237,10 @@ func (c *exprCheck) in(n *ast.BinaryNode) class {
 	left := c.check(n.Left)
 	list, isList := n.Right.(*ast.ArrayNode)
 	if !isList {
-		return c.refuse(n.Right, `this is no list, want one such as ["a", "b"]`)
+		return c.refuse(n.Right, `expected a list such as ["a", "b"]`)
 	}
 	if left != number && left != text {
-		return c.refuse(n.Left, "this is %v, want a number or a text", left)
+		return c.refuse(n.Left, "this is %v, want a number or a string", left)
 	}
 	for _, v := range list.Nodes {
 		c.want(v, left)
@@ -259,15 +259,15 @@ func argumentOf(fn string) (word, of, example string) {
 func (c *exprCheck) call(n *ast.CallNode) class {
 	callee, isName := n.Callee.(*ast.IdentifierNode)
 	if !isName || callee.Value != labelFunc && callee.Value != hasFunc && callee.Value != statFunc {
-		return c.refuse(n, "%s is not for use here", n.Callee)
+		return c.refuse(n, "%s is not supported", n.Callee)
 	}
 	word, of, _ := argumentOf(callee.Value)
 	if len(n.Arguments) != 1 { // the library has said so before
-		return c.refuse(n, "%s wants the %s of %s", callee.Value, word, of)
+		return c.refuse(n, "%s needs the %s of %s", callee.Value, word, of)
 	}
 	fixed, isFixed := n.Arguments[0].(*ast.StringNode)
 	if !isFixed {
-		return c.refuse(n.Arguments[0], "the %s of %s is %s, want a text in quotes", word, of, n.Arguments[0])
+		return c.refuse(n.Arguments[0], "the %s of %s is %s, want a quoted string", word, of, n.Arguments[0])
 	}
 	used := labelName(callee.Value, fixed.Value)
 	if callee.Value == statFunc {

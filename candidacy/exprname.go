@@ -23,7 +23,7 @@ const (
 
 // String returns the word for people.
 func (c class) String() string {
-	return [...]string{"something else", "a condition", "a number", "a text", "a function"}[c]
+	return [...]string{"an unsupported value", "a condition", "a number", "a string", "a function"}[c]
 }
 
 // exprName is a name that an expression may use, and what it stands for: the function of its class.

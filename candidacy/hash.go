@@ -12,11 +12,14 @@ const maxKeyName = 64
 
 func byHash() Spec {
 	return Spec{
-		Name: "byHash", Usage: "byHash WHAT",
-		Doc: "Sorts so that requests that are alike in WHAT go to the same member, from every host. WHAT is path, host, client (its " +
-			"address), cookie:NAME, query:NAME or header:NAME (the first of that name). Each member gets as many keys as any other. If one " +
-			"goes, its keys go to those that were the second choice, and no other key moves. A request without it, or in which " +
-			"it is empty, leaves the order as it is.",
+		Name: "byHash", Usage: "byHash KEY",
+		Doc: "Sorts by a consistent hash, so that requests with the same key go to the same " +
+			"member. Every load balancer makes the same choice.\n\n" +
+			"KEY is `path`, `host`, `client` (the IP address), `cookie:NAME`, `query:NAME` or " +
+			"`header:NAME`. If the name occurs more than once, the first value is used. If the " +
+			"key is missing or empty, the order does not change.\n\n" +
+			"Keys are spread evenly, regardless of weights. When a member is removed, only its " +
+			"own keys move, each to its second choice.",
 		Source: ours + "; rendezvous hashing: Thaler and Ravishankar, 1998", Example: "byHash path",
 		Make: makeByHash,
 	}
@@ -62,7 +65,7 @@ type hashKey struct {
 }
 
 func parseHashKey(a *Args) hashKey {
-	k := hashKey{text: a.Need("WHAT")}
+	k := hashKey{text: a.Need("KEY")}
 	named := false
 	k.kind, k.name, named = strings.Cut(k.text, ":")
 	switch k.kind = strings.ToLower(k.kind); k.kind {
@@ -79,7 +82,8 @@ func parseHashKey(a *Args) hashKey {
 			return k
 		}
 	}
-	a.Fail("WHAT is %q, want path, host, client, cookie:NAME, query:NAME or header:NAME, the NAME at most %d bytes", k.text, maxKeyName)
+	a.Fail("KEY is %q, want path, host, client, cookie:NAME, query:NAME or header:NAME, with a "+
+		"NAME of at most %d bytes", k.text, maxKeyName)
 	return k
 }
 

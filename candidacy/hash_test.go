@@ -129,17 +129,17 @@ func TestByHashWithoutAKeyLeavesTheOrder(t *testing.T) {
 }
 
 func TestByHashRefusesBadKeys(t *testing.T) {
-	const usage = " (usage: byHash WHAT)"
+	const usage = " (usage: byHash KEY)"
 	wants := map[string]string{
-		"byHash":        "byHash: WHAT is missing" + usage,
-		"byHash path x": `byHash: "x" is one argument too many` + usage,
+		"byHash":        "byHash: KEY is missing" + usage,
+		"byHash path x": `byHash: unexpected argument "x"` + usage,
 	}
 	for _, w := range []string{
 		"paths", "path:x", "client:", "cookie", "cookie:", "cookie:a;b", "cookie:a=b", "query:", "header:", "header:X:Y", "sid:x",
 		"header:" + strings.Repeat("x", 65),
 	} {
-		wants["byHash "+w] = fmt.Sprintf("byHash: WHAT is %q, want path, host, client, cookie:NAME, query:NAME or header:NAME, "+
-			"the NAME at most 64 bytes", w) + usage
+		wants["byHash "+w] = fmt.Sprintf("byHash: KEY is %q, want path, host, client, cookie:NAME, query:NAME or header:NAME, "+
+			"with a NAME of at most 64 bytes", w) + usage
 	}
 	checkErrors(t, wants)
 }

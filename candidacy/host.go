@@ -13,8 +13,10 @@ const maxPattern = 256
 func byHostname() Spec {
 	return Spec{
 		Name: "byHostname", Usage: "byHostname REGEXP",
-		Doc: "Keeps members whose name matches REGEXP anywhere (www, ^www[0-9]+$, (sun|alpha); at most 256 bytes). Lower and " +
-			"upper case differ, unless it begins with (?i). The syntax is RE2's; the usual POSIX extended patterns mean the same.",
+		Doc: "Keeps the members whose name matches a regular expression. REGEXP can match " +
+			"anywhere in the name: `www`, `^www[0-9]+$`, `(sun|alpha)`. It is case-sensitive " +
+			"unless it starts with `(?i)`, and at most 256 bytes long. The syntax is RE2, in " +
+			"which common POSIX extended patterns work unchanged.",
 		Source: whitePaper + "; " + book, Example: "byHostname (sun|alpha)",
 		Make: makeByHostname,
 	}

@@ -24,7 +24,7 @@ func TestByHostnameRefusesBadPatterns(t *testing.T) {
 	checkErrors(t, map[string]string{
 		"byHostname":     "byHostname: REGEXP is missing" + usage,
 		"byHostname (":   "byHostname: REGEXP is \"(\": error parsing regexp: missing closing ): `(`" + usage,
-		"byHostname a b": `byHostname: "b" is one argument too many` + usage,
+		"byHostname a b": `byHostname: unexpected argument "b"` + usage,
 
 		"byHostname " + strings.Repeat("a", 257): "byHostname: REGEXP is 257 bytes long, want at most 256" + usage,
 	})

@@ -73,9 +73,10 @@ func predictionNote(m *node.Member) string {
 func byLoad() Spec {
 	return Spec{
 		Name: "byLoad", Usage: "byLoad [BIAS]",
-		Doc: "Sorts by load average of the last minute, lowest first. BIAS (default 0; 0.5 is a sensible value) is " +
-			"subtracted from this host's own, since handing a request on costs something too. Physicals, of which no load " +
-			"is known, come last in the order they had.",
+		Doc: "Sorts by the 1-minute load average, lowest first. Physicals have no load average, " +
+			"so they come last and keep their order.\n\n" +
+			"BIAS (default 0) is subtracted from this host's load, to allow for the cost of " +
+			"forwarding a request. 0.5 is a reasonable value.",
 		Source: whitePaper + "; BIAS: " + book, Example: "byLoad 0.5",
 		Make: makeByLoad,
 	}
@@ -116,8 +117,8 @@ func biasNote(m *node.Member, bias float64) string {
 func byCPU() Spec {
 	return Spec{
 		Name: "byCPU", Usage: "byCPU",
-		Doc: "Sorts by how idle the CPUs were between the last two beats, most idle first. Physicals, of which that is not " +
-			"known, come last in the order they had.",
+		Doc: "Sorts by CPU idle time, most idle first. Idle time is measured between the last " +
+			"two beats. Physicals do not report it, so they come last and keep their order.",
 		Source: whitePaper, Example: "byCPU",
 		Make: makeByCPU,
 	}
@@ -136,7 +137,7 @@ func makeByCPU(*Args) Step {
 		First: func(_ *Request, in []*node.Member) []*node.Member { return firstBy(in, busy) },
 		Note: func(_ *Request, m *node.Member) string {
 			if m.Node == nil {
-				return "idle unknown"
+				return "CPU idle unknown"
 			}
 			idle := fmt.Sprintf("idle %.0f%%", 100*m.Node.Stats.CPUIdle)
 			if n := predicted(m); n > 0 {
@@ -150,10 +151,12 @@ func makeByCPU(*Args) Step {
 func byBusyChildren() Spec {
 	return Spec{
 		Name: "byBusyChildren", Usage: "byBusyChildren [BIAS]",
-		Doc: "Sorts by busy children of the origin, fewest first: its busy processes or threads where it reports them, else " +
-			"the requests under way at it. BIAS (a whole number, default 0) is subtracted from this host's own. A physical " +
-			"counts with the requests that this agent itself has under way at it.",
-		Source: builtinsH + "; its BIAS is unconfirmed", Example: "byBusyChildren 2",
+		Doc: "Sorts by the number of busy workers, fewest first. Workers are the origin's " +
+			"processes or threads. If the origin does not report them, its in-flight requests " +
+			"are used. For a physical, this host's in-flight requests to it are used.\n\n" +
+			"BIAS (an integer, default 0) is subtracted from this host's count, to prefer " +
+			"serving locally.",
+		Source: builtinsH + "; BIAS is not confirmed by that source", Example: "byBusyChildren 2",
 		Make: makeByBusyChildren,
 	}
 }

@@ -111,11 +111,11 @@ func TestBiasThatIsNone(t *testing.T) {
 		"byLoad -1":            `byLoad: BIAS is "-1", want a number from 0 to 1e9 (usage: byLoad [BIAS])`,
 		"byLoad NaN":           `byLoad: BIAS is "NaN", want a number from 0 to 1e9 (usage: byLoad [BIAS])`,
 		"byLoad inf":           `byLoad: BIAS is "inf", want a number from 0 to 1e9 (usage: byLoad [BIAS])`,
-		"byLoad 1 2":           `byLoad: "2" is one argument too many (usage: byLoad [BIAS])`,
-		"byCPU 1":              `byCPU: "1" is one argument too many (usage: byCPU)`,
-		"byBusyChildren 0.5":   `byBusyChildren: BIAS is "0.5", want a whole number from 0 to 1000000000 (usage: byBusyChildren [BIAS])`,
-		"byBusyChildren -1":    `byBusyChildren: BIAS is "-1", want a whole number from 0 to 1000000000 (usage: byBusyChildren [BIAS])`,
-		"byBusyChildren 1 2 3": `byBusyChildren: "2" is one argument too many (usage: byBusyChildren [BIAS])`,
+		"byLoad 1 2":           `byLoad: unexpected argument "2" (usage: byLoad [BIAS])`,
+		"byCPU 1":              `byCPU: unexpected argument "1" (usage: byCPU)`,
+		"byBusyChildren 0.5":   `byBusyChildren: BIAS is "0.5", want an integer from 0 to 1000000000 (usage: byBusyChildren [BIAS])`,
+		"byBusyChildren -1":    `byBusyChildren: BIAS is "-1", want an integer from 0 to 1000000000 (usage: byBusyChildren [BIAS])`,
+		"byBusyChildren 1 2 3": `byBusyChildren: unexpected argument "2" (usage: byBusyChildren [BIAS])`,
 	})
 }
 
@@ -160,7 +160,7 @@ func Example_byCPU() {
 	// byCPU
 	//   www2 (idle 93%)
 	//   www1 (idle 12%)
-	//   app1 (idle unknown)
+	//   app1 (CPU idle unknown)
 }
 
 func Example_byBusyChildren() {

@@ -34,17 +34,18 @@ func parseNameFormat(a *Args, format string) nameFormat {
 	rest, port, hasPort := strings.Cut(format, ":")
 	if hasPort {
 		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 || port[0] == '0' {
-			a.Fail("FORMAT is %q: %q is no port, want 1 to 65535", format, port)
+			a.Fail("FORMAT is %q: invalid port %q, want 1 to 65535", format, port)
 		}
 		f.port = port
 	}
 	if rest == "" {
-		a.Fail("FORMAT is %q, want a name in front of the port", format)
+		a.Fail("FORMAT is %q, want a host name before the port", format)
 	}
 	for rest != "" {
 		text, piece, found := strings.Cut(rest, "%")
 		if strings.ContainsFunc(text, func(r rune) bool { return r != '.' && !isHostRune(r) }) {
-			a.Fail("FORMAT is %q: %q cannot stand in a host name, want letters, digits, hyphens and dots", format, text)
+			a.Fail("FORMAT is %q: %q is not valid in a host name, want letters, digits, "+
+				"hyphens and dots", format, text)
 		}
 		f.pieces = append(f.pieces, namePiece{text: text})
 		if !found {
@@ -52,7 +53,7 @@ func parseNameFormat(a *Args, format string) nameFormat {
 		}
 		p, behind, ok := parseNamePiece(piece)
 		if !ok {
-			a.Fail("FORMAT is %q: want S or H behind %%, or %%2S or %%-2S to leave two parts away", format)
+			a.Fail("FORMAT is %q: want S or H after %%, or %%2S or %%-2S to omit two parts", format)
 			break
 		}
 		f.pieces, rest = append(f.pieces, p), behind

@@ -18,11 +18,14 @@ const (
 func orElse() Spec {
 	return Spec{
 		Name: "orElse", Usage: "orElse [HOPS [KAPPA]]",
-		Doc: "Lets the chosen member refuse the request if it has no free connection, or if it is at capacity, busier than " +
-			"byTraffic expected, and above KAPPA times (default 1) the median cost of its farm. The chain then runs again " +
-			"without it. After HOPS refusals (default 2) the next member takes the request. Each refusal costs a round trip. " +
-			"It must be the last step. Members without an agent never refuse. If weights differ, members do not refuse for " +
-			"load, because a canary would receive those requests.",
+		Doc: "Lets a busy member refuse the request, so that another member is chosen. The chain " +
+			"then runs again without that member. After HOPS refusals (default 2, at most 8), " +
+			"the next member must accept. Each refusal costs a round trip.\n\n" +
+			"A member refuses if it has no free connection. It also refuses if it is at " +
+			"capacity, is busier than byTraffic expected, and costs more than KAPPA (default 1) " +
+			"times the farm's median. If weights differ, members do not refuse because of load, " +
+			"since a canary would receive those requests. Physicals never refuse.\n\n" +
+			"Put orElse after all steps that drop or reorder candidates.",
 		Source: ours, Example: "orElse 2",
 		Make: makeOrElse,
 	}
@@ -64,7 +67,7 @@ func makeOrElse(a *Args) Step {
 		},
 		Note: func(req *Request, m *node.Member) string {
 			if most, ok := limit(req, m); ok && most < anyLoad {
-				return fmt.Sprintf("may refuse above %.3g under way", most)
+				return fmt.Sprintf("may refuse above %.3g in flight", most)
 			}
 			return ""
 		},

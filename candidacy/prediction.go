@@ -9,12 +9,14 @@ import (
 func addPrediction() Spec {
 	return Spec{
 		Name: "addPrediction", Usage: "addPrediction",
-		Doc: "Counts the request among what the chosen member's beats say of it, until its next beat. For the steps that sort, it is 1 " +
-			"more in the load average (byLoad, byCost) and among the busy children (byBusyChildren), and one CPU that is not idle " +
-			"(byCPU). So one host's requests do not all go to the member that seemed least loaded a moment ago; of those of other " +
-			"hosts it knows nothing. Candidates and their order stay as they are, and it may stand anywhere in the chain. Physicals " +
-			"have no beat: the requests that this host has under way at them count anyway.",
-		Source: builtinsH + "; what it adds is ours", Example: "addPrediction",
+		Doc: "Adds each request to the chosen member's reported load until its next beat. This " +
+			"stops one load balancer from sending every request to the member that last looked " +
+			"idle. It does not see requests from other load balancers.\n\n" +
+			"Each request adds 1 to the load average (byLoad, byCost), one busy worker " +
+			"(byBusyChildren) and one busy CPU (byCPU). Physicals have no beats; this host's " +
+			"in-flight requests to them are counted anyway.\n\n" +
+			"It does not change the candidates and can appear anywhere in the chain.",
+		Source: builtinsH + "; the amounts added are specific to backhand", Example: "addPrediction",
 		Make: makeAddPrediction,
 	}
 }
@@ -30,7 +32,7 @@ func makeAddPrediction(*Args) Step {
 			if m.Node == nil || predicted(m) == 0 {
 				return ""
 			}
-			return fmt.Sprintf("%.0f since its beat", predicted(m))
+			return fmt.Sprintf("%.0f since its last beat", predicted(m))
 		},
 		OnlyFirst: true,
 	}

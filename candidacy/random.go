@@ -9,7 +9,7 @@ import (
 func byRandom() Spec {
 	return Spec{
 		Name: "byRandom", Usage: "byRandom",
-		Doc:    "Shuffles the candidates, each order being equally likely.",
+		Doc:    "Shuffles the candidates. Every order is equally likely, regardless of weights.",
 		Source: whitePaper, Example: "byRandom",
 		Make: func(*Args) Step {
 			return Step{Shuffles: true, Run: func(req *Request, in []*node.Member) []*node.Member {
@@ -31,9 +31,10 @@ func shuffle(req *Request, in []*node.Member, n int) []*node.Member {
 func byLogWindow() Spec {
 	return Spec{
 		Name: "byLogWindow", Usage: "byLogWindow",
-		Doc: "Keeps the first log2(n) of n candidates, rounded down, but at least one: 1 of 3, 2 of 4, 3 of 10. After " +
-			"byRandom, each request is decided among a few members, so that not all go to the one that seemed least " +
-			"loaded a second ago.",
+		Doc: "Keeps the first log2(n) of n candidates. It rounds down but keeps at least one: 1 " +
+			"of 3, 2 of 4, 3 of 10. Use it after byRandom and before a step that sorts. Each " +
+			"request then compares a few random members, so requests do not all go to the member " +
+			"that last reported the lowest load.",
 		Source: whitePaper, Example: "byLogWindow",
 		Make: func(*Args) Step {
 			return Step{Run: keepLogWindow, Window: logWindow, Why: "not among the first log2(n)"}

@@ -11,8 +11,9 @@ import (
 func httpRedirectToIP() Spec {
 	return Spec{
 		Name: "HTTPRedirectToIP", Usage: "HTTPRedirectToIP",
-		Doc: "Sends the client itself to the chosen member (302) instead of handing its request on: to the member's IP " +
-			"address, by its own scheme, with the port if it is not the scheme's default. Candidates and their order stay as they are.",
+		Doc: "Redirects the client (302) to the chosen member's IP address instead of proxying. " +
+			"The URL has the member's scheme, and its port unless that is the scheme's default. " +
+			"This step does not change the candidates.",
 		Source: announcement, Example: "HTTPRedirectToIP",
 		Make: func(*Args) Step { return redirectStep(addressOf) },
 	}
@@ -21,14 +22,20 @@ func httpRedirectToIP() Spec {
 func httpRedirectToName() Spec {
 	return Spec{
 		Name: "HTTPRedirectToName", Usage: "HTTPRedirectToName [FORMAT]",
-		Doc: "Sends the client itself to the chosen member (302) instead of handing its request on: to a name made by FORMAT " +
-			"(default %S), in which %S is the member's name and %H the Host that the client asked for; %2S is that without its " +
-			"first two parts, %-2S without its last two; anything else stands for itself. So %-2S.%1H makes " +
-			"www-1.datacenter-3.client.com of the member www-1.datacenter-3.provider.net and the Host www.client.com. The " +
-			"member's scheme is used, and its port follows if it is not the scheme's default, unless FORMAT ends in one (%S:8080). " +
-			"If this makes no valid host name, the request is handed on. Candidates and their order stay as they are.",
-		Source: announcement + "; the syntax of FORMAT is unconfirmed", Example: "HTTPRedirectToName %-2S.%1H",
-		Make: makeHTTPRedirectToName,
+		Doc: "Redirects the client (302) to the chosen member's host name instead of proxying. " +
+			"FORMAT (default `%S`) builds the name:\n\n" +
+			"- `%S` is the member's name and `%H` is the request's host.\n" +
+			"- `%2S` omits the first two parts of the name and `%-2S` the last two. `%H` works " +
+			"the same way.\n" +
+			"- Other characters are copied.\n\n" +
+			"For the member www-1.datacenter-3.provider.net and the host www.client.com, " +
+			"`%-2S.%1H` gives www-1.datacenter-3.client.com.\n\n" +
+			"The URL has the member's scheme, and its port unless that is the scheme's default. " +
+			"FORMAT can set another port: `%S:8080`. If the result is not a valid host name, the " +
+			"request is proxied. This step does not change the candidates.",
+		Source:  announcement + "; the FORMAT syntax is not confirmed by that source",
+		Example: "HTTPRedirectToName %-2S.%1H",
+		Make:    makeHTTPRedirectToName,
 	}
 }
 
@@ -57,7 +64,7 @@ func redirectStep(hostOf func(*Request, *node.Member) string) Step {
 			if h := host(req, m); h != "" {
 				return "redirect to " + h
 			}
-			return "no valid name, no redirect"
+			return "no valid host name, no redirect"
 		},
 	}
 }

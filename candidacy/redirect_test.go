@@ -113,23 +113,23 @@ func TestWithoutRedirectThereIsNone(t *testing.T) {
 func TestHTTPRedirectRefusesBadFormats(t *testing.T) {
 	const usage = " (usage: HTTPRedirectToName [FORMAT])"
 	wants := map[string]string{
-		"HTTPRedirectToIP x":     `HTTPRedirectToIP: "x" is one argument too many (usage: HTTPRedirectToIP)`,
-		"HTTPRedirectToName a b": `HTTPRedirectToName: "b" is one argument too many` + usage,
+		"HTTPRedirectToIP x":     `HTTPRedirectToIP: unexpected argument "x" (usage: HTTPRedirectToIP)`,
+		"HTTPRedirectToName a b": `HTTPRedirectToName: unexpected argument "b"` + usage,
 
 		"HTTPRedirectToName " + strings.Repeat("a", 256): "HTTPRedirectToName: FORMAT is 256 bytes long, want at most 255" + usage,
 	}
 	for _, f := range []string{"%", "%%", "%s", "%X", "%12S", "%-S", "%--1S", "%+1S", "%1", "%-1", "www.%"} {
 		wants["HTTPRedirectToName "+f] = `HTTPRedirectToName: FORMAT is "` + f +
-			`": want S or H behind %, or %2S or %-2S to leave two parts away` + usage
+			`": want S or H after %, or %2S or %-2S to omit two parts` + usage
 	}
 	for f, text := range map[string]string{"a/%S": "a/", "%S/x": "/x", "a@b": "a@b", "ü": "ü", "a_b": "a_b"} {
 		wants["HTTPRedirectToName "+f] = `HTTPRedirectToName: FORMAT is "` + f + `": "` + text +
-			`" cannot stand in a host name, want letters, digits, hyphens and dots` + usage
+			`" is not valid in a host name, want letters, digits, hyphens and dots` + usage
 	}
 	for f, port := range map[string]string{"%S:": "", "%S:0": "0", "%S:65536": "65536", "%S:x": "x", "%S:080": "080", "%S:1:2": "1:2"} {
-		wants["HTTPRedirectToName "+f] = `HTTPRedirectToName: FORMAT is "` + f + `": "` + port + `" is no port, want 1 to 65535` + usage
+		wants["HTTPRedirectToName "+f] = `HTTPRedirectToName: FORMAT is "` + f + `": invalid port "` + port + `", want 1 to 65535` + usage
 	}
-	wants["HTTPRedirectToName :80"] = `HTTPRedirectToName: FORMAT is ":80", want a name in front of the port` + usage
+	wants["HTTPRedirectToName :80"] = `HTTPRedirectToName: FORMAT is ":80", want a host name before the port` + usage
 	checkErrors(t, wants)
 }
 
@@ -148,5 +148,5 @@ func Example_httpRedirectToName() {
 	// Output:
 	// HTTPRedirectToName %-2S.%1H
 	//   www-1.datacenter-3.provider.net (redirect to www-1.datacenter-3.client.com)
-	//   www_2 (no valid name, no redirect)
+	//   www_2 (no valid host name, no redirect)
 }

@@ -91,10 +91,10 @@ func NewRegistry(specs ...Spec) *Registry {
 // Add adds a function. It panics if the name is taken, or if the function has none that a chain could use, or no Make.
 func (r *Registry) Add(s Spec) {
 	if words := strings.Fields(s.Name); len(words) != 1 || words[0] != s.Name || s.Make == nil {
-		panic(fmt.Sprintf("candidacy: the function %q needs a name of one word, and a Make", s.Name))
+		panic(fmt.Sprintf("candidacy: function %q needs a one-word Name and a Make function", s.Name))
 	}
 	if _, taken := r.specs[s.Name]; taken {
-		panic("candidacy: two functions are named " + s.Name)
+		panic("candidacy: duplicate function name " + s.Name)
 	}
 	r.specs[s.Name] = s
 }
@@ -115,11 +115,11 @@ func (r *Registry) Specs() []Spec {
 func (r *Registry) Step(text string) (Step, error) {
 	words := strings.Fields(text)
 	if len(words) == 0 {
-		return Step{}, fmt.Errorf("the step is empty, want the name of a function")
+		return Step{}, fmt.Errorf("empty step, want a function name")
 	}
 	spec, ok := r.named(words[0])
 	if !ok {
-		return Step{}, fmt.Errorf("no function is named %q%s", words[0], r.hint(words[0]))
+		return Step{}, fmt.Errorf("unknown function %q%s", words[0], r.hint(words[0]))
 	}
 	a := newArgs(strings.TrimPrefix(strings.TrimSpace(text), words[0]))
 	s := spec.Make(a)
@@ -127,7 +127,7 @@ func (r *Registry) Step(text string) (Step, error) {
 		return Step{}, fmt.Errorf("%s: %w (usage: %s)", spec.Name, err, spec.Usage)
 	}
 	if s.Run == nil {
-		return Step{}, fmt.Errorf("%s: its Make returned a step that cannot run", spec.Name)
+		return Step{}, fmt.Errorf("%s: Make returned a Step without a Run function", spec.Name)
 	}
 	return s, nil
 }
@@ -136,19 +136,19 @@ func (r *Registry) Step(text string) (Step, error) {
 func (r *Registry) hint(name string) string {
 	switch name {
 	case "backhand_off":
-		return "; it is called off here"
+		return "; use \"off\""
 	case "Backhand": // the directive of httpd.conf, copied with its arguments
-		return "; leave that word away, a step begins with its function"
+		return "; remove this word: a step starts with the function name"
 	}
 	if step := ourStep(name); step != "" {
-		return "; the nearest here is " + step
+		return "; the closest equivalent is " + step
 	}
 	for _, s := range r.Specs() {
 		if strings.EqualFold(s.Name, strings.NewReplacer("_", "", "-", "").Replace(name)) || strings.EqualFold(s.Name, "by"+name) {
-			return fmt.Sprintf("; it is spelt %s", s.Name)
+			return fmt.Sprintf("; did you mean %s?", s.Name)
 		}
 		if i := strings.IndexAny(name, "(=:,;0123456789"); i > 0 && strings.EqualFold(s.Name, name[:i]) {
-			return fmt.Sprintf("; only blanks stand between a function and its arguments, as in %q", s.Example)
+			return fmt.Sprintf("; separate the function and its arguments with spaces, as in %q", s.Example)
 		}
 	}
 	return "; 'backhand functions' lists them"

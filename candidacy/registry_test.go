@@ -20,12 +20,12 @@ func keepAll(*candidacy.Args) candidacy.Step {
 
 func TestUnknownNamesGetAHint(t *testing.T) {
 	checkErrors(t, map[string]string{
-		"backhand_off":        `no function is named "backhand_off"; it is called off here`,
-		"LOAD 1":              `no function is named "LOAD"; it is spelt byLoad`,
-		"http_redirect_to_ip": `no function is named "http_redirect_to_ip"; it is spelt HTTPRedirectToIP`,
-		"Backhand byAge 6":    `no function is named "Backhand"; leave that word away, a step begins with its function`,
-		"byMagic":             `no function is named "byMagic"; 'backhand functions' lists them`,
-		" \t ":                `the step is empty, want the name of a function`,
+		"backhand_off":        `unknown function "backhand_off"; use "off"`,
+		"LOAD 1":              `unknown function "LOAD"; did you mean byLoad?`,
+		"http_redirect_to_ip": `unknown function "http_redirect_to_ip"; did you mean HTTPRedirectToIP?`,
+		"Backhand byAge 6":    `unknown function "Backhand"; remove this word: a step starts with the function name`,
+		"byMagic":             `unknown function "byMagic"; 'backhand functions' lists them`,
+		" \t ":                `empty step, want a function name`,
 	})
 }
 
@@ -105,9 +105,9 @@ func TestAddPanics(t *testing.T) {
 		name, want string
 		spec       candidacy.Spec
 	}{
-		{"on a name that is taken", "two functions are named byLoad", candidacy.Spec{Name: "byLoad", Make: keepAll}},
-		{"without a name", "needs a name", candidacy.Spec{Make: keepAll}},
-		{"on a name of two words", "needs a name", candidacy.Spec{Name: "by Load", Make: keepAll}},
+		{"on a name that is taken", "duplicate function name byLoad", candidacy.Spec{Name: "byLoad", Make: keepAll}},
+		{"without a name", "needs a one-word Name", candidacy.Spec{Make: keepAll}},
+		{"on a name of two words", "needs a one-word Name", candidacy.Spec{Name: "by Load", Make: keepAll}},
 		{"without Make", "a Make", candidacy.Spec{Name: "mine"}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
@@ -123,7 +123,7 @@ func TestAddPanics(t *testing.T) {
 
 func TestMakeMustMakeAStep(t *testing.T) {
 	r := candidacy.NewRegistry(candidacy.Spec{Name: "mine", Make: func(*candidacy.Args) candidacy.Step { return candidacy.Step{} }})
-	if _, err := r.Step("mine"); err == nil || err.Error() != "mine: its Make returned a step that cannot run" {
+	if _, err := r.Step("mine"); err == nil || err.Error() != "mine: Make returned a Step without a Run function" {
 		t.Errorf("got %v", err)
 	}
 }
@@ -161,10 +161,10 @@ func TestArgsAreReadOneByOne(t *testing.T) {
 		{"f", read{}, "f: NEED is missing"},
 		{"f n x -1.1", read{}, `f: FLOAT is "-1.1", want a number from -1 to 1e9`},
 		{"f n x 2e9", read{}, `f: FLOAT is "2e9", want a number from -1 to 1e9`},
-		{"f n x 0 -3", read{}, `f: INT is "-3", want a whole number from -2 to 1000000000`},
-		{"f n x 0 99999999999999999999", read{}, `f: INT is "99999999999999999999", want a whole number from -2 to 1000000000`},
+		{"f n x 0 -3", read{}, `f: INT is "-3", want an integer from -2 to 1000000000`},
+		{"f n x 0 99999999999999999999", read{}, `f: INT is "99999999999999999999", want an integer from -2 to 1000000000`},
 		{"f n x y z", read{}, `f: FLOAT is "y", want a number from -1 to 1e9`}, // the first mistake is told
-		{"f n x 0 0 6 more", read{}, `f: "more" is one argument too many`},
+		{"f n x 0 0 6 more", read{}, `f: unexpected argument "more"`},
 	} {
 		t.Run(row.step, func(t *testing.T) {
 			_, err := r.Step(row.step)

@@ -10,10 +10,11 @@ import (
 func off() Spec {
 	return Spec{
 		Name: "off", Usage: "off",
-		Doc: "Ends balancing: only this host itself is left, or nobody where it is no candidate. when_empty decides then, " +
-			"and by default hands the request to this host's own origin all the same.",
+		Doc: "Disables load balancing by keeping only this host. If this host is not a " +
+			"candidate, no member is left and the route's `when_empty` applies. By default, that " +
+			"still sends the request to the local origin if it is up.",
 		Source: builtinsH + " (backhand_off)", Example: "off",
-		Make: func(*Args) Step { return Step{Run: keepSelf, Why: "only this host stays"} },
+		Make: func(*Args) Step { return Step{Run: keepSelf, Why: "not this host"} },
 	}
 }
 
@@ -25,7 +26,8 @@ func keepSelf(_ *Request, in []*node.Member) []*node.Member {
 func removeSelf() Spec {
 	return Spec{
 		Name: "removeSelf", Usage: "removeSelf",
-		Doc:    "Drops this host itself, as on a host that only balances.",
+		Doc: "Drops this host from the candidates. Use it on a host that should only forward " +
+			"requests.",
 		Source: builtinsH, Example: "removeSelf",
 		Make: func(*Args) Step { return Step{Ahead: Once, Sifts: true, Run: dropSelf, Why: "is this host"} },
 	}
@@ -38,8 +40,9 @@ func dropSelf(_ *Request, in []*node.Member) []*node.Member {
 func addSelf() Spec {
 	return Spec{
 		Name: "addSelf", Usage: "addSelf",
-		Doc: "Puts this host itself back, at the end, if an earlier step dropped it. It must serve the farm, its origin must " +
-			"be up, it must not be draining, and the farm must be neither off nor down.",
+		Doc: "Appends this host to the candidates if an earlier step dropped it. This host must " +
+			"serve the farm, have a healthy origin and not be draining. The farm must not be off " +
+			"or down.",
 		Source: builtinsH, Example: "addSelf",
 		Make: func(*Args) Step { return Step{Run: appendSelf} },
 	}

@@ -49,9 +49,9 @@ func TestNoStepBringsBackSelfThatWasTried(t *testing.T) {
 
 func TestSelfStepsTakeNoArguments(t *testing.T) {
 	checkErrors(t, map[string]string{
-		"off now":      `off: "now" is one argument too many (usage: off)`,
-		"removeSelf 1": `removeSelf: "1" is one argument too many (usage: removeSelf)`,
-		"addSelf x y":  `addSelf: "x" is one argument too many (usage: addSelf)`,
+		"off now":      `off: unexpected argument "now" (usage: off)`,
+		"removeSelf 1": `removeSelf: unexpected argument "1" (usage: removeSelf)`,
+		"addSelf x y":  `addSelf: unexpected argument "x" (usage: addSelf)`,
 	})
 }
 
@@ -60,7 +60,7 @@ func Example_off() {
 	// Output:
 	// off
 	//   www1
-	//   dropped www2 (only this host stays)
+	//   dropped www2 (not this host)
 }
 
 func Example_removeSelf() {

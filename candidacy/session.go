@@ -23,15 +23,20 @@ const drainingBeats = 6
 func bySession() Spec {
 	return Spec{
 		Name: "bySession", Usage: "bySession [NAME]",
-		Doc: "Keeps only the member that the client's session belongs to: the first whose IP address begins the value of the " +
-			"cookie NAME (default PHPSESSID), or else of the query argument of that name, or of a path parameter " +
-			"(/cart;NAME=...), as 8 hexadecimal digits for IPv4 (0a000005 is 10.0.0.5, each octet two digits) or 32 for IPv6. " +
-			"The rest of the value is free. The cookie that addSession NAME gives is understood as well, and without NAME that of " +
-			"an addSession without one. A draining member keeps its " +
-			"sessions. One of a physical that is off, down or out goes to that physical's forward, if the file has one. Without a " +
-			"session, or if it names no candidate, the list stays as it is.",
-		Source: "README.bySession; path parameters are ours", Example: "bySession PHPSESSID=",
-		Make: makeBySession,
+		Doc: "Keeps only the member that holds the client's session (sticky sessions). It looks " +
+			"for NAME (default PHPSESSID) in the cookies, then in the query string, then in the " +
+			"path parameters (`/cart;NAME=...`). Two kinds of value identify a member:\n\n" +
+			"- The cookie set by `addSession NAME`. Without NAME, bySession also reads the " +
+			"default cookie of addSession.\n" +
+			"- A value that starts with the member's IP address in hexadecimal: 8 digits for " +
+			"IPv4 (`0a000005` is 10.0.0.5) or 32 for IPv6. The rest is ignored. If several " +
+			"members have that address, the first is used.\n\n" +
+			"A draining member keeps its sessions. If the member is a physical that is off, down " +
+			"or out, the request goes to its `forward_off` or `forward_down`, if set. If there " +
+			"is no session, or it identifies no candidate, the candidates do not change.",
+		Source:  "mod_backhand, README.bySession; path parameters are specific to backhand",
+		Example: "bySession PHPSESSID=",
+		Make:    makeBySession,
 	}
 }
 
@@ -39,7 +44,7 @@ func makeBySession(a *Args) Step {
 	given := a.Word("")
 	name := strings.TrimSuffix(cmp.Or(given, defaultSession), "=")
 	if name == "" || len(name) > maxSessionName || strings.ContainsAny(name, `=;,&"\`) {
-		a.Fail("NAME is %q, want the name of a cookie, at most %d bytes", name, maxSessionName)
+		a.Fail("NAME is %q, want a cookie name of at most %d bytes", name, maxSessionName)
 	}
 	s := session{name: name, cookies: []string{apart(name), name}, tally: new(sessionTally)}
 	reads := []string{name}
@@ -47,7 +52,7 @@ func makeBySession(a *Args) Step {
 		s.cookies = append(s.cookies, apart(defaultCookie), defaultCookie)
 		reads = append(reads, defaultCookie)
 	}
-	return Step{Run: s.keepOwner, Note: s.note, Why: "the session belongs to another", Reads: reads, tally: s.tally}
+	return Step{Run: s.keepOwner, Note: s.note, Why: "the session is on another member", Reads: reads, tally: s.tally}
 }
 
 // session is what says to whom a session belongs.
@@ -123,9 +128,9 @@ func (s session) note(req *Request, m *node.Member) string {
 		return ""
 	}
 	if addr, ok := m.Addr(); ok {
-		return "is " + addr.String()
+		return "session matches " + addr.String()
 	}
-	return "is named by its cookie"
+	return "session matches its cookie"
 }
 
 // pathParameters returns those of that name: of /a;x=1;y=2/b;x=3, x is 1 and 3. Servlets have no other place for the session

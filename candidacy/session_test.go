@@ -182,14 +182,14 @@ func TestASessionOfAPhysicalThatDrainsAndCannotBeReached(t *testing.T) {
 }
 
 func TestBySessionRefusesBadNames(t *testing.T) {
-	const want = ", want the name of a cookie, at most 64 bytes (usage: bySession [NAME])"
+	const want = ", want a cookie name of at most 64 bytes (usage: bySession [NAME])"
 	long := "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"
 	checkErrors(t, map[string]string{
 		"bySession =":       `bySession: NAME is ""` + want,
 		"bySession a=b":     `bySession: NAME is "a=b"` + want,
 		"bySession a;b":     `bySession: NAME is "a;b"` + want,
 		"bySession a==":     `bySession: NAME is "a="` + want,
-		"bySession a b":     `bySession: "b" is one argument too many (usage: bySession [NAME])`,
+		"bySession a b":     `bySession: unexpected argument "b" (usage: bySession [NAME])`,
 		"bySession " + long: `bySession: NAME is "` + long + `"` + want,
 	})
 }
@@ -222,6 +222,6 @@ func Example_bySession() {
 	explainRequest(req, "bySession")
 	// Output:
 	// bySession
-	//   www2 (is 10.0.0.5)
-	//   dropped www1 (the session belongs to another)
+	//   www2 (session matches 10.0.0.5)
+	//   dropped www1 (the session is on another member)
 }

@@ -15,10 +15,12 @@ const (
 func bySlowStart() Spec {
 	return Spec{
 		Name: "bySlowStart", Usage: "bySlowStart [SECONDS]",
-		Doc: "Lets a member that is new have few requests at first, and more and more until SECONDS are over (default 30; also 5m; at " +
-			"most 1h). After a third of the time, it stays for a third of the requests, at random, and is dropped for the others. It " +
-			"is new when this host first sees that it may be chosen: it joined, started anew, came back up, or ended draining. " +
-			"If all would be dropped, all stay.",
+		Doc: "Ramps up the traffic to a new member over SECONDS. The default is 30. SECONDS can " +
+			"also be a duration (`5m`), up to `1h`.\n\n" +
+			"The ramp is linear: after a third of the time, the member is a candidate for a " +
+			"random third of the requests. It starts when this host sees the member become " +
+			"eligible: after it joins, restarts, recovers or stops draining. If all candidates " +
+			"would be dropped, all are kept.",
 		Source: ours, Example: "bySlowStart 30s",
 		Make: makeBySlowStart,
 	}
@@ -38,10 +40,10 @@ func makeBySlowStart(a *Args) Step {
 			if part >= 1 {
 				return ""
 			}
-			return fmt.Sprintf("here for %v, stays for %.0f%% of the requests",
+			return fmt.Sprintf("eligible for %v, kept for %.0f%% of requests",
 				time.Duration(part*float64(s.length)).Round(100*time.Millisecond), 100*part)
 		},
-		Why: "too new for this request",
+		Why: "in slow start",
 	}
 }
 

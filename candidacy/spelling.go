@@ -76,22 +76,23 @@ func (a *adviser) aboutArguments() {
 		}
 		arg := words[1]
 		write := func(why string, oldNew ...string) {
-			a.say(st.number, "%q %s: write %q", st.text, why, st.name+" "+strings.NewReplacer(oldNew...).Replace(arg))
+			a.say(st.number, "%q %s: use %q", st.text, why, st.name+" "+strings.NewReplacer(oldNew...).Replace(arg))
 		}
 		switch key, value, _ := strings.Cut(arg, "="); {
 		case strings.ContainsAny(arg, `"'“”`):
-			write("has the quotes as a part of the name", `"`, "", "'", "", "“", "", "”", "")
+			write("treats the quotes as part of the name", `"`, "", "'", "", "“", "", "”", "")
 		case st.name == "byHostname" && shellStars.MatchString(arg):
-			write("is a regular expression, in which * repeats the sign before it", "*", ".*")
+			write("is a regular expression, in which * repeats the preceding character", "*", ".*")
 		case st.name == "byHostname" && strings.Contains(arg, ",") && !strings.Contains(arg, "{"):
-			write("is a regular expression, in which a comma stands for itself", ",", "|")
+			write("is a regular expression, in which a comma is a literal character", ",", "|")
 		case st.name == "byLabel" && (strings.Contains(key, ":") || strings.HasPrefix(value, "=")):
-			write("names a label that nobody has", ":", "=", "==", "=")
+			write("matches no label", ":", "=", "==", "=")
 		case st.name == "byLabel" && (!labelKey.MatchString(key) || strings.ContainsAny(value, ",;|*")):
-			a.say(st.number, `%q names one label with these very signs: write a step "byLabel KEY=VALUE" for each, or a condition such as `+
-				`'byExpr label("rack") != "r1"'`, st.text)
+			a.say(st.number, `%q matches one label literally: use a "byLabel KEY=VALUE" step for `+
+				`each label, or a condition such as 'byExpr label("rack") != "r1"'`, st.text)
 		case st.name == "byZone" && strings.ContainsAny(arg, ",;|*="):
-			a.say(st.number, `%q names one zone with these very signs: write its name alone, or 'byExpr zone == "a" || zone == "b"'`, st.text)
+			a.say(st.number, `%q matches one zone name literally: use a single name, or `+
+				`'byExpr zone == "a" || zone == "b"'`, st.text)
 		}
 	}
 }
@@ -101,10 +102,10 @@ func (a *adviser) aboutUnits(st namedStep, args []string) {
 	for _, arg := range args {
 		n, _ := strconv.ParseFloat(strings.TrimLeft(arg, "<>="), 64)
 		if st.name == "byAge" && n >= 1000 {
-			a.say(st.number, `%q is in seconds: write "byAge %vms", or "byAge %[2]vs" if that is meant`, st.text, n)
+			a.say(st.number, `%q is in seconds: use "byAge %vms", or "byAge %[2]vs" if you mean seconds`, st.text, n)
 		}
 		if f, _ := node.FigureNamed(strings.ToLower(args[0])); st.name == "byStat" && f.Unit == "share" && n > 1 {
-			a.say(st.number, "%q bounds a share, which goes from 0 to 1: write %.6g for %v %%", st.text, n/100, n)
+			a.say(st.number, "%q compares a fraction from 0 to 1: use %.6g for %v%%", st.text, n/100, n)
 		}
 	}
 }

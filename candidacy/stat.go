@@ -13,11 +13,15 @@ import (
 func byStat() Spec {
 	return Spec{
 		Name: "byStat", Usage: "byStat NAME [asc|desc|<N|>N ...]",
-		Doc: "Chooses by any figure that is known of a member. byStat mem_used sorts by it, lowest first (asc; desc: highest first), those " +
-			"of which it is not known last. byStat load1 <4 drops those of which it is not below 4, or not known, and leaves the order " +
-			"alone; >N, <=N and >=N likewise, and several at once; with asc or desc it sorts as well. NAME is one of " +
-			figureNames() + ". stat.NAME is the statistic that programs push under that name, of physicals and nodes; it is not known " +
-			"of those of which nobody pushes it.",
+		Doc: "Sorts or filters the candidates by one metric. NAME is a built-in metric, or " +
+			"`stat.NAME` for a custom statistic that a program pushes for a node or a " +
+			"physical.\n\n" +
+			"- `asc` sorts lowest first and `desc` highest first. Members with an unknown value " +
+			"come last. With only NAME, the default is `asc`.\n" +
+			"- The bounds `<N`, `<=N`, `>N` and `>=N` drop members whose value is out of range " +
+			"or unknown. A step can have up to four. With bounds, the order changes only if you " +
+			"add `asc` or `desc`.\n\n" +
+			"Metrics: " + figureNames() + ".",
 		Source: ours, Example: "byStat load1 <4 asc",
 		Make: makeByStat,
 	}
@@ -99,18 +103,18 @@ func parseStat(a *Args) stat {
 	case isPushed:
 		a.Fail("%w", badStatName(pushed))
 	default:
-		a.Fail("no figure is named %q, want one of %s", name, figureNames())
+		a.Fail("unknown metric %q, want one of %s", name, figureNames())
 	}
 	s.figure = figure
 	for w := a.Word(""); w != ""; w = a.Word("") {
 		switch {
 		case strings.EqualFold(w, "asc") || strings.EqualFold(w, "desc"):
 			if s.sorts {
-				a.Fail("%q is one order too many", w)
+				a.Fail("unexpected %q: the sort order is already set", w)
 			}
 			s.sorts, s.desc = true, strings.EqualFold(w, "desc")
 		case len(s.bounds) == maxBounds:
-			a.Fail("%q is one argument too many, want at most %d bounds", w, maxBounds)
+			a.Fail("unexpected argument %q, want at most %d bounds", w, maxBounds)
 			return s
 		default:
 			s.bounds = append(s.bounds, parseBound(a, w))
@@ -122,8 +126,8 @@ func parseStat(a *Args) stat {
 
 // badStatName is what is wrong with a name that no statistic can have.
 func badStatName(name string) error {
-	return fmt.Errorf("no statistic can be named %q, want 1 to %d letters, digits, dots, dashes and underscores, the first a letter",
-		name, node.MaxStatName)
+	return fmt.Errorf("invalid statistic name %q, want 1 to %d letters, digits, dots, hyphens and "+
+		"underscores, starting with a letter", name, node.MaxStatName)
 }
 
 func parseBound(a *Args, w string) bound {
@@ -135,7 +139,8 @@ func parseBound(a *Args, w string) bound {
 	rest, b.equal = strings.CutPrefix(rest, "=")
 	limit, err := strconv.ParseFloat(rest, 64)
 	if !below && !b.above || err != nil || math.IsNaN(limit) || math.IsInf(limit, 0) {
-		a.Fail("%q is no order and no bound, want asc, desc, <N, <=N, >N or >=N, without a space in front of the number", w)
+		a.Fail("invalid order or bound %q, want asc, desc, <N, <=N, >N or >=N, with no space "+
+			"before the number", w)
 	}
 	b.limit = limit
 	return b

@@ -101,26 +101,26 @@ func TestByStatRefusesMistakes(t *testing.T) {
 	const usage = " (usage: byStat NAME [asc|desc|<N|>N ...])"
 	wants := map[string]string{
 		"byStat":                    "byStat: NAME is missing" + usage,
-		"byStat load1 asc desc":     `byStat: "desc" is one order too many` + usage,
-		"byStat age <1 <2 <3 <4 <5": `byStat: "<5" is one argument too many, want at most 4 bounds` + usage,
+		"byStat load1 asc desc":     `byStat: unexpected "desc": the sort order is already set` + usage,
+		"byStat age <1 <2 <3 <4 <5": `byStat: unexpected argument "<5", want at most 4 bounds` + usage,
 	}
 	for _, w := range []string{"up", "<", ">x", "=3", "3", "<NaN", "<=inf", "< 3", "<3%"} {
 		word, _, _ := strings.Cut(w, " ")
-		wants["byStat load1 "+w] = `byStat: "` + word + `" is no order and no bound, want asc, desc, <N, <=N, >N or >=N, ` +
-			"without a space in front of the number" + usage
+		wants["byStat load1 "+w] = `byStat: invalid order or bound "` + word + `", want asc, desc, <N, <=N, >N or >=N, ` +
+			"with no space before the number" + usage
 	}
 	for _, name := range []string{"", "1", "a/b", "é", strings.Repeat("q", 33)} {
-		wants["byStat stat."+name] = fmt.Sprintf("byStat: no statistic can be named %q, want 1 to 32 letters, digits, dots, dashes and "+
-			"underscores, the first a letter", name) + usage
+		wants["byStat stat."+name] = fmt.Sprintf("byStat: invalid statistic name %q, want 1 to 32 letters, digits, dots, hyphens and "+
+			"underscores, starting with a letter", name) + usage
 	}
 	checkErrors(t, wants)
 	_, err := candidacy.Builtin().Step("byStat queue")
-	if err == nil || !strings.Contains(err.Error(), `no figure is named "queue", want one of load1, `) ||
+	if err == nil || !strings.Contains(err.Error(), `unknown metric "queue", want one of load1, `) ||
 		!strings.HasSuffix(err.Error(), ", stat.NAME"+usage) {
 		t.Errorf("got %v, want it to say how a statistic is named", err)
 	}
 	_, err = candidacy.Builtin().Step("byStat load2")
-	if err == nil || !strings.Contains(err.Error(), `no figure is named "load2", want one of load1, cpu_idle (share), `) {
+	if err == nil || !strings.Contains(err.Error(), `unknown metric "load2", want one of load1, cpu_idle (share), `) {
 		t.Errorf("got %v, want the figures that there are", err)
 	}
 }

@@ -19,9 +19,11 @@ const (
 func bySubset() Spec {
 	return Spec{
 		Name: "bySubset", Usage: "bySubset [K]",
-		Doc: "Keeps K members (default 64), always the same ones as long as they are there, and other ones on each host: in a large " +
-			"cluster, a host that spread its requests over all would seldom hear from any of them. A host with a large share of all " +
-			"requests keeps more: 20 times its share of the members. With no more than K candidates, all stay.",
+		Doc: "Keeps a stable subset of K members, different on each load balancer. The default " +
+			"is 64. With K or fewer candidates, all are kept.\n\n" +
+			"In a large farm, a load balancer that used every member would get too few responses " +
+			"from each to know its load. A load balancer with a large share of the traffic keeps " +
+			"more than K: 20 times that share of the members.",
 		Source: ours + "; rendezvous hashing: Thaler and Ravishankar, 1998", Example: "bySubset 64",
 		Make: makeBySubset,
 	}

@@ -33,13 +33,18 @@ const (
 func byTraffic() Spec {
 	return Spec{
 		Name: "byTraffic", Usage: "byTraffic [A [G [WEIGHT]]]",
-		Doc: "Sorts by the expected response time, from each member's active requests, capacity and speed. " +
-			"The member reports them with every response, and this host adds the requests that it has sent since. " +
-			"Below capacity a request costs little more (A, 0.75); above it the cost grows with power G (3). " +
-			"WEIGHT is how many requests each of this host's own stands for; the default follows from its share of the traffic. " +
-			"Servers without an agent are sorted by this host's active requests per capacity. " +
-			"WebSockets, event streams and long polls go to the member with the fewest open connections. " +
-			"If members differ in weight, each gets its share as long as it neither fails nor falls behind.",
+		Doc: "Sorts by expected response time, lowest first. The estimate uses each member's " +
+			"active requests, capacity and speed. The member reports them with every response, " +
+			"and this host adds the requests that it has sent since.\n\n" +
+			"- A (0 to 1, default 0.75) is the slope of the cost below capacity.\n" +
+			"- G (at least 1, default 3) is the exponent of the cost above capacity.\n" +
+			"- WEIGHT (at least 1) is the number of requests that each of this host's requests " +
+			"counts as, to allow for other load balancers. The default is the inverse of this " +
+			"host's share of the traffic.\n\n" +
+			"Physicals are sorted by this host's active requests divided by their capacity. " +
+			"WebSockets, event streams and long polls go to the member with the fewest open " +
+			"connections. If members have different weights, each gets its share unless it fails " +
+			"or falls behind.",
 		Source: ours, Example: "byTraffic",
 		Make: makeByTraffic,
 	}
@@ -273,12 +278,12 @@ func (t *traffic) note(req *Request, m *node.Member) string {
 	}
 	now := node.Nanos(req.Now)
 	e := req.estimate(m, t.weigh(req), now)
-	how := "own requests only"
+	how := "this host's requests only"
 	switch {
 	case e.guess:
-		how = "guessed"
+		how = "estimated"
 	case e.heard != 0:
-		how = "heard " + time.Duration(now-e.heard).Round(time.Millisecond).String() + " ago"
+		how = "reported " + time.Duration(now-e.heard).Round(time.Millisecond).String() + " ago"
 	}
 	if m.Service != nil && m.Service.Learned {
 		how += ", capacity learned"
@@ -289,6 +294,6 @@ func (t *traffic) note(req *Request, m *node.Member) string {
 	if req.farm().Weighted {
 		how += fmt.Sprintf(", weight %g", m.Weight())
 	}
-	return fmt.Sprintf("cost %.3g, %.3g busy of %.3g, %.3g/s a slot, %s",
+	return fmt.Sprintf("cost %.3g, %.3g busy of %.3g, %.3g/s per slot, %s",
 		t.cost(req, m, e.busy, e.slots, e.mu), e.busy, e.slots, e.mu, how)
 }

@@ -210,10 +210,10 @@ func TestByTrafficArguments(t *testing.T) {
 		"byTraffic 2":         "byTraffic: A is 2, want a number from 0 to 1" + usage,
 		"byTraffic 0.5 0.5":   `byTraffic: G is "0.5", want a number from 1 to 1e9` + usage,
 		"byTraffic 0.5 3 0":   `byTraffic: WEIGHT is "0", want a number from 1 to 1e9` + usage,
-		"byTraffic 0.5 3 1 1": `byTraffic: "1" is one argument too many` + usage,
-		"byError 0":           `byError: SECONDS is "0", want seconds (5) or a duration (500ms), above 0, at most 1m0s (usage: byError [SECONDS])`,
-		"byError 61":          `byError: SECONDS is "61", want seconds (5) or a duration (500ms), above 0, at most 1m0s (usage: byError [SECONDS])`,
-		"bySubset 0":          `bySubset: K is "0", want a whole number from 1 to 1000000000 (usage: bySubset [K])`,
+		"byTraffic 0.5 3 1 1": `byTraffic: unexpected argument "1"` + usage,
+		"byError 0":           `byError: SECONDS is "0", want seconds (5) or a duration (500ms), above 0 and at most 1m0s (usage: byError [SECONDS])`,
+		"byError 61":          `byError: SECONDS is "61", want seconds (5) or a duration (500ms), above 0 and at most 1m0s (usage: byError [SECONDS])`,
+		"bySubset 0":          `bySubset: K is "0", want an integer from 1 to 1000000000 (usage: bySubset [K])`,
 		"orElse 9":            "orElse: HOPS is 9, want at most 8 (usage: orElse [HOPS [KAPPA]])",
 		"orElse 2 -1":         `orElse: KAPPA is "-1", want a number from 0 to 1e9 (usage: orElse [HOPS [KAPPA]])`,
 	})
@@ -235,11 +235,11 @@ func ExampleBuiltin_auto() {
 	//   www1 (hash d2de)
 	//   www2 (hash fbb8)
 	// byTraffic
-	//   www2 (cost 0.195, 4 busy of 4, 10/s a slot, heard 0s ago)
-	//   www1 (cost 0.268, 6 busy of 4, 20/s a slot, heard 50ms ago)
+	//   www2 (cost 0.195, 4 busy of 4, 10/s per slot, reported 0s ago)
+	//   www1 (cost 0.268, 6 busy of 4, 20/s per slot, reported 50ms ago)
 	// orElse 2
-	//   www2 (may refuse above 5 under way)
-	//   www1 (may refuse above 6.3 under way)
+	//   www2 (may refuse above 5 in flight)
+	//   www1 (may refuse above 6.3 in flight)
 }
 
 func TestOrElse(t *testing.T) {

@@ -12,13 +12,20 @@ const maxHorizon = 1000
 func byWater() Spec {
 	return Spec{
 		Name: "byWater", Usage: "byWater [H]",
-		Doc: "Shuffles so that all members together fill up evenly, as water would. Each is as likely to come first as it is below " +
-			"the level that the farm will have H beats from now (default 1). With c slots, mu requests a second that a busy slot " +
-			"completes and n requests under way, its weight is max(0, c*mu*(L + Lambda*H*T) - n). L is the level: requests under way " +
-			"for each one a second that the members could complete. Lambda is how fast it would rise: requests that arrive for each " +
-			"that they could complete. T is the time between two beats. All are as announced, those of all hosts included, so that " +
-			"each may use the same figures and yet not all choose the same member. If nobody is below the level, it is byCapacity. " +
-			"Of physicals, only the requests are known that this host itself has under way.",
+		Doc: "Shuffles the candidates, weighted by spare capacity (water filling). A member's " +
+			"chance of coming first is proportional to how far it is below the load level that " +
+			"the farm will reach in H beats (default 1). The weight is `max(0, c*mu*(L + " +
+			"Lambda*H*T) - n)`.\n\n" +
+			"- `c` is the member's capacity and `n` is its in-flight requests.\n" +
+			"- `mu` is the requests per second that one busy slot completes.\n" +
+			"- `L` is the level: the farm's in-flight requests divided by its maximum " +
+			"throughput.\n" +
+			"- `Lambda` is the farm's arrival rate divided by its maximum throughput.\n" +
+			"- `T` is the beat interval.\n\n" +
+			"The values come from beats and include the traffic of all load balancers. Because " +
+			"the choice is random, they can share these values without all choosing the same " +
+			"member. For a physical, `n` counts only this host's requests. If no member is below " +
+			"the level, byWater behaves like byCapacity.",
 		Source:  ours + "; Dahlin: Interpreting Stale Load Information, 2000; weighted sampling: Efraimidis and Spirakis, 2006",
 		Example: "byWater 1",
 		Make:    makeByWater,
@@ -45,7 +52,7 @@ func makeByWater(a *Args) Step {
 			return firstBy(in, func(m *node.Member) float64 { return arrival(req, w.room(req, m)) })
 		},
 		Note: func(req *Request, m *node.Member) string {
-			return fmt.Sprintf("room %.3g: %s, level %.3gs, %.3g under way",
+			return fmt.Sprintf("spare %.3g: %s, level %.3gs, %.3g in flight",
 				max(0, w.room(req, m)), capacityNote(req.Farm, m), req.digest, w.underWay(req, m))
 		},
 	}

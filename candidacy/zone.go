@@ -11,8 +11,9 @@ import (
 func byZone() Spec {
 	return Spec{
 		Name: "byZone", Usage: "byZone [ZONE]",
-		Doc: "Keeps the members in ZONE (default: this host's own), as long as any is left there. Else all stay, as they do on a host that " +
-			"has no zone (zone in [node] of the file). Physicals are in no zone.",
+		Doc: "Prefers the members in ZONE, by default this host's zone. If any candidate is in " +
+			"the zone, the others are dropped. All are kept if none is, or if ZONE is omitted " +
+			"and this host has no zone. Set `zone` in `[node]`. Physicals have no zone.",
 		Source: ours, Example: "byZone",
 		Make: makeByZone,
 	}
@@ -51,8 +52,9 @@ func makeByZone(a *Args) Step {
 func byLabel() Spec {
 	return Spec{
 		Name: "byLabel", Usage: "byLabel KEY[=VALUE]",
-		Doc: "Keeps the members that carry the label KEY, with that VALUE if one is given, and drops the others. Labels stand in [node] of " +
-			"each host's file, and those of a physical in its entry in [[farm]] (labels); lower and upper case differ.",
+		Doc: "Keeps the members that have the label KEY. If VALUE is given, the label must have " +
+			"that value. Both are case-sensitive. Set `labels` in `[node]` for a node, or in the " +
+			"member's entry in `[[farm]]` for a physical.",
 		Source: ours, Example: "byLabel disk=ssd",
 		Make: makeByLabel,
 	}
@@ -78,6 +80,6 @@ func makeByLabel(a *Args) Step {
 			}
 			return ""
 		},
-		Why: "not labelled " + text,
+		Why: "missing label " + text,
 	}
 }

@@ -25,7 +25,7 @@ func TestByZone(t *testing.T) {
 	})
 	long := strings.Repeat("z", 33)
 	checkErrors(t, map[string]string{
-		"byZone a b":     `byZone: "b" is one argument too many (usage: byZone [ZONE])`,
+		"byZone a b":     `byZone: unexpected argument "b" (usage: byZone [ZONE])`,
 		"byZone " + long: `byZone: ZONE is "` + long + `", want at most 32 bytes (usage: byZone [ZONE])`,
 	})
 }
@@ -51,7 +51,7 @@ func TestByLabel(t *testing.T) {
 		"byLabel =ssd":       `byLabel: the label is "=ssd", want KEY or KEY=VALUE, each at most 32 bytes` + usage,
 		"byLabel " + long:    `byLabel: the label is "` + long + `", want KEY or KEY=VALUE, each at most 32 bytes` + usage,
 		"byLabel a=" + long:  `byLabel: the label is "a=` + long + `", want KEY or KEY=VALUE, each at most 32 bytes` + usage,
-		"byLabel disk = ssd": `byLabel: "=" is one argument too many` + usage,
+		"byLabel disk = ssd": `byLabel: unexpected argument "="` + usage,
 	})
 }
 
@@ -93,9 +93,9 @@ func TestBySlowStart(t *testing.T) {
 }
 
 func TestBySlowStartRefusesBadTimes(t *testing.T) {
-	wants := map[string]string{"bySlowStart 1 2": `bySlowStart: "2" is one argument too many (usage: bySlowStart [SECONDS])`}
+	wants := map[string]string{"bySlowStart 1 2": `bySlowStart: unexpected argument "2" (usage: bySlowStart [SECONDS])`}
 	for _, w := range []string{"0", "-1", "x", "2h", "6b", "NaN", "inf"} {
-		wants["bySlowStart "+w] = fmt.Sprintf("bySlowStart: SECONDS is %q, want seconds (5) or a duration (500ms), above 0, at most 1h0m0s"+
+		wants["bySlowStart "+w] = fmt.Sprintf("bySlowStart: SECONDS is %q, want seconds (5) or a duration (500ms), above 0 and at most 1h0m0s"+
 			" (usage: bySlowStart [SECONDS])", w)
 	}
 	checkErrors(t, wants)
@@ -116,8 +116,8 @@ func Example_byLabel() {
 	// Output:
 	// byLabel disk=ssd
 	//   www1 (disk="ssd")
-	//   dropped www2 (not labelled disk=ssd: disk="hdd")
-	//   dropped www3 (not labelled disk=ssd)
+	//   dropped www2 (missing label disk=ssd: disk="hdd")
+	//   dropped www3 (missing label disk=ssd)
 }
 
 func Example_bySlowStart() {
@@ -125,5 +125,5 @@ func Example_bySlowStart() {
 	// Output:
 	// bySlowStart 30s
 	//   www1
-	//   dropped www2 (too new for this request: here for 0s, stays for 0% of the requests)
+	//   dropped www2 (in slow start: eligible for 0s, kept for 0% of requests)
 }

@@ -43,7 +43,7 @@ func Parse(name, text string, open func(name string) ([]byte, error)) (*Scenario
 	if _, err := toml.Decode(text, &top.values); err != nil {
 		var e toml.ParseError
 		if errors.As(err, &e) {
-			err = fmt.Errorf("line %d: this is no good TOML: %s", e.Position.Line, e.Message)
+			err = fmt.Errorf("line %d: invalid TOML: %s", e.Position.Line, e.Message)
 		}
 		p.wrong("%s: %v", name, err)
 		return nil, &p.Mistakes
@@ -86,7 +86,7 @@ func (p *parser) read(top *table) {
 		p.readPolicy(t)
 	}
 	if len(s.Policies) == 0 && len(p.Mistakes) == 0 {
-		p.wrong("%s: there is no policy: write [[policy]] with chain = [\"auto\"] or rival = \"leastconn\"", top.at())
+		p.wrong("%s: no policy is defined: add [[policy]] with chain = [\"auto\"] or rival = \"leastconn\"", top.at())
 	}
 	top.close()
 }
@@ -95,7 +95,7 @@ func (p *parser) readMembers(t *table) {
 	m := &p.s.Members
 	m.Count = t.integer("count", 0, 1, maxNodes)
 	if m.Count == 0 && !t.has("count") {
-		t.bad("count", "is missing: write count = 100")
+		t.bad("count", "is missing: add a setting such as count = 100")
 	}
 	m.Slots = t.integer("slots", 1, 1, 100_000)
 	m.FIFO = t.choice("discipline", "sharing", "fifo") == 1
@@ -126,7 +126,8 @@ func (p *parser) readWork(t *table) {
 	w.Alpha = t.number("alpha", 1.5, 0.1, 10)
 	w.CV = t.number("cv", 2.3, 0.01, 1000)
 	if most := maxCV(w.Alpha); w.Kind == Pareto && w.CV >= most {
-		t.bad("cv", "is %v, want less than %.3g: no Pareto distribution with alpha = %v varies more", w.CV, most, w.Alpha)
+		t.bad("cv", "is %v, want less than %.3g: the maximum for a Pareto distribution with "+
+			"alpha = %v", w.CV, most, w.Alpha)
 	}
 	if w.Kind == Recorded {
 		w.Trace = p.recordedWorks(t)
@@ -143,7 +144,7 @@ func (p *parser) readFronts(t *table) {
 	f.Tries = t.integer("tries", 3, 1, 16)
 	f.AreMembers = t.flag("are_members")
 	if f.AreMembers && t.has("count") {
-		t.bad("count", "leave it away: with are_members, each member is a front")
+		t.bad("count", "remove it: with are_members, every member is a load balancer")
 	}
 	t.close()
 }
@@ -156,8 +157,8 @@ func (p *parser) readArrivals(t *table) {
 	a.Load = t.numbers("load", nil, 0.0001, 100, maxSweep)
 	for _, load := range a.Load {
 		if load > mostLoad {
-			p.s.Warnings = append(p.s.Warnings, fmt.Sprintf("%s: load: is %v, which is %[2]v times what the members can do: write %.6g for %[2]v %%",
-				t.at("load"), load, load/100))
+			p.s.Warnings = append(p.s.Warnings, fmt.Sprintf("%s: load: is %v, which is %[2]v times "+
+				"the members' capacity: use %.6g for %[2]v%%", t.at("load"), load, load/100))
 		}
 	}
 	a.Step = t.duration("step", time.Second, time.Millisecond, time.Hour)
@@ -168,7 +169,7 @@ func (p *parser) readArrivals(t *table) {
 		}
 	}
 	if ways > 1 {
-		t.wrong("%s: want one of load, rate, rates and trace", t.at())
+		t.wrong("%s: set only one of load, rate, rates and trace", t.at())
 	}
 	if ways == 0 {
 		a.Load = []float64{0.85}
@@ -206,10 +207,10 @@ func (p *parser) readFailure(t *table) {
 		Factor:  t.number("factor", 10, 0.01, 1e6),
 	}
 	if !t.has("kind") {
-		t.bad("kind", "is missing: write one of refuses, silent, slow, errors")
+		t.bad("kind", "is missing: use one of refuses, silent, slow, errors")
 	}
 	if f.Kind != Slowed && t.has("factor") {
-		t.bad("factor", "leave it away: it is for kind = \"slow\"")
+		t.bad("factor", "remove it: it applies only to kind = \"slow\"")
 	}
 	t.close()
 	p.s.Failures = append(p.s.Failures, f)
@@ -220,7 +221,7 @@ func (p *parser) readPolicy(t *table) {
 	t.close()
 	switch {
 	case t.has("rival") == t.has("chain"):
-		t.wrong("%s: want either a chain or a rival", t.at())
+		t.wrong("%s: set either chain or rival", t.at())
 	case t.has("rival"):
 		if !slices.Contains(rivalNames(), pol.Rival) {
 			t.bad("rival", "is %q, want one of %s", pol.Rival, strings.Join(rivalNames(), ", "))
@@ -233,7 +234,7 @@ func (p *parser) readPolicy(t *table) {
 	}
 	for _, other := range p.s.Policies {
 		if other.Name == pol.Name {
-			t.bad("name", "%q is there already: give each policy a name of its own", pol.Name)
+			t.bad("name", "duplicate name %q: give each policy a unique name", pol.Name)
 		}
 	}
 	p.s.Policies = append(p.s.Policies, pol)
@@ -241,12 +242,12 @@ func (p *parser) readPolicy(t *table) {
 
 func (p *parser) checkChain(t *table, pol *Policy) {
 	if len(pol.Chain) == 0 {
-		t.bad("chain", "it is empty: write [\"auto\"]")
+		t.bad("chain", "is empty: add steps, such as [\"auto\"]")
 	}
 	_, errs := candidacy.Builtin().Parse(pol.Chain)
 	for _, e := range errs {
 		if steps := candidacy.Builtin().Split(e.Text); len(steps) > 1 {
-			t.bad("chain", `%q is one step: write each by itself, ["%s"]`, e.Text, strings.Join(steps, `", "`))
+			t.bad("chain", `%q contains several steps: list them separately, as ["%s"]`, e.Text, strings.Join(steps, `", "`))
 			continue
 		}
 		t.bad("chain", "%v", e)
@@ -260,17 +261,18 @@ func (p *parser) checkChain(t *table, pol *Policy) {
 func (p *parser) checkSums(top *table) {
 	s := p.s
 	if s.playTime() > maxPlay {
-		p.wrong("%s: warm_up and measure are %v together, want at most %v", top.at("measure"), s.playTime(), maxPlay)
+		p.wrong("%s: warm_up and measure add up to %v, want at most %v", top.at("measure"), s.playTime(), maxPlay)
 		return
 	}
 	for _, c := range s.cases() {
 		if n := s.rate(c) * s.playTime().Seconds(); n > maxRequests {
 			p.Mistakes = append(p.Mistakes, s.Warnings...) // which may be why
-			p.wrong("%s: a case would have %.2g requests, want at most %.0g: shorten measure, or lower the load", top.at(), n, maxRequests)
+			p.wrong("%s: a case would have %.2g requests, want at most %.0g: shorten measure or "+
+				"lower the load", top.at(), n, maxRequests)
 			return
 		}
 	}
 	if n := len(s.tasks()); n > 10_000 {
-		p.wrong("%s: there would be %d simulations, want at most 10000", top.at(), n)
+		p.wrong("%s: the scenario needs %d simulations, want at most 10000", top.at(), n)
 	}
 }

@@ -129,27 +129,27 @@ name = "both"
 	if !errors.As(err, &m) {
 		t.Fatalf("got %v, want mistakes", err)
 	}
-	want := `bad.toml:3: measure: is 45, want a duration from 1ms to 24h0m0s, with its unit and in quotes
-bad.toml:6: members: slots: is four, want a whole number from 1 to 100000
-bad.toml:7: members: slow 1: count: is 11, want a whole number from 1 to 10
+	want := `bad.toml:3: measure: is 45, want a duration from 1ms to 24h0m0s, quoted and with a unit
+bad.toml:6: members: slots: is four, want an integer from 1 to 100000
+bad.toml:7: members: slow 1: count: is 11, want an integer from 1 to 10
 bad.toml:9: work: kind: is "normal", want one of exponential, pareto, constant, recorded
-bad.toml:15: fronts: count: leave it away: with are_members, each member is a front
-bad.toml:10: arrivals: want one of load, rate, rates and trace
-bad.toml:17: gossip: interval: is "1", want a duration from 10ms to 1h0m0s, with its unit and in quotes
+bad.toml:15: fronts: count: remove it: with are_members, every member is a load balancer
+bad.toml:10: arrivals: set only one of load, rate, rates and trace
+bad.toml:17: gossip: interval: is "1", want a duration from 10ms to 1h0m0s, quoted and with a unit
 bad.toml:18: gossip: loss: is 2, want a number from 0 to 0.99
-bad.toml:21: failure 1: factor: leave it away: it is for kind = "slow"
-bad.toml:23: policy 1: chain: step 2: no function is named "byLod"; it is spelt`
+bad.toml:21: failure 1: factor: remove it: it applies only to kind = "slow"
+bad.toml:23: policy 1: chain: step 2: unknown function "byLod"`
 	got := err.Error()
 	for line := range strings.Lines(want) {
-		line = strings.TrimSpace(strings.TrimSuffix(line, "; it is spelt\n"))
-		if !strings.Contains(got, strings.TrimSuffix(line, "; it is spelt")) {
+		line = strings.TrimSpace(line)
+		if !strings.Contains(got, line) {
 			t.Errorf("%q is not said", line)
 		}
 	}
 	for _, more := range []string{
 		`bad.toml:25: policy 2: rival: is "leastcon", want one of c3, heartbeat, jsq, leastconn`,
-		`bad.toml:26: policy 3: want either a chain or a rival`,
-		`bad.toml:2: "sedes" is not known: leave it away; there are antagonist, arrivals, delay`,
+		`bad.toml:26: policy 3: set either chain or rival`,
+		`bad.toml:2: unknown setting "sedes": remove it; valid settings are antagonist, arrivals, delay`,
 	} {
 		if !strings.Contains(got, more) {
 			t.Errorf("%q is not said", more)
@@ -166,16 +166,16 @@ func TestSingleMistakes(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range []struct{ name, text, want string }{
-		{"bad syntax has its line", "members.count = 3\n[[policy]\n", "x.toml: line 3: this is no good TOML"},
-		{"nobody is compared", "members.count = 3", "there is no policy"},
+		{"bad syntax has its line", "members.count = 3\n[[policy]\n", "x.toml: line 3: invalid TOML"},
+		{"nobody is compared", "members.count = 3", "no policy is defined"},
 		{"there are no members", "[[policy]]\nrival = 'jsq'", "members: count: is missing"},
-		{"two policies have one name", good + "[[policy]]\nrival = 'jsq'", `policy 2: name: "jsq" is there already`},
-		{"a chain is empty", "members.count = 3\n[[policy]]\nchain = []", "policy 1: chain: it is empty"},
+		{"two policies have one name", good + "[[policy]]\nrival = 'jsq'", `policy 2: name: duplicate name "jsq"`},
+		{"a chain is empty", "members.count = 3\n[[policy]]\nchain = []", "policy 1: chain: is empty"},
 		{"a variation that cannot be", "work = {kind = 'pareto', alpha = 5, cv = 9}\n" + good, "work: cv: is 9, want less than"},
 		{"a recording that is not there", "work = {kind = 'recorded', file = 'x'}\n" + good, "work: file: there are no files here"},
-		{"no recording is named", "work = {kind = 'recorded'}\n" + good, "work: file: want the name of a file"},
+		{"no recording is named", "work = {kind = 'recorded'}\n" + good, "work: file: want a file name"},
 		{"too many requests", "measure = '20h'\n[arrivals]\nrate = 1e7\n[members]\ncount = 3\n[[policy]]\nrival = 'jsq'", "a case would have"},
-		{"too long", "measure = '20h'\nwarm_up = '20h'\n" + good, "warm_up and measure are 40h0m0s together"},
+		{"too long", "measure = '20h'\nwarm_up = '20h'\n" + good, "warm_up and measure add up to 40h0m0s"},
 		{"more members fail than there are", good + "[[failure]]\nkind = 'silent'\nmembers = 4", "failure 1: members: is 4"},
 		{"a failure without a kind", good + "[[failure]]\nat = '1s'", "x.toml:4: failure 1: kind: is missing"},
 		{"a value of several lines is at its first", "seeds = [\r\n1,\r\n-2,\r\n]\r\n" + good, "x.toml:1: seeds: is -2"},
@@ -195,13 +195,13 @@ func TestSingleMistakes(t *testing.T) {
 
 func TestRecordings(t *testing.T) {
 	for _, c := range []struct{ name, key, text, want string }{
-		{"a word", "arrivals.trace", "1\nsoon\n", `x:2: "soon" is no number`},
-		{"too many words", "arrivals.trace", "1 2 3\n", "x:1: there are 3 words"},
-		{"not in order", "arrivals.trace", "2\n1\n", "x:2: the request comes before the one above it"},
-		{"nothing", "arrivals.trace", "# nothing\n", "there is no request in it"},
-		{"nothing but noughts", "arrivals.rates", "0\n0\n", "there is no request in it"},
-		{"below nought", "arrivals.rates", "-1\n", `x:1: "-1" is no number from 0`},
-		{"no number", "arrivals.rates", "NaN\n", `x:1: "NaN" is no number`},
+		{"a word", "arrivals.trace", "1\nsoon\n", `x:2: "soon" is not a number`},
+		{"too many words", "arrivals.trace", "1 2 3\n", "x:1: found 3 values"},
+		{"not in order", "arrivals.trace", "2\n1\n", "x:2: the request is earlier than the previous one"},
+		{"nothing", "arrivals.trace", "# nothing\n", "the file contains no requests"},
+		{"nothing but noughts", "arrivals.rates", "0\n0\n", "the file contains no requests"},
+		{"below nought", "arrivals.rates", "-1\n", `x:1: "-1" is not a number from 0`},
+		{"no number", "arrivals.rates", "NaN\n", `x:1: "NaN" is not a number`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, err := Parse("x.toml", c.key+" = 'x'\nmembers.count = 3\n[[policy]]\nrival = 'jsq'\n",

@@ -18,7 +18,7 @@ import (
 func (p *parser) recording(t *table, key string, most int, each func(v []float64) error) bool {
 	name := t.text(key)
 	if name == "" {
-		t.bad(key, "want the name of a file")
+		t.bad(key, "want a file name")
 		return false
 	}
 	text, err := p.open(name)
@@ -32,7 +32,8 @@ func (p *parser) recording(t *table, key string, most int, each func(v []float64
 		line, comment, _ := strings.Cut(lines.Text(), "#")
 		if cell := cellError.FindString(comment); cell != "" && !warned {
 			warned = true
-			p.s.Warnings = append(p.s.Warnings, fmt.Sprintf("%s:%d: #%s begins a comment, here and wherever else it stands: write a number", name, n, cell))
+			p.s.Warnings = append(p.s.Warnings, fmt.Sprintf("%s:%d: #%s is read as a comment, here "+
+				"and on any other line: replace it with a number", name, n, cell))
 		}
 		words := columnsOf(line, most)
 		if len(words) == 0 {
@@ -77,16 +78,17 @@ func columnsOf(line string, most int) []string {
 
 func numbersOf(words []string, most int) ([]float64, error) {
 	if len(words) > most {
-		return nil, fmt.Errorf("there are %d words, want at most %d numbers", len(words), most)
+		return nil, fmt.Errorf("found %d values, want at most %d numbers", len(words), most)
 	}
 	out := make([]float64, 0, most)
 	for _, w := range words {
 		v, err := strconv.ParseFloat(w, 64)
 		if strings.Contains(w, ",") {
-			return nil, fmt.Errorf("%q can be read in two ways: write a point before a fraction, and a blank or ; between two numbers", w)
+			return nil, fmt.Errorf("%q is ambiguous: use a period as the decimal separator, and "+
+				"a space or ; between numbers", w)
 		}
 		if err != nil || !(v >= 0 && v <= 1e9) {
-			return nil, fmt.Errorf("%q is no number from 0 to 1e9", w)
+			return nil, fmt.Errorf("%q is not a number from 0 to 1e9", w)
 		}
 		out = append(out, v)
 	}
@@ -97,13 +99,13 @@ func numbersOf(words []string, most int) ([]float64, error) {
 func (p *parser) recordedWorks(t *table) (works []float64) {
 	read := p.recording(t, "file", 1, func(v []float64) error {
 		if v[0] == 0 {
-			return fmt.Errorf("a work is 0, want milliseconds above that")
+			return fmt.Errorf("service time is 0, want a positive number of milliseconds")
 		}
 		works = append(works, v[0]/1000)
 		return nil
 	})
 	if read && len(works) == 0 {
-		t.bad("file", "there is no work in it")
+		t.bad("file", "the file contains no service times")
 	}
 	return works
 }
@@ -117,7 +119,7 @@ func (p *parser) recordedRates(t *table) (rates []float64) {
 		return nil
 	})
 	if read && sum == 0 {
-		t.bad("rates", "there is no request in it")
+		t.bad("rates", "the file contains no requests")
 	}
 	return rates
 }
@@ -127,10 +129,10 @@ func (p *parser) recordedArrivals(t *table) (trace []Arrival) {
 	last := 0.0
 	read := p.recording(t, "trace", 2, func(v []float64) error {
 		if v[0] < last {
-			return fmt.Errorf("the request comes before the one above it")
+			return fmt.Errorf("the request is earlier than the previous one: sort by time")
 		}
 		if last = v[0]; last > maxPlay.Seconds() {
-			return fmt.Errorf("the request comes after %v", maxPlay)
+			return fmt.Errorf("the request time exceeds the limit of %v", maxPlay)
 		}
 		a := Arrival{At: time.Duration(v[0] * float64(time.Second))}
 		if len(v) > 1 {
@@ -140,7 +142,7 @@ func (p *parser) recordedArrivals(t *table) (trace []Arrival) {
 		return nil
 	})
 	if read && len(trace) == 0 {
-		t.bad("trace", "there is no request in it")
+		t.bad("trace", "the file contains no requests")
 	}
 	return trace
 }

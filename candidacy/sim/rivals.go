@@ -51,20 +51,20 @@ type (
 
 func rivals() map[string]rivalSpec {
 	return map[string]rivalSpec{
-		"omniscient":   {"knows the requests at all members, and those on their way, without delay, and their true speeds; the score of byTraffic", newOmniscient},
-		"sed":          {"knows as much; shortest expected delay: the requests per slot by the slot's speed", newSED},
-		"jsq":          {"knows as much of the requests; joins the shortest queue", newJSQ},
-		"random":       {"by chance", newRandom},
-		"round-robin":  {"one after the other, each front on its own", newRoundRobin},
-		"leastconn":    {"the fewest own requests (HAProxy, nginx)", newLeastConn},
-		"two-choices":  {"the one with fewer own requests of two by chance (Envoy, nginx random two, HAProxy random)", newTwoChoices},
-		"peak-ewma":    {"of two by chance, the one with the lower latency, of which peaks are remembered, times own requests (linkerd, Finagle)", newPeakEWMA},
-		"prequal":      {"probes for requests in flight and latency, hot and cold (Google, NSDI 2024)", newPrequal},
-		"prequal-rif":  {"the same, by requests in flight only", newPrequalRIF},
-		"c3":           {"latency and the cube of the queue that responses report (NSDI 2015), over all members", newC3},
-		"orca-wrr":     {"weighted round robin by requests a second per utilisation, from beats (gRPC, Envoy)", newORCA},
-		"heartbeat":    {"by chance, weighted by idle workers, from beats (Apache mod_lbmethod_heartbeat)", newHeartbeat},
-		"two-by-beats": {"the one with fewer requests in flight of two by chance, as the last beat said", newTwoByBeats},
+		"omniscient":   {"the byTraffic score, with perfect knowledge of all requests and speeds", newOmniscient},
+		"sed":          {"shortest expected delay (requests per slot / speed), with perfect knowledge", newSED},
+		"jsq":          {"join the shortest queue, with perfect knowledge of all requests", newJSQ},
+		"random":       {"uniform random choice", newRandom},
+		"round-robin":  {"round robin, separately on each load balancer", newRoundRobin},
+		"leastconn":    {"fewest in-flight requests from this load balancer (HAProxy, nginx)", newLeastConn},
+		"two-choices":  {"leastconn between two random members (Envoy, nginx random two, HAProxy random)", newTwoChoices},
+		"peak-ewma":    {"lower peak-EWMA latency x in-flight requests of two random members (linkerd, Finagle)", newPeakEWMA},
+		"prequal":      {"probes in-flight requests and latency, with the hot-cold rule (Google, NSDI 2024)", newPrequal},
+		"prequal-rif":  {"prequal, using only in-flight requests", newPrequalRIF},
+		"c3":           {"latency and cubed queue length from responses, over all members (NSDI 2015)", newC3},
+		"orca-wrr":     {"round robin weighted by request rate / utilization, from beats (gRPC, Envoy)", newORCA},
+		"heartbeat":    {"random, weighted by idle workers from beats (Apache mod_lbmethod_heartbeat)", newHeartbeat},
+		"two-by-beats": {"the less busy of two random members, by in-flight requests in the last beat", newTwoByBeats},
 	}
 }
 

@@ -284,14 +284,15 @@ func TestTableForPeople(t *testing.T) {
 	}
 	want := `A title
 
-  beats    K  fronts     mean   p50  p99  p99.9  spread  sent back  errors  policy
-     1s   68       1     51.2  35.0  231   1234    0.16       0.00   0.00%  auto
+  beats    K  fronts     mean   p50  p99  p99.9  spread  refusals  errors  policy
+     1s   68       1     51.2  35.0  231   1234    0.16      0.00   0.00%  auto
 
-     5s  340       1  1052(+)  35.0  231    345    0.00       0.00   1.23%  random
+     5s  340       1  1052(+)  35.0  231    345    0.00      0.00   1.23%  random
 
-Latencies in ms, of requests that came within 1m0s after 5s, 2 seeds. spread: how unequally the members are
-loaded (0: alike). sent back: refusals for each request. K: requests that a member gets between two beats.
-(+): some requests were not finished a minute after the end, and count as if they were then.
+Latencies in ms, measured for 1m0s after a warm-up of 5s, 2 seeds.
+spread: load imbalance between members (0 is even). refusals: refusals per request.
+K: requests per member per beat interval.
+(+): some requests were still in flight a minute after the run, and count as finishing then.
 `
 	if d := cmp.Diff(want, b.String()); d != "" {
 		t.Errorf("table (-want +got):\n%s", d)

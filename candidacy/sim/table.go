@@ -73,7 +73,7 @@ func (t *table) close() {
 	slices.Sort(t.known)
 	for _, key := range slices.Sorted(maps.Keys(t.values)) {
 		if !slices.Contains(t.known, key) {
-			t.wrong("%s: %q is not known: leave it away; there are %s", t.at(key), key, strings.Join(slices.Compact(t.known), ", "))
+			t.wrong("%s: unknown setting %q: remove it; valid settings are %s", t.at(key), key, strings.Join(slices.Compact(t.known), ", "))
 		}
 	}
 }
@@ -111,7 +111,7 @@ func (t *table) tables(key string) (out []*table) {
 		return nil
 	}
 	if len(list) > maxTables {
-		t.bad(key, "there are %d, want at most %d", len(list), maxTables)
+		t.bad(key, "has %d tables, want at most %d", len(list), maxTables)
 		return nil
 	}
 	for i, m := range list {
@@ -133,7 +133,7 @@ func (t *table) text(key string) string {
 		t.bad(key, "want a string")
 	}
 	if strings.ContainsRune(s, utf8.RuneError) {
-		t.bad(key, "is %q, which is not UTF-8: save the file in that encoding", s)
+		t.bad(key, "is %q, which is not valid UTF-8: save the file as UTF-8", s)
 	}
 	return strings.TrimSpace(s)
 }
@@ -189,7 +189,7 @@ func (t *table) list(key string) []any {
 		return []any{v}
 	}
 	if len(list) > maxTables {
-		t.bad(key, "there are %d values, want at most %d", len(list), maxTables)
+		t.bad(key, "has %d values, want at most %d", len(list), maxTables)
 		return nil
 	}
 	return list
@@ -212,7 +212,7 @@ func (t *table) numbers(key string, def []float64, low, high float64, most int) 
 	})
 }
 
-// integer returns a whole number from low to high, or def if there is none.
+// integer returns an integer from low to high, or def if there is none.
 func (t *table) integer(key string, def, low, high int) int {
 	return t.integers(key, []int{def}, low, high, 1)[0]
 }
@@ -221,7 +221,7 @@ func (t *table) integers(key string, def []int, low, high, most int) []int {
 	return values(t, key, def, most, func(v any) (int, bool) {
 		n, ok := v.(int64)
 		if !ok || n < int64(low) || n > int64(high) {
-			t.bad(key, "is %v, want a whole number from %d to %d%s", v, low, high, unquoted(v))
+			t.bad(key, "is %v, want an integer from %d to %d%s", v, low, high, unquoted(v))
 			return 0, false
 		}
 		return int(n), true
@@ -238,7 +238,7 @@ func (t *table) durations(key string, def []time.Duration, low, high time.Durati
 		s, _ := v.(string)
 		d, err := node.ParseDuration(s)
 		if err != nil || d < low || d > high {
-			t.bad(key, "is %s, want a duration from %v to %v, with its unit and in quotes", shown(v), low, high)
+			t.bad(key, "is %s, want a duration from %v to %v, quoted and with a unit", shown(v), low, high)
 			return 0, false
 		}
 		return d, true
@@ -286,7 +286,7 @@ func shown(v any) string {
 // unquoted ends the message about a number that stands in a string.
 func unquoted(v any) string {
 	if s, ok := v.(string); ok && strings.Trim(s, "0123456789., %") == "" {
-		return `, without quotes or %, and with a point before a fraction`
+		return `, without quotes or %, and with a period as the decimal separator`
 	}
 	return ""
 }

@@ -48,12 +48,14 @@ func (r *Report) legend(b *strings.Builder) {
 	if n := len(r.Seeds); n > 1 {
 		seeds = fmt.Sprintf("%d seeds", n)
 	}
-	fmt.Fprintf(b, "\nLatencies in ms, of requests that came within %s after %s, %s. spread: how unequally the members are\n"+
-		"loaded (0: alike). sent back: refusals for each request. K: requests that a member gets between two beats.\n",
+	fmt.Fprintf(b, "\nLatencies in ms, measured for %s after a warm-up of %s, %s.\n"+
+		"spread: load imbalance between members (0 is even). refusals: refusals per request.\n"+
+		"K: requests per member per beat interval.\n",
 		seconds(r.Measure), seconds(r.WarmUp), seeds)
 	for i := range r.Rows {
 		if r.Rows[i].Unfinished > 0 {
-			fmt.Fprint(b, "(+): some requests were not finished a minute after the end, and count as if they were then.\n")
+			fmt.Fprint(b, "(+): some requests were still in flight a minute after the run, "+
+				"and count as finishing then.\n")
 			return
 		}
 	}
@@ -95,7 +97,7 @@ func (r *Report) columns() (out []column) {
 		column{"p99", func(r *Row) string { return ms(r.P99) }},
 		column{"p99.9", func(r *Row) string { return ms(r.P999) }},
 		column{"spread", func(r *Row) string { return strconv.FormatFloat(r.Spread, 'f', 2, 64) }},
-		column{"sent back", func(r *Row) string { return strconv.FormatFloat(r.Refusals, 'f', 2, 64) }},
+		column{"refusals", func(r *Row) string { return strconv.FormatFloat(r.Refusals, 'f', 2, 64) }},
 		column{"errors", func(r *Row) string { return percent(r.Errors, 2) }},
 	)
 }

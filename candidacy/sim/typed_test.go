@@ -19,17 +19,17 @@ func TestScenariosAsPeopleSaveThem(t *testing.T) {
 			t.Errorf("%q: %+v, %v", trace, got, err)
 		}
 	}
-	if _, err := parse(proper, "1,5"); !strings.Contains(fmt.Sprint(err), `t:1: "1,5" can be read in two ways`) {
+	if _, err := parse(proper, "1,5"); !strings.Contains(fmt.Sprint(err), `t:1: "1,5" is ambiguous`) {
 		t.Errorf("a decimal comma: %v", err)
 	}
-	if _, err := parse(proper, "0.5 n/a"); fmt.Sprint(err) != `f:4: arrivals: trace: t:1: "n/a" is no number from 0 to 1e9` {
+	if _, err := parse(proper, "0.5 n/a"); fmt.Sprint(err) != `f:4: arrivals: trace: t:1: "n/a" is not a number from 0 to 1e9` {
 		t.Errorf("a wrong first line is one mistake: %v", err)
 	}
-	if s, err := parse(proper, "0.5;10\n#DIV/0!;10"); err != nil || !strings.Contains(fmt.Sprint(s.Warnings), "t:2: #DIV/0! begins a comment") {
+	if s, err := parse(proper, "0.5;10\n#DIV/0!;10"); err != nil || !strings.Contains(fmt.Sprint(s.Warnings), "t:2: #DIV/0! is read as a comment") {
 		t.Errorf("a formula that has failed: %+v, %v", s, err)
 	}
 	s, err := parse("arrivals.load = 85\n[[policy]]\nchain = 'auto'", "")
-	if err != nil || s.Arrivals.Load[0] != 85 || !strings.Contains(fmt.Sprint(s.Warnings), "write 0.85 for 85 %") {
+	if err != nil || s.Arrivals.Load[0] != 85 || !strings.Contains(fmt.Sprint(s.Warnings), "use 0.85 for 85%") {
 		t.Errorf("a percentage: %+v, %v", s, err)
 	}
 }
