@@ -113,7 +113,7 @@ func (c *converter) virtualHost(d *directive, open []netip.AddrPort, whole bool)
 			if ok && whole && (o.Port() == at.Port() || !strings.Contains(text, ":")) {
 				st.binds = append(st.binds, bind{at: netip.AddrPortFrom(at.Addr(), o.Port()), from: d})
 				if at.Addr().IsValid() && o.Addr() != at.Addr() {
-					d.note(Differs, "routes go by port and host, not by address")
+					d.note(Differs, "routes match by port and host, not by address")
 				}
 			}
 		}
@@ -185,7 +185,7 @@ func (a *apache) secure(t *table, on *directive) {
 		a.certificate(t, cert.arg(0), key.arg(0), on, cert, key)
 	}
 	a.needCertificate(t, on)
-	a.server.last("sslcertificatechainfile").note(Lost, "append it to the certificate's file")
+	a.server.last("sslcertificatechainfile").note(Lost, "append it to the certificate file")
 	d := a.server.last("sslprotocol")
 	allows := func(version string) (is bool) {
 		for _, w := range d.from(0) {
@@ -223,7 +223,7 @@ func (c *converter) cluster(s scope, open []netip.AddrPort) {
 	}
 	for _, d := range s.all("unixsocketdir") {
 		c.the("[node]").set("state_dir", quote(c.absolute(d.arg(0))), d)
-		d.note(Differs, "the agent's user must be able to write there; under the unit for systemd leave state_dir away")
+		d.note(Differs, "the agent's user needs write access to it; with the systemd unit, omit state_dir")
 	}
 	for _, d := range s.all("<location") {
 		if handler := (scope{d}).last("sethandler/backhand-handler"); handler != nil {
@@ -247,9 +247,9 @@ func (c *converter) statusPage(d, handler *directive, accepts []*directive) {
 		for _, a := range accepts {
 			t.include("allow", quote(a.arg(0)), a)
 		}
-		handler.note(Differs, "only those in status.allow see the map")
+		handler.note(Differs, "only addresses in status.allow can view the status page")
 	}
-	scope{d}.last("backhand").otherwise(Needless, "the map is never balanced")
+	scope{d}.last("backhand").otherwise(Needless, "the status page is never balanced")
 }
 
 // apacheSettings are those of which there is one for all sites.
@@ -276,7 +276,8 @@ func (c *converter) apacheSettings(s scope) {
 	if on, path := s.last("athengine/on"), s.last("athpath"); on != nil {
 		c.the("[athena]").set("listen", `"127.0.0.1:4446"`, on)
 		c.the("[athena]").set("path", quote(cmp.Or(path.arg(0), "/athena")), path)
-		on.note(Differs, "the engine has a port of its own: open it for the servers by athena.listen and athena.allow")
+		on.note(Differs, "the Athena API has its own port: open it to the servers with "+
+			"athena.listen and athena.allow")
 	}
 }
 
@@ -317,7 +318,7 @@ func (a *apache) balancer(name string, pass *directive) *farm {
 		knownOptions(d, "loadfactor status route retry hcuri hcmethod hcinterval")
 		status := strings.ToUpper(d.option("status"))
 		if strings.ContainsAny(status, "DS") && status[0] != '-' {
-			d.note(Differs, "it is left out")
+			d.note(Differs, "this server is omitted")
 			continue
 		}
 		a.member(f, d.option("route"), d.arg(0), d.option("loadfactor"), strings.ContainsAny(status, "HR") && status[0] != '-', d)

@@ -36,7 +36,7 @@ func (a *apache) paths() (rules []*rule) {
 	for _, d := range a.server.all("proxypass " + redirects) {
 		if _, old, _ := redirectOf(d); strings.HasPrefix(old, "/") {
 			points = append(points, old)
-			d.otherwise(Needless, "an earlier rule takes all its requests")
+			d.otherwise(Needless, "an earlier rule matches all its requests")
 		}
 	}
 	defer a.dismissProxySections()
@@ -203,7 +203,7 @@ func (a *apache) urlsOf(d *directive) (out []string) {
 	for _, other := range a.server.all("<directory") {
 		if root == nil && other.holds("backhand*") {
 			root = other
-			other.note(Differs, "there is no DocumentRoot: this is taken for it")
+			other.note(Differs, "there is no DocumentRoot, so this directory is used as the root")
 		}
 	}
 	var places [][2]string
@@ -271,7 +271,7 @@ func (a *apache) targetOf(p string) (t target) {
 	}
 	if t.pass != nil && t.url != "!" {
 		if t.farm, t.host, t.path = a.farm(t.url, t.pass); t.farm == nil {
-			t.pass.note(Stays, "only HTTP is spoken to members")
+			t.pass.note(Stays, "the agent connects to members only by HTTP")
 		}
 	}
 	return t
@@ -322,7 +322,7 @@ func (a *apache) proxySections(t target) (sections []section) {
 		rest, narrower := strings.CutPrefix(prefix, t.url)
 		switch {
 		case d.is("*match */~") || strings.ContainsAny(prefix, "*?[$") || prefix != "" && strings.Contains(t.url, "|"):
-			d.note(Lost, "routes go by the path that the client asks for: use <Location>")
+			d.note(Lost, "routes match the path that the client requests: use <Location>")
 			d.otherwise("", "") // another site may have dismissed it
 		case strings.HasPrefix(t.url, prefix):
 			sections = append(sections, newSection(everything, d, rankProxy))
@@ -370,7 +370,7 @@ func (a *apache) proxied(r *rule, s scope, pass *directive, host string) {
 	case host != "":
 		r.field(request, "Host", host, false, true, pass)
 	default:
-		pass.note(Differs, "members get the Host of the client")
+		pass.note(Differs, "members receive the client's Host header")
 	}
 	if t, d := pass.option("timeout"), s.last("proxytimeout"); t != "" {
 		r.set("response_head", duration(t, time.Second), pass)

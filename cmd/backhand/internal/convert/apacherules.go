@@ -51,7 +51,7 @@ func (a *apache) require(s scope, r *rule) {
 			(s.last("authbasicprovider") == nil || s.last("authbasicprovider").is("*/file")):
 			r.set("users", quote(a.absolute(file.arg(0))), d, file, s.last("authtype"), s.last("authbasicprovider/file"))
 			if d.note(Differs, basic); len(list) > 1 && !all {
-				d.note(Differs, "address and password must both be right")
+				d.note(Differs, "both the address and the password are required")
 			}
 		default:
 			r.close(d, noAuth)

@@ -56,7 +56,7 @@ func (c *converter) check() (changed bool, _ error) {
 		}
 	}
 	if len(mended) == 0 {
-		return false, fmt.Errorf("an agent would not take the result: %s", (*mistakes)[0].Message)
+		return false, fmt.Errorf("the result is not a valid configuration: %s", (*mistakes)[0].Message)
 	}
 	return true, nil
 }

@@ -185,7 +185,7 @@ func (c *converter) finish(top *directive) error {
 			return err
 		}
 	}
-	return errors.New("an agent would reject too many of the settings: convert fewer sites at once")
+	return errors.New("too many converted settings are invalid: convert fewer sites at once")
 }
 
 // usesPort reports whether a directive listens at a port of loopback, or sends something there.
@@ -204,7 +204,7 @@ func (c *converter) list(block []*directive, said map[*directive]bool, r *Result
 		case d.spare != note{}:
 			d.note(d.spare.kind, d.spare.why)
 		case d.converted:
-			d.note(Needless, "its requests get 403, or an earlier rule or another site takes them")
+			d.note(Needless, "its requests get 403, or match an earlier rule or another site")
 		case d.is(known.needless):
 			d.note(Needless, "")
 		case d.is(known.files), d.is(known.filters):

@@ -76,7 +76,7 @@ var meanings = []struct{ what, text, want string }{
 	{"a directory is a path below the root", "DocumentRoot /www\n<Directory /www/shop>\nBackhand removeSelf\nBackhand byPerl\n</Directory>", `path = "/shop"...["removeSelf"]...NOT CONVERTED...no function is named "byPerl"`},
 	{"a host of mod_athena is a farm", "AthEngine On\nProxyPass /reports/ http://farm_one/app/", `to = "http://farm_one/app/"...[athena]...list the servers of farm_one`},
 	{"what is not loaded or defined does not count", strings.Repeat("LoadModule a_module a.so\n", 10) + "Define PORT 81\nListen ${PORT}\n<IfModule ssl_module>\nListen 443\n</IfModule>\n" +
-		"<IfDefine CGI>\n<Location />\nRequire all denied\n</Location>\n</IfDefine>", `":81" # f:12: Listen ${PORT} [[farm]]...farm = "local"...<IfDefine CGI> -- as far as`},
+		"<IfDefine CGI>\n<Location />\nRequire all denied\n</Location>\n</IfDefine>", `":81" # f:12: Listen ${PORT} [[farm]]...farm = "local"...<IfDefine CGI> -- the condition is false`},
 	{"Apache's TLS", "<VirtualHost *:443>\nSSLEngine on\nSSLProtocol -all +TLSv1.3\nSSLCertificateFile /a.pem\n</VirtualHost>", `":443"...{ cert = "/a.pem", key = "/a.pem" }...min_tls = "1.3"`},
 	{"Apache's passwords", passed("<Location />\nAuthType Basic\nAuthUserFile /users\nRequire valid-user\n</Location>"), `users = "/users"`},
 	{"a group closes the route", passed("<Location /a>\nRequire group staff\n</Location>"), `path = "/a" answer = 403...CLOSED WITH 403`},
@@ -87,7 +87,7 @@ var meanings = []struct{ what, text, want string }{
 	{"an unknown scope closes the one around it", server(`location ~ (?<!a)b { deny all; }`), `path = "/" answer = 403...closes server (f:1)`},
 	{"a counter closes the route", frontend("http-request deny if { sc_http_req_rate(0) gt 9 }"), `path = "/" answer = 403...no stick tables`},
 	{"a field that cannot be set is not left to the client", proxied("proxy_set_header X-User $who;"), `"X-User" = ""...NOT CONVERTED`},
-	{"an inner site does not become public", server("listen 127.0.0.1:80; return 204;") + server("listen 80; return 410;"), `":80"...answer = 410...a port of its own`},
+	{"an inner site does not become public", server("listen 127.0.0.1:80; return 204;") + server("listen 80; return 410;"), `":80"...answer = 410...its own port`},
 	{"TLS never becomes plain text", server("listen 443 ssl; include certs.conf;"), `certificates = [...no such file...no certificate was found`},
 	{"nginx's TLS", server("listen 443 ssl; listen [::]:443 ssl; ssl_certificate /a; ssl_certificate_key /b; ssl_client_certificate /ca; ssl_verify_client on; root /www;"), `[{ cert = "/a", key = "/b" }]...client_ca = "/ca"...client_cert = true`},
 	{"HAProxy's TLS", frontend("bind :443 ssl crt /a.pem ssl-min-ver TLSv1.3"), `{ cert = "/a.pem", key = "/a.pem" }...min_tls = "1.3"`},
@@ -108,7 +108,7 @@ var meanings = []struct{ what, text, want string }{
 	{"Apache implies TLS on port 443", "<VirtualHost *:443>\nSSLCertificateFile /a.pem\n</VirtualHost>", `{ cert = "/a.pem"`},
 	{"and on a port for https", "Listen 8443 https\nSSLCertificateFile /a.pem", `{ cert = "/a.pem"`},
 	{"the header of forwardfor", frontend("option forwardfor header X-Client"), `request_headers."X-Client" = "{client}"`},
-	{"an index file becomes its directory", server("location = / { proxy_pass http://10.0.0.1/app/index.html; }"), `to = "http://at-10-0-0-1/app/"...is asked for /app/`},
+	{"an index file becomes its directory", server("location = / { proxy_pass http://10.0.0.1/app/index.html; }"), `to = "http://at-10-0-0-1/app/"...gets a request for /app/`},
 	{"TRACE stays off", passed("TraceEnable Off"), `when = 'method == "TRACE"' answer = 405`},
 	{"an unknown keyword has a reason", frontend("frobnicate 3"), "frobnicate 3 -- convert knows no equivalent"},
 	{"passwords are not copied", frontend("stats auth admin:secret"), "stats auth ."},
@@ -128,13 +128,13 @@ func TestWhatIsMeant(t *testing.T) {
 
 func TestWhatCannotBeReadIsRefusedWithItsLine(t *testing.T) {
 	for text, want := range map[string]string{
-		"hello":                                "say --from",
+		"hello":                                "use --from",
 		"\nserver {\nlisten 80;":               "f:2: server is never closed",
-		server("listen 80"):                    `f:2: "listen" has no ;`,
+		server("listen 80"):                    `f:2: missing ; at the end of "listen"`,
 		server(`root "/a;`):                    "f:2: a quote is never closed",
-		server("}"):                            "f:3: } belongs to nothing",
+		server("}"):                            "f:3: unexpected }",
 		"<Location />\n</Directory>":           "f:2: </Directory> does not close",
-		strings.Repeat("server {", maxDepth+1): "blocks are open",
+		strings.Repeat("server {", maxDepth+1): "blocks are nested",
 	} {
 		if _, err := alone("f", text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", text, err, want)

@@ -146,7 +146,7 @@ func explains(r Remark, want, got string) bool {
 		return got == "403 " && want == "404 "
 	case about("get 403"):
 		return got == "403 "
-	case about("without the slash"): // the same backend, and a path that differs only by slashes
+	case about("without the trailing slash"): // the same backend, and a path that differs only by slashes
 		return strings.ReplaceAll(want, "/", "") == strings.ReplaceAll(got, "/", "")
 	case about("-header", "RequestHeader"):
 		return served && wasServed && want[:strings.LastIndex(want, "/")] == got[:strings.LastIndex(got, "/")]

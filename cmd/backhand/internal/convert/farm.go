@@ -93,12 +93,12 @@ func (f *farm) sticky(d *directive) {
 		f.steps(nil, "auto")
 	}
 	f.steps(d, "addSession "+f.name)
-	d.note(Differs, "the agent gives a cookie of its own: sessions from before may move once")
+	d.note(Differs, "the agent sets its own cookie, so existing sticky sessions may move once")
 }
 
 const (
-	byLoad   = "the default chain takes the member with the fewest requests under way"
-	verified = "the certificates of members are always checked: see ca and server_name in [[farm]]"
+	byLoad   = "the default chain chooses the member with the fewest requests in flight"
+	verified = "member certificates are always verified: see ca and server_name in [[farm]]"
 )
 
 // splitURL parts a URL into where to connect to, and the path.

@@ -58,7 +58,7 @@ func convertHAProxy(c *converter, top *directive) {
 		case s.last("disabled") != nil:
 			d.otherwise(Needless, "it is disabled")
 		case s.last("mode").arg(0) != "http":
-			d.otherwise(Lost, "only mode http is carried")
+			d.otherwise(Lost, "only mode http is supported")
 		default:
 			if d.name != "frontend" {
 				h.backends[d.arg(0)] = s
@@ -158,7 +158,7 @@ func (h haproxy) bind(s scope, st *site, d *directive) {
 				i++
 				h.clientCA(t, h.file("ca-base", d.arg(i)), d)
 			case "accept-proxy":
-				d.note(Lost, "name who sends the PROXY protocol in listen.proxy_protocol")
+				d.note(Lost, "list the senders of the PROXY protocol in listen.proxy_protocol")
 			default:
 				d.note(Lost, noOption(d.args[i]))
 			}
@@ -199,11 +199,11 @@ func (h haproxy) settings(s scope) {
 			h.the("[proxy]").set(k[1], duration(d.arg(1), time.Millisecond), d)
 		}
 	}
-	s.last("retries").note(Differs, "a request that cannot be sent goes on to the other members")
+	s.last("retries").note(Differs, "a request that cannot be sent is retried on other members")
 	if d := s.last("option/httplog"); d != nil {
 		h.accessLog(d)
 	}
-	s.last("stats/uri").note(Differs, "the map is at /backhand/, for those in status.allow")
+	s.last("stats/uri").note(Differs, "the status page is at /backhand/, for addresses in status.allow")
 }
 
 func (h haproxy) farm(s scope) *farm {
@@ -273,7 +273,7 @@ func (h haproxy) server(s scope, f *farm, d *directive, options map[string]serve
 	url := "http://" + address
 	switch {
 	case has("disabled") || options["weight"].value == "0":
-		d.note(Differs, "it is left out")
+		d.note(Differs, "this server is omitted")
 		return
 	case path.IsAbs(address):
 		url = "unix:" + address
@@ -284,7 +284,7 @@ func (h haproxy) server(s scope, f *farm, d *directive, options map[string]serve
 		url = "h2c://" + address
 	}
 	if !strings.ContainsAny(address, ":/") {
-		d.note(Differs, "its port is the scheme's, not that to which the client came")
+		d.note(Differs, "the scheme's default port is used, not the port to which the client connected")
 	}
 	if h.member(f, d.arg(0), url, options["weight"].value, has("backup"), d); has("backup") {
 		f = f.spare
@@ -319,7 +319,7 @@ func httpCheck(s scope, f *farm, check *directive) {
 		f.set("check_host", quote(host), d, send)
 	}
 	if more := strings.Count(fmt.Sprint(send.from(0)), " hdr "); more > min(len(host), 1) || send.after("body") != "" {
-		send.note(Differs, "a check is a GET with no other field than Host")
+		send.note(Differs, "a health check is a GET with only the Host header")
 	}
 	if expect := s.last("http-check/expect"); expect.arg(1) == "status" {
 		f.set("check_status", listOf(strings.Split(expect.arg(2), ","), number), expect)

@@ -71,7 +71,7 @@ func (h haproxy) backend(front scope, name string, m match, from ...*directive) 
 		case strings.EqualFold(action.arg(1), "X-Forwarded-Proto"):
 			r.field(of, action.arg(1), "{scheme}", false, true, d)
 		default:
-			d.note(Lost, "a field is changed for a whole route: add one with this condition")
+			d.note(Lost, "headers are changed for a whole route: add a route with this condition")
 		}
 	}
 	for _, d := range front.with(back...).all("option/forwardfor") {
@@ -108,7 +108,7 @@ func (h haproxy) early(s scope, m match) (rules []*rule) {
 				action.arg(0) == "return" && action.after("status") >= "400"
 			switch verb := action.arg(0); {
 			case verb == "auth":
-				r.close(d, "put the users into a file of htpasswd, and name that in users")
+				r.close(d, "put the users in an htpasswd file and set users in the route")
 			case !ok && haproxyDenies(d) && counters.MatchString(d.text+textOf(acls)):
 				r.close(d, noCounters)
 			case !ok && haproxyDenies(d), strings.HasPrefix(verb, "req"):
@@ -130,7 +130,7 @@ func (h haproxy) early(s scope, m match) (rules []*rule) {
 			case refuses || verb == "return":
 				status := cmp.Or(action.after("deny_status"), action.after("status"), map[bool]string{true: "403", false: "200"}[refuses])
 				if r.set("answer", number(status)); len(words) > 3 || verb != "deny" && verb != "return" {
-					d.note(Differs, "the answer is the status "+status+" alone")
+					d.note(Differs, "the agent only responds with status "+status)
 				}
 			case verb == "redirect":
 				if !haproxyRedirect(r, action, d) {

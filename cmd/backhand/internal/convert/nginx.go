@@ -50,13 +50,13 @@ func convertNginx(c *converter, top *directive) {
 		}
 	}
 	for _, d := range top.all("stream mail") {
-		d.otherwise(Lost, "only HTTP is carried")
+		d.otherwise(Lost, "only HTTP is supported")
 	}
 	for _, d := range all.all("map geo geoip2 split_clients charset_map match upstream") {
 		d.has(func(d *directive) bool { d.checked = true; return false })
 	}
 	for _, d := range all.all("map/$http_upgrade") {
-		d.otherwise(Needless, "WebSocket passes by itself")
+		d.otherwise(Needless, "WebSocket is proxied automatically")
 	}
 	for _, server := range all.all("server") {
 		n, s := nginx{c, all, &site{}}, scope{all, server}
@@ -119,7 +119,7 @@ func (n nginx) listen(s scope) {
 	for _, d := range all {
 		at, ok := addressOf(d.arg(0))
 		if !ok || slices.Contains(d.args, "quic") {
-			if d.note(Lost, noAddress+" of TCP"); !ok {
+			if d.note(Lost, noAddress+" (TCP only)"); !ok {
 				n.site.bindByName(at, d)
 			}
 			continue
@@ -134,7 +134,7 @@ func (n nginx) listen(s scope) {
 					t.include("proxy_protocol", quote(from.arg(0)), from, s.last("real_ip_header/proxy_protocol"))
 				}
 				if t.get("proxy_protocol") == "" {
-					d.note(Lost, "name who sends the PROXY protocol in listen.proxy_protocol")
+					d.note(Lost, "list the senders of the PROXY protocol in listen.proxy_protocol")
 				}
 			case "ssl", "http2", "ipv6only", "reuseport", "deferred", "backlog":
 			default:
@@ -228,10 +228,10 @@ func (n nginx) server(f *farm, scheme, base string, d *directive) {
 		case "weight":
 			weight = value
 		case "down":
-			d.note(Differs, "it is left out")
+			d.note(Differs, "this server is omitted")
 			return
 		case "max_fails", "fail_timeout":
-			d.note(Differs, "members that fail are avoided for some seconds, by byError")
+			d.note(Differs, "byError avoids failing members for a few seconds")
 		case "backup", "resolve":
 		default:
 			d.note(Lost, noOption(option))

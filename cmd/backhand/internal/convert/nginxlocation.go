@@ -128,7 +128,7 @@ func (n nginx) location(s scope, m match, prefix string) []*rule {
 		r := newRule(m, s[len(s)-1])
 		r.scope = s
 		r.refuse(d)
-		d.note(Differs, "clients get 403, and X-Accel-Redirect of members is not followed")
+		d.note(Differs, "clients get 403, and X-Accel-Redirect from members is not followed")
 		return []*rule{r}
 	}
 	in := s[len(s)-1]
@@ -144,7 +144,7 @@ func (n nginx) location(s scope, m match, prefix string) []*rule {
 	rules = append(rules, n.rewrites(s, m)...)
 	if slices.ContainsFunc(rules, func(r *rule) bool { return r.match == m }) {
 		for _, d := range slices.Concat(s.all("allow"), in.all("*_pass")) {
-			d.otherwise(Needless, "return answers first")
+			d.otherwise(Needless, "return responds first")
 		}
 		return rules
 	}
@@ -196,10 +196,10 @@ func (n nginx) answer(r *rule, d *directive) {
 		r.redirect(url, status, d)
 	case status == "444":
 		r.refuse(d)
-		d.note(Differs, "the answer is 403")
+		d.note(Differs, "the response is 403")
 	default:
 		if r.set("answer", status, d); target != "" {
-			d.note(Differs, "the answer has no body")
+			d.note(Differs, "the response has no body")
 		}
 	}
 }
@@ -299,7 +299,7 @@ func (n nginx) pass(s scope, r *rule, d *directive, prefix string) (rules []*rul
 			rules = append(rules, r)
 			return true
 		case strings.HasSuffix(r.path, "/") && strings.HasPrefix(file, "index."):
-			by.note(Differs, "a route cannot replace "+r.path+" with a file: the server is asked for "+dir)
+			by.note(Differs, "a route cannot replace "+r.path+" with a file: the server gets a request for "+dir)
 			old, to = r.path, dir
 		}
 		rules = append(rules, r.replacePrefix(old, to, by, func(r *rule, to string) {
@@ -376,7 +376,7 @@ func (n nginx) guard(s scope, r *rule) []*rule {
 	if on, file := s.last("auth_basic"), s.last("auth_basic_user_file"); on != nil && on.arg(0) != "off" {
 		r.set("users", quote(n.absolute(file.arg(0))), on, file)
 		on.note(Differs, basic)
-		s.last("satisfy/any").note(Differs, "address and password must both be right")
+		s.last("satisfy/any").note(Differs, "both the address and the password are required")
 	}
 	for _, d := range s.inner("limit_req") {
 		n.rate(r, d)
@@ -438,7 +438,8 @@ func (n nginx) rate(r *rule, d *directive) {
 			burst, _ := strconv.Atoi(d.option("burst"))
 			r.set("rate", quote(strings.Replace(zone.option("rate"), "r/", "/", 1)), zone, d)
 			r.set("burst", strconv.Itoa(burst+1), d)
-			d.note(Differs, "each route counts by itself, nothing is delayed, and the answer is 429")
+			d.note(Differs,
+				"each route has its own counter, and excess requests get 429 instead of being delayed")
 			return
 		}
 	}

@@ -11,7 +11,7 @@ const (
 	noCache      = "the agent has no cache: put one in front of it or on the members"
 	noCiphers    = "the agent uses Go's TLS defaults; only listen.min_tls can be set"
 	noMemberTLS  = "TLS to members has only the settings ca and server_name in [[farm]]"
-	noErrorPages = "the agent sends its own error pages and passes on those of members unchanged"
+	noErrorPages = "the agent sends its own error pages and forwards members' error pages unchanged"
 	noBodyEdits  = "the agent does not change or compress bodies: do this on the members"
 	noVariables  = "the agent has no variables: use when in a route, or a placeholder in a header"
 	noScripts    = "the agent runs no scripts: move this logic to the members"
@@ -30,7 +30,7 @@ const (
 	noClientIP  = "the client's address comes from proxy.trusted_proxies and proxy.real_ip_header"
 	noCondition = "its condition has no equivalent: write a route with when"
 	noCounters  = "the agent has no stick tables: use rate in a route, or bySession in its chain"
-	needsPCRE   = "the pattern needs more than RE2: write a route with a simpler one"
+	needsPCRE   = "the pattern is not valid RE2 syntax: write a route with a simpler pattern"
 )
 
 func noOption(option string) string { return "the agent has no equivalent of its option " + option }
@@ -45,7 +45,7 @@ var nginxReasons = []reason{
 	{"proxy_ssl_* grpc_ssl_*", noMemberTLS},
 	{"proxy_intercept_errors grpc_intercept_errors recursive_error_pages", noErrorPages},
 	{"proxy_next_upstream* grpc_next_upstream*", noRetryRules},
-	{"proxy_redirect proxy_cookie_*", "Location and cookies are mapped back only as route.to implies"},
+	{"proxy_redirect proxy_cookie_*", "Location and cookies are rewritten only as route.to implies"},
 	{"*_set_header *_hide_header *_pass_header add_header add_trailer more_* userid*", noHeaders},
 	{"proxy_pass grpc_pass", "a route has one destination: write a route with when for this one"},
 	{"proxy_method proxy_set_body proxy_pass_request_*", "requests are passed on unchanged"},
@@ -71,12 +71,12 @@ var nginxReasons = []reason{
 	{"real_ip_* set_real_ip_from", noClientIP},
 	{"resolver*", noResolver},
 	{"sub_filter* add_*_body addition_types gunzip* image_filter* xslt_* pagespeed zstd*", noBodyEdits},
-	{"*_in_redirect absolute_redirect", "redirects are sent as route.redirect has them"},
+	{"*_in_redirect absolute_redirect", "redirects are sent as written in route.redirect"},
 	{"underscores_in_headers ignore_invalid_headers merge_slashes", "the agent's parser has no such option"},
 	{"hash sticky least_time fair health_check check*", "set route.chain, and check in [[farm]]"},
 	{"include", "the file cannot be read"},
 	{"upstream", "no converted proxy_pass uses it"},
-	{"server listen server_name location internal", "it is outside a block in which it has a meaning"},
+	{"server listen server_name location internal", "it is not valid in this block"},
 }
 
 var apacheReasons = []reason{

@@ -202,7 +202,8 @@ func (c *converter) ordered(rules []*rule) (routes []*rule, _ error) {
 			}
 		}
 		if c.size += len(route.when) + len("[[route]]\npath = \"/\""); c.size > config.MaxSize {
-			return nil, errors.New("it makes more routes than one file can hold: convert fewer sites at once")
+			return nil, errors.New(
+				"too many routes for one configuration file: convert fewer sites at once")
 		}
 		earlier, routes = append(earlier, r), append(routes, &route)
 	}
@@ -264,7 +265,7 @@ func (r *rule) replacePath(to string, d *directive, apply func(*rule, string)) {
 		r.close(d, "a route cannot replace "+r.path+" with "+to+": end both or neither with a slash")
 		return
 	case onto && !from && (to != "/" || !r.exact):
-		d.note(Differs, r.path+" is replaced with "+to+" without the slash at its end")
+		d.note(Differs, r.path+" is replaced with "+to+" without the trailing slash")
 	}
 	apply(r, cmp.Or(to, "/"))
 }
@@ -326,7 +327,7 @@ func rewritten(m match, pattern, url, status string, anyCase bool, d *directive)
 	if rest, ok := strings.CutSuffix(url, "{path}"); ok {
 		url = rest + "{uri}"
 	} else if !strings.HasSuffix(url, "?") && !strings.Contains(url, "{uri}") {
-		d.note(Differs, "the query of the request is not added")
+		d.note(Differs, "the request's query string is not appended")
 	}
 	r.redirect(strings.TrimSuffix(url, "?"), status, d)
 	return []*rule{r}
@@ -349,10 +350,11 @@ func (r *rule) field(of, name, value string, add, known bool, d *directive) {
 	key := of + "." + quote(name)
 	switch {
 	case of == request && (canonical == "Connection" || canonical == "Upgrade" || known && slices.Contains(sentAnyway[canonical], value)):
-		d.note(Needless, "the agent sees to this field")
+		d.note(Needless, "the agent handles this header itself")
 		return
 	case !known && of == request && !add && sentAnyway[canonical] == nil:
-		d.note(Lost, "there is no placeholder for that value; the field is removed, so that no client can set it")
+		d.note(Lost, "there is no placeholder for that value; the header is removed, so that no "+
+			"client can set it")
 		value = ""
 	case !known:
 		d.note(Lost, "there is no placeholder for that value")
@@ -396,4 +398,5 @@ func subject(placeholder string) string {
 	return ""
 }
 
-const basic = "passwords are taken over https only, and not passed on: a web server behind must not ask again"
+const basic = "passwords are accepted only over HTTPS and are not forwarded: the web server must " +
+	"not ask for them again"

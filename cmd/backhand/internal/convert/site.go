@@ -68,7 +68,7 @@ func (s *site) restricts() bool {
 
 // patternRules returns the site's rules for the hosts that its patterns match.
 func (s *site) patternRules() (rules []*rule) {
-	const why = "the name has a variable or needs more than RE2: list the hosts"
+	const why = "the name has a variable or is not valid RE2 syntax: list the hosts"
 	for _, p := range s.patterns {
 		when, ok := matches("host", p.text, true)
 		if p.text == "" {
@@ -171,7 +171,7 @@ func versions(t *table, d *directive, old, twelve bool) {
 	switch {
 	case d == nil:
 	case old:
-		d.note(Differs, "versions before TLS 1.2 are never spoken")
+		d.note(Differs, "versions before TLS 1.2 are not supported")
 	case twelve:
 		d.note(Needless, "")
 	default:
@@ -198,7 +198,7 @@ func (s *site) within(other *site) bool {
 // ignore. A site on an inner address must not become public, and the requests that a site denies
 // must not go to another site instead.
 func (c *converter) separateAddresses() {
-	const why = "routes go by port and host, not by address"
+	const why = "routes match by port and host, not by address"
 	binds := map[*site][]bind{}
 	for _, s := range c.sites {
 		binds[s] = slices.Clone(s.binds)
@@ -225,7 +225,7 @@ func (c *converter) separateAddresses() {
 				b.from.note(Differs, why)
 				return false
 			}
-			b.from.note(Lost, why+": give this site a port of its own")
+			b.from.note(Lost, why+": give this site its own port")
 			if s.restricts() && !a.IsLoopback() && b.from != nil {
 				standIn := &site{hosts: s.hosts, binds: []bind{{at: b.at}}, standIn: true}
 				standIn.rules, b.from.closed = []*rule{newRule(everything)}, "its hosts on that port"
@@ -293,7 +293,8 @@ func (c *converter) writeSites() error {
 			}
 			for _, d := range s.names {
 				if d.otherwise(Needless, "an earlier site has the same name"); isDefault {
-					d.otherwise(Needless, "this site takes all hosts that no other names")
+					d.otherwise(Needless,
+						"this is the default site, which gets all hosts that no other site names")
 				}
 			}
 		}
@@ -342,5 +343,5 @@ func (c *converter) needCertificate(t *table, d *directive) {
 // accessLog has one written, in a file of the agent's own.
 func (c *converter) accessLog(d *directive) {
 	c.the("[log]").set("access", `"/var/log/backhand/access.log"`, d)
-	d.note(Differs, "there is one log for all sites, in the combined format")
+	d.note(Differs, "there is one access log for all sites, in the combined format")
 }

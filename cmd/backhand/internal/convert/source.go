@@ -158,7 +158,7 @@ func (s scope) all(patterns string) (out []*directive) {
 	return out
 }
 
-const overruled = "another line takes its place"
+const overruled = "another directive overrides it"
 
 // inner returns those of the innermost block that has any.
 func (s scope) inner(patterns string) (out []*directive) {
@@ -193,7 +193,7 @@ var looks = []struct {
 // read returns the directives of a file, with those of the files that it includes in their place.
 func (c *converter) read(file string, saved []byte, within []string) ([]*directive, error) {
 	if len(saved) > MaxSize {
-		return nil, fmt.Errorf("%s has more than %d bytes: name a configuration file", file, MaxSize)
+		return nil, fmt.Errorf("%s is larger than %d bytes: specify a configuration file", file, MaxSize)
 	}
 	if within == nil {
 		c.defined = map[string]string{}
@@ -206,7 +206,7 @@ func (c *converter) read(file string, saved []byte, within []string) ([]*directi
 	}
 	d, known := dialects[c.From]
 	if !known {
-		return nil, fmt.Errorf("it cannot be told whose file %s is: say --from apache, nginx or haproxy", file)
+		return nil, fmt.Errorf("cannot detect the format of %s: use --from apache, nginx or haproxy", file)
 	}
 	block, err := d.parse(file, text)
 	if err != nil {
@@ -257,7 +257,7 @@ func (c *converter) expand(block []*directive, within []string) (out []*directiv
 		}
 		d.link(new(int))
 		if d.is("<ifmodule <ifdefine <ifversion") && !c.counts(d) {
-			d.note(Differs, "as far as the files tell this does not hold, so all in it is left out")
+			d.note(Differs, "the condition is false according to these files, so the section is skipped")
 			d.block = nil
 		}
 		if d.block, err = c.expand(d.block, within); err != nil {

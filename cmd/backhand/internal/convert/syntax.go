@@ -52,14 +52,16 @@ func (t *tree) add(d *directive, opens bool) error {
 		*t = append(*t, d)
 	}
 	if len(*t) > maxDepth {
-		return fmt.Errorf("%s:%d: more than %d blocks are open: close some", d.file, d.line, maxDepth)
+		return fmt.Errorf("%s:%d: blocks are nested more than %d deep: close some",
+			d.file, d.line, maxDepth)
 	}
 	return nil
 }
 
 func (t tree) end() ([]*directive, error) {
 	if d := t[len(t)-1]; len(t) > 1 {
-		return nil, fmt.Errorf("%s:%d: %s is never closed: add its end", d.file, d.line, d.text)
+		return nil, fmt.Errorf("%s:%d: %s is never closed: add the closing tag or brace",
+			d.file, d.line, d.text)
 	}
 	return t[0].block, nil
 }
@@ -105,11 +107,11 @@ func parseNginx(file, text string) ([]*directive, error) {
 		case ch == '#':
 			_, rest, _ = strings.Cut(text, "\n")
 		case ch == '}' && words != nil:
-			return nil, fmt.Errorf("%s:%d: %.40q has no ; at its end: add it", file, first, words[0])
+			return nil, fmt.Errorf("%s:%d: missing ; at the end of %.40q", file, first, words[0])
 		case ch == '}' && len(open) > 1:
 			open = open[:len(open)-1]
 		case words == nil && (ch == '}' || ch == ';' || ch == '{'):
-			return nil, fmt.Errorf("%s:%d: %c belongs to nothing: remove it", file, line, ch)
+			return nil, fmt.Errorf("%s:%d: unexpected %c: remove it", file, line, ch)
 		case ch == ';' || ch == '{':
 			d := newDirective(file, first, strings.Join(shown, " "), words)
 			foreign := ch == '{' && d.is("types *_by_lua_block") // what is in them are no directives
@@ -123,7 +125,7 @@ func parseNginx(file, text string) ([]*directive, error) {
 		default:
 			w, after, closed := word(text, ";{", `"'\`)
 			if !closed {
-				return nil, fmt.Errorf("%s:%d: a quote is never closed: add its end", file, line)
+				return nil, fmt.Errorf("%s:%d: a quote is never closed: add the closing quote", file, line)
 			}
 			if words == nil {
 				first = line
@@ -133,7 +135,7 @@ func parseNginx(file, text string) ([]*directive, error) {
 		line, text = line+strings.Count(text[:len(text)-len(rest)], "\n"), rest
 	}
 	if words != nil {
-		return nil, fmt.Errorf("%s:%d: %.40q has no ; at its end: add it", file, first, words[0])
+		return nil, fmt.Errorf("%s:%d: missing ; at the end of %.40q", file, first, words[0])
 	}
 	return open.end()
 }

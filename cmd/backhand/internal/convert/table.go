@@ -60,7 +60,7 @@ func (t *table) get(key string) string {
 func (t *table) set(key, value string, from ...*directive) {
 	if old := t.get(key); old != "" && old != value {
 		for _, d := range from {
-			d.note(Lost, fmt.Sprintf("there is one %s, which is %s already", key, old))
+			d.note(Lost, fmt.Sprintf("%s can have only one value and is already %s", key, old))
 		}
 		return
 	}
@@ -115,10 +115,13 @@ func (c *converter) lines() []line {
 // text returns the file. A directive is quoted where it comes first; after that its place is enough.
 func (c *converter) text(file string, r *Result) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "# Made of %s by backhand convert. Read the list at the end, then run backhand check.\n", node.Printable(file))
+	fmt.Fprintf(&b, "# Converted from %s by backhand convert. Read the remarks at the end, then "+
+		"run backhand check.\n", node.Printable(file))
 	if r.Origin != "" {
-		fmt.Fprintf(&b, "# Move this host's web server to %s, and have it take the client's address from X-Forwarded-For:\n"+
-			"# until it does, its own rules take every client for this host.\n", node.Printable(r.Origin))
+		fmt.Fprintf(&b, "# Move this host's web server to %s and make it read the client address "+
+			"from\n"+
+			"# X-Forwarded-For. Until then, its own access rules treat every client as local.\n",
+			node.Printable(r.Origin))
 	}
 	b.WriteString("\n")
 	quoted := map[*directive]bool{}
