@@ -14,12 +14,17 @@ import (
 
 func addressesCommand() *cli.Command {
 	return &cli.Command{
-		Name: "addresses", Usage: "keep the shared addresses on balancers that are ready",
-		Description: "Runs beside the agent on each balancer, as backhand-addresses.service does, and takes and drops the addresses of\n" +
-			"[addresses]. It needs CAP_NET_ADMIN and CAP_NET_RAW. It reads the file again when the agent does. SIGTERM or SIGINT\n" +
-			"hands the addresses over and ends it.",
+		Name: "addresses", Usage: "manage the shared (virtual) IP addresses of the load balancers",
+		Description: "Runs next to the agent on each load balancer, usually as " +
+			"backhand-addresses.service. It adds and removes the addresses in [addresses], so " +
+			"that they stay on load balancers that are ready. It needs CAP_NET_ADMIN and " +
+			"CAP_NET_RAW. It reloads the configuration when the agent does. On SIGTERM or SIGINT " +
+			"it hands the addresses over and exits.",
 		Flags: controlFlags(
-			&cli.BoolFlag{Name: "list", Aliases: []string{"l"}, Usage: "only show who holds each, and who could take over"},
+			&cli.BoolFlag{
+				Name: "list", Aliases: []string{"l"},
+				Usage: "only list the holder and the standby nodes of each address",
+			},
 			jsonFlag(), jsonLogFlag(),
 		),
 		Action: noArgs(func(c *cli.Context) error {
@@ -32,7 +37,7 @@ func addressesCommand() *cli.Command {
 			}
 			file := c.String("config")
 			if a, err := config.AddressesOf(file); err != nil || len(a.Shared) == 0 {
-				return cmp.Or(err, usagef(`addresses: %s has none to share: write [addresses] shared = ["10.58.4.100"]`, file))
+				return cmp.Or(err, usagef(`addresses: %s has no shared addresses: add [addresses] shared = ["10.58.4.100"]`, file))
 			}
 			log := newLog(c.App.ErrWriter, c.Bool("json-log"), slog.LevelInfo)
 			ctx, stop := untilSignal(c.Context, log)
@@ -50,11 +55,12 @@ func listAddresses(c *cli.Context, running *agent.Client) error {
 	case c.Bool("json"):
 		return printJSON(c.App.Writer, list)
 	case len(list) == 0:
-		fmt.Fprintln(c.App.ErrWriter, "the agent's file has no [addresses]")
+		fmt.Fprintln(c.App.ErrWriter, "the agent's configuration has no [addresses]")
 	}
-	names := func(all []string) string { return shown(cmp.Or(strings.Join(all, ", "), "nobody")) }
+	names := func(all []string) string { return shown(cmp.Or(strings.Join(all, ", "), "none")) }
 	for _, a := range list {
-		fmt.Fprintf(c.App.Writer, "%v: held by %s; %s could take over\n", a.Address, names(a.Holders), names(a.Spares))
+		fmt.Fprintf(c.App.Writer, "%v: holder: %s; standby: %s\n",
+			a.Address, names(a.Holders), names(a.Spares))
 		if a.Finding != "" {
 			fmt.Fprintf(c.App.Writer, "  %s\n", shown(a.Finding))
 		}

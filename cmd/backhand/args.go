@@ -23,7 +23,8 @@ func spellOut(words []string) ([]string, error) {
 	case words[0] == "--":
 		return spellOut(words[1:])
 	case strings.HasPrefix(words[0], "-"):
-		return nil, usagef("want a command before %q%s; see 'backhand help'", words[0], perhaps(words[0], []string{"--help", "--version"}))
+		return nil, usagef("expected a command before %q%s; see 'backhand help'",
+			words[0], perhaps(words[0], []string{"--help", "--version"}))
 	}
 	cmd, err := commandNamed(words[0])
 	if err != nil {
@@ -34,7 +35,7 @@ func spellOut(words []string) ([]string, error) {
 		return []string{"help", cmd.Name}, nil
 	}
 	if l.open != nil {
-		l.wrong("want %s behind %s", placeholder(l.open), dashed(l.open.Names()[0]))
+		l.wrong("missing %s after %s", placeholder(l.open), dashed(l.open.Names()[0]))
 	}
 	out := []string{cmd.Name}
 	for _, f := range l.flags {
@@ -91,7 +92,7 @@ func (l *commandLine) flag(word string) {
 	case f != nil:
 		l.open = f
 	case len(name) > 3 && like != "" || !l.short(word[1:]): // -confg is a slip, not -c onfg
-		l.wrong("there is no flag %q%s", typed, like)
+		l.wrong("unknown flag %q%s", typed, like)
 	}
 }
 
@@ -157,9 +158,11 @@ func withArgs(low, high int, action cli.ActionFunc) cli.ActionFunc {
 	return func(c *cli.Context) error {
 		switch n := c.Args().Len(); {
 		case n < low:
-			return usagef("%s: want %s; see 'backhand %s --help'", c.Command.Name, c.Command.ArgsUsage, c.Command.Name)
+			return usagef("%s: missing argument, want %s; see 'backhand %s --help'",
+				c.Command.Name, c.Command.ArgsUsage, c.Command.Name)
 		case n > high:
-			return usagef("%s: %q is one argument too many; see 'backhand %s --help'", c.Command.Name, c.Args().Get(high), c.Command.Name)
+			return usagef("%s: unexpected argument %q; see 'backhand %s --help'",
+				c.Command.Name, c.Args().Get(high), c.Command.Name)
 		}
 		return action(c)
 	}

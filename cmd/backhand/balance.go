@@ -18,21 +18,37 @@ const maxWanted = 64
 
 func balanceCommand() *cli.Command {
 	return &cli.Command{
-		Name: "balance", Usage: "ask an engine which member of a farm to use", ArgsUsage: "FARM...",
-		Description: "Prints a line for each farm, in the order asked: the member, or with -n several, the best first, with blanks\n" +
-			"between them. It counts as an assignment: who is told to use a member is expected to. 'backhand balance FARM\n" +
-			"--done MEMBER' says that the work has ended; who cannot say so need not. The engine is the [athena] of an\n" +
-			"agent, of this host or another. A node's name is what it says of itself: a script that gives it to another\n" +
-			"command, such as ssh, has to see that it is no option, as job.sh of contrib/examples/athena does.\n\n" +
-			"Exit codes: 0 each line has members, 1 nobody is eligible in some farm (its line is empty, and standard error\n" +
-			"says why), or the engine does not answer, 2 a mistake in the command line.",
+		Name: "balance", Usage: "ask the Athena API which member of a farm to use", ArgsUsage: "FARM...",
+		Description: "Prints one line per farm, in the order given, with the chosen member. With " +
+			"-n the line has several members, best first, separated by spaces. Each choice " +
+			"counts as an assignment, so the caller is expected to use the member. Optionally, " +
+			"report the end of the work with 'backhand balance FARM --done MEMBER'.\n\n" +
+			"The engine is the Athena API ([athena]) of an agent on this or another host. Nodes " +
+			"choose their own names, so a script that passes a name to a command such as ssh " +
+			"must make sure that it is not read as an option. See " +
+			"contrib/examples/athena/job.sh.\n\n" +
+			"Exit codes: 0 every line has a member; 1 a farm has no eligible member (its line is " +
+			"empty, and the reason goes to standard error) or the engine does not respond; 2 " +
+			"usage error.",
 		Flags: engineFlags(
-			&cli.IntFlag{Name: "members", Aliases: []string{"n"}, Value: 1, Usage: "how `MANY` members are wanted, from 1 to 64"},
-			&cli.StringFlag{Name: "format", Aliases: []string{"f"}, Value: "name", Usage: "print each as `name|url|json`"},
+			&cli.IntFlag{
+				Name: "members", Aliases: []string{"n"}, Value: 1,
+				Usage: "print up to `N` members per farm, from 1 to 64",
+			},
+			&cli.StringFlag{
+				Name: "format", Aliases: []string{"f"}, Value: "name",
+				Usage: "output format: `name|url|json`",
+			},
 			&cli.BoolFlag{Name: "json", Usage: "short for --format json"},
-			&cli.StringFlag{Name: "client", Usage: "the `ADDRESS` of the client on whose behalf, for chains that look at it"},
-			&cli.BoolFlag{Name: "explain", Usage: "say how the choice is made, in lines that begin with #; it is not counted then"},
-			&cli.StringSliceFlag{Name: "done", Usage: "the work on `MEMBER` has ended: asks for nobody; may be repeated"},
+			&cli.StringFlag{Name: "client", Usage: "the client's IP `ADDRESS`, for chains that use it"},
+			&cli.BoolFlag{
+				Name:  "explain",
+				Usage: "explain the choice in lines that begin with #, without counting an assignment",
+			},
+			&cli.StringSliceFlag{
+				Name:  "done",
+				Usage: "report that the work on `MEMBER` has ended, instead of choosing; may be repeated",
+			},
 		),
 		Action: withArgs(1, maxWanted, balance),
 	}
@@ -107,11 +123,11 @@ func wantedOf(c *cli.Context) (wanted, error) {
 		return w, nil
 	}
 	if len(w.Farms) > 1 {
-		return w, usagef("balance: want one farm beside --done: the one that was asked for the member")
+		return w, usagef("balance: --done takes one farm, the one from which the member was chosen")
 	}
 	for _, flag := range []string{"members", "format", "json", "client", "explain"} {
 		if c.IsSet(flag) {
-			return w, usagef("balance: --%s means nothing beside --done, which asks for nobody", flag)
+			return w, usagef("balance: --%s cannot be used with --done", flag)
 		}
 	}
 	w.Members = 0
@@ -125,7 +141,7 @@ func (e *engine) balance(ctx context.Context, w wanted) (all []given, err error)
 		err = e.decode(r, &all)
 	}
 	if err == nil && len(all) != len(w.Farms) {
-		err = fmt.Errorf("the engine at %s answers for %d farms, not for %d", e.url, len(all), len(w.Farms))
+		err = fmt.Errorf("the engine at %s returned %d farms, want %d", e.url, len(all), len(w.Farms))
 	}
 	if err != nil {
 		return nil, err
@@ -168,12 +184,12 @@ func nobody(all []given) error {
 		if len(g.Members) > 0 {
 			continue
 		}
-		line := fmt.Sprintf("nobody of farm %s is eligible", g.Farm)
+		line := fmt.Sprintf("farm %s has no eligible member", g.Farm)
 		if g.Why != "" {
 			line += ": " + g.Why
 		}
 		if g.Forward != "" {
-			line += "; go to " + g.Forward + " instead"
+			line += "; use " + g.Forward + " instead"
 		}
 		lines = append(lines, line)
 	}

@@ -40,7 +40,7 @@ func TestBalanceAsksAndPrints(t *testing.T) {
 			[]string{"jobs", "x"},
 			1,
 			`{"farm":["jobs","x"],"n":1,"explain":false}`, "app01 app02\n\n",
-			"backhand: nobody of farm \ufffd[2Jx is eligible: all off; go to http://sorry.example/ instead\n",
+			"backhand: farm \ufffd[2Jx has no eligible member: all off; use http://sorry.example/ instead\n",
 		},
 		{
 			"as JSON", 200, `[{"farm":"jobs","members":[{"name":"a\u009b","url":"http://a"}]}]`,

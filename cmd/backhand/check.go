@@ -14,11 +14,15 @@ import (
 func checkCommand() *cli.Command {
 	return &cli.Command{
 		Name: "check", Usage: "check a configuration file", ArgsUsage: "[FILE]",
-		Description: "Prints every mistake of the file, each with its line and what to do about it, and exits with 2 if there is one.\n" +
-			"Warnings name what works and is most likely not meant. If an agent runs by the file, it is asked whom the file's keys\n" +
-			"would cut off from it.",
+		Description: "Prints every error with its line number and fix, and exits with 2 if there " +
+			"are any. Warnings point out settings that are valid but probably unintended. If an " +
+			"agent is running with this configuration, check also warns about nodes that the " +
+			"configured keys would cut off from it.",
 		Flags: []cli.Flag{
-			configFlag(), &cli.BoolFlag{Name: "announce", Usage: "check it for 'backhand announce'"},
+			configFlag(), &cli.BoolFlag{
+				Name:  "announce",
+				Usage: "check the configuration for 'backhand announce'",
+			},
 			&cli.BoolFlag{Name: "strict", Usage: "also exit with 2 if there are warnings"}, jsonFlag(),
 		},
 		Action: withArgs(0, 1, checkFile),

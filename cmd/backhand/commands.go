@@ -11,19 +11,19 @@ type topic struct {
 // topics lists all commands. Help, man pages, completion and contrib/docs/commands.md are made from what a command says of itself.
 func topics() []topic {
 	return []topic{
-		{"Get started", []*cli.Command{
+		{"Getting started", []*cli.Command{
 			demoCommand(),
 			setupCommand(),
 			convertCommand(),
 			checkCommand(),
 			keygenCommand(),
 		}},
-		{"Run", []*cli.Command{
+		{"Running", []*cli.Command{
 			runCommand(),
 			announceCommand(),
 			addressesCommand(),
 		}},
-		{"Ask and steer the agent of this host", []*cli.Command{
+		{"Inspecting and controlling the local agent", []*cli.Command{
 			statusCommand(),
 			eventsCommand(),
 			explainCommand(),
@@ -34,18 +34,18 @@ func topics() []topic {
 			upgradeCommand(),
 			mirrorCommand(),
 		}},
-		{"Ask and tell an engine, over HTTP", []*cli.Command{
+		{"Using the Athena API of an agent (an engine)", []*cli.Command{
 			balanceCommand(),
 			setCommand(),
 			sendCommand(),
 			monitorCommand(),
 		}},
-		{"Work on chains", []*cli.Command{
+		{"Working with chains (balancing policies)", []*cli.Command{
 			functionsCommand(),
 			simulateCommand(),
 			cookieCommand(),
 		}},
-		{"About the program", []*cli.Command{
+		{"Help and version", []*cli.Command{
 			helpCommand(),
 			manCommand(),
 			completionCommand(),
@@ -76,5 +76,5 @@ func commandNamed(name string) (*cli.Command, error) {
 			return cmd, nil
 		}
 	}
-	return nil, usagef("there is no command %q%s; 'backhand help' lists them", name, perhaps(name, commandNames()))
+	return nil, usagef("unknown command %q%s; see 'backhand help'", name, perhaps(name, commandNames()))
 }

@@ -46,12 +46,14 @@ complete -c backhand -f -a '(__backhand_next)'
 
 func completionCommand() *cli.Command {
 	return &cli.Command{
-		Name: "completion", Usage: "print a script that completes commands, flags and names in a shell", ArgsUsage: "bash|zsh|fish",
-		Description: "Names of farms and members come from the running agent. For bash:\n  source <(backhand completion bash)",
+		Name: "completion", Usage: "print a shell completion script", ArgsUsage: "bash|zsh|fish",
+		Description: "The script completes commands, flags and names. Farm and member names come " +
+			"from the running agent. For bash:\n" +
+			"  source <(backhand completion bash)",
 		Action: withArgs(1, 1, func(c *cli.Context) error {
 			script, ok := completions[c.Args().First()]
 			if !ok {
-				return usagef("completion: %q is no shell that is known, want bash, zsh or fish", c.Args().First())
+				return usagef("completion: unknown shell %q, want bash, zsh or fish", c.Args().First())
 			}
 			fmt.Fprint(c.App.Writer, script)
 			return nil

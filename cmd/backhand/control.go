@@ -15,7 +15,10 @@ import (
 func controlFlags(more ...cli.Flag) []cli.Flag {
 	return append([]cli.Flag{
 		configFlag(),
-		&cli.StringFlag{Name: "state-dir", Usage: "the `DIR` that the agent keeps its control socket in, instead of the file's"},
+		&cli.StringFlag{
+			Name:  "state-dir",
+			Usage: "the `DIR` with the agent's control socket; overrides node.state_dir",
+		},
 	}, more...)
 }
 
@@ -43,10 +46,15 @@ func printJSON(w io.Writer, v any) error {
 
 func reloadCommand() *cli.Command {
 	return &cli.Command{
-		Name: "reload", Usage: "make the agent read its file again",
-		Description: "All of the file is taken over or, if it has a mistake, nothing. The mistakes are printed here. So are the nodes that the\n" +
-			"agent would not hear any more by the keys of the file, or that would not hear it: --yes reloads all the same.",
-		Flags: controlFlags(&cli.BoolFlag{Name: "yes", Usage: "cut those nodes off"}),
+		Name: "reload", Usage: "reload the agent's configuration",
+		Description: "Applies the whole configuration file. If it has errors, they are printed " +
+			"and the agent keeps the old configuration. The reload is also rejected if the new " +
+			"keys would cut this agent off from other nodes in either direction. Those nodes are " +
+			"listed; use --yes to reload anyway.",
+		Flags: controlFlags(&cli.BoolFlag{
+			Name:  "yes",
+			Usage: "reload even if the new keys cut off other nodes",
+		}),
 		Action: noArgs(func(c *cli.Context) error {
 			agent, err := client(c)
 			if err != nil {

@@ -15,11 +15,16 @@ import (
 
 func convertCommand() *cli.Command {
 	return &cli.Command{
-		Name: "convert", Usage: "make a configuration file of an httpd.conf, nginx.conf or haproxy.cfg", ArgsUsage: "FILE",
-		Description: "Prints the new file, with the source beside each line, and at its end a list of all other lines. What was not converted,\n" +
-			"or with a difference, also goes to standard error. Included files are read; none is changed. FILE may be - for standard input.",
+		Name: "convert", Usage: "convert an Apache, nginx or HAProxy configuration", ArgsUsage: "FILE",
+		Description: "Prints a backhand configuration, with the source directive in a comment " +
+			"next to each line. All other directives are listed at the end. Those that were not " +
+			"converted, or were converted with a difference, are also reported on standard " +
+			"error. Included files are read, and no file is changed. Use - as FILE for standard input.",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "from", Usage: "whose file it is: `apache|nginx|haproxy`", DefaultText: "as it looks"},
+			&cli.StringFlag{
+				Name:  "from",
+				Usage: "input format: `apache|nginx|haproxy`", DefaultText: "detected",
+			},
 			&cli.StringFlag{Name: "origin", Usage: "the `URL` to which this host's web server will move", DefaultText: "http://127.0.0.1:8080, or the next free port"},
 			jsonFlag(),
 		},
@@ -64,10 +69,13 @@ func convertFile(c *cli.Context) error {
 		}
 	}
 	if result.Origin != "" {
-		fmt.Fprintf(c.App.ErrWriter, "the web server of this host goes on serving: move it to %s\n", result.Origin)
+		fmt.Fprintf(c.App.ErrWriter,
+			"some requests still go to this host's web server: move it to %s\n", result.Origin)
 	}
 	if len(result.TOML) > config.MaxSize {
-		fmt.Fprintf(c.App.ErrWriter, "with its comments the file has more than the %d bytes that an agent reads: remove them when you have read them\n", config.MaxSize)
+		fmt.Fprintf(c.App.ErrWriter,
+			"the result exceeds the agent's limit of %d bytes: read the comments, then remove them\n",
+			config.MaxSize)
 	}
 	return nil
 }

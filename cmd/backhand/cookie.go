@@ -13,27 +13,36 @@ import (
 
 func cookieCommand() *cli.Command {
 	return &cli.Command{
-		Name: "cookie", Usage: "sign or verify a cookie that says where requests go", ArgsUsage: "stick|stay|farm TARGET",
-		Description: "Prints the value of a cookie as an application would set it, signed by the first key of [cookie]:\n" +
-			"  stick TARGET  that member takes the client's requests, whatever befalls it\n" +
-			"  stay TARGET   that member takes them while it is fit and can be reached\n" +
-			"  farm TARGET   they go to that farm\n" +
-			"Try it with: curl -b \"athena=$(backhand cookie stick app1)\" http://www.example.com/\n" +
-			"With --verify, and without arguments, tells what a value says, and exits with 1 if it does not count.",
+		Name: "cookie", Usage: "sign or verify a routing cookie", ArgsUsage: "stick|stay|farm TARGET",
+		Description: "Prints a cookie value as an application would set it, signed with the " +
+			"first key of [cookie]:\n" +
+			"  stick TARGET  send the client's requests to this member, whatever its state\n" +
+			"  stay TARGET   send them to this member while it is eligible and reachable\n" +
+			"  farm TARGET   send them to this farm\n" +
+			"To try it:\n" +
+			"  curl -b \"athena=$(backhand cookie stick app1)\" http://www.example.com/\n" +
+			"With --verify and no arguments, decodes a value and exits with 1 if it is not valid.",
 		Flags: []cli.Flag{
 			configFlag(),
-			&cli.StringFlag{Name: "key-file", Usage: "the `FILE` with the keys, instead of the one that the configuration names"},
-			&cli.DurationFlag{Name: "for", Value: time.Hour, Usage: "the `TIME` for which it counts, from 1s to 9600h"},
-			&cli.StringFlag{Name: "verify", Usage: "the `VALUE` of a cookie"},
+			&cli.StringFlag{
+				Name:  "key-file",
+				Usage: "read the keys from `FILE` instead of the configured key file",
+			},
+			&cli.DurationFlag{
+				Name: "for", Value: time.Hour,
+				Usage: "the `DURATION` for which the cookie is valid, from 1s to 9600h",
+			},
+			&cli.StringFlag{Name: "verify", Usage: "verify this cookie `VALUE`"},
 		},
 		Action: withArgs(0, 2, func(c *cli.Context) error {
 			switch n := c.Args().Len(); {
 			case c.IsSet("verify") && n > 0:
-				return usagef("cookie: --verify takes the value alone; leave %q away", c.Args().First())
+				return usagef("cookie: --verify takes no arguments: remove %q", c.Args().First())
 			case c.IsSet("verify"):
 				return verifyCookie(c)
 			case n < 2:
-				return usagef("cookie: want %s; see 'backhand cookie --help'", c.Command.ArgsUsage)
+				return usagef("cookie: missing argument, want %s; see 'backhand cookie --help'",
+					c.Command.ArgsUsage)
 			}
 			return signCookie(c)
 		}),
@@ -88,9 +97,9 @@ func instruction(do, target string, expires time.Time) string {
 // orders writes what an application says by cookies of where the request goes, and what becomes of that.
 func (p *explainPrinter) orders(e agent.Explanation) {
 	for _, o := range e.Orders {
-		what := "a cookie"
+		what := "routing cookie"
 		if o.Do != "" {
-			what += " says " + instruction(o.Do, o.Target, o.Expires)
+			what += " (" + instruction(o.Do, o.Target, o.Expires) + ")"
 		}
 		fmt.Fprintf(p.w, "%s: %s\n", what, o.Why)
 	}

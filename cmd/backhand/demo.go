@@ -11,11 +11,17 @@ import (
 
 func demoCommand() *cli.Command {
 	return &cli.Command{
-		Name: "demo", Usage: "run a whole cluster on this machine: no root, no file, loopback only",
+		Name: "demo", Usage: "run a demo cluster on loopback, without root or a configuration file",
 		Flags: []cli.Flag{
-			&cli.DurationFlag{Name: "for", Usage: "stop after `TIME` (20s, 5m); without it Ctrl-C stops"},
-			&cli.IntFlag{Name: "rate", Value: 50, Usage: "requests a second that the demo sends itself, from 0 to 1000"},
-			&cli.BoolFlag{Name: "verbose", Aliases: []string{"v"}, Usage: "show what the agents log"},
+			&cli.DurationFlag{
+				Name:  "for",
+				Usage: "stop after `DURATION`, such as 20s or 5m, instead of on Ctrl-C",
+			},
+			&cli.IntFlag{
+				Name: "rate", Value: 50,
+				Usage: "generate `N` requests per second, from 0 to 1000",
+			},
+			&cli.BoolFlag{Name: "verbose", Aliases: []string{"v"}, Usage: "show the agents' logs"},
 		},
 		Action: noArgs(func(c *cli.Context) error {
 			if r := c.Int("rate"); r < 0 || r > 1000 {

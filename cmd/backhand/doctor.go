@@ -27,13 +27,18 @@ const (
 
 func doctorCommand() *cli.Command {
 	return &cli.Command{
-		Name: "doctor", Usage: "find out why beats do not arrive, and what to do about it",
-		Description: "Sends and listens for a few seconds, asks the peers that it hears, and prints a line for each leg of the way\n" +
-			"that beats take: ok, FAIL, note, or skipped where it can only fail because another one did. It works while the agent\n" +
-			"of this host runs and while it does not. As root it sees more: which program holds a port, and what a firewall drops.\n\n" +
-			"Exit codes: 0 all is well, 1 a check failed, 2 the file has a mistake.",
+		Name: "doctor", Usage: "diagnose why beats (heartbeats) do not arrive, and suggest fixes",
+		Description: "Sends and receives beats for a few seconds and queries the peers that it " +
+			"finds. Prints one line for each step on the path of a beat: ok, FAIL, note, or " +
+			"skipped if the step depends on one that failed. It works whether or not the local " +
+			"agent is running. As root it also shows which process holds a port and which " +
+			"packets a firewall drops.\n\n" +
+			"Exit codes: 0 no check failed; 1 a check failed; 2 configuration error.",
 		Flags: controlFlags(
-			&cli.DurationFlag{Name: "for", Usage: "listen for that `TIME`", DefaultText: "5s, or three intervals if that is longer"},
+			&cli.DurationFlag{
+				Name:  "for",
+				Usage: "listen for `DURATION`", DefaultText: "5s, or three intervals if that is longer",
+			},
 			jsonFlag(),
 		),
 		Action: noArgs(runDoctor),
@@ -42,7 +47,8 @@ func doctorCommand() *cli.Command {
 
 func runDoctor(c *cli.Context) error {
 	if d := c.Duration("for"); c.IsSet("for") && (d < listenLeast || d > listenMost) {
-		return usagef("doctor: --for is %v, want a time from %v to %v", shortTime(d), listenLeast, shortTime(listenMost))
+		return usagef("doctor: --for is %v, want a duration from %v to %v",
+			shortTime(d), listenLeast, shortTime(listenMost))
 	}
 	facts, mistakes, err := examine(c)
 	if err != nil {

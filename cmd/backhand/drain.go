@@ -18,32 +18,45 @@ import (
 	"backhand/gossip/node"
 )
 
-const whichNode = "NODE is a name, an address or an id; without it, this host is meant. Another node obeys if keys are in force and its\n" +
-	"node.obey names the command."
+const whichNode = "NODE is a name, address or id, and defaults to this host. Another node " +
+	"accepts the command only if keys are enforced and its node.obey lists the command."
 
 func drainCommand() *cli.Command {
 	return &cli.Command{
-		Name: "drain", Usage: "make all fronts send no new requests to a node", ArgsUsage: "[NODE]",
-		Description: "The node stays in the cluster and goes on as a front; requests that arrive are served. 'backhand undrain' ends it.\n" + whichNode,
+		Name:  "drain",
+		Usage: "stop sending new requests to a node (connection draining)", ArgsUsage: "[NODE]",
+		Description: "All load balancers stop choosing the node. It stays in the cluster, keeps " +
+			"working as a load balancer and serves any requests that still arrive. Use 'backhand " +
+			"undrain' to put it back in service.\n\n" + whichNode,
 		Flags: controlFlags(
 			reasonFlag(), forceFlag(),
-			&cli.BoolFlag{Name: "wait", Aliases: []string{"w"}, Usage: "come back when no request is under way there, and none has come for a beat"},
-			&cli.DurationFlag{Name: "timeout", Value: 10 * time.Minute, Usage: "give up waiting after that `TIME`, with exit code 1; 0s: never"},
+			&cli.BoolFlag{
+				Name: "wait", Aliases: []string{"w"},
+				Usage: "wait until the node has no requests in flight and no new ones for one beat",
+			},
+			&cli.DurationFlag{
+				Name: "timeout", Value: 10 * time.Minute,
+				Usage: "stop waiting after `DURATION` and exit with 1; 0s waits forever",
+			},
 		),
-		Action: withArgs(0, 1, func(c *cli.Context) error { return drain(c, "draining: the others choose %s no more\n") }),
+		Action: withArgs(0, 1, func(c *cli.Context) error { return drain(c, "draining: load balancers no longer choose %s\n") }),
 	}
 }
 
 func undrainCommand() *cli.Command {
 	return &cli.Command{
-		Name: "undrain", Usage: "make a draining node a member again", ArgsUsage: "[NODE]", Description: whichNode,
+		Name:  "undrain",
+		Usage: "put a draining node back in service", ArgsUsage: "[NODE]", Description: whichNode,
 		Flags:  controlFlags(reasonFlag()),
-		Action: withArgs(0, 1, func(c *cli.Context) error { return drain(c, "up: the others choose %s again\n") }),
+		Action: withArgs(0, 1, func(c *cli.Context) error { return drain(c, "up: load balancers can choose %s again\n") }),
 	}
 }
 
 func reasonFlag() cli.Flag {
-	return &cli.StringFlag{Name: "reason", Aliases: []string{"r"}, Usage: fmt.Sprintf("why, in at most %d bytes of `TEXT`", node.MaxWhy)}
+	return &cli.StringFlag{
+		Name: "reason", Aliases: []string{"r"},
+		Usage: fmt.Sprintf("record `TEXT` as the reason, at most %d bytes", node.MaxWhy),
+	}
 }
 
 func forceFlag() cli.Flag {
@@ -64,9 +77,9 @@ func drain(c *cli.Context, done string) error {
 	name := c.Args().First()
 	switch {
 	case c.Args().Present() && name == "": // a variable that is not set must not mean this host
-		return usagef("%s: the name of the node is empty", c.Command.Name)
+		return usagef("%s: the node name is empty", c.Command.Name)
 	case c.IsSet("timeout") && !c.Bool("wait"):
-		return usagef("drain: --timeout is for --wait")
+		return usagef("drain: --timeout requires --wait")
 	}
 	if err := checkReason(c); err != nil {
 		return err
@@ -93,7 +106,8 @@ func commandNode(c *cli.Context, a *agent.Client, name, do string) (agent.Standi
 		return s, a.Do(c.Context, do) // the program was replaced, and the agent not yet
 	}
 	for _, farm := range s.LastOf {
-		fmt.Fprintf(c.App.ErrWriter, "backhand: warning: no member of the farm %s takes requests now\n", node.Printable(farm))
+		fmt.Fprintf(c.App.ErrWriter, "backhand: warning: no member of farm %s accepts requests "+
+			"now\n", node.Printable(farm))
 	}
 	return s, err
 }
@@ -110,7 +124,8 @@ func operator() string {
 // waitUntilIdle goes by the node's beats. The first does not count: in its time some front may not have known yet.
 func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing) error {
 	if s.Direct {
-		return fmt.Errorf("%s drains, but cannot be waited for: its agent only announces, and sees no request", s.Name)
+		return fmt.Errorf("%s is draining, but --wait is not possible: its agent only announces "+
+			"and sees no requests", s.Name)
 	}
 	began, beats, limit := time.Now(), 0, c.Duration("timeout")
 	var told time.Time
@@ -124,15 +139,18 @@ func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing) error {
 		if s.Beat != before {
 			beats++
 		}
-		busy := fmt.Sprintf("%s has requests: %d under way, %.3g new ones a second", s.Name, s.Requests, s.Arrivals)
+		busy := fmt.Sprintf("%s has requests: %d in flight, %.3g new per second",
+			s.Name, s.Requests, s.Arrivals)
 		switch counts := beats >= 2; {
 		case s.State == "silent" || counts && s.State == node.Up.String():
-			return fmt.Errorf("%s is %s now, so that it is not waited for any more: 'backhand status' tells more", s.Name, s.State)
+			return fmt.Errorf("stopped waiting because %s is now %s; see 'backhand status'",
+				s.Name, s.State)
 		case counts && s.Requests == 0 && s.Arrivals == 0:
 			fmt.Fprintf(c.App.Writer, "drained: %s has no requests\n", s.Name)
 			return nil
 		case limit != 0 && time.Since(began) > limit:
-			return fmt.Errorf("after %s %s; it goes on draining. New ones are those of sessions, or of clients that come there directly", shortTime(limit), busy)
+			return fmt.Errorf("timed out after %s: %s; it is still draining. New requests come "+
+				"from sticky sessions or from clients that connect directly", shortTime(limit), busy)
 		case counts && time.Since(told) > 10*time.Second:
 			fmt.Fprintln(c.App.ErrWriter, "waiting:", busy)
 			told = time.Now()

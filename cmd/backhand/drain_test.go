@@ -132,7 +132,7 @@ func TestNodesAreDrainedFromAnyHost(t *testing.T) {
 	}()
 	<-arrived
 	lab.Eventually(t, time.Minute, func() error { // once a beat has told of it
-		return s.try(1, "drain www3 --wait --timeout 1300ms", `1 draining: the others choose www3 no more.*www3 has requests: 1 under way`)
+		return s.try(1, "drain www3 --wait --timeout 1300ms", `1 draining: load balancers no longer choose www3.*www3 has requests: 1 in flight`)
 	})
 	finish <- true
 	s.at(1, "drain "+address+" --wait --reason kernel", `0 draining.*drained: www3 has no requests`)
@@ -144,16 +144,16 @@ func TestNodesAreDrainedFromAnyHost(t *testing.T) {
 		}
 	}
 
-	s.at(1, "drain", `0 draining: the others choose this node no more\n$`)
+	s.at(1, "drain", `0 draining: load balancers no longer choose this node\n$`)
 	s.at(1, "drain www2", `1 .*last member of web .*--force`)
 	s.sees(two, "draining "+by, "up", "draining "+by+" kernel")
-	s.at(1, "set www2 drain --force --reason disk", `0 .*warning: no member of the farm web .*www2: drain`)
+	s.at(1, "set www2 drain --force --reason disk", `0 .*warning: no member of farm web .*www2: drain`)
 	s.at(1, "undrain www2", `1 .*does not allow that`)
-	s.at(1, "undrain www3", `0 up: the others choose www3 again`)
+	s.at(1, "undrain www3", `0 up: load balancers can choose www3 again`)
 
 	stopTwo()
 	s.at(1, "drain www2", `1 .*does not answer at`)
 	two, _, _ = s.start(2, `[]`)
 	s.sees(two, "draining "+by, "draining "+by+" disk", "up "+by)
-	s.at(3, "drain", `0 .*warning: no member of the farm web`) // as ever, this host needs no --force
+	s.at(3, "drain", `0 .*warning: no member of farm web`) // as ever, this host needs no --force
 }

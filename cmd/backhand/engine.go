@@ -39,15 +39,20 @@ func engineFlags(more ...cli.Flag) []cli.Flag { return engineFlagsWith(configFla
 func engineFlagsWith(file cli.Flag, more ...cli.Flag) []cli.Flag {
 	return append([]cli.Flag{
 		&cli.StringFlag{
-			Name: "engine", Usage: "the `URL` of the engine: an agent's [athena]", EnvVars: []string{"BACKHAND_ENGINE"},
-			DefaultText: "the first of [athena] in the configuration file, else " + defaultEngineURL,
+			Name:        "engine",
+			Usage:       "the `URL` of the engine (an agent's Athena API)",
+			EnvVars:     []string{"BACKHAND_ENGINE"},
+			DefaultText: "the first [athena] address in the configuration file, else " + defaultEngineURL,
 		},
 		file,
 		&cli.StringFlag{
-			Name: "token-file", Usage: "send the token that is in `FILE`, for an engine that wants one",
+			Name: "token-file", Usage: "authenticate to the engine with the token in `FILE`",
 			EnvVars: []string{"BACKHAND_TOKEN_FILE"},
 		},
-		&cli.DurationFlag{Name: "timeout", Value: 5 * time.Second, Usage: "wait so long for an answer: a `TIME` from 100ms to 5m"},
+		&cli.DurationFlag{
+			Name: "timeout", Value: 5 * time.Second,
+			Usage: "response timeout: a `DURATION` from 100ms to 5m",
+		},
 	}, more...)
 }
 
@@ -62,7 +67,8 @@ type engine struct {
 func engineOf(c *cli.Context) (*engine, error) {
 	wait := c.Duration("timeout")
 	if wait < leastEngineWait || wait > mostEngineWait {
-		return nil, usagef("%s: --timeout is %v, want a time from 100ms to 5m", c.Command.Name, shortTime(wait))
+		return nil, usagef("%s: --timeout is %v, want a duration from 100ms to 5m",
+			c.Command.Name, shortTime(wait))
 	}
 	at, err := engineURL(c)
 	if err != nil {

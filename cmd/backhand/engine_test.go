@@ -154,7 +154,7 @@ func TestWhatIsSaidOfAnEngineThatDoesNotAnswer(t *testing.T) {
 		{"one that says very much", answers(t, 400, jsonKind, `{"error":"`+strings.Repeat("x", 3000)+`"}`).URL, strings.Repeat("x", 2000) + "..."},
 		{"one that never ends", answers(t, 200, jsonKind, strings.Repeat(" ", maxEngineReply+1)).URL, "answers with more than 17825792 bytes"},
 		{"other JSON", answers(t, 200, jsonKind, `{"x":1}`).URL, "answers with other JSON than this program reads"},
-		{"fewer farms", answers(t, 200, jsonKind, `[]`).URL, "answers for 0 farms, not for 1"},
+		{"fewer farms", answers(t, 200, jsonKind, `[]`).URL, "returned 0 farms, want 1"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			timeout := "20s"
@@ -256,22 +256,22 @@ func TestTheTokenIsSentToTheEngineAlone(t *testing.T) {
 
 func TestMistakesInTheCommandsOfAnEngine(t *testing.T) {
 	for _, tt := range []struct{ args, want string }{
-		{"balance", "balance: want FARM...; see"},
+		{"balance", "balance: missing argument, want FARM...; see"},
 		{"balance jobs -n 0", "balance: -n is 0, want a number from 1 to 64"},
 		{"balance jobs --format text", `balance: --format is "text", want name, url or json`},
 		{"balance jobs --client me", `balance: --client is "me", want an IP address`},
-		{"balance a b --done x", "balance: want one farm beside --done"},
-		{"balance a --done x -n 2", "balance: --members means nothing beside --done"},
-		{"balance a --timeout 1ms", "balance: --timeout is 1ms, want a time from 100ms to 5m"},
+		{"balance a b --done x", "balance: --done takes one farm"},
+		{"balance a --done x -n 2", "balance: --members cannot be used with --done"},
+		{"balance a --timeout 1ms", "balance: --timeout is 1ms, want a duration from 100ms to 5m"},
 		{"balance a --engine nonsense", `balance: --engine is "nonsense", want a URL such as http://127.0.0.1:4446/athena`},
-		{"set app01", "set: want NAME on|off|drain|up|down; see"},
-		{"set app01 of", `set: "of" is no state, want on, off, drain, up or down behind the name`},
-		{"set jobs drain --farm", "set: a farm cannot drain"},
+		{"set app01", "set: missing argument, want NAME on|off|drain|up|down; see"},
+		{"set app01 of", `set: unknown state "of", want on, off, drain, up or down after the name`},
+		{"set jobs drain --farm", "set: a farm cannot be drained"},
 		{"set app01 off --reason " + strings.Repeat("x", 65), "set: --reason has 65 bytes, want at most 64"},
 		{"set app01 off --reason \x1b", `set: --reason is "\x1b", want text without control characters`},
-		{"send queue", `send: "queue": want a number from 0 up as the value, as in queue=17`},
-		{"send queue=-1", `send: "queue=-1": want a number from 0 up`},
-		{"send --every 1ms", "send: --every is 1ms, want a time from 1s to 1h"},
+		{"send queue", `send: "queue": want a non-negative number as the value, as in queue=17`},
+		{"send queue=-1", `send: "queue=-1": want a non-negative number`},
+		{"send --every 1ms", "send: --every is 1ms, want a duration from 1s to 1h"},
 	} {
 		code, out, errs := runs(t, strings.Split(tt.args, " ")...)
 		if code != exitUsage || out != "" || !strings.HasPrefix(errs, "backhand: "+tt.want) {

@@ -15,21 +15,41 @@ import (
 
 func explainCommand() *cli.Command {
 	return &cli.Command{
-		Name: "explain", Usage: "tell whom the running agent would choose for a URL, and why", ArgsUsage: "URL",
-		Description: "Runs the chain of the URL's route as for a request, and shows who was left after each step, by which numbers, and\n" +
-			"why the others were dropped. No request is sent. Chance decides anew each time, unless --seed is given. With --node, it\n" +
-			"tells what became of that member: its place after each step, and why it was dropped or not chosen. With --file no\n" +
-			"agent is asked: it shows the route, chain, fields and limits that the request would meet by that file.",
+		Name:      "explain",
+		Usage:     "show which member the running agent would choose for a URL, and why",
+		ArgsUsage: "URL",
+		Description: "Runs the chain (balancing policy) of the URL's route without sending a " +
+			"request. For each step, it shows the remaining members, the values that the step " +
+			"used, and why other members were dropped. Random choices differ between runs unless " +
+			"you give --seed.\n\n" +
+			"With --node, it traces one member: its position after each step, and why it was " +
+			"dropped or not chosen. With --file, it needs no agent and shows the route, chain, " +
+			"headers and limits that apply to the request in that configuration.",
 		Flags: controlFlags(
-			&cli.StringFlag{Name: "file", Usage: "go by this configuration `FILE` alone, without an agent"},
+			&cli.StringFlag{
+				Name:  "file",
+				Usage: "use this configuration `FILE` instead of a running agent",
+			},
 			&cli.StringFlag{Name: "client", Usage: "the client's `ADDRESS`"},
-			&cli.StringSliceFlag{Name: "cookie", Usage: "a cookie of the request, `NAME=VALUE`; may be repeated"},
-			&cli.StringSliceFlag{Name: "header", Usage: "another field of the request, `NAME: VALUE`; may be repeated"},
+			&cli.StringSliceFlag{
+				Name:  "cookie",
+				Usage: "add a request cookie, `NAME=VALUE`; may be repeated",
+			},
+			&cli.StringSliceFlag{
+				Name:  "header",
+				Usage: "add a request header, `NAME: VALUE`; may be repeated",
+			},
 			&cli.StringFlag{Name: "method", Value: http.MethodGet, Usage: "the request's `METHOD`"},
-			&cli.StringFlag{Name: "node", Usage: "tell of one member: its `NAME`, its address (host:port) or its id"},
+			&cli.StringFlag{
+				Name:  "node",
+				Usage: "trace one member, given by `NAME`, address (host:port) or id",
+			},
 			&cli.BoolFlag{Name: "all", Usage: "show all members at each step, not the first few"},
-			&cli.Uint64Flag{Name: "seed", Usage: "a `NUMBER` that decides instead of chance: the same gives the same answer"},
-			&cli.BoolFlag{Name: "json", Usage: "the same as JSON"},
+			&cli.Uint64Flag{
+				Name:  "seed",
+				Usage: "seed random choices with `NUMBER`, for repeatable results",
+			},
+			jsonFlag(),
 		),
 		Action: withArgs(1, 1, func(c *cli.Context) error {
 			q, err := question(c)
@@ -71,7 +91,7 @@ func explain(c *cli.Context, q agent.Question) (e agent.Explanation, err error) 
 		return running.Explain(c.Context, q)
 	}
 	if q.Node != "" {
-		return e, usagef("explain: only a running agent knows its members: leave --file or --node away")
+		return e, usagef("explain: --node needs a running agent: remove --file or --node")
 	}
 	cfg, err := config.Load(c.String("file"), candidacy.Builtin(), config.Elsewhere())
 	if err != nil {
@@ -84,7 +104,8 @@ func explain(c *cli.Context, q agent.Question) (e agent.Explanation, err error) 
 func question(c *cli.Context) (agent.Question, error) {
 	host, target, ok := splitURL(c.Args().First(), c.String("method"))
 	if !ok {
-		return agent.Question{}, usagef("explain: %q is no URL, want http://host/path or /path", c.Args().First())
+		return agent.Question{}, usagef("explain: invalid URL %q, want http://host/path or /path",
+			c.Args().First())
 	}
 	q := agent.Question{
 		Method: c.String("method"), Host: host, Target: target,
@@ -145,7 +166,8 @@ func encodingNote(url, target string) string {
 	if strings.HasSuffix(url, strings.TrimPrefix(target, "/")) {
 		return ""
 	}
-	return "This explains " + target + ", as a browser sends it. Sent without that encoding, as curl sends a query, it is answered with 400.\n"
+	return "Explaining " + target + ", as a browser encodes it. Unencoded, as curl sends a " +
+		"query, the request gets 400.\n"
 }
 
 func encodeText(url string) string {

@@ -37,7 +37,7 @@ func TestExplainedURLs(t *testing.T) {
 
 // Who reads why a member was chosen reads that it is down, too.
 func TestExplainedLastResort(t *testing.T) {
-	for action, want := range map[string]string{"": "", "forward": "", "any": "when_empty decided: any", "down": "may be well"} {
+	for action, want := range map[string]string{"": "", "forward": "", "any": "when_empty applied: any", "down": "may still work"} {
 		var b strings.Builder
 		var e agent.Explanation
 		e.Action = action

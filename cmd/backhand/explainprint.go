@@ -37,8 +37,8 @@ func (p *explainPrinter) explanation(e agent.Explanation) {
 		if !e.Bound {
 			p.kept("candidates", e.Candidates)
 		}
-		p.dropped("never a candidate:", e.Unfit)
-		p.dropped("put last:", e.PutLast)
+		p.dropped("not eligible:", e.Unfit)
+		p.dropped("moved to the end:", e.PutLast)
 	}
 	for _, s := range e.Steps {
 		p.kept(node.Printable(s.Step), s.Kept)
@@ -59,7 +59,8 @@ func choseBy(e agent.Explanation) bool {
 func (p *explainPrinter) route(e agent.Explanation) {
 	p.begin(e, "")
 	if choseBy(e) {
-		fmt.Fprintf(p.w, "goes to the member of %s that this chain chooses: %s\n", node.Printable(e.Farm), node.Printable(strings.Join(e.Chain, ", ")))
+		fmt.Fprintf(p.w, "goes to a member of farm %s, chosen by the chain: %s\n",
+			node.Printable(e.Farm), node.Printable(strings.Join(e.Chain, ", ")))
 	}
 	p.verdict(e)
 }
@@ -83,7 +84,7 @@ func heading(e agent.Explanation) string {
 func (p *explainPrinter) rules(e agent.Explanation) {
 	for _, r := range e.Rules {
 		if r.From != "route "+e.Route {
-			r.Value += "  (of " + r.From + ")"
+			r.Value += "  (from " + r.From + ")"
 		}
 		fmt.Fprintf(p.w, "%-16s  %s\n", node.Printable(r.Key), node.Printable(r.Value))
 	}
@@ -93,11 +94,12 @@ func (p *explainPrinter) begin(e agent.Explanation, of string) {
 	if e.Route != "" || len(e.Rules) > 0 {
 		fmt.Fprintln(p.w, heading(e)+of)
 		if e.To != "" {
-			fmt.Fprintf(p.w, "the path becomes %s\n", node.Printable(e.To))
+			fmt.Fprintf(p.w, "the path is rewritten to %s\n", node.Printable(e.To))
 		}
 		p.rules(e)
 		for _, f := range e.Forwards {
-			fmt.Fprintf(p.w, "farm %s takes nothing (%s): goes on to %s\n", node.Printable(f.Farm), node.Printable(f.Why), node.Printable(f.To))
+			fmt.Fprintf(p.w, "farm %s is unavailable (%s): falling back to %s\n",
+				node.Printable(f.Farm), node.Printable(f.Why), node.Printable(f.To))
 		}
 		p.orders(e)
 		fmt.Fprintln(p.w)
@@ -130,7 +132,7 @@ func (p *explainPrinter) kept(what string, marks []agent.Mark) {
 		all = append(all[:shownKept], fmt.Sprintf("... and %d more", n))
 	}
 	if len(all) == 0 {
-		all = []string{"nobody"}
+		all = []string{"none"}
 	}
 	p.step(what)
 	between := "  "
@@ -168,13 +170,13 @@ func (p *explainPrinter) traces(e agent.Explanation) {
 		p.step("candidates")
 		switch note := node.Printable(t.Member.Note); {
 		case t.Start == 0 && note == "":
-			fmt.Fprintln(p.w, "are not asked for: the chain did not run")
+			fmt.Fprintln(p.w, "not evaluated: the chain did not run")
 		case t.Start == 0:
-			fmt.Fprintf(p.w, "is none: %s\n", note)
+			fmt.Fprintf(p.w, "not eligible: %s\n", note)
 		case note != "":
-			fmt.Fprintf(p.w, "place %d of %d, put last: %s\n", t.Start, t.Of, note)
+			fmt.Fprintf(p.w, "position %d of %d, moved to the end: %s\n", t.Start, t.Of, note)
 		default:
-			fmt.Fprintf(p.w, "place %d of %d\n", t.Start, t.Of)
+			fmt.Fprintf(p.w, "position %d of %d\n", t.Start, t.Of)
 		}
 		for _, s := range t.Steps {
 			p.step(node.Printable(s.Step))
@@ -197,9 +199,9 @@ func place(s agent.Place) string {
 	case s.Place == 0:
 		return fmt.Sprintf("dropped, %d left: %s", s.Of, note)
 	}
-	text := fmt.Sprintf("place %d of %d", s.Place, s.Of)
+	text := fmt.Sprintf("position %d of %d", s.Place, s.Of)
 	if s.Back {
-		text = "brought back, " + text
+		text = "added back, " + text
 	}
 	if note != "" {
 		text += " [" + note + "]"
@@ -210,25 +212,26 @@ func place(s agent.Place) string {
 func (p *explainPrinter) verdict(e agent.Explanation) {
 	switch {
 	case e.Redirect != "" && e.Chosen == nil:
-		fmt.Fprintf(p.w, "the client is sent to %s (%d)\n", node.Printable(e.Redirect), e.Status)
+		fmt.Fprintf(p.w, "the client is redirected to %s (%d)\n", node.Printable(e.Redirect), e.Status)
 	case e.Redirect != "":
-		fmt.Fprintf(p.w, "the client is sent to %s\n", node.Printable(e.Redirect))
+		fmt.Fprintf(p.w, "the client is redirected to %s\n", node.Printable(e.Redirect))
 	case e.Chosen != nil:
 		fmt.Fprintf(p.w, "goes to %s at %s\n", noted(*e.Chosen), node.Printable(e.Chosen.Address))
 	case e.Status != 0 && e.Answer == "":
-		fmt.Fprintf(p.w, "answered here with %d\n", e.Status)
+		fmt.Fprintf(p.w, "the agent responds with %d\n", e.Status)
 	case e.Status != 0:
-		fmt.Fprintf(p.w, "answered here with %d: %s\n", e.Status, e.Answer)
+		fmt.Fprintf(p.w, "the agent responds with %d: %s\n", e.Status, e.Answer)
 	}
 	if e.Cookie != "" {
-		fmt.Fprintf(p.w, "the client is given the cookie %s\n", node.Printable(e.Cookie))
+		fmt.Fprintf(p.w, "the response sets the cookie %s\n", node.Printable(e.Cookie))
 	}
 	switch e.Action {
 	case "", "forward":
 	case "down":
-		fmt.Fprintln(p.w, "(nobody else is there; it is down since its check got no connection, or no answer, and may be well)")
+		fmt.Fprintln(p.w, "(no other member is available; this one is down only because its "+
+			"health check got no connection or no response, so it may still work)")
 	default:
-		fmt.Fprintf(p.w, "(the chain left nobody; when_empty decided: %s)\n", e.Action)
+		fmt.Fprintf(p.w, "(the chain left no member; when_empty applied: %s)\n", e.Action)
 	}
 }
 
@@ -244,9 +247,9 @@ func noSuchMember(name string, e agent.Explanation) error {
 		known = append(known[:shownKept], fmt.Sprintf("... and %d more", n))
 	}
 	if len(known) == 0 {
-		known = []string{"nobody"}
+		known = []string{"none"}
 	}
-	return fmt.Errorf("no member of the farm %q has the name, the address or the id %q; its members are %s",
+	return fmt.Errorf("farm %q has no member with the name, address or id %q; members: %s",
 		e.Farm, name, strings.Join(known, ", "))
 }
 

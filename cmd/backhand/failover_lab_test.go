@@ -180,7 +180,7 @@ func sharedAddressesMove(t *testing.T) {
 	b.keepers[1] = b.start(1, "addresses")
 	both(1)
 	b.keepers[2] = b.start(2, "addresses")
-	b.lists(2, "held by host1; host2 could take over")
+	b.lists(2, "holder: host1; standby: host2")
 
 	t.Log("the holder drains")
 	runs(t, "drain", "-c", b.file(1, "toml"))

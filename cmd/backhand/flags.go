@@ -32,7 +32,7 @@ const (
 	configVariable = "BACKHAND_CONFIG"
 )
 
-func jsonFlag() cli.Flag { return &cli.BoolFlag{Name: "json", Usage: "the same as JSON"} }
+func jsonFlag() cli.Flag { return &cli.BoolFlag{Name: "json", Usage: "print JSON"} }
 
 // flagNamed returns the command's flag, or nil.
 func flagNamed(cmd *cli.Command, name string) cli.Flag {
@@ -108,7 +108,7 @@ func shortTime(d time.Duration) string {
 // wrongValue says what the flag wants in place of the value; "" if it takes it.
 func wrongValue(f cli.Flag, value string) string {
 	var err error
-	want := "a whole number"
+	want := "an integer"
 	switch f.(type) {
 	case *cli.BoolFlag:
 		_, err = strconv.ParseBool(value)
@@ -117,10 +117,10 @@ func wrongValue(f cli.Flag, value string) string {
 		_, err = strconv.ParseInt(value, 0, 0)
 	case *cli.Uint64Flag:
 		_, err = strconv.ParseUint(value, 0, 64)
-		want += " from 0"
+		want = "a non-negative integer"
 	case *cli.DurationFlag:
 		_, err = node.ParseDuration(value)
-		want = "a time such as 500ms, 10s or 1h30m"
+		want = "a duration such as 500ms, 10s or 1h30m"
 		if value != "" && strings.Trim(value, "0123456789.") == "" {
 			want = "a unit: write " + value + "s for seconds"
 		}

@@ -12,7 +12,8 @@ import (
 
 func functionsCommand() *cli.Command {
 	return &cli.Command{
-		Name: "functions", Usage: "list the candidacy functions that a chain may use, or explain one", ArgsUsage: "[FUNCTION]",
+		Name:  "functions",
+		Usage: "list the candidacy functions for chains, or describe one", ArgsUsage: "[FUNCTION]",
 		Flags: []cli.Flag{jsonFlag()},
 		Action: withArgs(0, 1, func(c *cli.Context) error {
 			list, name := functions(), c.Args().First()
@@ -21,7 +22,8 @@ func functionsCommand() *cli.Command {
 			}
 			switch {
 			case len(list) == 0:
-				return usagef("no function is named %q%s; 'backhand functions' lists them", name, perhaps(name, functionNames()))
+				return usagef("unknown function %q%s; see 'backhand functions'",
+					name, perhaps(name, functionNames()))
 			case c.Bool("json"):
 				return printJSON(c.App.Writer, list)
 			case c.Args().Present():
@@ -52,7 +54,7 @@ func functions() (all []function) {
 	}
 	return append(all, function{
 		Name: candidacy.Auto, Usage: candidacy.Auto, Example: candidacy.Auto, Source: "backhand",
-		Doc: "Stands for the default chain: " + strings.Join(candidacy.DefaultChain(), ", ") + ". Other steps may stand before it.",
+		Doc: "Expands to the default chain: " + strings.Join(candidacy.DefaultChain(), ", ") + ". Other steps may come before it.",
 	})
 }
 

@@ -11,13 +11,16 @@ import (
 
 // What the program says of itself.
 const (
-	programSummary = "a load-aware HTTP balancer: one identical agent on every host of a web cluster"
-	programAbout   = "Start with 'backhand demo': a whole cluster on this machine. 'backhand COMMAND -h' explains a command.\n\n" +
-		"Flags may stand before or behind arguments, and short ones together (-wc FILE). A time needs a unit, as in the file:\n" +
-		"500ms, 10s, 1h30m. Escape codes go only to a terminal, and not with NO_COLOR set or TERM=dumb.\n\n" +
-		"Exit codes: 0 all went well, 1 something did not, 2 a mistake in the command line or in the file; 'backhand monitor'\n" +
-		"has those of Nagios. A command that runs until it is stopped exits with 0 after SIGINT or SIGTERM. A second signal, or\n" +
-		"one that cuts any other command short, gives 128 plus its number: 130 for SIGINT, 143 for SIGTERM."
+	programSummary = "a load-aware HTTP load balancer and reverse proxy"
+	programAbout   = "Start with 'backhand demo', which runs a whole cluster on this machine. " +
+		"For help on a command, run 'backhand COMMAND -h'.\n\n" +
+		"Flags may come before or after arguments, and short flags can be combined (-wc FILE). " +
+		"Durations need a unit, as in the configuration file: 500ms, 10s, 1h30m. Escape codes " +
+		"are written only to a terminal, and never if NO_COLOR is set or TERM=dumb.\n\n" +
+		"Exit codes: 0 success; 1 failure; 2 usage or configuration error. 'backhand monitor' " +
+		"uses the Nagios exit codes. A command that runs until it is stopped exits with 0 on " +
+		"SIGINT or SIGTERM. After a second signal, or a signal that interrupts any other " +
+		"command, the exit code is 128 plus the signal number: 130 for SIGINT, 143 for SIGTERM."
 )
 
 // Columns of the help: where no terminal says how many it has, and at most.
@@ -25,7 +28,8 @@ const usualWidth, widest = 100, 120
 
 func helpCommand() *cli.Command {
 	return &cli.Command{
-		Name: "help", Aliases: []string{"h"}, Usage: "list the commands, or explain one", ArgsUsage: "[COMMAND]",
+		Name: "help", Aliases: []string{"h"},
+		Usage: "list the commands, or show help for one", ArgsUsage: "[COMMAND]",
 		Action: withArgs(0, 1, func(c *cli.Context) error {
 			h := helpText{c.App.Writer, min(cmp.Or(terminalWidth(c.App.Writer), usualWidth), widest)}
 			if !c.Args().Present() {

@@ -21,20 +21,27 @@ import (
 
 func keygenCommand() *cli.Command {
 	return &cli.Command{
-		Name: "keygen", Usage: "make a key that proves beats and hops", ArgsUsage: "[FILE]",
-		Description: "Without FILE, prints a line for a key file. With FILE, makes that key file with key 1 or, if it has keys,\n" +
-			"adds the next one, marked receive-only: what is to be done with it is said on standard error. All hosts of a\n" +
-			"cluster have the same keys; gossip.keys names the file. A running agent takes it over when it changes.",
+		Name:  "keygen",
+		Usage: "generate a key that authenticates traffic between agents", ArgsUsage: "[FILE]",
+		Description: "Keys authenticate beats (heartbeats) and hops (requests forwarded between " +
+			"agents). All hosts of a cluster need the same keys, in the file named by " +
+			"gossip.keys. A running agent reloads that file when it changes.\n\n" +
+			"Without FILE, prints one line for a key file. With FILE, creates the key file with " +
+			"key 1 or, if it already has keys, appends the next key, marked receive-only. The " +
+			"rollout steps are printed on standard error.",
 		Flags: []cli.Flag{
-			&cli.IntFlag{Name: "number", Value: 1, Usage: "the `NUMBER` of the key that is printed without FILE, from 1 to 255"},
+			&cli.IntFlag{
+				Name: "number", Value: 1,
+				Usage: "the key's `NUMBER`, from 1 to 255; only without FILE",
+			},
 		},
 		Action: withArgs(0, 1, func(c *cli.Context) error {
 			n := c.Int("number")
 			switch {
 			case n < 1 || n > math.MaxUint8:
-				return usagef("keygen: --number is %d, want one from 1 to 255", n)
+				return usagef("keygen: --number is %d, want a number from 1 to 255", n)
 			case c.Args().Present() && c.IsSet("number"):
-				return usagef("keygen: a key that is added to a file gets the next number: leave --number away")
+				return usagef("keygen: a key added to a file gets the next number: remove --number")
 			case c.Args().Present():
 				return addKey(c.Args().First(), c.App.ErrWriter)
 			}
@@ -45,8 +52,8 @@ func keygenCommand() *cli.Command {
 }
 
 // keyFileHead is what a new key file begins with.
-const keyFileHead = `# Keys of backhand, one a line: number, secret, and perhaps receive-only. The same on all hosts of the cluster. The
-# highest number that is not receive-only seals. Who can read this file can pass for a node.
+const keyFileHead = `# backhand keys: NUMBER SECRET [receive-only], the same on all hosts. The agent
+# sends with the highest key that is not receive-only. Anyone with a key can impersonate a node.
 `
 
 // addKey makes a key file with key 1, or adds the next key to one that is there, and tells what to do with it.
@@ -100,7 +107,7 @@ func appendLine(file, line string) error {
 	}
 	text = append(text, line+"\n"...)
 	if _, err := wire.ParseKeys(text); err != nil {
-		return fmt.Errorf("%s cannot take another key: %w", file, err)
+		return fmt.Errorf("cannot add a key to %s: %w", file, err)
 	}
 	return writeKeys(file, string(text), st)
 }
@@ -112,8 +119,8 @@ func nextKey(file string, keys []wire.Key) (wire.Key, error) {
 		highest = max(highest, k.ID)
 	}
 	if highest == math.MaxUint8 {
-		return wire.Key{}, fmt.Errorf("%s has key 255, the highest number there is: begin anew with a file of another name, "+
-			"step by step as with the first key", file)
+		return wire.Key{}, fmt.Errorf("%s has key 255, the highest possible number: start a new "+
+			"key file under another name, and roll it out like a first key", file)
 	}
 	key := wire.NewKey(highest + 1)
 	key.ReceiveOnly = len(keys) > 0 // the mode is what keeps the first one back
@@ -134,7 +141,8 @@ func writeKeys(file, text string, was fs.FileInfo) (err error) {
 	if was != nil {
 		if st, ok := was.Sys().(*syscall.Stat_t); ok {
 			if err := f.Chown(int(st.Uid), int(st.Gid)); err != nil {
-				return fmt.Errorf("key file: keep its owner: %w: run this as root or as that user", err)
+				return fmt.Errorf(
+					"key file: cannot preserve the owner: %w: run as root or as the file's owner", err)
 			}
 		}
 	}
@@ -149,18 +157,25 @@ func writeKeys(file, text string, was fs.FileInfo) (err error) {
 
 // What to do with the first key, and with any other.
 const (
-	firstKey = `key 1 is in %s. Keys take three steps, each on all hosts before the next one begins:
-  1. Copy the file to every host, readable for the agent and nobody else (chgrp, chmod 640), write in [gossip]
+	firstKey = `Wrote key 1 to %s.
+Enable it in three steps. Finish each step on all hosts before you start the next:
+  1. Copy the file to every host, readable only by the agent (chgrp, chmod 640). In [gossip], set
        keys     = "%[1]s"
        key_mode = "receive-only"
-     and reload. The map says when all nodes hold key 1.
-  2. Write key_mode = "permissive" and reload: beats leave sealed. The map names those that still send unsealed.
-  3. When all nodes seal, write key_mode = "enforce" and reload: from then on nothing else is taken.
-Without key_mode it is "enforce". 'backhand check' and 'backhand reload' name the nodes that a step would cut off too early.
+     and reload. The status page shows when all nodes have key 1.
+  2. Set key_mode = "permissive" and reload. The agent now encrypts and authenticates its beats.
+     The status page lists the nodes that still send unencrypted beats.
+  3. When none are left, set key_mode = "enforce" and reload. Unencrypted beats are now rejected.
+The default key_mode is "enforce". If you take a step too early, 'backhand check' and
+'backhand reload' list the nodes that it would cut off.
 `
-	nextKeys = `key %[2]d is in %[1]s, marked receive-only. A rotation has three steps, each on all hosts before the next one begins:
-  1. Copy the file to every host; agents take it over by themselves. The map says when all nodes hold key %[2]d.
-  2. Take receive-only off key %[2]d, which seals from then on. The map names those that still seal with an older key.
-  3. When all nodes seal with key %[2]d, remove the older keys. The map names those that still hold them.
+	nextKeys = `Added key %[2]d to %[1]s, marked receive-only.
+Rotate the keys in three steps. Finish each step on all hosts before you start the next:
+  1. Copy the file to every host. Agents reload it automatically.
+     The status page shows when all nodes have key %[2]d.
+  2. Remove receive-only from key %[2]d. The agent now sends with that key.
+     The status page lists the nodes that still send with an older key.
+  3. When all nodes send with key %[2]d, remove the older keys.
+     The status page lists the nodes that still have them.
 `
 )

@@ -45,7 +45,7 @@ func (q *logQueue) run(w io.Writer, direct *slog.Logger) {
 		case line := <-q.lines:
 			_, _ = w.Write(line) // there is nobody to tell
 			if n := q.lost.Swap(0); n > 0 {
-				direct.Warn("lines of this log were lost, since it was not read in time", "lines", n)
+				direct.Warn("dropped log lines because the log reader is too slow", "lines", n)
 			}
 		case <-q.quit:
 			if len(q.lines) == 0 {

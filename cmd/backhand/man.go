@@ -13,13 +13,13 @@ import (
 
 func manCommand() *cli.Command {
 	return &cli.Command{
-		Name: "man", Usage: "print the man page of the program, or of a command", ArgsUsage: "[COMMAND]",
-		Description: "To read one that is not installed:\n  backhand man status | man -l -",
+		Name: "man", Usage: "print the man page for backhand or for one command", ArgsUsage: "[COMMAND]",
+		Description: "To read a page without installing it:\n  backhand man status | man -l -",
 		Flags:       []cli.Flag{&cli.StringFlag{Name: "into", Usage: "write all pages into `DIR`, such as /usr/local/share/man/man8"}},
 		Action: withArgs(0, 1, func(c *cli.Context) error {
 			switch {
 			case c.IsSet("into") && c.Args().Present():
-				return usagef("man: --into writes all pages; leave %q away", c.Args().First())
+				return usagef("man: --into writes all pages: remove %q", c.Args().First())
 			case c.IsSet("into"):
 				return writeManPages(c.String("into"))
 			case !c.Args().Present():
@@ -59,8 +59,10 @@ func programPage() string {
 			page += fmt.Sprintf(".TP\n.BR backhand\\-%s (8)\n%s\n", cmd.Name, roff(cmd.Usage))
 		}
 	}
-	return page + ".SH FILES\n.TP\n" + defaultConfig + "\nthe configuration\n" +
-		".TP\n/usr/share/doc/backhand\nthe manual, with every key of the configuration, and examples\n"
+	return page + ".SH FILES\n.TP\n" + defaultConfig + "\nthe configuration file\n" +
+		".TP\n" +
+		"/usr/share/doc/backhand\n" +
+		"the manual, the configuration reference and examples\n"
 }
 
 func commandPage(cmd *cli.Command) string {

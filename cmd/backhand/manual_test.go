@@ -11,9 +11,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write contrib/docs/commands.md anew")
+var rewrite = flag.Bool("rewrite", false, "regenerate contrib/docs/commands.md")
 
-const madeFromHere = "<!-- The rest is made from the program: go test ./cmd/backhand -run PageOfCommands -rewrite -->\n"
+const madeFromHere = "<!-- Generated from here on: go test ./cmd/backhand -run PageOfCommands -rewrite -->\n"
 
 func TestThePageOfCommandsIsWhatTheProgramSays(t *testing.T) {
 	const file = "../../contrib/docs/commands.md"
@@ -33,16 +33,17 @@ func TestThePageOfCommandsIsWhatTheProgramSays(t *testing.T) {
 }
 
 func pageOfCommands() string {
-	overview, rest := markdown(programAbout)+"\n| to | commands |\n| --- | --- |\n", ""
+	overview, rest := markdown(programAbout)+"\n| Topic | Commands |\n| --- | --- |\n", ""
 	cell := strings.NewReplacer("|", `\|`).Replace
 	for _, t := range topics() {
 		var links []string
 		rest += "\n## " + t.title + "\n"
 		for _, cmd := range t.commands {
 			links = append(links, fmt.Sprintf("[%s](#%[1]s)", cmd.Name))
-			rest += fmt.Sprintf("\n### %s\n\n`%s`: %s.\n%s", cmd.Name, synopsis(cmd), inline(cmd.Usage), markdown(cmd.Description))
+			summary := wrapMarkdown(fmt.Sprintf("`%s`: %s.", synopsis(cmd), inline(cmd.Usage)))
+			rest += fmt.Sprintf("\n### %s\n\n%s\n%s", cmd.Name, summary, markdown(cmd.Description))
 			if len(cmd.Flags) > 0 {
-				rest += "\n| flag | |\n| --- | --- |\n"
+				rest += "\n| Flag | Description |\n| --- | --- |\n"
 			}
 			for _, f := range cmd.Flags {
 				rest += fmt.Sprintf("| `%s` | %s |\n", cell(flagSynopsis(f)), cell(inline(flagMeaning(f))))
@@ -58,10 +59,27 @@ func markdown(description string) (text string) {
 		if p.verbatim {
 			text += "\n```\n" + p.text + "\n```\n"
 		} else {
-			text += "\n" + inline(p.text) + "\n"
+			text += "\n" + wrapMarkdown(inline(p.text)) + "\n"
 		}
 	}
 	return text
+}
+
+// markdownWord matches a word. It includes whole code spans, and continues past a dash or number
+// that would start a list at the beginning of a line.
+var markdownWord = regexp.MustCompile("(?:`[^`]*`|\\S)+(?: (?:[-+]|\\d+[.)]) \\S+)*")
+
+// wrapMarkdown wraps a paragraph at 100 columns.
+func wrapMarkdown(text string) string {
+	var lines []string
+	for _, word := range markdownWord.FindAllString(text, -1) {
+		if last := len(lines) - 1; last >= 0 && len(lines[last])+len(word) < 100 {
+			lines[last] += " " + word
+		} else {
+			lines = append(lines, word)
+		}
+	}
+	return strings.Join(lines, "\n")
 }
 
 var codeInHelp = regexp.MustCompile(`'(backhand [^']*)'|(--[a-z-]+|\[+[a-z_.]+\]+|\$[A-Z_]+|\*)`)

@@ -12,13 +12,17 @@ import (
 
 func mirrorCommand() *cli.Command {
 	return &cli.Command{
-		Name: "mirror", Usage: "tell other engines now all that was said to the running agent", ArgsUsage: "[URL...]",
-		Description: "Tells the engines of each [[mirror]], or those URLs, such as http://10.58.4.2:4446/athena, the states of all farms\n" +
-			"and physicals and the statistics that were pushed to the agent of this host, and prints in what its file and\n" +
-			"theirs differ. The agent does so by itself for each [[mirror]], every few seconds. To a URL that the file has not\n" +
-			"got, no token is sent.\n\n" +
-			"Exit codes: 0 all were told, 1 an engine could not be reached or refused, 2 a mistake in the command line.",
-		Flags:  controlFlags(&cli.BoolFlag{Name: "json", Usage: "the same as JSON"}),
+		Name:  "mirror",
+		Usage: "send the local agent's Athena state to other engines now", ArgsUsage: "[URL...]",
+		Description: "Sends the states of all farms and physicals (static servers), and the " +
+			"statistics pushed to the local agent, to the engine of each [[mirror]] or to the " +
+			"given URLs, such as http://10.58.4.2:4446/athena. Prints the differences between " +
+			"the local and the remote configuration. The agent also does this automatically for " +
+			"each [[mirror]], every few seconds. No token is sent to a URL that is not in the " +
+			"configuration file.\n\n" +
+			"Exit codes: 0 all engines were updated; 1 an engine was unreachable or rejected the " +
+			"update; 2 usage error.",
+		Flags:  controlFlags(jsonFlag()),
 		Action: runMirror,
 	}
 }
@@ -60,7 +64,7 @@ func runMirror(c *cli.Context) error {
 		}
 	}
 	if failed > 0 {
-		return fmt.Errorf("mirror: %d of %d engines could not be told", failed, len(done))
+		return fmt.Errorf("mirror: %d of %d engines could not be updated", failed, len(done))
 	}
 	return nil
 }
@@ -71,7 +75,8 @@ func printMirrored(w io.Writer, done []agent.Mirrored) {
 		if m.Error != "" {
 			fmt.Fprintf(w, "%s: error: %s\n", m.To, m.Error)
 		} else {
-			fmt.Fprintf(w, "%s: told of %s and %s, of which its file lists %d\n", m.To, counted(m.Farms, "farm"),
+			fmt.Fprintf(w, "%s: sent %s and %s, of which its configuration lists %d\n",
+				m.To, counted(m.Farms, "farm"),
 				counted(m.Physicals, "physical"), m.Listed)
 		}
 		for _, d := range m.Differences {

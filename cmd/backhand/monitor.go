@@ -25,19 +25,26 @@ const monitorName = "monitor"
 // monitorCommand is what mod_athena's ath_monitor.sh was for: it alarmed on down and on out. Codes and output are Nagios'.
 func monitorCommand() *cli.Command {
 	return &cli.Command{
-		Name: monitorName, Usage: "check farms for a monitoring system, as a plugin of Nagios", ArgsUsage: "[FARM...]",
-		Description: "Asks an engine for these farms, or for all, and prints a line of text with performance data, then one for\n" +
-			"each that is sick. A member is sick that is down, or out (no statistics come), or cannot be chosen for\n" +
-			"another reason; what operators have set off, or drain, is not. Nor is anything of a farm that is off. A farm\n" +
-			"that is down is critical, and so is one of which nobody can be chosen, unless operators have set all of its\n" +
-			"members off, or drain them. A node that has been dead for an hour leaves the farm, and alarms no more; a\n" +
-			"physical stays.\n\n" +
-			"Exit codes: 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN (no engine answers, or a mistake in the command line).",
+		Name: monitorName, Usage: "check farms as a Nagios plugin", ArgsUsage: "[FARM...]",
+		Description: "Queries an engine for the given farms, or for all farms. Prints a summary " +
+			"line with performance data, then one line per problem.\n\n" +
+			"A member counts as sick if it is down, is out (its statistics have stopped), or is " +
+			"ineligible for another reason. Members that are off or draining do not count, nor " +
+			"do members of a farm that is off. A farm is critical if it is down or has no " +
+			"eligible member, unless all its members are off or draining. A node that has been " +
+			"dead for an hour leaves the farm and no longer raises an alert. A physical (static " +
+			"server) stays.\n\n" +
+			"Exit codes: 0 OK; 1 WARNING; 2 CRITICAL; 3 UNKNOWN (the engine does not respond, or " +
+			"usage error).",
 		Flags: engineFlagsWith(longConfigFlag(), // -c is --critical, as in all plugins
-			&cli.IntFlag{Name: "warning", Aliases: []string{"w"}, Usage: "how `MANY` members of a farm may be sick before it is a warning"},
 			&cli.IntFlag{
-				Name: "critical", Aliases: []string{"c"}, Usage: "how `MANY` members of a farm may be sick before it is critical",
-				DefaultText: "as --warning",
+				Name: "warning", Aliases: []string{"w"},
+				Usage: "report WARNING if a farm has more than `N` sick members",
+			},
+			&cli.IntFlag{
+				Name: "critical", Aliases: []string{"c"},
+				Usage:       "report CRITICAL if a farm has more than `N` sick members",
+				DefaultText: "same as --warning",
 			},
 		),
 		Action: withArgs(0, maxWanted, monitor),

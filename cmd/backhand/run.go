@@ -21,8 +21,10 @@ import (
 func runCommand() *cli.Command {
 	return &cli.Command{
 		Name: "run", Usage: "run the agent",
-		Description: "Runs until SIGTERM or SIGINT: then it tells the cluster, finishes the requests under way and exits with 0; a\n" +
-			"second signal ends it at once. SIGHUP reloads the file, all of it or nothing. SIGUSR1 reopens the access log.",
+		Description: "Runs until SIGTERM or SIGINT, then shuts down gracefully: it notifies the " +
+			"cluster, finishes the requests in flight and exits with 0. A second signal stops it " +
+			"immediately. SIGHUP reloads the configuration; if that has errors, the agent keeps " +
+			"the old one. SIGUSR1 reopens the access log.",
 		Flags: []cli.Flag{configFlag(), jsonLogFlag(), logLevelFlag()},
 		Action: noArgs(func(c *cli.Context) error {
 			return runAgent(c, agent.Options{}, config.ForRun())
@@ -32,9 +34,10 @@ func runCommand() *cli.Command {
 
 func announceCommand() *cli.Command {
 	return &cli.Command{
-		Name: "announce", Usage: "measure and announce only: the web server of this host keeps its port",
-		Description: "For a host whose web server is to stay on port 80: node.address is then the web server's own address, and the\n" +
-			"others go to it directly. [[listen]] and [[route]] are not used.",
+		Name: "announce", Usage: "run an agent that only reports this host's load and does not proxy",
+		Description: "Use this on a host whose web server must stay on port 80. Set node.address " +
+			"to the web server's own address. Load balancers then connect to it directly. " +
+			"[[listen]] and [[route]] are ignored.",
 		Flags: []cli.Flag{configFlag(), jsonLogFlag(), logLevelFlag()},
 		Action: noArgs(func(c *cli.Context) error {
 			return runAgent(c, agent.Options{Announce: true}, config.ForAnnounce())
@@ -43,7 +46,7 @@ func announceCommand() *cli.Command {
 }
 
 func jsonLogFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "json-log", Usage: "log as JSON, a line an event"}
+	return &cli.BoolFlag{Name: "json-log", Usage: "log as JSON, one event per line"}
 }
 
 func logLevelFlag() cli.Flag {
@@ -58,7 +61,7 @@ func runAgent(c *cli.Context, opt agent.Options, purpose config.Option) (err err
 	if name := c.String("log-level"); name == "" {
 		opt.LogLevel = level
 	} else if level.UnmarshalText([]byte(name)) != nil {
-		return usagef("--log-level is %q: write debug, info, warn or error", name)
+		return usagef("--log-level is %q, want debug, info, warn or error", name)
 	}
 	signals := catchSignals()
 	defer signals.release()
@@ -117,7 +120,7 @@ func untilSignal(parent context.Context, log *slog.Logger) (context.Context, fun
 			if ctx.Err() != nil {
 				os.Exit(128 + int(s.(syscall.Signal))) // as a shell says it of a program that a signal ended
 			}
-			log.Info("asked to stop; a second signal stops at once")
+			log.Info("shutting down gracefully; a second signal stops immediately")
 			cancel()
 		}
 	}()
@@ -162,7 +165,7 @@ func (c caught) obey(a *agent.Agent, log *slog.Logger) (stop func()) {
 				err = a.Reload()
 			}
 			if err != nil {
-				log.Error("not reloaded; the agent goes on as it was", "err", err)
+				log.Error("reload failed; keeping the old configuration", "err", err)
 			}
 		}
 	})

@@ -25,22 +25,32 @@ const (
 
 func sendCommand() *cli.Command {
 	return &cli.Command{
-		Name: "send", Usage: "push figures of a host that has no agent to an engine", ArgsUsage: "[NAME=VALUE...]",
-		Description: "Measures load1, cpu (use of the CPUs, 0 to 1) and mem_used (part of the memory, 0 to 1) of this host, and\n" +
-			"pushes them as statistics of the physical that has its name, once, or with --every until a signal ends it:\n" +
-			"for a service of the init system. NAME=VALUE are figures of your own; so is each line of what --command\n" +
-			"prints: 'queue=3', or 'queue 3'. It is run by the shell, and if it fails, or is not done within --timeout,\n" +
-			"nothing is pushed: the engine then notices (expect_update). Values are numbers from 0. Chains use them as\n" +
-			"byStat stat.queue. Where a figure is given twice, yours goes before ours, and one on the command line before\n" +
-			"all others.",
+		Name:      "send",
+		Usage:     "push statistics to an engine from a host without an agent",
+		ArgsUsage: "[NAME=VALUE...]",
+		Description: "Measures this host's load1, cpu (CPU utilization, 0 to 1) and mem_used " +
+			"(fraction of memory in use, 0 to 1), and pushes them as statistics of the physical " +
+			"(static server) with this host's name. It pushes once or, with --every, until it " +
+			"gets a signal, so it can run as a service.\n\n" +
+			"Add custom statistics as NAME=VALUE arguments, or with a --command that prints one " +
+			"per line: 'queue=3' or 'queue 3'. Values are non-negative numbers. A chain uses " +
+			"them as in byStat stat.queue. Arguments override the command's output, which " +
+			"overrides the measured values.\n\n" +
+			"The command runs in a shell. If it fails or exceeds --timeout, nothing is pushed, " +
+			"and the engine detects the missing update (expect_update).",
 		Flags: engineFlags(
-			&cli.StringFlag{Name: "name", Usage: "the `NAME` that the engine's file has for this host", DefaultText: "the host name"},
-			&cli.DurationFlag{
-				Name: "every", Usage: "go on, and push again after each `TIME` from 1s to 1h; problems are said once", DefaultText: "push once",
+			&cli.StringFlag{
+				Name:  "name",
+				Usage: "this host's `NAME` in the engine's configuration", DefaultText: "the host name",
 			},
-			&cli.StringFlag{Name: "command", Usage: "a `COMMAND` that prints figures of your own"},
-			&cli.BoolFlag{Name: "only", Usage: "push your own figures alone, or none: measure nothing"},
-			&cli.BoolFlag{Name: "verbose", Aliases: []string{"v"}, Usage: "print what was pushed"},
+			&cli.DurationFlag{
+				Name:        "every",
+				Usage:       "push every `DURATION`, from 1s to 1h; a repeated error is reported once",
+				DefaultText: "push once",
+			},
+			&cli.StringFlag{Name: "command", Usage: "a shell `COMMAND` that prints custom statistics"},
+			&cli.BoolFlag{Name: "only", Usage: "push only custom statistics, if any, and measure nothing"},
+			&cli.BoolFlag{Name: "verbose", Aliases: []string{"v"}, Usage: "print the pushed statistics"},
 		),
 		Action: withArgs(0, maxFigures, send),
 	}
@@ -61,7 +71,7 @@ type sender struct {
 func send(c *cli.Context) error {
 	every := c.Duration("every")
 	if c.IsSet("every") && (every < leastEvery || every > mostEvery) {
-		return usagef("send: --every is %v, want a time from 1s to 1h", shortTime(every))
+		return usagef("send: --every is %v, want a duration from 1s to 1h", shortTime(every))
 	}
 	s, err := newSender(c)
 	if err != nil {
@@ -108,7 +118,7 @@ func newSender(c *cli.Context) (*sender, error) {
 	s.push = e.push
 	if s.name == "" {
 		if s.name, err = os.Hostname(); err != nil {
-			return nil, fmt.Errorf("the name of this host: %w (--name gives one)", err)
+			return nil, fmt.Errorf("get the host name: %w (set one with --name)", err)
 		}
 	}
 	if !c.Bool("only") {
@@ -163,10 +173,10 @@ func (s *sender) run(ctx context.Context, every time.Duration) {
 			return
 		case err != nil && err.Error() != trouble:
 			trouble = err.Error()
-			fmt.Fprintf(s.warn, "backhand: %s; goes on trying\n", trouble)
+			fmt.Fprintf(s.warn, "backhand: %s; retrying\n", trouble)
 		case err == nil && trouble != "":
 			trouble = ""
-			fmt.Fprintln(s.warn, "backhand: figures are pushed again")
+			fmt.Fprintln(s.warn, "backhand: pushing statistics works again")
 		}
 		select {
 		case <-ctx.Done():

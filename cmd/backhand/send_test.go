@@ -30,18 +30,18 @@ func TestFiguresOfACommand(t *testing.T) {
 		{"nothing", "", map[string]float64{}, ""},
 		{"both forms, comments and empty lines", "# ours\n\nqueue=17\r\n  db\t 4.5  \njobs.new = 1e3\n", map[string]float64{"queue": 17, "db": 4.5, "jobs.new": 1000}, ""},
 		{"a minus before nothing", "queue -0", map[string]float64{"queue": 0}, ""},
-		{"no value", "queue", nil, `line 1, "queue": want a number from 0 up as the value`},
-		{"a letter, which may be a code", "\nq 3", nil, `line 2, "q 3": want name=value, the name of 2 to 32 letters`},
+		{"no value", "queue", nil, `line 1, "queue": want a non-negative number as the value`},
+		{"a letter, which may be a code", "\nq 3", nil, `line 2, "q 3": want name=value, where name starts with a letter and has 2 to 32 letters`},
 		{"a name that is none", "2x=3", nil, `line 1, "2x=3": want name=value`},
-		{"below nothing", "queue=-1", nil, "want a number from 0 up"},
-		{"without end", "queue=inf", nil, "want a number from 0 up"},
-		{"no number", "queue=NaN", nil, "want a number from 0 up"},
-		{"too large", "queue=1e999", nil, "want a number from 0 up"},
-		{"in the manner of C", "queue=0x10", nil, "want a number from 0 up"},
-		{"a comma", "queue 0,5", nil, "want a number from 0 up"},
-		{"two values", "load 1 2 3", nil, "want a number from 0 up"},
+		{"below nothing", "queue=-1", nil, "want a non-negative number"},
+		{"without end", "queue=inf", nil, "want a non-negative number"},
+		{"no number", "queue=NaN", nil, "want a non-negative number"},
+		{"too large", "queue=1e999", nil, "want a non-negative number"},
+		{"in the manner of C", "queue=0x10", nil, "want a non-negative number"},
+		{"a comma", "queue 0,5", nil, "want a non-negative number"},
+		{"two values", "load 1 2 3", nil, "want a non-negative number"},
 		{"twice", "queue 1\nqueue 2", nil, "line 2: queue is given twice"},
-		{"too many", many(65), nil, "line 65: want at most 64 figures"},
+		{"too many", many(65), nil, "line 65: want at most 64 statistics"},
 		{"an error paints nothing", "\x1b[2J=1", nil, `line 1, "\x1b[2J=1": want`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -98,9 +98,9 @@ func TestTheCommandOfAUser(t *testing.T) {
 		{"it prints figures, and says something else to people", "echo queue 3; echo hello >&2; echo 'db=4'", 20 * time.Second, map[string]float64{"queue": 3, "db": 4}, ""},
 		{"it fails", "echo queue 3; exit 3", 20 * time.Second, nil, "exit status 3"},
 		{"it is not there", "/nowhere/figures", 20 * time.Second, nil, "exit status 127"},
-		{"it prints something else", "echo hello world", 20 * time.Second, nil, `line 1, "hello world": want a number`},
-		{"it prints without end", "yes queue", 20 * time.Second, nil, "it prints more than 65536 bytes"},
-		{"it takes too long, and so does what it has started", "sleep 60 | sleep 60", 200 * time.Millisecond, nil, "it was not done within 200ms, and was ended"},
+		{"it prints something else", "echo hello world", 20 * time.Second, nil, `line 1, "hello world": want a non-negative number`},
+		{"it prints without end", "yes queue", 20 * time.Second, nil, "output exceeds 65536 bytes"},
+		{"it takes too long, and so does what it has started", "sleep 60 | sleep 60", 200 * time.Millisecond, nil, "timed out after 200ms and was killed"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var warned bytes.Buffer
@@ -169,7 +169,7 @@ func TestSendGoesOnAndSaysATroubleOnce(t *testing.T) {
 		if host.looks != 7 {
 			t.Errorf("%d looks at the host, want one at the beginning and one each time", host.looks)
 		}
-		const said = "backhand: no engine answers; goes on trying\nbackhand: another one; goes on trying\nbackhand: figures are pushed again\n"
+		const said = "backhand: no engine answers; retrying\nbackhand: another one; retrying\nbackhand: pushing statistics works again\n"
 		if warned.String() != said {
 			t.Errorf("said %q, want %q", warned.String(), said)
 		}
@@ -182,7 +182,7 @@ func TestSendGoesOnAndSaysATroubleOnce(t *testing.T) {
 func TestSendPushesNothingIfTheCommandFails(t *testing.T) {
 	a := answers(t, 200, "text/plain", "")
 	code, out, errs := runs(t, "send", "--engine", a.URL, "--command", "exit 1")
-	if code != exitError || out != "" || a.asked != "" || errs != "backhand: the command \"exit 1\": exit status 1\n" {
+	if code != exitError || out != "" || a.asked != "" || errs != "backhand: command \"exit 1\": exit status 1\n" {
 		t.Errorf("%d %q %q, asked %q", code, out, errs, a.asked)
 	}
 }

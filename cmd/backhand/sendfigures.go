@@ -55,18 +55,18 @@ func commandFigures(ctx context.Context, command string, timeout time.Duration, 
 	err := cmd.Run()
 	switch {
 	case out.full:
-		err = fmt.Errorf("it prints more than %d bytes", maxCommandOutput)
+		err = fmt.Errorf("output exceeds %d bytes", maxCommandOutput)
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
-		err = fmt.Errorf("it was not done within %v, and was ended (--timeout gives it more)", timeout)
+		err = fmt.Errorf("timed out after %v and was killed (increase --timeout)", timeout)
 	case errors.Is(err, exec.ErrWaitDelay):
-		err = errors.New("it has left something running that keeps its output open")
+		err = errors.New("a background process keeps its output open")
 	}
 	var figures map[string]float64
 	if err == nil {
 		figures, err = parseFigures(string(node.PlainText(out.b.Bytes())))
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the command %q: %w", command, err)
+		return nil, fmt.Errorf("command %q: %w", command, err)
 	}
 	return figures, nil
 }
@@ -108,7 +108,7 @@ func parseFigures(text string) (map[string]float64, error) {
 			return nil, fmt.Errorf("line %d: %s is given twice", number, name)
 		}
 		if out[name] = value; len(out) > maxFigures {
-			return nil, fmt.Errorf("line %d: want at most %d figures", number, maxFigures)
+			return nil, fmt.Errorf("line %d: want at most %d statistics", number, maxFigures)
 		}
 	}
 	return out, nil
@@ -122,10 +122,12 @@ func parseFigure(s string) (name string, value float64, err error) {
 	}
 	name, text = strings.TrimSuffix(strings.TrimSpace(name), ":"), strings.TrimSpace(text)
 	if strings.Contains(text, ",") {
-		return "", 0, fmt.Errorf("%w, with a point and no comma: LC_ALL=C before a command has it print so", errNoNumber)
+		return "", 0, fmt.Errorf(
+			"%w, with a decimal point instead of a comma: run the command with LC_ALL=C", errNoNumber)
 	}
 	if len(name) < 2 || !node.ValidStatName(name) {
-		return "", 0, fmt.Errorf("want name=value, the name of 2 to %d letters, digits, dots, dashes and underscores, the first a letter",
+		return "", 0, fmt.Errorf("want name=value, where name starts with a letter and has 2 to "+
+			"%d letters, digits, dots, hyphens or underscores",
 			node.MaxStatName)
 	}
 	if text == "" || strings.Trim(text, "0123456789.eE+-") != "" { // ParseFloat reads inf, nan and hexadecimal numbers as well
@@ -138,4 +140,4 @@ func parseFigure(s string) (name string, value float64, err error) {
 	return name, math.Abs(value), nil // -0 is 0
 }
 
-var errNoNumber = errors.New("want a number from 0 up as the value, as in queue=17")
+var errNoNumber = errors.New("want a non-negative number as the value, as in queue=17")

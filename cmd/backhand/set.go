@@ -14,15 +14,22 @@ import (
 
 func setCommand() *cli.Command {
 	return &cli.Command{
-		Name: "set", Usage: "take a member or a farm out of service, and in again", ArgsUsage: "NAME on|off|drain|up|down",
-		Description: "Tells an engine, which tells all agents. on and off are for operators: monitoring does not alarm on off.\n" +
-			"drain is off, but sessions that a physical has stay there. down and up say how well it is. NAME may hold *\n" +
-			"for any characters. A node can be drained and set on again, as by 'backhand drain' and\n" +
-			"'backhand undrain', unless --engine or BACKHAND_ENGINE names an engine.",
+		Name:      "set",
+		Usage:     "take a member or farm out of service, or put it back",
+		ArgsUsage: "NAME on|off|drain|up|down",
+		Description: "Sends the new state to an engine, which passes it on to all agents. on and " +
+			"off are administrative states: monitoring does not alert on off. drain is like off, " +
+			"but a physical (static server) keeps its sticky sessions. up and down set the " +
+			"health. In NAME, * matches any characters.\n\n" +
+			"For a node, drain and on work like 'backhand drain' and 'backhand undrain', unless " +
+			"--engine or BACKHAND_ENGINE is set.",
 		Flags: engineFlags(
-			&cli.BoolFlag{Name: "farm", Usage: "NAME is a farm's"},
+			&cli.BoolFlag{Name: "farm", Usage: "NAME is a farm, not a member"},
 			reasonFlag(), forceFlag(),
-			&cli.StringFlag{Name: "state-dir", Usage: "the `DIR` of the control socket of this host's agent, instead of the file's"},
+			&cli.StringFlag{
+				Name:  "state-dir",
+				Usage: "the `DIR` with the local agent's control socket; overrides node.state_dir",
+			},
 		),
 		Action: withArgs(2, 2, set),
 	}
@@ -68,16 +75,16 @@ func toldOf(c *cli.Context) (t told, place string, err error) {
 	case "up", "down":
 		t.Health = word
 	default:
-		return t, "", usagef("set: %q is no state, want on, off, drain, up or down behind the name", word)
+		return t, "", usagef("set: unknown state %q, want on, off, drain, up or down after the name", word)
 	}
 	if c.Bool("farm") {
 		place = "update/farm"
 		if word == "drain" {
-			return t, "", usagef("set: a farm cannot drain: drain its members, or set it off")
+			return t, "", usagef("set: a farm cannot be drained: drain its members, or set it off")
 		}
 	}
 	if t.Name == "" {
-		return t, "", usagef("set: want a name before %s", word)
+		return t, "", usagef("set: missing name before %s", word)
 	}
 	return t, place, checkReason(c)
 }
@@ -109,11 +116,11 @@ func setNode(c *cli.Context, a *agent.Client, word string, self bool) error {
 	do := map[string]string{"drain": "drain", "on": "undrain"}[word]
 	name, meant, is := node.Printable(c.Args().First()), c.Args().First(), "a node"
 	if self {
-		meant, is = "", "the node that this host is"
+		meant, is = "", "the local node"
 	}
 	if do == "" {
-		return fmt.Errorf("%s is %s: it says itself whether it is up; 'backhand set %[1]s drain' takes it "+
-			"out of service, 'backhand set %[1]s on' in again", name, is)
+		return fmt.Errorf("%s is %s and reports its own health: use 'backhand set %[1]s drain' "+
+			"to take it out of service and 'backhand set %[1]s on' to put it back", name, is)
 	}
 	if _, err := commandNode(c, a, meant, do); err != nil {
 		return err

@@ -27,31 +27,64 @@ import (
 
 func setupCommand() *cli.Command {
 	return &cli.Command{
-		Name: "setup", Usage: "look at this host, and write its first file",
-		Description: "Writes a short file and a key, runs 'backhand check' and 'backhand doctor', and says what to do on the other hosts.\n" +
-			"At a terminal it asks, unless --balancer or --origin says what the host is to be. It never overwrites a file of\n" +
-			"backhand's.\n\n" +
-			"If nginx or Apache has port 80, it shows how that moves to the port of --origin. It does so only with --move or after\n" +
-			"a \"yes\": the new port first, then the agent, then port 80. If a step fails, all is undone.",
+		Name: "setup", Usage: "inspect this host and write its first configuration file",
+		Description: "Writes a short configuration file and a key, runs 'backhand check' and " +
+			"'backhand doctor', and prints the commands for the other hosts. In a terminal it " +
+			"asks for the host's role, unless you give --balancer or --origin. It never " +
+			"overwrites an existing configuration or key file.\n\n" +
+			"If nginx or Apache uses port 80, setup shows the changes that move it to the port " +
+			"of --origin. It applies them only with --move or after you type \"yes\". It first " +
+			"adds the new port, then starts the agent, then hands port 80 to the agent. If a " +
+			"step fails, all changes are rolled back.",
 		Flags: []cli.Flag{
 			configFlag(),
-			&cli.BoolFlag{Name: "balancer", Usage: "this host takes clients, and balances their requests"},
-			&cli.StringFlag{Name: "origin", Usage: "this host serves, from the web server at that `URL`, such as " + usualOrigin},
-			&cli.BoolFlag{Name: "no-clients", Usage: "this host accepts requests only from the balancers, so that their access rules hold"},
-			&cli.StringSliceFlag{Name: "shared", Usage: "a free `ADDRESS` that the balancers share; may be repeated"},
-			&cli.StringFlag{Name: "cluster", Value: "web", Usage: "the `CLUSTER`, alike on all hosts"},
-			&cli.StringFlag{Name: "farm", Value: "web", Usage: "the `FARM` that is served or balanced"},
-			&cli.StringFlag{Name: "address", Usage: "the `ADDRESS` by which the others reach this host, or its network", DefaultText: "the likeliest"},
+			&cli.BoolFlag{Name: "balancer", Usage: "make this host a load balancer"},
+			&cli.StringFlag{
+				Name:  "origin",
+				Usage: "make this host a member, with its web server at `URL`, such as " + usualOrigin,
+			},
+			&cli.BoolFlag{
+				Name: "no-clients",
+				Usage: "accept requests only from load balancers, so that clients cannot bypass " +
+					"their access rules",
+			},
+			&cli.StringSliceFlag{
+				Name:  "shared",
+				Usage: "an unused IP `ADDRESS` for the load balancers to share; may be repeated",
+			},
+			&cli.StringFlag{
+				Name: "cluster", Value: "web",
+				Usage: "the name of the `CLUSTER`, the same on all hosts",
+			},
+			&cli.StringFlag{
+				Name: "farm", Value: "web",
+				Usage: "the `FARM` (backend pool) to serve or balance",
+			},
+			&cli.StringFlag{
+				Name:        "address",
+				Usage:       "the `ADDRESS` at which other hosts reach this one, or its network",
+				DefaultText: "detected",
+			},
 			&cli.IntFlag{Name: "port", Value: 80, Usage: "the agent's `PORT`"},
-			&cli.StringSliceFlag{Name: "peer", Usage: "where multicast does not reach: the `ADDRESS` of a host; repeat it for each"},
+			&cli.StringSliceFlag{
+				Name: "peer",
+				Usage: "the `ADDRESS` of a cluster host, for networks without multicast; repeat " +
+					"for each host",
+			},
 			&cli.StringFlag{
 				Name: "keys", Usage: "copy the cluster's keys from `FILE`; - is standard input",
-				DefaultText: "the file keys beside the configuration, made if it is not there",
+				DefaultText: "the file named keys next to the configuration file, created if missing",
 			},
-			&cli.BoolFlag{Name: "no-keys", Usage: "for a cluster that has none"},
-			&cli.BoolFlag{Name: "move", Usage: "yes, move nginx or Apache off port 80; implies --start"},
+			&cli.BoolFlag{Name: "no-keys", Usage: "set up a cluster without keys"},
+			&cli.BoolFlag{
+				Name:  "move",
+				Usage: "move nginx or Apache off port 80 without asking; implies --start",
+			},
 			&cli.BoolFlag{Name: "start", Usage: "enable and start the services"},
-			&cli.BoolFlag{Name: "dry-run", Aliases: []string{"n"}, Usage: "show the file and the move, and change nothing"},
+			&cli.BoolFlag{
+				Name: "dry-run", Aliases: []string{"n"},
+				Usage: "show the configuration and the web server changes without applying them",
+			},
 		},
 		Action: noArgs(func(c *cli.Context) error {
 			file, err := filepath.Abs(c.String("config"))
@@ -104,7 +137,8 @@ func (s *settingUp) chooseKeys() (err error) {
 	there, absent := os.ReadFile(s.wish.KeyFile)
 	from := s.c.String("keys")
 	if from == "" && absent != nil {
-		if from, err = s.ask("Which file has the cluster's keys? Leave it empty on the first host.", ""); err != nil {
+		if from, err = s.ask("Path of the cluster's key file (leave empty on the first host):",
+			""); err != nil {
 			return err
 		}
 	}
@@ -130,7 +164,8 @@ func (s *settingUp) chooseKeys() (err error) {
 	case absent != nil:
 		s.keys = string(text)
 	case string(there) != string(text):
-		return fmt.Errorf("setup: %s is there with other keys, and is never overwritten: move it away, or leave --keys away", s.wish.KeyFile)
+		return fmt.Errorf("setup: %s already exists with different keys: move it away, or omit --keys",
+			s.wish.KeyFile)
 	}
 	return nil
 }
@@ -146,7 +181,7 @@ func (s *settingUp) try() error {
 	}
 	_, err = config.Parse(s.file, []byte(s.wish.Text()), env, candidacy.Builtin(), config.ForRun())
 	if list, ok := errors.AsType[*config.Errors](err); ok {
-		text := "setup: nothing was written, since the file would be wrong:"
+		text := "setup: nothing was written, because the configuration would be invalid:"
 		for _, m := range *list {
 			text += "\n  " + m.Message
 		}
@@ -159,28 +194,30 @@ func (s *settingUp) try() error {
 func (s *settingUp) chooseMove() (err error) {
 	if s.holder == "" {
 		if !s.start && s.file == defaultConfig {
-			s.start, err = s.confirm("Start it now, and at every boot?", "yes")
+			s.start, err = s.confirm("Start the agent now and at every boot?", "yes")
 		}
 		return err
 	}
 	var move *setup.Move
 	to, _ := netip.ParseAddrPort(strings.TrimSuffix(strings.TrimPrefix(s.wish.Origin, "http://"), "/"))
 	if s.wish.NoClients {
-		err = errors.New("with --no-clients a move would take the site off this host")
+		err = errors.New("with --no-clients, moving it would make the site unavailable on this host")
 	} else if to.Addr() != setup.Loopback || s.wish.Address.Port() != 80 {
-		err = errors.New("a move is from port 80 to an --origin such as " + usualOrigin)
+		err = errors.New("setup can only move it from port 80 to an --origin such as " + usualOrigin)
 	} else {
 		move, err = setup.PlanMove(s.c.Context, s.holder, to.Port())
 	}
 	agreed := false
 	if err != nil {
-		fmt.Fprintf(s.w, "\n%s has to leave port %d by hand: %v.\nHave it listen on loopback, and take the client's address from "+
-			"X-Forwarded-For (web-servers.md of the manual).\n", s.holder, s.wish.Address.Port(), err)
+		fmt.Fprintf(s.w, "\nMove %s off port %d manually: %v.\n"+
+			"Make it listen on loopback and read the client address from X-Forwarded-For (see "+
+			"web-servers.md in the manual).\n", s.holder, s.wish.Address.Port(), err)
 	} else {
-		fmt.Fprintf(s.w, "\nThis is how %s moves to %v (--move does it); its other ports, such as 443, stay its own:\n", s.holder, to)
+		fmt.Fprintf(s.w, "\nThese changes move %s to %v (--move applies them). It keeps its "+
+			"other ports, such as 443:\n", s.holder, to)
 		move.Show(s.w)
 		if agreed = s.c.Bool("move"); !agreed && s.file == defaultConfig {
-			answer, err := s.ask(`Do that now, and start the agent? Type "yes".`, "no")
+			answer, err := s.ask(`Apply the changes and start the agent? Type "yes".`, "no")
 			if agreed = answer == "yes"; err != nil {
 				return err
 			}
@@ -189,7 +226,8 @@ func (s *settingUp) chooseMove() (err error) {
 	if agreed {
 		s.move, s.start = move, true
 	} else if s.start {
-		return fmt.Errorf("setup: nothing was changed, since the agent cannot start while %s has its port; --port gives it another", s.holder)
+		return fmt.Errorf("setup: nothing was changed, because %s is using the agent's port; "+
+			"choose another with --port", s.holder)
 	}
 	return nil
 }
@@ -206,12 +244,12 @@ func (s *settingUp) write() (err error) {
 	}()
 	if s.keys != "" {
 		if err := setup.Create(s.wish.KeyFile, s.keys, 0o640); err != nil {
-			return fmt.Errorf("setup: %w: run it as root, or name another place with --config", err)
+			return fmt.Errorf("setup: %w: run as root, or choose another path with --config", err)
 		}
 		made = append(made, s.wish.KeyFile)
 	}
 	if err := setup.Create(s.file, s.wish.Text(), 0o644); err != nil {
-		return fmt.Errorf("setup: %w: run it as root, or name another place with --config", err)
+		return fmt.Errorf("setup: %w: run as root, or choose another path with --config", err)
 	}
 	made = append(made, s.file)
 	fmt.Fprintf(s.w, "\nWrote %s.\n", strings.Join(made, " and "))
@@ -235,18 +273,20 @@ func (s *settingUp) finish() error {
 		enable = append(enable, "backhand-addresses.service")
 	}
 	if _, err := user.LookupGroup(setup.KeyGroup); err != nil && s.wish.KeyFile != "" {
-		fmt.Fprintf(s.w, "The agent's user must be able to read %s: see install.md of the manual.\n", s.wish.KeyFile)
+		fmt.Fprintf(s.w, "The agent's user must be able to read %s: see install.md in the "+
+			"manual.\n", s.wish.KeyFile)
 	}
 	if s.start {
 		if err := setup.Systemctl(s.c.Context, enable...); err != nil {
-			return fmt.Errorf("setup: the files are written, but: %w", err)
+			return fmt.Errorf("setup: wrote the files, but could not start the services: %w", err)
 		}
 	}
 	for _, words := range [][]string{{"backhand", "check"}, {"backhand", "doctor", "--for", "3s"}} {
 		fmt.Fprintf(s.w, "\n$ %s\n", strings.Join(words, " "))
 		switch code := run(s.c.Context, append(words, "--config", s.file), s.w, s.w); {
 		case code == exitError && words[1] == "doctor":
-			fmt.Fprintln(s.w, "If this is the first host, nobody can be heard yet: run 'backhand doctor' again when the others run.")
+			fmt.Fprintln(s.w, "If this is the first host, it has no peers yet. Run 'backhand "+
+				"doctor' again when the other hosts are up.")
 		case code != exitOK:
 			return exitCode(code)
 		}
@@ -254,7 +294,7 @@ func (s *settingUp) finish() error {
 	if !s.start {
 		when, how := "", "systemctl "+strings.Join(enable, " ")
 		if s.holder != "" {
-			when = ", once " + s.holder + " has left the port"
+			when = ", once " + s.holder + " has released the port"
 		}
 		if s.file != defaultConfig {
 			how = "backhand run --config " + shellWord(s.file)
@@ -285,10 +325,14 @@ func (s *settingUp) sayOthers() {
 	if s.wish.KeyFile != "" {
 		keys = "--keys - < " + shellWord(s.wish.KeyFile)
 	}
-	fmt.Fprintf(s.w, "\nFor each other web server (add --move where nginx or Apache has port 80, else --no-clients):\n%s%s --start %s\n",
+	fmt.Fprintf(s.w, "\nFor each other web server (add --move if nginx or Apache uses port 80, "+
+		"otherwise --no-clients):\n"+
+		"%s%s --start %s\n",
 		line, flag("origin", cmp.Or(s.wish.Origin, usualOrigin)), keys)
-	fmt.Fprintf(s.w, "For each other balancer:\n%s --balancer%s --start %s\n", line, flag("shared", s.wish.Shared...), keys)
-	fmt.Fprintf(s.w, "Then: backhand status, or the map at http://%v/backhand/\n", s.wish.Address)
+	fmt.Fprintf(s.w, "For each other load balancer:\n"+
+		"%s --balancer%s --start %s\n", line, flag("shared", s.wish.Shared...), keys)
+	fmt.Fprintf(s.w, "Then run 'backhand status', or open the status page at "+
+		"http://%v/backhand/\n", s.wish.Address)
 }
 
 var plainWord = regexp.MustCompile(`^[\w./:-]+$`)

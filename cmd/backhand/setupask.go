@@ -19,20 +19,23 @@ import (
 func (s *settingUp) begin() error {
 	c := s.c
 	if _, err := os.Lstat(s.file); err == nil && !c.Bool("dry-run") {
-		return fmt.Errorf("setup: %s is there, and is never overwritten: edit it, or move it away; --dry-run shows a new one", s.file)
+		return fmt.Errorf(
+			"setup: %s already exists: edit it or move it away; --dry-run shows a new configuration",
+			s.file)
 	}
 	switch {
 	case !isPort(c.String("port")):
-		return usagef("setup: --port is %d, want one from 1 to 65535", c.Int("port"))
+		return usagef("setup: --port is %d, want a number from 1 to 65535", c.Int("port"))
 	case c.Bool("no-keys") && c.IsSet("keys"):
-		return usagef("setup: want --keys or --no-keys, not both")
+		return usagef("setup: use --keys or --no-keys, not both")
 	case s.start && s.file != defaultConfig:
-		return usagef("setup: the service reads %s: leave --config away, or --start and --move", defaultConfig)
+		return usagef("setup: the service reads %s: omit --config, or omit --start and --move",
+			defaultConfig)
 	case c.Bool("balancer") || c.IsSet("origin"):
 		return nil
 	}
 	if _, err := unix.IoctlGetTermios(unix.Stdin, unix.TCGETS); err != nil {
-		return usagef("setup: want --balancer, --origin %s or both; at a terminal it would ask", usualOrigin)
+		return usagef("setup: use --balancer, --origin %s or both, or run setup in a terminal", usualOrigin)
 	}
 	s.answers = bufio.NewScanner(c.App.Reader)
 	return nil
@@ -71,9 +74,10 @@ func (s *settingUp) chooseAddress() error {
 	for _, a := range all {
 		names = append(names, fmt.Sprintf("%v (%s)", a.Addr(), a.Interface))
 	}
-	has, wanted := cmp.Or(strings.Join(names, ", "), "none but loopback"), s.c.String("address")
+	has, wanted := cmp.Or(strings.Join(names, ", "), "only loopback"), s.c.String("address")
 	if guess, _ := setup.Likeliest(all); wanted == "" && len(all) > 1 {
-		if wanted, err = s.ask("This host has "+has+". By which do the others reach it?", guess.Addr().String()); err != nil {
+		if wanted, err = s.ask("This host has "+has+". Which address do other hosts use to reach it?",
+			guess.Addr().String()); err != nil {
 			return err
 		}
 	}
@@ -84,14 +88,15 @@ func (s *settingUp) chooseAddress() error {
 	}
 	var ok bool
 	if s.address, ok = setup.Likeliest(all); !ok {
-		return usagef("setup: want --address with one of this host's: %s", has)
+		return usagef("setup: set --address to one of this host's addresses: %s", has)
 	}
 	s.wish.Address = netip.AddrPortFrom(s.address.Addr(), uint16(s.c.Int("port")))
 	s.wish.Accept = []netip.Prefix{s.address.Masked()}
 	for _, text := range s.c.StringSlice("peer") {
 		peer, err := netip.ParseAddr(text)
 		if err != nil {
-			return usagef("setup: --peer is %q, want an IP address; names can be written into the file afterwards", text)
+			return usagef("setup: --peer is %q, want an IP address; you can add host names to "+
+				"the configuration later", text)
 		}
 		s.wish.Peers = append(s.wish.Peers, netip.AddrPortFrom(peer, 4445).String())
 		if !s.address.Contains(peer) {
@@ -99,7 +104,9 @@ func (s *settingUp) chooseAddress() error {
 		}
 	}
 	if len(s.wish.Peers) == 0 && (!s.address.Multicast || s.address.IsSingleIP()) {
-		return usagef("setup: multicast reaches nobody from %v at %s: name each host of the cluster with --peer", s.address.Prefix, s.address.Interface)
+		return usagef(
+			"setup: cannot use multicast from %v on %s: list each host of the cluster with --peer",
+			s.address.Prefix, s.address.Interface)
 	}
 	return nil
 }
@@ -108,15 +115,16 @@ func (s *settingUp) chooseAddress() error {
 func (s *settingUp) look() error {
 	say := func(what, how string) { fmt.Fprintf(s.w, "  %-10s %s\n", what, how) }
 	fmt.Fprintln(s.w, "This host:")
-	say("address", fmt.Sprintf("%v at %s", s.address.Prefix, s.address.Interface))
+	say("address", fmt.Sprintf("%v on %s", s.address.Prefix, s.address.Interface))
 	if len(s.wish.Peers) == 0 {
-		say("multicast", s.address.Interface+" can; where the network cannot, as in most clouds, use --peer")
+		say("multicast", s.address.Interface+" supports it; if the network does not, as in most "+
+			"clouds, use --peer")
 	}
 	s.holder = shown(setup.Holder(s.wish.Address))
 	say(fmt.Sprint("port ", s.wish.Address.Port()), cmp.Or(s.holder, "free"))
 	status, err := setup.Status(s.c.Context, usualOrigin)
 	if s.serves = err == nil || s.holder != ""; err == nil {
-		say("port 8080", fmt.Sprint("a web server, which answers ", status))
+		say("port 8080", fmt.Sprint("a web server responds with ", status))
 	} else {
 		say("port 8080", "no web server")
 	}
@@ -136,14 +144,14 @@ func (s *settingUp) chooseRole() error {
 	}
 	switch {
 	case !w.Balancer && w.Origin == "":
-		return usagef("setup: a host that neither serves nor balances needs no agent")
+		return usagef("setup: a host that is neither a web server nor a load balancer needs no agent")
 	case w.NoClients && w.Balancer:
-		return usagef("setup: a balancer needs clients: remove --no-clients")
+		return usagef("setup: a load balancer must accept clients: remove --no-clients")
 	case w.NoClients && c.Bool("move"):
 		return usagef("setup: --move keeps the site available on this host: remove --no-clients, " +
-			"and set clients = false in [[listen]] when all clients use the balancers")
+			"and set clients = false in [[listen]] when all clients use the load balancers")
 	case !w.Balancer && len(w.Shared) > 0:
-		return usagef("setup: shared addresses are for balancers: add --balancer")
+		return usagef("setup: only load balancers can share addresses: add --balancer")
 	case isPort(w.Origin):
 		w.Origin = "http://127.0.0.1:" + w.Origin
 	case w.Origin != "" && !strings.Contains(w.Origin, ":/"):
@@ -154,22 +162,24 @@ func (s *settingUp) chooseRole() error {
 
 func (s *settingUp) askRole() error {
 	w := &s.wish
-	serves, err := s.confirm("Does a web server of this host serve the site?", map[bool]string{true: "yes", false: "no"}[s.serves])
+	serves, err := s.confirm("Does a web server on this host serve the site?",
+		map[bool]string{true: "yes", false: "no"}[s.serves])
 	if serves {
-		w.Origin, err = s.ask("Where does it listen, or is it to move to?", usualOrigin)
+		w.Origin, err = s.ask("At which URL does it listen, or will it listen after moving?", usualOrigin)
 	}
 	if err != nil {
 		return err
 	}
-	w.Balancer, err = s.confirm("Do clients come to this host, to be balanced?", "yes")
+	w.Balancer, err = s.confirm("Is this host a load balancer?", "yes")
 	// A web server that holds the port still has clients of its own.
 	if err == nil && serves && !w.Balancer && !w.NoClients && s.holder == "" {
-		w.NoClients, err = s.confirm("Refuse clients that bypass the balancers and their access rules?", "yes")
+		w.NoClients, err = s.confirm(
+			"Reject clients that bypass the load balancers and their access rules?", "yes")
 	}
 	if !w.Balancer || len(w.Shared) > 0 {
 		return err
 	}
-	shared, err := s.ask("Which free addresses do the balancers share, if any?", "")
+	shared, err := s.ask("Which unused IP addresses do the load balancers share, if any?", "")
 	w.Shared = strings.Fields(strings.ReplaceAll(shared, ",", " "))
 	return err
 }

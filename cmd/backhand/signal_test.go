@@ -110,7 +110,7 @@ access = %q
 
 	write(good + "[[route]]\npath = \"nowhere\"\n")
 	signal(syscall.SIGHUP)
-	says("not reloaded; the agent goes on as it was")
+	says("reload failed; keeping the old configuration")
 	if got := get("/"); got != "200 OK" {
 		t.Errorf("after a reload that failed: %s", got)
 	}

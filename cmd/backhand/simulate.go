@@ -17,15 +17,20 @@ import (
 
 func simulateCommand() *cli.Command {
 	return &cli.Command{
-		Name: "simulate", Usage: "try chains, and other balancers, on a cluster that exists only in memory", ArgsUsage: "SCENARIO.toml",
-		Description: "The file says how many members and fronts there are, how fast, how loaded, what fails when, and which chains and\n" +
-			"rivals are compared: see contrib/examples/herd.toml. The same file gives the same figures, always.\n\n" +
+		Name:      "simulate",
+		Usage:     "compare chains and other load balancers on a simulated cluster",
+		ArgsUsage: "SCENARIO.toml",
+		Description: "The scenario file sets the number of members and load balancers, their " +
+			"speed and load, the failures and their times, and the chains and rivals (models of " +
+			"other load balancers) to compare. See contrib/examples/herd.toml. The same scenario " +
+			"always gives the same results.\n\n" +
 			"Rivals:\n" + rivalList(),
 		Flags: []cli.Flag{
-			&cli.BoolFlag{Name: "json", Usage: "the figures as JSON"},
+			&cli.BoolFlag{Name: "json", Usage: "print the results as JSON"},
 			&cli.IntFlag{
-				Name: "jobs", Aliases: []string{"j"}, Usage: "how `MANY` simulations run at once, from 1 to 1024",
-				Value: runtime.GOMAXPROCS(0), DefaultText: "one for each CPU",
+				Name: "jobs", Aliases: []string{"j"},
+				Usage: "run `N` simulations in parallel, from 1 to 1024",
+				Value: runtime.GOMAXPROCS(0), DefaultText: "one per CPU",
 			},
 		},
 		Action: withArgs(1, 1, simulate),

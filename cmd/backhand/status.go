@@ -16,12 +16,16 @@ import (
 
 func statusCommand() *cli.Command {
 	return &cli.Command{
-		Name: "status", Usage: "show how the users fare, and the cluster as the running agent sees it",
-		Description: "It begins with the verdict of the map. With --watch each member has a strip, a character a second: a bar as high as\n" +
-			"it was busy, - if no beat came, ! if it was lost otherwise, ~ if it was set aside.",
+		Name: "status", Usage: "show request health and the cluster as the running agent sees it",
+		Description: "The output begins with the summary from the status page. With --watch, " +
+			"each member has a timeline with one character per second: a bar for its load, - if " +
+			"no beat arrived, ! if it was lost for another reason, and ~ if it was taken out of service.",
 		Flags: controlFlags(
 			jsonFlag(),
-			&cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "show it anew every second, until Ctrl-C"},
+			&cli.BoolFlag{
+				Name: "watch", Aliases: []string{"w"},
+				Usage: "refresh every second until Ctrl-C",
+			},
 		),
 		Action: noArgs(func(c *cli.Context) error {
 			w, watch := c.App.Writer, c.Bool("watch")
@@ -40,11 +44,15 @@ func statusCommand() *cli.Command {
 
 func eventsCommand() *cli.Command {
 	return &cli.Command{
-		Name: "events", Usage: "list who went out and came back, when users got errors, and who did what",
-		Description: "The agent remembers the last 200 since its start. They are listed in the order in which it learned of them.",
+		Name: "events", Usage: "list member outages and recoveries, request errors and operator actions",
+		Description: "The agent keeps the last 200 events since it started, in the order in " +
+			"which it learned of them.",
 		Flags: controlFlags(
 			jsonFlag(),
-			&cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "go on with a line when one begins, changes or ends, until Ctrl-C"},
+			&cli.BoolFlag{
+				Name: "watch", Aliases: []string{"w"},
+				Usage: "print a line whenever an event begins, changes or ends, until Ctrl-C",
+			},
 		),
 		Action: noArgs(func(c *cli.Context) error {
 			p := &eventPrinter{w: c.App.Writer, asJSON: c.Bool("json"), watch: c.Bool("watch")}
@@ -124,7 +132,8 @@ func onScreen(w io.Writer) viewing {
 			return err
 		},
 		noNews: func(since time.Time, why error) {
-			fmt.Fprintf(w, "%sNo news since %s\n%v\n", wipe, since.Format(time.TimeOnly), why)
+			fmt.Fprintf(w, "%sNo response from the agent since %s\n"+
+				"%v\n", wipe, since.Format(time.TimeOnly), why)
 		},
 	}
 }
@@ -145,7 +154,9 @@ type printedEvent struct {
 
 func (p *eventPrinter) show(v status.View) (err error) {
 	if v.Events == nil {
-		return fmt.Errorf("the running agent, of version %q, keeps no events: restart it with this program", v.Agent.Version)
+		return fmt.Errorf(
+			"the running agent (version %q) does not record events: restart it with this binary",
+			v.Agent.Version)
 	}
 	slices.Reverse(v.Events)
 	if p.asJSON && !p.watch {

@@ -27,7 +27,7 @@ func TestAScreenSaysWhenItsAgentHangsAndGoesOn(t *testing.T) {
 		for _, page := range strings.Split(screen.String(), "\x1b[2J")[1:] {
 			heads = append(heads, page[:8])
 		}
-		if err != nil || !slices.Equal(slices.Compact(heads), []string{"All well", "No news ", "All well"}) {
+		if err != nil || !slices.Equal(slices.Compact(heads), []string{"All well", "No respo", "All well"}) {
 			t.Errorf("%v, %q", err, heads)
 		}
 	})

@@ -8,9 +8,11 @@ import (
 
 func upgradeCommand() *cli.Command {
 	return &cli.Command{
-		Name: "upgrade", Usage: "let the program that is installed now take over from the running agent",
-		Description: "The agent starts its own path anew, and hands over its sockets and what it knows. No client waits. The old process\n" +
-			"ends with its last request, however long that takes. If the new program or the file is broken, the old one goes on.",
+		Name: "upgrade", Usage: "switch the running agent to the installed binary without downtime",
+		Description: "The agent starts the binary at its own path and hands over its sockets and " +
+			"state, so no client has to wait. The old process exits after its last request, " +
+			"however long that takes. If the new binary or the configuration is broken, the old " +
+			"process keeps running.",
 		Flags: controlFlags(jsonFlag()),
 		Action: noArgs(func(c *cli.Context) error {
 			agent, err := client(c)
@@ -24,9 +26,11 @@ func upgradeCommand() *cli.Command {
 			if c.Bool("json") {
 				return printJSON(c.App.Writer, done)
 			}
-			fmt.Fprintf(c.App.Writer, "upgraded from %s to %s: the agent is process %d now\n", done.From, done.To, done.PID)
+			fmt.Fprintf(c.App.Writer, "upgraded from %s to %s: the agent is now process %d\n",
+				done.From, done.To, done.PID)
 			if done.Requests > 0 {
-				fmt.Fprintf(c.App.Writer, "process %d ends with its last request: %d under way\n", done.OldPID, done.Requests)
+				fmt.Fprintf(c.App.Writer, "process %d exits after its last request: %d in "+
+					"flight\n", done.OldPID, done.Requests)
 			}
 			return nil
 		}),

@@ -103,7 +103,7 @@ func TestFailedUpgradeLeavesTheAgentServing(t *testing.T) {
 		h.link(agenttest.BuildAgent(t))
 		h.write("")
 	}
-	if out := h.do("upgrade"); !strings.Contains(out, fmt.Sprint("the agent is process ", h.pid())) || h.finds("upgrade") {
+	if out := h.do("upgrade"); !strings.Contains(out, fmt.Sprint("the agent is now process ", h.pid())) || h.finds("upgrade") {
 		t.Errorf("once all is well: %q, %+v", out, h.view().Findings)
 	}
 }

@@ -25,7 +25,9 @@ func version() string {
 
 func versionCommand() *cli.Command {
 	return &cli.Command{
-		Name: "version", Usage: "print the version and that of Go; so does --version", Flags: []cli.Flag{jsonFlag()},
+		Name:  "version",
+		Usage: "print the backhand and Go versions (same as --version)",
+		Flags: []cli.Flag{jsonFlag()},
 		Action: noArgs(func(c *cli.Context) error {
 			if c.Bool("json") {
 				return printJSON(c.App.Writer, map[string]string{"version": version(), "go": runtime.Version()})

@@ -27,54 +27,54 @@ type Wish struct {
 }
 
 var file = template.Must(template.New("").Funcs(template.FuncMap{"toml": toml}).Parse(
-	`# Written by 'backhand setup'. After a change: backhand check, then backhand reload.
+	`# Written by 'backhand setup'. After editing, run 'backhand check' and 'backhand reload'.
 cluster = {{toml .Cluster}}
 
 [node]
-# Where the other agents reach this one.
+# The address at which other agents reach this one.
 address = {{toml .Address}}
 
 [gossip]
 {{if .Peers -}}
-# Whom beats go to, one by one: all hosts of the cluster.
+# Send beats (heartbeats) by unicast to these peers. List all hosts of the cluster.
 peers = {{toml .Peers}}
 {{- else -}}
-# Where beats go: multicast group, port and TTL.
+# Send beats (heartbeats) to this multicast group and port, with this TTL.
 send = ["{{if .Address.Addr.Is4}}239.255.221.20{{else}}[ff15::4445]{{end}}:4445,1"]
 {{- end}}
-# Whose beats count.
+# Accept beats from these networks.
 accept = {{toml .Accept}}
 {{with .KeyFile -}}
-# What proves them; the same on all hosts.
+# The keys that authenticate beats. Use the same keys on all hosts.
 keys = {{toml .}}
 {{end}}
 [[listen]]
 address = ":{{.Address.Port}}"
 {{if .NoClients -}}
-# Clients must use the balancers, where the access rules apply.
+# Clients must use the load balancers, where the access rules apply.
 clients = false
 {{else if not .Balancer -}}
-# Clients that connect here skip the access rules of the balancers. To refuse them:
+# Clients that connect here bypass the access rules of the load balancers. To reject them:
 # clients = false
 {{end -}}
 {{with .Origin}}
-# The web server of this host.
+# The web server on this host.
 [[serve]]
 farm = {{toml $.Farm}}
 origin = {{toml .}}
 {{end}}{{if .Balancer}}
-# Each request goes to the member that is least busy; see 'backhand functions'.
+# Send each request to the least busy member; see 'backhand functions'.
 [[route]]
 path = "/"
 farm = {{toml .Farm}}
 chain = ["auto"]
 {{end}}{{with .Shared}}
-# These stay with a balancer that is ready, where backhand-addresses.service runs.
+# Virtual IP addresses. backhand-addresses.service keeps them on a load balancer that is ready.
 [addresses]
 shared = {{toml .}}
 {{end}}
 [status]
-# Who may see the map at /backhand/.
+# The addresses that may view the status page at /backhand/.
 allow = ["127.0.0.0/8", "::1/128"{{range .Accept}}{{if .Addr.IsPrivate}}, {{toml .}}{{end}}{{end}}]
 `))
 

@@ -71,7 +71,7 @@ func Holder(at netip.AddrPort) string {
 		return ""
 	}
 	c.Close()
-	return "another user's program"
+	return "another user's process"
 }
 
 // Status returns with which status a server of this host answers a GET.
@@ -92,12 +92,12 @@ func Status(ctx context.Context, url string) (int, error) {
 // Firewall says whether rules of this host drop what comes in. It changes none.
 func Firewall(ctx context.Context, port uint16) string {
 	if os.Geteuid() != 0 {
-		return "only root can look"
+		return "unknown: run as root to check"
 	}
 	nft, errNft := command(ctx, "nft", "list", "ruleset")
 	old, errOld := command(ctx, "iptables-save")
 	if errNft != nil && errOld != nil {
-		return "neither nft nor iptables is there to ask"
+		return "unknown: cannot run nft or iptables-save"
 	}
 	return judgeRules(nft+old, port)
 }
@@ -105,16 +105,17 @@ func Firewall(ctx context.Context, port uint16) string {
 var drops = regexp.MustCompile(`(?i)\b(drop|reject)\b`)
 
 func judgeRules(rules string, port uint16) string {
-	name := "has rules that drop"
+	name := "has drop rules"
 	switch {
 	case !drops.MatchString(rules):
-		return "drops nothing"
+		return "no drop rules"
 	case strings.Contains(rules, "ufw-"):
 		name = "ufw"
 	case strings.Contains(rules, "firewalld"):
 		name = "firewalld"
 	}
-	return fmt.Sprintf("%s: it must let in TCP port %d and, from the other hosts, UDP port 4445 and IGMP", name, port)
+	return fmt.Sprintf("%s: allow TCP port %d and, from the other hosts, UDP port 4445 and IGMP",
+		name, port)
 }
 
 // command runs a program, and returns what it has printed.

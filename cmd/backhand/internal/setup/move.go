@@ -49,7 +49,7 @@ func PlanMove(ctx context.Context, program string, port uint16) (*Move, error) {
 	}
 	m := &Move{name: program, to: netip.AddrPortFrom(Loopback, port), server: server}
 	if other := Holder(m.to); other != "" {
-		return nil, fmt.Errorf("%s has port %d: name a free one in --origin", other, port)
+		return nil, fmt.Errorf("%s is using port %d: choose a free port in --origin", other, port)
 	}
 	listed, err := command(ctx, server.list...)
 	if err != nil {
@@ -61,7 +61,7 @@ func PlanMove(ctx context.Context, program string, port uint16) (*Move, error) {
 		}
 	}
 	if len(m.edits) == 0 {
-		return nil, errors.New("none of its files names port 80")
+		return nil, errors.New("none of its configuration files mentions port 80")
 	}
 	return m, nil
 }
@@ -98,23 +98,25 @@ func (m *Move) Show(w io.Writer) {
 // context ends, the agent is stopped and the web server is as it was.
 func (m *Move) Do(ctx context.Context, w io.Writer, file, text string) error {
 	if Systemctl(ctx, "is-active", "--quiet", "backhand.service") == nil {
-		return errors.New("backhand.service runs already: stop it first; nothing was moved")
+		return errors.New("backhand.service is already running: stop it first; nothing was moved")
 	}
 	copies, err := m.keepCopies(filepath.Dir(file))
 	if err != nil {
-		return fmt.Errorf("keep copies of the files of %s: %w; nothing was moved", m.name, err)
+		return fmt.Errorf("back up the configuration of %s: %w; nothing was moved", m.name, err)
 	}
-	fmt.Fprintf(w, "The files of %s as they were are in %s.\n", m.name, copies)
+	fmt.Fprintf(w, "Backed up the configuration of %s to %s.\n", m.name, copies)
 	if err = m.steps(ctx, w, file, text); err == nil {
 		return nil
 	}
 	ctx = context.WithoutCancel(ctx)
 	_ = Systemctl(ctx, "disable", "--now", "backhand.service") // that there is no such unit may be what has failed
 	if failed := m.restore(ctx); failed != nil {
-		return fmt.Errorf("%w\nand undoing it has failed too: %w\nput the files of %s back, and restart %s", err, failed, copies, m.name)
+		return fmt.Errorf("%w\n"+
+			"the rollback also failed: %w\n"+
+			"restore the files from %s and restart %s", err, failed, copies, m.name)
 	}
 	_ = os.RemoveAll(copies)
-	return fmt.Errorf("%w\nall was undone: %s has port 80 as before", err, m.name)
+	return fmt.Errorf("%w\nall changes were rolled back: %s listens on port 80 as before", err, m.name)
 }
 
 const site = "http://127.0.0.1:80/"
@@ -122,7 +124,7 @@ const site = "http://127.0.0.1:80/"
 func (m *Move) steps(ctx context.Context, w io.Writer, file, text string) error {
 	usual, err := Status(ctx, site)
 	if err != nil {
-		return fmt.Errorf("%s gives no answer by which the move could be checked: %w", site, err)
+		return fmt.Errorf("cannot verify the move, because %s does not respond: %w", site, err)
 	}
 	// An agent needs one port to start: until port 80 is free, it gets one for the trial.
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -138,17 +140,17 @@ func (m *Move) steps(ctx context.Context, w io.Writer, file, text string) error 
 		what    string
 		actions []action
 	}{
-		{fmt.Sprintf("%s listens at %v, too", m.name, m.to), []action{
+		{fmt.Sprintf("make %s also listen on %v", m.name, m.to), []action{
 			func() error { return m.apply(ctx, between) },
 			answers("http://"+m.to.String(), usual),
 		}},
-		{"the agent starts", []action{
+		{"start the agent", []action{
 			func() error { return replace(file, text+fmt.Sprintf("\n[[listen]]\naddress = %q\n", trial)) },
 			systemctl("enable", "--now", "backhand.service"),
 			answers("http://"+trial, usual),
 			func() error { return replace(file, text) },
 		}},
-		{"port 80 goes to the agent", []action{
+		{"hand port 80 to the agent", []action{
 			func() error { return m.apply(ctx, after) },
 			func() error { return await(ctx, m.hasLetGo) },
 			systemctl("reload", "backhand.service"),
@@ -174,7 +176,7 @@ func (m *Move) hasLetGo() error {
 	if Holder(netip.AddrPortFrom(Loopback, 80)) == "backhand" {
 		return nil
 	}
-	return fmt.Errorf("%s keeps port 80: see its error log", m.name)
+	return fmt.Errorf("%s is still using port 80: see its error log", m.name)
 }
 
 func (m *Move) keepCopies(in string) (string, error) {
@@ -184,7 +186,7 @@ func (m *Move) keepCopies(in string) (string, error) {
 	}
 	for _, e := range m.edits {
 		if now, _ := os.ReadFile(e.file); string(now) != e.texts[before] {
-			err = errors.Join(err, fmt.Errorf("%s has changed meanwhile", e.file))
+			err = errors.Join(err, fmt.Errorf("%s changed while setup was running", e.file))
 		}
 		name := filepath.Join(dir, e.file)
 		err = errors.Join(err, os.MkdirAll(filepath.Dir(name), 0o700), Create(name, e.texts[before], 0o600))
@@ -243,7 +245,7 @@ func awaitStatus(ctx context.Context, url string, want int) error {
 	return await(ctx, func() error {
 		status, err := Status(ctx, url)
 		if err == nil && status != want {
-			err = fmt.Errorf("%s answers %d, want %d", url, status, want)
+			err = fmt.Errorf("%s responds with %d, want %d", url, status, want)
 		}
 		return err
 	})

@@ -29,7 +29,8 @@ var webServers = map[string]webServer{
 	},
 }
 
-var errRealIP = errors.New("it takes the client's address from a proxy already, which the agent must know as proxy.trusted_proxies")
+var errRealIP = errors.New(
+	"it already reads the client address from a proxy, which you must list in proxy.trusted_proxies")
 
 // atPort80 reports whether an address to listen at has port 80. It is an error if that is not on all addresses: at one port of
 // loopback, sites would meet that were kept apart.
@@ -38,7 +39,8 @@ func atPort80(address string) (bool, error) {
 	case slices.Contains([]string{"80", "*:80", "0.0.0.0:80", "[::]:80", "_default_:80"}, address):
 		return true, nil
 	case strings.HasSuffix(address, ":80"), strings.Contains(address, "$"), !endsInPort.MatchString(address):
-		return false, fmt.Errorf("%s is not plainly port 80 of all addresses, nor another port", address)
+		return false, fmt.Errorf("%s is not clearly either port 80 on all addresses or another port",
+			address)
 	}
 	return false, nil
 }
@@ -75,7 +77,7 @@ func rewriteNginx(text string, port uint16, keep bool) (string, error) {
 			depth++
 		case token == "}":
 			if depth--; depth == unheard {
-				return "", errors.New("a server has no listen of its own, and so may have port 80")
+				return "", errors.New("a server block has no listen directive, so it may use port 80")
 			}
 		case len(directive) == 0:
 		case directive[0] == "set_real_ip_from", directive[0] == "real_ip_header":

@@ -14,16 +14,16 @@ var rewrites = []struct{ name, server, text, want string }{
 	{"each server", "nginx", "server{listen 80;location /{}}server{listen\r\n'*:80';}", "}}server{listen 127.0.0.1:8080;"},
 	{"comments and strings stay", "nginx", "# don't listen 80;\nreturn 200 '; listen 80;';", "# don't listen 80; return 200 '; listen 80;';"},
 	{"other ports stay", "nginx", "listen 8081; listen 180; listen unix:/x;", "listen 8081; listen 180; listen unix:/x;"},
-	{"a site for this host alone", "nginx", "listen 127.0.0.1:80;", "is not plainly port 80"},
-	{"the same without port", "nginx", "listen localhost;", "is not plainly port 80"},
+	{"a site for this host alone", "nginx", "listen 127.0.0.1:80;", "is not clearly either port 80"},
+	{"the same without port", "nginx", "listen localhost;", "is not clearly either port 80"},
 	{"no listen", "nginx", "http { server { root /x; location / { } } }", "has no listen"},
 	{"no plain HTTP", "nginx", "listen 80 proxy_protocol;", "has the option proxy_protocol"},
-	{"behind a proxy", "nginx", "set_real_ip_from 10.0.0.1;", "from a proxy already"},
+	{"behind a proxy", "nginx", "set_real_ip_from 10.0.0.1;", "already reads the client address from a proxy"},
 	{"its ports", "apache2", "listen 0.0.0.0:80\nListen [::]:80\n#Listen 80\nListen 443", "RemoteIPInternalProxy 127.0.0.1 #Listen 80 Listen 443"},
 	{"its hosts", "apache2", "<VirtualHost \"*:80\" *:81>\r\n<VirtualHost *>", "<VirtualHost *:81 *:8080> <VirtualHost *>"},
-	{"a host by address", "apache2", "<VirtualHost 10.0.0.1:80>", "is not plainly port 80"},
-	{"a variable", "apache2", "Listen ${PORT}", "is not plainly port 80"},
-	{"behind a proxy", "apache2", "RemoteIPHeader X-Real-IP", "from a proxy already"},
+	{"a host by address", "apache2", "<VirtualHost 10.0.0.1:80>", "is not clearly either port 80"},
+	{"a variable", "apache2", "Listen ${PORT}", "is not clearly either port 80"},
+	{"behind a proxy", "apache2", "RemoteIPHeader X-Real-IP", "already reads the client address from a proxy"},
 }
 
 func TestWhatBecomesOfAWebServersFile(t *testing.T) {

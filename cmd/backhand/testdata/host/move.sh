@@ -21,7 +21,7 @@ unchanged
 echo 'reload backhand.service' >fail
 exits 1 backhand setup --origin 8080 --move
 said 'step 3: systemctl reload'
-said 'all was undone'
+said 'all changes were rolled back'
 unchanged
 exits 1 backhand status
 rm fail

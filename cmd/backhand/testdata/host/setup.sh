@@ -4,9 +4,9 @@ umask 077
 
 : What is wrong, or only tried, writes nothing.
 exits 2 backhand setup
-said 'want --balancer, --origin'
+said 'use --balancer, --origin'
 exits 2 backhand setup --balancer --address 10.58.5.1
-said 'one of this host.s: 10.58.4.1 \(eth0\)'
+said 'one of this host.s addresses: 10.58.4.1 \(eth0\)'
 exits 2 backhand setup --balancer --shared 10.58.4.1
 said 'is in addresses.shared'
 exits 2 backhand setup --origin ftp://127.0.0.1
@@ -48,7 +48,7 @@ cmp theirs other/keys
 : Nothing is overwritten.
 cp -r /etc/backhand before
 exits 1 backhand setup --origin 8080
-said 'never overwritten'
+said 'already exists: edit it'
 exits 1 backhand setup --origin 8080 -c /etc/backhand/second.toml --keys - <theirs
-said 'with other keys'
+said 'with different keys'
 diff -r before /etc/backhand
