@@ -175,7 +175,7 @@ func worksByKeyboard(b tab) {
 	b.press(`nav a[href*=table]`, kb.Enter)
 	b.press(`th a[href$="sort=name"]`, kb.Enter)
 	b.until(`[...$("tbody").rows].map((r) => r.dataset.name).join() === "api1,api2,api3,api4" && document.activeElement.textContent === "Member"`)
-	b.until(`window.loadedOnce && $("#because").textContent.includes("/cart") && $("#say").textContent.includes("fails. api3")`)
+	b.until(`window.loadedOnce && $("#because").textContent.includes("/cart") && $("#say").textContent.includes("is failing. api3")`)
 }
 
 func worksWithoutScript(b tab) {
@@ -183,7 +183,7 @@ func worksWithoutScript(b tab) {
 	b.press(`[type=search]`, "api"+kb.Enter)
 	b.until(`$("#found").textContent === "4 found" && !$(".js")`)
 	b.press(`.tanks .failing`, kb.Enter)
-	b.until(`$("#one").textContent.includes("answers 500")`)
+	b.until(`$("#one").textContent.includes("returns 500")`)
 	b.press(`[name=url]`, "/cart"+kb.Enter)
 	b.until(`$("#because").textContent.includes("/cart") && $("#one") && $("#found").textContent === "4 found"`)
 }
@@ -201,10 +201,10 @@ func burnsItsFuse(b tab) {
 	b.do(chromedp.EmulateViewport(1280, 800), chromedp.Navigate(url))
 	b.until(`$("#old").getAnimations()[0].effect.getTiming().delay === 3000`)
 	loggedOut.Store(true)
-	b.until(saysNoNews + ` && document.title.startsWith("No news") && $('#old a[href="http://10.58.4.2:80/backhand/"]')`)
+	b.until(saysNoNews + ` && document.title.startsWith("No data") && $('#old a[href="http://10.58.4.2:80/backhand/"]')`)
 	b.shoot("no-news")
 	loggedOut.Store(false)
-	b.until(`getComputedStyle($("#old")).visibility === "hidden" && $("h1").innerText === "All well" && document.title.startsWith("All well")`)
+	b.until(`getComputedStyle($("#old")).visibility === "hidden" && $("h1").innerText === "Healthy" && document.title.startsWith("Healthy")`)
 	scriptless.Store(true)
 	b.do(chromedp.Reload())
 	b.until(saysNoNews + ` && !$(".js")`)

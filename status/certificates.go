@@ -36,12 +36,12 @@ func (v *View) urgentCertificates(c choice) some[Certificate] {
 
 // ends says until when the certificate holds, and when it is ordered next.
 func (c Certificate) ends(now time.Time) string {
-	text := "until " + c.Until.Format(time.DateOnly) + ", " + roughly(c.Until.Sub(now)) + " more"
+	text := "expires " + c.Until.Format(time.DateOnly) + ", in " + roughly(c.Until.Sub(now))
 	switch {
 	case c.Until.IsZero():
-		text = "none yet"
+		text = "not issued yet"
 	case c.Until.Before(now):
-		text = "ended " + roughly(now.Sub(c.Until)) + " ago"
+		text = "expired " + roughly(now.Sub(c.Until)) + " ago"
 	}
 	if c.Renew.After(now) {
 		text += "; next order in " + roughly(c.Renew.Sub(now))

@@ -61,7 +61,7 @@ func TestExplainTakesWhatPeopleType(t *testing.T) {
 	}})
 	for typed, want := range map[string]string{
 		"/cart?a=1#top": "[example.com /cart?a=1 127.0.0.1]", " shop.test/cart": "[shop.test /cart ", "https://shop.test": "[shop.test / ",
-		"/": "without www3 (old)", "/%zz": "That is no URL",
+		"/": "dropped: www3 (old)", "/%zz": "Invalid URL",
 	} {
 		if page := ask(h, "GET", "/backhand/?url="+url.QueryEscape(typed)).Body.String(); !strings.Contains(page, want) {
 			t.Errorf("%q: the page has no %q", typed, want)

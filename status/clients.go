@@ -137,25 +137,25 @@ func addTraffic(t *node.Traffic, is, was *clientTotals, last *blame) {
 // inWords says what the Reason of a [node.Traffic] means.
 func inWords(reason string) string {
 	if _, err := strconv.Atoi(reason); err == nil {
-		return "answers " + reason
+		return "returns " + reason
 	}
 	switch reason {
 	case "connect", "connect_timeout":
-		return "takes no connections"
+		return "does not accept connections"
 	case "timeout", "total", "silent":
-		return "does not answer in time"
+		return "times out"
 	case "closed", reasonBrokenOff:
-		return "breaks off its answers"
+		return "aborts responses"
 	case "malformed":
-		return "answers what is no HTTP"
+		return "sends invalid HTTP"
 	case "refused", "late", "origin", "busy", "disbelieved":
-		return "refuses requests"
+		return "rejects requests"
 	case "queue":
-		return "has no connection free"
+		return "has no free connection"
 	case "empty":
-		return "a chain leaves nobody"
+		return "a chain selects no member"
 	case "resources":
-		return "a front has no file descriptors, ports or memory left"
+		return "a load balancer is out of file descriptors, ports or memory"
 	}
 	return "fails: " + clean(reason)
 }

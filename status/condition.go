@@ -146,11 +146,11 @@ func (m *memberNow) trouble(now time.Time) string {
 	case m.faults.state() == Up && m.farm.of != nil:
 		return withReason("its farm is "+string(m.state()), &node.Standing{Why: m.farm.of.Standing.Why}, now)
 	case first == quiet:
-		return "no beat comes"
+		return "no beats received"
 	case first == draining && p == nil:
-		return cmp.Or(clean(m.member.Node.Why), "takes no new requests")
+		return cmp.Or(clean(m.member.Node.Why), "accepts no new requests")
 	case first == saidOut:
-		return "no statistics come"
+		return "no statistics received"
 	case p != nil && first != unreachable:
 		timeless := &node.Member{Physical: &node.Physical{}}
 		return cmp.Or(clean(p.Standing.Why), first.reason(timeless, now))

@@ -14,7 +14,7 @@
 //	page.go       the View for the templates, as the viewer has chosen (choice.go): tanks.go, table.go, draw.go
 //	text.go       the View for a terminal
 //
-// Only the agent writes HTML. The script asks for the whole page and changes what differs; the styles alone say "No news" when it does not.
+// Only the agent writes HTML. The script asks for the whole page and changes what differs; the styles alone say "No data" when it does not.
 //
 // How a physical or a farm stands by what was said of it is told in mod_athena's three pairs, kept apart: on or off, up or
 // down, in or out, with the reason and since when. The one word for its state is the first of off, down and out that holds.

@@ -37,7 +37,7 @@ func (f FarmFigures) charts() []chart {
 		{"Errors", errors, f.Errors > errorsLook*f.Rate, []stroke{{"err", area(s.Errors, max(top(s.Errors), top(s.Requests)/20))}}},
 		{"p50, p99", waits, false, []stroke{{"p99", area(s.P99, top(s.P99))}, {"", area(s.P50, top(s.P99))}}},
 		{
-			"Can serve", fmt.Sprintf("%d of %d", f.CanServe, f.Members), f.CanServe == 0 && f.Members > 0,
+			"Available", fmt.Sprintf("%d of %d", f.CanServe, f.Members), f.CanServe == 0 && f.Members > 0,
 			[]stroke{{"", area(s.CanServe, max(top(s.CanServe), float32(f.Members)))}},
 		},
 	}
@@ -99,7 +99,8 @@ func ribbon(levels []Level) chart {
 	}
 	classes := map[Level]string{LevelWell: "l0", LevelLook: "l1", LevelErrors: "l2"}
 	return chart{
-		Name:    "In the last 15 minutes users got errors for " + roughly(n[LevelErrors]) + ", and something else was wrong for " + roughly(n[LevelLook]),
+		Name: "Last 15 minutes: errors for " + roughly(n[LevelErrors]) +
+			", warnings for " + roughly(n[LevelLook]),
 		Strokes: runs(len(levels), steps, func(i int) string { return classes[levels[i]] }),
 	}
 }

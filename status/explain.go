@@ -38,7 +38,7 @@ func (explain Explainer) typed(text string, r *http.Request) *Explanation {
 	}
 	u, err := url.ParseRequestURI(text)
 	if err != nil {
-		return &Explanation{Answer: "That is no URL. Write one like /cart or www.example.org/cart."}
+		return &Explanation{Answer: "Invalid URL. Examples: /cart, www.example.org/cart."}
 	}
 	client, _ := netip.ParseAddrPort(r.RemoteAddr) // whose address is none was refused before
 	return new(explain(cmp.Or(u.Host, r.Host), u.RequestURI(), client.Addr().Unmap()))

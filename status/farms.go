@@ -86,7 +86,7 @@ func (v *View) farmCells() grid {
 		{title: "CANDIDATES", right: true, rank: 1},
 		{title: "FORWARD IF OFF", rank: 3},
 		{title: "FORWARD IF DOWN", rank: 2},
-		{title: "WHY", rank: 4},
+		{title: "REASON", rank: 4},
 	}}
 	for _, f := range v.Farms {
 		cells := []string{
@@ -94,7 +94,7 @@ func (v *View) farmCells() grid {
 		}
 		for i := range cells {
 			cells[i] = clean(cells[i])
-			if g.columns[i].title != "WHY" {
+			if g.columns[i].title != "REASON" {
 				cells[i] = cut(cells[i], maxCell)
 			}
 		}

@@ -123,28 +123,28 @@ func TestStateOfAPhysical(t *testing.T) {
 			now,
 			Off, "taken out of service (disks, for 3 min)", "off, up, in",
 		},
-		{"it drains", node.Standing{Drain: true}, now, Draining, "takes no new requests", "drain, up, in"},
+		{"it drains", node.Standing{Drain: true}, now, Draining, "accepts no new requests", "drain, up, in"},
 		{
 			"it drains, and why, and is not well",
 			node.Standing{Drain: true, Down: true, Why: "update", Since: before(3 * time.Minute)},
 			now,
-			Draining, "takes no new requests (update, for 3 min); not well", "drain, down, in",
+			Draining, "accepts no new requests (update, for 3 min); unhealthy", "drain, down, in",
 		},
-		{"since when alone", node.Standing{Down: true, Since: before(time.Second)}, now, Down, "not well (for 1.0 s)", "on, down, in"},
-		{"a time to come is now", node.Standing{Down: true, Since: before(-time.Hour)}, now, Down, "not well (for 0.0 s)", "on, down, in"},
+		{"since when alone", node.Standing{Down: true, Since: before(time.Second)}, now, Down, "unhealthy (for 1.0 s)", "on, down, in"},
+		{"a time to come is now", node.Standing{Down: true, Since: before(-time.Hour)}, now, Down, "unhealthy (for 0.0 s)", "on, down, in"},
 		{"out", node.Standing{Out: true}, before(12 * time.Second), Out, "no statistics for 12 s", "on, up, out"},
-		{"out from the first", node.Standing{Out: true}, time.Time{}, Out, "no statistics came", "on, up, out"},
+		{"out from the first", node.Standing{Out: true}, time.Time{}, Out, "no statistics received", "on, up, out"},
 		{
 			"all of them, of which off gives the word",
 			node.Standing{Off: true, Down: true, Out: true, Why: "scrapped"},
 			before(12 * time.Second),
-			Off, "taken out of service (scrapped); not well; no statistics for 12 s", "off, down, out",
+			Off, "taken out of service (scrapped); unhealthy; no statistics for 12 s", "off, down, out",
 		},
 		{
 			"a reason is shown as one line",
 			node.Standing{Down: true, Why: "a\r\n\x1b[31mb"},
 			now,
-			Down, "not well (a\uFFFD\uFFFD\uFFFD[31mb)", "on, down, in",
+			Down, "unhealthy (a\uFFFD\uFFFD\uFFFD[31mb)", "on, down, in",
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -170,7 +170,7 @@ func TestAPhysicalThatCannotBeReachedIsSo(t *testing.T) {
 	}
 	v := NewView(s, Info{}, now)
 	got := []string{string(v.Rows[0].State), v.Rows[0].Why, string(v.Rows[1].State), v.Rows[1].Why}
-	if d := cmp.Diff([]string{"unreachable", "the last connect failed", "out", "no statistics came; the last connect failed"}, got); d != "" {
+	if d := cmp.Diff([]string{"unreachable", "last connection attempt failed", "out", "no statistics received; last connection attempt failed"}, got); d != "" {
 		t.Error(d)
 	}
 }

@@ -59,8 +59,9 @@ type faultKey struct {
 
 func newFaultCounts(now func() time.Time) *faultCounts {
 	return &faultCounts{now: now, all: map[faultKey]*FaultCount{}, desc: prometheus.NewDesc("backhand_answer_faults_total",
-		"Answers that a member has not written as HTTP wants it, by what was wrong; result says whether they were mended, since they "+
-			"could be read in one way only, or refused.", []string{"farm", "member", "kind", "result"}, nil)}
+		"Malformed responses from members, by kind of fault. The result is mended if the response "+
+			"was unambiguous and was normalized, or refused if it was rejected.",
+		[]string{"farm", "member", "kind", "result"}, nil)}
 }
 
 func (c *faultCounts) observe(path string, faults []Fault) {
@@ -72,7 +73,7 @@ func (c *faultCounts) observe(path string, faults []Fault) {
 		n := c.all[key]
 		if n == nil && len(c.all) >= maxFaults {
 			key = faultKey{otherName, otherName, otherName, f.Refused}
-			f.Text = "There are more members than are told apart here."
+			f.Text = "Too many members to list separately."
 			n = c.all[key]
 		}
 		if n == nil {

@@ -55,8 +55,8 @@ func TestFaultsOfAnswersAreFindings(t *testing.T) {
 		t.Fatalf("%d findings, %d faults: %v", len(v.Findings), len(v.Faults), v.Findings)
 	}
 	for i, words := range [][]string{
-		{"app01", "farm web", "bare_lf 3, status 1", "last /b", "mended", "correct"},
-		{"app03", "farm web", "content_length_repeated 7", "last /d", "502", "correct"},
+		{"app01", "farm web", "bare_lf 3, status 1", "last at /b", "normalized", "fix"},
+		{"app03", "farm web", "content_length_repeated 7", "last at /d", "502", "fix"},
 	} {
 		for _, w := range words {
 			if f := v.Findings[i]; f.Kind != FindingAnswers || !strings.Contains(f.Text, w) {
@@ -79,7 +79,7 @@ func TestFaultsOfAnswersAreBounded(t *testing.T) {
 	}
 	findings := faultFindings(all, fixed())
 	last := findings[len(findings)-1].Text
-	if want := fmt.Sprintf("%d members more", maxFaults+1-maxFaultFindings); len(findings) != maxFaultFindings+1 || !strings.HasPrefix(last, want) {
+	if want := fmt.Sprintf("%d more members", maxFaults+1-maxFaultFindings); len(findings) != maxFaultFindings+1 || !strings.HasPrefix(last, want) {
 		t.Errorf("%d findings, the last is %q, want %s", len(findings), last, want)
 	}
 }

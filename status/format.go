@@ -122,9 +122,9 @@ func ratio(v float64) string {
 // percent writes a share.
 func percent(share float64) string {
 	if share != 0 && share < 0.0995 {
-		return strconv.FormatFloat(100*share, 'f', 1, 64) + " %"
+		return strconv.FormatFloat(100*share, 'f', 1, 64) + "%"
 	}
-	return strconv.FormatFloat(100*share, 'f', 0, 64) + " %"
+	return strconv.FormatFloat(100*share, 'f', 0, 64) + "%"
 }
 
 // The cells of a row, as both the page and the terminal show them.

@@ -96,10 +96,10 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	switch {
 	case !ok || show == nil:
-		say(w, http.StatusNotFound, "There is nothing here. The page is at "+h.cfg.Prefix)
+		say(w, http.StatusNotFound, "Not found. The status page is at "+h.cfg.Prefix)
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:
 		head.Set("Allow", "GET, HEAD")
-		say(w, http.StatusMethodNotAllowed, "This can only be read.")
+		say(w, http.StatusMethodNotAllowed, "The status page is read-only. Use GET or HEAD.")
 	default:
 		show(w, r)
 	}
@@ -109,11 +109,12 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (h *handler) refuse(r *http.Request) string {
 	all, err := asking.Append(nil, r)
 	if err != nil {
-		return "It is not clear who asks: " + clean(err.Error()) + "."
+		return "Cannot determine the client address: " + clean(err.Error()) + "."
 	}
 	for _, a := range all {
 		if !h.cfg.Allow(a) {
-			return a.String() + " may not see this. The addresses that may are in status.allow of the agent's file."
+			return a.String() + " is not allowed. To allow it, add it to status.allow in the " +
+				"agent's configuration file."
 		}
 	}
 	return ""
@@ -179,7 +180,7 @@ func (h *handler) showPage(w http.ResponseWriter, r *http.Request) {
 		body, err = h.pageFor(r).render(h.page)
 	}
 	if err != nil {
-		say(w, http.StatusInternalServerError, "The page cannot be shown: "+clean(err.Error())+".")
+		say(w, http.StatusInternalServerError, "Cannot render the status page: "+clean(err.Error())+".")
 		return
 	}
 	send(w, "text/html; charset=utf-8", http.StatusOK, body)
@@ -188,7 +189,7 @@ func (h *handler) showPage(w http.ResponseWriter, r *http.Request) {
 func (h *handler) showJSON(w http.ResponseWriter, r *http.Request) {
 	body, err := json.MarshalIndent(h.view(r), "", "  ")
 	if err != nil {
-		say(w, http.StatusInternalServerError, "The view cannot be written as JSON: "+clean(err.Error())+".")
+		say(w, http.StatusInternalServerError, "Cannot encode the status as JSON: "+clean(err.Error())+".")
 		return
 	}
 	send(w, "application/json", http.StatusOK, append(body, '\n'))
@@ -199,7 +200,7 @@ func (h *handler) live(w http.ResponseWriter, _ *http.Request) { say(w, http.Sta
 func (h *handler) ready(w http.ResponseWriter, _ *http.Request) {
 	_, info := h.cfg.Source()
 	if s := ownState(info.State); s != Up {
-		say(w, http.StatusServiceUnavailable, string(s)+": takes no new requests")
+		say(w, http.StatusServiceUnavailable, string(s)+": accepts no new requests")
 		return
 	}
 	say(w, http.StatusOK, "ready")

@@ -30,9 +30,9 @@ func (k *KeyView) headline() string {
 	case k.Mode == "":
 		return "none"
 	case k.Sealing == 0:
-		return fmt.Sprintf("%s, holds %s, beats leave unsealed", k.Mode, orNone(list(k.Holds)))
+		return fmt.Sprintf("%s, has keys %s, sends unencrypted beats", k.Mode, orNone(list(k.Holds)))
 	}
-	return fmt.Sprintf("%s, holds %s, seals with %d", k.Mode, list(k.Holds), k.Sealing)
+	return fmt.Sprintf("%s, has keys %s, encrypts with key %d", k.Mode, list(k.Holds), k.Sealing)
 }
 
 // byKey has nodes by the number of a key.
@@ -194,12 +194,12 @@ func (c *keyCensus) summary() []string {
 	var out []string
 	switch {
 	case c.ours == nil:
-		out = append(out, c.share(c.holders(), "holds keys", "hold keys", ", and this agent has none"))
+		out = append(out, c.share(c.holders(), "has keys", "have keys", ", but this agent has none"))
 	case c.nodes < 2 && c.ours.enforces():
-		out = append(out, "no other node is heard: if there are others, they lack the key or do not seal yet; "+
-			`with key_mode = "receive-only" this agent hears them, and they hear it`)
+		out = append(out, "no beats from other nodes: if there are any, they lack the key or do not "+
+			`encrypt yet; set key_mode = "receive-only" to exchange beats with them`)
 	case c.nodes < 2:
-		out = append(out, "no other node is heard, so that nothing is known of the keys of others")
+		out = append(out, "no beats from other nodes, so their keys are unknown")
 	default:
 		if out = c.obstacles(); out == nil {
 			out = c.steps()
@@ -214,7 +214,8 @@ func (c *keyCensus) summary() []string {
 // obstacles are what must be put right before anything else.
 func (c *keyCensus) obstacles() (out []string) {
 	for _, k := range c.differ.keys() {
-		out = append(out, c.share(c.differ[k], "has", "have", fmt.Sprintf(" another key %d than this agent", k)))
+		out = append(out, c.share(c.differ[k], "has", "have",
+			fmt.Sprintf(" a different key %d than this agent", k)))
 	}
 	for _, k := range c.lack.keys() {
 		if k >= c.newest { // older ones are on their way out
@@ -223,18 +224,20 @@ func (c *keyCensus) obstacles() (out []string) {
 	}
 	for _, k := range c.extra.keys() {
 		if k >= c.newest {
-			out = append(out, c.share(c.extra[k], "holds", "hold", fmt.Sprintf(" key %d, and this agent does not", k)))
+			out = append(out, c.share(c.extra[k], "has", "have",
+				fmt.Sprintf(" key %d, which this agent lacks", k)))
 		}
 	}
 	if c.newest == 0 {
 		return out
 	}
 	if c.unsealed() > 0 {
-		out = append(out, c.share(c.sealing[0], "still sends", "still send", " unsealed"))
+		out = append(out, c.share(c.sealing[0], "still sends", "still send", " unencrypted beats"))
 	}
 	for _, k := range c.sealing.keys() {
 		if g := c.sealing[k]; k > 0 && k != c.newest {
-			out = append(out, fmt.Sprintf("%s with key %d: %s", agree(g.n, "node still seals", "nodes still seal"), k, g))
+			out = append(out, fmt.Sprintf("%s with key %d: %s",
+				agree(g.n, "node still encrypts", "nodes still encrypt"), k, g))
 		}
 	}
 	return out
@@ -251,23 +254,25 @@ func (c *keyCensus) steps() (out []string) {
 	case newest == 0:
 		return []string{"the key file has no key"}
 	case c.newest == 0:
-		return []string{fmt.Sprintf(`all %d nodes hold key %d: key_mode may become "permissive"`, c.nodes, newest)}
+		return []string{fmt.Sprintf(`all %d nodes have key %d: you can set key_mode = "permissive"`, c.nodes, newest)}
 	case newest > c.newest:
-		out = append(out, fmt.Sprintf("all %d nodes hold key %d: it may be made the sealing one", c.nodes, newest))
+		out = append(out, fmt.Sprintf("all %d nodes have key %d: you can remove its receive-only mark",
+			c.nodes, newest))
 	}
 	if c.ours.Mode == "permissive" {
-		out = append(out, fmt.Sprintf(`all %d nodes seal: key_mode may become "enforce"`, c.nodes))
+		out = append(out, fmt.Sprintf(`all %d nodes encrypt: you can set key_mode = "enforce"`, c.nodes))
 	}
 	for _, k := range held {
 		if k < c.newest {
-			out = append(out, fmt.Sprintf("all %d nodes seal with key %d: key %d may be removed", c.nodes, c.newest, k))
+			out = append(out, fmt.Sprintf("all %d nodes encrypt with key %d: you can remove key %d",
+				c.nodes, c.newest, k))
 		}
 	}
 	for _, k := range c.extra.keys() { // older ones: the others are obstacles
-		out = append(out, c.share(c.extra[k], "still holds", "still hold", " key "+strconv.Itoa(k)))
+		out = append(out, c.share(c.extra[k], "still has", "still have", " key "+strconv.Itoa(k)))
 	}
 	if out == nil {
-		out = append(out, fmt.Sprintf("all %d nodes seal with key %d", c.nodes, c.newest))
+		out = append(out, fmt.Sprintf("all %d nodes encrypt with key %d", c.nodes, c.newest))
 	}
 	return out
 }
@@ -319,7 +324,7 @@ func (g *group) String() string {
 	case g.n == len(shown):
 		return text
 	case len(shown) == 0:
-		return more + " that are not listed"
+		return more + " not listed"
 	default:
 		return text + " and " + more + " more"
 	}

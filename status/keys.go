@@ -66,12 +66,12 @@ func numbers(keys []node.KeyMark) []int {
 	return out
 }
 
-// seal is the cell of a row: "2", "unsealed; lacks 1, 2".
+// seal is the cell of a row: "2", "unencrypted; lacks 1, 2".
 func (r Row) seal() string {
 	if r.Seal == nil {
 		return none
 	}
-	text := "unsealed"
+	text := "unencrypted"
 	if r.Seal.Key > 0 {
 		text = strconv.Itoa(r.Seal.Key)
 	}
@@ -87,7 +87,7 @@ func (s *Seal) note() string {
 	for _, w := range []struct {
 		what string
 		keys []int
-	}{{"lacks", s.Lacks}, {"also has", s.Extra}, {"has another", s.Differs}} {
+	}{{"lacks", s.Lacks}, {"also has", s.Extra}, {"has a different", s.Differs}} {
 		if len(w.keys) > 0 {
 			words = append(words, w.what+" "+list(w.keys))
 		}

@@ -38,7 +38,7 @@ func rotating() (*node.Snapshot, Info) {
 	info.Keys = &Keys{Mode: "enforce", Sealing: 2, Held: marks(1, 2)}
 	info.Findings = []Finding{{
 		Kind: "outage", Since: now.Add(-3 * time.Minute),
-		Text: "beats do not leave eth0 for 239.255.221.20:4445: network is unreachable; bring the interface up",
+		Text: "cannot send beats on eth0: network is unreachable; bring the interface up", Remedy: "bring the interface up",
 	}}
 	info.FindingKinds = []string{"outage", "igmp"}
 	return snapshot(node.NewLiveSet(), []*node.Node{
@@ -72,7 +72,7 @@ func TestSummaryOfKeys(t *testing.T) {
 		{"nobody has keys", nil, all(0), nil},
 		{
 			"others have, and this agent has not", nil, with(all(0, 1), 2, 0),
-			[]string{"2 of 4 nodes hold keys, and this agent has none: www1, www3"},
+			[]string{"2 of 4 nodes have keys, but this agent has none: www1, www3"},
 		},
 		{
 			"the first key is on its way", keys("receive-only", 0, 1), with(all(0, 1), 2, 0),
@@ -80,53 +80,53 @@ func TestSummaryOfKeys(t *testing.T) {
 		},
 		{
 			"the first key is everywhere", keys("receive-only", 0, 1), all(0, 1),
-			[]string{`all 4 nodes hold key 1: key_mode may become "permissive"`},
+			[]string{`all 4 nodes have key 1: you can set key_mode = "permissive"`},
 		},
 		{
 			"some seal, and this agent is not among them", keys("receive-only", 0, 1), with(with(all(1, 1), 3, 0, 1), 0, 0, 1),
-			[]string{"2 of 4 nodes still send unsealed: www0, www3"},
+			[]string{"2 of 4 nodes still send unencrypted beats: www0, www3"},
 		},
 		{
 			"one does not seal, nor could it", keys("permissive", 1, 1), with(all(1, 1), 3, 0),
-			[]string{"1 of 4 nodes lacks key 1: www3", "1 of 4 nodes still sends unsealed: www3"},
+			[]string{"1 of 4 nodes lacks key 1: www3", "1 of 4 nodes still sends unencrypted beats: www3"},
 		},
-		{"all seal", keys("permissive", 1, 1), all(1, 1), []string{`all 4 nodes seal: key_mode may become "enforce"`}},
-		{"all is as it should be", keys("enforce", 1, 1), all(1, 1), []string{"all 4 nodes seal with key 1"}},
+		{"all seal", keys("permissive", 1, 1), all(1, 1), []string{`all 4 nodes encrypt: you can set key_mode = "enforce"`}},
+		{"all is as it should be", keys("enforce", 1, 1), all(1, 1), []string{"all 4 nodes encrypt with key 1"}},
 		{
 			"the second key is on its way", keys("enforce", 1, 1, 2), with(all(1, 1), 1, 1, 1, 2),
 			[]string{"2 of 4 nodes lack key 2: www2, www3"},
 		},
 		{
 			"the second key is everywhere but here", keys("enforce", 1, 1), all(1, 1, 2),
-			[]string{"3 of 4 nodes hold key 2, and this agent does not: www1, www2, www3"},
+			[]string{"3 of 4 nodes have key 2, which this agent lacks: www1, www2, www3"},
 		},
 		{
 			"the second key is everywhere", keys("enforce", 1, 1, 2), all(1, 1, 2),
-			[]string{"all 4 nodes hold key 2: it may be made the sealing one"},
+			[]string{"all 4 nodes have key 2: you can remove its receive-only mark"},
 		},
 		{
 			"two steps may be taken", keys("permissive", 1, 1, 2), all(1, 1, 2),
-			[]string{"all 4 nodes hold key 2: it may be made the sealing one", `all 4 nodes seal: key_mode may become "enforce"`},
+			[]string{"all 4 nodes have key 2: you can remove its receive-only mark", `all 4 nodes encrypt: you can set key_mode = "enforce"`},
 		},
 		{
 			"some seal with the second one, this agent among them", keys("enforce", 2, 1, 2), with(with(all(2, 1, 2), 1, 1, 1, 2), 3, 1, 1, 2),
-			[]string{"2 nodes still seal with key 1: www1, www3"},
+			[]string{"2 nodes still encrypt with key 1: www1, www3"},
 		},
 		{
 			"others have begun with it", keys("enforce", 1, 1, 2), all(2, 1, 2),
-			[]string{"1 node still seals with key 1: www0"},
+			[]string{"1 node still encrypts with key 1: www0"},
 		},
 		{
 			"all seal with the second one", keys("enforce", 2, 1, 2), all(2, 1, 2),
-			[]string{"all 4 nodes seal with key 2: key 1 may be removed"},
+			[]string{"all 4 nodes encrypt with key 2: you can remove key 1"},
 		},
 		{
 			"the first one is gone elsewhere", keys("enforce", 2, 1, 2), with(all(2, 2), 3, 2, 1, 2),
-			[]string{"all 4 nodes seal with key 2: key 1 may be removed"},
+			[]string{"all 4 nodes encrypt with key 2: you can remove key 1"},
 		},
 		{
 			"the first one is gone here", keys("enforce", 2, 2), with(all(2, 2), 3, 2, 1, 2),
-			[]string{"1 of 4 nodes still holds key 1: www3"},
+			[]string{"1 of 4 nodes still has key 1: www3"},
 		},
 		{
 			"two agree on a number and not on the secret", keys("permissive", 1, 1), func() []*node.Node {
@@ -134,17 +134,17 @@ func TestSummaryOfKeys(t *testing.T) {
 				list[2].Key, list[2].Keys = 0, []node.KeyMark{{ID: 1, Mark: 7}}
 				return list
 			}(),
-			[]string{"1 of 4 nodes has another key 1 than this agent: www2", "1 of 4 nodes still sends unsealed: www2"},
+			[]string{"1 of 4 nodes has a different key 1 than this agent: www2", "1 of 4 nodes still sends unencrypted beats: www2"},
 		},
 		{
 			"nobody else is heard", keys("permissive", 1, 1), all(1, 1)[:1],
-			[]string{"no other node is heard, so that nothing is known of the keys of others"},
+			[]string{"no beats from other nodes, so their keys are unknown"},
 		},
 		{
 			"alone since it enforces what nobody else has yet", keys("enforce", 1, 1),
 			[]*node.Node{sealed(aNode(1, "www1"), 1, 1)},
-			[]string{`no other node is heard: if there are others, they lack the key or do not seal yet; with key_mode = "receive-only" ` +
-				"this agent hears them, and they hear it"},
+			[]string{`no beats from other nodes: if there are any, they lack the key or do not encrypt yet; ` +
+				`set key_mode = "receive-only" to exchange beats with them`},
 		},
 		{
 			"a silent node is not counted, and said to be", keys("enforce", 1, 1), func() []*node.Node {
@@ -152,7 +152,7 @@ func TestSummaryOfKeys(t *testing.T) {
 				list[3].Heard, list[3].Key = now.Add(-time.Minute), 0
 				return list
 			}(),
-			[]string{"all 3 nodes seal with key 1", "1 silent node is not counted: www3"},
+			[]string{"all 3 nodes encrypt with key 1", "1 silent node is not counted: www3"},
 		},
 		{
 			"one that has left, or that nobody vouches for, does not matter", keys("enforce", 1, 1), func() []*node.Node {
@@ -161,7 +161,7 @@ func TestSummaryOfKeys(t *testing.T) {
 				list[2].Untrusted, list[2].Key, list[2].Keys = true, 0, nil
 				return list
 			}(),
-			[]string{"all 2 nodes seal with key 1"},
+			[]string{"all 2 nodes encrypt with key 1"},
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {
@@ -220,7 +220,7 @@ func TestNodesThatAreNotListedCount(t *testing.T) {
 		t.Errorf("the route has %d candidates of %d members", r.Candidates, r.Members)
 	}
 	var table strings.Builder
-	const line = "\n1,035 more nodes are not listed: no chain of this agent looks at them.\n"
+	const line = "\n1,035 more nodes are not listed because no chain on this agent uses them.\n"
 	if err := v.WriteTable(&table, 0); err != nil || !strings.Contains(table.String(), line) {
 		t.Errorf("the table does not say what it leaves out: %v\n%s", err, &table)
 	}
@@ -233,13 +233,13 @@ func TestNodesThatAreNotListedCount(t *testing.T) {
 	got := v.Keys
 	want := &KeyView{
 		Mode: "enforce", Sealing: 2, Holds: []int{1, 2}, Nodes: 1037, Other: 35, Lacking: 5,
-		Summary: []string{"5 of 1,037 nodes lack key 2: www2 and 4 more", "35 nodes still seal with key 1: www2 and 34 more"},
+		Summary: []string{"5 of 1,037 nodes lack key 2: www2 and 4 more", "35 nodes still encrypt with key 1: www2 and 34 more"},
 	}
 	if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
 	got = NewView(s, Info{}, now).Keys
-	if want := "1,036 of 1,037 nodes hold keys, and this agent has none: www2, www3 and 1,034 more"; len(got.Summary) != 1 || got.Summary[0] != want {
+	if want := "1,036 of 1,037 nodes have keys, but this agent has none: www2, www3 and 1,034 more"; len(got.Summary) != 1 || got.Summary[0] != want {
 		t.Errorf("without keys it says %q, want %q", got.Summary, want)
 	}
 }
@@ -253,8 +253,8 @@ func TestSealOfANode(t *testing.T) {
 		want Seal
 		cell string
 	}{
-		{"unsealed, without keys, as we are", aNode(2, "a"), nil, Seal{}, "unsealed"},
-		{"unsealed, and we have keys", aNode(2, "a"), ours, Seal{Lacks: []int{1, 2, 5}}, "unsealed; lacks 1, 2, 5"},
+		{"unsealed, without keys, as we are", aNode(2, "a"), nil, Seal{}, "unencrypted"},
+		{"unsealed, and we have keys", aNode(2, "a"), ours, Seal{Lacks: []int{1, 2, 5}}, "unencrypted; lacks 1, 2, 5"},
 		{"the same keys", sealed(aNode(2, "a"), 2, 1, 2, 5), ours, Seal{Key: 2, Holds: []int{1, 2, 5}}, "2"},
 		{
 			"some more, some less", sealed(aNode(2, "a"), 3, 2, 3, 9), ours,
@@ -264,11 +264,11 @@ func TestSealOfANode(t *testing.T) {
 		{
 			"another secret", func() *node.Node { n := sealed(aNode(2, "a"), 2, 1, 2, 5); n.Keys[0].Mark++; return n }(), ours,
 			Seal{Key: 2, Holds: []int{1, 2, 5}, Differs: []int{1}},
-			"2; has another 1",
+			"2; has a different 1",
 		},
-		{"keys, and we have none", sealed(aNode(2, "a"), 0, 1), nil, Seal{Holds: []int{1}, Extra: []int{1}}, "unsealed; also has 1"},
+		{"keys, and we have none", sealed(aNode(2, "a"), 0, 1), nil, Seal{Holds: []int{1}, Extra: []int{1}}, "unencrypted; also has 1"},
 		{"ourselves, as we are now", sealed(aNode(1, "a"), 1, 1), ours, Seal{Key: 2, Holds: []int{1, 2, 5}}, "2"},
-		{"ourselves, since our last key has gone", sealed(aNode(1, "a"), 1, 1), nil, Seal{}, "unsealed"},
+		{"ourselves, since our last key has gone", sealed(aNode(1, "a"), 1, 1), nil, Seal{}, "unencrypted"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			got := NewView(snapshot(node.NewLiveSet(), []*node.Node{row.node}), Info{Keys: row.ours}, now).Rows[0]

@@ -87,7 +87,8 @@ func (m *Metrics) Handler() http.Handler {
 		case "no":
 			few.ServeHTTP(w, r)
 		default:
-			http.Error(w, fmt.Sprintf("members is %q: write members=no to leave out the series of each member", members), http.StatusBadRequest)
+			const format = "invalid value %q for members: use members=no to omit per-member series"
+			http.Error(w, fmt.Sprintf(format, members), http.StatusBadRequest)
 		}
 	})
 }

@@ -23,12 +23,17 @@ func newMirrorSeries() *mirrorSeries {
 		return prometheus.NewDesc(name, help, []string{"engine"}, nil)
 	}
 	return &mirrorSeries{
-		up: d("backhand_mirror_up", "1 if the engine took what it was told last, 0 if not, or it never was told."),
+		up: d("backhand_mirror_up",
+			"1 if the last update to the mirror target succeeded, 0 if it failed or none was "+
+				"sent yet."),
 		told: d("backhand_mirror_age_seconds",
-			"Time since the engine took something last, in seconds; it is not told anything while nobody says anything new, but "+
-				"every five minutes. Not there if it never did."),
-		failures:    d("backhand_mirror_failures_total", "Attempts to tell the engine that went wrong, since the file has it."),
-		differences: d("backhand_mirror_differences", "In how many farms and physicals the engine's file and ours differ."),
+			"Time since the mirror target last accepted an update, in seconds. Without changes, "+
+				"an update is sent only every five minutes. Absent before the first success."),
+		failures: d("backhand_mirror_failures_total",
+			"Failed updates to the mirror target since it was configured."),
+		differences: d("backhand_mirror_differences",
+			"Farms and physicals that differ between the mirror target's configuration and this "+
+				"agent's."),
 	}
 }
 

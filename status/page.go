@@ -143,8 +143,11 @@ func (p page) Chips() (out []chip) {
 
 // word is what the page calls it.
 func (c Condition) word() string {
-	if c == Aside {
-		return "set aside"
+	switch c {
+	case Aside:
+		return "in maintenance"
+	case Lost:
+		return "unavailable"
 	}
 	return string(c)
 }

@@ -1,5 +1,5 @@
 // Asks the agent for the page once a second, and changes what differs. It writes no figure itself, and the page is whole without it.
-// The styles turn the page into "No news" 3 s after it came; all that this script can do about that is bring news.
+// The styles turn the page into "No data" 3 s after it came; all that this script can do about that is bring news.
 "use strict";
 
 const $ = (s, e = document) => e.querySelector(s), $$ = (s, e = document) => [...e.querySelectorAll(s)];
@@ -82,7 +82,7 @@ function late() {
   if (ms < fuse || (document.hidden && !failed)) return; // a hidden tab is woken seldom, and has not asked yet
   for (const a of fuses()) a.finish();
   $("#for").textContent = s < 120 ? ` for ${s} s` : ` for ${Math.floor(s / 60)} min`;
-  tell("No news. What the page shows may be wrong.", `No news · ${$("#map").dataset.cluster} · backhand`);
+  tell("No data. This page may be out of date.", `No data · ${$("#map").dataset.cluster} · backhand`);
 }
 
 async function go(to) {

@@ -220,7 +220,8 @@ func theTablesCanBeHeard(t *testing.T, v View) {
 		}
 	}
 	for _, tr := range all["tr"] {
-		if state := attr(tr, "data-state"); state != "" && !strings.Contains(text(tr), state) && !strings.Contains(text(tr), attr(tr, "class")) {
+		state, condition := attr(tr, "data-state"), Condition(attr(tr, "class")).word()
+		if state != "" && !strings.Contains(text(tr), state) && !strings.Contains(text(tr), condition) {
 			t.Errorf("row %q is %s by colour only", attr(tr, "data-name"), state)
 		}
 	}

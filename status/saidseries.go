@@ -30,21 +30,32 @@ func newSaidSeries() *saidSeries {
 		return d(name, help, append([]string{"farm", "member", "id"}, more...)...)
 	}
 	return &saidSeries{
-		off: ofMember("backhand_member_off", "1 if the physical was taken out of service by hand, else 0; of physicals only."),
+		off: ofMember("backhand_member_off",
+			"1 if the physical was manually taken out of service, else 0. Physicals only."),
 		drain: ofMember("backhand_member_drain",
-			"1 if the physical was told to drain: it keeps its sessions and gets nothing else; else 0; of physicals only."),
-		down: ofMember("backhand_member_down", "1 if the physical was said to be down, by hand, script or check, else 0; of physicals only."),
+			"1 if the physical is draining and receives only its sticky sessions, else 0. "+
+				"Physicals only."),
+		down: ofMember("backhand_member_down",
+			"1 if an operator, a script or a health check marked the physical down, else 0. "+
+				"Physicals only."),
 		out: ofMember("backhand_member_out",
-			"1 if no statistics of the physical came for as long as they are expected, else 0; of physicals only."),
+			"1 if the physical's pushed statistics are overdue, else 0. Physicals only."),
 		updateAge: ofMember("backhand_member_update_age_seconds",
-			"Time since statistics of the physical came last, in seconds; not there if none ever came."),
-		stat: ofMember("backhand_member_stat", "Statistic that programs push of the member, by its name.", "stat"),
+			"Time since the physical's statistics were last pushed, in seconds. Absent before "+
+				"the first push."),
+		stat: ofMember("backhand_member_stat",
+			"Value of a statistic pushed for the member, by name.", "stat"),
 		omitted: d("backhand_stats_omitted",
-			"Statistics that programs push and of which there are no figures here, since there are too many."),
-		farmOff:  d("backhand_farm_off", "1 if the farm was taken out of service by hand, else 0; of farms of which the file says something.", "farm"),
-		farmDown: d("backhand_farm_down", "1 if the farm was said to be down, else 0; of the same farms.", "farm"),
+			"Pushed statistics that have no series because there are too many."),
+		farmOff: d("backhand_farm_off",
+			"1 if the farm was manually taken out of service, else 0. Only for farms that have "+
+				"physicals, a forward or a state that was set.", "farm"),
+		farmDown: d("backhand_farm_down",
+			"1 if the farm was marked down, else 0. For the same farms as backhand_farm_off.",
+			"farm"),
 		farmCandidates: d("backhand_farm_candidates",
-			"Members of the farm that may be chosen: none while it is off or down; of the same farms.", "farm"),
+			"Members of the farm that can be chosen; 0 while the farm is off or down. For the "+
+				"same farms as backhand_farm_off.", "farm"),
 	}
 }
 

@@ -51,9 +51,9 @@ func TestPageJSONMetricsAndTerminalSayWhatTheChooserReads(t *testing.T) {
 					tanks++
 				}
 			}
-			_, users, _ := strings.Cut(terminal.String(), "USERS OF")
+			_, users, _ := strings.Cut(terminal.String(), "TRAFFIC TO")
 			for where, right := range map[string]bool{
-				"page":     strings.Contains(text(yard), "Can serve"+of) && tanks == want,
+				"page":     strings.Contains(text(yard), "Available"+of) && tanks == want,
 				"JSON":     slices.ContainsFunc(v.AllFarms, func(g FarmFigures) bool { return g.Name == f.Name && g.CanServe == want }),
 				"metrics":  strings.Contains(metrics, fmt.Sprintf("backhand_farm_members_serving{farm=%q} %d\n", f.Name, want)),
 				"terminal": strings.Contains(regexp.MustCompile(`\n`+f.Name+` .*`).FindString(users), " "+of+" "),

@@ -108,31 +108,37 @@ func newSeries() *series {
 	}
 	s := &series{
 		requests: counter("backhand_requests_total",
-			"Requests that have ended, by route, farm and class of the status; "+
-				"class none means that the client left before there was one.",
-			"route", "farm", "code"),
+			"Completed requests, by route, farm and status class. The class is none if the "+
+				"client disconnected before the response.", "route", "farm", "code"),
 		decisions: counter("backhand_decision_total",
-			"Requests by route and by the name of the member that was chosen last.", "route", "member"),
+			"Requests by route and by the last member chosen for them.", "route", "member"),
 		empty: counter("backhand_chain_empty_total",
-			"Requests for which the chain of the route left nobody, by what was done then (forward, self, any, 503 or none).", "route", "action"),
+			"Requests for which the route's chain selected no member, by the action taken: "+
+				"forward, self, any, down, 503 or none.", "route", "action"),
 		answered: counter("backhand_answered_total",
-			"Requests that no member answered, or that ended badly, by reason: the client's mistakes, refused hops, members "+
-				"that could not be reached; status is the status page.", "reason"),
+			"Requests that the agent responded to itself or that ended in an error, by reason. "+
+				"Examples are client errors, rejected hops and unreachable members. The reason "+
+				"status counts the status page.", "reason"),
 		attempts: counter("backhand_attempts_total",
-			"Members that requests were handed to, further attempts after a failure included.", "route"),
+			"Attempts to send a request to a member, including retries.", "route"),
 		refusals: counter("backhand_refusals_total",
-			"Times that a member sent a request back before it had asked its origin.", "route"),
+			"Attempts that a member rejected without contacting its origin.", "route"),
 		unproved: counter("backhand_unproved_total",
-			"Responses of agents whose load or refusal was not believed, since no key of ours proves that it is theirs.", "route"),
+			"Responses from agents whose load report or rejection was ignored because it had no "+
+				"valid signature.", "route"),
 		hedges: counter("backhand_hedges_total",
-			"Requests that went to a second member beside one that was overdue, by whether its answer counted (won) or not (lost).", "route", "result"),
+			"Hedged requests, which were also sent to a second member because the first was "+
+				"slow. The result is won if the second response was used, else lost.",
+			"route", "result"),
 		cookies: counter("backhand_cookies_total",
-			"Cookies by which applications say where a request goes, by what became of them: stick, stay or farm if they were "+
-				"followed, moved if the member that they name took nothing, or why they did not count.", "result"),
+			"Routing cookies set by applications, by result: stick, stay or farm if followed, "+
+				"moved if the named member did not take the request, or the reason for ignoring the "+
+				"cookie.", "result"),
 		took: histogram("backhand_request_duration_seconds",
-			"Time from the head of a request to the last byte of its response, in seconds."),
+			"Time from the request headers to the last byte of the response, in seconds."),
 		wait: histogram("backhand_request_wait_seconds",
-			"Time from the head of a request to the head of its response, in seconds; not of those that got none."),
+			"Time from the request headers to the response headers, in seconds. Excludes "+
+				"requests without a response."),
 		members: map[string]bool{},
 	}
 	s.routes.Store(&map[routeKey]*routeSeries{})

@@ -129,7 +129,7 @@ func eventful(members, seconds int) *stage {
 		s.work(s.add(fmt.Sprint("api", i+1), "api").Name, 30, 0)
 	}
 	s.physicals = []node.Physical{physical("reports", "app01", "http://10.58.9.1/"), physical("reports", "app02", "http://10.58.9.2/")}
-	s.info.Warnings = []string{"beats carry no proof of origin; run backhand keygen, and name its file in gossip.keys"}
+	s.info.Warnings = []string{"beats are not authenticated; run backhand keygen and set gossip.keys"}
 	s.info.Certificates = []Certificate{{Names: []string{"shop.example.org"}, Until: now.AddDate(0, 2, 0), OrderedBy: "lb"}}
 	s.info.Routes = append(s.info.Routes, Route{Name: "/api", Farm: "api", Chain: []string{"byAge 6", "byRandom", "byLogWindow", "byTraffic"}, WhenEmpty: "503"})
 	for t := range seconds {

@@ -151,13 +151,13 @@ func (f faults) reason(m *node.Member, now time.Time) string {
 		return "silent for " + span(m.Age(now).Seconds())
 	case draining:
 		if m.Physical != nil {
-			return withReason("takes no new requests", &m.Physical.Standing, now)
+			return withReason("accepts no new requests", &m.Physical.Standing, now)
 		}
-		return strings.TrimSpace("takes no new requests " + inBrackets(drainedFor(m.Node)))
+		return strings.TrimSpace("accepts no new requests " + inBrackets(drainedFor(m.Node)))
 	case leaving:
-		return "is about to stop"
+		return "shutting down"
 	case gone:
-		return "said that it would"
+		return "shut down gracefully"
 	case saidOff, saidDown, saidOut:
 		return f.said(m.Physical, now)
 	case originDown:
@@ -169,11 +169,12 @@ func (f faults) reason(m *node.Member, now time.Time) string {
 		if m.Live.Declines() {
 			return "did not accept the last request from this node"
 		}
-		return "the last connect failed"
+		return "last connection attempt failed"
 	case kept:
-		return "silent for " + span(max(0, now.Sub(m.Node.Heard)).Seconds()) + ", and kept, since this node may be deaf itself"
+		return "silent for " + span(max(0, now.Sub(m.Node.Heard)).Seconds()) +
+			", but kept because this node may not be receiving beats"
 	}
-	return "announces a state that this version does not know"
+	return "reports a state unknown to this version"
 }
 
 // drainedFor returns why a node drains and who wanted it, as far as it says: "new disks, by root@www1".
@@ -188,18 +189,18 @@ func drainedFor(n *node.Node) string {
 func (f faults) said(p *node.Physical, now time.Time) string {
 	switch {
 	case f == saidOut && p.Updated.IsZero():
-		return "no statistics came"
+		return "no statistics received"
 	case f == saidOut:
 		return "no statistics for " + span(max(0, now.Sub(p.Updated)).Seconds())
 	case f == saidDown && (p.Standing.Off || p.Standing.Drain):
-		return "not well" // the reason stands beside the other
+		return "unhealthy" // the reason stands beside the other
 	case f == saidDown:
-		return withReason("not well", &p.Standing, now)
+		return withReason("unhealthy", &p.Standing, now)
 	}
 	return withReason("taken out of service", &p.Standing, now)
 }
 
-// withReason adds to a text why, and for how long, a physical or a farm is off or down, where that is known: "not well (disk
+// withReason adds to a text why, and for how long, a physical or a farm is off or down, where that is known: "unhealthy (disk
 // full, for 3 min)".
 func withReason(text string, s *node.Standing, now time.Time) string {
 	if why := because(s, now); why != "" {

@@ -47,7 +47,7 @@ func (v *View) facts() []fact {
 		{"busy", "Busy", Row.busy, func(r *Row) float64 { return *cmp.Or(r.Busy, new(-1.0)) }},
 		own("requests", "Requests/s", func(r *Row) float64 { return r.Rate }, rate),
 		own("errors", "Errors/s", func(r *Row) float64 { return r.Errors }, rate),
-		own("latency", "Answers in", func(r *Row) float64 { return r.Latency }, wait),
+		own("latency", "Latency", func(r *Row) float64 { return r.Latency }, wait),
 		{"age", "Age", Row.age, func(r *Row) float64 { return *cmp.Or(r.UpdateAge, &cmp.Or(r.Host, &noHost).Age) }},
 		{"address", "Address", func(r Row) string { return r.Address }, nil},
 		host("mem", "Total mem", func(h *Host) float64 { return float64(h.MemTotal) }, bytes),
@@ -60,13 +60,13 @@ func (v *View) facts() []fact {
 		host("idle", "CPU idle", func(h *Host) float64 { return h.CPUIdle }, percent),
 		{"flight", "In flight", Row.inFlight, service(func(s *Service) float64 { return float64(s.InFlight) })},
 		{"share", "Sent from here", Row.requests, func(r *Row) float64 { return float64(r.Chosen) }},
-		{title: "Under way from here", text: Row.fromHere},
+		{title: "In flight from here", text: Row.fromHere},
 		{title: "Load", text: Row.load},
 		{title: "Slots", text: Row.size},
 		{title: "Agent", text: Row.agent},
-		{title: "Standing", text: Row.standing},
+		{title: "Flags", text: Row.standing},
 		{title: "Labels", text: func(r Row) string { r.Zone = ""; return r.place() }},
-		{title: "Pushed", text: Row.pushed},
+		{title: "Pushed statistics", text: Row.pushed},
 	}
 	if v.Keys != nil {
 		all = append(all, fact{"key", "Key", Row.seal, nil})
@@ -222,7 +222,7 @@ func (r Row) size() string {
 	case s != nil, r.Capacity > 0:
 		return plain(r.slots())
 	case r.Physical:
-		return "the file gives no capacity"
+		return "capacity is not configured"
 	}
 	return none
 }
@@ -230,11 +230,11 @@ func (r Row) size() string {
 func (r Row) agent() string {
 	switch {
 	case r.Physical:
-		return "none: a physical"
+		return "none (physical)"
 	case r.Untrusted:
-		return "none: untrusted, by mod_heartbeat"
+		return "none (mod_heartbeat, untrusted)"
 	case r.Direct:
-		return "direct: it only announces"
+		return "direct (only sends beats)"
 	case r.Self:
 		return "this node"
 	}

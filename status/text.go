@@ -49,10 +49,10 @@ func columns() []column {
 		{"IN FLIGHT", true, 5, row(Row.inFlight)},
 		{"FROM HERE", true, 8, row(Row.fromHere)},
 		{"SHARE", true, 2, row(Row.requests)},
-		{"STANDING", false, 6, row(Row.standing)},
+		{"FLAGS", false, 6, row(Row.standing)},
 		{"PUSHED", false, 12, row(Row.pushed)},
 		{"ZONE, LABELS", false, 13, row(Row.place)},
-		{"WHY", false, 4, row(func(r Row) string { return r.Why })},
+		{"REASON", false, 4, row(func(r Row) string { return r.Why })},
 	}
 }
 
@@ -63,8 +63,8 @@ func (v View) WriteTable(w io.Writer, width int) error {
 	b := bufio.NewWriter(w)
 	line := func(format string, args ...any) { wrap(b, clean(fmt.Sprintf(format, args...)), width) }
 	v.writeVerdict(b, width)
-	line("%s as %s sees it: %s", v.Cluster, v.Agent.Name, v.headline())
-	line("backhand %s, up for %s, %s requests, %s beats sent, %s heard%s", v.Agent.Version, span(v.Agent.Uptime),
+	line("%s as seen by %s: %s", v.Cluster, v.Agent.Name, v.headline())
+	line("backhand %s, up for %s, %s requests, %s beats sent, %s received%s", v.Agent.Version, span(v.Agent.Uptime),
 		number(v.Requests), number(v.Beats.Sent), number(v.Beats.Received), v.Beats.refused())
 	if v.Note != "" {
 		line("note: %s", v.Note)
@@ -73,14 +73,14 @@ func (v View) WriteTable(w io.Writer, width int) error {
 		line("finding: %s", strings.TrimSpace(f.Text+" "+inBrackets(v.forHow(f))))
 	}
 	for _, f := range v.Outlook {
-		line("look out: %s", f.Text)
+		line("notice: %s", f.Text)
 	}
 	certificates := v.urgentCertificates(choice{})
 	for _, c := range certificates.List {
 		line("certificate: %s", c.line(v.Now))
 	}
 	if certificates.More > 0 {
-		line("%s more certificates are in --json.", number(uint64(certificates.More)))
+		line("%s more certificates are listed by --json.", number(uint64(certificates.More)))
 	}
 	for _, w := range v.Warnings {
 		line("warning: %s", w)
@@ -93,12 +93,12 @@ func (v View) WriteTable(w io.Writer, width int) error {
 	}
 	fmt.Fprintln(b)
 	if len(v.Rows) == 0 {
-		line("No member is known yet.")
+		line("No members yet.")
 	} else {
 		writeRows(b, v.memberCells(), width)
 	}
 	if v.Unlisted > 0 {
-		line("%s more nodes are not listed: no chain of this agent looks at them.", number(uint64(v.Unlisted)))
+		line("%s more nodes are not listed because no chain on this agent uses them.", number(uint64(v.Unlisted)))
 	}
 	if v.Omitted > 0 {
 		line("%s more rows are not shown.", number(uint64(v.Omitted)))
@@ -131,11 +131,11 @@ func (v *View) memberCells() grid {
 	has := map[string]bool{"KEY": v.Keys != nil}
 	for _, r := range v.Rows {
 		has["ZONE, LABELS"] = has["ZONE, LABELS"] || r.place() != ""
-		has["STANDING"] = has["STANDING"] || r.standing() != ""
+		has["FLAGS"] = has["FLAGS"] || r.standing() != ""
 		has["PUSHED"] = has["PUSHED"] || len(r.Stats) > 0
 	}
 	g := grid{columns: columns()}
-	for _, title := range []string{"KEY", "STANDING", "PUSHED", "ZONE, LABELS"} {
+	for _, title := range []string{"KEY", "FLAGS", "PUSHED", "ZONE, LABELS"} {
 		if !has[title] {
 			g.columns = slices.DeleteFunc(g.columns, func(c column) bool { return c.title == title })
 		}
@@ -144,7 +144,7 @@ func (v *View) memberCells() grid {
 		cells := make([]string, len(g.columns))
 		for i, c := range g.columns {
 			cells[i] = clean(c.cell(v, r))
-			if c.title != "WHY" && c.title != "PUSHED" {
+			if c.title != "REASON" && c.title != "PUSHED" {
 				cells[i] = cut(cells[i], maxCell)
 			}
 		}
@@ -159,8 +159,8 @@ func (v *View) routeCells() grid {
 		{title: "FARM", rank: 1},
 		{title: "CANDIDATES", right: true, rank: 1},
 		{title: "REQUESTS", right: true, rank: 2},
-		{title: "NOBODY LEFT", right: true, rank: 3},
-		{title: "THEN", rank: 4},
+		{title: "NO MEMBER", right: true, rank: 3},
+		{title: "FALLBACK", rank: 4},
 		{title: "K", right: true, rank: 5},
 		{title: "CHAIN", rank: 6},
 	}}
@@ -310,7 +310,7 @@ func (b Beats) refused() string {
 	var text strings.Builder
 	for _, c := range b.Rejected {
 		if c.N > 0 {
-			text.WriteString(fmt.Sprintf(", %s refused: %s", number(c.N), c.Name))
+			text.WriteString(fmt.Sprintf(", %s rejected: %s", number(c.N), c.Name))
 		}
 	}
 	return text.String()

@@ -21,7 +21,7 @@ func (v *View) writeVerdict(b *bufio.Writer, width int) {
 	for _, c := range v.Verdict.Causes {
 		when := since(c.Since, v.Now)
 		if !c.Until.IsZero() {
-			when = "over since " + clock(c.Until, v.Now)
+			when = "ended at " + clock(c.Until, v.Now)
 		}
 		wrap(b, clean(fmt.Sprintf("- %s: %s (%s)", cmp.Or(c.who(), v.Agent.Name), c.What, when)), width)
 	}
@@ -29,21 +29,21 @@ func (v *View) writeVerdict(b *bufio.Writer, width int) {
 	if !v.ErrorFree.IsZero() {
 		errors = "no errors " + since(v.ErrorFree, v.Now)
 	}
-	wrap(b, fmt.Sprintf("%s requests/s at %s, %s", rate(v.Rate), plural(v.Fronts, "front"), errors), width)
+	wrap(b, fmt.Sprintf("%s requests/s at %s, %s", rate(v.Rate), plural(v.Fronts, "load balancer"), errors), width)
 	fmt.Fprintln(b)
 }
 
 // userCells is the table of how the users of each farm fare.
 func (v *View) userCells() grid {
 	g := grid{columns: []column{
-		{title: "USERS OF"},
+		{title: "TRAFFIC TO"},
 		{title: "REQUESTS/S", right: true, rank: 2},
 		{title: "ERRORS/S", right: true},
 		{title: "P50", right: true, rank: 5},
 		{title: "P99", right: true, rank: 3},
-		{title: "CAN SERVE", right: true, rank: 1},
+		{title: "AVAILABLE", right: true, rank: 1},
 		{title: "BUSY", right: true, rank: 6},
-		{title: "COULD LOSE", right: true, rank: 4},
+		{title: "SPARE", right: true, rank: 4},
 	}}
 	for _, f := range v.AllFarms {
 		busy, spare := none, none
@@ -66,7 +66,7 @@ func (v View) WriteWatch(w io.Writer, width, height int) error {
 	var all bytes.Buffer
 	b := bufio.NewWriter(&all)
 	v.writeVerdict(b, width)
-	wrap(b, clean(fmt.Sprintf("%s as %s sees it: %s (%s)", v.Cluster, v.Agent.Name, v.headline(), clock(v.Now, v.Now))), width)
+	wrap(b, clean(fmt.Sprintf("%s as seen by %s: %s (%s)", v.Cluster, v.Agent.Name, v.headline(), clock(v.Now, v.Now))), width)
 	for _, f := range v.Findings {
 		fmt.Fprintln(b, cut("finding: "+clean(f.Text), width))
 	}
@@ -98,7 +98,7 @@ func (v *View) stripCells(width int) grid {
 		{title: "BUSY", right: true, rank: 6},
 		{title: "REQ/S", right: true, rank: 4},
 		{title: "ERR/S", right: true, rank: 5},
-		{title: "WHY", rank: 3},
+		{title: "REASON", rank: 3},
 	}}
 	rows := slices.SortedStableFunc(slices.Values(v.Rows), func(a, b Row) int {
 		return cmp.Or(b.Condition.lasting().rank()-a.Condition.lasting().rank(), cmp.Compare(a.Farm, b.Farm), byNumbers(a.Name, b.Name))

@@ -114,15 +114,17 @@ func (y *survey) outlook() []Finding {
 	for _, f := range y.farms {
 		switch {
 		case f.canServe == 1 && f.size() > 1:
-			add("spare", LevelLook, fmt.Sprintf("only 1 of the %d members of %s can serve", f.size(), f.name), "bring back one that is out")
+			add("spare", LevelLook, fmt.Sprintf("only 1 of the %d members of %s is available", f.size(), f.name),
+				"bring another member back into service")
 		case f.busy != nil && *f.spare == 0 && (f.canServe > 1 || *f.busy > busyLook):
-			add("spare", LevelLook, fmt.Sprintf("%s is %s busy, and could not do without its largest member", f.name, percent(*f.busy)),
-				"add a member, or raise their capacity in the file if they run more requests at once than it says")
+			add("spare", LevelLook, fmt.Sprintf("%s is %s busy and cannot afford to lose its largest member",
+				f.name, percent(*f.busy)),
+				"add a member, or raise capacity if the members can handle more concurrent requests")
 		}
 	}
 	if y.uncounted.n > 0 {
-		add("uncounted", LevelWell, "not counted in requests, errors and times are the clients of "+y.uncounted.String()+
-			", where the agent is too old to tell of them", "upgrade backhand there")
+		add("uncounted", LevelWell, "request, error and latency totals omit "+y.uncounted.String()+
+			", where the agent is too old to report its traffic", "upgrade backhand there")
 	}
 	return out
 }
@@ -131,13 +133,13 @@ func (y *survey) outlook() []Finding {
 func (f FarmFigures) room() string {
 	switch {
 	case f.Members == 0 && f.Rate > f.Errors:
-		return "Its members are known to other fronts"
+		return "Members are known only to other load balancers"
 	case f.CanServe == 0:
-		return "Nobody can serve"
+		return "No member available"
 	case f.Spare == nil:
-		return "How many it could lose is not known here"
+		return "Spare capacity unknown"
 	case *f.Spare == 0:
-		return "Could lose no member"
+		return "No spare member"
 	}
-	return "Could lose " + plural(*f.Spare, "member")
+	return plural(*f.Spare, "spare member")
 }

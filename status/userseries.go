@@ -22,25 +22,44 @@ func newUserSeries() *userSeries {
 		u.all = append(u.all, prometheus.NewDesc(name, help, labels, nil))
 		return u.all[len(u.all)-1]
 	}
-	const ofAll = ", at all fronts together, over the last 10 s."
-	u.level = d("backhand_verdict_level", "The verdict of the map: 0 all well, 1 something is wrong, 2 users get errors.")
-	u.fronts = d("backhand_fronts", "Nodes that have had requests of clients in the last 10 s, and are counted in the figures of farms.")
-	u.uncounted = d("backhand_nodes_uncounted", "Nodes that are heard, and whose agents are too old to say how their clients fare.")
-	u.certificate = d("backhand_certificate_end_timestamp_seconds", "When a certificate of this agent ends, in seconds since 1970.", "names")
-	u.unordered = d("backhand_certificate_failing", "1 if something went wrong when the certificate was last ordered or read, else 0.", "names")
-	u.requests = d("backhand_farm_requests_per_second", "Requests of clients for the farm"+ofAll, "farm")
-	u.errors = d("backhand_farm_errors_per_second", "Requests whose client got a status of 500 or more, or an answer that broke off"+ofAll, "farm")
-	u.p50 = d("backhand_farm_wait_p50_seconds", "Time within which half of the requests had the head of their response"+ofAll, "farm")
-	u.p99 = d("backhand_farm_wait_p99_seconds", "Time within which 99 % of the requests had the head of their response"+ofAll, "farm")
-	u.members = d("backhand_farm_members", "Members of the farm that are known, in whatever state.", "farm")
-	u.canServe = d("backhand_farm_members_serving", "Members of the farm that are candidates, are heard and can be reached.", "farm")
-	u.busy = d("backhand_farm_busy_ratio", "How busy the members are that can serve, from 0 to 1; not there if that is not known.", "farm")
+	const ofAll = ", across all load balancers, over the last 10 s."
+	u.level = d("backhand_verdict_level",
+		"Overall status, as on the status page: 0 healthy, 1 warning, 2 clients get errors.")
+	u.fronts = d("backhand_fronts",
+		"Load balancers that had client requests in the last 10 s and are counted in the "+
+			"farm metrics.")
+	u.uncounted = d("backhand_nodes_uncounted",
+		"Live nodes whose agents are too old to report their client traffic.")
+	u.certificate = d("backhand_certificate_end_timestamp_seconds",
+		"Expiry of a certificate on this agent, as a Unix timestamp.", "names")
+	u.unordered = d("backhand_certificate_failing",
+		"1 if the last attempt to order or load the certificate failed, else 0.", "names")
+	u.requests = d("backhand_farm_requests_per_second",
+		"Client requests per second to the farm"+ofAll, "farm")
+	u.errors = d("backhand_farm_errors_per_second",
+		"Requests per second with a status of 500 or above or an aborted response"+ofAll, "farm")
+	u.p50 = d("backhand_farm_wait_p50_seconds",
+		"Median time to the response headers"+ofAll, "farm")
+	u.p99 = d("backhand_farm_wait_p99_seconds",
+		"99th percentile of the time to the response headers"+ofAll, "farm")
+	u.members = d("backhand_farm_members",
+		"Known members of the farm, in any state.", "farm")
+	u.canServe = d("backhand_farm_members_serving",
+		"Available members of the farm: candidates that are reachable and not silent.",
+		"farm")
+	u.busy = d("backhand_farm_busy_ratio",
+		"Utilization of the farm's available members, from 0 to 1. Absent if unknown.",
+		"farm")
 	u.spare = d("backhand_farm_members_spare",
-		"Members that the farm could lose, the largest first, with the rest below 95 % busy; not there if that is not known.", "farm")
+		"Members that the farm could lose, largest first, with the rest staying below 95% "+
+			"utilization. Absent if unknown.", "farm")
 	u.out = d("backhand_member_out_timestamp_seconds",
-		"Since when a member, or a node without a farm, is out, in seconds since 1970; condition is lost or, if it is on purpose, aside. "+
-			"Not there while it is up.", "farm", "member", "id", "condition")
-	u.failing = d("backhand_member_failing", "1 while a member is up and fails more than 2 % of its requests; else not there.", "farm", "member", "id")
+		"When a member, or a node without a farm, went out of service, as a Unix timestamp. "+
+			"The condition is lost (unavailable) or aside (in maintenance). Absent while it is "+
+			"up.", "farm", "member", "id", "condition")
+	u.failing = d("backhand_member_failing",
+		"1 while the member is up but more than 2% of its requests fail. Absent otherwise.",
+		"farm", "member", "id")
 	return u
 }
 

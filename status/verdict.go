@@ -131,20 +131,20 @@ func (y *survey) causes() []cause {
 
 // verdict puts causes into words.
 func (y *survey) verdict(causes []cause) Verdict {
-	v := Verdict{Text: "All well", Since: y.now, Causes: make([]Cause, 0, len(causes))}
+	v := Verdict{Text: "Healthy", Since: y.now, Causes: make([]Cause, 0, len(causes))}
 	for _, c := range causes {
 		c.Since, c.Until = onTheWall(c.Since, y.now), onTheWall(c.Until, y.now)
 		v.Causes = append(v.Causes, c.Cause)
 	}
 	switch {
 	case len(causes) > 0 && causes[0].kind >= lostMembers:
-		v.Level, v.Text = causes[0].Level, "Users are served, but "+causes[0].Text
+		v.Level, v.Text = causes[0].Level, "Serving requests, but "+causes[0].Text
 	case len(causes) > 0:
 		v.Level, v.Text = causes[0].Level, causes[0].Text
 	case len(y.farms) == 0 && len(y.info.Routes) == 0:
-		v.Level, v.Text = LevelLook, "No farm is known yet"
+		v.Level, v.Text = LevelLook, "No farms yet"
 	case y.uncounted.n > 0:
-		v.Text = "All well, as far as is counted"
+		v.Text = "Healthy, but some traffic is not counted"
 	}
 	if v.Level == y.past.level {
 		v.Since = cmp.Or(y.past.levelSince, y.now)
@@ -162,7 +162,7 @@ func (y *survey) clusterCauses() (all []cause) {
 		}
 	}
 	if y.now.Sub(y.snapshot.Taken) > noNewsAfter {
-		add(causeKey{kind: oldSnapshot}, self+" has no news", "what it knows of the cluster is old", y.snapshot.Taken)
+		add(causeKey{kind: oldSnapshot}, self+" has stale data", "its view of the cluster is out of date", y.snapshot.Taken)
 	}
 	for _, f := range y.info.Findings {
 		if text := findingHeadline(f.Kind); text != "" {
@@ -170,10 +170,11 @@ func (y *survey) clusterCauses() (all []cause) {
 		}
 	}
 	if lost := withCondition(y.farmless, Lost); len(lost) > 0 {
-		all = append(all, y.lostCause(causeKey{kind: lostFronts}, lost, "fronts"))
+		all = append(all, y.lostCause(causeKey{kind: lostFronts}, lost, "load balancers"))
 	}
 	if usual := usual(y.past.total, func(p point) float32 { return p.requests }); usual >= enoughRate && y.requests < fewShare*usual {
-		add(causeKey{kind: fewRequests}, "Few requests come in", rate(y.requests)+"/s, usually "+rate(usual)+"/s", time.Time{})
+		add(causeKey{kind: fewRequests}, "Traffic is unusually low",
+			rate(y.requests)+"/s, usually "+rate(usual)+"/s", time.Time{})
 	}
 	return all
 }
@@ -191,28 +192,31 @@ func (y *survey) farmCauses(f *farmNow) (all []cause) {
 	}
 	slices.SortStableFunc(failing, func(a, b *memberNow) int { return cmp.Compare(b.errors, a.errors) })
 	if share := f.errorShare(); share >= errorsLook {
-		c := look(usersGetErrors, failsInWords(share, name), "Requests to "+name+" failed a moment ago", "").blaming(f, failing)
+		c := look(usersGetErrors, failsInWords(share, name), "Requests to "+name+" failed recently", "").blaming(f, failing)
 		if share >= errorsBad {
 			c.Level = LevelErrors
 		}
 		all = append(all, c)
 	} else if len(failing) > 0 {
-		text := brief(clean(failing[0].member.Name)) + " fails"
+		text := brief(clean(failing[0].member.Name)) + " is failing"
 		if len(failing) > 1 {
-			text = fmt.Sprintf("%d members of %s fail", len(failing), name)
+			text = fmt.Sprintf("%d members of %s are failing", len(failing), name)
 		}
 		all = append(all, look(failingMembers, text, "", failing[0].failure()).naming(failing))
 	}
 	if y.hangs(f) {
-		c := look(hangs, "No request to "+name+" ends", "", "all slots are taken").naming(withCondition(f.members, Full))
+		c := look(hangs, "Requests to "+name+" are hanging", "", "all slots are in use").
+			naming(withCondition(f.members, Full))
 		c.Level = LevelErrors
 		all = append(all, c)
 	} else if f.busy != nil && *f.busy > busyLook {
-		all = append(all, look(nearlyFull, name+" is nearly full", name+" was nearly full a moment ago", percent(*f.busy)+" busy"))
+		all = append(all, look(nearlyFull, name+" is near capacity", name+" was recently near capacity",
+			percent(*f.busy)+" busy"))
 	}
 	if p99 := f.traffic.Wait(0.99).Seconds(); p99 > slowLeast && f.traffic.Requests >= enoughRate {
 		if usual := usual(y.past.farms[f.name], func(p point) float32 { return p.p99 }); usual > 0 && p99 > slowTimes*usual {
-			all = append(all, look(slowFarm, name+" is slow", name+" was slow a moment ago", "99 % within "+wait(p99)+", usually "+wait(usual)))
+			all = append(all, look(slowFarm, name+" is slow", name+" was recently slow",
+				"p99 is "+wait(p99)+", usually "+wait(usual)))
 		}
 	}
 	return all
@@ -230,7 +234,7 @@ func (c cause) blaming(f *farmNow, failing []*memberNow) cause {
 		c.What = failing[0].failure()
 		return c.naming(failing)
 	}
-	c.What = cmp.Or(f.blamed[""], "its members fail")
+	c.What = cmp.Or(f.blamed[""], "its members are failing")
 	for _, name := range slices.Sorted(maps.Keys(f.blamed)) {
 		switch {
 		case name == "":
@@ -246,7 +250,8 @@ func (c cause) blaming(f *farmNow, failing []*memberNow) cause {
 // nobodyCause is that of a farm of which no member can serve; none if that is meant so, and nobody asks for it.
 func (y *survey) nobodyCause(f *farmNow, lost []*memberNow) []cause {
 	name := clean(f.name)
-	c := cause{Cause{Level: LevelErrors, Text: "Nobody serves " + name, Farm: name}, causeKey{nobodyServes, f.name}, ""}
+	text := "No member of " + name + " is available"
+	c := cause{Cause{Level: LevelErrors, Text: text, Farm: name}, causeKey{nobodyServes, f.name}, ""}
 	switch wanted := f.routed || f.traffic.Requests > 0; {
 	case !f.routed && f.size() == 0: // its physicals stand in another front's file, which says how they fare
 		return nil
@@ -258,7 +263,7 @@ func (y *survey) nobodyCause(f *farmNow, lost []*memberNow) []cause {
 	if len(lost) == 0 {
 		lost = f.members
 	}
-	c.What = cmp.Or(y.troubles(lost), "no member is known")
+	c.What = cmp.Or(y.troubles(lost), "the farm has no members")
 	if to := f.forward(); to != "" {
 		c.Level, c.Text = LevelLook, "Requests to "+name+" go to "+to
 	}
@@ -281,12 +286,15 @@ func (f *farmNow) forward() string {
 func (y *survey) lostCause(key causeKey, lost []*memberNow, several string) cause {
 	c := cause{Cause: Cause{Level: LevelLook, Farm: clean(key.about), What: y.troubles(lost)}, causeKey: key}.naming(lost)
 	if len(lost) > 1 {
-		c.Text, c.over = fmt.Sprintf("%d %s are lost", len(lost), several), fmt.Sprintf("%d %s were lost until just now", len(lost), several)
+		c.Text = fmt.Sprintf("%d %s are unavailable", len(lost), several)
+		c.over = fmt.Sprintf("%d %s were recently unavailable", len(lost), several)
 		return c
 	}
-	is := map[State]string{Down: "is down", Stale: "is silent", Out: "pushes no statistics", Unreachable: "cannot be reached"}
+	is := map[State]string{
+		Down: "is down", Stale: "is silent", Out: "sends no statistics", Unreachable: "is unreachable",
+	}
 	name := brief(c.Members[0])
-	c.Text, c.over = name+" "+cmp.Or(is[lost[0].state()], "is lost"), name+" was lost until just now"
+	c.Text, c.over = name+" "+cmp.Or(is[lost[0].state()], "is unavailable"), name+" was recently unavailable"
 	return c
 }
 
@@ -314,13 +322,13 @@ func (y *survey) troubles(members []*memberNow) string {
 func failsInWords(share float64, farm string) string {
 	switch {
 	case share > 0.98:
-		return "All requests to " + farm + " fail"
+		return "All requests to " + farm + " are failing"
 	case share > 0.65:
-		return "Most requests to " + farm + " fail"
+		return "Most requests to " + farm + " are failing"
 	}
 	off := func(n float64) float64 { return math.Abs(math.Log(n * share)) }
 	n := slices.MinFunc([]float64{2, 3, 5, 10, 20, 50, 100, 200, 500, 1000}, func(a, b float64) int { return cmp.Compare(off(a), off(b)) })
-	return "1 in " + number(uint64(n)) + " requests to " + farm + " fails"
+	return "1 in " + number(uint64(n)) + " requests to " + farm + " is failing"
 }
 
 // brief cuts a name that would take the room of all others.

@@ -26,53 +26,53 @@ func TestVerdict(t *testing.T) {
 		do   func(s *stage)
 		want string
 	}{
-		{"nothing happens", func(*stage) {}, "0 All well"},
-		{"who drains is not missed", func(s *stage) { s.node("www2").State = node.Draining }, "0 All well"},
-		{"nor who has left", func(s *stage) { s.node("www2").State, s.silent["www2"] = node.Leaving, true }, "0 All well"},
-		{"a node dies", func(s *stage) { s.silent["www2"] = true }, "1 Users are served, but www2 is silent | www2: no beat comes"},
-		{"an origin dies", func(s *stage) { s.down("www2", "refused") }, "1 Users are served, but www2 is down | www2: origin down: refused"},
+		{"nothing happens", func(*stage) {}, "0 Healthy"},
+		{"who drains is not missed", func(s *stage) { s.node("www2").State = node.Draining }, "0 Healthy"},
+		{"nor who has left", func(s *stage) { s.node("www2").State, s.silent["www2"] = node.Leaving, true }, "0 Healthy"},
+		{"a node dies", func(s *stage) { s.silent["www2"] = true }, "1 Serving requests, but www2 is silent | www2: no beats received"},
+		{"an origin dies", func(s *stage) { s.down("www2", "refused") }, "1 Serving requests, but www2 is down | www2: origin down: refused"},
 		{
 			"both", func(s *stage) { s.down("www2", "refused"); s.silent["www3"] = true },
-			"1 Users are served, but 2 members of web are lost | www2, www3: 1 down, 1 stale",
+			"1 Serving requests, but 2 members of web are unavailable | www2, www3: 1 down, 1 stale",
 		},
-		{"all die", func(s *stage) { all(func(n string) { s.silent[n] = true }) }, "2 Nobody serves web | www1, www2, www3: no beat comes"},
+		{"all die", func(s *stage) { all(func(n string) { s.silent[n] = true }) }, "2 No member of web is available | www1, www2, www3: no beats received"},
 		{
 			"all drain", func(s *stage) { all(func(n string) { s.node(n).State = node.Draining }) },
-			"2 Nobody serves web | www1, www2, www3: takes no new requests",
+			"2 No member of web is available | www1, www2, www3: accepts no new requests",
 		},
-		{"a route leads nowhere", func(s *stage) { s.info.Routes[0].Farm = "wbe" }, "2 Nobody serves wbe | wbe: no member is known"},
+		{"a route leads nowhere", func(s *stage) { s.info.Routes[0].Farm = "wbe" }, "2 No member of wbe is available | wbe: the farm has no members"},
 		{"a farm that is off has a forward", func(s *stage) {
 			s.farms = []node.FarmInfo{{Name: "web", Standing: node.Standing{Off: true, Why: "backup"}, Forwards: node.Forwards{Off: forwardTo("sorry")}}}
 		}, "1 Requests to web go to sorry | www1, www2, www3: its farm is off (backup)"},
 		{"an origin gives errors", func(s *stage) {
 			s.work("www3", 20, 6)
 			s.clients("lb", "web", 60, 6, usual).Blamed = "www3"
-		}, "2 1 in 10 requests to web fails | www3: answers 500"},
-		{"a few", func(s *stage) { s.clients("lb", "web", 100, 0.2, usual).Blamed = "www1" }, "1 1 in 500 requests to web fails | www1: answers 500"},
-		{"others make up for them", func(s *stage) { s.work("www3", 20, 6) }, "1 Users are served, but www3 fails | www3: fails requests"},
+		}, "2 1 in 10 requests to web is failing | www3: returns 500"},
+		{"a few", func(s *stage) { s.clients("lb", "web", 100, 0.2, usual).Blamed = "www1" }, "1 1 in 500 requests to web is failing | www1: returns 500"},
+		{"others make up for them", func(s *stage) { s.work("www3", 20, 6) }, "1 Serving requests, but www3 is failing | www3: fails requests"},
 		{"only another front's clients get errors, from a physical that only it knows", func(s *stage) {
 			c := s.clients("www1", "reports", 5, 5, usual)
 			c.Blamed, c.Reason = "app01", "timeout"
-		}, "2 All requests to reports fail | app01: does not answer in time"},
-		{"they get none", func(s *stage) { s.clients("www1", "reports", 5, 0, usual) }, "0 All well"},
+		}, "2 All requests to reports are failing | app01: times out"},
+		{"they get none", func(s *stage) { s.clients("www1", "reports", 5, 0, usual) }, "0 Healthy"},
 		{"a dead front's clients are not said to be served", func(s *stage) {
 			s.add("lb2")
 			s.play(1).silent["lb2"] = true
-		}, "1 lb2 is silent | lb2: no beat comes"},
-		{"a surge", func(s *stage) { all(func(n string) { s.work(n, 72, 0) }) }, "1 Users are served, but web is nearly full | web: 90 % busy"},
+		}, "1 lb2 is silent | lb2: no beats received"},
+		{"a surge", func(s *stage) { all(func(n string) { s.work(n, 72, 0) }) }, "1 Serving requests, but web is near capacity | web: 90% busy"},
 		{"all hang", func(s *stage) {
 			all(func(n string) { s.work(n, 0, 0); s.node(n).Services[0].Average = 30 })
 			s.node("lb").Traffic = nil
-		}, "2 No request to web ends | www1, www2, www3: all slots are taken"},
+		}, "2 Requests to web are hanging | www1, www2, www3: all slots are in use"},
 		{
 			"it gets slow", func(s *stage) { s.clients("lb", "web", 60, 0, time.Second) },
-			"1 Users are served, but web is slow | web: 99 % within 1.1 s, usually 50 ms",
+			"1 Serving requests, but web is slow | web: p99 is 1.1 s, usually 50 ms",
 		},
-		{"users stay away", func(s *stage) { s.clients("lb", "web", 2, 0, usual) }, "1 Few requests come in | : 2.0/s, usually 60/s"},
+		{"users stay away", func(s *stage) { s.clients("lb", "web", 2, 0, usual) }, "1 Traffic is unusually low | : 2.0/s, usually 60/s"},
 		{"it is deaf", func(s *stage) {
-			s.info.Findings = []Finding{{Kind: "alone", Text: "all fell silent: look at its cable"}}
-		}, "1 lb hears nobody | : all fell silent"},
-		{"an old agent", func(s *stage) { s.node("www1").Counts = false }, "0 All well, as far as is counted"},
+			s.info.Findings = []Finding{{Kind: "alone", Text: "all fell silent: check its cable", Remedy: "check its cable"}}
+		}, "1 lb receives no beats | : all fell silent"},
+		{"an old agent", func(s *stage) { s.node("www1").Counts = false }, "0 Healthy, but some traffic is not counted"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			s := newStage(3).play(150)
@@ -92,11 +92,11 @@ func TestTheVerdictGoesUpAtOnceAndDownAfterHalfAMinute(t *testing.T) {
 	}
 	began := s.play(1).now
 	s.play(19).clients("lb", "web", 60, 0, time.Millisecond)
-	if v := s.play(30).view(); !strings.HasPrefix(said(v), "2 Requests to web failed a moment ago") || !v.Verdict.Since.Equal(began) {
+	if v := s.play(30).view(); !strings.HasPrefix(said(v), "2 Requests to web failed recently") || !v.Verdict.Since.Equal(began) {
 		t.Errorf("%s, since %v", said(v), v.Verdict.Since)
 	}
 	v := s.play(1).view()
-	if said(v) != "0 All well" || fmt.Sprint(v.History) != "[2 2 2 0 0 0]" || v.ErrorFree.Sub(began) != 19*time.Second {
+	if said(v) != "0 Healthy" || fmt.Sprint(v.History) != "[2 2 2 0 0 0]" || v.ErrorFree.Sub(began) != 19*time.Second {
 		t.Errorf("%s, history %v, no errors since %v", said(v), v.History, v.ErrorFree)
 	}
 	if e := v.Events; len(e) != 1 || e[0].State != stateErrors || e[0].lasted(s.now) != "for 20 s" {
@@ -108,10 +108,10 @@ func TestAnAgentThatStoodStillBlamesNobody(t *testing.T) {
 	s := newStage(3).play(5)
 	s.now = s.now.Add(30 * time.Second)
 	s.info.History.look(s.snapshot, &s.info, s.now)
-	if v := s.view(); v.Verdict.Text != "lb has no news" || len(v.Verdict.Causes) != 1 || !strings.Contains(string(render(t, v, "")), `class="few old"`) {
+	if v := s.view(); v.Verdict.Text != "lb has stale data" || len(v.Verdict.Causes) != 1 || !strings.Contains(string(render(t, v, "")), `class="few old"`) {
 		t.Errorf("%+v", v.Verdict)
 	}
-	if v := s.play(1).view(); said(v) != "0 All well" || len(v.Events) > 0 || fmt.Sprint(v.History) != "[0 -1 -1 0]" {
+	if v := s.play(1).view(); said(v) != "0 Healthy" || len(v.Events) > 0 || fmt.Sprint(v.History) != "[0 -1 -1 0]" {
 		t.Errorf("%s, %v, %v", said(v), v.Events, v.History)
 	}
 }

@@ -190,9 +190,9 @@ func kOf(f *node.Farm, now time.Time) (k float64, ok bool) {
 }
 
 func herdWarning(r RouteView) string {
-	return fmt.Sprintf("route %s: the chain sorts by figures that all nodes hear alike, and a member gets about %s requests "+
-		"from one beat to the next (K, which should stay below %d), so that all requests run to the same few members at once; "+
-		"use \"auto\" as its chain", strconv.Quote(r.Name), ratio(*r.K), herdK)
+	return fmt.Sprintf("route %s: the chain sorts by load metrics that all nodes share, and each "+
+		"member gets about %s requests between beats (K, which should stay below %d), so requests "+
+		"pile up on the same few members; use \"auto\" as its chain", strconv.Quote(r.Name), ratio(*r.K), herdK)
 }
 
 // herd returns how bad that is, as a class of the page's style: "herd", "herd much", or "" if it is not.

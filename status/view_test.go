@@ -41,14 +41,14 @@ func TestStateOfAMember(t *testing.T) {
 		{
 			"one that is kept is up, and it is said why",
 			func(n *node.Node, _ *node.Service) { n.Kept, n.Heard = true, now.Add(-time.Minute) }, Up,
-			"silent for 60 s, and kept, since this node may be deaf itself",
+			"silent for 60 s, but kept because this node may not be receiving beats",
 		},
-		{"draining", func(n *node.Node, _ *node.Service) { n.State = node.Draining }, Draining, "takes no new requests"},
-		{"leaving", func(n *node.Node, _ *node.Service) { n.State = node.Leaving }, Leaving, "is about to stop"},
+		{"draining", func(n *node.Node, _ *node.Service) { n.State = node.Draining }, Draining, "accepts no new requests"},
+		{"leaving", func(n *node.Node, _ *node.Service) { n.State = node.Leaving }, Leaving, "shutting down"},
 		{
 			"one that left in good order is not stale",
 			func(n *node.Node, _ *node.Service) { n.State, n.Heard = node.Leaving, now.Add(-time.Minute) },
-			Left, "said that it would",
+			Left, "shut down gracefully",
 		},
 		{
 			"an origin that is down, with the reason",
@@ -61,11 +61,11 @@ func TestStateOfAMember(t *testing.T) {
 			func(n *node.Node, s *node.Service) {
 				n.Heard, n.State, s.Ready = now.Add(-time.Minute), node.Draining, false
 			},
-			Stale, "silent for 60 s; takes no new requests; origin down",
+			Stale, "silent for 60 s; accepts no new requests; origin down",
 		},
 		{
 			"a state of a later version", func(n *node.Node, _ *node.Service) { n.State = 17 },
-			Unknown, "announces a state that this version does not know",
+			Unknown, "reports a state unknown to this version",
 		},
 	}
 	for _, tt := range tests {

@@ -1,4 +1,5 @@
-# Alert rules for Prometheus. Each agent tells the figures of the whole cluster, so rules take their max, never their sum.
+# Prometheus alert rules. Every agent reports farm metrics for the whole cluster, so the rules
+# aggregate with max or min, never with sum.
 groups:
   - name: backhand
     rules:
@@ -7,16 +8,16 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.farm }} fail"
-          description: The map names the member. Take it out with backhand drain NAME.
+          summary: "{{ $value | humanizePercentage }} of requests to {{ $labels.farm }} are failing"
+          description: Find the failing member on the status page, then run backhand drain NAME.
 
       - alert: BackhandNobodyServes
         expr: max by (job, farm) (backhand_farm_members_serving) == 0 and on (job) max by (job) (backhand_verdict_level) == 2
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "Nobody serves {{ $labels.farm }}"
-          description: backhand status says why each member is out.
+          summary: "No member of {{ $labels.farm }} is available"
+          description: Run backhand status to see why each member is unavailable.
 
       - alert: BackhandNoNews
         expr: absent(backhand_verdict_level)
@@ -24,60 +25,60 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "No agent can be scraped"
-          description: Look at the agents, and at status.allow in their file.
+          description: Check that the agents are running and that status.allow includes Prometheus.
 
       - alert: BackhandAgentDown
         expr: up == 0 and on (job, instance) last_over_time(backhand_ready[1d])
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "The agent at {{ $labels.instance }} does not answer"
-          description: If it is a front, see that its clients reach another one.
+          summary: "The agent at {{ $labels.instance }} is not responding"
+          description: If it is a load balancer, check that its clients can reach another one.
 
       - alert: BackhandMemberLost
         expr: time() - min by (job, farm, member) (backhand_member_out_timestamp_seconds{condition="lost"})
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.member }} is lost, for {{ $value | humanizeDuration }}"
-          description: backhand events says why. If only some agents miss it, run backhand doctor there.
+          summary: "{{ $labels.member }} has been unavailable for {{ $value | humanizeDuration }}"
+          description: Run backhand events for the cause. If only some agents report it, run backhand doctor on them.
 
       - alert: BackhandMemberFailing
         expr: max by (job, farm, member) (max_over_time(backhand_member_failing[30s]))
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.member }} fails requests to {{ $labels.farm }}"
-          description: Read the log of its web server.
+          summary: "{{ $labels.member }} is failing requests to {{ $labels.farm }}"
+          description: Check the log of its web server.
 
       - alert: BackhandMemberForgotten
         expr: time() - min by (job, farm, member) (backhand_member_out_timestamp_seconds{condition="aside"}) > 86400
         for: 5m
         labels: { severity: info }
         annotations:
-          summary: "{{ $labels.member }} is set aside, for {{ $value | humanizeDuration }}"
-          description: If the work on it is done, run backhand undrain NAME or backhand set NAME on.
+          summary: "{{ $labels.member }} has been in maintenance for {{ $value | humanizeDuration }}"
+          description: If the maintenance is finished, run backhand undrain NAME or backhand set NAME on.
 
       - alert: BackhandNoSpareMember
         expr: max by (job, farm) (backhand_farm_members_spare) == 0 and max by (job, farm) (backhand_farm_members) > 1
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.farm }} could not do without its largest member"
-          description: Add a member, or bring back one that is out.
+          summary: "{{ $labels.farm }} cannot afford to lose its largest member"
+          description: Add a member, or bring one back into service.
 
       - alert: BackhandFinding
         expr: backhand_finding{kind!="map"} == 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has a finding of the kind {{ $labels.kind }}"
-          description: Its map has the remedy, and so has backhand status.
+          summary: "{{ $labels.instance }} has a finding of kind {{ $labels.kind }}"
+          description: See its status page or backhand status for the fix.
 
       - alert: BackhandCertificateEnds
         expr: min by (job, names) (backhand_certificate_end_timestamp_seconds) - time() < 86400
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "The certificate for {{ $labels.names }} ends within a day"
-          description: The map says what went wrong when it was ordered or read.
+          summary: "The certificate for {{ $labels.names }} expires within a day"
+          description: The status page shows any error from ordering or loading it.

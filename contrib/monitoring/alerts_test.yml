@@ -2,7 +2,7 @@
 rule_files: [alerts.yml]
 evaluation_interval: 10s
 tests:
-  - name: a short burst, a member that drains and a farm of one wake nobody
+  - name: a short burst, a draining member and a single-member farm raise no alert
     interval: 10s
     input_series:
       - { series: 'backhand_verdict_level', values: 0+0x100 }
@@ -17,7 +17,7 @@ tests:
         eval_time: 16m
         exp_samples: []
 
-  - name: errors that two agents tell of are one alert
+  - name: errors reported by two agents raise one alert
     interval: 10s
     input_series:
       - { series: 'backhand_verdict_level', values: 2+0x100 }
@@ -33,7 +33,7 @@ tests:
           - { labels: '{alertname="BackhandUsersGetErrors"}', value: 1 }
           - { labels: '{alertname="BackhandMemberFailing"}', value: 1 }
 
-  - name: a farm dies
+  - name: all members of a farm are unavailable
     interval: 10s
     input_series:
       - { series: 'backhand_verdict_level', values: 2+0x100 }
@@ -49,7 +49,7 @@ tests:
           - { labels: '{alertname="BackhandNoSpareMember"}', value: 1 }
           - { labels: '{alertname="BackhandMemberLost"}', value: 1 }
 
-  - name: the only agent dies, and so does something that is none
+  - name: the only agent and an unrelated target go down
     interval: 10s
     input_series:
       - { series: 'backhand_ready{instance="a"}', values: 1 stale }
@@ -62,7 +62,7 @@ tests:
           - { labels: '{alertname="BackhandNoNews"}', value: 1 }
           - { labels: '{alertname="BackhandAgentDown"}', value: 1 }
 
-  - name: things that were left lying
+  - name: an old finding, an expiring certificate and forgotten maintenance
     interval: 10s
     input_series:
       - { series: 'backhand_verdict_level', values: 1+0x100 }

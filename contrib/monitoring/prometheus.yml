@@ -1,6 +1,6 @@
-# One job for each cluster, with all its agents. status.allow must have the address of Prometheus.
+# Use one job per cluster and list all its agents. status.allow must include Prometheus's address.
 global:
-  scrape_interval: 10s # the figures of farms are those of the last 10 s: a longer interval misses short bursts
+  scrape_interval: 10s # farm metrics cover 10 s, so a longer interval misses short bursts
   evaluation_interval: 10s
 
 rule_files:

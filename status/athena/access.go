@@ -14,20 +14,21 @@ import (
 func (h *handler) admit(x *exchange, part Part, there bool) error {
 	var err error
 	if x.asking, err = asking.Append(x.asking, x.r); err != nil {
-		return &failure{http.StatusForbidden, "it is not clear who asks: " + err.Error()}
+		return &failure{http.StatusForbidden, "cannot determine the client address: " + err.Error()}
 	}
 	for _, a := range x.asking {
 		switch {
 		case there && !h.cfg.Allow(part, a):
-			return &failure{http.StatusForbidden, fmt.Sprintf("%v may not use %v: see allow and allow_%v under [athena] of the "+
-				"agent's file", a, part, part)}
+			return &failure{http.StatusForbidden, fmt.Sprintf("%v may not use %v: see athena.allow "+
+				"and athena.allow_%v in the agent's configuration file", a, part, part)}
 		case !there && !h.anyPart(a):
-			return &failure{http.StatusForbidden, fmt.Sprintf("%v may not use this: see allow under [athena] of the agent's file", a)}
+			return &failure{http.StatusForbidden, fmt.Sprintf("%v may not use the Athena API: see "+
+				"athena.allow in the agent's configuration file", a)}
 		}
 	}
 	if (part == PartUpdate || part == PartMirror) && fromAnotherSite(x.r) {
-		return &failure{http.StatusForbidden, "a page of another site has sent this, or a browser that does not say whose page did: no page changes anything " +
-			"here; use curl, or 'backhand set'"}
+		return &failure{http.StatusForbidden, "browser requests from another site, or of unknown " +
+			"origin, cannot make changes; use curl or 'backhand set'"}
 	}
 	if !there {
 		return h.prove(x, allParts)

@@ -216,7 +216,7 @@ func TestAthena16SixteenEmbeddedRequestsPassAndSeventeenDoNot(t *testing.T) {
 				t.Errorf("sixteen: %d were done", before)
 			}
 			w = get(h, "/athena/"+tt.path+"?"+all+";"+tt.one)
-			refuses(t, w, 400, fmt.Sprintf("at byte %d: here begins request 17", len(all)+2))
+			refuses(t, w, 400, fmt.Sprintf("at byte %d: request 17 exceeds the limit", len(all)+2))
 			if after := tt.count(f); after != before {
 				t.Errorf("seventeen: %d were done", after-before)
 			}

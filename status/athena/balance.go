@@ -71,7 +71,7 @@ func namesFarm(a *arg) bool { return keyOf(a) == 'g' }
 // balance answers a query for members: all that it asks is understood before anybody is chosen.
 func (h *handler) balance(x *exchange) error {
 	if len(x.args) == 0 {
-		return x.wrong(0, "want the name of a farm, as in balance?farm_one")
+		return x.wrong(0, "expected a farm name, as in balance?farm_one")
 	}
 	farms := 0
 	for i := range x.ends {
@@ -80,7 +80,7 @@ func (h *handler) balance(x *exchange) error {
 			return err
 		}
 		if farms += n; farms > maxFarms {
-			return x.wrong(x.request(i)[0].at, "want at most %d farms at once", maxFarms)
+			return x.wrong(x.request(i)[0].at, "too many farms: the maximum is %d", maxFarms)
 		}
 		x.wishes = append(x.wishes, w)
 		x.json = x.json || w.output == asJSON
@@ -101,8 +101,8 @@ func (x *exchange) readWish(args []arg) (w wish, farms int, err error) {
 		a := &args[i]
 		key := keyOf(a)
 		if key == 0 {
-			return w, 0, x.wrong(a.at, "%s is no argument of balance: want the name of a farm, n=3, f=url, f=json, explain, "+
-				"client=ADDRESS or done=MEMBER", quote(a.key))
+			return w, 0, x.wrong(a.at, "unknown argument %s for balance: use a farm name, n=3, "+
+				"f=url, f=json, explain, client=ADDRESS or done=MEMBER", quote(a.key))
 		}
 		value, err := x.plain(a)
 		if err != nil {
@@ -121,7 +121,7 @@ func (x *exchange) readWish(args []arg) (w wish, farms int, err error) {
 		}
 		seen |= 1 << (key - 'a')
 		if want := w.set(key, value); want != "" {
-			return w, 0, x.wrong(a.valueAt, "want %s, not %s", want, quote(value))
+			return w, 0, x.wrong(a.valueAt, "expected %s, not %s", want, quote(value))
 		}
 	}
 	if len(args) > 0 {
@@ -129,9 +129,9 @@ func (x *exchange) readWish(args []arg) (w wish, farms int, err error) {
 	}
 	switch {
 	case farms == 0:
-		return w, 0, x.wrong(at, "want the name of a farm in each request")
+		return w, 0, x.wrong(at, "expected a farm name in each request")
 	case w.reports && farms > 1:
-		return w, 0, x.wrong(at, "want one farm beside done=MEMBER: the one whose member it is")
+		return w, 0, x.wrong(at, "done=MEMBER needs exactly one farm: the member's farm")
 	}
 	return w, farms, nil
 }
@@ -235,8 +235,8 @@ func (h *handler) unexpected(err error) error {
 	if _, ok := errors.AsType[*UnknownError](err); ok {
 		return err
 	}
-	h.cfg.Log.Error("a query for members could not be answered", "err", err)
-	return &failure{http.StatusInternalServerError, "the query could not be answered: see the agent's log"}
+	h.cfg.Log.Error("balance query failed", "err", err)
+	return &failure{http.StatusInternalServerError, "the query failed: see the agent's log"}
 }
 
 // takeBack says of those who were chosen for a query that could not be answered as a whole that they have nothing to do.
@@ -279,7 +279,7 @@ func (x *exchange) writeAnswer(a *answer) {
 		x.out = append(x.out, node.Printable(text)...)
 	}
 	if len(a.Members) == 0 {
-		x.out = append(x.out, "error: nobody of farm "+quote(a.farm)+" is eligible"...)
+		x.out = append(x.out, "error: no member of farm "+quote(a.farm)+" is eligible"...)
 		if a.Why != "" {
 			x.out = append(x.out, ": "+node.Printable(a.Why)...)
 		}

@@ -31,13 +31,13 @@ func TestBalance(t *testing.T) {
 		{"not why so", "farm_one,explain=false", 200, "app01\n"},
 		{
 			"nobody is eligible", "empty", 503,
-			"error: nobody of farm \"empty\" is eligible: nobody is in it\nhttp://sorry.example/later?x=1\n",
+			"error: no member of farm \"empty\" is eligible: nobody is in it\nhttp://sorry.example/later?x=1\n",
 		},
 		{
 			"nobody is eligible in one of two", "empty,farm_one", 503,
-			"error: nobody of farm \"empty\" is eligible: nobody is in it\nhttp://sorry.example/later?x=1\napp01\n",
+			"error: no member of farm \"empty\" is eligible: nobody is in it\nhttp://sorry.example/later?x=1\napp01\n",
 		},
-		{"a name that begins with E", "EEast", 200, "db01\n"},
+		{"a name that must begin with E", "EEast", 200, "db01\n"},
 		{"a name that begins with E, with its key", "farm=East", 200, "db01\n"},
 		{"JSON", "farm_one,f=json", 200, `[{"farm":"farm_one","members":[{"name":"app01","url":"http://app01.example:8080"}]}]` + "\n"},
 		{
@@ -65,23 +65,23 @@ func TestBalanceRefuses(t *testing.T) {
 		status      int
 		has         string
 	}{
-		{"no farm", "", 400, "at byte 1: want the name of a farm, as in balance?farm_one"},
-		{"no farm beside options", "n=2", 400, "at byte 1: want the name of a farm"},
-		{"no farm in the second request", "farm_one;n=2", 400, "at byte 10: want the name of a farm"},
-		{"a farm that is not there", "nobody", 404, `there is no farm "nobody"; known: farm_one, farm_two, East, empty`},
-		{"a name that begins with E", "East", 404, "for East write ?EEast"},
-		{"a query that is escaped and does not say so", "f%22arm", 404, "begins with E"},
-		{"none", "farm_one,n=0", 400, `at byte 12: want a number of members from 1 to 64, not "0"`},
+		{"no farm", "", 400, "at byte 1: expected a farm name, as in balance?farm_one"},
+		{"no farm beside options", "n=2", 400, "at byte 1: expected a farm name"},
+		{"no farm in the second request", "farm_one;n=2", 400, "at byte 10: expected a farm name"},
+		{"a farm that is not there", "nobody", 404, `unknown farm "nobody"; known: farm_one, farm_two, East, empty`},
+		{"a name that must begin with E", "East", 404, "for East use ?EEast"},
+		{"a query that is escaped and does not say so", "f%22arm", 404, "must begin with E"},
+		{"none", "farm_one,n=0", 400, `at byte 12: expected a number of members from 1 to 64, not "0"`},
 		{"too many", "farm_one,n=65", 400, "from 1 to 64"},
 		{"no number", "farm_one,n=many", 400, "at byte 12"},
-		{"no format", "farm_one,f=xml", 400, `at byte 12: want name, url or json as the format, not "xml"`},
+		{"no format", "farm_one,f=xml", 400, `at byte 12: expected name, url or json as the format, not "xml"`},
 		{"twice", "farm_one,n=2,members=3", 400, `at byte 14: "members" is given twice`},
 		{"explained twice", "farm_one,explain,explain", 400, `at byte 18: "explain" is given twice`},
-		{"no address", "farm_one,client=me", 400, `at byte 17: want an IP address as the client, not "me"`},
-		{"an unknown argument", "farm_one,weight=3", 400, `at byte 10: "weight" is no argument of balance`},
-		{"reports on two farms", "farm_one,farm_two,done=app01", 400, "want one farm"},
-		{"reports on an unknown member", "farm_one,done=app09", 404, `there is no physical "app09"`},
-		{"too many farms", strings.Repeat("farm_one,", 64) + "farm_one", 400, "at most 64 farms"},
+		{"no address", "farm_one,client=me", 400, `at byte 17: expected an IP address as the client, not "me"`},
+		{"an unknown argument", "farm_one,weight=3", 400, `at byte 10: unknown argument "weight" for balance`},
+		{"reports on two farms", "farm_one,farm_two,done=app01", 400, "needs exactly one farm"},
+		{"reports on an unknown member", "farm_one,done=app09", 404, `unknown physical "app09"`},
+		{"too many farms", strings.Repeat("farm_one,", 64) + "farm_one", 400, "too many farms: the maximum is 64"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			h, f := newHandler()

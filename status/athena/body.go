@@ -30,7 +30,7 @@ const (
 func (q *query) parseBody(w http.ResponseWriter, r *http.Request, begins func(*arg) bool) error {
 	q.reset("")
 	if r.URL.RawQuery != "" {
-		return &failure{http.StatusBadRequest, "want the arguments of a POST in its body, and none in the URL"}
+		return &failure{http.StatusBadRequest, "send the arguments of a POST in the body, not in the URL"}
 	}
 	kind, body, err := readBody(w, r, kindForm, kindJSON)
 	switch {
@@ -52,7 +52,7 @@ func looksLikeJSON(body []byte) bool {
 func readBody(w http.ResponseWriter, r *http.Request, kinds ...string) (kind string, body []byte, err error) {
 	kind, _, err = mime.ParseMediaType(r.Header.Get("Content-Type"))
 	if err != nil || !slices.Contains(kinds, kind) {
-		return "", nil, &failure{http.StatusUnsupportedMediaType, fmt.Sprintf("the body is %s: send %s",
+		return "", nil, &failure{http.StatusUnsupportedMediaType, fmt.Sprintf("unsupported Content-Type %s: send %s",
 			quote(r.Header.Get("Content-Type")), strings.Join(kinds, " or "))}
 	}
 	body, err = io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
@@ -60,7 +60,7 @@ func readBody(w http.ResponseWriter, r *http.Request, kinds ...string) (kind str
 		return "", nil, &failure{statusTooLarge, fmt.Sprintf("the body is larger than %d bytes: send it in parts", maxBody)}
 	}
 	if err != nil {
-		return "", nil, &failure{http.StatusBadRequest, "the body ended before its end: " + err.Error()}
+		return "", nil, &failure{http.StatusBadRequest, "incomplete request body: " + err.Error()}
 	}
 	// encoding/json would put another sign for what is not UTF-8, without a word.
 	if body = node.PlainText(body); !utf8.Valid(body) {
@@ -68,8 +68,8 @@ func readBody(w http.ResponseWriter, r *http.Request, kinds ...string) (kind str
 		for body[at] == good[at] {
 			at++
 		}
-		return "", nil, &failure{http.StatusBadRequest, fmt.Sprintf("the body is not UTF-8, at byte %d behind %s: send it in that encoding", at+1,
-			quote(string(body[max(0, at-20):at])))}
+		return "", nil, &failure{http.StatusBadRequest, fmt.Sprintf("invalid UTF-8 in the body at "+
+			"byte %d, after %s: send UTF-8", at+1, quote(string(body[max(0, at-20):at])))}
 	}
 	return kind, body, nil
 }
@@ -84,8 +84,8 @@ func (q *query) more() error {
 }
 
 func tooMany() error {
-	return &failure{statusTooLarge, fmt.Sprintf("at most %d requests or updates are taken at once, and none was: "+
-		"send them in parts", maxRequests)}
+	return &failure{statusTooLarge, fmt.Sprintf("more than %d requests or updates, so none was "+
+		"processed: send them in parts", maxRequests)}
 }
 
 // addChecked appends an argument that came from a body.
@@ -94,7 +94,7 @@ func (q *query) addChecked(a arg) error {
 		a.value = strings.Trim(a.value, " \u00a0") // as wc and uptime pad their figures
 	}
 	if badText(a.key) >= 0 || badText(a.value) >= 0 {
-		return q.wrong(a.at, "want text in UTF-8 without control characters")
+		return q.wrong(a.at, "expected UTF-8 text without control characters")
 	}
 	return q.add(a)
 }
@@ -136,9 +136,9 @@ func (q *query) formPair(pair string, at int) (arg, error) {
 	a.value, err = url.QueryUnescape(value)
 	switch {
 	case keyErr != nil || err != nil:
-		return arg{}, q.wrong(at, "want two hexadecimal digits behind a %% of a form")
+		return arg{}, q.wrong(at, "expected two hexadecimal digits after %% in a form")
 	case a.key == "":
-		return arg{}, q.wrong(at, "want key=value, or a name")
+		return arg{}, q.wrong(at, "expected key=value or a name")
 	case !both:
 		a.key, a.value, a.valueAt = "", a.key, at
 	}
@@ -159,14 +159,14 @@ func (q *query) parseJSON(body []byte) error {
 	case t == json.Delim('['):
 		err = p.objects()
 	default:
-		return q.wrong(at, "want an object, or a list of objects")
+		return q.wrong(at, "expected an object or a list of objects")
 	}
 	if err != nil {
 		return err
 	}
 	at = p.at()
 	if _, err := p.dec.Token(); !errors.Is(err, io.EOF) {
-		return q.wrong(at, "want nothing behind the end of the JSON")
+		return q.wrong(at, "unexpected data after the JSON value")
 	}
 	return nil
 }
@@ -192,7 +192,7 @@ func (p *jsonReader) at() int {
 func (p *jsonReader) next() (t json.Token, at int, err error) {
 	at = p.at()
 	if t, err = p.dec.Token(); err != nil {
-		return nil, at, p.q.wrong(at, "want JSON: %v", err)
+		return nil, at, p.q.wrong(at, "invalid JSON: %v", err)
 	}
 	return t, at, nil
 }
@@ -202,7 +202,7 @@ func (p *jsonReader) objects() error {
 	for p.dec.More() {
 		t, at, err := p.next()
 		if err == nil && t != json.Delim('{') {
-			err = p.q.wrong(at, "want an object")
+			err = p.q.wrong(at, "expected an object")
 		}
 		if err == nil {
 			err = p.object()
@@ -232,7 +232,7 @@ func (p *jsonReader) pairs(outer bool) error {
 		}
 		key, _ := t.(string)
 		if key == "" {
-			return p.q.wrong(at, "want a name")
+			return p.q.wrong(at, "expected a name")
 		}
 		if err := p.value(key, at, outer); err != nil {
 			return err
@@ -283,7 +283,7 @@ func (p *jsonReader) scalar(t json.Token, key string, at, valueAt int) error {
 	case bool:
 		a.value = fmt.Sprint(v)
 	default:
-		return p.q.wrong(valueAt, "want a text, a number, true or false for %s", quote(key))
+		return p.q.wrong(valueAt, "expected a string, a number, true or false for %s", quote(key))
 	}
 	return p.q.addChecked(a)
 }

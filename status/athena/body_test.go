@@ -49,35 +49,35 @@ func TestBodiesThatAreRefused(t *testing.T) {
 		status           int
 		has              string
 	}{
-		{"an empty form", formKind, "", 400, "want the name of a physical"},
-		{"a form that does not begin with a name", formKind, "load1=1&h=app01", 400, "at byte 1: want the name"},
-		{"a form with an empty pair", formKind, "h=app01&&load1=1", 400, "at byte 9: want key=value"},
-		{"a form with a bad escape", formKind, "h=app01&why=%zz", 400, "at byte 9: want two hexadecimal digits"},
-		{"a form with a newline", formKind, "h=app01&state=off&why=a%0ab", 400, "at byte 19: want text"},
-		{"a form with a bad value", formKind, "h=app01&load1=-1", 400, "at byte 15: want a number"},
-		{"Latin-1", jsonKind, `{"h":"app01","state":"off","why":"L` + "\xfcfter\"}", 400, "not UTF-8, at byte 36"},
-		{"no JSON", jsonKind, "h=app01", 400, "at byte 1: want JSON"},
-		{"JSON that ends early", jsonKind, `{"h":"app01"`, 400, "at byte 13: want JSON"},
-		{"JSON that does not end", jsonKind, `{"h":"app01"} {}`, 400, "at byte 15: want nothing behind"},
-		{"neither object nor list", jsonKind, `"app01"`, 400, "at byte 1: want an object"},
-		{"a list of texts", jsonKind, `[{"h":"app01"}, "app02"]`, 400, "at byte 17: want an object"},
-		{"an empty list", jsonKind, `[]`, 400, "want the name of a physical"},
-		{"an empty object", jsonKind, `[{"h":"app01"},{}]`, 400, "want the name of a physical in each request"},
-		{"null", jsonKind, `{"h":"app01","load1":null}`, 400, `at byte 22: want a text, a number, true or false for "load1"`},
-		{"an object in an object", jsonKind, `{"h":"app01","load1":{"x":1}}`, 400, "at byte 22: want a text"},
-		{"a list in a list", jsonKind, `{"h":["app01",["app02"]]}`, 400, "at byte 15: want a text"},
-		{"another entity among statistics", jsonKind, `{"h":"app01","stats":{"db":17,"h":"app02"}}`, 400, `at byte 31: "h" is no name of a statistic`},
-		{"a state among statistics", jsonKind, `{"h":"app01","stats":{"state":"off"}}`, 400, `at byte 23: "state" is no name of a statistic`},
-		{"lists of statistics", jsonKind, `{"h":"app01","stats":{"load1":[1,2]}}`, 400, "at byte 31: want a text"},
+		{"an empty form", formKind, "", 400, "expected the name of a physical"},
+		{"a form that does not begin with a name", formKind, "load1=1&h=app01", 400, "at byte 1: expected the name"},
+		{"a form with an empty pair", formKind, "h=app01&&load1=1", 400, "at byte 9: expected key=value"},
+		{"a form with a bad escape", formKind, "h=app01&why=%zz", 400, "at byte 9: expected two hexadecimal digits"},
+		{"a form with a newline", formKind, "h=app01&state=off&why=a%0ab", 400, "at byte 19: expected UTF-8 text"},
+		{"a form with a bad value", formKind, "h=app01&load1=-1", 400, "at byte 15: expected a non-negative number"},
+		{"Latin-1", jsonKind, `{"h":"app01","state":"off","why":"L` + "\xfcfter\"}", 400, "invalid UTF-8 in the body at byte 36"},
+		{"no JSON", jsonKind, "h=app01", 400, "at byte 1: invalid JSON"},
+		{"JSON that ends early", jsonKind, `{"h":"app01"`, 400, "at byte 13: invalid JSON"},
+		{"JSON that does not end", jsonKind, `{"h":"app01"} {}`, 400, "at byte 15: unexpected data after"},
+		{"neither object nor list", jsonKind, `"app01"`, 400, "at byte 1: expected an object"},
+		{"a list of texts", jsonKind, `[{"h":"app01"}, "app02"]`, 400, "at byte 17: expected an object"},
+		{"an empty list", jsonKind, `[]`, 400, "expected the name of a physical"},
+		{"an empty object", jsonKind, `[{"h":"app01"},{}]`, 400, "expected the name of a physical in each request"},
+		{"null", jsonKind, `{"h":"app01","load1":null}`, 400, `at byte 22: expected a string, a number, true or false for "load1"`},
+		{"an object in an object", jsonKind, `{"h":"app01","load1":{"x":1}}`, 400, "at byte 22: expected a string"},
+		{"a list in a list", jsonKind, `{"h":["app01",["app02"]]}`, 400, "at byte 15: expected a string"},
+		{"another entity among statistics", jsonKind, `{"h":"app01","stats":{"db":17,"h":"app02"}}`, 400, `at byte 31: "h" is a reserved name`},
+		{"a state among statistics", jsonKind, `{"h":"app01","stats":{"state":"off"}}`, 400, `at byte 23: "state" is a reserved name`},
+		{"lists of statistics", jsonKind, `{"h":"app01","stats":{"load1":[1,2]}}`, 400, "at byte 31: expected a string"},
 		{"a key twice", jsonKind, `{"h":"app01","load1":1,"load1":2}`, 400, `at byte 24: "load1" is given twice`},
-		{"a number that is too large", jsonKind, `{"h":"app01","load1":1e999}`, 400, "at byte 22: want a number"},
-		{"a key without a name", jsonKind, `{"":"app01"}`, 400, "at byte 2: want a name"},
-		{"control characters", jsonKind, `{"h":"app01\n"}`, 400, "want text in UTF-8"},
-		{"somebody unknown among others", jsonKind, `[{"h":"app01"},{"h":"app09"}]`, 404, `there is no physical "app09"`},
+		{"a number that is too large", jsonKind, `{"h":"app01","load1":1e999}`, 400, "at byte 22: expected a non-negative number"},
+		{"a key without a name", jsonKind, `{"":"app01"}`, 400, "at byte 2: expected a name"},
+		{"control characters", jsonKind, `{"h":"app01\n"}`, 400, "expected UTF-8 text"},
+		{"somebody unknown among others", jsonKind, `[{"h":"app01"},{"h":"app09"}]`, 404, `unknown physical "app09"`},
 		{"another kind", "text/plain", "h=app01", 415, "send application/x-www-form-urlencoded or application/json"},
 		{"no kind", "", "h=app01", 415, "send application/x-www-form-urlencoded"},
 		{"too large", formKind, "h=app01&why=" + strings.Repeat("x", maxBody), 413, "larger than 1048576 bytes"},
-		{"too many requests", formKind, strings.Repeat("h=app01&load1=1&", 1001) + "h=app01", 413, "at most 1000"},
+		{"too many requests", formKind, strings.Repeat("h=app01&load1=1&", 1001) + "h=app01", 413, "more than 1000"},
 		{"too many arguments", jsonKind, `{"h":[` + strings.Repeat(`"app01",`, 128) + `"app01"]}`, 400, "at most 128 arguments"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -92,7 +92,7 @@ func TestBodiesThatAreRefused(t *testing.T) {
 
 func TestAPOSTHasItsArgumentsInItsBody(t *testing.T) {
 	h, f := newHandler()
-	refuses(t, send(h, http.MethodPost, "/athena/update/phys?h=app01", formKind, "load1=1"), 400, "in its body")
+	refuses(t, send(h, http.MethodPost, "/athena/update/phys?h=app01", formKind, "load1=1"), 400, "in the body")
 	if len(f.told) != 0 {
 		t.Errorf("told: %s", words(f.told))
 	}

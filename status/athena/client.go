@@ -66,9 +66,9 @@ func (t *Target) Ask(ctx context.Context, place string, body []byte, most int) (
 	text, err := io.ReadAll(io.LimitReader(res.Body, int64(most)+1))
 	switch {
 	case err != nil:
-		return Reply{}, fmt.Errorf("its reply: %w", err)
+		return Reply{}, fmt.Errorf("reading the response: %w", err)
 	case len(text) > most:
-		return Reply{}, fmt.Errorf("it answers with more than %d bytes", most)
+		return Reply{}, fmt.Errorf("the response is larger than %d bytes", most)
 	}
 	return newReply(res.StatusCode, res.Header.Get("Content-Type"), text), nil
 }

@@ -74,10 +74,11 @@ func (t *table[T]) noCode(key string) string {
 	}
 	statistics := ""
 	if t.stats != nil {
-		statistics = fmt.Sprintf(", or a statistic's name: 2 to %d letters, digits, dots, dashes and underscores, the first a letter",
+		statistics = fmt.Sprintf(", or a statistic name: 2 to %d letters, digits, dots, hyphens and "+
+			"underscores, starting with a letter",
 			node.MaxStatName)
 	}
-	return fmt.Sprintf("%s is no code of a %s: want one of %s%s", quote(key), t.what, strings.Join(all, ", "), statistics)
+	return fmt.Sprintf("unknown %s code %s: use one of %s%s", t.what, quote(key), strings.Join(all, ", "), statistics)
 }
 
 // keys returns the letter and the name, as h/name.

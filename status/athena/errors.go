@@ -17,12 +17,12 @@ const maxKnown = 32
 // Error names what there is, at most 32 of it.
 func (e *UnknownError) Error() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "there is no %s %s", e.What, quote(e.Name))
+	fmt.Fprintf(&b, "unknown %s %s", e.What, quote(e.Name))
 	switch {
 	case len(e.Known) == 0:
-		fmt.Fprintf(&b, "; there is no %s at all", e.What)
+		fmt.Fprintf(&b, "; no %s exists", e.What)
 	case len(e.Known) > maxKnown:
-		fmt.Fprintf(&b, "; there are %s and %d more", strings.Join(e.Known[:maxKnown], ", "), len(e.Known)-maxKnown)
+		fmt.Fprintf(&b, "; known: %s and %d more", strings.Join(e.Known[:maxKnown], ", "), len(e.Known)-maxKnown)
 	default:
 		b.WriteString("; known: " + strings.Join(e.Known, ", "))
 	}
@@ -63,16 +63,16 @@ func statusOf(err error) int {
 // advice returns what to do about an error where the mark E is likely to be its cause, or "".
 func (q *query) advice(err error) string {
 	if _, ok := errors.AsType[*syntaxError](err); ok && q.looksEscaped() {
-		return "; a query string that is URL-escaped begins with E"
+		return "; a URL-encoded query string must begin with E"
 	}
 	u, ok := errors.AsType[*UnknownError](err)
 	switch {
 	case !ok:
 		return ""
 	case q.looksEscaped():
-		return "; a query string that is URL-escaped begins with E"
+		return "; a URL-encoded query string must begin with E"
 	case q.escaped && slices.Contains(u.Known, "E"+u.Name):
-		return fmt.Sprintf("; the first E says that what follows is URL-escaped: for %s write ?E%s", "E"+u.Name, "E"+u.Name)
+		return fmt.Sprintf("; a leading E marks the query as URL-encoded: for %s use ?E%s", "E"+u.Name, "E"+u.Name)
 	}
 	return ""
 }

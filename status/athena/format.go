@@ -31,7 +31,7 @@ type mistake struct {
 // sign; \n, \t, \\ and \" as in C.
 func parseFormat[T any](t *table[T], s string) (format[T], *mistake) {
 	if len(s) > maxFormat {
-		return nil, &mistake{maxFormat, "want at most 1024 bytes of format"}
+		return nil, &mistake{maxFormat, "the format is longer than 1024 bytes"}
 	}
 	var all format[T]
 	var text []byte
@@ -40,7 +40,7 @@ func parseFormat[T any](t *table[T], s string) (format[T], *mistake) {
 		case s[i] == '\\':
 			c, ok := escaped(s[i+1:])
 			if !ok {
-				return nil, &mistake{i, `want \n, \t, \\ or \"`}
+				return nil, &mistake{i, `expected \n, \t, \\ or \"`}
 			}
 			text = append(text, c)
 			i++
@@ -92,7 +92,7 @@ func parsePiece[T any](t *table[T], s string) (p piece[T], n int, m *mistake) {
 	}
 	for digits := n; n < len(s) && '0' <= s[n] && s[n] <= '9'; n++ {
 		if p.width = 10*p.width + int(s[n]-'0'); p.width > maxWidth {
-			return p, 0, &mistake{digits, "want a width of at most 200 characters"}
+			return p, 0, &mistake{digits, "expected a width of at most 200 characters"}
 		}
 	}
 	if left {
@@ -117,14 +117,14 @@ func parsePiece[T any](t *table[T], s string) (p piece[T], n int, m *mistake) {
 func codeOf(s string) (key string, size int, m *mistake) {
 	switch {
 	case s == "":
-		return "", 0, &mistake{0, "want a code behind a % (a percent sign is %%)"}
+		return "", 0, &mistake{0, "expected a code after % (use %% for a percent sign)"}
 	case s[0] != '{':
 		_, size := utf8.DecodeRuneInString(s)
 		return s[:size], size, nil
 	}
 	end := strings.IndexByte(s, '}')
 	if end < 0 {
-		return "", 0, &mistake{0, "want a closing brace for the one that is opened here"}
+		return "", 0, &mistake{0, "missing closing brace"}
 	}
 	return s[1:end], end + 1, nil
 }

@@ -58,17 +58,17 @@ func TestMistakesInFormats(t *testing.T) {
 		at           int
 		want         string
 	}{
-		{"nothing behind a percent sign", "ab%", 3, "want a code behind a %"},
-		{"a letter that is no code", "%h%Z", 3, `"Z" is no code of a physical: want one of h/name`},
+		{"nothing behind a percent sign", "ab%", 3, "expected a code after %"},
+		{"a letter that is no code", "%h%Z", 3, `unknown physical code "Z": use one of h/name`},
 		{"the letter of the format", "%f", 1, "no value"},
-		{"a width without a code", "%-8", 3, "want a code"},
+		{"a width without a code", "%-8", 3, "expected a code"},
 		{"a width that is too large", "%h%201h", 3, "at most 200"},
-		{"a name that can be none", "%{1x}", 1, `"1x" is no code`},
+		{"a name that can be none", "%{1x}", 1, `unknown physical code "1x"`},
 		{"an open brace", "%h %{name", 4, "closing brace"},
-		{"a backslash at the end", `%h\`, 2, `want \n`},
-		{"an escape that is none", `\x41`, 0, `want \n`},
-		{"a letter of another script", "%ä", 1, `"ä" is no code`},
-		{"too long a format", strings.Repeat("a", maxFormat+1), maxFormat, "at most 1024 bytes"},
+		{"a backslash at the end", `%h\`, 2, `expected \n`},
+		{"an escape that is none", `\x41`, 0, `expected \n`},
+		{"a letter of another script", "%ä", 1, `unknown physical code "ä"`},
+		{"too long a format", strings.Repeat("a", maxFormat+1), maxFormat, "longer than 1024 bytes"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			_, m := parseFormat(physTable(), tt.format)

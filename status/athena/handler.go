@@ -212,14 +212,16 @@ func (h *handler) serve(x *exchange, w http.ResponseWriter) error {
 		return err
 	}
 	if !there {
-		return &failure{http.StatusNotFound, "there is nothing at " + quote(x.r.URL.Path) + ": below " + h.root + " are " + placeNames}
+		return &failure{http.StatusNotFound, "unknown path " + quote(x.r.URL.Path) +
+			": the paths under " + h.root + " are " + placeNames}
 	}
 	if p.part == PartMirror && h.cfg.Mirror == nil {
 		return &failure{http.StatusForbidden, notEnabled}
 	}
 	if m := x.r.Method; (m != http.MethodGet || p.part == PartMirror) && !allows(p.allow, m) {
 		w.Header().Set("Allow", p.allow)
-		return &failure{http.StatusMethodNotAllowed, quote(m) + " is no method of " + name + ": send one of " + p.allow}
+		return &failure{http.StatusMethodNotAllowed, "method " + quote(m) + " is not allowed for " +
+			name + ": use one of " + p.allow}
 	}
 	var err error
 	switch {

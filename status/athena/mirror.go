@@ -13,6 +13,7 @@ import (
 type Mirror func(by string, said []node.Said) (listed int, differences []string, err error)
 
 const (
+	// notEnabled is a fixed protocol constant: [Told.add] compares replies with it across versions.
 	notEnabled = "mirroring is not enabled"
 	difference = "difference: " // begins a line of the reply
 )

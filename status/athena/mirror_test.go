@@ -118,33 +118,33 @@ func TestMirrorRefuses(t *testing.T) {
 		status     int
 		has        string
 	}{
-		"nothing at all":                      {"phys", "", 400, "at byte 1: want a JSON list"},
-		"an object":                           {"phys", "{}", 400, "at byte 1: want a JSON list"},
-		"a list that does not end":            {"phys", "[", 400, "at byte 2: want a ]"},
-		"something behind the list":           {"phys", "[]  []", 400, "at byte 5: want nothing behind"},
-		"a number in the list":                {"phys", "[ 3]", 400, "at byte 3: want an object, not a number"},
-		"null":                                {"phys", "[null]", 400, "want a name"},
-		"broken JSON":                         {"phys", `[{"name":"app01"},{"name":]`, 400, "at byte 19: want JSON"},
+		"nothing at all":                      {"phys", "", 400, "at byte 1: expected a JSON list"},
+		"an object":                           {"phys", "{}", 400, "at byte 1: expected a JSON list"},
+		"a list that does not end":            {"phys", "[", 400, "at byte 2: expected ]"},
+		"something behind the list":           {"phys", "[]  []", 400, "at byte 5: unexpected data after"},
+		"a number in the list":                {"phys", "[ 3]", 400, "at byte 3: expected an object, not a number"},
+		"null":                                {"phys", "[null]", 400, "expected a name"},
+		"broken JSON":                         {"phys", `[{"name":"app01"},{"name":]`, 400, "at byte 19: invalid JSON"},
 		"a text for a number":                 {"phys", phys(`"age":"1"`), 400, `"age" cannot be a string`},
-		"no name":                             {"phys", `[{"age":1}]`, 400, "want a name of 1 to 32 bytes"},
-		"a long name":                         {"phys", `[{"name":"` + strings.Repeat("a", 33) + `"}]`, 400, "want a name"},
-		"a name with a line end":              {"phys", `[{"name":"a\nb"}]`, 400, "want a name"},
+		"no name":                             {"phys", `[{"age":1}]`, 400, "expected a name of 1 to 32 bytes"},
+		"a long name":                         {"phys", `[{"name":"` + strings.Repeat("a", 33) + `"}]`, 400, "expected a name"},
+		"a name with a line end":              {"phys", `[{"name":"a\nb"}]`, 400, "expected a name"},
 		"a member without a name":             {"farm", `[{"name":"reports","members":[""]}]`, 400, "member"},
-		"members of a physical":               {"phys", phys(`"members":[]`), 400, "want no members"},
-		"an age of a farm":                    {"farm", `[{"name":"reports","age":1}]`, 400, "want no age"},
-		"statistics of a farm":                {"farm", `[{"name":"reports","stats":[]}]`, 400, "want no age and no stats"},
-		"a negative age":                      {"phys", phys(`"age":-1`), 400, "want an age"},
-		"an age of many centuries":            {"phys", phys(`"age":1e300`), 400, "want an age"},
+		"members of a physical":               {"phys", phys(`"members":[]`), 400, "only a farm can have members"},
+		"an age of a farm":                    {"farm", `[{"name":"reports","age":1}]`, 400, "a farm cannot have age"},
+		"statistics of a farm":                {"farm", `[{"name":"reports","stats":[]}]`, 400, "a farm cannot have age or stats"},
+		"a negative age":                      {"phys", phys(`"age":-1`), 400, "expected an age"},
+		"an age of many centuries":            {"phys", phys(`"age":1e300`), 400, "expected an age"},
 		"a number that is too large":          {"phys", phys(`"age":1e999`), 400, "cannot be"},
-		"a negative statistic":                {"phys", phys(`"stats":[{"name":"load1","value":-1,"age":0}]`), 400, "value from 0"},
-		"a statistic's name with a line end":  {"phys", phys(`"stats":[{"name":"a\n","value":1,"age":0}]`), 400, "want a name"},
-		"a statistic twice":                   {"phys", phys(`"stats":[{"name":"a1","value":1,"age":0},{"name":"a1","value":1,"age":0}]`), 400, "there twice"},
+		"a negative statistic":                {"phys", phys(`"stats":[{"name":"load1","value":-1,"age":0}]`), 400, "non-negative value"},
+		"a statistic's name with a line end":  {"phys", phys(`"stats":[{"name":"a\n","value":1,"age":0}]`), 400, "expected a name"},
+		"a statistic twice":                   {"phys", phys(`"stats":[{"name":"a1","value":1,"age":0},{"name":"a1","value":1,"age":0}]`), 400, "duplicate statistic"},
 		"too many statistics":                 {"phys", phys(`"stats":[` + strings.Repeat(`{},`, 64) + `{}]`), 400, "at most 64 stats"},
-		"a state without a word":              {"phys", phys(`"on_off":{"age":1,"counter":5,"node":"` + anID + `"}`), 400, "on_off: want a state"},
-		"a state of a long word":              {"phys", state(`"state":"` + strings.Repeat("o", 17) + `"`), 400, "want a state"},
+		"a state without a word":              {"phys", phys(`"on_off":{"age":1,"counter":5,"node":"` + anID + `"}`), 400, "on_off: expected a state"},
+		"a state of a long word":              {"phys", state(`"state":"` + strings.Repeat("o", 17) + `"`), 400, "expected a state"},
 		"a negative counter":                  {"phys", state(`"counter":-1`), 400, "cannot be a number"},
-		"a node that is none":                 {"phys", state(`"node":"www1"`), 400, "want a node's id"},
-		"the 1,001st":                         {"phys", "[" + strings.Repeat(`{"name":"a"},`, 1000) + `{"name":"a"}]`, 413, "at most 1000"},
+		"a node that is none":                 {"phys", state(`"node":"www1"`), 400, "expected a node id"},
+		"the 1,001st":                         {"phys", "[" + strings.Repeat(`{"name":"a"},`, 1000) + `{"name":"a"}]`, 413, "more than 1000"},
 		"a body that is too large":            {"phys", "[" + strings.Repeat(" ", maxBody), 413, "larger than 1048576"},
 		"a mistake behind what is no mistake": {"phys", `[{"name":"app01","age":1},{"name":""}]`, 400, "at byte 27: "},
 	} {
@@ -160,7 +160,7 @@ func TestMirrorRefuses(t *testing.T) {
 	h, k := newMirrored()
 	refuses(t, send(h, "POST", "/athena/mirror/phys", formKind, "name=app01"), 415, "send application/json")
 	w := send(h, "GET", "/athena/mirror/phys?h=app01", "", "")
-	if refuses(t, w, 405, "is no method of mirror/phys: send one of POST"); w.Header().Get("Allow") != "POST" {
+	if refuses(t, w, 405, "is not allowed for mirror/phys: use one of POST"); w.Header().Get("Allow") != "POST" {
 		t.Errorf("it allows %q", w.Header().Get("Allow"))
 	}
 	k.err = errors.New(`physical "app01": state "x"`)
@@ -239,13 +239,13 @@ func TestTargetsThatDoNotTakeIt(t *testing.T) {
 		h    http.Handler
 		want string
 	}{
-		"one that is not enabled":      {off, "it answers 403: mirroring is not enabled: write mirror = true"},
+		"one that is not enabled":      {off, "status 403: mirroring is not enabled: on the target, set athena.mirror = true"},
 		"one that refuses us":          {New(Config{Engine: newFake(), Allow: func(Part, netip.Addr) bool { return false }}), "127.0.0.1 may not use mirror"},
-		"one that has another path":    {New(Config{Engine: newFake(), Path: "/ath"}), "it answers 404: there is nothing at"},
-		"a web server":                 {reply(200, "<html>"), "its reply is not that of an engine"},
-		"a web server with JSON":       {reply(200, "{}"), "its reply is not that of an engine"},
-		"a web server that redirects":  {http.RedirectHandler("/elsewhere", http.StatusFound), "it answers 302, as an engine does not"},
-		"one that says hostile things": {reply(400, `{"error":"\u001b[2J`+strings.Repeat("x", 10000)+`"}`), "it answers 400: \ufffd[2Jxxx"},
+		"one that has another path":    {New(Config{Engine: newFake(), Path: "/ath"}), "status 404: unknown path"},
+		"a web server":                 {reply(200, "<html>"), "the response is not from an Athena API"},
+		"a web server with JSON":       {reply(200, "{}"), "the response is not from an Athena API"},
+		"a web server that redirects":  {http.RedirectHandler("/elsewhere", http.StatusFound), "unexpected status 302"},
+		"one that says hostile things": {reply(400, `{"error":"\u001b[2J`+strings.Repeat("x", 10000)+`"}`), "status 400: \ufffd[2Jxxx"},
 	} {
 		to, _ := target(t, tt.h)
 		_, err := to.Tell(t.Context(), []node.Said{{Name: "app01"}})

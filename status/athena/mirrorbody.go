@@ -49,7 +49,7 @@ func encodeSaid(all []node.Said, now time.Time) (body []byte, n int, err error) 
 	for ; n < min(len(all), maxRequests) && all[n].Farm == all[0].Farm; n++ {
 		one, err := json.Marshal(wireOf(&all[n], now))
 		if err != nil {
-			return nil, 0, fmt.Errorf("%q cannot be told: %w", all[n].Name, err)
+			return nil, 0, fmt.Errorf("cannot encode %q: %w", all[n].Name, err)
 		}
 		if n > 0 && len(body)+len(one)+len(",]") > maxBody {
 			break
@@ -87,7 +87,7 @@ func ageOf(at, now time.Time) float64 { return seconds(min(max(0, now.Sub(at)), 
 func parseSaid(body []byte, farms bool, now time.Time) (all []node.Said, err error) {
 	dec := json.NewDecoder(bytes.NewReader(body))
 	if t, err := dec.Token(); err != nil || t != json.Delim('[') {
-		return nil, badBody(body, 0, "want a JSON list of objects")
+		return nil, badBody(body, 0, "expected a JSON list of objects")
 	}
 	for dec.More() {
 		if len(all) == maxRequests {
@@ -106,11 +106,11 @@ func parseSaid(body []byte, farms bool, now time.Time) (all []node.Said, err err
 	}
 	at := int(dec.InputOffset())
 	if _, err := dec.Token(); err != nil {
-		return nil, badBody(body, at, "want a ] at the end of the list")
+		return nil, badBody(body, at, "expected ] at the end of the list")
 	}
 	at = int(dec.InputOffset())
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return nil, badBody(body, at, "want nothing behind the list")
+		return nil, badBody(body, at, "unexpected data after the list")
 	}
 	return all, nil
 }
@@ -127,11 +127,11 @@ func wantJSON(err error) string {
 	e, ok := errors.AsType[*json.UnmarshalTypeError](err)
 	switch {
 	case ok && e.Field == "":
-		return "want an object, not a " + e.Value
+		return "expected an object, not a " + e.Value
 	case ok:
 		return fmt.Sprintf("%s cannot be a %s", quote(e.Field), e.Value)
 	}
-	return "want JSON: " + err.Error()
+	return "invalid JSON: " + err.Error()
 }
 
 // said checks what can be checked here: whether versions and states can be, the engine knows.
@@ -142,11 +142,11 @@ func (w *saidJSON) said(farms bool, now time.Time) (v node.Said, err error) {
 	}
 	switch {
 	case farms && (w.Age != nil || w.Stats != nil):
-		return v, errors.New("want no age and no stats: a farm has none")
+		return v, errors.New("a farm cannot have age or stats")
 	case !farms && w.Members != nil:
-		return v, errors.New("want no members: they are of farms")
+		return v, errors.New("only a farm can have members")
 	case len(w.Stats) > node.MaxStats:
-		return v, fmt.Errorf("want at most %d stats", node.MaxStats)
+		return v, fmt.Errorf("expected at most %d stats", node.MaxStats)
 	}
 	for _, m := range w.Members {
 		if err := checkName(m); err != nil {
@@ -173,14 +173,14 @@ func (w *stateJSON) said(now time.Time) (v *node.SaidState, err error) {
 		return nil, nil
 	}
 	if w.State == "" || len(w.State) > maxState {
-		return nil, errors.New("want a state, such as on or up")
+		return nil, errors.New("expected a state, such as on or up")
 	}
 	v = &node.SaidState{State: w.State, Why: w.Why, By: w.By, Counter: w.Counter}
 	if v.Since, err = before(now, w.Age); err != nil {
 		return nil, err
 	}
 	if v.Node, err = node.ParseID(w.Node); err != nil {
-		return nil, fmt.Errorf("want a node's id, not %s", quote(w.Node))
+		return nil, fmt.Errorf("expected a node id, not %s", quote(w.Node))
 	}
 	return v, nil
 }
@@ -193,11 +193,12 @@ func saidStats(all []statJSON, now time.Time) (stats []node.Stat, err error) {
 			return nil, fmt.Errorf("statistic %s: %w", quote(w.Name), err)
 		}
 		if !node.ValidStatName(w.Name) || w.Value < 0 {
-			return nil, fmt.Errorf("statistic %s: want a name of 1 to %d letters, digits, dots, dashes and underscores, the first a "+
-				"letter, and a value from 0", quote(w.Name), node.MaxStatName)
+			return nil, fmt.Errorf("statistic %s: expected a name of 1 to %d letters, digits, dots, "+
+				"hyphens and underscores, starting with a letter, and a non-negative value",
+				quote(w.Name), node.MaxStatName)
 		}
 		if slices.ContainsFunc(stats, func(o node.Stat) bool { return o.Name == s.Name }) {
-			return nil, fmt.Errorf("statistic %s is there twice", quote(w.Name))
+			return nil, fmt.Errorf("duplicate statistic %s", quote(w.Name))
 		}
 		stats = append(stats, s)
 	}
@@ -207,7 +208,7 @@ func saidStats(all []statJSON, now time.Time) (stats []node.Stat, err error) {
 // before returns the time that many seconds ago.
 func before(now time.Time, age float64) (time.Time, error) {
 	if !(age >= 0 && age <= maxAge.Seconds()) {
-		return time.Time{}, fmt.Errorf("want an age from 0 to %.0f seconds, not %v", maxAge.Seconds(), age)
+		return time.Time{}, fmt.Errorf("expected an age from 0 to %.0f seconds, not %v", maxAge.Seconds(), age)
 	}
 	return now.Add(-time.Duration(age * float64(time.Second))), nil
 }
@@ -215,7 +216,7 @@ func before(now time.Time, age float64) (time.Time, error) {
 // checkName returns what is wrong with the name of a farm or physical.
 func checkName(name string) error {
 	if name == "" || len(name) > node.MaxFarm || badText(name) >= 0 {
-		return fmt.Errorf("want a name of 1 to %d bytes, without control characters", node.MaxFarm)
+		return fmt.Errorf("expected a name of 1 to %d bytes, without control characters", node.MaxFarm)
 	}
 	return nil
 }

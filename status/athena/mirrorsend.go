@@ -70,18 +70,19 @@ func (t *Target) post(ctx context.Context, farms bool, body []byte, told *Told) 
 
 // add takes a reply in.
 func (t *Told) add(r Reply) error {
+	const checkURL = "check that the URL includes the API's path, as in http://10.58.4.2:4446/athena"
 	var reply mirrored
 	err := json.Unmarshal(r.Body, &reply)
 	switch {
 	case r.Refusal == notEnabled:
-		return errors.New("it answers 403: mirroring is not enabled: write mirror = true, and the address of this host into " +
-			"allow_mirror, under [athena] of its file")
+		return errors.New("status 403: mirroring is not enabled: on the target, set " +
+			"athena.mirror = true and add this host's address to athena.allow_mirror")
 	case r.Refusal != "":
-		return fmt.Errorf("it answers %d: %s", r.Status, sentence(r.Refusal))
+		return fmt.Errorf("status %d: %s", r.Status, sentence(r.Refusal))
 	case r.Status != http.StatusOK:
-		return fmt.Errorf("it answers %d, as an engine does not: is the URL that of its path, such as http://10.58.4.2:4446/athena?", r.Status)
+		return fmt.Errorf("unexpected status %d: %s", r.Status, checkURL)
 	case err != nil || reply.Engine == "" || reply.Listed < 0 || reply.Listed > maxRequests:
-		return errors.New("its reply is not that of an engine: is the URL that of its path, such as http://10.58.4.2:4446/athena?")
+		return errors.New("the response is not from an Athena API: " + checkURL)
 	}
 	t.Engine = sentence(reply.Engine)
 	t.Listed += reply.Listed

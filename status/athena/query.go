@@ -70,14 +70,14 @@ func (q *query) reset(raw string) {
 func (q *query) parseString(raw string) error {
 	q.reset(raw)
 	if len(raw) > maxQuery {
-		return &failure{status: statusTooLarge, text: fmt.Sprintf("the query string has %d bytes, of which %d are read: send a POST",
+		return &failure{status: statusTooLarge, text: fmt.Sprintf("the query string has %d bytes, but the limit is %d: send a POST",
 			len(raw), maxQuery)}
 	}
 	if rest, ok := strings.CutPrefix(raw, "E"); ok {
 		q.escaped, q.text = true, unescape(rest)
 	}
 	if bad := badText(q.text); bad >= 0 {
-		return q.wrong(bad, "want text in UTF-8 without control characters")
+		return q.wrong(bad, "expected UTF-8 text without control characters")
 	}
 	if q.text == "" {
 		return nil
@@ -101,7 +101,8 @@ func (q *query) scan() error {
 		}
 		if q.text[at] == ';' {
 			if q.finish(); len(q.ends) == maxEmbedded {
-				return q.wrong(at+1, "here begins request %d of this GET; at most %d are taken, and none was: send several, or a POST",
+				return q.wrong(at+1, "request %d exceeds the limit of %d per GET, so none was "+
+					"processed: send several GETs or a POST",
 					maxEmbedded+1, maxEmbedded)
 			}
 		}
@@ -115,7 +116,7 @@ func (q *query) argument(at int) (a arg, end int, err error) {
 	}
 	if end < len(q.text) && q.text[end] == '=' {
 		if a.key = q.text[at:end]; a.key == "" {
-			return arg{}, 0, q.wrong(at, "want a name before the equals sign")
+			return arg{}, 0, q.wrong(at, "expected a name before the equals sign")
 		}
 		a.valueAt = end + 1
 	}
@@ -124,14 +125,14 @@ func (q *query) argument(at int) (a arg, end int, err error) {
 	}
 	for end = a.valueAt; end < len(q.text) && !ends(q.text[end]); end++ {
 		if q.text[end] == '"' {
-			return arg{}, 0, q.wrong(end, `want no " inside of a value: one with commas is quoted as a whole`)
+			return arg{}, 0, q.wrong(end, `unexpected " inside a value: quote the whole value if it has commas`)
 		}
 	}
 	if a.value = q.text[a.valueAt:end]; a.value == "" {
 		if a.key == "" {
-			return arg{}, 0, q.wrong(at, "want a name, or key=value")
+			return arg{}, 0, q.wrong(at, "expected a name or key=value")
 		}
-		return arg{}, 0, q.wrong(end, `want a value for %.40q (an empty one is "")`, a.key)
+		return arg{}, 0, q.wrong(end, `expected a value for %.40q (use "" for an empty value)`, a.key)
 	}
 	return a, end, nil
 }
@@ -150,18 +151,18 @@ func (q *query) quotedValue(a arg) (arg, int, error) {
 		case '"':
 			a.value = q.text[a.valueAt:i]
 			if i++; i < len(q.text) && !ends(q.text[i]) {
-				return arg{}, 0, q.wrong(i, "want a comma, a semicolon or the end behind a closing quote")
+				return arg{}, 0, q.wrong(i, "expected a comma, a semicolon or the end after a closing quote")
 			}
 			return a, i, nil
 		}
 	}
-	return arg{}, 0, q.wrong(a.valueAt-1, "want a closing quote for the one that is opened here")
+	return arg{}, 0, q.wrong(a.valueAt-1, "missing closing quote")
 }
 
 // add appends an argument to the request that is being read.
 func (q *query) add(a arg) error {
 	if len(q.args)-q.begin(len(q.ends)) == maxArgs {
-		return q.wrong(a.at, "want at most %d arguments in one request", maxArgs)
+		return q.wrong(a.at, "expected at most %d arguments in one request", maxArgs)
 	}
 	q.args = append(q.args, a)
 	return nil
@@ -190,7 +191,7 @@ func (q *query) plain(a *arg) (string, error) {
 	for i := 0; i < len(a.value); i++ {
 		if a.value[i] == '\\' {
 			if i++; a.value[i] != '\\' && a.value[i] != '"' { // there is one more: quotedValue saw to it
-				return "", q.wrong(a.valueAt+i-1, `want \\ or \": in this value a backslash stands before nothing else`)
+				return "", q.wrong(a.valueAt+i-1, `invalid escape: only \\ and \" are allowed in this value`)
 			}
 		}
 		b.WriteByte(a.value[i])

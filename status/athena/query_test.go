@@ -51,7 +51,7 @@ func TestQueryStrings(t *testing.T) {
 		{"several requests", "a;b,c;d", "[a] ; [b] , [c] ; [d]"},
 		{"nothing is unescaped without the mark", "h=a%2Cb", "h=[a%2Cb]"},
 		{"with it all is", "Eh=a%2Cb%3bc", "h=[a] , [b] ; [c]"},
-		{"the mark may be written twice for a name that begins with E", "EEast", "[East]"},
+		{"the mark may be written twice for a name that must begin with E", "EEast", "[East]"},
 		{"a plus sign is a blank, as most clients write it", "Ewhy=a+b%2Bc", "why=[a b+c]"},
 		{"without the mark it is a plus sign", "why=a+b", "why=[a+b]"},
 		{"what is no escape stays", "Ef=%h%-8c%", "f=[%h%-8c%]"},
@@ -72,23 +72,23 @@ func TestQueryStrings(t *testing.T) {
 
 func TestMistakesInQueryStringsHaveAPlace(t *testing.T) {
 	for _, tt := range []struct{ name, raw, want string }{
-		{"an argument is missing at the end", "a,", "at byte 3: want a name, or key=value"},
-		{"one is missing at the beginning", ",a", "at byte 1: want a name, or key=value"},
-		{"one is missing between", "a,,b", "at byte 3: want a name"},
-		{"a request is missing", "a;", "at byte 3: want a name"},
-		{"a key is missing", "a,=b", "at byte 3: want a name before the equals sign"},
-		{"a value is missing", "h=,b", `at byte 3: want a value for "h"`},
-		{"a quote is not closed", `a,f="%h`, "at byte 5: want a closing quote"},
-		{"a quote is closed by none that is escaped", `f="%h\"`, "at byte 3: want a closing quote"},
-		{"something follows a quote", `f="%h"x`, "at byte 7: want a comma"},
-		{"a quote stands in a value", `h=a"b"`, `at byte 4: want no "`},
-		{"a quote stands in a word", `a"b"`, `at byte 2: want no "`},
-		{"a quote stands in a key", `a"=b`, `at byte 2: want no "`},
-		{"control characters", "Eh=a%0Ab", "at byte 5: want text in UTF-8"},
-		{"the NUL", "Eh=%00", "at byte 4: want text"},
-		{"bytes that are no text", "Ewhy=ab%ff", "at byte 8: want text"},
-		{"text that was shortened", "why=\xe2\x82", "at byte 5: want text"},
-		{"positions are those of what was sent", "E%68=a%2C%2Cb", "at byte 10: want a name"},
+		{"an argument is missing at the end", "a,", "at byte 3: expected a name or key=value"},
+		{"one is missing at the beginning", ",a", "at byte 1: expected a name or key=value"},
+		{"one is missing between", "a,,b", "at byte 3: expected a name"},
+		{"a request is missing", "a;", "at byte 3: expected a name"},
+		{"a key is missing", "a,=b", "at byte 3: expected a name before the equals sign"},
+		{"a value is missing", "h=,b", `at byte 3: expected a value for "h"`},
+		{"a quote is not closed", `a,f="%h`, "at byte 5: missing closing quote"},
+		{"a quote is closed by none that is escaped", `f="%h\"`, "at byte 3: missing closing quote"},
+		{"something follows a quote", `f="%h"x`, "at byte 7: expected a comma"},
+		{"a quote stands in a value", `h=a"b"`, `at byte 4: unexpected "`},
+		{"a quote stands in a word", `a"b"`, `at byte 2: unexpected "`},
+		{"a quote stands in a key", `a"=b`, `at byte 2: unexpected "`},
+		{"control characters", "Eh=a%0Ab", "at byte 5: expected UTF-8 text"},
+		{"the NUL", "Eh=%00", "at byte 4: expected UTF-8 text"},
+		{"bytes that are no text", "Ewhy=ab%ff", "at byte 8: expected UTF-8 text"},
+		{"text that was shortened", "why=\xe2\x82", "at byte 5: expected UTF-8 text"},
+		{"positions are those of what was sent", "E%68=a%2C%2Cb", "at byte 10: expected a name"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var q query
@@ -111,7 +111,7 @@ func TestTooMuchInAQueryString(t *testing.T) {
 	if err := q.parseString(strings.Repeat("a,", maxArgs-1) + "a;a"); err != nil {
 		t.Error(err)
 	}
-	want := fmt.Sprintf("at byte %d: want at most 128 arguments", 2*maxArgs+1)
+	want := fmt.Sprintf("at byte %d: expected at most 128 arguments", 2*maxArgs+1)
 	if err := q.parseString(strings.Repeat("a,", maxArgs) + "a"); err == nil || !strings.HasPrefix(err.Error(), want) {
 		t.Errorf("an argument more: %v, want %s", err, want)
 	}

@@ -79,7 +79,7 @@ func (h *handler) statusDebug(x *exchange) error {
 		appendLines(x, "phys ", h.physes, physes, now)
 	}
 	if len(x.out) > maxReply {
-		return tooLong("status/farm, and for one farm after the other status/phys?g=FARM")
+		return tooLong("status/farm, then status/phys?g=FARM for each farm")
 	}
 	return err
 }
@@ -111,7 +111,7 @@ func report[T any](x *exchange, t *table[T], all []T, now time.Time) error {
 	asJSON := slices.ContainsFunc(views, func(v view[T]) bool { return v.json })
 	formats := slices.IndexFunc(views, func(v view[T]) bool { return v.given })
 	if asJSON && formats >= 0 {
-		return x.wrong(views[formats].at, "want no format beside f=json: a reply is either text or JSON")
+		return x.wrong(views[formats].at, "cannot combine a format with f=json: a response is either text or JSON")
 	}
 	if x.json = asJSON || x.json && formats < 0; x.json {
 		return reportJSON(x, t, views, all, now)
@@ -129,7 +129,7 @@ func report[T any](x *exchange, t *table[T], all []T, now time.Time) error {
 				x.out = t.appendLine(x.out, e, now)
 			}
 			if len(x.out) > maxReply {
-				return tooLong("less at once")
+				return tooLong("fewer entries")
 			}
 		}
 	}
@@ -137,7 +137,7 @@ func report[T any](x *exchange, t *table[T], all []T, now time.Time) error {
 }
 
 func tooLong(ask string) error {
-	return &failure{statusTooLarge, fmt.Sprintf("the reply would have more than %d bytes: ask for %s", maxReply, ask)}
+	return &failure{statusTooLarge, fmt.Sprintf("the response would exceed %d bytes: request %s", maxReply, ask)}
 }
 
 // reportJSON writes a list of objects.
@@ -153,7 +153,7 @@ func reportJSON[T any](x *exchange, t *table[T], views []view[T], all []T, now t
 				return err
 			}
 			if len(x.out) > maxReply {
-				return tooLong("less at once")
+				return tooLong("fewer entries")
 			}
 		}
 	}
@@ -165,7 +165,7 @@ func reportJSON[T any](x *exchange, t *table[T], views []view[T], all []T, now t
 func (x *exchange) appendObject(o map[string]any) error {
 	one, err := json.Marshal(o)
 	if err != nil {
-		return &failure{http.StatusInternalServerError, "this cannot be written as JSON: " + err.Error()}
+		return &failure{http.StatusInternalServerError, "cannot encode the response as JSON: " + err.Error()}
 	}
 	if x.out[len(x.out)-1] == '}' {
 		x.out = append(x.out, ',')
@@ -208,7 +208,7 @@ func (t *table[T]) readView(q *query, args []arg) (v view[T], err error) {
 		case c.role == within:
 			v.within, err = q.plain(a)
 		default:
-			return v, q.wrong(a.at, `%s selects nothing: want names, and f="%%h ..." for what to show`, quote(a.key))
+			return v, q.wrong(a.at, `cannot select by %s: give names, and f="%%h ..." to choose the output`, quote(a.key))
 		}
 		if err != nil {
 			return v, err
@@ -248,7 +248,7 @@ func (t *table[T]) readName(q *query, a *arg, names *[]string) error {
 		return err
 	}
 	if name == "" {
-		return q.wrong(a.valueAt, "want the name of a %s", t.what)
+		return q.wrong(a.valueAt, "expected the name of a %s", t.what)
 	}
 	*names = append(*names, name)
 	return nil

@@ -69,20 +69,20 @@ func TestStatusRefuses(t *testing.T) {
 		status       int
 		has          string
 	}{
-		{"an unknown physical", "phys?h=app09", 404, `there is no physical "app09"; known: app01, app02, www1, db01`},
+		{"an unknown physical", "phys?h=app09", 404, `unknown physical "app09"; known: app01, app02, www1, db01`},
 		{"an unknown physical of a farm", "phys?h=app09,g=farm_two", 404, `known: app01, www1`},
-		{"an unknown farm", "phys?g=nobody", 404, `there is no farm "nobody"; known: farm_one, farm_two, East`},
-		{"a pattern that fits nothing", "farm?x*", 404, `there is no farm "x*"`},
-		{"an unknown engine", "engine?h=other", 404, `there is no engine "other"; known: www1`},
+		{"an unknown farm", "phys?g=nobody", 404, `unknown farm "nobody"; known: farm_one, farm_two, East`},
+		{"a pattern that fits nothing", "farm?x*", 404, `unknown farm "x*"`},
+		{"an unknown engine", "engine?h=other", 404, `unknown engine "other"; known: www1`},
 		{"an unknown code", "farm?%{x}=1", 400, "at byte 1: "},
-		{"an unknown code in a format", "farm?h=East,f=\"%h %Z\"", 400, `at byte 15: "Z" is no code of a farm`},
-		{"a format that is escaped and does not say so", "farm?f=%22%25h%22", 400, "; a query string that is URL-escaped begins with E"},
+		{"an unknown code in a format", "farm?h=East,f=\"%h %Z\"", 400, `at byte 15: unknown farm code "Z"`},
+		{"a format that is escaped and does not say so", "farm?f=%22%25h%22", 400, "; a URL-encoded query string must begin with E"},
 		{"two formats", "phys?f=%h,f=%o", 400, "at byte 6: the format is given twice"},
 		{"two farms", "phys?g=East,g=farm_one", 400, "at byte 8: the farm is given twice"},
-		{"text and JSON at once", "phys?f=json;f=%h", 400, "at byte 8: want no format beside f=json"},
-		{"statistics select nothing", "phys?h=app01,load1=3", 400, `at byte 9: "load1" selects nothing`},
-		{"an empty name", `phys?h=""`, 400, "at byte 4: want the name of a physical"},
-		{"a backslash in a name", `phys?h="a\n"`, 400, `at byte 5: want \\ or \"`},
+		{"text and JSON at once", "phys?f=json;f=%h", 400, "at byte 8: cannot combine a format with f=json"},
+		{"statistics select nothing", "phys?h=app01,load1=3", 400, `at byte 9: cannot select by "load1"`},
+		{"an empty name", `phys?h=""`, 400, "at byte 4: expected the name of a physical"},
+		{"a backslash in a name", `phys?h="a\n"`, 400, `at byte 5: invalid escape: only \\ and \"`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			h, _ := newHandler()
@@ -142,14 +142,14 @@ func TestTheEngineCountsWhatIsAsked(t *testing.T) {
 func TestRepliesHaveABound(t *testing.T) {
 	h, f := newHandler()
 	f.physes = []Phys{{Name: "app01", Farm: "big", URL: "http://" + strings.Repeat("x", maxReply/8)}}
-	refuses(t, get(h, "/athena/status/phys?"+strings.Repeat("h=*;", 15)+"h=*"), 413, "ask for less at once")
+	refuses(t, get(h, "/athena/status/phys?"+strings.Repeat("h=*;", 15)+"h=*"), 413, "request fewer entries")
 	w := get(h, "/athena/status/phys?"+strings.Repeat("h=*;", 15)+"h=*,f=json")
-	says(t, w, 413, `{"error":"the reply would have more than 16777216 bytes: ask for less at once"}`+"\n")
+	says(t, w, 413, `{"error":"the response would exceed 16777216 bytes: request fewer entries"}`+"\n")
 	for range 16 {
 		f.physes = append(f.physes, f.physes[0])
 	}
-	const instead = "the reply would have more than 16777216 bytes: ask for status/farm, and for one farm after the other " +
-		"status/phys?g=FARM"
+	const instead = "the response would exceed 16777216 bytes: request status/farm, then " +
+		"status/phys?g=FARM for each farm"
 	refuses(t, get(h, "/athena/status/debug?true"), 413, instead)
 	r := httptest.NewRequest(http.MethodGet, "/athena/status/debug", nil)
 	r.RemoteAddr = "127.0.0.1:1"

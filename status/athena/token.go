@@ -42,23 +42,24 @@ func (h *handler) prove(x *exchange, wanted parts) error {
 	if wanted&^h.guarded != 0 {
 		return nil
 	}
-	const send = "send Authorization: Bearer TOKEN, with one of athena.token_file of the agent's file"
+	const send = "send Authorization: Bearer TOKEN, with a token from the agent's athena.token_file"
 	text, sent := bearer(x.r.Header["Authorization"])
 	if !sent {
 		x.challenge = realm
-		return &failure{http.StatusUnauthorized, "this needs a token: " + send}
+		return &failure{http.StatusUnauthorized, "a token is required: " + send}
 	}
 	t := h.holder(text)
 	switch {
 	case t == nil:
 		x.challenge = realm + `, error="invalid_token"`
 		if strings.Trim(text, `"'`) != text {
-			return &failure{http.StatusUnauthorized, "this token is not known here, and stands in quotes: send it without them"}
+			return &failure{http.StatusUnauthorized, "unknown token: send it without the quotes"}
 		}
-		return &failure{http.StatusUnauthorized, "this token is not known here: " + send}
+		return &failure{http.StatusUnauthorized, "unknown token: " + send}
 	case setOf(t.Parts...)&wanted == 0:
 		x.challenge = realm + `, error="insufficient_scope"`
-		return &failure{http.StatusForbidden, "the token of " + t.Name + " is not for this: " + send + " that is"}
+		return &failure{http.StatusForbidden, "the token of " + t.Name + " does not cover this path: " +
+			"use a token that athena.token_file lists for it"}
 	}
 	x.holder = t.Name
 	return nil

@@ -49,16 +49,16 @@ func TestWhatTokensOpen(t *testing.T) {
 		{"a token", "update/phys?app01", "127.0.0.1:1", []string{"Bearer deploy" + secretEnd}, 200, "", ""},
 		{"the word before it may be small", "update/phys?app01", "127.0.0.1:1", []string{"bearer  deploy" + secretEnd}, 200, "", ""},
 		{"another one for the same part", "update/farm?farm_two,o=off", "127.0.0.1:1", []string{"Bearer twin" + secretEnd}, 200, "", ""},
-		{"none", "update/phys?app01", "127.0.0.1:1", nil, 401, "needs a token: send Authorization: Bearer TOKEN", challenge},
-		{"one that nobody knows", "update/phys?app01", "127.0.0.1:1", []string{"Bearer nobody" + secretEnd}, 401, "not known here", challenge + `, error="invalid_token"`},
-		{"another case", "update/phys?app01", "127.0.0.1:1", []string{"Bearer DEPLOY" + secretEnd}, 401, "not known here", challenge + `, error="invalid_token"`},
-		{"one for other parts", "update/phys?app01", "127.0.0.1:1", []string{"Bearer apps" + secretEnd}, 403, "the token of apps is not for this", challenge + `, error="insufficient_scope"`},
-		{"one too short to be one", "update/phys?app01", "127.0.0.1:1", []string{"Bearer deploy"}, 401, "needs a token", challenge},
-		{"a password", "update/phys?app01", "127.0.0.1:1", []string{"Basic ZGVwbG95Og=="}, 401, "needs a token", challenge},
-		{"two fields, one of them good", "update/phys?app01", "127.0.0.1:1", []string{"Bearer deploy" + secretEnd, "Bearer x"}, 401, "needs a token", challenge},
+		{"none", "update/phys?app01", "127.0.0.1:1", nil, 401, "a token is required: send Authorization: Bearer TOKEN", challenge},
+		{"one that nobody knows", "update/phys?app01", "127.0.0.1:1", []string{"Bearer nobody" + secretEnd}, 401, "unknown token", challenge + `, error="invalid_token"`},
+		{"another case", "update/phys?app01", "127.0.0.1:1", []string{"Bearer DEPLOY" + secretEnd}, 401, "unknown token", challenge + `, error="invalid_token"`},
+		{"one for other parts", "update/phys?app01", "127.0.0.1:1", []string{"Bearer apps" + secretEnd}, 403, "the token of apps does not cover this path", challenge + `, error="insufficient_scope"`},
+		{"one too short to be one", "update/phys?app01", "127.0.0.1:1", []string{"Bearer deploy"}, 401, "a token is required", challenge},
+		{"a password", "update/phys?app01", "127.0.0.1:1", []string{"Basic ZGVwbG95Og=="}, 401, "a token is required", challenge},
+		{"two fields, one of them good", "update/phys?app01", "127.0.0.1:1", []string{"Bearer deploy" + secretEnd, "Bearer x"}, 401, "a token is required", challenge},
 		{"the address still counts", "update/phys?app01", "192.0.2.7:1", []string{"Bearer deploy" + secretEnd}, 403, "192.0.2.7 may not use update", ""},
 		{"and whoever may not by it hears of no token", "update/phys?app01", "192.0.2.7:1", nil, 403, "192.0.2.7 may not use update", ""},
-		{"where there is nothing, as long as some part is open", "nonsense", "127.0.0.1:1", nil, 404, "there is nothing", ""},
+		{"where there is nothing, as long as some part is open", "nonsense", "127.0.0.1:1", nil, 404, "unknown path", ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := newFake()
@@ -82,9 +82,9 @@ func TestWhatTokensOpen(t *testing.T) {
 
 func TestWhereAllNeedsATokenStrangersAreNotToldWhatThereIs(t *testing.T) {
 	h := New(Config{Engine: newFake(), Tokens: []Token{token("all", PartBalance, PartStatus, PartUpdate, PartMirror)}})
-	refuses(t, prove(h, "nonsense", "127.0.0.1:1"), 401, "needs a token")
-	refuses(t, prove(h, "nonsense", "127.0.0.1:1", "Bearer all"+secretEnd), 404, "there is nothing")
-	refuses(t, prove(h, "balance?farm_one", "127.0.0.1:1"), 401, "needs a token")
+	refuses(t, prove(h, "nonsense", "127.0.0.1:1"), 401, "a token is required")
+	refuses(t, prove(h, "nonsense", "127.0.0.1:1", "Bearer all"+secretEnd), 404, "unknown path")
+	refuses(t, prove(h, "balance?farm_one", "127.0.0.1:1"), 401, "a token is required")
 	says(t, prove(h, "balance?farm_one", "127.0.0.1:1", "Bearer all"+secretEnd), 200, "app01\n")
 }
 

@@ -30,7 +30,7 @@ func (h *handler) updatePhys(x *exchange) error {
 // updateAll hands on what all embedded requests say, once all of it is understood.
 func updateAll[T any](h *handler, x *exchange, t *table[T], list func(time.Time) []T) error {
 	if len(x.args) == 0 {
-		return x.wrong(0, "want the name of a %s, as in h=NAME, and what is said of it", t.what)
+		return x.wrong(0, "expected the name of a %s, as in h=NAME, and the values to set", t.what)
 	}
 	now := h.cfg.Now()
 	var updates []node.Update
@@ -111,11 +111,11 @@ func (t *table[T]) readChange(q *query, args []arg, now time.Time) (c change, er
 	}
 	switch {
 	case len(c.names) == 0 && len(args) == 0:
-		return c, q.wrong(0, "want the name of a %s in each request, as in h=NAME", t.what)
+		return c, q.wrong(0, "expected the name of a %s in each request, as in h=NAME", t.what)
 	case len(c.names) == 0:
-		return c, q.wrong(args[0].at, "want the name of a %s in each request, as in h=NAME", t.what)
+		return c, q.wrong(args[0].at, "expected the name of a %s in each request, as in h=NAME", t.what)
 	case c.why != nil && !c.update.SaysState():
-		return c, q.wrong(c.why.at, "want state or health beside why: it is the reason for what they say")
+		return c, q.wrong(c.why.at, "why needs state or health: it gives the reason for that change")
 	}
 	return c, nil
 }
@@ -127,7 +127,7 @@ func (t *table[T]) readField(q *query, a *arg, now time.Time, c *change) error {
 		return q.wrong(a.at, "%s", t.noCode(a.key))
 	}
 	if a.stat && code.role != statistic {
-		return q.wrong(a.at, "%s is no name of a statistic: it stands for something else here", quote(a.key))
+		return q.wrong(a.at, "%s is a reserved name and cannot be a statistic", quote(a.key))
 	}
 	if code.role == selects {
 		return t.readName(q, a, &c.names)
@@ -153,18 +153,18 @@ func (t *table[T]) readField(q *query, a *arg, now time.Time, c *change) error {
 		}
 	case statistic:
 		if len(u.Stats) == node.MaxStats {
-			return q.wrong(a.at, "want at most %d statistics of one physical", node.MaxStats)
+			return q.wrong(a.at, "expected at most %d statistics per physical", node.MaxStats)
 		}
 		twice = slices.ContainsFunc(u.Stats, func(s node.Stat) bool { return s.Name == code.name })
 		want = addStat(u, code.name, value, now)
 	default:
-		return q.wrong(a.at, "%s can only be read", quote(a.key))
+		return q.wrong(a.at, "%s is read-only", quote(a.key))
 	}
 	switch {
 	case twice:
 		return q.wrong(a.at, "%s is given twice in one request", quote(a.key))
 	case want != "":
-		return q.wrong(a.valueAt, "want %s for %s, not %s", want, quote(a.key), quote(value))
+		return q.wrong(a.valueAt, "expected %s for %s, not %s", want, quote(a.key), quote(value))
 	}
 	return nil
 }
@@ -177,7 +177,7 @@ func (t *table[T]) setState(u *node.Update, value string) (want string) {
 		u.Off, u.Drain = new(false), new(true)
 		return ""
 	case value == drainWord:
-		return "on or off (a farm cannot drain: drain its physicals, by update/phys?g=FARM,h=*,state=drain)"
+		return "on or off (a farm cannot drain: drain its physicals with update/phys?g=FARM,h=*,state=drain)"
 	}
 	u.Off, want = choice(value, onWord, offWord)
 	if want != "" && drains {
@@ -200,7 +200,7 @@ func choice(value, no, yes string) (is *bool, want string) {
 func addStat(u *node.Update, name, value string, now time.Time) (want string) {
 	v, ok := parseNumber(value)
 	if !ok {
-		return "a number from 0 up, as 0.4,"
+		return "a non-negative number such as 0.4"
 	}
 	u.Stats = append(u.Stats, node.Stat{Name: name, Value: v, At: now})
 	return ""

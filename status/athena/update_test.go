@@ -84,40 +84,40 @@ func TestUpdatesAreRefused(t *testing.T) {
 		status       int
 		has          string
 	}{
-		{"nothing", "phys", 400, "at byte 1: want the name of a physical, as in h=NAME"},
-		{"no name", "phys?load1=1", 400, "at byte 1: want the name of a physical in each request"},
-		{"no name in the second request", "phys?app01;load1=1", 400, "at byte 7: want the name"},
-		{"somebody unknown", "phys?app09,load1=1", 404, `there is no physical "app09"; known: app01`},
-		{"somebody unknown beside others", "phys?app01,load1=1;app09", 404, `there is no physical "app09"`},
-		{"a farm that is unknown", "farm?nobody,state=off", 404, `there is no farm "nobody"`},
-		{"a pattern that fits nothing", "phys?x*,state=off", 404, `there is no physical "x*"`},
+		{"nothing", "phys", 400, "at byte 1: expected the name of a physical, as in h=NAME"},
+		{"no name", "phys?load1=1", 400, "at byte 1: expected the name of a physical in each request"},
+		{"no name in the second request", "phys?app01;load1=1", 400, "at byte 7: expected the name"},
+		{"somebody unknown", "phys?app09,load1=1", 404, `unknown physical "app09"; known: app01`},
+		{"somebody unknown beside others", "phys?app01,load1=1;app09", 404, `unknown physical "app09"`},
+		{"a farm that is unknown", "farm?nobody,state=off", 404, `unknown farm "nobody"`},
+		{"a pattern that fits nothing", "phys?x*,state=off", 404, `unknown physical "x*"`},
 		{"one that is not in the farm", "phys?g=farm_two,h=app02", 404, `known: app01, www1`},
-		{"no number", "phys?h=app01,load1=high", 400, `at byte 15: want a number from 0 up, as 0.4, for "load1", not "high"`},
-		{"NaN", "phys?h=app01,load1=NaN", 400, "at byte 15: want a number"},
-		{"infinity", "phys?h=app01,load1=+Inf", 400, "at byte 15: want a number"},
-		{"more than a number holds", "phys?h=app01,load1=1e999", 400, "at byte 15: want a number"},
-		{"less than nothing", "phys?h=app01,load1=-0.1", 400, "at byte 15: want a number"},
-		{"hexadecimal", "phys?h=app01,load1=0x10", 400, "at byte 15: want a number"},
-		{"no value", `phys?h=app01,load1=""`, 400, "at byte 16: want a number"},
-		{"a newline in a name", "phys?Eh=app01%0a,load1=1", 400, "at byte 9: want text"},
-		{"a newline in a reason", `phys?Eh=app01,state=off,why="a%0Ab"`, 400, "want text in UTF-8 without control characters"},
-		{"a statistic's name that cannot be", "phys?h=app01,1load=1", 400, `at byte 9: "1load" is no code of a physical: want one`},
-		{"a letter that is none", "phys?h=app01,z=1", 400, `"z" is no code`},
-		{"in and out are not written", "phys?h=app01,updates=in", 400, `at byte 9: "updates" can only be read`},
-		{"nor is the weight", "phys?h=app01,weight=2", 400, "can only be read"},
-		{"nor a format", "phys?h=app01,f=%h", 400, "can only be read"},
-		{"neither on nor off", "phys?h=app01,state=down", 400, `at byte 15: want on, off or drain for "state", not "down"`},
-		{"a farm that is neither", "farm?farm_one,state=down", 400, `want on or off for "state", not "down"`},
-		{"a farm that drains", "farm?farm_one,state=drain", 400, "a farm cannot drain: drain its physicals, by update/phys?g=FARM,h=*,state=drain"},
+		{"no number", "phys?h=app01,load1=high", 400, `at byte 15: expected a non-negative number such as 0.4 for "load1", not "high"`},
+		{"NaN", "phys?h=app01,load1=NaN", 400, "at byte 15: expected a non-negative number"},
+		{"infinity", "phys?h=app01,load1=+Inf", 400, "at byte 15: expected a non-negative number"},
+		{"more than a number holds", "phys?h=app01,load1=1e999", 400, "at byte 15: expected a non-negative number"},
+		{"less than nothing", "phys?h=app01,load1=-0.1", 400, "at byte 15: expected a non-negative number"},
+		{"hexadecimal", "phys?h=app01,load1=0x10", 400, "at byte 15: expected a non-negative number"},
+		{"no value", `phys?h=app01,load1=""`, 400, "at byte 16: expected a non-negative number"},
+		{"a newline in a name", "phys?Eh=app01%0a,load1=1", 400, "at byte 9: expected UTF-8 text"},
+		{"a newline in a reason", `phys?Eh=app01,state=off,why="a%0Ab"`, 400, "expected UTF-8 text without control characters"},
+		{"a statistic's name that cannot be", "phys?h=app01,1load=1", 400, `at byte 9: unknown physical code "1load": use one`},
+		{"a letter that is none", "phys?h=app01,z=1", 400, `unknown physical code "z"`},
+		{"in and out are not written", "phys?h=app01,updates=in", 400, `at byte 9: "updates" is read-only`},
+		{"nor is the weight", "phys?h=app01,weight=2", 400, "is read-only"},
+		{"nor a format", "phys?h=app01,f=%h", 400, "is read-only"},
+		{"neither on nor off", "phys?h=app01,state=down", 400, `at byte 15: expected on, off or drain for "state", not "down"`},
+		{"a farm that is neither", "farm?farm_one,state=down", 400, `expected on or off for "state", not "down"`},
+		{"a farm that drains", "farm?farm_one,state=drain", 400, "a farm cannot drain: drain its physicals with update/phys?g=FARM,h=*,state=drain"},
 		{"both on and drain", "phys?h=app01,state=on,o=drain", 400, `at byte 18: "o" is given twice`},
 		{"both drain and off", "phys?h=app01,state=drain,o=off", 400, `"o" is given twice`},
-		{"neither up nor down", "phys?h=app01,health=1", 400, "want up or down"},
+		{"neither up nor down", "phys?h=app01,health=1", 400, "expected up or down"},
 		{"both on and off", "phys?h=app01,state=on,o=off", 400, `at byte 18: "o" is given twice`},
 		{"a statistic twice", "phys?h=app01,l=1,load1=2", 400, `at byte 13: "load1" is given twice`},
-		{"a reason for nothing", "phys?h=app01,why=x", 400, "at byte 9: want state or health beside why"},
-		{"a long reason", "phys?h=app01,state=off,why=" + strings.Repeat("x", 65), 400, "want at most 64 bytes"},
-		{"too many statistics", many, 400, "want at most 64 statistics of one physical"},
-		{"statistics of a farm", "farm?farm_one,load1=1", 400, `"load1" is no code of a farm`},
+		{"a reason for nothing", "phys?h=app01,why=x", 400, "at byte 9: why needs state or health"},
+		{"a long reason", "phys?h=app01,state=off,why=" + strings.Repeat("x", 65), 400, "expected at most 64 bytes"},
+		{"too many statistics", many, 400, "expected at most 64 statistics per physical"},
+		{"statistics of a farm", "farm?farm_one,load1=1", 400, `unknown farm code "load1"`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			h, f := newHandler()
@@ -138,9 +138,9 @@ func TestAtMostAThousandAreUpdatedAtOnce(t *testing.T) {
 	if len(f.told) != 1000 {
 		t.Errorf("%d were told", len(f.told))
 	}
-	refuses(t, get(h, "/athena/update/phys?g=big,h=*,state=on;h=app01"), 413, "at most 1000 requests or updates")
+	refuses(t, get(h, "/athena/update/phys?g=big,h=*,state=on;h=app01"), 413, "more than 1000 requests or updates")
 	patterns := strings.TrimSuffix(strings.Repeat(strings.Repeat("h=app01*&", 100)+"load1=1&", 11), "&")
-	refuses(t, send(h, "POST", "/athena/update/phys", formKind, patterns), 413, "at most 1000 requests or updates")
+	refuses(t, send(h, "POST", "/athena/update/phys", formKind, patterns), 413, "more than 1000 requests or updates")
 	if len(f.told) != 1000 {
 		t.Errorf("%d were told", len(f.told))
 	}

@@ -24,16 +24,16 @@ func Append(all []netip.Addr, r *http.Request) ([]netip.Addr, error) {
 	peer, err := netip.ParseAddrPort(r.RemoteAddr)
 	switch {
 	case err != nil && (r.RemoteAddr == "" || r.RemoteAddr[0] == '@' || r.RemoteAddr[0] == '/'):
-		return nil, errors.New("the connection is one of a Unix socket, whose clients have no address; ask over TCP")
+		return nil, errors.New("clients on a Unix socket have no IP address; connect over TCP")
 	case err != nil:
-		return nil, fmt.Errorf("the connection's own address is %q", r.RemoteAddr)
+		return nil, fmt.Errorf("invalid remote address %q", r.RemoteAddr)
 	}
 	all = append(all, peer.Addr().Unmap().WithZone(""))
 	size := 0
 	for _, field := range [...]string{"X-Forwarded-For", "X-Real-Ip", "Forwarded"} {
 		for _, value := range r.Header[field] {
 			if size += len(value); size > maxAskingBytes {
-				return nil, errors.New("the fields that name addresses are too long")
+				return nil, errors.New("the forwarding headers are too long")
 			}
 			if field == "Forwarded" {
 				all, err = appendForwarded(all, value)
@@ -77,7 +77,7 @@ func appendForwarded(all []netip.Addr, value string) ([]netip.Addr, error) {
 	return all, nil
 }
 
-var errForwarded = errors.New("want pairs like for=192.0.2.1 with ; or , between them")
+var errForwarded = errors.New("expected pairs like for=192.0.2.1, separated by ; or ,")
 
 // forwardedPair cuts the first name=value off a Forwarded field. An empty pair, as in "for=192.0.2.1;", is allowed.
 func forwardedPair(s string) (name, value, rest string, more bool, err error) {
@@ -147,7 +147,7 @@ func appendAddress(all []netip.Addr, text string) ([]netip.Addr, error) {
 		a = p.Addr()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%.64q is no address", text)
+		return nil, fmt.Errorf("%.64q is not an IP address", text)
 	}
 	return append(all, a.Unmap().WithZone("")), nil
 }
