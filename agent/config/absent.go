@@ -62,8 +62,10 @@ func (p *parser) canListen(key string, line int, text string, l listener) bool {
 	if !l.host.IsValid() || l.host.IsUnspecified() || p.env.local(l.host) || p.env.Nonlocal != nil && p.env.Nonlocal(l.host.Is4()) {
 		return true
 	}
-	p.absent(line, Absent{What: key + " " + text, Listen: netip.AddrPortFrom(l.host, l.port).String()},
-		`%s %q is no address of this host: write ":%d" for all, or one of %s`, key, text, l.port, pairs(p.env.Interfaces))
+	p.absent(line,
+		Absent{What: key + " " + text, Listen: netip.AddrPortFrom(l.host, l.port).String()},
+		`%s %q is not an address of this host: use ":%d" for all addresses, or one of %s`, key, text,
+		l.port, pairs(p.env.Interfaces))
 	return p.lenient
 }
 

@@ -177,13 +177,14 @@ status.allow = 'OWN'
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
-	if got := fmt.Sprint(found(t, text, host())); strings.Count(got, "matches nothing") != 5 {
+	if got := fmt.Sprint(found(t, text, host())); strings.Count(got, "matches no address") != 5 {
 		t.Errorf("without eth0: %s", got)
 	}
 	if got := sum(good(t, text, host(), Lenient())); got != "www1  [] [] []\n" {
 		t.Errorf("an agent without eth0 runs with %q", got)
 	}
-	if got := good(t, "cluster = '{{ site }}'", host()).Warnings; !strings.Contains(fmt.Sprint(got), "takes no template") {
+	if got := good(t, "cluster = '{{ site }}'", host()).Warnings; !strings.Contains(fmt.Sprint(got),
+		"does not support templates") {
 		t.Errorf("a template as the cluster: %q", got)
 	}
 }

@@ -37,8 +37,8 @@ func (p *parser) checkAccess() {
 	}
 	for i, r := range p.cfg.Route {
 		if r.Farm == "" && r.Name == "" && r.Redirect == "" && r.Answer == 0 && r.Rules.IsZero() {
-			p.Wrong(p.route[i].Line(), "this route has no farm and no rule: add one, or write "+
-				"inherit = false to drop the access rules of the enclosing routes")
+			p.Wrong(p.route[i].Line(), "this route has no farm and no rule: "+
+				"add one, or set inherit = false to drop the access rules of the enclosing routes")
 			return
 		}
 	}

@@ -64,14 +64,16 @@ func (p *parser) readACME(s *section) {
 	var ok bool
 	if a.Directory, ok = s.Text("directory", letsEncrypt); ok {
 		if u, err := url.Parse(a.Directory); err != nil || u.Scheme != "https" || u.Host == "" || u.User != nil {
-			p.Wrong(s.LineOf("directory"), "acme.directory is no URL with https:// and without a user: write one such as %s", letsEncrypt)
+			p.Wrong(s.LineOf("directory"),
+				"acme.directory must be an https:// URL without a user name, such as %s", letsEncrypt)
 		}
 	} else if s.There() && !s.Has("directory") {
-		s.Missing("directory", letsEncrypt+" for Let's Encrypt, by which you accept its terms")
+		s.Missing("directory", letsEncrypt+" for Let's Encrypt (this accepts its terms of service)")
 	}
 	if text, ok := s.Text("email", `"ops@example.com"`); ok {
 		if to, err := mail.ParseAddress(strings.TrimPrefix(text, "mailto:")); err != nil {
-			p.Wrong(s.LineOf("email"), `acme.email is %q: write one address, such as "ops@example.com"`, text)
+			p.Wrong(s.LineOf("email"),
+				`acme.email is %q: use a single email address, such as "ops@example.com"`, text)
 		} else {
 			a.Email = to.Address
 		}
@@ -86,11 +88,14 @@ func (p *parser) readACME(s *section) {
 	switch {
 	case p.Broken || p.announce:
 	case i < 0 && s.There():
-		p.Odd(s.Line(), `[acme] does nothing: write certificates = ["auto"] in a [[listen]], or leave it away`)
+		p.Odd(s.Line(),
+			`[acme] has no effect: set certificates = ["auto"] in a [[listen]], or remove [acme]`)
 	case i < 0:
 	case !s.There():
-		p.Wrong(p.listens[i].section.LineOf("certificates"), `listen.certificates has "auto", and no authority is named: write [acme] `+
-			"directory = %s for Let's Encrypt, by which you accept its terms", letsEncrypt)
+		p.Wrong(p.listens[i].section.LineOf("certificates"), `listen.certificates has "auto", but `+
+			"no ACME CA is configured: "+
+			"set [acme] directory = %s for Let's Encrypt (this accepts its terms of service)",
+			letsEncrypt)
 	default:
 		p.readACMESecret(s)
 		p.findNames(p.listens[i])
@@ -107,7 +112,8 @@ func (p *parser) readACMESecret(s *section) {
 		if _, _, err := p.env.ReadSecret(file); err != nil {
 			p.cfg.ACME.Idle = true
 			p.absent(s.LineOf("secret"), Absent{What: "acme.secret", Certificate: true},
-				"acme.secret cannot be read, so that no certificate is ordered: correct the path, or let the user that the agent runs as read it")
+				"acme.secret cannot be read, so no certificates are ordered: "+
+					"correct the path, or give the agent's user read access")
 			return
 		}
 	}
@@ -120,13 +126,16 @@ func (p *parser) readACMESecret(s *section) {
 			}
 		}
 		if len(secret) < minSecret {
-			return fmt.Errorf("it has %d characters outside lines that begin with #: write at least %d random ones, as "+
-				"'openssl rand -hex 32' prints them", len(secret), minSecret)
+			return fmt.Errorf("the secret has %d characters, not counting comment lines: "+
+				"use at least %d random characters, such as the output of 'openssl rand -hex 32'",
+				len(secret), minSecret)
 		}
 		keys, _ := wire.ParseKeys(text) // it need not be such a file
 		for _, k := range keys {
 			if slices.ContainsFunc(p.cfg.Gossip.Keys, func(g wire.Key) bool { return g.Secret == k.Secret }) {
-				return errors.New("it has a key of gossip.keys, which every web server holds: make another file for the fronts, by 'openssl rand -hex 32'")
+				return errors.New("the file contains a key from gossip.keys, which every web " +
+					"server has: create a separate secret for the load balancers with 'openssl " +
+					"rand -hex 32'")
 			}
 		}
 		p.cfg.ACME.Secret = secret
@@ -147,15 +156,19 @@ func (p *parser) findNames(first listener) {
 				a.Names = append(a.Names, host)
 				continue
 			}
-			p.Odd(p.route[i].LineOf("host"), "route.host %q gets no automatic certificate, which only whole names with a dot do: "+
-				"write each name, or a certificate file for it in listen.certificates", host)
+			p.Odd(p.route[i].LineOf("host"), "route.host %q gets no automatic certificate, "+
+				"because that requires a fully qualified name without wildcards: "+
+				"list each name, or add a certificate file for it to listen.certificates", host)
 		}
 	}
 	switch line := first.section.LineOf("certificates"); {
 	case len(a.Names) > maxCertificates:
-		p.Wrong(line, `listen.certificates has "auto", and the routes have %d hosts: write at most %d`, len(a.Names), maxCertificates)
+		p.Wrong(line,
+			`listen.certificates has "auto", and the routes have %d hosts: the maximum is %d`,
+			len(a.Names), maxCertificates)
 	case len(a.Names) == 0 && first.section.Empty("certificates"):
-		p.Wrong(line, `listen.certificates is "auto", and no route names a host to get one for: write host = ["www.example.com"] in a [[route]]`)
+		p.Wrong(line, `listen.certificates is "auto", but no route has a host to order a `+
+			`certificate for: set host = ["www.example.com"] in a [[route]]`)
 	}
 }
 
@@ -173,6 +186,7 @@ func canBeOrdered(host string) bool {
 
 func (p *parser) warnACME(s *section) {
 	if !slices.ContainsFunc(p.listens, func(l listener) bool { return l.port == 80 }) {
-		p.Odd(s.Line(), `the authority asks at port 80, and no [[listen]] has that: write [[listen]] address = ":80", unless it is passed on to another one`)
+		p.Odd(s.Line(), "the CA validates hosts on port 80, but no [[listen]] uses that port: "+
+			`add [[listen]] address = ":80", unless port 80 is forwarded to another listener`)
 	}
 }

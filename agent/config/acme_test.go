@@ -54,8 +54,8 @@ func TestWhichNamesGetCertificates(t *testing.T) {
 		{"beside an address", `"example.com"`, `"10.58.4.1"`, "www.example.com", `"10.58.4.1" gets no`},
 		{"beside a pattern", `"example.com"`, `"*.example.com"`, "www.example.com", `"*.example.com" gets no automatic certificate`},
 		{"beside a route for another port", "[acme]", "[[route]]\nhost = [\"plain.test\"]\nlisten = 80\nanswer = 204\n[acme]", both, ""},
-		{"without port 80", `":80"`, `":81"`, both, "asks at port 80"},
-		{"if no listener wants any", `certificates = ["auto"]`, "", "", "[acme] does nothing"},
+		{"without port 80", `":80"`, `":81"`, both, "validates hosts on port 80"},
+		{"if no listener wants any", `certificates = ["auto"]`, "", "", "[acme] has no effect"},
 	} {
 		cfg := good(t, strings.Replace(autoFile, c.old, c.with, 1), frontHost(t), ForRun())
 		if got := strings.Join(cfg.ACME.Names, " "); got != c.names || !strings.Contains(fmt.Sprint(cfg.Warnings), c.warning) {
@@ -66,15 +66,15 @@ func TestWhichNamesGetCertificates(t *testing.T) {
 
 func TestMistakesAboutAutomaticCertificatesAndCommands(t *testing.T) {
 	for _, c := range []struct{ old, with, want string }{
-		{acmeTable, "", `14: listen.certificates has "auto", and no authority is named`},
+		{acmeTable, "", `14: listen.certificates has "auto", but no ACME CA is configured`},
 		{`directory = "https://ca.test/dir"`, "", "15: acme.directory is missing"},
-		{"https://ca", "http://ca", "16: acme.directory is no URL with https://"},
+		{"https://ca", "http://ca", "16: acme.directory must be an https:// URL"},
 		{"[acme]", "[acme]\nemail = \"ops\"", `16: acme.email is "ops"`},
-		{"/secret", "/keys", "17: acme.secret: it has a key of gossip.keys"},
-		{"/secret", "/short", "17: acme.secret: it has 7 characters"},
+		{"/secret", "/keys", "17: acme.secret: the file contains a key from gossip.keys"},
+		{"/secret", "/short", "17: acme.secret: the secret has 7 characters"},
 		{"/secret", "/none", "17: acme.secret cannot be read"},
-		{"/secret", "hunter2", "17: acme.secret is no path"},
-		{"host = ", "# ", `14: listen.certificates is "auto", and no route names a host`},
+		{"/secret", "hunter2", "17: acme.secret is not an absolute path"},
+		{"host = ", "# ", `14: listen.certificates is "auto", but no route has a host`},
 		{"[node]", "[node]\nobey = [\"reload\"]", `3: node.obey has "reload"`},
 	} {
 		got := found(t, strings.Replace(autoFile, c.old, c.with, 1), frontHost(t), ForRun())

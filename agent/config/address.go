@@ -16,7 +16,7 @@ import (
 func portOf(s string) (uint16, error) {
 	n, err := strconv.ParseUint(s, 10, 16)
 	if err != nil || n == 0 {
-		return 0, fmt.Errorf("the port is %q: write a number from 1 to 65535", s)
+		return 0, fmt.Errorf("the port is %q: use a number from 1 to 65535", s)
 	}
 	return uint16(n), nil
 }
@@ -24,15 +24,18 @@ func portOf(s string) (uint16, error) {
 // addrPort reads "host:port". The host is an IP address, or, if it is empty or *, the zero Addr. localhost is 127.0.0.1.
 func addrPort(s string) (netip.Addr, uint16, error) {
 	if _, bare, isURL := strings.Cut(s, "://"); isURL {
-		return netip.Addr{}, 0, fmt.Errorf("%q is a URL: write address:port alone, as in %q", s, strings.TrimSuffix(bare, "/"))
+		return netip.Addr{}, 0, fmt.Errorf("%q is a URL: use only address:port, as in %q", s,
+			strings.TrimSuffix(bare, "/"))
 	}
 	host, port, err := net.SplitHostPort(s)
 	if err != nil {
 		bare := strings.Trim(s, "[]")
 		if _, err := netip.ParseAddr(bare); err == nil {
-			return netip.Addr{}, 0, fmt.Errorf("%q has no port: write address:port, such as %q", s, net.JoinHostPort(bare, "80"))
+			return netip.Addr{}, 0, fmt.Errorf("%q has no port: use address:port, such as %q", s,
+				net.JoinHostPort(bare, "80"))
 		}
-		return netip.Addr{}, 0, fmt.Errorf(`%q is not an address: write address:port, such as "10.58.4.1:80" or "[fd00::1]:80"`, s)
+		return netip.Addr{}, 0, fmt.Errorf("%q is not an address: "+
+			`use address:port, such as "10.58.4.1:80" or "[fd00::1]:80"`, s)
 	}
 	if host = strings.TrimSpace(host); strings.EqualFold(host, "localhost") {
 		host = "127.0.0.1"
@@ -43,11 +46,11 @@ func addrPort(s string) (netip.Addr, uint16, error) {
 	}
 	a, err := netip.ParseAddr(host)
 	if err != nil {
-		return netip.Addr{}, 0, fmt.Errorf("%q is not an IP address: write it in figures", host)
+		return netip.Addr{}, 0, fmt.Errorf("%q is not an IP address: use a numeric address", host)
 	}
 	if a.Zone() != "" {
-		return netip.Addr{}, 0, fmt.Errorf("%q has a zone, which other hosts cannot use: write an address without %%%s",
-			host, a.Zone())
+		return netip.Addr{}, 0, fmt.Errorf("%q has an IPv6 zone, which other hosts cannot use: "+
+			"use an address without %%%s", host, a.Zone())
 	}
 	return a.Unmap(), n, nil
 }
@@ -88,7 +91,8 @@ func readBase(s *section, key string) *url.URL {
 	}
 	if u.Path != "" && u.Path != "/" || u.RawQuery != "" || u.ForceQuery {
 		s.Wrong(s.LineOf(key),
-			"%s is %q: leave away what stands behind the port; the request's own path is used", s.Full(key), u)
+			"%s is %q: remove everything after the port; the request's own path is used", s.Full(key),
+			u)
 		return nil
 	}
 	u.Path = ""
@@ -102,7 +106,8 @@ func readBasePath(s *section, key string) *url.URL {
 	case u == nil:
 		return nil
 	case u.RawQuery != "" || u.ForceQuery:
-		s.Wrong(s.LineOf(key), "%s is %q: leave ? and what is behind it away; the request's own query is used", s.Full(key), u)
+		s.Wrong(s.LineOf(key), "%s is %q: remove the query string; the request's own query is used",
+			s.Full(key), u)
 		return nil
 	}
 	if u.Opaque != "" {
@@ -141,10 +146,14 @@ func readURL(s *section, key, example string, schemes ...string) *url.URL {
 	if u != nil {
 		switch _, err := netip.ParseAddr(u.Hostname()); {
 		case withScheme(text) != text && (u.Port() == "443" || u.Port() == "8443"):
-			s.Wrong(s.LineOf(key), "%s is %q, at a port that is usual for TLS: write https:// or http:// before it", s.Full(key), text)
+			s.Wrong(s.LineOf(key),
+				"%s is %q, and that port is commonly used for TLS: add https:// or http:// before it",
+				s.Full(key), text)
 		case err != nil && strings.Trim(u.Hostname(), "0123456789.") == "":
-			s.Odd(s.LineOf(key), "%s is %q, whose host is no address, and would be looked up as a name: write four numbers from 0 to 255, without zeros "+
-				"before them, and a colon before the port", s.Full(key), text)
+			s.Odd(s.LineOf(key), "%s is %q, whose host is not a valid IP address and would be "+
+				"looked up in DNS: "+
+				"use four numbers from 0 to 255 without leading zeros, and a colon before the port",
+				s.Full(key), text)
 		}
 		u.Host = node.HostPort(u)
 	}
@@ -171,13 +180,14 @@ func parseURL(s *section, key, text, example string, schemes ...string) *url.URL
 	why := ""
 	switch {
 	case err != nil || u.Scheme == "" || u.Opaque != "" || strings.ContainsAny(text, " \t\r\n"):
-		why = "which is no URL: write one such as " + example
+		why = "which is not a URL: use one such as " + example
 	case !slices.Contains(schemes, u.Scheme):
-		why = "and only " + strings.Join(schemes, ", ") + " is spoken there: write one such as " + example
+		why = "but this setting supports only " + strings.Join(schemes, ", ") +
+			": use a URL such as " + example
 	case u.Hostname() == "" || u.User != nil || strings.Contains(text, "#"):
-		why = "want a host and no user or fragment: write one such as " + example
+		why = "but it must have a host and no user name or fragment: use a URL such as " + example
 	case !isHost(u.Hostname()):
-		why = "and its host is neither a name nor an address: write one such as " + example
+		why = "whose host is not a valid name or IP address: use a URL such as " + example
 	}
 	if why != "" {
 		if u != nil && u.User != nil {

@@ -47,17 +47,21 @@ func (p *parser) readAddresses(s *section) {
 		a, err := netip.ParseAddr(text)
 		switch a = a.Unmap(); {
 		case err != nil || !a.IsGlobalUnicast() || a.Zone() != "":
-			p.Wrong(it.Line, "addresses.shared has %q: write a free IP address of the balancers' network, without port, such as %s", it.Text, example)
+			p.Wrong(it.Line, "addresses.shared has %q: use an unused IP address in the load "+
+				"balancers' network, without a port, such as %s", it.Text, example)
 		case hasLength:
-			p.Wrong(it.Line, "addresses.shared has %q: write each address by itself, without the length of its network: %q", it.Text, text)
+			p.Wrong(it.Line,
+				"addresses.shared has %q: list each address separately, without a prefix length: %q",
+				it.Text, text)
 		case slices.Contains(c.Shared, a):
-			p.Wrong(it.Line, "addresses.shared has %v twice: leave one away", a)
+			p.Wrong(it.Line, "addresses.shared has %v twice: remove one", a)
 		default:
 			c.Shared = append(c.Shared, a)
 		}
 	}
 	if len(c.Shared) > maxShared {
-		p.Wrong(s.LineOf("shared"), "addresses.shared has %d addresses: write at most %d", len(c.Shared), maxShared)
+		p.Wrong(s.LineOf("shared"), "addresses.shared has %d addresses: the maximum is %d",
+			len(c.Shared), maxShared)
 	}
 	if s.There() && !s.Has("shared") {
 		s.Missing("shared", example)
@@ -76,11 +80,13 @@ func (p *parser) checkAddresses(s *section) {
 		return
 	}
 	if !p.sends() {
-		p.Odd(s.Line(), `[addresses] without beats: the balancers do not hear one another, and hand nothing over: write [gossip] send = ["239.255.221.20:4445,1"]`)
+		p.Odd(s.Line(), "[addresses] needs beats, or the load balancers cannot see each other and "+
+			`hand over addresses: set [gossip] send = ["239.255.221.20:4445,1"]`)
 	}
 	for _, a := range p.cfg.Addresses.Shared {
 		if !slices.ContainsFunc(p.listens, func(l listener) bool { return l.covers(a) }) {
-			p.Odd(s.LineOf("shared"), `no [[listen]] takes clients at the shared address %v: write address = ":80"`, a)
+			p.Odd(s.LineOf("shared"),
+				`no [[listen]] accepts clients on the shared address %v: set address = ":80"`, a)
 		}
 	}
 }

@@ -31,18 +31,19 @@ func (p *parser) readAgentCheck(s *section) {
 	}
 	p.agentCheck = s
 	if c.Farm != "" && !p.serves(c.Farm) {
-		p.Wrong(s.LineOf("farm"), "agent_check.farm %q is not served by this host, so that there is nothing to say of it: add a "+
-			"[[serve]], or leave [agent_check] away", c.Farm)
+		p.Wrong(s.LineOf("farm"), "agent_check.farm %q is not served by this host, "+
+			"so there is no load to report: add a [[serve]], or remove [agent_check]", c.Farm)
 	}
 	switch {
 	case s.Empty("allow"):
-		p.Wrong(s.LineOf("allow"), `agent_check.allow is empty: nobody could ask: write allow = ["10.58.4.9"], the address of HAProxy`)
+		p.Wrong(s.LineOf("allow"), "agent_check.allow is empty, so no client is allowed: "+
+			`set it to HAProxy's address, as in allow = ["10.58.4.9"]`)
 	case s.Has("allow"):
 	case p.gossip.Has("accept") && !p.gossip.Empty("accept"):
 		c.Allow = p.cfg.Gossip.Accept
 	default:
-		p.Wrong(s.Line(), `agent_check without allow or gossip.accept: nobody could ask: write allow = ["10.58.4.9"], the address of `+
-			`HAProxy`)
+		p.Wrong(s.Line(), "agent_check has no allow and there is no gossip.accept, "+
+			`so no client is allowed: add HAProxy's address, as in allow = ["10.58.4.9"]`)
 	}
 }
 
@@ -55,7 +56,9 @@ func (p *parser) checkAgentListen(s *section, text string) {
 	}
 	for _, o := range p.listens {
 		if o.port == l.port && (o.covers(l.host) || l.covers(o.host)) && !p.announce {
-			p.Wrong(line, "agent_check.listen %q is taken by the [[listen]] %q: give each its own port", text, o.text)
+			p.Wrong(line,
+				"agent_check.listen %q conflicts with [[listen]] %q: give each its own port", text,
+				o.text)
 			return
 		}
 	}

@@ -61,9 +61,11 @@ func (p *parser) readAthena(s *section) {
 	case !s.Has("listen"):
 		s.Missing("listen", exampleAthena)
 	case s.Empty("listen"):
-		p.Wrong(s.LineOf("listen"), "athena.listen is empty: write listen = %s, or leave [athena] away", exampleAthena)
+		p.Wrong(s.LineOf("listen"), "athena.listen is empty: set listen = %s, or remove [athena]",
+			exampleAthena)
 	case len(addresses) > maxAthenaListen:
-		p.Wrong(s.LineOf("listen"), "athena.listen has %d addresses: write at most %d", len(addresses), maxAthenaListen)
+		p.Wrong(s.LineOf("listen"), "athena.listen has %d addresses: the maximum is %d",
+			len(addresses), maxAthenaListen)
 		return
 	}
 	for _, it := range addresses {
@@ -78,7 +80,7 @@ func (p *parser) readAthenaListen(it document.Item) {
 		return
 	}
 	if by := p.taker(l); by != "" {
-		p.Wrong(it.Line, "athena.listen %q is taken by %s: give each its own port", it.Text, by)
+		p.Wrong(it.Line, "athena.listen %q conflicts with %s: give each its own port", it.Text, by)
 		return
 	}
 	p.athenaAt = append(p.athenaAt, l)
@@ -93,7 +95,7 @@ func (p *parser) taker(l listener) string {
 	}
 	all := []taken{{"athena.listen", p.athenaAt}}
 	if !p.announce { // then [[listen]] does not count
-		all = append(all, taken{"the [[listen]]", p.listens})
+		all = append(all, taken{"[[listen]]", p.listens})
 	}
 	if text := p.cfg.AgentCheck.Listen; text != "" {
 		host, port, _ := addrPort(text) // it was checked
@@ -117,7 +119,7 @@ func (p *parser) readAthenaPath(s *section) string {
 	path := strings.TrimSuffix(text, "/")
 	err := checkPath(text)
 	if err == nil && path == "" {
-		err = fmt.Errorf("write a path with a name in it, such as %q", defaultAthenaPath)
+		err = fmt.Errorf("use a path with at least one segment, such as %q", defaultAthenaPath)
 	}
 	if err != nil {
 		p.Wrong(s.LineOf("path"), "athena.path is %q: %v", text, err)
@@ -153,7 +155,8 @@ func (p *parser) readAthenaAllow(s *section) {
 		anybody = anybody || len(*part.allow) > 0 || s.Has(part.key) && !s.Empty(part.key)
 	}
 	if !anybody && s.Empty("allow") {
-		p.Wrong(s.LineOf("allow"), `athena.allow is empty: nobody could ask: write allow = ["10.58.4.0/24"], or leave [athena] away`)
+		p.Wrong(s.LineOf("allow"), "athena.allow is empty, so no client is allowed: "+
+			`set allow = ["10.58.4.0/24"], or remove [athena]`)
 	}
 }
 
@@ -165,8 +168,8 @@ func (p *parser) warnAthena() {
 	}
 	p.warnAthenaAllow(s)
 	if s.Has("allow_mirror") && !s.Empty("allow_mirror") && !p.cfg.Athena.Mirrored {
-		p.Odd(s.LineOf("allow_mirror"), "athena.allow_mirror does nothing as long as mirroring is not enabled: write mirror = true, too, or "+
-			"leave it away")
+		p.Odd(s.LineOf("allow_mirror"), "athena.allow_mirror has no effect while mirroring is "+
+			"disabled: set mirror = true, or remove it")
 	}
 	p.warnNames()
 }
@@ -189,8 +192,9 @@ func (p *parser) warnAthenaAllow(s *section) {
 			continue // the address is not all that counts
 		}
 		if outside && slices.ContainsFunc(*part.allow, func(a netip.Prefix) bool { return a.Bits() == 0 }) {
-			p.Odd(s.LineOf(key), "athena.%s is everybody, and not only this host can reach athena.listen: whoever does can take all "+
-				"members out of service; name the network of those who may, or listen on 127.0.0.1", key)
+			p.Odd(s.LineOf(key), "athena.%s allows all addresses and athena.listen is reachable "+
+				"from other hosts, so any client can take all members out of service: "+
+				"list only trusted networks, or listen on 127.0.0.1", key)
 			break
 		}
 	}
@@ -203,8 +207,10 @@ func (p *parser) warnAthenaAllow(s *section) {
 	}
 	a := p.cfg.Athena
 	if !reachable && onlyLoopback(slices.Concat(a.Balance, a.Status, a.Update, a.Mirror)) {
-		p.Odd(s.LineOf("allow"), "athena.allow is loopback alone, and athena.listen %s can be reached from there by nobody: write "+
-			`allow = ["10.58.4.0/24"], the network of those who ask, or listen on 127.0.0.1`, strings.Join(a.Listen, ", "))
+		p.Odd(s.LineOf("allow"), "athena.allow permits only loopback, so other hosts cannot use "+
+			"athena.listen %s: "+
+			`add the clients' network, as in allow = ["10.58.4.0/24"], or listen on 127.0.0.1`,
+			strings.Join(a.Listen, ", "))
 	}
 }
 
@@ -212,8 +218,9 @@ func (p *parser) warnAthenaAllow(s *section) {
 func (p *parser) warnNames() {
 	escaped := func(s *section, key, name string) {
 		if strings.HasPrefix(name, "E") {
-			p.Odd(s.LineOf(key), "%s %q begins with E, by which a query says that what follows is escaped: programs must ask for %q; "+
-				"another name is easier", s.Full(key), name, "E"+name)
+			p.Odd(s.LineOf(key), "%s %q begins with E, which marks an escaped value in Athena API "+
+				"queries: clients must request it as %q; consider another name", s.Full(key), name,
+				"E"+name)
 		}
 	}
 	for i, v := range p.cfg.Serve {
@@ -223,8 +230,9 @@ func (p *parser) warnNames() {
 		escaped(p.farm[i], "name", f.Name)
 		for j, m := range f.Member {
 			if m.Name != "" && m.Name == p.cfg.Node.Name {
-				p.Odd(p.member[i][j].LineOf("name"), "farm.member.name %q is the name of this node, too: what is told of it counts for the "+
-					"member, and not for the node; give the member another name", m.Name)
+				p.Odd(p.member[i][j].LineOf("name"), "farm.member.name %q is also the name of "+
+					"this node, so updates for that name apply to the member and not to the node: "+
+					"rename the member", m.Name)
 			}
 		}
 	}

@@ -41,7 +41,7 @@ func TestAthenaSettings(t *testing.T) {
 		{
 			"the defaults: loopback may do all", "listen = '127.0.0.1:4446'",
 			Athena{Listen: []string{"127.0.0.1:4446"}, Path: "/athena", Balance: loop, Status: loop, Update: loop, Mirror: loop},
-			"; answers programs at 127.0.0.1:4446/athena",
+			"; Athena API on 127.0.0.1:4446/athena",
 		},
 		{
 			"several addresses, one by a template", `listen = ['{{ GetAllInterfaces | include "network" "10.58.4.0/24" | attr "address" }}:4446', '[::1]:4446', '127.0.0.1:4446']
@@ -50,7 +50,7 @@ allow = ['10.58.4.7/24']`,
 				Listen: []string{"10.58.4.1:4446", "[::1]:4446", "127.0.0.1:4446"}, Path: "/athena",
 				Balance: []netip.Prefix{inside}, Status: []netip.Prefix{inside}, Update: []netip.Prefix{inside}, Mirror: []netip.Prefix{inside},
 			},
-			"; answers programs at 10.58.4.1:4446 and [::1]:4446 and 127.0.0.1:4446/athena",
+			"; Athena API on 10.58.4.1:4446 and [::1]:4446 and 127.0.0.1:4446/athena",
 		},
 		{
 			"a network for each part", `listen = ':4446'
@@ -61,7 +61,7 @@ allow_mirror = []`,
 				Listen: []string{":4446"}, Path: "/athena",
 				Balance: []netip.Prefix{inside}, Status: []netip.Prefix{inside}, Update: []netip.Prefix{apps}, Mirror: nil,
 			},
-			"; answers programs at :4446/athena",
+			"; Athena API on :4446/athena",
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {
@@ -83,9 +83,12 @@ allow_mirror = []`,
 
 func TestMistakesOfAthena(t *testing.T) {
 	testMistakes(t, []mistakeRow{
-		{"no address", "[athena]\npath = '/ath'", []string{`2: athena.listen is missing: write listen = "10.58.4.1:4446"`}},
-		{"no address in the list", "[athena]\nlisten = []", []string{`3: athena.listen is empty: write listen = "10.58.4.1:4446", or leave [athena] away`}},
-		{"a number for an address", "[athena]\nlisten = 4446", []string{`3: athena.listen is a number: write a list of strings, such as ["10.58.4.1:4446"]`}},
+		{"no address", "[athena]\npath = '/ath'", []string{"2: athena.listen is missing: " +
+			`add listen = "10.58.4.1:4446"`}},
+		{"no address in the list", "[athena]\nlisten = []", []string{"3: athena.listen is empty: " +
+			`set listen = "10.58.4.1:4446", or remove [athena]`}},
+		{"a number for an address", "[athena]\nlisten = 4446", []string{"3: athena.listen is a " +
+			`number: use a list of strings, such as ["10.58.4.1:4446"]`}},
 		{
 			"addresses that are none of this host's, or taken", `[athena]
 listen = [
@@ -108,30 +111,35 @@ origin = 'http://127.0.0.1:8080'
 [node]
 address = '10.58.4.1:80'`,
 			[]string{
-				`4: athena.listen "10.9.9.9:4446" is no address of this host: write ":4446" for all, or one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1`,
-				`5: athena.listen: "10.58.4.1" has no port: write address:port, such as "10.58.4.1:80"`,
-				`6: athena.listen ":80" is taken by the [[listen]] "10.58.4.1:80": give each its own port`,
-				`7: athena.listen "10.58.4.1:4447" is taken by agent_check.listen ":4447": give each its own port`,
-				`9: athena.listen ":4446" is taken by athena.listen "10.58.4.1:4446": give each its own port`,
+				`4: athena.listen "10.9.9.9:4446" is not an address of this host: use ":4446" for ` +
+					"all addresses, or one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1",
+				`5: athena.listen: "10.58.4.1" has no port: use address:port, such as "10.58.4.1:80"`,
+				`6: athena.listen ":80" conflicts with [[listen]] "10.58.4.1:80": give each its own port`,
+				`7: athena.listen "10.58.4.1:4447" conflicts with agent_check.listen ":4447": ` +
+					"give each its own port",
+				`9: athena.listen ":4446" conflicts with athena.listen "10.58.4.1:4446": ` +
+					"give each its own port",
 			},
 		},
 		{
 			"more addresses than there may be", "[athena]\nlisten = [" + strings.Repeat("':1', ", 17) + "]",
-			[]string{"3: athena.listen has 17 addresses: write at most 16"},
+			[]string{"3: athena.listen has 17 addresses: the maximum is 16"},
 		},
-		{"a path without a name", "[athena]\nlisten = ':4446'\npath = '/'", []string{`4: athena.path is "/": write a path with a name in it, such as "/athena"`}},
-		{"a path that is none", "[athena]\nlisten = ':4446'\npath = 'athena'", []string{`4: athena.path is "athena": write a path that begins with /`}},
+		{"a path without a name", "[athena]\nlisten = ':4446'\npath = '/'", []string{`4: athena.path is "/": use a path with at least one segment, such as "/athena"`}},
+		{"a path that is none", "[athena]\nlisten = ':4446'\npath = 'athena'", []string{`4: athena.path is "athena": use a path that begins with /`}},
 		{
 			"networks that are none", "[athena]\nlisten = ':4446'\nallow = ['inside']\nallow_update = '10.0.0.0/8'",
 			[]string{
-				`4: athena.allow: "inside" is neither a CIDR nor an address: write one such as "10.58.4.0/24"`,
+				`4: athena.allow: "inside" is not a CIDR network or an IP address: ` +
+					`use a value such as "10.58.4.0/24"`,
 			},
 		},
 		{"nobody may do anything", "[athena]\nlisten = ':4446'\nallow = []", []string{
-			`4: athena.allow is empty: nobody could ask: write allow = ["10.58.4.0/24"], or leave [athena] away`,
+			"4: athena.allow is empty, so no client is allowed: " +
+				`set allow = ["10.58.4.0/24"], or remove [athena]`,
 		}},
 		{"nobody may do anything but one part", "[athena]\nlisten = ':4446'\nallow = []\nallow_status = ['10.0.0.0/8']", nil},
-		{"a key that is misspelt", "[athena]\nlisten = ':4446'\nallow_balanc = []", []string{"4: athena.allow_balanc is not known: did you mean allow_balance?"}},
+		{"a key that is misspelt", "[athena]\nlisten = ':4446'\nallow_balanc = []", []string{"4: unknown setting athena.allow_balanc: did you mean allow_balance?"}},
 		{
 			"a member, an origin and a forward that are the engine, which strangers would reach by loopback", `[athena]
 listen = '127.0.0.1:4446'
@@ -145,9 +153,13 @@ address = '10.58.4.1:80'
 farm = 'web'
 origin = 'http://127.0.0.1:4446'`,
 			[]string{
-				`6: farm.forward_off http://localhost:4446/athena/status/phys is this agent itself, which listens on "127.0.0.1:4446": name the farm that it would choose from, or another host`,
-				`7: farm.member.url http://127.0.0.1:4446 is this agent itself, which listens on "127.0.0.1:4446": write a [[serve]] for the web server of this host`,
-				`12: serve.origin http://127.0.0.1:4446 is this agent itself, which listens on "127.0.0.1:4446": write the address of the web server, and let it use another port`,
+				"6: farm.forward_off http://localhost:4446/athena/status/phys points to this " +
+					`agent, which listens on "127.0.0.1:4446": use a farm name or another host`,
+				"7: farm.member.url http://127.0.0.1:4446 points to this agent, " +
+					`which listens on "127.0.0.1:4446": use a [[serve]] for this host's web server`,
+				"12: serve.origin http://127.0.0.1:4446 points to this agent, which listens on " +
+					`"127.0.0.1:4446": ` +
+					"use the web server's address, and run the web server on another port",
 			},
 		},
 	})
@@ -162,15 +174,21 @@ func TestWarningsOfAthena(t *testing.T) {
 		{"all may tell, and only this host can reach it", "[athena]\nlisten = ['127.0.0.1:4446', '[::1]:4446']\nallow = ['0.0.0.0/0', '::/0']", nil},
 		{
 			"everybody may tell", "[athena]\nlisten = ['127.0.0.1:4446', '10.58.4.1:4446']\nallow = ['10.0.0.0/8', '::/0']",
-			[]string{"4: athena.allow is everybody, and not only this host can reach athena.listen: whoever does can take all members out of service; name the network of those who may, or listen on 127.0.0.1"},
+			[]string{"4: athena.allow allows all addresses and athena.listen is reachable from " +
+				"other hosts, so any client can take all members out of service: " +
+				"list only trusted networks, or listen on 127.0.0.1"},
 		},
 		{
 			"everybody may tell, as a part of its own", "[athena]\nlisten = ':4446'\nallow_update = ['0.0.0.0/0']",
-			[]string{"4: athena.allow_update is everybody, and not only this host can reach athena.listen: whoever does can take all members out of service; name the network of those who may, or listen on 127.0.0.1"},
+			[]string{"4: athena.allow_update allows all addresses and athena.listen is reachable " +
+				"from other hosts, so any client can take all members out of service: " +
+				"list only trusted networks, or listen on 127.0.0.1"},
 		},
 		{
 			"nobody can reach it", "[athena]\nlisten = '10.58.4.1:4446'",
-			[]string{`2: athena.allow is loopback alone, and athena.listen 10.58.4.1:4446 can be reached from there by nobody: write allow = ["10.58.4.0/24"], the network of those who ask, or listen on 127.0.0.1`},
+			[]string{"2: athena.allow permits only loopback, so other hosts cannot use " +
+				"athena.listen 10.58.4.1:4446: " +
+				`add the clients' network, as in allow = ["10.58.4.0/24"], or listen on 127.0.0.1`},
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) { testWarnings(t, row.text, row.want) })

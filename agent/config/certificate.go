@@ -28,10 +28,12 @@ const maxCertificates = 1000
 func (p *parser) readCertificates(s *section, auto bool) (out []Certificate) {
 	all := s.Sections("certificates")
 	if s.Empty("certificates") && !auto {
-		p.Wrong(s.LineOf("certificates"), "listen.certificates is empty: leave it away for a listener without TLS")
+		p.Wrong(s.LineOf("certificates"),
+			"listen.certificates is empty: remove it for a listener without TLS")
 	}
 	if len(all) > maxCertificates {
-		p.Wrong(s.LineOf("certificates"), "listen.certificates has %d: write at most %d", len(all), maxCertificates)
+		p.Wrong(s.LineOf("certificates"), "listen.certificates has %d entries: the maximum is %d",
+			len(all), maxCertificates)
 		return nil
 	}
 	var lines []int
@@ -57,7 +59,8 @@ func (p *parser) readCertificates(s *section, auto bool) (out []Certificate) {
 		if text := c.Expiry(out, p.env.Now); text != "" {
 			p.Odd(lines[i], "%s", text)
 		} else if c.Pair.Leaf.NotAfter.Before(p.env.Now) {
-			p.Odd(lines[i], "listen.certificates %s has expired, and another one is used for its names: leave it away", c.Cert)
+			p.Odd(lines[i], "listen.certificates %s has expired, "+
+				"and another certificate covers its names: remove it", c.Cert)
 		}
 	}
 	return out
@@ -138,12 +141,13 @@ func (p *parser) readPart(s *section, key, example string) (file string, text []
 	case !ok:
 		return "", nil
 	case !path.IsAbs(file):
-		p.Wrong(s.LineOf(key), "%s is %q: write a path that begins with /", s.Full(key), file)
+		p.Wrong(s.LineOf(key), "%s is %q: use an absolute path", s.Full(key), file)
 		return "", nil
 	}
 	text, err := p.env.ReadFile(file)
 	if err != nil {
-		p.absentCertificate(s.LineOf(key), file, "%s cannot be read: %v: correct the path, or let the user that the agent runs as read it",
+		p.absentCertificate(s.LineOf(key), file,
+			"%s cannot be read: %v: correct the path, or give the agent's user read access",
 			s.Full(key), err)
 		return "", nil
 	}

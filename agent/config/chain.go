@@ -16,7 +16,8 @@ func (p *parser) readChain(s *section) *candidacy.Chain {
 	}
 	if s.Empty("chain") {
 		p.Wrong(s.LineOf("chain"),
-			"%s has no step: leave it away for the default chain, or write [\"off\"] to balance nothing", s.Full("chain"))
+			`%s has no steps: remove it to use the default chain, or use ["off"] to disable balancing`,
+			s.Full("chain"))
 	}
 	if len(items) == 0 {
 		return nil
@@ -32,7 +33,8 @@ func (p *parser) readChain(s *section) *candidacy.Chain {
 			for n := range steps {
 				steps[n] = strconv.Quote(steps[n])
 			}
-			note(it.Line, "%s has %q as one step: write each by itself, [%s]", s.Full("chain"), it.Text, strings.Join(steps, ", "))
+			note(it.Line, "%s has %q as one step: use a separate string for each step, [%s]",
+				s.Full("chain"), it.Text, strings.Join(steps, ", "))
 		}
 	}
 	c, errs := p.reg.Parse(lines)
@@ -47,7 +49,8 @@ func (p *parser) readChain(s *section) *candidacy.Chain {
 func (p *parser) defaultChain(s *section) *candidacy.Chain {
 	c, errs := p.reg.Parse(candidacy.DefaultChain())
 	for _, e := range errs {
-		p.Wrong(s.Line(), "%s has no chain, and of the default one %v: write a chain", s.Name(), e)
+		p.Wrong(s.Line(), "%s has no chain, and the default chain is invalid: %v: set a chain",
+			s.Name(), e)
 	}
 	return c
 }

@@ -12,22 +12,22 @@ type protection struct {
 }
 
 var protections = map[string]protection{
-	"gossip.keys":       {closes: "this host sends and takes no beats or hops, and holds no shared address"},
-	"cookie.key_file":   {closes: "no signed cookie counts, or is shown to members"},
-	"athena.token_file": {closes: "the ports of [athena] stay closed"},
-	"mirror.token_file": {closes: "that engine is told nothing", by: "to"},
-	"mirror.ca":         {closes: "that engine is not trusted over TLS", by: "to"},
-	"node.ca":           {closes: "no other agent is trusted over TLS"},
-	"serve.ca":          {closes: "that origin is not trusted over TLS", by: "farm"},
-	"farm.ca":           {closes: "no member of that farm is trusted over TLS", by: "name"},
-	"listen.client_ca":  {closes: "routes that demand a certificate let nobody in there", by: "address"},
-	"acme.ca":           {closes: "no certificate is ordered"},
+	"gossip.keys":       {closes: "this host sends and accepts no beats or hops, and holds no shared address"},
+	"cookie.key_file":   {closes: "signed cookies are ignored and are not passed to members"},
+	"athena.token_file": {closes: "the [athena] ports stay closed"},
+	"mirror.token_file": {closes: "no updates are sent to that mirror", by: "to"},
+	"mirror.ca":         {closes: "TLS connections to that mirror fail", by: "to"},
+	"node.ca":           {closes: "TLS connections to other agents fail"},
+	"serve.ca":          {closes: "TLS connections to that origin fail", by: "farm"},
+	"farm.ca":           {closes: "TLS connections to that farm's members fail", by: "name"},
+	"listen.client_ca":  {closes: "routes with client_cert reject all clients of that listener", by: "address"},
+	"acme.ca":           {closes: "no certificates are ordered"},
 }
 
 // unreadable notes a file that protects something and cannot be read. For a key of which it is not known what to close, that is a
 // mistake in any case.
 func (p *parser) unreadable(s *section, name, file string, err error) {
-	const text = "%s cannot be read: %v: correct the path, or let the user that the agent runs as read it"
+	const text = "%s cannot be read: %v: correct the path, or give the agent's user read access"
 	line, key := s.LineOf(name), s.Full(name)
 	x, known := protections[key]
 	if !known {

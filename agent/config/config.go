@@ -83,12 +83,14 @@ func (p *parser) readCluster(top *section) {
 	switch {
 	case !ok:
 		if !top.Has("cluster") && !p.Broken {
-			top.Missing("cluster", `"web", alike on all hosts`)
+			top.Missing("cluster", `"web", the same on all hosts`)
 		}
 	case name == "":
-		p.Wrong(top.LineOf("cluster"), `cluster is empty: write a name, such as "web", alike on all hosts`)
+		p.Wrong(top.LineOf("cluster"),
+			`cluster is empty: use a name such as "web", the same on all hosts`)
 	case len(name) > maxCluster:
-		p.Wrong(top.LineOf("cluster"), "cluster has %d bytes: write at most %d", len(name), maxCluster)
+		p.Wrong(top.LineOf("cluster"), "cluster has %d bytes: the maximum is %d", len(name),
+			maxCluster)
 	}
 	p.cfg.Cluster = name
 }

@@ -92,11 +92,12 @@ adress = ":80"
 tries = "3"
 `
 	want := []string{
-		"4: node.address 10.9.9.9 is unreachable, since no interface of this host has it: write one of lo 127.0.0.1, eth0 10.58.4.1",
-		`7: gossip.interval is 5 without a unit: write "5s" for seconds`,
-		`12: route.chain: step 2: no function is named "byLaod"; 'backhand functions' lists them`,
-		"15: listen.adress is not known: did you mean address?",
-		"18: proxy.tries is a string: write a whole number from 1 to 16, without quotes",
+		"4: node.address 10.9.9.9 is not an address of this host: " +
+			"use one of lo 127.0.0.1, eth0 10.58.4.1",
+		`7: gossip.interval is 5 without a unit: use "5s" for seconds`,
+		`12: route.chain: step 2: unknown function "byLaod"; 'backhand functions' lists them`,
+		"15: unknown setting listen.adress: did you mean address?",
+		"18: proxy.tries is a string: use a whole number from 1 to 16, without quotes",
 	}
 	for _, ends := range []string{"\n", "\r\n"} {
 		got := found(t, strings.ReplaceAll(text, "\n", ends), host("10.58.4.1/24"), ForRun())
@@ -240,13 +241,16 @@ func TestHashIsOfTheText(t *testing.T) {
 
 func TestRunAndAnnounceNeedOtherThings(t *testing.T) {
 	text := "cluster = 'web'\n"
-	listens := "1: there is no [[listen]], so no request could come in: write [[listen]] address = \":80\"; only 'backhand announce' needs none"
+	listens := "1: there is no [[listen]], so the agent cannot accept requests: " +
+		`add [[listen]] address = ":80"; only 'backhand announce' runs without one`
 	if d := cmp.Diff([]string{listens}, found(t, text, host(), ForRun())); d != "" {
 		t.Errorf("ForRun (-want +got):\n%s", d)
 	}
 	announces := []string{
-		`1: there is no [[serve]], so there is nothing to announce: write [[serve]] farm = "web", origin = "http://127.0.0.1:80"`,
-		`1: there is no gossip.send and no gossip.peers, so there is nowhere to announce: write [gossip] send = ["239.255.221.20:4445,1"]`,
+		"1: there is no [[serve]], so there is nothing to announce: " +
+			`add [[serve]] farm = "web", origin = "http://127.0.0.1:80"`,
+		"1: there is no gossip.send and no gossip.peers, so beats have no destination: " +
+			`set [gossip] send = ["239.255.221.20:4445,1"]`,
 	}
 	if d := cmp.Diff(announces, found(t, text, host(), ForAnnounce())); d != "" {
 		t.Errorf("ForAnnounce (-want +got):\n%s", d)
@@ -260,7 +264,8 @@ func TestRunAndAnnounceNeedOtherThings(t *testing.T) {
 	if got := found(t, announced, host("10.58.4.1/24"), ForAnnounce()); got != nil {
 		t.Errorf("a web server that is announced gives %q", got)
 	}
-	if got := found(t, announced, host("10.58.4.1/24"), ForRun()); len(got) != 1 || !strings.Contains(got[0], "is this agent itself") {
+	if got := found(t, announced, host("10.58.4.1/24"), ForRun()); len(got) != 1 || !strings.Contains(got[0],
+		"points to this agent") {
 		t.Errorf("the same file gives an agent that takes requests %q", got)
 	}
 }
@@ -369,7 +374,8 @@ func TestSeedExampleIsTheSeed(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := good(t, string(text), host("10.58.4.1/24"))
-	want := `cluster "web": node www1 at 10.58.4.1:80 serves nothing itself; 1 route; beats go to 239.255.221.20:4445,1; listens on :80`
+	want := `cluster "web": node www1 at 10.58.4.1:80 serves no farm; 1 route; ` +
+		"beats go to 239.255.221.20:4445,1; listens on :80"
 	if got := c.Summary(); got != want {
 		t.Errorf("Summary() = %s\nwant        %s", got, want)
 	}

@@ -50,9 +50,9 @@ func (p *parser) readCookie(s *section) {
 	switch {
 	case !s.There():
 	case !s.Has("key_file"):
-		s.Missing("key_file", strconv.Quote(cookieFile.example)+", a file with one key a line")
+		s.Missing("key_file", strconv.Quote(cookieFile.example)+", a file with one key per line")
 	case len(p.cfg.Route) == 0 && !p.Broken:
-		p.Odd(s.Line(), "[cookie] without a [[route]]: no request is there on which it could count")
+		p.Odd(s.Line(), "[cookie] has no effect without a [[route]]")
 	}
 }
 
@@ -62,7 +62,9 @@ func (p *parser) readCookieName(s *section) string {
 		return defaultCookie
 	}
 	if !h1.ValidToken([]byte(name)) || len(name) > maxCookieName {
-		p.Wrong(s.LineOf("name"), "cookie.name is %q: write letters, digits, dashes and underscores, at most %d", name, maxCookieName)
+		p.Wrong(s.LineOf("name"),
+			"cookie.name is %q: use at most %d letters, digits, hyphens and underscores", name,
+			maxCookieName)
 	}
 	return name
 }
@@ -70,7 +72,8 @@ func (p *parser) readCookieName(s *section) string {
 // parseCookieKeys reads the text of a file with such keys. No error shows one.
 func parseCookieKeys(file string, text []byte) ([][]byte, error) {
 	if len(text) > wire.MaxKeyFile {
-		return nil, fmt.Errorf("%s is too large: a file of keys has at most %d bytes", file, wire.MaxKeyFile)
+		return nil, fmt.Errorf("%s is too large: the maximum for a key file is %d bytes", file,
+			wire.MaxKeyFile)
 	}
 	var keys [][]byte
 	var faults Errors
@@ -85,9 +88,10 @@ func parseCookieKeys(file string, text []byte) ([][]byte, error) {
 		switch {
 		case fault != "":
 		case slices.ContainsFunc(keys, func(k []byte) bool { return string(k) == key }):
-			fault = "the key stands here a second time: leave one away"
+			fault = "duplicate key: remove one"
 		case len(keys) == maxCookieKeys:
-			fault = fmt.Sprintf("one key too many: keep those by which cookies that still count were signed, at most %d", maxCookieKeys)
+			fault = fmt.Sprintf("too many keys: "+
+				"keep only keys that signed cookies still in use, at most %d", maxCookieKeys)
 		default:
 			keys = append(keys, []byte(key))
 			continue
@@ -100,7 +104,8 @@ func parseCookieKeys(file string, text []byte) ([][]byte, error) {
 		return nil, err
 	}
 	if keys == nil {
-		return nil, fmt.Errorf("there is no key in %s: write one a line, such as 'openssl rand -hex 32' prints", file)
+		return nil, fmt.Errorf("%s contains no key: "+
+			"add one per line, such as the output of 'openssl rand -hex 32'", file)
 	}
 	return keys, nil
 }
@@ -109,11 +114,12 @@ func parseCookieKeys(file string, text []byte) ([][]byte, error) {
 func faultOfCookieKey(key string) string {
 	for i := range len(key) {
 		if c := key[i]; c <= ' ' || c > '~' || c == '#' {
-			return "a key is one word of visible ASCII characters, without #: write comments on lines of their own"
+			return "a key must be printable ASCII without spaces or #: put comments on separate lines"
 		}
 	}
 	if len(key) < minCookieKey || len(key) > maxCookieKey {
-		return fmt.Sprintf("the key has %d characters: write %d to %d, such as 'openssl rand -hex 32' prints", len(key), minCookieKey,
+		return fmt.Sprintf("the key has %d characters: "+
+			"use %d to %d, such as the output of 'openssl rand -hex 32'", len(key), minCookieKey,
 			maxCookieKey)
 	}
 	return ""

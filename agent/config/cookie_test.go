@@ -46,8 +46,8 @@ func withCookieKeys(e Env) Env {
 }
 
 func TestMistakesOfTheCookie(t *testing.T) {
-	const key = "write 16 to 256, such as 'openssl rand -hex 32' prints"
-	const word = "a key is one word of visible ASCII characters, without #: write comments on lines of their own"
+	const key = "use 16 to 256, such as the output of 'openssl rand -hex 32'"
+	const word = "a key must be printable ASCII without spaces or #: put comments on separate lines"
 	for _, row := range []struct {
 		name, text string
 		want       []string
@@ -55,58 +55,66 @@ func TestMistakesOfTheCookie(t *testing.T) {
 		{"the file alone", "key_file = '/etc/backhand/cookie.keys'", nil},
 		{"a name of its own", "name = '__Host-QoS'\nkey_file = '/etc/backhand/cookie.keys'", nil},
 		{"sixteen keys", "key_file = '/k/sixteen'", nil},
-		{"nothing", "", []string{`2: cookie.key_file is missing: write key_file = "/etc/backhand/cookie.keys", a file with one key a line`}},
+		{"nothing", "", []string{"2: cookie.key_file is missing: " +
+			`add key_file = "/etc/backhand/cookie.keys", a file with one key per line`}},
 		{
 			"a name that is none", "name = 'a b'\nkey_file = '/etc/backhand/cookie.keys'",
-			[]string{`3: cookie.name is "a b": write letters, digits, dashes and underscores, at most 64`},
+			[]string{`3: cookie.name is "a b": use at most 64 letters, digits, hyphens and underscores`},
 		},
 		{
 			"an empty name", "name = ''\nkey_file = '/etc/backhand/cookie.keys'",
-			[]string{`3: cookie.name is "": write letters, digits, dashes and underscores, at most 64`},
+			[]string{`3: cookie.name is "": use at most 64 letters, digits, hyphens and underscores`},
 		},
 		{
 			"a name that is too long", "name = '" + strings.Repeat("x", 65) + "'\nkey_file = '/etc/backhand/cookie.keys'",
-			[]string{`3: cookie.name is "` + strings.Repeat("x", 65) + `": write letters, digits, dashes and underscores, at most 64`},
+			[]string{`3: cookie.name is "` + strings.Repeat("x", 65) + `": use at most 64 ` +
+				"letters, digits, hyphens and underscores"},
 		},
 		{
 			"a key where its file should be", "key_file = '" + firstCookieKey + "'",
-			[]string{`3: cookie.key_file is no path that begins with /: write that of a file such as "/etc/backhand/cookie.keys"; a key itself never stands in ` +
-				"this file"},
+			[]string{"3: cookie.key_file is not an absolute path: use the path of a file such as " +
+				`"/etc/backhand/cookie.keys"; never put the key itself in the configuration file`},
 		},
-		{"no string", "key_file = 3", []string{`3: cookie.key_file is a number: write a string, such as "/etc/backhand/cookie.keys"`}},
+		{"no string", "key_file = 3", []string{"3: cookie.key_file is a number: " +
+			`use a string, such as "/etc/backhand/cookie.keys"`}},
 		{
 			"no such file", "key_file = '/k/none'",
-			[]string{"3: cookie.key_file cannot be read: no such file or directory: correct the path, or let the user that the agent runs as read it"},
+			[]string{"3: cookie.key_file cannot be read: no such file or directory: " +
+				"correct the path, or give the agent's user read access"},
 		},
 		{
 			"a file that everybody can read", "key_file = '/k/open'",
-			[]string{"3: cookie.key_file: the mode of /k/open is 0644, which lets others read it or its group write it: run chmod 640 /k/open; " +
-				"if somebody may have read it, make a new key"},
+			[]string{"3: cookie.key_file: /k/open has mode 0644, which lets other users read it " +
+				"or its group write it: " +
+				"run chmod 640 /k/open; if it may have been exposed, create a new key"},
 		},
 		{
 			"a file without a key", "key_file = '/k/empty'",
-			[]string{"3: cookie.key_file: there is no key in /k/empty: write one a line, such as 'openssl rand -hex 32' prints"},
+			[]string{"3: cookie.key_file: /k/empty contains no key: " +
+				"add one per line, such as the output of 'openssl rand -hex 32'"},
 		},
 		{
 			"a file that is too large", "key_file = '/k/huge'",
-			[]string{"3: cookie.key_file: /k/huge is too large: a file of keys has at most 65536 bytes"},
+			[]string{"3: cookie.key_file: /k/huge is too large: " +
+				"the maximum for a key file is 65536 bytes"},
 		},
 		{
 			"all mistakes of a key file, with its own lines, and behind those of the file that names it",
 			"key_file = '/k/bad'\nkeyfile = 'x'",
 			[]string{
-				"4: cookie.keyfile is not known: did you mean key_file?",
+				"4: unknown setting cookie.keyfile: did you mean key_file?",
 				"/k/bad:1: the key has 5 characters: " + key,
 				"/k/bad:3: the key has 257 characters: " + key,
 				"/k/bad:4: " + word,
 				"/k/bad:5: " + word,
 				"/k/bad:6: " + word,
-				"/k/bad:8: the key stands here a second time: leave one away",
+				"/k/bad:8: duplicate key: remove one",
 			},
 		},
 		{
 			"one key too many", "key_file = '/k/many'",
-			[]string{"/k/many:17: one key too many: keep those by which cookies that still count were signed, at most 16"},
+			[]string{"/k/many:17: too many keys: " +
+				"keep only keys that signed cookies still in use, at most 16"},
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {
@@ -153,7 +161,7 @@ func TestCookieOfTheFile(t *testing.T) {
 		t.Error("there is a cookie without [cookie]")
 	}
 	odd := good(t, "cluster = 'web'\n[cookie]\nkey_file = '/etc/backhand/cookie.keys'", withCookieKeys(host())).Warnings
-	if len(odd) != 1 || odd[0] != "f:2: [cookie] without a [[route]]: no request is there on which it could count" {
+	if len(odd) != 1 || odd[0] != "f:2: [cookie] has no effect without a [[route]]" {
 		t.Errorf("without a route the warnings are %q", odd)
 	}
 }
@@ -173,19 +181,21 @@ func TestCookieOfAFileWithMistakes(t *testing.T) {
 	bad := write("bad", "short\n", 0o600)
 	for _, row := range []struct{ text, want string }{
 		{"nonsense = 1\n[cookie]\nkey_file = '" + keys + "'", ""},
-		{"[cookie]\nkey_file = '" + open + "'", "the mode of " + open + " is 0644, which lets others read it"},
-		{"[cookie]\nkey_file = '" + bad + "'", bad + ":1: the key has 5 characters: write 16 to 256"},
-		{"[cookie]\nkey_file = '" + dir + "'", "key file: " + dir + " is no file"},
-		{"[cookie]\nname = 'x'", "has no cookie.key_file: add [cookie], or name the keys by --key-file"},
-		{"[cookie", "(--key-file names the keys without the file)"},
-		{strings.Repeat("[", 99), "(--key-file names the keys without the file)"},
+		{"[cookie]\nkey_file = '" + open + "'", open + " has mode 0644, " +
+			"which lets other users read it"},
+		{"[cookie]\nkey_file = '" + bad + "'", bad + ":1: the key has 5 characters: use 16 to 256"},
+		{"[cookie]\nkey_file = '" + dir + "'", "key file: " + dir + " is not a regular file"},
+		{"[cookie]\nname = 'x'", "has no cookie.key_file: add [cookie], or use --key-file"},
+		{"[cookie", "(use --key-file to name the key file without the configuration file)"},
+		{strings.Repeat("[", 99), "(use --key-file to name the key file without the configuration file)"},
 	} {
 		c, err := CookieOf(write("backhand.toml", row.text, 0o600))
 		if (err == nil) != (row.want == "") || (c == nil) != (row.want != "") || err != nil && !strings.Contains(err.Error(), row.want) {
 			t.Errorf("%q gives %v, %v; want %q", row.text, c, err, row.want)
 		}
 	}
-	if _, err := CookieOf(filepath.Join(dir, "none")); err == nil || !strings.HasSuffix(err.Error(), "(--key-file names the keys without it)") {
+	if _, err := CookieOf(filepath.Join(dir, "none")); err == nil || !strings.HasSuffix(err.Error(),
+		"(use --key-file to name the key file directly)") {
 		t.Errorf("no file gives %v", err)
 	}
 }

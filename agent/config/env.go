@@ -42,7 +42,7 @@ type Env struct {
 func System() (Env, error) {
 	ifs, err := sockaddr.GetAllInterfaces()
 	if err != nil {
-		return Env{}, fmt.Errorf("list the network interfaces: %w", err)
+		return Env{}, fmt.Errorf("list network interfaces: %w", err)
 	}
 	host, err := os.Hostname()
 	if err != nil {
@@ -84,9 +84,9 @@ func readFile(file string) ([]byte, error) {
 	case err != nil:
 		return nil, err
 	case !st.Mode().IsRegular():
-		return nil, fmt.Errorf("%s is no file", file)
+		return nil, fmt.Errorf("%s is not a regular file", file)
 	case st.Size() > maxFile:
-		return nil, fmt.Errorf("%s has %d bytes, more than %d", file, st.Size(), maxFile)
+		return nil, fmt.Errorf("%s has %d bytes: the maximum is %d", file, st.Size(), maxFile)
 	}
 	return os.ReadFile(file)
 }
@@ -166,7 +166,7 @@ const maxPairs = 24
 // pairs returns interfaces and addresses for a message: "lo 127.0.0.1, eth0 10.58.4.1".
 func pairs(ifs sockaddr.IfAddrs) string {
 	if len(ifs) == 0 {
-		return "no address at all"
+		return "(no addresses)"
 	}
 	var out []string
 	for i, a := range ifs {

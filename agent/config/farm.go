@@ -39,9 +39,11 @@ func (p *parser) farmName(s *section, key string) string {
 	case !ok:
 		s.Missing(key, `"web"`)
 	case name == "" || len(name) > node.MaxFarm:
-		p.Wrong(s.LineOf(key), "%s has %d bytes: write 1 to %d", s.Full(key), len(name), node.MaxFarm)
+		p.Wrong(s.LineOf(key), "%s has %d bytes: use 1 to %d bytes", s.Full(key), len(name),
+			node.MaxFarm)
 	case !onlyOf(name, farmSigns):
-		p.Wrong(s.LineOf(key), "%s is %q: write only letters, digits, dots, dashes and underscores", s.Full(key), name)
+		p.Wrong(s.LineOf(key), "%s is %q: use only letters, digits, dots, hyphens and underscores",
+			s.Full(key), name)
 	default:
 		return name
 	}
@@ -57,7 +59,8 @@ func isFarmName(s string) bool { return s != "" && len(s) <= node.MaxFarm && onl
 func (p *parser) readFarm(s *section) {
 	f := Farm{Name: p.farmName(s, "name")}
 	if slices.ContainsFunc(p.cfg.Farm, func(o Farm) bool { return f.Name != "" && o.Name == f.Name }) {
-		p.Wrong(s.LineOf("name"), "farm.name %q is there twice: put all members into one [[farm]]", f.Name)
+		p.Wrong(s.LineOf("name"), "farm.name %q is defined twice: put all members in one [[farm]]",
+			f.Name)
 	}
 	f.ExpectUpdate = p.readExpectUpdate(s, 0)
 	f.Forwards = p.readForwards(s)
@@ -84,14 +87,14 @@ func (p *parser) checkMembers(s *section) {
 		return
 	}
 	if !s.Has("chain") && !s.Has("forward_off") && !s.Has("forward_down") {
-		p.Wrong(s.LineOf("member"),
-			`farm.member is missing: write member = [ { name = "app01", url = "http://10.58.4.21:8080" } ]`)
+		p.Wrong(s.LineOf("member"), "farm.member is missing: "+
+			`add member = [ { name = "app01", url = "http://10.58.4.21:8080" } ]`)
 		return
 	}
 	for _, key := range []string{"expect_update", "check"} {
 		if s.Has(key) {
-			p.Odd(s.LineOf(key), "farm.%s is about servers without an agent, and the farm has no member that is one: leave it away, "+
-				"since nodes tell of themselves", key)
+			p.Odd(s.LineOf(key), "farm.%s applies only to servers without an agent, "+
+				"and this farm has none: remove it; nodes report their own state", key)
 		}
 	}
 }
@@ -109,11 +112,14 @@ func (p *parser) readExpectUpdate(s *section, def time.Duration) time.Duration {
 	switch {
 	case !s.Has("expect_update") || d == 0:
 	case d < minExpect:
-		p.Wrong(s.LineOf("expect_update"), `%s is %s: write a duration from %s to %s, or "0s" for never`, s.Full("expect_update"),
+		p.Wrong(s.LineOf("expect_update"),
+			`%s is %s: use a duration from %s to %s, or "0s" to disable it`, s.Full("expect_update"),
 			document.Short(d), document.Short(minExpect), document.Short(maxExpect))
 	case d < 3*oftenPushed:
-		p.Odd(s.LineOf("expect_update"), "%s is %s: who pushes once in %s is out as soon as one or two pushes are late; write three "+
-			"times as long as it is from one push to the next, or more", s.Full("expect_update"), document.Short(d), document.Short(oftenPushed))
+		p.Odd(s.LineOf("expect_update"), "%s is %s, so a member that pushes statistics every %s "+
+			"is out of service after one or two late pushes: "+
+			"use at least three times the push interval", s.Full("expect_update"), document.Short(d),
+			document.Short(oftenPushed))
 	}
 	return d
 }
@@ -153,17 +159,19 @@ func (p *parser) readCheck(s *section) (c Check) {
 	case isTarget(text):
 		c.Path = text
 	default:
-		p.Wrong(s.LineOf("check"), `%s is %q: write a path that begins with /, such as "/health", or "tcp" for a connection`,
+		p.Wrong(s.LineOf("check"),
+			`%s is %q: use a path that begins with /, such as "/health", or "tcp" to only connect`,
 			s.Full("check"), text)
 	}
 	if c.TCP && s.Has("check_status") {
-		p.Odd(s.LineOf("check_status"), "%s is about the answer to a path, and %s is %q: leave it away, or write a path there",
+		p.Odd(s.LineOf("check_status"),
+			"%s applies only to HTTP health checks, and %s is %q: remove it, or check a path",
 			s.Full("check_status"), s.Full("check"), checkTCP)
 	}
 	for _, key := range []string{"check_interval", "check_status", "rise", "fall"} {
 		if s.Has(key) && !s.Has("check") {
-			p.Odd(s.LineOf(key), `%s is about checks, and there is no %s: leave it away, or write check = "/health"`, s.Full(key),
-				s.Full("check"))
+			p.Odd(s.LineOf(key), `%s has no effect without %s: remove it, or set check = "/health"`,
+				s.Full(key), s.Full("check"))
 		}
 	}
 	return c
@@ -207,15 +215,17 @@ func (p *parser) readCheckStatus(s *section) (set StatusSet) {
 	case v == nil:
 		return StatusSet{}
 	case s.Empty(key):
-		p.Wrong(v.Line(), "%s is empty, and no answer would be good: write such as %s, or leave it away for 200 to 399", s.Full(key), example)
+		p.Wrong(v.Line(), "%s is empty, so every health check would fail: "+
+			"use a list such as %s, or remove it to accept 200 to 399", s.Full(key), example)
 	case len(v.List) > maxRanges:
-		p.Wrong(v.Line(), "%s has %d elements: write at most %d, ranges of statuses", s.Full(key), len(v.List), maxRanges)
+		p.Wrong(v.Line(), "%s has %d elements: the maximum is %d; use status ranges", s.Full(key),
+			len(v.List), maxRanges)
 		return StatusSet{}
 	}
 	for _, e := range v.Elements() {
 		from, to, want := statusRange(e.Raw)
 		if want != "" {
-			p.Wrong(e.Line(), "%s has %s: write %s", s.Full(key), e.Shown(), want)
+			p.Wrong(e.Line(), "%s has %s: use %s", s.Full(key), e.Shown(), want)
 			continue
 		}
 		set.add(from, to)
@@ -226,7 +236,7 @@ func (p *parser) readCheckStatus(s *section) (set StatusSet) {
 // statusRange reads a status, 401 or "401", or a range of them, "200-299" or "2xx"; both ends are in it. want says what to write
 // instead, if it is none.
 func statusRange(raw any) (from, to int, want string) {
-	const some = `a status from 200 to 599, or a range of them such as "200-299"`
+	const some = `a status from 200 to 599, or a range such as "200-299"`
 	switch v := raw.(type) {
 	case int64:
 		if v < minStatus || v > maxStatus {
@@ -244,7 +254,7 @@ func statusRange(raw any) (from, to int, want string) {
 		case from == 0 || to == 0:
 			return 0, 0, some
 		case from > to:
-			return 0, 0, fmt.Sprintf(`"%d-%d", the lower one first`, to, from)
+			return 0, 0, fmt.Sprintf(`"%d-%d", with the lower status first`, to, from)
 		}
 		return from, to, ""
 	}
@@ -269,7 +279,7 @@ func statusOf(s string) (status int) {
 }
 
 const (
-	exampleForward = `"archive", a farm, or "https://www.example.com/sorry.html"`
+	exampleForward = `"archive" (a farm) or "https://www.example.com/sorry.html"`
 	exampleURL     = `"https://www.example.com/sorry.html"`
 )
 
@@ -291,7 +301,8 @@ func (p *parser) readForward(s *section, key string) (f node.Forward) {
 	case isFarmName(text):
 		f.Farm = text
 	default:
-		p.Wrong(s.LineOf(key), "%s is %q: write the name of a farm, or a complete URL such as %s", s.Full(key), text, exampleURL)
+		p.Wrong(s.LineOf(key), "%s is %q: use a farm name, or an absolute URL such as %s",
+			s.Full(key), text, exampleURL)
 	}
 	return f
 }
@@ -303,8 +314,8 @@ func (p *parser) completeURL(s *section, key, text string) *url.URL {
 		return nil
 	}
 	if !isTarget(u.RequestURI()) {
-		s.Wrong(s.LineOf(key), "%s is %q: write %%XX for what may not stand in a request, such as letters that are no ASCII",
-			s.Full(key), text)
+		s.Wrong(s.LineOf(key), "%s is %q: percent-encode (%%XX) characters that are invalid in a "+
+			"request, such as non-ASCII letters", s.Full(key), text)
 		return nil
 	}
 	u.Host = strings.TrimSuffix(u.Host, ":")
@@ -337,14 +348,17 @@ func (p *parser) checkForward(s *section, all node.Forwards) {
 			if p.mayServe(to.Farm) {
 				note = p.Odd
 			}
-			note(s.LineOf(key), `%s is %q, which is taken for a farm, and this file has none of that name: write a complete URL for a site, `+
-				`"https://%[2]s/"`, s.Full(key), to.Farm)
+			note(s.LineOf(key), "%s is %q, which is treated as a farm name, but this file defines "+
+				`no such farm: for a website, use an absolute URL, "https://%[2]s/"`, s.Full(key),
+				to.Farm)
 		case to.Farm != "" && !p.mayServe(to.Farm):
-			p.Wrong(s.LineOf(key), "%s names farm %q, which has no [[serve]] and no [[farm]], and without gossip.send or gossip.peers "+
-				"nobody else can serve it; correct the name or add one of them", s.Full(key), to.Farm)
+			p.Wrong(s.LineOf(key), "%s names farm %q, which has no [[serve]] and no [[farm]], and "+
+				"without gossip.send or gossip.peers no other node can serve it: "+
+				"correct the name or add one of these", s.Full(key), to.Farm)
 		case to.URL != nil && !p.announce && p.own(to.URL) != "":
-			p.Wrong(s.LineOf(key), "%s %v is this agent itself, which listens on %q: name the farm that it would choose from, or another "+
-				"host", s.Full(key), to.URL, p.own(to.URL))
+			p.Wrong(s.LineOf(key),
+				"%s %v points to this agent, which listens on %q: use a farm name or another host",
+				s.Full(key), to.URL, p.own(to.URL))
 		}
 	}
 }
@@ -364,7 +378,8 @@ type circles struct {
 func (c *circles) follow(name string, way []string) {
 	if i := slices.Index(way, name); i >= 0 {
 		at := c.farmSection(name)
-		c.Wrong(at.Line(), "the forwards of farm %s lead in a circle: %s: let one of them lead to a URL, or leave it away", name,
+		c.Wrong(at.Line(), "the fallbacks of farm %s form a loop: %s: "+
+			"point one forward_off or forward_down to a URL, or remove it", name,
 			strings.Join(append(way[i:], name), ", "))
 		return
 	}
@@ -388,8 +403,8 @@ func (p *parser) farmSection(name string) *section {
 // warnFarm is about what is said of a farm for those who ask for its members.
 func (p *parser) warnFarm(s *section, f Farm) {
 	if s.Has("chain") && f.Chain != nil && p.athena == nil && !p.Broken {
-		p.Odd(s.LineOf("chain"), "farm.chain is for programs that ask for members, and there is no [athena] that they could ask: requests "+
-			"go by route.chain; leave it away, or add [athena]")
+		p.Odd(s.LineOf("chain"), "farm.chain applies only to the Athena API, and there is no "+
+			"[athena]; proxied requests use route.chain: remove it, or add [athena]")
 	}
 }
 

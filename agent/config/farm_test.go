@@ -43,9 +43,10 @@ member = [
   { name = 'x', url = 'http://x', expect_update = '500ms' },
   { name = 'y', url = 'http://y', expect_update = '25h' } ]`,
 			[]string{
-				`4: farm.expect_update is 30 without a unit: write "30s" for seconds`,
-				`6: farm.member.expect_update is 500ms: write a duration from 1s to 24h, or "0s" for never`,
-				"7: farm.member.expect_update is 25h: write a duration from 0s to 24h",
+				`4: farm.expect_update is 30 without a unit: use "30s" for seconds`,
+				"6: farm.member.expect_update is 500ms: " +
+					`use a duration from 1s to 24h, or "0s" to disable it`,
+				"7: farm.member.expect_update is 25h: use a duration from 0s to 24h",
 			},
 		},
 		{
@@ -56,12 +57,15 @@ member = [
   { name = 'y', url = 'http://y', labels = 'gpu' },
   { name = 'z', url = 'http://z', labels = ['=7', 'a b', 'rack=7 8', 'gpu', 'gpu=1', 3] } ]`,
 			[]string{
-				"5: farm.member.weight is 0: write a number above 0 and up to 1e+06",
-				`7: farm.member.labels: element 6 is a number: write a string, such as "gpu" or "rack=7"`,
-				`7: farm.member.labels has "=7", with a key of 0 bytes: write 1 to 32, and = before a value`,
-				`7: farm.member.labels has the key "a b": write only letters, digits, dots, dashes and underscores`,
-				`7: farm.member.labels has the value "7 8": leave blanks and control characters away, so that a chain can name it`,
-				`7: farm.member.labels has "gpu" twice: leave one away`,
+				"5: farm.member.weight is 0: use a number above 0 and up to 1e+06",
+				`7: farm.member.labels: element 6 is a number: use a string, such as "gpu" or "rack=7"`,
+				`7: farm.member.labels has "=7", whose name has 0 bytes: ` +
+					"use name or name=value, with a name of 1 to 32 bytes",
+				`7: farm.member.labels has the label name "a b": ` +
+					"use only letters, digits, dots, hyphens and underscores",
+				`7: farm.member.labels has the value "7 8": ` +
+					"remove spaces and control characters, so that a chain can refer to it",
+				`7: farm.member.labels has "gpu" twice: remove one`,
 			},
 		},
 		{
@@ -76,9 +80,10 @@ name = 'y'
 url = 'http://y'
 labels = ['` + strings.Repeat("k", 33) + `', 'k=` + strings.Repeat("v", 33) + `']`,
 			[]string{
-				"7: farm.member.labels has 17 labels: write at most 16",
-				`11: farm.member.labels has "` + strings.Repeat("k", 33) + `", with a key of 33 bytes: write 1 to 32, and = before a value`,
-				`11: farm.member.labels has a value of 33 bytes for "k": write at most 32`,
+				"7: farm.member.labels has 17 labels: the maximum is 16",
+				`11: farm.member.labels has "` + strings.Repeat("k", 33) + `", whose name has 33 ` +
+					"bytes: use name or name=value, with a name of 1 to 32 bytes",
+				`11: farm.member.labels has a value of 33 bytes for "k": the maximum is 32`,
 			},
 		},
 		{
@@ -90,10 +95,11 @@ rise = 0
 fall = 101
 member = [ { name = 'x', url = 'http://x' } ]`,
 			[]string{
-				`4: farm.check is "health": write a path that begins with /, such as "/health", or "tcp" for a connection`,
-				"5: farm.check_interval is 50ms: write a duration from 100ms to 1h",
-				"6: farm.rise is 0: write a number from 1 to 100",
-				"7: farm.fall is 101: write a number from 1 to 100",
+				`4: farm.check is "health": ` +
+					`use a path that begins with /, such as "/health", or "tcp" to only connect`,
+				"5: farm.check_interval is 50ms: use a duration from 100ms to 1h",
+				"6: farm.rise is 0: use a number from 1 to 100",
+				"7: farm.fall is 101: use a number from 1 to 100",
 			},
 		},
 		{
@@ -121,8 +127,9 @@ check = '/health'
 check_status = [` + strings.Repeat("200, ", 65) + `]
 member = [ { name = 'x', url = 'http://x' } ]`,
 			append(wrongStatuses(),
-				`18: farm.check_status is empty, and no answer would be good: write such as ["200-299", 401], or leave it away for 200 to 399`,
-				"23: farm.check_status has 65 elements: write at most 64, ranges of statuses",
+				"18: farm.check_status is empty, so every health check would fail: "+
+					`use a list such as ["200-299", 401], or remove it to accept 200 to 399`,
+				"23: farm.check_status has 65 elements: the maximum is 64; use status ranges",
 			),
 		},
 		{
@@ -144,14 +151,22 @@ forward_off = 'http://a/ü'
 forward_down = 3
 member = [ { name = 'x', url = 'http://x', forward_down = 'a b' } ]`,
 			[]string{
-				`4: farm.forward_off is "www.example.com/sorry.html": write the name of a farm, or a complete URL such as "https://www.example.com/sorry.html"`,
-				`5: farm.forward_down is "ftp://a/", and only http, https is spoken there: write one such as "https://www.example.com/sorry.html"`,
-				`8: farm.forward_off is "http://u:xxxxx@a/", want a host and no user or fragment: write one such as "https://www.example.com/sorry.html"`,
-				`9: farm.forward_down is "http://a/#b", want a host and no user or fragment: write one such as "https://www.example.com/sorry.html"`,
-				`12: farm.forward_off is "http:///x", want a host and no user or fragment: write one such as "https://www.example.com/sorry.html"`,
-				`13: farm.forward_down is "http://a:99999/": the port is "99999": write a number from 1 to 65535`,
-				`17: farm.forward_down is a number: write a string, such as "archive", a farm, or "https://www.example.com/sorry.html"`,
-				`18: farm.member.forward_down is "a b": write the name of a farm, or a complete URL such as "https://www.example.com/sorry.html"`,
+				`4: farm.forward_off is "www.example.com/sorry.html": use a farm name, ` +
+					`or an absolute URL such as "https://www.example.com/sorry.html"`,
+				`5: farm.forward_down is "ftp://a/", but this setting supports only http, https: ` +
+					`use a URL such as "https://www.example.com/sorry.html"`,
+				`8: farm.forward_off is "http://u:xxxxx@a/", but it must have a host and no user ` +
+					`name or fragment: use a URL such as "https://www.example.com/sorry.html"`,
+				`9: farm.forward_down is "http://a/#b", but it must have a host and no user name ` +
+					`or fragment: use a URL such as "https://www.example.com/sorry.html"`,
+				`12: farm.forward_off is "http:///x", but it must have a host and no user name or ` +
+					`fragment: use a URL such as "https://www.example.com/sorry.html"`,
+				`13: farm.forward_down is "http://a:99999/": the port is "99999": ` +
+					"use a number from 1 to 65535",
+				"17: farm.forward_down is a number: use a string, " +
+					`such as "archive" (a farm) or "https://www.example.com/sorry.html"`,
+				`18: farm.member.forward_down is "a b": use a farm name, ` +
+					`or an absolute URL such as "https://www.example.com/sorry.html"`,
 			},
 		},
 		{
@@ -172,8 +187,10 @@ forward_off = 'd'
 name = 'e'
 forward_off = 'a'`,
 			[]string{
-				"2: the forwards of farm a lead in a circle: a, b, c, a: let one of them lead to a URL, or leave it away",
-				"12: the forwards of farm d lead in a circle: d, d: let one of them lead to a URL, or leave it away",
+				"2: the fallbacks of farm a form a loop: a, b, c, a: " +
+					"point one forward_off or forward_down to a URL, or remove it",
+				"12: the fallbacks of farm d form a loop: d, d: " +
+					"point one forward_off or forward_down to a URL, or remove it",
 			},
 		},
 		{
@@ -187,17 +204,24 @@ member = [
 [[listen]]
 address = ':80'`,
 			[]string{
-				`4: farm.forward_off names farm "archive", which has no [[serve]] and no [[farm]], and without gossip.send or gossip.peers nobody else can serve it; correct the name or add one of them`,
-				`5: farm.forward_down http://10.58.4.1/sorry is this agent itself, which listens on ":80": name the farm that it would choose from, or another host`,
-				`7: farm.member "x" has a forward to its own farm "a": leave it away, since the chain picks another member of the farm then`,
-				`8: farm.member.forward_down names farm "nobody", which has no [[serve]] and no [[farm]], and without gossip.send or gossip.peers nobody else can serve it; correct the name or add one of them`,
+				`4: farm.forward_off names farm "archive", which has no [[serve]] and no ` +
+					"[[farm]], and without gossip.send or gossip.peers no other node can serve " +
+					"it: correct the name or add one of these",
+				"5: farm.forward_down http://10.58.4.1/sorry points to this agent, " +
+					`which listens on ":80": use a farm name or another host`,
+				`7: farm.member "x" has its own farm "a" as a fallback: ` +
+					"remove that setting; by default the chain already picks another member",
+				`8: farm.member.forward_down names farm "nobody", which has no [[serve]] and no ` +
+					"[[farm]], and without gossip.send or gossip.peers no other node can serve " +
+					"it: correct the name or add one of these",
 			},
 		},
 		{
 			"a farm that says nothing of itself and has no members", `[[farm]]
 name = 'a'
 expect_update = '30s'`,
-			[]string{`2: farm.member is missing: write member = [ { name = "app01", url = "http://10.58.4.21:8080" } ]`},
+			[]string{"2: farm.member is missing: " +
+				`add member = [ { name = "app01", url = "http://10.58.4.21:8080" } ]`},
 		},
 		{
 			"a chain of a farm", `[[farm]]
@@ -208,8 +232,9 @@ chain = ['byAge 6',
 name = 'b'
 chain = []`,
 			[]string{
-				`5: farm.chain: step 2: no function is named "byLod"; 'backhand functions' lists them`,
-				`8: farm.chain has no step: leave it away for the default chain, or write ["off"] to balance nothing`,
+				`5: farm.chain: step 2: unknown function "byLod"; 'backhand functions' lists them`,
+				"8: farm.chain has no steps: " +
+					`remove it to use the default chain, or use ["off"] to disable balancing`,
 			},
 		},
 	})
@@ -303,21 +328,25 @@ func TestWarningsOfFarms(t *testing.T) {
 name = 'a'
 expect_update = '2s'
 member = [ { name = 'x', url = 'http://x', expect_update = '3s' } ]`,
-			[]string{"6: farm.expect_update is 2s: who pushes once in 1s is out as soon as one or two pushes are late; write three times as long as it is from one push to the next, or more"},
+			[]string{"6: farm.expect_update is 2s, so a member that pushes statistics every 1s is " +
+				"out of service after one or two late pushes: " +
+				"use at least three times the push interval"},
 		},
 		{
 			"keys of a check without one", engine + `[[farm]]
 name = 'a'
 fall = 3
 member = [ { name = 'x', url = 'http://x' } ]`,
-			[]string{`6: farm.fall is about checks, and there is no farm.check: leave it away, or write check = "/health"`},
+			[]string{"6: farm.fall has no effect without farm.check: " +
+				`remove it, or set check = "/health"`},
 		},
 		{
 			"good statuses without a check", engine + `[[farm]]
 name = 'a'
 check_status = [200]
 member = [ { name = 'x', url = 'http://x' } ]`,
-			[]string{`6: farm.check_status is about checks, and there is no farm.check: leave it away, or write check = "/health"`},
+			[]string{"6: farm.check_status has no effect without farm.check: " +
+				`remove it, or set check = "/health"`},
 		},
 		{
 			"good statuses of a connection", engine + `[[farm]]
@@ -325,7 +354,8 @@ name = 'a'
 check = 'tcp'
 check_status = [200]
 member = [ { name = 'x', url = 'http://x' } ]`,
-			[]string{`7: farm.check_status is about the answer to a path, and farm.check is "tcp": leave it away, or write a path there`},
+			[]string{"7: farm.check_status applies only to HTTP health checks, " +
+				`and farm.check is "tcp": remove it, or check a path`},
 		},
 		{
 			"what concerns servers without an agent, in a farm of nodes", engine + `[[farm]]
@@ -334,8 +364,10 @@ forward_off = 'http://b/'
 expect_update = '10s'
 check = 'tcp'`,
 			[]string{
-				"7: farm.expect_update is about servers without an agent, and the farm has no member that is one: leave it away, since nodes tell of themselves",
-				"8: farm.check is about servers without an agent, and the farm has no member that is one: leave it away, since nodes tell of themselves",
+				"7: farm.expect_update applies only to servers without an agent, " +
+					"and this farm has none: remove it; nodes report their own state",
+				"8: farm.check applies only to servers without an agent, and this farm has none: " +
+					"remove it; nodes report their own state",
 			},
 		},
 		{
@@ -343,22 +375,26 @@ check = 'tcp'`,
 name = 'a'
 chain = ['byRandom']
 member = [ { name = 'x', url = 'http://x' } ]`,
-			[]string{"4: farm.chain is for programs that ask for members, and there is no [athena] that they could ask: requests go by route.chain; leave it away, or add [athena]"},
+			[]string{"4: farm.chain applies only to the Athena API, and there is no [athena]; " +
+				"proxied requests use route.chain: remove it, or add [athena]"},
 		},
 		{
 			"a chain that has nothing to choose from", engine + `[[farm]]
 name = 'a'
 chain = ['byRandom', 'byLogWindow', 'byBusyChildren']
 member = [ { name = 'x', url = 'http://x' }, { name = 'y', url = 'http://y' } ]`,
-			[]string{`6: farm.chain: "byBusyChildren" stands behind "byLogWindow", which leaves one, so that it has nothing to choose from: put it before, or leave it away`},
+			[]string{`6: farm.chain: "byBusyChildren" comes after "byLogWindow", ` +
+				"which leaves only one candidate: move it earlier or remove it"},
 		},
 		{
 			"names that a query takes for escaped, and that of this node", engine + `[[farm]]
 name = 'East'
 member = [ { name = 'www1', url = 'http://x' } ]`,
 			[]string{
-				`5: farm.name "East" begins with E, by which a query says that what follows is escaped: programs must ask for "EEast"; another name is easier`,
-				`6: farm.member.name "www1" is the name of this node, too: what is told of it counts for the member, and not for the node; give the member another name`,
+				`5: farm.name "East" begins with E, which marks an escaped value in Athena API ` +
+					`queries: clients must request it as "EEast"; consider another name`,
+				`6: farm.member.name "www1" is also the name of this node, so updates for that ` +
+					"name apply to the member and not to the node: rename the member",
 			},
 		},
 		{"the same without an engine", `[[farm]]
@@ -368,7 +404,8 @@ member = [ { name = 'www1', url = 'http://x' } ]`, nil},
 			"a rewritten route to a farm that is not there", `[[route]]
 path = '/'
 to = 'http://web/app/'`,
-			[]string{`4: route.to "web" has no [[serve]] and no [[farm]], and without gossip.send or gossip.peers nobody else can serve it; correct the name or add one of them`},
+			[]string{`4: route.to "web" has no [[serve]] and no [[farm]], and without gossip.send ` +
+				"or gossip.peers no other node can serve it: correct the name or add one of these"},
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 // wrongStatuses are the mistakes of a list with each of them.
 func wrongStatuses() (all []string) {
-	const some = `a status from 200 to 599, or a range of them such as "200-299"`
+	const some = `a status from 200 to 599, or a range such as "200-299"`
 	for _, e := range []struct{ line, shown string }{
 		{"6", "199"},
 		{"6", "600"},
@@ -20,11 +20,11 @@ func wrongStatuses() (all []string) {
 		{"7", `"+20"`},
 		{"7", `"200-600"`},
 		{"8", "2.5"},
-		{"8", "true or false in its list"},
+		{"8", "a boolean in its list"},
 	} {
-		text := e.line + ": farm.check_status has " + e.shown + ": write " + some
+		text := e.line + ": farm.check_status has " + e.shown + ": use " + some
 		if e.shown == "" {
-			text = `6: farm.check_status has "299-200": write "200-299", the lower one first`
+			text = `6: farm.check_status has "299-200": use "200-299", with the lower status first`
 		}
 		all = append(all, text)
 	}

@@ -50,7 +50,7 @@ func (p *parser) readGossip(s *section) {
 		case err != nil:
 			p.Wrong(it.Line, "gossip.send: %v", err)
 		case slices.ContainsFunc(g.Send, func(o gossip.Destination) bool { return o.Addr == d.Addr }):
-			p.Wrong(it.Line, "gossip.send has %v twice: leave one away", d.Addr)
+			p.Wrong(it.Line, "gossip.send has %v twice: remove one", d.Addr)
 		default:
 			g.Send = append(g.Send, d)
 			p.sendLines = append(p.sendLines, it.Line)
@@ -61,7 +61,8 @@ func (p *parser) readGossip(s *section) {
 	var ok bool
 	if g.Interface, ok = s.Text("interface", `"eth0"`); ok && !p.hasInterface(g.Interface) {
 		p.absentAddress("gossip.interface", s.LineOf("interface"), g.Interface,
-			"gossip.interface %q is not on this host: write one of %s", g.Interface, pairs(p.env.Interfaces))
+			"gossip.interface %q does not exist on this host: use one of %s", g.Interface,
+			pairs(p.env.Interfaces))
 	}
 	if text, ok := s.Text("source", `"10.58.4.1"`); ok {
 		p.readSource(text)
@@ -95,9 +96,12 @@ func (p *parser) readSource(text string) {
 	}
 	switch a = a.Unmap(); {
 	case err != nil || a.Zone() != "":
-		p.Wrong(line, "gossip.source is %q: write an address of this host, one of %s", text, pairs(p.env.Interfaces))
+		p.Wrong(line, "gossip.source is %q: use an address of this host, one of %s", text,
+			pairs(p.env.Interfaces))
 	case !p.env.local(a):
-		p.absentAddress("gossip.source", line, text, "gossip.source %v is on no interface of this host: write one of %s", a, pairs(p.env.Interfaces))
+		p.absentAddress("gossip.source", line, text,
+			"gossip.source %v is not an address of this host: use one of %s", a,
+			pairs(p.env.Interfaces))
 	default:
 		p.cfg.Gossip.Source = a
 	}
@@ -123,8 +127,9 @@ func (p *parser) checkSource() {
 			key = "gossip.source"
 		}
 		kind := family(d.Addr.Addr())
-		p.Wrong(p.sendLines[i], "gossip.send %v is %s and %s %v is not, nor has its interface such an address: write source = an %[2]s "+
-			"address of this host, one of %[5]s", d.Addr, kind, key, g.Source, pairs(p.env.ofFamily(is4)))
+		p.Wrong(p.sendLines[i], "gossip.send %v is %s, but %s %v is not, and its interface has no "+
+			"such address: set source to an %[2]s address of this host, one of %[5]s", d.Addr, kind,
+			key, g.Source, pairs(p.env.ofFamily(is4)))
 	}
 }
 
@@ -141,8 +146,9 @@ func (p *parser) readPeers(s *section) {
 	g := &p.cfg.Gossip
 	items := s.Names("peers", `"10.58.4.9:4445"`)
 	if len(items) > gossip.MaxPeers {
-		p.Wrong(items[gossip.MaxPeers].Line, "gossip.peers has %d elements: write at most %d, or names in DNS that have several "+
-			"addresses", len(items), gossip.MaxPeers)
+		p.Wrong(items[gossip.MaxPeers].Line,
+			"gossip.peers has %d elements: the maximum is %d; use DNS names with several addresses",
+			len(items), gossip.MaxPeers)
 		items = items[:gossip.MaxPeers]
 	}
 	for _, it := range items {
@@ -151,7 +157,7 @@ func (p *parser) readPeers(s *section) {
 		case err != nil:
 			p.Wrong(it.Line, "gossip.peers: %v", err)
 		case slices.Contains(g.Peers, x):
-			p.Wrong(it.Line, "gossip.peers has %v twice: leave one away", x)
+			p.Wrong(it.Line, "gossip.peers has %v twice: remove one", x)
 		default:
 			g.Peers = append(g.Peers, x)
 			p.peerLines = append(p.peerLines, it.Line)
@@ -161,7 +167,8 @@ func (p *parser) readPeers(s *section) {
 	switch {
 	case !s.Has("peers") || s.Empty("peers"):
 		if s.Has("listen") {
-			p.Odd(s.LineOf("listen"), "gossip.listen is not used without gossip.peers: leave it away, or write peers = the other hosts")
+			p.Odd(s.LineOf("listen"), "gossip.listen has no effect without gossip.peers: "+
+				"remove it, or list the other hosts in peers")
 		}
 	case ok:
 		p.readPeersListen(text)
@@ -182,14 +189,17 @@ func (p *parser) readPeersListen(text string) {
 			return // which is said elsewhere
 		}
 	case a.IsUnspecified():
-		p.Wrong(line, "gossip.listen %q names no host: write the address that peers know this host by, one of %s", text,
-			pairs(p.env.Interfaces))
+		p.Wrong(line, "gossip.listen %q has no specific host: "+
+			"use the address that peers use for this host, one of %s", text, pairs(p.env.Interfaces))
 		return
 	case !p.env.local(a):
-		p.absentAddress("gossip.listen", line, text, "gossip.listen %v is on no interface of this host: write one of %s", a, pairs(p.env.Interfaces))
+		p.absentAddress("gossip.listen", line, text,
+			"gossip.listen %v is not an address of this host: use one of %s", a,
+			pairs(p.env.Interfaces))
 		return
 	case isLinkLocal(a):
-		p.Wrong(line, "gossip.listen %v is link-local, which peers cannot use as it is: write one of %s", a, pairs(p.env.Interfaces))
+		p.Wrong(line, "gossip.listen %v is link-local, so peers cannot use it: use one of %s", a,
+			pairs(p.env.Interfaces))
 		return
 	}
 	p.cfg.Gossip.Listen = netip.AddrPortFrom(a, port)
@@ -203,8 +213,9 @@ func (p *parser) checkPeers() {
 	}
 	for i, x := range p.cfg.Gossip.Peers {
 		if a := x.AddrPort(); a.IsValid() && a.Addr().Is4() != own.Addr().Is4() {
-			p.Wrong(p.peerLines[i], "gossip.peers has %v, which is %s, and beats to peers leave from %v: write an %s address, or set "+
-				"gossip.listen to one of %s", x, family(a.Addr()), own, family(own.Addr()), pairs(p.env.ofFamily(a.Addr().Is4())))
+			p.Wrong(p.peerLines[i], "gossip.peers has %v, which is %s, but beats to peers are "+
+				"sent from %v: use an %s address, or set gossip.listen to one of %s", x,
+				family(a.Addr()), own, family(own.Addr()), pairs(p.env.ofFamily(a.Addr().Is4())))
 		}
 	}
 }
@@ -217,15 +228,17 @@ func (p *parser) warnAccept() {
 	}
 	for i, d := range g.Send {
 		if !p.acceptsFamily(d.Addr.Addr()) {
-			p.Odd(p.sendLines[i], "gossip.send %v is %s, and gossip.accept has no such network: nobody would be heard by it; add that of "+
-				"the other hosts", d.Addr, family(d.Addr.Addr()))
+			p.Odd(p.sendLines[i], "gossip.send %v is %s, but gossip.accept has no network of that "+
+				"family, so these beats would be dropped: add the network of the other hosts", d.Addr,
+				family(d.Addr.Addr()))
 		}
 	}
 	switch {
 	case !g.Listen.IsValid():
 	case !p.acceptsFamily(g.Listen.Addr()):
-		p.Odd(p.gossip.LineOf("peers"), "gossip.peers are spoken to by %s, from %v, and gossip.accept has no such network: nobody would be "+
-			"heard by it; add that of the other hosts", family(g.Listen.Addr()), g.Listen)
+		p.Odd(p.gossip.LineOf("peers"), "gossip.peers are contacted over %s from %v, but "+
+			"gossip.accept has no network of that family, so their beats would be dropped: "+
+			"add the network of the other hosts", family(g.Listen.Addr()), g.Listen)
 	default:
 		p.warnPeers()
 	}
@@ -248,8 +261,9 @@ func (p *parser) warnPeers() {
 	if n := len(missing) - 1; n > 0 {
 		more = fmt.Sprintf(" and %d more", n)
 	}
-	p.Odd(p.peerLines[missing[0]], "gossip.peers has %v%s, which gossip.accept does not name: beats from there would be dropped; add "+
-		"that network", g.Peers[missing[0]], more)
+	p.Odd(p.peerLines[missing[0]], "gossip.peers has %v%s outside gossip.accept, "+
+		"so beats from there would be dropped: add that network to gossip.accept",
+		g.Peers[missing[0]], more)
 }
 
 // acceptsFamily reports whether any address of the kind is accepted.
@@ -269,8 +283,8 @@ func (p *parser) readKeys(s *section) {
 		return err
 	})
 	if s.Has("key_mode") && !s.Has("keys") {
-		p.Wrong(s.LineOf("key_mode"), `gossip.key_mode without gossip.keys: there are no keys to use; write `+
-			`keys = "/etc/backhand/keys", which 'backhand keygen /etc/backhand/keys' makes, or leave key_mode away`)
+		p.Wrong(s.LineOf("key_mode"), "gossip.key_mode requires gossip.keys: run 'backhand keygen "+
+			`/etc/backhand/keys' and set keys = "/etc/backhand/keys", or remove key_mode`)
 	}
 }
 
@@ -306,13 +320,14 @@ func (p *parser) warnTrust() {
 	}
 	if p.cfg.Exposed() {
 		p.Odd(p.gossip.LineOf(p.sendsBy()),
-			"beats are not authenticated: whoever can send from an address in gossip.accept can take requests; keep others out of "+
-				"that network, or run 'backhand keygen /etc/backhand/keys' on one host and do what it says: "+wire.Steps)
+			"beats are not authenticated: any host that can send from an address in gossip.accept "+
+				"can attract requests; restrict access to that network, or run 'backhand keygen "+
+				"/etc/backhand/keys' on one host and follow its instructions: "+wire.Steps)
 	}
 	for i, a := range p.cfg.Gossip.Accept {
 		if slices.ContainsFunc(loopback(), a.Overlaps) {
-			p.Odd(p.acceptLines[i], "gossip.accept has %v, which covers loopback: every user of this host could pass for a node; "+
-				"leave loopback away but for a trial on one host", a)
+			p.Odd(p.acceptLines[i], "gossip.accept has %v, which includes loopback, so any local "+
+				"user could impersonate a node: remove loopback unless this is a single-host test", a)
 		}
 	}
 }

@@ -45,13 +45,15 @@ func (p *parser) readHeartbeat(s *section) {
 		return
 	}
 	if !s.Has("listen") && !s.Has("send") {
-		p.Wrong(s.Line(), "heartbeat does nothing: write listen = %q to hear hosts with Apache's mod_heartbeat, send = %q to be "+
-			"heard by mod_heartmonitor, or both", exampleGroup, exampleGroup)
+		p.Wrong(s.Line(), "[heartbeat] has no effect: set listen = %q to receive from Apache's "+
+			"mod_heartbeat, send = %q to report to mod_heartmonitor, or both", exampleGroup,
+			exampleGroup)
 	}
 	for _, key := range []string{"port", "capacity"} {
 		if s.Has(key) && !s.Has("listen") {
-			p.Odd(s.LineOf(key), "heartbeat.%s is about hosts that are heard, and there is no heartbeat.listen: leave it away, or "+
-				"write listen = %q", key, exampleGroup)
+			p.Odd(s.LineOf(key),
+				"heartbeat.%s has no effect without heartbeat.listen: remove it, or set listen = %q",
+				key, exampleGroup)
 		}
 	}
 	p.heartbeat = s
@@ -68,8 +70,9 @@ func (p *parser) group(s *section, key string) gossip.Destination {
 	case err != nil:
 		p.Wrong(s.LineOf(key), "%s: %v", s.Full(key), err)
 	case !d.Addr.Addr().Is4() || !d.Multicast():
-		p.Wrong(s.LineOf(key), "%s is %q: write a multicast group of IPv4, 224.0.0.0 to 239.255.255.255, as in Apache's "+
-			"HeartbeatListen, such as %q", s.Full(key), text, exampleGroup)
+		p.Wrong(s.LineOf(key), "%s is %q: use an IPv4 multicast group (224.0.0.0 to "+
+			"239.255.255.255) as in Apache's HeartbeatListen, such as %q", s.Full(key), text,
+			exampleGroup)
 	default:
 		return d
 	}
@@ -103,32 +106,36 @@ func (p *parser) checkHeartbeat() {
 		return
 	}
 	if h.Listens() && (!p.gossip.Has("accept") || p.gossip.Empty("accept") && !p.sends()) {
-		p.Wrong(s.LineOf("listen"), `heartbeat.listen without gossip.accept: nobody would be heard: write [gossip] `+
-			`accept = ["10.58.4.0/24"], the network of the other hosts`)
+		p.Wrong(s.LineOf("listen"), "heartbeat.listen requires gossip.accept, or all heartbeats "+
+			`are dropped: set [gossip] accept = ["10.58.4.0/24"], the network of the other hosts`)
 	}
 	if h.Sends() && h.Farm != "" && !p.serves(h.Farm) {
-		p.Wrong(s.LineOf("send"), "heartbeat.send announces how busy this host is with farm %q, which it does not serve: add a "+
-			"[[serve]], or leave send away", h.Farm)
+		p.Wrong(s.LineOf("send"), "heartbeat.send reports this host's load for farm %q, "+
+			"which it does not serve: add a [[serve]], or remove send", h.Farm)
 	}
 	for _, key := range []string{"listen", "send"} {
 		d := map[string]gossip.Destination{"listen": h.Listen, "send": h.Send}[key]
 		if d.Addr.IsValid() && p.beatsGoTo(d.Addr) {
-			p.Wrong(s.LineOf(key), "heartbeat.%s %v is in gossip.send, too, and the two would not understand each other: give each a "+
-				"group or a port of its own", key, d.Addr)
+			p.Wrong(s.LineOf(key), "heartbeat.%s %v is also in gossip.send, "+
+				"and the two protocols are incompatible: give each its own group or port", key,
+				d.Addr)
 		}
 	}
 	hasWay := p.node.Has("address") || p.gossip.Has("source") || p.gossip.Has("interface")
 	if (h.Listens() || h.Sends()) && !hasWay {
-		p.Wrong(s.Line(), `heartbeat without node.address: write [node] address = "10.58.4.1:80", where peers reach this host, or `+
-			`[gossip] interface = "eth0", by which heartbeats come and go`)
+		p.Wrong(s.Line(), "[heartbeat] requires node.address or gossip.interface: set [node] "+
+			`address = "10.58.4.1:80", where peers reach this host, `+
+			`or [gossip] interface = "eth0", the interface for heartbeats`)
 	}
 	if a := p.cfg.Gossip.Source; a.IsValid() && !a.Is4() && !p.env.hasFamily(cmp.Or(p.cfg.Gossip.Interface, p.env.interfaceOf(a)), true) {
-		p.Wrong(s.Line(), "heartbeat is IPv4 and %v is not, nor has its interface such an address: write [gossip] source = an IPv4 "+
-			"address of this host, one of %s", a, pairs(p.env.ofFamily(true)))
+		p.Wrong(s.Line(), "[heartbeat] uses IPv4, but %v is not IPv4, and its interface has no "+
+			"such address: set [gossip] source to an IPv4 address of this host, one of %s", a,
+			pairs(p.env.ofFamily(true)))
 	}
 	if h.Listens() && !p.cfg.Node.Address.Addr().IsLoopback() {
-		p.Odd(s.LineOf("listen"), "heartbeats of Apache carry no proof of origin, whatever keys there are: whoever can send from an "+
-			"address in gossip.accept can take requests of farm %q; keep others out of that network", h.Farm)
+		p.Odd(s.LineOf("listen"), "Apache heartbeats are not authenticated, even with "+
+			"gossip.keys: any host that can send from an address in gossip.accept can attract "+
+			"requests for farm %q; restrict access to that network", h.Farm)
 	}
 }
 

@@ -56,8 +56,8 @@ func TestAgentCheck(t *testing.T) {
 
 // An agent that only announces may do it to Apache or HAProxy alone.
 func TestAnnounceToNeighboursAlone(t *testing.T) {
-	const sends = "there is no gossip.send and no gossip.peers, so there is nowhere to announce: " +
-		`write [gossip] send = ["239.255.221.20:4445,1"]`
+	const sends = "there is no gossip.send and no gossip.peers, so beats have no destination: " +
+		`set [gossip] send = ["239.255.221.20:4445,1"]`
 	for text, want := range map[string][]string{
 		"":                                      {"3: " + sends},
 		"[heartbeat]\nsend = '239.0.1.1:27999'": nil,
@@ -74,48 +74,58 @@ func TestAnnounceToNeighboursAlone(t *testing.T) {
 func TestMistakesAboutHeartbeats(t *testing.T) {
 	testMistakes(t, []mistakeRow{
 		{"a heartbeat that does nothing", neighbourHead + "[heartbeat]\n", []string{
-			`9: heartbeat does nothing: write listen = "239.0.1.1:27999" to hear hosts with Apache's mod_heartbeat, send = "239.0.1.1:27999" to be heard by mod_heartmonitor, or both`,
+			`9: [heartbeat] has no effect: set listen = "239.0.1.1:27999" to receive from ` +
+				"Apache's mod_heartbeat, " +
+				`send = "239.0.1.1:27999" to report to mod_heartmonitor, or both`,
 		}},
 		{"what is not known", neighbourHead + "[heartbeat]\nlisten = '239.0.1.1:27999'\ninterval = '1s'", []string{
-			"11: heartbeat.interval is not known: leave it away; heartbeat has capacity, farm, listen, port, send; interval belongs under gossip",
+			"11: unknown setting heartbeat.interval: remove it; heartbeat accepts capacity, farm, " +
+				"listen, port, send; interval belongs under gossip",
 		}},
 		{"no group", neighbourHead + "[heartbeat]\nlisten = '10.58.4.1:27999'", []string{
-			`10: heartbeat.listen is "10.58.4.1:27999": write a multicast group of IPv4, 224.0.0.0 to 239.255.255.255, as in Apache's HeartbeatListen, such as "239.0.1.1:27999"`,
+			`10: heartbeat.listen is "10.58.4.1:27999": use an IPv4 multicast group (224.0.0.0 to ` +
+				`239.255.255.255) as in Apache's HeartbeatListen, such as "239.0.1.1:27999"`,
 		}},
 		{"a group of IPv6", neighbourHead + "[heartbeat]\nsend = '[ff05::1]:27999'", []string{
-			`10: heartbeat.send is "[ff05::1]:27999": write a multicast group of IPv4, 224.0.0.0 to 239.255.255.255, as in Apache's HeartbeatListen, such as "239.0.1.1:27999"`,
+			`10: heartbeat.send is "[ff05::1]:27999": use an IPv4 multicast group (224.0.0.0 to ` +
+				`239.255.255.255) as in Apache's HeartbeatListen, such as "239.0.1.1:27999"`,
 		}},
 		{"no port", neighbourHead + "[heartbeat]\nlisten = '239.0.1.1'", []string{
 			"10: heartbeat.listen: destination \"239.0.1.1\": want address:port[,ttl], such as 239.255.221.20:4445,1 or [ff05::db8:4445]:4445,1",
 		}},
 		{"a list of groups", neighbourHead + "[heartbeat]\nlisten = ['239.0.1.1:27999']", []string{
-			`10: heartbeat.listen is a list: write a string, such as "239.0.1.1:27999"`,
+			`10: heartbeat.listen is a list: use a string, such as "239.0.1.1:27999"`,
 		}},
 		{"port and capacity out of range", neighbourHead + "[heartbeat]\nlisten = '239.0.1.1:27999'\nport = 0\ncapacity = -1", []string{
-			"11: heartbeat.port is 0: write a number from 1 to 65535",
-			"12: heartbeat.capacity is -1: write a number above 0 and up to 1e+06",
+			"11: heartbeat.port is 0: use a number from 1 to 65535",
+			"12: heartbeat.capacity is -1: use a number above 0 and up to 1e+06",
 		}},
 		{"a farm that nobody knows which it is", `node.address = "10.58.4.1:80"
 gossip.accept = ["10.58.4.0/24"]
-heartbeat.listen = "239.0.1.1:27999"`, []string{`4: heartbeat.farm is missing: write farm = "web"`}},
+heartbeat.listen = "239.0.1.1:27999"`, []string{`4: heartbeat.farm is missing: add farm = "web"`}},
 		{"announcing what is not served", neighbourHead + "[heartbeat]\nsend = '239.0.1.1:27999'\nfarm = 'shop'", []string{
-			`10: heartbeat.send announces how busy this host is with farm "shop", which it does not serve: add a [[serve]], or leave send away`,
+			`10: heartbeat.send reports this host's load for farm "shop", ` +
+				"which it does not serve: add a [[serve]], or remove send",
 		}},
 		{"nobody is believed", `node.address = "10.58.4.1:80"
 heartbeat = { listen = "239.0.1.1:27999", farm = "web" }`, []string{
-			`3: heartbeat.listen without gossip.accept: nobody would be heard: write [gossip] accept = ["10.58.4.0/24"], the network of the other hosts`,
+			"3: heartbeat.listen requires gossip.accept, or all heartbeats are dropped: " +
+				`set [gossip] accept = ["10.58.4.0/24"], the network of the other hosts`,
 		}},
 		{"the group of the beats", `node.address = "10.58.4.1:80"
 gossip = { accept = ["10.58.4.0/24"], send = ["239.0.1.1:27999,2"] }
 heartbeat = { listen = "239.0.1.1:27999", farm = "web" }`, []string{
-			"4: heartbeat.listen 239.0.1.1:27999 is in gossip.send, too, and the two would not understand each other: give each a group or a port of its own",
+			"4: heartbeat.listen 239.0.1.1:27999 is also in gossip.send, " +
+				"and the two protocols are incompatible: give each its own group or port",
 		}},
 		{"no way out", `gossip.accept = ["10.58.4.0/24"]
 heartbeat = { listen = "239.0.1.1:27999", farm = "web" }`, []string{
-			`3: heartbeat without node.address: write [node] address = "10.58.4.1:80", where peers reach this host, or [gossip] interface = "eth0", by which heartbeats come and go`,
+			"3: [heartbeat] requires node.address or gossip.interface: set [node] address = " +
+				`"10.58.4.1:80", where peers reach this host, or [gossip] interface = "eth0", ` +
+				"the interface for heartbeats",
 		}},
 		{"a heartbeat twice", neighbourHead + "[[heartbeat]]\nlisten = '239.0.1.1:27999'", []string{
-			"9: heartbeat is there once only: write [heartbeat]",
+			"9: heartbeat must be a single table: use [heartbeat]",
 		}},
 	})
 }
@@ -123,22 +133,26 @@ heartbeat = { listen = "239.0.1.1:27999", farm = "web" }`, []string{
 func TestMistakesAboutAgentCheck(t *testing.T) {
 	testMistakes(t, []mistakeRow{
 		{"an agent_check without address", neighbourHead + "[agent_check]\nfarm = 'web'", []string{
-			`9: agent_check.listen is missing: write listen = "10.58.4.1:4447"`,
+			`9: agent_check.listen is missing: add listen = "10.58.4.1:4447"`,
 		}},
 		{"an address without port", neighbourHead + "[agent_check]\nlisten = '10.58.4.1'", []string{
-			`10: agent_check.listen: "10.58.4.1" has no port: write address:port, such as "10.58.4.1:80"`,
+			`10: agent_check.listen: "10.58.4.1" has no port: use address:port, such as "10.58.4.1:80"`,
 		}},
 		{"another host's address", neighbourHead + "[agent_check]\nlisten = '10.9.9.9:4447'", []string{
-			`10: agent_check.listen "10.9.9.9:4447" is no address of this host: write ":4447" for all, or one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1`,
+			`10: agent_check.listen "10.9.9.9:4447" is not an address of this host: use ":4447" ` +
+				"for all addresses, or one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1",
 		}},
 		{"a port that a listener has", neighbourHead + "[agent_check]\nlisten = '10.58.4.1:80'\n[[listen]]\naddress = ':80'", []string{
-			`10: agent_check.listen "10.58.4.1:80" is taken by the [[listen]] ":80": give each its own port`,
+			`10: agent_check.listen "10.58.4.1:80" conflicts with [[listen]] ":80": ` +
+				"give each its own port",
 		}},
 		{"a farm that is not served", neighbourHead + "[agent_check]\nlisten = ':4447'\nfarm = 'shop'", []string{
-			`11: agent_check.farm "shop" is not served by this host, so that there is nothing to say of it: add a [[serve]], or leave [agent_check] away`,
+			`11: agent_check.farm "shop" is not served by this host, ` +
+				"so there is no load to report: add a [[serve]], or remove [agent_check]",
 		}},
 		{"nobody may ask", neighbourHead + "[agent_check]\nlisten = ':4447'\nallow = []", []string{
-			`11: agent_check.allow is empty: nobody could ask: write allow = ["10.58.4.9"], the address of HAProxy`,
+			"11: agent_check.allow is empty, so no client is allowed: " +
+				`set it to HAProxy's address, as in allow = ["10.58.4.9"]`,
 		}},
 		{"nobody is said who may ask", `node.address = "10.58.4.1:80"
 [[serve]]
@@ -146,24 +160,30 @@ farm = "web"
 origin = "http://127.0.0.1:8080"
 [agent_check]
 listen = ":4447"`, []string{
-			`6: agent_check without allow or gossip.accept: nobody could ask: write allow = ["10.58.4.9"], the address of HAProxy`,
+			"6: agent_check has no allow and there is no gossip.accept, so no client is allowed: " +
+				`add HAProxy's address, as in allow = ["10.58.4.9"]`,
 		}},
 		{"a name for a network", neighbourHead + "[agent_check]\nlisten = ':4447'\nallow = ['haproxy']", []string{
-			`11: agent_check.allow: "haproxy" is neither a CIDR nor an address: write one such as "10.58.4.0/24"`,
+			`11: agent_check.allow: "haproxy" is not a CIDR network or an IP address: ` +
+				`use a value such as "10.58.4.0/24"`,
 		}},
 	})
 }
 
 func TestWarningsAboutNeighbours(t *testing.T) {
-	const proof = `10: heartbeats of Apache carry no proof of origin, whatever keys there are: whoever can send from an address in gossip.accept can take requests of farm "web"; keep others out of that network`
+	const proof = "10: Apache heartbeats are not authenticated, even with gossip.keys: any host " +
+		`that can send from an address in gossip.accept can attract requests for farm "web"; ` +
+		"restrict access to that network"
 	for _, row := range []struct {
 		name, text string
 		want       []string
 	}{
 		{"who is heard", "[heartbeat]\nlisten = '239.0.1.1:27999'\n", []string{proof}},
 		{"nobody is heard", "[heartbeat]\nsend = '239.0.1.1:27999'\nport = 81\ncapacity = 2", []string{
-			`11: heartbeat.port is about hosts that are heard, and there is no heartbeat.listen: leave it away, or write listen = "239.0.1.1:27999"`,
-			`12: heartbeat.capacity is about hosts that are heard, and there is no heartbeat.listen: leave it away, or write listen = "239.0.1.1:27999"`,
+			"11: heartbeat.port has no effect without heartbeat.listen: " +
+				`remove it, or set listen = "239.0.1.1:27999"`,
+			"12: heartbeat.capacity has no effect without heartbeat.listen: " +
+				`remove it, or set listen = "239.0.1.1:27999"`,
 		}},
 		{"HAProxy alone", "[agent_check]\nlisten = ':4447'", nil},
 		{"a route whose farm only Apache's hosts serve", `[heartbeat]
@@ -172,7 +192,9 @@ farm = 'shop'
 [[route]]
 path = '/'
 farm = 'shop'
-`, []string{`10: heartbeats of Apache carry no proof of origin, whatever keys there are: whoever can send from an address in gossip.accept can take requests of farm "shop"; keep others out of that network`}},
+`, []string{"10: Apache heartbeats are not authenticated, even with gossip.keys: any host that " +
+			`can send from an address in gossip.accept can attract requests for farm "shop"; ` +
+			"restrict access to that network"}},
 	} {
 		var got []string
 		for _, w := range good(t, "cluster = 'web'\n"+neighbourHead+row.text, host("10.58.4.1/24")).Warnings {
@@ -191,8 +213,9 @@ send = "239.0.1.2:27998,4"
 [agent_check]
 listen = ":4447"
 `, host("10.58.4.1/24"))
-	want := `cluster "web": node www1 at 10.58.4.1:80 serves web; 0 routes; no beats are sent; hears Apache's heartbeats to ` +
-		"239.0.1.1:27999; tells Apache at 239.0.1.2:27998; answers HAProxy at :4447"
+	want := `cluster "web": node www1 at 10.58.4.1:80 serves web; 0 routes; no beats are sent; ` +
+		"receives Apache heartbeats on 239.0.1.1:27999; " +
+		"sends Apache heartbeats to 239.0.1.2:27998; HAProxy agent check on :4447"
 	if got := c.Summary(); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}

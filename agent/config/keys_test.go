@@ -52,7 +52,8 @@ func withKeys(e Env) Env {
 }
 
 func TestMistakesOfKeys(t *testing.T) {
-	const open = "which lets others read it or its group write it: run chmod 640 %s; if somebody may have read it, make a new key"
+	const open = "which lets other users read it or its group write it: " +
+		"run chmod 640 %s; if it may have been exposed, create a new key"
 	for _, row := range []struct {
 		name, text string
 		want       []string
@@ -66,43 +67,45 @@ func TestMistakesOfKeys(t *testing.T) {
 		},
 		{
 			"a mode that there is not", "keys = '/k/good'\nkey_mode = 'enforced'",
-			[]string{`f:4: gossip.key_mode is "enforced": write "receive-only", "permissive" or "enforce"`},
+			[]string{`f:4: gossip.key_mode is "enforced": use "receive-only", "permissive" or "enforce"`},
 		},
 		{
 			"a mode that is no string", "keys = '/k/good'\nkey_mode = 3",
-			[]string{`f:4: gossip.key_mode is a number: write a string, such as "enforce"`},
+			[]string{`f:4: gossip.key_mode is a number: use a string, such as "enforce"`},
 		},
 		{
 			"a mode without keys, which would enforce nothing", "key_mode = 'enforce'",
-			[]string{`f:3: gossip.key_mode without gossip.keys: there are no keys to use; write keys = "/etc/backhand/keys", which ` +
-				`'backhand keygen /etc/backhand/keys' makes, or leave key_mode away`},
+			[]string{"f:3: gossip.key_mode requires gossip.keys: run 'backhand keygen " +
+				`/etc/backhand/keys' and set keys = "/etc/backhand/keys", or remove key_mode`},
 		},
 		{
 			"a key where its file should be", "keys = '1 " + secret(1) + "'",
-			[]string{"f:3: gossip.keys is no path that begins with /: write that of the key file, which 'backhand keygen /etc/backhand/keys' " +
-				"makes; a key itself never stands in this file"},
+			[]string{"f:3: gossip.keys is not an absolute path: use the path of the key file " +
+				"created by 'backhand keygen /etc/backhand/keys'; " +
+				"never put the key itself in the configuration file"},
 		},
 		{
 			"a list of keys where their file should be", "keys = ['1 " + secret(1) + "']",
-			[]string{`f:3: gossip.keys is a list: write a string, such as "/etc/backhand/keys"`},
+			[]string{`f:3: gossip.keys is a list: use a string, such as "/etc/backhand/keys"`},
 		},
 		{
 			"a secret that begins like a path", "keys = '/" + secret(1) + "'",
-			[]string{"f:3: gossip.keys cannot be read: no such file or directory: correct the path, or let the user that the agent runs as read it"},
+			[]string{"f:3: gossip.keys cannot be read: no such file or directory: " +
+				"correct the path, or give the agent's user read access"},
 		},
 		{
 			"a file that everybody can read", "keys = '/k/open'",
-			[]string{"f:3: gossip.keys: the mode of /k/open is 0644, " + fmt.Sprintf(open, "/k/open")},
+			[]string{"f:3: gossip.keys: /k/open has mode 0644, " + fmt.Sprintf(open, "/k/open")},
 		},
 		{
 			"a file that the group can write", "keys = '/k/group'",
-			[]string{"f:3: gossip.keys: the mode of /k/group is 0660, " + fmt.Sprintf(open, "/k/group")},
+			[]string{"f:3: gossip.keys: /k/group has mode 0660, " + fmt.Sprintf(open, "/k/group")},
 		},
 		{
 			"all mistakes of a key file, with its own lines, and behind those of the file that names it",
 			"keys = '/k/bad'\ninterval = 5",
 			[]string{
-				`f:4: gossip.interval is 5 without a unit: write "5s" for seconds`,
+				`f:4: gossip.interval is 5 without a unit: use "5s" for seconds`,
 				"/k/bad:2: key 1 is there twice: give the newer one a number of its own",
 				"/k/bad:4: want the number of the key first, from 1 to 255",
 				"/k/bad:5: the secret of key 3 is not 32 bytes in base64: copy the whole of it, or take a new one from backhand keygen",
@@ -111,7 +114,7 @@ func TestMistakesOfKeys(t *testing.T) {
 		},
 		{
 			"a key file that is both open and wrong", "keys = '/k/both'", []string{
-				"f:3: gossip.keys: the mode of /k/both is 0604, " + fmt.Sprintf(open, "/k/both"),
+				"f:3: gossip.keys: /k/both has mode 0604, " + fmt.Sprintf(open, "/k/both"),
 				"/k/both:1: want the number of the key first, from 1 to 255",
 			},
 		},
@@ -216,7 +219,7 @@ func TestKeyFilesOfTheRealSystem(t *testing.T) {
 		t.Fatal(err)
 	}
 	for file, want := range map[string]string{
-		pipe: "is no file", dir: "is no file", filepath.Join(dir, "lost"): "no such file",
+		pipe: "is not a regular file", dir: "is not a regular file", filepath.Join(dir, "lost"): "no such file",
 		write("large", 0o600, strings.Repeat("#\n", wire.MaxKeyFile)): "want a key file of at most 65536 bytes",
 	} {
 		if _, err := ReadKeys(file); err == nil || !strings.Contains(err.Error(), want) {

@@ -13,27 +13,32 @@ func TestMistakesOfLabels(t *testing.T) {
 labels = { rack = "r1", "a b" = "x", gpu = true, "" = "x", disk = "a b" }
 `,
 			[]string{
-				"2: node.labels has a key of 0 bytes: write 1 to 32",
-				`3: node.labels has the key "a b": write only letters, digits, dots, dashes and underscores`,
-				`3: node.labels.disk is "a b": leave blanks and control characters away, so that a chain can name it`,
-				`3: node.labels.gpu is true or false: write a string, such as "r1"`,
+				"2: node.labels has a label name of 0 bytes: use 1 to 32 bytes",
+				`3: node.labels has the label name "a b": ` +
+					"use only letters, digits, dots, hyphens and underscores",
+				`3: node.labels.disk is "a b": ` +
+					"remove spaces and control characters, so that a chain can refer to it",
+				`3: node.labels.gpu is a boolean: use a string, such as "r1"`,
 			},
 		},
 		{
 			"labels in a table of their own, that are too long", "[node.labels]\nok = ''\n" + strings.Repeat("k", 33) + " = 'x'\nrack = '" +
 				strings.Repeat("v", 33) + "'",
-			[]string{"4: node.labels has a key of 33 bytes: write 1 to 32", "5: node.labels.rack has 33 bytes: write at most 32"},
+			[]string{"4: node.labels has a label name of 33 bytes: " +
+				"use 1 to 32 bytes", "5: node.labels.rack has 33 bytes: the maximum is 32"},
 		},
-		{"labels that are a list", "[node]\nlabels = ['gpu']", []string{"3: node.labels is there once only: write [node.labels]"}},
-		{"labels that are a string", "[node]\nlabels = 'gpu'", []string{"3: node.labels is a string: write a table, [node.labels]"}},
+		{"labels that are a list", "[node]\nlabels = ['gpu']", []string{"3: node.labels must be a " +
+			"single table: use [node.labels]"}},
+		{"labels that are a string", "[node]\nlabels = 'gpu'", []string{"3: node.labels is a " +
+			"string: use a table, [node.labels]"}},
 		{
 			"more labels than a node has", "[node]\nname = 'a'\n[node.labels]\n" + labelLines(17, 1),
-			[]string{"4: node.labels has 17 labels: write at most 16"},
+			[]string{"4: node.labels has 17 labels: the maximum is 16"},
 		},
 		{"as many labels, and as long, as fit", "[node.labels]\n" + labelLines(16, 28), nil},
 		{
 			"labels that fit into no beat", "[node.labels]\n" + labelLines(16, 29),
-			[]string{"2: node.labels has 496 bytes in its keys and values: write at most 480, so that they fit into a beat"},
+			[]string{"2: node.labels has 496 bytes of names and values: at most 480 fit in a beat"},
 		},
 	})
 }

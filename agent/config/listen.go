@@ -147,13 +147,15 @@ func (p *parser) readListenOptions(s *section) Listen {
 		Mode:                  defaultMode,
 	}
 	if s.Has("connections") && p.env.OpenFiles > 0 && l.Connections > p.env.OpenFiles {
-		p.Odd(s.LineOf("connections"), "listen.connections is %d, and this process may have %d files open: raise that limit "+
-			"(ulimit -n, LimitNOFILE), or write less than %d", l.Connections, p.env.OpenFiles, p.env.OpenFiles)
+		p.Odd(s.LineOf("connections"), "listen.connections is %d, but this process is limited to "+
+			"%d file descriptors: raise the limit (ulimit -n, LimitNOFILE), or use less than %d",
+			l.Connections, p.env.OpenFiles, p.env.OpenFiles)
 	}
 	if text, ok := s.TextOr("mode", fmt.Sprintf("%#o", defaultMode)); ok {
 		mode, err := strconv.ParseUint(text, 8, 32)
 		if err != nil || mode > 0o777 {
-			p.Wrong(s.LineOf("mode"), `listen.mode is %q: write permissions as chmod takes them, from "0" to "0777"`, text)
+			p.Wrong(s.LineOf("mode"),
+				`listen.mode is %q: use octal permissions as for chmod, from "0" to "0777"`, text)
 		}
 		l.Mode = fs.FileMode(mode)
 	}
@@ -176,13 +178,14 @@ func (p *parser) checkUnix(l *listener) bool {
 	l.conf.Address = unixPrefix + path.Clean(file)
 	for _, o := range p.listens {
 		if o.conf.Address == l.conf.Address {
-			p.Wrong(line, "listen.address %q is taken by %q: leave one away", l.text, o.text)
+			p.Wrong(line, "listen.address %q conflicts with %q: remove one", l.text, o.text)
 			return false
 		}
 	}
 	if l.conf.ConnectionsPerAddress > 0 && len(l.conf.ProxyProtocol) == 0 {
-		p.Odd(l.section.LineOf("connections_per_address"), "listen.connections_per_address does nothing at a Unix socket, "+
-			"whose clients have no address: leave it away, or have proxy_protocol say who they are")
+		p.Odd(l.section.LineOf("connections_per_address"), "listen.connections_per_address has no "+
+			"effect on a Unix socket, whose clients have no address: "+
+			"remove it, or set proxy_protocol to receive their addresses")
 	}
 	return true
 }
@@ -194,14 +197,14 @@ func (p *parser) checkTCP(l *listener) bool {
 		return false
 	}
 	if l.section.Has("mode") {
-		p.Wrong(l.section.LineOf("mode"), "listen.mode is for Unix sockets: leave it away")
+		p.Wrong(l.section.LineOf("mode"), "listen.mode applies only to Unix sockets: remove it")
 	}
 	if !p.canListen("listen.address", line, l.text, *l) {
 		return false
 	}
 	for _, o := range p.listens {
 		if o.port == l.port && (o.covers(l.host) || l.covers(o.host)) {
-			p.Wrong(line, "listen.address %q is taken by %q: leave one away", l.text, o.text)
+			p.Wrong(line, "listen.address %q conflicts with %q: remove one", l.text, o.text)
 			return false
 		}
 	}
@@ -225,9 +228,9 @@ func (p *parser) readTCP(l *listener, line int) (ok bool) {
 	_, noPort := portOf(l.text)
 	switch {
 	case noPort == nil:
-		err = fmt.Errorf(`%q has no colon: write ":%s" for all addresses of this host`, l.text, l.text)
+		err = fmt.Errorf(`%q has no colon: use ":%s" for all addresses of this host`, l.text, l.text)
 	case path.IsAbs(l.text):
-		err = fmt.Errorf("%q is a path: write %q for a Unix socket", l.text, unixPrefix+l.text)
+		err = fmt.Errorf("%q is a path: use %q for a Unix socket", l.text, unixPrefix+l.text)
 	}
 	p.Wrong(line, "listen.address: %v", err)
 	return false

@@ -88,11 +88,13 @@ address = 'unix:/run/b/../a'
 [[listen]]
 address = 'unix:/` + strings.Repeat("a", 107) + `'`,
 			[]string{
-				`3: listen.address is "unix:": write an absolute path behind it, such as "unix:/run/backhand/http.sock"`,
-				`5: listen.address is "unix:run/a": write an absolute path behind it, such as "unix:/run/backhand/http.sock"`,
-				`7: listen.address is "unix:/run/a/": that is no name of a file`,
-				`11: listen.address "unix:/run/b/../a" is taken by "unix:/run/a": leave one away`,
-				`13: listen.address is "unix:/` + strings.Repeat("a", 107) + `": the path has 108 bytes: write at most 107`,
+				`3: listen.address is "unix:": ` +
+					`use an absolute socket path, such as "unix:/run/backhand/http.sock"`,
+				`5: listen.address is "unix:run/a": ` +
+					`use an absolute socket path, such as "unix:/run/backhand/http.sock"`,
+				`7: listen.address is "unix:/run/a/": not a valid file name`,
+				`11: listen.address "unix:/run/b/../a" conflicts with "unix:/run/a": remove one`,
+				`13: listen.address is "unix:/` + strings.Repeat("a", 107) + `": the path has 108 bytes: the maximum is 107`,
 			},
 		},
 		{
@@ -110,13 +112,14 @@ mode = '0888'
 address = 'unix:/b'
 mode = 660`,
 			[]string{
-				"4: listen.peers is a string: write true or false, without quotes",
-				`5: listen.proxy_protocol: "all" is neither a CIDR nor an address: write ["0.0.0.0/0", "::/0"] if everybody is meant`,
-				"6: listen.connections is 0: write a number from 1 to 10000000",
-				"7: listen.connections_per_address is -1: write a number from 0 to 10000000",
-				"8: listen.mode is for Unix sockets: leave it away",
-				`11: listen.mode is "0888": write permissions as chmod takes them, from "0" to "0777"`,
-				`14: listen.mode is a number: write a string, such as "0660"`,
+				"4: listen.peers is a string: use true or false, without quotes",
+				`5: listen.proxy_protocol: "all" is not a CIDR network or an IP address: ` +
+					`use ["0.0.0.0/0", "::/0"] to match all addresses`,
+				"6: listen.connections is 0: use a number from 1 to 10000000",
+				"7: listen.connections_per_address is -1: use a number from 0 to 10000000",
+				"8: listen.mode applies only to Unix sockets: remove it",
+				`11: listen.mode is "0888": use octal permissions as for chmod, from "0" to "0777"`,
+				`14: listen.mode is a number: use a string, such as "0660"`,
 			},
 		},
 		{
@@ -130,15 +133,21 @@ address = '99999'
 address = ':81'
 certificates = { cert = '/c/good.pem', key = '/c/good.key' }`,
 			[]string{
-				`3: listen.address: "80" has no colon: write ":80" for all addresses of this host`,
-				`5: listen.address: "/run/http.sock" is a path: write "unix:/run/http.sock" for a Unix socket`,
-				`7: listen.address: "99999" is not an address: write address:port, such as "10.58.4.1:80" or "[fd00::1]:80"`,
-				"10: listen.certificates may be there several times: write [[listen.certificates]], or [ { ... } ] in one line",
+				`3: listen.address: "80" has no colon: use ":80" for all addresses of this host`,
+				`5: listen.address: "/run/http.sock" is a path: ` +
+					`use "unix:/run/http.sock" for a Unix socket`,
+				`7: listen.address: "99999" is not an address: ` +
+					`use address:port, such as "10.58.4.1:80" or "[fd00::1]:80"`,
+				"10: listen.certificates must be an array of tables: " +
+					"use [[listen.certificates]], or [ { ... } ] on one line",
 			},
 		},
 		{
 			"an unknown key of listen", "[[listen]]\naddress = ':80'\nbacklog = 5",
-			[]string{"4: listen.backlog is not known: leave it away; listen has address, behind_tls, certificates, client_ca, clients, connections, connections_per_address, min_tls, mode, peers, proxy_protocol, redirect, response_headers"},
+			[]string{"4: unknown setting listen.backlog: remove it; listen accepts address, " +
+				"behind_tls, certificates, client_ca, clients, connections, " +
+				"connections_per_address, min_tls, mode, peers, proxy_protocol, redirect, " +
+				"response_headers"},
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {
@@ -161,23 +170,29 @@ func TestWarningsOfListeners(t *testing.T) {
 		{"https and certificates go together", node("https://10.58.4.1:443", pair), nil},
 		{
 			"a node whose hops would be refused", node("10.58.4.1:443", "peers = false"),
-			[]string{`f:3: node.address 10.58.4.1:443 is the [[listen]] ":443", which has peers = false: hops of other nodes would be refused there; leave peers away, or let node.address name another one`},
+			[]string{`f:3: node.address 10.58.4.1:443 is [[listen]] ":443", which has peers = ` +
+				"false and rejects hops from other nodes: " +
+				"remove peers, or point node.address to another listener"},
 		},
 		{
 			"a node of which https is not said", node("10.58.4.1:443", pair),
-			[]string{`f:3: node.address 10.58.4.1:443 is the [[listen]] ":443", which speaks TLS: write https:// before the address`},
+			[]string{`f:3: node.address 10.58.4.1:443 is [[listen]] ":443", which uses TLS: ` +
+				"add https:// before the address"},
 		},
 		{
 			"a node that cannot speak https", node("https://10.58.4.1:443", ""),
-			[]string{`f:3: node.address is https://10.58.4.1:443, and the [[listen]] ":443" has no certificates: add them, or leave https:// away`},
+			[]string{"f:3: node.address is https://10.58.4.1:443, " +
+				`but [[listen]] ":443" has no certificates: add them, or remove https://`},
 		},
 		{
 			"more connections than files", "cluster = 'web'\n[[listen]]\naddress = ':80'\nconnections = 1001",
-			[]string{"f:4: listen.connections is 1001, and this process may have 1000 files open: raise that limit (ulimit -n, LimitNOFILE), or write less than 1000"},
+			[]string{"f:4: listen.connections is 1001, but this process is limited to 1000 file " +
+				"descriptors: raise the limit (ulimit -n, LimitNOFILE), or use less than 1000"},
 		},
 		{
 			"addresses are counted where there are none", "cluster = 'web'\n[[listen]]\naddress = 'unix:/a'\nconnections_per_address = 5",
-			[]string{"f:4: listen.connections_per_address does nothing at a Unix socket, whose clients have no address: leave it away, or have proxy_protocol say who they are"},
+			[]string{"f:4: listen.connections_per_address has no effect on a Unix socket, whose " +
+				"clients have no address: remove it, or set proxy_protocol to receive their addresses"},
 		},
 		{
 			"addresses are counted that a PROXY header names",
@@ -309,27 +324,29 @@ farm = 'a'
 retry_on = 503
 `
 	want := []string{
-		`4: node.server_name is "a b": write a host name or an IP address, such as "app.internal"`,
-		`6: proxy.total is 25h: write a duration from 0s to 24h`,
-		`7: proxy.tunnel_idle is 5 without a unit: write "5s" for seconds`,
-		`8: proxy.max_body is "10 potatoes": write one of the units B, KiB, MiB, GiB, TiB, kB, MB, GB or TB, such as "10MiB"`,
-		`9: proxy.max_head is 2MiB: write a size from 1KiB to 1MiB`,
-		`10: proxy.max_fields is 1: write a number from 8 to 4096`,
-		`11: proxy.max_line is 65KiB: write a size from 256B to 64KiB`,
-		`12: proxy.upgrade: "h2c": requests in such a connection would take no route: leave it away`,
-		`12: proxy.upgrade: "a b": write the name of a protocol, such as "websocket"`,
-		`12: proxy.upgrade has "WebSocket" twice: leave one away`,
-		`12: proxy.upgrade: "x/": write the name of a protocol, such as "websocket"`,
-		`13: proxy.client_head is true or false: write a duration, such as "10s"`,
-		`16: serve.origin is "h2://a", and only http, https, h2c is spoken there: write one such as "http://127.0.0.1:8080"`,
-		`17: serve.send_proxy is a number: write a string, such as "v2"`,
-		`18: serve.connections is 0: write a number from 1 to 1000000`,
-		`19: serve.queue is 0 without a unit: write a duration from 1ms to 10m, such as "1s"`,
-		`20: serve.idle is 2h: write a duration from 100ms to 1h`,
-		`23: farm.send_proxy is "v3": write "v1" or "v2"`,
-		`28: route.retry_on has 501: write only 500, 502, 503, 504`,
-		`28: route.retry_on has a string in its list: write only 500, 502, 503, 504, without quotes`,
-		`28: route.retry_on has 502 twice: leave one away`,
+		`4: node.server_name is "a b": use a host name or an IP address, such as "app.internal"`,
+		"6: proxy.total is 25h: use a duration from 0s to 24h",
+		`7: proxy.tunnel_idle is 5 without a unit: use "5s" for seconds`,
+		`8: proxy.max_body is "10 potatoes": ` +
+			`use one of the units B, KiB, MiB, GiB, TiB, kB, MB, GB or TB, such as "10MiB"`,
+		"9: proxy.max_head is 2MiB: use a size from 1KiB to 1MiB",
+		"10: proxy.max_fields is 1: use a number from 8 to 4096",
+		"11: proxy.max_line is 65KiB: use a size from 256B to 64KiB",
+		`12: proxy.upgrade: "h2c": requests on such a connection would bypass the routes: remove it`,
+		`12: proxy.upgrade: "a b": use a protocol name, such as "websocket"`,
+		`12: proxy.upgrade has "WebSocket" twice: remove one`,
+		`12: proxy.upgrade: "x/": use a protocol name, such as "websocket"`,
+		`13: proxy.client_head is a boolean: use a duration, such as "10s"`,
+		`16: serve.origin is "h2://a", but this setting supports only http, https, h2c: ` +
+			`use a URL such as "http://127.0.0.1:8080"`,
+		`17: serve.send_proxy is a number: use a string, such as "v2"`,
+		"18: serve.connections is 0: use a number from 1 to 1000000",
+		`19: serve.queue is 0 without a unit: use a duration from 1ms to 10m, such as "1s"`,
+		"20: serve.idle is 2h: use a duration from 100ms to 1h",
+		`23: farm.send_proxy is "v3": use "v1" or "v2"`,
+		"28: route.retry_on has 501: use only 500, 502, 503, 504",
+		"28: route.retry_on has a string in its list: use only 500, 502, 503, 504, without quotes",
+		"28: route.retry_on has 502 twice: remove one",
 	}
 	if d := cmp.Diff(want, found(t, text, host("10.58.4.1/24"))); d != "" {
 		t.Errorf("(-want +got):\n%s", d)

@@ -38,11 +38,13 @@ func (p *parser) readFront(s *section, l *Listen) {
 		l.ClientCA, l.ClientCAs = file, p.readClientCAs(s, file)
 	}
 	if l.ToHTTPS && s.Has("certificates") {
-		p.Wrong(s.LineOf("redirect"), "listen.redirect stands at a listener that speaks TLS: move it to the one without certificates")
+		p.Wrong(s.LineOf("redirect"),
+			"listen.redirect is set on a TLS listener: move it to the listener without certificates")
 	}
 	for _, key := range []string{"min_tls", "client_ca"} {
 		if s.Has(key) && !s.Has("certificates") {
-			p.Wrong(s.LineOf(key), "listen.%s is for a listener that speaks TLS: write certificates beside it, or leave it away", key)
+			p.Wrong(s.LineOf(key),
+				"listen.%s applies only to a TLS listener: add certificates, or remove it", key)
 		}
 	}
 }
@@ -70,7 +72,8 @@ func (p *parser) readMinTLS(s *section) uint16 {
 	case "13":
 		return tls.VersionTLS13
 	}
-	p.Wrong(s.LineOf("min_tls"), `listen.min_tls is %s: write "1.2" or "1.3"; older versions are not spoken`, v.Shown())
+	p.Wrong(s.LineOf("min_tls"),
+		`listen.min_tls is %s: use "1.2" or "1.3"; older versions are not supported`, v.Shown())
 	return 0
 }
 

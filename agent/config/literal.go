@@ -18,26 +18,33 @@ func (p *parser) warnLiterals() {
 	for i, r := range p.cfg.Route {
 		s := p.route[i]
 		if hint := pathHint(r.Path); hint != "" {
-			p.Odd(s.LineOf("path"), "route.path %q is no pattern, and matches only requests with these very signs: %s", r.Path, hint)
+			p.Odd(s.LineOf("path"), "route.path %q is matched literally, not as a pattern: %s",
+				r.Path, hint)
 		}
 		if strings.ContainsAny(r.To, "*$") {
-			p.Odd(s.LineOf("to"), "route.to has the path %q, which is sent with these very signs: leave them away, as what stands behind "+
-				"route.path is added by itself", r.To)
+			p.Odd(s.LineOf("to"), "route.to has the path %q, in which * and $ are sent literally: "+
+				"remove them; the part of the request path after route.path is appended automatically",
+				r.To)
 		}
 		for _, f := range r.Files {
 			if hint := filesHint(f); hint != "" {
-				p.Odd(s.LineOf("files"), "route.files %q is compared with a whole name, and only *, ? and [] have a meaning in it: %s", f, hint)
+				p.Odd(s.LineOf("files"), "route.files %q must match a whole file name, "+
+					"and supports only the wildcards *, ? and []: %s", f, hint)
 			}
 		}
 		for _, h := range r.Host {
 			if h == "_" {
-				p.Odd(s.LineOf("host"), `route.host "_" is a name like any other: leave host away for all`)
+				p.Odd(s.LineOf("host"),
+					`route.host "_" is matched literally: omit host to match all hosts`)
 			} else if bare, is := strings.CutPrefix(h, "."); is {
-				p.Odd(s.LineOf("host"), "route.host %q is a name that no request has: write [%q, %q]", h, bare, "*"+h)
+				p.Odd(s.LineOf("host"), "route.host %q matches no request: use [%q, %q]", h, bare,
+					"*"+h)
 			}
 		}
 		if like := p.farmLike(r.Farm); like != "" {
-			p.Odd(s.LineOf(farmKey(s)), "route.%s names farm %q, and lower and upper case differ: write %q if that is meant", farmKey(s), r.Farm, like)
+			p.Odd(s.LineOf(farmKey(s)),
+				"route.%s names farm %q, and farm names are case-sensitive: did you mean %q?",
+				farmKey(s), r.Farm, like)
 		}
 	}
 }
@@ -67,13 +74,13 @@ func pathHint(text string) string {
 	at := pathPattern.FindStringIndex(text)
 	switch dir, name := path.Split(text); {
 	case strings.Contains(text, ",/") || strings.Contains(text, ";/"):
-		return "write a [[route]] for each path"
+		return "add a [[route]] for each path"
 	case at == nil:
 		return ""
 	case at[0] == len(dir) && strings.HasPrefix(name, "*."):
-		return fmt.Sprintf("write path = %q and files = [%q]", dir, name)
+		return fmt.Sprintf("use path = %q and files = [%q]", dir, name)
 	}
-	return fmt.Sprintf("write %q, which takes all below it", cmp.Or(text[:at[0]], "/"))
+	return fmt.Sprintf("use %q, which matches all paths below it", cmp.Or(text[:at[0]], "/"))
 }
 
 var (
@@ -84,7 +91,7 @@ var (
 // filesHint says what to write for a pattern of the shell, a regular expression, a list or a bare ending; "" if it is none of them.
 func filesHint(text string) string {
 	if strings.HasPrefix(text, "!") {
-		return "write a route for these files without the !, and another one without files for the rest"
+		return "add a route for these files without the !, and a route without files for the rest"
 	}
 	glob := text
 	if strings.Contains(text, `\.`) || strings.HasSuffix(text, "$") || strings.HasPrefix(text, "^") {
@@ -102,7 +109,7 @@ func filesHint(text string) string {
 		all = append(all, strconv.Quote(one))
 	}
 	if list := strings.Join(all, ", "); list != strconv.Quote(text) {
-		return "write [" + list + "]"
+		return "use [" + list + "]"
 	}
 	return ""
 }

@@ -49,7 +49,8 @@ func Load(path string, reg *candidacy.Registry, opts ...Option) (*Config, error)
 // Parse reads a file's text, whose name is only for messages, and checks it. The error is always an *[Errors].
 func Parse(name string, text []byte, env Env, reg *candidacy.Registry, opts ...Option) (*Config, error) {
 	if len(text) > MaxSize {
-		return nil, &Errors{{File: name, Line: 1, Message: fmt.Sprintf("the file is too large: keep it below %d bytes", MaxSize)}}
+		return nil, &Errors{{File: name, Line: 1, Message: fmt.Sprintf("the configuration file is "+
+			"too large: the maximum is %d bytes", MaxSize)}}
 	}
 	top := document.Read(name, text, env.LookupEnv)
 	top.Instead = instead
@@ -173,12 +174,12 @@ func (p *parser) parse(top *section) {
 func read(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, fmt.Errorf("read the configuration: %w", err)
+		return nil, fmt.Errorf("read configuration file: %w", err)
 	}
 	defer f.Close()
 	text, err := io.ReadAll(io.LimitReader(f, MaxSize+1))
 	if err != nil {
-		return nil, fmt.Errorf("read the configuration: %w", err)
+		return nil, fmt.Errorf("read configuration file: %w", err)
 	}
 	return text, nil
 }
@@ -186,17 +187,16 @@ func read(path string) ([]byte, error) {
 // checkUse notes what an agent lacks that takes requests, or one that only announces.
 func (p *parser) checkUse(top *section) {
 	if p.run && (!top.Has("listen") || top.Empty("listen")) && p.athena == nil {
-		p.Wrong(1,
-			`there is no [[listen]], so no request could come in: write [[listen]] address = ":80"; only 'backhand announce' `+
-				`needs none`)
+		p.Wrong(1, "there is no [[listen]], so the agent cannot accept requests: "+
+			`add [[listen]] address = ":80"; only 'backhand announce' runs without one`)
 	}
 	if p.announce && len(p.serve) == 0 {
-		p.Wrong(1, `there is no [[serve]], so there is nothing to announce: write [[serve]] farm = "web", `+
-			`origin = "http://127.0.0.1:80"`)
+		p.Wrong(1, "there is no [[serve]], so there is nothing to announce: "+
+			`add [[serve]] farm = "web", origin = "http://127.0.0.1:80"`)
 	}
 	if p.announce && !p.sends() && !p.tells() {
-		p.Wrong(p.gossip.Line(), `there is no gossip.send and no gossip.peers, so there is nowhere to announce: write [gossip] `+
-			`send = ["239.255.221.20:4445,1"]`)
+		p.Wrong(p.gossip.Line(), "there is no gossip.send and no gossip.peers, "+
+			`so beats have no destination: set [gossip] send = ["239.255.221.20:4445,1"]`)
 	}
 }
 

@@ -29,7 +29,8 @@ func (p *parser) readLog(s *section) {
 	level := s.Word("level", "info", "debug", "info", "warn", "error")
 	_ = l.Level.UnmarshalText([]byte(level)) // slog knows all four names
 	if s.Has("format") && !s.Has("access") {
-		p.Odd(s.LineOf("format"), `log.format is that of no log: write access = "/var/log/backhand/access.log", too`)
+		p.Odd(s.LineOf("format"),
+			`log.format has no effect without log.access: set access = "/var/log/backhand/access.log"`)
 	}
 	s.Close()
 }
@@ -39,16 +40,19 @@ func (p *parser) readAccess(s *section) string {
 	switch {
 	case !ok || text == "" || text == "-":
 	case !path.IsAbs(text):
-		p.Wrong(s.LineOf("access"), `log.access is %q: write a path that begins with /, or "-" for standard output`, text)
+		p.Wrong(s.LineOf("access"),
+			`log.access is %q: use an absolute path, or "-" for standard output`, text)
 	case strings.HasSuffix(text, "/"):
-		p.Wrong(s.LineOf("access"), `log.access is %q, a directory: write the file, too, such as "%saccess.log"`, text, text)
+		p.Wrong(s.LineOf("access"),
+			`log.access is %q, a directory: add a file name, such as "%saccess.log"`, text, text)
 	default:
 		if strings.ContainsAny(text, "%$") {
-			p.Odd(s.LineOf("access"), "log.access is %q with these very signs: write a plain name, and let logrotate date it", text)
+			p.Odd(s.LineOf("access"), "log.access is %q, in which %% and $ are not expanded: "+
+				"use a fixed name, and let logrotate add the date", text)
 		}
 		if err := p.env.Writable(text); err != nil {
-			p.Odd(s.LineOf("access"), "log.access %q cannot be written, and its lines are lost: %v: give the file, or its directory, to the user that the "+
-				"agent runs as", text, err)
+			p.Odd(s.LineOf("access"), "log.access %q is not writable, so log lines are lost: %v: "+
+				"give the agent's user write access to the file or its directory", text, err)
 		}
 	}
 	return text

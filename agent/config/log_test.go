@@ -30,15 +30,18 @@ func TestLog(t *testing.T) {
 
 func TestMistakesOfLog(t *testing.T) {
 	for name, row := range map[string]struct{ text, want string }{
-		"a format that there is not": {"access = '-'\nformat = 'xml'", `4: log.format is "xml": write "combined" or "json"`},
+		"a format that there is not": {
+			"access = '-'\nformat = 'xml'",
+			`4: log.format is "xml": use "combined" or "json"`,
+		},
 		"a format that is no string": {
-			"access = '-'\nformat = ['json']", `4: log.format is a list: write a string, such as "json"`,
+			"access = '-'\nformat = ['json']", `4: log.format is a list: use a string, such as "json"`,
 		},
 		"a directory": {
 			"access = '/var/log/'",
-			`3: log.access is "/var/log/", a directory: write the file, too, such as "/var/log/access.log"`,
+			`3: log.access is "/var/log/", a directory: add a file name, such as "/var/log/access.log"`,
 		},
-		"a misspelt key": {"fromat = 'json'", "3: log.fromat is not known: did you mean format?"},
+		"a misspelt key": {"fromat = 'json'", "3: unknown setting log.fromat: did you mean format?"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := found(t, "cluster = 'web'\n[log]\n"+row.text, host())
@@ -51,7 +54,8 @@ func TestMistakesOfLog(t *testing.T) {
 
 func TestAFormatOfNoLogIsOdd(t *testing.T) {
 	c := good(t, "cluster = 'web'\nlog.format = 'json'", host())
-	want := []string{`f:2: log.format is that of no log: write access = "/var/log/backhand/access.log", too`}
+	want := []string{"f:2: log.format has no effect without log.access: " +
+		`set access = "/var/log/backhand/access.log"`}
 	if d := cmp.Diff(want, c.Warnings); d != "" {
 		t.Errorf("warnings (-want +got):\n%s", d)
 	}

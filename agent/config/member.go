@@ -33,7 +33,8 @@ type Physical struct {
 func (p *parser) readMember(s *section, f *Farm) {
 	m := Physical{Name: p.farmName(s, "name")}
 	if slices.ContainsFunc(f.Member, func(o Physical) bool { return m.Name != "" && o.Name == m.Name }) {
-		p.Wrong(s.LineOf("name"), "farm.member.name %q is there twice in the farm: give each its own name", m.Name)
+		p.Wrong(s.LineOf("name"),
+			"farm.member.name %q appears twice in the farm: give each member its own name", m.Name)
 	}
 	if m.URL = readBasePath(s, "url"); !s.Has("url") {
 		s.Missing("url", `"http://10.58.4.21:8080"`)
@@ -44,8 +45,8 @@ func (p *parser) readMember(s *section, f *Farm) {
 	m.ExpectUpdate = p.readExpectUpdate(s, f.ExpectUpdate)
 	m.Forwards = p.readForwards(s)
 	if to := m.Forwards; f.Name != "" && (to.Off.Farm == f.Name || to.Down.Farm == f.Name) {
-		p.Wrong(s.Line(), "farm.member %q has a forward to its own farm %q: leave it away, since the chain picks another member of "+
-			"the farm then", m.Name, f.Name)
+		p.Wrong(s.Line(), "farm.member %q has its own farm %q as a fallback: "+
+			"remove that setting; by default the chain already picks another member", m.Name, f.Name)
 	}
 	f.Member = append(f.Member, m)
 	s.Close()
@@ -58,30 +59,38 @@ func (p *parser) readLabelList(s *section) (labels []node.Label) {
 		name, value, _ := strings.Cut(it.Text, "=")
 		name, value = strings.TrimSpace(name), strings.TrimSpace(value)
 		if strings.ContainsAny(value, ",;") || document.InQuotes(value) {
-			p.Odd(it.Line, `%s has one label %s with the value %q: write each by itself and bare, as in ["rack=7", "gpu"]`, s.Full(key), name, value)
+			p.Odd(it.Line, "%s has a single label %s with the value %q: use a separate string for "+
+				`each label, without inner quotes, as in ["rack=7", "gpu"]`, s.Full(key), name, value)
 		}
 		isThere := slices.ContainsFunc(labels, func(l node.Label) bool { return l.Key == name })
 		switch {
 		case name == "" || len(name) > node.MaxLabel:
-			p.Wrong(it.Line, "%s has %q, with a key of %d bytes: write 1 to %d, and = before a value", s.Full(key), it.Text, len(name),
-				node.MaxLabel)
+			p.Wrong(it.Line, "%s has %q, whose name has %d bytes: "+
+				"use name or name=value, with a name of 1 to %d bytes", s.Full(key), it.Text,
+				len(name), node.MaxLabel)
 		case strings.Contains(name, ":"):
-			p.Wrong(it.Line, "%s has %q: write %q", s.Full(key), it.Text, strings.NewReplacer(":", "=", " ", "").Replace(it.Text))
+			p.Wrong(it.Line, "%s has %q: use %q", s.Full(key), it.Text,
+				strings.NewReplacer(":", "=", " ", "").Replace(it.Text))
 		case !onlyOf(name, "._-"):
-			p.Wrong(it.Line, "%s has the key %q: write only letters, digits, dots, dashes and underscores", s.Full(key), name)
+			p.Wrong(it.Line,
+				"%s has the label name %q: use only letters, digits, dots, hyphens and underscores",
+				s.Full(key), name)
 		case len(value) > node.MaxLabel:
-			p.Wrong(it.Line, "%s has a value of %d bytes for %q: write at most %d", s.Full(key), len(value), name, node.MaxLabel)
+			p.Wrong(it.Line, "%s has a value of %d bytes for %q: the maximum is %d", s.Full(key),
+				len(value), name, node.MaxLabel)
 		case !isWord(value):
-			p.Wrong(it.Line, "%s has the value %q: leave blanks and control characters away, so that a chain can name it", s.Full(key),
+			p.Wrong(it.Line, "%s has the value %q: "+
+				"remove spaces and control characters, so that a chain can refer to it", s.Full(key),
 				value)
 		case isThere:
-			p.Wrong(it.Line, "%s has %q twice: leave one away", s.Full(key), name)
+			p.Wrong(it.Line, "%s has %q twice: remove one", s.Full(key), name)
 		default:
 			labels = append(labels, node.Label{Key: name, Value: value})
 		}
 	}
 	if len(labels) > node.MaxLabels {
-		p.Wrong(s.LineOf(key), "%s has %d labels: write at most %d", s.Full(key), len(labels), node.MaxLabels)
+		p.Wrong(s.LineOf(key), "%s has %d labels: the maximum is %d", s.Full(key), len(labels),
+			node.MaxLabels)
 	}
 	slices.SortFunc(labels, func(a, b node.Label) int { return strings.Compare(a.Key, b.Key) })
 	return labels

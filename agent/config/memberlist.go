@@ -38,9 +38,11 @@ func (p *parser) readMemberlist(s *section) {
 	port := s.Integer("beat_port", int(m.Bind.Port())+1, 1, 65535)
 	switch {
 	case port == int(m.Bind.Port()):
-		p.Wrong(s.LineOf("beat_port"), "gossip.memberlist.beat_port is %d, which is that of bind: write another one", port)
+		p.Wrong(s.LineOf("beat_port"),
+			"gossip.memberlist.beat_port is %d, the same port as bind: use a different port", port)
 	case port > 65535: // only as the default
-		p.Wrong(s.LineOf("bind"), "gossip.memberlist.bind has the last port, and beats need one too: write beat_port = one from 1 to 65534")
+		p.Wrong(s.LineOf("bind"), "gossip.memberlist.bind uses the highest port, "+
+			"so beat_port cannot default to the next one: set beat_port to a port from 1 to 65534")
 	}
 	m.BeatPort = uint16(min(port, 65535))
 	p.readMemberlistAdvertise(s, m)
@@ -66,9 +68,12 @@ func (p *parser) readMemberlistBind(s *section, m *Memberlist) {
 		a = host
 	case a.IsUnspecified():
 	case !p.env.local(a):
-		p.absentAddress("gossip.memberlist.bind", line, text, "gossip.memberlist.bind %v is on no interface of this host: write one of %s", a, pairs(p.env.Interfaces))
+		p.absentAddress("gossip.memberlist.bind", line, text,
+			"gossip.memberlist.bind %v is not an address of this host: use one of %s", a,
+			pairs(p.env.Interfaces))
 	case isLinkLocal(a):
-		p.Wrong(line, "gossip.memberlist.bind %v is link-local, which other hosts cannot use as it is: write one of %s", a,
+		p.Wrong(line,
+			"gossip.memberlist.bind %v is link-local, so other hosts cannot use it: use one of %s", a,
 			pairs(p.env.Interfaces))
 	}
 	m.Bind = netip.AddrPortFrom(a, port)
@@ -89,7 +94,8 @@ func (p *parser) readMemberlistAdvertise(s *section, m *Memberlist) {
 	switch {
 	case !ok:
 	case !a.IsValid() || a.IsUnspecified() || a.IsMulticast() || isLinkLocal(a):
-		p.Wrong(line, "gossip.memberlist.advertise %q names no host: write the address by which other hosts reach this one", text)
+		p.Wrong(line, "gossip.memberlist.advertise %q has no usable host: "+
+			"use the address at which other hosts reach this one", text)
 	default:
 		m.Advertise = netip.AddrPortFrom(a, port)
 	}
@@ -98,7 +104,8 @@ func (p *parser) readMemberlistAdvertise(s *section, m *Memberlist) {
 func (p *parser) readJoin(s *section, m *Memberlist) {
 	items := s.Names("join", `"10.58.4.9:4446"`)
 	if len(items) > maxJoin {
-		p.Wrong(items[maxJoin].Line, "gossip.memberlist.join has %d elements: write at most %d; one that answers is enough",
+		p.Wrong(items[maxJoin].Line,
+			"gossip.memberlist.join has %d elements: the maximum is %d; one reachable node is enough",
 			len(items), maxJoin)
 		items = items[:maxJoin]
 	}
@@ -112,11 +119,12 @@ func (p *parser) readJoin(s *section, m *Memberlist) {
 		case err != nil:
 			p.Wrong(it.Line, "gossip.memberlist.join: %v", err)
 		case slices.Contains(m.Join, x):
-			p.Wrong(it.Line, "gossip.memberlist.join has %v twice: leave one away", x)
+			p.Wrong(it.Line, "gossip.memberlist.join has %v twice: remove one", x)
 		default:
 			m.Join = append(m.Join, x)
 			if p.refused(x) {
-				p.Odd(it.Line, "gossip.memberlist.join has %v, which gossip.accept does not name: it is not called; add that network", x)
+				p.Odd(it.Line, "gossip.memberlist.join has %v outside gossip.accept, "+
+					"so it is not contacted: add that network to gossip.accept", x)
 			}
 		}
 	}

@@ -43,7 +43,7 @@ bind = '{{ GetAllInterfaces | include "network" "10.58.5.0/24" | attr "address" 
 				if !c.Exposed() {
 					t.Error("it is taken for a trial on this host alone")
 				}
-				if want := "memberlist finds from " + m.Advertise.String(); !strings.Contains(c.Summary(), want) {
+				if want := "memberlist discovers from " + m.Advertise.String(); !strings.Contains(c.Summary(), want) {
 					t.Errorf("the summary is %q, want %q in it", c.Summary(), want)
 				}
 			}
@@ -60,32 +60,40 @@ func TestMistakesOfMemberlist(t *testing.T) {
 		name, text string
 		want       []string
 	}{
-		{"an unknown key", "[gossip.memberlist]\nbinds = ':1'", []string{"7: gossip.memberlist.binds is not known: did you mean bind?"}},
-		{"no table", "memberlist = true", []string{"6: gossip.memberlist is true or false: write a table, [gossip.memberlist]"}},
-		{"several", "[[gossip.memberlist]]\nbind = ':1'", []string{"6: gossip.memberlist is there once only: write [gossip.memberlist]"}},
+		{"an unknown key", "[gossip.memberlist]\nbinds = ':1'", []string{"7: unknown setting " +
+			"gossip.memberlist.binds: did you mean bind?"}},
+		{"no table", "memberlist = true", []string{"6: gossip.memberlist is a boolean: " +
+			"use a table, [gossip.memberlist]"}},
+		{"several", "[[gossip.memberlist]]\nbind = ':1'", []string{"6: gossip.memberlist must be " +
+			"a single table: use [gossip.memberlist]"}},
 		{
 			"an address of another host", "[gossip.memberlist]\nbind = '10.58.4.9:4446'",
-			[]string{"7: gossip.memberlist.bind 10.58.4.9 is on no interface of this host: write one of " + all},
+			[]string{"7: gossip.memberlist.bind 10.58.4.9 is not an address of this host: " +
+				"use one of " + all},
 		},
 		{
 			"no port", "[gossip.memberlist]\nbind = '10.58.4.1'",
-			[]string{`7: gossip.memberlist.bind: "10.58.4.1" has no port: write address:port, such as "10.58.4.1:80"`},
+			[]string{`7: gossip.memberlist.bind: "10.58.4.1" has no port: ` +
+				`use address:port, such as "10.58.4.1:80"`},
 		},
 		{
 			"beats at the same port", "[gossip.memberlist]\nbeat_port = 4446",
-			[]string{"7: gossip.memberlist.beat_port is 4446, which is that of bind: write another one"},
+			[]string{"7: gossip.memberlist.beat_port is 4446, the same port as bind: " +
+				"use a different port"},
 		},
 		{
 			"beats at no port", "[gossip.memberlist]\nbeat_port = 0",
-			[]string{"7: gossip.memberlist.beat_port is 0: write a number from 1 to 65535"},
+			[]string{"7: gossip.memberlist.beat_port is 0: use a number from 1 to 65535"},
 		},
 		{
 			"no port left for beats", "[gossip.memberlist]\nbind = ':65535'",
-			[]string{"7: gossip.memberlist.bind has the last port, and beats need one too: write beat_port = one from 1 to 65534"},
+			[]string{"7: gossip.memberlist.bind uses the highest port, so beat_port cannot " +
+				"default to the next one: set beat_port to a port from 1 to 65534"},
 		},
 		{
 			"advertised nowhere", "[gossip.memberlist]\nadvertise = '0.0.0.0:4446'",
-			[]string{`7: gossip.memberlist.advertise "0.0.0.0:4446" names no host: write the address by which other hosts reach this one`},
+			[]string{`7: gossip.memberlist.advertise "0.0.0.0:4446" has no usable host: ` +
+				"use the address at which other hosts reach this one"},
 		},
 		{
 			"a seed that is none", "[gossip.memberlist]\njoin = ['http://10.58.4.9:4446']",
@@ -94,11 +102,12 @@ func TestMistakesOfMemberlist(t *testing.T) {
 		},
 		{
 			"a seed twice", "[gossip.memberlist]\njoin = ['10.58.4.9', '10.58.4.9:4446']",
-			[]string{"7: gossip.memberlist.join has 10.58.4.9:4446 twice: leave one away"},
+			[]string{"7: gossip.memberlist.join has 10.58.4.9:4446 twice: remove one"},
 		},
 		{
 			"too many seeds", "[gossip.memberlist]\njoin = [" + seeds(maxJoin+1) + "]",
-			[]string{"7: gossip.memberlist.join has 65 elements: write at most 64; one that answers is enough"},
+			[]string{"7: gossip.memberlist.join has 65 elements: " +
+				"the maximum is 64; one reachable node is enough"},
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {
@@ -122,8 +131,10 @@ func seeds(n int) string {
 func TestMemberlistNeedsAnAddressAndSomebodyToAccept(t *testing.T) {
 	got := found(t, "cluster = 'web'\n[gossip.memberlist]\n", host("10.58.4.1/24"))
 	want := []string{
-		`2: gossip.memberlist without gossip.accept: nobody would be heard: write accept = ["10.58.4.0/24"], the network of the other hosts`,
-		`2: gossip.memberlist without node.address: write [node] address = "10.58.4.1:80", where peers reach this host`,
+		"2: gossip.memberlist requires gossip.accept, or all beats are dropped: " +
+			`set accept = ["10.58.4.0/24"], the network of the other hosts`,
+		"2: gossip.memberlist requires node.address: " +
+			`set [node] address = "10.58.4.1:80", where peers reach this host`,
 	}
 	if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
@@ -142,7 +153,8 @@ join = ['10.58.9.9', 'members.example.com:4446']
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []string{"f:7: gossip.memberlist.join has 10.58.9.9:4446, which gossip.accept does not name: it is not called; add that network"}
+	want := []string{"f:7: gossip.memberlist.join has 10.58.9.9:4446 outside gossip.accept, " +
+		"so it is not contacted: add that network to gossip.accept"}
 	if d := cmp.Diff(want, c.Warnings); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}

@@ -36,22 +36,22 @@ func TestURLsOfMembers(t *testing.T) {
 
 func TestURLsThatNoMemberHas(t *testing.T) {
 	for _, row := range []struct{ what, in, want string }{
-		{"a query", "http://a:1/app?x", "leave ? and what is behind it away; the request's own query is used"},
-		{"an empty query", "http://a:1/app?", "leave ? and what is behind it away"},
-		{"a query without a path", "http://a:1?x", "leave ? and what is behind it away"},
-		{"a fragment", "http://a:1/app#x", "want a host and no user or fragment"},
-		{"a user", "http://u:p@a:1/app", "want a host and no user or fragment"},
-		{"a segment of dots", "http://a:1/app/../x", `leave the segment ".." away`},
-		{"a dot alone", "http://a:1/./app", `leave the segment "." away`},
-		{"dots that are encoded", "http://a:1/%2e%2e/app", "write . for %2e"},
-		{"two slashes", "http://a:1/app//x", "write one slash instead of two"},
-		{"two slashes at the end", "http://a:1/app//", "write one slash instead of two"},
-		{"a letter that is no ASCII", "http://a:1/café", `write %C3%A9 for "é"`},
-		{"a backslash", `http://a:1/app\x`, `write %5C for the byte`},
-		{"a bracket", "http://a:1/app[1]", `write %5B for the byte "["`},
-		{"a space", "http://a:1/a b", "which is no URL"},
-		{"a percent sign alone", "http://a:1/100%", "which is no URL"},
-		{"a control character", "http://a:1/a\x01", "which is no URL"},
+		{"a query", "http://a:1/app?x", "remove the query string; the request's own query is used"},
+		{"an empty query", "http://a:1/app?", "remove the query string"},
+		{"a query without a path", "http://a:1?x", "remove the query string"},
+		{"a fragment", "http://a:1/app#x", "must have a host and no user name or fragment"},
+		{"a user", "http://u:p@a:1/app", "must have a host and no user name or fragment"},
+		{"a segment of dots", "http://a:1/app/../x", `remove the segment ".."`},
+		{"a dot alone", "http://a:1/./app", `remove the segment "."`},
+		{"dots that are encoded", "http://a:1/%2e%2e/app", "use . instead of %2e"},
+		{"two slashes", "http://a:1/app//x", "use one slash instead of two"},
+		{"two slashes at the end", "http://a:1/app//", "use one slash instead of two"},
+		{"a letter that is no ASCII", "http://a:1/café", `use %C3%A9 instead of "é"`},
+		{"a backslash", `http://a:1/app\x`, "use %5C instead of the byte"},
+		{"a bracket", "http://a:1/app[1]", `use %5B instead of the byte "["`},
+		{"a space", "http://a:1/a b", "which is not a URL"},
+		{"a percent sign alone", "http://a:1/100%", "which is not a URL"},
+		{"a control character", "http://a:1/a\x01", "which is not a URL"},
 	} {
 		_, err := Parse("f", []byte(withMember(row.in)), host("10.58.4.1/24"), candidacy.Builtin())
 		if err == nil || !strings.Contains(err.Error(), "f:4: farm.member.url is ") || !strings.Contains(err.Error(), row.want) {

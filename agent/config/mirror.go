@@ -33,7 +33,8 @@ const (
 
 func (p *parser) readMirrors(all []*section) {
 	if len(all) > maxMirrors {
-		p.Wrong(all[maxMirrors].Line(), "mirror is there %d times: write at most %d", len(all), maxMirrors)
+		p.Wrong(all[maxMirrors].Line(), "[[mirror]] appears %d times: the maximum is %d", len(all),
+			maxMirrors)
 		return
 	}
 	for _, s := range all {
@@ -68,21 +69,22 @@ func (p *parser) readMirrors(all []*section) {
 func ParseMirror(text string) (*url.URL, error) {
 	u, err := url.Parse(text)
 	want := func(what string) (*url.URL, error) {
-		return nil, fmt.Errorf("%.200q %s: write the URL of the other engine with its path, such as %q", text, what, exampleMirror)
+		return nil, fmt.Errorf("%.200q %s: use the URL of the other Athena API, "+
+			"including its path, such as %q", text, what, exampleMirror)
 	}
 	switch {
 	case err != nil, len(text) > maxMirrorURL, strings.ContainsFunc(text, isControl):
-		return want("is no URL")
+		return want("is not a URL")
 	case u.Scheme != "http" && u.Scheme != "https":
 		return want("is neither http:// nor https://")
 	case u.User != nil:
-		return want("has a password, which such a URL cannot: a token has a file of its own, token_file")
+		return want("contains credentials (put the token in token_file instead)")
 	case !isHost(u.Hostname()):
 		return want("has no host")
 	case u.Port() != "" && !isPort(u.Port()):
-		return want("has no port from 1 to 65535")
+		return want("has a port outside 1 to 65535")
 	case u.RawQuery != "" || u.ForceQuery || u.Fragment != "":
-		return want("has more than a path")
+		return want("has a query or fragment")
 	}
 	return &url.URL{Scheme: u.Scheme, Host: strings.TrimSuffix(u.Host, ":"), Path: strings.TrimRight(u.Path, "/")}, nil
 }
@@ -101,24 +103,28 @@ func (p *parser) checkMirror(s *section, m *Mirror) bool {
 	line := s.LineOf("to")
 	for i := range p.cfg.Mirror {
 		if p.cfg.Mirror[i].To.String() == m.To.String() {
-			p.Wrong(line, "mirror.to %s is there twice: leave one away", m.To)
+			p.Wrong(line, "mirror.to %s appears twice: remove one", m.To)
 			return false
 		}
 	}
 	if by := p.mirrorsToItself(m.To); by != "" {
-		p.Wrong(line, "mirror.to %s is this agent itself, by athena.listen %q: write the URL of the other engine", m.To, by)
+		p.Wrong(line, "mirror.to %s points to this agent's own athena.listen %q: "+
+			"use the URL of the other Athena API", m.To, by)
 		return false
 	}
 	p.warnMirrorLag(s, m)
 	if m.To.Scheme != "https" {
 		for _, key := range []string{"ca", "server_name"} {
 			if s.Has(key) {
-				p.Odd(s.LineOf(key), "%s is not used, since mirror.to is not https://: leave it away, or write https://", s.Full(key))
+				p.Odd(s.LineOf(key),
+					"%s has no effect, because mirror.to is not https://: remove it, or use https://",
+					s.Full(key))
 			}
 		}
 		if a, err := netip.ParseAddr(m.To.Hostname()); m.Token != "" && (err != nil || !a.IsLoopback()) {
-			p.Odd(s.LineOf("token_file"), "mirror.token_file: the token goes over http, where whoever is on the way can read it: write "+
-				"https:// if the other engine has it behind a proxy that does, or keep others out of that network")
+			p.Odd(s.LineOf("token_file"), "mirror.token_file: the token is sent unencrypted over "+
+				"http: use https:// if the other Athena API is behind a TLS proxy, "+
+				"or restrict access to that network")
 		}
 	}
 	return true
@@ -129,9 +135,10 @@ func (p *parser) warnMirrorLag(s *section, m *Mirror) {
 	for _, f := range p.cfg.Farm {
 		for _, v := range f.Member {
 			if v.ExpectUpdate > 0 && m.Every >= v.ExpectUpdate {
-				p.Odd(s.LineOf("every"), "mirror.every is %v, and statistics of %s are expected within %v: it would be out at the other "+
-					"engine most of the time; write a shorter time, so that every and the time between two pushes are less together", m.Every,
-					v.Name, v.ExpectUpdate)
+				p.Odd(s.LineOf("every"), "mirror.every is %v, but statistics for %s are expected "+
+					"within %v, so the mirror would usually consider it out of service: "+
+					"shorten every until it plus the push interval is less than expect_update",
+					m.Every, v.Name, v.ExpectUpdate)
 				return
 			}
 		}

@@ -52,38 +52,47 @@ server_name = 'engine.internal'
 func TestMistakesOfMirrors(t *testing.T) {
 	to := func(url string) string { return "[[mirror]]\nto = '" + url + "'" }
 	wrong := func(url, what string) []string {
-		return []string{`3: mirror.to: "` + url + `" ` + what + `: write the URL of the other engine with its path, such as "http://10.58.4.2:4446/athena"`}
+		return []string{`3: mirror.to: "` + url + `" ` + what + ": use the URL of the other " +
+			`Athena API, including its path, such as "http://10.58.4.2:4446/athena"`}
 	}
 	engine := "[athena]\nlisten = ':4446'\n"
 	testMistakes(t, []mistakeRow{
 		{"without [athena] all is well", to("http://10.58.4.2:4446/athena"), nil},
 		{"a host name and the default port are well", to("https://standby/athena"), nil},
-		{"no engine", "[[mirror]]\nevery = '2s'", []string{`2: mirror.to is missing: write to = "http://10.58.4.2:4446/athena"`}},
-		{"a misspelt key", to("http://10.58.4.2/") + "\nevry = '2s'", []string{"4: mirror.evry is not known: did you mean every?"}},
+		{"no engine", "[[mirror]]\nevery = '2s'", []string{"2: mirror.to is missing: " +
+			`add to = "http://10.58.4.2:4446/athena"`}},
+		{"a misspelt key", to("http://10.58.4.2/") + "\nevry = '2s'", []string{"4: unknown setting mirror.evry: did you mean every?"}},
 		{"no scheme", to("10.58.4.2:4446/athena"), []string{""}},
 		{"another scheme", to("ftp://10.58.4.2/athena"), wrong("ftp://10.58.4.2/athena", "is neither http:// nor https://")},
-		{"a password", to("http://a:b@10.58.4.2/"), wrong("http://a:b@10.58.4.2/", "has a password, which such a URL cannot: a token has a file of its own, token_file")},
+		{"a password", to("http://a:b@10.58.4.2/"), wrong("http://a:b@10.58.4.2/",
+			"contains credentials (put the token in token_file instead)")},
 		{"no host", to("http:///athena"), wrong("http:///athena", "has no host")},
-		{"a port that there is not", to("http://h:70000/"), wrong("http://h:70000/", "has no port from 1 to 65535")},
-		{"a query", to("http://h/athena?x=1"), wrong("http://h/athena?x=1", "has more than a path")},
-		{"a mere question mark", to("http://h/athena?"), wrong("http://h/athena?", "has more than a path")},
-		{"an engine twice", to("http://h/athena") + "\n" + to("http://h/athena/"), []string{"5: mirror.to http://h/athena is there twice: leave one away"}},
+		{"a port that there is not", to("http://h:70000/"), wrong("http://h:70000/",
+			"has a port outside 1 to 65535")},
+		{"a query", to("http://h/athena?x=1"), wrong("http://h/athena?x=1", "has a query or fragment")},
+		{"a mere question mark", to("http://h/athena?"), wrong("http://h/athena?",
+			"has a query or fragment")},
+		{"an engine twice", to("http://h/athena") + "\n" + to("http://h/athena/"), []string{"5: mirror.to http://h/athena appears twice: remove one"}},
 		{
 			"this agent itself", engine + to("http://10.58.4.1:4446/athena"),
-			[]string{`5: mirror.to http://10.58.4.1:4446/athena is this agent itself, by athena.listen ":4446": write the URL of the other engine`},
+			[]string{"5: mirror.to http://10.58.4.1:4446/athena points to this agent's own " +
+				`athena.listen ":4446": use the URL of the other Athena API`},
 		},
 		{
 			"this agent itself by loopback", engine + to("http://127.0.0.1:4446"),
-			[]string{`5: mirror.to http://127.0.0.1:4446 is this agent itself, by athena.listen ":4446": write the URL of the other engine`},
+			[]string{"5: mirror.to http://127.0.0.1:4446 points to this agent's own athena.listen " +
+				`":4446": use the URL of the other Athena API`},
 		},
 		{"another agent of this host", engine + to("http://127.0.0.1:4449/athena"), nil},
-		{"too often", to("http://h/") + "\nevery = '499ms'", []string{"4: mirror.every is 499ms: write a duration from 500ms to 1h"}},
-		{"too rarely", to("http://h/") + "\nevery = '61m'", []string{"4: mirror.every is 61m: write a duration from 500ms to 1h"}},
-		{"a relative file", to("http://h/") + "\ntoken_file = 'token'", []string{`4: mirror.token_file is no path that begins with /: write that of a file such as "/etc/backhand/mirror.token"; a token itself never stands in this file`}},
-		{"a file that is not there", to("http://h/") + "\ntoken_file = '/x'", []string{"4: mirror.token_file cannot be read: open /x: no such file: correct the path, or let the user that the agent runs as read it"}},
-		{"nine of them", strings.Repeat("[[mirror]]\nto = 'http://h/'\n", 9), []string{"18: mirror is there 9 times: write at most 8"}},
-		{"[mirror] that is no list", "[mirror]\nto = 'http://h/'", []string{"2: mirror may be there several times: write [[mirror]], or [ { ... } ] in one line"}},
-		{"mirror that is no truth", "[athena]\nlisten = ':4446'\nmirror = 'yes'", []string{"4: athena.mirror is a string: write true or false, without quotes"}},
+		{"too often", to("http://h/") + "\nevery = '499ms'", []string{"4: mirror.every is 499ms: " +
+			"use a duration from 500ms to 1h"}},
+		{"too rarely", to("http://h/") + "\nevery = '61m'", []string{"4: mirror.every is 61m: " +
+			"use a duration from 500ms to 1h"}},
+		{"a relative file", to("http://h/") + "\ntoken_file = 'token'", []string{`4: mirror.token_file is not an absolute path: use the path of a file such as "/etc/backhand/mirror.token"; never put the token itself in the configuration file`}},
+		{"a file that is not there", to("http://h/") + "\ntoken_file = '/x'", []string{"4: mirror.token_file cannot be read: open /x: no such file: correct the path, or give the agent's user read access"}},
+		{"nine of them", strings.Repeat("[[mirror]]\nto = 'http://h/'\n", 9), []string{"18: [[mirror]] appears 9 times: the maximum is 8"}},
+		{"[mirror] that is no list", "[mirror]\nto = 'http://h/'", []string{"2: mirror must be an array of tables: use [[mirror]], or [ { ... } ] on one line"}},
+		{"mirror that is no truth", "[athena]\nlisten = ':4446'\nmirror = 'yes'", []string{"4: athena.mirror is a string: use true or false, without quotes"}},
 	})
 }
 
@@ -94,11 +103,23 @@ func TestMistakesOfTheTokenOfAMirror(t *testing.T) {
 		want       string
 	}{
 		{"a good file", secretToken, 0o600, ""},
-		{"one that everybody can read", secretToken, 0o644, "f:4: mirror.token_file: the mode of /t is 0644, which lets others read it"},
-		{"one without a token", "# none\n", 0o600, "f:4: mirror.token_file: /t has no token"},
-		{"one with two", secretToken + "\n" + secretToken, 0o600, "f:4: mirror.token_file: /t:2: here is a second token"},
-		{"one with a short token", secretToken[:15], 0o600, "f:4: mirror.token_file: /t:1: want the token alone"},
-		{"one with a blank in it", "x " + secretToken, 0o600, "f:4: mirror.token_file: /t:1: want the token alone"},
+		{
+			"one that everybody can read", secretToken, 0o644,
+			"f:4: mirror.token_file: /t has mode 0644, which lets other users read it",
+		},
+		{"one without a token", "# none\n", 0o600, "f:4: mirror.token_file: /t contains no token"},
+		{
+			"one with two", secretToken + "\n" + secretToken, 0o600,
+			"f:4: mirror.token_file: /t:2: more than one token",
+		},
+		{
+			"one with a short token", secretToken[:15], 0o600,
+			"f:4: mirror.token_file: /t:1: expected only the token",
+		},
+		{
+			"one with a blank in it", "x " + secretToken, 0o600,
+			"f:4: mirror.token_file: /t:1: expected only the token",
+		},
 	} {
 		text := "cluster = 'web'\n[[mirror]]\nto = 'https://h/'\ntoken_file = '/t'"
 		_, err := Parse("f", []byte(text), withTokenFile(row.text, row.mode), candidacy.Builtin())
@@ -113,16 +134,16 @@ func TestMistakesOfTheTokenOfAMirror(t *testing.T) {
 
 func TestWarningsAboutMirrors(t *testing.T) {
 	for text, want := range map[string]string{
-		"[[mirror]]\nto = 'http://10.58.4.2/athena'\ntoken_file = '/t'":                                                                              "f:4: mirror.token_file: the token goes over http, where whoever is on the way can read it",
+		"[[mirror]]\nto = 'http://10.58.4.2/athena'\ntoken_file = '/t'":                                                                              "f:4: mirror.token_file: the token is sent unencrypted over http",
 		"[[mirror]]\nto = 'http://127.0.0.1:99/athena'\ntoken_file = '/t'":                                                                           "",
 		"[[mirror]]\nto = 'https://10.58.4.2/athena'\ntoken_file = '/t'":                                                                             "",
-		"[[mirror]]\nto = 'http://10.58.4.2/athena'\nserver_name = 'x'":                                                                              "f:4: mirror.server_name is not used, since mirror.to is not https://",
-		"[[farm]]\nname = 'jobs'\nexpect_update = '30s'\nmember = [{ name = 'a', url = 'http://h:1' }]\n[[mirror]]\nto = 'http://h/'\nevery = '30s'": "f:8: mirror.every is 30s, and statistics of a are expected within 30s",
+		"[[mirror]]\nto = 'http://10.58.4.2/athena'\nserver_name = 'x'":                                                                              "f:4: mirror.server_name has no effect, because mirror.to is not https://",
+		"[[farm]]\nname = 'jobs'\nexpect_update = '30s'\nmember = [{ name = 'a', url = 'http://h:1' }]\n[[mirror]]\nto = 'http://h/'\nevery = '30s'": "f:8: mirror.every is 30s, but statistics for a are expected within 30s",
 		"[[farm]]\nname = 'jobs'\nexpect_update = '30s'\nmember = [{ name = 'a', url = 'http://h:1' }]\n[[mirror]]\nto = 'http://h/'\nevery = '29s'": "",
-		"[athena]\nlisten = ':4446'\nallow = ['10.0.0.0/8']\nallow_mirror = ['10.58.4.1']":                                                           "f:5: athena.allow_mirror does nothing as long as mirroring is not enabled",
+		"[athena]\nlisten = ':4446'\nallow = ['10.0.0.0/8']\nallow_mirror = ['10.58.4.1']":                                                           "f:5: athena.allow_mirror has no effect while mirroring is disabled",
 		"[athena]\nlisten = ':4446'\nallow = ['10.0.0.0/8']\nallow_mirror = []":                                                                      "",
 		"[athena]\nlisten = ':4446'\nallow_mirror = ['10.58.4.1']\nmirror = true":                                                                    "",
-		"[athena]\nlisten = ':4446'\nallow = []\nallow_mirror = ['0.0.0.0/0']\nmirror=true":                                                          "f:5: athena.allow_mirror is everybody",
+		"[athena]\nlisten = ':4446'\nallow = []\nallow_mirror = ['0.0.0.0/0']\nmirror=true":                                                          "f:5: athena.allow_mirror allows all addresses",
 	} {
 		c := good(t, "cluster = 'web'\n"+text, withTokenFile(secretToken, 0o600))
 		got := strings.Join(c.Warnings, "\n")

@@ -19,10 +19,10 @@ var mistakes = []mistakeRow{
 
 	// Keys and types.
 	{"an unknown key that is like another", `[gossip]
-intervall = '1s'`, []string{"3: gossip.intervall is not known: did you mean interval?"}},
+intervall = '1s'`, []string{"3: unknown setting gossip.intervall: did you mean interval?"}},
 	{
 		"an unknown key that is like no other", "[log]\ncolour = 3",
-		[]string{"3: log.colour is not known: leave it away; log has access, format, level"},
+		[]string{"3: unknown setting log.colour: remove it; log accepts access, format, level"},
 	},
 	{
 		"an unknown table", `[node]
@@ -31,126 +31,160 @@ name = 'a'
 [mod_perl]
 listen = 'x'
 `,
-		[]string{"5: mod_perl is not known: leave it away; the top of the file has acme, addresses, agent_check, athena, cluster, cookie, farm, gossip, heartbeat, listen, log, mirror, node, proxy, route, serve, status"},
+		[]string{"5: unknown setting mod_perl: remove it; the top level accepts acme, addresses, " +
+			"agent_check, athena, cluster, cookie, farm, gossip, heartbeat, listen, log, mirror, " +
+			"node, proxy, route, serve, status"},
 	},
-	{"a key of a table at the top", "tries = 3", []string{"2: tries is not known: leave it away; the top of the file has acme, addresses, agent_check, athena, cluster, cookie, farm, gossip, heartbeat, listen, log, mirror, node, proxy, route, serve, status; tries belongs under proxy"}},
-	{"a quoted key that is not known", `"tr ies" = 3`, []string{`2: "tr ies" is not known: leave it away; the top of the file has acme, addresses, agent_check, athena, cluster, cookie, farm, gossip, heartbeat, listen, log, mirror, node, proxy, route, serve, status`}},
-	{"a dotted key that is not known", "proxy.triess = 3", []string{"2: proxy.triess is not known: did you mean tries?"}},
-	{"a number for a string", "[node]\nname = 7", []string{`3: node.name is a number: write a string, such as "www1"`}},
-	{"a table for a string", "[node.name]\na = 1", []string{`2: node.name is a table: write a string, such as "www1"`}},
+	{"a key of a table at the top", "tries = 3", []string{"2: unknown setting tries: remove it; " +
+		"the top level accepts acme, addresses, agent_check, athena, cluster, cookie, farm, " +
+		"gossip, heartbeat, listen, log, mirror, node, proxy, route, serve, status; " +
+		"tries belongs under proxy"}},
+	{"a quoted key that is not known", `"tr ies" = 3`, []string{`2: unknown setting "tr ies": ` +
+		"remove it; the top level accepts acme, addresses, agent_check, athena, cluster, cookie, " +
+		"farm, gossip, heartbeat, listen, log, mirror, node, proxy, route, serve, status"}},
+	{"a dotted key that is not known", "proxy.triess = 3", []string{"2: unknown setting " +
+		"proxy.triess: did you mean tries?"}},
+	{"a number for a string", "[node]\nname = 7", []string{"3: node.name is a number: " +
+		`use a string, such as "www1"`}},
+	{"a table for a string", "[node.name]\na = 1", []string{"2: node.name is a table: " +
+		`use a string, such as "www1"`}},
 	{"a date for a string", `[node]
-name = 1979-05-27`, []string{`3: node.name is a date: write a string, such as "www1"`}},
-	{"a number for a list", "[status]\nallow = 3", []string{`3: status.allow is a number: write a list of strings, such as ["10.58.4.0/24"]`}},
+name = 1979-05-27`, []string{`3: node.name is a date: use a string, such as "www1"`}},
+	{"a number for a list", "[status]\nallow = 3", []string{"3: status.allow is a number: " +
+		`use a list of strings, such as ["10.58.4.0/24"]`}},
 	{
 		"a number in a list", `[status]
 allow = [
 '::1',
 3,
 ]`,
-		[]string{`5: status.allow: element 2 is a number: write a string, such as "10.58.4.0/24"`},
+		[]string{`5: status.allow: element 2 is a number: use a string, such as "10.58.4.0/24"`},
 	},
-	{"a string for a number", "[proxy]\ntries = '3'", []string{"3: proxy.tries is a string: write a whole number from 1 to 16, without quotes"}},
-	{"a fraction for a whole number", "[proxy]\ntries = 1.5", []string{"3: proxy.tries is a number: write a whole number from 1 to 16, without quotes"}},
-	{"a number out of range", "[proxy]\ntries = 17", []string{"3: proxy.tries is 17: write a number from 1 to 16"}},
-	{"a list for a table", "log = []", []string{"2: log is there once only: write [log]"}},
+	{"a string for a number", "[proxy]\ntries = '3'", []string{"3: proxy.tries is a string: " +
+		"use a whole number from 1 to 16, without quotes"}},
+	{"a fraction for a whole number", "[proxy]\ntries = 1.5", []string{"3: proxy.tries is a " +
+		"number: use a whole number from 1 to 16, without quotes"}},
+	{"a number out of range", "[proxy]\ntries = 17", []string{"3: proxy.tries is 17: " +
+		"use a number from 1 to 16"}},
+	{"a list for a table", "log = []", []string{"2: log must be a single table: use [log]"}},
 	{"a table with two brackets instead of one", `[[proxy]]
-tries = 99`, []string{"2: proxy is there once only: write [proxy]"}},
-	{"a string for a table", "log = 'x'", []string{"2: log is a string: write a table, [log]"}},
+tries = 99`, []string{"2: proxy must be a single table: use [proxy]"}},
+	{"a string for a table", "log = 'x'", []string{"2: log is a string: use a table, [log]"}},
 	{
 		"a table with one bracket instead of two", `[listen]
 address = 'x'`,
-		[]string{"2: listen may be there several times: write [[listen]], or [ { ... } ] in one line", `3: listen.address: "x" is not an address: write address:port, such as "10.58.4.1:80" or "[fd00::1]:80"`},
+		[]string{"2: listen must be an array of tables: " +
+			"use [[listen]], or [ { ... } ] on one line", `3: listen.address: "x" is not an ` +
+			`address: use address:port, such as "10.58.4.1:80" or "[fd00::1]:80"`},
 	},
-	{"a number for tables", "listen = 3", []string{"2: listen is a number: write tables, [[listen]]"}},
-	{"a list of strings for tables", "listen = [':80']", []string{"2: listen: element 1 is a string: write a table, { ... }"}},
+	{"a number for tables", "listen = 3", []string{"2: listen is a number: " +
+		"use an array of tables, [[listen]]"}},
+	{"a list of strings for tables", "listen = [':80']", []string{"2: listen: element 1 is a " +
+		"string: use a table, { ... }"}},
 
 	// Durations.
 	{"a bare number", `[gossip]
-interval = 5`, []string{`3: gossip.interval is 5 without a unit: write "5s" for seconds`}},
+interval = 5`, []string{`3: gossip.interval is 5 without a unit: use "5s" for seconds`}},
 	{"a bare fraction", `[gossip]
-interval = 0.5`, []string{`3: gossip.interval is 0.5 without a unit: write "0.5s" for seconds`}},
+interval = 0.5`, []string{`3: gossip.interval is 0.5 without a unit: use "0.5s" for seconds`}},
 	{"a number of milliseconds, most likely", "[gossip]\ninterval = 500", []string{
-		`3: gossip.interval is 500 without a unit: write a duration from 100ms to 1m, such as "1s"`,
+		`3: gossip.interval is 500 without a unit: use a duration from 100ms to 1m, such as "1s"`,
 	}},
 	{"a bare number in quotes", `[gossip]
-interval = '5'`, []string{`3: gossip.interval is "5" without a unit: write "5s" for seconds`}},
+interval = '5'`, []string{`3: gossip.interval is "5" without a unit: use "5s" for seconds`}},
 	{"no duration", `[proxy]
-idle = 'long'`, []string{`3: proxy.idle is "long", which is no duration: write one such as "75s"`}},
-	{"a boolean for a duration", "[proxy]\nidle = true", []string{`3: proxy.idle is true or false: write a duration, such as "75s"`}},
+idle = 'long'`, []string{`3: proxy.idle is "long", which is not a duration: use a value such as "75s"`}},
+	{"a boolean for a duration", "[proxy]\nidle = true", []string{"3: proxy.idle is a boolean: " +
+		`use a duration, such as "75s"`}},
 	{"too short", `[gossip]
-interval = '99ms'`, []string{"3: gossip.interval is 99ms: write a duration from 100ms to 1m"}},
+interval = '99ms'`, []string{"3: gossip.interval is 99ms: use a duration from 100ms to 1m"}},
 	{"too long", `[proxy]
-response_head = '25h'`, []string{"3: proxy.response_head is 25h: write a duration from 100ms to 24h"}},
+response_head = '25h'`, []string{"3: proxy.response_head is 25h: use a duration from 100ms to 24h"}},
 	{"negative", `[proxy]
-drain = '-1s'`, []string{"3: proxy.drain is -1s: write a duration from 0s to 1h"}},
+drain = '-1s'`, []string{"3: proxy.drain is -1s: use a duration from 0s to 1h"}},
 
 	// Node.
 	{"an address without port", `[node]
-address = '10.58.4.1'`, []string{`3: node.address: "10.58.4.1" has no port: write address:port, such as "10.58.4.1:80"`}},
+address = '10.58.4.1'`, []string{`3: node.address: "10.58.4.1" has no port: ` +
+		`use address:port, such as "10.58.4.1:80"`}},
 	{"an IPv6 address without port", `[node]
-address = 'fd00::1'`, []string{`3: node.address: "fd00::1" has no port: write address:port, such as "[fd00::1]:80"`}},
+address = 'fd00::1'`, []string{`3: node.address: "fd00::1" has no port: ` +
+		`use address:port, such as "[fd00::1]:80"`}},
 	{"a port of 0", `[node]
-address = '10.58.4.1:0'`, []string{`3: node.address: the port is "0": write a number from 1 to 65535`}},
+address = '10.58.4.1:0'`, []string{`3: node.address: the port is "0": use a number from 1 to 65535`}},
 	{"a port by name", `[node]
-address = '10.58.4.1:http'`, []string{`3: node.address: the port is "http": write a number from 1 to 65535`}},
+address = '10.58.4.1:http'`, []string{`3: node.address: the port is "http": ` +
+		"use a number from 1 to 65535"}},
 	{"a name for an address", `[node]
-address = 'www1:80'`, []string{`3: node.address: "www1" is not an IP address: write it in figures`}},
+address = 'www1:80'`, []string{`3: node.address: "www1" is not an IP address: use a numeric address`}},
 	{"an address with a zone", `[node]
-address = '[fe80::1%eth0]:80'`, []string{`3: node.address: "fe80::1%eth0" has a zone, which other hosts cannot use: write an address without %eth0`}},
+address = '[fe80::1%eth0]:80'`, []string{"3: node.address: " +
+		`"fe80::1%eth0" has an IPv6 zone, which other hosts cannot use: use an address without %eth0`}},
 	{
 		"an address of another host", `[node]
 address = 'https://10.9.9.9:443'`,
-		[]string{"3: node.address 10.9.9.9 is unreachable, since no interface of this host has it: write one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1"},
+		[]string{"3: node.address 10.9.9.9 is not an address of this host: " +
+			"use one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1"},
 	},
 	{
 		"all addresses", `[node]
 address = ':80'`,
-		[]string{`3: node.address ":80" names no host: write the address by which peers reach this host, one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1`},
+		[]string{`3: node.address ":80" has no specific host: use the address at which peers ` +
+			"reach this host, one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1"},
 	},
-	{"an empty name", "[node]\nname = ''", []string{"3: node.name has 0 bytes: write 1 to 255"}},
-	{"a long zone", "[node]\nzone = '" + strings.Repeat("z", 33) + "'", []string{"3: node.zone has 33 bytes: write at most 32"}},
-	{"a speed of nothing", "[node]\nspeed = 0", []string{"3: node.speed is 0: write a number above 0 and up to 1e+09"}},
-	{"a speed in words", "[node]\nspeed = 'fast'", []string{"3: node.speed is a string: write a number above 0 and up to 1e+09, without quotes"}},
+	{"an empty name", "[node]\nname = ''", []string{"3: node.name has 0 bytes: use 1 to 255 bytes"}},
+	{"a long zone", "[node]\nzone = '" + strings.Repeat("z", 33) + "'", []string{"3: node.zone has 33 bytes: the maximum is 32"}},
+	{"a speed of nothing", "[node]\nspeed = 0", []string{"3: node.speed is 0: " +
+		"use a number above 0 and up to 1e+09"}},
+	{"a speed in words", "[node]\nspeed = 'fast'", []string{"3: node.speed is a string: " +
+		"use a number above 0 and up to 1e+09, without quotes"}},
 	{"a relative state_dir", `[node]
-state_dir = 'state'`, []string{`3: node.state_dir is "state": write a path that begins with /`}},
+state_dir = 'state'`, []string{`3: node.state_dir is "state": use an absolute path`}},
 
 	// Templates.
 	{
 		"a template that matches nothing", `[node]
 address = '{{ GetAllInterfaces | include "network" "10.77.0.0/16" | attr "address" }}:80'`,
-		[]string{"3: node.address: the template matches nothing: choose among the addresses of this host, lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1"},
+		[]string{"3: node.address: the template matches no address: " +
+			"this host has lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1"},
 	},
 	{
 		"a template of which attr would take the first", `[node]
 address = '{{ GetAllInterfaces | include "network" "10.58.0.0/16" | attr "address" }}:80'`,
-		[]string{"3: node.address: the template matches several addresses: eth0 10.58.4.1, eth1 10.58.5.1: narrow it with include, or join all with join \"string\" \" \" where a list will do"},
+		[]string{"3: node.address: the template matches several addresses: eth0 10.58.4.1, eth1 " +
+			"10.58.5.1: narrow it with include, " +
+			`or use join "string" " " if the setting accepts a list`},
 	},
 	{
 		"a template that joins several", `[node]
 address = '{{ GetAllInterfaces | include "network" "10.58.0.0/16" | join "address" " " }}:80'`,
-		[]string{"3: node.address: the template matches several addresses, 10.58.4.1 10.58.5.1: narrow it with include until one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1 is left"},
+		[]string{"3: node.address: the template matches several addresses, 10.58.4.1 10.58.5.1: " +
+			"narrow it with include to one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1"},
 	},
 	{
 		"a template that gives no address", `[node]
 address = '{{ GetAllInterfaces | include "name" "eth0" | attr "string" }}:80'`,
-		[]string{`3: node.address: the template gives "10.58.4.1/24", which is no address: end it with attr "address"`},
+		[]string{`3: node.address: the template returns "10.58.4.1/24", which is not an address: ` +
+			`end it with attr "address"`},
 	},
 	{
 		"a template without port", `[node]
 address = '{{ GetAllInterfaces | attr "address" }}'`,
-		[]string{"3: node.address: there is no port behind the template: write {{ ... }}:80"},
+		[]string{"3: node.address: missing port after the template: use {{ ... }}:80"},
 	},
 	{"a template without end", `[node]
-address = '{{ GetAllInterfaces :80'`, []string{"3: node.address: the template has no end: close it with }}"}},
+address = '{{ GetAllInterfaces :80'`, []string{"3: node.address: the template is not closed: add }}"}},
 	{
 		"a template with an unknown function", `[node]
 address = '{{ GetEth0 }}:80'`,
-		[]string{`3: node.address: the template cannot be evaluated: template: template:1: function "GetEth0" not defined: correct it as the manual of go-sockaddr says`},
+		[]string{"3: node.address: cannot evaluate the template: template: template:1: " +
+			`function "GetEth0" not defined: see the go-sockaddr documentation`},
 	},
 	{
 		"a template in accept that matches nothing", `[gossip]
 accept = ['10.1.1.1', '{{ GetAllInterfaces | include "name" "wlan" | join "string" " " }}']`,
-		[]string{"3: gossip.accept: the template matches nothing: choose among the addresses of this host, lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1"},
+		[]string{"3: gossip.accept: the template matches no address: " +
+			"this host has lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1"},
 	},
 
 	// Gossip.
@@ -158,8 +192,10 @@ accept = ['10.1.1.1', '{{ GetAllInterfaces | include "name" "wlan" | join "strin
 		"send alone", `[gossip]
 send = ['239.255.221.20:4445']`,
 		[]string{
-			`3: gossip.send without gossip.accept: nobody would be heard: write accept = ["10.58.4.0/24"], the network of the other hosts`,
-			`3: gossip.send without node.address: write [node] address = "10.58.4.1:80", where peers reach this host`,
+			"3: gossip.send requires gossip.accept, or all beats are dropped: " +
+				`set accept = ["10.58.4.0/24"], the network of the other hosts`,
+			"3: gossip.send requires node.address: " +
+				`set [node] address = "10.58.4.1:80", where peers reach this host`,
 		},
 	},
 	{
@@ -167,7 +203,8 @@ send = ['239.255.221.20:4445']`,
 [gossip]
 send = ['239.255.221.20:4445']
 accept = []`,
-		[]string{`5: gossip.accept is empty: nobody would be heard: write accept = ["10.58.4.0/24"], the network of the other hosts`},
+		[]string{"5: gossip.accept is empty, so all beats would be dropped: " +
+			`set accept = ["10.58.4.0/24"], the network of the other hosts`},
 	},
 	{
 		"a destination that is none", `node.address = '10.58.4.1:80'
@@ -191,38 +228,46 @@ gossip.send = [
 		[]string{
 			`5: gossip.send: destination "239.255.221.20": want address:port[,ttl], such as 239.255.221.20:4445,1 or [ff05::db8:4445]:4445,1`,
 			`6: gossip.send: destination "239.255.221.20:4445,300": the TTL is "300", want a number of hops from 0 to 255`,
-			`7: gossip.send has 239.255.221.20:4445 twice: leave one away`,
+			"7: gossip.send has 239.255.221.20:4445 twice: remove one",
 		},
 	},
 	{"neither CIDR nor address", `[gossip]
-accept = ['10.58.4.0/33']`, []string{`3: gossip.accept: "10.58.4.0/33" is neither a CIDR nor an address: write one such as "10.58.4.0/24"`}},
+accept = ['10.58.4.0/33']`, []string{"3: gossip.accept: " +
+		`"10.58.4.0/33" is not a CIDR network or an IP address: use a value such as "10.58.4.0/24"`}},
 	{
 		"an interface that is not there", `[gossip]
 interface = 'wlan0'`,
-		[]string{`3: gossip.interface "wlan0" is not on this host: write one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1`},
+		[]string{`3: gossip.interface "wlan0" does not exist on this host: ` +
+			"use one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1"},
 	},
 	{
 		"a source of another host", `[gossip]
 source = '10.9.9.9'`,
-		[]string{"3: gossip.source 10.9.9.9 is on no interface of this host: write one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1"},
+		[]string{"3: gossip.source 10.9.9.9 is not an address of this host: " +
+			"use one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1"},
 	},
 	{
 		"a source that is no address", `[gossip]
 source = 'fe80::1%eth0'`,
-		[]string{`3: gossip.source is "fe80::1%eth0": write an address of this host, one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1`},
+		[]string{`3: gossip.source is "fe80::1%eth0": ` +
+			"use an address of this host, one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1"},
 	},
 
 	// Serve and farm.
 	{
 		"serve without anything", `node.address = '10.58.4.1:80'
 [[serve]]`,
-		[]string{`3: serve.farm is missing: write farm = "web"`, `3: serve.origin is missing: write origin = "http://127.0.0.1:8080"`},
+		[]string{
+			`3: serve.farm is missing: add farm = "web"`,
+			`3: serve.origin is missing: add origin = "http://127.0.0.1:8080"`,
+		},
 	},
 	{
 		"serve without address", `[[serve]]
 farm = 'a'
 origin = 'http://127.0.0.1:8080'`,
-		[]string{`2: serve without node.address: write [node] address = "10.58.4.1:80", where peers reach this host`},
+		[]string{"2: [[serve]] requires node.address: " +
+			`set [node] address = "10.58.4.1:80", where peers reach this host`},
 	},
 	{
 		"a farm served twice, two defaults", `node.address = '10.58.4.1:80'
@@ -234,7 +279,10 @@ default = true
 farm = 'a'
 origin = 'http://127.0.0.1:8081'
 default = true`,
-		[]string{`8: serve.farm "a" is served twice: leave one [[serve]] away`, "10: serve.default is there twice: mark one [[serve]] only"},
+		[]string{
+			`8: serve.farm "a" is served twice: remove one [[serve]]`,
+			"10: serve.default is set twice: set it in only one [[serve]]",
+		},
 	},
 	{
 		"values of serve", `node.address = '10.58.4.1:80'
@@ -247,13 +295,14 @@ check = 'health'
 status_url = 'https://a/'
 default = 'yes'`,
 		[]string{
-			"4: serve.farm has 46 bytes: write 1 to 32",
-			`5: serve.origin is "8080", which is no URL: write one such as "http://127.0.0.1:8080"`,
-			"6: serve.capacity is 0: write a number above 0 and up to 1e+06",
-			"7: serve.workers is 0: write a number from 1 to 1000000",
-			`8: serve.check is "health": write a path that begins with /, such as "/health"`,
-			`9: serve.status_url is "https://a/", and only http is spoken there: write one such as "http://127.0.0.1:8080/server-status?auto"`,
-			"10: serve.default is a string: write true or false, without quotes",
+			"4: serve.farm has 46 bytes: use 1 to 32 bytes",
+			`5: serve.origin is "8080", which is not a URL: use one such as "http://127.0.0.1:8080"`,
+			"6: serve.capacity is 0: use a number above 0 and up to 1e+06",
+			"7: serve.workers is 0: use a number from 1 to 1000000",
+			`8: serve.check is "health": use a path that begins with /, such as "/health"`,
+			`9: serve.status_url is "https://a/", but this setting supports only http: ` +
+				`use a URL such as "http://127.0.0.1:8080/server-status?auto"`,
+			"10: serve.default is a string: use true or false, without quotes",
 		},
 	},
 	{
@@ -262,7 +311,7 @@ default = 'yes'`,
 farm = 'a'
 origin = 'http://a:1'
 capacity = inf`,
-		[]string{"6: serve.capacity is +Inf: write a number above 0 and up to 1e+06"},
+		[]string{"6: serve.capacity is +Inf: use a number above 0 and up to 1e+06"},
 	},
 	{
 		"origins that are no base", `[[farm]]
@@ -274,11 +323,15 @@ member = [
 { name = 'd', url = 'http://a b/' },
 { name = 'e', url = 'http://a_b!/' }]`,
 		[]string{
-			`5: farm.member.url is "http://a:80/path?query": leave ? and what is behind it away; the request's own query is used`,
-			`6: farm.member.url is "http://a:0": the port is "0": write a number from 1 to 65535`,
-			`7: farm.member.url is "http://u@a", want a host and no user or fragment: write one such as "http://127.0.0.1:8080"`,
-			`8: farm.member.url is "http://a b/", which is no URL: write one such as "http://127.0.0.1:8080"`,
-			`9: farm.member.url is "http://a_b!/", and its host is neither a name nor an address: write one such as "http://127.0.0.1:8080"`,
+			`5: farm.member.url is "http://a:80/path?query": ` +
+				"remove the query string; the request's own query is used",
+			`6: farm.member.url is "http://a:0": the port is "0": use a number from 1 to 65535`,
+			`7: farm.member.url is "http://u@a", but it must have a host and no user name or ` +
+				`fragment: use a URL such as "http://127.0.0.1:8080"`,
+			`8: farm.member.url is "http://a b/", which is not a URL: ` +
+				`use one such as "http://127.0.0.1:8080"`,
+			`9: farm.member.url is "http://a_b!/", whose host is not a valid name or IP address: ` +
+				`use a URL such as "http://127.0.0.1:8080"`,
 		},
 	},
 	{
@@ -290,8 +343,10 @@ origin = 'http://a:80/path'
 farm = 'b'
 origin = 'http://a:80?'`,
 		[]string{
-			`5: serve.origin is "http://a:80/path": leave away what stands behind the port; the request's own path is used`,
-			`8: serve.origin is "http://a:80?": leave away what stands behind the port; the request's own path is used`,
+			`5: serve.origin is "http://a:80/path": ` +
+				"remove everything after the port; the request's own path is used",
+			`8: serve.origin is "http://a:80?": ` +
+				"remove everything after the port; the request's own path is used",
 		},
 	},
 	{
@@ -301,7 +356,8 @@ farm = 'a'
 origin = 'http://127.0.0.1'
 [[listen]]
 address = ':80'`,
-		[]string{`5: serve.origin http://127.0.0.1:80 is this agent itself, which listens on ":80": write the address of the web server, and let it use another port`},
+		[]string{"5: serve.origin http://127.0.0.1:80 points to this agent, which listens on " +
+			`":80": use the web server's address, and run the web server on another port`},
 	},
 	{
 		"an origin that is our own listener by the host's name", `node.address = '10.58.4.1:80'
@@ -310,7 +366,8 @@ farm = 'a'
 origin = 'http://WWW1:80'
 [[listen]]
 address = '10.58.5.1:80'`,
-		[]string{`5: serve.origin http://WWW1:80 is this agent itself, which listens on "10.58.5.1:80": write the address of the web server, and let it use another port`},
+		[]string{"5: serve.origin http://WWW1:80 points to this agent, which listens on " +
+			`"10.58.5.1:80": use the web server's address, and run the web server on another port`},
 	},
 	{
 		"an origin on another port, address or host", `node.address = '10.58.4.1:80'
@@ -340,7 +397,8 @@ name = 'me'
 url = 'http://10.58.4.1'
 [[listen]]
 address = '[::]:80'`,
-		[]string{`6: farm.member.url http://10.58.4.1:80 is this agent itself, which listens on "[::]:80": write a [[serve]] for the web server of this host`},
+		[]string{"6: farm.member.url http://10.58.4.1:80 points to this agent, " +
+			`which listens on "[::]:80": use a [[serve]] for this host's web server`},
 	},
 	{
 		"farms", `[[farm]]
@@ -356,12 +414,13 @@ name = 'x'
 [[farm]]
 member = 3`,
 		[]string{
-			`4: farm.member is missing: write member = [ { name = "app01", url = "http://10.58.4.21:8080" } ]`,
-			`6: farm.name "a" is there twice: put all members into one [[farm]]`,
-			`10: farm.member.url is missing: write url = "http://10.58.4.21:8080"`,
-			`11: farm.member.name "x" is there twice in the farm: give each its own name`,
-			`12: farm.name is missing: write name = "web"`,
-			"13: farm.member is a number: write tables, [[farm.member]]",
+			"4: farm.member is missing: " +
+				`add member = [ { name = "app01", url = "http://10.58.4.21:8080" } ]`,
+			`6: farm.name "a" is defined twice: put all members in one [[farm]]`,
+			`10: farm.member.url is missing: add url = "http://10.58.4.21:8080"`,
+			`11: farm.member.name "x" appears twice in the farm: give each member its own name`,
+			`12: farm.name is missing: add name = "web"`,
+			"13: farm.member is a number: use an array of tables, [[farm.member]]",
 		},
 	},
 
@@ -374,9 +433,9 @@ member = [
 { name = 'c', url = 'http://c', capacity = '8' },
 { name = 'd', url = 'http://d', capacty = 8 }]`,
 		[]string{
-			"6: farm.member.capacity is -1: write a number above 0 and up to 1e+06",
-			"7: farm.member.capacity is a string: write a number above 0 and up to 1e+06, without quotes",
-			"8: farm.member.capacty is not known: did you mean capacity?",
+			"6: farm.member.capacity is -1: use a number above 0 and up to 1e+06",
+			"7: farm.member.capacity is a string: use a number above 0 and up to 1e+06, without quotes",
+			"8: unknown setting farm.member.capacty: did you mean capacity?",
 		},
 	},
 
@@ -395,11 +454,12 @@ address = 'www:80'
 [[listen]]
 `,
 		[]string{
-			`3: listen.address "10.9.9.9:80" is no address of this host: write ":80" for all, or one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1`,
-			`7: listen.address "10.58.4.1:80" is taken by ":80": leave one away`,
-			`9: listen.address: "80" has no colon: write ":80" for all addresses of this host`,
-			`11: listen.address: "www" is not an IP address: write it in figures`,
-			`12: listen.address is missing: write address = ":80"`,
+			`3: listen.address "10.9.9.9:80" is not an address of this host: use ":80" for all ` +
+				"addresses, or one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1",
+			`7: listen.address "10.58.4.1:80" conflicts with ":80": remove one`,
+			`9: listen.address: "80" has no colon: use ":80" for all addresses of this host`,
+			`11: listen.address: "www" is not an IP address: use a numeric address`,
+			`12: listen.address is missing: add address = ":80"`,
 		},
 	},
 	{
@@ -407,15 +467,17 @@ address = 'www:80'
 path = '/backhand'
 allow = ['10.0.0.0/8', 'all']`,
 		[]string{
-			`3: status.path is "/backhand": write a path that begins and ends with /, such as "/backhand/"`,
-			`4: status.allow: "all" is neither a CIDR nor an address: write ["0.0.0.0/0", "::/0"] if everybody is meant`,
+			`3: status.path is "/backhand": use a path that begins and ends with /, such as "/backhand/"`,
+			`4: status.allow: "all" is not a CIDR network or an IP address: ` +
+				`use ["0.0.0.0/0", "::/0"] to match all addresses`,
 		},
 	},
-	{"a status page that takes everything", "[status]\npath = '/'", []string{`3: status.path is "/": write a path that begins and ends with /, such as "/backhand/"`}},
+	{"a status page that takes everything", "[status]\npath = '/'", []string{`3: status.path is "/": use a path that begins and ends with /, such as "/backhand/"`}},
 	{"a relative log", `[log]
-access = 'log'`, []string{`3: log.access is "log": write a path that begins with /, or "-" for standard output`}},
+access = 'log'`, []string{`3: log.access is "log": use an absolute path, or "-" for standard output`}},
 	{"a proxy that is no address", `[proxy]
-trusted_proxies = ['a']`, []string{`3: proxy.trusted_proxies: "a" is neither a CIDR nor an address: write one such as "10.58.4.0/24"`}},
+trusted_proxies = ['a']`, []string{"3: proxy.trusted_proxies: " +
+		`"a" is not a CIDR network or an IP address: use a value such as "10.58.4.0/24"`}},
 
 	// Spellings of TOML.
 	{
@@ -427,7 +489,10 @@ name = '''
 zone = 3
 [proxy]
 tries = 0`,
-		[]string{`7: node.zone is a number: write a string, such as "rack1"`, "9: proxy.tries is 0: write a number from 1 to 16"},
+		[]string{
+			`7: node.zone is a number: use a string, such as "rack1"`,
+			"9: proxy.tries is 0: use a number from 1 to 16",
+		},
 	},
 	{
 		"inline routes", `route = [
@@ -435,11 +500,14 @@ tries = 0`,
   { path = '/b', farm = 'a b' }, # [
   { path = 'c', farm = 'a' } ]`,
 		[]string{
-			`4: route.farm is "a b": write only letters, digits, dots, dashes and underscores`,
-			`5: route.path is "c": write a path that begins with /`,
+			`4: route.farm is "a b": use only letters, digits, dots, hyphens and underscores`,
+			`5: route.path is "c": use a path that begins with /`,
 		},
 	},
-	{"headers with blanks and quotes", "  [ \"proxy\" ] # [x]\n  tries = 0\n\t[[ listen ]]\naddress=':0'", []string{"3: proxy.tries is 0: write a number from 1 to 16", `5: listen.address: the port is "0": write a number from 1 to 65535`}},
+	{"headers with blanks and quotes", "  [ \"proxy\" ] # [x]\n  tries = 0\n\t[[ listen ]]\naddress=':0'", []string{
+		"3: proxy.tries is 0: use a number from 1 to 16",
+		`5: listen.address: the port is "0": use a number from 1 to 65535`,
+	}},
 	{
 		"the third of repeated routes", `[[route]]
 path = '/a'
@@ -453,7 +521,7 @@ farm = 3
 [[route]]
 path = '/d'
 farm = 'a'`,
-		[]string{`10: route.farm is a number: write a string, such as "web"`},
+		[]string{`10: route.farm is a number: use a string, such as "web"`},
 	},
 
 	// What is no TOML.
@@ -463,8 +531,9 @@ name =
 [proxy]
 tries = 0`,
 		[]string{
-			"3: this is no good TOML: expected value but found '\\n' instead: correct it first, the rest of the file may then be read",
-			"5: proxy.tries is 0: write a number from 1 to 16",
+			`3: invalid TOML: expected value but found '\n' instead: ` +
+				"fix this first so that the rest of the file can be checked",
+			"5: proxy.tries is 0: use a number from 1 to 16",
 		},
 	},
 	{
@@ -475,11 +544,12 @@ chain = ['byAge 6'
 [proxy]
 tries = 0
 `,
-		[]string{"", "7: proxy.tries is 0: write a number from 1 to 16"},
+		[]string{"", "7: proxy.tries is 0: use a number from 1 to 16"},
 	},
 	{
 		"more lines that look like headers than we look at", "[node]\nname = [\n" + strings.Repeat("['x'],\n", 250) + "]",
-		[]string{"2: this is no good TOML: more than 200 lines that start with [ and begin no table: correct it first, the rest of the file may then be read"},
+		[]string{"2: invalid TOML: more than 200 lines start with [ but are not table headers: " +
+			"fix this first so that the rest of the file can be checked"},
 	},
 	{
 		"a table that is there twice", `[log]
@@ -487,7 +557,8 @@ access = 'a'
 [log]
 access = '-'
 `,
-		[]string{"4: this is no good TOML: Key 'log' has already been defined: correct it first, the rest of the file may then be read"},
+		[]string{"4: invalid TOML: Key 'log' has already been defined: " +
+			"fix this first so that the rest of the file can be checked"},
 	},
 }
 
@@ -517,12 +588,12 @@ of the text:
 
 func TestMistakesOfTheCluster(t *testing.T) {
 	for text, want := range map[string]string{
-		"":                 `1: cluster is missing: write cluster = "web", alike on all hosts`,
-		"\n[node]\n":       `1: cluster is missing: write cluster = "web", alike on all hosts`,
-		"\ncluster = ''":   `2: cluster is empty: write a name, such as "web", alike on all hosts`,
-		"cluster = 7":      `1: cluster is a number: write a string, such as "web"`,
-		"cluter = 'web'\n": "1: cluter is not known: did you mean cluster?",
-		"cluster = '" + strings.Repeat("c", 65) + "'": "1: cluster has 65 bytes: write at most 64",
+		"":                 `1: cluster is missing: add cluster = "web", the same on all hosts`,
+		"\n[node]\n":       `1: cluster is missing: add cluster = "web", the same on all hosts`,
+		"\ncluster = ''":   `2: cluster is empty: use a name such as "web", the same on all hosts`,
+		"cluster = 7":      `1: cluster is a number: use a string, such as "web"`,
+		"cluter = 'web'\n": "1: unknown setting cluter: did you mean cluster?",
+		"cluster = '" + strings.Repeat("c", 65) + "'": "1: cluster has 65 bytes: the maximum is 64",
 	} {
 		if d := cmp.Diff([]string{want}, found(t, text, host())); d != "" {
 			t.Errorf("%q (-want +got):\n%s", text, d)

@@ -38,7 +38,7 @@ func (p *parser) readClientNetworks(s *section, key string) (networks []netip.Pr
 		switch {
 		case f.err != nil:
 			ok = false
-			a := Absent{What: s.Full(key) + " " + it.Text, Closes: "the route refuses all clients"}
+			a := Absent{What: s.Full(key) + " " + it.Text, Closes: "the route rejects all clients"}
 			p.absent(it.Line, a, "%s: %v: correct the file or its path", s.Full(key), f.err)
 		case networks == nil:
 			networks = f.networks // shared, so that the proxy indexes a file only once

@@ -21,7 +21,8 @@ func prefix(s string) (netip.Prefix, error) {
 	}
 	a, err := netip.ParseAddr(asCIDR(s))
 	if err != nil || a.Zone() != "" {
-		return netip.Prefix{}, fmt.Errorf(`%q is neither a CIDR nor an address: %s`, s, networkHint(s))
+		return netip.Prefix{}, fmt.Errorf("%q is not a CIDR network or an IP address: %s", s,
+			networkHint(s))
 	}
 	a = a.Unmap()
 	return netip.PrefixFrom(a, a.BitLen()), nil
@@ -92,15 +93,15 @@ func asCIDR(s string) string {
 // networkHint says what to write for what is no network. Who may do something is never widened by a guess.
 func networkHint(s string) string {
 	if slices.Contains([]string{"*", "*.*.*.*", "all", "any", "0/0"}, strings.ToLower(s)) {
-		return `write ["0.0.0.0/0", "::/0"] if everybody is meant`
+		return `use ["0.0.0.0/0", "::/0"] to match all addresses`
 	}
 	if x, err := netip.ParsePrefix(asCIDR(strings.TrimRight(s, ".xX") + ".*")); err == nil {
-		return fmt.Sprintf("write %q if that network is meant", x)
+		return fmt.Sprintf("use %q if you mean that network", x)
 	}
 	if a, err := netip.ParseAddrPort(s); err == nil {
-		return fmt.Sprintf("write %q, without a port", a.Addr())
+		return fmt.Sprintf("use %q, without a port", a.Addr())
 	}
-	return `write one such as "10.58.4.0/24"`
+	return `use a value such as "10.58.4.0/24"`
 }
 
 // warnNetwork is about one that has far fewer addresses, or far more, than it seems to.
@@ -108,14 +109,17 @@ func (p *parser) warnNetwork(key string, it document.Item, x netip.Prefix) {
 	a := x.Addr()
 	switch bare := x.IsSingleIP() && !strings.Contains(it.Text, "/"); {
 	case x.Bits() == 0 && strings.Trim(it.Text, "0.:/[]") != "":
-		p.Odd(it.Line, "%s has %q, which is everybody: write the length of the network behind the /, or %q if that is meant", key, it.Text, x)
+		p.Odd(it.Line, "%s has %q, which matches all addresses: "+
+			"put the network's prefix length after the /, or use %q if this is intended", key,
+			it.Text, x)
 	case !bare:
 	case a.IsUnspecified() && p.atSocket && (key == "proxy.trusted_proxies" || key == "listen.proxy_protocol"): // its clients
 	case a.IsUnspecified():
-		p.Odd(it.Line, `%s has %q, which is that one address and so nobody: write a network such as "10.58.4.0/24", or "%v/0" for everybody`,
-			key, it.Text, a)
+		p.Odd(it.Line, "%s has %q, a single address that matches no client: "+
+			`use a network such as "10.58.4.0/24", or "%v/0" for all addresses`, key, it.Text, a)
 	case a.Is4() && a.As4()[3] == 0 || strings.HasSuffix(it.Text, "::"):
-		p.Odd(it.Line, `%s has %q, which is that one address and no network: write its length, too, as in "10.58.4.0/24", or %q if that is meant`,
-			key, it.Text, x)
+		p.Odd(it.Line, "%s has %q, which is a single address, not a network: "+
+			`add a prefix length, as in "10.58.4.0/24", or use %q if this is intended`, key, it.Text,
+			x)
 	}
 }

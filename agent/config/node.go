@@ -55,13 +55,15 @@ func (p *parser) readNode(s *section) {
 	switch {
 	case !named:
 		if n.Name = p.env.Hostname; n.Name == "" && !p.Broken {
-			p.Wrong(s.Line(), `the name of this host is not known: write [node] name = "www1"`)
+			p.Wrong(s.Line(), `cannot determine the host name: set [node] name = "www1"`)
 		}
 	case name == "" || len(name) > node.MaxName:
-		p.Wrong(s.LineOf("name"), "node.name has %d bytes: write 1 to %d", len(name), node.MaxName)
+		p.Wrong(s.LineOf("name"), "node.name has %d bytes: use 1 to %d bytes", len(name),
+			node.MaxName)
 	}
 	if n.Zone, _ = p.evaluated(s, "zone", `"rack1"`); len(n.Zone) > node.MaxZone {
-		p.Wrong(s.LineOf("zone"), "node.zone has %d bytes: write at most %d", len(n.Zone), node.MaxZone)
+		p.Wrong(s.LineOf("zone"), "node.zone has %d bytes: the maximum is %d", len(n.Zone),
+			node.MaxZone)
 	}
 	p.readLabels(s.Section("labels"))
 	n.Speed = s.Number("speed", 0, maxSpeed)
@@ -76,15 +78,17 @@ func (p *parser) readObey(s *section) {
 		if word := strings.ToLower(it.Text); word == "drain" || word == "undrain" {
 			p.cfg.Node.Obey = append(p.cfg.Node.Obey, word)
 		} else {
-			p.Wrong(it.Line, `node.obey has %q: write ["drain", "undrain"], or one of the two`, it.Text)
+			p.Wrong(it.Line, `node.obey has %q: use ["drain", "undrain"], or one of the two`, it.Text)
 		}
 	}
 	switch {
 	case p.cfg.Node.Obey == nil:
 	case p.announce:
-		p.Odd(s.LineOf("obey"), "node.obey does nothing for an agent that only announces, since no command reaches it: leave it away")
+		p.Odd(s.LineOf("obey"),
+			"node.obey has no effect with 'backhand announce', which receives no commands: remove it")
 	case !p.gossip.Has("keys"):
-		p.Odd(s.LineOf("obey"), "node.obey does nothing without keys, by which a command is proved: write gossip.keys on all hosts")
+		p.Odd(s.LineOf("obey"), "node.obey has no effect without keys to authenticate commands: "+
+			"set gossip.keys on all hosts")
 	}
 }
 
@@ -99,16 +103,21 @@ func (p *parser) readAddress(text string) {
 	switch {
 	case !ok:
 	case !a.IsValid() || a.IsUnspecified():
-		p.Wrong(line,
-			"node.address %q names no host: write the address by which peers reach this host, one of %s", text, pairs(p.env.Interfaces))
+		p.Wrong(line, "node.address %q has no specific host: "+
+			"use the address at which peers reach this host, one of %s", text,
+			pairs(p.env.Interfaces))
 	case p.isShared(a):
-		p.Wrong(line, "node.address %v is in addresses.shared, and so may be another host's: write one of %s", a, pairs(p.env.Interfaces))
+		p.Wrong(line,
+			"node.address %v is in addresses.shared, so it can move to another host: use one of %s",
+			a, pairs(p.env.Interfaces))
 	case !p.env.local(a):
 		p.absentAddress("node.address", line, text,
-			"node.address %v is unreachable, since no interface of this host has it: write one of %s", a, pairs(p.env.Interfaces))
-	case isLinkLocal(a):
-		p.Wrong(line, "node.address %v is link-local, which other hosts cannot use as it is: write another one of %s", a,
+			"node.address %v is not an address of this host: use one of %s", a,
 			pairs(p.env.Interfaces))
+	case isLinkLocal(a):
+		p.Wrong(line,
+			"node.address %v is link-local, so other hosts cannot use it: use another address from %s",
+			a, pairs(p.env.Interfaces))
 	default:
 		n.Address = netip.AddrPortFrom(a, port)
 	}
@@ -123,20 +132,22 @@ func (p *parser) readStateDir(s *section) {
 		n.StateDir = defaultStateDir
 		if err := p.env.Writable(n.StateDir); err != nil {
 			n.StateDir = ""
-			p.Odd(s.Line(), "no state_dir: %v: the id of this node is another one at every start, and commands that ask "+
-				"the running agent do not work; write [node] state_dir = a directory that can be written", err)
+			p.Odd(s.Line(), "no state_dir: %v: the node ID changes on every start, and commands "+
+				"cannot reach the running agent; set [node] state_dir to a writable directory", err)
 		}
 	case !ok:
 	case !path.IsAbs(dir):
-		p.Wrong(s.LineOf("state_dir"), "node.state_dir is %q: write a path that begins with /", dir)
+		p.Wrong(s.LineOf("state_dir"), "node.state_dir is %q: use an absolute path", dir)
 	case len(dir) > maxStateDir:
-		p.Wrong(s.LineOf("state_dir"), "node.state_dir has %d bytes: write at most %d, or its control socket has no name",
+		p.Wrong(s.LineOf("state_dir"),
+			"node.state_dir has %d bytes: the maximum is %d, so that the control socket's path fits",
 			len(dir), maxStateDir)
 	default:
 		n.StateDir = path.Clean(dir)
 		if err := p.env.Writable(n.StateDir + "/."); err != nil { // a directory, and no file
-			p.Odd(s.LineOf("state_dir"), "node.state_dir %q cannot be written: %v: the agent may forget its id, and that it drains, with a restart; "+
-				"give it to the user that the agent runs as, and see that its disk is neither full nor read-only", dir, err)
+			p.Odd(s.LineOf("state_dir"), "node.state_dir %q is not writable: %v: the node ID and "+
+				"drain state may be lost on restart; give the agent's user write access, "+
+				"and check that the disk is not full or read-only", dir, err)
 		}
 	}
 }
@@ -156,23 +167,29 @@ func (p *parser) readLabels(s *section) {
 		switch line := s.LineOf(key); {
 		case !ok:
 		case key == "" || len(key) > node.MaxLabel:
-			p.Wrong(line, "%s has a key of %d bytes: write 1 to %d", s.Name(), len(key), node.MaxLabel)
+			p.Wrong(line, "%s has a label name of %d bytes: use 1 to %d bytes", s.Name(), len(key),
+				node.MaxLabel)
 		case !onlyOf(key, "._-"):
-			p.Wrong(line, "%s has the key %q: write only letters, digits, dots, dashes and underscores", s.Name(), key)
+			p.Wrong(line,
+				"%s has the label name %q: use only letters, digits, dots, hyphens and underscores",
+				s.Name(), key)
 		case len(value) > node.MaxLabel:
-			p.Wrong(line, "%s has %d bytes: write at most %d", s.Full(key), len(value), node.MaxLabel)
+			p.Wrong(line, "%s has %d bytes: the maximum is %d", s.Full(key), len(value),
+				node.MaxLabel)
 		case !isWord(value):
-			p.Wrong(line, "%s is %q: leave blanks and control characters away, so that a chain can name it", s.Full(key), value)
+			p.Wrong(line,
+				"%s is %q: remove spaces and control characters, so that a chain can refer to it",
+				s.Full(key), value)
 		default:
 			p.cfg.Node.Labels = append(p.cfg.Node.Labels, node.Label{Key: key, Value: value})
 		}
 	}
 	switch n := len(s.Keys()); {
 	case n > node.MaxLabels:
-		p.Wrong(s.Line(), "%s has %d labels: write at most %d", s.Name(), n, node.MaxLabels)
+		p.Wrong(s.Line(), "%s has %d labels: the maximum is %d", s.Name(), n, node.MaxLabels)
 	case size > node.MaxLabelsSize:
-		p.Wrong(s.Line(), "%s has %d bytes in its keys and values: write at most %d, so that they fit into a beat", s.Name(), size,
-			node.MaxLabelsSize)
+		p.Wrong(s.Line(), "%s has %d bytes of names and values: at most %d fit in a beat", s.Name(),
+			size, node.MaxLabelsSize)
 	}
 }
 
@@ -184,23 +201,24 @@ func isWord(s string) bool {
 
 // checkNode notes what is not said about this node and must be.
 func (p *parser) checkNode() {
-	const address = `write [node] address = "10.58.4.1:80", where peers reach this host`
-	const accept = `write accept = ["10.58.4.0/24"], the network of the other hosts`
+	const address = `set [node] address = "10.58.4.1:80", where peers reach this host`
+	const accept = `set accept = ["10.58.4.0/24"], the network of the other hosts`
 	by := p.sendsBy()
 	line := p.gossip.LineOf(by)
 	switch {
 	case by == "":
 	case !p.gossip.Has("accept"):
-		p.Wrong(line, "gossip.%s without gossip.accept: nobody would be heard: %s", by, accept)
+		p.Wrong(line, "gossip.%s requires gossip.accept, or all beats are dropped: %s", by, accept)
 	case p.gossip.Empty("accept"):
-		p.Wrong(p.gossip.LineOf("accept"), "gossip.accept is empty: nobody would be heard: %s", accept)
+		p.Wrong(p.gossip.LineOf("accept"),
+			"gossip.accept is empty, so all beats would be dropped: %s", accept)
 	}
 	switch {
 	case p.node.Has("address"):
 	case by != "":
-		p.Wrong(line, "gossip.%s without node.address: %s", by, address)
+		p.Wrong(line, "gossip.%s requires node.address: %s", by, address)
 	case len(p.serve) > 0:
-		p.Wrong(p.serve[0].Line(), "serve without node.address: %s", address)
+		p.Wrong(p.serve[0].Line(), "[[serve]] requires node.address: %s", address)
 	}
 }
 
@@ -215,19 +233,22 @@ func (p *parser) warnReach() {
 		return l.port == n.Address.Port() && l.covers(n.Address.Addr())
 	})
 	if i < 0 {
-		p.Odd(line, `node.address %v has no [[listen]]: what peers send there would not come in; write [[listen]] `+
-			`address = ":%d"`, n.Address, n.Address.Port())
+		p.Odd(line, "node.address %v has no [[listen]], so requests from peers would fail: "+
+			`add [[listen]] address = ":%d"`, n.Address, n.Address.Port())
 		return
 	}
 	l := p.listens[i].conf
 	switch hasTLS := l.TLS(); {
 	case !l.Peers:
-		p.Odd(line, "node.address %v is the [[listen]] %q, which has peers = false: hops of other nodes would be refused there; "+
-			"leave peers away, or let node.address name another one", n.Address, l.Address)
+		p.Odd(line, "node.address %v is [[listen]] %q, which has peers = false and rejects hops "+
+			"from other nodes: remove peers, or point node.address to another listener", n.Address,
+			l.Address)
 	case hasTLS && !n.TLS:
-		p.Odd(line, "node.address %v is the [[listen]] %q, which speaks TLS: write https:// before the address", n.Address, l.Address)
-	case !hasTLS && n.TLS && !p.listens[i].section.Has("certificates"):
-		p.Odd(line, "node.address is https://%v, and the [[listen]] %q has no certificates: add them, or leave https:// away",
+		p.Odd(line,
+			"node.address %v is [[listen]] %q, which uses TLS: add https:// before the address",
 			n.Address, l.Address)
+	case !hasTLS && n.TLS && !p.listens[i].section.Has("certificates"):
+		p.Odd(line, "node.address is https://%v, but [[listen]] %q has no certificates: "+
+			"add them, or remove https://", n.Address, l.Address)
 	}
 }

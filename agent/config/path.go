@@ -13,17 +13,19 @@ import (
 func checkPath(s string) error {
 	switch {
 	case strings.HasPrefix(s, "^"), strings.HasPrefix(s, "~"), strings.HasPrefix(s, "*"), strings.Contains(s, "/{") && strings.Contains(s, "}"):
-		return errors.New("a path is no pattern: write how it begins, with / first; a route takes patterns in files and when")
+		return errors.New("patterns are not supported in a path: " +
+			"use a prefix that begins with /; a route accepts patterns in files and when")
 	case !strings.HasPrefix(s, "/"):
-		return errors.New("write a path that begins with /")
+		return errors.New("use a path that begins with /")
 	case strings.ContainsAny(s, "?#"):
-		return errors.New("leave ? and # and what is behind them away; only paths are compared")
+		return errors.New("remove the query (?) or fragment (#); only the path is matched")
 	case strings.Contains(s, "//"):
-		return errors.New("write one slash instead of two")
+		return errors.New("use one slash instead of two")
 	}
 	for seg := range strings.SplitSeq(s, "/") {
 		if seg == "." || seg == ".." {
-			return fmt.Errorf("leave the segment %q away; it is removed from requests before they are compared", seg)
+			return fmt.Errorf("remove the segment %q; it is removed from requests before matching",
+				seg)
 		}
 	}
 	for i := 0; i < len(s); i++ {
@@ -31,16 +33,18 @@ func checkPath(s string) error {
 		case c == '%':
 			d, ok := hexByte(s[i+1:])
 			if !ok {
-				return errors.New("write two hexadecimal figures behind %, and % itself as %25")
+				return errors.New("use two hexadecimal digits after %, or %25 for a literal %")
 			}
 			if d < 0x80 && onlyOf(string(rune(d)), "-._~") {
-				return fmt.Errorf("write %c for %s; it is decoded before it is compared", d, s[i:i+3])
+				return fmt.Errorf("use %c instead of %s; it is decoded before matching", d, s[i:i+3])
 			}
 		case c >= utf8.RuneSelf:
 			r, _ := utf8.DecodeRuneInString(s[i:])
-			return fmt.Errorf("write %s for %q, as requests have it", url.PathEscape(string(r)), string(r))
+			return fmt.Errorf("use %s instead of %q, as clients send it", url.PathEscape(string(r)),
+				string(r))
 		case c <= ' ' || c == 0x7f || strings.IndexByte("\"<>\\^`{|}", c) >= 0:
-			return fmt.Errorf("write %%%02X for the byte %q, as requests have it", c, string(rune(c)))
+			return fmt.Errorf("use %%%02X instead of the byte %q, as clients send it", c,
+				string(rune(c)))
 		}
 	}
 	return nil
@@ -66,11 +70,12 @@ func hexByte(s string) (byte, bool) {
 func checkPattern(s string) error {
 	switch _, err := path.Match(s, ""); {
 	case s == "":
-		return errors.New(`write a pattern, such as "*.php"`)
+		return errors.New(`use a pattern, such as "*.php"`)
 	case strings.Contains(s, "/"):
-		return errors.New("leave the slash away; a pattern is compared with one segment of the path")
+		return errors.New("remove the slash; a pattern matches a single path segment")
 	case err != nil:
-		return errors.New(`it is malformed: close each [ with ], and write \ only before another character`)
+		return errors.New("malformed pattern: " +
+			`close each [ with ], and use \ only before another character`)
 	}
 	return nil
 }
@@ -81,7 +86,7 @@ func checkSent(path string) error {
 		return err
 	}
 	if i := strings.IndexAny(path, "[]"); i >= 0 { // which are compared if need be, but not sent
-		return fmt.Errorf("write %%%02X for the byte %q", path[i], path[i:i+1])
+		return fmt.Errorf("use %%%02X instead of the byte %q", path[i], path[i:i+1])
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ func peek(name string, text []byte, env Env, table string) (*parser, *section) {
 // failed returns the first mistake in what was looked at, and says which flag does without the file.
 func (p *parser) failed(flag string) error {
 	if all := p.Mistakes(); len(all) > 0 {
-		return fmt.Errorf("%v (%s without the file)", Mistake(all[0]), flag)
+		return fmt.Errorf("%v (use %s without the configuration file)", Mistake(all[0]), flag)
 	}
 	return nil
 }
@@ -37,7 +37,7 @@ func StateDir(path string) (string, error) {
 	}
 	p, s := peek(path, text, Env{LookupEnv: os.LookupEnv}, "node")
 	dir, _ := readPlace(s, "state_dir", defaultStateDir)
-	if err := p.failed("--state-dir names the directory"); err != nil {
+	if err := p.failed("--state-dir to name the directory"); err != nil {
 		return "", err
 	}
 	return cmp.Or(dir, defaultStateDir), nil
@@ -48,17 +48,18 @@ func StateDir(path string) (string, error) {
 func CookieOf(path string) (*Cookie, error) {
 	text, err := read(path)
 	if err != nil {
-		return nil, fmt.Errorf("%w (--key-file names the keys without it)", err)
+		return nil, fmt.Errorf("%w (use --key-file to name the key file directly)", err)
 	}
 	p, s := peek(path, text, Env{LookupEnv: os.LookupEnv}, "cookie")
 	file, _ := s.Text("key_file", strconv.Quote(cookieFile.example))
-	switch err := p.failed("--key-file names the keys"); {
+	switch err := p.failed("--key-file to name the key file"); {
 	case err != nil:
 		return nil, err
 	case file == "":
-		return nil, fmt.Errorf("%s has no cookie.key_file: add [cookie], or name the keys by --key-file", path)
+		return nil, fmt.Errorf("%s has no cookie.key_file: add [cookie], or use --key-file", path)
 	case !filepath.IsAbs(file):
-		return nil, fmt.Errorf("%s: cookie.key_file is no path that begins with /: write one, or name the keys by --key-file", path)
+		return nil, fmt.Errorf("%s: cookie.key_file is not an absolute path: "+
+			"correct it, or use --key-file", path)
 	}
 	return ReadCookie(file)
 }
@@ -89,7 +90,7 @@ func engineURL(name, text string, env Env) (string, error) {
 		host, port, _ = p.hostPort("athena.listen", listen[0].Line, listen[0].Text)
 	}
 	at := p.readAthenaPath(s)
-	if err := p.failed("--engine names the engine"); err != nil || port == 0 {
+	if err := p.failed("--engine to name the Athena API"); err != nil || port == 0 {
 		return "", err
 	}
 	switch {

@@ -87,36 +87,41 @@ listen = '10.9.9.9:4445'`,
 				`8: gossip.peers: peer "web.example.com": want a port, such as web.example.com:4445`,
 				`9: gossip.peers: peer "_backhand._udp.example.com:4445": SRV records tell the port, leave ":4445" away`,
 				`10: gossip.peers: peer "239.255.221.20:4445": 239.255.221.20 is a group: it belongs in gossip.send`,
-				`11: gossip.peers has 10.58.4.8:4445 twice: leave one away`,
-				`12: gossip.peers: element 8 is a number: write a string, such as "10.58.4.9:4445"`,
-				"15: gossip.listen 10.9.9.9 is on no interface of this host: write one of " + allOfDual,
+				"11: gossip.peers has 10.58.4.8:4445 twice: remove one",
+				`12: gossip.peers: element 8 is a number: use a string, such as "10.58.4.9:4445"`,
+				"15: gossip.listen 10.9.9.9 is not an address of this host: use one of " + allOfDual,
 			},
 		},
 		{
 			"a peer of IPv6 where all else is IPv4", head + "peers = ['10.58.4.9:4445',\n'[fd58:4::9]:4445']",
-			[]string{"6: gossip.peers has [fd58:4::9]:4445, which is IPv6, and beats to peers leave from 10.58.4.1:4445: write an IPv4 address, " +
+			[]string{"6: gossip.peers has [fd58:4::9]:4445, which is IPv6, but beats to peers are " +
+				"sent from 10.58.4.1:4445: use an IPv4 address, " +
 				"or set gossip.listen to one of eth2 fd58:6::1, eth0 fd58:4::1, eth0 fe80::1"},
 		},
 		{
 			"a peer of IPv4 where all else is IPv6", head + "listen = '[fd58:4::1]:4445'\npeers = ['10.58.4.9:4445']",
-			[]string{"6: gossip.peers has 10.58.4.9:4445, which is IPv4, and beats to peers leave from [fd58:4::1]:4445: write an IPv6 address, " +
+			[]string{"6: gossip.peers has 10.58.4.9:4445, which is IPv4, but beats to peers are " +
+				"sent from [fd58:4::1]:4445: use an IPv6 address, " +
 				"or set gossip.listen to one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1"},
 		},
 		{
 			"listening at all addresses", head + "peers = ['10.58.4.9:4445']\nlisten = '0.0.0.0:4445'",
-			[]string{`6: gossip.listen "0.0.0.0:4445" names no host: write the address that peers know this host by, one of ` + allOfDual},
+			[]string{`6: gossip.listen "0.0.0.0:4445" has no specific host: ` +
+				"use the address that peers use for this host, one of " + allOfDual},
 		},
 		{
 			"listening at a link-local address", head + "peers = ['_a._udp.x']\nlisten = '[fe80::1]:4445'",
-			[]string{"6: gossip.listen fe80::1 is link-local, which peers cannot use as it is: write one of " + allOfDual},
+			[]string{"6: gossip.listen fe80::1 is link-local, so peers cannot use it: " +
+				"use one of " + allOfDual},
 		},
 		{
 			"listening at something else", head + "peers = ['10.58.4.9:4445']\nlisten = 4445",
-			[]string{`6: gossip.listen is a number: write a string, such as "10.58.4.1:4445"`},
+			[]string{`6: gossip.listen is a number: use a string, such as "10.58.4.1:4445"`},
 		},
 		{
 			"listening without a port", head + "peers = ['10.58.4.9:4445']\nlisten = '10.58.4.1'",
-			[]string{`6: gossip.listen: "10.58.4.1" has no port: write address:port, such as "10.58.4.1:80"`},
+			[]string{`6: gossip.listen: "10.58.4.1" has no port: ` +
+				`use address:port, such as "10.58.4.1:80"`},
 		},
 		{
 			"peers as a string", head + "peers = '10.58.4.9:4445'",
@@ -125,13 +130,16 @@ listen = '10.9.9.9:4445'`,
 		{
 			"peers alone", "cluster = 'web'\n[gossip]\npeers = ['10.58.4.9:4445']",
 			[]string{
-				`3: gossip.peers without gossip.accept: nobody would be heard: write accept = ["10.58.4.0/24"], the network of the other hosts`,
-				`3: gossip.peers without node.address: write [node] address = "10.58.4.1:80", where peers reach this host`,
+				"3: gossip.peers requires gossip.accept, or all beats are dropped: " +
+					`set accept = ["10.58.4.0/24"], the network of the other hosts`,
+				"3: gossip.peers requires node.address: " +
+					`set [node] address = "10.58.4.1:80", where peers reach this host`,
 			},
 		},
 		{
 			"a node at a link-local address", "cluster = 'web'\nnode.address = '[fe80::1]:80'",
-			[]string{"2: node.address fe80::1 is link-local, which other hosts cannot use as it is: write another one of " + allOfDual},
+			[]string{"2: node.address fe80::1 is link-local, so other hosts cannot use it: " +
+				"use another address from " + allOfDual},
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {
@@ -147,7 +155,8 @@ func TestTooManyPeers(t *testing.T) {
 	for i := range gossip.MaxPeers + 2 {
 		text += fmt.Sprintf("'10.60.%d.%d:4445',\n", i>>8, i&255)
 	}
-	want := []string{fmt.Sprintf("%d: gossip.peers has 1026 elements: write at most 1024, or names in DNS that have several addresses",
+	want := []string{fmt.Sprintf("%d: gossip.peers has 1026 elements: "+
+		"the maximum is 1024; use DNS names with several addresses",
 		5+gossip.MaxPeers)}
 	got := found(t, text+"]", dual())
 	// The library does not tell the lines of lists this long.
@@ -177,18 +186,21 @@ func TestFamiliesOfSource(t *testing.T) {
 		{"loopback", "127.0.0.1:80", to4, "", ""},
 		{
 			"IPv4 to IPv6 by an interface of IPv4 alone", "10.58.5.1:80", to6, "",
-			"4: gossip.send [ff05::db8:4445]:4445 is IPv6 and node.address 10.58.5.1 is not, nor has its interface such an address: " +
-				"write source = an IPv6 address of this host, one of " + have6,
+			"4: gossip.send [ff05::db8:4445]:4445 is IPv6, but node.address 10.58.5.1 is not, and " +
+				"its interface has no such address: " +
+				"set source to an IPv6 address of this host, one of " + have6,
 		},
 		{
 			"IPv6 to IPv4 by an interface of IPv6 alone", "[fd58:6::1]:80", to4, "",
-			"4: gossip.send 239.255.221.20:4445 is IPv4 and node.address fd58:6::1 is not, nor has its interface such an address: " +
-				"write source = an IPv4 address of this host, one of " + have4,
+			"4: gossip.send 239.255.221.20:4445 is IPv4, but node.address fd58:6::1 is not, and " +
+				"its interface has no such address: " +
+				"set source to an IPv4 address of this host, one of " + have4,
 		},
 		{
 			"a source that does not help", "10.58.4.1:80", to6, "gossip.source = '10.58.5.1'",
-			"4: gossip.send [ff05::db8:4445]:4445 is IPv6 and gossip.source 10.58.5.1 is not, nor has its interface such an address: " +
-				"write source = an IPv6 address of this host, one of " + have6,
+			"4: gossip.send [ff05::db8:4445]:4445 is IPv6, but gossip.source 10.58.5.1 is not, " +
+				"and its interface has no such address: " +
+				"set source to an IPv6 address of this host, one of " + have6,
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {
@@ -227,27 +239,36 @@ func TestWarningsAboutAccept(t *testing.T) {
 		{"ourselves among the peers", "accept = ['10.58.5.0/24']\npeers = ['10.58.4.1:4445', '10.58.5.9:1']", nil},
 		{
 			"peers that are not accepted", "accept = ['10.58.4.0/24']\npeers = ['10.58.4.9:4445',\n'10.58.5.9:4445', '10.58.5.8:4445', '10.58.6.8:1']",
-			[]string{"6: gossip.peers has 10.58.5.9:4445 and 2 more, which gossip.accept does not name: beats from there would be dropped; add that network"},
+			[]string{"6: gossip.peers has 10.58.5.9:4445 and 2 more outside gossip.accept, " +
+				"so beats from there would be dropped: add that network to gossip.accept"},
 		},
 		{
 			"one peer that is not accepted", "accept = ['10.58.4.0/24']\npeers = ['10.58.5.9:4445']",
-			[]string{"5: gossip.peers has 10.58.5.9:4445, which gossip.accept does not name: beats from there would be dropped; add that network"},
+			[]string{"5: gossip.peers has 10.58.5.9:4445 outside gossip.accept, " +
+				"so beats from there would be dropped: add that network to gossip.accept"},
 		},
 		{
 			"a group of IPv6 and no such network", "accept = ['10.58.4.0/24']\nsend = ['239.255.221.20:4445',\n'[ff05::db8:4445]:4445']",
-			[]string{"6: gossip.send [ff05::db8:4445]:4445 is IPv6, and gossip.accept has no such network: nobody would be heard by it; add that of the other hosts"},
+			[]string{"6: gossip.send [ff05::db8:4445]:4445 is IPv6, but gossip.accept has no " +
+				"network of that family, so these beats would be dropped: " +
+				"add the network of the other hosts"},
 		},
 		{
 			"a group of IPv4 and no such network", "accept = ['fd58:4::/64']\nsend = ['239.255.221.20:4445']",
-			[]string{"5: gossip.send 239.255.221.20:4445 is IPv4, and gossip.accept has no such network: nobody would be heard by it; add that of the other hosts"},
+			[]string{"5: gossip.send 239.255.221.20:4445 is IPv4, but gossip.accept has no " +
+				"network of that family, so these beats would be dropped: " +
+				"add the network of the other hosts"},
 		},
 		{
 			"peers of IPv6 and no such network", "accept = ['10.58.4.0/24']\nlisten = '[fd58:4::1]:4445'\npeers = ['_backhand._udp.example.com']",
-			[]string{"6: gossip.peers are spoken to by IPv6, from [fd58:4::1]:4445, and gossip.accept has no such network: nobody would be heard by it; add that of the other hosts"},
+			[]string{"6: gossip.peers are contacted over IPv6 from [fd58:4::1]:4445, but " +
+				"gossip.accept has no network of that family, so their beats would be dropped: " +
+				"add the network of the other hosts"},
 		},
 		{
 			"listen without peers", "listen = '10.58.4.1:4445'\ninterval = '1s'",
-			[]string{"4: gossip.listen is not used without gossip.peers: leave it away, or write peers = the other hosts"},
+			[]string{"4: gossip.listen has no effect without gossip.peers: " +
+				"remove it, or list the other hosts in peers"},
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {

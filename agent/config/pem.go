@@ -67,8 +67,8 @@ func pemBlock(kind, body string) *pem.Block {
 // warnDamage notes a block that is passed over.
 func (p *parser) warnDamage(line int, key, file string, text []byte) {
 	if _, at := pemBlocks(text); at > 0 {
-		p.Odd(line, "%s: what stands at line %d of %s is cut off or damaged, and is left out: copy it again, from -----BEGIN to the end "+
-			"of the line with -----END", key, at, file)
+		p.Odd(line, "%s: the PEM block at line %d of %s is truncated or corrupt and is ignored: "+
+			"copy it again, from -----BEGIN through the -----END line", key, at, file)
 	}
 }
 
@@ -84,22 +84,24 @@ func pemCertificates(text []byte) (out []*x509.Certificate, err error) {
 		}
 		c, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
-			return nil, fmt.Errorf("certificate %d cannot be read: %w", len(out)+1, err)
+			return nil, fmt.Errorf("cannot parse certificate %d: %w", len(out)+1, err)
 		}
 		out = append(out, c)
 	}
-	const none = "there is no certificate in PEM"
+	const none = "no PEM certificate found"
 	switch {
 	case out != nil:
 		return out, nil
 	case damaged > 0:
-		return nil, fmt.Errorf(none+", as what stands at line %d is cut off or damaged", damaged)
+		return nil, fmt.Errorf(none+", because the block at line %d is truncated or corrupt", damaged)
 	case blocks != nil && blocks[0].Type == "PKCS7":
-		return nil, errors.New(none + ", but PKCS #7 ('openssl pkcs7 -print_certs -in FILE -out www.pem' converts it)")
+		return nil, errors.New(none + ", only PKCS #7 (convert it with 'openssl pkcs7 " +
+			"-print_certs -in FILE -out www.pem')")
 	case blocks != nil:
 		return nil, fmt.Errorf(none+", only %q", blocks[0].Type)
 	case bytes.HasPrefix(text, []byte{0x30, 0x82}):
-		return nil, errors.New(none + " (a .pfx or .p12 is converted by 'openssl pkcs12 -nodes -in FILE -out www.pem')")
+		return nil, errors.New(none + " (convert a .pfx or .p12 file with 'openssl pkcs12 -nodes " +
+			"-in FILE -out www.pem')")
 	}
 	return nil, errors.New(none)
 }
@@ -109,7 +111,8 @@ func pemCertificates(text []byte) (out []*x509.Certificate, err error) {
 func pairOf(cert, key []byte, keyFile string) (tls.Certificate, error) {
 	certs, err := pemCertificates(cert)
 	if err != nil {
-		return tls.Certificate{}, fmt.Errorf("%w: write the file with the certificate, and behind it those that lead to its authority", err)
+		return tls.Certificate{}, fmt.Errorf("%w: use a file that contains the certificate "+
+			"followed by its intermediate certificates", err)
 	}
 	private, err := privateKey(key, keyFile)
 	if err != nil {
@@ -118,7 +121,8 @@ func pairOf(cert, key []byte, keyFile string) (tls.Certificate, error) {
 	public, _ := private.Public().(interface{ Equal(crypto.PublicKey) bool }) // as all of the library's are
 	leaf := slices.IndexFunc(certs, func(c *x509.Certificate) bool { return public.Equal(c.PublicKey) })
 	if leaf < 0 || leaf > 0 && certs[leaf].IsCA && len(certs[leaf].DNSNames) == 0 { // the authority's key is not the server's
-		return tls.Certificate{}, errors.New("the certificate and its key do not go together: write the key that it was made of")
+		return tls.Certificate{}, errors.New("the certificate does not match the private key: " +
+			"use the key that it was issued for")
 	}
 	return tls.Certificate{Certificate: inOrder(certs, leaf), PrivateKey: private, Leaf: certs[leaf]}, nil
 }
@@ -152,10 +156,12 @@ func privateKey(text []byte, file string) (crypto.Signer, error) {
 	}
 	switch {
 	case slices.ContainsFunc(blocks, func(b *pem.Block) bool { return b.Type == encryptedKey }):
-		return nil, fmt.Errorf("its key has a passphrase, which nobody is there to type: run 'openssl pkey -in %s -out %[1]s.plain', and write "+
-			"that file as key", file)
+		return nil, fmt.Errorf("the private key has a passphrase, which is not supported: "+
+			"run 'openssl pkey -in %s -out %[1]s.plain', and set key to that file", file)
 	case damaged > 0:
-		return nil, fmt.Errorf("what stands at line %d of its key file is cut off or damaged: copy it again", damaged)
+		return nil, fmt.Errorf("the PEM block at line %d of the key file is truncated or corrupt: "+
+			"copy it again", damaged)
 	}
-	return nil, errors.New("its key file has no private key in PEM, of RSA, ECDSA or Ed25519: write the file that has")
+	return nil, errors.New("the key file has no RSA, ECDSA or Ed25519 private key in PEM format: " +
+		"set key to the file that contains it")
 }

@@ -63,7 +63,7 @@ func TestCertificatesAsPeopleSaveThem(t *testing.T) {
 			if got := c.Listen[0].Certificates[0].Pair; err != nil || !reflect.DeepEqual(got, want) {
 				t.Errorf("%d certificates for %v; %v", len(got.Certificate), got.Leaf.Subject, err)
 			}
-			if strings.Contains(fmt.Sprint(c.Warnings), "cut off") != row.damaged {
+			if strings.Contains(fmt.Sprint(c.Warnings), "truncated") != row.damaged {
 				t.Errorf("the warnings are %q", c.Warnings)
 			}
 		})

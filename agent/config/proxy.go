@@ -89,9 +89,9 @@ func (p *parser) readBufferDir(s *section) string {
 		return ""
 	}
 	if !path.IsAbs(dir) {
-		p.Wrong(s.LineOf(key), "%s is %q: write a path that begins with /", s.Full(key), dir)
+		p.Wrong(s.LineOf(key), "%s is %q: use an absolute path", s.Full(key), dir)
 	} else if err := p.env.Writable(path.Join(dir, ".buffer")); err != nil {
-		p.Odd(s.LineOf(key), "%s %q is not writable: %v: give the directory to the agent's user",
+		p.Odd(s.LineOf(key), "%s %q is not writable: %v: give the agent's user write access",
 			s.Full(key), dir, err)
 	}
 	return dir
@@ -117,8 +117,9 @@ func (p *parser) readClientHeader(s *section) string {
 	switch {
 	case !ok:
 	case name == "" || !onlyOf(name, "-") || !slices.Contains(usable, h1.IDOf(name)):
-		p.Wrong(s.LineOf(key), "%s is %q: write the name of a header that holds only addresses, "+
-			"such as %s", s.Full(key), name, example)
+		p.Wrong(s.LineOf(key),
+			"%s is %q: use the name of a header that contains only addresses, such as %s",
+			s.Full(key), name, example)
 	case !s.Has("trusted_proxies"):
 		p.Odd(s.LineOf(key), "%s is accepted only from trusted proxies: add their networks to "+
 			"proxy.trusted_proxies", s.Full(key))
@@ -139,7 +140,7 @@ func (p *parser) readUpgrade(s *section) []string {
 		case err != nil:
 			p.Wrong(it.Line, "proxy.upgrade: %q: %v", it.Text, err)
 		case slices.Contains(out, name):
-			p.Wrong(it.Line, "proxy.upgrade has %q twice: leave one away", it.Text)
+			p.Wrong(it.Line, "proxy.upgrade has %q twice: remove one", it.Text)
 		default:
 			out = append(out, name)
 		}
@@ -153,9 +154,9 @@ func checkProtocol(name string) error {
 	const others = "!#$%&'*+-.^_`|~"
 	switch {
 	case proto == "" || !onlyOf(proto, others), hasVersion && (version == "" || !onlyOf(version, others)), len(name) > 64:
-		return errors.New(`write the name of a protocol, such as "websocket"`)
+		return errors.New(`use a protocol name, such as "websocket"`)
 	case proto == "h2c" || proto == "http" || proto == "tls":
-		return errors.New("requests in such a connection would take no route: leave it away")
+		return errors.New("requests on such a connection would bypass the routes: remove it")
 	}
 	return nil
 }

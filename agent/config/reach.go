@@ -49,7 +49,9 @@ func (p *parser) readReach(s *section, urls ...*url.URL) Reach {
 	}
 	for _, key := range []string{"ca", "server_name"} {
 		if s.Has(key) {
-			p.Odd(s.LineOf(key), "%s is not used, since nothing there is reached by https: leave it away, or write https://", s.Full(key))
+			p.Odd(s.LineOf(key),
+				"%s has no effect, because no server here uses https: remove it, or use https://",
+				s.Full(key))
 		}
 	}
 	return r
@@ -62,7 +64,8 @@ func (p *parser) readIdentity(s *section) (id Identity) {
 	}
 	name, ok := s.Text("server_name", `"app.internal"`)
 	if ok && !isHost(name) {
-		p.Wrong(s.LineOf("server_name"), `%s is %q: write a host name or an IP address, such as "app.internal"`,
+		p.Wrong(s.LineOf("server_name"),
+			`%s is %q: use a host name or an IP address, such as "app.internal"`,
 			s.Full("server_name"), name)
 	}
 	id.ServerName = strings.TrimSuffix(name, ".")
@@ -73,7 +76,7 @@ func (p *parser) readIdentity(s *section) (id Identity) {
 func (p *parser) readRoots(s *section, name, file string) *x509.CertPool {
 	line, key := s.LineOf(name), s.Full(name)
 	if !path.IsAbs(file) {
-		p.Wrong(line, "%s is %q: write a path that begins with /", key, file)
+		p.Wrong(line, "%s is %q: use an absolute path", key, file)
 		return nil
 	}
 	text, err := p.env.ReadFile(file)
@@ -83,7 +86,8 @@ func (p *parser) readRoots(s *section, name, file string) *x509.CertPool {
 	}
 	certs, err := pemCertificates(text)
 	if err != nil {
-		p.Wrong(line, "%s %q: %v: write the file of the authority that signed the certificates", key, file, err)
+		p.Wrong(line, "%s %q: %v: use the certificate file of the CA that signed the certificates",
+			key, file, err)
 		return nil
 	}
 	p.warnDamage(line, key, file, text)
@@ -108,9 +112,11 @@ func readCheckHost(s *section) string {
 	switch check := s.Get("check"); {
 	case !ok:
 	case !isHost(host):
-		s.Wrong(s.LineOf(key), "%s is %q: write a host name alone, or with its port, such as %s", s.Full(key), text, example)
+		s.Wrong(s.LineOf(key), "%s is %q: use a host name with an optional port, such as %s",
+			s.Full(key), text, example)
 	case check == nil || strings.EqualFold(fmt.Sprint(check.Raw), checkTCP):
-		s.Odd(s.LineOf(key), `%s is the Host of a request, and without a path none is sent: write check = "/health", too`, s.Full(key))
+		s.Odd(s.LineOf(key), "%s sets the Host header of HTTP health checks, "+
+			`and none is configured: set check = "/health"`, s.Full(key))
 	}
 	return text
 }

@@ -99,7 +99,7 @@ func (c *Certificate) renew(now time.Time) (isNew bool, err error) {
 	valid := func(x *x509.Certificate) bool { return !now.Before(x.NotBefore) && now.Before(x.NotAfter) }
 	if valid(c.Pair.Leaf) {
 		if !valid(pair.Leaf) {
-			return false, errors.New(expiry("the new one", pair.Leaf, now))
+			return false, errors.New(expiry("the new certificate", pair.Leaf, now))
 		}
 		if err := checkWhole(cert); err != nil {
 			return false, err
@@ -132,7 +132,7 @@ func renewPool(file string, pool **x509.CertPool) (isNew bool, err error) {
 // checkWhole refuses a file in PEM that may not have been written to its end.
 func checkWhole(text []byte) error {
 	if _, at := pemBlocks(text); at > 0 {
-		return fmt.Errorf("what stands at line %d is cut off or damaged: copy it again", at)
+		return fmt.Errorf("the PEM block at line %d is truncated or corrupt: copy it again", at)
 	}
 	return nil
 }

@@ -61,7 +61,9 @@ func (p *parser) readRoute(s *section) {
 	}
 	for _, key := range []string{"host", "files", "listen"} {
 		if s.Empty(key) {
-			p.Wrong(s.LineOf(key), "route.%s is an empty list, which no request matches: leave it away for all", key)
+			p.Wrong(s.LineOf(key),
+				"route.%s is an empty list, which matches no request: omit it to match all requests",
+				key)
 		}
 	}
 	text, ok := s.Text("path", `"/"`)
@@ -119,21 +121,21 @@ func hostName(s string) (string, error) {
 	case isHost(trimmed):
 		return trimmed, nil
 	case strings.Contains(h, "*"):
-		return "", errors.New(`write * only as in "*.example.com", other patterns in when, or leave host away for all`)
+		return "", errors.New(`use * only as in "*.example.com"; ` +
+			"put other patterns in when, or omit host to match all hosts")
 	case strings.Contains(h, "/"):
-		return "", errors.New(`write the name alone, such as "www.example.com"`)
+		return "", errors.New(`use only the host name, such as "www.example.com"`)
 	case strings.Contains(h, ":"):
-		return "", errors.New("leave the port away; listen binds a route to one")
+		return "", errors.New("remove the port; use listen to restrict a route to a port")
 	}
-	return "", errors.New(`write a host name, such as "www.example.com"`)
+	return "", errors.New(`use a host name, such as "www.example.com"`)
 }
 
 func (p *parser) checkWhenEmpty() {
 	for i, r := range p.cfg.Route {
 		if r.WhenEmpty == "self" && r.Farm != "" && !p.serves(r.Farm) {
-			p.Wrong(p.route[i].LineOf("when_empty"),
-				`route.when_empty is "self", and this host does not serve %q: write "any" or "503", `+
-					`or add a [[serve]]`, r.Farm)
+			p.Wrong(p.route[i].LineOf("when_empty"), `route.when_empty is "self", `+
+				`but this host does not serve %q: use "any" or "503", or add a [[serve]]`, r.Farm)
 		}
 	}
 }
@@ -145,9 +147,9 @@ func (p *parser) checkOverlaps() {
 			if r.Path == "" || r.Path != o.Path || !share(r.Host, o.Host) || !share(r.Files, o.Files) || !share(r.Listen, o.Listen) || r.When != o.When {
 				continue
 			}
-			p.Wrong(p.route[i].LineOf("path"),
-				"route.path %q is there already, in line %d, for the same host and files: make them differ "+
-					"or leave one route away", r.Path, p.route[j].LineOf("path"))
+			p.Wrong(p.route[i].LineOf("path"), "route.path %q duplicates line %d for the same "+
+				"host and files: change or remove one of the routes", r.Path,
+				p.route[j].LineOf("path"))
 			break
 		}
 	}
@@ -165,15 +167,16 @@ func share[T comparable](a, b []T) bool {
 func (p *parser) warnRoute(s *section, r Route) {
 	if strings.HasPrefix(r.Path+"/", p.cfg.Status.Path) && r.Path != "" {
 		p.Odd(s.LineOf("path"),
-			"route.path %q is below status.path %q and gets no request: move one of them", r.Path, p.cfg.Status.Path)
+			"route.path %q is below status.path %q and receives no requests: change one of them",
+			r.Path, p.cfg.Status.Path)
 	}
 	p.warnCircle(s, r)
 	if r.Farm == "" || p.Broken || p.mayServe(r.Farm) {
 		return
 	}
-	p.Odd(s.LineOf(farmKey(s)),
-		"route.%s %q has no [[serve]] and no [[farm]], and without gossip.send or gossip.peers nobody else can serve it; "+
-			"correct the name or add one of them", farmKey(s), r.Farm)
+	p.Odd(s.LineOf(farmKey(s)), "route.%s %q has no [[serve]] and no [[farm]], and without "+
+		"gossip.send or gossip.peers no other node can serve it: correct the name or add one of these",
+		farmKey(s), r.Farm)
 }
 
 // A route that rewrites names its goal by a URL, since ProxyPass wanted one. If the host in it is a farm of this file, or a word
@@ -194,8 +197,9 @@ type goal struct {
 
 const (
 	exampleTo = `"http://reports/app/"`
-	farmGoal  = "write http:// and the name of a farm, such as " + exampleTo + "; whether its members speak TLS, their own URLs say"
-	otherGoal = "; or write the URL of a server, whose host has a dot or a port"
+	farmGoal  = "use http:// and a farm name, such as " + exampleTo + "; each member's own URL " +
+		"determines whether it uses TLS"
+	otherGoal = "; or use the URL of a server, with a dot or a port in its host"
 )
 
 // readFarmOf reads the farm of a route: by its name or, where the path is rewritten, by a URL.
@@ -206,7 +210,8 @@ func (p *parser) readFarmOf(s *section, r *Route) (g goal) {
 		r.Farm = p.farmName(s, "farm")
 		return g
 	case s.Has("farm"):
-		p.Wrong(s.LineOf("farm"), "route.farm and route.to are both there: leave farm away, as the host in to is the farm")
+		p.Wrong(s.LineOf("farm"),
+			"route.farm and route.to are both set: remove farm, because the host in to names the farm")
 	}
 	if s.Get("farm"); !ok {
 		return g
@@ -249,8 +254,9 @@ func (g *goal) readHost() error {
 		(u.Port() != "" || strings.ContainsAny(g.host, ".:"))
 	switch {
 	case !isServer && !isFarmName(g.host):
-		return fmt.Errorf("%q is no name of a farm: write only letters, digits, dots, dashes and underscores, at most %d%s", g.host,
-			node.MaxFarm, otherGoal)
+		return fmt.Errorf("%q is not a valid farm name: "+
+			"use at most %d letters, digits, dots, hyphens and underscores%s", g.host, node.MaxFarm,
+			otherGoal)
 	case !isServer:
 		return nil
 	}
@@ -297,7 +303,7 @@ func (p *parser) farmOf(route int, g *goal) string {
 	case !isFarm:
 		return p.hostFarm(route, g)
 	case g.port:
-		return wrong("leave the port away; each member of a farm has its own")
+		return wrong("remove the port; each member of a farm has its own")
 	case g.scheme != "http":
 		return wrong(farmGoal)
 	}
@@ -316,19 +322,21 @@ func (p *parser) hostFarm(route int, g *goal) string {
 	line := s.LineOf("to")
 	if i := slices.IndexFunc(p.cfg.Farm, func(f Farm) bool { return f.Name == name }); i >= 0 {
 		if o := p.cfg.Farm[i].Member[0].URL; o.Scheme != g.scheme {
-			p.Wrong(line, "route.to is %q, and another route has %s:// for the same port: write the scheme that is spoken there", g.text,
-				o.Scheme)
+			p.Wrong(line, "route.to is %q, but another route uses %s:// for the same port: "+
+				"use the scheme that the server expects in both", g.text, o.Scheme)
 		}
 		return name
 	}
 	if l := p.own(g.url); l != "" && !p.announce {
-		p.Wrong(line, "route.to %q is this agent itself, which listens on %q: name the farm that it would choose from, or another host",
+		p.Wrong(line,
+			"route.to %q points to this agent, which listens on %q: use a farm name or another host",
 			g.text, l)
 		return ""
 	}
 	if _, err := netip.ParseAddr(g.url.Hostname()); err != nil && !g.port && p.sends() {
-		p.Odd(line, "route.to is %q, and %q is no farm of this file, so it is taken for a host: write its port, %q, or, if it is a farm "+
-			"that other nodes serve, add [[farm]] name = %q with a chain", g.text, g.host, g.url.Host, g.host)
+		p.Odd(line, "route.to is %q, and %q is not a farm in this file, so it is treated as a "+
+			"host: add the port, %q, or, if it is a farm that other nodes serve, "+
+			"add [[farm]] name = %q with a chain", g.text, g.host, g.url.Host, g.host)
 	}
 	none := p.None("farm")
 	p.cfg.Farm = append(p.cfg.Farm, Farm{

@@ -20,15 +20,19 @@ path = '/b'
 farm = 'a'
 error_on = 500`,
 			[]string{
-				"7: route.error_on has 404: write statuses from 500 to 599",
-				"8: route.error_on has 600: write statuses from 500 to 599",
-				"9: route.error_on has a string in its list: write statuses from 500 to 599, without quotes",
-				"10: route.error_on has 500 twice: leave one away",
+				"7: route.error_on has 404: use statuses from 500 to 599",
+				"8: route.error_on has 600: use statuses from 500 to 599",
+				"9: route.error_on has a string in its list: " +
+					"use statuses from 500 to 599, without quotes",
+				"10: route.error_on has 500 twice: remove one",
 			},
 		},
 		{
 			"an empty route", "[[route]]",
-			[]string{`2: route.path is missing: write path = "/"`, `2: route.farm is missing: write farm = "web"`},
+			[]string{
+				`2: route.path is missing: add path = "/"`,
+				`2: route.farm is missing: add farm = "web"`,
+			},
 		},
 		{
 			"paths", `[[route]]
@@ -56,13 +60,14 @@ path = '/a b'
 farm = 'a'
 path = '/%2F'`,
 			[]string{
-				`4: route.path is "a": write a path that begins with /`,
-				`7: route.path is "/a?b": leave ? and # and what is behind them away; only paths are compared`,
-				`10: route.path is "/a/../b": leave the segment ".." away; it is removed from requests before they are compared`,
-				`13: route.path is "/a//b": write one slash instead of two`,
-				`16: route.path is "/%41": write A for %41; it is decoded before it is compared`,
-				`19: route.path is "/%4": write two hexadecimal figures behind %, and % itself as %25`,
-				`22: route.path is "/a b": write %20 for the byte " ", as requests have it`,
+				`4: route.path is "a": use a path that begins with /`,
+				`7: route.path is "/a?b": remove the query (?) or fragment (#); only the path is matched`,
+				`10: route.path is "/a/../b": ` +
+					`remove the segment ".."; it is removed from requests before matching`,
+				`13: route.path is "/a//b": use one slash instead of two`,
+				`16: route.path is "/%41": use A instead of %41; it is decoded before matching`,
+				`19: route.path is "/%4": use two hexadecimal digits after %, or %25 for a literal %`,
+				`22: route.path is "/a b": use %20 instead of the byte " ", as clients send it`,
 			},
 		},
 		{
@@ -78,11 +83,12 @@ host = [
 '[::1]',
 ]`,
 			[]string{
-				`6: route.host is "www.*": write * only as in "*.example.com", other patterns in when, or leave host away for all`,
-				`7: route.host is "http://a/": write the name alone, such as "www.example.com"`,
-				`8: route.host is "a:80": leave the port away; listen binds a route to one`,
-				`9: route.host is "": write a host name, such as "www.example.com"`,
-				`10: route.host is "a!b": write a host name, such as "www.example.com"`,
+				`6: route.host is "www.*": use * only as in "*.example.com"; ` +
+					"put other patterns in when, or omit host to match all hosts",
+				`7: route.host is "http://a/": use only the host name, such as "www.example.com"`,
+				`8: route.host is "a:80": remove the port; use listen to restrict a route to a port`,
+				`9: route.host is "": use a host name, such as "www.example.com"`,
+				`10: route.host is "a!b": use a host name, such as "www.example.com"`,
 			},
 		},
 		{
@@ -95,10 +101,12 @@ farm = 'a'
 path = '/b'
 files = []`,
 			[]string{
-				`5: route.files is "a/*.php": leave the slash away; a pattern is compared with one segment of the path`,
-				`5: route.files is "[a": it is malformed: close each [ with ], and write \ only before another character`,
-				`5: route.files is "": write a pattern, such as "*.php"`,
-				"9: route.files is an empty list, which no request matches: leave it away for all",
+				`5: route.files is "a/*.php": remove the slash; a pattern matches a single path segment`,
+				`5: route.files is "[a": malformed pattern: ` +
+					`close each [ with ], and use \ only before another character`,
+				`5: route.files is "": use a pattern, such as "*.php"`,
+				"9: route.files is an empty list, which matches no request: " +
+					"omit it to match all requests",
 			},
 		},
 		{
@@ -108,7 +116,8 @@ farm = 'a'
 [[route]]
 farm = 'b'
 path = '/'`,
-			[]string{`7: route.path "/" is there already, in line 3, for the same host and files: make them differ or leave one route away`},
+			[]string{`7: route.path "/" duplicates line 3 for the same host and files: ` +
+				"change or remove one of the routes"},
 		},
 		{
 			"the same path for hosts of which one is shared", `[[route]]
@@ -119,7 +128,8 @@ farm = 'a'
 host = ['c', 'B.']
 farm = 'b'
 path = '/x/'`,
-			[]string{`9: route.path "/x" is there already, in line 4, for the same host and files: make them differ or leave one route away`},
+			[]string{`9: route.path "/x" duplicates line 4 for the same host and files: ` +
+				"change or remove one of the routes"},
 		},
 		{
 			"the same path for other hosts and other files", `[[route]]
@@ -161,7 +171,8 @@ path = '/c'
 farm = 'a'
 chain = 'off'`,
 			[]string{
-				`5: route.chain has no step: leave it away for the default chain, or write ["off"] to balance nothing`,
+				"5: route.chain has no steps: " +
+					`remove it to use the default chain, or use ["off"] to disable balancing`,
 				"", "", "",
 			},
 		},
@@ -179,8 +190,9 @@ path = '/c'
 farm = 'a'
 when_empty = 'self'`,
 			[]string{
-				`9: route.when_empty is "all": write "self", "any" or "503"`,
-				`13: route.when_empty is "self", and this host does not serve "a": write "any" or "503", or add a [[serve]]`,
+				`9: route.when_empty is "all": use "self", "any" or "503"`,
+				`13: route.when_empty is "self", but this host does not serve "a": ` +
+					`use "any" or "503", or add a [[serve]]`,
 			},
 		},
 	})

@@ -19,7 +19,9 @@ func (p *parser) readConditions(s *section, r *Route) {
 	var ok bool
 	r.Name, ok = s.Text("name", `"uploads"`)
 	if ok && (r.Name == "" || len(r.Name) > maxRouteName || strings.ContainsFunc(r.Name, func(c rune) bool { return !unicode.IsPrint(c) })) {
-		p.Wrong(s.LineOf("name"), `route.name is %q: write a few words of at most %d bytes, such as "uploads"`, r.Name, maxRouteName)
+		p.Wrong(s.LineOf("name"),
+			`route.name is %q: use 1 to %d bytes of printable text, such as "uploads"`, r.Name,
+			maxRouteName)
 	}
 	if r.When, ok = s.Text("when", `'method == "POST"'`); ok {
 		if err := proxy.CheckWhen(r.When); err != nil {
@@ -28,7 +30,9 @@ func (p *parser) readConditions(s *section, r *Route) {
 	}
 	for _, text := range listenTexts(s) {
 		if port, err := portOf(text[strings.LastIndexByte(text, ':')+1:]); err != nil {
-			p.Wrong(s.LineOf("listen"), "route.listen is %q: write the port of a [[listen]], such as 8448, or a list of them", text)
+			p.Wrong(s.LineOf("listen"),
+				"route.listen is %q: use the port of a [[listen]], such as 8448, or a list of ports",
+				text)
 		} else if !slices.Contains(r.Listen, port) {
 			r.Listen = append(r.Listen, port)
 		}
@@ -65,7 +69,8 @@ func (p *parser) readAnswer(s *section, r *Route) (noFarm bool) {
 	}
 	if s.Has("farm") || s.Has("to") {
 		if r.answers() {
-			p.Wrong(s.LineOf(farmKey(s)), "route.%s stands beside redirect or answer, with which no member is asked: leave one away", farmKey(s))
+			p.Wrong(s.LineOf(farmKey(s)), "route.%s conflicts with redirect or answer, "+
+				"which send no request to a member: remove one", farmKey(s))
 		}
 		return false
 	}
@@ -76,12 +81,14 @@ func (p *parser) readAnswer(s *section, r *Route) (noFarm bool) {
 	s.Get("to")
 	for _, key := range farmKeys {
 		if s.Has(key) && (key != "chain" || r.answers()) {
-			p.Wrong(s.LineOf(key), "route.%s is for a route that names its farm: add farm and inherit = true, or remove it", key)
+			p.Wrong(s.LineOf(key), "route.%s applies only to a route that names its farm: "+
+				"add farm and inherit = true, or remove it", key)
 		}
 	}
 	for _, key := range []string{"request_headers", "max_body", "response_head", "buffer"} {
 		if s.Has(key) && r.answers() {
-			p.Odd(s.LineOf(key), "route.%s does nothing where no member is asked: leave it away", key)
+			p.Odd(s.LineOf(key),
+				"route.%s has no effect on a route that sends no request to a member: remove it", key)
 		}
 	}
 	return true
@@ -109,7 +116,9 @@ func (p *parser) nameRoutes() {
 			r.Name = fmt.Sprintf("%s when#%d", label, conditions[label])
 		}
 		if j, is := named[r.label()]; is && r.Name+p.cfg.Route[j].Name != "" {
-			p.Wrong(p.route[i].LineOf("name"), "the route in line %d is called %q, too: give each its own name", p.route[j].Line(), r.label())
+			p.Wrong(p.route[i].LineOf("name"),
+				"the route in line %d is also named %q: give each route its own name",
+				p.route[j].Line(), r.label())
 		}
 		named[r.label()] = i
 	}
@@ -127,7 +136,8 @@ func (p *parser) checkRules() {
 			return l.section.Has("client_ca") && (len(r.Listen) == 0 || slices.Contains(r.Listen, l.port))
 		}
 		if r.ClientCert && !slices.ContainsFunc(p.listens, asks) {
-			p.Wrong(s.LineOf("client_cert"), `route.client_cert demands what no listener asks for: write client_ca = "/etc/backhand/clients.pem" in [[listen]]`)
+			p.Wrong(s.LineOf("client_cert"), "route.client_cert is set, but no listener requests "+
+				`client certificates: set client_ca = "/etc/backhand/clients.pem" in [[listen]]`)
 		}
 		if r.Redirect == proxy.RedirectHTTPS {
 			p.wantsHTTPS(s, "redirect")
@@ -138,8 +148,8 @@ func (p *parser) checkRules() {
 	for _, l := range p.listens {
 		p.wantsHTTPS(l.section, "redirect")
 		if l.section.Has("client_ca") && !slices.ContainsFunc(p.cfg.Route, usesCert) {
-			p.Odd(l.section.LineOf("client_ca"), "listen.client_ca only asks for a certificate, and everybody is let in: write client_cert = true in "+
-				"the routes that demand one")
+			p.Odd(l.section.LineOf("client_ca"), "listen.client_ca requests a client certificate "+
+				"but does not require one: set client_cert = true in the routes that require it")
 		}
 	}
 }
@@ -156,9 +166,12 @@ func (p *parser) checkPorts(s *section) {
 		switch {
 		case err != nil:
 		case len(there) == 0:
-			p.Wrong(s.LineOf("listen"), "route.listen is %s, and no [[listen]] has that port: correct it, or add one", text)
+			p.Wrong(s.LineOf("listen"),
+				"route.listen is %s, but no [[listen]] uses that port: correct it, or add a listener",
+				text)
 		case colon > 0 && text[0] != '*' && (len(there) > 1 || there[0].text != text):
-			p.Wrong(s.LineOf("listen"), "route.listen is %q, and a route is for all addresses of a port: write %d, and allow to keep others out", text, port)
+			p.Wrong(s.LineOf("listen"), "route.listen is %q, but a route applies to all addresses "+
+				"of a port: use %d, and restrict clients with allow", text, port)
 		}
 	}
 }
@@ -166,8 +179,9 @@ func (p *parser) checkPorts(s *section) {
 // wantsHTTPS warns of a key that is of no use if nobody can come by https.
 func (p *parser) wantsHTTPS(s *section, key string) {
 	if s.Has(key) && len(p.cfg.Proxy.TrustedProxies) == 0 && !slices.ContainsFunc(p.listens, listener.mayServeHTTPS) {
-		p.Odd(s.LineOf(key), "%s lets only those pass who come by https, and nobody can: add a [[listen]] with certificates, or name the proxy "+
-			"that ends TLS in proxy.trusted_proxies", s.Full(key))
+		p.Odd(s.LineOf(key), "%s requires HTTPS, but no request can arrive over HTTPS: add a "+
+			"[[listen]] with certificates, "+
+			"or add the proxy that terminates TLS to proxy.trusted_proxies", s.Full(key))
 	}
 }
 
@@ -182,7 +196,8 @@ func (p *parser) warnCircle(s *section, r Route) {
 	takes := func(o Route) bool { return len(o.Path) > len(r.Path) && isBelow(to, o.Path) }
 	if strings.HasPrefix(to, "/") && r.When == "" && len(r.Files) == 0 && isBelow(to, r.Path) &&
 		!strings.HasPrefix(to+"/", p.cfg.Status.Path) && !slices.ContainsFunc(p.cfg.Route, takes) {
-		p.Odd(s.LineOf("redirect"), `route.redirect %q is below the route's own path, so clients go round in a circle: write when = 'path == %q' `+
-			"for that path alone", r.Redirect, r.Path)
+		p.Odd(s.LineOf("redirect"), "route.redirect %q is below the route's own path, "+
+			"which causes a redirect loop: set when = 'path == %q' to match only that path",
+			r.Redirect, r.Path)
 	}
 }

@@ -12,7 +12,7 @@ import (
 )
 
 func TestMistakesOfRoutesThatRewrite(t *testing.T) {
-	const orServer = "; or write the URL of a server, whose host has a dot or a port"
+	const orServer = "; or use the URL of a server, with a dot or a port in its host"
 	testMistakes(t, []mistakeRow{
 		{
 			"farms", `[[route]]
@@ -46,16 +46,25 @@ to = 'http://reports/a[1]'
 name = 'reports'
 member = [ { name = 'x', url = 'http://x' } ]`,
 			[]string{
-				`4: route.to is "reports/x": write http:// and the name of a farm, such as "http://reports/app/"; whether its members speak TLS, their own URLs say` + orServer,
-				`7: route.to is "http://reports:80/x": leave the port away; each member of a farm has its own`,
-				`10: route.to is "http://re ports/x": "re ports" is no name of a farm: write only letters, digits, dots, dashes and underscores, at most 32` + orServer,
-				`13: route.to is "http://reports/x/../y": leave the segment ".." away; it is removed from requests before they are compared`,
-				"14: route.farm and route.to are both there: leave farm away, as the host in to is the farm",
-				`17: route.to is a number: write a string, such as "http://reports/app/"`,
-				`18: route.farm is missing: write farm = "web"`,
-				`22: route.to is "https://reports/x": write http:// and the name of a farm, such as "http://reports/app/"; whether its members speak TLS, their own URLs say`,
-				`25: route.to is "ftp://reports/x": write http:// and the name of a farm, such as "http://reports/app/"; whether its members speak TLS, their own URLs say` + orServer,
-				`28: route.to is "http://reports/a[1]": write %5B for the byte "["`,
+				`4: route.to is "reports/x": use http:// and a farm name, such as ` +
+					`"http://reports/app/"; ` +
+					"each member's own URL determines whether it uses TLS" + orServer,
+				`7: route.to is "http://reports:80/x": ` +
+					"remove the port; each member of a farm has its own",
+				`10: route.to is "http://re ports/x": "re ports" is not a valid farm name: ` +
+					"use at most 32 letters, digits, dots, hyphens and underscores" + orServer,
+				`13: route.to is "http://reports/x/../y": ` +
+					`remove the segment ".."; it is removed from requests before matching`,
+				"14: route.farm and route.to are both set: " +
+					"remove farm, because the host in to names the farm",
+				`17: route.to is a number: use a string, such as "http://reports/app/"`,
+				`18: route.farm is missing: add farm = "web"`,
+				`22: route.to is "https://reports/x": use http:// and a farm name, such as ` +
+					`"http://reports/app/"; each member's own URL determines whether it uses TLS`,
+				`25: route.to is "ftp://reports/x": use http:// and a farm name, such as ` +
+					`"http://reports/app/"; ` +
+					"each member's own URL determines whether it uses TLS" + orServer,
+				`28: route.to is "http://reports/a[1]": use %5B instead of the byte "["`,
 			},
 		},
 		{
@@ -87,13 +96,21 @@ when_empty = 'self'
 [[listen]]
 address = ':80'`,
 			[]string{
-				`4: route.to is "http://app.example:99999/": the port is "99999": write a number from 1 to 65535`,
-				`7: route.to is "http://user@app.example/": "user@app.example" is no name of a farm: write only letters, digits, dots, dashes and underscores, at most 32` + orServer,
-				`10: route.to is "http://app.example?x/": "app.example?x" is no name of a farm: write only letters, digits, dots, dashes and underscores, at most 32` + orServer,
-				`13: route.to is "http://app.example:/x": "app.example:" is no name of a farm: write only letters, digits, dots, dashes and underscores, at most 32` + orServer,
-				`16: route.to "http://10.58.4.1/x" is this agent itself, which listens on ":80": name the farm that it would choose from, or another host`,
-				`22: route.to is "https://APP.example:8080/y", and another route has http:// for the same port: write the scheme that is spoken there`,
-				`26: route.when_empty is "self", and this host does not serve "app.example:8080": write "any" or "503", or add a [[serve]]`,
+				`4: route.to is "http://app.example:99999/": the port is "99999": ` +
+					"use a number from 1 to 65535",
+				`7: route.to is "http://user@app.example/": "user@app.example" is not a valid ` +
+					"farm name: use at most 32 letters, digits, dots, " +
+					"hyphens and underscores" + orServer,
+				`10: route.to is "http://app.example?x/": "app.example?x" is not a valid farm ` +
+					"name: use at most 32 letters, digits, dots, hyphens and underscores" + orServer,
+				`13: route.to is "http://app.example:/x": "app.example:" is not a valid farm ` +
+					"name: use at most 32 letters, digits, dots, hyphens and underscores" + orServer,
+				`16: route.to "http://10.58.4.1/x" points to this agent, which listens on ":80": ` +
+					"use a farm name or another host",
+				`22: route.to is "https://APP.example:8080/y", but another route uses http:// for ` +
+					"the same port: use the scheme that the server expects in both",
+				`26: route.when_empty is "self", but this host does not serve "app.example:8080": ` +
+					`use "any" or "503", or add a [[serve]]`,
 			},
 		},
 	})
@@ -189,13 +206,14 @@ func TestHostsThatMayBeFarmsOfOtherNodes(t *testing.T) {
 		{"a name with a dot where there are no other nodes", "cluster = 'web'\n[[route]]\npath = '/'\nto = 'http://app.example/'\n", false},
 	} {
 		warnings := good(t, row.text, host("10.58.4.1/24")).Warnings
-		got := strings.Contains(strings.Join(warnings, "\n"), `"app.example" is no farm of this file, so it is taken for a host: `+
-			`write its port, "app.example:80"`)
+		got := strings.Contains(strings.Join(warnings, "\n"),
+			`"app.example" is not a farm in this file, so it is treated as a host: `+
+				`add the port, "app.example:80"`)
 		if got != row.warned {
 			t.Errorf("%s: warned %v, want %v:\n%s", row.what, got, row.warned, strings.Join(warnings, "\n"))
 		}
 		for _, w := range warnings {
-			if strings.Contains(w, "byAge") || strings.Contains(w, "nobody else can serve it") {
+			if strings.Contains(w, "byAge") || strings.Contains(w, "no other node can serve it") {
 				t.Errorf("%s: %s", row.what, w)
 			}
 		}

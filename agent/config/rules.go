@@ -51,7 +51,7 @@ func (p *parser) readRate(s *section) proxy.Rate {
 	text, ok := s.Text("rate", `"10/s"`)
 	if !ok {
 		if s.Has("burst") && !s.Has("rate") {
-			p.Wrong(s.LineOf("burst"), `route.burst without route.rate: write rate = "10/s" beside it`)
+			p.Wrong(s.LineOf("burst"), `route.burst requires route.rate: add rate = "10/s"`)
 		}
 		return proxy.Rate{}
 	}
@@ -75,7 +75,8 @@ func parseRate(text string) (proxy.Rate, error) {
 			return proxy.Rate{Requests: int(whole), Per: time.Duration(float64(per) * (whole / n))}, nil
 		}
 	}
-	return proxy.Rate{}, errors.New(`write requests in a time, such as "10/s", "30/m" or "100/10s", and a burst as a key of its own: burst = 20`)
+	return proxy.Rate{}, errors.New(`use requests per period, such as "10/s", ` +
+		`"30/m" or "100/10s"; the burst is a separate setting: burst = 20`)
 }
 
 // readUsers returns the path of an htpasswd file. An agent starts without it: it lets nobody in there, and says so, until the file is
@@ -88,7 +89,8 @@ func (p *parser) readUsers(s *section) string {
 		return ""
 	}
 	if !path.IsAbs(file) {
-		p.Wrong(line, "%s is no path that begins with /: write that of the file which 'htpasswd -cB %s NAME' makes", key, example)
+		p.Wrong(line, "%s is not an absolute path: "+
+			"use the path of an htpasswd file, created with 'htpasswd -cB %s NAME'", key, example)
 		return ""
 	}
 	if p.lenient {
@@ -96,7 +98,8 @@ func (p *parser) readUsers(s *section) string {
 	}
 	text, err := p.env.ReadFile(file)
 	if err != nil {
-		p.Wrong(line, "%s cannot be read: %v: correct the path, or let the user that the agent runs as read it", key, err)
+		p.Wrong(line, "%s cannot be read: %v: correct the path, or give the agent's user read access",
+			key, err)
 		return file
 	}
 	for _, err := range proxy.CheckUsers(text) {
@@ -121,15 +124,16 @@ func (p *parser) readFields(s *section, key string) []proxy.Field {
 			f := proxy.Field{Name: name, Value: value, Add: add || i > 0}
 			switch err := f.Check(key == "response_headers"); {
 			case strings.HasPrefix(name, "-"):
-				wrong(fmt.Sprintf(`write %q = "" to remove it`, name[1:]))
+				wrong(fmt.Sprintf(`use %q = "" to remove the header`, name[1:]))
 			case strings.Contains(name, "*"):
-				wrong("patterns are not known here: write each name")
+				wrong("wildcards are not supported: list each header name")
 			case err != nil:
 				wrong(err)
 			case f.Add:
 				added = append(added, f)
 			case slices.ContainsFunc(set, func(o proxy.Field) bool { return strings.EqualFold(o.Name, name) }):
-				wrong("it is there twice, in other letters: leave one away, or write a list for several lines")
+				wrong("duplicate header (names are case-insensitive): " +
+					"remove one, or use a list for several values")
 			default:
 				set = append(set, f)
 			}
@@ -156,7 +160,7 @@ func fieldValues(table *section, key string) (values []string) {
 		} else if isNumber || e.Raw == true { // false may mean that it is to go
 			values = append(values, fmt.Sprint(e.Raw))
 		} else {
-			table.WrongType(key, e, `the value in quotes, or "" to remove the field`)
+			table.WrongType(key, e, `a quoted value, or "" to remove the header`)
 		}
 	}
 	return values

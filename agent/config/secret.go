@@ -37,9 +37,11 @@ func (p *parser) secret(s *section, key string, kind secretKind, parse func(file
 	if !path.IsAbs(file) {
 		such := fmt.Sprintf("a file such as %q", kind.example)
 		if kind.maker != "" {
-			such = fmt.Sprintf("the %s file, which '%s %s' makes", kind.thing, kind.maker, kind.example)
+			such = fmt.Sprintf("the %s file created by '%s %s'", kind.thing, kind.maker, kind.example)
 		}
-		p.Wrong(line, "%s is no path that begins with /: write that of %s; a %s itself never stands in this file", name, such, kind.thing)
+		p.Wrong(line, "%s is not an absolute path: "+
+			"use the path of %s; never put the %s itself in the configuration file", name, such,
+			kind.thing)
 		return ""
 	}
 	text, perm, err := p.env.ReadSecret(file)
@@ -63,8 +65,9 @@ func (p *parser) secret(s *section, key string, kind secretKind, parse func(file
 		return ""
 	}
 	if n, what := wrapped(text); n > 0 && kind != keyFile { // whose keys are base64, and known without quotes
-		p.Odd(line, "%s: line %d of %s has %s, which counts as a part of it: write the %s alone, unless all who use it have it so", name, n,
-			file, fmt.Sprintf(what, kind.thing), kind.thing)
+		p.Odd(line, "%s: line %d of %s has %s, which is read as part of the secret: "+
+			"keep only the %s, unless all its users include that text too", name, n, file,
+			fmt.Sprintf(what, kind.thing), kind.thing)
 	}
 	return file
 }
@@ -88,7 +91,7 @@ func wrapped(text []byte) (line int, what string) {
 				break
 			}
 			if document.InQuotes(strings.TrimRight(word, ",;")) {
-				return line, "a pair of quotes around a %s"
+				return line, "quotes around a %s"
 			}
 			if assignment.MatchString(word) {
 				return line, "NAME= before a %s"
@@ -114,8 +117,9 @@ func (k secretKind) checkMode(file string, perm fs.FileMode) error {
 	if perm.Perm()&tooOpen == 0 {
 		return nil
 	}
-	return fmt.Errorf("the mode of %s is %04o, which lets others read it or its group write it: run chmod 640 %[1]s; "+
-		"if somebody may have read it, make a new %[3]s", file, perm.Perm(), k.thing)
+	return fmt.Errorf("%s has mode %04o, which lets other users read it or its group write it: "+
+		"run chmod 640 %[1]s; if it may have been exposed, create a new %[3]s", file, perm.Perm(),
+		k.thing)
 }
 
 // readSecret reads a regular file of a sensible size, and tells its permissions at that moment.
@@ -130,7 +134,7 @@ func readSecret(file string) (text []byte, perm fs.FileMode, err error) {
 	case err != nil:
 		return nil, 0, err
 	case !st.Mode().IsRegular():
-		return nil, 0, fmt.Errorf("%s is no file", file)
+		return nil, 0, fmt.Errorf("%s is not a regular file", file)
 	}
 	text, err = io.ReadAll(io.LimitReader(f, wire.MaxKeyFile+1))
 	return text, st.Mode(), err

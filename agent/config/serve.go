@@ -38,7 +38,7 @@ type Serve struct {
 func (p *parser) readServe(s *section) {
 	v := Serve{Farm: p.farmName(s, "farm")}
 	if slices.ContainsFunc(p.cfg.Serve, func(o Serve) bool { return v.Farm != "" && o.Farm == v.Farm }) {
-		p.Wrong(s.LineOf("farm"), "serve.farm %q is served twice: leave one [[serve]] away", v.Farm)
+		p.Wrong(s.LineOf("farm"), "serve.farm %q is served twice: remove one [[serve]]", v.Farm)
 	}
 	if v.Origin = readBase(s, "origin"); !s.Has("origin") {
 		s.Missing("origin", `"http://127.0.0.1:8080"`)
@@ -48,7 +48,8 @@ func (p *parser) readServe(s *section) {
 	v.Workers = s.Integer("workers", 0, 1, maxWorkers)
 	var ok bool
 	if v.Check, ok = s.Text("check", `"/health"`); ok && !isTarget(v.Check) {
-		p.Wrong(s.LineOf("check"), `serve.check is %q: write a path that begins with /, such as "/health"`, v.Check)
+		p.Wrong(s.LineOf("check"),
+			`serve.check is %q: use a path that begins with /, such as "/health"`, v.Check)
 	}
 	v.CheckHost = readCheckHost(s)
 	v.StatusURL = readPage(s, "status_url", `"http://127.0.0.1:8080/server-status?auto"`)
@@ -58,10 +59,10 @@ func (p *parser) readServe(s *section) {
 	v.OverloadProtection = s.FlagOr("overload_protection", !s.Has("connections"))
 	p.cfg.Serve = append(p.cfg.Serve, v)
 	if len(p.cfg.Serve) == node.MaxFarms+1 {
-		p.Wrong(s.Line(), "one host serves at most %d farms: leave the others away", node.MaxFarms)
+		p.Wrong(s.Line(), "a host can serve at most %d farms: remove the others", node.MaxFarms)
 	}
 	if v.Default && slices.ContainsFunc(p.cfg.Serve[:len(p.cfg.Serve)-1], func(o Serve) bool { return o.Default }) {
-		p.Wrong(s.LineOf("default"), "serve.default is there twice: mark one [[serve]] only")
+		p.Wrong(s.LineOf("default"), "serve.default is set twice: set it in only one [[serve]]")
 	}
 	s.Close()
 }
@@ -79,17 +80,16 @@ func (p *parser) checkOrigins() {
 	}
 	for i, s := range p.cfg.Serve {
 		if l := p.own(s.Origin); l != "" {
-			p.Wrong(p.serve[i].LineOf("origin"),
-				"serve.origin %v is this agent itself, which listens on %q: write the address of the web "+
-					"server, and let it use another port", s.Origin, l)
+			p.Wrong(p.serve[i].LineOf("origin"), "serve.origin %v points to this agent, which "+
+				"listens on %q: use the web server's address, and run the web server on another port",
+				s.Origin, l)
 		}
 	}
 	for i, f := range p.cfg.Farm {
 		for j, m := range f.Member {
 			if l := p.own(m.URL); l != "" {
-				p.Wrong(p.member[i][j].LineOf("url"),
-					"farm.member.url %v is this agent itself, which listens on %q: write a [[serve]] for "+
-						"the web server of this host", m.URL, l)
+				p.Wrong(p.member[i][j].LineOf("url"), "farm.member.url %v points to this agent, "+
+					"which listens on %q: use a [[serve]] for this host's web server", m.URL, l)
 			}
 		}
 	}
@@ -107,9 +107,11 @@ func (p *parser) warnCapacity() {
 		if a, err := netip.ParseAddr(s.Origin.Hostname()); err == nil && !p.env.local(a.Unmap()) {
 			continue // the CPUs of another host
 		}
-		p.Odd(p.serve[i].LineOf("capacity"), "serve.capacity %v is more than %v times the CPUs of this host, which are %v: it is what "+
-			"the origin runs at full speed at once, not how many processes it has; announcing 150 workers as capacity on 4 cores "+
-			"doubled the mean response time in simulation. Leave capacity away and write workers = %.0f, unless the origin mostly "+
-			"waits for others", s.Capacity, muchCapacity, p.env.CPUs, s.Capacity)
+		p.Odd(p.serve[i].LineOf("capacity"), "serve.capacity %v is more than %v times this host's "+
+			"CPU count of %v: capacity is the number of concurrent requests that the origin "+
+			"handles at full speed, not its number of workers; in simulation, a capacity of 150 "+
+			"on 4 cores doubled the mean response time. Remove capacity and set workers = %.0f, "+
+			"unless the origin mostly waits for other services", s.Capacity, muchCapacity, p.env.CPUs,
+			s.Capacity)
 	}
 }

@@ -31,11 +31,11 @@ func cutUnix(text string) (file string, isUnix bool) {
 func checkSocket(file string) error {
 	switch {
 	case !path.IsAbs(file):
-		return errors.New(`write an absolute path behind it, such as "unix:/run/backhand/http.sock"`)
+		return errors.New(`use an absolute socket path, such as "unix:/run/backhand/http.sock"`)
 	case len(path.Clean(file)) > maxSocketPath:
-		return fmt.Errorf("the path has %d bytes: write at most %d", len(file), maxSocketPath)
+		return fmt.Errorf("the path has %d bytes: the maximum is %d", len(file), maxSocketPath)
 	case strings.HasSuffix(file, "/") || strings.ContainsRune(file, 0):
-		return errors.New("that is no name of a file")
+		return errors.New("not a valid file name")
 	}
 	return nil
 }
@@ -60,9 +60,10 @@ func socketURL(s *section, key, scheme, socket string, schemes []string) *url.UR
 	u, err := url.Parse(strings.TrimSuffix(sent, "/"))
 	switch {
 	case strings.Contains(file, "|"):
-		err = errors.New("leave | and what is behind it away; HTTP is spoken there, not FastCGI")
+		err = errors.New("remove | and everything after it; " +
+			"the socket must serve HTTP, because FastCGI is not supported")
 	case scheme == "https" || !slices.Contains(schemes, scheme):
-		err = fmt.Errorf("%s is not spoken at a Unix socket: write %q", scheme, unixPrefix+socket)
+		err = fmt.Errorf("%s is not supported on a Unix socket: use %q", scheme, unixPrefix+socket)
 	default:
 		err = cmp.Or(checkSocket(file), checkSent(sent), err)
 	}
@@ -71,8 +72,8 @@ func socketURL(s *section, key, scheme, socket string, schemes []string) *url.UR
 		return nil
 	}
 	if strings.Contains(file, "fpm") {
-		s.Odd(s.LineOf(key), "%s %q looks like the socket of php-fpm, which speaks FastCGI and no HTTP: write the web server in front of it",
-			s.Full(key), file)
+		s.Odd(s.LineOf(key), "%s %q looks like a php-fpm socket, which serves FastCGI, not HTTP: "+
+			"use the address of the web server in front of it", s.Full(key), file)
 	}
 	u.Scheme, u.RawQuery = scheme, query
 	return node.SocketURL(*u, path.Clean(file))

@@ -15,7 +15,7 @@ func (c *Config) summary() string {
 		s += " at " + c.Node.Address.String()
 	}
 	if len(c.Serve) == 0 {
-		s += " serves nothing itself"
+		s += " serves no farm"
 	}
 	for i, v := range c.Serve {
 		s += []string{" serves ", ", "}[min(i, 1)] + v.Farm
@@ -37,7 +37,7 @@ func (c *Config) summary() string {
 		to = append(to, fmt.Sprintf("%d peers", n))
 	}
 	if m := c.Gossip.Memberlist; m != nil {
-		to = append(to, "the members that memberlist finds from "+m.Advertise.String())
+		to = append(to, "the nodes that memberlist discovers from "+m.Advertise.String())
 	}
 	return s + "; beats go to " + strings.Join(to, " and ") + c.listens() + c.neighbours()
 }
@@ -75,16 +75,16 @@ func (l Listen) String() string {
 // neighbours returns for the summary what is shared with programs that are no agents.
 func (c *Config) neighbours() (text string) {
 	if c.Heartbeat.Listens() {
-		text += "; hears Apache's heartbeats to " + c.Heartbeat.Listen.Addr.String()
+		text += "; receives Apache heartbeats on " + c.Heartbeat.Listen.Addr.String()
 	}
 	if c.Heartbeat.Sends() {
-		text += "; tells Apache at " + c.Heartbeat.Send.Addr.String()
+		text += "; sends Apache heartbeats to " + c.Heartbeat.Send.Addr.String()
 	}
 	if c.AgentCheck.Listen != "" {
-		text += "; answers HAProxy at " + c.AgentCheck.Listen
+		text += "; HAProxy agent check on " + c.AgentCheck.Listen
 	}
 	if c.Athena.On() {
-		text += "; answers programs at " + strings.Join(c.Athena.Listen, " and ") + c.Athena.Path
+		text += "; Athena API on " + strings.Join(c.Athena.Listen, " and ") + c.Athena.Path
 	}
 	for i := range c.Mirror {
 		text += []string{"; mirrors to ", " and "}[min(i, 1)] + c.Mirror[i].To.String()

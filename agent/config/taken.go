@@ -29,7 +29,8 @@ func (c claim) meets(o claim) bool {
 func (p *parser) checkTaken() {
 	for _, l := range p.listens {
 		if file, isUnix := l.conf.UnixPath(); isUnix && p.cfg.Node.StateDir != "" && file == path.Join(p.cfg.Node.StateDir, "control.sock") {
-			p.Wrong(l.section.LineOf("address"), "listen.address %q is the socket by which commands reach the agent: write another path", l.text)
+			p.Wrong(l.section.LineOf("address"),
+				"listen.address %q is the agent's control socket: use another path", l.text)
 		}
 	}
 	m := p.cfg.Gossip.Memberlist
@@ -44,7 +45,8 @@ func (p *parser) checkTaken() {
 		}
 		for _, o := range others {
 			if c.meets(o) {
-				p.Wrong(s.LineOf(key), "gossip.memberlist.%s wants port %d of %v by %s, which %s has: write %s = another one", key, port, m.Bind.Addr(),
+				p.Wrong(s.LineOf(key), "gossip.memberlist.%s needs port %d on %v (%s), "+
+					"which conflicts with %s: set %s to another port", key, port, m.Bind.Addr(),
 					protocol, o.what, key)
 				return
 			}
@@ -69,7 +71,7 @@ func (p *parser) streamClaims() (all []claim) {
 		}
 	}
 	if !p.announce {
-		add("the [[listen]]", p.listens...)
+		add("[[listen]]", p.listens...)
 	}
 	add("athena.listen", p.athenaAt...)
 	if text := p.cfg.AgentCheck.Listen; text != "" {

@@ -101,16 +101,18 @@ func (p *parser) evaluateAll(key string, line int, text string) []string {
 	words := strings.Fields(out)
 	switch {
 	case errors.As(err, &ambiguous):
-		p.Wrong(line, `%s: the template %v: narrow it with include, or join all with join "string" " " where a list will do`,
-			key, ambiguous)
+		p.Wrong(line, "%s: the template %v: "+
+			`narrow it with include, or use join "string" " " if the setting accepts a list`, key,
+			ambiguous)
 		return nil
 	case err != nil:
-		p.Wrong(line, "%s: the template cannot be evaluated: %v: correct it as the manual of go-sockaddr says", key, err)
+		p.Wrong(line, "%s: cannot evaluate the template: %v: see the go-sockaddr documentation", key,
+			err)
 		return nil
 	case len(words) == 0, !templateEnd.MatchString(text) && out == templateAction.ReplaceAllString(text, ""): // "www-{{ ... }}" is not "www-"
 		words = nil
-		p.absentAddress(key, line, text,
-			"%s: the template matches nothing: choose among the addresses of this host, %s", key, pairs(p.env.Interfaces))
+		p.absentAddress(key, line, text, "%s: the template matches no address: this host has %s", key,
+			pairs(p.env.Interfaces))
 	case several != nil:
 		p.passOver(key, line, several, words[0])
 	}
@@ -119,8 +121,9 @@ func (p *parser) evaluateAll(key string, line int, text string) []string {
 
 // passOver warns of a template that also matches virtual addresses.
 func (p *parser) passOver(key string, line int, several sockaddr.IfAddrs, own string) {
-	p.Odd(line, "%s: the template matches %s: %s is taken, since the others are virtual, and may go to another host; narrow it with include or "+
-		"exclude if another one is meant", key, pairs(several), own)
+	p.Odd(line, "%s: the template matches %s: using %s, because the others are virtual IPs that "+
+		"can move to another host; use include or exclude to select another address", key,
+		pairs(several), own)
 }
 
 // evaluated returns a string that may be a template, and false if there is none.
@@ -141,7 +144,8 @@ func (p *parser) evaluateOne(key string, line int, text string) (netip.Addr, boo
 		return ifAddr(own), true
 	}
 	if len(words) > 1 {
-		p.Wrong(line, "%s: the template matches several addresses, %s: narrow it with include until one of %s is left",
+		p.Wrong(line,
+			"%s: the template matches several addresses, %s: narrow it with include to one of %s",
 			key, strings.Join(words, " "), pairs(p.env.Interfaces))
 	}
 	if len(words) != 1 {
@@ -149,7 +153,9 @@ func (p *parser) evaluateOne(key string, line int, text string) (netip.Addr, boo
 	}
 	a, err := netip.ParseAddr(words[0])
 	if err != nil {
-		p.Wrong(line, `%s: the template gives %q, which is no address: end it with attr "address"`, key, words[0])
+		p.Wrong(line,
+			`%s: the template returns %q, which is not an address: end it with attr "address"`, key,
+			words[0])
 		return netip.Addr{}, false
 	}
 	return a.Unmap(), true
@@ -160,7 +166,7 @@ func (p *parser) evaluateOne(key string, line int, text string) (netip.Addr, boo
 func splitTemplate(s string) (template, port string, err error) {
 	end := strings.LastIndex(s, "}}")
 	if end < 0 {
-		return "", "", fmt.Errorf("the template has no end: close it with }}")
+		return "", "", fmt.Errorf("the template is not closed: add }}")
 	}
 	template, rest := s[:end+2], s[end+2:]
 	if t, ok := strings.CutPrefix(template, "["); ok {
@@ -170,7 +176,7 @@ func splitTemplate(s string) (template, port string, err error) {
 	}
 	port, ok := strings.CutPrefix(rest, ":")
 	if !ok {
-		return "", "", fmt.Errorf("there is no port behind the template: write {{ ... }}:80")
+		return "", "", fmt.Errorf("missing port after the template: use {{ ... }}:80")
 	}
 	return template, port, nil
 }
@@ -251,7 +257,8 @@ func (e Env) networkOf(x netip.Prefix) netip.Prefix {
 func readLiteral(s *section, key, example string) (string, bool) {
 	text, ok := s.Exact(key, example)
 	if isTemplate(text) {
-		s.Odd(s.LineOf(key), "%s is %q with its braces, since it takes no template: write it out, or ${NAME} for a variable", s.Full(key), text)
+		s.Odd(s.LineOf(key), "%s is %q, braces included, because it does not support templates: "+
+			"use a literal value, or ${NAME} for an environment variable", s.Full(key), text)
 	}
 	return text, ok
 }

@@ -97,32 +97,68 @@ func TestMistakesOfCertificates(t *testing.T) {
 	for _, row := range []struct{ name, text, want string }{
 		{"a good pair", listen + "{ cert = '/c/good.pem', key = '/c/good.key' } ]", ""},
 		{"one file for both", listen + "{ cert = '/c/both.pem', key = '/c/both.pem' } ]", ""},
-		{"no certificates", "[[listen]]\naddress = ':443'\ncertificates = []", "4: listen.certificates is empty: leave it away for a listener without TLS"},
-		{"files instead of tables", listen + "'/c/good.pem' ]", "5: listen.certificates: element 1 is a string: write a table, { ... }"},
-		{"a certificate without key", listen + "{ cert = '/c/good.pem' } ]", `5: listen.certificates.key is missing: write key = "/etc/backhand/www.key"`},
-		{"a key without certificate", listen + "{ key = '/c/good.key' } ]", `5: listen.certificates.cert is missing: write cert = "/etc/backhand/www.pem"`},
-		{"a relative path", listen + "{ cert = 'good.pem', key = '/c/good.key' } ]", `5: listen.certificates.cert is "good.pem": write a path that begins with /`},
+		{
+			"no certificates", "[[listen]]\naddress = ':443'\ncertificates = []",
+			"4: listen.certificates is empty: remove it for a listener without TLS",
+		},
+		{
+			"files instead of tables", listen + "'/c/good.pem' ]",
+			"5: listen.certificates: element 1 is a string: use a table, { ... }",
+		},
+		{
+			"a certificate without key", listen + "{ cert = '/c/good.pem' } ]",
+			`5: listen.certificates.key is missing: add key = "/etc/backhand/www.key"`,
+		},
+		{
+			"a key without certificate", listen + "{ key = '/c/good.key' } ]",
+			`5: listen.certificates.cert is missing: add cert = "/etc/backhand/www.pem"`,
+		},
+		{
+			"a relative path", listen + "{ cert = 'good.pem', key = '/c/good.key' } ]",
+			`5: listen.certificates.cert is "good.pem": use an absolute path`,
+		},
 		{
 			"the second of two is not there", listen + "{ cert = '/c/good.pem', key = '/c/good.key' },\n{ cert = '/c/lost.pem', key = '/c/good.key' } ]",
-			"6: listen.certificates.cert cannot be read: open /c/lost.pem: no such file or directory: correct the path, or let the user that the agent runs as read it",
+			"6: listen.certificates.cert cannot be read: open /c/lost.pem: " +
+				"no such file or directory: correct the path, or give the agent's user read access",
 		},
 		{
 			"a pair of which the halves are of two", listen + "{ cert = '/c/good.pem', key = '/c/soon.key' } ]",
-			`5: listen.certificates "/c/good.pem": the certificate and its key do not go together: write the key that it was made of`,
+			`5: listen.certificates "/c/good.pem": the certificate does not match the private ` +
+				"key: use the key that it was issued for",
 		},
 		{
 			"no certificate in the file", listen + "{ cert = '/c/text', key = '/c/good.key' } ]",
-			`5: listen.certificates "/c/text": there is no certificate in PEM: write the file with the certificate, and behind it those that lead to its authority`,
+			`5: listen.certificates "/c/text": no PEM certificate found: use a file that contains ` +
+				"the certificate followed by its intermediate certificates",
 		},
-		{"a certificate that is none", listen + "{ cert = '/c/broken.pem', key = '/c/good.key' } ]", `5: listen.certificates "/c/broken.pem": certificate 1 cannot be read: `},
+		{
+			"a certificate that is none", listen + "{ cert = '/c/broken.pem', key = '/c/good.key' } ]",
+			`5: listen.certificates "/c/broken.pem": cannot parse certificate 1: `,
+		},
 		{
 			"a key with a passphrase", listen + "{ cert = '/c/good.pem', key = '/c/secret.key' } ]",
-			`5: listen.certificates "/c/good.pem": its key has a passphrase, which nobody is there to type: run 'openssl pkey -in /c/secret.key -out `,
+			`5: listen.certificates "/c/good.pem": the private key has a passphrase, ` +
+				"which is not supported: run 'openssl pkey -in /c/secret.key -out ",
 		},
-		{"an unknown key of a certificate", listen + "{ cert = '/c/good.pem', key = '/c/good.key', ca = 'x' } ]", "5: listen.certificates.ca is not known: "},
-		{"authorities that are not there", "[node]\nca = '/c/lost.pem'", "3: node.ca cannot be read: open /c/lost.pem: no such file or directory: correct the path, or let the user that the agent runs as read it"},
-		{"a relative path of authorities", "[node]\nca = 'lost.pem'", `3: node.ca is "lost.pem": write a path that begins with /`},
-		{"authorities that are none", "[node]\nca = '/c/text'", `3: node.ca "/c/text": there is no certificate in PEM: write the file of the authority that signed the certificates`},
+		{
+			"an unknown key of a certificate", listen + "{ cert = '/c/good.pem', key = '/c/good.key', ca = 'x' } ]",
+			"5: unknown setting listen.certificates.ca: ",
+		},
+		{
+			"authorities that are not there", "[node]\nca = '/c/lost.pem'",
+			"3: node.ca cannot be read: open /c/lost.pem: no such file or directory: " +
+				"correct the path, or give the agent's user read access",
+		},
+		{
+			"a relative path of authorities", "[node]\nca = 'lost.pem'",
+			`3: node.ca is "lost.pem": use an absolute path`,
+		},
+		{
+			"authorities that are none", "[node]\nca = '/c/text'",
+			`3: node.ca "/c/text": no PEM certificate found: ` +
+				"use the certificate file of the CA that signed the certificates",
+		},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			got := strings.Join(found(t, "cluster = 'web'\n"+row.text, withFiles(t, host("10.58.4.1/24"))), "\n")
@@ -145,8 +181,9 @@ func TestWarningsOfCertificates(t *testing.T) {
 		"f:6: listen.certificates /c/soon.pem expires at 2026-12-04 12:00 UTC: renew it",
 		"f:7: listen.certificates /c/old.pem expired at 2026-11-20 12:00 UTC: renew it",
 		"f:11: farm.ca /c/old.pem expired at 2026-11-20 12:00 UTC: renew it",
-		"f:15: farm.ca is not used, since nothing there is reached by https: leave it away, or write https://",
-		"f:16: farm.server_name is not used, since nothing there is reached by https: leave it away, or write https://",
+		"f:15: farm.ca has no effect, because no server here uses https: remove it, or use https://",
+		"f:16: farm.server_name has no effect, because no server here uses https: " +
+			"remove it, or use https://",
 	}
 	if d := cmp.Diff(want, c.Warnings); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
@@ -155,7 +192,8 @@ func TestWarningsOfCertificates(t *testing.T) {
 		t.Errorf("%d certificates: %+v", n, c.Listen[0].Certificates)
 	}
 	c = good(t, "cluster = 'web'\n[[listen]]\naddress = ':443'\ncertificates = [\n"+pair("past")+pair("good")+"]", withFiles(t, host()))
-	want = []string{"f:5: listen.certificates /c/past.pem has expired, and another one is used for its names: leave it away"}
+	want = []string{"f:5: listen.certificates /c/past.pem has expired, " +
+		"and another certificate covers its names: remove it"}
 	if d := cmp.Diff(want, c.Warnings); d != "" {
 		t.Errorf("beside its successor (-want +got):\n%s", d)
 	}
@@ -182,7 +220,7 @@ func TestFilesOfTheRealSystem(t *testing.T) {
 	if text, err := readFile(file); err != nil || len(text) != 3 {
 		t.Errorf("a file gives %q, %v", text, err)
 	}
-	for name, want := range map[string]string{large: "more than 16777216", pipe: "is no file", dir: "is no file"} {
+	for name, want := range map[string]string{large: "the maximum is 16777216", pipe: "is not a regular file", dir: "is not a regular file"} {
 		if _, err := readFile(name); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s gives %v, want %q", name, err, want)
 		}

@@ -41,7 +41,7 @@ func (a *Athena) Opened(part string) bool {
 // none shows what stands there, as the token may stand anywhere.
 func parseTokens(file string, text []byte) ([]Token, error) {
 	if len(text) > maxTokenFile {
-		return nil, fmt.Errorf("%s has more than %d bytes: keep it below", file, maxTokenFile)
+		return nil, fmt.Errorf("%s is too large: the maximum is %d bytes", file, maxTokenFile)
 	}
 	var all []Token
 	var mistakes Errors
@@ -55,10 +55,11 @@ func parseTokens(file string, text []byte) ([]Token, error) {
 		}
 		t, want := parseTokenLine(words)
 		if want == "" && lines[t.Hash] > 0 {
-			want = fmt.Sprintf("the token stands in line %d already: make another one, so that it is known who sends it", lines[t.Hash])
+			want = fmt.Sprintf("duplicate of the token in line %d: "+
+				"create a separate token, so that each client can be identified", lines[t.Hash])
 		}
 		if want == "" && len(all) == maxTokens {
-			want = fmt.Sprintf("this is one token too many: keep at most %d", maxTokens)
+			want = fmt.Sprintf("too many tokens: the maximum is %d", maxTokens)
 		}
 		if want != "" {
 			if len(mistakes) < document.MaxMistakes {
@@ -72,7 +73,8 @@ func parseTokens(file string, text []byte) ([]Token, error) {
 		return nil, err
 	}
 	if len(all) == 0 {
-		return nil, fmt.Errorf("%s has no token: write lines of %s, or leave token_file away, and addresses are all that counts", file,
+		return nil, fmt.Errorf("%s contains no token: "+
+			"add lines of the form %s, or remove token_file to control access by address only", file,
 			tokenLine)
 	}
 	return all, nil
@@ -81,16 +83,16 @@ func parseTokens(file string, text []byte) ([]Token, error) {
 // parseTokenLine reads the words of a line, or says what they could have been.
 func parseTokenLine(words []string) (t Token, want string) {
 	if len(words) < 3 {
-		return t, "want " + tokenLine
+		return t, "expected " + tokenLine
 	}
 	name, token := words[0], words[1]
 	switch {
 	case len(name) > maxTokenName || !onlyOf(name, "-._"):
-		return t, fmt.Sprintf("want first who has the token, in at most %d letters, digits, dots, dashes and underscores: %s",
-			maxTokenName, tokenLine)
+		return t, fmt.Sprintf("expected the token's name first, at most %d letters, digits, dots, "+
+			"hyphens and underscores: %s", maxTokenName, tokenLine)
 	case !isToken(token):
-		return t, fmt.Sprintf("want a token of %d to %d visible ASCII characters behind the name, as 'openssl rand -hex 32' makes one",
-			minToken, maxToken)
+		return t, fmt.Sprintf("expected a token of %d to %d printable ASCII characters after the "+
+			"name, such as the output of 'openssl rand -hex 32'", minToken, maxToken)
 	}
 	t = Token{Name: name, Hash: sha256.Sum256([]byte(token))}
 	opens := map[string]bool{}
@@ -102,7 +104,8 @@ func parseTokenLine(words []string) (t Token, want string) {
 				opens[part] = true
 			}
 		case !slices.Contains(tokenParts(), word):
-			return t, "want balance, status, update, mirror or all as the parts that the token opens, with commas between them"
+			return t, "expected a comma-separated list of the API parts that the token allows: " +
+				"balance, status, update, mirror or all"
 		}
 		opens[word] = true
 	}
@@ -139,14 +142,16 @@ func parseOneToken(file string, text []byte) (token string, err error) {
 		case line == "" || strings.HasPrefix(line, "#"):
 			continue
 		case token != "":
-			return "", fmt.Errorf("%s:%d: here is a second token: keep the one that is to be sent", file, number)
+			return "", fmt.Errorf("%s:%d: more than one token: keep only the token to send", file,
+				number)
 		case !isToken(line):
-			return "", fmt.Errorf("%s:%d: want the token alone, %d to %d visible ASCII characters", file, number, minToken, maxToken)
+			return "", fmt.Errorf("%s:%d: expected only the token, %d to %d printable ASCII characters",
+				file, number, minToken, maxToken)
 		}
 		token = line
 	}
 	if token == "" {
-		return "", fmt.Errorf("%s has no token: write the one that is to be sent into it", file)
+		return "", fmt.Errorf("%s contains no token: add the token to send", file)
 	}
 	return token, nil
 }

@@ -57,12 +57,16 @@ func TestTokensOfAFile(t *testing.T) {
 
 func TestMistakesOfTokens(t *testing.T) {
 	const (
-		good   = "a " + secretToken + " all\n"
-		line   = "NAME TOKEN PART[,PART], as in 'deploy Fq3... update,status'"
-		open   = ", which lets others read it or its group write it: run chmod 640 /t; if somebody may have read it, make a new token"
-		parts  = "want balance, status, update, mirror or all as the parts that the token opens, with commas between them"
-		length = "want a token of 16 to 256 visible ASCII characters behind the name, as 'openssl rand -hex 32' makes one"
-		name   = "want first who has the token, in at most 32 letters, digits, dots, dashes and underscores: " + line
+		good = "a " + secretToken + " all\n"
+		line = "NAME TOKEN PART[,PART], as in 'deploy Fq3... update,status'"
+		open = ", which lets other users read it or its group write it: " +
+			"run chmod 640 /t; if it may have been exposed, create a new token"
+		parts = "expected a comma-separated list of the API parts that the token allows: " +
+			"balance, status, update, mirror or all"
+		length = "expected a token of 16 to 256 printable ASCII characters after the name, " +
+			"such as the output of 'openssl rand -hex 32'"
+		name = "expected the token's name first, at most 32 letters, digits, dots, " +
+			"hyphens and underscores: " + line
 	)
 	for _, row := range []struct {
 		name, key, text string
@@ -71,21 +75,25 @@ func TestMistakesOfTokens(t *testing.T) {
 	}{
 		{"a good file", "'/t'", good, 0o640, nil},
 		{"a token where its file should be", "'" + secretToken + "'", good, 0o640, []string{
-			`f:5: athena.token_file is no path that begins with /: write that of a file such as "/etc/backhand/tokens"; a token itself never stands in this file`,
+			"f:5: athena.token_file is not an absolute path: use the path of a file such as " +
+				`"/etc/backhand/tokens"; never put the token itself in the configuration file`,
 		}},
-		{"a list of them", "['/t']", good, 0o640, []string{`f:5: athena.token_file is a list: write a string, such as "/etc/backhand/tokens"`}},
+		{"a list of them", "['/t']", good, 0o640, []string{"f:5: athena.token_file is a list: " +
+			`use a string, such as "/etc/backhand/tokens"`}},
 		{"a file that is not there", "'/" + secretToken + "'", good, 0o640, []string{
-			"f:5: athena.token_file cannot be read: no such file or directory: correct the path, or let the user that the agent runs as read it",
+			"f:5: athena.token_file cannot be read: no such file or directory: " +
+				"correct the path, or give the agent's user read access",
 		}},
-		{"a file that everybody can read", "'/t'", good, 0o644, []string{"f:5: athena.token_file: the mode of /t is 0644" + open}},
+		{"a file that everybody can read", "'/t'", good, 0o644, []string{"f:5: athena.token_file: " +
+			"/t has mode 0644" + open}},
 		{"a file that the group can write, and that is wrong", "'/t'", "x", 0o660, []string{
-			"f:5: athena.token_file: the mode of /t is 0660" + open, "/t:1: want " + line,
+			"f:5: athena.token_file: /t has mode 0660" + open, "/t:1: expected " + line,
 		}},
 		{"a file without tokens, which would open all", "'/t'", "# soon\n", 0o640, []string{
-			"f:5: athena.token_file: /t has no token: write lines of " + line + ", or leave token_file away, and addresses are all that counts",
+			"f:5: athena.token_file: /t contains no token: add lines of the form " + line + ", or remove token_file to control access by address only",
 		}},
 		{"a file that is all too long", "'/t'", strings.Repeat("#", 64<<10+1), 0o640, []string{
-			"f:5: athena.token_file: /t has more than 65536 bytes: keep it below",
+			"f:5: athena.token_file: /t is too large: the maximum is 65536 bytes",
 		}},
 		{
 			"all mistakes of a file", "'/t'", "a " + secretToken + "\n" + // no parts
@@ -102,12 +110,14 @@ func TestMistakesOfTokens(t *testing.T) {
 				"b " + secretToken + " status\n",
 			0o640,
 			[]string{
-				"/t:1: want " + line, "/t:2: " + parts, "/t:3: " + name, "/t:4: " + name, "/t:5: " + length, "/t:6: " + length,
+				"/t:1: expected " + line, "/t:2: " + parts, "/t:3: " + name, "/t:4: " + name, "/t:5: " + length, "/t:6: " + length,
 				"/t:7: " + length, "/t:8: " + parts, "/t:9: " + length, "/t:10: " + parts,
-				"/t:12: the token stands in line 11 already: make another one, so that it is known who sends it",
+				"/t:12: duplicate of the token in line 11: " +
+					"create a separate token, so that each client can be identified",
 			},
 		},
-		{"more than there may be", "'/t'", manyTokens(65), 0o640, []string{"/t:65: this is one token too many: keep at most 64"}},
+		{"more than there may be", "'/t'", manyTokens(65), 0o640, []string{"/t:65: too many " +
+			"tokens: the maximum is 64"}},
 		{"as many as there may be", "'/t'", manyTokens(64), 0o640, nil},
 	} {
 		t.Run(row.name, func(t *testing.T) {
@@ -141,7 +151,7 @@ func TestTokensAreNoReasonToWarn(t *testing.T) {
 		c := good(t, text, withTokenFile(tokens, 0o600))
 		warned := 0
 		for _, w := range c.Warnings {
-			if strings.Contains(w, "is everybody") {
+			if strings.Contains(w, "allows all addresses") {
 				warned++
 			}
 		}
@@ -162,10 +172,16 @@ func TestTheTokenThatAProgramSends(t *testing.T) {
 		{"comments and blanks around it", "# of deploy\n\n  " + secretToken + "\r\n\n", 0o640, secretToken, false},
 		{"a credential of systemd, of the service's user", secretToken + "\n", 0o400, secretToken, false},
 		{"a credential of systemd, of root, that an access list opens to that user", secretToken, 0o440, secretToken, false},
-		{"nothing", "# soon\n", 0o600, "has no token: write the one that is to be sent into it", true},
-		{"two", secretToken + "\nx" + secretToken, 0o600, ":2: here is a second token", true},
-		{"a line of the engine's file", "deploy " + secretToken + " update", 0o600, ":1: want the token alone, 16 to 256 visible", true},
-		{"a file that others can read", secretToken, 0o604, "is 0604, which lets others read it", true},
+		{"nothing", "# soon\n", 0o600, "contains no token: add the token to send", true},
+		{"two", secretToken + "\nx" + secretToken, 0o600, ":2: more than one token", true},
+		{
+			"a line of the engine's file", "deploy " + secretToken + " update", 0o600,
+			":1: expected only the token, 16 to 256 printable", true,
+		},
+		{
+			"a file that others can read", secretToken, 0o604,
+			"has mode 0604, which lets other users read it", true,
+		},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "token")
@@ -201,8 +217,11 @@ listen = '{{ GetAllInterfaces | include "network" "10.58.4.0/24" | attr "address
 		{"no [athena]", "cluster = 'web'", ""},
 		{"a list without addresses", "[athena]\nlisten = []", ""},
 		{"what is no address", "[athena]\nlisten = 'nonsense'", `error: f:2: athena.listen: "nonsense" is not an address`},
-		{"no TOML", "[athena", "error: f:1: this is no good TOML"},
-		{"too deep", "x = " + strings.Repeat("[", 1000), "error: f:1: this is no good TOML: more than 16"},
+		{"no TOML", "[athena", "error: f:1: invalid TOML"},
+		{
+			"too deep", "x = " + strings.Repeat("[", 1000),
+			"error: f:1: invalid TOML: tables, lists or dotted names are nested more than 16",
+		},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			got, err := engineURL("f", row.text, host("10.58.4.1/24"))

@@ -14,9 +14,11 @@ node.address = "10.58.4.1:80"
 gossip.send = ["239.255.221.20:4445"]
 gossip.accept = ["10.58.4.0/24"]
 `
-	trust := "3: beats are not authenticated: whoever can send from an address in gossip.accept can take requests; keep others out of " +
-		`that network, or run 'backhand keygen /etc/backhand/keys' on one host and do what it says: keys take three steps, each on all ` +
-		`hosts before the next one begins: key_mode = "receive-only", then "permissive", then "enforce"`
+	trust := "3: beats are not authenticated: any host that can send from an address in " +
+		"gossip.accept can attract requests; restrict access to that network, or run 'backhand " +
+		"keygen /etc/backhand/keys' on one host and follow its instructions: keys take three " +
+		"steps, each on all hosts before the next one begins: " +
+		`key_mode = "receive-only", then "permissive", then "enforce"`
 	const serve = `cluster = "web"
 node.address = "127.0.0.1:80"
 [[serve]]
@@ -29,10 +31,13 @@ farm = 'a'
 		{"beats without keys", head, []string{trust}},
 		{
 			"a state_dir and a log that cannot be written", "cluster = 'web'\nnode.state_dir = '/readonly/b'\nlog.access = '/readonly/log'", []string{
-				`2: node.state_dir "/readonly/b" cannot be written: write to /readonly/b/.: read-only file system: the agent may forget its id, and that it drains, ` +
-					"with a restart; give it to the user that the agent runs as, and see that its disk is neither full nor read-only",
-				`3: log.access "/readonly/log" cannot be written, and its lines are lost: write to /readonly/log: read-only file system: ` +
-					"give the file, or its directory, to the user that the agent runs as",
+				`2: node.state_dir "/readonly/b" is not writable: write to /readonly/b/.: ` +
+					"read-only file system: the node ID and drain state may be lost on restart; " +
+					"give the agent's user write access, " +
+					"and check that the disk is not full or read-only",
+				`3: log.access "/readonly/log" is not writable, so log lines are lost: write to ` +
+					"/readonly/log: read-only file system: " +
+					"give the agent's user write access to the file or its directory",
 			},
 		},
 		{"beats with keys", head + "gossip.keys = '/k/good'\n", nil},
@@ -47,9 +52,12 @@ accept = [
   '127.0.0.0/8',
   '::1' ]`,
 			[]string{
-				"5: gossip.accept has 0.0.0.0/0, which covers loopback: every user of this host could pass for a node; leave loopback away but for a trial on one host",
-				"6: gossip.accept has 127.0.0.0/8, which covers loopback: every user of this host could pass for a node; leave loopback away but for a trial on one host",
-				"7: gossip.accept has ::1/128, which covers loopback: every user of this host could pass for a node; leave loopback away but for a trial on one host",
+				"5: gossip.accept has 0.0.0.0/0, which includes loopback, so any local user could " +
+					"impersonate a node: remove loopback unless this is a single-host test",
+				"6: gossip.accept has 127.0.0.0/8, which includes loopback, so any local user " +
+					"could impersonate a node: remove loopback unless this is a single-host test",
+				"7: gossip.accept has ::1/128, which includes loopback, so any local user could " +
+					"impersonate a node: remove loopback unless this is a single-host test",
 			},
 		},
 		{
@@ -58,21 +66,27 @@ path = '/'
 farm = 'web'
 chain = ['byAge 6',
 'byLoad']`,
-			[]string{trust, `9: route.chain: "byLoad" sorts by what every node hears alike, without byRandom and byLogWindow before it: from one beat to the next, all nodes send all requests to the same member; write them before it, or "auto" instead of the whole chain`},
+			[]string{trust, `9: route.chain: "byLoad" sorts by a metric that all nodes share, so ` +
+				"between beats they all choose the same member; " +
+				`add "byRandom" and "byLogWindow" before it, or replace the chain with "auto"`},
 		},
 		{
 			"a shuffle that the sort undoes", head + `[[route]]
 path = '/'
 farm = 'web'
 chain = ['byAge 6', 'byRandom', 'byCPU']`,
-			[]string{trust, `8: route.chain: "byCPU" sorts by what every node hears alike, without byRandom and byLogWindow before it: from one beat to the next, all nodes send all requests to the same member; write them before it, or "auto" instead of the whole chain`},
+			[]string{trust, `8: route.chain: "byCPU" sorts by a metric that all nodes share, so ` +
+				"between beats they all choose the same member; " +
+				`add "byRandom" and "byLogWindow" before it, or replace the chain with "auto"`},
 		},
 		{
 			"a window that is everybody's", head + `[[route]]
 path = '/'
 farm = 'web'
 chain = ['byAge 6', 'byLogWindow', 'byRandom', 'byCost']`,
-			[]string{trust, `8: route.chain: "byCost" sorts by what every node hears alike, without byRandom and byLogWindow before it: from one beat to the next, all nodes send all requests to the same member; write them before it, or "auto" instead of the whole chain`},
+			[]string{trust, `8: route.chain: "byCost" sorts by a metric that all nodes share, so ` +
+				"between beats they all choose the same member; " +
+				`add "byRandom" and "byLogWindow" before it, or replace the chain with "auto"`},
 		},
 		{
 			"the seed chain", head + `[[route]]
@@ -80,9 +94,10 @@ path = '/'
 farm = 'web'
 chain = ['removeSelf', 'byAge 6', 'byRandom', 'byLogWindow',
 'byLoad']`,
-			[]string{trust, `9: route.chain: "byLoad" sorts by a figure that all nodes share:` +
-				` with more than about five requests per member and gossip.interval (K of 'backhand status'), ` +
-				`they choose the same few members; add "byTraffic" after it or, to keep choosing by load average, "addPrediction" and "orElse"`},
+			[]string{trust, `9: route.chain: "byLoad" sorts by a metric that all nodes share: ` +
+				"above about five requests per member per gossip.interval (K in 'backhand " +
+				`status'), they choose the same few members; add "byTraffic" after it or, ` +
+				`to keep choosing by load average, "addPrediction" and "orElse"`},
 		},
 		{
 			"the classic chain with the recommended steps", head + `[[route]]
@@ -109,7 +124,8 @@ path = '/'
 farm = 'web'
 chain = ['auto',
 'byAge 2b']`,
-			[]string{trust, `9: route.chain: "byAge 2b" drops a member after one or two lost beats; write 3b or more`},
+			[]string{trust, "9: route.chain: " +
+				`"byAge 2b" drops a member after one or two lost beats; use 3b or more`},
 		},
 		{
 			"a step behind off", head + `[[route]]
@@ -118,8 +134,10 @@ farm = 'web'
 chain = ['off', 'addSelf', 'addSession',
 'byRandom', 'byLogWindow']`,
 			[]string{
-				trust, `8: route.chain: "addSession" gives a cookie that no step reads; write "bySession" before the steps that choose`,
-				`9: route.chain: "byRandom" stands behind "off", which leaves one, so that it has nothing to choose from: put it before, or leave it away`,
+				trust, `8: route.chain: "addSession" sets a cookie that no step reads; ` +
+					`add "bySession" before the steps that choose a member`,
+				`9: route.chain: "byRandom" comes after "off", which leaves only one candidate: ` +
+					"move it earlier or remove it",
 			},
 		},
 		{
@@ -131,7 +149,8 @@ member = [{ name = 'a', url = 'http://a' }, { name = 'b', url = 'http://b' }, { 
 path = '/'
 farm = 'x'
 chain = ['byRandom', 'byLogWindow', 'bySession', 'byBusyChildren']`,
-			[]string{`8: route.chain: "bySession" stands behind "byLogWindow", which leaves one, so that it has nothing to choose from: put it before, or leave it away`},
+			[]string{`8: route.chain: "bySession" comes after "byLogWindow", ` +
+				"which leaves only one candidate: move it earlier or remove it"},
 		},
 		{"a step behind a window of four", `cluster = 'web'
 [[farm]]
@@ -173,8 +192,9 @@ chain = ['byAge 2b',
 'byAge 3b', 'byAge 3s', 'byAge']`,
 			[]string{
 				trust,
-				`8: route.chain: "byAge 2b" drops a member after one or two lost beats; write 3b or more`,
-				`9: route.chain: "byAge 2.5" is less than three beats of 1s; write 3s or more, or 3b`,
+				`8: route.chain: "byAge 2b" drops a member after one or two lost beats; use 3b or more`,
+				"9: route.chain: " +
+					`"byAge 2.5" is less than three beat intervals of 1s; use 3s or more, or 3b`,
 			},
 		},
 		{
@@ -183,14 +203,16 @@ chain = ['byAge 2b',
 path = '/'
 farm = 'web'
 chain = ['byAge']`,
-			[]string{trust, `9: route.chain: "byAge" is less than three beats of 2s; write 6s or more, or 3b`},
+			[]string{trust, "9: route.chain: " +
+				`"byAge" is less than three beat intervals of 2s; use 6s or more, or 3b`},
 		},
 		{
 			"a chain of nodes without byAge", head + `[[route]]
 path = '/'
 farm = 'web'
 chain = ['removeSelf', 'byRandom']`,
-			[]string{trust, `8: route.chain has no byAge: nodes that have died stay candidates; write "byAge 6b" as the first step or after removeSelf`},
+			[]string{trust, "8: route.chain has no byAge, so dead nodes remain candidates; " +
+				`add "byAge 6b" as the first step or after removeSelf`},
 		},
 		{"a chain of physicals without byAge", head + `[[route]]
 path = '/'
@@ -210,9 +232,11 @@ capacity = 16`, nil},
 origin = 'http://localhost:8080'
 capacity = 150`,
 			[]string{
-				"7: serve.capacity 150 is more than 4 times the CPUs of this host, which are 4: it is what the origin runs at full speed at once, " +
-					"not how many processes it has; announcing 150 workers as capacity on 4 cores doubled the mean response time in simulation. " +
-					"Leave capacity away and write workers = 150, unless the origin mostly waits for others",
+				"7: serve.capacity 150 is more than 4 times this host's CPU count of 4: capacity " +
+					"is the number of concurrent requests that the origin handles at full speed, " +
+					"not its number of workers; in simulation, a capacity of 150 on 4 cores " +
+					"doubled the mean response time. Remove capacity and set workers = 150, " +
+					"unless the origin mostly waits for other services",
 			},
 		},
 		{"a capacity of an origin on another host", serve + `origin = 'http://10.58.4.9:8080'
@@ -220,7 +244,8 @@ capacity = 150`, nil},
 		{"workers without a capacity", serve + `origin = 'http://localhost:8080'
 workers = 150`, nil},
 		{"a node that nobody reaches", head + `[[listen]]
-address = '10.58.4.1:8080'`, []string{`2: node.address 10.58.4.1:80 has no [[listen]]: what peers send there would not come in; write [[listen]] address = ":80"`, trust}},
+address = '10.58.4.1:8080'`, []string{"2: node.address 10.58.4.1:80 has no [[listen]], " +
+			`so requests from peers would fail: add [[listen]] address = ":80"`, trust}},
 		{"a node that is reached", head + `[[listen]]
 address = '0.0.0.0:80'`, []string{trust}},
 		{
@@ -236,14 +261,16 @@ farm = 'a'
 origin = 'http://a'
 [node]
 address = '10.58.4.1:80'`,
-			[]string{`3: route.path "/backhand" is below status.path "/backhand/" and gets no request: move one of them`},
+			[]string{`3: route.path "/backhand" is below status.path "/backhand/" and receives no ` +
+				"requests: change one of them"},
 		},
 		{
 			"a farm that nobody can serve", `cluster = 'web'
 [[route]]
 path = '/'
 farm = 'a'`,
-			[]string{`4: route.farm "a" has no [[serve]] and no [[farm]], and without gossip.send or gossip.peers nobody else can serve it; correct the name or add one of them`},
+			[]string{`4: route.farm "a" has no [[serve]] and no [[farm]], and without gossip.send ` +
+				"or gossip.peers no other node can serve it: correct the name or add one of these"},
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {

@@ -18,33 +18,38 @@ func TestWarningsOfSessions(t *testing.T) {
 		{"the application's cookie goes before ours", "bySession shop, bySession BACKHAND, auto, addSession", ""},
 		{
 			"a name that PHP has", "bySession PHPSESSID, auto, addSession PHPSESSID",
-			`"addSession PHPSESSID": PHP may set a cookie of that name, so that ours gets another one; write "bySession" and "addSession" without a name`,
+			`"addSession PHPSESSID": PHP may set a cookie with this name, so backhand will use a ` +
+				`different name; use "bySession" and "addSession" without a name`,
 		},
 		{
 			"one reads what the other does not give", "bySession PHPSESSID, auto, addSession",
-			`"bySession PHPSESSID" does not read the cookie that "addSession" gives: write "bySession"`,
+			`"bySession PHPSESSID" does not read the cookie that "addSession" sets: use "bySession"`,
 		},
 		{
 			"the other way round", "bySession, auto, addSession srv",
-			`"bySession" does not read the cookie that "addSession srv" gives: write "bySession srv"`,
+			`"bySession" does not read the cookie that "addSession srv" sets: use "bySession srv"`,
 		},
 		{
 			"a cookie that only we give", "bySession BACKHAND, auto",
-			`"bySession BACKHAND" never finds a member: no value of the cookie BACKHAND names one, and no chain has an addSession; ` +
-				`write "bySession" here, and "addSession" at the end of the chain`,
+			`"bySession BACKHAND" never finds a member: the cookie BACKHAND does not identify ` +
+				"one, and no addSession sets it; " +
+				`use "bySession" here and add "addSession" at the end of the chain`,
 		},
 		{
 			"a cookie with a form of its own", "bySession JSESSIONID, auto",
-			`"bySession JSESSIONID" never finds a member: no value of the cookie JSESSIONID names one, and no chain has an addSession; ` +
-				`write "bySession" here, and "addSession" at the end of the chain`,
+			`"bySession JSESSIONID" never finds a member: the cookie JSESSIONID does not identify ` +
+				"one, and no addSession sets it; " +
+				`use "bySession" here and add "addSession" at the end of the chain`,
 		},
 		{
 			"nobody reads it", "auto, addSession",
-			`"addSession" gives a cookie that no step reads; write "bySession" before the steps that choose`,
+			`"addSession" sets a cookie that no step reads; ` +
+				`add "bySession" before the steps that choose a member`,
 		},
 		{
 			"the member is gone before", "byAge, byRandom, byLogWindow, bySession, addSession",
-			`"bySession" stands behind "byLogWindow", which drops most members, whoever has the session: put it before`,
+			`"bySession" comes after "byLogWindow", ` +
+				"which may drop the member that holds the session: move it earlier",
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {

@@ -24,7 +24,9 @@ func Read(name string, saved []byte, lookup func(string) (string, bool)) *Sectio
 	}
 	if syntax != nil {
 		f.Broken = true
-		f.Wrong(syntax.Position.Line, "this is no good TOML: %s: correct it first, the rest of the file may then be read", syntax.Message)
+		f.Wrong(syntax.Position.Line,
+			"invalid TOML: %s: fix this first so that the rest of the file can be checked",
+			syntax.Message)
 	}
 	return &Section{Findings: f, table: root}
 }

@@ -117,7 +117,8 @@ func TestDepthIsBounded(t *testing.T) {
 		}
 	}
 	got := Read("f", []byte("cluster = 'web'\na = "+strings.Repeat("{a=", 60000)), nil).Mistakes()
-	if len(got) != 1 || got[0].Line != 2 || !strings.Contains(got[0].Message, "more than 16 tables") {
+	if len(got) != 1 || got[0].Line != 2 || !strings.Contains(got[0].Message,
+		"nested more than 16 levels") {
 		t.Errorf("got %.200v", got)
 	}
 }

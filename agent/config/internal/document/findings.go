@@ -49,7 +49,7 @@ func (f *Findings) Wrong(line int, format string, args ...any) {
 	}
 	m := f.At(line, format, args)
 	if v := otherVariable.FindStringSubmatch(m.Message); v != nil {
-		m.Message += "; a variable is written ${" + v[1] + v[2] + "}"
+		m.Message += "; the syntax for an environment variable is ${" + v[1] + v[2] + "}"
 	}
 	f.mistakes = append(f.mistakes, m)
 }
@@ -88,7 +88,7 @@ func (f *Findings) Mistakes() []Finding {
 			if table, is := strings.CutSuffix(full, "."+key); is {
 				homes = append(homes, "under "+table)
 			} else if full == key {
-				homes = append(homes, "at the top of the file, not within a table")
+				homes = append(homes, "at the top level, before any table")
 			}
 		}
 		if slices.Sort(homes); homes != nil {

@@ -100,12 +100,12 @@ func (s *Section) Missing(key, example string) {
 			return
 		}
 	}
-	s.Wrong(s.Line(), "%s is missing: write %s = %s", s.Full(key), key, example)
+	s.Wrong(s.Line(), "%s is missing: add %s = %s", s.Full(key), key, example)
 }
 
 // WrongType notes that a value is of the wrong type.
 func (s *Section) WrongType(key string, v *Value, want string) {
-	s.Wrong(v.at(), "%s is %s: write %s", s.Full(key), v.kind(), want)
+	s.Wrong(v.at(), "%s is %s: use %s", s.Full(key), v.kind(), want)
 }
 
 // Section returns the table behind a key; it has no keys if there is none.
@@ -116,7 +116,7 @@ func (s *Section) Section(key string) *Section {
 	case v.table != nil:
 		out.table = v.table
 	case v.IsList:
-		s.Wrong(v.at(), "%s is there once only: write [%s]", s.Full(key), s.Full(key))
+		s.Wrong(v.at(), "%s must be a single table: use [%s]", s.Full(key), s.Full(key))
 	default:
 		s.WrongType(key, v, "a table, ["+s.Full(key)+"]")
 	}
@@ -130,17 +130,18 @@ func (s *Section) Sections(key string) []*Section {
 		return nil
 	}
 	if v.table != nil {
-		s.Wrong(v.at(), "%s may be there several times: write [[%s]], or [ { ... } ] in one line", s.Full(key), s.Full(key))
+		s.Wrong(v.at(), "%s must be an array of tables: use [[%s]], or [ { ... } ] on one line",
+			s.Full(key), s.Full(key))
 		return []*Section{{Findings: s.Findings, name: s.Full(key), table: v.table}}
 	}
 	if !v.IsList {
-		s.WrongType(key, v, "tables, [["+s.Full(key)+"]]")
+		s.WrongType(key, v, "an array of tables, [["+s.Full(key)+"]]")
 		return nil
 	}
 	var out []*Section
 	for i, e := range v.List {
 		if e.table == nil {
-			s.Wrong(e.at(), "%s: element %d is %s: write a table, { ... }", s.Full(key), i+1, e.kind())
+			s.Wrong(e.at(), "%s: element %d is %s: use a table, { ... }", s.Full(key), i+1, e.kind())
 			continue
 		}
 		out = append(out, &Section{Findings: s.Findings, name: s.Full(key), table: e.table})
@@ -163,21 +164,22 @@ func (s *Section) Close() {
 		if s.Instead != nil && s.Instead(key) != "" && !sameWords(key, like) {
 			hint := s.Instead(key)
 			if like != "" {
-				hint = "did you mean " + like + "? Else " + hint
+				hint = "did you mean " + like + "? Otherwise, " + hint
 			}
-			s.Wrong(v.at(), "%s is not known: %s", quoted(s.Full(key)), hint)
+			s.Wrong(v.at(), "unknown setting %s: %s", quoted(s.Full(key)), hint)
 			continue
 		}
 		if like != "" {
-			s.Wrong(v.at(), "%s is not known: did you mean %s?", quoted(s.Full(key)), like)
+			s.Wrong(v.at(), "unknown setting %s: did you mean %s?", quoted(s.Full(key)), like)
 			continue
 		}
 		s.strays[len(s.mistakes)] = key
-		where := "the top of the file"
+		where := "the top level"
 		if s.name != "" {
 			where = s.name
 		}
-		s.Wrong(v.at(), "%s is not known: leave it away; %s has %s", quoted(s.Full(key)), where, strings.Join(s.known, ", "))
+		s.Wrong(v.at(), "unknown setting %s: remove it; %s accepts %s", quoted(s.Full(key)), where,
+			strings.Join(s.known, ", "))
 	}
 }
 

@@ -46,7 +46,8 @@ func (s *Section) Size(key string, def, low, high int64) int64 {
 	switch raw := v.typed().(type) {
 	case int64:
 		if n = raw; low <= 1 && 0 < n && n <= 1024 {
-			s.Odd(v.at(), `%s is %d without a unit, which is so many bytes: write "%[2]dMiB", or "%[2]dB" if that is meant`, s.Full(key), n)
+			s.Odd(v.at(), "%s is %d without a unit, which means bytes: "+
+				`use "%[2]dMiB", or "%[2]dB" if you mean bytes`, s.Full(key), n)
 		}
 	case string:
 		var err error
@@ -59,7 +60,8 @@ func (s *Section) Size(key string, def, low, high int64) int64 {
 		return def
 	}
 	if n < low || n > high {
-		s.Wrong(v.at(), "%s is %v: write a size from %s to %s", s.Full(key), v.Raw, sizeText(low), sizeText(high))
+		s.Wrong(v.at(), "%s is %v: use a size from %s to %s", s.Full(key), v.Raw, sizeText(low),
+			sizeText(high))
 		return def
 	}
 	return n
@@ -75,7 +77,7 @@ var unitWords = strings.NewReplacer("bytes", "b", "byte", "b", "kilo", "k", "meg
 func parseSize(text string) (int64, error) {
 	m := sizeForm.FindStringSubmatch(strings.ToLower(trim(text)))
 	if m == nil {
-		return 0, errors.New(`write a whole number and a unit, such as "10MiB"`)
+		return 0, errors.New(`use a whole number and a unit, such as "10MiB"`)
 	}
 	typed := unitWords.Replace(m[2])
 	for _, u := range units() {
@@ -85,11 +87,12 @@ func parseSize(text string) (int64, error) {
 		r, _ := new(big.Rat).SetString(m[1]) // it is a number
 		n := new(big.Int).Mul(r.Num(), big.NewInt(u.bytes))
 		if n.Quo(n, r.Denom()); !n.IsInt64() {
-			return 0, errors.New("that is too much")
+			return 0, errors.New("the size is too large")
 		}
 		return n.Int64(), nil
 	}
-	return 0, fmt.Errorf(`write one of the units B, KiB, MiB, GiB, TiB, kB, MB, GB or TB, such as "%sMiB"`, m[1])
+	return 0, fmt.Errorf("use one of the units B, KiB, MiB, GiB, TiB, kB, MB, GB or TB, "+
+		`such as "%sMiB"`, m[1])
 }
 
 // sizeText writes a size as a person would.

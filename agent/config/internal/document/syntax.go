@@ -34,28 +34,28 @@ func rewrite(pattern, to string) func(string) string {
 var slips = sync.OnceValue(func() []slip {
 	const whole = `(?:[^"']|"[^"]*"|'[^']*')` // no piece of a string
 	return []slip{
-		{"a fence of Markdown is no part of the file", rewrite("^(```\\w*|---)$", "# $1")},
-		{"quotes are straight ones, not those of a word processor", rewrite("[“”„‟«»″‘’‚´`]", `"`)},
-		{"a comment begins with #", rewrite(`^(?://+|;+|--|/\*|<!--|(?i:rem) )`, "#")},
-		{"a comment begins with #", rewrite(`^(`+whole+`*?(?:[ \d\]}]|"[^"]*"))(?://|/\*|; ) *([^\s"'])`, "$1# $2")},
-		{"no ; ends a line", rewrite(` *;$`, "")},
-		{"a table begins with its name in brackets", rewrite(`^(?:\[\[([\w.]+)\]?|\[?([\w.]+)\]\])$`, "[[$1$2]]")},
-		{"a table begins with its name in brackets", rewrite(`^(?:\[([\w.]+)|([\w.]+) *[\]:])$`, "[$1$2]")},
-		{"= stands between a key and its value", rewrite(`^([\w.-]+)(?: *(?::=?|=>|==) *| +([^= ]))`, "$1 = $2")},
-		{"= stands between a key and its value", rewrite(`([{,] *"?[a-zA-Z][\w-]*"?) *: *(["'\d\[])`, "$1 = $2")},
-		{"no comma ends a line outside of a list", rewrite(`^([\w.-]+ *=[^\[{]*|[\w.-]+ *=.*[\]}]),$`, "$1")},
-		{"a switch is true or false", rewrite(`= *(?i:true|yes|on)( *(?:[,}#]|$))`, "= true$1")},
-		{"a switch is true or false", rewrite(`= *(?i:false|no|off)( *(?:[,}#]|$))`, "= false$1")},
-		{"a number has a point before its fraction", rewrite(`= *(\d+),(\d\d?)$`, "= $1.$2")},
-		{"a number has a figure before its point", rewrite(`= *(\.\d+)$`, "= 0$1")},
-		{"a number has nothing between its thousands", rewrite(`= *([1-9]\d*)[, '](\d{3})$`, "= $1$2")},
-		{`a string with \ in it stands in single quotes`, rewrite(`"([^"']*\\[^"']+)"`, "'$1'")},
-		{`a string with " in it stands in single quotes`, rewrite(`"([^"']*(?:\{\{[^']*"[^']*\}\}|\("[^']*")[^"']*)"`, "'$1'")},
-		{"commas stand between elements", withCommas},
-		{"a list stands in brackets", rewrite(`^([\w.-]+ *=) *[({]? *("[^"]*"(?:, *"[^"]*")+) *[)}]?$`, "$1 [$2]")},
-		{"brackets come in pairs", rewrite(`^([\w.-]+ *=) *(?:\[([^\[\]]*)\]|([^\[\]]*))\]$`, "$1 [$2$3]")},
-		{"a string ends with the quote that it begins with", rewrite(`^(`+whole+`*)(["'])([^"']+?)["']?([\]}, ]*)$`, "$1$2$3$2$4")},
-		{"a string stands in quotes", withQuotes},
+		{"Markdown fences are not allowed", rewrite("^(```\\w*|---)$", "# $1")},
+		{"quotes must be straight, not typographic", rewrite("[“”„‟«»″‘’‚´`]", `"`)},
+		{"comments begin with #", rewrite(`^(?://+|;+|--|/\*|<!--|(?i:rem) )`, "#")},
+		{"comments begin with #", rewrite(`^(`+whole+`*?(?:[ \d\]}]|"[^"]*"))(?://|/\*|; ) *([^\s"'])`, "$1# $2")},
+		{"lines do not end with ;", rewrite(` *;$`, "")},
+		{"table names must be in brackets", rewrite(`^(?:\[\[([\w.]+)\]?|\[?([\w.]+)\]\])$`, "[[$1$2]]")},
+		{"table names must be in brackets", rewrite(`^(?:\[([\w.]+)|([\w.]+) *[\]:])$`, "[$1$2]")},
+		{"settings have the form name = value", rewrite(`^([\w.-]+)(?: *(?::=?|=>|==) *| +([^= ]))`, "$1 = $2")},
+		{"settings have the form name = value", rewrite(`([{,] *"?[a-zA-Z][\w-]*"?) *: *(["'\d\[])`, "$1 = $2")},
+		{"trailing commas are allowed only in lists", rewrite(`^([\w.-]+ *=[^\[{]*|[\w.-]+ *=.*[\]}]),$`, "$1")},
+		{"booleans are true or false", rewrite(`= *(?i:true|yes|on)( *(?:[,}#]|$))`, "= true$1")},
+		{"booleans are true or false", rewrite(`= *(?i:false|no|off)( *(?:[,}#]|$))`, "= false$1")},
+		{"the decimal separator is a period", rewrite(`= *(\d+),(\d\d?)$`, "= $1.$2")},
+		{"a decimal point needs a digit before it", rewrite(`= *(\.\d+)$`, "= 0$1")},
+		{"numbers have no thousands separator", rewrite(`= *([1-9]\d*)[, '](\d{3})$`, "= $1$2")},
+		{`a string that contains \ needs single quotes`, rewrite(`"([^"']*\\[^"']+)"`, "'$1'")},
+		{`a string that contains " needs single quotes`, rewrite(`"([^"']*(?:\{\{[^']*"[^']*\}\}|\("[^']*")[^"']*)"`, "'$1'")},
+		{"elements must be separated by commas", withCommas},
+		{"lists must be in brackets", rewrite(`^([\w.-]+ *=) *[({]? *("[^"]*"(?:, *"[^"]*")+) *[)}]?$`, "$1 [$2]")},
+		{"brackets must be balanced", rewrite(`^([\w.-]+ *=) *(?:\[([^\[\]]*)\]|([^\[\]]*))\]$`, "$1 [$2$3]")},
+		{"opening and closing quotes must match", rewrite(`^(`+whole+`*)(["'])([^"']+?)["']?([\]}, ]*)$`, "$1$2$3$2$4")},
+		{"strings must be quoted", withQuotes},
 	}
 })
 
@@ -104,7 +104,7 @@ func (f *Findings) mend(text string) string {
 	lines := strings.Split(text+"\n", "\n")
 	for i, line := range lines {
 		if !utf8.ValidString(line) {
-			f.Wrong(i+1, "this is no good TOML: %q is not UTF-8: save the file in that encoding", discreet(line))
+			f.Wrong(i+1, "invalid TOML: %q is not UTF-8: save the file as UTF-8", discreet(line))
 			lines[i] = strings.ToValidUTF8(line, "x")
 		}
 	}
@@ -151,7 +151,8 @@ func (f *Findings) mendLine(lines []string, at int) bool {
 			continue
 		}
 		if line, rules = anew, append(rules, s.rule); helps(lines, at, line, at) {
-			f.Wrong(at+1, "this is no good TOML: %s: write %s", strings.Join(slices.Compact(rules), ", and "), discreet(line))
+			f.Wrong(at+1, "invalid TOML: %s: write %s", strings.Join(slices.Compact(rules), ", and "),
+				discreet(line))
 			return true
 		}
 	}
@@ -172,12 +173,14 @@ func (f *Findings) mendList(lines []string, at int) bool {
 		line := strings.TrimRight(lines[last], ", ")
 		for _, end := range []string{closers, closers[:1] + ","} {
 			if atEnd != "" && helps(lines, last, line+end, at) {
-				f.Wrong(opened, "this is no good TOML: the bracket in this line is not closed: write %s at the end of line %d", end, last+1)
+				f.Wrong(opened, "invalid TOML: the bracket on this line is not closed: "+
+					"add %s at the end of line %d", end, last+1)
 				return true
 			}
 		}
 		if helps(lines, last, line+",", at) {
-			f.Wrong(last+1, "this is no good TOML: commas stand between elements: write one at the end of this line")
+			f.Wrong(last+1,
+				"invalid TOML: elements must be separated by commas: add one at the end of this line")
 			return true
 		}
 	}

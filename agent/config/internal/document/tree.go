@@ -53,7 +53,8 @@ func readDocument(text string) (*table, *toml.ParseError) {
 	root := &table{at: line(1), keys: map[string]*Value{}}
 	if n := tooDeep(text); n > 0 {
 		return root, &toml.ParseError{
-			Message:  fmt.Sprintf("more than %d tables, lists or names within one another", maxDepth),
+			Message: fmt.Sprintf("tables, lists or dotted names are nested more than %d levels deep",
+				maxDepth),
 			Position: toml.Position{Line: n},
 		}
 	}
@@ -61,7 +62,8 @@ func readDocument(text string) (*table, *toml.ParseError) {
 	all, skipped := blocks(text)
 	if syntax == nil && skipped > 0 {
 		syntax = &toml.ParseError{
-			Message:  fmt.Sprintf("more than %d lines that start with [ and begin no table", maxTries),
+			Message: fmt.Sprintf("more than %d lines start with [ but are not table headers",
+				maxTries),
 			Position: toml.Position{Line: skipped},
 		}
 	}

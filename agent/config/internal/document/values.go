@@ -45,7 +45,9 @@ func (s *Section) Exact(key, example string) (string, bool) {
 		bare = string(r[1:max(1, len(r)-1)])
 	}
 	if t != bare {
-		s.Odd(s.LineOf(key), "%s is %q, with the blanks or quotes around it as a part of it: write %q, if that is meant", s.Full(key), t, bare)
+		s.Odd(s.LineOf(key),
+			"%s is %q, including the surrounding spaces or quotes: use %q if they are unintended",
+			s.Full(key), t, bare)
 	}
 	return t, true
 }
@@ -77,7 +79,7 @@ func (s *Section) Word(key, def string, words ...string) string {
 	if last > 0 {
 		want = `"` + strings.Join(words[:last], `", "`) + `" or ` + want
 	}
-	s.Wrong(s.LineOf(key), "%s is %q: write %s", s.Full(key), t, want)
+	s.Wrong(s.LineOf(key), "%s is %q: use %s", s.Full(key), t, want)
 	return def
 }
 
@@ -104,7 +106,8 @@ func (s *Section) Texts(key, example string) []Item {
 	for i, e := range v.List {
 		t, ok := e.Raw.(string)
 		if !ok {
-			s.Wrong(e.at(), "%s: element %d is %s: write a string, such as %s", s.Full(key), i+1, e.kind(), example)
+			s.Wrong(e.at(), "%s: element %d is %s: use a string, such as %s", s.Full(key), i+1,
+				e.kind(), example)
 			continue
 		}
 		if !e.lacking {
@@ -174,7 +177,7 @@ func (s *Section) Integer(key string, def, low, high int) int {
 	case !ok:
 		s.WrongType(key, v, fmt.Sprintf("a whole number from %d to %d, without quotes", low, high))
 	case n < int64(low) || n > int64(high):
-		s.Wrong(v.at(), "%s is %d: write a number from %d to %d", s.Full(key), n, low, high)
+		s.Wrong(v.at(), "%s is %d: use a number from %d to %d", s.Full(key), n, low, high)
 	default:
 		return int(n)
 	}
@@ -190,18 +193,19 @@ func (s *Section) Statuses(key string, def []int, want string, right func(int64)
 		return def
 	}
 	if _, isOne := v.typed().(int64); !v.IsList && !isOne {
-		s.WrongType(key, v, fmt.Sprintf("a list with %s in it, such as [502]", want))
+		s.WrongType(key, v, fmt.Sprintf("a list containing %s, such as [502]", want))
 		return def
 	}
 	out := []int{}
 	for _, e := range v.Elements() {
 		switch n, ok := e.typed().(int64); {
 		case !ok:
-			s.Wrong(e.at(), "%s has %s in its list: write %s, without quotes", s.Full(key), e.kind(), want)
+			s.Wrong(e.at(), "%s has %s in its list: use %s, without quotes", s.Full(key), e.kind(),
+				want)
 		case !right(n):
-			s.Wrong(e.at(), "%s has %d: write %s", s.Full(key), n, want)
+			s.Wrong(e.at(), "%s has %d: use %s", s.Full(key), n, want)
 		case slices.Contains(out, int(n)):
-			s.Wrong(e.at(), "%s has %d twice: leave one away", s.Full(key), n)
+			s.Wrong(e.at(), "%s has %d twice: remove one", s.Full(key), n)
 		default:
 			out = append(out, int(n))
 		}
@@ -227,7 +231,7 @@ func (s *Section) Number(key string, def, high float64) float64 {
 		return def
 	}
 	if !(f > 0 && f <= high) || math.IsInf(f, 0) {
-		s.Wrong(v.at(), "%s is %v: write a number above 0 and up to %v", s.Full(key), f, high)
+		s.Wrong(v.at(), "%s is %v: use a number above 0 and up to %v", s.Full(key), f, high)
 		return def
 	}
 	return f
@@ -255,11 +259,14 @@ func (s *Section) Duration(key string, def, low, high time.Duration) time.Durati
 		case bare == nil:
 			s.noUnit(key, v, n, low, high)
 		case err != nil && strings.Contains(n, ","):
-			s.Wrong(v.at(), `%s is %q: write it without a comma, and a fraction with a point, such as "1.5s"`, s.Full(key), n)
+			s.Wrong(v.at(), `%s is %q: use no commas, and a period for decimals, such as "1.5s"`,
+				s.Full(key), n)
 		case err != nil:
-			s.Wrong(v.at(), "%s is %q, which is no duration: write one such as %s", s.Full(key), n, example)
+			s.Wrong(v.at(), "%s is %q, which is not a duration: use a value such as %s", s.Full(key),
+				n, example)
 		case d < low || d > high:
-			s.Wrong(v.at(), "%s is %s: write a duration from %s to %s", s.Full(key), n, Short(low), Short(high))
+			s.Wrong(v.at(), "%s is %s: use a duration from %s to %s", s.Full(key), n, Short(low),
+				Short(high))
 		default:
 			return d
 		}
@@ -276,11 +283,11 @@ func (s *Section) noUnit(key string, v *Value, number string, low, high time.Dur
 		shown = strconv.Quote(number)
 	}
 	if d, err := time.ParseDuration(number + "s"); err != nil || d < low || d > high {
-		s.Wrong(v.at(), `%s is %s without a unit: write a duration from %s to %s, such as "%s"`,
+		s.Wrong(v.at(), `%s is %s without a unit: use a duration from %s to %s, such as "%s"`,
 			s.Full(key), shown, Short(low), Short(high), Short(max(low, min(high, time.Second))))
 		return
 	}
-	s.Wrong(v.at(), `%s is %s without a unit: write "%ss" for seconds`, s.Full(key), shown, number)
+	s.Wrong(v.at(), `%s is %s without a unit: use "%ss" for seconds`, s.Full(key), shown, number)
 }
 
 // Short writes a duration as a person would: "1m", not "1m0s".
@@ -306,7 +313,7 @@ func (v *Value) kind() string {
 	case int64, float64:
 		return "a number"
 	case bool:
-		return "true or false"
+		return "a boolean"
 	case time.Time:
 		return "a date"
 	}

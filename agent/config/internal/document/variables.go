@@ -45,7 +45,9 @@ func (s *Section) expand(key string, v *Value) {
 	}
 	written, _ := v.Raw.(string)
 	if m := unbraced.FindStringSubmatch(written); m != nil {
-		s.Odd(v.at(), "%s has $%s, which stands for these very signs: write ${%[2]s} if the variable is meant", s.Full(key), m[1])
+		s.Odd(v.at(),
+			"%s contains $%s, which is not expanded: use ${%[2]s} for an environment variable",
+			s.Full(key), m[1])
 	}
 	if !strings.Contains(written, "${") {
 		return
@@ -63,7 +65,8 @@ func (s *Section) expand(key string, v *Value) {
 		u := &s.Variables[i]
 		u.Key, u.written, u.expanded, u.line = s.Full(key), trim(written), trim(text), v.at()
 		if InQuotes(u.value) { // as docker's --env-file leaves them
-			s.Odd(u.line, "%s: the value of %s stands in quotes, which count as a part of it: set it without them", u.Key, u.Name)
+			s.Odd(u.line, "%s: the value of %s includes its surrounding quotes: set it without them",
+				u.Key, u.Name)
 		}
 	}
 	v.Raw, v.expanded = text, true
@@ -77,7 +80,8 @@ func (f *Findings) resolve(ref string) (string, error) {
 	case ref == "$${":
 		return "${", nil
 	case name == "":
-		return "", errors.New("${ begins a variable: write ${NAME}, ${NAME:-default}, or $${ for these signs themselves")
+		return "", errors.New("invalid variable reference: " +
+			"use ${NAME}, ${NAME:-default}, or $${ for a literal ${")
 	}
 	value, state := "", "not set"
 	if f.lookup != nil {
@@ -89,12 +93,15 @@ func (f *Findings) resolve(ref string) (string, error) {
 	case value == "" && def != "":
 		return def[len(":-"):], nil
 	case value == "":
-		return "", fmt.Errorf("the variable %s is %s: give it a value where backhand is started (Environment= of systemd), or write "+
-			"${%[1]s:-default}", name, state)
+		return "", fmt.Errorf("environment variable %s is %s: "+
+			"set it where backhand is started (Environment= in systemd), or use ${%[1]s:-default}",
+			name, state)
 	case f.brought > maxExpanded:
-		return "", fmt.Errorf("with %s, variables bring more than %d bytes: keep them below", name, maxExpanded)
+		return "", fmt.Errorf("with %s, the environment variables expand to more than %d bytes: "+
+			"use shorter values", name, maxExpanded)
 	case !utf8.ValidString(value):
-		return "", fmt.Errorf("the variable %s is not UTF-8: set it in that encoding", name)
+		return "", fmt.Errorf("environment variable %s is not valid UTF-8: set it to a UTF-8 value",
+			name)
 	}
 	f.Variables = append(f.Variables, Variable{Name: name, value: value})
 	return value, nil

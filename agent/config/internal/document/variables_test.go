@@ -29,7 +29,8 @@ func TestPiecesOfAValueAreHidden(t *testing.T) {
 func TestAVariableWithoutBracesStaysAndIsWarnedOf(t *testing.T) {
 	for text, warned := range map[string]bool{"Bearer $TOKEN": true, `header("X") == "$TOKEN"`: true, "pa$TOKEN": false, "/$metadata": false} {
 		top := Read("f", []byte("key = '"+text+"'"), nil)
-		if got, _ := top.Text("key", ""); got != text || strings.Contains(fmt.Sprint(top.Warnings()), "write ${") != warned {
+		if got, _ := top.Text("key", ""); got != text || strings.Contains(fmt.Sprint(top.Warnings()),
+			"use ${") != warned {
 			t.Errorf("%s: %q, %v", text, got, top.Warnings())
 		}
 	}
