@@ -90,12 +90,14 @@ func TestExplainAgreesWithRequests(t *testing.T) {
 	})
 }
 
-// The page that tells how URLs find their routes has a table of spellings. Each does what stands there.
+// Each path in the manual's table of URL normalization is routed as the table says.
 func TestSpellingsInTheManual(t *testing.T) {
-	text, err := os.ReadFile("../contrib/docs/urls.md")
+	text, err := os.ReadFile("../contrib/docs/routing.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+	_, section, _ := strings.Cut(string(text), "\n## URL normalization\n")
+	section, _, _ = strings.Cut(section, "\n## ")
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		for farm, addr := range map[string]string{"web": "127.0.0.1:8081", "app": "127.0.0.1:8082", "homes": "127.0.0.1:8083"} {
@@ -112,21 +114,21 @@ func TestSpellingsInTheManual(t *testing.T) {
 			StatusPath: "/backhand/", Status: named("status"),
 		})
 		code := regexp.MustCompile("`([^`]+)`")
-		rows := regexp.MustCompile("(?m)^\\| (`.*`) \\| (.*?) \\| (.*?) ?\\| .* \\|$").FindAllStringSubmatch(string(text), -1)
+		rows := regexp.MustCompile("(?m)^\\| (`.*`) \\| (.*?) \\| (.*?) ?\\| .* \\|$").FindAllStringSubmatch(section, -1)
 		if len(rows) < 15 {
 			t.Fatalf("the table has %d rows", len(rows))
 		}
 		for _, row := range rows {
 			for _, path := range code.FindAllStringSubmatch(row[1], -1) {
 				got, want := l.get(path[1]), strings.Trim(row[3], "`")
-				if want == "the same" {
+				if want == "unchanged" {
 					want = path[1]
 				}
 				o, ok := l.outcome(), false
 				switch row[2] {
-				case "refused":
+				case "rejected":
 					ok = got.StatusCode == 400 && o.Reason == "readings"
-				case "the map":
+				case "status page":
 					ok = got.body == "status"
 				default:
 					ok = o.Route == strings.Trim(row[2], "`") && strings.HasPrefix(got.body, "GET "+want+"\n")
