@@ -30,7 +30,7 @@ func byExpr() Spec {
 			"- Operators: `+ - * / **`, comparisons, `and`, `or`, `not`, `in`, `contains`, " +
 			"`startsWith`, `endsWith`, `matches` (with a literal pattern), `? :` and `let`.\n" +
 			"- Functions: `abs`, `ceil`, `floor`, `round`, `min` and `max`.\n\n" +
-			"An unknown metric is NaN, so every comparison with it is false, except `!=`. " +
+			"A metric without a value is NaN, so every comparison with it is false, except `!=`. " +
 			"Examples are the load average of a physical and a statistic that was never pushed. " +
 			"A candidate whose result is NaN, or infinite like `1/0`, sorts last.",
 		Source: "backhand; the language: expr-lang.org", Example: `byExpr load1 / cpus < 2 && zone != "b"`,

@@ -13,7 +13,7 @@ import (
 type Spec struct {
 	Name    string // as written in a chain, where any case will do
 	Usage   string // name and arguments: "byLoad [BIAS]"
-	Doc     string // what it does, with units and defaults, in a sentence or two
+	Doc     string // what it does, with units and defaults; the first sentence is its summary
 	Source  string // where the rule comes from
 	Example string // a step as one would write it
 

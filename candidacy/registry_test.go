@@ -56,6 +56,9 @@ func TestEachFunctionIsDescribed(t *testing.T) {
 		if !strings.HasPrefix(s.Usage, s.Name) || !strings.HasSuffix(s.Doc, ".") || s.Source == "" {
 			t.Errorf("%s: usage %q, doc %q, source %q", s.Name, s.Usage, s.Doc, s.Source)
 		}
+		if summary, _, _ := strings.Cut(s.Doc, ". "); strings.Contains(summary, "\n") {
+			t.Errorf("%s: the summary %q is not one line", s.Name, summary)
+		}
 		if !strings.HasPrefix(s.Example, s.Name) {
 			t.Errorf("%s: example %q", s.Name, s.Example)
 		}
