@@ -1,18 +1,21 @@
 #!/bin/sh
-# job.sh FARM COMMAND...: runs a command on the member of a farm that backhand picks, and tells when it has ended:
+# job.sh FARM COMMAND...: runs a command on the member of a farm that backhand chooses, and reports
+# to backhand when the command has finished:
 #
 #   job.sh jobs make-report 4711
 #
-# The environment says where to ask, and how to run a command on a host:
+# Environment:
 #
-#   BACKHAND_ENGINES  engines, with blanks between them: the first with an answer counts. Default: http://10.58.4.1:4446/athena
-#   BACKHAND_RUN      gets the member's name and the command. Default: ssh --
-#   BACKHAND_CURL     file with more options for curl, such as the line header = "Authorization: Bearer TOKEN"
+#   BACKHAND_ENGINES  URLs of the Athena API, separated by spaces and tried in order.
+#                     Default: http://10.58.4.1:4446/athena
+#   BACKHAND_RUN      program that is called with the member's name and the command.
+#                     Default: ssh --
+#   BACKHAND_CURL     file with more curl options, such as header = "Authorization: Bearer TOKEN"
 #
-# A node's name is what it says of itself. So one that could be more than the name of a host, such as an option of ssh, is not
-# used: then the next engine is asked.
+# A node chooses its own name, so the name is untrusted. If it is not a plain host name (it could be
+# an ssh option), the script rejects it and tries the next URL.
 #
-# Exit code: that of the command; 64 for a mistake in the arguments; 75, try again later, if there is nobody for the job.
+# Exit code: the command's; 64 for a usage error; 75 (try again later) if no member is available.
 set -u
 engines=${BACKHAND_ENGINES:-http://10.58.4.1:4446/athena}
 if [ $# -lt 2 ]; then
@@ -30,7 +33,7 @@ for engine in $engines; do
 	if member=$(ask "E$farm"); then
 		case $member in
 		-* | *[!A-Za-z0-9._-]* | '')
-			echo "job.sh: $engine: the answer is no name of a host: want letters, digits, dots, dashes and underscores" >&2
+			echo "job.sh: $engine: invalid host name: want letters, digits, '.', '-' and '_'" >&2
 			continue
 			;;
 		esac

@@ -1,14 +1,17 @@
 <?php
-// Tells backhand how busy this server is, from a page:
+// Pushes this server's load to backhand from a PHP page:
 //
 //   require 'push.php';
 //   backhand_push(['waiting' => 3]);
 //
-// Apache's configuration says where and who (model1-apache.conf). BACKHAND_ENGINES are the engines, with blanks between them: the
-// first that takes it counts. BACKHAND_NAME is this server's name in backhand's file. BACKHAND_CURL need not be set: it is a file
-// with more options for curl, such as the line header = "Authorization: Bearer TOKEN".
+// Set these variables in Apache's configuration (see model1-apache.conf):
+//
+//   BACKHAND_ENGINES  URLs of the Athena API, separated by spaces and tried in order
+//   BACKHAND_NAME     this server's name in backhand's configuration
+//   BACKHAND_CURL     optional file with more curl options, such as
+//                     header = "Authorization: Bearer TOKEN"
 
-/** @param array<string, int|float> $stats any figures, by names of letters, digits, dots, dashes and underscores */
+/** @param array<string, int|float> $stats keys may contain letters, digits, ".", "-" and "_" */
 function backhand_push(array $stats): void
 {
     $form = http_build_query(['h' => getenv('BACKHAND_NAME'), 'load1' => sys_getloadavg()[0]] + $stats, '', '&');
@@ -18,6 +21,7 @@ function backhand_push(array $stats): void
         fn ($engine) => $curl . escapeshellarg("$engine/update/phys"),
         explode(' ', getenv('BACKHAND_ENGINES'))
     );
-    // Behind the page, which neither waits for it nor fails with it. What goes wrong is in Apache's error log.
+    // Run in the background, so that the page neither waits nor fails. Errors go to Apache's
+    // error log.
     exec('(' . implode(' || ', $tries) . ') >/dev/null &');
 }

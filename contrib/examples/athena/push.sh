@@ -1,21 +1,23 @@
 #!/bin/sh
-# push.sh [NAME=VALUE]...: tells backhand that this server is there, its load average, and whatever else is given:
+# push.sh [NAME=VALUE]...: pushes this server's load average and the given statistics to backhand,
+# which also shows that the server is alive:
 #
 #   push.sh waiting="$(ls /var/spool/reports | wc -l)"
 #
-# It is for cron or a timer, at least three times in what expect_update says. The environment says where and who:
+# Run it from cron or a timer, at least three times per expect_update. Environment:
 #
-#   BACKHAND_ENGINES  engines, with blanks between them: the first that takes it counts. Default: http://10.58.4.1:4446/athena
-#   BACKHAND_NAME     name of this server in backhand's file. Default: its host name
-#   BACKHAND_CURL     file with more options for curl, such as the line header = "Authorization: Bearer TOKEN"
+#   BACKHAND_ENGINES  URLs of the Athena API, separated by spaces and tried in order.
+#                     Default: http://10.58.4.1:4446/athena
+#   BACKHAND_NAME     this server's name in backhand's configuration. Default: the host name
+#   BACKHAND_CURL     file with more curl options, such as header = "Authorization: Bearer TOKEN"
 #
-# Exit code 0 if an engine took it, else 1.
+# Exit code: 0 if an agent accepted the update, otherwise 1.
 set -u
 engines=${BACKHAND_ENGINES:-http://10.58.4.1:4446/athena}
 name=${BACKHAND_NAME:-$(uname -n)}
 read -r load1 _ </proc/loadavg
 
-for stat do # each becomes an argument of curl
+for stat do # turn each statistic into an argument for curl
 	set -- "$@" --data-urlencode "$stat"
 	shift
 done
