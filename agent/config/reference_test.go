@@ -1,6 +1,7 @@
 package config
 
 import (
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -10,72 +11,112 @@ import (
 	"backhand/candidacy"
 )
 
-// reference returns what the first file of configuration.md says of each table, and all keys that the code asks for while it reads that file,
-// with their defaults.
-func reference(t *testing.T) (tables, asked map[string]string) {
+// everyTable makes the parser look up every setting. It sets nothing that changes a default.
+const everyTable = `cluster = "web"
+[node]
+address = "10.58.4.1:80"
+[gossip.memberlist]
+[[serve]]
+[[farm]]
+[[farm.member]]
+[[route]]
+[[listen]]
+[[listen.certificates]]
+[[mirror]]
+`
+
+// referenceRow is the description of one setting in configuration.md.
+type referenceRow struct{ kind, def string }
+
+// reference returns the rows of configuration.md and the parser's defaults, both by full setting
+// name. A TOML table that has only a heading gets an empty row. A zero default is "".
+func reference(t *testing.T) (rows map[string]referenceRow, defaults map[string]string) {
 	t.Helper()
-	_, file, _ := strings.Cut(page(t, "configuration.md"), "```toml\n")
-	file, _, _ = strings.Cut(file, "```")
-	tables = map[string]string{}
-	header, name := regexp.MustCompile(`^(?:# )?\[+([\w.]+)\]`), ""
-	for line := range strings.Lines(file) {
-		if m := header.FindStringSubmatch(line); m != nil {
-			name = m[1]
-		}
-		tables[name] += line
+	top := document.Read("every table", []byte(everyTable), nil)
+	p := &parser{
+		Findings: top.Findings, env: withAnyFile(t, host("10.58.4.1/24")),
+		reg: candidacy.Builtin(), cfg: &Config{},
 	}
-	top := document.Read("configuration.md", []byte(file), nil)
-	p := &parser{Findings: top.Findings, env: withAnyFile(t, host("10.58.4.1/24")), reg: candidacy.Builtin(), cfg: &Config{}}
 	p.parse(top)
 	if len(p.Asked) < 100 {
-		t.Fatalf("only %d keys were asked for", len(p.Asked))
+		t.Fatalf("the parser looked up only %d settings", len(p.Asked))
 	}
-	return tables, p.Asked
+	return referenceRows(t), p.Asked
 }
 
-// cutKey parts "farm.member.name" into "farm.member" and "name".
+func referenceRows(t *testing.T) map[string]referenceRow {
+	t.Helper()
+	heading := regexp.MustCompile("^#+ `\\[+([\\w.]+)\\]+`$")
+	rows := map[string]referenceRow{}
+	prefix, inSettings := "", false
+	for line := range strings.SplitSeq(page(t, "configuration.md"), "\n") {
+		switch m := heading.FindStringSubmatch(line); {
+		case m != nil:
+			prefix = m[1] + "."
+			if _, listed := rows[m[1]]; !listed {
+				rows[m[1]] = referenceRow{}
+			}
+		case strings.HasPrefix(line, "##"):
+			prefix = ""
+		case line == "| Setting | Type | Default | Meaning |":
+			inSettings = true
+		case !strings.HasPrefix(line, "|"):
+			inSettings = false
+		case inSettings && !strings.HasPrefix(line, "| ---"):
+			cells := strings.Split(strings.Trim(line, "| "), " | ")
+			if len(cells) != 4 || slices.Contains(cells, "") {
+				t.Fatalf("configuration.md: want a setting, type, default and meaning in %q", line)
+			}
+			name := prefix + strings.Trim(cells[0], "`")
+			if _, listed := rows[name]; listed {
+				t.Errorf("configuration.md lists %s twice", name)
+			}
+			rows[name] = referenceRow{kind: cells[1], def: cells[2]}
+		}
+	}
+	return rows
+}
+
+// cutKey splits "farm.member.name" into "farm.member" and "name".
 func cutKey(full string) (table, key string) {
 	i := strings.LastIndex(full, ".")
 	return full[:max(i, 0)], full[i+1:]
 }
 
-// Each key stands under its own table, with its default as its value or behind the word "default". One that is only named there
-// ("as above") has the default that it has where it is shown.
-func TestManualHasEveryKeyWithItsDefault(t *testing.T) {
-	tables, asked := reference(t)
-	depends := []string{"serve.capacity", "listen.connections", "farm.member.expect_update"} // on the host, or on another key
-	for full, def := range asked {
-		table, key := cutKey(full)
-		for tables[table] == "" { // written within another
-			table, _ = cutKey(table)
+// A fixed default is written as a TOML value in backquotes. Any other, such as "none" or "the host
+// name", is written in words.
+func TestReferenceListsEverySettingWithItsDefault(t *testing.T) {
+	// These defaults depend on the host or on another setting.
+	computed := []string{
+		"serve.capacity", "listen.connections", "gossip.memberlist.beat_port", "route.inherit",
+	}
+	rows, defaults := reference(t)
+	for _, name := range slices.Sorted(maps.Keys(defaults)) {
+		row, listed := rows[name]
+		want := strings.TrimSuffix(defaults[name], ".0")
+		switch {
+		case slices.Contains(computed, name):
+			want = ""
+		case want == "" && strings.HasPrefix(row.kind, "boolean"):
+			want = "false"
 		}
-		has := func(text, pattern string) bool {
-			return regexp.MustCompile(`\b` + key + `\b` + pattern).MatchString(text)
-		}
-		text := tables[table]
-		if tables[full] == "" && !has(text, "") {
-			t.Errorf("configuration.md does not name %s in its table", full)
-		}
-		if def == "" || slices.Contains(depends, full) {
-			continue
-		}
-		if !has(text, " *=") {
-			text = tables["serve"]
-		}
-		def = strings.TrimSuffix(def, ".0")
-		if !has(text, ` *= `+regexp.QuoteMeta(def)+`[\s,]`) && !has(text, `.*[Dd]efault:? "?`+regexp.QuoteMeta(strings.Trim(def, `"`))+`[^\w]`) {
-			t.Errorf("configuration.md has neither %s = %s nor \"Default: %[2]s\" in that line", full, def)
+		switch {
+		case !listed:
+			t.Errorf("configuration.md does not list %s", name)
+		case want != "" && row.def != "`"+want+"`":
+			t.Errorf("configuration.md: the default of %s is %s, want `%s`", name, row.def, want)
+		case want == "" && strings.HasPrefix(row.def, "`"):
+			t.Errorf("configuration.md: the default of %s is %s, but the parser has no fixed default",
+				name, row.def)
 		}
 	}
 }
 
-func TestKeysInTheManualsCommentsExist(t *testing.T) {
-	tables, asked := reference(t)
-	for table, text := range tables {
-		for _, m := range regexp.MustCompile(`(?m)^# (\w+) *=`).FindAllStringSubmatch(text, -1) {
-			if _, is := asked[strings.TrimPrefix(table+"."+m[1], ".")]; !is {
-				t.Errorf("configuration.md has %s in [%s], which is no key there", m[1], table)
-			}
+func TestReferenceListsNoUnknownSetting(t *testing.T) {
+	rows, defaults := reference(t)
+	for _, name := range slices.Sorted(maps.Keys(rows)) {
+		if _, known := defaults[name]; !known {
+			t.Errorf("configuration.md lists %s, which the parser does not know", name)
 		}
 	}
 }
