@@ -1,0 +1,98 @@
+package status
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
+
+	"backhand/gossip/node"
+)
+
+// metricSections are the headings of metrics.md. A metric belongs to the first one that matches.
+var metricSections = []struct{ title, names string }{
+	{"Requests and routes", `request|attempts|refusals|answer|decision|hedges|cookies|unproved|chain|route`},
+	{"Farms", `farm_|fronts|verdict`},
+	{"Members", `member_`},
+	{"Connections and TLS", `connections|http2|tls|certificate`},
+	{"Nodes, beats and keys", `node|peer|beat|load_|snapshot|unauthenticated`},
+	{"Mirroring", `mirror_`},
+	{"Agent", ``},
+}
+
+// gatherAllMetrics returns our own metrics by name, from clusters that together produce each one.
+func gatherAllMetrics(t *testing.T) map[string]*dto.MetricFamily {
+	t.Helper()
+	s, info := farmsCluster()
+	info.Mirrors = []Mirror{{To: "http://10.58.9.2:4446/athena", Told: now}}
+	info.Listeners = []Listener{{Name: ":80", Refused: []Count{{"total", 1}}, HTTP2: []Count{{"resets", 1}}}}
+	rare := newMetrics(func() (*node.Snapshot, Info) { return s, info }, fixed)
+	o := aRequest()
+	o.Empty, o.Reason, o.Hedge, o.Cookies = "503", "empty", "won", []string{"stick"}
+	o.Faults = []Fault{lineEnds("www1", false)}
+	rare.Observe(o)
+
+	all := map[string]*dto.MetricFamily{}
+	for _, m := range []*Metrics{rare, seedMetrics(), eventful(14, 30).metrics} {
+		families, err := m.registry.Gather()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, f := range families {
+			if strings.HasPrefix(f.GetName(), "backhand_") {
+				all[f.GetName()] = f
+			}
+		}
+	}
+
+	// A scrape omits metrics without series, so compare it with what the registry declares.
+	descs := make(chan *prometheus.Desc)
+	go func() {
+		defer close(descs)
+		rare.registry.Describe(descs)
+	}()
+	name := regexp.MustCompile(`fqName: "(backhand_\w+)"`)
+	declared := 0
+	for d := range descs {
+		if m := name.FindStringSubmatch(d.String()); m != nil {
+			declared++
+			if all[m[1]] == nil {
+				t.Errorf("%s has no series: extend gatherAllMetrics to produce one", m[1])
+			}
+		}
+	}
+	if declared != len(all) {
+		t.Errorf("%d metrics are declared, but %d were gathered", declared, len(all))
+	}
+	return all
+}
+
+func TestMetricsPage(t *testing.T) {
+	all := gatherAllMetrics(t)
+	var page strings.Builder
+	for _, section := range metricSections {
+		fmt.Fprintf(&page, "\n## %s\n\n", section.title)
+		page.WriteString("| Metric | Type | Labels | Meaning |\n| --- | --- | --- | --- |\n")
+		belongs := regexp.MustCompile(`^backhand_(` + section.names + `)`)
+		for _, name := range slices.Sorted(maps.Keys(all)) {
+			if !belongs.MatchString(name) {
+				continue
+			}
+			f := all[name]
+			delete(all, name)
+			var labels []string
+			for _, l := range f.GetMetric()[0].GetLabel() {
+				labels = append(labels, "`"+l.GetName()+"`")
+			}
+			fmt.Fprintf(&page, "| `%s` | %s | %s | %s |\n", name, strings.ToLower(f.GetType().String()),
+				cmp.Or(strings.Join(labels, ", "), "none"), f.GetHelp())
+		}
+	}
+	checkGeneratedPage(t, "metrics.md", page.String())
+}
