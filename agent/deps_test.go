@@ -57,7 +57,7 @@ var arrows = map[string]string{
 	"status/athena":          "candidacy gossip/node status/internal/asking",
 
 	"agent/internal/channel":   "gossip/node",
-	"agent/internal/acme":      "agent/internal/channel gossip/node",
+	"agent/internal/acme":      "agent/internal/channel agent/internal/part gossip/node status",
 	"agent/internal/lookup":    "",
 	"agent/internal/probes":    "agent/internal/part gossip/node proxy status",
 	"agent/internal/share":     "gossip/node",
