@@ -65,11 +65,13 @@ func (s *sharing) serveReport(w http.ResponseWriter, r *http.Request) {
 	}
 	a, now := s.agent, time.Now()
 	if a.opt.Announce {
-		http.Error(w, "the agent only announces, and takes no clients: shared addresses need 'backhand run'", http.StatusConflict)
+		http.Error(w, "this agent only announces and accepts no clients: "+
+			"shared addresses require 'backhand run'", http.StatusConflict)
 		return
 	}
 	if a.keys.lacking.Load() {
-		http.Error(w, "the agent cannot read gossip.keys, and so does not hear who holds an address: see backhand status", http.StatusConflict)
+		http.Error(w, "the agent cannot read gossip.keys, so it cannot learn which node holds an "+
+			"address: see backhand status", http.StatusConflict)
 		return
 	}
 	cfg := a.config.Load()

@@ -224,7 +224,7 @@ func (a *Agent) come(ctx context.Context) error {
 	a.reloading.Lock()
 	defer a.reloading.Unlock()
 	if a.asked != nil {
-		return errors.New("an agent runs once")
+		return errors.New("an agent can be run only once")
 	}
 	a.asked = ctx
 	a.start()
@@ -244,7 +244,7 @@ func (a *Agent) leave(ctx context.Context) {
 	a.running = false
 	a.reloading.Unlock()
 	a.notify(nowStopping)
-	a.log.Info("leaving", "requests", a.handler.InFlight())
+	a.log.Info("shutting down", "requests", a.handler.InFlight())
 	_ = a.setState(node.Leaving) // nothing forbids leaving
 	// Until they have heard they send requests, however little time proxy.drain leaves to those under way.
 	part.Sleep(ctx, min(a.parts.Leave(ctx), longestFarewell))
@@ -257,11 +257,11 @@ func (a *Agent) leave(ctx context.Context) {
 func (a *Agent) finish(ctx context.Context) {
 	a.parts.Drain(ctx)
 	if err := a.handler.Drain(ctx); err != nil {
-		a.log.Warn("requests were cut off, since they took longer than proxy.drain", "requests", a.handler.InFlight(),
-			"drain", a.config.Load().Proxy.Drain)
+		a.log.Warn("aborted requests that were still in flight after proxy.drain",
+			"requests", a.handler.InFlight(), "drain", a.config.Load().Proxy.Drain)
 		return
 	}
-	a.log.Info("left; no request was cut off")
+	a.log.Info("shutdown complete; no requests were aborted")
 }
 
 // longestFarewell is for who beats or asks seldom: whoever stops an agent does not wait for ever.
@@ -270,7 +270,7 @@ const longestFarewell = 11 * time.Second
 // State returns what the agent announces of itself as a member.
 func (a *Agent) State() node.State { return node.State(a.member.Load()) }
 
-var errStopping = errors.New("the agent is about to stop")
+var errStopping = errors.New("the agent is shutting down")
 
 // setState changes it and lets the cluster know at once. A leaving agent stays one.
 func (a *Agent) setState(s node.State) error {
@@ -303,7 +303,8 @@ func (a *Agent) announceStart() {
 		a.log.Warn(w)
 	}
 	if a.State() == node.Draining {
-		a.log.Warn("this node drains, as it did before the restart: backhand undrain makes it a member again")
+		a.log.Warn("this node is still draining after the restart: run backhand undrain to return " +
+			"it to service")
 	}
 	a.log.Info("running", "cluster", cfg.Cluster, "node", cfg.Node.Name, "id", a.state.id.Short(), "version", a.opt.Version,
 		"keys", fmt.Sprint(a.keys.ring.Load()))

@@ -40,7 +40,7 @@ func TestStatusPageThatCannotBeReadIsSaidOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.run()
-	said := func() int { return strings.Count(f.logged(), "status_url cannot be read") }
+	said := func() int { return strings.Count(f.logged(), "cannot read status_url") }
 	f.eventually(func() error {
 		if said() == 0 {
 			return fmt.Errorf("it has logged:\n%s", f.logged())
@@ -124,7 +124,7 @@ func TestReload(t *testing.T) {
 	t.Run("a new cluster needs a restart, and says so", func(t *testing.T) {
 		err := reload(strings.Replace(fmt.Sprintf(serve, o.URL), "{head}",
 			fmt.Sprintf("cluster = \"other\"\n[node]\naddress = \"{listen}\"\nstate_dir = %q\n[[listen]]\naddress = \"{listen}\"\n", f.dir), 1))
-		if err == nil || !strings.Contains(err.Error(), "cluster has changed: that needs a restart") {
+		if err == nil || !strings.Contains(err.Error(), "changing cluster requires a restart") {
 			t.Errorf("got %v", err)
 		}
 	})
@@ -375,7 +375,7 @@ func TestControlSocket(t *testing.T) {
 			return err
 		})
 	}
-	if err := NewClient(t.TempDir()).Do(t.Context(), "drain"); err == nil || !strings.Contains(err.Error(), "no agent answers at ") {
+	if err := NewClient(t.TempDir()).Do(t.Context(), "drain"); err == nil || !strings.Contains(err.Error(), "no agent is listening on ") {
 		t.Errorf("without an agent: %v", err)
 	}
 }

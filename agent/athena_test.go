@@ -362,7 +362,7 @@ func TestAthenaLeavesNodesToTheirAgents(t *testing.T) {
 	}
 	f.snapshot.Store(node.NewSnapshot(node.Parts{Taken: time.Now(), Self: f.state.id, Nodes: []*node.Node{peer}, Live: node.NewLiveSet()}))
 	err := f.Agent.engine.Update("test", []node.Update{{Name: "www2", Stats: []node.Stat{{Name: "load1", Value: 1}}}})
-	if err == nil || !strings.Contains(err.Error(), `"www2" is a node: it tells of itself; push to the agent on its host`) {
+	if err == nil || !strings.Contains(err.Error(), `"www2" is a node and reports its own state: push statistics to the agent on its host`) {
 		t.Errorf("of another node: %v", err)
 	}
 	f.run() // and ends
@@ -384,7 +384,7 @@ func TestAthenaStatisticsOfThisNodeTravelInItsBeats(t *testing.T) {
 		many = append(many, fmt.Sprintf("s%02d=1", i))
 	}
 	status, body := a.ask("/athena/update/phys?h=www1," + strings.Join(many, ","))
-	if status != http.StatusBadRequest || !strings.Contains(body, "this node would have 17 statistics, and at most 16") {
+	if status != http.StatusBadRequest || !strings.Contains(body, "this node would have 17 statistics, but its beats hold at most 16") {
 		t.Errorf("the seventeenth statistic: %d %q", status, body)
 	}
 	if got := a.good(phys("h=www1,f=\"%{queue} %{s00}\"")); got != "3 -\n" {
@@ -442,7 +442,7 @@ func TestAthenaStateFileThatIsBrokenIsSetAside(t *testing.T) {
 	if text, err := os.ReadFile(file + ".broken"); err != nil || string(text) != `{"physicals": [` {
 		t.Errorf("what was set aside: %q, %v", text, err)
 	}
-	if !strings.Contains(a.logged(), "cannot be understood and was set aside") {
+	if !strings.Contains(a.logged(), "renamed a corrupt file") {
 		t.Errorf("it has logged:\n%s", a.logged())
 	}
 }

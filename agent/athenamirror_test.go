@@ -33,7 +33,7 @@ func TestAthenaMirrorFollowsAnEngineThatIsEnabled(t *testing.T) {
 	if got := standby.good(phys(`f="%h %o %l\n"`)); got != "app01 on -\napp02 on -\n" {
 		t.Errorf("although it is not enabled, it knows %q", got)
 	}
-	if !strings.Contains(strings.Join(main.View().Warnings, "\n"), "cannot be told what is said here: it answers 403") {
+	if !strings.Contains(strings.Join(main.View().Warnings, "\n"), "cannot send updates to mirror target "+standby.engine+"/athena: it answers 403") {
 		t.Errorf("the page warns of %q", main.View().Warnings)
 	}
 
@@ -43,9 +43,9 @@ func TestAthenaMirrorFollowsAnEngineThatIsEnabled(t *testing.T) {
 	main.good("/athena/update/phys?h=app01,o=on,load1=1")
 	main.good("/athena/update/farm?h=jobs,u=up")
 	standby.says(phys(`f="%h %o %l\n"`), "app01 on 1\napp02 on 2.5\n")
-	main.logs("is told again")
+	main.logs("mirroring works again")
 	main.eventually(func() error { // who asks first may ask before the last turn is over
-		if got := main.good("/athena/status/engine?f=%M"); !strings.Contains(got, standby.engine+"/athena was told ") ||
+		if got := main.good("/athena/status/engine?f=%M"); !strings.Contains(got, standby.engine+"/athena was updated ") ||
 			!strings.Contains(got, "with 0 differences") {
 			return fmt.Errorf("the engine says %q", got)
 		}
@@ -79,8 +79,9 @@ func TestAthenaMirrorNamesDifferencesAndAppliesTheRest(t *testing.T) {
 	main := startAsked(t, physes("jobs", "", "app01", "app09")+physes("shop", "", "app03")+mirrorTo(standby))
 	main.good("/athena/update/phys?h=app01,o=off;h=app09,o=off")
 	standby.says(phys(standing), "app01 off up in\napp02 on up in\n")
-	main.logs(`farm \"jobs\": its member \"app09\" is not listed here; farm \"jobs\": its member \"app02\" is listed here only; ` +
-		`farm \"shop\" is not listed here`)
+	main.logs(`farm \"jobs\": member \"app09\" is not configured on the mirror target; ` +
+		`farm \"jobs\": member \"app02\" is configured only on the mirror target; ` +
+		`farm \"shop\" is not configured on the mirror target`)
 
 	done, err := main.client().MirrorNow(t.Context())
 	if err != nil || len(done) != 1 || done[0].Farms != 2 || done[0].Physicals != 3 || done[0].Listed != 2 || done[0].Error != "" ||
@@ -88,7 +89,7 @@ func TestAthenaMirrorNamesDifferencesAndAppliesTheRest(t *testing.T) {
 		t.Errorf("by hand: %+v, %v", done, err)
 	}
 	main.rewrite(physes("jobs", "", "app01", "app02") + mirrorTo(standby))
-	main.logs("lists all farms and physicals of ours now")
+	main.logs("now lists all of this agent's farms and physicals")
 }
 
 // A reload ends mirrors that the file has not got any more, and begins others.

@@ -50,7 +50,7 @@ answer = 403
 			t.Errorf("%s: %q, want %q", c.what, got, c.want)
 		}
 	}
-	want := regexp.MustCompile(`no certificate for www.example.test \(next try: .*www1 tried: .*acme.directory`)
+	want := regexp.MustCompile(`no certificate for www.example.test \(next attempt: .*order by www1 failed: .*acme.directory`)
 	f.eventually(func() error {
 		if v := f.View(); len(v.Certificates) != 1 || v.Certificates[0].Error == "" || !want.MatchString(fmt.Sprint(v.Findings)) {
 			return fmt.Errorf("the map has %+v and %+v", v.Certificates, v.Findings)

@@ -109,7 +109,8 @@ func (c *Client) call(ctx context.Context, method, path string, in, out any) err
 	}
 	defer res.Body.Close()
 	if res.StatusCode == http.StatusNotFound {
-		return fmt.Errorf("%w: the agent that runs is older than this program; restart it, as by systemctl restart backhand",
+		return fmt.Errorf("%w: the running agent is older than this binary; "+
+			"restart it with systemctl restart backhand",
 			errors.ErrUnsupported)
 	}
 	if res.StatusCode != http.StatusOK {
@@ -131,13 +132,14 @@ func (c *Client) explain(path string, err error) error {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED):
 		otherwise := ""
 		if strings.HasPrefix(path, "/reload") {
-			otherwise = "; one that was started on a read-only or full disk has no socket: SIGHUP reloads it, as by " +
-				"systemctl kill -s HUP --kill-who=main backhand"
+			otherwise = "; an agent started on a read-only or full disk has no socket, " +
+				"so reload it with SIGHUP: systemctl kill -s HUP --kill-who=main backhand"
 		}
-		return fmt.Errorf("no agent answers at %s: is one running, with this state_dir? "+
-			"(--config or --state-dir names another)%s", c.socket, otherwise)
+		return fmt.Errorf("no agent is listening on %s: start one, "+
+			"or select another state_dir with --config or --state-dir%s", c.socket, otherwise)
 	case errors.Is(err, fs.ErrPermission):
-		return fmt.Errorf("no permission for %s: run this as root or as the agent's user", c.socket)
+		return fmt.Errorf("permission denied for %s: run this command as root or as the agent's user",
+			c.socket)
 	}
-	return fmt.Errorf("the agent at %s: %w", c.socket, errors.Unwrap(err))
+	return fmt.Errorf("control socket %s: %w", c.socket, errors.Unwrap(err))
 }

@@ -54,7 +54,7 @@ func (c *comings) note(log *slog.Logger, s *node.Snapshot) {
 			case before.why == "" && why != "":
 				next.since = now
 				out = append(out, fmt.Sprintf("%s: %s", name, node.Printable(why)))
-				if !onPurpose(why) {
+				if !onPurpose(f, m) {
 					level = slog.LevelWarn
 				}
 			case before.why != "" && why == "":
@@ -71,18 +71,25 @@ func (c *comings) note(log *slog.Logger, s *node.Snapshot) {
 	}
 	switch {
 	case out != nil && back != nil:
-		log.Log(context.Background(), level, "members take no requests any more, and others do again", "out", shortList(out), "back", shortList(back))
+		log.Log(context.Background(), level, "some members became unavailable and others are "+
+			"available again", "out", shortList(out), "back", shortList(back))
 	case out != nil:
-		log.Log(context.Background(), level, "members take no requests any more", "out", shortList(out))
+		log.Log(context.Background(), level, "members became unavailable", "out", shortList(out))
 	case back != nil:
-		log.Info("members take requests again", "back", shortList(back))
+		log.Info("members are available again", "back", shortList(back))
 	}
 }
 
-// onPurpose reports whether a member is out because somebody wants it so.
-func onPurpose(why string) bool {
-	word, _, _ := strings.Cut(strings.TrimPrefix(why, "the farm is "), ":")
-	return slices.Contains([]string{"off", "drain", node.Draining.String(), node.Leaving.String()}, word)
+// onPurpose reports whether an unavailable member was taken out of service deliberately. As in
+// whyOut, the farm's state takes precedence over the member's.
+func onPurpose(f *node.Farm, m *node.Member) bool {
+	switch {
+	case f.Standing.Reason() != "":
+		return f.Standing.Off || f.Standing.Drain
+	case m.Node != nil:
+		return m.Node.State == node.Draining || m.Node.State == node.Leaving
+	}
+	return m.Physical != nil && (m.Physical.Standing.Off || m.Physical.Standing.Drain)
 }
 
 // whyOut returns why a member takes no requests; "": it does.

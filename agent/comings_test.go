@@ -47,14 +47,14 @@ func TestComingsAndGoingsAreLogged(t *testing.T) {
 	check(0, "")
 	states[7] = node.Draining
 	check(500*time.Millisecond, "") // it is not time yet
-	check(time.Second, `level=INFO msg="members take no requests any more" out="web/www07: draining"`)
+	check(time.Second, `level=INFO msg="members became unavailable" out="web/www07: draining"`)
 	check(2*time.Second, "")
 	states[7], states[8] = node.Up, node.Draining
-	check(62*time.Second, `level=INFO msg="members take no requests any more, and others do again" out="web/www08: draining" back="web/www07 after 1m1s: draining"`)
+	check(62*time.Second, `level=INFO msg="some members became unavailable and others are available again" out="web/www08: draining" back="web/www07 after 1m1s: draining"`)
 	states[8] = node.Leaving
 	check(63*time.Second, "") // that it drains was said
 	states[9] = node.State(9)
-	check(64*time.Second, `level=WARN msg="members take no requests any more" out="web/www09: state unknown"`)
+	check(64*time.Second, `level=WARN msg="members became unavailable" out="web/www09: state unknown"`)
 	for i := 20; i < 100; i++ {
 		states[i] = node.Draining
 	}

@@ -69,7 +69,8 @@ func (c *control) Mend(g *part.Group) {
 	})
 	g.Go(func(context.Context) {
 		if err := server.Serve(ln); !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) {
-			a.log.Error("the control socket is broken: commands do not reach this agent until it is restarted", "err", err)
+			a.log.Error("control socket failed; commands cannot reach this agent until it is restarted",
+				"err", err)
 		}
 	})
 }

@@ -156,7 +156,8 @@ func TestSpeedOfABusyStartIsMeasuredAnew(t *testing.T) {
 func TestFiguresThatCannotBeReadAreAFinding(t *testing.T) {
 	a := &Agent{log: quiet}
 	a.noteFigures(fmt.Errorf("memory of this host: %w", fs.ErrNotExist), time.Now())
-	if list := a.notices.List(time.Now()); len(list) != 1 || !strings.Contains(list[0].Text, "ProcSubset=all: memory of this host") {
+	if list := a.notices.List(time.Now()); len(list) != 1 ||
+		!strings.Contains(list[0].Text, "memory of this host") || !strings.Contains(list[0].Remedy, "ProcSubset=all") {
 		t.Errorf("findings %+v", list)
 	}
 	a.noteFigures(nil, time.Now())

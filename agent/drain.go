@@ -73,8 +73,10 @@ func (a *Agent) openCommands() {
 			if slices.Contains(a.config.Load().Node.Obey, do) {
 				return nil
 			}
-			a.log.Warn("a command of another node was refused, since node.obey does not name it", "command", do, "from", from.Name)
-			return errors.New(`its file does not allow that: write [node] obey = ["drain", "undrain"] there, or run the command on that host`)
+			a.log.Warn("rejected a command from another node because node.obey does not list it",
+				"command", do, "from", from.Name)
+			return errors.New(`the node does not allow this command: set node.obey = ["drain", ` +
+				`"undrain"] there, or run the command on that host`)
 		}, func(from *node.Node, c Command) ([]string, error) {
 			c.Do = do
 			return a.obey(c, from.Name)
@@ -118,7 +120,8 @@ func (a *Agent) obey(c Command, host string) ([]string, error) {
 	if err := a.stay(commanded[c.Do], why); err != nil {
 		return nil, err
 	}
-	a.log.Info("a command was obeyed", "command", c.Do, "by", why.By, "reason", why.Why, "last_member_of", last)
+	a.log.Info("executed a command", "command", c.Do, "by", why.By, "reason", why.Why,
+		"last_member_of", last)
 	return last, nil
 }
 
@@ -144,7 +147,8 @@ func deserted(s *node.Snapshot, id node.ID, c Command) (farms []string, err erro
 		}
 	}
 	if farms != nil && !c.Force {
-		return nil, fmt.Errorf("it is the last member of %s that takes requests: --force drains it all the same", strings.Join(farms, " and of "))
+		return nil, fmt.Errorf("the node is the last available member of %s: "+
+			"use --force to drain it anyway", strings.Join(farms, " and "))
 	}
 	return farms, nil
 }
@@ -175,7 +179,7 @@ func (a *Agent) command(ctx context.Context, c Command) (Standing, error) {
 func (a *Agent) give(ctx context.Context, n *node.Node, c Command) (last []string, err error) {
 	want, known := commanded[c.Do]
 	if !known {
-		return nil, errors.New("there is no such command")
+		return nil, errors.New("unknown command")
 	}
 	a.commands.giving.Lock()
 	defer a.commands.giving.Unlock()
@@ -184,7 +188,8 @@ func (a *Agent) give(ctx context.Context, n *node.Node, c Command) (last []strin
 		last, err = a.obey(c, here)
 	} else if _, err = deserted(a.snapshot.Load(), n.ID, c); err == nil { // we may know of a drain that it has not heard of yet
 		if err = a.channel.Ask(ctx, n, c.Do, c, &last); err == nil {
-			a.log.Info("another node has obeyed a command", "command", c.Do, "node", n.Name, "by", who(c.User, here), "reason", c.Reason)
+			a.log.Info("executed a command on another node", "command", c.Do, "node", n.Name,
+				"by", who(c.User, here), "reason", c.Reason)
 		}
 	}
 	if err != nil {
@@ -221,17 +226,19 @@ func (a *Agent) nodeNamed(name string) (*node.Node, error) {
 	case len(all) == 1:
 		return all[0], nil
 	case len(all) > 1:
-		return nil, fmt.Errorf("%d nodes are %q: name one by its address, such as %v or %v", len(all), name, all[0].Addr, all[1].Addr)
+		return nil, fmt.Errorf("%d nodes are named %q: specify one by address, such as %v or %v",
+			len(all), name, all[0].Addr, all[1].Addr)
 	}
 	for _, f := range s.Farms {
 		if slices.ContainsFunc(f.Members, func(m *node.Member) bool { return m.Node == nil && m.Name == name }) {
-			return nil, fmt.Errorf("%s has no agent: 'backhand set %[1]s drain' drains it, and 'backhand set %[1]s on' ends that", name)
+			return nil, fmt.Errorf("%s has no agent: drain it with 'backhand set %[1]s drain' and "+
+				"undrain it with 'backhand set %[1]s on'", name)
 		}
 	}
 	if like := spelling.Nearest(name, names); like != "" {
-		return nil, fmt.Errorf("no node %q is known here (did you mean %s?)", name, like)
+		return nil, fmt.Errorf("unknown node %q (did you mean %s?)", name, like)
 	}
-	return nil, fmt.Errorf("no node %q is known here: 'backhand status' lists them", name)
+	return nil, fmt.Errorf("unknown node %q: run 'backhand status' to list the nodes", name)
 }
 
 func (a *Agent) serveCommand(w http.ResponseWriter, r *http.Request) {

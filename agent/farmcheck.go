@@ -90,7 +90,7 @@ func newFarmChecks(cfg *config.Config, old []*farmCheck, book *lookup.Book) (all
 				Good: f.Check.Status.Has, Host: f.Check.Host, Hide: cfg.Hide,
 			})
 			if err != nil {
-				return nil, fmt.Errorf("check of member %q of farm %q: %w", m.Name, f.Name, err)
+				return nil, fmt.Errorf("health check for member %q of farm %q: %w", m.Name, f.Name, err)
 			}
 			all = append(all, c)
 		}

@@ -144,7 +144,7 @@ func (a *Agent) tell(now time.Time, said *part.Trouble) time.Duration {
 		err = cmp.Or(err, a.gossip.Tell(n))
 	}
 	if notes != nil {
-		said.Note(a.log, "what was said of farms and physicals cannot be told to the other agents; it is repeated", err)
+		said.Note(a.log, "cannot send farm and physical updates to the other agents; retrying", err)
 	}
 	return max(again, tellLeast)
 }

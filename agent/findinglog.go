@@ -37,7 +37,7 @@ func (told findingLog) note(log *slog.Logger, all []status.Finding) {
 	}
 	for kind := range told {
 		if now[kind] == nil {
-			log.Info("a finding is over", "finding", kind)
+			log.Info("finding resolved", "finding", kind)
 			delete(told, kind)
 		}
 	}

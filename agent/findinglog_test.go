@@ -17,7 +17,7 @@ func TestFindingsAreLoggedWhenTheyBeginAndEnd(t *testing.T) {
 		{[]status.Finding{{Kind: "hop", Text: "www2 for 1s"}}, `msg="www2 for 1s" finding=hop`},
 		{[]status.Finding{{Kind: "hop", Text: "www2 for 6s"}}, ""},
 		{[]status.Finding{{Kind: "hop", Text: "www2"}, {Kind: "hop", Text: "www3"}}, "www3"},
-		{nil, `msg="a finding is over" finding=hop`},
+		{nil, `msg="finding resolved" finding=hop`},
 		{nil, ""},
 	} {
 		var out strings.Builder

@@ -49,28 +49,32 @@ func TestFindingsAboutTheCluster(t *testing.T) {
 		{
 			"nobody is there",
 			node.Parts{},
-			[]string{`no member serves the farm "web", to which the route / leads: no other host was heard that serves any; backhand doctor says whether beats arrive, and on the others [[serve]] names what they serve`},
+			[]string{`farm "web" of route / has no members; check that the web servers have a [[serve]] ` +
+				`table for it, and run backhand doctor to see whether their beats arrive`},
 		},
 		{
 			"a name that was mistyped on one side",
 			node.Parts{Nodes: []*node.Node{peer(1, "www1", nil, "wbe"), peer(2, "www2", nil, "jobs")}},
-			[]string{`no member serves the farm "web", to which the route / leads: did you mean "wbe"?`},
+			[]string{`farm "web" of route / has no members; did you mean "wbe"?`},
 		},
 		{
 			"all are out of service, each for its own reason",
 			node.Parts{Nodes: []*node.Node{peer(1, "www1", drains, "web"), peer(2, "www2", drains, "web"), peer(3, "www3", silent, "web"), peer(4, "www4", down, "web")}},
-			[]string{`no member of the farm "web" takes requests: 1 origin down: connection refused, 1 silent, 2 draining (backhand undrain on the host ends that)`},
+			[]string{`no member of farm "web" is available: 1 origin down: connection refused, 1 silent, ` +
+				`2 draining (until backhand undrain); start, enable or undrain a member`},
 		},
 		{
 			"all are down by their checks alone, so that requests go to them",
 			node.Parts{Nodes: []*node.Node{peer(1, "www1", unanswered, "web"), peer(2, "www2", drains, "web")}},
-			[]string{`requests for the farm "web" go to members that are down, since nobody else is there: their checks get no connection, or no answer ` +
-				`(1 draining (backhand undrain on the host ends that), 1 origin down: GET /health: no answer within 1s); if the members are well, mend the check`},
+			[]string{`all members of farm "web" fail their health check without a response ` +
+				`(1 draining (until backhand undrain), 1 origin down: GET /health: no answer within 1s), ` +
+				`so requests are sent to them as a last resort; if the members are healthy, fix the health check`},
 		},
 		{
 			"two hosts have one name",
 			node.Parts{Nodes: []*node.Node{peer(1, "www1", nil, "web"), peer(2, "www1", nil, "web")}},
-			[]string{`2 nodes have the name "www1", so that cookies, logs and commands cannot tell them apart: give each its own, by node.name or the host's name: 10.58.4.1:80, 10.58.4.2:80`},
+			[]string{`2 nodes have the name "www1" (10.58.4.1:80, 10.58.4.2:80), so cookies, logs and ` +
+				`commands cannot tell them apart; give each a unique node.name or host name`},
 		},
 		{"one of them is gone", node.Parts{Nodes: []*node.Node{peer(1, "www1", silent, "web"), peer(2, "www1", nil, "web")}}, nil},
 	} {

@@ -75,7 +75,7 @@ func (k *keys) Run(ctx context.Context) {
 			if err != nil {
 				w.read = stamp{} // the others may have the keys at the next look
 			}
-			waits.Note(k.agent.log, "the key file has changed and is not taken over yet", err)
+			waits.Note(k.agent.log, "the key file changed but has not been applied yet", err)
 		}
 	}
 }
@@ -105,7 +105,7 @@ func (k *keys) reread(file string) error {
 		k.broken(file, err, time.Now())
 	case slices.Equal(cfg.Gossip.Keys, old.Gossip.Keys):
 		if k.agent.notices.Over(noticeKeys, "") {
-			k.agent.log.Info("the key file can be used again; it has the keys that are in use", "file", file)
+			k.agent.log.Info("the key file is valid again and matches the keys in use", "file", file)
 		}
 	default:
 		if err := k.cutOff(&cfg); err != nil {
@@ -115,7 +115,7 @@ func (k *keys) reread(file string) error {
 		}
 		k.agent.config.Store(&cfg)
 		k.set(ring)
-		k.agent.log.Info("the key file has changed and was taken over", "file", file, "keys", fmt.Sprint(ring))
+		k.agent.log.Info("reloaded the key file", "file", file, "keys", fmt.Sprint(ring))
 	}
 	return nil
 }
@@ -138,15 +138,15 @@ func (k *keys) cutOffBy(keys *status.Keys) error {
 	if lost == "" {
 		return nil
 	}
-	return fmt.Errorf("with these keys this agent and others would not hear one another any more: %s; %s; "+
-		"'backhand reload --yes' does it all the same", lost, wire.Steps)
+	return fmt.Errorf("these keys would cut this agent off from other agents: %s; %s; "+
+		"use 'backhand reload --yes' to apply them anyway", lost, wire.Steps)
 }
 
 // broken says, in the log and on the page, that a key file which has changed cannot be used.
 func (k *keys) broken(file string, err error, now time.Time) {
 	k.agent.notices.Say(noticeKeys, "", "the key file "+file+" changed and is invalid, so the previous "+
 		"keys stay in use: "+inShort(err), "correct the key file", now)
-	k.agent.log.Warn("the key file has changed and cannot be used; the keys from before stay until it is corrected",
+	k.agent.log.Warn("the key file changed and is invalid; keeping the previous keys until it is fixed",
 		"file", file, "err", inShort(err))
 }
 

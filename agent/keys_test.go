@@ -175,7 +175,7 @@ func TestKeyFileOfARunningAgent(t *testing.T) {
 			t.Error(text)
 		}
 		holds("enforce[1 2]1")
-		if n := strings.Count(f.logged(), "cannot be used"); n != 1 {
+		if n := strings.Count(f.logged(), "keeping the previous keys"); n != 1 {
 			t.Errorf("said %d times", n)
 		}
 		if err := f.client().Do(t.Context(), "reload"); err == nil || !strings.Contains(err.Error(), "/keys:3: ") {

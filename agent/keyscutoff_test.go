@@ -30,7 +30,7 @@ func TestKeysOfOneHostCutNobodyOff(t *testing.T) {
 			return nil
 		})
 	}
-	const lost = "with these keys this agent and others would not hear one another any more: www1, www3; " + wire.Steps
+	const lost = "these keys would cut this agent off from other agents: www1, www3; " + wire.Steps
 	c.step("the first key in the mode that keys have by themselves", func() {
 		replaceFile(c.t, c.keyFile(1), keyText(one))
 		c.write(1, "enforce")

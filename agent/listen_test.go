@@ -174,7 +174,7 @@ func TestUnixListener(t *testing.T) {
 		t.Errorf("after the reload the connection gave %q, %v", body, err)
 	}
 	second := start(t, serving(o, listen), Options{}) // it serves at its other address
-	if found := second.View().Findings; len(found) != 1 || !strings.Contains(found[0].Text, "another process answers there") {
+	if found := second.View().Findings; len(found) != 1 || !strings.Contains(found[0].Text, "another process is listening") {
 		t.Errorf("a second agent there says %+v", found)
 	}
 	f.stop()

@@ -25,7 +25,7 @@ func (m *mapPart) Prepare(old, cfg *config.Config) (part.Change, error) {
 	e := status.Event{Member: cfg.Node.Name, State: "started"}
 	if old != nil {
 		if e.State = "reloaded"; old.Hash != cfg.Hash {
-			e.Why = "its file has changed"
+			e.Why = "configuration file changed"
 		}
 	}
 	return part.Change{Commit: func(*part.Group) { m.history.Add(e) }}, nil
@@ -64,13 +64,15 @@ func (a *Agent) explainOnMap(host, target string, client netip.Addr) status.Expl
 		out.Chosen = e.Chosen.Name
 	}
 	if e.Status != 0 {
-		out.Answer = fmt.Sprintf("The client gets %d. %s", e.Status, cmp.Or(e.Redirect, e.Answer))
+		out.Answer = fmt.Sprintf("The client receives status %d. %s",
+			e.Status, cmp.Or(e.Redirect, e.Answer))
 	}
 	for _, f := range e.Forwards {
-		out.Notes = append(out.Notes, fmt.Sprintf("%s forwards it to %s: %s.", f.Farm, f.To, f.Why))
+		out.Notes = append(out.Notes, fmt.Sprintf("%s forwards the request to %s: %s.",
+			f.Farm, f.To, f.Why))
 	}
 	if e.Action != "" && len(e.Forwards) == 0 {
-		out.Notes = append(out.Notes, "The chain left nobody; then: "+e.Action+".")
+		out.Notes = append(out.Notes, "The chain left no candidates. Fallback: "+e.Action+".")
 	}
 	if len(e.Candidates)+len(e.Unfit) > 0 {
 		e.Steps = slices.Insert(e.Steps, 0, proxy.Stage{Step: "candidates", Kept: e.Candidates, Dropped: e.Unfit})

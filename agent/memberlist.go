@@ -63,7 +63,7 @@ func (ts *transports) setMemberlistKeys(ring *wire.Keyring) {
 func (ts *transports) rejoin(members map[string]netip.AddrPort) {
 	if t := ts.memberlist(); t != nil && len(members) > 0 {
 		if err := t.TakeOver(members); err != nil {
-			ts.log.Error("memberlist does not run: restart the agent", "err", err)
+			ts.log.Error("memberlist is not running: restart the agent", "err", err)
 		}
 	}
 }

@@ -101,7 +101,7 @@ func TestDrainOutlivesARestart(t *testing.T) {
 		return &next
 	}
 	f = again()
-	if f.State() != node.Draining || !strings.Contains(f.logged(), "this node drains, as it did before the restart") {
+	if f.State() != node.Draining || !strings.Contains(f.logged(), "this node is still draining after the restart") {
 		t.Errorf("after a restart it is %v", f.State())
 	}
 	if err := f.Undrain(); err != nil {

@@ -71,7 +71,8 @@ func mirrorTargets(inFile []config.Mirror, urls []string) (all []config.Mirror, 
 	case len(urls) == 0:
 		return inFile, nil
 	case len(urls) > maxMirrorNow:
-		return nil, fmt.Errorf("%d engines are too many at once: name at most %d", len(urls), maxMirrorNow)
+		return nil, fmt.Errorf("too many mirror targets (%d): specify at most %d",
+			len(urls), maxMirrorNow)
 	}
 	for _, text := range urls {
 		conf := config.Mirror{}
@@ -106,4 +107,5 @@ func mirrorNow(ctx context.Context, conf config.Mirror, set *mirror.Set, said []
 	return m
 }
 
-var errNoMirror = errors.New("the agent's file has no [[mirror]]: add one, or name the URL of the other engine")
+var errNoMirror = errors.New("the agent's configuration file has no [[mirror]]: add one, " +
+	"or specify the URL of the target's Athena API")

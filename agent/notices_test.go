@@ -46,7 +46,7 @@ func TestStandingStillIsSaidAndCaughtUpWith(t *testing.T) {
 		if took := time.Since(begun); took != catchUp {
 			t.Errorf("it took %v", took)
 		}
-		if texts := f.notices.List(time.Now()); len(texts) != 1 || !strings.Contains(texts[0].Text, "stood still for 8s") {
+		if texts := f.notices.List(time.Now()); len(texts) != 1 || !strings.Contains(texts[0].Text, "was paused for 8s") {
 			t.Errorf("said: %v", texts)
 		}
 		if texts := f.notices.List(time.Now().Add(pauseShown)); texts != nil {

@@ -104,7 +104,7 @@ func roleOf(n *node.Node) string {
 		role = "serve no farm"
 	}
 	if n.Direct {
-		role = "only announce, and " + role
+		role = "only announce and " + role
 	}
 	return role
 }

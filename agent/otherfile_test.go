@@ -30,7 +30,8 @@ func TestHostThatRunsAnotherFile(t *testing.T) {
 		return all
 	}
 	for _, row := range []struct{ name, hashes, want string }{
-		{"one of four", "1 1 2 1", "1 of 4 hosts that serve web run by another file than the rest: if that is not meant, copy the file there and reload: www3 (10.58.4.3:80)"},
+		{"one of four", "1 1 2 1", "1 of 4 hosts that serve web use a different configuration file than the rest: " +
+			"www3 (10.58.4.3:80); if this is not intended, copy the file to them and reload"},
 		{"two, each with its own", "1 1 2 1 3 1", "2 of 6 hosts that serve web"},
 		{"all alike", "1 1 1 1 1", ""},
 		{"a file for each host", "1 2 3 4 5", ""},

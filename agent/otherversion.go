@@ -19,7 +19,7 @@ func otherVersions(s *node.Snapshot, now time.Time) []status.Finding {
 		if !isThere(s, n, now) || n.Untrusted {
 			continue
 		}
-		v := cmp.Or(n.Release, "one that does not say which")
+		v := cmp.Or(n.Release, "an unknown version")
 		if hosts[v] = append(hosts[v], n.Name); len(hosts[v]) > len(hosts[most]) {
 			most = v
 		}

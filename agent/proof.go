@@ -46,13 +46,15 @@ func (p *proof) Check(line string, c *proxy.Claim) error {
 	n := p.node(c.Sender)
 	switch {
 	case n == nil:
-		return errors.New("the proof is of a node that is not known")
+		return errors.New("the signature is from an unknown node")
 	case boot > n.Boot && sequence <= proofGap:
 		return nil // it has just started anew, and its first beats are on their way
 	case n.Boot != boot:
-		return errors.New("the proof is of another start of the agent than its last beat")
+		return errors.New("the signature and the sender's last beat are from different runs " +
+			"of its agent")
 	case sequence+proofGap < n.Sequence:
-		return fmt.Errorf("the proof names beat %d of its sender, of which beat %d was heard last: want none more than %d before it",
+		return fmt.Errorf("the signature refers to beat %d, but the sender's latest beat is %d: "+
+			"it may be at most %d beats older",
 			sequence, n.Sequence, proofGap)
 	}
 	return nil

@@ -52,11 +52,11 @@ func TestProofBetweenAgents(t *testing.T) {
 		{"ten beats on the way, or lost, are borne", prover(t, wire.Enforce, at(7, 110), key), prover(t, wire.Enforce, at(7, 100), key), nil, ""},
 		{"so are ten that the sender did not know yet", prover(t, wire.Enforce, at(7, 90), key), prover(t, wire.Enforce, at(7, 100), key), nil, ""},
 		{"so are all that were lost while the network was parted", prover(t, wire.Enforce, at(7, 5000), key), prover(t, wire.Enforce, at(7, 100), key), nil, ""},
-		{"not so what was recorded eleven beats ago", prover(t, wire.Enforce, at(7, 89), key), prover(t, wire.Enforce, at(7, 100), key), nil, "names beat 89"},
-		{"nor what is of the start before", prover(t, wire.Enforce, at(6, 100), key), prover(t, wire.Enforce, at(7, 100), key), nil, "another start"},
+		{"not so what was recorded eleven beats ago", prover(t, wire.Enforce, at(7, 89), key), prover(t, wire.Enforce, at(7, 100), key), nil, "refers to beat 89"},
+		{"nor what is of the start before", prover(t, wire.Enforce, at(6, 100), key), prover(t, wire.Enforce, at(7, 100), key), nil, "different runs"},
 		{
 			"nor what is of a node that is not known", prover(t, wire.Enforce, at(7, 100), key), prover(t, wire.Enforce, &node.Node{ID: node.ID{3}}, key), nil,
-			"a node that is not known",
+			"an unknown node",
 		},
 		{
 			"nor what was changed", prover(t, wire.Enforce, at(7, 100), key), prover(t, wire.Enforce, at(7, 100), key),
@@ -72,7 +72,7 @@ func TestProofBetweenAgents(t *testing.T) {
 		{"and not for who enforces", prover(t, wire.ReceiveOnly, at(7, 100), key), prover(t, wire.Enforce, at(7, 100), key), nil, "there is no proof"},
 		{"without keys nothing is signed", prover(t, 0, at(7, 100)), prover(t, wire.Enforce, at(7, 100), key), nil, "there is no proof"},
 		{"nor checked", prover(t, wire.Enforce, at(7, 100), key), prover(t, 0, at(7, 100)), nil, ""},
-		{"a wrong proof is no better for being optional", prover(t, wire.Permissive, at(6, 100), key), prover(t, wire.Permissive, at(7, 100), key), nil, "another start"},
+		{"a wrong proof is no better for being optional", prover(t, wire.Permissive, at(6, 100), key), prover(t, wire.Permissive, at(7, 100), key), nil, "different runs"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			c := aClaim()

@@ -33,7 +33,8 @@ func (a *Agent) followAddress(ctx context.Context) {
 		}
 		cfg, err := a.opt.Load()
 		if len(old.Absent) > 0 {
-			reading.Note(a.log, "the file has a mistake now, and the agent goes on without what this host did not have; trying on", err)
+			reading.Note(a.log, "the configuration file now has an error, "+
+				"so addresses and files that were missing cannot be picked up; retrying", err)
 		}
 		if err != nil || cfg.Hash != old.Hash || sameSource(old, cfg) && !hasCome(old, cfg) {
 			continue
@@ -41,8 +42,9 @@ func (a *Agent) followAddress(ctx context.Context) {
 		if slices.ContainsFunc(cfg.Absent, func(x config.Absent) bool { return !isAbsent(old, x) }) {
 			continue // it has lost its address, and has no other yet
 		}
-		a.log.Info("this host has changed, and the file is read again", "address", cfg.Node.Address.String())
-		said.Note(a.log, "the new address cannot be taken over; trying on", a.Reload())
+		a.log.Info("this host's addresses or files changed; reloading the configuration",
+			"address", cfg.Node.Address.String())
+		said.Note(a.log, "cannot apply the new address; retrying", a.Reload())
 	}
 }
 

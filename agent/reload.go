@@ -94,10 +94,11 @@ func needsRestart(old, cfg *config.Config) error {
 	if what == nil {
 		return nil
 	}
-	return fmt.Errorf("%s has changed: that needs a restart; nothing was reloaded", strings.Join(what, " and "))
+	return fmt.Errorf("changing %s requires a restart; nothing was reloaded",
+		strings.Join(what, " and "))
 }
 
 // ErrStarting is what a reload returns before Run was called.
 var ErrStarting = errors.New("the agent is starting")
 
-var errNoReload = errors.New("this agent was started without a file, so that there is nothing to reload")
+var errNoReload = errors.New("nothing to reload: this agent was started without a configuration file")

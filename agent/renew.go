@@ -53,11 +53,11 @@ func (a *Agent) renewCertificates() error {
 	case len(changed) == 0:
 		return err
 	case !a.running:
-		return errors.New("the agent is starting or about to stop")
+		return errors.New("the agent is starting or shutting down")
 	}
 	if failed := a.replace(cfg); failed != nil {
 		return errors.Join(failed, err)
 	}
-	a.log.Info("certificates have changed and were taken over", "files", strings.Join(changed, " "))
+	a.log.Info("reloaded changed certificates", "files", strings.Join(changed, " "))
 	return err
 }

@@ -39,7 +39,7 @@ func TestCertificateFilesAreReadAgain(t *testing.T) {
 			}
 			defer conn.Close()
 			got, said := conn.ConnectionState().PeerCertificates[0].SerialNumber.Int64(), fmt.Sprint(f.View().Findings)
-			if got != serial || !strings.Contains(said, finding) || strings.Contains(said, "from before stays") != (finding != "") {
+			if got != serial || !strings.Contains(said, finding) || strings.Contains(said, "previous certificate stays") != (finding != "") {
 				return fmt.Errorf("certificate %d with %s, want %d with %q", got, said, serial, finding)
 			}
 			return nil

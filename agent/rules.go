@@ -47,7 +47,8 @@ func ExplainFile(cfg *config.Config, q Question) (Explanation, error) {
 		return Explanation{}, err
 	}
 	if _, port, err := net.SplitHostPort(q.Host); err == nil && !slices.ContainsFunc(site.Listeners, func(l proxy.Listener) bool { return fmt.Sprint(l.Port) == port }) {
-		return Explanation{}, fmt.Errorf("no [[listen]] has the port %s: name that at which the agent gets the request", port)
+		return Explanation{}, fmt.Errorf("no [[listen]] uses port %s: "+
+			"specify the port on which the agent receives the request", port)
 	}
 	site.Status = http.NotFoundHandler() // it is not asked
 	for _, s := range cfg.Serve {
@@ -86,7 +87,7 @@ func inPlaceOfChain(r config.Route) string {
 	case r.Answer != 0:
 		return fmt.Sprintf("answer %d", r.Answer)
 	}
-	return "as the route that would match without it"
+	return "same as the route that would otherwise match"
 }
 
 // locksOut returns why a file of users that a reload brings cannot be used. A start does without one; here there is something to lose.
@@ -101,7 +102,8 @@ func locksOut(old, cfg *config.Config) error {
 	before := files(old)
 	for _, file := range files(cfg) {
 		if _, err := os.Stat(file); err != nil && !slices.Contains(before, file) {
-			return fmt.Errorf("users: %w: correct the path, or make the file with 'htpasswd -cB'", err)
+			return fmt.Errorf("users: %w: correct the path, or create the file with 'htpasswd -cB'",
+				err)
 		}
 	}
 	return nil

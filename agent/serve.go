@@ -188,7 +188,8 @@ func (s *serve) tell(svc *node.Service, log *slog.Logger) {
 	switch {
 	case svc.Ready:
 		s.down.Note(log, down, nil)
-		s.said.Note(log, "status_url cannot be read; how many workers are busy is not known", s.origin.StatusError())
+		s.said.Note(log, "cannot read status_url; the number of busy workers is unknown",
+			s.origin.StatusError())
 	case svc.Why != sampler.NotChecked: // and nobody asks for its page
 		s.down.Note(log, down, errors.New(svc.Why))
 	}

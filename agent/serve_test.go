@@ -86,7 +86,7 @@ func TestAnOriginThatGoesDownIsLoggedOnce(t *testing.T) {
 	for range 2 {
 		s.origin.Probe(t.Context())
 	}
-	if got := said(); !strings.Contains(got, "well again") || !strings.Contains(got, "the origin is down") {
+	if got := said(); !strings.Contains(got, "recovered") || !strings.Contains(got, "the origin is down") {
 		t.Errorf("of one that is back: %q", got)
 	}
 }

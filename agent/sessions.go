@@ -10,8 +10,10 @@ import (
 func sessionWarnings(cfg *config.Config) (all []string) {
 	for _, r := range cfg.Route {
 		for _, step := range r.Chain.FindsNobody() {
-			all = append(all, fmt.Sprintf("route %q: %q has found no member in the cookies of a hundred requests, so that clients do not "+
-				"stay with theirs: the application does not name it. Add \"addSession\" at the end of the chain, and let bySession stand without a name",
+			all = append(all, fmt.Sprintf("route %q: %q found no member in the cookies of 100 "+
+				"requests, so sessions are not sticky: the application's cookie does not identify "+
+				"a member. Add \"addSession\" at the end of the chain and use bySession without a "+
+				"cookie name",
 				proxyRoute(r).Label(), step))
 		}
 	}

@@ -25,7 +25,7 @@ func TestThePageWarnsOfSessionsThatLeadNobodyBack(t *testing.T) {
 			who.get("/")
 		}
 		warnings := strings.Join(f.View().Warnings, "\n")
-		if strings.Contains(warnings, `route "/": "bySession" has found no member in the cookies of a hundred requests`) != warns {
+		if strings.Contains(warnings, `route "/": "bySession" found no member in the cookies of 100 requests`) != warns {
 			t.Errorf("with the chain %s, the page warns of %q", chain, warnings)
 		}
 	}

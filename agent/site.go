@@ -52,7 +52,7 @@ func (rs *routes) Run(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
 	if err := rs.agent.handler.Drain(ctx); err != nil {
-		rs.agent.log.Error("requests that were cut off do not end", "err", err)
+		rs.agent.log.Error("aborted requests are still running", "err", err)
 	}
 }
 

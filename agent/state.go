@@ -93,8 +93,8 @@ func (s *state) hold() error {
 		if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
 			f.Close()
 			s.close()
-			return fmt.Errorf("node.state_dir: %s is in use by another agent (pid %s); give each agent of a host a directory "+
-				"of its own", s.dir, s.holder())
+			return fmt.Errorf("node.state_dir: %s is in use by another agent (pid %s); "+
+				"give each agent on a host its own directory", s.dir, s.holder())
 		}
 		s.locks = append(s.locks, f)
 		if open.name == "lock" {
@@ -202,7 +202,8 @@ func parseMember(text string) (node.State, error) {
 			return v, nil
 		}
 	}
-	return node.Up, fmt.Errorf("%q is no state in which a node stays: want %v or %v", text, node.Up, node.Draining)
+	return node.Up, fmt.Errorf("invalid saved node state %q: want %v or %v",
+		text, node.Up, node.Draining)
 }
 
 func (s *state) keepMember(v node.State) { s.keep("member", v.String()) }
@@ -222,7 +223,7 @@ func readState[T any](s *state, name string, parse func(string) (T, error), log 
 	}
 	if err != nil {
 		s.fault = err
-		log.Warn("a file of state_dir cannot be read, and counts as absent", "err", err)
+		log.Warn("ignoring an unreadable file in state_dir", "err", err)
 		return v, false
 	}
 	v, err = parse(strings.TrimSpace(string(text)))
@@ -231,7 +232,7 @@ func readState[T any](s *state, name string, parse func(string) (T, error), log 
 		return v, true
 	}
 	aside := s.path(name + ".broken")
-	log.Warn("a file of state_dir cannot be understood and was set aside", "file", s.path(name), "now", aside, "err", err)
+	log.Warn("renamed a corrupt file in state_dir", "file", s.path(name), "now", aside, "err", err)
 	if err := os.Rename(s.path(name), aside); err != nil {
 		s.fault = err
 	}
@@ -378,7 +379,7 @@ func inheritState(dir string, e *upgrade.Estate) (*state, error) {
 	e.Get("state", &left)
 	id, err := node.ParseID(left.ID)
 	if err != nil {
-		return nil, fmt.Errorf("the id that the running agent has handed over: %w", err)
+		return nil, fmt.Errorf("invalid node id from the old process: %w", err)
 	}
 	s := &state{dir: dir, id: id, boot: left.Boot, unkept: map[string]string{}, known: map[string]string{}}
 	maps.Copy(s.unkept, left.Unkept)

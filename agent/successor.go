@@ -62,7 +62,7 @@ func (a *Agent) takeState(cfg *config.Config) (err error) {
 		a.estate, err = line.Receive()
 	}
 	if err != nil {
-		return fmt.Errorf("the agent that was to be upgraded hands nothing over: %w", err)
+		return fmt.Errorf("no handover from the old process: %w", err)
 	}
 	a.state, err = inheritState(cfg.Node.StateDir, a.estate)
 	return err
@@ -88,6 +88,7 @@ func (a *Agent) relieve() {
 	}
 	a.waitForMerge()
 	if err := errors.Join(lost, err); err != nil {
-		a.log.Warn("not all that the agent before the upgrade knew was taken over; it is learned anew", "err", err)
+		a.log.Warn("some state was not handed over by the old process and will be relearned",
+			"err", err)
 	}
 }

@@ -20,14 +20,15 @@ func Inherited() ([]net.Listener, error) {
 		var ln net.Listener
 		listens, err := unix.GetsockoptInt(int(f.Fd()), unix.SOL_SOCKET, unix.SO_ACCEPTCONN)
 		if err == nil && listens == 0 {
-			err = errors.New("it does not listen; the socket unit needs ListenStream= and Accept=no")
+			err = errors.New("not a listening socket; the socket unit needs ListenStream= " +
+				"and Accept=no")
 		}
 		if err == nil {
 			ln, err = net.FileListener(f)
 		}
 		_ = f.Close() // ln has a copy
 		if err != nil {
-			errs = append(errs, fmt.Errorf("socket %d that the service manager passed: %w", i+1, err))
+			errs = append(errs, fmt.Errorf("socket %d from the service manager: %w", i+1, err))
 			continue
 		}
 		out = append(out, ln)
@@ -66,6 +67,6 @@ func (a *Agent) notify(state string) {
 		return
 	}
 	if err := a.opt.Notify(state); err != nil {
-		a.log.Warn("the service manager cannot be told how we are", "err", err)
+		a.log.Warn("cannot notify the service manager", "err", err)
 	}
 }

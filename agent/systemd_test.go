@@ -75,7 +75,7 @@ func TestAgentWithPassedSockets(t *testing.T) {
 		return nil
 	})
 	told.is(t, "READY=1")
-	if err := f.reload(serving(o, "[[listen]]\naddress = \""+tcp.Addr().String()+"\"\n")); err == nil || !strings.Contains(err.Error(), "the service manager holds that socket") {
+	if err := f.reload(serving(o, "[[listen]]\naddress = \""+tcp.Addr().String()+"\"\n")); err == nil || !strings.Contains(err.Error(), "the service manager holds this socket") {
 		t.Errorf("a reload without a socket that was passed: %v", err)
 	}
 	told.is(t, "READY=1", "RELOADING=1", "READY=1")
@@ -94,7 +94,7 @@ func TestPassedSocketThatNobodyNames(t *testing.T) {
 	f := prepare(t, serving(origin(t, "o1"), ""))
 	ln := listenOn(t, "tcp", "127.0.0.1:0")
 	err := f.open(Options{Inherited: []net.Listener{ln}})
-	if err == nil || !strings.Contains(err.Error(), ln.Addr().String()+", which no [[listen]] names: write one, or stop the socket unit") {
+	if err == nil || !strings.Contains(err.Error(), ln.Addr().String()+", which matches no [[listen]]: add one, or stop the socket unit") {
 		t.Errorf("got %v", err)
 	}
 	if c, err := net.Dial("tcp", ln.Addr().String()); err == nil {

@@ -78,9 +78,10 @@ func (a *Agent) try(ctx context.Context) (all []Trial) {
 	}
 	all = append(all, tryCertificates(cfg, now)...)
 	for _, o := range a.origins.list() {
-		t := Trial{What: fmt.Sprintf("the web server of this host for %q", o.cfg.Farm)}
+		t := Trial{What: fmt.Sprintf("this host's web server for farm %q", o.cfg.Farm)}
 		if ready, why := o.origin.Ready(); !ready {
-			t.Problem, t.Remedy = fmt.Sprintf("%s is down (%s)", t.What, why), "start it, or mend serve.origin or serve.check"
+			t.Problem, t.Remedy = fmt.Sprintf("%s is down (%s)", t.What, why), "start it, or fix "+
+				"serve.origin or serve.check"
 		}
 		all = append(all, t)
 	}
@@ -102,8 +103,10 @@ func (a *Agent) tryChains(cfg *config.Config) (all []Trial) {
 		if e.Status != http.StatusServiceUnavailable || empty < 0 {
 			continue
 		}
-		t := Trial{What: "the route " + e.Route, Remedy: fmt.Sprintf("mend the chain; 'backhand explain %s%s' says why each is dropped", q.Host, q.Target)}
-		t.Problem = fmt.Sprintf("%s answers 503, since %q leaves no member of the farm %q", t.What, e.Steps[empty].Step, e.Farm)
+		t := Trial{What: "route " + e.Route, Remedy: fmt.Sprintf("fix the chain; "+
+			"'backhand explain %s%s' shows why each member is dropped", q.Host, q.Target)}
+		t.Problem = fmt.Sprintf("%s returns 503 because %q drops every member of farm %q",
+			t.What, e.Steps[empty].Step, e.Farm)
 		if !slices.Contains(all, t) {
 			all = append(all, t)
 		}
@@ -159,8 +162,9 @@ func (a *Agent) tryMember(ctx context.Context, m *node.Member) Trial {
 	case m.Node != nil:
 		t.Problem, t.Remedy = probes.Explain(m, err)
 	default:
-		t.Problem = fmt.Sprintf("there is no connection to %s of the farm %q (%v)", m.Name, m.Farm, err)
-		t.Remedy = "start it, or mend its url; with check in [[farm]] it gets no requests while it is down"
+		t.Problem = fmt.Sprintf("cannot connect to %s in farm %q (%v)", m.Name, m.Farm, err)
+		t.Remedy = "start it or fix its url; set check in [[farm]] so that it gets no requests " +
+			"while it is down"
 	}
 	return t
 }

@@ -28,8 +28,8 @@ func TestTrialsFindWhyRequestsWouldFail(t *testing.T) {
 	for name, c := range map[string]struct{ gossip, accept, address, farm, want string }{
 		"all is well":                {"", "127.0.0.0/8", "{listen}", "web", "works"},
 		"all is well with keys":      {fmt.Sprintf("keys = %q", keys), "127.0.0.0/8", "{listen}", "web", "works"},
-		"it does not accept us":      {"", "127.9.9.9/32", "{listen}", "web", "gossip.accept must have"},
-		"nothing has its port":       {"", "127.0.0.0/8", "127.0.0.1:1", "web", "connections are refused"},
+		"it does not accept us":      {"", "127.9.9.9/32", "{listen}", "web", "lists this host in gossip.accept"},
+		"nothing has its port":       {"", "127.0.0.0/8", "127.0.0.1:1", "web", "connection refused"},
 		"a web server has its port":  {"", "127.0.0.0/8", origin(t, "other").Listener.Addr().String(), "web", "is not its agent"},
 		"the route's farm is a typo": {"", "127.0.0.0/8", "{listen}", "wbe", `did you mean "web"`},
 	} {
@@ -77,7 +77,7 @@ path = "/render"
 farm = "web"
 chain = ["byLabel gpu", "auto"]
 `, origin(t, "a").URL), Options{})
-	if all := f.try(t.Context()); len(all) != 2 || !strings.Contains(all[0].Problem, `"byLabel gpu" leaves no member`) {
+	if all := f.try(t.Context()); len(all) != 2 || !strings.Contains(all[0].Problem, `"byLabel gpu" drops every member`) {
 		t.Errorf("%+v", all)
 	}
 }
@@ -112,7 +112,7 @@ func TestNobodyEverHeardIsAFinding(t *testing.T) {
 	t.Parallel()
 	f := start(t, fmt.Sprintf("{head}[gossip]\nlisten = %q\npeers = [%q]\naccept = [\"127.0.0.0/8\"]\ninterval = \"100ms\"\n", freePort(t), freePort(t)), Options{})
 	for after, want := range map[time.Duration]bool{time.Second: false, time.Minute: true} {
-		if got := strings.Join(texts(f.findings(f.started.Add(after))), "\n"); strings.Contains(got, "no other agent is heard") != want {
+		if got := strings.Join(texts(f.findings(f.started.Add(after))), "\n"); strings.Contains(got, "no beats from other agents") != want {
 			t.Errorf("after %v: %q", after, got)
 		}
 	}
@@ -126,8 +126,8 @@ func TestWhatFalsifiesFiguresIsAFinding(t *testing.T) {
 	}{
 		{sampler.Distortion{Unit: "backhand.service", CPUs: 0.5}, "0.5 CPUs, which is the cgroup limit of the agent's own unit backhand.service"},
 		{sampler.Distortion{Stolen: 0.15}, ""},
-		{sampler.Distortion{Stolen: 0.3}, "30 % of this whole host's"},
-		{sampler.Distortion{Stolen: 0.15}, "15 %"},
+		{sampler.Distortion{Stolen: 0.3}, "30% of this host's"},
+		{sampler.Distortion{Stolen: 0.15}, "15%"},
 		{sampler.Distortion{}, ""},
 	} {
 		a.noteDistortion(c.d, time.Now())

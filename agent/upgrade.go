@@ -35,7 +35,7 @@ func (c *Client) Upgrade(ctx context.Context) (done Upgraded, err error) {
 // noticeUpgrade is the kind of finding that the last upgrade has failed.
 const noticeUpgrade = "upgrade"
 
-var errUpgrading = errors.New("the agent is being upgraded: try again in a moment")
+var errUpgrading = errors.New("an upgrade is in progress: try again in a moment")
 
 // succession is what an agent has for upgrades. Package internal/upgrade has the order of things; successor.go the other side.
 type succession struct {
@@ -54,7 +54,8 @@ type upgradeResult struct {
 // serveUpgrade reads nothing of the request: which program is started is not for anybody to say.
 func (a *Agent) serveUpgrade(w http.ResponseWriter, r *http.Request) {
 	if a.opt.Process == nil {
-		writeRefusal(w, errors.New("this agent is part of a program that cannot be upgraded while it runs: restart that"))
+		writeRefusal(w, errors.New("this agent is embedded in a program that does not support "+
+			"live upgrades: restart the program"))
 		return
 	}
 	if !a.upgrading.TryLock() {
@@ -84,9 +85,9 @@ func (a *Agent) upgrade(ctx context.Context, result chan<- upgradeResult) (repla
 	if err != nil {
 		a.notices.Say(noticeUpgrade, "", "the upgrade failed and the old process is still serving; a restart "+
 			"may fail the same way: "+err.Error(), "fix the error and run backhand upgrade again", time.Now())
-		a.log.Error("not upgraded; the agent goes on as it was", "err", err)
+		a.log.Error("upgrade failed; the old process is still serving", "err", err)
 		if !isMistakes(err) {
-			err = fmt.Errorf("not upgraded; the agent goes on as it was: %w", err)
+			err = fmt.Errorf("upgrade failed; the old process is still serving: %w", err)
 		}
 		result <- upgradeResult{err: err}
 		return false
@@ -108,7 +109,8 @@ func (a *Agent) upgrade(ctx context.Context, result chan<- upgradeResult) (repla
 	})
 	a.retire(rest, next)
 	done := Upgraded{From: a.opt.Version, To: version, PID: next.PID(), OldPID: os.Getpid(), Requests: a.handler.InFlight()}
-	a.log.Info("upgraded; this process ends with its last request", "version", done.To, "pid", done.PID, "old_pid", done.OldPID,
+	a.log.Info("upgraded; this process will exit after its last request", "version", done.To,
+		"pid", done.PID, "old_pid", done.OldPID,
 		"requests", done.Requests)
 	result <- upgradeResult{Upgraded: done}
 	a.finish(rest)
@@ -121,7 +123,8 @@ func (a *Agent) handOver(ctx context.Context) (_ *upgrade.Successor, version str
 	defer a.reloading.Unlock()
 	p := a.opt.Process
 	if p.pathErr != nil {
-		return nil, "", fmt.Errorf("the agent does not know where its program is: restart it (%w)", p.pathErr)
+		return nil, "", fmt.Errorf("cannot locate the agent's binary: restart the agent (%w)",
+			p.pathErr)
 	}
 	next, err := upgrade.Start(p.path)
 	if err != nil {
@@ -135,7 +138,8 @@ func (a *Agent) handOver(ctx context.Context) (_ *upgrade.Successor, version str
 		case isMistakes(err):
 			return err
 		case errors.Is(err, upgrade.ErrEnded):
-			return fmt.Errorf("%s has ended (%s); what it has said is in the agent's log", p.path, cmp.Or(how, "at once"))
+			return fmt.Errorf("%s exited (%s); see the agent's log for its output",
+				p.path, cmp.Or(how, "immediately"))
 		}
 		return fmt.Errorf("%s: %w", p.path, err)
 	}
@@ -176,7 +180,8 @@ func await(next *upgrade.Successor, what string, v any) error {
 	case failed:
 		return errors.New(f.Text)
 	case !said.Get(what, v):
-		return errors.New("it cannot take over from this version: restart the agent")
+		return errors.New("the new binary does not support a live upgrade from this version: " +
+			"restart the agent")
 	}
 	return said.Err()
 }

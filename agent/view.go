@@ -64,8 +64,8 @@ func (a *Agent) warnings(cfg *config.Config) []string {
 	}
 	all := slices.DeleteFunc(slices.Clone(cfg.Warnings), isFinding)
 	if n := a.gossip.Counters().Clones; n > 0 {
-		all = append(all, fmt.Sprintf("%d beats came from another agent with this node's id: is its state_dir a copy of ours? "+
-			"Remove it there and restart that agent", n))
+		all = append(all, fmt.Sprintf("received %d beats from another agent with this node's id: "+
+			"if its state_dir was copied from this host, remove the copy and restart that agent", n))
 	}
 	return append(all, sessionWarnings(cfg)...)
 }

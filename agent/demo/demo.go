@@ -115,7 +115,7 @@ func (c *cluster) addAgent(cluster string, i int) error {
 	who, registry := cast[i], candidacy.Builtin()
 	t, err := newToy(who.name, who.work, ip(i))
 	if err != nil {
-		return fmt.Errorf("toy origin of %s: %w", who.name, err)
+		return fmt.Errorf("simulated origin of %s: %w", who.name, err)
 	}
 	c.toys = append(c.toys, t)
 	file := c.file(who.name)
@@ -135,7 +135,8 @@ func (c *cluster) addAgent(cluster string, i int) error {
 	}
 	a, err := agent.New(cfg, agent.Options{
 		Load: load, Registry: registry, Sampler: t, Log: c.opt.Log.With("node", who.name), Version: c.opt.Version,
-		Note: "A demo on one machine: the load figures of each node are those of its toy origin, not of this host.",
+		Note: "Single-machine demo: each node reports the load of its simulated origin, " +
+			"not of this host.",
 	})
 	if err != nil {
 		return err
@@ -146,7 +147,7 @@ func (c *cluster) addAgent(cluster string, i int) error {
 
 // text is the file of one node: the very one that a host of its own would have.
 func (c *cluster) text(cluster string, i int) string {
-	text := fmt.Sprintf(`# %[1]s of the demo. It can be changed while the demo runs: backhand reload --config FILE
+	text := fmt.Sprintf(`# Demo node %[1]s. To apply changes while the demo runs: backhand reload --config FILE
 cluster = %[2]q
 
 [node]
@@ -157,7 +158,7 @@ state_dir = %[5]q
 [gossip]
 send   = ["239.255.221.20:4445,0"] # TTL 0: nothing leaves this machine
 accept = ["127.0.0.0/8"]
-interval = "250ms" # the second of the ancestor is too long for a chain that sorts by load, at this many requests
+interval = "250ms" # the default of 1s is too slow for sorting by load at this request rate
 
 [[serve]]
 farm     = "web"
@@ -170,12 +171,12 @@ address = "%[3]s:%[4]s"
 	if i == 0 {
 		text += `
 [[route]]
-path  = "/" # the chain of mod_backhand's own example
+path  = "/" # uses the example chain from mod_backhand
 farm  = "web"
 chain = ["removeSelf", "byAge 6", "byRandom", "byLogWindow", "byLoad"]
 
 [[route]]
-path  = "/auto/" # no chain, so that it gets auto; here this node serves, too
+path  = "/auto/" # no chain, so the default (auto) applies; this node also serves requests
 farm  = "web"
 ` + reportsRoute
 	}
@@ -237,14 +238,15 @@ func (c *cluster) pickPort(first int) (string, error) {
 			continue
 		}
 		if p != first {
-			c.say("port %d is taken: the demo uses %d", first, p)
+			c.say("port %d is in use; using port %d instead", first, p)
 		}
 		return strconv.Itoa(p), nil
 	}
-	return "", fmt.Errorf("no port from %d to %d is free on 127.0.0.1 to 127.0.0.%d", first, first+ports-1, len(cast))
+	return "", fmt.Errorf("no free port between %d and %d on 127.0.0.1 to 127.0.0.%d",
+		first, first+ports-1, len(cast))
 }
 
-var errAddress = errors.New("this system has no 127.0.0.2; the demo needs Linux")
+var errAddress = errors.New("127.0.0.2 is not available on this system; the demo requires Linux")
 
 func free(port int) error {
 	for i := range cast {

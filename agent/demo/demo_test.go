@@ -35,8 +35,8 @@ func TestDemo(t *testing.T) {
 		t.Fatalf("%v:\n%s", err, &out)
 	}
 	for _, want := range []string{
-		`the map +http://127\.0\.0\.1:\d+/backhand/`, `the seed chain +http`, `no chain +http`, `curl http`, `a farm +http`, `served in 2s:.* app01 +\d+  app02 +\d+ `, `curl 'http://127\.0\.0\.1:\d+/athena/balance\?reports'`,
-		`in all \d+ requests were served by [567] members, 0 failed`,
+		`status page +http://127\.0\.0\.1:\d+/backhand/`, `classic chain +http`, `default chain +http`, `curl http`, `static servers +http`, `served in 2s:.* app01 +\d+  app02 +\d+ `, `curl 'http://127\.0\.0\.1:\d+/athena/balance\?reports'`,
+		`total: \d+ requests served by [567] members, 0 failed`,
 	} {
 		if !regexp.MustCompile(want).MatchString(out.String()) {
 			t.Errorf("nothing like %q in:\n%s", want, &out)
@@ -99,7 +99,7 @@ func TestDemoTakesAnotherPort(t *testing.T) {
 	if second == first {
 		t.Errorf("port %s is taken and chosen", first)
 	}
-	if !strings.Contains(out.String(), "is taken: the demo uses "+second) {
+	if !strings.Contains(out.String(), "is in use; using port "+second) {
 		t.Errorf("it does not say so: %q", &out)
 	}
 }

@@ -49,7 +49,7 @@ func (l *load) run(ctx context.Context) {
 		select {
 		case slots <- struct{}{}:
 		default:
-			l.note(l.failed, "not sent: too many wait")
+			l.note(l.failed, "not sent: too many requests in flight")
 			continue
 		}
 		wg.Go(func() {

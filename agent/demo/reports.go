@@ -41,7 +41,7 @@ const reportsChain = `byExpr stat("jobs") + outstanding`
 // reportsRoute is the route of the front. No balancer can know of a server's chores but by what it says.
 const reportsRoute = `
 [[route]]
-path  = "` + reportsPath + `" # as ProxyPass had it: the farm is the host, and its members are asked for /app/...
+path  = "` + reportsPath + `" # like ProxyPass: the host in "to" is a farm, and members receive /app/...
 to    = "http://` + reportsFarm + `/app/"
 chain = ["byRandom", '` + reportsChain + `']
 `
@@ -51,7 +51,7 @@ func (c *cluster) addServers() error {
 	for i, name := range serverNames() {
 		t, err := newToy(name, reportsWork, ip(len(cast)+i))
 		if err != nil {
-			return fmt.Errorf("toy server %s: %w", name, err)
+			return fmt.Errorf("simulated server %s: %w", name, err)
 		}
 		c.servers = append(c.servers, t)
 	}
@@ -65,13 +65,13 @@ func (c *cluster) reportsText(i int) string {
 		members = append(members, fmt.Sprintf("{ name = %q, url = \"http://%s\" }", t.name, t.addr))
 	}
 	return fmt.Sprintf(`
-[athena] # where programs ask which server to use, and where servers without an agent say how busy they are
+[athena] # Athena API: programs ask which server to use, and servers without an agent push load
 listen = "%s:%s"
 
 [[farm]]
 name   = %q
-chain  = ['%s'] # for programs that ask; requests go by the chain of the route
-expect_update = "3s"          # who has not pushed for that long is out
+chain  = ['%s'] # for API queries; proxied requests use the route's chain
+expect_update = "3s"          # a member that pushes nothing for this long is marked out
 member = [ %s ]
 `, ip(i), c.tell, reportsFarm, reportsChain, strings.Join(members, ", "))
 }
@@ -87,7 +87,7 @@ func (c *cluster) push(ctx context.Context, t *toy, engine string) {
 		err := pushOnce(ctx, engine, fmt.Sprintf("update/phys?h=%s,jobs=%d,load1=%.2f", t.name, jobs, load))
 		if ctx.Err() == nil && (err != nil) != failed {
 			failed = err != nil
-			c.say("%s tells how busy it is at %s: %s", t.name, engine, outcome(err))
+			c.say("%s pushing its load to %s: %s", t.name, engine, outcome(err))
 		}
 		if !pause(ctx, pushEvery) {
 			return
@@ -98,7 +98,7 @@ func (c *cluster) push(ctx context.Context, t *toy, engine string) {
 // outcome says how a push went that went otherwise than the one before.
 func outcome(err error) string {
 	if err == nil {
-		return "that works again"
+		return "working again"
 	}
 	return err.Error()
 }
@@ -122,12 +122,13 @@ func pushOnce(ctx context.Context, engine, update string) error {
 func (c *cluster) chores(ctx context.Context) {
 	busy := c.servers[0]
 	for wait := choreAfter; pause(ctx, wait); wait = choreEvery - choreFor {
-		c.say("%s has a job of its own to do and says so: %s goes to the other server", busy.name, reportsPath)
+		c.say("%s reports a background job, so requests for %s go to the other server",
+			busy.name, reportsPath)
 		job, end := context.WithTimeout(ctx, choreFor)
 		busy.chore(job, choreSlots)
 		end()
 		if ctx.Err() == nil {
-			c.say("the job on %s is done", busy.name)
+			c.say("the background job on %s has finished", busy.name)
 		}
 	}
 }

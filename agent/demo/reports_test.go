@@ -153,8 +153,8 @@ func TestDemoSaysOnceThatItCannotPush(t *testing.T) {
 	if len(asked) != 4 || !strings.HasPrefix(asked[0], "/update/phys?h=app01,jobs=3,load1=0.") {
 		t.Errorf("it has pushed %q", asked)
 	}
-	want := "app01 tells how busy it is at " + engine.URL + ": "
-	if want = want + "error: not you\n" + want + "that works again\n"; out.String() != want {
+	want := "app01 pushing its load to " + engine.URL + ": "
+	if want = want + "error: not you\n" + want + "working again\n"; out.String() != want {
 		t.Errorf("it says %q, want %q", &out, want)
 	}
 }

@@ -16,12 +16,13 @@ import (
 func (c *cluster) intro() {
 	c.saying.Lock()
 	defer c.saying.Unlock()
-	fmt.Fprintf(c.opt.Out, `A cluster of %d nodes on loopback. Each has an agent and a toy origin; %s is the front.
+	fmt.Fprintf(c.opt.Out, `Running %d nodes on loopback, each with an agent and a simulated origin (web server).
+%s is the load balancer.
 
-  the map        %s
-  the seed chain %s        (removeSelf, byAge 6, byRandom, byLogWindow, byLoad)
-  no chain       %s   (auto: by what the answers to this front's own requests say)
-  a farm         %[10]s   (%[11]s, which run no agent: by what they push)
+  status page    %s
+  classic chain  %s        (removeSelf, byAge 6, byRandom, byLogWindow, byLoad)
+  default chain  %s   (auto: uses the load reported in responses)
+  static servers %[10]s   (%[11]s run no agent and push their load)
 
 Try:
   curl %[4]s
@@ -31,10 +32,10 @@ Try:
   %[9]s explain --config %[7]s %[5]s
   %[9]s drain   --config %[8]s
 
-Programs ask, and tell, any of the agents, and all come to know:
-  curl '%[12]s/balance?%[14]s'                   # which server to use
-  curl '%[12]s/status/phys?g=%[14]s'             # what the servers push
-  curl '%[13]s/update/phys?h=%[15]s,state=off'     # takes one out; state=on: in again
+Every agent serves the Athena API and shares updates with the others:
+  curl '%[12]s/balance?%[14]s'                   # choose a server
+  curl '%[12]s/status/phys?g=%[14]s'             # show pushed statistics
+  curl '%[13]s/update/phys?h=%[15]s,state=off'     # disable a server (state=on enables it)
 
 `, len(cast), cast[0].name, c.url("/backhand/"), c.url("/"), c.url("/auto/"), c.url("/backhand/view.json"),
 		c.file(cast[0].name), c.file(cast[1].name), program(),
@@ -85,16 +86,17 @@ func (c *cluster) drama(ctx context.Context) {
 		if !pause(ctx, wait) {
 			return
 		}
-		c.say("the origin of %s dies; its agent notices, and the others go elsewhere", mortal)
+		c.say("stopping the origin of %s; its agent detects this and requests go to other members",
+			mortal)
 		c.toys[i].die()
 		if !pause(ctx, deadFor) {
 			return
 		}
 		if err := c.toys[i].live(); err != nil {
-			c.say("the origin of %s cannot come back: %v", mortal, err)
+			c.say("cannot restart the origin of %s: %v", mortal, err)
 			return
 		}
-		c.say("the origin of %s is back", mortal)
+		c.say("restarted the origin of %s", mortal)
 		wait = diesEvery - deadFor
 	}
 }
@@ -123,17 +125,20 @@ func (c *cluster) verdict() error {
 		return nil
 	}
 	served, failed := c.load.counts()
-	c.say("in all %d requests were served by %d members, %d failed", total(served), len(served), total(failed))
+	c.say("total: %d requests served by %d members, %d failed",
+		total(served), len(served), total(failed))
 	for why, n := range failed {
 		c.say("  failed %d times: %q", n, why)
 	}
 	nodes, servers := servedBy(served, castNames()), servedBy(served, serverNames())
 	switch all, reports := total(served)+total(failed), total(servers); {
 	case len(nodes) < needed && all >= enough:
-		return fmt.Errorf("only %v served: want at least %d nodes; do beats reach the front (multicast on lo)?",
+		return fmt.Errorf("only %v served requests, want at least %d nodes: "+
+			"check that beats reach the load balancer (multicast on lo)",
 			slices.Sorted(maps.Keys(nodes)), needed)
 	case len(servers) < len(serverNames()) && reports >= enough:
-		return fmt.Errorf("of farm %s only %v served: want %v; are their statistics pushed?", reportsFarm,
+		return fmt.Errorf("in farm %s only %v served requests, want %v: "+
+			"check that their statistics are pushed", reportsFarm,
 			slices.Sorted(maps.Keys(servers)), serverNames())
 	}
 	return nil

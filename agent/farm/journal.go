@@ -81,7 +81,7 @@ func (j *journal) line(c *change, held int) {
 	if held > 0 {
 		args = append(args, "other_changes", held)
 	}
-	j.log.Info("a state was changed", args...)
+	j.log.Info("state changed", args...)
 }
 
 // turned logs that physicals went out, or came in, by the clock: one line for all.
@@ -89,14 +89,15 @@ func (j *journal) turned(to string, all []place) {
 	if len(all) == 0 {
 		return
 	}
-	from, why := "in", "no statistics came within expect_update"
+	from, why := "in", "no statistics received within expect_update"
 	if to == "in" {
-		from, why = "out", "statistics came"
+		from, why = "out", "statistics received"
 	}
 	var names []string
 	for _, p := range all[:min(len(all), journalNames)] {
 		names = append(names, p.farm+"/"+p.name)
 	}
-	j.log.Info("states were changed", "physicals", len(all), "among_them", strings.Join(names, " "), "from", from, "to", to,
+	j.log.Info("states changed", "physicals", len(all), "among_them", strings.Join(names, " "),
+		"from", from, "to", to,
 		"by", "expect_update", "why", why)
 }

@@ -44,65 +44,65 @@ func TestChangesAreLoggedOnce(t *testing.T) {
 		{"nothing, at the start", func() { fill(s, now) }, ""},
 		{
 			"a state", func() { s.must(t, now, say("physical app01 off: disk")) },
-			`level=INFO msg="a state was changed" physical=app01 from=on to=off by=10.58.4.9 why=disk`,
+			`level=INFO msg="state changed" physical=app01 from=on to=off by=10.58.4.9 why=disk`,
 		},
 		{"the same again", func() { s.must(t, now, say("physical app01 off: disk")) }, ""},
 		{
 			"another reason", func() { s.must(t, now, say("physical app01 off: fan")) },
-			`level=INFO msg="a state was changed" physical=app01 from=off to=off by=10.58.4.9 why=fan`,
+			`level=INFO msg="state changed" physical=app01 from=off to=off by=10.58.4.9 why=fan`,
 		},
 		{
 			"back, and why", func() { s.must(t, now, say("physical app01 on: repaired")) },
-			`level=INFO msg="a state was changed" physical=app01 from=off to=on by=10.58.4.9 why=repaired`,
+			`level=INFO msg="state changed" physical=app01 from=off to=on by=10.58.4.9 why=repaired`,
 		},
 		{
 			"that it drains", func() { s.must(t, now, say("physical app01 drain: update")) },
-			`level=INFO msg="a state was changed" physical=app01 from=on to=drain by=10.58.4.9 why=update`,
+			`level=INFO msg="state changed" physical=app01 from=on to=drain by=10.58.4.9 why=update`,
 		},
 		{"that it drains still", func() { s.must(t, now, say("physical app01 drain: update")) }, ""},
 		{
 			"that it is off then", func() { s.must(t, now, say("physical app01 off: update")) },
-			`level=INFO msg="a state was changed" physical=app01 from=drain to=off by=10.58.4.9 why=update`,
+			`level=INFO msg="state changed" physical=app01 from=drain to=off by=10.58.4.9 why=update`,
 		},
 		{
 			"that it is on again", func() { s.must(t, now, say("physical app01 on")) },
-			`level=INFO msg="a state was changed" physical=app01 from=off to=on by=10.58.4.9 why=""`,
+			`level=INFO msg="state changed" physical=app01 from=off to=on by=10.58.4.9 why=""`,
 		},
 		{"what already is", func() { s.must(t, now, say("physical app01 on")) }, ""},
 		{"what nobody doubted", func() { s.must(t, now, say("physical app02 on, up")) }, ""},
 		{"two of a farm, by somebody who forges lines", func() {
 			_ = s.Update(now, "x\nlevel=INFO msg=forged", []node.Update{say("farm jobs off, down: a\nb")})
-		}, `level=INFO msg="a state was changed" farm=jobs from=on to=off by="x level=INFO msg=forged" why="a b"` + "\n" +
-			`level=INFO msg="a state was changed" farm=jobs from=up to=down by="x level=INFO msg=forged" why="a b"`},
+		}, `level=INFO msg="state changed" farm=jobs from=on to=off by="x level=INFO msg=forged" why="a b"` + "\n" +
+			`level=INFO msg="state changed" farm=jobs from=up to=down by="x level=INFO msg=forged" why="a b"`},
 		{"statistics", func() { s.must(t, now, push("app02", "load", 1.0)) }, ""},
 		{"what is heard", func() {
 			other.must(t, now.Add(time.Second), say("physical app02 down: swapping"))
 			exchange(t, now.Add(time.Second), 20*time.Second, s, other)
-		}, `level=INFO msg="a state was changed" physical=app02 from=up to=down by=10.58.4.9 why=swapping heard_from=00000000`},
+		}, `level=INFO msg="state changed" physical=app02 from=up to=down by=10.58.4.9 why=swapping heard_from=00000000`},
 		{"what another engine tells, whoever is said to have said it", func() {
 			third.must(t, now.Add(2*time.Second), say("physical app02 up"))
 			third.must(t, now.Add(3*time.Second), say("physical app02 down: on fire"))
 			third.mirrorTo(t, s, now.Add(3*time.Second))
-		}, `level=INFO msg="a state was changed" physical=app02 from=down to=down by=10.58.4.9 why="on fire" mirrored_by=10.58.4.2`},
+		}, `level=INFO msg="state changed" physical=app02 from=down to=down by=10.58.4.9 why="on fire" mirrored_by=10.58.4.2`},
 		{
 			"a check", func() { s.Check("jobs", "app01", errors.New("refused"), now) },
-			`level=INFO msg="a state was changed" physical=app01 farm=jobs from=up to=down by=check why=refused`,
+			`level=INFO msg="state changed" physical=app01 farm=jobs from=up to=down by=check why=refused`,
 		},
 		{"a check with another reason", func() { s.Check("jobs", "app01", errors.New("time-out"), now) }, ""},
 		{
 			"a check that is well", func() { s.Check("jobs", "app01", nil, now) },
-			`level=INFO msg="a state was changed" physical=app01 farm=jobs from=down to=up by=check why=""`,
+			`level=INFO msg="state changed" physical=app01 farm=jobs from=down to=up by=check why=""`,
 		},
 		{
 			"one that goes out, and its farm where nothing is expected", func() { fill(s, now.Add(15*time.Second)) },
-			`level=INFO msg="states were changed" physicals=1 among_them=reports/app01 from=in to=out by=expect_update ` +
-				`why="no statistics came within expect_update"`,
+			`level=INFO msg="states changed" physicals=1 among_them=reports/app01 from=in to=out by=expect_update ` +
+				`why="no statistics received within expect_update"`,
 		},
 		{"as long as it is out", func() { fill(s, now.Add(16*time.Second)) }, ""},
 		{
 			"one that is in again", func() { s.must(t, now.Add(17*time.Second), push("app01")); fill(s, now.Add(17*time.Second)) },
-			`level=INFO msg="states were changed" physicals=1 among_them=reports/app01 from=out to=in by=expect_update ` +
-				`why="statistics came"`,
+			`level=INFO msg="states changed" physicals=1 among_them=reports/app01 from=out to=in by=expect_update ` +
+				`why="statistics received"`,
 		},
 	} {
 		out.Reset()

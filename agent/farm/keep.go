@@ -140,10 +140,11 @@ func (s *Store) keep(failing *bool) {
 	switch {
 	case err != nil:
 		if !*failing {
-			s.journal.log.Warn("the states of farms and physicals cannot be kept: a restart would forget them", "err", err)
+			s.journal.log.Warn("cannot save the states of farms and physicals; "+
+				"a restart would lose them", "err", err)
 		}
 	case *failing:
-		s.journal.log.Info("the states of farms and physicals are kept again", "file", s.file)
+		s.journal.log.Info("saving the states of farms and physicals works again", "file", s.file)
 	}
 	*failing = err != nil
 }
@@ -194,8 +195,8 @@ func (s *Store) load(now time.Time) {
 	if errors.Is(os.Rename(s.file, aside), fs.ErrNotExist) {
 		return
 	}
-	s.journal.log.Warn("a file of state_dir cannot be understood and was set aside: all farms and physicals are on and up, unless "+
-		"other agents know better", "file", s.file, "now", aside, "err", err)
+	s.journal.log.Warn("renamed a corrupt file in state_dir; all farms and physicals are on and "+
+		"up unless other agents report otherwise", "file", s.file, "now", aside, "err", err)
 }
 
 // restore takes over what is kept of what the layout lists: all of it, or on an error nothing.
@@ -209,7 +210,7 @@ func (s *Store) restore(text []byte, now time.Time) error {
 		for _, k := range all {
 			states, err := k.states(now)
 			if err == nil && kind == kindOf(true) && states[onOff].drain {
-				err = errors.New("a farm cannot drain")
+				err = errors.New("a farm cannot be drained")
 			}
 			if err != nil {
 				return fmt.Errorf("%s %q: %w", kindName(kind == kindOf(true)), k.Name, err)
@@ -244,17 +245,18 @@ func (k *keptState) state(p pair, now time.Time) (state, error) {
 		words = append(words, drainWord)
 	}
 	if !slices.Contains(words, k.State) {
-		return state{}, fmt.Errorf("state %q: want one of %s", k.State, strings.Join(words, ", "))
+		return state{}, fmt.Errorf("invalid state %q: want one of %s",
+			k.State, strings.Join(words, ", "))
 	}
 	id, err := node.ParseID(k.Node)
 	if err != nil {
 		return state{}, err
 	}
 	if id.IsZero() || !plausible(k.Counter, now) {
-		return state{}, fmt.Errorf("version %d of node %s cannot be", k.Counter, id)
+		return state{}, fmt.Errorf("invalid version %d from node %s", k.Counter, id)
 	}
 	if k.Since.UTC().Year() < 1 { // it could not be written
-		return state{}, fmt.Errorf("since %v cannot be", k.Since)
+		return state{}, fmt.Errorf("invalid since time %v", k.Since)
 	}
 	return state{
 		set: k.State == p.word(true), drain: k.State == drainWord, why: clean(k.Why, node.MaxWhy), by: clean(k.By, MaxBy),

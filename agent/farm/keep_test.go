@@ -146,7 +146,7 @@ func TestABrokenFileIsSetAside(t *testing.T) {
 			if aside, err := os.ReadFile(file + ".broken"); err != nil || string(aside) != text {
 				t.Errorf("it was not kept: %q, %v", aside, err)
 			}
-			if !strings.Contains(out.String(), "set aside") {
+			if !strings.Contains(out.String(), "renamed a corrupt file") {
 				t.Errorf("the operator is not told: %q", &out)
 			}
 			s.must(t, start, say("physical app01 off"))
@@ -276,7 +276,7 @@ func TestRunSaysOnceThatItCannotWrite(t *testing.T) {
 		if len(*writes) != 4 {
 			t.Errorf("written %d times, want at once, twice in vain, and then for good", len(*writes))
 		}
-		for _, line := range []string{"no space left on device", "are kept again"} {
+		for _, line := range []string{"no space left on device", "works again"} {
 			if n := strings.Count(out.String(), line); n != 1 {
 				t.Errorf("%q is said %d times", line, n)
 			}

@@ -104,7 +104,7 @@ func (s *Store) Mirror(by string, said []node.Said, now time.Time) (listed int, 
 		v := &said[i]
 		e := s.entities[kindOf(v.Farm)][v.Name]
 		if e == nil {
-			d.add("%s %.64q is not listed here", kindName(v.Farm), v.Name)
+			d.add("%s %.64q is not configured on the mirror target", kindName(v.Farm), v.Name)
 			continue
 		}
 		listed++
@@ -136,7 +136,7 @@ func checkSaid(v *node.Said, now time.Time) (states [pairs]*state, err error) {
 			return states, err
 		}
 		if v.Farm && st.drain {
-			return states, errors.New("a farm cannot drain")
+			return states, errors.New("a farm cannot be drained")
 		}
 		states[p] = &st
 	}
@@ -144,7 +144,8 @@ func checkSaid(v *node.Said, now time.Time) (states [pairs]*state, err error) {
 	case v.Farm && len(v.Stats) > 0:
 		return states, errors.New("a farm has no statistics")
 	case len(v.Stats) > node.MaxStats:
-		return states, fmt.Errorf("%d statistics: want at most %d", len(v.Stats), node.MaxStats)
+		return states, fmt.Errorf("too many statistics (%d): want at most %d",
+			len(v.Stats), node.MaxStats)
 	}
 	for i := range v.Stats {
 		if err := validStat(&v.Stats[i]); err != nil {
@@ -181,7 +182,8 @@ func (s *Store) mirrorStats(e *entity, v *node.Said, now time.Time, d *differing
 		}
 		fresh = later(fresh, st.At)
 		if !e.put(stat{Stat: st, own: true, news: true, mirrored: true}, now) {
-			d.add("physical %.64q has %d statistics here already: %q was not taken", e.name, node.MaxStats, st.Name)
+			d.add("physical %.64q already has %d statistics on the mirror target: ignored %q",
+				e.name, node.MaxStats, st.Name)
 			continue
 		}
 		news = true
@@ -217,7 +219,7 @@ func (d *differing) add(format string, args ...any) {
 
 func (d *differing) end() []string {
 	if d.more > 0 {
-		return append(d.all, fmt.Sprintf("%d differences more", d.more))
+		return append(d.all, fmt.Sprintf("%d more differences", d.more))
 	}
 	return d.all
 }
@@ -227,12 +229,12 @@ func (d *differing) members(v *node.Said, here []string) {
 	there := slices.Compact(slices.Sorted(slices.Values(v.Members)))
 	for _, name := range there {
 		if _, found := slices.BinarySearch(here, name); !found {
-			d.add("farm %.64q: its member %.64q is not listed here", v.Name, name)
+			d.add("farm %.64q: member %.64q is not configured on the mirror target", v.Name, name)
 		}
 	}
 	for _, name := range here {
 		if _, found := slices.BinarySearch(there, name); !found {
-			d.add("farm %.64q: its member %.64q is listed here only", v.Name, name)
+			d.add("farm %.64q: member %.64q is configured only on the mirror target", v.Name, name)
 		}
 	}
 }

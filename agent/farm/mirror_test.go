@@ -144,8 +144,9 @@ func TestMirrorNamesDifferencesAndTakesTheRest(t *testing.T) {
 	said, _ := a.Said(0)
 	listed, differences, err := b.Mirror(mirroredBy, said, start)
 	want := []string{
-		`farm "reports": its member "app09" is not listed here`, `farm "reports": its member "app02" is listed here only`,
-		`physical "app09" is not listed here`, `farm "shop" is not listed here`,
+		`farm "reports": member "app09" is not configured on the mirror target`,
+		`farm "reports": member "app02" is configured only on the mirror target`,
+		`physical "app09" is not configured on the mirror target`, `farm "shop" is not configured on the mirror target`,
 	}
 	if diff := cmp.Diff(want, differences); diff != "" || listed != 2 || err != nil {
 		t.Errorf("%d are listed, %v; differences (-want +got):\n%s", listed, err, diff)
@@ -156,14 +157,14 @@ func TestMirrorNamesDifferencesAndTakesTheRest(t *testing.T) {
 	full := newStore(t, 3, twoFarms())
 	full.must(t, start, node.Update{Name: "app01", Stats: numbered(0, node.MaxStats)})
 	one := []node.Said{{Name: "app01", Stats: stats("other", 1.0)}}
-	if _, d, err := full.Mirror(mirroredBy, one, start); len(d) != 1 || !strings.Contains(d[0], `64 statistics here already: "other" was not taken`) {
+	if _, d, err := full.Mirror(mirroredBy, one, start); len(d) != 1 || !strings.Contains(d[0], `64 statistics on the mirror target: ignored "other"`) {
 		t.Errorf("with no room for another statistic: %q, %v", d, err)
 	}
 	var many []node.Said
 	for i := range maxDifferences + 7 {
 		many = append(many, node.Said{Name: fmt.Sprintf("x%d", i)})
 	}
-	if _, d, _ := b.Mirror(mirroredBy, many, start); len(d) != maxDifferences+1 || d[maxDifferences] != "7 differences more" {
+	if _, d, _ := b.Mirror(mirroredBy, many, start); len(d) != maxDifferences+1 || d[maxDifferences] != "7 more differences" {
 		t.Errorf("of very many it names %d, the last of which is %q", len(d), d[len(d)-1])
 	}
 }
@@ -185,7 +186,7 @@ func TestNothingIsTakenOfAMirrorThatCannotBe(t *testing.T) {
 		"no node":                         {state(func(v *node.SaidState) { v.Node = node.ID{} }), "version"},
 		"a farm that drains":              {node.Said{Farm: true, Name: "jobs", OnOff: &node.SaidState{State: "drain", Counter: 5, Node: id(9)}}, "drain"},
 		"a farm with statistics":          {node.Said{Farm: true, Name: "jobs", Stats: stats("load", 1.0)}, "no statistics"},
-		"a negative statistic":            {node.Said{Name: "app02", Stats: stats("load", -1.0)}, "write 0 or more"},
+		"a negative statistic":            {node.Said{Name: "app02", Stats: stats("load", -1.0)}, "must be 0 or greater"},
 		"a statistic that is no number":   {node.Said{Name: "app02", Stats: stats("load", math.NaN())}, "finite"},
 		"a statistic with a bad name":     {node.Said{Name: "app02", Stats: stats("lo\nad", 1.0)}, "letters"},
 		"more statistics than may be":     {node.Said{Name: "app02", Stats: numbered(0, node.MaxStats+1)}, "at most 64"},

@@ -127,7 +127,7 @@ func ageOf(at, now time.Time, most int64) int64 {
 type malformed string
 
 // Error says it.
-func (m malformed) Error() string { return "note: " + string(m) }
+func (m malformed) Error() string { return "malformed note: " + string(m) }
 
 // parseNote reads a note that came at that time. It keeps nothing of b. The error is the first mistake in it; all that is well
 // formed is in n nevertheless.
@@ -214,7 +214,7 @@ func (r *reader) stats(now time.Time) (v statsSaid, ok bool) {
 		case validStat(&s) != nil || math.Signbit(s.Value):
 			wrong = "statistic"
 		case slices.ContainsFunc(v.stats, func(o node.Stat) bool { return o.Name == s.Name }):
-			wrong = "statistic twice"
+			wrong = "duplicate statistic"
 		default:
 			v.stats = append(v.stats, s)
 		}

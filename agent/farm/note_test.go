@@ -135,10 +135,10 @@ func TestMalformedNotes(t *testing.T) {
 		"nothing at all":                            {nil, "size"},
 		"more than fits":                            {make([]byte, MaxNote+1), "size"},
 		"another version":                           {[]byte{2}, "version"},
-		"a kind without a length":                   {noteOf([]byte{stateKind}), "cut short"},
-		"a length that is not there":                {noteOf([]byte{99, 0, 5, 1, 2}), "cut short"},
-		"an unknown kind with a length that is not": {noteOf([]byte{99, 255, 255}), "cut short"},
-		"a state that is cut short":                 {noteOf([]byte{stateKind, 0, 2, 0, 0}), "cut short"},
+		"a kind without a length":                   {noteOf([]byte{stateKind}), "truncated"},
+		"a length that is not there":                {noteOf([]byte{99, 0, 5, 1, 2}), "truncated"},
+		"an unknown kind with a length that is not": {noteOf([]byte{99, 255, 255}), "truncated"},
+		"a state that is cut short":                 {noteOf([]byte{stateKind, 0, 2, 0, 0}), "truncated"},
 		"a farm that drains":                        {at(slices.Clone(good), flags, farmFlag|drainFlag), "flags"},
 		"one that is off and drains":                {at(slices.Clone(good), flags, setFlag|drainFlag), "flags"},
 		"one that is up and drains":                 {at(slices.Clone(good), flags, downFlag|drainFlag), "flags"},
@@ -146,7 +146,7 @@ func TestMalformedNotes(t *testing.T) {
 		"no counter":                                {state(func(v *stateSaid) { v.version.counter = 0 }), "counter"},
 		"no node":                                   {state(func(v *stateSaid) { v.version.node = node.ID{} }), "node id"},
 		"a farm without a name":                     {state(func(v *stateSaid) { v.name = "" }), "name"},
-		"a name that is too long":                   {long, "text too long"},
+		"a name that is too long":                   {long, "string too long"},
 		"a reason with a newline":                   {state(func(v *stateSaid) { v.why = "a\nb" }), "text"},
 		"a reason that is no UTF-8":                 {state(func(v *stateSaid) { v.why = "\xff" }), "text"},
 		"somebody with an escape sequence":          {state(func(v *stateSaid) { v.by = "\x1b[2J" }), "text"},
@@ -157,15 +157,15 @@ func TestMalformedNotes(t *testing.T) {
 		"a negative one":                            {stats(func(v *statsSaid) { v.stats[0].Value = -1 }), "statistic"},
 		"minus zero":                                {stats(func(v *statsSaid) { v.stats[0].Value = math.Copysign(0, -1) }), "statistic"},
 		"one without end":                           {stats(func(v *statsSaid) { v.stats[0].Value = math.Inf(1) }), "statistic"},
-		"one twice":                                 {stats(func(v *statsSaid) { v.stats[1].Name = "load" }), "statistic twice"},
-		"fewer statistics than it says":             {at(stats(func(*statsSaid) {}), 14, 3), "cut short"},
+		"one twice":                                 {stats(func(v *statsSaid) { v.stats[1].Name = "load" }), "duplicate statistic"},
+		"fewer statistics than it says":             {at(stats(func(*statsSaid) {}), 14, 3), "truncated"},
 		"more statistics than there may be":         {noteOf(closeRecord(many, 0)), "number of statistics"},
 	} {
 		t.Run(what, func(t *testing.T) {
 			s := newStore(t, 1, twoFarms())
 			hear := func(b []byte) {
 				err := s.Hear(id(2), b, start)
-				if _, is := err.(malformed); !is || err.Error() != "note: "+tc.want {
+				if _, is := err.(malformed); !is || err.Error() != "malformed note: "+tc.want {
 					t.Errorf("%x: %v, want %s", b, err, tc.want)
 				}
 			}

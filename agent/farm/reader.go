@@ -18,7 +18,7 @@ func (r *reader) fail(what malformed) {
 
 func (r *reader) take(n int) []byte {
 	if n > len(r.b) {
-		r.fail("cut short")
+		r.fail("truncated")
 		return nil
 	}
 	b := r.b[:n]
@@ -63,7 +63,7 @@ func (r *reader) u64() uint64 {
 func (r *reader) text(most int) string {
 	b := r.take(int(r.u8()))
 	if len(b) > most {
-		r.fail("text too long")
+		r.fail("string too long")
 		return ""
 	}
 	return string(b)

@@ -38,12 +38,13 @@ type stat struct {
 func validStat(s *node.Stat) error {
 	switch {
 	case !node.ValidStatName(s.Name):
-		return fmt.Errorf("statistic %.64q: write 1 to %d letters, digits, dots, dashes and underscores, the first a letter",
+		return fmt.Errorf("invalid statistic name %.64q: use 1 to %d letters, digits, dots, "+
+			"hyphens and underscores, starting with a letter",
 			s.Name, node.MaxStatName)
 	case math.IsNaN(s.Value) || math.IsInf(s.Value, 0):
-		return fmt.Errorf("statistic %q is no finite number: write one", s.Name)
+		return fmt.Errorf("statistic %q must be a finite number", s.Name)
 	case s.Value < 0:
-		return fmt.Errorf("statistic %q is %v: write 0 or more", s.Name, s.Value)
+		return fmt.Errorf("statistic %q is %v: must be 0 or greater", s.Name, s.Value)
 	}
 	return nil
 }

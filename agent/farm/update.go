@@ -30,7 +30,7 @@ func (e *UnknownError) Error() string {
 	case len(e.Known) > 0:
 		known = strings.Join(e.Known, ", ")
 	}
-	return fmt.Sprintf("%s %.64q is not in the file: it lists %s", e.What, e.Name, known)
+	return fmt.Sprintf("unknown %s %.64q: the configuration file lists %s", e.What, e.Name, known)
 }
 
 // LimitError says that a physical would have more statistics than it may.
@@ -41,8 +41,8 @@ type LimitError struct {
 
 // Error says what to do.
 func (e *LimitError) Error() string {
-	return fmt.Sprintf("physical %q would have more than %d statistics: push fewer names; those that nobody pushed for %v make "+
-		"room", e.Name, e.Most, staleAfter)
+	return fmt.Sprintf("physical %q would have more than %d statistics: push fewer names; "+
+		"a name that is not pushed for %v frees its slot", e.Name, e.Most, staleAfter)
 }
 
 // kindName returns what people call the kind.
@@ -84,7 +84,7 @@ func (s *Store) checkUpdates(updates []node.Update, now time.Time) error {
 			return &UnknownError{What: kindName(u.Farm), Name: u.Name, Known: s.known[kind]}
 		}
 		if err := checkUpdate(u); err != nil {
-			return fmt.Errorf("update %d, of %s %q: %w", i+1, kindName(u.Farm), u.Name, err)
+			return fmt.Errorf("update %d (%s %q): %w", i+1, kindName(u.Farm), u.Name, err)
 		}
 		if added[e] == nil && len(e.stats)+pushed > node.MaxStats {
 			e.forgetStale(now)
@@ -112,9 +112,9 @@ func checkUpdate(u *node.Update) error {
 	case u.Farm && len(u.Stats) > 0:
 		return errors.New("a farm has no statistics: push them for its members")
 	case u.Farm && u.Drain != nil && *u.Drain:
-		return errors.New("a farm cannot drain: drain its members, or say off")
+		return errors.New("a farm cannot be drained: drain its members, or set it to off")
 	case u.Farm && !u.SaysState():
-		return errors.New("it says nothing: say on, off, up or down")
+		return errors.New("no state given: use on, off, up or down")
 	}
 	for i := range u.Stats {
 		if err := validStat(&u.Stats[i]); err != nil {

@@ -21,57 +21,57 @@ func numbered(from, to int) (all []node.Stat) {
 
 func TestUpdateIsRefused(t *testing.T) {
 	value := func(v float64) []node.Update { return []node.Update{push("app01", "load", v)} }
-	const rule = "write 1 to 32 letters, digits, dots, dashes and underscores, the first a letter"
+	const rule = "use 1 to 32 letters, digits, dots, hyphens and underscores, starting with a letter"
 	called := func(name string) []node.Update { return []node.Update{push("app01", name, 1.0)} }
 	for name, tc := range map[string]struct {
 		updates []node.Update
 		want    string
 	}{
 		"of a physical that is not listed": {
-			[]node.Update{push("app09", "load", 1.0)}, `physical "app09" is not in the file: it lists app01, app02`,
+			[]node.Update{push("app09", "load", 1.0)}, `unknown physical "app09": the configuration file lists app01, app02`,
 		},
 		"of a farm that is not listed": {
-			[]node.Update{say("farm app01 off")}, `farm "app01" is not in the file: it lists jobs, reports`,
+			[]node.Update{say("farm app01 off")}, `unknown farm "app01": the configuration file lists jobs, reports`,
 		},
 		"of a physical that is called as a farm": {
-			[]node.Update{say("physical jobs off")}, `physical "jobs" is not in the file: it lists app01, app02`,
+			[]node.Update{say("physical jobs off")}, `unknown physical "jobs": the configuration file lists app01, app02`,
 		},
 		"with a name that is made to be long": {
 			[]node.Update{push(strings.Repeat("<", 9999))},
-			`physical "` + strings.Repeat("<", 64) + `" is not in the file: it lists app01, app02`,
+			`unknown physical "` + strings.Repeat("<", 64) + `": the configuration file lists app01, app02`,
 		},
 		"with a number that is none": {
-			value(math.NaN()), `update 1, of physical "app01": statistic "load" is no finite number: write one`,
+			value(math.NaN()), `update 1 (physical "app01"): statistic "load" must be a finite number`,
 		},
 		"with one without end": {
-			value(math.Inf(1)), `update 1, of physical "app01": statistic "load" is no finite number: write one`,
+			value(math.Inf(1)), `update 1 (physical "app01"): statistic "load" must be a finite number`,
 		},
 		"with a negative one": {
-			value(-0.5), `update 1, of physical "app01": statistic "load" is -0.5: write 0 or more`,
+			value(-0.5), `update 1 (physical "app01"): statistic "load" is -0.5: must be 0 or greater`,
 		},
 		"with a name that holds newlines": {
-			called("a\nb"), `update 1, of physical "app01": statistic "a\nb": ` + rule,
+			called("a\nb"), `update 1 (physical "app01"): invalid statistic name "a\nb": ` + rule,
 		},
 		"with no name": {
-			called(""), `update 1, of physical "app01": statistic "": ` + rule,
+			called(""), `update 1 (physical "app01"): invalid statistic name "": ` + rule,
 		},
 		"with statistics of a farm": {
 			[]node.Update{{Farm: true, Name: "jobs", Stats: stats("load", 1.0)}},
-			`update 1, of farm "jobs": a farm has no statistics: push them for its members`,
+			`update 1 (farm "jobs"): a farm has no statistics: push them for its members`,
 		},
 		"that says nothing of a farm": {
-			[]node.Update{{Farm: true, Name: "jobs"}}, `update 1, of farm "jobs": it says nothing: say on, off, up or down`,
+			[]node.Update{{Farm: true, Name: "jobs"}}, `update 1 (farm "jobs"): no state given: use on, off, up or down`,
 		},
 		"that has a farm drain": {
-			[]node.Update{say("farm jobs drain")}, `update 1, of farm "jobs": a farm cannot drain: drain its members, or say off`,
+			[]node.Update{say("farm jobs drain")}, `update 1 (farm "jobs"): a farm cannot be drained: drain its members, or set it to off`,
 		},
 		"with a 65th statistic": {
 			[]node.Update{{Name: "app01", Stats: numbered(0, 65)}},
-			`physical "app01" would have more than 64 statistics: push fewer names; those that nobody pushed for 1h0m0s make room`,
+			`physical "app01" would have more than 64 statistics: push fewer names; a name that is not pushed for 1h0m0s frees its slot`,
 		},
 		"with a 65th in several updates": {
 			[]node.Update{{Name: "app01", Stats: numbered(0, 40)}, {Name: "app01", Stats: numbered(30, 65)}},
-			`physical "app01" would have more than 64 statistics: push fewer names; those that nobody pushed for 1h0m0s make room`,
+			`physical "app01" would have more than 64 statistics: push fewer names; a name that is not pushed for 1h0m0s frees its slot`,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -112,7 +112,7 @@ func TestErrorsOfUpdatesCanBeToldApart(t *testing.T) {
 	}
 	empty := newStore(t, 1, Layout{})
 	if err := empty.Update(start, "", []node.Update{push("app01")}); err == nil ||
-		err.Error() != `physical "app01" is not in the file: it lists none` {
+		err.Error() != `unknown physical "app01": the configuration file lists none` {
 		t.Errorf("of an empty file: %v", err)
 	}
 }

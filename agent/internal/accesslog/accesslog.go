@@ -63,6 +63,7 @@ func (l *Log) Show(info *status.Info, _ time.Time) {
 		info.Findings = append(info.Findings, *f)
 	}
 	if info.LogLost = w.Lost(); info.LogLost > 0 {
-		info.Warnings = append(info.Warnings, fmt.Sprintf("%d lines of the access log %s could not be written", info.LogLost, w.path))
+		info.Warnings = append(info.Warnings, fmt.Sprintf("%d lines could not be written to the "+
+			"access log %s", info.LogLost, w.path))
 	}
 }

@@ -223,7 +223,7 @@ func (l *writer) swap() {
 	out, err := l.open()
 	if err != nil {
 		if _, not := l.out.(unopened); !not {
-			l.log.Error("the access log cannot be reopened; it goes on in the old file", "err", err)
+			l.log.Error("cannot reopen the access log; still writing to the old file", "err", err)
 		}
 		return
 	}

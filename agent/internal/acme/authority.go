@@ -125,33 +125,36 @@ func obtain(ctx context.Context, api *protocol.Client, account protocol.Account,
 		return "", err
 	}
 	if len(chains) == 0 {
-		return "", errors.New("the authority has sent no certificate")
+		return "", errors.New("the CA returned no certificate")
 	}
 	return string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})) + string(chains[0].ChainPEM), nil
 }
 
 // remedies are by the types of RFC 8555, section 6.7.
 var remedies = map[string]string{
-	protocol.ProblemTypeDNS:                     "let the name lead to the fronts in public DNS, and reload",
-	protocol.ProblemTypeConnection:              "open port 80 at every address of the name, take dead fronts out of DNS, and reload",
-	protocol.ProblemTypeUnauthorized:            "let every address of the name lead to a front with the same acme.secret, and reload",
-	protocol.ProblemTypeCAA:                     "allow this authority in the CAA records of the name, and reload",
-	protocol.ProblemTypeRateLimited:             "wait: it is tried again when the authority allows",
-	protocol.ProblemTypeRejectedIdentifier:      "name a certificate file for this host in listen.certificates",
+	protocol.ProblemTypeDNS:                     "point the name at the load balancers in public DNS, then reload",
+	protocol.ProblemTypeConnection:              "open port 80 on every address of the name, remove dead load balancers from DNS, then reload",
+	protocol.ProblemTypeUnauthorized:            "point every address of the name at a load balancer with the same acme.secret, then reload",
+	protocol.ProblemTypeCAA:                     "allow this CA in the name's CAA records, then reload",
+	protocol.ProblemTypeRateLimited:             "wait: the agent retries when the CA's rate limit allows",
+	protocol.ProblemTypeRejectedIdentifier:      "add a certificate file for this host to listen.certificates",
 	protocol.ProblemTypeInvalidContact:          "correct acme.email",
-	protocol.ProblemTypeExternalAccountRequired: "name an authority in acme.directory that needs no external account",
+	protocol.ProblemTypeExternalAccountRequired: "set acme.directory to a CA that does not require external account binding",
 }
 
 // explain puts an error of the library into words for the operator.
 func explain(err error, f failure) *failure {
-	f.what, f.remedy = err.Error(), "if it lasts, see that acme.directory is right and that this host reaches it"
+	f.what, f.remedy = err.Error(), "if this persists, check that acme.directory is correct and "+
+		"reachable from this host"
 	if p, ok := errors.AsType[protocol.Problem](err); ok {
-		f.what = "the authority says " + strings.TrimPrefix(p.Type, protocol.ProblemTypeNamespace) + ": " + p.Detail
+		f.what = "the CA returned " +
+			strings.TrimPrefix(p.Type, protocol.ProblemTypeNamespace) + ": " + p.Detail
 		if remedy := remedies[p.Type]; remedy != "" {
 			f.remedy = remedy
 		}
 	} else if errors.As(err, new(x509.UnknownAuthorityError)) {
-		f.remedy = "name who signs the authority's own certificate in acme.ca, or install the package ca-certificates"
+		f.remedy = "set acme.ca to the root certificate of the ACME server, " +
+			"or install the ca-certificates package"
 	}
 	f.what = strings.ReplaceAll(f.what, ";", ",") // which stands before the remedy
 	return &f

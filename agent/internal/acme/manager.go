@@ -90,7 +90,8 @@ func (m *Manager) Set(to Settings) {
 		}
 		var err error
 		if s.keys, err = derive(secret, s.Directory); err != nil {
-			m.cfg.Log.Error("no certificate is ordered, since no key can be made of acme.secret", "err", err)
+			m.cfg.Log.Error("cannot derive a key from acme.secret; not ordering certificates",
+				"err", err)
 		}
 		s.authority = m.connect(s)
 	}
@@ -222,5 +223,6 @@ func (m *Manager) take(name string, r *record, c *certificate, t tries) {
 	*r = record{cert: c, tries: t}
 	m.keep(name, r)
 	m.served.Store(name, &c.pair)
-	m.cfg.Log.Info("a new certificate is served", "name", name, "until", c.pair.Leaf.NotAfter, "ordered_by", c.OrderedBy)
+	m.cfg.Log.Info("serving a new certificate", "name", name, "until", c.pair.Leaf.NotAfter,
+		"ordered_by", c.OrderedBy)
 }

@@ -197,7 +197,7 @@ func TestWithAnotherAuthorityTheOldCertificateServesUntilTheNewOneIsThere(t *tes
 }
 
 func TestAFrontWithAnotherSecretGetsNothingAndOrdersItsOwn(t *testing.T) {
-	for secret, want := range map[string]string{"a guess": "another acme.secret", "": "no acme.secret"} {
+	for secret, want := range map[string]string{"a guess": "acme.secret or acme.directory differs", "": "the node has no acme.secret"} {
 		t.Run(want, func(t *testing.T) {
 			inWorld(t, func(w *world) {
 				w.start(1)
@@ -206,7 +206,7 @@ func TestAFrontWithAnotherSecretGetsNothingAndOrdersItsOwn(t *testing.T) {
 				w.start(2)
 				w.pass(2 * time.Minute)
 				w.wantOrders(1, 2)
-				if _, wrong := w.running[1].Report(); !strings.Contains(fmt.Sprint(wrong), "front2; it has "+want) {
+				if _, wrong := w.running[1].Report(); !strings.Contains(fmt.Sprint(wrong), "front2: "+want) {
 					w.t.Errorf("findings: %v", wrong)
 				}
 			})
@@ -248,7 +248,7 @@ func TestADiskThatFailsCostsNoCertificate(t *testing.T) {
 		os.WriteFile(w.dirs[1], nil, 0o600)
 		w.start(1, 2)
 		w.pass(time.Minute)
-		if _, wrong := w.running[1].Report(); w.running[1].Certificate("") == nil || !strings.Contains(fmt.Sprint(wrong), "cannot be kept") {
+		if _, wrong := w.running[1].Report(); w.running[1].Certificate("") == nil || !strings.Contains(fmt.Sprint(wrong), "cannot store certificates") {
 			w.t.Errorf("nothing is served, or the findings are %v", wrong)
 		}
 		os.Remove(w.dirs[1])

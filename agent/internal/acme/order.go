@@ -149,7 +149,10 @@ func (m *Manager) order(ctx context.Context, c *claim) {
 	if failed == nil {
 		var err error
 		if cert, err = (bundle{text, c.s.Node, c.s.Directory}).parse(c.name); err != nil {
-			failed = &failure{what: "the certificate that came cannot be used: " + err.Error(), remedy: "ask who runs the authority", ordered: true, wait: fifthOfAWeek}
+			failed = &failure{
+				what:   "the issued certificate is unusable: " + err.Error(),
+				remedy: "contact the CA's operator", ordered: true, wait: fifthOfAWeek,
+			}
 		}
 	}
 	m.mu.Lock()
@@ -166,7 +169,10 @@ func (m *Manager) order(ctx context.Context, c *claim) {
 func (m *Manager) succeed(c *claim, cert *certificate) {
 	if cert.version.compare(c.r.version(), m.now.Load().Directory) <= 0 {
 		if m.holds(c) { // some authorities let all certificates of a day begin at midnight
-			m.fail(c, &failure{what: "the new certificate begins no later than the old one", remedy: "it is tried again", ordered: true, wait: min(cert.life()/24, fifthOfAWeek)})
+			m.fail(c, &failure{
+				what:   "the new certificate's start date is not later than the old one's",
+				remedy: "the agent will retry", ordered: true, wait: min(cert.life()/24, fifthOfAWeek),
+			})
 		}
 		return
 	}
@@ -175,7 +181,8 @@ func (m *Manager) succeed(c *claim, cert *certificate) {
 	t := tries{Count: 1, By: m.cfg.Self.String(), Next: now.Add(cert.life() / 1000), Firm: true}
 	if now.After(cert.lastPart(3)) {
 		t.Next = now.Add(min(cert.life()/4, fifthOfAWeek))
-		m.cfg.Log.Warn("by the clock of this host a new certificate is old already: correct the clock", "name", c.name)
+		m.cfg.Log.Warn("a new certificate is already due for renewal according to this host's "+
+			"clock: correct the clock", "name", c.name)
 	}
 	m.take(c.name, c.r, cert, t)
 	m.tellAll()
@@ -188,7 +195,8 @@ func (m *Manager) fail(c *claim, f *failure) {
 		t.Orders, wait = slices.Clone(c.before.Orders), min(wait, awayWait)
 	}
 	t.Next, t.Firm = time.Now().Add(min(max(wait, f.wait), longestWait)), f.wait > 0
-	t.Trouble = cut(fmt.Sprintf("%s tried: %.350s; %s", c.s.Node, f.what, f.remedy))
+	t.Trouble = cut(fmt.Sprintf("order by %s failed: %.350s; %s", c.s.Node, f.what, f.remedy))
 	m.count(c.name, c.r, t)
-	m.cfg.Log.Warn("no certificate was got", "name", c.name, "err", t.Trouble, "next_try", c.r.due(c.s.Directory).Round(time.Second))
+	m.cfg.Log.Warn("cannot obtain a certificate", "name", c.name, "err", t.Trouble,
+		"next_try", c.r.due(c.s.Directory).Round(time.Second))
 }

@@ -63,7 +63,7 @@ func (v version) compare(o version, directory string) int {
 
 func (b bundle) parse(name string) (*certificate, error) {
 	if len(b.PEM) > maxPEM {
-		return nil, fmt.Errorf("key and chain have %d bytes, want at most %d", len(b.PEM), maxPEM)
+		return nil, fmt.Errorf("key and chain are %d bytes, want at most %d", len(b.PEM), maxPEM)
 	}
 	pair, err := tls.X509KeyPair([]byte(b.PEM), []byte(b.PEM))
 	if err != nil {
@@ -73,7 +73,7 @@ func (b bundle) parse(name string) (*certificate, error) {
 		return nil, err
 	}
 	if !pair.Leaf.NotAfter.After(pair.Leaf.NotBefore) {
-		return nil, errors.New("the certificate ends before it begins")
+		return nil, errors.New("the certificate expires before it becomes valid")
 	}
 	b.OrderedBy = cut(b.OrderedBy)
 	sum := sha256.Sum256(pair.Leaf.Raw)

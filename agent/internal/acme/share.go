@@ -151,7 +151,7 @@ func (m *Manager) ask(ctx context.Context, s *settings, to *node.Node, ours list
 }
 
 // ErrNotShared is the answer of a front that has nothing to share.
-var ErrNotShared = errors.New("it has no acme.secret: give all fronts the same one")
+var ErrNotShared = errors.New("the node has no acme.secret: give all load balancers the same secret")
 
 // Answer answers what another front has sent by Config.Ask.
 func (m *Manager) Answer(from *node.Node, message []byte) ([]byte, error) {
@@ -204,7 +204,8 @@ func (m *Manager) merge(theirs list) (took, behind bool) {
 		case newer > 0:
 			c, err := e.Certificate.parse(name)
 			if err != nil || c.version != e.Version {
-				m.cfg.Log.Warn("another front has sent a certificate that cannot be used", "name", name, "err", err)
+				m.cfg.Log.Warn("received an unusable certificate from another load balancer",
+					"name", name, "err", err)
 				continue
 			}
 			m.take(name, r, c, t)
@@ -227,7 +228,8 @@ func (k *keys) sealList(l list, context string) ([]byte, error) {
 func (k *keys) openList(sealed []byte, context string) (l list, err error) {
 	text, ok := channel.Open(k.seal, sealed, context)
 	if !ok {
-		return nil, errors.New("it has another acme.secret or acme.directory: give all fronts the same")
+		return nil, errors.New("acme.secret or acme.directory differs: " +
+			"use the same values on all load balancers")
 	}
 	err = json.Unmarshal(text, &l)
 	return l, err

@@ -30,7 +30,7 @@ func (m *Manager) load(name, directory string) *record {
 		}
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
-		m.cfg.Log.Warn("a certificate in state_dir cannot be read, and counts as absent", "name", name, "err", err)
+		m.cfg.Log.Warn("ignoring an unreadable certificate in state_dir", "name", name, "err", err)
 	}
 	return &record{}
 }
@@ -108,7 +108,7 @@ func (m *Manager) read(file string) ([]byte, error) {
 
 func (m *Manager) write(file string, text []byte) error {
 	if m.cfg.Dir == "" {
-		return errors.New("there is no state_dir")
+		return errors.New("state_dir is not available")
 	}
 	if err := os.MkdirAll(m.cfg.Dir, 0o700); err != nil {
 		return err

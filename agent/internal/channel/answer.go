@@ -70,17 +70,19 @@ func (c *Channel) respond(w http.ResponseWriter, r *http.Request) (body []byte, 
 func (c *Channel) answer(text []byte, source netip.Addr) ([]byte, error) {
 	const kindAt = len(node.ID{}) + 1
 	if len(text) < kindAt || len(text) < kindAt+int(text[kindAt-1]) {
-		return nil, errors.New("it cannot read the message")
+		return nil, errors.New("the remote agent cannot parse the message")
 	}
 	bodyAt := kindAt + int(text[kindAt-1])
 	from, kind := c.cfg.Node(node.ID(text)), string(text[kindAt:bodyAt])
 	switch {
 	case from == nil || from.Key == 0:
-		return nil, errors.New("it has not heard the beats of this node: backhand doctor, run there, says why")
+		return nil, errors.New("the remote agent has not received this node's beats: " +
+			"run backhand doctor there")
 	case from.Addr.Addr().Unmap() != source:
-		return nil, fmt.Errorf("the message came from %v, and this node announces %v: no NAT may stand between agents", source, from.Addr.Addr())
+		return nil, fmt.Errorf("the message came from %v but this node announces %v: "+
+			"NAT between agents is not supported", source, from.Addr.Addr())
 	case c.types[kind] == nil:
-		return nil, fmt.Errorf("it knows no message %q: upgrade it", kind)
+		return nil, fmt.Errorf("the remote agent does not support message type %q: upgrade it", kind)
 	}
 	out, err := c.types[kind](from, text[bodyAt:])
 	if err != nil {

@@ -30,7 +30,7 @@ func (c *Channel) Ask(ctx context.Context, to *node.Node, kind string, in, out a
 	case key == nil:
 		return ErrNoKeys
 	case to.Direct || to.Untrusted:
-		return errors.New("it only announces itself, and no agent listens at its address")
+		return errors.New("the node only announces itself, so no agent listens on its address")
 	}
 	body, err := json.Marshal(in)
 	if err != nil {
@@ -49,7 +49,7 @@ func (c *Channel) Ask(ctx context.Context, to *node.Node, kind string, in, out a
 		return err
 	}
 	if len(challenge) != challengeSize {
-		return fmt.Errorf("what answers at %v is no agent", to.Addr)
+		return fmt.Errorf("the server at %v is not an agent", to.Addr)
 	}
 	head := append([]byte{keys.Sealing()}, challenge...)
 	sealed, err := Seal(key, slices.Concat(c.cfg.Self[:], []byte{byte(len(kind))}, []byte(kind), body), askOf(to.ID, head))
@@ -62,7 +62,7 @@ func (c *Channel) Ask(ctx context.Context, to *node.Node, kind string, in, out a
 	}
 	switch text, ok := Open(key, answer, AnswerTo(sealed)); {
 	case !ok || len(text) == 0:
-		return fmt.Errorf("the answer from %v is not sealed for this message", to.Addr)
+		return fmt.Errorf("the response from %v failed authentication", to.Addr)
 	case text[0] != done:
 		return Refusal(text[1:min(len(text), 1<<10)])
 	case out != nil:
@@ -73,12 +73,16 @@ func (c *Channel) Ask(ctx context.Context, to *node.Node, kind string, in, out a
 
 // statuses says what those mean that are not sealed. Anybody may have sent the body of one, so that is not shown.
 var statuses = map[int]string{
-	http.StatusMisdirectedRequest:    "its agent is too old for this, or its gossip.accept or listen.peers leaves this host out",
-	http.StatusPreconditionFailed:    `it has no keys in force: set key_mode = "enforce" there`,
-	http.StatusForbidden:             "it has other keys, or another node has its address now",
-	http.StatusGone:                  "it has just started anew, or the message took too long: try again",
-	http.StatusServiceUnavailable:    "it has too many messages at once: try again",
-	http.StatusRequestEntityTooLarge: "the message is too long for it",
+	http.StatusMisdirectedRequest: "the remote agent is too old for this, " +
+		"or its gossip.accept or listen.peers excludes this host",
+	http.StatusPreconditionFailed: `the remote agent does not enforce keys: ` +
+		`set key_mode = "enforce" there`,
+	http.StatusForbidden: "the remote agent has different keys, " +
+		"or another node now has its address",
+	http.StatusGone: "the remote agent has just restarted, " +
+		"or the message took too long: try again",
+	http.StatusServiceUnavailable:    "the remote agent is handling too many messages: try again",
+	http.StatusRequestEntityTooLarge: "the message is too large for the remote agent",
 }
 
 func post(ctx context.Context, way *http.Transport, to *node.Node, body []byte) ([]byte, error) {
@@ -90,11 +94,12 @@ func post(ctx context.Context, way *http.Transport, to *node.Node, body []byte) 
 	req.Header.Set("User-Agent", "backhand-channel")
 	res, err := way.RoundTrip(req)
 	if err != nil {
-		return nil, fmt.Errorf("it does not answer at %v: %w", to.Addr, err)
+		return nil, fmt.Errorf("no response from %v: %w", to.Addr, err)
 	}
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusOK {
-		return nil, errors.New(cmp.Or(statuses[res.StatusCode], fmt.Sprintf("%v answers with status %d", to.Addr, res.StatusCode)))
+		return nil, errors.New(cmp.Or(statuses[res.StatusCode],
+			fmt.Sprintf("%v responded with status %d", to.Addr, res.StatusCode)))
 	}
 	return io.ReadAll(io.LimitReader(res.Body, maxMessage))
 }

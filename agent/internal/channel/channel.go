@@ -44,7 +44,8 @@ const (
 )
 
 // ErrNoKeys is why an agent has no channel.
-var ErrNoKeys = errors.New(`agents talk to one another only with keys in force: set gossip.keys, with key_mode = "enforce"`)
+var ErrNoKeys = errors.New(`messages between agents require enforced keys: ` +
+	`set gossip.keys and key_mode = "enforce"`)
 
 // Keys are those of the cluster, see wire.Keyring.
 type Keys interface {
@@ -86,7 +87,7 @@ func Handle[In, Out any](c *Channel, kind string, allow func(from *node.Node) er
 		}
 		var in In
 		if err := json.Unmarshal(body, &in); err != nil {
-			return nil, errors.New("it cannot read the message")
+			return nil, errors.New("the remote agent cannot parse the message")
 		}
 		return answer(from, in)
 	}

@@ -108,7 +108,7 @@ func TestAMessageIsSealedAndCountsOnce(t *testing.T) {
 		t.Errorf("sent again after a restart: status %d, done %d times", got, p.did)
 	}
 	p.back = func(w *httptest.ResponseRecorder) { w.Body = bytes.NewBuffer(p.answers[0]) }
-	if _, err := p.ask(t); err == nil || !strings.Contains(err.Error(), "not sealed for this message") {
+	if _, err := p.ask(t); err == nil || !strings.Contains(err.Error(), "failed authentication") {
 		t.Errorf("with the answer to the message before: %v", err)
 	}
 }
@@ -119,19 +119,19 @@ func TestNothingIsDone(t *testing.T) {
 		change func(*pair)
 		want   string
 	}{
-		{"without keys here", func(p *pair) { p.ours = nil }, "only with keys in force"},
-		{"without keys there", func(p *pair) { p.theirs = nil }, "it has no keys in force"},
-		{"with another key of that number", func(p *pair) { p.theirs = ring{{1, 'b'}} }, "other keys"},
-		{"with a key that was removed", func(p *pair) { p.theirs = ring{{2, 'b'}} }, "other keys"},
-		{"by another node than was meant", func(p *pair) { p.to.ID = node.ID{3} }, "another node has its address"},
-		{"for a node that was not heard", func(p *pair) { p.from = nil }, "has not heard the beats"},
-		{"for a node whose beats were not sealed", func(p *pair) { p.from.Key = 0 }, "has not heard the beats"},
+		{"without keys here", func(p *pair) { p.ours = nil }, "require enforced keys"},
+		{"without keys there", func(p *pair) { p.theirs = nil }, "does not enforce keys"},
+		{"with another key of that number", func(p *pair) { p.theirs = ring{{1, 'b'}} }, "different keys"},
+		{"with a key that was removed", func(p *pair) { p.theirs = ring{{2, 'b'}} }, "different keys"},
+		{"by another node than was meant", func(p *pair) { p.to.ID = node.ID{3} }, "another node now has its address"},
+		{"for a node that was not heard", func(p *pair) { p.from = nil }, "has not received this node's beats"},
+		{"for a node whose beats were not sealed", func(p *pair) { p.from.Key = 0 }, "has not received this node's beats"},
 		{"from another address", func(p *pair) { p.from.Addr = netip.MustParseAddrPort("127.0.0.2:80") }, "came from 127.0.0.1"},
 		{"of a type that is not allowed", func(p *pair) { p.kind = "other" }, "its file does not allow it"},
-		{"of a type that is not known", func(p *pair) { p.kind = "later" }, `knows no message "later"`},
+		{"of a type that is not known", func(p *pair) { p.kind = "later" }, `does not support message type "later"`},
 		{"at a web server", func(p *pair) { p.to.Direct = true }, "only announces"},
-		{"if it is too long", func(p *pair) { p.onTheWay = func([]byte) []byte { return make([]byte, maxMessage+1) } }, "too long"},
-		{"if a bit has changed", func(p *pair) { p.onTheWay = func(b []byte) []byte { b[9] ^= 1; return b } }, "other keys"},
+		{"if it is too long", func(p *pair) { p.onTheWay = func([]byte) []byte { return make([]byte, maxMessage+1) } }, "too large"},
+		{"if a bit has changed", func(p *pair) { p.onTheWay = func(b []byte) []byte { b[9] ^= 1; return b } }, "different keys"},
 		{"while too many are", func(p *pair) { p.asked.busy = nil }, "too many messages"},
 	} {
 		t.Run(c.when, func(t *testing.T) {

@@ -84,7 +84,8 @@ func (e *Engine) Balance(q athena.Question) (c athena.Choice, err error) {
 			c.Why = why + unfitMembers(&s.req)
 		}
 		if q.Explain {
-			c.Explain = append(c.Explain, fmt.Sprintf("farm %s: %s; goes on to %s", f.Name, node.Printable(why), goal(to)))
+			c.Explain = append(c.Explain, fmt.Sprintf("farm %s: %s; falls back to %s",
+				f.Name, node.Printable(why), goal(to)))
 		}
 		if to.URL != nil {
 			c.Forward = to.URL.String()

@@ -45,7 +45,8 @@ func (o *ownStats) update(stats []node.Stat, now time.Time, then func() error) e
 		}
 	}
 	if len(next) > node.MaxFarmStats {
-		return fmt.Errorf("this node would have %d statistics, and at most %d fit into its beats: push fewer", len(next),
+		return fmt.Errorf("this node would have %d statistics, "+
+			"but its beats hold at most %d: push fewer", len(next),
 			node.MaxFarmStats)
 	}
 	names := 0
@@ -53,8 +54,8 @@ func (o *ownStats) update(stats []node.Stat, now time.Time, then func() error) e
 		names += len(next[i].Name)
 	}
 	if names > node.MaxFarmStatsSize {
-		return fmt.Errorf("the names of this node's statistics would have %d bytes, and at most %d fit into its beats: "+
-			"shorten them, or push fewer", names, node.MaxFarmStatsSize)
+		return fmt.Errorf("this node's statistic names would total %d bytes, "+
+			"but its beats hold at most %d: shorten them or push fewer", names, node.MaxFarmStatsSize)
 	}
 	if then != nil {
 		if err := then(); err != nil {
@@ -85,10 +86,11 @@ func fresh(all []node.Stat, now time.Time) []node.Stat {
 func checkStat(s node.Stat) error {
 	switch {
 	case !node.ValidStatName(s.Name):
-		return fmt.Errorf("statistic %.64q: write 1 to %d letters, digits, dots, dashes and underscores, the first a letter", s.Name,
+		return fmt.Errorf("invalid statistic name %.64q: use 1 to %d letters, digits, dots, "+
+			"hyphens and underscores, starting with a letter", s.Name,
 			node.MaxStatName)
 	case math.IsNaN(s.Value) || math.IsInf(s.Value, 0) || s.Value < 0:
-		return fmt.Errorf("statistic %q is %v: write a number from 0", s.Name, s.Value)
+		return fmt.Errorf("statistic %q is %v: must be a finite number, 0 or greater", s.Name, s.Value)
 	}
 	return nil
 }

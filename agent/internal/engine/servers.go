@@ -149,7 +149,7 @@ func (ss *Servers) follow(g *part.Group) {
 	}
 	for sock, s := range ss.all {
 		if next[sock] == nil {
-			ss.Log.Info("answering programs no more", "address", s.port.Address())
+			ss.Log.Info("stopped serving the Athena API", "address", s.port.Address())
 			g.Go(s.shutdown)
 		}
 	}
@@ -158,7 +158,8 @@ func (ss *Servers) follow(g *part.Group) {
 
 // serve starts a listener.
 func (ss *Servers) serve(g *part.Group, s *server) {
-	ss.Log.Info("answering programs", "address", s.port.Address(), "path", ss.Engine.agent.Config().Athena.Path)
+	ss.Log.Info("serving the Athena API", "address", s.port.Address(),
+		"path", ss.Engine.agent.Config().Athena.Path)
 	g.Go(func(ctx context.Context) {
 		stop := context.AfterFunc(ctx, func() { _ = s.http.Close() })
 		defer stop()

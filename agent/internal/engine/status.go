@@ -116,7 +116,7 @@ func physOf(p *node.Physical, live *node.Live, expect time.Duration, farmFit boo
 // whyUnfit returns why a member may not be chosen: its own reason, or else its farm's.
 func whyUnfit(own string, farmFit bool) string {
 	if own == "" && !farmFit {
-		return "its farm takes no requests"
+		return "its farm takes no requests" // fixed: programs read this value from the Athena API
 	}
 	return own
 }

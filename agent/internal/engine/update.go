@@ -47,11 +47,13 @@ func (a *Agent) sortUpdates(updates []node.Update) (own []node.Stat, rest []node
 		case u.Name != cfg.Node.Name && !isNode(snap, u.Name), u.Name == cfg.Node.Name && len(cfg.Serve) == 0:
 			rest = append(rest, u) // it is not known, or of no interest to anybody
 		case u.Name != cfg.Node.Name:
-			return nil, nil, &athena.RefusedError{Why: fmt.Sprintf("%q is a node: it tells of itself; push to the agent on its host, and "+
-				"run 'backhand drain' or 'backhand undrain' there", u.Name)}
+			return nil, nil, &athena.RefusedError{Why: fmt.Sprintf("%q is a node and reports its "+
+				"own state: push statistics to the agent on its host, "+
+				"and run 'backhand drain' or 'backhand undrain' there", u.Name)}
 		case u.SaysState():
-			return nil, nil, &athena.RefusedError{Why: fmt.Sprintf("%q is this node, of which only statistics can be pushed: run "+
-				"'backhand drain' or 'backhand undrain' on it", u.Name)}
+			return nil, nil, &athena.RefusedError{Why: fmt.Sprintf("%q is this node, "+
+				"which accepts only statistics: run 'backhand drain' or 'backhand undrain' to "+
+				"change its state", u.Name)}
 		default:
 			own = append(own, u.Stats...)
 		}

@@ -25,11 +25,12 @@ func assign(passed []net.Listener, listens []config.Listen) (map[string]net.List
 		}
 		switch other := out[key]; {
 		case !named:
-			errs = append(errs, fmt.Errorf("the service manager passed a socket of %v, which no [[listen]] names: "+
-				"write one, or stop the socket unit", ln.Addr()))
+			errs = append(errs, fmt.Errorf("the service manager passed a socket for %v, "+
+				"which matches no [[listen]]: add one, or stop the socket unit", ln.Addr()))
 		case other != nil:
-			errs = append(errs, fmt.Errorf("the service manager passed two sockets, %v and %v, for one [[listen]]: "+
-				"let one socket take IPv4 and IPv6 (BindIPv6Only=both)", other.Addr(), ln.Addr()))
+			errs = append(errs, fmt.Errorf("the service manager passed two sockets, %v and %v, "+
+				"for one [[listen]]: use one socket for IPv4 and IPv6 (BindIPv6Only=both)",
+				other.Addr(), ln.Addr()))
 		default:
 			out[key] = ln
 		}
@@ -59,7 +60,8 @@ func sameAddress(l config.Listen, addr net.Addr) bool {
 func (ps *Ports) keepsPassed(wanted []*Port) error {
 	for key, p := range ps.all {
 		if p.passed && !slices.ContainsFunc(wanted, func(w *Port) bool { return w.key() == key }) {
-			return fmt.Errorf("listen %s: the service manager holds that socket: take it out of the socket unit, too, and restart",
+			return fmt.Errorf("listen %s: the service manager holds this socket: "+
+				"also remove it from the socket unit, then restart",
 				p.conf.Address)
 		}
 	}

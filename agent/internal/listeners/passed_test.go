@@ -35,10 +35,10 @@ func TestPassedSocketsFindTheirListener(t *testing.T) {
 		{"a Unix socket", "unix:/run/a", []net.Listener{unix("/run/a")}, ""},
 		{"a passed one and one to be opened", ":80 unix:/run/a", []net.Listener{unix("/run/a")}, ""},
 		{"none", ":80", nil, ""},
-		{"IPv6 where IPv4 is wanted", "0.0.0.0:80", []net.Listener{tcp("::")}, "passed a socket of [::]:80, which no [[listen]] names"},
-		{"another port", ":81", []net.Listener{tcp("::")}, "which no [[listen]] names"},
-		{"one address where all are wanted", ":80", []net.Listener{tcp("10.58.4.1")}, "which no [[listen]] names"},
-		{"another Unix socket", "unix:/run/a", []net.Listener{unix("/run/b")}, "a socket of /run/b, which no [[listen]] names"},
+		{"IPv6 where IPv4 is wanted", "0.0.0.0:80", []net.Listener{tcp("::")}, "passed a socket for [::]:80, which matches no [[listen]]"},
+		{"another port", ":81", []net.Listener{tcp("::")}, "which matches no [[listen]]"},
+		{"one address where all are wanted", ":80", []net.Listener{tcp("10.58.4.1")}, "which matches no [[listen]]"},
+		{"another Unix socket", "unix:/run/a", []net.Listener{unix("/run/b")}, "a socket for /run/b, which matches no [[listen]]"},
 		{"two for one", ":80", []net.Listener{tcp("::"), tcp("0.0.0.0")}, "two sockets, [::]:80 and 0.0.0.0:80, for one [[listen]]"},
 	} {
 		var listens []config.Listen

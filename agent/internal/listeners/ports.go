@@ -233,7 +233,8 @@ func (ps *Ports) takeBack(o *portSwap) {
 			err = p.sock.resume(ln)
 		}
 		if err != nil {
-			ps.Log.Error("a port that was closed for a reload cannot be opened again; it is tried on", "address", p.conf.Address, "err", err)
+			ps.Log.Error("cannot reopen a listener that was closed for a reload; retrying",
+				"address", p.conf.Address, "err", err)
 		}
 	}
 }
@@ -244,7 +245,8 @@ func (ps *Ports) Ended(p *Port, err error) {
 	if err == nil {
 		return
 	}
-	ps.Log.Error("a port is broken, and is opened anew", "part", p.table, "address", p.conf.Address, "err", err)
+	ps.Log.Error("listener failed; reopening it", "part", p.table, "address", p.conf.Address,
+		"err", err)
 	p.broken.Store(true)
 }
 
@@ -303,15 +305,16 @@ func (p *Port) error(err error) error {
 	_, isUnix := p.conf.UnixPath()
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return fmt.Errorf("%s: the port is in use, perhaps by the web server or another agent: give each its own", addr)
+		return fmt.Errorf("%s: the port is in use, perhaps by the web server or another agent: "+
+			"use a different port", addr)
 	case errors.Is(err, syscall.EACCES) && isUnix:
-		return fmt.Errorf("%s: the user that the agent runs as may not write to that directory", addr)
+		return fmt.Errorf("%s: the agent's user has no write permission for the directory", addr)
 	case errors.Is(err, syscall.EACCES):
 		return fmt.Errorf("%s: ports below 1024 need root or CAP_NET_BIND_SERVICE", addr)
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return fmt.Errorf("%s: this host has no such address: %w", addr, err)
 	case errors.Is(err, syscall.ENOENT):
-		return fmt.Errorf("%s: there is no such directory: make it, or write another path", addr)
+		return fmt.Errorf("%s: the directory does not exist: create it, or use another path", addr)
 	}
 	return fmt.Errorf("%s: %w", addr, err)
 }
@@ -332,7 +335,8 @@ func (ps *Ports) sayListening(p *Port) {
 func (ps *Ports) setMode(p *Port) {
 	if path, isUnix := p.conf.UnixPath(); isUnix && !p.passed && !p.sock.paused() {
 		if err := os.Chmod(path, p.conf.Mode); err != nil {
-			ps.Log.Warn("the mode of a Unix socket cannot be changed", "address", p.conf.Address, "err", err)
+			ps.Log.Warn("cannot change the mode of a Unix socket", "address", p.conf.Address,
+				"err", err)
 		}
 	}
 }

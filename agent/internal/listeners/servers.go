@@ -127,7 +127,7 @@ func (ss *Servers) follow(g *part.Group) {
 			continue
 		}
 		if !s.port.broken.Load() {
-			ss.Log.Info("listening no more", "address", s.port.Address())
+			ss.Log.Info("stopped listening", "address", s.port.Address())
 		}
 		g.Go(func(ctx context.Context) { _ = s.proxy.Shutdown(ctx) })
 	}

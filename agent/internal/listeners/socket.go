@@ -135,17 +135,17 @@ func removeDead(path string) error {
 	case err != nil:
 		return err
 	case st.Mode().Type() != fs.ModeSocket:
-		return errors.New("there is a file that is no socket: remove it, or write another path")
+		return errors.New("the path exists and is not a socket: remove the file, or use another path")
 	}
 	conn, err := net.DialTimeout("unix", path, time.Second)
 	switch {
 	case err == nil:
 		_ = conn.Close()
-		return errors.New("another process answers there: stop it, or write another path")
+		return errors.New("another process is listening on the socket: stop it, or use another path")
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return os.Remove(path)
 	}
-	return fmt.Errorf("whether another process uses it cannot be told: %w", err)
+	return fmt.Errorf("cannot determine whether the socket is in use: %w", err)
 }
 
 // IsGone reports whether there is no such file.

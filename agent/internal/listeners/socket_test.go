@@ -91,7 +91,7 @@ func TestUnixSocketFiles(t *testing.T) {
 	if st, err := os.Stat(path); err != nil || st.Mode().Perm() != 0o620 {
 		t.Errorf("it has mode %v, %v", st.Mode(), err)
 	}
-	if _, err := open(); err == nil || !strings.Contains(err.Error(), "another process answers there") {
+	if _, err := open(); err == nil || !strings.Contains(err.Error(), "another process is listening") {
 		t.Errorf("one that answers gives %v", err)
 	}
 	ln.(*net.UnixListener).SetUnlinkOnClose(false) // as if the process were killed
@@ -106,7 +106,7 @@ func TestUnixSocketFiles(t *testing.T) {
 	if err := os.WriteFile(path, []byte("precious"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := open(); err == nil || !strings.Contains(err.Error(), "no socket") {
+	if _, err := open(); err == nil || !strings.Contains(err.Error(), "not a socket") {
 		t.Errorf("a file gives %v", err)
 	}
 	if text, err := os.ReadFile(path); err != nil || string(text) != "precious" {

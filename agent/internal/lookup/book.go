@@ -218,7 +218,8 @@ func (b *Book) learn(n *name, addrs []netip.Addr, err error, now time.Time) {
 		return
 	}
 	if notFound(err) && now.Sub(n.since) >= gone && len(n.addrs) > 0 {
-		b.say(b.log.Warn, "a name does not exist any more; nothing is sent to its last addresses", "name", n.host, "addresses", n.addrs)
+		b.say(b.log.Warn, "host name no longer exists; no longer using its last known addresses",
+			"name", n.host, "addresses", n.addrs)
 		n.addrs = nil
 		clear(n.places)
 	}
@@ -239,10 +240,11 @@ func (b *Book) sayTrouble(n *name) {
 	}
 	b.troubled = troubled
 	if troubled {
-		b.say(b.log.Warn, "a name cannot be looked up; its last addresses stay in use, as do those of others", "name", n.host,
+		b.say(b.log.Warn, "DNS lookup failed; using the last known addresses for every name that fails",
+			"name", n.host,
 			"addresses", n.addrs, "err", n.err)
 	} else {
-		b.say(b.log.Info, "all names can be looked up again")
+		b.say(b.log.Info, "DNS lookups work again")
 	}
 }
 
@@ -292,7 +294,10 @@ func (b *Book) find(ctx context.Context, host string) ([]netip.Addr, error) {
 		b.await(limited, n)
 	}
 	if len(n.addrs) == 0 && n.err == nil {
-		return nil, &net.DNSError{Err: "no name server has answered in time", Name: host, IsTimeout: true}
+		return nil, &net.DNSError{
+			Err:  "timed out waiting for a name server",
+			Name: host, IsTimeout: true,
+		}
 	}
 	return n.order(now)
 }

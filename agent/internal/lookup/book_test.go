@@ -346,7 +346,7 @@ func TestErrorsOfConnections(t *testing.T) {
 	}, "10.0.0.1")
 	inWorld(t, func(t *testing.T, w *world) {
 		w.change(func() { w.slow = time.Minute })
-		w.want("no name server has answered in time", time.Second)
+		w.want("timed out waiting for a name server", time.Second)
 	})
 }
 

@@ -76,7 +76,7 @@ func (m *mirror) same(conf *config.Mirror) bool {
 
 // run tells the engine until the context ends.
 func (m *mirror) run(ctx context.Context) {
-	m.log.Info("mirroring to another engine", "every", m.conf.Every)
+	m.log.Info("mirroring to another Athena API server", "every", m.conf.Every)
 	defer m.close()
 	next := time.NewTimer(0)
 	defer next.Stop()
@@ -136,10 +136,10 @@ func (m *mirror) say(err error, now time.Time) {
 	case err == nil && m.logged == "":
 	case err == nil:
 		m.logged = ""
-		m.log.Info("another engine is told again what is said here")
+		m.log.Info("mirroring works again")
 	case m.logged == "", m.logged != err.Error() && !now.Before(m.sayAt):
 		m.logged, m.sayAt = err.Error(), now.Add(mirrorSay)
-		m.log.Warn("another engine cannot be told what is said here; it is tried again", "err", err)
+		m.log.Warn("cannot send updates to the mirror target; retrying", "err", err)
 	}
 }
 
@@ -190,9 +190,12 @@ func (m *mirror) took(told *athena.Told, whole bool, now time.Time) {
 	m.shown.differences = told.Differences
 	switch some := told.Differences[:min(len(told.Differences), mirrorNamed)]; {
 	case len(some) == 0:
-		m.log.Info("the file of another engine lists all farms and physicals of ours now")
+		m.log.Info("the mirror target's configuration now lists all of this agent's farms " +
+			"and physicals")
 	default:
-		m.log.Warn("the file of another engine and ours differ; what both list is mirrored", "differences", len(told.Differences),
+		m.log.Warn("the mirror target's configuration differs; "+
+			"mirroring only the farms and physicals that both list",
+			"differences", len(told.Differences),
 			"among_them", strings.Join(some, "; "))
 	}
 }

@@ -162,7 +162,7 @@ func TestMirrorBearsThatTheEngineIsAway(t *testing.T) {
 			t.Errorf("then it is told %q, %v", got, m.state().err)
 		}
 		text := textOf(log)
-		if strings.Count(text, "cannot be told") != 2 || !strings.Contains(text, "connection refused") || !strings.Contains(text, "not enabled") || strings.Count(text, "level=WARN") != 2 || strings.Count(text, "is told again") != 1 {
+		if strings.Count(text, "cannot send updates") != 2 || !strings.Contains(text, "connection refused") || !strings.Contains(text, "not enabled") || strings.Count(text, "level=WARN") != 2 || strings.Count(text, "mirroring works again") != 1 {
 			t.Errorf("of all that it logs\n%s", text)
 		}
 	})
@@ -216,12 +216,12 @@ func TestMirrorLogsDifferencesWhenTheyChange(t *testing.T) {
 		if got := h.heard(); got != strings.Join([]string{everything, everything, everything}, " | ") {
 			t.Errorf("while they differ, it is told %q", got)
 		}
-		if n := strings.Count(textOf(log), "ours differ"); n != 1 || !strings.Contains(textOf(log), `physical \"app01\" is not listed here`) {
+		if n := strings.Count(textOf(log), "configuration differs"); n != 1 || !strings.Contains(textOf(log), `physical \"app01\" is not listed here`) {
 			t.Errorf("it is logged %d times:\n%s", n, textOf(log))
 		}
 		h.answers(athena.Told{Engine: "first"}, nil)
 		time.Sleep(time.Minute)
-		if n := strings.Count(textOf(log), "lists all farms and physicals of ours now"); n != 1 || len(m.state().differences) != 0 {
+		if n := strings.Count(textOf(log), "now lists all of this agent's farms and physicals"); n != 1 || len(m.state().differences) != 0 {
 			t.Errorf("that it is over is logged %d times:\n%s", n, textOf(log))
 		}
 	})

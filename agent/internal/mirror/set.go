@@ -74,7 +74,8 @@ func (set *Set) follow(g *part.Group, confs []config.Mirror) {
 // Tell tells an engine once, be it one of the set or not.
 func (set *Set) Tell(ctx context.Context, conf config.Mirror, said []node.Said) (athena.Told, error) {
 	if conf.Closed {
-		return athena.Told{}, errors.New("its token_file cannot be read: correct the path, or let the user that the agent runs as read it")
+		return athena.Told{}, errors.New("cannot read the mirror's token_file: correct the path, " +
+			"or make the file readable by the agent's user")
 	}
 	target := set.target(conf)
 	defer target.Client.CloseIdleConnections()
@@ -105,9 +106,10 @@ func (set *Set) list() []*mirror {
 func (set *Set) Sentences(now time.Time) (all []string) {
 	for _, m := range set.list() {
 		s := m.state()
-		text := m.conf.To.String() + " was never told"
+		text := m.conf.To.String() + " was never updated"
 		if !s.told.IsZero() {
-			text = fmt.Sprintf("%s was told %.1f s ago", m.conf.To, max(0, now.Sub(s.told)).Seconds())
+			text = fmt.Sprintf("%s was updated %.1f s ago",
+				m.conf.To, max(0, now.Sub(s.told)).Seconds())
 		}
 		text += fmt.Sprintf(" with %d differences and %d failures", len(s.differences), s.failures)
 		if s.err != nil {
@@ -126,11 +128,13 @@ func (set *Set) Show(info *status.Info, _ time.Time) {
 			To: m.conf.To.String(), Told: s.told, Failures: s.failures, Differences: len(s.differences), Failing: s.err != nil,
 		})
 		if s.err != nil {
-			info.Warnings = append(info.Warnings, fmt.Sprintf("the engine %s cannot be told what is said here: %v", m.conf.To, s.err))
+			info.Warnings = append(info.Warnings,
+				fmt.Sprintf("cannot send updates to mirror target %s: %v", m.conf.To, s.err))
 		}
 		if n := len(s.differences); n > 0 {
 			info.Warnings = append(info.Warnings,
-				fmt.Sprintf("the file of the engine %s and ours differ in %d places, as in: %s", m.conf.To, n, s.differences[0]))
+				fmt.Sprintf("the configuration of mirror target %s differs in %d places, "+
+					"for example: %s", m.conf.To, n, s.differences[0]))
 		}
 	}
 }

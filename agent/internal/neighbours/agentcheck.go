@@ -122,8 +122,9 @@ func (c *AgentCheck) talk(conn net.Conn) {
 	now := time.Now()
 	from := conn.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap().WithZone("")
 	if !part.Allows(c.agent.Config().AgentCheck.Allow, from) {
-		c.strays.Note(c.agent.Log, "agent_check is asked from an address that may not; add it to agent_check.allow if that is meant",
-			fmt.Errorf("asked from %v", from))
+		c.strays.Note(c.agent.Log, "rejected an agent_check connection; to permit it, "+
+			"add the address to agent_check.allow",
+			fmt.Errorf("connection from %v", from))
 		return
 	}
 	_ = conn.SetDeadline(now.Add(checkTime)) // it is open

@@ -111,7 +111,7 @@ func (t *Trouble) Note(log *slog.Logger, what string, err error) {
 	case text != "" && t.last == "":
 		log.Warn(what, "err", err)
 	case text == "" && t.last != "":
-		log.Info("well again", "after", what)
+		log.Info("recovered", "after", what)
 	}
 	t.last = text
 }

@@ -136,17 +136,21 @@ func (p *Prober) Show(info *status.Info, _ time.Time) {
 
 // Explain says what it means that the probe of a node has failed, and what to do.
 func Explain(m *node.Member, err error) (problem, remedy string) {
-	why, remedy := err.Error(), "see that node.address there is an address of its agent, with https:// if it speaks TLS, and then that node.ca here fits"
+	why, remedy := err.Error(), "check that the node's node.address points to its agent (with "+
+		"https:// if it uses TLS) and that node.ca on this host trusts its certificate"
 	timeout, _ := errors.AsType[net.Error](err)
 	switch {
 	case errors.Is(err, proxy.ErrHopRefused):
-		remedy = "there, gossip.accept must have this host's address, its beats must arrive, and gossip.keys must be the same"
+		remedy = "check that the node lists this host in gossip.accept, " +
+			"receives this host's beats, and has the same gossip.keys"
 	case errors.Is(err, proxy.ErrHopUnproved):
-		remedy = "give both the same gossip.keys"
+		remedy = "give both nodes the same gossip.keys"
 	case errors.Is(err, syscall.ECONNREFUSED):
-		why, remedy = "connections are refused", "there, a [[listen]] must have the port of node.address, and no firewall may reject it"
+		why, remedy = "connection refused", "check that the node has a [[listen]] on the port of "+
+			"its node.address and that no firewall rejects it"
 	case timeout != nil && timeout.Timeout(), errors.Is(err, syscall.EHOSTUNREACH):
-		why, remedy = "no answer", "let the firewalls between the two pass TCP to that port"
+		why, remedy = "no response", "allow TCP to that port in the firewalls between the two hosts"
 	}
-	return fmt.Sprintf("beats of %s are heard, but requests do not get through to %s (%s)", m.Name, m.HostPort(), why), remedy
+	return fmt.Sprintf("beats from %s arrive, but requests to %s fail (%s)",
+		m.Name, m.HostPort(), why), remedy
 }

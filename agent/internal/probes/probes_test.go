@@ -43,7 +43,7 @@ func TestFilteredNodeIsFoundByAFewProbesAMinute(t *testing.T) {
 		if got := after(25 * time.Second); len(got) != 0 {
 			t.Errorf("after one lost probe: %v", got)
 		}
-		if got := after(5 * time.Minute); len(got) != 1 || !strings.Contains(got[0].Text, "www002 are heard") || !strings.Contains(got[0].Text, "firewall") {
+		if got := after(5 * time.Minute); len(got) != 1 || !strings.Contains(got[0].Text, "beats from www002 arrive") || !strings.Contains(got[0].Text, "firewall") {
 			t.Errorf("found %v", got)
 		}
 		if n := probes.Load(); n > 35 {

@@ -141,7 +141,7 @@ func (b *Board) Standing(a netip.Addr, now time.Time) (s Standing) {
 			s.Spares = append(s.Spares, id)
 		}
 	}
-	s.Remedy = "start 'backhand addresses' (backhand-addresses.service) on each balancer, or run " +
+	s.Remedy = "start 'backhand addresses' (backhand-addresses.service) on each load balancer, or run " +
 		"'backhand doctor' if it is already running"
 	switch _, keeps := b.claims[b.self]; {
 	case keeps && b.troubles[a] != "":

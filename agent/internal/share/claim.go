@@ -64,7 +64,7 @@ func (c Claim) note() []byte {
 
 func parseNote(from node.ID, b []byte) (Claim, error) {
 	if len(b) < fixedSize || len(b) < fixedSize+addressSize*int(b[7]) {
-		return Claim{}, errors.New("a claim of shared addresses is cut short")
+		return Claim{}, errors.New("truncated claim of shared addresses")
 	}
 	c := Claim{ID: from, Will: min(Will(b[4]), Leaving), Hears: binary.BigEndian.Uint16(b[5:])}
 	for entry := range slices.Chunk(b[fixedSize:fixedSize+addressSize*int(b[7])], addressSize) {

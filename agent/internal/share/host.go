@@ -23,8 +23,8 @@ func OpenHost() (*Host, error) {
 	const wanted = 1<<unix.CAP_NET_ADMIN | 1<<unix.CAP_NET_RAW
 	var has [2]unix.CapUserData
 	if err := unix.Capget(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &has[0]); err == nil && has[0].Effective&wanted != wanted {
-		return nil, errors.New("holding addresses takes CAP_NET_ADMIN and CAP_NET_RAW: start backhand-addresses.service, or run this as " +
-			"root; --list only looks")
+		return nil, errors.New("holding shared addresses requires CAP_NET_ADMIN and CAP_NET_RAW: " +
+			"start backhand-addresses.service or run as root, or use --list to only show them")
 	}
 	return &Host{ways: map[netip.Addr]*neighbours{}}, nil
 }
@@ -50,7 +50,7 @@ func (h *Host) Prepare(a netip.Addr, device string) error {
 	}
 	n, err := openNeighbours(ifi, a)
 	if err != nil {
-		return fmt.Errorf("listen to the neighbours at %s: %w", ifi.Name, err)
+		return fmt.Errorf("listen for ARP or neighbor discovery on %s: %w", ifi.Name, err)
 	}
 	if old != nil {
 		old.close()
@@ -70,8 +70,8 @@ func interfaceFor(a netip.Addr, device string) (*net.Interface, error) {
 		bits, _ := have.Mask.Size()
 		switch same := have.IP.Equal(a.AsSlice()); {
 		case same && time.Duration(have.ValidLft)*time.Second > lifetime:
-			return nil, errors.New("this host has it by other means, so it cannot move: take it out of the network's configuration, " +
-				"or stop keepalived")
+			return nil, errors.New("the address is already configured on this host, " +
+				"so it cannot move: remove it from the network configuration, or stop keepalived")
 		case !same && bits > longest && have.Contains(a.AsSlice()):
 			index, longest = have.LinkIndex, bits
 		}
@@ -83,7 +83,8 @@ func interfaceFor(a netip.Addr, device string) (*net.Interface, error) {
 	case index != 0:
 		link, err = netlink.LinkByIndex(index)
 	default:
-		return nil, errors.New("no interface of this host is in its network: correct the address, or write addresses.interface")
+		return nil, errors.New("no interface of this host is in the address's subnet: " +
+			"correct the address, or set addresses.interface")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("interface %s: %w: correct addresses.interface", cmp.Or(device, fmt.Sprint(index)), err)
@@ -91,9 +92,10 @@ func interfaceFor(a netip.Addr, device string) (*net.Interface, error) {
 	l := link.Attrs()
 	switch {
 	case len(l.HardwareAddr) != macSize || l.RawFlags&(unix.IFF_NOARP|unix.IFF_LOOPBACK) != 0:
-		return nil, fmt.Errorf("%s is no Ethernet with ARP: write another addresses.interface", l.Name)
+		return nil, fmt.Errorf("%s is not an Ethernet interface with ARP: "+
+			"set addresses.interface to another one", l.Name)
 	case l.RawFlags&unix.IFF_LOWER_UP == 0:
-		return nil, fmt.Errorf("%s is down, or has no carrier: look at its cable", l.Name)
+		return nil, fmt.Errorf("%s is down or has no carrier: check the link", l.Name)
 	}
 	return &net.Interface{Index: l.Index, Name: l.Name, HardwareAddr: l.HardwareAddr}, nil
 }
@@ -113,7 +115,7 @@ func (h *Host) entry(a netip.Addr) (netlink.Link, *netlink.Addr) {
 // Hold implements [Wire].
 func (h *Host) Hold(a netip.Addr) error {
 	if err := netlink.AddrReplace(h.entry(a)); err != nil {
-		return fmt.Errorf("add it to %s: %w", h.ways[a].ifi.Name, err)
+		return fmt.Errorf("add the address to %s: %w", h.ways[a].ifi.Name, err)
 	}
 	return nil
 }

@@ -89,7 +89,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 		case <-tick.C:
 		}
 	}
-	k.dropAll("asked to stop")
+	k.dropAll("shutting down")
 	_, _ = k.post(context.WithoutCancel(ctx), Report{}) // else the peers notice the silence
 	return nil
 }
@@ -104,7 +104,7 @@ func (k *Keeper) read() error {
 	k.addresses = slices.DeleteFunc(k.addresses, func(a *address) bool {
 		gone := !slices.Contains(s.Shared, a.Addr)
 		if gone {
-			k.drop(a, "it is not in the file any more")
+			k.drop(a, "removed from the configuration file")
 		}
 		return gone
 	})
@@ -122,7 +122,7 @@ func (k *Keeper) step(ctx context.Context) {
 	k.round++
 	for _, a := range k.addresses {
 		if a.held && time.Since(a.renewed) > lifetime {
-			k.drop(a, "this process stood still, and another host may have it")
+			k.drop(a, "this process was paused, so another host may hold the address")
 		}
 		if k.round%second == 0 {
 			k.prepare(a)
@@ -157,14 +157,14 @@ func (k *Keeper) hear(ctx context.Context) bool {
 	news, err := k.post(ctx, k.report())
 	if err != nil {
 		if k.missed++; k.missed == agentGone {
-			k.Log.Warn("this host holds no address until its agent answers", "err", err)
-			k.dropAll("the agent does not answer")
+			k.Log.Warn("releasing all shared addresses until the agent responds", "err", err)
+			k.dropAll("the agent is not responding")
 		}
 		return false
 	}
 	if news.File != k.news.File {
 		if err := k.read(); err != nil {
-			k.Log.Error("the file was not read again; mend it, and reload the agent", "err", err)
+			k.Log.Error("cannot reload the configuration file; fix it and reload the agent", "err", err)
 		}
 	}
 	// A peer that is new may come from the other side of a partition, where clients have learnt its hardware address.
@@ -198,8 +198,9 @@ func (k *Keeper) report() Report {
 		case !slices.Contains(k.news.Shared, a.Addr):
 			continue // the agent has not been reloaded yet
 		case a.stranger != "":
-			r.Troubles[a.Addr] = fmt.Sprintf("%s answers for it, and is no node that is heard here: take the address off that host or, "+
-				"if it is a balancer, see 'backhand doctor'", a.stranger)
+			r.Troubles[a.Addr] = fmt.Sprintf("in use by %s, which is not a known node: "+
+				"remove the address from that host or, if it is a load balancer, run 'backhand doctor'",
+				a.stranger)
 		}
 		r.Able = append(r.Able, a.Addr)
 		if a.held {
@@ -239,7 +240,7 @@ func (k *Keeper) seek(a *address, place int) {
 		return
 	}
 	if k.hold(a); a.held {
-		k.Log.Info("taken", "address", a.Addr)
+		k.Log.Info("acquired shared address", "address", a.Addr)
 		a.stranger, a.announce = "", announcements
 		k.announce(a)
 	}
@@ -249,11 +250,11 @@ func (k *Keeper) seek(a *address, place int) {
 func (k *Keeper) defend(a *address, lowerStranger bool) {
 	switch {
 	case k.news.outranked(a.Addr):
-		k.drop(a, "another node holds it too")
+		k.drop(a, "another node also holds the address")
 	case lowerStranger && k.round-a.first > 2*second: // time enough for its claim to arrive, if it has one
-		k.drop(a, a.stranger+" holds it too")
+		k.drop(a, a.stranger+" also holds the address")
 	case k.news.readier(a.Addr) && (a.offered == 0 || k.round-a.offered > 60*second): // not again and again to one that does not take it
-		k.drop(a, "the agent is not ready, and another one is")
+		k.drop(a, "this agent is not ready and another one is")
 		a.offered = k.round
 	case k.news.peerHolds(a.Addr):
 		a.announce = announcements // after it has gone, so that ours is the last word
@@ -268,7 +269,7 @@ func (k *Keeper) spread() {
 	if i < 0 || k.settings.Spread == 0 {
 		k.uneven = 0
 	} else if k.uneven++; time.Duration(k.uneven)*Round >= k.settings.Spread {
-		k.drop(k.addresses[i], "another node holds fewer")
+		k.drop(k.addresses[i], "another node holds fewer addresses")
 		k.uneven = 0
 	}
 }
@@ -297,7 +298,7 @@ func (k *Keeper) failed(a *address, err error) bool {
 		return false
 	}
 	if a.unable == nil || a.unable.Error() != err.Error() {
-		k.Log.Warn("this host cannot hold it; trying on", "address", a.Addr, "err", err)
+		k.Log.Warn("cannot hold the shared address; retrying", "address", a.Addr, "err", err)
 	}
 	a.unable = err
 	k.drop(a, err.Error())
@@ -309,9 +310,10 @@ func (k *Keeper) drop(a *address, why string) {
 		return
 	}
 	a.held = false
-	k.Log.Info("dropped", "address", a.Addr, "why", why)
+	k.Log.Info("released shared address", "address", a.Addr, "why", why)
 	if err := k.Wire.Drop(a.Addr); err != nil {
-		k.Log.Warn("it stays until the kernel forgets it, in a few seconds", "address", a.Addr, "err", err)
+		k.Log.Warn("cannot remove the shared address; it will expire in a few seconds",
+			"address", a.Addr, "err", err)
 	}
 }
 

@@ -193,7 +193,7 @@ func TestWhoHoldsTwoAddresses(t *testing.T) {
 		{"lost notes move nothing", 0, func(w *world, _, _, c *host) {
 			w.noNotes = true
 			w.after(60, "a b")
-			c.finds("a answers for it")
+			c.finds("in use by a,")
 		}},
 		{"after a partition the larger side keeps them", 2, func(w *world, a, _, _ *host) {
 			a.side = 1

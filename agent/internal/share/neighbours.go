@@ -95,7 +95,7 @@ func (n *neighbours) close() { _ = n.conn.Close() }
 // ask names no sender, so that nobody's cache changes.
 func (n *neighbours) ask() error {
 	if n.broken {
-		return fmt.Errorf("%s was down, and no answer would be heard", n.ifi.Name)
+		return fmt.Errorf("%s was down, so replies to an address probe would be missed", n.ifi.Name)
 	}
 	if n.addr.Is4() {
 		return n.arp(arpRequest, netip.IPv4Unspecified(), make([]byte, macSize))

@@ -22,7 +22,7 @@ import (
 const Patience = 10 * time.Second
 
 // ErrEnded says that the other process has closed the line.
-var ErrEnded = errors.New("it has ended")
+var ErrEnded = errors.New("the other process exited")
 
 // maxMessage is many times what the largest cluster needs.
 const maxMessage = 1 << 30
@@ -39,7 +39,7 @@ type message struct {
 // newLine takes the descriptor, if it is a Unix socket.
 func newLine(fd int) (*Line, error) {
 	if domain, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DOMAIN); err != nil || domain != unix.AF_UNIX {
-		return nil, fmt.Errorf("descriptor %d is no Unix socket", fd)
+		return nil, fmt.Errorf("file descriptor %d is not a Unix socket", fd)
 	}
 	f := os.NewFile(uintptr(fd), "line")
 	defer f.Close()
@@ -98,7 +98,7 @@ func readMessage(r io.Reader) (m message, err error) {
 		return m, err
 	}
 	if size > maxMessage {
-		return m, errors.New("it does not speak as an agent does")
+		return m, errors.New("the other process sent an invalid handover message")
 	}
 	var text bytes.Buffer
 	if _, err := io.CopyN(&text, r, int64(size)); err != nil {
@@ -119,14 +119,15 @@ func (l *Line) receiveFile(name string) (*os.File, error) {
 			return os.NewFile(uintptr(fds[0]), name), nil
 		}
 	}
-	return nil, fmt.Errorf("%s did not come: are too many files open?", name)
+	return nil, fmt.Errorf("did not receive the file descriptor for %s: check the open file limit",
+		name)
 }
 
 // plainly says what an error of the line means of the other process.
 func plainly(err error) error {
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return fmt.Errorf("it has not answered for %v", Patience)
+		return fmt.Errorf("the other process did not respond within %v", Patience)
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.EPIPE), errors.Is(err, syscall.ECONNRESET):
 		return ErrEnded
 	}

@@ -59,7 +59,8 @@ func Predecessor() (*Line, error) {
 	_ = os.Unsetenv(lineVariable)
 	line, err := newLine(lineFD)
 	if err != nil {
-		return nil, fmt.Errorf("%s is set, but no agent has started this one: unset it (%w)", lineVariable, err)
+		return nil, fmt.Errorf("%s is set, but this process was not started by an agent: unset it (%w)",
+			lineVariable, err)
 	}
 	return line, nil
 }
@@ -77,9 +78,11 @@ func Start(path string) (*Successor, error) {
 	notifies := os.Getenv("NOTIFY_SOCKET") != ""
 	switch {
 	case os.Getpid() == 1:
-		return nil, errors.New("the agent is the first process of a container, which would end with it: replace the container instead")
+		return nil, errors.New("the agent is PID 1, so its container would stop when it exits: " +
+			"replace the container instead")
 	case !notifies && os.Getenv("SYSTEMD_EXEC_PID") == strconv.Itoa(os.Getpid()):
-		return nil, errors.New("systemd would end the service with this process: write Type=notify into the unit, and restart it once")
+		return nil, errors.New("systemd would stop the service when this process exits: " +
+			"set Type=notify in the unit and restart it once")
 	}
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -98,7 +101,7 @@ func Start(path string) (*Successor, error) {
 	}
 	if s.process, err = os.StartProcess(path, append([]string{path}, os.Args[1:]...), attr); err != nil {
 		s.Close()
-		return nil, fmt.Errorf("%s cannot be started: %w", path, cmp.Or(errors.Unwrap(err), err))
+		return nil, fmt.Errorf("cannot start %s: %w", path, cmp.Or(errors.Unwrap(err), err))
 	}
 	go func() { // ends with either process
 		defer close(s.ended)
