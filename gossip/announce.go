@@ -125,7 +125,7 @@ func (a *announcer) send(now time.Time) {
 	if err != nil {
 		g.counters.sendErrors.Add(1)
 		if !a.unfit {
-			g.cfg.Log.Error("this node cannot be announced", "err", err)
+			g.cfg.Log.Error("cannot build this node's beat", "err", err)
 		}
 		a.unfit = true
 		return

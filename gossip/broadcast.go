@@ -9,7 +9,8 @@ import (
 // ListenBroadcast listens at the broadcast address of a network, for networks that do not carry multicast.
 func ListenBroadcast(cfg SocketConfig) (Transport, error) {
 	if cfg.Destination.Multicast() {
-		return nil, fmt.Errorf("gossip to %v: want the broadcast address of a network, not a group", cfg.Destination)
+		return nil, fmt.Errorf("gossip to %v: want a broadcast address, not a multicast group",
+			cfg.Destination)
 	}
 	w, err := findWay(cfg)
 	if err != nil {

@@ -33,9 +33,10 @@ func (c *Copies) Send(conn *net.UDPConn, b []byte, all []netip.AddrPort) error {
 	case failed > 0 && failed == len(all):
 		return first
 	case failed > 0 && c.partial.CompareAndSwap(false, true):
-		c.Log.Warn("beats do not leave for some "+c.Whom+"; trying on", c.Whom, failed, "of", len(all), "err", first)
+		c.Log.Warn("cannot send beats to some "+c.Whom+"; retrying", c.Whom, failed, "of", len(all),
+			"err", first)
 	case failed == 0 && c.partial.CompareAndSwap(true, false):
-		c.Log.Info("beats leave for all "+c.Whom+" again", c.Whom, len(all))
+		c.Log.Info("sending beats to all "+c.Whom+" again", c.Whom, len(all))
 	}
 	return nil
 }

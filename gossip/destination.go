@@ -31,7 +31,8 @@ func ParseDestination(s string) (Destination, error) {
 	}
 	if !d.Multicast() {
 		if hasTTL {
-			return Destination{}, fmt.Errorf("destination %q: broadcast takes no TTL, leave %q away", s, ","+ttl)
+			return Destination{}, fmt.Errorf("destination %q: a broadcast address has no "+
+				"TTL; remove %q", s, ","+ttl)
 		}
 		return d, nil
 	}
@@ -39,7 +40,8 @@ func ParseDestination(s string) (Destination, error) {
 	if hasTTL {
 		n, err := strconv.ParseUint(strings.TrimSpace(ttl), 10, 8)
 		if err != nil {
-			return Destination{}, fmt.Errorf("destination %q: the TTL is %q, want a number of hops from 0 to 255", s, ttl)
+			return Destination{}, fmt.Errorf("destination %q: invalid TTL %q: "+
+				"want a number from 0 to 255", s, ttl)
 		}
 		d.TTL = int(n)
 	}
@@ -53,13 +55,15 @@ func (d Destination) unfit() string {
 	case d.Addr.Port() == 0:
 		return "want a port from 1 to 65535"
 	case a.Zone() != "":
-		return fmt.Sprintf("leave %q away, the interface is that of gossip.interface", "%"+a.Zone())
+		return fmt.Sprintf("remove %q: set the interface with gossip.interface", "%"+a.Zone())
 	case a.Is4() && a.As4()[0] >= 240 && a != netip.AddrFrom4([4]byte{255, 255, 255, 255}):
 		return fmt.Sprintf("%v is reserved, want 224.0.0.0 to 239.255.255.255 for multicast", a)
 	case a.Is6() && !a.IsMulticast():
-		return "IPv6 has no broadcast, want a group such as ff05::db8:4445, or a single host in gossip.peers"
+		return "IPv6 has no broadcast: use a multicast group such as ff05::db8:4445, " +
+			"or list hosts in gossip.peers"
 	case a.Is6() && (scope(a) == 0 || scope(a) == 15):
-		return fmt.Sprintf("the scope of %v is reserved, want that of the site, ff05::/16, or another from ff01::/16 to ff0e::/16", a)
+		return fmt.Sprintf("the scope of %v is reserved: use ff05::/16 (site-local) or another "+
+			"scope from ff01::/16 to ff0e::/16", a)
 	}
 	return ""
 }

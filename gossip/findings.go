@@ -129,7 +129,7 @@ func (t *teller) tell(log *slog.Logger, found []Finding, now time.Time) {
 	}
 	for kind := range t.open {
 		if !holds[kind] {
-			log.Info("a finding is over", "finding", kind)
+			log.Info("finding resolved", "finding", kind)
 			delete(t.open, kind)
 		}
 	}

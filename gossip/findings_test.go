@@ -45,7 +45,7 @@ func (a *agent) mustFind(t *testing.T, when, want string, says ...string) {
 func (a *agent) mustLog(t *testing.T, kind string, began, over int) {
 	t.Helper()
 	lines := a.log.with("finding=" + kind)
-	ended := slices.DeleteFunc(slices.Clone(lines), func(l string) bool { return !strings.Contains(l, "is over") })
+	ended := slices.DeleteFunc(slices.Clone(lines), func(l string) bool { return !strings.Contains(l, "finding resolved") })
 	if len(lines)-len(ended) != began || len(ended) != over {
 		t.Errorf("%s was logged %d times, and %d times that it is over; want %d and %d: %q",
 			kind, len(lines)-len(ended), len(ended), began, over, lines)
@@ -163,7 +163,7 @@ func TestNoLoopback(t *testing.T) {
 	}{
 		"a firewall": {lan, true, "firewall on this host"},
 		"accept without oneself": {
-			[]netip.Prefix{netip.MustParsePrefix("10.58.4.2/31")}, false, "gossip.accept does not name this host's own address 10.58.4.1",
+			[]netip.Prefix{netip.MustParsePrefix("10.58.4.2/31")}, false, "this host's own address 10.58.4.1 to gossip.accept",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -182,7 +182,7 @@ func TestNoLoopback(t *testing.T) {
 				time.Sleep(3 * time.Second)
 				a.mustFind(t, "after three beats", "")
 				time.Sleep(4 * time.Second)
-				a.mustFind(t, "after seven", gossip.FindingLoopback, "do not come back", tc.says)
+				a.mustFind(t, "after seven", gossip.FindingLoopback, "does not receive its own beats", tc.says)
 				link.mute.Store(false)
 				a.SetAccept(lan)
 				time.Sleep(2 * time.Second)
@@ -216,7 +216,7 @@ func TestSwitchThatForgets(t *testing.T) {
 				t.Fatal("the groups were joined again, but nothing is found")
 			}
 		}
-		cures := []string{"IGMP querier", "turn IGMP snooping off", "gossip.peers"}
+		cures := []string{"IGMP querier", "disable IGMP snooping", "gossip.peers"}
 		a.mustFind(t, "an hour later", gossip.FindingIGMP, append(cures, "memory, from 10.58.4.1")...)
 		if n := link.rejoins.Load(); n < 40 || n > 55 {
 			t.Errorf("joined again %d times in 50 minutes", n)
@@ -264,7 +264,7 @@ func TestNetworkOfTheHostChanges(t *testing.T) {
 		var down atomic.Bool
 		var number atomic.Int32
 		number.Store(1)
-		errGone := errors.New(`there is no interface "eth0"`)
+		errGone := errors.New(`unknown interface "eth0"`)
 		link, err := gossip.Watch(gossip.WatchConfig{
 			Open: func() (gossip.Transport, error) { return newGroup(network, byte(number.Load())), nil },
 			Way: func() (string, error) {
@@ -283,7 +283,7 @@ func TestNetworkOfTheHostChanges(t *testing.T) {
 		network.Partition(addressesOf(1), addressesOf(2)) // with the interface its sockets are dead
 		down.Store(true)
 		time.Sleep(6 * time.Second) // no news comes, so it is a look that finds it
-		a.mustFind(t, "gone", gossip.FindingOutage, `there is no interface "eth0"`)
+		a.mustFind(t, "gone", gossip.FindingOutage, `unknown interface "eth0"`)
 		network.Partition(addressesOf(1), addressesOf(2, 9))
 		number.Store(9)
 		down.Store(false)
@@ -297,7 +297,7 @@ func TestNetworkOfTheHostChanges(t *testing.T) {
 		if from := b.Nodes(time.Now())[0].From; from != address(9).Addr() {
 			t.Errorf("beats come from %v", from)
 		}
-		if down, up := len(a.log.with("do not leave")), len(a.log.with("leave this host again")); down != 1 || up != 1 {
+		if down, up := len(a.log.with("cannot send beats; retrying")), len(a.log.with("sending beats again")); down != 1 || up != 1 {
 			t.Errorf("logged %d times that it began, %d that it ended", down, up)
 		}
 	})
@@ -314,7 +314,7 @@ func TestCannotReceiveIsFound(t *testing.T) {
 		a.mustFind(t, "well", "")
 		link.receive.Store(true)
 		time.Sleep(5 * time.Second)
-		a.mustFind(t, "broken", gossip.FindingOutage, "cannot be received", "network is unreachable")
+		a.mustFind(t, "broken", gossip.FindingOutage, "cannot receive beats", "network is unreachable")
 		link.receive.Store(false)
 		time.Sleep(4 * time.Second)
 		a.mustFind(t, "well again", "")

@@ -99,11 +99,11 @@ type link struct {
 func New(cfg Config) (*Gossiper, error) {
 	switch {
 	case cfg.Cluster == "":
-		return nil, errors.New("gossip: want the name of a cluster")
+		return nil, errors.New("gossip: missing cluster name")
 	case cfg.ID.IsZero():
-		return nil, errors.New("gossip: want a node id")
+		return nil, errors.New("gossip: missing node id")
 	case cfg.Describe == nil:
-		return nil, errors.New("gossip: want a function that describes the node")
+		return nil, errors.New("gossip: missing Describe function")
 	}
 	if cfg.Interval == 0 {
 		cfg.Interval = time.Second
@@ -133,7 +133,7 @@ func New(cfg Config) (*Gossiper, error) {
 // ended. Other than for a second call of Run the error is nil: what the network does ends nothing.
 func (g *Gossiper) Run(ctx context.Context) error {
 	if !g.started.CompareAndSwap(false, true) {
-		return errors.New("gossip: a Gossiper runs once")
+		return errors.New("gossip: Run called more than once")
 	}
 	defer close(g.ended)
 	ctx, cancel := context.WithCancel(ctx)
@@ -181,7 +181,7 @@ func (g *Gossiper) SetTransports(list []Transport) {
 	g.mu.Unlock() // taking leave may take a while
 	for _, l := range gone {
 		if err := l.Close(); err != nil {
-			g.cfg.Log.Warn("gossip transport did not close well", "to", l.String(), "err", err)
+			g.cfg.Log.Warn("cannot close gossip transport", "to", l.String(), "err", err)
 		}
 	}
 }

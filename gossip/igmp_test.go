@@ -193,7 +193,7 @@ func TestSnoopingIsOver(t *testing.T) {
 
 func TestSnoopingNamesTheCures(t *testing.T) {
 	text := aSwitch{peers: 4, forgets: 260}.run(264).text
-	for _, want := range []string{"all 4 peers", "239.255.221.20:4445,1", "be IGMP querier", "snooping off", "gossip.peers"} {
+	for _, want := range []string{"all 4 peers", "239.255.221.20:4445,1", "enable an IGMP querier", "disable IGMP snooping", "gossip.peers"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q does not say %q", text, want)
 		}

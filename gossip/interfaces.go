@@ -35,7 +35,7 @@ type iface struct {
 func findWay(cfg SocketConfig) (way, error) {
 	ifaces, err := interfaces()
 	if err != nil {
-		return way{}, fmt.Errorf("gossip to %v: the interfaces of this host: %w", cfg.Destination, err)
+		return way{}, fmt.Errorf("gossip to %v: list network interfaces: %w", cfg.Destination, err)
 	}
 	w, err := chooseWay(ifaces, cfg)
 	if err != nil {
@@ -47,8 +47,8 @@ func findWay(cfg SocketConfig) (way, error) {
 func chooseWay(ifaces []iface, cfg SocketConfig) (way, error) {
 	source := cfg.Source.Unmap()
 	if source.IsValid() && (source.IsUnspecified() || source.IsMulticast()) {
-		return way{}, fmt.Errorf("beats cannot leave from %v: set gossip.source to an address of this host, one of %s",
-			source, pairs(ifaces))
+		return way{}, fmt.Errorf("cannot send beats from %v: set gossip.source to an address of "+
+			"this host, one of %s", source, pairs(ifaces))
 	}
 	h, err := chooseInterface(ifaces, cfg.Interface, source)
 	if err != nil {
@@ -60,7 +60,8 @@ func chooseWay(ifaces []iface, cfg SocketConfig) (way, error) {
 // chooseInterface returns the one of that name or, if the name is empty, the one that has the source.
 func chooseInterface(ifaces []iface, name string, source netip.Addr) (*iface, error) {
 	if name == "" && !source.IsValid() {
-		return nil, fmt.Errorf("neither interface nor source address is known: set gossip.interface to one of %s", pairs(ifaces))
+		return nil, fmt.Errorf("no interface or source address is set: "+
+			"set gossip.interface to one of %s", pairs(ifaces))
 	}
 	for i := range ifaces {
 		if h := &ifaces[i]; name != "" && h.Name == name || name == "" && h.has(source) {
@@ -68,7 +69,7 @@ func chooseInterface(ifaces []iface, name string, source netip.Addr) (*iface, er
 		}
 	}
 	if name != "" {
-		return nil, fmt.Errorf("there is no interface %q: want one of %s", name, pairs(ifaces))
+		return nil, fmt.Errorf("unknown interface %q: want one of %s", name, pairs(ifaces))
 	}
 	return nil, fmt.Errorf("no interface has the address %v: want one of %s", source, pairs(ifaces))
 }
@@ -78,8 +79,8 @@ func chooseInterface(ifaces []iface, name string, source netip.Addr) (*iface, er
 func (h *iface) way(source netip.Addr, is4 bool) (way, error) {
 	first := h.first(is4)
 	if !first.IsValid() {
-		return way{}, fmt.Errorf("interface %q has no %s address: give it one, or name another in gossip.interface",
-			h.Name, family(is4))
+		return way{}, fmt.Errorf("interface %q has no %s address: assign one, "+
+			"or change gossip.interface", h.Name, family(is4))
 	}
 	if !source.IsValid() || source.Is4() != is4 {
 		source = first

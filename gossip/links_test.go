@@ -73,7 +73,7 @@ func TestOutage(t *testing.T) {
 			time.Sleep(time.Minute)
 			link.send.Store(false)
 			time.Sleep(10 * time.Second)
-			if down, up := len(a.log.with("do not leave")), len(a.log.with("again")); down != round || up != round {
+			if down, up := len(a.log.with("cannot send beats; retrying")), len(a.log.with("again")); down != round || up != round {
 				t.Errorf("outage %d: logged %d times that it began, %d that it ended", round, down, up)
 			}
 			if age := b.Nodes(time.Now())[0].Age(time.Now()); age > 1100*time.Millisecond {
@@ -98,7 +98,7 @@ func TestBrokenReceiveIsNoBusyLoop(t *testing.T) {
 		if got := a.Counters().ReceiveErrors; got < 10 || got > 20 {
 			t.Errorf("%d attempts in ten seconds", got)
 		}
-		if got := a.log.with("cannot be received"); len(got) != 1 {
+		if got := a.log.with("cannot receive beats"); len(got) != 1 {
 			t.Errorf("logged %q", got)
 		}
 		link.receive.Store(false)
@@ -185,7 +185,7 @@ func TestNodeThatCannotBeAnnounced(t *testing.T) {
 		unfit.Store(true)
 		a.run(t, cfg)
 		time.Sleep(10 * time.Second)
-		if got := a.log.with("cannot be announced"); len(got) != 1 || !strings.Contains(got[0], "40 bytes") {
+		if got := a.log.with("cannot build this node's beat"); len(got) != 1 || !strings.Contains(got[0], "40 bytes") {
 			t.Errorf("logged %q", got)
 		}
 		unfit.Store(false)

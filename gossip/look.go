@@ -79,7 +79,7 @@ func (g *Gossiper) lookAt(l *link, now time.Time, news bool) {
 	g.logOutage(l, l.health.found(err, now))
 	if reopened {
 		l.health.opened(now)
-		g.cfg.Log.Info("the sockets for beats were opened anew", "to", l.String(), "by", w.way)
+		g.cfg.Log.Info("reopened the gossip sockets", "to", l.String(), "by", w.way)
 		g.Beat()
 	}
 }
@@ -89,9 +89,9 @@ func (g *Gossiper) logOutage(l *link, t turn) {
 	switch t {
 	case begun:
 		_, err := l.health.outage()
-		g.cfg.Log.Warn("beats do not leave this host; trying on", "to", l.String(), "err", err)
+		g.cfg.Log.Warn("cannot send beats; retrying", "to", l.String(), "err", err)
 	case over:
-		g.cfg.Log.Info("beats leave this host again", "to", l.String())
+		g.cfg.Log.Info("sending beats again", "to", l.String())
 	}
 }
 

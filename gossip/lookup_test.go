@@ -30,7 +30,7 @@ func TestPeerLookUp(t *testing.T) {
 		{"none.example:1", 8, "", "none.example has no address"},
 		{"_a._udp.example", 8, "10.58.4.2:7 10.58.4.3:7 [fd58:4::4]:7 10.58.4.5:9", "no such host"},
 		{"_a._udp.example", 1, "", "no such host"}, // by name, gone.example is the first
-		{"_b._udp.example", 8, "", "names a host and a port"},
+		{"_b._udp.example", 8, "", "has a host and a port"},
 		{"_c._udp.example", 8, "", "no such host"},
 	} {
 		got, err := parsePeers(t, tc.peer)[0].LookUp(t.Context(), service, tc.most)

@@ -9,7 +9,8 @@ import (
 // are looped back, so that several agents of one host hear one another.
 func ListenMulticast(cfg SocketConfig) (Transport, error) {
 	if !cfg.Destination.Multicast() {
-		return nil, fmt.Errorf("gossip to %v: want a group, 224.0.0.0 to 239.255.255.255 or ff00::/8", cfg.Destination)
+		return nil, fmt.Errorf("gossip to %v: want a multicast group, "+
+			"224.0.0.0 to 239.255.255.255 or ff00::/8", cfg.Destination)
 	}
 	w, err := findWay(cfg)
 	if err != nil {
@@ -31,7 +32,7 @@ func ListenMulticast(cfg SocketConfig) (Transport, error) {
 		return nil, s.refuse("set the TTL", err)
 	}
 	if err := out.SetMulticastLoopback(true); err != nil {
-		return nil, s.refuse("loop beats back", err)
+		return nil, s.refuse("enable multicast loopback", err)
 	}
 	return s, nil
 }

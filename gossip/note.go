@@ -49,7 +49,7 @@ func (g *Gossiper) Tell(payload []byte) error {
 		g.counters.sent.Add(1)
 	}
 	if failed > 0 && failed == len(links) {
-		return fmt.Errorf("gossip: tell the other nodes: %w", first)
+		return fmt.Errorf("gossip: send note: %w", first)
 	}
 	return nil
 }
@@ -82,7 +82,7 @@ func (r *receiver) takeNote(b []byte, from netip.Addr) {
 			return
 		}
 		if err := g.cfg.Told(n.ID, n.Payload, now); err != nil {
-			r.drop(DropMalformed, b, from, fmt.Errorf("note of node %s: %w", n.ID.Short(), err))
+			r.drop(DropMalformed, b, from, fmt.Errorf("note from node %s: %w", n.ID.Short(), err))
 		}
 	default: // a clone of ours is told of by its beats
 		r.drop(DropStranger, b, from, nil)

@@ -58,17 +58,17 @@ func TestNotesThatAreNotTaken(t *testing.T) {
 		"from elsewhere":     {nil, nil, nil, good, outside, gossip.DropCIDR, "gossip.accept"},
 		"of another cluster": {nil, nil, nil, func(b []byte) []byte { b[8]++; return b }, inside, gossip.DropCluster, "ours="},
 		"of another version": {nil, nil, nil, func(b []byte) []byte { b[4] = 9; return b }, inside, gossip.DropVersion, "version=9"},
-		"cut short":          {nil, nil, nil, func(b []byte) []byte { return b[:40] }, inside, gossip.DropMalformed, "cut short"},
+		"cut short":          {nil, nil, nil, func(b []byte) []byte { return b[:40] }, inside, gossip.DropMalformed, "truncated"},
 		"too long":           {nil, nil, nil, func(b []byte) []byte { return append(b, make([]byte, 1200)...) }, inside, gossip.DropSize, "bytes="},
 		"of a node that does not exist": {
 			nil, nil, nil, func(b []byte) []byte { b[17]++; return b }, inside, gossip.DropStranger, "id=ef",
 		},
 		"of another start": {
-			nil, nil, nil, func(b []byte) []byte { b[40]++; return b }, inside, gossip.DropStranger, "beats are not heard",
+			nil, nil, nil, func(b []byte) []byte { b[40]++; return b }, inside, gossip.DropStranger, "beats are not received",
 		},
-		"not sealed, in mode enforce":        {enforce, enforce, nil, good, inside, gossip.DropUnsealed, "not sealed"},
-		"not sealed, of a node that seals":   {permissive, permissive, nil, good, inside, gossip.DropUnsealed, "not sealed"},
-		"sealed, of a node that does not":    {permissive, nil, permissive, good, inside, gossip.DropStranger, "beats are not heard"},
+		"not sealed, in mode enforce":        {enforce, enforce, nil, good, inside, gossip.DropUnsealed, "unencrypted"},
+		"not sealed, of a node that seals":   {permissive, permissive, nil, good, inside, gossip.DropUnsealed, "unencrypted"},
+		"sealed, of a node that does not":    {permissive, nil, permissive, good, inside, gossip.DropStranger, "beats are not received"},
 		"sealed with a key that is not held": {enforce, enforce, other, good, inside, gossip.DropSeal, "key=2"},
 		"sealed with another secret":         {enforce, enforce, forged, good, inside, gossip.DropForged, "key=1"},
 		"changed on the way": {
@@ -144,7 +144,7 @@ func TestAFloodOfNotesIsBounded(t *testing.T) {
 		if c := b.Counters(); c.Dropped[gossip.DropFlood] != 400 {
 			t.Errorf("%+v", c)
 		}
-		if lines := b.log.with("more notes come of a node"); len(lines) != 1 || !strings.Contains(lines[0], a.id.String()) {
+		if lines := b.log.with("exceeds the rate limit"); len(lines) != 1 || !strings.Contains(lines[0], a.id.String()) {
 			t.Errorf("logged %q", lines)
 		}
 		time.Sleep(time.Second)

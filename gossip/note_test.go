@@ -184,7 +184,7 @@ func TestTellRefuses(t *testing.T) {
 			}
 			return k
 		}())
-		if err := a.Tell([]byte("x")); err == nil || !strings.Contains(err.Error(), "another") {
+		if err := a.Tell([]byte("x")); err == nil || !strings.Contains(err.Error(), "different cluster") {
 			t.Errorf("with the keys of another cluster: %v", err)
 		}
 	})
@@ -282,7 +282,7 @@ func TestAPayloadThatIsNoGood(t *testing.T) {
 		if c := b.Counters(); c.Dropped[gossip.DropMalformed] != 10 || len(b.ear.notes()) != 10 {
 			t.Errorf("%+v", c)
 		}
-		if lines := b.log.with(""); len(lines) != 1 || !strings.Contains(lines[0], `note of node 00000000: no word of it\nlevel`) {
+		if lines := b.log.with(""); len(lines) != 1 || !strings.Contains(lines[0], `note from node 00000000: no word of it\nlevel`) {
 			t.Errorf("logged %q", lines)
 		}
 	})

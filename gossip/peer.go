@@ -38,8 +38,8 @@ func ParsePeer(s string) (Peer, error) {
 
 // parsePeer says what is wanted if it is no peer.
 func parsePeer(s string) (p Peer, want string) {
-	const example = "want address:port, name:port, or the name of SRV records, such as 10.58.4.9:4445, web.example.com:4445 or " +
-		"_backhand._udp.example.com"
+	const example = "want address:port, name:port or an SRV name, such as 10.58.4.9:4445, " +
+		"web.example.com:4445 or _backhand._udp.example.com"
 	if a, err := netip.ParseAddr(strings.Trim(s, "[]")); err == nil && !strings.Contains(s, "]:") {
 		return Peer{}, fmt.Sprintf("want a port, such as %s", net.JoinHostPort(a.String(), strconv.Itoa(DefaultPort)))
 	}
@@ -47,7 +47,7 @@ func parsePeer(s string) (p Peer, want string) {
 	isSRV := strings.HasPrefix(s, "_") && strings.Contains(s, "._")
 	switch {
 	case isSRV && err == nil:
-		return Peer{}, fmt.Sprintf("SRV records tell the port, leave %q away", ":"+digits)
+		return Peer{}, fmt.Sprintf("SRV records include the port; remove %q", ":"+digits)
 	case isSRV && isHostName(s):
 		return Peer{Host: strings.ToLower(s)}, ""
 	case err != nil && isHostName(s):
@@ -57,7 +57,7 @@ func parsePeer(s string) (p Peer, want string) {
 	}
 	port, err := strconv.ParseUint(digits, 10, 16)
 	if err != nil || port == 0 {
-		return Peer{}, fmt.Sprintf("the port is %q, want one from 1 to 65535", digits)
+		return Peer{}, fmt.Sprintf("invalid port %q: want 1 to 65535", digits)
 	}
 	p = Peer{Host: strings.ToLower(host), Port: uint16(port)}
 	if a, err := netip.ParseAddr(host); err == nil {
@@ -76,9 +76,9 @@ func unfitPeer(a netip.Addr) string {
 	case a.Zone() != "":
 		return fmt.Sprintf("%v has a zone: want an address that all hosts can use", a)
 	case a.IsMulticast():
-		return fmt.Sprintf("%v is a group: it belongs in gossip.send", a)
+		return fmt.Sprintf("%v is a multicast group: put it in gossip.send", a)
 	case !IsHostAddr(a):
-		return fmt.Sprintf("%v is not the address of a host that others can reach", a)
+		return fmt.Sprintf("%v is not a host address that other nodes can reach", a)
 	}
 	return ""
 }

@@ -44,7 +44,7 @@ func (g *Gossiper) receive(ctx context.Context, l *link) {
 			g.counters.receiveErrors.Add(1)
 			l.health.cannotReceive(err, time.Now())
 			if g.receiveLog.pass(time.Since(g.start)) {
-				g.cfg.Log.Warn("beats cannot be received; trying on", "from", l.String(), "err", err)
+				g.cfg.Log.Warn("cannot receive beats; retrying", "from", l.String(), "err", err)
 			}
 			if !wait(ctx, pause) {
 				return
@@ -124,7 +124,7 @@ func (r *receiver) take(b []byte, from netip.Addr) {
 	case Full:
 		r.drop(DropFull, b, from, nil)
 	case Malformed:
-		r.drop(DropMalformed, b, from, errors.New("the parts of a beat do not fit together"))
+		r.drop(DropMalformed, b, from, errors.New("the parts of a beat are inconsistent"))
 	}
 }
 
@@ -152,35 +152,37 @@ func (r *receiver) drop(reason Reason, b []byte, from netip.Addr, err error) {
 	log := g.cfg.Log.With("reason", reason.String(), "from", from.String(), "bytes", len(b))
 	switch reason {
 	case DropCIDR:
-		log.Warn("beats come from an address that gossip.accept does not name")
+		log.Warn("dropped beats from an address outside gossip.accept")
 	case DropVersion:
-		log.Warn("beats come in a version that this agent does not understand", "version", b[4],
+		log.Warn("dropped beats with an unsupported protocol version", "version", b[4],
 			"understood", fmt.Sprintf("%d to %d", wire.VersionMin, wire.VersionMax))
 	case DropCluster:
-		log.Warn("beats of another cluster come to our destination", "cluster_hash", fmt.Sprintf("%x", b[8:16]),
+		log.Warn("dropped beats from another cluster", "cluster_hash", fmt.Sprintf("%x", b[8:16]),
 			"ours", fmt.Sprintf("%q %x", g.cfg.Cluster, g.cluster))
 	case DropUnsealed:
-		log.Warn("beats come that are not sealed, where they should be: give that host the key file, or as long as not all have it " +
-			"set gossip.key_mode to permissive")
+		log.Warn("dropped unencrypted beats: copy the key file to that host, " +
+			"or set gossip.key_mode to permissive until all hosts have it")
 	case DropSeal:
-		log.Warn("beats come that are sealed with a key that this agent has not got: give all hosts the same key file",
+		log.Warn("dropped beats encrypted with an unknown key: use the same key file on all hosts",
 			"key", wire.KeyNumber(b))
 	case DropForged:
-		log.Warn("beats come that are sealed with another key of the same number, or were changed on the way: compare the key files",
+		log.Warn("dropped beats that failed authentication (a different key with the same "+
+			"number, or modified in transit): compare the key files",
 			"key", wire.KeyNumber(b))
 	case DropAddress:
-		log.Warn("a node announces an address that gossip.accept does not name; add its network there if that is meant",
+		log.Warn("dropped beats that announce an address outside gossip.accept; "+
+			"add its network if the address is correct",
 			"name", r.beat.Node.Name, "address", r.beat.Node.Addr.String())
 	case DropFull:
-		log.Warn("there are more nodes than this agent can know", "name", r.beat.Node.Name,
+		log.Warn("dropped beats: too many nodes", "name", r.beat.Node.Name,
 			"limit", MaxNodes)
 	case DropStranger: // as happens for a moment when one of the two has just started
-		log.Info("notes come of a node whose beats are not heard", "id", r.note.ID.String())
+		log.Info("dropped notes from a node whose beats are not received", "id", r.note.ID.String())
 	case DropFlood:
-		log.Warn("more notes come of a node than it may send; the rest is not taken", "id", r.note.ID.String(),
+		log.Warn("dropped notes from a node that exceeds the rate limit", "id", r.note.ID.String(),
 			"limit_a_second", maxNotes)
 	default:
-		log.Warn("datagrams come that are not taken", "err", err)
+		log.Warn("dropped invalid datagrams", "err", err)
 	}
 }
 
@@ -196,7 +198,8 @@ func (r *receiver) clone(from netip.Addr) {
 		return
 	}
 	g.raise(r.beat.Node.Boot)
-	g.cfg.Log.Error("another agent has our node id: a clone of state_dir? Remove it on one of the two hosts",
+	g.cfg.Log.Error("another agent has this node's id; if state_dir was copied, "+
+		"remove it on one of the two hosts",
 		"id", g.cfg.ID.String(), "our_address", ours.String(), "their_address", r.beat.Node.Addr.String(),
 		"their_name", r.beat.Node.Name, "from", from.String())
 }

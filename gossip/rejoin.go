@@ -20,7 +20,7 @@ func (s *sockets) Rejoin() error {
 		return fmt.Errorf("gossip to %v: leave the group: %w", s.dst, err)
 	}
 	if err := o.JoinGroup(s.ifi, group); err != nil {
-		return fmt.Errorf("gossip to %v: join the group again: %w", s.dst, err)
+		return fmt.Errorf("gossip to %v: rejoin the group: %w", s.dst, err)
 	}
 	return nil
 }

@@ -194,7 +194,7 @@ func lookUpSRV(ctx context.Context, resolver Resolver, name string) (targets []t
 		}
 	}
 	if targets == nil {
-		return nil, fmt.Errorf("no SRV record of %s names a host and a port", name)
+		return nil, fmt.Errorf("no SRV record of %s has a host and a port", name)
 	}
 	slices.SortFunc(targets, func(a, b target) int { return cmp.Or(cmp.Compare(a.host, b.host), cmp.Compare(a.port, b.port)) })
 	return targets, nil
@@ -248,7 +248,8 @@ func (d *directory) findHost(ctx context.Context, host string) ([]netip.Addr, er
 		}
 	}
 	if found == nil {
-		return nil, fmt.Errorf("%s has no %s address, which gossip.listen %v could send to", host, family(is4), d.self)
+		return nil, fmt.Errorf("%s has no %s address to match gossip.listen %v", host, family(is4),
+			d.self)
 	}
 	slices.SortFunc(found, netip.Addr.Compare) // name servers tell them in ever another order
 	return found[:min(len(found), MaxPeers+1)], nil
@@ -269,10 +270,10 @@ func (d *directory) learn(k *known, addrs []netip.AddrPort) {
 func (d *directory) note(k *known, err error) {
 	switch {
 	case err != nil && k.failed == 0:
-		d.log.Warn("a name in gossip.peers cannot be looked up; its last addresses are kept, and it is tried again",
+		d.log.Warn("cannot resolve a name in gossip.peers; keeping its last addresses and retrying",
 			"name", k.Host, "addresses", len(k.addrs), "err", err)
 	case err == nil && k.failed > 0:
-		d.log.Info("a name in gossip.peers can be looked up again", "name", k.Host, "addresses", len(k.addrs))
+		d.log.Info("a name in gossip.peers resolves again", "name", k.Host, "addresses", len(k.addrs))
 	}
 	k.failed++
 	if err == nil {
@@ -294,7 +295,8 @@ func (d *directory) publish() {
 	}
 	cut := len(addrs) > MaxPeers
 	if cut && !d.cut {
-		d.log.Warn("gossip.peers has too many addresses; the last ones hear nothing of this node", "addresses", len(addrs),
+		d.log.Warn("gossip.peers has too many addresses; those over the limit get no beats "+
+			"from this node", "addresses", len(addrs),
 			"limit", MaxPeers)
 	}
 	d.cut = cut

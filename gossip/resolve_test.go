@@ -253,7 +253,7 @@ func TestNameThatCannotBeLookedUpKeepsItsAddresses(t *testing.T) {
 		time.Sleep(time.Hour)
 		b.knows(all...)
 		said := b.said()
-		if got := strings.Count(said, "cannot be looked up"); got != 2 || strings.Count(said, "\n") != 2 {
+		if got := strings.Count(said, "cannot resolve"); got != 2 || strings.Count(said, "\n") != 2 {
 			t.Errorf("it said, of two names:\n%s", said)
 		}
 		// Of the hosts that records name, one comes back at another address, one is no more, and one cannot be looked up.
@@ -263,13 +263,13 @@ func TestNameThatCannotBeLookedUpKeepsItsAddresses(t *testing.T) {
 		})
 		time.Sleep(time.Minute)
 		b.knows("10.58.4.2:4445", "10.58.4.7:1", "10.58.4.6:1")
-		if said := b.said(); strings.Count(said, "can be looked up again") != 1 || !strings.Contains(said, "name=web addresses=1") {
+		if said := b.said(); strings.Count(said, "resolves again") != 1 || !strings.Contains(said, "name=web addresses=1") {
 			t.Errorf("it said:\n%s", said)
 		}
 		n.tell(func(n *names) { n.srv = map[string][]*net.SRV{"_bh._udp.x": {{Target: "a", Port: 1}}} })
 		time.Sleep(time.Minute)
 		b.knows("10.58.4.2:4445", "10.58.4.7:1")
-		if said := b.said(); strings.Count(said, "can be looked up again") != 1 {
+		if said := b.said(); strings.Count(said, "resolves again") != 1 {
 			t.Errorf("it said:\n%s", said)
 		}
 	})
@@ -321,7 +321,7 @@ func TestSlowNamesHoldUpNobody(t *testing.T) {
 			t.Errorf("%d lookups at a time, want at most %d", most, lookupsMost)
 		}
 		time.Sleep(lookupTime)
-		if said := b.said(); strings.Count(said, "cannot be looked up") != 5 {
+		if said := b.said(); strings.Count(said, "cannot resolve") != 5 {
 			t.Errorf("after %v it said:\n%s", lookupTime, said)
 		}
 		time.Sleep(lookupAgain * 3 / 2)

@@ -51,7 +51,7 @@ func TestTwoAgentsWithOneIDAreSeenByOthers(t *testing.T) {
 		table.Observe(beat(9, 10+i, "a"), from, start.Add(5*time.Second))
 		table.Observe(beat(3, 901+i, "a"), other, start.Add(5*time.Second))
 	}
-	if text := said(start.Add(5 * time.Second)); !strings.Contains(text, "two agents have the node id") || !strings.Contains(text, "beats come from 10.58.4.77") {
+	if text := said(start.Add(5 * time.Second)); !strings.Contains(text, "two agents have the node id") || !strings.Contains(text, "sending beats from 10.58.4.77") {
 		t.Errorf("it says %q", text)
 	}
 	if text := said(start.Add(5*time.Second + twinFor + time.Second)); text != "" {

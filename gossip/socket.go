@@ -54,7 +54,7 @@ func openSockets(dst Destination, w way) (*sockets, error) {
 	_ = out.SetReadBuffer(1)
 	s := &sockets{dst: dst, ifi: w.ifi, in: in, out: out, oob: make([]byte, unix.CmsgSpace(unix.SizeofInet6Pktinfo))}
 	if err := optionsOf(in, is4).tellDestination(); err != nil {
-		return nil, s.refuse("ask for the destination of datagrams", err)
+		return nil, s.refuse("enable packet destination info", err)
 	}
 	return s, nil
 }

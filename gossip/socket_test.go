@@ -155,7 +155,7 @@ func TestOpenRefuses(t *testing.T) {
 		"no such interface": {func() error {
 			_, err := gossip.Open(dst, gossip.SocketConfig{Interface: "nosuch0", Source: loopback})
 			return err
-		}, `there is no interface "nosuch0": want one of lo 127.0.0.1`},
+		}, `unknown interface "nosuch0": want one of lo 127.0.0.1`},
 		"somebody else's address": {func() error {
 			_, err := gossip.Open(dst, gossip.SocketConfig{Interface: "lo", Source: netip.MustParseAddr("203.0.113.7")})
 			return err
@@ -163,11 +163,11 @@ func TestOpenRefuses(t *testing.T) {
 		"multicast to a broadcast address": {func() error {
 			_, err := gossip.ListenMulticast(gossip.SocketConfig{Destination: broadcast(), Source: loopback})
 			return err
-		}, "want a group"},
+		}, "want a multicast group"},
 		"broadcast to a group": {func() error {
 			_, err := gossip.ListenBroadcast(gossip.SocketConfig{Destination: dst, Source: loopback})
 			return err
-		}, "not a group"},
+		}, "not a multicast group"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if err := tc.err(); err == nil || !strings.Contains(err.Error(), tc.want) {

@@ -55,13 +55,13 @@ func TestDrops(t *testing.T) {
 		"1 byte":                     {inside, size(1), gossip.DropSize, "bytes=1"},
 		"1201 bytes":                 {inside, size(1201), gossip.DropSize, "bytes=1201"},
 		"65507 bytes":                {inside, size(65507), gossip.DropSize, "bytes=2048"},
-		"other magic":                {inside, set(0, 0), gossip.DropMagic, "no beat"},
+		"other magic":                {inside, set(0, 0), gossip.DropMagic, "not a beat"},
 		"version 9":                  {inside, set(4, 9), gossip.DropVersion, `version=9 understood="1 to 1"`},
 		"another cluster": {
 			inside, func(t *testing.T) []byte { return beatOf(t, nil, "other") }, gossip.DropCluster, `ours="\"web\" `,
 		},
-		"sealed":    {inside, set(5, 1), gossip.DropSeal, "has not got"},
-		"malformed": {inside, set(16, 99), gossip.DropMalformed, "part of parts"},
+		"sealed":    {inside, set(5, 1), gossip.DropSeal, "unknown key"},
+		"malformed": {inside, set(16, 99), gossip.DropMalformed, "part number"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -132,7 +132,7 @@ func TestClone(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		a.mustSee(t, "a twin is no peer", "")
-		lines := a.log.with("a clone of state_dir?")
+		lines := a.log.with("if state_dir was copied")
 		if len(lines) != 1 || !strings.Contains(lines[0], "our_address=10.58.4.1:80 their_address=10.58.4.66:80") {
 			t.Errorf("logged %q", lines)
 		}
@@ -142,7 +142,7 @@ func TestClone(t *testing.T) {
 		clone := func() (found []gossip.Finding) {
 			return slices.DeleteFunc(a.Findings(time.Now()), func(f gossip.Finding) bool { return f.Kind != gossip.FindingClone })
 		}
-		if f := clone(); len(f) != 1 || !strings.Contains(f[0].Text, "at 10.58.4.66:80, whose beats come from 10.58.4.66") ||
+		if f := clone(); len(f) != 1 || !strings.Contains(f[0].Text, "at 10.58.4.66:80, sending beats from 10.58.4.66") ||
 			time.Since(f[0].Since) != 10*time.Second {
 			t.Errorf("found %+v", f)
 		}
@@ -199,7 +199,7 @@ func TestOriginalComesBackAfterItsClone(t *testing.T) {
 		if len(nodes) != 1 || nodes[0].Name != "www2" || nodes[0].State != node.Up || nodes[0].Age(time.Now()) > 1200*time.Millisecond {
 			t.Errorf("the peer sees %+v", nodes[0])
 		}
-		if n := len(a.log.with("a clone of state_dir?")); n != 1 {
+		if n := len(a.log.with("if state_dir was copied")); n != 1 {
 			t.Errorf("%d lines about the clone", n)
 		}
 	})
@@ -259,7 +259,7 @@ func TestAddressOutsideOfAcceptIsNotTaken(t *testing.T) {
 			if c := a.Counters(); c.Dropped[gossip.DropAddress] != 1 {
 				t.Errorf("%s: %+v", addr, c)
 			}
-			if n := len(a.log.with("announces an address that gossip.accept does not name")); n != 1 {
+			if n := len(a.log.with("announce an address outside gossip.accept")); n != 1 {
 				t.Errorf("%s: said %d times", addr, n)
 			}
 		})

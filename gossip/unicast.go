@@ -42,8 +42,8 @@ type Unicast struct {
 func ListenUnicast(cfg UnicastConfig) (*Unicast, error) {
 	cfg.Listen = plain(cfg.Listen)
 	if a := cfg.Listen; !IsHostAddr(a.Addr()) || a.Port() == 0 {
-		return nil, fmt.Errorf("gossip with peers: %v is no address to listen at: set gossip.listen to an address of this host, "+
-			"with a port", a)
+		return nil, fmt.Errorf("unicast gossip: cannot listen on %v: "+
+			"set gossip.listen to an address of this host and a port", a)
 	}
 	if cfg.Resolver == nil {
 		cfg.Resolver = net.DefaultResolver
@@ -53,12 +53,12 @@ func ListenUnicast(cfg UnicastConfig) (*Unicast, error) {
 	}
 	held, err := hold(cfg.Listen)
 	if err != nil {
-		return nil, fmt.Errorf("gossip with peers: listen at %v: %w", cfg.Listen, err)
+		return nil, fmt.Errorf("unicast gossip: listen on %v: %w", cfg.Listen, err)
 	}
 	conn, err := listen(cfg.Listen, shared)
 	if err != nil {
 		_ = held.Close()
-		return nil, fmt.Errorf("gossip with peers: listen at %v: %w", cfg.Listen, err)
+		return nil, fmt.Errorf("unicast gossip: listen on %v: %w", cfg.Listen, err)
 	}
 	u := &Unicast{cfg: cfg, conn: conn, held: held, copies: Copies{Whom: "peers", Log: cfg.Log}}
 	u.peers.Store(newDirectory(&u.cfg, cfg.Peers, nil))
@@ -70,7 +70,8 @@ func ListenUnicast(cfg UnicastConfig) (*Unicast, error) {
 func hold(addr netip.AddrPort) (io.Closer, error) {
 	held, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Net: "unixgram", Name: "@backhand/" + addr.String()})
 	if errors.Is(err, syscall.EADDRINUSE) {
-		return nil, errors.New("another agent of this host has that address: set gossip.listen to another port in one of the two")
+		return nil, errors.New("another agent on this host uses that address: " +
+			"give one of them a different port in gossip.listen")
 	}
 	return held, err
 }

@@ -141,12 +141,12 @@ func TestListenUnicastRefuses(t *testing.T) {
 	}
 	defer c.Close()
 	for addr, want := range map[string]string{
-		taken.String():      "another agent of this host has that address: set gossip.listen",
+		taken.String():      "another agent on this host uses that address: give one of them",
 		foreign.String():    "address already in use",
-		"0.0.0.0:4445":      "is no address to listen at",
-		"239.1.2.3:4445":    "is no address to listen at",
-		"[fe80::1]:4445":    "is no address to listen at",
-		"127.0.0.1:0":       "is no address to listen at",
+		"0.0.0.0:4445":      "set gossip.listen to an address of this host",
+		"239.1.2.3:4445":    "set gossip.listen to an address of this host",
+		"[fe80::1]:4445":    "set gossip.listen to an address of this host",
+		"127.0.0.1:0":       "set gossip.listen to an address of this host",
 		"203.0.113.7:31234": "cannot assign requested address",
 	} {
 		t.Run(addr, func(t *testing.T) {
@@ -190,7 +190,7 @@ func TestPeerThatCannotBeSentTo(t *testing.T) {
 	if err := u.Send([]byte("x")); err != nil {
 		t.Error(err)
 	}
-	if said := log.String(); strings.Count(said, "\n") != 2 || !strings.Contains(said, "for all peers again") {
+	if said := log.String(); strings.Count(said, "\n") != 2 || !strings.Contains(said, "to all peers again") {
 		t.Errorf("it said:\n%s", said)
 	}
 }

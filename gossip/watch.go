@@ -227,9 +227,10 @@ func (cfg SocketConfig) Way() (string, error) {
 	}
 	switch flags := w.ifi.Flags; {
 	case flags&net.FlagUp == 0:
-		return "", fmt.Errorf("interface %q is down: ip link set %s up", w.ifi.Name, w.ifi.Name)
+		return "", fmt.Errorf("interface %q is down: run ip link set %s up", w.ifi.Name, w.ifi.Name)
 	case flags&(net.FlagRunning|net.FlagLoopback) == 0:
-		return "", fmt.Errorf("interface %q has no carrier: look at its cable, and at the port of the switch", w.ifi.Name)
+		return "", fmt.Errorf("interface %q has no carrier: check its cable and switch port",
+			w.ifi.Name)
 	}
 	return fmt.Sprintf("%s (%d) from %v", w.ifi.Name, w.ifi.Index, w.source), nil
 }

@@ -67,7 +67,7 @@ func (x *examination) toAsk() []Heard {
 func (x *examination) askOne(ctx context.Context, p Heard) Answer {
 	a := Answer{Name: p.Name, Addr: p.Addr}
 	if p.Direct {
-		a.Error = "it only announces, and has no page"
+		a.Error = "it only sends beats and has no status page"
 		return a
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTime)
@@ -96,7 +96,7 @@ func (x *examination) askOne(ctx context.Context, p Heard) Answer {
 		return a
 	}
 	if err := readPage(io.LimitReader(res.Body, maxPage), x.ids(), &a, asked.Add(half)); err != nil {
-		a.Error = "what it answers is no page of an agent"
+		a.Error = "the response is not an agent's status page"
 	}
 	return a
 }
@@ -119,7 +119,7 @@ func (x *examination) client() *http.Client {
 func short(err error) string {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		return "nothing within " + askTime.String()
+		return "no response within " + askTime.String()
 	case errors.As(err, new(*net.OpError)):
 		inner, _ := errors.AsType[*net.OpError](err)
 		return inner.Err.Error()

@@ -27,12 +27,14 @@ func (l *Link) of(k kind) []netip.Addr {
 func (f *Facts) version(l *Link) finding {
 	heard := len(f.peersOf([]Link{*l})) > 0
 	if other := l.of(otherVersion); len(other) > 0 {
-		return fail("install the same version there and here", "beats from %s are of another version than %d to %d",
+		return fail("install the same version on all hosts",
+			"beats from %s use a protocol version outside %d to %d",
 			addrs(other), wire.VersionMin, wire.VersionMax).
 			orNote(heard).within(len(l.from(func(s *Source) bool { return s.ours() > 0 })) > 0)
 	}
 	if odd := l.from(func(s *Source) bool { return s.Count[noBeat]+s.Count[malformed] > 0 }); len(odd) > 0 {
-		return note("another port in gossip.send, on all hosts, keeps them apart", "what comes from %s is no beat; it does no harm",
+		return note("to avoid them, use a different port in gossip.send on all hosts",
+			"datagrams from %s are not beats (harmless)",
 			addrs(odd))
 	}
 	return finding{}
@@ -46,13 +48,16 @@ func (f *Facts) cluster(l *Link) finding {
 	case len(others) == 0 && len(ours) == 0:
 		return finding{}
 	case len(others) == 0:
-		return ok("beats of %q come from %s", f.Cluster, addrs(ours))
+		return ok("receiving beats of cluster %q from %s", f.Cluster, addrs(ours))
 	case len(ours) > 0:
-		return note("", "beats of %q come from %s, and those of another cluster from %s, which does no harm", f.Cluster, addrs(ours),
+		return note("",
+			"receiving beats of cluster %q from %s, and of another cluster from %s (harmless)",
+			f.Cluster, addrs(ours),
 			addrs(others))
 	}
-	return fail("write the same cluster in the files of all hosts, to the letter",
-		"beats from %s are of another cluster, and none of %q, as the file here says", addrs(others), f.Cluster)
+	return fail("set exactly the same cluster name on all hosts",
+		"beats from %s belong to another cluster, and none belong to the configured cluster %q",
+		addrs(others), f.Cluster)
 }
 
 // accept is about addresses whose beats are not taken.
@@ -63,13 +68,14 @@ func (f *Facts) accept(l *Link) finding {
 	case len(ours) == 0:
 		return finding{}
 	case len(outside) == 0:
-		return ok("gossip.accept takes them")
+		return ok("gossip.accept allows all senders of these beats")
 	}
-	named := "it is empty"
+	named := "is empty"
 	if len(f.Accept) > 0 {
-		named = "it has " + each(f.Accept, netip.Prefix.String)
+		named = "allows only " + each(f.Accept, netip.Prefix.String)
 	}
-	return fail("add "+f.suggestion(outside)+" to it", "beats from %s are dropped by gossip.accept: %s", addrs(outside), named).
+	return fail("add "+f.suggestion(outside)+" to gossip.accept",
+		"beats from %s are dropped because gossip.accept %s", addrs(outside), named).
 		orNote(len(f.peersOf([]Link{*l})) > 0 && !slices.ContainsFunc(outside, f.named)).within(len(outside) < len(ours))
 }
 
@@ -96,32 +102,36 @@ func (f *Facts) keys(l *Link) finding {
 	peers := f.peersOf([]Link{*l})
 	some := len(peers) > 0
 	if s, all := inside(forged); s != nil {
-		return fail("copy the key file of one host to all others", "beats from %s are sealed with another key %d than the one that "+
-			"is held here", addrs(all), s.KeyID).within(some)
+		return fail("copy the key file from one host to all others",
+			"beats from %s are encrypted with a key %d that differs from this host's", addrs(all),
+			s.KeyID).within(some)
 	}
 	if s, all := inside(notHeld); s != nil {
-		return fail("copy the key file from there, and name it in gossip.keys",
-			"beats from %s are sealed with key %d, and this host holds %s", addrs(all), s.KeyID, f.held()).within(some)
+		return fail("copy the key file from the sender and set gossip.keys to its path",
+			"beats from %s are encrypted with key %d, but this host has %s", addrs(all), s.KeyID,
+			f.held()).within(some)
 	}
 	if _, all := inside(unsealed); all != nil {
-		return fail(`give those hosts the key file; until they have it, write gossip.key_mode = "permissive" here`,
-			"beats from %s are not sealed, and are dropped here", addrs(all)).within(some)
+		return fail("copy the key file to those hosts; until then, "+
+			`set gossip.key_mode = "permissive" on this host`,
+			"beats from %s are dropped because they are not encrypted", addrs(all)).within(some)
 	}
 	if bare := f.without(peers); len(bare) > 0 {
-		return fail(`copy the key file there first; until then write "receive-only" behind that key here`,
-			"%s cannot open our beats: this host seals with key %d, and there it is not held",
+		return fail("copy the key file to those hosts; until then, "+
+			`add "receive-only" after that key on this host`,
+			"%s cannot decrypt this host's beats without key %d",
 			each(bare, Heard.String), f.Sealing).within(true)
 	}
 	if !some || len(f.Held) == 0 {
 		return finding{}
 	}
-	return ok("what peers seal is opened here, with %s", f.held())
+	return ok("beats from peers can be decrypted with %s", f.held())
 }
 
 // held names the keys of this host.
 func (f *Facts) held() string {
 	if len(f.Held) == 0 {
-		return "none"
+		return "no keys"
 	}
 	return "key " + each(f.Held, func(k node.KeyMark) string { return fmt.Sprint(k.ID) })
 }
@@ -145,8 +155,10 @@ func (f *Facts) address(l *Link) finding {
 	for _, s := range l.Sources {
 		for _, n := range s.Nodes {
 			if f.accepts(s.From) && !f.believed(n) {
-				return fail("add "+f.suggestion([]netip.Addr{n.Addr.Addr()})+" to it, or correct node.address there",
-					"%s announces %v, which is dropped: gossip.accept does not name that address", nameAt(n.Name, s.From), n.Addr).
+				return fail("add "+f.suggestion([]netip.Addr{n.Addr.Addr()})+" to gossip.accept, "+
+					"or correct node.address on that node",
+					"beats from %s are dropped because they announce %v, "+
+						"which is outside gossip.accept", nameAt(n.Name, s.From), n.Addr).
 					within(len(f.peersOf([]Link{*l})) > 0)
 			}
 		}

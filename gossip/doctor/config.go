@@ -49,9 +49,9 @@ func (c *Config) accepts(a netip.Addr) bool {
 func (f *Facts) configuration() finding {
 	switch {
 	case len(f.Mistakes) > 0:
-		return fail(f.Mistakes[0], "%s has %s", f.File, count(len(f.Mistakes), "mistake"))
+		return fail(f.Mistakes[0], "%s has %s", f.File, count(len(f.Mistakes), "error"))
 	case f.alone():
-		return note("", "gossip.send and gossip.peers name nobody, and there is no gossip.memberlist: this agent is alone")
+		return note("", "standalone agent: gossip.send, gossip.peers and gossip.memberlist are not set")
 	}
 	return ok("cluster %q, node %s at %v", f.Cluster, f.Name, f.Address)
 }
@@ -61,13 +61,15 @@ func (f *Facts) agent() finding {
 	a := f.Agent
 	switch {
 	case a == nil:
-		return note("", "the doctor sends beats of its own: %s", f.NoAgent)
+		return note("", "sending test beats instead: %s", f.NoAgent)
 	case a.Cluster != f.Cluster:
-		return fail("restart it", "the agent runs in cluster %q, and the file says %q", a.Cluster, f.Cluster).within(true)
+		return fail("restart the agent",
+			"the agent is running in cluster %q, but the configuration file sets %q", a.Cluster,
+			f.Cluster).within(true)
 	case a.ConfigHash != f.Hash:
-		return note("backhand reload", "the agent runs by another file than %s, or by what it said before", f.File)
+		return note("run backhand reload", "the running configuration differs from %s", f.File)
 	}
-	return ok("runs for %v as %s, and is %s", a.Uptime.Round(time.Second), a.Name, a.State)
+	return ok("running for %v as %s, state %s", a.Uptime.Round(time.Second), a.Name, a.State)
 }
 
 // identity is about other hosts that pass for this one.
@@ -76,8 +78,8 @@ func (f *Facts) identity() finding {
 		return finding{}
 	}
 	c := f.Clones[0]
-	return fail("remove node.state_dir on one of the two hosts, and restart its agent there",
-		"%s announces the node id of this host: one disk is a copy of the other", c)
+	return fail("remove node.state_dir on one of the two hosts and restart its agent",
+		"%s has this host's node id, so one disk is a copy of the other", c)
 }
 
 // silent is about nodes that the agent knew and does not hear any more.
@@ -96,7 +98,8 @@ func (f *Facts) findings() finding {
 	if f.Agent == nil || len(f.Agent.Findings) == 0 {
 		return finding{}
 	}
-	return note("", "the agent says: %s", strings.Join(f.Agent.Findings[:min(len(f.Agent.Findings), maxFindings)], "; "))
+	return note("", "the agent reports: %s",
+		strings.Join(f.Agent.Findings[:min(len(f.Agent.Findings), maxFindings)], "; "))
 }
 
 const maxFindings = 4

@@ -16,7 +16,8 @@ func (f *Facts) rpFilter(l *Link) finding {
 	word := map[int]string{1: "strict", 2: "loose"}[mode]
 	for _, a := range l.lost() {
 		if way, bad := f.unanswerable(a, h, mode); bad {
-			return fail(rpCure(a, h), "beats from %v come to %s, and the kernel drops them: rp_filter is %s, and %s",
+			return fail(rpCure(a, h),
+				"beats from %v arrive on %s, but the kernel drops them: rp_filter is %s and %s",
 				a, h.Name, word, way).within(len(f.peersOf([]Link{*l})) > 0)
 		}
 	}
@@ -29,11 +30,12 @@ func (f *Facts) rpFilter(l *Link) finding {
 			continue // the wire has shown what comes
 		}
 		if way, bad := f.unanswerable(a, h, mode); bad {
-			return fail(rpCure(a, h), "beats from %v would be dropped by the kernel: rp_filter of %s is %s, and %s",
+			return fail(rpCure(a, h),
+				"the kernel would drop beats from %v: rp_filter on %s is %s and %s",
 				p, h.Name, word, way).orNote(f.Kernel.ReversePath == 0 && l.hears())
 		}
 	}
-	return ok("%s on %s, and drops no beats", word, h.Name)
+	return ok("%s on %s; no beats are dropped", word, h.Name)
 }
 
 // rpMode returns how strict the kernel is about what comes over the link: 0 is not at all, 1 strict, 2 loose.
@@ -46,8 +48,9 @@ func (f *Facts) rpMode(l *Link) int {
 }
 
 func rpCure(a netip.Addr, h *Interface) string {
-	return fmt.Sprintf("ip route add %v dev %s (or the network that it is in); or sysctl net.ipv4.conf.%s.rp_filter=0, and that "+
-		"of 'all'", a, h.Name, h.Name)
+	return fmt.Sprintf("run 'ip route add %v dev %s' (or add a route to its network), "+
+		"or set the sysctls net.ipv4.conf.%s.rp_filter and net.ipv4.conf.all.rp_filter to 0", a,
+		h.Name, h.Name)
 }
 
 // unanswerable says by which way an answer to the address would go, if that is not the one that the mode asks for.
@@ -59,7 +62,7 @@ func (f *Facts) unanswerable(a netip.Addr, h *Interface, mode int) (way string, 
 	case r == nil:
 		return fmt.Sprintf("there is no route to %v", a), true
 	case mode == 1 && r.Interface != h.Name:
-		return fmt.Sprintf("the route to %v is by %s", a, r.Interface), true
+		return fmt.Sprintf("the route to %v uses %s", a, r.Interface), true
 	}
 	return "", false
 }
@@ -92,13 +95,15 @@ func (f *Facts) firewall(l *Link) finding {
 	case !l.WireKnown && (heard || f.iface().isLoopback()):
 		return finding{}
 	case !l.WireKnown:
-		return note("run the doctor as root", "whether a firewall of this host drops the beats of others cannot be seen")
+		return note("run backhand doctor as root",
+			"cannot check whether a local firewall drops incoming beats")
 	case len(lost) > 0:
-		return fail(fmt.Sprintf("let UDP to port %d in from there ('nft list ruleset', or 'iptables -S', shows what drops it)",
-			l.Addr.Port()), "beats from %s come to %s and reach no program: a firewall of this host drops them",
+		return fail(fmt.Sprintf("allow incoming UDP to port %d from those hosts (list the rules "+
+			"with 'nft list ruleset' or 'iptables -S')",
+			l.Addr.Port()), "beats from %s arrive on %s, but a local firewall drops them",
 			addrs(lost), f.byIface()).within(heard)
 	case len(l.Wire) > len(l.lost()):
-		return ok("what comes to %s reaches programs", f.byIface())
+		return ok("datagrams that arrive on %s are delivered", f.byIface())
 	}
 	return finding{}
 }

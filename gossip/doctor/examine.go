@@ -102,7 +102,7 @@ func (x *examination) run(ctx context.Context) (err error) {
 		return nil
 	}
 	if f.Interfaces, err = x.sys.interfaces(); err != nil {
-		return fmt.Errorf("list the interfaces of this host: %w", err)
+		return fmt.Errorf("list network interfaces: %w", err)
 	}
 	before := readKernel(x.sys.proc)
 	x.openLinks()

@@ -137,7 +137,7 @@ func TestExamineWithoutAnAgent(t *testing.T) {
 		if diff := cmp.Diff(want, states(r)); diff != "" {
 			t.Errorf("%s\n%v", diff, r)
 		}
-		if r.Verdict != "All is well: 2 peers are heard and hear this host." {
+		if r.Verdict != "All checks passed: this host receives beats from 2 peers, which also receive its beats." {
 			t.Error(r.Verdict)
 		}
 		f := b.x.facts
@@ -201,7 +201,7 @@ func TestExamineOneWay(t *testing.T) {
 		b := newBed(t, "10.58.4.2:4445", "10.58.4.3:4445")
 		b.peers["10.58.4.2"].SetAccept([]netip.Prefix{prefix("10.58.4.2/32")})
 		r := b.examine()
-		if s := states(r); s["peers"] != OK || s["hears"] != Fail || r.Failed != 1 || !strings.Contains(r.Verdict, "one-way: www2 (10.58.4.2) is heard") {
+		if s := states(r); s["peers"] != OK || s["hears"] != Fail || r.Failed != 1 || !strings.Contains(r.Verdict, "one-way traffic: this host receives beats from www2 (10.58.4.2)") {
 			t.Errorf("%+v", r)
 		}
 	})

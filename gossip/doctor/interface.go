@@ -86,22 +86,25 @@ func (f *Facts) way() finding {
 	h := f.iface()
 	switch {
 	case h == nil && f.Interface != "":
-		return fail("let gossip.interface name one of "+f.pairs(), "there is no interface %q", f.Interface)
+		return fail("set gossip.interface to one of "+f.pairs(), "interface %q does not exist",
+			f.Interface)
 	case h == nil:
-		return fail("give it to one, or let node.address name one of "+f.pairs(),
-			"no interface of this host has %v, which beats are to leave from", f.Source)
+		return fail("assign the address to an interface, or set node.address to one of "+f.pairs(),
+			"no interface has the source address %v", f.Source)
 	case h.Flags&net.FlagUp == 0:
 		return fail("ip link set "+h.Name+" up", "%s is down", h.Name)
 	case h.Flags&net.FlagRunning == 0:
-		return fail("look at its cable, or at the port of the switch", "%s is up and has no carrier", h.Name)
+		return fail("check its cable and switch port", "%s is up but has no carrier", h.Name)
 	case len(h.Addrs) == 0:
-		return fail("give it one, or name another interface in gossip.interface", "%s has no address", h.Name)
+		return fail("assign an address, or change gossip.interface", "%s has no address", h.Name)
 	case f.groups() && h.Flags&(net.FlagMulticast|net.FlagLoopback) == 0:
-		return fail("ip link set "+h.Name+" multicast on; or let gossip.send name a broadcast address, or gossip.peers the hosts",
-			"%s carries no multicast", h.Name)
+		return fail("ip link set "+h.Name+" multicast on; or use a broadcast address in "+
+			"gossip.send, or list the hosts in gossip.peers",
+			"multicast is disabled on %s", h.Name)
 	}
 	if other := f.holder(f.Address.Addr()); other != nil && other.Name != h.Name {
-		return fail("leave gossip.interface away, or write "+other.Name, "beats go by %s, and node.address %v is on %s",
+		return fail("remove gossip.interface, or set it to "+other.Name,
+			"beats use %s, but node.address %v is on %s",
 			h.Name, f.Address.Addr(), other.Name).orNote(len(f.peersOf(f.Links)) > 0).within(slices.ContainsFunc(f.Links, Link.hears))
 	}
 	return ok("%s has %v and is up", h.Name, f.Source)
@@ -118,10 +121,11 @@ func (f *Facts) mtu() finding {
 	case h == nil:
 		return finding{}
 	case h.MTU < leastMTU:
-		return fail("ip link set "+h.Name+" mtu 1500", "%s takes packets of %d bytes, fewer than the %d that beats are made for: "+
-			"large ones go in fragments, and are lost with any of them", h.Name, h.MTU, leastMTU)
+		return fail("ip link set "+h.Name+" mtu 1500",
+			"%s has MTU %d, below the %d that beats are sized for, "+
+				"so large beats are fragmented and more easily lost", h.Name, h.MTU, leastMTU)
 	}
-	return ok("%s takes packets of %d bytes", h.Name, h.MTU)
+	return ok("%s has MTU %d", h.Name, h.MTU)
 }
 
 func (f *Facts) buffer() finding {
@@ -129,15 +133,17 @@ func (f *Facts) buffer() finding {
 	const do = "sysctl net.core.rmem_max=4194304"
 	switch {
 	case f.Kernel.Overrun > 0:
-		return note(do, "%s lost in the meantime, since programs of this host did not read as fast as they came",
+		return note(do,
+			"%s dropped on this host during the check because UDP receive buffers were full",
 			were(f.Kernel.Overrun, "datagram"))
 	case most == 0:
 		return finding{}
 	case most < burst:
-		return note(do, "the kernel keeps %d KiB of datagrams for a program that has not the right to more, less than a large "+
-			"cluster sends while it is busy", most>>10)
+		return note(do,
+			"unprivileged processes get at most %d KiB of UDP receive buffer, "+
+				"which may be too small for a large cluster", most>>10)
 	}
-	return ok("the kernel keeps up to %d KiB of datagrams for a program", most>>10)
+	return ok("the UDP receive buffer limit is %d KiB", most>>10)
 }
 
 // pairs lists interfaces with their addresses: "lo 127.0.0.1, eth0 10.58.4.1".

@@ -27,13 +27,15 @@ func (f *Facts) port(l *Link) finding {
 	port := l.Addr.Port()
 	switch {
 	case l.ByAgent:
-		return note("run the doctor as root, so that it can ask", "UDP port %d belongs to an agent of this host", port)
+		return note("run backhand doctor as root so that it can query the agent",
+			"UDP port %d is in use by an agent on this host", port)
 	case l.Taken && len(l.Holders) == 0:
-		return fail("stop it ('ss -lunp', as root, names it), or write another port on all hosts",
-			"UDP port %d is taken by a program that does not share it", port)
+		return fail("stop that process (find it with 'ss -lunp' as root), "+
+			"or use a different port on all hosts",
+			"UDP port %d is in exclusive use by another process", port)
 	case l.Taken:
-		return fail("stop it, or write another port on all hosts",
-			"UDP port %d is taken by %s, which does not share it", port, list(l.Holders))
+		return fail("stop that process, or use a different port on all hosts",
+			"UDP port %d is in exclusive use by %s", port, list(l.Holders))
 	case l.Refused != "":
 		return fail("", "%s", l.Refused)
 	case len(l.Holders) > 0:
@@ -48,20 +50,24 @@ func (f *Facts) sending(l *Link) finding {
 	case l.Refused != "":
 		return finding{}
 	case a != nil && a.Sent == 0 && f.Took <= f.Interval*5/4:
-		return note("listen longer, with --for", "in %v the agent had no beat to send", f.Took.Round(time.Millisecond))
+		return note("use --for to listen longer", "no beat was due within %v",
+			f.Took.Round(time.Millisecond))
 	case a != nil && a.Sent == 0:
-		return fail("its log says why", "the agent sent no beat in %v", f.Took.Round(time.Millisecond))
+		return fail("check the agent's log", "the agent sent no beat in %v",
+			f.Took.Round(time.Millisecond))
 	case a != nil:
 		return ok("the agent sent %s in %v", count(int(a.Sent), "datagram"), f.Took.Round(time.Millisecond))
 	case l.Sent == 0 && l.SendError == "":
 		return finding{} // nobody to send to
 	case l.Sent == 0:
-		return fail("'ip route get' with that address says which way the kernel takes", "no beat leaves for %s: %s",
+		return fail("check the route to that address with 'ip route get'",
+			"cannot send beats to %s: %s",
 			l.To, l.SendError)
 	case l.SendError != "":
-		return note("", "%s left for %s, and others did not: %s", count(l.Sent, "beat"), l.To, l.SendError)
+		return note("", "sent %s to %s, but others failed: %s", count(l.Sent, "beat"), l.To,
+			l.SendError)
 	}
-	return ok("%s left for %s", count(l.Sent, "beat"), l.To)
+	return ok("sent %s to %s", count(l.Sent, "beat"), l.To)
 }
 
 // reach is about how far beats go.
@@ -75,8 +81,9 @@ func (f *Facts) reach(l *Link) finding {
 	}
 	networks := h.broadcast()
 	if a := l.Addr.Addr(); a != netip.AddrFrom4([4]byte{255, 255, 255, 255}) && !slices.Contains(networks, a) {
-		return fail("write "+each(networks, func(a netip.Addr) string { return netip.AddrPortFrom(a, l.Addr.Port()).String() })+
-			" in gossip.send", "%v is the broadcast address of no network that %s is in", a, h.Name)
+		return fail("use "+each(networks,
+			func(a netip.Addr) string { return netip.AddrPortFrom(a, l.Addr.Port()).String() })+
+			" in gossip.send", "%v is not the broadcast address of any network on %s", a, h.Name)
 	}
 	return ok("%v is a broadcast address of %s", l.Addr.Addr(), h.Name)
 }
@@ -84,24 +91,26 @@ func (f *Facts) reach(l *Link) finding {
 func (f *Facts) ttl(l *Link, h *Interface) finding {
 	switch {
 	case h.isLoopback():
-		return ok("%d; %s reaches this host alone", l.TTL, h.Name)
+		return ok("%d; %s reaches only this host", l.TTL, h.Name)
 	case l.TTL == 0:
-		return fail(fmt.Sprintf("write %v,1 in gossip.send", l.Addr), "beats to %s have TTL 0 and never leave this host", l.To)
+		return fail(fmt.Sprintf("use %v,1 in gossip.send", l.Addr),
+			"beats to %s have TTL 0 and never leave this host", l.To)
 	case l.TTL > 1:
-		return ok("%d: beats pass %s", l.TTL, count(l.TTL-1, "router"))
+		return ok("%d: beats can cross %s", l.TTL, count(l.TTL-1, "router"))
 	}
-	cure := fmt.Sprintf("write %v, and behind a comma how many routers there are, plus 1, in gossip.send", l.Addr)
+	cure := fmt.Sprintf("use %v,TTL in gossip.send, where TTL is the number of routers plus 1", l.Addr)
 	if far := f.farPeers(l, h); len(far) > 0 {
-		return fail(cure, "%s %s outside the network of %s, and our beats with TTL 1 end at its first router",
+		return fail(cure, "%s %s outside the network of %s, and beats with TTL 1 do not cross routers",
 			each(far, Heard.String), is(len(far)), h.Name).orNote(len(f.deaf()) == 0).within(true)
 	}
 	far, all := f.beyond(h)
 	if len(far) == 0 {
-		return ok("1: as far as the network of %s", h.Name)
+		return ok("1: beats stay within the network of %s", h.Name)
 	}
 	// That is no more than likely, so it must not hide what is seen.
 	harmless := !all || l.Own == 0 || len(l.from(func(s *Source) bool { return s.ours() > 0 })) > 0 || len(l.lost()) > 0
-	return fail(cure, "%s in gossip.accept %s outside the network of %s, and beats with TTL 1 end at its first router",
+	return fail(cure,
+		"%s in gossip.accept %s outside the network of %s, and beats with TTL 1 do not cross routers",
 		list(far), is(len(far)), h.Name).orNote(harmless)
 }
 
@@ -144,17 +153,21 @@ func (f *Facts) loopback(l *Link) finding {
 	case l.Unicast || l.Refused != "":
 		return finding{}
 	case l.Own > 0:
-		return ok("our own beats come back")
+		return ok("this host receives its own beats")
 	case f.Agent != nil && f.Agent.Sent == 0:
 		return finding{}
 	}
-	do := fmt.Sprintf("let UDP to port %d in ('nft list ruleset', or 'iptables -S', shows what drops it)", l.Addr.Port())
+	do := fmt.Sprintf("allow incoming UDP to port %d (list the rules with 'nft list ruleset' or "+
+		"'iptables -S')", l.Addr.Port())
 	if lost := l.lost(); len(lost) > 0 {
-		return fail(do, "a firewall of this host drops what comes for UDP port %d: our own beats do not come back, and those of "+
-			"%s come to %s and reach no program", l.Addr.Port(), addrs(lost), f.byIface())
+		return fail(do,
+			"a local firewall drops incoming UDP on port %d: "+
+				"this host does not receive its own beats, and beats from %s arrive on %s but are "+
+				"not delivered", l.Addr.Port(), addrs(lost), f.byIface())
 	}
-	return fail(do, "our own beats leave and do not come back: most likely a firewall of this host drops what comes for "+
-		"UDP port %d", l.Addr.Port())
+	return fail(do,
+		"this host sends beats but does not receive them back, "+
+			"so a local firewall probably drops incoming UDP on port %d", l.Addr.Port())
 }
 
 // elsewhere is about beats that come by an interface on which nobody listens.
@@ -163,8 +176,9 @@ func (f *Facts) elsewhere(l *Link) finding {
 		return finding{}
 	}
 	e := l.Elsewhere[0]
-	return fail(fmt.Sprintf("write gossip.interface = %q, or the address of %s in node.address", e.Interface, e.Interface),
-		"beats of this cluster come by %s (from %v), and %s is the interface that is listened on",
+	return fail(fmt.Sprintf("set gossip.interface = %q, or set node.address to the address of %s",
+		e.Interface, e.Interface),
+		"beats of this cluster arrive on %s (from %v), but the configured interface is %s",
 		e.Interface, e.From, f.byIface()).orNote(len(f.peersOf(f.Links)) > 0)
 }
 

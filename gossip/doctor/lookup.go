@@ -57,7 +57,7 @@ func (x *examination) place(ctx context.Context, p gossip.Peer) Place {
 func lookupError(err error) string {
 	if e, isDNS := errors.AsType[*net.DNSError](err); isDNS {
 		if e.IsTimeout {
-			return "the name service does not answer"
+			return "the DNS lookup timed out"
 		}
 		return e.Err
 	}
@@ -101,7 +101,7 @@ func (x *examination) knock(ctx context.Context, a netip.AddrPort) string {
 		return ""
 	}
 	if ctx.Err() != nil {
-		return fmt.Sprintf("nothing within %v", doorTime)
+		return fmt.Sprintf("no response within %v", doorTime)
 	}
 	return short(err)
 }

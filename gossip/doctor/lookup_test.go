@@ -55,7 +55,7 @@ func TestPlaces(t *testing.T) {
 		{"a name of nobody", "gone.example.com:4445", Place{Error: "no such host"}},
 		{"SRV records, of which one leads to nobody", "_backhand._udp.example.com", Place{Addrs: []netip.AddrPort{addrPort("10.58.4.2:7"), addrPort("10.58.4.3:7")}}},
 		{"SRV records that lead to nobody", "_gone._udp.example.com", Place{Error: "no such host"}},
-		{"no SRV records, as the name service is dead", "_dead._udp.example.com", Place{Error: "the name service does not answer"}},
+		{"no SRV records, as the name service is dead", "_dead._udp.example.com", Place{Error: "the DNS lookup timed out"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p, err := gossip.ParsePeer(c.peer)

@@ -12,13 +12,14 @@ import (
 
 // cures are what helps where a switch snoops IGMP without a querier: it passes a group on to those that have lately asked
 // for it, and nobody makes them ask again.
-const cures = "let a router or switch be the querier, or turn snooping off for that VLAN, or name the hosts in gossip.peers"
+const cures = "enable a querier on a router or switch, disable snooping for that VLAN, " +
+	"or list the hosts in gossip.peers"
 
 // peers is about whether anybody else is heard, which is what all of this is for.
 func (f *Facts) peers(l *Link) finding {
 	heard := f.peersOf([]Link{*l})
 	if len(heard) > 0 {
-		return ok("%s", each(heard, Heard.String)+" "+areHeard(len(heard)))
+		return ok("receiving beats from %s", each(heard, Heard.String))
 	}
 	h := f.iface()
 	switch {
@@ -33,35 +34,37 @@ func (f *Facts) peers(l *Link) finding {
 	if h.isLoopback() {
 		where = "this host"
 	}
-	return fail(fmt.Sprintf("start another agent on %s, with the same gossip.send; if one runs, a firewall drops UDP to port %d", where,
-		l.Addr.Port()), "nobody else is heard, though our own beats come back")
+	return fail(fmt.Sprintf("start a second agent on %s with the same gossip.send; "+
+		"if one is running, a firewall drops UDP to port %d", where,
+		l.Addr.Port()), "this host receives only its own beats")
 }
-
-func areHeard(n int) string { return is(n) + " heard" }
 
 // snooping says why nobody is heard in a group that our own beats come back from. Whether there is a querier the kernel
 // does not tell; of IPv4 it tells that there is one of an older version than it speaks by itself.
 func (f *Facts) snooping(l *Link, h *Interface) finding {
-	nothing := "nobody else is heard, though our own beats come back"
+	nothing := "this host receives only its own beats"
 	if l.WireKnown {
-		nothing += ", and nothing else comes to " + h.Name
+		nothing += ", no other datagrams arrive on " + h.Name
 	}
 	protocol, shows := "MLD", ""
 	if l.Addr.Addr().Is4() {
-		protocol, shows = "IGMP", ", and no IGMP querier shows on "+h.Name
+		protocol, shows = "IGMP", ", and no IGMP querier is detected on "+h.Name
 	}
-	const begin = "start an agent on another host, with the same gossip.send; if one runs, "
+	const begin = "start an agent on another host with the same gossip.send; if one is running, "
 	version, gone := f.Kernel.IGMP[h.Name], f.silentNodes()
 	switch {
 	case protocol == "IGMP" && (version == "V1" || version == "V2"):
-		return fail(begin+"look for a firewall there, or for a router in between that does not pass groups on",
-			"%s; the switch is in order: an IGMP querier is heard on %s (%s)", nothing, h.Name, version)
+		return fail(begin+"check its firewall and whether routers in between forward multicast",
+			"%s; snooping is not the cause, because %s has an IGMP querier (%s)", nothing, h.Name,
+			version)
 	case len(gone) > 0:
 		last := slices.MinFunc(gone, func(a, b Known) int { return cmp.Compare(a.Age, b.Age) })
-		return fail(cures, "%s since %v, when %s fell silent: a switch most likely snoops %s without a querier", nothing,
-			last.Age.Round(time.Second), count(len(gone), "node"), protocol)
+		return fail(cures,
+			"%s; %s went silent %v ago, so a switch probably uses %s snooping without a querier",
+			nothing, count(len(gone), "node"), last.Age.Round(time.Second), protocol)
 	}
-	return fail(begin+"then a switch most likely snoops "+protocol+" without a querier: "+cures, "%s%s", nothing, shows)
+	return fail(begin+"a switch probably uses "+protocol+" snooping without a querier: "+cures,
+		"%s%s", nothing, shows)
 }
 
 // deaf returns the answers of peers that do not hear this host.
@@ -86,18 +89,20 @@ func (f *Facts) hears() finding {
 	case len(f.Answers) == 0 && len(f.Links) == 0:
 		return finding{}
 	case len(f.Answers) == 0:
-		return finding{state: Skipped, text: "because nobody is heard whom one could ask"}
+		return finding{state: Skipped, text: "because no peer was found to query"}
 	case len(deaf) > 0:
-		return fail("there, look at the firewall, gossip.accept and gossip.keys"+reasons(deaf[0]),
-			"one-way: %s %s, and %s not hear this host", each(deaf, at), areHeard(len(deaf)), does(len(deaf)))
+		return fail("check the peer's firewall, gossip.accept and gossip.keys"+reasons(deaf[0]),
+			"one-way traffic: this host receives beats from %s, "+
+				"which %s not receive this host's beats", each(deaf, at), does(len(deaf)))
 	case unknown == len(f.Answers):
-		return note("let status.allow there name this host", "whether peers hear this host is not known: %s says %s",
+		return note("add this host to status.allow on the peers",
+			"cannot tell whether peers receive this host's beats: %s: %s",
 			at(f.Answers[0]), f.Answers[0].Error)
 	}
 	known := slices.DeleteFunc(slices.Clone(f.Answers), func(a Answer) bool { return a.Error != "" })
-	text := fmt.Sprintf("%s %s this host", each(known, at), hear(len(known)))
+	text := fmt.Sprintf("%s %s this host's beats", each(known, at), hear(len(known)))
 	if unknown > 0 {
-		text += fmt.Sprintf("; of %d more it is not known", unknown)
+		text += fmt.Sprintf("; unknown for %d more", unknown)
 	}
 	return ok("%s", text)
 }
@@ -113,17 +118,17 @@ func does(n int) string {
 
 func hear(n int) string {
 	if n == 1 {
-		return "hears"
+		return "receives"
 	}
-	return "hear"
+	return "receive"
 }
 
 // reasons says what a peer has dropped, which may well be our beats.
 func reasons(a Answer) string {
 	if text := dropped(a.Rejected); text != "" {
-		return "; since its start it has dropped beats, by reason: " + text
+		return "; beats it has dropped since it started, by reason: " + text
 	}
-	return "; it has not dropped a single beat, so none arrives"
+	return "; it has dropped no beats, so they do not reach it"
 }
 
 // dropped writes counts of beats that were not taken: "cidr 3, forged 1". Those of replay are beats that came by two ways, and
@@ -152,7 +157,8 @@ func (f *Facts) clocks() finding {
 		if a.Ahead < 0 {
 			word = "behind"
 		}
-		return note("", "the clock of %s is %v %s ours, which does beats no harm", at(a), a.Ahead.Abs().Round(time.Second), word)
+		return note("", "the clock of %s is %v %s this host's, which does not affect beats", at(a),
+			a.Ahead.Abs().Round(time.Second), word)
 	}
 	return finding{}
 }
@@ -175,7 +181,7 @@ func (f *Facts) others() int {
 // wellness says what is well, in half a sentence.
 func (f *Facts) wellness() string {
 	n := f.others()
-	text := count(n, "peer") + " " + areHeard(n)
+	text := "this host receives beats from " + count(n, "peer")
 	known := 0
 	for _, a := range f.Answers {
 		if a.Error == "" {
@@ -184,11 +190,12 @@ func (f *Facts) wellness() string {
 	}
 	switch {
 	case known == 0:
-		return text + "; whether this host is heard there is not known"
+		return text + "; the reverse direction could not be checked"
 	case known < n:
-		return fmt.Sprintf("%s, and %d of them, as many as were asked and have answered, %s this host", text, known, hear(known))
+		return fmt.Sprintf("%s, and the %d that could be queried %s its beats", text, known,
+			hear(known))
 	case n == 1:
-		return text + " and hears this host"
+		return text + ", which also receives its beats"
 	}
-	return text + " and hear this host"
+	return text + ", which also receive its beats"
 }

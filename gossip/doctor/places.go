@@ -16,7 +16,7 @@ func unresolved(places []Place) (bad []Place) {
 }
 
 func (f *Facts) peerNames() finding { return names(f.PeerPlaces, "gossip.peers") }
-func (f *Facts) seedNames() finding { return names(f.SeedPlaces, "the seeds of memberlist") }
+func (f *Facts) seedNames() finding { return names(f.SeedPlaces, "gossip.memberlist.join") }
 
 // names is about places that have no address.
 func names(places []Place, where string) finding {
@@ -25,17 +25,18 @@ func names(places []Place, where string) finding {
 	case len(places) == 0:
 		return finding{}
 	case len(bad) > 0:
-		return fail("correct it in the file, or in the name service", "%s in %s has no address: %s",
+		return fail("correct the name in the configuration file or in DNS",
+			"cannot resolve %s in %s: %s",
 			each(bad, func(p Place) string { return p.Name }), where, bad[0].Error).within(len(bad) < len(places))
 	}
-	return ok("%s in %s %s", count(len(places), "place"), where, hasAddress(len(places)))
+	return ok("%s in %s %s", count(len(places), "host"), where, hasAddress(len(places)))
 }
 
 func hasAddress(n int) string {
 	if n == 1 {
-		return "has an address"
+		return "resolves"
 	}
-	return "have addresses"
+	return "resolve"
 }
 
 // peerAnswers is about a node at each place of gossip.peers. Any one of its addresses will do.
@@ -58,15 +59,16 @@ func (f *Facts) peerAnswers() finding {
 	case asked == 0:
 		return finding{}
 	case heard == 0 && len(mute) == 0:
-		return finding{state: Skipped, text: "because beats come from there, and are dropped here"}
+		return finding{state: Skipped, text: "because beats from these peers arrive but are dropped"}
 	case len(mute) > 0:
-		do := "start an agent there, with this host in its gossip.peers; if one runs, let UDP to its port in, there and on the way"
+		do := "start an agent there with this host in its gossip.peers; if one is running, " +
+			"allow UDP to its port in all firewalls on the path"
 		if dropped := f.droppedByAgent(); dropped != "" {
-			do = "the agent here has just dropped beats, by reason: " + dropped
+			do = "the local agent dropped beats during the check, by reason: " + dropped
 		}
-		return fail(do, "no answer from %s", list(mute)).within(heard > 0)
+		return fail(do, "no beats from %s", list(mute)).within(heard > 0)
 	}
-	return ok("%s of gossip.peers %s", count(heard, "place"), areHeard(heard))
+	return ok("receiving beats from %s in gossip.peers", count(heard, "host"))
 }
 
 // droppedByAgent says which beats the agent of this host has not taken while the doctor listened; "" if there were none.
@@ -120,10 +122,11 @@ func (f *Facts) seedAnswers() finding {
 	case open == 0 && len(mute) == 0:
 		return finding{}
 	case len(mute) > 0:
-		return fail("start an agent there; if one runs, let TCP and UDP to that port in", "no answer from %s: %s", list(mute), why).
+		return fail("start an agent there; if one is running, "+
+			"allow incoming TCP and UDP on that port", "cannot connect to %s: %s", list(mute), why).
 			orNote(open > 0)
 	}
-	return ok("%s of memberlist %s", count(open, "seed"), answers(open))
+	return ok("%s %s connections", count(open, "memberlist seed"), answers(open))
 }
 
 // members is about whether memberlist has found anybody, which only the agent knows.
@@ -132,17 +135,17 @@ func (f *Facts) members() finding {
 	case !f.Members:
 		return finding{}
 	case f.Agent == nil:
-		return note("start it", "whether others are heard by memberlist only the agent of this host could say")
+		return note("start the agent", "cannot check memberlist without a running agent on this host")
 	case f.others() == 0:
-		return fail("name a node that runs in gossip.memberlist.join, here or there; the logs of both agents say what they "+
-			"think of each other", "the agent hears no other node")
+		return fail("add a running node to gossip.memberlist.join, and check the logs of both agents",
+			"the agent receives no beats from other nodes")
 	}
-	return ok("the agent hears %s", count(f.others(), "other node"))
+	return ok("the agent receives beats from %s", count(f.others(), "other node"))
 }
 
 func answers(n int) string {
 	if n == 1 {
-		return "answers"
+		return "accepts"
 	}
-	return "answer"
+	return "accept"
 }

@@ -13,10 +13,11 @@ type Trial struct {
 // requests is about what beats are for: whether requests get through.
 func (f *Facts) requests() finding {
 	if f.TrialError != "" && f.Agent == nil {
-		return note("", "none were tried: that takes the agent of this host")
+		return note("", "not tested: this needs a running agent on this host")
 	}
 	if f.TrialError != "" {
-		return note("run the doctor beside an agent of its own version", "whether requests get through is not known: %s", f.TrialError)
+		return note("use the same backhand version for doctor and the agent",
+			"cannot test requests: %s", f.TrialError)
 	}
 	for _, harmless := range []bool{false, true} {
 		failed := slices.DeleteFunc(slices.Clone(f.Trials), func(t Trial) bool { return t.Problem == "" || t.Harmless != harmless })
@@ -25,14 +26,14 @@ func (f *Facts) requests() finding {
 		}
 		text := failed[0].Problem
 		if len(failed) > 1 {
-			text += "; something is wrong with " + each(failed[1:], Trial.what) + ", too"
+			text += "; there are also problems with " + each(failed[1:], Trial.what)
 		}
 		return fail(failed[0].Remedy, "%s", text).orNote(harmless)
 	}
 	if len(f.Trials) == 0 {
 		return finding{}
 	}
-	return ok("they get through to %s", each(f.Trials, Trial.what))
+	return ok("requests reach %s", each(f.Trials, Trial.what))
 }
 
 func (t Trial) what() string { return t.What }

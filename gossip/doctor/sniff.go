@@ -33,13 +33,13 @@ func sniff(ifi string, to netip.AddrPort) (sniffer, error) {
 	// Of protocol 0 it is told of nothing until it is bound, so that the filter comes first.
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
-		return nil, fmt.Errorf("listen to %s: %w", ifi, err)
+		return nil, fmt.Errorf("capture packets on %s: %w", ifi, err)
 	}
 	if err := errors.Join(attach(fd, filter), unix.Bind(fd, &unix.SockaddrLinklayer{
 		Protocol: binary.BigEndian.Uint16(binary.NativeEndian.AppendUint16(nil, protocol)), Ifindex: h.Index,
 	})); err != nil {
 		_ = unix.Close(fd)
-		return nil, fmt.Errorf("listen to %s: %w", ifi, err)
+		return nil, fmt.Errorf("capture packets on %s: %w", ifi, err)
 	}
 	return &packets{file: os.NewFile(uintptr(fd), "packets of "+ifi), to: to}, nil
 }

@@ -126,29 +126,31 @@ func (r *Report) verdict(f *Facts) string {
 	}
 	switch {
 	case len(failed) == 1:
-		return fmt.Sprintf("The broken leg is %s: %s.", failed[0].Check, failed[0].Text)
+		return fmt.Sprintf("The %s check failed: %s.", failed[0].Check, failed[0].Text)
 	case len(failed) > 1:
 		var others []string
 		for _, c := range failed[1:] {
 			others = append(others, c.Check)
 		}
-		return fmt.Sprintf("The first of %d broken legs is %s: %s; next %s %s.", len(failed), failed[0].Check, failed[0].Text,
-			is(len(others)), list(others))
+		return fmt.Sprintf("%d checks failed. The first is %s: %s. Also failed: %s.", len(failed),
+			failed[0].Check, failed[0].Text,
+			list(others))
 	case f.Agent != nil && f.Agent.Doubles:
-		return "No leg is broken, but several hosts have one id or one name: backhand status names them."
+		return "No check failed, but several hosts share a node id or name: " +
+			"run backhand status to list them."
 	case f.alone() && len(f.Trials) > 0:
-		return "All is well: requests get through, and this agent neither sends beats nor takes any."
+		return "All checks passed: requests succeed, and this agent does not send or receive beats."
 	case f.alone():
-		return "There is nothing to examine: this agent neither sends beats nor takes any."
+		return "Nothing to check: this agent does not send or receive beats."
 	}
 	if f.others() == 0 {
-		return "Nothing is wrong as far as one sees without asking an agent on this host, which would know whom it hears."
+		return "No problem found, but checking for peers needs a running agent on this host."
 	}
 	// A page that has come, and lists this host, shows that connections pass and that a hop would be believed.
 	if f.TrialError != "" && slices.ContainsFunc(f.Answers, func(a Answer) bool { return a.Error != "" }) {
-		return "Beats are well: " + f.wellness() + "; requests were not tried."
+		return "Beats work: " + f.wellness() + "; requests were not tested."
 	}
-	return "All is well: " + f.wellness() + "."
+	return "All checks passed: " + f.wellness() + "."
 }
 
 // tree returns all checks that the facts call for.

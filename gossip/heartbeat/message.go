@@ -32,8 +32,9 @@ var (
 	errEscape  = errors.New("want keys without escapes")
 	errVersion = errors.New("want v=1")
 	errMissing = errors.New("want v, ready and busy")
-	errTwice   = errors.New("v, ready, busy or port is there twice")
-	errNumber  = fmt.Errorf("want ready and busy from 0 to %d, and port from 1 to 65535, in plain figures", MaxWorkers)
+	errTwice   = errors.New("duplicate v, ready, busy or port")
+	errNumber  = fmt.Errorf("want ready and busy from 0 to %d, and port from 1 to 65535, "+
+		"as decimal digits", MaxWorkers)
 )
 
 // The keys that are read, a bit for each in the set of those that were there.

@@ -85,7 +85,7 @@ const farewells = 2
 // New returns a Monitor that does nothing until Run.
 func New(cfg Config) (*Monitor, error) {
 	if cfg.Accept == nil || cfg.Self == nil {
-		return nil, errors.New("heartbeat: want Accept and Self")
+		return nil, errors.New("heartbeat: Accept and Self are required")
 	}
 	if cfg.Changed == nil {
 		cfg.Changed = func() {}
@@ -160,7 +160,7 @@ func closeLinks(l, kept Links) {
 // has ended. Other than for a second call the error is nil: what the network does ends nothing.
 func (m *Monitor) Run(ctx context.Context) error {
 	if !m.started.CompareAndSwap(false, true) {
-		return errors.New("heartbeat: a Monitor runs once")
+		return errors.New("heartbeat: Run called more than once")
 	}
 	m.mu.Lock()
 	m.running = ctx
@@ -205,9 +205,9 @@ func (m *Monitor) announce() {
 	case errors.Is(err, net.ErrClosed):
 		return // it was replaced just now
 	case err != nil && !m.outage:
-		m.cfg.Log.Warn("heartbeats for Apache do not leave this host; trying on", "to", to.String(), "err", err)
+		m.cfg.Log.Warn("cannot send Apache heartbeats; retrying", "to", to.String(), "err", err)
 	case err == nil && m.outage:
-		m.cfg.Log.Info("heartbeats for Apache leave this host again", "to", to.String())
+		m.cfg.Log.Info("sending Apache heartbeats again", "to", to.String())
 	}
 	m.outage = err != nil
 }

@@ -221,14 +221,14 @@ func TestWhatIsNotTaken(t *testing.T) {
 		if got := f.Dropped(); got != [Reasons]uint64{DropCIDR: 3, DropMalformed: 6} {
 			t.Errorf("dropped %v", got)
 		}
-		for _, said := range []string{"gossip.accept does not name", "no heartbeats of Apache"} {
+		for _, said := range []string{"outside gossip.accept", "not Apache heartbeats"} {
 			if n := strings.Count(f.log.String(), said); n != 1 {
 				t.Errorf("said %d times: %s", n, said)
 			}
 		}
 		time.Sleep(logEvery)
 		f.inject("192.0.2.1", "v=1&ready=75&busy=0")
-		if n := strings.Count(f.log.String(), "gossip.accept does not name"); n != 2 {
+		if n := strings.Count(f.log.String(), "outside gossip.accept"); n != 2 {
 			t.Errorf("a minute later said %d times", n)
 		}
 		f.end(t)
@@ -244,7 +244,7 @@ func TestMoreHostsThanThereIsRoomFor(t *testing.T) {
 		if got := f.Dropped()[DropFull]; got != 3 {
 			t.Errorf("%d dropped", got)
 		}
-		if n := strings.Count(f.log.String(), "more hosts send heartbeats"); n != 1 {
+		if n := strings.Count(f.log.String(), "too many hosts"); n != 1 {
 			t.Errorf("said %d times", n)
 		}
 		f.end(t)
@@ -332,7 +332,7 @@ func TestNetworkThatIsDownForAWhile(t *testing.T) {
 		if got := f.known(); got != "10.58.4.2" {
 			t.Errorf("after the outage it knows %q", got)
 		}
-		for _, said := range []string{"do not leave this host", "leave this host again"} {
+		for _, said := range []string{"cannot send Apache heartbeats", "sending Apache heartbeats again"} {
 			if n := strings.Count(f.log.String(), said); n != 1 {
 				t.Errorf("said %d times: %s", n, said)
 			}

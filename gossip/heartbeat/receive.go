@@ -80,10 +80,10 @@ func (m *Monitor) drop(r Reason, from netip.Addr, at time.Time, err error) {
 	log := m.cfg.Log.With("reason", r.String(), "from", from.String())
 	switch r {
 	case DropCIDR:
-		log.Warn("heartbeats come from an address that gossip.accept does not name")
+		log.Warn("dropped heartbeats from an address outside gossip.accept")
 	case DropFull:
-		log.Warn("more hosts send heartbeats than this agent can know", "limit", MaxHosts, "of_one_address", maxPorts)
+		log.Warn("dropped heartbeats: too many hosts", "limit", MaxHosts, "of_one_address", maxPorts)
 	default:
-		log.Warn("datagrams come to heartbeat.listen that are no heartbeats of Apache", "err", err)
+		log.Warn("dropped datagrams on heartbeat.listen that are not Apache heartbeats", "err", err)
 	}
 }

@@ -58,7 +58,7 @@ func (t *Transport) newEngine(s sealing) (*engine, error) {
 	ring := &hashicorp.Keyring{}
 	for _, key := range s.keys {
 		if err := ring.AddKey(key); err != nil {
-			return nil, fmt.Errorf("memberlist: a key: %w", err)
+			return nil, fmt.Errorf("memberlist: add key: %w", err)
 		}
 	}
 	e := &engine{

@@ -52,11 +52,11 @@ type guard struct {
 
 // Reasons for what does not pass.
 var (
-	errCluster   = errors.New("it is of another cluster")
-	errPlain     = errors.New("it is not encrypted; does its sender have the keys?")
-	errKind      = errors.New("it is of a kind that agents do not send")
-	errTruncated = errors.New("it is cut short")
-	errTooMuch   = fmt.Errorf("it has more than %d bytes", maxStream)
+	errCluster   = errors.New("message is from another cluster")
+	errPlain     = errors.New("message is not encrypted; check that the sender has the keys")
+	errKind      = errors.New("unexpected message type")
+	errTruncated = errors.New("message is truncated")
+	errTooMuch   = fmt.Errorf("message is larger than %d bytes", maxStream)
 )
 
 // labelOf stands for the name of a cluster. It says nothing about it to somebody who does not know it.
@@ -70,7 +70,7 @@ func (g guard) packet(b []byte) error {
 	head := 2 + len(g.label)
 	switch {
 	case len(b) > maxPacket:
-		return fmt.Errorf("it has more than %d bytes", maxPacket)
+		return fmt.Errorf("message is larger than %d bytes", maxPacket)
 	case len(b) < 2 || b[0] != labelMsg:
 		return errKind
 	case int(b[1]) != len(g.label) || len(b) < head || string(b[2:head]) != g.label:
@@ -216,10 +216,10 @@ func stateHead(t *tape) error {
 		Join                bool
 	}
 	if err := codec.NewDecoder(t, &codec.MsgpackHandle{}).Decode(&head); err != nil {
-		return fmt.Errorf("its head: %w", err)
+		return fmt.Errorf("message header: %w", err)
 	}
 	if head.Nodes < 0 || head.Nodes > maxStreamNodes {
-		return fmt.Errorf("it tells of %d members", head.Nodes)
+		return fmt.Errorf("invalid member count %d", head.Nodes)
 	}
 	if head.UserStateLen != 0 {
 		return errKind

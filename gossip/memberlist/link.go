@@ -209,11 +209,11 @@ func (p *places) get(from netip.Addr) (free func()) {
 func (t *Transport) allowed(addr string) (netip.AddrPort, error) {
 	to, err := netip.ParseAddrPort(addr)
 	if err != nil {
-		return netip.AddrPort{}, fmt.Errorf("%.64q is no address", addr)
+		return netip.AddrPort{}, fmt.Errorf("invalid address %.64q", addr)
 	}
 	to = netip.AddrPortFrom(to.Addr().Unmap(), to.Port())
 	if !t.accepts(to.Addr()) {
-		return netip.AddrPort{}, fmt.Errorf("%v is outside of gossip.accept", to)
+		return netip.AddrPort{}, fmt.Errorf("%v is outside gossip.accept", to)
 	}
 	return to, nil
 }

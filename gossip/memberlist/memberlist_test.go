@@ -26,8 +26,8 @@ func TestOneSeedIsEnough(t *testing.T) {
 	meet(t, a, b, c)
 	talk(t, a, b, c)
 	for _, n := range []*node{a, b, c} {
-		if !strings.Contains(n.log.String(), "joined by memberlist") {
-			eventually(t, "it says that it has joined", func() bool { return strings.Contains(n.log.String(), "joined by memberlist") })
+		if !strings.Contains(n.log.String(), "joined the cluster through memberlist") {
+			eventually(t, "it says that it has joined", func() bool { return strings.Contains(n.log.String(), "joined the cluster through memberlist") })
 		}
 		if strings.Contains(n.log.String(), "level=WARN") {
 			t.Errorf("%v warns where nothing is wrong", n)
@@ -136,7 +136,7 @@ func TestFlood(t *testing.T) {
 func TestSeedThatComesLater(t *testing.T) {
 	net := newNetwork(t)
 	b := net.start(2, net.seed(1))
-	eventually(t, "it says that no seed answers", func() bool { return strings.Contains(b.log.String(), "no seed of memberlist answers") })
+	eventually(t, "it says that no seed answers", func() bool { return strings.Contains(b.log.String(), "no memberlist seed responds") })
 	if err := b.Send([]byte("to nobody")); err != nil {
 		t.Errorf("alone: %v", err)
 	}
@@ -235,7 +235,7 @@ func TestStrangersNeverJoin(t *testing.T) {
 			meet(t, a, b)
 			stranger := net.start(3, net.seed(1), c.stranger)
 			eventually(t, "it has tried", func() bool {
-				return strings.Contains(stranger.log.String(), "no seed of memberlist answers") && strings.Contains(a.log.String(), c.said)
+				return strings.Contains(stranger.log.String(), "no memberlist seed responds") && strings.Contains(a.log.String(), c.said)
 			})
 			stranger.seekNow()
 			eventually(t, "it has tried again", func() bool { return len(stranger.rejoin) == 0 })
@@ -262,7 +262,7 @@ func TestOutsideOfAccept(t *testing.T) {
 	a, b := net.start(1, nil, only(1, 2)), net.start(2, net.seed(1), only(1, 2))
 	c := net.start(3, net.seed(1)) // which accepts everybody
 	meet(t, a, b)
-	eventually(t, "it has tried", func() bool { return strings.Contains(c.log.String(), "no seed of memberlist answers") })
+	eventually(t, "it has tried", func() bool { return strings.Contains(c.log.String(), "no memberlist seed responds") })
 	if a.Fanout() != 1 || c.Fanout() != 0 {
 		t.Errorf("we send to %d others, who is not accepted to %d", a.Fanout(), c.Fanout())
 	}
@@ -321,14 +321,14 @@ func TestKeysChangeLive(t *testing.T) {
 		n.SetKeys(ring(t, wire.Enforce, one))
 	}
 	old := net.start(4, net.seed(1), withKeys(ring(t, wire.Enforce, two)))
-	eventually(t, "it has tried", func() bool { return strings.Contains(old.log.String(), "no seed of memberlist answers") })
+	eventually(t, "it has tried", func() bool { return strings.Contains(old.log.String(), "no memberlist seed responds") })
 	fresh := net.start(5, net.seed(1), withKeys(ring(t, wire.Enforce, one)))
 	meet(t, append(nodes, fresh)...)
 	if old.Fanout() != 0 {
 		t.Error("who has an old key is in")
 	}
 	for _, n := range nodes {
-		if text := n.log.String(); strings.Contains(text, "as failed") || strings.Contains(text, "no other member") {
+		if text := n.log.String(); strings.Contains(text, "as failed") || strings.Contains(text, "lost all other memberlist nodes") {
 			t.Errorf("%v was alone, or took one for dead", n)
 		}
 	}
@@ -448,15 +448,15 @@ func TestOpenRefuses(t *testing.T) {
 		cfg  Config
 		want string
 	}{
-		{"no cluster", Config{Bind: at("127.0.0.1:4446")}, "the name of a cluster"},
-		{"no address", Config{Cluster: "c"}, "no address to listen at"},
-		{"no port", Config{Cluster: "c", Bind: at("127.0.0.1:0")}, "no address to listen at"},
-		{"a group", Config{Cluster: "c", Bind: at("239.1.1.1:4446")}, "no address to listen at"},
-		{"everywhere, and nobody knows where that is", Config{Cluster: "c", Bind: at("0.0.0.0:4446")}, "others cannot reach 0.0.0.0:4446"},
-		{"everywhere, known as a group", Config{Cluster: "c", Bind: at("[::]:4446"), Advertise: at("[ff02::1]:4446")}, "others cannot reach"},
-		{"beats at the same port", Config{Cluster: "c", Bind: at("127.0.0.1:4446"), BeatPort: 4446}, "beats cannot come in at port 4446"},
-		{"the last port", Config{Cluster: "c", Bind: at("127.0.0.1:65535")}, "beats cannot come in at port 0"},
-		{"an address of another host", Config{Cluster: "c", Bind: at("192.0.2.1:4446")}, "listen for connections at 192.0.2.1:4446"},
+		{"no cluster", Config{Bind: at("127.0.0.1:4446")}, "missing cluster name"},
+		{"no address", Config{Cluster: "c"}, "invalid bind address"},
+		{"no port", Config{Cluster: "c", Bind: at("127.0.0.1:0")}, "invalid bind address"},
+		{"a group", Config{Cluster: "c", Bind: at("239.1.1.1:4446")}, "invalid bind address"},
+		{"everywhere, and nobody knows where that is", Config{Cluster: "c", Bind: at("0.0.0.0:4446")}, "invalid advertise address 0.0.0.0:4446"},
+		{"everywhere, known as a group", Config{Cluster: "c", Bind: at("[::]:4446"), Advertise: at("[ff02::1]:4446")}, "invalid advertise address"},
+		{"beats at the same port", Config{Cluster: "c", Bind: at("127.0.0.1:4446"), BeatPort: 4446}, "invalid beat port 4446"},
+		{"the last port", Config{Cluster: "c", Bind: at("127.0.0.1:65535")}, "invalid beat port 0"},
+		{"an address of another host", Config{Cluster: "c", Bind: at("192.0.2.1:4446")}, "listen on TCP 192.0.2.1:4446"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			tr, err := Open(c.cfg)

@@ -30,12 +30,12 @@ func appendMeta(b []byte, beatPort uint16) []byte {
 func parseMeta(b []byte) (beatPort uint16, err error) {
 	switch {
 	case len(b) < metaSize || len(b) > hashicorp.MetaMaxSize:
-		return 0, fmt.Errorf("it announces %d bytes, want %d", len(b), metaSize)
+		return 0, fmt.Errorf("node metadata has %d bytes, want %d", len(b), metaSize)
 	case b[0] != metaVersion:
-		return 0, fmt.Errorf("it announces version %d, want %d", b[0], metaVersion)
+		return 0, fmt.Errorf("node metadata has version %d, want %d", b[0], metaVersion)
 	}
 	if beatPort = binary.BigEndian.Uint16(b[1:]); beatPort == 0 {
-		return 0, errors.New("it announces no port for beats")
+		return 0, errors.New("node metadata has no beat port")
 	}
 	return beatPort, nil
 }
@@ -54,14 +54,14 @@ func nameOf(addr netip.AddrPort) string { return addr.String() }
 func parseMember(n *hashicorp.Node) (member, error) {
 	addr, ok := netip.AddrFromSlice(n.Addr)
 	if !ok {
-		return member{}, fmt.Errorf("its address has %d bytes", len(n.Addr))
+		return member{}, fmt.Errorf("invalid node address of %d bytes", len(n.Addr))
 	}
 	addr = addr.Unmap()
 	if n.Port == 0 || !gossip.IsHostAddr(addr) {
-		return member{}, fmt.Errorf("its address, %v port %d, is not one of a host", addr, n.Port)
+		return member{}, fmt.Errorf("node address %v port %d is not a valid host address", addr, n.Port)
 	}
 	if want := nameOf(netip.AddrPortFrom(addr, n.Port)); n.Name != want {
-		return member{}, fmt.Errorf("its name is %.64q, want its address, %s", n.Name, want)
+		return member{}, fmt.Errorf("node name is %.64q, want its address %s", n.Name, want)
 	}
 	port, err := parseMeta(n.Meta)
 	if err != nil {

@@ -56,7 +56,7 @@ func (r *roster) NotifyAlive(n *hashicorp.Node) error {
 		return err
 	}
 	if !r.accept(m.beats.Addr()) {
-		return errors.New("its address is outside of gossip.accept")
+		return errors.New("node address is outside gossip.accept")
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -69,17 +69,17 @@ func (r *roster) NotifyAlive(n *hashicorp.Node) error {
 // room returns an error if there is none for one more. It is called with mu held.
 func (r *roster) room(m member) error {
 	if len(r.live) >= MaxMembers {
-		return fmt.Errorf("there are %d members already", MaxMembers)
+		return fmt.Errorf("limit of %d members reached", MaxMembers)
 	}
 	if r.at[m.beats.Addr()] >= MaxAtAddress {
-		return fmt.Errorf("there are %d members at its address already", MaxAtAddress)
+		return fmt.Errorf("limit of %d members per address reached", MaxAtAddress)
 	}
 	if _, known := r.gone[m.name]; known || len(r.live)+len(r.gone) < maxKnown {
 		return nil
 	}
 	r.forget()
 	if len(r.live)+len(r.gone) >= maxKnown {
-		return fmt.Errorf("there were %d members within %v", maxKnown, r.forgottenAfter())
+		return fmt.Errorf("limit of %d members within %v reached", maxKnown, r.forgottenAfter())
 	}
 	return nil
 }

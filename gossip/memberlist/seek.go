@@ -52,7 +52,7 @@ func (s *search) round() time.Duration {
 	case e != s.engine:
 		s.engine, s.pause = e, firstPause
 	case s.met && e.roster.count() == 0:
-		t.cfg.Log.Warn("no other member of memberlist is left; calling those that were there, and the seeds")
+		t.cfg.Log.Warn("lost all other memberlist nodes; contacting former nodes and the seeds")
 		s.pause, s.met, s.told = firstPause, false, true
 	}
 	answered, err := t.call(e, lost())
@@ -62,13 +62,14 @@ func (s *search) round() time.Duration {
 	wait := time.Duration(t.callEvery.Load())
 	if lost() {
 		if err != nil && !s.told && t.ctx.Err() == nil {
-			t.cfg.Log.Warn("no seed of memberlist answers; trying on", "err", plain(err.Error()))
+			t.cfg.Log.Warn("no memberlist seed responds; retrying", "err", plain(err.Error()))
 			s.told = true
 		}
 		wait, s.pause = s.pause, min(2*s.pause, longestPause)
 	} else {
 		if !s.met {
-			t.cfg.Log.Info("joined by memberlist", "members", e.roster.count()+1, "as", t.self)
+			t.cfg.Log.Info("joined the cluster through memberlist", "members", e.roster.count()+1,
+				"as", t.self)
 		}
 		s.pause, s.met, s.told = firstPause, true, false
 	}
@@ -110,7 +111,7 @@ func (t *Transport) call(e *engine, lost bool) (answered bool, err error) {
 		case e.roster.count() > 0:
 			return true, nil
 		default:
-			err = fmt.Errorf("%s answers, and there is no member at an address in gossip.accept", addr)
+			err = fmt.Errorf("%s responds, but knows no node with an address in gossip.accept", addr)
 		}
 	}
 	return false, err
@@ -160,7 +161,7 @@ func (t *Transport) lookUp(seeds []gossip.Peer) (addrs []string, err error) {
 			switch name := nameOf(to); {
 			case seen[name]:
 			case !t.accepts(to.Addr()):
-				seedErr = fmt.Errorf("%v is outside of gossip.accept", to)
+				seedErr = fmt.Errorf("%v is outside gossip.accept", to)
 			default:
 				seen[name] = true
 				addrs = append(addrs, name)

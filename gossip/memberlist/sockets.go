@@ -29,16 +29,16 @@ func (t *Transport) open() error {
 	at := t.cfg.Bind
 	var err error
 	if t.streams, err = listenTCP(at, shared.streams); err != nil {
-		return fmt.Errorf("memberlist: listen for connections at %v: %w", at, err)
+		return fmt.Errorf("memberlist: listen on TCP %v: %w", at, err)
 	}
 	if t.packets, err = listenUDP(at, shared.packets); err != nil {
 		t.closeSockets()
-		return fmt.Errorf("memberlist: listen for datagrams at %v: %w", at, err)
+		return fmt.Errorf("memberlist: listen on UDP %v: %w", at, err)
 	}
 	at = t.beatsAt()
 	if t.beats, err = listenUDP(at, shared.beats); err != nil {
 		t.closeSockets()
-		return fmt.Errorf("memberlist: listen for beats at %v: %w", at, err)
+		return fmt.Errorf("memberlist: listen for beats on %v: %w", at, err)
 	}
 	return nil
 }
@@ -127,7 +127,7 @@ func (t *Transport) readPackets() {
 			return
 		}
 		if err != nil {
-			t.voice.warn("datagrams of memberlist cannot be received; trying on", "err", err)
+			t.voice.warn("cannot receive memberlist datagrams; retrying", "err", err)
 			t.rest()
 			continue
 		}
@@ -140,7 +140,7 @@ func (t *Transport) takePacket(b []byte, from netip.AddrPort) {
 		return // a flood from outside must cost nothing
 	}
 	if err := t.guardNow().packet(b); err != nil {
-		t.voice.warn("datagrams come to memberlist's port that are not taken", "from", from, "err", err)
+		t.voice.warn("dropped datagrams on the memberlist port", "from", from, "err", err)
 		return
 	}
 	t.engine.Load().link.deliver(&hashicorp.Packet{
@@ -156,7 +156,7 @@ func (t *Transport) acceptStreams() {
 			return
 		}
 		if err != nil {
-			t.voice.warn("connections of memberlist cannot be accepted; trying on", "err", err)
+			t.voice.warn("cannot accept memberlist connections; retrying", "err", err)
 			t.rest()
 			continue
 		}
@@ -173,7 +173,7 @@ func (t *Transport) takeStream(c *net.TCPConn) {
 	free := t.places.get(from)
 	if free == nil {
 		_ = c.Close()
-		t.voice.warn("too many connections to memberlist's port at a time; the last ones are closed", "from", from,
+		t.voice.warn("too many concurrent memberlist connections; closing new ones", "from", from,
 			"limit", maxStreamsOf, "limit_of_all", maxStreams)
 		return
 	}

@@ -111,7 +111,7 @@ func Open(cfg Config) (*Transport, error) {
 // complete fills in what was left out.
 func (c *Config) complete() error {
 	if c.Cluster == "" {
-		return errors.New("memberlist: want the name of a cluster")
+		return errors.New("memberlist: missing cluster name")
 	}
 	c.Bind = netip.AddrPortFrom(c.Bind.Addr().Unmap(), c.Bind.Port())
 	if !c.Advertise.IsValid() {
@@ -123,11 +123,14 @@ func (c *Config) complete() error {
 	}
 	switch {
 	case !c.Bind.Addr().IsUnspecified() && !gossip.IsHostAddr(c.Bind.Addr()) || c.Bind.Port() == 0:
-		return fmt.Errorf("memberlist: %v is no address to listen at: want one of this host, with a port", c.Bind)
+		return fmt.Errorf("memberlist: invalid bind address %v: want an address of this host "+
+			"and a port", c.Bind)
 	case !gossip.IsHostAddr(c.Advertise.Addr()) || c.Advertise.Port() == 0:
-		return fmt.Errorf("memberlist: others cannot reach %v: want the address that they can reach this host by", c.Advertise)
+		return fmt.Errorf("memberlist: invalid advertise address %v: "+
+			"want an address that other nodes can reach", c.Advertise)
 	case c.BeatPort == 0 || c.BeatPort == c.Bind.Port():
-		return fmt.Errorf("memberlist: beats cannot come in at port %d: want one that is not that of %v", c.BeatPort, c.Bind)
+		return fmt.Errorf("memberlist: invalid beat port %d: want a nonzero port that differs "+
+			"from the port of %v", c.BeatPort, c.Bind)
 	}
 	if c.Resolver == nil {
 		c.Resolver = net.DefaultResolver
@@ -181,7 +184,7 @@ func (t *Transport) SetKeys(keys *wire.Keyring) {
 func (t *Transport) restart(old *engine, s sealing) bool {
 	e, err := t.newEngine(s)
 	if err != nil {
-		t.cfg.Log.Error("memberlist goes on with the keys that it had: restart the agent", "err", err)
+		t.cfg.Log.Error("memberlist still uses the old keys; restart the agent", "err", err)
 		return false
 	}
 	e.roster.succeed(old.roster)
@@ -262,7 +265,8 @@ func (t *Transport) Close() error {
 		e := t.engine.Load()
 		if e != nil && !t.heir.Load() {
 			if err := e.leave(); err != nil {
-				t.cfg.Log.Info("no member may have heard that this one leaves; they will find out", "err", err)
+				t.cfg.Log.Info("could not announce the shutdown through memberlist; "+
+					"other nodes will detect it", "err", err)
 			}
 		}
 		t.voice.muted.Store(true)

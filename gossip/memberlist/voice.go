@@ -63,10 +63,10 @@ func (v *voice) Write(line []byte) (int, error) {
 	switch level {
 	case "[DEBUG]", "[INFO]":
 		if v.log.Enabled(context.Background(), slog.LevelDebug) {
-			v.log.Debug("memberlist says", "text", text)
+			v.log.Debug("memberlist message", "text", text)
 		}
 	default:
-		v.warn("memberlist has trouble", "text", text)
+		v.warn("memberlist warning", "text", text)
 	}
 	return len(line), nil
 }

@@ -12,12 +12,12 @@ func TestVoice(t *testing.T) {
 		name, line string
 		want       string // a part of what is logged; "" if it is nothing
 	}{
-		{"trouble", "[ERR] memberlist: Push/Pull with x failed: EOF\n", `level=WARN msg="memberlist has trouble" text="Push/Pull with x failed: EOF"`},
-		{"a warning", "[WARN] memberlist: Refuting a suspect message\n", `level=WARN msg="memberlist has trouble" text="Refuting a suspect message"`},
-		{"what happens", "[INFO] memberlist: Marking x as failed\n", `level=DEBUG msg="memberlist says" text="Marking x as failed"`},
+		{"trouble", "[ERR] memberlist: Push/Pull with x failed: EOF\n", `level=WARN msg="memberlist warning" text="Push/Pull with x failed: EOF"`},
+		{"a warning", "[WARN] memberlist: Refuting a suspect message\n", `level=WARN msg="memberlist warning" text="Refuting a suspect message"`},
+		{"what happens", "[INFO] memberlist: Marking x as failed\n", `level=DEBUG msg="memberlist message" text="Marking x as failed"`},
 		{"a start where we were before", "[WARN] memberlist: Refuting an alive message for 'x' (y)\n", "level=DEBUG"},
 		{"details", "[DEBUG] memberlist: Stream connection from=x\n", "level=DEBUG"},
-		{"a line without a level", "Err: Could not set the deadline\n", `level=WARN msg="memberlist has trouble" text="Err: Could not`},
+		{"a line without a level", "Err: Could not set the deadline\n", `level=WARN msg="memberlist warning" text="Err: Could not`},
 		{"an empty line", "\n", "level=WARN"},
 		{"what steers a terminal", "[ERR] memberlist: \x1b[2Jx\u202ey\xff\nmsg=forged\n", "text=\"\ufffd[2Jx\ufffdy\ufffd\ufffdmsg=forged\""},
 	} {

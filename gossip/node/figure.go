@@ -43,7 +43,8 @@ func FigureNamed(name string) (Figure, bool) {
 
 // pushedFigure is the statistic of that name. All agents hear of it alike.
 func pushedFigure(name string) Figure {
-	return Figure{Name: PushedPrefix + name, Doc: "as programs push it", Read: func(m *Member, _ time.Time) float64 {
+	const doc = "statistic pushed by a program"
+	return Figure{Name: PushedPrefix + name, Doc: doc, Read: func(m *Member, _ time.Time) float64 {
 		if v, ok := m.Pushed(name); ok {
 			return v
 		}
@@ -54,24 +55,31 @@ func pushedFigure(name string) Figure {
 // hostFigures are those of the member's host, all that runs on it together. Of a physical none is known.
 func hostFigures() []Figure {
 	return []Figure{
-		ofHost("load1", "", "load average of the last minute", func(n *Node) float64 { return n.Stats.Load1 }),
-		ofHost("cpu_idle", "share", "part of the last beat interval in which the CPUs were idle, 0 to 1",
+		ofHost("load1", "", "1-minute load average", func(n *Node) float64 { return n.Stats.Load1 }),
+		ofHost("cpu_idle", "share", "idle CPU share in the last beat interval, 0 to 1",
 			func(n *Node) float64 { return n.Stats.CPUIdle }),
-		ofHost("pressure", "share", "part of the last 10 s in which some task waited for a CPU, 0 to 1; 0 where Linux does not tell",
+		ofHost("pressure", "share",
+			"share of the last 10 s in which a task waited for a CPU, 0 to 1; "+
+				"0 if Linux does not report it",
 			func(n *Node) float64 { return n.Stats.Pressure }),
-		ofHost("cpus", "", "CPUs that may be used", func(n *Node) float64 { return float64(n.Stats.CPUs) }),
-		ofHost("speed", "", "speed of one CPU; only ratios mean something", func(n *Node) float64 { return known(n.Stats.Speed) }),
-		ofHost("mem_total", "bytes", "memory", func(n *Node) float64 { return known(float64(n.Stats.MemTotal)) }),
-		ofHost("mem_available", "bytes", "memory that programs could get without swapping", func(n *Node) float64 {
+		ofHost("cpus", "", "number of usable CPUs",
+			func(n *Node) float64 { return float64(n.Stats.CPUs) }),
+		ofHost("speed", "", "relative speed of one CPU",
+			func(n *Node) float64 { return known(n.Stats.Speed) }),
+		ofHost("mem_total", "bytes", "total memory",
+			func(n *Node) float64 { return known(float64(n.Stats.MemTotal)) }),
+		ofHost("mem_available", "bytes", "memory available without swapping", func(n *Node) float64 {
 			if n.Stats.MemTotal == 0 {
 				return math.NaN()
 			}
 			return float64(n.Stats.MemAvailable)
 		}),
-		ofHost("mem_used", "share", "part of the memory that is not available, 0 to 1", func(n *Node) float64 { return n.Stats.MemUsed() }),
-		ofHost("dispatched", "requests/s", "requests for which the node chose a member", func(n *Node) float64 { return n.Stats.Dispatched }),
+		ofHost("mem_used", "share", "share of memory in use, 0 to 1",
+			func(n *Node) float64 { return n.Stats.MemUsed() }),
+		ofHost("dispatched", "requests/s", "requests that the node balanced to a member",
+			func(n *Node) float64 { return n.Stats.Dispatched }),
 		{
-			Name: "age", Unit: "s", Doc: "time since the last beat, and how old its figures were then",
+			Name: "age", Unit: "s", Doc: "age of the measurements in the last beat",
 			Read: func(m *Member, now time.Time) float64 {
 				if m.Node == nil {
 					return math.NaN()
@@ -86,51 +94,72 @@ func hostFigures() []Figure {
 func serviceFigures() []Figure {
 	return []Figure{
 		{
-			Name: "slots", Doc: "requests that run at full speed at once, as announced or in the file; 1 if nobody says",
+			Name: "slots",
+			Doc: "requests that can run concurrently at full speed, announced or configured; " +
+				"1 if unknown",
 			Read: func(m *Member, _ time.Time) float64 { return m.Slots() },
 		},
 		{
-			Name: "weight", Doc: "by which the file multiplies its share of the requests; the slots of a physical have it in them",
+			Name: "weight",
+			Doc: "configured multiplier of the member's share of requests; " +
+				"included in a physical's slots",
 			Read: func(m *Member, _ time.Time) float64 { return m.Weight() },
 		},
 		{
-			Name: "mu", Unit: "requests/s", Doc: "requests that one busy slot completes",
+			Name: "mu", Unit: "requests/s", Doc: "completion rate of one busy slot",
 			Read: func(m *Member, _ time.Time) float64 { return known(m.Mu()) },
 		},
-		ofService("in_flight", "requests", "under way at the origin when the beat was sent", func(s *Service) float64 { return float64(s.InFlight) }),
-		ofService("average", "requests", "under way at the origin, on average", func(s *Service) float64 { return s.Average }),
-		ofService("arrivals", "requests/s", "that came", func(s *Service) float64 { return s.Arrivals }),
-		ofService("completions", "requests/s", "that were answered well", func(s *Service) float64 { return s.Completions }),
-		ofService("errors", "requests/s", "that failed", func(s *Service) float64 { return s.Errors }),
-		ofService("refusals", "requests/s", "that were sent back without asking the origin", func(s *Service) float64 { return s.Refusals }),
-		ofService("workers", "", "limit of the origin's processes or threads", func(s *Service) float64 { return known(float64(s.Workers)) }),
-		ofService("busy", "", "of the workers, how many are busy", func(s *Service) float64 {
+		ofService("in_flight", "requests",
+			"requests in flight at the origin when the beat was sent",
+			func(s *Service) float64 { return float64(s.InFlight) }),
+		ofService("average", "requests", "average requests in flight at the origin",
+			func(s *Service) float64 { return s.Average }),
+		ofService("arrivals", "requests/s", "requests received",
+			func(s *Service) float64 { return s.Arrivals }),
+		ofService("completions", "requests/s", "requests completed successfully",
+			func(s *Service) float64 { return s.Completions }),
+		ofService("errors", "requests/s", "requests that failed",
+			func(s *Service) float64 { return s.Errors }),
+		ofService("refusals", "requests/s", "requests rejected without being sent to the origin",
+			func(s *Service) float64 { return s.Refusals }),
+		ofService("workers", "", "maximum number of the origin's processes or threads",
+			func(s *Service) float64 { return known(float64(s.Workers)) }),
+		ofService("busy", "", "number of busy workers", func(s *Service) float64 {
 			if s.Workers == 0 {
 				return math.NaN()
 			}
 			return float64(s.Busy)
 		}),
-		ofService("served", "requests", "that other nodes handed on, since the agent started", func(s *Service) float64 { return float64(s.Served) }),
-		ofService("serve_ms", "ms", "average time that those took", func(s *Service) float64 { return millis(s.ServeTime) }),
+		ofService("served", "requests", "requests forwarded by other nodes since the agent started",
+			func(s *Service) float64 { return float64(s.Served) }),
+		ofService("serve_ms", "ms", "average duration of requests forwarded by other nodes",
+			func(s *Service) float64 { return millis(s.ServeTime) }),
 	}
 }
 
 // ownFigures are what this agent itself knows of the member, request by request: it is private, and not a beat old.
 func ownFigures() []Figure {
 	return []Figure{
-		ofLive("outstanding", "requests", "that this agent has under way at the member", func(l *Live) float64 { return float64(l.Outstanding()) }),
-		ofLive("heard", "requests", "under way at the member, as its last answer to this agent said", func(l *Live) float64 {
-			if h := l.LastHeard(); h.At != 0 {
-				return h.InFlight
-			}
-			return math.NaN()
-		}),
-		ofLive("latency_ms", "ms", "how long the member took lately until the head of its answer was there", func(l *Live) float64 {
-			return millis(l.Latency())
-		}),
-		ofLive("failed", "requests", "that the member failed, since this agent knows it", func(l *Live) float64 { return float64(l.Failed()) }),
+		ofLive("outstanding", "requests", "requests in flight from this agent to the member",
+			func(l *Live) float64 { return float64(l.Outstanding()) }),
+		ofLive("heard", "requests",
+			"requests in flight at the member, from its last response to this agent",
+			func(l *Live) float64 {
+				if h := l.LastHeard(); h.At != 0 {
+					return h.InFlight
+				}
+				return math.NaN()
+			}),
+		ofLive("latency_ms", "ms", "recent time to the member's response headers",
+			func(l *Live) float64 {
+				return millis(l.Latency())
+			}),
+		ofLive("failed", "requests",
+			"requests that failed at the member since this agent discovered it",
+			func(l *Live) float64 { return float64(l.Failed()) }),
 		{
-			Name: "since", Unit: "s", Doc: "how long the member may be chosen, as this agent saw it", Own: true,
+			Name: "since", Unit: "s",
+			Doc: "how long the member has been eligible, as seen by this agent", Own: true,
 			Read: func(m *Member, now time.Time) float64 {
 				if s := m.Live.Since(); !s.IsZero() {
 					return max(0, now.Sub(s).Seconds())

@@ -10,11 +10,11 @@ func (f *Farm) Forward() (to Forward, why string) {
 	case !f.Standing.Fit():
 		why = "it is " + f.Standing.Reason()
 	case len(f.Candidates) > 0:
-		why = fmt.Sprintf("none of its %d candidates is left", len(f.Candidates))
+		why = fmt.Sprintf("none of its %d candidates remains", len(f.Candidates))
 	case f.allOff():
-		return f.Forwards.Off, "all its members are off or drain"
+		return f.Forwards.Off, "all its members are off or draining"
 	default:
-		why = "none of its members is fit"
+		why = "none of its members is eligible"
 	}
 	if f.Standing.Off {
 		return f.Forwards.Off, why

@@ -5,14 +5,24 @@ import (
 	"time"
 )
 
+// Health check reasons travel in beats and are parsed by agents of other versions, so these
+// fragments are part of the protocol. Package sampler produces them, and its tests pin them.
+const (
+	whyConnect  = "connect: "
+	whyTLS      = "TLS: " // follows whyConnect
+	whyGet      = "GET "
+	whyNoAnswer = "no answer within "
+)
+
 // NoAnswer reports whether a check that has failed got no connection, or no answer in time, by the words in which agents say why an
 // origin is down. Then the check may be what is wrong. A server that answers says itself that it wants no requests: so people
 // take hosts out.
 func NoAnswer(why string) bool {
-	if how, is := strings.CutPrefix(why, "connect: "); is {
-		return !strings.HasPrefix(how, "TLS: ")
+	if how, is := strings.CutPrefix(why, whyConnect); is {
+		return !strings.HasPrefix(how, whyTLS)
 	}
-	return strings.HasPrefix(why, "GET ") && strings.HasPrefix(why[strings.LastIndex(why, ": ")+1:], " no answer within ")
+	cause := why[strings.LastIndex(why, ": ")+1:]
+	return strings.HasPrefix(why, whyGet) && strings.HasPrefix(cause, " "+whyNoAnswer)
 }
 
 // mayBeWell reports whether nothing speaks against the member but a check that got no answer.

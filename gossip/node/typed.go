@@ -86,7 +86,8 @@ func ParseDuration(typed string) (time.Duration, error) {
 		unit, times := timeUnit(word)
 		d, err := time.ParseDuration(number + unit) // exact, where a product of floats is not
 		if err != nil || times == 0 || d > (math.MaxInt64-sum)/times {
-			return 0, fmt.Errorf("%.64q is no duration: write a number and its unit, such as 500ms, 1.5s, 10m, 2h or 1d", typed)
+			return 0, fmt.Errorf("invalid duration %.64q: use a number and a unit, "+
+				"such as 500ms, 1.5s, 10m, 2h or 1d", typed)
 		}
 		if sum += d * times; rest == "" {
 			return sum, nil

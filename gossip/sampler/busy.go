@@ -32,7 +32,8 @@ func parseStatus(page []byte) (workers, error) {
 		return parseFPMJSON(page)
 	}
 	if bytes.HasPrefix(page, []byte("<")) {
-		return workers{}, errors.New(`status page: it is HTML or XML, want text or JSON (mod_status gives text with "?auto")`)
+		return workers{}, errors.New("status page: got HTML or XML, want text or JSON (for " +
+			"mod_status, " + `add "?auto")`)
 	}
 	f := fieldsOf(string(page))
 	switch {
@@ -43,7 +44,8 @@ func parseStatus(page []byte) (workers, error) {
 	case f.has("BusyWorkers"), f.has("Scoreboard"), f.has("BusyServers"):
 		return parseModStatus(f)
 	}
-	return workers{}, errors.New("status page: it is none of mod_status (?auto), stub_status and php-fpm")
+	return workers{}, errors.New("status page: unknown format, want mod_status (?auto), " +
+		"stub_status or php-fpm")
 }
 
 // fields are the lines "name: value" of a page.
@@ -152,7 +154,7 @@ func parseFPMJSON(page []byte) (workers, error) {
 	}
 	if err := json.Unmarshal(page, &p); err != nil {
 		// Cut, since some of these errors quote the page.
-		return workers{}, errors.New("status page: JSON of php-fpm: " + cut(err.Error()))
+		return workers{}, errors.New("status page: php-fpm JSON: " + cut(err.Error()))
 	}
 	return parseFPM(fields{
 		"process manager": p.Manager, "active processes": p.Active.String(), "total processes": p.Total.String(),

@@ -26,6 +26,16 @@ const (
 	maxStatus = 64 << 10 // bytes of a status page
 )
 
+// Do not reword these fragments of a health check reason. Reasons travel in beats, and
+// [node.NoAnswer] parses them on agents of other versions.
+const (
+	whyConnect  = "connect: "
+	whyTLS      = "TLS: " // follows whyConnect
+	whyGet      = "GET "
+	whySep      = ": " // between the path and the cause
+	whyNoAnswer = "no answer within "
+)
+
 // checkOnce returns why the origin is not up, or "" if it is.
 func (o *Origin) checkOnce(ctx context.Context) (why string) {
 	if o.check == nil {
@@ -48,7 +58,7 @@ func (o *Origin) connect(ctx context.Context) (why string) {
 		return "" // it speaks TLS, with those who ask for one of its sites
 	}
 	if err != nil {
-		return cut("connect: " + o.reason(err))
+		return cut(whyConnect + o.reason(err))
 	}
 	_ = conn.Close()
 	return ""
@@ -127,7 +137,7 @@ func (o *Origin) dial(ctx context.Context, u *url.URL) (net.Conn, error) {
 		if bad, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 			err = bad.Err // which says it in the few bytes that there are
 		}
-		return nil, fmt.Errorf("TLS: %w", err)
+		return nil, fmt.Errorf(whyTLS+"%w", err)
 	}
 	return secure, nil
 }
@@ -140,7 +150,7 @@ func (o *Origin) dial(ctx context.Context, u *url.URL) (net.Conn, error) {
 func (o *Origin) get(ctx context.Context, u *url.URL, read func(*http.Response) (why string)) (why string) {
 	conn, err := o.dial(ctx, u)
 	if err != nil {
-		return cut("connect: " + o.reason(err))
+		return cut(whyConnect + o.reason(err))
 	}
 	defer conn.Close()
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
@@ -216,7 +226,7 @@ func (o *Origin) reason(err error) string {
 	)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &slow) && slow.Timeout():
-		return "no answer within " + o.cfg.Timeout.String()
+		return whyNoAnswer + o.cfg.Timeout.String()
 	case errors.As(err, &dns):
 		return dns.Err
 	case errors.As(err, &errno):
@@ -229,15 +239,14 @@ func (o *Origin) reason(err error) string {
 
 // whyNot says what went wrong with a page. Where there is too little room, the path is cut, not the reason.
 func (o *Origin) whyNot(u *url.URL, reason string) string {
-	const get, sep = "GET ", ": "
 	path := asPage(u).RequestURI()
 	if o.cfg.Hide != nil {
 		path = o.cfg.Hide(path)
 	}
-	if room := max(node.MaxWhy-len(get)-len(sep)-len(reason), 8); len(path) > room {
+	if room := max(node.MaxWhy-len(whyGet)-len(whySep)-len(reason), 8); len(path) > room {
 		path = path[:room-3] + "..."
 	}
-	return cut(get + path + sep + reason)
+	return cut(whyGet + path + whySep + reason)
 }
 
 // cut cuts a reason to node.MaxWhy bytes, and never through a character.

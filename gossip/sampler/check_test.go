@@ -90,7 +90,7 @@ func TestCheck(t *testing.T) {
 		},
 		{
 			name: "no HTTP", path: "/health", origin: &fake{answer: says("SSH-2.0-OpenSSH_9.2\r\n\r\n")},
-			why: "GET /health: The first line does not name a version of HTTP.",
+			why: "GET /health: The first line has no valid HTTP version.",
 		},
 		{
 			name: "what clients get, too, though it is not what HTTP wants", path: "/health",
@@ -99,7 +99,7 @@ func TestCheck(t *testing.T) {
 		{
 			name: "what clients do not get", path: "/health",
 			origin: &fake{answer: says("HTTP/1.1 200 OK\r\nContent-Length: 2\r\nContent-Length: 3\r\n\r\nok")},
-			why:    "GET /health: There is more than one length in Content-Length.",
+			why:    "GET /health: Content-Length has more than one value.",
 		},
 		{
 			name: "a status without a meaning, which is good here", path: "/health", good: func(s int) bool { return s == 999 },
@@ -132,6 +132,37 @@ func TestCheck(t *testing.T) {
 					t.Errorf("Ready() = %v, %q, want %q", ready, why, c.why)
 				}
 			})
+		})
+	}
+}
+
+// Agents of other versions parse these reasons from beats, so their wording must not change.
+func TestReasonsAreStableAcrossVersions(t *testing.T) {
+	notTLS := func(c net.Conn) {
+		go silent(c)
+		_, _ = io.WriteString(c, "HTTP/1.1 400 Bad Request\r\n\r\n")
+		time.Sleep(time.Millisecond)
+	}
+	for _, c := range []struct {
+		url, why string
+		origin   *fake
+		noAnswer bool
+	}{
+		{"http://h", "connect: connection refused", &fake{err: errRefused}, true},
+		{"http://h", "GET /health: no answer within 1s", &fake{answer: silent}, true},
+		{"http://h", "GET /health: 503", &fake{answer: response(503)}, false},
+		{"https://h", "connect: TLS: ", &fake{answer: notTLS}, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			cfg := OriginConfig{URL: mustURL(t, c.url), Check: "/health", Dial: c.origin.Dial}
+			o := newOrigin(t, cfg)
+			o.Probe(t.Context())
+			time.Sleep(time.Second) // let the fake origin finish
+			_, why := o.Ready()
+			if !strings.HasPrefix(why, c.why) || node.NoAnswer(why) != c.noAnswer {
+				t.Errorf("reason %q with NoAnswer %v, want %q with %v",
+					why, node.NoAnswer(why), c.why, c.noAnswer)
+			}
 		})
 	}
 }

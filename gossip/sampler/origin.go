@@ -83,7 +83,7 @@ func NewOrigin(cfg OriginConfig) (*Origin, error) {
 		}
 	}
 	if cfg.Timeout < 0 || cfg.Fall < 0 || cfg.Rise < 0 {
-		return nil, fmt.Errorf("origin %q: timeout %v, fall %d and rise %d, want none below 0",
+		return nil, fmt.Errorf("origin %q: timeout %v, fall %d and rise %d must not be negative",
 			cfg.URL.Redacted(), cfg.Timeout, cfg.Fall, cfg.Rise)
 	}
 	cfg.Timeout = cmp.Or(cfg.Timeout, time.Second)
@@ -225,7 +225,7 @@ func (o *Origin) NoteConnectFailure() {
 			}
 		}
 		return turned
-	}, "connect: failed for a request")
+	}, whyConnect+"failed for a request")
 }
 
 // note counts a check, which failed unless why is "".

@@ -138,7 +138,7 @@ func TestNewOriginRefuses(t *testing.T) {
 		{"a check elsewhere", OriginConfig{URL: ok, Check: "http://example.org/"}, "want a path"},
 		{"a check with a line end", OriginConfig{URL: ok, Check: "/a\r\nb"}, "want a path"},
 		{"a status page elsewhere", OriginConfig{URL: ok, StatusURL: mustURL(t, "/status")}, "status_url"},
-		{"less than no time", OriginConfig{URL: ok, Timeout: -1}, "none below 0"},
+		{"less than no time", OriginConfig{URL: ok, Timeout: -1}, "must not be negative"},
 	} {
 		if _, err := NewOrigin(c.cfg); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: error %v, want one with %q", c.name, err, c.want)
@@ -176,7 +176,7 @@ func TestBusy(t *testing.T) {
 			},
 			{name: "gone", answer: paths(nil), err: "status page: GET /server-status?auto: 404, want 200"},
 			{name: "back", answer: paths(map[string]string{"/server-status?auto": "Scoreboard: W_"}), busy: 1, total: 2},
-			{name: "something else", answer: paths(map[string]string{"/server-status?auto": "<html>"}), err: "it is HTML"},
+			{name: "something else", answer: paths(map[string]string{"/server-status?auto": "<html>"}), err: "got HTML"},
 			{name: "silence", answer: silent, err: "status page: GET /server-status?auto: no answer within 1s"},
 			{
 				name: "too long", err: "longer than 65536 bytes",

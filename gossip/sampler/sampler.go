@@ -69,7 +69,7 @@ const minPeriod = 50 * time.Millisecond
 func NewHost(procRoot, cgroupRoot string) (*Host, error) {
 	proc, err := procfs.NewFS(procRoot)
 	if err != nil {
-		return nil, fmt.Errorf("measuring this host needs the proc file system on %q: %w", procRoot, err)
+		return nil, fmt.Errorf("host metrics need the proc file system at %q: %w", procRoot, err)
 	}
 	h := &Host{proc: proc, cgroups: os.DirFS(cgroupRoot), system: &system{cpus: cpusNow, load: loadNow}}
 	err = h.begin()
@@ -130,7 +130,7 @@ func (h *Host) read(last reading) (r reading, err error) {
 		{"CPU time", h.readCPU},
 		{"CPU pressure", h.readPressure},
 		{"memory", h.readMemory},
-		{"limits of the control group", h.readLimits},
+		{"cgroup limits", h.readLimits},
 	} {
 		bad := part.read(&r)
 		switch {
@@ -163,7 +163,7 @@ func (r *reading) limit(cpus int) {
 func (h *Host) readLoad(r *reading) error {
 	l, err := h.proc.LoadAvg()
 	if err == nil && (!(l.Load1 >= 0) || math.IsInf(l.Load1, 1)) {
-		err = fmt.Errorf("the load average is %v, want a number from 0", l.Load1)
+		err = fmt.Errorf("invalid load average %v", l.Load1)
 	}
 	if err != nil {
 		if load, ok := h.system.load(); ok {
@@ -181,7 +181,7 @@ func (h *Host) readCPU(r *reading) error {
 		return err
 	}
 	if _, ok := idle(procfs.CPUStat{}, s.CPUTotal); !ok {
-		return errors.New(`no time in the line "cpu" of the file "stat"`)
+		return errors.New(`no CPU times in the "cpu" line of the file "stat"`)
 	}
 	r.cpu = s.CPUTotal
 	return nil

@@ -156,14 +156,14 @@ func TestWhatCannotBeReadStaysAsItWas(t *testing.T) {
 		keep             func(last, now *node.Stats) // takes over what the file is about
 	}{
 		{"loadavg", "", "load of this host", func(last, now *node.Stats) { now.Load1 = last.Load1 }},
-		{"loadavg", "NaN 0.1 0.1 1/2 3", "load average is NaN", func(last, now *node.Stats) { now.Load1 = last.Load1 }},
-		{"loadavg", "-1 0.1 0.1 1/2 3", "load average is -1", func(last, now *node.Stats) { now.Load1 = last.Load1 }},
-		{"stat", "", "no time in the line", func(last, now *node.Stats) { now.CPUIdle = last.CPUIdle }},
+		{"loadavg", "NaN 0.1 0.1 1/2 3", "invalid load average NaN", func(last, now *node.Stats) { now.Load1 = last.Load1 }},
+		{"loadavg", "-1 0.1 0.1 1/2 3", "invalid load average -1", func(last, now *node.Stats) { now.Load1 = last.Load1 }},
+		{"stat", "", "no CPU times", func(last, now *node.Stats) { now.CPUIdle = last.CPUIdle }},
 		{"stat", "cpu x y z\n", "CPU time of this host", func(last, now *node.Stats) { now.CPUIdle = last.CPUIdle }},
 		{"meminfo", "MemTotal: 1024 kB\n", "MemAvailable", func(last, now *node.Stats) { now.MemAvailable = last.MemAvailable }},
 		{"meminfo", "MemTotal: much\n", "memory of this host", func(last, now *node.Stats) { now.MemAvailable = last.MemAvailable }},
 		{"pressure/cpu", "some avg10=a lot", "CPU pressure of this host", func(last, now *node.Stats) { now.Pressure = last.Pressure }},
-		{"4242/cgroup", "what?", "limits of the control group", func(*node.Stats, *node.Stats) {}},
+		{"4242/cgroup", "what?", "cgroup limits", func(*node.Stats, *node.Stats) {}},
 	} {
 		t.Run(c.file+" "+c.text, func(t *testing.T) {
 			h, whole := newHost(t, "idle", "v2", 4), newHost(t, "idle", "v2", 4)

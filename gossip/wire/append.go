@@ -53,7 +53,8 @@ func Append(dst [][]byte, n *node.Node, cluster Hash, keys *Keyring) ([][]byte, 
 	}
 	key := keys.Sealing()
 	if key != 0 && keys.hash != cluster {
-		return dst, fmt.Errorf("beat of %q: the keys are those of cluster %q, the beat is of another", n.Name, keys.cluster)
+		return dst, fmt.Errorf("beat of %q: the keys belong to a different cluster, %q", n.Name,
+			keys.cluster)
 	}
 	first, bodyAt := len(dst), headerSize
 	if key != 0 {
@@ -142,7 +143,7 @@ func check(n *node.Node) error {
 	addr := n.Addr.Addr().Unmap()
 	switch {
 	case n.ID.IsZero():
-		return fmt.Errorf("beat of %q: want a node id", n.Name)
+		return fmt.Errorf("beat of %q: missing node id", n.Name)
 	case len(n.Name) > node.MaxName:
 		return fmt.Errorf("beat: the name has %d bytes, want at most %d", len(n.Name), node.MaxName)
 	case len(n.Zone) > node.MaxZone:
@@ -150,11 +151,12 @@ func check(n *node.Node) error {
 	case !reachable(addr) || n.Addr.Port() == 0:
 		return fmt.Errorf("beat of %q: want an address and port to connect to, not %v", n.Name, n.Addr)
 	case n.Boot >= MaxCounter || n.Sequence >= MaxCounter:
-		return fmt.Errorf("beat of %q: boot %d or sequence %d is too great", n.Name, n.Boot, n.Sequence)
+		return fmt.Errorf("beat of %q: boot %d or sequence %d is too large", n.Name, n.Boot, n.Sequence)
 	case n.State < node.Up || n.State > node.Leaving:
-		return fmt.Errorf("beat of %q: state %d is none", n.Name, n.State)
+		return fmt.Errorf("beat of %q: invalid state %d", n.Name, n.State)
 	case n.VersionMin == 0 || n.VersionMin > n.VersionMax:
-		return fmt.Errorf("beat of %q: versions %d to %d are none", n.Name, n.VersionMin, n.VersionMax)
+		return fmt.Errorf("beat of %q: invalid version range %d to %d", n.Name, n.VersionMin,
+			n.VersionMax)
 	case n.Interval < MinInterval || n.Interval > MaxInterval:
 		return fmt.Errorf("beat of %q: the interval is %v, want %v to %v", n.Name, n.Interval, MinInterval, MaxInterval)
 	case len(n.Services) > node.MaxFarms:
@@ -171,7 +173,7 @@ func check(n *node.Node) error {
 		case s.Farm == "" || len(s.Farm) > node.MaxFarm:
 			return fmt.Errorf("beat of %q: farm %q: want a name of 1 to %d bytes", n.Name, s.Farm, node.MaxFarm)
 		case named(n.Services[:i], s.Farm):
-			return fmt.Errorf("beat of %q: farm %q is there twice", n.Name, s.Farm)
+			return fmt.Errorf("beat of %q: duplicate farm %q", n.Name, s.Farm)
 		}
 	}
 	return nil

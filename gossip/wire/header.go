@@ -39,13 +39,14 @@ const (
 // Why a datagram is no beat, in the order in which it is checked; ErrMalformed is also for a header that is longer than the
 // datagram, before it is asked how that is sealed. Errors of Parse match one of these by [errors.Is].
 var (
-	ErrSize      = errors.New("beat is shorter than a header or longer than 1200 bytes")
-	ErrMagic     = errors.New("datagram is no beat")
-	ErrVersion   = errors.New("beat has an unknown version")
-	ErrCluster   = errors.New("beat is of another cluster")
-	ErrUnsealed  = errors.New("beat is not sealed, and only sealed ones are taken")
-	ErrSeal      = errors.New("beat is sealed with a key that this agent does not hold")
-	ErrForged    = errors.New("beat is sealed with another secret than our key of that number has, or was changed on the way")
+	ErrSize     = errors.New("beat is shorter than a header or longer than 1200 bytes")
+	ErrMagic    = errors.New("datagram is not a beat")
+	ErrVersion  = errors.New("beat has an unknown version")
+	ErrCluster  = errors.New("beat is from another cluster")
+	ErrUnsealed = errors.New("beat is not encrypted, but encryption is required")
+	ErrSeal     = errors.New("beat is encrypted with a key that this agent does not have")
+	ErrForged   = errors.New("beat failed authentication: the sender has a different key with " +
+		"the same number, or the beat was modified in transit")
 	ErrMalformed = errors.New("beat is malformed")
 )
 

@@ -22,7 +22,7 @@ const (
 
 // ErrNoKey is the error of [ParseKeys] for a file without a key, and of [NewKeyring] without one: a cluster that should have
 // keys must not run without for want of a line.
-var ErrNoKey = errors.New("there is no key; backhand keygen makes one")
+var ErrNoKey = errors.New("no key found; create one with backhand keygen")
 
 // LineError is a mistake in a key file.
 type LineError struct {
@@ -74,7 +74,7 @@ func (k Key) MarshalText() ([]byte, error) { return fmt.Appendf(nil, "key %d", k
 // word of the file may be a secret in the wrong place.
 func ParseKeys(text []byte) ([]Key, error) {
 	if len(text) > MaxKeyFile {
-		return nil, fmt.Errorf("want a key file of at most %d bytes", MaxKeyFile)
+		return nil, fmt.Errorf("the key file is larger than %d bytes", MaxKeyFile)
 	}
 	var (
 		keys     []Key
@@ -97,7 +97,10 @@ func ParseKeys(text []byte) ([]Key, error) {
 			continue
 		}
 		if len(mistakes) == mostMistakes {
-			mistakes = append(mistakes, &LineError{number, errors.New("so many mistakes that this can hardly be a key file")})
+			mistakes = append(mistakes, &LineError{
+				number,
+				errors.New("too many errors; this is probably not a key file"),
+			})
 			break
 		}
 		mistakes = append(mistakes, &LineError{number, err})
@@ -115,16 +118,17 @@ func ParseKeys(text []byte) ([]Key, error) {
 func parseKey(words [][]byte) (Key, error) {
 	id, err := strconv.ParseUint(string(words[0]), 10, 8)
 	if err != nil || id == 0 {
-		return Key{}, errors.New("want the number of the key first, from 1 to 255")
+		return Key{}, errors.New("the line must start with a key number from 1 to 255")
 	}
 	key := Key{ID: uint8(id)}
 	if len(words) == 1 {
-		return Key{}, fmt.Errorf("key %d has no secret: want 32 bytes in base64, as backhand keygen writes them", id)
+		return Key{}, fmt.Errorf("key %d has no secret: want 32 bytes in base64, "+
+			"as written by backhand keygen", id)
 	}
 	secret, err := base64.StdEncoding.Strict().DecodeString(strings.Trim(string(words[1]), `"'“”‘’`)) // none is base64
 	if err != nil || len(secret) != len(key.Secret) {
-		return Key{}, fmt.Errorf("the secret of key %d is not 32 bytes in base64: copy the whole of it, "+
-			"or take a new one from backhand keygen", id)
+		return Key{}, fmt.Errorf("the secret of key %d is not 32 bytes in base64: "+
+			"copy the whole secret, or create a new one with backhand keygen", id)
 	}
 	copy(key.Secret[:], secret)
 	switch {
@@ -132,7 +136,8 @@ func parseKey(words [][]byte) (Key, error) {
 	case len(words) == 3 && strings.EqualFold(strings.ReplaceAll(string(words[2]), "_", "-"), receiveOnlyWord):
 		key.ReceiveOnly = true
 	default:
-		return Key{}, fmt.Errorf("behind the secret of key %d nothing may stand but %s", id, receiveOnlyWord)
+		return Key{}, fmt.Errorf("unexpected text after the secret of key %d: only %s is allowed",
+			id, receiveOnlyWord)
 	}
 	return key, nil
 }
@@ -141,18 +146,20 @@ func parseKey(words [][]byte) (Key, error) {
 func (k Key) joins(others []Key) error {
 	switch {
 	case k.ID == 0:
-		return errors.New("want the number of a key, from 1 to 255")
+		return errors.New("the key number must be from 1 to 255")
 	case k.Secret == [32]byte{}:
-		return fmt.Errorf("the secret of key %d is all zeros: take one from backhand keygen", k.ID)
+		return fmt.Errorf("the secret of key %d is all zeros: create one with backhand keygen", k.ID)
 	case len(others) >= node.MaxKeys:
-		return fmt.Errorf("key %d is one too many: keep those that somebody seals with, at most %d", k.ID, node.MaxKeys)
+		return fmt.Errorf("key %d exceeds the limit of %d keys: remove keys that no node uses",
+			k.ID, node.MaxKeys)
 	}
 	for _, other := range others {
 		switch {
 		case other.ID == k.ID:
-			return fmt.Errorf("key %d is there twice: give the newer one a number of its own", k.ID)
+			return fmt.Errorf("duplicate key %d: give the newer key a different number", k.ID)
 		case other.Secret == k.Secret:
-			return fmt.Errorf("key %d has the secret of key %d: take a new one from backhand keygen", k.ID, other.ID)
+			return fmt.Errorf("key %d has the same secret as key %d: "+
+				"create a new one with backhand keygen", k.ID, other.ID)
 		}
 	}
 	return nil

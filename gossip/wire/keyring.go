@@ -29,8 +29,8 @@ const (
 )
 
 // Steps says, in the words that everybody who speaks of it shall use, how a cluster comes to its first key.
-const Steps = `keys take three steps, each on all hosts before the next one begins: key_mode = "receive-only", then "permissive", ` +
-	`then "enforce"`
+const Steps = "enable keys in three steps, finishing each on all hosts before the next: " +
+	`key_mode = "receive-only", then "permissive", then "enforce"`
 
 // String returns the word that the file uses.
 func (m Mode) String() string {
@@ -52,7 +52,7 @@ func ParseMode(s string) (Mode, error) {
 			return m, nil
 		}
 	}
-	return 0, fmt.Errorf("%q is no mode of keys: want receive-only, permissive or enforce", s)
+	return 0, fmt.Errorf("invalid key mode %q: want receive-only, permissive or enforce", s)
 }
 
 // Keyring has the keys of one cluster, and what is derived from them. It never changes, and any number of goroutines may
@@ -82,9 +82,9 @@ type ringKey struct {
 func NewKeyring(cluster string, keys []Key, mode Mode) (*Keyring, error) {
 	switch {
 	case cluster == "":
-		return nil, errors.New("keyring: want the name of a cluster")
+		return nil, errors.New("keyring: missing cluster name")
 	case mode < ReceiveOnly || mode > Enforce:
-		return nil, fmt.Errorf("keyring: mode %d is none", mode)
+		return nil, fmt.Errorf("keyring: invalid mode %d", mode)
 	case len(keys) == 0:
 		return nil, fmt.Errorf("keyring: %w", ErrNoKey)
 	}
@@ -104,8 +104,8 @@ func NewKeyring(cluster string, keys []Key, mode Mode) (*Keyring, error) {
 		}
 	}
 	if k.newest == nil && mode != ReceiveOnly {
-		return nil, fmt.Errorf("keyring: all keys are receive-only, but in mode %v one has to seal: "+
-			"take the word off that which all nodes hold", mode)
+		return nil, fmt.Errorf("keyring: all keys are receive-only, but mode %v needs a key to "+
+			"send with: remove receive-only from a key that all nodes have", mode)
 	}
 	return k, nil
 }
@@ -204,7 +204,7 @@ func (k *Keyring) Format(f fmt.State, _ rune) {
 		_, _ = fmt.Fprint(f, "no keys")
 		return
 	}
-	_, _ = fmt.Fprintf(f, "%d keys, mode %v, key %d seals", len(k.keys), k.mode, k.Sealing())
+	_, _ = fmt.Fprintf(f, "%d keys, mode %v, sending with key %d", len(k.keys), k.mode, k.Sealing())
 }
 
 // find returns the key with that number, or nil.

@@ -56,15 +56,15 @@ func TestNewKeyringRefuses(t *testing.T) {
 		mode    Mode
 		want    string
 	}{
-		"no cluster":                      {"", keysOf(1), Enforce, "name of a cluster"},
+		"no cluster":                      {"", keysOf(1), Enforce, "missing cluster name"},
 		"no mode":                         {"web", keysOf(1), 0, "mode 0"},
 		"mode 4":                          {"web", keysOf(1), 4, "mode 4"},
 		"no key":                          {"web", nil, Enforce, "no key"},
-		"number 0":                        {"web", keysOf(0, 1), Enforce, "number of a key"},
-		"a number twice":                  {"web", keysOf(1, 2, 1), Enforce, "key 1 is there twice"},
-		"a secret twice":                  {"web", []Key{keyOf(1), same}, Enforce, "key 2 has the secret of key 1"},
+		"number 0":                        {"web", keysOf(0, 1), Enforce, "key number must be"},
+		"a number twice":                  {"web", keysOf(1, 2, 1), Enforce, "duplicate key 1"},
+		"a secret twice":                  {"web", []Key{keyOf(1), same}, Enforce, "key 2 has the same secret as key 1"},
 		"a secret that nobody filled in":  {"web", []Key{{ID: 3}}, Enforce, "key 3 is all zeros"},
-		"17 keys":                         {"web", seventeen, Enforce, "key 17 is one too many"},
+		"17 keys":                         {"web", seventeen, Enforce, "key 17 exceeds the limit"},
 		"enforce with none that seals":    {"web", []Key{receiveOnly(keyOf(1))}, Enforce, "all keys are receive-only"},
 		"permissive with none that seals": {"web", []Key{receiveOnly(keyOf(1))}, Permissive, "all keys are receive-only"},
 	} {
@@ -219,7 +219,7 @@ func TestSecretsAreNotPrinted(t *testing.T) {
 	if got := fmt.Sprintf("%+v", struct{ Keys []Key }{[]Key{key}}); got != "{Keys:[key 77]}" {
 		t.Errorf("a key prints as %q", got)
 	}
-	if got := fmt.Sprint(ring); got != "1 keys, mode enforce, key 77 seals" {
+	if got := fmt.Sprint(ring); got != "1 keys, mode enforce, sending with key 77" {
 		t.Errorf("a keyring prints as %q", got)
 	}
 }

@@ -19,9 +19,9 @@ func checkKeys(keys []node.KeyMark) malformed {
 	for i, k := range keys {
 		switch {
 		case k.ID == 0:
-			return "key of number 0"
+			return "key number 0"
 		case i > 0 && k.ID <= keys[i-1].ID:
-			return "keys that are not in the order of their numbers, or a number twice"
+			return "unsorted or duplicate key numbers"
 		}
 	}
 	return ""

@@ -33,7 +33,7 @@ func (t *labelsTaken) take(l node.Label) malformed {
 	case len(l.Key) > node.MaxLabel || len(l.Value) > node.MaxLabel:
 		return "label with a key or value of more than 32 bytes"
 	case l.Key <= t.last:
-		return "labels that are not in the order of their keys, or a key twice"
+		return "unsorted or duplicate label keys"
 	case size > node.MaxLabelsSize:
 		return "labels of more than 480 bytes"
 	}

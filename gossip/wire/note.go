@@ -29,15 +29,15 @@ func IsNote(b []byte) bool { return len(b) > flagsAt && b[flagsAt]&noteFlag != 0
 func AppendNote(dst []byte, n *Note, cluster Hash, keys *Keyring) ([]byte, error) {
 	switch {
 	case n.ID.IsZero():
-		return dst, fmt.Errorf("note: want a node id")
+		return dst, fmt.Errorf("note: missing node id")
 	case n.Boot >= MaxCounter || n.Sequence == 0 || n.Sequence >= MaxCounter:
 		return dst, fmt.Errorf("note: boot %d or sequence %d is out of bounds", n.Boot, n.Sequence)
 	case len(n.Payload) == 0 || len(n.Payload) > MaxNote:
-		return dst, fmt.Errorf("note: it says %d bytes, want 1 to %d", len(n.Payload), MaxNote)
+		return dst, fmt.Errorf("note: the payload has %d bytes, want 1 to %d", len(n.Payload), MaxNote)
 	}
 	key := keys.Sealing()
 	if key != 0 && keys.hash != cluster {
-		return dst, fmt.Errorf("note: the keys are those of cluster %q, the note is of another", keys.cluster)
+		return dst, fmt.Errorf("note: the keys belong to a different cluster, %q", keys.cluster)
 	}
 	dst = slices.Grow(dst, bufferSize) // so that all below stays in it
 	b := appendHeader(dst[len(dst):], cluster, key)
@@ -83,7 +83,7 @@ func (p *Parser) ParseNote(b []byte, keys *Keyring, n *Note) error {
 	case n.Boot >= MaxCounter || n.Sequence == 0 || n.Sequence >= MaxCounter:
 		r.fail("boot or sequence of a note")
 	case len(n.Payload) == 0 || len(n.Payload) > MaxNote:
-		r.fail("length of what a note says")
+		r.fail("payload length of a note")
 	}
 	return r.err()
 }

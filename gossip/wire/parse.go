@@ -74,7 +74,7 @@ func (p *Parser) body(b []byte, key uint8, beat *Beat) error {
 	r := reader{b: b}
 	beat.Part, beat.Parts = r.u8(), r.u8()
 	if r.ok() && (beat.Part == 0 || beat.Part > beat.Parts || beat.Part > MaxParts) {
-		r.fail("part of parts")
+		r.fail("part number")
 	}
 	beat.Parts = min(beat.Parts, MaxParts) // those beyond are not taken
 	services, labels, held := beat.Node.Services[:0], beat.Node.Labels[:0], beat.Node.Keys[:0]
@@ -240,7 +240,7 @@ func (r *reader) err() error {
 
 func (r *reader) take(n int) []byte {
 	if n > len(r.b) {
-		r.fail("cut short")
+		r.fail("truncated")
 		return nil
 	}
 	b := r.b[:n]

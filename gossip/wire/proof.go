@@ -28,9 +28,10 @@ const (
 
 // Why a proof does not hold, beside that its key is not held.
 var (
-	errNoProof   = errors.New("there is no proof")
-	errProofForm = errors.New("proof: want one line: v1 key boot sequence mac")
-	errProofMAC  = errors.New("the proof does not hold: its key has another secret, or something was changed on the way")
+	errNoProof   = errors.New("missing signature")
+	errProofForm = errors.New("malformed signature: want one line: v1 key boot sequence mac")
+	errProofMAC  = errors.New("invalid signature: the sender's key has a different secret, " +
+		"or the message was modified in transit")
 )
 
 // Claim is what one agent says to another in the fields of a hop, and on which request. A field that is missing and one
@@ -73,7 +74,7 @@ func (k *Keyring) CheckProof(line string, c *Claim) (boot, sequence uint64, err 
 	}
 	key := k.find(p.key)
 	if key == nil {
-		return 0, 0, fmt.Errorf("the proof is made with key %d, which this agent does not hold", p.key)
+		return 0, 0, fmt.Errorf("signed with key %d, which this agent does not have", p.key)
 	}
 	want := key.mac(k.cluster, p.boot, p.sequence, c)
 	if subtle.ConstantTimeCompare(want[:], []byte(p.mac)) != 1 {

@@ -132,15 +132,15 @@ func TestWhoBelievesWhom(t *testing.T) {
 		"in mode permissive, too":                         {by1, ring(Permissive, keyOf(1)), ""},
 		"in mode receive-only, too":                       {by1, ring(ReceiveOnly, keyOf(1)), ""},
 		"mode permissive proves":                          {ring(Permissive, keyOf(1)), by1, ""},
-		"mode receive-only does not":                      {ring(ReceiveOnly, keyOf(1)), by1, "there is no proof"},
-		"who has no keys does not":                        {nil, by1, "there is no proof"},
-		"who has no keys does not believe":                {by1, nil, "key 1, which this agent does not hold"},
+		"mode receive-only does not":                      {ring(ReceiveOnly, keyOf(1)), by1, "missing signature"},
+		"who has no keys does not":                        {nil, by1, "missing signature"},
+		"who has no keys does not believe":                {by1, nil, "key 1, which this agent does not have"},
 		"an old key is believed as long as it is held":    {by1, ring(Enforce, keysOf(1, 2)...), ""},
 		"a new key is believed before it seals":           {by2, ring(Enforce, keyOf(1), receiveOnly(keyOf(2))), ""},
-		"a key that is not held is not believed":          {by2, by1, "key 2, which this agent does not hold"},
-		"nor another secret of the same number":           {ring(Enforce, other), by1, "does not hold"},
-		"nor where that is held under another number":     {ring(Enforce, other), ring(Enforce, keysOf(1, 99)...), "does not hold"},
-		"nor a key of another cluster of the same secret": {by1, mustRing(t, "web2", Enforce, keyOf(1)), "does not hold"},
+		"a key that is not held is not believed":          {by2, by1, "key 2, which this agent does not have"},
+		"nor another secret of the same number":           {ring(Enforce, other), by1, "invalid signature"},
+		"nor where that is held under another number":     {ring(Enforce, other), ring(Enforce, keysOf(1, 99)...), "invalid signature"},
+		"nor a key of another cluster of the same secret": {by1, mustRing(t, "web2", Enforce, keyOf(1)), "invalid signature"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			line := string(tc.sender.AppendProof(nil, request()))

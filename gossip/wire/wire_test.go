@@ -148,12 +148,12 @@ func TestAppendRefuses(t *testing.T) {
 		"address with zone":        {func(n *node.Node) { n.Addr = netip.MustParseAddrPort("[fe80::1%eth0]:80") }, "address and port"},
 		"no port":                  {func(n *node.Node) { n.Addr = netip.MustParseAddrPort("10.1.1.1:0") }, "address and port"},
 		"no state":                 {func(n *node.Node) { n.State = 0 }, "state 0"},
-		"no versions":              {func(n *node.Node) { n.VersionMin = 0 }, "versions 0 to 1"},
+		"no versions":              {func(n *node.Node) { n.VersionMin = 0 }, "version range 0 to 1"},
 		"interval of 99 ms":        {func(n *node.Node) { n.Interval = 99 * time.Millisecond }, "99ms"},
 		"interval of an hour":      {func(n *node.Node) { n.Interval = time.Hour }, "1h0m0s"},
 		"farm without a name":      {func(n *node.Node) { n.Services[0].Farm = "" }, `farm ""`},
 		"farm name of 33 bytes":    {func(n *node.Node) { n.Services[0].Farm = strings.Repeat("f", 33) }, "1 to 32 bytes"},
-		"farm that is there twice": {func(n *node.Node) { n.Services = append(n.Services, n.Services[0]) }, "twice"},
+		"farm that is there twice": {func(n *node.Node) { n.Services = append(n.Services, n.Services[0]) }, "duplicate farm"},
 		"65 farms":                 {func(n *node.Node) { n.Services = sample(farms(65)...).Services }, "65 farms"},
 		"17 labels":                {func(n *node.Node) { n.Labels = labelsOf(17, 2, 0) }, "more than 16 labels"},
 		"label without a key":      {func(n *node.Node) { n.Labels = []node.Label{{Value: "r1"}} }, "without a key"},
@@ -163,8 +163,8 @@ func TestAppendRefuses(t *testing.T) {
 			n.Labels = mostLabels()
 			n.Labels[15].Value += "x"
 		}, "more than 480 bytes"},
-		"label that is there twice": {func(n *node.Node) { n.Labels = []node.Label{{Key: "a"}, {Key: "a"}} }, "a key twice"},
-		"labels out of order":       {func(n *node.Node) { n.Labels = []node.Label{{Key: "b"}, {Key: "a"}} }, "order of their keys"},
+		"label that is there twice": {func(n *node.Node) { n.Labels = []node.Label{{Key: "a"}, {Key: "a"}} }, "duplicate label keys"},
+		"labels out of order":       {func(n *node.Node) { n.Labels = []node.Label{{Key: "b"}, {Key: "a"}} }, "unsorted"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := sample("web")
