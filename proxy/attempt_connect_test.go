@@ -194,7 +194,7 @@ func TestConnectionsForWhichThereIsNothingLeft(t *testing.T) {
 			h.SetSite(&Site{Origins: []*Origin{own}, Routes: h.site.Load().Routes, Connect: time.Minute}) // dials anew
 			for i, target := range []string{"/", "/own"} {
 				got := l.get(target)
-				if got.StatusCode != 503 || got.Header.Get("Retry-After") != "1" || !strings.Contains(got.body, "nothing left") {
+				if got.StatusCode != 503 || got.Header.Get("Retry-After") != "1" || !strings.Contains(got.body, "out of file descriptors") {
 					t.Errorf("%v: %s: %d %q", lack, target, got.StatusCode, got.body)
 				}
 				if o := l.outcome(); o.Reason != "resources" || o.Attempts != 1 || dials != (i+1)*each || !errors.Is(o.Err, lack) {

@@ -135,7 +135,7 @@ func (x *exchange) retriesOn(status int) bool {
 	return x.route != nil && slices.Contains(x.route.RetryOn, status)
 }
 
-var errRetryStatus = errors.New("the route names this status in retry_on")
+var errRetryStatus = errors.New("the status is listed in the route's retry_on")
 
 // worthAnother reports whether the response is one upon which another member is to be asked, and may be.
 func (x *exchange) worthAnother() bool {

@@ -10,7 +10,7 @@ import (
 func TestWhatAnOriginDidIsToldOverAHop(t *testing.T) {
 	for want, page := range map[string]http.HandlerFunc{
 		"closed the connection": func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
-		"too many header fields": func(w http.ResponseWriter, _ *http.Request) {
+		"too many headers": func(w http.ResponseWriter, _ *http.Request) {
 			w.Header()["Set-Cookie"] = slices.Repeat([]string{"a=b"}, 200)
 		},
 	} {

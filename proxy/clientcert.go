@@ -33,7 +33,7 @@ func clientCertOf(c *tls.Conn) *clientCert {
 	return nil
 }
 
-var errNoClientCert = errors.New("the client has shown no certificate, or the listener asks for none")
+var errNoClientCert = errors.New("the client sent no certificate, or the listener does not request one")
 
 // verify returns why the certificate is none that these authorities have issued to a client. Both may be nil.
 func (c *clientCert) verify(roots *x509.CertPool, now time.Time) error {

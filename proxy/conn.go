@@ -101,8 +101,8 @@ func (c *conn) toHTTP2() {
 }
 
 var (
-	errHTTP2     = errors.New("the client speaks HTTP/2")
-	errNoRequest = errors.New("there is no other request")
+	errHTTP2     = errors.New("the client uses HTTP/2")
+	errNoRequest = errors.New("no further request")
 )
 
 // firstGrace is for how long a server that shuts down waits for the first request of a connection.

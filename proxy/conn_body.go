@@ -113,7 +113,7 @@ func (b *bodyReader) mended() h1.Faults {
 
 const trailersMost = 68 << 10
 
-var errTrailers = errors.New("the trailers are longer than a head may be")
+var errTrailers = errors.New("the trailers exceed the header size limit")
 
 // trailers returns those of a body that has ended.
 func (b *bodyReader) trailers() []h1.Field {

@@ -69,18 +69,19 @@ func (c *Cookie) Format(f fmt.State, _ rune) {
 func (c *Cookie) Sign(in Instruction, now time.Time) (string, error) {
 	switch left := in.Expires.Sub(now); {
 	case !isInstruction(in.Do):
-		return "", fmt.Errorf("%q is no instruction, want %s, %s or %s", in.Do, Stick, Stay, Move)
+		return "", fmt.Errorf("invalid instruction %q: want %s, %s or %s", in.Do, Stick, Stay, Move)
 	case in.Target == "" || len(in.Target) > MaxCookieTarget:
 		return "", fmt.Errorf("the name has %d bytes, want 1 to %d", len(in.Target), MaxCookieTarget)
 	case left < time.Second || left > MaxCookieTime:
-		return "", fmt.Errorf("it would count for %v, want from 1s to %v", left, MaxCookieTime)
+		return "", fmt.Errorf("invalid lifetime %v: want 1s to %v", left, MaxCookieTime)
 	}
 	target := strings.ReplaceAll(url.QueryEscape(in.Target), "+", "%20")
 	text := "v1." + in.Do + "." + strconv.FormatInt(in.Expires.Unix(), 10) + "." + target
 	mac := macOf(c.keys[0], text)
 	text += "." + base64.RawURLEncoding.EncodeToString(mac[:])
 	if len(text) > MaxCookie {
-		return "", fmt.Errorf("the value has %d bytes, more than %d: the name has too many bytes that are encoded", len(text), MaxCookie)
+		return "", fmt.Errorf("the cookie value has %d bytes, more than %d: "+
+			"too many characters in the name need encoding", len(text), MaxCookie)
 	}
 	return text, nil
 }

@@ -82,7 +82,7 @@ func (tc *cookieCase) check(t *testing.T, l *lab) {
 // What app1 is, as its cookies must cope with it.
 func app1Is(s node.Standing) map[string]node.Standing { return map[string]node.Standing{"app1": s} }
 
-const memberTakesNone = `The member of the farm "web" to which a cookie binds this request takes none now.`
+const memberTakesNone = `A cookie pins this request to a member of farm "web" that is unavailable.`
 
 // mod_athena: to be sticky, to be sticky while the server is up, and to move to another farm are three instructions, and none
 // counts without the secret key.
@@ -128,7 +128,7 @@ func TestCookiesThatNameAMember(t *testing.T) {
 			{what: "stick, off, forward to its own farm", field: stick, off: "web", standing: app1Is(isOff), body: memberTakesNone, results: []string{"stick"}},
 			{
 				what: "stick, off, forward to a farm that takes nothing", field: stick, off: "gold", standing: app1Is(isOff),
-				farms: []node.FarmInfo{farm("gold", isOff, "", "")}, body: `No member of the farm "gold"`, results: []string{"stick"},
+				farms: []node.FarmInfo{farm("gold", isOff, "", "")}, body: `No member of farm "gold"`, results: []string{"stick"},
 			},
 			{what: "stick, draining", field: stick, off: away, down: closed, standing: app1Is(isDrain), body: "app1", results: []string{"stick"}},
 			{what: "stay, draining", field: stay, standing: app1Is(isDrain), body: "app1", results: []string{"stay"}},
@@ -144,7 +144,7 @@ func TestCookiesThatNameAMember(t *testing.T) {
 			},
 			{
 				what: "stay, in a farm that is down and has no forward", field: stay, farms: []node.FarmInfo{farm("web", isDown, "", "")},
-				body: `No member of the farm "web" can take`, results: []string{"moved"},
+				body: `No member of farm "web" is available`, results: []string{"moved"},
 			},
 		} {
 			tc.check(t, l)
@@ -160,7 +160,7 @@ func TestCookiesThatNameAFarm(t *testing.T) {
 			{what: "the farm of the route", field: carries(wants(Move, "web")), body: "app3", results: []string{"farm"}},
 			{
 				what: "a farm of the file of which nobody is known", field: carries(wants(Move, "bronze")),
-				body: `No member of the farm "bronze" can take`, results: []string{"farm"},
+				body: `No member of farm "bronze" is available`, results: []string{"farm"},
 			},
 			{what: "a farm that nobody knows", field: carries(wants(Move, "silver")), body: "app3", results: []string{"no_farm"}},
 			{
@@ -173,7 +173,7 @@ func TestCookiesThatNameAFarm(t *testing.T) {
 			},
 			{
 				what: "a farm that is down, without a forward", field: carries(gold), farms: []node.FarmInfo{farm("gold", isDown, "", "")},
-				body: `No member of the farm "gold" can take`, results: []string{"farm"},
+				body: `No member of farm "gold" is available`, results: []string{"farm"},
 			},
 			{what: "and a member of it", field: carries(gold, wants(Stick, "gold1")), body: "gold1", results: []string{"farm", "stick"}},
 			{what: "and a member of it, first", field: carries(wants(Stay, "gold1"), gold), body: "gold1", results: []string{"stay", "farm"}},
@@ -255,8 +255,8 @@ func TestCookiesAndConnectionsThatFail(t *testing.T) {
 		}{
 			{"stay", carries(wants(Stay, "dead")), 0, 200, "app3", 2, []string{"moved"}},
 			{"stay, a moment later", carries(wants(Stay, "dead")), 0, 200, "app3", 1, []string{"moved"}},
-			{"stick, a moment later", carries(wants(Stick, "dead")), 0, 502, "No member of the farm", 1, []string{"stick"}},
-			{"stick", carries(wants(Stick, "dead")), time.Hour / 2, 502, "No member of the farm", 1, []string{"stick"}},
+			{"stick, a moment later", carries(wants(Stick, "dead")), 0, 502, "Could not connect to a member of farm", 1, []string{"stick"}},
+			{"stick", carries(wants(Stick, "dead")), time.Hour / 2, 502, "Could not connect to a member of farm", 1, []string{"stick"}},
 		} {
 			time.Sleep(tc.wait) // in the bubble's time
 			l.see("front", nil, nil)
@@ -363,26 +363,26 @@ func TestExplainCookies(t *testing.T) {
 		}{
 			{"no cookie", nil, nil, told{Chosen: "app3", Steps: 1}},
 			{"stick", []string{wants(Stick, "app1")}, nil, told{
-				Orders: []Ordered{{Stick, "app1", until, "stick", "the member has the request, whatever befalls it"}}, Bound: true, Chosen: "app1",
+				Orders: []Ordered{{Stick, "app1", until, "stick", "the request goes to this member regardless of its state"}}, Bound: true, Chosen: "app1",
 			}},
 			{"stick, down", []string{wants(Stick, "app1")}, app1Is(isDown), told{
-				Orders: []Ordered{{Stick, "app1", until, "stick", "the member has the request, whatever befalls it"}}, Bound: true,
+				Orders: []Ordered{{Stick, "app1", until, "stick", "the request goes to this member regardless of its state"}}, Bound: true,
 				Status: 503, Answer: memberTakesNone,
 			}},
 			{"stay, down", []string{wants(Stay, "app1")}, app1Is(isDown), told{
 				Orders: []Ordered{{
 					Stay, "app1", until, "moved",
-					"the member, or its farm, takes nothing now: the request goes where it would without the cookie",
+					"the member or its farm is unavailable, so the request is balanced as if it had no cookie",
 				}}, Chosen: "app3", Steps: 1,
 			}},
 			{"a farm, and garbage", []string{"x", wants(Move, "gold")}, nil, told{
 				Orders: []Ordered{
-					{Result: "malformed", Why: "it does not count: it is not v1.DO.EXPIRES.TARGET.MAC"},
-					{Move, "gold", until, "farm", "the request is one for that farm"},
+					{Result: "malformed", Why: "ignored: the format is not v1.DO.EXPIRES.TARGET.MAC"},
+					{Move, "gold", until, "farm", "the request goes to this farm"},
 				}, Chosen: "gold2", Steps: 1,
 			}},
 			{"a name that does something to terminals", []string{wants(Stick, "a\x1b[m\u202e")}, nil, told{
-				Orders: []Ordered{{Stick, "a\ufffd[m\ufffd", until, "no_member", "it does not count: the farm has no member of that name"}},
+				Orders: []Ordered{{Stick, "a\ufffd[m\ufffd", until, "no_member", "ignored: the farm has no member with that name"}},
 				Chosen: "app3", Steps: 1,
 			}},
 		} {

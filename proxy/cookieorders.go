@@ -36,31 +36,32 @@ const (
 func (r cookieResult) Error() string {
 	switch r {
 	case stickCookie:
-		return "the member has the request, whatever befalls it"
+		return "the request goes to this member regardless of its state"
 	case stayCookie:
-		return "the member keeps the request, as it is fit"
+		return "the request stays with this member because it is eligible"
 	case moveCookie:
-		return "the request is one for that farm"
+		return "the request goes to this farm"
 	case movedCookie:
-		return "the member, or its farm, takes nothing now: the request goes where it would without the cookie"
+		return "the member or its farm is unavailable, so the request is balanced as if it " +
+			"had no cookie"
 	case noFarmCookie:
-		return "it does not count: no farm of that name is known"
+		return "ignored: unknown farm"
 	case noMemberCookie:
-		return "it does not count: the farm has no member of that name"
+		return "ignored: the farm has no member with that name"
 	case repeatedCookie:
-		return "it does not count: an earlier cookie says something already"
+		return "ignored: an earlier cookie takes precedence"
 	case malformedCookie:
-		return "it does not count: it is not v1.DO.EXPIRES.TARGET.MAC"
+		return "ignored: the format is not v1.DO.EXPIRES.TARGET.MAC"
 	case unsignedCookie:
-		return "it does not count: none of the keys has signed it"
+		return "ignored: not signed with any configured key"
 	case expiredCookie:
-		return "it does not count: it has expired"
+		return "ignored: expired"
 	case farCookie:
-		return "it does not count: it expires in more than 400 days"
+		return "ignored: expires in more than 400 days"
 	case manyCookie:
-		return "it does not count, nor do those behind it: there are too many of them"
+		return "ignored, along with any later ones: too many cookies"
 	}
-	return "nothing was decided by it"
+	return "the cookie had no effect"
 }
 
 // order is a cookie with an instruction, as it stands in a request.

@@ -111,7 +111,7 @@ func TestCookiesThatDoNotCount(t *testing.T) {
 // An expired one tells what it said; nobody else's says anything.
 func TestCookieThatHasExpiredIsTold(t *testing.T) {
 	in, err := testCookie().Verify(signedText(cookieKey, "v1.farm.1789999999.gold"), cookieTime)
-	if in != (Instruction{Move, "gold", time.Unix(1_789_999_999, 0)}) || err == nil || err.Error() != "it does not count: it has expired" {
+	if in != (Instruction{Move, "gold", time.Unix(1_789_999_999, 0)}) || err == nil || err.Error() != "ignored: expired" {
 		t.Errorf("%+v, %v", in, err)
 	}
 	if in, err := testCookie().Verify(signedText("somebody-elses-key", "v1.farm.1790003600.gold"), cookieTime); in != (Instruction{}) || err == nil {
@@ -124,14 +124,14 @@ func TestSignRefuses(t *testing.T) {
 		in   Instruction
 		want string
 	}{
-		{Instruction{"sticky", "app1", cookieUntil}, `"sticky" is no instruction, want stick, stay or farm`},
+		{Instruction{"sticky", "app1", cookieUntil}, `invalid instruction "sticky": want stick, stay or farm`},
 		{Instruction{Stick, "", cookieUntil}, "the name has 0 bytes, want 1 to 255"},
 		{Instruction{Stick, strings.Repeat("a", 256), cookieUntil}, "the name has 256 bytes, want 1 to 255"},
-		{Instruction{Stick, "app1", cookieTime}, "it would count for 0s, want from 1s to 9600h0m0s"},
-		{Instruction{Stick, "app1", cookieTime.Add(9601 * time.Hour)}, "it would count for 9601h0m0s, want from 1s to 9600h0m0s"},
+		{Instruction{Stick, "app1", cookieTime}, "invalid lifetime 0s: want 1s to 9600h0m0s"},
+		{Instruction{Stick, "app1", cookieTime.Add(9601 * time.Hour)}, "invalid lifetime 9601h0m0s: want 1s to 9600h0m0s"},
 		{
 			Instruction{Stick, strings.Repeat("/", 200), cookieUntil},
-			"the value has 664 bytes, more than 512: the name has too many bytes that are encoded",
+			"the cookie value has 664 bytes, more than 512: too many characters in the name need encoding",
 		},
 	} {
 		if got, err := testCookie().Sign(tc.in, cookieTime); err == nil || err.Error() != tc.want {

@@ -69,8 +69,8 @@ func (h *Handler) disbelieved(m *node.Member) {
 		return
 	}
 	h.cfg.Log.Warn(
-		"a node does not believe that we are a node of its cluster: see gossip.accept there, node.address here, and "+
-			"gossip.keys on both",
+		"a node does not trust this node as part of its cluster: check its gossip.accept, "+
+			"this node's node.address, and gossip.keys on both",
 		"node", m.Name, "address", m.HostPort(),
 	)
 }
@@ -81,7 +81,7 @@ func (h *Handler) didNotProve(m *node.Member, err error) {
 		return
 	}
 	h.cfg.Log.Warn(
-		"what a node says of its load is not believed: see gossip.keys on both",
+		"ignoring a node's unauthenticated load report: check gossip.keys on both nodes",
 		"node", m.Name, "address", m.HostPort(), "err", err,
 	)
 }

@@ -48,7 +48,7 @@ func TestWarningOfDisbelief(t *testing.T) {
 			time.Sleep(step.after)
 			believes = step.believes
 			l.get("/")
-			if n := strings.Count(log.String(), "does not believe"); n != step.warnings {
+			if n := strings.Count(log.String(), "does not trust"); n != step.warnings {
 				t.Errorf("%s: %d warnings, want %d", step.what, n, step.warnings)
 			}
 		}

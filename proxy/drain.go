@@ -33,7 +33,7 @@ func (f *inFlight) wait(ctx context.Context) error {
 		select {
 		case <-f.zero:
 		case <-ctx.Done():
-			return fmt.Errorf("%d requests are still under way: %w", f.n.Load(), ctx.Err())
+			return fmt.Errorf("%d requests are still in flight: %w", f.n.Load(), ctx.Err())
 		}
 	}
 	f.signal() // others may be waiting too

@@ -39,7 +39,7 @@ type edit struct {
 func newEdits(fields []Field, response bool) (edits []edit, errs []error) {
 	for _, f := range fields {
 		if e, err := newEdit(f, response); err != nil {
-			errs = append(errs, fmt.Errorf("field %q: %w", f.Name, err))
+			errs = append(errs, fmt.Errorf("header %q: %w", f.Name, err))
 		} else {
 			edits = append(edits, e)
 		}
@@ -50,25 +50,28 @@ func newEdits(fields []Field, response bool) (edits []edit, errs []error) {
 func newEdit(f Field, response bool) (e edit, err error) {
 	e = edit{Field: f, name: []byte(f.Name), plain: strings.ReplaceAll(strings.ToLower(f.Name), "_", "-")}
 	if !h1.ValidToken(e.name) {
-		return e, errors.New("that is no name of a field: write letters, digits and dashes, without a colon")
+		return e, errors.New("invalid header name: use letters, digits and hyphens, without a colon")
 	}
 	e.value, err = template.Parse(f.Value)
 	e.rewrites = e.value.Has(template.Value)
 	switch id := h1.IDOf(e.plain); {
 	case id.Ours(), id == h1.CDNLoop, id == h1.MaxForwards:
-		err = errors.New("agents say that themselves: leave it away")
+		err = errors.New("the agent sets this header itself: remove it")
 	case id.HopByHop(), id == h1.ContentLength, id == h1.Trailer, id == h1.Expect:
-		err = errors.New("it frames the message or belongs to one connection: leave it away; keep-alive and WebSocket work without it")
+		err = errors.New("framing and hop-by-hop headers cannot be changed: remove it; " +
+			"keep-alive and WebSocket work without it")
 	case err != nil:
 	case !h1.ValidValue([]byte(f.Value)):
-		err = errors.New("the value has a control character: leave that away")
+		err = errors.New("the value contains a control character: remove it")
 	case f.Add && (f.Value == "" || e.rewrites):
-		err = errors.New("a line that is added needs a value of its own: leave the + away to remove or rewrite the field")
+		err = errors.New("an added header needs its own value: omit the + to remove or rewrite " +
+			"the header")
 	case response:
 	case e.rewrites:
-		err = fmt.Errorf("{value} is for responses: write {header.%s}", f.Name)
+		err = fmt.Errorf("{value} works only in response headers: use {header.%s}", f.Name)
 	case id == h1.Host && (f.Add || f.Value == "" || e.value.Has(template.Member) || !strings.Contains(f.Value, "{") && !h1.ValidHost([]byte(f.Value))):
-		err = errors.New(`a request has one Host: set it to a name, such as "www.example.com"`)
+		err = errors.New("a request needs exactly one valid Host: set it to a name such as " +
+			`"www.example.com"`)
 	}
 	return e, err
 }

@@ -65,7 +65,7 @@ func (s *site) elsewhere(d *decision, rt *route, snap *node.Snapshot, sc *scratc
 // What belongs to a member that is unfit (bySession) follows that member's forward. Where that leads to nobody, the others of its
 // farm are asked, as without it.
 func (sc *scratch) nextLeg(d *decision, way []leg) (leg, bool) {
-	l := leg{from: d.farm, why: "the member to which the request belongs is not fit", to: sc.req.Forward}
+	l := leg{from: d.farm, why: "the request's assigned member is not eligible", to: sc.req.Forward}
 	if sc.mayFollow(&l, way) {
 		return l, true
 	}

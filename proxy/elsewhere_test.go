@@ -74,7 +74,7 @@ func TestForwards(t *testing.T) {
 		return []node.FarmInfo{farm("web", is, off, down)}
 	}
 	both := map[string]node.Standing{"app1": isOff, "app2": isOff}
-	const nobody = `No member of the farm "web" can take the request now.`
+	const nobody = `No member of farm "web" is available.`
 	inLab(t, func(t *testing.T, l *lab) {
 		withForwards(l)
 		for _, tc := range []forwardCase{
@@ -102,16 +102,16 @@ func TestForwards(t *testing.T) {
 			},
 			{
 				"a forward to a farm that is down, and goes no further", append(web(isDown, "", "spare"), farm("spare", isDown, away, "")), nil,
-				`No member of the farm "spare" can`, 503, "spare", "spare", "503",
+				`No member of farm "spare" is available`, 503, "spare", "spare", "503",
 			},
 			{
 				"forwards in a circle", append(web(isOff, "spare", ""), farm("spare", isOff, "web", "")), nil,
-				`No member of the farm "spare" can`, 503, "spare", "spare", "503",
+				`No member of farm "spare" is available`, 503, "spare", "spare", "503",
 			},
 			{"a forward to itself", web(isOff, "web", ""), nil, nobody, 503, "web", "", "503"},
 			{
 				"a forward to a farm that nobody knows", web(isOff, "nowhere", ""), nil,
-				`No member of the farm "nowhere" can`, 503, "nowhere", "nowhere", "503",
+				`No member of farm "nowhere" is available`, 503, "nowhere", "nowhere", "503",
 			},
 			{"a URL to which nothing can be sent", web(isOff, "ftp://"+sorryAddr+"/", ""), nil, nobody, 503, "web", "", "503"},
 		} {
@@ -133,7 +133,7 @@ func TestForwardsInARow(t *testing.T) {
 		}
 		for _, tc := range []forwardCase{
 			{"eight in a row", row(8), nil, "spare1", 200, "spare", "spare", "forward"},
-			{"nine in a row", row(9), nil, `No member of the farm "f8" can`, 503, "f8", "f8", "503"},
+			{"nine in a row", row(9), nil, `No member of farm "f8" is available`, 503, "f8", "f8", "503"},
 		} {
 			tc.check(t, l)
 		}
@@ -195,9 +195,9 @@ func TestForwardsGoBeforeWhenEmpty(t *testing.T) {
 			{"the chain left nobody, and there is a forward", "self", []string{"none"}, []node.FarmInfo{farm("web", node.Standing{}, "", closed)}, toClosed, "forward"},
 			{"and none", "self", []string{"none"}, nil, "web's own", "self"},
 			{"any, and there is a forward", "any", []string{"none"}, []node.FarmInfo{farm("web", node.Standing{}, "", closed)}, toClosed, "forward"},
-			{"a farm that is off", "self", []string{"withSelf"}, []node.FarmInfo{farm("web", isOff, "", "")}, `"web" can`, "503"},
-			{"a farm that is off, by default", "", []string{"withSelf"}, []node.FarmInfo{farm("web", isOff, "", "")}, `"web" can`, "503"},
-			{"a farm that is down, and any", "any", []string{"withSelf"}, []node.FarmInfo{farm("web", isDown, "", "")}, `"web" can`, "none"},
+			{"a farm that is off", "self", []string{"withSelf"}, []node.FarmInfo{farm("web", isOff, "", "")}, `"web" is available`, "503"},
+			{"a farm that is off, by default", "", []string{"withSelf"}, []node.FarmInfo{farm("web", isOff, "", "")}, `"web" is available`, "503"},
+			{"a farm that is down, and any", "any", []string{"withSelf"}, []node.FarmInfo{farm("web", isDown, "", "")}, `"web" is available`, "none"},
 			{"another farm, by the same chain", "", []string{"withSelf"}, []node.FarmInfo{farm("web", isDown, "", "spare")}, "spare's own", "forward"},
 			{"where the chain leaves nobody of the other farm", "self", []string{"none"}, []node.FarmInfo{farm("web", isDown, "", "spare")}, "spare's own", "self"},
 		} {
@@ -408,7 +408,7 @@ func TestExplainForwards(t *testing.T) {
 				[]node.FarmInfo{farm("web", node.Standing{}, "", closed)},
 				map[string]node.Standing{"app1": isDown, "app2": isOff},
 				told{
-					Forwards: []Forward{{"web", "none of its members is fit", closed}}, Unfit: "app1 (down) app2 (off)",
+					Forwards: []Forward{{"web", "none of its members is eligible", closed}}, Unfit: "app1 (down) app2 (off)",
 					Chosen: closed, Action: "forward",
 				},
 			},
@@ -418,7 +418,7 @@ func TestExplainForwards(t *testing.T) {
 				nil,
 				told{
 					Forwards: []Forward{{"web", "it is off", "spare"}}, Unfit: "spare1 (the farm is down)", Action: "503",
-					Answer: `No member of the farm "spare" can take the request now.`,
+					Answer: `No member of farm "spare" is available.`,
 				},
 			},
 		} {

@@ -93,90 +93,101 @@ var answers = [reasons]struct {
 	status int
 	text   string
 }{
-	proxied:        {"", 0, ""},
-	statusPage:     {"status", 0, ""},
-	redirected:     {"redirect", http.StatusFound, "Another server takes this request; see the Location field."},
+	proxied:    {"", 0, ""},
+	statusPage: {"status", 0, ""},
+	redirected: {"redirect", http.StatusFound, "This request is redirected to another " +
+		"server; see the Location header."},
 	generalOptions: {"options", http.StatusNoContent, ""},
 
-	moved:         {"redirect", 0, ""}, // these two have an ownStatus
-	answered:      {"answer", 0, ""},
-	noHost:        {"host", http.StatusBadRequest, "The request is to be redirected, and names no host."},
-	notAllowed:    {"allow", http.StatusForbidden, "This is not open to the address from which the request comes."},
-	clientDenied:  {"deny", http.StatusForbidden, "Access from this address is denied."},
-	noClients:     {"clients", http.StatusForbidden, "This port accepts requests only from the load balancers (listen.clients)."},
-	noClientCert:  {"client_cert", http.StatusForbidden, "This needs a valid client certificate of an authority that is known here."},
-	tooOften:      {"rate", http.StatusTooManyRequests, "Too many requests came from this address (rate); see the Retry-After field."},
-	plainPassword: {"users_plain", http.StatusForbidden, "This needs a password, which is taken over https only."},
-	noPassword:    {"users", http.StatusUnauthorized, "This needs a user's name and password."},
-	wrongPassword: {"users_wrong", http.StatusUnauthorized, "This needs a user's name and password."},
-	passwordsBusy: {"users_busy", http.StatusServiceUnavailable, "Too many passwords are being checked now."},
+	moved:    {"redirect", 0, ""}, // these two have an ownStatus
+	answered: {"answer", 0, ""},
+	noHost: {"host", http.StatusBadRequest, "The request cannot be redirected because it " +
+		"has no host."},
+	notAllowed:   {"allow", http.StatusForbidden, "Access from this address is not allowed."},
+	clientDenied: {"deny", http.StatusForbidden, "Access from this address is denied."},
+	noClients:    {"clients", http.StatusForbidden, "This port accepts requests only from the load balancers (listen.clients)."},
+	noClientCert: {"client_cert", http.StatusForbidden, "A valid client certificate from a " +
+		"trusted CA is required."},
+	tooOften: {"rate", http.StatusTooManyRequests, "Too many requests from this address " +
+		"(rate); see the Retry-After header."},
+	plainPassword: {"users_plain", http.StatusForbidden, "A password is required, " +
+		"and is accepted only over HTTPS."},
+	noPassword:    {"users", http.StatusUnauthorized, "A user name and password are required."},
+	wrongPassword: {"users_wrong", http.StatusUnauthorized, "A user name and password are required."},
+	passwordsBusy: {"users_busy", http.StatusServiceUnavailable, "Too many password checks are " +
+		"in progress."},
 
 	malformed: {"malformed_request", http.StatusBadRequest, ""}, // these are the h1.Error's own
 	headSlow:  {"head_slow", http.StatusRequestTimeout, "The request headers did not arrive in time (proxy.client_head)."},
 
-	badMethod: {"method", http.StatusMethodNotAllowed, "This server does not offer that method."},
-	badTarget: {"target", http.StatusBadRequest, "The request's target is not a path."},
-	badReadings: {"readings", http.StatusBadRequest, "The path can be read in two ways that lead to different places, because " +
-		"of {part} in it; send it without dot segments and backslashes, and encode nothing that need not be."},
-	loop: {"loop", http.StatusLoopDetected, "The request has been here before: it goes round in a circle."},
-	hopNotBelieved: {"hop", http.StatusMisdirectedRequest, "The request claims to come from a node of " +
-		"this cluster, and is not believed."},
-	hopUnproved: {"proof", http.StatusMisdirectedRequest, "The request claims to come from a node of " +
-		"this cluster, and does not prove it."},
-	badBody:     {"body", http.StatusBadRequest, "The request's body could not be read."},
-	bodyTooLong: {"body_size", http.StatusRequestEntityTooLarge, "The request's body is longer than is allowed here (max_body)."},
-	clientSlow:  {"slow", http.StatusRequestTimeout, "The request's body did not arrive in time (proxy.client_idle)."},
-	clientGone:  {"client", StatusClientGone, ""},
+	badMethod: {"method", http.StatusMethodNotAllowed, "This server does not support the " +
+		"request method."},
+	badTarget: {"target", http.StatusBadRequest, "The request target is not a path."},
+	badReadings: {"readings", http.StatusBadRequest, "The path is ambiguous because it contains " +
+		"{part}; send it without dot segments, backslashes or unnecessary percent-encoding."},
+	loop: {"loop", http.StatusLoopDetected, "Proxy loop detected: the request has already passed " +
+		"through this server."},
+	hopNotBelieved: {"hop", http.StatusMisdirectedRequest, "The request claims to come from a " +
+		"node of this cluster, but the sender is not trusted."},
+	hopUnproved: {"proof", http.StatusMisdirectedRequest, "The request claims to come from a " +
+		"node of this cluster, but has no valid signature."},
+	badBody: {"body", http.StatusBadRequest, "The request body could not be read."},
+	bodyTooLong: {"body_size", http.StatusRequestEntityTooLarge, "The request body is too large " +
+		"(max_body)."},
+	clientSlow: {"slow", http.StatusRequestTimeout, "The request body did not arrive in time " +
+		"(proxy.client_idle)."},
+	clientGone: {"client", StatusClientGone, ""},
 
 	tooLongToBuffer: {"buffer_size", http.StatusRequestEntityTooLarge, "The request body has no " +
 		"Content-Length and is too large to buffer (proxy.buffer_max)."},
 	bufferFailed: {"buffer", http.StatusServiceUnavailable, "There is no space to buffer the " +
 		"request body (proxy.buffer_total, proxy.buffer_dir)."},
 
-	overloaded: {"overload", http.StatusServiceUnavailable, "The member of the farm {farm} is " +
-		"overloaded, and the request timed out in its queue (serve.overload_protection, response_head)."},
+	overloaded: {"overload", http.StatusServiceUnavailable, "The member of farm {farm} is " +
+		"overloaded, and the request timed out in its queue (serve.overload_protection, " +
+		"response_head)."},
 
-	noRoute:    {"route", http.StatusNotFound, "No route leads from this address and path to a farm."},
-	nobodyLeft: {"empty", http.StatusServiceUnavailable, "No member of the farm {farm} can take the request now."},
-	memberBound: {"cookie", http.StatusServiceUnavailable, "The member of the farm {farm} to which a cookie binds this request " +
-		"takes none now."},
-	originRefuses: {"origin", http.StatusServiceUnavailable, "The web server behind this node does not " +
-		"serve the farm {farm} now."},
-	tooBusy: {"busy", http.StatusServiceUnavailable, "The web server behind this node has too much to do for " +
-		"the farm {farm} now."},
+	noRoute:    {"route", http.StatusNotFound, "No route matches this host and path."},
+	nobodyLeft: {"empty", http.StatusServiceUnavailable, "No member of farm {farm} is available."},
+	memberBound: {"cookie", http.StatusServiceUnavailable, "A cookie pins this request to a " +
+		"member of farm {farm} that is unavailable."},
+	originRefuses: {"origin", http.StatusServiceUnavailable, "This node's web server for farm " +
+		"{farm} is unavailable."},
+	tooBusy: {"busy", http.StatusServiceUnavailable, "This node's web server for farm {farm} " +
+		"is too busy."},
 
-	membersRefused: {"refused", http.StatusServiceUnavailable, "The members of the farm {farm} that " +
-		"were asked take no requests now."},
-	membersDisbelieve: {"disbelieved", http.StatusBadGateway, "The nodes of the farm {farm} that were " +
-		"asked do not accept requests from this node."},
-	refusedTooLate: {"late", http.StatusServiceUnavailable, "The member of the farm {farm} that was asked refused, " +
-		"after a part of the body was sent that is too long to be sent again."},
+	membersRefused: {"refused", http.StatusServiceUnavailable, "The selected members of farm " +
+		"{farm} are not accepting requests."},
+	membersDisbelieve: {"disbelieved", http.StatusBadGateway, "The selected nodes of farm {farm} " +
+		"do not accept requests from this node."},
+	refusedTooLate: {"late", http.StatusServiceUnavailable, "The member of farm {farm} rejected " +
+		"the request, and too much of the body had been sent to retry it."},
 
-	noResources: {"resources", http.StatusServiceUnavailable, "This server has nothing left to make a connection " +
-		"with: no file descriptor (ulimit -n), no port, no memory."},
-	queueFull: {"queue", http.StatusServiceUnavailable, "All connections to the member of the farm {farm} that was asked " +
-		"are in use, and none became free in time (connections, queue)."},
-	notConnected: {"connect", http.StatusBadGateway, "No member of the farm {farm} that was asked " +
-		"could be connected to."},
-	connectTimeout: {"connect_timeout", http.StatusGatewayTimeout, "No member of the farm {farm} that " +
-		"was asked could be connected to in time."},
-	unknownName: {"name", http.StatusMisdirectedRequest, "The member of the farm {farm} that was asked has no site, or no " +
-		"certificate, for the host that the request names."},
+	noResources: {"resources", http.StatusServiceUnavailable, "This server cannot open a " +
+		"connection: it is out of file descriptors (ulimit -n), ports or memory."},
+	queueFull: {"queue", http.StatusServiceUnavailable, "All connections to the member of farm " +
+		"{farm} are in use, and none became free in time (connections, queue)."},
+	notConnected: {"connect", http.StatusBadGateway, "Could not connect to a member of farm {farm}."},
+	connectTimeout: {"connect_timeout", http.StatusGatewayTimeout, "Timed out connecting to a " +
+		"member of farm {farm}."},
+	unknownName: {"name", http.StatusMisdirectedRequest, "The member of farm {farm} has no site " +
+		"or certificate for the requested host."},
 	needsHTTP1: {"http1_required", http.StatusUnauthorized, ""}, // the stream is reset instead
-	noWebSocket: {"websocket", http.StatusBadGateway, "The member of the farm {farm} that was asked " +
-		"has not opened a WebSocket."},
-	closedEarly: {"closed", http.StatusBadGateway, "The member of the farm {farm} that was asked " +
-		"closed the connection before it answered."},
-	notHTTP: {"malformed", http.StatusBadGateway, "The member of the farm {farm} that was asked " +
-		"gave an answer that is no valid HTTP."},
-	headTimeout: {"timeout", http.StatusGatewayTimeout, "The member of the farm {farm} that was " +
-		"asked did not answer in time (response_head)."},
-	fellSilent: {"silent", http.StatusGatewayTimeout, "The member of the farm {farm} that was asked is not heard of any " +
-		"more, and did not answer."},
+	noWebSocket: {"websocket", http.StatusBadGateway, "The member of farm {farm} did not accept " +
+		"the WebSocket upgrade."},
+	closedEarly: {"closed", http.StatusBadGateway, "The member of farm {farm} closed the " +
+		"connection before responding."},
+	notHTTP: {"malformed", http.StatusBadGateway, "The member of farm {farm} sent an invalid " +
+		"HTTP response."},
+	headTimeout: {"timeout", http.StatusGatewayTimeout, "The member of farm {farm} did not " +
+		"respond in time (response_head)."},
+	fellSilent: {"silent", http.StatusGatewayTimeout, "The member of farm {farm} became " +
+		"unreachable before responding."},
 	deadlinePassed: {"deadline", http.StatusOK, ""}, // that is how gRPC has it
-	overall:        {"total", http.StatusGatewayTimeout, "The request could not be answered in time (proxy.total)."},
-	brokenOff: {"broken", http.StatusBadGateway, "The member of the farm {farm} that was asked " +
-		"broke off its answer."},
+	overall: {"total", http.StatusGatewayTimeout, "The request did not complete in time " +
+		"(proxy.total)."},
+	brokenOff: {"broken", http.StatusBadGateway, "The member of farm {farm} sent an " +
+		"incomplete response."},
 }
 
 // problem is why a request was not answered by a member, and what led to that.
@@ -415,7 +426,7 @@ type ambiguity struct {
 }
 
 // Error is for the log.
-func (a *ambiguity) Error() string { return "of " + a.part + " in the path: " + a.why }
+func (a *ambiguity) Error() string { return "ambiguous " + a.part + " in the path: " + a.why }
 
 // refusal returns the error that our codec has for that reason.
 func refusal(reason string) error {

@@ -274,7 +274,8 @@ func (x *exchange) admitHop() error {
 		return because(hopNotBelieved, err)
 	}
 	if err := x.checkHop(); err != nil {
-		return becausef(hopUnproved, "hop from %v in the name of %s: %w", x.a.socket, x.hopSeen.Sender.Short(), err)
+		return becausef(hopUnproved, "hop from %v as node %s: %w", x.a.socket,
+			x.hopSeen.Sender.Short(), err)
 	}
 	x.hop, x.terms, x.listener = &x.hopSeen, x.hopTerms(), nil // the front has seen to the rest
 	if o := x.site.origin(x.hop.Farm); o != nil {

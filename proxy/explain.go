@@ -223,9 +223,9 @@ func (e *Explanation) describe(req *candidacy.Request, own *Origin) {
 // whyLast returns why a member is put last.
 func whyLast(m *node.Member) string {
 	if m.Live.Declines() {
-		return "did not accept a request a moment ago"
+		return "recently rejected a request"
 	}
-	return "no connection a moment ago"
+	return "a recent connection attempt failed"
 }
 
 // unfit returns which members of the request's farm are no candidates of any chain here, and why. own is this host's origin of
@@ -234,7 +234,7 @@ func unfit(req *candidacy.Request, own *Origin) map[*node.Member]string {
 	why := map[*node.Member]string{}
 	if self := req.Farm.Self; self != nil {
 		if own == nil {
-			why[self] = "no origin of that farm here"
+			why[self] = "this node has no origin for the farm"
 		} else if down := own.ready(); down != "" {
 			why[self] = down
 		}
@@ -296,9 +296,9 @@ func (e *Explanation) refused(err error) Explanation {
 	e.Status, e.Answer = answerTo(r, err, e.Farm)
 	switch r {
 	case statusPage:
-		e.Status, e.Answer = http.StatusOK, "The status page answers this."
+		e.Status, e.Answer = http.StatusOK, "The status page handles this request."
 	case generalOptions:
-		e.Answer = "This is about the server itself, which tells the methods that it takes."
+		e.Answer = "The agent responds itself with the methods that it supports."
 	}
 	return *e
 }

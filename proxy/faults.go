@@ -69,5 +69,5 @@ func unclearBy(word string) *h1.Error {
 			return e
 		}
 	}
-	return &h1.Error{Status: 502, Reason: "other", Text: "It could be read in two ways."}
+	return &h1.Error{Status: 502, Reason: "other", Text: "The response is ambiguous."}
 }

@@ -90,7 +90,7 @@ func TestUnclearAnswers(t *testing.T) {
 					t.Errorf("%d, %d asked, %d unclear, told %q; want %d, %d, %d, %q", got.StatusCode, asked.Load(), o.Unclear, told(o),
 						tc.status, tc.asked, tc.unclear, tc.told)
 				}
-				if tc.status == 502 && !strings.Contains(got.body, "There is more than one length in Content-Length.") {
+				if tc.status == 502 && !strings.Contains(got.body, "Content-Length has more than one value.") {
 					t.Errorf("the client is not told what was wrong: %q", got.body)
 				}
 				if n := l.liveOf("web", "a").Failed(); n != tc.failed {
@@ -112,7 +112,7 @@ func TestUnclearAnswersBehindAgents(t *testing.T) {
 		there  string // told by the agent whose origin it is
 		failed uint64 // requests, as the front counts them: a 502 that is clear is one
 	}{
-		{twoLengths, 502, 2, "There is more than one length in Content-Length.", "www1 of web content_length_repeated true", 0},
+		{twoLengths, 502, 2, "Content-Length has more than one value.", "www1 of web content_length_repeated true", 0},
 		{
 			"HTTP/1.1 999 No↵Backhand-Refused : busy↵backhand-load\t: 1↵Content-Length: 2↵↵hi", 999, 1, "hi",
 			"www1 of web space_before_colon false, www1 of web status false", 0,

@@ -135,7 +135,7 @@ type comeBack time.Duration
 func (c comeBack) seconds() int { return int((time.Duration(c) + time.Second - 1) / time.Second) }
 
 // Error implements error.
-func (c comeBack) Error() string { return fmt.Sprintf("the next one in %d s", c.seconds()) }
+func (c comeBack) Error() string { return fmt.Sprintf("retry in %d s", c.seconds()) }
 
 // guardStatus asks for the password of the status page. Who may not see it in any case gets no chance to guess.
 func (x *exchange) guardStatus() error {

@@ -266,7 +266,8 @@ func (s *settling) wait(ctx context.Context) error {
 	return errNoHTTP2
 }
 
-var errNoHTTP2 = errors.New("it does not begin with SETTINGS: write its address with http:// if it speaks HTTP/1.1")
+var errNoHTTP2 = errors.New("the server did not start with a SETTINGS frame: " +
+	"use http:// in its address if it speaks HTTP/1.1")
 
 // stream returns a stream if there is room for another one, else nil.
 func (c *h2cConn) stream() *h2cStream {

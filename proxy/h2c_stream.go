@@ -209,9 +209,10 @@ func (s *h2cStream) SetDeadline(t time.Time) error {
 }
 
 var (
-	errH2CSwitch = errors.New("the member switches protocols, which there is not in HTTP/2")
-	errH2CField  = errors.New("the member sends a field that there is not in HTTP/2 (RFC 9113, section 8.2.2)")
-	errH2CStatus = errors.New("the member sends no valid status")
+	errH2CSwitch = errors.New("the member sent 101 Switching Protocols, which HTTP/2 does not allow")
+	errH2CField  = errors.New("the member sent a header that HTTP/2 does not allow (RFC 9113, " +
+		"section 8.2.2)")
+	errH2CStatus = errors.New("the member sent an invalid status")
 )
 
 // h2cHeadOf writes a head as HTTP/1.1 would have it, so that it passes the codec. bodiless says that it has no body,

@@ -35,7 +35,7 @@ const (
 )
 
 // errOvertaken ends the attempt whose hedge has answered.
-var errOvertaken = errors.New("another member has answered first")
+var errOvertaken = errors.New("another member responded first")
 
 // won reports whether there is a hedge, and it succeeded.
 func (h *hedge) won() bool { return h != nil && h.good.Load() }
@@ -99,7 +99,7 @@ func (h *hedge) run(first *alarm) {
 	defer close(h.done)
 	defer func() {
 		if r := recover(); r != nil {
-			h.mistake = fmt.Sprintf("%v, in a hedge: %s", r, debug.Stack())
+			h.mistake = fmt.Sprintf("%v, in a hedged request: %s", r, debug.Stack())
 		}
 	}()
 	err := t.try(&t.chosen)

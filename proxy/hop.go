@@ -50,7 +50,7 @@ func (h hop) append(b []byte) []byte {
 
 var (
 	errHopForm = errors.New("want one line: v1 sender farm client proto")
-	errNoHops  = errors.New("no hop is believed at this listener")
+	errNoHops  = errors.New("this listener does not accept hops")
 )
 
 // parseHop reads the field's value. Only what append writes is taken: there is but one program that writes it.
@@ -84,9 +84,9 @@ func parseHop(line string) (hop, error) {
 	}
 	switch {
 	case !validFarm(h.Farm):
-		return hop{}, fmt.Errorf("%q is no name of a farm", h.Farm)
+		return hop{}, fmt.Errorf("invalid farm name %q", h.Farm)
 	case h.Client != plainAddr(h.Client):
-		return hop{}, fmt.Errorf("client %v has a zone, or is an IPv4 address in IPv6", h.Client)
+		return hop{}, fmt.Errorf("client %v has a zone or is an IPv4-mapped IPv6 address", h.Client)
 	}
 	var again [256 + 64]byte
 	if string(h.append(again[:0])) != line {
@@ -103,18 +103,19 @@ const believedFor = time.Minute
 // believe returns why a hop that came from the address is not believed, or nil.
 func (h *Handler) believe(hp hop, from netip.Addr, now time.Time) error {
 	if h.cfg.Accept == nil || !h.cfg.Accept(from) {
-		return fmt.Errorf("hop from %v, which is not accepted", from)
+		return fmt.Errorf("hop from %v, which is outside gossip.accept", from)
 	}
 	n := h.cfg.Node(hp.Sender)
 	switch {
 	case hp.Sender == h.cfg.Self:
-		return fmt.Errorf("hop from %v in our own name", from)
+		return fmt.Errorf("hop from %v with this node's own id", from)
 	case n == nil:
-		return fmt.Errorf("hop from %v in the name of %s, a node that we do not know", from, hp.Sender.Short())
+		return fmt.Errorf("hop from %v as node %s, which is unknown", from, hp.Sender.Short())
 	case n.Untrusted:
-		return fmt.Errorf("hop from %v in the name of %s, for whom nobody vouches", from, hp.Sender.Short())
+		return fmt.Errorf("hop from %v as node %s, which is untrusted", from, hp.Sender.Short())
 	case from != plainAddr(n.Addr.Addr()) && from != plainAddr(n.From):
-		return fmt.Errorf("hop from %v in the name of %s, which has another address", from, hp.Sender.Short())
+		return fmt.Errorf("hop from %v as node %s, which has a different address", from,
+			hp.Sender.Short())
 	case n.Age(now) > max(believedFor, n.Beats(node.SilentBeats)):
 		return &silentSender{from, hp.Sender}
 	}
@@ -129,7 +130,7 @@ type silentSender struct {
 
 // Error implements error.
 func (e *silentSender) Error() string {
-	return fmt.Sprintf("hop from %v in the name of %s, which is silent", e.from, e.id.Short())
+	return fmt.Sprintf("hop from %v as node %s, which is silent", e.from, e.id.Short())
 }
 
 // validFarm reports whether the name fits between the spaces of the hop field.

@@ -66,7 +66,7 @@ func (c *h2Conn) Limits() *h2.Limits { return &c.s.h.site.Load().http2 }
 func (c *h2Conn) StreamRefused() { c.s.logRejected(c.t, "proxy.max_streams") }
 
 // Panicked counts a mistake of ours.
-func (c *h2Conn) Panicked(r any) { c.s.panicked(c.t, "a request over HTTP/2", r) }
+func (c *h2Conn) Panicked(r any) { c.s.panicked(c.t, "an HTTP/2 request", r) }
 
 func http2Limits(s *Site) h2.Limits {
 	return h2.Limits{

@@ -46,7 +46,7 @@ func (f *h2Front) objects(res *h1.Response) error {
 	case res.Status == 401 && f.x.a.tls && f.x.loginNeedsHTTP1(res): // in plain text the client knows of no other version
 		return because(needsHTTP1, nil)
 	case f.stream.WebSocket() && res.Status < 300 && !opensWebSocket(&f.x.req, res):
-		return becausef(noWebSocket, "the answer is %d", res.Status)
+		return becausef(noWebSocket, "the response status is %d", res.Status)
 	}
 	return nil
 }

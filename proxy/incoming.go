@@ -107,7 +107,7 @@ func (s *Server) recovered(t *tracked) {
 // panicked counts and logs a mistake of ours, on the stack on which it was made.
 func (s *Server) panicked(t *tracked, what string, r any) {
 	s.panics.Add(1)
-	s.h.cfg.Log.Error(what+" was cut off by a mistake in this program; please report it",
+	s.h.cfg.Log.Error(what+" was aborted by a panic; please report this bug",
 		"client", t.client.String(), "panic", r, "stack", string(debug.Stack()))
 }
 
@@ -200,7 +200,7 @@ func looksLikeHTTP(b []byte) bool {
 
 // tellPlain tells a person who forgot the s of https.
 func tellPlain(nc net.Conn) {
-	const text = "This port speaks HTTPS: its addresses begin with https://.\n"
+	const text = "This port requires HTTPS: use an https:// URL.\n"
 	_, _ = io.WriteString(nc, "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Type: text/plain; charset=utf-8\r\n"+
 		"Content-Length: "+strconv.Itoa(len(text))+"\r\n\r\n"+text)
 	_ = socket.HalfClose(nc)

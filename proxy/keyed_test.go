@@ -65,7 +65,7 @@ func (k *keyed) sign(dst []byte, c *Claim) []byte {
 }
 
 var (
-	errUnsigned = errors.New("there is no proof")
+	errUnsigned = errors.New("missing signature")
 	errForged   = errors.New("the proof is wrong")
 )
 

@@ -44,13 +44,16 @@ func newTarget(redirect string) (*target, error) {
 	scheme, rest, _ := strings.Cut(strings.ToLower(redirect), "://")
 	switch {
 	case !visible(redirect) || strings.Contains(redirect, `\`):
-		return nil, errors.New("write blanks, backslashes and letters beyond ASCII as a URL has them, such as %20")
+		return nil, errors.New("percent-encode spaces, backslashes and non-ASCII characters, " +
+			"such as %20")
 	case url.Has(template.Value, template.Member):
-		return nil, errors.New("{value} and {member} are for the fields of responses")
+		return nil, errors.New("{value} and {member} work only in response headers")
 	case strings.Contains(redirect, "$1"):
-		return nil, errors.New("leave $1 away: what stands behind the route's path is put behind it by itself")
+		return nil, errors.New("remove $1: the rest of the path after the route's prefix is " +
+			"appended automatically")
 	case !t.local && (!slices.Contains([]string{"http", "https", "{scheme}"}, scheme) || rest == "" || strings.ContainsAny(rest[:1], "/?#:")):
-		return nil, errors.New(`write a URL, such as "https://example.com", a path, such as "/new", or "https"`)
+		return nil, errors.New(`use a URL such as "https://example.com", a path such as "/new", ` +
+			`or "https"`)
 	}
 	return t, nil
 }
@@ -65,7 +68,10 @@ func (x *exchange) move(r *route) error {
 	if !t.whole {
 		rest := urlpath.Behind(x.path.Raw, strings.Count(r.prefix, "/"))
 		if urlpath.Climbs(rest) {
-			return because(badReadings, &ambiguity{urlpath.PartAbove(x.path.Raw), "it leads above where it is redirected to"})
+			return because(badReadings, &ambiguity{
+				urlpath.PartAbove(x.path.Raw),
+				"it escapes the redirect target",
+			})
 		}
 		if !t.local && strings.Count(url, "/") == 2 {
 			url += "/" // so that nothing of the client's becomes a part of the host

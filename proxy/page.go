@@ -47,7 +47,7 @@ func (x *exchange) servePage() {
 			s.panicked(t, "the page "+target.EscapedPath(), mistake)
 			if x.status == 0 {
 				w.header, w.res, w.kept, w.written, mistake = http.Header{}, h1.Response{}, nil, 0, nil
-				http.Error(w, "This page could not be made.", http.StatusInternalServerError)
+				http.Error(w, "This page could not be generated.", http.StatusInternalServerError)
 			}
 		}
 		w.body.stop()

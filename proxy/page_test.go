@@ -84,7 +84,7 @@ func TestPageOverHTTP1ReadsItsBodyAndIsTheLastRequest(t *testing.T) {
 			{get + "Content-Length: 5\n\nhello", `"hello", <nil>, minor 1`},
 			{get + "Content-Length: 5\n\nhe", `"he", read pipe: i/o timeout, minor 1`},
 			{get + chunked + "5\nhello\n0\n\n", `"hello", <nil>, minor 1`},
-			{get + chunked + "zz\nhello\n0\n\n", `"", chunk_size: A chunk's size is not a hexadecimal number., minor 1`},
+			{get + chunked + "zz\nhello\n0\n\n", `"", chunk_size: A chunk size is not a hexadecimal number., minor 1`},
 			{get + chunked + "0\nA: b\n\n", `"", <nil>, minor 1`},
 		} {
 			c := st.dial(clientAddr, "")

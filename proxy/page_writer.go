@@ -39,7 +39,7 @@ type pageWriter struct {
 // pageKept is up to how many bytes a page gets a length without saying one.
 const pageKept = 4 << 10
 
-var errPageOver = errors.New("the page has ended")
+var errPageOver = errors.New("the page response has ended")
 
 // Header is that of the response.
 func (w *pageWriter) Header() http.Header { return w.header }
@@ -50,7 +50,7 @@ func (w *pageWriter) WriteHeader(status int) {
 	defer w.mu.Unlock()
 	switch {
 	case status < 100 || status > 999 || status == http.StatusSwitchingProtocols && !w.http1:
-		panic(fmt.Sprint("a page cannot have the status ", status))
+		panic(fmt.Sprint("invalid status for a page: ", status))
 	case status >= 200 || status == http.StatusSwitchingProtocols:
 		w.fix(status)
 	case w.res.Status == 0 && w.err == nil:

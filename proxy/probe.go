@@ -17,9 +17,9 @@ import (
 
 // What [Handler.Probe] finds, beside errors of the network.
 var (
-	ErrHopRefused  = errors.New("it does not believe that this host is a node of its cluster")
-	ErrHopUnproved = errors.New("it does not prove its answers by our keys")
-	ErrNoAgent     = errors.New("what answers there is not its agent")
+	ErrHopRefused  = errors.New("it does not trust this host as a node of its cluster")
+	ErrHopUnproved = errors.New("its responses are not signed with this host's keys")
+	ErrNoAgent     = errors.New("the server at that address is not its agent")
 )
 
 // probeAgent is the User-Agent of probes.
@@ -35,7 +35,7 @@ func (o *Outcome) IsProbe() bool {
 // other member it only connects.
 func (h *Handler) Probe(ctx context.Context, m *node.Member) error {
 	if m.Answers() && !validFarm(m.Farm) { // a beat may name any
-		return fmt.Errorf("no hop leads to %q of the farm %q", m.Name, m.Farm)
+		return fmt.Errorf("cannot hop to %q: invalid farm name %q", m.Name, m.Farm)
 	}
 	dial := h.cfg.Dial
 	if dial == nil {

@@ -172,8 +172,8 @@ func (at *attempt) checkSaid() {
 }
 
 var (
-	errProofForm = errors.New("the proof is there more than once, or is longer than 128 bytes")
-	errRepeated  = errors.New("a field that agents send once is there more than once")
+	errProofForm = errors.New("the signature is repeated or longer than 128 bytes")
+	errRepeated  = errors.New("a header that agents send only once is repeated")
 )
 
 func (h *Handler) checkProof(s *h1.Section, c *Claim) error {

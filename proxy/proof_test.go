@@ -405,7 +405,7 @@ func TestWarningOfWhatIsNotProved(t *testing.T) {
 		}{{0, 0}, {1900 * time.Millisecond, 0}, {200 * time.Millisecond, 1}, {59 * time.Second, 1}, {2 * time.Second, 2}} {
 			time.Sleep(step.after)
 			l.get("/")
-			if n := strings.Count(log.String(), "node=www1 address=10.0.0.2:80 err=\"there is no proof\""); n != step.warnings {
+			if n := strings.Count(log.String(), "node=www1 address=10.0.0.2:80 err=\"missing signature\""); n != step.warnings {
 				t.Errorf("%d warnings, want %d:\n%s", n, step.warnings, log.String())
 			}
 		}

@@ -25,7 +25,7 @@ const (
 )
 
 // errNothingSent says that a connection was closed before a byte came, as health checks do.
-var errNothingSent = errors.New("closed without a byte")
+var errNothingSent = errors.New("closed before sending any data")
 
 // proxyHeader is what a PROXY header says. The addresses are invalid if the socket's own are to be used: the proxy
 // speaks for itself (LOCAL), or the client came neither by TCP over IPv4 nor over IPv6 (UNKNOWN, UNSPEC, Unix sockets).
@@ -74,7 +74,7 @@ func proxyHeaderSize(b []byte) (int, error) {
 			return i + 1, nil
 		}
 		if len(b) >= mostProxyV1 {
-			return 0, fmt.Errorf("a PROXY header goes on after %d bytes", mostProxyV1)
+			return 0, fmt.Errorf("the PROXY header is longer than %d bytes", mostProxyV1)
 		}
 		return 0, nil
 	}

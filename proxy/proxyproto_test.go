@@ -60,7 +60,7 @@ var proxyHeaderCases = []struct {
 	{name: "version 1, port with a leading zero", in: "PROXY TCP4 192.0.2.7 10.0.0.1 040 80\r\n", bad: "port"},
 	{name: "version 1, an address of the other family", in: "PROXY TCP4 2001:db8::7 10.0.0.1 40000 80\r\n", bad: "address"},
 	{name: "version 1, an address with a zone", in: "PROXY TCP6 fe80::1%eth0 2001:db8::1 40000 80\r\n", bad: "address"},
-	{name: "version 1, too long", in: "PROXY UNKNOWN " + strings.Repeat("x", 200), bad: "goes on after"},
+	{name: "version 1, too long", in: "PROXY UNKNOWN " + strings.Repeat("x", 200), bad: "is longer than"},
 	{name: "version 1, cut off", in: "PROXY TCP4 192.0.2.7", bad: "EOF"},
 	{name: "version 2, cut off", in: proxyV2(0x21, 0x11, proxyAddrs4)[:20], bad: "EOF"},
 	{name: "version 2, addresses cut off", in: proxyV2(0x21, 0x11, proxyAddrs4[:8]), bad: "length"},
@@ -68,7 +68,7 @@ var proxyHeaderCases = []struct {
 	{name: "version 2, of another major version", in: proxyV2(0x11, 0x11, proxyAddrs4), bad: "command"},
 	{name: "version 2, unknown family", in: proxyV2(0x21, 0x41, proxyAddrs4), bad: "family"},
 	{name: "version 2, unknown transport", in: proxyV2(0x21, 0x13, proxyAddrs4), bad: "family"},
-	{name: "nothing", in: "", bad: "without a byte"},
+	{name: "nothing", in: "", bad: "before sending any data"},
 }
 
 func TestPROXYHeaderIn(t *testing.T) {

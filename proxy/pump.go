@@ -155,7 +155,7 @@ func (p *pump) run(hold <-chan struct{}) {
 	defer close(p.done)
 	defer func() {
 		if r := recover(); r != nil {
-			p.mistake = fmt.Sprintf("%v, while a body was sent: %s", r, debug.Stack())
+			p.mistake = fmt.Sprintf("%v, while sending a body: %s", r, debug.Stack())
 		}
 		p.ended.Store(true)
 		p.x.wait.alarm.ring() // the exchange waits without a time-out until then

@@ -52,7 +52,7 @@ func (at *attempt) sentBack(r reason) error {
 		at.misread(err)
 		return err
 	}
-	err := becausef(r, "%s sent the request back: %s", at.dest.Addr, x.res.Value(h1.BackhandRefused))
+	err := becausef(r, "%s rejected the request: %s", at.dest.Addr, x.res.Value(h1.BackhandRefused))
 	if word, ok := x.res.Lookup(fieldCause); ok {
 		x.missed.cause = causeBy(string(word), err)
 	}

@@ -19,7 +19,10 @@ func (x *exchange) rewrite() error {
 	}
 	to, ok := x.route.appendTo(x.goal[:0], x.path.Raw)
 	if !ok {
-		return because(badReadings, &ambiguity{urlpath.PartAbove(x.path.Raw), "it leads above " + x.route.To})
+		return because(badReadings, &ambiguity{
+			urlpath.PartAbove(x.path.Raw),
+			"it escapes " + x.route.To,
+		})
 	}
 	x.goal, x.to = to, to
 	return nil
@@ -87,5 +90,8 @@ func (d *decision) leadsAbove(path string) bool {
 //
 //go:noinline
 func (x *exchange) ledAbove(d *decision) error {
-	return because(badReadings, &ambiguity{urlpath.PartAbove(x.path.Raw), "it leads above " + d.member.Path() + " of " + d.member.Name})
+	return because(badReadings, &ambiguity{
+		urlpath.PartAbove(x.path.Raw),
+		"it escapes " + d.member.Path() + " of " + d.member.Name,
+	})
 }

@@ -86,7 +86,7 @@ func TestRewrittenPaths(t *testing.T) {
 func TestRoutesThatCannotRewrite(t *testing.T) {
 	for _, to := range []string{"app", "http://web/app", "/a?b", "/a#b", "/a b", "/a/../b", "/./a", "/a/%2e%2e", "/é", "/100%", "/a\\b"} {
 		_, err := NewRoutes([]Route{{Path: "/x", To: to, Farm: "web", Chain: anyChain(t)}})
-		if err == nil || !strings.Contains(err.Error(), "its path at the members is") {
+		if err == nil || !strings.Contains(err.Error(), "invalid target path") {
 			t.Errorf("%q: %v", to, err)
 		}
 	}

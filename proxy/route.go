@@ -115,7 +115,7 @@ func (r *route) check() (errs []error) {
 	}
 	p := cmp.Or(r.Path, "/")
 	if !strings.HasPrefix(p, "/") || strings.ContainsAny(p, "?#") {
-		bad("the path is %q, want one that begins with a slash and has no ? or #", r.Path)
+		bad("invalid path %q: it must start with a slash and contain no ? or #", r.Path)
 		p = "/"
 	}
 	r.prefix = strings.TrimRight(urlpath.Normal(p), "/")
@@ -128,12 +128,13 @@ func (r *route) check() (errs []error) {
 	r.whole = strings.Contains(p+strings.Join(r.Files, ""), ";")
 	for _, f := range r.Files {
 		if _, err := path.Match(f, ""); err != nil || f == "" || strings.Contains(f, "/") {
-			bad("the file pattern is %q, want one such as *.php, without slash", f)
+			bad("invalid file pattern %q: want a pattern without a slash, such as *.php", f)
 		}
 		r.files = append(r.files, urlpath.NormalPattern(f))
 	}
 	if r.To != "" && !urlpath.IsClean(r.To) {
-		bad("its path at the members is %q, want one that begins with a slash, encoded, and without dot segments", r.To)
+		bad("invalid target path %q: it must start with a slash, "+
+			"be percent-encoded and have no dot segments", r.To)
 	}
 	r.to = strings.TrimRight(r.To, "/")
 	for _, err := range r.checkRules() {
@@ -143,10 +144,10 @@ func (r *route) check() (errs []error) {
 	}
 	needsFarm := r.Farm != "" || r.To != "" || !r.ruled
 	if needsFarm && !validFarm(r.Farm) {
-		bad("the farm is %q, want a name of 1 to %d visible ASCII characters", r.Farm, node.MaxFarm)
+		bad("invalid farm name %q: want 1 to %d visible ASCII characters", r.Farm, node.MaxFarm)
 	}
 	if needsFarm && r.Chain == nil {
-		bad("it has no chain")
+		bad("missing chain")
 	}
 	if !slices.Contains([]string{"", "self", "any", "503"}, r.WhenEmpty) {
 		bad("when_empty is %q, want self, any or 503", r.WhenEmpty)
@@ -168,7 +169,7 @@ func (r *route) checkRules() []error {
 	r.target, errTarget = newTarget(r.Redirect)
 	itself := r.Redirect != RedirectHTTPS && (r.Redirect != "" || r.Answer != 0)
 	if errAnswer = CheckAnswer(r.Answer, r.Redirect != ""); itself && r.Farm != "" {
-		errAnswer = fmt.Errorf("it has the farm %q, and answers itself", r.Farm)
+		errAnswer = fmt.Errorf("farm %q cannot be combined with answer or redirect", r.Farm)
 	}
 	r.decides = itself || r.Farm != ""
 	r.fence = r.Answer >= 400 && (r.When != "" || len(r.Files) > 0)

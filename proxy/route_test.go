@@ -111,7 +111,7 @@ func TestNewRoutesReportsEveryMistake(t *testing.T) {
 			{Path: "/b", Files: []string{"[", "a/b"}, Farm: "x", Chain: c},
 			{Path: "/c", Farm: "a b"},
 			{Path: "/d", Farm: "x", Chain: c, WhenEmpty: "all"},
-		}, []string{"begins with a slash", `pattern is "["`, `pattern is "a/b"`, "the farm is", "no chain", `when_empty is "all"`}},
+		}, []string{"start with a slash", `pattern "["`, `pattern "a/b"`, "invalid farm name", "missing chain", `when_empty is "all"`}},
 	} {
 		_, err := NewRoutes(tc.list)
 		if err == nil {

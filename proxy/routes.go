@@ -257,7 +257,9 @@ func (rs *Routes) findRoute(ls layers, s search, path *urlpath.Path) (layers, er
 		return !slices.Equal(rs.find(room[:], s, reading, w), ls)
 	})
 	if other != 0 {
-		return ls[:0], because(badReadings, &ambiguity{other.Part(path.Raw), "another route has it so"})
+		return ls[:0],
+			because(badReadings, &ambiguity{other.Part(path.Raw), "another interpretation " +
+				"matches a different route"})
 	}
 	return ls, nil
 }

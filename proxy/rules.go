@@ -66,9 +66,9 @@ func (r Rate) Check() error {
 	switch {
 	case r == Rate{}:
 	case r.Requests < 1 || r.Burst < 0 || r.every() < time.Microsecond:
-		return errors.New("write from one request in some time to a million a second")
+		return errors.New("the rate must be above zero and at most a million requests per second")
 	case time.Duration(r.burst()) > year/r.every():
-		return errors.New("its burst would take more than a year to come back: write a smaller one")
+		return errors.New("the burst would take more than a year to refill: use a smaller burst")
 	}
 	return nil
 }
@@ -157,11 +157,11 @@ func CheckAnswer(status int, redirects bool) error {
 	switch {
 	case status == 0:
 	case redirects && !slices.Contains([]int{301, 302, 303, 307, 308}, status):
-		return errors.New("a redirect has the status 301, 302, 303, 307 or 308")
+		return errors.New("a redirect needs status 301, 302, 303, 307 or 308")
 	case !redirects && status/100 == 3:
-		return errors.New("that is the status of a redirect: say where it leads, by redirect")
+		return errors.New("this is a redirect status: set redirect to the target")
 	case status < 200 || status > 599:
-		return errors.New("write a status from 200 to 599")
+		return errors.New("use a status from 200 to 599")
 	}
 	return nil
 }

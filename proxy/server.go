@@ -152,7 +152,8 @@ func (s *Server) Serve(ln net.Listener) error {
 	s.h.room.servers.Store(s, nil)
 	defer s.h.room.servers.Delete(s)
 	wait := pause{log: func(err error, times int) {
-		s.h.cfg.Log.Warn("no connection could be accepted; trying again", "listen", ln.Addr().String(), "err", err,
+		s.h.cfg.Log.Warn("cannot accept connections; retrying", "listen", ln.Addr().String(), "err",
+			err,
 			"times", times)
 	}}
 	for {
@@ -305,7 +306,8 @@ func (s *Server) Close() error {
 		case <-s.conns.left:
 		case <-again.C:
 		case <-late.C:
-			return errors.Join(err, fmt.Errorf("%d connections that were cut off are still served", open))
+			return errors.Join(err,
+				fmt.Errorf("%d connections are still being served after they were closed", open))
 		}
 	}
 }

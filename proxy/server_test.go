@@ -416,7 +416,7 @@ func TestAcceptErrorsAreWaitedOut(t *testing.T) {
 			t.Errorf("%d errors are counted", n)
 		}
 		st.stop()
-		if n := strings.Count(st.log.String(), "no connection could be accepted"); n != 2 {
+		if n := strings.Count(st.log.String(), "cannot accept connections"); n != 2 {
 			t.Errorf("in a minute and a half it was logged %d times:\n%s", n, st.log.String())
 		}
 	})

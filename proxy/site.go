@@ -180,7 +180,9 @@ func (s *site) physicals(farm string) *Reach {
 func (s *site) findStatus(path *urlpath.Path) (bool, error) {
 	is := s.isStatus(path.Normal)
 	if other := path.Find(func(reading string, _ urlpath.Ways) bool { return s.isStatus(reading) != is }); other != 0 {
-		return false, because(badReadings, &ambiguity{other.Part(path.Raw), "it is, or is not, the status page"})
+		return false,
+			because(badReadings, &ambiguity{other.Part(path.Raw), "only some interpretations " +
+				"match the status page"})
 	}
 	return is, nil
 }

@@ -148,7 +148,7 @@ func (at *attempt) readHead() error {
 	}
 }
 
-var errInterim = errors.New("the member sends one interim response after the other")
+var errInterim = errors.New("the member sent too many interim (1xx) responses")
 
 // room makes room for more of the head.
 func (at *attempt) room() error {
@@ -160,7 +160,7 @@ func (at *attempt) room() error {
 	return nil
 }
 
-var errHeadRoom = errors.New("the head of the response is longer than allowed")
+var errHeadRoom = errors.New("the response headers are too large")
 
 // inform passes an interim response on.
 func (at *attempt) inform() error {

@@ -53,7 +53,7 @@ func TestARequestThatTakesTooLongRunsOnce(t *testing.T) {
 				if got.StatusCode != 504 || runs.Load() != row.runs || took != row.took {
 					t.Errorf("%d after %v, run %d times; want 504 after %v, run %d times", got.StatusCode, took, runs.Load(), row.took, row.runs)
 				}
-				want := "The member of the farm \"web\" that was asked did not answer in time (response_head).\n"
+				want := "The member of farm \"web\" did not respond in time (response_head).\n"
 				if d := cmp.Diff(want, got.body); d != "" {
 					t.Errorf("the client reads (-want +got):\n%s", d)
 				}

@@ -18,7 +18,8 @@ import (
 func (x *exchange) switchProtocols() {
 	at := &x.at
 	if at.upgrade == "" || !equalFold(x.res.Upgrade, at.upgrade) {
-		err := becausef(notHTTP, "%s switches to %q, where %q was asked for", at.dest.Addr, x.res.Upgrade, at.upgrade)
+		err := becausef(notHTTP, "%s switched to protocol %q, but %q was requested", at.dest.Addr,
+			x.res.Upgrade, at.upgrade)
 		x.body.stop() // it may be a request with a body
 		at.drop()
 		at.fail(notHTTP)
@@ -107,7 +108,7 @@ func (t *tunnel) pass(from, to *socket.Stream, count *atomic.Int64) {
 	_ = to.Conn().Close()
 }
 
-var errSilent = errors.New("the tunnel was silent for too long")
+var errSilent = errors.New("the tunnel was idle for too long")
 
 // wait reads more, unless nothing moved in either direction for too long.
 func (t *tunnel) wait(s *socket.Stream) error {

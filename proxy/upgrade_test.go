@@ -108,7 +108,7 @@ func TestUpgradesThatAreNotLet(t *testing.T) {
 		body                    string
 	}{
 		{"WebSocket", webSocket, "websocket", 101, ""},
-		{"another protocol than was asked for", webSocket, "h2c", 502, "no valid HTTP"},
+		{"another protocol than was asked for", webSocket, "h2c", 502, "invalid HTTP response"},
 		{"h2c", strings.Replace(webSocket, "websocket", "h2c", 1), "h2c", 200, "no switch"},
 		{"one of several", strings.Replace(webSocket, "websocket", "websocket, h2c", 1), "h2c", 200, "no switch"},
 		{"not named in Connection", strings.Replace(webSocket, ", Upgrade", "", 1), "websocket", 200, "no switch"},

@@ -75,7 +75,7 @@ func (c *Chunked) Left() int64 {
 // Skip says that n bytes of data, at most Left, went another way.
 func (c *Chunked) Skip(n int64) {
 	if n < 0 || n > c.Left() {
-		panic("h1: more skipped than is left of the chunk")
+		panic("h1: skipped past the end of the chunk")
 	}
 	c.pass(n)
 }

@@ -3,7 +3,7 @@ package h1
 import "errors"
 
 // ErrIncomplete says that the message goes on behind the bytes that were given.
-var ErrIncomplete = errors.New("the message is not complete yet")
+var ErrIncomplete = errors.New("incomplete message")
 
 // Error is why a message was refused. The values are made once and never change, so that bad input costs nothing.
 type Error struct {
@@ -81,58 +81,63 @@ const (
 // requestErrors are the errors by verdict. Each sentence holds for a request and for a response.
 var requestErrors = [verdicts]Error{
 	lineTooLong:       {414, "line_size", "The first line is too long (proxy.max_line)."},
-	headTooLong:       {431, "head_size", "The header fields are too long (proxy.max_head)."},
-	tooManyFields:     {431, "field_count", "There are too many header fields (proxy.max_fields)."},
+	headTooLong:       {431, "head_size", "The headers are too large (proxy.max_head)."},
+	tooManyFields:     {431, "field_count", "There are too many headers (proxy.max_fields)."},
 	tooManyEmptyLines: {400, "empty_lines", "There are too many empty lines before the request."},
-	bareLF:            {400, "bare_lf", "A line does not end with CR LF."},
-	badLine:           {400, "start_line", "The first line does not have three parts with one space between them."},
-	badMethod:         {400, "method", "The method holds a character that is not allowed."},
-	methodTooLong:     {501, "method_size", "The method is longer than any that is known."},
-	badVersion:        {400, "version", "The first line does not name a version of HTTP."},
-	otherVersion:      {505, "version_major", "Only versions 1.0 and 1.1 of HTTP are spoken here."},
-	badTarget: {400, "target", "The target holds a character that must be encoded, or an encoding " +
-		"that is not valid."},
-	badForm:      {400, "target_form", "The target does not have the form that belongs to the method."},
-	badScheme:    {400, "scheme", "The target's scheme is neither http nor https."},
-	hasUserinfo:  {400, "userinfo", "The target holds a user's name or password."},
-	badAuthority: {400, "authority", "The target's host or port is not valid."},
+	bareLF:            {400, "bare_lf", "A line does not end with CRLF."},
+	badLine: {400, "start_line", "The first line does not have three parts separated " +
+		"by single spaces."},
+	badMethod:     {400, "method", "The method contains an invalid character."},
+	methodTooLong: {501, "method_size", "The method is too long."},
+	badVersion:    {400, "version", "The first line has no valid HTTP version."},
+	otherVersion:  {505, "version_major", "The HTTP version is not 1.0 or 1.1."},
+	badTarget: {400, "target", "The request target contains an unencoded character or invalid " +
+		"percent-encoding."},
+	badForm:      {400, "target_form", "The form of the request target does not match the method."},
+	badScheme:    {400, "scheme", "The scheme of the request target is not http or https."},
+	hasUserinfo:  {400, "userinfo", "The request target contains a user name or password."},
+	badAuthority: {400, "authority", "The request target has an invalid host or port."},
 
-	folded:           {400, "folding", "A header field goes on in a line that begins with white space."},
-	noColon:          {400, "no_colon", "A header field has no colon."},
-	spaceBeforeColon: {400, "space_before_colon", "There is white space between a header field's name and its colon."},
-	badName:          {400, "field_name", "A header field's name is empty or holds a character that is not allowed."},
-	badValue:         {400, "field_value", "A header field's value holds a control character."},
+	folded:  {400, "folding", "A header uses obsolete line folding."},
+	noColon: {400, "no_colon", "A header has no colon."},
+	spaceBeforeColon: {400, "space_before_colon", "There is whitespace between a header name and " +
+		"its colon."},
+	badName:  {400, "field_name", "A header name is empty or contains an invalid character."},
+	badValue: {400, "field_value", "A header value contains a control character."},
 
-	hostMissing:  {400, "host_missing", "The Host field is missing."},
-	hostRepeated: {400, "host_repeated", "There is more than one Host field."},
-	badHost:      {400, "host", "The Host field does not hold a host with or without a port."},
+	hostMissing:  {400, "host_missing", "The Host header is missing."},
+	hostRepeated: {400, "host_repeated", "There is more than one Host header."},
+	badHost:      {400, "host", "The Host header is not a valid host or host:port."},
 
-	badLength:       {400, "content_length", "The Content-Length field does not hold one number."},
-	lengthRepeated:  {400, "content_length_repeated", "There is more than one Content-Length field."},
-	lengthAndCoding: {400, "length_and_coding", "There is a Content-Length field beside a Transfer-Encoding field."},
-	codingTooOld:    {400, "coding_version", "There is a Transfer-Encoding field in a message of HTTP/1.0."},
-	badCoding:       {400, "coding_syntax", "The Transfer-Encoding field is malformed."},
-	codingUnknown:   {501, "coding_unknown", "The only transfer coding that is known here is chunked."},
-	codingRepeated:  {400, "coding_repeated", "The chunked transfer coding is applied more than once."},
-	chunkedNotLast:  {400, "chunked_not_last", "The last transfer coding is not chunked."},
+	badLength:      {400, "content_length", "The Content-Length header is not a single number."},
+	lengthRepeated: {400, "content_length_repeated", "There is more than one Content-Length header."},
+	lengthAndCoding: {400, "length_and_coding", "The message has both Content-Length and " +
+		"Transfer-Encoding."},
+	codingTooOld:   {400, "coding_version", "Transfer-Encoding is not allowed in HTTP/1.0."},
+	badCoding:      {400, "coding_syntax", "The Transfer-Encoding header is malformed."},
+	codingUnknown:  {501, "coding_unknown", "Only the chunked transfer coding is supported."},
+	codingRepeated: {400, "coding_repeated", "The chunked transfer coding is applied more than once."},
+	chunkedNotLast: {400, "chunked_not_last", "The last transfer coding is not chunked."},
 
-	badConnection:  {400, "connection", "The Connection field is malformed."},
-	badOption:      {400, "connection_option", "The Connection field names a field that belongs to the message."},
-	tooManyOptions: {431, "connection_size", "The Connection field names too many options (proxy.max_fields)."},
-	badMaxForwards: {400, "max_forwards", "The Max-Forwards field does not hold one number."},
-	traceWithBody:  {400, "trace_body", "A TRACE request has a body."},
+	badConnection: {400, "connection", "The Connection header is malformed."},
+	badOption:     {400, "connection_option", "The Connection header lists an end-to-end header."},
+	tooManyOptions: {431, "connection_size", "The Connection header lists too many options " +
+		"(proxy.max_fields)."},
+	badMaxForwards: {400, "max_forwards", "The Max-Forwards header is not a single number."},
+	traceWithBody:  {400, "trace_body", "A TRACE request must not have a body."},
 	badStatus:      {502, "status", "The status is not a number from 100 to 599."},
 
-	badChunkSize:      {400, "chunk_size", "A chunk's size is not a hexadecimal number."},
-	chunkTooLarge:     {400, "chunk_overflow", "A chunk's size is too large."},
-	badChunkExtension: {400, "chunk_extension", "A chunk's extension is malformed."},
-	chunkLineTooLong:  {400, "chunk_line_size", "A chunk's first line is too long."},
+	badChunkSize:      {400, "chunk_size", "A chunk size is not a hexadecimal number."},
+	chunkTooLarge:     {400, "chunk_overflow", "A chunk size is too large."},
+	badChunkExtension: {400, "chunk_extension", "A chunk extension is malformed."},
+	chunkLineTooLong:  {400, "chunk_line_size", "A chunk size line is too long."},
 	tooManyExtensions: {400, "chunk_extensions_size", "There are too many chunk extensions."},
-	badChunkEnd:       {400, "chunk_end", "A chunk does not end with CR LF."},
+	badChunkEnd:       {400, "chunk_end", "A chunk does not end with CRLF."},
 
-	blankLine:    {400, "blank_line", "A line among the header fields holds nothing but white space."},
-	needlessBody: {400, "needless_body", "The message has a length or a transfer coding, and must not have a body."},
-	noLastLine:   {400, "last_line", "The empty line behind the last chunk is missing."},
+	blankLine: {400, "blank_line", "A header line contains only whitespace."},
+	needlessBody: {400, "needless_body", "The message has Content-Length or Transfer-Encoding " +
+		"but must not have a body."},
+	noLastLine: {400, "last_line", "The empty line after the last chunk is missing."},
 }
 
 // responseErrors are the same for responses: whatever is wrong with one is a bad gateway to the client.
@@ -143,10 +148,10 @@ func asResponses(errs [verdicts]Error) [verdicts]Error {
 		errs[i].Status = 502
 	}
 	for v, text := range map[verdict]string{
-		tooManyEmptyLines: "There are empty lines or blanks before the response.",
-		lengthRepeated:    "There is more than one length in Content-Length.",
-		badChunkExtension: "A chunk's size is followed by blanks, or by something that is no extension.",
-		badChunkSize:      "A chunk's size is not a hexadecimal number, or has blanks before it.",
+		tooManyEmptyLines: "There are empty lines or spaces before the response.",
+		lengthRepeated:    "Content-Length has more than one value.",
+		badChunkExtension: "A chunk size is followed by whitespace or an invalid extension.",
+		badChunkSize:      "A chunk size is not a hexadecimal number, or has leading whitespace.",
 	} {
 		errs[v].Text = text
 	}

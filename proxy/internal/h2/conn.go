@@ -213,7 +213,7 @@ func (c *Conn) linger() {
 	}
 }
 
-var errConnEnded = errors.New("the client's connection has ended")
+var errConnEnded = errors.New("the client connection is closed")
 
 // close cuts the connection off. Its streams get that error.
 func (c *Conn) close(err error) {
@@ -267,7 +267,8 @@ func (c *Conn) look() {
 		return !now.Before(t)
 	}
 	if !c.headSince.IsZero() && due(c.headSince.Add(lim.Head)) {
-		c.fail(&fault{enhanceYourCalm, slowHead, "a head, or the preface, did not arrive in time"})
+		c.fail(&fault{enhanceYourCalm, slowHead, "timed out waiting for headers or the " +
+			"connection preface"})
 	}
 	if c.running == 0 && due(c.idleSince.Add(lim.KeepAlive)) {
 		c.warn()

@@ -22,7 +22,7 @@ func (c *Conn) greet() {
 	c.controlNumber(windowFrame, 0, connWindow-firstWindow)
 }
 
-var errWindowSize = &fault{flowControlError, badFlow, "a window is larger than it can be"}
+var errWindowSize = &fault{flowControlError, badFlow, "flow control window is too large"}
 
 func (c *Conn) takeSettings(f *frame) *fault {
 	if f.flags&ack != 0 {
@@ -35,7 +35,7 @@ func (c *Conn) takeSettings(f *frame) *fault {
 			c.encoder.limit(value)
 		case setPush, setConnect, setNoOldPriorities:
 			if value > 1 {
-				return protocolFault("a setting is neither 0 nor 1")
+				return protocolFault("a boolean setting is not 0 or 1")
 			}
 		case setWindow:
 			if value > most31 {
@@ -44,7 +44,7 @@ func (c *Conn) takeSettings(f *frame) *fault {
 			c.streamWindow = int64(value)
 		case setFrameSize: // ours stay as small as they are, so that streams take turns
 			if value < 1<<14 || value >= 1<<24 {
-				return protocolFault("frames cannot have the size that is set")
+				return protocolFault("invalid SETTINGS_MAX_FRAME_SIZE")
 			}
 		}
 	}
@@ -64,7 +64,7 @@ func (c *Conn) takeWindow(f *frame) *fault {
 	n := int64(uint31(f.payload))
 	switch s := c.streams.get(f.id); {
 	case f.id == 0 && n == 0:
-		return protocolFault("a window is opened by nothing")
+		return protocolFault("WINDOW_UPDATE with an increment of 0")
 	case f.id == 0:
 		if c.window += n; c.window > most31 {
 			return errWindowSize
@@ -84,7 +84,7 @@ func (c *Conn) takeWindow(f *frame) *fault {
 type resetError Code
 
 func (e resetError) Error() string {
-	return fmt.Sprintf("the client has reset the stream (code %d)", uint32(e))
+	return fmt.Sprintf("the client reset the stream (code %d)", uint32(e))
 }
 
 func (c *Conn) takeReset(f *frame) {
@@ -122,7 +122,7 @@ func checkDependency(id uint32, priority []byte) *fault {
 func (c *Conn) takePriority(f *frame) *fault {
 	id := uint31(f.payload)
 	if id == 0 {
-		return protocolFault("a priority is for no stream")
+		return protocolFault("PRIORITY_UPDATE for stream 0")
 	}
 	if s := c.streams.get(id); s != nil {
 		s.urgency = urgencyOf(string(f.payload[4:]))

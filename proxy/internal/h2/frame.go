@@ -105,14 +105,14 @@ func (f *frame) check() *fault {
 	}
 	switch {
 	case !placed:
-		return protocolFault("a frame is on a stream on which its type cannot be")
+		return protocolFault("frame type is not allowed on this stream")
 	case !sized:
 		return errFrameSize
 	}
 	return nil
 }
 
-var errFrameSize = &fault{frameSizeError, badProtocol, "a frame has a size that its type cannot have"}
+var errFrameSize = &fault{frameSizeError, badProtocol, "invalid size for the frame type"}
 
 // content returns the payload of DATA or HEADERS without padding.
 func (f *frame) content() ([]byte, *fault) {

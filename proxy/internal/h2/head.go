@@ -26,10 +26,14 @@ var (
 	errHeadSize     = codecError("head_size")
 	errFieldCount   = codecError("field_count")
 
-	errPseudo     = &h1.Error{Status: 400, Reason: "start_line", Text: "A pseudo-header field is missing, repeated or unknown."}
-	errConnection = &h1.Error{Status: 400, Reason: "connection", Text: "A header field is for a connection of HTTP/1."}
-	errBodyLength = &h1.Error{Status: 400, Reason: "content_length", Text: "The body is not as long as Content-Length says."}
-	errProtocol   = &h1.Error{Status: 501, Reason: "method", Text: "CONNECT does not lead to that protocol here."}
+	errPseudo = &h1.Error{Status: 400, Reason: "start_line", Text: "A pseudo-header is " +
+		"missing, repeated or unknown."}
+	errConnection = &h1.Error{Status: 400, Reason: "connection", Text: "Connection-specific " +
+		"headers are not allowed in HTTP/2."}
+	errBodyLength = &h1.Error{Status: 400, Reason: "content_length", Text: "The body length does " +
+		"not match Content-Length."}
+	errProtocol = &h1.Error{Status: 501, Reason: "method", Text: "CONNECT is not supported for " +
+		"this protocol."}
 )
 
 func codecError(reason string) *h1.Error {

@@ -101,9 +101,10 @@ func protocolFault(text string) *fault { return &fault{protocolError, badProtoco
 func (c *Conn) excess() *fault {
 	switch {
 	case c.replies > mostReplies:
-		return &fault{enhanceYourCalm, manyReplies, "too many replies wait to be read"}
+		return &fault{enhanceYourCalm, manyReplies, "too many control frame replies are queued"}
 	case c.came/8 > c.useful+c.sent+freeOverhead:
-		return &fault{enhanceYourCalm, muchOverhead, "too little of what comes belongs to requests"}
+		return &fault{enhanceYourCalm, muchOverhead, "too much frame overhead compared with " +
+			"request data"}
 	}
 	return nil
 }

@@ -84,7 +84,7 @@ func (c *Conn) take(b []byte) (rest []byte, heard bool) {
 func (c *Conn) takeFrames(b []byte) (rest []byte, _ *fault) {
 	if !c.prefaced {
 		if !strings.HasPrefix(Preface, string(b[:min(len(b), len(Preface))])) {
-			return nil, protocolFault("the connection does not begin with the preface of HTTP/2")
+			return nil, protocolFault("invalid HTTP/2 connection preface")
 		}
 		if len(b) < len(Preface) {
 			return b, nil
@@ -113,7 +113,7 @@ func (c *Conn) takeFrames(b []byte) (rest []byte, _ *fault) {
 
 func (c *Conn) takeFrame(f *frame) *fault {
 	if (c.block.id != 0) != (f.kind == continuationFrame) || c.block.id != 0 && c.block.id != f.id {
-		return protocolFault("the frames of a head do not follow one another")
+		return protocolFault("the frames of a header block are not contiguous")
 	}
 	if bad := f.check(); bad != nil {
 		return bad

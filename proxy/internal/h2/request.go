@@ -21,7 +21,7 @@ func (c *Conn) takeHeaders(f *frame) *fault {
 		return bad
 	}
 	if f.id%2 == 0 {
-		return protocolFault("a client's stream has an even number")
+		return protocolFault("the client used an even stream ID")
 	}
 	if f.flags&hasPriority != 0 {
 		if bad := checkDependency(f.id, p); bad != nil {
@@ -37,11 +37,11 @@ func (c *Conn) takeHeaders(f *frame) *fault {
 func (c *Conn) takeFragment(p []byte, flags byte) *fault {
 	b, lim := &c.block, c.handler.Limits()
 	if b.frames++; b.frames > max(mostHeadFrames, lim.list()/frameSize+1) {
-		return &fault{enhanceYourCalm, manyHeadFrames, "a head comes in too many frames"}
+		return &fault{enhanceYourCalm, manyHeadFrames, "too many frames in a header block"}
 	}
 	if b.begun != nil || flags&endHeaders == 0 {
 		if b.begun != nil && b.begun.Len() > lim.list() {
-			return &fault{enhanceYourCalm, largeHead, "a head is too long"}
+			return &fault{enhanceYourCalm, largeHead, "header block is too large"}
 		}
 		b.begun = b.begun.Append(p)
 		p = b.begun.Data()
@@ -59,7 +59,7 @@ func (c *Conn) takeBlock(p []byte, lim *Limits) *fault {
 	l := lists.Get().(*list)
 	defer l.free()
 	if !c.decoder.decode(p, l, lim.list()) {
-		return &fault{compressionError, badCompression, "a head cannot be decoded"}
+		return &fault{compressionError, badCompression, "cannot decode the header block"}
 	}
 	id := c.block.id
 	if id <= c.last {
@@ -109,9 +109,9 @@ func (c *Conn) takeTrailers(l *list, lim *Limits) *fault {
 	switch s := c.streams.get(c.block.id); {
 	case s == nil && c.block.id <= c.dropped:
 	case s == nil && c.block.id == c.last:
-		return &fault{streamClosed, badProtocol, "a head is on a stream that has ended"}
+		return &fault{streamClosed, badProtocol, "HEADERS on a closed stream"}
 	case s == nil:
-		return protocolFault("a stream has a lower number than one before it")
+		return protocolFault("stream ID is lower than an earlier one")
 	case s.body.ended:
 		s.fail(streamClosed, badProtocol)
 	case !c.block.ends || s.webSocket:

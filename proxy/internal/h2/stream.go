@@ -84,7 +84,7 @@ func (s *Stream) Reset(code Code) {
 var (
 	errReset    = errors.New("the stream was reset")
 	errFinished = errors.New("the response has ended")
-	errMistaken = errors.New("the stream was reset for a mistake of the client's")
+	errMistaken = errors.New("the stream was reset after a client error")
 )
 
 func (s *Stream) reset(code Code, err error) {

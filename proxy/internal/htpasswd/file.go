@@ -21,7 +21,7 @@ const (
 
 // Why somebody is not let in.
 var (
-	ErrWrong = errors.New("the user is not known, or the password is wrong")
+	ErrWrong = errors.New("unknown user or wrong password")
 	ErrBusy  = errors.New("too many passwords are waiting to be checked")
 )
 
@@ -75,7 +75,7 @@ func (f *File) read(now time.Time) {
 
 func readFile(path string) ([]byte, error) {
 	if info, err := os.Stat(path); err == nil && (!info.Mode().IsRegular() || info.Size() > mostBytes) {
-		return nil, fmt.Errorf("want a plain file of at most %d MiB", mostBytes>>20)
+		return nil, fmt.Errorf("want a regular file of at most %d MiB", mostBytes>>20)
 	}
 	return os.ReadFile(path)
 }

@@ -74,7 +74,7 @@ func parse(data []byte) (us *users, mistakes []error) {
 		}
 	}
 	if us.first == nil && mistakes == nil {
-		mistakes = []error{errors.New("it has no user: add one with 'htpasswd -B FILE NAME'")}
+		mistakes = []error{errors.New("the file has no users: add one with 'htpasswd -B FILE NAME'")}
 	}
 	return us, mistakes
 }
@@ -84,7 +84,7 @@ func parseLine(line string) (string, hashes.EncodedPasswd, error) {
 	text, _, _ := strings.Cut(rest, ":") // nginx lets a comment follow
 	name, text = strings.TrimSpace(name), strings.TrimSpace(text)
 	if !ok || name == "" || strings.ContainsFunc(name, unicode.IsControl) {
-		return "", nil, errors.New("is not NAME:HASH: write it with 'htpasswd -B FILE NAME'")
+		return "", nil, errors.New("is not NAME:HASH: create it with 'htpasswd -B FILE NAME'")
 	}
 	if strings.HasPrefix(text, "$$") { // copied from a file of Docker Compose
 		text = strings.ReplaceAll(text, "$$", "$")
@@ -96,8 +96,9 @@ func parseLine(line string) (string, hashes.EncodedPasswd, error) {
 			}
 		}
 	}
-	return "", nil, errors.New("has no whole hash of bcrypt, MD5, SHA-1, SHA-256 or SHA-512 (plain text and DES crypt are not " +
-		"taken): set the password anew with 'htpasswd -B FILE NAME'")
+	return "", nil,
+		errors.New("has no valid bcrypt, MD5, SHA-1, SHA-256 or SHA-512 hash (plain text and DES " +
+			"crypt are not supported): reset the password with 'htpasswd -B FILE NAME'")
 }
 
 // Mistakes returns what is wrong with the content of a file.

@@ -12,7 +12,7 @@ import (
 )
 
 // ErrHostGone ends a connection whose other end does not answer any more: not the server, but its system.
-var ErrHostGone = errors.New("its host is gone: nothing that was sent to it has been answered for 3 s, neither data nor probes")
+var ErrHostGone = errors.New("the host is unreachable: it has acknowledged no data or probes for 3 s")
 
 // A host that is gone (no power, no network) says nothing. TCP goes on sending for a quarter of an hour. TCP_USER_TIMEOUT
 // would end that sooner, but it also ends connections to servers that are busy and read nothing for a while: once their window

@@ -87,7 +87,7 @@ type NameError struct {
 }
 
 // Error names both, for the log.
-func (e *NameError) Error() string { return fmt.Sprintf("as %q: %v", e.name, e.err) }
+func (e *NameError) Error() string { return fmt.Sprintf("server name %q: %v", e.name, e.err) }
 
 // Unwrap returns what went wrong.
 func (e *NameError) Unwrap() error { return e.err }

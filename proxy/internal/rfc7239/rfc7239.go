@@ -10,7 +10,7 @@ import (
 // Element is what one proxy said in the field Forwarded (RFC 7239).
 type Element struct{ For, Host, Proto string }
 
-var errForwarded = errors.New("the field Forwarded is malformed")
+var errForwarded = errors.New("malformed Forwarded header")
 
 // Parse reads all lines of the field. It is strict: a list of which a part cannot be read says nothing for
 // sure of the rest.

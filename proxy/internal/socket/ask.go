@@ -28,7 +28,7 @@ const (
 )
 
 // ErrNotQuiet says that nothing was written, since the other end has closed the connection, or sent what nobody asked for.
-var ErrNotQuiet = errors.New("the connection is not fit to be used again")
+var ErrNotQuiet = errors.New("the connection cannot be reused")
 
 // AskLooks reports whether Ask can find out by itself that the other end is not quiet, which costs less than Look.
 func (s *Stream) AskLooks() bool { return s.raw != nil && s.in == nil }

@@ -92,7 +92,7 @@ const (
 	asideRoom = 2 << 10
 )
 
-var errAside = errors.New("the client asks TLS for more than it reads")
+var errAside = errors.New("the client triggers TLS replies faster than it reads them")
 
 // Write sends bytes, or keeps them for the Wire.
 func (b *Below) Write(p []byte) (int, error) {

@@ -89,7 +89,7 @@ func (s *Stream) Fill() error {
 	return err
 }
 
-var errNoRoom = errors.New("there is no room for more bytes: a mistake in this program")
+var errNoRoom = errors.New("internal error: the read buffer is full")
 
 // readReady reads if there is something to read; else it returns false, which makes RawConn wait and call again. Only
 // then is there need for a buffer.

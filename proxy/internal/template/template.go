@@ -83,11 +83,13 @@ func Parse(text string) (t Template, err error) {
 		case known && mark[0] == '{':
 			t = append(t, part)
 		case like != Text:
-			return nil, fmt.Errorf("write %v for %s", like, mark)
+			return nil, fmt.Errorf("use %v instead of %s", like, mark)
 		case mark[0] == '$':
 			t = t.withText(mark)
 		default:
-			return nil, fmt.Errorf("%s stands for nothing: write one of {%s}, or double the braces to send them", mark, strings.Join(names[1:], "}, {"))
+			return nil, fmt.Errorf("unknown placeholder %s: use one of {%s}, "+
+				"or double the braces to send them literally", mark,
+				strings.Join(names[1:], "}, {"))
 		}
 	}
 	return t.withText(text[from:]), nil

@@ -24,13 +24,13 @@ func TestParse(t *testing.T) {
 
 func TestMistakes(t *testing.T) {
 	for text, want := range map[string]string{
-		"$remote_addr":  "write {client} for $remote_addr",
-		"%[dst_port]":   "write {port}",
-		"%{UNIQUE_ID}e": "write {id}",
-		"{remote_host}": "write {client}",
-		"{clinet}":      "{clinet} stands for nothing: write one of {client},",
-		"{header.}":     "stands for nothing",
-		"{host.name}":   "stands for nothing",
+		"$remote_addr":  "use {client} instead of $remote_addr",
+		"%[dst_port]":   "use {port}",
+		"%{UNIQUE_ID}e": "use {id}",
+		"{remote_host}": "use {client}",
+		"{clinet}":      "unknown placeholder {clinet}: use one of {client},",
+		"{header.}":     "unknown placeholder",
+		"{host.name}":   "unknown placeholder",
 	} {
 		if _, err := Parse(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", text, err, want)

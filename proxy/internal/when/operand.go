@@ -52,7 +52,9 @@ func (c *compiler) operand(p part) operand {
 	case *ast.StringNode:
 		return operand{constant: n.Value}
 	case *ast.UnaryNode:
-		c.refuse(p, "%s is for the next word only: put the comparison behind it in parentheses", n.Operator)
+		c.refuse(p,
+			"%s applies only to the next operand: put the comparison after it in parentheses",
+			n.Operator)
 	case *ast.CallNode:
 		function, args = nameOf(p.at(n.Callee)), n.Arguments
 	case *ast.BuiltinNode:
@@ -75,8 +77,9 @@ func (c *compiler) operand(p part) operand {
 		o.change, o.decodes = changes[function], o.subject.name == "path"
 		return o
 	}
-	c.refuse(p, `%s is not known here: write method, scheme, host, path, query, client, header("NAME"), cookie("NAME"), query("NAME"), `+
-		`lower(...), upper(...) or a text in quotes`, p.Node)
+	c.refuse(p,
+		`unknown operand %s: use method, scheme, host, path, query, client, header("NAME"), `+
+			`cookie("NAME"), query("NAME"), lower(...), upper(...) or a quoted string`, p.Node)
 	return operand{}
 }
 

@@ -43,7 +43,7 @@ const (
 // Compile reads a condition. An error says where it is wrong.
 func Compile(source string) (*Condition, error) {
 	if len(source) > mostBytes {
-		return nil, fmt.Errorf("it has %d bytes: write at most %d", len(source), mostBytes)
+		return nil, fmt.Errorf("the expression has %d bytes; the limit is %d", len(source), mostBytes)
 	}
 	tree, err := parser.Parse(source)
 	if err == nil {
@@ -71,9 +71,9 @@ func remedy(message string) string {
 	case strings.Contains(message, "char escape"):
 		return ": double the backslash, or put the pattern between backquotes"
 	case strings.Contains(message, `Operator("=")`):
-		return ": write == to compare"
+		return ": use == to compare"
 	case strings.Contains(message, "'~'"):
-		return `: write matches "PATTERN"`
+		return `: use matches "PATTERN"`
 	}
 	return ""
 }
@@ -101,7 +101,7 @@ func (c *compiler) refuse(p part, format string, args ...any) {
 // resolve returns what a part stands for, through let and its names.
 func (c *compiler) resolve(p part) part {
 	if c.parts++; c.parts > mostParts {
-		c.refuse(p, "it has too many parts: make several routes of it")
+		c.refuse(p, "the expression is too complex: split it into several routes")
 		return part{Node: &ast.NilNode{}}
 	}
 	switch n := p.Node.(type) {
@@ -146,7 +146,9 @@ func (c *compiler) condition(p part, want bool) *Condition {
 		}
 		return Any(a, b)
 	}
-	c.refuse(p, `this is no condition: write a comparison, such as header("X-Key") != "", and behind not, put it in parentheses`)
+	c.refuse(p,
+		`not a condition: use a comparison such as header("X-Key") != "", `+
+			`in parentheses if it follows "not"`)
 	return nil
 }
 
@@ -172,7 +174,9 @@ func (c *compiler) comparison(p part, n *ast.BinaryNode, want bool) *Condition {
 	case nameOf(left) == "client" && (op == "in" || op == "==" && isFixed):
 		return clientTest(c.networks(right), want)
 	case !known && op != "in" && op != "matches":
-		c.refuse(p, "%s is not for use here: write ==, !=, in, contains, startsWith, endsWith or matches", op)
+		c.refuse(p,
+			"unsupported operator %s: use ==, !=, in, contains, startsWith, endsWith or matches",
+			op)
 		return nil
 	}
 	switch o := c.operand(left); {
@@ -214,7 +218,7 @@ func (c *compiler) list(p part) (items []part) {
 			items = append(items, c.resolve(p.at(item)))
 		}
 	default:
-		c.refuse(p, `this is no list: write one such as ["GET", "HEAD"]`)
+		c.refuse(p, `expected a list, such as ["GET", "HEAD"]`)
 	}
 	return items
 }
@@ -223,7 +227,7 @@ func (c *compiler) fixed(p part) string {
 	if n, ok := p.Node.(*ast.StringNode); ok {
 		return n.Value
 	}
-	c.refuse(p, "write a text in quotes here")
+	c.refuse(p, "expected a quoted string")
 	return ""
 }
 
@@ -234,7 +238,7 @@ func (c *compiler) networks(p part) (list []netip.Prefix) {
 		if a, errAddr := netip.ParseAddr(c.fixed(item)); errAddr == nil {
 			network = netip.PrefixFrom(a.Unmap(), a.Unmap().BitLen())
 		} else if err != nil {
-			c.refuse(item, `write an address or a network, such as "10.58.4.0/24"`)
+			c.refuse(item, `expected an address or a network, such as "10.58.4.0/24"`)
 		}
 		list = append(list, network)
 	}

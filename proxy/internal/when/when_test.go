@@ -64,20 +64,20 @@ func TestConditions(t *testing.T) {
 
 func TestMistakes(t *testing.T) {
 	for source, want := range map[string]string{
-		`method = "GET"`:        "write == to compare",
-		`path ~ "a"`:            "write matches",
+		`method = "GET"`:        "use == to compare",
+		`path ~ "a"`:            "use matches",
 		`path matches "\.php"`:  "double the backslash",
 		`path matches "("`:      "missing closing )",
-		`path matches host`:     "a text in quotes",
-		`header("X")`:           "no condition",
+		`path matches host`:     "a quoted string",
+		`header("X")`:           "not a condition",
 		`not path contains "a"`: "in parentheses",
-		`true && methd == "a"`:  "column 9 of the expression: methd is not known here",
-		`query("a") == 1`:       "a text in quotes",
-		`path > "a"`:            "> is not for use here",
+		`true && methd == "a"`:  "column 9 of the expression: unknown operand methd",
+		`query("a") == 1`:       "a quoted string",
+		`path > "a"`:            "unsupported operator >",
 		`client in ["office"]`:  "an address or a network",
-		`method in 1..9`:        "no list",
+		`method in 1..9`:        "expected a list",
 
-		"let a = true; " + strings.Repeat("let a = a && a; ", 40) + "a": "too many parts",
+		"let a = true; " + strings.Repeat("let a = a && a; ", 40) + "a": "too complex",
 	} {
 		if _, err := Compile(source); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", source, err, want)
