@@ -33,23 +33,23 @@ func TestTheManualSaysWhatTheCasesDo(t *testing.T) {
 		}
 	}
 	want := map[string]map[string]bool{
-		"Answers that are taken": {"last_line": true}, "Answers that are refused": {}, "Requests that are refused": {},
+		"Normalized responses": {"last_line": true}, "Rejected responses": {}, "Rejected requests": {},
 	}
 	for _, c := range cases {
 		_, mended, _ := strings.Cut(c.want, ", mended ")
 		for w := range strings.FieldsSeq(mended) {
-			want["Answers that are taken"][w] = true
+			want["Normalized responses"][w] = true
 		}
 		code, w, _ := strings.Cut(c.want, " ")
 		switch isRequest := c.of == request || c.of == requestBody; {
 		case strings.Contains(w, " ") || w == "" || code < "400" || code > "505":
 		case isRequest:
-			want["Requests that are refused"][w] = true
-			if s := status["Requests that are refused"+w]; s != code {
+			want["Rejected requests"][w] = true
+			if s := status["Rejected requests"+w]; s != code {
 				t.Errorf("%s: status %s on the page, %s in the case %q", w, s, code, c.name)
 			}
 		default:
-			want["Answers that are refused"][w] = true
+			want["Rejected responses"][w] = true
 		}
 	}
 	for heading, words := range want {
