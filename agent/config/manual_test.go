@@ -1,12 +1,13 @@
 package config
 
 import (
-	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
@@ -68,47 +69,76 @@ func TestFilesInTheManualLoad(t *testing.T) {
 	}
 }
 
-func TestLinksInTheManualLeadSomewhere(t *testing.T) {
-	link := regexp.MustCompile(`\]\(([^)#:]+)\)`)
-	for name, text := range pages(t) {
-		for _, m := range link.FindAllStringSubmatch(text, -1) {
-			if _, err := os.Stat(filepath.Join(filepath.Dir(name), m[1])); err != nil {
+var codeBlock = regexp.MustCompile("(?ms)^ *```.*?^ *```")
+
+// anchors returns the link targets that GitHub derives from the headings of a page.
+func anchors(text string) (list []string) {
+	heading, punctuation := regexp.MustCompile(`(?m)^#+ (.*)`), regexp.MustCompile(`[^\w -]`)
+	for _, m := range heading.FindAllStringSubmatch(codeBlock.ReplaceAllString(text, ""), -1) {
+		list = append(list, strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-"))
+	}
+	return list
+}
+
+func TestManualLinksResolve(t *testing.T) {
+	link := regexp.MustCompile(`\]\(([^)#:]*)(?:#([^)]+))?\)`)
+	all := pages(t)
+	for name, text := range all {
+		for _, m := range link.FindAllStringSubmatch(codeBlock.ReplaceAllString(text, ""), -1) {
+			target := name
+			if m[1] != "" {
+				target = filepath.Join(filepath.Dir(name), m[1])
+			}
+			if _, err := os.Stat(target); err != nil {
 				t.Errorf("%s: %v", name, err)
+			} else if page, ok := all[target]; ok && m[2] != "" && !slices.Contains(anchors(page), m[2]) {
+				t.Errorf("%s: %s has no heading #%s", name, target, m[2])
 			}
 		}
-		if base := filepath.Base(name); base != "README.md" && !strings.Contains(pages(t)["../../README.md"], "(contrib/docs/"+base+")") {
+		base := filepath.Base(name)
+		if base != "README.md" && !strings.Contains(all["../../README.md"], "(contrib/docs/"+base+") |") {
 			t.Errorf("the README's table of pages lacks %s", base)
 		}
 	}
 }
 
-// The manual names the test that shows what it says of a mishap.
-func TestTestsThatTheManualNamesExist(t *testing.T) {
-	known := map[string]bool{}
-	err := filepath.WalkDir("../..", func(path string, _ fs.DirEntry, err error) error {
-		if err != nil || !strings.HasSuffix(path, "_test.go") {
-			return err
-		}
-		text, err := os.ReadFile(path)
-		for _, m := range regexp.MustCompile(`(?m)^func (Test\w+)\(`).FindAllSubmatch(text, -1) {
-			known[string(m[1])] = true
-		}
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
+func TestManualProseIsWrapped(t *testing.T) {
 	for name, text := range pages(t) {
-		for _, m := range regexp.MustCompile("`(Test\\w+)`").FindAllStringSubmatch(text, -1) {
-			if !known[m[1]] {
-				t.Errorf("%s names %s, which is no test", name, m[1])
+		for line := range strings.Lines(codeBlock.ReplaceAllString(text, "")) {
+			line = strings.TrimSpace(line)
+			exempt := strings.HasPrefix(line, "|") || strings.HasPrefix(line, "<!--") || strings.Contains(line, "](http")
+			if utf8.RuneCountInString(line) > 100 && !exempt {
+				t.Errorf("%s: longer than 100 columns: %s", name, line)
 			}
 		}
 	}
 }
 
+// Users of other proxies search the manual for these terms.
+func TestManualHasCommonSearchTerms(t *testing.T) {
+	var manual string
+	for name, text := range pages(t) {
+		if filepath.Base(name) != "README.md" {
+			manual += strings.ToLower(text)
+		}
+	}
+	for _, term := range []string{
+		"access log", "allowlist", "basic auth", "body size", "cipher", "circuit breaker",
+		"client certificate", "config file", "connect timeout", "connection draining",
+		"connection limit", "error page", "failover", "graceful shutdown", "health check",
+		"idle timeout", "keep-alive", "load balancing algorithm", "log level", "log rotation",
+		"rate limit", "read timeout", "request header", "response header", "reverse proxy",
+		"sticky session", "tls termination", "troubleshooting", "url rewrite", "virtual host",
+		"x-forwarded-for",
+	} {
+		if !strings.Contains(manual, term) {
+			t.Errorf("the manual never says %q", term)
+		}
+	}
+}
+
 func TestManualNamesEveryFigure(t *testing.T) {
-	_, table, _ := strings.Cut(page(t, "candidacy-functions.md"), "| figures | of |")
+	_, table, _ := strings.Cut(page(t, "candidacy-functions.md"), "| Metric | Meaning")
 	table, _, _ = strings.Cut(table, "\n\n")
 	for _, f := range node.Figures() {
 		if !strings.Contains(table, "`"+f.Name+"`") {

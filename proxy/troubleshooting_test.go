@@ -1,0 +1,31 @@
+package proxy
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+func TestTroubleshootingPageListsEveryErrorReason(t *testing.T) {
+	page, err := os.ReadFile("../contrib/docs/troubleshooting.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	listed := regexp.MustCompile("(?m)^\\| \\d{3} \\| `\\w+`").FindAllString(string(page), -1)
+	var want []string
+	for r, a := range answers {
+		// Malformed requests are reported under the parser's own reasons.
+		if a.status >= 400 && reason(r) != malformed && !reason(r).asWanted() {
+			want = append(want, fmt.Sprintf("| %d | `%s`", a.status, a.name))
+		}
+	}
+	slices.Sort(listed)
+	slices.Sort(want)
+	if diff := cmp.Diff(want, listed); diff != "" {
+		t.Errorf("reasons (-code +page):\n%s", diff)
+	}
+}
