@@ -51,6 +51,10 @@ function line(action, package, test, output) {
 			if ((package, order[package, i]) in said) show(package, order[package, i])
 		printf "%s", seed[package]
 	} else if (action == "fail") {
+		# Logs of child processes can bury the assertion, so repeat the first lines at the end.
+		n = split(said[package, test], first, "\n")
+		failures = failures "failed: " package " " test "\n"
+		for (i = 1; i < n && i <= 10; i++) failures = failures "failed: " substr(first[i], 1, 400) "\n"
 		show(package, test)
 	} else if (action == "skip" && test != "") {
 		skipped[++skips] = package " " said[package, test]
@@ -66,6 +70,7 @@ function line(action, package, test, output) {
 { print }
 
 END {
+	printf "%s", failures
 	print "\nthe slowest of " passes + 0 " tests that passed:"
 	fflush()
 	for (i = 1; i <= passes; i++) print slow[i] | "sort -rn | head -n 10"
