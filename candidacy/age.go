@@ -28,7 +28,7 @@ func byAge() Spec {
 func makeByAge(a *Args) Step {
 	limit := a.Age("SECONDS", Age{Time: defaultAge})
 	return Step{
-		Ahead: Again, Holds: limit.holds, Sifts: true,
+		Ahead: Again, Holds: limit.holds, Sifts: true, maxAge: &limit,
 		Run: func(req *Request, in []*node.Member) []*node.Member {
 			return slices.DeleteFunc(in, func(m *node.Member) bool { return limit.exceeded(m, req.Now) })
 		},

@@ -59,8 +59,28 @@ func (r *Registry) Parse(lines []string) (*Chain, []*StepError) {
 		return nil, errs
 	}
 	c.dropped = make([]atomic.Uint64, len(c.steps))
+	c.preferOnlyLiveMembers()
 	c.plan()
 	return c, nil
+}
+
+// preferOnlyLiveMembers makes steps such as bySession and byZone disregard the members that the
+// chain's first byAge drops later. Otherwise ["bySession", "auto"] would keep only a crashed node,
+// and auto would then leave no candidate although others are alive.
+func (c *Chain) preferOnlyLiveMembers() {
+	first := slices.IndexFunc(c.steps, func(s Step) bool { return s.maxAge != nil })
+	for i := range first {
+		s, limit := &c.steps[i], *c.steps[first].maxAge
+		if !s.prefers {
+			continue
+		}
+		run := s.Run
+		s.Ahead = Never // the result now depends on the time
+		s.Run = func(req *Request, in []*node.Member) []*node.Member {
+			live := func(m *node.Member) bool { return !limit.exceeded(m, req.Now) }
+			return run(req, prefer(in, live))
+		}
+	}
 }
 
 // plan finds out what need not be done for each request.

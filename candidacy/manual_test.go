@@ -34,7 +34,7 @@ var manualExamples = map[string]struct {
 	},
 	"addSession": {
 		"Sticky sessions with a cookie that lasts one day.",
-		[]string{"byAge 6b", "bySession srv", "auto", "addSession srv Max-Age=86400"},
+		[]string{"bySession srv", "auto", "addSession srv Max-Age=86400"},
 	},
 	"byAge": {
 		"Skip members that have been silent for 10 seconds.",
@@ -90,11 +90,11 @@ var manualExamples = map[string]struct {
 	},
 	"bySession": {
 		"The application starts its session IDs with the address of its host.",
-		[]string{"byAge 6b", "bySession PHPSESSID", "auto"},
+		[]string{"bySession PHPSESSID", "auto"},
 	},
 	"bySlowStart": {
 		"Warm up new members for two minutes.",
-		[]string{"byAge 6b", "bySlowStart 2m", "auto"},
+		[]string{"bySlowStart 2m", "auto"},
 	},
 	"byStat": {
 		"Skip members that use 90% of their memory or more.",
@@ -114,7 +114,7 @@ var manualExamples = map[string]struct {
 	},
 	"byZone": {
 		"Stay in this host's zone while it has a live member.",
-		[]string{"byAge 6b", "byZone", "auto"},
+		[]string{"byZone", "auto"},
 	},
 	"HTTPRedirectToIP": {
 		"Let clients download directly from a member.",

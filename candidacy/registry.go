@@ -62,6 +62,10 @@ type Step struct {
 	Sifts bool
 
 	tally *sessionTally // of bySession
+	// maxAge is the limit of a byAge step.
+	maxAge *Age
+	// prefers marks a step that drops candidates only if better ones remain.
+	prefers bool
 }
 
 // Ahead says whether a step that only drops candidates, or none, can do so ahead of the requests.

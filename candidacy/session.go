@@ -52,7 +52,10 @@ func makeBySession(a *Args) Step {
 		s.cookies = append(s.cookies, apart(defaultCookie), defaultCookie)
 		reads = append(reads, defaultCookie)
 	}
-	return Step{Run: s.keepOwner, Note: s.note, Why: "the session is on another member", Reads: reads, tally: s.tally}
+	return Step{
+		Run: s.keepOwner, Note: s.note, Why: "the session is on another member",
+		Reads: reads, tally: s.tally, prefers: true,
+	}
 }
 
 // session is what says to whom a session belongs.

@@ -225,3 +225,28 @@ func Example_bySession() {
 	//   www2 (session matches 10.0.0.5)
 	//   dropped www1 (the session is on another member)
 }
+
+func TestPreferenceForCrashedNodeFallsBack(t *testing.T) {
+	const cluster = `
+		crashed addr=10.0.0.2:80 zone=a age=7s
+		alive   addr=10.0.0.3:80 zone=b`
+	for _, c := range []struct {
+		chain []string
+		want  string
+	}{
+		{[]string{"bySession", "auto", "addSession"}, "alive"},
+		{[]string{"byZone a", "auto"}, "alive"},
+		{[]string{"bySession", "byAge 10"}, "crashed"}, // within this chain's limit
+		{[]string{"bySession"}, "crashed"},
+	} {
+		farm := candidacytest.Cluster(cluster)
+		chain := candidacytest.Chain(candidacy.Builtin(), c.chain...)
+		chain.Prepare(farm, candidacytest.Now())
+		req := candidacytest.Request(farm)
+		req.Fields = candidacytest.Fields{Cookie: []string{"PHPSESSID=0a000002"}}
+		got := chain.Select(req, chain.AppendCandidates(nil, req, nil))
+		if len(got) != 1 || got[0].Name != c.want {
+			t.Errorf("%q left %d members, want only %s", c.chain, len(got), c.want)
+		}
+	}
+}

@@ -29,6 +29,7 @@ func bySlowStart() Spec {
 func makeBySlowStart(a *Args) Step {
 	s := slowStart{length: a.Seconds("SECONDS", defaultSlowStart, maxSlowStart)}
 	return Step{
+		prefers: true,
 		Run: func(req *Request, in []*node.Member) []*node.Member {
 			return prefer(in, func(m *node.Member) bool {
 				part := s.part(req, m)

@@ -31,7 +31,7 @@ func makeByZone(a *Args) Step {
 		return named
 	}
 	return Step{
-		Ahead: Once,
+		Ahead: Once, prefers: true,
 		Run: func(req *Request, in []*node.Member) []*node.Member {
 			zone := wanted(req)
 			if zone == "" {
