@@ -25,8 +25,7 @@ type faultLoad struct {
 
 type faultResult struct {
 	at    time.Time // when it was asked
-	took  time.Duration
-	label string // of the origin that answered
+	label string    // of the origin that answered
 	err   error
 }
 
@@ -99,7 +98,7 @@ func faultRequest(client *http.Client, url string) faultResult {
 			err = fmt.Errorf("%s: %s", res.Status, body)
 		}
 	}
-	r.took, r.err = time.Since(r.at), err
+	r.err = err
 	return r
 }
 
@@ -107,20 +106,16 @@ func faultRequest(client *http.Client, url string) faultResult {
 type faultSeen struct {
 	requests int
 	failed   []faultResult
-	last     map[string]time.Time     // when a request was made that the member answered
-	gap      map[string]time.Duration // the longest in which the member answered none
-	slow     time.Time                // when the last request was made that took long: it was offered to somebody who is not there
+	last     map[string]time.Time // start of the last request that each member answered
+	skipped  map[string]int       // longest run of requests that each member did not answer
 }
-
-// slowRequest is far above what any of these takes where nothing is wrong.
-const slowRequest = 250 * time.Millisecond
 
 // between says what became of the requests that were made in that time, all of which have ended.
 func (l *faultLoad) between(from, to time.Time) faultSeen {
-	s := faultSeen{last: map[string]time.Time{}, gap: map[string]time.Duration{}}
+	s := faultSeen{last: map[string]time.Time{}, skipped: map[string]int{}}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	before := map[string]time.Time{}
+	before := map[string]int{}    // s.requests at each member's previous response
 	for _, r := range l.results { // in the order in which they ended
 		if r.at.Before(from) || r.at.After(to) {
 			continue
@@ -129,24 +124,17 @@ func (l *faultLoad) between(from, to time.Time) faultSeen {
 		if r.err != nil {
 			s.failed = append(s.failed, r)
 		}
-		if r.took >= slowRequest && r.at.After(s.slow) {
-			s.slow = r.at
-		}
 		if r.label == "" {
 			continue
 		}
 		if r.at.After(s.last[r.label]) {
 			s.last[r.label] = r.at
 		}
-		since, ok := before[r.label]
-		if !ok {
-			since = from
-		}
-		s.gap[r.label] = max(s.gap[r.label], r.at.Sub(since))
-		before[r.label] = r.at
+		s.skipped[r.label] = max(s.skipped[r.label], s.requests-before[r.label])
+		before[r.label] = s.requests
 	}
-	for label, at := range before {
-		s.gap[label] = max(s.gap[label], to.Sub(at))
+	for label, n := range before {
+		s.skipped[label] = max(s.skipped[label], s.requests-n)
 	}
 	return s
 }

@@ -3,7 +3,9 @@
 package main
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/netip"
 	"os"
@@ -56,9 +58,8 @@ func startFaults(t *testing.T) *faultCluster {
 address = ":80"
 
 [proxy]
-connect       = "500ms"
-response_head = "2s"
-drain         = "2s"
+connect = "500ms"
+drain   = "2s"
 
 [status]
 allow = ["127.0.0.0/8", "10.58.4.0/24"]
@@ -70,7 +71,8 @@ allow = ["127.0.0.0/8", "10.58.4.0/24"]
 		c.start(t, h, "run", c.rest[h.Name])
 		up[h.Name] = "up"
 	}
-	c.start(t, c.front, "run", "[[route]]\npath = \"/\"\nfarm = \"web\"\nchain = [\"byAge 6b\", \"byRandom\"]\n"+common)
+	c.start(t, c.front, "run", "[[route]]\npath = \"/\"\nfarm = \"web\"\nchain = [\"byAge 6b\", \"byRandom\"]\n"+common+
+		fmt.Sprintf("[log]\naccess = %q\nformat = \"json\"\n", c.accessLog()))
 	c.waitFor(t, up)
 	c.load = startFaultLoad(t, c.visitor, "http://"+c.front.Addr.String()+"/small?100")
 	return c
@@ -103,8 +105,6 @@ type fault struct {
 	lasts time.Duration
 	end   func() // nil: it ends by itself
 	nodes int    // that are heard beside those of the cluster
-
-	mayPause bool // members may get no request for a second, although they are there: all clients may be waiting for the others
 }
 
 func each(hosts []*lab.Host, do func(*lab.Host)) {
@@ -141,7 +141,7 @@ func (c *faultCluster) suffer(f fault) {
 
 	noticed := "-"
 	if f.gone != nil {
-		last := max(0, seen.slow.Sub(begin)) // of no slow request it is far below 0
+		last := max(0, c.lastSlowRetry(begin, over).Sub(begin))
 		for _, h := range f.gone {
 			last = max(last, seen.last[h.Name].Sub(begin))
 		}
@@ -152,9 +152,13 @@ func (c *faultCluster) suffer(f fault) {
 	}
 	wrong := 0
 	for _, h := range c.members {
-		if !slices.Contains(f.gone, h) && !f.mayPause && seen.gap[h.Name] > time.Second {
+		skipped, answered := seen.skipped[h.Name]
+		if !answered {
+			skipped = seen.requests
+		}
+		if !slices.Contains(f.gone, h) && skipped > maxSkipped {
 			wrong++
-			t.Errorf("%s: %s got no request for %v", f.name, h.Name, seen.gap[h.Name])
+			t.Errorf("%s: %s got none of %d consecutive requests", f.name, h.Name, skipped)
 		}
 	}
 	failed := append(seen.failed, after.failed...)
@@ -165,6 +169,38 @@ func (c *faultCluster) suffer(f fault) {
 	}
 	c.rows = append(c.rows, fmt.Sprintf("| %s | %d | %s | %d of %d | %d | %.0f %% |", f.name, 1+len(c.members)+f.nodes, noticed,
 		len(failed), seen.requests+after.requests, wrong, 100*used))
+}
+
+// maxSkipped is one second's worth of requests. Counting them instead of measuring the time keeps
+// a stalled machine from looking like a dropped member.
+const maxSkipped = int(faultClients * time.Second / faultPause)
+
+func (c *faultCluster) accessLog() string { return filepath.Join(c.dir, "access.log") }
+
+// lastSlowRetry returns the start of the last request in the interval that waited for an
+// unreachable member and was then retried. Requests that were only slow do not count.
+func (c *faultCluster) lastSlowRetry(from, to time.Time) (last time.Time) {
+	text, err := os.ReadFile(c.accessLog())
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	for line := range bytes.Lines(text) {
+		if bytes.Contains(line, []byte(`"attempts":1,`)) || !bytes.HasSuffix(line, []byte("\n")) {
+			continue
+		}
+		var r struct {
+			Time     time.Time
+			Attempts int
+			Took     float64 `json:"took_ms"`
+		}
+		if err := json.Unmarshal(line, &r); err != nil {
+			c.t.Fatal(err)
+		}
+		if r.Attempts > 1 && r.Took >= 250 && r.Time.After(from) && r.Time.Before(to) && r.Time.After(last) {
+			last = r.Time
+		}
+	}
+	return last
 }
 
 // cpu returns the processor time that the front's agent has used.
@@ -210,7 +246,7 @@ func TestFaults(t *testing.T) {
 		})
 	}
 	c.suffer(fault{
-		name: "every host loses 10 % of all packets", mayPause: true, lasts: 3 * time.Second,
+		name: "every host loses 10 % of all packets", lasts: 3 * time.Second,
 		begin: func() { each(all, func(h *lab.Host) { h.Lose(10) }) }, end: func() { each(all, (*lab.Host).Clear) },
 	})
 	echo := c.newEcho(c.insider)
@@ -229,7 +265,7 @@ func TestFaults(t *testing.T) {
 		begin: func() { c.lab.Cut(b.Number) }, end: func() { c.lab.Heal(b.Number) },
 	})
 	c.suffer(fault{
-		name: "a partition takes two of three members away", gone: []*lab.Host{a, b}, after: silence, mayPause: true, lasts: 3 * time.Second,
+		name: "a partition takes two of three members away", gone: []*lab.Host{a, b}, after: silence, lasts: 3 * time.Second,
 		begin: func() { c.lab.Cut(a.Number); c.lab.Cut(b.Number) }, end: func() { c.lab.Heal(a.Number); c.lab.Heal(b.Number) },
 	})
 	c.suffer(fault{
