@@ -114,7 +114,7 @@ func TestExplainIsPlain(t *testing.T) {
 		if d := cmp.Diff(e, h.Explain(again)); d != "" {
 			t.Errorf("asked again, it says (-first +second):\n%s", d)
 		}
-		if len(e.Candidates) != 100 || len(e.Steps[0].Kept) != 99 || way(e.Traces[0]) != `p3 4/100, byExpr 0/99 (does not hold: name "p3")` {
+		if len(e.Candidates) != 100 || len(e.Steps[0].Kept) != 99 || way(e.Traces[0]) != `p3 4/100, byExpr 0/99 (condition is false: name "p3")` {
 			t.Errorf("it starts with %d candidates, goes on with %d, and says of p3 %s", len(e.Candidates), len(e.Steps[0].Kept), way(e.Traces[0]))
 		}
 	})
