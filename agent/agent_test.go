@@ -100,7 +100,7 @@ func TestReload(t *testing.T) {
 
 	t.Run("a file with a mistake changes nothing", func(t *testing.T) {
 		err := reload(fmt.Sprintf(serve, o.URL) + "[[route]]\npath = \"/\"\nfarm = \"web\"\nchain = [\"byLod\"]\n")
-		if err == nil || !strings.Contains(err.Error(), `no function is named "byLod"`) {
+		if err == nil || !strings.Contains(err.Error(), `unknown function "byLod"`) {
 			t.Errorf("got %v", err)
 		}
 		if _, body := f.get("/"); !strings.HasPrefix(body, "old ") {

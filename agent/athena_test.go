@@ -169,7 +169,7 @@ member = [
 	}
 	a.good("/athena/update/phys?h=well,o=off")
 	status, body := a.ask("/athena/balance?jobs")
-	if status != http.StatusServiceUnavailable || !strings.HasPrefix(body, "error: nobody of farm \"jobs\" is eligible: ") ||
+	if status != http.StatusServiceUnavailable || !strings.HasPrefix(body, "error: no member of farm \"jobs\" is eligible: ") ||
 		!strings.Contains(body, `off (off, "disks"`) || !strings.Contains(body, "out (out: no statistics yet") {
 		t.Errorf("with nobody left: %d %q", status, body)
 	}
@@ -327,9 +327,9 @@ func TestAthenaFollowsForwards(t *testing.T) {
 func TestAthenaUnknownFarmAndPhysicalNameWhatThereIs(t *testing.T) {
 	a := startAsked(t, physes("jobs", "", "app01"))
 	for path, want := range map[string]string{
-		"/athena/balance?reports":             `error: there is no farm "reports"; known: jobs` + "\n",
-		"/athena/update/phys?h=app02,load1=1": `error: there is no physical "app02"; known: app01` + "\n",
-		"/athena/update/farm?h=web,o=off":     `error: there is no farm "web"; known: jobs` + "\n",
+		"/athena/balance?reports":             `error: unknown farm "reports"; known: jobs` + "\n",
+		"/athena/update/phys?h=app02,load1=1": `error: unknown physical "app02"; known: app01` + "\n",
+		"/athena/update/farm?h=web,o=off":     `error: unknown farm "web"; known: jobs` + "\n",
 	} {
 		if status, body := a.ask(path); status != http.StatusNotFound || body != want {
 			t.Errorf("%s is answered by %d %q, want %q", path, status, body, want)

@@ -94,7 +94,7 @@ func (m *jobs) render(t *testing.T) {
 	m.push(3, "gpu=1")
 	m.chosen("render", "error:")
 	out, code := m.script(m.starter, "sh job.sh render true", m.runner)
-	if code != 75 || !strings.Contains(out, `job.sh: `+m.engine+`: error: nobody of farm "render" is eligible`) {
+	if code != 75 || !strings.Contains(out, `job.sh: `+m.engine+`: error: no member of farm "render" is eligible`) {
 		t.Errorf("with nobody left, job.sh ends with %d:\n%s", code, out)
 	}
 	m.push(3, "gpu=0.2")
@@ -106,7 +106,7 @@ func (m *jobs) render(t *testing.T) {
 	m.push(2, "gpu=0.1")
 	m.chosen("render", "app02\n")
 	out = m.good(m.starter, "curl -gsS '"+m.engine+"/balance?render;render;render'")
-	if !strings.HasPrefix(out, "app02\napp03\nerror: nobody of farm \"render\" is eligible") {
+	if !strings.HasPrefix(out, "app02\napp03\nerror: no member of farm \"render\" is eligible") {
 		t.Errorf("three that ask at once for one of two cards get:\n%s", out)
 	}
 }

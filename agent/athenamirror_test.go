@@ -29,11 +29,11 @@ func TestAthenaMirrorFollowsAnEngineThatIsEnabled(t *testing.T) {
 	main.good("/athena/update/phys?h=app01,o=off,r=disks;h=app02,load1=2.5")
 	main.good("/athena/update/farm?h=jobs,u=down,r=fire")
 
-	main.logs("it answers 403: mirroring is not enabled")
+	main.logs("status 403: mirroring is not enabled")
 	if got := standby.good(phys(`f="%h %o %l\n"`)); got != "app01 on -\napp02 on -\n" {
 		t.Errorf("although it is not enabled, it knows %q", got)
 	}
-	if !strings.Contains(strings.Join(main.View().Warnings, "\n"), "cannot send updates to mirror target "+standby.engine+"/athena: it answers 403") {
+	if !strings.Contains(strings.Join(main.View().Warnings, "\n"), "cannot send updates to mirror target "+standby.engine+"/athena: status 403") {
 		t.Errorf("the page warns of %q", main.View().Warnings)
 	}
 
@@ -153,7 +153,7 @@ func TestAthenaMirrorGoesOverTLSWithAToken(t *testing.T) {
 	main.good("/athena/update/phys?h=app01,o=off")
 	main.logs("certificate signed by unknown authority")
 	main.rewrite(farms + mirror + fmt.Sprintf("ca = %q\n", ca))
-	main.logs("it answers 401")
+	main.logs("status 401")
 	main.rewrite(farms + mirror + fmt.Sprintf("ca = %q\ntoken_file = %q\n", ca, file("token", token+"\n")))
 	standby.says(phys(standing), "app01 off up in\n")
 }

@@ -67,7 +67,7 @@ func TestTokensCountFromTheReloadOn(t *testing.T) {
 		t.Errorf("after the reload the old token, the new one, and none for balance are answered by %v", got)
 	}
 	write("nonsense\n")
-	if err := a.Reload(); err == nil || !strings.Contains(err.Error(), file+":1: want NAME TOKEN PART") {
+	if err := a.Reload(); err == nil || !strings.Contains(err.Error(), file+":1: expected NAME TOKEN PART") {
 		t.Errorf("a broken file of tokens is taken over: %v", err)
 	}
 	if got := a.sends(on, second); got != 200 {

@@ -153,7 +153,7 @@ func TestCookieOfAnApplication(t *testing.T) {
 	who = newShopper(t, f.url)
 	who.get("/login")
 	is("h=app1,u=down")
-	who.comesTo(f, "/x", `The member of the farm "web" to which a cookie binds this request takes none now.`)
+	who.comesTo(f, "/x", `A cookie pins this request to a member of farm "web" that is unavailable.`)
 	is("h=app1,u=up")
 	who.comesTo(f, "/x", "app1 user=true sees=true")
 
@@ -176,7 +176,7 @@ func TestCookieOfAnApplication(t *testing.T) {
 	if err := os.Chmod(keys, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if err := f.Reload(); err == nil || !strings.Contains(err.Error(), "cookie.key_file: the mode of "+keys+" is 0644") {
+	if err := f.Reload(); err == nil || !strings.Contains(err.Error(), "cookie.key_file: "+keys+" has mode 0644") {
 		t.Errorf("with keys that are open to others, reloading says %v", err)
 	}
 	rich.comesTo(f, "/x", "gold1 user=true sees=true") // as before

@@ -216,7 +216,7 @@ func TestKeyFileOfARunningAgent(t *testing.T) {
 		if err := f.Reload(); err != nil {
 			t.Fatal(err)
 		}
-		if got := fmt.Sprint(f.keys.ring.Load()); got != "2 keys, mode permissive, key 2 seals" {
+		if got := fmt.Sprint(f.keys.ring.Load()); got != "2 keys, mode permissive, sending with key 2" {
 			t.Errorf("the keys are %s", got)
 		}
 	})

@@ -59,20 +59,20 @@ func TestKeysOfOneHostCutNobodyOff(t *testing.T) {
 				c.mode(i, mode)
 			}
 			c.says(map[string]string{
-				"receive-only": `all 3 nodes hold key 1: key_mode may become "permissive"`, "permissive": `all 3 nodes seal: key_mode may become "enforce"`,
-				"enforce": "all 3 nodes seal with key 1",
+				"receive-only": `all 3 nodes have key 1: you can set key_mode = "permissive"`, "permissive": `all 3 nodes encrypt: you can set key_mode = "enforce"`,
+				"enforce": "all 3 nodes encrypt with key 1",
 			}[mode], all...)
 		}
 	})
 	c.step("a key file that seals with what the others lack, until they have it", func() {
 		replaceFile(c.t, c.keyFile(1), keyText(one, two))
 		finds(noticeKeys, lost)
-		c.says("all 3 nodes seal with key 1", all...)
+		c.says("all 3 nodes encrypt with key 1", all...)
 		coming := two
 		coming.ReceiveOnly = true
 		c.keys(0, one, coming)
 		c.keys(2, one, coming)
-		c.says("2 nodes still seal with key 1: www1, www3", all...)
+		c.says("2 nodes still encrypt with key 1: www1, www3", all...)
 	})
 	c.end()
 	c.step("somebody says that it shall be done", func() {

@@ -134,7 +134,7 @@ func TestTLSListener(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "www.key"), []byte("?"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := f.Reload(); err != nil || !strings.Contains(f.logged(), "no private key") {
+	if err := f.Reload(); err != nil || !strings.Contains(f.logged(), "no RSA, ECDSA or Ed25519 private key") {
 		t.Errorf("a key that is broken gives %v, and is not in the log", err)
 	}
 	asks("www.test", false, "3 HTTP/1.1 https www.test")

@@ -15,10 +15,10 @@ func TestPortsMoveBetweenParts(t *testing.T) {
 	addr := freePort(t)
 	parts := []struct{ name, text, answer string }{
 		{"[[listen]]", fmt.Sprintf("[[listen]]\naddress = %q\n", addr), "o1"},
-		{"[athena]", fmt.Sprintf("[athena]\nlisten = %q\n", addr), "there is nothing at"},
+		{"[athena]", fmt.Sprintf("[athena]\nlisten = %q\n", addr), "unknown path"},
 		{"[agent_check]", fmt.Sprintf("[agent_check]\nlisten = %q\nallow = [\"127.0.0.1\"]\n", addr), "up"},
 		{"[[listen]] at any address", fmt.Sprintf("[[listen]]\naddress = \":%s\"\n", portIn(addr)), "o1"},
-		{"[athena] again", fmt.Sprintf("[athena]\nlisten = %q\n", addr), "there is nothing at"},
+		{"[athena] again", fmt.Sprintf("[athena]\nlisten = %q\n", addr), "unknown path"},
 	}
 	f := start(t, serving(o, ""), Options{})
 	for _, p := range parts {

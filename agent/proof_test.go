@@ -60,17 +60,17 @@ func TestProofBetweenAgents(t *testing.T) {
 		},
 		{
 			"nor what was changed", prover(t, wire.Enforce, at(7, 100), key), prover(t, wire.Enforce, at(7, 100), key),
-			func(c *proxy.Claim) { c.Target = []byte("/z") }, "does not hold",
+			func(c *proxy.Claim) { c.Target = []byte("/z") }, "invalid signature",
 		},
 		{
 			"nor what was said in a response", prover(t, wire.Enforce, at(7, 100), key), prover(t, wire.Enforce, at(7, 100), key),
-			func(c *proxy.Claim) { c.Response = true }, "does not hold",
+			func(c *proxy.Claim) { c.Response = true }, "invalid signature",
 		},
-		{"a key that is not held", prover(t, wire.Enforce, at(7, 100), other), prover(t, wire.Enforce, at(7, 100), key), nil, "key 2, which this agent does not hold"},
+		{"a key that is not held", prover(t, wire.Enforce, at(7, 100), other), prover(t, wire.Enforce, at(7, 100), key), nil, "key 2, which this agent does not have"},
 		{"a key that is only received proves", prover(t, wire.Enforce, at(7, 100), key), prover(t, wire.ReceiveOnly, at(7, 100), late), nil, ""},
 		{"who only receives signs nothing, which is enough for the permissive", prover(t, wire.ReceiveOnly, at(7, 100), key), prover(t, wire.Permissive, at(7, 100), key), nil, ""},
-		{"and not for who enforces", prover(t, wire.ReceiveOnly, at(7, 100), key), prover(t, wire.Enforce, at(7, 100), key), nil, "there is no proof"},
-		{"without keys nothing is signed", prover(t, 0, at(7, 100)), prover(t, wire.Enforce, at(7, 100), key), nil, "there is no proof"},
+		{"and not for who enforces", prover(t, wire.ReceiveOnly, at(7, 100), key), prover(t, wire.Enforce, at(7, 100), key), nil, "missing signature"},
+		{"without keys nothing is signed", prover(t, 0, at(7, 100)), prover(t, wire.Enforce, at(7, 100), key), nil, "missing signature"},
 		{"nor checked", prover(t, wire.Enforce, at(7, 100), key), prover(t, 0, at(7, 100)), nil, ""},
 		{"a wrong proof is no better for being optional", prover(t, wire.Permissive, at(6, 100), key), prover(t, wire.Permissive, at(7, 100), key), nil, "different runs"},
 	} {

@@ -295,23 +295,23 @@ func (c *keyCluster) rollOut(one wire.Key) {
 			switch i {
 			case 0:
 				c.says("2 of 3 nodes lack key 1: www2, www3", 0)
-				c.says("1 of 3 nodes holds keys, and this agent has none: www1", 1, 2)
+				c.says("1 of 3 nodes has keys, but this agent has none: www1", 1, 2)
 				c.metric(0, "backhand_nodes_lacking_key 2")
 			case 1:
 				c.says("1 of 3 nodes lacks key 1: www3", 0, 1)
 			}
 		}
-		c.says(`all 3 nodes hold key 1: key_mode may become "permissive"`, all...)
+		c.says(`all 3 nodes have key 1: you can set key_mode = "permissive"`, all...)
 		c.metric(0, "backhand_nodes_unsealed 3")
 	})
 	c.step("one after the other seals", func() {
 		c.mode(1, "permissive")
-		c.says("2 of 3 nodes still send unsealed: www1, www3", 0, 1)
+		c.says("2 of 3 nodes still send unencrypted beats: www1, www3", 0, 1)
 		c.mode(0, "permissive")
-		c.says("1 of 3 nodes still sends unsealed: www3", 0, 1)
+		c.says("1 of 3 nodes still sends unencrypted beats: www3", 0, 1)
 		c.metric(0, "backhand_nodes_unsealed 1")
 		c.mode(2, "permissive")
-		c.says(`all 3 nodes seal: key_mode may become "enforce"`, all...)
+		c.says(`all 3 nodes encrypt: you can set key_mode = "enforce"`, all...)
 		if status, _ := c.hop(""); status != http.StatusOK {
 			c.t.Errorf("a hop without proof gets %d", status)
 		}
@@ -320,7 +320,7 @@ func (c *keyCluster) rollOut(one wire.Key) {
 		for i := range all {
 			c.mode(i, "enforce")
 		}
-		c.says("all 3 nodes seal with key 1", all...)
+		c.says("all 3 nodes encrypt with key 1", all...)
 		for _, fields := range []string{"", "Backhand-Proof: v1 1 0 0 AAAAAAAAAAAAAAAAAAAAAA\r\n"} {
 			if status, refused := c.hop(fields); status != http.StatusMisdirectedRequest || refused != "hop" {
 				c.t.Errorf("a forged hop with %q gets %d %q", fields, status, refused)
@@ -341,25 +341,25 @@ func (c *keyCluster) rotate(one, two wire.Key) {
 		c.keys(1, one, coming)
 		c.says("1 of 3 nodes lacks key 2: www3", 0, 1)
 		c.keys(2, one, coming)
-		c.says("all 3 nodes hold key 2: it may be made the sealing one", all...)
+		c.says("all 3 nodes have key 2: you can remove its receive-only mark", all...)
 	})
 	c.step("it seals", func() {
 		c.keys(0, one, two)
-		c.says("2 nodes still seal with key 1: www2, www3", all...)
+		c.says("2 nodes still encrypt with key 1: www2, www3", all...)
 		c.keys(1, one, two)
-		c.says("1 node still seals with key 1: www3", all...)
+		c.says("1 node still encrypts with key 1: www3", all...)
 		c.metric(0, "backhand_nodes_other_key 1")
 		c.keys(2, one, two)
-		c.says("all 3 nodes seal with key 2: key 1 may be removed", all...)
+		c.says("all 3 nodes encrypt with key 2: you can remove key 1", all...)
 		c.metric(0, fmt.Sprintf("backhand_node_key{id=%q,node=\"www3\"} 2", c.agents[2].state.id))
 	})
 	c.step("the first one goes", func() {
 		c.keys(0, two)
-		c.says("2 of 3 nodes still hold key 1: www2, www3", 0)
+		c.says("2 of 3 nodes still have key 1: www2, www3", 0)
 		c.keys(1, two)
-		c.says("1 of 3 nodes still holds key 1: www3", 0, 1)
+		c.says("1 of 3 nodes still has key 1: www3", 0, 1)
 		c.keys(2, two)
-		c.says("all 3 nodes seal with key 2", all...)
+		c.says("all 3 nodes encrypt with key 2", all...)
 	})
 }
 
@@ -372,7 +372,7 @@ func (c *keyCluster) rollBack() {
 				c.mode(i, mode)
 			}
 			c.says(map[string]string{
-				"permissive": `all 3 nodes seal: key_mode may become "enforce"`, "receive-only": `all 3 nodes hold key 2: key_mode may become "permissive"`,
+				"permissive": `all 3 nodes encrypt: you can set key_mode = "enforce"`, "receive-only": `all 3 nodes have key 2: you can set key_mode = "permissive"`,
 				"": "nobody has keys",
 			}[mode], all...)
 		}
@@ -401,7 +401,7 @@ func (c *keyCluster) showNothing(keys ...wire.Key) {
 	c.t.Helper()
 	for i := range c.agents {
 		text := c.page(i)
-		if !strings.Contains(text, "all 3 nodes seal with key 2") {
+		if !strings.Contains(text, "all 3 nodes encrypt with key 2") {
 			c.t.Errorf("the page of www%d does not sum up the keys", i+1)
 		}
 		for _, k := range keys {
