@@ -373,7 +373,7 @@ func (c *chaos) checkAgents() {
 		all = append(all, p)
 	}
 	for _, p := range all {
-		if out := p.Output(); strings.Contains(out, "panic") || strings.Contains(out, "goroutine ") || strings.Contains(out, "mistake in this program") {
+		if out := p.Output(); strings.Contains(out, "panic") || strings.Contains(out, "goroutine ") || strings.Contains(out, "please report this bug") {
 			c.t.Errorf("%s:\n%s", p, out)
 		}
 	}

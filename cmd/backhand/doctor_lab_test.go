@@ -175,12 +175,12 @@ func (w *ward) good(t *testing.T) string { return w.file(t, w.here, "web", w.key
 func (w *ward) healthy(t *testing.T) {
 	t.Run("all is well, and no agent runs here", func(t *testing.T) {
 		r, code := w.doctor(t, w.good(t))
-		expect(t, r, code, "", "All is well: 2 peers are heard and hear this host.")
+		expect(t, r, code, "", "All checks passed: this host receives beats from 2 peers, which also receive its beats.")
 	})
 	t.Run("all is well, and the agent runs", func(t *testing.T) {
 		w.startAgent(t, w.here, wardGossip)
 		r, code := w.doctor(t, w.good(t))
-		expect(t, r, code, "", "All is well: 2 peers are heard and hear this host.")
+		expect(t, r, code, "", "All checks passed: this host receives beats from 2 peers, which also receive its beats.")
 	})
 }
 
@@ -188,53 +188,54 @@ func (w *ward) firewalls(t *testing.T) {
 	t.Run("a firewall here drops UDP", func(t *testing.T) {
 		w.nft(t, w.here, "meta l4proto udp drop")
 		r, code := w.doctor(t, w.good(t))
-		expect(t, r, code, "loopback", "a firewall of this host drops", "10.58.4.2 and 10.58.4.3 come to eth0")
+		expect(t, r, code, "loopback", "a local firewall drops", "10.58.4.2 and 10.58.4.3 arrive on eth0")
 	})
 	t.Run("a firewall here drops UDP, and the agent runs", func(t *testing.T) {
 		w.startAgent(t, w.here, wardGossip)
 		w.nft(t, w.here, "meta l4proto udp drop")
 		r, code := w.doctor(t, w.good(t))
-		expect(t, r, code, "loopback", "a firewall of this host drops", "10.58.4.2 and 10.58.4.3 come to eth0")
+		expect(t, r, code, "loopback", "a local firewall drops", "10.58.4.2 and 10.58.4.3 arrive on eth0")
 	})
 	t.Run("a firewall passes beats and no TCP", func(t *testing.T) {
 		w.nft(t, w.here, "ip saddr 10.58.4.2 tcp sport 80 drop")
-		if r, _ := w.doctor(t, w.good(t)); !strings.HasSuffix(r.Verdict, "requests were not tried.") {
+		if r, _ := w.doctor(t, w.good(t)); !strings.HasSuffix(r.Verdict, "requests were not tested.") {
 			t.Error(r.Verdict)
 		}
 	})
 	t.Run("a firewall here drops what one peer sends", func(t *testing.T) {
 		w.nft(t, w.here, "ip saddr 10.58.4.2 udp dport 4445 drop")
 		r, code := w.doctor(t, w.good(t))
-		expect(t, r, code, "firewall", "beats from 10.58.4.2 come to eth0 and reach no program")
+		expect(t, r, code, "firewall", "beats from 10.58.4.2 arrive on eth0, but a local firewall drops them")
 	})
 }
 
 func (w *ward) wrongKeys(t *testing.T) {
 	t.Run("the wrong key", func(t *testing.T) {
 		r, code := w.doctor(t, w.file(t, w.here, "web", w.keyFile(t, "other", wire.NewKey(1)), wardGossip))
-		expect(t, r, code, "keys", "beats from 10.58.4.2 and 10.58.4.3 are sealed with another key 1")
+		expect(t, r, code, "keys", "beats from 10.58.4.2 and 10.58.4.3 are encrypted with a key 1 that differs")
 	})
 	t.Run("a key that is not held", func(t *testing.T) {
 		r, code := w.doctor(t, w.file(t, w.here, "web", w.keyFile(t, "two", wire.NewKey(2)), wardGossip))
-		expect(t, r, code, "keys", "are sealed with key 1, and this host holds key 2")
+		expect(t, r, code, "keys", "are encrypted with key 1, but this host has key 2")
 	})
 }
 
 func (w *ward) wrongFile(t *testing.T) {
 	t.Run("the wrong cluster", func(t *testing.T) {
 		r, code := w.doctor(t, w.file(t, w.here, "wbe", w.keys, wardGossip))
-		expect(t, r, code, "cluster", "beats from 10.58.4.2 and 10.58.4.3 are of another cluster", `none of "wbe"`)
+		expect(t, r, code, "cluster", "beats from 10.58.4.2 and 10.58.4.3 belong to another cluster",
+			`none belong to the configured cluster "wbe"`)
 	})
 	t.Run("a CIDR that drops everybody", func(t *testing.T) {
 		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, strings.Replace(wardGossip, "10.58.4.0/24", "10.58.4.128/25", 1)))
-		expect(t, r, code, "accept", "beats from 10.58.4.2 and 10.58.4.3 are dropped by gossip.accept", `add "10.58.4.0/24"`)
+		expect(t, r, code, "accept", "beats from 10.58.4.2 and 10.58.4.3 are dropped because gossip.accept", `add "10.58.4.0/24"`)
 	})
 }
 
 func (w *ward) oneWay(t *testing.T) {
 	w.nft(t, w.lab.Host(2), "udp dport 4445 drop")
 	r, code := w.doctor(t, w.good(t))
-	expect(t, r, code, "hears", "one-way: host2 (10.58.4.2) is heard, and does not hear this host")
+	expect(t, r, code, "hears", "one-way traffic: this host receives beats from host2 (10.58.4.2), which does not receive")
 }
 
 func (w *ward) wrongHost(t *testing.T) {
@@ -248,7 +249,7 @@ func (w *ward) wrongHost(t *testing.T) {
 		}
 		defer c.Close()
 		r, code := w.doctor(t, w.good(t))
-		expect(t, r, code, "port", fmt.Sprintf("(pid %d), which does not share it", os.Getpid()))
+		expect(t, r, code, "port", "is in exclusive use by", fmt.Sprintf("(pid %d)", os.Getpid()))
 	})
 	t.Run("strict rp_filter", func(t *testing.T) {
 		foreign := w.lab.AddForeign(netip.MustParsePrefix("192.168.77.9/24"))
@@ -261,7 +262,7 @@ func (w *ward) wrongHost(t *testing.T) {
 			}
 		}
 		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, strings.Replace(wardGossip, "10.58.4.0/24", `10.58.4.0/24", "192.168.77.0/24`, 1)))
-		expect(t, r, code, "rp_filter", "beats from 192.168.77.9 come to eth0, and the kernel drops them: rp_filter is strict")
+		expect(t, r, code, "rp_filter", "beats from 192.168.77.9 arrive on eth0, but the kernel drops them: rp_filter is strict")
 	})
 }
 
@@ -271,28 +272,28 @@ func doctorOfPeers(t *testing.T) {
 	w := startWard(t, peers+members)
 	t.Run("unicast, and no agent runs here", func(t *testing.T) {
 		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, peers))
-		expect(t, r, code, "", "All is well: 2 peers are heard and hear this host.")
+		expect(t, r, code, "", "All checks passed: this host receives beats from 2 peers, which also receive its beats.")
 	})
 	t.Run("unicast, and one peer is not there", func(t *testing.T) {
 		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, strings.Replace(peers, "[", `["10.58.4.9:4445", `, 1)))
-		expect(t, r, code, "answers", "no answer from 10.58.4.9:4445")
+		expect(t, r, code, "answers", "no beats from 10.58.4.9:4445")
 	})
 	t.Run("unicast, and a firewall here drops UDP", func(t *testing.T) {
 		w.nft(t, w.here, "meta l4proto udp drop")
 		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, peers))
-		expect(t, r, code, "firewall", "beats from 10.58.4.2 and 10.58.4.3 come to eth0 and reach no program")
+		expect(t, r, code, "firewall", "beats from 10.58.4.2 and 10.58.4.3 arrive on eth0, but a local firewall drops them")
 	})
 	t.Run("unicast, and the agent runs", func(t *testing.T) {
 		w.startAgent(t, w.here, peers)
 		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, peers))
-		expect(t, r, code, "", "All is well: 2 peers are heard and hear this host.")
+		expect(t, r, code, "", "All checks passed: this host receives beats from 2 peers, which also receive its beats.")
 	})
 	t.Run("memberlist, and the agent runs", func(t *testing.T) {
 		const gossip = "accept = [\"10.58.4.0/24\"]\n" + members
 		w.startAgent(t, w.here, gossip)
 		lab.Eventually(t, 10*time.Second, func() error {
 			r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, gossip))
-			if code != 0 || r.Verdict != "All is well: 2 peers are heard and hear this host." {
+			if code != 0 || r.Verdict != "All checks passed: this host receives beats from 2 peers, which also receive its beats." {
 				return fmt.Errorf("exit code %d: %+v", code, r)
 			}
 			return nil
@@ -301,7 +302,7 @@ func doctorOfPeers(t *testing.T) {
 	t.Run("memberlist, and nobody listens at the seed", func(t *testing.T) {
 		gossip := "accept = [\"10.58.4.0/24\"]\n" + strings.Replace(members, ":4446", ":4", 1)
 		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, gossip))
-		expect(t, r, code, "doors", "no answer from 10.58.4.2:4: connect: connection refused")
+		expect(t, r, code, "doors", "cannot connect to 10.58.4.2:4: connect: connection refused")
 	})
 }
 
@@ -310,11 +311,11 @@ func doctorOfIPv6(t *testing.T) {
 	w := startWard(t, gossip)
 	t.Run("all is well", func(t *testing.T) {
 		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, gossip))
-		expect(t, r, code, "", "All is well: 2 peers are heard and hear this host.")
+		expect(t, r, code, "", "All checks passed: this host receives beats from 2 peers, which also receive its beats.")
 	})
 	t.Run("a firewall here drops what others send", func(t *testing.T) {
 		w.nft(t, w.here, "ip6 saddr != ::1 iifname eth0 udp dport 4445 drop")
 		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, gossip))
-		expect(t, r, code, "loopback", "a firewall of this host drops", "fd58:4::2 and fd58:4::3 come to eth0 and reach no program")
+		expect(t, r, code, "loopback", "a local firewall drops", "fd58:4::2 and fd58:4::3 arrive on eth0 but are not delivered")
 	})
 }

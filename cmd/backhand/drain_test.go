@@ -121,8 +121,8 @@ func TestNodesAreDrainedFromAnyHost(t *testing.T) {
 	}
 	by := operator() + "@www1"
 
-	s.at(2, "drain www1", `1 .*drain www1: its file does not allow that: write \[node\] obey`)
-	s.at(1, "drain ww3", `1 .*no node "ww3" .*did you mean www3`)
+	s.at(2, "drain www1", `1 .*drain www1: the node does not allow this command: set node.obey`)
+	s.at(1, "drain ww3", `1 .*unknown node "ww3" .*did you mean www3`)
 	s.at(1, "set www3 off", `1 .*www3 is a node`)
 
 	go func() {
@@ -145,14 +145,14 @@ func TestNodesAreDrainedFromAnyHost(t *testing.T) {
 	}
 
 	s.at(1, "drain", `0 draining: load balancers no longer choose this node\n$`)
-	s.at(1, "drain www2", `1 .*last member of web .*--force`)
+	s.at(1, "drain www2", `1 .*last available member of web: .*--force`)
 	s.sees(two, "draining "+by, "up", "draining "+by+" kernel")
 	s.at(1, "set www2 drain --force --reason disk", `0 .*warning: no member of farm web .*www2: drain`)
-	s.at(1, "undrain www2", `1 .*does not allow that`)
+	s.at(1, "undrain www2", `1 .*does not allow this command`)
 	s.at(1, "undrain www3", `0 up: load balancers can choose www3 again`)
 
 	stopTwo()
-	s.at(1, "drain www2", `1 .*does not answer at`)
+	s.at(1, "drain www2", `1 .*no response from`)
 	two, _, _ = s.start(2, `[]`)
 	s.sees(two, "draining "+by, "draining "+by+" disk", "up "+by)
 	s.at(3, "drain", `0 .*warning: no member of farm web`) // as ever, this host needs no --force

@@ -152,7 +152,7 @@ func TestWhatIsSaidOfAnEngineThatDoesNotAnswer(t *testing.T) {
 		{"one that wants a token", answers(t, 401, jsonKind, `{"error":"this needs a token"}`).URL, "this needs a token (--token-file names"},
 		{"one that paints the terminal", answers(t, 400, jsonKind, `{"error":"\u001b[31mred"}`).URL, "/athena: \ufffd[31mred"},
 		{"one that says very much", answers(t, 400, jsonKind, `{"error":"`+strings.Repeat("x", 3000)+`"}`).URL, strings.Repeat("x", 2000) + "..."},
-		{"one that never ends", answers(t, 200, jsonKind, strings.Repeat(" ", maxEngineReply+1)).URL, "answers with more than 17825792 bytes"},
+		{"one that never ends", answers(t, 200, jsonKind, strings.Repeat(" ", maxEngineReply+1)).URL, "the response is larger than 17825792 bytes"},
 		{"other JSON", answers(t, 200, jsonKind, `{"x":1}`).URL, "answers with other JSON than this program reads"},
 		{"fewer farms", answers(t, 200, jsonKind, `[]`).URL, "returned 0 farms, want 1"},
 	} {
@@ -249,7 +249,7 @@ func TestTheTokenIsSentToTheEngineAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	code, _, errs := runs(t, "balance", "jobs", "--engine", a.URL, "--token-file", file)
-	if code != exitError || !strings.Contains(errs, "lets others read it") || strings.Contains(errs, secret) {
+	if code != exitError || !strings.Contains(errs, "lets other users read it") || strings.Contains(errs, secret) {
 		t.Errorf("of a file that is open: %d %q", code, errs)
 	}
 }

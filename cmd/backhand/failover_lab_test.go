@@ -213,8 +213,8 @@ func addressInUseIsLeftAlone(t *testing.T) {
 	}
 	first, second := b.start(1, "addresses"), b.start(2, "addresses")
 	for _, a := range []string{sharedV4, sharedV6} {
-		b.lists(1, fmt.Sprintf("%s: %s answers for it", a, ifi.HardwareAddr))
-		b.lists(2, a+": this host has it by other means")
+		b.lists(1, fmt.Sprintf("%s: in use by %s", a, ifi.HardwareAddr))
+		b.lists(2, a+": the address is already configured on this host")
 	}
 	lab.Eventually(t, time.Minute, func() error {
 		if _, out, _ := runs(t, "status", "--json", "-c", b.file(1, "toml")); !strings.Contains(out, `"kind": "shared"`) {
@@ -225,7 +225,7 @@ func addressInUseIsLeftAlone(t *testing.T) {
 	second.Stop(t)
 	b.heldBy(2, sharedV4)
 	b.heldBy(2, sharedV6)
-	if strings.Contains(first.Output(), "msg=taken") {
+	if strings.Contains(first.Output(), "acquired shared address") {
 		t.Error("the other balancer has taken one")
 	}
 }

@@ -124,33 +124,33 @@ func TestTheMap(t *testing.T) {
 				}
 			}
 		}
-		shows("#verdict", `clients of 1 front.* requests/s [1-9]`, 0)
-		shows("#because", `it would go to .* byRandom \d left`, 0)
+		shows("#verdict", `traffic from 1 load balancer.* requests/s [1-9]`, 0)
+		shows("#because", `the request would go to .* byRandom \d left`, 0)
 		prometheus.has(t, fmt.Sprintf(`backhand_ready{instance=%q}`, www3.addr))
 
 		www3.signal(t, syscall.SIGKILL)
 		www2.sees(t, "a silent one", func(v status.View) bool {
 			return slices.ContainsFunc(v.Rows, func(r status.Row) bool { return r.Name == hostile && r.State == status.Stale })
 		})
-		shows("#verdict", regexp.QuoteMeta(hostile)+` no beat comes since \d\d:`, 3*time.Second)
+		shows("#verdict", regexp.QuoteMeta(hostile)+` no beats received since \d\d:`, 3*time.Second)
 
 		www2.fails.Store(true)
-		shows("#verdict", `requests to web fails? www2 answers 500 since`, 4*time.Second)
+		shows("#verdict", `requests to web (is|are) failing www2 returns 500 since`, 4*time.Second)
 		prometheus.check(t, "UsersGetErrors", "MemberLost", "MemberFailing", "AgentDown")
 
 		www1.command(t, "reload")
-		if out := www1.command(t, "events"); !regexp.MustCompile(`(?s)www1 started.* stale \(.*: no beat comes.*www1 reloaded`).MatchString(out) {
+		if out := www1.command(t, "events"); !regexp.MustCompile(`(?s)www1 started.* stale \(.*: no beats received.*www1 reloaded`).MatchString(out) {
 			t.Errorf("events after a reload:\n%s", out)
 		}
-		if first, _, _ := strings.Cut(www1.command(t, "status"), "\n"); !strings.Contains(first, "requests to web fail") {
+		if first, _, _ := strings.Cut(www1.command(t, "status"), "\n"); !regexp.MustCompile(`requests to web (is|are) failing`).MatchString(first) {
 			t.Errorf("status begins with %q", first)
 		}
 
 		for _, end := range []os.Signal{syscall.SIGSTOP, syscall.SIGKILL} {
 			www1.signal(t, syscall.SIGCONT)
-			shows("#map", `^map as www1 sees it.* 2 of 3 `, 0)
+			shows("#map", `^map as seen by www1.* 2 of 3 `, 0)
 			www1.signal(t, end)
-			shows("#map", `^No news.* see the map of www2\. \d`, 4*time.Second) // and no verdict behind it
+			shows("#map", `^No data.* see the status page of www2\. \d`, 4*time.Second) // and no verdict behind it
 		}
 		return nil
 	}))

@@ -167,7 +167,7 @@ func TestAthena19MirrorFeedsASecondEngineOverHTTPOnly(t *testing.T) {
 
 	lab.Eventually(t, 10*time.Second, func() error { // it refuses, since mirroring is not enabled
 		_, got, err := m.ask(0, "status/engine?f=%M")
-		if err == nil && !strings.Contains(got, "it answers 403: mirroring is not enabled") {
+		if err == nil && !strings.Contains(got, "status 403: mirroring is not enabled") {
 			err = fmt.Errorf("the primary says %q", got)
 		}
 		return err
@@ -180,7 +180,7 @@ func TestAthena19MirrorFeedsASecondEngineOverHTTPOnly(t *testing.T) {
 	}
 	all := "app01 on up in 0.5\napp02 off up in 1.5\napp03 on down in 2.5\napp04 on up in 3.5\n"
 	m.fed(1, push, all)
-	m.logs(0, "is told again")
+	m.logs(0, "mirroring works again")
 	m.chooses(0, "app01", "app04")
 	m.fed(1, push, all) // a moment before the primary is killed
 
@@ -206,11 +206,11 @@ func TestAthena19MirrorSurvivesThatTheTargetIsAway(t *testing.T) {
 
 	m.kill(1)
 	m.tell(0, "update/phys?h=app01,o=on;h=app02,o=off,load1=1;h=app03,load1=2")
-	m.logs(0, "cannot be told")
+	m.logs(0, "cannot send updates to the mirror target")
 	m.start(1) // with the states that it has kept: it is told everything, also what it has forgotten
 	m.knows(1, "app01 on up in 0.5\napp02 off up in 1\napp03 on up in 2\napp04 on up in -\n")
-	m.logs(0, "is told again")
-	if out := m.runs[0].Output(); strings.Count(out, "cannot be told") > 1 {
+	m.logs(0, "mirroring works again")
+	if out := m.runs[0].Output(); strings.Count(out, "cannot send updates to the mirror target") > 1 {
 		t.Errorf("that it was away is logged more than once:\n%s", out)
 	}
 }

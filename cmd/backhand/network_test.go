@@ -177,7 +177,7 @@ func TestNetworkChangesUnderAnAgent(t *testing.T) {
 			}
 			lab.Eventually(t, 5*time.Second, func() error { return one.finds(t) })
 			out := one.process.Output()
-			began, ended := strings.Count(out, "do not leave this host"), strings.Count(out, "leave this host again")
+			began, ended := strings.Count(out, "cannot send beats;"), strings.Count(out, "sending beats again")
 			if began != ended && !tc.readdressed { // which ends with a reload, by which others sockets take over
 				t.Errorf("%d outages were logged, and %d times that one was over:\n%s", began, ended, out)
 			}

@@ -163,8 +163,8 @@ func (v *versioned) getsKeysAlone(t *testing.T, keys, other string) {
 		good bool
 		want string
 	}{
-		{[]string{"check"}, true, "would not hear one another any more: " + other},
-		{[]string{"reload"}, false, "would not hear one another any more: " + other},
+		{[]string{"check"}, true, "would cut this agent off from other agents: " + other},
+		{[]string{"reload"}, false, "would cut this agent off from other agents: " + other},
 		{[]string{"reload", "--yes"}, true, "reloaded"},
 	} {
 		out, err := exec.Command(v.program, append(tc.args, "--config", v.file)...).CombinedOutput()

@@ -68,7 +68,7 @@ func TestDiskFillsUpWhileItRuns(t *testing.T) {
 	fill("a")
 	h.do("drain")
 	h.get(engine + "update/phys?h=app0,o=off,r=first")
-	h.until("it says that lines are lost", func() bool { return strings.Contains(h.logged(), "the access log cannot be written") })
+	h.until("it says that lines are lost", func() bool { return strings.Contains(h.logged(), "cannot write the access log") })
 	load.goOn(h)
 	load.leave()
 	keeps("killed on a full disk")

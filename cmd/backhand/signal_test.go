@@ -126,7 +126,7 @@ access = %q
 	go get("/hang")
 	<-entered
 	signal(syscall.SIGTERM)
-	says("leaving requests=1")
+	says(`shutting down" requests=1`)
 	select {
 	case <-p.Done():
 		t.Fatal("it ended with a request under way")

@@ -80,17 +80,17 @@ func TestFailedUpgradeLeavesTheAgentServing(t *testing.T) {
 		code  int
 		want  string
 	}{
-		{"the program is gone", program(h.file + ".gone"), exitError, "cannot be started: no such file"},
-		{"it is no program", program(h.file), exitError, "cannot be started: permission denied"},
-		{"it fails", program("/bin/false"), exitError, "has ended ("},
-		{"it does nothing", program("/bin/true"), exitError, "has ended ("},
+		{"the program is gone", program(h.file + ".gone"), exitError, "cannot start " + h.program + ": no such file"},
+		{"it is no program", program(h.file), exitError, "cannot start " + h.program + ": permission denied"},
+		{"it fails", program("/bin/false"), exitError, "exited ("},
+		{"it does nothing", program("/bin/true"), exitError, "exited ("},
 		{"the file has a mistake", file("[proxy]\ntrys = 2\n"), exitUsage, "backhand.toml:13"},
 		{"a new port is taken", file(takenListener(t)), exitError, "the port is in use"},
 		{"the file has another state_dir", func() {
 			other := *h
 			other.state += "2"
 			other.write("")
-		}, exitError, "node.state_dir has changed"},
+		}, exitError, "changing node.state_dir requires a restart"},
 	} {
 		row.spoil()
 		if code, out := h.command("upgrade"); code != row.code || !strings.Contains(out, row.want) {
@@ -127,13 +127,13 @@ func TestUpgradeToAProgramThatHangs(t *testing.T) {
 		return err == nil
 	})
 	for _, command := range []string{"upgrade", "drain"} {
-		if _, out := h.command(command); !strings.Contains(out, "is being upgraded") {
+		if _, out := h.command(command); !strings.Contains(out, "an upgrade is in progress") {
 			t.Errorf("%s meanwhile: %s", command, out)
 		}
 	}
 	load.goOn(h)
 	load.leave()
-	if out := <-said; !strings.Contains(out, "has not answered for 10s") || !hasEnded(pid) {
+	if out := <-said; !strings.Contains(out, "did not respond within 10s") || !hasEnded(pid) {
 		t.Errorf("%s; the program is %s", out, processSays(pid, "State"))
 	}
 	h.do("drain")
@@ -207,7 +207,7 @@ func TestUpgradeUnderAServiceManager(t *testing.T) {
 	}
 	stop(syscall.SIGTERM) // both
 	hears("STOPPING=1")
-	if got := <-download; !strings.Contains(h.logged(), "longer than proxy.drain") {
+	if got := <-download; !strings.Contains(h.logged(), "still in flight after proxy.drain") {
 		t.Errorf("the download is not cut off: %s", got)
 	}
 
@@ -288,7 +288,9 @@ func upgradeBesideAPeer(t *testing.T, transport string) {
 		t.Errorf("the requests that have waited: %s; %s", a, b)
 	}
 	load.leave()
-	for _, word := range []string{"leaving", "prove", "our node id", "learned anew"} {
+	for _, word := range []string{
+		"leaving", "shutting down", "not signed", "no valid signature", "this node's id", "relearned",
+	} {
 		if strings.Contains(one.logged()+two.logged(), word) {
 			t.Errorf("somebody has logged %q", word)
 		}
@@ -336,7 +338,7 @@ func TestRollingUpgradeFromTheRelease(t *testing.T) {
 		load.goOn(h)
 	}
 	hosts[0].link(released)
-	if _, out := hosts[0].command("upgrade"); !strings.Contains(out, "goes on as it was") {
+	if _, out := hosts[0].command("upgrade"); !strings.Contains(out, "the old process is still serving") {
 		t.Errorf("back to the release: %s", out)
 	}
 	whole()

@@ -73,7 +73,7 @@ func passed(text string) string { return "ProxyPass / http://10.0.0.1/\n" + text
 var meanings = []struct{ what, text, want string }{
 	{"marks of a wiki are read over", "<!IfModule? mod_backhand.c>\nMulticastStats? 10.0.0.255:4445\nAcceptStats? 10.0.0.0/24\n</!IfModule?>", `include "network" "10.0.0.0/24"...send = ["10.0.0.255:4445"]`},
 	{"only scripts are balanced", "MulticastStats 10.0.0.1 10.0.0.255:4445\nAcceptStats 10.0.0.0/24\n<Files .php|.asp>\nBackhandFromSO a.so byHostname www\n</Files>", `[[serve]]...(\.php|\.asp)(/|$)...["byHostname www"]...["off"]`},
-	{"a directory is a path below the root", "DocumentRoot /www\n<Directory /www/shop>\nBackhand removeSelf\nBackhand byPerl\n</Directory>", `path = "/shop"...["removeSelf"]...NOT CONVERTED...no function is named "byPerl"`},
+	{"a directory is a path below the root", "DocumentRoot /www\n<Directory /www/shop>\nBackhand removeSelf\nBackhand byPerl\n</Directory>", `path = "/shop"...["removeSelf"]...NOT CONVERTED...unknown function "byPerl"`},
 	{"a host of mod_athena is a farm", "AthEngine On\nProxyPass /reports/ http://farm_one/app/", `to = "http://farm_one/app/"...[athena]...list the servers of farm_one`},
 	{"what is not loaded or defined does not count", strings.Repeat("LoadModule a_module a.so\n", 10) + "Define PORT 81\nListen ${PORT}\n<IfModule ssl_module>\nListen 443\n</IfModule>\n" +
 		"<IfDefine CGI>\n<Location />\nRequire all denied\n</Location>\n</IfDefine>", `":81" # f:12: Listen ${PORT} [[farm]]...farm = "local"...<IfDefine CGI> -- the condition is false`},
