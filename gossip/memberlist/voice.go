@@ -73,5 +73,5 @@ func (v *voice) Write(line []byte) (int, error) {
 
 // plain returns a text in which nothing can steer a terminal: it may hold what somebody sent us.
 func plain(s string) string {
-	return known.Printable(strings.TrimSpace(s))
+	return known.Printable(strings.Join(strings.Fields(s), " "))
 }

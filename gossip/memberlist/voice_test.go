@@ -19,7 +19,8 @@ func TestVoice(t *testing.T) {
 		{"details", "[DEBUG] memberlist: Stream connection from=x\n", "level=DEBUG"},
 		{"a line without a level", "Err: Could not set the deadline\n", `level=WARN msg="memberlist warning" text="Err: Could not`},
 		{"an empty line", "\n", "level=WARN"},
-		{"what steers a terminal", "[ERR] memberlist: \x1b[2Jx\u202ey\xff\nmsg=forged\n", "text=\"\ufffd[2Jx\ufffdy\ufffd\ufffdmsg=forged\""},
+		{"what steers a terminal", "[ERR] memberlist: \x1b[2Jx\u202ey\xff\nmsg=forged\n", "text=\"\ufffd[2Jx\ufffdy\ufffd msg=forged\""},
+		{"newlines and tabs", "[ERR] memberlist: 1 error occurred:\n\t* failed to join x\n\n", `text="1 error occurred: * failed to join x"`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var l logged
