@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"backhand/gossip"
+	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/wire"
 )
 
@@ -241,3 +242,5 @@ func checkGoroutines(t *testing.T) {
 		return true
 	})
 }
+
+func TestMain(m *testing.M) { lab.MostlyWaiting(m) }

@@ -325,3 +325,59 @@ func TestNoProxyFromTheEnvironment(t *testing.T) {
 		t.Errorf("dialled %q, want the origin itself", dialled)
 	}
 }
+
+func TestTally(t *testing.T) {
+	// One letter a check: + good, - failed, ! a request could not connect; below it what the tally then says.
+	for _, c := range []struct{ name, checks, want string }{
+		{"one success suffices at the start", "+", "U"},
+		{"however late it comes", "---+", "DDDU"},
+		{"one failure is forgiven", "+-+-+", "UUUUU"},
+		{"two in a row are not", "+--", "UUD"},
+		{"back after two successes", "+--+-++", "UUDDDDU"},
+		{"a request that cannot connect counts at once", "+!", "UD"},
+		{"and then it takes two successes, too", "+!+-++", "UDDDDU"},
+		{"the one before the request does not count", "+--+!++", "UUDDDDU"},
+		{"nor does the failure before it", "+-!++-+", "UUDDUUU"},
+		{"at the start it changes nothing", "!-!+", "DDDU"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			ta := tally{fall: 2, rise: 2}
+			var got strings.Builder
+			for _, check := range c.checks {
+				was := ta.up
+				var turned bool
+				if check == '!' {
+					turned = ta.knock()
+				} else {
+					turned = ta.add(check == '+')
+				}
+				if turned != (was != ta.up) {
+					t.Errorf("after %q: turned = %v", got.String(), turned)
+				}
+				got.WriteByte(map[bool]byte{true: 'U', false: 'D'}[ta.up])
+			}
+			if got.String() != c.want {
+				t.Errorf("%s\ngot  %s\nwant %s", c.checks, got.String(), c.want)
+			}
+		})
+	}
+}
+
+func TestACheckWithoutAFileSaysNothing(t *testing.T) {
+	for _, check := range []string{"", "/health"} {
+		o, err := NewOrigin(OriginConfig{
+			Farm: "web", URL: &url.URL{Scheme: "http", Host: "127.0.0.1:1"}, Check: check,
+			Dial: func(context.Context, string, string) (net.Conn, error) { return nil, syscall.EMFILE },
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		o.note("")
+		for range 5 {
+			o.Probe(t.Context())
+		}
+		if ready, why := o.Ready(); !ready {
+			t.Errorf("by the check %q it is down: %s", check, why)
+		}
+	}
+}

@@ -32,13 +32,6 @@ func names(places []Place, where string) finding {
 	return ok("%s in %s %s", count(len(places), "host"), where, hasAddress(len(places)))
 }
 
-func hasAddress(n int) string {
-	if n == 1 {
-		return "resolves"
-	}
-	return "resolve"
-}
-
 // peerAnswers is about a node at each place of gossip.peers. Any one of its addresses will do.
 func (f *Facts) peerAnswers() finding {
 	var mute []string
@@ -141,11 +134,4 @@ func (f *Facts) members() finding {
 			"the agent receives no beats from other nodes")
 	}
 	return ok("the agent receives beats from %s", count(f.others(), "other node"))
-}
-
-func answers(n int) string {
-	if n == 1 {
-		return "accepts"
-	}
-	return "accept"
 }

@@ -107,22 +107,6 @@ func (f *Facts) hears() finding {
 	return ok("%s", text)
 }
 
-func at(a Answer) string { return nameAt(a.Name, a.Addr.Addr()) }
-
-func does(n int) string {
-	if n == 1 {
-		return "does"
-	}
-	return "do"
-}
-
-func hear(n int) string {
-	if n == 1 {
-		return "receives"
-	}
-	return "receive"
-}
-
 // reasons says what a peer has dropped, which may well be our beats.
 func reasons(a Answer) string {
 	if text := dropped(a.Rejected); text != "" {

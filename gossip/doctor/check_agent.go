@@ -1,49 +1,9 @@
 package doctor
 
 import (
-	"net/netip"
 	"strings"
 	"time"
-
-	"backhand/gossip"
-	"backhand/gossip/node"
 )
-
-// Config is what the file of this host says of beats.
-type Config struct {
-	File      string // its path
-	Hash      string // of its text, as pages show it
-	Cluster   string
-	Name      string         // of this node
-	Address   netip.AddrPort // where peers reach the agent
-	TLS       bool           // Address speaks TLS
-	Send      []gossip.Destination
-	Peers     []gossip.Peer
-	Listen    netip.AddrPort // where beats of those come in
-	Members   bool           // memberlist is used, too
-	Seeds     []gossip.Peer  // of memberlist
-	Advertise netip.AddrPort // where memberlist of this host is reached
-	Accept    []netip.Prefix
-	Interface string     // that beats go by; "": the one that has Source
-	Source    netip.Addr // that beats leave from
-	Interval  time.Duration
-	Sealing   uint8          // number of the key that seals our beats; 0: none does
-	Held      []node.KeyMark // keys that are held
-}
-
-// alone reports whether beats neither go nor come.
-func (c *Config) alone() bool { return len(c.Send)+len(c.Peers) == 0 && !c.Members }
-
-// accepts reports whether beats of that address are taken.
-func (c *Config) accepts(a netip.Addr) bool {
-	a = a.Unmap().WithZone("")
-	for _, p := range c.Accept {
-		if p.Contains(a) {
-			return true
-		}
-	}
-	return false
-}
 
 // configuration is about the file as a whole.
 func (f *Facts) configuration() finding {
@@ -115,16 +75,4 @@ func (f *Facts) silentNodes() (gone []Known) {
 		}
 	}
 	return gone
-}
-
-// nameAt names a node for people. The name may be anything.
-func nameAt(name string, a netip.Addr) string {
-	const most = 40
-	if r := []rune(name); len(r) > most {
-		name = string(r[:most]) + "..."
-	}
-	if name == "" {
-		return a.String()
-	}
-	return name + " (" + a.String() + ")"
 }

@@ -140,13 +140,6 @@ func (f *Facts) beyond(h *Interface) (far []string, all bool) {
 	return far, all
 }
 
-func is(n int) string {
-	if n == 1 {
-		return "is"
-	}
-	return "are"
-}
-
 // loopback is about our own beats, which come back to us from any network.
 func (f *Facts) loopback(l *Link) finding {
 	switch {
@@ -193,14 +186,4 @@ func (l *Link) lost() (lost []netip.Addr) {
 		}
 	}
 	return lost
-}
-
-func addrs(all []netip.Addr) string { return each(all, netip.Addr.String) }
-
-// were writes "1 datagram was", "2 datagrams were".
-func were(n uint64, what string) string {
-	if n == 1 {
-		return "1 " + what + " was"
-	}
-	return fmt.Sprintf("%d %ss were", n, what)
 }

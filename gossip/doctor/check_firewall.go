@@ -107,23 +107,3 @@ func (f *Facts) firewall(l *Link) finding {
 	}
 	return finding{}
 }
-
-// suggestion returns the CIDRs to accept for these addresses to be taken: the networks of this host that they are in, and
-// else each for itself.
-func (f *Facts) suggestion(all []netip.Addr) string {
-	var out []netip.Prefix
-	for _, a := range all {
-		p := netip.PrefixFrom(a, a.BitLen())
-		for _, h := range f.Interfaces {
-			for _, n := range h.Addrs {
-				if n.Contains(a) {
-					p = n.Masked()
-				}
-			}
-		}
-		if !slices.Contains(out, p) {
-			out = append(out, p)
-		}
-	}
-	return each(out, func(p netip.Prefix) string { return fmt.Sprintf("%q", p) })
-}

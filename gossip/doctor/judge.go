@@ -3,7 +3,6 @@ package doctor
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"backhand/gossip/node"
 )
@@ -206,33 +205,4 @@ func (f *Facts) link(l *Link) check {
 		named("version", f.version), named("cluster", f.cluster), named("accept", f.accept), named("keys", f.keys),
 		named("address", f.address), named("peers", f.peers),
 	)
-}
-
-// list writes names as people do: "a, b and c". Of more than a handful, how many more there are.
-func list(names []string) string {
-	const most = 5
-	if n := len(names); n > most {
-		return strings.Join(names[:most], ", ") + fmt.Sprintf(" and %d more", n-most)
-	}
-	if n := len(names); n > 1 {
-		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
-	}
-	return strings.Join(names, "")
-}
-
-// each writes values as list does.
-func each[T any](values []T, text func(T) string) string {
-	names := make([]string, len(values))
-	for i, v := range values {
-		names[i] = text(v)
-	}
-	return list(names)
-}
-
-// count writes "1 peer", "2 peers".
-func count(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
 }
