@@ -3,9 +3,11 @@ package gossip
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"net"
 	"runtime"
+	"sync"
 	"time"
 
 	"backhand/gossip/node"
@@ -153,4 +155,99 @@ func (a *announcer) sendOver(l *link) {
 	if !errors.Is(failed, net.ErrClosed) { // else it is a link no more
 		g.logOutage(l, l.health.sent(failed, time.Now()))
 	}
+}
+
+// A cluster's beats must not grow into a load of their own. Everybody hears everybody: of N nodes each has N beats to read
+// in an interval, so above clusterRate*interval nodes all beat more seldom. Where a datagram goes to each node by itself,
+// who sends pays as much, and each copy is a system call.
+const (
+	clusterRate = 2000 // beats a second that a node has to read at most
+	copyRate    = 256  // datagrams a second that a node sends at most
+)
+
+// fanout is what a Transport has that sends a datagram to each destination by itself.
+type fanout interface {
+	// Fanout returns how many datagrams one Send sends.
+	Fanout() int
+}
+
+// pace returns the time between two beats of ours: the interval that was asked for, or more in a large cluster.
+func (g *Gossiper) pace() time.Duration {
+	nodes, copies, _ := g.audience()
+	return stretched(time.Duration(g.interval.Load()), nodes, copies)
+}
+
+// Audience returns how many nodes there are, this one included, and how many datagrams one note takes to reach them: one for each
+// group, and one for each destination of a transport without groups.
+func (g *Gossiper) Audience() (nodes, datagrams int) {
+	nodes, copies, groups := g.audience()
+	return nodes, copies + groups
+}
+
+func (g *Gossiper) audience() (nodes, copies, groups int) {
+	g.mu.Lock()
+	nodes, links := g.table.Len()+1, g.links
+	g.mu.Unlock()
+	for _, l := range links {
+		n := 0
+		if f, ok := l.Transport.(fanout); ok {
+			n = f.Fanout()
+		}
+		if copies += n; n == 0 { // or there is nobody yet to whom it would send copies, which does no harm
+			groups++
+		}
+	}
+	return nodes, copies, groups
+}
+
+func stretched(interval time.Duration, nodes, copies int) time.Duration {
+	least := max(time.Duration(nodes)*time.Second/clusterRate, time.Duration(copies)*time.Second/copyRate)
+	return min(max(interval, least), wire.MaxInterval)
+}
+
+const (
+	// A beat is late if it leaves more than lateShare of the interval after it was planned. After lateBeats such beats in a row
+	// people are told, and after punctualBeats in time that it is over.
+	lateShare     = 0.5
+	lateBeats     = 3
+	punctualBeats = 10
+)
+
+// lateness is how punctual our beats are. Its methods may be called by several goroutines.
+type lateness struct {
+	mu       sync.Mutex
+	late     int       // beats in a row
+	punctual int       // beats in a row
+	first    time.Time // when the first of those that are late should have left
+	told     bool
+	worst    time.Duration // of those since then
+}
+
+// note notes how late a beat left.
+func (l *lateness) note(now time.Time, late, interval time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if late.Seconds() > lateShare*interval.Seconds() {
+		if l.late == 0 && !l.told {
+			l.first, l.worst = now.Add(-late), 0
+		}
+		l.late, l.punctual = l.late+1, 0
+		l.worst = max(l.worst, late)
+		l.told = l.told || l.late >= lateBeats
+		return
+	}
+	l.late, l.punctual = 0, l.punctual+1
+	l.told = l.told && l.punctual < punctualBeats
+}
+
+func (l *lateness) finding() (Finding, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.told {
+		return Finding{}, false
+	}
+	problem := fmt.Sprintf("this host is short of CPU and sends beats up to %v late, more than half "+
+		"an interval, so peers may consider it silent", l.worst.Round(time.Millisecond))
+	return newFinding(FindingLate, problem, "reduce the load on this host, or raise the agent's "+
+		"priority (LimitNICE=-15 or CPUWeight= in its systemd unit)", l.first), true
 }

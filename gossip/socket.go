@@ -3,11 +3,14 @@ package gossip
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"syscall"
 
+	"golang.org/x/net/ipv4"
+	"golang.org/x/net/ipv6"
 	"golang.org/x/sys/unix"
 )
 
@@ -153,3 +156,107 @@ func (s *sockets) Close() error {
 
 // String implements [Transport].
 func (s *sockets) String() string { return s.dst.String() }
+
+// ListenMulticast joins the group of the destination on one interface. Beats leave by it with the destination's TTL, and
+// are looped back, so that several agents of one host hear one another.
+func ListenMulticast(cfg SocketConfig) (Transport, error) {
+	if !cfg.Destination.Multicast() {
+		return nil, fmt.Errorf("gossip to %v: want a multicast group, "+
+			"224.0.0.0 to 239.255.255.255 or ff00::/8", cfg.Destination)
+	}
+	w, err := findWay(cfg)
+	if err != nil {
+		return nil, err
+	}
+	s, err := openSockets(cfg.Destination, w)
+	if err != nil {
+		return nil, err
+	}
+	addr := cfg.Destination.Addr.Addr()
+	if err := optionsOf(s.in, addr.Is4()).JoinGroup(w.ifi, &net.UDPAddr{IP: addr.AsSlice()}); err != nil {
+		return nil, s.refuse("join the group", err)
+	}
+	out := optionsOf(s.out, addr.Is4())
+	if err := out.SetMulticastInterface(w.ifi); err != nil {
+		return nil, s.refuse("send to the group", err)
+	}
+	if err := out.setTTL(cfg.Destination.TTL); err != nil {
+		return nil, s.refuse("set the TTL", err)
+	}
+	if err := out.SetMulticastLoopback(true); err != nil {
+		return nil, s.refuse("enable multicast loopback", err)
+	}
+	return s, nil
+}
+
+// ListenBroadcast listens at the broadcast address of a network, for networks that do not carry multicast.
+func ListenBroadcast(cfg SocketConfig) (Transport, error) {
+	if cfg.Destination.Multicast() {
+		return nil, fmt.Errorf("gossip to %v: want a broadcast address, not a multicast group",
+			cfg.Destination)
+	}
+	w, err := findWay(cfg)
+	if err != nil {
+		return nil, err
+	}
+	s, err := openSockets(cfg.Destination, w)
+	if err != nil {
+		return nil, err
+	}
+	// Without it 255.255.255.255 would take whichever interface the routes say, not ours. That the socket may send to a
+	// broadcast address at all, package net has seen to.
+	s.info = (&ipv4.ControlMessage{IfIndex: w.ifi.Index}).Marshal()
+	return s, nil
+}
+
+// Multicast implements looper.
+func (s *sockets) Multicast() bool { return s.dst.Multicast() }
+
+// Rejoin implements looper. What comes in between is lost.
+func (s *sockets) Rejoin() error {
+	if !s.Multicast() {
+		return errors.ErrUnsupported
+	}
+	addr := s.dst.Addr.Addr()
+	o, group := optionsOf(s.in, addr.Is4()), &net.UDPAddr{IP: addr.AsSlice()}
+	if err := o.LeaveGroup(s.ifi, group); err != nil {
+		return fmt.Errorf("gossip to %v: leave the group: %w", s.dst, err)
+	}
+	if err := o.JoinGroup(s.ifi, group); err != nil {
+		return fmt.Errorf("gossip to %v: rejoin the group: %w", s.dst, err)
+	}
+	return nil
+}
+
+// options are those of a socket for multicast. IPv4 and IPv6 have the same, which x/net calls the same but where one says TTL
+// and the other hop limit.
+type options interface {
+	JoinGroup(ifi *net.Interface, group net.Addr) error
+	LeaveGroup(ifi *net.Interface, group net.Addr) error
+	SetMulticastInterface(ifi *net.Interface) error
+	SetMulticastLoopback(on bool) error
+	setTTL(ttl int) error
+	// tellDestination has the kernel say of each datagram where it was sent to, and by which interface it came.
+	tellDestination() error
+}
+
+func optionsOf(c *net.UDPConn, is4 bool) options {
+	if is4 {
+		return options4{ipv4.NewPacketConn(c)}
+	}
+	return options6{ipv6.NewPacketConn(c)}
+}
+
+type options4 struct{ *ipv4.PacketConn }
+
+func (o options4) setTTL(ttl int) error { return o.SetMulticastTTL(ttl) }
+func (o options4) tellDestination() error {
+	return o.SetControlMessage(ipv4.FlagDst|ipv4.FlagInterface, true)
+}
+
+type options6 struct{ *ipv6.PacketConn }
+
+func (o options6) setTTL(ttl int) error { return o.SetMulticastHopLimit(ttl) }
+func (o options6) tellDestination() error {
+	return o.SetControlMessage(ipv6.FlagDst|ipv6.FlagInterface, true)
+}
