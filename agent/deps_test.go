@@ -52,9 +52,9 @@ var arrows = map[string]string{
 	"proxy/internal/template": "",
 	"proxy/internal/when":     "proxy/internal/urlpath",
 
-	"status":                 "candidacy gossip/node status/internal/asking",
-	"status/internal/asking": "",
-	"status/athena":          "candidacy gossip/node status/internal/asking",
+	"status":                     "candidacy gossip/node status/internal/clientaddr",
+	"status/internal/clientaddr": "",
+	"status/athena":              "candidacy gossip/node status/internal/clientaddr",
 
 	"agent/internal/channel":   "gossip/node",
 	"agent/internal/acme":      "agent/internal/channel agent/internal/part gossip/node status",

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"backhand/status/internal/asking"
+	"backhand/status/internal/clientaddr"
 )
 
 // DefaultPrefix is where the page is unless the file says otherwise; mod_backhand's users put it there.
@@ -107,7 +107,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // refuse returns why the request is not answered, or "".
 func (h *handler) refuse(r *http.Request) string {
-	all, err := asking.Append(nil, r)
+	all, err := clientaddr.Append(nil, r)
 	if err != nil {
 		return "Cannot determine the client address: " + clean(err.Error()) + "."
 	}
@@ -134,7 +134,7 @@ func (h *handler) view(r *http.Request) View {
 
 // viewer is who asks, as the ancestor's REMOTE_ADDR, and for whom.
 func viewer(r *http.Request) string {
-	all, err := asking.Append(nil, r)
+	all, err := clientaddr.Append(nil, r)
 	if err != nil {
 		return ""
 	}

@@ -1,6 +1,7 @@
 package athena
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -175,4 +176,147 @@ func known(v float64) any {
 		return nil
 	}
 	return v
+}
+
+// physTable returns the codes of physicals. Of mod_athena's own table only h, f and %c are attested, and not what c means:
+// its other letters take their places here once they are known.
+func physTable() *table[Phys] {
+	return &table[Phys]{
+		what:  "physical",
+		name:  func(p *Phys) string { return p.Name },
+		farm:  func(p *Phys) string { return p.Farm },
+		stats: func(p *Phys) []node.Stat { return p.Stats },
+		wild:  func(p *Phys) bool { return !p.Node },
+		codes: []code[Phys]{
+			{'h', "name", selects, "its name; * stands for any characters (mod_athena)", func(p *Phys, _ time.Time) any { return p.Name }},
+			{'f', "format", formats, "how the reply is written, or json (mod_athena)", nil},
+			{'g', "farm", within, "the farm that it is in", func(p *Phys, _ time.Time) any { return p.Farm }},
+			{'a', "url", shows, "its address", func(p *Phys, _ time.Time) any { return p.URL }},
+			{'k', "kind", shows, "physical, or node if it runs an agent", func(p *Phys, _ time.Time) any { return kind(p.Node) }},
+			{'o', "state", state, "on, off or drain", func(p *Phys, _ time.Time) any { return onOff(&p.Standing) }},
+			{'u', "health", health, "up or down", func(p *Phys, _ time.Time) any { return upDown(p.Standing.Down) }},
+			{'i', "updates", shows, "in or out: statistics come as expected, or do not", physUpdates},
+			{'x', "fit", shows, "whether it may be chosen: yes or no", func(p *Phys, _ time.Time) any { return p.Fit }},
+			{'r', "why", reason, "the reason for its state or health, or why it is not fit", physWhy},
+			{'t', "since", shows, "for how many seconds its state and health have been so", physSince},
+			{'C', "capacity", shows, "requests that it runs at full speed at once", physCapacity},
+			{'W', "weight", shows, "by which its capacity is multiplied", func(p *Phys, _ time.Time) any { return cmp.Or(p.Weight, 1) }},
+			{'L', "labels", shows, "its labels, with commas between them", physLabels},
+			{'n', "chosen", shows, "how often this agent chose it", func(p *Phys, _ time.Time) any { return p.Chosen }},
+			{'q', "under_way", shows, "requests that this agent has under way there", physUnder},
+			{'A', "age", shows, "seconds since statistics came last", func(p *Phys, now time.Time) any { return since(p.Updated, now) }},
+			{'e', "expect", shows, "seconds within which statistics are expected; 0: at any time", physExpect},
+			{'S', allStats, shows, "all its statistics, with commas between them", func(p *Phys, _ time.Time) any { return p.Stats }},
+			physStat('c', "cpu", "statistic: use of the CPUs (mod_athena has the letter, the meaning is ours)"),
+			physStat('l', "load1", "statistic: load average of the last minute"),
+			physStat('m', "mem_used", "statistic: part of the memory that is used"),
+			physStat('d', "db", "statistic: open database connections"),
+			physStat('j', "threads", "statistic: threads, of a JVM for instance"),
+		},
+	}
+}
+
+// physStat is a letter for a statistic that is often pushed. Every other one has its long name only.
+func physStat(letter byte, name, means string) code[Phys] {
+	return code[Phys]{letter, name, statistic, means, func(p *Phys, _ time.Time) any { return pushed(p.Stats, name) }}
+}
+
+func kind(isNode bool) string {
+	if isNode {
+		return "node"
+	}
+	return "physical"
+}
+
+func inOut(out bool) string {
+	if out {
+		return "out"
+	}
+	return "in"
+}
+
+func physUpdates(p *Phys, _ time.Time) any { return inOut(p.Standing.Out) }
+
+func physCapacity(p *Phys, _ time.Time) any { return known(p.Capacity) }
+
+func physUnder(p *Phys, _ time.Time) any { return int(p.Under) }
+
+func physExpect(p *Phys, _ time.Time) any { return seconds(p.Expect) }
+
+func physWhy(p *Phys, _ time.Time) any { return cmp.Or(p.Standing.Why, p.Why) }
+
+func physSince(p *Phys, now time.Time) any { return since(p.Standing.Since, now) }
+
+func physLabels(p *Phys, _ time.Time) any {
+	all := make([]string, 0, len(p.Labels))
+	for _, l := range p.Labels {
+		if l.Value != "" {
+			all = append(all, l.Key+"="+l.Value)
+		} else {
+			all = append(all, l.Key)
+		}
+	}
+	return all
+}
+
+// farmTable returns the codes of farms. Nothing of mod_athena's table is attested but that there was one, and f.
+func farmTable() *table[Farm] {
+	return &table[Farm]{
+		what: "farm",
+		name: func(f *Farm) string { return f.Name },
+		codes: []code[Farm]{
+			{'h', "name", selects, "its name; * stands for any characters", func(f *Farm, _ time.Time) any { return f.Name }},
+			{'g', "farm", also, "the same", func(f *Farm, _ time.Time) any { return f.Name }},
+			{'f', "format", formats, "how the reply is written, or json (mod_athena)", nil},
+			{'o', "state", state, "on or off", func(f *Farm, _ time.Time) any { return onOff(&f.Standing) }},
+			{'u', "health", health, "up or down", func(f *Farm, _ time.Time) any { return upDown(f.Standing.Down) }},
+			{'r', "why", reason, "the reason for its state or health", func(f *Farm, _ time.Time) any { return f.Standing.Why }},
+			{'t', "since", shows, "for how many seconds its state and health have been so", farmSince},
+			{'m', "members", shows, "how many members it has", func(f *Farm, _ time.Time) any { return f.Members }},
+			{'x', "fit", shows, "how many of them may be chosen", func(f *Farm, _ time.Time) any { return f.Candidates }},
+			{'M', "names", shows, "their names, with commas between them", func(f *Farm, _ time.Time) any { return f.Names }},
+			{'s', "chain", shows, "the steps by which queries choose, with commas between them", farmChain},
+			{'n', "chosen", shows, "how often this agent chose a member of it", func(f *Farm, _ time.Time) any { return f.Chosen }},
+			{'O', "forward_off", shows, "where requests go while it is off", farmForwardOff},
+			{'D', "forward_down", shows, "where requests go while it is down, or nobody is fit", farmForwardDown},
+		},
+	}
+}
+
+func farmSince(f *Farm, now time.Time) any { return since(f.Standing.Since, now) }
+
+func farmChain(f *Farm, _ time.Time) any { return f.Chain }
+
+func farmForwardOff(f *Farm, _ time.Time) any { return forward(f.Forwards.Off) }
+
+func farmForwardDown(f *Farm, _ time.Time) any { return forward(f.Forwards.Down) }
+
+func forward(f node.Forward) string {
+	if f.URL != nil {
+		return f.URL.Redacted()
+	}
+	return f.Farm
+}
+
+// engineTable returns the codes of the engine itself.
+func engineTable() *table[Self] {
+	return &table[Self]{
+		what: "engine",
+		name: func(s *Self) string { return s.Name },
+		codes: []code[Self]{
+			{'h', "name", selects, "the agent's name", func(s *Self, _ time.Time) any { return s.Name }},
+			{'f', "format", formats, "how the reply is written, or json (mod_athena)", nil},
+			{'i', "id", shows, "the node's id", func(s *Self, _ time.Time) any { return s.ID }},
+			{'v', "version", shows, "the agent's version", func(s *Self, _ time.Time) any { return s.Version }},
+			{'t', "uptime", shows, "seconds since it was started", func(s *Self, now time.Time) any { return since(s.Started, now) }},
+			{'F', "farms", shows, "how many farms it knows", func(s *Self, _ time.Time) any { return s.Farms }},
+			{'P', "physicals", shows, "how many physicals it knows", func(s *Self, _ time.Time) any { return s.Physicals }},
+			{'N', "nodes", shows, "how many nodes it knows", func(s *Self, _ time.Time) any { return s.Nodes }},
+			{'q', "queries", shows, "how often a member was asked for", func(s *Self, _ time.Time) any { return s.Queries }},
+			{'U', "taken", shows, "updates that were taken", func(s *Self, _ time.Time) any { return s.Updates }},
+			{'X', "mirrored", shows, "farms and physicals of which another engine told", func(s *Self, _ time.Time) any { return s.Mirrored }},
+			{'M', "mirrors", shows, "engines to which it is mirrored, and how that goes", func(s *Self, _ time.Time) any { return s.Mirrors }},
+			{'R', "refused", shows, "requests over HTTP that were refused", func(s *Self, _ time.Time) any { return s.Refused }},
+		},
+	}
 }

@@ -1,4 +1,4 @@
-package asking
+package clientaddr
 
 import (
 	"net/http"

@@ -1,7 +1,7 @@
-// Package asking finds out for whom a request is, for the map and the engine alike: each of them must be allowed.
+// Package clientaddr finds out for whom a request is, for the map and the engine alike: each of them must be allowed.
 //
 // Every address counts, whoever wrote it there, so that a field can only close a door. What cannot be read closes it, too.
-package asking
+package clientaddr
 
 import (
 	"errors"
