@@ -1,84 +1,14 @@
 package config
 
 import (
-	"fmt"
 	"net"
 	"net/netip"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 
 	"backhand/gossip/node"
 )
-
-// portOf reads a port from 1 to 65535.
-func portOf(s string) (uint16, error) {
-	n, err := strconv.ParseUint(s, 10, 16)
-	if err != nil || n == 0 {
-		return 0, fmt.Errorf("the port is %q: use a number from 1 to 65535", s)
-	}
-	return uint16(n), nil
-}
-
-// addrPort reads "host:port". The host is an IP address, or, if it is empty or *, the zero Addr. localhost is 127.0.0.1.
-func addrPort(s string) (netip.Addr, uint16, error) {
-	if _, bare, isURL := strings.Cut(s, "://"); isURL {
-		return netip.Addr{}, 0, fmt.Errorf("%q is a URL: use only address:port, as in %q", s,
-			strings.TrimSuffix(bare, "/"))
-	}
-	host, port, err := net.SplitHostPort(s)
-	if err != nil {
-		bare := strings.Trim(s, "[]")
-		if _, err := netip.ParseAddr(bare); err == nil {
-			return netip.Addr{}, 0, fmt.Errorf("%q has no port: use address:port, such as %q", s,
-				net.JoinHostPort(bare, "80"))
-		}
-		return netip.Addr{}, 0, fmt.Errorf("%q is not an address: "+
-			`use address:port, such as "10.58.4.1:80" or "[fd00::1]:80"`, s)
-	}
-	if host = strings.TrimSpace(host); strings.EqualFold(host, "localhost") {
-		host = "127.0.0.1"
-	}
-	n, err := portOf(strings.TrimSpace(port))
-	if err != nil || host == "" || host == "*" {
-		return netip.Addr{}, n, err
-	}
-	a, err := netip.ParseAddr(host)
-	if err != nil {
-		return netip.Addr{}, 0, fmt.Errorf("%q is not an IP address: use a numeric address", host)
-	}
-	if a.Zone() != "" {
-		return netip.Addr{}, 0, fmt.Errorf("%q has an IPv6 zone, which other hosts cannot use: "+
-			"use an address without %%%s", host, a.Zone())
-	}
-	return a.Unmap(), n, nil
-}
-
-// hostPort reads "host:port", where the host may be a template that gives one address; if it is empty, it is the zero Addr.
-// What is wrong is noted.
-func (p *parser) hostPort(key string, line int, text string) (a netip.Addr, port uint16, ok bool) {
-	if !isTemplate(text) {
-		a, port, err := addrPort(text)
-		if err != nil {
-			p.Wrong(line, "%s: %v", key, err)
-		}
-		return a, port, err == nil
-	}
-	tmpl, digits, err := splitTemplate(text)
-	if err == nil {
-		port, err = portOf(digits)
-	}
-	if err != nil {
-		p.Wrong(line, "%s: %v", key, err)
-		return netip.Addr{}, 0, false
-	}
-	a, ok = p.evaluateOne(key, line, tmpl)
-	return a, port, ok
-}
-
-// isLinkLocal reports whether an address of IPv6 means nothing to whoever does not know the interface.
-func isLinkLocal(a netip.Addr) bool { return a.Is6() && a.IsLinkLocalUnicast() }
 
 const exampleBase = `"http://127.0.0.1:8080"`
 
@@ -203,20 +133,4 @@ func parseURL(s *section, key, text, example string, schemes ...string) *url.URL
 		}
 	}
 	return u
-}
-
-// isHost reports whether a text may be a host name or an IP address.
-func isHost(s string) bool {
-	if a, err := netip.ParseAddr(s); err == nil {
-		return !strings.ContainsFunc(a.Zone(), func(r rune) bool { return r <= ' ' || r > '~' }) // no URL could have it
-	}
-	return len(s) > 0 && len(s) <= 255 && onlyOf(s, "-._") && strings.Trim(s, ".-") != ""
-}
-
-// onlyOf reports whether a text has only letters, digits and these others.
-func onlyOf(s, others string) bool {
-	return strings.IndexFunc(s, func(r rune) bool {
-		isAlnum := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9'
-		return !isAlnum && !strings.ContainsRune(others, r)
-	}) < 0
 }
