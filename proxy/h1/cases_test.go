@@ -1,395 +1,293 @@
 package h1
 
 import (
-	"slices"
+	"bytes"
+	"errors"
+	"fmt"
 	"strings"
+	"testing"
 )
 
-// what a case is fed to.
-type kind string
-
-const (
-	request     kind = "request"
-	answer      kind = "response to GET"
-	headAnswer  kind = "response to HEAD"
-	tunnel      kind = "response to CONNECT"
-	requestBody kind = "chunked body of a request"
-	answerBody  kind = "chunked body of a response"
-)
-
-// verdictCase is one promise. In its input, ↵ stands for CR LF. What is wanted is an error, as its status and reason,
-// or what describeRequest, describeResponse or describeChunked say of what was read.
-type verdictCase struct {
-	of      kind
-	section string // of RFC 9112 if not said otherwise
-	name    string
-	in      string
-	want    string
+// The table, however the bytes are cut.
+func TestCases(t *testing.T) {
+	counts := map[kind]int{}
+	for _, c := range cases {
+		counts[c.of]++
+		section := c.section
+		if !strings.HasPrefix(section, "RFC") {
+			section = "RFC 9112 " + section
+		}
+		t.Run(fmt.Sprintf("%s/%s/%s", c.of, section, c.name), func(t *testing.T) {
+			in := []byte(strings.ReplaceAll(c.in, "↵", "\r\n"))
+			for _, way := range ways {
+				if way.all && len(in) > 2000 {
+					continue // long ones are cut in the other ways
+				}
+				if got := way.read(c.of, bytes.Clone(in)); got != c.want { // of an odd response, a part is written anew
+					t.Errorf("%s: %s\ngot  %s\nwant %s", way.name, clip(c.in), clip(got), clip(c.want))
+				}
+			}
+		})
+	}
+	t.Logf("%d cases: %v", len(cases), counts)
 }
 
-// What many cases begin with.
-const (
-	get   = "GET / HTTP/1.1↵Host: a↵"
-	post  = "POST / HTTP/1.1↵Host: a↵"
-	ok200 = "HTTP/1.1 200 OK↵"
-)
+func clip(s string) string {
+	if len(s) > 300 {
+		return s[:300] + "..."
+	}
+	return s
+}
 
-// cases is what this package promises about messages, good and bad: documentation and test.
-var cases = slices.Concat(requestCases, responseCases)
+// ways are the ways in which bytes may come.
+var ways = []struct {
+	name string
+	all  bool // tries all cuts, too much for long input
+	read func(k kind, in []byte) string
+}{
+	{"at once", false, func(k kind, in []byte) string { return newReader(k).feed(in, len(in)) }},
+	{"byte by byte", false, byteByByte},
+	{"byte by byte, in a buffer that moves", true, movingBuffer},
+	{"in two parts", true, inTwoParts},
+}
 
-var requestCases = []verdictCase{
-	// The request line.
-	{request, "3", "a plain request", "GET / HTTP/1.1↵Host: a↵↵", "GET / for a"},
-	{request, "3.2.1", "a path and a query", "GET /a/b?c=d?e HTTP/1.1↵Host: a↵↵", "GET /a/b ?c=d?e for a"},
-	{request, "2.3", "HTTP/1.0 needs no Host", "GET / HTTP/1.0↵↵", "GET / for , 1.0, close after"},
-	{request, "9.3", "HTTP/1.0 may ask for keep-alive", "GET / HTTP/1.0↵Host: a↵Connection: Keep-Alive↵↵", "GET / for a, 1.0"},
-	{request, "9.3", "close beats keep-alive", "GET / HTTP/1.0↵Host: a↵Connection: Keep-Alive, close↵↵", "GET / for a, 1.0, close after"},
-	{request, "2.2", "one empty line before it is skipped", "↵GET / HTTP/1.1↵Host: a↵↵", "GET / for a"},
-	{request, "2.2", "four empty lines before it are skipped", "↵↵↵↵GET / HTTP/1.1↵Host: a↵↵", "GET / for a"},
-	{request, "2.2", "five are not", "↵↵↵↵↵GET / HTTP/1.1↵Host: a↵↵", "400 empty_lines"},
-	{request, "2.2", "an empty line that is a bare LF", "\nGET / HTTP/1.1↵Host: a↵↵", "400 bare_lf"},
-	{request, "2.2", "an empty line that is a bare CR", "\rGET / HTTP/1.1↵Host: a↵↵", "400 start_line"},
-	{request, "2.2", "a request line that ends in a bare LF", "GET / HTTP/1.1\nHost: a↵↵", "400 bare_lf"},
-	{request, "2.2", "a request line with a bare CR before its end", "GET / HTTP/1.1\r↵Host: a↵↵", "400 version"},
-	{request, "2.2", "a bare CR in the target", "GET /\r HTTP/1.1↵Host: a↵↵", "400 target"},
-	{request, "2.2", "a bare CR instead of CR LF", "GET / HTTP/1.1\rHost: a↵↵", "400 version"},
-	{request, "3", "white space before it", " GET / HTTP/1.1↵Host: a↵↵", "400 method"},
-	{request, "3", "two spaces behind the method", "GET  / HTTP/1.1↵Host: a↵↵", "400 start_line"},
-	{request, "3", "two spaces before the version", "GET /  HTTP/1.1↵Host: a↵↵", "400 start_line"},
-	{request, "3", "a space behind the version", "GET / HTTP/1.1 ↵Host: a↵↵", "400 version"},
-	{request, "3", "a tab behind the method", "GET\t/ HTTP/1.1↵Host: a↵↵", "400 method"},
-	{request, "3", "a tab before the version", "GET /\tHTTP/1.1↵Host: a↵↵", "400 start_line"},
-	{request, "3", "a space within the target", "GET /a b HTTP/1.1↵Host: a↵↵", "400 start_line"},
-	{request, "3", "no target", "GET HTTP/1.1↵Host: a↵↵", "400 start_line"},
-	{request, "3", "an empty target", "GET  HTTP/1.1↵Host: a↵↵", "400 start_line"},
-	{request, "3", "a method alone", "GET↵Host: a↵↵", "400 start_line"},
-	{request, "3", "HTTP/0.9", "GET /↵", "400 start_line"},
-	{request, "3", "HTTP/0.9 with a long path", "GET /a/long/path↵", "400 version"},
-	{request, "3.1", "an empty method", " / HTTP/1.1↵Host: a↵↵", "400 method"},
-	{request, "3.1", "an unknown method is passed on", "BREW /pot HTTP/1.1↵Host: a↵↵", "BREW /pot for a"},
-	{request, "3.1", "methods are case-sensitive", "get / HTTP/1.1↵Host: a↵↵", "get / for a"},
-	{request, "3.1", "a method with other characters of a token", "M-SEARCH!# / HTTP/1.1↵Host: a↵↵", "M-SEARCH!# / for a"},
-	{request, "3.1", "a method with a delimiter", "GE(T / HTTP/1.1↵Host: a↵↵", "400 method"},
-	{request, "3.1", "a method with a NUL", "GE\x00T / HTTP/1.1↵Host: a↵↵", "400 method"},
-	{request, "3.1", "a method outside ASCII", "GÉT / HTTP/1.1↵Host: a↵↵", "400 method"},
-	{request, "3", "a method of 64 bytes", strings.Repeat("M", 64) + " / HTTP/1.1↵Host: a↵↵", strings.Repeat("M", 64) + " / for a"},
-	{request, "3", "a method of 65 bytes", strings.Repeat("M", 65) + " / HTTP/1.1↵Host: a↵↵", "501 method_size"},
-	{request, "2.3", "a TLS handshake is seen at its first byte", "\x16", "400 method"},
-	{request, "2.3", "minor versions above 1 are read as 1.1", "GET / HTTP/1.2↵Host: a↵↵", "GET / for a"},
-	{request, "2.3", "the highest minor version", "GET / HTTP/1.9↵Host: a↵↵", "GET / for a"},
-	{request, "2.3", "HTTP/2.0", "GET / HTTP/2.0↵Host: a↵↵", "505 version_major"},
-	{request, "2.3", "HTTP/0.9 with a version", "GET / HTTP/0.9↵Host: a↵↵", "505 version_major"},
-	{request, "2.3", "the preface of HTTP/2", "PRI * HTTP/2.0↵↵SM↵↵", "505 version_major"},
-	{request, "2.3", "the name of HTTP in lower case", "GET / http/1.1↵Host: a↵↵", "400 version"},
-	{request, "2.3", "two digits of a minor version", "GET / HTTP/1.10↵Host: a↵↵", "400 version"},
-	{request, "2.3", "two digits of a major version", "GET / HTTP/01.1↵Host: a↵↵", "400 version"},
-	{request, "2.3", "no minor version", "GET /abc HTTP/1↵Host: a↵↵", "400 version"},
-	{request, "2.3", "a comma in the version", "GET / HTTP/1,1↵Host: a↵↵", "400 version"},
-	{request, "2.3", "a letter in the version", "GET / HTTP/1.x↵Host: a↵↵", "400 version"},
-	{request, "2.3", "another protocol", "GET / ICAP/1.0↵Host: a↵↵", "400 version"},
-	{
-		request, "3", "a line at the limit", "GET /" + strings.Repeat("a", 16<<10-16) + " HTTP/1.1↵Host: a↵↵",
-		"GET /" + strings.Repeat("a", 16<<10-16) + " for a",
-	},
-	{request, "3", "a line beyond the limit", "GET /" + strings.Repeat("a", 16<<10-15) + " HTTP/1.1↵Host: a↵↵", "414 line_size"},
-	{request, "3", "a line that does not end", "GET /" + strings.Repeat("a", 16<<10-5), "414 line_size"},
-	{request, "3", "a line that may end yet", "GET /" + strings.Repeat("a", 16<<10-6), "incomplete"},
+// byteByByte gives one byte more each time, in a buffer that has its place.
+func byteByByte(k kind, in []byte) string {
+	r := newReader(k)
+	for i := range len(in) {
+		if got := r.feed(in, i); got != "incomplete" {
+			return got
+		}
+	}
+	return r.feed(in, len(in))
+}
 
-	// The target.
-	{request, "3.2.1", "all that a path may hold", "GET /-._~!$&'()*+,;=:@%41/ HTTP/1.1↵Host: a↵↵", "GET /-._~!$&'()*+,;=:@%41/ for a"},
-	{
-		request, "3.2.1", "what browsers do not encode", "GET /[|]^{}`\\\"<>?[|]^{}`\\\"<> HTTP/1.1↵Host: a↵↵",
-		"GET /[|]^{}`\\\"<> ?[|]^{}`\\\"<> for a",
-	},
-	{request, "3.2.1", "two slashes in front are a path", "GET //b/c HTTP/1.1↵Host: a↵↵", "GET //b/c for a"},
-	{request, "3.2.1", "a URL within a path", "GET /http://b/ HTTP/1.1↵Host: a↵↵", "GET /http://b/ for a"},
-	{request, "3.2", "a fragment", "GET /a#b HTTP/1.1↵Host: a↵↵", "400 target"},
-	{request, "3.2", "a fragment behind a query", "GET /?a#b HTTP/1.1↵Host: a↵↵", "400 target"},
-	{request, "3.2", "a control character", "GET /\x01 HTTP/1.1↵Host: a↵↵", "400 target"},
-	{request, "3.2", "a NUL", "GET /\x00 HTTP/1.1↵Host: a↵↵", "400 target"},
-	{request, "3.2", "DEL", "GET /\x7f HTTP/1.1↵Host: a↵↵", "400 target"},
-	{request, "3.2", "UTF-8 that is not encoded", "GET /é HTTP/1.1↵Host: a↵↵", "GET /é for a"},
-	{request, "3.2", "UTF-8 that is not encoded in a query", "GET /?é HTTP/1.1↵Host: a↵↵", "GET / ?é for a"},
-	{request, "RFC 3986 2.1", "a percent sign that encodes nothing", "GET /%zz HTTP/1.1↵Host: a↵↵", "400 target"},
-	{request, "RFC 3986 2.1", "a percent sign with one digit", "GET /%4 HTTP/1.1↵Host: a↵↵", "400 target"},
-	{request, "RFC 3986 2.1", "a percent sign at the end", "GET /% HTTP/1.1↵Host: a↵↵", "400 target"},
-	{request, "RFC 3986 2.1", "the encoding of IIS", "GET /%u0041 HTTP/1.1↵Host: a↵↵", "400 target"},
-	{request, "RFC 3986 3.4", "a percent sign in a query is the origin's business", "GET /?100% HTTP/1.1↵Host: a↵↵", "GET / ?100% for a"},
-	{request, "3.2", "a path without its slash", "GET index.html HTTP/1.1↵Host: a↵↵", "400 target_form"},
-	{request, "3.2", "a query alone", "GET ?a HTTP/1.1↵Host: a↵↵", "400 target_form"},
-	{request, "3.2.2", "absolute form", "GET http://b.example/c?d HTTP/1.1↵Host: b.example↵↵", "GET /c ?d for b.example, absolute http"},
-	{request, "3.2.2", "the target's authority beats Host", "GET http://b:81/c HTTP/1.1↵Host: a↵↵", "GET /c for b:81, absolute http"},
-	{request, "3.2.2", "https in absolute form", "GET https://b/ HTTP/1.1↵Host: b↵↵", "GET / for b, absolute https"},
-	{request, "RFC 3986 3.1", "schemes in upper case", "GET HTTP://b/ HTTP/1.1↵Host: b↵↵", "GET / for b, absolute http"},
-	{request, "3.2.1", "absolute form without a path", "GET http://b HTTP/1.1↵Host: b↵↵", "GET / for b, absolute http"},
-	{request, "3.2.1", "absolute form with a query and no path", "GET http://b?c/d HTTP/1.1↵Host: b↵↵", "GET / ?c/d for b, absolute http"},
-	{request, "3.2.4", "OPTIONS in absolute form without a path means all", "OPTIONS http://b HTTP/1.1↵Host: b↵↵", "OPTIONS * for b, absolute http"},
-	{request, "3.2.4", "OPTIONS in absolute form with a query and no path", "OPTIONS http://b?c HTTP/1.1↵Host: b↵↵", "OPTIONS / ?c for b, absolute http"},
-	{request, "3.2.4", "OPTIONS in absolute form with a path", "OPTIONS http://b/ HTTP/1.1↵Host: b↵↵", "OPTIONS / for b, absolute http"},
-	{request, "3.2", "absolute form does without Host in HTTP/1.0", "GET http://b/ HTTP/1.0↵↵", "GET / for b, absolute http, 1.0, close after"},
-	{request, "3.2", "absolute form does not in HTTP/1.1", "GET http://b/ HTTP/1.1↵↵", "400 host_missing"},
-	{request, "3.2", "a bad Host beside absolute form", "GET http://b/ HTTP/1.1↵Host: a/b↵↵", "400 host"},
-	{request, "3.2.2", "another scheme", "GET ftp://b/ HTTP/1.1↵Host: b↵↵", "400 scheme"},
-	{request, "3.2.2", "a scheme without an authority", "GET mailto:b HTTP/1.1↵Host: b↵↵", "400 target_form"},
-	{request, "3.2.2", "http with one slash", "GET http:/b HTTP/1.1↵Host: b↵↵", "400 target_form"},
-	{request, "3.2.2", "no scheme before the slashes", "GET ://b HTTP/1.1↵Host: b↵↵", "400 target_form"},
-	{request, "RFC 9110 4.2.1", "an empty host", "GET http:///c HTTP/1.1↵Host: b↵↵", "400 authority"},
-	{request, "RFC 9110 4.2.1", "a port without a host", "GET http://:80/ HTTP/1.1↵Host: b↵↵", "400 authority"},
-	{request, "RFC 9110 4.2.4", "a user in the authority", "GET http://u@b/ HTTP/1.1↵Host: b↵↵", "400 userinfo"},
-	{request, "RFC 9110 4.2.4", "a user and a password", "GET http://u:p@b/ HTTP/1.1↵Host: b↵↵", "400 userinfo"},
-	{request, "RFC 9110 4.2.4", "an at sign in the path is none", "GET http://b/@c HTTP/1.1↵Host: b↵↵", "GET /@c for b, absolute http"},
-	{request, "3.2.2", "a fragment in absolute form", "GET http://b#c HTTP/1.1↵Host: b↵↵", "400 target"},
-	{request, "RFC 3986 3.2.3", "a port that is no number", "GET http://b:x/ HTTP/1.1↵Host: b↵↵", "400 authority"},
-	{request, "RFC 3986 3.2.2", "a backslash in the authority", "GET http://b\\c/ HTTP/1.1↵Host: b↵↵", "400 authority"},
-	{request, "3.2.3", "CONNECT", "CONNECT b:443 HTTP/1.1↵Host: b:443↵↵", "CONNECT  for b:443, authority"},
-	{request, "RFC 9110 9.3.6", "CONNECT to an IPv6 address", "CONNECT [::1]:443 HTTP/1.1↵Host: b:443↵↵", "CONNECT  for [::1]:443, authority"},
-	{request, "RFC 9110 9.3.6", "CONNECT without a port", "CONNECT b HTTP/1.1↵Host: b↵↵", "400 authority"},
-	{request, "RFC 9110 9.3.6", "CONNECT with an empty port", "CONNECT b: HTTP/1.1↵Host: b↵↵", "400 authority"},
-	{request, "RFC 9110 9.3.6", "CONNECT with a port that cannot be", "CONNECT b:0 HTTP/1.1↵Host: b↵↵", "400 authority"},
-	{request, "3.2.3", "CONNECT with a user", "CONNECT u@b:443 HTTP/1.1↵Host: b↵↵", "400 userinfo"},
-	{request, "3.2.3", "CONNECT with a path", "CONNECT /a HTTP/1.1↵Host: b↵↵", "400 target_form"},
-	{request, "3.2.3", "CONNECT with absolute form", "CONNECT http://b:80/ HTTP/1.1↵Host: b↵↵", "400 target_form"},
-	{request, "3.2.3", "authority form with another method", "GET b:443 HTTP/1.1↵Host: b↵↵", "400 target_form"},
-	{request, "3.2.4", "asterisk form", "OPTIONS * HTTP/1.1↵Host: a↵↵", "OPTIONS * for a, asterisk"},
-	{request, "3.2.4", "asterisk form with another method", "GET * HTTP/1.1↵Host: a↵↵", "400 target_form"},
-	{request, "3.2.4", "asterisk with a path", "OPTIONS *a HTTP/1.1↵Host: a↵↵", "400 target_form"},
+// movingBuffer gives one byte more each time, in a new buffer, and spoils the old one.
+func movingBuffer(k kind, in []byte) string {
+	r := newReader(k)
+	for i := range len(in) {
+		buf := bytes.Clone(in)
+		got := r.feed(buf, i)
+		for j := range buf {
+			buf[j] = 0xff
+		}
+		if got != "incomplete" {
+			return got
+		}
+	}
+	return r.feed(in, len(in))
+}
 
-	// Field lines.
-	{request, "5", "white space around a value is no part of it", "GET / HTTP/1.1↵Host: \t a \t↵X:↵Y:b↵↵", "GET / for a"},
-	{request, "5", "tabs and obs-text in a value", get + "X: a\tb é \xff\x80↵↵", "GET / for a"},
-	{request, "RFC 9110 5.6.2", "all characters of a token in a name", get + "a0!#$%&'*+-.^_`|~: b↵↵", "GET / for a"},
-	{request, "5.1", "a space before the colon", "GET / HTTP/1.1↵Host : a↵↵", "400 space_before_colon"},
-	{request, "5.1", "a tab before the colon", "GET / HTTP/1.1↵Host\t: a↵↵", "400 space_before_colon"},
-	{request, "5.1", "a space before the colon of Content-Length", post + "Content-Length : 5↵↵", "400 space_before_colon"},
-	{request, "5.1", "a space before the colon of Transfer-Encoding", post + "Transfer-Encoding : chunked↵↵", "400 space_before_colon"},
-	{request, "5", "a space within a name", get + "X Y: b↵↵", "400 field_name"},
-	{request, "5", "a tab within a name", get + "X\tY: b↵↵", "400 field_name"},
-	{request, "5", "an empty name", get + ": b↵↵", "400 field_name"},
-	{request, "5", "a line without a colon", get + "X↵↵", "400 no_colon"},
-	{request, "5", "a NUL in a name", get + "X\x00: b↵↵", "400 field_name"},
-	{request, "5", "a delimiter in a name", get + "X(Y): b↵↵", "400 field_name"},
-	{request, "5", "a name outside ASCII", get + "É: b↵↵", "400 field_name"},
-	{request, "5.2", "a folded line", get + "X: b↵ c↵↵", "400 folding"},
-	{request, "5.2", "a line folded with a tab", get + "X: b↵\tc↵↵", "400 folding"},
-	{request, "5.2", "a folded line that looks like a field", get + "X: b↵ Content-Length: 5↵↵", "400 folding"},
-	{request, "2.2", "white space before the first field", "GET / HTTP/1.1↵ Host: a↵↵", "400 folding"},
-	{request, "2.2", "a line of white space", get + " ↵↵", "400 folding"},
-	{request, "2.2", "a field that ends in a bare LF", "GET / HTTP/1.1↵Host: a\n↵", "400 bare_lf"},
-	{request, "2.2", "an empty line that ends in a bare LF", get + "\n", "400 bare_lf"},
-	{request, "2.2", "all lines with bare LF", "GET / HTTP/1.1\nHost: a\n\n", "400 bare_lf"},
-	{request, "2.2", "a bare LF within a value", get + "X: b\nContent-Length: 5↵↵", "400 bare_lf"},
-	{request, "2.2", "a bare CR within a value", get + "X: b\rContent-Length: 5↵↵", "400 field_value"},
-	{request, "2.2", "a bare CR at a value's end", get + "X: b\r↵↵", "400 field_value"},
-	{request, "RFC 9110 5.5", "a NUL in a value", get + "X: b\x00↵↵", "400 field_value"},
-	{request, "RFC 9110 5.5", "a control character in a long value", get + "X: 0123456789\x0b0123456789↵↵", "400 field_value"},
-	{request, "RFC 9110 5.5", "DEL in a value", get + "X: 0123\x7f56789↵↵", "400 field_value"},
-	{request, "RFC 9110 5.4", "128 fields", "GET / HTTP/1.1↵Host: a↵" + strings.Repeat("X: b↵", 127) + "↵", "GET / for a"},
-	{request, "RFC 9110 5.4", "129 fields", "GET / HTTP/1.1↵Host: a↵" + strings.Repeat("X: b↵", 128) + "↵", "431 field_count"},
-	{request, "RFC 9110 5.4", "a head at the limit", get + "X: " + strings.Repeat("a", 64<<10-32) + "↵↵", "GET / for a"},
-	{request, "RFC 9110 5.4", "a head beyond the limit", get + "X: " + strings.Repeat("a", 64<<10-31) + "↵↵", "431 head_size"},
-	{request, "RFC 9110 5.4", "a field that does not end", get + "X: " + strings.Repeat("a", 64<<10-28), "431 head_size"},
-	{request, "RFC 9110 5.4", "a field that may end yet", get + "X: " + strings.Repeat("a", 64<<10-29), "incomplete"},
-	{request, "3", "a head that has not come to its end", "GET / HTTP/1.1↵Host: a↵", "incomplete"},
-	{request, "3", "half a request line", "GET / HT", "incomplete"},
-	{request, "2.2", "half an empty line", "\r", "incomplete"},
-	{request, "9.3", "what is behind the head is left", get + "↵GET /2 HTTP/1.1↵Host: a↵↵", "GET / for a"},
+// inTwoParts cuts at each place. Both parts of each cut must come to the same.
+func inTwoParts(k kind, in []byte) string {
+	whole := bytes.Clone(in)
+	want := newReader(k).feed(whole, len(whole))
+	for i := range len(in) {
+		r, in := newReader(k), bytes.Clone(in)
+		got := r.feed(in, i)
+		if got == "incomplete" {
+			got = r.feed(in, len(in))
+		}
+		if got != want {
+			return fmt.Sprintf("cut at %d: %s", i, got)
+		}
+	}
+	return want
+}
 
-	// Host.
-	{request, "3.2", "no Host", "GET / HTTP/1.1↵↵", "400 host_missing"},
-	{request, "3.2", "two of them", get + "Host: b↵↵", "400 host_repeated"},
-	{request, "3.2", "the same one twice", get + "Host: a↵↵", "400 host_repeated"},
-	{request, "3.2", "two of them in HTTP/1.0", "GET / HTTP/1.0↵Host: a↵Host: b↵↵", "400 host_repeated"},
-	{request, "3.2", "two in different cases", "GET / HTTP/1.1↵host: a↵HOST: b↵↵", "400 host_repeated"},
-	{request, "RFC 9110 4.2.1", "an empty one", "GET / HTTP/1.1↵Host:↵↵", "400 host"},
-	{request, "3.2", "two in one field", "GET / HTTP/1.1↵Host: a b↵↵", "400 host"},
-	{request, "3.2", "a path", "GET / HTTP/1.1↵Host: a/b↵↵", "400 host"},
-	{request, "3.2", "a scheme", "GET / HTTP/1.1↵Host: http://a↵↵", "400 host"},
-	{request, "3.2", "a user", "GET / HTTP/1.1↵Host: u@a↵↵", "400 host"},
-	{request, "3.2", "a query", "GET / HTTP/1.1↵Host: a?b↵↵", "400 host"},
-	{request, "3.2", "a backslash", "GET / HTTP/1.1↵Host: a\\b↵↵", "400 host"},
-	{request, "3.2", "a quote", "GET / HTTP/1.1↵Host: a\"b↵↵", "400 host"},
-	{request, "3.2", "a name outside ASCII", "GET / HTTP/1.1↵Host: é↵↵", "400 host"},
-	{request, "3.2", "a percent-encoded one", "GET / HTTP/1.1↵Host: %61↵↵", "400 host"},
-	{request, "3.2", "one of 255 bytes", "GET / HTTP/1.1↵Host: " + strings.Repeat("a", 255) + "↵↵", "GET / for " + strings.Repeat("a", 255)},
-	{request, "3.2", "one of 256 bytes", "GET / HTTP/1.1↵Host: " + strings.Repeat("a", 256) + "↵↵", "400 host"},
-	{request, "RFC 3986 3.2.2", "sub-delims and underscores", "GET / HTTP/1.1↵Host: a_b-c.~d!$&'()*+,;=↵↵", "GET / for a_b-c.~d!$&'()*+,;="},
-	{request, "RFC 3986 3.2.3", "a port", "GET / HTTP/1.1↵Host: a:65535↵↵", "GET / for a:65535"},
-	{request, "RFC 3986 3.2.3", "an empty port", "GET / HTTP/1.1↵Host: a:↵↵", "GET / for a:"},
-	{request, "RFC 3986 3.2.3", "a port that is too high", "GET / HTTP/1.1↵Host: a:65536↵↵", "400 host"},
-	{request, "RFC 3986 3.2.3", "port 0", "GET / HTTP/1.1↵Host: a:0↵↵", "400 host"},
-	{request, "RFC 3986 3.2.3", "a port with a sign", "GET / HTTP/1.1↵Host: a:+80↵↵", "400 host"},
-	{request, "RFC 3986 3.2.3", "two ports", "GET / HTTP/1.1↵Host: a:80:81↵↵", "400 host"},
-	{request, "RFC 3986 3.2.2", "an IPv4 address", "GET / HTTP/1.1↵Host: 10.0.0.1:80↵↵", "GET / for 10.0.0.1:80"},
-	{request, "RFC 3986 3.2.2", "an IPv6 address", "GET / HTTP/1.1↵Host: [2001:db8::1]:80↵↵", "GET / for [2001:db8::1]:80"},
-	{request, "RFC 3986 3.2.2", "an IPv6 address with IPv4 in it", "GET / HTTP/1.1↵Host: [::ffff:10.0.0.1]↵↵", "GET / for [::ffff:10.0.0.1]"},
-	{request, "RFC 3986 3.2.2", "an IPv6 address without brackets", "GET / HTTP/1.1↵Host: ::1↵↵", "400 host"},
-	{request, "RFC 3986 3.2.2", "an IPv6 address that is none", "GET / HTTP/1.1↵Host: [1::2::3]↵↵", "400 host"},
-	{request, "RFC 3986 3.2.2", "an IPv6 address with a zone", "GET / HTTP/1.1↵Host: [fe80::1%25eth0]↵↵", "400 host"},
-	{request, "RFC 3986 3.2.2", "a bracket that is not closed", "GET / HTTP/1.1↵Host: [::1↵↵", "400 host"},
-	{request, "RFC 3986 3.2.2", "something behind the bracket", "GET / HTTP/1.1↵Host: [::1]a↵↵", "400 host"},
+// reader feeds one of the parsers, and says in words what came out.
+type reader struct {
+	kind     kind
+	limits   *Limits
+	request  Request
+	response Response
+	chunked  Chunked
+	data     []byte
+	fed      int // bytes of the body that Chunked has seen
+}
 
-	// The body of a request.
-	{request, "6.3", "a length", post + "Content-Length: 5↵↵hello", "POST / for a, 5 bytes"},
-	{request, "6.3", "a length of 0", post + "Content-Length: 0↵↵", "POST / for a, 0 bytes"},
-	{request, "6.3", "neither length nor coding is no body", "POST / HTTP/1.1↵Host: a↵↵", "POST / for a"},
-	{request, "RFC 9110 9.3.1", "a body with GET", get + "Content-Length: 5↵↵hello", "GET / for a, 5 bytes"},
-	{request, "RFC 9110 8.6", "zeros before a length", post + "Content-Length: 0005↵↵hello", "POST / for a, 5 bytes"},
-	{request, "RFC 9110 8.6", "the largest length", post + "Content-Length: 9223372036854775807↵↵", "POST / for a, 9223372036854775807 bytes"},
-	{request, "RFC 9110 8.6", "a length beyond 63 bits", post + "Content-Length: 9223372036854775808↵↵", "400 content_length"},
-	{request, "RFC 9110 8.6", "a length that overflows 64 bits to 5", post + "Content-Length: 18446744073709551621↵↵hello", "400 content_length"},
-	{request, "6.3", "an empty length", post + "Content-Length:↵↵", "400 content_length"},
-	{request, "6.3", "a plus sign", post + "Content-Length: +5↵↵hello", "400 content_length"},
-	{request, "6.3", "a minus sign", post + "Content-Length: -5↵↵", "400 content_length"},
-	{request, "6.3", "a space within a length", post + "Content-Length: 5 0↵↵", "400 content_length"},
-	{request, "6.3", "a hexadecimal length", post + "Content-Length: 0x5↵↵", "400 content_length"},
-	{request, "6.3", "a fraction", post + "Content-Length: 5.0↵↵", "400 content_length"},
-	{request, "6.3", "an underscore in a length", post + "Content-Length: 1_0↵↵", "400 content_length"},
-	{request, "6.3", "digits outside ASCII", post + "Content-Length: ٥↵↵", "400 content_length"},
-	{request, "6.3", "a list of equal lengths", post + "Content-Length: 5, 5↵↵hello", "400 content_length"},
-	{request, "6.3", "a list of different lengths", post + "Content-Length: 5, 6↵↵hello", "400 content_length"},
-	{request, "6.3", "different lengths", post + "Content-Length: 5↵Content-Length: 6↵↵hello", "400 content_length_repeated"},
-	{request, "6.3", "equal lengths", post + "Content-Length: 5↵Content-Length: 5↵↵hello", "400 content_length_repeated"},
-	{request, "6.1", "chunked", post + "Transfer-Encoding: chunked↵↵0↵↵", "POST / for a, chunked"},
-	{request, "7", "codings are case-insensitive", post + "Transfer-Encoding: CHUNKed↵↵0↵↵", "POST / for a, chunked"},
-	{request, "6.3", "a length before chunked", post + "Content-Length: 5↵Transfer-Encoding: chunked↵↵0↵↵", "400 length_and_coding"},
-	{request, "6.3", "a length behind chunked", post + "Transfer-Encoding: chunked↵Content-Length: 5↵↵0↵↵", "400 length_and_coding"},
-	{request, "6.3", "a length of 0 beside chunked", post + "Transfer-Encoding: chunked↵Content-Length: 0↵↵0↵↵", "400 length_and_coding"},
-	{request, "6.1", "a coding in HTTP/1.0", "POST / HTTP/1.0↵Host: a↵Transfer-Encoding: chunked↵↵0↵↵", "400 coding_version"},
-	{request, "6.1", "a coding and a length in HTTP/1.0", "POST / HTTP/1.0↵Host: a↵Content-Length: 5↵Transfer-Encoding: chunked↵↵0↵↵", "400 coding_version"},
-	{request, "6.1", "another coding before chunked", post + "Transfer-Encoding: gzip, chunked↵↵", "501 coding_unknown"},
-	{request, "6.1", "another coding in a line before chunked", post + "Transfer-Encoding: gzip↵Transfer-Encoding: chunked↵↵", "501 coding_unknown"},
-	{request, "6.3", "another coding behind chunked", post + "Transfer-Encoding: chunked, gzip↵↵", "400 chunked_not_last"},
-	{request, "6.3", "another coding in a line behind chunked", post + "Transfer-Encoding: chunked↵Transfer-Encoding: gzip↵↵", "400 chunked_not_last"},
-	{request, "6.3", "another coding alone", post + "Transfer-Encoding: gzip↵↵", "400 chunked_not_last"},
-	{request, "6.3", "identity, which is no more", post + "Transfer-Encoding: identity↵↵", "400 chunked_not_last"},
-	{request, "6.3", "a name that only ends like chunked", post + "Transfer-Encoding: xchunked↵↵", "400 chunked_not_last"},
-	{request, "7", "chunked with a parameter", post + "Transfer-Encoding: chunked;a=b↵↵", "400 chunked_not_last"},
-	{request, "6.1", "chunked twice", post + "Transfer-Encoding: chunked, chunked↵↵", "400 coding_repeated"},
-	{request, "6.1", "chunked in two lines", post + "Transfer-Encoding: chunked↵Transfer-Encoding: chunked↵↵", "400 coding_repeated"},
-	{request, "6.1", "no coding in the field", post + "Transfer-Encoding:↵↵", "400 coding_syntax"},
-	{request, "6.1", "an empty element before chunked", post + "Transfer-Encoding: , chunked↵↵", "400 coding_syntax"},
-	{request, "6.1", "an empty element behind chunked", post + "Transfer-Encoding: chunked,↵↵", "400 coding_syntax"},
-	{request, "6.1", "chunked in quotes", post + "Transfer-Encoding: \"chunked\"↵↵", "400 coding_syntax"},
-	{request, "6.1", "a vertical tab before chunked", post + "Transfer-Encoding: \x0bchunked↵↵", "400 field_value"},
-	{request, "6.1", "a space within chunked", post + "Transfer-Encoding: chun ked↵↵", "400 chunked_not_last"},
-	{request, "RFC 9110 9.3.8", "TRACE with a body", "TRACE / HTTP/1.1↵Host: a↵Content-Length: 5↵↵hello", "400 trace_body"},
-	{request, "RFC 9110 9.3.8", "TRACE", "TRACE / HTTP/1.1↵Host: a↵Max-Forwards: 0↵↵", "TRACE / for a, forwards 0"},
+func newReader(k kind) *reader {
+	r := &reader{kind: k}
+	if k == requestBody {
+		r.chunked.Reset(nil, InRequest)
+	} else if k == answerBody {
+		r.chunked.Reset(nil, InResponse)
+	}
+	return r
+}
 
-	// The connection, and other fields that are read.
-	{request, "9.6", "close", get + "Connection: close↵↵", "GET / for a, close after"},
-	{request, "9.6", "close in a list and in another case", get + "Connection: x,, CLOSE↵↵", "GET / for a, close after"},
-	{request, "RFC 9110 7.6.1", "a field named in Connection", get + "X: b↵Y: c↵Connection: y, z↵y: d↵↵", "GET / for a, drops Y y"},
-	{
-		request, "RFC 9110 7.6.1", "a known field named in a second Connection", get + "Cookie: b↵Connection: close↵Connection: cookie↵↵",
-		"GET / for a, close after, drops Cookie",
-	},
-	{request, "RFC 9110 7.6.1", "Connection names Host", get + "Connection: host↵↵", "400 connection_option"},
-	{request, "RFC 9110 7.6.1", "Connection names Content-Length", post + "Connection: Content-Length↵Content-Length: 5↵↵", "400 connection_option"},
-	{request, "RFC 9110 7.6.1", "Connection with what is no token", get + "Connection: a b↵↵", "400 connection"},
-	{request, "RFC 9110 5.6.1", "an empty Connection", get + "Connection:↵↵", "GET / for a"},
-	{request, "RFC 9110 7.6.1", "128 options", get + "Connection: " + strings.Repeat("x,", 128) + "↵↵", "GET / for a"},
-	{request, "RFC 9110 7.6.1", "129 options", get + "Connection: " + strings.Repeat("x,", 129) + "↵↵", "431 connection_size"},
-	{request, "RFC 9110 7.8", "an upgrade", get + "Connection: keep-alive, Upgrade↵Upgrade: websocket↵↵", "GET / for a, upgrade websocket, drops Upgrade"},
-	{request, "RFC 9110 7.8", "an upgrade that Connection does not name", get + "Upgrade: websocket↵↵", "GET / for a"},
-	{request, "RFC 9110 7.8", "an upgrade in HTTP/1.0", "GET / HTTP/1.0↵Host: a↵Connection: upgrade↵Upgrade: websocket↵↵", "GET / for a, 1.0, close after, drops Upgrade"},
-	{request, "RFC 9110 7.8", "two upgrades", get + "Connection: upgrade↵Upgrade: a↵Upgrade: b↵↵", "GET / for a, drops Upgrade Upgrade"},
-	{request, "RFC 9110 10.1.1", "100-continue", post + "Expect: 100-Continue↵Content-Length: 5↵↵", "POST / for a, 5 bytes, waits for 100"},
-	{request, "RFC 9110 10.1.1", "100-continue without a body", get + "Expect: 100-continue↵↵", "GET / for a"},
-	{request, "RFC 9110 10.1.1", "100-continue in HTTP/1.0", "POST / HTTP/1.0↵Host: a↵Expect: 100-continue↵Content-Length: 5↵↵", "POST / for a, 5 bytes, 1.0, close after"},
-	{request, "RFC 9110 10.1.1", "other expectations are the origin's business", post + "Expect: more↵Content-Length: 5↵↵", "POST / for a, 5 bytes"},
-	{request, "RFC 9110 10.1.4", "TE: trailers", get + "TE: gzip;q=0.5, Trailers↵Connection: TE↵↵", "GET / for a, takes trailers, drops TE"},
-	{request, "RFC 9110 7.6.2", "Max-Forwards", "OPTIONS / HTTP/1.1↵Host: a↵Max-Forwards: 10↵↵", "OPTIONS / for a, forwards 10"},
-	{request, "RFC 9110 7.6.2", "Max-Forwards beyond 31 bits", "OPTIONS / HTTP/1.1↵Host: a↵Max-Forwards: 99999999999999999999↵↵", "OPTIONS / for a, forwards 2147483647"},
-	{request, "RFC 9110 7.6.2", "Max-Forwards of other methods is ignored", get + "Max-Forwards: x↵↵", "GET / for a"},
-	{request, "RFC 9110 7.6.2", "Max-Forwards that is no number", "TRACE / HTTP/1.1↵Host: a↵Max-Forwards: -1↵↵", "400 max_forwards"},
-	{request, "RFC 9110 7.6.2", "two of them", "TRACE / HTTP/1.1↵Host: a↵Max-Forwards: 1↵Max-Forwards: 1↵↵", "400 max_forwards"},
+var methods = map[kind]MethodID{answer: MethodGet, headAnswer: MethodHead, tunnel: MethodConnect}
 
-	// Chunks.
-	{requestBody, "7.1", "one chunk", "5↵hello↵0↵↵", `"hello"`},
-	{requestBody, "7.1", "no chunk", "0↵↵", `""`},
-	{requestBody, "7.1", "two chunks", "5↵hello↵6↵ world↵0↵↵", `"hello world"`},
-	{requestBody, "7.1", "digits in both cases", "a↵0123456789↵A↵0123456789↵0↵↵", `"01234567890123456789"`},
-	{requestBody, "7.1", "zeros before a size and a last chunk of zeros", "0005↵hello↵000↵↵", `"hello"`},
-	{requestBody, "7.1", "sixteen digits", "0000000000000005↵hello↵0↵↵", `"hello"`},
-	{requestBody, "7.1", "seventeen digits", "00000000000000005↵hello↵0↵↵", "400 chunk_overflow"},
-	{requestBody, "7.1", "the largest size", "7fffffffffffffff↵hello", "incomplete"},
-	{requestBody, "7.1", "a size beyond 63 bits", "8000000000000000↵hello", "400 chunk_overflow"},
-	{requestBody, "7.1", "a size that overflows 64 bits to 5", "10000000000000005↵hello↵0↵↵", "400 chunk_overflow"},
-	{requestBody, "7.1", "what is behind the body is left", "0↵↵GET /", `"" rest "GET /"`},
-	{requestBody, "7.1", "data that looks like a last chunk", "5↵0↵↵↵0↵↵", `"0\r\n\r\n"`},
-	{requestBody, "7.1", "an empty size", "↵hello↵0↵↵", "400 chunk_size"},
-	{requestBody, "7.1", "an extension without a size", ";a↵0↵↵", "400 chunk_size"},
-	{requestBody, "7.1", "a prefix of 0x", "0x5↵hello↵0↵↵", "400 chunk_size"},
-	{requestBody, "7.1", "a plus sign", "+5↵hello↵0↵↵", "400 chunk_size"},
-	{requestBody, "7.1", "a minus sign", "-5↵hello↵0↵↵", "400 chunk_size"},
-	{requestBody, "7.1", "a space before the size", " 5↵hello↵0↵↵", "400 chunk_size"},
-	{requestBody, "7.1", "a space behind the size", "5 ↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1", "a letter that is no digit", "5g↵hello↵0↵↵", "400 chunk_size"},
-	{requestBody, "7.1", "an underscore", "1_0↵0123456789abcdef↵0↵↵", "400 chunk_size"},
-	{requestBody, "7.1", "a NUL behind the size", "5\x00↵hello↵0↵↵", "400 chunk_size"},
-	{requestBody, "7.1", "a size that ends in a bare LF", "5\nhello↵0↵↵", "400 chunk_size"},
-	{requestBody, "7.1", "a size that ends in a bare CR", "5\rhello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1", "two CR", "5\r↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1", "a chunk that ends in a bare LF", "5↵hello\n0↵↵", "400 chunk_end"},
-	{requestBody, "7.1", "a size that ends in two LF", "5\n\nhello↵0↵↵", "400 chunk_size"},
-	{requestBody, "7.1", "a chunk that ends in two LF", "5↵hello\n\n0↵↵", "400 chunk_end"},
-	{requestBody, "7.1", "a chunk that ends in another byte and LF", "5↵hello!\n0↵↵", "400 chunk_end"},
-	{requestBody, "7.1", "a chunk that ends in a bare CR", "5↵hello\r0↵↵", "400 chunk_end"},
-	{requestBody, "7.1", "a chunk that is longer than its size", "5↵hello!↵0↵↵", "400 chunk_end"},
-	{requestBody, "7.1", "a chunk that is shorter than its size", "6↵hello↵0↵↵", "400 chunk_end"},
-	{requestBody, "7.1", "no last chunk", "5↵hello↵", "incomplete"},
-	{requestBody, "7.1", "the last empty line with a bare LF", "0↵\n", "400 bare_lf"},
-	{requestBody, "7.1", "the last chunk with a bare LF", "0\n\n", "400 chunk_size"},
+// feed gives the first n bytes of in. What is behind an accepted message does not count, except in bodies.
+func (r *reader) feed(in []byte, n int) string {
+	switch r.kind {
+	case request:
+		end, err := ParseRequest(in[:n], r.limits, &r.request)
+		if err != nil {
+			return describeError(err)
+		}
+		if !endsHead(in[:end]) {
+			return fmt.Sprintf("head of %d bytes", end)
+		}
+		return describeRequest(&r.request)
+	case requestBody, answerBody:
+		return r.feedChunked(in, n)
+	}
+	end, err := ParseResponse(in[:n], r.limits, methods[r.kind], &r.response)
+	if err != nil {
+		return describeError(err)
+	}
+	if !endsHead(in[:end]) {
+		return fmt.Sprintf("head of %d bytes", end)
+	}
+	return describeResponse(&r.response)
+}
 
-	// Chunk extensions.
-	{requestBody, "7.1.1", "an extension", "5;a↵hello↵0;b↵↵", `"hello"`},
-	{requestBody, "7.1.1", "an extension with a value", "5;a=bc;c=de↵hello↵0↵↵", `"hello"`},
-	{requestBody, "7.1.1", "an extension with a quoted value", `5;a="b;\"\\ é	";c↵hello↵0↵↵`, `"hello"`},
-	{requestBody, "7.1.1", "white space where it is bad, but must be read", "5 ; a = b	;c=\"d\" ;e↵hello↵0↵↵", `"hello"`},
-	{requestBody, "7.1.1", "an empty extension", "5;↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "an empty extension before another", "5;;a↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "a value without a name", "5;=a↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "a name without its value", "5;a=↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "a name that is no token", "5;a(b↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "a value that is no token", "5;a=b(c↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "two values", "5;a=b=c↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "two names without a semicolon", "5;a b↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "an extension without its semicolon", "5 a↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "white space at the end", "5;a ↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "white space behind a value", "5;a=b ↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "a quote that is not closed", "5;a=\"b↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "a backslash before the line's end", "5;a=\"b\\↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "something behind the quotes", "5;a=\"b\"c↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "a bare LF in an extension", "5;a\nhello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "an extension that ends in two LF", "5;a\n\nhello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "a value that ends in two LF", "5;a=b\n\nhello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "a bare CR in an extension", "5;a\rb↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "a bare LF in quotes", "5;a=\"\n\"↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "a control character in quotes, behind a backslash", "5;a=\"\\\x01\"↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "no value before the next extension", "5;a=;b↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "a control character in quotes", "5;a=\"\x01\"↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "a line at the limit", "5;" + strings.Repeat("a", 4<<10-4) + "↵hello↵0↵↵", `"hello"`},
-	{requestBody, "7.1.1", "a line beyond the limit", "5;" + strings.Repeat("a", 4<<10-3) + "↵hello↵0↵↵", "400 chunk_line_size"},
-	{requestBody, "7.1.1", "a line that does not end", "5;" + strings.Repeat("a", 4<<10), "400 chunk_line_size"},
-	{requestBody, "7.1.1", "extensions beyond the limit together", strings.Repeat("1;"+strings.Repeat("a", 1024)+"↵x↵", 8), "400 chunk_extensions_size"},
+// endsHead reports whether the first empty line behind the start line is at b's end.
+func endsHead(b []byte) bool {
+	b = bytes.ReplaceAll(bytes.TrimLeft(b, "\r\n"), []byte("\r"), nil)
+	return bytes.Index(b, []byte("\n\n")) == len(b)-2
+}
 
-	// Trailers.
-	{requestBody, "7.1.2", "a trailer", "0↵A: b↵↵", `"" trailers A: b`},
-	{requestBody, "7.1.2", "two trailers behind data", "5↵hello↵0↵A: b↵C:d↵↵rest", `"hello" trailers A: b, C: d rest "rest"`},
-	{
-		requestBody, "RFC 9110 6.5.1", "trailers that must not be passed on",
-		"0↵A: b↵Content-Length: 5↵Transfer-Encoding: chunked↵Host: a↵Backhand-Hop: c↵backhand_x: c↵X-Forwarded-For: d↵Set-Cookie: e↵Connection: f↵ETag: g↵↵",
-		`"" trailers A: b, ETag: g`,
-	},
-	{requestBody, "7.1.2", "trailers that have not come to their end", "0↵A: b↵", "incomplete"},
-	{requestBody, "5.1", "a space before the colon", "0↵A : b↵↵", "400 space_before_colon"},
-	{requestBody, "5.2", "a folded trailer", "0↵A: b↵ c↵↵", "400 folding"},
-	{requestBody, "5.2", "white space before the first trailer", "0↵ A: b↵↵", "400 folding"},
-	{requestBody, "5", "a trailer without a colon", "0↵A↵↵", "400 no_colon"},
-	{requestBody, "5", "a trailer with an empty name", "0↵: b↵↵", "400 field_name"},
-	{requestBody, "RFC 9110 5.5", "a control character in a trailer", "0↵A: \x00↵↵", "400 field_value"},
-	{requestBody, "2.2", "a trailer that ends in a bare LF", "0↵A: b\n↵", "400 bare_lf"},
-	{requestBody, "RFC 9110 5.4", "129 trailers", "0↵" + strings.Repeat("A: b↵", 129) + "↵", "431 field_count"},
-	{requestBody, "RFC 9110 5.4", "trailers beyond the limit", "0↵A: " + strings.Repeat("a", 64<<10) + "↵↵", "431 head_size"},
-	{requestBody, "7.1", "the next request taken for a trailer", "0↵GET / HTTP/1.1↵Host: a↵↵", "400 no_colon"},
+// feedChunked gives Chunked what it has not seen, and trailers always from their beginning.
+func (r *reader) feedChunked(all []byte, upTo int) string {
+	in := all[:upTo]
+	for r.fed < len(in) {
+		n, part, err := r.chunked.Next(in[r.fed:])
+		if err != nil {
+			return describeError(err)
+		}
+		if part == Trailers {
+			break
+		}
+		if part == Data {
+			r.data = append(r.data, in[r.fed:r.fed+n]...)
+		}
+		r.fed += n
+	}
+	if _, part, _ := r.chunked.Next(nil); part != Trailers {
+		return "incomplete"
+	}
+	n, err := r.chunked.ReadTrailers(in[r.fed:])
+	if err != nil {
+		return describeError(err)
+	}
+	return describeChunked(r.data, r.chunked.Fields, all[r.fed+n:]) + describeMended(r.chunked.Mended())
+}
+
+func describeError(err error) string {
+	if errors.Is(err, ErrIncomplete) {
+		return "incomplete"
+	}
+	e, ok := errors.AsType[*Error](err)
+	if !ok {
+		return "not one of our errors: " + err.Error()
+	}
+	return fmt.Sprintf("%d %s", e.Status, e.Reason)
+}
+
+func describeRequest(r *Request) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s %s", r.Method, r.Path)
+	if len(r.Query) > 0 {
+		fmt.Fprintf(&b, " %s", r.Query)
+	}
+	fmt.Fprintf(&b, " for %s", r.Host)
+	say := func(yes bool, format string, args ...any) {
+		if yes {
+			fmt.Fprintf(&b, ", "+format, args...)
+		}
+	}
+	say(r.Form == AbsoluteForm, "absolute")
+	say(r.Form == AuthorityForm, "authority")
+	say(r.Form == AsteriskForm, "asterisk")
+	if r.Scheme != NoScheme {
+		b.WriteString([]string{HTTP: " http", HTTPS: " https"}[r.Scheme])
+	}
+	say(r.Framing == FramingLength, "%d bytes", r.Length)
+	say(r.Framing == FramingChunked, "chunked")
+	say(r.Minor == 0, "1.0")
+	say(r.Minor > 1, "minor version %d", r.Minor)
+	say(!r.Persistent(), "close after")
+	say(r.ExpectContinue, "waits for 100")
+	say(r.TETrailers, "takes trailers")
+	say(r.MaxForwards >= 0, "forwards %d", r.MaxForwards)
+	say(r.Upgrade != nil, "upgrade %s", r.Upgrade)
+	b.WriteString(describeNamed(r.Fields))
+	return b.String()
+}
+
+func describeResponse(r *Response) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "%d %s", r.Status, r.Reason)
+	say := func(yes bool, format string, args ...any) {
+		if yes {
+			fmt.Fprintf(&b, ", "+format, args...)
+		}
+	}
+	say(r.Interim(), "interim")
+	switch r.Framing {
+	case FramingNone:
+		say(true, "no body")
+		if r.Length >= 0 {
+			fmt.Fprintf(&b, " of %d bytes", r.Length)
+		}
+	case FramingLength:
+		say(true, "%d bytes", r.Length)
+	case FramingChunked:
+		say(true, "chunked")
+	case FramingClose:
+		say(true, "until close")
+	case FramingTunnel:
+		say(true, "tunnel")
+	}
+	say(r.Minor == 0, "1.0")
+	say(!r.Persistent(), "close after")
+	say(r.Upgrade != nil, "upgrade %s", r.Upgrade)
+	b.WriteString(describeNamed(r.Fields))
+	b.WriteString(describeMended(r.Mended()))
+	return b.String()
+}
+
+// describeMended says for what a request would have been refused.
+func describeMended(f Faults) string {
+	var words []string
+	for e := range f.All {
+		words = append(words, e.Reason)
+	}
+	if words == nil {
+		return ""
+	}
+	return ", mended " + strings.Join(words, " ")
+}
+
+func describeNamed(fields []Field) string {
+	var names []string
+	for _, f := range fields {
+		if f.Named {
+			names = append(names, string(f.Name))
+		}
+	}
+	if names == nil {
+		return ""
+	}
+	return ", drops " + strings.Join(names, " ")
+}
+
+// describeChunked leaves out the trailers that must not be passed on.
+func describeChunked(data []byte, trailers []Field, rest []byte) string {
+	s := fmt.Sprintf("%q", data)
+	var lines []string
+	for _, f := range trailers {
+		if f.ID.InTrailers() {
+			lines = append(lines, fmt.Sprintf("%s: %s", f.Name, f.Value))
+		}
+	}
+	if lines != nil {
+		s += " trailers " + strings.Join(lines, ", ")
+	}
+	if len(rest) > 0 {
+		s += fmt.Sprintf(" rest %q", rest)
+	}
+	return s
 }
