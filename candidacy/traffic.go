@@ -19,6 +19,9 @@ const (
 	// may lower it: a member that looked busy gets no requests, and so cannot report otherwise. A
 	// beat never raises it, and so the fronts keep their different views and do not herd.
 	heardFor = time.Second
+	// herdFronts is the number of load balancers above which heardFor grows in proportion. Each of
+	// them then hears from a member so rarely that all would mostly act on the same beats, and herd.
+	herdFronts = 10
 	// sameSpeed is the factor within which a member counts as being as fast as its farm. Smaller
 	// differences are mostly noise, and would leave equal members without traffic at light load.
 	sameSpeed = 1.3
@@ -109,7 +112,7 @@ func (req *Request) estimate(m *node.Member, weight float64, now int64) estimate
 	}
 	e := estimate{slots: h.Slots, mu: h.Mu, heard: h.At}
 	own, others := float64(m.Live.Active()), max(h.InFlight-h.Own, 0)
-	if s := m.Service; s != nil && now-h.At > int64(heardFor) && node.Nanos(m.Node.Heard) > h.At {
+	if s := m.Service; s != nil && float64(now-h.At) > float64(heardFor)*max(1, weight/herdFronts) && node.Nanos(m.Node.Heard) > h.At {
 		e.slots, e.mu = m.Slots(), m.Mu()
 		others = min(others, max(float64(s.Active()), math.Round(s.Average)))
 	}

@@ -298,3 +298,23 @@ func TestAutoIsLeastConnectionsForPhysicals(t *testing.T) {
 		}
 	})
 }
+
+// If many load balancers replaced their own observations with the same beat, they would herd.
+func TestBeatReplacesReportedLoadLaterWithManyFronts(t *testing.T) {
+	for _, c := range []struct {
+		step string
+		ago  time.Duration
+		want string
+	}{
+		{"byTraffic 0.75 3 10", 2 * time.Second, "recovered"},
+		{"byTraffic 0.75 3 100", 2 * time.Second, "steady"},
+		{"byTraffic 0.75 3 100", 11 * time.Second, "recovered"},
+	} {
+		f := candidacytest.Cluster("recovered slots=4 mu=10\nsteady slots=4 mu=10")
+		tell(f, said{member: "recovered", n: 12, slots: 4, mu: 10, ago: c.ago},
+			said{member: "steady", n: 3, slots: 4, mu: 10})
+		if got := selectFrom(candidacytest.Request(f), c.step)[0].Name; got != c.want {
+			t.Errorf("%s, %v after the response: chose %s, want %s", c.step, c.ago, got, c.want)
+		}
+	}
+}
