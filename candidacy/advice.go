@@ -4,9 +4,13 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
+
+	"backhand/gossip/node"
 )
 
 // Use is a chain that somebody has written, with what is known ahead of the farm that it chooses from.
@@ -171,5 +175,127 @@ func (a *adviser) aboutAge() {
 	if !has("byAge") && !has("off") && !a.OnlyPhysicals {
 		a.say(0, "has no byAge, so dead nodes remain candidates; add \"byAge 6b\" as the first "+
 			"step or after removeSelf")
+	}
+}
+
+// aboutGiven finds cookies that an application has, and such as nobody reads.
+func (a *adviser) aboutGiven(reads []string) {
+	for _, st := range a.steps {
+		if st.Gives == "" {
+			continue
+		}
+		if who := CookieOwner(st.Gives); who != "" {
+			a.say(st.number, "%q: %s may set a cookie with this name, so backhand will use a "+
+				"different name; use \"bySession\" and \"addSession\" without a name", st.text, who)
+		}
+		if !slices.Contains(reads, st.Gives) && len(a.reads) == 0 {
+			a.say(st.number, "%q sets a cookie that no step reads; add %q before the steps that "+
+				"choose a member", st.text, reading(st))
+		}
+	}
+}
+
+// aboutRead finds a bySession that finds nothing. One for which no cookie is given may read that of an application which begins it
+// with its member's address, as mod_backhand had it; that is not known from a file, but where the name belongs to somebody who
+// writes something else.
+func (a *adviser) aboutRead(gives []string) {
+	finds := func(reads []string) bool {
+		return slices.ContainsFunc(reads, func(name string) bool { return slices.Contains(gives, name) })
+	}
+	for _, st := range a.steps {
+		if len(st.Reads) == 0 || finds(st.Reads) {
+			continue
+		}
+		i := slices.IndexFunc(a.steps, func(g namedStep) bool { return g.Gives != "" && !slices.Contains(a.reads, g.Gives) })
+		switch {
+		case i >= 0:
+			a.say(st.number, "%q does not read the cookie that %q sets: use %q",
+				st.text, a.steps[i].text, reading(a.steps[i]))
+		case len(st.Reads) == 1 && namesNobody(st.Reads[0]):
+			a.say(st.number, "%q never finds a member: the cookie %s does not identify one, and no "+
+				"addSession sets it; use \"bySession\" here and add \"addSession\" at the end of "+
+				"the chain", st.text, st.Reads[0])
+		}
+	}
+}
+
+// reading returns the step that reads what an addSession gives.
+func reading(st namedStep) string {
+	if len(strings.Fields(st.text)) == 1 {
+		return "bySession"
+	}
+	return "bySession " + st.Gives
+}
+
+// namesNobody reports whether a cookie never begins with an address: it is ours, or that of a framework which leaves its value to nobody.
+// PHP's is not among them, for applications choose it.
+func namesNobody(cookie string) bool {
+	switch strings.ToLower(cookie) {
+	case "backhand", "jsessionid", "asp.net_sessionid", "connect.sid", "laravel_session", "_session_id", "sessionid", "rack.session":
+		return true
+	}
+	return false
+}
+
+// aboutWindow finds members that are dropped before their sessions count.
+func (a *adviser) aboutWindow() {
+	window := slices.IndexFunc(a.steps, func(st namedStep) bool { return st.name == "byLogWindow" })
+	if window < 0 || a.members() < 4 { // of three it leaves one, which aboutAlone finds
+		return
+	}
+	for _, st := range a.steps[window:] {
+		if len(st.Reads) > 0 {
+			a.say(st.number, "%q comes after %q, which may drop the member that holds the session: "+
+				"move it earlier", st.text, a.steps[window].text)
+		}
+	}
+}
+
+var (
+	labelKey   = regexp.MustCompile(`^[\w.-]+$`)
+	shellStars = regexp.MustCompile(`^[\w.-]*[\w-]\*[\w.-]*$`)
+)
+
+// aboutArguments finds names and patterns that are taken as they stand, and so match nobody, or too many.
+func (a *adviser) aboutArguments() {
+	for _, st := range a.steps {
+		words := strings.Fields(st.text)
+		a.aboutUnits(st, words[1:])
+		if len(words) != 2 || !slices.Contains([]string{"byLabel", "byZone", "byHostname", "bySession"}, st.name) {
+			continue
+		}
+		arg := words[1]
+		write := func(why string, oldNew ...string) {
+			a.say(st.number, "%q %s: use %q", st.text, why, st.name+" "+strings.NewReplacer(oldNew...).Replace(arg))
+		}
+		switch key, value, _ := strings.Cut(arg, "="); {
+		case strings.ContainsAny(arg, `"'“”`):
+			write("treats the quotes as part of the name", `"`, "", "'", "", "“", "", "”", "")
+		case st.name == "byHostname" && shellStars.MatchString(arg):
+			write("is a regular expression, in which * repeats the preceding character", "*", ".*")
+		case st.name == "byHostname" && strings.Contains(arg, ",") && !strings.Contains(arg, "{"):
+			write("is a regular expression, in which a comma is a literal character", ",", "|")
+		case st.name == "byLabel" && (strings.Contains(key, ":") || strings.HasPrefix(value, "=")):
+			write("matches no label", ":", "=", "==", "=")
+		case st.name == "byLabel" && (!labelKey.MatchString(key) || strings.ContainsAny(value, ",;|*")):
+			a.say(st.number, `%q matches one label literally: use a "byLabel KEY=VALUE" step for `+
+				`each label, or a condition such as 'byExpr label("rack") != "r1"'`, st.text)
+		case st.name == "byZone" && strings.ContainsAny(arg, ",;|*="):
+			a.say(st.number, `%q matches one zone name literally: use a single name, or `+
+				`'byExpr zone == "a" || zone == "b"'`, st.text)
+		}
+	}
+}
+
+// aboutUnits finds numbers that seem to be meant in another unit than they have.
+func (a *adviser) aboutUnits(st namedStep, args []string) {
+	for _, arg := range args {
+		n, _ := strconv.ParseFloat(strings.TrimLeft(arg, "<>="), 64)
+		if st.name == "byAge" && n >= 1000 {
+			a.say(st.number, `%q is in seconds: use "byAge %vms", or "byAge %[2]vs" if you mean seconds`, st.text, n)
+		}
+		if f, _ := node.FigureNamed(strings.ToLower(args[0])); st.name == "byStat" && f.Unit == "share" && n > 1 {
+			a.say(st.number, "%q compares a fraction from 0 to 1: use %.6g for %v%%", st.text, n/100, n)
+		}
 	}
 }

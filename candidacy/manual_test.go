@@ -150,7 +150,7 @@ func readText(t *testing.T, name string) string {
 }
 
 func TestManualHasTheFunctionsOfTheCode(t *testing.T) {
-	got, own := readText(t, manualPage), readText(t, "own_test.go")
+	got, own := readText(t, manualPage), readText(t, "example_custom_test.go")
 	want := got
 	for _, part := range []struct{ start, end, text string }{
 		{"<!-- begin generated functions -->\n", "<!-- end generated functions -->", functionsMarkdown()},

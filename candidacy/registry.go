@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
 
 	"backhand/gossip/node"
 )
@@ -156,4 +157,72 @@ func (r *Registry) hint(name string) string {
 		}
 	}
 	return "; 'backhand functions' lists them"
+}
+
+// between is what people write between steps, beside blanks.
+const between = ",;|>-"
+
+// Split returns the steps of a text in which somebody has written several, "byRandom, byLogWindow"; nil if it is not made of steps
+// that are right. It is for messages: an argument may well be spelt as a function is, so that no chain is read this way.
+func (r *Registry) Split(text string) (steps []string) {
+	words := strings.FieldsFunc(text, func(c rune) bool { return unicode.IsSpace(c) || c == ',' || c == ';' })
+	for _, w := range words {
+		switch _, isName := r.named(w); {
+		case isName || isAuto(w) || steps == nil:
+			if n := len(steps) - 1; n >= 0 {
+				steps[n] = strings.TrimRight(steps[n], " "+between)
+			}
+			steps = append(steps, w)
+		default:
+			steps[len(steps)-1] += " " + w
+		}
+	}
+	if _, errs := r.Parse(steps); errs != nil {
+		return nil
+	}
+	return steps
+}
+
+// named returns the function of a name in any case. Of a program's own that differ in case alone, each must be spelt exactly.
+func (r *Registry) named(name string) (found Spec, ok bool) {
+	if s, ok := r.specs[name]; ok {
+		return s, true
+	}
+	n := 0
+	for _, s := range r.specs {
+		if strings.EqualFold(s.Name, name) {
+			found = s
+			n++
+		}
+	}
+	return found, n == 1
+}
+
+// respelt returns a step with its function's name as the registry spells it.
+func (r *Registry) respelt(step string) string {
+	if words := strings.Fields(step); len(words) > 0 {
+		if s, ok := r.named(words[0]); ok {
+			return strings.Replace(step, words[0], s.Name, 1)
+		}
+	}
+	return step
+}
+
+func isAuto(step string) bool { return strings.EqualFold(strings.TrimSpace(step), Auto) }
+
+// ourStep returns what to write for a way to choose as other balancers call it, or "".
+func ourStep(name string) string {
+	switch strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(name)) {
+	case "leastconn", "leasttime", "leastrequest", "bybusyness":
+		return `"auto"`
+	case "roundrobin", "wrr", "byrequests":
+		return `"byCapacity"`
+	case "iphash", "source":
+		return `"byHash client"`
+	case "uri", "urihash":
+		return `"byHash path"`
+	case "sticky", "cookie":
+		return `"bySession", "auto", "addSession"`
+	}
+	return ""
 }

@@ -1,0 +1,50 @@
+package candidacy
+
+import (
+	"fmt"
+
+	"backhand/gossip/node"
+)
+
+func addPrediction() Spec {
+	return Spec{
+		Name: "addPrediction", Usage: "addPrediction",
+		Doc: "Adds each request to the chosen member's reported load until its next beat. This " +
+			"stops one load balancer from sending every request to the member that last looked " +
+			"idle. It does not see requests from other load balancers.\n\n" +
+			"Each request adds 1 to the load average (byLoad, byCost), one busy worker " +
+			"(byBusyChildren) and one busy CPU (byCPU). Physicals have no beats; this host's " +
+			"in-flight requests to them are counted anyway.\n\n" +
+			"It does not change the candidates and can appear anywhere in the chain.",
+		Source: builtinsH + "; the amounts added are specific to backhand", Example: "addPrediction",
+		Make: makeAddPrediction,
+	}
+}
+
+func makeAddPrediction(*Args) Step {
+	return Step{
+		Ahead: Again, // it drops nobody
+		Run: func(req *Request, in []*node.Member) []*node.Member {
+			req.Predict = true
+			return in
+		},
+		Note: func(_ *Request, m *node.Member) string {
+			if m.Node == nil || predicted(m) == 0 {
+				return ""
+			}
+			return fmt.Sprintf("%.0f since its last beat", predicted(m))
+		},
+		OnlyFirst: true,
+	}
+}
+
+// predicted returns how many requests are added to what a node announced of the member, see addPrediction.
+func predicted(m *node.Member) float64 { return float64(m.Live.Predicted(m.Node.Sequence)) }
+
+// predictionNote tells what was added to a figure that the node announced.
+func predictionNote(m *node.Member) string {
+	if m.Node == nil || predicted(m) == 0 {
+		return ""
+	}
+	return fmt.Sprintf(" + %.0f predicted", predicted(m))
+}

@@ -1,0 +1,70 @@
+package candidacy_test
+
+import (
+	"testing"
+
+	"backhand/candidacy"
+	"backhand/candidacy/candidacytest"
+)
+
+func TestAddPrediction(t *testing.T) {
+	const three = "www1\nwww2 load=0.5 inflight=1 idle=90%\nwww3 load=3 inflight=3 idle=10%"
+	for _, sort := range []string{"byLoad", "byBusyChildren", "byCPU"} {
+		f := candidacytest.Cluster(three)
+		c := candidacytest.Chain(candidacy.Builtin(), sort, "addPrediction")
+		got := ""
+		for range 4 {
+			req := candidacytest.Request(f)
+			m := c.Select(req, c.AppendCandidates(nil, req, nil))[0]
+			if !req.Predict {
+				t.Fatal("nothing is to be predicted")
+			}
+			m.Live.Predict(m.Node.Sequence) // as who hands the request on does
+			got += m.Name + " "
+		}
+		// A host with one CPU is not idle at all once it has a request.
+		want := map[string]string{
+			"byLoad": "www1 www2 www1 www2 ", "byBusyChildren": "www1 www1 www2 www1 ", "byCPU": "www1 www2 www3 www1 ",
+		}[sort]
+		if got != want {
+			t.Errorf("%s: %s, want %s", sort, got, want)
+		}
+		for _, m := range f.Members {
+			m.Node.Sequence++ // the next beat has come
+		}
+		if got := ordered(t, f, 1, sort); got != "www1 www2 www3" {
+			t.Errorf("%s: after the next beat the order is %s", sort, got)
+		}
+	}
+}
+
+func TestAddPredictionMayStandAnywhere(t *testing.T) {
+	checkRows(t, []row{
+		{"it changes no order", "www2\nwww1", []string{"addPrediction"}, "www1 www2"},
+		{"it may stand first", "www1 load=1\nwww2", []string{"addPrediction", "byLoad"}, "www2 www1"},
+		{"it may stand in the middle", "www1 load=1\nwww2", []string{"byLoad", "addPrediction", "byLogWindow"}, "www2"},
+	})
+	for _, chain := range [][]string{{"addPrediction", "byLoad"}, {"byLoad", "addPrediction"}} {
+		req := candidacytest.Request(candidacytest.Cluster("www1"))
+		selectFrom(req, chain...)
+		if !req.Predict {
+			t.Errorf("%q predicts nothing", chain)
+		}
+	}
+	req := candidacytest.Request(candidacytest.Cluster("www1"))
+	if selectFrom(req, "byLoad"); req.Predict {
+		t.Error("byLoad alone predicts")
+	}
+	checkErrors(t, map[string]string{"addPrediction 1": `addPrediction: unexpected argument "1" (usage: addPrediction)`})
+}
+
+func Example_addPrediction() {
+	explain("www1 load=0.2 predicted=3\nwww2 load=0.31 idle=80% cpus=4", "byLoad", "addPrediction")
+	// Output:
+	// byLoad
+	//   www2 (load 0.31)
+	//   www1 (load 0.20 + 3 predicted)
+	// addPrediction
+	//   www2
+	//   www1 (3 since its last beat)
+}

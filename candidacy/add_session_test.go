@@ -1,0 +1,209 @@
+package candidacy_test
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"backhand/candidacy"
+	"backhand/candidacy/candidacytest"
+	"backhand/gossip/node"
+)
+
+// cookieFor returns the Set-Cookie that a chain wants for a member.
+func cookieFor(req *candidacy.Request, m *node.Member, step string) string {
+	selectFrom(req, step)
+	return req.Session.Line(req, m)
+}
+
+func TestAddSessionLeadsBack(t *testing.T) {
+	// Two members on one host, one that has a name only, and one with an IPv6 address: bySession tells them all apart.
+	f := candidacytest.Cluster(`
+		www1 addr=10.0.0.1:80
+		www2 addr=10.0.0.1:81
+		www3 addr=[2001:db8::3]:80
+		physical app1 url=http://app1.example.com
+		www5 state=draining`)
+	chain := []string{"bySession BACKHAND", "byRandom", "addSession"}
+	for _, m := range f.Members {
+		req := candidacytest.Request(f)
+		line := cookieFor(req, m, "addSession")
+		set, err := http.ParseSetCookie(line)
+		if err != nil || set.Name != "BACKHAND" {
+			t.Fatalf("the cookie is %q: %v", line, err)
+		}
+		req = candidacytest.Request(f)
+		req.Fields = candidacytest.Fields{Cookie: []string{"a=b; BACKHAND=" + set.Value}}
+		got := selectFrom(req, chain...)
+		if len(got) != 1 || got[0] != m {
+			t.Errorf("the session of %s goes to %s", m.Name, candidacytest.Names(got))
+		}
+		if again := req.Session.Line(req, m); again != "" {
+			t.Errorf("%s: the client already has the cookie, and gets %q", m.Name, again)
+		}
+		for _, other := range f.Members {
+			if other != m && req.Session.Line(req, other) == "" {
+				t.Errorf("the client of %s moved to %s and gets no cookie", m.Name, other.Name)
+			}
+		}
+	}
+}
+
+func TestAddSessionStaysTheSameCookie(t *testing.T) {
+	f := candidacytest.Cluster("www1\nphysical app1")
+	for name, want := range map[string]string{"www1": "BACKHAND=m439f77c8eef55c57;", "app1": "BACKHAND=mf5a87fa21671dd22;"} {
+		got := cookieFor(candidacytest.Request(f), candidacytest.Member(f, name), "addSession")
+		if !strings.HasPrefix(got, want) {
+			t.Errorf("%s: %q, want %q: agents of another version have set it", name, got, want)
+		}
+	}
+}
+
+func TestAddSessionAttributes(t *testing.T) {
+	f := candidacytest.Cluster("www1")
+	for step, want := range map[string]string{
+		"addSession":                      "BACKHAND=M; Path=/; SameSite=Lax; HttpOnly",
+		"addSession srv":                  "srv=M; Path=/; SameSite=Lax; HttpOnly",
+		"addSession srv=":                 "srv=M; Path=/; SameSite=Lax; HttpOnly",
+		"addSession srv Secure":           "srv=M; Path=/; SameSite=Lax; Secure; HttpOnly",
+		"addSession srv secure max-age=9": "srv=M; Path=/; Max-Age=9; SameSite=Lax; Secure; HttpOnly",
+		"addSession srv Path=/a Domain=example.com SameSite=Strict": "srv=M; Path=/a; Domain=example.com; SameSite=Strict; HttpOnly",
+		"addSession srv SameSite=None Secure":                       "srv=M; Path=/; SameSite=None; Secure; HttpOnly",
+	} {
+		line := cookieFor(candidacytest.Request(f), f.Members[0], step)
+		set, err := http.ParseSetCookie(line)
+		if err != nil {
+			t.Fatalf("%s: %q: %v", step, line, err)
+		}
+		if got := strings.Replace(line, set.Value, "M", 1); got != want {
+			t.Errorf("%s\ngot  %s\nwant %s", step, got, want)
+		}
+	}
+}
+
+func TestAddSessionRefusesMistakes(t *testing.T) {
+	const usage = " (usage: addSession [NAME [ATTRIBUTE ...]])"
+	wants := map[string]string{"addSession s SameSite=None": "addSession: browsers reject SameSite=None without Secure: add Secure" + usage}
+	wants["addSession ="] = `addSession: NAME is "", want a cookie name of at most 64 bytes` + usage
+	for _, name := range []string{"a=b", "a;b", "ä", strings.Repeat("a", 65)} {
+		wants["addSession "+name] = fmt.Sprintf("addSession: NAME is %q, want a cookie name of at most 64 bytes", name) + usage
+	}
+	for _, w := range []string{
+		"Secure=", "Secure=no", "HttpOnly", "SameSite=loose", "SameSite", "Max-Age=0", "Max-Age=-1", "Max-Age=1h", "Max-Age=34560001", "Max-Age=",
+		"Path=a", "Path=", "Path=/;Domain=x", "Path=/ä", `Path=/"`, "Path=/a;b", "Path=/" + strings.Repeat("a", 255), "Domain=", "Domain=a_b", "Domain=.a",
+	} {
+		wants["addSession s "+w] = fmt.Sprintf("addSession: invalid cookie attribute %q, want Secure, SameSite=Lax, SameSite=Strict, "+
+			"SameSite=None, Partitioned, Max-Age=SECONDS, Path=PATH or Domain=DOMAIN", w) + usage
+	}
+	checkErrors(t, wants)
+}
+
+func Example_addSession() {
+	req := candidacytest.Request(candidacytest.Cluster("www1\nwww2"))
+	req.Fields = candidacytest.Fields{Cookie: []string{"BACKHAND=m439f77c8eef55c57"}}
+	explainRequest(req, "addSession")
+	// Output:
+	// addSession
+	//   www1 (the client already has the cookie)
+	//   www2 (cookie BACKHAND=m5a36c2549999ab75)
+}
+
+// What the client has, what the response sets, and what we then give it. M is the mark of the member that answers, O that of another.
+func TestAddSessionNeverTakesACookieOfTheApplication(t *testing.T) {
+	f := candidacytest.Cluster("www1\nwww2")
+	marks := strings.NewReplacer("M", markIn(f, "www1"), "O", markIn(f, "www2"))
+	for _, row := range []struct {
+		name, step, cookies string
+		taken               bool // the response sets a cookie of that name
+		want                string
+	}{
+		{"who has none gets ours", "addSession srv", "", false, "srv=M"},
+		{"who has ours gets nothing", "addSession srv", "srv=M", false, ""},
+		{"who moved gets it anew", "addSession srv", "srv=O", false, "srv=M"},
+		{"a name that an application is known for is left to it", "addSession PHPSESSID", "", false, "BACKHAND_8d112d1c=M"},
+		{"also where it was ours before", "addSession PHPSESSID", "PHPSESSID=M", false, "BACKHAND_8d112d1c=M"},
+		{"once is enough", "addSession PHPSESSID", "PHPSESSID=x; BACKHAND_8d112d1c=M", false, ""},
+		{"who moved gets that anew", "addSession PHPSESSID", "PHPSESSID=x; BACKHAND_8d112d1c=O", false, "BACKHAND_8d112d1c=M"},
+		{"the client has one of the application", "addSession srv", "srv=x", false, "BACKHAND_c63ccd52=M"},
+		{"and one of ours for another path", "addSession srv", "srv=x; srv=M", false, "BACKHAND_c63ccd52=M"},
+		{"the response sets it", "addSession srv", "", true, "BACKHAND_c63ccd52=M"},
+		{"the response replaces ours", "addSession srv", "srv=M", true, "BACKHAND_c63ccd52=M"},
+		{"the response sets it once more", "addSession srv", "srv=x; BACKHAND_c63ccd52=M", true, ""},
+		{"whoever has the other name keeps to it", "addSession srv", "BACKHAND_c63ccd52=O", false, "BACKHAND_c63ccd52=M"},
+		{"another cluster behind us may have our default", "addSession", "BACKHAND=m0000000000000000", true, "BACKHAND_aa5dee47=M"},
+	} {
+		t.Run(row.name, func(t *testing.T) {
+			req := candidacytest.Request(f)
+			req.Fields = candidacytest.Fields{Cookie: []string{marks.Replace(row.cookies)}}
+			selectFrom(req, row.step)
+			got, _, _ := strings.Cut(req.Session.For(req, f.Members[0]).Line(row.taken), ";")
+			if got != marks.Replace(row.want) {
+				t.Errorf("%s gives %q, want %q", row.step, got, marks.Replace(row.want))
+			}
+		})
+	}
+}
+
+func markIn(f *node.Farm, name string) string {
+	req := candidacytest.Request(f)
+	_, rest, _ := strings.Cut(cookieFor(req, candidacytest.Member(f, name), "addSession"), "=")
+	mark, _, _ := strings.Cut(rest, ";")
+	return mark
+}
+
+// One client's response may be on its way while another one sets the application's cookie: so nobody gets that name any more.
+func TestAddSessionRemembersWhatAnApplicationHas(t *testing.T) {
+	f := candidacytest.Cluster("www1")
+	chain := candidacytest.Chain(candidacy.Builtin(), "addSession srv")
+	give := func(taken bool) string {
+		req := candidacytest.Request(f)
+		chain.Select(req, candidacy.AppendCandidates(nil, req, nil))
+		name, _, _ := strings.Cut(req.Session.For(req, f.Members[0]).Line(taken), "=")
+		return name
+	}
+	if got := give(false) + " " + give(true) + " " + give(false); got != "srv BACKHAND_c63ccd52 BACKHAND_c63ccd52" {
+		t.Errorf("the clients get %s", got)
+	}
+}
+
+func TestBySessionFindsWhatAddSessionGives(t *testing.T) {
+	f := candidacytest.Cluster("www1\nwww2\nwww3")
+	for _, row := range []struct{ by, add, apps string }{
+		{"bySession", "addSession", ""},
+		{"bySession", "addSession", "PHPSESSID=d41d8cd98f00b204e9800998ecf8427e; "},
+		{"bySession", "addSession PHPSESSID", "PHPSESSID=d41d8cd98f00b204e9800998ecf8427e; "},
+		{"bySession PHPSESSID", "addSession PHPSESSID", "PHPSESSID=d41d8cd98f00b204e9800998ecf8427e; "},
+		{"bySession srv", "addSession srv", ""},
+		{"bySession srv", "addSession srv", "srv=x; "},
+		{"bySession __Host-srv", "addSession __Host-srv", ""},
+	} {
+		for _, m := range f.Members {
+			req := candidacytest.Request(f)
+			req.Fields = candidacytest.Fields{Cookie: []string{row.apps}}
+			pair, _, _ := strings.Cut(cookieFor(req, m, row.add), ";")
+			req = candidacytest.Request(f)
+			req.Fields = candidacytest.Fields{Cookie: []string{row.apps + pair}}
+			if got := candidacytest.Names(selectFrom(req, row.by)); got != m.Name {
+				t.Errorf("%s, with %q of %s, leaves %s, want %s", row.by, row.apps+pair, row.add, got, m.Name)
+			}
+		}
+	}
+}
+
+func TestCookieOwner(t *testing.T) {
+	for _, name := range []string{
+		"PHPSESSID", "JSESSIONID", "JSESSIONID.3f2a", "ASP.NET_SessionId", "ASPSESSIONIDQQ", "session", "SESSION", "connect.sid", "laravel_session",
+		"_session_id", "_shop_session", "wordpress_logged_in_3f", "wp-settings-1", "io", "sid", "SERVERID", "sessionid", "DokuWiki",
+		"phpMyAdmin_https", "SSESS3f2ab", "SESS3f2ab", "my-shop-session",
+	} {
+		if candidacy.CookieOwner(name) == "" {
+			t.Errorf("%s is said to be nobody's", name)
+		}
+	}
+	for _, name := range []string{"BACKHAND", "srv", "member", "node", "sticky", "SRV", "host", "assess", "backhand-session-of"} {
+		if who := candidacy.CookieOwner(name); who != "" {
+			t.Errorf("%s is said to be that of %s", name, who)
+		}
+	}
+}

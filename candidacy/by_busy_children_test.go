@@ -1,0 +1,70 @@
+package candidacy_test
+
+import (
+	"slices"
+	"testing"
+
+	"backhand/candidacy/candidacytest"
+)
+
+func TestByBusyChildren(t *testing.T) {
+	checkRows(t, []row{
+		{"the fewest busy come first", "www1 inflight=3\nwww2 inflight=1\nwww3 inflight=2", []string{"byBusyChildren"}, "www2 www3 www1"},
+		{
+			"workers count where they are reported", "www1 inflight=1 workers=9 busy=4\nwww2 inflight=3",
+			[]string{"byBusyChildren"},
+			"www2 www1",
+		},
+		{"busy ones of which only the status page tells", "www1 busy=3\nwww2 busy=1 inflight=2\nwww3 busy=1", []string{"byBusyChildren"}, "www3 www2 www1"},
+		{"equally busy ones keep their order", "www1 inflight=3\nwww2\nwww3 inflight=3\nwww4", []string{"byBusyChildren"}, "www2 www4 www1 www3"},
+		{"a bias favours self", "self www1 inflight=3\nwww2 inflight=2", []string{"byBusyChildren 2"}, "www1 www2"},
+		{"a bias does not favour others", "www1 inflight=3\nwww2 inflight=2", []string{"byBusyChildren 2"}, "www2 www1"},
+		{
+			"a physical counts with our own requests", "www1 inflight=2\nphysical app1 outstanding=3\nphysical app2 outstanding=1",
+			[]string{"byBusyChildren"},
+			"app2 www1 app1",
+		},
+		{
+			"what a physical failed counts after byError", "physical app1 errors=2\nphysical app2 outstanding=1",
+			[]string{"byError 5s", "byBusyChildren"},
+			"app2 app1",
+		},
+		{"without byError it does not", "physical app1 errors=2\nphysical app2 outstanding=1", []string{"byBusyChildren"}, "app1 app2"},
+		{"what was predicted counts", "www1 predicted=2\nwww2 inflight=1\nwww3 workers=9 predicted=3", []string{"byBusyChildren"}, "www2 www1 www3"},
+		{"our own requests to a node do not count", "www1 inflight=1 outstanding=9\nwww2 inflight=2", []string{"byBusyChildren"}, "www1 www2"},
+	})
+}
+
+// Requests begin and end while a chain runs: the result must stay whole.
+func TestByBusyChildrenBearsFiguresThatChange(t *testing.T) {
+	f := candidacytest.Cluster("physical app1\nphysical app2\nphysical app3\nphysical app4")
+	done, stopped := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(stopped)
+		for i := 0; ; i++ {
+			select {
+			case <-done:
+				return
+			default:
+				f.Members[i%4].Live.Start()
+			}
+		}
+	}()
+	req := candidacytest.Request(f)
+	for range 200 {
+		if got := sorted(selectFrom(req, "byBusyChildren")); !slices.Equal(got, []string{"app1", "app2", "app3", "app4"}) {
+			t.Errorf("left %q", got)
+		}
+	}
+	close(done)
+	<-stopped
+}
+
+func Example_byBusyChildren() {
+	explain("www1 workers=150 busy=3\nwww2 inflight=1\nphysical app1 outstanding=2", "byBusyChildren")
+	// Output:
+	// byBusyChildren
+	//   www2 (1 busy)
+	//   app1 (2 busy)
+	//   www1 (3 busy)
+}

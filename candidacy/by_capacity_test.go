@@ -1,0 +1,94 @@
+package candidacy_test
+
+import (
+	"math"
+	"slices"
+	"testing"
+
+	"backhand/candidacy"
+	"backhand/candidacy/candidacytest"
+	"backhand/gossip/node"
+)
+
+// manyRequests is how many are decided where chance decides.
+const manyRequests = 4000
+
+// shares returns which part of many requests each member is chosen for, and fails if Explain disagrees.
+func shares(t *testing.T, f *node.Farm, steps ...string) map[string]float64 {
+	t.Helper()
+	c := candidacytest.Chain(candidacy.Builtin(), steps...)
+	req := candidacytest.Request(f)
+	all := map[string]float64{}
+	buf := make([]*node.Member, 0, len(f.Candidates)+1)
+	for range manyRequests {
+		all[c.Select(req, candidacy.AppendCandidates(buf, req, nil))[0].Name] += 1. / manyRequests
+	}
+	for seed := range uint64(50) {
+		ordered(t, f, seed, steps...)
+	}
+	return all
+}
+
+// checkShares tests that members are chosen for those parts of the requests, by five standard deviations.
+func checkShares(t *testing.T, f *node.Farm, want map[string]float64, steps ...string) {
+	t.Helper()
+	got := shares(t, f, steps...)
+	for _, m := range f.Candidates {
+		if diff := math.Abs(got[m.Name] - want[m.Name]); diff > 5*math.Sqrt(want[m.Name]*(1-want[m.Name])/manyRequests) {
+			t.Errorf("%q chooses %s for %.3f of the requests, want %.3f", steps, m.Name, got[m.Name], want[m.Name])
+		}
+	}
+}
+
+func TestByCapacity(t *testing.T) {
+	for _, row := range []struct {
+		name, cluster string
+		want          map[string]float64
+	}{
+		{"slots and rate count alike", "www1 slots=4 mu=10\nwww2 slots=2 mu=20\nwww3 slots=2 mu=10", map[string]float64{"www1": 0.4, "www2": 0.4, "www3": 0.2}},
+		{"who has more slots gets more", "www1 slots=1 mu=5\nwww2 slots=9 mu=5", map[string]float64{"www1": 0.1, "www2": 0.9}},
+		{"a rate that is not known is the median", "www1 mu=10\nwww2\nwww3 mu=10", map[string]float64{"www1": 1. / 3, "www2": 1. / 3, "www3": 1. / 3}},
+		{"without any rate the slots count", "www1 slots=3\nwww2 slots=1", map[string]float64{"www1": 0.75, "www2": 0.25}},
+		{"a physical has the capacity in the file", "physical app1 capacity=3\nwww1 slots=1 mu=7", map[string]float64{"app1": 0.75, "www1": 0.25}},
+		{"a physical without one counts as one slot", "physical app1\nphysical app2 capacity=3", map[string]float64{"app1": 0.25, "app2": 0.75}},
+		{"its weight multiplies that", "physical app1 capacity=2 weight=1.5\nphysical app2 weight=3\nwww1 slots=2", map[string]float64{"app1": 0.375, "app2": 0.375, "www1": 0.25}},
+		{"requests under way do not count", "www1 inflight=99\nwww2", map[string]float64{"www1": 0.5, "www2": 0.5}},
+	} {
+		t.Run(row.name, func(t *testing.T) { checkShares(t, candidacytest.Cluster(row.cluster), row.want, "byCapacity") })
+	}
+}
+
+// Not only the first is drawn by weight: of those that are left, the next is.
+func TestByCapacityShufflesAll(t *testing.T) {
+	f := candidacytest.Cluster("www1 slots=6\nwww2 slots=3\nwww3 slots=1")
+	second := map[string]int{}
+	const requests = 3000
+	for seed := range uint64(requests) {
+		got := ordered(t, f, seed, "byCapacity")
+		second[got[5:9]]++
+	}
+	// The second is www2 if www1 was the first and it came before www3, or the other way round.
+	want := 0.6*3/4 + 0.1*3/9
+	if got := float64(second["www2"]) / requests; math.Abs(got-want) > 5*math.Sqrt(want*(1-want)/requests) {
+		t.Errorf("www2 was the second for %.3f of the requests, want %.3f", got, want)
+	}
+}
+
+func TestByCapacityBearsNonsense(t *testing.T) {
+	f := candidacytest.Cluster("www1 slots=1e15 mu=1e15\nwww2\nwww3")
+	f.Members[1].Service.Mu = math.NaN()
+	f.Members[2].Service.Slots = math.Inf(1)
+	if got := sorted(selectFrom(candidacytest.Request(f), "byCapacity")); !slices.Equal(got, []string{"www1", "www2", "www3"}) {
+		t.Errorf("left %q", got)
+	}
+	checkErrors(t, map[string]string{"byCapacity 1": `byCapacity: unexpected argument "1" (usage: byCapacity)`})
+}
+
+func Example_byCapacity() {
+	explain("www1 slots=4 mu=10\nwww2 slots=2\nphysical app1 capacity=8", "byCapacity")
+	// Unordered output:
+	// byCapacity
+	//   www1 (40/s: 4 slots, 10/s each)
+	//   www2 (20/s: 2 slots, 10/s each)
+	//   app1 (80/s: 8 slots, 10/s each)
+}

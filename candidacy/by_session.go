@@ -1,0 +1,236 @@
+package candidacy
+
+import (
+	"cmp"
+	"encoding/hex"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"backhand/gossip/node"
+)
+
+// What bySession reads. Nothing longer is a name that anybody gives a session.
+const (
+	defaultSession = "PHPSESSID"
+	maxSessionName = 64
+)
+
+// drainingBeats is for how many of its intervals a draining member may be silent and still keep its sessions: it is no
+// candidate, so that byAge, in front of bySession, never saw it.
+const drainingBeats = 6
+
+func bySession() Spec {
+	return Spec{
+		Name: "bySession", Usage: "bySession [NAME]",
+		Doc: "Keeps only the member that holds the client's session (sticky sessions). It looks " +
+			"for NAME (default PHPSESSID) in the cookies, then in the query string, then in the " +
+			"path parameters (`/cart;NAME=...`). Two kinds of value identify a member:\n\n" +
+			"- The cookie set by `addSession NAME`. Without NAME, bySession also reads the " +
+			"default cookie of addSession.\n" +
+			"- A value that starts with the member's IP address in hexadecimal: 8 digits for " +
+			"IPv4 (`0a000005` is 10.0.0.5) or 32 for IPv6. The rest is ignored. If several " +
+			"members have that address, the first is used.\n\n" +
+			"A draining member keeps its sessions. If the member is a physical that is off, down " +
+			"or out, the request goes to its `forward_off` or `forward_down`, if set. If there " +
+			"is no session, or it identifies no candidate, the candidates do not change.",
+		Source:  "mod_backhand, README.bySession; path parameters are specific to backhand",
+		Example: "bySession PHPSESSID=",
+		Make:    makeBySession,
+	}
+}
+
+func makeBySession(a *Args) Step {
+	given := a.Word("")
+	name := strings.TrimSuffix(cmp.Or(given, defaultSession), "=")
+	if name == "" || len(name) > maxSessionName || strings.ContainsAny(name, `=;,&"\`) {
+		a.Fail("NAME is %q, want a cookie name of at most %d bytes", name, maxSessionName)
+	}
+	s := session{name: name, cookies: []string{apart(name), name}, tally: new(sessionTally)}
+	reads := []string{name}
+	if given == "" { // then the cookie of addSession counts that has no name, either
+		s.cookies = append(s.cookies, apart(defaultCookie), defaultCookie)
+		reads = append(reads, defaultCookie)
+	}
+	return Step{
+		Run: s.keepOwner, Note: s.note, Why: "the session is on another member",
+		Reads: reads, tally: s.tally, prefers: true,
+	}
+}
+
+// session is what says to whom a session belongs.
+type session struct {
+	name    string // of the query argument, and of the path parameter
+	tally   *sessionTally
+	cookies []string // the first that names a member counts: where we had to give our own cookie a name apart, that
+}
+
+func (s session) keepOwner(req *Request, in []*node.Member) []*node.Member {
+	m := s.owner(req, in)
+	s.tally.count(m != nil, req, s.cookies)
+	if m != nil {
+		req.Bound = true
+		return append(in[:0], m)
+	}
+	if f := s.forward(req); !f.IsZero() {
+		req.Forward = f
+	}
+	return in
+}
+
+// forward returns where a session goes that belongs to a physical which is off, down or out; zero if the file has it nowhere.
+func (s session) forward(req *Request) node.Forward {
+	members := req.farm().Members
+	for i, m := range members {
+		if f := forwardOf(m); !f.IsZero() && s.owner(req, members[i:i+1]) == m {
+			return f
+		}
+	}
+	return node.Forward{}
+}
+
+// forwardOf returns where the requests of a physical go while it is off, down or out; zero if it is neither, or if the file has
+// it nowhere. Nodes have none. One that merely drains keeps its sessions.
+func forwardOf(m *node.Member) node.Forward {
+	if m.Physical == nil {
+		return node.Forward{}
+	}
+	switch s := &m.Physical.Standing; {
+	case s.Off:
+		return m.Physical.Forwards.Off
+	case s.Down || s.Out:
+		return m.Physical.Forwards.Down
+	}
+	return node.Forward{}
+}
+
+// owner returns the first member that a value names, or nil.
+func (s session) owner(req *Request, in []*node.Member) *node.Member {
+	for _, name := range s.cookies {
+		if m := firstOwner(req.cookies(name), req, in); m != nil {
+			return m
+		}
+	}
+	if m := firstOwner(req.query(s.name), req, in); m != nil {
+		return m
+	}
+	return firstOwner(req.pathParameters(s.name), req, in)
+}
+
+func firstOwner(values []string, req *Request, in []*node.Member) *node.Member {
+	for _, value := range values {
+		if m := ownerOf(value, req, in); m != nil {
+			return m
+		}
+	}
+	return nil
+}
+
+func (s session) note(req *Request, m *node.Member) string {
+	if s.owner(req, []*node.Member{m}) != m {
+		return ""
+	}
+	if addr, ok := m.Addr(); ok {
+		return "session matches " + addr.String()
+	}
+	return "session matches its cookie"
+}
+
+// pathParameters returns those of that name: of /a;x=1;y=2/b;x=3, x is 1 and 3. Servlets have no other place for the session
+// of a client without cookies.
+func (r *Request) pathParameters(name string) []string {
+	r.values = r.values[:0]
+	for _, rest, found := strings.Cut(r.Path, ";"); found; _, rest, found = strings.Cut(rest, ";") {
+		word, _, _ := strings.Cut(rest, ";")
+		word, _, _ = strings.Cut(word, "/")
+		if n, v, ok := strings.Cut(word, "="); ok && n == name {
+			r.values = append(r.values, v)
+		}
+	}
+	return r.values
+}
+
+// ownerOf returns the member that a session's value names: a candidate, or else a draining one that was not tried yet.
+func ownerOf(value string, req *Request, in []*node.Member) *node.Member {
+	if m := sessionMember(in, value); m != nil || req.Farm == nil {
+		return m
+	}
+	m := sessionMember(req.Farm.Draining, value)
+	if m == nil || wasTried(m, req.tried) || (Age{Beats: drainingBeats}).exceeded(m, req.Now) {
+		return nil
+	}
+	return m
+}
+
+// sessionMember returns the first member whose address begins the value, or whose mark it is. The longer form goes
+// first: of 32 digits that name no IPv6 member, the first 8 may be an IPv4 address and the rest the application's.
+func sessionMember(members []*node.Member, value string) *node.Member {
+	if hash, ok := markOf(value); ok {
+		i := slices.IndexFunc(members, func(m *node.Member) bool { return m.Hash == hash })
+		if i < 0 {
+			return nil
+		}
+		return members[i]
+	}
+	for _, digits := range [...]int{32, 8} {
+		addr, ok := hexAddr(value, digits)
+		if !ok {
+			continue
+		}
+		for _, m := range members {
+			if a, ok := m.Addr(); ok && a.Unmap() == addr {
+				return m
+			}
+		}
+	}
+	return nil
+}
+
+// hexAddr returns the IP address that so many hexadecimal digits at the start of a value are.
+func hexAddr(value string, digits int) (netip.Addr, bool) {
+	if len(value) < digits {
+		return netip.Addr{}, false
+	}
+	var b [16]byte
+	if _, err := hex.Decode(b[:], []byte(value[:digits])); err != nil {
+		return netip.Addr{}, false
+	}
+	addr, ok := netip.AddrFromSlice(b[:digits/2])
+	return addr.Unmap(), ok
+}
+
+// strangeSessions is after how many requests with a session of nobody's it counts as certain that the application names no member.
+const strangeSessions = 100
+
+// sessionTally is whether a bySession has ever found a member. An application may write what it looks for, and from the file nobody
+// knows whether it does. It is written to only until that is certain.
+type sessionTally struct {
+	found   atomic.Bool
+	strange atomic.Uint32 // requests whose session named nobody, before the first that did
+}
+
+func (t *sessionTally) count(found bool, req *Request, cookies []string) {
+	switch {
+	case t.found.Load():
+	case found:
+		t.found.Store(true)
+	case t.strange.Load() < strangeSessions:
+		for _, name := range cookies {
+			if len(req.cookies(name)) > 0 {
+				t.strange.Add(1)
+				return
+			}
+		}
+	}
+}
+
+// FindsNobody returns the steps that look for the member of a session, and have found none in the cookies of a hundred requests.
+func (c *Chain) FindsNobody() (steps []string) {
+	for i := range c.steps {
+		if t := c.steps[i].tally; t != nil && !t.found.Load() && t.strange.Load() >= strangeSessions {
+			steps = append(steps, c.text[i])
+		}
+	}
+	return steps
+}

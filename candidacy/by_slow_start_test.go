@@ -1,0 +1,63 @@
+package candidacy_test
+
+import (
+	"fmt"
+	"testing"
+
+	"backhand/candidacy"
+	"backhand/candidacy/candidacytest"
+)
+
+func TestBySlowStart(t *testing.T) {
+	for _, row := range []struct {
+		name, cluster, step string
+		want                map[string]float64 // for which part of the requests it is left
+	}{
+		{"a newcomer is there for its part of the time", "www1\nwww2 since=3s", "bySlowStart 30s", map[string]float64{"www1": 1, "www2": 0.1}},
+		{"later it is there more often", "www1\nwww2 since=24s", "bySlowStart 30s", map[string]float64{"www1": 1, "www2": 0.8}},
+		{"after that time it is there always", "www1\nwww2 since=30s", "bySlowStart 30s", map[string]float64{"www1": 1, "www2": 1}},
+		{"at the very first it is not there", "www1\nwww2 since=0s", "bySlowStart 30s", map[string]float64{"www1": 1}},
+		{"without an argument it is half a minute", "www1\nwww2 since=15s", "bySlowStart", map[string]float64{"www1": 1, "www2": 0.5}},
+		{"a bare number is in seconds", "www1\nwww2 since=15s", "bySlowStart 60", map[string]float64{"www1": 1, "www2": 0.25}},
+		{"a physical may be new, too", "www1\nphysical app1 since=15s", "bySlowStart", map[string]float64{"www1": 1, "app1": 0.5}},
+		{"one alone is always there", "www1 since=0s", "bySlowStart", map[string]float64{"www1": 1}},
+		{"if all are new, all stay", "www1 since=0s\nwww2 since=0s", "bySlowStart", map[string]float64{"www1": 1, "www2": 1}},
+		{ // each alone for a quarter, both for a quarter, and both where neither would be left
+			"if all would be dropped, all stay", "www1 since=15s\nwww2 since=15s", "bySlowStart",
+			map[string]float64{"www1": 0.75, "www2": 0.75},
+		},
+	} {
+		t.Run(row.name, func(t *testing.T) {
+			req := candidacytest.Request(candidacytest.Cluster(row.cluster))
+			c := candidacytest.Chain(candidacy.Builtin(), row.step)
+			left := map[string]float64{}
+			for range manyRequests {
+				for _, m := range c.Select(req, c.AppendCandidates(nil, req, nil)) {
+					left[m.Name] += 1. / manyRequests
+				}
+			}
+			for _, m := range req.Farm.Members {
+				if diff := left[m.Name] - row.want[m.Name]; diff > 0.04 || diff < -0.04 { // five standard deviations
+					t.Errorf("%s is left for %.3f of the requests, want %.3f", m.Name, left[m.Name], row.want[m.Name])
+				}
+			}
+		})
+	}
+}
+
+func TestBySlowStartRefusesBadTimes(t *testing.T) {
+	wants := map[string]string{"bySlowStart 1 2": `bySlowStart: unexpected argument "2" (usage: bySlowStart [SECONDS])`}
+	for _, w := range []string{"0", "-1", "x", "2h", "6b", "NaN", "inf"} {
+		wants["bySlowStart "+w] = fmt.Sprintf("bySlowStart: SECONDS is %q, want seconds (5) or a duration (500ms), above 0 and at most 1h0m0s"+
+			" (usage: bySlowStart [SECONDS])", w)
+	}
+	checkErrors(t, wants)
+}
+
+func Example_bySlowStart() {
+	explain("www1\nwww2 since=0s", "bySlowStart 30s")
+	// Output:
+	// bySlowStart 30s
+	//   www1
+	//   dropped www2 (in slow start: eligible for 0s, kept for 0% of requests)
+}

@@ -1,0 +1,97 @@
+package candidacy_test
+
+import (
+	"testing"
+
+	"backhand/candidacy"
+	"backhand/candidacy/candidacytest"
+	"backhand/gossip/node"
+)
+
+func TestByWater(t *testing.T) {
+	for _, row := range []struct {
+		name, cluster, step string
+		want                map[string]float64
+	}{
+		{
+			// 10 under way and 10 to come on two alike: 10 each, of which they have 8 and 2.
+			"the emptier gets what it lacks", "www1 mu=10 inflight=8 arrivals=5\nwww2 mu=10 inflight=2 arrivals=5", "byWater",
+			map[string]float64{"www1": 0.2, "www2": 0.8},
+		},
+		{
+			// Level (10+30)/20 = 2 s: 20 each.
+			"who looks further ahead evens out later", "www1 mu=10 inflight=8 arrivals=5\nwww2 mu=10 inflight=2 arrivals=5", "byWater 3",
+			map[string]float64{"www1": 0.4, "www2": 0.6},
+		},
+		{
+			"the interval counts", "www1 mu=10 inflight=8 arrivals=5 interval=3s\nwww2 mu=10 inflight=2 arrivals=5 interval=3s", "byWater 1",
+			map[string]float64{"www1": 0.4, "www2": 0.6},
+		},
+		{
+			// Level (6+6)/(30+10) = 0.3 s: 9 and 3.
+			"who can do more may have more", "www1 slots=3 mu=10 inflight=6 arrivals=3\nwww2 slots=1 mu=10 inflight=0 arrivals=3", "byWater",
+			map[string]float64{"www1": 0.5, "www2": 0.5},
+		},
+		{
+			"who is above the level gets nothing", "www1 mu=10 inflight=20\nwww2 mu=10\nwww3 mu=10", "byWater 0",
+			map[string]float64{"www2": 0.5, "www3": 0.5},
+		},
+		{
+			"without any figures it is byCapacity", "www1 slots=3\nwww2 slots=1", "byWater",
+			map[string]float64{"www1": 0.75, "www2": 0.25},
+		},
+		{
+			"if nobody is below the level it is byCapacity", "www1 slots=3 inflight=3\nwww2 slots=1 inflight=1", "byWater 0",
+			map[string]float64{"www1": 0.75, "www2": 0.25},
+		},
+		{
+			// The level is that of www1, 1 s: 10 and 10, of which app1 has 5.
+			"of a physical our own requests count", "www1 mu=10 inflight=0 arrivals=10\nphysical app1 outstanding=5", "byWater",
+			map[string]float64{"www1": 10. / 15, "app1": 5. / 15},
+		},
+	} {
+		t.Run(row.name, func(t *testing.T) { checkShares(t, candidacytest.Cluster(row.cluster), row.want, row.step) })
+	}
+}
+
+func TestByWaterCountsErrorsAsUnderWay(t *testing.T) {
+	// 10 to come on two alike: 5 each, of which www1 has 3 that failed.
+	const two = "www1 mu=10 arrivals=5 errors=3\nwww2 mu=10 arrivals=5"
+	checkShares(t, candidacytest.Cluster(two), map[string]float64{"www1": 2. / 7, "www2": 5. / 7}, "byError 5s", "byWater")
+	checkShares(t, candidacytest.Cluster(two), map[string]float64{"www1": 0.5, "www2": 0.5}, "byWater")
+}
+
+func TestByWaterDecidesAlikeAheadOfTheRequests(t *testing.T) {
+	const text = "old age=9s inflight=50\nwww1 mu=10 inflight=8 arrivals=5\nwww2 mu=10 inflight=2 arrivals=5\nwww3 mu=10"
+	plain, ahead := candidacytest.Cluster(text), candidacytest.Cluster(text)
+	c := candidacytest.Chain(candidacy.Builtin(), "byAge 6", "byWater")
+	c.Prepare(ahead, candidacytest.Now())
+	for seed := range uint64(200) {
+		var got [2]string
+		for i, f := range []*node.Farm{plain, ahead} {
+			req := candidacytest.Request(f)
+			req.Rand = candidacytest.Rand(seed)
+			got[i] = c.Select(req, c.AppendCandidates(nil, req, nil))[0].Name
+		}
+		if got[0] != got[1] {
+			t.Fatalf("%s, and prepared %s", got[0], got[1])
+		}
+	}
+}
+
+func TestByWaterRefusesBadHorizons(t *testing.T) {
+	checkErrors(t, map[string]string{
+		"byWater x":    `byWater: H is "x", want a number from 0 to 1e9 (usage: byWater [H])`,
+		"byWater -1":   `byWater: H is "-1", want a number from 0 to 1e9 (usage: byWater [H])`,
+		"byWater 1001": `byWater: H is 1001, want at most 1000 beats (usage: byWater [H])`,
+		"byWater 1 2":  `byWater: unexpected argument "2" (usage: byWater [H])`,
+	})
+}
+
+func Example_byWater() {
+	explain("www1 slots=4 mu=10 inflight=8 arrivals=30\nwww2 slots=2 mu=10 inflight=1 arrivals=15", "byWater")
+	// Unordered output:
+	// byWater
+	//   www1 (spare 28: 4 slots, 10/s each, level 0.9s, 8 in flight)
+	//   www2 (spare 17: 2 slots, 10/s each, level 0.9s, 1 in flight)
+}

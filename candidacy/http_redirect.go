@@ -1,0 +1,234 @@
+package candidacy
+
+import (
+	"net"
+	"net/netip"
+	"strconv"
+	"strings"
+
+	"backhand/gossip/node"
+)
+
+func httpRedirectToIP() Spec {
+	return Spec{
+		Name: "HTTPRedirectToIP", Usage: "HTTPRedirectToIP",
+		Doc: "Redirects the client (302) to the chosen member's IP address instead of proxying. " +
+			"The URL has the member's scheme, and its port unless that is the scheme's default. " +
+			"This step does not change the candidates.",
+		Source: announcement, Example: "HTTPRedirectToIP",
+		Make: func(*Args) Step { return redirectStep(addressOf) },
+	}
+}
+
+func httpRedirectToName() Spec {
+	return Spec{
+		Name: "HTTPRedirectToName", Usage: "HTTPRedirectToName [FORMAT]",
+		Doc: "Redirects the client (302) to the chosen member's host name instead of proxying. " +
+			"FORMAT (default `%S`) builds the name:\n\n" +
+			"- `%S` is the member's name and `%H` is the request's host.\n" +
+			"- `%2S` omits the first two parts of the name and `%-2S` the last two. `%H` works " +
+			"the same way.\n" +
+			"- Other characters are copied.\n\n" +
+			"For the member www-1.datacenter-3.provider.net and the host www.client.com, " +
+			"`%-2S.%1H` gives www-1.datacenter-3.client.com.\n\n" +
+			"The URL has the member's scheme, and its port unless that is the scheme's default. " +
+			"FORMAT can set another port: `%S:8080`. If the result is not a valid host name, the " +
+			"request is proxied. This step does not change the candidates.",
+		Source:  announcement + "; the FORMAT syntax is not confirmed by that source",
+		Example: "HTTPRedirectToName %-2S.%1H",
+		Make:    makeHTTPRedirectToName,
+	}
+}
+
+func makeHTTPRedirectToName(a *Args) Step {
+	f := parseNameFormat(a, a.Word("%S"))
+	return redirectStep(f.host)
+}
+
+// redirectStep returns a step that leaves the candidates alone and turns the answer into a redirect.
+func redirectStep(hostOf func(*Request, *node.Member) string) Step {
+	host := func(req *Request, m *node.Member) string {
+		if _, isSocket := node.SocketPath(m.HostPort()); isSocket {
+			return "" // no client can go there
+		}
+		return hostOf(req, m)
+	}
+	return Step{
+		Run: func(req *Request, in []*node.Member) []*node.Member {
+			req.Redirect = Redirect{On: true, Host: host}
+			return in
+		},
+		Note: func(req *Request, m *node.Member) string {
+			if m.Self {
+				return "this host, no redirect"
+			}
+			if h := host(req, m); h != "" {
+				return "redirect to " + h
+			}
+			return "no valid host name, no redirect"
+		},
+	}
+}
+
+// addressOf returns where the member itself can be reached: by IP address, or by the host that the file names.
+func addressOf(_ *Request, m *node.Member) string {
+	host := ""
+	if addr, ok := m.Addr(); !ok {
+		host = m.URL.Hostname()
+	} else if addr.IsValid() && addr.Zone() == "" { // a zone means something on this host only
+		host = addr.Unmap().String()
+	}
+	return withPort(host, portOf(m))
+}
+
+// portOf returns the port at which the member is reached, or "" if it is the default one of its scheme.
+func portOf(m *node.Member) string {
+	_, port, err := net.SplitHostPort(m.HostPort())
+	secure := m.URL != nil && m.URL.Scheme == "https" || m.Node != nil && m.Node.TLS
+	if err != nil || secure && port == "443" || !secure && port == "80" {
+		return ""
+	}
+	return port
+}
+
+// withPort returns host:port, host alone if there is no port, or "" if host is none that may stand in a Location.
+func withPort(host, port string) string {
+	addr, err := netip.ParseAddr(host)
+	switch {
+	case err != nil && !validHostName(host):
+		return ""
+	case port != "":
+		return net.JoinHostPort(host, port)
+	case addr.Is6():
+		return "[" + host + "]"
+	}
+	return host
+}
+
+// validHostName is strict since names come in beats, from anybody: nothing in one may end the host of a Location early,
+// such as a slash, an @, or a line break. Dots must stand between parts.
+func validHostName(s string) bool {
+	if s == "" || len(s) > node.MaxName {
+		return false
+	}
+	for part := range strings.SplitSeq(s, ".") {
+		if part == "" || len(part) > 63 {
+			return false
+		}
+	}
+	return strings.IndexFunc(s, func(r rune) bool { return r != '.' && !isHostRune(r) }) < 0
+}
+
+func isHostRune(r rune) bool {
+	return 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || r == '-'
+}
+
+// maxFormat is the most bytes of a FORMAT: what is longer makes no valid host name.
+const maxFormat = 255
+
+// nameFormat makes a host name of a member's name and of the Host that the client asked for.
+type nameFormat struct {
+	pieces []namePiece
+	port   string // that the format ends in; "" if it names none
+}
+
+// namePiece is literal text, or one of the two names without some of its parts.
+type namePiece struct {
+	text  string // literal, if name is 0
+	name  byte   // 'S', the member's name, or 'H', the Host
+	strip int    // how many of its parts to leave away
+	right bool   // strip those at the end, not at the start
+}
+
+// parseNameFormat reads text with the pieces %S, %H, %#S, %#H, %-#S and %-#H, # being one digit.
+func parseNameFormat(a *Args, format string) nameFormat {
+	var f nameFormat
+	if len(format) > maxFormat {
+		a.Fail("FORMAT is %d bytes long, want at most %d", len(format), maxFormat)
+		return f
+	}
+	rest, port, hasPort := strings.Cut(format, ":")
+	if hasPort {
+		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 || port[0] == '0' {
+			a.Fail("FORMAT is %q: invalid port %q, want 1 to 65535", format, port)
+		}
+		f.port = port
+	}
+	if rest == "" {
+		a.Fail("FORMAT is %q, want a host name before the port", format)
+	}
+	for rest != "" {
+		text, piece, found := strings.Cut(rest, "%")
+		if strings.ContainsFunc(text, func(r rune) bool { return r != '.' && !isHostRune(r) }) {
+			a.Fail("FORMAT is %q: %q is not valid in a host name, want letters, digits, "+
+				"hyphens and dots", format, text)
+		}
+		f.pieces = append(f.pieces, namePiece{text: text})
+		if !found {
+			break
+		}
+		p, behind, ok := parseNamePiece(piece)
+		if !ok {
+			a.Fail("FORMAT is %q: want S or H after %%, or %%2S or %%-2S to omit two parts", format)
+			break
+		}
+		f.pieces, rest = append(f.pieces, p), behind
+	}
+	return f
+}
+
+// parseNamePiece reads a piece of which the % was read, and returns what stands behind it.
+func parseNamePiece(s string) (p namePiece, behind string, ok bool) {
+	s, p.right = strings.CutPrefix(s, "-")
+	if s != "" && '0' <= s[0] && s[0] <= '9' {
+		p.strip, s = int(s[0]-'0'), s[1:]
+	} else if p.right {
+		return p, "", false
+	}
+	if s == "" || s[0] != 'S' && s[0] != 'H' {
+		return p, "", false
+	}
+	p.name = s[0]
+	return p, s[1:], true
+}
+
+// host returns the name with the port to send the client to, or "" if it is no valid one.
+func (f nameFormat) host(req *Request, m *node.Member) string {
+	var b strings.Builder
+	for _, p := range f.pieces {
+		switch p.name {
+		case 'S':
+			b.WriteString(p.cut(m.Name))
+		case 'H':
+			b.WriteString(p.cut(req.Host))
+		default:
+			b.WriteString(p.text)
+		}
+	}
+	switch {
+	case !validHostName(b.String()):
+		return ""
+	case f.port != "":
+		return b.String() + ":" + f.port
+	}
+	return withPort(b.String(), portOf(m))
+}
+
+// cut leaves parts of a name away, all of them if it has no more.
+func (p namePiece) cut(name string) string {
+	for range p.strip {
+		at := strings.IndexByte(name, '.')
+		if p.right {
+			at = strings.LastIndexByte(name, '.')
+		}
+		switch {
+		case at < 0:
+			return ""
+		case p.right:
+			name = name[:at]
+		default:
+			name = name[at+1:]
+		}
+	}
+	return name
+}

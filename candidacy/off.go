@@ -1,0 +1,24 @@
+package candidacy
+
+import (
+	"slices"
+
+	"backhand/gossip/node"
+)
+
+// off returns backhand_off, under the name that the book on Apache gives it.
+func off() Spec {
+	return Spec{
+		Name: "off", Usage: "off",
+		Doc: "Disables load balancing by keeping only this host. If this host is not a " +
+			"candidate, no member is left and the route's `when_empty` applies. By default, that " +
+			"still sends the request to the local origin if it is up.",
+		Source: builtinsH + " (backhand_off)", Example: "off",
+		Make: func(*Args) Step { return Step{Run: keepSelf, Why: "not this host"} },
+	}
+}
+
+// keepSelf takes self from the candidates rather than from the farm, so that a further attempt does not try it again.
+func keepSelf(_ *Request, in []*node.Member) []*node.Member {
+	return slices.DeleteFunc(in, func(m *node.Member) bool { return !m.Self })
+}
