@@ -1,7 +1,10 @@
 package agent
 
 import (
+	"context"
 	"fmt"
+	"log/slog"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -9,6 +12,7 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/part"
 	"backhand/agent/internal/spelling"
+	"backhand/gossip"
 	"backhand/gossip/node"
 	"backhand/status"
 )
@@ -162,3 +166,154 @@ const (
 	noticeReload  = "reload"  // the file has changed, and could not be taken over
 	noticeState   = "state"   // state_dir cannot be written
 )
+
+const (
+	findingDemoted  = "demoted"
+	findingOverload = "overload"
+	// reportDemotionAfter hides the moment in which a farm-wide error has reached only one member.
+	reportDemotionAfter = 2 * time.Second
+	// reportDemotionFrom is a share that three bad results by chance do not reach.
+	reportDemotionFrom = 0.1
+)
+
+// loadFindings reports the demoted and the overloaded members, in one finding per farm and kind.
+func loadFindings(snap *node.Snapshot) (found []status.Finding) {
+	for _, f := range snap.Farms {
+		var demoted, overloaded []string
+		for _, m := range f.Candidates {
+			mix := m.StatusMix()
+			if !m.Demoted.IsZero() && mix.Failed+mix.Rejected > reportDemotionFrom &&
+				snap.Taken.Sub(m.Demoted) >= reportDemotionAfter {
+				demoted = append(demoted, m.Name)
+			}
+			if _, _, queued := m.Counts(); queued > 0 {
+				overloaded = append(overloaded, m.Name)
+			}
+		}
+		add := func(kind, format, remedy string, names []string) {
+			const maxNames = 5
+			if len(names) > maxNames {
+				names = append(names[:maxNames], "others")
+			}
+			if len(names) > 0 {
+				problem := fmt.Sprintf(format, strings.Join(names, ", "), f.Name)
+				found = append(found, newFinding(kind, problem, remedy))
+			}
+		}
+		add(findingDemoted, "demoted %s for returning far more errors, 4xx or redirects than the rest of "+
+			"farm %s", "check that the application is deployed and configured there", demoted)
+		add(findingOverload, "requests are queued at %s because farm %s is overloaded",
+			"add servers if this lasts", overloaded)
+	}
+	return found
+}
+
+// sessionWarnings is about routes that are to lead clients back to their member, and never do.
+func sessionWarnings(cfg *config.Config) (all []string) {
+	for _, r := range cfg.Route {
+		for _, step := range r.Chain.FindsNobody() {
+			all = append(all, fmt.Sprintf("route %q: %q found no member in the cookies of 100 "+
+				"requests, so sessions are not sticky: the application's cookie does not identify "+
+				"a member. Add \"addSession\" at the end of the chain and use bySession without a "+
+				"cookie name",
+				proxyRoute(r).Label(), step))
+		}
+	}
+	return all
+}
+
+// findingStatistic is the kind of a finding: names of pushed statistics differ in their case alone.
+const findingStatistic = "statistic"
+
+// statisticRests is after how long one that is not pushed again counts as corrected.
+const statisticRests = 10 * time.Minute
+
+// statisticInStep is how byStat and byExpr name one.
+var statisticInStep = regexp.MustCompile(`\bstat(?:\.|\(\s*["'])([\w.-]+)`)
+
+// statisticsAlike tells of the first in each farm that is pushed as Load1 while others push, or a chain reads, load1.
+func statisticsAlike(cfg *config.Config, s *node.Snapshot, now time.Time) (out []status.Finding) {
+farms:
+	for _, f := range s.Farms {
+		var spelt map[string]string // by its lower case
+		for _, m := range f.Members {
+			if m.Physical == nil || len(m.Physical.Stats) == 0 {
+				continue
+			}
+			if spelt == nil {
+				spelt = statisticsRead(cfg, f.Name)
+			}
+			for _, v := range m.Physical.Stats {
+				if now.Sub(v.At) > statisticRests {
+					continue
+				}
+				lower := strings.ToLower(v.Name)
+				if other := spelt[lower]; other != "" && other != v.Name {
+					problem := fmt.Sprintf("%s in farm %s has the statistic %s, but %s is also pushed or used by "+
+						"a chain, and names are case-sensitive", m.Name, f.Name, v.Name, other)
+					out = append(out, newFinding(findingStatistic, problem, "use one spelling"))
+					continue farms
+				}
+				spelt[lower] = v.Name
+			}
+		}
+	}
+	return out
+}
+
+// statisticsRead returns those that the chains of a farm name, by their lower case.
+func statisticsRead(cfg *config.Config, farm string) map[string]string {
+	var steps []string
+	for r := range farmRoutes(cfg) {
+		if r.Farm == farm && r.Chain != nil {
+			steps = append(steps, r.Chain.Text()...)
+		}
+	}
+	for _, f := range cfg.Farm {
+		if f.Name == farm && f.Chain != nil {
+			steps = append(steps, f.Chain.Text()...)
+		}
+	}
+	spelt := map[string]string{}
+	for _, m := range statisticInStep.FindAllStringSubmatch(strings.Join(steps, " "), -1) {
+		spelt[strings.ToLower(m[1])] = m[1]
+	}
+	return spelt
+}
+
+// findingsEvery is how often the log is compared with the map.
+const findingsEvery = 5 * time.Second
+
+// logFindings writes into the log what the map says is wrong, whichever part has found it, until the context ends.
+func (a *Agent) logFindings(ctx context.Context) {
+	told := findingLog{}
+	for part.Sleep(ctx, findingsEvery) {
+		_, info := a.source()
+		told.note(a.log, info.Findings)
+	}
+}
+
+// findingLog is how many findings of each kind the log knows of. Their texts are no help in that: they have figures that change.
+type findingLog map[string]int
+
+// note logs the findings of a kind when they have become more, and when the last is over. Package gossip logs its own.
+func (told findingLog) note(log *slog.Logger, all []status.Finding) {
+	now := map[string][]string{}
+	for _, f := range all {
+		if !slices.Contains(gossip.FindingKinds(), f.Kind) {
+			now[f.Kind] = append(now[f.Kind], node.Printable(f.Text))
+		}
+	}
+	for kind := range told {
+		if now[kind] == nil {
+			log.Info("finding resolved", "finding", kind)
+			delete(told, kind)
+		}
+	}
+	for kind, texts := range now {
+		if len(texts) > told[kind] {
+			log.Warn(shortList(texts), "finding", kind)
+		}
+		told[kind] = len(texts)
+	}
+}

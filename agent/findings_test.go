@@ -1,14 +1,20 @@
 package agent
 
 import (
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"net/netip"
 	"net/url"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 
 	"backhand/agent/config"
+	"backhand/candidacy"
 	"backhand/gossip/node"
 	"backhand/status"
 )
@@ -86,5 +92,82 @@ func TestFindingsAboutTheCluster(t *testing.T) {
 				t.Errorf("(-want +got):\n%s", d)
 			}
 		})
+	}
+}
+
+func TestFindingsAreLoggedWhenTheyBeginAndEnd(t *testing.T) {
+	told := findingLog{}
+	for _, c := range []struct {
+		all  []status.Finding
+		want string
+	}{
+		{[]status.Finding{{Kind: "hop", Text: "www2 for 1s"}}, `msg="www2 for 1s" finding=hop`},
+		{[]status.Finding{{Kind: "hop", Text: "www2 for 6s"}}, ""},
+		{[]status.Finding{{Kind: "hop", Text: "www2"}, {Kind: "hop", Text: "www3"}}, "www3"},
+		{nil, `msg="finding resolved" finding=hop`},
+		{nil, ""},
+	} {
+		var out strings.Builder
+		told.note(slog.New(slog.NewTextHandler(&out, nil)), c.all)
+		if !strings.Contains(out.String(), c.want) || c.want == "" && out.Len() > 0 {
+			t.Errorf("of %v the log has %q, want %q", c.all, &out, c.want)
+		}
+	}
+}
+
+func TestLoadFindingsNameTheMembers(t *testing.T) {
+	now := time.Now()
+	member := func(name string, demoted time.Time, queued int) *node.Member {
+		s := &node.Service{LoadDetail: node.LoadDetail{Detailed: true, Queued: queued}}
+		s.Mix.Rejected = 0.5
+		return &node.Member{Name: name, Node: &node.Node{}, Service: s, Demoted: demoted}
+	}
+	found := loadFindings(&node.Snapshot{Taken: now, Farms: []*node.Farm{{Candidates: []*node.Member{
+		member("healthy", time.Time{}, 0), member("recent", now, 0),
+		member("broken", now.Add(-time.Minute), 0), member("busy", time.Time{}, 5),
+	}}}})
+	if len(found) != 2 || !strings.HasPrefix(found[0].Text, "demoted broken for") ||
+		!strings.Contains(found[1].Text, "queued at busy because") {
+		t.Errorf("got %+v", found)
+	}
+}
+
+// PHP as it comes names no member in its cookie, and a bySession alone leads nobody back. The page says so.
+func TestThePageWarnsOfSessionsThatLeadNobodyBack(t *testing.T) {
+	t.Parallel()
+	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !hasCookie(r, "PHPSESSID") {
+			http.SetCookie(w, &http.Cookie{Name: "PHPSESSID", Value: "q7fb2d0cjm3ksv", Path: "/"})
+		}
+	}))
+	t.Cleanup(srv.Close)
+	for chain, warns := range map[string]bool{`["bySession", "auto"]`: true, `["bySession", "auto", "addSession"]`: false} {
+		f := start(t, fmt.Sprintf("{head}\n[[route]]\npath = \"/\"\nfarm = \"web\"\nchain = %s\n[[farm]]\nname = \"web\"\n"+
+			"member = [{ name = \"app1\", url = %q }]\n", chain, srv.URL), Options{})
+		who := newShopper(t, f.url)
+		for range 110 {
+			who.get("/")
+		}
+		warnings := strings.Join(f.View().Warnings, "\n")
+		if strings.Contains(warnings, `route "/": "bySession" found no member in the cookies of 100 requests`) != warns {
+			t.Errorf("with the chain %s, the page warns of %q", chain, warnings)
+		}
+	}
+}
+
+func TestStatisticsThatDifferInCaseAreAFinding(t *testing.T) {
+	now := time.Now()
+	chain, _ := candidacy.Builtin().Parse([]string{"byStat stat.queue"})
+	cfg := &config.Config{Route: []config.Route{{Farm: "web", Chain: chain}}}
+	for pushed, want := range map[string]int{"load1 load1 queue Own": 0, "load1 Load1": 1, "Queue": 1} {
+		farm := new(node.Farm)
+		farm.Name = "web"
+		for name := range strings.FieldsSeq(pushed) {
+			farm.Members = append(farm.Members, &node.Member{Physical: &node.Physical{Stats: []node.Stat{{Name: name, At: now}}}})
+		}
+		s := &node.Snapshot{Farms: []*node.Farm{farm}}
+		if got, later := statisticsAlike(cfg, s, now), statisticsAlike(cfg, s, now.Add(time.Hour)); len(got) != want || later != nil {
+			t.Errorf("%s: %v, and an hour later %v", pushed, got, later)
+		}
 	}
 }

@@ -22,6 +22,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/proxy"
+	"backhand/status"
 )
 
 func outcome() *proxy.Outcome {
@@ -349,4 +350,26 @@ func TestAccessLogThatOpensLater(t *testing.T) {
 			t.Errorf("then %d lines are there, and %d lost", n, l.Lost())
 		}
 	})
+}
+
+func TestPipeWithoutAReaderIsAFinding(t *testing.T) {
+	pipe := filepath.Join(t.TempDir(), "pipe")
+	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	w, l := openWriter(config.Log{Access: pipe}, parttest.Quiet), New(parttest.Quiet)
+	defer w.close()
+	l.writer.Store(w)
+	var without, with status.Info
+	l.Show(&without, time.Now())
+	reader, err := os.OpenFile(pipe, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer reader.Close()
+	w.swap()
+	l.Show(&with, time.Now())
+	if len(without.Findings) != 1 || len(with.Findings) != 0 {
+		t.Errorf("without a reader %+v, with one %+v", without.Findings, with.Findings)
+	}
 }

@@ -1,0 +1,215 @@
+package agent
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"backhand/agent/config"
+	"backhand/agent/internal/part"
+	"backhand/gossip/node"
+	"backhand/status"
+)
+
+// findingFile is the kind of finding that a host runs by another file than most of those that serve the same.
+const findingFile = "file"
+
+const (
+	// fileQuiet is for how long no host may have changed its file before they are compared: a change goes from host to host.
+	fileQuiet = 5 * time.Minute
+	// fileHosts is how many hosts there must be that serve the same, so that most of them mean something.
+	fileHosts = 4
+)
+
+// fileWatch knows when a host last had another file than before.
+type fileWatch struct {
+	mu    sync.Mutex
+	files map[node.ID]uint64
+	quiet time.Time // since then
+}
+
+// look takes note of the files that the nodes run by now.
+func (w *fileWatch) look(s *node.Snapshot, now time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.files == nil {
+		w.files = map[node.ID]uint64{}
+		w.quiet = now
+	}
+	for _, n := range s.Nodes {
+		if before, known := w.files[n.ID]; !known || before != n.ConfigHash {
+			w.files[n.ID], w.quiet = n.ConfigHash, now
+		}
+	}
+	if len(w.files) > 2*len(s.Nodes)+fileHosts { // most of them are gone for good
+		w.files = nil
+	}
+}
+
+// findings tells of hosts that run by another file than most, once that has lasted.
+func (w *fileWatch) findings(s *node.Snapshot, now time.Time) []status.Finding {
+	w.mu.Lock()
+	quiet := w.quiet
+	w.mu.Unlock()
+	if quiet.IsZero() || now.Sub(quiet) < fileQuiet {
+		return nil
+	}
+	return otherFiles(s, s.Clock(now), quiet)
+}
+
+// otherFiles compares the files of nodes that serve the same farms: a balancer has another one than a member on purpose. Where no file
+// is that of most of them, each host has its own, and nothing is wrong with that.
+func otherFiles(s *node.Snapshot, now, since time.Time) (out []status.Finding) {
+	alike := map[string][]*node.Node{}
+	for _, n := range s.Nodes {
+		if isThere(s, n, now) && n.ConfigHash != 0 && !n.Untrusted {
+			role := roleOf(n)
+			alike[role] = append(alike[role], n)
+		}
+	}
+	for role, nodes := range alike {
+		count := map[uint64]int{}
+		for _, n := range nodes {
+			count[n.ConfigHash]++
+		}
+		var others []string
+		for _, n := range nodes {
+			if 2*count[n.ConfigHash] <= len(nodes) {
+				others = append(others, fmt.Sprintf("%s (%v)", n.Name, n.Addr))
+			}
+		}
+		if len(nodes) < fileHosts || len(others) == 0 || 2*len(others) >= len(nodes) {
+			continue
+		}
+		slices.Sort(others)
+		problem := fmt.Sprintf("%d of %d hosts that %s use a different configuration file than the rest: %s",
+			len(others), len(nodes), role, strings.Join(others[:min(len(others), 8)], ", "))
+		const remedy = "if this is not intended, copy the file to them and reload"
+		out = append(out, part.NewFinding(findingFile, problem, remedy, since))
+	}
+	slices.SortFunc(out, func(a, b status.Finding) int { return strings.Compare(a.Text, b.Text) })
+	return out
+}
+
+// roleOf says what a node does, in words.
+func roleOf(n *node.Node) string {
+	var farms []string
+	for i := range n.Services {
+		farms = append(farms, n.Services[i].Farm)
+	}
+	slices.Sort(farms)
+	role := "serve " + strings.Join(farms, " and ")
+	if farms == nil {
+		role = "serve no farm"
+	}
+	if n.Direct {
+		role = "only announce and " + role
+	}
+	return role
+}
+
+// findingVersion is the kind of finding that a host runs another version of the program than most.
+const findingVersion = "version"
+
+// otherVersions names the hosts that an upgrade has left out, or has begun with.
+func otherVersions(s *node.Snapshot, now time.Time) []status.Finding {
+	hosts, most := map[string][]string{}, ""
+	for _, n := range s.Nodes {
+		if !isThere(s, n, now) || n.Untrusted {
+			continue
+		}
+		v := cmp.Or(n.Release, "an unknown version")
+		if hosts[v] = append(hosts[v], n.Name); len(hosts[v]) > len(hosts[most]) {
+			most = v
+		}
+	}
+	var others []string
+	for v, names := range hosts {
+		for _, name := range names {
+			if v != most {
+				others = append(others, name+" runs "+v)
+			}
+		}
+	}
+	if others == nil {
+		return nil
+	}
+	problem := fmt.Sprintf("hosts run different but compatible versions of backhand (%s; the rest %s)",
+		shortList(others), most)
+	return []status.Finding{newFinding(findingVersion, problem, "finish the upgrade before using new settings")}
+}
+
+const (
+	findingAccess        = "access"         // a request can bypass an access rule of this agent
+	findingAccessDiffers = "access_differs" // another agent serves a farm under other rules
+
+	// maxAccessFindings limits each kind, to leave room for other findings.
+	maxAccessFindings = 8
+)
+
+// bypassFindings reports the access warnings of the configuration.
+func bypassFindings(cfg *config.Config) (found []status.Finding) {
+	for i, w := range cfg.Access.Warnings {
+		if i == maxAccessFindings {
+			return append(found, newFinding(findingAccess, "more access rules can be bypassed",
+				"run backhand check to list them"))
+		}
+		found = append(found, status.Finding{Kind: findingAccess, Text: w.Text, Remedy: w.Remedy})
+	}
+	return found
+}
+
+// accessDigests returns the digests that this agent announces. If there are too many, farms with
+// access rules have priority.
+func accessDigests(cfg *config.Config) (list []node.AccessDigest) {
+	for farm, digest := range cfg.Access.Digests {
+		list = append(list, node.AccessDigest{Farm: node.FarmHash(farm), Rules: digest})
+	}
+	slices.SortFunc(list, func(a, b node.AccessDigest) int {
+		return cmp.Or(cmp.Compare(min(b.Rules, 1), min(a.Rules, 1)), cmp.Compare(a.Farm, b.Farm))
+	})
+	return list[:min(len(list), node.MaxAccessDigests)]
+}
+
+// accessDifferences reports, for each farm, the agents that accept clients under other access rules
+// than this one. Agents of older releases announce no rules and are not compared.
+func accessDifferences(cfg *config.Config, s *node.Snapshot, now time.Time) (found []status.Finding) {
+	farms := map[uint32]string{}
+	for farm := range cfg.Access.Digests {
+		farms[node.FarmHash(farm)] = farm
+	}
+	others := map[string][]string{}
+	for _, n := range s.Nodes {
+		if n.ID == s.Self || n.Untrusted || !isThere(s, n, now) {
+			continue
+		}
+		for _, d := range n.Access {
+			if farm, ok := farms[d.Farm]; ok && d.Rules != cfg.Access.Digests[farm] {
+				others[farm] = append(others[farm], describeRules(n.Name, n.Addr.String(), d.Rules))
+			}
+		}
+	}
+	for _, farm := range slices.Sorted(maps.Keys(others))[:min(len(others), maxAccessFindings)] {
+		other := slices.Min(others[farm])
+		if more := len(others[farm]) - 1; more > 0 {
+			other += fmt.Sprintf(" (and %d more)", more)
+		}
+		self := describeRules(cfg.Node.Name, cfg.Node.Address.String(), cfg.Access.Digests[farm])
+		const remedy = "set clients = false on the listeners of hosts that clients must not use, give " +
+			"all other hosts the same rules, or set proxy.compare_access = false if the difference is intended"
+		problem := fmt.Sprintf("%s and %s accept clients for farm %s with different access rules", self, other, farm)
+		found = append(found, newFinding(findingAccessDiffers, problem, remedy))
+	}
+	return found
+}
+
+func describeRules(name, address string, digest uint16) string {
+	if digest == 0 {
+		return fmt.Sprintf("%s (%s, no rules)", name, address)
+	}
+	return fmt.Sprintf("%s (%s)", name, address)
+}
