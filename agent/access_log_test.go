@@ -14,7 +14,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/accesslog"
-	"backhand/agent/internal/part/parttest"
+	"backhand/agent/internal/component/componenttest"
 	"backhand/gossip/node"
 	"backhand/proxy"
 	"backhand/status"
@@ -95,8 +95,8 @@ func TestARequestThatHasEndedAllocatesNothing(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := &Agent{metrics: status.NewMetrics(nil), access: accesslog.New(quiet)}
-			parttest.Run(t, &config.Config{Log: row.log}, a.access)
-			if n := parttest.Allocates(func() { a.done(row.o) }); n > row.allows {
+			componenttest.Run(t, &config.Config{Log: row.log}, a.access)
+			if n := componenttest.Allocates(func() { a.done(row.o) }); n > row.allows {
 				t.Errorf("%v allocations", n)
 			}
 			if got := a.metrics.Total().Requests; got < 2000 {

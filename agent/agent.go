@@ -15,13 +15,13 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/farm"
 	"backhand/agent/internal/accesslog"
+	"backhand/agent/internal/athenaapi"
 	"backhand/agent/internal/channel"
-	"backhand/agent/internal/engine"
+	"backhand/agent/internal/component"
+	"backhand/agent/internal/dnscache"
+	"backhand/agent/internal/interop"
 	"backhand/agent/internal/listeners"
-	"backhand/agent/internal/lookup"
 	"backhand/agent/internal/mirror"
-	"backhand/agent/internal/neighbours"
-	"backhand/agent/internal/part"
 	"backhand/candidacy"
 	"backhand/gossip"
 	"backhand/gossip/heartbeat"
@@ -69,20 +69,20 @@ type Agent struct {
 
 	// What the parts share; parts.go makes it.
 	gossip    *gossip.Gossiper
-	names     *lookup.Book // of members, web servers and engines
+	names     *dnscache.Book // of members, web servers and engines
 	store     *farm.Store
 	heartbeat *heartbeat.Monitor
-	engine    *engine.Engine
+	engine    *athenaapi.Engine
 	handler   *proxy.Handler
 	metrics   *status.Metrics
 	channel   *channel.Channel
 	commands  commands
 	keeper    *keeper
-	notices   part.Notices
+	notices   component.Notices
 	files     fileWatch
 
 	// All parts, and those of them that others need.
-	parts      *part.List
+	parts      *component.List
 	access     *accesslog.Log
 	origins    *origins
 	farms      *farms
@@ -93,7 +93,7 @@ type Agent struct {
 	certs      *certificates
 	sharing    *sharing
 	mirrors    *mirror.Set
-	check      *neighbours.AgentCheck
+	check      *interop.AgentCheck
 
 	config   atomic.Pointer[config.Config]
 	snapshot atomic.Pointer[node.Snapshot]
@@ -111,7 +111,7 @@ type Agent struct {
 	described  uint64      // how often; only with describing held
 	stale      atomic.Bool // self is not as we are any more
 	dispatch   dispatchRate
-	trouble    part.Trouble
+	trouble    component.Trouble
 
 	succession
 
@@ -136,7 +136,7 @@ func New(cfg *config.Config, opt Options) (_ *Agent, err error) {
 		closeAll(opt.Inherited)
 		return nil, err
 	}
-	a.names = lookup.New(nil, a.log)
+	a.names = dnscache.New(nil, a.log)
 	a.member.Store(uint32(a.state.member(a.log)))
 	a.measureSpeed()
 	if a.parts, err = a.newParts(cfg); err == nil {
@@ -247,7 +247,7 @@ func (a *Agent) leave(ctx context.Context) {
 	a.log.Info("shutting down", "requests", a.handler.InFlight())
 	_ = a.setState(node.Leaving) // nothing forbids leaving
 	// Until they have heard they send requests, however little time proxy.drain leaves to those under way.
-	part.Sleep(ctx, min(a.parts.Leave(ctx), longestFarewell))
+	component.Sleep(ctx, min(a.parts.Leave(ctx), longestFarewell))
 	ctx, cancel := context.WithTimeout(ctx, a.config.Load().Proxy.Drain)
 	defer cancel()
 	a.finish(ctx)

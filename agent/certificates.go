@@ -13,14 +13,14 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/acme"
 	"backhand/agent/internal/channel"
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
 	"backhand/gossip/node"
 	"backhand/status"
 )
 
 // certificates is the part that gets them from an authority, and shares them with the other fronts.
 type certificates struct {
-	part.Plain
+	component.Plain
 	agent   *Agent
 	manager *acme.Manager
 }
@@ -65,9 +65,9 @@ func (c *certificates) fronts() []*node.Node {
 	return c.agent.gossip.Matching(func(n *node.Node) bool { return n.ACME && isThere(s, n, now) })
 }
 
-func (c *certificates) Prepare(_, cfg *config.Config) (part.Change, error) {
+func (c *certificates) Prepare(_, cfg *config.Config) (component.Change, error) {
 	x := cfg.ACME
-	return part.Change{Commit: func(*part.Group) {
+	return component.Change{Commit: func(*component.Group) {
 		c.manager.Set(acme.Settings{
 			Names: x.Names, Directory: x.Directory, Email: x.Email, Roots: x.Roots, Secret: x.Secret, Idle: !c.agent.orders(cfg),
 			Node: cfg.Node.Name, Settle: max(3*time.Second, 3*cfg.Gossip.Interval),
@@ -77,7 +77,7 @@ func (c *certificates) Prepare(_, cfg *config.Config) (part.Change, error) {
 
 func (c *certificates) Run(ctx context.Context) { c.manager.Run(ctx) }
 
-func (c *certificates) Mend(*part.Group) { c.manager.Mend() }
+func (c *certificates) Mend(*component.Group) { c.manager.Mend() }
 
 // failuresShown is of how many names there is a finding: where the authority is away, all fail.
 const failuresShown = 5
@@ -134,10 +134,10 @@ const renewAgain = 15
 // stayed the same from one look to the next: a certificate and its key are not written at once.
 func (a *Agent) followCertificates(ctx context.Context) {
 	var seen, read []stamp
-	var said part.Trouble
+	var said component.Trouble
 	var err error
 	for look := 1; ; look++ {
-		if part.Sleep(ctx, cmp.Or(a.keys.look, keyLook)); ctx.Err() != nil {
+		if component.Sleep(ctx, cmp.Or(a.keys.look, keyLook)); ctx.Err() != nil {
 			return
 		}
 		before := seen

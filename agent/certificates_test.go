@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/part/parttest"
+	"backhand/agent/internal/component/componenttest"
 )
 
 func TestAFrontAnswersChallengesAndServesWhileItsAuthorityIsAway(t *testing.T) {
@@ -69,7 +69,7 @@ answer = 403
 
 func TestCertificateFilesAreReadAgain(t *testing.T) {
 	t.Parallel()
-	a, dir, addr := parttest.NewAuthority(t), t.TempDir(), freePort(t)
+	a, dir, addr := componenttest.NewAuthority(t), t.TempDir(), freePort(t)
 	a.Write(t, dir, "www", 1, "www.test")
 	a.Write(t, dir, "clients", 1, "ca.test")
 	f := prepare(t, serving(origin(t, "o1"), secured(addr, dir, "www")+fmt.Sprintf("\nclient_ca = '%s/clients.pem'\n", dir)))

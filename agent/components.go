@@ -4,19 +4,19 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/farm"
 	"backhand/agent/internal/accesslog"
-	"backhand/agent/internal/engine"
+	"backhand/agent/internal/athenaapi"
+	"backhand/agent/internal/component"
+	"backhand/agent/internal/interop"
 	"backhand/agent/internal/listeners"
 	"backhand/agent/internal/mirror"
-	"backhand/agent/internal/neighbours"
-	"backhand/agent/internal/part"
 	"backhand/gossip"
 	"backhand/proxy"
 	"backhand/status"
 )
 
 // newParts makes the parts, and returns the one list of them. A start and a reload go down it, and the end goes up: so a part may
-// rely on all above it. See [part.Part] for what is asked of each.
-func (a *Agent) newParts(cfg *config.Config) (*part.List, error) {
+// rely on all above it. See [component.Part] for what is asked of each.
+func (a *Agent) newParts(cfg *config.Config) (*component.List, error) {
 	if err := a.newShared(cfg); err != nil {
 		return nil, err
 	}
@@ -29,28 +29,28 @@ func (a *Agent) newParts(cfg *config.Config) (*part.List, error) {
 	a.checks = &farmChecks{store: a.store, names: a.names, snapshot: a.snapshot.Load}
 	a.ports = &listeners.Ports{Log: a.log, Notices: &a.notices, Announce: a.opt.Announce, Passed: a.opt.Inherited}
 	a.mirrors = &mirror.Set{Store: a.store, Names: a.names, TLS: newClientTLS, Log: a.log}
-	a.engine = engine.New(&engine.Agent{
+	a.engine = athenaapi.New(&athenaapi.Agent{
 		ID: a.state.id, Version: a.opt.Version, Started: a.started, Store: a.store, Config: a.config.Load,
 		Snapshot: a.snapshot.Load, Farms: a.farms.now, Merged: a.waitForMerge, Mirrors: a.mirrors.Sentences,
 	})
-	self := &neighbours.Agent{Config: a.config.Load, State: a.State, Origin: a.origins.forNeighbours, Announce: a.opt.Announce, Log: a.log}
-	a.check = neighbours.NewAgentCheck(self, a.ports, neighbours.Memory{
+	self := &interop.Agent{Config: a.config.Load, State: a.State, Origin: a.origins.forNeighbours, Announce: a.opt.Announce, Log: a.log}
+	a.check = interop.NewAgentCheck(self, a.ports, interop.Memory{
 		Done: func(name string) bool { return a.state.done(name, a.log) }, Keep: a.state.keep,
 	})
-	heartbeats, err := neighbours.NewHeartbeat(self, &a.notices, a.accepts, a.mergeSoon)
+	heartbeats, err := interop.NewHeartbeat(self, &a.notices, a.accepts, a.mergeSoon)
 	if err != nil {
 		return nil, err
 	}
 	a.heartbeat = heartbeats.Monitor
 	newServer := func(c proxy.ServerConfig) *proxy.Server { return a.handler.NewServer(c) }
 
-	return part.NewList(
+	return component.NewList(
 		// What a request needs.
 		a.access, // ends last, so that requests which were cut off have their lines
 		hostNames{book: a.names},
 		a.origins,
 		a.farms, // from here on the new file is the one in use
-		part.Loop(a.mergeLoop),
+		component.Loop(a.mergeLoop),
 		&routes{agent: a},
 		a.ports, // up to here all stays after an upgrade, for the requests under way
 
@@ -58,8 +58,8 @@ func (a *Agent) newParts(cfg *config.Config) (*part.List, error) {
 		remembering{state: a.state, store: a.store, certs: a.certs, notices: &a.notices},
 		a.keys,
 		a.transports,
-		part.Loop(a.tellLoop),
-		part.Loop(a.keepLoop),
+		component.Loop(a.tellLoop),
+		component.Loop(a.keepLoop),
 		heartbeats,
 		a.checks,
 		a.mirrors,
@@ -72,11 +72,11 @@ func (a *Agent) newParts(cfg *config.Config) (*part.List, error) {
 		a.certs,
 		&listeners.Servers{Ports: a.ports, New: newServer, Met: a.check.Met, Auto: a.certs.manager.Certificate, Log: a.log},
 		a.check,
-		&engine.Servers{Engine: a.engine, Ports: a.ports, Log: a.log},
-		part.Loop(a.followAddress),
-		part.Loop(a.followCertificates),
+		&athenaapi.Servers{Engine: a.engine, Ports: a.ports, Log: a.log},
+		component.Loop(a.followAddress),
+		component.Loop(a.followCertificates),
 		a.newProber(),
-		part.Loop(a.logFindings),
+		component.Loop(a.logFindings),
 		&mapPart{history: a.metrics.History(), config: a.config.Load},
 	), nil
 }

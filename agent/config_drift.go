@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
 	"backhand/gossip/node"
 	"backhand/status"
 )
@@ -89,7 +89,7 @@ func otherFiles(s *node.Snapshot, now, since time.Time) (out []status.Finding) {
 		problem := fmt.Sprintf("%d of %d hosts that %s use a different configuration file than the rest: %s",
 			len(others), len(nodes), role, strings.Join(others[:min(len(others), 8)], ", "))
 		const remedy = "if this is not intended, copy the file to them and reload"
-		out = append(out, part.NewFinding(findingFile, problem, remedy, since))
+		out = append(out, component.NewFinding(findingFile, problem, remedy, since))
 	}
 	slices.SortFunc(out, func(a, b status.Finding) int { return strings.Compare(a.Text, b.Text) })
 	return out

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
 	"backhand/proxy"
 )
 
@@ -29,7 +29,7 @@ const (
 
 // room is the part that keeps the agent within the files and the memory of its process: see [proxy.Room].
 type room struct {
-	part.Plain
+	component.Plain
 	agent *Agent
 
 	limit     uint64 // of memory, as the collector was told
@@ -41,22 +41,22 @@ type room struct {
 }
 
 // newRoom returns it. An agent that shares its process cannot know how much of that is its own.
-func (a *Agent) newRoom() part.Part {
+func (a *Agent) newRoom() component.Part {
 	if a.opt.Process == nil {
-		return part.Plain{}
+		return component.Plain{}
 	}
 	return &room{agent: a}
 }
 
-func (r *room) Prepare(old, _ *config.Config) (c part.Change, _ error) {
+func (r *room) Prepare(old, _ *config.Config) (c component.Change, _ error) {
 	if old == nil {
-		c.Commit = func(*part.Group) { r.measure(time.Now()) } // a crowd may be waiting already
+		c.Commit = func(*component.Group) { r.measure(time.Now()) } // a crowd may be waiting already
 	}
 	return c, nil
 }
 
 func (r *room) Run(ctx context.Context) {
-	for part.Sleep(ctx, roomEvery) {
+	for component.Sleep(ctx, roomEvery) {
 		r.measure(time.Now())
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/internal/component"
 	"backhand/agent/internal/listeners"
-	"backhand/agent/internal/part"
 	"backhand/agent/internal/upgrade"
 	"backhand/proxy"
 )
@@ -23,19 +23,19 @@ const ControlSocket = "control.sock"
 
 // control is the part that commands reach.
 type control struct {
-	part.Plain
+	component.Plain
 	agent *Agent
 	ln    net.Listener // nil: it is not open
 }
 
-func (c *control) Prepare(_, _ *config.Config) (part.Change, error) {
-	return part.Change{Commit: c.Mend}, nil
+func (c *control) Prepare(_, _ *config.Config) (component.Change, error) {
+	return component.Change{Commit: c.Mend}, nil
 }
 
 // Mend opens the control socket, unless it is there: at the start, and again if somebody has removed it. The lock on the
 // directory makes sure that a socket found at the start is a dead agent's. Without one the agent serves all the same; only
 // commands do not reach it.
-func (c *control) Mend(g *part.Group) {
+func (c *control) Mend(g *component.Group) {
 	a := c.agent
 	path := a.state.controlSocket()
 	if path == "" {

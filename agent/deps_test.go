@@ -57,28 +57,28 @@ var arrows = map[string]string{
 	"status/athena":              "candidacy gossip/node status/internal/clientaddr",
 
 	"agent/internal/channel":   "gossip/node",
-	"agent/internal/acme":      "agent/internal/channel agent/internal/part gossip/node status",
-	"agent/internal/lookup":    "",
-	"agent/internal/probes":    "agent/internal/part gossip/node proxy status",
-	"agent/internal/share":     "gossip/node",
+	"agent/internal/acme":      "agent/internal/channel agent/internal/component gossip/node status",
+	"agent/internal/dnscache":  "",
+	"agent/internal/probes":    "agent/internal/component gossip/node proxy status",
+	"agent/internal/sharedip":  "gossip/node",
 	"agent/internal/spelling":  "",
 	"agent/internal/statefile": "",
 	"agent/internal/upgrade":   "",
 
-	"agent/internal/part":       "agent/config agent/internal/upgrade status",
-	"agent/internal/accesslog":  "agent/config agent/internal/part proxy status",
-	"agent/internal/listeners":  "agent/config agent/internal/upgrade agent/internal/part proxy status",
-	"agent/internal/engine":     "agent/config agent/internal/upgrade agent/farm agent/internal/listeners agent/internal/part candidacy gossip/node status/athena",
-	"agent/internal/mirror":     "agent/config agent/farm agent/internal/lookup agent/internal/part gossip/node status status/athena",
-	"agent/internal/neighbours": "agent/config agent/internal/upgrade agent/internal/listeners agent/internal/part gossip gossip/heartbeat gossip/node gossip/sampler status",
+	"agent/internal/component": "agent/config agent/internal/upgrade status",
+	"agent/internal/accesslog": "agent/config agent/internal/component proxy status",
+	"agent/internal/listeners": "agent/config agent/internal/upgrade agent/internal/component proxy status",
+	"agent/internal/athenaapi": "agent/config agent/internal/upgrade agent/farm agent/internal/listeners agent/internal/component candidacy gossip/node status/athena",
+	"agent/internal/mirror":    "agent/config agent/farm agent/internal/dnscache agent/internal/component gossip/node status status/athena",
+	"agent/internal/interop":   "agent/config agent/internal/upgrade agent/internal/listeners agent/internal/component gossip gossip/heartbeat gossip/node gossip/sampler status",
 
 	"agent/farm":                     "agent/internal/statefile gossip/node",
 	"agent/config/internal/document": "agent/internal/spelling gossip/node",
 
 	"agent/config": "agent/config/internal/document candidacy gossip gossip/node gossip/wire proxy proxy/h1",
-	"agent": "agent/config agent/farm agent/internal/lookup agent/internal/share agent/internal/spelling candidacy gossip gossip/heartbeat gossip/memberlist gossip/node gossip/sampler gossip/wire " +
+	"agent": "agent/config agent/farm agent/internal/dnscache agent/internal/sharedip agent/internal/spelling candidacy gossip gossip/heartbeat gossip/memberlist gossip/node gossip/sampler gossip/wire " +
 		"agent/internal/acme agent/internal/channel " +
-		"agent/internal/accesslog agent/internal/engine agent/internal/listeners agent/internal/mirror agent/internal/neighbours agent/internal/part agent/internal/probes agent/internal/statefile agent/internal/upgrade " +
+		"agent/internal/accesslog agent/internal/athenaapi agent/internal/listeners agent/internal/mirror agent/internal/interop agent/internal/component agent/internal/probes agent/internal/statefile agent/internal/upgrade " +
 		"proxy proxy/h1 status status/athena",
 	"agent/demo": "agent agent/config agent/farm candidacy gossip gossip/memberlist gossip/node gossip/sampler gossip/wire " +
 		"proxy status status/athena",
@@ -91,12 +91,12 @@ var arrows = map[string]string{
 
 // testArrows is the same for the packages that only tests may import.
 var testArrows = map[string]string{
-	"proxy/internal/certtest":      "",
-	"gossip/gossiptest":            "gossip gossip/node gossip/wire",
-	"gossip/gossiptest/lab":        "",
-	"candidacy/candidacytest":      "candidacy gossip/node",
-	"agent/internal/part/parttest": "agent/config agent/internal/part",
-	"agent/agenttest":              "gossip/gossiptest/lab",
+	"proxy/internal/certtest":                "",
+	"gossip/gossiptest":                      "gossip gossip/node gossip/wire",
+	"gossip/gossiptest/lab":                  "",
+	"candidacy/candidacytest":                "candidacy gossip/node",
+	"agent/internal/component/componenttest": "agent/config agent/internal/component",
+	"agent/agenttest":                        "gossip/gossiptest/lab",
 }
 
 // listed is what go list says of a package.

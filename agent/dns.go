@@ -7,19 +7,19 @@ import (
 	"strings"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/lookup"
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
+	"backhand/agent/internal/dnscache"
 	"backhand/status"
 )
 
 // hostNames is the part that looks up the names of members, web servers and engines.
 type hostNames struct {
-	part.Plain
-	book *lookup.Book
+	component.Plain
+	book *dnscache.Book
 }
 
-func (n hostNames) Prepare(_, cfg *config.Config) (part.Change, error) {
-	return part.Change{Commit: func(*part.Group) { n.book.Keep(hostsOf(cfg)) }}, nil
+func (n hostNames) Prepare(_, cfg *config.Config) (component.Change, error) {
+	return component.Change{Commit: func(*component.Group) { n.book.Keep(hostsOf(cfg)) }}, nil
 }
 
 func (n hostNames) Run(ctx context.Context) { n.book.Run(ctx) }
@@ -50,7 +50,7 @@ func hostsOf(cfg *config.Config) (hosts []string) {
 const findingLookup = "lookup"
 
 // unansweredNames tells of names that cannot be looked up.
-func unansweredNames(book *lookup.Book) []status.Finding {
+func unansweredNames(book *dnscache.Book) []status.Finding {
 	all := book.Troubles()
 	if len(all) == 0 {
 		return nil
@@ -79,5 +79,5 @@ func unansweredNames(book *lookup.Book) []status.Finding {
 	problem := fmt.Sprintf("DNS lookups fail for %s%s, so the last known addresses stay in use: %s",
 		strings.Join(list, ", "), more, inShort(all[0].Err))
 	const remedy = "check the name servers in /etc/resolv.conf, or configure IP addresses instead of names"
-	return []status.Finding{part.NewFinding(findingLookup, problem, remedy, since)}
+	return []status.Finding{component.NewFinding(findingLookup, problem, remedy, since)}
 }

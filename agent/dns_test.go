@@ -13,12 +13,12 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 
 	"backhand/agent/agenttest"
-	"backhand/agent/internal/lookup"
+	"backhand/agent/internal/dnscache"
 	"backhand/gossip/gossiptest/lab"
 )
 
 // noNames is for what only knows addresses.
-var noNames = lookup.New(nil, slog.Default())
+var noNames = dnscache.New(nil, slog.Default())
 
 // serveAt serves a word at an address.
 func serveAt(t *testing.T, addr, word string) *httptest.Server {

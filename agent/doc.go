@@ -24,7 +24,7 @@
 //
 // # Coming and going
 //
-// An agent is a list of parts, which parts.go writes out in the order in which they come; internal/part says what a part is. Each has
+// An agent is a list of parts, which parts.go writes out in the order in which they come; internal/component says what a part is. Each has
 // a file here or, where it needs little of the others, a folder in internal: accesslog, engine, listeners, mirror, neighbours.
 //
 // [New] opens all that can fail to open and starts nothing. [Agent.Run] starts everything and returns when all of it

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/channel"
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
 	"backhand/agent/internal/spelling"
 	"backhand/gossip/node"
 )
@@ -198,7 +198,7 @@ func (a *Agent) give(ctx context.Context, n *node.Node, c Command) (last []strin
 	// The next command, and the next look at the map, shall know of this one.
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	for cmp.Or(a.node(n.ID), n).State != want && part.Sleep(ctx, 10*time.Millisecond) {
+	for cmp.Or(a.node(n.ID), n).State != want && component.Sleep(ctx, 10*time.Millisecond) {
 	}
 	return last, nil
 }

@@ -10,7 +10,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/farm"
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
 	"backhand/agent/internal/upgrade"
 	"backhand/gossip/node"
 )
@@ -18,17 +18,17 @@ import (
 // farms is the part by which another file is the one in use, together with the farms and physicals that it lists, and that keeps
 // what is said of them.
 type farms struct {
-	part.Plain
+	component.Plain
 	config *atomic.Pointer[config.Config]
 	store  *farm.Store
 	layout sync.Mutex // held while config and what store has of it are read, or replaced, together
 }
 
-func (f *farms) Prepare(old, cfg *config.Config) (part.Change, error) {
+func (f *farms) Prepare(old, cfg *config.Config) (component.Change, error) {
 	if old == nil {
-		return part.Change{}, nil // both were made with it
+		return component.Change{}, nil // both were made with it
 	}
-	return part.Change{Commit: func(*part.Group) {
+	return component.Change{Commit: func(*component.Group) {
 		f.layout.Lock()
 		defer f.layout.Unlock()
 		f.store.SetLayout(layoutOf(cfg), time.Now())
@@ -116,7 +116,7 @@ const (
 // tellLoop tells the other agents what was said of farms and physicals, and ourselves that something was, until the context
 // ends.
 func (a *Agent) tellLoop(ctx context.Context) {
-	var said part.Trouble
+	var said component.Trouble
 	look := time.NewTimer(0)
 	defer look.Stop()
 	for {
@@ -132,7 +132,7 @@ func (a *Agent) tellLoop(ctx context.Context) {
 }
 
 // tell sends what is due, and returns in which time to look again at the latest.
-func (a *Agent) tell(now time.Time, said *part.Trouble) time.Duration {
+func (a *Agent) tell(now time.Time, said *component.Trouble) time.Duration {
 	if a.config.Load().Gossip.Alone() {
 		return tellAlone
 	}

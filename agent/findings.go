@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
 	"backhand/agent/internal/spelling"
 	"backhand/gossip"
 	"backhand/gossip/node"
@@ -39,7 +39,7 @@ func (a *Agent) findings(now time.Time) []status.Finding {
 
 // newFinding returns a finding whose start time is unknown.
 func newFinding(kind, problem, remedy string) status.Finding {
-	return part.NewFinding(kind, problem, remedy, time.Time{})
+	return component.NewFinding(kind, problem, remedy, time.Time{})
 }
 
 // isThere reports whether a node is neither silent nor leaving.
@@ -287,7 +287,7 @@ const findingsEvery = 5 * time.Second
 // logFindings writes into the log what the map says is wrong, whichever part has found it, until the context ends.
 func (a *Agent) logFindings(ctx context.Context) {
 	told := findingLog{}
-	for part.Sleep(ctx, findingsEvery) {
+	for component.Sleep(ctx, findingsEvery) {
 		_, info := a.source()
 		told.note(a.log, info.Findings)
 	}

@@ -14,24 +14,24 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/farm"
-	"backhand/agent/internal/lookup"
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
+	"backhand/agent/internal/dnscache"
 	"backhand/gossip/node"
 	"backhand/gossip/sampler"
 )
 
 // farmChecks is the part that checks members without an agent: check in [[farm]].
 type farmChecks struct {
-	part.Plain
+	component.Plain
 	store    *farm.Store
-	names    *lookup.Book
+	names    *dnscache.Book
 	snapshot func() *node.Snapshot
 	all      []*farmCheck
 }
 
-func (cs *farmChecks) Prepare(_, cfg *config.Config) (part.Change, error) {
+func (cs *farmChecks) Prepare(_, cfg *config.Config) (component.Change, error) {
 	next, err := newFarmChecks(cfg, cs.all, cs.names)
-	return part.Change{Commit: func(g *part.Group) {
+	return component.Change{Commit: func(g *component.Group) {
 		for _, c := range cs.all {
 			if sameCheck(next, c) != c {
 				c.stop(cs.store)
@@ -73,7 +73,7 @@ const (
 )
 
 // newFarmChecks makes the checks that the file asks for. Those of old that are the same are taken over with what they found.
-func newFarmChecks(cfg *config.Config, old []*farmCheck, book *lookup.Book) (all []*farmCheck, err error) {
+func newFarmChecks(cfg *config.Config, old []*farmCheck, book *dnscache.Book) (all []*farmCheck, err error) {
 	for _, f := range cfg.Farm {
 		for _, m := range f.Member {
 			if !f.Check.On() {
@@ -120,7 +120,7 @@ func (cs *farmChecks) allDown(farm string) bool {
 // run checks until the context ends. Where many members are checked, each has its own moment. While all of the farm are down, it
 // does so more often.
 func (c *farmCheck) run(ctx context.Context, store *farm.Store, allDown func(farm string) bool) {
-	part.Sleep(ctx, rand.N(min(c.what.check.Interval, time.Second)))
+	component.Sleep(ctx, rand.N(min(c.what.check.Interval, time.Second)))
 	tick := time.NewTicker(c.what.check.Interval)
 	defer tick.Stop()
 	for ctx.Err() == nil {

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/part/parttest"
+	"backhand/agent/internal/component/componenttest"
 	"backhand/candidacy"
 	"backhand/gossip/gossiptest/lab"
 )
@@ -27,7 +27,7 @@ type fixture struct {
 	file string
 	dir  string
 	url  string // of its first listener, without slash at the end
-	log  *parttest.Buffer
+	log  *componenttest.Buffer
 	stop context.CancelFunc
 	done chan error
 }
@@ -45,7 +45,7 @@ func start(t *testing.T, text string, opt Options) *fixture {
 
 // prepare writes the file of an agent that is not running.
 func prepare(t *testing.T, text string) *fixture {
-	f := &fixture{t: t, dir: filepath.Join(t.TempDir(), "www1"), log: &parttest.Buffer{}, done: make(chan error, 1)}
+	f := &fixture{t: t, dir: filepath.Join(t.TempDir(), "www1"), log: &componenttest.Buffer{}, done: make(chan error, 1)}
 	f.file = filepath.Join(filepath.Dir(f.dir), "backhand.toml")
 	addr := freePort(t)
 	f.url = "http://" + addr

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
 	"backhand/gossip/wire"
 	"backhand/status"
 )
@@ -24,24 +24,24 @@ const keyLook = 2 * time.Second
 
 // keys is the part that has the keys of the agent, and follows their file.
 type keys struct {
-	part.Plain
+	component.Plain
 	agent   *Agent
 	look    time.Duration                // as keyLook; 0 is that
 	ring    atomic.Pointer[wire.Keyring] // nil: none
 	lacking atomic.Bool                  // the file names some, and they are not in ring yet
 }
 
-func (k *keys) Prepare(old, cfg *config.Config) (part.Change, error) {
+func (k *keys) Prepare(old, cfg *config.Config) (component.Change, error) {
 	ring, err := cfg.Keyring()
-	commit := func(*part.Group) {
+	commit := func(*component.Group) {
 		k.set(ring)
 		k.lacking.Store(cfg.LacksKeys())
 	}
 	if old == nil {
 		commit(nil) // there are none to go back to
-		return part.Change{}, err
+		return component.Change{}, err
 	}
-	return part.Change{Commit: commit}, err
+	return component.Change{Commit: commit}, err
 }
 
 // acceptsHop reports whether hops of that address may be believed: none while the keys are missing that would prove them.
@@ -62,7 +62,7 @@ func (k *keys) Run(ctx context.Context) {
 	tick := time.NewTicker(cmp.Or(k.look, keyLook))
 	defer tick.Stop()
 	var w keyWatch
-	var waits part.Trouble
+	var waits component.Trouble
 	for {
 		select {
 		case <-ctx.Done():

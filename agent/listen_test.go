@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/internal/component/componenttest"
 	"backhand/agent/internal/listeners"
-	"backhand/agent/internal/part/parttest"
 	"backhand/gossip/node"
 )
 
@@ -75,7 +75,7 @@ func secured(addr, dir string, names ...string) string {
 
 func TestTLSListener(t *testing.T) {
 	t.Parallel()
-	a, dir, addr := parttest.NewAuthority(t), t.TempDir(), freePort(t)
+	a, dir, addr := componenttest.NewAuthority(t), t.TempDir(), freePort(t)
 	a.Write(t, dir, "www", 1, "www.test", "127.0.0.1")
 	a.Write(t, dir, "shop", 2, "*.shop.test")
 	o := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

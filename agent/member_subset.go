@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/engine"
+	"backhand/agent/internal/athenaapi"
 	"backhand/candidacy"
 	"backhand/gossip"
 	"backhand/gossip/node"
@@ -63,7 +63,7 @@ func (a *Agent) node(id node.ID) *node.Node {
 // a member failed that was chosen, or where a request belongs to one that is unfit, and those to which cookies move a request. To
 // prepare the chains of all routes for all such farms, twenty times a second, costs more than the few requests do.
 func prepareWay(s *node.Snapshot, chain *candidacy.Chain, name string, now time.Time) {
-	for range engine.MaxForwards + 1 {
+	for range athenaapi.MaxForwards + 1 {
 		f := s.Farm(name)
 		if chain.Prepare(f, now) > 0 || f == nil {
 			return
@@ -115,7 +115,7 @@ func choices(cfg *config.Config, s *node.Snapshot) (all []choice) {
 	if cfg.Athena.On() {
 		for _, name := range namedFarms(cfg) {
 			for _, to := range leadsTo(s, name) {
-				all = append(all, choice{engine.ChainFor(cfg, to), to})
+				all = append(all, choice{athenaapi.ChainFor(cfg, to), to})
 			}
 		}
 	}

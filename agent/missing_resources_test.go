@@ -12,13 +12,13 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/part/parttest"
+	"backhand/agent/internal/component/componenttest"
 	"backhand/status"
 )
 
 func TestBrokenCertificateAmongGoodOnes(t *testing.T) {
 	t.Parallel()
-	a, dir, addr, alone := parttest.NewAuthority(t), t.TempDir(), freePort(t), freePort(t)
+	a, dir, addr, alone := componenttest.NewAuthority(t), t.TempDir(), freePort(t), freePort(t)
 	a.Write(t, dir, "www", 1, "www.test")
 	a.Write(t, dir, "shop", 2, "shop.test")
 	a.Write(t, dir, "alone", 3, "alone.test")
@@ -72,7 +72,7 @@ func TestBrokenCertificateAmongGoodOnes(t *testing.T) {
 }
 
 func TestCertificateThatEndsIsAFinding(t *testing.T) {
-	a, now := parttest.NewAuthority(t), time.Now()
+	a, now := componenttest.NewAuthority(t), time.Now()
 	cert := func(until time.Duration, name string) config.Certificate {
 		c := a.PairFor(t, "ecdsa", 1, -1000*time.Hour, until, name)
 		c.Cert = name + ".pem"

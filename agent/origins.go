@@ -15,34 +15,34 @@ import (
 	"github.com/pires/go-proxyproto"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/lookup"
-	"backhand/agent/internal/neighbours"
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
+	"backhand/agent/internal/dnscache"
+	"backhand/agent/internal/interop"
 	"backhand/gossip/node"
 	"backhand/gossip/sampler"
 )
 
 // origins is the part that watches the web servers of this host: [[serve]] in the file.
 type origins struct {
-	part.Plain
-	names   *lookup.Book
+	component.Plain
+	names   *dnscache.Book
 	changed func() // one went down, or is back
 
 	serves   atomic.Pointer[[]*serve]
 	prepared []*serve // last, for the routes
 }
 
-func (o *origins) Prepare(old, cfg *config.Config) (part.Change, error) {
+func (o *origins) Prepare(old, cfg *config.Config) (component.Change, error) {
 	before := o.list()
 	next, err := newServes(cfg, before, o.names)
 	if err != nil {
-		return part.Change{}, err
+		return component.Change{}, err
 	}
 	o.prepared = next
 	if old == nil {
 		o.serves.Store(&next) // the first snapshot has them
 	}
-	return part.Change{Commit: func(g *part.Group) {
+	return component.Change{Commit: func(g *component.Group) {
 		probe(g.Context(), next)
 		o.serves.Store(&next)
 		kept := next
@@ -72,12 +72,12 @@ func (o *origins) list() []*serve {
 }
 
 // forNeighbours returns that of a farm, or nil.
-func (o *origins) forNeighbours(farm string) *neighbours.Origin {
+func (o *origins) forNeighbours(farm string) *interop.Origin {
 	s := serveOf(o.list(), farm)
 	if s == nil {
 		return nil
 	}
-	return &neighbours.Origin{Health: s.origin, Meter: s.meter, Workers: s.cfg.Workers}
+	return &interop.Origin{Health: s.origin, Meter: s.meter, Workers: s.cfg.Workers}
 }
 
 // serve is a farm that this host serves: its origin's health, and the count of its requests.
@@ -85,14 +85,14 @@ type serve struct {
 	cfg    config.Serve
 	origin *sampler.Origin
 	meter  *node.Meter
-	said   part.Trouble       // about the origin's status page
-	down   part.Trouble       // with the origin itself
+	said   component.Trouble  // about the origin's status page
+	down   component.Trouble  // with the origin itself
 	stop   context.CancelFunc // ends the probes; nil while none run
 }
 
 // newServes makes one of each [[serve]]. One that stands in old unchanged is taken over with its health, and one whose
 // farm stands there with its counts.
-func newServes(cfg *config.Config, old []*serve, book *lookup.Book) ([]*serve, error) {
+func newServes(cfg *config.Config, old []*serve, book *dnscache.Book) ([]*serve, error) {
 	out := make([]*serve, 0, len(cfg.Serve))
 	for _, c := range cfg.Serve {
 		before := serveOf(old, c.Farm)
@@ -127,7 +127,7 @@ func sameServe(a, b config.Serve) bool {
 
 // dialCheck returns how the health of a web server is asked for: of one that expects the PROXY protocol with a header that
 // says that nobody is proxied. Version 1 has only UNKNOWN for that, which Apache refuses; there we are the client ourselves.
-func dialCheck(r config.Reach, server *url.URL, book *lookup.Book) lookup.NetDial {
+func dialCheck(r config.Reach, server *url.URL, book *dnscache.Book) dnscache.NetDial {
 	dial := book.By(new(net.Dialer))
 	if r.SendProxy == 0 {
 		return dial

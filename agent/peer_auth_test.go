@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/part/parttest"
+	"backhand/agent/internal/component/componenttest"
 	"backhand/gossip/node"
 	"backhand/gossip/wire"
 	"backhand/proxy"
@@ -124,7 +124,7 @@ func TestProofAllocatesNothing(t *testing.T) {
 	c, buf := aClaim(), make([]byte, 0, 128)
 	line := string(p.Append(nil, c))
 	var iface proxy.Proof = p // as the proxy calls it
-	allocs := parttest.Allocates(func() {
+	allocs := componenttest.Allocates(func() {
 		buf = iface.Append(buf[:0], c)
 		if err := iface.Check(line, c); err != nil {
 			t.Fatal(err)

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
 	"backhand/gossip/node"
 )
 
@@ -90,7 +90,7 @@ func (a *Agent) keepLoop(ctx context.Context) {
 		}
 		began := time.Now()
 		a.askAll(ctx, a.keeper.toAsk(a.gossip.Suspects(began)))
-		part.Sleep(ctx, a.config.Load().Gossip.Interval-time.Since(began))
+		component.Sleep(ctx, a.config.Load().Gossip.Interval-time.Since(began))
 	}
 }
 

@@ -20,8 +20,8 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/internal/interop"
 	"backhand/agent/internal/listeners"
-	"backhand/agent/internal/neighbours"
 	"backhand/candidacy"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
@@ -335,7 +335,7 @@ func TestBeatsWhosePortIsTaken(t *testing.T) {
 		fmt.Sprintf("[heartbeat]\nlisten = \"239.255.221.%d:%d\"\n", 1+rand.IntN(254), apache.LocalAddr().(*net.UDPAddr).Port)
 	f := start(t, text, Options{})
 	finds := func() error {
-		if !f.outage() || !f.notices.Has(neighbours.FindingHeartbeat, "") {
+		if !f.outage() || !f.notices.Has(interop.FindingHeartbeat, "") {
 			return fmt.Errorf("it finds %+v", f.findings(time.Now()))
 		}
 		return nil
@@ -350,7 +350,7 @@ func TestBeatsWhosePortIsTaken(t *testing.T) {
 	apache.Close()
 	hearer.hears(listen)
 	lab.Eventually(t, 10*time.Second, func() error {
-		if f.outage() || f.notices.Has(neighbours.FindingHeartbeat, "") {
+		if f.outage() || f.notices.Has(interop.FindingHeartbeat, "") {
 			return errors.New("it still finds them closed")
 		}
 		return nil

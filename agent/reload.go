@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
 	"backhand/gossip"
 )
 
@@ -117,9 +117,9 @@ func (a *Agent) followAddress(ctx context.Context) {
 	if a.opt.Load == nil {
 		return
 	}
-	var said, reading part.Trouble
+	var said, reading component.Trouble
 	for {
-		part.Sleep(ctx, addressEvery)
+		component.Sleep(ctx, addressEvery)
 		if ctx.Err() != nil {
 			return
 		}

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
 	"backhand/gossip/node"
 	"backhand/proxy"
 	"backhand/status"
@@ -23,16 +23,16 @@ import (
 
 // routes is the part that tells the proxy what the file says.
 type routes struct {
-	part.Plain
+	component.Plain
 	agent   *Agent
 	clients []*tls.Config // by which members are dialled, see clientTLS
 }
 
-func (rs *routes) Prepare(old, cfg *config.Config) (part.Change, error) {
+func (rs *routes) Prepare(old, cfg *config.Config) (component.Change, error) {
 	a := rs.agent
 	site, err := rs.site(cfg, a.origins.prepared)
 	if err != nil {
-		return part.Change{}, err
+		return component.Change{}, err
 	}
 	if old == nil {
 		a.merge()
@@ -41,12 +41,12 @@ func (rs *routes) Prepare(old, cfg *config.Config) (part.Change, error) {
 			Proof: &proof{ring: &a.keys.ring, latest: a.latestBeat, node: a.node}, Done: a.done, Log: a.log,
 			Names: a.names, Channel: a.channel, Challenge: a.certs.manager.Challenge,
 		}, site)
-		return part.Change{}, nil
+		return component.Change{}, nil
 	}
 	if err := locksOut(old, cfg); err != nil {
-		return part.Change{}, err
+		return component.Change{}, err
 	}
-	return part.Change{Commit: func(*part.Group) {
+	return component.Change{Commit: func(*component.Group) {
 		a.changed()
 		a.waitForMerge() // the new routes lead to farms that the snapshot knows
 		a.handler.SetSite(site)
@@ -75,7 +75,7 @@ func (rs *routes) site(cfg *config.Config, serves []*serve) (*proxy.Site, error)
 	}
 	site.Status = status.NewHandler(status.Config{
 		Prefix: cfg.Status.Path, Source: rs.agent.source, Metrics: rs.agent.metrics.Handler(), Explain: rs.agent.explainOnMap,
-		Allow: func(addr netip.Addr) bool { return part.Allows(cfg.Status.Allow, addr) },
+		Allow: func(addr netip.Addr) bool { return component.Allows(cfg.Status.Allow, addr) },
 	})
 	for _, s := range serves {
 		site.Origins = append(site.Origins, rs.originOf(s))

@@ -14,14 +14,14 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"backhand/agent/internal/part/parttest"
+	"backhand/agent/internal/component/componenttest"
 	"backhand/proxy"
 	"backhand/proxy/h1"
 )
 
 func TestFileReachesTheProxy(t *testing.T) {
 	t.Parallel()
-	a, dir := parttest.NewAuthority(t), t.TempDir()
+	a, dir := componenttest.NewAuthority(t), t.TempDir()
 	a.Write(t, dir, "www", 1, "www.test")
 	text := fmt.Sprintf(`{head}
 peers = false

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/internal/component"
 	"backhand/agent/internal/listeners"
-	"backhand/agent/internal/part"
-	"backhand/agent/internal/share"
+	"backhand/agent/internal/sharedip"
 	"backhand/gossip/node"
 )
 
@@ -21,15 +21,15 @@ const noticeShared = "shared"
 
 // sharing is the part that speaks for 'backhand addresses' with the other nodes. See package share.
 type sharing struct {
-	part.Plain
+	component.Plain
 	agent *Agent
-	board share.Board
+	board sharedip.Board
 }
 
 // hearing returns who takes the notes of other nodes: claims are ours, the rest is for next.
 func (s *sharing) hearing(next func(node.ID, []byte, time.Time) error) func(node.ID, []byte, time.Time) error {
 	return func(from node.ID, note []byte, now time.Time) error {
-		if share.IsNote(note) {
+		if sharedip.IsNote(note) {
 			return s.board.Hear(from, note, now)
 		}
 		return next(from, note, now)
@@ -37,7 +37,7 @@ func (s *sharing) hearing(next func(node.ID, []byte, time.Time) error) func(node
 }
 
 // Mend keeps the findings up to date.
-func (s *sharing) Mend(*part.Group) {
+func (s *sharing) Mend(*component.Group) {
 	a, now := s.agent, time.Now()
 	wrong := map[string]bool{}
 	for _, addr := range a.config.Load().Addresses.Shared {
@@ -52,13 +52,13 @@ func (s *sharing) Mend(*part.Group) {
 // Leave keeps the ports open until the keeper has seen that the agent leaves, and has handed its addresses over.
 func (s *sharing) Leave(context.Context) time.Duration {
 	if s.board.Owes(time.Now()) {
-		return 3 * share.Round
+		return 3 * sharedip.Round
 	}
 	return 0
 }
 
 func (s *sharing) serveReport(w http.ResponseWriter, r *http.Request) {
-	var report share.Report
+	var report sharedip.Report
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 64<<10)).Decode(&report); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
@@ -83,19 +83,19 @@ func (s *sharing) serveReport(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, news)
 }
 
-func (s *sharing) will(now time.Time) share.Will {
+func (s *sharing) will(now time.Time) sharedip.Will {
 	switch s.agent.State() {
 	case node.Leaving:
-		return share.Leaving
+		return sharedip.Leaving
 	case node.Draining:
-		return share.Reluctant
+		return sharedip.Reluctant
 	}
 	for _, f := range s.agent.notices.List(now) {
 		if f.Kind == listeners.Finding {
-			return share.Reluctant
+			return sharedip.Reluctant
 		}
 	}
-	return share.Ready
+	return sharedip.Ready
 }
 
 // heardNodes counts the peers that are not silent.
@@ -146,18 +146,18 @@ func (c *Client) Addresses(ctx context.Context) (list []SharedAddress, err error
 // KeepAddresses takes and drops the shared addresses of the file for the agent, until the context ends. It needs CAP_NET_ADMIN and
 // CAP_NET_RAW, which the agent should not have: so it belongs in a process of its own.
 func (c *Client) KeepAddresses(ctx context.Context, file string, log *slog.Logger) error {
-	host, err := share.OpenHost()
+	host, err := sharedip.OpenHost()
 	if err != nil {
 		return err
 	}
 	defer host.Close()
-	k := share.Keeper{
+	k := sharedip.Keeper{
 		Wire: host, Log: log,
-		Read: func() (share.Settings, error) {
+		Read: func() (sharedip.Settings, error) {
 			a, err := config.AddressesOf(file)
-			return share.Settings(a), err
+			return sharedip.Settings(a), err
 		},
-		Agent: func(ctx context.Context, r share.Report) (news share.News, err error) {
+		Agent: func(ctx context.Context, r sharedip.Report) (news sharedip.News, err error) {
 			err = c.call(ctx, http.MethodPost, "/addresses", r, &news)
 			return news, err
 		},

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"backhand/agent/internal/engine"
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/athenaapi"
+	"backhand/agent/internal/component"
 	"backhand/gossip/node"
 )
 
@@ -57,7 +57,7 @@ func (a *Agent) mergeLoop(ctx context.Context) {
 		}
 		rest := min(max(mergeMost, mergeRest*time.Since(now)), restMost)
 		due = time.Now().Add(rest + mergeLeast)
-		part.Sleep(ctx, rest)
+		component.Sleep(ctx, rest)
 		select {
 		case <-ctx.Done():
 			return
@@ -99,7 +99,7 @@ func (a *Agent) merge() time.Time {
 	}
 	if cfg.Athena.On() {
 		for _, f := range s.Farms {
-			engine.ChainFor(cfg, f.Name).Prepare(f, now)
+			athenaapi.ChainFor(cfg, f.Name).Prepare(f, now)
 		}
 	}
 	a.snapshot.Store(s)
@@ -145,5 +145,5 @@ func (a *Agent) stoodStill(ctx context.Context, d time.Duration) {
 	const remedy = "check for a migrated or suspended virtual machine, SIGSTOP, or CPU starvation"
 	a.notices.SayUntil(now.Add(pauseShown), noticePaused, problem, remedy, now.Add(-d))
 	a.log.Warn(problem + "; " + remedy)
-	part.Sleep(ctx, catchUp)
+	component.Sleep(ctx, catchUp)
 }

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/neighbours"
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
+	"backhand/agent/internal/interop"
 	"backhand/gossip/node"
 )
 
@@ -20,13 +20,13 @@ const (
 
 // settling is the part that holds the start up, and so all parts behind it, until the cluster is known.
 type settling struct {
-	part.Plain
+	component.Plain
 	agent *Agent
 }
 
-func (s settling) Prepare(old, _ *config.Config) (c part.Change, _ error) {
+func (s settling) Prepare(old, _ *config.Config) (c component.Change, _ error) {
 	if old == nil {
-		c.Commit = func(*part.Group) { s.settle(s.agent.asked) }
+		c.Commit = func(*component.Group) { s.settle(s.agent.asked) }
 	}
 	return c, nil
 }
@@ -46,7 +46,7 @@ func (s settling) settle(ctx context.Context) {
 		return
 	}
 	start := time.Now()
-	most := min(max(cfg.Gossip.Interval*11/10, neighbours.HeartbeatsCome(cfg)), settleMost)
+	most := min(max(cfg.Gossip.Interval*11/10, interop.HeartbeatsCome(cfg)), settleMost)
 	known, since := 0, start
 	for ctx.Err() == nil {
 		now := time.Now()
@@ -57,7 +57,7 @@ func (s settling) settle(ctx context.Context) {
 			a.waitForMerge() // on a busy host the snapshot may not have them yet
 			return
 		}
-		part.Sleep(ctx, settleLook)
+		component.Sleep(ctx, settleLook)
 	}
 }
 

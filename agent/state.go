@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"backhand/agent/farm"
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
 	"backhand/agent/internal/statefile"
 	"backhand/agent/internal/upgrade"
 	"backhand/gossip/node"
@@ -305,15 +305,15 @@ func (s *state) close() {
 
 // remembering is the part that sees to it that what is to be remembered is written in the end.
 type remembering struct {
-	part.Plain
+	component.Plain
 	state   *state
 	store   *farm.Store
 	certs   *certificates
-	notices *part.Notices
+	notices *component.Notices
 }
 
 // Mend tries to write what state_dir lacks, and says what a restart would forget.
-func (d remembering) Mend(*part.Group) {
+func (d remembering) Mend(*component.Group) {
 	anew, err := d.state.regain()
 	if err != nil {
 		d.notices.Say(noticeState, "", "state_dir was removed and cannot be recreated, so commands cannot "+

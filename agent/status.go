@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
 	"backhand/gossip"
 	"backhand/gossip/node"
 	"backhand/proxy"
@@ -126,19 +126,19 @@ func (a *Agent) ReopenLogs() { a.access.Reopen() }
 
 // mapPart keeps the history of the map, which outlives reloads, and notes them in it.
 type mapPart struct {
-	part.Plain
+	component.Plain
 	history *status.History
 	config  func() *config.Config
 }
 
-func (m *mapPart) Prepare(old, cfg *config.Config) (part.Change, error) {
+func (m *mapPart) Prepare(old, cfg *config.Config) (component.Change, error) {
 	e := status.Event{Member: cfg.Node.Name, State: "started"}
 	if old != nil {
 		if e.State = "reloaded"; old.Hash != cfg.Hash {
 			e.Why = "configuration file changed"
 		}
 	}
-	return part.Change{Commit: func(*part.Group) { m.history.Add(e) }}, nil
+	return component.Change{Commit: func(*component.Group) { m.history.Add(e) }}, nil
 }
 
 func (m *mapPart) Run(ctx context.Context) { m.history.Run(ctx) }

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
 	"backhand/agent/internal/upgrade"
 	"backhand/gossip"
 	"backhand/gossip/memberlist"
@@ -20,7 +20,7 @@ import (
 
 // transports is the part that gossips, over what the file names.
 type transports struct {
-	part.Plain
+	component.Plain
 	gossip   *gossip.Gossiper
 	config   func() *config.Config
 	log      *slog.Logger
@@ -28,11 +28,11 @@ type transports struct {
 	estate   *upgrade.Estate // of a predecessor
 }
 
-func (ts *transports) Prepare(old, cfg *config.Config) (part.Change, error) {
+func (ts *transports) Prepare(old, cfg *config.Config) (component.Change, error) {
 	var left leftTransports
 	ts.estate.Get("transports", &left)
 	all, fresh, err := ts.open(cfg, old == nil && !left.AllOpen)
-	return part.Change{Undo: func() { closeAll(fresh) }, Commit: func(*part.Group) {
+	return component.Change{Undo: func() { closeAll(fresh) }, Commit: func(*component.Group) {
 		ts.gossip.SetAccept(cfg.Gossip.Accept)
 		_ = ts.gossip.SetInterval(cfg.Gossip.Interval) // which was checked
 		ts.estate.GetText("gossip", ts.gossip.TakeOver)
@@ -44,7 +44,7 @@ func (ts *transports) Prepare(old, cfg *config.Config) (part.Change, error) {
 func (ts *transports) Run(ctx context.Context) { _ = ts.gossip.Run(ctx) } // which fails only a second time
 
 // Mend opens sockets that could not be opened at the start.
-func (ts *transports) Mend(*part.Group) {
+func (ts *transports) Mend(*component.Group) {
 	if ts.allOpen() {
 		return
 	}

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
 	"backhand/agent/internal/upgrade"
 	"backhand/gossip/node"
 	"backhand/status"
@@ -103,7 +103,7 @@ func (a *Agent) upgrade(ctx context.Context, result chan<- upgradeResult) (repla
 	wg.Go(func() { // requests have all the time they need, until somebody stops this process
 		select {
 		case <-ctx.Done():
-			part.Sleep(rest, a.config.Load().Proxy.Drain)
+			component.Sleep(rest, a.config.Load().Proxy.Drain)
 			cutOff()
 		case <-rest.Done():
 		}
@@ -225,7 +225,7 @@ const followEvery = 250 * time.Millisecond
 // sends the beats that our proofs must name.
 func (a *Agent) followSuccessor(ctx context.Context) {
 	agent := NewClient(a.state.dir)
-	for part.Sleep(ctx, followEvery) {
+	for component.Sleep(ctx, followEvery) {
 		a.access.Reopen()
 		var b lastBeat
 		if a.keys.ring.Load() != nil && agent.call(ctx, http.MethodGet, "/beat", nil, &b) == nil {

@@ -9,14 +9,14 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
 	"backhand/proxy"
 	"backhand/status"
 )
 
 // Log is the access log that the file names, if any.
 type Log struct {
-	part.Plain
+	component.Plain
 	log    *slog.Logger
 	writer atomic.Pointer[writer] // nil: there is none
 }
@@ -25,17 +25,17 @@ type Log struct {
 func New(log *slog.Logger) *Log { return &Log{log: log} }
 
 // Prepare opens another file if that is asked for.
-func (l *Log) Prepare(old, cfg *config.Config) (part.Change, error) {
+func (l *Log) Prepare(old, cfg *config.Config) (component.Change, error) {
 	if old != nil && old.Log == cfg.Log {
 		// Whoever has moved the file may tell by a reload, as other servers are told.
-		return part.Change{Commit: func(*part.Group) { l.Reopen() }}, nil
+		return component.Change{Commit: func(*component.Group) { l.Reopen() }}, nil
 	}
 	next := openWriter(cfg.Log, l.log)
-	return part.Change{Undo: next.close, Commit: func(g *part.Group) {
+	return component.Change{Undo: next.close, Commit: func(g *component.Group) {
 		before := l.writer.Swap(next)
 		g.Go(next.run)
 		g.Go(func(ctx context.Context) {
-			part.Sleep(ctx, time.Second) // requests that end just now may have it in hand
+			component.Sleep(ctx, time.Second) // requests that end just now may have it in hand
 			before.stop()
 		})
 	}}, nil

@@ -13,7 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/part/parttest"
+	"backhand/agent/internal/component/componenttest"
 	"backhand/gossip/node"
 	"backhand/proxy"
 )
@@ -238,7 +238,7 @@ func fieldsOf(line string) (fields []string, problem string) {
 
 // logOf is a log whose lines go nowhere.
 func logOf(t testing.TB, format string) *writer {
-	return openLog(t, config.Log{Access: "/dev/null", Format: format}, parttest.Quiet)
+	return openLog(t, config.Log{Access: "/dev/null", Format: format}, componenttest.Quiet)
 }
 
 func TestACombinedLineAllocatesNothing(t *testing.T) {
@@ -252,7 +252,7 @@ func TestACombinedLineAllocatesNothing(t *testing.T) {
 	for range 2 * lineQueueChunk / 100 { // until both chunks are there
 		log()
 	}
-	if n := parttest.Allocates(log); n != 0 {
+	if n := componenttest.Allocates(log); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
 	if l.Lost() != 0 {

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
 	"backhand/proxy"
 	"backhand/status"
 )
@@ -78,7 +78,7 @@ func (l *writer) note(err error) {
 		l.broken.Store(nil)
 	case l.broken.Load() == nil:
 		problem := fmt.Sprintf("cannot write the access log, so lines are being lost: %v", err)
-		l.broken.Store(new(part.NewFinding(finding, problem, "check that the disk is not full or "+
+		l.broken.Store(new(component.NewFinding(finding, problem, "check that the disk is not full or "+
 			"read-only, that the agent's user can write the file, and that a pipe has a reader", time.Now())))
 	}
 }

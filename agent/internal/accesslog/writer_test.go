@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/part/parttest"
+	"backhand/agent/internal/component/componenttest"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/proxy"
@@ -49,7 +49,7 @@ func aFile(t testing.TB) config.Log {
 
 func TestAccessLogGoesOnInAFreshFile(t *testing.T) {
 	cfg := aFile(t)
-	path, l := cfg.Access, openLog(t, cfg, parttest.Quiet)
+	path, l := cfg.Access, openLog(t, cfg, componenttest.Quiet)
 	var wg sync.WaitGroup
 	wg.Go(func() { l.run(context.Background()) })
 	l.Log(outcome())
@@ -80,7 +80,7 @@ func TestAccessLogGoesOnInAFreshFile(t *testing.T) {
 
 func TestAccessLogIsWrittenWithinASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, out := openLog(t, aFile(t), parttest.Quiet), new(slowWriter)
+		l, out := openLog(t, aFile(t), componenttest.Quiet), new(slowWriter)
 		l.out = out
 		go l.run(t.Context())
 		l.Log(outcome())
@@ -106,7 +106,7 @@ func TestAccessLogIsWrittenWithinASecond(t *testing.T) {
 }
 
 func TestAccessLogNeverWaits(t *testing.T) {
-	l, out := openLog(t, aFile(t), parttest.Quiet), &slowWriter{gate: make(chan struct{})}
+	l, out := openLog(t, aFile(t), componenttest.Quiet), &slowWriter{gate: make(chan struct{})}
 	l.out = out
 	var wg sync.WaitGroup
 	wg.Go(func() { l.run(context.Background()) }) // hangs in its first write
@@ -163,7 +163,7 @@ func TestAccessLogThatCannotBeWrittenIsAFindingAndCounted(t *testing.T) {
 	if _, err := os.Stat("/dev/full"); err != nil {
 		t.Skip(err)
 	}
-	l := openLog(t, config.Log{Access: "/dev/full"}, parttest.Quiet)
+	l := openLog(t, config.Log{Access: "/dev/full"}, componenttest.Quiet)
 	for range 2000 { // more than a chunk holds
 		l.Log(outcome())
 	}
@@ -196,7 +196,7 @@ func (d *fullDisk) Write(p []byte) (int, error) {
 func (d *fullDisk) Close() error { return nil }
 
 func TestALineThatTheDiskTookHalfOfSpoilsNoOther(t *testing.T) {
-	l, line := openLog(t, aFile(t), parttest.Quiet), string(new(combinedLine).render(outcome()))
+	l, line := openLog(t, aFile(t), componenttest.Quiet), string(new(combinedLine).render(outcome()))
 	disk := &fullDisk{room: len(line) + 20}
 	l.out = disk
 	three := func() {
@@ -225,7 +225,7 @@ func TestAccessLogBoundsWhatClientsCanMakeItHold(t *testing.T) {
 		t.Run(format, func(t *testing.T) {
 			cfg := aFile(t)
 			cfg.Format = format
-			l := openLog(t, cfg, parttest.Quiet)
+			l := openLog(t, cfg, componenttest.Quiet)
 			l.Log(o)
 			if n := len(l.queue.chunks[0]); n > 25*fieldMost {
 				t.Errorf("a line of %d bytes", n)
@@ -251,7 +251,7 @@ func TestEveryRequestHasItsLine(t *testing.T) {
 			const workers, each = 8, 500
 			cfg := aFile(t)
 			cfg.Format = format
-			l := openLog(t, cfg, parttest.Quiet)
+			l := openLog(t, cfg, componenttest.Quiet)
 			var clients, writer sync.WaitGroup
 			writer.Go(func() { l.run(context.Background()) })
 			for w := range workers {
@@ -293,7 +293,7 @@ func TestEveryRequestHasItsLine(t *testing.T) {
 }
 
 func TestNoAccessLog(t *testing.T) {
-	l := openWriter(config.Log{}, parttest.Quiet)
+	l := openWriter(config.Log{}, componenttest.Quiet)
 	if l != nil {
 		t.Fatalf("got %v", l)
 	}
@@ -332,7 +332,7 @@ func TestAccessLogThatOpensLater(t *testing.T) {
 		t.Fatal(err)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		l := openLog(t, config.Log{Access: filepath.Join(inTheWay, "access.log")}, parttest.Quiet)
+		l := openLog(t, config.Log{Access: filepath.Join(inTheWay, "access.log")}, componenttest.Quiet)
 		go l.run(t.Context())
 		defer l.stop()
 		l.Log(outcome())
@@ -357,7 +357,7 @@ func TestPipeWithoutAReaderIsAFinding(t *testing.T) {
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	w, l := openWriter(config.Log{Access: pipe}, parttest.Quiet), New(parttest.Quiet)
+	w, l := openWriter(config.Log{Access: pipe}, componenttest.Quiet), New(componenttest.Quiet)
 	defer w.close()
 	l.writer.Store(w)
 	var without, with status.Info

@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
 	"backhand/gossip/node"
 	"backhand/status"
 )
@@ -203,7 +203,7 @@ func (m *Manager) Report() (states []State, wrong []status.Finding) {
 			problem := fmt.Sprintf("cannot store certificates (%v), so a restart may order them again, "+
 				"which CAs allow only a few times per week", r.unkept)
 			const remedy = "let the agent write to node.state_dir"
-			wrong = append(wrong, part.NewFinding(Finding, problem, remedy, time.Time{}))
+			wrong = append(wrong, component.NewFinding(Finding, problem, remedy, time.Time{}))
 		}
 		states = append(states, st)
 	}
@@ -211,7 +211,7 @@ func (m *Manager) Report() (states []State, wrong []status.Finding) {
 		if f.err != nil && time.Since(f.failing) > stagger {
 			problem := fmt.Sprintf("certificates are not shared with %s: %v", f.node.Name, f.err)
 			const remedy = "check that it is reachable and has the same gossip.keys and acme.secret"
-			wrong = append(wrong, part.NewFinding(Finding, problem, remedy, time.Time{}))
+			wrong = append(wrong, component.NewFinding(Finding, problem, remedy, time.Time{}))
 		}
 	}
 	slices.SortFunc(wrong, func(a, b status.Finding) int { return strings.Compare(a.Text, b.Text) })

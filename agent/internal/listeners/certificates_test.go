@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/part/parttest"
+	"backhand/agent/internal/component/componenttest"
 )
 
 // shake lets a client shake hands with a server, and returns the serial number of the certificate that it got.
@@ -48,7 +48,7 @@ func shake(t testing.TB, server, client *tls.Config) (serial int64, resumed bool
 }
 
 func TestCertificateIsChosenByName(t *testing.T) {
-	a := parttest.NewAuthority(t)
+	a := componenttest.NewAuthority(t)
 	c := newCertificates(nil, []config.Certificate{
 		a.Pair(t, "ecdsa", 1, "www.example.com"), a.Pair(t, "ecdsa", 2, "*.example.com", "Example.org"),
 		a.Pair(t, "ecdsa", 3, "both.test"), a.Pair(t, "rsa", 4, "both.test"), a.Pair(t, "rsa", 5, "rsa.test"),
@@ -90,7 +90,7 @@ func TestCertificateIsChosenByName(t *testing.T) {
 }
 
 func TestSessionsOutliveARenewal(t *testing.T) {
-	a := parttest.NewAuthority(t)
+	a := componenttest.NewAuthority(t)
 	c := newCertificates(nil, []config.Certificate{a.Pair(t, "ecdsa", 1, "www.test")})
 	client := &tls.Config{ServerName: "www.test", RootCAs: a.Pool(), ClientSessionCache: tls.NewLRUClientSessionCache(4)}
 	if got, resumed, err := shake(t, c.tls, client); got != 1 || resumed || err != nil {
@@ -108,7 +108,7 @@ func TestSessionsOutliveARenewal(t *testing.T) {
 
 // Who says no name, and whoever meets several certificates, gets one that is of use.
 func TestCertificateThatIsOfUse(t *testing.T) {
-	a := parttest.NewAuthority(t)
+	a := componenttest.NewAuthority(t)
 	const day, month = 24 * time.Hour, 30 * 24 * time.Hour
 	rsaOnly := []uint16{tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256}
 	pair := func(kind string, serial int64, from, to time.Duration, names ...string) config.Certificate {
@@ -153,7 +153,7 @@ func TestCertificateThatIsOfUse(t *testing.T) {
 }
 
 func TestFilesGoBeforeAutomaticCertificates(t *testing.T) {
-	a := parttest.NewAuthority(t)
+	a := componenttest.NewAuthority(t)
 	files, ordered := []config.Certificate{a.Pair(t, "ecdsa", 1, "file.test")}, a.Pair(t, "ecdsa", 2, "auto.test").Pair
 	auto := func(name string) *tls.Certificate {
 		return map[string]*tls.Certificate{"": &ordered, "auto.test": &ordered, "file.test": &ordered}[name]

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
 )
 
 // Port is a listening socket that the file wants, and for which of its tables. All parts open theirs here: so one may take over what another
@@ -49,9 +49,9 @@ const Finding = "listen"
 
 // Ports is the part that opens the ports of all others.
 type Ports struct {
-	part.Plain
+	component.Plain
 	Log      *slog.Logger
-	Notices  *part.Notices
+	Notices  *component.Notices
 	Announce bool           // the ports of [[listen]] are the web server's
 	Passed   []net.Listener // by the service manager; the start takes them
 
@@ -59,12 +59,12 @@ type Ports struct {
 }
 
 // Prepare opens those that are new.
-func (ps *Ports) Prepare(old, cfg *config.Config) (part.Change, error) {
+func (ps *Ports) Prepare(old, cfg *config.Config) (component.Change, error) {
 	o, err := ps.openPorts(cfg, ps.Passed)
 	if err != nil {
-		return part.Change{}, err
+		return component.Change{}, err
 	}
-	return part.Change{Undo: func() { ps.takeBack(o) }, Commit: func(*part.Group) {
+	return component.Change{Undo: func() { ps.takeBack(o) }, Commit: func(*component.Group) {
 		if old == nil {
 			ps.own(o.next)
 		}
@@ -74,7 +74,7 @@ func (ps *Ports) Prepare(old, cfg *config.Config) (part.Change, error) {
 }
 
 // Mend opens those that are not open.
-func (ps *Ports) Mend(*part.Group) {
+func (ps *Ports) Mend(*component.Group) {
 	ps.renewBroken()
 	ps.openPending()
 }

@@ -12,14 +12,14 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
 	"backhand/proxy"
 	"backhand/status"
 )
 
 // Servers is the part that serves at the ports of [[listen]].
 type Servers struct {
-	part.Plain
+	component.Plain
 	Ports *Ports
 	New   func(proxy.ServerConfig) *proxy.Server
 	Met   func(from net.Addr) // is told of each connection
@@ -31,12 +31,12 @@ type Servers struct {
 }
 
 // Prepare has nothing to open: Ports has.
-func (ss *Servers) Prepare(_, _ *config.Config) (part.Change, error) {
-	return part.Change{Commit: ss.follow}, nil
+func (ss *Servers) Prepare(_, _ *config.Config) (component.Change, error) {
+	return component.Change{Commit: ss.follow}, nil
 }
 
 // Mend serves at ports that were opened anew.
-func (ss *Servers) Mend(g *part.Group) { ss.follow(g) }
+func (ss *Servers) Mend(g *component.Group) { ss.follow(g) }
 
 // Leave asks clients to close their connections.
 func (ss *Servers) Leave(context.Context) time.Duration {
@@ -81,7 +81,7 @@ func (s *server) configure(l config.Listen) proxy.ServerConfig {
 		cfg.TLS = s.certs.tls
 	}
 	if _, isUnix := l.UnixPath(); len(l.ProxyProtocol) > 0 {
-		cfg.ProxyFrom = func(addr netip.Addr) bool { return isUnix || part.Allows(l.ProxyProtocol, addr) }
+		cfg.ProxyFrom = func(addr netip.Addr) bool { return isUnix || component.Allows(l.ProxyProtocol, addr) }
 	}
 	return cfg
 }
@@ -96,7 +96,7 @@ func (ss *Servers) reconfigure(s *server, p *Port) {
 }
 
 // serve starts a server. What is connected to it is cut off when the agent ends, whether it still listens or not.
-func (ss *Servers) serve(g *part.Group, p *Port) *server {
+func (ss *Servers) serve(g *component.Group, p *Port) *server {
 	s := &server{port: p, auto: ss.Auto}
 	p.sock.met = ss.Met
 	s.proxy = ss.New(s.configure(p.conf))
@@ -111,7 +111,7 @@ func (ss *Servers) serve(g *part.Group, p *Port) *server {
 
 // follow starts the new listeners, gives the others their options, and lets the ones that are gone finish their
 // requests, however long they take: a reload cuts nothing off.
-func (ss *Servers) follow(g *part.Group) {
+func (ss *Servers) follow(g *component.Group) {
 	next := map[*socket]*server{}
 	for _, p := range ss.Ports.Of(Listen) {
 		s := ss.all[p.sock]

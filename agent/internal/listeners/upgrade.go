@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
 	"backhand/agent/internal/upgrade"
 )
 
@@ -78,7 +78,7 @@ const lastRequest = 2 * time.Second
 func Linger(ctx context.Context, open func() bool) {
 	ctx, cancel := context.WithTimeout(ctx, lastRequest)
 	defer cancel()
-	for part.Sleep(ctx, 20*time.Millisecond) && open() {
+	for component.Sleep(ctx, 20*time.Millisecond) && open() {
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/farm"
-	"backhand/agent/internal/part/parttest"
+	"backhand/agent/internal/component/componenttest"
 	"backhand/gossip/node"
 	"backhand/status/athena"
 )
@@ -59,9 +59,9 @@ func (h *hearer) answers(reply athena.Told, err error) {
 }
 
 // startMirror runs a mirror to an engine that notes what it is told, every 2 s, until the test ends.
-func startMirror(t *testing.T) (*mirror, *hearer, *parttest.Buffer) {
+func startMirror(t *testing.T) (*mirror, *hearer, *componenttest.Buffer) {
 	t.Helper()
-	log := &parttest.Buffer{}
+	log := &componenttest.Buffer{}
 	store, err := farm.New(farm.Config{Self: node.NewID(), Log: slog.New(slog.DiscardHandler), Start: time.Now(), Layout: farm.Layout{
 		Farms: []farm.FarmEntry{{Name: "jobs", Members: []farm.MemberEntry{{Name: "app01"}, {Name: "app02"}}}},
 	}})
@@ -87,7 +87,7 @@ func startMirror(t *testing.T) (*mirror, *hearer, *parttest.Buffer) {
 }
 
 // textOf returns what was logged until now.
-func textOf(l *parttest.Buffer) string {
+func textOf(l *componenttest.Buffer) string {
 	synctest.Wait()
 	return l.String()
 }

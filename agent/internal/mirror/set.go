@@ -19,8 +19,8 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/farm"
-	"backhand/agent/internal/lookup"
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
+	"backhand/agent/internal/dnscache"
 	"backhand/gossip/node"
 	"backhand/status"
 	"backhand/status/athena"
@@ -28,9 +28,9 @@ import (
 
 // Set is the engines that are told.
 type Set struct {
-	part.Plain
+	component.Plain
 	Store *farm.Store
-	Names *lookup.Book
+	Names *dnscache.Book
 	TLS   func(config.Identity) *tls.Config // how a server of that identity is dialled
 	Log   *slog.Logger
 
@@ -38,12 +38,12 @@ type Set struct {
 }
 
 // Prepare has nothing to open: an engine that is away is tried again.
-func (set *Set) Prepare(_, cfg *config.Config) (part.Change, error) {
-	return part.Change{Commit: func(g *part.Group) { set.follow(g, cfg.Mirror) }}, nil
+func (set *Set) Prepare(_, cfg *config.Config) (component.Change, error) {
+	return component.Change{Commit: func(g *component.Group) { set.follow(g, cfg.Mirror) }}, nil
 }
 
 // follow goes on with these engines. Those that stay are told everything again: the file lists other things perhaps.
-func (set *Set) follow(g *part.Group, confs []config.Mirror) {
+func (set *Set) follow(g *component.Group, confs []config.Mirror) {
 	old := set.list()
 	all := make([]*mirror, 0, len(confs))
 	for _, conf := range confs {

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"backhand/agent/internal/part"
+	"backhand/agent/internal/component"
 	"backhand/gossip/node"
 	"backhand/proxy"
 	"backhand/status"
@@ -33,7 +33,7 @@ const (
 
 // Prober is the part that tries the nodes to which this host may send requests, one after the other.
 type Prober struct {
-	part.Plain
+	component.Plain
 	Members  func() []*node.Member // see [Nodes]
 	Probe    func(context.Context, *node.Member) error
 	Interval func() time.Duration // of our beats
@@ -60,9 +60,9 @@ func Nodes(s *node.Snapshot, now time.Time, of func(farm string) bool) (all []*n
 	return all
 }
 
-// Run implements [part.Part].
+// Run implements [component.Part].
 func (p *Prober) Run(ctx context.Context) {
-	for round, turn := 0, 0; part.Sleep(ctx, every); round++ {
+	for round, turn := 0, 0; component.Sleep(ctx, every); round++ {
 		members := p.Members()
 		suspects := p.suspects(members)
 		switch {
@@ -106,7 +106,7 @@ func (p *Prober) try(ctx context.Context, m *node.Member) (mended bool) {
 	p.mu.Unlock()
 	if failed {
 		since = before.Since
-	} else if err != nil && part.Sleep(ctx, node.Beats(p.Interval(), confirm)) {
+	} else if err != nil && component.Sleep(ctx, node.Beats(p.Interval(), confirm)) {
 		err = p.probe(ctx, m)
 	}
 	there := err != nil && slices.ContainsFunc(p.Members(), func(o *node.Member) bool { return o.Node.ID == id })
@@ -115,7 +115,7 @@ func (p *Prober) try(ctx context.Context, m *node.Member) (mended bool) {
 	delete(p.failed, id)
 	if there && ctx.Err() == nil { // else it has died, which the map says
 		problem, remedy := Explain(m, err)
-		p.failed[id] = part.NewFinding(Finding, problem, remedy, since)
+		p.failed[id] = component.NewFinding(Finding, problem, remedy, since)
 	}
 	return failed && err == nil
 }
@@ -126,7 +126,7 @@ func (p *Prober) probe(ctx context.Context, m *node.Member) error {
 	return p.Probe(ctx, m)
 }
 
-// Show implements [part.Part].
+// Show implements [component.Part].
 func (p *Prober) Show(info *status.Info, _ time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

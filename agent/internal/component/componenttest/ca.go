@@ -1,0 +1,122 @@
+package componenttest
+
+import (
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"math/big"
+	"net"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"backhand/agent/config"
+)
+
+// Authority signs certificates for tests.
+type Authority struct {
+	cert *x509.Certificate
+	key  crypto.Signer
+}
+
+// NewAuthority returns one that nobody else knows.
+func NewAuthority(t testing.TB) *Authority {
+	t.Helper()
+	a := &Authority{key: newKey(t, "ecdsa")}
+	template := &x509.Certificate{
+		SerialNumber: big.NewInt(1), NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(1, 0, 0),
+		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, a.key.Public(), a.key)
+	if err == nil {
+		a.cert, err = x509.ParseCertificate(der)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return a
+}
+
+func newKey(t testing.TB, kind string) crypto.Signer {
+	t.Helper()
+	var key crypto.Signer
+	var err error
+	if key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader); kind == "rsa" {
+		key, err = rsa.GenerateKey(rand.Reader, 2048)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return key
+}
+
+// Pool is for those who believe the authority.
+func (a *Authority) Pool() *x509.CertPool {
+	p := x509.NewCertPool()
+	p.AddCert(a.cert)
+	return p
+}
+
+// Sign returns a certificate for names, which may be addresses, and its key, both in PEM.
+func (a *Authority) Sign(t testing.TB, kind string, serial int64, names ...string) (cert, key []byte) {
+	t.Helper()
+	return a.SignFor(t, kind, serial, -time.Hour, 180*24*time.Hour, names...)
+}
+
+// SignFor is sign with the times, from now, at which the certificate begins and ends.
+func (a *Authority) SignFor(t testing.TB, kind string, serial int64, from, to time.Duration, names ...string) (cert, key []byte) {
+	t.Helper()
+	now := time.Now()
+	template := &x509.Certificate{SerialNumber: big.NewInt(serial), NotBefore: now.Add(from), NotAfter: now.Add(to)}
+	for _, n := range names {
+		if ip := net.ParseIP(n); ip != nil {
+			template.IPAddresses = append(template.IPAddresses, ip)
+		} else {
+			template.DNSNames = append(template.DNSNames, n)
+		}
+	}
+	private := newKey(t, kind)
+	der, err := x509.CreateCertificate(rand.Reader, template, a.cert, private.Public(), a.key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	secret, err := x509.MarshalPKCS8PrivateKey(private)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}),
+		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret})
+}
+
+// Write puts a certificate and its key into dir, as name.pem and name.key.
+func (a *Authority) Write(t testing.TB, dir, name string, serial int64, names ...string) {
+	t.Helper()
+	cert, key := a.Sign(t, "ecdsa", serial, names...)
+	for file, text := range map[string][]byte{name + ".pem": cert, name + ".key": key, "ca.pem": pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.cert.Raw})} {
+		if err := os.WriteFile(filepath.Join(dir, file), text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// Pair is Sign, as the file has it.
+func (a *Authority) Pair(t testing.TB, kind string, serial int64, names ...string) config.Certificate {
+	t.Helper()
+	return a.PairFor(t, kind, serial, -time.Hour, 180*24*time.Hour, names...)
+}
+
+// PairFor is SignFor, as the file has it.
+func (a *Authority) PairFor(t testing.TB, kind string, serial int64, from, to time.Duration, names ...string) config.Certificate {
+	t.Helper()
+	pair, err := tls.X509KeyPair(a.SignFor(t, kind, serial, from, to, names...))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return config.Certificate{Pair: pair}
+}

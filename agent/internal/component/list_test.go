@@ -1,0 +1,65 @@
+package component
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"backhand/agent/config"
+)
+
+// teller says what is done with it.
+type teller struct {
+	Plain
+	name  string
+	said  *[]string
+	fails error
+	heard time.Duration
+}
+
+func (p *teller) say(what string) { *p.said = append(*p.said, what+" "+p.name) }
+
+func (p *teller) Prepare(_, _ *config.Config) (Change, error) {
+	p.say("prepare")
+	return Change{Commit: func(*Group) { p.say("commit") }, Undo: func() { p.say("undo") }}, p.fails
+}
+
+func (p *teller) Run(ctx context.Context) {
+	<-ctx.Done()
+	p.say("end")
+}
+
+func (p *teller) Leave(context.Context) time.Duration { return p.heard }
+
+func TestPartsComeInOrderAndGoTheOtherWay(t *testing.T) {
+	var said []string
+	a, b, c := &teller{name: "a", said: &said}, &teller{name: "b", said: &said, heard: time.Second}, &teller{name: "c", said: &said}
+	list := NewList(a, b, c)
+	did := func(what, want string) {
+		t.Helper()
+		if got := strings.Join(said, ", "); got != want {
+			t.Errorf("%s: %s; want %s", what, got, want)
+		}
+		said = nil
+	}
+	for _, what := range []string{"a start", "a reload"} {
+		commit, err := list.Prepare(nil, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		commit()
+		did(what, "prepare a, prepare b, prepare c, commit a, commit b, commit c")
+	}
+	c.fails = errors.New("no")
+	if _, err := list.Prepare(nil, nil); !errors.Is(err, c.fails) {
+		t.Errorf("got %v", err)
+	}
+	did("a reload that fails", "prepare a, prepare b, prepare c, undo b, undo a")
+	if got := list.Leave(t.Context()); got != b.heard {
+		t.Errorf("everybody has heard after %v, want the time of the slowest", got)
+	}
+	list.End()
+	did("the end, of each once", "end c, end b, end a")
+}

@@ -1,0 +1,410 @@
+package dnscache
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+var (
+	errSilent  = &net.DNSError{Err: "server misbehaving", IsTemporary: true}
+	errNoName  = &net.DNSError{Err: "no such host", IsNotFound: true}
+	errRefused = errors.New("connection refused")
+)
+
+// world is a name server, and what listens at the addresses that it tells, in memory.
+type world struct {
+	t   *testing.T
+	log bytes.Buffer
+	*Book
+
+	mu      sync.Mutex
+	addrs   []string
+	err     error
+	slow    time.Duration // of the name server
+	asked   int
+	refuse  []string
+	silent  []string
+	delay   time.Duration // of a connection
+	dialled []string
+	open    int // connections
+}
+
+// newWorld must be called in a bubble.
+func newWorld(t *testing.T, addrs ...string) *world {
+	w := &world{t: t, addrs: addrs}
+	w.Book = New(w, slog.New(slog.NewTextHandler(w, nil)))
+	return w
+}
+
+// Write takes a line of the log, which may take a while, so that the book must be of use in the meantime.
+func (w *world) Write(line []byte) (int, error) {
+	w.Troubles()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.log.Write(line)
+}
+
+// change changes what the world does from now on.
+func (w *world) change(f func()) {
+	synctest.Wait()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	f()
+}
+
+// times returns how often the name server was asked.
+func (w *world) times() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.asked
+}
+
+func (w *world) LookupNetIP(ctx context.Context, _, host string) (out []netip.Addr, err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.asked++
+	if slow := w.slow; slow > 0 {
+		w.mu.Unlock()
+		select {
+		case <-time.After(slow):
+		case <-ctx.Done():
+			err = errSilent
+		}
+		w.mu.Lock()
+	}
+	if err != nil || w.err != nil {
+		return nil, errors.Join(err, w.err)
+	}
+	for _, a := range w.addrs {
+		out = append(out, netip.MustParseAddr(a))
+	}
+	return out, nil
+}
+
+// counted is a connection that is counted while it is open.
+type counted struct {
+	net.Conn
+	addr string
+	w    *world
+}
+
+func (c *counted) Close() error {
+	c.w.mu.Lock()
+	defer c.w.mu.Unlock()
+	c.w.open--
+	return nil
+}
+
+func (w *world) connect(ctx context.Context, addr string) (net.Conn, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	host := strings.TrimSuffix(addr, ":80")
+	w.dialled = append(w.dialled, host)
+	if slices.Contains(w.refuse, host) {
+		return nil, errRefused
+	}
+	wait := w.delay
+	if slices.Contains(w.silent, host) {
+		wait = time.Hour
+	}
+	w.mu.Unlock()
+	select {
+	case <-time.After(wait):
+		w.mu.Lock()
+		w.open++
+		return &counted{addr: host, w: w}, nil
+	case <-ctx.Done():
+		w.mu.Lock()
+		return nil, ctx.Err()
+	}
+}
+
+// dial connects within a second, and returns to which address, or the error.
+func (w *world) dial() string {
+	w.t.Helper()
+	ctx, cancel := context.WithTimeout(w.t.Context(), time.Second)
+	defer cancel()
+	conn, err := w.Dial(ctx, "app.test:80", w.connect)
+	if err != nil {
+		return err.Error()
+	}
+	_ = conn.Close()
+	return conn.(*counted).addr
+}
+
+// want checks where a connection leads, and how long it took to make it.
+func (w *world) want(addr string, within time.Duration) {
+	w.t.Helper()
+	begun := time.Now()
+	got := w.dial()
+	if took := time.Since(begun); !strings.Contains(got, addr) || took > within {
+		w.t.Errorf("after %v: %q, want %q within %v", took, got, addr, within)
+	}
+}
+
+func inWorld(t *testing.T, f func(t *testing.T, w *world), addrs ...string) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, addrs...)
+		f(t, w)
+		w.Close()
+		synctest.Wait()
+		if w.open != 0 {
+			t.Errorf("%d connections stay open", w.open)
+		}
+	})
+}
+
+func TestNameKeepsItsAddressesWhileNoServerAnswers(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.want("10.0.0.1", 0)
+		w.change(func() { w.err = errSilent })
+		for range 100 {
+			time.Sleep(7 * time.Second)
+			w.want("10.0.0.1", soon)
+		}
+		troubles := w.Troubles()
+		if len(troubles) != 1 || troubles[0].Host != "app.test" || len(troubles[0].Addrs) != 1 || !errors.Is(troubles[0].Err, errSilent) {
+			t.Errorf("troubles %+v", troubles)
+		}
+		if !w.Leads("app.test:80", netip.MustParseAddr("10.0.0.1")) {
+			t.Error("connections to the last address are given up")
+		}
+		w.change(func() { w.err, w.addrs = nil, []string{"10.0.0.2"} })
+		time.Sleep(again)
+		w.want("10.0.0.1", 0) // and asks behind it
+		synctest.Wait()
+		w.want("10.0.0.2", 0)
+		if troubles := w.Troubles(); troubles != nil {
+			t.Errorf("still troubles: %+v", troubles)
+		}
+		if n := strings.Count(w.log.String(), "\n"); n != 2 {
+			t.Errorf("%d lines in the log, want one when it began and one when it ended:\n%s", n, &w.log)
+		}
+	}, "10.0.0.1")
+}
+
+func TestSlowNameServerTakesNoTimeFromConnections(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.want("10.0.0.1", 0)
+		w.change(func() { w.slow = 20 * time.Second })
+		for range 50 {
+			time.Sleep(11 * time.Second)
+			w.want("10.0.0.1", soon)
+			w.want("10.0.0.1", 0)
+		}
+	}, "10.0.0.1")
+}
+
+func TestNameThatIsGoneIsGone(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.want("10.0.0.1", 0)
+		time.Sleep(time.Minute)
+		w.change(func() { w.err = errNoName }) // for a moment, as a server that has just started may say
+		w.want("10.0.0.1", 0)
+		time.Sleep(2 * time.Second)
+		w.change(func() { w.err = nil })
+		w.want("10.0.0.1", 0)
+		time.Sleep(time.Minute)
+		w.change(func() { w.err = errNoName })
+		w.want("10.0.0.1", 0)
+		time.Sleep(gone)
+		w.want("10.0.0.1", 0)
+		synctest.Wait()
+		w.want("no such host", 0)
+		if w.Leads("app.test:80", netip.MustParseAddr("10.0.0.1")) {
+			t.Error("connections to it go on to be used")
+		}
+		asked := w.times()
+		for range 100 {
+			w.want("no such host", 0)
+		}
+		if w.times() != asked {
+			t.Errorf("the name server was asked %d times more at once", w.times()-asked)
+		}
+		w.change(func() { w.err = nil })
+		time.Sleep(again)
+		w.want("10.0.0.1", 0)
+	}, "10.0.0.1")
+}
+
+func TestBusyNameIsAskedForSeldom(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		for range 6_000 {
+			w.want("10.0.0.1", 0)
+			time.Sleep(10 * time.Millisecond)
+		}
+		if w.times() > 13 {
+			t.Errorf("asked %d times in a minute", w.times())
+		}
+	}, "10.0.0.1")
+}
+
+func TestMovedNameIsFollowed(t *testing.T) {
+	for _, c := range []struct {
+		name  string
+		quiet time.Duration // since it was last asked for
+		old   func(w *world)
+		slow  time.Duration // that the first connection after it may take
+	}{
+		{"long ago, and the old server is still there", time.Minute, func(*world) {}, 0},
+		{"just now, and the old server refuses", 2 * time.Second, func(w *world) { w.refuse = []string{"10.0.0.1"} }, 0},
+		{"just now, and the old host is gone", 2 * time.Second, func(w *world) { w.silent = []string{"10.0.0.1"} }, soon},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			inWorld(t, func(t *testing.T, w *world) {
+				w.want("10.0.0.1", 0)
+				time.Sleep(c.quiet)
+				w.change(func() {
+					w.addrs = []string{"10.0.0.2"}
+					c.old(w)
+				})
+				w.want("10.0.0.2", c.slow)
+				w.want("10.0.0.2", 0)
+			}, "10.0.0.1")
+		})
+	}
+}
+
+func TestConnectionsAreGivenUpWhenTheirNameHasMoved(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.want("10.0.0.1", 0)
+		old := netip.MustParseAddr("::ffff:10.0.0.1")
+		for i := range 60 { // ever another part of the addresses is told
+			w.change(func() { w.addrs = []string{fmt.Sprintf("10.0.0.%d", 1+i%2)} })
+			if time.Sleep(time.Second); !w.Leads("app.test:80", old) {
+				t.Fatalf("given up after %d s", i)
+			}
+		}
+		w.change(func() { w.addrs = []string{"10.0.0.2"} })
+		used := 0
+		for w.Leads("app.test:80", old) && used < 60 {
+			time.Sleep(time.Second)
+			used++
+		}
+		if used > 20 {
+			t.Errorf("used for %d s after it has moved", used)
+		}
+	}, "10.0.0.1")
+}
+
+func TestSomeAddressesThatDoNotAnswerHoldUpNobody(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.change(func() { w.refuse, w.silent = []string{"10.0.0.1"}, []string{"10.0.0.2"} })
+		w.want("10.0.0.3", soon)
+		for range 20 {
+			w.want("10.0.0.3", 0) // it is known who answers
+		}
+		w.change(func() { w.refuse, w.silent = nil, nil })
+		time.Sleep(avoid)
+		w.change(func() { w.dialled = nil })
+		for range 30 {
+			w.dial()
+		}
+		for _, a := range w.addrs {
+			if n := len(slices.DeleteFunc(slices.Clone(w.dialled), func(d string) bool { return d != a })); n != 10 {
+				t.Errorf("%s got %d of 30 connections, want 10", a, n)
+			}
+		}
+	}, "10.0.0.1", "10.0.0.2", "10.0.0.3")
+}
+
+func TestBothFamiliesAreTriedSoon(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.change(func() { w.silent = []string{"[fd00::1]", "[fd00::2]", "[fd00::3]", "[fd00::4]"} })
+		w.want("10.0.0.1", soon)
+		w.want("10.0.0.1", soon)
+	}, "fd00::1", "fd00::2", "fd00::3", "fd00::4", "10.0.0.1")
+}
+
+func TestErrorsOfConnections(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.change(func() { w.refuse = []string{"10.0.0.1"} })
+		w.want(errRefused.Error(), 0)
+		w.change(func() { w.err = errSilent })
+		time.Sleep(time.Minute)
+		w.want(errRefused.Error(), soon)
+		w.want(errRefused.Error(), 0)
+		w.change(func() { w.refuse, w.silent = nil, w.refuse })
+		w.want(context.DeadlineExceeded.Error(), time.Second)
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(time.Millisecond, cancel)
+		if _, err := w.Dial(ctx, "app.test:80", w.connect); !errors.Is(err, context.Canceled) {
+			t.Errorf("a client that goes away: %v", err)
+		}
+	}, "10.0.0.1")
+	inWorld(t, func(t *testing.T, w *world) {
+		w.change(func() { w.slow = time.Minute })
+		w.want("timed out waiting for a name server", time.Second)
+	})
+}
+
+func TestAddressesAreDialledAsTheyAre(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		conn, err := w.Dial(t.Context(), "10.0.0.9:80", w.connect)
+		if err != nil || conn.Close() != nil || w.times() != 0 || len(w.names) != 0 {
+			t.Errorf("%v; the name server was asked %d times", err, w.times())
+		}
+	})
+}
+
+// Names of the file are known before somebody needs them.
+func TestKeptNamesAreKnown(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		ctx, cancel := context.WithCancel(t.Context())
+		w.Keep([]string{"app.test", "10.0.0.7", ""})
+		done := make(chan struct{})
+		go func() { w.Run(ctx); close(done) }()
+		time.Sleep(time.Hour)
+		if w.times() < 100 || w.times() > 130 {
+			t.Errorf("asked %d times in an hour", w.times())
+		}
+		w.change(func() { w.err = errSilent })
+		time.Sleep(time.Hour)
+		if len(w.Troubles()) != 1 {
+			t.Error("nothing is said of a name that nobody uses now")
+		}
+		w.want("10.0.0.1", 0)
+		w.Keep(nil)
+		time.Sleep(time.Hour)
+		if len(w.Troubles()) != 0 {
+			t.Error("something is said of a name that is not in the file any more")
+		}
+		cancel()
+		<-done
+		w.want("10.0.0.1", 0)
+	}, "10.0.0.1")
+}
+
+func TestNamesAreBounded(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.Keep([]string{"app.test"})
+		for i := range 300 {
+			w.addrs = append(w.addrs, fmt.Sprintf("10.0.%d.%d", 1+i/256, i%256))
+		}
+		for i := range mostNames + 100 {
+			w.Leads(fmt.Sprintf("h%d.test:80", i), netip.Addr{})
+			time.Sleep(time.Microsecond)
+		}
+		w.mu.Lock()
+		if _, kept := w.names["app.test"]; !kept || len(w.names) > mostNames {
+			t.Errorf("%d names; that of the file is kept: %v", len(w.names), kept)
+		}
+		w.mu.Unlock()
+		synctest.Wait()
+		if w.want("10.0", 0); len(w.names["app.test"].addrs) != mostAddresses {
+			t.Errorf("%d addresses", len(w.names["app.test"].addrs))
+		}
+	}, "10.0.0.1")
+}

@@ -1,0 +1,51 @@
+package dnscache_test
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"net/netip"
+	"testing"
+	"time"
+
+	"golang.org/x/net/dns/dnsmessage"
+
+	"backhand/agent/agenttest"
+	"backhand/agent/internal/dnscache"
+)
+
+// Go's resolver says that a name does not exist also if only one of its questions had that answer, and another had none.
+func TestSystemDoesNotTakeSilenceForAnAnswer(t *testing.T) {
+	server := agenttest.StartNameServer(t)
+	server.Set("app.test", "::1")
+	b := dnscache.New(nil, slog.New(slog.DiscardHandler))
+	defer b.Close()
+	errDialled := errors.New("dialled")
+	dial := func(host string) error {
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		_, err := b.Dial(ctx, host+":80", func(_ context.Context, addr string) (net.Conn, error) {
+			if netip.MustParseAddrPort(addr).Addr() != netip.IPv6Loopback() {
+				t.Errorf("dialled %s", addr)
+			}
+			return nil, errDialled
+		})
+		return err
+	}
+	if err := dial("app.test"); !errors.Is(err, errDialled) {
+		t.Fatal(err)
+	}
+	isNotFound := func(host string) bool {
+		e, ok := errors.AsType[*net.DNSError](dial(host))
+		return ok && e.IsNotFound
+	}
+	if !isNotFound("none.test") {
+		t.Error("a name that does not exist is not said to be so")
+	}
+	server.Fail(dnsmessage.TypeAAAA)
+	server.Set("other.test", "::1")
+	if isNotFound("other.test") {
+		t.Error("a name is said not to exist for which there was no answer")
+	}
+}

@@ -1,0 +1,252 @@
+package interop
+
+import (
+	"io"
+	"net"
+	"net/netip"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"backhand/agent/config"
+	"backhand/agent/internal/component"
+	"backhand/agent/internal/component/componenttest"
+	"backhand/agent/internal/listeners"
+	"backhand/gossip/node"
+)
+
+func TestASCIILine(t *testing.T) {
+	for in, want := range map[string]string{
+		"connect: connection refused":   "connect: connection refused",
+		"a\nb\r\tc\x00":                 `a\nb\r\tc\x00`,
+		`GET "/x": status 500 # really`: `GET "/x": status 500 # really`,
+		"grün":                          `gr\u00fcn`,
+		strings.Repeat("x", 300):        strings.Repeat("x", 100),
+		"\xff":                          `\xff`,
+		"":                              "",
+	} {
+		if got := asciiLine(in); got != want {
+			t.Errorf("%q is %q, want %q", in, got, want)
+		}
+	}
+}
+
+// Who asks, and also connects here again and again, has us between itself and the web server.
+func TestAskers(t *testing.T) {
+	k := askers{all: map[netip.Addr]*asker{}}
+	a, b, start := netip.MustParseAddr("10.58.4.9"), netip.MustParseAddr("10.58.4.8"), time.Unix(1, 0)
+	at := func(seconds int) time.Time { return start.Add(time.Duration(seconds) * time.Second) }
+	asks := func(what string, from netip.Addr, seconds int, want bool) {
+		t.Helper()
+		if got := k.ask(from, at(seconds)); got != want {
+			t.Errorf("%s: through us: %v", what, got)
+		}
+	}
+	visits := func(from string, seconds ...int) {
+		for _, s := range seconds {
+			k.visit(net.TCPAddrFromAddrPort(netip.MustParseAddrPort(from)), at(s))
+		}
+	}
+	visits("10.58.4.9:40000", 0, 0, 0)
+	asks("what came before the first question does not count", a, 1, false)
+	visits("10.58.4.9:40000", 2)
+	asks("one connection may be somebody's who looks", a, 3, false)
+	visits("[::ffff:10.58.4.9]:40001", 4)
+	k.visit(&net.UnixAddr{}, at(4))
+	asks("the second one within a while", a, 5, true)
+	asks("another one that does not connect", b, 5, false)
+	asks("a while later", a, 33, false)
+	if got := k.slowest(at(34)); got != 28*time.Second {
+		t.Errorf("the slowest asks every %v", got)
+	}
+	if got := k.slowest(at(1000)); got != 0 {
+		t.Errorf("nobody asks any more, and the slowest every %v", got)
+	}
+	for i := range 3 * maxAskers {
+		k.ask(netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)}), start)
+	}
+	if len(k.all) > maxAskers {
+		t.Errorf("it remembers %d", len(k.all))
+	}
+}
+
+// A server has its own weight at first and after a drain, since some of HAProxy's algorithms take nothing else back.
+func TestOwnWeightAfterADrain(t *testing.T) {
+	var w wording
+	start := time.Unix(1, 0)
+	for _, row := range []struct {
+		what  string
+		at    time.Duration
+		drain time.Duration // the slowest asks every so often; 0: no drain
+		want  int
+	}{
+		{"at first", 0, 0, 100},
+		{"still", ownFor - 1, 0, 100},
+		{"then by what is free", ownFor, 0, 180},
+		{"drained", time.Hour, time.Second, 100},
+		{"a while after it", time.Hour + ownFor, 0, 180},
+		{"drained, and somebody asks every minute", 2 * time.Hour, time.Minute, 100},
+		{"who has then asked again", 2*time.Hour + 2*time.Minute, 0, 100},
+		{"three times", 2*time.Hour + 3*time.Minute, 0, 180},
+	} {
+		now := start.Add(row.at)
+		if row.drain > 0 {
+			w.drain(now, row.drain)
+		}
+		if got := w.weight(now, 180); got != row.want {
+			t.Errorf("%s: %d%%, want %d%%", row.what, got, row.want)
+		}
+	}
+}
+
+// Agents of before said "drain", which holds until "ready". It is said in the first minute of the first start, and never after.
+func TestReadyOnce(t *testing.T) {
+	dir, start := map[string]bool{}, time.Unix(1, 0)
+	for _, row := range []struct {
+		what string
+		dir  map[string]bool
+		at   []time.Duration
+		want []bool
+	}{
+		{"the first start, cut short", dir, []time.Duration{0, time.Second}, []bool{true, true}},
+		{"the next one", dir, []time.Duration{0, readyFor - 1, readyFor, time.Hour}, []bool{true, true, false, false}},
+		{"all others", dir, []time.Duration{0, time.Hour}, []bool{false, false}},
+		{"an agent that remembers nothing", map[string]bool{}, []time.Duration{0, readyFor}, []bool{true, false}},
+	} {
+		memory := Memory{Done: func(name string) bool { return row.dir[name] }, Keep: func(name, _ string) { row.dir[name] = true }}
+		var w wording
+		for i, at := range row.at {
+			if got := w.ready(start.Add(at), memory); got != row.want[i] {
+				t.Errorf("%s, after %v: %v", row.what, at, got)
+			}
+		}
+	}
+}
+
+// pipe is the agent's end of a connection in memory, from that address.
+type pipe struct {
+	net.Conn
+	from net.Addr
+}
+
+func (p pipe) RemoteAddr() net.Addr { return p.from }
+
+// idleCheck is the check of an agent that serves nothing, which everybody of 10.58.4.0/24 and loopback may ask.
+func idleCheck() *AgentCheck {
+	cfg := &config.Config{AgentCheck: config.AgentCheck{
+		Listen: "127.0.0.1:0", Farm: "web", Allow: []netip.Prefix{netip.MustParsePrefix("10.58.4.0/24"), netip.MustParsePrefix("127.0.0.0/8")},
+	}}
+	return NewAgentCheck(&Agent{
+		Config: func() *config.Config { return cfg }, State: func() node.State { return node.Up },
+		Origin: func(string) *Origin { return nil }, Log: componenttest.Quiet,
+	}, &listeners.Ports{Log: componenttest.Quiet, Notices: new(component.Notices)}, Memory{})
+}
+
+// ask has the check talk to a client in memory, of which f makes something, and returns for how long.
+func ask(t *testing.T, c *AgentCheck, from string, f func(client net.Conn)) time.Duration {
+	client, server := net.Pipe()
+	start := time.Now()
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		c.talk(pipe{server, net.TCPAddrFromAddrPort(netip.MustParseAddrPort(from + ":40000"))})
+	}()
+	f(client)
+	<-done
+	_ = client.Close()
+	return time.Since(start)
+}
+
+func TestWhoMayAsk(t *testing.T) {
+	c := idleCheck()
+	for from, want := range map[string]string{
+		"10.58.4.9": "up\n", "[::ffff:10.58.4.9]": "up\n",
+		"10.58.5.9": "", "[2001:db8::1]": "",
+	} {
+		ask(t, c, from, func(client net.Conn) {
+			if got, err := io.ReadAll(client); string(got) != want || err != nil {
+				t.Errorf("%s hears %q, %v; want %q", from, got, err, want)
+			}
+		})
+	}
+}
+
+func TestWhoAsksAndDoesNotListenIsCutOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		took := ask(t, idleCheck(), "10.58.4.9", func(net.Conn) {})
+		if took != checkTime {
+			t.Errorf("it took %v", took)
+		}
+	})
+}
+
+// What is heard last holds for ever, if nobody comes back. An agent that was between HAProxy and the web server takes itself out;
+// one that leaves a web server behind leaves that in, unless people have drained it.
+func TestLastWordToHAProxy(t *testing.T) {
+	now := time.Now()
+	from := netip.MustParseAddr("10.58.4.9")
+	for _, row := range []struct {
+		what                       string
+		announce, visited, drained bool
+		want                       string
+	}{
+		{"requests come through this agent", false, true, false, "100% stopped #this agent is about to stop"},
+		{"HAProxy goes to the web server directly", false, false, false, "100% up"},
+		{"this agent only announces", true, true, false, "100% up"},
+		{"the web server was drained", true, false, true, "0% up"},
+		{"this agent was drained", false, true, true, "100% stopped #this agent is about to stop"},
+	} {
+		c := idleCheck()
+		c.agent.Announce = row.announce
+		c.Answer(now, from)
+		for range 2 {
+			if row.visited {
+				c.askers.visit(net.TCPAddrFromAddrPort(netip.AddrPortFrom(from, 1)), now)
+			}
+		}
+		if row.drained {
+			c.said.note(node.Draining)
+		}
+		c.said.note(node.Leaving)
+		c.agent.State = func() node.State { return node.Leaving }
+		if got := c.Answer(now, from); got != row.want {
+			t.Errorf("%s: %q, want %q", row.what, got, row.want)
+		}
+	}
+}
+
+func TestWhoIsOneTooManyWaits(t *testing.T) {
+	c := idleCheck()
+	componenttest.Run(t, c.agent.Config(), c.ports, c)
+	for range checkConns {
+		c.conns <- struct{}{}
+	}
+	conn, err := net.Dial("tcp", c.sock.Addr().String())
+	<-c.conns
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if got, err := io.ReadAll(conn); string(got) != "up\n" {
+		t.Errorf("one too many hears %q, %v", got, err)
+	}
+}
+
+func TestALeavingAgentWaitsForHAProxy(t *testing.T) {
+	for _, row := range []struct {
+		what        string
+		every, want time.Duration
+	}{
+		{"it has asked but once", 0, 0},
+		{"it asks for several backends", 300 * time.Millisecond, askEvery},
+		{"it asks seldom", 5 * time.Second, 5500 * time.Millisecond},
+	} {
+		c, now := idleCheck(), time.Now()
+		c.Answer(now.Add(-row.every), netip.IPv6Loopback())
+		c.Answer(now, netip.IPv6Loopback())
+		if got := c.Leave(t.Context()); got != row.want {
+			t.Errorf("%s: %v, want %v", row.what, got, row.want)
+		}
+	}
+}

@@ -1,0 +1,50 @@
+package interop
+
+import (
+	"net/netip"
+	"net/url"
+	"testing"
+	"time"
+
+	"backhand/agent/config"
+	"backhand/gossip/heartbeat"
+	"backhand/gossip/node"
+	"backhand/gossip/sampler"
+)
+
+func TestWorkers(t *testing.T) {
+	now := time.Unix(1, 0)
+	health, err := sampler.NewOrigin(sampler.OriginConfig{Farm: "web", URL: &url.URL{Scheme: "http", Host: "127.0.0.1:1"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, row := range []struct {
+		what              string
+		workers, requests int
+		want              heartbeat.Message
+	}{
+		{"slots, where workers are not known", 0, 2, heartbeat.Message{Ready: 1, Busy: 2}},
+		{"workers of the file", 150, 30, heartbeat.Message{Ready: 120, Busy: 30}},
+		{"more requests than workers", 2, 3, heartbeat.Message{Ready: 1, Busy: 3}},
+	} {
+		o := &Origin{Health: health, Meter: node.NewMeter(2.5, now), Workers: row.workers}
+		for range row.requests {
+			_ = o.Meter.Begin(now)
+		}
+		if got := heartbeat.Announce(o.workers(now)); got != row.want {
+			t.Errorf("%s: %+v, want %+v", row.what, got, row.want)
+		}
+	}
+}
+
+func TestALeavingAgentWaitsForApache(t *testing.T) {
+	var cfg config.Config
+	h := &Heartbeat{agent: &Agent{Config: func() *config.Config { return &cfg }}}
+	if got := h.Leave(t.Context()); got != 0 {
+		t.Errorf("where nobody is to hear it: %v", got)
+	}
+	cfg.Heartbeat.Send.Addr = netip.MustParseAddrPort("239.0.1.1:27999")
+	if got := h.Leave(t.Context()); got != 1100*time.Millisecond {
+		t.Errorf("where Apache is: %v", got)
+	}
+}

@@ -1,0 +1,204 @@
+package interop
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"slices"
+	"testing"
+	"time"
+
+	"backhand/gossip/node"
+	"backhand/gossip/sampler"
+)
+
+func TestFreeShare(t *testing.T) {
+	for _, row := range []struct {
+		what     string
+		busy, of float64
+		want     int
+	}{
+		{"nothing to do", 0, 4, 250},
+		{"one of four slots busy", 1, 4, 188},
+		{"a fraction of a slot", 0.5, 4, 219},
+		{"three of four", 3, 4, 100},
+		{"full", 4, 4, 100},
+		{"more than full", 40, 4, 100},
+		{"less than nothing: a page that does not count its own request", -1, 4, 250},
+		{"slots that are not known", 3, 0, 100},
+	} {
+		var f freeShare
+		if got := f.percent(); got != 100 {
+			t.Errorf("before the first beat: %d%%", got)
+		}
+		if free, known := freeOf(row.busy, row.of); known {
+			f.note("web", free, time.Unix(1, 0))
+		}
+		if got := f.percent(); got != row.want {
+			t.Errorf("%s: %d%%, want %d%%", row.what, got, row.want)
+		}
+	}
+}
+
+// What an agent that only announces knows of the requests is the status page; nothing is made up where that says nothing.
+func TestFreeShareByTheStatusPage(t *testing.T) {
+	for _, row := range []struct {
+		what, page string
+		workers    int // as announced
+		free       float64
+		known      bool
+	}{
+		{"workers of which the page knows all", "BusyWorkers: 30\nIdleWorkers: 120\n", 150, 0.8, true},
+		{"the limit is known from the file", "Active connections: 9\nserver accepts\n 1 1 1\nReading: 0 Writing: 30 Waiting: 0\n", 150, 0.8, true},
+		{"a page without a limit: slots", "Active connections: 9\nserver accepts\n 1 1 1\nReading: 1 Writing: 2 Waiting: 6\n", 0, 0.5, true},
+		{"a page that cannot be read", "Welcome", 150, 0, false},
+	} {
+		o := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, row.page) }))
+		u, err := url.Parse(o.URL)
+		if err != nil {
+			t.Fatal(err)
+		}
+		health, err := sampler.NewOrigin(sampler.OriginConfig{Farm: "web", URL: u, StatusURL: u})
+		if err != nil {
+			t.Fatal(err)
+		}
+		health.Probe(t.Context())
+		origin := &Origin{Health: health}
+		free, known := origin.free(&node.Service{Slots: 4, Workers: row.workers}, true)
+		if math.Abs(free-row.free) > 1e-9 || known != row.known {
+			t.Errorf("%s: %v, %v; want %v, %v", row.what, free, known, row.free, row.known)
+		}
+		if free, _ := origin.free(&node.Service{Slots: 4, Average: 1, Workers: row.workers}, false); free != 0.75 {
+			t.Errorf("%s: an agent that sees the requests goes by them, and has %v", row.what, free)
+		}
+		o.Close()
+	}
+}
+
+func TestFreeShareIsSlow(t *testing.T) {
+	now := time.Unix(1, 0)
+	var f freeShare
+	f.note("web", 1, now)
+	var got []int
+	for range 40 {
+		now = now.Add(time.Second)
+		f.note("web", 0.5, now)
+		got = append(got, f.percent())
+	}
+	if got[0] != 238 || got[9] < 160 || got[9] > 180 || got[39] != 127 {
+		t.Errorf("half of it is busy from now on: %v", got)
+	}
+	f.note("web", 1, now.Add(time.Hour))
+	if got := f.percent(); got != 151 {
+		t.Errorf("one beat after an hour moved it from 127%% to %d%%", got)
+	}
+	f.note("web", 0, now) // a clock that was set back
+	if got := f.percent(); got != 151 {
+		t.Errorf("a beat of the past moved it to %d%%", got)
+	}
+	f.note("shop", 1, now)
+	if got := f.percent(); got != 250 {
+		t.Errorf("of another farm it says %d%%", got)
+	}
+}
+
+// haproxy is some members behind a HAProxy that shares requests by weight: as a fluid, without queues and chance, so that
+// whatever swings does so by itself.
+type haproxy struct {
+	beat, poll time.Duration
+	use        float64   // of all that the members can do together
+	slots      []float64 // of each member
+	line       int       // the weight of their server lines; 0: 100
+	raw        bool      // without the slow average
+
+	free   []freeShare
+	weight []float64
+	worked []float64 // requests under way, summed up since the last beat
+}
+
+// run returns for each member how far its weight moved in the last of these minutes, and what it was at the end.
+func (h *haproxy) run(minutes int) (swing, end []float64) {
+	const step = 100 * time.Millisecond
+	n := len(h.slots)
+	h.free, h.weight, h.worked = make([]freeShare, n), make([]float64, n), make([]float64, n)
+	least, most := make([]float64, n), make([]float64, n)
+	for i := range h.weight {
+		h.weight[i], least[i] = 250, math.Inf(1)
+	}
+	h.weight[0] = 50 // to begin with some disorder
+	start := time.Unix(1, 0)
+	for at := step; at <= time.Duration(minutes)*time.Minute; at += step {
+		h.step(start.Add(at), at, step)
+		for i, w := range h.weight {
+			if at > time.Duration(minutes-1)*time.Minute {
+				least[i], most[i] = min(least[i], w), max(most[i], w)
+			}
+		}
+	}
+	for i := range most {
+		swing = append(swing, most[i]-least[i])
+	}
+	return swing, h.weight
+}
+
+func (h *haproxy) step(now time.Time, at, step time.Duration) {
+	all, can := 0.0, 0.0
+	for i := range h.slots {
+		all, can = all+h.weight[i], can+h.slots[i]
+	}
+	for i, slots := range h.slots {
+		h.worked[i] += h.use * can * h.weight[i] / all * step.Seconds()
+		// Neither beats nor questions come all at the same moment.
+		if (at+time.Duration(i)*300*time.Millisecond)%h.beat == 0 {
+			if h.raw {
+				h.free[i] = freeShare{}
+			}
+			free, _ := freeOf(h.worked[i]/h.beat.Seconds(), slots)
+			h.free[i].note("web", free, now)
+			h.worked[i] = 0
+		}
+		if (at+time.Duration(i)*700*time.Millisecond)%h.poll == 0 {
+			h.weight[i] = float64(min(256, cmp.Or(h.line, 100)*h.free[i].percent()/100))
+		}
+	}
+}
+
+// With what the agent says, HAProxy settles: whatever the load, for members that are alike and for such that are not.
+func TestWeightsDoNotSwing(t *testing.T) {
+	alike, unlike := []float64{4, 4, 4, 4}, []float64{8, 4, 4, 2}
+	for _, slots := range [][]float64{alike, unlike} {
+		for _, use := range []float64{0.1, 0.5, 0.7, 0.8, 0.9, 1, 1.3} {
+			for _, beat := range []time.Duration{time.Second, 500 * time.Millisecond, 5 * time.Second, 20 * time.Second} {
+				h := haproxy{beat: beat, poll: 2 * time.Second, use: use, slots: slots}
+				swing, end := h.run(15)
+				if worst := slices.Max(swing); worst > 2 {
+					t.Errorf("slots %v, %.0f %% in use, beats of %v: weights move by %v", slots, 100*use, beat, swing)
+				}
+				if slots[0] == slots[3] && slices.Max(end)-slices.Min(end) > 3 {
+					t.Errorf("%.0f %% in use, beats of %v: members that are alike get the weights %v", 100*use, beat, end)
+				}
+				if slots[0] > slots[3] && use < 1 && (end[0] < end[1] || end[2] < end[3]) {
+					t.Errorf("%.0f %% in use, beats of %v: members with %v slots get the weights %v", 100*use, beat, slots, end)
+				}
+			}
+		}
+	}
+	// The test above would be worth nothing if nothing could swing.
+	h := haproxy{beat: time.Second, poll: 2 * time.Second, use: 0.5, slots: alike, raw: true}
+	if swing, _ := h.run(15); slices.Max(swing) < 30 {
+		t.Errorf("without the slow average weights move by %v only", swing)
+	}
+}
+
+// A server line without a weight has 1, of which HAProxy takes whole parts only: less than 100 % would be none.
+func TestServerWithTheDefaultWeightStaysIn(t *testing.T) {
+	for _, use := range []float64{0, 0.1, 0.2, 0.5, 0.9, 1, 2} {
+		h := haproxy{beat: time.Second, poll: 2 * time.Second, use: use, slots: []float64{4, 4, 2}, line: 1}
+		if _, end := h.run(5); slices.Min(end) < 1 {
+			t.Errorf("%.0f %% in use: weights %v", 100*use, end)
+		}
+	}
+}

@@ -1,0 +1,135 @@
+package sharedip
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/mdlayher/packet"
+	"golang.org/x/net/bpf"
+	"golang.org/x/net/icmp"
+	"golang.org/x/net/ipv6"
+	"golang.org/x/sys/unix"
+)
+
+// neighbours speaks about one address with the hosts on a wire: by ARP (RFC 5227), or by neighbour discovery (RFC 4861, 4862).
+// Of what comes in, nothing is parsed here: a filter in the kernel lets only that pass which speaks for the address.
+type neighbours struct {
+	ifi    *net.Interface
+	addr   netip.Addr
+	conn   *packet.Conn
+	broken bool // its interface has gone down
+}
+
+const (
+	macSize    = 6
+	arpRequest = 1
+	arpReply   = 2
+)
+
+func openNeighbours(ifi *net.Interface, a netip.Addr) (*neighbours, error) {
+	protocol := unix.ETH_P_IPV6
+	if a.Is4() {
+		protocol = unix.ETH_P_ARP
+	}
+	filter, err := bpf.Assemble(speaksFor(a))
+	if err != nil {
+		return nil, err
+	}
+	conn, err := packet.Listen(ifi, packet.Datagram, protocol, &packet.Config{Filter: filter})
+	if err != nil {
+		return nil, err
+	}
+	return &neighbours{ifi: ifi, addr: a, conn: conn}, nil
+}
+
+// speaksFor returns a filter for ARP whose sender is the address, or for advertisements from this wire whose target it is.
+func speaksFor(a netip.Addr) (filter []bpf.Instruction) {
+	want := func(at, size int, value uint32) {
+		filter = append(filter, bpf.LoadAbsolute{Off: uint32(at), Size: size}, bpf.JumpIf{Val: value, SkipTrue: 1}, bpf.RetConstant{})
+	}
+	at := 8 + macSize
+	if a.Is6() {
+		want(6, 2, unix.IPPROTO_ICMPV6<<8|255) // next header, hop limit
+		want(ipv6.HeaderLen, 1, uint32(ipv6.ICMPTypeNeighborAdvertisement))
+		at = ipv6.HeaderLen + 8
+	}
+	for word := range slices.Chunk(a.AsSlice(), 4) {
+		want(at, 4, binary.BigEndian.Uint32(word))
+		at += 4
+	}
+	return append(filter, bpf.RetConstant{Val: 1})
+}
+
+// other returns who else has spoken for the address since the last call. It reads the socket itself, so that on a busy host no answer
+// is overlooked that has arrived.
+func (n *neighbours) other() (who string) {
+	raw, err := n.conn.SyscallConn()
+	if err == nil {
+		_ = raw.Control(func(fd uintptr) {
+			for i := 0; i < 1000 && err == nil; i++ {
+				var from unix.Sockaddr
+				_, from, err = unix.Recvfrom(int(fd), make([]byte, 1), unix.MSG_DONTWAIT)
+				if l, ok := from.(*unix.SockaddrLinklayer); ok && !bytes.Equal(l.Addr[:macSize], n.ifi.HardwareAddr) {
+					who = net.HardwareAddr(l.Addr[:macSize]).String()
+				}
+			}
+		})
+	}
+	n.broken = n.broken || err != nil && !errors.Is(err, unix.EAGAIN)
+	return who
+}
+
+// serves reports whether it still listens, and at that interface.
+func (n *neighbours) serves(ifi *net.Interface) bool {
+	return !n.broken && n.ifi.Index == ifi.Index && bytes.Equal(n.ifi.HardwareAddr, ifi.HardwareAddr)
+}
+
+func (n *neighbours) close() { _ = n.conn.Close() }
+
+// ask names no sender, so that nobody's cache changes.
+func (n *neighbours) ask() error {
+	if n.broken {
+		return fmt.Errorf("%s was down, so replies to an address probe would be missed", n.ifi.Name)
+	}
+	if n.addr.Is4() {
+		return n.arp(arpRequest, netip.IPv4Unspecified(), make([]byte, macSize))
+	}
+	a := n.addr.As16()
+	solicited := netip.AddrFrom16([16]byte{0xff, 2, 11: 1, 0xff, a[13], a[14], a[15]})
+	return n.icmp(ipv6.ICMPTypeNeighborSolicitation, netip.IPv6Unspecified(), solicited, slices.Concat(make([]byte, 4), a[:]))
+}
+
+func (n *neighbours) announce() error {
+	if n.addr.Is4() { // some neighbours take only the one form, some only the other
+		return errors.Join(n.arp(arpRequest, n.addr, make([]byte, macSize)), n.arp(arpReply, n.addr, n.ifi.HardwareAddr))
+	}
+	const override, targetHardware = 0x20, 2
+	body := slices.Concat([]byte{override, 0, 0, 0}, n.addr.AsSlice(), []byte{targetHardware, 1}, []byte(n.ifi.HardwareAddr))
+	return n.icmp(ipv6.ICMPTypeNeighborAdvertisement, n.addr, netip.IPv6LinkLocalAllNodes(), body)
+}
+
+func (n *neighbours) arp(operation byte, sender netip.Addr, targetHardware []byte) error {
+	head := []byte{0, 1, 8, 0, macSize, 4, 0, operation} // Ethernet, IPv4
+	return n.send(bytes.Repeat([]byte{0xff}, macSize), head, n.ifi.HardwareAddr, sender.AsSlice(), targetHardware, n.addr.AsSlice())
+}
+
+func (n *neighbours) icmp(kind ipv6.ICMPType, from, group netip.Addr, body []byte) error {
+	message, err := (&icmp.Message{Type: kind, Body: &icmp.RawBody{Data: body}}).Marshal(icmp.IPv6PseudoHeader(from.AsSlice(), group.AsSlice()))
+	if err != nil {
+		return err
+	}
+	head := []byte{6 << 4, 0, 0, 0, 0, byte(len(message)), unix.IPPROTO_ICMPV6, 255}
+	return n.send(append([]byte{0x33, 0x33}, group.AsSlice()[12:]...), head, from.AsSlice(), group.AsSlice(), message)
+}
+
+func (n *neighbours) send(to net.HardwareAddr, parts ...[]byte) error {
+	_ = n.conn.SetWriteDeadline(time.Now().Add(time.Second))
+	_, err := n.conn.WriteTo(slices.Concat(parts...), &packet.Addr{HardwareAddr: to})
+	return err
+}

@@ -1,0 +1,54 @@
+package sharedip
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+
+	"backhand/gossip/node"
+)
+
+// all returns every claim, our own first.
+func (n *News) all() []Claim { return append([]Claim{n.Self}, n.Peers...) }
+
+func (n *News) peerHolds(a netip.Addr) bool {
+	return slices.ContainsFunc(n.Peers, func(c Claim) bool { return c.holds(a) })
+}
+
+// places returns, for each free address that this host wants, how many hosts go before it.
+func (n *News) places() map[netip.Addr]int {
+	places, due := map[netip.Addr]int{}, map[node.ID]int{}
+	for _, a := range slices.SortedFunc(slices.Values(n.Shared), netip.Addr.Compare) {
+		queue := slices.DeleteFunc(n.all(), func(c Claim) bool { return !c.wants(a) })
+		if len(queue) == 0 || n.Self.holds(a) || n.peerHolds(a) {
+			continue
+		}
+		slices.SortFunc(queue, func(x, y Claim) int {
+			return cmp.Or(cmp.Compare(x.Will, y.Will), cmp.Compare(len(x.Holds)+due[x.ID], len(y.Holds)+due[y.ID]), byID(x, y))
+		})
+		due[queue[0].ID]++
+		if i := slices.IndexFunc(queue, func(c Claim) bool { return c.ID == n.Self.ID }); i >= 0 {
+			places[a] = i
+		}
+	}
+	return places
+}
+
+// outranked reports whether a peer holds the address too, and is the one to keep it.
+func (n *News) outranked(a netip.Addr) bool {
+	return slices.ContainsFunc(n.Peers, func(p Claim) bool {
+		return p.holds(a) && cmp.Or(cmp.Compare(p.Will, n.Self.Will), cmp.Compare(n.Self.Hears, p.Hears), byID(p, n.Self)) < 0
+	})
+}
+
+// readier reports whether a peer wants the address more than this host.
+func (n *News) readier(a netip.Addr) bool {
+	return slices.ContainsFunc(n.Peers, func(p Claim) bool { return p.wants(a) && p.Will < n.Self.Will })
+}
+
+// uneven reports whether a peer wants the address that holds at least two fewer than this host.
+func (n *News) uneven(a netip.Addr) bool {
+	return slices.ContainsFunc(n.Peers, func(p Claim) bool {
+		return p.wants(a) && p.Will == n.Self.Will && len(p.Holds)+2 <= len(n.Self.Holds)
+	})
+}

@@ -1,0 +1,145 @@
+package sharedip
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+)
+
+// lifetime is for how long the kernel keeps an address that is not renewed.
+const lifetime = 3 * time.Second
+
+// Host is the [Wire] of the host that we run on.
+type Host struct{ ways map[netip.Addr]*neighbours }
+
+// OpenHost returns it, if this process has the rights.
+func OpenHost() (*Host, error) {
+	const wanted = 1<<unix.CAP_NET_ADMIN | 1<<unix.CAP_NET_RAW
+	var has [2]unix.CapUserData
+	if err := unix.Capget(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &has[0]); err == nil && has[0].Effective&wanted != wanted {
+		return nil, errors.New("holding shared addresses requires CAP_NET_ADMIN and CAP_NET_RAW: " +
+			"start backhand-addresses.service or run as root, or use --list to only show them")
+	}
+	return &Host{ways: map[netip.Addr]*neighbours{}}, nil
+}
+
+// Close closes all sockets.
+func (h *Host) Close() {
+	for _, n := range h.ways {
+		n.close()
+	}
+}
+
+// Prepare implements [Wire].
+func (h *Host) Prepare(a netip.Addr, device string) error {
+	old := h.ways[a]
+	ifi, err := interfaceFor(a, device)
+	switch {
+	case errors.Is(err, netlink.ErrDumpInterrupted) && old != nil:
+		return nil // some address has changed just now
+	case err != nil:
+		return err
+	case old != nil && old.serves(ifi):
+		return nil
+	}
+	n, err := openNeighbours(ifi, a)
+	if err != nil {
+		return fmt.Errorf("listen for ARP or neighbor discovery on %s: %w", ifi.Name, err)
+	}
+	if old != nil {
+		old.close()
+	}
+	h.ways[a] = n
+	return nil
+}
+
+// interfaceFor returns the interface at which the address belongs, if that is fit for it.
+func interfaceFor(a netip.Addr, device string) (*net.Interface, error) {
+	all, err := netlink.AddrList(nil, netlink.FAMILY_ALL)
+	if err != nil {
+		return nil, fmt.Errorf("list the addresses of this host: %w", err)
+	}
+	index, longest := 0, -1
+	for _, have := range all {
+		bits, _ := have.Mask.Size()
+		switch same := have.IP.Equal(a.AsSlice()); {
+		case same && time.Duration(have.ValidLft)*time.Second > lifetime:
+			return nil, errors.New("the address is already configured on this host, " +
+				"so it cannot move: remove it from the network configuration, or stop keepalived")
+		case !same && bits > longest && have.Contains(a.AsSlice()):
+			index, longest = have.LinkIndex, bits
+		}
+	}
+	var link netlink.Link
+	switch {
+	case device != "":
+		link, err = netlink.LinkByName(device)
+	case index != 0:
+		link, err = netlink.LinkByIndex(index)
+	default:
+		return nil, errors.New("no interface of this host is in the address's subnet: " +
+			"correct the address, or set addresses.interface")
+	}
+	if err != nil {
+		return nil, fmt.Errorf("interface %s: %w: correct addresses.interface", cmp.Or(device, fmt.Sprint(index)), err)
+	}
+	l := link.Attrs()
+	switch {
+	case len(l.HardwareAddr) != macSize || l.RawFlags&(unix.IFF_NOARP|unix.IFF_LOOPBACK) != 0:
+		return nil, fmt.Errorf("%s is not an Ethernet interface with ARP: "+
+			"set addresses.interface to another one", l.Name)
+	case l.RawFlags&unix.IFF_LOWER_UP == 0:
+		return nil, fmt.Errorf("%s is down or has no carrier: check the link", l.Name)
+	}
+	return &net.Interface{Index: l.Index, Name: l.Name, HardwareAddr: l.HardwareAddr}, nil
+}
+
+// entry is the address as the kernel has it: a network by itself, and in IPv6 deprecated, so that no connection of this host
+// leaves from it.
+func (h *Host) entry(a netip.Addr) (netlink.Link, *netlink.Addr) {
+	e := &netlink.Addr{IPNet: netlink.NewIPNet(a.AsSlice()), ValidLft: int(lifetime / time.Second)}
+	if a.Is4() {
+		e.PreferedLft = e.ValidLft
+	} else {
+		e.Flags = unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE // the keeper has asked
+	}
+	return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: h.ways[a].ifi.Index}}, e
+}
+
+// Hold implements [Wire].
+func (h *Host) Hold(a netip.Addr) error {
+	if err := netlink.AddrReplace(h.entry(a)); err != nil {
+		return fmt.Errorf("add the address to %s: %w", h.ways[a].ifi.Name, err)
+	}
+	return nil
+}
+
+// Drop implements [Wire].
+func (h *Host) Drop(a netip.Addr) error {
+	if err := netlink.AddrDel(h.entry(a)); !errors.Is(err, unix.EADDRNOTAVAIL) && !errors.Is(err, unix.ENODEV) {
+		return err
+	}
+	return nil
+}
+
+// Ask implements [Wire].
+func (h *Host) Ask(a netip.Addr) error { return h.ways[a].ask() }
+
+// Announce implements [Wire].
+func (h *Host) Announce(a netip.Addr) error { return h.ways[a].announce() }
+
+// Other implements [Wire].
+func (h *Host) Other(a netip.Addr) (who string, lower bool) {
+	n := h.ways[a]
+	if n == nil {
+		return "", false
+	}
+	who = n.other()
+	return who, who < n.ifi.HardwareAddr.String()
+}

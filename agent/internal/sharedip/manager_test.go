@@ -1,0 +1,276 @@
+package sharedip
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"net/netip"
+	"reflect"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"backhand/gossip/node"
+)
+
+// world is hosts in memory, with real keepers and boards.
+type world struct {
+	t        *testing.T
+	hosts    []*host
+	settings Settings
+	noNotes  bool
+	takes    int
+}
+
+type host struct {
+	*world
+	name          string
+	keeper        Keeper
+	board         Board
+	will          Will
+	side          int // of a partition
+	frozen, alone bool
+	cable         error
+	until         map[netip.Addr]time.Time
+	other         map[netip.Addr]string
+}
+
+func newWorld(t *testing.T, addresses int) *world {
+	w := &world{t: t, settings: Settings{Spread: 30 * time.Second}}
+	for i := range addresses {
+		w.settings.Shared = append(w.settings.Shared, netip.AddrFrom4([4]byte{10, 58, 4, byte(100 + i)}))
+	}
+	for _, name := range []string{"a", "b", "c"} {
+		h := &host{world: w, name: name, until: map[netip.Addr]time.Time{}, other: map[netip.Addr]string{}}
+		h.keeper = Keeper{Read: func() (Settings, error) { return w.settings, nil }, Agent: h.agent, Wire: h, Log: slog.New(slog.DiscardHandler)}
+		w.hosts = append(w.hosts, h)
+	}
+	w.pass(5 * time.Second)
+	w.takes = 0
+	return w
+}
+
+func (h *host) near() (all []*host) {
+	for _, o := range h.hosts {
+		if o != h && o.side == h.side {
+			all = append(all, o)
+		}
+	}
+	return all
+}
+
+func (h *host) agent(_ context.Context, r Report) (News, error) {
+	if h.alone {
+		return News{}, errors.New("no agent")
+	}
+	news, note := h.board.Post(r, node.ID{h.name[0]}, h.will, len(h.near()), time.Now())
+	for _, o := range h.near() {
+		if note != nil && !h.noNotes {
+			if err := o.board.Hear(news.Self.ID, note, time.Now()); err != nil {
+				h.t.Fatal(err)
+			}
+		}
+	}
+	news.Shared, news.File = h.settings.Shared, uint64(1+len(h.settings.Shared))
+	return news, nil
+}
+
+func (h *host) has(a netip.Addr) bool            { return time.Now().Before(h.until[a]) }
+func (h *host) Prepare(netip.Addr, string) error { return h.cable }
+func (h *host) Drop(a netip.Addr) error          { delete(h.until, a); return nil }
+
+func (h *host) Hold(a netip.Addr) error {
+	if !h.has(a) {
+		h.takes++
+	}
+	h.until[a] = time.Now().Add(lifetime)
+	return nil
+}
+
+func (h *host) Ask(a netip.Addr) error {
+	for _, o := range h.near() {
+		if o.has(a) {
+			h.other[a] = o.name
+		}
+	}
+	return nil
+}
+
+func (h *host) Announce(a netip.Addr) error {
+	for _, o := range h.near() {
+		o.other[a] = h.name
+	}
+	return nil
+}
+
+func (h *host) Other(a netip.Addr) (string, bool) {
+	defer delete(h.other, a)
+	return h.other[a], h.other[a] < h.name
+}
+
+func (w *world) pass(d time.Duration) {
+	for range d / Round {
+		time.Sleep(Round)
+		for _, h := range w.hosts {
+			if !h.frozen {
+				h.keeper.step(w.t.Context())
+			}
+		}
+	}
+}
+
+// holders returns a word for each address.
+func (w *world) holders() []string {
+	words := make([]string, len(w.settings.Shared))
+	for i, a := range w.settings.Shared {
+		for _, h := range w.hosts {
+			if h.has(a) {
+				words[i] += h.name
+			}
+		}
+	}
+	return words
+}
+
+func (w *world) after(seconds float64, want string) {
+	w.t.Helper()
+	w.pass(time.Duration(seconds * float64(time.Second)))
+	if got := strings.Join(w.holders(), " "); got != want {
+		w.t.Fatalf("after %v s the holders are %q, want %q", seconds, got, want)
+	}
+}
+
+func (h *host) finds(want string) {
+	h.t.Helper()
+	if got := h.board.Standing(h.settings.Shared[0], time.Now()).Fault(); !strings.Contains(got, want) || want == "" && got != "" {
+		h.t.Errorf("%s finds %q, want %q", h.name, got, want)
+	}
+}
+
+func TestWhoHoldsTwoAddresses(t *testing.T) {
+	for _, tt := range []struct {
+		name  string
+		takes int
+		story func(w *world, a, b, c *host)
+	}{
+		{"they are spread, and stay", 0, func(w *world, a, _, _ *host) {
+			w.after(60, "a b")
+			a.finds("")
+		}},
+		{"who drains hands over, and gets nothing back", 1, func(w *world, a, _, _ *host) {
+			a.will = Reluctant
+			w.after(0.4, "c b")
+			a.will = Ready
+			w.after(60, "c b")
+		}},
+		{"the last one keeps them while it leaves", 1, func(w *world, a, b, c *host) {
+			b.alone, c.alone = true, true
+			w.after(2.5, "a a")
+			a.will = Reluctant
+			w.after(10, "a a")
+			a.finds("no second node")
+			a.will = Leaving
+			w.after(10, "a a")
+			a.alone = true
+			w.after(1, " ")
+			a.finds("no node holds")
+		}},
+		{"an agent that is away for a moment moves nothing", 0, func(w *world, a, _, _ *host) {
+			a.alone = true
+			w.after(0.9, "a b")
+			a.alone = false
+			w.after(5, "a b")
+		}},
+		{"a frozen keeper loses it, and does not take it back", 1, func(w *world, a, _, _ *host) {
+			a.frozen = true
+			w.after(4.5, "c b")
+			a.frozen = false
+			w.after(5, "c b")
+		}},
+		{"lost notes move nothing", 0, func(w *world, _, _, c *host) {
+			w.noNotes = true
+			w.after(60, "a b")
+			c.finds("in use by a,")
+		}},
+		{"after a partition the larger side keeps them", 2, func(w *world, a, _, _ *host) {
+			a.side = 1
+			w.after(5, "ac ab")
+			a.side = 0
+			w.after(0.4, "c b")
+		}},
+		{"without notes the lower hardware address does", 2, func(w *world, a, _, _ *host) {
+			a.side = 1
+			w.after(5, "ac ab")
+			a.side, w.noNotes = 0, true
+			w.after(11, "a a")
+		}},
+		{"who is back gets its share after a while", 2, func(w *world, _, b, c *host) {
+			b.cable, c.alone = errors.New("no carrier"), true
+			w.after(3, "a a")
+			b.finds("no carrier")
+			b.cable = nil
+			w.after(29, "a a")
+			w.after(3, "b a")
+		}},
+		{"one that leaves the file is dropped", 0, func(w *world, _, b, _ *host) {
+			w.settings.Shared = w.settings.Shared[:1]
+			if w.after(0.1, "a"); len(b.until) > 0 {
+				w.t.Error("b keeps it")
+			}
+		}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t, 2)
+				if tt.story(w, w.hosts[0], w.hosts[1], w.hosts[2]); w.takes != tt.takes {
+					t.Errorf("addresses were taken %d times, want %d", w.takes, tt.takes)
+				}
+			})
+		})
+	}
+}
+
+func TestAfterAnyTroubleEachAddressHasOneHolder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for seed := range uint64(60) {
+			w, r := newWorld(t, 4), rand.New(rand.NewPCG(seed, 0))
+			for range 10 {
+				h := w.hosts[r.IntN(3)]
+				h.side, h.will, h.frozen, h.alone, w.noNotes = r.IntN(2), Will(r.IntN(3)), r.IntN(4) == 0, r.IntN(4) == 0, r.IntN(4) == 0
+				w.pass(time.Duration(r.IntN(40)) * Round)
+			}
+			for _, h := range w.hosts {
+				h.side, h.will, h.frozen, h.alone, w.noNotes = 0, Ready, false, false, false
+			}
+			w.pass(3 * time.Second)
+			for _, holders := range w.holders() {
+				if len(holders) != 1 {
+					t.Fatalf("seed %d: %q", seed, w.holders())
+				}
+			}
+		}
+	})
+}
+
+func FuzzClaim(f *testing.F) {
+	both := []netip.Addr{netip.MustParseAddr("10.58.4.100"), netip.MustParseAddr("fd00::1")}
+	note := Claim{Will: Reluctant, Hears: 3, Able: both, Holds: both[:1]}.note()
+	const golden = "0110002601000302" + "0100000000000000000000ffff0a3a0464" + "00fd000000000000000000000000000001"
+	if got := fmt.Sprintf("%x", note); got != golden {
+		f.Errorf("the format has changed: %s", got)
+	}
+	f.Add(note)
+	f.Add(note[:20])
+	f.Fuzz(func(t *testing.T, b []byte) {
+		c, err := parseNote(node.ID{1}, b)
+		if err != nil {
+			return
+		}
+		if again, err := parseNote(c.ID, c.note()); err != nil || !reflect.DeepEqual(again.note(), c.note()) {
+			t.Errorf("%+v comes back as %+v, %v", c, again, err)
+		}
+	})
+}
