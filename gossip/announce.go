@@ -15,41 +15,41 @@ import (
 )
 
 const (
-	quickGap   = 200 * time.Millisecond // between the first beats after the start
-	quickBeats = 3                      // that many
-	leaveGap   = 50 * time.Millisecond  // between beats of a node that leaves
-	leaveBeats = 3
-	soonGap    = 200 * time.Millisecond // from any beat to one that Beat asks for, at least
+	startupBeatInterval = 200 * time.Millisecond // between the first beats after the start
+	startupBeats        = 3                      // that many
+	leaveBeatInterval   = 50 * time.Millisecond  // between beats of a node that leaves
+	leaveBeats          = 3
+	minExtraBeatDelay   = 200 * time.Millisecond // from any beat to one that Beat asks for, at least
 )
 
 // announcer sends our beats. It is used by one goroutine.
 type announcer struct {
-	g       *Gossiper
-	rand    *rand.Rand
-	buffers [][]byte
-	pace    time.Duration // from one beat to the next
-	unfit   bool          // what Describe returned last was no node to announce
+	g            *Gossiper
+	rand         *rand.Rand
+	buffers      [][]byte
+	interval     time.Duration // from one beat to the next
+	encodeFailed bool          // what Describe returned last was no node to announce
 
-	next    time.Time     // when the next beat is planned
-	last    time.Time     // when the last one was out
-	late    time.Duration // how much later than planned that was
-	quick   int           // that many more beats follow after gap each, before the interval counts again
-	gap     time.Duration
-	waiting []chan struct{} // to be closed when the quick beats are out
+	nextBeatAt     time.Time     // when the next beat is planned
+	lastBeatAt     time.Time     // when the last one was out
+	lastDelay      time.Duration // how much later than planned that was
+	burstRemaining int           // that many more beats follow after gap each, before the interval counts again
+	burstInterval  time.Duration
+	leaveWaiters   []chan struct{} // to be closed when the quick beats are out
 }
 
-// announce sends our beats until ctx ends, on a thread of its own that the kernel prefers where it lets us. The ancestor's
+// runAnnouncer sends our beats until ctx ends, on a thread of its own that the kernel prefers where it lets us. The ancestor's
 // announcer was a process like any other, and on a loaded host, of all hosts, its beats came late or not at all: people were
 // told to renice it to -20, or to give it real time.
-func (g *Gossiper) announce(ctx context.Context) {
+func (g *Gossiper) runAnnouncer(ctx context.Context) {
 	runtime.LockOSThread() // for good: the thread, with its niceness, ends when this goroutine does
-	hurry()
+	raiseThreadPriority()
 	a := announcer{g: g, rand: g.cfg.Rand}
 	a.run(ctx)
 }
 
 func (a *announcer) run(ctx context.Context) {
-	a.next, a.quick, a.gap = time.Now(), quickBeats-1, quickGap
+	a.nextBeatAt, a.burstRemaining, a.burstInterval = time.Now(), startupBeats-1, startupBeatInterval
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -57,68 +57,68 @@ func (a *announcer) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
-			a.beat()
-		case <-a.g.soon:
-			a.hasten(time.Now())
-		case out := <-a.g.leave:
+			a.sendAndSchedule()
+		case <-a.g.beatRequests:
+			a.scheduleExtraBeat(time.Now())
+		case out := <-a.g.leaveRequests:
 			a.startLeaving(time.Now(), out)
 		}
-		timer.Reset(time.Until(a.next))
+		timer.Reset(time.Until(a.nextBeatAt))
 	}
 }
 
-// beat sends one and plans the next.
-func (a *announcer) beat() {
-	a.send(time.Now())
-	a.last = time.Now()
-	a.late = max(0, a.last.Sub(a.next))
-	a.g.lateness.note(a.last, a.late, a.pace)
-	if a.quick > 0 {
-		a.quick--
-		a.next = a.last.Add(a.gap)
+// sendAndSchedule sends one and plans the next.
+func (a *announcer) sendAndSchedule() {
+	a.sendBeat(time.Now())
+	a.lastBeatAt = time.Now()
+	a.lastDelay = max(0, a.lastBeatAt.Sub(a.nextBeatAt))
+	a.g.lateness.recordDelay(a.lastBeatAt, a.lastDelay, a.interval)
+	if a.burstRemaining > 0 {
+		a.burstRemaining--
+		a.nextBeatAt = a.lastBeatAt.Add(a.burstInterval)
 		return
 	}
-	for _, out := range a.waiting {
+	for _, out := range a.leaveWaiters {
 		close(out)
 	}
-	a.waiting = nil
-	a.next = a.last.Add(time.Duration(float64(a.pace) * (1 - node.Jitter + 2*node.Jitter*a.rand.Float64())))
+	a.leaveWaiters = nil
+	a.nextBeatAt = a.lastBeatAt.Add(time.Duration(float64(a.interval) * (1 - node.Jitter + 2*node.Jitter*a.rand.Float64())))
 }
 
-// hasten plans the next beat as soon as it may be.
-func (a *announcer) hasten(now time.Time) {
+// scheduleExtraBeat plans the next beat as soon as it may be.
+func (a *announcer) scheduleExtraBeat(now time.Time) {
 	soon := now
-	if earliest := a.last.Add(soonGap); earliest.After(now) {
+	if earliest := a.lastBeatAt.Add(minExtraBeatDelay); earliest.After(now) {
 		soon = earliest
 	}
-	if soon.Before(a.next) {
-		a.next = soon
+	if soon.Before(a.nextBeatAt) {
+		a.nextBeatAt = soon
 	}
 }
 
 // startLeaving plans the leaving beats; of somebody who asks while they go out, the last ones do.
 func (a *announcer) startLeaving(now time.Time, out chan struct{}) {
-	if a.waiting == nil {
-		a.next, a.quick, a.gap = now, leaveBeats-1, leaveGap
+	if a.leaveWaiters == nil {
+		a.nextBeatAt, a.burstRemaining, a.burstInterval = now, leaveBeats-1, leaveBeatInterval
 	}
-	a.waiting = append(a.waiting, out)
+	a.leaveWaiters = append(a.leaveWaiters, out)
 }
 
-// send sends one beat over all transports.
-func (a *announcer) send(now time.Time) {
+// sendBeat sends one beat over all transports.
+func (a *announcer) sendBeat(now time.Time) {
 	g := a.g
-	a.pace = g.pace()
-	if g.alone() {
+	a.interval = g.effectiveInterval()
+	if g.hasNoLinks() {
 		return
 	}
 	sequence := g.sequence.Add(1)
 	n := g.cfg.Describe(now)
 	n.ID, n.Boot, n.Sequence = g.cfg.ID, g.boot.Load(), sequence
-	n.Interval = a.pace
+	n.Interval = a.interval
 	n.VersionMin, n.VersionMax = wire.VersionMin, wire.VersionMax
 	keys := g.keys.Load()
 	n.Keys = keys.Held()
-	n.Stats.SendLate = a.late
+	n.Stats.SendLate = a.lastDelay
 	if g.leaving.Load() {
 		n.State = node.Leaving
 	}
@@ -126,71 +126,71 @@ func (a *announcer) send(now time.Time) {
 	a.buffers, err = wire.Append(a.buffers[:0], &n, g.cluster, keys)
 	if err != nil {
 		g.counters.sendErrors.Add(1)
-		if !a.unfit {
+		if !a.encodeFailed {
 			g.cfg.Log.Error("cannot build this node's beat", "err", err)
 		}
-		a.unfit = true
+		a.encodeFailed = true
 		return
 	}
-	a.unfit = false
-	for _, l := range g.announced(n.Addr) {
-		a.sendOver(l)
+	a.encodeFailed = false
+	for _, l := range g.setAnnouncedAddr(n.Addr) {
+		a.sendOnLink(l)
 	}
 }
 
-// sendOver sends the datagrams over one transport. A network that is down ends nothing: the next beat tries again. It is
+// sendOnLink sends the datagrams over one transport. A network that is down ends nothing: the next beat tries again. It is
 // logged once when it goes and once when it is back.
-func (a *announcer) sendOver(l *link) {
+func (a *announcer) sendOnLink(l *link) {
 	g := a.g
-	var failed error
-	l.health.sending(time.Now())
+	var sendErr error
+	l.health.recordSendAttempt(time.Now())
 	for _, b := range a.buffers {
 		if err := l.Send(b); err != nil {
 			g.counters.sendErrors.Add(1)
-			failed = err
+			sendErr = err
 			continue
 		}
 		g.counters.sent.Add(1)
 	}
-	if !errors.Is(failed, net.ErrClosed) { // else it is a link no more
-		g.logOutage(l, l.health.sent(failed, time.Now()))
+	if !errors.Is(sendErr, net.ErrClosed) { // else it is a link no more
+		g.logOutage(l, l.health.recordSendResult(sendErr, time.Now()))
 	}
 }
 
 // A cluster's beats must not grow into a load of their own. Everybody hears everybody: of N nodes each has N beats to read
-// in an interval, so above clusterRate*interval nodes all beat more seldom. Where a datagram goes to each node by itself,
+// in an interval, so above maxClusterBeatRate*interval nodes all beat more seldom. Where a datagram goes to each node by itself,
 // who sends pays as much, and each copy is a system call.
 const (
-	clusterRate = 2000 // beats a second that a node has to read at most
-	copyRate    = 256  // datagrams a second that a node sends at most
+	maxClusterBeatRate = 2000 // beats a second that a node has to read at most
+	maxUnicastSendRate = 256  // datagrams a second that a node sends at most
 )
 
-// fanout is what a Transport has that sends a datagram to each destination by itself.
-type fanout interface {
+// fanoutTransport is what a Transport has that sends a datagram to each destination by itself.
+type fanoutTransport interface {
 	// Fanout returns how many datagrams one Send sends.
 	Fanout() int
 }
 
-// pace returns the time between two beats of ours: the interval that was asked for, or more in a large cluster.
-func (g *Gossiper) pace() time.Duration {
-	nodes, copies, _ := g.audience()
-	return stretched(time.Duration(g.interval.Load()), nodes, copies)
+// effectiveInterval returns the time between two beats of ours: the interval that was asked for, or more in a large cluster.
+func (g *Gossiper) effectiveInterval() time.Duration {
+	nodes, copies, _ := g.countRecipients()
+	return scaleInterval(time.Duration(g.interval.Load()), nodes, copies)
 }
 
 // Audience returns how many nodes there are, this one included, and how many datagrams one note takes to reach them: one for each
 // group, and one for each destination of a transport without groups.
 func (g *Gossiper) Audience() (nodes, datagrams int) {
-	nodes, copies, groups := g.audience()
+	nodes, copies, groups := g.countRecipients()
 	return nodes, copies + groups
 }
 
-func (g *Gossiper) audience() (nodes, copies, groups int) {
+func (g *Gossiper) countRecipients() (nodes, copies, groups int) {
 	g.mu.Lock()
 	nodes, links := g.table.Len()+1, g.links
 	g.mu.Unlock()
 	for _, l := range links {
 		n := 0
-		if f, ok := l.Transport.(fanout); ok {
+		if f, ok := l.Transport.(fanoutTransport); ok {
 			n = f.Fanout()
 		}
 		if copies += n; n == 0 { // or there is nobody yet to whom it would send copies, which does no harm
@@ -200,54 +200,54 @@ func (g *Gossiper) audience() (nodes, copies, groups int) {
 	return nodes, copies, groups
 }
 
-func stretched(interval time.Duration, nodes, copies int) time.Duration {
-	least := max(time.Duration(nodes)*time.Second/clusterRate, time.Duration(copies)*time.Second/copyRate)
-	return min(max(interval, least), wire.MaxInterval)
+func scaleInterval(interval time.Duration, nodes, copies int) time.Duration {
+	minInterval := max(time.Duration(nodes)*time.Second/maxClusterBeatRate, time.Duration(copies)*time.Second/maxUnicastSendRate)
+	return min(max(interval, minInterval), wire.MaxInterval)
 }
 
 const (
-	// A beat is late if it leaves more than lateShare of the interval after it was planned. After lateBeats such beats in a row
+	// A beat is late if it leaves more than lateIntervalFraction of the interval after it was planned. After lateBeats such beats in a row
 	// people are told, and after punctualBeats in time that it is over.
-	lateShare     = 0.5
-	lateBeats     = 3
-	punctualBeats = 10
+	lateIntervalFraction = 0.5
+	lateBeatsToReport    = 3
+	punctualBeatsToClear = 10
 )
 
-// lateness is how punctual our beats are. Its methods may be called by several goroutines.
-type lateness struct {
-	mu       sync.Mutex
-	late     int       // beats in a row
-	punctual int       // beats in a row
-	first    time.Time // when the first of those that are late should have left
-	told     bool
-	worst    time.Duration // of those since then
+// latenessTracker is how punctual our beats are. Its methods may be called by several goroutines.
+type latenessTracker struct {
+	mu             sync.Mutex
+	lateStreak     int       // beats in a row
+	punctualStreak int       // beats in a row
+	lateSince      time.Time // when the first of those that are late should have left
+	reported       bool
+	worstDelay     time.Duration // of those since then
 }
 
-// note notes how late a beat left.
-func (l *lateness) note(now time.Time, late, interval time.Duration) {
+// recordDelay notes how late a beat left.
+func (l *latenessTracker) recordDelay(now time.Time, late, interval time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if late.Seconds() > lateShare*interval.Seconds() {
-		if l.late == 0 && !l.told {
-			l.first, l.worst = now.Add(-late), 0
+	if late.Seconds() > lateIntervalFraction*interval.Seconds() {
+		if l.lateStreak == 0 && !l.reported {
+			l.lateSince, l.worstDelay = now.Add(-late), 0
 		}
-		l.late, l.punctual = l.late+1, 0
-		l.worst = max(l.worst, late)
-		l.told = l.told || l.late >= lateBeats
+		l.lateStreak, l.punctualStreak = l.lateStreak+1, 0
+		l.worstDelay = max(l.worstDelay, late)
+		l.reported = l.reported || l.lateStreak >= lateBeatsToReport
 		return
 	}
-	l.late, l.punctual = 0, l.punctual+1
-	l.told = l.told && l.punctual < punctualBeats
+	l.lateStreak, l.punctualStreak = 0, l.punctualStreak+1
+	l.reported = l.reported && l.punctualStreak < punctualBeatsToClear
 }
 
-func (l *lateness) finding() (Finding, bool) {
+func (l *latenessTracker) finding() (Finding, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.told {
+	if !l.reported {
 		return Finding{}, false
 	}
 	problem := fmt.Sprintf("this host is short of CPU and sends beats up to %v late, more than half "+
-		"an interval, so peers may consider it silent", l.worst.Round(time.Millisecond))
+		"an interval, so peers may consider it silent", l.worstDelay.Round(time.Millisecond))
 	return newFinding(FindingLate, problem, "reduce the load on this host, or raise the agent's "+
-		"priority (LimitNICE=-15 or CPUWeight= in its systemd unit)", l.first), true
+		"priority (LimitNICE=-15 or CPUWeight= in its systemd unit)", l.lateSince), true
 }

@@ -145,7 +145,7 @@ func record(t *testing.T) (*agent, *recorder) {
 	return a.run(t, a.config(1, r)), r
 }
 
-func TestQuickBeatsThenJitter(t *testing.T) {
+func TestStartupBurstThenJitter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		_, r := record(t)
@@ -176,7 +176,7 @@ func TestQuickBeatsThenJitter(t *testing.T) {
 	})
 }
 
-func TestBeatAtMostFiveASecond(t *testing.T) {
+func TestExtraBeatsAreRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, r := record(t)
 		time.Sleep(10 * time.Second)

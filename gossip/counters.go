@@ -42,8 +42,8 @@ func (r Reason) String() string {
 	return names[r]
 }
 
-// reasonOf returns the reason that stands for an error of [wire.Parser.Parse] or [wire.Parser.ParseNote].
-func reasonOf(err error) Reason {
+// dropReasonFor returns the reason that stands for an error of [wire.Parser.Parse] or [wire.Parser.ParseNote].
+func dropReasonFor(err error) Reason {
 	switch {
 	case errors.Is(err, wire.ErrSize):
 		return DropSize
@@ -78,7 +78,7 @@ type counters struct {
 	dropped                                           [Reasons]atomic.Uint64
 }
 
-func (c *counters) read() Counters {
+func (c *counters) snapshot() Counters {
 	out := Counters{
 		Sent: c.sent.Load(), SendErrors: c.sendErrors.Load(), Received: c.received.Load(),
 		ReceiveErrors: c.receiveErrors.Load(), Clones: c.clones.Load(),
@@ -89,12 +89,12 @@ func (c *counters) read() Counters {
 	return out
 }
 
-// seldom lets one through in a minute, however many ask: what anybody can cause by a datagram must not fill the log.
-type seldom struct {
-	next atomic.Int64 // ns from the start of the Gossiper to when the next may pass
+// logThrottle lets one through in a minute, however many ask: what anybody can cause by a datagram must not fill the log.
+type logThrottle struct {
+	nextAllowed atomic.Int64 // ns from the start of the Gossiper to when the next may pass
 }
 
-func (s *seldom) pass(since time.Duration) bool {
-	next := s.next.Load()
-	return int64(since) >= next && s.next.CompareAndSwap(next, int64(since+time.Minute))
+func (s *logThrottle) allow(since time.Duration) bool {
+	next := s.nextAllowed.Load()
+	return int64(since) >= next && s.nextAllowed.CompareAndSwap(next, int64(since+time.Minute))
 }

@@ -26,8 +26,8 @@ func ParseDestination(s string) (Destination, error) {
 			"[ff05::db8:4445]:4445,1", s)
 	}
 	d := Destination{Addr: netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port())}
-	if want := d.unfit(); want != "" {
-		return Destination{}, fmt.Errorf("destination %q: %s", s, want)
+	if problem := d.addressProblem(); problem != "" {
+		return Destination{}, fmt.Errorf("destination %q: %s", s, problem)
 	}
 	if !d.Multicast() {
 		if hasTTL {
@@ -48,8 +48,8 @@ func ParseDestination(s string) (Destination, error) {
 	return d, nil
 }
 
-// unfit says what is wanted of an address that beats cannot go to; "" if they can.
-func (d Destination) unfit() string {
+// addressProblem says what is wanted of an address that beats cannot go to; "" if they can.
+func (d Destination) addressProblem() string {
 	a := d.Addr.Addr()
 	switch {
 	case d.Addr.Port() == 0:
@@ -61,15 +61,15 @@ func (d Destination) unfit() string {
 	case a.Is6() && !a.IsMulticast():
 		return "IPv6 has no broadcast: use a multicast group such as ff05::db8:4445, " +
 			"or list hosts in gossip.peers"
-	case a.Is6() && (scope(a) == 0 || scope(a) == 15):
+	case a.Is6() && (multicastScope(a) == 0 || multicastScope(a) == 15):
 		return fmt.Sprintf("the scope of %v is reserved: use ff05::/16 (site-local) or another "+
 			"scope from ff01::/16 to ff0e::/16", a)
 	}
 	return ""
 }
 
-// scope is how far a group of IPv6 reaches: 1 this host, 2 the local network, 5 the site, 14 the world.
-func scope(a netip.Addr) byte { return a.As16()[1] & 0x0f }
+// multicastScope is how far a group of IPv6 reaches: 1 this host, 2 the local network, 5 the site, 14 the world.
+func multicastScope(a netip.Addr) byte { return a.As16()[1] & 0x0f }
 
 // Multicast reports whether the address is that of a group; if not, it is one for broadcast.
 func (d Destination) Multicast() bool { return d.Addr.Addr().IsMulticast() }

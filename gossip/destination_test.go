@@ -33,7 +33,7 @@ func TestParseDestination(t *testing.T) {
 	}
 }
 
-func TestParseDestinationRefuses(t *testing.T) {
+func TestParseDestinationRejects(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                        "want address:port[,ttl]",
 		"239.255.221.20":          "want address:port[,ttl]",

@@ -10,62 +10,62 @@ import (
 	"backhand/gossip/wire"
 )
 
-// twin is another agent that has our node id, as it was heard last.
-type twin struct {
-	since, last time.Time
-	name        string
-	addr        netip.AddrPort
-	from        netip.Addr
+// cloneTracker is another agent that has our node id, as it was heard last.
+type cloneTracker struct {
+	firstSeen, lastSeen time.Time
+	name                string
+	addr                netip.AddrPort
+	from                netip.Addr
 
 	// Of several twins, the one that all others listen to.
-	boot  uint64
-	until time.Time // when it is gone, unless it is heard again
+	boot      uint64
+	expiresAt time.Time // when it is gone, unless it is heard again
 }
 
-// twinFor is for how long after its last beat a twin is told of.
-const twinFor = time.Minute
+// cloneExpiry is for how long after its last beat a twin is told of.
+const cloneExpiry = time.Minute
 
-func (t *twin) heard(n *node.Node, from netip.Addr, now time.Time) {
-	if now.Sub(t.last) > twinFor {
-		t.since = now
+func (t *cloneTracker) recordBeat(n *node.Node, from netip.Addr, now time.Time) {
+	if now.Sub(t.lastSeen) > cloneExpiry {
+		t.firstSeen = now
 	}
-	t.last, t.name, t.addr, t.from = now, n.Name, n.Addr, from
+	t.lastSeen, t.name, t.addr, t.from = now, n.Name, n.Addr, from
 	if n.Boot < t.boot {
 		return
 	}
-	t.boot, t.until = n.Boot, now.Add(node.Beats(n.Interval, quietAfter))
+	t.boot, t.expiresAt = n.Boot, now.Add(node.Beats(n.Interval, quietAfterBeats))
 	if n.State == node.Leaving {
-		t.until = now
+		t.expiresAt = now
 	}
 }
 
-// gone reports whether the twin has left or fallen silent, and to all others it was the node that goes by our id.
-func (t *twin) gone(boot uint64, now time.Time) bool {
-	return !t.last.IsZero() && t.boot >= boot && now.After(t.until)
+// hasDisappeared reports whether the twin has left or fallen silent, and to all others it was the node that goes by our id.
+func (t *cloneTracker) hasDisappeared(boot uint64, now time.Time) bool {
+	return !t.lastSeen.IsZero() && t.boot >= boot && now.After(t.expiresAt)
 }
 
-// outlive comes back at once when a twin of ours has gone: its host was repaired, most likely.
-func (g *Gossiper) outlive(now time.Time) {
+// recoverFromClone comes back at once when a twin of ours has gone: its host was repaired, most likely.
+func (g *Gossiper) recoverFromClone(now time.Time) {
 	g.mu.Lock()
-	t, boot := g.twin, g.boot.Load()
+	t, boot := g.clone, g.boot.Load()
 	g.mu.Unlock()
-	if !t.gone(boot, now) {
+	if !t.hasDisappeared(boot, now) {
 		return
 	}
-	if g.raise(t.boot); g.boot.Load() == boot { // there is no way to, so do not ask again
+	if g.raiseBoot(t.boot); g.boot.Load() == boot { // there is no way to, so do not ask again
 		g.mu.Lock()
-		g.twin.boot = 0
+		g.clone.boot = 0
 		g.mu.Unlock()
 	}
 }
 
-// raise goes on with a greater boot than a clone's.
-func (g *Gossiper) raise(heard uint64) {
-	if heard < g.boot.Load() || g.cfg.Raise == nil {
+// raiseBoot goes on with a greater boot than a clone's.
+func (g *Gossiper) raiseBoot(cloneBoot uint64) {
+	if cloneBoot < g.boot.Load() || g.cfg.Raise == nil {
 		return
 	}
-	boot := g.cfg.Raise(heard)
-	if boot <= heard || boot >= wire.MaxCounter {
+	boot := g.cfg.Raise(cloneBoot)
+	if boot <= cloneBoot || boot >= wire.MaxCounter {
 		return
 	}
 	g.mu.Lock()
@@ -76,13 +76,13 @@ func (g *Gossiper) raise(heard uint64) {
 }
 
 // finding tells of the twin, if it was heard lately.
-func (t *twin) finding(id node.ID, now time.Time) (Finding, bool) {
-	if t.last.IsZero() || now.Sub(t.last) > twinFor {
+func (t *cloneTracker) finding(id node.ID, now time.Time) (Finding, bool) {
+	if t.lastSeen.IsZero() || now.Sub(t.lastSeen) > cloneExpiry {
 		return Finding{}, false
 	}
 	problem := fmt.Sprintf("another agent has this node's id %s: %q at %v, sending beats from %v; "+
 		"other agents treat the two as one node", id.Short(), t.name, t.addr, t.from)
-	return newFinding(FindingClone, problem, cloneRemedy, t.since), true
+	return newFinding(FindingClone, problem, cloneRemedy, t.firstSeen), true
 }
 
 const cloneRemedy = "if one host is a disk copy of the other, stop the agent on one of them, " +
@@ -92,67 +92,67 @@ const cloneRemedy = "if one host is a disk copy of the other, stop the agent on 
 // What the other one says is dropped as old, and he looks dead, though he is not. So who hears both says so.
 
 const (
-	rivalBeats = 3 // that many beats of the other must come: a few may just be late
-	mostRivals = 64
+	minDuplicateBeats = 3 // that many beats of the other must come: a few may just be late
+	maxDuplicates     = 64
 )
 
-// rivalKey tells rivals apart: a disk may have been copied many times.
-type rivalKey struct {
+// duplicateKey tells rivals apart: a disk may have been copied many times.
+type duplicateKey struct {
 	id   node.ID
 	from netip.Addr
 }
 
-// rival is another agent with the id of a node that is listed.
-type rival struct {
-	since, last time.Time
-	latest      latest
-	beats       int
-	name        string
+// duplicateAgent is another agent with the id of a node that is listed.
+type duplicateAgent struct {
+	firstSeen, lastSeen time.Time
+	lastBeat            beatID
+	beats               int
+	name                string
 }
 
-// compete notes a beat that was not taken since that of another start is the last one.
-func (t *Table) compete(e *entry, n *node.Node, from netip.Addr, at time.Time) {
-	if n.Boot == e.last.boot || from == e.from || at.Sub(e.heard) > node.Beats(e.interval, node.SilentBeats) {
+// recordDuplicate notes a beat that was not taken since that of another start is the last one.
+func (t *Table) recordDuplicate(e *tableEntry, n *node.Node, from netip.Addr, at time.Time) {
+	if n.Boot == e.lastBeat.boot || from == e.from || at.Sub(e.receivedAt) > node.Beats(e.interval, node.SilentBeats) {
 		return
 	}
-	key := rivalKey{n.ID, from}
-	r := t.rivals[key]
-	if r == nil || at.Sub(r.last) > twinFor {
-		if len(t.rivals) >= mostRivals {
-			t.forgetRivals(at)
+	key := duplicateKey{n.ID, from}
+	r := t.duplicates[key]
+	if r == nil || at.Sub(r.lastSeen) > cloneExpiry {
+		if len(t.duplicates) >= maxDuplicates {
+			t.expireDuplicates(at)
 		}
-		if len(t.rivals) >= mostRivals {
+		if len(t.duplicates) >= maxDuplicates {
 			return
 		}
-		if t.rivals == nil {
-			t.rivals = map[rivalKey]*rival{}
+		if t.duplicates == nil {
+			t.duplicates = map[duplicateKey]*duplicateAgent{}
 		}
-		r = &rival{since: at}
-		t.rivals[key] = r
+		r = &duplicateAgent{firstSeen: at}
+		t.duplicates[key] = r
 	}
-	if r.latest.before(n) { // else it may be one that is played again
-		r.latest, r.last, r.name = latest{n.Boot, n.Sequence}, at, n.Name
+	if r.lastBeat.precedes(n) { // else it may be one that is played again
+		r.lastBeat, r.lastSeen, r.name = beatID{n.Boot, n.Sequence}, at, n.Name
 		r.beats++
 	}
 }
 
-func (t *Table) forgetRivals(now time.Time) {
-	for key, r := range t.rivals {
-		if now.Sub(r.last) > twinFor || t.nodes[key.id] == nil {
-			delete(t.rivals, key)
+func (t *Table) expireDuplicates(now time.Time) {
+	for key, r := range t.duplicates {
+		if now.Sub(r.lastSeen) > cloneExpiry || t.nodes[key.id] == nil {
+			delete(t.duplicates, key)
 		}
 	}
 }
 
-// rivalFindings tells of pairs of agents that have one id.
-func (t *Table) rivalFindings(now time.Time) (all []Finding) {
-	if len(t.rivals) == 0 {
+// duplicateFindings tells of pairs of agents that have one id.
+func (t *Table) duplicateFindings(now time.Time) (all []Finding) {
+	if len(t.duplicates) == 0 {
 		return nil
 	}
-	t.forgetRivals(now)
-	for key, r := range t.rivals {
+	t.expireDuplicates(now)
+	for key, r := range t.duplicates {
 		e := t.nodes[key.id]
-		if r.beats < rivalBeats || key.from == e.from || now.Sub(r.last) > node.Beats(e.interval, node.SilentBeats) {
+		if r.beats < minDuplicateBeats || key.from == e.from || now.Sub(r.lastSeen) > node.Beats(e.interval, node.SilentBeats) {
 			continue // it is the one that is listed now, or was repaired
 		}
 		name := "a node"
@@ -161,7 +161,7 @@ func (t *Table) rivalFindings(now time.Time) (all []Finding) {
 		}
 		problem := fmt.Sprintf("two agents have the node id %s, so only one of them gets requests: "+
 			"%s at %v, and %q, sending beats from %v", key.id.Short(), name, e.addr, r.name, key.from)
-		all = append(all, newFinding(FindingClone, problem, cloneRemedy, r.since))
+		all = append(all, newFinding(FindingClone, problem, cloneRemedy, r.firstSeen))
 	}
 	slices.SortFunc(all, func(a, b Finding) int { return a.Since.Compare(b.Since) })
 	return all

@@ -12,7 +12,7 @@ import (
 )
 
 // Without keys, one beat with the greatest boot that there is must not silence a node for good.
-func TestOneForgedBeatSilencesNobodyForEver(t *testing.T) {
+func TestNodeRecoversFromForgedBootNumber(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	real := func(sequence uint64, at time.Time) Result { return table.Observe(beat(1, sequence, "a"), from, at) }
 	real(1, start)
@@ -34,7 +34,7 @@ func TestTwoAgentsWithOneIDAreSeenByOthers(t *testing.T) {
 	other := netip.MustParseAddr("10.58.4.77")
 	said := func(at time.Time) string {
 		var all []string
-		for _, f := range table.rivalFindings(at) {
+		for _, f := range table.duplicateFindings(at) {
 			all = append(all, f.Text)
 		}
 		return strings.Join(all, "; ")
@@ -54,12 +54,12 @@ func TestTwoAgentsWithOneIDAreSeenByOthers(t *testing.T) {
 	if text := said(start.Add(5 * time.Second)); !strings.Contains(text, "two agents have the node id") || !strings.Contains(text, "sending beats from 10.58.4.77") {
 		t.Errorf("it says %q", text)
 	}
-	if text := said(start.Add(5*time.Second + twinFor + time.Second)); text != "" {
+	if text := said(start.Add(5*time.Second + cloneExpiry + time.Second)); text != "" {
 		t.Errorf("long after it still says %q", text)
 	}
 }
 
-func TestEachOfThreeClonesIsNamedUntilItIsRepaired(t *testing.T) {
+func TestEachCloneIsReportedUntilRepaired(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	at, sequence := start, uint64(0)
 	for _, others := range []int{2, 1, 0} {
@@ -70,19 +70,19 @@ func TestEachOfThreeClonesIsNamedUntilItIsRepaired(t *testing.T) {
 				table.Observe(beat(uint64(3+i), sequence, "a"), netip.AddrFrom4([4]byte{10, 58, 4, byte(77 + i)}), at)
 			}
 		}
-		if all := table.rivalFindings(at); len(all) != others {
+		if all := table.duplicateFindings(at); len(all) != others {
 			t.Errorf("with %d others: %+v", others, all)
 		}
 	}
 }
 
 // Our boot is 5. A twin below that goes on beating.
-func TestTwinThatAllListenedToIsOutlived(t *testing.T) {
-	for state, after := range map[node.State]time.Duration{node.Up: 3 * time.Second, node.Leaving: lookEvery} {
-		var tw twin
-		tw.heard(&node.Node{Boot: 9, Interval: time.Second, State: state}, from, start)
-		tw.heard(&node.Node{Boot: 3, Interval: time.Second}, from, start.Add(after))
-		if tw.gone(5, start) || !tw.gone(5, start.Add(after)) || tw.gone(10, start.Add(after)) {
+func TestPreferredCloneDisappears(t *testing.T) {
+	for state, after := range map[node.State]time.Duration{node.Up: 3 * time.Second, node.Leaving: networkCheckInterval} {
+		var tw cloneTracker
+		tw.recordBeat(&node.Node{Boot: 9, Interval: time.Second, State: state}, from, start)
+		tw.recordBeat(&node.Node{Boot: 3, Interval: time.Second}, from, start.Add(after))
+		if tw.hasDisappeared(5, start) || !tw.hasDisappeared(5, start.Add(after)) || tw.hasDisappeared(10, start.Add(after)) {
 			t.Errorf("%v after it said %v: %+v", after, state, tw)
 		}
 	}

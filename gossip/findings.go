@@ -38,8 +38,8 @@ func FindingKinds() []string {
 // Findings returns what is wrong at that time, the cause before its consequences.
 func (g *Gossiper) Findings(now time.Time) []Finding {
 	g.mu.Lock()
-	links, addr, alone, igmp := g.links, g.addr.Addr(), g.suspicion, g.snooping
-	silent, clone, rivals := len(g.suspicion.nodes), g.twin, g.table.rivalFindings(now)
+	links, addr, isolation, igmp := g.links, g.announcedAddr.Addr(), g.isolation, g.snooping
+	silent, clone, duplicates := len(g.isolation.nodes), g.clone, g.table.duplicateFindings(now)
 	g.mu.Unlock()
 	if len(links) == 0 {
 		return nil
@@ -47,38 +47,38 @@ func (g *Gossiper) Findings(now time.Time) []Finding {
 	var all []Finding
 	const outageRemedy = "check the network interface and its routes, and run backhand doctor"
 	for _, l := range links {
-		if since, err := l.health.outage(); err != nil {
+		if since, err := l.health.sendOutage(); err != nil {
 			problem := fmt.Sprintf("cannot send beats to %v (retrying): %v", l, err)
 			all = append(all, newFinding(FindingOutage, problem, outageRemedy, since))
 		}
-		if since, err := l.health.unreadable(); err != nil {
+		if since, err := l.health.receiveOutage(); err != nil {
 			problem := fmt.Sprintf("cannot receive beats on %v (retrying): %v", l, err)
 			all = append(all, newFinding(FindingOutage, problem, outageRemedy, since))
 		}
 	}
 	for _, l := range links {
-		if since, deaf := l.health.deaf(now); deaf && looperOf(l.Transport) != nil {
+		if since, missing := l.health.loopbackMissing(now); missing && asLoopbackTransport(l.Transport) != nil {
 			all = append(all, g.loopbackFinding(l, addr, since))
 		}
 	}
-	if igmp.told() {
-		all = append(all, igmp.finding(strings.Join(groups(links), " and ")))
+	if igmp.shouldReport() {
+		all = append(all, igmp.finding(strings.Join(multicastGroups(links), " and ")))
 	}
-	if alone.holds() {
-		all = append(all, aloneFinding(silent, alone.since))
+	if isolation.isIsolated() {
+		all = append(all, aloneFinding(silent, isolation.since))
 	}
 	if f, late := g.lateness.finding(); late {
 		all = append(all, f)
 	}
-	if f, there := clone.finding(g.cfg.ID, now); there {
+	if f, ok := clone.finding(g.cfg.ID, now); ok {
 		all = append(all, f)
 	}
-	return append(all, rivals...)
+	return append(all, duplicates...)
 }
 
 func (g *Gossiper) loopbackFinding(l *link, addr netip.Addr, since time.Time) Finding {
 	remedy := "check whether a firewall on this host drops incoming packets for that port"
-	if addr.IsValid() && !g.accepts(addr.Unmap()) {
+	if addr.IsValid() && !g.acceptsAddr(addr.Unmap()) {
 		remedy = fmt.Sprintf("add the network of this host's own address %v to gossip.accept", addr)
 	}
 	problem := fmt.Sprintf("this host does not receive its own beats to %v, so it probably does not "+
@@ -93,44 +93,44 @@ func aloneFinding(nodes int, since time.Time) Finding {
 		"firewall on the gossip port, and run backhand doctor", since)
 }
 
-// groups returns the destinations of multicast.
-func groups(links []*link) (to []string) {
+// multicastGroups returns the destinations of multicast.
+func multicastGroups(links []*link) (to []string) {
 	for _, l := range links {
-		if t := looperOf(l.Transport); t != nil && t.Multicast() {
+		if t := asLoopbackTransport(l.Transport); t != nil && t.Multicast() {
 			to = append(to, l.String())
 		}
 	}
 	return to
 }
 
-// teller logs findings when they begin and when they are over, each kind at most once a minute. Outages and clones are not
+// findingLogger logs findings when they begin and when they are over, each kind at most once a minute. Outages and clones are not
 // among them: those are logged at once where they are noticed.
-type teller struct {
-	open map[string]bool
-	next map[string]time.Time
+type findingLogger struct {
+	active    map[string]bool
+	nextLogAt map[string]time.Time
 }
 
-const tellEvery = time.Minute
+const findingLogInterval = time.Minute
 
-func (t *teller) tell(log *slog.Logger, found []Finding, now time.Time) {
-	if len(found) == 0 && len(t.open) == 0 {
+func (t *findingLogger) logChanges(log *slog.Logger, found []Finding, now time.Time) {
+	if len(found) == 0 && len(t.active) == 0 {
 		return
 	}
-	holds := map[string]bool{}
+	present := map[string]bool{}
 	for _, f := range found {
-		if f.Kind == FindingOutage || f.Kind == FindingClone || holds[f.Kind] {
+		if f.Kind == FindingOutage || f.Kind == FindingClone || present[f.Kind] {
 			continue
 		}
-		holds[f.Kind] = true
-		if !t.open[f.Kind] && !now.Before(t.next[f.Kind]) {
+		present[f.Kind] = true
+		if !t.active[f.Kind] && !now.Before(t.nextLogAt[f.Kind]) {
 			log.Warn(f.Text, "finding", f.Kind)
-			t.open[f.Kind], t.next[f.Kind] = true, now.Add(tellEvery)
+			t.active[f.Kind], t.nextLogAt[f.Kind] = true, now.Add(findingLogInterval)
 		}
 	}
-	for kind := range t.open {
-		if !holds[kind] {
+	for kind := range t.active {
+		if !present[kind] {
 			log.Info("finding resolved", "finding", kind)
-			delete(t.open, kind)
+			delete(t.active, kind)
 		}
 	}
 }

@@ -52,7 +52,7 @@ func (a *agent) mustLog(t *testing.T, kind string, began, over int) {
 	}
 }
 
-func TestCutOff(t *testing.T) {
+func TestIsolationFinding(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
@@ -96,7 +96,7 @@ func addressesOf(numbers ...byte) (list []netip.Addr) {
 }
 
 // A network that loses every third beat is bad, but nobody is alone in it.
-func TestLossIsNoCut(t *testing.T) {
+func TestPacketLossIsNotIsolation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(5)
 		var all []*agent
@@ -193,7 +193,7 @@ func TestNoLoopback(t *testing.T) {
 	}
 }
 
-func TestSwitchThatForgets(t *testing.T) {
+func TestIGMPSnoopingFinding(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
@@ -258,7 +258,7 @@ func TestLateFinding(t *testing.T) {
 }
 
 // A host whose interface goes and comes back with another address is heard within two intervals, and hears.
-func TestNetworkOfTheHostChanges(t *testing.T) {
+func TestHostNetworkChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
 		var down atomic.Bool
@@ -303,7 +303,7 @@ func TestNetworkOfTheHostChanges(t *testing.T) {
 	})
 }
 
-func TestCannotReceiveIsFound(t *testing.T) {
+func TestReceiveOutageFinding(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
 		link := &broken{Transport: network.Transport(address(1))}

@@ -25,8 +25,8 @@ type Focus struct {
 const (
 	// FocusFrom is up to how many nodes all are listed.
 	FocusFrom = 1024
-	// wantedFor is for how long a node is listed that somebody asked for by its id.
-	wantedFor = 10 * time.Minute
+	// lookupFocusDuration is for how long a node is listed that somebody asked for by its id.
+	lookupFocusDuration = 10 * time.Minute
 )
 
 // Survey returns the peers as Nodes does, but for those that the focus leaves out, which are added up.
@@ -52,8 +52,8 @@ func (g *Gossiper) Matching(match func(*node.Node) bool) (out []*node.Node) {
 	defer g.mu.Unlock()
 	var n node.Node
 	for id, e := range g.table.nodes {
-		if e.brief(id, &n); match(&n) {
-			out = append(out, e.shown(id))
+		if e.fillSummary(id, &n); match(&n) {
+			out = append(out, e.publishedNode(id))
 		}
 	}
 	return out
@@ -72,17 +72,17 @@ func (t *Table) Find(id node.ID, now time.Time) *node.Node {
 	if e == nil {
 		return nil
 	}
-	e.wanted, e.detailed = node.Nanos(now), true
-	return e.shown(id)
+	e.lookedUpAt, e.wantDetail = node.Nanos(now), true
+	return e.publishedNode(id)
 }
 
 // Survey returns the nodes in focus as AppendNodes does, and the sums of the others: nil if there are none. Who comes into
 // focus is listed from its next beat on, and of who goes out of it the detail is forgotten.
 func (t *Table) Survey(now time.Time, f Focus) ([]*node.Node, *node.Others) {
 	all := f.All || len(t.nodes) <= FocusFrom
-	var last map[string]uint64
+	var maxDistances map[string]uint64
 	if !all {
-		last = t.lastInFocus(now, f)
+		maxDistances = t.maxFocusDistances(now, f)
 	}
 	nodes := make([]*node.Node, 0, min(len(t.nodes), FocusFrom))
 	var others *node.Others
@@ -91,19 +91,19 @@ func (t *Table) Survey(now time.Time, f Focus) ([]*node.Node, *node.Others) {
 	var traffic []node.Traffic  // too
 	for id, e := range t.nodes {
 		switch {
-		case all, node.Nanos(now)-e.wanted < int64(wantedFor), f.Addrs[e.addr.Addr()], e.within(f.Front, last, now):
-			e.detailed = true
+		case all, node.Nanos(now)-e.lookedUpAt < int64(lookupFocusDuration), f.Addrs[e.addr.Addr()], e.inFocus(f.Front, maxDistances, now):
+			e.wantDetail = true
 			if e.detail != nil {
-				nodes = append(nodes, e.shown(id))
+				nodes = append(nodes, e.publishedNode(id))
 				continue
 			}
 		default:
-			e.forget()
+			e.dropDetail()
 		}
 		if others == nil {
 			others = &node.Others{}
 		}
-		e.brief(id, &n)
+		e.fillSummary(id, &n)
 		services = e.appendServices(services[:0])
 		traffic = e.appendTraffic(traffic[:0])
 		n.Traffic = traffic
@@ -112,43 +112,43 @@ func (t *Table) Survey(now time.Time, f Focus) ([]*node.Node, *node.Others) {
 	return nodes, others
 }
 
-// lastInFocus returns for each farm the greatest distance that is in focus.
-func (t *Table) lastInFocus(now time.Time, f Focus) map[string]uint64 {
-	last := make(map[string]uint64, len(f.Farms))
+// maxFocusDistances returns for each farm the greatest distance that is in focus.
+func (t *Table) maxFocusDistances(now time.Time, f Focus) map[string]uint64 {
+	maxDistances := make(map[string]uint64, len(f.Farms))
 	var all []uint64
-	for farm, wanted := range f.Farms {
+	for farm, count := range f.Farms {
 		all = all[:0]
 		for _, e := range t.nodes {
-			if m := e.choosable(farm, now); m != nil {
+			if m := e.eligibleFarm(farm, now); m != nil {
 				all = append(all, node.Distance(f.Front, m.hash))
 			}
 		}
-		if len(all) <= wanted {
-			last[farm] = math.MaxUint64
+		if len(all) <= count {
+			maxDistances[farm] = math.MaxUint64
 			continue
 		}
 		slices.Sort(all)
-		last[farm] = all[max(wanted, 1)-1]
+		maxDistances[farm] = all[max(count, 1)-1]
 	}
-	return last
+	return maxDistances
 }
 
-// choosable returns the farm if the node may be chosen for it, as far as it is known here; else nil: who is silent makes room for
+// eligibleFarm returns the farm if the node may be chosen for it, as far as it is known here; else nil: who is silent makes room for
 // another in the focus, as chains have dropped it.
-func (e *entry) choosable(name string, now time.Time) *farm {
+func (e *tableEntry) eligibleFarm(name string, now time.Time) *farmEntry {
 	if e.state != node.Up || e.ageAt(now) > node.Beats(e.interval, node.SilentBeats) {
 		return nil
 	}
-	f := e.find(name)
+	f := e.findFarm(name)
 	if f == nil || !f.ready {
 		return nil
 	}
 	return f
 }
 
-func (e *entry) within(front uint64, last map[string]uint64, now time.Time) bool {
-	for farm, most := range last {
-		if f := e.choosable(farm, now); f != nil && node.Distance(front, f.hash) <= most {
+func (e *tableEntry) inFocus(front uint64, maxDistances map[string]uint64, now time.Time) bool {
+	for farm, maxDistance := range maxDistances {
+		if f := e.eligibleFarm(farm, now); f != nil && node.Distance(front, f.hash) <= maxDistance {
 			return true
 		}
 	}

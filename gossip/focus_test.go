@@ -28,7 +28,7 @@ func many(n int) *Table {
 	return table
 }
 
-func TestSurveyListsWhoIsInFocusAndAddsUpTheOthers(t *testing.T) {
+func TestSurveyListsFocusAndAggregatesRest(t *testing.T) {
 	table := many(5000)
 	f := Focus{Front: node.FrontOf(selfID), Farms: map[string]int{"web": 100, "none": 7}}
 	nodes, others := table.Survey(start, f)
@@ -56,7 +56,7 @@ func TestSurveyListsWhoIsInFocusAndAddsUpTheOthers(t *testing.T) {
 	}
 }
 
-func TestWhoIsAskedForIsListed(t *testing.T) {
+func TestFindBringsNodeIntoFocus(t *testing.T) {
 	table := many(5000)
 	f := Focus{Front: node.FrontOf(selfID)}
 	lists := func(at time.Time) bool {
@@ -81,7 +81,7 @@ func TestWhoIsAskedForIsListed(t *testing.T) {
 	b := sealed(of(id(1007), beat(1, 2)))
 	b.Node.Zone = "b"
 	table.Observe(b, from, start)
-	if !lists(start) || !lists(start.Add(wantedFor-1)) || lists(start.Add(wantedFor)) {
+	if !lists(start) || !lists(start.Add(lookupFocusDuration-1)) || lists(start.Add(lookupFocusDuration)) {
 		t.Error("it must be listed from its next beat on for ten minutes")
 	}
 	if n := table.Find(id(1007), start); n.Zone != "" {
@@ -89,7 +89,7 @@ func TestWhoIsAskedForIsListed(t *testing.T) {
 	}
 }
 
-func TestWhoStandsAtAWantedAddressIsListed(t *testing.T) {
+func TestFocusIncludesWantedAddresses(t *testing.T) {
 	table := many(2000)
 	b := sealed(of(id(999), beat(1, 1)))
 	b.Node.Addr = netip.MustParseAddrPort("10.58.4.99:8080")
@@ -110,7 +110,7 @@ func TestWhoStandsAtAWantedAddressIsListed(t *testing.T) {
 	}
 }
 
-func TestWhoMayNotBeChosenMakesRoomInTheFocus(t *testing.T) {
+func TestIneligibleNodesLeaveFocus(t *testing.T) {
 	table := many(5000)
 	f := Focus{Front: node.FrontOf(selfID), Farms: map[string]int{"web": 10}}
 	before, _ := table.Survey(start, f)
@@ -151,7 +151,7 @@ func TestWhoMayNotBeChosenMakesRoomInTheFocus(t *testing.T) {
 	}
 }
 
-func TestAllAreListedWhereThereAreFewOrAllAreWanted(t *testing.T) {
+func TestSurveyListsAllIfSmallOrRequested(t *testing.T) {
 	for _, tc := range []struct {
 		name  string
 		nodes int
@@ -191,21 +191,21 @@ func sealedBeats(b testing.TB, nodes, sequences int) (keys *wire.Keyring, beats 
 }
 
 // A beat of one of ten thousand nodes, sealed: from the datagram to the table.
-func BenchmarkReceiveSealed10000(b *testing.B) {
+func BenchmarkReceiveEncrypted10000(b *testing.B) {
 	keys, beats := sealedBeats(b, 10000, 5)
 	g := receiving(b, keys)
 	r := receiver{g: g, parser: wire.NewParser(g.cluster)}
 	for _, d := range beats[:10000] {
-		r.take(d, from)
+		r.handleDatagram(d, from)
 	}
 	b.ReportAllocs()
 	for n := 0; b.Loop(); n++ {
 		if n%40000 == 0 && n > 0 { // the table forgets what it knows of the order
 			for _, e := range g.table.nodes {
-				e.last.sequence, e.sealed.sequence = 1, 1
+				e.lastBeat.sequence, e.lastEncrypted.sequence = 1, 1
 			}
 		}
-		r.take(beats[10000+n%40000], from)
+		r.handleDatagram(beats[10000+n%40000], from)
 	}
 	if taken := g.Counters(); taken.Dropped != [Reasons]uint64{} {
 		b.Errorf("%v were dropped", taken.Dropped)
@@ -217,7 +217,7 @@ func TestReceivingABeatAllocatesNothing(t *testing.T) {
 	g := receiving(t, keys)
 	r := receiver{g: g, parser: wire.NewParser(g.cluster)}
 	next := 0
-	take := func() { r.take(beats[next], from); next++ }
+	take := func() { r.handleDatagram(beats[next], from); next++ }
 	take()
 	if n := testing.AllocsPerRun(100, take); n != 0 {
 		t.Errorf("%v allocations for a beat, want none", n)
@@ -241,7 +241,7 @@ func BenchmarkMemory10000(b *testing.B) {
 		g := receiving(b, keys)
 		r := receiver{g: g, parser: wire.NewParser(g.cluster)}
 		for _, d := range beats {
-			r.take(d, from)
+			r.handleDatagram(d, from)
 		}
 		nodes, others := g.Survey(time.Now(), Focus{Front: node.FrontOf(selfID), Farms: map[string]int{"web": 200}})
 		b.ReportMetric((heap()-before)/10000, "B/node")

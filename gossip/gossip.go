@@ -55,44 +55,44 @@ type Config struct {
 
 // Gossiper announces one node and listens to the others. Its methods may be called by any number of goroutines.
 type Gossiper struct {
-	cfg      Config
-	cluster  wire.Hash
-	start    time.Time
-	interval atomic.Int64
-	accept   atomic.Pointer[[]netip.Prefix]
-	keys     atomic.Pointer[wire.Keyring]
-	boot     atomic.Uint64
-	sequence atomic.Uint64 // of the beat that was sent last
-	notes    atomic.Uint64 // that were sent: the sequence of the last one
-	counters counters
+	cfg            Config
+	cluster        wire.Hash
+	start          time.Time
+	interval       atomic.Int64
+	acceptPrefixes atomic.Pointer[[]netip.Prefix]
+	keys           atomic.Pointer[wire.Keyring]
+	boot           atomic.Uint64
+	sequence       atomic.Uint64 // of the beat that was sent last
+	noteSequence   atomic.Uint64 // that were sent: the sequence of the last one
+	counters       counters
 
-	leaving atomic.Bool
-	leave   chan chan struct{} // what comes is closed by the announcer when the leaving beats are out
-	soon    chan struct{}
-	changed chan struct{}
-	started atomic.Bool
-	ended   chan struct{}
+	leaving       atomic.Bool
+	leaveRequests chan chan struct{} // what comes is closed by the announcer when the leaving beats are out
+	beatRequests  chan struct{}
+	changed       chan struct{}
+	started       atomic.Bool
+	done          chan struct{}
 
-	dropLog    [Reasons]seldom
-	cloneLog   seldom
-	receiveLog seldom
-	lateness   lateness
+	dropLogThrottle    [Reasons]logThrottle
+	cloneLogThrottle   logThrottle
+	receiveLogThrottle logThrottle
+	lateness           latenessTracker
 
-	mu        sync.Mutex
-	table     *Table
-	suspicion suspicion
-	snooping  snooping
-	addr      netip.AddrPort // that we announced last
-	twin      twin
-	links     []*link // never changed, but replaced
-	running   context.Context
-	wg        sync.WaitGroup // of the goroutines that receive
+	mu            sync.Mutex
+	table         *Table
+	isolation     isolationDetector
+	snooping      snoopingDetector
+	announcedAddr netip.AddrPort // that we announced last
+	clone         cloneTracker
+	links         []*link // never changed, but replaced
+	runCtx        context.Context
+	receivers     sync.WaitGroup // of the goroutines that receive
 }
 
 // link is a transport in use.
 type link struct {
 	Transport
-	health health
+	health linkHealth
 }
 
 // New checks the configuration and returns a Gossiper that does nothing until Run.
@@ -116,8 +116,8 @@ func New(cfg Config) (*Gossiper, error) {
 	}
 	g := &Gossiper{
 		cfg: cfg, cluster: wire.HashCluster(cfg.Cluster), start: time.Now(), table: NewTable(cfg.ID, cfg.Boot),
-		leave: make(chan chan struct{}), soon: make(chan struct{}, 1), changed: make(chan struct{}, 1),
-		ended: make(chan struct{}),
+		leaveRequests: make(chan chan struct{}), beatRequests: make(chan struct{}, 1), changed: make(chan struct{}, 1),
+		done: make(chan struct{}),
 	}
 	if err := g.SetInterval(cfg.Interval); err != nil {
 		return nil, err
@@ -135,24 +135,24 @@ func (g *Gossiper) Run(ctx context.Context) error {
 	if !g.started.CompareAndSwap(false, true) {
 		return errors.New("gossip: Run called more than once")
 	}
-	defer close(g.ended)
+	defer close(g.done)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
 	g.mu.Lock()
-	g.running = ctx
+	g.runCtx = ctx
 	for _, l := range g.links {
-		g.wg.Go(func() { g.receive(ctx, l) })
+		g.receivers.Go(func() { g.receiveLoop(ctx, l) })
 	}
 	g.mu.Unlock()
 
 	var wg sync.WaitGroup
-	wg.Go(func() { g.announce(ctx) })
-	wg.Go(func() { g.watch(ctx) })
+	wg.Go(func() { g.runAnnouncer(ctx) })
+	wg.Go(func() { g.monitorNetwork(ctx) })
 	wg.Wait()
 
 	g.SetTransports(nil)
-	g.wg.Wait()
+	g.receivers.Wait()
 	return nil
 }
 
@@ -160,19 +160,19 @@ func (g *Gossiper) Run(ctx context.Context) error {
 // are closed; so are all of them once Run has ended.
 func (g *Gossiper) SetTransports(list []Transport) {
 	g.mu.Lock()
-	ended := g.running != nil && g.running.Err() != nil
+	ended := g.runCtx != nil && g.runCtx.Err() != nil
 	var links []*link
 	for _, t := range list {
 		l := &link{Transport: t}
-		l.health.opened(time.Now())
+		l.health.recordJoin(time.Now())
 		switch i := slices.IndexFunc(g.links, func(l *link) bool { return l.Transport == t }); {
 		case ended:
 			_ = t.Close()
 			continue
 		case i >= 0:
 			l = g.links[i]
-		case g.running != nil:
-			g.wg.Go(func() { g.receive(g.running, l) })
+		case g.runCtx != nil:
+			g.receivers.Go(func() { g.receiveLoop(g.runCtx, l) })
 		}
 		links = append(links, l)
 	}
@@ -189,7 +189,7 @@ func (g *Gossiper) SetTransports(list []Transport) {
 // SetAccept replaces Config.Accept. It holds for every beat that comes from now on; nodes that are listed stay.
 func (g *Gossiper) SetAccept(accept []netip.Prefix) {
 	accept = slices.Clone(accept)
-	g.accept.Store(&accept)
+	g.acceptPrefixes.Store(&accept)
 }
 
 // SetKeys replaces Config.Keys. It holds for every beat that comes from now on, and a beat of ours tells of it at once; nodes
@@ -215,7 +215,7 @@ func (g *Gossiper) SetInterval(d time.Duration) error {
 // does not wait.
 func (g *Gossiper) Beat() {
 	select {
-	case g.soon <- struct{}{}:
+	case g.beatRequests <- struct{}{}:
 	default: // one is under way that will tell of this change too
 	}
 }
@@ -230,15 +230,15 @@ func (g *Gossiper) Leave(ctx context.Context) {
 	}
 	out := make(chan struct{})
 	select {
-	case g.leave <- out:
-	case <-g.ended:
+	case g.leaveRequests <- out:
+	case <-g.done:
 		return
 	case <-ctx.Done():
 		return
 	}
 	select {
 	case <-out:
-	case <-g.ended:
+	case <-g.done:
 	case <-ctx.Done():
 	}
 }
@@ -257,18 +257,18 @@ func (g *Gossiper) Nodes(now time.Time) []*node.Node {
 func (g *Gossiper) Changed() <-chan struct{} { return g.changed }
 
 // Counters returns what was counted up to now.
-func (g *Gossiper) Counters() Counters { return g.counters.read() }
+func (g *Gossiper) Counters() Counters { return g.counters.snapshot() }
 
-// announced notes the address that we announce, and returns the transports to do it by.
-func (g *Gossiper) announced(addr netip.AddrPort) []*link {
+// setAnnouncedAddr notes the address that we announce, and returns the transports to do it by.
+func (g *Gossiper) setAnnouncedAddr(addr netip.AddrPort) []*link {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.addr = addr
+	g.announcedAddr = addr
 	return g.links
 }
 
-// alone reports whether there is nobody to announce to.
-func (g *Gossiper) alone() bool {
+// hasNoLinks reports whether there is nobody to announce to.
+func (g *Gossiper) hasNoLinks() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return len(g.links) == 0

@@ -197,7 +197,7 @@ func TestPartitionHeals(t *testing.T) {
 }
 
 // Nodes that hear one another again are heard at once, too: until then they would refuse each other's requests.
-func TestHeardAgainByBoth(t *testing.T) {
+func TestBothSidesRecoverAfterPartition(t *testing.T) {
 	t.Parallel()
 	for parted, times := range map[time.Duration]int{20 * time.Second: 10, 2 * time.Hour: 1} {
 		synctest.Test(t, func(t *testing.T) {
@@ -276,7 +276,7 @@ func TestSixtyFourFarmsArrive(t *testing.T) {
 	})
 }
 
-func TestNewRefuses(t *testing.T) {
+func TestNewRejects(t *testing.T) {
 	for name, change := range map[string]func(*gossip.Config){
 		"no cluster":        func(c *gossip.Config) { c.Cluster = "" },
 		"no id":             func(c *gossip.Config) { c.ID = node.ID{} },

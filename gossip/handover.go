@@ -8,13 +8,13 @@ import (
 	"backhand/gossip/wire"
 )
 
-// estate is what a Gossiper leaves to that of the next process. Other versions read it: names stay as they are.
-type estate struct {
+// handoverState is what a Gossiper leaves to that of the next process. Other versions read it: names stay as they are.
+type handoverState struct {
 	Sequence, Notes uint64
-	Nodes           []heardNode
+	Nodes           []handoverNode
 }
 
-type heardNode struct {
+type handoverNode struct {
 	Node  *node.Node
 	Ago   time.Duration // since it was heard
 	Brief bool          // it is out of focus
@@ -22,32 +22,32 @@ type heardNode struct {
 
 // HandOver closes the transports, without a word to the others, and returns what a Gossiper of another process needs to go on with
 // the same id and boot, as JSON. If that one fails, resume is to be called before there are transports again.
-func (g *Gossiper) HandOver() (text []byte, resume func(), err error) {
+func (g *Gossiper) HandOver() (state []byte, resume func(), err error) {
 	g.SetTransports(nil)
 	now := time.Now()
-	e := estate{Sequence: g.sequence.Load(), Notes: g.notes.Load()}
+	e := handoverState{Sequence: g.sequence.Load(), Notes: g.noteSequence.Load()}
 	g.mu.Lock()
 	for id, n := range g.table.nodes {
-		e.Nodes = append(e.Nodes, heardNode{n.shown(id), now.Sub(n.heard), n.detail == nil})
+		e.Nodes = append(e.Nodes, handoverNode{n.publishedNode(id), now.Sub(n.receivedAt), n.detail == nil})
 	}
 	g.mu.Unlock()
-	text, err = json.Marshal(e)
-	return text, func() {
+	state, err = json.Marshal(e)
+	return state, func() {
 		// Nobody takes a number again that the other one may have used.
-		away := time.Since(now)
-		least := min(soonGap, time.Duration(float64(g.interval.Load())*(1-node.Jitter)))
-		g.sequence.Add(1 + uint64(away/least))
-		g.notes.Add(uint64(away.Microseconds()))
+		elapsed := time.Since(now)
+		minGap := min(minExtraBeatDelay, time.Duration(float64(g.interval.Load())*(1-node.Jitter)))
+		g.sequence.Add(1 + uint64(elapsed/minGap))
+		g.noteSequence.Add(uint64(elapsed.Microseconds()))
 	}, err
 }
 
 // TakeOver goes on where HandOver has ended; it is called before Run. The time in between, in which nobody listened, does not
 // count against any node.
-func (g *Gossiper) TakeOver(text []byte) error {
-	var e estate
-	err := json.Unmarshal(text, &e) // what it can read of it is of use
+func (g *Gossiper) TakeOver(state []byte) error {
+	var e handoverState
+	err := json.Unmarshal(state, &e) // what it can read of it is of use
 	g.sequence.Store(e.Sequence)
-	g.notes.Store(e.Notes)
+	g.noteSequence.Store(e.Notes)
 	now := time.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -56,7 +56,7 @@ func (g *Gossiper) TakeOver(text []byte) error {
 			continue
 		}
 		if g.table.Observe(&wire.Beat{Node: *h.Node, Part: 1, Parts: 1}, h.Node.From, now.Add(-h.Ago)) == Added && h.Brief {
-			g.table.nodes[h.Node.ID].forget()
+			g.table.nodes[h.Node.ID].dropDetail()
 		}
 	}
 	return err

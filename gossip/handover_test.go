@@ -21,7 +21,7 @@ func successorOf(t *testing.T, text []byte) (*Gossiper, error) {
 	return g, g.TakeOver(text)
 }
 
-func TestPeersGoFromProcessToProcess(t *testing.T) {
+func TestHandOverPreservesPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		text := []byte(estateOfOld)
 		for range 2 {

@@ -31,7 +31,7 @@ type outcome struct {
 }
 
 func (sw aSwitch) run(to float64) (o outcome) {
-	var s snooping
+	var s snoopingDetector
 	joined, since := 0.0, 0.0 // last join; when the switch learned of us
 	heard := 0.0
 	for now := 0.0; now <= to; now += 0.25 {
@@ -54,18 +54,18 @@ func (sw aSwitch) run(to float64) (o outcome) {
 				ID: node.ID{15: byte(i + 1)}, Boot: boot, State: node.Up, Interval: time.Second, Heard: epoch().Add(seconds(heard)),
 			})
 		}
-		m := membership{joined: epoch().Add(seconds(joined))}
+		m := groupMembership{joinedAt: epoch().Add(seconds(joined))}
 		if !sw.deaf {
-			m.looped = epoch().Add(seconds(now))
+			m.loopbackAt = epoch().Add(seconds(now))
 		}
-		if s.look(nodes, m, epoch().Add(seconds(now))) {
+		if s.update(nodes, m, epoch().Add(seconds(now))) {
 			o.rejoins++
 			joined = now
 			if !sw.useless {
 				since = now
 			}
 		}
-		o.told = s.told()
+		o.told = s.shouldReport()
 		if o.told && !o.everTold {
 			o.everTold, o.firstTold = true, now
 		}
@@ -160,8 +160,8 @@ func TestSnooping(t *testing.T) {
 }
 
 // Of a switch that was cured nothing is said any more an hour and ten minutes later.
-func TestSnoopingIsOver(t *testing.T) {
-	var s snooping
+func TestSnoopingFindingClears(t *testing.T) {
+	var s snoopingDetector
 	joined := 0.0
 	for now := 0.0; now <= 3*3600; now += 0.25 {
 		silent := now > 260 && now < 263 || now > 523 && now < 526
@@ -175,23 +175,23 @@ func TestSnoopingIsOver(t *testing.T) {
 		n := func(i byte) *node.Node {
 			return &node.Node{ID: node.ID{15: i}, Boot: 1, State: node.Up, Interval: time.Second, Heard: epoch().Add(seconds(heard))}
 		}
-		m := membership{joined: epoch().Add(seconds(joined)), looped: epoch().Add(seconds(now))}
-		if s.look([]*node.Node{n(1), n(2)}, m, epoch().Add(seconds(now))) {
+		m := groupMembership{joinedAt: epoch().Add(seconds(joined)), loopbackAt: epoch().Add(seconds(now))}
+		if s.update([]*node.Node{n(1), n(2)}, m, epoch().Add(seconds(now))) {
 			joined = now
 		}
-		if now == 530 && s.phase != proven {
+		if now == 530 && s.phase != snoopingConfirmed {
 			t.Fatal("it was not proven by then")
 		}
-		if now == 3600 && !s.told() {
+		if now == 3600 && !s.shouldReport() {
 			t.Error("within the hour nothing is said")
 		}
 	}
-	if s.told() {
+	if s.shouldReport() {
 		t.Error("it is still said after three hours")
 	}
 }
 
-func TestSnoopingNamesTheCures(t *testing.T) {
+func TestSnoopingFindingListsRemedies(t *testing.T) {
 	text := aSwitch{peers: 4, forgets: 260}.run(264).text
 	for _, want := range []string{"all 4 peers", "239.255.221.20:4445,1", "enable an IGMP querier", "disable IGMP snooping", "gossip.peers"} {
 		if !strings.Contains(text, want) {

@@ -7,14 +7,14 @@ import (
 	"testing"
 )
 
-func testInterfaces() []iface {
+func testInterfaces() []hostInterface {
 	addrs := func(all ...string) (out []netip.Prefix) {
 		for _, a := range all {
 			out = append(out, netip.MustParsePrefix(a))
 		}
 		return out
 	}
-	return []iface{
+	return []hostInterface{
 		{net.Interface{Index: 1, Name: "lo", Flags: net.FlagLoopback}, addrs("127.0.0.1/8", "::1/128")},
 		{net.Interface{Index: 2, Name: "eth0"}, addrs("10.58.4.1/24", "10.58.4.9/24", "fe80::1/64", "fd58:4::1/64")},
 		{net.Interface{Index: 3, Name: "eth1"}, nil},
@@ -22,7 +22,7 @@ func testInterfaces() []iface {
 	}
 }
 
-func TestWay(t *testing.T) {
+func TestChooseSendPath(t *testing.T) {
 	const all = "lo 127.0.0.1, lo ::1, eth0 10.58.4.1, eth0 10.58.4.9, eth0 fe80::1, eth0 fd58:4::1, eth2 fe80::2"
 	const to4, to6 = "239.255.221.20:4445,1", "[ff05::db8:4445]:4445,1"
 	for name, tc := range map[string]struct {
@@ -66,7 +66,7 @@ func TestWay(t *testing.T) {
 			if tc.source != "" {
 				cfg.Source = netip.MustParseAddr(tc.source)
 			}
-			w, err := chooseWay(testInterfaces(), cfg)
+			w, err := chooseSendPath(testInterfaces(), cfg)
 			if err == nil {
 				if got := w.ifi.Name + " " + w.source.String(); got != tc.want {
 					t.Errorf("%s, want %s", got, tc.want)
@@ -80,8 +80,8 @@ func TestWay(t *testing.T) {
 	}
 }
 
-func TestWayWhereThereIsNoAddressAtAll(t *testing.T) {
-	_, err := chooseWay([]iface{{net.Interface{Name: "eth1"}, nil}}, SocketConfig{Source: netip.MustParseAddr("10.1.1.1")})
+func TestSendPathWithoutAddresses(t *testing.T) {
+	_, err := chooseSendPath([]hostInterface{{net.Interface{Name: "eth1"}, nil}}, SocketConfig{Source: netip.MustParseAddr("10.1.1.1")})
 	if err == nil || !strings.Contains(err.Error(), "no interface has an address") {
 		t.Errorf("%v", err)
 	}

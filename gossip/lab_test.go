@@ -76,7 +76,7 @@ func send(t *testing.T, from gossip.Transport, text string) {
 
 const group6 = "[ff05::db8:4445]:4445,1"
 
-func TestMulticastOfIPv6(t *testing.T) {
+func TestMulticastIPv6(t *testing.T) {
 	l := newLab6(t, 3)
 	one, two := l.Host(1), l.Host(2)
 	for _, dst := range []string{group6, "[ff02::db8:4445]:4446,255", "[ff01::db8:4445]:4447,1", "[ff05::db8:4445]:4448,0"} {

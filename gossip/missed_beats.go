@@ -8,44 +8,44 @@ import (
 )
 
 const (
-	// quietAfter is how many beats in a row may not come of a node until it counts as quiet. They are few: what is done about
+	// quietAfterBeats is how many beats in a row may not come of a node until it counts as quiet. They are few: what is done about
 	// it takes a while, and chains shall not have dropped anybody by then.
-	quietAfter = 2
-	// togetherWithin is how many intervals apart nodes that fell silent together were heard last.
-	togetherWithin = 2
-	// suspectFrom is how many nodes must fall silent together for us to suspect ourselves. One or two may well be gone.
-	suspectFrom = 3
+	quietAfterBeats = 2
+	// silenceSpreadIntervals is how many intervals apart nodes that fell silent together were heard last.
+	silenceSpreadIntervals = 2
+	// minIsolationPeers is how many nodes must fall silent together for us to suspect ourselves. One or two may well be gone.
+	minIsolationPeers = 3
 )
 
-// quiet reports whether a node has missed its last beats.
-func quiet(n *node.Node, now time.Time) bool { return now.Sub(n.Heard) > n.Beats(quietAfter) }
+// isQuiet reports whether a node has missed its last beats.
+func isQuiet(n *node.Node, now time.Time) bool { return now.Sub(n.Heard) > n.Beats(quietAfterBeats) }
 
-// heard reports whether any node is heard at all.
-func (t *Table) heard(now time.Time) bool {
+// anyNodeActive reports whether any node is anyNodeActive at all.
+func (t *Table) anyNodeActive(now time.Time) bool {
 	for _, e := range t.nodes {
-		if now.Sub(e.heard) <= node.Beats(e.interval, quietAfter) {
+		if now.Sub(e.receivedAt) <= node.Beats(e.interval, quietAfterBeats) {
 			return true
 		}
 	}
 	return false
 }
 
-// peek returns all nodes as far as everybody is known, without their farms.
-func (t *Table) peek() []*node.Node {
+// nodeSummaries returns all nodes as far as everybody is known, without their farms.
+func (t *Table) nodeSummaries() []*node.Node {
 	all, out := make([]node.Node, len(t.nodes)), make([]*node.Node, 0, len(t.nodes))
 	for id, e := range t.nodes {
 		n := &all[len(out)]
-		e.brief(id, n)
+		e.fillSummary(id, n)
 		out = append(out, n)
 	}
 	return out
 }
 
-// fallen returns the nodes that fell silent together, and when the last beat came of all, if not one is heard any more.
+// silentTogether returns the nodes that fell silent together, and when the last beat came of all, if not one is heard any more.
 // Who had been silent before is not among them, nor who has left.
-func fallen(nodes []*node.Node, now time.Time) (together []*node.Node, last time.Time) {
+func silentTogether(nodes []*node.Node, now time.Time) (together []*node.Node, last time.Time) {
 	for _, n := range nodes {
-		if !quiet(n, now) {
+		if !isQuiet(n, now) {
 			return nil, time.Time{}
 		}
 		if n.Heard.After(last) {
@@ -53,59 +53,59 @@ func fallen(nodes []*node.Node, now time.Time) (together []*node.Node, last time
 		}
 	}
 	for _, n := range nodes {
-		if n.State != node.Leaving && last.Sub(n.Heard) <= togetherWithin*n.Interval {
+		if n.State != node.Leaving && last.Sub(n.Heard) <= silenceSpreadIntervals*n.Interval {
 			together = append(together, n)
 		}
 	}
 	return together, last
 }
 
-// suspicion is that of a node against itself: if all peers fall silent at once, then rather this host is deaf than all of
+// isolationDetector is that of a node against itself: if all peers fall silent at once, then rather this host is deaf than all of
 // them are dead. It lasts until most of them are heard again. It has no lock and no clock.
-type suspicion struct {
-	since time.Time           // when anybody was heard last; zero: there is no suspicion
-	nodes map[node.ID]suspect // that fell silent together
+type isolationDetector struct {
+	since time.Time              // when anybody was heard last; zero: there is no suspicion
+	nodes map[node.ID]silentPeer // that fell silent together
 }
 
-// suspect is a node as it was heard last.
-type suspect struct {
-	addr  netip.AddrPort
-	quiet time.Time // from then on
+// silentPeer is a node as it was heard last.
+type silentPeer struct {
+	addr    netip.AddrPort
+	quietAt time.Time // from then on
 }
 
-func newSuspect(n *node.Node) suspect {
-	return suspect{addr: n.Addr, quiet: n.Heard.Add(n.Beats(quietAfter))}
+func newSilentPeer(n *node.Node) silentPeer {
+	return silentPeer{addr: n.Addr, quietAt: n.Heard.Add(n.Beats(quietAfterBeats))}
 }
 
-// look takes all nodes that are known, and begins or ends the suspicion.
-func (s *suspicion) look(nodes []*node.Node, now time.Time) {
-	if !s.holds() {
-		if together, last := fallen(nodes, now); len(together) >= suspectFrom {
-			s.since, s.nodes = last, make(map[node.ID]suspect, len(together))
+// update takes all nodes that are known, and begins or ends the suspicion.
+func (s *isolationDetector) update(nodes []*node.Node, now time.Time) {
+	if !s.isIsolated() {
+		if together, last := silentTogether(nodes, now); len(together) >= minIsolationPeers {
+			s.since, s.nodes = last, make(map[node.ID]silentPeer, len(together))
 			for _, n := range together {
-				s.nodes[n.ID] = newSuspect(n)
+				s.nodes[n.ID] = newSilentPeer(n)
 			}
 		}
 		return
 	}
-	heard := 0 // newcomers count: they may be the same hosts, set up anew
+	active := 0 // newcomers count: they may be the same hosts, set up anew
 	for _, n := range nodes {
-		if !quiet(n, now) {
-			heard++
+		if !isQuiet(n, now) {
+			active++
 		}
 		switch _, ok := s.nodes[n.ID]; {
 		case ok && n.State == node.Leaving:
 			delete(s.nodes, n.ID)
 		case ok:
-			s.nodes[n.ID] = newSuspect(n)
+			s.nodes[n.ID] = newSilentPeer(n)
 		}
 	}
-	if 2*heard > len(s.nodes) || len(s.nodes) == 0 {
-		*s = suspicion{}
+	if 2*active > len(s.nodes) || len(s.nodes) == 0 {
+		*s = isolationDetector{}
 	}
 }
 
-func (s *suspicion) holds() bool { return !s.since.IsZero() }
+func (s *isolationDetector) isIsolated() bool { return !s.since.IsZero() }
 
 // Suspects returns the nodes that are silent now because, as it seems, this host is cut off from beats, and their addresses:
 // at least three peers were heard, and all fell silent within two intervals of one another. Those to which TCP still
@@ -115,12 +115,12 @@ func (g *Gossiper) Suspects(now time.Time) map[node.ID]netip.AddrPort {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	var all map[node.ID]netip.AddrPort
-	for id, s := range g.suspicion.nodes {
-		if !now.After(s.quiet) {
+	for id, s := range g.isolation.nodes {
+		if !now.After(s.quietAt) {
 			continue // who is heard needs nobody's help
 		}
 		if all == nil {
-			all = make(map[node.ID]netip.AddrPort, len(g.suspicion.nodes))
+			all = make(map[node.ID]netip.AddrPort, len(g.isolation.nodes))
 		}
 		all[id] = s.addr
 	}

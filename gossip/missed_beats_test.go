@@ -62,7 +62,7 @@ func peersAt(lives []life, now float64) (nodes []*node.Node) {
 	return nodes
 }
 
-func TestSuspicion(t *testing.T) {
+func TestIsolationDetector(t *testing.T) {
 	to := func(until ...float64) (lives []life) {
 		for _, u := range until {
 			lives = append(lives, life{until: u})
@@ -127,7 +127,7 @@ func TestSuspicion(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			g := &Gossiper{}
 			for now := 0.0; now <= tc.at; now += 0.25 {
-				g.suspicion.look(peersAt(tc.peers, now), epoch().Add(seconds(now)))
+				g.isolation.update(peersAt(tc.peers, now), epoch().Add(seconds(now)))
 			}
 			var got []string
 			for id, addr := range g.Suspects(epoch().Add(seconds(tc.at))) {
@@ -145,38 +145,38 @@ func TestSuspicion(t *testing.T) {
 }
 
 // A node that was heard once while nobody else is, and then no more, is as good as the others.
-func TestSuspectAgain(t *testing.T) {
-	var s suspicion
+func TestIsolationRecurs(t *testing.T) {
+	var s isolationDetector
 	peers := []life{{until: 10, again: 20}, {until: 10}, {until: 10}}
 	for now := 0.0; now <= 40; now += 0.25 {
 		if now > 21 {
 			peers[0] = life{until: 20.5}
 		}
-		s.look(peersAt(peers, now), epoch().Add(seconds(now)))
+		s.update(peersAt(peers, now), epoch().Add(seconds(now)))
 	}
-	g := &Gossiper{suspicion: s}
+	g := &Gossiper{isolation: s}
 	if got := g.Suspects(epoch().Add(40 * time.Second)); len(got) != 3 {
 		t.Errorf("%d suspects, want all three", len(got))
 	}
 }
 
-func TestHeardLooksNoFurtherThanItMust(t *testing.T) {
+func TestAnyNodeActive(t *testing.T) {
 	table := NewTable(node.ID{1}, 1)
 	now := epoch()
-	if table.heard(now) {
+	if table.anyNodeActive(now) {
 		t.Error("somebody is heard in an empty table")
 	}
 	for i := range 5 {
 		n := life{until: 10}.at(i+1, 10)
-		table.nodes[n.ID] = &entry{heard: n.Heard, interval: n.Interval}
+		table.nodes[n.ID] = &tableEntry{receivedAt: n.Heard, interval: n.Interval}
 	}
-	if !table.heard(now.Add(11 * time.Second)) {
+	if !table.anyNodeActive(now.Add(11 * time.Second)) {
 		t.Error("nobody is heard a second after the last beat")
 	}
-	if table.heard(now.Add(13 * time.Second)) {
+	if table.anyNodeActive(now.Add(13 * time.Second)) {
 		t.Error("somebody is heard three seconds after the last beat")
 	}
-	if got := table.peek(); len(got) != 5 {
+	if got := table.nodeSummaries(); len(got) != 5 {
 		t.Errorf("%d nodes, want 5", len(got))
 	}
 }

@@ -157,7 +157,7 @@ func TestSetTransports(t *testing.T) {
 	})
 }
 
-func TestAlone(t *testing.T) {
+func TestNoTransports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &agent{}
 		cfg := a.config(1)

@@ -25,7 +25,7 @@ func proved(n *wire.Note) *wire.Note {
 }
 
 // Notes and beats are heard a second apart, but for those that say otherwise.
-func TestWhoseNotesAreTaken(t *testing.T) {
+func TestObserveNoteChecksSender(t *testing.T) {
 	const second = time.Second
 	type step struct {
 		after time.Duration
@@ -106,7 +106,7 @@ func TestWhoseNotesAreTaken(t *testing.T) {
 	}
 }
 
-func TestNotesAreRememberedOfNodesThatAreGone(t *testing.T) {
+func TestNoteReplayStateSurvivesRemoval(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	table.Observe(sealed(beat(5, 5)), from, start)
 	if got := table.ObserveNote(proved(note(5, 9)), start); got != Updated {
@@ -127,7 +127,7 @@ func TestNotesAreRememberedOfNodesThatAreGone(t *testing.T) {
 	}
 }
 
-func TestANoteDoesNotMakeANodeHeard(t *testing.T) {
+func TestNoteDoesNotRefreshNode(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	table.Observe(beat(1, 1), from, start)
 	before := table.AppendNodes(nil)[0]
@@ -139,7 +139,7 @@ func TestANoteDoesNotMakeANodeHeard(t *testing.T) {
 	}
 }
 
-func TestNotesOfOneNodeAreLimited(t *testing.T) {
+func TestNotesAreRateLimitedPerNode(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	table.Observe(beat(1, 1), from, start)
 	other := beat(1, 1)
@@ -160,10 +160,10 @@ func TestNotesOfOneNodeAreLimited(t *testing.T) {
 		}
 		return taken, dropped
 	}
-	if taken, dropped := flood(start, 700); taken != maxNotes || dropped != 700-maxNotes {
+	if taken, dropped := flood(start, 700); taken != maxNotesPerSecond || dropped != 700-maxNotesPerSecond {
 		t.Errorf("%d taken, %d dropped", taken, dropped)
 	}
-	replayed := note(1, sequence-maxNotes) // one of those that were taken
+	replayed := note(1, sequence-maxNotesPerSecond) // one of those that were taken
 	for range 1000 {
 		table.ObserveNote(replayed, start.Add(999*time.Millisecond))
 	}
@@ -184,23 +184,23 @@ func TestNotesOfOneNodeAreLimited(t *testing.T) {
 }
 
 // Whatever comes in whatever order: no note is taken twice, and none is refused that is not far behind.
-func TestEachNoteIsTakenOnce(t *testing.T) {
+func TestEachNoteIsAcceptedOnce(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		var h heardNotes
+		var h replayWindow
 		type key struct{ boot, sequence uint64 }
 		taken := map[key]bool{}
 		var newest key
 		for range rapid.IntRange(1, 300).Draw(rt, "notes") {
 			k := key{rapid.Uint64Range(1, 3).Draw(rt, "boot"), rapid.Uint64Range(1, 200).Draw(rt, "sequence")}
 			n := note(k.boot, k.sequence)
-			want := k.boot > newest.boot || k.boot == newest.boot && k.sequence+noteWindow > newest.sequence && !taken[k]
-			if got := h.fresh(n); got != want {
+			want := k.boot > newest.boot || k.boot == newest.boot && k.sequence+noteReplayWindow > newest.sequence && !taken[k]
+			if got := h.isNew(n); got != want {
 				rt.Fatalf("%v after %v: %v, want %v", k, newest, got, want)
 			}
 			if !want {
 				continue
 			}
-			h.hear(n)
+			h.markSeen(n)
 			taken[k] = true
 			if k.boot > newest.boot || k.sequence > newest.sequence {
 				newest = k
@@ -228,8 +228,8 @@ func hearingNotes(t testing.TB, told func([]byte) error) (r *receiver, keys *wir
 	g := receiving(t, keys)
 	g.cfg.Told = func(_ node.ID, payload []byte, _ time.Time) error { return told(payload) }
 	r = &receiver{g: g, parser: wire.NewParser(g.cluster)}
-	r.take(beats[0], from)
-	g.table.nodes[id(1000)].heard = time.Now().Add(time.Hour)
+	r.handleDatagram(beats[0], from)
+	g.table.nodes[id(1000)].receivedAt = time.Now().Add(time.Hour)
 	return r, keys
 }
 
@@ -237,7 +237,7 @@ func TestReceivingANoteAllocatesNothing(t *testing.T) {
 	heard := 0
 	r, keys := hearingNotes(t, func(b []byte) error { heard += len(b); return nil })
 	notes, next := sealedNotes(t, keys, 200, MaxNote), 0
-	take := func() { r.take(notes[next], from); next++ }
+	take := func() { r.handleDatagram(notes[next], from); next++ }
 	take()
 	if n := testing.AllocsPerRun(100, take); n != 0 {
 		t.Errorf("%v allocations for a note, want none", n)
@@ -245,15 +245,15 @@ func TestReceivingANoteAllocatesNothing(t *testing.T) {
 	if dropped := r.g.Counters().Dropped; dropped != [Reasons]uint64{} || heard != next*MaxNote {
 		t.Errorf("%v were dropped, %d bytes heard of %d notes", dropped, heard, next)
 	}
-	if n := testing.AllocsPerRun(100, func() { r.take(notes[0], from) }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() { r.handleDatagram(notes[0], from) }); n != 0 {
 		t.Errorf("%v allocations for one that came twice, want none", n)
 	}
 }
 
-func TestANoteThatIsNoGoodIsCounted(t *testing.T) {
+func TestInvalidNoteIsCounted(t *testing.T) {
 	r, keys := hearingNotes(t, func([]byte) error { return errors.New("not a word of it") })
 	for _, b := range sealedNotes(t, keys, 3, 10) {
-		r.take(b, from)
+		r.handleDatagram(b, from)
 	}
 	if got := r.g.Counters().Dropped[DropMalformed]; got != 3 {
 		t.Errorf("%d are malformed, want 3", got)
@@ -261,7 +261,7 @@ func TestANoteThatIsNoGoodIsCounted(t *testing.T) {
 }
 
 // A sealed note, from the datagram to who is told.
-func BenchmarkReceiveSealedNote(b *testing.B) {
+func BenchmarkReceiveEncryptedNote(b *testing.B) {
 	for _, bc := range []struct {
 		name string
 		size int
@@ -269,16 +269,16 @@ func BenchmarkReceiveSealedNote(b *testing.B) {
 		b.Run(bc.name, func(b *testing.B) {
 			r, keys := hearingNotes(b, func([]byte) error { return nil })
 			notes := sealedNotes(b, keys, 1000, bc.size)
-			told := &told{}
-			r.g.table.nodes[id(1000)].told = told
+			told := &noteState{}
+			r.g.table.nodes[id(1000)].notes = told
 			b.SetBytes(int64(len(notes[0])))
 			b.ReportAllocs()
 			for n := 0; b.Loop(); n++ {
 				if n%len(notes) == 0 {
-					told.any, told.sealed = heardNotes{}, heardNotes{}
+					told.all, told.encrypted = replayWindow{}, replayWindow{}
 				}
-				told.taken = 0
-				r.take(notes[n%len(notes)], from)
+				told.accepted = 0
+				r.handleDatagram(notes[n%len(notes)], from)
 			}
 			if dropped := r.g.Counters().Dropped; dropped != [Reasons]uint64{} {
 				b.Errorf("%v were dropped", dropped)
@@ -295,7 +295,7 @@ func BenchmarkDropNote(b *testing.B) {
 		b.Fatal(err)
 	}
 	twice := sealedNotes(b, keys, 1, 100)[0]
-	r.take(twice, from)
+	r.handleDatagram(twice, from)
 	for _, bc := range []struct {
 		name string
 		b    []byte
@@ -309,7 +309,7 @@ func BenchmarkDropNote(b *testing.B) {
 		b.Run(bc.name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				r.take(bc.b, bc.from)
+				r.handleDatagram(bc.b, bc.from)
 			}
 		})
 	}

@@ -81,7 +81,7 @@ func webRing(t *testing.T, mode wire.Mode, keys ...wire.Key) *wire.Keyring {
 	return k
 }
 
-func TestAllOthersHearANote(t *testing.T) {
+func TestNoteReachesAllPeers(t *testing.T) {
 	one := wire.NewKey(1)
 	for name, keys := range map[string]*wire.Keyring{
 		"without keys": nil, "sealed": webRing(t, wire.Enforce, one), "in mode receive-only": webRing(t, wire.ReceiveOnly, one),
@@ -122,7 +122,7 @@ type copier struct {
 
 func (c copier) Fanout() int { return c.copies }
 
-func TestAudienceSaysWhatANoteCosts(t *testing.T) {
+func TestAudienceCountsDatagrams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		red, blue := gossiptest.NewNetwork(1), gossiptest.NewNetwork(2)
 		a := listens(t, 1, nil, red.Transport(address(1)), copier{blue.Transport(address(1)), 7})
@@ -139,7 +139,7 @@ func TestAudienceSaysWhatANoteCosts(t *testing.T) {
 }
 
 // Of each note several copies come by several ways, late and in any order, and one way loses much.
-func TestANoteThatComesTwiceCountsOnce(t *testing.T) {
+func TestDuplicateNoteIsDeliveredOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		red, blue := gossiptest.NewNetwork(1), gossiptest.NewNetwork(2)
 		a := listens(t, 1, nil, red.Transport(address(1)), blue.Transport(address(1)))
@@ -168,7 +168,7 @@ func TestANoteThatComesTwiceCountsOnce(t *testing.T) {
 	})
 }
 
-func TestTellRefuses(t *testing.T) {
+func TestTellRejects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
 		a := listens(t, 1, nil, network.Transport(address(1)))
@@ -190,7 +190,7 @@ func TestTellRefuses(t *testing.T) {
 	})
 }
 
-func TestTellKeepsNothing(t *testing.T) {
+func TestTellDoesNotRetainPayload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
 		a, b := listens(t, 1, nil, network.Transport(address(1))), listens(t, 2, nil, network.Transport(address(2)))
@@ -207,7 +207,7 @@ func TestTellKeepsNothing(t *testing.T) {
 }
 
 // Beats say that a network is down; who tells something wants to know that nobody heard it.
-func TestTellWhereTheNetworkIsDown(t *testing.T) {
+func TestTellWithNetworkDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		red, blue := gossiptest.NewNetwork(1), gossiptest.NewNetwork(2)
 		links := []*broken{{Transport: red.Transport(address(1))}, {Transport: blue.Transport(address(1))}}
@@ -230,7 +230,7 @@ func TestTellWhereTheNetworkIsDown(t *testing.T) {
 	})
 }
 
-func TestTellWhereNobodyListens(t *testing.T) {
+func TestTellWithoutListeners(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
 		early, err := gossip.New(new(agent).config(1, network.Transport(address(1))))
@@ -255,7 +255,7 @@ func TestTellWhereNobodyListens(t *testing.T) {
 	})
 }
 
-func TestNotesWhereNobodyIsTold(t *testing.T) {
+func TestNotesWithoutCallback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
 		a, b := listens(t, 1, nil, network.Transport(address(1))), join(t, network, 2)
@@ -269,7 +269,7 @@ func TestNotesWhereNobodyIsTold(t *testing.T) {
 }
 
 // What Told says is no good is counted, and said at most once a minute, with nothing in it that could end a line.
-func TestAPayloadThatIsNoGood(t *testing.T) {
+func TestInvalidNotePayload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
 		a, b := listens(t, 1, nil, network.Transport(address(1))), listens(t, 2, nil, network.Transport(address(2)))
@@ -288,7 +288,7 @@ func TestAPayloadThatIsNoGood(t *testing.T) {
 	})
 }
 
-func TestNotesAfterANewStart(t *testing.T) {
+func TestNotesAfterRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
 		a, b := listens(t, 1, nil, network.Transport(address(1))), listens(t, 2, nil, network.Transport(address(2)))
@@ -313,7 +313,7 @@ func TestNotesAfterANewStart(t *testing.T) {
 }
 
 // Many goroutines tell while keys are read anew and beats leave.
-func TestTellAtTheSameTime(t *testing.T) {
+func TestTellConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
 		a, b := listens(t, 1, nil, network.Transport(address(1))), listens(t, 2, nil, network.Transport(address(2)))

@@ -40,7 +40,7 @@ func sealedBeatOf(t *testing.T, keys *wire.Keyring) []byte {
 	return parts[0]
 }
 
-func TestNotesThatAreNotTaken(t *testing.T) {
+func TestRejectedNotes(t *testing.T) {
 	one, two := wire.NewKey(1), wire.NewKey(2)
 	enforce, permissive := webRing(t, wire.Enforce, one), webRing(t, wire.Permissive, one)
 	forged, other := webRing(t, wire.Enforce, wire.NewKey(1)), webRing(t, wire.Enforce, two)
@@ -105,7 +105,7 @@ func TestNotesThatAreNotTaken(t *testing.T) {
 	}
 }
 
-func TestANoteCanNotBePlayedAgain(t *testing.T) {
+func TestNoteReplayIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		keys := webRing(t, wire.Enforce, wire.NewKey(1))
 		network := gossiptest.NewNetwork(1)
@@ -127,7 +127,7 @@ func TestANoteCanNotBePlayedAgain(t *testing.T) {
 	})
 }
 
-func TestAFloodOfNotesIsBounded(t *testing.T) {
+func TestNoteFloodIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
 		a, b := listens(t, 1, nil, network.Transport(address(1))), listens(t, 2, nil, network.Transport(address(2)))
@@ -157,7 +157,7 @@ func TestAFloodOfNotesIsBounded(t *testing.T) {
 }
 
 // What somebody sends in our own name is no note of ours, and our own are no news.
-func TestNotesInOurOwnName(t *testing.T) {
+func TestNotesWithOwnNodeID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
 		keys := webRing(t, wire.Permissive, wire.NewKey(1))

@@ -29,15 +29,15 @@ type Peer struct {
 
 // ParsePeer reads "10.58.4.9:4445", "[fd58:4::9]:4445", "web.example.com:4445" or "_backhand._udp.example.com".
 func ParsePeer(s string) (Peer, error) {
-	p, want := parsePeer(strings.TrimSpace(s))
-	if want != "" {
-		return Peer{}, fmt.Errorf("peer %q: %s", s, want)
+	p, problem := parsePeer(strings.TrimSpace(s))
+	if problem != "" {
+		return Peer{}, fmt.Errorf("peer %q: %s", s, problem)
 	}
 	return p, nil
 }
 
 // parsePeer says what is wanted if it is no peer.
-func parsePeer(s string) (p Peer, want string) {
+func parsePeer(s string) (p Peer, problem string) {
 	const example = "want address:port, name:port or an SRV name, such as 10.58.4.9:4445, " +
 		"web.example.com:4445 or _backhand._udp.example.com"
 	if a, err := netip.ParseAddr(strings.Trim(s, "[]")); err == nil && !strings.Contains(s, "]:") {
@@ -62,7 +62,7 @@ func parsePeer(s string) (p Peer, want string) {
 	p = Peer{Host: strings.ToLower(host), Port: uint16(port)}
 	if a, err := netip.ParseAddr(host); err == nil {
 		p.Host = a.Unmap().String()
-		return p, unfitPeer(a)
+		return p, peerAddrProblem(a)
 	}
 	if !isHostName(host) {
 		return Peer{}, example
@@ -70,8 +70,8 @@ func parsePeer(s string) (p Peer, want string) {
 	return p, ""
 }
 
-// unfitPeer says what is wanted of an address that is not that of another host; "" if it may be.
-func unfitPeer(a netip.Addr) string {
+// peerAddrProblem says what is wanted of an address that is not that of another host; "" if it may be.
+func peerAddrProblem(a netip.Addr) string {
 	switch {
 	case a.Zone() != "":
 		return fmt.Sprintf("%v has a zone: want an address that all hosts can use", a)

@@ -43,7 +43,7 @@ func TestKindsOfPeers(t *testing.T) {
 	}
 }
 
-func TestParsePeerRefuses(t *testing.T) {
+func TestParsePeerRejects(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                                "want address:port, name:port",
 		":4445":                           "want address:port, name:port",

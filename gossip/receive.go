@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	// receiveSize is more than any beat or note has, so that one too long shows as such.
-	receiveSize = 2048
+	// readBufferSize is more than any beat or note has, so that one too long shows as such.
+	readBufferSize = 2048
 	// A transport that cannot receive is asked again after a pause, which doubles from the first to the longest.
-	firstPause   = 10 * time.Millisecond
-	longestPause = time.Second
-	// answerMost is how many nodes there may be for a newcomer to be answered at once: of more, enough beat in any moment.
-	answerMost = 256
+	minReceiveBackoff = 10 * time.Millisecond
+	maxReceiveBackoff = time.Second
+	// maxNodesForReplyBeat is how many nodes there may be for a newcomer to be answered at once: of more, enough beat in any moment.
+	maxNodesForReplyBeat = 256
 )
 
 // receiver takes in what comes over one transport. It is used by one goroutine.
@@ -30,11 +30,11 @@ type receiver struct {
 	note   wire.Note
 }
 
-// receive listens until the transport is closed.
-func (g *Gossiper) receive(ctx context.Context, l *link) {
+// receiveLoop listens until the transport is closed.
+func (g *Gossiper) receiveLoop(ctx context.Context, l *link) {
 	r := receiver{g: g, link: l, parser: wire.NewParser(g.cluster)}
-	buf := make([]byte, receiveSize)
-	pause := firstPause
+	buf := make([]byte, readBufferSize)
+	backoff := minReceiveBackoff
 	for {
 		n, from, err := l.Receive(buf)
 		switch {
@@ -42,24 +42,24 @@ func (g *Gossiper) receive(ctx context.Context, l *link) {
 			return
 		case err != nil:
 			g.counters.receiveErrors.Add(1)
-			l.health.cannotReceive(err, time.Now())
-			if g.receiveLog.pass(time.Since(g.start)) {
+			l.health.recordReceiveError(err, time.Now())
+			if g.receiveLogThrottle.allow(time.Since(g.start)) {
 				g.cfg.Log.Warn("cannot receive beats; retrying", "from", l.String(), "err", err)
 			}
-			if !wait(ctx, pause) {
+			if !sleepContext(ctx, backoff) {
 				return
 			}
-			pause = min(2*pause, longestPause)
+			backoff = min(2*backoff, maxReceiveBackoff)
 			continue
 		}
-		pause = firstPause
-		l.health.receives()
-		r.take(buf[:n], from.Addr())
+		backoff = minReceiveBackoff
+		l.health.recordReceiveSuccess()
+		r.handleDatagram(buf[:n], from.Addr())
 	}
 }
 
-// wait returns false if ctx ends before the time is over.
-func wait(ctx context.Context, d time.Duration) bool {
+// sleepContext returns false if ctx ends before the time is over.
+func sleepContext(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
@@ -70,37 +70,37 @@ func wait(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// take judges one datagram. Where it came from is asked before it is looked at.
-func (r *receiver) take(b []byte, from netip.Addr) {
+// handleDatagram judges one datagram. Where it came from is asked before it is looked at.
+func (r *receiver) handleDatagram(b []byte, from netip.Addr) {
 	g := r.g
 	g.counters.received.Add(1)
 	from = from.Unmap()
-	if !g.accepts(from) {
-		r.drop(DropCIDR, b, from, nil)
+	if !g.acceptsAddr(from) {
+		r.recordDrop(DropCIDR, b, from, nil)
 		return
 	}
 	if wire.IsNote(b) {
-		r.takeNote(b, from)
+		r.handleNote(b, from)
 		return
 	}
 	if err := r.parser.Parse(b, g.keys.Load(), &r.beat); err != nil {
-		r.drop(reasonOf(err), b, from, err)
+		r.recordDrop(dropReasonFor(err), b, from, err)
 		return
 	}
 	if n := &r.beat.Node; n.ID == g.cfg.ID && n.Key == 0 && g.keys.Load().Sealing() != 0 {
-		r.drop(DropUnsealed, b, from, nil) // ours are sealed; this is no clone, but somebody who has no key
+		r.recordDrop(DropUnsealed, b, from, nil) // ours are sealed; this is no clone, but somebody who has no key
 		return
 	}
 	// A beat says where requests are to go. That may be another address than it came from, but none of which we would take no
 	// beats either: or whoever may send one could have our clients' requests sent out of the cluster's networks.
-	if a := r.beat.Node.Addr.Addr(); a != from && !g.accepts(a) {
-		r.drop(DropAddress, b, from, nil)
+	if a := r.beat.Node.Addr.Addr(); a != from && !g.acceptsAddr(a) {
+		r.recordDrop(DropAddress, b, from, nil)
 		return
 	}
 	now := time.Now()
 	g.mu.Lock()
-	back := g.table.silent(r.beat.Node.ID, now)
-	result, known := g.table.Observe(&r.beat, from, now), g.table.Len()
+	wasSilent := g.table.isSilent(r.beat.Node.ID, now)
+	result, nodeCount := g.table.Observe(&r.beat, from, now), g.table.Len()
 	g.mu.Unlock()
 	switch result {
 	case Added, Updated:
@@ -110,28 +110,28 @@ func (r *receiver) take(b []byte, from netip.Addr) {
 		}
 		// A node that has just started wants to know its peers before it takes requests. One that is heard for the first time,
 		// or again after the network between us was parted, has not heard us either, and takes no requests of ours before it does.
-		if (r.beat.Node.Sequence <= quickBeats || result == Added || back) && known <= answerMost {
+		if (r.beat.Node.Sequence <= startupBeats || result == Added || wasSilent) && nodeCount <= maxNodesForReplyBeat {
 			g.Beat()
 		}
 	case Own:
-		r.link.health.loop(time.Now())
+		r.link.health.recordLoopback(time.Now())
 	case Clone:
-		r.clone(from)
+		r.handleClone(from)
 	case Replay:
-		r.drop(DropReplay, b, from, nil)
+		r.recordDrop(DropReplay, b, from, nil)
 	case Unsealed:
-		r.drop(DropUnsealed, b, from, nil)
+		r.recordDrop(DropUnsealed, b, from, nil)
 	case Full:
-		r.drop(DropFull, b, from, nil)
+		r.recordDrop(DropFull, b, from, nil)
 	case Malformed:
-		r.drop(DropMalformed, b, from, errors.New("the parts of a beat are inconsistent"))
+		r.recordDrop(DropMalformed, b, from, errors.New("the parts of a beat are inconsistent"))
 	}
 }
 
-// accepts is asked for every datagram that anybody sends, and allocates nothing.
-func (g *Gossiper) accepts(from netip.Addr) bool {
+// acceptsAddr is asked for every datagram that anybody sends, and allocates nothing.
+func (g *Gossiper) acceptsAddr(from netip.Addr) bool {
 	from = from.WithZone("") // which no prefix contains
-	for _, p := range *g.accept.Load() {
+	for _, p := range *g.acceptPrefixes.Load() {
 		if p.Contains(from) {
 			return true
 		}
@@ -139,14 +139,14 @@ func (g *Gossiper) accepts(from netip.Addr) bool {
 	return false
 }
 
-// drop counts a datagram that is not taken, and logs each reason at most once a minute.
-func (r *receiver) drop(reason Reason, b []byte, from netip.Addr, err error) {
+// recordDrop counts a datagram that is not taken, and logs each reason at most once a minute.
+func (r *receiver) recordDrop(reason Reason, b []byte, from netip.Addr, err error) {
 	g := r.g
 	g.counters.dropped[reason].Add(1)
 	if reason == DropReplay {
 		return // with two transports to the same peers every beat comes twice
 	}
-	if !g.dropLog[reason].pass(time.Since(g.start)) {
+	if !g.dropLogThrottle[reason].allow(time.Since(g.start)) {
 		return
 	}
 	log := g.cfg.Log.With("reason", reason.String(), "from", from.String(), "bytes", len(b))
@@ -180,24 +180,24 @@ func (r *receiver) drop(reason Reason, b []byte, from netip.Addr, err error) {
 		log.Info("dropped notes from a node whose beats are not received", "id", r.note.ID.String())
 	case DropFlood:
 		log.Warn("dropped notes from a node that exceeds the rate limit", "id", r.note.ID.String(),
-			"limit_a_second", maxNotes)
+			"limit_a_second", maxNotesPerSecond)
 	default:
 		log.Warn("dropped invalid datagrams", "err", err)
 	}
 }
 
-// clone reports an agent that has our id. Two of them are one node to everybody else: that with the greater boot.
-func (r *receiver) clone(from netip.Addr) {
+// handleClone reports an agent that has our id. Two of them are one node to everybody else: that with the greater boot.
+func (r *receiver) handleClone(from netip.Addr) {
 	g := r.g
 	g.counters.clones.Add(1)
 	g.mu.Lock()
-	g.twin.heard(&r.beat.Node, from, time.Now())
-	ours := g.addr
+	g.clone.recordBeat(&r.beat.Node, from, time.Now())
+	ours := g.announcedAddr
 	g.mu.Unlock()
-	if !g.cloneLog.pass(time.Since(g.start)) {
+	if !g.cloneLogThrottle.allow(time.Since(g.start)) {
 		return
 	}
-	g.raise(r.beat.Node.Boot)
+	g.raiseBoot(r.beat.Node.Boot)
 	g.cfg.Log.Error("another agent has this node's id; if state_dir was copied, "+
 		"remove it on one of the two hosts",
 		"id", g.cfg.ID.String(), "our_address", ours.String(), "their_address", r.beat.Node.Addr.String(),

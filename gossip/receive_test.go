@@ -93,7 +93,7 @@ func TestDrops(t *testing.T) {
 	}
 }
 
-func TestHostileNameIsTakenAsItIs(t *testing.T) {
+func TestHostileNameIsStoredVerbatim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
 		a := join(t, network, 1)
@@ -154,7 +154,7 @@ func TestClone(t *testing.T) {
 }
 
 // Who has no key cannot make a node that seals its beats believe in a clone.
-func TestWhoHasNoKeyIsNoClone(t *testing.T) {
+func TestUnencryptedSenderIsNotAClone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
 		a := &agent{}
@@ -230,7 +230,7 @@ func TestOriginalComesBackAtOnce(t *testing.T) {
 	})
 }
 
-func TestNewcomerKnowsEverybodyAtOnce(t *testing.T) {
+func TestNewNodeLearnsPeersImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
 		for n := range byte(9) {
@@ -249,7 +249,7 @@ func TestNewcomerKnowsEverybodyAtOnce(t *testing.T) {
 }
 
 // Whoever may send a beat could otherwise have requests, cookies and all, sent wherever he likes.
-func TestAddressOutsideOfAcceptIsNotTaken(t *testing.T) {
+func TestAnnouncedAddressOutsideAcceptIsRejected(t *testing.T) {
 	for _, addr := range []string{"127.0.0.1:6379", "169.254.169.254:80", "203.0.113.9:80", "[2001:db8::1]:80"} {
 		synctest.Test(t, func(t *testing.T) {
 			network := gossiptest.NewNetwork(1)

@@ -60,7 +60,7 @@ func (n *names) ask(ctx context.Context, name string) error {
 	slow := n.slow[name]
 	n.mu.Unlock()
 	defer n.tell(func(n *names) { n.pending-- })
-	if slow > 0 && !wait(ctx, slow) {
+	if slow > 0 && !sleepContext(ctx, slow) {
 		return ctx.Err()
 	}
 	return nil
@@ -106,7 +106,7 @@ func (n *names) LookupSRV(ctx context.Context, service, proto, name string) (str
 
 // book is a directory in a test.
 type book struct {
-	*directory
+	*peerResolver
 	t     *testing.T
 	names *names
 	log   *bytes.Buffer
@@ -126,7 +126,7 @@ func newBook(t *testing.T, own string, n *names, peers ...string) *book {
 			return a
 		}})),
 	}
-	b.directory = newDirectory(b.cfg, parsePeers(t, peers...), nil)
+	b.peerResolver = newPeerResolver(b.cfg, parsePeers(t, peers...), nil)
 	return b
 }
 
@@ -147,7 +147,7 @@ func (b *book) knows(want ...string) {
 	b.t.Helper()
 	synctest.Wait()
 	got := []string{}
-	for _, a := range b.now() {
+	for _, a := range b.currentAddrs() {
 		got = append(got, a.String())
 	}
 	if d := cmp.Diff(append([]string{}, want...), got); d != "" {
@@ -223,9 +223,9 @@ func TestNamesAreLookedUpAgain(t *testing.T) {
 		defer b.close()
 		b.knows("10.58.4.2:4445")
 		n.tell(func(n *names) { n.hosts["web"] = []string{"10.58.4.3", "10.58.4.4"} })
-		time.Sleep(lookupEvery * 8 / 10)
+		time.Sleep(lookupInterval * 8 / 10)
 		b.knows("10.58.4.2:4445")
-		time.Sleep(lookupEvery * 3 / 10)
+		time.Sleep(lookupInterval * 3 / 10)
 		b.knows("10.58.4.3:4445", "10.58.4.4:4445")
 		time.Sleep(time.Hour)
 		synctest.Wait()
@@ -276,7 +276,7 @@ func TestNameThatCannotBeLookedUpKeepsItsAddresses(t *testing.T) {
 }
 
 // A host may start before its network does: then the first answer must not be half a minute away.
-func TestNameIsTriedAgainSoon(t *testing.T) {
+func TestFailedLookupIsRetriedSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &names{}
 		b := newBook(t, "10.58.4.1:4445", n, "web:4445")
@@ -301,7 +301,7 @@ func TestNameIsTriedAgainSoon(t *testing.T) {
 	})
 }
 
-func TestSlowNamesHoldUpNobody(t *testing.T) {
+func TestSlowLookupsDoNotBlockOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &names{hosts: map[string][]string{}, slow: map[string]time.Duration{}}
 		var peers, fast []string
@@ -317,14 +317,14 @@ func TestSlowNamesHoldUpNobody(t *testing.T) {
 		}
 		b := newBook(t, "10.58.4.1:4445", n, peers...)
 		b.knows(fast...)
-		if _, most := n.busy(); most > lookupsMost {
-			t.Errorf("%d lookups at a time, want at most %d", most, lookupsMost)
+		if _, most := n.busy(); most > maxConcurrentLookups {
+			t.Errorf("%d lookups at a time, want at most %d", most, maxConcurrentLookups)
 		}
-		time.Sleep(lookupTime)
+		time.Sleep(lookupTimeout)
 		if said := b.said(); strings.Count(said, "cannot resolve") != 5 {
-			t.Errorf("after %v it said:\n%s", lookupTime, said)
+			t.Errorf("after %v it said:\n%s", lookupTimeout, said)
 		}
-		time.Sleep(lookupAgain * 3 / 2)
+		time.Sleep(minLookupRetryDelay * 3 / 2)
 		synctest.Wait()
 		before := time.Now()
 		pending, _ := n.busy()
@@ -348,7 +348,7 @@ func TestTooManyAddresses(t *testing.T) {
 		b := newBook(t, "10.58.4.1:4445", n, "10.58.4.2:4445", "web:4445", "rest:4445")
 		defer b.close()
 		synctest.Wait()
-		got := b.now()
+		got := b.currentAddrs()
 		if len(got) != MaxPeers || got[0].String() != "10.58.4.2:4445" || got[MaxPeers-1].String() != "10.60.3.254:4445" {
 			t.Errorf("%d addresses, from %v to %v", len(got), got[0], got[len(got)-1])
 		}
@@ -362,15 +362,15 @@ func TestTooManyAddresses(t *testing.T) {
 	})
 }
 
-func TestNewPeersKeepWhatIsKnown(t *testing.T) {
+func TestSetPeersKeepsResolvedAddresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &names{hosts: map[string][]string{"web": {"10.58.4.2"}, "old": {"10.58.4.3"}, "new": {"10.58.4.4"}}}
 		b := newBook(t, "10.58.4.1:4445", n, "web:4445", "old:4445", "10.58.4.9:4445")
 		b.knows("10.58.4.2:4445", "10.58.4.3:4445", "10.58.4.9:4445")
 		n.tell(func(n *names) { n.slow = map[string]time.Duration{"web": time.Second, "new": time.Second} })
-		before := b.directory
+		before := b.peerResolver
 		before.close()
-		b.directory = newDirectory(b.cfg, parsePeers(t, "10.58.4.8:4445", "web:4445", "new:4445"), before)
+		b.peerResolver = newPeerResolver(b.cfg, parsePeers(t, "10.58.4.8:4445", "web:4445", "new:4445"), before)
 		defer func() { b.close() }()
 		b.knows("10.58.4.8:4445", "10.58.4.2:4445")
 		time.Sleep(time.Second)

@@ -14,18 +14,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// receiveBuffer is how many bytes the kernel is asked to keep while we are busy: some 8,000 beats.
-const receiveBuffer = 4 << 20
+// socketBufferSize is how many bytes the kernel is asked to keep while we are busy: some 8,000 beats.
+const socketBufferSize = 4 << 20
 
-// sockets is what multicast and broadcast have in common: one socket on the port, which all agents of the host share, and
+// socketPair is what multicast and broadcast have in common: one socket on the port, which all agents of the host share, and
 // one to send from, since beats must carry our source address and a socket on all addresses would take any.
-type sockets struct {
-	dst  Destination
-	ifi  *net.Interface
-	in   *net.UDPConn
-	out  *net.UDPConn
-	info []byte // control message that goes with every beat; nil: none
-	oob  []byte // for control messages that come in; only Receive uses it
+type socketPair struct {
+	dst      Destination
+	ifi      *net.Interface
+	recvConn *net.UDPConn
+	sendConn *net.UDPConn
+	sendOOB  []byte // control message that goes with every beat; nil: none
+	recvOOB  []byte // for control messages that come in; only Receive uses it
 }
 
 // Open listens at the destination, by multicast or broadcast as its address says.
@@ -37,33 +37,33 @@ func Open(dst Destination, cfg SocketConfig) (Transport, error) {
 	return ListenBroadcast(cfg)
 }
 
-// openSockets opens both sockets. Those of multicast have more to be set then.
-func openSockets(dst Destination, w way) (*sockets, error) {
+// openSocketPair opens both sockets. Those of multicast have more to be set then.
+func openSocketPair(dst Destination, w sendPath) (*socketPair, error) {
 	all := netip.IPv6Unspecified()
 	is4 := dst.Addr.Addr().Is4()
 	if is4 {
 		all = netip.IPv4Unspecified()
 	}
-	in, err := listen(netip.AddrPortFrom(all, dst.Addr.Port()), shared)
+	in, err := listenUDP(netip.AddrPortFrom(all, dst.Addr.Port()), setReuseAddrAndBuffer)
 	if err != nil {
 		return nil, fmt.Errorf("gossip to %v: listen on port %d: %w", dst, dst.Addr.Port(), err)
 	}
-	out, err := listen(netip.AddrPortFrom(w.source, 0), nil)
+	out, err := listenUDP(netip.AddrPortFrom(w.source, 0), nil)
 	if err != nil {
 		_ = in.Close()
 		return nil, fmt.Errorf("gossip to %v: send from %v: %w", dst, w.source, err)
 	}
 	// Nobody reads what is sent to that socket, so let the kernel keep as little of it as it can.
 	_ = out.SetReadBuffer(1)
-	s := &sockets{dst: dst, ifi: w.ifi, in: in, out: out, oob: make([]byte, unix.CmsgSpace(unix.SizeofInet6Pktinfo))}
-	if err := optionsOf(in, is4).tellDestination(); err != nil {
-		return nil, s.refuse("enable packet destination info", err)
+	s := &socketPair{dst: dst, ifi: w.ifi, recvConn: in, sendConn: out, recvOOB: make([]byte, unix.CmsgSpace(unix.SizeofInet6Pktinfo))}
+	if err := newMulticastOptions(in, is4).enablePacketInfo(); err != nil {
+		return nil, s.closeWithError("enable packet destination info", err)
 	}
 	return s, nil
 }
 
-// listen opens a socket of the address's own family: one of IPv6 takes nothing of IPv4.
-func listen(addr netip.AddrPort, control func(network, address string, c syscall.RawConn) error) (*net.UDPConn, error) {
+// listenUDP opens a socket of the address's own family: one of IPv6 takes nothing of IPv4.
+func listenUDP(addr netip.AddrPort, control func(network, address string, c syscall.RawConn) error) (*net.UDPConn, error) {
 	network := "udp6"
 	if addr.Addr().Is4() {
 		network = "udp4"
@@ -76,14 +76,14 @@ func listen(addr netip.AddrPort, control func(network, address string, c syscall
 	return c.(*net.UDPConn), nil
 }
 
-// shared lets several agents of one host listen on the port, and asks for a buffer that holds a burst from a large cluster.
+// setReuseAddrAndBuffer lets several agents of one host listen on the port, and asks for a buffer that holds a burst from a large cluster.
 // The system may grant less of it: then more beats get lost on a busy host, and nothing else.
-func shared(_, _ string, c syscall.RawConn) error {
+func setReuseAddrAndBuffer(_, _ string, c syscall.RawConn) error {
 	var err error
 	if e := c.Control(func(fd uintptr) {
 		err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEADDR, 1)
-		if unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, receiveBuffer) != nil {
-			_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF, receiveBuffer)
+		if unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, socketBufferSize) != nil {
+			_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF, socketBufferSize)
 		}
 	}); e != nil {
 		return e
@@ -91,40 +91,40 @@ func shared(_, _ string, c syscall.RawConn) error {
 	return err
 }
 
-// refuse closes the sockets and says what could not be done with them.
-func (s *sockets) refuse(what string, err error) error {
+// closeWithError closes the sockets and says what could not be done with them.
+func (s *socketPair) closeWithError(op string, err error) error {
 	_ = s.Close()
-	return fmt.Errorf("gossip to %v: %s on interface %q: %w", s.dst, what, s.ifi.Name, err)
+	return fmt.Errorf("gossip to %v: %s on interface %q: %w", s.dst, op, s.ifi.Name, err)
 }
 
 // Send implements [Transport].
-func (s *sockets) Send(b []byte) error {
-	_, _, err := s.out.WriteMsgUDPAddrPort(b, s.info, s.dst.Addr)
+func (s *socketPair) Send(b []byte) error {
+	_, _, err := s.sendConn.WriteMsgUDPAddrPort(b, s.sendOOB, s.dst.Addr)
 	return err
 }
 
 // Receive implements [Transport]. Only one goroutine may call it at a time.
-func (s *sockets) Receive(b []byte) (int, netip.AddrPort, error) {
+func (s *socketPair) Receive(b []byte) (int, netip.AddrPort, error) {
 	for {
-		n, oobn, _, from, err := s.in.ReadMsgUDPAddrPort(b, s.oob)
+		n, oobn, _, from, err := s.recvConn.ReadMsgUDPAddrPort(b, s.recvOOB)
 		if err != nil {
 			return 0, netip.AddrPort{}, err
 		}
-		if s.forUs(s.oob[:oobn]) {
-			return n, plain(from), nil
+		if s.matchesPacketInfo(s.recvOOB[:oobn]) {
+			return n, normalizeAddrPort(from), nil
 		}
 	}
 }
 
-// plain returns an address as files have it: IPv4 as such, and without the interface that link-local IPv6 came by.
-func plain(a netip.AddrPort) netip.AddrPort {
+// normalizeAddrPort returns an address as files have it: IPv4 as such, and without the interface that link-local IPv6 came by.
+func normalizeAddrPort(a netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(a.Addr().Unmap().WithZone(""), a.Port())
 }
 
-// forUs reports whether a datagram was sent to our destination and came by our interface. Linux hands to a socket on all
+// matchesPacketInfo reports whether a datagram was sent to our destination and came by our interface. Linux hands to a socket on all
 // addresses what comes for any group that any program of the host has joined (IP_MULTICAST_ALL in ip(7)), and of course
 // what is sent to this host alone.
-func (s *sockets) forUs(oob []byte) bool {
+func (s *socketPair) matchesPacketInfo(oob []byte) bool {
 	for len(oob) > 0 {
 		h, data, rest, err := unix.ParseOneSocketControlMessage(oob)
 		switch {
@@ -132,30 +132,30 @@ func (s *sockets) forUs(oob []byte) bool {
 			return false
 		// struct in_pktinfo: interface, our address, destination; 4 bytes each.
 		case h.Level == unix.IPPROTO_IP && h.Type == unix.IP_PKTINFO && len(data) >= unix.SizeofInet4Pktinfo:
-			return s.isOurs(netip.AddrFrom4([4]byte(data[8:12])), data[:4])
+			return s.matchesDestination(netip.AddrFrom4([4]byte(data[8:12])), data[:4])
 		// struct in6_pktinfo: destination, 16 bytes, and interface, 4.
 		case h.Level == unix.IPPROTO_IPV6 && h.Type == unix.IPV6_PKTINFO && len(data) >= unix.SizeofInet6Pktinfo:
-			return s.isOurs(netip.AddrFrom16([16]byte(data[:16])), data[16:20])
+			return s.matchesDestination(netip.AddrFrom16([16]byte(data[:16])), data[16:20])
 		}
 		oob = rest
 	}
 	return false
 }
 
-func (s *sockets) isOurs(dst netip.Addr, ifindex []byte) bool {
+func (s *socketPair) matchesDestination(dst netip.Addr, ifindex []byte) bool {
 	index := int(binary.NativeEndian.Uint32(ifindex))
 	return dst == s.dst.Addr.Addr() && (index == 0 || index == s.ifi.Index)
 }
 
 // Close implements [Transport].
-func (s *sockets) Close() error {
-	_ = s.out.Close() // closing twice is no error here,
-	_ = s.in.Close()  // and closing a datagram socket loses nothing
+func (s *socketPair) Close() error {
+	_ = s.sendConn.Close() // closing twice is no error here,
+	_ = s.recvConn.Close() // and closing a datagram socket loses nothing
 	return nil
 }
 
 // String implements [Transport].
-func (s *sockets) String() string { return s.dst.String() }
+func (s *socketPair) String() string { return s.dst.String() }
 
 // ListenMulticast joins the group of the destination on one interface. Beats leave by it with the destination's TTL, and
 // are looped back, so that several agents of one host hear one another.
@@ -164,27 +164,27 @@ func ListenMulticast(cfg SocketConfig) (Transport, error) {
 		return nil, fmt.Errorf("gossip to %v: want a multicast group, "+
 			"224.0.0.0 to 239.255.255.255 or ff00::/8", cfg.Destination)
 	}
-	w, err := findWay(cfg)
+	w, err := findSendPath(cfg)
 	if err != nil {
 		return nil, err
 	}
-	s, err := openSockets(cfg.Destination, w)
+	s, err := openSocketPair(cfg.Destination, w)
 	if err != nil {
 		return nil, err
 	}
 	addr := cfg.Destination.Addr.Addr()
-	if err := optionsOf(s.in, addr.Is4()).JoinGroup(w.ifi, &net.UDPAddr{IP: addr.AsSlice()}); err != nil {
-		return nil, s.refuse("join the group", err)
+	if err := newMulticastOptions(s.recvConn, addr.Is4()).JoinGroup(w.ifi, &net.UDPAddr{IP: addr.AsSlice()}); err != nil {
+		return nil, s.closeWithError("join the group", err)
 	}
-	out := optionsOf(s.out, addr.Is4())
+	out := newMulticastOptions(s.sendConn, addr.Is4())
 	if err := out.SetMulticastInterface(w.ifi); err != nil {
-		return nil, s.refuse("send to the group", err)
+		return nil, s.closeWithError("send to the group", err)
 	}
 	if err := out.setTTL(cfg.Destination.TTL); err != nil {
-		return nil, s.refuse("set the TTL", err)
+		return nil, s.closeWithError("set the TTL", err)
 	}
 	if err := out.SetMulticastLoopback(true); err != nil {
-		return nil, s.refuse("enable multicast loopback", err)
+		return nil, s.closeWithError("enable multicast loopback", err)
 	}
 	return s, nil
 }
@@ -195,30 +195,30 @@ func ListenBroadcast(cfg SocketConfig) (Transport, error) {
 		return nil, fmt.Errorf("gossip to %v: want a broadcast address, not a multicast group",
 			cfg.Destination)
 	}
-	w, err := findWay(cfg)
+	w, err := findSendPath(cfg)
 	if err != nil {
 		return nil, err
 	}
-	s, err := openSockets(cfg.Destination, w)
+	s, err := openSocketPair(cfg.Destination, w)
 	if err != nil {
 		return nil, err
 	}
 	// Without it 255.255.255.255 would take whichever interface the routes say, not ours. That the socket may send to a
 	// broadcast address at all, package net has seen to.
-	s.info = (&ipv4.ControlMessage{IfIndex: w.ifi.Index}).Marshal()
+	s.sendOOB = (&ipv4.ControlMessage{IfIndex: w.ifi.Index}).Marshal()
 	return s, nil
 }
 
 // Multicast implements looper.
-func (s *sockets) Multicast() bool { return s.dst.Multicast() }
+func (s *socketPair) Multicast() bool { return s.dst.Multicast() }
 
 // Rejoin implements looper. What comes in between is lost.
-func (s *sockets) Rejoin() error {
+func (s *socketPair) Rejoin() error {
 	if !s.Multicast() {
 		return errors.ErrUnsupported
 	}
 	addr := s.dst.Addr.Addr()
-	o, group := optionsOf(s.in, addr.Is4()), &net.UDPAddr{IP: addr.AsSlice()}
+	o, group := newMulticastOptions(s.recvConn, addr.Is4()), &net.UDPAddr{IP: addr.AsSlice()}
 	if err := o.LeaveGroup(s.ifi, group); err != nil {
 		return fmt.Errorf("gossip to %v: leave the group: %w", s.dst, err)
 	}
@@ -228,35 +228,35 @@ func (s *sockets) Rejoin() error {
 	return nil
 }
 
-// options are those of a socket for multicast. IPv4 and IPv6 have the same, which x/net calls the same but where one says TTL
+// multicastOptions are those of a socket for multicast. IPv4 and IPv6 have the same, which x/net calls the same but where one says TTL
 // and the other hop limit.
-type options interface {
+type multicastOptions interface {
 	JoinGroup(ifi *net.Interface, group net.Addr) error
 	LeaveGroup(ifi *net.Interface, group net.Addr) error
 	SetMulticastInterface(ifi *net.Interface) error
 	SetMulticastLoopback(on bool) error
 	setTTL(ttl int) error
-	// tellDestination has the kernel say of each datagram where it was sent to, and by which interface it came.
-	tellDestination() error
+	// enablePacketInfo has the kernel say of each datagram where it was sent to, and by which interface it came.
+	enablePacketInfo() error
 }
 
-func optionsOf(c *net.UDPConn, is4 bool) options {
+func newMulticastOptions(c *net.UDPConn, is4 bool) multicastOptions {
 	if is4 {
-		return options4{ipv4.NewPacketConn(c)}
+		return ipv4Options{ipv4.NewPacketConn(c)}
 	}
-	return options6{ipv6.NewPacketConn(c)}
+	return ipv6Options{ipv6.NewPacketConn(c)}
 }
 
-type options4 struct{ *ipv4.PacketConn }
+type ipv4Options struct{ *ipv4.PacketConn }
 
-func (o options4) setTTL(ttl int) error { return o.SetMulticastTTL(ttl) }
-func (o options4) tellDestination() error {
+func (o ipv4Options) setTTL(ttl int) error { return o.SetMulticastTTL(ttl) }
+func (o ipv4Options) enablePacketInfo() error {
 	return o.SetControlMessage(ipv4.FlagDst|ipv4.FlagInterface, true)
 }
 
-type options6 struct{ *ipv6.PacketConn }
+type ipv6Options struct{ *ipv6.PacketConn }
 
-func (o options6) setTTL(ttl int) error { return o.SetMulticastHopLimit(ttl) }
-func (o options6) tellDestination() error {
+func (o ipv6Options) setTTL(ttl int) error { return o.SetMulticastHopLimit(ttl) }
+func (o ipv6Options) enablePacketInfo() error {
 	return o.SetControlMessage(ipv6.FlagDst|ipv6.FlagInterface, true)
 }

@@ -10,7 +10,7 @@ import (
 
 // On lo a beat arrives whatever the options of its socket. So they are read back here, but for the interface of multicast,
 // which Linux does not tell. That they do what they are for, the tests in network namespaces show. Nothing is sent.
-func TestOptions(t *testing.T) {
+func TestMulticastSocketOptions(t *testing.T) {
 	source := netip.MustParseAddr("127.0.0.1")
 	for ttl := range 3 {
 		group := Destination{Addr: netip.MustParseAddrPort("239.255.99.99:31999"), TTL: ttl}
@@ -19,7 +19,7 @@ func TestOptions(t *testing.T) {
 			t.Skipf("multicast cannot be had on lo: %v", err)
 		}
 		defer tr.Close()
-		out := ipv4.NewPacketConn(tr.(*sockets).out)
+		out := ipv4.NewPacketConn(tr.(*socketPair).sendConn)
 		if got, err := out.MulticastTTL(); got != ttl || err != nil {
 			t.Errorf("TTL %d, %v; want %d", got, err, ttl)
 		}
@@ -34,7 +34,7 @@ func TestOptions(t *testing.T) {
 		t.Skipf("IPv6 cannot be had on lo: %v", err)
 	}
 	defer tr.Close()
-	out := ipv6.NewPacketConn(tr.(*sockets).out)
+	out := ipv6.NewPacketConn(tr.(*socketPair).sendConn)
 	if got, err := out.MulticastHopLimit(); got != 3 || err != nil {
 		t.Errorf("hop limit %d, %v; want 3", got, err)
 	}
@@ -46,7 +46,7 @@ func TestOptions(t *testing.T) {
 	}
 }
 
-func TestOptionsOfBroadcast(t *testing.T) {
+func TestBroadcastSocketOptions(t *testing.T) {
 	source := netip.MustParseAddr("127.0.0.1")
 	all := Destination{Addr: netip.MustParseAddrPort("127.255.255.255:31999")}
 	tr, err := ListenBroadcast(SocketConfig{Destination: all, Source: source})
@@ -54,19 +54,19 @@ func TestOptionsOfBroadcast(t *testing.T) {
 		t.Skipf("broadcast cannot be had on lo: %v", err)
 	}
 	defer tr.Close()
-	s := tr.(*sockets)
+	s := tr.(*socketPair)
 	var cm ipv4.ControlMessage
-	if err := cm.Parse(s.info); err != nil || cm.IfIndex != s.ifi.Index {
+	if err := cm.Parse(s.sendOOB); err != nil || cm.IfIndex != s.ifi.Index {
 		t.Errorf("broadcast leaves by interface %d, %v; want %d", cm.IfIndex, err, s.ifi.Index)
 	}
 }
 
-func TestBeatsDoNotLeaveFromASharedAddress(t *testing.T) {
-	var h iface
+func TestSourceAddressAvoidsVirtualIP(t *testing.T) {
+	var h hostInterface
 	for _, better := range []string{"fe80::1/64", "fd00::100/128", "fd00::1/64"} {
 		p := netip.MustParsePrefix(better)
-		if h.addrs = append(h.addrs, p); h.first(false) != p.Addr() {
-			t.Errorf("of %v they leave from %v", h.addrs, h.first(false))
+		if h.addrs = append(h.addrs, p); h.firstAddr(false) != p.Addr() {
+			t.Errorf("of %v they leave from %v", h.addrs, h.firstAddr(false))
 		}
 	}
 }

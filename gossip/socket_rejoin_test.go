@@ -123,7 +123,7 @@ func TestRejoinIsReported(t *testing.T) {
 }
 
 // The way of a group at a host is that by its interface, and it is lost when that is.
-func TestWayAtAHost(t *testing.T) {
+func TestSendPathOnLabHost(t *testing.T) {
 	l := lab.New(t, 1)
 	h := l.Host(1)
 	way := func() (way string, err error) {

@@ -80,7 +80,7 @@ func TestBroadcastOnLoopback(t *testing.T) {
 	gossiptest.TestGroup(t, loopback, func(t *testing.T) gossip.Transport { return open(t, dst, loopback) })
 }
 
-func TestSocketsHearOnlyTheirDestination(t *testing.T) {
+func TestSocketsReceiveOnlyTheirDestination(t *testing.T) {
 	needLoopback(t, group())
 	needLoopback(t, broadcast())
 	for name, ours := range map[string]gossip.Destination{"multicast": group(), "broadcast": broadcast()} {
@@ -146,7 +146,7 @@ func TestReceiveAllocatesNothing(t *testing.T) {
 	}
 }
 
-func TestOpenRefuses(t *testing.T) {
+func TestOpenRejects(t *testing.T) {
 	dst := group()
 	for name, tc := range map[string]struct {
 		err  func() error

@@ -24,10 +24,10 @@ const (
 	// a burst of beats of made-up nodes shall not cost every look at the table for an hour.
 	ShownMost = 1024
 
-	// Where there is no room for a new node, those that have been silent for roomAfter, and for six of their intervals,
+	// Where there is no room for a new node, those that have been silent for minEvictionAge, and for six of their intervals,
 	// make it; they are looked for at most once in roomEvery, since that takes a walk through all.
-	roomAfter = time.Minute
-	roomEvery = time.Second
+	minEvictionAge   = time.Minute
+	evictionInterval = time.Second
 )
 
 // Result is what [Table.Observe] did with a beat.
@@ -55,135 +55,135 @@ const (
 // that were, whatever somebody without a key has said in between; and what he says counts for nothing as long as the node
 // itself is heard.
 type Table struct {
-	self        node.ID
-	boot        uint64
-	before      uint64 // boot before the last SetBoot; 0 if there was none
-	maxNodes    int
-	maxServices int
+	self         node.ID
+	boot         uint64
+	previousBoot uint64 // boot before the last SetBoot; 0 if there was none
+	maxNodes     int
+	maxServices  int
 
-	nodes    map[node.ID]*entry
-	services int                // farms of all entries
-	traffic  int                // and those of which they tell how their clients fare
-	unsealed map[netip.Addr]int // nodes that were not sealed, by the address that they came from
-	keys     []node.KeyMark     // that some node holds, see held
-	roomMade time.Time
+	nodes             map[node.ID]*tableEntry
+	serviceCount      int                // farms of all entries
+	trafficCount      int                // and those of which they tell how their clients fare
+	unencryptedByAddr map[netip.Addr]int // nodes that were not sealed, by the address that they came from
+	sharedKeys        []node.KeyMark     // that some node holds, see held
+	lastEviction      time.Time
 
-	rivals map[rivalKey]*rival // nodes that two agents take themselves for
+	duplicates map[duplicateKey]*duplicateAgent // nodes that two agents take themselves for
 
-	gone     map[node.ID]mark
-	goneRing []node.ID // as they went; the oldest makes room
-	goneNext int       // place in goneRing that is taken next
+	tombstones    map[node.ID]tombstone
+	tombstoneRing []node.ID // as they went; the oldest makes room
+	nextTombstone int       // place in goneRing that is taken next
 }
 
 // NewTable returns an empty table for the node with that id and boot.
 func NewTable(self node.ID, boot uint64) *Table {
 	return &Table{
 		self: self, boot: boot, maxNodes: MaxNodes, maxServices: MaxServices,
-		nodes: map[node.ID]*entry{}, gone: map[node.ID]mark{}, unsealed: map[netip.Addr]int{},
+		nodes: map[node.ID]*tableEntry{}, tombstones: map[node.ID]tombstone{}, unencryptedByAddr: map[netip.Addr]int{},
 	}
 }
 
-// provenFor is for how many intervals a node that sealed its beats is not believed to have stopped that.
-const provenFor = 3
+// downgradeGuardIntervals is for how many intervals a node that sealed its beats is not believed to have stopped that.
+const downgradeGuardIntervals = 3
 
-// latest is which beat of a node was the last.
-type latest struct{ boot, sequence uint64 }
+// beatID is which beat of a node was the last.
+type beatID struct{ boot, sequence uint64 }
 
-// mark is the last that came from a node that is gone.
-type mark struct {
-	any, sealed latest
-	told        *told
-	place       int // in goneRing
+// tombstone is the last that came from a node that is gone.
+type tombstone struct {
+	lastAny, lastEncrypted beatID
+	notes                  *noteState
+	ringIndex              int // in goneRing
 }
 
 // SetBoot changes our own boot.
-func (t *Table) SetBoot(boot uint64) { t.before, t.boot = t.boot, boot }
+func (t *Table) SetBoot(boot uint64) { t.previousBoot, t.boot = t.boot, boot }
 
 // Len returns how many nodes are listed.
 func (t *Table) Len() int { return len(t.nodes) }
 
-// silent reports whether the node is listed, and has not been heard for so long that all take it for gone.
-func (t *Table) silent(id node.ID, now time.Time) bool {
+// isSilent reports whether the node is listed, and has not been heard for so long that all take it for gone.
+func (t *Table) isSilent(id node.ID, now time.Time) bool {
 	e := t.nodes[id]
-	return e != nil && now.Sub(e.heard) > node.Beats(e.interval, node.SilentBeats)
+	return e != nil && now.Sub(e.receivedAt) > node.Beats(e.interval, node.SilentBeats)
 }
 
 // Observe takes in a beat that came from that address at that time. It keeps nothing of b but its strings.
 func (t *Table) Observe(b *wire.Beat, from netip.Addr, at time.Time) Result {
 	n := &b.Node
 	if n.ID == t.self {
-		if n.Boot == t.boot || n.Boot == t.before { // of before SetBoot some may still be on their way
+		if n.Boot == t.boot || n.Boot == t.previousBoot { // of before SetBoot some may still be on their way
 			return Own
 		}
 		return Clone
 	}
 	e := t.nodes[n.ID]
 	if e == nil {
-		return t.admit(b, from, at)
+		return t.addNode(b, from, at)
 	}
-	if e.takes(n, at) {
-		if r := t.fits(e, b, true); r != Updated {
+	if e.startsNewSequence(n, at) {
+		if r := t.checkFarms(e, b, true); r != Updated {
 			return r
 		}
-		t.begin(e, b, from, at)
+		t.beginSequence(e, b, from, at)
 	} else {
-		another := e.last != latest{n.Boot, n.Sequence} || (n.Key == 0) != (e.key == 0)
+		otherBeat := e.lastBeat != beatID{n.Boot, n.Sequence} || (n.Key == 0) != (e.keyID == 0)
 		switch {
-		case another && n.Key == 0 && e.proven(at):
+		case otherBeat && n.Key == 0 && e.recentlyEncrypted(at):
 			return Unsealed
-		case another || e.seen&bit(b.Part) != 0:
-			t.compete(e, n, from, at)
+		case otherBeat || e.seenParts&partBit(b.Part) != 0:
+			t.recordDuplicate(e, n, from, at)
 			return Replay
 		}
-		if r := t.fits(e, b, false); r != Updated {
+		if r := t.checkFarms(e, b, false); r != Updated {
 			return r
 		}
 	}
-	t.merge(e, b)
+	t.mergePart(e, b)
 	return Updated
 }
 
-// before reports whether n was announced after that.
-func (l latest) before(n *node.Node) bool {
+// precedes reports whether n was announced after that.
+func (l beatID) precedes(n *node.Node) bool {
 	return n.Boot > l.boot || n.Boot == l.boot && n.Sequence > l.sequence
 }
 
-func bit(part uint8) uint64 { return 1 << (part - 1) }
+func partBit(part uint8) uint64 { return 1 << (part - 1) }
 
-// admit takes in the first beat of a node that is not listed.
-func (t *Table) admit(b *wire.Beat, from netip.Addr, at time.Time) Result {
+// addNode takes in the first beat of a node that is not listed.
+func (t *Table) addNode(b *wire.Beat, from netip.Addr, at time.Time) Result {
 	n := &b.Node
-	m := t.gone[n.ID]
-	if last := m.last(n.Key != 0); last != (latest{}) && !last.before(n) {
+	m := t.tombstones[n.ID]
+	if last := m.lastBeat(n.Key != 0); last != (beatID{}) && !last.precedes(n) {
 		return Replay
 	}
-	if len(t.nodes) >= t.maxNodes || t.services+len(n.Services) > t.maxServices {
-		t.makeRoom(at)
+	if len(t.nodes) >= t.maxNodes || t.serviceCount+len(n.Services) > t.maxServices {
+		t.evictSilent(at)
 	}
-	if len(t.nodes) >= t.maxNodes || n.Key == 0 && t.unsealed[from] >= MaxUnsealed {
+	if len(t.nodes) >= t.maxNodes || n.Key == 0 && t.unencryptedByAddr[from] >= MaxUnsealed {
 		return Full
 	}
-	e := &entry{sealed: m.sealed, told: m.told, detailed: true}
-	if r := t.fits(e, b, true); r != Updated {
+	e := &tableEntry{lastEncrypted: m.lastEncrypted, notes: m.notes, wantDetail: true}
+	if r := t.checkFarms(e, b, true); r != Updated {
 		return r
 	}
-	t.begin(e, b, from, at)
-	t.merge(e, b)
+	t.beginSequence(e, b, from, at)
+	t.mergePart(e, b)
 	t.nodes[n.ID] = e
-	delete(t.gone, n.ID)
+	delete(t.tombstones, n.ID)
 	return Added
 }
 
-// last returns which beat of a node that is gone was the last, of those that were sealed or of all.
-func (m *mark) last(sealed bool) latest {
-	if sealed {
-		return m.sealed
+// lastBeat returns which beat of a node that is gone was the lastBeat, of those that were sealed or of all.
+func (m *tombstone) lastBeat(encrypted bool) beatID {
+	if encrypted {
+		return m.lastEncrypted
 	}
-	return m.any
+	return m.lastAny
 }
 
-// fits returns Updated if the farms of the beat can be taken in; first says that it begins a new sequence.
-func (t *Table) fits(e *entry, b *wire.Beat, first bool) Result {
+// checkFarms returns Updated if the farms of the beat can be taken in; first says that it begins a new sequence.
+func (t *Table) checkFarms(e *tableEntry, b *wire.Beat, first bool) Result {
 	if !first && b.Parts != e.parts {
 		return Malformed
 	}
@@ -196,7 +196,7 @@ func (t *Table) fits(e *entry, b *wire.Beat, first bool) Result {
 		}
 	}
 	for i := range b.Node.Services {
-		f := e.find(b.Node.Services[i].Farm)
+		f := e.findFarm(b.Node.Services[i].Farm)
 		switch {
 		case f == nil:
 			added++
@@ -207,40 +207,40 @@ func (t *Table) fits(e *entry, b *wire.Beat, first bool) Result {
 	switch {
 	case fresh+len(b.Node.Services) > node.MaxFarms:
 		return Malformed
-	case t.services+added > t.maxServices:
+	case t.serviceCount+added > t.maxServices:
 		return Full
 	}
 	return Updated
 }
 
-// begin takes the node block of a new sequence.
-func (t *Table) begin(e *entry, b *wire.Beat, from netip.Addr, at time.Time) {
-	if b.Node.Boot != e.last.boot || (b.Node.Key == 0) != (e.key == 0) {
+// beginSequence takes the node block of a new sequence.
+func (t *Table) beginSequence(e *tableEntry, b *wire.Beat, from netip.Addr, at time.Time) {
+	if b.Node.Boot != e.lastBeat.boot || (b.Node.Key == 0) != (e.keyID == 0) {
 		// The agent was started anew, or somebody else spoke in its name. What it served before says nothing.
-		t.services -= len(e.farms)
-		e.farms, e.keys, e.left = e.farms[:0], nil, false
+		t.serviceCount -= len(e.farms)
+		e.farms, e.keys, e.leaving = e.farms[:0], nil, false
 		if e.detail != nil {
 			e.detail.Labels, e.detail.Release = nil, ""
 		}
 	}
-	t.count(e, -1)
-	e.take(b, from, at)
-	t.count(e, 1)
+	t.countUnencrypted(e, -1)
+	e.applyNodeBlock(b, from, at)
+	t.countUnencrypted(e, 1)
 }
 
-// merge takes the farms of a part, and of the first one the labels. Once all parts came, farms that are in none of them go;
+// mergePart takes the farms of a part, and of the first one the labels. Once all parts came, farms that are in none of them go;
 // until then they stay, since the part that tells of them may only be late or lost. But a part that never comes is as good as silence.
-func (t *Table) merge(e *entry, b *wire.Beat) {
+func (t *Table) mergePart(e *tableEntry, b *wire.Beat) {
 	e.published = nil
-	t.services -= len(e.farms)
+	t.serviceCount -= len(e.farms)
 	for i := range b.Node.Services {
 		s := &b.Node.Services[i]
-		f := e.find(s.Farm)
+		f := e.findFarm(s.Farm)
 		if f == nil {
-			f = e.add()
-			*f = farm{hash: node.MemberHash(b.Node.ID, s.Farm)}
+			f = e.allocFarm()
+			*f = farmEntry{hash: node.MemberHash(b.Node.ID, s.Farm)}
 		}
-		e.learn(f, s, uint16(b.Part)<<8+uint16(i))
+		e.updateFarm(f, s, uint16(b.Part)<<8+uint16(i))
 	}
 	if e.detail != nil && b.Node.Release != "" {
 		e.detail.Release, e.detail.Stats.Stale = b.Node.Release, b.Node.Stats.Stale
@@ -250,22 +250,22 @@ func (t *Table) merge(e *entry, b *wire.Beat) {
 			e.detail.Labels = slices.Clone(b.Node.Labels)
 		}
 		if !slices.Equal(e.keys, b.Node.Keys) {
-			e.keys = t.held(b.Node.Keys)
+			e.keys = t.internKeys(b.Node.Keys)
 		}
 	}
-	e.farms = slices.DeleteFunc(e.farms, func(f farm) bool { return e.round-f.round > node.SilentBeats })
-	e.seen |= bit(b.Part)
-	whole := e.seen == bit(e.parts)<<1-1
+	e.farms = slices.DeleteFunc(e.farms, func(f farmEntry) bool { return e.round-f.round > node.SilentBeats })
+	e.seenParts |= partBit(b.Part)
+	whole := e.seenParts == partBit(e.parts)<<1-1
 	t.mergeTraffic(e, b, whole)
 	e.mergeAccess(b.Node.Access, whole)
 	if whole {
-		e.settle()
+		e.finishSequence()
 	}
-	t.services += len(e.farms)
+	t.serviceCount += len(e.farms)
 }
 
 // mergeAccess stores the access digests of a part, and drops them after a whole beat without any.
-func (e *entry) mergeAccess(digests []node.AccessDigest, whole bool) {
+func (e *tableEntry) mergeAccess(digests []node.AccessDigest, whole bool) {
 	switch {
 	case e.detail == nil:
 	case len(digests) > 0:
@@ -277,23 +277,23 @@ func (e *entry) mergeAccess(digests []node.AccessDigest, whole bool) {
 	}
 }
 
-// held returns a copy of the keys that a node holds; most hold the same, and share it.
-func (t *Table) held(keys []node.KeyMark) []node.KeyMark {
-	if !slices.Equal(t.keys, keys) {
-		t.keys = slices.Clone(keys)
+// internKeys returns a copy of the keys that a node holds; most hold the same, and share it.
+func (t *Table) internKeys(keys []node.KeyMark) []node.KeyMark {
+	if !slices.Equal(t.sharedKeys, keys) {
+		t.sharedKeys = slices.Clone(keys)
 	}
-	return t.keys
+	return t.sharedKeys
 }
 
-// count keeps the account of who announces how many nodes without a key.
-func (t *Table) count(e *entry, by int) {
-	if e.key != 0 || !e.from.IsValid() {
+// countUnencrypted keeps the account of who announces how many nodes without a key.
+func (t *Table) countUnencrypted(e *tableEntry, by int) {
+	if e.keyID != 0 || !e.from.IsValid() {
 		return
 	}
-	if n := t.unsealed[e.from] + by; n > 0 {
-		t.unsealed[e.from] = n
+	if n := t.unencryptedByAddr[e.from] + by; n > 0 {
+		t.unencryptedByAddr[e.from] = n
 	} else {
-		delete(t.unsealed, e.from)
+		delete(t.unencryptedByAddr, e.from)
 	}
 }
 
@@ -302,11 +302,11 @@ func (t *Table) count(e *entry, by int) {
 func (t *Table) Expire(now time.Time) []node.ID {
 	var silent []time.Time
 	for _, e := range t.nodes {
-		if e.heard.After(now) {
-			e.heard, e.published = now, nil
+		if e.receivedAt.After(now) {
+			e.receivedAt, e.published = now, nil
 		}
-		if e.silent(now) {
-			silent = append(silent, e.heard)
+		if e.isEvictable(now) {
+			silent = append(silent, e.receivedAt)
 		}
 	}
 	last := now // of those that are silent, who was heard after that goes
@@ -314,55 +314,55 @@ func (t *Table) Expire(now time.Time) []node.ID {
 		slices.SortFunc(silent, time.Time.Compare)
 		last = silent[ShownMost-1]
 	}
-	return t.drop(func(e *entry) bool {
-		return now.Sub(e.heard) >= Shown || e.silent(now) && e.heard.After(last)
+	return t.removeFunc(func(e *tableEntry) bool {
+		return now.Sub(e.receivedAt) >= Shown || e.isEvictable(now) && e.receivedAt.After(last)
 	})
 }
 
-// makeRoom takes the silent off the list before their hour is over. The living are never touched.
-func (t *Table) makeRoom(now time.Time) {
-	if since := now.Sub(t.roomMade); since >= 0 && since < roomEvery {
+// evictSilent takes the silent off the list before their hour is over. The living are never touched.
+func (t *Table) evictSilent(now time.Time) {
+	if since := now.Sub(t.lastEviction); since >= 0 && since < evictionInterval {
 		return
 	}
-	t.roomMade = now
-	t.drop(func(e *entry) bool { return e.silent(now) })
+	t.lastEviction = now
+	t.removeFunc(func(e *tableEntry) bool { return e.isEvictable(now) })
 }
 
-func (t *Table) drop(silent func(*entry) bool) (gone []node.ID) {
+func (t *Table) removeFunc(silent func(*tableEntry) bool) (gone []node.ID) {
 	for id, e := range t.nodes {
 		if !silent(e) {
 			continue
 		}
-		t.services -= len(e.farms)
-		t.traffic -= len(e.traffic)
-		t.count(e, -1)
+		t.serviceCount -= len(e.farms)
+		t.trafficCount -= len(e.traffic)
+		t.countUnencrypted(e, -1)
 		delete(t.nodes, id)
-		t.remember(id, e)
+		t.addTombstone(id, e)
 		gone = append(gone, id)
 	}
 	return gone
 }
 
-// remember notes the last that came from a node. Of those noted longest ago one is forgotten, if there are too many.
-func (t *Table) remember(id node.ID, e *entry) {
-	if len(t.goneRing) < t.maxNodes {
-		t.goneRing = append(t.goneRing, node.ID{})
+// addTombstone notes the last that came from a node. Of those noted longest ago one is forgotten, if there are too many.
+func (t *Table) addTombstone(id node.ID, e *tableEntry) {
+	if len(t.tombstoneRing) < t.maxNodes {
+		t.tombstoneRing = append(t.tombstoneRing, node.ID{})
 	}
-	place := t.goneNext % t.maxNodes
-	t.goneNext = place + 1
-	old := t.goneRing[place]
-	if m, ok := t.gone[old]; ok && m.place == place { // else it came back, and perhaps went again later
-		delete(t.gone, old)
+	index := t.nextTombstone % t.maxNodes
+	t.nextTombstone = index + 1
+	old := t.tombstoneRing[index]
+	if m, ok := t.tombstones[old]; ok && m.ringIndex == index { // else it came back, and perhaps went again later
+		delete(t.tombstones, old)
 	}
-	t.goneRing[place] = id
-	t.gone[id] = mark{any: e.last, sealed: e.sealed, told: e.told, place: place}
+	t.tombstoneRing[index] = id
+	t.tombstones[id] = tombstone{lastAny: e.lastBeat, lastEncrypted: e.lastEncrypted, notes: e.notes, ringIndex: index}
 }
 
 // AppendNodes appends all nodes that are listed, in no order. They never change and may be shared; of one that was not
 // heard since, the next call returns the same.
 func (t *Table) AppendNodes(dst []*node.Node) []*node.Node {
 	for id, e := range t.nodes {
-		dst = append(dst, e.shown(id))
+		dst = append(dst, e.publishedNode(id))
 	}
 	return dst
 }

@@ -15,7 +15,7 @@ func sealed(b *wire.Beat) *wire.Beat {
 }
 
 // Beats are heard a second apart, but for those that say otherwise.
-func TestWhoHasNoKeySpeaksForNobody(t *testing.T) {
+func TestUnencryptedBeatsCannotImpersonate(t *testing.T) {
 	type step struct {
 		after time.Duration
 		beat  *wire.Beat
@@ -88,7 +88,7 @@ func TestWhoHasNoKeySpeaksForNobody(t *testing.T) {
 	}
 }
 
-func TestTheGoneAreNotRaisedByWhoHasNoKey(t *testing.T) {
+func TestUnencryptedBeatsCannotReviveRemovedNodes(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	table.Observe(sealed(beat(5, 5, "a")), from, start)
 	later := start.Add(Shown)
@@ -112,7 +112,7 @@ func TestTheGoneAreNotRaisedByWhoHasNoKey(t *testing.T) {
 	}
 }
 
-func TestOneAddressMakesUpFewNodesWithoutKey(t *testing.T) {
+func TestUnencryptedNodesPerAddressAreLimited(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	other := netip.MustParseAddr("10.58.4.3")
 	for i := range uint64(MaxUnsealed) {
@@ -143,12 +143,12 @@ func TestOneAddressMakesUpFewNodesWithoutKey(t *testing.T) {
 			t.Errorf("%s: %v, want %v", s.name, got, s.want)
 		}
 	}
-	if table.Expire(start.Add(Shown)); len(table.unsealed) != 0 {
-		t.Errorf("nobody is listed, and %v are counted", table.unsealed)
+	if table.Expire(start.Add(Shown)); len(table.unencryptedByAddr) != 0 {
+		t.Errorf("nobody is listed, and %v are counted", table.unencryptedByAddr)
 	}
 }
 
-func TestStretched(t *testing.T) {
+func TestScaleInterval(t *testing.T) {
 	for _, tc := range []struct {
 		name          string
 		interval      time.Duration
@@ -163,7 +163,7 @@ func TestStretched(t *testing.T) {
 		{"each node by itself", time.Second, 300, 299, 299 * time.Second / 256},
 		{"never more seldom than can be announced", time.Second, 16384, 16383, wire.MaxInterval},
 	} {
-		if got := stretched(tc.interval, tc.nodes, tc.copies); got != tc.want {
+		if got := scaleInterval(tc.interval, tc.nodes, tc.copies); got != tc.want {
 			t.Errorf("%s: %v, want %v", tc.name, got, tc.want)
 		}
 	}

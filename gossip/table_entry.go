@@ -9,77 +9,77 @@ import (
 	"backhand/gossip/wire"
 )
 
-// entry is a node that is listed. What tells its beats apart, and what sums and the focus are made of, is kept of every node;
+// tableEntry is a node that is listed. What tells its beats apart, and what sums and the focus are made of, is kept of every node;
 // all else only of those that are looked at: of ten thousand nodes, a front works with a few hundred.
-type entry struct {
-	last     latest // beat that was taken
-	name     string
-	addr     netip.AddrPort
-	from     netip.Addr
-	heard    time.Time
-	age      time.Duration // of the sample, when it was sent
-	interval time.Duration
-	state    node.State
-	key      uint8 // that the last beat was sealed with; 0: none
-	tls      bool
-	direct   bool
-	acme     bool
-	counts   bool
-	left     bool // said that it leaves; nothing it says later in this boot takes that back
-	detailed bool // somebody looks at it: the next beat brings the detail
+type tableEntry struct {
+	lastBeat       beatID // beat that was taken
+	name           string
+	addr           netip.AddrPort
+	from           netip.Addr
+	receivedAt     time.Time
+	sampleAge      time.Duration // of the sample, when it was sent
+	interval       time.Duration
+	state          node.State
+	keyID          uint8 // that the last beat was sealed with; 0: none
+	tls            bool
+	direct         bool
+	acme           bool
+	reportsTraffic bool
+	leaving        bool // said that it leaves; nothing it says later in this boot takes that back
+	wantDetail     bool // somebody looks at it: the next beat brings the detail
 
 	speed, load, dispatched float64        // as in node.Stats
 	keys                    []node.KeyMark // that it holds; shared with other nodes, never written to
-	farms                   []farm
-	traffic                 []traffic
+	farms                   []farmEntry
+	traffic                 []trafficEntry
 
-	sealed latest    // beat that came sealed; zero: none did
-	proved time.Time // when that was
-	told   *told     // what came of its notes; nil: none did
+	lastEncrypted   beatID     // beat that came sealed; zero: none did
+	lastEncryptedAt time.Time  // when that was
+	notes           *noteState // what came of its notes; nil: none did
 
 	parts       uint8
 	round       uint32 // counts sequences
 	accessRound uint32 // the last round that had access digests
-	seen        uint64 // a bit for each part of the newest sequence that came
+	seenParts   uint64 // a bit for each part of the newest sequence that came
 
 	// detail is the node as it announced itself, but for what stands above; nil: nobody looks. Its Labels are never written
 	// to, since what was published shares them.
-	detail    *node.Node
-	published *node.Node // made when asked for; nil if something changed since
-	wanted    int64      // when somebody asked for it by its id, see node.Nanos
+	detail     *node.Node
+	published  *node.Node // made when asked for; nil if something changed since
+	lookedUpAt int64      // when somebody asked for it by its id, see node.Nanos
 }
 
-// farm is one of an entry, of which the newest sequence that is whole, or a part of a newer one, told.
-type farm struct {
-	name  string
-	hash  uint64 // node.MemberHash
-	round uint32
-	place uint16 // in the sequence of that round, by part and then within it
-	ready bool
+// farmEntry is one of an entry, of which the newest sequence that is whole, or a part of a newer one, told.
+type farmEntry struct {
+	name     string
+	hash     uint64 // node.MemberHash
+	round    uint32
+	position uint16 // in the sequence of that round, by part and then within it
+	ready    bool
 
 	slots, mu, average float64       // as in node.Service
 	service            *node.Service // all that was announced; nil: see entry.detail
 }
 
-// take takes the node block of a new sequence.
-func (e *entry) take(b *wire.Beat, from netip.Addr, at time.Time) {
+// applyNodeBlock takes the node block of a new sequence.
+func (e *tableEntry) applyNodeBlock(b *wire.Beat, from netip.Addr, at time.Time) {
 	n := &b.Node
-	e.last = latest{n.Boot, n.Sequence}
-	e.addr, e.from, e.heard, e.age, e.interval = n.Addr, from, at, n.SampleAge, n.Interval
-	e.state, e.key, e.tls, e.direct = n.State, n.Key, n.TLS, n.Direct
+	e.lastBeat = beatID{n.Boot, n.Sequence}
+	e.addr, e.from, e.receivedAt, e.sampleAge, e.interval = n.Addr, from, at, n.SampleAge, n.Interval
+	e.state, e.keyID, e.tls, e.direct = n.State, n.Key, n.TLS, n.Direct
 	e.name, e.acme = n.Name, n.ACME
 	e.speed, e.load, e.dispatched = n.Stats.Speed, n.Stats.Load1, n.Stats.Dispatched
-	e.counts = n.Counts
-	if e.key != 0 {
-		e.sealed, e.proved = e.last, at
+	e.reportsTraffic = n.Counts
+	if e.keyID != 0 {
+		e.lastEncrypted, e.lastEncryptedAt = e.lastBeat, at
 	}
-	e.left = e.left || e.state == node.Leaving
-	if e.left {
+	e.leaving = e.leaving || e.state == node.Leaving
+	if e.leaving {
 		e.state = node.Leaving
 	}
-	e.parts, e.seen = b.Parts, 0
+	e.parts, e.seenParts = b.Parts, 0
 	e.round++
-	if e.detail == nil && e.detailed {
+	if e.detail == nil && e.wantDetail {
 		e.detail = new(node.Node)
 	}
 	if e.detail != nil {
@@ -90,9 +90,9 @@ func (e *entry) take(b *wire.Beat, from netip.Addr, at time.Time) {
 	}
 }
 
-// learn takes what a part tells of a farm.
-func (e *entry) learn(f *farm, s *node.Service, place uint16) {
-	f.name, f.round, f.place, f.ready = s.Farm, e.round, place, s.Ready
+// updateFarm takes what a part tells of a farm.
+func (e *tableEntry) updateFarm(f *farmEntry, s *node.Service, position uint16) {
+	f.name, f.round, f.position, f.ready = s.Farm, e.round, position, s.Ready
 	f.slots, f.mu, f.average = s.Slots, s.Mu, s.Average
 	if e.detail == nil {
 		return
@@ -108,34 +108,34 @@ func (e *entry) learn(f *farm, s *node.Service, place uint16) {
 	f.service.Pushed = pushed
 }
 
-// forget drops all that only those who look at the node need.
-func (e *entry) forget() {
-	e.detailed, e.detail, e.published = false, nil, nil
+// dropDetail drops all that only those who look at the node need.
+func (e *tableEntry) dropDetail() {
+	e.wantDetail, e.detail, e.published = false, nil, nil
 	for i := range e.farms {
 		e.farms[i].service = nil
 	}
 }
 
-// brief makes n the node with that id as far as it is known of everybody, without its farms.
-func (e *entry) brief(id node.ID, n *node.Node) {
+// fillSummary makes n the node with that id as far as it is known of everybody, without its farms.
+func (e *tableEntry) fillSummary(id node.ID, n *node.Node) {
 	*n = node.Node{
-		ID: id, Boot: e.last.boot, Sequence: e.last.sequence, Addr: e.addr, TLS: e.tls, Direct: e.direct, State: e.state,
+		ID: id, Boot: e.lastBeat.boot, Sequence: e.lastBeat.sequence, Addr: e.addr, TLS: e.tls, Direct: e.direct, State: e.state,
 		Interval: e.interval, Stats: node.Stats{Speed: e.speed, Load1: e.load, Dispatched: e.dispatched},
-		Heard: e.heard, SampleAge: e.age, From: e.from, Key: e.key, Keys: e.keys, Counts: e.counts, Name: e.name, ACME: e.acme,
+		Heard: e.receivedAt, SampleAge: e.sampleAge, From: e.from, Key: e.keyID, Keys: e.keys, Counts: e.reportsTraffic, Name: e.name, ACME: e.acme,
 	}
 }
 
-// shown returns the node with that id as others may have it. If nobody has looked at it, that is what is kept of everybody.
-func (e *entry) shown(id node.ID) *node.Node {
+// publishedNode returns the node with that id as others may have it. If nobody has looked at it, that is what is kept of everybody.
+func (e *tableEntry) publishedNode(id node.ID) *node.Node {
 	if e.published != nil {
 		return e.published
 	}
 	n := new(node.Node)
 	if e.detail == nil {
-		e.brief(id, n)
+		e.fillSummary(id, n)
 	} else {
 		*n = *e.detail
-		n.Heard, n.From, n.State, n.Keys = e.heard, e.from, e.state, e.keys
+		n.Heard, n.From, n.State, n.Keys = e.receivedAt, e.from, e.state, e.keys
 	}
 	n.Services = e.appendServices(make([]node.Service, 0, len(e.farms)))
 	n.Traffic = e.appendTraffic(nil)
@@ -143,7 +143,7 @@ func (e *entry) shown(id node.ID) *node.Node {
 	return n
 }
 
-func (e *entry) appendServices(dst []node.Service) []node.Service {
+func (e *tableEntry) appendServices(dst []node.Service) []node.Service {
 	for i := range e.farms {
 		f := &e.farms[i]
 		if f.service != nil {
@@ -155,7 +155,7 @@ func (e *entry) appendServices(dst []node.Service) []node.Service {
 	return dst
 }
 
-func (e *entry) find(name string) *farm {
+func (e *tableEntry) findFarm(name string) *farmEntry {
 	for i := range e.farms {
 		if e.farms[i].name == name {
 			return &e.farms[i]
@@ -164,11 +164,11 @@ func (e *entry) find(name string) *farm {
 	return nil
 }
 
-// add returns a place for one more farm: of a node that has as many as it may, one that this sequence has not told of.
+// allocFarm returns a place for one more farm: of a node that has as many as it may, one that this sequence has not told of.
 // There is such a one, see fits.
-func (e *entry) add() *farm {
+func (e *tableEntry) allocFarm() *farmEntry {
 	if len(e.farms) < node.MaxFarms {
-		e.farms = append(e.farms, farm{})
+		e.farms = append(e.farms, farmEntry{})
 		return &e.farms[len(e.farms)-1]
 	}
 	oldest := &e.farms[0]
@@ -180,69 +180,71 @@ func (e *entry) add() *farm {
 	return oldest
 }
 
-// settle puts the farms of a sequence of which all parts came in order, and drops those of which none told.
-func (e *entry) settle() {
-	e.farms = slices.DeleteFunc(e.farms, func(f farm) bool { return f.round != e.round })
-	slices.SortFunc(e.farms, func(a, b farm) int { return int(a.place) - int(b.place) })
+// finishSequence puts the farms of a sequence of which all parts came in order, and drops those of which none told.
+func (e *tableEntry) finishSequence() {
+	e.farms = slices.DeleteFunc(e.farms, func(f farmEntry) bool { return f.round != e.round })
+	slices.SortFunc(e.farms, func(a, b farmEntry) int { return int(a.position) - int(b.position) })
 }
 
 // ageAt returns how old what is known of the node is at the time now, as node.Node.Age.
-func (e *entry) ageAt(now time.Time) time.Duration { return max(0, now.Sub(e.heard)) + e.age }
-
-// proven reports whether the node is known to seal its beats.
-func (e *entry) proven(at time.Time) bool {
-	return e.sealed != latest{} && at.Sub(e.proved) <= provenFor*e.interval
+func (e *tableEntry) ageAt(now time.Time) time.Duration {
+	return max(0, now.Sub(e.receivedAt)) + e.sampleAge
 }
 
-// takes reports whether n begins a new sequence of the node.
-func (e *entry) takes(n *node.Node, at time.Time) bool {
+// recentlyEncrypted reports whether the node is known to seal its beats.
+func (e *tableEntry) recentlyEncrypted(at time.Time) bool {
+	return e.lastEncrypted != beatID{} && at.Sub(e.lastEncryptedAt) <= downgradeGuardIntervals*e.interval
+}
+
+// startsNewSequence reports whether n begins a new sequence of the node.
+func (e *tableEntry) startsNewSequence(n *node.Node, at time.Time) bool {
 	if n.Key != 0 {
-		return e.sealed.before(n)
+		return e.lastEncrypted.precedes(n)
 	}
-	return (e.last.before(n) || e.outlived(n, at)) && !e.proven(at)
+	return (e.lastBeat.precedes(n) || e.allowsBootRollback(n, at)) && !e.recentlyEncrypted(at)
 }
 
-// outlived reports whether the node speaks in an earlier boot, and nobody does in the later one any more. Without keys anybody can
+// allowsBootRollback reports whether the node speaks in an earlier boot, and nobody does in the later one any more. Without keys anybody can
 // send one beat with the greatest boot that there is, and the node itself has none above it: that must not silence it for ever.
 // Sealed beats are never taken so, since they can be played again.
-func (e *entry) outlived(n *node.Node, at time.Time) bool {
-	return e.key == 0 && n.Boot < e.last.boot && at.Sub(e.heard) > node.Beats(e.interval, node.SilentBeats)
+func (e *tableEntry) allowsBootRollback(n *node.Node, at time.Time) bool {
+	return e.keyID == 0 && n.Boot < e.lastBeat.boot && at.Sub(e.receivedAt) > node.Beats(e.interval, node.SilentBeats)
 }
 
-// silent reports whether a node was not heard for so long that it may go if there are too many of them.
-func (e *entry) silent(now time.Time) bool {
-	return now.Sub(e.heard) >= max(roomAfter, 6*e.interval)
+// isEvictable reports whether a node was not heard for so long that it may go if there are too many of them.
+func (e *tableEntry) isEvictable(now time.Time) bool {
+	return now.Sub(e.receivedAt) >= max(minEvictionAge, 6*e.interval)
 }
 
-// traffic is how the clients of a node fare with one farm. It is kept of every node, in focus or not: the sums are of all users.
-type traffic struct {
+// trafficEntry is how the clients of a node fare with one farm. It is kept of every node, in focus or not: the sums are of all users.
+type trafficEntry struct {
 	node.Traffic
 	round uint32 // that told of it last
 }
 
 // mergeTraffic takes what a part tells; whole says that all parts of its sequence are there now. As with the farms that a node serves,
 // what may be in a part that was lost stays for a few beats. There is room for as many; beyond that, only the figures are left out.
-func (t *Table) mergeTraffic(e *entry, b *wire.Beat, whole bool) {
-	t.traffic -= len(e.traffic)
+func (t *Table) mergeTraffic(e *tableEntry, b *wire.Beat, whole bool) {
+	t.trafficCount -= len(e.traffic)
 	for i := range b.Node.Traffic {
-		told, at := traffic{b.Node.Traffic[i], e.round}, 0
-		for at < len(e.traffic) && e.traffic[at].Farm != told.Farm {
+		record, at := trafficEntry{b.Node.Traffic[i], e.round}, 0
+		for at < len(e.traffic) && e.traffic[at].Farm != record.Farm {
 			at++
 		}
 		if at < len(e.traffic) {
-			e.traffic[at] = told
-		} else if at < node.MaxFarms && t.traffic+at < t.maxServices {
-			e.traffic = append(e.traffic, told)
+			e.traffic[at] = record
+		} else if at < node.MaxFarms && t.trafficCount+at < t.maxServices {
+			e.traffic = append(e.traffic, record)
 		}
 	}
-	e.traffic = slices.DeleteFunc(e.traffic, func(f traffic) bool { return whole && f.round != e.round || e.round-f.round > node.SilentBeats })
+	e.traffic = slices.DeleteFunc(e.traffic, func(f trafficEntry) bool { return whole && f.round != e.round || e.round-f.round > node.SilentBeats })
 	if len(e.traffic) < cap(e.traffic)/2 { // the bound is one of memory
-		e.traffic = append([]traffic(nil), e.traffic...)
+		e.traffic = append([]trafficEntry(nil), e.traffic...)
 	}
-	t.traffic += len(e.traffic)
+	t.trafficCount += len(e.traffic)
 }
 
-func (e *entry) appendTraffic(dst []node.Traffic) []node.Traffic {
+func (e *tableEntry) appendTraffic(dst []node.Traffic) []node.Traffic {
 	dst = slices.Grow(dst, len(e.traffic))
 	for i := range e.traffic {
 		dst = append(dst, e.traffic[i].Traffic)

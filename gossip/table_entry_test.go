@@ -40,7 +40,7 @@ func pushedOf(t *testing.T, table *Table) string {
 	return strings.Join(words, " ")
 }
 
-func TestStatisticsAreThoseOfTheLastBeatThatToldOfTheFarm(t *testing.T) {
+func TestStatisticsComeFromLatestBeatWithFarm(t *testing.T) {
 	for _, row := range []struct {
 		name  string
 		beats []*wire.Beat
@@ -151,7 +151,7 @@ func TestReceivingABeatWithStatisticsAllocatesNothing(t *testing.T) {
 		beats = append(beats, parts[0])
 	}
 	next := 0
-	take := func() { r.take(beats[next], from); next++ }
+	take := func() { r.handleDatagram(beats[next], from); next++ }
 	take()
 	if n := testing.AllocsPerRun(100, take); n != 0 {
 		t.Errorf("%v allocations for a beat, want none", n)
@@ -187,7 +187,7 @@ func labelsOf(t *testing.T, table *Table) string {
 	return strings.Join(words, " ")
 }
 
-func TestLabelsAreThoseOfTheLastFirstPart(t *testing.T) {
+func TestLabelsComeFromLatestFirstPart(t *testing.T) {
 	for _, row := range []struct {
 		name  string
 		beats []*wire.Beat
@@ -293,8 +293,8 @@ func TestTrafficOverParts(t *testing.T) {
 		for _, f := range table.AppendNodes(nil)[0].Traffic {
 			got = append(got, fmt.Sprint(f.Farm, f.Requests))
 		}
-		if strings.Join(got, " ") != want || table.traffic != len(got) {
-			t.Errorf("%s: %v, of which %d are counted; want %s", what, got, table.traffic, want)
+		if strings.Join(got, " ") != want || table.trafficCount != len(got) {
+			t.Errorf("%s: %v, of which %d are counted; want %s", what, got, table.trafficCount, want)
 		}
 	}
 	check("a part", withClients(part(1, 1, 1, 2), "a"), "a1")
@@ -306,12 +306,12 @@ func TestTrafficOverParts(t *testing.T) {
 	check("what a whole beat has not is gone", withClients(beat(1, 9), "c"), "c9")
 	table.maxServices = 2
 	check("there is a bound", withClients(beat(1, 10), "c", "d", "e"), "c10 d10")
-	if table.Expire(start.Add(2 * Shown)); table.traffic != 0 {
-		t.Errorf("%d are counted of nobody", table.traffic)
+	if table.Expire(start.Add(2 * Shown)); table.trafficCount != 0 {
+		t.Errorf("%d are counted of nobody", table.trafficCount)
 	}
 }
 
-func TestTrafficOfNodesOutOfFocusIsAddedUp(t *testing.T) {
+func TestTrafficOutOfFocusIsAggregated(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	for i := range uint64(FocusFrom + 3) {
 		b := of(id(2+i), beat(1, 2))

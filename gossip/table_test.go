@@ -163,7 +163,7 @@ func TestObserve(t *testing.T) {
 	}
 }
 
-func TestMoreFarmsThanANodeMayHave(t *testing.T) {
+func TestTooManyFarms(t *testing.T) {
 	names := func(prefix string, n int) (list []string) {
 		for i := range n {
 			list = append(list, fmt.Sprintf("%s%02d", prefix, i))
@@ -181,8 +181,8 @@ func TestMoreFarmsThanANodeMayHave(t *testing.T) {
 			t.Fatalf("result %d", got)
 		}
 		n := table.AppendNodes(nil)[0]
-		if len(n.Services) > node.MaxFarms || table.services != len(n.Services) {
-			t.Fatalf("%d farms, counted as %d", len(n.Services), table.services)
+		if len(n.Services) > node.MaxFarms || table.serviceCount != len(n.Services) {
+			t.Fatalf("%d farms, counted as %d", len(n.Services), table.serviceCount)
 		}
 		fresh := 0
 		for _, v := range n.Services {
@@ -257,8 +257,8 @@ func TestExpire(t *testing.T) {
 	if got := ids(table.Expire(start.Add(Shown + time.Minute))); got != ids([]node.ID{id(3)}) {
 		t.Errorf("gone %s, want the one that left", got)
 	}
-	if table.services != 0 {
-		t.Errorf("%d farms of nobody", table.services)
+	if table.serviceCount != 0 {
+		t.Errorf("%d farms of nobody", table.serviceCount)
 	}
 	later := start.Add(2 * Shown)
 	for _, old := range []*wire.Beat{beat(7, 5), beat(7, 4), beat(6, 99), of(id(3), beat(7, 9))} {
@@ -280,7 +280,7 @@ func small(nodes int) *Table {
 	return t
 }
 
-func TestFullNeverTouchesTheLiving(t *testing.T) {
+func TestFullTableKeepsLiveNodes(t *testing.T) {
 	table := small(3)
 	for i := range uint64(3) {
 		table.Observe(of(id(10+i), beat(1, 1)), from, start)
@@ -290,7 +290,7 @@ func TestFullNeverTouchesTheLiving(t *testing.T) {
 			t.Fatalf("result %d, want Full", got)
 		}
 	}
-	now := start.Add(roomAfter)
+	now := start.Add(minEvictionAge)
 	table.Observe(of(id(10), beat(1, 2)), from, now)
 	if got := table.Observe(of(id(100), beat(1, 1)), from, now); got != Added {
 		t.Errorf("two have been silent for a minute: result %d, want Added", got)
@@ -303,7 +303,7 @@ func TestFullNeverTouchesTheLiving(t *testing.T) {
 	}
 }
 
-func TestSlowNodesAreNotTakenForSilent(t *testing.T) {
+func TestSlowNodesAreNotEvicted(t *testing.T) {
 	table := small(1)
 	slow := beat(1, 1)
 	slow.Node.Interval = time.Minute
@@ -339,18 +339,18 @@ func flood(t *testing.T, services int) {
 			farms += len(e.farms)
 		}
 		switch {
-		case len(table.nodes) > 50, len(table.gone) > 50, len(table.goneRing) > 50:
-			t.Fatalf("%d nodes, %d gone, %d in the ring", len(table.nodes), len(table.gone), len(table.goneRing))
-		case farms != table.services, farms > services:
-			t.Fatalf("%d farms, counted as %d", farms, table.services)
+		case len(table.nodes) > 50, len(table.tombstones) > 50, len(table.tombstoneRing) > 50:
+			t.Fatalf("%d nodes, %d gone, %d in the ring", len(table.nodes), len(table.tombstones), len(table.tombstoneRing))
+		case farms != table.serviceCount, farms > services:
+			t.Fatalf("%d farms, counted as %d", farms, table.serviceCount)
 		}
 	}
-	if len(table.gone) == 0 {
+	if len(table.tombstones) == 0 {
 		t.Error("nobody went: the test is too tame")
 	}
 }
 
-func TestGoneAreForgottenOldestFirst(t *testing.T) {
+func TestOldestTombstoneIsDroppedFirst(t *testing.T) {
 	table := small(2)
 	now := start
 	live := func(n, sequence uint64) Result { return table.Observe(of(id(n), beat(1, sequence)), from, now) }
@@ -390,7 +390,7 @@ func TestNodesNeverChange(t *testing.T) {
 	}
 }
 
-func TestObserveAllocatesNothingForTheKnown(t *testing.T) {
+func TestObserveAllocatesNothingForKnownNodes(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	b := beat(1, 1, "a", "b", "c")
 	table.Observe(b, from, start)
@@ -456,17 +456,17 @@ func byID(table *Table) map[node.ID]*node.Node {
 
 // A burst of beats of made-up nodes would cost each look at the table for an hour. Those that were silent before stay: the
 // page shows who is dead.
-func TestOnlySoManySilentNodesAreShown(t *testing.T) {
+func TestSilentNodesAreLimited(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	table.Observe(of(id(7), beat(7, 1)), from, start)
 	burst := start.Add(time.Second)
 	for n := range uint64(3000) {
 		table.Observe(of(id(1000+n), sealed(beat(7, 1))), from, burst.Add(time.Duration(n)*time.Microsecond))
 	}
-	if table.Expire(burst.Add(roomAfter - 1)); table.Len() != 3001 {
+	if table.Expire(burst.Add(minEvictionAge - 1)); table.Len() != 3001 {
 		t.Errorf("%d nodes, want all: they may be alive", table.Len())
 	}
-	after := burst.Add(roomAfter + time.Second)
+	after := burst.Add(minEvictionAge + time.Second)
 	table.Observe(of(id(8), beat(7, 1)), from, after)
 	table.Expire(after)
 	listed := map[node.ID]bool{}

@@ -37,26 +37,26 @@ type Copies struct {
 	// Log takes when some of them cannot be sent to, and when all can be again. Required.
 	Log *slog.Logger
 
-	partial atomic.Bool // some cannot be sent to, which was said
+	partialFailure atomic.Bool // some cannot be sent to, which was said
 }
 
 // Send sends to all of them. It is an error if that works for none.
 func (c *Copies) Send(conn *net.UDPConn, b []byte, all []netip.AddrPort) error {
 	failed := 0
-	var first error
+	var firstErr error
 	for _, to := range all {
 		if _, err := conn.WriteToUDPAddrPort(b, to); err != nil {
 			failed++
-			first = cmp.Or(first, err)
+			firstErr = cmp.Or(firstErr, err)
 		}
 	}
 	switch {
 	case failed > 0 && failed == len(all):
-		return first
-	case failed > 0 && c.partial.CompareAndSwap(false, true):
+		return firstErr
+	case failed > 0 && c.partialFailure.CompareAndSwap(false, true):
 		c.Log.Warn("cannot send beats to some "+c.Whom+"; retrying", c.Whom, failed, "of", len(all),
-			"err", first)
-	case failed == 0 && c.partial.CompareAndSwap(true, false):
+			"err", firstErr)
+	case failed == 0 && c.partialFailure.CompareAndSwap(true, false):
 		c.Log.Info("sending beats to all "+c.Whom+" again", c.Whom, len(all))
 	}
 	return nil

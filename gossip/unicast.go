@@ -28,19 +28,19 @@ type UnicastConfig struct {
 // Unicast is a [Transport] that sends each datagram to every peer by itself. Names of peers are looked up every 30 s; one
 // that cannot be looked up keeps the addresses that it had.
 type Unicast struct {
-	cfg  UnicastConfig
-	conn *net.UDPConn
-	held io.Closer // see hold
+	cfg      UnicastConfig
+	conn     *net.UDPConn
+	addrLock io.Closer // see hold
 
-	changing sync.Mutex // one change at a time
-	closed   atomic.Bool
-	peers    atomic.Pointer[directory]
-	copies   Copies
+	mu     sync.Mutex // one change at a time
+	closed atomic.Bool
+	peers  atomic.Pointer[peerResolver]
+	copies Copies
 }
 
 // ListenUnicast opens the socket. Close also ends the lookups that run from then on.
 func ListenUnicast(cfg UnicastConfig) (*Unicast, error) {
-	cfg.Listen = plain(cfg.Listen)
+	cfg.Listen = normalizeAddrPort(cfg.Listen)
 	if a := cfg.Listen; !IsHostAddr(a.Addr()) || a.Port() == 0 {
 		return nil, fmt.Errorf("unicast gossip: cannot listen on %v: "+
 			"set gossip.listen to an address of this host and a port", a)
@@ -51,41 +51,41 @@ func ListenUnicast(cfg UnicastConfig) (*Unicast, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	held, err := hold(cfg.Listen)
+	lock, err := lockListenAddr(cfg.Listen)
 	if err != nil {
 		return nil, fmt.Errorf("unicast gossip: listen on %v: %w", cfg.Listen, err)
 	}
-	conn, err := listen(cfg.Listen, shared)
+	conn, err := listenUDP(cfg.Listen, setReuseAddrAndBuffer)
 	if err != nil {
-		_ = held.Close()
+		_ = lock.Close()
 		return nil, fmt.Errorf("unicast gossip: listen on %v: %w", cfg.Listen, err)
 	}
-	u := &Unicast{cfg: cfg, conn: conn, held: held, copies: Copies{Whom: "peers", Log: cfg.Log}}
-	u.peers.Store(newDirectory(&u.cfg, cfg.Peers, nil))
+	u := &Unicast{cfg: cfg, conn: conn, addrLock: lock, copies: Copies{Whom: "peers", Log: cfg.Log}}
+	u.peers.Store(newPeerResolver(&u.cfg, cfg.Peers, nil))
 	return u, nil
 }
 
-// hold keeps the address from other agents of this host. The kernel would give it to them as well, since its port is shared
+// lockListenAddr keeps the address from other agents of this host. The kernel would give it to them as well, since its port is shared
 // with the sockets for groups, and then only one of us would hear anything.
-func hold(addr netip.AddrPort) (io.Closer, error) {
-	held, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Net: "unixgram", Name: "@backhand/" + addr.String()})
+func lockListenAddr(addr netip.AddrPort) (io.Closer, error) {
+	lock, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Net: "unixgram", Name: "@backhand/" + addr.String()})
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return nil, errors.New("another agent on this host uses that address: " +
 			"give one of them a different port in gossip.listen")
 	}
-	return held, err
+	return lock, err
 }
 
 // SetPeers replaces the peers. What is known of the addresses of those that stay is kept.
 func (u *Unicast) SetPeers(peers []Peer) {
-	u.changing.Lock()
-	defer u.changing.Unlock()
-	before := u.peers.Load()
-	if u.closed.Load() || before.isOf(peers) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	previous := u.peers.Load()
+	if u.closed.Load() || previous.hasSamePeers(peers) {
 		return
 	}
-	before.close()
-	u.peers.Store(newDirectory(&u.cfg, peers, before))
+	previous.close()
+	u.peers.Store(newPeerResolver(&u.cfg, peers, previous))
 }
 
 // Send implements [Transport]. It does not wait for names: as long as no address is known nothing is sent, which is no error.
@@ -93,11 +93,11 @@ func (u *Unicast) Send(b []byte) error {
 	if u.closed.Load() {
 		return net.ErrClosed
 	}
-	return u.copies.Send(u.conn, b, u.peers.Load().now())
+	return u.copies.Send(u.conn, b, u.peers.Load().currentAddrs())
 }
 
 // Fanout returns how many datagrams one Send sends: the addresses of peers that are known now.
-func (u *Unicast) Fanout() int { return len(u.peers.Load().now()) }
+func (u *Unicast) Fanout() int { return len(u.peers.Load().currentAddrs()) }
 
 // Receive implements [Transport].
 func (u *Unicast) Receive(b []byte) (int, netip.AddrPort, error) {
@@ -105,32 +105,32 @@ func (u *Unicast) Receive(b []byte) (int, netip.AddrPort, error) {
 	if err != nil {
 		return 0, netip.AddrPort{}, err
 	}
-	return n, plain(from), nil
+	return n, normalizeAddrPort(from), nil
 }
 
 // Close implements [Transport]. When it returns, no lookup is under way any more.
 func (u *Unicast) Close() error {
-	u.changing.Lock()
-	defer u.changing.Unlock()
+	u.mu.Lock()
+	defer u.mu.Unlock()
 	if u.closed.Swap(true) {
 		return nil
 	}
 	u.peers.Load().close()
 	_ = u.conn.Close() // closing a datagram socket loses nothing
-	return u.held.Close()
+	return u.addrLock.Close()
 }
 
-// namedPeers is how many String lists.
-const namedPeers = 3
+// maxPeersInString is how many String lists.
+const maxPeersInString = 3
 
 // String implements [Transport].
 func (u *Unicast) String() string {
 	peers := u.peers.Load().peers
 	text := "peers"
-	for i, k := range peers[:min(len(peers), namedPeers)] {
+	for i, k := range peers[:min(len(peers), maxPeersInString)] {
 		text += []string{" ", ", "}[min(i, 1)] + k.String()
 	}
-	if more := len(peers) - namedPeers; more > 0 {
+	if more := len(peers) - maxPeersInString; more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
 	}
 	return text

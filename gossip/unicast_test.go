@@ -131,7 +131,7 @@ func TestUnicastBesideMulticast(t *testing.T) {
 	}
 }
 
-func TestListenUnicastRefuses(t *testing.T) {
+func TestListenUnicastRejects(t *testing.T) {
 	taken := freeAddr(t, "127.0.0.1")
 	first := listenUnicast(t, gossip.UnicastConfig{Listen: taken})
 	foreign := freeAddr(t, "127.0.0.1")

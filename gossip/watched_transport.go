@@ -11,15 +11,15 @@ import (
 )
 
 const (
-	// lookAfter is how often the interfaces are looked at when the system has told of no change.
-	lookAfter = 5 * time.Second
-	// lookAgain is the same while something is wrong with them.
-	lookAgain = time.Second
+	// pathCheckInterval is how often the interfaces are looked at when the system has told of no change.
+	pathCheckInterval = 5 * time.Second
+	// pathRetryInterval is the same while something is wrong with them.
+	pathRetryInterval = time.Second
 	// A transport that fails that many times in a row, with nothing wrong to be seen, is opened anew: at first after
 	// reopenAfter, then after twice that, and so on to reopenMost.
-	failuresMost = 3
-	reopenAfter  = 5 * time.Second
-	reopenMost   = 5 * time.Minute
+	maxConsecutiveFailures = 3
+	minReopenDelay         = 5 * time.Second
+	maxReopenDelay         = 5 * time.Minute
 )
 
 // WatchConfig says how a transport is opened, and what it depends on.
@@ -40,68 +40,68 @@ type Watched struct {
 	name string
 	done chan struct{} // closed by Close
 
-	sendFailed, receiveFailed atomic.Int32 // times in a row
+	sendFailures, receiveFailures atomic.Int32 // times in a row
 
-	mu     sync.RWMutex // held for writing while inner is replaced
-	inner  Transport    // nil: none could be opened
-	why    error        // that it is nil
-	next   chan struct{}
-	closed bool
+	mu       sync.RWMutex // held for writing while inner is replaced
+	inner    Transport    // nil: none could be opened
+	openErr  error        // that it is nil
+	replaced chan struct{}
+	closed   bool
 
 	// Only check uses these.
-	way    string    // that inner was opened by
-	err    error     // what is wrong now
-	looked time.Time // at the interfaces
-	retry  time.Time // before that, a transport that fails is not opened anew
-	pause  time.Duration
+	path         string    // that inner was opened by
+	pathErr      error     // what is wrong now
+	checkedAt    time.Time // at the interfaces
+	nextReopenAt time.Time // before that, a transport that fails is not opened anew
+	reopenDelay  time.Duration
 }
 
 // Watch opens a transport. What is wrong with the way is no error, if it can be opened all the same.
 func Watch(cfg WatchConfig) (*Watched, error) {
-	way, err := cfg.Way()
+	path, err := cfg.Way()
 	if err != nil {
-		way = ""
+		path = ""
 	}
 	t, err := cfg.Open()
 	if err != nil {
 		return nil, err
 	}
 	return &Watched{
-		cfg: cfg, name: t.String(), done: make(chan struct{}), inner: t, next: make(chan struct{}), way: way, pause: reopenAfter,
+		cfg: cfg, name: t.String(), done: make(chan struct{}), inner: t, replaced: make(chan struct{}), path: path, reopenDelay: minReopenDelay,
 	}, nil
 }
 
-// get returns the transport of the moment, and what is closed when another one has taken its place.
-func (w *Watched) get() (inner Transport, next <-chan struct{}, why error) {
+// current returns the transport of the moment, and what is closed when another one has taken its place.
+func (w *Watched) current() (inner Transport, next <-chan struct{}, err error) {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
 	if w.closed {
 		return nil, nil, net.ErrClosed
 	}
-	return w.inner, w.next, w.why
+	return w.inner, w.replaced, w.openErr
 }
 
 // Send implements [Transport].
 func (w *Watched) Send(b []byte) error {
-	var before Transport
+	var previous Transport
 	for {
-		t, _, err := w.get()
+		t, _, err := w.current()
 		if t == nil {
 			return err
 		}
-		if t == before {
+		if t == previous {
 			err = fmt.Errorf("gossip to %s: the socket was closed", w.name)
 		} else if err = t.Send(b); errors.Is(err, net.ErrClosed) {
-			before = t // most likely it is being replaced
+			previous = t // most likely it is being replaced
 			continue
 		}
-		count(&w.sendFailed, err)
+		updateFailureCount(&w.sendFailures, err)
 		return err
 	}
 }
 
-// count counts failures in a row.
-func count(failed *atomic.Int32, err error) {
+// updateFailureCount counts failures in a row.
+func updateFailureCount(failed *atomic.Int32, err error) {
 	switch {
 	case err != nil:
 		failed.Add(1)
@@ -113,23 +113,23 @@ func count(failed *atomic.Int32, err error) {
 // Receive implements [Transport]. Only one goroutine may call it at a time.
 func (w *Watched) Receive(b []byte) (int, netip.AddrPort, error) {
 	for {
-		t, next, err := w.get()
+		t, next, err := w.current()
 		switch {
 		case errors.Is(err, net.ErrClosed):
 			return 0, netip.AddrPort{}, err
 		case t != nil:
 			n, from, err := t.Receive(b)
-			count(&w.receiveFailed, err)
+			updateFailureCount(&w.receiveFailures, err)
 			if !errors.Is(err, net.ErrClosed) {
 				return n, from, err
 			}
-			if now, _, _ := w.get(); now == t { // it ended by itself
-				w.receiveFailed.Store(failuresMost)
+			if now, _, _ := w.current(); now == t { // it ended by itself
+				w.receiveFailures.Store(maxConsecutiveFailures)
 			}
 		}
 		select {
 		case <-next:
-			w.receiveFailed.Store(0)
+			w.receiveFailures.Store(0)
 		case <-w.done:
 		}
 	}
@@ -155,45 +155,45 @@ func (w *Watched) String() string { return w.name }
 
 // Fanout is that of the transport inside, or 0 if it has none.
 func (w *Watched) Fanout() int {
-	t, _, _ := w.get()
-	if f, ok := t.(fanout); ok {
+	t, _, _ := w.current()
+	if f, ok := t.(fanoutTransport); ok {
 		return f.Fanout()
 	}
 	return 0
 }
 
-// check looks whether beats still leave by the way by which the transport was opened, and if not opens it anew. news says
+// checkPath looks whether beats still leave by the way by which the transport was opened, and if not opens it anew. news says
 // that the system told of a change. It returns what is wrong. Only one goroutine may call it.
-func (w *Watched) check(now time.Time, news bool) (reopened bool, err error) {
-	failing := w.sendFailed.Load() >= failuresMost || w.receiveFailed.Load() >= failuresMost
-	if !failing && now.After(w.retry) {
-		w.pause = reopenAfter
+func (w *Watched) checkPath(now time.Time, changed bool) (reopened bool, err error) {
+	failing := w.sendFailures.Load() >= maxConsecutiveFailures || w.receiveFailures.Load() >= maxConsecutiveFailures
+	if !failing && now.After(w.nextReopenAt) {
+		w.reopenDelay = minReopenDelay
 	}
-	failing = failing && !now.Before(w.retry)
-	least := lookAfter
-	if w.err != nil {
-		least = lookAgain
+	failing = failing && !now.Before(w.nextReopenAt)
+	interval := pathCheckInterval
+	if w.pathErr != nil {
+		interval = pathRetryInterval
 	}
-	if !news && !failing && now.Sub(w.looked) < least {
-		return false, w.err
+	if !changed && !failing && now.Sub(w.checkedAt) < interval {
+		return false, w.pathErr
 	}
-	w.looked = now
-	way, err := w.cfg.Way()
+	w.checkedAt = now
+	path, err := w.cfg.Way()
 	switch {
 	case err != nil:
 		// The sockets stay: it may be no more than a cable that was pulled. But when it is back they are opened anew, since
 		// groups must be joined again where a switch has forgotten us, or is another one.
-		w.err = err
+		w.pathErr = err
 		return false, err
-	case w.err == nil && way == w.way && !failing:
+	case w.pathErr == nil && path == w.path && !failing:
 		return false, nil
 	}
-	if w.retry = now.Add(w.pause); failing {
-		w.pause = min(2*w.pause, reopenMost)
+	if w.nextReopenAt = now.Add(w.reopenDelay); failing {
+		w.reopenDelay = min(2*w.reopenDelay, maxReopenDelay)
 	}
-	w.err = w.reopen()
-	w.way = way
-	return w.err == nil, w.err
+	w.pathErr = w.reopen()
+	w.path = path
+	return w.pathErr == nil, w.pathErr
 }
 
 // reopen replaces the transport. The old one goes first: it may hold the port, and a group that it is in still is not
@@ -207,21 +207,21 @@ func (w *Watched) reopen() error {
 	if w.inner != nil {
 		_ = w.inner.Close() // it is broken anyway
 	}
-	w.inner, w.why = w.cfg.Open()
-	if w.why != nil {
+	w.inner, w.openErr = w.cfg.Open()
+	if w.openErr != nil {
 		w.inner = nil
 	}
-	close(w.next)
-	w.next = make(chan struct{})
-	w.sendFailed.Store(0)
-	w.receiveFailed.Store(0)
-	return w.why
+	close(w.replaced)
+	w.replaced = make(chan struct{})
+	w.sendFailures.Store(0)
+	w.receiveFailures.Store(0)
+	return w.openErr
 }
 
 // Way returns by which interface and from which address beats would leave now, in words. It is an error if there is no such
 // interface, or if it is down.
 func (cfg SocketConfig) Way() (string, error) {
-	w, err := findWay(cfg)
+	w, err := findSendPath(cfg)
 	if err != nil {
 		return "", err
 	}

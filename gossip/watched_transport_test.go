@@ -155,7 +155,7 @@ func watched(t *testing.T, h *host) (*Watched, *ear) {
 // mustCheck looks at the host and compares what came of it.
 func mustCheck(t *testing.T, w *Watched, at time.Time, news, reopened bool, wrong error) {
 	t.Helper()
-	got, err := w.check(at, news)
+	got, err := w.checkPath(at, news)
 	if got != reopened || !errors.Is(err, wrong) || (err == nil) != (wrong == nil) {
 		t.Errorf("reopened %v, wrong %v; want %v, %v", got, err, reopened, wrong)
 	}
@@ -239,7 +239,7 @@ func TestWatchedThatCannotBeReopened(t *testing.T) {
 	})
 }
 
-func TestWatchedThatFailsIsReopenedMoreAndMoreSeldom(t *testing.T) {
+func TestWatchedReopensWithBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := &host{way: "eth0", send: errors.New("operation not permitted")}
 		w, _ := watched(t, h)
@@ -248,7 +248,7 @@ func TestWatchedThatFailsIsReopenedMoreAndMoreSeldom(t *testing.T) {
 		for s := range 700 {
 			now := began.Add(time.Duration(s) * time.Second)
 			_ = w.Send([]byte("x"))
-			if reopened, _ := w.check(now, false); reopened {
+			if reopened, _ := w.checkPath(now, false); reopened {
 				at = append(at, s)
 			}
 		}
@@ -259,7 +259,7 @@ func TestWatchedThatFailsIsReopenedMoreAndMoreSeldom(t *testing.T) {
 		_ = w.Send([]byte("x"))
 		mustCheck(t, w, began.Add(time.Hour), false, false, nil)
 		h.set(func(h *host) { h.send = errors.New("again") })
-		for range failuresMost {
+		for range maxConsecutiveFailures {
 			_ = w.Send([]byte("x"))
 		}
 		mustCheck(t, w, began.Add(time.Hour+time.Second), false, true, nil)
@@ -271,7 +271,7 @@ func TestWatchedThatCannotReceiveIsReopened(t *testing.T) {
 		h := &host{way: "eth0"}
 		w, ear := watched(t, h)
 		now := time.Now()
-		for range failuresMost {
+		for range maxConsecutiveFailures {
 			h.opened[0].in <- "error"
 		}
 		ear.mustHave(t, "network is down", "network is down", "network is down")
@@ -293,19 +293,19 @@ func TestWatchedThatCannotReceiveIsReopened(t *testing.T) {
 	})
 }
 
-func TestWayIsAskedForWhenThereIsNews(t *testing.T) {
+func TestPathIsCheckedOnNetlinkEvent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := &host{way: "eth0"}
 		w, _ := watched(t, h)
 		began := time.Now()
 		for i := range 400 { // 100 s
-			_, _ = w.check(began.Add(time.Duration(i)*lookEvery), false)
+			_, _ = w.checkPath(began.Add(time.Duration(i)*networkCheckInterval), false)
 		}
 		if h.asked != 1+20 {
 			t.Errorf("asked %d times in 100 s without news, want 20 and once before", h.asked)
 		}
 		for range 3 {
-			_, _ = w.check(began.Add(100*time.Second), true)
+			_, _ = w.checkPath(began.Add(100*time.Second), true)
 		}
 		if h.asked != 24 {
 			t.Errorf("asked %d times, want 24", h.asked)
@@ -313,7 +313,7 @@ func TestWayIsAskedForWhenThereIsNews(t *testing.T) {
 	})
 }
 
-func TestWatchRefuses(t *testing.T) {
+func TestWatchRejects(t *testing.T) {
 	broken := errors.New("port taken")
 	if _, err := Watch((&host{way: "eth0", broken: broken}).config()); !errors.Is(err, broken) {
 		t.Errorf("%v", err)
@@ -363,7 +363,7 @@ func TestWatchedUnderLoad(t *testing.T) {
 	}
 	for i := range 500 {
 		h.set(func(h *host) { h.way = fmt.Sprint(i + 1) })
-		if reopened, err := w.check(time.Now(), true); !reopened || err != nil {
+		if reopened, err := w.checkPath(time.Now(), true); !reopened || err != nil {
 			t.Errorf("change %d: %v, %v", i, reopened, err)
 		}
 	}
@@ -373,7 +373,7 @@ func TestWatchedUnderLoad(t *testing.T) {
 	ears.Wait()
 }
 
-func TestWayOfSockets(t *testing.T) {
+func TestSocketConfigWay(t *testing.T) {
 	dst := Destination{Addr: netip.MustParseAddrPort("239.255.221.20:4445"), TTL: 1}
 	way, err := SocketConfig{Destination: dst, Source: netip.MustParseAddr("127.0.0.1")}.Way()
 	if err != nil || way != "lo (1) from 127.0.0.1" {
@@ -384,11 +384,11 @@ func TestWayOfSockets(t *testing.T) {
 	}
 }
 
-func TestNews(t *testing.T) {
-	n := openNews()
+func TestNetlinkMonitor(t *testing.T) {
+	n := openNetlinkMonitor()
 	defer n.close()
 	for range 10 {
-		if n.any() {
+		if n.pollChanges() {
 			continue // somebody else changes interfaces just now
 		}
 		return

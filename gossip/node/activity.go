@@ -29,8 +29,8 @@ func (l *Live) Streams() int64 { return l.activities[Waiting].Load() + l.tunnels
 
 // SetConnectionLimit records how many connections this agent may open to the member; 0 is any.
 func (l *Live) SetConnectionLimit(n int) {
-	if l.maxOpen.Load() != int64(n) {
-		l.maxOpen.Store(int64(n))
+	if l.maxConns.Load() != int64(n) {
+		l.maxConns.Store(int64(n))
 	}
 }
 
@@ -39,7 +39,7 @@ func (m *Member) Full() bool {
 	if m.Service != nil && m.Service.Full {
 		return true
 	}
-	limit := m.Live.maxOpen.Load()
+	limit := m.Live.maxConns.Load()
 	return limit > 0 && m.Live.Outstanding()+m.Live.tunnels.Load() >= limit
 }
 
@@ -71,14 +71,14 @@ func (f *Farm) assessLingering(members []*Member) {
 	n := int64(len(members))
 	f.Uncertain = lingering >= n && 3*lingering > active || miscounted > n
 	if slices.Sort(counts); n > 0 && counts[(n-1)/2] >= crowd {
-		f.maxPolls = counts[(n-1)/2] * 5 / 4 // the cap keeps a hung member from looking idle
+		f.maxLongPolls = counts[(n-1)/2] * 5 / 4 // the cap keeps a hung member from looking idle
 	}
 }
 
 // ProbableWork returns this agent's active requests at the member, without the lingering ones that
 // are probably long polls. It replaces the member's load report while the farm is Uncertain.
 func (f *Farm) ProbableWork(m *Member) int64 {
-	return m.Live.Active() - min(m.Live.activities[Lingering].Load(), f.maxPolls)
+	return m.Live.Active() - min(m.Live.activities[Lingering].Load(), f.maxLongPolls)
 }
 
 // Counts returns the member's active requests, open streams and queued requests: of all fronts if

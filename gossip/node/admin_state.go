@@ -30,9 +30,9 @@ type Standing struct {
 }
 
 // Fit reports whether nothing speaks against giving it requests.
-func (s *Standing) Fit() bool { return !s.Drain && s.fitButForDraining() }
+func (s *Standing) Fit() bool { return !s.Drain && s.eligibleExceptDraining() }
 
-func (s *Standing) fitButForDraining() bool { return !s.Off && !s.Down && !s.Out }
+func (s *Standing) eligibleExceptDraining() bool { return !s.Off && !s.Down && !s.Out }
 
 // Reason returns why it is not fit, in the words that pages and logs use; "" if it is. Off and drain go before down, and that
 // before out.
@@ -114,7 +114,7 @@ type Update struct {
 }
 
 // OnOff returns what an update says of whether its entity is on, off or drains, and whether it says anything of that.
-func (u *Update) OnOff() (off, drain, said bool) {
+func (u *Update) OnOff() (off, drain, isSet bool) {
 	off = u.Off != nil && *u.Off
 	drain = !off && u.Drain != nil && *u.Drain
 	return off, drain, u.Off != nil || u.Drain != nil

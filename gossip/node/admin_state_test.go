@@ -2,7 +2,7 @@ package node
 
 import "testing"
 
-func TestStandingSaysWhoIsFitAndWhyNot(t *testing.T) {
+func TestStandingFitAndReason(t *testing.T) {
 	for _, row := range []struct {
 		name     string
 		standing Standing
@@ -24,7 +24,7 @@ func TestStandingSaysWhoIsFitAndWhyNot(t *testing.T) {
 	}
 }
 
-func TestWhatAnUpdateSays(t *testing.T) {
+func TestUpdateStateAccessors(t *testing.T) {
 	for _, row := range []struct {
 		name             string
 		update           Update

@@ -10,24 +10,24 @@ import (
 // in proportion to concurrency, whether the excess waits for a worker or shares the CPUs. The
 // capacity is learned by finding that bend in the response times.
 
-// levels are the concurrency buckets, and the capacities that can be learned.
-var levels = [...]float64{
+// concurrencyLevels are the concurrency buckets, and the capacities that can be learned.
+var concurrencyLevels = [...]float64{
 	1, 2, 3, 4, 5, 6, 7, 8, 10, 12, 14, 16, 20, 24, 28, 32, 40, 48, 56, 64, 80, 96, 128, 160, 200, 256,
 	320, 400, 512, 640, 800, 1024, 1536, 2048, 4096,
 }
 
-func levelOf(concurrency float64) int {
-	i, _ := slices.BinarySearch(levels[:], concurrency)
-	return min(i, len(levels)-1)
+func concurrencyBucket(concurrency float64) int {
+	i, _ := slices.BinarySearch(concurrencyLevels[:], concurrency)
+	return min(i, len(concurrencyLevels)-1)
 }
 
 const (
-	refitEvery = 200 * time.Millisecond
+	refitInterval = 200 * time.Millisecond
 	// The weight of all samples is halved after halfLifeSamples, but at most once per minHalfLife.
 	halfLifeSamples = 600
 	minHalfLife     = 5 * time.Second
-	// significance is how much better, in variances, a capacity must fit to rule out another.
-	significance = 9
+	// fitSignificance is how much better, in variances, a capacity must fit to rule out another.
+	fitSignificance = 9
 	// minSlope is the least growth of response time with concurrency that counts as saturation.
 	minSlope = 0.7
 	// samplesPerSlot is how many new samples it takes to raise the capacity by one.
@@ -38,29 +38,29 @@ const (
 
 // capacityFit collects slowdowns, which are logarithms of relative response times, by concurrency.
 type capacityFit struct {
-	buckets        [len(levels)]struct{ weight, sum float64 }
-	squares, fresh float64
-	sinceRise      float64 // weight of the samples since the capacity last rose
+	buckets                        [len(concurrencyLevels)]struct{ weight, sum float64 }
+	sumSquares, weightSinceHalving float64
+	weightSinceRise                float64 // weight of the samples since the capacity last rose
 	// drift is how far the classes' typical times have moved, as they do after a cold start. It is
 	// added to new slowdowns, so that they remain comparable with the old ones.
-	drift          float64
-	fitted, halved time.Duration
+	drift              float64
+	fittedAt, halvedAt time.Duration
 }
 
 func (f *capacityFit) add(now time.Duration, concurrency, slowdown, weight float64) {
-	f.sinceRise += weight
-	b := &f.buckets[levelOf(concurrency)]
+	f.weightSinceRise += weight
+	b := &f.buckets[concurrencyBucket(concurrency)]
 	b.weight += weight
 	b.sum += weight * slowdown
-	f.squares += weight * slowdown * slowdown
-	if f.fresh += weight; f.fresh < halfLifeSamples || now-f.halved < minHalfLife {
+	f.sumSquares += weight * slowdown * slowdown
+	if f.weightSinceHalving += weight; f.weightSinceHalving < halfLifeSamples || now-f.halvedAt < minHalfLife {
 		return
 	}
 	for i := range f.buckets {
 		f.buckets[i].weight /= 2
 		f.buckets[i].sum /= 2
 	}
-	f.squares, f.fresh, f.halved = f.squares/2, 0, now
+	f.sumSquares, f.weightSinceHalving, f.halvedAt = f.sumSquares/2, 0, now
 }
 
 // residual returns the squared error of the best curve that is flat up to capacity and rises after.
@@ -68,39 +68,39 @@ func (f *capacityFit) residual(capacity float64) float64 {
 	var n, x, y, xx, xy float64
 	for i, b := range &f.buckets {
 		n, y = n+b.weight, y+b.sum
-		if b.weight > 0 && levels[i] > capacity {
-			excess := math.Log(levels[i] / capacity)
+		if b.weight > 0 && concurrencyLevels[i] > capacity {
+			excess := math.Log(concurrencyLevels[i] / capacity)
 			x, xx, xy = x+b.weight*excess, xx+b.weight*excess*excess, xy+b.sum*excess
 		}
 	}
 	xx, xy = xx-x*x/n, xy-x*y/n
 	slope := max(xy/(xx+1e-9), minSlope)
-	return f.squares - y*y/n - 2*slope*xy + slope*slope*xx
+	return f.sumSquares - y*y/n - 2*slope*xy + slope*slope*xx
 }
 
 // refit returns the capacity to use from now on. usual is the farm's median. The capacity rises only
 // as fast as samples arrive, because a backlog at an origin that is warming up looks like parallelism.
-func (f *capacityFit) refit(now time.Duration, current, usual float64) float64 {
-	if now-f.fitted < refitEvery {
+func (f *capacityFit) refit(now time.Duration, current, farmMedian float64) float64 {
+	if now-f.fittedAt < refitInterval {
 		return current
 	}
-	f.fitted = now
-	next := f.estimate(current, usual)
+	f.fittedAt = now
+	next := f.estimate(current, farmMedian)
 	if next <= current {
 		return next
 	}
-	if next = min(next, 2*current, math.Floor(current+f.sinceRise/samplesPerSlot)); next <= current {
+	if next = min(next, 2*current, math.Floor(current+f.weightSinceRise/samplesPerSlot)); next <= current {
 		return current
 	}
-	f.sinceRise = 0
+	f.weightSinceRise = 0
 	return next
 }
 
 // estimate returns the current capacity unless the samples rule it out, or it has been reached and
 // nothing higher has been tried.
-func (f *capacityFit) estimate(current, usual float64) float64 {
+func (f *capacityFit) estimate(current, farmMedian float64) float64 {
 	tried, samples := -1, 0.0
-	for i := len(levels) - 1; i >= 0; i-- {
+	for i := len(concurrencyLevels) - 1; i >= 0; i-- {
 		if samples += f.buckets[i].weight; tried < 0 && samples >= minLevelSamples {
 			tried = i
 		}
@@ -108,23 +108,23 @@ func (f *capacityFit) estimate(current, usual float64) float64 {
 	if samples < 3*minLevelSamples {
 		return current
 	}
-	untried := min(tried+1, len(levels)-1)
-	best, least := current, math.Inf(1)
-	for _, c := range levels[:untried+1] {
-		if r := f.residual(c); r <= least {
-			best, least = c, r
+	untried := min(tried+1, len(concurrencyLevels)-1)
+	best, minResidual := current, math.Inf(1)
+	for _, c := range concurrencyLevels[:untried+1] {
+		if r := f.residual(c); r <= minResidual {
+			best, minResidual = c, r
 		}
 	}
 	const minVariance = 0.02 // so that a very regular origin does not make small effects significant
-	variance := max(least/samples, minVariance)
-	fits := func(c float64) bool { return f.residual(c) <= least+significance*variance }
+	variance := max(minResidual/samples, minVariance)
+	fits := func(c float64) bool { return f.residual(c) <= minResidual+fitSignificance*variance }
 	switch {
 	case !fits(current):
 		return best
-	case current < usual && current <= levels[tried] && f.residual(usual) <= least+2*variance:
-		return usual
-	case (current < levels[tried] || current == levels[tried] && f.buckets[tried].weight >= 30) && f.residual(levels[untried]) <= least+variance:
-		return levels[untried]
+	case current < farmMedian && current <= concurrencyLevels[tried] && f.residual(farmMedian) <= minResidual+2*variance:
+		return farmMedian
+	case (current < concurrencyLevels[tried] || current == concurrencyLevels[tried] && f.buckets[tried].weight >= 30) && f.residual(concurrencyLevels[untried]) <= minResidual+variance:
+		return concurrencyLevels[untried]
 	}
 	return current
 }
@@ -133,17 +133,17 @@ func (f *capacityFit) estimate(current, usual float64) float64 {
 // during a request as were active when it began. If far fewer do, most of the active requests are
 // long polls that have not been recognised, and nothing can be learned from their number.
 type turnover struct {
-	ended         uint64  // requests since the start
-	level, passed float64 // recent means of the two numbers
+	ended                 uint64  // requests since the start
+	meanActive, meanEnded float64 // recent means of the two numbers
 }
 
 func (t *turnover) add(level float64, endedBefore uint64) {
 	const memory = 8 // samples
-	t.level += (level - t.level) / memory
-	t.passed += (min(float64(t.ended-endedBefore), 8*level) - t.passed) / memory
+	t.meanActive += (level - t.meanActive) / memory
+	t.meanEnded += (min(float64(t.ended-endedBefore), 8*level) - t.meanEnded) / memory
 }
 
-func (t *turnover) low() bool { return t.level > 2.5*t.passed+3 }
+func (t *turnover) isLow() bool { return t.meanActive > 2.5*t.meanEnded+3 }
 
 // classTimes holds the typical service time of each request class, so that a change in the mix of
 // requests is not taken for a slowdown. Classes may share an entry.
@@ -154,7 +154,7 @@ type classTime struct {
 	weight                    float64 // of all its samples in the capacityFit
 }
 
-func (t *classTimes) of(class uint64) *classTime { return &t[class%uint64(len(t))] }
+func (t *classTimes) forClass(class uint64) *classTime { return &t[class%uint64(len(t))] }
 
 // add updates the geometric mean, and returns the change of its logarithm.
 func (c *classTime) add(logTime float64) (change float64) {

@@ -9,25 +9,25 @@ import (
 // Forward returns where requests go for which nobody of the farm was chosen, and why they do, in words for pages: to the
 // forward for off while the farm is off, or all its members are; else to the one for down, whatever the cause. Neither takes the
 // place of the other (mod_athena told the two apart).
-func (f *Farm) Forward() (to Forward, why string) {
+func (f *Farm) Forward() (to Forward, reason string) {
 	switch {
 	case !f.Standing.Fit():
-		why = "it is " + f.Standing.Reason()
+		reason = "it is " + f.Standing.Reason()
 	case len(f.Candidates) > 0:
-		why = fmt.Sprintf("none of its %d candidates remains", len(f.Candidates))
-	case f.allOff():
+		reason = fmt.Sprintf("none of its %d candidates remains", len(f.Candidates))
+	case f.allMembersOff():
 		return f.Forwards.Off, "all its members are off or draining"
 	default:
-		why = "none of its members is eligible"
+		reason = "none of its members is eligible"
 	}
 	if f.Standing.Off {
-		return f.Forwards.Off, why
+		return f.Forwards.Off, reason
 	}
-	return f.Forwards.Down, why
+	return f.Forwards.Down, reason
 }
 
-// allOff reports whether people have taken all members out of service. To drain one is to do so.
-func (f *Farm) allOff() bool {
+// allMembersOff reports whether people have taken all members out of service. To drain one is to do so.
+func (f *Farm) allMembersOff() bool {
 	for _, m := range f.Members {
 		switch {
 		case m.Physical != nil && (m.Physical.Standing.Off || m.Physical.Standing.Drain):
@@ -42,25 +42,25 @@ func (f *Farm) allOff() bool {
 // Health check reasons travel in beats and are parsed by agents of other versions, so these
 // fragments are part of the protocol. Package sampler produces them, and its tests pin them.
 const (
-	whyConnect  = "connect: "
-	whyTLS      = "TLS: " // follows whyConnect
-	whyGet      = "GET "
-	whyNoAnswer = "no answer within "
+	reasonConnectPrefix = "connect: "
+	reasonTLSPrefix     = "TLS: " // follows whyConnect
+	reasonGetPrefix     = "GET "
+	reasonTimeoutPrefix = "no answer within "
 )
 
 // NoAnswer reports whether a check that has failed got no connection, or no answer in time, by the words in which agents say why an
 // origin is down. Then the check may be what is wrong. A server that answers says itself that it wants no requests: so people
 // take hosts out.
-func NoAnswer(why string) bool {
-	if how, is := strings.CutPrefix(why, whyConnect); is {
-		return !strings.HasPrefix(how, whyTLS)
+func NoAnswer(reason string) bool {
+	if detail, ok := strings.CutPrefix(reason, reasonConnectPrefix); ok {
+		return !strings.HasPrefix(detail, reasonTLSPrefix)
 	}
-	cause := why[strings.LastIndex(why, ": ")+1:]
-	return strings.HasPrefix(why, whyGet) && strings.HasPrefix(cause, " "+whyNoAnswer)
+	cause := reason[strings.LastIndex(reason, ": ")+1:]
+	return strings.HasPrefix(reason, reasonGetPrefix) && strings.HasPrefix(cause, " "+reasonTimeoutPrefix)
 }
 
-// mayBeWell reports whether nothing speaks against the member but a check that got no answer.
-func (m *Member) mayBeWell() bool {
+// isOnlyUnresponsive reports whether nothing speaks against the member but a check that got no answer.
+func (m *Member) isOnlyUnresponsive() bool {
 	switch {
 	case m.Node != nil:
 		return m.Node.State == Up && !m.Service.Ready && NoAnswer(m.Service.Why)
@@ -78,13 +78,13 @@ func (f *Farm) LastResort(now time.Time) []*Member {
 		return nil
 	}
 	for _, m := range f.Candidates {
-		if m.Self || m.Node == nil || m.Node.live(now) {
+		if m.Self || m.Node == nil || m.Node.isAlive(now) {
 			return nil
 		}
 	}
 	var out []*Member
 	for _, m := range f.Members {
-		if m.mayBeWell() && (m.Self || m.Node == nil || m.Node.live(now)) {
+		if m.isOnlyUnresponsive() && (m.Self || m.Node == nil || m.Node.isAlive(now)) {
 			out = append(out, m)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestForwardOfAFarm(t *testing.T) {
+func TestFarmFallback(t *testing.T) {
 	off, down, out, drain := Standing{Off: true}, Standing{Down: true}, Standing{Out: true}, Standing{Drain: true}
 	both := Standing{Off: true, Down: true, Why: "night"}
 	for _, row := range []struct {
@@ -76,7 +76,7 @@ func TestForwardOfAFarm(t *testing.T) {
 }
 
 // A farm has no forward unless it names one for that very cause.
-func TestForwardOfTheOtherCause(t *testing.T) {
+func TestFallbacksDoNotSubstitute(t *testing.T) {
 	f := &Farm{FarmInfo: FarmInfo{
 		Standing: Standing{Off: true}, Forwards: Forwards{Down: Forward{Farm: "sorry"}},
 	}}

@@ -31,10 +31,10 @@ type Farm struct {
 	// is written before the snapshot is published, and not any more then.
 	Prepared map[any]any
 
-	maxPolls  int64    // how many lingering requests of a member count as long polls
-	currentMu float64  // see medianByTraffic
-	arrivals  float64  // requests per second and member
-	live      *LiveSet // of the members; nil: not known
+	maxLongPolls      int64    // how many lingering requests of a member count as long polls
+	currentMu         float64  // see medianByTraffic
+	arrivalsPerMember float64  // requests per second and member
+	live              *LiveSet // of the members; nil: not known
 }
 
 // Fleet is what of the whole cluster concerns every farm.
@@ -54,7 +54,7 @@ func (f *Farm) AllReachable(now time.Time) bool { return f.live != nil && !f.liv
 // SilentBeats is after how many beats that did not come a node's figures do not count any more, and everybody takes it for gone.
 const SilentBeats = 6
 
-func (n *Node) live(now time.Time) bool { return n.Age(now) <= n.Beats(SilentBeats) }
+func (n *Node) isAlive(now time.Time) bool { return n.Age(now) <= n.Beats(SilentBeats) }
 
 // newFleet adds up what the nodes announced.
 func newFleet(p *Parts, nodes []*Node) Fleet {
@@ -67,21 +67,21 @@ func newFleet(p *Parts, nodes []*Node) Fleet {
 		if n.ID == p.Self {
 			f.Zone = n.Zone
 		}
-		if n.ID == p.Self || n.live(p.Taken) {
+		if n.ID == p.Self || n.isAlive(p.Taken) {
 			f.Fastest = max(f.Fastest, n.Stats.Speed)
 		}
 		switch {
 		case n.ID == p.Self:
 			own = n.Stats.Dispatched
-		case n.Stats.Dispatched > 0 && n.live(p.Taken):
+		case n.Stats.Dispatched > 0 && n.isAlive(p.Taken):
 			f.Fronts++
 		default:
 			continue
 		}
 		all += n.Stats.Dispatched
 	}
-	if least := 1 / float64(f.Fronts); all > 0 {
-		f.Share = max(own/all, least)
+	if minShare := 1 / float64(f.Fronts); all > 0 {
+		f.Share = max(own/all, minShare)
 	}
 	return f
 }
@@ -89,31 +89,31 @@ func newFleet(p *Parts, nodes []*Node) Fleet {
 // frontRank returns this node's place among the fronts, in an order on which all of them agree.
 func frontRank(p *Parts, nodes []*Node) (rank int) {
 	for _, n := range nodes {
-		if n.Stats.Dispatched > 0 && n.live(p.Taken) && slices.Compare(n.ID[:], p.Self[:]) < 0 {
+		if n.Stats.Dispatched > 0 && n.isAlive(p.Taken) && slices.Compare(n.ID[:], p.Self[:]) < 0 {
 			rank++
 		}
 	}
 	return rank
 }
 
-// sum fills in what its members announced, taken together.
-func (f *Farm) sum(now time.Time, rank int) {
-	heard := make([]*Member, 0, len(f.Candidates))
+// aggregateLoad fills in what its members announced, taken together.
+func (f *Farm) aggregateLoad(now time.Time, rank int) {
+	alive := make([]*Member, 0, len(f.Candidates))
 	inFlight, capacity, mus := f.Others.InFlight, f.Others.Capacity, slices.Clone(f.Others.Mus)
 	var learned []float64
 	for _, m := range f.Candidates {
 		f.Weighted = f.Weighted || m.Weight() != f.Candidates[0].Weight()
-		if m.Node != nil && !m.Self && !m.Node.live(now) {
+		if m.Node != nil && !m.Self && !m.Node.isAlive(now) {
 			continue
 		}
-		heard = append(heard, m)
+		alive = append(alive, m)
 		if m.Service == nil || m.Service.Mu <= 0 {
 			continue
 		}
 		if m.Service.Learned {
 			learned = append(learned, m.Service.Slots)
 		}
-		f.arrivals += m.Service.Arrivals / float64(len(f.Candidates))
+		f.arrivalsPerMember += m.Service.Arrivals / float64(len(f.Candidates))
 		mus = append(mus, m.Service.Mu)
 		inFlight += m.Service.Average
 		capacity += m.Service.Mu * max(m.Service.Slots, minSlots)
@@ -121,14 +121,14 @@ func (f *Farm) sum(now time.Time, rank int) {
 	if slices.Sort(learned); len(learned) > 0 {
 		f.LearnedSlots = learned[(len(learned)-1)/2]
 	}
-	f.assessLingering(heard)
-	f.demoteOutliers(heard, now, rank)
+	f.assessLingering(alive)
+	f.demoteOutliers(alive, now, rank)
 	if len(mus) == 0 {
 		return
 	}
 	slices.Sort(mus)
 	f.Level, f.Mu = inFlight/capacity, mus[len(mus)/2]
-	f.currentMu = medianByTraffic(heard)
+	f.currentMu = medianByTraffic(alive)
 }
 
 // medianByTraffic returns the speed of the member that served the median request of the last beats,
@@ -150,9 +150,9 @@ func medianByTraffic(members []*Member) float64 {
 	return 0
 }
 
-// hash returns the same number for the same bytes, on every node and for ever: FNV-1a, of 64 bits. Its place in the standard
+// stableHash returns the same number for the same bytes, on every node and for ever: FNV-1a, of 64 bits. Its place in the standard
 // library takes memory for each.
-func hash(b []byte) uint64 {
+func stableHash(b []byte) uint64 {
 	h := uint64(0xcbf29ce484222325)
 	for _, c := range b {
 		h = (h ^ uint64(c)) * 0x100000001b3

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestFarmAddsUpWhatIsAnnounced(t *testing.T) {
+func TestFarmAggregatesAnnouncements(t *testing.T) {
 	member := func(id byte, change func(*Node)) *Node { return with(newNode(id, "www", "web"), change) }
 	serves := func(slots, mu, average float64) func(*Node) {
 		return func(n *Node) { n.Services[0].Slots, n.Services[0].Mu, n.Services[0].Average = slots, mu, average }
@@ -55,7 +55,7 @@ func TestShareOfAFront(t *testing.T) {
 	}
 }
 
-func TestSinceWhenAMemberMayBeChosen(t *testing.T) {
+func TestEligibleSince(t *testing.T) {
 	live := NewLiveSet()
 	see := func(seconds float64, change func(*Node)) time.Time {
 		n := with(newNode(2, "www2", "web"), change)
@@ -80,7 +80,7 @@ func TestSinceWhenAMemberMayBeChosen(t *testing.T) {
 	}
 }
 
-func TestWhatAMemberSaidBeforeItStartedAnewIsForgotten(t *testing.T) {
+func TestRestartDiscardsLoadReport(t *testing.T) {
 	live := NewLiveSet()
 	see := func(seconds float64, boot uint64) *Live {
 		n := with(newNode(2, "www2", "web"), func(n *Node) { n.Boot = boot })
@@ -96,9 +96,9 @@ func TestWhatAMemberSaidBeforeItStartedAnewIsForgotten(t *testing.T) {
 	}
 }
 
-func TestHashesAreTheSameForEver(t *testing.T) {
+func TestHashesAreStable(t *testing.T) {
 	// Other values would make other subsets and other byHash owners in half of a cluster during an upgrade.
-	if a, b := hash([]byte("web/app1")), Mix(1); a != 0xf5a87fa21671dd22 || b != 0x910a2dec89025cc1 {
+	if a, b := stableHash([]byte("web/app1")), Mix(1); a != 0xf5a87fa21671dd22 || b != 0x910a2dec89025cc1 {
 		t.Errorf("%#x, %#x", a, b)
 	}
 }

@@ -11,14 +11,14 @@ import (
 //
 // mod_backhand's mark (load_hwm) never fell, so that after one bad hour byCost was blind to load for ever.
 type HighWater struct {
-	mark float64
-	at   time.Time // when the mark last changed
+	mark      float64
+	changedAt time.Time // when the mark last changed
 }
 
 const (
-	highWaterHalves = 10 * time.Minute
-	// maxLoad is the most that is believed. One node that announces nonsense would blind byCost for hours.
-	maxLoad = 1 << 20
+	highWaterHalvingInterval = 10 * time.Minute
+	// maxPlausibleLoad is the most that is believed. One node that announces nonsense would blind byCost for hours.
+	maxPlausibleLoad = 1 << 20
 )
 
 // Update takes the nodes as they are at now, and those that are not listed, and returns the mark. others may be nil.
@@ -32,23 +32,23 @@ func (h *HighWater) Update(nodes []*Node, others *Others, now time.Time) float64
 	}
 	load := max(1, others.Load, others.SpeedLoad*fastest)
 	for _, n := range nodes {
-		if !n.live(now) {
+		if !n.isAlive(now) {
 			continue // the load of the dead says nothing
 		}
 		l := n.Stats.Load1
 		if n.Stats.Speed > 0 {
 			l *= fastest / n.Stats.Speed
 		}
-		if l <= maxLoad { // false for what is no number, too
+		if l <= maxPlausibleLoad { // false for what is no number, too
 			load = max(load, l)
 		}
 	}
 	mark := math.Exp2(math.Ceil(math.Log2(load)))
 	switch {
 	case mark > h.mark:
-		h.mark, h.at = mark, now
-	case mark < h.mark && now.Sub(h.at) >= highWaterHalves:
-		h.mark, h.at = h.mark/2, now
+		h.mark, h.changedAt = mark, now
+	case mark < h.mark && now.Sub(h.changedAt) >= highWaterHalvingInterval:
+		h.mark, h.changedAt = h.mark/2, now
 	}
 	return h.mark
 }

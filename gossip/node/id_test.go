@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestParseIDReadsWhatStringWrites(t *testing.T) {
+func TestParseIDRoundTrip(t *testing.T) {
 	for _, id := range []ID{{}, {0: 0xab, 15: 0x01}, NewID()} {
 		if got, err := ParseID(id.String()); err != nil || got != id {
 			t.Errorf("%v comes back as %v, %v", id, got, err)
@@ -13,7 +13,7 @@ func TestParseIDReadsWhatStringWrites(t *testing.T) {
 	}
 }
 
-func TestParseIDRefuses(t *testing.T) {
+func TestParseIDRejects(t *testing.T) {
 	right := ID{1, 2, 3}.String()
 	for _, s := range []string{
 		"", "0", right[:31], right[:30], right + "0", right + "00", right + right, strings.Repeat("a", 1<<16), "x" + right[1:],

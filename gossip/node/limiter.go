@@ -6,16 +6,16 @@ import (
 )
 
 const (
-	// minBacklog is the least time that the origin must need for its active requests to be limited.
-	minBacklog = time.Second
-	// minBaseline is how many responses it takes to know the origin's normal behaviour.
-	minBaseline = 24
-	// calmAfter is how long the origin must stay below the limit for the limit to be lifted.
-	calmAfter = 2 * time.Second
-	// maxDistrust is how long a contradiction can keep the limit off while concurrency stays high.
-	maxDistrust = time.Minute
-	// drainTime is how long an origin is given to finish the work of clients that have left.
-	drainTime = 10 * time.Second
+	// minBacklogDuration is the least time that the origin must need for its active requests to be limited.
+	minBacklogDuration = time.Second
+	// minBaselineSamples is how many responses it takes to know the origin's normal behaviour.
+	minBaselineSamples = 24
+	// calmPeriod is how long the origin must stay below the limit for the limit to be lifted.
+	calmPeriod = 2 * time.Second
+	// maxLimitSuspension is how long a contradiction can keep the limit off while concurrency stays high.
+	maxLimitSuspension = time.Minute
+	// drainTimeout is how long an origin is given to finish the work of clients that have left.
+	drainTimeout = 10 * time.Second
 )
 
 // limiter protects an origin from more concurrent requests than it can use. It has no limit until
@@ -26,9 +26,9 @@ type limiter struct {
 	queue   waitQueue
 
 	// The origin's state when it last had no backlog.
-	slots      float64
-	baseline   float64 // completions seen without a backlog
-	throughput float64 // requests per second, averaged over several seconds
+	slots           float64
+	baselineSamples float64 // completions seen without a backlog
+	throughput      float64 // requests per second, averaged over several seconds
 
 	// What has happened since then; old events lose weight.
 	elapsed, arrivals, completions, timeouts float64
@@ -36,15 +36,15 @@ type limiter struct {
 	samples, slowdown                        float64 // measured responses and the sum of their slowdowns, see capacityFit
 
 	// When the origin last contradicted the model of a saturated server, and until when that counts.
-	distrustedAt, distrustUntil time.Duration
+	suspendedAt, suspendedUntil time.Duration
 
 	effect limitEffect // since the origin last had no backlog
 
-	queued, skipped int           // requests that have entered the queue, and those that have then skipped it
-	expected        float64       // throughput that the limit must sustain
-	deficit         float64       // completions that are missing from it
-	fullAt          time.Duration // when the limit was last reached
-	drainBy         time.Duration // until then, low throughput is not held against the limit
+	queued, skipped    int           // requests that have entered the queue, and those that have then skipped it
+	expectedThroughput float64       // throughput that the limit must sustain
+	deficit            float64       // completions that are missing from it
+	limitReachedAt     time.Duration // when the limit was last reached
+	drainDeadline      time.Duration // until then, low throughput is not held against the limit
 }
 
 // addSample records the slowdown of a successful request.
@@ -58,15 +58,15 @@ func (l *limiter) addSample(r *Metered, slowdown float64) {
 
 // addEffect adds a request to the comparison of response times with and without a limit.
 func (l *limiter) addEffect(r *Metered, slowdown float64) {
-	if r.level > max(l.limit, limitFor(l.slots)) {
-		l.effect.unlimited.add(r.level, slowdown)
+	if r.concurrency > max(l.limit, limitForCapacity(l.slots)) {
+		l.effect.unlimited.add(r.concurrency, slowdown)
 	} else if r.waiter != nil {
-		l.effect.limited.add(r.level, slowdown)
+		l.effect.limited.add(r.concurrency, slowdown)
 	}
 }
 
-// limitFor returns a limit that keeps an origin of that capacity busy.
-func limitFor(slots float64) int { return int(math.Ceil(1.5*slots)) + 1 }
+// limitForCapacity returns a limit that keeps an origin of that capacity busy.
+func limitForCapacity(slots float64) int { return int(math.Ceil(1.5*slots)) + 1 }
 
 // adjustLimit updates the limit after dt seconds without an event.
 func (m *Meter) adjustLimit(dt float64) {
@@ -76,64 +76,64 @@ func (m *Meter) adjustLimit(dt float64) {
 	case !l.enabled:
 	case l.limit > 0:
 		m.checkLimit(dt)
-	case active <= limitFor(min(l.slots, m.slots)) && !m.distrusted() || l.slots == 0:
+	case active <= limitForCapacity(min(l.slots, m.slots)) && !m.limitSuspended() || l.slots == 0:
 		if l.slots = m.slots; l.elapsed == 0 {
-			l.baseline += l.completions
+			l.baselineSamples += l.completions
 		}
 		l.throughput += (l.completions - l.throughput*(l.elapsed+dt)) /
-			(min((m.at-m.firstAt).Seconds(), throughputMemory) + l.elapsed + dt)
-		l.forget(0)
+			(min((m.updatedAt-m.firstRequestAt).Seconds(), throughputMemory) + l.elapsed + dt)
+		l.decayEvidence(0)
 		l.effect = limitEffect{}
 	default:
 		if l.elapsed += dt; l.elapsed > max(evidenceMemory, 16*m.meanCost) {
-			l.forget(0.5)
+			l.decayEvidence(0.5)
 		}
-		m.judgeBacklog(active)
+		m.detectOverload(active)
 	}
 }
 
-// judgeBacklog sets a limit if the origin's high concurrency is an overload.
-func (m *Meter) judgeBacklog(active int) {
+// detectOverload sets a limit if the origin's high concurrency is an overload.
+func (m *Meter) detectOverload(active int) {
 	l := &m.limiter
-	limit := limitFor(min(l.slots, m.slots))
+	limit := limitForCapacity(min(l.slots, m.slots))
 	switch {
 	case l.collapsed():
-		l.expected, l.drainBy = l.throughput, m.at+drainTime
-		l.engage(limit, m.at)
-	case l.baseline < minBaseline || m.at-m.firstAt < calmAfter:
+		l.expectedThroughput, l.drainDeadline = l.throughput, m.updatedAt+drainTimeout
+		l.setLimit(limit, m.updatedAt)
+	case l.baselineSamples < minBaselineSamples || m.updatedAt-m.firstRequestAt < calmPeriod:
 		l.slots = m.slots
-	case m.distrusted() && l.effect.proven(): // the limit was lifted in error
-		l.engage(limit, m.at)
-		l.drainBy = m.at + drainTime
-	case m.distrusted():
+	case m.limitSuspended() && l.effect.isEffective(): // the limit was lifted in error
+		l.setLimit(limit, m.updatedAt)
+		l.drainDeadline = m.updatedAt + drainTimeout
+	case m.limitSuspended():
 		if active > limit {
-			l.distrustUntil = min(m.at+2*calmAfter, l.distrustedAt+maxDistrust)
+			l.suspendedUntil = min(m.updatedAt+2*calmPeriod, l.suspendedAt+maxLimitSuspension)
 		}
-	case l.stalled() || m.turnover.low():
-		m.distrust()
+	case l.stalled() || m.turnover.isLow():
+		m.suspendLimit()
 	case l.samples >= 16 && l.elapsed >= 4*m.meanCost && !l.slowerThan(1.2):
 		l.slots = m.slots // the origin has kept its speed
 	case active >= 2*limit && l.saturated(active):
-		l.expected = max(l.throughput, (l.completions-math.Sqrt(l.completions))/l.elapsed)
-		l.engage(limit, m.at)
+		l.expectedThroughput = max(l.throughput, (l.completions-math.Sqrt(l.completions))/l.elapsed)
+		l.setLimit(limit, m.updatedAt)
 	}
 }
 
-func (l *limiter) engage(limit int, now time.Duration) {
-	l.limit, l.deficit, l.fullAt, l.queued, l.skipped = limit, 0, now, 0, 0
-	l.forget(0)
+func (l *limiter) setLimit(limit int, now time.Duration) {
+	l.limit, l.deficit, l.limitReachedAt, l.queued, l.skipped = limit, 0, now, 0, 0
+	l.decayEvidence(0)
 }
 
-// distrust lifts the limit, and keeps it off until the backlog is gone or clients time out.
-func (m *Meter) distrust() {
+// suspendLimit lifts the limit, and keeps it off until the backlog is gone or clients time out.
+func (m *Meter) suspendLimit() {
 	l := &m.limiter
-	l.limit, l.distrustedAt, l.distrustUntil = 0, m.at, m.at+2*calmAfter
+	l.limit, l.suspendedAt, l.suspendedUntil = 0, m.updatedAt, m.updatedAt+2*calmPeriod
 }
 
-func (m *Meter) distrusted() bool { return m.at < m.limiter.distrustUntil }
+func (m *Meter) limitSuspended() bool { return m.updatedAt < m.limiter.suspendedUntil }
 
-// forget multiplies the weight of the evidence by keep.
-func (l *limiter) forget(keep float64) {
+// decayEvidence multiplies the weight of the evidence by keep.
+func (l *limiter) decayEvidence(keep float64) {
 	l.elapsed, l.arrivals, l.completions = keep*l.elapsed, keep*l.arrivals, keep*l.completions
 	l.work *= keep
 	l.timeouts, l.samples, l.slowdown = keep*l.timeouts, keep*l.samples, keep*l.slowdown
@@ -159,40 +159,40 @@ func (l *limiter) saturated(active int) bool {
 	overdue := l.elapsed*l.arrivals >= 2*l.work && l.completions < l.arrivals/3 &&
 		(l.samples < 3 || l.slowerThan(1.2))
 	return (slow || overdue) && l.demandDriven() &&
-		float64(active) >= l.completions/l.elapsed*minBacklog.Seconds()
+		float64(active) >= l.completions/l.elapsed*minBacklogDuration.Seconds()
 }
 
 // collapsed reports whether nearly all requests time out, so that a limit can make nothing worse.
 func (l *limiter) collapsed() bool { return l.timeouts >= 8 && l.timeouts >= 4*l.samples }
 
-// callsItself reports whether many requests skip the queue. The admitted requests then mostly wait
+// originCallsItself reports whether many requests skip the queue. The admitted requests then mostly wait
 // for those, so their number does not show how busy the origin is.
-func (l *limiter) callsItself() bool { return l.skipped >= 3 && 5*l.skipped > l.queued }
+func (l *limiter) originCallsItself() bool { return l.skipped >= 3 && 5*l.skipped > l.queued }
 
 // checkLimit raises or lifts a limit that costs throughput or is no longer needed.
 func (m *Meter) checkLimit(dt float64) {
 	l := &m.limiter
-	if l.timeouts > 0 && m.at < l.drainBy {
-		l.drainBy = m.at + drainTime
+	if l.timeouts > 0 && m.updatedAt < l.drainDeadline {
+		l.drainDeadline = m.updatedAt + drainTimeout
 	}
-	if l.queue.Len() > 0 && m.at >= l.drainBy {
-		l.deficit += 0.7 * l.expected * dt
+	if l.queue.Len() > 0 && m.updatedAt >= l.drainDeadline {
+		l.deficit += 0.7 * l.expectedThroughput * dt
 	}
 	l.deficit = max(l.deficit-l.completions, 0)
 	l.completions, l.timeouts = 0, 0
 	switch measured := l.samples >= 12; {
-	case l.deficit > max(8, l.expected/4), l.callsItself():
+	case l.deficit > max(8, l.expectedThroughput/4), l.originCallsItself():
 		l.effect = limitEffect{} // these measurements must not bring the limit back
-		m.distrust()
-	case m.at >= l.drainBy && l.effect.useless():
-		m.distrust()
+		m.suspendLimit()
+	case m.updatedAt >= l.drainDeadline && l.effect.isIneffective():
+		m.suspendLimit()
 	case measured && l.queue.Len() > 0 && !l.slowerThan(1.15): // the origin has idle workers
-		l.engage(l.limit+l.limit/4+1, m.at)
+		l.setLimit(l.limit+l.limit/4+1, m.updatedAt)
 	case measured:
-		l.forget(0)
+		l.decayEvidence(0)
 	case m.active() >= l.limit:
-		l.fullAt = m.at
-	case m.at-l.fullAt > calmAfter && m.at >= l.drainBy:
+		l.limitReachedAt = m.updatedAt
+	case m.updatedAt-l.limitReachedAt > calmPeriod && m.updatedAt >= l.drainDeadline:
 		l.limit = 0
 	}
 	m.admitQueued()
@@ -204,14 +204,14 @@ func (m *Meter) mustQueue() bool { return m.limiter.limit > 0 && m.active() >= m
 // admitQueued starts as many queued requests as the limit allows.
 func (m *Meter) admitQueued() {
 	for l := &m.limiter; l.queue.Len() > 0 && !m.mustQueue(); {
-		m.start(l.queue.next(m.at))
+		m.admitWaiter(l.queue.next(m.updatedAt))
 	}
 }
 
-// start moves a request from the queue to the origin.
-func (m *Meter) start(w *waiter) {
+// admitWaiter moves a request from the queue to the origin.
+func (m *Meter) admitWaiter(w *waiter) {
 	m.limiter.queue.remove(w)
-	w.since, w.level, w.ended = m.at, m.active(), m.turnover.ended
+	w.since, w.concurrency, w.endedAtStart = m.updatedAt, m.active(), m.turnover.ended
 	if w.wake != nil {
 		w.wake()
 	}
@@ -220,34 +220,34 @@ func (m *Meter) start(w *waiter) {
 // limitEffect compares response times with and without a concurrency limit. Before a limit is set, a
 // saturated origin looks like one that has become slower while its traffic rose. Afterwards they
 // differ: only a saturated origin responds faster, in proportion to the drop in concurrency.
-type limitEffect struct{ unlimited, limited slowdowns }
+type limitEffect struct{ unlimited, limited slowdownSums }
 
-// slowdowns sums the slowdowns of requests, see capacityFit, and the logarithms of their concurrency.
-type slowdowns struct{ count, sum, levels float64 }
+// slowdownSums sums the slowdownSums of requests, see capacityFit, and the logarithms of their concurrency.
+type slowdownSums struct{ count, sum, logConcurrencySum float64 }
 
-func (s *slowdowns) add(level int, slowdown float64) {
+func (s *slowdownSums) add(level int, slowdown float64) {
 	s.count++
 	s.sum += slowdown
-	s.levels += math.Log(float64(level))
+	s.logConcurrencySum += math.Log(float64(level))
 }
 
-// drops returns the logarithms of the factors by which the limit has cut response times and
+// logReductions returns the logarithms of the factors by which the limit has cut response times and
 // concurrency. ok is false if there are too few samples.
-func (e *limitEffect) drops() (time, concurrency float64, ok bool) {
+func (e *limitEffect) logReductions() (time, concurrency float64, ok bool) {
 	u, l := e.unlimited, e.limited
-	return u.sum/u.count - l.sum/l.count, u.levels/u.count - l.levels/l.count, u.count >= 6 && l.count >= 8
+	return u.sum/u.count - l.sum/l.count, u.logConcurrencySum/u.count - l.logConcurrencySum/l.count, u.count >= 6 && l.count >= 8
 }
 
-// useless reports whether the origin is slow for a reason other than its concurrency.
-func (e *limitEffect) useless() bool {
+// isIneffective reports whether the origin is slow for a reason other than its concurrency.
+func (e *limitEffect) isIneffective() bool {
 	const tooSlow = 4 // times the typical response time; a saturated origin at its limit takes about 2
-	time, concurrency, ok := e.drops()
+	time, concurrency, ok := e.logReductions()
 	stillSlow := e.limited.count >= 4 && e.limited.sum > e.limited.count*math.Log(tooSlow)
-	return !e.proven() && (stillSlow || ok && time < concurrency/2)
+	return !e.isEffective() && (stillSlow || ok && time < concurrency/2)
 }
 
-// proven reports whether the limit has clearly helped.
-func (e *limitEffect) proven() bool {
-	time, concurrency, ok := e.drops()
+// isEffective reports whether the limit has clearly helped.
+func (e *limitEffect) isEffective() bool {
+	time, concurrency, ok := e.logReductions()
 	return ok && concurrency > math.Ln2 && time > 0.8*concurrency
 }

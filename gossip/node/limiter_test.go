@@ -24,8 +24,8 @@ func TestLimitEffect(t *testing.T) {
 			e.unlimited.add(28, math.Log(tc.unlimited))
 			e.limited.add(7, math.Log(tc.limited))
 		}
-		if e.useless() != tc.useless || e.proven() != tc.proven {
-			t.Errorf("%s: useless %v, proven %v", tc.name, e.useless(), e.proven())
+		if e.isIneffective() != tc.useless || e.isEffective() != tc.proven {
+			t.Errorf("%s: useless %v, proven %v", tc.name, e.isIneffective(), e.isEffective())
 		}
 	}
 }

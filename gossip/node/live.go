@@ -8,47 +8,47 @@ import (
 // Live is what this agent itself knows of one member, request by request. It outlives snapshots. All methods may be
 // called at the same time by any number of goroutines; none takes a lock.
 type Live struct {
-	outstanding      atomic.Int64
-	chosen           atomic.Uint64
-	activities       [Waiting + 1]atomic.Int64 // requests by Activity; the entry of Working is not used
-	tunnels, maxOpen atomic.Int64
-	heard            heard
-	errors           atomic.Pointer[errorLog] // nil until the first
-	unreachable      atomic.Pointer[unreachable]
-	death            atomic.Pointer[time.Time] // the last one that counts as such, see Died; nil: none
-	latest           *atomic.Int64             // until when some member of the set is unreachable, see Nanos; nil: of no set
-	prediction       atomic.Uint64
-	since            atomic.Int64 // see Nanos; 0: it may not be chosen
-	failed           atomic.Uint64
-	refused          atomic.Uint64
-	latency          atomic.Int64 // ns
-	inTime           atomic.Int64 // when it last answered so, see Nanos; 0: never
-	overdue          atomic.Int64 // see MarkOverdue
-	overdueAt        atomic.Int64 // time of the last MarkOverdue, see Nanos
+	outstanding       atomic.Int64
+	chosen            atomic.Uint64
+	activities        [Waiting + 1]atomic.Int64 // requests by Activity; the entry of Working is not used
+	tunnels, maxConns atomic.Int64
+	report            atomicLoadReport
+	errors            atomic.Pointer[errorLog] // nil until the first
+	backoff           atomic.Pointer[backoffState]
+	crashedAt         atomic.Pointer[time.Time] // the last one that counts as such, see Died; nil: none
+	setBackoffUntil   *atomic.Int64             // until when some member of the set is unreachable, see Nanos; nil: of no set
+	prediction        atomic.Uint64
+	eligibleSince     atomic.Int64 // see Nanos; 0: it may not be chosen
+	failed            atomic.Uint64
+	refused           atomic.Uint64
+	latency           atomic.Int64 // ns
+	lastTimelyAt      atomic.Int64 // when it last answered so, see Nanos; 0: never
+	overdue           atomic.Int64 // see MarkOverdue
+	overdueAt         atomic.Int64 // time of the last MarkOverdue, see Nanos
 
-	health        health
-	forgiven      atomic.Uint64 // failed, at the last success
-	goodAt, badAt atomic.Int64  // the last success while demoted, and the last bad result; see Nanos
-	demotedAt     atomic.Int64  // see Member.Demoted; 0: it is not
-	probeDue      atomic.Bool
+	health                       outlierDetector
+	failedAtLastSuccess          atomic.Uint64 // failed, at the last success
+	lastSuccessAt, lastFailureAt atomic.Int64  // the last success while demoted, and the last bad result; see Nanos
+	demotedAt                    atomic.Int64  // see Member.Demoted; 0: it is not
+	probeDue                     atomic.Bool
 
-	probeTurn int    // only NewSnapshot uses it
-	probeSent uint64 // requests sent to the farm before the last probe
-	boot      uint64 // of the node, as the last snapshot saw it; only NewSnapshot uses it
+	probeTurn       int    // only NewSnapshot uses it
+	sentAtLastProbe uint64 // requests sent to the farm before the last probe
+	boot            uint64 // of the node, as the last snapshot saw it; only NewSnapshot uses it
 }
 
-// unreachable is a member whose last connect failed, or that declined. It is made on failure only, so that the path of a request that
+// backoffState is a member whose last connect failed, or that declined. It is made on failure only, so that the path of a request that
 // succeeds does not allocate.
-type unreachable struct {
+type backoffState struct {
 	until    time.Time
-	step     time.Duration
+	delay    time.Duration
 	declined bool // it can be connected to, and takes no requests from us
 }
 
 // How long a member that could not be connected to is put last: the first time, and at most.
 const (
-	unreachableFirst = time.Second
-	unreachableMost  = 10 * time.Second
+	minUnreachableBackoff = time.Second
+	maxUnreachableBackoff = 10 * time.Second
 )
 
 // Start counts a request that is about to be handed to the member.
@@ -88,7 +88,7 @@ func (l *Live) Pending(now time.Time, window time.Duration) int {
 	if log == nil || window <= 0 {
 		return 0
 	}
-	return log.within(now, window)
+	return log.countWithin(now, window)
 }
 
 // Failed returns how many requests the member failed.
@@ -120,7 +120,7 @@ func (l *Live) Latency() time.Duration { return time.Duration(l.latency.Load()) 
 // AnsweredInTime notes that the member has answered a request about as soon as others of its like are.
 // It resets the count of overdue requests.
 func (l *Live) AnsweredInTime(now time.Time) {
-	l.inTime.Store(Nanos(now))
+	l.lastTimelyAt.Store(Nanos(now))
 	if l.overdue.Load() != 0 {
 		l.overdue.Store(0)
 	}
@@ -151,82 +151,82 @@ func (l *Live) Overdue(now time.Time) int {
 
 // InTimeSince reports whether it has done so since then.
 func (l *Live) InTimeSince(then time.Time) bool {
-	at := l.inTime.Load()
+	at := l.lastTimelyAt.Load()
 	return at != 0 && at >= Nanos(then)
 }
 
 // ConnectFailed notes that no connection to the member could be made. It is put last for a second; each further
 // failure after that time doubles it, up to ten seconds.
 func (l *Live) ConnectFailed(now time.Time) {
-	old := l.unreachable.Load()
-	step := unreachableFirst
+	old := l.backoff.Load()
+	step := minUnreachableBackoff
 	if old != nil {
 		if now.Before(old.until) {
 			return // one outage, seen by several requests at once
 		}
-		step = min(max(2*old.step, unreachableFirst), unreachableMost)
+		step = min(max(2*old.delay, minUnreachableBackoff), maxUnreachableBackoff)
 	}
-	l.putLast(old, &unreachable{until: now.Add(step), step: step})
+	l.setBackoff(old, &backoffState{until: now.Add(step), delay: step})
 }
 
 // Declined notes that the member does not take requests from this node, since it does not know who that is. It is put last for a
 // second: by then it has heard of us, or most likely never will.
 func (l *Live) Declined(now time.Time) {
-	if old := l.unreachable.Load(); old == nil || !now.Before(old.until) {
-		l.putLast(old, &unreachable{until: now.Add(unreachableFirst), declined: true})
+	if old := l.backoff.Load(); old == nil || !now.Before(old.until) {
+		l.setBackoff(old, &backoffState{until: now.Add(minUnreachableBackoff), declined: true})
 	}
 }
 
-func (l *Live) putLast(old, u *unreachable) {
+func (l *Live) setBackoff(old, u *backoffState) {
 	until := u.until
-	if l.unreachable.CompareAndSwap(old, u) && l.latest != nil {
-		for was := l.latest.Load(); was < Nanos(until) && !l.latest.CompareAndSwap(was, Nanos(until)); {
-			was = l.latest.Load()
+	if l.backoff.CompareAndSwap(old, u) && l.setBackoffUntil != nil {
+		for was := l.setBackoffUntil.Load(); was < Nanos(until) && !l.setBackoffUntil.CompareAndSwap(was, Nanos(until)); {
+			was = l.setBackoffUntil.Load()
 		}
 	}
 }
 
 // Connected notes that a connection to the member was made.
 func (l *Live) Connected() {
-	if l.unreachable.Load() != nil {
-		l.unreachable.Store(nil)
+	if l.backoff.Load() != nil {
+		l.backoff.Store(nil)
 	}
 }
 
 // Unreachable reports whether the member is to be put last at the time now, since a connect to it failed lately, or it
 // declined.
 func (l *Live) Unreachable(now time.Time) bool {
-	u := l.unreachable.Load()
+	u := l.backoff.Load()
 	return u != nil && now.Before(u.until)
 }
 
 // Declines reports whether the member, if it is unreachable, declined.
 func (l *Live) Declines() bool {
-	u := l.unreachable.Load()
+	u := l.backoff.Load()
 	return u != nil && u.declined
 }
 
 // Since returns since when the member may be chosen, as far as this agent saw it; the zero time if it may not be. A node
 // that starts anew may be chosen since then.
 func (l *Live) Since() time.Time {
-	if ns := l.since.Load(); ns != 0 {
+	if ns := l.eligibleSince.Load(); ns != 0 {
 		return FromNanos(ns)
 	}
 	return time.Time{}
 }
 
-// see notes at a snapshot whether the member may be chosen.
-func (l *Live) see(m *Member, fit bool, now time.Time) {
+// updateEligibility notes at a snapshot whether the member may be chosen.
+func (l *Live) updateEligibility(m *Member, eligible bool, now time.Time) {
 	boot := uint64(0)
 	if m.Node != nil {
 		boot = m.Node.Boot
 	}
 	switch {
-	case !fit:
-		l.since.Store(0)
-	case l.since.Load() == 0 || boot != l.boot:
-		l.since.Store(Nanos(now))
-		l.heard.at.Store(0) // how busy it was before says nothing
+	case !eligible:
+		l.eligibleSince.Store(0)
+	case l.eligibleSince.Load() == 0 || boot != l.boot:
+		l.eligibleSince.Store(Nanos(now))
+		l.report.receivedAt.Store(0) // how busy it was before says nothing
 	}
 	l.boot = boot
 }
@@ -260,9 +260,9 @@ func (l *Live) Predicted(sequence uint64) int64 {
 
 // LiveSet holds the Live of every member by its key. Only one goroutine may use it at a time.
 type LiveSet struct {
-	byKey  map[string]*liveEntry
-	round  uint64
-	latest atomic.Int64 // see Live
+	byKey        map[string]*liveEntry
+	round        uint64
+	backoffUntil atomic.Int64 // see Live
 }
 
 type liveEntry struct {
@@ -277,7 +277,7 @@ func NewLiveSet() *LiveSet { return &LiveSet{byKey: map[string]*liveEntry{}} }
 func (s *LiveSet) Get(key string) *Live {
 	e := s.byKey[key]
 	if e == nil {
-		e = &liveEntry{live: &Live{latest: &s.latest}}
+		e = &liveEntry{live: &Live{setBackoffUntil: &s.backoffUntil}}
 		s.byKey[key] = e
 	}
 	e.round = s.round
@@ -285,7 +285,7 @@ func (s *LiveSet) Get(key string) *Live {
 }
 
 // anyUnreachable reports whether any member may be unreachable at that time.
-func (s *LiveSet) anyUnreachable(now time.Time) bool { return Nanos(now) < s.latest.Load() }
+func (s *LiveSet) anyUnreachable(now time.Time) bool { return Nanos(now) < s.backoffUntil.Load() }
 
 // Sweep forgets the members that were not asked for since the last Sweep, so that the set stays as small as the
 // cluster.
@@ -303,20 +303,20 @@ func (s *LiveSet) Sweep() {
 // to take connections, and closes each, must not have all its requests asked twice. So a death is a moment: it counts for what
 // was under way then and ended soon afterwards, and for some time it is the last one of that server.
 const (
-	dyingFor   = time.Second            // its processes need not end all at once
-	deathSeen  = 100 * time.Millisecond // within which requests were still sent to it
-	deathEvery = 10 * time.Second
+	crashWindow      = time.Second            // its processes need not end all at once
+	crashSendGrace   = 100 * time.Millisecond // within which requests were still sent to it
+	minCrashInterval = 10 * time.Second
 )
 
 // Died notes that the member's connection ended under a request that was sent at that time, and had no answer yet. It reports
 // whether the member died with all that it had under way; else it closed that one, and goes on.
 func (l *Live) Died(sent, now time.Time) bool {
 	for {
-		at := l.death.Load()
-		if at != nil && now.Sub(*at) < deathEvery {
-			return now.Sub(*at) < dyingFor && sent.Sub(*at) < deathSeen
+		at := l.crashedAt.Load()
+		if at != nil && now.Sub(*at) < minCrashInterval {
+			return now.Sub(*at) < crashWindow && sent.Sub(*at) < crashSendGrace
 		}
-		if l.death.CompareAndSwap(at, &now) {
+		if l.crashedAt.CompareAndSwap(at, &now) {
 			return true
 		}
 	}

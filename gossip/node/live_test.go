@@ -22,7 +22,7 @@ func TestLiveCounts(t *testing.T) {
 	}
 }
 
-func TestLatencyFollowsTheAnswers(t *testing.T) {
+func TestLatencyTracksResponses(t *testing.T) {
 	var l Live
 	if l.Latency() != 0 {
 		t.Errorf("%v before the first answer", l.Latency())
@@ -92,7 +92,7 @@ func TestOneOutageCountsOnce(t *testing.T) {
 	}
 }
 
-func TestConnectedEndsIt(t *testing.T) {
+func TestConnectedEndsBackoff(t *testing.T) {
 	var l Live
 	l.Connected()
 	l.ConnectFailed(start())
@@ -102,7 +102,7 @@ func TestConnectedEndsIt(t *testing.T) {
 	}
 }
 
-func TestLiveBearsManyAtOnce(t *testing.T) {
+func TestLiveConcurrentUse(t *testing.T) {
 	var l Live
 	var wg sync.WaitGroup
 	for range 8 {
@@ -125,7 +125,7 @@ func TestLiveBearsManyAtOnce(t *testing.T) {
 	}
 }
 
-func TestLiveSetForgetsWhoIsNotAskedFor(t *testing.T) {
+func TestLiveSetSweepsUnusedMembers(t *testing.T) {
 	s := NewLiveSet()
 	a, b := s.Get("a"), s.Get("b")
 	a.Start()

@@ -116,12 +116,12 @@ func (m *Member) Age(now time.Time) time.Duration {
 // Stats returns the figures of the member's host. For a physical, of which nothing is known, they are zero.
 func (m *Member) Stats() *Stats {
 	if m.Node == nil {
-		return &noStats
+		return &zeroStats
 	}
 	return &m.Node.Stats
 }
 
-var noStats Stats // never written
+var zeroStats Stats // never written
 
 // Addr returns the address of the member, and false for a physical that is named by something else than an IP address.
 func (m *Member) Addr() (netip.Addr, bool) {
@@ -148,8 +148,8 @@ func (m *Member) HostPort() string {
 // is there and without slash at the end; "" if there is none, and for members that NewSnapshot did not make.
 func (m *Member) Path() string { return m.path }
 
-// pathOf returns what Path is to return.
-func (m *Member) pathOf() string {
+// computePath returns what Path is to return.
+func (m *Member) computePath() string {
 	if m.URL == nil {
 		return ""
 	}
@@ -176,13 +176,13 @@ func (m *Member) Unfit() string {
 	return ""
 }
 
-// fitButForDraining reports whether the member drains, and nothing else speaks against it.
-func (m *Member) fitButForDraining() bool {
+// eligibleExceptDraining reports whether the member drains, and nothing else speaks against it.
+func (m *Member) eligibleExceptDraining() bool {
 	switch {
 	case m.Node != nil:
 		return m.Node.State == Draining && m.Service.Ready
 	case m.Physical != nil:
-		return m.Physical.Standing.Drain && m.Physical.Standing.fitButForDraining()
+		return m.Physical.Standing.Drain && m.Physical.Standing.eligibleExceptDraining()
 	}
 	return false
 }

@@ -27,7 +27,7 @@ func TestErrorsCountAsLoadOnlyAtAnOutlier(t *testing.T) {
 		{"the farm fails too", 100, 0.9, 0, 0},
 	} {
 		m := NewMeter(4, at(0))
-		m.health.compareWith(StatusMix{Failed: tc.usual})
+		m.health.setBaseline(StatusMix{Failed: tc.usual})
 		for range tc.errors {
 			fails(m, at(0))
 		}
@@ -47,7 +47,7 @@ func TestErrorsAreNotInTheAverage(t *testing.T) {
 	}
 }
 
-func TestOnlyAFailureStaysUnderWay(t *testing.T) {
+func TestOnlyFailuresCountAsLoadAfterEnd(t *testing.T) {
 	m := NewMeter(4, at(0))
 	for _, result := range []Result{Completed, GaveUp} {
 		r := m.Begin(at(0))
@@ -60,9 +60,9 @@ func TestOnlyAFailureStaysUnderWay(t *testing.T) {
 }
 
 // The ring of half seconds agrees with a list of all errors.
-func TestLateErrorsAreThoseOfTheLastSeconds(t *testing.T) {
+func TestWindowedErrorsExpire(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		var late lateErrors
+		var late windowedErrors
 		var all []time.Duration
 		now := time.Duration(0)
 		for range rapid.IntRange(1, 60).Draw(rt, "events") {
@@ -73,7 +73,7 @@ func TestLateErrorsAreThoseOfTheLastSeconds(t *testing.T) {
 			}
 			want := 0
 			for _, e := range all {
-				if now/lateStep-e/lateStep <= lateTime/lateStep {
+				if now/errorWindowStep-e/errorWindowStep <= errorWindow/errorWindowStep {
 					want++
 				}
 			}
@@ -84,7 +84,7 @@ func TestLateErrorsAreThoseOfTheLastSeconds(t *testing.T) {
 	})
 }
 
-func TestLoadSaysWhatTheBeatWould(t *testing.T) {
+func TestLoadMatchesBeat(t *testing.T) {
 	m := NewMeter(4, at(0))
 	m.SetPrior(20)
 	end := busy(m, 2, 0, 0.1, 50)
@@ -178,7 +178,7 @@ func TestPriorOfMu(t *testing.T) {
 			m.SetPrior(row.prior)
 			row.story(m)
 			s := Service{}
-			m.Read(&s, m.made.Add(m.at))
+			m.Read(&s, m.createdAt.Add(m.updatedAt))
 			if !(s.Mu >= row.low && s.Mu <= row.high) {
 				t.Errorf("Mu is %v, want %v to %v", s.Mu, row.low, row.high)
 			}

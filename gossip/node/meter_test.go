@@ -41,7 +41,7 @@ func TestMeterCountsOnePeriod(t *testing.T) {
 	}
 }
 
-func TestMeterBeginsEachPeriodAnew(t *testing.T) {
+func TestMeterResetsEachPeriod(t *testing.T) {
 	m := NewMeter(1, at(0))
 	r := m.Begin(at(0))
 	r.End(at(1), Completed, time.Second, false)
@@ -53,7 +53,7 @@ func TestMeterBeginsEachPeriodAnew(t *testing.T) {
 	}
 }
 
-func TestMeterKeepsWhatNoTimeHasPassedFor(t *testing.T) {
+func TestMeterKeepsCountsOfEmptyPeriod(t *testing.T) {
 	m := NewMeter(1, at(0))
 	m.Begin(at(0))
 	if s := read(m, at(0)); s.Arrivals != 0 || s.InFlight != 1 {
@@ -108,7 +108,7 @@ func TestMuIsTheRateOfOneBusySlot(t *testing.T) {
 	}
 }
 
-func TestMuForgetsWithinSeconds(t *testing.T) {
+func TestMuDecaysWithinSeconds(t *testing.T) {
 	m := NewMeter(1, at(0))
 	end := busy(m, 1, 0, 0.1, 300)  // 10 a second
 	end = busy(m, 1, end, 0.5, 120) // a minute at 2 a second
@@ -117,7 +117,7 @@ func TestMuForgetsWithinSeconds(t *testing.T) {
 	}
 }
 
-func TestMuForgetsShortRequestsAtTheSamePace(t *testing.T) {
+func TestMuDecaysEquallyForShortRequests(t *testing.T) {
 	m := NewMeter(1, at(0))
 	end := busy(m, 1, 0, 0.0001, 300_000) // half a minute at 10,000 a second
 	end = busy(m, 1, end, 0.0002, 15_000) // three seconds, which is muDecay, at 5,000 a second
@@ -146,7 +146,7 @@ func TestMuOutlastsAnIdleDay(t *testing.T) {
 	}
 }
 
-func TestServeTimeIsThatOfHops(t *testing.T) {
+func TestServeTimeCoversOnlyHops(t *testing.T) {
 	m := NewMeter(1, at(0))
 	own := m.Begin(at(0))
 	own.End(at(0), Completed, time.Hour, false)
@@ -170,7 +170,7 @@ func TestServeTimeIsThatOfHops(t *testing.T) {
 	}
 }
 
-func TestMeterBearsManyAtOnce(t *testing.T) {
+func TestMeterConcurrentUse(t *testing.T) {
 	m := NewMeter(4, at(0))
 	var wg sync.WaitGroup
 	for range 8 {
@@ -194,7 +194,7 @@ func TestMeterBearsManyAtOnce(t *testing.T) {
 	}
 }
 
-func TestMeterTakesNewSlots(t *testing.T) {
+func TestMeterSetSlots(t *testing.T) {
 	m := NewMeter(1, at(0))
 	r := m.Begin(at(0))
 	for range 3 {

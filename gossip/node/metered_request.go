@@ -11,16 +11,16 @@ import "time"
 //	r.Work(now) // it did
 //	r.End(now, node.Completed, took, forPeer)
 type Metered struct {
-	_        noCopy
-	meter    *Meter // nil: no request
-	job      Job
-	began    time.Duration
-	level    int     // active requests when it began, itself included
-	ended    uint64  // turnover.ended when it began
-	waiter   *waiter // nil: it was not queued
-	resting  bool
-	rested   bool // for long enough to make its response time meaningless
-	restedAt time.Duration
+	_            noCopy
+	meter        *Meter // nil: no request
+	job          Job
+	startedAt    time.Duration
+	concurrency  int     // active requests when it began, itself included
+	endedAtStart uint64  // turnover.ended when it began
+	waiter       *waiter // nil: it was not queued
+	waiting      bool
+	waitedLong   bool // for long enough to make its response time meaningless
+	waitingSince time.Duration
 }
 
 // Queued reports whether the request must wait for OnAdmit before it is sent to the origin.
@@ -31,7 +31,7 @@ func (r *Metered) Queued() bool { return r.waiter != nil }
 func (r *Metered) OnAdmit(wake func()) {
 	r.meter.mu.Lock()
 	defer r.meter.mu.Unlock()
-	if r.waiter.wake = wake; r.waiter.place == nil {
+	if r.waiter.wake = wake; r.waiter.elem == nil {
 		wake()
 	}
 }
@@ -40,8 +40,8 @@ func (r *Metered) OnAdmit(wake func()) {
 func (r *Metered) SkipQueue() {
 	r.meter.mu.Lock()
 	defer r.meter.mu.Unlock()
-	if r.waiter.place != nil {
-		r.meter.start(r.waiter)
+	if r.waiter.elem != nil {
+		r.meter.admitWaiter(r.waiter)
 		r.meter.limiter.skipped++
 	}
 }
@@ -56,33 +56,33 @@ func (r *Metered) MarkStream(now time.Time) {
 	r.job.Stream = true
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.advance(now); m.options.Learn && m.at-r.began > time.Second && !r.resting {
+	if m.advance(now); m.options.Learn && m.updatedAt-r.startedAt > time.Second && !r.waiting {
 		m.fit, m.slots = capacityFit{}, min(m.slots, m.options.Slots)
 	}
 }
 
 // Rest says that the origin waits, for the client or for an event. Until Work or End the request
 // counts as a stream and not as load. Calling it again changes nothing.
-func (r *Metered) Rest(now time.Time) { r.setResting(now, true) }
+func (r *Metered) Rest(now time.Time) { r.setWaiting(now, true) }
 
 // Work says that the origin goes on. Without a Rest before, it changes nothing.
-func (r *Metered) Work(now time.Time) { r.setResting(now, false) }
+func (r *Metered) Work(now time.Time) { r.setWaiting(now, false) }
 
-func (r *Metered) setResting(now time.Time, resting bool) {
+func (r *Metered) setWaiting(now time.Time, resting bool) {
 	m := r.meter
-	if m == nil || r.resting == resting {
+	if m == nil || r.waiting == resting {
 		return
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.advance(now)
-	if r.resting = resting; resting {
-		m.resting++
-		r.restedAt = m.at
+	if r.waiting = resting; resting {
+		m.waiting++
+		r.waitingSince = m.updatedAt
 		m.admitQueued()
 	} else {
-		m.resting--
-		r.rested = r.rested || m.at-r.restedAt > (m.at-r.began)/4
+		m.waiting--
+		r.waitedLong = r.waitedLong || m.updatedAt-r.waitingSince > (m.updatedAt-r.startedAt)/4
 	}
 }
 
@@ -91,7 +91,7 @@ func (r *Metered) End(now time.Time, result Result, took time.Duration, forPeer 
 	if r.meter == nil {
 		return
 	}
-	r.meter.end(r, now, result, took, forPeer)
+	r.meter.endRequest(r, now, result, took, forPeer)
 	*r = Metered{}
 }
 

@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestARequestThatRestsCountsButIsNotWorkedFor(t *testing.T) {
+func TestWaitingRequestIsInFlightButNotWork(t *testing.T) {
 	for _, row := range []struct {
 		name     string
 		story    func(m *Meter)
@@ -121,9 +121,9 @@ func TestMeteredNeverMiscounts(t *testing.T) {
 				delete(resting, i)
 			},
 			"": func(rt *rapid.T) {
-				if m.inFlight != len(working)+len(resting) || m.resting != len(resting) {
+				if m.inFlight != len(working)+len(resting) || m.waiting != len(resting) {
 					rt.Fatalf("%d under way, %d of them resting; want %d and %d",
-						m.inFlight, m.resting, len(working)+len(resting), len(resting))
+						m.inFlight, m.waiting, len(working)+len(resting), len(resting))
 				}
 				if got := m.Load(now); got.InFlight != float64(len(working)) || got.Mu < 0 || math.IsNaN(got.Mu) {
 					rt.Fatalf("load %+v", got)

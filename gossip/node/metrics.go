@@ -20,7 +20,7 @@ type Figure struct {
 
 // Figures returns all figures, in the order in which a page would list them.
 func Figures() []Figure {
-	return append(append(hostFigures(), serviceFigures()...), ownFigures()...)
+	return append(append(hostMetrics(), serviceMetrics()...), localMetrics()...)
 }
 
 // PushedPrefix stands in front of the name of a statistic that programs push, where figures are named: those are any names, and
@@ -31,7 +31,7 @@ const PushedPrefix = "stat."
 // of a statistic, whether or not anybody pushes it. This is the only place where a name becomes a figure.
 func FigureNamed(name string) (Figure, bool) {
 	if pushed, ok := strings.CutPrefix(name, PushedPrefix); ok {
-		return pushedFigure(pushed), ValidStatName(pushed)
+		return pushedMetric(pushed), ValidStatName(pushed)
 	}
 	for _, f := range Figures() {
 		if f.Name == name {
@@ -41,8 +41,8 @@ func FigureNamed(name string) (Figure, bool) {
 	return Figure{}, false
 }
 
-// pushedFigure is the statistic of that name. All agents hear of it alike.
-func pushedFigure(name string) Figure {
+// pushedMetric is the statistic of that name. All agents hear of it alike.
+func pushedMetric(name string) Figure {
 	const doc = "statistic pushed by a program"
 	return Figure{Name: PushedPrefix + name, Doc: doc, Read: func(m *Member, _ time.Time) float64 {
 		if v, ok := m.Pushed(name); ok {
@@ -52,31 +52,31 @@ func pushedFigure(name string) Figure {
 	}}
 }
 
-// hostFigures are those of the member's host, all that runs on it together. Of a physical none is known.
-func hostFigures() []Figure {
+// hostMetrics are those of the member's host, all that runs on it together. Of a physical none is known.
+func hostMetrics() []Figure {
 	return []Figure{
-		ofHost("load1", "", "1-minute load average", func(n *Node) float64 { return n.Stats.Load1 }),
-		ofHost("cpu_idle", "share", "idle CPU share in the last beat interval, 0 to 1",
+		hostMetric("load1", "", "1-minute load average", func(n *Node) float64 { return n.Stats.Load1 }),
+		hostMetric("cpu_idle", "share", "idle CPU share in the last beat interval, 0 to 1",
 			func(n *Node) float64 { return n.Stats.CPUIdle }),
-		ofHost("pressure", "share",
+		hostMetric("pressure", "share",
 			"share of the last 10 s in which a task waited for a CPU, 0 to 1; "+
 				"0 if Linux does not report it",
 			func(n *Node) float64 { return n.Stats.Pressure }),
-		ofHost("cpus", "", "number of usable CPUs",
+		hostMetric("cpus", "", "number of usable CPUs",
 			func(n *Node) float64 { return float64(n.Stats.CPUs) }),
-		ofHost("speed", "", "relative speed of one CPU",
-			func(n *Node) float64 { return known(n.Stats.Speed) }),
-		ofHost("mem_total", "bytes", "total memory",
-			func(n *Node) float64 { return known(float64(n.Stats.MemTotal)) }),
-		ofHost("mem_available", "bytes", "memory available without swapping", func(n *Node) float64 {
+		hostMetric("speed", "", "relative speed of one CPU",
+			func(n *Node) float64 { return nanIfZero(n.Stats.Speed) }),
+		hostMetric("mem_total", "bytes", "total memory",
+			func(n *Node) float64 { return nanIfZero(float64(n.Stats.MemTotal)) }),
+		hostMetric("mem_available", "bytes", "memory available without swapping", func(n *Node) float64 {
 			if n.Stats.MemTotal == 0 {
 				return math.NaN()
 			}
 			return float64(n.Stats.MemAvailable)
 		}),
-		ofHost("mem_used", "share", "share of memory in use, 0 to 1",
+		hostMetric("mem_used", "share", "share of memory in use, 0 to 1",
 			func(n *Node) float64 { return n.Stats.MemUsed() }),
-		ofHost("dispatched", "requests/s", "requests that the node balanced to a member",
+		hostMetric("dispatched", "requests/s", "requests that the node balanced to a member",
 			func(n *Node) float64 { return n.Stats.Dispatched }),
 		{
 			Name: "age", Unit: "s", Doc: "age of the measurements in the last beat",
@@ -90,8 +90,8 @@ func hostFigures() []Figure {
 	}
 }
 
-// serviceFigures are those of what the member serves in the farm. Rates and averages are of the last beat interval.
-func serviceFigures() []Figure {
+// serviceMetrics are those of what the member serves in the farm. Rates and averages are of the last beat interval.
+func serviceMetrics() []Figure {
 	return []Figure{
 		{
 			Name: "slots",
@@ -107,42 +107,42 @@ func serviceFigures() []Figure {
 		},
 		{
 			Name: "mu", Unit: "requests/s", Doc: "completion rate of one busy slot",
-			Read: func(m *Member, _ time.Time) float64 { return known(m.Mu()) },
+			Read: func(m *Member, _ time.Time) float64 { return nanIfZero(m.Mu()) },
 		},
-		ofService("in_flight", "requests",
+		serviceMetric("in_flight", "requests",
 			"requests in flight at the origin when the beat was sent",
 			func(s *Service) float64 { return float64(s.InFlight) }),
-		ofService("average", "requests", "average requests in flight at the origin",
+		serviceMetric("average", "requests", "average requests in flight at the origin",
 			func(s *Service) float64 { return s.Average }),
-		ofService("arrivals", "requests/s", "requests received",
+		serviceMetric("arrivals", "requests/s", "requests received",
 			func(s *Service) float64 { return s.Arrivals }),
-		ofService("completions", "requests/s", "requests completed successfully",
+		serviceMetric("completions", "requests/s", "requests completed successfully",
 			func(s *Service) float64 { return s.Completions }),
-		ofService("errors", "requests/s", "requests that failed",
+		serviceMetric("errors", "requests/s", "requests that failed",
 			func(s *Service) float64 { return s.Errors }),
-		ofService("refusals", "requests/s", "requests rejected without being sent to the origin",
+		serviceMetric("refusals", "requests/s", "requests rejected without being sent to the origin",
 			func(s *Service) float64 { return s.Refusals }),
-		ofService("workers", "", "maximum number of the origin's processes or threads",
-			func(s *Service) float64 { return known(float64(s.Workers)) }),
-		ofService("busy", "", "number of busy workers", func(s *Service) float64 {
+		serviceMetric("workers", "", "maximum number of the origin's processes or threads",
+			func(s *Service) float64 { return nanIfZero(float64(s.Workers)) }),
+		serviceMetric("busy", "", "number of busy workers", func(s *Service) float64 {
 			if s.Workers == 0 {
 				return math.NaN()
 			}
 			return float64(s.Busy)
 		}),
-		ofService("served", "requests", "requests forwarded by other nodes since the agent started",
+		serviceMetric("served", "requests", "requests forwarded by other nodes since the agent started",
 			func(s *Service) float64 { return float64(s.Served) }),
-		ofService("serve_ms", "ms", "average duration of requests forwarded by other nodes",
-			func(s *Service) float64 { return millis(s.ServeTime) }),
+		serviceMetric("serve_ms", "ms", "average duration of requests forwarded by other nodes",
+			func(s *Service) float64 { return millisOrNaN(s.ServeTime) }),
 	}
 }
 
-// ownFigures are what this agent itself knows of the member, request by request: it is private, and not a beat old.
-func ownFigures() []Figure {
+// localMetrics are what this agent itself knows of the member, request by request: it is private, and not a beat old.
+func localMetrics() []Figure {
 	return []Figure{
-		ofLive("outstanding", "requests", "requests in flight from this agent to the member",
+		localMetric("outstanding", "requests", "requests in flight from this agent to the member",
 			func(l *Live) float64 { return float64(l.Outstanding()) }),
-		ofLive("heard", "requests",
+		localMetric("heard", "requests",
 			"requests in flight at the member, from its last response to this agent",
 			func(l *Live) float64 {
 				if h := l.LastHeard(); h.At != 0 {
@@ -150,11 +150,11 @@ func ownFigures() []Figure {
 				}
 				return math.NaN()
 			}),
-		ofLive("latency_ms", "ms", "recent time to the member's response headers",
+		localMetric("latency_ms", "ms", "recent time to the member's response headers",
 			func(l *Live) float64 {
-				return millis(l.Latency())
+				return millisOrNaN(l.Latency())
 			}),
-		ofLive("failed", "requests",
+		localMetric("failed", "requests",
 			"requests that failed at the member since this agent discovered it",
 			func(l *Live) float64 { return float64(l.Failed()) }),
 		{
@@ -170,7 +170,7 @@ func ownFigures() []Figure {
 	}
 }
 
-func ofHost(name, unit, doc string, read func(*Node) float64) Figure {
+func hostMetric(name, unit, doc string, read func(*Node) float64) Figure {
 	return Figure{Name: name, Unit: unit, Doc: doc, Read: func(m *Member, _ time.Time) float64 {
 		if m.Node == nil {
 			return math.NaN()
@@ -179,7 +179,7 @@ func ofHost(name, unit, doc string, read func(*Node) float64) Figure {
 	}}
 }
 
-func ofService(name, unit, doc string, read func(*Service) float64) Figure {
+func serviceMetric(name, unit, doc string, read func(*Service) float64) Figure {
 	return Figure{Name: name, Unit: unit, Doc: doc, Read: func(m *Member, _ time.Time) float64 {
 		if m.Service == nil {
 			return math.NaN()
@@ -188,16 +188,16 @@ func ofService(name, unit, doc string, read func(*Service) float64) Figure {
 	}}
 }
 
-func ofLive(name, unit, doc string, read func(*Live) float64) Figure {
+func localMetric(name, unit, doc string, read func(*Live) float64) Figure {
 	return Figure{Name: name, Unit: unit, Doc: doc, Own: true, Read: func(m *Member, _ time.Time) float64 { return read(m.Live) }}
 }
 
-// known returns NaN for the zero by which a beat says that a figure is not known.
-func known(v float64) float64 {
+// nanIfZero returns NaN for the zero by which a beat says that a figure is not nanIfZero.
+func nanIfZero(v float64) float64 {
 	if v == 0 {
 		return math.NaN()
 	}
 	return v
 }
 
-func millis(d time.Duration) float64 { return known(float64(d) / float64(time.Millisecond)) }
+func millisOrNaN(d time.Duration) float64 { return nanIfZero(float64(d) / float64(time.Millisecond)) }

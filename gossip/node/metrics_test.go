@@ -77,7 +77,7 @@ func TestFigures(t *testing.T) {
 }
 
 // Whoever may not be chosen is new to nobody.
-func TestSinceIsNotKnownOfWhoMayNotBeChosen(t *testing.T) {
+func TestSinceIsUnknownForIneligibleMember(t *testing.T) {
 	since, _ := FigureNamed("since")
 	m := &Member{Live: new(Live)}
 	if v := since.Read(m, time.Unix(1e9, 0)); !math.IsNaN(v) {
@@ -105,7 +105,7 @@ func TestFiguresAreDescribed(t *testing.T) {
 }
 
 // What is pushed is of physicals and nodes alike, and is no figure under its bare name.
-func TestFiguresThatArePushed(t *testing.T) {
+func TestPushedFigures(t *testing.T) {
 	app := &Member{Physical: &Physical{Stats: []Stat{{Name: "load1", Value: 7}, {Name: "queue", Value: 3}}}}
 	www := &Member{Node: new(Node), Service: &Service{Pushed: []Stat{{Name: "queue", Value: 0}}}}
 	for _, row := range []struct {

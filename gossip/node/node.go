@@ -216,4 +216,4 @@ type AccessDigest struct {
 }
 
 // FarmHash returns the number that stands for a farm in an [AccessDigest].
-func FarmHash(farm string) uint32 { return uint32(hash([]byte(farm))) }
+func FarmHash(farm string) uint32 { return uint32(stableHash([]byte(farm))) }

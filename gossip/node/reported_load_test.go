@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestHeardIsWhatWasSaidLast(t *testing.T) {
+func TestLastHeardReturnsLatestReport(t *testing.T) {
 	var l Live
 	if h := l.LastHeard(); h != (Heard{}) {
 		t.Errorf("before anything was said: %+v", h)
@@ -52,7 +52,7 @@ func TestPendingForgetsErrors(t *testing.T) {
 	}
 }
 
-func TestErrorsSinceThenAreToldFromThoseBefore(t *testing.T) {
+func TestHeardSinceSeparatesNewErrors(t *testing.T) {
 	var l Live
 	for _, s := range []float64{0, 1, 2} {
 		l.Fail(at(s))

@@ -51,12 +51,12 @@ func NewSnapshot(p Parts) *Snapshot {
 		return cmp.Or(strings.Compare(a.Name, b.Name), slices.Compare(a.ID[:], b.ID[:]))
 	})
 	for _, f := range p.Farms {
-		s.farm(f.Name).FarmInfo = f
+		s.getOrAddFarm(f.Name).FarmInfo = f
 	}
 	for _, n := range s.Nodes {
 		s.byID[n.ID] = n
 		for i := range n.Services {
-			s.add(&Member{
+			s.addMember(&Member{
 				Key: n.ID.memberKey(n.Services[i].Farm), Name: n.Name, Farm: n.Services[i].Farm,
 				Self: n.ID == p.Self, Node: n, Service: &n.Services[i],
 			}, p.Live)
@@ -65,25 +65,25 @@ func NewSnapshot(p Parts) *Snapshot {
 	for i := range p.Physicals {
 		ph := new(Physical) // of its own: whoever keeps a member keeps no others
 		*ph = p.Physicals[i]
-		s.add(&Member{Key: ph.Farm + "/" + ph.Name, Name: ph.Name, Farm: ph.Farm, URL: ph.URL, Physical: ph}, p.Live)
+		s.addMember(&Member{Key: ph.Farm + "/" + ph.Name, Name: ph.Name, Farm: ph.Farm, URL: ph.URL, Physical: ph}, p.Live)
 	}
 	slices.SortFunc(s.Farms, func(a, b *Farm) int { return strings.Compare(a.Name, b.Name) })
 	fleet, rank := newFleet(&p, s.Nodes), frontRank(&p, s.Nodes)
 	for _, f := range s.Farms {
-		f.Fleet, f.live, f.Others = fleet, p.Live, p.Others.of(f.Name)
-		f.sum(p.Taken, rank)
+		f.Fleet, f.live, f.Others = fleet, p.Live, p.Others.forFarm(f.Name)
+		f.aggregateLoad(p.Taken, rank)
 	}
 	return s
 }
 
-// freshFor is how old a snapshot may be for the present time to say how old beats are. While all is well, it is made anew several
+// maxSnapshotAge is how old a snapshot may be for the present time to say how old beats are. While all is well, it is made anew several
 // times as often.
-const freshFor = time.Second
+const maxSnapshotAge = time.Second
 
 // Clock returns the time by which members are judged that are chosen from this snapshot: now, unless it is older than it should be.
 // Then it is we who stood still, and not all others who fell silent.
 func (s *Snapshot) Clock(now time.Time) time.Time {
-	if latest := s.Taken.Add(freshFor); now.After(latest) {
+	if latest := s.Taken.Add(maxSnapshotAge); now.After(latest) {
 		return latest
 	}
 	return now
@@ -95,26 +95,26 @@ func (s *Snapshot) Farm(name string) *Farm { return s.byName[name] }
 // Node returns the node with that ID, or nil.
 func (s *Snapshot) Node(id ID) *Node { return s.byID[id] }
 
-func (s *Snapshot) add(m *Member, live *LiveSet) {
-	m.hostPort, m.path = m.HostPort(), m.pathOf() // they are asked for at every request
-	f := s.farm(m.Farm)
-	m.Live, m.Hash = live.Get(m.Key), hash([]byte(m.Key))
+func (s *Snapshot) addMember(m *Member, live *LiveSet) {
+	m.hostPort, m.path = m.HostPort(), m.computePath() // they are asked for at every request
+	f := s.getOrAddFarm(m.Farm)
+	m.Live, m.Hash = live.Get(m.Key), stableHash([]byte(m.Key))
 	f.Members = append(f.Members, m)
 	if m.Self {
 		f.Self = m
 	}
-	fit := m.Unfit() == "" && f.Standing.Fit()
-	m.Live.see(m, fit, s.Taken)
+	eligible := m.Unfit() == "" && f.Standing.Fit()
+	m.Live.updateEligibility(m, eligible, s.Taken)
 	switch {
-	case fit:
+	case eligible:
 		f.Candidates = append(f.Candidates, m)
-	case m.fitButForDraining() && f.Standing.Fit():
+	case m.eligibleExceptDraining() && f.Standing.Fit():
 		f.Draining = append(f.Draining, m)
 	}
 }
 
-// farm returns the farm of that name, which is made if there is none.
-func (s *Snapshot) farm(name string) *Farm {
+// getOrAddFarm returns the getOrAddFarm of that name, which is made if there is none.
+func (s *Snapshot) getOrAddFarm(name string) *Farm {
 	f := s.byName[name]
 	if f == nil {
 		f = &Farm{FarmInfo: FarmInfo{Name: name}, Prepared: map[any]any{}}

@@ -245,7 +245,7 @@ func BenchmarkNewSnapshot(b *testing.B) {
 }
 
 // Beats look old by the clock if it is the snapshot that was not made anew. It is then its own time that counts.
-func TestClockOfASnapshotThatIsTooOld(t *testing.T) {
+func TestStaleSnapshotClock(t *testing.T) {
 	s := NewSnapshot(Parts{Taken: start(), Live: NewLiveSet()})
 	for _, c := range []struct{ after, want time.Duration }{
 		{0, 0}, {100 * time.Millisecond, 100 * time.Millisecond}, {time.Second, time.Second}, {13 * time.Second, time.Second},

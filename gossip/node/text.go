@@ -21,9 +21,9 @@ const byteOrderMark = "\ufeff"
 // drops byte-order marks, also those that joined files have at the start of a line, and the Ctrl-Z with which DOS ends a file. Bytes
 // of any other encoding stay as they are, for the reader to refuse where they count. The result may share its bytes with saved.
 func PlainText(saved []byte) []byte {
-	text := bytes.TrimRight(bytes.TrimLeft(narrow(saved), byteOrderMark), "\x1a")
+	text := bytes.TrimRight(bytes.TrimLeft(toUTF8(saved), byteOrderMark), "\x1a")
 	if bytes.Count(text, []byte("\r")) != bytes.Count(text, []byte("\r\n")) {
-		text = []byte(lineEnds.Replace(string(text)))
+		text = []byte(newlineReplacer.Replace(string(text)))
 	}
 	if joined := []byte("\n" + byteOrderMark); bytes.Contains(text, joined) {
 		text = bytes.ReplaceAll(text, joined, []byte("\n"))
@@ -31,10 +31,10 @@ func PlainText(saved []byte) []byte {
 	return text
 }
 
-var lineEnds = strings.NewReplacer("\r\r\n", "\n", "\r\n", "\n", "\r", "\n")
+var newlineReplacer = strings.NewReplacer("\r\r\n", "\n", "\r\n", "\n", "\r", "\n")
 
-// narrow returns UTF-16 and UTF-32 as UTF-8, and anything else as it is. They are known by their mark, or by beginning with ASCII.
-func narrow(saved []byte) []byte {
+// toUTF8 returns UTF-16 and UTF-32 as UTF-8, and anything else as it is. They are known by their mark, or by beginning with ASCII.
+func toUTF8(saved []byte) []byte {
 	for _, width := range []int{4, 2} {
 		for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
 			if text, ok := decodeWide(saved, width, order); ok {
@@ -74,12 +74,12 @@ func decodeWide(saved []byte, width int, order binary.ByteOrder) (text []byte, o
 
 // ParseDuration reads what [time.ParseDuration] does, and days and weeks, units as words and in any case, and blanks between them:
 // "5 s", "5sec", "1d", "1 Hour 30 min".
-func ParseDuration(typed string) (time.Duration, error) {
-	if d, err := time.ParseDuration(typed); err == nil {
+func ParseDuration(s string) (time.Duration, error) {
+	if d, err := time.ParseDuration(s); err == nil {
 		return d, nil
 	}
 	var sum time.Duration
-	for rest := strings.ToLower(strings.TrimSpace(typed)); ; {
+	for rest := strings.ToLower(strings.TrimSpace(s)); ; {
 		var number, word string
 		number, rest = cutWhile(rest, func(r rune) bool { return '0' <= r && r <= '9' || r == '.' })
 		word, rest = cutWhile(rest, unicode.IsLetter)
@@ -87,7 +87,7 @@ func ParseDuration(typed string) (time.Duration, error) {
 		d, err := time.ParseDuration(number + unit) // exact, where a product of floats is not
 		if err != nil || times == 0 || d > (math.MaxInt64-sum)/times {
 			return 0, fmt.Errorf("invalid duration %.64q: use a number and a unit, "+
-				"such as 500ms, 1.5s, 10m, 2h or 1d", typed)
+				"such as 500ms, 1.5s, 10m, 2h or 1d", s)
 		}
 		if sum += d * times; rest == "" {
 			return sum, nil
@@ -96,8 +96,8 @@ func ParseDuration(typed string) (time.Duration, error) {
 }
 
 // cutWhile returns the characters of a kind that s begins with, and what is behind them and their blanks.
-func cutWhile(s string, is func(rune) bool) (front, rest string) {
-	rest = strings.TrimLeftFunc(s, is)
+func cutWhile(s string, match func(rune) bool) (front, rest string) {
+	rest = strings.TrimLeftFunc(s, match)
 	return s[:len(s)-len(rest)], strings.TrimSpace(rest)
 }
 

@@ -17,7 +17,7 @@ func wide(s string, order binary.AppendByteOrder) (out []byte) {
 	return out
 }
 
-func TestTextAsItIsSaved(t *testing.T) {
+func TestPlainText(t *testing.T) {
 	const text = "a = ü\n😀\n"
 	for _, row := range []struct{ name, saved, want string }{
 		{"a mark is dropped", "\ufeff" + text, text},
@@ -37,7 +37,7 @@ func TestTextAsItIsSaved(t *testing.T) {
 	}
 }
 
-func TestDurationsAsTheyAreTyped(t *testing.T) {
+func TestParseDuration(t *testing.T) {
 	for want, all := range map[time.Duration][]string{
 		5 * time.Second:    {"5s", "5 s", "5sec", " 5 Seconds ", "5S", "5\u00a0s", "5000 msec"},
 		90 * time.Minute:   {"90min", "1h 30m", "1 hour 30 minutes", "1.5 hrs"},
@@ -56,7 +56,7 @@ func TestDurationsAsTheyAreTyped(t *testing.T) {
 	}
 }
 
-func FuzzTyped(f *testing.F) {
+func FuzzTextInput(f *testing.F) {
 	f.Add("1 hour 30m")
 	f.Add("\xff\xfea\x00\r\x00")
 	f.Fuzz(func(t *testing.T, s string) {

@@ -31,20 +31,20 @@ const (
 // more than a quarter above where it begins.
 const WaitBuckets = 64
 
-// waitShift makes of nanoseconds the width of the first buckets, 262 µs.
-const waitShift = 18
+// waitBucketShift makes of nanoseconds the width of the first buckets, 262 µs.
+const waitBucketShift = 18
 
 // WaitBucket returns in which bucket a wait counts. The last one has all that is longer, too.
 func WaitBucket(d time.Duration) int {
-	v := uint64(max(d, 0)) >> waitShift
+	v := uint64(max(d, 0)) >> waitBucketShift
 	doublings := max(bits.Len64(v)-3, 0)
 	return min(4*doublings+int(v>>doublings), WaitBuckets-1)
 }
 
-// waitFrom returns the shortest wait of a bucket.
-func waitFrom(bucket int) time.Duration {
+// waitBucketStart returns the shortest wait of a bucket.
+func waitBucketStart(bucket int) time.Duration {
 	doublings := max(bucket/4-1, 0)
-	return time.Duration(bucket-4*doublings) << doublings << waitShift
+	return time.Duration(bucket-4*doublings) << doublings << waitBucketShift
 }
 
 // TrafficSum is the [Traffic] of several fronts, in requests a second.
@@ -77,8 +77,8 @@ func (s *TrafficSum) Wait(share float64) time.Duration {
 		if n == 0 {
 			continue
 		}
-		from := waitFrom(i)
-		if end = waitFrom(i + 1); rest <= n {
+		from := waitBucketStart(i)
+		if end = waitBucketStart(i + 1); rest <= n {
 			return from + time.Duration(rest/n*float64(end-from))
 		}
 		rest -= n

@@ -23,7 +23,7 @@ func TestAPercentileIsOffByLessThanAQuarter(t *testing.T) {
 	}
 }
 
-func TestFrontsWeighAsMuchAsTheyHaveRequestsASecond(t *testing.T) {
+func TestTrafficSumWeightsFrontsByRate(t *testing.T) {
 	fast, slow := Traffic{Over: time.Second, Requests: 95}, Traffic{Over: time.Minute, Requests: 300, Errors: 60}
 	fast.Waits[WaitBucket(10*time.Millisecond)], slow.Waits[WaitBucket(2*time.Second)] = 95, 300
 	var sum TrafficSum

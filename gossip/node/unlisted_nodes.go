@@ -41,9 +41,9 @@ func (o *Others) Add(n *Node, services []Service, now time.Time) {
 		o.States, o.Keys, o.Held, o.Farms = map[State]int{}, map[uint8]int{}, map[KeyMark]int{}, map[string]*OtherMembers{}
 	}
 	o.Nodes++
-	live := n.live(now)
+	live := n.isAlive(now)
 	for i := range services {
-		o.farm(services[i].Farm).add(n, &services[i], live)
+		o.getOrAddFarm(services[i].Farm).add(n, &services[i], live)
 	}
 	if !live {
 		return
@@ -57,7 +57,7 @@ func (o *Others) Add(n *Node, services []Service, now time.Time) {
 	st := &n.Stats
 	o.Fastest = max(o.Fastest, st.Speed)
 	switch {
-	case !(st.Load1 <= maxLoad):
+	case !(st.Load1 <= maxPlausibleLoad):
 	case st.Speed > 0:
 		o.SpeedLoad = max(o.SpeedLoad, st.Load1/st.Speed)
 	default:
@@ -88,7 +88,7 @@ func (o *Others) addTraffic(n *Node) {
 	}
 }
 
-func (o *Others) farm(name string) *OtherMembers {
+func (o *Others) getOrAddFarm(name string) *OtherMembers {
 	f := o.Farms[name]
 	if f == nil {
 		f = &OtherMembers{}
@@ -110,8 +110,8 @@ func (f *OtherMembers) add(n *Node, s *Service, live bool) {
 	}
 }
 
-// of returns what is known of a farm; o may be nil.
-func (o *Others) of(farm string) OtherMembers {
+// forFarm returns what is known forFarm a farm; o may be nil.
+func (o *Others) forFarm(farm string) OtherMembers {
 	if o == nil || o.Farms[farm] == nil {
 		return OtherMembers{}
 	}
@@ -123,7 +123,7 @@ func MemberHash(id ID, farm string) uint64 {
 	var key [2*len(id) + 1 + MaxFarm]byte
 	b := hex.AppendEncode(key[:0], id[:])
 	b = append(append(b, '/'), farm...) // as memberKey
-	return hash(b)
+	return stableHash(b)
 }
 
 // Distance returns where a member with that Hash stands in the order of all members that is that of the node with that
@@ -132,4 +132,4 @@ func MemberHash(id ID, farm string) uint64 {
 func Distance(front, member uint64) uint64 { return Mix(front ^ member) }
 
 // FrontOf returns the number by which a node differs from others as a front, see [Fleet].
-func FrontOf(id ID) uint64 { return hash(id[:]) }
+func FrontOf(id ID) uint64 { return stableHash(id[:]) }

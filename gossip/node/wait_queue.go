@@ -17,35 +17,35 @@ const (
 
 // waitQueue holds the requests beyond the limiter's limit.
 type waitQueue struct {
-	fresh, stale list.List     // of *waiter, oldest first
-	since        time.Duration // when it was last empty
-	leftAt       time.Duration // when a client last gave up; 0: never
+	fresh, stale    list.List     // of *waiter, oldest first
+	nonEmptySince   time.Duration // when it was last empty
+	lastAbandonedAt time.Duration // when a client last gave up; 0: never
 }
 
 // waiter is a request in a waitQueue.
 type waiter struct {
-	place *list.Element // nil once it has left the queue
-	since time.Duration // when it entered the queue, or was admitted
-	level int           // active requests when it was admitted
-	ended uint64        // turnover.ended then
-	wake  func()
+	elem         *list.Element // nil once it has left the queue
+	since        time.Duration // when it entered the queue, or was admitted
+	concurrency  int           // active requests when it was admitted
+	endedAtStart uint64        // turnover.ended then
+	wake         func()
 }
 
 func (q *waitQueue) Len() int { return q.fresh.Len() + q.stale.Len() }
 
 func (q *waitQueue) add(now time.Duration) *waiter {
 	if q.Len() == 0 {
-		q.since = now
+		q.nonEmptySince = now
 	}
 	w := &waiter{since: now}
-	w.place = q.fresh.PushBack(w)
+	w.elem = q.fresh.PushBack(w)
 	return w
 }
 
 func (q *waitQueue) remove(w *waiter) {
-	q.fresh.Remove(w.place) // a list ignores elements of another
-	q.stale.Remove(w.place)
-	w.place = nil
+	q.fresh.Remove(w.elem) // a list ignores elements of another
+	q.stale.Remove(w.elem)
+	w.elem = nil
 }
 
 // next returns the request to admit. The queue must not be empty.
@@ -54,15 +54,15 @@ func (q *waitQueue) next(now time.Duration) *waiter {
 	for q.fresh.Len() > 0 && now-of(q.fresh.Front()).since > staleAfter {
 		w := of(q.fresh.Front())
 		q.remove(w)
-		w.place = q.stale.PushBack(w)
+		w.elem = q.stale.PushBack(w)
 	}
-	patient := q.leftAt == 0 || now-q.leftAt > starveAfter
+	patient := q.lastAbandonedAt == 0 || now-q.lastAbandonedAt > starveAfter
 	switch {
 	case patient && q.stale.Len() > 0 && now-of(q.stale.Front()).since > starveAfter:
 		return of(q.stale.Front())
 	case q.fresh.Len() == 0:
 		return of(q.stale.Back())
-	case !patient && now-q.since > lifoAfter:
+	case !patient && now-q.nonEmptySince > lifoAfter:
 		return of(q.fresh.Back())
 	}
 	return of(q.fresh.Front())

@@ -44,7 +44,7 @@ func BenchmarkAppend(b *testing.B) {
 	}
 }
 
-func BenchmarkAppendSealed(b *testing.B) {
+func BenchmarkAppendEncrypted(b *testing.B) {
 	for _, bc := range []struct {
 		name string
 		n    *node.Node
@@ -83,8 +83,8 @@ func BenchmarkParseSealed(b *testing.B) {
 	}
 }
 
-// BenchmarkSeal and BenchmarkOpen leave out what is written and read.
-func BenchmarkSeal(b *testing.B) {
+// BenchmarkEncrypt and BenchmarkDecrypt leave out what is written and read.
+func BenchmarkEncrypt(b *testing.B) {
 	for _, size := range []int{300, MaxDatagram} {
 		b.Run(fmt.Sprintf("%d bytes", size), func(b *testing.B) {
 			k := mustRing(b, "web", Enforce, keyOf(1))
@@ -92,13 +92,13 @@ func BenchmarkSeal(b *testing.B) {
 			b.SetBytes(int64(size))
 			b.ReportAllocs()
 			for b.Loop() {
-				k.seal(beat)
+				k.encrypt(beat)
 			}
 		})
 	}
 }
 
-func BenchmarkOpen(b *testing.B) {
+func BenchmarkDecrypt(b *testing.B) {
 	for _, size := range []int{300, MaxDatagram} {
 		b.Run(fmt.Sprintf("%d bytes", size), func(b *testing.B) {
 			k := mustRing(b, "web", Enforce, keyOf(1))
@@ -107,7 +107,7 @@ func BenchmarkOpen(b *testing.B) {
 			b.SetBytes(int64(size))
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, err := p.open(beat[:headerSize], beat[headerSize:], k); err != nil {
+				if _, err := p.decrypt(beat[:headerSize], beat[headerSize:], k); err != nil {
 					b.Fatal(err)
 				}
 			}

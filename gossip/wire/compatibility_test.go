@@ -12,8 +12,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// TestParseTakesTheRestOfABeat: what a later version may say, or one with a mistake, costs that alone.
-func TestParseTakesTheRestOfABeat(t *testing.T) {
+// TestParseToleratesInvalidValues: what a later version may say, or one with a mistake, costs that alone.
+func TestParseToleratesInvalidValues(t *testing.T) {
 	nan, inf := []byte{0x7f, 0xf8, 0, 0, 0, 0, 0, 1}, []byte{0x7f, 0xf0, 0, 0, 0, 0, 0, 0}
 	minus, two := []byte{0xbf, 0xf0, 0, 0, 0, 0, 0, 0}, []byte{0x40, 0, 0, 0, 0, 0, 0, 0}
 	stats := func(change func(*node.Stats)) func(*node.Node) { return func(n *node.Node) { change(&n.Stats) } }
@@ -39,7 +39,7 @@ func TestParseTakesTheRestOfABeat(t *testing.T) {
 		"flags that nobody knows":    {nodeAt + 43, []byte{0xe0}, same},
 		"no CPU":                     {nodeAt + 52, []byte{0, 0}, stats(func(s *node.Stats) { s.CPUs = 1 })},
 		"speed is no number":         {nodeAt + 54, nan, stats(func(s *node.Stats) { s.Speed = 0 })},
-		"load is infinite":           {nodeAt + 62, inf, stats(func(s *node.Stats) { s.Load1 = maxFigure })},
+		"load is infinite":           {nodeAt + 62, inf, stats(func(s *node.Stats) { s.Load1 = maxMetricValue })},
 		"load is negative":           {nodeAt + 62, minus, stats(func(s *node.Stats) { s.Load1 = 0 })},
 		"idle twice over":            {nodeAt + 70, two, stats(func(s *node.Stats) { s.CPUIdle = 1 })},
 		"more memory than there is":  {nodeAt + 94, []byte{0xff}, stats(func(s *node.Stats) { s.MemAvailable = s.MemTotal })},
@@ -48,7 +48,7 @@ func TestParseTakesTheRestOfABeat(t *testing.T) {
 		"farm that is there twice":   {farmAt, []byte("\x03two"), without},
 		"farm flags of later":        {farmAt + 4, []byte{0xff}, same},
 		"rate is no number":          {figures, nan, first(func(s *node.Service) { s.Slots = 0 })},
-		"rate above 1e15":            {figures, []byte{0x7f, 0xe0}, first(func(s *node.Service) { s.Slots = maxFigure })},
+		"rate above 1e15":            {figures, []byte{0x7f, 0xe0}, first(func(s *node.Service) { s.Slots = maxMetricValue })},
 		"more workers than an int":   {countsAt, []byte{0x80, 0, 0, 0}, first(func(s *node.Service) { s.Workers = maxCount })},
 		"parts that nobody can hold": {body + 1, []byte{255}, same},
 	} {
@@ -77,13 +77,13 @@ func TestParseTakesTheRestOfABeat(t *testing.T) {
 	}
 }
 
-// TestParseCutsLongTexts: a zone that is cut could be another one, and so could a farm.
-func TestParseCutsLongTexts(t *testing.T) {
+// TestParseTruncatesLongStrings: a zone that is cut could be another one, and so could a farm.
+func TestParseTruncatesLongStrings(t *testing.T) {
 	services := []node.Service{{Farm: "a", Why: "w"}, {Farm: "b"}}
 	b := append(appendHeader(nil, web, 0), 1, 1)
 	at := len(b)
 	b = appendNode(b, sample())
-	b = appendText(b[:len(b)-1-len("rack-7")], strings.Repeat("z", 33), 255)
+	b = appendString(b[:len(b)-1-len("rack-7")], strings.Repeat("z", 33), 255)
 	b[at+1] = byte(len(b) - at - 2)
 	b = append(b, byte(len(services)+1))
 	grown := appendFarm(nil, &services[0])
@@ -107,18 +107,18 @@ func TestParseCutsLongTexts(t *testing.T) {
 	}
 }
 
-// TestExtensionsCostThemselves: whatever stands where extensions do, the node and its farms are read, and the extensions
+// TestBadExtensionDoesNotFailBeat: whatever stands where extensions do, the node and its farms are read, and the extensions
 // that are whole before it.
-func TestExtensionsCostThemselves(t *testing.T) {
+func TestBadExtensionDoesNotFailBeat(t *testing.T) {
 	n := holding(labelled(sample("web"), labelsOf(2, 3, 3)...), marksOf(1, 2))
 	whole := mustAppend(t, n)[0]
 	for name, more := range map[string][]byte{
 		"type without a length":    {9},
 		"cut short":                {9, 0, 4, 1, 2, 3},
-		"one of ours, cut short":   {pushedType, 0xff, 0xff, 0, 1},
+		"one of ours, cut short":   {extPushedStats, 0xff, 0xff, 0, 1},
 		"labels again":             appendLabels(nil, labelsOf(1, 5, 5)),
 		"keys again":               appendKeys(nil, marksOf(7)),
-		"statistics of other farm": {pushedType, 0, 2, 99, 99},
+		"statistics of other farm": {extPushedStats, 0, 2, 99, 99},
 		"many of no length":        make([]byte, 300),
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -22,18 +22,18 @@ type Beat struct {
 // Parser reads the beats and notes of one cluster. It remembers names, so that reading what is heard every second allocates
 // nothing. It may be used by one goroutine at a time.
 type Parser struct {
-	cluster    Hash
-	names      map[string]string
-	opened     [MaxDatagram]byte // body of what was read last, if it was sealed
-	associated []byte            // what is authenticated with it
+	cluster        Hash
+	interned       map[string]string
+	plaintext      [MaxDatagram]byte // body of what was read last, if it was sealed
+	associatedData []byte            // what is authenticated with it
 }
 
-// maxNames bounds what a parser remembers: names enough for thousands of nodes, and no more than a few MiB of them.
-const maxNames = 16384
+// maxInternedStrings bounds what a parser remembers: names enough for thousands of nodes, and no more than a few MiB of them.
+const maxInternedStrings = 16384
 
 // NewParser returns a parser for the beats and notes of the cluster with that hash.
 func NewParser(cluster Hash) *Parser {
-	return &Parser{cluster: cluster, names: map[string]string{}}
+	return &Parser{cluster: cluster, interned: map[string]string{}}
 }
 
 // Parse reads one datagram into beat, whose former content it overwrites; the memory of Services, of what was Pushed of them,
@@ -44,121 +44,121 @@ func NewParser(cluster Hash) *Parser {
 // It refuses a beat that does not say who sends it, when, and where he is reached, and one whose blocks do not fit into each
 // other. All else that is malformed, or more than this version knows, costs only itself: see Growth in the package's doc.
 func (p *Parser) Parse(b []byte, keys *Keyring, beat *Beat) error {
-	header, body, key, err := p.unseal(b, keys)
+	header, body, key, err := p.extractBody(b, keys)
 	switch {
 	case err != nil:
 		return err
-	case header[flagsAt]&noteFlag != 0:
-		return malformed("note in place of a beat")
+	case header[flagsOffset]&noteFlag != 0:
+		return malformedError("note in place of a beat")
 	}
-	return p.body(body, key, beat)
+	return p.parseBody(body, key, beat)
 }
 
-// unseal checks the header, and returns it and the body, opened if it was sealed: then with the number of the key, else 0.
-func (p *Parser) unseal(b []byte, keys *Keyring) (header, body []byte, key uint8, err error) {
+// extractBody checks the header, and returns it and the body, opened if it was sealed: then with the number of the key, else 0.
+func (p *Parser) extractBody(b []byte, keys *Keyring) (header, body []byte, key uint8, err error) {
 	if header, body, err = cutHeader(b, p.cluster); err != nil {
 		return nil, nil, 0, err
 	}
-	switch sealed := header[flagsAt]&sealedFlag != 0; {
+	switch sealed := header[flagsOffset]&encryptedFlag != 0; {
 	case !sealed && keys.Mode() == Enforce:
 		return nil, nil, 0, ErrUnsealed
 	case sealed:
-		key = header[keyAt]
-		body, err = p.open(header, body, keys)
+		key = header[keyOffset]
+		body, err = p.decrypt(header, body, keys)
 	}
 	return header, body, key, err
 }
 
-// body reads what is behind the header, of a beat that was sealed with the key of that number; 0: that was not sealed.
-func (p *Parser) body(b []byte, key uint8, beat *Beat) error {
+// parseBody reads what is behind the header, of a beat that was sealed with the key of that number; 0: that was not sealed.
+func (p *Parser) parseBody(b []byte, key uint8, beat *Beat) error {
 	r := reader{b: b}
 	beat.Part, beat.Parts = r.u8(), r.u8()
 	if r.ok() && (beat.Part == 0 || beat.Part > beat.Parts || beat.Part > MaxParts) {
 		r.fail("part number")
 	}
 	beat.Parts = min(beat.Parts, MaxParts) // those beyond are not taken
-	services, labels, held := beat.Node.Services[:0], beat.Node.Labels[:0], beat.Node.Keys[:0]
+	services, labels, keys := beat.Node.Services[:0], beat.Node.Labels[:0], beat.Node.Keys[:0]
 	beat.Node = node.Node{Traffic: beat.Node.Traffic[:0], Access: beat.Node.Access[:0]}
-	block := r.block()
-	p.node(&block, &beat.Node)
-	r.inherit(&block)
-	useless := false
+	block := r.readBlock()
+	p.parseNodeBlock(&block, &beat.Node)
+	r.inheritError(&block)
+	hasInvalidFarm := false
 	for range r.u8() {
-		block = r.block()
+		block = r.readBlock()
 		if !r.ok() {
 			break
 		}
-		services = another(services)
+		services = appendEmptyService(services)
 		s := &services[len(services)-1]
-		if p.service(&block, s); !block.ok() || len(s.Farm) > node.MaxFarm || named(services[:len(services)-1], s.Farm) {
+		if p.parseFarmBlock(&block, s); !block.ok() || len(s.Farm) > node.MaxFarm || containsFarm(services[:len(services)-1], s.Farm) {
 			s.Farm = ""
 		}
-		useless = useless || s.Farm == ""
+		hasInvalidFarm = hasInvalidFarm || s.Farm == ""
 	}
-	beat.Node.Services, beat.Node.Labels, beat.Node.Keys, beat.Node.Key = services, labels, held, key
-	p.extensions(&r, beat)
-	if useless { // only now: statistics go by the places of the farms
+	beat.Node.Services, beat.Node.Labels, beat.Node.Keys, beat.Node.Key = services, labels, keys, key
+	p.parseExtensions(&r, beat)
+	if hasInvalidFarm { // only now: statistics go by the places of the farms
 		beat.Node.Services = slices.DeleteFunc(services, func(s node.Service) bool { return s.Farm == "" })
 	}
 	return r.err()
 }
 
-// extensions reads those that it knows and skips the others. One that is there again, or in a part where it does not belong,
+// parseExtensions reads those that it knows and skips the others. One that is there again, or in a part where it does not belong,
 // is skipped, too; and what is malformed in one costs at most the rest of it.
-func (p *Parser) extensions(r *reader, beat *Beat) {
+func (p *Parser) parseExtensions(r *reader, beat *Beat) {
 	if !r.ok() {
 		return
 	}
-	var seen [accessType + 1]bool
+	var seen [extAccess + 1]bool
 	for rest := (reader{b: r.b}); len(rest.b) > 0; {
-		kind, block := rest.u8(), rest.block()
+		kind, block := rest.u8(), rest.readBlock()
 		if !block.ok() || int(kind) >= len(seen) || seen[kind] {
 			continue
 		}
-		seen[kind] = kind != trafficType // which is there once for each farm
+		seen[kind] = kind != extTraffic // which is there once for each farm
 		switch first := beat.Part == 1; {
-		case kind == labelsType && first:
-			p.labels(&block, &beat.Node)
-		case kind == keysType && first:
-			keysHeld(&block, &beat.Node)
-		case kind == releaseType:
-			p.release(&block, &beat.Node)
-		case kind == trafficType:
-			p.traffic(&block, &beat.Node)
-		case kind == loadType:
+		case kind == extLabels && first:
+			p.parseLabels(&block, &beat.Node)
+		case kind == extKeys && first:
+			readKeys(&block, &beat.Node)
+		case kind == extRelease:
+			p.parseRelease(&block, &beat.Node)
+		case kind == extTraffic:
+			p.parseTraffic(&block, &beat.Node)
+		case kind == extLoadDetail:
 			readLoad(&block, beat.Node.Services)
-		case kind == accessType:
+		case kind == extAccess:
 			readAccess(&block, &beat.Node)
-		case kind == pushedType:
-			p.pushed(&block, beat.Node.Services)
+		case kind == extPushedStats:
+			p.parsePushedStats(&block, beat.Node.Services)
 		}
 	}
 }
 
-func (p *Parser) node(r *reader, n *node.Node) {
-	copy(n.ID[:], r.take(len(n.ID)))
+func (p *Parser) parseNodeBlock(r *reader, n *node.Node) {
+	copy(n.ID[:], r.readBytes(len(n.ID)))
 	n.Boot, n.Sequence = r.u64(), r.u64()
 	n.SampleAge, n.Interval = r.duration(time.Millisecond), r.duration(time.Millisecond)
 	n.State, n.VersionMin, n.VersionMax = node.State(r.u8()), r.u8(), r.u8()
 	flags := r.u8()
 	n.TLS, n.Direct, n.ACME = flags&tlsBit != 0, flags&directBit != 0, flags&acmeBit != 0
-	n.Counts = flags&countsBit != 0
+	n.Counts = flags&reportsTrafficBit != 0
 	n.ConfigHash = r.u64()
 	st := &n.Stats
 	st.CPUs = int(r.u16())
-	st.Speed, st.Load1 = r.figure(maxFigure), r.figure(maxFigure)
-	st.CPUIdle, st.Pressure = r.figure(1), r.figure(1)
+	st.Speed, st.Load1 = r.clampedFloat(maxMetricValue), r.clampedFloat(maxMetricValue)
+	st.CPUIdle, st.Pressure = r.clampedFloat(1), r.clampedFloat(1)
 	st.MemTotal, st.MemAvailable = r.u64(), r.u64()
 	st.SendLate = r.duration(time.Microsecond)
-	st.Dispatched = r.figure(maxFigure)
+	st.Dispatched = r.clampedFloat(maxMetricValue)
 	addr := r.addr()
 	n.Addr = netip.AddrPortFrom(addr, r.u16())
-	n.Name = p.text(r)
-	n.Zone = p.text(r)
-	if flags&saidBit != 0 && len(n.Name) <= maxNameSaid {
+	n.Name = p.readString(r)
+	n.Zone = p.readString(r)
+	if flags&stateReasonBit != 0 && len(n.Name) <= maxNameWithStateReason {
 		rest := *r // a mistake in them costs only themselves
-		by, why := p.text(&rest), p.text(&rest)
-		n.By, n.Why = by[:min(len(by), node.MaxWhy)], why[:min(len(why), node.MaxWhy)]
+		by, reason := p.readString(&rest), p.readString(&rest)
+		n.By, n.Why = by[:min(len(by), node.MaxWhy)], reason[:min(len(reason), node.MaxWhy)]
 	}
 	switch {
 	case !r.ok():
@@ -166,7 +166,7 @@ func (p *Parser) node(r *reader, n *node.Node) {
 		r.fail("node id")
 	case n.Boot >= MaxCounter || n.Sequence >= MaxCounter:
 		r.fail("boot or sequence")
-	case !reachable(addr) || n.Addr.Port() == 0:
+	case !isConnectable(addr) || n.Addr.Port() == 0:
 		r.fail("address")
 	}
 	n.Interval = min(max(n.Interval, MinInterval), MaxInterval)
@@ -182,52 +182,52 @@ func (p *Parser) node(r *reader, n *node.Node) {
 	}
 }
 
-func (p *Parser) service(r *reader, s *node.Service) {
-	s.Farm = p.text(r)
+func (p *Parser) parseFarmBlock(r *reader, s *node.Service) {
+	s.Farm = p.readString(r)
 	s.Ready = r.u8()&readyBit != 0
-	s.Why = p.text(r)
+	s.Why = p.readString(r)
 	s.Why = s.Why[:min(len(s.Why), node.MaxWhy)]
-	s.Slots, s.Mu, s.Average = r.figure(maxFigure), r.figure(maxFigure), r.figure(maxFigure)
-	s.Arrivals, s.Completions = r.figure(maxFigure), r.figure(maxFigure)
-	s.Errors, s.Refusals = r.figure(maxFigure), r.figure(maxFigure)
+	s.Slots, s.Mu, s.Average = r.clampedFloat(maxMetricValue), r.clampedFloat(maxMetricValue), r.clampedFloat(maxMetricValue)
+	s.Arrivals, s.Completions = r.clampedFloat(maxMetricValue), r.clampedFloat(maxMetricValue)
+	s.Errors, s.Refusals = r.clampedFloat(maxMetricValue), r.clampedFloat(maxMetricValue)
 	s.Workers, s.Busy, s.InFlight = r.count(), r.count(), r.count()
 	s.Served = r.u64()
 	s.ServeTime = r.duration(time.Microsecond)
 	s.Weight, s.LoadDetail = r.weight(), node.LoadDetail{}
 }
 
-// text reads a text, and returns the string that was made when the same bytes were read before.
-func (p *Parser) text(r *reader) string {
-	b := r.take(int(r.u8()))
-	if s, ok := p.names[string(b)]; ok {
+// readString reads a readString, and returns the string that was made when the same bytes were read before.
+func (p *Parser) readString(r *reader) string {
+	b := r.readBytes(int(r.u8()))
+	if s, ok := p.interned[string(b)]; ok {
 		return s
 	}
-	if len(p.names) >= maxNames {
-		clear(p.names) // names made up by somebody; those that are real come again in a second
+	if len(p.interned) >= maxInternedStrings {
+		clear(p.interned) // names made up by somebody; those that are real come again in a second
 	}
 	s := string(b)
-	p.names[s] = s
+	p.interned[s] = s
 	return s
 }
 
 // reader takes values off the front of b. The first mistake sticks, and all values after it are zero.
 type reader struct {
-	b    []byte
-	what malformed
+	b       []byte
+	failure malformedError
 }
 
-func (r *reader) ok() bool { return r.what == "" }
+func (r *reader) ok() bool { return r.failure == "" }
 
-func (r *reader) fail(what malformed) {
+func (r *reader) fail(reason malformedError) {
 	if r.ok() {
-		r.b, r.what = nil, what
+		r.b, r.failure = nil, reason
 	}
 }
 
-// inherit takes over the mistake of a block.
-func (r *reader) inherit(block *reader) {
+// inheritError takes over the mistake of a block.
+func (r *reader) inheritError(block *reader) {
 	if !block.ok() {
-		r.fail(block.what)
+		r.fail(block.failure)
 	}
 }
 
@@ -235,10 +235,10 @@ func (r *reader) err() error {
 	if r.ok() {
 		return nil
 	}
-	return r.what
+	return r.failure
 }
 
-func (r *reader) take(n int) []byte {
+func (r *reader) readBytes(n int) []byte {
 	if n > len(r.b) {
 		r.fail("truncated")
 		return nil
@@ -248,35 +248,35 @@ func (r *reader) take(n int) []byte {
 	return b
 }
 
-// block takes what is preceded by two bytes of length.
-func (r *reader) block() reader {
-	b := r.take(int(r.u16()))
-	return reader{b: b, what: r.what}
+// readBlock takes what is preceded by two bytes of length.
+func (r *reader) readBlock() reader {
+	b := r.readBytes(int(r.u16()))
+	return reader{b: b, failure: r.failure}
 }
 
 func (r *reader) u8() uint8 {
-	if b := r.take(1); b != nil {
+	if b := r.readBytes(1); b != nil {
 		return b[0]
 	}
 	return 0
 }
 
 func (r *reader) u16() uint16 {
-	if b := r.take(2); b != nil {
+	if b := r.readBytes(2); b != nil {
 		return binary.BigEndian.Uint16(b)
 	}
 	return 0
 }
 
 func (r *reader) u32() uint32 {
-	if b := r.take(4); b != nil {
+	if b := r.readBytes(4); b != nil {
 		return binary.BigEndian.Uint32(b)
 	}
 	return 0
 }
 
 func (r *reader) u64() uint64 {
-	if b := r.take(8); b != nil {
+	if b := r.readBytes(8); b != nil {
 		return binary.BigEndian.Uint64(b)
 	}
 	return 0
@@ -284,10 +284,10 @@ func (r *reader) u64() uint64 {
 
 func (r *reader) float() float64 { return math.Float64frombits(r.u64()) }
 
-// figure reads a number, and brings it into the bounds 0 and most.
-func (r *reader) figure(most float64) float64 {
+// clampedFloat reads a number, and brings it into the bounds 0 and most.
+func (r *reader) clampedFloat(limit float64) float64 {
 	if f := r.float(); f > 0 { // nor is NaN
-		return min(f, most)
+		return min(f, limit)
 	}
 	return 0
 }
@@ -301,11 +301,11 @@ func (r *reader) duration(unit time.Duration) time.Duration {
 func (r *reader) addr() netip.Addr {
 	switch r.u8() {
 	case 4:
-		if b := r.take(4); b != nil {
+		if b := r.readBytes(4); b != nil {
 			return netip.AddrFrom4([4]byte(b))
 		}
 	case 16:
-		if b := r.take(16); b != nil {
+		if b := r.readBytes(16); b != nil {
 			return netip.AddrFrom16([16]byte(b))
 		}
 	default:

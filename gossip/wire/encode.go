@@ -19,24 +19,24 @@ const (
 	MinInterval = 100 * time.Millisecond
 	MaxInterval = 60 * time.Second
 
-	maxFigure = 1e15 // far above anything real, and far from where sums and products overflow
-	maxCount  = math.MaxInt32
+	maxMetricValue = 1e15 // far above anything real, and far from where sums and products overflow
+	maxCount       = math.MaxInt32
 
-	// maxNameSaid is the longest name beside which a beat says who has set the state, and why. They take the room that the
+	// maxNameWithStateReason is the longest name beside which a beat says who has set the state, and why. They take the room that the
 	// name leaves, so that no other limit depends on them.
-	maxNameSaid = node.MaxName - 2*(1+node.MaxWhy)
+	maxNameWithStateReason = node.MaxName - 2*(1+node.MaxWhy)
 
 	// bufferSize is more than a datagram, by the farm that turns out not to fit and by what is authenticated with a body.
 	bufferSize = 2048
 )
 
 const (
-	tlsBit    = 1 << 0
-	directBit = 1 << 1
-	acmeBit   = 1 << 2
-	saidBit   = 1 << 3
-	countsBit = 1 << 4
-	readyBit  = 1 << 0
+	tlsBit            = 1 << 0
+	directBit         = 1 << 1
+	acmeBit           = 1 << 2
+	stateReasonBit    = 1 << 3
+	reportsTrafficBit = 1 << 4
+	readyBit          = 1 << 0
 )
 
 // Append appends to dst the datagrams of one beat that announces n, one for each part, sealed if the keys say so. Buffers
@@ -48,11 +48,11 @@ const (
 // them is out of bounds is left out, and all of them are where they would take more than [MaxParts]. The keys, if any, must be
 // those of the same cluster. n.Key is not read: a beat says itself how it is sealed.
 func Append(dst [][]byte, n *node.Node, cluster Hash, keys *Keyring) ([][]byte, error) {
-	if err := check(n); err != nil {
+	if err := validateNode(n); err != nil {
 		return dst, err
 	}
 	key := keys.Sealing()
-	if key != 0 && keys.hash != cluster {
+	if key != 0 && keys.clusterHash != cluster {
 		return dst, fmt.Errorf("beat of %q: the keys belong to a different cluster, %q", n.Name,
 			keys.cluster)
 	}
@@ -70,7 +70,7 @@ func Append(dst [][]byte, n *node.Node, cluster Hash, keys *Keyring) ([][]byte, 
 	for i := first; i < len(dst); i++ {
 		dst[i][bodyAt], dst[i][bodyAt+1] = uint8(i-first+1), uint8(len(dst)-first)
 		if key != 0 {
-			dst[i] = keys.seal(dst[i])
+			dst[i] = keys.encrypt(dst[i])
 		}
 	}
 	return dst, nil
@@ -78,49 +78,49 @@ func Append(dst [][]byte, n *node.Node, cluster Hash, keys *Keyring) ([][]byte, 
 
 // appendParts appends the parts as they are before they are counted and sealed, with or without pushed statistics.
 func appendParts(dst [][]byte, n *node.Node, cluster Hash, key uint8, pushed bool) [][]byte {
-	first, limit := len(dst), partLimit(key)
-	dst, count := begin(dst, n, cluster, key)
+	first, limit := len(dst), maxPartSize(key)
+	dst, count := beginPart(dst, n, cluster, key)
 	room := limit - sizeOfLabels(n.Labels) - sizeOfKeys(n.Keys) // of the first part, behind whose farms they go
-	here := 0                                                   // the first farm of this part
-	telling := func(end int) []node.Service {                   // the farms of this part, if their statistics are told
+	firstFarm := 0                                              // the first farm of this part
+	farmsWithStats := func(end int) []node.Service {            // the farms of this part, if their statistics are told
 		if !pushed {
 			return nil
 		}
-		return n.Services[here:end]
+		return n.Services[firstFarm:end]
 	}
 	for i := range n.Services {
 		p := &dst[len(dst)-1]
 		// The count of farms has one byte; MaxFarms is far below what that holds.
 		grown := appendFarm(*p, &n.Services[i])
-		if len(grown)+sizeOfPushed(telling(i+1))+sizeOfLoad(n.Services[here:i+1]) <= room {
+		if len(grown)+sizeOfPushedStats(farmsWithStats(i+1))+sizeOfLoad(n.Services[firstFarm:i+1]) <= room {
 			*p = grown
 			(*p)[count]++
 			continue
 		}
-		*p = appendLoad(appendPushed(*p, telling(i)), n.Services[here:i], room)
-		dst, _ = begin(dst, n, cluster, key)
-		room, here = limit, i
+		*p = appendLoad(appendPushedStats(*p, farmsWithStats(i)), n.Services[firstFarm:i], room)
+		dst, _ = beginPart(dst, n, cluster, key)
+		room, firstFarm = limit, i
 		p = &dst[len(dst)-1]
 		*p = appendFarm(*p, &n.Services[i]) // always fits: see TestOneFarmAlwaysFits
 		(*p)[count]++
 	}
 	last := &dst[len(dst)-1]
-	*last = appendLoad(appendPushed(*last, telling(len(n.Services))), n.Services[here:], room)
+	*last = appendLoad(appendPushedStats(*last, farmsWithStats(len(n.Services))), n.Services[firstFarm:], room)
 	dst[first] = appendKeys(appendLabels(dst[first], n.Labels), n.Keys)
 	return dst
 }
 
-// partLimit returns how long a part may be before it is sealed.
-func partLimit(key uint8) int {
+// maxPartSize returns how long a part may be before it is sealed.
+func maxPartSize(key uint8) int {
 	if key != 0 {
-		return maxPlain + nonceSize
+		return maxUnencryptedSize + nonceSize
 	}
-	return maxPlain
+	return maxUnencryptedSize
 }
 
-// begin appends a datagram with everything up to the number of its farms, whose place it returns. Where it is to be sealed,
+// beginPart appends a datagram with everything up to the number of its farms, whose place it returns. Where it is to be sealed,
 // there is room for the nonce.
-func begin(dst [][]byte, n *node.Node, cluster Hash, key uint8) (_ [][]byte, count int) {
+func beginPart(dst [][]byte, n *node.Node, cluster Hash, key uint8) (_ [][]byte, count int) {
 	var b []byte
 	if len(dst) < cap(dst) {
 		b = dst[:len(dst)+1][len(dst)][:0]
@@ -138,8 +138,8 @@ func begin(dst [][]byte, n *node.Node, cluster Hash, key uint8) (_ [][]byte, cou
 	return append(dst, b), len(b) - 1
 }
 
-// check returns what keeps n from being announced.
-func check(n *node.Node) error {
+// validateNode returns what keeps n from being announced.
+func validateNode(n *node.Node) error {
 	addr := n.Addr.Addr().Unmap()
 	switch {
 	case n.ID.IsZero():
@@ -148,7 +148,7 @@ func check(n *node.Node) error {
 		return fmt.Errorf("beat: the name has %d bytes, want at most %d", len(n.Name), node.MaxName)
 	case len(n.Zone) > node.MaxZone:
 		return fmt.Errorf("beat of %q: the zone has %d bytes, want at most %d", n.Name, len(n.Zone), node.MaxZone)
-	case !reachable(addr) || n.Addr.Port() == 0:
+	case !isConnectable(addr) || n.Addr.Port() == 0:
 		return fmt.Errorf("beat of %q: want an address and port to connect to, not %v", n.Name, n.Addr)
 	case n.Boot >= MaxCounter || n.Sequence >= MaxCounter:
 		return fmt.Errorf("beat of %q: boot %d or sequence %d is too large", n.Name, n.Boot, n.Sequence)
@@ -162,9 +162,9 @@ func check(n *node.Node) error {
 	case len(n.Services) > node.MaxFarms:
 		return fmt.Errorf("beat of %q: it serves %d farms, want at most %d", n.Name, len(n.Services), node.MaxFarms)
 	}
-	for _, wrong := range [...]malformed{checkLabels(n.Labels), checkKeys(n.Keys)} {
-		if wrong != "" {
-			return fmt.Errorf("beat of %q: %s", n.Name, string(wrong))
+	for _, problem := range [...]malformedError{checkLabels(n.Labels), checkKeys(n.Keys)} {
+		if problem != "" {
+			return fmt.Errorf("beat of %q: %s", n.Name, string(problem))
 		}
 	}
 	for i := range n.Services {
@@ -172,15 +172,15 @@ func check(n *node.Node) error {
 		switch {
 		case s.Farm == "" || len(s.Farm) > node.MaxFarm:
 			return fmt.Errorf("beat of %q: farm %q: want a name of 1 to %d bytes", n.Name, s.Farm, node.MaxFarm)
-		case named(n.Services[:i], s.Farm):
+		case containsFarm(n.Services[:i], s.Farm):
 			return fmt.Errorf("beat of %q: duplicate farm %q", n.Name, s.Farm)
 		}
 	}
 	return nil
 }
 
-// reachable reports whether one can connect to the address, as far as it alone tells.
-func reachable(a netip.Addr) bool {
+// isConnectable reports whether one can connect to the address, as far as it alone tells.
+func isConnectable(a netip.Addr) bool {
 	if !a.IsValid() || a.Zone() != "" || a.Is4In6() || a.IsUnspecified() || a.IsMulticast() {
 		return false
 	}
@@ -191,7 +191,7 @@ func reachable(a netip.Addr) bool {
 	return !a.IsLinkLocalUnicast() // which needs a zone
 }
 
-func named(services []node.Service, farm string) bool {
+func containsFarm(services []node.Service, farm string) bool {
 	for i := range services {
 		if services[i].Farm == farm {
 			return true
@@ -209,27 +209,27 @@ func appendNode(b []byte, n *node.Node) []byte {
 	b = be.AppendUint64(b, n.Sequence)
 	b = appendDuration(b, n.SampleAge, time.Millisecond)
 	b = appendDuration(b, n.Interval, time.Millisecond)
-	said := (n.By != "" || n.Why != "") && len(n.Name) <= maxNameSaid
-	flags := bits(n.TLS, tlsBit) | bits(n.Direct, directBit) | bits(n.ACME, acmeBit) | bits(said, saidBit) | bits(n.Counts, countsBit)
+	hasStateReason := (n.By != "" || n.Why != "") && len(n.Name) <= maxNameWithStateReason
+	flags := bitIf(n.TLS, tlsBit) | bitIf(n.Direct, directBit) | bitIf(n.ACME, acmeBit) | bitIf(hasStateReason, stateReasonBit) | bitIf(n.Counts, reportsTrafficBit)
 	b = append(b, byte(n.State), n.VersionMin, n.VersionMax, flags)
 	b = be.AppendUint64(b, n.ConfigHash)
 	b = be.AppendUint16(b, uint16(min(max(st.CPUs, 1), math.MaxUint16)))
-	b = appendFigure(b, st.Speed, maxFigure)
-	b = appendFigure(b, st.Load1, maxFigure)
-	b = appendFigure(b, st.CPUIdle, 1)
-	b = appendFigure(b, st.Pressure, 1)
+	b = appendClampedFloat(b, st.Speed, maxMetricValue)
+	b = appendClampedFloat(b, st.Load1, maxMetricValue)
+	b = appendClampedFloat(b, st.CPUIdle, 1)
+	b = appendClampedFloat(b, st.Pressure, 1)
 	b = be.AppendUint64(b, st.MemTotal)
 	b = be.AppendUint64(b, min(st.MemAvailable, st.MemTotal))
 	b = appendDuration(b, st.SendLate, time.Microsecond)
-	b = appendFigure(b, st.Dispatched, maxFigure)
+	b = appendClampedFloat(b, st.Dispatched, maxMetricValue)
 	addr := n.Addr.Addr().Unmap()
 	b = append(b, byte(addr.BitLen()/8))
 	b = appendAddr(b, addr)
 	b = be.AppendUint16(b, n.Addr.Port())
-	b = appendText(b, n.Name, node.MaxName)
-	b = appendText(b, n.Zone, node.MaxZone)
-	if said {
-		b = appendText(appendText(b, n.By, node.MaxWhy), n.Why, node.MaxWhy)
+	b = appendString(b, n.Name, node.MaxName)
+	b = appendString(b, n.Zone, node.MaxZone)
+	if hasStateReason {
+		b = appendString(appendString(b, n.By, node.MaxWhy), n.Why, node.MaxWhy)
 	}
 	be.PutUint16(b[length:], uint16(len(b)-length-2))
 	return b
@@ -239,11 +239,11 @@ func appendFarm(b []byte, s *node.Service) []byte {
 	be := binary.BigEndian
 	length := len(b)
 	b = append(b, 0, 0)
-	b = appendText(b, s.Farm, node.MaxFarm)
-	b = append(b, bits(s.Ready, readyBit))
-	b = appendText(b, s.Why, node.MaxWhy)
+	b = appendString(b, s.Farm, node.MaxFarm)
+	b = append(b, bitIf(s.Ready, readyBit))
+	b = appendString(b, s.Why, node.MaxWhy)
 	for _, f := range [...]float64{s.Slots, s.Mu, s.Average, s.Arrivals, s.Completions, s.Errors, s.Refusals} {
-		b = appendFigure(b, f, maxFigure)
+		b = appendClampedFloat(b, f, maxMetricValue)
 	}
 	for _, c := range [...]int{s.Workers, s.Busy, s.InFlight} {
 		b = be.AppendUint32(b, uint32(min(max(c, 0), maxCount)))
@@ -255,8 +255,8 @@ func appendFarm(b []byte, s *node.Service) []byte {
 	return b
 }
 
-// appendText appends at most limit bytes of s: what identifies a node was checked to be no longer, and a reason is cut.
-func appendText(b []byte, s string, limit int) []byte {
+// appendString appends at most limit bytes of s: what identifies a node was checked to be no longer, and a reason is cut.
+func appendString(b []byte, s string, limit int) []byte {
 	s = s[:min(len(s), limit)]
 	b = append(b, byte(len(s)))
 	return append(b, s...)
@@ -271,18 +271,18 @@ func appendAddr(b []byte, a netip.Addr) []byte {
 	return append(b, v6[:]...)
 }
 
-func appendFigure(b []byte, f, most float64) []byte {
+func appendClampedFloat(b []byte, f, limit float64) []byte {
 	if !(f > 0) { // nor is NaN; and -0 becomes 0
 		f = 0
 	}
-	return binary.BigEndian.AppendUint64(b, math.Float64bits(min(f, most)))
+	return binary.BigEndian.AppendUint64(b, math.Float64bits(min(f, limit)))
 }
 
 func appendDuration(b []byte, d, unit time.Duration) []byte {
 	return binary.BigEndian.AppendUint32(b, uint32(min(max(d/unit, 0), math.MaxUint32)))
 }
 
-func bits(set bool, bit byte) byte {
+func bitIf(set bool, bit byte) byte {
 	if set {
 		return bit
 	}

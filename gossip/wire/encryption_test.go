@@ -22,7 +22,7 @@ import (
 // counted makes the nonces of a keyring 1, 2, 3...: only for bytes that shall be the same each time.
 func counted(k *Keyring) *Keyring {
 	next := byte(0)
-	k.nonce = func(b []byte) {
+	k.fillNonce = func(b []byte) {
 		next++
 		clear(b)
 		b[len(b)-1] = next
@@ -30,7 +30,7 @@ func counted(k *Keyring) *Keyring {
 	return k
 }
 
-func TestGoldenSealed(t *testing.T) {
+func TestGoldenEncrypted(t *testing.T) {
 	for name, n := range map[string]*node.Node{
 		"sealed":            sample("web"),
 		"sealed-pure-front": holding(sample(), marksOf(1, 7)),
@@ -55,8 +55,8 @@ func TestGoldenSealed(t *testing.T) {
 	}
 }
 
-// TestSealedAsDocumented opens a beat by hand, as the package doc says how.
-func TestSealedAsDocumented(t *testing.T) {
+// TestEncryptionAsDocumented opens a beat by hand, as the package doc says how.
+func TestEncryptionAsDocumented(t *testing.T) {
 	plain := mustAppend(t, sample("web"))[0]
 	sealed := mustSeal(t, sample("web"), mustRing(t, "web", Enforce, keyOf(200)))[0]
 	header, nonce, body := sealed[:16], sealed[16:40], sealed[40:]
@@ -101,7 +101,7 @@ func TestEachPartHasANonceOfItsOwn(t *testing.T) {
 	}
 }
 
-func TestSealingChangesNoLimit(t *testing.T) {
+func TestEncryptionChangesNoLimit(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		n := drawNode(rt)
 		k := mustRing(t, "web", Enforce, keyOf(3))
@@ -117,7 +117,7 @@ func TestSealingChangesNoLimit(t *testing.T) {
 	})
 }
 
-func TestWhoReadsWhat(t *testing.T) {
+func TestBeatKeyModeMatrix(t *testing.T) {
 	ring := func(mode Mode, keys ...Key) *Keyring { return mustRing(t, "web", mode, keys...) }
 	other := keyOf(99)
 	other.ID = 1
@@ -162,7 +162,7 @@ func TestWhoReadsWhat(t *testing.T) {
 	}
 }
 
-func TestAppendRefusesKeysOfAnotherCluster(t *testing.T) {
+func TestAppendRejectsKeysOfAnotherCluster(t *testing.T) {
 	for _, mode := range []Mode{Permissive, Enforce} {
 		parts, err := Append(nil, sample("web"), web, mustRing(t, "web2", mode, keyOf(1)))
 		if err == nil || len(parts) != 0 || !strings.Contains(err.Error(), `"web2"`) {
@@ -171,7 +171,7 @@ func TestAppendRefusesKeysOfAnotherCluster(t *testing.T) {
 	}
 }
 
-func TestSealedBeatsThatWereChanged(t *testing.T) {
+func TestTamperedEncryptedBeats(t *testing.T) {
 	keys := keysOf(1, 2)
 	set := func(at int, bytes ...byte) func([]byte) []byte {
 		return func(b []byte) []byte {
@@ -185,16 +185,16 @@ func TestSealedBeatsThatWereChanged(t *testing.T) {
 		want   error
 	}{
 		"as it was":                             {set(0), nil},
-		"the key is said to be another one":     {set(keyAt, 1), ErrForged},
-		"the key is said to be none":            {set(keyAt, 0), ErrSeal},
-		"the key is said to be one not held":    {set(keyAt, 3), ErrSeal},
-		"it is said not to be sealed":           {set(flagsAt, 0), ErrUnsealed},
-		"a flag that nobody knows is set":       {set(flagsAt, sealedFlag|2), ErrForged},
-		"the cluster is another one":            {set(clusterAt, web2[:]...), ErrCluster},
-		"the version is another one":            {set(versionAt, 2), ErrVersion},
-		"the header is said to be shorter":      {set(lengthAt, headerSize-1), ErrMalformed},
-		"the header is said to be longer":       {set(lengthAt, headerSize+1), ErrForged},
-		"the header is said to be all there is": {set(lengthAt, 255), ErrForged},
+		"the key is said to be another one":     {set(keyOffset, 1), ErrForged},
+		"the key is said to be none":            {set(keyOffset, 0), ErrSeal},
+		"the key is said to be one not held":    {set(keyOffset, 3), ErrSeal},
+		"it is said not to be sealed":           {set(flagsOffset, 0), ErrUnsealed},
+		"a flag that nobody knows is set":       {set(flagsOffset, encryptedFlag|2), ErrForged},
+		"the cluster is another one":            {set(clusterOffset, web2[:]...), ErrCluster},
+		"the version is another one":            {set(versionOffset, 2), ErrVersion},
+		"the header is said to be shorter":      {set(lengthOffset, headerSize-1), ErrMalformed},
+		"the header is said to be longer":       {set(lengthOffset, headerSize+1), ErrForged},
+		"the header is said to be all there is": {set(lengthOffset, 255), ErrForged},
 		"the nonce is another one":              {set(headerSize, 0, 0, 0, 0, 0, 0, 0, 0), ErrForged},
 		"there is nothing behind the header":    {func(b []byte) []byte { return b[:headerSize] }, ErrForged},
 		"there are a nonce and half a tag":      {func(b []byte) []byte { return b[:headerSize+nonceSize+8] }, ErrForged},
@@ -212,8 +212,8 @@ func TestSealedBeatsThatWereChanged(t *testing.T) {
 			if err := p.Parse(tc.change(b), mustRing(t, "web", Enforce, keys...), new(Beat)); !errors.Is(err, tc.want) {
 				t.Errorf("%v, want %v", err, tc.want)
 			}
-			if tc.want != nil && len(p.names) != 0 {
-				t.Errorf("%d names of a beat that is refused are remembered", len(p.names))
+			if tc.want != nil && len(p.interned) != 0 {
+				t.Errorf("%d names of a beat that is refused are remembered", len(p.interned))
 			}
 		})
 	}
@@ -227,26 +227,26 @@ func TestReplayInAnotherCluster(t *testing.T) {
 	if err := NewParser(there).Parse(b, keys, new(Beat)); !errors.Is(err, ErrCluster) {
 		t.Errorf("as it is: %v, want %v", err, ErrCluster)
 	}
-	copy(b[clusterAt:], there[:])
+	copy(b[clusterOffset:], there[:])
 	if err := NewParser(there).Parse(b, keys, new(Beat)); !errors.Is(err, ErrForged) {
 		t.Errorf("with the other's hash: %v, want %v", err, ErrForged)
 	}
 	// Even if the names had the same hash, the name itself is authenticated, and not only in what the key is made of.
-	keys.keys[0].beat = mustRing(t, "web", Enforce, keyOf(1)).keys[0].beat
-	copy(b[clusterAt:], web[:])
+	keys.keys[0].beatCipher = mustRing(t, "web", Enforce, keyOf(1)).keys[0].beatCipher
+	copy(b[clusterOffset:], web[:])
 	if err := NewParser(web).Parse(b, keys, new(Beat)); !errors.Is(err, ErrForged) {
 		t.Errorf("with the other's hash and key: %v, want %v", err, ErrForged)
 	}
 }
 
-func TestHeaderOfTimesToCome(t *testing.T) {
+func TestLongerFutureHeader(t *testing.T) {
 	// A later version of the agent may write a longer header. It is authenticated as it stands there.
 	k := mustRing(t, "web", Enforce, keyOf(1))
 	plain := mustAppend(t, sample("web"))[0]
 	header := append(appendHeader(nil, web, 1), 1, 2, 3)
-	header[lengthAt] += 3
+	header[lengthOffset] += 3
 	nonce := make([]byte, nonceSize)
-	b := k.keys[0].beat.Seal(append(bytes.Clone(header), nonce...), nonce, plain[headerSize:], append(bytes.Clone(header), "web"...))
+	b := k.keys[0].beatCipher.Seal(append(bytes.Clone(header), nonce...), nonce, plain[headerSize:], append(bytes.Clone(header), "web"...))
 	var beat Beat
 	if err := NewParser(web).Parse(b, k, &beat); err != nil || beat.Node.Name != "www1" || beat.Node.Key != 1 {
 		t.Errorf("%v; %q, key %d", err, beat.Node.Name, beat.Node.Key)
@@ -257,8 +257,8 @@ func TestHeaderOfTimesToCome(t *testing.T) {
 	}
 }
 
-// TestAnyChangedByteIsRefused tries each byte of a beat, and cuts it at each.
-func TestAnyChangedByteIsRefused(t *testing.T) {
+// TestAnyChangedByteIsRejected tries each byte of a beat, and cuts it at each.
+func TestAnyChangedByteIsRejected(t *testing.T) {
 	k := mustRing(t, "web", Enforce, keysOf(1, 2)...)
 	p, b := NewParser(web), mustSeal(t, fullHouse(), k)[0]
 	if err := p.Parse(b, k, new(Beat)); err != nil {
@@ -278,7 +278,7 @@ func TestAnyChangedByteIsRefused(t *testing.T) {
 	}
 }
 
-func TestWhateverIsChangedIsRefused(t *testing.T) {
+func TestAnyTamperingIsRejected(t *testing.T) {
 	k := mustRing(t, "web", Enforce, keysOf(1, 2)...)
 	p := NewParser(web)
 	rapid.Check(t, func(rt *rapid.T) {
@@ -326,7 +326,7 @@ func count(t *testing.T, mode Mode, opened *int) *Keyring {
 	}
 	k := mustRing(t, "web", mode, keys...)
 	for _, key := range k.keys {
-		key.beat = counting{key.beat, opened}
+		key.beatCipher = counting{key.beatCipher, opened}
 	}
 	return k
 }
@@ -342,9 +342,9 @@ func TestOneKeyIsTriedAtMost(t *testing.T) {
 		"a forged one":                       {forged, 1},
 		"one by a key that is not held":      {mustSeal(t, sample("web"), mustRing(t, "web", Enforce, keyOf(200)))[0], 0},
 		"one that is not sealed":             {mustAppend(t, sample("web"))[0], 0},
-		"one of another cluster":             {forgedHeader(forged, clusterAt), 0},
-		"one of another version":             {forgedHeader(forged, versionAt), 0},
-		"one with a header longer than it":   {forgedHeader(forged[:100], lengthAt), 0},
+		"one of another cluster":             {forgedHeader(forged, clusterOffset), 0},
+		"one of another version":             {forgedHeader(forged, versionOffset), 0},
+		"one with a header longer than it":   {forgedHeader(forged[:100], lengthOffset), 0},
 		"one too short to have been sealed":  {forged[:headerSize+nonceSize+tagSize-1], 0},
 		"one that is too long for a beat":    {append(bytes.Clone(forged), make([]byte, MaxDatagram)...), 0},
 		"something that is no beat whatever": {forgedHeader(forged, 0), 0},
@@ -366,7 +366,7 @@ func forgedHeader(b []byte, at int) []byte {
 	return b
 }
 
-func TestTheBodyOfWhatIsRefusedIsNotLookedAt(t *testing.T) {
+func TestRejectedBodyIsNotParsed(t *testing.T) {
 	k := mustRing(t, "web", Enforce, keyOf(1))
 	cut := mustAppend(t, sample("web"))[0]
 	cut = cut[:len(cut)-1]
@@ -377,12 +377,12 @@ func TestTheBodyOfWhatIsRefusedIsNotLookedAt(t *testing.T) {
 	if err := p.Parse(cut, k, new(Beat)); !errors.Is(err, ErrUnsealed) {
 		t.Errorf("%v, want %v before the body is read", err, ErrUnsealed)
 	}
-	if len(p.names) != 0 {
-		t.Errorf("%d names of a body that is refused are remembered", len(p.names))
+	if len(p.interned) != 0 {
+		t.Errorf("%d names of a body that is refused are remembered", len(p.interned))
 	}
 }
 
-func TestASealedBodyIsCheckedAsAnyOther(t *testing.T) {
+func TestDecryptedBodyIsValidated(t *testing.T) {
 	k := mustRing(t, "web", Enforce, keyOf(1))
 	for name, body := range map[string][]byte{
 		"none":                nil,
@@ -400,11 +400,11 @@ func TestASealedBodyIsCheckedAsAnyOther(t *testing.T) {
 // sealBody returns a beat with any body.
 func sealBody(k *Keyring, body []byte) []byte {
 	b := make([]byte, headerSize+nonceSize, len(body)+bufferSize)
-	appendHeader(b[:0], k.hash, k.Sealing())
-	return k.seal(append(b, body...))
+	appendHeader(b[:0], k.clusterHash, k.Sealing())
+	return k.encrypt(append(b, body...))
 }
 
-func TestParseDoesNotChangeWhatItReads(t *testing.T) {
+func TestParseDoesNotModifyInput(t *testing.T) {
 	k := mustRing(t, "web", Enforce, keyOf(1))
 	n := holding(labelled(sample("web"), mostLabels()...), marksOf(1, 2))
 	b := mustSeal(t, n, k)[0]
@@ -428,7 +428,7 @@ func TestParseDoesNotChangeWhatItReads(t *testing.T) {
 	}
 }
 
-func TestSealedBeatsAllocateNothing(t *testing.T) {
+func TestEncryptedBeatsAllocateNothing(t *testing.T) {
 	k := mustRing(t, "web", Enforce, keysOf(1, 2)...)
 	n := holding(labelled(fullHouse(), mostLabels()...), k.Held())
 	parts := mustSeal(t, n, k)
@@ -457,8 +457,8 @@ func TestSealedBeatsAllocateNothing(t *testing.T) {
 	}
 }
 
-// TestRefusingAllocatesNothing: nor shall it cost more to be shot at.
-func TestRefusingAllocatesNothing(t *testing.T) {
+// TestRejectingAllocatesNothing: nor shall it cost more to be shot at.
+func TestRejectingAllocatesNothing(t *testing.T) {
 	k := mustRing(t, "web", Enforce, keyOf(1))
 	other := keyOf(9)
 	other.ID = 1
@@ -480,7 +480,7 @@ func TestRefusingAllocatesNothing(t *testing.T) {
 	}
 }
 
-func TestAKeyringIsForAnyNumberOfGoroutines(t *testing.T) {
+func TestKeyringConcurrentUse(t *testing.T) {
 	k := mustRing(t, "web", Enforce, keysOf(1, 2)...)
 	var wg sync.WaitGroup
 	for i := range 8 {

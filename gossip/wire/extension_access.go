@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	accessType       = 7 // the extension with the node's access digests
+	extAccess        = 7 // the extension with the node's access digests
 	accessDigestSize = 4 + 2
 )
 
@@ -18,9 +18,9 @@ func appendAccess(dst [][]byte, first int, n *node.Node, cluster Hash, key uint8
 		return dst
 	}
 	be, size := binary.BigEndian, len(digests)*accessDigestSize
-	dst, part := withRoom(dst, first, 1+2+size, n, cluster, key)
+	dst, part := findOrAddPart(dst, first, 1+2+size, n, cluster, key)
 	if part != nil {
-		*part = be.AppendUint16(append(*part, accessType), uint16(size))
+		*part = be.AppendUint16(append(*part, extAccess), uint16(size))
 		for _, d := range digests {
 			*part = be.AppendUint16(be.AppendUint32(*part, d.Farm), d.Rules)
 		}
@@ -31,7 +31,7 @@ func appendAccess(dst [][]byte, first int, n *node.Node, cluster Hash, key uint8
 // readAccess reads the value of the extension.
 func readAccess(r *reader, n *node.Node) {
 	for len(r.b) >= accessDigestSize && len(n.Access) < node.MaxAccessDigests {
-		b := r.take(accessDigestSize)
+		b := r.readBytes(accessDigestSize)
 		d := node.AccessDigest{Farm: binary.BigEndian.Uint32(b), Rules: binary.BigEndian.Uint16(b[4:])}
 		n.Access = append(n.Access, d)
 	}

@@ -6,13 +6,13 @@ import (
 	"backhand/gossip/node"
 )
 
-// keysType is the type of the extension that has the keys which the agent holds.
-const keysType = 2
+// extKeys is the type of the extension that has the keys which the agent holds.
+const extKeys = 2
 
 const keyMarkSize = 1 + 4 // bytes of one of them
 
 // checkKeys says what is wrong with the keys of a node, or "".
-func checkKeys(keys []node.KeyMark) malformed {
+func checkKeys(keys []node.KeyMark) malformedError {
 	if len(keys) > node.MaxKeys {
 		return "more than 16 keys"
 	}
@@ -40,7 +40,7 @@ func appendKeys(b []byte, keys []node.KeyMark) []byte {
 	if len(keys) == 0 {
 		return b
 	}
-	b = append(b, keysType)
+	b = append(b, extKeys)
 	b = binary.BigEndian.AppendUint16(b, uint16(len(keys)*keyMarkSize))
 	for _, k := range keys {
 		b = append(b, k.ID)
@@ -49,8 +49,8 @@ func appendKeys(b []byte, keys []node.KeyMark) []byte {
 	return b
 }
 
-// keysHeld reads the value of the extension, and leaves out what is out of bounds.
-func keysHeld(r *reader, n *node.Node) {
+// readKeys reads the value of the extension, and leaves out what is out of bounds.
+func readKeys(r *reader, n *node.Node) {
 	for len(r.b) > 0 {
 		k := node.KeyMark{ID: r.u8(), Mark: r.u32()}
 		if r.ok() && checkKeys(append(n.Keys, k)) == "" {

@@ -48,7 +48,7 @@ func TestKeysAreInTheFirstPartOnly(t *testing.T) {
 	}
 }
 
-func TestTheNextBeatHasNoKeysOfTheLast(t *testing.T) {
+func TestParseResetsKeys(t *testing.T) {
 	p, beat := NewParser(web), Beat{}
 	for _, marks := range [][]node.KeyMark{marksOf(1, 2, 3), marksOf(9), nil, marksOf(4, 5)} {
 		if err := p.Parse(mustAppend(t, holding(sample("web"), marks))[0], nil, &beat); err != nil {
@@ -64,7 +64,7 @@ func TestTheNextBeatHasNoKeysOfTheLast(t *testing.T) {
 func TestKeysOutOfBoundsAreLeftOut(t *testing.T) {
 	// Append would refuse to write most of these.
 	extension := func(ids ...uint8) []byte { return appendKeys(nil, marksOf(ids...)) }
-	rest := func(n int) []byte { return []byte{keysType, 0, byte(n)} }
+	rest := func(n int) []byte { return []byte{extKeys, 0, byte(n)} }
 	first := mustAppend(t, sample("web"))[0]
 	two := fullHouse()
 	two.Services = two.Services[:4]
@@ -110,7 +110,7 @@ func TestKeysOutOfBoundsAreLeftOut(t *testing.T) {
 	}
 }
 
-func TestAppendRefusesKeysHeld(t *testing.T) {
+func TestAppendRejectsInvalidKeyList(t *testing.T) {
 	for name, marks := range map[string][]node.KeyMark{
 		"17 keys":              append(mostMarks(), node.KeyMark{ID: 16}),
 		"number 0":             marksOf(0, 1),

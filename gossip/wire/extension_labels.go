@@ -2,28 +2,28 @@ package wire
 
 import "backhand/gossip/node"
 
-// labelsType is the type of the extension that has the labels of a node.
-const labelsType = 1
+// extLabels is the type of the extension that has the labels of a node.
+const extLabels = 1
 
 // checkLabels says what is wrong with the labels of a node, or "".
-func checkLabels(labels []node.Label) malformed {
-	var t labelsTaken
+func checkLabels(labels []node.Label) malformedError {
+	var t labelValidator
 	for _, l := range labels {
-		if wrong := t.take(l); wrong != "" {
-			return wrong
+		if problem := t.accept(l); problem != "" {
+			return problem
 		}
 	}
 	return ""
 }
 
-// labelsTaken holds the labels of one node within bounds.
-type labelsTaken struct {
+// labelValidator holds the labels of one node within bounds.
+type labelValidator struct {
 	n, size int // how many there are, and their bytes
-	last    string
+	lastKey string
 }
 
-// take takes one more, or says what is wrong with it.
-func (t *labelsTaken) take(l node.Label) malformed {
+// accept takes one more, or says what is wrong with it.
+func (t *labelValidator) accept(l node.Label) malformedError {
 	size := t.size + len(l.Key) + len(l.Value)
 	switch {
 	case t.n == node.MaxLabels:
@@ -32,12 +32,12 @@ func (t *labelsTaken) take(l node.Label) malformed {
 		return "label without a key"
 	case len(l.Key) > node.MaxLabel || len(l.Value) > node.MaxLabel:
 		return "label with a key or value of more than 32 bytes"
-	case l.Key <= t.last:
+	case l.Key <= t.lastKey:
 		return "unsorted or duplicate label keys"
 	case size > node.MaxLabelsSize:
 		return "labels of more than 480 bytes"
 	}
-	t.n, t.size, t.last = t.n+1, size, l.Key
+	t.n, t.size, t.lastKey = t.n+1, size, l.Key
 	return ""
 }
 
@@ -59,20 +59,20 @@ func appendLabels(b []byte, labels []node.Label) []byte {
 	if size == 0 {
 		return b
 	}
-	b = append(b, labelsType, byte((size-3)>>8), byte(size-3))
+	b = append(b, extLabels, byte((size-3)>>8), byte(size-3))
 	for _, l := range labels {
-		b = appendText(b, l.Key, node.MaxLabel)
-		b = appendText(b, l.Value, node.MaxLabel)
+		b = appendString(b, l.Key, node.MaxLabel)
+		b = appendString(b, l.Value, node.MaxLabel)
 	}
 	return b
 }
 
-// labels reads the value of the extension, and leaves out what is out of bounds.
-func (p *Parser) labels(r *reader, n *node.Node) {
-	var t labelsTaken
+// parseLabels reads the value of the extension, and leaves out what is out of bounds.
+func (p *Parser) parseLabels(r *reader, n *node.Node) {
+	var t labelValidator
 	for len(r.b) > 0 {
-		l := node.Label{Key: p.text(r), Value: p.text(r)}
-		if r.ok() && t.take(l) == "" {
+		l := node.Label{Key: p.readString(r), Value: p.readString(r)}
+		if r.ok() && t.accept(l) == "" {
 			n.Labels = append(n.Labels, l)
 		}
 	}

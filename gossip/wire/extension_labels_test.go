@@ -51,7 +51,7 @@ func TestLabelsAreInTheFirstPartOnly(t *testing.T) {
 	}
 }
 
-func TestTheNextBeatHasNoLabelsOfTheLast(t *testing.T) {
+func TestParseResetsLabels(t *testing.T) {
 	p, beat := NewParser(web), Beat{}
 	for _, labels := range [][]node.Label{labelsOf(3, 4, 4), labelsOf(1, 5, 5), nil, labelsOf(2, 6, 6)} {
 		if err := p.Parse(mustAppend(t, labelled(sample("web"), labels...))[0], nil, &beat); err != nil {
@@ -73,7 +73,7 @@ func TestLabelsOutOfBoundsAreLeftOut(t *testing.T) {
 	later.Services = two
 	a, b := node.Label{Key: "a", Value: "1"}, node.Label{Key: "b"}
 	long := strings.Repeat("x", 33)
-	rest := func(n int) []byte { return []byte{labelsType, 0, byte(n)} }
+	rest := func(n int) []byte { return []byte{extLabels, 0, byte(n)} }
 	for name, tc := range map[string]struct {
 		part []byte
 		more []byte

@@ -8,9 +8,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// loadType is the extension with the node.LoadDetail of each farm block of a part.
+// extLoadDetail is the extension with the node.LoadDetail of each farm block of a part.
 const (
-	loadType       = 6
+	extLoadDetail  = 6
 	loadDetailSize = 1 + 3*4 + 2*2
 )
 
@@ -35,11 +35,11 @@ func appendLoad(b []byte, services []node.Service, limit int) []byte {
 	if size == 0 || len(b)+size > limit {
 		return b
 	}
-	b = be.AppendUint16(append(b, loadType), uint16(size-3))
+	b = be.AppendUint16(append(b, extLoadDetail), uint16(size-3))
 	for i := range services {
 		d := &services[i].LoadDetail
-		b = append(b, bits(d.Detailed, detailedBit)|bits(d.Learned, learnedBit)|bits(d.Full, fullBit)|
-			bits(d.Outlier, outlierBit))
+		b = append(b, bitIf(d.Detailed, detailedBit)|bitIf(d.Learned, learnedBit)|bitIf(d.Full, fullBit)|
+			bitIf(d.Outlier, outlierBit))
 		for _, count := range [...]int{d.Working, d.Streams, d.Queued} {
 			b = be.AppendUint32(b, uint32(min(max(count, 0), maxCount)))
 		}

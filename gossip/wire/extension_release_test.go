@@ -21,7 +21,7 @@ func TestWeightsArriveWithFourDigits(t *testing.T) {
 	}
 }
 
-func TestReleaseAndWeightFindRoomInAnyBeat(t *testing.T) {
+func TestReleaseAndWeightFitInAnyBeat(t *testing.T) {
 	for name, c := range map[string]struct {
 		n     *node.Node
 		parts int
@@ -52,7 +52,7 @@ func TestReleaseAndWeightFindRoomInAnyBeat(t *testing.T) {
 	}
 }
 
-func TestOldFiguresAreAnnouncedWithTheirAge(t *testing.T) {
+func TestStaleMetricsAreAnnouncedWithAge(t *testing.T) {
 	n := sample("web")
 	n.Release, n.Stats.Stale = "v1", time.Minute
 	if got := whole(t, mustAppend(t, n)); got.Stats.Stale != time.Minute || got.SampleAge != n.SampleAge {

@@ -128,7 +128,7 @@ func firstFarms(n *node.Node, farms int) *node.Node {
 	return n
 }
 
-func TestTheNextBeatHasNoStatisticsOfTheLast(t *testing.T) {
+func TestParseResetsStatistics(t *testing.T) {
 	p, beat := NewParser(web), Beat{}
 	for _, stats := range [][][]node.Stat{
 		{statsOf(4, 1, 2, 3), statsOf(4, 4)}, {nil, statsOf(5, 5, 6)}, {nil}, {statsOf(3, 7), nil},
@@ -185,7 +185,7 @@ func TestStatisticsOutOfBoundsAreNotRead(t *testing.T) {
 	}
 	extension := func(farms ...[]byte) []byte {
 		all := slices.Concat(farms...)
-		return append([]byte{pushedType, byte(len(all) >> 8), byte(len(all))}, all...)
+		return append([]byte{extPushedStats, byte(len(all) >> 8), byte(len(all))}, all...)
 	}
 	a, b := node.Stat{Name: "a", Value: 1}, node.Stat{Name: "b"}
 	long := strings.Repeat("x", 33)
@@ -224,7 +224,7 @@ func TestStatisticsOutOfBoundsAreNotRead(t *testing.T) {
 		"a place alone":           {extension([]byte{0}), none},
 		"a name cut short":        {extension([]byte{0, 1, 5, 'a'}), none},
 		"a value cut short":       {extension(one[:len(one)-1]), none},
-		"longer than the beat":    {[]byte{pushedType, 0, 20, 0, 1, 1, 'a'}, none},
+		"longer than the beat":    {[]byte{extPushedStats, 0, 20, 0, 1, 1, 'a'}, none},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := append(mustAppend(t, sample("web", "reports", "x"))[0], tc.more...)
@@ -280,12 +280,12 @@ func TestStatisticsAllocateNothing(t *testing.T) {
 func FuzzPushed(f *testing.F) {
 	for _, n := range pushedGolden() {
 		if n = firstFarms(n, 1); n.Services[0].Pushed != nil {
-			f.Add(appendPushed(nil, n.Services)[3:])
+			f.Add(appendPushedStats(nil, n.Services)[3:])
 		}
 	}
 	f.Fuzz(func(t *testing.T, value []byte) {
 		b := mustAppend(t, sample("web", "reports", "x"))[0]
-		b = append(b, pushedType, byte(len(value)>>8), byte(len(value)))
+		b = append(b, extPushedStats, byte(len(value)>>8), byte(len(value)))
 		b = append(b, value...)
 		var beat Beat
 		err := NewParser(web).Parse(b, nil, &beat)

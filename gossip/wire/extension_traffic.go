@@ -9,8 +9,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// trafficType is the type of the extension that says how the clients of this node fare with one farm.
-const trafficType = 5
+// extTraffic is the type of the extension that says how the clients of this node fare with one farm.
+const extTraffic = 5
 
 // maxTrafficSize is the most bytes that one takes.
 const maxTrafficSize = 1 + 2 + 3 + node.MaxFarm + node.MaxBlamed + node.MaxReason + 8 + (3+node.WaitBuckets)*binary.MaxVarintLen32
@@ -23,22 +23,22 @@ func appendTraffic(dst [][]byte, first int, n *node.Node, cluster Hash, key uint
 		if t.Farm == "" || len(t.Farm) > node.MaxFarm {
 			continue
 		}
-		b := trafficBytes(buffer[:0], t)
+		b := encodeTraffic(buffer[:0], t)
 		var part *[]byte
-		if dst, part = withRoom(dst, first, len(b), n, cluster, key); part != nil {
+		if dst, part = findOrAddPart(dst, first, len(b), n, cluster, key); part != nil {
 			*part = append(*part, b...)
 		}
 	}
 	return dst
 }
 
-// trafficBytes writes the extension into an empty buffer.
-func trafficBytes(b []byte, t *node.Traffic) []byte {
-	b = appendText(append(b, trafficType, 0, 0), t.Farm, node.MaxFarm)
+// encodeTraffic writes the extension into an empty buffer.
+func encodeTraffic(b []byte, t *node.Traffic) []byte {
+	b = appendString(append(b, extTraffic, 0, 0), t.Farm, node.MaxFarm)
 	b = binary.AppendUvarint(b, uint64(min(max(t.Over.Milliseconds(), 1), math.MaxUint32)))
 	b = binary.AppendUvarint(b, uint64(t.Requests))
 	b = binary.AppendUvarint(b, uint64(t.Errors))
-	b = appendText(appendText(b, t.Blamed, node.MaxBlamed), t.Reason, node.MaxReason)
+	b = appendString(appendString(b, t.Blamed, node.MaxBlamed), t.Reason, node.MaxReason)
 	at, used := len(b), uint64(0)
 	b = binary.BigEndian.AppendUint64(b, 0)
 	for i, n := range &t.Waits {
@@ -51,10 +51,10 @@ func trafficBytes(b []byte, t *node.Traffic) []byte {
 	return b
 }
 
-// traffic reads the value of the extension, and leaves out one that is malformed or of a farm that had one.
-func (p *Parser) traffic(r *reader, n *node.Node) {
-	t := node.Traffic{Farm: p.text(r), Over: time.Duration(r.varint()) * time.Millisecond, Requests: r.varint()}
-	t.Errors, t.Blamed, t.Reason = min(r.varint(), t.Requests), p.text(r), p.text(r)
+// parseTraffic reads the value of the extension, and leaves out one that is malformed or of a farm that had one.
+func (p *Parser) parseTraffic(r *reader, n *node.Node) {
+	t := node.Traffic{Farm: p.readString(r), Over: time.Duration(r.varint()) * time.Millisecond, Requests: r.varint()}
+	t.Errors, t.Blamed, t.Reason = min(r.varint(), t.Requests), p.readString(r), p.readString(r)
 	t.Blamed, t.Reason = t.Blamed[:min(len(t.Blamed), node.MaxBlamed)], t.Reason[:min(len(t.Reason), node.MaxReason)]
 	used := r.u64()
 	for i := range t.Waits {
@@ -74,6 +74,6 @@ func (r *reader) varint() uint32 {
 		r.fail("count")
 		return 0
 	}
-	r.take(size)
+	r.readBytes(size)
 	return uint32(min(v, math.MaxUint32))
 }

@@ -18,14 +18,14 @@ func someTraffic(farm string) node.Traffic {
 	return t
 }
 
-func TestTheBytesOfTraffic(t *testing.T) {
+func TestTrafficEncoding(t *testing.T) {
 	const want = "05001d" + "03776562" + "904e" + "ac02" + "02" + "0477777733" + "03353030" + "8000000000000002" + "ab02" + "01"
-	if got := hex.EncodeToString(trafficBytes(nil, new(someTraffic("web")))); got != want {
+	if got := hex.EncodeToString(encodeTraffic(nil, new(someTraffic("web")))); got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
 }
 
-func TestTrafficOfSixtyFourFarmsFitsBesideAFullHouse(t *testing.T) {
+func TestTrafficOfSixtyFourFarmsFitsInLargestBeat(t *testing.T) {
 	n := fullHouse()
 	n.Counts = true
 	for _, s := range n.Services {
@@ -48,7 +48,7 @@ func TestTrafficOfSixtyFourFarmsFitsBesideAFullHouse(t *testing.T) {
 
 // FuzzTraffic: whatever the extension holds costs only itself, and what is taken of it can be said again.
 func FuzzTraffic(f *testing.F) {
-	good := trafficBytes(nil, new(someTraffic("web")))
+	good := encodeTraffic(nil, new(someTraffic("web")))
 	for i := 3; i <= len(good); i++ {
 		f.Add(good[3:i])
 	}
@@ -57,7 +57,7 @@ func FuzzTraffic(f *testing.F) {
 	f.Add(append([]byte("\x01a"), make([]byte, 13)...))             // in no time
 	f.Fuzz(func(t *testing.T, value []byte) {
 		value = value[:min(len(value), 600)]
-		b := append(mustAppend(t, sample("web"))[0], trafficType, byte(len(value)>>8), byte(len(value)))
+		b := append(mustAppend(t, sample("web"))[0], extTraffic, byte(len(value)>>8), byte(len(value)))
 		n := whole(t, [][]byte{append(append(b, value...), good...)})
 		if len(n.Services) != 1 || len(n.Traffic) == 0 || n.Traffic[len(n.Traffic)-1].Farm != "web" {
 			t.Fatalf("it has cost others: %+v", n)

@@ -54,7 +54,7 @@ func FuzzParseSealed(f *testing.F) {
 			f.Add(b)
 			f.Add(b[:len(b)-1])
 			f.Add(append(bytes.Clone(b), 0))
-			f.Add(forgedHeader(b, keyAt))
+			f.Add(forgedHeader(b, keyOffset))
 		}
 	}
 	f.Add(appendHeader(nil, web, 7))
@@ -82,7 +82,7 @@ func FuzzSealedBody(f *testing.F) {
 	f.Add([]byte{})
 	k := mustRing(f, "web", Permissive, keyOf(1))
 	f.Fuzz(func(t *testing.T, body []byte) {
-		if len(body) > maxPlain-headerSize {
+		if len(body) > maxUnencryptedSize-headerSize {
 			return // a plain beat may be longer
 		}
 		var plain, sealed Beat

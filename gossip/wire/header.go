@@ -18,22 +18,22 @@ const (
 )
 
 const (
-	magic      = "BKHD"
-	headerSize = 16
-	sealedFlag = 1 << 0
-	noteFlag   = 1 << 1
+	magic         = "BKHD"
+	headerSize    = 16
+	encryptedFlag = 1 << 0
+	noteFlag      = 1 << 1
 
-	// maxPlain is what a datagram that is not sealed holds at most, so that it would still fit if it were.
-	maxPlain = MaxDatagram - nonceSize - tagSize
+	// maxUnencryptedSize is what a datagram that is not sealed holds at most, so that it would still fit if it were.
+	maxUnencryptedSize = MaxDatagram - nonceSize - tagSize
 )
 
 // Places in the header.
 const (
-	versionAt = 4
-	flagsAt   = 5
-	keyAt     = 6
-	lengthAt  = 7
-	clusterAt = 8
+	versionOffset = 4
+	flagsOffset   = 5
+	keyOffset     = 6
+	lengthOffset  = 7
+	clusterOffset = 8
 )
 
 // Why a datagram is no beat, in the order in which it is checked; ErrMalformed is also for a header that is longer than the
@@ -50,11 +50,11 @@ var (
 	ErrMalformed = errors.New("beat is malformed")
 )
 
-// malformed says what is wrong with a beat. It matches [ErrMalformed], and holds nothing of the beat itself.
-type malformed string
+// malformedError says what is wrong with a beat. It matches [ErrMalformed], and holds nothing of the beat itself.
+type malformedError string
 
-func (m malformed) Error() string        { return ErrMalformed.Error() + ": " + string(m) }
-func (m malformed) Is(target error) bool { return target == ErrMalformed }
+func (m malformedError) Error() string        { return ErrMalformed.Error() + ": " + string(m) }
+func (m malformedError) Is(target error) bool { return target == ErrMalformed }
 
 // Hash stands for the name of a cluster in the header: the first 8 bytes of its SHA-256.
 type Hash [8]byte
@@ -68,13 +68,13 @@ func HashCluster(name string) Hash {
 // appendHeader appends the header of a beat that is sealed with the key of that number; 0: of one that is not sealed.
 func appendHeader(b []byte, cluster Hash, key uint8) []byte {
 	b = append(b, magic...)
-	b = append(b, VersionMax, bits(key != 0, sealedFlag), key, headerSize)
+	b = append(b, VersionMax, bitIf(key != 0, encryptedFlag), key, headerSize)
 	return append(b, cluster[:]...)
 }
 
 // KeyNumber returns the number of the key that a beat says it is sealed with: one of which [Parser.Parse] has said [ErrSeal]
 // or [ErrForged].
-func KeyNumber(beat []byte) uint8 { return beat[keyAt] }
+func KeyNumber(beat []byte) uint8 { return beat[keyOffset] }
 
 // cutHeader checks the header, and returns it and what is behind it.
 func cutHeader(b []byte, cluster Hash) (header, rest []byte, err error) {
@@ -83,12 +83,12 @@ func cutHeader(b []byte, cluster Hash) (header, rest []byte, err error) {
 		return nil, nil, ErrSize
 	case binary.BigEndian.Uint32(b) != binary.BigEndian.Uint32([]byte(magic)):
 		return nil, nil, ErrMagic
-	case b[versionAt] < VersionMin || b[versionAt] > VersionMax:
+	case b[versionOffset] < VersionMin || b[versionOffset] > VersionMax:
 		return nil, nil, ErrVersion
-	case Hash(b[clusterAt:headerSize]) != cluster:
+	case Hash(b[clusterOffset:headerSize]) != cluster:
 		return nil, nil, ErrCluster
-	case int(b[lengthAt]) < headerSize || int(b[lengthAt]) > len(b):
-		return nil, nil, malformed("header length")
+	case int(b[lengthOffset]) < headerSize || int(b[lengthOffset]) > len(b):
+		return nil, nil, malformedError("header length")
 	}
-	return b[:b[lengthAt]], b[b[lengthAt]:], nil
+	return b[:b[lengthOffset]], b[b[lengthOffset]:], nil
 }

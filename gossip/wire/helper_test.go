@@ -144,7 +144,7 @@ func drawNode(rt *rapid.T) *node.Node {
 	addr := rapid.OneOf(
 		rapid.Map(rapid.SliceOfN(rapid.Byte(), 4, 4), func(b []byte) netip.Addr { return netip.AddrFrom4([4]byte(b)) }),
 		rapid.Map(rapid.SliceOfN(rapid.Byte(), 16, 16), func(b []byte) netip.Addr { return netip.AddrFrom16([16]byte(b)) }),
-	).Filter(reachable).Draw(rt, "address")
+	).Filter(isConnectable).Draw(rt, "address")
 	total := rapid.Uint64().Draw(rt, "memory")
 	n := &node.Node{
 		ID: node.ID(rapid.SliceOfN(rapid.Byte(), 16, 16).Draw(rt, "id")), Boot: rapid.Uint64Max(MaxCounter-1).Draw(rt, "boot"),
@@ -157,10 +157,10 @@ func drawNode(rt *rapid.T) *node.Node {
 		Interval:  time.Duration(rapid.IntRange(100, 60000).Draw(rt, "interval")) * time.Millisecond,
 		SampleAge: duration("age", time.Millisecond),
 		Stats: node.Stats{
-			CPUs: int(rapid.Uint16Min(1).Draw(rt, "cpus")), Speed: figure("speed", maxFigure), Load1: figure("load", maxFigure),
+			CPUs: int(rapid.Uint16Min(1).Draw(rt, "cpus")), Speed: figure("speed", maxMetricValue), Load1: figure("load", maxMetricValue),
 			CPUIdle: figure("idle", 1), Pressure: figure("pressure", 1), MemTotal: total,
 			MemAvailable: rapid.Uint64Max(total).Draw(rt, "available"), SendLate: duration("late", time.Microsecond),
-			Dispatched: figure("dispatched", maxFigure),
+			Dispatched: figure("dispatched", maxMetricValue),
 		},
 	}
 	n.ID[0] |= 1
@@ -182,7 +182,7 @@ func drawNode(rt *rapid.T) *node.Node {
 		func(b []byte) string { return string(b) }).Draw(rt, "farms") {
 		n.Services = append(n.Services, node.Service{
 			Farm: string(f), Ready: rapid.Bool().Draw(rt, "ready"), Why: text("why", 0, node.MaxWhy),
-			Slots: figure("slots", maxFigure), Mu: figure("mu", 1e3), Average: figure("average", 1e6),
+			Slots: figure("slots", maxMetricValue), Mu: figure("mu", 1e3), Average: figure("average", 1e6),
 			Arrivals: figure("arrivals", 1e6), Completions: figure("completions", 1e6),
 			Errors: figure("errors", 1e6), Refusals: figure("refusals", 1e6),
 			Workers:  rapid.IntRange(0, maxCount).Draw(rt, "workers"),

@@ -16,8 +16,8 @@ import (
 const MaxKeyFile = 64 << 10
 
 const (
-	receiveOnlyWord = "receive-only"
-	mostMistakes    = 20 // of a file that are told; one that has more is something else
+	receiveOnlyWord  = "receive-only"
+	maxKeyFileErrors = 20 // of a file that are told; one that has more is something else
 )
 
 // ErrNoKey is the error of [ParseKeys] for a file without a key, and of [NewKeyring] without one: a cluster that should have
@@ -77,9 +77,9 @@ func ParseKeys(text []byte) ([]Key, error) {
 		return nil, fmt.Errorf("the key file is larger than %d bytes", MaxKeyFile)
 	}
 	var (
-		keys     []Key
-		mistakes []error
-		number   int
+		keys   []Key
+		errs   []error
+		number int
 	)
 	for line := range bytes.Lines(node.PlainText(text)) {
 		number++
@@ -90,24 +90,24 @@ func ParseKeys(text []byte) ([]Key, error) {
 		}
 		key, err := parseKey(words)
 		if err == nil {
-			err = key.joins(keys)
+			err = key.validateAgainst(keys)
 		}
 		if err == nil {
 			keys = append(keys, key)
 			continue
 		}
-		if len(mistakes) == mostMistakes {
-			mistakes = append(mistakes, &LineError{
+		if len(errs) == maxKeyFileErrors {
+			errs = append(errs, &LineError{
 				number,
 				errors.New("too many errors; this is probably not a key file"),
 			})
 			break
 		}
-		mistakes = append(mistakes, &LineError{number, err})
+		errs = append(errs, &LineError{number, err})
 	}
 	switch {
-	case mistakes != nil:
-		return nil, errors.Join(mistakes...)
+	case errs != nil:
+		return nil, errors.Join(errs...)
 	case keys == nil:
 		return nil, ErrNoKey
 	}
@@ -142,8 +142,8 @@ func parseKey(words [][]byte) (Key, error) {
 	return key, nil
 }
 
-// joins says what keeps the key from being used beside the others.
-func (k Key) joins(others []Key) error {
+// validateAgainst says what keeps the key from being used beside the others.
+func (k Key) validateAgainst(others []Key) error {
 	switch {
 	case k.ID == 0:
 		return errors.New("the key number must be from 1 to 255")

@@ -58,7 +58,7 @@ func lines(keys []Key) string {
 	return b.String()
 }
 
-func TestParseKeysRefuses(t *testing.T) {
+func TestParseKeysRejects(t *testing.T) {
 	k1, k2 := "1 "+secretOf(1)+"\n", "2 "+secretOf(2)+"\n"
 	var seventeen strings.Builder
 	for id := range uint8(17) {
@@ -133,7 +133,7 @@ func showsNoWord(t *testing.T, file string, err error) {
 	}
 }
 
-func TestMistakesKnowTheirLines(t *testing.T) {
+func TestKeyFileErrorsHaveLineNumbers(t *testing.T) {
 	_, err := ParseKeys([]byte("# a comment\nx\n\n1\n"))
 	joined, ok := err.(interface{ Unwrap() []error })
 	if !ok {
@@ -152,7 +152,7 @@ func TestMistakesKnowTheirLines(t *testing.T) {
 	}
 }
 
-func TestAFileWithoutKeysHasAnErrorOfItsOwn(t *testing.T) {
+func TestEmptyKeyFileReturnsErrNoKey(t *testing.T) {
 	if _, err := ParseKeys([]byte("# nothing\n")); !errors.Is(err, ErrNoKey) {
 		t.Error(err)
 	}
@@ -220,7 +220,7 @@ func FuzzParseKeys(f *testing.F) {
 	})
 }
 
-func TestKeysAsPeopleSaveThem(t *testing.T) {
+func TestKeyFileEncodingVariants(t *testing.T) {
 	keys, err := ParseKeys([]byte("\ufeff1 \"" + secretOf(1) + "\"\r2 " + secretOf(2) + " Receive_Only"))
 	if err != nil || len(keys) != 2 || keys[0].Line() != "1 "+secretOf(1) || !keys[1].ReceiveOnly {
 		t.Errorf("%v, %v", keys, err)

@@ -58,23 +58,23 @@ func ParseMode(s string) (Mode, error) {
 // Keyring has the keys of one cluster, and what is derived from them. It never changes, and any number of goroutines may
 // use it. A nil Keyring has no keys and is in no mode: nothing is sealed or signed, and sealed beats cannot be read.
 type Keyring struct {
-	cluster string
-	hash    Hash
-	mode    Mode
-	keys    []*ringKey // in the order of their numbers
-	newest  *ringKey   // nil if there is none that may seal
-	marks   []node.KeyMark
-	nonce   func([]byte) // fills in a nonce
+	cluster     string
+	clusterHash Hash
+	mode        Mode
+	keys        []*derivedKeys // in the order of their numbers
+	primary     *derivedKeys   // nil if there is none that may seal
+	marks       []node.KeyMark
+	fillNonce   func([]byte) // fills in a nonce
 }
 
-// ringKey is one key. Its secret is not kept: what is derived from it for one purpose says nothing about the others.
-type ringKey struct {
-	id         uint8
-	beat       cipher.AEAD
-	field      []byte
-	memberlist []byte
-	channel    []byte
-	provers    sync.Pool // of *prover
+// derivedKeys is one key. Its secret is not kept: what is derived from it for one purpose says nothing about the others.
+type derivedKeys struct {
+	id            uint8
+	beatCipher    cipher.AEAD
+	macKey        []byte
+	memberlistKey []byte
+	channelKey    []byte
+	signers       sync.Pool // of *prover
 }
 
 // NewKeyring returns the keyring of the cluster with that name. Of the keys, at most [node.MaxKeys] with numbers of their
@@ -88,32 +88,32 @@ func NewKeyring(cluster string, keys []Key, mode Mode) (*Keyring, error) {
 	case len(keys) == 0:
 		return nil, fmt.Errorf("keyring: %w", ErrNoKey)
 	}
-	k := &Keyring{cluster: cluster, hash: HashCluster(cluster), mode: mode, nonce: randomNonce}
+	k := &Keyring{cluster: cluster, clusterHash: HashCluster(cluster), mode: mode, fillNonce: randomNonce}
 	keys = slices.SortedFunc(slices.Values(keys), func(a, b Key) int { return cmp.Compare(a.ID, b.ID) })
 	for i, key := range keys {
-		if err := key.joins(keys[:i]); err != nil {
+		if err := key.validateAgainst(keys[:i]); err != nil {
 			return nil, fmt.Errorf("keyring: %w", err)
 		}
-		rk, mark, err := derive(key, cluster)
+		rk, mark, err := deriveKeys(key, cluster)
 		if err != nil {
 			return nil, fmt.Errorf("keyring: key %d: %w", key.ID, err)
 		}
 		k.keys, k.marks = append(k.keys, rk), append(k.marks, mark)
 		if !key.ReceiveOnly {
-			k.newest = rk
+			k.primary = rk
 		}
 	}
-	if k.newest == nil && mode != ReceiveOnly {
+	if k.primary == nil && mode != ReceiveOnly {
 		return nil, fmt.Errorf("keyring: all keys are receive-only, but mode %v needs a key to "+
 			"send with: remove receive-only from a key that all nodes have", mode)
 	}
 	return k, nil
 }
 
-// derive makes of a secret what is needed of it: a key for each purpose and cluster. They are the outputs of HKDF-SHA256
+// deriveKeys makes of a secret what is needed of it: a key for each purpose and cluster. They are the outputs of HKDF-SHA256
 // (RFC 5869) whose salt is the name of the cluster, and whose info is the purpose.
-func derive(key Key, cluster string) (*ringKey, node.KeyMark, error) {
-	var made [5][]byte
+func deriveKeys(key Key, cluster string) (*derivedKeys, node.KeyMark, error) {
+	var subkeys [5][]byte
 	for i, want := range [...]struct {
 		purpose string
 		size    int
@@ -125,16 +125,16 @@ func derive(key Key, cluster string) (*ringKey, node.KeyMark, error) {
 		{"backhand v1 channel", chacha20poly1305.KeySize},
 	} {
 		var err error
-		if made[i], err = hkdf.Key(sha256.New, key.Secret[:], []byte(cluster), want.purpose, want.size); err != nil {
+		if subkeys[i], err = hkdf.Key(sha256.New, key.Secret[:], []byte(cluster), want.purpose, want.size); err != nil {
 			return nil, node.KeyMark{}, err
 		}
 	}
-	beat, err := chacha20poly1305.NewX(made[0])
+	beat, err := chacha20poly1305.NewX(subkeys[0])
 	if err != nil {
 		return nil, node.KeyMark{}, err // only where FIPS 140 is enforced, which does not know this cipher
 	}
-	rk := &ringKey{id: key.ID, beat: beat, field: made[1], memberlist: made[2], channel: made[4]}
-	return rk, node.KeyMark{ID: key.ID, Mark: binary.BigEndian.Uint32(made[3])}, nil
+	rk := &derivedKeys{id: key.ID, beatCipher: beat, macKey: subkeys[1], memberlistKey: subkeys[2], channelKey: subkeys[4]}
+	return rk, node.KeyMark{ID: key.ID, Mark: binary.BigEndian.Uint32(subkeys[3])}, nil
 }
 
 // randomNonce cannot come without randomness: [rand.Read] ends the program first.
@@ -151,10 +151,10 @@ func (k *Keyring) Mode() Mode {
 // Newest returns the number of the key that seals, or would in another mode than [ReceiveOnly]: the highest one that is
 // not receive-only, 0 if there is none.
 func (k *Keyring) Newest() uint8 {
-	if k == nil || k.newest == nil {
+	if k == nil || k.primary == nil {
 		return 0
 	}
-	return k.newest.id
+	return k.primary.id
 }
 
 // Sealing returns the number of the key with which beats are sealed and fields signed; 0 if they are not.
@@ -181,8 +181,8 @@ func (k *Keyring) MemberlistKeys() (primary []byte, all [][]byte) {
 		return nil, nil
 	}
 	for _, key := range k.keys {
-		all = append(all, slices.Clone(key.memberlist))
-		if key == k.newest {
+		all = append(all, slices.Clone(key.memberlistKey))
+		if key == k.primary {
 			primary = all[len(all)-1]
 		}
 	}
@@ -192,8 +192,8 @@ func (k *Keyring) MemberlistKeys() (primary []byte, all [][]byte) {
 // ChannelKey returns the 32 bytes that seal the channel between agents under the key of that number. It is nil if there is no
 // such key, and in any mode but [Enforce]: until then anybody can announce himself as a node.
 func (k *Keyring) ChannelKey(id uint8) []byte {
-	if key := k.find(id); key != nil && k.mode == Enforce {
-		return slices.Clone(key.channel)
+	if key := k.findKey(id); key != nil && k.mode == Enforce {
+		return slices.Clone(key.channelKey)
 	}
 	return nil
 }
@@ -207,8 +207,8 @@ func (k *Keyring) Format(f fmt.State, _ rune) {
 	_, _ = fmt.Fprintf(f, "%d keys, mode %v, sending with key %d", len(k.keys), k.mode, k.Sealing())
 }
 
-// find returns the key with that number, or nil.
-func (k *Keyring) find(id uint8) *ringKey {
+// findKey returns the key with that number, or nil.
+func (k *Keyring) findKey(id uint8) *derivedKeys {
 	if k == nil {
 		return nil
 	}

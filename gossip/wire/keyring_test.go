@@ -18,7 +18,7 @@ import (
 	"backhand/gossip/node"
 )
 
-func TestWhichKeySeals(t *testing.T) {
+func TestPrimaryKeySelection(t *testing.T) {
 	for name, tc := range map[string]struct {
 		keys            []Key
 		mode            Mode
@@ -43,7 +43,7 @@ func TestWhichKeySeals(t *testing.T) {
 	}
 }
 
-func TestNewKeyringRefuses(t *testing.T) {
+func TestNewKeyringRejects(t *testing.T) {
 	same := keyOf(1)
 	same.ID = 2
 	var seventeen []Key
@@ -139,7 +139,7 @@ func TestDerivation(t *testing.T) {
 	for _, id := range []uint8{1, 5, 6} {
 		marks = append(marks, node.KeyMark{ID: id, Mark: binary.BigEndian.Uint32(output(id, "backhand v1 mark", 4))})
 		members = append(members, output(id, "backhand v1 memberlist", 32))
-		if got := k.find(id).field; !bytes.Equal(got, output(id, "backhand v1 field", 32)) {
+		if got := k.findKey(id).macKey; !bytes.Equal(got, output(id, "backhand v1 field", 32)) {
 			t.Errorf("field key %d is %x", id, got)
 		}
 	}
@@ -152,7 +152,7 @@ func TestDerivation(t *testing.T) {
 	}
 }
 
-func TestMemberlistKeysWhereNoneMaySeal(t *testing.T) {
+func TestMemberlistKeysAllReceiveOnly(t *testing.T) {
 	primary, all := mustRing(t, "web", ReceiveOnly, receiveOnly(keyOf(1))).MemberlistKeys()
 	if primary != nil || len(all) != 1 {
 		t.Errorf("primary %x of %x, want none of one", primary, all)
@@ -163,13 +163,13 @@ func TestMemberlistKeysWhereNoneMaySeal(t *testing.T) {
 	}
 }
 
-func TestWhatIsDerivedIsOfOneClusterAndOnePurpose(t *testing.T) {
+func TestSubkeysDifferByClusterAndPurpose(t *testing.T) {
 	seen := map[string]string{}
 	for _, cluster := range []string{"web", "web2"} {
 		k := mustRing(t, cluster, Enforce, keysOf(1, 2)...)
 		for i, key := range k.keys {
 			for what, b := range map[string][]byte{
-				"field": key.field, "memberlist": key.memberlist,
+				"field": key.macKey, "memberlist": key.memberlistKey,
 				"mark": binary.BigEndian.AppendUint32(nil, k.Held()[i].Mark),
 			} {
 				name := fmt.Sprintf("%s of key %d of %s", what, key.id, cluster)
@@ -190,7 +190,7 @@ func TestSecretsAreNotPrinted(t *testing.T) {
 	traces := []string{
 		base64.StdEncoding.EncodeToString(key.Secret[:])[:8], hex.EncodeToString(key.Secret[:4]), decimal,
 		strings.ReplaceAll(decimal, " ", ","), strings.ReplaceAll(decimal, " ", ", "), string(key.Secret[:4]),
-		hex.EncodeToString(ring.keys[0].field[:4]), strings.Trim(fmt.Sprint(ring.keys[0].field[:4]), "[]"),
+		hex.EncodeToString(ring.keys[0].macKey[:4]), strings.Trim(fmt.Sprint(ring.keys[0].macKey[:4]), "[]"),
 	}
 	printed := map[string]string{}
 	for what, v := range map[string]any{

@@ -22,7 +22,7 @@ type Note struct {
 
 // IsNote reports whether a datagram that is well-formed would be a note, and not a beat. Who it is from, and whether it is
 // well-formed, is not looked at.
-func IsNote(b []byte) bool { return len(b) > flagsAt && b[flagsAt]&noteFlag != 0 }
+func IsNote(b []byte) bool { return len(b) > flagsOffset && b[flagsOffset]&noteFlag != 0 }
 
 // AppendNote appends to dst the datagram of a note, sealed if the keys say so. It has at most [MaxDatagram] bytes. The keys,
 // if any, must be those of the same cluster. An error says what of the note is out of bounds; dst is returned as it was.
@@ -36,12 +36,12 @@ func AppendNote(dst []byte, n *Note, cluster Hash, keys *Keyring) ([]byte, error
 		return dst, fmt.Errorf("note: the payload has %d bytes, want 1 to %d", len(n.Payload), MaxNote)
 	}
 	key := keys.Sealing()
-	if key != 0 && keys.hash != cluster {
+	if key != 0 && keys.clusterHash != cluster {
 		return dst, fmt.Errorf("note: the keys belong to a different cluster, %q", keys.cluster)
 	}
 	dst = slices.Grow(dst, bufferSize) // so that all below stays in it
 	b := appendHeader(dst[len(dst):], cluster, key)
-	b[flagsAt] |= noteFlag
+	b[flagsOffset] |= noteFlag
 	if key != 0 {
 		b = append(b, make([]byte, nonceSize)...)
 	}
@@ -53,7 +53,7 @@ func AppendNote(dst []byte, n *Note, cluster Hash, keys *Keyring) ([]byte, error
 	b = be.AppendUint16(b, uint16(len(n.Payload)))
 	b = append(b, n.Payload...)
 	if key != 0 {
-		b = keys.seal(b)
+		b = keys.encrypt(b)
 	}
 	return append(dst, b...), nil
 }
@@ -61,19 +61,19 @@ func AppendNote(dst []byte, n *Note, cluster Hash, keys *Keyring) ([]byte, error
 // ParseNote reads one datagram into n. It checks what Parse checks of a beat, in the same order, and its errors are the same.
 // Payload is memory of b or of the parser: it holds until b is written to, or the parser reads the next datagram.
 func (p *Parser) ParseNote(b []byte, keys *Keyring, n *Note) error {
-	header, body, key, err := p.unseal(b, keys)
+	header, body, key, err := p.extractBody(b, keys)
 	switch {
 	case err != nil:
 		return err
-	case header[flagsAt]&noteFlag == 0:
-		return malformed("beat in place of a note")
+	case header[flagsOffset]&noteFlag == 0:
+		return malformedError("beat in place of a note")
 	}
 	r := reader{b: body}
 	first := r.u8()
 	*n = Note{Key: key}
-	copy(n.ID[:], r.take(len(n.ID)))
+	copy(n.ID[:], r.readBytes(len(n.ID)))
 	n.Boot, n.Sequence = r.u64(), r.u64()
-	n.Payload = r.take(int(r.u16()))
+	n.Payload = r.readBytes(int(r.u16()))
 	switch {
 	case !r.ok():
 	case first != 0:

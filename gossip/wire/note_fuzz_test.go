@@ -43,7 +43,7 @@ func FuzzNoteSealed(f *testing.F) {
 			f.Add(b)
 			f.Add(b[:len(b)-1])
 			f.Add(append(bytes.Clone(b), 0))
-			f.Add(forgedHeader(b, keyAt))
+			f.Add(forgedHeader(b, keyOffset))
 		}
 	}
 	f.Add(mustNote(f, sampleNote(5), nil))
@@ -69,17 +69,17 @@ func FuzzNoteBody(f *testing.F) {
 	}
 	k := mustRing(f, "web", Permissive, keyOf(1))
 	f.Fuzz(func(t *testing.T, body []byte) {
-		if len(body) > maxPlain-headerSize {
+		if len(body) > maxUnencryptedSize-headerSize {
 			return // a plain note may be longer
 		}
 		header := func(key uint8, nonce int) []byte {
 			b := append(appendHeader(make([]byte, 0, len(body)+bufferSize), web, key), make([]byte, nonce)...)
-			b[flagsAt] |= noteFlag
+			b[flagsOffset] |= noteFlag
 			return append(b, body...)
 		}
 		var plain, sealed Note
 		want := NewParser(web).ParseNote(header(0, 0), k, &plain)
-		got := NewParser(web).ParseNote(k.seal(header(1, nonceSize)), k, &sealed)
+		got := NewParser(web).ParseNote(k.encrypt(header(1, nonceSize)), k, &sealed)
 		if (want == nil) != (got == nil) || reason(want) != reason(got) {
 			t.Fatalf("sealed: %v, plain: %v", got, want)
 		}
@@ -115,7 +115,7 @@ func BenchmarkParseNote(b *testing.B) {
 	}
 }
 
-func BenchmarkAppendNoteSealed(b *testing.B) {
+func BenchmarkAppendNoteEncrypted(b *testing.B) {
 	k, n := mustRing(b, "web", Enforce, keyOf(1)), sampleNote(MaxNote)
 	var dst []byte
 	b.ReportAllocs()

@@ -104,11 +104,11 @@ func TestNoteAsDocumented(t *testing.T) {
 }
 
 // The header is proved with the rest, and the body of the one is malformed as the other.
-func TestANoteIsNoBeatAndABeatIsNoNote(t *testing.T) {
+func TestNotesAndBeatsAreNotInterchangeable(t *testing.T) {
 	k := mustRing(t, "web", Permissive, keyOf(1))
 	turned := func(b []byte) []byte {
 		b = bytes.Clone(b)
-		b[flagsAt] ^= noteFlag
+		b[flagsOffset] ^= noteFlag
 		return b
 	}
 	plain, sealed := mustNote(t, sampleNote(400), nil), mustNote(t, sampleNote(400), k)
@@ -139,7 +139,7 @@ func TestANoteIsNoBeatAndABeatIsNoNote(t *testing.T) {
 	}
 }
 
-func TestParseNoteRefuses(t *testing.T) {
+func TestParseNoteRejects(t *testing.T) {
 	set := func(at int, bytes ...byte) func([]byte) []byte {
 		return func(b []byte) []byte {
 			copy(b[at:], bytes)
@@ -155,15 +155,15 @@ func TestParseNoteRefuses(t *testing.T) {
 	}{
 		"as it should be":         {func(b []byte) []byte { return b }, nil},
 		"something behind it":     {func(b []byte) []byte { return append(b, 1, 2, 3) }, nil},
-		"unknown flags":           {set(flagsAt, 0xfe), nil},
+		"unknown flags":           {set(flagsOffset, 0xfe), nil},
 		"no bytes":                {cut(0), ErrSize},
 		"15 bytes":                {cut(15), ErrSize},
 		"1201 bytes":              {cut(1201), ErrSize},
 		"other magic":             {set(0, 'X'), ErrMagic},
-		"version 2":               {set(versionAt, 2), ErrVersion},
-		"other cluster":           {set(clusterAt, 0), ErrCluster},
-		"sealed":                  {set(flagsAt, sealedFlag|noteFlag, 7), ErrSeal},
-		"header longer than note": {set(lengthAt, 255), ErrMalformed},
+		"version 2":               {set(versionOffset, 2), ErrVersion},
+		"other cluster":           {set(clusterOffset, 0), ErrCluster},
+		"sealed":                  {set(flagsOffset, encryptedFlag|noteFlag, 7), ErrSeal},
+		"header longer than note": {set(lengthOffset, 255), ErrMalformed},
 		"header only":             {cut(headerSize), ErrMalformed},
 		"begins like a beat":      {set(noteAt, 1), ErrMalformed},
 		"id of zeros":             {set(noteIDAt, make([]byte, 16)...), ErrMalformed},
@@ -195,7 +195,7 @@ func TestParseNoteRefuses(t *testing.T) {
 	}
 }
 
-func TestNoBitOfASealedNoteCanBeChanged(t *testing.T) {
+func TestTamperedEncryptedNoteIsRejected(t *testing.T) {
 	k := mustRing(t, "web", Enforce, keyOf(1))
 	b := mustNote(t, sampleNote(20), k)
 	for i := range 8 * len(b) {
@@ -211,7 +211,7 @@ func TestNoBitOfASealedNoteCanBeChanged(t *testing.T) {
 	}
 }
 
-func TestWhoReadsWhatNotes(t *testing.T) {
+func TestNoteKeyModeMatrix(t *testing.T) {
 	ring := func(mode Mode, keys ...Key) *Keyring { return mustRing(t, "web", mode, keys...) }
 	other := keyOf(99)
 	other.ID = 1
@@ -238,7 +238,7 @@ func TestWhoReadsWhatNotes(t *testing.T) {
 	}
 }
 
-func TestAppendNoteRefuses(t *testing.T) {
+func TestAppendNoteRejects(t *testing.T) {
 	for name, tc := range map[string]struct {
 		change func(*Note)
 		want   string

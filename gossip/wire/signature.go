@@ -17,20 +17,20 @@ import (
 )
 
 const (
-	proofVersion = 1
-	macSize      = 16 // bytes of the MAC that are sent
-	macText      = 22 // characters that they make
-	// maxProof is how long a proof is at most: two numbers below MaxCounter have 15 digits.
-	maxProof = len("v1 255 ") + 2*len("281474976710655 ") + macText
-	// keptInput is up to how many bytes the memory of a MAC's input is kept for the next.
-	keptInput = 16 << 10
+	signatureVersion = 1
+	macSize          = 16 // bytes of the MAC that are sent
+	encodedMACLen    = 22 // characters that they make
+	// maxSignatureLen is how long a proof is at most: two numbers below MaxCounter have 15 digits.
+	maxSignatureLen = len("v1 255 ") + 2*len("281474976710655 ") + encodedMACLen
+	// maxPooledInputSize is up to how many bytes the memory of a MAC's input is kept for the next.
+	maxPooledInputSize = 16 << 10
 )
 
 // Why a proof does not hold, beside that its key is not held.
 var (
-	errNoProof   = errors.New("missing signature")
-	errProofForm = errors.New("malformed signature: want one line: v1 key boot sequence mac")
-	errProofMAC  = errors.New("invalid signature: the sender's key has a different secret, " +
+	errNoSignature        = errors.New("missing signature")
+	errMalformedSignature = errors.New("malformed signature: want one line: v1 key boot sequence mac")
+	errInvalidSignature   = errors.New("invalid signature: the sender's key has a different secret, " +
 		"or the message was modified in transit")
 )
 
@@ -55,10 +55,10 @@ func (k *Keyring) AppendProof(dst []byte, c *Claim) []byte {
 		return dst
 	}
 	dst = append(dst, "v1 "...)
-	dst = append(strconv.AppendUint(dst, uint64(k.newest.id), 10), ' ')
+	dst = append(strconv.AppendUint(dst, uint64(k.primary.id), 10), ' ')
 	dst = append(strconv.AppendUint(dst, c.Boot, 10), ' ')
 	dst = append(strconv.AppendUint(dst, c.Sequence, 10), ' ')
-	mac := k.newest.mac(k.cluster, c.Boot, c.Sequence, c)
+	mac := k.primary.computeMAC(k.cluster, c.Boot, c.Sequence, c)
 	return append(dst, mac[:]...)
 }
 
@@ -66,72 +66,72 @@ func (k *Keyring) AppendProof(dst []byte, c *Claim) []byte {
 // for the caller to judge. Else the error says in one sentence why the claim is not believed.
 func (k *Keyring) CheckProof(line string, c *Claim) (boot, sequence uint64, err error) {
 	if line == "" {
-		return 0, 0, errNoProof
+		return 0, 0, errNoSignature
 	}
-	p, ok := parseProof(line)
+	p, ok := parseSignature(line)
 	if !ok {
-		return 0, 0, errProofForm
+		return 0, 0, errMalformedSignature
 	}
-	key := k.find(p.key)
+	key := k.findKey(p.key)
 	if key == nil {
 		return 0, 0, fmt.Errorf("signed with key %d, which this agent does not have", p.key)
 	}
-	want := key.mac(k.cluster, p.boot, p.sequence, c)
+	want := key.computeMAC(k.cluster, p.boot, p.sequence, c)
 	if subtle.ConstantTimeCompare(want[:], []byte(p.mac)) != 1 {
-		return 0, 0, errProofMAC
+		return 0, 0, errInvalidSignature
 	}
 	return p.boot, p.sequence, nil
 }
 
-// proof is what a line says.
-type proof struct {
+// signature is what a line says.
+type signature struct {
 	key            uint8
 	boot, sequence uint64
 	mac            string
 }
 
-// parseProof reads what AppendProof writes, and nothing else.
-func parseProof(line string) (p proof, ok bool) {
-	if len(line) > maxProof {
-		return proof{}, false
+// parseSignature reads what AppendProof writes, and nothing else.
+func parseSignature(line string) (p signature, ok bool) {
+	if len(line) > maxSignatureLen {
+		return signature{}, false
 	}
 	version, rest, _ := strings.Cut(line, " ")
 	key, rest, _ := strings.Cut(rest, " ")
 	boot, rest, _ := strings.Cut(rest, " ")
 	sequence, mac, _ := strings.Cut(rest, " ")
-	number, ok1 := decimal(key, math.MaxUint8)
+	number, ok1 := parseCanonicalUint(key, math.MaxUint8)
 	p.key, p.mac = uint8(number), mac
 	var ok2, ok3 bool
-	p.boot, ok2 = decimal(boot, MaxCounter-1)
-	p.sequence, ok3 = decimal(sequence, MaxCounter-1)
-	return p, version == "v1" && ok1 && ok2 && ok3 && p.key != 0 && len(mac) == macText
+	p.boot, ok2 = parseCanonicalUint(boot, MaxCounter-1)
+	p.sequence, ok3 = parseCanonicalUint(sequence, MaxCounter-1)
+	return p, version == "v1" && ok1 && ok2 && ok3 && p.key != 0 && len(mac) == encodedMACLen
 }
 
-// decimal reads a number that is written in the one way there is.
-func decimal(s string, most uint64) (uint64, bool) {
+// parseCanonicalUint reads a number that is written in the one way there is.
+func parseCanonicalUint(s string, limit uint64) (uint64, bool) {
 	n, err := strconv.ParseUint(s, 10, 64)
-	return n, err == nil && n <= most && (s[0] != '0' || len(s) == 1)
+	return n, err == nil && n <= limit && (s[0] != '0' || len(s) == 1)
 }
 
-// prover has what it takes to make a MAC. One goroutine uses it at a time.
-type prover struct {
+// signer has what it takes to make a MAC. One goroutine uses it at a time.
+type signer struct {
 	mac   hash.Hash
 	input []byte
 	sum   [sha256.Size]byte
 }
 
-// mac returns the MAC of a claim, in characters.
-func (k *ringKey) mac(cluster string, boot, sequence uint64, c *Claim) (text [macText]byte) {
-	p, ok := k.provers.Get().(*prover)
+// computeMAC returns the MAC of a claim, in characters.
+func (k *derivedKeys) computeMAC(cluster string, boot, sequence uint64, c *Claim) (text [encodedMACLen]byte) {
+	p, ok := k.signers.Get().(*signer)
 	if !ok {
-		p = &prover{mac: hmac.New(sha256.New, k.field)}
+		p = &signer{mac: hmac.New(sha256.New, k.macKey)}
 	}
 	p.input = appendClaim(p.input[:0], cluster, k.id, boot, sequence, c)
 	p.mac.Reset()
 	_, _ = p.mac.Write(p.input) // never fails: see package hash
 	base64.RawURLEncoding.Encode(text[:], p.mac.Sum(p.sum[:0])[:macSize])
-	if cap(p.input) <= keptInput {
-		k.provers.Put(p)
+	if cap(p.input) <= maxPooledInputSize {
+		k.signers.Put(p)
 	}
 	return text
 }
@@ -139,7 +139,7 @@ func (k *ringKey) mac(cluster string, boot, sequence uint64, c *Claim) (text [ma
 // appendClaim appends the input of the MAC. No two claims have the same: what has no fixed length has it said before.
 func appendClaim(b []byte, cluster string, key uint8, boot, sequence uint64, c *Claim) []byte {
 	be := binary.BigEndian
-	b = append(b, proofVersion, bits(c.Response, 1), key)
+	b = append(b, signatureVersion, bitIf(c.Response, 1), key)
 	b = append(b, c.Sender[:]...)
 	b = be.AppendUint64(b, boot)
 	b = be.AppendUint64(b, sequence)

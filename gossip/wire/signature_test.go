@@ -119,7 +119,7 @@ const (
 	goldenResponse = "v1 7 1790000000000 42 waawhNjBaw-KuxaUPe9laQ"
 )
 
-func TestWhoBelievesWhom(t *testing.T) {
+func TestSignatureKeyModeMatrix(t *testing.T) {
 	ring := func(mode Mode, keys ...Key) *Keyring { return mustRing(t, "web", mode, keys...) }
 	other := keyOf(99)
 	other.ID = 1
@@ -159,7 +159,7 @@ func TestWhoBelievesWhom(t *testing.T) {
 	}
 }
 
-func TestAClaimThatWasChangedIsNotBelieved(t *testing.T) {
+func TestTamperedClaimIsRejected(t *testing.T) {
 	k := mustRing(t, "web", Enforce, keyOf(1))
 	for name, change := range map[string]func(*Claim){
 		"as a response":                     func(c *Claim) { c.Response = true },
@@ -184,20 +184,20 @@ func TestAClaimThatWasChangedIsNotBelieved(t *testing.T) {
 			c := request()
 			line := mustLine(t, k, c)
 			change(c)
-			if _, _, err := k.CheckProof(line, c); !errors.Is(err, errProofMAC) {
-				t.Errorf("%v, want %v", err, errProofMAC)
+			if _, _, err := k.CheckProof(line, c); !errors.Is(err, errInvalidSignature) {
+				t.Errorf("%v, want %v", err, errInvalidSignature)
 			}
 		})
 	}
 	c := response()
 	line := mustLine(t, k, c)
 	c.Load, c.Refused = c.Refused, c.Load
-	if _, _, err := k.CheckProof(line, c); !errors.Is(err, errProofMAC) {
-		t.Errorf("load and refusal of a response changed places: %v, want %v", err, errProofMAC)
+	if _, _, err := k.CheckProof(line, c); !errors.Is(err, errInvalidSignature) {
+		t.Errorf("load and refusal of a response changed places: %v, want %v", err, errInvalidSignature)
 	}
 }
 
-func TestCheckProofRefusesLines(t *testing.T) {
+func TestCheckProofRejectsLines(t *testing.T) {
 	k := mustRing(t, "web", Enforce, keysOf(1, 12)...)
 	c := request()
 	line := mustLine(t, k, c)
@@ -213,42 +213,42 @@ func TestCheckProofRefusesLines(t *testing.T) {
 		want error
 	}{
 		"as it should be":           {line, nil},
-		"none":                      {"", errNoProof},
-		"a blank":                   {" ", errProofForm},
-		"version 2":                 {with(0, "v2"), errProofForm},
-		"no version":                {strings.Join(words[1:], " "), errProofForm},
-		"a blank in front":          {" " + line, errProofForm},
-		"a blank behind":            {line + " ", errProofForm},
-		"two blanks":                {strings.Replace(line, " ", "  ", 1), errProofForm},
-		"a tab":                     {strings.Replace(line, " ", "\t", 1), errProofForm},
-		"a word more":               {line + " x", errProofForm},
-		"a word less":               {strings.Join(words[:4], " "), errProofForm},
-		"key 0":                     {with(1, "0"), errProofForm},
-		"key 256":                   {with(1, "256"), errProofForm},
-		"key 268, 12 in a byte":     {with(1, "268"), errProofForm},
-		"key with a zero in front":  {with(1, "012"), errProofForm},
-		"key with a sign":           {with(1, "+12"), errProofForm},
-		"key in words":              {with(1, "twelve"), errProofForm},
-		"no key":                    {with(1, ""), errProofForm},
-		"the other key":             {with(1, "1"), errProofMAC},
-		"boot one later":            {with(2, "1790000000001"), errProofMAC},
-		"boot with a zero in front": {with(2, "0"+words[2]), errProofForm},
-		"boot in hexadecimal":       {with(2, "0x1"), errProofForm},
-		"boot that ends all":        {with(2, "281474976710656"), errProofForm},
-		"boot above all":            {with(2, "18446744073709551616"), errProofForm},
-		"sequence one later":        {with(3, "43"), errProofMAC},
-		"sequence below 0":          {with(3, "-1"), errProofForm},
-		"sequence in digits with _": {with(3, "4_2"), errProofForm},
-		"sequence that ends all":    {with(3, "281474976710656"), errProofForm},
-		"boot and sequence swapped": {strings.Join([]string{"v1", "12", "42", words[2], mac}, " "), errProofMAC},
-		"no mac":                    {with(4, ""), errProofForm},
-		"mac of 21 characters":      {with(4, mac[:21]), errProofForm},
-		"mac of 23 characters":      {with(4, mac+"A"), errProofForm},
-		"mac with padding":          {with(4, mac+"=="), errProofForm},
-		"mac of another letter":     {with(4, other(mac[0])+mac[1:]), errProofMAC},
-		"mac whose last bits are 1": {with(4, mac[:21]+next(mac[21])), errProofMAC},
-		"mac of zeros":              {with(4, strings.Repeat("A", 22)), errProofMAC},
-		"a line all too long":       {line + strings.Repeat("A", 1<<20), errProofForm},
+		"none":                      {"", errNoSignature},
+		"a blank":                   {" ", errMalformedSignature},
+		"version 2":                 {with(0, "v2"), errMalformedSignature},
+		"no version":                {strings.Join(words[1:], " "), errMalformedSignature},
+		"a blank in front":          {" " + line, errMalformedSignature},
+		"a blank behind":            {line + " ", errMalformedSignature},
+		"two blanks":                {strings.Replace(line, " ", "  ", 1), errMalformedSignature},
+		"a tab":                     {strings.Replace(line, " ", "\t", 1), errMalformedSignature},
+		"a word more":               {line + " x", errMalformedSignature},
+		"a word less":               {strings.Join(words[:4], " "), errMalformedSignature},
+		"key 0":                     {with(1, "0"), errMalformedSignature},
+		"key 256":                   {with(1, "256"), errMalformedSignature},
+		"key 268, 12 in a byte":     {with(1, "268"), errMalformedSignature},
+		"key with a zero in front":  {with(1, "012"), errMalformedSignature},
+		"key with a sign":           {with(1, "+12"), errMalformedSignature},
+		"key in words":              {with(1, "twelve"), errMalformedSignature},
+		"no key":                    {with(1, ""), errMalformedSignature},
+		"the other key":             {with(1, "1"), errInvalidSignature},
+		"boot one later":            {with(2, "1790000000001"), errInvalidSignature},
+		"boot with a zero in front": {with(2, "0"+words[2]), errMalformedSignature},
+		"boot in hexadecimal":       {with(2, "0x1"), errMalformedSignature},
+		"boot that ends all":        {with(2, "281474976710656"), errMalformedSignature},
+		"boot above all":            {with(2, "18446744073709551616"), errMalformedSignature},
+		"sequence one later":        {with(3, "43"), errInvalidSignature},
+		"sequence below 0":          {with(3, "-1"), errMalformedSignature},
+		"sequence in digits with _": {with(3, "4_2"), errMalformedSignature},
+		"sequence that ends all":    {with(3, "281474976710656"), errMalformedSignature},
+		"boot and sequence swapped": {strings.Join([]string{"v1", "12", "42", words[2], mac}, " "), errInvalidSignature},
+		"no mac":                    {with(4, ""), errMalformedSignature},
+		"mac of 21 characters":      {with(4, mac[:21]), errMalformedSignature},
+		"mac of 23 characters":      {with(4, mac+"A"), errMalformedSignature},
+		"mac with padding":          {with(4, mac+"=="), errMalformedSignature},
+		"mac of another letter":     {with(4, other(mac[0])+mac[1:]), errInvalidSignature},
+		"mac whose last bits are 1": {with(4, mac[:21]+next(mac[21])), errInvalidSignature},
+		"mac of zeros":              {with(4, strings.Repeat("A", 22)), errInvalidSignature},
+		"a line all too long":       {line + strings.Repeat("A", 1<<20), errMalformedSignature},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if _, _, err := k.CheckProof(tc.line, c); !errors.Is(err, tc.want) {
@@ -272,26 +272,26 @@ func next(c byte) string {
 	return alphabet[strings.IndexByte(alphabet, c)+1:][:1]
 }
 
-// TestProofsOfMaxima: the longest numbers are those that fit.
-func TestProofsOfMaxima(t *testing.T) {
+// TestSignatureWithMaximumValues: the longest numbers are those that fit.
+func TestSignatureWithMaximumValues(t *testing.T) {
 	k := mustRing(t, "web", Enforce, keyOf(255))
 	c := request()
 	c.Boot, c.Sequence = MaxCounter-1, MaxCounter-1
 	line := mustLine(t, k, c)
-	if len(line) != maxProof {
-		t.Errorf("%d bytes, want %d", len(line), maxProof)
+	if len(line) != maxSignatureLen {
+		t.Errorf("%d bytes, want %d", len(line), maxSignatureLen)
 	}
 	if boot, sequence, err := k.CheckProof(line, c); boot != c.Boot || sequence != c.Sequence || err != nil {
 		t.Errorf("%d, %d, %v", boot, sequence, err)
 	}
 	c.Boot = math.MaxUint64
-	if _, _, err := k.CheckProof(mustLine(t, k, c), c); !errors.Is(err, errProofForm) {
-		t.Errorf("a boot that none has: %v, want %v", err, errProofForm)
+	if _, _, err := k.CheckProof(mustLine(t, k, c), c); !errors.Is(err, errMalformedSignature) {
+		t.Errorf("a boot that none has: %v, want %v", err, errMalformedSignature)
 	}
 }
 
-// TestNoTwoClaimsAreAlike: whatever is put where, only the same claim has the same input.
-func TestNoTwoClaimsAreAlike(t *testing.T) {
+// TestClaimEncodingIsUnambiguous: whatever is put where, only the same claim has the same input.
+func TestClaimEncodingIsUnambiguous(t *testing.T) {
 	drawClaim := func(rt *rapid.T) (c Claim) {
 		c.Response = rapid.Bool().Draw(rt, "response")
 		c.Sender[0] = rapid.ByteMax(1).Draw(rt, "sender")
@@ -341,8 +341,8 @@ func TestProofsAllocateNothing(t *testing.T) {
 	}
 }
 
-// TestAHugeTargetIsNotKept: memory for the longest request is not kept for all that follow.
-func TestAHugeTargetIsNotKept(t *testing.T) {
+// TestHugeMACInputIsNotPooled: memory for the longest request is not kept for all that follow.
+func TestHugeMACInputIsNotPooled(t *testing.T) {
 	k := mustRing(t, "web", Enforce, keyOf(1))
 	huge := request()
 	huge.Target = []byte("/" + strings.Repeat("a", 1<<20))
@@ -350,12 +350,12 @@ func TestAHugeTargetIsNotKept(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 100 {
-		p, _ := k.newest.provers.Get().(*prover)
+		p, _ := k.primary.signers.Get().(*signer)
 		if p == nil {
 			return
 		}
-		if cap(p.input) > keptInput {
-			t.Fatalf("%d bytes are kept, want at most %d", cap(p.input), keptInput)
+		if cap(p.input) > maxPooledInputSize {
+			t.Fatalf("%d bytes are kept, want at most %d", cap(p.input), maxPooledInputSize)
 		}
 	}
 }
@@ -365,7 +365,7 @@ func FuzzCheckProof(f *testing.F) {
 	for _, c := range []*Claim{request(), response(), {}} {
 		f.Add(mustLine(f, k, c), c.Response, c.Sender[:], c.Method, c.Target, c.Hop, c.Limit, c.Load, c.Refused)
 	}
-	mac := strings.Repeat("A", macText)
+	mac := strings.Repeat("A", encodedMACLen)
 	for _, line := range []string{"", "v1", "v1 7 1 1 " + mac, "v1 8 1 1 " + mac, "v1 07 1 1 " + mac, "v1 7 1 1 x"} {
 		f.Add(line, false, []byte{}, []byte("GET"), []byte("/"), []byte{}, []byte{}, []byte{}, []byte{})
 	}

@@ -19,7 +19,7 @@ func appendWeight(b []byte, w float64) []byte {
 	}
 	w = min(max(w, minWeight), maxWeight)
 	exponent := int(math.Floor(math.Log10(w))) - 3
-	return append(binary.BigEndian.AppendUint16(b, uint16(math.Round(shifted(w, -exponent)))), byte(int8(exponent)))
+	return append(binary.BigEndian.AppendUint16(b, uint16(math.Round(scalePow10(w, -exponent)))), byte(int8(exponent)))
 }
 
 // weight reads it; 0 if there is none.
@@ -28,15 +28,15 @@ func (r *reader) weight() float64 {
 		return 0
 	}
 	digits, exponent := r.u16(), int8(r.u8())
-	w := shifted(float64(digits), int(exponent))
+	w := scalePow10(float64(digits), int(exponent))
 	if digits < 1000 || digits > 10000 || w < minWeight || w > maxWeight || w == 1 {
 		return 0
 	}
 	return w
 }
 
-// shifted returns f times a power of ten. It divides where it can, so that 0.1 stays the 0.1 of the file.
-func shifted(f float64, exponent int) float64 {
+// scalePow10 returns f times a power of ten. It divides where it can, so that 0.1 stays the 0.1 of the file.
+func scalePow10(f float64, exponent int) float64 {
 	if exponent < 0 {
 		return f / math.Pow10(-exponent)
 	}

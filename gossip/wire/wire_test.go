@@ -72,7 +72,7 @@ func TestOneFarmAlwaysFits(t *testing.T) {
 	}
 }
 
-func TestAppendUsesBuffersAgain(t *testing.T) {
+func TestAppendReusesBuffers(t *testing.T) {
 	n := labelled(fullHouse(), mostLabels()...)
 	parts := mustAppend(t, n)
 	want := whole(t, parts)
@@ -89,7 +89,7 @@ func TestAppendUsesBuffersAgain(t *testing.T) {
 	}
 }
 
-func TestParseAllocatesNothingForWhatItKnows(t *testing.T) {
+func TestParseAllocatesNothingForKnownStrings(t *testing.T) {
 	a, b := mustAppend(t, sample("web", "reports"))[0], mustAppend(t, labelled(fullHouse(), mostLabels()...))[0]
 	p, beat := NewParser(web), Beat{}
 	parse := func() {
@@ -104,17 +104,17 @@ func TestParseAllocatesNothingForWhatItKnows(t *testing.T) {
 	}
 }
 
-func TestParserForgetsMadeUpNames(t *testing.T) {
+func TestInternedStringsAreBounded(t *testing.T) {
 	p := NewParser(web)
-	for i := range 3 * maxNames {
+	for i := range 3 * maxInternedStrings {
 		n := sample()
 		n.Name = fmt.Sprintf("made-up-%d", i)
 		var beat Beat
 		if err := p.Parse(mustAppend(t, n)[0], nil, &beat); err != nil || beat.Node.Name != n.Name {
 			t.Fatalf("%q, %v", beat.Node.Name, err)
 		}
-		if len(p.names) > maxNames {
-			t.Fatalf("%d names are remembered, want at most %d", len(p.names), maxNames)
+		if len(p.interned) > maxInternedStrings {
+			t.Fatalf("%d names are remembered, want at most %d", len(p.interned), maxInternedStrings)
 		}
 	}
 }
@@ -134,7 +134,7 @@ func TestParseKeepsNoReference(t *testing.T) {
 	}
 }
 
-func TestAppendRefuses(t *testing.T) {
+func TestAppendRejects(t *testing.T) {
 	for name, tc := range map[string]struct {
 		change func(*node.Node)
 		want   string
@@ -177,7 +177,7 @@ func TestAppendRefuses(t *testing.T) {
 	}
 }
 
-func TestAppendBringsFiguresIntoBounds(t *testing.T) {
+func TestAppendClampsMetrics(t *testing.T) {
 	n := sample("web")
 	n.Addr = netip.MustParseAddrPort("[::ffff:10.58.4.2]:80")
 	n.SampleAge = 100 * 24 * time.Hour
@@ -191,7 +191,7 @@ func TestAppendBringsFiguresIntoBounds(t *testing.T) {
 
 	want := sample("web")
 	want.SampleAge = math.MaxUint32 * time.Millisecond
-	want.Stats = node.Stats{CPUs: 1, Load1: maxFigure, CPUIdle: 1, MemTotal: 10, MemAvailable: 10}
+	want.Stats = node.Stats{CPUs: 1, Load1: maxMetricValue, CPUIdle: 1, MemTotal: 10, MemAvailable: 10}
 	s = &want.Services[0]
 	s.Why, s.Workers, s.Busy, s.ServeTime = strings.Repeat("w", 64), 0, maxCount, math.MaxUint32*time.Microsecond
 	s.Mu = 0
@@ -212,7 +212,7 @@ const (
 	countsAt = figures + 7*8
 )
 
-func TestParseRefuses(t *testing.T) {
+func TestParseRejects(t *testing.T) {
 	set := func(at int, bytes ...byte) func([]byte) []byte {
 		return func(b []byte) []byte {
 			copy(b[at:], bytes)
@@ -236,7 +236,7 @@ func TestParseRefuses(t *testing.T) {
 		"version 2":                 {set(4, 2), ErrVersion},
 		"version 255":               {set(4, 255), ErrVersion},
 		"other cluster":             {set(8, 0), ErrCluster},
-		"sealed":                    {set(5, sealedFlag, 7), ErrSeal},
+		"sealed":                    {set(5, encryptedFlag, 7), ErrSeal},
 		"header shorter than known": {set(7, 15), ErrMalformed},
 		"header longer than beat":   {func(b []byte) []byte { b[7] = 255; return b[:100] }, ErrMalformed},
 		"header only":               {size(16), ErrMalformed},
@@ -266,7 +266,7 @@ func TestParseRefuses(t *testing.T) {
 	}
 }
 
-func TestParseRefusesWhatIsCutAnywhere(t *testing.T) {
+func TestParseRejectsTruncatedBeats(t *testing.T) {
 	for _, b := range mustAppend(t, fullHouse()) {
 		for n := range b {
 			want := ErrMalformed
@@ -280,7 +280,7 @@ func TestParseRefusesWhatIsCutAnywhere(t *testing.T) {
 	}
 }
 
-func TestParseSkipsWhatItDoesNotKnow(t *testing.T) {
+func TestParseSkipsUnknownData(t *testing.T) {
 	n := labelled(sample("web"), node.Label{Key: "gpu"})
 	b := mustAppend(t, sample("web"))[0]
 	labels := appendLabels(nil, n.Labels)

@@ -8,12 +8,12 @@ import (
 	"backhand/gossip/node"
 )
 
-func TestWhoAndWhyTakeTheRoomThatTheNameLeaves(t *testing.T) {
+func TestStateReasonUsesSpaceLeftByName(t *testing.T) {
 	long := strings.Repeat("x", node.MaxWhy)
 	for _, c := range []struct {
 		name       int
 		sent, read string
-	}{{4, "kernel", "kernel"}, {maxNameSaid, long + "more", long}, {maxNameSaid + 1, "kernel", ""}} {
+	}{{4, "kernel", "kernel"}, {maxNameWithStateReason, long + "more", long}, {maxNameWithStateReason + 1, "kernel", ""}} {
 		n := fullHouse()
 		n.Name, n.By, n.Why, n.ACME = strings.Repeat("n", c.name), c.sent, c.sent, true
 		if got := whole(t, mustAppend(t, n)); got.By != c.read || got.Why != c.read || !got.ACME {
@@ -22,7 +22,7 @@ func TestWhoAndWhyTakeTheRoomThatTheNameLeaves(t *testing.T) {
 	}
 }
 
-func TestTheChannelHasAKeyOfItsOwnAndOnlyInForce(t *testing.T) {
+func TestChannelKeyIsDistinctAndNeedsEnforce(t *testing.T) {
 	ring := mustRing(t, "web", Enforce, keyOf(1))
 	key := ring.ChannelKey(1)
 	if other, _ := ring.MemberlistKeys(); len(key) != 32 || bytes.Equal(key, other) || bytes.Equal(key, mustRing(t, "shop", Enforce, keyOf(1)).ChannelKey(1)) {
