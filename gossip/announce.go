@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	startupBeatInterval = 200 * time.Millisecond // between the first beats after the start
-	startupBeats        = 3                      // that many
-	leaveBeatInterval   = 50 * time.Millisecond  // between beats of a node that leaves
+	startupBeatInterval = 200 * time.Millisecond // between the first beats
+	startupBeats        = 3                      // number of beats sent in the startup burst
+	leaveBeatInterval   = 50 * time.Millisecond  // between the beats that announce a shutdown
 	leaveBeats          = 3
-	minExtraBeatDelay   = 200 * time.Millisecond // from any beat to one that Beat asks for, at least
+	minExtraBeatDelay   = 200 * time.Millisecond // minimum gap before a beat requested by Beat
 )
 
 // announcer sends our beats. It is used by one goroutine.
@@ -27,22 +27,22 @@ type announcer struct {
 	g            *Gossiper
 	rand         *rand.Rand
 	buffers      [][]byte
-	interval     time.Duration // from one beat to the next
-	encodeFailed bool          // what Describe returned last was no node to announce
+	interval     time.Duration // effective time between beats
+	encodeFailed bool          // the last result of Describe could not be encoded
 
-	nextBeatAt     time.Time     // when the next beat is planned
-	lastBeatAt     time.Time     // when the last one was out
-	lastDelay      time.Duration // how much later than planned that was
-	burstRemaining int           // that many more beats follow after gap each, before the interval counts again
+	nextBeatAt     time.Time
+	lastBeatAt     time.Time
+	lastDelay      time.Duration // how late the last beat was sent
+	burstRemaining int           // beats to send at burstInterval before interval applies again
 	burstInterval  time.Duration
-	leaveWaiters   []chan struct{} // to be closed when the quick beats are out
+	leaveWaiters   []chan struct{} // closed when the burst has been sent
 }
 
-// runAnnouncer sends our beats until ctx ends, on a thread of its own that the kernel prefers where it lets us. The ancestor's
-// announcer was a process like any other, and on a loaded host, of all hosts, its beats came late or not at all: people were
-// told to renice it to -20, or to give it real time.
+// runAnnouncer sends beats until ctx is done, on a dedicated thread with raised priority if
+// permitted. mod_backhand's announcer ran at normal priority, so its beats were late or missing on
+// exactly the hosts that were overloaded.
 func (g *Gossiper) runAnnouncer(ctx context.Context) {
-	runtime.LockOSThread() // for good: the thread, with its niceness, ends when this goroutine does
+	runtime.LockOSThread() // never unlocked: the reniced thread exits with this goroutine
 	raiseThreadPriority()
 	a := announcer{g: g, rand: g.cfg.Rand}
 	a.run(ctx)
@@ -67,7 +67,7 @@ func (a *announcer) run(ctx context.Context) {
 	}
 }
 
-// sendAndSchedule sends one and plans the next.
+// sendAndSchedule sends a beat and schedules the next one.
 func (a *announcer) sendAndSchedule() {
 	a.sendBeat(time.Now())
 	a.lastBeatAt = time.Now()
@@ -85,7 +85,7 @@ func (a *announcer) sendAndSchedule() {
 	a.nextBeatAt = a.lastBeatAt.Add(time.Duration(float64(a.interval) * (1 - node.Jitter + 2*node.Jitter*a.rand.Float64())))
 }
 
-// scheduleExtraBeat plans the next beat as soon as it may be.
+// scheduleExtraBeat moves the next beat up to the earliest time that the rate limit allows.
 func (a *announcer) scheduleExtraBeat(now time.Time) {
 	soon := now
 	if earliest := a.lastBeatAt.Add(minExtraBeatDelay); earliest.After(now) {
@@ -96,7 +96,7 @@ func (a *announcer) scheduleExtraBeat(now time.Time) {
 	}
 }
 
-// startLeaving plans the leaving beats; of somebody who asks while they go out, the last ones do.
+// startLeaving schedules the shutdown beats. A caller that arrives during them waits for the rest.
 func (a *announcer) startLeaving(now time.Time, out chan struct{}) {
 	if a.leaveWaiters == nil {
 		a.nextBeatAt, a.burstRemaining, a.burstInterval = now, leaveBeats-1, leaveBeatInterval
@@ -104,7 +104,7 @@ func (a *announcer) startLeaving(now time.Time, out chan struct{}) {
 	a.leaveWaiters = append(a.leaveWaiters, out)
 }
 
-// sendBeat sends one beat over all transports.
+// sendBeat sends one beat on all transports.
 func (a *announcer) sendBeat(now time.Time) {
 	g := a.g
 	a.interval = g.effectiveInterval()
@@ -138,8 +138,8 @@ func (a *announcer) sendBeat(now time.Time) {
 	}
 }
 
-// sendOnLink sends the datagrams over one transport. A network that is down ends nothing: the next beat tries again. It is
-// logged once when it goes and once when it is back.
+// sendOnLink sends the beat's datagrams on one transport. Errors are not fatal: the next beat tries
+// again. The start and the end of an outage are each logged once.
 func (a *announcer) sendOnLink(l *link) {
 	g := a.g
 	var sendErr error
@@ -152,33 +152,33 @@ func (a *announcer) sendOnLink(l *link) {
 		}
 		g.counters.sent.Add(1)
 	}
-	if !errors.Is(sendErr, net.ErrClosed) { // else it is a link no more
+	if !errors.Is(sendErr, net.ErrClosed) { // a closed link has been removed
 		g.logOutage(l, l.health.recordSendResult(sendErr, time.Now()))
 	}
 }
 
-// A cluster's beats must not grow into a load of their own. Everybody hears everybody: of N nodes each has N beats to read
-// in an interval, so above maxClusterBeatRate*interval nodes all beat more seldom. Where a datagram goes to each node by itself,
-// who sends pays as much, and each copy is a system call.
+// These limits keep gossip from becoming a load itself. Each of N nodes reads N beats per interval,
+// so the interval grows in large clusters. With unicast, the sender also pays a system call per
+// peer.
 const (
-	maxClusterBeatRate = 2000 // beats a second that a node has to read at most
-	maxUnicastSendRate = 256  // datagrams a second that a node sends at most
+	maxClusterBeatRate = 2000 // beats received per second and node
+	maxUnicastSendRate = 256  // datagrams sent per second and node
 )
 
-// fanoutTransport is what a Transport has that sends a datagram to each destination by itself.
+// fanoutTransport is a Transport that sends a separate datagram to each destination.
 type fanoutTransport interface {
 	// Fanout returns how many datagrams one Send sends.
 	Fanout() int
 }
 
-// effectiveInterval returns the time between two beats of ours: the interval that was asked for, or more in a large cluster.
+// effectiveInterval returns the configured beat interval, lengthened in a large cluster.
 func (g *Gossiper) effectiveInterval() time.Duration {
 	nodes, copies, _ := g.countRecipients()
 	return scaleInterval(time.Duration(g.interval.Load()), nodes, copies)
 }
 
-// Audience returns how many nodes there are, this one included, and how many datagrams one note takes to reach them: one for each
-// group, and one for each destination of a transport without groups.
+// Audience returns the number of nodes, including this one, and the number of datagrams needed to
+// send them a note: one per multicast or broadcast transport, and one per unicast destination.
 func (g *Gossiper) Audience() (nodes, datagrams int) {
 	nodes, copies, groups := g.countRecipients()
 	return nodes, copies + groups
@@ -193,7 +193,7 @@ func (g *Gossiper) countRecipients() (nodes, copies, groups int) {
 		if f, ok := l.Transport.(fanoutTransport); ok {
 			n = f.Fanout()
 		}
-		if copies += n; n == 0 { // or there is nobody yet to whom it would send copies, which does no harm
+		if copies += n; n == 0 { // also matches unicast without peers, which is harmless
 			groups++
 		}
 	}
@@ -206,24 +206,24 @@ func scaleInterval(interval time.Duration, nodes, copies int) time.Duration {
 }
 
 const (
-	// A beat is late if it leaves more than lateIntervalFraction of the interval after it was planned. After lateBeats such beats in a row
-	// people are told, and after punctualBeats in time that it is over.
+	// A beat is late if it is delayed by more than this fraction of the interval. The finding is
+	// raised and cleared after the given numbers of consecutive late and punctual beats.
 	lateIntervalFraction = 0.5
 	lateBeatsToReport    = 3
 	punctualBeatsToClear = 10
 )
 
-// latenessTracker is how punctual our beats are. Its methods may be called by several goroutines.
+// latenessTracker detects beats that are repeatedly sent late. It is safe for concurrent use.
 type latenessTracker struct {
 	mu             sync.Mutex
-	lateStreak     int       // beats in a row
-	punctualStreak int       // beats in a row
-	lateSince      time.Time // when the first of those that are late should have left
+	lateStreak     int
+	punctualStreak int
+	lateSince      time.Time // when the first late beat was due
 	reported       bool
-	worstDelay     time.Duration // of those since then
+	worstDelay     time.Duration // since lateSince
 }
 
-// recordDelay notes how late a beat left.
+// recordDelay records how late a beat was sent.
 func (l *latenessTracker) recordDelay(now time.Time, late, interval time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -8,29 +8,30 @@ import (
 	"backhand/gossip/wire"
 )
 
-// Reason is why a datagram that came in was dropped.
+// Reason is the reason for dropping a received datagram.
 type Reason uint8
 
-// The reasons, in the order in which they are checked. The last two are of notes alone, and DropAddress and DropFull of beats.
+// Drop reasons, in the order in which they are checked. DropAddress and DropFull apply only to
+// beats, DropStranger and DropFlood only to notes.
 const (
-	DropCIDR      Reason = iota // it came from outside of Config.Accept
-	DropSize                    // longer than any beat, or shorter
-	DropMagic                   // neither beat nor note
-	DropVersion                 // a version that we do not understand
-	DropCluster                 // of another cluster
-	DropUnsealed                // not sealed, and that is asked for
-	DropSeal                    // sealed with a key that we have not got
-	DropForged                  // sealed with a key of ours by its number, but not by its secret; or changed on the way
-	DropMalformed               // against the format
-	DropReplay                  // known already, or older than what is known
-	DropAddress                 // of a node at an address that is outside of Config.Accept
-	DropFull                    // the table has no room
-	DropStranger                // a note of a node whose beats are not heard
-	DropFlood                   // more notes of one node than there may be
-	Reasons                     // how many reasons there are
+	DropCIDR      Reason = iota // source address outside Config.Accept
+	DropSize                    // too long or too short
+	DropMagic                   // neither a beat nor a note
+	DropVersion                 // unsupported protocol version
+	DropCluster                 // from another cluster
+	DropUnsealed                // unencrypted, but encryption is required
+	DropSeal                    // encrypted with an unknown key
+	DropForged                  // authentication failed: wrong secret, or modified in transit
+	DropMalformed               // invalid format
+	DropReplay                  // duplicate or out of date
+	DropAddress                 // announces an address outside Config.Accept
+	DropFull                    // the node table is full
+	DropStranger                // a note from a node whose beats are not being received
+	DropFlood                   // the node exceeded the rate limit for notes
+	Reasons                     // the number of reasons
 )
 
-// String returns the word that metrics use.
+// String returns the reason's metric label.
 func (r Reason) String() string {
 	names := [Reasons]string{
 		"cidr", "size", "magic", "version", "cluster", "unsealed", "seal", "forged", "malformed", "replay", "address", "full",
@@ -42,7 +43,7 @@ func (r Reason) String() string {
 	return names[r]
 }
 
-// dropReasonFor returns the reason that stands for an error of [wire.Parser.Parse] or [wire.Parser.ParseNote].
+// dropReasonFor maps an error from [wire.Parser.Parse] or [wire.Parser.ParseNote] to a Reason.
 func dropReasonFor(err error) Reason {
 	switch {
 	case errors.Is(err, wire.ErrSize):
@@ -63,14 +64,14 @@ func dropReasonFor(err error) Reason {
 	return DropMalformed
 }
 
-// Counters are what a [Gossiper] counted since it was made.
+// Counters holds a [Gossiper]'s totals since its creation.
 type Counters struct {
-	Sent          uint64          // datagrams that went out, over all transports
-	SendErrors    uint64          // datagrams that did not
-	Received      uint64          // datagrams that came in, our own among them
-	ReceiveErrors uint64          // times that a transport could not receive
-	Clones        uint64          // beats of another agent with our node id
-	Dropped       [Reasons]uint64 // of those received, by Reason
+	Sent          uint64          // datagrams sent, on all transports
+	SendErrors    uint64          // datagrams that could not be sent
+	Received      uint64          // datagrams received, including this node's own
+	ReceiveErrors uint64          // failed calls of Transport.Receive
+	Clones        uint64          // beats from another agent with this node's ID
+	Dropped       [Reasons]uint64 // received datagrams that were dropped, by Reason
 }
 
 type counters struct {
@@ -89,9 +90,9 @@ func (c *counters) snapshot() Counters {
 	return out
 }
 
-// logThrottle lets one through in a minute, however many ask: what anybody can cause by a datagram must not fill the log.
+// logThrottle allows one log message per minute, so that remote senders cannot flood the log.
 type logThrottle struct {
-	nextAllowed atomic.Int64 // ns from the start of the Gossiper to when the next may pass
+	nextAllowed atomic.Int64 // nanoseconds since the Gossiper's start
 }
 
 func (s *logThrottle) allow(since time.Duration) bool {

@@ -7,17 +7,18 @@ import (
 	"strings"
 )
 
-// Destination is where beats go: the argument of mod_backhand's MulticastStats, "address:port[,ttl]".
+// Destination is a multicast or broadcast address for beats. It is written like the argument of
+// mod_backhand's MulticastStats directive: "address:port[,ttl]".
 type Destination struct {
 	Addr netip.AddrPort
-	// TTL is the hop limit of multicast, from 0 (this host alone) to 255. Default 1: the local network. It is no time-out, as
-	// a widely copied page of old had it. Broadcast has none. A group of IPv6 has a scope besides, its second byte: whatever
-	// the TTL, routers pass on ff05::/16 only within the site, and ff02::/16 not at all.
+	// TTL is the multicast hop limit (not a timeout), from 0 (this host only) to 255. The default
+	// is 1, the local network. Broadcast has no TTL. An IPv6 group also has a scope: regardless of
+	// the TTL, routers forward ff05::/16 only within the site, and never ff02::/16.
 	TTL int
 }
 
-// ParseDestination reads "239.255.221.20:4445,1" or "[ff05::db8:4445]:4445,1" (multicast), or "10.58.4.255:4445" (broadcast:
-// the first octet is below 224).
+// ParseDestination parses a multicast destination, "239.255.221.20:4445,1" or
+// "[ff05::db8:4445]:4445,1", or a broadcast one, "10.58.4.255:4445" (first octet below 224).
 func ParseDestination(s string) (Destination, error) {
 	addr, ttl, hasTTL := strings.Cut(s, ",")
 	ap, err := netip.ParseAddrPort(strings.TrimSpace(addr))
@@ -48,7 +49,7 @@ func ParseDestination(s string) (Destination, error) {
 	return d, nil
 }
 
-// addressProblem says what is wanted of an address that beats cannot go to; "" if they can.
+// addressProblem explains why beats cannot be sent to the address, or returns "" if they can.
 func (d Destination) addressProblem() string {
 	a := d.Addr.Addr()
 	switch {
@@ -68,13 +69,13 @@ func (d Destination) addressProblem() string {
 	return ""
 }
 
-// multicastScope is how far a group of IPv6 reaches: 1 this host, 2 the local network, 5 the site, 14 the world.
+// multicastScope returns the scope of an IPv6 group: 1 is host, 2 link, 5 site and 14 global.
 func multicastScope(a netip.Addr) byte { return a.As16()[1] & 0x0f }
 
-// Multicast reports whether the address is that of a group; if not, it is one for broadcast.
+// Multicast reports whether d is a multicast group rather than a broadcast address.
 func (d Destination) Multicast() bool { return d.Addr.Addr().IsMulticast() }
 
-// String returns the form that ParseDestination reads.
+// String returns d in the form that ParseDestination accepts.
 func (d Destination) String() string {
 	if d.Multicast() {
 		return fmt.Sprintf("%v,%d", d.Addr, d.TTL)

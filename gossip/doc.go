@@ -1,21 +1,23 @@
-// Package gossip tells the cluster how busy this node is, once a second, and listens to what the others say.
+// Package gossip announces this node's load to the cluster in a periodic heartbeat, called a beat,
+// and receives the beats of the other nodes.
 //
-// A [Gossiper] owns the sockets, a goroutine for each, and the table of nodes. Beats go out over every [Transport] alike; a
-// beat that arrives twice counts once. Whom to believe is decided here: by CIDR first, then by the cluster's name and, with
-// keys, by proof of origin (package wire). Nothing that comes in makes the table grow without bound.
+// A [Gossiper] owns the sockets, one goroutine per socket, and the node table. It sends each beat
+// on every [Transport] and ignores duplicates. It filters incoming beats by source address, then by
+// cluster name and, if keys are configured, by authentication (see package wire). The size of the
+// table is bounded regardless of the input.
 //
 // # Notes
 //
-// What one agent was told of something else than its own host, it tells all others at once by a note ([Gossiper.Tell],
-// [Config.Told]): a datagram that goes every way that beats go, and is proved as they are. A note is taken once, and only of a
-// node whose beats are heard, so that whatever keeps strangers out keeps out their notes. It may get lost: who tells something
-// that must be known by all tells it again.
+// A note is a one-off message to all other nodes about something other than the sender's own host
+// ([Gossiper.Tell], [Config.Told]). Notes use the same transports and authentication as beats. A
+// note is accepted only once, and only from a node whose beats are being received, so the filters
+// for beats also apply to notes. Delivery is unreliable: senders must repeat important notes.
 //
-// # Networks that fail
+// # Network failures
 //
-// What users of such systems suffer from most is UDP that silently does not arrive. So a Gossiper looks at its network while it
-// runs, and says in one sentence what is wrong ([Gossiper.Findings]). Sockets whose interface was renamed, readdressed or
-// exchanged are opened anew ([Watch]). If all peers fall silent at once it suspects itself rather than all of them
-// ([Gossiper.Suspects]). And a switch that forgets groups, since it snoops IGMP and nobody queries, is known by when the silence
-// began; until that is cured the groups are joined again and again.
+// The most common failure is silent loss of UDP traffic, so a Gossiper monitors the network and
+// reports diagnostics ([Gossiper.Findings]). It reopens sockets whose interface was renamed,
+// readdressed or replaced ([Watch]). If all peers go silent at once, it assumes that this host is
+// isolated ([Gossiper.Suspects]). It recognizes a switch with IGMP snooping but no querier by the
+// time at which the silence began, and works around it by rejoining the groups periodically.
 package gossip

@@ -10,19 +10,19 @@ import (
 	"backhand/gossip/wire"
 )
 
-// cloneTracker is another agent that has our node id, as it was heard last.
+// cloneTracker holds the last known state of a clone: another agent with this node's ID.
 type cloneTracker struct {
 	firstSeen, lastSeen time.Time
 	name                string
 	addr                netip.AddrPort
 	from                netip.Addr
 
-	// Of several twins, the one that all others listen to.
+	// These fields describe the clone with the highest boot number, which is the one peers accept.
 	boot      uint64
-	expiresAt time.Time // when it is gone, unless it is heard again
+	expiresAt time.Time // when it counts as gone, unless another beat arrives
 }
 
-// cloneExpiry is for how long after its last beat a twin is told of.
+// cloneExpiry is how long a clone is reported after its last beat.
 const cloneExpiry = time.Minute
 
 func (t *cloneTracker) recordBeat(n *node.Node, from netip.Addr, now time.Time) {
@@ -39,12 +39,12 @@ func (t *cloneTracker) recordBeat(n *node.Node, from netip.Addr, now time.Time) 
 	}
 }
 
-// hasDisappeared reports whether the twin has left or fallen silent, and to all others it was the node that goes by our id.
+// hasDisappeared reports whether a clone that peers preferred to us has left or gone silent.
 func (t *cloneTracker) hasDisappeared(boot uint64, now time.Time) bool {
 	return !t.lastSeen.IsZero() && t.boot >= boot && now.After(t.expiresAt)
 }
 
-// recoverFromClone comes back at once when a twin of ours has gone: its host was repaired, most likely.
+// recoverFromClone reclaims the node ID as soon as a clone disappears, usually by being repaired.
 func (g *Gossiper) recoverFromClone(now time.Time) {
 	g.mu.Lock()
 	t, boot := g.clone, g.boot.Load()
@@ -52,14 +52,14 @@ func (g *Gossiper) recoverFromClone(now time.Time) {
 	if !t.hasDisappeared(boot, now) {
 		return
 	}
-	if g.raiseBoot(t.boot); g.boot.Load() == boot { // there is no way to, so do not ask again
+	if g.raiseBoot(t.boot); g.boot.Load() == boot { // it cannot be raised, so do not retry
 		g.mu.Lock()
 		g.clone.boot = 0
 		g.mu.Unlock()
 	}
 }
 
-// raiseBoot goes on with a greater boot than a clone's.
+// raiseBoot switches to a boot number higher than the clone's.
 func (g *Gossiper) raiseBoot(cloneBoot uint64) {
 	if cloneBoot < g.boot.Load() || g.cfg.Raise == nil {
 		return
@@ -75,7 +75,7 @@ func (g *Gossiper) raiseBoot(cloneBoot uint64) {
 	g.Beat()
 }
 
-// finding tells of the twin, if it was heard lately.
+// finding returns a finding for the clone if it was seen recently.
 func (t *cloneTracker) finding(id node.ID, now time.Time) (Finding, bool) {
 	if t.lastSeen.IsZero() || now.Sub(t.lastSeen) > cloneExpiry {
 		return Finding{}, false
@@ -88,21 +88,22 @@ func (t *cloneTracker) finding(id node.ID, now time.Time) (Finding, bool) {
 const cloneRemedy = "if one host is a disk copy of the other, stop the agent on one of them, " +
 	"remove its state_dir and start it again"
 
-// Two agents with one id, since the disk of one host was copied to the other, are one node to everybody else: that with the greater boot.
-// What the other one says is dropped as old, and he looks dead, though he is not. So who hears both says so.
+// When a copied disk gives two agents the same ID, peers accept only the one with the higher boot
+// number. The other's beats are dropped as replays, so it looks dead. Nodes that see both report
+// it.
 
 const (
-	minDuplicateBeats = 3 // that many beats of the other must come: a few may just be late
+	minDuplicateBeats = 3 // required to report a duplicate; fewer may just be delayed
 	maxDuplicates     = 64
 )
 
-// duplicateKey tells rivals apart: a disk may have been copied many times.
+// duplicateKey includes the source address because a disk may have been copied many times.
 type duplicateKey struct {
 	id   node.ID
 	from netip.Addr
 }
 
-// duplicateAgent is another agent with the id of a node that is listed.
+// duplicateAgent is a second agent that uses the ID of a node in the table.
 type duplicateAgent struct {
 	firstSeen, lastSeen time.Time
 	lastBeat            beatID
@@ -110,7 +111,7 @@ type duplicateAgent struct {
 	name                string
 }
 
-// recordDuplicate notes a beat that was not taken since that of another start is the last one.
+// recordDuplicate tracks a rejected beat whose boot number and source differ from the entry's.
 func (t *Table) recordDuplicate(e *tableEntry, n *node.Node, from netip.Addr, at time.Time) {
 	if n.Boot == e.lastBeat.boot || from == e.from || at.Sub(e.receivedAt) > node.Beats(e.interval, node.SilentBeats) {
 		return
@@ -130,7 +131,7 @@ func (t *Table) recordDuplicate(e *tableEntry, n *node.Node, from netip.Addr, at
 		r = &duplicateAgent{firstSeen: at}
 		t.duplicates[key] = r
 	}
-	if r.lastBeat.precedes(n) { // else it may be one that is played again
+	if r.lastBeat.precedes(n) { // otherwise it may be a replay
 		r.lastBeat, r.lastSeen, r.name = beatID{n.Boot, n.Sequence}, at, n.Name
 		r.beats++
 	}
@@ -144,7 +145,7 @@ func (t *Table) expireDuplicates(now time.Time) {
 	}
 }
 
-// duplicateFindings tells of pairs of agents that have one id.
+// duplicateFindings returns a finding for each pair of agents that share an ID.
 func (t *Table) duplicateFindings(now time.Time) (all []Finding) {
 	if len(t.duplicates) == 0 {
 		return nil
@@ -153,7 +154,7 @@ func (t *Table) duplicateFindings(now time.Time) (all []Finding) {
 	for key, r := range t.duplicates {
 		e := t.nodes[key.id]
 		if r.beats < minDuplicateBeats || key.from == e.from || now.Sub(r.lastSeen) > node.Beats(e.interval, node.SilentBeats) {
-			continue // it is the one that is listed now, or was repaired
+			continue // it is now the node in the table, or was repaired
 		}
 		name := "a node"
 		if e.detail != nil {

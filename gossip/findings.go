@@ -22,20 +22,20 @@ func newFinding(kind, problem, remedy string, since time.Time) Finding {
 
 // The kinds of findings.
 const (
-	FindingOutage   = "outage"   // beats do not leave or cannot be received, or the interface that they leave by is gone
-	FindingLoopback = "loopback" // beats leave, but do not come back to us, as those of multicast and broadcast do
-	FindingIGMP     = "igmp"     // a switch forgets that we listen to the group
-	FindingAlone    = "alone"    // all peers fell silent at once
-	FindingLate     = "late"     // our beats leave much later than planned
-	FindingClone    = "clone"    // another agent has our node id
+	FindingOutage   = "outage"   // beats cannot be sent or received, or the interface is gone
+	FindingLoopback = "loopback" // our multicast or broadcast beats are not looped back
+	FindingIGMP     = "igmp"     // a snooping switch drops our group membership
+	FindingAlone    = "alone"    // all peers went silent at once
+	FindingLate     = "late"     // our beats are sent much later than scheduled
+	FindingClone    = "clone"    // two agents have the same node ID
 )
 
-// FindingKinds returns the kinds, for metrics that also say what is not wrong.
+// FindingKinds returns all kinds, so that metrics can report the inactive ones too.
 func FindingKinds() []string {
 	return []string{FindingOutage, FindingLoopback, FindingIGMP, FindingAlone, FindingLate, FindingClone}
 }
 
-// Findings returns what is wrong at that time, the cause before its consequences.
+// Findings returns the current problems, with causes ordered before their consequences.
 func (g *Gossiper) Findings(now time.Time) []Finding {
 	g.mu.Lock()
 	links, addr, isolation, igmp := g.links, g.announcedAddr.Addr(), g.isolation, g.snooping
@@ -93,7 +93,7 @@ func aloneFinding(nodes int, since time.Time) Finding {
 		"firewall on the gossip port, and run backhand doctor", since)
 }
 
-// multicastGroups returns the destinations of multicast.
+// multicastGroups returns the destinations of the multicast links.
 func multicastGroups(links []*link) (to []string) {
 	for _, l := range links {
 		if t := asLoopbackTransport(l.Transport); t != nil && t.Multicast() {
@@ -103,8 +103,8 @@ func multicastGroups(links []*link) (to []string) {
 	return to
 }
 
-// findingLogger logs findings when they begin and when they are over, each kind at most once a minute. Outages and clones are not
-// among them: those are logged at once where they are noticed.
+// findingLogger logs when findings appear and resolve, each kind at most once a minute. It skips
+// outages and clones, which are logged where they are detected.
 type findingLogger struct {
 	active    map[string]bool
 	nextLogAt map[string]time.Time

@@ -9,27 +9,28 @@ import (
 	"backhand/gossip/node"
 )
 
-// Focus says which nodes are listed one by one where there are more than FocusFrom. The others are known as sums.
+// Focus selects the nodes that are tracked in detail in a cluster of more than FocusFrom nodes.
+// Only aggregates are reported for the others.
 type Focus struct {
-	// Front is node.FrontOf our own id.
+	// Front is node.FrontOf applied to this node's ID.
 	Front uint64
-	// Farms has for each farm that we choose members of how many are wanted: the first ones in our order (node.Distance), of
-	// those that may be chosen. A farm that is missing is none of ours.
+	// Farms maps each farm that this node balances to the number of eligible members to track.
+	// Members are taken in order of node.Distance.
 	Farms map[string]int
-	// All says that every node is wanted.
+	// All selects every node.
 	All bool
-	// Addrs has addresses whose nodes are wanted, since somebody who is no agent announces himself from there, too.
+	// Addrs selects the nodes at addresses from which a non-agent also announces itself.
 	Addrs map[netip.Addr]bool
 }
 
 const (
-	// FocusFrom is up to how many nodes all are listed.
+	// FocusFrom is the cluster size up to which all nodes are tracked in detail.
 	FocusFrom = 1024
-	// lookupFocusDuration is for how long a node is listed that somebody asked for by its id.
+	// lookupFocusDuration is how long a node stays in focus after a lookup by ID.
 	lookupFocusDuration = 10 * time.Minute
 )
 
-// Survey returns the peers as Nodes does, but for those that the focus leaves out, which are added up.
+// Survey is like Nodes, but returns only aggregates for the peers that are out of focus.
 func (g *Gossiper) Survey(now time.Time, f Focus) ([]*node.Node, *node.Others) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -37,16 +38,16 @@ func (g *Gossiper) Survey(now time.Time, f Focus) ([]*node.Node, *node.Others) {
 	return g.table.Survey(now, f)
 }
 
-// Find returns the peer with that id, or nil. From its next beat on it is listed for a while, whatever the focus; until then
-// of a node that was out of focus only that is known which tells its beats and hops from others'.
+// Find returns the peer with the given ID, or nil, and keeps it in focus for a while. Until its
+// next beat, a node that was out of focus has only the fields that identify its beats and hops.
 func (g *Gossiper) Find(id node.ID, now time.Time) *node.Node {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.table.Find(id, now)
 }
 
-// Matching returns the peers, in focus or not, that match by what is known of everybody: name, address, state, age. The
-// function may not keep what it is given.
+// Matching returns the peers, in focus or not, for which match returns true. match sees only
+// summary fields such as name, address, state and age, and must not retain its argument.
 func (g *Gossiper) Matching(match func(*node.Node) bool) (out []*node.Node) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -59,14 +60,14 @@ func (g *Gossiper) Matching(match func(*node.Node) bool) (out []*node.Node) {
 	return out
 }
 
-// Known returns how many peers are listed or left out.
+// Known returns the number of peers, in focus or not.
 func (g *Gossiper) Known() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.table.Len()
 }
 
-// Find returns the node with that id, or nil, and notes that it is wanted.
+// Find returns the node with the given ID, or nil, and brings it into focus.
 func (t *Table) Find(id node.ID, now time.Time) *node.Node {
 	e := t.nodes[id]
 	if e == nil {
@@ -76,8 +77,9 @@ func (t *Table) Find(id node.ID, now time.Time) *node.Node {
 	return e.publishedNode(id)
 }
 
-// Survey returns the nodes in focus as AppendNodes does, and the sums of the others: nil if there are none. Who comes into
-// focus is listed from its next beat on, and of who goes out of it the detail is forgotten.
+// Survey returns the nodes in focus, like AppendNodes, and aggregates of the rest, or nil if there
+// are none. A node that enters the focus is listed from its next beat; one that leaves loses its
+// detail.
 func (t *Table) Survey(now time.Time, f Focus) ([]*node.Node, *node.Others) {
 	all := f.All || len(t.nodes) <= FocusFrom
 	var maxDistances map[string]uint64
@@ -86,9 +88,9 @@ func (t *Table) Survey(now time.Time, f Focus) ([]*node.Node, *node.Others) {
 	}
 	nodes := make([]*node.Node, 0, min(len(t.nodes), FocusFrom))
 	var others *node.Others
-	var n node.Node             // of the one that is looked at
-	var services []node.Service // of the same
-	var traffic []node.Traffic  // too
+	var n node.Node // n, services and traffic are reused for each node
+	var services []node.Service
+	var traffic []node.Traffic
 	for id, e := range t.nodes {
 		switch {
 		case all, node.Nanos(now)-e.lookedUpAt < int64(lookupFocusDuration), f.Addrs[e.addr.Addr()], e.inFocus(f.Front, maxDistances, now):
@@ -112,7 +114,7 @@ func (t *Table) Survey(now time.Time, f Focus) ([]*node.Node, *node.Others) {
 	return nodes, others
 }
 
-// maxFocusDistances returns for each farm the greatest distance that is in focus.
+// maxFocusDistances returns the greatest node.Distance that is in focus for each farm.
 func (t *Table) maxFocusDistances(now time.Time, f Focus) map[string]uint64 {
 	maxDistances := make(map[string]uint64, len(f.Farms))
 	var all []uint64
@@ -133,8 +135,8 @@ func (t *Table) maxFocusDistances(now time.Time, f Focus) map[string]uint64 {
 	return maxDistances
 }
 
-// eligibleFarm returns the farm if the node may be chosen for it, as far as it is known here; else nil: who is silent makes room for
-// another in the focus, as chains have dropped it.
+// eligibleFarm returns the named farm if the node is eligible for it, or nil. Silent nodes are not
+// eligible: chains have dropped them, so they give up their place in the focus.
 func (e *tableEntry) eligibleFarm(name string, now time.Time) *farmEntry {
 	if e.state != node.Up || e.ageAt(now) > node.Beats(e.interval, node.SilentBeats) {
 		return nil

@@ -16,44 +16,44 @@ import (
 	"backhand/gossip/wire"
 )
 
-// Config says what a [Gossiper] announces, where, and whom it believes.
+// Config configures a [Gossiper].
 type Config struct {
-	// Cluster is the name that is bound into every beat. Required.
+	// Cluster is the cluster name, to which every beat is bound. Required.
 	Cluster string
-	// ID and Boot say who we are. ID is required; Boot must be greater than at the start before.
+	// ID identifies this node and is required. Boot must increase with every start of the agent.
 	ID   node.ID
 	Boot uint64
-	// Raise is called, at most once a minute and when the other has gone, if another agent has our id and a greater boot: as long as
-	// ours is the lesser one nobody takes our beats. It returns the boot to go on with, which must
-	// be remembered over restarts, or 0 to leave things as they are. nil: they are left.
+	// Raise is called if another agent has the same ID and a higher boot number, which makes peers
+	// reject our beats: at most once a minute, and when that agent disappears. It returns a new
+	// boot number, which it must persist, or 0 to keep the current one. Optional.
 	Raise func(heard uint64) uint64
-	// Interval between two beats, from 100 ms to 60 s. Shorter means fresher figures, for which every node pays with a
-	// datagram from each of the others. Each beat is up to a tenth earlier or later, so that nodes started together do not
-	// send together. In a large cluster all nodes beat more seldom: N of them at most once in N/2000 s. Default: 1 s.
+	// Interval is the time between beats, from 100 ms to 60 s; the default is 1 s. Shorter
+	// intervals give fresher metrics and more traffic. Each beat is jittered by up to 10% so that
+	// nodes started together do not send together. With N nodes, the interval is at least N/2000 s.
 	Interval time.Duration
-	// Keys prove our beats and those of the others. nil: none, and whoever may send from an address in Accept is believed.
+	// Keys encrypt and authenticate beats. If nil, any sender within Accept is trusted.
 	Keys *wire.Keyring
-	// Accept is whose beats are taken, by source address. None: nobody's.
+	// Accept lists the source networks from which beats are accepted. If empty, none are.
 	Accept []netip.Prefix
-	// Transports carry beats and notes. Once New has returned without an error they belong to the Gossiper: Run closes them,
-	// and so does SetTransports(nil) where Run is not called. None: we are alone.
+	// Transports carry beats and notes, and may be empty. After New succeeds, the Gossiper owns
+	// them: Run closes them, or SetTransports(nil) if Run is never called.
 	Transports []Transport
-	// Describe returns what to announce. It is called for each beat, by one goroutine at a time, and should take no longer
-	// than a reading of the host's figures does. ID, Boot, Sequence, Interval, versions and Stats.SendLate are filled in
-	// afterwards. Required.
+	// Describe returns the node to announce. It is called for each beat, never concurrently, and
+	// should do nothing slower than reading the host's metrics. The Gossiper fills in ID, Boot,
+	// Sequence, Interval, the versions and Stats.SendLate. Required.
 	Describe func(now time.Time) node.Node
-	// Told is called for each note of another node whose beats are heard, with the time when it came: once, by however many
-	// transports. payload holds until Told returns. Each transport has a goroutine that calls it, several at the same time,
-	// and takes in nothing else meanwhile: it must not block. An error says that the payload is no good, which is counted as
-	// malformed, and logged now and then. nil: notes are checked and counted, and nobody is told.
+	// Told, if not nil, is called once for each accepted note, with its arrival time. payload is
+	// valid only during the call. Told runs concurrently on the transports' receive goroutines and
+	// must not block. If it returns an error, the note is counted as malformed and the error is
+	// logged, subject to throttling.
 	Told func(from node.ID, payload []byte, at time.Time) error
-	// Log takes what people should know. Default: nobody is told.
+	// Log is the logger. If nil, nothing is logged.
 	Log *slog.Logger
-	// Rand is the chance in the intervals; nobody else may use it. Default: one of our own.
+	// Rand is the source of jitter and must not be shared. If nil, a new one is created.
 	Rand *rand.Rand
 }
 
-// Gossiper announces one node and listens to the others. Its methods may be called by any number of goroutines.
+// Gossiper announces one node and tracks its peers. It is safe for concurrent use.
 type Gossiper struct {
 	cfg            Config
 	cluster        wire.Hash
@@ -62,12 +62,12 @@ type Gossiper struct {
 	acceptPrefixes atomic.Pointer[[]netip.Prefix]
 	keys           atomic.Pointer[wire.Keyring]
 	boot           atomic.Uint64
-	sequence       atomic.Uint64 // of the beat that was sent last
-	noteSequence   atomic.Uint64 // that were sent: the sequence of the last one
+	sequence       atomic.Uint64 // sequence number of the last beat sent
+	noteSequence   atomic.Uint64 // sequence number of the last note sent
 	counters       counters
 
 	leaving       atomic.Bool
-	leaveRequests chan chan struct{} // what comes is closed by the announcer when the leaving beats are out
+	leaveRequests chan chan struct{} // the announcer closes each after the shutdown beats
 	beatRequests  chan struct{}
 	changed       chan struct{}
 	started       atomic.Bool
@@ -82,20 +82,20 @@ type Gossiper struct {
 	table         *Table
 	isolation     isolationDetector
 	snooping      snoopingDetector
-	announcedAddr netip.AddrPort // that we announced last
+	announcedAddr netip.AddrPort
 	clone         cloneTracker
-	links         []*link // never changed, but replaced
+	links         []*link // copy on write
 	runCtx        context.Context
-	receivers     sync.WaitGroup // of the goroutines that receive
+	receivers     sync.WaitGroup
 }
 
-// link is a transport in use.
+// link is a transport in use, with its health.
 type link struct {
 	Transport
 	health linkHealth
 }
 
-// New checks the configuration and returns a Gossiper that does nothing until Run.
+// New validates cfg and returns a Gossiper, which is idle until Run is called.
 func New(cfg Config) (*Gossiper, error) {
 	switch {
 	case cfg.Cluster == "":
@@ -129,8 +129,8 @@ func New(cfg Config) (*Gossiper, error) {
 	return g, nil
 }
 
-// Run announces and listens until ctx ends. Then it closes the transports, and returns when all that it started has
-// ended. Other than for a second call of Run the error is nil: what the network does ends nothing.
+// Run sends and receives beats until ctx is done, then closes the transports and waits for its
+// goroutines. It returns an error only if called twice; network errors never stop it.
 func (g *Gossiper) Run(ctx context.Context) error {
 	if !g.started.CompareAndSwap(false, true) {
 		return errors.New("gossip: Run called more than once")
@@ -156,8 +156,8 @@ func (g *Gossiper) Run(ctx context.Context) error {
 	return nil
 }
 
-// SetTransports replaces the transports, for a configuration that was read anew. Those that are not in the list any more
-// are closed; so are all of them once Run has ended.
+// SetTransports replaces the transports on a configuration reload. It closes those that are no
+// longer in the list. After Run has ended, it closes all of them.
 func (g *Gossiper) SetTransports(list []Transport) {
 	g.mu.Lock()
 	ended := g.runCtx != nil && g.runCtx.Err() != nil
@@ -178,7 +178,7 @@ func (g *Gossiper) SetTransports(list []Transport) {
 	}
 	gone := slices.DeleteFunc(slices.Clone(g.links), func(l *link) bool { return slices.Contains(links, l) })
 	g.links = links
-	g.mu.Unlock() // taking leave may take a while
+	g.mu.Unlock() // Close may be slow
 	for _, l := range gone {
 		if err := l.Close(); err != nil {
 			g.cfg.Log.Warn("cannot close gossip transport", "to", l.String(), "err", err)
@@ -186,23 +186,23 @@ func (g *Gossiper) SetTransports(list []Transport) {
 	}
 }
 
-// SetAccept replaces Config.Accept. It holds for every beat that comes from now on; nodes that are listed stay.
+// SetAccept replaces Config.Accept for future beats. Known nodes stay in the table.
 func (g *Gossiper) SetAccept(accept []netip.Prefix) {
 	accept = slices.Clone(accept)
 	g.acceptPrefixes.Store(&accept)
 }
 
-// SetKeys replaces Config.Keys. It holds for every beat that comes from now on, and a beat of ours tells of it at once; nodes
-// that are listed stay, as long as what they send is taken.
+// SetKeys replaces Config.Keys for future beats, and announces the change at once. Known nodes stay
+// in the table as long as their beats are accepted.
 func (g *Gossiper) SetKeys(keys *wire.Keyring) {
 	g.keys.Store(keys)
 	g.Beat()
 }
 
-// Latest returns boot and sequence of the beat that was sent last; the sequence is 0 before the first.
+// Latest returns the boot and sequence numbers of the last beat sent; sequence is 0 if none was.
 func (g *Gossiper) Latest() (boot, sequence uint64) { return g.boot.Load(), g.sequence.Load() }
 
-// SetInterval replaces Config.Interval, from the next beat on.
+// SetInterval replaces Config.Interval, starting with the next beat.
 func (g *Gossiper) SetInterval(d time.Duration) error {
 	if d < wire.MinInterval || d > wire.MaxInterval {
 		return fmt.Errorf("gossip: the interval is %v, want %v to %v", d, wire.MinInterval, wire.MaxInterval)
@@ -211,18 +211,18 @@ func (g *Gossiper) SetInterval(d time.Duration) error {
 	return nil
 }
 
-// Beat announces a change of state soon: at once, or if that would make more than five beats a second, a little later. It
-// does not wait.
+// Beat requests an extra beat to announce a state change, and does not block. The beat is sent at
+// once, or delayed to keep the rate at five per second.
 func (g *Gossiper) Beat() {
 	select {
 	case g.beatRequests <- struct{}{}:
-	default: // one is under way that will tell of this change too
+	default: // the pending request covers this change too
 	}
 }
 
-// Leave says that this node is about to stop: from now on every beat does. It sends three such beats, 50 ms apart, so that
-// hardly any peer misses them all, and returns when they are out, or ctx or Run has ended. If Run was never called, there
-// is nobody to tell.
+// Leave marks all further beats as leaving and sends three of them 50 ms apart, so that peers are
+// unlikely to miss all. It returns when they are sent, ctx is done or Run has ended, and
+// immediately if Run was never called.
 func (g *Gossiper) Leave(ctx context.Context) {
 	g.leaving.Store(true)
 	if !g.started.Load() {
@@ -243,8 +243,8 @@ func (g *Gossiper) Leave(ctx context.Context) {
 	}
 }
 
-// Nodes returns the peers, in no order: also those that are silent or have left, until that is an hour ago. The nodes
-// never change.
+// Nodes returns the peers in unspecified order, including those that went silent or left within the
+// last hour. The returned nodes are immutable.
 func (g *Gossiper) Nodes(now time.Time) []*node.Node {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -252,14 +252,13 @@ func (g *Gossiper) Nodes(now time.Time) []*node.Node {
 	return g.table.AppendNodes(make([]*node.Node, 0, g.table.Len()))
 }
 
-// Changed returns a channel on which something comes if a beat was taken since the last time. One value stands for any
-// number of beats.
+// Changed returns a channel that is signaled when a beat is accepted. Signals are coalesced.
 func (g *Gossiper) Changed() <-chan struct{} { return g.changed }
 
-// Counters returns what was counted up to now.
+// Counters returns the current totals.
 func (g *Gossiper) Counters() Counters { return g.counters.snapshot() }
 
-// setAnnouncedAddr notes the address that we announce, and returns the transports to do it by.
+// setAnnouncedAddr records this node's announced address and returns the current links.
 func (g *Gossiper) setAnnouncedAddr(addr netip.AddrPort) []*link {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -267,7 +266,6 @@ func (g *Gossiper) setAnnouncedAddr(addr netip.AddrPort) []*link {
 	return g.links
 }
 
-// hasNoLinks reports whether there is nobody to announce to.
 func (g *Gossiper) hasNoLinks() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()

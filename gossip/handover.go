@@ -8,7 +8,8 @@ import (
 	"backhand/gossip/wire"
 )
 
-// handoverState is what a Gossiper leaves to that of the next process. Other versions read it: names stay as they are.
+// handoverState is passed as JSON to the next process. Other versions read it: keep the field
+// names.
 type handoverState struct {
 	Sequence, Notes uint64
 	Nodes           []handoverNode
@@ -16,12 +17,13 @@ type handoverState struct {
 
 type handoverNode struct {
 	Node  *node.Node
-	Ago   time.Duration // since it was heard
-	Brief bool          // it is out of focus
+	Ago   time.Duration // time since its last beat
+	Brief bool          // the node is out of focus
 }
 
-// HandOver closes the transports, without a word to the others, and returns what a Gossiper of another process needs to go on with
-// the same id and boot, as JSON. If that one fails, resume is to be called before there are transports again.
+// HandOver closes the transports without notifying peers, and returns the JSON state with which a
+// new process continues under the same ID and boot number. If that process fails, call resume
+// before setting transports again.
 func (g *Gossiper) HandOver() (state []byte, resume func(), err error) {
 	g.SetTransports(nil)
 	now := time.Now()
@@ -33,7 +35,7 @@ func (g *Gossiper) HandOver() (state []byte, resume func(), err error) {
 	g.mu.Unlock()
 	state, err = json.Marshal(e)
 	return state, func() {
-		// Nobody takes a number again that the other one may have used.
+		// Skip the sequence numbers that the other process may have used.
 		elapsed := time.Since(now)
 		minGap := min(minExtraBeatDelay, time.Duration(float64(g.interval.Load())*(1-node.Jitter)))
 		g.sequence.Add(1 + uint64(elapsed/minGap))
@@ -41,11 +43,11 @@ func (g *Gossiper) HandOver() (state []byte, resume func(), err error) {
 	}, err
 }
 
-// TakeOver goes on where HandOver has ended; it is called before Run. The time in between, in which nobody listened, does not
-// count against any node.
+// TakeOver restores the state returned by HandOver, and must be called before Run. The time between
+// the two calls does not count towards any node's age.
 func (g *Gossiper) TakeOver(state []byte) error {
 	var e handoverState
-	err := json.Unmarshal(state, &e) // what it can read of it is of use
+	err := json.Unmarshal(state, &e) // use whatever could be decoded
 	g.sequence.Store(e.Sequence)
 	g.noteSequence.Store(e.Notes)
 	now := time.Now()

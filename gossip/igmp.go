@@ -7,35 +7,37 @@ import (
 	"backhand/gossip/node"
 )
 
-// A switch that snoops IGMP sends a group only to ports behind which somebody has reported that he listens. A host reports
-// that when it joins and whenever a querier asks, and the switch forgets it some minutes after the last time: 260 s by RFC
-// 2236. Where there is no querier nobody asks. So everything works at first, and then all peers are gone together, though
-// our own beats still come back.
+// A switch with IGMP snooping forwards a group only to ports that have reported membership. Hosts
+// report when they join and when a querier asks, and the switch expires the entry after a few
+// minutes (260 s in RFC 2236). Without a querier, gossip therefore works at first, and then all
+// peers disappear together while our own beats are still looped back.
 const (
-	minSnoopingTimeout = 100 * time.Second // after the group was joined
+	minSnoopingTimeout = 100 * time.Second // after joining the group
 	maxSnoopingTimeout = 600 * time.Second
-	// rejoinInterval is how often the group is left and joined again while that lasts. That makes the kernel report, unless some
-	// other program on this host has joined the group too. It is a crutch: each time beats may have been lost for a while.
+	// rejoinInterval is how often the group is rejoined, which makes the kernel send a report
+	// unless another local program has joined it too. This is only a workaround: beats may still be
+	// lost.
 	rejoinInterval = time.Minute
-	// rejoinRecoveryBeats is how many beats after that a node must be heard, if it is because of it.
+	// rejoinRecoveryBeats is how soon after a rejoin a peer must be heard for it to count as the
+	// cause.
 	rejoinRecoveryBeats = 3
-	// rejoinWorkaroundDuration is how long the crutch stays in use, although peers are heard, once it was seen to help twice.
+	// rejoinWorkaroundDuration is how long rejoining continues after it has helped twice.
 	rejoinWorkaroundDuration = time.Hour
 )
 
-// groupMembership is what is known of the groups that were joined.
+// groupMembership summarizes the state of the joined multicast groups.
 type groupMembership struct {
-	joinedAt   time.Time // when the last of them was; zero: there is none
-	loopbackAt time.Time // when one of our own beats came back last
+	joinedAt   time.Time // the latest join; zero if there is no group
+	loopbackAt time.Time // when one of our own beats was last looped back
 }
 
-// snoopingDetector recognises such a switch. It has no lock and no clock.
+// snoopingDetector detects IGMP snooping without a querier. It does no locking and reads no clock.
 type snoopingDetector struct {
 	phase           snoopingPhase
-	since           time.Time          // when it was first suspected
-	lostBoots       map[node.ID]uint64 // boots of the nodes that fell silent together
-	silentAfter     time.Duration      // from the join to the silence
-	workaroundUntil time.Time          // of phase proven
+	since           time.Time          // when snooping was first suspected
+	lostBoots       map[node.ID]uint64 // boot numbers of the nodes that went silent together
+	silentAfter     time.Duration      // time from the join to the silence
+	workaroundUntil time.Time          // end of snoopingConfirmed
 
 	rejoinedAt time.Time
 }
@@ -44,12 +46,12 @@ type snoopingPhase uint8
 
 const (
 	snoopingNone      snoopingPhase = iota
-	snoopingSuspected               // all peers fell silent as if it were so
-	snoopingRecovered               // joining again has helped, as it seems; if it is so, they will be silent once more
-	snoopingConfirmed               // they were; and as long as we join again and again nobody is lost
+	snoopingSuspected               // all peers went silent in the typical pattern
+	snoopingRecovered               // a rejoin seems to have helped; waiting for a recurrence
+	snoopingConfirmed               // the silence recurred; rejoining periodically
 )
 
-// update takes the nodes that are listed, and says whether to leave the groups and to join them again.
+// update advances the state machine and reports whether the groups should be rejoined.
 func (s *snoopingDetector) update(nodes []*node.Node, m groupMembership, now time.Time) (rejoin bool) {
 	silent, last := silentTogether(nodes, now)
 	matches := s.matchesPattern(silent, last, m)
@@ -92,13 +94,14 @@ func (s *snoopingDetector) update(nodes []*node.Node, m groupMembership, now tim
 	return true
 }
 
-// matchesPattern reports whether all peers fell silent together, at the time for it, and our own beats have come back since.
+// matchesPattern reports whether all peers went silent together, a typical snooping timeout after
+// the join, while our own beats were still looped back.
 func (s *snoopingDetector) matchesPattern(silent []*node.Node, last time.Time, m groupMembership) bool {
 	after := last.Sub(m.joinedAt)
 	return len(silent) > 0 && after >= minSnoopingTimeout && after <= maxSnoopingTimeout && m.loopbackAt.After(last)
 }
 
-// recordSilence notes who recordSilence silent, and has the groups joined again at once.
+// recordSilence enters phase p, records the silent nodes and requests an immediate rejoin.
 func (s *snoopingDetector) recordSilence(p snoopingPhase, silent []*node.Node, last time.Time, m groupMembership, now time.Time) (rejoin bool) {
 	s.phase, s.silentAfter, s.rejoinedAt, s.workaroundUntil = p, last.Sub(m.joinedAt), now, now.Add(rejoinWorkaroundDuration)
 	s.lostBoots = make(map[node.ID]uint64, len(silent))
@@ -108,8 +111,8 @@ func (s *snoopingDetector) recordSilence(p snoopingPhase, silent []*node.Node, l
 	return true
 }
 
-// checkRecovery is asked when somebody is heard after all. If that is one of the lost, not started anew, and right after we have
-// joined again, then that may be why. If not, then it was something else.
+// checkRecovery is called when a peer is heard again. It credits the rejoin if a lost node returned
+// right after it without having restarted. Otherwise it resets the detector.
 func (s *snoopingDetector) checkRecovery(nodes []*node.Node, now time.Time) bool {
 	for _, n := range nodes {
 		boot, lost := s.lostBoots[n.ID]
@@ -123,12 +126,12 @@ func (s *snoopingDetector) checkRecovery(nodes []*node.Node, now time.Time) bool
 	return false
 }
 
-// shouldReport reports whether people should hear of it. A single peer may as well have died when it fell silent.
+// shouldReport reports whether to raise a finding. A single silent peer may simply have died.
 func (s *snoopingDetector) shouldReport() bool {
 	return s.phase == snoopingConfirmed || s.phase != snoopingNone && len(s.lostBoots) > 1
 }
 
-// finding says what is wrong with the switch behind those destinations.
+// finding describes the problem for the given multicast destinations.
 func (s *snoopingDetector) finding(to string) Finding {
 	const format = "%s like a switch with IGMP snooping but no querier: %s went silent %v after " +
 		"this host joined %s, although it receives its own beats; as a workaround, the agent rejoins " +

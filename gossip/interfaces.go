@@ -8,30 +8,31 @@ import (
 	"strings"
 )
 
-// SocketConfig says where beats go and by which way.
+// SocketConfig specifies the destination, interface and source address of beats.
 type SocketConfig struct {
 	Destination Destination
-	// Interface that beats leave by and are heard on, by name. Default: the one that has Source.
+	// Interface names the interface to send and receive on. The default is the one that has Source.
 	Interface string
-	// Source address of beats. Default: the first address of Interface. One of the two must be given. If it is of IPv4 and the
-	// destination of IPv6, or the other way round, it only says which interface is meant, and beats leave from the first
-	// address that this has of the destination's kind: of IPv6, one that is valid beyond the local network, if there is one.
+	// Source is the source address; the default is the first address of Interface. One of the two
+	// must be set. If Source and Destination differ in address family, Source only selects the
+	// interface, whose first address of the destination's family is used (not link-local, if
+	// possible).
 	Source netip.Addr
 }
 
-// sendPath is a SocketConfig with the blanks filled in.
+// sendPath is the interface and source address that a SocketConfig resolves to.
 type sendPath struct {
 	ifi    *net.Interface
 	source netip.Addr
 }
 
-// hostInterface is an interface of this host with its addresses.
+// hostInterface is a local network interface with its addresses.
 type hostInterface struct {
 	net.Interface
 	addrs []netip.Prefix
 }
 
-// findSendPath looks for interface and source address among those of this host.
+// findSendPath resolves cfg against the host's current interfaces.
 func findSendPath(cfg SocketConfig) (sendPath, error) {
 	ifaces, err := listInterfaces()
 	if err != nil {
@@ -57,7 +58,7 @@ func chooseSendPath(ifaces []hostInterface, cfg SocketConfig) (sendPath, error) 
 	return h.sendPath(source, cfg.Destination.Addr.Addr().Is4())
 }
 
-// chooseInterface returns the one of that name or, if the name is empty, the one that has the source.
+// chooseInterface returns the named interface or, if name is empty, the one that has source.
 func chooseInterface(ifaces []hostInterface, name string, source netip.Addr) (*hostInterface, error) {
 	if name == "" && !source.IsValid() {
 		return nil, fmt.Errorf("no interface or source address is set: "+
@@ -74,8 +75,8 @@ func chooseInterface(ifaces []hostInterface, name string, source netip.Addr) (*h
 	return nil, fmt.Errorf("no interface has the address %v: want one of %s", source, formatInterfaces(ifaces))
 }
 
-// sendPath returns the one by this interface to IPv4 or IPv6: from source, if it is of that family, or else from its first
-// address. The source need not be an address of this very interface: hosts behind routed links keep theirs on another one.
+// sendPath returns the path through h from source or, if source is of the wrong family, from h's
+// first address. source may belong to another interface, as is common on hosts with routed links.
 func (h *hostInterface) sendPath(source netip.Addr, is4 bool) (sendPath, error) {
 	first := h.firstAddr(is4)
 	if !first.IsValid() {
@@ -86,14 +87,14 @@ func (h *hostInterface) sendPath(source netip.Addr, is4 bool) (sendPath, error) 
 		source = first
 	}
 	if source.Is6() && source.IsLinkLocalUnicast() {
-		// Without it the kernel does not know which network is meant. By number, since package net remembers names for a minute.
+		// The kernel needs the zone. Use the index, because package net caches names for a minute.
 		source = source.WithZone(strconv.Itoa(h.Index))
 	}
 	return sendPath{ifi: &h.Interface, source: source}, nil
 }
 
-// firstAddr returns the firstAddr address of IPv4 or IPv6, link-local ones of IPv6 last. Before those come the ones that are a network by
-// themselves, as shared addresses are: the kernel lists the newest of IPv6 firstAddr.
+// firstAddr returns the first address of the family. For IPv6, link-local addresses rank last, and
+// just above them /128 addresses, which are often virtual IPs: the kernel lists the newest first.
 func (h *hostInterface) firstAddr(is4 bool) (found netip.Addr) {
 	for _, p := range h.addrs {
 		switch a := p.Addr(); {
@@ -107,7 +108,6 @@ func (h *hostInterface) firstAddr(is4 bool) (found netip.Addr) {
 	return found
 }
 
-// familyName returns the name that people know it by.
 func familyName(is4 bool) string {
 	if is4 {
 		return "IPv4"
@@ -115,8 +115,7 @@ func familyName(is4 bool) string {
 	return "IPv6"
 }
 
-// hasAddr reports whether the address is one of the interface's own. All of 127.0.0.0/8 belongs to lo, which lists only the
-// first.
+// hasAddr reports whether a belongs to h. All of 127.0.0.0/8 belongs to the loopback interface.
 func (h *hostInterface) hasAddr(a netip.Addr) bool {
 	for _, p := range h.addrs {
 		if p.Addr() == a || a.IsLoopback() && h.Flags&net.FlagLoopback != 0 && p.Contains(a) {
@@ -126,7 +125,7 @@ func (h *hostInterface) hasAddr(a netip.Addr) bool {
 	return false
 }
 
-// listInterfaces lists those of the host, with their addresses.
+// listInterfaces returns the host's interfaces with their addresses.
 func listInterfaces() ([]hostInterface, error) {
 	list, err := net.Interfaces()
 	if err != nil {
@@ -150,7 +149,7 @@ func listInterfaces() ([]hostInterface, error) {
 	return ifaces, nil
 }
 
-// formatInterfaces lists interfaces with their addresses for people: "lo 127.0.0.1, eth0 10.58.4.1".
+// formatInterfaces formats interfaces for error messages: "lo 127.0.0.1, eth0 10.58.4.1".
 func formatInterfaces(ifaces []hostInterface) string {
 	var all []string
 	for _, h := range ifaces {

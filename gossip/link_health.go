@@ -10,22 +10,23 @@ import (
 )
 
 const (
-	// maxUnloopedBeats is how many beats are sent, and for how long at least, before it is said that none of them has come back.
+	// Loopback is reported as broken after this many beats and this much time without one
+	// returning.
 	maxUnloopedBeats = 5
 	loopbackTimeout  = 3 * time.Second
 )
 
-// loopbackTransport is what a Transport has of which every datagram comes back to us too, and to other agents on this host: that of
-// multicast and broadcast.
+// loopbackTransport is a multicast or broadcast Transport, whose datagrams are also delivered to
+// the sender and to other agents on this host.
 type loopbackTransport interface {
-	// Rejoin leaves the group and joins it again, so that switches hear of us. If there is no group, as with broadcast, it is
-	// errors.ErrUnsupported.
+	// Rejoin leaves and rejoins the group, which sends a membership report to the switches. It
+	// returns errors.ErrUnsupported for broadcast.
 	Rejoin() error
-	// Multicast reports whether there is a group.
+	// Multicast reports whether the transport uses a multicast group.
 	Multicast() bool
 }
 
-// asLoopbackTransport returns t as a looper, or nil if it is none.
+// asLoopbackTransport unwraps t and returns it as a loopbackTransport, or nil if it is not one.
 func asLoopbackTransport(t Transport) loopbackTransport {
 	if w, ok := t.(*Watched); ok {
 		t, _, _ = w.current()
@@ -34,34 +35,33 @@ func asLoopbackTransport(t Transport) loopbackTransport {
 	return l
 }
 
-// linkHealth is what is known of how a link works. Its methods may be called by several goroutines.
+// linkHealth tracks the errors and the loopback of one link. It is safe for concurrent use.
 type linkHealth struct {
 	mu        sync.Mutex
-	sendErr   error     // of the last beat
-	pathErr   error     // what a Watched found wrong
-	downSince time.Time // since when one of them is not nil
-	joinedAt  time.Time // when the transport was opened, or its group joined again
+	sendErr   error     // from the last beat
+	pathErr   error     // from Watched.checkPath
+	downSince time.Time // since when sendErr or pathErr has been set
+	joinedAt  time.Time // when the transport was opened or last rejoined its group
 
 	recvFailing      atomic.Bool // the last Receive failed
-	recvFailures     int         // such times in a row
-	recvErr          error       // if they are many
-	recvFailingSince time.Time   // since when
+	recvFailures     int         // consecutive failures
+	recvErr          error       // set after maxConsecutiveFailures
+	recvFailingSince time.Time
 
-	loopbackAt      time.Time // when a beat of ours came back last
-	unloopedBeats   int       // beats that were sent since
-	firstUnloopedAt time.Time // when the first of these was
+	loopbackAt      time.Time // when one of our own beats last came back
+	unloopedBeats   int       // beats sent since then
+	firstUnloopedAt time.Time
 }
 
-// outageChange is what a note has changed.
+// outageChange is the effect of an event on a link's outage state.
 type outageChange uint8
 
 const (
 	outageUnchanged outageChange = iota
-	outageBegan                  // an outage
-	outageEnded                  // an outage
+	outageBegan
+	outageEnded
 )
 
-// recordSendAttempt notes that a beat is about to leave.
 func (h *linkHealth) recordSendAttempt(now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -71,18 +71,17 @@ func (h *linkHealth) recordSendAttempt(now time.Time) {
 	h.unloopedBeats++
 }
 
-// recordSendResult notes how it left.
 func (h *linkHealth) recordSendResult(err error, now time.Time) outageChange {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.sendErr = err
 	if err != nil {
-		h.unloopedBeats = max(0, h.unloopedBeats-1) // it cannot come back
+		h.unloopedBeats = max(0, h.unloopedBeats-1) // an unsent beat cannot come back
 	}
 	return h.updateOutageLocked(now)
 }
 
-// recordPathCheck notes what is wrong with the way, or nil.
+// recordPathCheck records the result of Watched.checkPath.
 func (h *linkHealth) recordPathCheck(err error, now time.Time) outageChange {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -90,7 +89,7 @@ func (h *linkHealth) recordPathCheck(err error, now time.Time) outageChange {
 	return h.updateOutageLocked(now)
 }
 
-// updateOutageLocked is called with mu held.
+// updateOutageLocked starts or ends an outage. h.mu must be held.
 func (h *linkHealth) updateOutageLocked(now time.Time) outageChange {
 	bad, was := h.sendErr != nil || h.pathErr != nil, !h.downSince.IsZero()
 	switch {
@@ -104,7 +103,6 @@ func (h *linkHealth) updateOutageLocked(now time.Time) outageChange {
 	return outageUnchanged
 }
 
-// recordReceiveError notes that the link could not receive.
 func (h *linkHealth) recordReceiveError(err error, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -117,7 +115,7 @@ func (h *linkHealth) recordReceiveError(err error, now time.Time) {
 	}
 }
 
-// recordReceiveSuccess notes that it could. It is called for every datagram.
+// recordReceiveSuccess clears the receive errors. It is called for every datagram.
 func (h *linkHealth) recordReceiveSuccess() {
 	if !h.recvFailing.Load() {
 		return
@@ -128,52 +126,52 @@ func (h *linkHealth) recordReceiveSuccess() {
 	h.recvFailures, h.recvErr = 0, nil
 }
 
-// receiveOutage returns since when the link cannot receive, and why; nil: it can.
+// receiveOutage returns the start and cause of a receive outage; err is nil if there is none.
 func (h *linkHealth) receiveOutage() (since time.Time, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.recvFailingSince, h.recvErr
 }
 
-// sendOutage returns since when something keeps beats from leaving, and what; nil: nothing does.
+// sendOutage returns the start and cause of a send outage; err is nil if there is none.
 func (h *linkHealth) sendOutage() (since time.Time, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.pathErr != nil { // it says more than a system call does
+	if h.pathErr != nil { // more informative than the system call's error
 		return h.downSince, h.pathErr
 	}
 	return h.downSince, h.sendErr
 }
 
-// recordJoin notes that the transport is another one, or its group was joined again.
+// recordJoin records that the transport was opened or rejoined its group.
 func (h *linkHealth) recordJoin(now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.joinedAt, h.unloopedBeats = now, 0
 }
 
-// recordLoopback notes that a beat of ours came back.
+// recordLoopback records that one of our own beats came back.
 func (h *linkHealth) recordLoopback(now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.loopbackAt, h.unloopedBeats = now, 0
 }
 
-// loopbackMissing reports whether beats leave, but none comes back, and since when.
+// loopbackMissing reports whether, and since when, beats are sent but none comes back.
 func (h *linkHealth) loopbackMissing(now time.Time) (since time.Time, missing bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.firstUnloopedAt, h.unloopedBeats >= maxUnloopedBeats && now.Sub(h.firstUnloopedAt) >= loopbackTimeout
 }
 
-// membership returns when the link was joined last, and when a beat of ours came back last.
+// membership returns the times of the link's last join and last looped-back beat.
 func (h *linkHealth) membership() groupMembership {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return groupMembership{joinedAt: h.joinedAt, loopbackAt: h.loopbackAt}
 }
 
-// rejoinGroup leaves the group of the link and joins it again.
+// rejoinGroup leaves and rejoins the link's multicast group.
 func (l *link) rejoinGroup(now time.Time) error {
 	t := asLoopbackTransport(l.Transport)
 	if t == nil {
@@ -181,7 +179,7 @@ func (l *link) rejoinGroup(now time.Time) error {
 	}
 	err := t.Rejoin()
 	if w, ok := l.Transport.(*Watched); ok && err != nil && !errors.Is(err, errors.ErrUnsupported) {
-		w.receiveFailures.Store(maxConsecutiveFailures) // it may have left the group and be in none now: open it anew
+		w.receiveFailures.Store(maxConsecutiveFailures) // force a reopen: it may be in no group now
 	}
 	if err != nil {
 		return err
@@ -190,13 +188,13 @@ func (l *link) rejoinGroup(now time.Time) error {
 	return nil
 }
 
-// networkCheckInterval is how often the network is looked at: what a change of it costs in beats must be over within two intervals.
+// networkCheckInterval is short enough to recover from a network change within two beat intervals.
 const networkCheckInterval = 250 * time.Millisecond
 
-// maxNetworkCheckGap is how long after the last look another one comes too late to judge anybody by it.
+// maxNetworkCheckGap is the gap between checks above which this process is assumed to have stalled.
 const maxNetworkCheckGap = time.Second
 
-// monitorNetwork looks at the network until ctx ends.
+// monitorNetwork checks the network periodically until ctx is done.
 func (g *Gossiper) monitorNetwork(ctx context.Context) {
 	changes := openNetlinkMonitor()
 	defer changes.close()
@@ -212,7 +210,7 @@ func (g *Gossiper) monitorNetwork(ctx context.Context) {
 		now := time.Now()
 		late := now.Sub(last) > maxNetworkCheckGap
 		last = now
-		if late { // this process stood still: what the others said meanwhile waits to be read, and nobody is silent
+		if late { // peers only look silent because their beats are still unread
 			continue
 		}
 		g.checkNetwork(now, changes.pollChanges())
@@ -221,13 +219,13 @@ func (g *Gossiper) monitorNetwork(ctx context.Context) {
 	}
 }
 
-// checkNetwork has transports opened anew whose way has changed, and groups joined again that a switch forgets, and asks whether it
-// is ourselves whom nobody is heard by.
+// checkNetwork reopens transports whose path has changed, updates the isolation and snooping
+// detectors, and rejoins the multicast groups if necessary.
 func (g *Gossiper) checkNetwork(now time.Time, changes bool) {
 	g.mu.Lock()
 	links := g.links
 	g.mu.Unlock()
-	var m groupMembership // of all groups together
+	var m groupMembership // merged over all groups
 	for _, l := range links {
 		g.checkLink(l, now, changes)
 		if t := asLoopbackTransport(l.Transport); t != nil && t.Multicast() {
@@ -246,7 +244,7 @@ func (g *Gossiper) checkNetwork(now time.Time, changes bool) {
 		return
 	}
 	for _, l := range links {
-		_ = l.rejoinGroup(now) // what is wrong shows when the next beat is sent
+		_ = l.rejoinGroup(now) // errors surface when the next beat is sent
 	}
 }
 
@@ -257,7 +255,7 @@ func (g *Gossiper) checkLink(l *link, now time.Time, changes bool) {
 	}
 	reopened, err := w.checkPath(now, changes)
 	if errors.Is(err, net.ErrClosed) {
-		return // it is a link no more
+		return // the link has been removed
 	}
 	g.logOutage(l, l.health.recordPathCheck(err, now))
 	if reopened {
@@ -267,7 +265,7 @@ func (g *Gossiper) checkLink(l *link, now time.Time, changes bool) {
 	}
 }
 
-// logOutage logs once when beats of a link begin to stay away, and once when that is over.
+// logOutage logs the start or the end of a send outage.
 func (g *Gossiper) logOutage(l *link, t outageChange) {
 	switch t {
 	case outageBegan:
@@ -278,7 +276,7 @@ func (g *Gossiper) logOutage(l *link, t outageChange) {
 	}
 }
 
-// merge returns what holds for both together.
+// merge returns the later of each pair of times.
 func (m groupMembership) merge(o groupMembership) groupMembership {
 	if o.joinedAt.After(m.joinedAt) {
 		m.joinedAt = o.joinedAt

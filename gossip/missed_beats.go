@@ -8,19 +8,21 @@ import (
 )
 
 const (
-	// quietAfterBeats is how many beats in a row may not come of a node until it counts as quiet. They are few: what is done about
-	// it takes a while, and chains shall not have dropped anybody by then.
+	// quietAfterBeats is the number of missed beats after which a node is quiet. It is small so
+	// that recovery can finish before chains drop the node.
 	quietAfterBeats = 2
-	// silenceSpreadIntervals is how many intervals apart nodes that fell silent together were heard last.
+	// silenceSpreadIntervals is how many intervals apart nodes may go silent to count as
+	// simultaneous.
 	silenceSpreadIntervals = 2
-	// minIsolationPeers is how many nodes must fall silent together for us to suspect ourselves. One or two may well be gone.
+	// minIsolationPeers is how many peers must go silent together to suggest that this host is cut
+	// off.
 	minIsolationPeers = 3
 )
 
-// isQuiet reports whether a node has missed its last beats.
+// isQuiet reports whether n has missed its last beats.
 func isQuiet(n *node.Node, now time.Time) bool { return now.Sub(n.Heard) > n.Beats(quietAfterBeats) }
 
-// anyNodeActive reports whether any node is anyNodeActive at all.
+// anyNodeActive reports whether any node is not quiet.
 func (t *Table) anyNodeActive(now time.Time) bool {
 	for _, e := range t.nodes {
 		if now.Sub(e.receivedAt) <= node.Beats(e.interval, quietAfterBeats) {
@@ -30,7 +32,7 @@ func (t *Table) anyNodeActive(now time.Time) bool {
 	return false
 }
 
-// nodeSummaries returns all nodes as far as everybody is known, without their farms.
+// nodeSummaries returns the summary fields of all nodes, without their farms.
 func (t *Table) nodeSummaries() []*node.Node {
 	all, out := make([]node.Node, len(t.nodes)), make([]*node.Node, 0, len(t.nodes))
 	for id, e := range t.nodes {
@@ -41,8 +43,8 @@ func (t *Table) nodeSummaries() []*node.Node {
 	return out
 }
 
-// silentTogether returns the nodes that fell silent together, and when the last beat came of all, if not one is heard any more.
-// Who had been silent before is not among them, nor who has left.
+// silentTogether returns, if all nodes are quiet, those that went silent simultaneously and the
+// time of the last beat. It excludes nodes that were silent earlier or have left.
 func silentTogether(nodes []*node.Node, now time.Time) (together []*node.Node, last time.Time) {
 	for _, n := range nodes {
 		if !isQuiet(n, now) {
@@ -60,24 +62,24 @@ func silentTogether(nodes []*node.Node, now time.Time) (together []*node.Node, l
 	return together, last
 }
 
-// isolationDetector is that of a node against itself: if all peers fall silent at once, then rather this host is deaf than all of
-// them are dead. It lasts until most of them are heard again. It has no lock and no clock.
+// isolationDetector assumes that this host is cut off if all peers go silent at once, until most of
+// them are heard again. It does no locking and reads no clock.
 type isolationDetector struct {
-	since time.Time              // when anybody was heard last; zero: there is no suspicion
-	nodes map[node.ID]silentPeer // that fell silent together
+	since time.Time              // time of the last beat received; zero if not isolated
+	nodes map[node.ID]silentPeer // the peers that went silent together
 }
 
-// silentPeer is a node as it was heard last.
+// silentPeer is the last known state of a peer that went silent.
 type silentPeer struct {
 	addr    netip.AddrPort
-	quietAt time.Time // from then on
+	quietAt time.Time // when it counts as quiet
 }
 
 func newSilentPeer(n *node.Node) silentPeer {
 	return silentPeer{addr: n.Addr, quietAt: n.Heard.Add(n.Beats(quietAfterBeats))}
 }
 
-// update takes all nodes that are known, and begins or ends the suspicion.
+// update begins or ends the isolation, given all known nodes.
 func (s *isolationDetector) update(nodes []*node.Node, now time.Time) {
 	if !s.isIsolated() {
 		if together, last := silentTogether(nodes, now); len(together) >= minIsolationPeers {
@@ -88,7 +90,7 @@ func (s *isolationDetector) update(nodes []*node.Node, now time.Time) {
 		}
 		return
 	}
-	active := 0 // newcomers count: they may be the same hosts, set up anew
+	active := 0 // includes new nodes, which may be the same hosts reinstalled
 	for _, n := range nodes {
 		if !isQuiet(n, now) {
 			active++
@@ -107,17 +109,17 @@ func (s *isolationDetector) update(nodes []*node.Node, now time.Time) {
 
 func (s *isolationDetector) isIsolated() bool { return !s.since.IsZero() }
 
-// Suspects returns the nodes that are silent now because, as it seems, this host is cut off from beats, and their addresses:
-// at least three peers were heard, and all fell silent within two intervals of one another. Those to which TCP still
-// connects should stay in use as if they had just been heard (node.Node.Kept), even when they are listed no more. There are
-// none while there is no such suspicion; it ends for a node with its next beat, and for all when most are heard again.
+// Suspects returns the addresses of the peers that are silent because this host appears to be cut
+// off from gossip: at least three peers all went silent within two intervals of each other. Those
+// that still accept TCP connections should stay in use (node.Node.Kept), even after they expire
+// from the table. A peer leaves the set with its next beat, and all do once most are heard again.
 func (g *Gossiper) Suspects(now time.Time) map[node.ID]netip.AddrPort {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	var all map[node.ID]netip.AddrPort
 	for id, s := range g.isolation.nodes {
 		if !now.After(s.quietAt) {
-			continue // who is heard needs nobody's help
+			continue // it is sending beats again
 		}
 		if all == nil {
 			all = make(map[node.ID]netip.AddrPort, len(g.isolation.nodes))

@@ -6,11 +6,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// netlinkMonitor is a netlink socket on which the kernel tells that an interface or an address has changed (rtnetlink(7)). What exactly
-// it says is not read: whoever wants to know looks at the interfaces. It is for one goroutine.
+// netlinkMonitor is an rtnetlink(7) socket that signals interface and address changes. The messages
+// are not parsed; callers list the interfaces again. It is not safe for concurrent use.
 type netlinkMonitor struct{ fd int }
 
-// openNetlinkMonitor returns one that knows nothing, so that the interfaces are looked at every few seconds, if the system has none.
+// openNetlinkMonitor returns an inert monitor if netlink is unavailable, leaving periodic checks.
 func openNetlinkMonitor() *netlinkMonitor {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_ROUTE)
 	if err != nil {
@@ -24,16 +24,16 @@ func openNetlinkMonitor() *netlinkMonitor {
 	return &netlinkMonitor{fd: fd}
 }
 
-// pollChanges reports whether something has changed since the call before. It does not wait.
+// pollChanges reports whether anything has changed since the last call. It does not block.
 func (n *netlinkMonitor) pollChanges() (changed bool) {
 	if n.fd < 0 {
 		return false
 	}
-	var b [1]byte // the rest of a message is thrown away
+	var b [1]byte // the rest of each message is discarded
 	for range 1000 {
 		_, _, err := unix.Recvfrom(n.fd, b[:], unix.MSG_DONTWAIT)
 		switch {
-		case err == nil, errors.Is(err, unix.ENOBUFS): // more news than the socket could hold
+		case err == nil, errors.Is(err, unix.ENOBUFS): // ENOBUFS: the socket buffer overflowed
 			changed = true
 		case errors.Is(err, unix.EINTR):
 		default:

@@ -11,20 +11,21 @@ import (
 )
 
 const (
-	// MaxNote is how many bytes a note can say.
+	// MaxNote is the maximum size of a note's payload in bytes.
 	MaxNote = wire.MaxNote
 
-	// maxNotesPerSecond is how many notes a second are taken of one node.
+	// maxNotesPerSecond limits the notes accepted from one node.
 	maxNotesPerSecond = 500
-	// noteReplayWindow is how far a note may be behind the newest of its node: notes that leave together may change places.
+	// noteReplayWindow is how far a reordered note may lag behind its node's newest one.
 	noteReplayWindow = 64
 )
 
-// Tell tells all other nodes something by a note, over all transports at once. payload has 1 to MaxNote bytes; it is not kept.
-// Whom it does not reach, or who is new, does not come to know: what must be known is to be told again.
+// Tell sends a note to all other nodes on all transports. payload must have 1 to MaxNote bytes and
+// is not retained. Delivery is unreliable and new nodes miss earlier notes, so repeat important
+// ones.
 //
-// Nothing leaves before our first beat, or if there are no transports: nobody would take it, which is no error. It is one if
-// the note could leave by none of the transports. Beats say in the log why, if they cannot leave either.
+// Before the first beat, or without transports, Tell sends nothing and returns nil, because no peer
+// would accept the note. It returns an error if sending fails on every transport.
 func (g *Gossiper) Tell(payload []byte) error {
 	n := wire.Note{ID: g.cfg.ID, Boot: g.boot.Load(), Sequence: g.noteSequence.Add(1), Payload: payload}
 	b, err := wire.AppendNote(nil, &n, g.cluster, g.keys.Load())
@@ -54,7 +55,7 @@ func (g *Gossiper) Tell(payload []byte) error {
 	return nil
 }
 
-// handleNote judges a datagram that is a note, if anything, and comes from where one may come from.
+// handleNote processes a datagram that has the note flag and comes from an accepted address.
 func (r *receiver) handleNote(b []byte, from netip.Addr) {
 	g, n := r.g, &r.note
 	if err := r.parser.ParseNote(b, g.keys.Load(), n); err != nil {
@@ -62,7 +63,7 @@ func (r *receiver) handleNote(b []byte, from netip.Addr) {
 		return
 	}
 	if n.ID == g.cfg.ID && n.Key == 0 && g.keys.Load().Sealing() != 0 {
-		r.recordDrop(DropUnsealed, b, from, nil) // ours are sealed
+		r.recordDrop(DropUnsealed, b, from, nil) // our own notes are encrypted
 		return
 	}
 	now := time.Now()
@@ -84,27 +85,27 @@ func (r *receiver) handleNote(b []byte, from netip.Addr) {
 		if err := g.cfg.Told(n.ID, n.Payload, now); err != nil {
 			r.recordDrop(DropMalformed, b, from, fmt.Errorf("note from node %s: %w", n.ID.Short(), err))
 		}
-	default: // a clone of ours is told of by its beats
+	default: // a clone is reported through its beats
 		r.recordDrop(DropStranger, b, from, nil)
 	}
 }
 
-// noteState is what came of the notes of a node. As of beats, those that came sealed are compared with no others: what somebody
-// without a key said in the name of the node counts for nothing then.
+// noteState holds the replay and rate-limit state for one node's notes. As with beats, encrypted
+// notes are compared only with each other, so that a sender without a key cannot suppress them.
 type noteState struct {
 	all, encrypted replayWindow
-	periodStart    time.Time // when the second began in which taken counts
+	periodStart    time.Time // start of the second that accepted counts
 	accepted       int
 }
 
-// replayWindow has which notes of a node came, of its last boot.
+// replayWindow records which notes of a node's latest boot have been received.
 type replayWindow struct {
 	boot   uint64
-	newest uint64 // sequence
-	seen   uint64 // a bit for each of the noteWindow up to the newest: the lowest is its own
+	newest uint64 // highest sequence number
+	seen   uint64 // bit i is set if note newest-i was received
 }
 
-// isNew reports whether that note did not come yet, as far as is remembered.
+// isNew reports whether n is neither a duplicate nor too old for the window.
 func (h *replayWindow) isNew(n *wire.Note) bool {
 	switch {
 	case n.Boot != h.boot:
@@ -116,21 +117,20 @@ func (h *replayWindow) isNew(n *wire.Note) bool {
 	return behind < noteReplayWindow && h.seen&(1<<behind) == 0
 }
 
-// markSeen notes that it came.
 func (h *replayWindow) markSeen(n *wire.Note) {
 	switch {
 	case n.Boot > h.boot:
 		*h = replayWindow{boot: n.Boot, newest: n.Sequence, seen: 1}
-	case n.Boot < h.boot: // of one without a key, before the boot that was made up
+	case n.Boot < h.boot: // an unencrypted note has claimed a higher boot number
 	case n.Sequence > h.newest:
 		h.seen = h.seen<<(n.Sequence-h.newest) | 1
 		h.newest = n.Sequence
 	default:
-		h.seen |= 1 << (h.newest - n.Sequence) // if it is further behind, there is no such bit
+		h.seen |= 1 << (h.newest - n.Sequence) // a no-op beyond the window
 	}
 }
 
-// allowNote reports whether one more note may be taken at that time, and counts it if so.
+// allowNote reports whether the rate limit allows another note, and counts it if so.
 func (t *noteState) allowNote(at time.Time) bool {
 	if since := at.Sub(t.periodStart); since < 0 || since >= time.Second {
 		t.periodStart, t.accepted = at, 0
@@ -142,8 +142,9 @@ func (t *noteState) allowNote(at time.Time) bool {
 	return true
 }
 
-// ObserveNote reports whether a note may be taken that came at that time: [Updated], else why not. It may if the beats of its
-// node are heard, with the same boot, and sealed if those are. It keeps nothing of n. No note makes a node heard.
+// ObserveNote returns [Updated] if a note received at the given time is acceptable, or else the
+// reason for rejecting it. Its node must be sending beats with the same boot number, and the note
+// must be encrypted if the beats are. A note does not refresh the node's age. n is not retained.
 func (t *Table) ObserveNote(n *wire.Note, at time.Time) Result {
 	if n.ID == t.self {
 		if n.Boot == t.boot || n.Boot == t.previousBoot {
@@ -164,7 +165,7 @@ func (t *Table) ObserveNote(n *wire.Note, at time.Time) Result {
 		return Unsealed
 	case n.Boot < boot:
 		return Replay
-	case n.Boot > boot: // its beats will come, or none of them is sealed
+	case n.Boot > boot: // no beat of that boot has arrived yet, or no encrypted one
 		return Stranger
 	}
 	if e.notes == nil {

@@ -9,25 +9,26 @@ import (
 )
 
 const (
-	// DefaultPort is the port of beats if none is given. It is that of the ancestor's examples.
+	// DefaultPort is the default gossip port, taken from mod_backhand's examples.
 	DefaultPort = 4445
 
-	// MaxPeers is how many there may be, and how many addresses they may have altogether: each costs a datagram a beat.
+	// MaxPeers limits the peers and their total addresses. Each address costs a datagram per beat.
 	MaxPeers = 1024
 
-	maxHostName  = 253 // bytes of a name, and of one of its labels: RFC 1035
+	maxHostName  = 253 // maximum bytes in a name and in a label (RFC 1035)
 	maxHostLabel = 63
 )
 
-// Peer is whom a [Unicast] sends beats to: one address, all addresses of a host name, or all that SRV records name.
+// Peer is a destination of a [Unicast] transport: an IP address, a host name or an SRV name.
 type Peer struct {
 	// Host is an IP address, a host name, or the name of SRV records.
 	Host string
-	// Port is 0 for SRV records, which have their own.
+	// Port is 0 for an SRV name, whose records include the port.
 	Port uint16
 }
 
-// ParsePeer reads "10.58.4.9:4445", "[fd58:4::9]:4445", "web.example.com:4445" or "_backhand._udp.example.com".
+// ParsePeer parses a peer such as "10.58.4.9:4445", "[fd58:4::9]:4445", "web.example.com:4445" or
+// "_backhand._udp.example.com".
 func ParsePeer(s string) (Peer, error) {
 	p, problem := parsePeer(strings.TrimSpace(s))
 	if problem != "" {
@@ -36,7 +37,7 @@ func ParsePeer(s string) (Peer, error) {
 	return p, nil
 }
 
-// parsePeer says what is wanted if it is no peer.
+// parsePeer parses s, or explains why it is invalid.
 func parsePeer(s string) (p Peer, problem string) {
 	const example = "want address:port, name:port or an SRV name, such as 10.58.4.9:4445, " +
 		"web.example.com:4445 or _backhand._udp.example.com"
@@ -70,7 +71,7 @@ func parsePeer(s string) (p Peer, problem string) {
 	return p, ""
 }
 
-// peerAddrProblem says what is wanted of an address that is not that of another host; "" if it may be.
+// peerAddrProblem explains why a cannot be the address of a peer, or returns "" if it can.
 func peerAddrProblem(a netip.Addr) string {
 	switch {
 	case a.Zone() != "":
@@ -83,14 +84,14 @@ func peerAddrProblem(a netip.Addr) string {
 	return ""
 }
 
-// IsHostAddr reports whether the address may be that of a host, and means the same to all others.
+// IsHostAddr reports whether a is a unicast address that means the same on every host.
 func IsHostAddr(a netip.Addr) bool {
 	a = a.Unmap()
 	return a.IsValid() && a.Zone() == "" && !a.IsUnspecified() && !a.IsMulticast() &&
 		a != netip.AddrFrom4([4]byte{255, 255, 255, 255}) && !(a.Is6() && a.IsLinkLocalUnicast())
 }
 
-// isHostName reports whether DNS may know a name. The last label of one is no number: so "10.58.4" is a slip.
+// isHostName reports whether s is a valid DNS name. A numeric last label, as in "10.58.4", is not.
 func isHostName(s string) bool {
 	s = strings.TrimSuffix(s, ".")
 	if len(s) > maxHostName {
@@ -117,10 +118,10 @@ func isHostLabel(s string) bool {
 	return true
 }
 
-// IsSRV reports whether the peers are those that SRV records name.
+// IsSRV reports whether p is an SRV name.
 func (p Peer) IsSRV() bool { return p.Port == 0 }
 
-// AddrPort returns the address, or the zero AddrPort for a name.
+// AddrPort returns the peer's address, or the zero AddrPort if p is a name.
 func (p Peer) AddrPort() netip.AddrPort {
 	a, err := netip.ParseAddr(p.Host)
 	if err != nil {
@@ -129,7 +130,7 @@ func (p Peer) AddrPort() netip.AddrPort {
 	return netip.AddrPortFrom(a, p.Port)
 }
 
-// String returns the form that ParsePeer reads.
+// String returns p in the form that ParsePeer accepts.
 func (p Peer) String() string {
 	if p.IsSRV() {
 		return p.Host

@@ -12,16 +12,17 @@ import (
 )
 
 const (
-	// readBufferSize is more than any beat or note has, so that one too long shows as such.
+	// readBufferSize exceeds the largest valid datagram, so that oversized ones are detected.
 	readBufferSize = 2048
-	// A transport that cannot receive is asked again after a pause, which doubles from the first to the longest.
+	// Bounds of the exponential backoff after a receive error.
 	minReceiveBackoff = 10 * time.Millisecond
 	maxReceiveBackoff = time.Second
-	// maxNodesForReplyBeat is how many nodes there may be for a newcomer to be answered at once: of more, enough beat in any moment.
+	// maxNodesForReplyBeat is the largest cluster in which a new node gets an immediate beat in
+	// reply. In larger ones, enough nodes are sending at any moment.
 	maxNodesForReplyBeat = 256
 )
 
-// receiver takes in what comes over one transport. It is used by one goroutine.
+// receiver processes the datagrams of one transport. It is used by one goroutine.
 type receiver struct {
 	g      *Gossiper
 	link   *link
@@ -30,7 +31,7 @@ type receiver struct {
 	note   wire.Note
 }
 
-// receiveLoop listens until the transport is closed.
+// receiveLoop reads datagrams until the transport is closed.
 func (g *Gossiper) receiveLoop(ctx context.Context, l *link) {
 	r := receiver{g: g, link: l, parser: wire.NewParser(g.cluster)}
 	buf := make([]byte, readBufferSize)
@@ -58,7 +59,7 @@ func (g *Gossiper) receiveLoop(ctx context.Context, l *link) {
 	}
 }
 
-// sleepContext returns false if ctx ends before the time is over.
+// sleepContext sleeps for d. It returns false if ctx is done first.
 func sleepContext(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -70,7 +71,7 @@ func sleepContext(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// handleDatagram judges one datagram. Where it came from is asked before it is looked at.
+// handleDatagram processes one datagram. It checks the source address before parsing anything.
 func (r *receiver) handleDatagram(b []byte, from netip.Addr) {
 	g := r.g
 	g.counters.received.Add(1)
@@ -88,11 +89,11 @@ func (r *receiver) handleDatagram(b []byte, from netip.Addr) {
 		return
 	}
 	if n := &r.beat.Node; n.ID == g.cfg.ID && n.Key == 0 && g.keys.Load().Sealing() != 0 {
-		r.recordDrop(DropUnsealed, b, from, nil) // ours are sealed; this is no clone, but somebody who has no key
+		r.recordDrop(DropUnsealed, b, from, nil) // our beats are encrypted, so this is not a clone
 		return
 	}
-	// A beat says where requests are to go. That may be another address than it came from, but none of which we would take no
-	// beats either: or whoever may send one could have our clients' requests sent out of the cluster's networks.
+	// The announced address may differ from the source but must be accepted too. Otherwise any
+	// sender of beats could direct client requests to hosts outside the cluster's networks.
 	if a := r.beat.Node.Addr.Addr(); a != from && !g.acceptsAddr(a) {
 		r.recordDrop(DropAddress, b, from, nil)
 		return
@@ -108,8 +109,9 @@ func (r *receiver) handleDatagram(b []byte, from netip.Addr) {
 		case g.changed <- struct{}{}:
 		default:
 		}
-		// A node that has just started wants to know its peers before it takes requests. One that is heard for the first time,
-		// or again after the network between us was parted, has not heard us either, and takes no requests of ours before it does.
+		// Reply at once to a node that has just started, is new, or is back after a partition: it
+		// needs to know its peers, and it rejects our requests until it has received one of our
+		// beats.
 		if (r.beat.Node.Sequence <= startupBeats || result == Added || wasSilent) && nodeCount <= maxNodesForReplyBeat {
 			g.Beat()
 		}
@@ -128,9 +130,9 @@ func (r *receiver) handleDatagram(b []byte, from netip.Addr) {
 	}
 }
 
-// acceptsAddr is asked for every datagram that anybody sends, and allocates nothing.
+// acceptsAddr checks from against Config.Accept. It runs for every datagram and does not allocate.
 func (g *Gossiper) acceptsAddr(from netip.Addr) bool {
-	from = from.WithZone("") // which no prefix contains
+	from = from.WithZone("") // prefixes never contain a zoned address
 	for _, p := range *g.acceptPrefixes.Load() {
 		if p.Contains(from) {
 			return true
@@ -139,12 +141,12 @@ func (g *Gossiper) acceptsAddr(from netip.Addr) bool {
 	return false
 }
 
-// recordDrop counts a datagram that is not taken, and logs each reason at most once a minute.
+// recordDrop counts a dropped datagram, and logs each reason at most once a minute.
 func (r *receiver) recordDrop(reason Reason, b []byte, from netip.Addr, err error) {
 	g := r.g
 	g.counters.dropped[reason].Add(1)
 	if reason == DropReplay {
-		return // with two transports to the same peers every beat comes twice
+		return // normal with two transports to the same peers
 	}
 	if !g.dropLogThrottle[reason].allow(time.Since(g.start)) {
 		return
@@ -176,7 +178,7 @@ func (r *receiver) recordDrop(reason Reason, b []byte, from netip.Addr, err erro
 	case DropFull:
 		log.Warn("dropped beats: too many nodes", "name", r.beat.Node.Name,
 			"limit", MaxNodes)
-	case DropStranger: // as happens for a moment when one of the two has just started
+	case DropStranger: // normal just after either node has started
 		log.Info("dropped notes from a node whose beats are not received", "id", r.note.ID.String())
 	case DropFlood:
 		log.Warn("dropped notes from a node that exceeds the rate limit", "id", r.note.ID.String(),
@@ -186,7 +188,7 @@ func (r *receiver) recordDrop(reason Reason, b []byte, from netip.Addr, err erro
 	}
 }
 
-// handleClone reports an agent that has our id. Two of them are one node to everybody else: that with the greater boot.
+// handleClone reports another agent with our ID. Peers accept only the higher boot number.
 func (r *receiver) handleClone(from netip.Addr) {
 	g := r.g
 	g.counters.clones.Add(1)

@@ -14,51 +14,49 @@ import (
 	"time"
 )
 
-// Resolver looks names up. A [*net.Resolver] is one.
+// Resolver looks up DNS names. [*net.Resolver] implements it.
 type Resolver interface {
 	// LookupNetIP returns the addresses of a host; network is "ip4" or "ip6".
 	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
-	// LookupSRV returns SRV records; service and proto are empty, and name is the whole name.
+	// LookupSRV returns SRV records. It is called with the full name and no service or proto.
 	LookupSRV(ctx context.Context, service, proto, name string) (cname string, records []*net.SRV, err error)
 }
 
 const (
-	// A name is looked up again every lookupInterval, give or take a tenth; after an error sooner at first: the pause doubles
-	// from lookupAgain.
+	// Names are resolved every lookupInterval ±10%. After an error, retries back off exponentially
+	// from minLookupRetryDelay.
 	lookupInterval      = 30 * time.Second
 	minLookupRetryDelay = time.Second
-	// lookupTimeout is how long one may take, with all the hosts that its SRV records name.
-	lookupTimeout = 10 * time.Second
-	// maxConcurrentLookups is how many names are looked up at a time.
+	// lookupTimeout covers one peer, including all targets of its SRV records.
+	lookupTimeout        = 10 * time.Second
 	maxConcurrentLookups = 8
 )
 
-// peerResolver knows the addresses of peers. Names are looked up in the background, each by a goroutine of its own; whoever
-// wants the addresses gets those of last time.
+// peerResolver caches the addresses of unicast peers. One goroutine per name refreshes them.
 type peerResolver struct {
-	self        netip.AddrPort // left out of the addresses, which are of its family
+	self        netip.AddrPort // excluded from the results; selects the address family
 	resolver    Resolver
 	log         *slog.Logger
-	lookupSlots chan struct{} // one for each lookup under way
+	lookupSlots chan struct{} // semaphore for concurrent lookups
 
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
 	peers     []*resolvedPeer
 	addrs     atomic.Pointer[[]netip.AddrPort]
-	mu        sync.Mutex // of publish, and of the addrs of those peers that are names
-	truncated bool       // there are more than MaxPeers, which was said
+	mu        sync.Mutex // guards publishAddrs and the addrs of peers that are names
+	truncated bool       // there are more than MaxPeers addresses, and this was logged
 }
 
-// resolvedPeer is a peer with the addresses that were found last.
+// resolvedPeer is a peer with its last known addresses.
 type resolvedPeer struct {
 	Peer
 	addrs []netip.AddrPort
 
-	// Only the goroutine of the name uses these.
-	targets   []lookupTarget          // that its addresses are of; of a host name it is itself the only one
-	hostAddrs map[string][]netip.Addr // of the targets
-	failures  int                     // lookups in a row
+	// Only the peer's refreshLoop uses these fields.
+	targets   []lookupTarget          // the SRV targets, or just the host name itself
+	hostAddrs map[string][]netip.Addr // by target host
+	failures  int                     // consecutive failed lookups
 }
 
 type lookupTarget struct {
@@ -66,7 +64,7 @@ type lookupTarget struct {
 	port uint16
 }
 
-// newPeerResolver starts to look up the names. What the one before, if there was one, knows of them holds until more is known.
+// newPeerResolver starts resolving peers, beginning with the results of previous, which may be nil.
 func newPeerResolver(cfg *UnicastConfig, peers []Peer, previous *peerResolver) *peerResolver {
 	ctx, cancel := context.WithCancel(context.Background())
 	d := &peerResolver{
@@ -74,7 +72,7 @@ func newPeerResolver(cfg *UnicastConfig, peers []Peer, previous *peerResolver) *
 	}
 	for _, p := range peers {
 		if d.findPeer(p) != nil {
-			continue // it is there twice
+			continue // duplicate
 		}
 		k := previous.findPeer(p)
 		if k == nil {
@@ -85,7 +83,7 @@ func newPeerResolver(cfg *UnicastConfig, peers []Peer, previous *peerResolver) *
 		}
 		d.peers = append(d.peers, k)
 	}
-	d.publishAddrs() // before anybody else can
+	d.publishAddrs() // no other goroutine is running yet
 	for _, k := range d.peers {
 		if !k.AddrPort().IsValid() {
 			d.wg.Go(func() { d.refreshLoop(ctx, k) })
@@ -94,7 +92,7 @@ func newPeerResolver(cfg *UnicastConfig, peers []Peer, previous *peerResolver) *
 	return d
 }
 
-// findPeer returns what the directory knows of a peer, or nil.
+// findPeer returns the entry for p, or nil. d may be nil.
 func (d *peerResolver) findPeer(p Peer) *resolvedPeer {
 	if d == nil {
 		return nil
@@ -106,18 +104,17 @@ func (d *peerResolver) findPeer(p Peer) *resolvedPeer {
 	return d.peers[i]
 }
 
-// hasSamePeers reports whether the directory is that of these peers.
 func (d *peerResolver) hasSamePeers(peers []Peer) bool {
 	return slices.EqualFunc(d.peers, peers, func(k *resolvedPeer, p Peer) bool { return k.Peer == p })
 }
 
-// close ends all lookups, and returns when they have ended.
+// close cancels all lookups and waits for them.
 func (d *peerResolver) close() {
 	d.cancel()
 	d.wg.Wait()
 }
 
-// refreshLoop looks a name up again and again until the context ends.
+// refreshLoop resolves a peer periodically until ctx is done.
 func (d *peerResolver) refreshLoop(ctx context.Context, k *resolvedPeer) {
 	for {
 		select {
@@ -141,7 +138,7 @@ func (d *peerResolver) refreshLoop(ctx context.Context, k *resolvedPeer) {
 	}
 }
 
-// resolvePeer learns the addresses of a peer. Those that could not be looked up now stay as they were; then there is an error.
+// resolvePeer updates a peer's addresses. Names that fail keep their old ones and yield an error.
 func (d *peerResolver) resolvePeer(ctx context.Context, k *resolvedPeer) error {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
@@ -160,7 +157,7 @@ func (d *peerResolver) resolvePeer(ctx context.Context, k *resolvedPeer) error {
 			addrs = append(addrs, netip.AddrPortFrom(a, t.port))
 		}
 		if len(addrs) > MaxPeers {
-			addrs = addrs[:MaxPeers+1] // of which publish cuts the last one, and says so
+			addrs = addrs[:MaxPeers+1] // publishAddrs drops the extra one and logs a warning
 			break
 		}
 	}
@@ -169,7 +166,7 @@ func (d *peerResolver) resolvePeer(ctx context.Context, k *resolvedPeer) error {
 	return firstErr
 }
 
-// resolveTargets learns the hosts that a peer stands for. If it cannot, they stay as they were.
+// resolveTargets updates the peer's target hosts. On error it leaves them unchanged.
 func (d *peerResolver) resolveTargets(ctx context.Context, k *resolvedPeer) error {
 	if !k.IsSRV() {
 		k.targets = []lookupTarget{{k.Host, k.Port}}
@@ -182,14 +179,14 @@ func (d *peerResolver) resolveTargets(ctx context.Context, k *resolvedPeer) erro
 	return err
 }
 
-// lookUpSRV returns the hosts that the SRV records of a name stand for, at least one.
+// lookUpSRV returns the targets of name's SRV records, at least one.
 func lookUpSRV(ctx context.Context, resolver Resolver, name string) (targets []lookupTarget, err error) {
 	_, records, err := resolver.LookupSRV(ctx, "", "", name)
 	if err != nil {
 		return nil, err
 	}
 	for _, r := range records[:min(len(records), MaxPeers)] {
-		if r.Port != 0 && isHostName(r.Target) { // "." says that there is no such service
+		if r.Port != 0 && isHostName(r.Target) { // "." means that the service is unavailable
 			targets = append(targets, lookupTarget{r.Target, r.Port})
 		}
 	}
@@ -200,8 +197,8 @@ func lookUpSRV(ctx context.Context, resolver Resolver, name string) (targets []l
 	return targets, nil
 }
 
-// LookUp returns the addresses that a peer stands for, at most that many: its own, those of its name, or those of the hosts that
-// its SRV records name. An error says what could not be looked up; there may be addresses all the same.
+// LookUp resolves p to at most limit addresses, following SRV records if necessary. It may return
+// both addresses and an error if only some lookups fail.
 func (p Peer) LookUp(ctx context.Context, resolver Resolver, limit int) (addrs []netip.AddrPort, err error) {
 	if a := p.AddrPort(); a.IsValid() {
 		return []netip.AddrPort{a}, nil
@@ -230,7 +227,7 @@ func (p Peer) LookUp(ctx context.Context, resolver Resolver, limit int) (addrs [
 	return addrs, err
 }
 
-// resolveHost returns the addresses of a host to which our socket can send.
+// resolveHost returns the addresses of host that match the socket's address family.
 func (d *peerResolver) resolveHost(ctx context.Context, host string) ([]netip.Addr, error) {
 	is4 := d.self.Addr().Is4()
 	network := "ip6"
@@ -251,11 +248,11 @@ func (d *peerResolver) resolveHost(ctx context.Context, host string) ([]netip.Ad
 		return nil, fmt.Errorf("%s has no %s address to match gossip.listen %v", host, familyName(is4),
 			d.self)
 	}
-	slices.SortFunc(found, netip.Addr.Compare) // name servers tell them in ever another order
+	slices.SortFunc(found, netip.Addr.Compare) // name servers rotate the order
 	return found[:min(len(found), MaxPeers+1)], nil
 }
 
-// setPeerAddrs takes over the addresses of a peer.
+// setPeerAddrs stores a peer's addresses and publishes them if they have changed.
 func (d *peerResolver) setPeerAddrs(k *resolvedPeer, addrs []netip.AddrPort) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -266,7 +263,7 @@ func (d *peerResolver) setPeerAddrs(k *resolvedPeer, addrs []netip.AddrPort) {
 	d.publishAddrs()
 }
 
-// recordLookupResult says it once when a name cannot be looked up any more, and once when it can be again.
+// recordLookupResult counts failures, and logs when a name stops or resumes resolving.
 func (d *peerResolver) recordLookupResult(k *resolvedPeer, err error) {
 	switch {
 	case err != nil && k.failures == 0:
@@ -281,7 +278,7 @@ func (d *peerResolver) recordLookupResult(k *resolvedPeer, err error) {
 	}
 }
 
-// publishAddrs puts together the addresses of all peers, each once. It is called with mu held, but for the first time.
+// publishAddrs stores the union of all addresses. d.mu must be held, except during construction.
 func (d *peerResolver) publishAddrs() {
 	seen := map[netip.AddrPort]bool{d.self: true}
 	addrs := []netip.AddrPort{}
@@ -304,5 +301,4 @@ func (d *peerResolver) publishAddrs() {
 	d.addrs.Store(&addrs)
 }
 
-// currentAddrs returns the addresses that are known at the moment.
 func (d *peerResolver) currentAddrs() []netip.AddrPort { return *d.addrs.Load() }

@@ -14,21 +14,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// socketBufferSize is how many bytes the kernel is asked to keep while we are busy: some 8,000 beats.
+// socketBufferSize is the requested size of the kernel's receive buffer: about 8,000 beats.
 const socketBufferSize = 4 << 20
 
-// socketPair is what multicast and broadcast have in common: one socket on the port, which all agents of the host share, and
-// one to send from, since beats must carry our source address and a socket on all addresses would take any.
+// socketPair is the Transport for multicast and broadcast. It receives on a wildcard socket whose
+// port all local agents share, and sends from a second socket that is bound to our source address.
 type socketPair struct {
 	dst      Destination
 	ifi      *net.Interface
 	recvConn *net.UDPConn
 	sendConn *net.UDPConn
-	sendOOB  []byte // control message that goes with every beat; nil: none
-	recvOOB  []byte // for control messages that come in; only Receive uses it
+	sendOOB  []byte // control message sent with every datagram; may be nil
+	recvOOB  []byte // buffer for received control messages; only Receive uses it
 }
 
-// Open listens at the destination, by multicast or broadcast as its address says.
+// Open opens a multicast or broadcast transport, depending on the address of dst.
 func Open(dst Destination, cfg SocketConfig) (Transport, error) {
 	cfg.Destination = dst
 	if dst.Multicast() {
@@ -37,7 +37,7 @@ func Open(dst Destination, cfg SocketConfig) (Transport, error) {
 	return ListenBroadcast(cfg)
 }
 
-// openSocketPair opens both sockets. Those of multicast have more to be set then.
+// openSocketPair opens both sockets. The caller sets any multicast options.
 func openSocketPair(dst Destination, w sendPath) (*socketPair, error) {
 	all := netip.IPv6Unspecified()
 	is4 := dst.Addr.Addr().Is4()
@@ -53,7 +53,7 @@ func openSocketPair(dst Destination, w sendPath) (*socketPair, error) {
 		_ = in.Close()
 		return nil, fmt.Errorf("gossip to %v: send from %v: %w", dst, w.source, err)
 	}
-	// Nobody reads what is sent to that socket, so let the kernel keep as little of it as it can.
+	// The send socket is never read, so minimize its receive buffer.
 	_ = out.SetReadBuffer(1)
 	s := &socketPair{dst: dst, ifi: w.ifi, recvConn: in, sendConn: out, recvOOB: make([]byte, unix.CmsgSpace(unix.SizeofInet6Pktinfo))}
 	if err := newMulticastOptions(in, is4).enablePacketInfo(); err != nil {
@@ -62,7 +62,7 @@ func openSocketPair(dst Destination, w sendPath) (*socketPair, error) {
 	return s, nil
 }
 
-// listenUDP opens a socket of the address's own family: one of IPv6 takes nothing of IPv4.
+// listenUDP opens a socket for the family of addr only; IPv6 sockets are not dual-stack.
 func listenUDP(addr netip.AddrPort, control func(network, address string, c syscall.RawConn) error) (*net.UDPConn, error) {
 	network := "udp6"
 	if addr.Addr().Is4() {
@@ -76,8 +76,8 @@ func listenUDP(addr netip.AddrPort, control func(network, address string, c sysc
 	return c.(*net.UDPConn), nil
 }
 
-// setReuseAddrAndBuffer lets several agents of one host listen on the port, and asks for a buffer that holds a burst from a large cluster.
-// The system may grant less of it: then more beats get lost on a busy host, and nothing else.
+// setReuseAddrAndBuffer lets local agents share the port, and requests a buffer that holds a burst
+// from a large cluster. If the kernel grants less, a busy host merely loses more beats.
 func setReuseAddrAndBuffer(_, _ string, c syscall.RawConn) error {
 	var err error
 	if e := c.Control(func(fd uintptr) {
@@ -91,7 +91,7 @@ func setReuseAddrAndBuffer(_, _ string, c syscall.RawConn) error {
 	return err
 }
 
-// closeWithError closes the sockets and says what could not be done with them.
+// closeWithError closes the sockets and returns an error for the failed operation.
 func (s *socketPair) closeWithError(op string, err error) error {
 	_ = s.Close()
 	return fmt.Errorf("gossip to %v: %s on interface %q: %w", s.dst, op, s.ifi.Name, err)
@@ -116,24 +116,24 @@ func (s *socketPair) Receive(b []byte) (int, netip.AddrPort, error) {
 	}
 }
 
-// normalizeAddrPort returns an address as files have it: IPv4 as such, and without the interface that link-local IPv6 came by.
+// normalizeAddrPort unmaps an IPv4-mapped address and removes any IPv6 zone.
 func normalizeAddrPort(a netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(a.Addr().Unmap().WithZone(""), a.Port())
 }
 
-// matchesPacketInfo reports whether a datagram was sent to our destination and came by our interface. Linux hands to a socket on all
-// addresses what comes for any group that any program of the host has joined (IP_MULTICAST_ALL in ip(7)), and of course
-// what is sent to this host alone.
+// matchesPacketInfo reports whether a datagram was sent to our destination and arrived on our
+// interface. On Linux, a wildcard socket also receives unicast datagrams and those for any group
+// joined by any local program (IP_MULTICAST_ALL in ip(7)).
 func (s *socketPair) matchesPacketInfo(oob []byte) bool {
 	for len(oob) > 0 {
 		h, data, rest, err := unix.ParseOneSocketControlMessage(oob)
 		switch {
 		case err != nil:
 			return false
-		// struct in_pktinfo: interface, our address, destination; 4 bytes each.
+		// struct in_pktinfo: interface, local address and destination, 4 bytes each.
 		case h.Level == unix.IPPROTO_IP && h.Type == unix.IP_PKTINFO && len(data) >= unix.SizeofInet4Pktinfo:
 			return s.matchesDestination(netip.AddrFrom4([4]byte(data[8:12])), data[:4])
-		// struct in6_pktinfo: destination, 16 bytes, and interface, 4.
+		// struct in6_pktinfo: destination (16 bytes) and interface (4 bytes).
 		case h.Level == unix.IPPROTO_IPV6 && h.Type == unix.IPV6_PKTINFO && len(data) >= unix.SizeofInet6Pktinfo:
 			return s.matchesDestination(netip.AddrFrom16([16]byte(data[:16])), data[16:20])
 		}
@@ -149,7 +149,7 @@ func (s *socketPair) matchesDestination(dst netip.Addr, ifindex []byte) bool {
 
 // Close implements [Transport].
 func (s *socketPair) Close() error {
-	_ = s.sendConn.Close() // closing twice is no error here,
+	_ = s.sendConn.Close() // closing twice is not an error,
 	_ = s.recvConn.Close() // and closing a datagram socket loses nothing
 	return nil
 }
@@ -157,8 +157,8 @@ func (s *socketPair) Close() error {
 // String implements [Transport].
 func (s *socketPair) String() string { return s.dst.String() }
 
-// ListenMulticast joins the group of the destination on one interface. Beats leave by it with the destination's TTL, and
-// are looped back, so that several agents of one host hear one another.
+// ListenMulticast joins the destination group on one interface. Beats are sent on that interface
+// with the destination's TTL, and are looped back so that agents on the same host see each other.
 func ListenMulticast(cfg SocketConfig) (Transport, error) {
 	if !cfg.Destination.Multicast() {
 		return nil, fmt.Errorf("gossip to %v: want a multicast group, "+
@@ -189,7 +189,7 @@ func ListenMulticast(cfg SocketConfig) (Transport, error) {
 	return s, nil
 }
 
-// ListenBroadcast listens at the broadcast address of a network, for networks that do not carry multicast.
+// ListenBroadcast opens a broadcast transport, for networks without multicast.
 func ListenBroadcast(cfg SocketConfig) (Transport, error) {
 	if cfg.Destination.Multicast() {
 		return nil, fmt.Errorf("gossip to %v: want a broadcast address, not a multicast group",
@@ -203,16 +203,16 @@ func ListenBroadcast(cfg SocketConfig) (Transport, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Without it 255.255.255.255 would take whichever interface the routes say, not ours. That the socket may send to a
-	// broadcast address at all, package net has seen to.
+	// Pin the interface, or 255.255.255.255 would follow the routing table. Package net has already
+	// set SO_BROADCAST.
 	s.sendOOB = (&ipv4.ControlMessage{IfIndex: w.ifi.Index}).Marshal()
 	return s, nil
 }
 
-// Multicast implements looper.
+// Multicast implements loopbackTransport.
 func (s *socketPair) Multicast() bool { return s.dst.Multicast() }
 
-// Rejoin implements looper. What comes in between is lost.
+// Rejoin implements loopbackTransport. Datagrams that arrive during the call are lost.
 func (s *socketPair) Rejoin() error {
 	if !s.Multicast() {
 		return errors.ErrUnsupported
@@ -228,15 +228,14 @@ func (s *socketPair) Rejoin() error {
 	return nil
 }
 
-// multicastOptions are those of a socket for multicast. IPv4 and IPv6 have the same, which x/net calls the same but where one says TTL
-// and the other hop limit.
+// multicastOptions abstracts over the multicast socket options of IPv4 and IPv6.
 type multicastOptions interface {
 	JoinGroup(ifi *net.Interface, group net.Addr) error
 	LeaveGroup(ifi *net.Interface, group net.Addr) error
 	SetMulticastInterface(ifi *net.Interface) error
 	SetMulticastLoopback(on bool) error
 	setTTL(ttl int) error
-	// enablePacketInfo has the kernel say of each datagram where it was sent to, and by which interface it came.
+	// enablePacketInfo makes the kernel report each datagram's destination and interface.
 	enablePacketInfo() error
 }
 

@@ -9,73 +9,74 @@ import (
 	"backhand/gossip/wire"
 )
 
-// Bounds of a [Table]. Whoever may send us beats could make up any number of nodes.
+// Limits of a [Table]. They are needed because any accepted sender can invent nodes.
 const (
-	MaxNodes    = 16384 // nodes known at a time, and as many of those that are gone
-	MaxServices = 65536 // farms of all nodes together
+	MaxNodes    = 16384 // nodes in the table; also the limit for remembered removed nodes
+	MaxServices = 65536 // total farms of all nodes
 
-	// MaxUnsealed is how many nodes are listed that one address has announced without a key: it could make up any number.
+	// MaxUnsealed limits the nodes that one source address can announce without encryption.
 	MaxUnsealed = 256
 
-	// Shown is how long a node that fell silent, or left, is still listed.
+	// Shown is how long a node stays in the table after it goes silent or leaves.
 	Shown = time.Hour
 
-	// ShownMost is how many silent nodes are listed for that long. Of more, those that fell silent last go after roomAfter:
-	// a burst of beats of made-up nodes shall not cost every look at the table for an hour.
+	// ShownMost limits the silent nodes that stay that long. Beyond it, the most recently silent
+	// are removed after minEvictionAge, so that a burst of fake nodes does not slow scans for an
+	// hour.
 	ShownMost = 1024
 
-	// Where there is no room for a new node, those that have been silent for minEvictionAge, and for six of their intervals,
-	// make it; they are looked for at most once in roomEvery, since that takes a walk through all.
+	// A full table evicts nodes that have been silent for minEvictionAge and for six intervals.
+	// This takes a full scan, so it happens at most once per evictionInterval.
 	minEvictionAge   = time.Minute
 	evictionInterval = time.Second
 )
 
-// Result is what [Table.Observe] did with a beat.
+// Result is the outcome of [Table.Observe] or [Table.ObserveNote].
 type Result uint8
 
-// The results. From Replay on they leave the table as it was.
+// Results. All but Added and Updated mean that the beat or note was not applied.
 const (
-	Added     Result = iota // of a node that was not listed
-	Updated                 // of a node that was
-	Replay                  // known already, or older than what is known
-	Own                     // our own, come back
-	Clone                   // of an agent that has our node id, but is not we
-	Full                    // there is no room for it
-	Malformed               // its parts do not fit together
-	Unsealed                // of a node that seals its beats, as was heard a moment ago
-	Stranger                // a note of a node that is not listed, or is silent
-	Flood                   // a note too many of one node
+	Added     Result = iota // the node is new
+	Updated                 // the node was already known
+	Replay                  // duplicate or out of date
+	Own                     // our own datagram, looped back
+	Clone                   // from another agent with our node ID
+	Full                    // the table is full
+	Malformed               // the parts of the beat are inconsistent
+	Unsealed                // unencrypted, but the node recently sent encrypted beats
+	Stranger                // a note from an unknown or silent node
+	Flood                   // a note over the node's rate limit
 )
 
-// Table is what is known of the other nodes. It has no lock and no clock: one goroutine at a time may use it, and time
-// comes in. Nodes are told apart by their id alone, never by where a beat came from.
+// Table holds the state of the other nodes, identified by ID and never by source address. It is not
+// safe for concurrent use, and callers supply the time.
 //
-// Of each node only a greater (boot, sequence) is taken than the last. That is remembered for nodes that are no longer
-// listed, too, so that beats of old cannot be played again to raise the dead. Beats that are sealed are compared with those
-// that were, whatever somebody without a key has said in between; and what he says counts for nothing as long as the node
-// itself is heard.
+// A beat is accepted only if its (boot, sequence) is higher than the node's last. This is also
+// remembered for removed nodes, so that replayed beats cannot resurrect them. Encrypted beats are
+// compared only with other encrypted beats, and while they keep arriving, unencrypted beats for the
+// same node are rejected.
 type Table struct {
 	self         node.ID
 	boot         uint64
-	previousBoot uint64 // boot before the last SetBoot; 0 if there was none
+	previousBoot uint64 // before the last SetBoot, or 0
 	maxNodes     int
 	maxServices  int
 
 	nodes             map[node.ID]*tableEntry
-	serviceCount      int                // farms of all entries
-	trafficCount      int                // and those of which they tell how their clients fare
-	unencryptedByAddr map[netip.Addr]int // nodes that were not sealed, by the address that they came from
-	sharedKeys        []node.KeyMark     // that some node holds, see held
+	serviceCount      int                // total farms of all entries
+	trafficCount      int                // total traffic records of all entries
+	unencryptedByAddr map[netip.Addr]int // number of unencrypted nodes per source address
+	sharedKeys        []node.KeyMark     // see internKeys
 	lastEviction      time.Time
 
-	duplicates map[duplicateKey]*duplicateAgent // nodes that two agents take themselves for
+	duplicates map[duplicateKey]*duplicateAgent // agents that use another node's ID
 
 	tombstones    map[node.ID]tombstone
-	tombstoneRing []node.ID // as they went; the oldest makes room
-	nextTombstone int       // place in goneRing that is taken next
+	tombstoneRing []node.ID // in order of removal; the oldest is overwritten
+	nextTombstone int       // next index in tombstoneRing
 }
 
-// NewTable returns an empty table for the node with that id and boot.
+// NewTable returns an empty table for the node with the given ID and boot number.
 func NewTable(self node.ID, boot uint64) *Table {
 	return &Table{
 		self: self, boot: boot, maxNodes: MaxNodes, maxServices: MaxServices,
@@ -83,36 +84,36 @@ func NewTable(self node.ID, boot uint64) *Table {
 	}
 }
 
-// downgradeGuardIntervals is for how many intervals a node that sealed its beats is not believed to have stopped that.
+// downgradeGuardIntervals is how long after an encrypted beat unencrypted ones are rejected.
 const downgradeGuardIntervals = 3
 
-// beatID is which beat of a node was the last.
+// beatID identifies and orders the beats of one node.
 type beatID struct{ boot, sequence uint64 }
 
-// tombstone is the last that came from a node that is gone.
+// tombstone holds the replay protection state of a removed node.
 type tombstone struct {
 	lastAny, lastEncrypted beatID
 	notes                  *noteState
-	ringIndex              int // in goneRing
+	ringIndex              int // in tombstoneRing
 }
 
-// SetBoot changes our own boot.
+// SetBoot changes this node's own boot number.
 func (t *Table) SetBoot(boot uint64) { t.previousBoot, t.boot = t.boot, boot }
 
-// Len returns how many nodes are listed.
+// Len returns the number of nodes in the table.
 func (t *Table) Len() int { return len(t.nodes) }
 
-// isSilent reports whether the node is listed, and has not been heard for so long that all take it for gone.
+// isSilent reports whether the node is in the table but has missed enough beats to count as gone.
 func (t *Table) isSilent(id node.ID, now time.Time) bool {
 	e := t.nodes[id]
 	return e != nil && now.Sub(e.receivedAt) > node.Beats(e.interval, node.SilentBeats)
 }
 
-// Observe takes in a beat that came from that address at that time. It keeps nothing of b but its strings.
+// Observe applies a beat, given its source address and arrival time. It retains only b's strings.
 func (t *Table) Observe(b *wire.Beat, from netip.Addr, at time.Time) Result {
 	n := &b.Node
 	if n.ID == t.self {
-		if n.Boot == t.boot || n.Boot == t.previousBoot { // of before SetBoot some may still be on their way
+		if n.Boot == t.boot || n.Boot == t.previousBoot { // older beats may still be in transit
 			return Own
 		}
 		return Clone
@@ -143,14 +144,14 @@ func (t *Table) Observe(b *wire.Beat, from netip.Addr, at time.Time) Result {
 	return Updated
 }
 
-// precedes reports whether n was announced after that.
+// precedes reports whether n comes from a later beat than l.
 func (l beatID) precedes(n *node.Node) bool {
 	return n.Boot > l.boot || n.Boot == l.boot && n.Sequence > l.sequence
 }
 
 func partBit(part uint8) uint64 { return 1 << (part - 1) }
 
-// addNode takes in the first beat of a node that is not listed.
+// addNode applies the first beat of a node that is not in the table.
 func (t *Table) addNode(b *wire.Beat, from netip.Addr, at time.Time) Result {
 	n := &b.Node
 	m := t.tombstones[n.ID]
@@ -174,7 +175,7 @@ func (t *Table) addNode(b *wire.Beat, from netip.Addr, at time.Time) Result {
 	return Added
 }
 
-// lastBeat returns which beat of a node that is gone was the lastBeat, of those that were sealed or of all.
+// lastBeat returns the removed node's last encrypted beat, or its last beat of any kind.
 func (m *tombstone) lastBeat(encrypted bool) beatID {
 	if encrypted {
 		return m.lastEncrypted
@@ -182,12 +183,12 @@ func (m *tombstone) lastBeat(encrypted bool) beatID {
 	return m.lastAny
 }
 
-// checkFarms returns Updated if the farms of the beat can be taken in; first says that it begins a new sequence.
+// checkFarms returns Updated if the beat's farms can be stored. first marks a new sequence.
 func (t *Table) checkFarms(e *tableEntry, b *wire.Beat, first bool) Result {
 	if !first && b.Parts != e.parts {
 		return Malformed
 	}
-	fresh, added := 0, 0 // farms that this sequence told of already; that the entry has not got
+	fresh, added := 0, 0 // farms already seen in this sequence; farms new to the entry
 	if !first {
 		for i := range e.farms {
 			if e.farms[i].round == e.round {
@@ -201,7 +202,7 @@ func (t *Table) checkFarms(e *tableEntry, b *wire.Beat, first bool) Result {
 		case f == nil:
 			added++
 		case !first && f.round == e.round:
-			return Malformed // the farm is in two parts
+			return Malformed // the farm appears in two parts
 		}
 	}
 	switch {
@@ -213,10 +214,10 @@ func (t *Table) checkFarms(e *tableEntry, b *wire.Beat, first bool) Result {
 	return Updated
 }
 
-// beginSequence takes the node block of a new sequence.
+// beginSequence applies the node block of a new sequence.
 func (t *Table) beginSequence(e *tableEntry, b *wire.Beat, from netip.Addr, at time.Time) {
 	if b.Node.Boot != e.lastBeat.boot || (b.Node.Key == 0) != (e.keyID == 0) {
-		// The agent was started anew, or somebody else spoke in its name. What it served before says nothing.
+		// The agent restarted or was impersonated, so its previous farms no longer apply.
 		t.serviceCount -= len(e.farms)
 		e.farms, e.keys, e.leaving = e.farms[:0], nil, false
 		if e.detail != nil {
@@ -228,8 +229,8 @@ func (t *Table) beginSequence(e *tableEntry, b *wire.Beat, from netip.Addr, at t
 	t.countUnencrypted(e, 1)
 }
 
-// mergePart takes the farms of a part, and of the first one the labels. Once all parts came, farms that are in none of them go;
-// until then they stay, since the part that tells of them may only be late or lost. But a part that never comes is as good as silence.
+// mergePart applies the farms and extensions of one part. Farms that no part mentions are removed
+// once all parts have arrived or, if parts keep getting lost, after node.SilentBeats sequences.
 func (t *Table) mergePart(e *tableEntry, b *wire.Beat) {
 	e.published = nil
 	t.serviceCount -= len(e.farms)
@@ -277,7 +278,7 @@ func (e *tableEntry) mergeAccess(digests []node.AccessDigest, whole bool) {
 	}
 }
 
-// internKeys returns a copy of the keys that a node holds; most hold the same, and share it.
+// internKeys returns a copy of keys that is shared between nodes, since most hold the same keys.
 func (t *Table) internKeys(keys []node.KeyMark) []node.KeyMark {
 	if !slices.Equal(t.sharedKeys, keys) {
 		t.sharedKeys = slices.Clone(keys)
@@ -285,7 +286,7 @@ func (t *Table) internKeys(keys []node.KeyMark) []node.KeyMark {
 	return t.sharedKeys
 }
 
-// countUnencrypted keeps the account of who announces how many nodes without a key.
+// countUnencrypted adjusts the count for e's source address if e is unencrypted.
 func (t *Table) countUnencrypted(e *tableEntry, by int) {
 	if e.keyID != 0 || !e.from.IsValid() {
 		return
@@ -297,8 +298,8 @@ func (t *Table) countUnencrypted(e *tableEntry, by int) {
 	}
 }
 
-// Expire takes nodes off the list that have been silent for an hour, be it that they left or that they fell silent, and
-// returns their ids. If now is before a node was heard, then the clock was set back; its silence counts from now.
+// Expire removes the nodes that have sent no beat for an hour and returns their IDs. If the clock
+// was set back to before a node's last beat, its silence is counted from now.
 func (t *Table) Expire(now time.Time) []node.ID {
 	var silent []time.Time
 	for _, e := range t.nodes {
@@ -309,7 +310,7 @@ func (t *Table) Expire(now time.Time) []node.ID {
 			silent = append(silent, e.receivedAt)
 		}
 	}
-	last := now // of those that are silent, who was heard after that goes
+	last := now // evictable nodes last heard after this time are removed
 	if len(silent) > ShownMost {
 		slices.SortFunc(silent, time.Time.Compare)
 		last = silent[ShownMost-1]
@@ -319,7 +320,7 @@ func (t *Table) Expire(now time.Time) []node.ID {
 	})
 }
 
-// evictSilent takes the silent off the list before their hour is over. The living are never touched.
+// evictSilent removes silent nodes early to make room. It never removes live nodes.
 func (t *Table) evictSilent(now time.Time) {
 	if since := now.Sub(t.lastEviction); since >= 0 && since < evictionInterval {
 		return
@@ -343,7 +344,7 @@ func (t *Table) removeFunc(silent func(*tableEntry) bool) (gone []node.ID) {
 	return gone
 }
 
-// addTombstone notes the last that came from a node. Of those noted longest ago one is forgotten, if there are too many.
+// addTombstone remembers a removed node's last beat, replacing the oldest tombstone if necessary.
 func (t *Table) addTombstone(id node.ID, e *tableEntry) {
 	if len(t.tombstoneRing) < t.maxNodes {
 		t.tombstoneRing = append(t.tombstoneRing, node.ID{})
@@ -351,15 +352,15 @@ func (t *Table) addTombstone(id node.ID, e *tableEntry) {
 	index := t.nextTombstone % t.maxNodes
 	t.nextTombstone = index + 1
 	old := t.tombstoneRing[index]
-	if m, ok := t.tombstones[old]; ok && m.ringIndex == index { // else it came back, and perhaps went again later
+	if m, ok := t.tombstones[old]; ok && m.ringIndex == index { // otherwise it has since returned
 		delete(t.tombstones, old)
 	}
 	t.tombstoneRing[index] = id
 	t.tombstones[id] = tombstone{lastAny: e.lastBeat, lastEncrypted: e.lastEncrypted, notes: e.notes, ringIndex: index}
 }
 
-// AppendNodes appends all nodes that are listed, in no order. They never change and may be shared; of one that was not
-// heard since, the next call returns the same.
+// AppendNodes appends all nodes to dst in unspecified order. The nodes are immutable and may be
+// shared; repeated calls return the same pointer until the node's next beat.
 func (t *Table) AppendNodes(dst []*node.Node) []*node.Node {
 	for id, e := range t.nodes {
 		dst = append(dst, e.publishedNode(id))

@@ -9,59 +9,60 @@ import (
 	"backhand/gossip/wire"
 )
 
-// tableEntry is a node that is listed. What tells its beats apart, and what sums and the focus are made of, is kept of every node;
-// all else only of those that are looked at: of ten thousand nodes, a front works with a few hundred.
+// tableEntry is a node in the Table. Every entry has the summary fields needed to order beats and
+// to compute aggregates and the focus. Only nodes in focus, a few hundred of thousands, have
+// detail.
 type tableEntry struct {
-	lastBeat       beatID // beat that was taken
+	lastBeat       beatID
 	name           string
 	addr           netip.AddrPort
 	from           netip.Addr
 	receivedAt     time.Time
-	sampleAge      time.Duration // of the sample, when it was sent
+	sampleAge      time.Duration // age of the metrics when they were sent
 	interval       time.Duration
 	state          node.State
-	keyID          uint8 // that the last beat was sealed with; 0: none
+	keyID          uint8 // key that encrypted the last beat; 0 if none
 	tls            bool
 	direct         bool
 	acme           bool
 	reportsTraffic bool
-	leaving        bool // said that it leaves; nothing it says later in this boot takes that back
-	wantDetail     bool // somebody looks at it: the next beat brings the detail
+	leaving        bool // irreversible until the node restarts
+	wantDetail     bool // in focus: the next beat fills in detail
 
 	speed, load, dispatched float64        // as in node.Stats
-	keys                    []node.KeyMark // that it holds; shared with other nodes, never written to
+	keys                    []node.KeyMark // shared with other nodes; read-only
 	farms                   []farmEntry
 	traffic                 []trafficEntry
 
-	lastEncrypted   beatID     // beat that came sealed; zero: none did
-	lastEncryptedAt time.Time  // when that was
-	notes           *noteState // what came of its notes; nil: none did
+	lastEncrypted   beatID // zero if no beat was encrypted
+	lastEncryptedAt time.Time
+	notes           *noteState // nil until the first note
 
 	parts       uint8
-	round       uint32 // counts sequences
+	round       uint32 // counts accepted sequences
 	accessRound uint32 // the last round that had access digests
-	seenParts   uint64 // a bit for each part of the newest sequence that came
+	seenParts   uint64 // bitmap of the parts received of the newest sequence
 
-	// detail is the node as it announced itself, but for what stands above; nil: nobody looks. Its Labels are never written
-	// to, since what was published shares them.
+	// detail is the node as announced, apart from the fields above, or nil if it is out of focus.
+	// Its Labels are read-only because published nodes share them.
 	detail     *node.Node
-	published  *node.Node // made when asked for; nil if something changed since
-	lookedUpAt int64      // when somebody asked for it by its id, see node.Nanos
+	published  *node.Node // cache for publishedNode; nil after a change
+	lookedUpAt int64      // time of the last lookup by ID, see node.Nanos
 }
 
-// farmEntry is one of an entry, of which the newest sequence that is whole, or a part of a newer one, told.
+// farmEntry is a farm of a tableEntry, from the last complete sequence or a newer partial one.
 type farmEntry struct {
 	name     string
 	hash     uint64 // node.MemberHash
 	round    uint32
-	position uint16 // in the sequence of that round, by part and then within it
+	position uint16 // order within the sequence: by part, then by index
 	ready    bool
 
 	slots, mu, average float64       // as in node.Service
-	service            *node.Service // all that was announced; nil: see entry.detail
+	service            *node.Service // the full announcement; nil if out of focus
 }
 
-// applyNodeBlock takes the node block of a new sequence.
+// applyNodeBlock stores the node block of a new sequence.
 func (e *tableEntry) applyNodeBlock(b *wire.Beat, from netip.Addr, at time.Time) {
 	n := &b.Node
 	e.lastBeat = beatID{n.Boot, n.Sequence}
@@ -83,14 +84,15 @@ func (e *tableEntry) applyNodeBlock(b *wire.Beat, from netip.Addr, at time.Time)
 		e.detail = new(node.Node)
 	}
 	if e.detail != nil {
-		labels, release, access := e.detail.Labels, e.detail.Release, e.detail.Access // which not every part has
+		// These fields are not in every part.
+		labels, release, access := e.detail.Labels, e.detail.Release, e.detail.Access
 		*e.detail = *n
 		e.detail.Traffic, e.detail.Access = nil, access
 		e.detail.Labels, e.detail.Release, e.detail.Services, e.detail.Keys = labels, release, nil, nil
 	}
 }
 
-// updateFarm takes what a part tells of a farm.
+// updateFarm stores the announced state of one farm.
 func (e *tableEntry) updateFarm(f *farmEntry, s *node.Service, position uint16) {
 	f.name, f.round, f.position, f.ready = s.Farm, e.round, position, s.Ready
 	f.slots, f.mu, f.average = s.Slots, s.Mu, s.Average
@@ -100,7 +102,7 @@ func (e *tableEntry) updateFarm(f *farmEntry, s *node.Service, position uint16) 
 	if f.service == nil {
 		f.service = new(node.Service)
 	}
-	pushed := f.service.Pushed // never written to, as Labels
+	pushed := f.service.Pushed // read-only, like Labels
 	if !slices.Equal(pushed, s.Pushed) {
 		pushed = append([]node.Stat(nil), s.Pushed...)
 	}
@@ -108,7 +110,7 @@ func (e *tableEntry) updateFarm(f *farmEntry, s *node.Service, position uint16) 
 	f.service.Pushed = pushed
 }
 
-// dropDetail drops all that only those who look at the node need.
+// dropDetail frees the data that only nodes in focus need.
 func (e *tableEntry) dropDetail() {
 	e.wantDetail, e.detail, e.published = false, nil, nil
 	for i := range e.farms {
@@ -116,7 +118,7 @@ func (e *tableEntry) dropDetail() {
 	}
 }
 
-// fillSummary makes n the node with that id as far as it is known of everybody, without its farms.
+// fillSummary sets *n to the entry's summary fields, without farms.
 func (e *tableEntry) fillSummary(id node.ID, n *node.Node) {
 	*n = node.Node{
 		ID: id, Boot: e.lastBeat.boot, Sequence: e.lastBeat.sequence, Addr: e.addr, TLS: e.tls, Direct: e.direct, State: e.state,
@@ -125,7 +127,7 @@ func (e *tableEntry) fillSummary(id node.ID, n *node.Node) {
 	}
 }
 
-// publishedNode returns the node with that id as others may have it. If nobody has looked at it, that is what is kept of everybody.
+// publishedNode returns an immutable copy of the node, or of its summary if it is out of focus.
 func (e *tableEntry) publishedNode(id node.ID) *node.Node {
 	if e.published != nil {
 		return e.published
@@ -164,8 +166,8 @@ func (e *tableEntry) findFarm(name string) *farmEntry {
 	return nil
 }
 
-// allocFarm returns a place for one more farm: of a node that has as many as it may, one that this sequence has not told of.
-// There is such a one, see fits.
+// allocFarm returns a slot for a new farm. At the limit it reuses the stalest one, which checkFarms
+// guarantees is not part of the current sequence.
 func (e *tableEntry) allocFarm() *farmEntry {
 	if len(e.farms) < node.MaxFarms {
 		e.farms = append(e.farms, farmEntry{})
@@ -180,23 +182,23 @@ func (e *tableEntry) allocFarm() *farmEntry {
 	return oldest
 }
 
-// finishSequence puts the farms of a sequence of which all parts came in order, and drops those of which none told.
+// finishSequence sorts the farms of a complete sequence and drops those that it did not mention.
 func (e *tableEntry) finishSequence() {
 	e.farms = slices.DeleteFunc(e.farms, func(f farmEntry) bool { return f.round != e.round })
 	slices.SortFunc(e.farms, func(a, b farmEntry) int { return int(a.position) - int(b.position) })
 }
 
-// ageAt returns how old what is known of the node is at the time now, as node.Node.Age.
+// ageAt returns the age of the node's metrics, like node.Node.Age.
 func (e *tableEntry) ageAt(now time.Time) time.Duration {
 	return max(0, now.Sub(e.receivedAt)) + e.sampleAge
 }
 
-// recentlyEncrypted reports whether the node is known to seal its beats.
+// recentlyEncrypted reports whether the node sent an encrypted beat within the downgrade guard.
 func (e *tableEntry) recentlyEncrypted(at time.Time) bool {
 	return e.lastEncrypted != beatID{} && at.Sub(e.lastEncryptedAt) <= downgradeGuardIntervals*e.interval
 }
 
-// startsNewSequence reports whether n begins a new sequence of the node.
+// startsNewSequence reports whether n is accepted as the node's next beat.
 func (e *tableEntry) startsNewSequence(n *node.Node, at time.Time) bool {
 	if n.Key != 0 {
 		return e.lastEncrypted.precedes(n)
@@ -204,26 +206,27 @@ func (e *tableEntry) startsNewSequence(n *node.Node, at time.Time) bool {
 	return (e.lastBeat.precedes(n) || e.allowsBootRollback(n, at)) && !e.recentlyEncrypted(at)
 }
 
-// allowsBootRollback reports whether the node speaks in an earlier boot, and nobody does in the later one any more. Without keys anybody can
-// send one beat with the greatest boot that there is, and the node itself has none above it: that must not silence it for ever.
-// Sealed beats are never taken so, since they can be played again.
+// allowsBootRollback reports whether n has a lower boot number and the higher one has gone silent.
+// Without keys, one forged beat with the maximum boot number could otherwise silence a node
+// forever. This never applies to encrypted beats, because it would allow replays.
 func (e *tableEntry) allowsBootRollback(n *node.Node, at time.Time) bool {
 	return e.keyID == 0 && n.Boot < e.lastBeat.boot && at.Sub(e.receivedAt) > node.Beats(e.interval, node.SilentBeats)
 }
 
-// isEvictable reports whether a node was not heard for so long that it may go if there are too many of them.
+// isEvictable reports whether the node has been silent long enough to be removed early.
 func (e *tableEntry) isEvictable(now time.Time) bool {
 	return now.Sub(e.receivedAt) >= max(minEvictionAge, 6*e.interval)
 }
 
-// trafficEntry is how the clients of a node fare with one farm. It is kept of every node, in focus or not: the sums are of all users.
+// trafficEntry is a node's client traffic for one farm. It is stored even for nodes out of focus,
+// so that the totals cover all clients.
 type trafficEntry struct {
 	node.Traffic
-	round uint32 // that told of it last
+	round uint32 // the last round that included it
 }
 
-// mergeTraffic takes what a part tells; whole says that all parts of its sequence are there now. As with the farms that a node serves,
-// what may be in a part that was lost stays for a few beats. There is room for as many; beyond that, only the figures are left out.
+// mergeTraffic applies the traffic records of one part; whole means that the sequence is complete.
+// Like farms, records survive lost parts for a few beats. Records over the farm limits are skipped.
 func (t *Table) mergeTraffic(e *tableEntry, b *wire.Beat, whole bool) {
 	t.trafficCount -= len(e.traffic)
 	for i := range b.Node.Traffic {
@@ -238,7 +241,7 @@ func (t *Table) mergeTraffic(e *tableEntry, b *wire.Beat, whole bool) {
 		}
 	}
 	e.traffic = slices.DeleteFunc(e.traffic, func(f trafficEntry) bool { return whole && f.round != e.round || e.round-f.round > node.SilentBeats })
-	if len(e.traffic) < cap(e.traffic)/2 { // the bound is one of memory
+	if len(e.traffic) < cap(e.traffic)/2 { // shrink, since the limit is meant to bound memory
 		e.traffic = append([]trafficEntry(nil), e.traffic...)
 	}
 	t.trafficCount += len(e.traffic)

@@ -2,10 +2,11 @@ package gossip
 
 import "golang.org/x/sys/unix"
 
-// announcerNiceness is the niceness of the thread that announces, which needs some ten microseconds of CPU time a beat.
+// announcerNiceness is the niceness of the announcer's thread, which uses about 10 µs per beat.
 const announcerNiceness = -15
 
-// raiseThreadPriority has the kernel prefer the thread of the caller, if it may: root may, and so may who has LimitNICE=-15 in the unit.
+// raiseThreadPriority renices the calling thread if permitted: as root, or with LimitNICE=-15.
 func raiseThreadPriority() {
-	_ = unix.Setpriority(unix.PRIO_PROCESS, unix.Gettid(), announcerNiceness) // on Linux it is a thread's, whatever POSIX says
+	// On Linux, unlike in POSIX, niceness is per thread.
+	_ = unix.Setpriority(unix.PRIO_PROCESS, unix.Gettid(), announcerNiceness)
 }

@@ -8,39 +8,39 @@ import (
 	"sync/atomic"
 )
 
-// Transport carries datagrams to the other agents, be it all who listen at one [Destination] or a list of them, and brings
-// theirs. What is sent may get lost, come twice or out of order, and it may come back to its sender.
-// gossiptest.TestTransport checks what is promised here.
+// Transport exchanges datagrams with other agents, through one [Destination] or a list of peers.
+// Datagrams may be lost, duplicated, reordered or looped back to the sender.
+// gossiptest.TestTransport checks this contract.
 //
-// Send may be called by several goroutines at the same time, and so may Send, Receive and Close.
+// Send may be called concurrently with itself, Receive and Close.
 //
-// One that sends a datagram to each of the others by itself has a method Fanout besides, which says how many one Send
-// sends: beats become more seldom then, so that large clusters do not send more than they should.
+// A transport that sends a separate datagram to each peer also has a method Fanout() int, which
+// returns the number of datagrams per Send. It is used to slow down beats in large clusters.
 type Transport interface {
-	// Send hands one datagram to the network. An error says that it cannot have left this host; the next one may.
-	// After Close it is net.ErrClosed.
+	// Send sends one datagram. An error means that it did not leave this host; later calls may
+	// succeed. After Close, the error is net.ErrClosed.
 	Send(b []byte) error
-	// Receive waits for a datagram, copies it into b and returns its length and where it came from. What is longer than b is
-	// cut. After Close the error is net.ErrClosed; after any other one it may be called again.
+	// Receive waits for a datagram, copies it into b, truncating if necessary, and returns its
+	// length and source. After Close, the error is net.ErrClosed; other errors are temporary.
 	Receive(b []byte) (n int, from netip.AddrPort, err error)
-	// Close ends the transport and wakes Receive. Closing twice is no error.
+	// Close closes the transport and unblocks Receive. Closing twice is not an error.
 	Close() error
-	// String returns where beats go, as people write it: "239.255.221.20:4445,1".
+	// String returns the destination as it is configured, such as "239.255.221.20:4445,1".
 	String() string
 }
 
-// Copies sends a datagram to each destination by itself, for a [Transport] without a group. It may be used by several
-// goroutines at the same time.
+// Copies fans a datagram out to unicast destinations for a [Transport]. It is safe for concurrent
+// use.
 type Copies struct {
-	// Whom is who has the destinations, in the plural, for the log: "peers". Required.
+	// Whom names the destinations in log messages, in the plural: "peers". Required.
 	Whom string
-	// Log takes when some of them cannot be sent to, and when all can be again. Required.
+	// Log receives a message when sends to some destinations start or stop failing. Required.
 	Log *slog.Logger
 
-	partialFailure atomic.Bool // some cannot be sent to, which was said
+	partialFailure atomic.Bool // already logged
 }
 
-// Send sends to all of them. It is an error if that works for none.
+// Send sends b to every address in all. It returns an error only if every send fails.
 func (c *Copies) Send(conn *net.UDPConn, b []byte, all []netip.AddrPort) error {
 	failed := 0
 	var firstErr error

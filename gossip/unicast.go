@@ -12,33 +12,33 @@ import (
 	"syscall"
 )
 
-// UnicastConfig says who exchanges beats with whom where neither multicast nor broadcast reaches.
+// UnicastConfig configures gossip for networks without multicast or broadcast.
 type UnicastConfig struct {
-	// Listen is the address of this host that beats leave from and come in at. Required.
+	// Listen is the local address for sending and receiving beats. Required.
 	Listen netip.AddrPort
-	// Peers are whom beats go to. Only addresses of Listen's own family, IPv4 or IPv6, are used, and ours is left out: so all
-	// hosts may have the same list.
+	// Peers are the destinations. Only addresses of Listen's family are used, and Listen itself is
+	// skipped, so all hosts can share one list.
 	Peers []Peer
-	// Resolver looks names up, in the background. Default: [net.DefaultResolver].
+	// Resolver resolves names in the background. The default is [net.DefaultResolver].
 	Resolver Resolver
-	// Log takes what people should know of names and addresses. Default: nobody is told.
+	// Log receives messages about name resolution and sending. If nil, nothing is logged.
 	Log *slog.Logger
 }
 
-// Unicast is a [Transport] that sends each datagram to every peer by itself. Names of peers are looked up every 30 s; one
-// that cannot be looked up keeps the addresses that it had.
+// Unicast is a [Transport] that sends a separate datagram to each peer. It resolves names every 30
+// s, and keeps a name's previous addresses if the lookup fails.
 type Unicast struct {
 	cfg      UnicastConfig
 	conn     *net.UDPConn
-	addrLock io.Closer // see hold
+	addrLock io.Closer // see lockListenAddr
 
-	mu     sync.Mutex // one change at a time
+	mu     sync.Mutex // serializes SetPeers and Close
 	closed atomic.Bool
 	peers  atomic.Pointer[peerResolver]
 	copies Copies
 }
 
-// ListenUnicast opens the socket. Close also ends the lookups that run from then on.
+// ListenUnicast opens the socket and starts resolving the peers, which continues until Close.
 func ListenUnicast(cfg UnicastConfig) (*Unicast, error) {
 	cfg.Listen = normalizeAddrPort(cfg.Listen)
 	if a := cfg.Listen; !IsHostAddr(a.Addr()) || a.Port() == 0 {
@@ -65,8 +65,8 @@ func ListenUnicast(cfg UnicastConfig) (*Unicast, error) {
 	return u, nil
 }
 
-// lockListenAddr keeps the address from other agents of this host. The kernel would give it to them as well, since its port is shared
-// with the sockets for groups, and then only one of us would hear anything.
+// lockListenAddr reserves addr among the agents on this host. The port is shared with multicast
+// sockets, so the kernel would let a second agent bind it, and only one would receive anything.
 func lockListenAddr(addr netip.AddrPort) (io.Closer, error) {
 	lock, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Net: "unixgram", Name: "@backhand/" + addr.String()})
 	if errors.Is(err, syscall.EADDRINUSE) {
@@ -76,7 +76,7 @@ func lockListenAddr(addr netip.AddrPort) (io.Closer, error) {
 	return lock, err
 }
 
-// SetPeers replaces the peers. What is known of the addresses of those that stay is kept.
+// SetPeers replaces the peers, keeping the resolved addresses of those that remain.
 func (u *Unicast) SetPeers(peers []Peer) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -88,7 +88,7 @@ func (u *Unicast) SetPeers(peers []Peer) {
 	u.peers.Store(newPeerResolver(&u.cfg, peers, previous))
 }
 
-// Send implements [Transport]. It does not wait for names: as long as no address is known nothing is sent, which is no error.
+// Send implements [Transport]. It does not wait for DNS; without addresses it does nothing.
 func (u *Unicast) Send(b []byte) error {
 	if u.closed.Load() {
 		return net.ErrClosed
@@ -96,7 +96,7 @@ func (u *Unicast) Send(b []byte) error {
 	return u.copies.Send(u.conn, b, u.peers.Load().currentAddrs())
 }
 
-// Fanout returns how many datagrams one Send sends: the addresses of peers that are known now.
+// Fanout returns the number of datagrams per Send, which is the number of known peer addresses.
 func (u *Unicast) Fanout() int { return len(u.peers.Load().currentAddrs()) }
 
 // Receive implements [Transport].
@@ -108,7 +108,7 @@ func (u *Unicast) Receive(b []byte) (int, netip.AddrPort, error) {
 	return n, normalizeAddrPort(from), nil
 }
 
-// Close implements [Transport]. When it returns, no lookup is under way any more.
+// Close implements [Transport]. It waits for running lookups to end.
 func (u *Unicast) Close() error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -120,7 +120,6 @@ func (u *Unicast) Close() error {
 	return u.addrLock.Close()
 }
 
-// maxPeersInString is how many String lists.
 const maxPeersInString = 3
 
 // String implements [Transport].

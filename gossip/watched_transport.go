@@ -11,52 +11,52 @@ import (
 )
 
 const (
-	// pathCheckInterval is how often the interfaces are looked at when the system has told of no change.
+	// pathCheckInterval is how often the interfaces are checked if netlink reports no change.
 	pathCheckInterval = 5 * time.Second
-	// pathRetryInterval is the same while something is wrong with them.
+	// pathRetryInterval replaces pathCheckInterval while the path is broken.
 	pathRetryInterval = time.Second
-	// A transport that fails that many times in a row, with nothing wrong to be seen, is opened anew: at first after
-	// reopenAfter, then after twice that, and so on to reopenMost.
+	// A transport that fails this many times in a row for no visible reason is reopened, with
+	// exponential backoff from minReopenDelay to maxReopenDelay.
 	maxConsecutiveFailures = 3
 	minReopenDelay         = 5 * time.Second
 	maxReopenDelay         = 5 * time.Minute
 )
 
-// WatchConfig says how a transport is opened, and what it depends on.
+// WatchConfig specifies how to open a transport and how to detect network changes.
 type WatchConfig struct {
-	// Open opens the transport, now and whenever it must be opened anew. The one before has been closed then. Required.
+	// Open opens or reopens the transport. Any previous one has already been closed. Required.
 	Open func() (Transport, error)
-	// Way returns in words by which interface and from which address Open would let beats leave now: where that changes, the
-	// transport is opened anew. An error says why there is no way at the moment. It is called every few seconds, and whenever
-	// the system tells of a change; [SocketConfig.Way] is one. Required.
+	// Way describes the network path (interface and source address) that Open would use now, or
+	// returns an error if there is none. The transport is reopened when the result changes. Way is
+	// called every few seconds and after netlink events; see [SocketConfig.Way]. Required.
 	Way func() (string, error)
 }
 
-// Watched is a [Transport] that bears changes of the host's network: an interface that is renamed, gets another address, or
-// goes and comes back takes the sockets that hang on it with it. They are opened anew then, while Receive waits. It is the
-// Gossiper that uses it who looks after that.
+// Watched is a [Transport] that survives changes to the host's network. Renaming, readdressing or
+// recreating an interface breaks its sockets, so the Gossiper that uses a Watched reopens them.
+// Receive keeps blocking meanwhile.
 type Watched struct {
 	cfg  WatchConfig
 	name string
 	done chan struct{} // closed by Close
 
-	sendFailures, receiveFailures atomic.Int32 // times in a row
+	sendFailures, receiveFailures atomic.Int32 // consecutive
 
 	mu       sync.RWMutex // held for writing while inner is replaced
-	inner    Transport    // nil: none could be opened
-	openErr  error        // that it is nil
+	inner    Transport    // nil if opening failed
+	openErr  error        // why inner is nil
 	replaced chan struct{}
 	closed   bool
 
-	// Only check uses these.
-	path         string    // that inner was opened by
-	pathErr      error     // what is wrong now
-	checkedAt    time.Time // at the interfaces
-	nextReopenAt time.Time // before that, a transport that fails is not opened anew
+	// Only checkPath uses these fields.
+	path         string // the path with which inner was opened
+	pathErr      error
+	checkedAt    time.Time
+	nextReopenAt time.Time // earliest time to reopen a failing transport
 	reopenDelay  time.Duration
 }
 
-// Watch opens a transport. What is wrong with the way is no error, if it can be opened all the same.
+// Watch opens a transport. An error from cfg.Way is ignored if cfg.Open succeeds.
 func Watch(cfg WatchConfig) (*Watched, error) {
 	path, err := cfg.Way()
 	if err != nil {
@@ -71,7 +71,7 @@ func Watch(cfg WatchConfig) (*Watched, error) {
 	}, nil
 }
 
-// current returns the transport of the moment, and what is closed when another one has taken its place.
+// current returns the current transport and a channel that is closed when it is replaced.
 func (w *Watched) current() (inner Transport, next <-chan struct{}, err error) {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
@@ -92,7 +92,7 @@ func (w *Watched) Send(b []byte) error {
 		if t == previous {
 			err = fmt.Errorf("gossip to %s: the socket was closed", w.name)
 		} else if err = t.Send(b); errors.Is(err, net.ErrClosed) {
-			previous = t // most likely it is being replaced
+			previous = t // it is probably being replaced
 			continue
 		}
 		updateFailureCount(&w.sendFailures, err)
@@ -100,7 +100,7 @@ func (w *Watched) Send(b []byte) error {
 	}
 }
 
-// updateFailureCount counts failures in a row.
+// updateFailureCount counts consecutive failures.
 func updateFailureCount(failed *atomic.Int32, err error) {
 	switch {
 	case err != nil:
@@ -123,7 +123,7 @@ func (w *Watched) Receive(b []byte) (int, netip.AddrPort, error) {
 			if !errors.Is(err, net.ErrClosed) {
 				return n, from, err
 			}
-			if now, _, _ := w.current(); now == t { // it ended by itself
+			if now, _, _ := w.current(); now == t { // it closed without being replaced
 				w.receiveFailures.Store(maxConsecutiveFailures)
 			}
 		}
@@ -153,7 +153,7 @@ func (w *Watched) Close() error {
 // String implements [Transport].
 func (w *Watched) String() string { return w.name }
 
-// Fanout is that of the transport inside, or 0 if it has none.
+// Fanout returns the underlying transport's Fanout, or 0 if it has no such method.
 func (w *Watched) Fanout() int {
 	t, _, _ := w.current()
 	if f, ok := t.(fanoutTransport); ok {
@@ -162,8 +162,8 @@ func (w *Watched) Fanout() int {
 	return 0
 }
 
-// checkPath looks whether beats still leave by the way by which the transport was opened, and if not opens it anew. news says
-// that the system told of a change. It returns what is wrong. Only one goroutine may call it.
+// checkPath reopens the transport if its path has changed or it keeps failing, and returns any
+// current problem. changed means that netlink reported an event. Only one goroutine may call it.
 func (w *Watched) checkPath(now time.Time, changed bool) (reopened bool, err error) {
 	failing := w.sendFailures.Load() >= maxConsecutiveFailures || w.receiveFailures.Load() >= maxConsecutiveFailures
 	if !failing && now.After(w.nextReopenAt) {
@@ -181,8 +181,8 @@ func (w *Watched) checkPath(now time.Time, changed bool) (reopened bool, err err
 	path, err := w.cfg.Way()
 	switch {
 	case err != nil:
-		// The sockets stay: it may be no more than a cable that was pulled. But when it is back they are opened anew, since
-		// groups must be joined again where a switch has forgotten us, or is another one.
+		// Keep the sockets, since the cable may just be unplugged. Reopen them when the path is
+		// back, because the switch may have expired our group membership or been replaced.
 		w.pathErr = err
 		return false, err
 	case w.pathErr == nil && path == w.path && !failing:
@@ -196,8 +196,8 @@ func (w *Watched) checkPath(now time.Time, changed bool) (reopened bool, err err
 	return w.pathErr == nil, w.pathErr
 }
 
-// reopen replaces the transport. The old one goes first: it may hold the port, and a group that it is in still is not
-// joined anew.
+// reopen replaces the transport. It closes the old one first, which may hold the port and whose
+// group membership would suppress a new join report.
 func (w *Watched) reopen() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -218,8 +218,8 @@ func (w *Watched) reopen() error {
 	return w.openErr
 }
 
-// Way returns by which interface and from which address beats would leave now, in words. It is an error if there is no such
-// interface, or if it is down.
+// Way describes the network path that beats would take now: the interface and the source address.
+// It returns an error if the interface is missing or down.
 func (cfg SocketConfig) Way() (string, error) {
 	w, err := findSendPath(cfg)
 	if err != nil {

@@ -78,8 +78,9 @@ func (f *capacityFit) residual(capacity float64) float64 {
 	return f.sumSquares - y*y/n - 2*slope*xy + slope*slope*xx
 }
 
-// refit returns the capacity to use from now on. usual is the farm's median. The capacity rises only
-// as fast as samples arrive, because a backlog at an origin that is warming up looks like parallelism.
+// refit returns the new capacity. farmMedian is the farm's median capacity. The capacity rises only
+// as fast as samples arrive, because a backlog at an origin that is warming up looks like
+// parallelism.
 func (f *capacityFit) refit(now time.Duration, current, farmMedian float64) float64 {
 	if now-f.fittedAt < refitInterval {
 		return current
@@ -115,7 +116,7 @@ func (f *capacityFit) estimate(current, farmMedian float64) float64 {
 			best, minResidual = c, r
 		}
 	}
-	const minVariance = 0.02 // so that a very regular origin does not make small effects significant
+	const minVariance = 0.02 // keeps small effects at a very regular origin insignificant
 	variance := max(minResidual/samples, minVariance)
 	fits := func(c float64) bool { return f.residual(c) <= minResidual+fitSignificance*variance }
 	switch {
@@ -133,7 +134,7 @@ func (f *capacityFit) estimate(current, farmMedian float64) float64 {
 // during a request as were active when it began. If far fewer do, most of the active requests are
 // long polls that have not been recognised, and nothing can be learned from their number.
 type turnover struct {
-	ended                 uint64  // requests since the start
+	ended                 uint64  // requests ended since the start
 	meanActive, meanEnded float64 // recent means of the two numbers
 }
 

@@ -2,15 +2,15 @@ package node
 
 import "time"
 
-// processStart is when the process did, with a reading of the monotonic clock.
+// processStart includes a monotonic clock reading.
 var (
 	processStart      = time.Now()
 	processStartNanos = processStart.UnixNano()
 )
 
-// Nanos returns a time as ns since 1970, for where it is kept in a word. Unlike UnixNano it goes by the monotonic clock, as
-// time.Time itself does: between two times lies what has passed, whoever sets the clock of the host meanwhile.
+// Nanos returns t as Unix nanoseconds, for storage in an integer. Unlike UnixNano it follows the
+// monotonic clock, so differences are unaffected by changes to the system time.
 func Nanos(t time.Time) int64 { return processStartNanos + int64(t.Sub(processStart)) }
 
-// FromNanos returns the time of which Nanos made ns.
+// FromNanos is the inverse of Nanos.
 func FromNanos(ns int64) time.Time { return processStart.Add(time.Duration(ns - processStartNanos)) }

@@ -1,28 +1,26 @@
-// Package node says who a member of a cluster is and how busy it is: plain values without sockets, clocks or locks,
-// which every other package can read. It imports nothing but the standard library.
+// Package node defines the types that describe cluster members and their load. It does no I/O and
+// imports only the standard library, so every other package can use it.
 //
-// # Words
+// # Terms
 //
-// The code, the flags, the pages and the documentation use these words and no others for these things.
+//	agent       the running backhand process
+//	node        a host that runs an agent; a peer is any other node
+//	front       an agent that accepts client requests (load balancer)
+//	physical    a configured server without an agent (static server; mod_athena's term)
+//	member      a node or physical that serves a farm (backend server)
+//	farm        a named set of members for one service (backend pool, upstream)
+//	cluster     all nodes that share a cluster name and receive each other's beats
+//	origin      the web server behind an agent, on the same host
+//	beat        a node's periodic load announcement (heartbeat)
+//	age         the time since a member's last beat arrived, plus the sample's age when sent
+//	candidate   a member under consideration by a chain
+//	chain, step a route's ordered candidacy functions (balancing policy); one call in it
+//	route       a host, path and file pattern, mapped to a farm and a chain
+//	hop         forwarding a request from one agent to another, at most once per request
 //
-//	agent       the running program
-//	node        a host with an agent, as the cluster sees it (a peer is a node other than oneself)
-//	physical    a server without an agent, known from the file (mod_athena's word)
-//	member      a node or a physical that serves a farm
-//	farm        a named set of members that serve the same thing
-//	cluster     all nodes that share a cluster name and hear one another
-//	origin      the web server that an agent stands in front of, on its own host
-//	beat        one announcement
-//	age         how old what we know of a member is: the time since its beat came,
-//	            plus how old the sample was when it was sent
-//	candidate   a member while a chain runs
-//	chain, step the ordered list of candidacy functions of a route; one of them with its arguments
-//	route       host, path and file pattern, mapped to a farm and a chain
-//	hop         handing a request from one agent to another; at most one a request
+// # mod_backhand's names
 //
-// # Names of the ancestor
-//
-// mod_backhand's record of a server (as Apache::Backhand exposes it) maps to our fields like this:
+// mod_backhand's server record, as exposed by Apache::Backhand, maps to these fields:
 //
 //	hostname    Node.Name
 //	mtime       Node.Heard, by the receiver's clock

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// Forward returns where requests go for which nobody of the farm was chosen, and why they do, in words for pages: to the
-// forward for off while the farm is off, or all its members are; else to the one for down, whatever the cause. Neither takes the
-// place of the other (mod_athena told the two apart).
+// Forward returns the fallback for requests for which no member was chosen, and a readable reason.
+// It is Forwards.Off if the farm or all its members are off, and Forwards.Down otherwise. As in
+// mod_athena, neither substitutes for the other.
 func (f *Farm) Forward() (to Forward, reason string) {
 	switch {
 	case !f.Standing.Fit():
@@ -26,7 +26,7 @@ func (f *Farm) Forward() (to Forward, reason string) {
 	return f.Forwards.Down, reason
 }
 
-// allMembersOff reports whether people have taken all members out of service. To drain one is to do so.
+// allMembersOff reports whether operators have disabled or drained every member.
 func (f *Farm) allMembersOff() bool {
 	for _, m := range f.Members {
 		switch {
@@ -43,14 +43,14 @@ func (f *Farm) allMembersOff() bool {
 // fragments are part of the protocol. Package sampler produces them, and its tests pin them.
 const (
 	reasonConnectPrefix = "connect: "
-	reasonTLSPrefix     = "TLS: " // follows whyConnect
+	reasonTLSPrefix     = "TLS: " // follows reasonConnectPrefix
 	reasonGetPrefix     = "GET "
 	reasonTimeoutPrefix = "no answer within "
 )
 
-// NoAnswer reports whether a check that has failed got no connection, or no answer in time, by the words in which agents say why an
-// origin is down. Then the check may be what is wrong. A server that answers says itself that it wants no requests: so people
-// take hosts out.
+// NoAnswer reports whether a health check's failure reason is a failed connection or a timeout, in
+// which case the check itself may be at fault. A server that responds with an error is declining
+// requests, which is how operators take hosts out of service.
 func NoAnswer(reason string) bool {
 	if detail, ok := strings.CutPrefix(reason, reasonConnectPrefix); ok {
 		return !strings.HasPrefix(detail, reasonTLSPrefix)
@@ -59,7 +59,7 @@ func NoAnswer(reason string) bool {
 	return strings.HasPrefix(reason, reasonGetPrefix) && strings.HasPrefix(cause, " "+reasonTimeoutPrefix)
 }
 
-// isOnlyUnresponsive reports whether nothing speaks against the member but a check that got no answer.
+// isOnlyUnresponsive reports whether m is ineligible only because a health check got no response.
 func (m *Member) isOnlyUnresponsive() bool {
 	switch {
 	case m.Node != nil:
@@ -71,8 +71,8 @@ func (m *Member) isOnlyUnresponsive() bool {
 	return false
 }
 
-// LastResort returns the members to which requests can still go when nobody else of the farm is there: those that are down only
-// since a check got no answer. None as long as there is a candidate that is not silent.
+// LastResort returns the members that are down only because a health check got no response. It
+// returns nil while the farm has any candidate that is not silent.
 func (f *Farm) LastResort(now time.Time) []*Member {
 	if !f.Standing.Fit() || f.Others.Candidates > 0 {
 		return nil

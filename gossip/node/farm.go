@@ -6,19 +6,19 @@ import (
 	"time"
 )
 
-// Farm is a set of members that serve the same thing.
+// Farm is a backend pool: a set of members that provide the same service.
 type Farm struct {
 	FarmInfo
-	Members    []*Member    // all, as the page shows them: nodes as in Snapshot.Nodes, then physicals in the order of the file
-	Candidates []*Member    // those that may be chosen: what chains start from
-	Draining   []*Member    // those that are fit but for draining
-	Self       *Member      // this node, if it serves the farm; else nil
-	Weighted   bool         // not all candidates have the same weight
-	Others     OtherMembers // that are not listed one by one
+	Members    []*Member    // nodes in the order of Snapshot.Nodes, then physicals as configured
+	Candidates []*Member    // the eligible members, which are the input of chains
+	Draining   []*Member    // members that would be eligible if they were not draining
+	Self       *Member      // this node, or nil if it does not serve the farm
+	Weighted   bool         // the candidates' weights differ
+	Others     OtherMembers // aggregates of the members that are not listed
 
-	// What the live nodes announced, taken together: it changes slowly, so that it does no harm that all know it.
-	Level float64 // requests under way for each request a second that the members could complete; 0 if not known
-	Mu    float64 // requests a second that one busy slot completes: the median; 0 if not known
+	// Aggregates of the live nodes' beats. They change slowly, so sharing them causes no herding.
+	Level float64 // requests in flight divided by total capacity in requests/s; 0 if unknown
+	Mu    float64 // median service rate of one busy slot in requests/s; 0 if unknown
 
 	LearnedSlots float64 // the median of the learned capacities; 0 if there is none
 
@@ -27,36 +27,36 @@ type Farm struct {
 
 	Fleet // the same in all farms of a snapshot
 
-	// Prepared is what chains have found out ahead of the requests, each under a key of its own: see package candidacy. It
-	// is written before the snapshot is published, and not any more then.
+	// Prepared holds data that chains precompute, each under its own key; see package candidacy. It
+	// is written only before the snapshot is published.
 	Prepared map[any]any
 
 	maxLongPolls      int64    // how many lingering requests of a member count as long polls
 	currentMu         float64  // see medianByTraffic
 	arrivalsPerMember float64  // requests per second and member
-	live              *LiveSet // of the members; nil: not known
+	live              *LiveSet // the members' Live values; may be nil
 }
 
-// Fleet is what of the whole cluster concerns every farm.
+// Fleet holds the cluster-wide values that apply to every farm.
 type Fleet struct {
-	Front     uint64  // hash of the ID of the node whose snapshot it is
-	Fronts    int     // live nodes that choose members for requests, this one included; at least 1
-	Share     float64 // part of all those requests for which this node chose, from 1/Fronts to 1
+	Front     uint64  // hash of this node's ID
+	Fronts    int     // live nodes that balance requests, including this one; at least 1
+	Share     float64 // this node's share of all balanced requests, from 1/Fronts to 1
 	HighWater float64 // load that counts as full, see type [HighWater]
-	Fastest   float64 // highest speed of a live node, see [Stats]; 0 if none is known
-	Zone      string  // of the node whose snapshot it is; "" if it has none
+	Fastest   float64 // highest speed of a live node, see [Stats]; 0 if unknown
+	Zone      string  // this node's zone, or ""
 }
 
-// AllReachable reports whether no member at all is to be put last at that time, see [Live.Unreachable]. If it returns
-// false, some may be.
+// AllReachable reports whether no member is in backoff; see [Live.Unreachable]. A false result
+// means only that some may be.
 func (f *Farm) AllReachable(now time.Time) bool { return f.live != nil && !f.live.anyUnreachable(now) }
 
-// SilentBeats is after how many beats that did not come a node's figures do not count any more, and everybody takes it for gone.
+// SilentBeats is the number of missed beats after which a node counts as gone.
 const SilentBeats = 6
 
 func (n *Node) isAlive(now time.Time) bool { return n.Age(now) <= n.Beats(SilentBeats) }
 
-// newFleet adds up what the nodes announced.
+// newFleet aggregates the nodes' announcements.
 func newFleet(p *Parts, nodes []*Node) Fleet {
 	f := Fleet{Front: FrontOf(p.Self), Fronts: 1, Share: 1, HighWater: p.HighWater}
 	own, all := 0.0, 0.0
@@ -96,7 +96,7 @@ func frontRank(p *Parts, nodes []*Node) (rank int) {
 	return rank
 }
 
-// aggregateLoad fills in what its members announced, taken together.
+// aggregateLoad computes the farm-wide values from the members' announcements.
 func (f *Farm) aggregateLoad(now time.Time, rank int) {
 	alive := make([]*Member, 0, len(f.Candidates))
 	inFlight, capacity, mus := f.Others.InFlight, f.Others.Capacity, slices.Clone(f.Others.Mus)
@@ -150,8 +150,8 @@ func medianByTraffic(members []*Member) float64 {
 	return 0
 }
 
-// stableHash returns the same number for the same bytes, on every node and for ever: FNV-1a, of 64 bits. Its place in the standard
-// library takes memory for each.
+// stableHash is 64-bit FNV-1a followed by Mix. It must be the same on all nodes and in all
+// versions. hash/fnv is not used because it allocates.
 func stableHash(b []byte) uint64 {
 	h := uint64(0xcbf29ce484222325)
 	for _, c := range b {
@@ -160,7 +160,8 @@ func stableHash(b []byte) uint64 {
 	return Mix(h)
 }
 
-// Mix returns a number of which every bit depends on every bit of v (the end of splitmix64, by Sebastiano Vigna).
+// Mix scrambles v so that each output bit depends on every input bit (Sebastiano Vigna's
+// splitmix64).
 func Mix(v uint64) uint64 {
 	v += 0x9e3779b97f4a7c15
 	v = (v ^ v>>30) * 0xbf58476d1ce4e5b9

@@ -5,23 +5,23 @@ import (
 	"time"
 )
 
-// HighWater is the load that counts as full in the whole cluster: the smallest power of two that is not below the load
-// average of any live node, each normalised by the speed of its host, nor below 1. It rises at once and halves at most once
-// in ten minutes.
+// HighWater tracks the load average that counts as full across the cluster: the smallest power of
+// two, at least 1, that covers every live node's speed-normalized load average. It rises
+// immediately and halves at most once in ten minutes.
 //
-// mod_backhand's mark (load_hwm) never fell, so that after one bad hour byCost was blind to load for ever.
+// mod_backhand's load_hwm never fell, so one bad hour made byCost ignore load forever.
 type HighWater struct {
 	mark      float64
-	changedAt time.Time // when the mark last changed
+	changedAt time.Time
 }
 
 const (
 	highWaterHalvingInterval = 10 * time.Minute
-	// maxPlausibleLoad is the most that is believed. One node that announces nonsense would blind byCost for hours.
+	// maxPlausibleLoad keeps one node's bogus load average from blinding byCost for hours.
 	maxPlausibleLoad = 1 << 20
 )
 
-// Update takes the nodes as they are at now, and those that are not listed, and returns the mark. others may be nil.
+// Update recomputes and returns the mark from the listed nodes and from others, which may be nil.
 func (h *HighWater) Update(nodes []*Node, others *Others, now time.Time) float64 {
 	if others == nil {
 		others = &Others{}
@@ -33,13 +33,13 @@ func (h *HighWater) Update(nodes []*Node, others *Others, now time.Time) float64
 	load := max(1, others.Load, others.SpeedLoad*fastest)
 	for _, n := range nodes {
 		if !n.isAlive(now) {
-			continue // the load of the dead says nothing
+			continue
 		}
 		l := n.Stats.Load1
 		if n.Stats.Speed > 0 {
 			l *= fastest / n.Stats.Speed
 		}
-		if l <= maxPlausibleLoad { // false for what is no number, too
+		if l <= maxPlausibleLoad { // also false for NaN
 			load = max(load, l)
 		}
 	}

@@ -6,8 +6,8 @@ import (
 	"fmt"
 )
 
-// ID names a node for as long as its state directory lives. It is random: neither the address nor the name of a host
-// identifies it, since both may move to another one.
+// ID identifies a node for the lifetime of its state directory. It is random, because addresses and
+// host names can move between hosts.
 type ID [16]byte
 
 // NewID returns a fresh random ID.
@@ -17,10 +17,10 @@ func NewID() ID {
 	return id
 }
 
-// ParseID reads the form that [ID.String] writes.
+// ParseID parses the form that [ID.String] returns.
 func ParseID(s string) (ID, error) {
 	var id ID
-	if len(s) == 2*len(id) { // first of all: Decode writes as much as it is given
+	if len(s) == 2*len(id) { // check first: Decode would overrun id
 		if _, err := hex.Decode(id[:], []byte(s)); err == nil {
 			return id, nil
 		}
@@ -31,7 +31,7 @@ func ParseID(s string) (ID, error) {
 // String returns 32 lower-case hexadecimal digits.
 func (id ID) String() string { return hex.EncodeToString(id[:]) }
 
-// Short returns the first 8 digits, enough for people to tell the nodes of one cluster apart.
+// Short returns the first 8 digits, which suffice to tell nodes apart in messages.
 func (id ID) Short() string { return hex.EncodeToString(id[:4]) }
 
 // IsZero reports whether the ID was never set.

@@ -6,13 +6,13 @@ import (
 )
 
 const (
-	// minBacklogDuration is the least time that the origin must need for its active requests to be limited.
+	// minBacklogDuration is how long the active requests must take to finish for a limit to apply.
 	minBacklogDuration = time.Second
 	// minBaselineSamples is how many responses it takes to know the origin's normal behaviour.
 	minBaselineSamples = 24
 	// calmPeriod is how long the origin must stay below the limit for the limit to be lifted.
 	calmPeriod = 2 * time.Second
-	// maxLimitSuspension is how long a contradiction can keep the limit off while concurrency stays high.
+	// maxLimitSuspension is how long the limit can stay suspended while concurrency stays high.
 	maxLimitSuspension = time.Minute
 	// drainTimeout is how long an origin is given to finish the work of clients that have left.
 	drainTimeout = 10 * time.Second
@@ -22,7 +22,7 @@ const (
 // there is evidence of overload, and never lowers one. The Meter's mutex guards it.
 type limiter struct {
 	enabled bool
-	limit   int // of active requests; 0: none
+	limit   int // maximum active requests; 0 means no limit
 	queue   waitQueue
 
 	// The origin's state when it last had no backlog.
@@ -30,21 +30,21 @@ type limiter struct {
 	baselineSamples float64 // completions seen without a backlog
 	throughput      float64 // requests per second, averaged over several seconds
 
-	// What has happened since then; old events lose weight.
+	// Evidence collected since then; old events lose weight.
 	elapsed, arrivals, completions, timeouts float64
-	work                                     float64 // the sum of the arrivals' typical times
-	samples, slowdown                        float64 // measured responses and the sum of their slowdowns, see capacityFit
+	work                                     float64 // sum of the arrivals' typical times
+	samples, slowdown                        float64 // count and sum of slowdowns, see capacityFit
 
-	// When the origin last contradicted the model of a saturated server, and until when that counts.
+	// The limit is suspended when the origin contradicts the model of a saturated server.
 	suspendedAt, suspendedUntil time.Duration
 
 	effect limitEffect // since the origin last had no backlog
 
-	queued, skipped    int           // requests that have entered the queue, and those that have then skipped it
-	expectedThroughput float64       // throughput that the limit must sustain
-	deficit            float64       // completions that are missing from it
-	limitReachedAt     time.Duration // when the limit was last reached
-	drainDeadline      time.Duration // until then, low throughput is not held against the limit
+	queued, skipped    int     // requests that entered the queue, and that then skipped it
+	expectedThroughput float64 // throughput that the limit must sustain
+	deficit            float64 // completions short of expectedThroughput
+	limitReachedAt     time.Duration
+	drainDeadline      time.Duration // until then, low throughput is not blamed on the limit
 }
 
 // addSample records the slowdown of a successful request.
@@ -65,7 +65,7 @@ func (l *limiter) addEffect(r *Metered, slowdown float64) {
 	}
 }
 
-// limitForCapacity returns a limit that keeps an origin of that capacity busy.
+// limitForCapacity returns a limit that keeps an origin with that many slots busy.
 func limitForCapacity(slots float64) int { return int(math.Ceil(1.5*slots)) + 1 }
 
 // adjustLimit updates the limit after dt seconds without an event.
@@ -165,8 +165,8 @@ func (l *limiter) saturated(active int) bool {
 // collapsed reports whether nearly all requests time out, so that a limit can make nothing worse.
 func (l *limiter) collapsed() bool { return l.timeouts >= 8 && l.timeouts >= 4*l.samples }
 
-// originCallsItself reports whether many requests skip the queue. The admitted requests then mostly wait
-// for those, so their number does not show how busy the origin is.
+// originCallsItself reports whether many requests skip the queue. The admitted requests then mostly
+// wait for those, so their number does not show how busy the origin is.
 func (l *limiter) originCallsItself() bool { return l.skipped >= 3 && 5*l.skipped > l.queued }
 
 // checkLimit raises or lifts a limit that costs throughput or is no longer needed.
@@ -217,12 +217,12 @@ func (m *Meter) admitWaiter(w *waiter) {
 	}
 }
 
-// limitEffect compares response times with and without a concurrency limit. Before a limit is set, a
-// saturated origin looks like one that has become slower while its traffic rose. Afterwards they
-// differ: only a saturated origin responds faster, in proportion to the drop in concurrency.
+// limitEffect compares response times with and without a concurrency limit. Without one, a
+// saturated origin looks like one that has become slower while its traffic rose. With one, only a
+// saturated origin responds faster, in proportion to the drop in concurrency.
 type limitEffect struct{ unlimited, limited slowdownSums }
 
-// slowdownSums sums the slowdownSums of requests, see capacityFit, and the logarithms of their concurrency.
+// slowdownSums sums requests' slowdowns (see capacityFit) and the logarithms of their concurrency.
 type slowdownSums struct{ count, sum, logConcurrencySum float64 }
 
 func (s *slowdownSums) add(level int, slowdown float64) {
@@ -240,7 +240,7 @@ func (e *limitEffect) logReductions() (time, concurrency float64, ok bool) {
 
 // isIneffective reports whether the origin is slow for a reason other than its concurrency.
 func (e *limitEffect) isIneffective() bool {
-	const tooSlow = 4 // times the typical response time; a saturated origin at its limit takes about 2
+	const tooSlow = 4 // times the typical response time; about 2 is normal at the limit
 	time, concurrency, ok := e.logReductions()
 	stillSlow := e.limited.count >= 4 && e.limited.sum > e.limited.count*math.Log(tooSlow)
 	return !e.isEffective() && (stillSlow || ok && time < concurrency/2)

@@ -5,53 +5,53 @@ import (
 	"time"
 )
 
-// Live is what this agent itself knows of one member, request by request. It outlives snapshots. All methods may be
-// called at the same time by any number of goroutines; none takes a lock.
+// Live holds this agent's own per-request observations of one member, and outlives snapshots. Its
+// methods are lock-free and safe for concurrent use.
 type Live struct {
 	outstanding       atomic.Int64
 	chosen            atomic.Uint64
-	activities        [Waiting + 1]atomic.Int64 // requests by Activity; the entry of Working is not used
+	activities        [Waiting + 1]atomic.Int64 // by Activity; Working is unused
 	tunnels, maxConns atomic.Int64
 	report            atomicLoadReport
-	errors            atomic.Pointer[errorLog] // nil until the first
+	errors            atomic.Pointer[errorLog] // nil until the first error
 	backoff           atomic.Pointer[backoffState]
-	crashedAt         atomic.Pointer[time.Time] // the last one that counts as such, see Died; nil: none
-	setBackoffUntil   *atomic.Int64             // until when some member of the set is unreachable, see Nanos; nil: of no set
+	crashedAt         atomic.Pointer[time.Time] // see Died; nil if never
+	setBackoffUntil   *atomic.Int64             // points to LiveSet.backoffUntil; may be nil
 	prediction        atomic.Uint64
-	eligibleSince     atomic.Int64 // see Nanos; 0: it may not be chosen
+	eligibleSince     atomic.Int64 // see Nanos; 0 while ineligible
 	failed            atomic.Uint64
 	refused           atomic.Uint64
-	latency           atomic.Int64 // ns
-	lastTimelyAt      atomic.Int64 // when it last answered so, see Nanos; 0: never
+	latency           atomic.Int64 // moving average in nanoseconds
+	lastTimelyAt      atomic.Int64 // last timely response, see Nanos; 0 if none
 	overdue           atomic.Int64 // see MarkOverdue
 	overdueAt         atomic.Int64 // time of the last MarkOverdue, see Nanos
 
 	health                       outlierDetector
-	failedAtLastSuccess          atomic.Uint64 // failed, at the last success
-	lastSuccessAt, lastFailureAt atomic.Int64  // the last success while demoted, and the last bad result; see Nanos
-	demotedAt                    atomic.Int64  // see Member.Demoted; 0: it is not
+	failedAtLastSuccess          atomic.Uint64
+	lastSuccessAt, lastFailureAt atomic.Int64 // see Nanos; successes only while demoted
+	demotedAt                    atomic.Int64 // see Member.Demoted; 0 if not demoted
 	probeDue                     atomic.Bool
 
 	probeTurn       int    // only NewSnapshot uses it
 	sentAtLastProbe uint64 // requests sent to the farm before the last probe
-	boot            uint64 // of the node, as the last snapshot saw it; only NewSnapshot uses it
+	boot            uint64 // the node's boot number in the last snapshot; only NewSnapshot uses it
 }
 
-// backoffState is a member whose last connect failed, or that declined. It is made on failure only, so that the path of a request that
-// succeeds does not allocate.
+// backoffState describes a member that failed to connect or declined a request. It is allocated
+// only on failure, so that successful requests do not allocate.
 type backoffState struct {
 	until    time.Time
 	delay    time.Duration
-	declined bool // it can be connected to, and takes no requests from us
+	declined bool // it accepts connections but rejects this node's requests
 }
 
-// How long a member that could not be connected to is put last: the first time, and at most.
+// Bounds of the time for which an unreachable member is ranked last.
 const (
 	minUnreachableBackoff = time.Second
 	maxUnreachableBackoff = 10 * time.Second
 )
 
-// Start counts a request that is about to be handed to the member.
+// Start counts a request that is about to be sent to the member.
 func (l *Live) Start() {
 	l.outstanding.Add(1)
 	l.chosen.Add(1)
@@ -60,17 +60,17 @@ func (l *Live) Start() {
 	}
 }
 
-// End counts the end of a request counted by Start: its last byte was passed on, or it failed.
+// End counts the end of a request counted by Start: its last byte was forwarded, or it failed.
 func (l *Live) End() { l.outstanding.Add(-1) }
 
-// Outstanding returns how many requests this agent has under way at the member.
+// Outstanding returns the number of this agent's requests in flight at the member.
 func (l *Live) Outstanding() int64 { return l.outstanding.Load() }
 
-// Chosen returns how many requests this agent ever handed to the member.
+// Chosen returns the total number of requests that this agent has sent to the member.
 func (l *Live) Chosen() uint64 { return l.chosen.Load() }
 
-// Fail counts a request that the member failed, in whatever way that cost the client or would have: never one that its
-// client gave up or got wrong.
+// Fail counts a request that failed through the member's fault, whether or not the client noticed.
+// It must not be called for requests that the client canceled or that were invalid.
 func (l *Live) Fail(now time.Time) {
 	l.failed.Add(1)
 	log := l.errors.Load()
@@ -81,8 +81,8 @@ func (l *Live) Fail(now time.Time) {
 	log.add(now)
 }
 
-// Pending returns how many requests the member has failed within the window before now, to half a second. The window is
-// at most MaxPending long.
+// Pending returns the number of failures in the window before now, at a resolution of half a
+// second. The window is capped at MaxPending.
 func (l *Live) Pending(now time.Time, window time.Duration) int {
 	log := l.errors.Load()
 	if log == nil || window <= 0 {
@@ -91,20 +91,20 @@ func (l *Live) Pending(now time.Time, window time.Duration) int {
 	return log.countWithin(now, window)
 }
 
-// Failed returns how many requests the member failed.
+// Failed returns the total number of failures.
 func (l *Live) Failed() uint64 { return l.failed.Load() }
 
-// Refuse counts a request that the member sent back before it had asked its origin.
+// Refuse counts a request that the member rejected without sending it to its origin.
 func (l *Live) Refuse() { l.refused.Add(1) }
 
-// Refused returns how many requests the member sent back.
+// Refused returns the total number of requests counted by Refuse.
 func (l *Live) Refused() uint64 { return l.refused.Load() }
 
-// latencyWeight is the weight of the newest answer in Latency.
+// latencyWeight is the weight of the newest sample in the moving average.
 const latencyWeight = 1.0 / 16
 
-// Answered notes how long the member took, from when the request was handed to it until the head of its answer was
-// there. Answers at the same time may get lost in the average, which does it no harm.
+// Answered records the time from sending a request to receiving its response headers. Concurrent
+// samples may be lost, which is harmless.
 func (l *Live) Answered(took time.Duration) {
 	old := l.latency.Load()
 	if old == 0 {
@@ -114,11 +114,11 @@ func (l *Live) Answered(took time.Duration) {
 	l.latency.Store(max(1, old+int64(latencyWeight*float64(int64(took)-old))))
 }
 
-// Latency returns how long the member took lately, on average over some twenty answers; 0 before the first.
+// Latency returns the moving average of about twenty Answered samples, or 0 if there are none.
 func (l *Live) Latency() time.Duration { return time.Duration(l.latency.Load()) }
 
-// AnsweredInTime notes that the member has answered a request about as soon as others of its like are.
-// It resets the count of overdue requests.
+// AnsweredInTime records a response that was about as fast as those to similar requests. It resets
+// the count of overdue requests.
 func (l *Live) AnsweredInTime(now time.Time) {
 	l.lastTimelyAt.Store(Nanos(now))
 	if l.overdue.Load() != 0 {
@@ -149,14 +149,14 @@ func (l *Live) Overdue(now time.Time) int {
 	return int(n)
 }
 
-// InTimeSince reports whether it has done so since then.
+// InTimeSince reports whether AnsweredInTime was called at or after the given time.
 func (l *Live) InTimeSince(then time.Time) bool {
 	at := l.lastTimelyAt.Load()
 	return at != 0 && at >= Nanos(then)
 }
 
-// ConnectFailed notes that no connection to the member could be made. It is put last for a second; each further
-// failure after that time doubles it, up to ten seconds.
+// ConnectFailed records a failed connection attempt and ranks the member last for one second. Each
+// failure after the backoff has expired doubles it, up to ten seconds.
 func (l *Live) ConnectFailed(now time.Time) {
 	old := l.backoff.Load()
 	step := minUnreachableBackoff
@@ -169,8 +169,8 @@ func (l *Live) ConnectFailed(now time.Time) {
 	l.setBackoff(old, &backoffState{until: now.Add(step), delay: step})
 }
 
-// Declined notes that the member does not take requests from this node, since it does not know who that is. It is put last for a
-// second: by then it has heard of us, or most likely never will.
+// Declined records that the member rejected a request because it does not know this node. It is
+// ranked last for one second, by which time it has received our beat or probably never will.
 func (l *Live) Declined(now time.Time) {
 	if old := l.backoff.Load(); old == nil || !now.Before(old.until) {
 		l.setBackoff(old, &backoffState{until: now.Add(minUnreachableBackoff), declined: true})
@@ -186,28 +186,27 @@ func (l *Live) setBackoff(old, u *backoffState) {
 	}
 }
 
-// Connected notes that a connection to the member was made.
+// Connected records a successful connection, which ends any backoff.
 func (l *Live) Connected() {
 	if l.backoff.Load() != nil {
 		l.backoff.Store(nil)
 	}
 }
 
-// Unreachable reports whether the member is to be put last at the time now, since a connect to it failed lately, or it
-// declined.
+// Unreachable reports whether the member is ranked last after ConnectFailed or Declined.
 func (l *Live) Unreachable(now time.Time) bool {
 	u := l.backoff.Load()
 	return u != nil && now.Before(u.until)
 }
 
-// Declines reports whether the member, if it is unreachable, declined.
+// Declines reports whether the member's backoff was caused by Declined.
 func (l *Live) Declines() bool {
 	u := l.backoff.Load()
 	return u != nil && u.declined
 }
 
-// Since returns since when the member may be chosen, as far as this agent saw it; the zero time if it may not be. A node
-// that starts anew may be chosen since then.
+// Since returns when this agent saw the member become eligible or restart, or the zero time if the
+// member is ineligible.
 func (l *Live) Since() time.Time {
 	if ns := l.eligibleSince.Load(); ns != 0 {
 		return FromNanos(ns)
@@ -215,7 +214,7 @@ func (l *Live) Since() time.Time {
 	return time.Time{}
 }
 
-// updateEligibility notes at a snapshot whether the member may be chosen.
+// updateEligibility records, for each snapshot, whether the member is eligible.
 func (l *Live) updateEligibility(m *Member, eligible bool, now time.Time) {
 	boot := uint64(0)
 	if m.Node != nil {
@@ -226,16 +225,15 @@ func (l *Live) updateEligibility(m *Member, eligible bool, now time.Time) {
 		l.eligibleSince.Store(0)
 	case l.eligibleSince.Load() == 0 || boot != l.boot:
 		l.eligibleSince.Store(Nanos(now))
-		l.report.receivedAt.Store(0) // how busy it was before says nothing
+		l.report.receivedAt.Store(0) // discard the outdated load report
 	}
 	l.boot = boot
 }
 
-// predictionBits are those of a prediction that count; the others are the end of the beat's sequence.
+// predictionBits is the width of the count in Live.prediction. The upper bits hold the sequence.
 const predictionBits = 24
 
-// Predict adds one to what is predicted of the member's figures, since its beat of that sequence: the request that it is
-// given now is not in them.
+// Predict counts a request that the member's beat with the given sequence does not yet reflect.
 func (l *Live) Predict(sequence uint64) {
 	for {
 		old := l.prediction.Load()
@@ -249,7 +247,7 @@ func (l *Live) Predict(sequence uint64) {
 	}
 }
 
-// Predicted returns how often Predict was called for the beat of that sequence: any other beat begins anew.
+// Predicted returns the number of Predict calls for sequence. A new sequence restarts the count.
 func (l *Live) Predicted(sequence uint64) int64 {
 	p := l.prediction.Load()
 	if p>>predictionBits != sequence<<predictionBits>>predictionBits {
@@ -258,22 +256,22 @@ func (l *Live) Predicted(sequence uint64) int64 {
 	return int64(p & (1<<predictionBits - 1))
 }
 
-// LiveSet holds the Live of every member by its key. Only one goroutine may use it at a time.
+// LiveSet holds the Live of every member by key. It is not safe for concurrent use.
 type LiveSet struct {
 	byKey        map[string]*liveEntry
 	round        uint64
-	backoffUntil atomic.Int64 // see Live
+	backoffUntil atomic.Int64 // latest end of any member's backoff, see Nanos
 }
 
 type liveEntry struct {
 	live  *Live
-	round uint64 // the last in which it was asked for
+	round uint64 // the last round in which Get returned it
 }
 
 // NewLiveSet returns an empty set.
 func NewLiveSet() *LiveSet { return &LiveSet{byKey: map[string]*liveEntry{}} }
 
-// Get returns the Live of the member with that key, always the same as long as it is asked for in every round.
+// Get returns the Live for key, creating it if necessary. It is kept until Sweep finds it unused.
 func (s *LiveSet) Get(key string) *Live {
 	e := s.byKey[key]
 	if e == nil {
@@ -287,8 +285,7 @@ func (s *LiveSet) Get(key string) *Live {
 // anyUnreachable reports whether any member may be unreachable at that time.
 func (s *LiveSet) anyUnreachable(now time.Time) bool { return Nanos(now) < s.backoffUntil.Load() }
 
-// Sweep forgets the members that were not asked for since the last Sweep, so that the set stays as small as the
-// cluster.
+// Sweep removes the members for which Get was not called since the last Sweep.
 func (s *LiveSet) Sweep() {
 	for k, e := range s.byKey {
 		if e.round != s.round {
@@ -298,18 +295,19 @@ func (s *LiveSet) Sweep() {
 	s.round++
 }
 
-// When a server dies, the connections end of all requests that it had under way. Those that may run twice can go on elsewhere: that
-// comes over the others once, and is no storm, as are requests that take too long wherever they go. But a server that is well enough
-// to take connections, and closes each, must not have all its requests asked twice. So a death is a moment: it counts for what
-// was under way then and ended soon afterwards, and for some time it is the last one of that server.
+// A crash breaks all of a server's requests at once. Retrying the idempotent ones is a one-time
+// cost, not a retry storm. But a server that keeps accepting and closing connections must not have
+// all its requests retried. So a crash covers only the requests that were in flight and failed soon
+// after, and at most one crash is recognized per minCrashInterval.
 const (
-	crashWindow      = time.Second            // its processes need not end all at once
-	crashSendGrace   = 100 * time.Millisecond // within which requests were still sent to it
+	crashWindow      = time.Second            // its processes may not all exit at once
+	crashSendGrace   = 100 * time.Millisecond // requests sent this soon after the crash still count
 	minCrashInterval = 10 * time.Second
 )
 
-// Died notes that the member's connection ended under a request that was sent at that time, and had no answer yet. It reports
-// whether the member died with all that it had under way; else it closed that one, and goes on.
+// Died records that the connection broke before the response to a request sent at the given time.
+// It reports whether this is attributed to a crash of the member rather than to that one
+// connection.
 func (l *Live) Died(sent, now time.Time) bool {
 	for {
 		at := l.crashedAt.Load()

@@ -9,52 +9,52 @@ import (
 	"time"
 )
 
-// Physical is a server without an agent, known from the file.
+// Physical is a statically configured server without an agent.
 type Physical struct {
 	Farm string
 	Name string   // unique within the farm
-	URL  *url.URL // its path, if it has one, stands before that of each request, see Member.Path
+	URL  *url.URL // its path is prefixed to each request's path, see Member.Path
 
-	Capacity float64 // requests that it runs at full speed at once; 0: not known
-	Weight   float64 // by which that is multiplied; 0: 1
-	Labels   []Label // as those of a node
+	Capacity float64 // requests that it can run concurrently at full speed; 0 if unknown
+	Weight   float64 // multiplies Capacity; 0 means 1
+	Labels   []Label // like Node.Labels
 
 	Standing Standing
 	Forwards Forwards
-	Stats    []Stat    // pushed, by name, each name once; at most MaxStats
-	Updated  time.Time // when statistics came last; zero: never
+	Stats    []Stat    // pushed statistics, sorted by unique name; at most MaxStats
+	Updated  time.Time // when statistics last arrived; zero if never
 }
 
-// Member is a node or a physical that serves a farm. It never changes once it is in a [Snapshot]; what does change
-// from request to request is in Live, which outlives snapshots.
+// Member is a backend server: a node or physical that serves a farm. It is immutable once it is in
+// a [Snapshot]. Per-request state is in Live, which outlives snapshots.
 type Member struct {
 	Key     string // unique within the cluster and stable from one snapshot to the next
-	Name    string // what people call it; from nodes it is not trusted
+	Name    string // display name; untrusted for nodes
 	Farm    string
-	Self    bool     // it is this very node
+	Self    bool     // the member is this node
 	Node    *Node    // nil for a physical
-	Service *Service // what the node announced of this farm; nil for a physical
-	URL     *url.URL // of a physical; nil for a node
-	Live    *Live    // what we ourselves know of it; never nil
+	Service *Service // the node's announcement for this farm; nil for a physical
+	URL     *url.URL // nil for a node
+	Live    *Live    // this agent's own observations; never nil
 
-	Physical *Physical // as the snapshot was given it; nil for a node
-	Hash     uint64    // of Key: the same on every node and for ever
+	Physical *Physical // nil for a node
+	Hash     uint64    // hash of Key; the same on all nodes and in all versions
 
-	// Demoted is since when the member's [StatusMix] is much worse than its farm's, or zero.
+	// Demoted is when the member's [StatusMix] became much worse than its farm's, or zero.
 	Demoted time.Time
 
-	hostPort string // as HostPort returns it; "" if it was not made by NewSnapshot
-	path     string // as Path returns it
+	hostPort string // cached by NewSnapshot; otherwise ""
+	path     string // see Path
 }
 
-// Answers reports whether the member says with each response how busy it is (see [Load]): an agent does.
+// Answers reports whether the member reports its [Load] with each response, as agents do.
 func (m *Member) Answers() bool { return m.Node != nil && !m.Node.Direct }
 
-// minSlots is the least that is taken for Slots: one divides by it.
+// minSlots is the lower bound of Slots, which is used as a divisor.
 const minSlots = 0.01
 
-// Slots returns how many requests the member runs at full speed at once, as it announced or the file has it; 1 if nobody
-// said. A physical's weight is in it. It is above 0.
+// Slots returns the member's capacity: how many requests it runs concurrently at full speed, as
+// announced or configured, or 1 if unknown. It includes a physical's weight and is always positive.
 func (m *Member) Slots() float64 {
 	switch {
 	case m.Service != nil && m.Service.Slots > 0:
@@ -65,7 +65,7 @@ func (m *Member) Slots() float64 {
 	return 1
 }
 
-// Weight returns by what the member's share of the requests is multiplied; 1 if nobody said. It is above 0.
+// Weight returns the positive multiplier of the member's share of requests. The default is 1.
 func (m *Member) Weight() float64 {
 	switch {
 	case m.Service != nil && m.Service.Weight > 0:
@@ -76,7 +76,7 @@ func (m *Member) Weight() float64 {
 	return 1
 }
 
-// Pushed returns the statistic of that name that a program has pushed, and whether there is one.
+// Pushed returns the pushed statistic with the given name, and whether it exists.
 func (m *Member) Pushed(name string) (float64, bool) {
 	var all []Stat
 	switch {
@@ -93,7 +93,7 @@ func (m *Member) Pushed(name string) (float64, bool) {
 	return 0, false
 }
 
-// Mu returns how many requests a second one busy slot of the member completes, as it announced; 0 if that is not known.
+// Mu returns the announced service rate of one busy slot in requests per second, or 0 if unknown.
 func (m *Member) Mu() float64 {
 	if m.Service == nil {
 		return 0
@@ -101,11 +101,10 @@ func (m *Member) Mu() float64 {
 	return m.Service.Mu
 }
 
-// Key of the member that a node is of a farm.
+// memberKey returns the Member.Key of this node in the given farm.
 func (id ID) memberKey(farm string) string { return id.String() + "/" + farm }
 
-// Age returns how old our knowledge of the member is. It is always 0 for ourselves, and for a physical, which has no
-// beat.
+// Age returns the age of the member's metrics. It is always 0 for this node and for physicals.
 func (m *Member) Age(now time.Time) time.Duration {
 	if m.Self || m.Node == nil {
 		return 0
@@ -113,7 +112,7 @@ func (m *Member) Age(now time.Time) time.Duration {
 	return m.Node.Age(now)
 }
 
-// Stats returns the figures of the member's host. For a physical, of which nothing is known, they are zero.
+// Stats returns the metrics of the member's host. They are all zero for a physical.
 func (m *Member) Stats() *Stats {
 	if m.Node == nil {
 		return &zeroStats
@@ -123,7 +122,7 @@ func (m *Member) Stats() *Stats {
 
 var zeroStats Stats // never written
 
-// Addr returns the address of the member, and false for a physical that is named by something else than an IP address.
+// Addr returns the member's IP address, or false for a physical whose URL has none.
 func (m *Member) Addr() (netip.Addr, bool) {
 	if m.Node != nil {
 		return m.Node.Addr.Addr(), true
@@ -132,8 +131,7 @@ func (m *Member) Addr() (netip.Addr, bool) {
 	return a, err == nil
 }
 
-// HostPort returns the address and port to connect to: host:port, with the port that the scheme implies if a
-// physical's URL names none.
+// HostPort returns the host:port to dial. A physical's port defaults to that of its URL's scheme.
 func (m *Member) HostPort() string {
 	switch {
 	case m.hostPort != "":
@@ -144,11 +142,10 @@ func (m *Member) HostPort() string {
 	return HostPort(m.URL)
 }
 
-// Path returns what stands before the path of each request that the member gets: the path in a physical's URL, encoded as it
-// is there and without slash at the end; "" if there is none, and for members that NewSnapshot did not make.
+// Path returns the prefix for request paths: the escaped path of a physical's URL without a
+// trailing slash. It is "" if there is none or if the member was not created by NewSnapshot.
 func (m *Member) Path() string { return m.path }
 
-// computePath returns what Path is to return.
 func (m *Member) computePath() string {
 	if m.URL == nil {
 		return ""
@@ -156,8 +153,8 @@ func (m *Member) computePath() string {
 	return strings.TrimRight(m.URL.EscapedPath(), "/")
 }
 
-// Unfit returns why the member is no candidate of any chain, or "" if it may be one. Silence is no such reason:
-// byAge decides how much of it a route bears.
+// Unfit returns why the member is ineligible for all chains, or "" if it is eligible. Missed beats
+// are not a reason: each route's byAge decides how many it tolerates.
 func (m *Member) Unfit() string {
 	switch {
 	case m.Node == nil && m.Physical != nil:
@@ -176,7 +173,7 @@ func (m *Member) Unfit() string {
 	return ""
 }
 
-// eligibleExceptDraining reports whether the member drains, and nothing else speaks against it.
+// eligibleExceptDraining reports whether the member is draining but otherwise eligible.
 func (m *Member) eligibleExceptDraining() bool {
 	switch {
 	case m.Node != nil:
@@ -187,8 +184,8 @@ func (m *Member) eligibleExceptDraining() bool {
 	return false
 }
 
-// HostPort returns where to connect to for a URL: host:port, with the port that the scheme implies if it names none.
-// Of a [SocketURL] it is "unix:" and the socket's path.
+// HostPort returns the host:port to dial for u, with the scheme's default port if u has none. For a
+// [SocketURL] it returns "unix:" followed by the socket's path.
 func HostPort(u *url.URL) string {
 	switch {
 	case strings.HasPrefix(u.Opaque, "//"+socketPrefix):

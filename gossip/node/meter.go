@@ -7,60 +7,60 @@ import (
 	"time"
 )
 
-// Meter counts the requests that an agent hands to one of its origins, for the beats and for what each response says of
-// the load. Its methods may be called at the same time by any number of goroutines.
+// Meter measures the requests that an agent sends to one origin. It supplies the load for beats and
+// for the report in each response. It is safe for concurrent use.
 type Meter struct {
-	mu        sync.Mutex // held for a few additions, once when a request begins and once when it ends
-	createdAt time.Time  // times below are since then
+	mu        sync.Mutex // held briefly at the start and the end of each request
+	createdAt time.Time  // the time.Duration timestamps below are relative to this
 	slots     float64
 	priorMu   float64 // see SetPrior
 	farmSlots float64 // the farm's LearnedSlots
 	options   MeterOptions
 	inFlight  int
 	tunnels   int
-	waiting   int           // of these, how many the origin does not work for
-	updatedAt time.Duration // up to when the integrals count
+	waiting   int           // requests in inFlight that the origin is not working on
+	updatedAt time.Duration // time up to which the integrals are computed
 	readAt    time.Duration
 
 	// Since the last Read.
 	arrivals, completions, errors, refusals int
-	loadIntegral                            float64 // integral over time of the active and queued requests, in seconds
+	loadIntegral                            float64 // active and queued requests × seconds
 
-	// Over the last few seconds, see muDecay and lateTime.
-	decayedCompletions, decayedBusySeconds float64       // completions, and the seconds that busy slots worked for them
-	decayedAt                              time.Duration // up to when they have lost weight
-	idleDecay                              time.Duration // replaces muDecay while the origin is idle, see SetFarm
+	// Over the last few seconds, see muDecay and errorWindow.
+	decayedCompletions, decayedBusySeconds float64 // their ratio is Mu
+	decayedAt                              time.Duration
+	idleDecay                              time.Duration // replaces muDecay while idle, see SetFarm
 	recentErrors                           windowedErrors
 	health                                 outlierDetector
 
 	// Since the start.
 	served    uint64
-	serveTime time.Duration // average of the last requests
+	serveTime time.Duration // moving average
 
-	firstRequestAt time.Duration // when the first request began
+	firstRequestAt time.Duration
 	turnover       turnover
 	limiter        limiter
-	meanCost       float64 // the mean of the classes' typical times over recent requests, in seconds
+	meanCost       float64 // recent mean of the requests' typical times, in seconds
 	fit            capacityFit
 	classes        classTimes
 	classWeight    float64 // the sum of the classes' weights
 }
 
 const (
-	// muDecay is the time in which what Mu is made of loses all but 1/e of its weight (reference: balancing, 3.1).
+	// muDecay is the time constant of the exponential decay of Mu's inputs.
 	muDecay = 3 * time.Second
-	// priorCompletions is how many completions the prior of Mu weighs as much as (same place).
+	// priorCompletions is the weight of the prior for Mu, in completions.
 	priorCompletions = 4
-	// decayStep is the time in which they lose nothing, since an exponential at each request costs more than the rest of
-	// the count. It moves both by a third of a percent at most, and by the same, so that Mu is hardly moved at all.
+	// decayStep is the minimum time between decays, because an exponential per request would
+	// dominate the cost. It shifts both inputs equally, by at most 0.33%, so Mu is barely affected.
 	decayStep = 10 * time.Millisecond
-	// minBusySeconds is what Mu's seconds do not decay below, so that an idle origin without a prior keeps the last Mu there was.
+	// minBusySeconds bounds the decay, so that an idle origin without a prior keeps its last Mu.
 	minBusySeconds = 1e-9
 	// serveTimeWeight is the weight of the newest request in ServeTime.
 	serveTimeWeight = 1.0 / 64
 )
 
-// NewMeter returns a meter of an origin that runs that many requests at full speed at once.
+// NewMeter returns a meter for an origin that runs slots requests concurrently at full speed.
 func NewMeter(slots float64, now time.Time) *Meter {
 	return &Meter{slots: slots, createdAt: now, idleDecay: muDecay}
 }
@@ -89,8 +89,8 @@ func (m *Meter) Configure(o MeterOptions, now time.Time) {
 
 // SetFarm gives the meter the farm to compare its origin with. It includes SetPrior.
 func (m *Meter) SetFarm(f *Farm) {
-	// Idle members report their prior. If they are the majority, the plain median never changes, and
-	// one slow first response could keep them idle forever.
+	// Idle members report their prior. If they are the majority, the plain median never changes,
+	// and one slow first response could keep them idle forever.
 	m.SetPrior(max(f.Mu, f.currentMu))
 	if f.Self != nil {
 		own := &f.Self.Live.health
@@ -105,7 +105,7 @@ func (m *Meter) SetFarm(f *Farm) {
 	m.idleDecay = time.Duration(min(max(missed/f.arrivalsPerMember, 1), 60) * float64(time.Second))
 }
 
-// SetSlots changes how many requests the origin runs at full speed at once: its file was reloaded.
+// SetSlots changes the origin's capacity after a configuration reload.
 func (m *Meter) SetSlots(slots float64, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -113,10 +113,10 @@ func (m *Meter) SetSlots(slots float64, now time.Time) {
 	m.slots = slots
 }
 
-// SetPrior says how many requests a second one busy slot of this origin is taken to complete while little is known of it:
-// the median of the farm, see [Farm]. It weighs as much as four completions, so that one long request does not make a slow
-// origin, and an origin that was slow long ago, and therefore got no requests, is tried again. 0: nothing is known; what is
-// no rate counts as 0.
+// SetPrior sets the service rate per slot to assume while there are few samples, normally
+// [Farm.Mu]. It weighs as much as four completions, so one long request does not make an origin
+// look slow, and an origin left idle for being slow is tried again. Zero or an invalid rate means
+// no prior.
 func (m *Meter) SetPrior(mu float64) {
 	if !(mu > 0 && mu <= math.MaxFloat64 && priorCompletions/mu <= math.MaxFloat64) {
 		mu = 0
@@ -126,10 +126,10 @@ func (m *Meter) SetPrior(mu float64) {
 	m.priorMu = mu
 }
 
-// Result is how a request ended, as its origin is judged.
+// Result is the outcome of a request, for judging the origin's health.
 type Result uint8
 
-// The results. GaveUp is a request that its client abandoned or got wrong; it is not an error.
+// Results. GaveUp means that the client canceled or sent an invalid request; it is not an error.
 const (
 	Completed Result = iota
 	Failed
@@ -141,19 +141,18 @@ const (
 type Job struct {
 	Class  uint64  // equal for requests that probably take about the same time
 	Limit  float64 // refuse the request if Load is above this, or if no connection is free
-	Stream bool    // it is expected to wait rather than work, and starts resting
+	Stream bool    // it is expected to wait rather than work, see [Metered.Rest]
 	Pinned bool    // it could not have gone to another member
 }
 
-// Begin counts a request that is being handed to the origin, until the End of what it returns.
+// Begin counts a request that is being sent to the origin. The caller must call End on the result.
 func (m *Meter) Begin(now time.Time) (r Metered) {
 	m.Admit(&r, now, Job{Limit: math.Inf(1)})
 	return
 }
 
-// BeginWithin counts the request as Begin does, unless the origin has more than limit active and queued
-// requests: then it returns false and has counted nothing, not even a refusal. Of many requests that come at once, no more get
-// in than the limit allows.
+// BeginWithin is like Begin, but returns false and counts nothing, not even a refusal, if the
+// origin has more than limit active and queued requests. The check and the count are atomic.
 func (m *Meter) BeginWithin(now time.Time, limit float64) (r Metered, ok bool) {
 	ok = m.Admit(&r, now, Job{Limit: limit})
 	return
@@ -201,8 +200,8 @@ func (m *Meter) active() int { return m.inFlight - m.waiting - m.limiter.queue.L
 // load returns the number of active and queued requests.
 func (m *Meter) load() float64 { return float64(m.inFlight - m.waiting) }
 
-// cheapRequestCost is the relativeCost up to which requests are never queued. Static files are usually served
-// without a worker.
+// cheapRequestCost is the relativeCost up to which requests are never queued. Static files are
+// usually served without a worker.
 const cheapRequestCost = 0.1
 
 // relativeCost returns the typical time of a class relative to the mean of all requests, up to 1.
@@ -313,7 +312,7 @@ func (m *Meter) endRequest(r *Metered, now time.Time, result Result, took time.D
 	m.serveTime += time.Duration(serveTimeWeight * float64(took-m.serveTime))
 }
 
-// Refuse counts a request that was sent back without asking the origin.
+// Refuse counts a request that was rejected without being sent to the origin.
 func (m *Meter) Refuse() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -342,7 +341,7 @@ func (m *Meter) Load(now time.Time) Load {
 	return l
 }
 
-// Read fills in the figures of s that the meter knows, and starts the next period.
+// Read fills in the measured fields of s and starts the next measurement period.
 func (m *Meter) Read(s *Service, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -357,7 +356,7 @@ func (m *Meter) Read(s *Service, now time.Time) {
 	s.Mu = m.serviceRate()
 	period := (m.updatedAt - m.readAt).Seconds()
 	if period <= 0 {
-		return // nothing can be a rate yet; what was counted stays for the next Read
+		return // no rates yet; keep the counts for the next Read
 	}
 	s.Average = m.loadIntegral / period
 	s.Arrivals, s.Completions = float64(m.arrivals)/period, float64(m.completions)/period
@@ -366,7 +365,7 @@ func (m *Meter) Read(s *Service, now time.Time) {
 	m.readAt = m.updatedAt
 }
 
-// serviceRate returns Mu, or 0 if nothing is known.
+// serviceRate returns Mu, or 0 if it is unknown.
 func (m *Meter) serviceRate() float64 {
 	done, worked := m.decayedCompletions, m.decayedBusySeconds
 	if m.priorMu > 0 {
@@ -379,7 +378,7 @@ func (m *Meter) serviceRate() float64 {
 	return done / worked
 }
 
-// advance brings the integrals up to now. A clock that went backwards stands still.
+// advance updates the integrals to now. It does nothing if the clock went backwards.
 func (m *Meter) advance(now time.Time) {
 	at := now.Sub(m.createdAt)
 	if at <= m.updatedAt {
@@ -387,7 +386,7 @@ func (m *Meter) advance(now time.Time) {
 	}
 	dt := (at - m.updatedAt).Seconds()
 	m.updatedAt = at
-	weight := 1.0 // of what was worked in that time
+	weight := 1.0 // of the busy time in this step
 	if since := at - m.decayedAt; since >= decayStep {
 		memory := m.idleDecay
 		if m.active() > 0 {
@@ -403,13 +402,13 @@ func (m *Meter) advance(now time.Time) {
 	m.adjustLimit(dt)
 }
 
-// decay takes weight from what was done longer ago than that many times muDecay, and returns the weight that what was
-// done evenly since then has left.
+// decay ages Mu's inputs by the given number of time constants. It returns the mean remaining
+// weight of work that was spread evenly over that period.
 func (m *Meter) decay(times float64) float64 {
 	lost := -math.Expm1(-times)
 	keep := 1 - lost
 	if m.decayedBusySeconds > 0 {
-		// After a long silence both would be too small for their quotient to mean anything.
+		// After a long idle period, both would be too small for a meaningful ratio.
 		keep = max(keep, min(1, minBusySeconds/m.decayedBusySeconds))
 	}
 	m.decayedCompletions *= keep
@@ -418,19 +417,19 @@ func (m *Meter) decay(times float64) float64 {
 }
 
 const (
-	// errorWindow is how long a request that failed still counts as under way: a member that fails at once would otherwise
-	// look idle, and draw the requests of all fronts (reference: balancing, 3.4, byError).
+	// errorWindow is how long a failed request still counts as in flight. Otherwise a member that
+	// fails fast would look idle and attract the requests of all fronts.
 	errorWindow = 5 * time.Second
-	// errorWindowStep is how exact that is: an error counts for lateTime, and up to one step longer.
+	// errorWindowStep is the resolution: an error may count for up to one step longer.
 	errorWindowStep = 500 * time.Millisecond
 
 	errorWindowSteps = int64(errorWindow/errorWindowStep) + 1
 )
 
-// windowedErrors counts the errors of the last lateTime. Times are since whenever its user likes.
+// windowedErrors counts the errors of the last errorWindow. Times are relative to any fixed epoch.
 type windowedErrors struct {
-	steps    [errorWindowSteps]int // errors by the step in which they came
-	lastStep int64                 // the newest step that steps has
+	steps    [errorWindowSteps]int // ring buffer of error counts per step
+	lastStep int64                 // the newest step in steps
 	total    int
 }
 
@@ -447,7 +446,7 @@ func (e *windowedErrors) count(now time.Duration) int {
 	return e.total
 }
 
-// expire drops the steps that are over. A clock that went backwards drops none.
+// expire drops the steps that have left the window, or none if the clock went backwards.
 func (e *windowedErrors) expire(now time.Duration) {
 	step := int64(now / errorWindowStep)
 	if step-e.lastStep >= errorWindowSteps {

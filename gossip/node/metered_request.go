@@ -2,24 +2,24 @@ package node
 
 import "time"
 
-// Metered is one request at the origin, from [Meter.Begin] to End: what the meter must know of it so that nothing is
-// counted twice or forgotten. The zero value, and one that has ended, is no request, and all its methods do nothing. It
-// may be used by one goroutine at a time and must not be copied once a method was called.
+// Metered tracks one request at the origin from [Meter.Begin] to End, so that it is counted exactly
+// once. The methods do nothing on the zero value or after End. A Metered is not safe for concurrent
+// use and must not be copied after first use.
 //
 //	r := meter.Begin(now)
-//	r.Rest(now) // the origin waits until the reader takes more
-//	r.Work(now) // it did
+//	r.Rest(now) // the origin is blocked on a slow client
+//	r.Work(now) // the client has caught up
 //	r.End(now, node.Completed, took, forPeer)
 type Metered struct {
 	_            noCopy
-	meter        *Meter // nil: no request
+	meter        *Meter // nil if there is no request
 	job          Job
 	startedAt    time.Duration
-	concurrency  int     // active requests when it began, itself included
-	endedAtStart uint64  // turnover.ended when it began
-	waiter       *waiter // nil: it was not queued
+	concurrency  int     // active requests at its start, including itself
+	endedAtStart uint64  // turnover.ended at its start
+	waiter       *waiter // nil if it was not queued
 	waiting      bool
-	waitedLong   bool // for long enough to make its response time meaningless
+	waitedLong   bool // its response time is therefore meaningless
 	waitingSince time.Duration
 }
 
@@ -61,11 +61,11 @@ func (r *Metered) MarkStream(now time.Time) {
 	}
 }
 
-// Rest says that the origin waits, for the client or for an event. Until Work or End the request
-// counts as a stream and not as load. Calling it again changes nothing.
+// Rest marks the request as waiting for the client or for an event. Until Work or End, it counts as
+// a stream and not as load. Rest is idempotent.
 func (r *Metered) Rest(now time.Time) { r.setWaiting(now, true) }
 
-// Work says that the origin goes on. Without a Rest before, it changes nothing.
+// Work marks the request as active again after Rest. Otherwise it does nothing.
 func (r *Metered) Work(now time.Time) { r.setWaiting(now, false) }
 
 func (r *Metered) setWaiting(now time.Time, resting bool) {
@@ -86,7 +86,7 @@ func (r *Metered) setWaiting(now time.Time, resting bool) {
 	}
 }
 
-// End counts the end of the request, which took that long; forPeer says that it came over a hop. It may rest until then.
+// End records the request's result and duration, even during Rest. forPeer means it came by a hop.
 func (r *Metered) End(now time.Time, result Result, took time.Duration, forPeer bool) {
 	if r.meter == nil {
 		return
@@ -95,7 +95,7 @@ func (r *Metered) End(now time.Time, result Result, took time.Duration, forPeer 
 	*r = Metered{}
 }
 
-// noCopy makes go vet complain where the struct that has it is copied.
+// noCopy makes go vet report copies of the containing struct.
 type noCopy struct{}
 
 func (*noCopy) Lock()   {}

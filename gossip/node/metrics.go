@@ -6,29 +6,29 @@ import (
 	"time"
 )
 
-// Figure is a number that is known of a member under a name, for those who choose by it in the file. The names are part of
-// the file's format: one that was released keeps its meaning.
+// Figure is a named per-member metric that chains can use. The names are part of the configuration
+// format, so a released name must keep its meaning.
 type Figure struct {
 	Name string // lower case, parts joined by _
 	Unit string // "s", "ms", "bytes", "requests/s", ...; "" for a plain number
-	Doc  string // what it says, in a few words
-	Own  bool   // this agent itself measured it: other agents see another number
+	Doc  string // short description
+	Own  bool   // measured by this agent, so other agents see a different value
 
-	// Read returns the figure as it is known at the time now, or NaN if it is not known of this member.
+	// Read returns the metric's current value for m, or NaN if it is unknown.
 	Read func(m *Member, now time.Time) float64
 }
 
-// Figures returns all figures, in the order in which a page would list them.
+// Figures returns all built-in metrics in display order.
 func Figures() []Figure {
 	return append(append(hostMetrics(), serviceMetrics()...), localMetrics()...)
 }
 
-// PushedPrefix stands in front of the name of a statistic that programs push, where figures are named: those are any names, and
-// without it one that was mistyped would be taken for one of them.
+// PushedPrefix marks a metric name as a pushed statistic. Statistics can have any name, so without
+// the prefix a misspelled built-in metric would be taken for one.
 const PushedPrefix = "stat."
 
-// FigureNamed returns the figure of that name, and whether there is one: it is among Figures, or is PushedPrefix and the name
-// of a statistic, whether or not anybody pushes it. This is the only place where a name becomes a figure.
+// FigureNamed looks up a metric: one of Figures, or PushedPrefix followed by a valid statistic
+// name, whether or not it is being pushed. This is the only place that resolves metric names.
 func FigureNamed(name string) (Figure, bool) {
 	if pushed, ok := strings.CutPrefix(name, PushedPrefix); ok {
 		return pushedMetric(pushed), ValidStatName(pushed)
@@ -41,7 +41,7 @@ func FigureNamed(name string) (Figure, bool) {
 	return Figure{}, false
 }
 
-// pushedMetric is the statistic of that name. All agents hear of it alike.
+// pushedMetric returns the metric for a pushed statistic. All agents see the same value.
 func pushedMetric(name string) Figure {
 	const doc = "statistic pushed by a program"
 	return Figure{Name: PushedPrefix + name, Doc: doc, Read: func(m *Member, _ time.Time) float64 {
@@ -52,7 +52,7 @@ func pushedMetric(name string) Figure {
 	}}
 }
 
-// hostMetrics are those of the member's host, all that runs on it together. Of a physical none is known.
+// hostMetrics describe the member's whole host. They are unknown for physicals.
 func hostMetrics() []Figure {
 	return []Figure{
 		hostMetric("load1", "", "1-minute load average", func(n *Node) float64 { return n.Stats.Load1 }),
@@ -90,7 +90,7 @@ func hostMetrics() []Figure {
 	}
 }
 
-// serviceMetrics are those of what the member serves in the farm. Rates and averages are of the last beat interval.
+// serviceMetrics describe the member's origin. Rates and averages cover the last beat interval.
 func serviceMetrics() []Figure {
 	return []Figure{
 		{
@@ -137,7 +137,7 @@ func serviceMetrics() []Figure {
 	}
 }
 
-// localMetrics are what this agent itself knows of the member, request by request: it is private, and not a beat old.
+// localMetrics are this agent's own per-request observations, which are fresher than beats.
 func localMetrics() []Figure {
 	return []Figure{
 		localMetric("outstanding", "requests", "requests in flight from this agent to the member",
@@ -192,7 +192,7 @@ func localMetric(name, unit, doc string, read func(*Live) float64) Figure {
 	return Figure{Name: name, Unit: unit, Doc: doc, Own: true, Read: func(m *Member, _ time.Time) float64 { return read(m.Live) }}
 }
 
-// nanIfZero returns NaN for the zero by which a beat says that a figure is not nanIfZero.
+// nanIfZero converts zero, which means unknown in a beat, to NaN.
 func nanIfZero(v float64) float64 {
 	if v == 0 {
 		return math.NaN()

@@ -6,34 +6,34 @@ import (
 	"time"
 )
 
-// Limits of what one node may announce. Package wire refuses to read more, package config to write more.
+// Limits of a node's announcement. Packages wire and config enforce them.
 const (
-	MaxName  = 255 // bytes of a node's name: the longest host name (RFC 1035, section 2.3.4)
-	MaxZone  = 32  // bytes of a zone's name
-	MaxFarm  = 32  // bytes of a farm's name
+	MaxName  = 255 // bytes in a node's name: the longest host name (RFC 1035, section 2.3.4)
+	MaxZone  = 32  // bytes in a zone's name
+	MaxFarm  = 32  // bytes in a farm's name
 	MaxFarms = 64  // farms that one node serves
-	MaxWhy   = 64  // bytes of the reason for which a service is down
+	MaxWhy   = 64  // bytes in the reason for a state
 
-	MaxRelease = 64 // bytes of the version of its program
+	MaxRelease = 64 // bytes in the agent's version string
 
 	MaxKeys = 16 // keys that one node holds
 
-	MaxLabels     = 16  // labels of one node
-	MaxLabel      = 32  // bytes of a label's key, and of its value
-	MaxLabelsSize = 480 // bytes of all keys and values of one node, so that they and a farm fit into one datagram
+	MaxLabels     = 16  // labels per node
+	MaxLabel      = 32  // bytes in a label's key, and in its value
+	MaxLabelsSize = 480 // total bytes of keys and values, to fit in a datagram with a farm
 )
 
-// State is what a node says of itself as a member.
+// State is the lifecycle state that a node announces.
 type State uint8
 
-// The states a node announces. The zero value is none of them.
+// Node states. The zero value is invalid.
 const (
 	Up       State = iota + 1
-	Draining       // takes no new requests from others; those that arrive are served
+	Draining       // is not chosen by other nodes, but serves the requests that arrive
 	Leaving        // is about to stop
 )
 
-// String returns the word that pages and logs use.
+// String returns the state's name for the status page and logs.
 func (s State) String() string {
 	switch s {
 	case Up:
@@ -46,59 +46,59 @@ func (s State) String() string {
 	return "unknown"
 }
 
-// Node is what one agent announced of itself and its host, and when we heard it. Once published in a [Snapshot] it
-// never changes.
+// Node is an agent's announcement of itself and its host, plus details of its reception. It is
+// immutable once published in a [Snapshot].
 type Node struct {
 	ID       ID
-	Boot     uint64 // start of the agent in ms since 1970, or more: a newer start has a greater one
+	Boot     uint64 // boot number: at least the start time in Unix ms; increases with each start
 	Sequence uint64 // beats since Boot
 
-	Name   string         // host name, at most MaxName bytes; not trusted, may hold anything
-	Zone   string         // where it stands, at most MaxZone bytes; "" if not set
-	Labels []Label        // what its file says of it, in the order of their keys, each key once; at most MaxLabels
-	Addr   netip.AddrPort // where peers reach the agent, or the web server itself if Direct
+	Name   string         // host name, at most MaxName bytes; untrusted, may hold anything
+	Zone   string         // location, at most MaxZone bytes; "" if not set
+	Labels []Label        // sorted by unique key; at most MaxLabels
+	Addr   netip.AddrPort // address of the agent, or of the web server if Direct
 	TLS    bool           // Addr speaks TLS
-	Direct bool           // announces only: Addr is the web server, which understands no hop
-	ACME   bool           // gets certificates from an authority, and may share them
+	Direct bool           // announce-only: Addr is the web server, which does not support hops
+	ACME   bool           // obtains certificates by ACME, and may share them
 	State  State
-	By     string // who has drained it last, or ended that: "alice@www1"; at most MaxWhy bytes; not trusted
-	Why    string // the reason that was given for it, at most MaxWhy bytes; not trusted
+	By     string // who last drained or resumed it: "alice@www1"; at most MaxWhy bytes; untrusted
+	Why    string // the reason given; at most MaxWhy bytes; untrusted
 
-	VersionMin, VersionMax uint8  // of the beat's format that the agent understands
-	Release                string // version of the program, at most MaxRelease bytes; not trusted; "" of agents that do not say it
-	ConfigHash             uint64 // of its configuration file: equal files have equal hashes
+	VersionMin, VersionMax uint8  // supported versions of the wire format
+	Release                string // agent version, or ""; at most MaxRelease bytes; untrusted
+	ConfigHash             uint64 // hash of its configuration file
 
 	Interval time.Duration // announced time between two beats
 	Stats    Stats
-	Services []Service // the farms it serves, in the order of its file
+	Services []Service // the farms it serves, in configuration order
 
 	Access []AccessDigest // of the farms for which it accepts clients; none from older agents
 
-	Counts  bool      // the agent says how its clients fare; the first that were released do not
-	Traffic []Traffic // each farm once, those without requests not; a beat has the first MaxFarms
+	Counts  bool      // the agent reports Traffic; the first releases do not
+	Traffic []Traffic // one per farm that had requests; a beat carries the first MaxFarms
 
-	Heard     time.Time     // when the last beat came, by our own clock; for ourselves, when it was made
-	SampleAge time.Duration // how old the figures were when they were sent
-	From      netip.Addr    // where the last beat came from
-	Key       uint8         // number of the key that the last beat was sealed with; 0: it was not sealed
-	Keys      []KeyMark     // keys that the agent holds, in the order of their numbers, each once; at most MaxKeys
-	Untrusted bool          // nobody vouches for it: it announces itself as Apache's mod_heartbeat does
-	Kept      bool          // silent, and yet it counts as just heard: see gossip.Gossiper
+	Heard     time.Time     // local time at which the last beat arrived, or was built for this node
+	SampleAge time.Duration // age of the metrics when they were sent
+	From      netip.Addr    // source address of the last beat
+	Key       uint8         // number of the key that encrypted the last beat; 0 if none
+	Keys      []KeyMark     // the agent's keys, sorted by unique number; at most MaxKeys
+	Untrusted bool          // unauthenticated: announced in the format of Apache's mod_heartbeat
+	Kept      bool          // silent but treated as fresh; see gossip.Gossiper.Suspects
 }
 
-// KeyMark tells a key from others of its number without giving it away.
+// KeyMark is a key's fingerprint, which distinguishes keys with the same number.
 type KeyMark struct {
 	ID   uint8  // number of the key, from 1
 	Mark uint32 // derived from its secret
 }
 
-// Label is what the file says of a node for chains to choose by: "gpu", "rack=7".
+// Label is a configured tag by which chains can select nodes: "gpu", "rack=7".
 type Label struct {
-	Key   string // 1 to MaxLabel bytes; not trusted
-	Value string // at most MaxLabel bytes, "" if the label has none; not trusted
+	Key   string // 1 to MaxLabel bytes; untrusted
+	Value string // at most MaxLabel bytes, may be empty; untrusted
 }
 
-// Label returns the value of the member's label with that key, and whether it carries one.
+// Label returns the value of the member's label with the given key, and whether it exists.
 func (m *Member) Label(key string) (value string, ok bool) {
 	for _, l := range m.labels() {
 		if l.Key == key {
@@ -118,8 +118,7 @@ func (m *Member) labels() []Label {
 	return nil
 }
 
-// Age returns how old our knowledge of the node is at the time now. Never negative; 0 for one that is kept although it is
-// silent.
+// Age returns the age of the node's metrics. It is never negative, and 0 if n.Kept is set.
 func (n *Node) Age(now time.Time) time.Duration {
 	if n.Kept {
 		return 0
@@ -127,37 +126,38 @@ func (n *Node) Age(now time.Time) time.Duration {
 	return max(0, now.Sub(n.Heard)) + n.SampleAge
 }
 
-// Jitter is the part of its interval by which a node sends a beat early or late, so that those that were started together
-// do not send together.
+// Jitter is the fraction of the interval by which a beat may be early or late, so that nodes
+// started together do not send together.
 const Jitter = 0.1
 
-// Beats returns how long the node may take over that many beats.
+// Beats returns the longest time that the node may take to send the given number of beats.
 func (n *Node) Beats(beats float64) time.Duration { return Beats(n.Interval, beats) }
 
-// Beats returns how long a node of that interval may take over that many beats: an interval each, and a tenth.
+// Beats returns the longest time that the given number of beats may take, including Jitter.
 func Beats(interval time.Duration, beats float64) time.Duration {
-	return time.Duration(min(beats*(1+Jitter)*float64(interval), math.MaxInt64/2)) // it may announce any interval
+	// The interval is untrusted, so guard against overflow.
+	return time.Duration(min(beats*(1+Jitter)*float64(interval), math.MaxInt64/2))
 }
 
-// Stats are the figures of a host, for all that runs on it.
+// Stats holds the metrics of a whole host.
 type Stats struct {
-	CPUs         int     // that the agent may use, limits of its cgroup included; at least 1
-	Speed        float64 // of one CPU, in an arbitrary unit; 0 if not measured
+	CPUs         int     // usable CPUs, respecting cgroup limits; at least 1
+	Speed        float64 // speed of one CPU, in an arbitrary unit; 0 if not measured
 	Load1        float64 // load average of the last minute
-	CPUIdle      float64 // share of the time since the last beat in which the CPUs were idle, 0 to 1
-	Pressure     float64 // share of the last 10 s in which some task waited for a CPU, 0 to 1 (PSI); 0 where unknown
-	MemTotal     uint64  // bytes, limit of the cgroup included
-	MemAvailable uint64  // bytes that programs could get without swapping
+	CPUIdle      float64 // idle share of the CPUs since the last beat, 0 to 1
+	Pressure     float64 // share of the last 10 s with a task waiting for a CPU (PSI); 0 if unknown
+	MemTotal     uint64  // bytes, respecting cgroup limits
+	MemAvailable uint64  // bytes available without swapping
 
-	// Stale is for how long some of the figures above could not be measured anew. It is no part of the node's age: a host
-	// that cannot read /proc serves all the same.
+	// Stale is how long some of the metrics above have failed to refresh. It does not add to the
+	// node's age, because a host that cannot read /proc can still serve requests.
 	Stale time.Duration
 
-	SendLate   time.Duration // how much later than planned the beat before was sent
-	Dispatched float64       // requests a second for which this node chose a member
+	SendLate   time.Duration // how late the previous beat was sent
+	Dispatched float64       // requests per second that this node balanced
 }
 
-// MemUsed returns which part of the memory programs could not get any more, 0 to 1, or NaN if the memory is not known.
+// MemUsed returns the share of memory that is unavailable, from 0 to 1, or NaN if unknown.
 func (s *Stats) MemUsed() float64 {
 	if s.MemTotal == 0 {
 		return math.NaN()
@@ -165,31 +165,31 @@ func (s *Stats) MemUsed() float64 {
 	return float64(s.MemTotal-min(s.MemAvailable, s.MemTotal)) / float64(s.MemTotal)
 }
 
-// Service is a farm as one node serves it. The rates and averages are those since the beat before.
+// Service is one node's state in one farm. Rates and averages cover the last beat interval.
 type Service struct {
 	Farm  string
 	Ready bool   // the origin is up
-	Why   string // why it is not, at most MaxWhy bytes; not trusted
+	Why   string // reason if it is not; at most MaxWhy bytes; untrusted
 
-	Slots    float64 // requests that the origin runs at full speed at once
-	Weight   float64 // by which its share of the requests is multiplied; 0: 1
-	Mu       float64 // requests a second that one busy slot completes; 0 if not known
-	Workers  int     // limit of the origin's processes or threads; 0 if not known
-	Busy     int     // of these, how many are busy; requests under way, if only those are known
-	InFlight int     // requests now under way at the origin, waiting and queued ones included
-	Average  float64 // requests that the origin works on or has queued, averaged
+	Slots    float64 // capacity: requests that the origin runs concurrently at full speed
+	Weight   float64 // multiplies its share of requests; 0 means 1
+	Mu       float64 // service rate of one busy slot in requests per second; 0 if unknown
+	Workers  int     // maximum number of the origin's processes or threads; 0 if unknown
+	Busy     int     // busy workers or, if those are unknown, requests at the origin
+	InFlight int     // requests in flight, including waiting and queued ones
+	Average  float64 // average number of active and queued requests
 
-	Arrivals    float64 // requests a second
-	Completions float64 // requests a second
-	Errors      float64 // requests a second
-	Refusals    float64 // requests a second that were sent back without asking the origin
+	Arrivals    float64 // requests per second
+	Completions float64 // requests per second
+	Errors      float64 // requests per second
+	Refusals    float64 // requests per second rejected without being sent to the origin
 
-	Served    uint64        // requests that came from other nodes, since Boot
-	ServeTime time.Duration // average time that those of about the last minute took
+	Served    uint64        // requests from other nodes since Boot
+	ServeTime time.Duration // their average duration over about the last minute
 
 	LoadDetail
 
-	Pushed []Stat // by programs on the host, by name, each name once; at most MaxFarmStats. At is not set of another node's
+	Pushed []Stat // sorted by unique name; at most MaxFarmStats; At is unset for other nodes
 }
 
 // LoadDetail separates the signals that make up an origin's load. Older agents do not announce it.

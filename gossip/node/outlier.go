@@ -16,13 +16,13 @@ type StatusMix struct {
 // outlierTest is a sequential test (CUSUM) of whether one kind of bad result is much more frequent
 // at a member than in its farm. Concurrent updates may be lost, which does no harm.
 type outlierTest struct {
-	state    atomic.Uint64 // share of bad results, and evidence; see pack
+	state    atomic.Uint64 // share of bad results, and evidence; see packFloats
 	baseline atomic.Uint64 // the share at the farm's other members, as float64 bits
 }
 
 const (
-	// evidenceThreshold is a log likelihood ratio. Evidence is capped there, so that one success ends
-	// the verdict and one more bad result restores it.
+	// evidenceThreshold is a log likelihood ratio. Evidence is capped there, so that one success
+	// ends the verdict and one more bad result restores it.
 	evidenceThreshold = 11
 	minBaselineShare  = 0.01
 	// maxBaselineShare is the share of bad results in the farm at which no member stands out.
@@ -44,7 +44,7 @@ func (t *outlierTest) add(bad bool) {
 	}
 	share, evidence := unpackFloats(state)
 	share -= share / shareWindow
-	// The alternative is a member that also spoils half of the requests that succeed elsewhere.
+	// The alternative hypothesis is a member that also fails half of the otherwise good requests.
 	if baseline := max(t.baselineShare(), minBaselineShare); bad {
 		if share += 1.0 / shareWindow; baseline < maxBaselineShare {
 			evidence = min(evidence+math.Log((1+baseline)/2/baseline), evidenceThreshold)
@@ -55,7 +55,7 @@ func (t *outlierTest) add(bad bool) {
 	t.state.Store(packFloats(share, evidence))
 }
 
-// setBaseline sets the usual share, and drops evidence that the farm has caught up with.
+// setBaseline sets the farm's share of bad results, and drops evidence that no longer stands out.
 func (t *outlierTest) setBaseline(baseline float64) {
 	t.baseline.Store(math.Float64bits(baseline))
 	share, evidence := unpackFloats(t.state.Load())
@@ -151,7 +151,7 @@ func (m *Member) isOutlier() bool {
 	return m.Service.Outlier && good <= max(beat, bad) || bad > beat && l.health.isOutlier()
 }
 
-// A demoted member receives a request every probeInterval, but no more than one in minRequestsPerProbe.
+// A demoted member is probed every probeInterval, but at most once in minRequestsPerProbe requests.
 const (
 	probeInterval       = 3 * time.Second
 	minRequestsPerProbe = 40

@@ -6,26 +6,26 @@ import (
 	"time"
 )
 
-// Load is what an agent says of a farm that it serves with each response to another agent. What multicast says is known
-// to all alike, and a second old; this only to who was answered, and fresh (reference: balancing, 3.2).
+// Load is the load report that an agent attaches to each response to another agent. Unlike beats,
+// which are a second old and the same for all fronts, it is fresh and seen by one front only.
 type Load struct {
-	InFlight float64 // active and queued requests, the answered one included; see [Meter.WorkLoad]
-	Slots    float64 // requests that the origin runs at full speed at once
-	Mu       float64 // requests a second that one busy slot completes; 0 if not known
+	InFlight float64 // active and queued requests, including this one; see [Meter.WorkLoad]
+	Slots    float64 // capacity: requests that the origin runs concurrently at full speed
+	Mu       float64 // service rate of one busy slot in requests per second; 0 if unknown
 }
 
-// Heard is the last Load that a member has sent to this agent.
+// Heard is a member's latest load report, with this agent's own counts at that time.
 type Heard struct {
 	Load
-	Own     float64 // requests that this agent itself had under way at the member then
-	Begun   float64 // requests that it has handed to the member since, and that are not over
-	Failed  uint32  // requests that it had failed until then: the end of the count
-	Pending uint32  // of these, those of the last five seconds: as many as the member counts itself
-	At      int64   // when that was, by Nanos; 0: never
+	Own     float64 // this agent's active requests at the member at the time of the report
+	Begun   float64 // requests sent since the report that are still active
+	Failed  uint32  // low 32 bits of Live.Failed at the time of the report
+	Pending uint32  // failures in the five seconds before the report, the member's own window
+	At      int64   // time of the report, see Nanos; 0 if there is none
 }
 
-// Since returns how many of the requests that the member has failed within the window before now came after that was
-// heard, and how many fewer of those before are within it than were then.
+// Since returns how many of the member's failures in the window before now occurred after the
+// report, and how many of the failures in h.Pending have since left the window.
 func (h *Heard) Since(l *Live, now time.Time, window time.Duration) (failed, forgotten float64) {
 	pending := uint32(l.Pending(now, window))
 	since := min(uint32(l.Failed())-h.Failed, pending)
@@ -36,16 +36,16 @@ func (h *Heard) Since(l *Live, now time.Time, window time.Duration) (failed, for
 	return float64(since), forgotten
 }
 
-// atomicLoadReport keeps a Heard without a lock. Its words may be of two responses that came at the same time, which does no harm.
+// atomicLoadReport stores a Heard without a lock. Concurrent reports may mix, which is harmless.
 type atomicLoadReport struct {
 	receivedAt atomic.Int64
 	counts     atomic.Uint64 // InFlight and Own, as float32
-	chosen     atomic.Uint64 // requests that were ever handed to the member until then
-	rates      atomic.Uint64 // the time of a request, and the part of a slot, that is 1/Mu and 1/Slots: what is divided by often
+	chosen     atomic.Uint64 // Live.Chosen at the time of the report
+	rates      atomic.Uint64 // 1/Mu and 1/Slots, to avoid divisions when choosing a member
 	failed     atomic.Uint64 // Failed and Pending
 }
 
-// Heard notes what the member has said with a response, before the request is counted as ended.
+// Heard records the load report from a response. It must be called before End.
 func (l *Live) Heard(load Load, now time.Time) {
 	l.report.counts.Store(packFloats(load.InFlight, float64(l.Active())))
 	l.report.chosen.Store(l.Chosen())
@@ -56,16 +56,16 @@ func (l *Live) Heard(load Load, now time.Time) {
 	l.report.receivedAt.Store(Nanos(now))
 }
 
-// startedSinceReport returns how many requests were handed to the member since it was heard last and are not over, of those that this
-// agent has under way there.
+// startedSinceReport returns the number of requests sent since the last report, capped at own.
 func (l *Live) startedSinceReport(own float64) float64 {
 	return min(float64(int64(l.chosen.Load()-l.report.chosen.Load())), own)
 }
 
-// Reckon returns how busy the member is by what it said last and by our own requests since then, each of which counts
-// weight times, and what a request costs there: the seconds that a slot needs for it (infinite if not known) and the part
-// of the slots that it takes. at is when it was said, as in Heard: if that is 0, the rest means nothing. Errors are not in
-// it, nor are overdue requests: ok is false if there were any since the last success.
+// Reckon estimates the member's load, busy, from its last report and this agent's requests since,
+// each of which counts weight times. seconds is the service time of a request (infinite if
+// unknown), and part is 1/Slots. at is as in Heard; if it is 0, the other results are meaningless.
+// Errors and overdue requests are not included: ok is false if there were any since the last
+// success.
 func (l *Live) Reckon(weight float64) (at int64, busy, seconds, part float64, ok bool) {
 	own := float64(l.Active())
 	inFlight, then := unpackFloats(l.report.counts.Load())
@@ -74,7 +74,7 @@ func (l *Live) Reckon(weight float64) (at int64, busy, seconds, part float64, ok
 	return l.report.receivedAt.Load(), busy, seconds, part, l.failed.Load() == l.failedAtLastSuccess.Load() && l.overdue.Load() == 0
 }
 
-// LastHeard returns what was noted last; At is 0 if nothing was.
+// LastHeard returns the latest load report. Its At is 0 if there is none.
 func (l *Live) LastHeard() Heard {
 	var h Heard
 	if h.At = l.report.receivedAt.Load(); h.At != 0 {
@@ -96,15 +96,15 @@ func unpackFloats(v uint64) (a, b float64) {
 	return float64(math.Float32frombits(uint32(v >> 32))), float64(math.Float32frombits(uint32(v)))
 }
 
-// MaxPending is for how long an error can be asked for.
+// MaxPending is the longest window that [Live.Pending] supports.
 const MaxPending = time.Minute
 
 const (
 	errorLogStep  = 500 * time.Millisecond
-	errorLogSteps = 128 // more than MaxPending, and a power of two
+	errorLogSteps = 128 // covers MaxPending, and is a power of two
 )
 
-// errorLog counts errors by half seconds. Each word holds the number of the half second and the count in it.
+// errorLog is a ring of error counts per half second. Each word holds a step number and its count.
 type errorLog [errorLogSteps]atomic.Uint64
 
 func errorLogStepAt(t time.Time) uint64 { return uint64(Nanos(t) / int64(errorLogStep)) }
@@ -120,13 +120,13 @@ func (e *errorLog) add(now time.Time) {
 		if old>>errorCountBits != step {
 			next = step<<errorCountBits | 1
 		}
-		if next>>errorCountBits != step || w.CompareAndSwap(old, next) { // no more than the word can count
+		if next>>errorCountBits != step || w.CompareAndSwap(old, next) { // the count saturates
 			return
 		}
 	}
 }
 
-// countWithin counts the errors in the half seconds that began less than the window before now, or now.
+// countWithin returns the number of errors in the steps that began within the window before now.
 func (e *errorLog) countWithin(now time.Time, window time.Duration) int {
 	last := errorLogStepAt(now)
 	n := 0

@@ -8,34 +8,35 @@ import (
 	"time"
 )
 
-// Snapshot is the cluster as it was known at one instant. It is made once and never changed, so that any number of
-// requests can read it without a lock. The page shows the very structure from which members are chosen.
+// Snapshot is an immutable view of the cluster, which requests read without locking. The status
+// page shows the same structure from which members are chosen.
 type Snapshot struct {
 	Taken     time.Time
 	Self      ID
-	Nodes     []*Node // all that we know, ourselves first, then by name and ID; but for the Others
-	Others    *Others // what is known of those that are not listed; nil if all are
-	Farms     []*Farm // by name
+	Nodes     []*Node // this node first, then sorted by name and ID; excludes Others
+	Others    *Others // aggregates of the unlisted nodes; nil if all are listed
+	Farms     []*Farm // sorted by name
 	HighWater float64 // load that counts as full, see type [HighWater]
 
 	byName map[string]*Farm
 	byID   map[ID]*Node
 }
 
-// Parts is what a snapshot is made of.
+// Parts is the input of NewSnapshot.
 type Parts struct {
 	Taken     time.Time
 	Self      ID
-	Nodes     []*Node // ourselves among them, if we serve a farm or announce at all
-	Others    *Others // nodes that are not listed; nil: there are none
+	Nodes     []*Node // includes this node if it serves a farm or sends beats
+	Others    *Others // aggregates of the unlisted nodes; may be nil
 	Physicals []Physical
-	Farms     []FarmInfo // of those of which there is something to say
+	Farms     []FarmInfo // the farms that have configuration or state
 	HighWater float64
-	Live      *LiveSet // gives each member its Live; the caller may not use it at the same time
+	Live      *LiveSet // supplies each member's Live; must not be used concurrently
 }
 
-// NewSnapshot merges the parts. Of nodes with one address, only the one heard last is kept if the other has been
-// silent for three of its intervals: the host was set up anew and has got another ID.
+// NewSnapshot builds a snapshot. It omits a node that has been silent for three intervals if
+// another was heard more recently at the same address, as happens when a host is reinstalled with a
+// new ID.
 func NewSnapshot(p Parts) *Snapshot {
 	s := &Snapshot{
 		Taken: p.Taken, Self: p.Self, HighWater: p.HighWater, Others: p.Others,
@@ -63,7 +64,7 @@ func NewSnapshot(p Parts) *Snapshot {
 		}
 	}
 	for i := range p.Physicals {
-		ph := new(Physical) // of its own: whoever keeps a member keeps no others
+		ph := new(Physical) // a separate copy, so that retaining a member does not retain the rest
 		*ph = p.Physicals[i]
 		s.addMember(&Member{Key: ph.Farm + "/" + ph.Name, Name: ph.Name, Farm: ph.Farm, URL: ph.URL, Physical: ph}, p.Live)
 	}
@@ -76,12 +77,11 @@ func NewSnapshot(p Parts) *Snapshot {
 	return s
 }
 
-// maxSnapshotAge is how old a snapshot may be for the present time to say how old beats are. While all is well, it is made anew several
-// times as often.
+// maxSnapshotAge is the age at which Clock stops. Snapshots are normally rebuilt much sooner.
 const maxSnapshotAge = time.Second
 
-// Clock returns the time by which members are judged that are chosen from this snapshot: now, unless it is older than it should be.
-// Then it is we who stood still, and not all others who fell silent.
+// Clock returns the time to use for the ages of members: now, unless the snapshot is overdue. In
+// that case this process has stalled, and its peers must not be taken for silent.
 func (s *Snapshot) Clock(now time.Time) time.Time {
 	if latest := s.Taken.Add(maxSnapshotAge); now.After(latest) {
 		return latest
@@ -89,14 +89,14 @@ func (s *Snapshot) Clock(now time.Time) time.Time {
 	return now
 }
 
-// Farm returns the farm of that name, or nil if nobody serves it and nothing is said of it.
+// Farm returns the named farm, or nil if it has neither members nor a FarmInfo.
 func (s *Snapshot) Farm(name string) *Farm { return s.byName[name] }
 
 // Node returns the node with that ID, or nil.
 func (s *Snapshot) Node(id ID) *Node { return s.byID[id] }
 
 func (s *Snapshot) addMember(m *Member, live *LiveSet) {
-	m.hostPort, m.path = m.HostPort(), m.computePath() // they are asked for at every request
+	m.hostPort, m.path = m.HostPort(), m.computePath() // cached because every request needs them
 	f := s.getOrAddFarm(m.Farm)
 	m.Live, m.Hash = live.Get(m.Key), stableHash([]byte(m.Key))
 	f.Members = append(f.Members, m)
@@ -113,7 +113,6 @@ func (s *Snapshot) addMember(m *Member, live *LiveSet) {
 	}
 }
 
-// getOrAddFarm returns the getOrAddFarm of that name, which is made if there is none.
 func (s *Snapshot) getOrAddFarm(name string) *Farm {
 	f := s.byName[name]
 	if f == nil {
@@ -124,8 +123,7 @@ func (s *Snapshot) getOrAddFarm(name string) *Farm {
 	return f
 }
 
-// withoutReplaced returns the nodes but for those that another one with the same address has replaced. Nobody replaces
-// ourselves.
+// withoutReplaced filters out silent nodes, other than self, whose address another has taken over.
 func withoutReplaced(nodes []*Node, self ID, now time.Time) []*Node {
 	newest := make(map[netip.AddrPort]*Node, len(nodes))
 	for _, n := range nodes {

@@ -12,14 +12,15 @@ import (
 	"unicode/utf8"
 )
 
-// What people save and type is read alike by the file, chains, scenarios, the engine and the commands, which have only this package in
-// common.
+// These text helpers are here because node is the only package shared by all their users: the
+// configuration, chains, scenarios, the Athena API and the commands.
 
 const byteOrderMark = "\ufeff"
 
-// PlainText returns what an editor or a shell has saved as UTF-8, with lines that end in LF or CRLF. It decodes UTF-16 and UTF-32, and
-// drops byte-order marks, also those that joined files have at the start of a line, and the Ctrl-Z with which DOS ends a file. Bytes
-// of any other encoding stay as they are, for the reader to refuse where they count. The result may share its bytes with saved.
+// PlainText normalizes a text file to UTF-8 with LF or CRLF line endings. It decodes UTF-16 and
+// UTF-32, and removes a trailing Ctrl-Z and byte order marks, including those at line starts in
+// concatenated files. Other encodings are left for the parser to reject. The result may alias
+// saved.
 func PlainText(saved []byte) []byte {
 	text := bytes.TrimRight(bytes.TrimLeft(toUTF8(saved), byteOrderMark), "\x1a")
 	if bytes.Count(text, []byte("\r")) != bytes.Count(text, []byte("\r\n")) {
@@ -33,7 +34,8 @@ func PlainText(saved []byte) []byte {
 
 var newlineReplacer = strings.NewReplacer("\r\r\n", "\n", "\r\n", "\n", "\r", "\n")
 
-// toUTF8 returns UTF-16 and UTF-32 as UTF-8, and anything else as it is. They are known by their mark, or by beginning with ASCII.
+// toUTF8 converts UTF-16 and UTF-32, detected by a byte order mark or leading ASCII, to UTF-8. It
+// returns other input unchanged.
 func toUTF8(saved []byte) []byte {
 	for _, width := range []int{4, 2} {
 		for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
@@ -72,8 +74,8 @@ func decodeWide(saved []byte, width int, order binary.ByteOrder) (text []byte, o
 	return text, true
 }
 
-// ParseDuration reads what [time.ParseDuration] does, and days and weeks, units as words and in any case, and blanks between them:
-// "5 s", "5sec", "1d", "1 Hour 30 min".
+// ParseDuration is like [time.ParseDuration], but also accepts days, weeks, spelled-out units, any
+// letter case and spaces: "5 s", "5sec", "1d", "1 Hour 30 min".
 func ParseDuration(s string) (time.Duration, error) {
 	if d, err := time.ParseDuration(s); err == nil {
 		return d, nil
@@ -84,7 +86,7 @@ func ParseDuration(s string) (time.Duration, error) {
 		number, rest = cutWhile(rest, func(r rune) bool { return '0' <= r && r <= '9' || r == '.' })
 		word, rest = cutWhile(rest, unicode.IsLetter)
 		unit, times := timeUnit(word)
-		d, err := time.ParseDuration(number + unit) // exact, where a product of floats is not
+		d, err := time.ParseDuration(number + unit) // exact, unlike a floating-point product
 		if err != nil || times == 0 || d > (math.MaxInt64-sum)/times {
 			return 0, fmt.Errorf("invalid duration %.64q: use a number and a unit, "+
 				"such as 500ms, 1.5s, 10m, 2h or 1d", s)
@@ -95,13 +97,14 @@ func ParseDuration(s string) (time.Duration, error) {
 	}
 }
 
-// cutWhile returns the characters of a kind that s begins with, and what is behind them and their blanks.
+// cutWhile splits s after the leading runes that satisfy match, and trims spaces from the rest.
 func cutWhile(s string, match func(rune) bool) (front, rest string) {
 	rest = strings.TrimLeftFunc(s, match)
 	return s[:len(s)-len(rest)], strings.TrimSpace(rest)
 }
 
-// timeUnit returns a word as so many times a unit of package time; 0 times if it is none.
+// timeUnit returns word as a multiple of a unit of package time. The multiple is 0 if it is
+// unknown.
 func timeUnit(word string) (unit string, times time.Duration) {
 	switch word {
 	case "us", "µs", "μs", "usec", "microsecond", "microseconds":
@@ -122,9 +125,9 @@ func timeUnit(word string) (unit string, times time.Duration) {
 	return "", 0
 }
 
-// Printable returns a text that came from somebody else as one line of visible characters. What does not print becomes
-// U+FFFD: control characters move a terminal's cursor, marks of writing direction make a name read as another one, and
-// bytes that are no UTF-8 are refused by Prometheus. A text without any of them costs no memory.
+// Printable replaces the unprintable characters in untrusted text with U+FFFD: control characters
+// affect terminals, bidirectional marks can disguise a name, and Prometheus rejects invalid UTF-8.
+// It does not allocate if s is already printable.
 func Printable(s string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {

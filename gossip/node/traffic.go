@@ -5,20 +5,22 @@ import (
 	"time"
 )
 
-// Traffic is how the clients of one front have fared with one farm lately. A request counts at the front that its client asked, and
-// not again behind a hop: so the figures of all nodes add up. They are of several beats, so that one that is lost costs nothing.
+// Traffic summarizes one front's recent client requests to one farm. A request counts only at the
+// front that received it from the client, so the values of all nodes can be summed. They span
+// several beats, so a lost beat loses no data.
 type Traffic struct {
 	Farm     string
-	Over     time.Duration // how long it was counted; above 0
-	Requests uint32        // that have ended
-	Errors   uint32        // of them, those with a status of 500 or more, or whose answer broke off
+	Over     time.Duration // length of the measurement period; positive
+	Requests uint32        // finished requests
+	Errors   uint32        // requests with a status of 500 or more, or an aborted response
 
-	// Waits counts the requests by their time to the head of the response, see WaitBucket. Percentiles could not be added up.
+	// Waits is a histogram of the time to the response headers; see WaitBucket. Unlike percentiles,
+	// histograms can be summed.
 	Waits [WaitBuckets]uint32
 
-	// Of the last of the errors, if there are any; not trusted.
-	Blamed string // the member that was asked, of which at most MaxBlamed bytes are announced; "" if none was
-	Reason string // its status, or why the front answered itself, in a word; at most MaxReason bytes
+	// Details of the last error, if any. They are untrusted.
+	Blamed string // the member that was tried, or ""; at most MaxBlamed bytes are announced
+	Reason string // its status, or a word for the front's own error; at most MaxReason bytes
 }
 
 // Limits of a [Traffic].
@@ -27,33 +29,33 @@ const (
 	MaxReason = 32
 )
 
-// WaitBuckets is how many buckets a histogram of waits has: four to each doubling from 1 ms to 30 s, so that none of those ends
-// more than a quarter above where it begins.
+// WaitBuckets is the size of the latency histogram. There are four buckets per doubling from 1 ms
+// to 30 s, so each bucket's upper bound is at most 25% above its lower bound.
 const WaitBuckets = 64
 
-// waitBucketShift makes of nanoseconds the width of the first buckets, 262 µs.
+// waitBucketShift converts nanoseconds to the width of the first buckets, 262 µs.
 const waitBucketShift = 18
 
-// WaitBucket returns in which bucket a wait counts. The last one has all that is longer, too.
+// WaitBucket returns the histogram bucket for latency d. The last bucket has no upper bound.
 func WaitBucket(d time.Duration) int {
 	v := uint64(max(d, 0)) >> waitBucketShift
 	doublings := max(bits.Len64(v)-3, 0)
 	return min(4*doublings+int(v>>doublings), WaitBuckets-1)
 }
 
-// waitBucketStart returns the shortest wait of a bucket.
+// waitBucketStart returns the lower bound of a bucket.
 func waitBucketStart(bucket int) time.Duration {
 	doublings := max(bucket/4-1, 0)
 	return time.Duration(bucket-4*doublings) << doublings << waitBucketShift
 }
 
-// TrafficSum is the [Traffic] of several fronts, in requests a second.
+// TrafficSum is the total [Traffic] of several fronts, in requests per second.
 type TrafficSum struct {
 	Requests, Errors float64
 	Waits            [WaitBuckets]float64
 }
 
-// Add adds that of one more front.
+// Add adds one front's traffic to the sum.
 func (s *TrafficSum) Add(t *Traffic) {
 	if t.Over <= 0 {
 		return
@@ -66,7 +68,7 @@ func (s *TrafficSum) Add(t *Traffic) {
 	}
 }
 
-// Wait returns the time within which that share of the requests had the head of their response; 0 if there were none.
+// Wait returns the given quantile of the time to the response headers, or 0 without requests.
 func (s *TrafficSum) Wait(share float64) time.Duration {
 	rest := 0.0
 	for _, n := range &s.Waits {
@@ -86,5 +88,5 @@ func (s *TrafficSum) Wait(share float64) time.Duration {
 	return end
 }
 
-// Uncounted reports whether the node may have clients, and does not say how they fare: its agent is older than that.
+// Uncounted reports whether the node may have clients but is too old to report their traffic.
 func (n *Node) Uncounted() bool { return !n.Counts && !n.Direct && !n.Untrusted }

@@ -7,11 +7,11 @@ import (
 
 const socketPrefix = "unix:/"
 
-// SocketHost is the Host of requests to a Unix socket that have none of their own.
+// SocketHost is the default Host header for requests to a Unix socket.
 const SocketHost = "localhost"
 
-// SocketURL returns the URL with the scheme, path and query of u at a Unix socket, whose path is absolute and has no colon. It is
-// printed as nginx writes it: http://unix:/run/app.sock:/path.
+// SocketURL returns u redirected to the Unix socket at file, which must be an absolute path without
+// a colon. The URL prints in nginx's notation: http://unix:/run/app.sock:/path.
 func SocketURL(u url.URL, file string) *url.URL {
 	u.Host, u.Opaque = SocketHost, "//unix:"+file
 	if u.Path != "" {
@@ -20,7 +20,7 @@ func SocketURL(u url.URL, file string) *url.URL {
 	return &u
 }
 
-// SocketPath returns the path in what [HostPort] gives for a Unix socket, and false for any other address.
+// SocketPath extracts the socket's path from a [HostPort] result, or returns false if it has none.
 func SocketPath(hostPort string) (file string, isSocket bool) {
 	if !strings.HasPrefix(hostPort, socketPrefix) {
 		return "", false

@@ -5,37 +5,38 @@ import (
 	"time"
 )
 
-// Others is what a [Snapshot] knows of nodes that it does not list one by one: where there are thousands, a front works
-// with a few hundred of them, and of the rest it needs no more than sums. The zero value is that of no such nodes.
+// Others aggregates the nodes that a [Snapshot] does not list individually. In a cluster of
+// thousands, a front uses a few hundred nodes and needs only totals for the rest. The zero value is
+// empty. Except for Nodes and Farms, the fields cover only nodes that are not silent.
 type Others struct {
-	Nodes  int             // how many there are
-	States map[State]int   // of those that are heard, by what they announced
-	Keys   map[uint8]int   // of those that are heard, by the key that their last beat was sealed with; 0: none
-	Held   map[KeyMark]int // of those that are heard, how many hold each key
+	Nodes  int             // total number
+	States map[State]int   // nodes by announced state
+	Keys   map[uint8]int   // nodes by the key that encrypted their last beat; 0 for none
+	Held   map[KeyMark]int // nodes that hold each key
 
-	Fronts     int     // that are heard and choose members for requests
-	Dispatched float64 // requests a second for which they choose
-	Fastest    float64 // highest speed of one that is heard
-	Load       float64 // highest load average of one that is heard and did not measure its speed
-	SpeedLoad  float64 // highest load average divided by the speed, of the others that are heard
+	Fronts     int     // nodes that balance requests
+	Dispatched float64 // requests per second that they balance
+	Fastest    float64 // highest speed
+	Load       float64 // highest load average of the nodes without a measured speed
+	SpeedLoad  float64 // highest load average divided by speed, of the remaining nodes
 
 	Farms map[string]*OtherMembers
 
-	Traffic   map[string]*TrafficSum // of those that are heard, by farm
-	Counted   int                    // how many have a part in that
-	Uncounted int                    // how many might, see Node.Uncounted
+	Traffic   map[string]*TrafficSum // by farm
+	Counted   int                    // nodes that contribute to Traffic
+	Uncounted int                    // see Node.Uncounted
 }
 
-// OtherMembers is the same for one farm.
+// OtherMembers aggregates the unlisted members of one farm.
 type OtherMembers struct {
 	Members    int
-	Candidates int // that are heard and may be chosen
+	Candidates int // members that are eligible and not silent
 	InFlight   float64
-	Capacity   float64   // requests a second that the candidates could complete
-	Mus        []float64 // of the candidates that know theirs
+	Capacity   float64   // requests per second that the candidates could complete
+	Mus        []float64 // the candidates' known service rates
 }
 
-// Add takes in a node, which serves these farms: its own Services are not read.
+// Add adds a node that serves the given farms. n.Services is ignored.
 func (o *Others) Add(n *Node, services []Service, now time.Time) {
 	if o.Farms == nil {
 		o.States, o.Keys, o.Held, o.Farms = map[State]int{}, map[uint8]int{}, map[KeyMark]int{}, map[string]*OtherMembers{}
@@ -110,7 +111,7 @@ func (f *OtherMembers) add(n *Node, s *Service, live bool) {
 	}
 }
 
-// forFarm returns what is known forFarm a farm; o may be nil.
+// forFarm returns the aggregates of one farm. o may be nil.
 func (o *Others) forFarm(farm string) OtherMembers {
 	if o == nil || o.Farms[farm] == nil {
 		return OtherMembers{}
@@ -118,18 +119,17 @@ func (o *Others) forFarm(farm string) OtherMembers {
 	return *o.Farms[farm]
 }
 
-// MemberHash returns the Hash of the member that a node is of a farm.
+// MemberHash returns the Member.Hash of the given node in the given farm.
 func MemberHash(id ID, farm string) uint64 {
 	var key [2*len(id) + 1 + MaxFarm]byte
 	b := hex.AppendEncode(key[:0], id[:])
-	b = append(append(b, '/'), farm...) // as memberKey
+	b = append(append(b, '/'), farm...) // must match memberKey
 	return stableHash(b)
 }
 
-// Distance returns where a member with that Hash stands in the order of all members that is that of the node with that
-// Front (see [Fleet]), and another one on each node. Who has the least comes first. This is rendezvous hashing (Thaler and
-// Ravishankar, 1998).
+// Distance ranks a member, given by its Hash, for a front, given by [Fleet.Front]. Each front gets
+// a different order, lowest first. This is rendezvous hashing (Thaler and Ravishankar, 1998).
 func Distance(front, member uint64) uint64 { return Mix(front ^ member) }
 
-// FrontOf returns the number by which a node differs from others as a front, see [Fleet].
+// FrontOf returns the [Fleet.Front] value of the node with the given ID.
 func FrontOf(id ID) uint64 { return stableHash(id[:]) }

@@ -9,7 +9,7 @@ const (
 	// staleAfter is the wait after which a request yields to newer ones, whose clients are more
 	// likely to still be there.
 	staleAfter = 1800 * time.Millisecond
-	// lifoAfter is how long the queue must stand for the newest request to go first.
+	// lifoAfter is how long the queue must be non-empty for the newest request to go first.
 	lifoAfter = 4 * time.Second
 	// starveAfter is the wait after which a stale request goes first, unless clients give up.
 	starveAfter = 8 * time.Second
@@ -17,9 +17,9 @@ const (
 
 // waitQueue holds the requests beyond the limiter's limit.
 type waitQueue struct {
-	fresh, stale    list.List     // of *waiter, oldest first
-	nonEmptySince   time.Duration // when it was last empty
-	lastAbandonedAt time.Duration // when a client last gave up; 0: never
+	fresh, stale    list.List // of *waiter, oldest first
+	nonEmptySince   time.Duration
+	lastAbandonedAt time.Duration // when a client last gave up; 0 if never
 }
 
 // waiter is a request in a waitQueue.
@@ -27,7 +27,7 @@ type waiter struct {
 	elem         *list.Element // nil once it has left the queue
 	since        time.Duration // when it entered the queue, or was admitted
 	concurrency  int           // active requests when it was admitted
-	endedAtStart uint64        // turnover.ended then
+	endedAtStart uint64        // turnover.ended when it was admitted
 	wake         func()
 }
 

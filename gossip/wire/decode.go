@@ -10,39 +10,41 @@ import (
 	"backhand/gossip/node"
 )
 
-// Beat is one part of an announcement.
+// Beat is one decoded datagram (part) of a node's announcement.
 type Beat struct {
-	// Node is what was announced, and by which key that is proved. Heard and From are not set: they belong to who heard it.
-	// Services are those of this part.
+	// Node is the announcement, with Key set to the key that encrypted it. Heard and From are left
+	// for the receiver to set. Services holds only the farms in this part.
 	Node  node.Node
 	Part  uint8 // from 1
-	Parts uint8 // of this sequence, at most MaxParts
+	Parts uint8 // number of parts in this sequence, at most MaxParts
 }
 
-// Parser reads the beats and notes of one cluster. It remembers names, so that reading what is heard every second allocates
-// nothing. It may be used by one goroutine at a time.
+// Parser decodes the beats and notes of one cluster. It interns strings, so decoding recurring
+// beats does not allocate. It is not safe for concurrent use.
 type Parser struct {
 	cluster        Hash
 	interned       map[string]string
-	plaintext      [MaxDatagram]byte // body of what was read last, if it was sealed
-	associatedData []byte            // what is authenticated with it
+	plaintext      [MaxDatagram]byte // the last decrypted body
+	associatedData []byte            // buffer for the AEAD's associated data
 }
 
-// maxInternedStrings bounds what a parser remembers: names enough for thousands of nodes, and no more than a few MiB of them.
+// maxInternedStrings is enough for thousands of nodes and limits the cache to a few MiB.
 const maxInternedStrings = 16384
 
-// NewParser returns a parser for the beats and notes of the cluster with that hash.
+// NewParser returns a parser for the cluster with the given hash.
 func NewParser(cluster Hash) *Parser {
 	return &Parser{cluster: cluster, interned: map[string]string{}}
 }
 
-// Parse reads one datagram into beat, whose former content it overwrites; the memory of Services, of what was Pushed of them,
-// of Labels, Traffic, Access and Keys is used again. It keeps no reference to b, and does not change it. Of a sealed beat nothing but the
-// header is looked at before it is opened, which takes the key that the header names; in mode [Enforce] no body of one that is
-// not sealed is looked at. After an error, which matches one of the Err variables, the content of beat means nothing.
+// Parse decodes one datagram into beat, reusing the memory of its Services (and their Pushed),
+// Labels, Traffic, Access and Keys. It neither retains nor modifies b. An encrypted body is
+// authenticated with the key named in the header before it is parsed; in mode [Enforce],
+// unencrypted bodies are never parsed. Errors match one of the Err variables, and leave beat
+// undefined.
 //
-// It refuses a beat that does not say who sends it, when, and where he is reached, and one whose blocks do not fit into each
-// other. All else that is malformed, or more than this version knows, costs only itself: see Growth in the package's doc.
+// Parse rejects a beat with an invalid node ID, boot number, sequence or address, or with
+// inconsistent block lengths. It tolerates other invalid or unknown data; see Compatibility in the
+// package doc.
 func (p *Parser) Parse(b []byte, keys *Keyring, beat *Beat) error {
 	header, body, key, err := p.extractBody(b, keys)
 	switch {
@@ -54,7 +56,8 @@ func (p *Parser) Parse(b []byte, keys *Keyring, beat *Beat) error {
 	return p.parseBody(body, key, beat)
 }
 
-// extractBody checks the header, and returns it and the body, opened if it was sealed: then with the number of the key, else 0.
+// extractBody validates the header and returns it with the body, decrypted if necessary. key is the
+// number of the key used, or 0 if the datagram is unencrypted.
 func (p *Parser) extractBody(b []byte, keys *Keyring) (header, body []byte, key uint8, err error) {
 	if header, body, err = cutHeader(b, p.cluster); err != nil {
 		return nil, nil, 0, err
@@ -69,14 +72,14 @@ func (p *Parser) extractBody(b []byte, keys *Keyring) (header, body []byte, key 
 	return header, body, key, err
 }
 
-// parseBody reads what is behind the header, of a beat that was sealed with the key of that number; 0: that was not sealed.
+// parseBody decodes a beat's body. key is the number of the key that encrypted it, or 0.
 func (p *Parser) parseBody(b []byte, key uint8, beat *Beat) error {
 	r := reader{b: b}
 	beat.Part, beat.Parts = r.u8(), r.u8()
 	if r.ok() && (beat.Part == 0 || beat.Part > beat.Parts || beat.Part > MaxParts) {
 		r.fail("part number")
 	}
-	beat.Parts = min(beat.Parts, MaxParts) // those beyond are not taken
+	beat.Parts = min(beat.Parts, MaxParts) // later parts are rejected above
 	services, labels, keys := beat.Node.Services[:0], beat.Node.Labels[:0], beat.Node.Keys[:0]
 	beat.Node = node.Node{Traffic: beat.Node.Traffic[:0], Access: beat.Node.Access[:0]}
 	block := r.readBlock()
@@ -97,14 +100,14 @@ func (p *Parser) parseBody(b []byte, key uint8, beat *Beat) error {
 	}
 	beat.Node.Services, beat.Node.Labels, beat.Node.Keys, beat.Node.Key = services, labels, keys, key
 	p.parseExtensions(&r, beat)
-	if hasInvalidFarm { // only now: statistics go by the places of the farms
+	if hasInvalidFarm { // deferred until now because extensions refer to farms by index
 		beat.Node.Services = slices.DeleteFunc(services, func(s node.Service) bool { return s.Farm == "" })
 	}
 	return r.err()
 }
 
-// parseExtensions reads those that it knows and skips the others. One that is there again, or in a part where it does not belong,
-// is skipped, too; and what is malformed in one costs at most the rest of it.
+// parseExtensions decodes the known extensions. It skips unknown, repeated and misplaced ones. An
+// error inside an extension affects only the rest of that extension.
 func (p *Parser) parseExtensions(r *reader, beat *Beat) {
 	if !r.ok() {
 		return
@@ -115,7 +118,7 @@ func (p *Parser) parseExtensions(r *reader, beat *Beat) {
 		if !block.ok() || int(kind) >= len(seen) || seen[kind] {
 			continue
 		}
-		seen[kind] = kind != extTraffic // which is there once for each farm
+		seen[kind] = kind != extTraffic // extTraffic repeats for each farm
 		switch first := beat.Part == 1; {
 		case kind == extLabels && first:
 			p.parseLabels(&block, &beat.Node)
@@ -156,7 +159,7 @@ func (p *Parser) parseNodeBlock(r *reader, n *node.Node) {
 	n.Name = p.readString(r)
 	n.Zone = p.readString(r)
 	if flags&stateReasonBit != 0 && len(n.Name) <= maxNameWithStateReason {
-		rest := *r // a mistake in them costs only themselves
+		rest := *r // a copy, so that an error here does not fail the beat
 		by, reason := p.readString(&rest), p.readString(&rest)
 		n.By, n.Why = by[:min(len(by), node.MaxWhy)], reason[:min(len(reason), node.MaxWhy)]
 	}
@@ -171,7 +174,7 @@ func (p *Parser) parseNodeBlock(r *reader, n *node.Node) {
 	}
 	n.Interval = min(max(n.Interval, MinInterval), MaxInterval)
 	if n.State < node.Up || n.State > node.Leaving {
-		n.State = node.Draining // whatever it is, up it is not; and its hops are served until we know better
+		n.State = node.Draining // not up, but its hops are still served
 	}
 	n.VersionMin = max(n.VersionMin, 1)
 	n.VersionMax = max(n.VersionMax, n.VersionMin)
@@ -196,21 +199,21 @@ func (p *Parser) parseFarmBlock(r *reader, s *node.Service) {
 	s.Weight, s.LoadDetail = r.weight(), node.LoadDetail{}
 }
 
-// readString reads a readString, and returns the string that was made when the same bytes were read before.
+// readString reads a length-prefixed string and interns it.
 func (p *Parser) readString(r *reader) string {
 	b := r.readBytes(int(r.u8()))
 	if s, ok := p.interned[string(b)]; ok {
 		return s
 	}
 	if len(p.interned) >= maxInternedStrings {
-		clear(p.interned) // names made up by somebody; those that are real come again in a second
+		clear(p.interned) // probably fake names; the real ones return within a second
 	}
 	s := string(b)
 	p.interned[s] = s
 	return s
 }
 
-// reader takes values off the front of b. The first mistake sticks, and all values after it are zero.
+// reader consumes values from b. The first error is sticky, and later reads return zero values.
 type reader struct {
 	b       []byte
 	failure malformedError
@@ -224,7 +227,7 @@ func (r *reader) fail(reason malformedError) {
 	}
 }
 
-// inheritError takes over the mistake of a block.
+// inheritError copies a nested block's error to r.
 func (r *reader) inheritError(block *reader) {
 	if !block.ok() {
 		r.fail(block.failure)
@@ -248,7 +251,7 @@ func (r *reader) readBytes(n int) []byte {
 	return b
 }
 
-// readBlock takes what is preceded by two bytes of length.
+// readBlock reads a block with a two-byte length prefix.
 func (r *reader) readBlock() reader {
 	b := r.readBytes(int(r.u16()))
 	return reader{b: b, failure: r.failure}
@@ -284,9 +287,9 @@ func (r *reader) u64() uint64 {
 
 func (r *reader) float() float64 { return math.Float64frombits(r.u64()) }
 
-// clampedFloat reads a number, and brings it into the bounds 0 and most.
+// clampedFloat reads a float64 and clamps it to [0, limit].
 func (r *reader) clampedFloat(limit float64) float64 {
-	if f := r.float(); f > 0 { // nor is NaN
+	if f := r.float(); f > 0 { // also false for NaN
 		return min(f, limit)
 	}
 	return 0

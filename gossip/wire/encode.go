@@ -10,23 +10,23 @@ import (
 	"backhand/gossip/node"
 )
 
-// Bounds of what a beat may say, beside those of package node.
+// Limits of a beat's values, in addition to those in package node.
 const (
-	// MaxCounter is above every boot and sequence: milliseconds since 1970 reach it in the year 10889. Nobody can announce
-	// himself as the last that will ever be taken.
+	// MaxCounter is the exclusive upper bound of boot and sequence numbers, so that no sender can
+	// claim the highest uint64. Unix milliseconds reach it in the year 10889.
 	MaxCounter = 1 << 48
 
 	MinInterval = 100 * time.Millisecond
 	MaxInterval = 60 * time.Second
 
-	maxMetricValue = 1e15 // far above anything real, and far from where sums and products overflow
+	maxMetricValue = 1e15 // far above real values, and far from overflow in sums and products
 	maxCount       = math.MaxInt32
 
-	// maxNameWithStateReason is the longest name beside which a beat says who has set the state, and why. They take the room that the
-	// name leaves, so that no other limit depends on them.
+	// maxNameWithStateReason is the longest node name with which a beat includes Node.By and
+	// Node.Why. They use the space that the name leaves, so that no other limit depends on them.
 	maxNameWithStateReason = node.MaxName - 2*(1+node.MaxWhy)
 
-	// bufferSize is more than a datagram, by the farm that turns out not to fit and by what is authenticated with a body.
+	// bufferSize holds a datagram plus a farm that turns out not to fit, or the associated data.
 	bufferSize = 2048
 )
 
@@ -39,14 +39,13 @@ const (
 	readyBit          = 1 << 0
 )
 
-// Append appends to dst the datagrams of one beat that announces n, one for each part, sealed if the keys say so. Buffers
-// that dst holds between its length and its capacity are used again, so that a caller who passes the last result cut to [:0]
-// soon allocates nothing.
+// Append encodes a beat for n and appends its datagrams to dst, encrypted if keys require it. It
+// reuses the buffers in dst's spare capacity, so passing the last result[:0] avoids allocations.
 //
-// What n says of itself must be within the bounds of the format, or the error says what is not. Figures out of bounds are
-// brought into them instead: a sampler that divides by zero must not silence the node. Nor may who pushes statistics: what of
-// them is out of bounds is left out, and all of them are where they would take more than [MaxParts]. The keys, if any, must be
-// those of the same cluster. n.Key is not read: a beat says itself how it is sealed.
+// It returns an error if n's description of itself violates the format. Metrics are clamped
+// instead, so that a sampler that divides by zero cannot silence the node. Likewise, invalid pushed
+// statistics are omitted, and all are if they would need more than [MaxParts]. keys, if not nil,
+// must belong to the same cluster. n.Key is ignored.
 func Append(dst [][]byte, n *node.Node, cluster Hash, keys *Keyring) ([][]byte, error) {
 	if err := validateNode(n); err != nil {
 		return dst, err
@@ -76,13 +75,14 @@ func Append(dst [][]byte, n *node.Node, cluster Hash, keys *Keyring) ([][]byte, 
 	return dst, nil
 }
 
-// appendParts appends the parts as they are before they are counted and sealed, with or without pushed statistics.
+// appendParts appends the parts, not yet numbered or encrypted, with or without pushed statistics.
 func appendParts(dst [][]byte, n *node.Node, cluster Hash, key uint8, pushed bool) [][]byte {
 	first, limit := len(dst), maxPartSize(key)
 	dst, count := beginPart(dst, n, cluster, key)
-	room := limit - sizeOfLabels(n.Labels) - sizeOfKeys(n.Keys) // of the first part, behind whose farms they go
-	firstFarm := 0                                              // the first farm of this part
-	farmsWithStats := func(end int) []node.Service {            // the farms of this part, if their statistics are told
+	// The first part reserves room for the labels and keys, which follow its farms.
+	room := limit - sizeOfLabels(n.Labels) - sizeOfKeys(n.Keys)
+	firstFarm := 0                                   // index of the current part's first farm
+	farmsWithStats := func(end int) []node.Service { // in the current part
 		if !pushed {
 			return nil
 		}
@@ -90,7 +90,7 @@ func appendParts(dst [][]byte, n *node.Node, cluster Hash, key uint8, pushed boo
 	}
 	for i := range n.Services {
 		p := &dst[len(dst)-1]
-		// The count of farms has one byte; MaxFarms is far below what that holds.
+		// The farm count is one byte, which is ample for MaxFarms.
 		grown := appendFarm(*p, &n.Services[i])
 		if len(grown)+sizeOfPushedStats(farmsWithStats(i+1))+sizeOfLoad(n.Services[firstFarm:i+1]) <= room {
 			*p = grown
@@ -110,7 +110,7 @@ func appendParts(dst [][]byte, n *node.Node, cluster Hash, key uint8, pushed boo
 	return dst
 }
 
-// maxPartSize returns how long a part may be before it is sealed.
+// maxPartSize returns the maximum length of a part before encryption.
 func maxPartSize(key uint8) int {
 	if key != 0 {
 		return maxUnencryptedSize + nonceSize
@@ -118,8 +118,8 @@ func maxPartSize(key uint8) int {
 	return maxUnencryptedSize
 }
 
-// beginPart appends a datagram with everything up to the number of its farms, whose place it returns. Where it is to be sealed,
-// there is room for the nonce.
+// beginPart appends a datagram that ends with a farm count of 0, and returns the count's offset. It
+// reserves space for the nonce if key is not 0.
 func beginPart(dst [][]byte, n *node.Node, cluster Hash, key uint8) (_ [][]byte, count int) {
 	var b []byte
 	if len(dst) < cap(dst) {
@@ -132,13 +132,13 @@ func beginPart(dst [][]byte, n *node.Node, cluster Hash, key uint8) (_ [][]byte,
 	if key != 0 {
 		b = append(b, make([]byte, nonceSize)...)
 	}
-	b = append(b, 1, 1) // part and parts, known at the end
+	b = append(b, 1, 1) // part number and count, filled in by Append
 	b = appendNode(b, n)
 	b = append(b, 0)
 	return append(dst, b), len(b) - 1
 }
 
-// validateNode returns what keeps n from being announced.
+// validateNode returns an error if n cannot be announced.
 func validateNode(n *node.Node) error {
 	addr := n.Addr.Addr().Unmap()
 	switch {
@@ -179,16 +179,16 @@ func validateNode(n *node.Node) error {
 	return nil
 }
 
-// isConnectable reports whether one can connect to the address, as far as it alone tells.
+// isConnectable reports whether a is an address that other hosts could dial.
 func isConnectable(a netip.Addr) bool {
 	if !a.IsValid() || a.Zone() != "" || a.Is4In6() || a.IsUnspecified() || a.IsMulticast() {
 		return false
 	}
 	if a.Is4() {
 		first := a.As4()[0]
-		return first != 0 && first < 240 // "this network" and the reserved rest (RFC 6890)
+		return first != 0 && first < 240 // not "this network" or reserved (RFC 6890)
 	}
-	return !a.IsLinkLocalUnicast() // which needs a zone
+	return !a.IsLinkLocalUnicast() // link-local addresses need a zone
 }
 
 func containsFarm(services []node.Service, farm string) bool {
@@ -255,7 +255,7 @@ func appendFarm(b []byte, s *node.Service) []byte {
 	return b
 }
 
-// appendString appends at most limit bytes of s: what identifies a node was checked to be no longer, and a reason is cut.
+// appendString appends s with a length byte, truncated to limit. Names are validated beforehand.
 func appendString(b []byte, s string, limit int) []byte {
 	s = s[:min(len(s), limit)]
 	b = append(b, byte(len(s)))
@@ -272,7 +272,7 @@ func appendAddr(b []byte, a netip.Addr) []byte {
 }
 
 func appendClampedFloat(b []byte, f, limit float64) []byte {
-	if !(f > 0) { // nor is NaN; and -0 becomes 0
+	if !(f > 0) { // also turns NaN and -0 into 0
 		f = 0
 	}
 	return binary.BigEndian.AppendUint64(b, math.Float64bits(min(f, limit)))

@@ -1,13 +1,13 @@
 package wire
 
-// What a sealed beat has between header and body, and behind it.
+// Sizes of the nonce before an encrypted body and of the tag after it.
 const (
 	nonceSize = 24
 	tagSize   = 16
 )
 
-// encrypt encrypts the body of a beat in place, and returns the beat with its tag. The header says already which key it is;
-// the nonce's room is there. Behind the tag it uses the rest of the buffer, if that is long enough, and nothing else.
+// encrypt encrypts the body in place and appends the tag. b must already have the key number and
+// space for the nonce. Capacity beyond the tag is used as scratch space if it suffices.
 func (k *Keyring) encrypt(b []byte) []byte {
 	nonce := b[headerSize:][:nonceSize]
 	k.fillNonce(nonce)
@@ -16,14 +16,13 @@ func (k *Keyring) encrypt(b []byte) []byte {
 	return k.primary.beatCipher.Seal(b[:headerSize+nonceSize], nonce, b[headerSize+nonceSize:], associated)
 }
 
-// appendAssociatedData appends what is authenticated with a body: the header as it stands there, and the name of the cluster.
+// appendAssociatedData appends the AEAD's associated data: the raw header and the cluster name.
 func (k *Keyring) appendAssociatedData(b, header []byte) []byte {
 	return append(append(b, header...), k.cluster...)
 }
 
-// decrypt returns the body of a sealed beat, whose header was checked. It is in memory of the parser, and holds until the next
-// beat. The header says which key it is, and no other is tried: a beat costs at most one opening, however many keys there
-// are.
+// decrypt returns the body of a datagram whose header was validated. The result is valid until the
+// next call. Only the key named in the header is tried, so a datagram costs at most one decryption.
 func (p *Parser) decrypt(header, rest []byte, keys *Keyring) ([]byte, error) {
 	key := keys.findKey(header[keyOffset])
 	if key == nil {

@@ -6,12 +6,12 @@ import (
 	"backhand/gossip/node"
 )
 
-// extKeys is the type of the extension that has the keys which the agent holds.
+// extKeys is the type of the extension that lists the agent's keys.
 const extKeys = 2
 
-const keyMarkSize = 1 + 4 // bytes of one of them
+const keyMarkSize = 1 + 4 // key number and mark
 
-// checkKeys says what is wrong with the keys of a node, or "".
+// checkKeys returns the problem with a node's key list, or "" if it is valid.
 func checkKeys(keys []node.KeyMark) malformedError {
 	if len(keys) > node.MaxKeys {
 		return "more than 16 keys"
@@ -35,7 +35,7 @@ func sizeOfKeys(keys []node.KeyMark) int {
 	return 1 + 2 + len(keys)*keyMarkSize
 }
 
-// appendKeys appends the extension; nothing if there are no keys.
+// appendKeys appends the extension, unless keys is empty.
 func appendKeys(b []byte, keys []node.KeyMark) []byte {
 	if len(keys) == 0 {
 		return b
@@ -49,7 +49,7 @@ func appendKeys(b []byte, keys []node.KeyMark) []byte {
 	return b
 }
 
-// readKeys reads the value of the extension, and leaves out what is out of bounds.
+// readKeys decodes the extension's value, skipping invalid entries.
 func readKeys(r *reader, n *node.Node) {
 	for len(r.b) > 0 {
 		k := node.KeyMark{ID: r.u8(), Mark: r.u32()}

@@ -2,10 +2,10 @@ package wire
 
 import "backhand/gossip/node"
 
-// extLabels is the type of the extension that has the labels of a node.
+// extLabels is the type of the extension that holds the node's labels.
 const extLabels = 1
 
-// checkLabels says what is wrong with the labels of a node, or "".
+// checkLabels returns the problem with a node's labels, or "" if they are valid.
 func checkLabels(labels []node.Label) malformedError {
 	var t labelValidator
 	for _, l := range labels {
@@ -16,13 +16,13 @@ func checkLabels(labels []node.Label) malformedError {
 	return ""
 }
 
-// labelValidator holds the labels of one node within bounds.
+// labelValidator checks the order and limits of one node's labels incrementally.
 type labelValidator struct {
-	n, size int // how many there are, and their bytes
+	n, size int // count and total bytes of the accepted labels
 	lastKey string
 }
 
-// accept takes one more, or says what is wrong with it.
+// accept counts l and returns "" if it is valid, or else returns the problem.
 func (t *labelValidator) accept(l node.Label) malformedError {
 	size := t.size + len(l.Key) + len(l.Value)
 	switch {
@@ -53,7 +53,7 @@ func sizeOfLabels(labels []node.Label) int {
 	return size
 }
 
-// appendLabels appends the extension; nothing if there are no labels.
+// appendLabels appends the extension, unless labels is empty.
 func appendLabels(b []byte, labels []node.Label) []byte {
 	size := sizeOfLabels(labels)
 	if size == 0 {
@@ -67,7 +67,7 @@ func appendLabels(b []byte, labels []node.Label) []byte {
 	return b
 }
 
-// parseLabels reads the value of the extension, and leaves out what is out of bounds.
+// parseLabels decodes the extension's value, skipping invalid labels.
 func (p *Parser) parseLabels(r *reader, n *node.Node) {
 	var t labelValidator
 	for len(r.b) > 0 {

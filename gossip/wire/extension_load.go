@@ -8,7 +8,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// extLoadDetail is the extension with the node.LoadDetail of each farm block of a part.
+// extLoadDetail is the type of the extension with the node.LoadDetail of each farm in a part.
 const (
 	extLoadDetail  = 6
 	loadDetailSize = 1 + 3*4 + 2*2

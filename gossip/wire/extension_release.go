@@ -7,11 +7,11 @@ import (
 	"backhand/gossip/node"
 )
 
-// extRelease is the type of the extension that has the version of the agent's program, and how stale its figures are.
+// extRelease is the type of the extension that holds the agent's version and Stats.Stale.
 const extRelease = 4
 
-// findOrAddPart returns a part of the beat, which begins at dst[first], that has room for so many bytes more: the first that has, else a
-// new one without farms. It is nil if the beat has all the parts that it may.
+// findOrAddPart returns the first part in dst[first:] that has room for size more bytes, or adds a
+// part without farms. It returns a nil part if the beat already has MaxParts.
 func findOrAddPart(dst [][]byte, first, size int, n *node.Node, cluster Hash, key uint8) (_ [][]byte, part *[]byte) {
 	for i := first; i < len(dst); i++ {
 		if len(dst[i])+size <= maxPartSize(key) {
@@ -39,7 +39,7 @@ func appendRelease(dst [][]byte, first int, n *node.Node, cluster Hash, key uint
 	return dst
 }
 
-// parseRelease reads the value of the extension.
+// parseRelease decodes the extension's value.
 func (p *Parser) parseRelease(r *reader, n *node.Node) {
 	s := p.readString(r)
 	n.Release = s[:min(len(s), node.MaxRelease)]

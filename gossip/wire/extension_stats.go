@@ -7,21 +7,21 @@ import (
 	"backhand/gossip/node"
 )
 
-// extPushedStats is the type of the extension that has the statistics which programs have pushed of the farms of a part.
+// extPushedStats is the type of the extension that holds the pushed statistics of a part's farms.
 const extPushedStats = 3
 
 const (
-	statsHeaderSize = 1 + 1 // bytes of a farm's place and the number of its statistics
+	statsHeaderSize = 1 + 1 // farm index and number of statistics
 	statValueSize   = 8
 )
 
-// statValidator holds those of one farm within bounds. The zero value is for a farm of which none was seen yet.
+// statValidator checks the order and limits of one farm's statistics incrementally.
 type statValidator struct {
-	n, size  int // how many there are, and the bytes of their names
+	n, size  int // count and total name bytes of the accepted statistics
 	lastName string
 }
 
-// accept reports whether one more may follow those that it has taken, and takes it if so.
+// accept reports whether s may follow the statistics accepted so far, and counts it if so.
 func (t *statValidator) accept(s *node.Stat) bool {
 	size := t.size + len(s.Name)
 	if t.n == node.MaxFarmStats || size > node.MaxFarmStatsSize || s.Name <= t.lastName || !node.ValidStatName(s.Name) ||
@@ -32,7 +32,7 @@ func (t *statValidator) accept(s *node.Stat) bool {
 	return true
 }
 
-// sizeOfPushedStats returns how many bytes appendPushed appends.
+// sizeOfPushedStats returns how many bytes appendPushedStats appends.
 func sizeOfPushedStats(services []node.Service) int {
 	size := 0
 	for i := range services {
@@ -50,8 +50,7 @@ func sizeOfPushedStats(services []node.Service) int {
 	return size
 }
 
-// appendPushedStats appends the extension of a part that has these farms; nothing if there are no statistics. What is out of bounds
-// is left out.
+// appendPushedStats appends the extension for a part's farms if they have any valid statistics.
 func appendPushedStats(b []byte, services []node.Service) []byte {
 	size := sizeOfPushedStats(services)
 	if size == 0 {
@@ -77,17 +76,17 @@ func appendPushedStats(b []byte, services []node.Service) []byte {
 	return b
 }
 
-// parsePushedStats reads the value of the extension, of a part that has these farms, and leaves out what is out of bounds.
+// parsePushedStats decodes the extension's value into the part's farms, skipping invalid entries.
 func (p *Parser) parsePushedStats(r *reader, services []node.Service) {
 	for len(r.b) > 0 {
 		index, count := int(r.u8()), int(r.u8())
-		var s *node.Service // nil: no farm of this part, or one that had its statistics
+		var s *node.Service // nil if the index is invalid or repeated
 		if index < len(services) && len(services[index].Pushed) == 0 {
 			s = &services[index]
 		}
 		var t statValidator
 		for range count {
-			stat := node.Stat{Name: p.readString(r), Value: r.float() + 0} // for which minus zero is zero
+			stat := node.Stat{Name: p.readString(r), Value: r.float() + 0} // turns -0 into 0
 			if !r.ok() {
 				return
 			}
@@ -98,7 +97,7 @@ func (p *Parser) parsePushedStats(r *reader, services []node.Service) {
 	}
 }
 
-// appendEmptyService appends a service. It has the memory for statistics that was in its place.
+// appendEmptyService appends a zero Service, reusing the Pushed slice of the slot that it occupies.
 func appendEmptyService(services []node.Service) []node.Service {
 	var stats []node.Stat
 	if n := len(services); n < cap(services) {

@@ -9,13 +9,13 @@ import (
 	"backhand/gossip/node"
 )
 
-// extTraffic is the type of the extension that says how the clients of this node fare with one farm.
+// extTraffic is the type of the extension that holds this node's client traffic for one farm.
 const extTraffic = 5
 
-// maxTrafficSize is the most bytes that one takes.
+// maxTrafficSize is the maximum size of one such extension in bytes.
 const maxTrafficSize = 1 + 2 + 3 + node.MaxFarm + node.MaxBlamed + node.MaxReason + 8 + (3+node.WaitBuckets)*binary.MaxVarintLen32
 
-// appendTraffic adds an extension for each of the first farms to the beat that begins at dst[first], as far as there is room.
+// appendTraffic adds one extension per farm to the beat that begins at dst[first], while they fit.
 func appendTraffic(dst [][]byte, first int, n *node.Node, cluster Hash, key uint8) [][]byte {
 	var buffer [maxTrafficSize]byte
 	for i := range min(len(n.Traffic), node.MaxFarms) {
@@ -32,7 +32,7 @@ func appendTraffic(dst [][]byte, first int, n *node.Node, cluster Hash, key uint
 	return dst
 }
 
-// encodeTraffic writes the extension into an empty buffer.
+// encodeTraffic writes the extension into b, which must be empty.
 func encodeTraffic(b []byte, t *node.Traffic) []byte {
 	b = appendString(append(b, extTraffic, 0, 0), t.Farm, node.MaxFarm)
 	b = binary.AppendUvarint(b, uint64(min(max(t.Over.Milliseconds(), 1), math.MaxUint32)))
@@ -51,7 +51,7 @@ func encodeTraffic(b []byte, t *node.Traffic) []byte {
 	return b
 }
 
-// parseTraffic reads the value of the extension, and leaves out one that is malformed or of a farm that had one.
+// parseTraffic decodes the extension's value. It skips malformed records and repeated farms.
 func (p *Parser) parseTraffic(r *reader, n *node.Node) {
 	t := node.Traffic{Farm: p.readString(r), Over: time.Duration(r.varint()) * time.Millisecond, Requests: r.varint()}
 	t.Errors, t.Blamed, t.Reason = min(r.varint(), t.Requests), p.readString(r), p.readString(r)

@@ -8,13 +8,13 @@ import (
 
 // Limits and versions of the format.
 const (
-	// MaxDatagram is how many bytes one datagram has at most, sealed. With the headers below it, it fits the smallest MTU
-	// of IPv6, 1280 (RFC 8200, section 5).
+	// MaxDatagram is the maximum size of a datagram, including encryption. With the UDP and IP
+	// headers, it fits IPv6's minimum MTU of 1280 (RFC 8200, section 5).
 	MaxDatagram = 1200
 
-	MaxParts   = 64 // datagrams of one beat; as many as farms, so that one a part always does
-	VersionMin = 1  // oldest version of the format that is understood
-	VersionMax = 1  // newest, and the one that is sent
+	MaxParts   = 64 // datagrams per beat; equals node.MaxFarms, allowing one farm per part
+	VersionMin = 1  // oldest supported format version
+	VersionMax = 1  // newest supported version, which is the one sent
 )
 
 const (
@@ -23,11 +23,11 @@ const (
 	encryptedFlag = 1 << 0
 	noteFlag      = 1 << 1
 
-	// maxUnencryptedSize is what a datagram that is not sealed holds at most, so that it would still fit if it were.
+	// maxUnencryptedSize leaves room for the nonce and tag, so that any datagram can be encrypted.
 	maxUnencryptedSize = MaxDatagram - nonceSize - tagSize
 )
 
-// Places in the header.
+// Offsets of the header fields.
 const (
 	versionOffset = 4
 	flagsOffset   = 5
@@ -36,8 +36,9 @@ const (
 	clusterOffset = 8
 )
 
-// Why a datagram is no beat, in the order in which it is checked; ErrMalformed is also for a header that is longer than the
-// datagram, before it is asked how that is sealed. Errors of Parse match one of these by [errors.Is].
+// Errors from Parse match one of these with [errors.Is]. They are listed in the order of the
+// checks, except that an invalid header length yields ErrMalformed before the encryption is
+// checked.
 var (
 	ErrSize     = errors.New("beat is shorter than a header or longer than 1200 bytes")
 	ErrMagic    = errors.New("datagram is not a beat")
@@ -50,13 +51,13 @@ var (
 	ErrMalformed = errors.New("beat is malformed")
 )
 
-// malformedError says what is wrong with a beat. It matches [ErrMalformed], and holds nothing of the beat itself.
+// malformedError describes a format violation. It matches [ErrMalformed] and never quotes input.
 type malformedError string
 
 func (m malformedError) Error() string        { return ErrMalformed.Error() + ": " + string(m) }
 func (m malformedError) Is(target error) bool { return target == ErrMalformed }
 
-// Hash stands for the name of a cluster in the header: the first 8 bytes of its SHA-256.
+// Hash identifies a cluster in the header: the first 8 bytes of the SHA-256 of its name.
 type Hash [8]byte
 
 // HashCluster returns the hash of a cluster's name.
@@ -65,18 +66,18 @@ func HashCluster(name string) Hash {
 	return Hash(sum[:])
 }
 
-// appendHeader appends the header of a beat that is sealed with the key of that number; 0: of one that is not sealed.
+// appendHeader appends a header for the given key number, which is 0 for an unencrypted datagram.
 func appendHeader(b []byte, cluster Hash, key uint8) []byte {
 	b = append(b, magic...)
 	b = append(b, VersionMax, bitIf(key != 0, encryptedFlag), key, headerSize)
 	return append(b, cluster[:]...)
 }
 
-// KeyNumber returns the number of the key that a beat says it is sealed with: one of which [Parser.Parse] has said [ErrSeal]
-// or [ErrForged].
+// KeyNumber returns the key number in the header of a beat for which [Parser.Parse] returned
+// [ErrSeal] or [ErrForged].
 func KeyNumber(beat []byte) uint8 { return beat[keyOffset] }
 
-// cutHeader checks the header, and returns it and what is behind it.
+// cutHeader validates the header and splits it from the rest of the datagram.
 func cutHeader(b []byte, cluster Hash) (header, rest []byte, err error) {
 	switch {
 	case len(b) < headerSize || len(b) > MaxDatagram:

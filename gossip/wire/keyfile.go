@@ -12,46 +12,46 @@ import (
 	"backhand/gossip/node"
 )
 
-// MaxKeyFile is the most bytes a key file may have.
+// MaxKeyFile is the maximum size of a key file in bytes.
 const MaxKeyFile = 64 << 10
 
 const (
 	receiveOnlyWord  = "receive-only"
-	maxKeyFileErrors = 20 // of a file that are told; one that has more is something else
+	maxKeyFileErrors = 20 // a file with more is probably not a key file
 )
 
-// ErrNoKey is the error of [ParseKeys] for a file without a key, and of [NewKeyring] without one: a cluster that should have
-// keys must not run without for want of a line.
+// ErrNoKey is returned by [ParseKeys] and [NewKeyring] if there are no keys, so that a missing line
+// cannot silently disable encryption.
 var ErrNoKey = errors.New("no key found; create one with backhand keygen")
 
-// LineError is a mistake in a key file.
+// LineError is an error on one line of a key file.
 type LineError struct {
 	Line int // counted from 1
 	Err  error
 }
 
-// Error returns the mistake with its line.
+// Error returns the message, prefixed with the line number.
 func (e *LineError) Error() string { return fmt.Sprintf("line %d: %v", e.Line, e.Err) }
 
-// Unwrap returns the mistake without it.
+// Unwrap returns the underlying error.
 func (e *LineError) Unwrap() error { return e.Err }
 
-// Key is a secret that the nodes of a cluster share, with the number by which beats say which one they are sealed with.
-// No verb and no encoder prints its secret; only [Key.Line] does.
+// Key is a secret shared by a cluster's nodes, with the number by which beats refer to it.
+// Formatting and marshaling omit the secret; only [Key.Line] reveals it.
 type Key struct {
 	ID          uint8 // from 1
 	Secret      [32]byte
-	ReceiveOnly bool // opens what others seal, and seals nothing: for a new key as long as not all nodes have it
+	ReceiveOnly bool // only decrypts; for a new key until all nodes have it
 }
 
 // NewKey returns a key with a new random secret.
 func NewKey(id uint8) Key {
 	k := Key{ID: id}
-	_, _ = rand.Read(k.Secret[:]) // ends the program rather than return an error
+	_, _ = rand.Read(k.Secret[:]) // crashes rather than return an error
 	return k
 }
 
-// Line returns the key as a line of the key file, secret and all, without the line's end.
+// Line returns the key as a line of the key file, including the secret, without a newline.
 func (k Key) Line() string {
 	line := strconv.Itoa(int(k.ID)) + " " + base64.StdEncoding.EncodeToString(k.Secret[:])
 	if k.ReceiveOnly {
@@ -60,18 +60,18 @@ func (k Key) Line() string {
 	return line
 }
 
-// Format keeps the secret out of logs, whatever the verb is.
+// Format implements [fmt.Formatter]. It omits the secret for every verb.
 func (k Key) Format(f fmt.State, _ rune) { _, _ = fmt.Fprintf(f, "key %d", k.ID) }
 
-// MarshalText keeps it out of what is encoded.
+// MarshalText returns the key's number without the secret.
 func (k Key) MarshalText() ([]byte, error) { return fmt.Appendf(nil, "key %d", k.ID), nil }
 
-// ParseKeys reads a key file. A line has one key: its number from 1 to 255, 32 bytes in base64, and perhaps the word
-// receive-only, with blanks between them. What follows a # is a comment. There are from 1 to [node.MaxKeys] keys, each with
-// a number and a secret of its own.
+// ParseKeys parses a key file. Each line has a key number from 1 to 255, 32 bytes in base64 and
+// optionally the word receive-only, separated by spaces. A # starts a comment. There must be 1 to
+// [node.MaxKeys] keys, with distinct numbers and secrets.
 //
-// The error joins all mistakes (see [errors.Join]), each a *[LineError], and never says what stands there: any
-// word of the file may be a secret in the wrong place.
+// The error joins one *[LineError] per problem (see [errors.Join]). It never quotes the file,
+// because any word could be a misplaced secret.
 func ParseKeys(text []byte) ([]Key, error) {
 	if len(text) > MaxKeyFile {
 		return nil, fmt.Errorf("the key file is larger than %d bytes", MaxKeyFile)
@@ -114,7 +114,7 @@ func ParseKeys(text []byte) ([]Key, error) {
 	return keys, nil
 }
 
-// parseKey reads the words of a line, of which there is at least one.
+// parseKey parses the fields of one line. words must not be empty.
 func parseKey(words [][]byte) (Key, error) {
 	id, err := strconv.ParseUint(string(words[0]), 10, 8)
 	if err != nil || id == 0 {
@@ -125,7 +125,8 @@ func parseKey(words [][]byte) (Key, error) {
 		return Key{}, fmt.Errorf("key %d has no secret: want 32 bytes in base64, "+
 			"as written by backhand keygen", id)
 	}
-	secret, err := base64.StdEncoding.Strict().DecodeString(strings.Trim(string(words[1]), `"'“”‘’`)) // none is base64
+	// Quotes are not base64 characters, so they are safe to trim.
+	secret, err := base64.StdEncoding.Strict().DecodeString(strings.Trim(string(words[1]), `"'“”‘’`))
 	if err != nil || len(secret) != len(key.Secret) {
 		return Key{}, fmt.Errorf("the secret of key %d is not 32 bytes in base64: "+
 			"copy the whole secret, or create a new one with backhand keygen", id)
@@ -142,7 +143,7 @@ func parseKey(words [][]byte) (Key, error) {
 	return key, nil
 }
 
-// validateAgainst says what keeps the key from being used beside the others.
+// validateAgainst returns an error if k is invalid or conflicts with the other keys.
 func (k Key) validateAgainst(others []Key) error {
 	switch {
 	case k.ID == 0:

@@ -17,22 +17,22 @@ import (
 	"backhand/gossip/node"
 )
 
-// Mode says what an agent that has keys does with them. A cluster that runs without keys gets them mode by mode: each one
-// can be set on one host after the other, and no beat is lost in between.
+// Mode controls how an agent uses its keys. The modes let a running cluster enable encryption in
+// steps, one host at a time, without losing beats.
 type Mode uint8
 
-// The modes, in the order of a roll-out. The zero value is none of them.
+// Modes, in rollout order. The zero value is invalid.
 const (
-	ReceiveOnly Mode = iota + 1 // beats and fields leave as if there were no keys; sealed beats are read
-	Permissive                  // beats leave sealed, fields signed; beats that are not sealed are still taken
-	Enforce                     // only sealed beats are taken
+	ReceiveOnly Mode = iota + 1 // sends unencrypted and unsigned, but can decrypt beats
+	Permissive                  // encrypts and signs, but still accepts unencrypted beats
+	Enforce                     // accepts only encrypted beats
 )
 
-// Steps says, in the words that everybody who speaks of it shall use, how a cluster comes to its first key.
+// Steps is the standard text for messages that explain how to enable keys in a cluster.
 const Steps = "enable keys in three steps, finishing each on all hosts before the next: " +
 	`key_mode = "receive-only", then "permissive", then "enforce"`
 
-// String returns the word that the file uses.
+// String returns the mode's name in the configuration file.
 func (m Mode) String() string {
 	switch m {
 	case ReceiveOnly:
@@ -45,7 +45,7 @@ func (m Mode) String() string {
 	return "unknown"
 }
 
-// ParseMode reads the word that the file uses.
+// ParseMode parses a mode's name.
 func ParseMode(s string) (Mode, error) {
 	for m := ReceiveOnly; m <= Enforce; m++ {
 		if s == m.String() {
@@ -55,30 +55,31 @@ func ParseMode(s string) (Mode, error) {
 	return 0, fmt.Errorf("invalid key mode %q: want receive-only, permissive or enforce", s)
 }
 
-// Keyring has the keys of one cluster, and what is derived from them. It never changes, and any number of goroutines may
-// use it. A nil Keyring has no keys and is in no mode: nothing is sealed or signed, and sealed beats cannot be read.
+// Keyring holds the derived keys of one cluster. It is immutable and safe for concurrent use. A nil
+// Keyring has no keys and no mode: it encrypts and signs nothing, and cannot decrypt beats.
 type Keyring struct {
 	cluster     string
 	clusterHash Hash
 	mode        Mode
-	keys        []*derivedKeys // in the order of their numbers
-	primary     *derivedKeys   // nil if there is none that may seal
+	keys        []*derivedKeys // sorted by number
+	primary     *derivedKeys   // encrypts and signs; nil if all keys are receive-only
 	marks       []node.KeyMark
-	fillNonce   func([]byte) // fills in a nonce
+	fillNonce   func([]byte)
 }
 
-// derivedKeys is one key. Its secret is not kept: what is derived from it for one purpose says nothing about the others.
+// derivedKeys holds the independent subkeys of one Key. The secret itself is not retained.
 type derivedKeys struct {
 	id            uint8
 	beatCipher    cipher.AEAD
 	macKey        []byte
 	memberlistKey []byte
 	channelKey    []byte
-	signers       sync.Pool // of *prover
+	signers       sync.Pool // of *signer
 }
 
-// NewKeyring returns the keyring of the cluster with that name. Of the keys, at most [node.MaxKeys] with numbers of their
-// own, the one with the highest number that is not receive-only seals; there must be one unless the mode is [ReceiveOnly].
+// NewKeyring returns a keyring for the named cluster, with at most [node.MaxKeys] distinctly
+// numbered keys. The highest-numbered key that is not receive-only encrypts; one is required unless
+// the mode is [ReceiveOnly].
 func NewKeyring(cluster string, keys []Key, mode Mode) (*Keyring, error) {
 	switch {
 	case cluster == "":
@@ -110,8 +111,8 @@ func NewKeyring(cluster string, keys []Key, mode Mode) (*Keyring, error) {
 	return k, nil
 }
 
-// deriveKeys makes of a secret what is needed of it: a key for each purpose and cluster. They are the outputs of HKDF-SHA256
-// (RFC 5869) whose salt is the name of the cluster, and whose info is the purpose.
+// deriveKeys derives one subkey per purpose with HKDF-SHA256 (RFC 5869), using the cluster name as
+// the salt and the purpose as the info.
 func deriveKeys(key Key, cluster string) (*derivedKeys, node.KeyMark, error) {
 	var subkeys [5][]byte
 	for i, want := range [...]struct {
@@ -131,16 +132,16 @@ func deriveKeys(key Key, cluster string) (*derivedKeys, node.KeyMark, error) {
 	}
 	beat, err := chacha20poly1305.NewX(subkeys[0])
 	if err != nil {
-		return nil, node.KeyMark{}, err // only where FIPS 140 is enforced, which does not know this cipher
+		return nil, node.KeyMark{}, err // only in FIPS 140-only mode, which lacks this cipher
 	}
 	rk := &derivedKeys{id: key.ID, beatCipher: beat, macKey: subkeys[1], memberlistKey: subkeys[2], channelKey: subkeys[4]}
 	return rk, node.KeyMark{ID: key.ID, Mark: binary.BigEndian.Uint32(subkeys[3])}, nil
 }
 
-// randomNonce cannot come without randomness: [rand.Read] ends the program first.
+// randomNonce fills b with random bytes. [rand.Read] crashes rather than return an error.
 func randomNonce(b []byte) { _, _ = rand.Read(b) }
 
-// Mode returns what is done with the keys; 0 if there are none.
+// Mode returns the keyring's mode, or 0 for a nil keyring.
 func (k *Keyring) Mode() Mode {
 	if k == nil {
 		return 0
@@ -148,8 +149,8 @@ func (k *Keyring) Mode() Mode {
 	return k.mode
 }
 
-// Newest returns the number of the key that seals, or would in another mode than [ReceiveOnly]: the highest one that is
-// not receive-only, 0 if there is none.
+// Newest returns the highest number of a key that is not receive-only, or 0 if there is none. That
+// key encrypts, except in mode [ReceiveOnly].
 func (k *Keyring) Newest() uint8 {
 	if k == nil || k.primary == nil {
 		return 0
@@ -157,7 +158,7 @@ func (k *Keyring) Newest() uint8 {
 	return k.primary.id
 }
 
-// Sealing returns the number of the key with which beats are sealed and fields signed; 0 if they are not.
+// Sealing returns the number of the key that encrypts beats and signs hops, or 0 if none does.
 func (k *Keyring) Sealing() uint8 {
 	if k.Mode() == ReceiveOnly {
 		return 0
@@ -165,8 +166,8 @@ func (k *Keyring) Sealing() uint8 {
 	return k.Newest()
 }
 
-// Held returns the mark of each key, receive-only ones too, in the order of their numbers: what [node.Node.Keys] announces.
-// Nobody may write to it. A mark tells two secrets of one number apart, but for a chance of one in 2^32.
+// Held returns the fingerprints of all keys, sorted by number, for [node.Node.Keys]. The result is
+// read-only. Two different secrets have the same fingerprint with a probability of 2^-32.
 func (k *Keyring) Held() []node.KeyMark {
 	if k == nil {
 		return nil
@@ -174,8 +175,8 @@ func (k *Keyring) Held() []node.KeyMark {
 	return slices.Clip(k.marks)
 }
 
-// MemberlistKeys returns the keys for the datagrams and streams of memberlist, 32 bytes each: that which encrypts, nil if
-// none may, and all of them, in the order of their numbers. Whether anything is encrypted is for [Keyring.Sealing] to say.
+// MemberlistKeys returns the 32-byte keys for memberlist: the primary key, or nil if all are
+// receive-only, and all keys sorted by number. [Keyring.Sealing] decides whether to encrypt.
 func (k *Keyring) MemberlistKeys() (primary []byte, all [][]byte) {
 	if k == nil {
 		return nil, nil
@@ -189,8 +190,8 @@ func (k *Keyring) MemberlistKeys() (primary []byte, all [][]byte) {
 	return primary, all
 }
 
-// ChannelKey returns the 32 bytes that seal the channel between agents under the key of that number. It is nil if there is no
-// such key, and in any mode but [Enforce]: until then anybody can announce himself as a node.
+// ChannelKey returns the 32-byte subkey of key id for the channel between agents. It returns nil if
+// there is no such key or the mode is not [Enforce], since any sender could then pose as a node.
 func (k *Keyring) ChannelKey(id uint8) []byte {
 	if key := k.findKey(id); key != nil && k.mode == Enforce {
 		return slices.Clone(key.channelKey)
@@ -198,7 +199,7 @@ func (k *Keyring) ChannelKey(id uint8) []byte {
 	return nil
 }
 
-// Format keeps what is secret out of logs, whatever the verb is.
+// Format implements [fmt.Formatter]. It omits the secrets for every verb.
 func (k *Keyring) Format(f fmt.State, _ rune) {
 	if k == nil {
 		_, _ = fmt.Fprint(f, "no keys")
@@ -207,7 +208,7 @@ func (k *Keyring) Format(f fmt.State, _ rune) {
 	_, _ = fmt.Fprintf(f, "%d keys, mode %v, sending with key %d", len(k.keys), k.mode, k.Sealing())
 }
 
-// findKey returns the key with that number, or nil.
+// findKey returns the key with the given number, or nil.
 func (k *Keyring) findKey(id uint8) *derivedKeys {
 	if k == nil {
 		return nil

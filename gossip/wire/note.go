@@ -8,24 +8,24 @@ import (
 	"backhand/gossip/node"
 )
 
-// MaxNote is how many bytes a note can say. With all around it, sealed, it fits into a datagram with some room to spare.
+// MaxNote is the maximum payload of a note in bytes. It fits into one encrypted datagram.
 const MaxNote = 1024
 
-// Note is something that an agent tells all others, beside how it stands itself.
+// Note is a message from one agent to all others, separate from its beats.
 type Note struct {
-	ID       node.ID // of the node that tells it
-	Boot     uint64  // of its beats
+	ID       node.ID // the sender
+	Boot     uint64  // as in the sender's beats
 	Sequence uint64  // notes since Boot, from 1
-	Key      uint8   // number of the key that it was sealed with; 0: it was not sealed. AppendNote does not read it
-	Payload  []byte  // 1 to MaxNote bytes, which nobody has looked into
+	Key      uint8   // number of the key that encrypted it, or 0; ignored by AppendNote
+	Payload  []byte  // 1 to MaxNote bytes; not validated
 }
 
-// IsNote reports whether a datagram that is well-formed would be a note, and not a beat. Who it is from, and whether it is
-// well-formed, is not looked at.
+// IsNote reports whether a datagram has the note flag. It does not validate or authenticate b.
 func IsNote(b []byte) bool { return len(b) > flagsOffset && b[flagsOffset]&noteFlag != 0 }
 
-// AppendNote appends to dst the datagram of a note, sealed if the keys say so. It has at most [MaxDatagram] bytes. The keys,
-// if any, must be those of the same cluster. An error says what of the note is out of bounds; dst is returned as it was.
+// AppendNote appends a note's datagram of at most [MaxDatagram] bytes to dst, encrypted if keys
+// require it. keys, if not nil, must belong to the same cluster. On error, dst is returned
+// unchanged.
 func AppendNote(dst []byte, n *Note, cluster Hash, keys *Keyring) ([]byte, error) {
 	switch {
 	case n.ID.IsZero():
@@ -39,14 +39,14 @@ func AppendNote(dst []byte, n *Note, cluster Hash, keys *Keyring) ([]byte, error
 	if key != 0 && keys.clusterHash != cluster {
 		return dst, fmt.Errorf("note: the keys belong to a different cluster, %q", keys.cluster)
 	}
-	dst = slices.Grow(dst, bufferSize) // so that all below stays in it
+	dst = slices.Grow(dst, bufferSize) // so that the appends below do not reallocate
 	b := appendHeader(dst[len(dst):], cluster, key)
 	b[flagsOffset] |= noteFlag
 	if key != 0 {
 		b = append(b, make([]byte, nonceSize)...)
 	}
 	be := binary.BigEndian
-	b = append(b, 0) // which is no part of a beat
+	b = append(b, 0) // an invalid part number for a beat
 	b = append(b, n.ID[:]...)
 	b = be.AppendUint64(b, n.Boot)
 	b = be.AppendUint64(b, n.Sequence)
@@ -58,8 +58,8 @@ func AppendNote(dst []byte, n *Note, cluster Hash, keys *Keyring) ([]byte, error
 	return append(dst, b...), nil
 }
 
-// ParseNote reads one datagram into n. It checks what Parse checks of a beat, in the same order, and its errors are the same.
-// Payload is memory of b or of the parser: it holds until b is written to, or the parser reads the next datagram.
+// ParseNote decodes one datagram into n, with the same checks, order and errors as Parse. n.Payload
+// aliases b or the parser's buffer, and is valid until b changes or the next datagram is parsed.
 func (p *Parser) ParseNote(b []byte, keys *Keyring, n *Note) error {
 	header, body, key, err := p.extractBody(b, keys)
 	switch {

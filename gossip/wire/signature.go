@@ -19,14 +19,14 @@ import (
 const (
 	signatureVersion = 1
 	macSize          = 16 // bytes of the MAC that are sent
-	encodedMACLen    = 22 // characters that they make
-	// maxSignatureLen is how long a proof is at most: two numbers below MaxCounter have 15 digits.
+	encodedMACLen    = 22 // their length in base64
+	// maxSignatureLen allows 15 digits each for the boot and sequence numbers; see MaxCounter.
 	maxSignatureLen = len("v1 255 ") + 2*len("281474976710655 ") + encodedMACLen
-	// maxPooledInputSize is up to how many bytes the memory of a MAC's input is kept for the next.
+	// maxPooledInputSize is the largest MAC input buffer that is returned to the pool.
 	maxPooledInputSize = 16 << 10
 )
 
-// Why a proof does not hold, beside that its key is not held.
+// Signature errors, other than an unknown key.
 var (
 	errNoSignature        = errors.New("missing signature")
 	errMalformedSignature = errors.New("malformed signature: want one line: v1 key boot sequence mac")
@@ -34,22 +34,23 @@ var (
 		"or the message was modified in transit")
 )
 
-// Claim is what one agent says to another in the fields of a hop, and on which request. A field that is missing and one
-// that is empty are the same.
+// Claim is the signed content of a hop: its headers and the request that they belong to. Missing
+// and empty headers are equivalent.
 type Claim struct {
-	Response bool    // the fields are those of a response
-	Sender   node.ID // who says it: of a request the agent that hands it on, of a response the one that answers
+	Response bool    // the headers belong to a response
+	Sender   node.ID // the agent that sends the request or the response
 
-	// Boot and Sequence are those of the sender's latest beat. Whoever checks a proof takes them from there.
+	// Boot and Sequence identify the sender's latest beat. CheckProof takes them from the
+	// signature.
 	Boot, Sequence uint64
 
-	Method, Target []byte // of the request, as they stand in its first line on the hop; for a response as well
-	Hop, Limit     []byte // what the fields of a request say
-	Load, Refused  []byte // and those of a response
+	Method, Target []byte // from the hop's request line; also set for a response
+	Hop, Limit     []byte // values of the request's Backhand-* headers
+	Load, Refused  []byte // values of the response's Backhand-* headers
 }
 
-// AppendProof appends the line that proves to who has the same keys that the sender made the claim: "v1", the number of the
-// key, boot, sequence, and the MAC, with a blank between them. It appends nothing if [Keyring.Sealing] is 0.
+// AppendProof appends the signature of c to dst: "v1", the key number, boot, sequence and MAC,
+// separated by spaces. It appends nothing if [Keyring.Sealing] is 0.
 func (k *Keyring) AppendProof(dst []byte, c *Claim) []byte {
 	if k.Sealing() == 0 {
 		return dst
@@ -62,8 +63,8 @@ func (k *Keyring) AppendProof(dst []byte, c *Claim) []byte {
 	return append(dst, mac[:]...)
 }
 
-// CheckProof returns boot and sequence of a line that proves the claim, whose own it does not read; that they are fresh is
-// for the caller to judge. Else the error says in one sentence why the claim is not believed.
+// CheckProof verifies that line is a signature of c, ignoring c.Boot and c.Sequence. It returns the
+// signed boot and sequence numbers, whose freshness the caller must check.
 func (k *Keyring) CheckProof(line string, c *Claim) (boot, sequence uint64, err error) {
 	if line == "" {
 		return 0, 0, errNoSignature
@@ -83,14 +84,14 @@ func (k *Keyring) CheckProof(line string, c *Claim) (boot, sequence uint64, err 
 	return p.boot, p.sequence, nil
 }
 
-// signature is what a line says.
+// signature is a parsed signature header.
 type signature struct {
 	key            uint8
 	boot, sequence uint64
 	mac            string
 }
 
-// parseSignature reads what AppendProof writes, and nothing else.
+// parseSignature accepts exactly the format that AppendProof writes.
 func parseSignature(line string) (p signature, ok bool) {
 	if len(line) > maxSignatureLen {
 		return signature{}, false
@@ -107,20 +108,20 @@ func parseSignature(line string) (p signature, ok bool) {
 	return p, version == "v1" && ok1 && ok2 && ok3 && p.key != 0 && len(mac) == encodedMACLen
 }
 
-// parseCanonicalUint reads a number that is written in the one way there is.
+// parseCanonicalUint parses a decimal number of at most limit, without a sign or leading zeros.
 func parseCanonicalUint(s string, limit uint64) (uint64, bool) {
 	n, err := strconv.ParseUint(s, 10, 64)
 	return n, err == nil && n <= limit && (s[0] != '0' || len(s) == 1)
 }
 
-// signer has what it takes to make a MAC. One goroutine uses it at a time.
+// signer holds the reusable state for computing a MAC. It is not safe for concurrent use.
 type signer struct {
 	mac   hash.Hash
 	input []byte
 	sum   [sha256.Size]byte
 }
 
-// computeMAC returns the MAC of a claim, in characters.
+// computeMAC returns the base64-encoded MAC of a claim.
 func (k *derivedKeys) computeMAC(cluster string, boot, sequence uint64, c *Claim) (text [encodedMACLen]byte) {
 	p, ok := k.signers.Get().(*signer)
 	if !ok {
@@ -136,7 +137,7 @@ func (k *derivedKeys) computeMAC(cluster string, boot, sequence uint64, c *Claim
 	return text
 }
 
-// appendClaim appends the input of the MAC. No two claims have the same: what has no fixed length has it said before.
+// appendClaim appends the MAC's input. Length prefixes make the encoding unambiguous.
 func appendClaim(b []byte, cluster string, key uint8, boot, sequence uint64, c *Claim) []byte {
 	be := binary.BigEndian
 	b = append(b, signatureVersion, bitIf(c.Response, 1), key)

@@ -5,14 +5,14 @@ import (
 	"math"
 )
 
-// A weight stands in its farm's block, so that no lost part lets a canary have a full share. The largest part has three bytes
-// left for it: four decimal digits, and where the point is.
+// The weight is in the farm block, so that a lost part cannot give a canary a full share. The
+// largest part has only three bytes left for it: four decimal digits and an exponent.
 const (
 	weightSize           = 3
 	minWeight, maxWeight = 1e-6, 1e6
 )
 
-// appendWeight appends a farm's weight; nothing if it is the usual one.
+// appendWeight appends a farm's weight, unless it is the default.
 func appendWeight(b []byte, w float64) []byte {
 	if !(w > 0) || w == 1 {
 		return b
@@ -22,7 +22,7 @@ func appendWeight(b []byte, w float64) []byte {
 	return append(binary.BigEndian.AppendUint16(b, uint16(math.Round(scalePow10(w, -exponent)))), byte(int8(exponent)))
 }
 
-// weight reads it; 0 if there is none.
+// weight reads a farm's weight. It returns 0 if the weight is absent or invalid.
 func (r *reader) weight() float64 {
 	if len(r.b) < weightSize {
 		return 0
@@ -35,7 +35,7 @@ func (r *reader) weight() float64 {
 	return w
 }
 
-// scalePow10 returns f times a power of ten. It divides where it can, so that 0.1 stays the 0.1 of the file.
+// scalePow10 returns f × 10^exponent. It divides for negative exponents so that 0.1 round-trips.
 func scalePow10(f float64, exponent int) float64 {
 	if exponent < 0 {
 		return f / math.Pow10(-exponent)
