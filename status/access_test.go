@@ -13,7 +13,7 @@ func inside(a netip.Addr) bool {
 	return a.IsLoopback() || netip.MustParsePrefix("10.58.4.0/24").Contains(a) || netip.MustParsePrefix("2001:db8:58::/48").Contains(a)
 }
 
-func TestWhoMaySeeThePage(t *testing.T) {
+func TestAccessControl(t *testing.T) {
 	const peer = "10.58.4.9:1234"
 	tests := []struct {
 		name, peer string
@@ -87,7 +87,7 @@ func TestWhoMaySeeThePage(t *testing.T) {
 
 func repeat(word string, n int) string { return strings.Repeat(word+",", n-1) + word }
 
-func TestWithoutAllowOnlyLoopbackMaySeeThePage(t *testing.T) {
+func TestDefaultAccessIsLoopbackOnly(t *testing.T) {
 	h := NewHandler(Config{Source: seedSource})
 	for peer, want := range map[string]int{"127.0.0.1:1": 200, "[::1]:1": 200, "10.58.4.1:1": 403} {
 		r := httptest.NewRequest(http.MethodGet, "/backhand/live", nil)

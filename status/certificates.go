@@ -20,38 +20,38 @@ type Certificate struct {
 func newCertificates(all []Certificate) (out []Certificate) {
 	for _, c := range all {
 		out = append(out, Certificate{
-			Names: cleanAll(c.Names), Until: c.Until.Round(0), Renew: c.Renew.Round(0),
-			Source: clean(c.Source), OrderedBy: clean(c.OrderedBy), Error: clean(c.Error),
+			Names: sanitizeAll(c.Names), Until: c.Until.Round(0), Renew: c.Renew.Round(0),
+			Source: sanitize(c.Source), OrderedBy: sanitize(c.OrderedBy), Error: sanitize(c.Error),
 		})
 	}
 	return out
 }
 
 // urgentCertificates returns a few: first those with which something went wrong, then by when they end.
-func (v *View) urgentCertificates(c choice) some[Certificate] {
-	return firstOf(slices.SortedStableFunc(slices.Values(v.Certificates), func(a, b Certificate) int {
-		return cmp.Or(cmp.Compare(truth(b.Error != ""), truth(a.Error != "")), a.Until.Compare(b.Until))
+func (v *View) urgentCertificates(c pageOptions) truncatedList[Certificate] {
+	return truncateList(slices.SortedStableFunc(slices.Values(v.Certificates), func(a, b Certificate) int {
+		return cmp.Or(cmp.Compare(boolToFloat(b.Error != ""), boolToFloat(a.Error != "")), a.Until.Compare(b.Until))
 	}), 5, c, "certificates")
 }
 
-// ends says until when the certificate holds, and when it is ordered next.
-func (c Certificate) ends(now time.Time) string {
-	text := "expires " + c.Until.Format(time.DateOnly) + ", in " + roughly(c.Until.Sub(now))
+// expiryText says until when the certificate holds, and when it is ordered next.
+func (c Certificate) expiryText(now time.Time) string {
+	text := "expires " + c.Until.Format(time.DateOnly) + ", in " + formatRoughDuration(c.Until.Sub(now))
 	switch {
 	case c.Until.IsZero():
 		text = "not issued yet"
 	case c.Until.Before(now):
-		text = "expired " + roughly(now.Sub(c.Until)) + " ago"
+		text = "expired " + formatRoughDuration(now.Sub(c.Until)) + " ago"
 	}
 	if c.Renew.After(now) {
-		text += "; next order in " + roughly(c.Renew.Sub(now))
+		text += "; next order in " + formatRoughDuration(c.Renew.Sub(now))
 	}
 	return text
 }
 
-// line is all of it, for a terminal.
-func (c Certificate) line(now time.Time) string {
-	text := strings.Join(c.Names, ", ") + ": " + c.ends(now)
+// terminalLine is all of it, for a terminal.
+func (c Certificate) terminalLine(now time.Time) string {
+	text := strings.Join(c.Names, ", ") + ": " + c.expiryText(now)
 	if c.OrderedBy != "" {
 		text += "; ordered by " + c.OrderedBy
 	}

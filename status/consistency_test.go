@@ -15,8 +15,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// TestPageJSONMetricsAndTerminalSayWhatTheChooserReads: those can serve that a chain is left with after byAge, and that are not put last.
-func TestPageJSONMetricsAndTerminalSayWhatTheChooserReads(t *testing.T) {
+// TestAllOutputsAgreeWithBalancer: those can serve that a chain is left with after byAge, and that are not put last.
+func TestAllOutputsAgreeWithBalancer(t *testing.T) {
 	chain, errs := candidacy.Builtin().Parse([]string{"byAge 6b"})
 	if errs != nil {
 		t.Fatal(errs)

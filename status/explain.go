@@ -30,8 +30,8 @@ type Stage struct {
 // Remark is a member, and why it was dropped or what it was ordered by.
 type Remark struct{ Name, Note string }
 
-// typed explains what a viewer has typed: a path on the host of the page, or a URL with or without its scheme.
-func (explain Explainer) typed(text string, r *http.Request) *Explanation {
+// explainInput explains what a viewer has explainInput: a path on the host of the page, or a URL with or without its scheme.
+func (explain Explainer) explainInput(text string, r *http.Request) *Explanation {
 	text, _, _ = strings.Cut(strings.TrimSpace(text), "#")
 	if !strings.HasPrefix(text, "/") && !strings.HasPrefix(text, "http://") && !strings.HasPrefix(text, "https://") {
 		text = "http://" + text
@@ -44,14 +44,14 @@ func (explain Explainer) typed(text string, r *http.Request) *Explanation {
 	return new(explain(cmp.Or(u.Host, r.Host), u.RequestURI(), client.Addr().Unmap()))
 }
 
-// remarks names the first few: "www1 (3 busy of 8), www2 and 4 more".
-func remarks(all []Remark) string {
+// formatRemarks names the first few: "www1 (3 busy of 8), www2 and 4 more".
+func formatRemarks(all []Remark) string {
 	var words []string
 	for i, r := range all[:min(len(all), 2)] {
 		if i == 0 && len(all) > 1 && all[1].Note == r.Note {
 			r.Note = "" // once for both
 		}
-		words = append(words, strings.TrimSpace(cut(r.Name, maxCell)+" "+inBrackets(r.Note)))
+		words = append(words, strings.TrimSpace(truncate(r.Name, maxCellWidth)+" "+parenthesize(r.Note)))
 	}
 	text := strings.Join(words, ", ")
 	if more := len(all) - len(words); more > 0 {

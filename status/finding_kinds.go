@@ -6,8 +6,8 @@ type findingKind struct {
 	// headline follows the agent's name in the verdict. Only kinds that can affect users without
 	// showing in the request metrics have one.
 	headline string
-	// outlook marks a risk that this package derives for [View.Outlook]. It has no metric.
-	outlook bool
+	// isOutlook marks a risk that this package derives for [View.Outlook]. It has no metric.
+	isOutlook bool
 	// meaning and fix are Markdown for contrib/docs/findings.md, which is generated from them.
 	meaning, fix string
 }
@@ -207,10 +207,10 @@ var findingKinds = []findingKind{
 			"availability](high-availability.md).",
 	},
 	{
-		name:    "spare",
-		outlook: true,
-		meaning: "A farm cannot afford to lose a member.",
-		fix:     "Bring a member back, or add one.",
+		name:      "spare",
+		isOutlook: true,
+		meaning:   "A farm cannot afford to lose a member.",
+		fix:       "Bring a member back, or add one.",
 	},
 	{
 		name: "state",
@@ -224,10 +224,10 @@ var findingKinds = []findingKind{
 		fix:     "Use one spelling.",
 	},
 	{
-		name:    "uncounted",
-		outlook: true,
-		meaning: "Some agents are too old to report their traffic, so cluster totals omit it.",
-		fix:     "Upgrade those agents.",
+		name:      "uncounted",
+		isOutlook: true,
+		meaning:   "Some agents are too old to report their traffic, so cluster totals omit it.",
+		fix:       "Upgrade those agents.",
 	},
 	{
 		name:    "upgrade",

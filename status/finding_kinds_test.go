@@ -61,7 +61,7 @@ func TestFindingKindsMatchSource(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, k := range findingKinds {
-		if !k.outlook {
+		if !k.isOutlook {
 			listed = append(listed, k.name)
 		}
 	}

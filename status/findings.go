@@ -26,15 +26,15 @@ type Finding struct {
 const FindingMap = "map"
 
 func newFinding(f Finding) Finding {
-	f.Kind, f.Text, f.Remedy, f.Since = clean(f.Kind), clean(f.Text), clean(f.Remedy), f.Since.Round(0)
+	f.Kind, f.Text, f.Remedy, f.Since = sanitize(f.Kind), sanitize(f.Text), sanitize(f.Remedy), f.Since.Round(0)
 	if f.Kind != FindingMap {
 		f.Level = max(f.Level, LevelLook)
 	}
 	return f
 }
 
-// fault returns the text without its remedy.
-func (f Finding) fault() string {
+// problemText returns the text without its remedy.
+func (f Finding) problemText() string {
 	return strings.TrimRight(strings.TrimSuffix(f.Text, f.Remedy), ";:. ")
 }
 
@@ -47,10 +47,10 @@ func newFindings(info Info, now time.Time) []Finding {
 	return out
 }
 
-// forHow says for how long a finding has held: "for 3 min"; "" if that is not known.
-func (v View) forHow(f Finding) string {
+// findingAgeText says for how long a finding has held: "for 3 min"; "" if that is not known.
+func (v View) findingAgeText(f Finding) string {
 	if f.Since.IsZero() {
 		return ""
 	}
-	return "for " + span(max(0, v.Now.Sub(f.Since)).Seconds())
+	return "for " + formatSeconds(max(0, v.Now.Sub(f.Since)).Seconds())
 }

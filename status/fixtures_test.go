@@ -207,7 +207,7 @@ func (s *stage) work(name string, requests, errors float64) {
 
 // clients sets what a front announces of its clients.
 func (s *stage) clients(front, farm string, requests, errors float64, wait time.Duration) *node.Traffic {
-	t := node.Traffic{Farm: farm, Over: lately, Requests: uint32(10 * requests), Errors: uint32(10 * errors), Reason: "500"}
+	t := node.Traffic{Farm: farm, Over: rateWindow, Requests: uint32(10 * requests), Errors: uint32(10 * errors), Reason: "500"}
 	t.Waits[node.WaitBucket(wait)] = t.Requests
 	n := s.node(front)
 	n.Traffic = append(slices.DeleteFunc(n.Traffic, func(t node.Traffic) bool { return t.Farm == farm }), t)
@@ -232,7 +232,7 @@ func (s *stage) play(seconds int) *stage {
 		if s.routing {
 			s.route()
 		}
-		s.info.History.look(s.snapshot, &s.info, s.now)
+		s.info.History.recordSample(s.snapshot, &s.info, s.now)
 	}
 	return s
 }

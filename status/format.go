@@ -10,11 +10,11 @@ import (
 	"backhand/gossip/node"
 )
 
-// none stands where a figure is not known.
-const none = "–"
+// missingValue stands where a figure is not known.
+const missingValue = "–"
 
-// span writes a length of time in the two units that matter at most.
-func span(seconds float64) string {
+// formatSeconds writes a length of time in the two units that matter at most.
+func formatSeconds(seconds float64) string {
 	s := int64(seconds)
 	switch {
 	case seconds < 10:
@@ -29,8 +29,8 @@ func span(seconds float64) string {
 	return fmt.Sprintf("%d d %d h", s/86400, s/3600%24)
 }
 
-// roughly writes a length of time in one unit.
-func roughly(d time.Duration) string {
+// formatRoughDuration writes a length of time in one unit.
+func formatRoughDuration(d time.Duration) string {
 	switch {
 	case d < 90*time.Second:
 		return fmt.Sprintf("%d s", max(0, d)/time.Second)
@@ -42,52 +42,54 @@ func roughly(d time.Duration) string {
 	return fmt.Sprintf("%d days", d/(24*time.Hour))
 }
 
-// clock writes a time of day in the zone of now, with its date if that is not plain.
-func clock(t, now time.Time) string {
+// formatTimeOfDay writes a time of day in the zone of now, with its date if that is not plain.
+func formatTimeOfDay(t, now time.Time) string {
 	if t = t.In(now.Location()); now.Sub(t) > 12*time.Hour {
 		return t.Format("Jan 2 15:04")
 	}
 	return t.Format(time.TimeOnly)
 }
 
-// since writes since when, and for how long.
-func since(t, now time.Time) string { return "since " + clock(t, now) + ", " + roughly(now.Sub(t)) }
+// formatSince writes formatSince when, and for how long.
+func formatSince(t, now time.Time) string {
+	return "since " + formatTimeOfDay(t, now) + ", " + formatRoughDuration(now.Sub(t))
+}
 
-// rounded returns a figure of 1 or more with so many digits, so that it stands still.
-func rounded(v float64, digits int) uint64 {
+// roundSignificant returns a figure of 1 or more with so many digits, so that it stands still.
+func roundSignificant(v float64, digits int) uint64 {
 	unit := math.Pow10(max(0, int(math.Log10(v))+1-digits))
 	return uint64(math.Round(v/unit) * unit)
 }
 
-// rate writes how many there are a second. What is not nothing is never written so.
-func rate(v float64) string {
+// formatRate writes how many there are a second. What is not nothing is never written so.
+func formatRate(v float64) string {
 	switch {
 	case !(v > 0):
 		return "0"
 	case v < 9.95:
 		return strconv.FormatFloat(max(v, 0.1), 'f', 1, 64)
 	}
-	return number(rounded(min(v, 1e18), 3))
+	return formatCount(roundSignificant(min(v, 1e18), 3))
 }
 
-// wait writes the time that a request took.
-func wait(seconds float64) string {
+// formatLatency writes the time that a request took.
+func formatLatency(seconds float64) string {
 	switch {
 	case !(seconds > 0):
-		return none
+		return missingValue
 	case seconds < 0.00995:
-		return rate(1000*seconds) + " ms"
+		return formatRate(1000*seconds) + " ms"
 	case seconds < 0.995:
-		return number(rounded(1000*seconds, 2)) + " ms"
+		return formatCount(roundSignificant(1000*seconds, 2)) + " ms"
 	}
-	return span(seconds)
+	return formatSeconds(seconds)
 }
 
-// memory writes bytes in the unit that leaves three digits.
-func memory(b uint64) string {
+// formatBytes writes bytes in the unit that leaves three digits.
+func formatBytes(b uint64) string {
 	const units = "KMGTPE"
 	if b == 0 {
-		return none
+		return missingValue
 	}
 	v, unit := float64(b), ""
 	for i := 0; v >= 1000 && i < len(units); i++ {
@@ -99,8 +101,8 @@ func memory(b uint64) string {
 	return fmt.Sprintf("%.1f %sB", v, unit)
 }
 
-// number writes a count with a comma before each three digits.
-func number(n uint64) string {
+// formatCount writes a count with a comma before each three digits.
+func formatCount(n uint64) string {
 	s := strconv.FormatUint(n, 10)
 	for i := len(s) - 3; i > 0; i -= 3 {
 		s = s[:i] + "," + s[i:]
@@ -108,8 +110,8 @@ func number(n uint64) string {
 	return s
 }
 
-// ratio writes a figure that has no unit with three digits.
-func ratio(v float64) string {
+// formatDecimal writes a figure that has no unit with three digits.
+func formatDecimal(v float64) string {
 	switch {
 	case v < 9.995 && v > -9.995:
 		return strconv.FormatFloat(v, 'f', 2, 64)
@@ -121,8 +123,8 @@ func ratio(v float64) string {
 	return strconv.FormatFloat(v, 'g', 3, 64)
 }
 
-// percent writes a share.
-func percent(share float64) string {
+// formatPercent writes a share.
+func formatPercent(share float64) string {
 	if share != 0 && share < 0.0995 {
 		return strconv.FormatFloat(100*share, 'f', 1, 64) + "%"
 	}
@@ -131,60 +133,60 @@ func percent(share float64) string {
 
 // The cells of a row, as both the page and the terminal show them.
 
-// age is how old what is known of the member is.
-func (r Row) age() string {
+// ageCell is how old what is known of the member is.
+func (r Row) ageCell() string {
 	switch {
 	case r.Host != nil:
-		return span(r.Host.Age)
+		return formatSeconds(r.Host.Age)
 	case r.UpdateAge != nil:
-		return span(*r.UpdateAge)
+		return formatSeconds(*r.UpdateAge)
 	}
-	return none
+	return missingValue
 }
 
-// workers are the ready and all the processes of the origin.
-func (r Row) workers() string {
+// workersCell are the ready and all the processes of the origin.
+func (r Row) workersCell() string {
 	if r.Service == nil || r.Service.Workers == 0 {
-		return none
+		return missingValue
 	}
 	return fmt.Sprintf("%d/%d", r.Service.Idle, r.Service.Workers)
 }
 
-// serveTime is the ancestor's "~ms/req [#req]".
-func (r Row) serveTime() string {
+// serveTimeCell is the ancestor's "~ms/req [#req]".
+func (r Row) serveTimeCell() string {
 	if r.Service == nil || r.Service.Served == 0 {
-		return none
+		return missingValue
 	}
-	return fmt.Sprintf("%s [%s]", ratio(1000*r.Service.ServeTime), number(r.Service.Served))
+	return fmt.Sprintf("%s [%s]", formatDecimal(1000*r.Service.ServeTime), formatCount(r.Service.Served))
 }
 
-func (r Row) speed() string {
+func (r Row) speedCell() string {
 	if r.Host == nil || r.Host.Speed == 0 {
-		return none
+		return missingValue
 	}
-	return ratio(r.Host.Speed)
+	return formatDecimal(r.Host.Speed)
 }
 
-func (r Row) inFlight() string {
+func (r Row) inFlightCell() string {
 	if r.Service == nil {
-		return none
+		return missingValue
 	}
 	return strconv.Itoa(r.Service.InFlight)
 }
 
-// requests are those that this agent handed to the member, and their share of the farm's.
-func (r Row) requests() string {
+// requestsCell are those that this agent handed to the member, and their share of the farm's.
+func (r Row) requestsCell() string {
 	if r.Farm == "" {
-		return none
+		return missingValue
 	}
-	return fmt.Sprintf("%s (%s)", number(r.Chosen), percent(r.Share))
+	return fmt.Sprintf("%s (%s)", formatCount(r.Chosen), formatPercent(r.Share))
 }
 
-// choice says in a word whether chains start with the member. They do with one that is stale; byAge drops it.
-func (r Row) choice() string {
+// candidateCell says in a word whether chains start with the member. They do with one that is stale; byAge drops it.
+func (r Row) candidateCell() string {
 	switch {
 	case r.Farm == "":
-		return none
+		return missingValue
 	case r.Candidate && r.PutLast:
 		return "last"
 	case r.Candidate && r.State == Stale:
@@ -197,34 +199,34 @@ func (r Row) choice() string {
 
 // hostCell returns a figure of the host, or none where nothing is announced.
 func (r Row) hostCell(f func(*Host) string) string {
-	if h := r.figures(); h != nil {
+	if h := r.trustedHost(); h != nil {
 		return f(h)
 	}
-	return none
+	return missingValue
 }
 
-// figures are those of the host; nil where nothing is announced, or nothing but how busy its workers are.
-func (r Row) figures() *Host {
+// trustedHost are those of the host; nil where nothing is announced, or nothing but how busy its workers are.
+func (r Row) trustedHost() *Host {
 	if r.Untrusted {
 		return nil
 	}
 	return r.Host
 }
 
-// k writes a route's K.
-func (r RouteView) k() string {
+// requestsPerBeatText writes a route's K.
+func (r RouteView) requestsPerBeatText() string {
 	if r.K == nil {
-		return none
+		return missingValue
 	}
-	return ratio(*r.K)
+	return formatDecimal(*r.K)
 }
 
-// headline says in a sentence what the cluster consists of.
-func (v View) headline() string {
+// clusterSummary says in a sentence what the cluster consists of.
+func (v View) clusterSummary() string {
 	var text strings.Builder
-	text.WriteString(plural(v.Nodes, "node"))
+	text.WriteString(pluralize(v.Nodes, "node"))
 	if v.Physicals > 0 {
-		text.WriteString(", " + plural(v.Physicals, "physical"))
+		text.WriteString(", " + pluralize(v.Physicals, "physical"))
 	}
 	for i, c := range v.States {
 		if i == 0 {
@@ -232,35 +234,35 @@ func (v View) headline() string {
 		} else {
 			text.WriteString(", ")
 		}
-		text.WriteString(number(c.N) + " " + c.Name)
+		text.WriteString(formatCount(c.N) + " " + c.Name)
 	}
 	return text.String()
 }
 
-func plural(n int, word string) string {
+func pluralize(n int, word string) string {
 	if n == 1 {
 		return "1 " + word
 	}
-	return number(uint64(n)) + " " + word + "s"
+	return formatCount(uint64(n)) + " " + word + "s"
 }
 
-// highWater writes the load that counts as full, which is a power of two.
-func highWater(v float64) string { return strconv.FormatFloat(v, 'g', -1, 64) }
+// formatHighWater writes the load that counts as full, which is a power of two.
+func formatHighWater(v float64) string { return strconv.FormatFloat(v, 'g', -1, 64) }
 
-// clean returns a text that came from somebody else as one line of visible characters.
-func clean(s string) string { return node.Printable(s) }
+// sanitize returns a text that came from somebody else as one line of visible characters.
+func sanitize(s string) string { return node.Printable(s) }
 
-// cleanAll returns the cleaned texts, never nil: JSON has [] for none.
-func cleanAll(texts []string) []string {
+// sanitizeAll returns the cleaned texts, never nil: JSON has [] for none.
+func sanitizeAll(texts []string) []string {
 	out := make([]string, 0, len(texts))
 	for _, s := range texts {
-		out = append(out, clean(s))
+		out = append(out, sanitize(s))
 	}
 	return out
 }
 
-// finite returns v, or 0 for what JSON cannot write.
-func finite(v float64) float64 {
+// finiteOrZero returns v, or 0 for what JSON cannot write.
+func finiteOrZero(v float64) float64 {
 	if math.IsNaN(v) || math.IsInf(v, 0) {
 		return 0
 	}

@@ -5,33 +5,33 @@ import (
 	"testing"
 )
 
-func TestFigures(t *testing.T) {
+func TestFormatNumbers(t *testing.T) {
 	tests := []struct{ name, got, want string }{
-		{"no time", span(0), "0.0 s"},
-		{"a clock that went back", span(-3), "0.0 s"},
-		{"tenths of seconds", span(0.34), "0.3 s"},
-		{"seconds", span(45.7), "45 s"},
-		{"minutes", span(300), "5 min"},
-		{"hours", span(3*3600 + 120), "3 h 2 min"},
-		{"the ancestor's dead node", span(258949), "2 d 23 h"},
-		{"no memory", memory(0), none},
-		{"bytes", memory(17), "17 B"},
-		{"a little memory", memory(1536), "1.5 KiB"},
-		{"a host's memory", memory(8 << 30), "8.0 GiB"},
-		{"a large host's", memory(512 << 30), "512 GiB"},
-		{"all memory", memory(math.MaxUint64), "16 EiB"},
-		{"a small count", number(957), "957"},
-		{"a count", number(1234567), "1,234,567"},
-		{"a small ratio", ratio(0.5), "0.50"},
-		{"a ratio", ratio(12.34), "12.3"},
-		{"a speed", ratio(308168), "308168"},
-		{"an absurd one", ratio(1e30), "1e+30"},
-		{"nothing of all", percent(0), "0%"},
-		{"a hair", percent(0.012), "1.2%"},
-		{"a third", percent(1.0 / 3), "33%"},
-		{"all", percent(1), "100%"},
-		{"one", plural(1, "node"), "1 node"},
-		{"several", plural(3, "node"), "3 nodes"},
+		{"no time", formatSeconds(0), "0.0 s"},
+		{"a clock that went back", formatSeconds(-3), "0.0 s"},
+		{"tenths of seconds", formatSeconds(0.34), "0.3 s"},
+		{"seconds", formatSeconds(45.7), "45 s"},
+		{"minutes", formatSeconds(300), "5 min"},
+		{"hours", formatSeconds(3*3600 + 120), "3 h 2 min"},
+		{"the ancestor's dead node", formatSeconds(258949), "2 d 23 h"},
+		{"no memory", formatBytes(0), missingValue},
+		{"bytes", formatBytes(17), "17 B"},
+		{"a little memory", formatBytes(1536), "1.5 KiB"},
+		{"a host's memory", formatBytes(8 << 30), "8.0 GiB"},
+		{"a large host's", formatBytes(512 << 30), "512 GiB"},
+		{"all memory", formatBytes(math.MaxUint64), "16 EiB"},
+		{"a small count", formatCount(957), "957"},
+		{"a count", formatCount(1234567), "1,234,567"},
+		{"a small ratio", formatDecimal(0.5), "0.50"},
+		{"a ratio", formatDecimal(12.34), "12.3"},
+		{"a speed", formatDecimal(308168), "308168"},
+		{"an absurd one", formatDecimal(1e30), "1e+30"},
+		{"nothing of all", formatPercent(0), "0%"},
+		{"a hair", formatPercent(0.012), "1.2%"},
+		{"a third", formatPercent(1.0 / 3), "33%"},
+		{"all", formatPercent(1), "100%"},
+		{"one", pluralize(1, "node"), "1 node"},
+		{"several", pluralize(3, "node"), "3 nodes"},
 	}
 	for _, tt := range tests {
 		if tt.got != tt.want {
@@ -40,16 +40,16 @@ func TestFigures(t *testing.T) {
 	}
 }
 
-func TestFiguresStandStill(t *testing.T) {
+func TestFormatRoundsToStableValues(t *testing.T) {
 	for _, tt := range [][2]string{
-		{rate(0), "0"},
-		{rate(0.01), "0.1"},
-		{rate(9.96), "10"},
-		{rate(2663.4), "2,660"},
-		{wait(0), none},
-		{wait(0.0004), "0.4 ms"},
-		{wait(0.4567), "460 ms"},
-		{wait(0.999), "1.0 s"},
+		{formatRate(0), "0"},
+		{formatRate(0.01), "0.1"},
+		{formatRate(9.96), "10"},
+		{formatRate(2663.4), "2,660"},
+		{formatLatency(0), missingValue},
+		{formatLatency(0.0004), "0.4 ms"},
+		{formatLatency(0.4567), "460 ms"},
+		{formatLatency(0.999), "1.0 s"},
 	} {
 		if tt[0] != tt[1] {
 			t.Errorf("%s, want %s", tt[0], tt[1])
@@ -57,7 +57,7 @@ func TestFiguresStandStill(t *testing.T) {
 	}
 }
 
-func TestCleanLeavesVisibleTextAlone(t *testing.T) {
+func TestSanitizeKeepsPrintableText(t *testing.T) {
 	for in, want := range map[string]string{
 		"www1":                "www1",
 		"größe 猫":             "größe 猫",
@@ -69,7 +69,7 @@ func TestCleanLeavesVisibleTextAlone(t *testing.T) {
 		"\xff\xfe":            "\uFFFD\uFFFD",
 		"tab\tand\u00a0space": "tab\uFFFDand\uFFFDspace",
 	} {
-		if got := clean(in); got != want {
+		if got := sanitize(in); got != want {
 			t.Errorf("clean(%q) is %q, want %q", in, got, want)
 		}
 	}

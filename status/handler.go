@@ -54,62 +54,62 @@ func NewHandler(cfg Config) http.Handler {
 		cfg.Now = time.Now
 	}
 	h := &handler{cfg: cfg}
-	h.page, h.broken = parsePage()
-	h.below = map[string]http.HandlerFunc{
-		"": h.showPage, "view.json": h.showJSON, "live": h.live, "ready": h.ready,
-		"style.css": asset("style.css", "text/css; charset=utf-8"),
-		"page.js":   asset("page.js", "text/javascript; charset=utf-8"),
-		"icon.svg":  asset("icon.svg", "image/svg+xml"),
+	h.pageTemplate, h.templateErr = parseTemplates()
+	h.endpoints = map[string]http.HandlerFunc{
+		"": h.servePage, "view.json": h.serveJSON, "live": h.serveLive, "ready": h.serveReady,
+		"style.css": assetHandler("style.css", "text/css; charset=utf-8"),
+		"page.js":   assetHandler("page.js", "text/javascript; charset=utf-8"),
+		"icon.svg":  assetHandler("icon.svg", "image/svg+xml"),
 	}
 	if cfg.Metrics != nil {
-		h.below["metrics"] = cfg.Metrics.ServeHTTP
+		h.endpoints["metrics"] = cfg.Metrics.ServeHTTP
 	}
 	return h
 }
 
 type handler struct {
-	cfg    Config
-	page   *template.Template
-	broken error // why there is no page: a mistake in the template, which tests would have found
-	below  map[string]http.HandlerFunc
+	cfg          Config
+	pageTemplate *template.Template
+	templateErr  error // why there is no page: a mistake in the template, which tests would have found
+	endpoints    map[string]http.HandlerFunc
 
-	mu     sync.Mutex
-	shared *frame
+	mu         sync.Mutex
+	cachedView *cachedView
 }
 
 // ServeHTTP implements [http.Handler].
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	head := w.Header()
-	head.Set("Cache-Control", "no-store")
-	head.Set("Content-Security-Policy", "default-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'")
-	head.Set("X-Content-Type-Options", "nosniff")
-	head.Set("Referrer-Policy", "no-referrer")
-	head.Set("Cross-Origin-Resource-Policy", "same-origin")
-	if why := h.refuse(r); why != "" {
-		say(w, http.StatusForbidden, why)
+	header := w.Header()
+	header.Set("Cache-Control", "no-store")
+	header.Set("Content-Security-Policy", "default-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'")
+	header.Set("X-Content-Type-Options", "nosniff")
+	header.Set("Referrer-Policy", "no-referrer")
+	header.Set("Cross-Origin-Resource-Policy", "same-origin")
+	if reason := h.denialReason(r); reason != "" {
+		writeText(w, http.StatusForbidden, reason)
 		return
 	}
 	name, ok := strings.CutPrefix(r.URL.Path, h.cfg.Prefix)
-	show := h.below[name]
+	serve := h.endpoints[name]
 	if r.URL.Path+"/" == h.cfg.Prefix {
-		show, ok = h.addSlash, true
+		serve, ok = h.redirectToSlash, true
 	}
 	switch {
-	case !ok || show == nil:
-		say(w, http.StatusNotFound, "Not found. The status page is at "+h.cfg.Prefix)
+	case !ok || serve == nil:
+		writeText(w, http.StatusNotFound, "Not found. The status page is at "+h.cfg.Prefix)
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:
-		head.Set("Allow", "GET, HEAD")
-		say(w, http.StatusMethodNotAllowed, "The status page is read-only. Use GET or HEAD.")
+		header.Set("Allow", "GET, HEAD")
+		writeText(w, http.StatusMethodNotAllowed, "The status page is read-only. Use GET or HEAD.")
 	default:
-		show(w, r)
+		serve(w, r)
 	}
 }
 
-// refuse returns why the request is not answered, or "".
-func (h *handler) refuse(r *http.Request) string {
+// denialReason returns why the request is not answered, or "".
+func (h *handler) denialReason(r *http.Request) string {
 	all, err := clientaddr.Append(nil, r)
 	if err != nil {
-		return "Cannot determine the client address: " + clean(err.Error()) + "."
+		return "Cannot determine the client address: " + sanitize(err.Error()) + "."
 	}
 	for _, a := range all {
 		if !h.cfg.Allow(a) {
@@ -120,20 +120,20 @@ func (h *handler) refuse(r *http.Request) string {
 	return ""
 }
 
-// addSlash leads from the prefix without its last slash to the page: links on it are relative.
-func (h *handler) addSlash(w http.ResponseWriter, r *http.Request) {
+// redirectToSlash leads from the prefix without its last slash to the page: links on it are relative.
+func (h *handler) redirectToSlash(w http.ResponseWriter, r *http.Request) {
 	to := url.URL{Path: h.cfg.Prefix, RawQuery: r.URL.RawQuery}
 	http.Redirect(w, r, to.String(), http.StatusFound)
 }
 
-func (h *handler) view(r *http.Request) View {
+func (h *handler) buildView(r *http.Request) View {
 	s, info := h.cfg.Source()
-	info.Viewer = viewer(r)
+	info.Viewer = describeClient(r)
 	return NewView(s, info, h.cfg.Now())
 }
 
-// viewer is who asks, as the ancestor's REMOTE_ADDR, and for whom.
-func viewer(r *http.Request) string {
+// describeClient is who asks, as the ancestor's REMOTE_ADDR, and for whom.
+func describeClient(r *http.Request) string {
 	all, err := clientaddr.Append(nil, r)
 	if err != nil {
 		return ""
@@ -150,81 +150,83 @@ func viewer(r *http.Request) string {
 	return text.String()
 }
 
-// frameLasts is for how long open pages, which ask every second, share one frame: ten viewers cost little more than one.
-const frameLasts = 800 * time.Millisecond
+// viewCacheTTL is for how long open pages, which ask every second, share one frame: ten viewers cost little more than one.
+const viewCacheTTL = 800 * time.Millisecond
 
-// frame returns a new one, unless one of a moment ago will do.
-func (h *handler) frame(shared bool) *frame {
+// loadView returns a new one, unless one of a moment ago will do.
+func (h *handler) loadView(shared bool) *cachedView {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if now := h.cfg.Now(); !shared || h.shared == nil || now.Sub(h.shared.made) >= frameLasts {
+	if now := h.cfg.Now(); !shared || h.cachedView == nil || now.Sub(h.cachedView.createdAt) >= viewCacheTTL {
 		s, info := h.cfg.Source()
-		h.shared = &frame{View: NewView(s, info, now), made: now, prefix: h.cfg.Prefix}
+		h.cachedView = &cachedView{View: NewView(s, info, now), createdAt: now, pathPrefix: h.cfg.Prefix}
 	}
-	return h.shared
+	return h.cachedView
 }
 
-func (h *handler) pageFor(r *http.Request) page {
+func (h *handler) newPage(r *http.Request) page {
 	q := r.URL.Query()
-	p := page{frame: h.frame(q.Has("live")), Choice: newChoice(q), Viewer: viewer(r), Explains: h.cfg.Explain != nil}
-	if p.Explains && p.Choice.URL != "" {
-		p.Explained = h.cfg.Explain.typed(p.Choice.URL, r)
+	p := page{cachedView: h.loadView(q.Has("live")), Options: parsePageOptions(q), Viewer: describeClient(r), CanExplain: h.cfg.Explain != nil}
+	if p.CanExplain && p.Options.ExplainURL != "" {
+		p.Explanation = h.cfg.Explain.explainInput(p.Options.ExplainURL, r)
 	}
 	return p
 }
 
-func (h *handler) showPage(w http.ResponseWriter, r *http.Request) {
-	err := h.broken
+func (h *handler) servePage(w http.ResponseWriter, r *http.Request) {
+	err := h.templateErr
 	var body []byte
 	if err == nil {
-		body, err = h.pageFor(r).render(h.page)
+		body, err = h.newPage(r).render(h.pageTemplate)
 	}
 	if err != nil {
-		say(w, http.StatusInternalServerError, "Cannot render the status page: "+clean(err.Error())+".")
+		writeText(w, http.StatusInternalServerError, "Cannot render the status page: "+sanitize(err.Error())+".")
 		return
 	}
-	send(w, "text/html; charset=utf-8", http.StatusOK, body)
+	writeResponse(w, "text/html; charset=utf-8", http.StatusOK, body)
 }
 
-func (h *handler) showJSON(w http.ResponseWriter, r *http.Request) {
-	body, err := json.MarshalIndent(h.view(r), "", "  ")
+func (h *handler) serveJSON(w http.ResponseWriter, r *http.Request) {
+	body, err := json.MarshalIndent(h.buildView(r), "", "  ")
 	if err != nil {
-		say(w, http.StatusInternalServerError, "Cannot encode the status as JSON: "+clean(err.Error())+".")
+		writeText(w, http.StatusInternalServerError, "Cannot encode the status as JSON: "+sanitize(err.Error())+".")
 		return
 	}
-	send(w, "application/json", http.StatusOK, append(body, '\n'))
+	writeResponse(w, "application/json", http.StatusOK, append(body, '\n'))
 }
 
-func (h *handler) live(w http.ResponseWriter, _ *http.Request) { say(w, http.StatusOK, "live") }
+func (h *handler) serveLive(w http.ResponseWriter, _ *http.Request) {
+	writeText(w, http.StatusOK, "live")
+}
 
-func (h *handler) ready(w http.ResponseWriter, _ *http.Request) {
+func (h *handler) serveReady(w http.ResponseWriter, _ *http.Request) {
 	_, info := h.cfg.Source()
-	if s := ownState(info.State); s != Up {
-		say(w, http.StatusServiceUnavailable, string(s)+": accepts no new requests")
+	if s := agentState(info.State); s != Up {
+		writeText(w, http.StatusServiceUnavailable, string(s)+": accepts no new requests")
 		return
 	}
-	say(w, http.StatusOK, "ready")
+	writeText(w, http.StatusOK, "ready")
 }
 
-func asset(name, kind string) http.HandlerFunc {
+func assetHandler(name, contentType string) http.HandlerFunc {
 	body, err := assets.ReadFile(name)
 	return func(w http.ResponseWriter, _ *http.Request) {
 		if err != nil {
-			say(w, http.StatusInternalServerError, clean(err.Error()))
+			writeText(w, http.StatusInternalServerError, sanitize(err.Error()))
 			return
 		}
-		send(w, kind, http.StatusOK, body)
+		writeResponse(w, contentType, http.StatusOK, body)
 	}
 }
 
-// say answers with one plain sentence.
-func say(w http.ResponseWriter, status int, sentence string) {
-	send(w, "text/plain; charset=utf-8", status, []byte(sentence+"\n"))
+// writeText answers with one plain sentence.
+func writeText(w http.ResponseWriter, status int, message string) {
+	writeResponse(w, "text/plain; charset=utf-8", status, []byte(message+"\n"))
 }
 
-// send answers with the whole body at once. Whether the viewer still waits for it is nobody's business.
-func send(w http.ResponseWriter, kind string, status int, body []byte) {
-	w.Header().Set("Content-Type", kind)
+// writeResponse answers with the whole body at once. Whether the viewer still waits for it is nobody's business.
+func writeResponse(w http.ResponseWriter, contentType string, status int, body []byte) {
+	w.Header().Set("Content-Type", contentType)
 	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 	w.WriteHeader(status)
 	_, _ = w.Write(body)

@@ -27,8 +27,8 @@ func ask(h http.Handler, method, path string) *httptest.ResponseRecorder {
 	return w
 }
 
-func TestWhatIsBelowThePrefix(t *testing.T) {
-	metrics := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { say(w, 200, "figures") })
+func TestEndpoints(t *testing.T) {
+	metrics := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeText(w, 200, "figures") })
 	h := NewHandler(Config{Source: seedSource, Metrics: metrics, Now: fixed})
 	tests := []struct {
 		method, path string
@@ -79,7 +79,7 @@ func TestWhatIsBelowThePrefix(t *testing.T) {
 	}
 }
 
-func TestTheSlashAtTheEndIsAddedForThoseWhoMaySeeThePage(t *testing.T) {
+func TestTrailingSlashRedirectRequiresAccess(t *testing.T) {
 	tests := []struct {
 		name, prefix, from, target string
 		status                     int
@@ -108,13 +108,13 @@ func TestTheSlashAtTheEndIsAddedForThoseWhoMaySeeThePage(t *testing.T) {
 	}
 }
 
-func TestWithoutMetricsThereIsNothing(t *testing.T) {
+func TestMetricsEndpointIsOptional(t *testing.T) {
 	if w := ask(NewHandler(Config{Source: seedSource}), "GET", "/backhand/metrics"); w.Code != 404 {
 		t.Errorf("status %d", w.Code)
 	}
 }
 
-func TestAnotherPrefix(t *testing.T) {
+func TestCustomPrefix(t *testing.T) {
 	h := NewHandler(Config{Source: seedSource, Prefix: "/ops/map/", Now: fixed})
 	if w := ask(h, "GET", "/ops/map/live"); w.Code != 200 {
 		t.Errorf("status %d", w.Code)
@@ -136,7 +136,7 @@ func TestReadyFollowsTheState(t *testing.T) {
 	}
 }
 
-func TestJSONAndPageAreOfOneView(t *testing.T) {
+func TestJSONAndPageShowSameView(t *testing.T) {
 	h := NewHandler(Config{Source: seedSource, Now: fixed})
 	var got View
 	if err := json.Unmarshal(ask(h, "GET", "/backhand/view.json").Body.Bytes(), &got); err != nil {
@@ -153,7 +153,7 @@ func TestJSONAndPageAreOfOneView(t *testing.T) {
 	}
 }
 
-func TestTheViewerSeesHisAddress(t *testing.T) {
+func TestPageShowsClientAddress(t *testing.T) {
 	h := NewHandler(Config{Source: seedSource, Now: fixed, Allow: func(netip.Addr) bool { return true }})
 	r := httptest.NewRequest("GET", "/backhand/view.json", nil)
 	r.RemoteAddr = "10.58.4.9:1234"
@@ -165,9 +165,9 @@ func TestTheViewerSeesHisAddress(t *testing.T) {
 	}
 }
 
-func TestAPageThatCannotBeRenderedIsA500(t *testing.T) {
+func TestRenderErrorReturns500(t *testing.T) {
 	h := NewHandler(Config{Source: seedSource}).(*handler)
-	h.page.Funcs(map[string]any{"span": func(float64) (string, error) { return "", http.ErrBodyNotAllowed }})
+	h.pageTemplate.Funcs(map[string]any{"span": func(float64) (string, error) { return "", http.ErrBodyNotAllowed }})
 	w := ask(h, "GET", "/backhand/")
 	if w.Code != 500 || strings.Contains(w.Body.String(), "<h1") {
 		t.Errorf("status %d:\n%s", w.Code, w.Body)

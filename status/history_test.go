@@ -12,7 +12,7 @@ import (
 	"backhand/gossip/node"
 )
 
-func TestEventsAndStrips(t *testing.T) {
+func TestEventsAndTimelines(t *testing.T) {
 	s := newStage(9).play(2)
 	s.silent["www1"] = true
 	s.play(9)
@@ -58,15 +58,15 @@ func TestTheHistoryIsBounded(t *testing.T) {
 		s.play(1)
 	}
 	h, v := s.info.History, s.view()
-	if len(h.members) != 4 || len(h.farms) != 2 || len(v.Events) != maxEvents || len(v.History) != steps || len(v.Rows[0].Beats) != stripLength {
-		t.Errorf("%d members, %d farms, %d events, %d steps", len(h.members), len(h.farms), len(v.Events), len(v.History))
+	if len(h.members) != 4 || len(h.farmPoints) != 2 || len(v.Events) != maxEvents || len(v.History) != maxHistorySteps || len(v.Rows[0].Beats) != timelineSeconds {
+		t.Errorf("%d members, %d farms, %d events, %d steps", len(h.members), len(h.farmPoints), len(v.Events), len(v.History))
 	}
 	if oldest := v.Events[maxEvents-1]; oldest.Member != "www1" || !v.Events[0].Until.IsZero() || v.Events[1].Until.IsZero() {
 		t.Errorf("what lasts must stay, and who is forgotten must not last: %+v, %+v", oldest, v.Events[:2])
 	}
 }
 
-func TestWhatAFrontSaysOfItsClients(t *testing.T) {
+func TestClientTraffic(t *testing.T) {
 	m := seedMetrics()
 	m.Traffic(now)
 	for _, o := range []Observation{
@@ -74,7 +74,7 @@ func TestWhatAFrontSaysOfItsClients(t *testing.T) {
 		{Route: "/a", Farm: "web", Status: 404, Wait: 10 * time.Millisecond},
 		{Route: "/", Farm: "web", Status: statusClientGone, Took: 8 * time.Second},
 		{Route: "/", Farm: "web", Status: 503, Reason: "empty"},
-		{Route: "/", Farm: "web", Status: 200, Reason: reasonBrokenOff, Wait: 10 * time.Millisecond},
+		{Route: "/", Farm: "web", Status: 200, Reason: reasonAborted, Wait: 10 * time.Millisecond},
 		{Route: "/", Farm: "web", Status: 500, Member: "www3", Wait: 10 * time.Millisecond},
 		{Farm: "web", Status: 500, Hop: true}, // another front's client
 		{Status: 200, Reason: "status"},       // the map itself
@@ -84,7 +84,7 @@ func TestWhatAFrontSaysOfItsClients(t *testing.T) {
 	}
 	want := node.Traffic{Farm: "web", Requests: 6, Errors: 3, Blamed: "www3", Reason: "500"}
 	want.Waits[node.WaitBucket(10*time.Millisecond)], want.Waits[node.WaitBucket(8*time.Second)] = 4, 1
-	for want.Over = time.Second; want.Over <= lately; want.Over += time.Second {
+	for want.Over = time.Second; want.Over <= rateWindow; want.Over += time.Second {
 		if d := cmp.Diff([]node.Traffic{want}, m.Traffic(now.Add(want.Over))); d != "" {
 			t.Fatal(d)
 		}
@@ -94,7 +94,7 @@ func TestWhatAFrontSaysOfItsClients(t *testing.T) {
 	}
 }
 
-func TestARouteSaysWhereItsRequestsGoNow(t *testing.T) {
+func TestRouteShowsRecentDestinations(t *testing.T) {
 	s := newStage(8)
 	r := &s.info.Routes[0]
 	r.Chain, r.Dropped = []string{"byAge", "byRandom", "byLogWindow"}, make([]uint64, 3)

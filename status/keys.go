@@ -28,20 +28,20 @@ type Seal struct {
 }
 
 // newSeal compares what a node announced with our own keys. Both lists are in the order of their numbers.
-func newSeal(n *node.Node, self bool, ours *Keys) Seal {
+func newSeal(n *node.Node, self bool, localKeys *Keys) Seal {
 	s := Seal{Key: int(n.Key), Holds: []int{}, Lacks: []int{}, Extra: []int{}, Differs: []int{}}
 	switch {
-	case self && ours == nil:
+	case self && localKeys == nil:
 		s.Key = 0
 		return s
 	case self: // what we have said of ourselves may be a beat old
-		s.Key, s.Holds = int(ours.Sealing), numbers(ours.Held)
+		s.Key, s.Holds = int(localKeys.Sealing), keyIDs(localKeys.Held)
 		return s
 	}
-	s.Holds = numbers(n.Keys)
+	s.Holds = keyIDs(n.Keys)
 	var held []node.KeyMark
-	if ours != nil {
-		held = ours.Held
+	if localKeys != nil {
+		held = localKeys.Held
 	}
 	theirs := n.Keys
 	for len(held) > 0 || len(theirs) > 0 {
@@ -62,7 +62,7 @@ func newSeal(n *node.Node, self bool, ours *Keys) Seal {
 	return s
 }
 
-func numbers(keys []node.KeyMark) []int {
+func keyIDs(keys []node.KeyMark) []int {
 	out := make([]int, 0, len(keys))
 	for _, k := range keys {
 		out = append(out, int(k.ID))
@@ -70,36 +70,36 @@ func numbers(keys []node.KeyMark) []int {
 	return out
 }
 
-// seal is the cell of a row: "2", "unencrypted; lacks 1, 2".
-func (r Row) seal() string {
+// keyCell is the cell of a row: "2", "unencrypted; lacks 1, 2".
+func (r Row) keyCell() string {
 	if r.Seal == nil {
-		return none
+		return missingValue
 	}
 	text := "unencrypted"
 	if r.Seal.Key > 0 {
 		text = strconv.Itoa(r.Seal.Key)
 	}
-	if note := r.Seal.note(); note != "" {
+	if note := r.Seal.describeDifferences(); note != "" {
 		text += "; " + note
 	}
 	return text
 }
 
-// note says how its keys differ from ours; "" if they do not.
-func (s *Seal) note() string {
+// describeDifferences says how its keys differ from ours; "" if they do not.
+func (s *Seal) describeDifferences() string {
 	var words []string
 	for _, w := range []struct {
-		what string
-		keys []int
+		label string
+		keys  []int
 	}{{"lacks", s.Lacks}, {"also has", s.Extra}, {"has a different", s.Differs}} {
 		if len(w.keys) > 0 {
-			words = append(words, w.what+" "+list(w.keys))
+			words = append(words, w.label+" "+formatKeyIDs(w.keys))
 		}
 	}
 	return strings.Join(words, ", ")
 }
 
-func list(keys []int) string {
+func formatKeyIDs(keys []int) string {
 	words := make([]string, len(keys))
 	for i, k := range keys {
 		words[i] = strconv.Itoa(k)
@@ -120,228 +120,230 @@ type KeyView struct {
 	Summary  []string `json:"summary"`           // sentences: what is still to be done, or what may be done now
 }
 
-// headline says in a few words how this agent uses its keys.
-func (k *KeyView) headline() string {
+// modeSummary says in a few words how this agent uses its keys.
+func (k *KeyView) modeSummary() string {
 	switch {
 	case k.Mode == "":
 		return "none"
 	case k.Sealing == 0:
-		return fmt.Sprintf("%s, has keys %s, sends unencrypted beats", k.Mode, orNone(list(k.Holds)))
+		return fmt.Sprintf("%s, has keys %s, sends unencrypted beats", k.Mode, orMissing(formatKeyIDs(k.Holds)))
 	}
-	return fmt.Sprintf("%s, has keys %s, encrypts with key %d", k.Mode, list(k.Holds), k.Sealing)
+	return fmt.Sprintf("%s, has keys %s, encrypts with key %d", k.Mode, formatKeyIDs(k.Holds), k.Sealing)
 }
 
-// byKey has nodes by the number of a key.
-type byKey map[int]*group
+// nodesByKey has nodes by the number of a key.
+type nodesByKey map[int]*nodeGroup
 
-// group is some nodes, of which those that are not listed one by one have no name here.
-type group struct {
-	n     int
+// nodeGroup is some nodes, of which those that are not listed one by one have no name here.
+type nodeGroup struct {
+	count int
 	names []string
 }
 
-func (b byKey) add(name string, keys ...int) {
+func (b nodesByKey) add(name string, keys ...int) {
 	for _, k := range keys {
-		g := b.group(k)
-		g.n++
+		g := b.groupFor(k)
+		g.count++
 		g.names = append(g.names, name)
 	}
 }
 
-// addSum adds nodes without names.
-func (b byKey) addSum(n, key int) {
+// addUnnamed adds nodes without names.
+func (b nodesByKey) addUnnamed(n, key int) {
 	if n > 0 {
-		b.group(key).n += n
+		b.groupFor(key).count += n
 	}
 }
 
-func (b byKey) group(key int) *group {
+func (b nodesByKey) groupFor(key int) *nodeGroup {
 	g := b[key]
 	if g == nil {
-		g = &group{}
+		g = &nodeGroup{}
 		b[key] = g
 	}
 	return g
 }
 
 // count returns how many nodes there are of a key.
-func (b byKey) count(key int) int {
+func (b nodesByKey) count(key int) int {
 	if g := b[key]; g != nil {
-		return g.n
+		return g.count
 	}
 	return 0
 }
 
-// keys returns those of which there are nodes, in order.
-func (b byKey) keys() []int { return slices.Sorted(maps.Keys(b)) }
+// sortedKeys returns those of which there are nodes, in order.
+func (b nodesByKey) sortedKeys() []int { return slices.Sorted(maps.Keys(b)) }
 
-// keyCensus is who seals with what, and who holds which keys.
-type keyCensus struct {
-	ours    *Keys // nil: none
-	inUse   bool  // somebody has keys
-	nodes   int
-	newest  int // highest number that anybody seals with; 0: nobody seals
-	lacking int // nodes that have not got all of our keys
+// keyUsage is who seals with what, and who holds which keys.
+type keyUsage struct {
+	localKeys        *Keys // nil: none
+	inUse            bool  // somebody has keys
+	nodeCount        int
+	newestKey        int // highest number that anybody seals with; 0: nobody seals
+	nodesLackingKeys int // nodes that have not got all of our keys
 
-	sealing, lack, extra, differ byKey // by Seal.Key, Lacks, Extra and Differs
-	silent                       group
+	byEncryptionKey, byMissingKey, byExtraKey, byMismatchedKey nodesByKey // by Seal.Key, Lacks, Extra and Differs
+	silentNodes                                                nodeGroup
 }
 
-// takeKeyCensus asks every node. How one is that is silent, nobody knows; one that has left does not matter.
-func takeKeyCensus(s *node.Snapshot, ours *Keys, now time.Time) *keyCensus {
-	c := &keyCensus{ours: ours, inUse: ours != nil, sealing: byKey{}, lack: byKey{}, extra: byKey{}, differ: byKey{}}
+// newKeyUsage asks every node. How one is that is silent, nobody knows; one that has left does not matter.
+func newKeyUsage(s *node.Snapshot, localKeys *Keys, now time.Time) *keyUsage {
+	c := &keyUsage{localKeys: localKeys, inUse: localKeys != nil, byEncryptionKey: nodesByKey{}, byMissingKey: nodesByKey{}, byExtraKey: nodesByKey{}, byMismatchedKey: nodesByKey{}}
 	for _, n := range s.Nodes {
 		self := n.ID == s.Self
 		switch {
 		case n.Untrusted:
-		case self || n.Age(now) <= n.Beats(staleAfter):
-			c.count(n.Name, newSeal(n, self, ours))
+		case self || n.Age(now) <= n.Beats(staleAfterBeats):
+			c.addNode(n.Name, newSeal(n, self, localKeys))
 		case n.State != node.Leaving:
-			c.silent.n++
-			c.silent.names = append(c.silent.names, n.Name)
+			c.silentNodes.count++
+			c.silentNodes.names = append(c.silentNodes.names, n.Name)
 		}
 	}
 	if s.Others != nil {
-		c.countOthers(s.Others)
+		c.addUnlistedNodes(s.Others)
 	}
 	return c
 }
 
-func (c *keyCensus) count(name string, s Seal) {
-	c.nodes++
-	c.newest = max(c.newest, s.Key)
+func (c *keyUsage) addNode(name string, s Seal) {
+	c.nodeCount++
+	c.newestKey = max(c.newestKey, s.Key)
 	c.inUse = c.inUse || s.Key > 0 || len(s.Holds) > 0
-	c.sealing.add(name, s.Key)
-	c.lack.add(name, s.Lacks...)
-	c.extra.add(name, s.Extra...)
-	c.differ.add(name, s.Differs...)
+	c.byEncryptionKey.add(name, s.Key)
+	c.byMissingKey.add(name, s.Lacks...)
+	c.byExtraKey.add(name, s.Extra...)
+	c.byMismatchedKey.add(name, s.Differs...)
 	if len(s.Lacks)+len(s.Differs) > 0 {
-		c.lacking++
+		c.nodesLackingKeys++
 	}
 }
 
-// countOthers adds those that are heard of the nodes that are known as sums only.
-func (c *keyCensus) countOthers(o *node.Others) {
-	heard := 0
+// addUnlistedNodes adds those that are heard of the nodes that are known as sums only.
+func (c *keyUsage) addUnlistedNodes(o *node.Others) {
+	live := 0
 	for k, n := range o.Keys {
-		heard += n
-		c.newest = max(c.newest, int(k))
-		c.sealing.addSum(n, int(k))
+		live += n
+		c.newestKey = max(c.newestKey, int(k))
+		c.byEncryptionKey.addUnnamed(n, int(k))
 	}
-	c.nodes += heard
-	c.inUse = c.inUse || c.newest > 0 || len(o.Held) > 0
-	ours := map[uint8]node.KeyMark{}
+	c.nodeCount += live
+	c.inUse = c.inUse || c.newestKey > 0 || len(o.Held) > 0
+	localKeys := map[uint8]node.KeyMark{}
 	without := map[uint8]int{} // our keys, by how many hold none of that number
-	if c.ours != nil {
-		for _, k := range c.ours.Held {
-			ours[k.ID], without[k.ID] = k, heard
+	if c.localKeys != nil {
+		for _, k := range c.localKeys.Held {
+			localKeys[k.ID], without[k.ID] = k, live
 		}
 	}
 	for k, n := range o.Held {
-		mine, held := ours[k.ID]
+		localKey, held := localKeys[k.ID]
 		switch {
 		case !held:
-			c.extra.addSum(n, int(k.ID))
-		case mine != k:
-			c.differ.addSum(n, int(k.ID))
+			c.byExtraKey.addUnnamed(n, int(k.ID))
+		case localKey != k:
+			c.byMismatchedKey.addUnnamed(n, int(k.ID))
 		}
 		if held {
 			without[k.ID] -= n
 		}
 	}
-	most := 0 // lack the same key: of all that lack any, those are known to be different nodes
+	maxLacking := 0 // lack the same key: of all that lack any, those are known to be different nodes
 	for k, n := range without {
-		c.lack.addSum(n, int(k))
-		most = max(most, heard-o.Held[ours[k]])
+		c.byMissingKey.addUnnamed(n, int(k))
+		maxLacking = max(maxLacking, live-o.Held[localKeys[k]])
 	}
-	c.lacking += most
+	c.nodesLackingKeys += maxLacking
 }
 
-// unsealed returns how many nodes send beats that are not sealed.
-func (c *keyCensus) unsealed() int { return c.sealing.count(0) }
+// countUnencrypted returns how many nodes send beats that are not sealed.
+func (c *keyUsage) countUnencrypted() int { return c.byEncryptionKey.count(0) }
 
-// other returns how many seal with another key than the newest one.
-func (c *keyCensus) other() int { return c.nodes - c.unsealed() - c.ofNewest() }
+// countOtherKey returns how many seal with another key than the newest one.
+func (c *keyUsage) countOtherKey() int {
+	return c.nodeCount - c.countUnencrypted() - c.countNewestKey()
+}
 
-func (c *keyCensus) ofNewest() int {
-	if c.newest == 0 {
+func (c *keyUsage) countNewestKey() int {
+	if c.newestKey == 0 {
 		return 0
 	}
-	return c.sealing.count(c.newest)
+	return c.byEncryptionKey.count(c.newestKey)
 }
 
 // view returns nil if nobody has keys.
-func (c *keyCensus) view() *KeyView {
+func (c *keyUsage) view() *KeyView {
 	if !c.inUse {
 		return nil
 	}
 	v := &KeyView{
-		Holds: []int{}, Nodes: c.nodes, Unsealed: c.unsealed(), Other: c.other(), Lacking: c.lacking,
-		Summary: cleanAll(c.summary()),
+		Holds: []int{}, Nodes: c.nodeCount, Unsealed: c.countUnencrypted(), Other: c.countOtherKey(), Lacking: c.nodesLackingKeys,
+		Summary: sanitizeAll(c.summary()),
 	}
-	if c.ours != nil {
-		v.Mode, v.Sealing, v.Holds = clean(c.ours.Mode), int(c.ours.Sealing), numbers(c.ours.Held)
+	if c.localKeys != nil {
+		v.Mode, v.Sealing, v.Holds = sanitize(c.localKeys.Mode), int(c.localKeys.Sealing), keyIDs(c.localKeys.Held)
 	}
 	return v
 }
 
 // summary says in sentences what keeps a roll-out or a rotation from going on, or else how it may.
-func (c *keyCensus) summary() []string {
+func (c *keyUsage) summary() []string {
 	var out []string
 	switch {
-	case c.ours == nil:
-		out = append(out, c.share(c.holders(), "has keys", "have keys", ", but this agent has none"))
-	case c.nodes < 2 && c.ours.enforces():
+	case c.localKeys == nil:
+		out = append(out, c.describeGroup(c.nodesWithKeys(), "has keys", "have keys", ", but this agent has none"))
+	case c.nodeCount < 2 && c.localKeys.isEnforcing():
 		out = append(out, "no beats from other nodes: if there are any, they lack the key or do not "+
 			`encrypt yet; set key_mode = "receive-only" to exchange beats with them`)
-	case c.nodes < 2:
+	case c.nodeCount < 2:
 		out = append(out, "no beats from other nodes, so their keys are unknown")
 	default:
-		if out = c.obstacles(); out == nil {
-			out = c.steps()
+		if out = c.rolloutBlockers(); out == nil {
+			out = c.nextRolloutSteps()
 		}
 	}
-	if c.silent.n > 0 {
-		out = append(out, fmt.Sprintf("%s not counted: %s", agree(c.silent.n, "silent node is", "silent nodes are"), &c.silent))
+	if c.silentNodes.count > 0 {
+		out = append(out, fmt.Sprintf("%s not counted: %s", countWithVerb(c.silentNodes.count, "silent node is", "silent nodes are"), &c.silentNodes))
 	}
 	return out
 }
 
-// obstacles are what must be put right before anything else.
-func (c *keyCensus) obstacles() (out []string) {
-	for _, k := range c.differ.keys() {
-		out = append(out, c.share(c.differ[k], "has", "have",
+// rolloutBlockers are what must be put right before anything else.
+func (c *keyUsage) rolloutBlockers() (out []string) {
+	for _, k := range c.byMismatchedKey.sortedKeys() {
+		out = append(out, c.describeGroup(c.byMismatchedKey[k], "has", "have",
 			fmt.Sprintf(" a different key %d than this agent", k)))
 	}
-	for _, k := range c.lack.keys() {
-		if k >= c.newest { // older ones are on their way out
-			out = append(out, c.share(c.lack[k], "lacks", "lack", " key "+strconv.Itoa(k)))
+	for _, k := range c.byMissingKey.sortedKeys() {
+		if k >= c.newestKey { // older ones are on their way out
+			out = append(out, c.describeGroup(c.byMissingKey[k], "lacks", "lack", " key "+strconv.Itoa(k)))
 		}
 	}
-	for _, k := range c.extra.keys() {
-		if k >= c.newest {
-			out = append(out, c.share(c.extra[k], "has", "have",
+	for _, k := range c.byExtraKey.sortedKeys() {
+		if k >= c.newestKey {
+			out = append(out, c.describeGroup(c.byExtraKey[k], "has", "have",
 				fmt.Sprintf(" key %d, which this agent lacks", k)))
 		}
 	}
-	if c.newest == 0 {
+	if c.newestKey == 0 {
 		return out
 	}
-	if c.unsealed() > 0 {
-		out = append(out, c.share(c.sealing[0], "still sends", "still send", " unencrypted beats"))
+	if c.countUnencrypted() > 0 {
+		out = append(out, c.describeGroup(c.byEncryptionKey[0], "still sends", "still send", " unencrypted beats"))
 	}
-	for _, k := range c.sealing.keys() {
-		if g := c.sealing[k]; k > 0 && k != c.newest {
+	for _, k := range c.byEncryptionKey.sortedKeys() {
+		if g := c.byEncryptionKey[k]; k > 0 && k != c.newestKey {
 			out = append(out, fmt.Sprintf("%s with key %d: %s",
-				agree(g.n, "node still encrypts", "nodes still encrypt"), k, g))
+				countWithVerb(g.count, "node still encrypts", "nodes still encrypt"), k, g))
 		}
 	}
 	return out
 }
 
-// steps are what may be done where nothing is in the way.
-func (c *keyCensus) steps() (out []string) {
-	held := numbers(c.ours.Held)
+// nextRolloutSteps are what may be done where nothing is in the way.
+func (c *keyUsage) nextRolloutSteps() (out []string) {
+	held := keyIDs(c.localKeys.Held)
 	newest := 0 // of ours
 	if len(held) > 0 {
 		newest = held[len(held)-1]
@@ -349,75 +351,75 @@ func (c *keyCensus) steps() (out []string) {
 	switch {
 	case newest == 0:
 		return []string{"the key file has no key"}
-	case c.newest == 0:
-		return []string{fmt.Sprintf(`all %d nodes have key %d: you can set key_mode = "permissive"`, c.nodes, newest)}
-	case newest > c.newest:
+	case c.newestKey == 0:
+		return []string{fmt.Sprintf(`all %d nodes have key %d: you can set key_mode = "permissive"`, c.nodeCount, newest)}
+	case newest > c.newestKey:
 		out = append(out, fmt.Sprintf("all %d nodes have key %d: you can remove its receive-only mark",
-			c.nodes, newest))
+			c.nodeCount, newest))
 	}
-	if c.ours.Mode == "permissive" {
-		out = append(out, fmt.Sprintf(`all %d nodes encrypt: you can set key_mode = "enforce"`, c.nodes))
+	if c.localKeys.Mode == "permissive" {
+		out = append(out, fmt.Sprintf(`all %d nodes encrypt: you can set key_mode = "enforce"`, c.nodeCount))
 	}
 	for _, k := range held {
-		if k < c.newest {
+		if k < c.newestKey {
 			out = append(out, fmt.Sprintf("all %d nodes encrypt with key %d: you can remove key %d",
-				c.nodes, c.newest, k))
+				c.nodeCount, c.newestKey, k))
 		}
 	}
-	for _, k := range c.extra.keys() { // older ones: the others are obstacles
-		out = append(out, c.share(c.extra[k], "still has", "still have", " key "+strconv.Itoa(k)))
+	for _, k := range c.byExtraKey.sortedKeys() { // older ones: the others are obstacles
+		out = append(out, c.describeGroup(c.byExtraKey[k], "still has", "still have", " key "+strconv.Itoa(k)))
 	}
 	if out == nil {
-		out = append(out, fmt.Sprintf("all %d nodes encrypt with key %d", c.nodes, c.newest))
+		out = append(out, fmt.Sprintf("all %d nodes encrypt with key %d", c.nodeCount, c.newestKey))
 	}
 	return out
 }
 
-// share says which of the nodes do something: "2 of 10 nodes lack key 2: www3, www4".
-func (c *keyCensus) share(who *group, does, do, what string) string {
-	verb := do
-	if who.n == 1 {
-		verb = does
+// describeGroup says which of the nodes do something: "2 of 10 nodes lack key 2: www3, www4".
+func (c *keyUsage) describeGroup(group *nodeGroup, singular, plural, suffix string) string {
+	verb := plural
+	if group.count == 1 {
+		verb = singular
 	}
-	return fmt.Sprintf("%s of %s %s%s: %s", number(uint64(who.n)), plural(c.nodes, "node"), verb, what, who)
+	return fmt.Sprintf("%s of %s %s%s: %s", formatCount(uint64(group.count)), pluralize(c.nodeCount, "node"), verb, suffix, group)
 }
 
-// holders are the nodes that hold a key where we hold none.
-func (c *keyCensus) holders() *group {
-	out := &group{}
-	for _, k := range c.extra.keys() {
-		g := c.extra[k]
-		out.n = max(out.n, g.n-len(g.names)) // of those without names, at least
+// nodesWithKeys are the nodes that hold a key where we hold none.
+func (c *keyUsage) nodesWithKeys() *nodeGroup {
+	out := &nodeGroup{}
+	for _, k := range c.byExtraKey.sortedKeys() {
+		g := c.byExtraKey[k]
+		out.count = max(out.count, g.count-len(g.names)) // of those without names, at least
 		out.names = append(out.names, g.names...)
 	}
 	out.names = slices.Compact(slices.Sorted(slices.Values(out.names)))
-	out.n += len(out.names)
+	out.count += len(out.names)
 	return out
 }
 
-// agree puts a number before the words that go with it.
-func agree(n int, one, many string) string {
+// countWithVerb puts a number before the words that go with it.
+func countWithVerb(n int, one, many string) string {
 	if n == 1 {
 		return "1 " + one
 	}
-	return number(uint64(n)) + " " + many
+	return formatCount(uint64(n)) + " " + many
 }
 
-// maxNames is how many nodes a sentence names, and maxNameShown how many characters of each.
+// maxGroupNames is how many nodes a sentence names, and maxGroupNameLen how many characters of each.
 const (
-	maxNames     = 8
-	maxNameShown = 48
+	maxGroupNames   = 8
+	maxGroupNameLen = 48
 )
 
 // String lists the names, as many as a sentence bears.
-func (g *group) String() string {
-	shown := make([]string, 0, maxNames)
-	for _, n := range slices.Sorted(slices.Values(g.names))[:min(len(g.names), maxNames)] {
-		shown = append(shown, cut(clean(n), maxNameShown))
+func (g *nodeGroup) String() string {
+	shown := make([]string, 0, maxGroupNames)
+	for _, n := range slices.Sorted(slices.Values(g.names))[:min(len(g.names), maxGroupNames)] {
+		shown = append(shown, truncate(sanitize(n), maxGroupNameLen))
 	}
 	text := strings.Join(shown, ", ")
-	switch more := number(uint64(g.n - len(shown))); {
-	case g.n == len(shown):
+	switch more := formatCount(uint64(g.count - len(shown))); {
+	case g.count == len(shown):
 		return text
 	case len(shown) == 0:
 		return more + " not listed"
@@ -429,59 +431,59 @@ func (g *group) String() string {
 // CutOff names the nodes that are heard, and that would not be any more or would not hear this agent if its keys changed so; nil:
 // it has none. It is empty if there are none of them. Those that are cut off already do not count.
 func CutOff(s *node.Snapshot, old, new *Keys, now time.Time) string {
-	var lost group
+	var lost nodeGroup
 	for _, n := range s.Nodes {
 		if n.ID == s.Self || n.Untrusted || n.State == node.Leaving || n.Age(now) > n.Beats(node.SilentBeats) {
 			continue
 		}
-		if new.cutsOff(n, old) && !old.cutsOff(n, old) {
-			lost.n++
+		if new.disconnectsNode(n, old) && !old.disconnectsNode(n, old) {
+			lost.count++
 			lost.names = append(lost.names, n.Name)
 		}
 	}
 	if s.Others != nil {
-		lost.n += max(0, new.cutsOffOthers(s.Others)-old.cutsOffOthers(s.Others))
+		lost.count += max(0, new.countDisconnectedOthers(s.Others)-old.countDisconnectedOthers(s.Others))
 	}
-	if lost.n == 0 {
+	if lost.count == 0 {
 		return ""
 	}
 	return lost.String()
 }
 
-// cutsOff reports whether an agent with these keys, which had the old ones until now, and the node do not hear one another.
-func (k *Keys) cutsOff(n *node.Node, old *Keys) bool {
+// disconnectsNode reports whether an agent with these keys, which had the old ones until now, and the node do not hear one another.
+func (k *Keys) disconnectsNode(n *node.Node, old *Keys) bool {
 	switch {
-	case n.Key == 0 && k.enforces(), n.Key != 0 && !k.holds(n.Key):
+	case n.Key == 0 && k.isEnforcing(), n.Key != 0 && !k.hasKey(n.Key):
 		return true // we do not take its beats
 	case k == nil || k.Sealing == 0:
-		return n.Key != 0 && old.enforces() // it most likely enforces, too: nothing says so but that we did
+		return n.Key != 0 && old.isEnforcing() // it most likely enforces, too: nothing says so but that we did
 	}
-	return !slices.Contains(n.Keys, k.sealing())
+	return !slices.Contains(n.Keys, k.encryptionKey())
 }
 
-// cutsOffOthers returns how many of the nodes that are known as sums only do not hear us, or we them: at least.
-func (k *Keys) cutsOffOthers(o *node.Others) int {
-	heard, deaf := 0, 0
+// countDisconnectedOthers returns how many of the nodes that are known as sums only do not hear us, or we them: at least.
+func (k *Keys) countDisconnectedOthers(o *node.Others) int {
+	live, disconnected := 0, 0
 	for key, n := range o.Keys {
-		heard += n
-		if key == 0 && k.enforces() || key != 0 && !k.holds(key) {
-			deaf += n
+		live += n
+		if key == 0 && k.isEnforcing() || key != 0 && !k.hasKey(key) {
+			disconnected += n
 		}
 	}
 	if k == nil || k.Sealing == 0 {
-		return deaf
+		return disconnected
 	}
-	return max(deaf, heard-o.Held[k.sealing()])
+	return max(disconnected, live-o.Held[k.encryptionKey()])
 }
 
-func (k *Keys) enforces() bool { return k != nil && k.Mode == "enforce" }
+func (k *Keys) isEnforcing() bool { return k != nil && k.Mode == "enforce" }
 
-func (k *Keys) holds(id uint8) bool {
+func (k *Keys) hasKey(id uint8) bool {
 	return k != nil && slices.ContainsFunc(k.Held, func(m node.KeyMark) bool { return m.ID == id })
 }
 
-// sealing returns the key that seals, with its mark.
-func (k *Keys) sealing() node.KeyMark {
+// encryptionKey returns the key that seals, with its mark.
+func (k *Keys) encryptionKey() node.KeyMark {
 	i := slices.IndexFunc(k.Held, func(m node.KeyMark) bool { return m.ID == k.Sealing })
 	if i < 0 {
 		return node.KeyMark{}

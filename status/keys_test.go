@@ -48,7 +48,7 @@ func rotating() (*node.Snapshot, Info) {
 	}, physical("reports", "app01", "http://10.58.4.21:8080/")), info
 }
 
-func TestSummaryOfKeys(t *testing.T) {
+func TestKeySummary(t *testing.T) {
 	n := func(i int) *node.Node { return aNode(byte(i+1), fmt.Sprintf("www%d", i), "web") }
 	all := func(key uint8, holds ...uint8) (out []*node.Node) {
 		for i := range 4 {
@@ -177,7 +177,7 @@ func TestSummaryOfKeys(t *testing.T) {
 	}
 }
 
-func TestASentenceNamesOnlySome(t *testing.T) {
+func TestKeySummaryLimitsNames(t *testing.T) {
 	var list []*node.Node
 	for i := range 30 {
 		list = append(list, aNode(byte(i+1), fmt.Sprintf("www%02d", i)))
@@ -193,7 +193,7 @@ func TestASentenceNamesOnlySome(t *testing.T) {
 	}
 }
 
-func TestNodesThatAreNotListedCount(t *testing.T) {
+func TestKeyUsageCountsUnlistedNodes(t *testing.T) {
 	others := &node.Others{}
 	add := func(n int, key uint8, holds ...uint8) {
 		for range n {
@@ -244,7 +244,7 @@ func TestNodesThatAreNotListedCount(t *testing.T) {
 	}
 }
 
-func TestSealOfANode(t *testing.T) {
+func TestNewSeal(t *testing.T) {
 	ours := &Keys{Mode: "enforce", Sealing: 2, Held: marks(1, 2, 5)}
 	for _, row := range []struct {
 		name string
@@ -280,14 +280,14 @@ func TestSealOfANode(t *testing.T) {
 			if d := cmp.Diff(&row.want, got.Seal); d != "" {
 				t.Errorf("(-want +got):\n%s", d)
 			}
-			if got.seal() != row.cell {
-				t.Errorf("the cell is %q, want %q", got.seal(), row.cell)
+			if got.keyCell() != row.cell {
+				t.Errorf("the cell is %q, want %q", got.keyCell(), row.cell)
 			}
 		})
 	}
 }
 
-func TestFiguresOfKeysAndFindings(t *testing.T) {
+func TestKeyAndFindingMetrics(t *testing.T) {
 	s, info := rotating()
 	text := scrape(t, newMetrics(func() (*node.Snapshot, Info) { return s, info }, fixed))
 	for _, want := range []string{

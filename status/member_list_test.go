@@ -22,7 +22,7 @@ func beset(forged ...*node.Node) *node.Snapshot {
 	return s
 }
 
-func TestForgedNamesPushNobodyOffThePage(t *testing.T) {
+func TestForgedNodesDoNotDisplaceRows(t *testing.T) {
 	s := beset(crowd(6000, "forged")...)
 	v := NewView(s, seedInfo(), now)
 	if v.Omitted != 6005-MaxRows || v.Nodes != 6004 || v.Physicals != 1 {
@@ -46,7 +46,7 @@ func TestForgedNamesPushNobodyOffThePage(t *testing.T) {
 	}
 }
 
-func TestForgedNamesInAFarmOfARoutePushNobodyOffWhoIsUsed(t *testing.T) {
+func TestForgedNodesInRoutedFarmDoNotDisplaceUsedMembers(t *testing.T) {
 	v := NewView(beset(crowd(6000, "web")...), seedInfo(), now)
 	for _, name := range []string{"balancer", "www2", "app01"} {
 		if !slices.ContainsFunc(v.Rows, func(r Row) bool { return r.Name == name }) {
@@ -55,7 +55,7 @@ func TestForgedNamesInAFarmOfARoutePushNobodyOffWhoIsUsed(t *testing.T) {
 	}
 }
 
-func TestForgedNamesPushNobodyOutOfTheFigures(t *testing.T) {
+func TestForgedNodesDoNotDisplaceMetrics(t *testing.T) {
 	s := beset(crowd(2000, "forged")...)
 	text := scrape(t, newMetrics(func() (*node.Snapshot, Info) { return s, seedInfo() }, fixed))
 	for _, series := range []string{
@@ -65,21 +65,21 @@ func TestForgedNamesPushNobodyOutOfTheFigures(t *testing.T) {
 		`backhand_member_up{farm="web",id="` + id(4).String() + `",member="www3"} 1`,
 		`backhand_member_up{farm="reports",id="",member="app01"} 1`,
 		`backhand_nodes{state="leaving"} 2000`,
-		fmt.Sprintf("backhand_series_omitted %d", 2*(2004-maxSeries)),
+		fmt.Sprintf("backhand_series_omitted %d", 2*(2004-maxMemberSeries)),
 	} {
 		if !strings.Contains(text, "\n"+series+"\n") {
 			t.Errorf("no %s", series)
 		}
 	}
-	if n := strings.Count(text, "\nbackhand_member_up{"); n != maxSeries {
+	if n := strings.Count(text, "\nbackhand_member_up{"); n != maxMemberSeries {
 		t.Errorf("%d members", n)
 	}
-	if n := strings.Count(text, "\nbackhand_beat_lateness_seconds{"); n != maxSeries {
+	if n := strings.Count(text, "\nbackhand_beat_lateness_seconds{"); n != maxMemberSeries {
 		t.Errorf("%d nodes", n)
 	}
 }
 
-func TestRanks(t *testing.T) {
+func TestKeepPriorities(t *testing.T) {
 	live := node.NewLiveSet()
 	s := snapshot(live, []*node.Node{
 		aNode(1, "self", "web", "other"), aNode(2, "idle"), aNode(3, "used", "other", "web"), aNode(4, "www", "other", "web"),
@@ -88,44 +88,44 @@ func TestRanks(t *testing.T) {
 	want := []string{
 		"self/other 0", "self/web 0", "idle/ 4", "used/other 2", "used/web 3", "www/other 4", "www/web 3", "app01/other 1",
 	}
-	all := newRoster(s, []Route{{Farm: "web"}, {Farm: "nobody"}}, now)
+	all := newMemberList(s, []Route{{Farm: "web"}, {Farm: "nobody"}}, now)
 	if d := cmp.Diff(want, ranked(all)); d != "" {
 		t.Error(d)
 	}
-	if d := cmp.Diff([]string{"self/other 0", "idle/ 4", "used/other 2", "www/web 3"}, ranked(all.nodes())); d != "" {
+	if d := cmp.Diff([]string{"self/other 0", "idle/ 4", "used/other 2", "www/web 3"}, ranked(all.onePerNode())); d != "" {
 		t.Errorf("a node ranks as the best of its members:\n%s", d)
 	}
-	if d := cmp.Diff(append(want[:2:2], want[3:]...), ranked(all.members())); d != "" {
+	if d := cmp.Diff(append(want[:2:2], want[3:]...), ranked(all.farmMembers())); d != "" {
 		t.Error(d)
 	}
 }
 
-func ranked(list roster) []string {
+func ranked(list memberList) []string {
 	var out []string
 	for _, e := range list {
-		out = append(out, fmt.Sprintf("%s/%s %d", e.member.Name, e.member.Farm, e.rank))
+		out = append(out, fmt.Sprintf("%s/%s %d", e.member.Name, e.member.Farm, e.priority))
 	}
 	return out
 }
 
-func TestTheBestRanksAreKeptInTheirOrder(t *testing.T) {
+func TestLimitByPriorityPreservesOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		list := roster{}
+		list := memberList{}
 		for i := range rapid.IntRange(0, 30).Draw(t, "size") {
-			list = append(list, entry{number: i, rank: rank(rapid.IntRange(0, int(ranks)-1).Draw(t, "rank"))})
+			list = append(list, memberEntry{index: i, priority: keepPriority(rapid.IntRange(0, int(numPriorities)-1).Draw(t, "rank"))})
 		}
 		most := rapid.IntRange(0, 30).Draw(t, "most")
 		want := slices.Clone(list)
-		slices.SortStableFunc(want, func(a, b entry) int { return int(a.rank) - int(b.rank) })
+		slices.SortStableFunc(want, func(a, b memberEntry) int { return int(a.priority) - int(b.priority) })
 		want = want[:min(most, len(want))]
-		slices.SortFunc(want, func(a, b entry) int { return a.number - b.number })
-		if got := list.keep(most); !slices.Equal(want, got) {
+		slices.SortFunc(want, func(a, b memberEntry) int { return a.index - b.index })
+		if got := list.limitByPriority(most); !slices.Equal(want, got) {
 			t.Fatalf("kept %v, want %v", got, want)
 		}
 	})
 }
 
-func TestRowsThatAreCutCostAlmostNothing(t *testing.T) {
+func TestOmittedRowsAreCheap(t *testing.T) {
 	few, many := snapshot(node.NewLiveSet(), crowd(MaxRows, "web")), snapshot(node.NewLiveSet(), crowd(16384, "web"))
 	cost := func(s *node.Snapshot) float64 {
 		return testing.AllocsPerRun(2, func() { NewView(s, seedInfo(), now) })

@@ -26,175 +26,175 @@ const (
 	Unknown     State = "unknown"     // announces a state that we do not know
 )
 
-// states returns them from best to worst.
-func states() []State {
+// allStates returns them from best to worst.
+func allStates() []State {
 	return []State{Up, Draining, Leaving, Left, Off, Down, Unreachable, Out, Stale, Unknown}
 }
 
-// staleAfter is how many of its own beats a node may miss: as many as the default byAge bears.
-const staleAfter = 6
+// staleAfterBeats is how many of its own beats a node may miss: as many as the default byAge bears.
+const staleAfterBeats = 6
 
-// silent reports whether nothing was heard of the member for too long. We ourselves and physicals never are.
-func silent(m *node.Member, now time.Time) bool {
-	return m.Node != nil && m.Age(now) > m.Node.Beats(staleAfter)
+// isSilent reports whether nothing was heard of the member for too long. We ourselves and physicals never are.
+func isSilent(m *node.Member, now time.Time) bool {
+	return m.Node != nil && m.Age(now) > m.Node.Beats(staleAfterBeats)
 }
 
-// faults are all that is wrong with a member, a bit for each. The lowest one gives the word for its state, all of them the
+// memberFaults are all that is wrong with a member, a bit for each. The lowest one gives the word for its state, all of them the
 // reason.
-type faults uint16
+type memberFaults uint16
 
 const (
-	quiet faults = 1 << iota
-	draining
-	leaving
-	gone
-	unknown
-	saidOff
-	saidDown
-	saidOut
-	originDown
-	unreachable
-	kept // no fault of its own: we suspect ourselves
+	faultSilent memberFaults = 1 << iota
+	faultDraining
+	faultLeaving
+	faultLeft
+	faultUnknownState
+	faultMarkedOff
+	faultMarkedDown
+	faultStatsOverdue
+	faultOriginDown
+	faultUnreachable
+	faultSilentButRetained // no fault of its own: we suspect ourselves
 )
 
-// judge returns what is wrong with a member.
-func judge(m *node.Member, now time.Time) faults {
-	var f faults
+// detectFaults returns what is wrong with a member.
+func detectFaults(m *node.Member, now time.Time) memberFaults {
+	var f memberFaults
 	if m.Live.Unreachable(now) {
-		f |= unreachable
+		f |= faultUnreachable
 	}
 	if m.Node == nil {
-		return f | standing(m.Physical)
+		return f | physicalFaults(m.Physical)
 	}
 	if !m.Service.Ready {
-		f |= originDown
+		f |= faultOriginDown
 	}
 	if m.Node.Kept {
-		f |= kept
+		f |= faultSilentButRetained
 	}
-	if silent(m, now) {
+	if isSilent(m, now) {
 		if m.Node.State == node.Leaving {
-			return f | gone // in good order
+			return f | faultLeft // in good order
 		}
-		f |= quiet
+		f |= faultSilent
 	}
 	switch m.Node.State {
 	case node.Up:
 	case node.Draining:
-		f |= draining
+		f |= faultDraining
 	case node.Leaving:
-		f |= leaving
+		f |= faultLeaving
 	default:
-		f |= unknown
+		f |= faultUnknownState
 	}
 	return f
 }
 
-// standing returns what was said against a physical.
-func standing(p *node.Physical) faults {
-	var f faults
+// physicalFaults returns what was said against a physical.
+func physicalFaults(p *node.Physical) memberFaults {
+	var f memberFaults
 	if p.Standing.Off {
-		f |= saidOff
+		f |= faultMarkedOff
 	}
 	if p.Standing.Drain {
-		f |= draining
+		f |= faultDraining
 	}
 	if p.Standing.Down {
-		f |= saidDown
+		f |= faultMarkedDown
 	}
 	if p.Standing.Out {
-		f |= saidOut
+		f |= faultStatsOverdue
 	}
 	return f
 }
 
 // state returns the word for the faults.
-func (f faults) state() State {
+func (f memberFaults) state() State {
 	switch f & -f {
-	case 0, kept:
+	case 0, faultSilentButRetained:
 		return Up
-	case quiet:
+	case faultSilent:
 		return Stale
-	case draining:
+	case faultDraining:
 		return Draining
-	case leaving:
+	case faultLeaving:
 		return Leaving
-	case gone:
+	case faultLeft:
 		return Left
-	case saidOff:
+	case faultMarkedOff:
 		return Off
-	case originDown, saidDown:
+	case faultOriginDown, faultMarkedDown:
 		return Down
-	case saidOut:
+	case faultStatsOverdue:
 		return Out
-	case unreachable:
+	case faultUnreachable:
 		return Unreachable
 	}
 	return Unknown
 }
 
-// why returns all the faults of a member in words, or "" if it has none.
-func (f faults) why(m *node.Member, now time.Time) string {
-	var why []string
-	for bit := quiet; bit <= kept; bit <<= 1 {
+// describeAll returns all the faults of a member in words, or "" if it has none.
+func (f memberFaults) describeAll(m *node.Member, now time.Time) string {
+	var reason []string
+	for bit := faultSilent; bit <= faultSilentButRetained; bit <<= 1 {
 		if f&bit != 0 {
-			why = append(why, bit.reason(m, now))
+			reason = append(reason, bit.describeOne(m, now))
 		}
 	}
-	return strings.Join(why, "; ")
+	return strings.Join(reason, "; ")
 }
 
-// reason returns one fault in words.
-func (f faults) reason(m *node.Member, now time.Time) string {
+// describeOne returns one fault in words.
+func (f memberFaults) describeOne(m *node.Member, now time.Time) string {
 	switch f {
-	case quiet:
-		return "silent for " + span(m.Age(now).Seconds())
-	case draining:
+	case faultSilent:
+		return "silent for " + formatSeconds(m.Age(now).Seconds())
+	case faultDraining:
 		if m.Physical != nil {
 			return withReason("accepts no new requests", &m.Physical.Standing, now)
 		}
-		return strings.TrimSpace("accepts no new requests " + inBrackets(drainedFor(m.Node)))
-	case leaving:
+		return strings.TrimSpace("accepts no new requests " + parenthesize(drainReason(m.Node)))
+	case faultLeaving:
 		return "shutting down"
-	case gone:
+	case faultLeft:
 		return "shut down gracefully"
-	case saidOff, saidDown, saidOut:
-		return f.said(m.Physical, now)
-	case originDown:
+	case faultMarkedOff, faultMarkedDown, faultStatsOverdue:
+		return f.describePhysical(m.Physical, now)
+	case faultOriginDown:
 		if m.Service.Why != "" {
-			return "origin down: " + clean(m.Service.Why)
+			return "origin down: " + sanitize(m.Service.Why)
 		}
 		return "origin down"
-	case unreachable:
+	case faultUnreachable:
 		if m.Live.Declines() {
 			return "did not accept the last request from this node"
 		}
 		return "last connection attempt failed"
-	case kept:
-		return "silent for " + span(max(0, now.Sub(m.Node.Heard)).Seconds()) +
+	case faultSilentButRetained:
+		return "silent for " + formatSeconds(max(0, now.Sub(m.Node.Heard)).Seconds()) +
 			", but kept because this node may not be receiving beats"
 	}
 	return "reports a state unknown to this version"
 }
 
-// drainedFor returns why a node drains and who wanted it, as far as it says: "new disks, by root@www1".
-func drainedFor(n *node.Node) string {
+// drainReason returns why a node drains and who wanted it, as far as it says: "new disks, by root@www1".
+func drainReason(n *node.Node) string {
 	if n.By == "" {
-		return clean(n.Why)
+		return sanitize(n.Why)
 	}
-	return clean(strings.TrimPrefix(n.Why+", by "+n.By, ", "))
+	return sanitize(strings.TrimPrefix(n.Why+", by "+n.By, ", "))
 }
 
-// said returns in words what was said against a physical. The reason and the time that go with off and down are told once.
-func (f faults) said(p *node.Physical, now time.Time) string {
+// describePhysical returns in words what was describePhysical against a physical. The reason and the time that go with off and down are told once.
+func (f memberFaults) describePhysical(p *node.Physical, now time.Time) string {
 	switch {
-	case f == saidOut && p.Updated.IsZero():
+	case f == faultStatsOverdue && p.Updated.IsZero():
 		return "no statistics received"
-	case f == saidOut:
-		return "no statistics for " + span(max(0, now.Sub(p.Updated)).Seconds())
-	case f == saidDown && (p.Standing.Off || p.Standing.Drain):
+	case f == faultStatsOverdue:
+		return "no statistics for " + formatSeconds(max(0, now.Sub(p.Updated)).Seconds())
+	case f == faultMarkedDown && (p.Standing.Off || p.Standing.Drain):
 		return "unhealthy" // the reason stands beside the other
-	case f == saidDown:
+	case f == faultMarkedDown:
 		return withReason("unhealthy", &p.Standing, now)
 	}
 	return withReason("taken out of service", &p.Standing, now)
@@ -203,19 +203,19 @@ func (f faults) said(p *node.Physical, now time.Time) string {
 // withReason adds to a text why, and for how long, a physical or a farm is off or down, where that is known: "unhealthy (disk
 // full, for 3 min)".
 func withReason(text string, s *node.Standing, now time.Time) string {
-	if why := because(s, now); why != "" {
-		text += " (" + why + ")"
+	if reason := standingReason(s, now); reason != "" {
+		text += " (" + reason + ")"
 	}
 	return text
 }
 
-func because(s *node.Standing, now time.Time) string {
+func standingReason(s *node.Standing, now time.Time) string {
 	var known []string
 	if s.Why != "" {
-		known = append(known, clean(s.Why))
+		known = append(known, sanitize(s.Why))
 	}
 	if !s.Since.IsZero() {
-		known = append(known, "for "+span(max(0, now.Sub(s.Since)).Seconds()))
+		known = append(known, "for "+formatSeconds(max(0, now.Sub(s.Since)).Seconds()))
 	}
 	return strings.Join(known, ", ")
 }
@@ -231,8 +231,8 @@ func farmState(f *node.Farm) State {
 	return Up
 }
 
-// ownState returns the word for what this agent says of itself.
-func ownState(s node.State) State {
+// agentState returns the word for what this agent says of itself.
+func agentState(s node.State) State {
 	switch s {
 	case node.Draining:
 		return Draining
@@ -244,8 +244,8 @@ func ownState(s node.State) State {
 
 // countStates returns how many nodes and physicals are in each of the states that occur. One that serves several farms
 // counts once, as the worst of its members. Of those that are not listed only what they announced is known.
-func countStates(all roster, others *node.Others) []Count {
-	order := states()
+func countStates(all memberList, others *node.Others) []Count {
+	order := allStates()
 	n := make([]uint64, len(order))
 	worst, physicals := 0, map[string]int{} // by name: those that several farms list are one
 	for i := range all {
@@ -266,9 +266,9 @@ func countStates(all roster, others *node.Others) []Count {
 	}
 	if others != nil {
 		silent := others.Nodes
-		for s, heard := range others.States {
-			n[slices.Index(order, ownState(s))] += uint64(heard)
-			silent -= heard
+		for s, live := range others.States {
+			n[slices.Index(order, agentState(s))] += uint64(live)
+			silent -= live
 		}
 		n[slices.Index(order, Stale)] += uint64(max(0, silent))
 	}

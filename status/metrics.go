@@ -51,21 +51,21 @@ type Totals struct {
 // A node's name is not trusted, so what is told of one node, or of it as a member, has its id as well; only the long-lived
 // backhand_decision_total has not.
 type Metrics struct {
-	registry *prometheus.Registry
-	series   *series
-	faults   *faultCounts
-	history  *History
-	marks    *clientMarks
+	registry       *prometheus.Registry
+	requestMetrics *requestMetrics
+	faults         *faultCollector
+	history        *History
+	clientSamples  *clientSamples
 }
 
 // NewMetrics returns figures of which those about the cluster are taken from src at each scrape. It starts nothing.
 func NewMetrics(src Source) *Metrics { return newMetrics(src, time.Now) }
 
 func newMetrics(src Source, now func() time.Time) *Metrics {
-	m := &Metrics{registry: prometheus.NewRegistry(), series: newSeries(), faults: newFaultCounts(now), marks: new(clientMarks)}
-	m.history = &History{src: src, series: m.series}
+	m := &Metrics{registry: prometheus.NewRegistry(), requestMetrics: newRequestMetrics(), faults: newFaultCollector(now), clientSamples: new(clientSamples)}
+	m.history = &History{src: src, requestMetrics: m.requestMetrics}
 	m.registry.MustRegister(
-		m.series,
+		m.requestMetrics,
 		m.faults,
 		newClusterCollector(src, now),
 		collectors.NewGoCollector(),
@@ -79,7 +79,7 @@ func newMetrics(src Source, now func() time.Time) *Metrics {
 func (m *Metrics) Handler() http.Handler {
 	// A scrape beside which two others are under way is one too many; it is told to come back.
 	opts := promhttp.HandlerOpts{MaxRequestsInFlight: 3}
-	all, few := promhttp.HandlerFor(m.registry, opts), promhttp.HandlerFor(prometheus.GathererFunc(m.withoutMembers), opts)
+	all, few := promhttp.HandlerFor(m.registry, opts), promhttp.HandlerFor(prometheus.GathererFunc(m.gatherWithoutMembers), opts)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch members := r.URL.Query().Get("members"); members {
 		case "", "yes":
@@ -93,8 +93,8 @@ func (m *Metrics) Handler() http.Handler {
 	})
 }
 
-// withoutMembers gathers what has no label that names a node or a member.
-func (m *Metrics) withoutMembers() ([]*dto.MetricFamily, error) {
+// gatherWithoutMembers gathers what has no label that names a node or a member.
+func (m *Metrics) gatherWithoutMembers() ([]*dto.MetricFamily, error) {
 	families, err := m.registry.Gather()
 	named := func(metric *dto.Metric) bool {
 		return slices.ContainsFunc(metric.GetLabel(), func(l *dto.LabelPair) bool { return l.GetName() == "member" || l.GetName() == "node" })
@@ -108,7 +108,7 @@ func (m *Metrics) withoutMembers() ([]*dto.MetricFamily, error) {
 // Observe counts a request that has ended. It may be called by any number of goroutines at once, and in the long run
 // neither takes a lock nor allocates, but for answers with faults. It keeps none of the texts: what is new to it, it copies.
 func (m *Metrics) Observe(o Observation) {
-	m.series.observe(o)
+	m.requestMetrics.observe(o)
 	if len(o.Faults) > 0 {
 		m.faults.observe(o.Path, o.Faults)
 	}
@@ -121,7 +121,9 @@ func (m *Metrics) History() *History { return m.history }
 func (m *Metrics) Faults() []FaultCount { return m.faults.list() }
 
 // Route returns the totals of one route, for [Route].
-func (m *Metrics) Route(name string) Totals { return totalsOf(slices.Values(m.series.named(name))) }
+func (m *Metrics) Route(name string) Totals {
+	return sumTotals(slices.Values(m.requestMetrics.routesNamed(name)))
+}
 
 // Total returns the totals of all requests, for [Info].
-func (m *Metrics) Total() Totals { return totalsOf(maps.Values(*m.series.routes.Load())) }
+func (m *Metrics) Total() Totals { return sumTotals(maps.Values(*m.requestMetrics.routes.Load())) }

@@ -6,33 +6,33 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// userSeries are the figures that alarms need. Those of farms are of all fronts together, so that each agent has the same: take
+// alertingMetrics are the figures that alarms need. Those of farms are of all fronts together, so that each agent has the same: take
 // their max, never their sum.
-type userSeries struct {
-	all []*prometheus.Desc
+type alertingMetrics struct {
+	descs []*prometheus.Desc
 
-	level, fronts, uncounted, certificate, unordered           *prometheus.Desc
-	requests, errors, p50, p99, members, canServe, busy, spare *prometheus.Desc
-	out, failing                                               *prometheus.Desc
+	verdictLevel, fronts, uncountedNodes, certExpiry, certFailing                    *prometheus.Desc
+	requests, errors, p50, p99, members, availableMembers, utilization, spareMembers *prometheus.Desc
+	outOfServiceSince, memberFailing                                                 *prometheus.Desc
 }
 
-func newUserSeries() *userSeries {
-	u := &userSeries{}
+func newAlertingMetrics() *alertingMetrics {
+	u := &alertingMetrics{}
 	d := func(name, help string, labels ...string) *prometheus.Desc {
-		u.all = append(u.all, prometheus.NewDesc(name, help, labels, nil))
-		return u.all[len(u.all)-1]
+		u.descs = append(u.descs, prometheus.NewDesc(name, help, labels, nil))
+		return u.descs[len(u.descs)-1]
 	}
 	const ofAll = ", across all load balancers, over the last 10 s."
-	u.level = d("backhand_verdict_level",
+	u.verdictLevel = d("backhand_verdict_level",
 		"Overall status, as on the status page: 0 healthy, 1 warning, 2 clients get errors.")
 	u.fronts = d("backhand_fronts",
 		"Load balancers that had client requests in the last 10 s and are counted in the "+
 			"farm metrics.")
-	u.uncounted = d("backhand_nodes_uncounted",
+	u.uncountedNodes = d("backhand_nodes_uncounted",
 		"Live nodes whose agents are too old to report their client traffic.")
-	u.certificate = d("backhand_certificate_end_timestamp_seconds",
+	u.certExpiry = d("backhand_certificate_end_timestamp_seconds",
 		"Expiry of a certificate on this agent, as a Unix timestamp.", "names")
-	u.unordered = d("backhand_certificate_failing",
+	u.certFailing = d("backhand_certificate_failing",
 		"1 if the last attempt to order or load the certificate failed, else 0.", "names")
 	u.requests = d("backhand_farm_requests_per_second",
 		"Client requests per second to the farm"+ofAll, "farm")
@@ -44,55 +44,55 @@ func newUserSeries() *userSeries {
 		"99th percentile of the time to the response headers"+ofAll, "farm")
 	u.members = d("backhand_farm_members",
 		"Known members of the farm, in any state.", "farm")
-	u.canServe = d("backhand_farm_members_serving",
+	u.availableMembers = d("backhand_farm_members_serving",
 		"Available members of the farm: candidates that are reachable and not silent.",
 		"farm")
-	u.busy = d("backhand_farm_busy_ratio",
+	u.utilization = d("backhand_farm_busy_ratio",
 		"Utilization of the farm's available members, from 0 to 1. Absent if unknown.",
 		"farm")
-	u.spare = d("backhand_farm_members_spare",
+	u.spareMembers = d("backhand_farm_members_spare",
 		"Members that the farm could lose, largest first, with the rest staying below 95% "+
 			"utilization. Absent if unknown.", "farm")
-	u.out = d("backhand_member_out_timestamp_seconds",
+	u.outOfServiceSince = d("backhand_member_out_timestamp_seconds",
 		"When a member, or a node without a farm, went out of service, as a Unix timestamp. "+
 			"The condition is lost (unavailable) or aside (in maintenance). Absent while it is "+
 			"up.", "farm", "member", "id", "condition")
-	u.failing = d("backhand_member_failing",
+	u.memberFailing = d("backhand_member_failing",
 		"1 while the member is up but more than 2% of its requests fail. Absent otherwise.",
 		"farm", "member", "id")
 	return u
 }
 
-func (u *userSeries) collect(e *emitter, y *survey) {
-	e.gauge(u.level, float64(y.verdict(y.causes()).Level))
-	e.gauge(u.fronts, float64(y.fronts))
-	e.gauge(u.uncounted, float64(y.uncounted.n))
-	for _, c := range y.info.Certificates {
-		names := cut(clean(strings.Join(c.Names, ",")), maxEventText)
-		e.gauge(u.unordered, truth(c.Error != ""), names)
+func (u *alertingMetrics) collect(e *metricEmitter, cs *clusterStatus) {
+	e.gauge(u.verdictLevel, float64(cs.verdict(cs.causes()).Level))
+	e.gauge(u.fronts, float64(cs.activeFronts))
+	e.gauge(u.uncountedNodes, float64(cs.uncountedNodes.count))
+	for _, c := range cs.info.Certificates {
+		names := truncate(sanitize(strings.Join(c.Names, ",")), maxEventText)
+		e.gauge(u.certFailing, boolToFloat(c.Error != ""), names)
 		if !c.Until.IsZero() {
-			e.gauge(u.certificate, float64(c.Until.Unix()), names)
+			e.gauge(u.certExpiry, float64(c.Until.Unix()), names)
 		}
 	}
-	for _, f := range y.farms {
-		u.collectFarm(e, f.figures(nil), f.routed)
+	for _, f := range cs.farms {
+		u.collectFarm(e, f.newFarmFigures(nil), f.hasRoute)
 	}
-	told := 0
-	for i := range y.members {
-		m := &y.members[i]
-		if m.condition.lasting() == Well || told == maxSeries {
+	emitted := 0
+	for i := range cs.members {
+		m := &cs.members[i]
+		if m.condition.ignoringFull() == Well || emitted == maxMemberSeries {
 			continue
 		}
-		told++
-		if r := y.row(m); m.condition == Failing {
-			e.gauge(u.failing, 1, r.Farm, r.Name, r.ID)
+		emitted++
+		if r := cs.newRow(m); m.condition == Failing {
+			e.gauge(u.memberFailing, 1, r.Farm, r.Name, r.ID)
 		} else {
-			e.gauge(u.out, float64(r.Since.Unix()), r.Farm, r.Name, r.ID, string(r.Condition))
+			e.gauge(u.outOfServiceSince, float64(r.Since.Unix()), r.Farm, r.Name, r.ID, string(r.Condition))
 		}
 	}
 }
 
-func (u *userSeries) collectFarm(e *emitter, f FarmFigures, routed bool) {
+func (u *alertingMetrics) collectFarm(e *metricEmitter, f FarmFigures, routed bool) {
 	e.gauge(u.requests, f.Rate, f.Name)
 	e.gauge(u.errors, f.Errors, f.Name)
 	if f.P99 > 0 {
@@ -103,11 +103,11 @@ func (u *userSeries) collectFarm(e *emitter, f FarmFigures, routed bool) {
 		return // they stand in the file of another front
 	}
 	e.gauge(u.members, float64(f.Members), f.Name)
-	e.gauge(u.canServe, float64(f.CanServe), f.Name)
+	e.gauge(u.availableMembers, float64(f.CanServe), f.Name)
 	if f.Busy != nil {
-		e.gauge(u.busy, *f.Busy, f.Name)
+		e.gauge(u.utilization, *f.Busy, f.Name)
 	}
 	if f.Spare != nil {
-		e.gauge(u.spare, float64(*f.Spare), f.Name)
+		e.gauge(u.spareMembers, float64(*f.Spare), f.Name)
 	}
 }

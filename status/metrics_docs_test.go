@@ -98,7 +98,7 @@ func TestMetricsPage(t *testing.T) {
 	checkGeneratedPage(t, "metrics.md", page.String())
 }
 
-func TestDashboardAlertsAndManualNameMetricsThatThereAre(t *testing.T) {
+func TestMonitoringFilesUseExistingMetrics(t *testing.T) {
 	metrics := scrape(t, eventful(14, 30).metrics)
 	for _, file := range []string{"monitoring/alerts.yml", "monitoring/grafana.json", "docs/monitoring.md"} {
 		text, err := os.ReadFile("../contrib/" + file)

@@ -15,18 +15,18 @@ type Mirror struct {
 	Failing     bool      // the last attempt went wrong
 }
 
-// mirrorSeries are the figures of engines that are told. They stand in the file, so they are few.
-type mirrorSeries struct{ up, told, failures, differences *prometheus.Desc }
+// mirrorMetrics are the figures of engines that are told. They stand in the file, so they are few.
+type mirrorMetrics struct{ up, updateAge, failures, differences *prometheus.Desc }
 
-func newMirrorSeries() *mirrorSeries {
+func newMirrorMetrics() *mirrorMetrics {
 	d := func(name, help string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help, []string{"engine"}, nil)
 	}
-	return &mirrorSeries{
+	return &mirrorMetrics{
 		up: d("backhand_mirror_up",
 			"1 if the last update to the mirror target succeeded, 0 if it failed or none was "+
 				"sent yet."),
-		told: d("backhand_mirror_age_seconds",
+		updateAge: d("backhand_mirror_age_seconds",
 			"Time since the mirror target last accepted an update, in seconds. Without changes, "+
 				"an update is sent only every five minutes. Absent before the first success."),
 		failures: d("backhand_mirror_failures_total",
@@ -37,16 +37,16 @@ func newMirrorSeries() *mirrorSeries {
 	}
 }
 
-func (s *mirrorSeries) descs() []*prometheus.Desc {
-	return []*prometheus.Desc{s.up, s.told, s.failures, s.differences}
+func (s *mirrorMetrics) descs() []*prometheus.Desc {
+	return []*prometheus.Desc{s.up, s.updateAge, s.failures, s.differences}
 }
 
-func (s *mirrorSeries) collect(e *emitter, all []Mirror, now time.Time) {
+func (s *mirrorMetrics) collect(e *metricEmitter, all []Mirror, now time.Time) {
 	for _, m := range all {
-		to := clean(m.To)
-		e.gauge(s.up, truth(!m.Failing && !m.Told.IsZero()), to)
+		to := sanitize(m.To)
+		e.gauge(s.up, boolToFloat(!m.Failing && !m.Told.IsZero()), to)
 		if !m.Told.IsZero() {
-			e.gauge(s.told, max(0, now.Sub(m.Told)).Seconds(), to)
+			e.gauge(s.updateAge, max(0, now.Sub(m.Told)).Seconds(), to)
 		}
 		e.counter(s.failures, m.Failures, to)
 		e.gauge(s.differences, float64(m.Differences), to)

@@ -16,36 +16,36 @@ const (
 	maxStatSeries = 4096
 )
 
-// saidSeries are the figures of what people and programs said of physicals and farms.
-type saidSeries struct {
-	off, drain, down, out, updateAge, stat, omitted *prometheus.Desc
-	farmOff, farmDown, farmCandidates               *prometheus.Desc
+// physicalMetrics are the figures of what people and programs said of physicals and farms.
+type physicalMetrics struct {
+	memberOff, memberDrain, memberDown, statsOverdue, updateAge, stat, statsOmitted *prometheus.Desc
+	farmOff, farmDown, farmCandidates                                               *prometheus.Desc
 }
 
-func newSaidSeries() *saidSeries {
+func newPhysicalMetrics() *physicalMetrics {
 	d := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help, labels, nil)
 	}
 	ofMember := func(name, help string, more ...string) *prometheus.Desc {
 		return d(name, help, append([]string{"farm", "member", "id"}, more...)...)
 	}
-	return &saidSeries{
-		off: ofMember("backhand_member_off",
+	return &physicalMetrics{
+		memberOff: ofMember("backhand_member_off",
 			"1 if the physical was manually taken out of service, else 0. Physicals only."),
-		drain: ofMember("backhand_member_drain",
+		memberDrain: ofMember("backhand_member_drain",
 			"1 if the physical is draining and receives only its sticky sessions, else 0. "+
 				"Physicals only."),
-		down: ofMember("backhand_member_down",
+		memberDown: ofMember("backhand_member_down",
 			"1 if an operator, a script or a health check marked the physical down, else 0. "+
 				"Physicals only."),
-		out: ofMember("backhand_member_out",
+		statsOverdue: ofMember("backhand_member_out",
 			"1 if the physical's pushed statistics are overdue, else 0. Physicals only."),
 		updateAge: ofMember("backhand_member_update_age_seconds",
 			"Time since the physical's statistics were last pushed, in seconds. Absent before "+
 				"the first push."),
 		stat: ofMember("backhand_member_stat",
 			"Value of a statistic pushed for the member, by name.", "stat"),
-		omitted: d("backhand_stats_omitted",
+		statsOmitted: d("backhand_stats_omitted",
 			"Pushed statistics that have no series because there are too many."),
 		farmOff: d("backhand_farm_off",
 			"1 if the farm was manually taken out of service, else 0. Only for farms that have "+
@@ -59,39 +59,39 @@ func newSaidSeries() *saidSeries {
 	}
 }
 
-func (s *saidSeries) descs() []*prometheus.Desc {
+func (s *physicalMetrics) descs() []*prometheus.Desc {
 	return []*prometheus.Desc{
-		s.off, s.drain, s.down, s.out, s.updateAge, s.stat, s.omitted, s.farmOff, s.farmDown, s.farmCandidates,
+		s.memberOff, s.memberDrain, s.memberDown, s.statsOverdue, s.updateAge, s.stat, s.statsOmitted, s.farmOff, s.farmDown, s.farmCandidates,
 	}
 }
 
-func (s *saidSeries) collectFarms(e *emitter, snap *node.Snapshot, now time.Time) {
-	farms, _ := newFarms(snap, now)
+func (s *physicalMetrics) collectFarms(e *metricEmitter, snap *node.Snapshot, now time.Time) {
+	farms, _ := newFarmViews(snap, now)
 	for i := range farms {
 		f := &farms[i]
-		e.gauge(s.farmOff, truth(f.Standing.Off), f.Name)
-		e.gauge(s.farmDown, truth(f.Standing.Down), f.Name)
+		e.gauge(s.farmOff, boolToFloat(f.Standing.Off), f.Name)
+		e.gauge(s.farmDown, boolToFloat(f.Standing.Down), f.Name)
 		e.gauge(s.farmCandidates, float64(f.Candidates), f.Name)
 	}
 }
 
-func (s *saidSeries) collectMember(e *emitter, r *Row) {
+func (s *physicalMetrics) collectMember(e *metricEmitter, r *Row) {
 	if r.Standing == nil {
 		return
 	}
-	e.gauge(s.off, truth(r.Standing.Off), r.Farm, r.Name, r.ID)
-	e.gauge(s.drain, truth(r.Standing.Drain), r.Farm, r.Name, r.ID)
-	e.gauge(s.down, truth(r.Standing.Down), r.Farm, r.Name, r.ID)
-	e.gauge(s.out, truth(r.Standing.Out), r.Farm, r.Name, r.ID)
+	e.gauge(s.memberOff, boolToFloat(r.Standing.Off), r.Farm, r.Name, r.ID)
+	e.gauge(s.memberDrain, boolToFloat(r.Standing.Drain), r.Farm, r.Name, r.ID)
+	e.gauge(s.memberDown, boolToFloat(r.Standing.Down), r.Farm, r.Name, r.ID)
+	e.gauge(s.statsOverdue, boolToFloat(r.Standing.Out), r.Farm, r.Name, r.ID)
 	if r.UpdateAge != nil {
 		e.gauge(s.updateAge, *r.UpdateAge, r.Farm, r.Name, r.ID)
 	}
 }
 
 // collectStats gives the statistics of the members that are kept, as many as there is room for.
-func (s *saidSeries) collectStats(e *emitter, kept roster, now time.Time) {
-	ranked := slices.Clone(kept)
-	slices.SortStableFunc(ranked, func(a, b entry) int { return int(a.rank) - int(b.rank) })
+func (s *physicalMetrics) collectStats(e *metricEmitter, members memberList, now time.Time) {
+	ranked := slices.Clone(members)
+	slices.SortStableFunc(ranked, func(a, b memberEntry) int { return int(a.priority) - int(b.priority) })
 	names, series, omitted := map[string]bool{}, 0, 0
 	for _, m := range ranked {
 		stats := newStats(m.member, now)
@@ -109,8 +109,8 @@ func (s *saidSeries) collectStats(e *emitter, kept roster, now time.Time) {
 			}
 			names[st.Name] = true
 			series++
-			e.gauge(s.stat, st.Value, clean(m.member.Farm), clean(m.member.Name), id, st.Name)
+			e.gauge(s.stat, st.Value, sanitize(m.member.Farm), sanitize(m.member.Name), id, st.Name)
 		}
 	}
-	e.gauge(s.omitted, float64(omitted))
+	e.gauge(s.statsOmitted, float64(omitted))
 }

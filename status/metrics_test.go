@@ -39,7 +39,7 @@ func scrape(t *testing.T, m *Metrics) string {
 	return w.Body.String()
 }
 
-func TestFiguresFollowTheRulesOfPrometheus(t *testing.T) {
+func TestMetricsPassPrometheusLint(t *testing.T) {
 	m := seedMetrics()
 	m.Observe(aRequest())
 	m.Observe(Observation{Route: "/", Farm: "web", Empty: "503", Status: 503})
@@ -51,7 +51,7 @@ func TestFiguresFollowTheRulesOfPrometheus(t *testing.T) {
 		t.Errorf("%s: %s", p.Metric, p.Text)
 	}
 	pedantic := prometheus.NewPedanticRegistry()
-	pedantic.MustRegister(m.series, newClusterCollector(seedSource, fixed))
+	pedantic.MustRegister(m.requestMetrics, newClusterCollector(seedSource, fixed))
 	if _, err := pedantic.Gather(); err != nil {
 		t.Error(err)
 	}
@@ -74,7 +74,7 @@ func TestScrapeOfTheSeedCluster(t *testing.T) {
 	golden(t, "seed.metrics", []byte(ours.String()))
 }
 
-func TestAScrapeTellsOfTheProcess(t *testing.T) {
+func TestScrapeIncludesProcessMetrics(t *testing.T) {
 	text := scrape(t, seedMetrics())
 	for _, name := range []string{"go_goroutines ", "process_open_fds ", `backhand_build_info{build="1a2b3c4 go1.26",goversion="go`} {
 		if !strings.Contains(text, "\n"+name) {
@@ -83,7 +83,7 @@ func TestAScrapeTellsOfTheProcess(t *testing.T) {
 	}
 }
 
-func TestFiguresFollowTheSnapshot(t *testing.T) {
+func TestMetricsFollowSnapshot(t *testing.T) {
 	nodes := []*node.Node{aNode(1, "balancer"), aNode(2, "www1", "web")}
 	m := newMetrics(func() (*node.Snapshot, Info) { return snapshot(node.NewLiveSet(), nodes), seedInfo() }, fixed)
 	if !strings.Contains(scrape(t, m), `backhand_peer_age_seconds{id="`+id(2).String()+`",node="www1"} 0.5`) {
@@ -141,17 +141,17 @@ func TestScrapeWithoutMembers(t *testing.T) {
 
 func TestTooManyMembersAreCounted(t *testing.T) {
 	var all []node.Physical
-	for i := range maxSeries + 7 {
+	for i := range maxMemberSeries + 7 {
 		all = append(all, physical("f", fmt.Sprintf("app%d", i), "http://h/"))
 	}
 	s := snapshot(node.NewLiveSet(), nil, all...)
 	text := scrape(t, newMetrics(func() (*node.Snapshot, Info) { return s, Info{} }, fixed))
-	if n := strings.Count(text, "\nbackhand_member_up{"); n != maxSeries || !strings.Contains(text, "\nbackhand_series_omitted 7\n") {
+	if n := strings.Count(text, "\nbackhand_member_up{"); n != maxMemberSeries || !strings.Contains(text, "\nbackhand_series_omitted 7\n") {
 		t.Errorf("%d members", n)
 	}
 }
 
-func TestTooManyNamesShareOne(t *testing.T) {
+func TestExcessNamesShareOverflowLabel(t *testing.T) {
 	m := seedMetrics()
 	for i := range maxMemberNames + 5 {
 		m.Observe(Observation{Route: "/", Farm: "web", Member: fmt.Sprintf("www%d", i), Status: 200})
@@ -160,14 +160,14 @@ func TestTooManyNamesShareOne(t *testing.T) {
 	for i := range maxRouteNames + 5 {
 		m.Observe(Observation{Route: fmt.Sprintf("/r%d", i), Status: 200})
 	}
-	if n := testutil.CollectAndCount(m.series, "backhand_decision_total"); n != maxMemberNames+2 {
+	if n := testutil.CollectAndCount(m.requestMetrics, "backhand_decision_total"); n != maxMemberNames+2 {
 		t.Errorf("%d series of decisions, want %d", n, maxMemberNames+2)
 	}
-	if n := testutil.CollectAndCount(m.series, "backhand_attempts_total"); n != maxRouteNames+1 {
+	if n := testutil.CollectAndCount(m.requestMetrics, "backhand_attempts_total"); n != maxRouteNames+1 {
 		t.Errorf("%d routes, want %d", n, maxRouteNames+1)
 	}
 	for name, want := range map[string]float64{"other": 5, "www0": 1, "www1023": 1} {
-		if got := testutil.ToFloat64(m.series.decisions.WithLabelValues("/", name)); got != want {
+		if got := testutil.ToFloat64(m.requestMetrics.decisions.WithLabelValues("/", name)); got != want {
 			t.Errorf("%s was chosen %v times, want %v", name, got, want)
 		}
 	}
@@ -176,7 +176,7 @@ func TestTooManyNamesShareOne(t *testing.T) {
 	}
 }
 
-func TestWhatEachStepDropped(t *testing.T) {
+func TestChainDroppedMetric(t *testing.T) {
 	info := Info{LogLost: 7, Routes: []Route{
 		{Name: "/", Farm: "web", Chain: []string{"byAge 6", "byRandom", "byAge 6"}, Dropped: []uint64{5, 0, 2}},
 		{Name: "/", Farm: "web", Chain: []string{"byAge 6"}, Dropped: []uint64{9}}, // a second one makes no scrape fail
@@ -201,7 +201,7 @@ func TestWhatEachStepDropped(t *testing.T) {
 	}
 }
 
-func TestKIsAFigure(t *testing.T) {
+func TestRouteKMetric(t *testing.T) {
 	n := aNode(2, "www1", "web")
 	n.Services[0].Arrivals = 6.5
 	s := snapshot(node.NewLiveSet(), []*node.Node{n}, physical("web", "app01", "http://h/"), physical("reports", "app01", "http://h/"))
@@ -224,7 +224,7 @@ func TestKIsAFigure(t *testing.T) {
 	}
 }
 
-func TestTotalsOfARoute(t *testing.T) {
+func TestRouteTotals(t *testing.T) {
 	m := seedMetrics()
 	m.Observe(Observation{Route: "/", Farm: "web", Status: 200})
 	m.Observe(Observation{Route: "/", Farm: "new after a reload", Status: 503, Empty: "503"})
@@ -235,7 +235,7 @@ func TestTotalsOfARoute(t *testing.T) {
 	}
 }
 
-func TestObserveFromEverywhereAtOnce(t *testing.T) {
+func TestObserveConcurrently(t *testing.T) {
 	const workers, each = 8, 300
 	m := seedMetrics()
 	var wg sync.WaitGroup
@@ -260,7 +260,7 @@ func TestObserveFromEverywhereAtOnce(t *testing.T) {
 	sum := 0.0
 	for r := range 7 {
 		for n := range 40 {
-			sum += testutil.ToFloat64(m.series.decisions.WithLabelValues(fmt.Sprintf("/%d", r), fmt.Sprintf("www%d", n)))
+			sum += testutil.ToFloat64(m.requestMetrics.decisions.WithLabelValues(fmt.Sprintf("/%d", r), fmt.Sprintf("www%d", n)))
 		}
 	}
 	if sum != workers*each {
@@ -268,26 +268,26 @@ func TestObserveFromEverywhereAtOnce(t *testing.T) {
 	}
 }
 
-func TestTooManyReasonsShareOne(t *testing.T) {
+func TestExcessReasonsShareOverflowLabel(t *testing.T) {
 	m := seedMetrics()
 	for i := range maxReasons + 5 {
 		word := fmt.Sprint("word", i)
 		m.Observe(Observation{Route: "/", Farm: "web", Status: 400, Reason: word, Empty: word})
 	}
-	for name, vec := range map[string]*prometheus.CounterVec{"reason": m.series.answered, "action": m.series.empty} {
+	for name, vec := range map[string]*prometheus.CounterVec{"reason": m.requestMetrics.localResponses, "action": m.requestMetrics.emptyChain} {
 		if n := testutil.CollectAndCount(vec); n != maxReasons+1 {
 			t.Errorf("%d series by %s, want %d", n, name, maxReasons+1)
 		}
 	}
-	if got := testutil.ToFloat64(m.series.answered.WithLabelValues("other")); got != 5 {
+	if got := testutil.ToFloat64(m.requestMetrics.localResponses.WithLabelValues("other")); got != 5 {
 		t.Errorf("%v requests for other reasons, want 5", got)
 	}
-	if got := testutil.ToFloat64(m.series.empty.WithLabelValues("/", "other")); got != 5 {
+	if got := testutil.ToFloat64(m.requestMetrics.emptyChain.WithLabelValues("/", "other")); got != 5 {
 		t.Errorf("%v other actions, want 5", got)
 	}
 }
 
-func TestObserveKeepsNoText(t *testing.T) {
+func TestObserveDoesNotRetainStrings(t *testing.T) {
 	m := seedMetrics()
 	buf := []byte("/route;farm;www1;503;empty")
 	text := unsafe.String(&buf[0], len(buf))
@@ -305,7 +305,7 @@ func TestObserveKeepsNoText(t *testing.T) {
 		}
 	}
 	m.Observe(Observation{Route: "/route", Farm: "farm", Member: "www1", Empty: "503", Reason: "empty", Status: 503})
-	if got := testutil.ToFloat64(m.series.decisions.WithLabelValues("/route", "www1")); got != 2 {
+	if got := testutil.ToFloat64(m.requestMetrics.decisions.WithLabelValues("/route", "www1")); got != 2 {
 		t.Errorf("www1 was chosen %v times, want 2", got)
 	}
 	if got := m.Route("/route").Requests; got != 2 {
@@ -313,7 +313,7 @@ func TestObserveKeepsNoText(t *testing.T) {
 	}
 }
 
-func TestObserveAllocatesNothingForWhatIsKnown(t *testing.T) {
+func TestObserveDoesNotAllocateForKnownLabels(t *testing.T) {
 	failed := aRequest()
 	failed.Status, failed.Empty, failed.Reason = 502, "any", "connect"
 	for name, o := range map[string]Observation{

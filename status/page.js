@@ -3,15 +3,15 @@
 "use strict";
 
 const $ = (s, e = document) => e.querySelector(s), $$ = (s, e = document) => [...e.querySelectorAll(s)];
-const every = 1000, fuse = 3000, patience = 5000;
+const pollInterval = 1000, staleAfter = 3000, fetchTimeout = 5000;
 const root = document.documentElement;
 let query = new URLSearchParams(location.search); // all that the viewer has chosen
-let last = Date.now(); // when news came
-let asked = 0, waiting = 0, failed = false;
-let visited = ""; // the member whose tank had the focus last
+let lastUpdate = Date.now(); // when news came
+let lastRequestID = 0, inFlight = 0, failed = false;
+let focusedMember = ""; // the member whose tank had the focus last
 
 const memberOf = (a) => new URLSearchParams(a.getAttribute("href")).get("member");
-const fuses = () => [$("#old"), $("#verdict")].flatMap((e) => e.getAnimations());
+const staleAnimations = () => [$("#old"), $("#verdict")].flatMap((e) => e.getAnimations());
 
 // morph makes the old node like the fresh one, and leaves alone what is the same: focus, selection and scrolling stay.
 function morph(old, fresh) {
@@ -36,60 +36,60 @@ function morph(old, fresh) {
 }
 
 // rove leaves one stop of the Tab key in each farm; arrows lead to its other tanks.
-function rove(map) {
+function setTabStops(map) {
   for (const farm of $$(".farm", map)) {
-    const tanks = $$(".tanks a:not([inert])", farm), first = (visited && tanks.find((a) => memberOf(a) === visited)) || tanks[0];
-    for (const a of tanks) a.tabIndex = a === first ? 0 : -1;
+    const tiles = $$(".tanks a:not([inert])", farm), first = (focusedMember && tiles.find((a) => memberOf(a) === focusedMember)) || tiles[0];
+    for (const a of tiles) a.tabIndex = a === first ? 0 : -1;
   }
   return map;
 }
 
 // tell is read aloud, but only when the words change.
-function tell(words, title) {
+function announce(words, title) {
   if ($("#say").textContent !== words) $("#say").textContent = words;
   if (document.title !== title) document.title = title;
 }
 
 // take shows the page as the agent has it now. What is only in more is asked for this once.
-async function take(more = {}) {
-  const turn = ++asked, began = Date.now();
+async function refresh(extraParams = {}) {
+  const requestID = ++lastRequestID, began = Date.now();
   let page, map;
-  waiting++;
+  inFlight++;
   try {
-    const q = new URLSearchParams({ ...Object.fromEntries(query), ...more, live: 1 });
-    const response = await fetch("?" + q, { cache: "no-store", signal: AbortSignal.timeout(patience) });
+    const q = new URLSearchParams({ ...Object.fromEntries(query), ...extraParams, live: 1 });
+    const response = await fetch("?" + q, { cache: "no-store", signal: AbortSignal.timeout(fetchTimeout) });
     page = new DOMParser().parseFromString(await response.text(), "text/html");
     map = response.ok && $("#map", page);
   } catch {
     // The fuse burns down by itself.
   }
-  waiting--;
+  inFlight--;
   failed = !map || map.matches(".old");
-  if (!map || turn !== asked) return;
-  const news = !failed && map.dataset.now !== $("#map").dataset.now && Date.now() - began < fuse;
+  if (!map || requestID !== lastRequestID) return;
+  const isFresh = !failed && map.dataset.now !== $("#map").dataset.now && Date.now() - began < staleAfter;
   const focused = document.activeElement;
-  morph($("#map"), rove(map));
+  morph($("#map"), setTabStops(map));
   if (focused !== document.activeElement) focused?.focus({ preventScroll: true }); // its row has moved
-  if (!news) return;
-  last = Date.now();
-  for (const a of fuses()) a.currentTime = 0;
-  tell([$("h1"), ...$$("#verdict .who")].map((e) => e.textContent).join(". "), page.title);
+  if (!isFresh) return;
+  lastUpdate = Date.now();
+  for (const a of staleAnimations()) a.currentTime = 0;
+  announce([$("h1"), ...$$("#verdict .who")].map((e) => e.textContent).join(". "), page.title);
 }
 
 // late says for how long there was no news. It goes by the clock on the wall, which runs on while a laptop sleeps.
-function late() {
-  const ms = Date.now() - last, s = Math.floor(ms / 1000);
-  if (ms < fuse || (document.hidden && !failed)) return; // a hidden tab is woken seldom, and has not asked yet
-  for (const a of fuses()) a.finish();
+function checkStale() {
+  const ms = Date.now() - lastUpdate, s = Math.floor(ms / 1000);
+  if (ms < staleAfter || (document.hidden && !failed)) return; // a hidden tab is woken seldom, and has not asked yet
+  for (const a of staleAnimations()) a.finish();
   $("#for").textContent = s < 120 ? ` for ${s} s` : ` for ${Math.floor(s / 60)} min`;
-  tell("No data. This page may be out of date.", `No data · ${$("#map").dataset.cluster} · backhand`);
+  announce("No data. This page may be out of date.", `No data · ${$("#map").dataset.cluster} · backhand`);
 }
 
-async function go(to) {
+async function navigate(to) {
   const before = query.get("member");
   query = new URLSearchParams(to);
   history.replaceState(null, "", location.pathname + (String(query) && "?" + query));
-  await take();
+  await refresh();
   if (query.get("member") === before) return;
   ($("#one h2") ?? $$(".tanks a, tbody a").find((a) => memberOf(a) === before))?.focus();
 }
@@ -98,7 +98,7 @@ addEventListener("click", (e) => {
   const link = e.target.closest('a[href^="?"]');
   if (link && !(e.ctrlKey || e.metaKey || e.shiftKey || e.altKey)) {
     e.preventDefault();
-    go(link.search);
+    navigate(link.search);
   } else if (e.target.matches(".command button")) {
     getSelection().selectAllChildren(e.target.previousElementSibling);
     if (document.execCommand("copy")) e.target.textContent = "Copied"; // navigator.clipboard is not there without TLS
@@ -106,12 +106,12 @@ addEventListener("click", (e) => {
 });
 
 addEventListener("input", (e) => {
-  if (e.target.name === "find") go([...new FormData(e.target.form)].filter(([, value]) => value));
+  if (e.target.name === "find") navigate([...new FormData(e.target.form)].filter(([, value]) => value));
 });
 
 addEventListener("submit", (e) => {
   e.preventDefault();
-  if (e.target.id === "explain") take({ url: e.target.url.value });
+  if (e.target.id === "explain") refresh({ url: e.target.url.value });
 });
 
 addEventListener("keydown", (e) => {
@@ -119,15 +119,15 @@ addEventListener("keydown", (e) => {
   const [right, down] = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] }[e.key] ?? [];
   if (right === undefined || e.altKey || !e.target.matches?.(".tanks a")) return;
   e.preventDefault();
-  const tanks = $$(".tanks a:not([inert])"), here = e.target.getBoundingClientRect();
-  let best = tanks[tanks.indexOf(e.target) + right], least = Infinity;
-  for (const a of down ? tanks : []) {
-    const there = a.getBoundingClientRect(), along = down * (there.y - here.y), far = 3 * along + Math.abs(there.x - here.x);
-    if (along > 4 && far < least) [best, least] = [a, far];
+  const tiles = $$(".tanks a:not([inert])"), here = e.target.getBoundingClientRect();
+  let best = tiles[tiles.indexOf(e.target) + right], least = Infinity;
+  for (const a of down ? tiles : []) {
+    const there = a.getBoundingClientRect(), along = down * (there.y - here.y), distance = 3 * along + Math.abs(there.x - here.x);
+    if (along > 4 && distance < least) [best, least] = [a, distance];
   }
   if (!best) return;
-  visited = memberOf(best);
-  rove(document);
+  focusedMember = memberOf(best);
+  setTabStops(document);
   best.focus();
 });
 
@@ -139,12 +139,12 @@ addEventListener("pointermove", (e) => {
 });
 
 function poll() {
-  if (!waiting && query.get("refresh") !== "0") take();
+  if (!inFlight && query.get("refresh") !== "0") refresh();
 }
 
 query.delete("url");
 root.classList.add("js");
-rove(document);
+setTabStops(document);
 document.addEventListener("visibilitychange", poll);
-setInterval(poll, every);
-setInterval(late, every / 4);
+setInterval(poll, pollInterval);
+setInterval(checkStale, pollInterval / 4);

@@ -9,65 +9,65 @@ import (
 	"backhand/gossip/node"
 )
 
-// choice is what a viewer has chosen to see. All of it is in the query, so that it needs no script and can be sent to a colleague.
-type choice struct {
-	As      string    // "table"; "" for tanks
-	Sort    string    // key of a column, with "-" before it for the other way round
-	Page    string    // of the table, from 1
-	Only    Condition // "": all
-	Find    string    // words that all must be in a member's name, farm, zone, address or state
-	Member  string    // whose details are shown
-	URL     string    // to explain
-	All     string    // the list that is not cut short
-	Refresh string    // seconds after which a browser without script asks anew; "0": the page holds still, with script too
+// pageOptions is what a viewer has chosen to see. All of it is in the query, so that it needs no script and can be sent to a colleague.
+type pageOptions struct {
+	Layout          string    // "table"; "" for tanks
+	Sort            string    // key of a column, with "-" before it for the other way round
+	TablePage       string    // of the table, from 1
+	ConditionFilter Condition // "": all
+	Search          string    // words that all must be in a member's name, farm, zone, address or state
+	Member          string    // whose details are shown
+	ExplainURL      string    // to explain
+	ExpandedList    string    // the list that is not cut short
+	Refresh         string    // seconds after which a browser without script asks anew; "0": the page holds still, with script too
 }
 
 // Bounds of a choice.
 const (
-	refreshUsual = "2" // so that news comes before the page says that there is none
-	refreshMost  = 3600
-	maxURL       = 2048
+	defaultRefreshSeconds = "2" // so that news comes before the page says that there is none
+	maxRefreshSeconds     = 3600
+	maxExplainURLLen      = 2048
 )
 
-func (c *choice) fields() map[string]*string {
+func (c *pageOptions) fieldsByParam() map[string]*string {
 	return map[string]*string{
-		"as": &c.As, "sort": &c.Sort, "page": &c.Page, "only": (*string)(&c.Only), "find": &c.Find, "member": &c.Member, "url": &c.URL,
-		"all": &c.All, "refresh": &c.Refresh,
+		"as": &c.Layout, "sort": &c.Sort, "page": &c.TablePage, "only": (*string)(&c.ConditionFilter), "find": &c.Search, "member": &c.Member, "url": &c.ExplainURL,
+		"all": &c.ExpandedList, "refresh": &c.Refresh,
 	}
 }
 
-// newChoice reads a query. What makes no sense is as if it were not there.
-func newChoice(q url.Values) (c choice) {
-	for name, field := range c.fields() {
-		most := 64
+// parsePageOptions reads a query. What makes no sense is as if it were not there.
+func parsePageOptions(q url.Values) (c pageOptions) {
+	for name, field := range c.fieldsByParam() {
+		limit := 64
 		switch field {
-		case &c.URL:
-			most = maxURL
+		case &c.ExplainURL:
+			limit = maxExplainURLLen
 		case &c.Member:
-			most = node.MaxName
+			limit = node.MaxName
 		}
-		*field = cut(clean(q.Get(name)), most)
+		*field = truncate(sanitize(q.Get(name)), limit)
 	}
-	if c.As != "table" {
-		c.As, c.Sort, c.Page = "", "", ""
+	if c.Layout != "table" {
+		c.Layout, c.Sort, c.TablePage = "", "", ""
 	}
-	if !slices.Contains(conditions(), c.Only) {
-		c.Only = ""
+	if !slices.Contains(allConditions(), c.ConditionFilter) {
+		c.ConditionFilter = ""
 	}
 	n, err := strconv.Atoi(c.Refresh)
-	if c.Refresh = strconv.Itoa(n); err != nil || n < 0 || n > refreshMost {
+	if c.Refresh = strconv.Itoa(n); err != nil || n < 0 || n > maxRefreshSeconds {
 		c.Refresh = ""
 	}
 	return c
 }
 
-// But returns the choice as a query, without one of its fields and without what is not to outlast a change of that.
-func (c choice) But(name string) url.Values {
-	if c.URL = ""; name == "sort" || name == "only" || name == "find" {
-		c.Page = ""
+// QueryWithout returns the choice as a query, without one of its fields and without what is not to outlast a change of that.
+func (c pageOptions) QueryWithout(name string) url.Values {
+	if c.ExplainURL = ""; name == "sort" || name == "only" || name == "find" {
+		c.TablePage = ""
 	}
 	q := url.Values{}
-	for key, field := range c.fields() {
+	for key, field := range c.fieldsByParam() {
 		if *field != "" && key != name {
 			q.Set(key, *field)
 		}
@@ -75,47 +75,49 @@ func (c choice) But(name string) url.Values {
 	return q
 }
 
-// With returns the link to the same page with one field changed.
-func (c choice) With(name, value string) string {
-	q := c.But(name)
+// LinkWith returns the link to the same page with one field changed.
+func (c pageOptions) LinkWith(name, value string) string {
+	q := c.QueryWithout(name)
 	if value != "" {
 		q.Set(name, value)
 	}
 	return "?" + q.Encode()
 }
 
-// toMember returns what, with a name behind it, is the link to a member's details.
-func (c choice) toMember() string {
-	if q := c.But("member"); len(q) > 0 {
+// memberLinkPrefix returns what, with a name behind it, is the link to a member's details.
+func (c pageOptions) memberLinkPrefix() string {
+	if q := c.QueryWithout("member"); len(q) > 0 {
 		return "?" + q.Encode() + "&member="
 	}
 	return "?member="
 }
 
-// Every returns after how many seconds a browser without script is to ask anew; "": never. An explanation stays to be read.
-func (c choice) Every() string {
+// RefreshSeconds returns after how many seconds a browser without script is to ask anew; "": never. An explanation stays to be read.
+func (c pageOptions) RefreshSeconds() string {
 	switch {
-	case c.Refresh == "0", c.URL != "":
+	case c.Refresh == "0", c.ExplainURL != "":
 		return ""
 	case c.Refresh == "":
-		return refreshUsual
+		return defaultRefreshSeconds
 	}
 	return c.Refresh
 }
 
-// Slow reports whether the page is meant to grow old in a browser without script.
-func (c choice) Slow() bool { return c.Every() != "1" && c.Every() != refreshUsual }
+// RefreshesSlowly reports whether the page is meant to grow old in a browser without script.
+func (c pageOptions) RefreshesSlowly() bool {
+	return c.RefreshSeconds() != "1" && c.RefreshSeconds() != defaultRefreshSeconds
+}
 
-// finds reports whether filter and search leave the row.
-func (c *choice) finds(r *Row) bool {
-	if c.Only != "" && r.Condition != c.Only {
+// matchesRow reports whether filter and search leave the row.
+func (c *pageOptions) matchesRow(r *Row) bool {
+	if c.ConditionFilter != "" && r.Condition != c.ConditionFilter {
 		return false
 	}
-	if c.Find == "" {
+	if c.Search == "" {
 		return true
 	}
 	text := strings.ToLower(strings.Join([]string{r.Name, r.Farm, r.Zone, r.Address, string(r.State)}, " "))
-	for word := range strings.FieldsSeq(strings.ToLower(c.Find)) {
+	for word := range strings.FieldsSeq(strings.ToLower(c.Search)) {
 		if !strings.Contains(text, word) {
 			return false
 		}

@@ -36,26 +36,26 @@ func TestTheTableSortsAndFiltersByItsQuery(t *testing.T) {
 	}
 }
 
-func TestOnlyHarmlessNamesAreOfferedForPasting(t *testing.T) {
+func TestCommandsRequireShellSafeNames(t *testing.T) {
 	for name, want := range map[string]string{"www3": "backhand drain www3 --wait", "a;id": "", "$(id)": "", "--force": "", "*": "", "a b": "", "": ""} {
-		if got := strings.Join(Row{Name: name, Farm: "web", State: Up}.commands(), ""); got != want {
+		if got := strings.Join(Row{Name: name, Farm: "web", State: Up}.suggestedCommands(), ""); got != want {
 			t.Errorf("%q: %q", name, got)
 		}
 	}
 }
 
-func TestTanksShowWhatTellsLongNamesApart(t *testing.T) {
+func TestTilesTrimCommonAffixes(t *testing.T) {
 	for names, want := range map[string]string{
 		"web-1 web-2": "web-1", "shop-web-01.example.org shop-web-02.example.org": "01", "a.example.org .example.org": "a", "the-same-name the-same-name": "name",
 	} {
 		a, b, _ := strings.Cut(names, " ")
-		if front, back := commonEnds([]*Row{{Name: a}, {Name: b}}); a[front:len(a)-back] != want {
+		if front, back := commonAffixLengths([]*Row{{Name: a}, {Name: b}}); a[front:len(a)-back] != want {
 			t.Errorf("%s: %s", names, a[front:len(a)-back])
 		}
 	}
 }
 
-func TestExplainTakesWhatPeopleType(t *testing.T) {
+func TestExplainAcceptsPathsAndURLs(t *testing.T) {
 	h := NewHandler(Config{Source: seedSource, Now: fixed, Explain: func(host, target string, client netip.Addr) Explanation {
 		return Explanation{Answer: fmt.Sprint("[", host, " ", target, " ", client, "]"), Stages: []Stage{{Step: "byAge", Dropped: []Remark{{"www3", "old"}}}}}
 	}})
@@ -69,7 +69,7 @@ func TestExplainTakesWhatPeopleType(t *testing.T) {
 	}
 }
 
-func TestOpenPagesShareAFrameForLessThanASecond(t *testing.T) {
+func TestLivePagesShareCachedView(t *testing.T) {
 	at, asked := now, 0
 	h := NewHandler(Config{Now: func() time.Time { return at }, Source: func() (*node.Snapshot, Info) { asked++; return seedSource() }})
 	var got []int
@@ -82,7 +82,7 @@ func TestOpenPagesShareAFrameForLessThanASecond(t *testing.T) {
 	}
 }
 
-func TestThePageOfFiveHundredIsUnder100KiB(t *testing.T) {
+func TestPageWith500MembersIsUnder100KiB(t *testing.T) {
 	s := eventful(494, 20)
 	h := NewHandler(Config{Source: s.source, Now: s.clock})
 	size := func(name string) int { return ask(h, "GET", "/backhand/"+name).Body.Len() }
@@ -103,7 +103,7 @@ func TestWatchFitsTheTerminal(t *testing.T) {
 	golden(t, "watch.txt", []byte(b.String()))
 }
 
-func TestOfManyCertificatesThoseInTroubleAreShown(t *testing.T) {
+func TestUrgentCertificatesAreShownFirst(t *testing.T) {
 	s := newStage(1).play(1)
 	s.info.Certificates = slices.Repeat([]Certificate{{Names: []string{"well.test"}, Until: now.AddDate(0, 1, 0)}}, 1000)
 	s.info.Certificates[700].Error = "the authority says no"
@@ -118,8 +118,8 @@ func TestOfManyCertificatesThoseInTroubleAreShown(t *testing.T) {
 	}
 }
 
-// FuzzChoice: whatever the query is, there is a page, and its links lead to the same choice.
-func FuzzChoice(f *testing.F) {
+// FuzzPageOptions: whatever the query is, there is a page, and its links lead to the same choice.
+func FuzzPageOptions(f *testing.F) {
 	v := evilView()
 	for _, q := range []string{"as=table&sort=-&page=99999999999999999999", "refresh=+5&only=x", "find=%22><script>&member=%ff&all=events"} {
 		f.Add(q)
@@ -130,8 +130,8 @@ func FuzzChoice(f *testing.F) {
 		}
 		q, _ := url.ParseQuery(query)
 		q.Del("url")
-		if c := newChoice(q); newChoice(c.But("")) != c {
-			t.Fatalf("%+v comes back as %+v", c, newChoice(c.But("")))
+		if c := parsePageOptions(q); parsePageOptions(c.QueryWithout("")) != c {
+			t.Fatalf("%+v comes back as %+v", c, parsePageOptions(c.QueryWithout("")))
 		}
 	})
 }
@@ -167,7 +167,7 @@ func cpuTime(b *testing.B) time.Duration {
 
 // BenchmarkClients is what counting for the beat adds to a request.
 func BenchmarkClients(b *testing.B) {
-	c, o, began := new(clients), aRequest(), cpuTime(b)
+	c, o, began := new(clientCounters), aRequest(), cpuTime(b)
 	for b.Loop() {
 		c.observe(&o)
 	}

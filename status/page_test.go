@@ -40,7 +40,7 @@ func golden(t *testing.T, name string, got []byte) {
 	}
 }
 
-var templates = sync.OnceValues(parsePage)
+var templates = sync.OnceValues(parseTemplates)
 
 // render returns the page of a view, as that query chooses it.
 func render(t interface {
@@ -54,7 +54,7 @@ func render(t interface {
 		t.Fatal(err)
 	}
 	q, _ := url.ParseQuery(query) // as net/http has it
-	body, err := page{frame: &frame{View: v, prefix: DefaultPrefix}, Choice: newChoice(q), Viewer: v.Viewer}.render(tmpl)
+	body, err := page{cachedView: &cachedView{View: v, pathPrefix: DefaultPrefix}, Options: parsePageOptions(q), Viewer: v.Viewer}.render(tmpl)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +136,7 @@ func evilView() View {
 	info.Beats.Rejected = []Count{{evil(), 1}}
 	info.Keys, info.Findings = &Keys{Mode: evil(), Sealing: 1, Held: marks(1)}, []Finding{{Kind: evil(), Text: evil()}}
 	n.Services[0].Pushed = []node.Stat{{Name: evil()[:node.MaxStatName], Value: 1}}
-	n.Traffic = []node.Traffic{{Farm: evil(), Over: lately, Requests: 1, Errors: 1, Blamed: evil(), Reason: evil()}}
+	n.Traffic = []node.Traffic{{Farm: evil(), Over: rateWindow, Requests: 1, Errors: 1, Blamed: evil(), Reason: evil()}}
 	n.Release, n.By, n.Why = evil(), evil(), evil()
 	info.Certificates = []Certificate{{Names: []string{evil()}, Source: evil(), OrderedBy: evil(), Error: evil()}}
 	info.History = new(History)
@@ -151,7 +151,7 @@ func evilView() View {
 	}), info, now)
 }
 
-func TestNamesFromTheNetworkStayText(t *testing.T) {
+func TestUntrustedNamesAreEscaped(t *testing.T) {
 	v, name := evilView(), url.QueryEscape(evil())
 	for _, query := range []string{"", "as=table", "member=" + name + "&find=" + name + "&all=" + name} {
 		staysText(t, render(t, v, query))
@@ -184,7 +184,7 @@ func staysText(t *testing.T, page []byte) {
 	}
 }
 
-func TestThePageNeedsNothingFromElsewhere(t *testing.T) {
+func TestPageHasNoExternalResources(t *testing.T) {
 	all := elements(t, render(t, NewView(seedCluster(), seedInfo(), now), ""))
 	for _, tag := range []string{"link", "script", "a"} {
 		for _, n := range all[tag] {
@@ -202,7 +202,7 @@ func TestThePageNeedsNothingFromElsewhere(t *testing.T) {
 	}
 }
 
-func TestTheTableCanBeHeard(t *testing.T) {
+func TestTableIsAccessibleToScreenReaders(t *testing.T) {
 	theTablesCanBeHeard(t, NewView(seedCluster(), seedInfo(), now))
 	s, info := farmsCluster()
 	theTablesCanBeHeard(t, NewView(s, info, now))
@@ -220,14 +220,14 @@ func theTablesCanBeHeard(t *testing.T, v View) {
 		}
 	}
 	for _, tr := range all["tr"] {
-		state, condition := attr(tr, "data-state"), Condition(attr(tr, "class")).word()
+		state, condition := attr(tr, "data-state"), Condition(attr(tr, "class")).label()
 		if state != "" && !strings.Contains(text(tr), state) && !strings.Contains(text(tr), condition) {
 			t.Errorf("row %q is %s by colour only", attr(tr, "data-name"), state)
 		}
 	}
 }
 
-func TestRowsTellTheirStateToStyleSheets(t *testing.T) {
+func TestRowsExposeStateToCSS(t *testing.T) {
 	rows := elements(t, render(t, NewView(seedCluster(), seedInfo(), now), "as=table"))["tr"]
 	got := map[string]string{}
 	for _, tr := range rows {
@@ -276,13 +276,13 @@ func TestRefreshForBrowsersWithoutScript(t *testing.T) {
 	}
 }
 
-func TestABrokenPageIsAnErrorAndNotHalfAPage(t *testing.T) {
-	tmpl, err := parsePage()
+func TestRenderErrorReturnsNoPartialPage(t *testing.T) {
+	tmpl, err := parseTemplates()
 	if err != nil {
 		t.Fatal(err)
 	}
 	// An id that is too short makes the template fail in the middle.
-	if body, err := (page{frame: &frame{}}).render(tmpl); err == nil || body != nil {
+	if body, err := (page{cachedView: &cachedView{}}).render(tmpl); err == nil || body != nil {
 		t.Errorf("%d bytes, error %v", len(body), err)
 	}
 }

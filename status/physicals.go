@@ -22,11 +22,11 @@ type Standing struct {
 }
 
 func newStanding(s *node.Standing) *Standing {
-	return &Standing{Off: s.Off, Drain: s.Drain, Down: s.Down, Out: s.Out, Why: clean(s.Why), Since: s.Since.Round(0)}
+	return &Standing{Off: s.Off, Drain: s.Drain, Down: s.Down, Out: s.Out, Why: sanitize(s.Why), Since: s.Since.Round(0)}
 }
 
-// words are the three states in mod_athena's words: "on, up, in".
-func (s *Standing) words() string {
+// flagsText are the three states in mod_athena's flagsText: "on, up, in".
+func (s *Standing) flagsText() string {
 	word := func(is bool, yes, no string) string {
 		if is {
 			return yes
@@ -52,15 +52,15 @@ func newForwards(f node.Forwards) *Forwards {
 // forwardText writes a forward as the file has it, less a password.
 func forwardText(f node.Forward) string {
 	if f.URL != nil {
-		return clean(f.URL.Redacted())
+		return sanitize(f.URL.Redacted())
 	}
-	return clean(f.Farm)
+	return sanitize(f.Farm)
 }
 
 // fillPhysical fills in what the file says of a physical beyond its address, and what was said of it.
 func (r *Row) fillPhysical(p *node.Physical, now time.Time) {
 	r.Standing, r.Forwards = newStanding(&p.Standing), newForwards(p.Forwards)
-	r.Capacity, r.Weight, r.Labels = finite(p.Capacity), finite(cmp.Or(p.Weight, 1)), newLabels(p.Labels)
+	r.Capacity, r.Weight, r.Labels = finiteOrZero(p.Capacity), finiteOrZero(cmp.Or(p.Weight, 1)), newLabels(p.Labels)
 	if !p.Updated.IsZero() {
 		age := max(0, now.Sub(p.Updated)).Seconds()
 		r.UpdateAge = &age
@@ -89,38 +89,38 @@ func newStats(m *node.Member, now time.Time) []Stat {
 		if !s.At.IsZero() {
 			age = max(0, now.Sub(s.At))
 		}
-		out = append(out, Stat{Name: clean(s.Name), Value: finite(s.Value), Age: age.Seconds()})
+		out = append(out, Stat{Name: sanitize(s.Name), Value: finiteOrZero(s.Value), Age: age.Seconds()})
 	}
 	return out
 }
 
-// shownStats is how many statistics of a member the page and the terminal show. There may be 64; all are in the JSON.
-const shownStats = 4
+// maxShownStats is how many statistics of a member the page and the terminal show. There may be 64; all are in the JSON.
+const maxShownStats = 4
 
-// pushed lists what programs push: "queue 3, threads 12, 5 more".
-func (r Row) pushed() string {
+// statsCell lists what programs push: "queue 3, threads 12, 5 more".
+func (r Row) statsCell() string {
 	var words []string
-	for _, s := range r.Stats[:min(len(r.Stats), shownStats)] {
-		words = append(words, s.Name+" "+plain(s.Value))
+	for _, s := range r.Stats[:min(len(r.Stats), maxShownStats)] {
+		words = append(words, s.Name+" "+formatStatValue(s.Value))
 	}
 	if more := len(r.Stats) - len(words); more > 0 {
-		words = append(words, number(uint64(more))+" more")
+		words = append(words, formatCount(uint64(more))+" more")
 	}
 	return strings.Join(words, ", ")
 }
 
-// plain writes a figure of which nobody knows what it is: whole numbers as such, of others four digits.
-func plain(v float64) string {
+// formatStatValue writes a figure of which nobody knows what it is: whole numbers as such, of others four digits.
+func formatStatValue(v float64) string {
 	if v == math.Trunc(v) && math.Abs(v) < 1e12 {
 		return strconv.FormatFloat(v, 'f', 0, 64)
 	}
 	return strconv.FormatFloat(v, 'g', 4, 64)
 }
 
-// standing lists the three states of a physical, or "" of a node, whose own agent decides.
-func (r Row) standing() string {
+// flagsCell lists the three states of a physical, or "" of a node, whose own agent decides.
+func (r Row) flagsCell() string {
 	if r.Standing == nil {
 		return ""
 	}
-	return r.Standing.words()
+	return r.Standing.flagsText()
 }

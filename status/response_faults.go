@@ -33,23 +33,23 @@ type FaultCount struct {
 
 // Names of members come from the network, and paths from clients. Beyond so many counts, all further members share one name.
 const (
-	maxFaults    = 512
-	maxFaultPath = 200 // bytes
+	maxFaultCounters = 512
+	maxFaultPath     = 200 // bytes
 )
 
-// faultLasts is for how long after the last one the faults of a member are a finding.
-const faultLasts = time.Hour
+// faultFindingTTL is for how long after the last one the faults of a member are a finding.
+const faultFindingTTL = time.Hour
 
 // FindingAnswers is the kind of the findings that tell of faults in answers.
 const FindingAnswers = "answers"
 
 // faults counts what was wrong with answers. Only such requests come here.
-type faultCounts struct {
+type faultCollector struct {
 	now  func() time.Time
 	desc *prometheus.Desc
 
-	mu  sync.Mutex
-	all map[faultKey]*FaultCount
+	mu     sync.Mutex
+	counts map[faultKey]*FaultCount
 }
 
 type faultKey struct {
@@ -57,52 +57,52 @@ type faultKey struct {
 	refused            bool
 }
 
-func newFaultCounts(now func() time.Time) *faultCounts {
-	return &faultCounts{now: now, all: map[faultKey]*FaultCount{}, desc: prometheus.NewDesc("backhand_answer_faults_total",
+func newFaultCollector(now func() time.Time) *faultCollector {
+	return &faultCollector{now: now, counts: map[faultKey]*FaultCount{}, desc: prometheus.NewDesc("backhand_answer_faults_total",
 		"Malformed responses from members, by kind of fault. The result is mended if the response "+
 			"was unambiguous and was normalized, or refused if it was rejected.",
 		[]string{"farm", "member", "kind", "result"}, nil)}
 }
 
-func (c *faultCounts) observe(path string, faults []Fault) {
+func (c *faultCollector) observe(path string, faults []Fault) {
 	now := c.now().Round(0)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, f := range faults {
 		key := faultKey{f.Farm, f.Member, f.Kind, f.Refused}
-		n := c.all[key]
-		if n == nil && len(c.all) >= maxFaults {
-			key = faultKey{otherName, otherName, otherName, f.Refused}
+		n := c.counts[key]
+		if n == nil && len(c.counts) >= maxFaultCounters {
+			key = faultKey{overflowLabel, overflowLabel, overflowLabel, f.Refused}
 			f.Text = "Too many members to list separately."
-			n = c.all[key]
+			n = c.counts[key]
 		}
 		if n == nil {
 			key.farm, key.member, key.kind = strings.Clone(key.farm), strings.Clone(key.member), strings.Clone(key.kind)
-			n = &FaultCount{Farm: clean(key.farm), Member: clean(key.member), Kind: clean(key.kind), Text: f.Text, Refused: f.Refused}
-			c.all[key] = n
+			n = &FaultCount{Farm: sanitize(key.farm), Member: sanitize(key.member), Kind: sanitize(key.kind), Text: f.Text, Refused: f.Refused}
+			c.counts[key] = n
 		}
 		n.N++
 		n.Last = now
-		n.Path = clean(strings.Clone(path[:min(len(path), maxFaultPath)]))
+		n.Path = sanitize(strings.Clone(path[:min(len(path), maxFaultPath)]))
 	}
 }
 
 // list returns the counts, those of a member together.
-func (c *faultCounts) list() []FaultCount {
+func (c *faultCollector) list() []FaultCount {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	all := make([]FaultCount, 0, len(c.all))
-	for _, n := range c.all {
+	all := make([]FaultCount, 0, len(c.counts))
+	for _, n := range c.counts {
 		all = append(all, *n)
 	}
 	slices.SortFunc(all, func(a, b FaultCount) int {
-		return cmp.Or(strings.Compare(a.Farm, b.Farm), strings.Compare(a.Member, b.Member), strings.Compare(a.result(), b.result()),
+		return cmp.Or(strings.Compare(a.Farm, b.Farm), strings.Compare(a.Member, b.Member), strings.Compare(a.resultLabel(), b.resultLabel()),
 			strings.Compare(a.Kind, b.Kind))
 	})
 	return all
 }
 
-func (n *FaultCount) result() string {
+func (n *FaultCount) resultLabel() string {
 	if n.Refused {
 		return "refused"
 	}
@@ -110,13 +110,13 @@ func (n *FaultCount) result() string {
 }
 
 // Describe implements [prometheus.Collector].
-func (c *faultCounts) Describe(ch chan<- *prometheus.Desc) { ch <- c.desc }
+func (c *faultCollector) Describe(ch chan<- *prometheus.Desc) { ch <- c.desc }
 
 // Collect implements [prometheus.Collector].
-func (c *faultCounts) Collect(ch chan<- prometheus.Metric) {
-	e := emitter{ch: ch, seen: map[seriesKey]bool{}}
+func (c *faultCollector) Collect(ch chan<- prometheus.Metric) {
+	e := metricEmitter{ch: ch, seen: map[seriesKey]bool{}}
 	for _, n := range c.list() {
-		e.counter(c.desc, n.N, n.Farm, n.Member, n.Kind, n.result())
+		e.counter(c.desc, n.N, n.Farm, n.Member, n.Kind, n.resultLabel())
 	}
 }
 
@@ -129,7 +129,7 @@ func faultFindings(all []FaultCount, now time.Time) (out []Finding) {
 	for i := 0; i < len(all); {
 		first, kinds, path, last := all[i], []string{}, "", time.Time{}
 		for ; i < len(all) && all[i].Farm == first.Farm && all[i].Member == first.Member && all[i].Refused == first.Refused; i++ {
-			if now.Sub(all[i].Last) > faultLasts {
+			if now.Sub(all[i].Last) > faultFindingTTL {
 				continue
 			}
 			kinds = append(kinds, fmt.Sprintf("%s %d", all[i].Kind, all[i].N))

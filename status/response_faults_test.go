@@ -13,7 +13,7 @@ func lineEnds(member string, refused bool) Fault {
 	return Fault{Farm: "web", Member: member, Kind: "bare_lf", Text: "A line does not end with CR LF.", Refused: refused}
 }
 
-func TestFaultsOfAnswersAreCountedByMember(t *testing.T) {
+func TestResponseFaultsAreCountedByMember(t *testing.T) {
 	m := seedMetrics()
 	old := lineEnds("app01", false)
 	m.Observe(Observation{Path: "/a", Faults: []Fault{old, {Farm: "web", Member: "app01", Kind: "status", Text: "Odd."}}})
@@ -41,7 +41,7 @@ func TestFaultsOfAnswersAreCountedByMember(t *testing.T) {
 }
 
 // Each member of whose answers something was wrong within the last hour is a finding, with what is to be done.
-func TestFaultsOfAnswersAreFindings(t *testing.T) {
+func TestResponseFaultsBecomeFindings(t *testing.T) {
 	s, info := seedSource()
 	now := fixed()
 	info.Faults = []FaultCount{
@@ -67,19 +67,19 @@ func TestFaultsOfAnswersAreFindings(t *testing.T) {
 }
 
 // Names come from the network: neither the counts nor the findings grow without end.
-func TestFaultsOfAnswersAreBounded(t *testing.T) {
+func TestResponseFaultsAreBounded(t *testing.T) {
 	m := seedMetrics()
-	for i := range 3 * maxFaults {
+	for i := range 3 * maxFaultCounters {
 		m.Observe(Observation{Path: "/", Faults: []Fault{lineEnds(fmt.Sprintf("app%04d", i), false)}})
 	}
 	all := m.Faults()
 	others := all[0]
-	if len(all) != maxFaults+1 || others.Member != otherName || others.N != 2*maxFaults {
+	if len(all) != maxFaultCounters+1 || others.Member != overflowLabel || others.N != 2*maxFaultCounters {
 		t.Errorf("%d counts; %+v", len(all), others)
 	}
 	findings := faultFindings(all, fixed())
 	last := findings[len(findings)-1].Text
-	if want := fmt.Sprintf("%d more members", maxFaults+1-maxFaultFindings); len(findings) != maxFaultFindings+1 || !strings.HasPrefix(last, want) {
+	if want := fmt.Sprintf("%d more members", maxFaultCounters+1-maxFaultFindings); len(findings) != maxFaultFindings+1 || !strings.HasPrefix(last, want) {
 		t.Errorf("%d findings, the last is %q, want %s", len(findings), last, want)
 	}
 }

@@ -13,48 +13,48 @@ import (
 	"unicode/utf8"
 )
 
-// maxCell is how many characters of a name a column of the table shows.
-const maxCell = 32
+// maxCellWidth is how many characters of a name a column of the table shows.
+const maxCellWidth = 32
 
-// column is one of the table for a terminal.
-type column struct {
-	title string
-	right bool // figures stand under their last digit
-	// rank says which columns go first if the terminal is too narrow: those with the highest.
-	rank int
-	cell func(v *View, r Row) string
+// textColumn is one of the table for a terminal.
+type textColumn struct {
+	title      string
+	alignRight bool // figures stand under their last digit
+	// dropPriority says which columns go first if the terminal is too narrow: those with the highest.
+	dropPriority int
+	cell         func(v *View, r Row) string
 }
 
-func columns() []column {
+func memberColumns() []textColumn {
 	host := func(f func(v *View, h *Host) string) func(*View, Row) string {
 		return func(v *View, r Row) string { return r.hostCell(func(h *Host) string { return f(v, h) }) }
 	}
 	row := func(f func(Row) string) func(*View, Row) string {
 		return func(_ *View, r Row) string { return f(r) }
 	}
-	return []column{
+	return []textColumn{
 		{"#", true, 2, row(func(r Row) string { return strconv.Itoa(r.Entry) })},
-		{"HOSTNAME", false, 0, row(Row.label)},
-		{"FARM", false, 3, row(func(r Row) string { return orNone(r.Farm) })},
+		{"HOSTNAME", false, 0, row(Row.nameCell)},
+		{"FARM", false, 3, row(func(r Row) string { return orMissing(r.Farm) })},
 		{"STATE", false, 0, row(func(r Row) string { return string(r.State) })},
-		{"CANDIDATE", false, 1, row(Row.choice)},
-		{"AGE", true, 1, row(Row.age)},
-		{"KEY", false, 4, row(Row.seal)},
-		{"ADDRESS", false, 5, row(func(r Row) string { return orNone(r.Address) })},
-		{"TOTAL MEM", true, 11, host(func(_ *View, h *Host) string { return memory(h.MemTotal) })},
-		{"AVAIL MEM", true, 8, host(func(_ *View, h *Host) string { return memory(h.MemAvailable) })},
-		{"READY/TOTAL", true, 9, row(Row.workers)},
-		{"~MS/REQ [#REQ]", true, 7, row(Row.serveTime)},
-		{"SPEED", true, 12, row(Row.speed)},
+		{"CANDIDATE", false, 1, row(Row.candidateCell)},
+		{"AGE", true, 1, row(Row.ageCell)},
+		{"KEY", false, 4, row(Row.keyCell)},
+		{"ADDRESS", false, 5, row(func(r Row) string { return orMissing(r.Address) })},
+		{"TOTAL MEM", true, 11, host(func(_ *View, h *Host) string { return formatBytes(h.MemTotal) })},
+		{"AVAIL MEM", true, 8, host(func(_ *View, h *Host) string { return formatBytes(h.MemAvailable) })},
+		{"READY/TOTAL", true, 9, row(Row.workersCell)},
+		{"~MS/REQ [#REQ]", true, 7, row(Row.serveTimeCell)},
+		{"SPEED", true, 12, row(Row.speedCell)},
 		{"CPUS", true, 10, host(func(_ *View, h *Host) string { return strconv.Itoa(h.CPUs) })},
-		{"LOAD/HWM", true, 5, host(func(v *View, h *Host) string { return ratio(h.Load) + "/" + highWater(v.HighWater) })},
-		{"CPU IDLE", true, 6, host(func(_ *View, h *Host) string { return percent(h.CPUIdle) })},
-		{"IN FLIGHT", true, 5, row(Row.inFlight)},
-		{"FROM HERE", true, 8, row(Row.fromHere)},
-		{"SHARE", true, 2, row(Row.requests)},
-		{"FLAGS", false, 6, row(Row.standing)},
-		{"PUSHED", false, 12, row(Row.pushed)},
-		{"ZONE, LABELS", false, 13, row(Row.place)},
+		{"LOAD/HWM", true, 5, host(func(v *View, h *Host) string { return formatDecimal(h.Load) + "/" + formatHighWater(v.HighWater) })},
+		{"CPU IDLE", true, 6, host(func(_ *View, h *Host) string { return formatPercent(h.CPUIdle) })},
+		{"IN FLIGHT", true, 5, row(Row.inFlightCell)},
+		{"FROM HERE", true, 8, row(Row.outstandingCell)},
+		{"SHARE", true, 2, row(Row.requestsCell)},
+		{"FLAGS", false, 6, row(Row.flagsCell)},
+		{"PUSHED", false, 12, row(Row.statsCell)},
+		{"ZONE, LABELS", false, 13, row(Row.zoneAndLabelsCell)},
 		{"REASON", false, 4, row(func(r Row) string { return r.Why })},
 	}
 }
@@ -64,32 +64,32 @@ func columns() []column {
 // an agent of who knows which version, so it is cleaned once more.
 func (v View) WriteTable(w io.Writer, width int) error {
 	b := bufio.NewWriter(w)
-	line := func(format string, args ...any) { wrap(b, clean(fmt.Sprintf(format, args...)), width) }
+	line := func(format string, args ...any) { writeWrapped(b, sanitize(fmt.Sprintf(format, args...)), width) }
 	v.writeVerdict(b, width)
-	line("%s as seen by %s: %s", v.Cluster, v.Agent.Name, v.headline())
-	line("backhand %s, up for %s, %s requests, %s beats sent, %s received%s", v.Agent.Version, span(v.Agent.Uptime),
-		number(v.Requests), number(v.Beats.Sent), number(v.Beats.Received), v.Beats.refused())
+	line("%s as seen by %s: %s", v.Cluster, v.Agent.Name, v.clusterSummary())
+	line("backhand %s, up for %s, %s requests, %s beats sent, %s received%s", v.Agent.Version, formatSeconds(v.Agent.Uptime),
+		formatCount(v.Requests), formatCount(v.Beats.Sent), formatCount(v.Beats.Received), v.Beats.rejectedText())
 	if v.Note != "" {
 		line("note: %s", v.Note)
 	}
 	for _, f := range v.Findings {
-		line("finding: %s", strings.TrimSpace(f.Text+" "+inBrackets(v.forHow(f))))
+		line("finding: %s", strings.TrimSpace(f.Text+" "+parenthesize(v.findingAgeText(f))))
 	}
 	for _, f := range v.Outlook {
 		line("notice: %s", f.Text)
 	}
-	certificates := v.urgentCertificates(choice{})
+	certificates := v.urgentCertificates(pageOptions{})
 	for _, c := range certificates.List {
-		line("certificate: %s", c.line(v.Now))
+		line("certificate: %s", c.terminalLine(v.Now))
 	}
-	if certificates.More > 0 {
-		line("%s more certificates are listed by --json.", number(uint64(certificates.More)))
+	if certificates.Omitted > 0 {
+		line("%s more certificates are listed by --json.", formatCount(uint64(certificates.Omitted)))
 	}
 	for _, w := range v.Warnings {
 		line("warning: %s", w)
 	}
 	if v.Keys != nil {
-		line("keys: %s", v.Keys.headline())
+		line("keys: %s", v.Keys.modeSummary())
 		for _, s := range v.Keys.Summary {
 			line("keys: %s", s)
 		}
@@ -98,57 +98,57 @@ func (v View) WriteTable(w io.Writer, width int) error {
 	if len(v.Rows) == 0 {
 		line("No members yet.")
 	} else {
-		writeRows(b, v.memberCells(), width)
+		writeTextTable(b, v.memberTable(), width)
 	}
 	if v.Unlisted > 0 {
-		line("%s more nodes are not listed because no chain on this agent uses them.", number(uint64(v.Unlisted)))
+		line("%s more nodes are not listed because no chain on this agent uses them.", formatCount(uint64(v.Unlisted)))
 	}
 	if v.Omitted > 0 {
-		line("%s more rows are not shown.", number(uint64(v.Omitted)))
+		line("%s more rows are not shown.", formatCount(uint64(v.Omitted)))
 	}
 	if len(v.AllFarms) > 0 {
 		fmt.Fprintln(b)
-		writeRows(b, v.userCells(), width)
+		writeTextTable(b, v.trafficTable(), width)
 	}
 	if len(v.Farms) > 0 {
 		fmt.Fprintln(b)
-		writeRows(b, v.farmCells(), width)
+		writeTextTable(b, v.farmTable(), width)
 	}
 	if v.MoreFarms > 0 {
-		line("%s more farms are not shown.", number(uint64(v.MoreFarms)))
+		line("%s more farms are not shown.", formatCount(uint64(v.MoreFarms)))
 	}
 	if len(v.Routes) > 0 {
 		fmt.Fprintln(b)
-		writeRows(b, v.routeCells(), width)
+		writeTextTable(b, v.routeTable(), width)
 	}
 	return b.Flush()
 }
 
-// grid is a table before it is written: each row has a cell for each column.
-type grid struct {
-	columns []column
+// textTable is a table before it is written: each row has a cell for each column.
+type textTable struct {
+	columns []textColumn
 	rows    [][]string
 }
 
-func (v *View) memberCells() grid {
+func (v *View) memberTable() textTable {
 	has := map[string]bool{"KEY": v.Keys != nil}
 	for _, r := range v.Rows {
-		has["ZONE, LABELS"] = has["ZONE, LABELS"] || r.place() != ""
-		has["FLAGS"] = has["FLAGS"] || r.standing() != ""
+		has["ZONE, LABELS"] = has["ZONE, LABELS"] || r.zoneAndLabelsCell() != ""
+		has["FLAGS"] = has["FLAGS"] || r.flagsCell() != ""
 		has["PUSHED"] = has["PUSHED"] || len(r.Stats) > 0
 	}
-	g := grid{columns: columns()}
+	g := textTable{columns: memberColumns()}
 	for _, title := range []string{"KEY", "FLAGS", "PUSHED", "ZONE, LABELS"} {
 		if !has[title] {
-			g.columns = slices.DeleteFunc(g.columns, func(c column) bool { return c.title == title })
+			g.columns = slices.DeleteFunc(g.columns, func(c textColumn) bool { return c.title == title })
 		}
 	}
 	for _, r := range v.Rows {
 		cells := make([]string, len(g.columns))
 		for i, c := range g.columns {
-			cells[i] = clean(c.cell(v, r))
+			cells[i] = sanitize(c.cell(v, r))
 			if c.title != "REASON" && c.title != "PUSHED" {
-				cells[i] = cut(cells[i], maxCell)
+				cells[i] = truncate(cells[i], maxCellWidth)
 			}
 		}
 		g.rows = append(g.rows, cells)
@@ -156,32 +156,32 @@ func (v *View) memberCells() grid {
 	return g
 }
 
-func (v *View) routeCells() grid {
-	g := grid{columns: []column{
+func (v *View) routeTable() textTable {
+	g := textTable{columns: []textColumn{
 		{title: "ROUTE"},
-		{title: "FARM", rank: 1},
-		{title: "CANDIDATES", right: true, rank: 1},
-		{title: "REQUESTS", right: true, rank: 2},
-		{title: "NO MEMBER", right: true, rank: 3},
-		{title: "FALLBACK", rank: 4},
-		{title: "K", right: true, rank: 5},
-		{title: "CHAIN", rank: 6},
+		{title: "FARM", dropPriority: 1},
+		{title: "CANDIDATES", alignRight: true, dropPriority: 1},
+		{title: "REQUESTS", alignRight: true, dropPriority: 2},
+		{title: "NO MEMBER", alignRight: true, dropPriority: 3},
+		{title: "FALLBACK", dropPriority: 4},
+		{title: "K", alignRight: true, dropPriority: 5},
+		{title: "CHAIN", dropPriority: 6},
 	}}
 	for _, r := range v.Routes {
 		candidates := fmt.Sprintf("%d of %d", r.Candidates, r.Members)
 		if r.Farm == "" { // it answers by itself
-			r.Farm, candidates = none, none
+			r.Farm, candidates = missingValue, missingValue
 		}
 		g.rows = append(g.rows, []string{
-			cut(clean(r.Name), maxCell), cut(clean(r.farm()), maxCell), candidates,
-			number(r.Requests), number(r.Empty), clean(orNone(r.WhenEmpty)), r.k(), clean(strings.Join(r.Chain, ", ")),
+			truncate(sanitize(r.Name), maxCellWidth), truncate(sanitize(r.farmLabel()), maxCellWidth), candidates,
+			formatCount(r.Requests), formatCount(r.Empty), sanitize(orMissing(r.WhenEmpty)), r.requestsPerBeatText(), sanitize(strings.Join(r.Chain, ", ")),
 		})
 	}
 	return g
 }
 
-// writeRows writes a table, less the columns that it has no room for. The last column is cut off rather than left out.
-func writeRows(b *bufio.Writer, g grid, width int) {
+// writeTextTable writes a table, less the columns that it has no room for. The last column is cut off rather than left out.
+func writeTextTable(b *bufio.Writer, g textTable, width int) {
 	widths := make([]int, len(g.columns))
 	for i, c := range g.columns {
 		widths[i] = utf8.RuneCountInString(c.title)
@@ -189,7 +189,7 @@ func writeRows(b *bufio.Writer, g grid, width int) {
 			widths[i] = max(widths[i], utf8.RuneCountInString(r[i]))
 		}
 	}
-	shown := fit(g.columns, widths, width)
+	shown := fitColumns(g.columns, widths, width)
 	titles := make([]string, len(g.columns))
 	for i, c := range g.columns {
 		titles[i] = c.title
@@ -204,18 +204,18 @@ func writeRows(b *bufio.Writer, g grid, width int) {
 				l.WriteString("  ")
 			}
 			pad := strings.Repeat(" ", widths[i]-utf8.RuneCountInString(cell))
-			if g.columns[i].right {
+			if g.columns[i].alignRight {
 				l.WriteString(pad + cell)
 			} else {
 				l.WriteString(cell + pad)
 			}
 		}
-		fmt.Fprintln(b, cut(strings.TrimRight(l.String(), " "), width))
+		fmt.Fprintln(b, truncate(strings.TrimRight(l.String(), " "), width))
 	}
 }
 
-// fit returns which columns there is room for.
-func fit(columns []column, widths []int, width int) []bool {
+// fitColumns returns which columns there is room for.
+func fitColumns(columns []textColumn, widths []int, width int) []bool {
 	shown := make([]bool, len(columns))
 	need := -2
 	for i := range shown {
@@ -223,12 +223,12 @@ func fit(columns []column, widths []int, width int) []bool {
 		need += 2 + widths[i]
 	}
 	last := len(columns) - 1 // text of any length: what is cut off of it does not count
-	const least = 12
-	need -= max(0, widths[last]-least)
+	const minLastWidth = 12
+	need -= max(0, widths[last]-minLastWidth)
 	for width > 0 && need > width {
 		worst := -1
 		for i, c := range columns {
-			if shown[i] && c.rank > 0 && (worst < 0 || c.rank > columns[worst].rank) {
+			if shown[i] && c.dropPriority > 0 && (worst < 0 || c.dropPriority > columns[worst].dropPriority) {
 				worst = i
 			}
 		}
@@ -238,21 +238,21 @@ func fit(columns []column, widths []int, width int) []bool {
 		shown[worst] = false
 		need -= 2 + widths[worst]
 		if worst == last {
-			need += max(0, widths[last]-least)
+			need += max(0, widths[last]-minLastWidth)
 		}
 	}
 	return shown
 }
 
-// wrap writes a text in lines of that many characters, all but the first indented; 0 is one line.
-func wrap(b *bufio.Writer, text string, width int) {
+// writeWrapped writes a text in lines of that many characters, all but the first indented; 0 is one line.
+func writeWrapped(b *bufio.Writer, text string, width int) {
 	const indent = "    "
 	l, n := "", 0 // the line so far and its characters
 	for word := range strings.SplitSeq(text, " ") {
-		word = cut(word, max(0, width-len(indent)))
+		word = truncate(word, max(0, width-len(indent)))
 		w := utf8.RuneCountInString(word)
 		if width > 0 && n > len(indent) && n+1+w > width {
-			fmt.Fprintln(b, cut(l, width))
+			fmt.Fprintln(b, truncate(l, width))
 			l, n = indent+word, len(indent)+w
 			continue
 		}
@@ -261,59 +261,59 @@ func wrap(b *bufio.Writer, text string, width int) {
 		}
 		l, n = l+word, n+w
 	}
-	fmt.Fprintln(b, cut(l, width))
+	fmt.Fprintln(b, truncate(l, width))
 }
 
-// cut shortens a text to that many characters; 0 is all.
-func cut(s string, width int) string {
+// truncate shortens a text to that many characters; 0 is all.
+func truncate(s string, width int) string {
 	if width <= 0 || utf8.RuneCountInString(s) <= width {
 		return s
 	}
 	return string([]rune(s)[:width-1]) + "…"
 }
 
-func inBrackets(s string) string {
+func parenthesize(s string) string {
 	if s == "" {
 		return ""
 	}
 	return "(" + s + ")"
 }
 
-func orNone(s string) string {
+func orMissing(s string) string {
 	if s == "" {
-		return none
+		return missingValue
 	}
 	return s
 }
 
-// label is the name with what is special about the row.
-func (r Row) label() string {
+// nameCell is the name with what is special about the row.
+func (r Row) nameCell() string {
 	switch {
 	case r.Self:
-		return cut(r.Name, maxCell-7) + " (self)"
+		return truncate(r.Name, maxCellWidth-7) + " (self)"
 	case r.Physical:
-		return cut(r.Name, maxCell-11) + " (physical)"
+		return truncate(r.Name, maxCellWidth-11) + " (physical)"
 	case r.Untrusted:
-		return cut(r.Name, maxCell-12) + " (untrusted)"
+		return truncate(r.Name, maxCellWidth-12) + " (untrusted)"
 	case r.Direct:
-		return cut(r.Name, maxCell-9) + " (direct)"
+		return truncate(r.Name, maxCellWidth-9) + " (direct)"
 	}
 	return r.Name
 }
 
-func (r Row) fromHere() string {
+func (r Row) outstandingCell() string {
 	if r.Farm == "" {
-		return none
+		return missingValue
 	}
 	return strconv.FormatInt(r.Outstanding, 10)
 }
 
-// refused lists the beats that were not taken.
-func (b Beats) refused() string {
+// rejectedText lists the beats that were not taken.
+func (b Beats) rejectedText() string {
 	var text strings.Builder
 	for _, c := range b.Rejected {
 		if c.N > 0 {
-			text.WriteString(fmt.Sprintf(", %s rejected: %s", number(c.N), c.Name))
+			text.WriteString(fmt.Sprintf(", %s rejected: %s", formatCount(c.N), c.Name))
 		}
 	}
 	return text.String()
@@ -324,44 +324,44 @@ func (v *View) writeVerdict(b *bufio.Writer, width int) {
 	if v.Verdict.Text == "" {
 		return
 	}
-	wrap(b, clean(v.Verdict.Text), width)
+	writeWrapped(b, sanitize(v.Verdict.Text), width)
 	for _, c := range v.Verdict.Causes {
-		when := since(c.Since, v.Now)
+		when := formatSince(c.Since, v.Now)
 		if !c.Until.IsZero() {
-			when = "ended at " + clock(c.Until, v.Now)
+			when = "ended at " + formatTimeOfDay(c.Until, v.Now)
 		}
-		wrap(b, clean(fmt.Sprintf("- %s: %s (%s)", cmp.Or(c.who(), v.Agent.Name), c.What, when)), width)
+		writeWrapped(b, sanitize(fmt.Sprintf("- %s: %s (%s)", cmp.Or(c.subjectText(), v.Agent.Name), c.What, when)), width)
 	}
-	errors := rate(v.Errors) + " errors/s"
+	errors := formatRate(v.Errors) + " errors/s"
 	if !v.ErrorFree.IsZero() {
-		errors = "no errors " + since(v.ErrorFree, v.Now)
+		errors = "no errors " + formatSince(v.ErrorFree, v.Now)
 	}
-	wrap(b, fmt.Sprintf("%s requests/s at %s, %s", rate(v.Rate), plural(v.Fronts, "load balancer"), errors), width)
+	writeWrapped(b, fmt.Sprintf("%s requests/s at %s, %s", formatRate(v.Rate), pluralize(v.Fronts, "load balancer"), errors), width)
 	fmt.Fprintln(b)
 }
 
-// userCells is the table of how the users of each farm fare.
-func (v *View) userCells() grid {
-	g := grid{columns: []column{
+// trafficTable is the table of how the users of each farm fare.
+func (v *View) trafficTable() textTable {
+	g := textTable{columns: []textColumn{
 		{title: "TRAFFIC TO"},
-		{title: "REQUESTS/S", right: true, rank: 2},
-		{title: "ERRORS/S", right: true},
-		{title: "P50", right: true, rank: 5},
-		{title: "P99", right: true, rank: 3},
-		{title: "AVAILABLE", right: true, rank: 1},
-		{title: "BUSY", right: true, rank: 6},
-		{title: "SPARE", right: true, rank: 4},
+		{title: "REQUESTS/S", alignRight: true, dropPriority: 2},
+		{title: "ERRORS/S", alignRight: true},
+		{title: "P50", alignRight: true, dropPriority: 5},
+		{title: "P99", alignRight: true, dropPriority: 3},
+		{title: "AVAILABLE", alignRight: true, dropPriority: 1},
+		{title: "BUSY", alignRight: true, dropPriority: 6},
+		{title: "SPARE", alignRight: true, dropPriority: 4},
 	}}
 	for _, f := range v.AllFarms {
-		busy, spare := none, none
+		busy, spare := missingValue, missingValue
 		if f.Busy != nil {
-			busy = percent(*f.Busy)
+			busy = formatPercent(*f.Busy)
 		}
 		if f.Spare != nil {
 			spare = strconv.Itoa(*f.Spare)
 		}
 		g.rows = append(g.rows, []string{
-			cut(clean(f.Name), maxCell), rate(f.Rate), rate(f.Errors), wait(f.P50), wait(f.P99), fmt.Sprintf("%d of %d", f.CanServe, f.Members), busy, spare,
+			truncate(sanitize(f.Name), maxCellWidth), formatRate(f.Rate), formatRate(f.Errors), formatLatency(f.P50), formatLatency(f.P99), fmt.Sprintf("%d of %d", f.CanServe, f.Members), busy, spare,
 		})
 	}
 	return g
@@ -373,42 +373,42 @@ func (v View) WriteWatch(w io.Writer, width, height int) error {
 	var all bytes.Buffer
 	b := bufio.NewWriter(&all)
 	v.writeVerdict(b, width)
-	wrap(b, clean(fmt.Sprintf("%s as seen by %s: %s (%s)", v.Cluster, v.Agent.Name, v.headline(), clock(v.Now, v.Now))), width)
+	writeWrapped(b, sanitize(fmt.Sprintf("%s as seen by %s: %s (%s)", v.Cluster, v.Agent.Name, v.clusterSummary(), formatTimeOfDay(v.Now, v.Now))), width)
 	for _, f := range v.Findings {
-		fmt.Fprintln(b, cut("finding: "+clean(f.Text), width))
+		fmt.Fprintln(b, truncate("finding: "+sanitize(f.Text), width))
 	}
-	for _, g := range []grid{v.userCells(), v.stripCells(width)} {
+	for _, g := range []textTable{v.trafficTable(), v.timelineTable(width)} {
 		if len(g.rows) > 0 {
 			fmt.Fprintln(b)
-			writeRows(b, g, width)
+			writeTextTable(b, g, width)
 		}
 	}
 	_ = b.Flush() // into memory
 	lines := slices.Collect(strings.Lines(all.String()))
-	if room := height - 2; room > 0 && len(lines) > room+1 { // the last line is the cursor's
-		lines = append(lines[:room], cut(fmt.Sprintf("%d more lines", len(lines)-room), width)+"\n")
+	if maxLines := height - 2; maxLines > 0 && len(lines) > maxLines+1 { // the last line is the cursor's
+		lines = append(lines[:maxLines], truncate(fmt.Sprintf("%d more lines", len(lines)-maxLines), width)+"\n")
 	}
 	_, err := io.WriteString(w, strings.Join(lines, ""))
 	return err
 }
 
-func (v *View) stripCells(width int) grid {
-	seconds := stripLength
+func (v *View) timelineTable(width int) textTable {
+	seconds := timelineSeconds
 	if width > 0 {
-		seconds = min(max(width-76, 10), stripLength)
+		seconds = min(max(width-76, 10), timelineSeconds)
 	}
-	g := grid{columns: []column{
+	g := textTable{columns: []textColumn{
 		{title: "MEMBER"},
-		{title: "FARM", rank: 2},
+		{title: "FARM", dropPriority: 2},
 		{title: "STATE"},
-		{title: fmt.Sprintf("LAST %d S", seconds), right: true, rank: 1},
-		{title: "BUSY", right: true, rank: 6},
-		{title: "REQ/S", right: true, rank: 4},
-		{title: "ERR/S", right: true, rank: 5},
-		{title: "REASON", rank: 3},
+		{title: fmt.Sprintf("LAST %d S", seconds), alignRight: true, dropPriority: 1},
+		{title: "BUSY", alignRight: true, dropPriority: 6},
+		{title: "REQ/S", alignRight: true, dropPriority: 4},
+		{title: "ERR/S", alignRight: true, dropPriority: 5},
+		{title: "REASON", dropPriority: 3},
 	}}
 	rows := slices.SortedStableFunc(slices.Values(v.Rows), func(a, b Row) int {
-		return cmp.Or(b.Condition.lasting().rank()-a.Condition.lasting().rank(), cmp.Compare(a.Farm, b.Farm), byNumbers(a.Name, b.Name))
+		return cmp.Or(b.Condition.ignoringFull().severity()-a.Condition.ignoringFull().severity(), cmp.Compare(a.Farm, b.Farm), compareNatural(a.Name, b.Name))
 	})
 	tenths := []rune("▁▂▂▃▄▅▅▆▇█")
 	for _, r := range rows {
@@ -418,19 +418,19 @@ func (v *View) stripCells(width int) grid {
 			}
 			return c
 		}, r.Beats[max(0, len(r.Beats)-seconds):])
-		g.rows = append(g.rows, cleanAll([]string{r.label(), orNone(r.Farm), r.word(), strip, r.busy(), rate(r.Rate), rate(r.Errors), r.Why}))
+		g.rows = append(g.rows, sanitizeAll([]string{r.nameCell(), orMissing(r.Farm), r.stateLabel(), strip, r.utilizationCell(), formatRate(r.Rate), formatRate(r.Errors), r.Why}))
 	}
 	return g
 }
 
 // Line returns the event as one line for a terminal, as it stands at the time now.
 func (e Event) Line(now time.Time) string {
-	text := e.At.Format(time.DateTime) + "  " + strings.TrimSpace(strings.Trim(e.Farm+"/"+e.Member, "/")+" "+e.State+" "+inBrackets(e.lasted(now)))
+	text := e.At.Format(time.DateTime) + "  " + strings.TrimSpace(strings.Trim(e.Farm+"/"+e.Member, "/")+" "+e.State+" "+parenthesize(e.durationText(now)))
 	if e.Why != "" {
 		text += ": " + e.Why
 	}
 	if e.Who != "" {
 		text += ", by " + e.Who
 	}
-	return clean(text)
+	return sanitize(text)
 }

@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestNoNameMovesTheCursor(t *testing.T) {
+func TestTerminalOutputHasNoControlCharacters(t *testing.T) {
 	v := evilView()
 	// As if it had come as JSON from an agent that cleans nothing.
 	v.Cluster, v.Agent.Name, v.Rows[0].Name, v.Rows[0].Farm, v.Rows[0].Why = evil(), evil(), evil(), evil(), evil()
@@ -60,7 +60,7 @@ func TestTheTableFitsTheTerminal(t *testing.T) {
 	})
 }
 
-func TestANarrowTerminalKeepsWhoAndHow(t *testing.T) {
+func TestNarrowTerminalKeepsNameAndState(t *testing.T) {
 	v := NewView(seedCluster(), seedInfo(), now)
 	for _, width := range []int{60, 80, 120} {
 		var b bytes.Buffer
@@ -82,7 +82,7 @@ var errPipe = errors.New("broken pipe")
 
 func (brokenPipe) Write([]byte) (int, error) { return 0, errPipe }
 
-func TestAWriteThatFailsIsSaid(t *testing.T) {
+func TestWriteTableReturnsWriteError(t *testing.T) {
 	if err := NewView(seedCluster(), seedInfo(), now).WriteTable(brokenPipe{}, 80); !errors.Is(err, errPipe) {
 		t.Errorf("error is %v", err)
 	}

@@ -43,274 +43,274 @@ type Cause struct {
 
 // From where on something is a cause.
 const (
-	errorsBad   = 0.01 // of a farm's requests
-	errorsLook  = 0.001
-	busyLook    = 0.85
-	slowTimes   = 3   // the usual p99
-	slowLeast   = 0.1 // seconds: below that nobody notices
-	fewShare    = 1.0 / 3
-	enoughRate  = 5 // requests a second, below which a percentile or a lull is chance
-	noNewsAfter = 3 * time.Second
+	criticalErrorRatio = 0.01 // of a farm's requests
+	warningErrorRatio  = 0.001
+	warningUtilization = 0.85
+	slowP99Factor      = 3   // the usual p99
+	minSlowP99Seconds  = 0.1 // seconds: below that nobody notices
+	lowTrafficRatio    = 1.0 / 3
+	minSignificantRate = 5 // requests a second, below which a percentile or a lull is chance
+	maxSnapshotAge     = 3 * time.Second
 
-	verdictHolds = 30 * time.Second // after its cause is over, so that what comes and goes is seen
-	maxCauses    = 32
-	namedMembers = 3
+	causeHoldDuration = 30 * time.Second // after its cause is over, so that what comes and goes is seen
+	maxCauses         = 32
+	maxNamedMembers   = 3
 )
 
 // causeKind orders the causes of one level. From lostMembers on, users are known to be served.
 type causeKind int
 
 const (
-	oldSnapshot causeKind = iota
-	nobodyServes
-	usersGetErrors
-	hangs
-	graveFinding
-	lostFronts
-	fewRequests
-	lostMembers
-	failingMembers
-	nearlyFull
-	slowFarm
+	causeStaleSnapshot causeKind = iota
+	causeNoMemberAvailable
+	causeFailedRequests
+	causeHangingFarm
+	causeSevereFinding
+	causeFrontsUnavailable
+	causeLowTraffic
+	causeMembersUnavailable
+	causeFailingMembers
+	causeNearCapacity
+	causeSlowFarm
 )
 
 type causeKey struct {
-	kind  causeKind
-	about string
+	kind    causeKind
+	subject string
 }
 
-// cause is a Cause as it is remembered.
-type cause struct {
+// trackedCause is a Cause as it is remembered.
+type trackedCause struct {
 	Cause
 	causeKey
-	over string // its Text when it is over; "": it is not held then
+	resolvedText string // its Text when it is over; "": it is not held then
 }
 
-func (c cause) naming(members []*memberNow) cause {
+func (c trackedCause) withMembers(members []*memberStatus) trackedCause {
 	for i, m := range members {
-		if i < namedMembers {
-			c.Members = append(c.Members, clean(m.member.Name))
+		if i < maxNamedMembers {
+			c.Members = append(c.Members, sanitize(m.member.Name))
 		} else {
 			c.More++
 		}
-		if c.kind >= lostFronts && (c.Since.IsZero() || m.since.Before(c.Since)) {
-			c.Since = m.since
+		if c.kind >= causeFrontsUnavailable && (c.Since.IsZero() || m.conditionSince.Before(c.Since)) {
+			c.Since = m.conditionSince
 		}
 	}
 	return c
 }
 
 // causes returns all that is wrong, or was a moment ago, the worst first.
-func (y *survey) causes() []cause {
-	all := y.clusterCauses()
-	for _, f := range y.farms {
-		all = append(all, y.farmCauses(f)...)
+func (cs *clusterStatus) causes() []trackedCause {
+	all := cs.clusterCauses()
+	for _, f := range cs.farms {
+		all = append(all, cs.farmCauses(f)...)
 	}
-	for _, old := range y.past.causes {
-		old.Until = cmp.Or(old.Until, y.now)
-		if y.now.Sub(old.Until) >= verdictHolds {
+	for _, old := range cs.history.causes {
+		old.Until = cmp.Or(old.Until, cs.now)
+		if cs.now.Sub(old.Until) >= causeHoldDuration {
 			continue
 		}
-		i := slices.IndexFunc(all, func(c cause) bool { return c.causeKey == old.causeKey && c.Until.IsZero() })
+		i := slices.IndexFunc(all, func(c trackedCause) bool { return c.causeKey == old.causeKey && c.Until.IsZero() })
 		if i >= 0 {
 			all[i].Since = cmp.Or(all[i].Since, old.Since)
 		}
-		if old.over != "" && (i < 0 || all[i].Level < old.Level) {
-			old.Text = old.over
+		if old.resolvedText != "" && (i < 0 || all[i].Level < old.Level) {
+			old.Text = old.resolvedText
 			all = append(all, old)
 		}
 	}
 	for i := range all {
-		all[i].Since = cmp.Or(all[i].Since, y.now)
+		all[i].Since = cmp.Or(all[i].Since, cs.now)
 	}
-	slices.SortStableFunc(all, func(a, b cause) int {
-		return cmp.Or(cmp.Compare(b.Level, a.Level), cmp.Compare(truth(b.Until.IsZero()), truth(a.Until.IsZero())), cmp.Compare(a.kind, b.kind))
+	slices.SortStableFunc(all, func(a, b trackedCause) int {
+		return cmp.Or(cmp.Compare(b.Level, a.Level), cmp.Compare(boolToFloat(b.Until.IsZero()), boolToFloat(a.Until.IsZero())), cmp.Compare(a.kind, b.kind))
 	})
 	return all[:min(len(all), maxCauses)]
 }
 
 // verdict puts causes into words.
-func (y *survey) verdict(causes []cause) Verdict {
-	v := Verdict{Text: "Healthy", Since: y.now, Causes: make([]Cause, 0, len(causes))}
+func (cs *clusterStatus) verdict(causes []trackedCause) Verdict {
+	v := Verdict{Text: "Healthy", Since: cs.now, Causes: make([]Cause, 0, len(causes))}
 	for _, c := range causes {
-		c.Since, c.Until = onTheWall(c.Since, y.now), onTheWall(c.Until, y.now)
+		c.Since, c.Until = toWallClock(c.Since, cs.now), toWallClock(c.Until, cs.now)
 		v.Causes = append(v.Causes, c.Cause)
 	}
 	switch {
-	case len(causes) > 0 && causes[0].kind >= lostMembers:
+	case len(causes) > 0 && causes[0].kind >= causeMembersUnavailable:
 		v.Level, v.Text = causes[0].Level, "Serving requests, but "+causes[0].Text
 	case len(causes) > 0:
 		v.Level, v.Text = causes[0].Level, causes[0].Text
-	case len(y.farms) == 0 && len(y.info.Routes) == 0:
+	case len(cs.farms) == 0 && len(cs.info.Routes) == 0:
 		v.Level, v.Text = LevelLook, "No farms yet"
-	case y.uncounted.n > 0:
+	case cs.uncountedNodes.count > 0:
 		v.Text = "Healthy, but some traffic is not counted"
 	}
-	if v.Level == y.past.level {
-		v.Since = cmp.Or(y.past.levelSince, y.now)
+	if v.Level == cs.history.level {
+		v.Since = cmp.Or(cs.history.levelSince, cs.now)
 	}
-	v.Since = onTheWall(v.Since, y.now)
+	v.Since = toWallClock(v.Since, cs.now)
 	return v
 }
 
 // clusterCauses are those of no single farm.
-func (y *survey) clusterCauses() (all []cause) {
-	self := clean(y.info.Name)
-	add := func(key causeKey, text, what string, since time.Time) {
-		if !slices.ContainsFunc(all, func(c cause) bool { return c.causeKey == key }) {
-			all = append(all, cause{causeKey: key, Cause: Cause{Level: LevelLook, Text: text, What: what, Since: since}})
+func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
+	self := sanitize(cs.info.Name)
+	add := func(key causeKey, text, detail string, since time.Time) {
+		if !slices.ContainsFunc(all, func(c trackedCause) bool { return c.causeKey == key }) {
+			all = append(all, trackedCause{causeKey: key, Cause: Cause{Level: LevelLook, Text: text, What: detail, Since: since}})
 		}
 	}
-	if y.now.Sub(y.snapshot.Taken) > noNewsAfter {
-		add(causeKey{kind: oldSnapshot}, self+" has stale data", "its view of the cluster is out of date", y.snapshot.Taken)
+	if cs.now.Sub(cs.snapshot.Taken) > maxSnapshotAge {
+		add(causeKey{kind: causeStaleSnapshot}, self+" has stale data", "its view of the cluster is out of date", cs.snapshot.Taken)
 	}
-	for _, f := range y.info.Findings {
+	for _, f := range cs.info.Findings {
 		if text := findingHeadline(f.Kind); text != "" {
-			add(causeKey{graveFinding, f.Kind}, self+" "+text, cut(newFinding(f).fault(), 90), f.Since)
+			add(causeKey{causeSevereFinding, f.Kind}, self+" "+text, truncate(newFinding(f).problemText(), 90), f.Since)
 		}
 	}
-	if lost := withCondition(y.farmless, Lost); len(lost) > 0 {
-		all = append(all, y.lostCause(causeKey{kind: lostFronts}, lost, "load balancers"))
+	if lost := filterByCondition(cs.nodesWithoutFarm, Lost); len(lost) > 0 {
+		all = append(all, cs.unavailableCause(causeKey{kind: causeFrontsUnavailable}, lost, "load balancers"))
 	}
-	if usual := usual(y.past.total, func(p point) float32 { return p.requests }); usual >= enoughRate && y.requests < fewShare*usual {
-		add(causeKey{kind: fewRequests}, "Traffic is unusually low",
-			rate(y.requests)+"/s, usually "+rate(usual)+"/s", time.Time{})
+	if baseline := baselineMedian(cs.history.clusterPoints, func(p historyPoint) float32 { return p.requests }); baseline >= minSignificantRate && cs.requestRate < lowTrafficRatio*baseline {
+		add(causeKey{kind: causeLowTraffic}, "Traffic is unusually low",
+			formatRate(cs.requestRate)+"/s, usually "+formatRate(baseline)+"/s", time.Time{})
 	}
 	return all
 }
 
-func (y *survey) farmCauses(f *farmNow) (all []cause) {
-	name := clean(f.name)
-	look := func(kind causeKind, text, over, what string) cause {
-		return cause{Cause{Level: LevelLook, Text: text, Farm: name, What: what}, causeKey{kind, f.name}, over}
+func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
+	name := sanitize(f.name)
+	warning := func(kind causeKind, text, resolvedText, detail string) trackedCause {
+		return trackedCause{Cause{Level: LevelLook, Text: text, Farm: name, What: detail}, causeKey{kind, f.name}, resolvedText}
 	}
-	lost, failing := withCondition(f.members, Lost), withCondition(f.members, Failing)
-	if f.canServe == 0 {
-		all = y.nobodyCause(f, lost)
+	lost, failing := filterByCondition(f.members, Lost), filterByCondition(f.members, Failing)
+	if f.availableMembers == 0 {
+		all = cs.noMemberCause(f, lost)
 	} else if len(lost) > 0 {
-		all = append(all, y.lostCause(causeKey{lostMembers, f.name}, lost, "members of "+name))
+		all = append(all, cs.unavailableCause(causeKey{causeMembersUnavailable, f.name}, lost, "members of "+name))
 	}
-	slices.SortStableFunc(failing, func(a, b *memberNow) int { return cmp.Compare(b.errors, a.errors) })
-	if share := f.errorShare(); share >= errorsLook {
-		c := look(usersGetErrors, failsInWords(share, name), "Requests to "+name+" failed recently", "").blaming(f, failing)
-		if share >= errorsBad {
+	slices.SortStableFunc(failing, func(a, b *memberStatus) int { return cmp.Compare(b.errorRate, a.errorRate) })
+	if share := f.errorRatio(); share >= warningErrorRatio {
+		c := warning(causeFailedRequests, describeErrorRatio(share, name), "Requests to "+name+" failed recently", "").withErrorSources(f, failing)
+		if share >= criticalErrorRatio {
 			c.Level = LevelErrors
 		}
 		all = append(all, c)
 	} else if len(failing) > 0 {
-		text := brief(clean(failing[0].member.Name)) + " is failing"
+		text := shortenName(sanitize(failing[0].member.Name)) + " is failing"
 		if len(failing) > 1 {
 			text = fmt.Sprintf("%d members of %s are failing", len(failing), name)
 		}
-		all = append(all, look(failingMembers, text, "", failing[0].failure()).naming(failing))
+		all = append(all, warning(causeFailingMembers, text, "", failing[0].describeFailure()).withMembers(failing))
 	}
-	if y.hangs(f) {
-		c := look(hangs, "Requests to "+name+" are hanging", "", "all slots are in use").
-			naming(withCondition(f.members, Full))
+	if cs.isHanging(f) {
+		c := warning(causeHangingFarm, "Requests to "+name+" are hanging", "", "all slots are in use").
+			withMembers(filterByCondition(f.members, Full))
 		c.Level = LevelErrors
 		all = append(all, c)
-	} else if f.busy != nil && *f.busy > busyLook {
-		all = append(all, look(nearlyFull, name+" is near capacity", name+" was recently near capacity",
-			percent(*f.busy)+" busy"))
+	} else if f.utilization != nil && *f.utilization > warningUtilization {
+		all = append(all, warning(causeNearCapacity, name+" is near capacity", name+" was recently near capacity",
+			formatPercent(*f.utilization)+" busy"))
 	}
-	if p99 := f.traffic.Wait(0.99).Seconds(); p99 > slowLeast && f.traffic.Requests >= enoughRate {
-		if usual := usual(y.past.farms[f.name], func(p point) float32 { return p.p99 }); usual > 0 && p99 > slowTimes*usual {
-			all = append(all, look(slowFarm, name+" is slow", name+" was recently slow",
-				"p99 is "+wait(p99)+", usually "+wait(usual)))
+	if p99 := f.traffic.Wait(0.99).Seconds(); p99 > minSlowP99Seconds && f.traffic.Requests >= minSignificantRate {
+		if baseline := baselineMedian(cs.history.farmPoints[f.name], func(p historyPoint) float32 { return p.p99 }); baseline > 0 && p99 > slowP99Factor*baseline {
+			all = append(all, warning(causeSlowFarm, name+" is slow", name+" was recently slow",
+				"p99 is "+formatLatency(p99)+", usually "+formatLatency(baseline)))
 		}
 	}
 	return all
 }
 
-// hangs reports whether a farm that usually answers all the time is full and answers nobody. No error shows that until a timeout is over.
-func (y *survey) hangs(f *farmNow) bool {
-	return f.traffic.Requests == 0 && f.busy != nil && *f.busy > fullFrom && y.uncounted.n == 0 &&
-		usual(y.past.farms[f.name], func(p point) float32 { return p.requests }) >= enoughRate
+// isHanging reports whether a farm that usually answers all the time is full and answers nobody. No error shows that until a timeout is over.
+func (cs *clusterStatus) isHanging(f *farmStatus) bool {
+	return f.traffic.Requests == 0 && f.utilization != nil && *f.utilization > fullThreshold && cs.uncountedNodes.count == 0 &&
+		baselineMedian(cs.history.farmPoints[f.name], func(p historyPoint) float32 { return p.requests }) >= minSignificantRate
 }
 
-// blaming names who causes the errors of a farm: those that are seen to fail, or else those that fronts blame.
-func (c cause) blaming(f *farmNow, failing []*memberNow) cause {
+// withErrorSources names who causes the errors of a farm: those that are seen to fail, or else those that fronts blame.
+func (c trackedCause) withErrorSources(f *farmStatus, failing []*memberStatus) trackedCause {
 	if len(failing) > 0 {
-		c.What = failing[0].failure()
-		return c.naming(failing)
+		c.What = failing[0].describeFailure()
+		return c.withMembers(failing)
 	}
-	c.What = cmp.Or(f.blamed[""], "its members are failing")
-	for _, name := range slices.Sorted(maps.Keys(f.blamed)) {
+	c.What = cmp.Or(f.errorsByMember[""], "its members are failing")
+	for _, name := range slices.Sorted(maps.Keys(f.errorsByMember)) {
 		switch {
 		case name == "":
-		case len(c.Members) == namedMembers:
+		case len(c.Members) == maxNamedMembers:
 			c.More++
 		default:
-			c.Members, c.What = append(c.Members, clean(name)), f.blamed[name]
+			c.Members, c.What = append(c.Members, sanitize(name)), f.errorsByMember[name]
 		}
 	}
 	return c
 }
 
-// nobodyCause is that of a farm of which no member can serve; none if that is meant so, and nobody asks for it.
-func (y *survey) nobodyCause(f *farmNow, lost []*memberNow) []cause {
-	name := clean(f.name)
+// noMemberCause is that of a farm of which no member can serve; none if that is meant so, and nobody asks for it.
+func (cs *clusterStatus) noMemberCause(f *farmStatus, lost []*memberStatus) []trackedCause {
+	name := sanitize(f.name)
 	text := "No member of " + name + " is available"
-	c := cause{Cause{Level: LevelErrors, Text: text, Farm: name}, causeKey{nobodyServes, f.name}, ""}
-	switch wanted := f.routed || f.traffic.Requests > 0; {
-	case !f.routed && f.size() == 0: // its physicals stand in another front's file, which says how they fare
+	c := trackedCause{Cause{Level: LevelErrors, Text: text, Farm: name}, causeKey{causeNoMemberAvailable, f.name}, ""}
+	switch wanted := f.hasRoute || f.traffic.Requests > 0; {
+	case !f.hasRoute && f.memberCount() == 0: // its physicals stand in another front's file, which says how they fare
 		return nil
 	case !wanted && len(lost) == 0:
 		return nil
-	case !wanted && len(y.info.Routes) > 0: // without routes of our own, we cannot tell that none leads there
+	case !wanted && len(cs.info.Routes) > 0: // without routes of our own, we cannot tell that none leads there
 		c.Level = LevelLook
 	}
 	if len(lost) == 0 {
 		lost = f.members
 	}
-	c.What = cmp.Or(y.troubles(lost), "the farm has no members")
-	if to := f.forward(); to != "" {
+	c.What = cmp.Or(cs.describeProblems(lost), "the farm has no members")
+	if to := f.fallbackTarget(); to != "" {
 		c.Level, c.Text = LevelLook, "Requests to "+name+" go to "+to
 	}
-	return []cause{c.naming(lost)}
+	return []trackedCause{c.withMembers(lost)}
 }
 
-// forward returns where the requests of a farm go that nobody serves; "" if nowhere.
-func (f *farmNow) forward() string {
+// fallbackTarget returns where the requests of a farm go that nobody serves; "" if nowhere.
+func (f *farmStatus) fallbackTarget() string {
 	switch {
-	case f.of == nil:
+	case f.info == nil:
 		return ""
-	case f.of.Standing.Off:
-		return forwardText(f.of.Forwards.Off)
-	case len(f.members) > 0 && !slices.ContainsFunc(f.members, func(m *memberNow) bool { return m.state() != Off }):
-		return cmp.Or(forwardText(f.of.Forwards.Off), forwardText(f.of.Forwards.Down))
+	case f.info.Standing.Off:
+		return forwardText(f.info.Forwards.Off)
+	case len(f.members) > 0 && !slices.ContainsFunc(f.members, func(m *memberStatus) bool { return m.state() != Off }):
+		return cmp.Or(forwardText(f.info.Forwards.Off), forwardText(f.info.Forwards.Down))
 	}
-	return forwardText(f.of.Forwards.Down)
+	return forwardText(f.info.Forwards.Down)
 }
 
-func (y *survey) lostCause(key causeKey, lost []*memberNow, several string) cause {
-	c := cause{Cause: Cause{Level: LevelLook, Farm: clean(key.about), What: y.troubles(lost)}, causeKey: key}.naming(lost)
+func (cs *clusterStatus) unavailableCause(key causeKey, lost []*memberStatus, pluralNoun string) trackedCause {
+	c := trackedCause{Cause: Cause{Level: LevelLook, Farm: sanitize(key.subject), What: cs.describeProblems(lost)}, causeKey: key}.withMembers(lost)
 	if len(lost) > 1 {
-		c.Text = fmt.Sprintf("%d %s are unavailable", len(lost), several)
-		c.over = fmt.Sprintf("%d %s were recently unavailable", len(lost), several)
+		c.Text = fmt.Sprintf("%d %s are unavailable", len(lost), pluralNoun)
+		c.resolvedText = fmt.Sprintf("%d %s were recently unavailable", len(lost), pluralNoun)
 		return c
 	}
-	is := map[State]string{
+	phrases := map[State]string{
 		Down: "is down", Stale: "is silent", Out: "sends no statistics", Unreachable: "is unreachable",
 	}
-	name := brief(c.Members[0])
-	c.Text, c.over = name+" "+cmp.Or(is[lost[0].state()], "is unavailable"), name+" was recently unavailable"
+	name := shortenName(c.Members[0])
+	c.Text, c.resolvedText = name+" "+cmp.Or(phrases[lost[0].state()], "is unavailable"), name+" was recently unavailable"
 	return c
 }
 
-// troubles says why members are out: the reason if they have the same, else how many are in each state.
-func (y *survey) troubles(members []*memberNow) string {
-	why, same, n := "", true, map[State]int{}
+// describeProblems says why members are out: the reason if they have the same, else how many are in each state.
+func (cs *clusterStatus) describeProblems(members []*memberStatus) string {
+	reason, same, n := "", true, map[State]int{}
 	for i, m := range members {
-		its := m.trouble(y.clock)
-		why, same = its, same && (i == 0 || its == why)
+		problem := m.describeProblem(cs.snapshotClock)
+		reason, same = problem, same && (i == 0 || problem == reason)
 		n[m.state()]++
 	}
 	if same {
-		return why
+		return reason
 	}
 	var words []string
-	for _, s := range states() {
+	for _, s := range allStates() {
 		if n[s] > 0 {
 			words = append(words, fmt.Sprintf("%d %s", n[s], s))
 		}
@@ -318,27 +318,27 @@ func (y *survey) troubles(members []*memberNow) string {
 	return strings.Join(words, ", ")
 }
 
-// failsInWords says which share of a farm's requests fails, so roughly that the words stand still.
-func failsInWords(share float64, farm string) string {
+// describeErrorRatio says which share of a farm's requests fails, so roughly that the words stand still.
+func describeErrorRatio(share float64, farm string) string {
 	switch {
 	case share > 0.98:
 		return "All requests to " + farm + " are failing"
 	case share > 0.65:
 		return "Most requests to " + farm + " are failing"
 	}
-	off := func(n float64) float64 { return math.Abs(math.Log(n * share)) }
-	n := slices.MinFunc([]float64{2, 3, 5, 10, 20, 50, 100, 200, 500, 1000}, func(a, b float64) int { return cmp.Compare(off(a), off(b)) })
-	return "1 in " + number(uint64(n)) + " requests to " + farm + " is failing"
+	distance := func(n float64) float64 { return math.Abs(math.Log(n * share)) }
+	n := slices.MinFunc([]float64{2, 3, 5, 10, 20, 50, 100, 200, 500, 1000}, func(a, b float64) int { return cmp.Compare(distance(a), distance(b)) })
+	return "1 in " + formatCount(uint64(n)) + " requests to " + farm + " is failing"
 }
 
-// brief cuts a name that would take the room of all others.
-func brief(name string) string { return cut(name, 48) }
+// shortenName cuts a name that would take the room of all others.
+func shortenName(name string) string { return truncate(name, 48) }
 
-// who names the members of a cause, or else its farm.
-func (c Cause) who() string {
+// subjectText names the members of a cause, or else its farm.
+func (c Cause) subjectText() string {
 	var names []string
 	for _, name := range c.Members {
-		names = append(names, brief(name))
+		names = append(names, shortenName(name))
 	}
 	text := strings.Join(names, ", ")
 	if c.More > 0 {

@@ -13,7 +13,7 @@ import (
 func said(v View) string {
 	text := fmt.Sprint(v.Verdict.Level, " ", v.Verdict.Text)
 	if c := v.Verdict.Causes; len(c) > 0 {
-		text += " | " + c[0].who() + ": " + c[0].What
+		text += " | " + c[0].subjectText() + ": " + c[0].What
 	}
 	return text
 }
@@ -84,7 +84,7 @@ func TestVerdict(t *testing.T) {
 	}
 }
 
-func TestTheVerdictGoesUpAtOnceAndDownAfterHalfAMinute(t *testing.T) {
+func TestVerdictRisesAtOnceAndClearsAfterHold(t *testing.T) {
 	s := newStage(3).play(5)
 	s.clients("lb", "web", 60, 30, time.Millisecond)
 	if v := s.view(); v.Verdict.Level != LevelErrors || !v.ErrorFree.IsZero() {
@@ -99,15 +99,15 @@ func TestTheVerdictGoesUpAtOnceAndDownAfterHalfAMinute(t *testing.T) {
 	if said(v) != "0 Healthy" || fmt.Sprint(v.History) != "[2 2 2 0 0 0]" || v.ErrorFree.Sub(began) != 19*time.Second {
 		t.Errorf("%s, history %v, no errors since %v", said(v), v.History, v.ErrorFree)
 	}
-	if e := v.Events; len(e) != 1 || e[0].State != stateErrors || e[0].lasted(s.now) != "for 20 s" {
+	if e := v.Events; len(e) != 1 || e[0].State != eventStateErrors || e[0].durationText(s.now) != "for 20 s" {
 		t.Errorf("events: %+v", e)
 	}
 }
 
-func TestAnAgentThatStoodStillBlamesNobody(t *testing.T) {
+func TestPausedAgentReportsNoMemberFailures(t *testing.T) {
 	s := newStage(3).play(5)
 	s.now = s.now.Add(30 * time.Second)
-	s.info.History.look(s.snapshot, &s.info, s.now)
+	s.info.History.recordSample(s.snapshot, &s.info, s.now)
 	if v := s.view(); v.Verdict.Text != "lb has stale data" || len(v.Verdict.Causes) != 1 || !strings.Contains(string(render(t, v, "")), `class="few old"`) {
 		t.Errorf("%+v", v.Verdict)
 	}
@@ -116,7 +116,7 @@ func TestAnAgentThatStoodStillBlamesNobody(t *testing.T) {
 	}
 }
 
-func TestHowManyCouldBeLost(t *testing.T) {
+func TestSpareMembers(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		slots []float64
@@ -147,8 +147,8 @@ func TestHowManyCouldBeLost(t *testing.T) {
 func TestRemedyDoesNotDependOnWording(t *testing.T) {
 	for _, remedy := range []string{"", "increase the limit", "delete it"} {
 		f := newFinding(Finding{Text: "the disk is full; add space; " + remedy, Remedy: remedy})
-		if f.Remedy != remedy || f.fault() != "the disk is full; add space" {
-			t.Errorf("remedy %q: got %+v with the problem %q", remedy, f, f.fault())
+		if f.Remedy != remedy || f.problemText() != "the disk is full; add space" {
+			t.Errorf("remedy %q: got %+v with the problem %q", remedy, f, f.problemText())
 		}
 	}
 }

@@ -97,35 +97,35 @@ const MaxRows = 5000
 // The K from which on a chain that sorts by announced figures, and first cuts the members down to a few at random, is worse
 // than chance alone; and that from which on even the better of two at random is (reference: balancing, table 3).
 const (
-	herdK    = 5
-	herdBadK = 20
+	herdingThreshold       = 5
+	severeHerdingThreshold = 20
 )
 
 // NewView makes the view of a snapshot at the time now. It changes nothing.
 func NewView(s *node.Snapshot, info Info, now time.Time) View {
 	v := View{
-		Cluster: clean(info.Cluster), Note: clean(info.Note), Agent: newAgent(info, now), Viewer: clean(info.Viewer),
-		Now: now.Round(0), Snapshot: max(0, now.Sub(s.Taken)).Seconds(), Warnings: cleanAll(info.Warnings),
-		Findings: newFindings(info, now), Faults: info.Faults, Keys: takeKeyCensus(s, info.Keys, now).view(),
-		Requests: info.Requests, Beats: newBeats(info.Beats), HighWater: finite(s.HighWater), Nodes: len(s.Nodes),
+		Cluster: sanitize(info.Cluster), Note: sanitize(info.Note), Agent: newAgent(info, now), Viewer: sanitize(info.Viewer),
+		Now: now.Round(0), Snapshot: max(0, now.Sub(s.Taken)).Seconds(), Warnings: sanitizeAll(info.Warnings),
+		Findings: newFindings(info, now), Faults: info.Faults, Keys: newKeyUsage(s, info.Keys, now).view(),
+		Requests: info.Requests, Beats: newBeats(info.Beats), HighWater: finiteOrZero(s.HighWater), Nodes: len(s.Nodes),
 	}
 	v.Certificates = newCertificates(info.Certificates)
 	if s.Others != nil {
 		v.Unlisted = s.Others.Nodes
 		v.Nodes += v.Unlisted
 	}
-	v.Farms, v.MoreFarms = newFarms(s, now)
+	v.Farms, v.MoreFarms = newFarmViews(s, now)
 	v.Routes = make([]RouteView, 0, len(info.Routes))
 	for _, r := range info.Routes {
-		rv := newRoute(r, s.Farm(r.Farm), now)
+		rv := newRouteView(r, s.Farm(r.Farm), now)
 		if rv.Herds {
-			v.Warnings = append(v.Warnings, herdWarning(rv))
+			v.Warnings = append(v.Warnings, herdingWarning(rv))
 		}
 		v.Routes = append(v.Routes, rv)
 	}
-	surveyed(s, &info, now, func(y *survey) {
-		v.States, v.Physicals = countStates(y.all, s.Others), y.all.physicals()
-		y.fill(&v)
+	withClusterStatus(s, &info, now, func(cs *clusterStatus) {
+		v.States, v.Physicals = countStates(cs.allMembers, s.Others), cs.allMembers.countPhysicals()
+		cs.fillView(&v)
 	})
 	if info.Hide != nil {
 		return info.Hide(v)
@@ -139,10 +139,10 @@ func newAgent(info Info, now time.Time) Agent {
 		up = 0 // it has not said
 	}
 	return Agent{
-		Name: clean(info.Name), ID: info.ID.String(), State: ownState(info.State),
-		Version: clean(info.Version), Build: clean(info.Build),
+		Name: sanitize(info.Name), ID: info.ID.String(), State: agentState(info.State),
+		Version: sanitize(info.Version), Build: sanitize(info.Build),
 		Started: info.Started.Round(0), Uptime: up,
-		ConfigPath: clean(info.ConfigPath), ConfigHash: hexHash(info.ConfigHash),
+		ConfigPath: sanitize(info.ConfigPath), ConfigHash: hexHash(info.ConfigHash),
 		Unauthenticated: info.Unauthenticated,
 	}
 }
@@ -150,57 +150,57 @@ func newAgent(info Info, now time.Time) Agent {
 func newBeats(b Beats) Beats {
 	rejected := make([]Count, 0, len(b.Rejected))
 	for _, c := range b.Rejected {
-		rejected = append(rejected, Count{Name: clean(c.Name), N: c.N})
+		rejected = append(rejected, Count{Name: sanitize(c.Name), N: c.N})
 	}
 	b.Rejected = rejected
 	return b
 }
 
-func newRoute(r Route, f *node.Farm, now time.Time) RouteView {
+func newRouteView(r Route, f *node.Farm, now time.Time) RouteView {
 	rv := RouteView{
-		Name: clean(r.Name), Farm: clean(r.Farm), Chain: cleanAll(r.Chain), WhenEmpty: clean(r.WhenEmpty),
+		Name: sanitize(r.Name), Farm: sanitize(r.Farm), Chain: sanitizeAll(r.Chain), WhenEmpty: sanitize(r.WhenEmpty),
 		Requests: r.Requests, Empty: r.Empty,
 	}
 	if f == nil {
 		return rv // nobody serves it, as far as we know
 	}
-	rv.Members, rv.Candidates = len(f.Members)+f.Others.Members, candidatesOf(f)
+	rv.Members, rv.Candidates = len(f.Members)+f.Others.Members, countCandidates(f)
 	if state := farmState(f); state != Up {
 		rv.FarmState = state
 	}
-	if k, ok := kOf(f, now); ok {
-		rv.K, rv.Herds = &k, r.Sorts && k > herdK && len(f.Candidates) > 1
+	if k, ok := requestsPerBeat(f, now); ok {
+		rv.K, rv.Herds = &k, r.Sorts && k > herdingThreshold && len(f.Candidates) > 1
 	}
 	return rv
 }
 
-// kOf returns a farm's K, and false if no node of it is heard.
-func kOf(f *node.Farm, now time.Time) (k float64, ok bool) {
+// requestsPerBeat returns a farm's K, and false if no node of it is heard.
+func requestsPerBeat(f *node.Farm, now time.Time) (k float64, ok bool) {
 	sum, nodes := 0.0, 0
 	for _, m := range f.Members {
-		if m.Node != nil && !m.Node.Untrusted && !silent(m, now) { // who is not trusted does not tell
-			sum += finite(m.Service.Arrivals) * m.Node.Interval.Seconds()
+		if m.Node != nil && !m.Node.Untrusted && !isSilent(m, now) { // who is not trusted does not tell
+			sum += finiteOrZero(m.Service.Arrivals) * m.Node.Interval.Seconds()
 			nodes++
 		}
 	}
 	if nodes == 0 {
 		return 0, false
 	}
-	return finite(sum / float64(nodes)), true
+	return finiteOrZero(sum / float64(nodes)), true
 }
 
-func herdWarning(r RouteView) string {
+func herdingWarning(r RouteView) string {
 	return fmt.Sprintf("route %s: the chain sorts by load metrics that all nodes share, and each "+
 		"member gets about %s requests between beats (K, which should stay below %d), so requests "+
-		"pile up on the same few members; use \"auto\" as its chain", strconv.Quote(r.Name), ratio(*r.K), herdK)
+		"pile up on the same few members; use \"auto\" as its chain", strconv.Quote(r.Name), formatDecimal(*r.K), herdingThreshold)
 }
 
-// herd returns how bad that is, as a class of the page's style: "herd", "herd much", or "" if it is not.
-func (r RouteView) herd() string {
+// herdingClass returns how bad that is, as a class of the page's style: "herdingClass", "herdingClass much", or "" if it is not.
+func (r RouteView) herdingClass() string {
 	switch {
 	case !r.Herds:
 		return ""
-	case *r.K > herdBadK:
+	case *r.K > severeHerdingThreshold:
 		return "herd much"
 	}
 	return "herd"

@@ -23,79 +23,79 @@ type FarmView struct {
 // maxFarms is of how many farms a View tells. They all stand in the file.
 const maxFarms = 1000
 
-// newFarms returns the farms of which there is something to say, and how many there are beyond maxFarms.
-func newFarms(s *node.Snapshot, now time.Time) (farms []FarmView, omitted int) {
+// newFarmViews returns the farms of which there is something to say, and how many there are beyond maxFarms.
+func newFarmViews(s *node.Snapshot, now time.Time) (farms []FarmView, omitted int) {
 	farms = []FarmView{}
 	for _, f := range s.Farms {
 		switch {
-		case !isTold(f):
+		case !needsFarmView(f):
 		case len(farms) == maxFarms:
 			omitted++
 		default:
-			farms = append(farms, newFarm(f, now))
+			farms = append(farms, newFarmView(f, now))
 		}
 	}
 	return farms, omitted
 }
 
-// isTold reports whether there is something to say of a farm. What strangers announce is no reason.
-func isTold(f *node.Farm) bool {
+// needsFarmView reports whether there is something to say of a farm. What strangers announce is no reason.
+func needsFarmView(f *node.Farm) bool {
 	isPhysical := func(m *node.Member) bool { return m.Node == nil }
 	return f.Standing != (node.Standing{}) || f.Forwards != (node.Forwards{}) || slices.ContainsFunc(f.Members, isPhysical)
 }
 
-func newFarm(f *node.Farm, now time.Time) FarmView {
+func newFarmView(f *node.Farm, now time.Time) FarmView {
 	v := FarmView{
-		Name: clean(f.Name), State: farmState(f), Standing: newStanding(&f.Standing), Forwards: newForwards(f.Forwards),
-		Members: len(f.Members) + f.Others.Members, Candidates: candidatesOf(f),
+		Name: sanitize(f.Name), State: farmState(f), Standing: newStanding(&f.Standing), Forwards: newForwards(f.Forwards),
+		Members: len(f.Members) + f.Others.Members, Candidates: countCandidates(f),
 	}
 	if v.State != Up {
-		v.Why = because(&f.Standing, now)
+		v.Why = standingReason(&f.Standing, now)
 	}
 	return v
 }
 
-// candidatesOf returns how many members of the farm may be chosen, those that are not listed included.
-func candidatesOf(f *node.Farm) int {
+// countCandidates returns how many members of the farm may be chosen, those that are not listed included.
+func countCandidates(f *node.Farm) int {
 	if !f.Standing.Fit() {
 		return 0
 	}
 	return len(f.Candidates) + f.Others.Candidates
 }
 
-// forwardOff and forwardDown write where requests of the farm go then.
-func (v FarmView) forwardOff() string {
+// forwardOffText and forwardDown write where requests of the farm go then.
+func (v FarmView) forwardOffText() string {
 	if v.Forwards == nil {
-		return none
+		return missingValue
 	}
-	return orNone(v.Forwards.Off)
+	return orMissing(v.Forwards.Off)
 }
 
-func (v FarmView) forwardDown() string {
+func (v FarmView) forwardDownText() string {
 	if v.Forwards == nil {
-		return none
+		return missingValue
 	}
-	return orNone(v.Forwards.Down)
+	return orMissing(v.Forwards.Down)
 }
 
-// farmCells is the table of farms for a terminal.
-func (v *View) farmCells() grid {
-	g := grid{columns: []column{
+// farmTable is the table of farms for a terminal.
+func (v *View) farmTable() textTable {
+	g := textTable{columns: []textColumn{
 		{title: "FARM"},
 		{title: "STATE"},
-		{title: "CANDIDATES", right: true, rank: 1},
-		{title: "FORWARD IF OFF", rank: 3},
-		{title: "FORWARD IF DOWN", rank: 2},
-		{title: "REASON", rank: 4},
+		{title: "CANDIDATES", alignRight: true, dropPriority: 1},
+		{title: "FORWARD IF OFF", dropPriority: 3},
+		{title: "FORWARD IF DOWN", dropPriority: 2},
+		{title: "REASON", dropPriority: 4},
 	}}
 	for _, f := range v.Farms {
 		cells := []string{
-			f.Name, string(f.State), strconv.Itoa(f.Candidates) + " of " + strconv.Itoa(f.Members), f.forwardOff(), f.forwardDown(), f.Why,
+			f.Name, string(f.State), strconv.Itoa(f.Candidates) + " of " + strconv.Itoa(f.Members), f.forwardOffText(), f.forwardDownText(), f.Why,
 		}
 		for i := range cells {
-			cells[i] = clean(cells[i])
+			cells[i] = sanitize(cells[i])
 			if g.columns[i].title != "REASON" {
-				cells[i] = cut(cells[i], maxCell)
+				cells[i] = truncate(cells[i], maxCellWidth)
 			}
 		}
 		g.rows = append(g.rows, cells)
@@ -103,8 +103,8 @@ func (v *View) farmCells() grid {
 	return g
 }
 
-// farm writes the farm of a route, with how it stands if it takes no requests: "reports (off)".
-func (r RouteView) farm() string {
+// farmLabel writes the farmLabel of a route, with how it stands if it takes no requests: "reports (off)".
+func (r RouteView) farmLabel() string {
 	if r.FarmState == "" {
 		return r.Farm
 	}

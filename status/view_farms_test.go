@@ -105,7 +105,7 @@ func TestGoldenFarms(t *testing.T) {
 	golden(t, "farms.metrics", []byte(ours.String()))
 }
 
-func TestStateOfAPhysical(t *testing.T) {
+func TestPhysicalState(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		standing node.Standing
@@ -151,8 +151,8 @@ func TestStateOfAPhysical(t *testing.T) {
 			p := physical("web", "app01", "http://h/")
 			p.Standing, p.Updated = tt.standing, tt.updated
 			r := NewView(snapshot(node.NewLiveSet(), nil, p), Info{}, now).Rows[0]
-			if r.State != tt.state || r.Why != tt.why || r.standing() != tt.words {
-				t.Errorf("state %q, why %q, %q; want %q, %q, %q", r.State, r.Why, r.standing(), tt.state, tt.why, tt.words)
+			if r.State != tt.state || r.Why != tt.why || r.flagsCell() != tt.words {
+				t.Errorf("state %q, why %q, %q; want %q, %q, %q", r.State, r.Why, r.flagsCell(), tt.state, tt.why, tt.words)
 			}
 			if r.Candidate != tt.standing.Fit() {
 				t.Errorf("candidate: %v", r.Candidate)
@@ -161,7 +161,7 @@ func TestStateOfAPhysical(t *testing.T) {
 	}
 }
 
-func TestAPhysicalThatCannotBeReachedIsSo(t *testing.T) {
+func TestUnreachablePhysical(t *testing.T) {
 	out := physical("web", "app02", "http://h/")
 	out.Standing.Out = true
 	s := snapshot(node.NewLiveSet(), nil, physical("web", "app01", "http://h/"), out)
@@ -175,7 +175,7 @@ func TestAPhysicalThatCannotBeReachedIsSo(t *testing.T) {
 	}
 }
 
-func TestAFarmThatIsOffOrDownIsShownSo(t *testing.T) {
+func TestOffOrDownFarm(t *testing.T) {
 	for _, row := range []struct {
 		name     string
 		standing node.Standing
@@ -210,15 +210,15 @@ func TestAFarmThatIsOffOrDownIsShownSo(t *testing.T) {
 					t.Errorf("%s is %s, %q, candidate: %v", r.Name, r.State, r.Why, r.Candidate)
 				}
 			}
-			if rt := v.Routes[0]; rt.farm() != row.routed || rt.Candidates != f.Candidates {
-				t.Errorf("the route leads to %s with %d candidates", rt.farm(), rt.Candidates)
+			if rt := v.Routes[0]; rt.farmLabel() != row.routed || rt.Candidates != f.Candidates {
+				t.Errorf("the route leads to %s with %d candidates", rt.farmLabel(), rt.Candidates)
 			}
 		})
 	}
 }
 
 // A farm that only strangers announce is no farm of the file's.
-func TestFarmsOfWhichThereIsSomethingToSay(t *testing.T) {
+func TestWhichFarmsGetAFarmView(t *testing.T) {
 	told := func(s *node.Snapshot) []string {
 		var names []string
 		for _, f := range NewView(s, seedInfo(), now).Farms {
@@ -234,7 +234,7 @@ func TestFarmsOfWhichThereIsSomethingToSay(t *testing.T) {
 	}
 }
 
-func TestTooManyFarmsAreCutOff(t *testing.T) {
+func TestFarmsAreLimited(t *testing.T) {
 	p := node.Parts{Taken: now, Live: node.NewLiveSet()}
 	for i := range maxFarms + 3 {
 		p.Farms = append(p.Farms, node.FarmInfo{Name: fmt.Sprintf("f%d", i), Standing: node.Standing{Off: true}})
@@ -253,13 +253,13 @@ func TestTooManyFarmsAreCutOff(t *testing.T) {
 }
 
 // The page has room for a few statistics; a program reads all of them.
-func TestThePageShowsAFewStatisticsAndTheJSONAll(t *testing.T) {
+func TestStatsAreTruncatedOnPageButNotInJSON(t *testing.T) {
 	p := physical("web", "app01", "http://h/")
 	for i := range node.MaxStats {
 		p.Stats = append(p.Stats, node.Stat{Name: fmt.Sprintf("s%02d", i), Value: float64(i), At: before(time.Duration(i) * time.Second)})
 	}
 	v := NewView(snapshot(node.NewLiveSet(), nil, p), Info{}, now)
-	if got, want := v.Rows[0].pushed(), "s00 0, s01 1, s02 2, s03 3, 60 more"; got != want {
+	if got, want := v.Rows[0].statsCell(), "s00 0, s01 1, s02 2, s03 3, 60 more"; got != want {
 		t.Errorf("the page has %q, want %q", got, want)
 	}
 	page := string(render(t, v, "member=app01"))
@@ -272,14 +272,14 @@ func TestThePageShowsAFewStatisticsAndTheJSONAll(t *testing.T) {
 	}
 }
 
-func TestTheAgeOfAPhysicalIsThatOfItsStatistics(t *testing.T) {
+func TestPhysicalAgeIsStatsAge(t *testing.T) {
 	v := NewView(node.NewSnapshot(farmsParts()), Info{}, now)
 	got := map[string]string{}
 	for _, r := range v.Rows {
-		got[r.Name] = r.age()
+		got[r.Name] = r.ageCell()
 	}
 	want := map[string]string{
-		"balancer": "0.0 s", "www1": "0.5 s", "app01": "2.0 s", "app02": none, "app03": none, "app04": "31 s", "app05": none, "app06": "2 d 2 h", "app07": none,
+		"balancer": "0.0 s", "www1": "0.5 s", "app01": "2.0 s", "app02": missingValue, "app03": missingValue, "app04": "31 s", "app05": missingValue, "app06": "2 d 2 h", "app07": missingValue,
 	}
 	if d := cmp.Diff(want, got); d != "" {
 		t.Error(d)
@@ -287,7 +287,7 @@ func TestTheAgeOfAPhysicalIsThatOfItsStatistics(t *testing.T) {
 }
 
 // One physical that two farms list is one, with one set of states.
-func TestAPhysicalOfSeveralFarmsCountsOnce(t *testing.T) {
+func TestPhysicalInSeveralFarmsCountsOnce(t *testing.T) {
 	v := NewView(node.NewSnapshot(farmsParts()), Info{}, now)
 	if v.Physicals != 7 {
 		t.Errorf("%d physicals, want 7", v.Physicals)
@@ -297,11 +297,11 @@ func TestAPhysicalOfSeveralFarmsCountsOnce(t *testing.T) {
 	}
 }
 
-func TestFiguresAsPeopleReadThem(t *testing.T) {
+func TestFormatStatValue(t *testing.T) {
 	for v, want := range map[float64]string{
 		0: "0", 3: "3", 0.25: "0.25", 1234567: "1234567", 1234567.8: "1.235e+06", 1e11: "100000000000", 1e15: "1e+15", 2.0 / 3: "0.6667",
 	} {
-		if got := plain(v); got != want {
+		if got := formatStatValue(v); got != want {
 			t.Errorf("%v is written %q, want %q", v, got, want)
 		}
 	}
@@ -320,7 +320,7 @@ func TestForwardsAreShownWithoutPasswords(t *testing.T) {
 	}
 }
 
-func TestStatisticsAreBoundedSeries(t *testing.T) {
+func TestStatSeriesAreLimited(t *testing.T) {
 	p := node.Parts{Taken: now, Self: id(1), Live: node.NewLiveSet()}
 	for n := range 200 { // their names are sorted before all others
 		peer := aNode(0, fmt.Sprintf("!%d", n), "web")
@@ -349,7 +349,7 @@ func TestStatisticsAreBoundedSeries(t *testing.T) {
 	}
 }
 
-func TestStatisticsOfManyMembersAreBoundedSeries(t *testing.T) {
+func TestStatSeriesAreLimitedAcrossMembers(t *testing.T) {
 	p := node.Parts{Taken: now, Live: node.NewLiveSet()}
 	for i := range 100 {
 		app := physical("web", fmt.Sprintf("app%d", i), "http://h/")

@@ -103,19 +103,19 @@ type Service struct {
 	ServeTime   float64 `json:"serve_time_seconds"`
 }
 
-// row makes the row of an entry.
-func (e entry) row(now time.Time) Row {
+// newRow makes the newRow of an entry.
+func (e memberEntry) newRow(now time.Time) Row {
 	m := e.member
 	r := Row{
-		Entry: e.number, Name: clean(m.Name), Farm: clean(m.Farm), Self: m.Self, Physical: m.Node == nil,
-		State: e.faults.state(), Why: e.why(now), Candidate: e.farm.candidates[m], PutLast: e.faults&unreachable != 0,
-		Outstanding: m.Live.Outstanding(), Chosen: e.chosen, Share: e.share(), Failed: m.Live.Failed(), Refused: m.Live.Refused(),
+		Entry: e.index, Name: sanitize(m.Name), Farm: sanitize(m.Farm), Self: m.Self, Physical: m.Node == nil,
+		State: e.faults.state(), Why: e.describeFaults(now), Candidate: e.farm.candidates[m], PutLast: e.faults&faultUnreachable != 0,
+		Outstanding: m.Live.Outstanding(), Chosen: e.timesChosen, Share: e.requestShare(), Failed: m.Live.Failed(), Refused: m.Live.Refused(),
 		Latency: m.Live.Latency().Seconds(), Stats: newStats(m, now),
 	}
 	r.Active, r.Streams, r.Queued = m.Counts()
 	r.Demoted = !m.Demoted.IsZero()
 	if m.Node == nil {
-		r.Address = clean(m.HostPort())
+		r.Address = sanitize(m.HostPort())
 		if m.URL.Scheme == "https" {
 			r.Address = "https://" + r.Address
 		}
@@ -124,21 +124,21 @@ func (e entry) row(now time.Time) Row {
 	}
 	r.fillNode(m.Node, m.Age(now))
 	if m.Farm != "" {
-		r.Service, r.Weight = newService(m.Service), finite(m.Service.Weight)
+		r.Service, r.Weight = newService(m.Service), finiteOrZero(m.Service.Weight)
 	}
 	return r
 }
 
 func (r *Row) fillNode(n *node.Node, age time.Duration) {
-	r.ID, r.Zone, r.Address = n.ID.String(), clean(n.Zone), address(n.Addr, n.TLS)
+	r.ID, r.Zone, r.Address = n.ID.String(), sanitize(n.Zone), formatNodeAddress(n.Addr, n.TLS)
 	r.Direct, r.Untrusted, r.Labels = n.Direct, n.Untrusted, newLabels(n.Labels)
-	r.Version = clean(n.Release)
+	r.Version = sanitize(n.Release)
 	r.Host = &Host{
 		Age: age.Seconds(), Interval: n.Interval.Seconds(), ConfigHash: hexHash(n.ConfigHash),
-		CPUs: n.Stats.CPUs, Speed: finite(n.Stats.Speed), Load: finite(n.Stats.Load1),
-		CPUIdle: finite(n.Stats.CPUIdle), Pressure: finite(n.Stats.Pressure),
+		CPUs: n.Stats.CPUs, Speed: finiteOrZero(n.Stats.Speed), Load: finiteOrZero(n.Stats.Load1),
+		CPUIdle: finiteOrZero(n.Stats.CPUIdle), Pressure: finiteOrZero(n.Stats.Pressure),
 		MemTotal: n.Stats.MemTotal, MemAvailable: n.Stats.MemAvailable,
-		SendLate: n.Stats.SendLate.Seconds(), Dispatched: finite(n.Stats.Dispatched),
+		SendLate: n.Stats.SendLate.Seconds(), Dispatched: finiteOrZero(n.Stats.Dispatched),
 	}
 }
 
@@ -149,29 +149,29 @@ func newLabels(list []node.Label) map[string]string {
 	}
 	labels := make(map[string]string, len(list))
 	for _, l := range list {
-		labels[clean(l.Key)] = clean(l.Value)
+		labels[sanitize(l.Key)] = sanitize(l.Value)
 	}
 	return labels
 }
 
 func newService(s *node.Service) *Service {
 	return &Service{
-		Ready: s.Ready, Learned: s.Learned, Slots: finite(s.Slots), Mu: finite(s.Mu),
-		Workers: s.Workers, Idle: max(0, s.Workers-s.Busy), InFlight: s.InFlight, Average: finite(s.Average),
-		Arrivals: finite(s.Arrivals), Completions: finite(s.Completions),
-		Errors: finite(s.Errors), Refusals: finite(s.Refusals),
+		Ready: s.Ready, Learned: s.Learned, Slots: finiteOrZero(s.Slots), Mu: finiteOrZero(s.Mu),
+		Workers: s.Workers, Idle: max(0, s.Workers-s.Busy), InFlight: s.InFlight, Average: finiteOrZero(s.Average),
+		Arrivals: finiteOrZero(s.Arrivals), Completions: finiteOrZero(s.Completions),
+		Errors: finiteOrZero(s.Errors), Refusals: finiteOrZero(s.Refusals),
 		Served: s.Served, ServeTime: s.ServeTime.Seconds(),
 	}
 }
 
-// place says where the member stands and what it has: "zone north, weight 2, gpu, rack=r1"; "" if there is nothing to say.
-func (r Row) place() string {
+// zoneAndLabelsCell says where the member stands and what it has: "zone north, weight 2, gpu, rack=r1"; "" if there is nothing to say.
+func (r Row) zoneAndLabelsCell() string {
 	var words []string
 	if r.Zone != "" {
 		words = append(words, "zone "+r.Zone)
 	}
 	if r.Weight != 0 && r.Weight != 1 {
-		words = append(words, "weight "+plain(r.Weight))
+		words = append(words, "weight "+formatStatValue(r.Weight))
 	}
 	for _, key := range slices.Sorted(maps.Keys(r.Labels)) {
 		if v := r.Labels[key]; v != "" {
@@ -182,14 +182,14 @@ func (r Row) place() string {
 	return strings.Join(words, ", ")
 }
 
-// address returns where a node is reached, or "" for one that nobody can reach: a pure balancer may announce none. The
-// zone of an IPv6 address may hold anything.
-func address(a netip.AddrPort, tls bool) string {
+// formatNodeAddress returns where a node is reached, or "" for one that nobody can reach: a pure balancer may announce none. The
+// zone of an IPv6 formatNodeAddress may hold anything.
+func formatNodeAddress(a netip.AddrPort, tls bool) string {
 	switch {
 	case !a.IsValid():
 		return ""
 	case tls:
-		return "https://" + clean(a.String())
+		return "https://" + sanitize(a.String())
 	}
-	return clean(a.String())
+	return sanitize(a.String())
 }

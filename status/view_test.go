@@ -17,7 +17,7 @@ import (
 	"backhand/gossip/node"
 )
 
-func TestStateOfAMember(t *testing.T) {
+func TestMemberState(t *testing.T) {
 	tests := []struct {
 		name   string
 		change func(n *node.Node, s *node.Service)
@@ -80,7 +80,7 @@ func TestStateOfAMember(t *testing.T) {
 	}
 }
 
-func TestWeAreNeverStaleToOurselves(t *testing.T) {
+func TestLocalNodeIsNeverStale(t *testing.T) {
 	n := aNode(1, "balancer", "web")
 	n.Heard = now.Add(-time.Hour)
 	r := NewView(snapshot(node.NewLiveSet(), []*node.Node{n}), Info{}, now).Rows[0]
@@ -89,7 +89,7 @@ func TestWeAreNeverStaleToOurselves(t *testing.T) {
 	}
 }
 
-func TestRowsAreInTheOrderOfTheSnapshot(t *testing.T) {
+func TestRowsFollowSnapshotOrder(t *testing.T) {
 	v := NewView(seedCluster(), seedInfo(), now)
 	var got []string
 	for i, r := range v.Rows {
@@ -107,7 +107,7 @@ func TestRowsAreInTheOrderOfTheSnapshot(t *testing.T) {
 	}
 }
 
-func TestSharesAreOfTheFarm(t *testing.T) {
+func TestRequestSharesArePerFarm(t *testing.T) {
 	v := NewView(seedCluster(), seedInfo(), now)
 	sum := map[string]float64{}
 	for _, r := range v.Rows {
@@ -123,7 +123,7 @@ func TestSharesAreOfTheFarm(t *testing.T) {
 	}
 }
 
-func TestAHostCountsOnceAsTheWorstOfItsRows(t *testing.T) {
+func TestNodeCountsOnceInItsWorstState(t *testing.T) {
 	n := aNode(2, "www1", "a", "b", "c")
 	n.Services[1].Ready = false
 	v := NewView(snapshot(node.NewLiveSet(), []*node.Node{n, aNode(3, "www2", "a")}, physical("a", "x", "http://h/")), Info{}, now)
@@ -132,7 +132,7 @@ func TestAHostCountsOnceAsTheWorstOfItsRows(t *testing.T) {
 	}
 }
 
-func TestKOfARoute(t *testing.T) {
+func TestRouteRequestsPerBeat(t *testing.T) {
 	rate := func(n *node.Node, perSecond float64) *node.Node { n.Services[0].Arrivals = perSecond; return n }
 	silent := rate(aNode(4, "www3", "web"), 1e6)
 	silent.Heard = now.Add(-time.Minute)
@@ -154,16 +154,16 @@ func TestKOfARoute(t *testing.T) {
 		{"most of all where chance would do better", Route{Name: "/", Farm: "much", Sorts: true}, "20.5", "herd much", true},
 		{"a chain that does not sort may have any", Route{Name: "/", Farm: "much"}, "20.5", "", false},
 		{"and so may one that has nobody to choose from", Route{Name: "/", Farm: "one", Sorts: true}, "99.0", "", false},
-		{"a farm without nodes has none", Route{Farm: "reports", Sorts: true}, none, "", false},
-		{"nor has a farm that nobody serves", Route{Farm: "nobody", Sorts: true}, none, "", false},
+		{"a farm without nodes has none", Route{Farm: "reports", Sorts: true}, missingValue, "", false},
+		{"nor has a farm that nobody serves", Route{Farm: "nobody", Sorts: true}, missingValue, "", false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			v := NewView(s, Info{Routes: []Route{tt.route}}, now)
-			if got := v.Routes[0].k(); got != tt.k {
+			if got := v.Routes[0].requestsPerBeatText(); got != tt.k {
 				t.Errorf("K is %s, want %s", got, tt.k)
 			}
-			if got := v.Routes[0].herd(); got != tt.herd {
+			if got := v.Routes[0].herdingClass(); got != tt.herd {
 				t.Errorf("the page shows it as %q, want %q", got, tt.herd)
 			}
 			warns := len(v.Warnings) == 1 && strings.Contains(v.Warnings[0], `route "/"`) && strings.Contains(v.Warnings[0], `use "auto"`)
@@ -174,7 +174,7 @@ func TestKOfARoute(t *testing.T) {
 	}
 }
 
-func TestTooManyRowsAreCutOff(t *testing.T) {
+func TestRowsAreLimited(t *testing.T) {
 	var all []node.Physical
 	for i := range MaxRows + 3 {
 		all = append(all, physical("f", fmt.Sprintf("app%d", i), "http://h/"))
@@ -185,7 +185,7 @@ func TestTooManyRowsAreCutOff(t *testing.T) {
 	}
 }
 
-func TestAViewSurvivesJSON(t *testing.T) {
+func TestViewJSONRoundTrip(t *testing.T) {
 	n := aNode(2, evil(), "web")
 	n.Stats.Load1, n.Stats.Speed, n.Services[0].Mu = math.NaN(), math.Inf(1), math.Inf(-1)
 	for name, s := range map[string]*node.Snapshot{
@@ -207,7 +207,7 @@ func TestAViewSurvivesJSON(t *testing.T) {
 	}
 }
 
-func TestAViewChangesNothing(t *testing.T) {
+func TestNewViewHasNoSideEffects(t *testing.T) {
 	s := seedCluster()
 	before := fmt.Sprintf("%+v", s.Nodes[2].Services)
 	a, b := NewView(s, seedInfo(), now), NewView(s, seedInfo(), now)
@@ -283,7 +283,7 @@ func chosenFrom(f *node.Farm) []string {
 	return out
 }
 
-func TestThePageCallsCandidateWhoeverMayBeChosen(t *testing.T) {
+func TestViewCandidatesMatchSnapshot(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := drawCluster(t)
 		v := NewView(s, Info{}, now)
@@ -330,7 +330,7 @@ func TestUnreachableCandidatesAreShownAsLast(t *testing.T) {
 			}
 			shown := 0
 			for _, r := range v.Rows {
-				if r.Farm == f.Name && r.choice() == "last" {
+				if r.Farm == f.Name && r.candidateCell() == "last" {
 					shown++
 				}
 			}

@@ -37,100 +37,100 @@ type Failure struct {
 	Text string    `json:"text"`
 }
 
-// maxUncounted is how many of the nodes that are not counted a view names.
-const maxUncounted = 64
+// maxUncountedNames is how many of the nodes that are not counted a view names.
+const maxUncountedNames = 64
 
-// fill makes the rows of a view that has its routes, and adds how the users fare.
-func (y *survey) fill(v *View) {
-	past := y.past
-	v.Verdict = y.verdict(y.causes())
-	v.History = figures(past.total, func(p point) Level { return Level(p.level) })
-	v.Rate, v.Errors, v.Fronts = y.requests, y.errors, y.fronts
-	v.Uncounted = cleanAll(y.uncounted.names[:min(len(y.uncounted.names), maxUncounted)])
-	v.MoreUncounted = y.uncounted.n - len(v.Uncounted)
-	if y.errors == 0 {
-		v.ErrorFree = onTheWall(cmp.Or(past.lastError, past.began), y.now)
+// fillView makes the rows of a view that has its routes, and adds how the users fare.
+func (cs *clusterStatus) fillView(v *View) {
+	history := cs.history
+	v.Verdict = cs.verdict(cs.causes())
+	v.History = mapPoints(history.clusterPoints, func(p historyPoint) Level { return Level(p.worstLevel) })
+	v.Rate, v.Errors, v.Fronts = cs.requestRate, cs.errorRate, cs.activeFronts
+	v.Uncounted = sanitizeAll(cs.uncountedNodes.names[:min(len(cs.uncountedNodes.names), maxUncountedNames)])
+	v.MoreUncounted = cs.uncountedNodes.count - len(v.Uncounted)
+	if cs.errorRate == 0 {
+		v.ErrorFree = toWallClock(cmp.Or(history.lastErrorAt, history.firstSampleAt), cs.now)
 	}
-	v.Events = past.events.newestFirst(y.now)
-	v.AllFarms, v.Outlook = make([]FarmFigures, 0, len(y.farms)), y.outlook()
-	for _, f := range y.farms {
-		v.AllFarms = append(v.AllFarms, f.figures(past.farms[f.name]))
+	v.Events = history.events.newestFirst(cs.now)
+	v.AllFarms, v.Outlook = make([]FarmFigures, 0, len(cs.farms)), cs.riskFindings()
+	for _, f := range cs.farms {
+		v.AllFarms = append(v.AllFarms, f.newFarmFigures(history.farmPoints[f.name]))
 	}
-	v.Rows, v.Omitted = make([]Row, 0, len(y.members)), len(y.all)-len(y.members)
-	for i := range y.members {
-		v.Rows = append(v.Rows, y.row(&y.members[i]))
+	v.Rows, v.Omitted = make([]Row, 0, len(cs.members)), len(cs.allMembers)-len(cs.members)
+	for i := range cs.members {
+		v.Rows = append(v.Rows, cs.newRow(&cs.members[i]))
 	}
-	for i, r := range y.info.Routes {
+	for i, r := range cs.info.Routes {
 		candidates := 0
-		if f := y.snapshot.Farm(r.Farm); f != nil {
+		if f := cs.snapshot.Farm(r.Farm); f != nil {
 			candidates = len(f.Candidates)
 		}
-		past.routes[r.Name].fill(&v.Routes[i], candidates)
+		history.routes[r.Name].fillRouteView(&v.Routes[i], candidates)
 	}
 }
 
-func (f *farmNow) figures(points []point) FarmFigures {
+func (f *farmStatus) newFarmFigures(points []historyPoint) FarmFigures {
 	out := FarmFigures{
-		Name: clean(f.name), Rate: f.traffic.Requests, Errors: f.traffic.Errors,
+		Name: sanitize(f.name), Rate: f.traffic.Requests, Errors: f.traffic.Errors,
 		P50: f.traffic.Wait(0.5).Seconds(), P99: f.traffic.Wait(0.99).Seconds(),
-		Members: f.size(), CanServe: f.canServe, Busy: f.busy, Spare: f.spare,
+		Members: f.memberCount(), CanServe: f.availableMembers, Busy: f.utilization, Spare: f.spareMembers,
 		Series: Series{
-			Requests: figures(points, func(p point) float32 { return p.requests }),
-			Errors:   figures(points, func(p point) float32 { return p.errors }),
-			P50:      figures(points, func(p point) float32 { return p.p50 }),
-			P99:      figures(points, func(p point) float32 { return p.p99 }),
-			CanServe: figures(points, func(p point) float32 { return float32(p.canServe) }),
+			Requests: mapPoints(points, func(p historyPoint) float32 { return p.requests }),
+			Errors:   mapPoints(points, func(p historyPoint) float32 { return p.errors }),
+			P50:      mapPoints(points, func(p historyPoint) float32 { return p.p50 }),
+			P99:      mapPoints(points, func(p historyPoint) float32 { return p.p99 }),
+			CanServe: mapPoints(points, func(p historyPoint) float32 { return float32(p.minAvailable) }),
 		},
 	}
-	if f.of != nil {
-		out.Candidates = candidatesOf(f.of)
+	if f.info != nil {
+		out.Candidates = countCandidates(f.info)
 	}
 	return out
 }
 
-func (y *survey) row(m *memberNow) Row {
-	r := m.row(y.now)
+func (cs *clusterStatus) newRow(m *memberStatus) Row {
+	r := m.newRow(cs.now)
 	if n := m.member.Node; n != nil && !n.Untrusted {
-		r.Seal = new(newSeal(n, m.member.Self, y.info.Keys))
+		r.Seal = new(newSeal(n, m.member.Self, cs.info.Keys))
 	}
-	r.Condition, r.Since, r.Rate, r.Errors, r.Busy = m.condition, onTheWall(m.since, y.now), m.requests, m.errors, m.busy
-	if m.past != nil {
-		r.Beats = string(m.past.strip)
-		for _, f := range m.past.failures {
-			r.Failures = append(r.Failures, Failure{onTheWall(f.At, y.now), f.Text})
+	r.Condition, r.Since, r.Rate, r.Errors, r.Busy = m.condition, toWallClock(m.conditionSince, cs.now), m.requestRate, m.errorRate, m.utilization
+	if m.history != nil {
+		r.Beats = string(m.history.timeline)
+		for _, f := range m.history.failures {
+			r.Failures = append(r.Failures, Failure{toWallClock(f.At, cs.now), f.Text})
 		}
 	}
 	return r
 }
 
-// outlook is what is not wrong yet.
-func (y *survey) outlook() []Finding {
+// riskFindings is what is not wrong yet.
+func (cs *clusterStatus) riskFindings() []Finding {
 	out := []Finding{}
-	add := func(kind string, level Level, what, remedy string) {
+	add := func(kind string, level Level, problem, remedy string) {
 		if len(out) < maxFindings {
-			out = append(out, Finding{Kind: kind, Level: level, Text: clean(what + "; " + remedy), Remedy: remedy})
+			out = append(out, Finding{Kind: kind, Level: level, Text: sanitize(problem + "; " + remedy), Remedy: remedy})
 		}
 	}
-	for _, f := range y.farms {
+	for _, f := range cs.farms {
 		switch {
-		case f.canServe == 1 && f.size() > 1:
-			add("spare", LevelLook, fmt.Sprintf("only 1 of the %d members of %s is available", f.size(), f.name),
+		case f.availableMembers == 1 && f.memberCount() > 1:
+			add("spare", LevelLook, fmt.Sprintf("only 1 of the %d members of %s is available", f.memberCount(), f.name),
 				"bring another member back into service")
-		case f.busy != nil && *f.spare == 0 && (f.canServe > 1 || *f.busy > busyLook):
+		case f.utilization != nil && *f.spareMembers == 0 && (f.availableMembers > 1 || *f.utilization > warningUtilization):
 			add("spare", LevelLook, fmt.Sprintf("%s is %s busy and cannot afford to lose its largest member",
-				f.name, percent(*f.busy)),
+				f.name, formatPercent(*f.utilization)),
 				"add a member, or raise capacity if the members can handle more concurrent requests")
 		}
 	}
-	if y.uncounted.n > 0 {
-		add("uncounted", LevelWell, "request, error and latency totals omit "+y.uncounted.String()+
+	if cs.uncountedNodes.count > 0 {
+		add("uncounted", LevelWell, "request, error and latency totals omit "+cs.uncountedNodes.String()+
 			", where the agent is too old to report its traffic", "upgrade backhand there")
 	}
 	return out
 }
 
-// room says how many members the farm could lose.
-func (f FarmFigures) room() string {
+// spareCapacityText says how many members the farm could lose.
+func (f FarmFigures) spareCapacityText() string {
 	switch {
 	case f.Members == 0 && f.Rate > f.Errors:
 		return "Members are known only to other load balancers"
@@ -141,5 +141,5 @@ func (f FarmFigures) room() string {
 	case *f.Spare == 0:
 		return "No spare member"
 	}
-	return plural(*f.Spare, "spare member")
+	return pluralize(*f.Spare, "spare member")
 }

@@ -11,34 +11,34 @@ import (
 	"backhand/status/internal/clientaddr"
 )
 
-// admit returns an error if one of those who ask may not use a part, or has not the token that it takes. Where there is nothing,
+// authorize returns an error if one of those who ask may not use a part, or has not the token that it takes. Where there is nothing,
 // whoever may use some part is told so.
-func (h *handler) admit(x *exchange, part Part, there bool) error {
+func (h *handler) authorize(x *exchange, part Part, pathExists bool) error {
 	var err error
-	if x.asking, err = clientaddr.Append(x.asking, x.r); err != nil {
-		return &failure{http.StatusForbidden, "cannot determine the client address: " + err.Error()}
+	if x.clientAddrs, err = clientaddr.Append(x.clientAddrs, x.req); err != nil {
+		return &httpError{http.StatusForbidden, "cannot determine the client address: " + err.Error()}
 	}
-	for _, a := range x.asking {
+	for _, a := range x.clientAddrs {
 		switch {
-		case there && !h.cfg.Allow(part, a):
-			return &failure{http.StatusForbidden, fmt.Sprintf("%v may not use %v: see athena.allow "+
+		case pathExists && !h.cfg.Allow(part, a):
+			return &httpError{http.StatusForbidden, fmt.Sprintf("%v may not use %v: see athena.allow "+
 				"and athena.allow_%v in the agent's configuration file", a, part, part)}
-		case !there && !h.anyPart(a):
-			return &failure{http.StatusForbidden, fmt.Sprintf("%v may not use the Athena API: see "+
+		case !pathExists && !h.allowsAnyPart(a):
+			return &httpError{http.StatusForbidden, fmt.Sprintf("%v may not use the Athena API: see "+
 				"athena.allow in the agent's configuration file", a)}
 		}
 	}
-	if (part == PartUpdate || part == PartMirror) && fromAnotherSite(x.r) {
-		return &failure{http.StatusForbidden, "browser requests from another site, or of unknown " +
+	if (part == PartUpdate || part == PartMirror) && isCrossSiteRequest(x.req) {
+		return &httpError{http.StatusForbidden, "browser requests from another site, or of unknown " +
 			"origin, cannot make changes; use curl or 'backhand set'"}
 	}
-	if !there {
-		return h.prove(x, allParts)
+	if !pathExists {
+		return h.checkToken(x, allParts)
 	}
-	return h.prove(x, setOf(part))
+	return h.checkToken(x, newPartSet(part))
 }
 
-func (h *handler) anyPart(a netip.Addr) bool {
+func (h *handler) allowsAnyPart(a netip.Addr) bool {
 	for p := PartBalance; p <= PartMirror; p++ {
 		if h.cfg.Allow(p, a) {
 			return true
@@ -47,10 +47,10 @@ func (h *handler) anyPart(a netip.Addr) bool {
 	return false
 }
 
-// fromAnotherSite reports whether a browser sent the request for a page that is not ours, or may have. Writes are GETs here, which
+// isCrossSiteRequest reports whether a browser sent the request for a page that is not ours, or may have. Writes are GETs here, which
 // any page in the browser of somebody on the right network could send. Browsers say for whom they ask only where they trust the way:
 // over https, and to loopback by its own name.
-func fromAnotherSite(r *http.Request) bool {
+func isCrossSiteRequest(r *http.Request) bool {
 	switch r.Header.Get("Sec-Fetch-Site") {
 	case "none", "same-origin":
 		return false
@@ -74,52 +74,52 @@ type Token struct {
 	Parts []Part            // that it opens
 }
 
-// parts is a set of parts.
-type parts uint8
+// partSet is a set of partSet.
+type partSet uint8
 
-const allParts parts = 1<<PartBalance | 1<<PartStatus | 1<<PartUpdate | 1<<PartMirror
+const allParts partSet = 1<<PartBalance | 1<<PartStatus | 1<<PartUpdate | 1<<PartMirror
 
-func setOf(list ...Part) (s parts) {
+func newPartSet(list ...Part) (s partSet) {
 	for _, p := range list {
 		s |= 1 << p
 	}
 	return s
 }
 
-// realm is what a challenge is for, as RFC 6750 has it.
-const realm = `Bearer realm="athena"`
+// bearerChallenge is what a challenge is for, as RFC 6750 has it.
+const bearerChallenge = `Bearer realm="athena"`
 
-// prove returns an error unless one of these parts needs no token, or the request has sent a token for one of them. Who may
+// checkToken returns an error unless one of these parts needs no token, or the request has sent a token for one of them. Who may
 // not by address has been refused before.
-func (h *handler) prove(x *exchange, wanted parts) error {
-	if wanted&^h.guarded != 0 {
+func (h *handler) checkToken(x *exchange, wanted partSet) error {
+	if wanted&^h.tokenParts != 0 {
 		return nil
 	}
 	const send = "send Authorization: Bearer TOKEN, with a token from the agent's athena.token_file"
-	text, sent := bearer(x.r.Header["Authorization"])
+	text, sent := parseBearerToken(x.req.Header["Authorization"])
 	if !sent {
-		x.challenge = realm
-		return &failure{http.StatusUnauthorized, "a token is required: " + send}
+		x.authChallenge = bearerChallenge
+		return &httpError{http.StatusUnauthorized, "a token is required: " + send}
 	}
-	t := h.holder(text)
+	t := h.findToken(text)
 	switch {
 	case t == nil:
-		x.challenge = realm + `, error="invalid_token"`
+		x.authChallenge = bearerChallenge + `, error="invalid_token"`
 		if strings.Trim(text, `"'`) != text {
-			return &failure{http.StatusUnauthorized, "unknown token: send it without the quotes"}
+			return &httpError{http.StatusUnauthorized, "unknown token: send it without the quotes"}
 		}
-		return &failure{http.StatusUnauthorized, "unknown token: " + send}
-	case setOf(t.Parts...)&wanted == 0:
-		x.challenge = realm + `, error="insufficient_scope"`
-		return &failure{http.StatusForbidden, "the token of " + t.Name + " does not cover this path: " +
+		return &httpError{http.StatusUnauthorized, "unknown token: " + send}
+	case newPartSet(t.Parts...)&wanted == 0:
+		x.authChallenge = bearerChallenge + `, error="insufficient_scope"`
+		return &httpError{http.StatusForbidden, "the token of " + t.Name + " does not cover this path: " +
 			"use a token that athena.token_file lists for it"}
 	}
-	x.holder = t.Name
+	x.tokenName = t.Name
 	return nil
 }
 
-// holder returns the token of that text; nil if there is none. How long it takes says nothing about those there are.
-func (h *handler) holder(text string) (found *Token) {
+// findToken returns the token of that text; nil if there is none. How long it takes says nothing about those there are.
+func (h *handler) findToken(text string) (found *Token) {
 	sum := sha256.Sum256([]byte(text))
 	for i := range h.cfg.Tokens {
 		if t := &h.cfg.Tokens[i]; subtle.ConstantTimeCompare(sum[:], t.Hash[:]) == 1 {
@@ -129,12 +129,12 @@ func (h *handler) holder(text string) (found *Token) {
 	return found
 }
 
-// bearer returns the token of the values of Authorization, of which there must be one; false if that is none.
-func bearer(fields []string) (token string, ok bool) {
-	if len(fields) != 1 {
+// parseBearerToken returns the token of the values of Authorization, of which there must be one; false if that is none.
+func parseBearerToken(values []string) (token string, ok bool) {
+	if len(values) != 1 {
 		return "", false
 	}
-	scheme, token, ok := strings.Cut(fields[0], " ")
+	scheme, token, ok := strings.Cut(values[0], " ")
 	if !ok || !strings.EqualFold(scheme, "Bearer") {
 		return "", false
 	}

@@ -14,7 +14,7 @@ import (
 // field is a header field.
 type field struct{ name, value string }
 
-func TestWhoMayAsk(t *testing.T) {
+func TestAccessControl(t *testing.T) {
 	allow := func(p Part, a netip.Addr) bool {
 		return a.IsLoopback() || p == PartStatus && netip.MustParsePrefix("10.0.0.0/8").Contains(a)
 	}
@@ -76,7 +76,7 @@ func TestWhoMayAsk(t *testing.T) {
 	}
 }
 
-func TestOnlyLoopbackMayUnlessSaidOtherwise(t *testing.T) {
+func TestDefaultAccessIsLoopbackOnly(t *testing.T) {
 	for from, want := range map[string]int{"127.0.0.1:1": 200, "[::1]:1": 200, "10.58.4.1:1": 403} {
 		r := httptest.NewRequest(http.MethodGet, "/athena/balance?farm_one", nil)
 		r.RemoteAddr = from
@@ -88,7 +88,7 @@ func TestOnlyLoopbackMayUnlessSaidOtherwise(t *testing.T) {
 	}
 }
 
-func TestWhoSaysIt(t *testing.T) {
+func TestUpdateRecordsSender(t *testing.T) {
 	f := newFake()
 	r := httptest.NewRequest(http.MethodGet, "/athena/update/phys?app01", nil)
 	r.RemoteAddr = "127.0.0.1:1"
@@ -124,7 +124,7 @@ func prove(h http.Handler, target, from string, values ...string) *httptest.Resp
 	return w
 }
 
-func TestWhatTokensOpen(t *testing.T) {
+func TestTokenScopes(t *testing.T) {
 	const challenge = `Bearer realm="athena"`
 	for _, tt := range []struct {
 		name, target, from string
@@ -168,7 +168,7 @@ func TestWhatTokensOpen(t *testing.T) {
 	}
 }
 
-func TestWhereAllNeedsATokenStrangersAreNotToldWhatThereIs(t *testing.T) {
+func TestUnknownPathNeedsTokenIfAllPartsDo(t *testing.T) {
 	h := New(Config{Engine: newFake(), Tokens: []Token{token("all", PartBalance, PartStatus, PartUpdate, PartMirror)}})
 	refuses(t, prove(h, "nonsense", "127.0.0.1:1"), 401, "a token is required")
 	refuses(t, prove(h, "nonsense", "127.0.0.1:1", "Bearer all"+secretEnd), 404, "unknown path")
@@ -176,7 +176,7 @@ func TestWhereAllNeedsATokenStrangersAreNotToldWhatThereIs(t *testing.T) {
 	says(t, prove(h, "balance?farm_one", "127.0.0.1:1", "Bearer all"+secretEnd), 200, "app01\n")
 }
 
-func TestWhoHasTheTokenIsSaid(t *testing.T) {
+func TestUpdateRecordsTokenName(t *testing.T) {
 	f := newFake()
 	h := New(Config{Engine: f, Tokens: []Token{token("deploy", PartUpdate), token("twin", PartUpdate)}, Allow: everybody})
 	for _, tt := range []struct{ target, sent, by string }{
@@ -210,14 +210,14 @@ func FuzzBearer(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, field string) {
-		text, ok := bearer([]string{field})
+		text, ok := parseBearerToken([]string{field})
 		if !ok {
 			return
 		}
 		if !ValidToken(text) || !strings.Contains(field, text) {
 			t.Errorf("%q: %q is taken for a token", field, text)
 		}
-		again, ok := bearer([]string{"Bearer " + text})
+		again, ok := parseBearerToken([]string{"Bearer " + text})
 		if d := cmp.Diff(text, again); !ok || d != "" {
 			t.Errorf("%q: sent again it is another one: %s", field, d)
 		}

@@ -16,34 +16,34 @@ const (
 	maxMembers = 64 // members of one farm
 )
 
-// output is how the answer to a query is written.
-type output uint8
+// outputFormat is how the answer to a query is written.
+type outputFormat uint8
 
 const (
-	asNames output = iota
-	asURLs
-	asJSON
+	outputNames outputFormat = iota
+	outputURLs
+	outputJSON
 )
 
-// wish is what one embedded request asks of its farms.
-type wish struct {
-	members int
-	output  output
-	explain bool
-	client  netip.Addr
-	reports bool // it asks for nobody, and says whose work has ended
+// balanceOptions is what one embedded request asks of its farms.
+type balanceOptions struct {
+	memberCount int
+	output      outputFormat
+	explain     bool
+	client      netip.Addr
+	reportsDone bool // it asks for nobody, and says whose work has ended
 }
 
-// answer is what the engine chose of a farm.
-type answer struct {
-	farm string
-	wish wish
+// balanceResult is what the engine chose of a farm.
+type balanceResult struct {
+	farm    string
+	options balanceOptions
 	Choice
 }
 
-// keyOf returns which argument of a query for members a key stands for: 'g' a farm, 'n' how many members, 'f' the format, 'x'
+// balanceArgKind returns which argument of a query for members a key stands for: 'g' a farm, 'n' how many members, 'f' the format, 'x'
 // explain, 'd' done, 'c' client; 0: none.
-func keyOf(a *arg) byte {
+func balanceArgKind(a *arg) byte {
 	switch a.key {
 	case "":
 		if a.value == "explain" && !a.quoted {
@@ -66,92 +66,92 @@ func keyOf(a *arg) byte {
 	return 0
 }
 
-func namesFarm(a *arg) bool { return keyOf(a) == 'g' }
+func isFarmArg(a *arg) bool { return balanceArgKind(a) == 'g' }
 
-// balance answers a query for members: all that it asks is understood before anybody is chosen.
-func (h *handler) balance(x *exchange) error {
+// serveBalance answers a query for members: all that it asks is understood before anybody is chosen.
+func (h *handler) serveBalance(x *exchange) error {
 	if len(x.args) == 0 {
-		return x.wrong(0, "expected a farm name, as in balance?farm_one")
+		return x.errorAt(0, "expected a farm name, as in balance?farm_one")
 	}
 	farms := 0
-	for i := range x.ends {
-		w, n, err := x.readWish(x.request(i))
+	for i := range x.requestEnds {
+		opts, n, err := x.parseBalanceOptions(x.requestArgs(i))
 		if err != nil {
 			return err
 		}
 		if farms += n; farms > maxFarms {
-			return x.wrong(x.request(i)[0].at, "too many farms: the maximum is %d", maxFarms)
+			return x.errorAt(x.requestArgs(i)[0].offset, "too many farms: the maximum is %d", maxFarms)
 		}
-		x.wishes = append(x.wishes, w)
-		x.json = x.json || w.output == asJSON
+		x.balanceOptions = append(x.balanceOptions, opts)
+		x.respondJSON = x.respondJSON || opts.output == outputJSON
 	}
-	if err := h.carryOut(x); err != nil {
-		h.takeBack(x)
+	if err := h.executeBalance(x); err != nil {
+		h.releaseChosenMembers(x)
 		return err
 	}
-	h.counts.Queries.Add(uint64(len(x.answers)))
-	return x.writeAnswers()
+	h.counts.Queries.Add(uint64(len(x.results)))
+	return x.writeResults()
 }
 
-// readWish reads what one embedded request asks, and how many farms it names.
-func (x *exchange) readWish(args []arg) (w wish, farms int, err error) {
-	w = wish{members: 1, client: x.asking[0]}
+// parseBalanceOptions reads what one embedded request asks, and how many farms it names.
+func (x *exchange) parseBalanceOptions(args []arg) (opts balanceOptions, farms int, err error) {
+	opts = balanceOptions{memberCount: 1, client: x.clientAddrs[0]}
 	at, seen := 0, uint32(0)
 	for i := range args {
 		a := &args[i]
-		key := keyOf(a)
+		key := balanceArgKind(a)
 		if key == 0 {
-			return w, 0, x.wrong(a.at, "unknown argument %s for balance: use a farm name, n=3, "+
-				"f=url, f=json, explain, client=ADDRESS or done=MEMBER", quote(a.key))
+			return opts, 0, x.errorAt(a.offset, "unknown argument %s for balance: use a farm name, n=3, "+
+				"f=url, f=json, explain, client=ADDRESS or done=MEMBER", quoteTruncated(a.key))
 		}
-		value, err := x.plain(a)
+		value, err := x.unquoteValue(a)
 		if err != nil {
-			return w, 0, err
+			return opts, 0, err
 		}
 		switch key {
 		case 'g':
 			farms++
 			continue
 		case 'd':
-			w.reports = true
+			opts.reportsDone = true
 			continue
 		}
 		if seen&(1<<(key-'a')) != 0 {
-			return w, 0, x.wrong(a.at, "%s is given twice in one request", quote(cmp.Or(a.key, a.value)))
+			return opts, 0, x.errorAt(a.offset, "%s is given twice in one request", quoteTruncated(cmp.Or(a.key, a.value)))
 		}
 		seen |= 1 << (key - 'a')
-		if want := w.set(key, value); want != "" {
-			return w, 0, x.wrong(a.valueAt, "expected %s, not %s", want, quote(value))
+		if want := opts.setOption(key, value); want != "" {
+			return opts, 0, x.errorAt(a.valueOffset, "expected %s, not %s", want, quoteTruncated(value))
 		}
 	}
 	if len(args) > 0 {
-		at = args[0].at
+		at = args[0].offset
 	}
 	switch {
 	case farms == 0:
-		return w, 0, x.wrong(at, "expected a farm name in each request")
-	case w.reports && farms > 1:
-		return w, 0, x.wrong(at, "done=MEMBER needs exactly one farm: the member's farm")
+		return opts, 0, x.errorAt(at, "expected a farm name in each request")
+	case opts.reportsDone && farms > 1:
+		return opts, 0, x.errorAt(at, "done=MEMBER needs exactly one farm: the member's farm")
 	}
-	return w, farms, nil
+	return opts, farms, nil
 }
 
-// set takes an option, or returns what it could have been.
-func (w *wish) set(key byte, value string) (want string) {
+// setOption takes an option, or returns what it could have been.
+func (opts *balanceOptions) setOption(key byte, value string) (want string) {
 	switch key {
 	case 'n':
 		n, err := strconv.Atoi(value)
 		if err != nil || n < 1 || n > maxMembers {
 			return "a number of members from 1 to " + strconv.Itoa(maxMembers)
 		}
-		w.members = n
+		opts.memberCount = n
 	case 'f':
 		switch value {
 		case "name":
 		case "url":
-			w.output = asURLs
+			opts.output = outputURLs
 		case "json":
-			w.output = asJSON
+			opts.output = outputJSON
 		default:
 			return "name, url or json as the format"
 		}
@@ -159,142 +159,142 @@ func (w *wish) set(key byte, value string) (want string) {
 		if value != "explain" && value != "true" && value != "false" {
 			return "true or false for explain"
 		}
-		w.explain = value != "false"
+		opts.explain = value != "false"
 	case 'c':
 		a, err := netip.ParseAddr(value)
 		if err != nil {
 			return "an IP address as the client"
 		}
-		w.client = a.Unmap().WithZone("")
+		opts.client = a.Unmap().WithZone("")
 	}
 	return ""
 }
 
-// carryOut has the engine do all that is asked. What has ended it is told last: that cannot be taken back.
-func (h *handler) carryOut(x *exchange) error {
-	for i, w := range x.wishes {
+// executeBalance has the engine do all that is asked. What has ended it is told last: that cannot be taken back.
+func (h *handler) executeBalance(x *exchange) error {
+	for i, opts := range x.balanceOptions {
 		var err error
-		if w.reports {
-			err = x.addEnded(x.request(i))
+		if opts.reportsDone {
+			err = x.collectDoneReports(x.requestArgs(i))
 		} else {
-			err = h.grant(x, x.request(i), w)
+			err = h.chooseMembers(x, x.requestArgs(i), opts)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	if len(x.ended) == 0 {
+	if len(x.doneReports) == 0 {
 		return nil
 	}
-	return h.cfg.Engine.Done(x.ended)
+	return h.cfg.Engine.Done(x.doneReports)
 }
 
-// grant has the engine choose for one embedded request.
-func (h *handler) grant(x *exchange, args []arg, w wish) error {
+// chooseMembers has the engine choose for one embedded request.
+func (h *handler) chooseMembers(x *exchange, args []arg, opts balanceOptions) error {
 	for i := range args {
-		if !namesFarm(&args[i]) {
+		if !isFarmArg(&args[i]) {
 			continue
 		}
-		farm, err := x.plain(&args[i])
+		farm, err := x.unquoteValue(&args[i])
 		if err != nil {
 			return err
 		}
-		c, err := h.cfg.Engine.Balance(Question{Farm: farm, Members: w.members, Client: w.client, Explain: w.explain})
+		c, err := h.cfg.Engine.Balance(Question{Farm: farm, Members: opts.memberCount, Client: opts.client, Explain: opts.explain})
 		if err != nil {
-			return h.unexpected(err)
+			return h.mapEngineError(err)
 		}
-		x.answers = append(x.answers, answer{farm: farm, wish: w, Choice: c})
+		x.results = append(x.results, balanceResult{farm: farm, options: opts, Choice: c})
 	}
 	return nil
 }
 
-// addEnded notes what one embedded request reports.
-func (x *exchange) addEnded(args []arg) error {
-	farm, begin := "", len(x.ended)
+// collectDoneReports notes what one embedded request reports.
+func (x *exchange) collectDoneReports(args []arg) error {
+	farm, start := "", len(x.doneReports)
 	for i := range args {
 		a := &args[i]
-		value, err := x.plain(a)
+		value, err := x.unquoteValue(a)
 		if err != nil {
 			return err
 		}
-		switch keyOf(a) {
+		switch balanceArgKind(a) {
 		case 'g':
 			farm = value
 		case 'd':
-			x.ended = append(x.ended, Ended{Member: value})
+			x.doneReports = append(x.doneReports, Ended{Member: value})
 		}
 	}
-	for i := begin; i < len(x.ended); i++ { // the farm may stand behind its members
-		x.ended[i].Farm = farm
+	for i := start; i < len(x.doneReports); i++ { // the farm may stand behind its members
+		x.doneReports[i].Farm = farm
 	}
 	return nil
 }
 
-// unexpected makes a reply of an error of the engine: only of what it does not know is it the client's fault.
-func (h *handler) unexpected(err error) error {
+// mapEngineError makes a reply of an error of the engine: only of what it does not know is it the client's fault.
+func (h *handler) mapEngineError(err error) error {
 	if _, ok := errors.AsType[*UnknownError](err); ok {
 		return err
 	}
 	h.cfg.Log.Error("balance query failed", "err", err)
-	return &failure{http.StatusInternalServerError, "the query failed: see the agent's log"}
+	return &httpError{http.StatusInternalServerError, "the query failed: see the agent's log"}
 }
 
-// takeBack says of those who were chosen for a query that could not be answered as a whole that they have nothing to do.
-func (h *handler) takeBack(x *exchange) {
-	for i := range x.answers {
-		if x.answers[i].wish.explain {
+// releaseChosenMembers says of those who were chosen for a query that could not be answered as a whole that they have nothing to do.
+func (h *handler) releaseChosenMembers(x *exchange) {
+	for i := range x.results {
+		if x.results[i].options.explain {
 			continue // it was not counted
 		}
-		for _, m := range x.answers[i].Members {
-			_ = h.cfg.Engine.Done([]Ended{{x.answers[i].farm, m.Name}}) // gone meanwhile: nothing is left to take back
+		for _, m := range x.results[i].Members {
+			_ = h.cfg.Engine.Done([]Ended{{x.results[i].farm, m.Name}}) // gone meanwhile: nothing is left to take back
 		}
 	}
 }
 
-// writeAnswers writes a line for each farm, in the order asked: the members, with blanks between them.
-func (x *exchange) writeAnswers() error {
-	for i := range x.answers {
-		if len(x.answers[i].Members) == 0 {
+// writeResults writes a line for each farm, in the order asked: the members, with blanks between them.
+func (x *exchange) writeResults() error {
+	for i := range x.results {
+		if len(x.results[i].Members) == 0 {
 			x.status = http.StatusServiceUnavailable
 		}
 	}
-	if x.json {
-		return x.writeAnswersJSON()
+	if x.respondJSON {
+		return x.writeResultsJSON()
 	}
-	for i := range x.answers {
-		x.writeAnswer(&x.answers[i])
+	for i := range x.results {
+		x.writeResult(&x.results[i])
 	}
 	return nil
 }
 
-func (x *exchange) writeAnswer(a *answer) {
+func (x *exchange) writeResult(a *balanceResult) {
 	for i := range a.Members {
 		if i > 0 {
-			x.out = append(x.out, ' ')
+			x.responseBody = append(x.responseBody, ' ')
 		}
 		text := a.Members[i].Name
-		if a.wish.output == asURLs {
+		if a.options.output == outputURLs {
 			text = a.Members[i].URL
 		}
-		x.out = append(x.out, node.Printable(text)...)
+		x.responseBody = append(x.responseBody, node.Printable(text)...)
 	}
 	if len(a.Members) == 0 {
-		x.out = append(x.out, "error: no member of farm "+quote(a.farm)+" is eligible"...)
+		x.responseBody = append(x.responseBody, "error: no member of farm "+quoteTruncated(a.farm)+" is eligible"...)
 		if a.Why != "" {
-			x.out = append(x.out, ": "+node.Printable(a.Why)...)
+			x.responseBody = append(x.responseBody, ": "+node.Printable(a.Why)...)
 		}
 		if a.Forward != "" {
-			x.out = append(x.out, "\n"+node.Printable(a.Forward)...)
+			x.responseBody = append(x.responseBody, "\n"+node.Printable(a.Forward)...)
 		}
 	}
-	x.out = append(x.out, '\n')
+	x.responseBody = append(x.responseBody, '\n')
 	for _, line := range a.Explain {
-		x.out = append(x.out, "# "+node.Printable(line)+"\n"...)
+		x.responseBody = append(x.responseBody, "# "+node.Printable(line)+"\n"...)
 	}
 }
 
-// answerJSON is an answer in JSON.
-type answerJSON struct {
+// balanceResultJSON is an answer in JSON.
+type balanceResultJSON struct {
 	Farm    string       `json:"farm"`
 	Members []memberJSON `json:"members"`
 	Forward string       `json:"forward,omitempty"`
@@ -307,11 +307,11 @@ type memberJSON struct {
 	URL  string `json:"url"`
 }
 
-func (x *exchange) writeAnswersJSON() error {
-	all := make([]answerJSON, 0, len(x.answers))
-	for i := range x.answers {
-		a := &x.answers[i]
-		one := answerJSON{Farm: a.farm, Members: make([]memberJSON, 0, len(a.Members)), Forward: node.Printable(a.Forward), Why: node.Printable(a.Why)}
+func (x *exchange) writeResultsJSON() error {
+	all := make([]balanceResultJSON, 0, len(x.results))
+	for i := range x.results {
+		a := &x.results[i]
+		one := balanceResultJSON{Farm: a.farm, Members: make([]memberJSON, 0, len(a.Members)), Forward: node.Printable(a.Forward), Why: node.Printable(a.Why)}
 		for _, m := range a.Members {
 			one.Members = append(one.Members, memberJSON{node.Printable(m.Name), node.Printable(m.URL)})
 		}

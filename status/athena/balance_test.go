@@ -59,7 +59,7 @@ func TestBalance(t *testing.T) {
 	}
 }
 
-func TestBalanceRefuses(t *testing.T) {
+func TestBalanceRejectsInvalidQueries(t *testing.T) {
 	for _, tt := range []struct {
 		name, query string
 		status      int
@@ -93,7 +93,7 @@ func TestBalanceRefuses(t *testing.T) {
 	}
 }
 
-func TestWhatIsUnknownTakesTheOthersBack(t *testing.T) {
+func TestUnknownFarmReleasesChosenMembers(t *testing.T) {
 	h, f := newHandler()
 	refuses(t, get(h, "/athena/balance?farm_two,n=2;nobody"), 404, "nobody")
 	if len(f.asked) != 2 || f.assigned() != 0 {
@@ -105,7 +105,7 @@ func TestWhatIsUnknownTakesTheOthersBack(t *testing.T) {
 	}
 }
 
-func TestWithAMistakeAnywhereNothingHasEnded(t *testing.T) {
+func TestFailedQueryReportsNothingDone(t *testing.T) {
 	for _, tt := range []struct {
 		name, query string
 		status      int
@@ -131,7 +131,7 @@ func TestWithAMistakeAnywhereNothingHasEnded(t *testing.T) {
 	}
 }
 
-func TestWhatTheEngineIsAsked(t *testing.T) {
+func TestBalanceQuestionPassedToEngine(t *testing.T) {
 	h, f := newHandler()
 	get(h, "/athena/balance?farm_one,n=3,explain;farm_two,client=::ffff:192.0.2.7")
 	want := []Question{
@@ -143,7 +143,7 @@ func TestWhatTheEngineIsAsked(t *testing.T) {
 	}
 }
 
-func TestAMistakeOfTheEngineIsLoggedAndNotTold(t *testing.T) {
+func TestEngineErrorIsLoggedButNotExposed(t *testing.T) {
 	h, f := newHandler()
 	f.failWith = errBroken
 	w := get(h, "/athena/balance?farm_one")

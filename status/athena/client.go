@@ -22,8 +22,8 @@ type Target struct {
 	Client *http.Client // follows no redirects; nil: a connection for each request
 }
 
-// plainClient uses no proxy, since engines are inside, and follows no redirect, since the token is for nobody else.
-var plainClient = &http.Client{
+// defaultClient uses no proxy, since engines are inside, and follows no redirect, since the token is for nobody else.
+var defaultClient = &http.Client{
 	Transport:     &http.Transport{DisableKeepAlives: true, DisableCompression: true, MaxResponseHeaderBytes: 64 << 10},
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 }
@@ -38,8 +38,8 @@ type Reply struct {
 
 // Ask sends a request to a place below the engine's path, such as "balance?web": a POST of the JSON, or a GET if that is nil. A reply
 // of more than most bytes is an error. Errors do not name the engine.
-func (t *Target) Ask(ctx context.Context, place string, body []byte, most int) (Reply, error) {
-	path, query, _ := strings.Cut(place, "?")
+func (t *Target) Ask(ctx context.Context, endpoint string, body []byte, limit int) (Reply, error) {
+	path, query, _ := strings.Cut(endpoint, "?")
 	to := t.URL.JoinPath(path)
 	to.RawQuery = cmp.Or(query, to.RawQuery)
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, to.String(), bytes.NewReader(body))
@@ -48,14 +48,14 @@ func (t *Target) Ask(ctx context.Context, place string, body []byte, most int) (
 	}
 	if body != nil {
 		req.Method = http.MethodPost
-		req.Header.Set("Content-Type", kindJSON)
+		req.Header.Set("Content-Type", mediaTypeJSON)
 	}
-	req.Header.Set("Accept", kindJSON)
+	req.Header.Set("Accept", mediaTypeJSON)
 	req.Header.Set("User-Agent", "backhand")
 	if t.Token != "" {
 		req.Header.Set("Authorization", "Bearer "+t.Token)
 	}
-	res, err := cmp.Or(t.Client, plainClient).Do(req)
+	res, err := cmp.Or(t.Client, defaultClient).Do(req)
 	if err != nil {
 		if e, ok := errors.AsType[*url.Error](err); ok {
 			err = e.Err
@@ -63,24 +63,24 @@ func (t *Target) Ask(ctx context.Context, place string, body []byte, most int) (
 		return Reply{}, err
 	}
 	defer res.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(res.Body, int64(most)+1))
+	text, err := io.ReadAll(io.LimitReader(res.Body, int64(limit)+1))
 	switch {
 	case err != nil:
 		return Reply{}, fmt.Errorf("reading the response: %w", err)
-	case len(text) > most:
-		return Reply{}, fmt.Errorf("the response is larger than %d bytes", most)
+	case len(text) > limit:
+		return Reply{}, fmt.Errorf("the response is larger than %d bytes", limit)
 	}
 	return newReply(res.StatusCode, res.Header.Get("Content-Type"), text), nil
 }
 
 func newReply(status int, contentType string, body []byte) Reply {
-	kind, _, _ := mime.ParseMediaType(contentType)
-	r := Reply{Status: status, Body: body, JSON: kind == kindJSON}
-	var said struct {
+	mediaType, _, _ := mime.ParseMediaType(contentType)
+	r := Reply{Status: status, Body: body, JSON: mediaType == mediaTypeJSON}
+	var errorBody struct {
 		Error string `json:"error"`
 	}
-	if status != http.StatusOK && json.Unmarshal(body, &said) == nil {
-		r.Refusal = said.Error
+	if status != http.StatusOK && json.Unmarshal(body, &errorBody) == nil {
+		r.Refusal = errorBody.Error
 	}
 	return r
 }

@@ -123,7 +123,7 @@ func TestAthena07TheDocumentedExampleHasTwoArguments(t *testing.T) {
 		`Eh=app01,f="%h,%c"`, `h=app01,f="%h,%c"`, `Eh=app01,f=%22%25h,%25c%22`, `Eh=app01%2Cf=%22%h%2c%c%22`,
 	} {
 		var q query
-		if err := q.parseString(raw); err != nil || len(q.ends) != 1 || len(q.args) != 2 {
+		if err := q.parseQueryString(raw); err != nil || len(q.requestEnds) != 1 || len(q.args) != 2 {
 			t.Fatalf("%s: %v, %v", raw, q, err)
 		}
 		if a, b := q.args[0], q.args[1]; a.key != "h" || a.value != "app01" || b.key != "f" || b.value != "%h,%c" {

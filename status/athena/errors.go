@@ -11,44 +11,44 @@ import (
 
 const statusTooLarge = http.StatusRequestEntityTooLarge
 
-// maxKnown is how many names an UnknownError tells.
-const maxKnown = 32
+// maxKnownNames is how many names an UnknownError tells.
+const maxKnownNames = 32
 
 // Error names what there is, at most 32 of it.
 func (e *UnknownError) Error() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "unknown %s %s", e.What, quote(e.Name))
+	fmt.Fprintf(&b, "unknown %s %s", e.What, quoteTruncated(e.Name))
 	switch {
 	case len(e.Known) == 0:
 		fmt.Fprintf(&b, "; no %s exists", e.What)
-	case len(e.Known) > maxKnown:
-		fmt.Fprintf(&b, "; known: %s and %d more", strings.Join(e.Known[:maxKnown], ", "), len(e.Known)-maxKnown)
+	case len(e.Known) > maxKnownNames:
+		fmt.Fprintf(&b, "; known: %s and %d more", strings.Join(e.Known[:maxKnownNames], ", "), len(e.Known)-maxKnownNames)
 	default:
 		b.WriteString("; known: " + strings.Join(e.Known, ", "))
 	}
 	return b.String()
 }
 
-// quote writes what a client sent, shortened.
-func quote(s string) string {
-	const most = 80
-	if len(s) > most {
-		return strconv.Quote(s[:most]) + "..."
+// quoteTruncated writes what a client sent, shortened.
+func quoteTruncated(s string) string {
+	const maxLen = 80
+	if len(s) > maxLen {
+		return strconv.Quote(s[:maxLen]) + "..."
 	}
 	return strconv.Quote(s)
 }
 
-// failure is an error with the status that goes with it.
-type failure struct {
-	status int
-	text   string
+// httpError is an error with the status that goes with it.
+type httpError struct {
+	status  int
+	message string
 }
 
-func (e *failure) Error() string { return e.text }
+func (e *httpError) Error() string { return e.message }
 
-// statusOf returns the status of a reply that tells of an error.
-func statusOf(err error) int {
-	if f, ok := errors.AsType[*failure](err); ok {
+// errorStatusCode returns the status of a reply that tells of an error.
+func errorStatusCode(err error) int {
+	if f, ok := errors.AsType[*httpError](err); ok {
 		return f.status
 	}
 	if _, ok := errors.AsType[*UnknownError](err); ok {
@@ -60,8 +60,8 @@ func statusOf(err error) int {
 	return http.StatusBadRequest
 }
 
-// advice returns what to do about an error where the mark E is likely to be its cause, or "".
-func (q *query) advice(err error) string {
+// escapingHint returns what to do about an error where the mark E is likely to be its cause, or "".
+func (q *query) escapingHint(err error) string {
 	if _, ok := errors.AsType[*syntaxError](err); ok && q.looksEscaped() {
 		return "; a URL-encoded query string must begin with E"
 	}
@@ -71,7 +71,7 @@ func (q *query) advice(err error) string {
 		return ""
 	case q.looksEscaped():
 		return "; a URL-encoded query string must begin with E"
-	case q.escaped && slices.Contains(u.Known, "E"+u.Name):
+	case q.isEscaped && slices.Contains(u.Known, "E"+u.Name):
 		return fmt.Sprintf("; a leading E marks the query as URL-encoded: for %s use ?E%s", "E"+u.Name, "E"+u.Name)
 	}
 	return ""

@@ -11,40 +11,40 @@ import (
 )
 
 const (
-	maxFormat = 1024 // bytes of a format
-	maxWidth  = 200  // characters to which a value is filled up
+	maxFormatBytes = 1024 // bytes of a format
+	maxPadWidth    = 200  // characters to which a value is filled up
 )
 
-// format is how an entity is written: printf's manner, with codes in place of types.
-type format[T any] []piece[T]
+// lineFormat is how an entity is written: printf's manner, with codes in place of types.
+type lineFormat[T any] []formatSegment[T]
 
-// piece is text, or a code.
-type piece[T any] struct {
+// formatSegment is text, or a code.
+type formatSegment[T any] struct {
 	text  string
-	code  *code[T] // nil: text
-	width int      // characters that it takes at least; below 0: filled up on the right
+	code  *fieldCode[T] // nil: text
+	width int           // characters that it takes at least; below 0: filled up on the right
 }
 
-// mistake is what is wrong with a format.
-type mistake struct {
-	at   int // offset
-	want string
+// formatError is what is wrong with a format.
+type formatError struct {
+	offset  int // offset
+	message string
 }
 
 // parseFormat reads a format: %h or %{name} for a value, %8h and %-8h for one that is filled up with blanks, %% for a percent
 // sign; \n, \t, \\ and \" as in C.
-func parseFormat[T any](t *table[T], s string) (format[T], *mistake) {
-	if len(s) > maxFormat {
-		return nil, &mistake{maxFormat, "the format is longer than 1024 bytes"}
+func parseFormat[T any](t *codeTable[T], s string) (lineFormat[T], *formatError) {
+	if len(s) > maxFormatBytes {
+		return nil, &formatError{maxFormatBytes, "the format is longer than 1024 bytes"}
 	}
-	var all format[T]
+	var all lineFormat[T]
 	var text []byte
 	for i := 0; i < len(s); i++ {
 		switch {
 		case s[i] == '\\':
-			c, ok := escaped(s[i+1:])
+			c, ok := decodeBackslashEscape(s[i+1:])
 			if !ok {
-				return nil, &mistake{i, `expected \n, \t, \\ or \"`}
+				return nil, &formatError{i, `expected \n, \t, \\ or \"`}
 			}
 			text = append(text, c)
 			i++
@@ -55,25 +55,25 @@ func parseFormat[T any](t *table[T], s string) (format[T], *mistake) {
 			i++
 		default:
 			if len(text) > 0 {
-				all, text = append(all, piece[T]{text: string(text)}), text[:0]
+				all, text = append(all, formatSegment[T]{text: string(text)}), text[:0]
 			}
-			p, n, m := parsePiece(t, s[i+1:])
-			if m != nil {
-				m.at += i + 1
-				return nil, m
+			p, n, formatErr := parseFormatVerb(t, s[i+1:])
+			if formatErr != nil {
+				formatErr.offset += i + 1
+				return nil, formatErr
 			}
 			all = append(all, p)
 			i += n
 		}
 	}
 	if len(text) > 0 {
-		all = append(all, piece[T]{text: string(text)})
+		all = append(all, formatSegment[T]{text: string(text)})
 	}
 	return all, nil
 }
 
-// escaped returns what a backslash before s stands for.
-func escaped(s string) (byte, bool) {
+// decodeBackslashEscape returns what a backslash before s stands for.
+func decodeBackslashEscape(s string) (byte, bool) {
 	if s == "" {
 		return 0, false
 	}
@@ -88,53 +88,53 @@ func escaped(s string) (byte, bool) {
 	return 0, false
 }
 
-// parsePiece reads what follows a percent sign, and says how many bytes it takes.
-func parsePiece[T any](t *table[T], s string) (p piece[T], n int, m *mistake) {
+// parseFormatVerb reads what follows a percent sign, and says how many bytes it takes.
+func parseFormatVerb[T any](t *codeTable[T], s string) (p formatSegment[T], n int, formatErr *formatError) {
 	left := strings.HasPrefix(s, "-")
 	if left {
 		n++
 	}
 	for digits := n; n < len(s) && '0' <= s[n] && s[n] <= '9'; n++ {
-		if p.width = 10*p.width + int(s[n]-'0'); p.width > maxWidth {
-			return p, 0, &mistake{digits, "expected a width of at most 200 characters"}
+		if p.width = 10*p.width + int(s[n]-'0'); p.width > maxPadWidth {
+			return p, 0, &formatError{digits, "expected a width of at most 200 characters"}
 		}
 	}
 	if left {
 		p.width = -p.width
 	}
-	key, size, m := codeOf(s[n:])
-	if m == nil {
-		if p.code = t.find(key); p.code == nil {
-			m = &mistake{0, t.noCode(key)}
+	key, size, formatErr := parseCodeKey(s[n:])
+	if formatErr == nil {
+		if p.code = t.findCode(key); p.code == nil {
+			formatErr = &formatError{0, t.unknownCodeMessage(key)}
 		} else if p.code.value == nil {
-			m = &mistake{0, "f is the format itself and has no value"}
+			formatErr = &formatError{0, "f is the format itself and has no value"}
 		}
 	}
-	if m != nil {
-		m.at += n
-		return p, 0, m
+	if formatErr != nil {
+		formatErr.offset += n
+		return p, 0, formatErr
 	}
 	return p, n + size, nil
 }
 
-// codeOf returns the letter, or the name in braces, that s begins with, and how many bytes it takes.
-func codeOf(s string) (key string, size int, m *mistake) {
+// parseCodeKey returns the letter, or the name in braces, that s begins with, and how many bytes it takes.
+func parseCodeKey(s string) (key string, size int, formatErr *formatError) {
 	switch {
 	case s == "":
-		return "", 0, &mistake{0, "expected a code after % (use %% for a percent sign)"}
+		return "", 0, &formatError{0, "expected a code after % (use %% for a percent sign)"}
 	case s[0] != '{':
 		_, size := utf8.DecodeRuneInString(s)
 		return s[:size], size, nil
 	}
 	end := strings.IndexByte(s, '}')
 	if end < 0 {
-		return "", 0, &mistake{0, "missing closing brace"}
+		return "", 0, &formatError{0, "missing closing brace"}
 	}
 	return s[1:end], end + 1, nil
 }
 
 // append writes an entity, and ends the line if the format does not.
-func (f format[T]) append(dst []byte, v *T, now time.Time) []byte {
+func (f lineFormat[T]) append(dst []byte, v *T, now time.Time) []byte {
 	start := len(dst)
 	for i := range f {
 		p := &f[i]
@@ -144,7 +144,7 @@ func (f format[T]) append(dst []byte, v *T, now time.Time) []byte {
 		}
 		begin := len(dst)
 		dst = appendValue(dst, p.code.value(v, now))
-		dst = fill(dst, begin, p.width)
+		dst = padToWidth(dst, begin, p.width)
 	}
 	if len(dst) == start || dst[len(dst)-1] != '\n' {
 		dst = append(dst, '\n')
@@ -152,22 +152,22 @@ func (f format[T]) append(dst []byte, v *T, now time.Time) []byte {
 	return dst
 }
 
-// fill brings what begins at start to a width.
-func fill(dst []byte, start, width int) []byte {
-	blanks := max(width, -width) - utf8.RuneCount(dst[start:])
-	if blanks <= 0 {
+// padToWidth brings what begins at start to a width.
+func padToWidth(dst []byte, start, width int) []byte {
+	padding := max(width, -width) - utf8.RuneCount(dst[start:])
+	if padding <= 0 {
 		return dst
 	}
 	if width < 0 {
-		return append(dst, strings.Repeat(" ", blanks)...)
+		return append(dst, strings.Repeat(" ", padding)...)
 	}
 	value := string(dst[start:])
-	dst = append(dst[:start], strings.Repeat(" ", blanks)...)
+	dst = append(dst[:start], strings.Repeat(" ", padding)...)
 	return append(dst, value...)
 }
 
-// unknown stands where there is no figure.
-const unknown = "-"
+// missingValue stands where there is no figure.
+const missingValue = "-"
 
 // The values of codes are strings, bools, ints, uint64s, float64s, lists of strings, lists of statistics, or nil for what is
 // not known.
@@ -189,7 +189,7 @@ func appendValue(dst []byte, value any) []byte {
 	case uint64:
 		return strconv.AppendUint(dst, v, 10)
 	case float64:
-		if finite(v) {
+		if isFinite(v) {
 			return appendNumber(dst, v)
 		}
 	case []string:
@@ -201,7 +201,7 @@ func appendValue(dst []byte, value any) []byte {
 			return appendStats(dst, v, ',')
 		}
 	}
-	return append(dst, unknown...)
+	return append(dst, missingValue...)
 }
 
 // appendStats writes statistics as name=value, with a separator between them.
@@ -240,7 +240,7 @@ func jsonValue(value any) any {
 	case string:
 		return node.Printable(v)
 	case float64:
-		if !finite(v) {
+		if !isFinite(v) {
 			return nil
 		}
 	case []string:
@@ -259,15 +259,15 @@ func jsonValue(value any) any {
 	return value
 }
 
-func finite(v float64) bool { return !math.IsNaN(v) && !math.IsInf(v, 0) }
+func isFinite(v float64) bool { return !math.IsNaN(v) && !math.IsInf(v, 0) }
 
-// seconds returns a length of time in seconds, exact to a millisecond.
-func seconds(d time.Duration) float64 { return math.Round(d.Seconds()*1000) / 1000 }
+// roundedSeconds returns a length of time in roundedSeconds, exact to a millisecond.
+func roundedSeconds(d time.Duration) float64 { return math.Round(d.Seconds()*1000) / 1000 }
 
-// since returns for how many seconds something has been so; nil if it is not known since when.
-func since(t, now time.Time) any {
+// secondsSince returns for how many seconds something has been so; nil if it is not known secondsSince when.
+func secondsSince(t, now time.Time) any {
 	if t.IsZero() {
 		return nil
 	}
-	return seconds(max(0, now.Sub(t)))
+	return roundedSeconds(max(0, now.Sub(t)))
 }

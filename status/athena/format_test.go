@@ -41,9 +41,9 @@ func TestFormats(t *testing.T) {
 		{"text of other scripts", "ä%hß", "äapp01ß\n"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			f, m := parseFormat(physTable(), tt.format)
+			f, m := parseFormat(newPhysTable(), tt.format)
 			if m != nil {
-				t.Fatalf("%d: %s", m.at, m.want)
+				t.Fatalf("%d: %s", m.offset, m.message)
 			}
 			if got := string(f.append(nil, &p, fixed())); got != tt.want {
 				t.Errorf("%s: got %q, want %q", tt.format, got, tt.want)
@@ -52,7 +52,7 @@ func TestFormats(t *testing.T) {
 	}
 }
 
-func TestMistakesInFormats(t *testing.T) {
+func TestFormatErrors(t *testing.T) {
 	for _, tt := range []struct {
 		name, format string
 		at           int
@@ -68,11 +68,11 @@ func TestMistakesInFormats(t *testing.T) {
 		{"a backslash at the end", `%h\`, 2, `expected \n`},
 		{"an escape that is none", `\x41`, 0, `expected \n`},
 		{"a letter of another script", "%ä", 1, `unknown physical code "ä"`},
-		{"too long a format", strings.Repeat("a", maxFormat+1), maxFormat, "longer than 1024 bytes"},
+		{"too long a format", strings.Repeat("a", maxFormatBytes+1), maxFormatBytes, "longer than 1024 bytes"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			_, m := parseFormat(physTable(), tt.format)
-			if m == nil || m.at != tt.at || !strings.Contains(m.want, tt.want) {
+			_, m := parseFormat(newPhysTable(), tt.format)
+			if m == nil || m.offset != tt.at || !strings.Contains(m.message, tt.want) {
 				t.Errorf("%s: got %+v, want %q at %d", tt.format, m, tt.want, tt.at)
 			}
 		})
@@ -80,7 +80,7 @@ func TestMistakesInFormats(t *testing.T) {
 }
 
 // String writes a format as it is read.
-func (f format[T]) String() string {
+func (f lineFormat[T]) String() string {
 	var b strings.Builder
 	for _, p := range f {
 		switch {
@@ -95,8 +95,8 @@ func (f format[T]) String() string {
 	return b.String()
 }
 
-func TestFormatsThatAreWrittenAreRead(t *testing.T) {
-	table := physTable()
+func TestFormatRoundTrip(t *testing.T) {
+	table := newPhysTable()
 	var names []string
 	for i := range table.codes {
 		if table.codes[i].value != nil {
@@ -106,19 +106,19 @@ func TestFormatsThatAreWrittenAreRead(t *testing.T) {
 	names = append(names, "queue", "a.b-c_d")
 	p := newFake().physes[0]
 	rapid.Check(t, func(t *rapid.T) {
-		var f format[Phys]
+		var f lineFormat[Phys]
 		for range rapid.IntRange(0, 8).Draw(t, "pieces") {
 			if len(f) > 0 && f[len(f)-1].code == nil || rapid.Bool().Draw(t, "a code") {
-				f = append(f, piece[Phys]{
-					code: table.find(rapid.SampledFrom(names).Draw(t, "name")), width: rapid.IntRange(-maxWidth, maxWidth).Draw(t, "width"),
+				f = append(f, formatSegment[Phys]{
+					code: table.findCode(rapid.SampledFrom(names).Draw(t, "name")), width: rapid.IntRange(-maxPadWidth, maxPadWidth).Draw(t, "width"),
 				})
 			} else {
-				f = append(f, piece[Phys]{text: rapid.StringMatching(`[ -~\n\t€]{1,9}`).Draw(t, "text")})
+				f = append(f, formatSegment[Phys]{text: rapid.StringMatching(`[ -~\n\t€]{1,9}`).Draw(t, "text")})
 			}
 		}
 		again, m := parseFormat(table, f.String())
 		if m != nil {
-			t.Fatalf("%s: %d: %s", f, m.at, m.want)
+			t.Fatalf("%s: %d: %s", f, m.offset, m.message)
 		}
 		if again.String() != f.String() {
 			t.Errorf("%s is read as %s", f, again)
@@ -138,14 +138,14 @@ func FuzzFormat(f *testing.F) {
 	}
 	f.Add("%h", "a\x1b[31m\n\u202eb\xff")
 	f.Fuzz(func(t *testing.T, text, name string) {
-		all, m := parseFormat(physTable(), text)
+		all, m := parseFormat(newPhysTable(), text)
 		if m != nil {
-			if m.at < 0 || m.at > len(text) || m.want == "" {
+			if m.offset < 0 || m.offset > len(text) || m.message == "" {
 				t.Errorf("%q: %+v", text, m)
 			}
 			return
 		}
-		again, m := parseFormat(physTable(), all.String())
+		again, m := parseFormat(newPhysTable(), all.String())
 		if m != nil || again.String() != all.String() {
 			t.Errorf("%q: %s, read again %s", text, all, again)
 		}

@@ -83,154 +83,154 @@ func New(cfg Config) http.Handler {
 		cfg.Now = time.Now
 	}
 	h := &handler{
-		cfg: cfg, root: "/", farms: farmTable(), physes: physTable(), engine: engineTable(),
-		text: []string{"text/plain; charset=utf-8"}, json: []string{"application/json"},
+		cfg: cfg, pathPrefix: "/", farmCodes: newFarmTable(), physCodes: newPhysTable(), engineCodes: newEngineTable(),
+		textContentType: []string{"text/plain; charset=utf-8"}, jsonContentType: []string{"application/json"},
 		noStore: []string{"no-store"}, noSniff: []string{"nosniff"}, counts: cmp.Or(cfg.Counts, new(Counts)),
 	}
 	if path := strings.Trim(cmp.Or(cfg.Path, DefaultPath), "/"); path != "" {
-		h.root = "/" + path + "/"
+		h.pathPrefix = "/" + path + "/"
 	}
-	h.spare.New = func() any { return new(exchange) }
+	h.exchangePool.New = func() any { return new(exchange) }
 	for i := range cfg.Tokens {
-		h.guarded |= setOf(cfg.Tokens[i].Parts...)
+		h.tokenParts |= newPartSet(cfg.Tokens[i].Parts...)
 	}
-	h.places = h.allPlaces()
+	h.endpoints = h.newEndpoints()
 	return h
 }
 
 type handler struct {
-	cfg     Config
-	root    string // path below which everything is, with a slash at either end
-	farms   *table[Farm]
-	physes  *table[Phys]
-	engine  *table[Self]
-	places  map[string]place
-	guarded parts     // that need a token
-	spare   sync.Pool // of *exchange
+	cfg          Config
+	pathPrefix   string // path below which everything is, with a slash at either end
+	farmCodes    *codeTable[Farm]
+	physCodes    *codeTable[Phys]
+	engineCodes  *codeTable[Self]
+	endpoints    map[string]endpoint
+	tokenParts   partSet   // that need a token
+	exchangePool sync.Pool // of *exchange
 
-	text, json, noStore, noSniff []string // values of fields, shared by all replies and never written to
+	textContentType, jsonContentType, noStore, noSniff []string // values of fields, shared by all replies and never written to
 
 	counts *Counts
 
-	mirroring sync.Mutex // held while what another engine tells is taken in
+	mirrorMu sync.Mutex // held while what another engine tells is taken in
 }
 
-// place is a path of the interface.
-type place struct {
-	part   Part
-	allow  string // methods
-	serve  func(*exchange) error
-	begins func(*arg) bool // begins the next embedded request of a form
+// endpoint is a path of the interface.
+type endpoint struct {
+	part           Part
+	allowedMethods string // methods
+	serve          func(*exchange) error
+	startsRequest  func(*arg) bool // begins the next embedded request of a form
 }
 
 const (
-	mayRead  = "GET, HEAD"
-	mayWrite = "GET, POST" // no HEAD: nobody expects that it changes something
-	mayPost  = "POST"
+	readMethods     = "GET, HEAD"
+	writeMethods    = "GET, POST" // no HEAD: nobody expects that it changes something
+	postOnlyMethods = "POST"
 )
 
-func (h *handler) allPlaces() map[string]place {
-	return map[string]place{
-		"balance":       {PartBalance, mayWrite, h.balance, namesFarm},
-		"status/farm":   {PartStatus, mayRead, h.statusFarm, nil},
-		"status/phys":   {PartStatus, mayRead, h.statusPhys, nil},
-		"status/engine": {PartStatus, mayRead, h.statusEngine, nil},
-		"status/debug":  {PartStatus, mayRead, h.statusDebug, nil},
-		"update/farm":   {PartUpdate, mayWrite, h.updateFarm, h.farms.namesEntity},
-		"update/phys":   {PartUpdate, mayWrite, h.updatePhys, h.physes.namesEntity},
-		"mirror/farm":   {PartMirror, mayPost, h.mirrorFarm, nil},
-		"mirror/phys":   {PartMirror, mayPost, h.mirrorPhys, nil},
+func (h *handler) newEndpoints() map[string]endpoint {
+	return map[string]endpoint{
+		"balance":       {PartBalance, writeMethods, h.serveBalance, isFarmArg},
+		"status/farm":   {PartStatus, readMethods, h.serveFarmStatus, nil},
+		"status/phys":   {PartStatus, readMethods, h.servePhysStatus, nil},
+		"status/engine": {PartStatus, readMethods, h.serveEngineStatus, nil},
+		"status/debug":  {PartStatus, readMethods, h.serveDebugStatus, nil},
+		"update/farm":   {PartUpdate, writeMethods, h.serveFarmUpdate, h.farmCodes.isNameArg},
+		"update/phys":   {PartUpdate, writeMethods, h.servePhysUpdate, h.physCodes.isNameArg},
+		"mirror/farm":   {PartMirror, postOnlyMethods, h.serveMirrorFarm, nil},
+		"mirror/phys":   {PartMirror, postOnlyMethods, h.serveMirrorPhys, nil},
 	}
 }
 
-// placeNames are the paths, in the order in which they are told.
-const placeNames = "balance, status/farm, status/phys, status/engine, status/debug, update/farm, update/phys, mirror/farm and " +
+// endpointNames are the paths, in the order in which they are told.
+const endpointNames = "balance, status/farm, status/phys, status/engine, status/debug, update/farm, update/phys, mirror/farm and " +
 	"mirror/phys"
 
 // exchange is one request over HTTP and its reply. It is used again, so that a query for members takes no memory.
 type exchange struct {
 	query
-	r       *http.Request
-	asking  []netip.Addr // the TCP peer, and for whom it asks
-	holder  string       // who has the token that was asked for; "": none was
-	wishes  []wish
-	answers []answer
-	ended   []Ended
-	came    time.Time // when the body of another engine began to come
-	body    []byte    // of another engine
+	req            *http.Request
+	clientAddrs    []netip.Addr // the TCP peer, and for whom it asks
+	tokenName      string       // who has the token that was asked for; "": none was
+	balanceOptions []balanceOptions
+	results        []balanceResult
+	doneReports    []Ended
+	receivedAt     time.Time // when the body of another engine began to come
+	mirrorBody     []byte    // of another engine
 
-	status    int
-	challenge string // WWW-Authenticate; "": none
-	json      bool   // the reply is JSON
-	out       []byte
+	status        int
+	authChallenge string // WWW-Authenticate; "": none
+	respondJSON   bool   // the reply is JSON
+	responseBody  []byte
 }
 
 // Exchanges that grew larger are not used again.
 const (
-	maxSpareOut  = 64 << 10
-	maxSpareArgs = 1024
+	maxPooledBodyBytes = 64 << 10
+	maxPooledArgs      = 1024
 )
 
 // ServeHTTP implements [http.Handler].
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	x, _ := h.spare.Get().(*exchange)
+	x, _ := h.exchangePool.Get().(*exchange)
 	*x = exchange{
-		query: x.query, asking: x.asking[:0], wishes: x.wishes[:0], answers: x.answers[:0], ended: x.ended[:0],
-		out: x.out[:0],
+		query: x.query, clientAddrs: x.clientAddrs[:0], balanceOptions: x.balanceOptions[:0], results: x.results[:0], doneReports: x.doneReports[:0],
+		responseBody: x.responseBody[:0],
 	}
-	x.r, x.status = r, http.StatusOK
+	x.req, x.status = r, http.StatusOK
 	x.reset("")
-	x.json = strings.HasPrefix(r.Header.Get("Accept"), "application/json")
+	x.respondJSON = strings.HasPrefix(r.Header.Get("Accept"), "application/json")
 	if err := h.serve(x, w); err != nil {
-		h.refuse(x, err)
+		h.writeError(x, err)
 	}
-	head := w.Header()
-	head["Cache-Control"], head["X-Content-Type-Options"] = h.noStore, h.noSniff
-	head["Content-Type"] = h.text
-	if x.json && len(x.out) > 0 {
-		head["Content-Type"] = h.json
+	header := w.Header()
+	header["Cache-Control"], header["X-Content-Type-Options"] = h.noStore, h.noSniff
+	header["Content-Type"] = h.textContentType
+	if x.respondJSON && len(x.responseBody) > 0 {
+		header["Content-Type"] = h.jsonContentType
 	}
-	if x.challenge != "" {
-		head.Set("WWW-Authenticate", x.challenge)
+	if x.authChallenge != "" {
+		header.Set("WWW-Authenticate", x.authChallenge)
 	}
 	w.WriteHeader(x.status)
-	_, _ = w.Write(x.out) // whether the client still waits for it is nobody's business
-	if cap(x.out) <= maxSpareOut && cap(x.args) <= maxSpareArgs {
-		clear(x.answers)
-		clear(x.ended)
+	_, _ = w.Write(x.responseBody) // whether the client still waits for it is nobody's business
+	if cap(x.responseBody) <= maxPooledBodyBytes && cap(x.args) <= maxPooledArgs {
+		clear(x.results)
+		clear(x.doneReports)
 		x.reset("")
-		x.r, x.body = nil, nil
-		h.spare.Put(x)
+		x.req, x.mirrorBody = nil, nil
+		h.exchangePool.Put(x)
 	}
 }
 
 // serve finds out what is asked for, and whether this may be.
 func (h *handler) serve(x *exchange, w http.ResponseWriter) error {
-	name := h.below(x.r.URL.Path)
-	p, there := h.places[name]
-	if err := h.admit(x, p.part, there); err != nil {
+	name := h.relativePath(x.req.URL.Path)
+	p, pathExists := h.endpoints[name]
+	if err := h.authorize(x, p.part, pathExists); err != nil {
 		return err
 	}
-	if !there {
-		return &failure{http.StatusNotFound, "unknown path " + quote(x.r.URL.Path) +
-			": the paths under " + h.root + " are " + placeNames}
+	if !pathExists {
+		return &httpError{http.StatusNotFound, "unknown path " + quoteTruncated(x.req.URL.Path) +
+			": the paths under " + h.pathPrefix + " are " + endpointNames}
 	}
 	if p.part == PartMirror && h.cfg.Mirror == nil {
-		return &failure{http.StatusForbidden, notEnabled}
+		return &httpError{http.StatusForbidden, mirrorDisabledMessage}
 	}
-	if m := x.r.Method; (m != http.MethodGet || p.part == PartMirror) && !allows(p.allow, m) {
-		w.Header().Set("Allow", p.allow)
-		return &failure{http.StatusMethodNotAllowed, "method " + quote(m) + " is not allowed for " +
-			name + ": use one of " + p.allow}
+	if m := x.req.Method; (m != http.MethodGet || p.part == PartMirror) && !containsMethod(p.allowedMethods, m) {
+		w.Header().Set("Allow", p.allowedMethods)
+		return &httpError{http.StatusMethodNotAllowed, "method " + quoteTruncated(m) + " is not allowed for " +
+			name + ": use one of " + p.allowedMethods}
 	}
 	var err error
 	switch {
 	case p.part == PartMirror:
-		err = h.readMirror(x, w)
-	case x.r.Method == http.MethodPost:
-		err = x.parseBody(w, x.r, p.begins)
+		err = h.readMirrorBody(x, w)
+	case x.req.Method == http.MethodPost:
+		err = x.parseBody(w, x.req, p.startsRequest)
 	default:
-		err = x.parseString(x.r.URL.RawQuery)
+		err = x.parseQueryString(x.req.URL.RawQuery)
 	}
 	if err != nil {
 		return err
@@ -238,17 +238,17 @@ func (h *handler) serve(x *exchange, w http.ResponseWriter) error {
 	return p.serve(x)
 }
 
-// below returns the part of a path that is below ours, without a slash at its end; "" if it is not.
-func (h *handler) below(path string) string {
-	name, ours := strings.CutPrefix(path, h.root)
-	if !ours {
+// relativePath returns the part of a path that is relativePath ours, without a slash at its end; "" if it is not.
+func (h *handler) relativePath(path string) string {
+	name, ok := strings.CutPrefix(path, h.pathPrefix)
+	if !ok {
 		return ""
 	}
 	return strings.TrimSuffix(name, "/")
 }
 
-// allows reports whether a list of methods has one.
-func allows(list, method string) bool {
+// containsMethod reports whether a list of methods has one.
+func containsMethod(list, method string) bool {
 	for m := range strings.SplitSeq(list, ", ") {
 		if m == method {
 			return true
@@ -257,26 +257,26 @@ func allows(list, method string) bool {
 	return false
 }
 
-// refuse makes a reply of an error.
-func (h *handler) refuse(x *exchange, err error) {
+// writeError makes a reply of an error.
+func (h *handler) writeError(x *exchange, err error) {
 	h.counts.Refused.Add(1)
-	x.status = statusOf(err)
-	text := node.Printable(strings.ReplaceAll(err.Error()+x.advice(err), "\n", "; "))
-	x.out = x.out[:0]
-	if x.json && x.writeJSON(map[string]string{"error": text}) == nil {
+	x.status = errorStatusCode(err)
+	text := node.Printable(strings.ReplaceAll(err.Error()+x.escapingHint(err), "\n", "; "))
+	x.responseBody = x.responseBody[:0]
+	if x.respondJSON && x.writeJSON(map[string]string{"error": text}) == nil {
 		return
 	}
-	x.json = false
-	x.out = append(append(x.out, "error: "+text...), '\n')
+	x.respondJSON = false
+	x.responseBody = append(append(x.responseBody, "error: "+text...), '\n')
 }
 
 // writeJSON appends a value to the reply as JSON.
 func (x *exchange) writeJSON(v any) error {
-	x.json = true
+	x.respondJSON = true
 	text, err := json.Marshal(v)
 	if err != nil {
 		return err
 	}
-	x.out = append(append(x.out, text...), '\n')
+	x.responseBody = append(append(x.responseBody, text...), '\n')
 	return nil
 }

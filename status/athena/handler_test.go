@@ -38,7 +38,7 @@ func TestMethods(t *testing.T) {
 }
 
 // What others say of themselves must not reach a terminal, nor make a line of its own.
-func TestWhatOthersSayIsCleaned(t *testing.T) {
+func TestUntrustedTextIsSanitized(t *testing.T) {
 	h, f := newHandler()
 	f.physes = []Phys{{
 		Name: "a\x1b[2J\nname=b", Farm: "farm_one", URL: "http://x\ny", Fit: true, Labels: []node.Label{{Key: "k\r", Value: "\u202e"}},
@@ -62,7 +62,7 @@ func TestWhatOthersSayIsCleaned(t *testing.T) {
 }
 
 // One handler serves all connections at once.
-func TestManyAskAtOnce(t *testing.T) {
+func TestConcurrentRequests(t *testing.T) {
 	h, f := newHandler()
 	var all sync.WaitGroup
 	for i := range 8 {
@@ -100,7 +100,7 @@ func TestTheManualHasAllCodes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, table := range []string{physTable().help(), farmTable().help(), engineTable().help()} {
+	for _, table := range []string{newPhysTable().helpText(), newFarmTable().helpText(), newEngineTable().helpText()} {
 		want := "```\n" + table + "```"
 		if !strings.Contains(string(text), want) {
 			t.Errorf("athena-api.md lacks this table:\n%s", want)
@@ -108,31 +108,31 @@ func TestTheManualHasAllCodes(t *testing.T) {
 	}
 	h, _ := newHandler()
 	w := get(h, "/athena/status/engine?help")
-	if !strings.Contains(w.Body.String(), physTable().help()) || !strings.Contains(w.Body.String(), farmTable().help()) {
+	if !strings.Contains(w.Body.String(), newPhysTable().helpText()) || !strings.Contains(w.Body.String(), newFarmTable().helpText()) {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
 }
 
 func TestCodesAreDistinct(t *testing.T) {
-	distinct(t, physTable())
-	distinct(t, farmTable())
-	distinct(t, engineTable())
+	distinct(t, newPhysTable())
+	distinct(t, newFarmTable())
+	distinct(t, newEngineTable())
 }
 
-func distinct[T any](t *testing.T, table *table[T]) {
+func distinct[T any](t *testing.T, table *codeTable[T]) {
 	t.Helper()
 	letters, names := make(map[byte]bool), make(map[string]bool)
 	for i := range table.codes {
 		c := &table.codes[i]
 		if letters[c.letter] || names[c.name] || c.letter == 'E' || len(c.name) < 2 || !node.ValidStatName(c.name) {
-			t.Errorf("%s: %s", table.what, c.keys())
+			t.Errorf("%s: %s", table.entityKind, c.letterAndName())
 		}
-		if (c.value == nil) != (c.role == formats) || c.means == "" {
-			t.Errorf("%s: %s has no value, or no meaning", table.what, c.keys())
+		if (c.value == nil) != (c.role == roleFormat) || c.description == "" {
+			t.Errorf("%s: %s has no value, or no meaning", table.entityKind, c.letterAndName())
 		}
 		letters[c.letter], names[c.name] = true, true
-		if table.find(c.name) != c || table.find(string(rune(c.letter))) != c {
-			t.Errorf("%s: %s is not found", table.what, c.keys())
+		if table.findCode(c.name) != c || table.findCode(string(rune(c.letter))) != c {
+			t.Errorf("%s: %s is not found", table.entityKind, c.letterAndName())
 		}
 	}
 }

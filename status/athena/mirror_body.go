@@ -13,7 +13,7 @@ import (
 )
 
 // The bodies of mirror/farm and mirror/phys, as the package's documentation has them.
-type saidJSON struct {
+type mirrorEntryJSON struct {
 	Name    string     `json:"name"`
 	Members []string   `json:"members,omitzero"`
 	OnOff   *stateJSON `json:"on_off,omitempty"`
@@ -38,20 +38,20 @@ type statJSON struct {
 }
 
 const (
-	maxAge   = 100 * 365 * 24 * time.Hour // of anything in a body
-	maxState = 16                         // bytes of a state's word
+	maxMirrorAge  = 100 * 365 * 24 * time.Hour // of anything in a body
+	maxStateBytes = 16                         // bytes of a state's word
 )
 
-// encodeSaid writes a body about the first of all, as many of them as fit: farms or physicals, whichever the first is. At least
+// encodeMirrorBody writes a body about the first of all, as many of them as fit: farms or physicals, whichever the first is. At least
 // one is in it, if there is one.
-func encodeSaid(all []node.Said, now time.Time) (body []byte, n int, err error) {
+func encodeMirrorBody(all []node.Said, now time.Time) (body []byte, n int, err error) {
 	body = append(body, '[')
 	for ; n < min(len(all), maxRequests) && all[n].Farm == all[0].Farm; n++ {
-		one, err := json.Marshal(wireOf(&all[n], now))
+		one, err := json.Marshal(newMirrorEntryJSON(&all[n], now))
 		if err != nil {
 			return nil, 0, fmt.Errorf("cannot encode %q: %w", all[n].Name, err)
 		}
-		if n > 0 && len(body)+len(one)+len(",]") > maxBody {
+		if n > 0 && len(body)+len(one)+len(",]") > maxBodyBytes {
 			break
 		}
 		if n > 0 {
@@ -62,80 +62,82 @@ func encodeSaid(all []node.Said, now time.Time) (body []byte, n int, err error) 
 	return append(body, ']'), n, nil
 }
 
-func wireOf(v *node.Said, now time.Time) *saidJSON {
-	w := &saidJSON{Name: v.Name, Members: v.Members, OnOff: wireState(v.OnOff, now), UpDown: wireState(v.UpDown, now)}
+func newMirrorEntryJSON(v *node.Said, now time.Time) *mirrorEntryJSON {
+	w := &mirrorEntryJSON{Name: v.Name, Members: v.Members, OnOff: newStateJSON(v.OnOff, now), UpDown: newStateJSON(v.UpDown, now)}
 	if !v.Updated.IsZero() {
-		w.Age = new(ageOf(v.Updated, now))
+		w.Age = new(ageSeconds(v.Updated, now))
 	}
 	for _, s := range v.Stats {
-		w.Stats = append(w.Stats, statJSON{s.Name, s.Value, ageOf(s.At, now)})
+		w.Stats = append(w.Stats, statJSON{s.Name, s.Value, ageSeconds(s.At, now)})
 	}
 	return w
 }
 
-func wireState(v *node.SaidState, now time.Time) *stateJSON {
+func newStateJSON(v *node.SaidState, now time.Time) *stateJSON {
 	if v == nil {
 		return nil
 	}
-	return &stateJSON{v.State, v.Why, v.By, ageOf(v.Since, now), v.Counter, v.Node.String()}
+	return &stateJSON{v.State, v.Why, v.By, ageSeconds(v.Since, now), v.Counter, v.Node.String()}
 }
 
-// ageOf returns how many seconds ago that was, exact to a millisecond.
-func ageOf(at, now time.Time) float64 { return seconds(min(max(0, now.Sub(at)), maxAge)) }
+// ageSeconds returns how many seconds ago that was, exact to a millisecond.
+func ageSeconds(at, now time.Time) float64 {
+	return roundedSeconds(min(max(0, now.Sub(at)), maxMirrorAge))
+}
 
-// parseSaid reads a body that came at that time.
-func parseSaid(body []byte, farms bool, now time.Time) (all []node.Said, err error) {
+// parseMirrorBody reads a body that came at that time.
+func parseMirrorBody(body []byte, farms bool, now time.Time) (all []node.Said, err error) {
 	dec := json.NewDecoder(bytes.NewReader(body))
 	if t, err := dec.Token(); err != nil || t != json.Delim('[') {
-		return nil, badBody(body, 0, "expected a JSON list of objects")
+		return nil, bodySyntaxError(body, 0, "expected a JSON list of objects")
 	}
 	for dec.More() {
 		if len(all) == maxRequests {
-			return nil, tooMany()
+			return nil, tooManyRequestsError()
 		}
 		at := int(dec.InputOffset())
-		var w saidJSON
+		var w mirrorEntryJSON
 		if err := dec.Decode(&w); err != nil {
-			return nil, badBody(body, at, wantJSON(err))
+			return nil, bodySyntaxError(body, at, describeJSONError(err))
 		}
-		v, err := w.said(farms, now)
+		v, err := w.decode(farms, now)
 		if err != nil {
-			return nil, badBody(body, at, fmt.Sprintf("%s: %v", quote(w.Name), err))
+			return nil, bodySyntaxError(body, at, fmt.Sprintf("%s: %v", quoteTruncated(w.Name), err))
 		}
 		all = append(all, v)
 	}
 	at := int(dec.InputOffset())
 	if _, err := dec.Token(); err != nil {
-		return nil, badBody(body, at, "expected ] at the end of the list")
+		return nil, bodySyntaxError(body, at, "expected ] at the end of the list")
 	}
 	at = int(dec.InputOffset())
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return nil, badBody(body, at, "unexpected data after the list")
+		return nil, bodySyntaxError(body, at, "unexpected data after the list")
 	}
 	return all, nil
 }
 
-// badBody is a mistake in the element that begins behind an offset.
-func badBody(body []byte, at int, want string) error {
+// bodySyntaxError is a mistake in the element that begins behind an offset.
+func bodySyntaxError(body []byte, at int, message string) error {
 	for at < len(body) && bytes.IndexByte([]byte(" \t\r\n,"), body[at]) >= 0 {
 		at++
 	}
-	return &syntaxError{position: at + 1, want: want}
+	return &syntaxError{position: at + 1, message: message}
 }
 
-func wantJSON(err error) string {
+func describeJSONError(err error) string {
 	e, ok := errors.AsType[*json.UnmarshalTypeError](err)
 	switch {
 	case ok && e.Field == "":
 		return "expected an object, not a " + e.Value
 	case ok:
-		return fmt.Sprintf("%s cannot be a %s", quote(e.Field), e.Value)
+		return fmt.Sprintf("%s cannot be a %s", quoteTruncated(e.Field), e.Value)
 	}
 	return "invalid JSON: " + err.Error()
 }
 
-// said checks what can be checked here: whether versions and states can be, the engine knows.
-func (w *saidJSON) said(farms bool, now time.Time) (v node.Said, err error) {
+// decode checks what can be checked here: whether versions and states can be, the engine knows.
+func (w *mirrorEntryJSON) decode(farms bool, now time.Time) (v node.Said, err error) {
 	v = node.Said{Farm: farms, Name: w.Name, Members: w.Members}
 	if err := checkName(w.Name); err != nil {
 		return v, err
@@ -150,72 +152,72 @@ func (w *saidJSON) said(farms bool, now time.Time) (v node.Said, err error) {
 	}
 	for _, m := range w.Members {
 		if err := checkName(m); err != nil {
-			return v, fmt.Errorf("member %s: %w", quote(m), err)
+			return v, fmt.Errorf("member %s: %w", quoteTruncated(m), err)
 		}
 	}
-	if v.OnOff, err = w.OnOff.said(now); err != nil {
+	if v.OnOff, err = w.OnOff.decode(now); err != nil {
 		return v, fmt.Errorf("on_off: %w", err)
 	}
-	if v.UpDown, err = w.UpDown.said(now); err != nil {
+	if v.UpDown, err = w.UpDown.decode(now); err != nil {
 		return v, fmt.Errorf("up_down: %w", err)
 	}
 	if w.Age != nil {
-		if v.Updated, err = before(now, *w.Age); err != nil {
+		if v.Updated, err = timeFromAge(now, *w.Age); err != nil {
 			return v, err
 		}
 	}
-	v.Stats, err = saidStats(w.Stats, now)
+	v.Stats, err = decodeStats(w.Stats, now)
 	return v, err
 }
 
-func (w *stateJSON) said(now time.Time) (v *node.SaidState, err error) {
+func (w *stateJSON) decode(now time.Time) (v *node.SaidState, err error) {
 	if w == nil {
 		return nil, nil
 	}
-	if w.State == "" || len(w.State) > maxState {
+	if w.State == "" || len(w.State) > maxStateBytes {
 		return nil, errors.New("expected a state, such as on or up")
 	}
 	v = &node.SaidState{State: w.State, Why: w.Why, By: w.By, Counter: w.Counter}
-	if v.Since, err = before(now, w.Age); err != nil {
+	if v.Since, err = timeFromAge(now, w.Age); err != nil {
 		return nil, err
 	}
 	if v.Node, err = node.ParseID(w.Node); err != nil {
-		return nil, fmt.Errorf("expected a node id, not %s", quote(w.Node))
+		return nil, fmt.Errorf("expected a node id, not %s", quoteTruncated(w.Node))
 	}
 	return v, nil
 }
 
-// saidStats reads statistics, each name once.
-func saidStats(all []statJSON, now time.Time) (stats []node.Stat, err error) {
+// decodeStats reads statistics, each name once.
+func decodeStats(all []statJSON, now time.Time) (stats []node.Stat, err error) {
 	for _, w := range all {
 		s := node.Stat{Name: w.Name, Value: w.Value}
-		if s.At, err = before(now, w.Age); err != nil {
-			return nil, fmt.Errorf("statistic %s: %w", quote(w.Name), err)
+		if s.At, err = timeFromAge(now, w.Age); err != nil {
+			return nil, fmt.Errorf("statistic %s: %w", quoteTruncated(w.Name), err)
 		}
 		if !node.ValidStatName(w.Name) || w.Value < 0 {
 			return nil, fmt.Errorf("statistic %s: expected a name of 1 to %d letters, digits, dots, "+
 				"hyphens and underscores, starting with a letter, and a non-negative value",
-				quote(w.Name), node.MaxStatName)
+				quoteTruncated(w.Name), node.MaxStatName)
 		}
 		if slices.ContainsFunc(stats, func(o node.Stat) bool { return o.Name == s.Name }) {
-			return nil, fmt.Errorf("duplicate statistic %s", quote(w.Name))
+			return nil, fmt.Errorf("duplicate statistic %s", quoteTruncated(w.Name))
 		}
 		stats = append(stats, s)
 	}
 	return stats, nil
 }
 
-// before returns the time that many seconds ago.
-func before(now time.Time, age float64) (time.Time, error) {
-	if !(age >= 0 && age <= maxAge.Seconds()) {
-		return time.Time{}, fmt.Errorf("expected an age from 0 to %.0f seconds, not %v", maxAge.Seconds(), age)
+// timeFromAge returns the time that many seconds ago.
+func timeFromAge(now time.Time, age float64) (time.Time, error) {
+	if !(age >= 0 && age <= maxMirrorAge.Seconds()) {
+		return time.Time{}, fmt.Errorf("expected an age from 0 to %.0f seconds, not %v", maxMirrorAge.Seconds(), age)
 	}
 	return now.Add(-time.Duration(age * float64(time.Second))), nil
 }
 
 // checkName returns what is wrong with the name of a farm or physical.
 func checkName(name string) error {
-	if name == "" || len(name) > node.MaxFarm || badText(name) >= 0 {
+	if name == "" || len(name) > node.MaxFarm || indexInvalidChar(name) >= 0 {
 		return fmt.Errorf("expected a name of 1 to %d bytes, without control characters", node.MaxFarm)
 	}
 	return nil

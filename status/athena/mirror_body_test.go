@@ -15,7 +15,7 @@ import (
 // drawSaid makes something that an engine may tell, with times exact to a millisecond.
 func drawSaid(rt *rapid.T, farm bool) node.Said {
 	name := rapid.StringMatching(`[a-zA-Z0-9._-]{1,32}`)
-	at := rapid.Map(rapid.Int64Range(0, int64(maxAge/time.Millisecond)), func(ms int64) time.Time {
+	at := rapid.Map(rapid.Int64Range(0, int64(maxMirrorAge/time.Millisecond)), func(ms int64) time.Time {
 		return fixed().Add(-time.Duration(ms) * time.Millisecond)
 	})
 	state := func() *node.SaidState {
@@ -46,7 +46,7 @@ func drawSaid(rt *rapid.T, farm bool) node.Said {
 	return v
 }
 
-func TestWhatIsToldIsReadAsItWasWritten(t *testing.T) {
+func TestMirrorBodyRoundTrip(t *testing.T) {
 	near := cmp.Comparer(func(a, b time.Time) bool { return a.Sub(b).Abs() <= time.Microsecond })
 	rapid.Check(t, func(rt *rapid.T) {
 		farms := rapid.Bool().Draw(rt, "farms")
@@ -54,11 +54,11 @@ func TestWhatIsToldIsReadAsItWasWritten(t *testing.T) {
 		for range rapid.IntRange(1, 5).Draw(rt, "how many") {
 			want = append(want, drawSaid(rt, farms))
 		}
-		body, n, err := encodeSaid(want, fixed())
+		body, n, err := encodeMirrorBody(want, fixed())
 		if err != nil || n != len(want) {
 			rt.Fatalf("%d of %d are written: %v", n, len(want), err)
 		}
-		got, err := parseSaid(body, farms, fixed())
+		got, err := parseMirrorBody(body, farms, fixed())
 		if err != nil {
 			rt.Fatalf("%v: %s", err, body)
 		}
@@ -68,7 +68,7 @@ func TestWhatIsToldIsReadAsItWasWritten(t *testing.T) {
 	})
 }
 
-func TestBodiesFit(t *testing.T) {
+func TestMirrorBodiesFitLimits(t *testing.T) {
 	var all []node.Said
 	for range 900 {
 		v := node.Said{Name: "app01"}
@@ -80,8 +80,8 @@ func TestBodiesFit(t *testing.T) {
 	all = append(all, node.Said{Farm: true, Name: "reports"})
 	told := 0
 	for left := all; len(left) > 0; {
-		body, n, err := encodeSaid(left, fixed())
-		if err != nil || n == 0 || len(body) > maxBody || !json.Valid(body) {
+		body, n, err := encodeMirrorBody(left, fixed())
+		if err != nil || n == 0 || len(body) > maxBodyBytes || !json.Valid(body) {
 			t.Fatalf("%d bytes hold %d: %v", len(body), n, err)
 		}
 		left, told = left[n:], told+1
@@ -89,7 +89,7 @@ func TestBodiesFit(t *testing.T) {
 	if told < 3 {
 		t.Errorf("%d bodies hold all of it", told)
 	}
-	if body, n, err := encodeSaid(nil, fixed()); string(body) != "[]" || n != 0 || err != nil {
+	if body, n, err := encodeMirrorBody(nil, fixed()); string(body) != "[]" || n != 0 || err != nil {
 		t.Errorf("nothing is %s, %d, %v", body, n, err)
 	}
 }
@@ -99,7 +99,7 @@ func FuzzMirror(f *testing.F) {
 	f.Add([]byte(saidPhys), false)
 	f.Add([]byte(saidFarm), true)
 	f.Fuzz(func(t *testing.T, body []byte, farms bool) {
-		all, err := parseSaid(body, farms, fixed())
+		all, err := parseMirrorBody(body, farms, fixed())
 		if err != nil {
 			if text := node.Printable(err.Error()); len(text) > 4*len(body)+400 {
 				t.Fatalf("a mistake of %d bytes in %d", len(text), len(body))
@@ -112,11 +112,11 @@ func FuzzMirror(f *testing.F) {
 		for i := range all {
 			inBounds(t, &all[i], farms)
 		}
-		again, n, err := encodeSaid(all, fixed())
+		again, n, err := encodeMirrorBody(all, fixed())
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := parseSaid(again, farms, fixed()); err != nil {
+		if _, err := parseMirrorBody(again, farms, fixed()); err != nil {
 			t.Fatalf("%d of it, told on, are not understood: %v: %s", n, err, again)
 		}
 	})
@@ -129,12 +129,12 @@ func inBounds(t *testing.T, v *node.Said, farms bool) {
 		t.Fatalf("%+v", v)
 	}
 	for _, s := range v.Stats {
-		if !node.ValidStatName(s.Name) || !(s.Value >= 0) || !finite(s.Value) || s.At.After(fixed()) {
+		if !node.ValidStatName(s.Name) || !(s.Value >= 0) || !isFinite(s.Value) || s.At.After(fixed()) {
 			t.Fatalf("%+v", s)
 		}
 	}
 	for _, s := range []*node.SaidState{v.OnOff, v.UpDown} {
-		if s != nil && (s.Since.After(fixed()) || s.State == "" || len(s.State) > maxState) {
+		if s != nil && (s.Since.After(fixed()) || s.State == "" || len(s.State) > maxStateBytes) {
 			t.Fatalf("%+v", s)
 		}
 	}

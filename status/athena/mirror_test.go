@@ -62,7 +62,7 @@ func TestAthena19MirrorIsRefusedUnlessEnabled(t *testing.T) {
 	}
 }
 
-func TestMirrorHandsOnWhatItIsTold(t *testing.T) {
+func TestMirrorPassesEntriesToEngine(t *testing.T) {
 	h, k := newMirrored()
 	says(t, send(h, "POST", "/athena/mirror/phys", jsonKind, saidPhys), 200, "")
 	says(t, send(h, "POST", "/athena/mirror/farm", jsonKind+"; charset=utf-8", saidFarm), 200, "")
@@ -98,7 +98,7 @@ func TestMirrorRepliesWithDifferences(t *testing.T) {
 	r.Header.Set("Accept", jsonKind)
 	w = httptest.NewRecorder()
 	h.ServeHTTP(w, r)
-	var got mirrored
+	var got mirrorResponse
 	if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil || got.Listed != 1 || len(got.Differences) != 2 ||
 		got.Engine != "00ff-20261122T115900.000" {
 		t.Errorf("as JSON: %v, %s", err, w.Body)
@@ -108,7 +108,7 @@ func TestMirrorRepliesWithDifferences(t *testing.T) {
 	}
 }
 
-func TestMirrorRefuses(t *testing.T) {
+func TestMirrorRejectsInvalidRequests(t *testing.T) {
 	phys := func(fields string) string { return `[{"name":"app01",` + fields + `}]` }
 	state := func(fields string) string {
 		return phys(`"on_off":{"state":"off","age":1,"counter":5,"node":"` + anID + `",` + fields + `}`)
@@ -145,7 +145,7 @@ func TestMirrorRefuses(t *testing.T) {
 		"a negative counter":                  {"phys", state(`"counter":-1`), 400, "cannot be a number"},
 		"a node that is none":                 {"phys", state(`"node":"www1"`), 400, "expected a node id"},
 		"the 1,001st":                         {"phys", "[" + strings.Repeat(`{"name":"a"},`, 1000) + `{"name":"a"}]`, 413, "more than 1000"},
-		"a body that is too large":            {"phys", "[" + strings.Repeat(" ", maxBody), 413, "larger than 1048576"},
+		"a body that is too large":            {"phys", "[" + strings.Repeat(" ", maxBodyBytes), 413, "larger than 1048576"},
 		"a mistake behind what is no mistake": {"phys", `[{"name":"app01","age":1},{"name":""}]`, 400, "at byte 27: "},
 	} {
 		h, k := newMirrored()
@@ -167,7 +167,7 @@ func TestMirrorRefuses(t *testing.T) {
 	refuses(t, send(h, "POST", "/athena/mirror/phys", jsonKind, saidPhys), 400, `physical "app01": state "x"`)
 }
 
-func TestMirrorIsForItsOwnNetworkAndNotForPages(t *testing.T) {
+func TestMirrorAccessControl(t *testing.T) {
 	k := &taker{}
 	h := New(Config{Engine: newFake(), Mirror: k.take, Allow: func(p Part, a netip.Addr) bool { return p == PartMirror && a == addr("10.58.4.1") }})
 	ask := func(from, site string) int {
@@ -203,7 +203,7 @@ func target(t *testing.T, h http.Handler) (*Target, *[]*http.Request) {
 	return &Target{URL: u, Client: client, Token: "a-token-of-16-bytes"}, &sent
 }
 
-func TestTargetIsTold(t *testing.T) {
+func TestTargetTell(t *testing.T) {
 	k := &taker{listed: 2, differences: []string{"one"}}
 	to, sent := target(t, New(Config{Engine: newFake(), Mirror: k.take}))
 	var said []node.Said
@@ -227,7 +227,7 @@ func TestTargetIsTold(t *testing.T) {
 	}
 }
 
-func TestTargetsThatDoNotTakeIt(t *testing.T) {
+func TestTargetTellErrors(t *testing.T) {
 	reply := func(status int, body string) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(status)
@@ -262,15 +262,15 @@ func TestTargetsThatDoNotTakeIt(t *testing.T) {
 }
 
 // A reply may be as long as it likes; what is kept of it is bounded.
-func TestRepliesOfTargetsAreBounded(t *testing.T) {
+func TestTargetResponsesAreBounded(t *testing.T) {
 	many := `{"engine":"x","listed":1,"differences":[` + strings.TrimSuffix(strings.Repeat(`"`+strings.Repeat("d", 300)+`",`, 3000), ",") + `]}`
 	var told Told
 	for range 3 {
-		if err := told.add(newReply(200, kindJSON, []byte(many))); err != nil {
+		if err := told.addReply(newReply(200, mediaTypeJSON, []byte(many))); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if len(told.Differences) != maxSentences || len(told.Differences[0]) != maxSentence {
+	if len(told.Differences) != maxDifferences || len(told.Differences[0]) != maxRemoteTextBytes {
 		t.Errorf("%d differences, the first of %d bytes", len(told.Differences), len(told.Differences[0]))
 	}
 }
@@ -282,7 +282,7 @@ func FuzzReply(f *testing.F) {
 	f.Add(502, []byte("<html>bad gateway</html>"))
 	f.Fuzz(func(t *testing.T, status int, text []byte) {
 		var told Told
-		err := told.add(newReply(status, kindJSON, text))
+		err := told.addReply(newReply(status, mediaTypeJSON, text))
 		if (err == nil) != (status == 200 && told.Engine != "") {
 			t.Fatalf("%d is %v, %+v", status, err, told)
 		}
@@ -291,11 +291,11 @@ func FuzzReply(f *testing.F) {
 			shown = append(shown, err.Error())
 		}
 		for _, s := range shown {
-			if node.Printable(s) != s || len(s) > 3*maxSentence+200 {
+			if node.Printable(s) != s || len(s) > 3*maxRemoteTextBytes+200 {
 				t.Fatalf("%q is shown", s)
 			}
 		}
-		if len(told.Differences) > maxSentences || told.Listed < 0 {
+		if len(told.Differences) > maxDifferences || told.Listed < 0 {
 			t.Fatalf("%d differences, %d listed", len(told.Differences), told.Listed)
 		}
 	})

@@ -14,18 +14,18 @@ import (
 // brief writes what was understood: arguments with commas, requests with semicolons between them, each value in brackets.
 func (q *query) brief() string {
 	var b strings.Builder
-	for i := range q.ends {
+	for i := range q.requestEnds {
 		if i > 0 {
 			b.WriteString(" ; ")
 		}
-		for j, a := range q.request(i) {
+		for j, a := range q.requestArgs(i) {
 			if j > 0 {
 				b.WriteString(" , ")
 			}
 			if a.key != "" {
 				b.WriteString(a.key + "=")
 			}
-			value, err := q.plain(&a)
+			value, err := q.unquoteValue(&a)
 			if err != nil {
 				value = a.value
 			}
@@ -60,7 +60,7 @@ func TestQueryStrings(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var q query
-			if err := q.parseString(tt.raw); err != nil {
+			if err := q.parseQueryString(tt.raw); err != nil {
 				t.Fatal(err)
 			}
 			if got := q.brief(); got != tt.want {
@@ -70,7 +70,7 @@ func TestQueryStrings(t *testing.T) {
 	}
 }
 
-func TestMistakesInQueryStringsHaveAPlace(t *testing.T) {
+func TestQueryErrorsReportPosition(t *testing.T) {
 	for _, tt := range []struct{ name, raw, want string }{
 		{"an argument is missing at the end", "a,", "at byte 3: expected a name or key=value"},
 		{"one is missing at the beginning", ",a", "at byte 1: expected a name or key=value"},
@@ -92,7 +92,7 @@ func TestMistakesInQueryStringsHaveAPlace(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var q query
-			err := q.parseString(tt.raw)
+			err := q.parseQueryString(tt.raw)
 			if err == nil || !strings.HasPrefix(err.Error(), tt.want) {
 				t.Errorf("%s: got %v, want %s", tt.raw, err, tt.want)
 			}
@@ -100,19 +100,19 @@ func TestMistakesInQueryStringsHaveAPlace(t *testing.T) {
 	}
 }
 
-func TestTooMuchInAQueryString(t *testing.T) {
+func TestQueryStringLimits(t *testing.T) {
 	var q query
-	if err := q.parseString(strings.Repeat("a", maxQuery)); err != nil {
+	if err := q.parseQueryString(strings.Repeat("a", maxQueryBytes)); err != nil {
 		t.Error(err)
 	}
-	if err := q.parseString(strings.Repeat("a", maxQuery+1)); err == nil || statusOf(err) != http.StatusRequestEntityTooLarge {
+	if err := q.parseQueryString(strings.Repeat("a", maxQueryBytes+1)); err == nil || errorStatusCode(err) != http.StatusRequestEntityTooLarge {
 		t.Errorf("a byte more: %v", err)
 	}
-	if err := q.parseString(strings.Repeat("a,", maxArgs-1) + "a;a"); err != nil {
+	if err := q.parseQueryString(strings.Repeat("a,", maxArgs-1) + "a;a"); err != nil {
 		t.Error(err)
 	}
 	want := fmt.Sprintf("at byte %d: expected at most 128 arguments", 2*maxArgs+1)
-	if err := q.parseString(strings.Repeat("a,", maxArgs) + "a"); err == nil || !strings.HasPrefix(err.Error(), want) {
+	if err := q.parseQueryString(strings.Repeat("a,", maxArgs) + "a"); err == nil || !strings.HasPrefix(err.Error(), want) {
 		t.Errorf("an argument more: %v, want %s", err, want)
 	}
 }
@@ -150,13 +150,13 @@ func escapeSome(t *rapid.T, s string) string {
 	return b.String()
 }
 
-func TestWhatIsWrittenIsRead(t *testing.T) {
+func TestQueryRoundTrip(t *testing.T) {
 	key := rapid.StringMatching(`[a-zA-Z][a-z0-9_.-]{0,10}`)
 	value := rapid.StringMatching(`[ -~äß€]{0,12}`)
 	one := rapid.Custom(func(t *rapid.T) arg {
 		return arg{key: rapid.OneOf(key, rapid.Just("")).Draw(t, "key"), value: value.Draw(t, "value")}
 	})
-	all := rapid.SliceOfN(rapid.SliceOfN(one, 1, 6), 1, maxEmbedded)
+	all := rapid.SliceOfN(rapid.SliceOfN(one, 1, 6), 1, maxRequestsPerGET)
 	rapid.Check(t, func(t *rapid.T) {
 		requests := all.Draw(t, "requests")
 		text := write(requests)
@@ -165,13 +165,13 @@ func TestWhatIsWrittenIsRead(t *testing.T) {
 			raw = text
 		}
 		var q query
-		if err := q.parseString(raw); err != nil {
+		if err := q.parseQueryString(raw); err != nil {
 			t.Fatalf("%s: %v", raw, err)
 		}
-		got := make([][]arg, len(q.ends))
-		for i := range q.ends {
-			for _, a := range q.request(i) {
-				plain, err := q.plain(&a)
+		got := make([][]arg, len(q.requestEnds))
+		for i := range q.requestEnds {
+			for _, a := range q.requestArgs(i) {
+				plain, err := q.unquoteValue(&a)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -201,7 +201,7 @@ func FuzzQuery(f *testing.F) {
 		for path := range strings.FieldsSeq(
 			"balance status/farm status/phys status/engine status/debug update/farm update/phys mirror/phys") {
 			h, engine := newHandler()
-			checkReply(t, path, send(h, http.MethodGet, "/athena/"+path+"?"+raw, "", ""), engine, maxEmbedded*maxArgs)
+			checkReply(t, path, send(h, http.MethodGet, "/athena/"+path+"?"+raw, "", ""), engine, maxRequestsPerGET*maxArgs)
 		}
 	})
 }
@@ -209,35 +209,35 @@ func FuzzQuery(f *testing.F) {
 // checkQuery checks what is true of every query string.
 func checkQuery(t *testing.T, raw string) {
 	var q query
-	if err := q.parseString(raw); err != nil {
+	if err := q.parseQueryString(raw); err != nil {
 		if e, ok := errors.AsType[*syntaxError](err); ok && (e.position < 1 || e.position > len(raw)+1) {
 			t.Errorf("byte %d of %d: %v", e.position, len(raw), err)
 		}
 		return
 	}
-	if len(q.ends) > maxEmbedded {
-		t.Errorf("%d requests", len(q.ends))
+	if len(q.requestEnds) > maxRequestsPerGET {
+		t.Errorf("%d requests", len(q.requestEnds))
 	}
-	for i := range q.ends {
-		if len(q.request(i)) == 0 || len(q.request(i)) > maxArgs {
-			t.Errorf("request %d has %d arguments", i, len(q.request(i)))
+	for i := range q.requestEnds {
+		if len(q.requestArgs(i)) == 0 || len(q.requestArgs(i)) > maxArgs {
+			t.Errorf("request %d has %d arguments", i, len(q.requestArgs(i)))
 		}
 	}
 	for _, a := range q.args {
-		if q.text[a.valueAt:a.valueAt+len(a.value)] != a.value || !strings.HasPrefix(q.text[a.at:], a.key) {
+		if q.decoded[a.valueOffset:a.valueOffset+len(a.value)] != a.value || !strings.HasPrefix(q.decoded[a.offset:], a.key) {
 			t.Errorf("%+v is not where it says", a)
 		}
 	}
 	// Escaped as a whole it is the same.
 	var all strings.Builder
-	for i := range len(q.text) {
-		fmt.Fprintf(&all, "%%%02x", q.text[i])
+	for i := range len(q.decoded) {
+		fmt.Fprintf(&all, "%%%02x", q.decoded[i])
 	}
 	var again query
-	if all.Len() >= maxQuery {
+	if all.Len() >= maxQueryBytes {
 		return
 	}
-	if err := again.parseString("E" + all.String()); err != nil || again.brief() != q.brief() {
+	if err := again.parseQueryString("E" + all.String()); err != nil || again.brief() != q.brief() {
 		t.Errorf("%q is %s, escaped %s, %v", raw, q.brief(), again.brief(), err)
 	}
 }

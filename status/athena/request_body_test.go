@@ -43,7 +43,7 @@ func TestBodies(t *testing.T) {
 	}
 }
 
-func TestBodiesThatAreRefused(t *testing.T) {
+func TestInvalidBodiesAreRejected(t *testing.T) {
 	for _, tt := range []struct {
 		name, kind, body string
 		status           int
@@ -76,7 +76,7 @@ func TestBodiesThatAreRefused(t *testing.T) {
 		{"somebody unknown among others", jsonKind, `[{"h":"app01"},{"h":"app09"}]`, 404, `unknown physical "app09"`},
 		{"another kind", "text/plain", "h=app01", 415, "send application/x-www-form-urlencoded or application/json"},
 		{"no kind", "", "h=app01", 415, "send application/x-www-form-urlencoded"},
-		{"too large", formKind, "h=app01&why=" + strings.Repeat("x", maxBody), 413, "larger than 1048576 bytes"},
+		{"too large", formKind, "h=app01&why=" + strings.Repeat("x", maxBodyBytes), 413, "larger than 1048576 bytes"},
 		{"too many requests", formKind, strings.Repeat("h=app01&load1=1&", 1001) + "h=app01", 413, "more than 1000"},
 		{"too many arguments", jsonKind, `{"h":[` + strings.Repeat(`"app01",`, 128) + `"app01"]}`, 400, "at most 128 arguments"},
 	} {
@@ -109,14 +109,14 @@ func TestAThousandUpdatesFitIntoOneBody(t *testing.T) {
 
 func TestABodyHoldsAtMostAThousandRequests(t *testing.T) {
 	var q query
-	if err := q.parseForm(strings.Repeat("a&n=2&", 999)+"a", namesFarm); err != nil || len(q.ends) != 1000 {
-		t.Errorf("%d requests: %v", len(q.ends), err)
+	if err := q.parseForm(strings.Repeat("a&n=2&", 999)+"a", isFarmArg); err != nil || len(q.requestEnds) != 1000 {
+		t.Errorf("%d requests: %v", len(q.requestEnds), err)
 	}
 	for name, err := range map[string]error{
-		"form": new(query).parseForm(strings.Repeat("a&n=2&", 1000)+"a", namesFarm),
+		"form": new(query).parseForm(strings.Repeat("a&n=2&", 1000)+"a", isFarmArg),
 		"JSON": new(query).parseJSON([]byte("[" + strings.Repeat("{},", 1000) + "{}]")),
 	} {
-		if err == nil || statusOf(err) != http.StatusRequestEntityTooLarge {
+		if err == nil || errorStatusCode(err) != http.StatusRequestEntityTooLarge {
 			t.Errorf("a %s with one more: %v", name, err)
 		}
 	}
@@ -137,7 +137,7 @@ func TestBalanceByPOST(t *testing.T) {
 }
 
 // A query string, a form and JSON that say the same are the same.
-func TestAllWaysOfSayingAreTheSame(t *testing.T) {
+func TestQueryFormAndJSONAreEquivalent(t *testing.T) {
 	name := rapid.SampledFrom([]string{"app01", "app02", "db01"})
 	rapid.Check(t, func(t *rapid.T) {
 		var grammar, form []string
@@ -196,11 +196,11 @@ func checkReply(t *testing.T, path string, w *httptest.ResponseRecorder, engine 
 	}
 	for _, u := range engine.told {
 		for _, s := range u.Stats {
-			if !finite(s.Value) || s.Value < 0 {
+			if !isFinite(s.Value) || s.Value < 0 {
 				t.Errorf("%s: %s is %v", path, s.Name, s.Value)
 			}
 		}
-		if badText(u.Name) >= 0 || badText(u.Why) >= 0 {
+		if indexInvalidChar(u.Name) >= 0 || indexInvalidChar(u.Why) >= 0 {
 			t.Errorf("%s: %+v", path, u)
 		}
 	}

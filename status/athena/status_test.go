@@ -55,7 +55,7 @@ func TestStatus(t *testing.T) {
 	}
 }
 
-func TestStatusOfOneThatDrains(t *testing.T) {
+func TestStatusOfDrainingMember(t *testing.T) {
 	h, f := newHandler()
 	f.physes[4].Standing, f.physes[4].Fit, f.physes[4].Why = node.Standing{Drain: true, Why: "update"}, false, "drain: update"
 	says(t, get(h, `/athena/status/phys?db01,f="%o:%u:%i:%x:%r"`), 200, "drain:up:in:no:update\n")
@@ -63,7 +63,7 @@ func TestStatusOfOneThatDrains(t *testing.T) {
 	says(t, get(h, `/athena/status/phys?db01,f="%o"`), 200, "off\n")
 }
 
-func TestStatusRefuses(t *testing.T) {
+func TestStatusRejectsInvalidQueries(t *testing.T) {
 	for _, tt := range []struct {
 		name, target string
 		status       int
@@ -125,7 +125,7 @@ func TestStatusAsJSON(t *testing.T) {
 	}
 }
 
-func TestTheEngineCountsWhatIsAsked(t *testing.T) {
+func TestRequestCounters(t *testing.T) {
 	h, _ := newHandler()
 	get(h, "/athena/balance?farm_one,farm_two;East")
 	get(h, "/athena/update/phys?h=app01,h=app02")
@@ -139,9 +139,9 @@ func TestTheEngineCountsWhatIsAsked(t *testing.T) {
 	says(t, get(New(Config{Engine: newFake(), Counts: counts}), "/athena/status/engine?f=%q"), 200, "1\n")
 }
 
-func TestRepliesHaveABound(t *testing.T) {
+func TestResponseSizeLimit(t *testing.T) {
 	h, f := newHandler()
-	f.physes = []Phys{{Name: "app01", Farm: "big", URL: "http://" + strings.Repeat("x", maxReply/8)}}
+	f.physes = []Phys{{Name: "app01", Farm: "big", URL: "http://" + strings.Repeat("x", maxResponseBytes/8)}}
 	refuses(t, get(h, "/athena/status/phys?"+strings.Repeat("h=*;", 15)+"h=*"), 413, "request fewer entries")
 	w := get(h, "/athena/status/phys?"+strings.Repeat("h=*;", 15)+"h=*,f=json")
 	says(t, w, 413, `{"error":"the response would exceed 16777216 bytes: request fewer entries"}`+"\n")
@@ -159,7 +159,7 @@ func TestRepliesHaveABound(t *testing.T) {
 	says(t, w, 413, `{"error":"`+instead+"\"}\n")
 }
 
-func TestEverythingAsJSON(t *testing.T) {
+func TestDebugStatusAsJSON(t *testing.T) {
 	h, f := newHandler()
 	r := httptest.NewRequest(http.MethodGet, "/athena/status/debug", nil)
 	r.RemoteAddr = "127.0.0.1:1"
@@ -185,7 +185,7 @@ func TestEverythingAsJSON(t *testing.T) {
 	}
 }
 
-func TestAtMost32NamesAreTold(t *testing.T) {
+func TestUnknownErrorListsAtMost32Names(t *testing.T) {
 	h, f := newHandler()
 	for i := range 40 {
 		f.physes = append(f.physes, Phys{Name: fmt.Sprintf("p%02d", i), Farm: "big"})
@@ -202,7 +202,7 @@ func TestPatterns(t *testing.T) {
 		pattern := rapid.StringMatching(`[ab*]{0,8}`).Draw(t, "pattern")
 		name := rapid.StringMatching(`[ab]{0,10}`).Draw(t, "name")
 		want := regexp.MustCompile("^" + strings.ReplaceAll(pattern, "*", ".*") + "$").MatchString(name)
-		if got := matches(pattern, name); got != want {
+		if got := matchWildcard(pattern, name); got != want {
 			t.Errorf("%q fits %q: %v, want %v", name, pattern, got, want)
 		}
 	})

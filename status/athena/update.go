@@ -11,74 +11,74 @@ import (
 	"backhand/gossip/node"
 )
 
-// change is what one embedded request says of some entities.
-type change struct {
-	names  []string // with * for any characters
-	within string   // farm; "": any
-	update node.Update
-	why    *arg
+// updateRequest is what one embedded request says of some entities.
+type updateRequest struct {
+	names      []string // with * for any characters
+	farmFilter string   // farm; "": any
+	update     node.Update
+	reasonArg  *arg
 }
 
-func (h *handler) updateFarm(x *exchange) error {
-	return updateAll(h, x, h.farms, h.cfg.Engine.Farms)
+func (h *handler) serveFarmUpdate(x *exchange) error {
+	return applyUpdates(h, x, h.farmCodes, h.cfg.Engine.Farms)
 }
 
-func (h *handler) updatePhys(x *exchange) error {
-	return updateAll(h, x, h.physes, h.cfg.Engine.Physes)
+func (h *handler) servePhysUpdate(x *exchange) error {
+	return applyUpdates(h, x, h.physCodes, h.cfg.Engine.Physes)
 }
 
-// updateAll hands on what all embedded requests say, once all of it is understood.
-func updateAll[T any](h *handler, x *exchange, t *table[T], list func(time.Time) []T) error {
+// applyUpdates hands on what all embedded requests say, once all of it is understood.
+func applyUpdates[T any](h *handler, x *exchange, t *codeTable[T], list func(time.Time) []T) error {
 	if len(x.args) == 0 {
-		return x.wrong(0, "expected the name of a %s, as in h=NAME, and the values to set", t.what)
+		return x.errorAt(0, "expected the name of a %s, as in h=NAME, and the values to set", t.entityKind)
 	}
 	now := h.cfg.Now()
 	var updates []node.Update
 	var all []T
-	sought := 0 // names for which all there is was gone through
-	for i := range x.ends {
-		c, err := t.readChange(&x.query, x.request(i), now)
+	patternCount := 0 // names for which all there is was gone through
+	for i := range x.requestEnds {
+		c, err := t.parseUpdateRequest(&x.query, x.requestArgs(i), now)
 		if err != nil {
 			return err
 		}
 		names := c.names
-		if c.within != "" || slices.ContainsFunc(names, func(s string) bool { return strings.Contains(s, "*") }) {
-			if sought += len(names); sought > maxRequests {
-				return tooMany()
+		if c.farmFilter != "" || slices.ContainsFunc(names, func(s string) bool { return strings.Contains(s, "*") }) {
+			if patternCount += len(names); patternCount > maxRequests {
+				return tooManyRequestsError()
 			}
 			if all == nil {
 				all = list(now)
 			}
-			if names, err = t.resolve(all, names, c.within); err != nil {
+			if names, err = t.expandPatterns(all, names, c.farmFilter); err != nil {
 				return err
 			}
 		}
 		if len(updates)+len(names) > maxRequests {
-			return tooMany()
+			return tooManyRequestsError()
 		}
 		for _, name := range names {
 			u := c.update
-			u.Farm, u.Name = t.what == "farm", name
+			u.Farm, u.Name = t.entityKind == "farm", name
 			updates = append(updates, u)
 		}
 	}
 	if len(updates) == 0 { // * of nothing at all
 		return nil
 	}
-	if err := h.cfg.Engine.Update(x.by(), updates); err != nil {
+	if err := h.cfg.Engine.Update(x.describeSender(), updates); err != nil {
 		return err
 	}
 	h.counts.Updates.Add(uint64(len(updates)))
 	return nil
 }
 
-// by returns who sends an update, and for whom.
-func (x *exchange) by() string {
+// describeSender returns who sends an update, and for whom.
+func (x *exchange) describeSender() string {
 	var b strings.Builder
-	if x.holder != "" {
-		b.WriteString(x.holder + " at ")
+	if x.tokenName != "" {
+		b.WriteString(x.tokenName + " at ")
 	}
-	for i, a := range x.asking {
+	for i, a := range x.clientAddrs {
 		if i > 0 {
 			b.WriteString(" for ")
 		}
@@ -87,107 +87,107 @@ func (x *exchange) by() string {
 	return b.String()
 }
 
-// resolve returns the names that patterns stand for, each once: a physical is the same in all its farms.
-func (t *table[T]) resolve(all []T, patterns []string, farm string) (names []string, err error) {
-	chosen, err := t.choose(all, patterns, farm, true)
+// expandPatterns returns the names that patterns stand for, each once: a physical is the same in all its farms.
+func (t *codeTable[T]) expandPatterns(all []T, patterns []string, farm string) (names []string, err error) {
+	chosen, err := t.selectEntities(all, patterns, farm, true)
 	if err != nil {
 		return nil, err
 	}
 	seen := make(map[string]bool, len(chosen))
 	for _, e := range chosen {
-		if n := t.name(e); !seen[n] {
+		if n := t.nameOf(e); !seen[n] {
 			names, seen[n] = append(names, n), true
 		}
 	}
 	return names, nil
 }
 
-// readChange reads one embedded request.
-func (t *table[T]) readChange(q *query, args []arg, now time.Time) (c change, err error) {
+// parseUpdateRequest reads one embedded request.
+func (t *codeTable[T]) parseUpdateRequest(q *query, args []arg, now time.Time) (c updateRequest, err error) {
 	for i := range args {
-		if err := t.readField(q, &args[i], now, &c); err != nil {
+		if err := t.parseUpdateArg(q, &args[i], now, &c); err != nil {
 			return c, err
 		}
 	}
 	switch {
 	case len(c.names) == 0 && len(args) == 0:
-		return c, q.wrong(0, "expected the name of a %s in each request, as in h=NAME", t.what)
+		return c, q.errorAt(0, "expected the name of a %s in each request, as in h=NAME", t.entityKind)
 	case len(c.names) == 0:
-		return c, q.wrong(args[0].at, "expected the name of a %s in each request, as in h=NAME", t.what)
-	case c.why != nil && !c.update.SaysState():
-		return c, q.wrong(c.why.at, "why needs state or health: it gives the reason for that change")
+		return c, q.errorAt(args[0].offset, "expected the name of a %s in each request, as in h=NAME", t.entityKind)
+	case c.reasonArg != nil && !c.update.SaysState():
+		return c, q.errorAt(c.reasonArg.offset, "why needs state or health: it gives the reason for that change")
 	}
 	return c, nil
 }
 
-// readField reads one argument.
-func (t *table[T]) readField(q *query, a *arg, now time.Time, c *change) error {
-	code := t.codeOf(a)
+// parseUpdateArg reads one argument.
+func (t *codeTable[T]) parseUpdateArg(q *query, a *arg, now time.Time, c *updateRequest) error {
+	code := t.codeForArg(a)
 	if code == nil {
-		return q.wrong(a.at, "%s", t.noCode(a.key))
+		return q.errorAt(a.offset, "%s", t.unknownCodeMessage(a.key))
 	}
-	if a.stat && code.role != statistic {
-		return q.wrong(a.at, "%s is a reserved name and cannot be a statistic", quote(a.key))
+	if a.inStats && code.role != roleStatistic {
+		return q.errorAt(a.offset, "%s is a reserved name and cannot be a statistic", quoteTruncated(a.key))
 	}
-	if code.role == selects {
-		return t.readName(q, a, &c.names)
+	if code.role == roleName {
+		return t.appendName(q, a, &c.names)
 	}
-	value, err := q.plain(a)
+	value, err := q.unquoteValue(a)
 	if err != nil {
 		return err
 	}
-	u, twice, want := &c.update, false, ""
+	u, duplicate, want := &c.update, false, ""
 	switch code.role {
-	case within:
-		twice, c.within = c.within != "", value
-	case state:
-		twice = u.Off != nil
+	case roleFarmFilter:
+		duplicate, c.farmFilter = c.farmFilter != "", value
+	case roleState:
+		duplicate = u.Off != nil
 		want = t.setState(u, strings.ToLower(value))
-	case health:
-		twice = u.Down != nil
-		u.Down, want = choice(value, "up", "down")
-	case reason:
-		twice, c.why, u.Why = c.why != nil, a, value
+	case roleHealth:
+		duplicate = u.Down != nil
+		u.Down, want = parseBoolWord(value, "up", "down")
+	case roleReason:
+		duplicate, c.reasonArg, u.Why = c.reasonArg != nil, a, value
 		if len(value) > node.MaxWhy {
 			want = fmt.Sprintf("at most %d bytes", node.MaxWhy)
 		}
-	case statistic:
+	case roleStatistic:
 		if len(u.Stats) == node.MaxStats {
-			return q.wrong(a.at, "expected at most %d statistics per physical", node.MaxStats)
+			return q.errorAt(a.offset, "expected at most %d statistics per physical", node.MaxStats)
 		}
-		twice = slices.ContainsFunc(u.Stats, func(s node.Stat) bool { return s.Name == code.name })
+		duplicate = slices.ContainsFunc(u.Stats, func(s node.Stat) bool { return s.Name == code.name })
 		want = addStat(u, code.name, value, now)
 	default:
-		return q.wrong(a.at, "%s is read-only", quote(a.key))
+		return q.errorAt(a.offset, "%s is read-only", quoteTruncated(a.key))
 	}
 	switch {
-	case twice:
-		return q.wrong(a.at, "%s is given twice in one request", quote(a.key))
+	case duplicate:
+		return q.errorAt(a.offset, "%s is given twice in one request", quoteTruncated(a.key))
 	case want != "":
-		return q.wrong(a.valueAt, "expected %s for %s, not %s", want, quote(a.key), quote(value))
+		return q.errorAt(a.valueOffset, "expected %s for %s, not %s", want, quoteTruncated(a.key), quoteTruncated(value))
 	}
 	return nil
 }
 
 // setState has an update say that its entity is on, off or drains, or returns what the value could have been.
-func (t *table[T]) setState(u *node.Update, value string) (want string) {
-	drains := t.what == "physical"
+func (t *codeTable[T]) setState(u *node.Update, value string) (want string) {
+	canDrain := t.entityKind == "physical"
 	switch {
-	case value == drainWord && drains:
+	case value == stateDrain && canDrain:
 		u.Off, u.Drain = new(false), new(true)
 		return ""
-	case value == drainWord:
+	case value == stateDrain:
 		return "on or off (a farm cannot drain: drain its physicals with update/phys?g=FARM,h=*,state=drain)"
 	}
-	u.Off, want = choice(value, onWord, offWord)
-	if want != "" && drains {
+	u.Off, want = parseBoolWord(value, stateOn, stateOff)
+	if want != "" && canDrain {
 		want = "on, off or drain"
 	}
 	return want
 }
 
-// choice returns whether a value is the second of two words, or what it could have been.
-func choice(value, no, yes string) (is *bool, want string) {
+// parseBoolWord returns whether a value is the second of two words, or what it could have been.
+func parseBoolWord(value, no, yes string) (is *bool, want string) {
 	switch value = strings.ToLower(value); value {
 	case no, yes:
 		b := value == yes

@@ -20,10 +20,10 @@ func words(updates []node.Update) string {
 		}
 		b.WriteString(u.Name)
 		if off, drain, said := u.OnOff(); said {
-			b.WriteString(" " + onOff(&node.Standing{Off: off, Drain: drain}))
+			b.WriteString(" " + formatOnOff(&node.Standing{Off: off, Drain: drain}))
 		}
 		if u.Down != nil {
-			b.WriteString(" " + upDown(*u.Down))
+			b.WriteString(" " + formatUpDown(*u.Down))
 		}
 		if u.Why != "" {
 			fmt.Fprintf(&b, " (%s)", u.Why)
@@ -74,7 +74,7 @@ func TestUpdates(t *testing.T) {
 	}
 }
 
-func TestUpdatesAreRefused(t *testing.T) {
+func TestInvalidUpdatesAreRejected(t *testing.T) {
 	many := "phys?h=app01"
 	for i := range node.MaxStats + 1 {
 		many += fmt.Sprintf(",s%d=1", i)
@@ -129,7 +129,7 @@ func TestUpdatesAreRefused(t *testing.T) {
 	}
 }
 
-func TestAtMostAThousandAreUpdatedAtOnce(t *testing.T) {
+func TestUpdateCountLimit(t *testing.T) {
 	h, f := newHandler()
 	for i := range 1000 {
 		f.physes = append(f.physes, Phys{Name: fmt.Sprintf("p%04d", i), Farm: "big"})
@@ -146,7 +146,7 @@ func TestAtMostAThousandAreUpdatedAtOnce(t *testing.T) {
 	}
 }
 
-func TestWhatTheEngineRefusesIsSaid(t *testing.T) {
+func TestUpdateReportsEngineError(t *testing.T) {
 	h, f := newHandler()
 	f.failWith = errBroken
 	refuses(t, get(h, "/athena/update/phys?h=www1,state=off"), 400, "the engine is broken; badly")

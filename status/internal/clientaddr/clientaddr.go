@@ -13,14 +13,14 @@ import (
 
 // Bounds of what is looked at to learn for whom a request is. Whoever needs more is refused.
 const (
-	maxAsking      = 32   // addresses, the TCP peer among them
-	maxAskingBytes = 4096 // of all the fields together
+	maxAddrs       = 32   // addresses, the TCP peer among them
+	maxHeaderBytes = 4096 // of all the fields together
 )
 
 // Append appends the addresses of all who take part in a request, as far as it tells: the TCP peer first, then every
 // address in X-Forwarded-For, X-Real-Ip and Forwarded (RFC 7239), whoever wrote it there. An error means that some of it
 // cannot be understood, so that nobody knows who asks.
-func Append(all []netip.Addr, r *http.Request) ([]netip.Addr, error) {
+func Append(addrs []netip.Addr, r *http.Request) ([]netip.Addr, error) {
 	peer, err := netip.ParseAddrPort(r.RemoteAddr)
 	switch {
 	case err != nil && (r.RemoteAddr == "" || r.RemoteAddr[0] == '@' || r.RemoteAddr[0] == '/'):
@@ -28,59 +28,59 @@ func Append(all []netip.Addr, r *http.Request) ([]netip.Addr, error) {
 	case err != nil:
 		return nil, fmt.Errorf("invalid remote address %q", r.RemoteAddr)
 	}
-	all = append(all, peer.Addr().Unmap().WithZone(""))
+	addrs = append(addrs, peer.Addr().Unmap().WithZone(""))
 	size := 0
-	for _, field := range [...]string{"X-Forwarded-For", "X-Real-Ip", "Forwarded"} {
-		for _, value := range r.Header[field] {
-			if size += len(value); size > maxAskingBytes {
+	for _, header := range [...]string{"X-Forwarded-For", "X-Real-Ip", "Forwarded"} {
+		for _, value := range r.Header[header] {
+			if size += len(value); size > maxHeaderBytes {
 				return nil, errors.New("the forwarding headers are too long")
 			}
-			if field == "Forwarded" {
-				all, err = appendForwarded(all, value)
+			if header == "Forwarded" {
+				addrs, err = appendForwarded(addrs, value)
 			} else {
-				all, err = appendList(all, value)
+				addrs, err = appendAddressList(addrs, value)
 			}
 			if err != nil {
-				return nil, fmt.Errorf("%s: %w", field, err)
+				return nil, fmt.Errorf("%s: %w", header, err)
 			}
 		}
 	}
-	return all, nil
+	return addrs, nil
 }
 
-// appendList reads addresses with commas between them.
-func appendList(all []netip.Addr, value string) ([]netip.Addr, error) {
+// appendAddressList reads addresses with commas between them.
+func appendAddressList(addrs []netip.Addr, value string) ([]netip.Addr, error) {
 	for word := range strings.SplitSeq(value, ",") {
 		var err error
-		if all, err = appendAddress(all, strings.Trim(word, " \t")); err != nil {
+		if addrs, err = appendAddress(addrs, strings.Trim(word, " \t")); err != nil {
 			return nil, err
 		}
 	}
-	return all, nil
+	return addrs, nil
 }
 
 // appendForwarded reads the addresses in for= and by= of one Forwarded field (RFC 7239, section 4).
-func appendForwarded(all []netip.Addr, value string) ([]netip.Addr, error) {
+func appendForwarded(addrs []netip.Addr, value string) ([]netip.Addr, error) {
 	for rest, more := value, true; more; {
 		var name, text string
 		var err error
-		if name, text, rest, more, err = forwardedPair(rest); err != nil {
+		if name, text, rest, more, err = cutForwardedPair(rest); err != nil {
 			return nil, err
 		}
 		// Where a proxy hides the address at which it was asked, as agents do, that from which it asks is told by the next one.
 		if strings.EqualFold(name, "for") || strings.EqualFold(name, "by") && !strings.HasPrefix(text, "_") {
-			if all, err = appendAddress(all, text); err != nil {
+			if addrs, err = appendAddress(addrs, text); err != nil {
 				return nil, err
 			}
 		}
 	}
-	return all, nil
+	return addrs, nil
 }
 
-var errForwarded = errors.New("expected pairs like for=192.0.2.1, separated by ; or ,")
+var errMalformedForwarded = errors.New("expected pairs like for=192.0.2.1, separated by ; or ,")
 
-// forwardedPair cuts the first name=value off a Forwarded field. An empty pair, as in "for=192.0.2.1;", is allowed.
-func forwardedPair(s string) (name, value, rest string, more bool, err error) {
+// cutForwardedPair cuts the first name=value off a Forwarded field. An empty pair, as in "for=192.0.2.1;", is allowed.
+func cutForwardedPair(s string) (name, value, rest string, more bool, err error) {
 	s = strings.TrimLeft(s, " \t")
 	end := strings.IndexAny(s, "=;,")
 	if end < 0 {
@@ -88,15 +88,15 @@ func forwardedPair(s string) (name, value, rest string, more bool, err error) {
 	}
 	name = strings.TrimRight(s[:end], " \t")
 	if s = s[end:]; strings.HasPrefix(s, "=") {
-		if value, s, err = forwardedValue(s[1:]); err != nil {
+		if value, s, err = cutForwardedValue(s[1:]); err != nil {
 			return "", "", "", false, err
 		}
 		s = strings.TrimLeft(s, " \t")
 		if name == "" {
-			return "", "", "", false, errForwarded
+			return "", "", "", false, errMalformedForwarded
 		}
 	} else if name != "" {
-		return "", "", "", false, errForwarded
+		return "", "", "", false, errMalformedForwarded
 	}
 	switch {
 	case s == "":
@@ -104,11 +104,11 @@ func forwardedPair(s string) (name, value, rest string, more bool, err error) {
 	case s[0] == ';' || s[0] == ',':
 		return name, value, s[1:], true, nil
 	}
-	return "", "", "", false, errForwarded
+	return "", "", "", false, errMalformedForwarded
 }
 
-// forwardedValue cuts a token or a quoted string off.
-func forwardedValue(s string) (value, rest string, err error) {
+// cutForwardedValue cuts a token or a quoted string off.
+func cutForwardedValue(s string) (value, rest string, err error) {
 	if !strings.HasPrefix(s, `"`) {
 		end := strings.IndexAny(s, " \t;,\"")
 		if end < 0 {
@@ -126,14 +126,14 @@ func forwardedValue(s string) (value, rest string, err error) {
 		}
 		b.WriteByte(s[i])
 	}
-	return "", "", errForwarded // the quote is never closed
+	return "", "", errMalformedForwarded // the quote is never closed
 }
 
 // appendAddress reads one address, with or without a port: 192.0.2.1, 192.0.2.1:80, 2001:db8::1, [2001:db8::1]:80 or
 // [2001:db8::1].
-func appendAddress(all []netip.Addr, text string) ([]netip.Addr, error) {
-	if len(all) >= maxAsking {
-		return nil, fmt.Errorf("more than %d addresses", maxAsking)
+func appendAddress(addrs []netip.Addr, text string) ([]netip.Addr, error) {
+	if len(addrs) >= maxAddrs {
+		return nil, fmt.Errorf("more than %d addresses", maxAddrs)
 	}
 	a, err := netip.ParseAddr(text)
 	if err != nil {
@@ -149,5 +149,5 @@ func appendAddress(all []netip.Addr, text string) ([]netip.Addr, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%.64q is not an IP address", text)
 	}
-	return append(all, a.Unmap().WithZone("")), nil
+	return append(addrs, a.Unmap().WithZone("")), nil
 }

@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// FuzzAsking reads any address of a connection and any fields of proxies: it is clear who asks, or the request is refused. No
+// FuzzAppend reads any address of a connection and any fields of proxies: it is clear who asks, or the request is refused. No
 // address in a list is overlooked.
-func FuzzAsking(f *testing.F) {
+func FuzzAppend(f *testing.F) {
 	for _, s := range [][3]string{
 		{"127.0.0.1:1234", "", ""},
 		{"[::ffff:10.0.0.7]:80", "10.0.0.8, 2001:db8::1", `for=192.0.2.1;by="[2001:db8::1]:80", for=10.0.0.9`},
@@ -30,7 +30,7 @@ func FuzzAsking(f *testing.F) {
 			}
 		}
 		all, err := Append(nil, r)
-		if len(all) > maxAsking {
+		if len(all) > maxAddrs {
 			t.Fatalf("%d addresses", len(all))
 		}
 		for _, a := range all {
@@ -85,7 +85,7 @@ func addressOf(text string) (netip.Addr, bool) {
 	return a.Unmap().WithZone(""), err == nil
 }
 
-func TestUnixSocketsAreToldThatTheyHaveNoAddress(t *testing.T) {
+func TestUnixSocketClientIsRejected(t *testing.T) {
 	for _, peer := range []string{"@", "", "/run/client.sock"} {
 		_, err := Append(nil, &http.Request{RemoteAddr: peer})
 		if err == nil || !strings.Contains(err.Error(), "Unix socket") {
