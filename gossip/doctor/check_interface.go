@@ -8,23 +8,23 @@ import (
 )
 
 const (
-	// leastMTU is that of IPv6 (RFC 8200, section 5), which a beat of 1,200 bytes is made for.
-	leastMTU = 1280
-	// burst is what an agent asks the kernel to keep for it: some 8,000 beats.
-	burst = 4 << 20
+	// minMTU is that of IPv6 (RFC 8200, section 5), which a beat of 1,200 bytes is made for.
+	minMTU = 1280
+	// wantedReceiveBuffer is what an agent asks the kernel to keep for it: some 8,000 beats.
+	wantedReceiveBuffer = 4 << 20
 )
 
 func (h *Interface) isLoopback() bool { return h.Flags&net.FlagLoopback != 0 }
 
-// has reports whether the address is one of the interface's. All of 127.0.0.0/8 belongs to lo, which lists only the first.
-func (h *Interface) has(a netip.Addr) bool {
+// hasAddr reports whether the address is one of the interface's. All of 127.0.0.0/8 belongs to lo, which lists only the first.
+func (h *Interface) hasAddr(a netip.Addr) bool {
 	return slices.ContainsFunc(h.Addrs, func(p netip.Prefix) bool {
 		return p.Addr() == a || a.IsLoopback() && h.isLoopback() && p.Contains(a)
 	})
 }
 
-// reaches reports whether the address is in one of the interface's networks.
-func (h *Interface) reaches(a netip.Addr) bool {
+// isOnLink reports whether the address is in one of the interface's networks.
+func (h *Interface) isOnLink(a netip.Addr) bool {
 	return slices.ContainsFunc(h.Addrs, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
@@ -33,8 +33,8 @@ func (h *Interface) overlaps(n netip.Prefix) bool {
 	return slices.ContainsFunc(h.Addrs, n.Overlaps)
 }
 
-// broadcast returns the broadcast addresses of the interface's networks.
-func (h *Interface) broadcast() (all []netip.Addr) {
+// broadcastAddrs returns the broadcastAddrs addresses of the interface's networks.
+func (h *Interface) broadcastAddrs() (all []netip.Addr) {
 	for _, p := range h.Addrs {
 		if a := p.Masked().Addr(); a.Is4() && p.Bits() < 31 {
 			b := a.As4()
@@ -45,25 +45,25 @@ func (h *Interface) broadcast() (all []netip.Addr) {
 	return all
 }
 
-// local reports whether the address is this host's.
-func (f *Facts) local(a netip.Addr) bool {
-	return slices.ContainsFunc(f.Interfaces, func(h Interface) bool { return h.has(a) })
+// isLocalAddr reports whether the address is this host's.
+func (f *Facts) isLocalAddr(a netip.Addr) bool {
+	return slices.ContainsFunc(f.Interfaces, func(h Interface) bool { return h.hasAddr(a) })
 }
 
-// holder returns the interface that has the address, or nil.
-func (f *Facts) holder(a netip.Addr) *Interface {
+// interfaceWithAddr returns the interface that has the address, or nil.
+func (f *Facts) interfaceWithAddr(a netip.Addr) *Interface {
 	for i := range f.Interfaces {
-		if f.Interfaces[i].has(a) {
+		if f.Interfaces[i].hasAddr(a) {
 			return &f.Interfaces[i]
 		}
 	}
 	return nil
 }
 
-// iface returns the interface that beats go by, or nil if there is none.
-func (f *Facts) iface() *Interface {
+// beatInterface returns the interface that beats go by, or nil if there is none.
+func (f *Facts) beatInterface() *Interface {
 	if f.Interface == "" {
-		return f.holder(f.Source)
+		return f.interfaceWithAddr(f.Source)
 	}
 	for i := range f.Interfaces {
 		if f.Interfaces[i].Name == f.Interface {
@@ -73,23 +73,23 @@ func (f *Facts) iface() *Interface {
 	return nil
 }
 
-// byIface writes the name of the interface that beats go by.
-func (f *Facts) byIface() string {
-	if h := f.iface(); h != nil {
+// beatInterfaceName writes the name of the interface that beats go by.
+func (f *Facts) beatInterfaceName() string {
+	if h := f.beatInterface(); h != nil {
 		return h.Name
 	}
 	return "no interface"
 }
 
-// way is about the interface that beats go by.
-func (f *Facts) way() finding {
-	h := f.iface()
+// checkInterface is about the interface that beats go by.
+func (f *Facts) checkInterface() outcome {
+	h := f.beatInterface()
 	switch {
 	case h == nil && f.Interface != "":
-		return fail("set gossip.interface to one of "+f.pairs(), "interface %q does not exist",
+		return fail("set gossip.interface to one of "+f.formatInterfaceAddrs(), "interface %q does not exist",
 			f.Interface)
 	case h == nil:
-		return fail("assign the address to an interface, or set node.address to one of "+f.pairs(),
+		return fail("assign the address to an interface, or set node.address to one of "+f.formatInterfaceAddrs(),
 			"no interface has the source address %v", f.Source)
 	case h.Flags&net.FlagUp == 0:
 		return fail("ip link set "+h.Name+" up", "%s is down", h.Name)
@@ -97,57 +97,57 @@ func (f *Facts) way() finding {
 		return fail("check its cable and switch port", "%s is up but has no carrier", h.Name)
 	case len(h.Addrs) == 0:
 		return fail("assign an address, or change gossip.interface", "%s has no address", h.Name)
-	case f.groups() && h.Flags&(net.FlagMulticast|net.FlagLoopback) == 0:
+	case f.usesMulticast() && h.Flags&(net.FlagMulticast|net.FlagLoopback) == 0:
 		return fail("ip link set "+h.Name+" multicast on; or use a broadcast address in "+
 			"gossip.send, or list the hosts in gossip.peers",
 			"multicast is disabled on %s", h.Name)
 	}
-	if other := f.holder(f.Address.Addr()); other != nil && other.Name != h.Name {
+	if other := f.interfaceWithAddr(f.Address.Addr()); other != nil && other.Name != h.Name {
 		return fail("remove gossip.interface, or set it to "+other.Name,
 			"beats use %s, but node.address %v is on %s",
-			h.Name, f.Address.Addr(), other.Name).orNote(len(f.peersOf(f.Links)) > 0).within(slices.ContainsFunc(f.Links, Link.hears))
+			h.Name, f.Address.Addr(), other.Name).downgradeIf(len(f.acceptedPeers(f.Links)) > 0).partialIf(slices.ContainsFunc(f.Links, Link.hasTraffic))
 	}
-	return ok("%s has %v and is up", h.Name, f.Source)
+	return pass("%s has %v and is up", h.Name, f.Source)
 }
 
-// groups reports whether any beats go to a group.
-func (f *Facts) groups() bool {
-	return slices.ContainsFunc(f.Links, Link.multicast)
+// usesMulticast reports whether any beats go to a group.
+func (f *Facts) usesMulticast() bool {
+	return slices.ContainsFunc(f.Links, Link.isMulticast)
 }
 
-func (f *Facts) mtu() finding {
-	h := f.iface()
+func (f *Facts) checkMTU() outcome {
+	h := f.beatInterface()
 	switch {
 	case h == nil:
-		return finding{}
-	case h.MTU < leastMTU:
+		return outcome{}
+	case h.MTU < minMTU:
 		return fail("ip link set "+h.Name+" mtu 1500",
 			"%s has MTU %d, below the %d that beats are sized for, "+
-				"so large beats are fragmented and more easily lost", h.Name, h.MTU, leastMTU)
+				"so large beats are fragmented and more easily lost", h.Name, h.MTU, minMTU)
 	}
-	return ok("%s has MTU %d", h.Name, h.MTU)
+	return pass("%s has MTU %d", h.Name, h.MTU)
 }
 
-func (f *Facts) buffer() finding {
-	most := f.Kernel.BufferMax
-	const do = "sysctl net.core.rmem_max=4194304"
+func (f *Facts) checkReceiveBuffer() outcome {
+	limit := f.Kernel.BufferMax
+	const remedy = "sysctl net.core.rmem_max=4194304"
 	switch {
 	case f.Kernel.Overrun > 0:
-		return note(do,
+		return notice(remedy,
 			"%s dropped on this host during the check because UDP receive buffers were full",
-			were(f.Kernel.Overrun, "datagram"))
-	case most == 0:
-		return finding{}
-	case most < burst:
-		return note(do,
+			pluralizeWithWas(f.Kernel.Overrun, "datagram"))
+	case limit == 0:
+		return outcome{}
+	case limit < wantedReceiveBuffer:
+		return notice(remedy,
 			"unprivileged processes get at most %d KiB of UDP receive buffer, "+
-				"which may be too small for a large cluster", most>>10)
+				"which may be too small for a large cluster", limit>>10)
 	}
-	return ok("the UDP receive buffer limit is %d KiB", most>>10)
+	return pass("the UDP receive buffer limit is %d KiB", limit>>10)
 }
 
-// pairs lists interfaces with their addresses: "lo 127.0.0.1, eth0 10.58.4.1".
-func (f *Facts) pairs() string {
+// formatInterfaceAddrs lists interfaces with their addresses: "lo 127.0.0.1, eth0 10.58.4.1".
+func (f *Facts) formatInterfaceAddrs() string {
 	var all []string
 	for _, h := range f.Interfaces {
 		for _, p := range h.Addrs {
@@ -157,5 +157,5 @@ func (f *Facts) pairs() string {
 	if all == nil {
 		return "none: no interface has an address"
 	}
-	return list(all)
+	return formatList(all)
 }

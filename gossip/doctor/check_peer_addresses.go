@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// unresolved returns the places that have no address.
-func unresolved(places []Place) (bad []Place) {
+// unresolvedHosts returns the places that have no address.
+func unresolvedHosts(places []Place) (bad []Place) {
 	for _, p := range places {
 		if p.Error != "" {
 			bad = append(bad, p)
@@ -15,123 +15,125 @@ func unresolved(places []Place) (bad []Place) {
 	return bad
 }
 
-func (f *Facts) peerNames() finding { return names(f.PeerPlaces, "gossip.peers") }
-func (f *Facts) seedNames() finding { return names(f.SeedPlaces, "gossip.memberlist.join") }
+func (f *Facts) checkPeerNames() outcome { return checkNamesResolve(f.PeerPlaces, "gossip.peers") }
+func (f *Facts) checkSeedNames() outcome {
+	return checkNamesResolve(f.SeedPlaces, "gossip.memberlist.join")
+}
 
-// names is about places that have no address.
-func names(places []Place, where string) finding {
-	bad := unresolved(places)
+// checkNamesResolve is about places that have no address.
+func checkNamesResolve(places []Place, setting string) outcome {
+	bad := unresolvedHosts(places)
 	switch {
 	case len(places) == 0:
-		return finding{}
+		return outcome{}
 	case len(bad) > 0:
 		return fail("correct the name in the configuration file or in DNS",
 			"cannot resolve %s in %s: %s",
-			each(bad, func(p Place) string { return p.Name }), where, bad[0].Error).within(len(bad) < len(places))
+			formatListFunc(bad, func(p Place) string { return p.Name }), setting, bad[0].Error).partialIf(len(bad) < len(places))
 	}
-	return ok("%s in %s %s", count(len(places), "host"), where, hasAddress(len(places)))
+	return pass("%s in %s %s", pluralize(len(places), "host"), setting, resolvesOrResolve(len(places)))
 }
 
-// peerAnswers is about a node at each place of gossip.peers. Any one of its addresses will do.
-func (f *Facts) peerAnswers() finding {
-	var mute []string
-	asked, heard := 0, 0
+// checkPeersSendBeats is about a node at each place of gossip.peers. Any one of its addresses will do.
+func (f *Facts) checkPeersSendBeats() outcome {
+	var unreachable []string
+	queried, heard := 0, 0
 	for _, p := range f.PeerPlaces {
 		if p.Self || len(p.Addrs) == 0 {
 			continue
 		}
-		asked++
+		queried++
 		switch {
-		case slices.ContainsFunc(p.Addrs, func(a netip.AddrPort) bool { return f.heardAt(a.Addr()) }):
+		case slices.ContainsFunc(p.Addrs, func(a netip.AddrPort) bool { return f.hasLiveNodeAt(a.Addr()) }):
 			heard++
-		case !slices.ContainsFunc(p.Addrs, func(a netip.AddrPort) bool { return f.comesFrom(a.Addr()) }):
-			mute = append(mute, p.Name)
+		case !slices.ContainsFunc(p.Addrs, func(a netip.AddrPort) bool { return f.beatsArriveFrom(a.Addr()) }):
+			unreachable = append(unreachable, p.Name)
 		}
 	}
 	switch {
-	case asked == 0:
-		return finding{}
-	case heard == 0 && len(mute) == 0:
-		return finding{state: Skipped, text: "because beats from these peers arrive but are dropped"}
-	case len(mute) > 0:
-		do := "start an agent there with this host in its gossip.peers; if one is running, " +
+	case queried == 0:
+		return outcome{}
+	case heard == 0 && len(unreachable) == 0:
+		return outcome{state: Skipped, text: "because beats from these peers arrive but are dropped"}
+	case len(unreachable) > 0:
+		remedy := "start an agent there with this host in its gossip.peers; if one is running, " +
 			"allow UDP to its port in all firewalls on the path"
-		if dropped := f.droppedByAgent(); dropped != "" {
-			do = "the local agent dropped beats during the check, by reason: " + dropped
+		if dropped := f.agentDropSummary(); dropped != "" {
+			remedy = "the local agent dropped beats during the check, by reason: " + dropped
 		}
-		return fail(do, "no beats from %s", list(mute)).within(heard > 0)
+		return fail(remedy, "no beats from %s", formatList(unreachable)).partialIf(heard > 0)
 	}
-	return ok("receiving beats from %s in gossip.peers", count(heard, "host"))
+	return pass("receiving beats from %s in gossip.peers", pluralize(heard, "host"))
 }
 
-// droppedByAgent says which beats the agent of this host has not taken while the doctor listened; "" if there were none.
-func (f *Facts) droppedByAgent() string {
+// agentDropSummary says which beats the agent of this host has not taken while the doctor listened; "" if there were none.
+func (f *Facts) agentDropSummary() string {
 	if f.Agent == nil {
 		return ""
 	}
-	return dropped(f.Agent.Rejected)
+	return formatDropCounts(f.Agent.Rejected)
 }
 
-// heardAt reports whether a node is heard that is at that address, by the doctor or by the agent of this host.
-func (f *Facts) heardAt(a netip.Addr) bool {
-	for _, n := range f.peersOf(f.Links) {
+// hasLiveNodeAt reports whether a node is heard that is at that address, by the doctor or by the agent of this host.
+func (f *Facts) hasLiveNodeAt(a netip.Addr) bool {
+	for _, n := range f.acceptedPeers(f.Links) {
 		if n.From == a || n.Addr.Addr() == a {
 			return true
 		}
 	}
 	return f.Agent != nil && slices.ContainsFunc(f.Agent.Nodes, func(k Known) bool {
-		return k.Addr.Addr() == a && !k.Left && !k.silent()
+		return k.Addr.Addr() == a && !k.Left && !k.isSilent()
 	})
 }
 
-// comesFrom reports whether beats come from that address, be they taken or not.
-func (f *Facts) comesFrom(a netip.Addr) bool {
+// beatsArriveFrom reports whether beats come from that address, be they taken or not.
+func (f *Facts) beatsArriveFrom(a netip.Addr) bool {
 	return slices.ContainsFunc(f.Links, func(l Link) bool {
-		s := l.source(a)
-		return s != nil && s.ours() > 0 || slices.Contains(l.lost(), a)
+		s := l.findSource(a)
+		return s != nil && s.clusterBeatCount() > 0 || slices.Contains(l.undeliveredSenders(), a)
 	})
 }
 
-// seedAnswers is about seeds at which nothing listens. One that answers is enough to join by.
-func (f *Facts) seedAnswers() finding {
-	var mute []string
-	why, open := "", 0
+// checkSeedsReachable is about seeds at which nothing listens. One that answers is enough to join by.
+func (f *Facts) checkSeedsReachable() outcome {
+	var unreachable []string
+	reason, open := "", 0
 	for _, p := range f.SeedPlaces {
 		if p.Self {
 			continue
 		}
 		for _, a := range p.Addrs {
-			err, asked := p.Doors[a.String()]
+			err, queried := p.Doors[a.String()]
 			switch {
-			case !asked:
+			case !queried:
 			case err == "":
 				open++
 			default:
-				mute, why = append(mute, a.String()), err
+				unreachable, reason = append(unreachable, a.String()), err
 			}
 		}
 	}
 	switch {
-	case open == 0 && len(mute) == 0:
-		return finding{}
-	case len(mute) > 0:
+	case open == 0 && len(unreachable) == 0:
+		return outcome{}
+	case len(unreachable) > 0:
 		return fail("start an agent there; if one is running, "+
-			"allow incoming TCP and UDP on that port", "cannot connect to %s: %s", list(mute), why).
-			orNote(open > 0)
+			"allow incoming TCP and UDP on that port", "cannot connect to %s: %s", formatList(unreachable), reason).
+			downgradeIf(open > 0)
 	}
-	return ok("%s %s connections", count(open, "memberlist seed"), answers(open))
+	return pass("%s %s connections", pluralize(open, "memberlist seed"), acceptsOrAccept(open))
 }
 
-// members is about whether memberlist has found anybody, which only the agent knows.
-func (f *Facts) members() finding {
+// checkMemberlist is about whether memberlist has found anybody, which only the agent knows.
+func (f *Facts) checkMemberlist() outcome {
 	switch {
 	case !f.Members:
-		return finding{}
+		return outcome{}
 	case f.Agent == nil:
-		return note("start the agent", "cannot check memberlist without a running agent on this host")
-	case f.others() == 0:
+		return notice("start the agent", "cannot check memberlist without a running agent on this host")
+	case f.livePeerCount() == 0:
 		return fail("add a running node to gossip.memberlist.join, and check the logs of both agents",
 			"the agent receives no beats from other nodes")
 	}
-	return ok("the agent receives beats from %s", count(f.others(), "other node"))
+	return pass("the agent receives beats from %s", pluralize(f.livePeerCount(), "other node"))
 }

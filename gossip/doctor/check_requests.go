@@ -10,13 +10,13 @@ type Trial struct {
 	Harmless bool // no route of this host leads there
 }
 
-// requests is about what beats are for: whether requests get through.
-func (f *Facts) requests() finding {
+// checkRequests is about what beats are for: whether checkRequests get through.
+func (f *Facts) checkRequests() outcome {
 	if f.TrialError != "" && f.Agent == nil {
-		return note("", "not tested: this needs a running agent on this host")
+		return notice("", "not tested: this needs a running agent on this host")
 	}
 	if f.TrialError != "" {
-		return note("use the same backhand version for doctor and the agent",
+		return notice("use the same backhand version for doctor and the agent",
 			"cannot test requests: %s", f.TrialError)
 	}
 	for _, harmless := range []bool{false, true} {
@@ -26,14 +26,14 @@ func (f *Facts) requests() finding {
 		}
 		text := failed[0].Problem
 		if len(failed) > 1 {
-			text += "; there are also problems with " + each(failed[1:], Trial.what)
+			text += "; there are also problems with " + formatListFunc(failed[1:], Trial.target)
 		}
-		return fail(failed[0].Remedy, "%s", text).orNote(harmless)
+		return fail(failed[0].Remedy, "%s", text).downgradeIf(harmless)
 	}
 	if len(f.Trials) == 0 {
-		return finding{}
+		return outcome{}
 	}
-	return ok("requests reach %s", each(f.Trials, Trial.what))
+	return pass("requests reach %s", formatListFunc(f.Trials, Trial.target))
 }
 
-func (t Trial) what() string { return t.What }
+func (t Trial) target() string { return t.What }

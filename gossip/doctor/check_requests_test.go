@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestAllIsNotWellWhenARequestWouldFail(t *testing.T) {
+func TestVerdictReportsFailedRequests(t *testing.T) {
 	for name, c := range map[string]struct {
 		trials  []Trial
 		verdict string

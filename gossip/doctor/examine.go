@@ -31,18 +31,18 @@ type Options struct {
 }
 
 const (
-	// settle is how long a datagram may take from the interface to us.
-	settle = 50 * time.Millisecond
-	// placesTime is how long all the names and addresses of peers and seeds may take.
-	placesTime = 10 * time.Second
-	// maxElsewhere is on how many other interfaces is listened.
-	maxElsewhere = 8
+	// deliveryDelay is how long a datagram may take from the interface to us.
+	deliveryDelay = 50 * time.Millisecond
+	// peerLookupTimeout is how long all the names and addresses of peers and seeds may take.
+	peerLookupTimeout = 10 * time.Second
+	// maxOtherInterfaces is on how many other interfaces is listened.
+	maxOtherInterfaces = 8
 )
 
 // Examine gathers the facts: it listens for as long as the options say, sends beats of its own if no agent of this host
 // does, and then asks peers. That ctx ended before is an error, and that the interfaces of this host cannot be listed.
 func Examine(ctx context.Context, cfg Config, opt Options) (*Facts, error) {
-	x := &examination{sys: thisHost(), opt: opt, self: node.NewID(), facts: &Facts{Config: cfg}}
+	x := &examination{sys: realSystem(), opt: opt, doctorID: node.NewID(), facts: &Facts{Config: cfg}}
 	if err := x.run(ctx); err != nil {
 		return nil, err
 	}
@@ -55,40 +55,40 @@ func Examine(ctx context.Context, cfg Config, opt Options) (*Facts, error) {
 	return x.facts, nil
 }
 
-// system is what of the host is touched.
-type system struct {
-	proc       fs.FS
-	interfaces func() ([]Interface, error)
-	open       func(gossip.Destination, gossip.SocketConfig) (gossip.Transport, error)
-	unicast    func(gossip.UnicastConfig) (gossip.Transport, error)
-	sniff      func(ifi string, to netip.AddrPort) (sniffer, error)
-	resolver   gossip.Resolver
-	dial       func(ctx context.Context, network, address string) (net.Conn, error)
-	dialFrom   func(netip.Addr) func(ctx context.Context, network, address string) (net.Conn, error) // nil: dial does
+// hostSystem is what of the host is touched.
+type hostSystem struct {
+	procFS         fs.FS
+	listInterfaces func() ([]Interface, error)
+	openTransport  func(gossip.Destination, gossip.SocketConfig) (gossip.Transport, error)
+	listenUnicast  func(gossip.UnicastConfig) (gossip.Transport, error)
+	openSniffer    func(ifi string, to netip.AddrPort) (sniffer, error)
+	resolver       gossip.Resolver
+	dial           func(ctx context.Context, network, address string) (net.Conn, error)
+	dialerFrom     func(netip.Addr) func(ctx context.Context, network, address string) (net.Conn, error) // nil: dial does
 }
 
 // sniffer tells of the datagrams that come to an interface. Close wakes next, which is then an error.
 type sniffer interface {
-	next() (from netip.Addr, err error)
+	nextSender() (from netip.Addr, err error)
 	io.Closer
 }
 
-func thisHost() system {
-	return system{
-		proc: os.DirFS("/proc"), interfaces: interfaces, open: gossip.Open,
-		unicast:  func(cfg gossip.UnicastConfig) (gossip.Transport, error) { return gossip.ListenUnicast(cfg) },
-		sniff:    sniff,
-		resolver: net.DefaultResolver, dial: (&net.Dialer{}).DialContext, dialFrom: dialFrom,
+func realSystem() hostSystem {
+	return hostSystem{
+		procFS: os.DirFS("/proc"), listInterfaces: listInterfaces, openTransport: gossip.Open,
+		listenUnicast: func(cfg gossip.UnicastConfig) (gossip.Transport, error) { return gossip.ListenUnicast(cfg) },
+		openSniffer:   openSniffer,
+		resolver:      net.DefaultResolver, dial: (&net.Dialer{}).DialContext, dialerFrom: dialerFrom,
 	}
 }
 
 // examination is one run of Examine.
 type examination struct {
-	sys   system
-	opt   Options
-	self  node.ID // of the doctor's own beats
-	facts *Facts
-	ears  []*ear
+	sys       hostSystem
+	opt       Options
+	doctorID  node.ID // of the doctor's own beats
+	facts     *Facts
+	receivers []*receiver
 }
 
 func (x *examination) run(ctx context.Context) (err error) {
@@ -98,28 +98,28 @@ func (x *examination) run(ctx context.Context) (err error) {
 			f.Agent, f.NoAgent = nil, err.Error()
 		}
 	}
-	if f.alone() {
+	if f.isStandalone() {
 		return nil
 	}
-	if f.Interfaces, err = x.sys.interfaces(); err != nil {
+	if f.Interfaces, err = x.sys.listInterfaces(); err != nil {
 		return fmt.Errorf("list network interfaces: %w", err)
 	}
-	before := readKernel(x.sys.proc)
+	before := readKernel(x.sys.procFS)
 	x.openLinks()
-	x.listen(ctx)
+	x.exchangeBeats(ctx)
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("interrupted: %w", err)
 	}
-	f.Kernel = readKernel(x.sys.proc)
+	f.Kernel = readKernel(x.sys.procFS)
 	f.Kernel.ReversePath -= min(before.ReversePath, f.Kernel.ReversePath)
 	f.Kernel.Overrun -= min(before.Overrun, f.Kernel.Overrun)
-	x.agentSince(ctx)
-	f.Answers = x.ask(ctx)
+	x.updateAgentCounters(ctx)
+	f.Answers = x.queryPeers(ctx)
 	return nil
 }
 
-// agentSince asks the agent once more, and keeps what it counted in between.
-func (x *examination) agentSince(ctx context.Context) {
+// updateAgentCounters asks the agent once more, and keeps what it counted in between.
+func (x *examination) updateAgentCounters(ctx context.Context) {
 	before := x.facts.Agent
 	if before == nil {
 		return
@@ -145,25 +145,25 @@ func (x *examination) agentSince(ctx context.Context) {
 func (x *examination) openLinks() {
 	f := x.facts
 	for _, d := range f.Send {
-		l := Link{To: d.String(), Addr: d.Addr, TTL: d.TTL, Holders: holders(x.sys.proc, d.Addr.Port())}
-		x.add(l, func() (gossip.Transport, error) {
-			return x.sys.open(d, gossip.SocketConfig{Interface: f.Interface, Source: f.Source})
+		l := Link{To: d.String(), Addr: d.Addr, TTL: d.TTL, Holders: udpPortOwners(x.sys.procFS, d.Addr.Port())}
+		x.openLink(l, func() (gossip.Transport, error) {
+			return x.sys.openTransport(d, gossip.SocketConfig{Interface: f.Interface, Source: f.Source})
 		})
 	}
 	if len(f.Config.Peers) > 0 && f.Agent == nil {
-		l := Link{To: "gossip.peers", Addr: f.Listen, Unicast: true, Holders: holders(x.sys.proc, f.Listen.Port())}
-		if l.ByAgent = heldByAgent(x.sys.proc, f.Listen); l.ByAgent {
+		l := Link{To: "gossip.peers", Addr: f.Listen, Unicast: true, Holders: udpPortOwners(x.sys.procFS, f.Listen.Port())}
+		if l.ByAgent = isBoundByAgent(x.sys.procFS, f.Listen); l.ByAgent {
 			f.Links = append(f.Links, l)
 			return
 		}
-		x.add(l, func() (gossip.Transport, error) {
-			return x.sys.unicast(gossip.UnicastConfig{Listen: f.Listen, Peers: f.Config.Peers, Resolver: x.sys.resolver})
+		x.openLink(l, func() (gossip.Transport, error) {
+			return x.sys.listenUnicast(gossip.UnicastConfig{Listen: f.Listen, Peers: f.Config.Peers, Resolver: x.sys.resolver})
 		})
 	}
 }
 
-// add opens a link, or notes why it cannot be opened.
-func (x *examination) add(l Link, open func() (gossip.Transport, error)) {
+// openLink opens a link, or notes why it cannot be opened.
+func (x *examination) openLink(l Link, open func() (gossip.Transport, error)) {
 	t, err := open()
 	if err != nil {
 		l.Refused, l.Taken = err.Error(), errors.Is(err, syscall.EADDRINUSE)
@@ -172,81 +172,83 @@ func (x *examination) add(l Link, open func() (gossip.Transport, error)) {
 	if err != nil {
 		return
 	}
-	e := &ear{link: len(x.facts.Links) - 1, transport: t, tally: x.newTally()}
-	h := x.facts.iface()
+	e := &receiver{linkIndex: len(x.facts.Links) - 1, transport: t, counter: x.newDatagramCounter()}
+	h := x.facts.beatInterface()
 	if h == nil {
-		x.ears = append(x.ears, e)
+		x.receivers = append(x.receivers, e)
 		return
 	}
-	if s, err := x.sys.sniff(h.Name, l.Addr); err == nil {
+	if s, err := x.sys.openSniffer(h.Name, l.Addr); err == nil {
 		e.sniffer = s
 	}
-	x.ears = append(x.ears, e)
-	if !l.multicast() || h.isLoopback() {
+	x.receivers = append(x.receivers, e)
+	if !l.isMulticast() || h.isLoopback() {
 		return
 	}
 	for _, d := range x.facts.Send {
 		if d.Addr == l.Addr {
-			x.addElsewhere(d, h)
+			x.listenOnOtherInterfaces(d, h)
 		}
 	}
 }
 
-// addElsewhere listens at a group on other interfaces, too: ours may be the wrong one.
-func (x *examination) addElsewhere(d gossip.Destination, ours *Interface) {
+// listenOnOtherInterfaces listens at a group on other interfaces, too: ours may be the wrong one.
+func (x *examination) listenOnOtherInterfaces(d gossip.Destination, ours *Interface) {
 	n := 0
 	for _, h := range x.facts.Interfaces {
-		const able = net.FlagUp | net.FlagRunning | net.FlagMulticast
-		if h.Name == ours.Name || h.isLoopback() || h.Flags&able != able || n == maxElsewhere {
+		const requiredFlags = net.FlagUp | net.FlagRunning | net.FlagMulticast
+		if h.Name == ours.Name || h.isLoopback() || h.Flags&requiredFlags != requiredFlags || n == maxOtherInterfaces {
 			continue
 		}
-		t, err := x.sys.open(d, gossip.SocketConfig{Interface: h.Name})
+		t, err := x.sys.openTransport(d, gossip.SocketConfig{Interface: h.Name})
 		if err != nil {
 			continue // it has no address of the group's kind
 		}
 		n++
-		x.ears = append(x.ears, &ear{
-			link: len(x.facts.Links) - 1, elsewhere: h.Name, transport: t, tally: x.newTally(),
+		x.receivers = append(x.receivers, &receiver{
+			linkIndex: len(x.facts.Links) - 1, otherInterface: h.Name, transport: t, counter: x.newDatagramCounter(),
 		})
 	}
 }
 
-// listen lets beats come, and go, for as long as the options say.
-func (x *examination) listen(ctx context.Context) {
+// exchangeBeats lets beats come, and go, for as long as the options say.
+func (x *examination) exchangeBeats(ctx context.Context) {
 	start := time.Now()
 	var wg, sniffers sync.WaitGroup
-	for _, e := range x.ears {
-		wg.Go(e.listen)
+	for _, e := range x.receivers {
+		wg.Go(e.receiveLoop)
 		if e.sniffer != nil {
-			sniffers.Go(e.sniff)
+			sniffers.Go(e.captureLoop)
 		}
 	}
-	looking, cancel := context.WithTimeout(ctx, max(x.opt.For, placesTime))
+	lookupCtx, cancel := context.WithTimeout(ctx, max(x.opt.For, peerLookupTimeout))
 	defer cancel()
-	wg.Go(func() { x.facts.PeerPlaces = x.places(looking, x.facts.Config.Peers, x.facts.Listen) })
-	wg.Go(func() { x.facts.SeedPlaces = x.doors(looking, x.places(looking, x.facts.Seeds, x.facts.Advertise)) })
-	limited, stop := context.WithTimeout(ctx, x.opt.For)
+	wg.Go(func() { x.facts.PeerPlaces = x.resolvePeers(lookupCtx, x.facts.Config.Peers, x.facts.Listen) })
+	wg.Go(func() {
+		x.facts.SeedPlaces = x.dialSeeds(lookupCtx, x.resolvePeers(lookupCtx, x.facts.Seeds, x.facts.Advertise))
+	})
+	listenCtx, stop := context.WithTimeout(ctx, x.opt.For)
 	defer stop()
-	x.speak(limited)
+	x.sendBeats(listenCtx)
 	// What came to the interface must have had the time to come to us.
-	for _, e := range x.ears {
+	for _, e := range x.receivers {
 		if e.sniffer != nil {
 			_ = e.sniffer.Close()
 		}
 	}
 	sniffers.Wait()
-	pause(ctx, settle)
-	for _, e := range x.ears {
+	sleep(ctx, deliveryDelay)
+	for _, e := range x.receivers {
 		_ = e.transport.Close()
 	}
 	wg.Wait()
 	x.facts.Took = time.Since(start)
-	for _, e := range x.ears {
-		e.tell(x.facts)
+	for _, e := range x.receivers {
+		e.storeResults(x.facts)
 	}
 }
 
-func pause(ctx context.Context, d time.Duration) {
+func sleep(ctx context.Context, d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
@@ -255,8 +257,8 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// interfaces lists those of this host.
-func interfaces() ([]Interface, error) {
+// listInterfaces lists those of this host.
+func listInterfaces() ([]Interface, error) {
 	list, err := net.Interfaces()
 	if err != nil {
 		return nil, err
@@ -278,9 +280,9 @@ func interfaces() ([]Interface, error) {
 	return all, nil
 }
 
-// ids returns the ids that this host announces itself by, first that which it does now.
-func (x *examination) ids() []node.ID {
-	ids := []node.ID{x.self}
+// ownIDs returns the ownIDs that this host announces itself by, first that which it does now.
+func (x *examination) ownIDs() []node.ID {
+	ids := []node.ID{x.doctorID}
 	if a := x.facts.Agent; a != nil {
 		if id, err := node.ParseID(a.ID); err == nil {
 			ids = slices.Insert(ids, 0, id)

@@ -44,18 +44,18 @@ func newBed(t *testing.T, peers ...string) *bed {
 	}
 	f := healthy()
 	b.x = &examination{
-		facts: &Facts{Config: f.Config}, self: node.ID{99},
+		facts: &Facts{Config: f.Config}, doctorID: node.ID{99},
 		opt: Options{
 			For: 3 * time.Second, Page: "/backhand/",
 			Agent: func(context.Context) (*Agent, error) { return nil, errors.New("no agent answers") },
 		},
-		sys: system{
-			proc: fstest.MapFS{}, interfaces: func() ([]Interface, error) { return f.Interfaces, nil },
-			open: func(gossip.Destination, gossip.SocketConfig) (gossip.Transport, error) {
+		sys: hostSystem{
+			procFS: fstest.MapFS{}, listInterfaces: func() ([]Interface, error) { return f.Interfaces, nil },
+			openTransport: func(gossip.Destination, gossip.SocketConfig) (gossip.Transport, error) {
 				return b.network.Transport(addrPort("10.58.4.1:40000")), nil
 			},
-			sniff: func(string, netip.AddrPort) (sniffer, error) { return nil, fs.ErrPermission },
-			dial:  b.dial,
+			openSniffer: func(string, netip.AddrPort) (sniffer, error) { return nil, fs.ErrPermission },
+			dial:        b.dial,
 		},
 	}
 	return b
@@ -147,7 +147,7 @@ func TestExamineWithoutAnAgent(t *testing.T) {
 		// Nobody can choose what the peers know of it.
 		for from, g := range b.peers {
 			nodes := g.Nodes(time.Now())
-			i := slices.IndexFunc(nodes, func(n *node.Node) bool { return n.ID == b.x.self })
+			i := slices.IndexFunc(nodes, func(n *node.Node) bool { return n.ID == b.x.doctorID })
 			if i < 0 {
 				t.Errorf("%s has not heard the doctor", from)
 				continue
@@ -159,14 +159,14 @@ func TestExamineWithoutAnAgent(t *testing.T) {
 		}
 		// Each of them answers our first beats at once, 200 ms apart: those of a second's rhythm would be 3 or 4.
 		for _, s := range f.Links[0].Sources {
-			if s.Count[taken] < 5 {
-				t.Errorf("%v has sent %d beats", s.From, s.Count[taken])
+			if s.Count[kindAccepted] < 5 {
+				t.Errorf("%v has sent %d beats", s.From, s.Count[kindAccepted])
 			}
 		}
 	})
 }
 
-func TestExamineBesideAnAgent(t *testing.T) {
+func TestExamineWithRunningAgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, "10.58.4.2:4445")
 		b.start(1, addrPort("10.58.4.1:4445"))
@@ -189,7 +189,7 @@ func TestExamineBesideAnAgent(t *testing.T) {
 			t.Errorf("in the meantime it sent %d and dropped %v, want 50 and 5", f.Agent.Sent, f.Agent.Rejected)
 		}
 		for _, n := range b.peers["10.58.4.2"].Nodes(time.Now()) {
-			if n.ID == b.x.self {
+			if n.ID == b.x.doctorID {
 				t.Error("the doctor sent beats of its own")
 			}
 		}
@@ -207,7 +207,7 @@ func TestExamineOneWay(t *testing.T) {
 	})
 }
 
-func TestExamineAlone(t *testing.T) {
+func TestExamineWithoutPeers(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		alter func(b *bed)
@@ -234,7 +234,7 @@ func TestExamineAlone(t *testing.T) {
 }
 
 // A peer may announce where it likes; the doctor connects to no address that is not accepted.
-func TestExamineAsksNobodyElse(t *testing.T) {
+func TestExamineQueriesOnlyAcceptedAddresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t)
 		h := www(8)
@@ -265,11 +265,11 @@ func TestExamineIsInterrupted(t *testing.T) {
 	})
 }
 
-func TestExaminePortIsTaken(t *testing.T) {
+func TestExaminePortInUse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t)
-		b.x.sys.proc = proc()
-		b.x.sys.open = func(d gossip.Destination, _ gossip.SocketConfig) (gossip.Transport, error) {
+		b.x.sys.procFS = proc()
+		b.x.sys.openTransport = func(d gossip.Destination, _ gossip.SocketConfig) (gossip.Transport, error) {
 			return nil, fmt.Errorf("listen on port %d: %w", d.Addr.Port(), os.NewSyscallError("bind", syscall.EADDRINUSE))
 		}
 		r := b.examine()
@@ -286,7 +286,7 @@ type fakeWire struct {
 	closed chan struct{}
 }
 
-func (w *fakeWire) next() (netip.Addr, error) {
+func (w *fakeWire) nextSender() (netip.Addr, error) {
 	if len(w.from) == 0 {
 		<-w.closed
 		return netip.Addr{}, net.ErrClosed
@@ -298,10 +298,10 @@ func (w *fakeWire) next() (netip.Addr, error) {
 
 func (w *fakeWire) Close() error { close(w.closed); return nil }
 
-func TestExamineTheWire(t *testing.T) {
+func TestExamineWithPacketCapture(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, "10.58.4.2:4445")
-		b.x.sys.sniff = func(ifi string, to netip.AddrPort) (sniffer, error) {
+		b.x.sys.openSniffer = func(ifi string, to netip.AddrPort) (sniffer, error) {
 			if ifi != "eth0" || to != addrPort("239.255.221.20:4445") {
 				t.Errorf("listens on %s for %v", ifi, to)
 			}
@@ -315,13 +315,13 @@ func TestExamineTheWire(t *testing.T) {
 	})
 }
 
-func TestExamineAnotherInterface(t *testing.T) {
+func TestExamineFindsBeatsOnOtherInterface(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t)
 		f := healthy().second()
-		b.x.sys.interfaces = func() ([]Interface, error) { return f.Interfaces, nil }
+		b.x.sys.listInterfaces = func() ([]Interface, error) { return f.Interfaces, nil }
 		other := gossiptest.NewNetwork(2)
-		b.x.sys.open = func(_ gossip.Destination, c gossip.SocketConfig) (gossip.Transport, error) {
+		b.x.sys.openTransport = func(_ gossip.Destination, c gossip.SocketConfig) (gossip.Transport, error) {
 			if c.Interface == "eth1" {
 				return other.Transport(addrPort("10.9.9.1:40000")), nil
 			}

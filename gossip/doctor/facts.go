@@ -84,8 +84,8 @@ type Known struct {
 	Direct   bool // announces only
 }
 
-// silent reports whether too many beats of the node are missing.
-func (k *Known) silent() bool { return k.Age > node.Beats(k.Interval, node.SilentBeats) }
+// isSilent reports whether too many beats of the node are missing.
+func (k *Known) isSilent() bool { return k.Age > node.Beats(k.Interval, node.SilentBeats) }
 
 // Link is one way that beats take: a destination of gossip.send, or the socket for gossip.peers.
 type Link struct {
@@ -111,29 +111,29 @@ type Link struct {
 // Source is an address that datagrams came from, and what became of them.
 type Source struct {
 	From  netip.Addr
-	Count [kinds]int
+	Count [numKinds]int
 	KeyID uint8   // of the last beat that was sealed with a key that we do not hold, or that is not ours
 	Nodes []Heard // those of Taken
 }
 
-// kind is what the parser makes of a datagram.
-type kind uint8
+// datagramKind is what the parser makes of a datagram.
+type datagramKind uint8
 
 const (
-	taken kind = iota
-	noBeat
-	malformed
-	otherVersion
-	otherCluster
-	notHeld  // sealed with a key that we do not hold
-	forged   // sealed with another key than ours of that number
-	unsealed // and we take none such
-	kinds
+	kindAccepted datagramKind = iota
+	kindNotBeat
+	kindMalformed
+	kindOtherVersion
+	kindOtherCluster
+	kindUnknownKey  // sealed with a key that we do not hold
+	kindKeyMismatch // sealed with another key than ours of that number
+	kindUnencrypted // and we take none such
+	numKinds
 )
 
-// ours counts the beats of our cluster, readable or not.
-func (s *Source) ours() int {
-	return s.Count[taken] + s.Count[notHeld] + s.Count[forged] + s.Count[unsealed]
+// clusterBeatCount counts the beats of our cluster, readable or not.
+func (s *Source) clusterBeatCount() int {
+	return s.Count[kindAccepted] + s.Count[kindUnknownKey] + s.Count[kindKeyMismatch] + s.Count[kindUnencrypted]
 }
 
 // Heard is a node that announced itself.
@@ -150,7 +150,7 @@ type Heard struct {
 }
 
 // String names the node for people.
-func (h Heard) String() string { return nameAt(h.Name, h.From) }
+func (h Heard) String() string { return formatNode(h.Name, h.From) }
 
 // Arrival is who sent datagrams that came to the interface, before any firewall.
 type Arrival struct {
@@ -213,11 +213,11 @@ type Config struct {
 	Held      []node.KeyMark // keys that are held
 }
 
-// alone reports whether beats neither go nor come.
-func (c *Config) alone() bool { return len(c.Send)+len(c.Peers) == 0 && !c.Members }
+// isStandalone reports whether beats neither go nor come.
+func (c *Config) isStandalone() bool { return len(c.Send)+len(c.Peers) == 0 && !c.Members }
 
-// accepts reports whether beats of that address are taken.
-func (c *Config) accepts(a netip.Addr) bool {
+// acceptsAddr reports whether beats of that address are taken.
+func (c *Config) acceptsAddr(a netip.Addr) bool {
 	a = a.Unmap().WithZone("")
 	for _, p := range c.Accept {
 		if p.Contains(a) {

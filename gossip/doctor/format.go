@@ -10,12 +10,12 @@ import (
 
 // WriteText writes a line for each check, and the verdict.
 func (r *Report) WriteText(w io.Writer) error {
-	wide := 0
+	width := 0
 	for _, c := range r.Checks {
-		wide = max(wide, utf8.RuneCountInString(c.Check))
+		width = max(width, utf8.RuneCountInString(c.Check))
 	}
 	for _, c := range r.Checks {
-		line := fmt.Sprintf("%-7s  %-*s  %s", c.State, wide, c.Check, c.Text)
+		line := fmt.Sprintf("%-7s  %-*s  %s", c.State, width, c.Check, c.Text)
 		if c.Do != "" {
 			line += ": " + c.Do
 		}
@@ -27,11 +27,11 @@ func (r *Report) WriteText(w io.Writer) error {
 	return err
 }
 
-// list writes names as people do: "a, b and c". Of more than a handful, how many more there are.
-func list(names []string) string {
-	const most = 5
-	if n := len(names); n > most {
-		return strings.Join(names[:most], ", ") + fmt.Sprintf(" and %d more", n-most)
+// formatList writes names as people do: "a, b and c". Of more than a handful, how many more there are.
+func formatList(names []string) string {
+	const limit = 5
+	if n := len(names); n > limit {
+		return strings.Join(names[:limit], ", ") + fmt.Sprintf(" and %d more", n-limit)
 	}
 	if n := len(names); n > 1 {
 		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
@@ -39,28 +39,28 @@ func list(names []string) string {
 	return strings.Join(names, "")
 }
 
-// each writes values as list does.
-func each[T any](values []T, text func(T) string) string {
+// formatListFunc writes values as list does.
+func formatListFunc[T any](values []T, text func(T) string) string {
 	names := make([]string, len(values))
 	for i, v := range values {
 		names[i] = text(v)
 	}
-	return list(names)
+	return formatList(names)
 }
 
-// count writes "1 peer", "2 peers".
-func count(n int, what string) string {
+// pluralize writes "1 peer", "2 peers".
+func pluralize(n int, noun string) string {
 	if n == 1 {
-		return "1 " + what
+		return "1 " + noun
 	}
-	return fmt.Sprintf("%d %ss", n, what)
+	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-// nameAt names a node for people. The name may be anything.
-func nameAt(name string, a netip.Addr) string {
-	const most = 40
-	if r := []rune(name); len(r) > most {
-		name = string(r[:most]) + "..."
+// formatNode names a node for people. The name may be anything.
+func formatNode(name string, a netip.Addr) string {
+	const limit = 40
+	if r := []rune(name); len(r) > limit {
+		name = string(r[:limit]) + "..."
 	}
 	if name == "" {
 		return a.String()
@@ -68,47 +68,47 @@ func nameAt(name string, a netip.Addr) string {
 	return name + " (" + a.String() + ")"
 }
 
-func addrs(all []netip.Addr) string { return each(all, netip.Addr.String) }
+func formatAddrs(all []netip.Addr) string { return formatListFunc(all, netip.Addr.String) }
 
-// were writes "1 datagram was", "2 datagrams were".
-func were(n uint64, what string) string {
+// pluralizeWithWas writes "1 datagram was", "2 datagrams pluralizeWithWas".
+func pluralizeWithWas(n uint64, noun string) string {
 	if n == 1 {
-		return "1 " + what + " was"
+		return "1 " + noun + " was"
 	}
-	return fmt.Sprintf("%d %ss were", n, what)
+	return fmt.Sprintf("%d %ss were", n, noun)
 }
 
-func is(n int) string {
+func isOrAre(n int) string {
 	if n == 1 {
 		return "is"
 	}
 	return "are"
 }
 
-func at(a Answer) string { return nameAt(a.Name, a.Addr.Addr()) }
+func formatAnswerPeer(a Answer) string { return formatNode(a.Name, a.Addr.Addr()) }
 
-func does(n int) string {
+func doesOrDo(n int) string {
 	if n == 1 {
 		return "does"
 	}
 	return "do"
 }
 
-func hear(n int) string {
+func receivesOrReceive(n int) string {
 	if n == 1 {
 		return "receives"
 	}
 	return "receive"
 }
 
-func hasAddress(n int) string {
+func resolvesOrResolve(n int) string {
 	if n == 1 {
 		return "resolves"
 	}
 	return "resolve"
 }
 
-func answers(n int) string {
+func acceptsOrAccept(n int) string {
 	if n == 1 {
 		return "accepts"
 	}

@@ -24,7 +24,7 @@ func www(i byte) Heard {
 }
 
 // beats returns a source of n beats of one kind, by the nodes if they were taken.
-func beats(from string, k kind, n int, nodes ...Heard) Source {
+func beats(from string, k datagramKind, n int, nodes ...Heard) Source {
 	s := Source{From: addr(from), Nodes: nodes}
 	s.Count[k] = n
 	return s
@@ -61,7 +61,7 @@ func healthy() *Facts {
 		},
 		Links: []Link{{
 			To: groupText, Addr: group.Addr, TTL: 1, Sent: 7, Own: 7,
-			Sources:   []Source{beats("10.58.4.2", taken, 5, two), beats("10.58.4.3", taken, 5, three)},
+			Sources:   []Source{beats("10.58.4.2", kindAccepted, 5, two), beats("10.58.4.3", kindAccepted, 5, three)},
 			WireKnown: true, Wire: []Arrival{{addr("10.58.4.2"), 5}, {addr("10.58.4.3"), 5}},
 		}},
 		Answers: []Answer{

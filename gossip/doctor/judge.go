@@ -33,84 +33,84 @@ type Report struct {
 	Verdict string   `json:"verdict"`
 }
 
-// finding is a Result before it has a name. The zero value says that the check does not apply.
-type finding struct {
-	state    State
-	text, do string
-	partly   bool // failed, and yet those below have something to judge
+// outcome is a Result before it has a name. The zero value says that the check does not apply.
+type outcome struct {
+	state        State
+	text, remedy string
+	isPartial    bool // failed, and yet those below have something to judge
 }
 
-func ok(format string, args ...any) finding {
-	return finding{state: OK, text: fmt.Sprintf(format, args...)}
+func pass(format string, args ...any) outcome {
+	return outcome{state: OK, text: fmt.Sprintf(format, args...)}
 }
 
-// note says what there is and, unless that is "", what to do.
-func note(do, format string, args ...any) finding {
-	return finding{state: Note, text: fmt.Sprintf(format, args...), do: do}
+// notice says what there is and, unless that is "", what to do.
+func notice(remedy, format string, args ...any) outcome {
+	return outcome{state: Note, text: fmt.Sprintf(format, args...), remedy: remedy}
 }
 
-func fail(do, format string, args ...any) finding {
-	return finding{state: Fail, text: fmt.Sprintf(format, args...), do: do}
+func fail(remedy, format string, args ...any) outcome {
+	return outcome{state: Fail, text: fmt.Sprintf(format, args...), remedy: remedy}
 }
 
-// orNote makes a failure a note if it harms nobody.
-func (f finding) orNote(harmless bool) finding {
+// downgradeIf makes a failure a note if it harms nobody.
+func (f outcome) downgradeIf(harmless bool) outcome {
 	if harmless && f.state == Fail {
 		f.state = Note
 	}
 	return f
 }
 
-// within says that those below have something to judge although this failed.
-func (f finding) within(some bool) finding {
-	f.partly = some
+// partialIf says that those below have something to judge although this failed.
+func (f outcome) partialIf(partial bool) outcome {
+	f.isPartial = partial
 	return f
 }
 
 // check is a node of the tree.
 type check struct {
-	name  string
-	judge func() finding
-	below []check
+	name     string
+	run      func() outcome
+	children []check
 }
 
-// chain puts each check below the one before.
-func chain(checks ...check) check {
+// nestChecks puts each check below the one before.
+func nestChecks(checks ...check) check {
 	for i := len(checks) - 1; i > 0; i-- {
-		checks[i-1].below = append(checks[i-1].below, checks[i])
+		checks[i-1].children = append(checks[i-1].children, checks[i])
 	}
 	return checks[0]
 }
 
-// run judges checks in order, each before those below it. failed is the one above them that failed, or "".
-func (r *Report) run(checks []check, failed string) {
+// runChecks judges checks in order, each before those below it. failed is the one above them that failed, or "".
+func (r *Report) runChecks(checks []check, failed string) {
 	for _, c := range checks {
-		f, because := c.judge(), failed
+		f, failedAncestor := c.run(), failed
 		switch {
 		case f.state == "": // and yet those below it may apply
 		case failed != "":
-			r.add(c.name, finding{state: Skipped, text: "because " + failed + " failed"})
+			r.addResult(c.name, outcome{state: Skipped, text: "because " + failed + " failed"})
 		default:
-			r.add(c.name, f)
-			if f.state == Fail && !f.partly {
-				because = c.name
+			r.addResult(c.name, f)
+			if f.state == Fail && !f.isPartial {
+				failedAncestor = c.name
 			}
 		}
-		r.run(c.below, because)
+		r.runChecks(c.children, failedAncestor)
 	}
 }
 
-func (r *Report) add(name string, f finding) {
+func (r *Report) addResult(name string, f outcome) {
 	if f.state == Fail {
 		r.Failed++
 	}
-	r.Checks = append(r.Checks, Result{Check: node.Printable(name), State: f.state, Text: node.Printable(f.text), Do: node.Printable(f.do)})
+	r.Checks = append(r.Checks, Result{Check: node.Printable(name), State: f.state, Text: node.Printable(f.text), Do: node.Printable(f.remedy)})
 }
 
 // Judge runs the tree of checks over the facts. The same facts give the same report.
 func Judge(f *Facts) *Report {
 	r := &Report{Checks: []Result{}}
-	r.run(f.tree(), "")
+	r.runChecks(f.checkTree(), "")
 	r.Verdict = node.Printable(r.verdict(f))
 	return r
 }
@@ -133,76 +133,76 @@ func (r *Report) verdict(f *Facts) string {
 		}
 		return fmt.Sprintf("%d checks failed. The first is %s: %s. Also failed: %s.", len(failed),
 			failed[0].Check, failed[0].Text,
-			list(others))
+			formatList(others))
 	case f.Agent != nil && f.Agent.Doubles:
 		return "No check failed, but several hosts share a node id or name: " +
 			"run backhand status to list them."
-	case f.alone() && len(f.Trials) > 0:
+	case f.isStandalone() && len(f.Trials) > 0:
 		return "All checks passed: requests succeed, and this agent does not send or receive beats."
-	case f.alone():
+	case f.isStandalone():
 		return "Nothing to check: this agent does not send or receive beats."
 	}
-	if f.others() == 0 {
+	if f.livePeerCount() == 0 {
 		return "No problem found, but checking for peers needs a running agent on this host."
 	}
 	// A page that has come, and lists this host, shows that connections pass and that a hop would be believed.
 	if f.TrialError != "" && slices.ContainsFunc(f.Answers, func(a Answer) bool { return a.Error != "" }) {
-		return "Beats work: " + f.wellness() + "; requests were not tested."
+		return "Beats work: " + f.successSummary() + "; requests were not tested."
 	}
-	return "All checks passed: " + f.wellness() + "."
+	return "All checks passed: " + f.successSummary() + "."
 }
 
-// tree returns all checks that the facts call for.
-func (f *Facts) tree() []check {
-	top := check{name: "configuration", judge: f.configuration}
-	findings := check{name: "findings", judge: f.findings}
-	requests := check{name: "requests", judge: f.requests}
+// checkTree returns all checks that the facts call for.
+func (f *Facts) checkTree() []check {
+	top := check{name: "configuration", run: f.checkConfig}
+	findings := check{name: "findings", run: f.checkAgentFindings}
+	requests := check{name: "requests", run: f.checkRequests}
 	switch {
 	case len(f.Mistakes) > 0:
 		return []check{top}
-	case f.alone() && len(f.Trials) == 0:
-		return []check{chain(top, findings)}
-	case f.alone():
-		top.below = []check{findings, requests}
+	case f.isStandalone() && len(f.Trials) == 0:
+		return []check{nestChecks(top, findings)}
+	case f.isStandalone():
+		top.children = []check{findings, requests}
 		return []check{top}
 	}
-	top.below = append(top.below, check{name: "agent", judge: f.agent})
-	way := check{name: "interface", judge: f.way}
-	way.below = append(way.below, check{name: "mtu", judge: f.mtu}, check{name: "buffer", judge: f.buffer})
+	top.children = append(top.children, check{name: "agent", run: f.checkAgent})
+	iface := check{name: "interface", run: f.checkInterface}
+	iface.children = append(iface.children, check{name: "mtu", run: f.checkMTU}, check{name: "buffer", run: f.checkReceiveBuffer})
 	for i := range f.Links {
-		way.below = append(way.below, f.link(&f.Links[i]))
+		iface.children = append(iface.children, f.linkChecks(&f.Links[i]))
 	}
-	top.below = append(top.below, way)
-	top.below = append(top.below,
-		chain(check{name: "names", judge: f.peerNames}, check{name: "answers", judge: f.peerAnswers}),
-		chain(check{name: "seeds", judge: f.seedNames}, check{name: "doors", judge: f.seedAnswers},
-			check{name: "members", judge: f.members}),
-		check{name: "identity", judge: f.identity},
-		check{name: "silent", judge: f.silent},
+	top.children = append(top.children, iface)
+	top.children = append(top.children,
+		nestChecks(check{name: "names", run: f.checkPeerNames}, check{name: "answers", run: f.checkPeersSendBeats}),
+		nestChecks(check{name: "seeds", run: f.checkSeedNames}, check{name: "doors", run: f.checkSeedsReachable},
+			check{name: "members", run: f.checkMemberlist}),
+		check{name: "identity", run: f.checkDuplicateID},
+		check{name: "silent", run: f.checkSilentNodes},
 		findings,
-		check{name: "hears", judge: f.hears},
+		check{name: "hears", run: f.checkPeersReceiveBeats},
 		requests,
-		check{name: "clocks", judge: f.clocks},
+		check{name: "clocks", run: f.checkClockSkew},
 	)
 	return []check{top}
 }
 
-// link returns the checks of one destination. Its name stands behind theirs where there are several.
-func (f *Facts) link(l *Link) check {
-	named := func(name string, judge func(*Link) finding) check {
+// linkChecks returns the checks of one destination. Its name stands behind theirs where there are several.
+func (f *Facts) linkChecks(l *Link) check {
+	named := func(name string, run func(*Link) outcome) check {
 		if len(f.Links) > 1 {
 			name += " " + l.To
 		}
-		return check{name: name, judge: func() finding { return judge(l) }}
+		return check{name: name, run: func() outcome { return run(l) }}
 	}
-	far := "ttl"
-	if !l.multicast() {
-		far = "broadcast"
+	reachCheck := "ttl"
+	if !l.isMulticast() {
+		reachCheck = "broadcast"
 	}
-	return chain(
-		named("port", f.port), named("sending", f.sending), named(far, f.reach), named("loopback", f.loopback),
-		named("elsewhere", f.elsewhere), named("rp_filter", f.rpFilter), named("firewall", f.firewall),
-		named("version", f.version), named("cluster", f.cluster), named("accept", f.accept), named("keys", f.keys),
-		named("address", f.address), named("peers", f.peers),
+	return nestChecks(
+		named("port", f.checkPort), named("sending", f.checkSending), named(reachCheck, f.checkTTLOrBroadcast), named("loopback", f.checkLoopback),
+		named("elsewhere", f.checkOtherInterfaces), named("rp_filter", f.checkRPFilter), named("firewall", f.checkFirewall),
+		named("version", f.checkVersion), named("cluster", f.checkCluster), named("accept", f.checkAccept), named("keys", f.checkKeys),
+		named("address", f.checkAnnouncedAddr), named("peers", f.checkPeers),
 	)
 }

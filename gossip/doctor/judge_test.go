@@ -70,7 +70,7 @@ var judged = []struct {
 	{"TTL 0 on loopback", func(f *Facts) {
 		f.Source, f.Address, f.Accept = addr("127.0.0.1"), addrPort("127.0.0.1:80"), []netip.Prefix{prefix("127.0.0.0/8")}
 		f.Links[0].TTL = 0
-		f.Links[0].Sources = []Source{beats("127.0.0.1", taken, 5, Heard{ID: node.ID{2}, Name: "www2", Addr: addrPort("127.0.0.2:80"), State: node.Up, From: addr("127.0.0.1")})}
+		f.Links[0].Sources = []Source{beats("127.0.0.1", kindAccepted, 5, Heard{ID: node.ID{2}, Name: "www2", Addr: addrPort("127.0.0.2:80"), State: node.Up, From: addr("127.0.0.1")})}
 		f.Links[0].Wire, f.Answers = []Arrival{{addr("127.0.0.1"), 5}}, f.Answers[:1]
 	}, ""},
 	{"nobody else is there, on loopback", func(f *Facts) {
@@ -86,7 +86,7 @@ var judged = []struct {
 	{"TTL 1, and a peer elsewhere does not hear us", func(f *Facts) {
 		far := Heard{ID: node.ID{9}, Name: "far", Addr: addrPort("10.77.0.9:80"), State: node.Up, From: addr("10.77.0.9")}
 		f.Accept = append(f.Accept, prefix("10.77.0.0/16"))
-		f.Links[0].Sources = []Source{beats("10.77.0.9", taken, 5, far)}
+		f.Links[0].Sources = []Source{beats("10.77.0.9", kindAccepted, 5, far)}
 		f.Links[0].Wire = []Arrival{{far.From, 5}}
 		f.Answers = []Answer{{Name: "far", Addr: far.Addr}}
 	}, "ttl hears"},
@@ -120,33 +120,33 @@ var judged = []struct {
 	}, "rp_filter"},
 
 	{"another cluster's beats, and none of ours", func(f *Facts) {
-		f.Links[0].Sources, f.Answers = []Source{beats("10.58.4.2", otherCluster, 5), beats("10.58.4.3", otherCluster, 5)}, nil
+		f.Links[0].Sources, f.Answers = []Source{beats("10.58.4.2", kindOtherCluster, 5), beats("10.58.4.3", kindOtherCluster, 5)}, nil
 	}, "cluster"},
-	{"another cluster beside ours", func(f *Facts) { f.Links[0].add(beats("10.58.4.9", otherCluster, 5)) }, ""},
+	{"another cluster beside ours", func(f *Facts) { f.Links[0].add(beats("10.58.4.9", kindOtherCluster, 5)) }, ""},
 	{"another version", func(f *Facts) {
-		f.Links[0].Sources, f.Answers = []Source{beats("10.58.4.2", otherVersion, 5)}, nil
+		f.Links[0].Sources, f.Answers = []Source{beats("10.58.4.2", kindOtherVersion, 5)}, nil
 		f.Links[0].Wire = nil
 	}, "version"},
-	{"something else on the port", func(f *Facts) { f.Links[0].add(beats("10.58.4.9", noBeat, 5)) }, ""},
+	{"something else on the port", func(f *Facts) { f.Links[0].add(beats("10.58.4.9", kindNotBeat, 5)) }, ""},
 	{"a CIDR that drops everybody", func(f *Facts) { f.Accept = []netip.Prefix{prefix("10.58.0.0/26")}; f.Answers = nil }, "accept"},
 	{"nothing is accepted", func(f *Facts) { f.Accept, f.Answers = nil, nil }, "accept"},
 	{"a CIDR that drops one", func(f *Facts) {
 		f.Accept = []netip.Prefix{prefix("10.58.4.0/30")}
-		f.Links[0].add(beats("10.58.4.8", taken, 5, www(8)))
+		f.Links[0].add(beats("10.58.4.8", kindAccepted, 5, www(8)))
 	}, ""},
-	{"a peer beyond this network is not accepted", func(f *Facts) { f.Links[0].TTL = 3; f.Links[0].add(beats("192.168.77.9", taken, 5)) }, ""},
+	{"a peer beyond this network is not accepted", func(f *Facts) { f.Links[0].TTL = 3; f.Links[0].add(beats("192.168.77.9", kindAccepted, 5)) }, ""},
 
-	{"no keys here, and sealed beats there", func(f *Facts) { f.unreadable(notHeld, 3) }, "keys"},
-	{"a key that is not held", func(f *Facts) { f.withKey(1).unreadable(notHeld, 3) }, "keys"},
-	{"another secret of the same number", func(f *Facts) { f.withKey(1).unreadable(forged, 1) }, "keys"},
-	{"unsealed beats, and we take none", func(f *Facts) { f.withKey(1).unreadable(unsealed, 0) }, "keys"},
-	{"one peer has no keys", func(f *Facts) { f.withKey(1).Links[0].add(beats("10.58.4.8", unsealed, 5)) }, "keys"},
+	{"no keys here, and sealed beats there", func(f *Facts) { f.unreadable(kindUnknownKey, 3) }, "keys"},
+	{"a key that is not held", func(f *Facts) { f.withKey(1).unreadable(kindUnknownKey, 3) }, "keys"},
+	{"another secret of the same number", func(f *Facts) { f.withKey(1).unreadable(kindKeyMismatch, 1) }, "keys"},
+	{"unsealed beats, and we take none", func(f *Facts) { f.withKey(1).unreadable(kindUnencrypted, 0) }, "keys"},
+	{"one peer has no keys", func(f *Facts) { f.withKey(1).Links[0].add(beats("10.58.4.8", kindUnencrypted, 5)) }, "keys"},
 	{"a peer that does not hold our key", func(f *Facts) { f.withKey(2).Links[0].Sources[0].Nodes[0].Keys = []node.KeyMark{{ID: 1, Mark: 7}} }, "keys"},
 	{"all hold our key", func(f *Facts) { f.withKey(1) }, ""},
 	{"a node announces an address that is not accepted", func(f *Facts) {
 		odd := www(8)
 		odd.Addr = addrPort("10.9.0.8:80")
-		f.Links[0].add(beats("10.58.4.8", taken, 5, odd))
+		f.Links[0].add(beats("10.58.4.8", kindAccepted, 5, odd))
 	}, "address"},
 	{"another host has our id", func(f *Facts) { f.Clones = []Heard{www(8)} }, "identity"},
 
@@ -171,7 +171,7 @@ var judged = []struct {
 	{"another doctor is no peer", func(f *Facts) {
 		d := www(2)
 		d.State = node.Leaving
-		f.withoutPeers().Links[0].add(beats("10.58.4.2", taken, 5, d))
+		f.withoutPeers().Links[0].add(beats("10.58.4.2", kindAccepted, 5, d))
 	}, "peers"},
 	{"other hosts are clones", func(f *Facts) { f.withAgent().Agent.Doubles = true }, ""},
 	{"the agent has findings", func(f *Facts) { f.withAgent().Agent.Findings = []string{"this agent is late by 3 s"} }, ""},
@@ -212,7 +212,7 @@ var judged = []struct {
 		group := f.withoutPeersButAnswers().Links[0]
 		f.toPeers().Links = []Link{group, {
 			To: "gossip.peers", Addr: addrPort("10.58.4.1:4445"), Unicast: true, Sent: 5,
-			Sources: []Source{beats("10.58.4.2", taken, 5, www(2)), beats("10.58.4.3", taken, 5, www(3))},
+			Sources: []Source{beats("10.58.4.2", kindAccepted, 5, www(2)), beats("10.58.4.3", kindAccepted, 5, www(3))},
 		}}
 	}, "peers 239.255.221.20:4445,1"},
 	{"seeds", func(f *Facts) { f.withAgent().toSeeds("", "") }, ""},
@@ -262,7 +262,7 @@ func (f *Facts) withKey(id uint8) *Facts {
 }
 
 // unreadable makes the beats of all peers be of that kind.
-func (f *Facts) unreadable(k kind, key uint8) *Facts {
+func (f *Facts) unreadable(k datagramKind, key uint8) *Facts {
 	f.Answers = nil
 	for i, s := range f.Links[0].Sources {
 		f.Links[0].Sources[i] = beats(s.From.String(), k, 5)
@@ -359,7 +359,7 @@ func TestJudgeIsPure(t *testing.T) {
 }
 
 // What strangers write reaches nobody's terminal, by whatever way.
-func TestReportIsClean(t *testing.T) {
+func TestReportHasNoControlCharacters(t *testing.T) {
 	for _, c := range judged {
 		f := healthy()
 		c.change(f)

@@ -12,40 +12,40 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// packets is a sniffer by AF_PACKET (packet(7)): it is told of what comes to the interface before any firewall and the check
+// packetSniffer is a sniffer by AF_PACKET (packet(7)): it is told of what comes to the interface before any firewall and the check
 // of rp_filter are asked. What leaves it is not told of.
-type packets struct {
+type packetSniffer struct {
 	file *os.File
-	to   netip.AddrPort
+	dst  netip.AddrPort
 	buf  [128]byte // both headers, with options of IPv4
 }
 
-// sniff listens for UDP datagrams to that address. It takes CAP_NET_RAW.
-func sniff(ifi string, to netip.AddrPort) (sniffer, error) {
+// openSniffer listens for UDP datagrams to that address. It takes CAP_NET_RAW.
+func openSniffer(ifi string, to netip.AddrPort) (sniffer, error) {
 	h, err := net.InterfaceByName(ifi)
 	if err != nil {
 		return nil, err
 	}
-	protocol, filter := uint16(unix.ETH_P_IPV6), filter6(to.Port())
+	protocol, filter := uint16(unix.ETH_P_IPV6), udpFilterIPv6(to.Port())
 	if to.Addr().Is4() {
-		protocol, filter = unix.ETH_P_IP, filter4(to.Port())
+		protocol, filter = unix.ETH_P_IP, udpFilterIPv4(to.Port())
 	}
 	// Of protocol 0 it is told of nothing until it is bound, so that the filter comes first.
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
 		return nil, fmt.Errorf("capture packets on %s: %w", ifi, err)
 	}
-	if err := errors.Join(attach(fd, filter), unix.Bind(fd, &unix.SockaddrLinklayer{
+	if err := errors.Join(attachBPFFilter(fd, filter), unix.Bind(fd, &unix.SockaddrLinklayer{
 		Protocol: binary.BigEndian.Uint16(binary.NativeEndian.AppendUint16(nil, protocol)), Ifindex: h.Index,
 	})); err != nil {
 		_ = unix.Close(fd)
 		return nil, fmt.Errorf("capture packets on %s: %w", ifi, err)
 	}
-	return &packets{file: os.NewFile(uintptr(fd), "packets of "+ifi), to: to}, nil
+	return &packetSniffer{file: os.NewFile(uintptr(fd), "packets of "+ifi), dst: to}, nil
 }
 
-// attach has the kernel drop all that the filter does not take.
-func attach(fd int, filter []bpf.Instruction) error {
+// attachBPFFilter has the kernel drop all that the filter does not take.
+func attachBPFFilter(fd int, filter []bpf.Instruction) error {
 	raw, err := bpf.Assemble(filter)
 	if err != nil {
 		return err
@@ -58,8 +58,8 @@ func attach(fd int, filter []bpf.Instruction) error {
 		&unix.SockFprog{Len: uint16(len(program)), Filter: &program[0]})
 }
 
-// filter4 takes UDP datagrams to the port, of IPv4; of those in fragments the first.
-func filter4(port uint16) []bpf.Instruction {
+// udpFilterIPv4 takes UDP datagrams to the port, of IPv4; of those in fragments the first.
+func udpFilterIPv4(port uint16) []bpf.Instruction {
 	return []bpf.Instruction{
 		bpf.LoadAbsolute{Off: 9, Size: 1},
 		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: unix.IPPROTO_UDP, SkipTrue: 6},
@@ -73,8 +73,8 @@ func filter4(port uint16) []bpf.Instruction {
 	}
 }
 
-// filter6 takes UDP datagrams to the port, of IPv6, without extension headers.
-func filter6(port uint16) []bpf.Instruction {
+// udpFilterIPv6 takes UDP datagrams to the port, of IPv6, without extension headers.
+func udpFilterIPv6(port uint16) []bpf.Instruction {
 	return []bpf.Instruction{
 		bpf.LoadAbsolute{Off: 6, Size: 1},
 		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: unix.IPPROTO_UDP, SkipTrue: 3},
@@ -85,21 +85,21 @@ func filter6(port uint16) []bpf.Instruction {
 	}
 }
 
-// next implements sniffer.
-func (p *packets) next() (netip.Addr, error) {
+// nextSender implements sniffer.
+func (p *packetSniffer) nextSender() (netip.Addr, error) {
 	for {
 		n, err := p.file.Read(p.buf[:])
 		if err != nil {
 			return netip.Addr{}, err
 		}
-		if from, to := addresses(p.buf[:n]); from.IsValid() && to == p.to.Addr() {
+		if from, to := parseIPAddrs(p.buf[:n]); from.IsValid() && to == p.dst.Addr() {
 			return from, nil
 		}
 	}
 }
 
-// addresses returns those of an IP packet.
-func addresses(b []byte) (from, to netip.Addr) {
+// parseIPAddrs returns those of an IP packet.
+func parseIPAddrs(b []byte) (from, to netip.Addr) {
 	switch {
 	case len(b) >= 20 && b[0]>>4 == 4:
 		return netip.AddrFrom4([4]byte(b[12:16])), netip.AddrFrom4([4]byte(b[16:20]))
@@ -110,4 +110,4 @@ func addresses(b []byte) (from, to netip.Addr) {
 }
 
 // Close implements sniffer.
-func (p *packets) Close() error { return p.file.Close() }
+func (p *packetSniffer) Close() error { return p.file.Close() }

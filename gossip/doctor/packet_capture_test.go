@@ -28,23 +28,23 @@ func packet6(protocol byte, port uint16) []byte {
 }
 
 // The kernel runs these filters; here x/net/bpf does.
-func TestFilters(t *testing.T) {
+func TestBPFFilters(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		filter []bpf.Instruction
 		packet []byte
 		want   bool
 	}{
-		{"a datagram to the port", filter4(4445), packet4(unix.IPPROTO_UDP, 0, 0x4000, 4445), true},
-		{"with options", filter4(4445), packet4(unix.IPPROTO_UDP, 3, 0, 4445), true},
-		{"to another port", filter4(4445), packet4(unix.IPPROTO_UDP, 0, 0, 4446), false},
-		{"of TCP", filter4(4445), packet4(unix.IPPROTO_TCP, 0, 0, 4445), false},
-		{"the first fragment", filter4(4445), packet4(unix.IPPROTO_UDP, 0, 0x2000, 4445), true},
-		{"a later fragment", filter4(4445), packet4(unix.IPPROTO_UDP, 0, 0x2010, 4445), false},
-		{"cut off", filter4(4445), packet4(unix.IPPROTO_UDP, 0, 0, 4445)[:21], false},
-		{"of IPv6, to the port", filter6(4445), packet6(unix.IPPROTO_UDP, 4445), true},
-		{"of IPv6, to another port", filter6(4445), packet6(unix.IPPROTO_UDP, 4446), false},
-		{"of IPv6, by TCP", filter6(4445), packet6(unix.IPPROTO_TCP, 4445), false},
+		{"a datagram to the port", udpFilterIPv4(4445), packet4(unix.IPPROTO_UDP, 0, 0x4000, 4445), true},
+		{"with options", udpFilterIPv4(4445), packet4(unix.IPPROTO_UDP, 3, 0, 4445), true},
+		{"to another port", udpFilterIPv4(4445), packet4(unix.IPPROTO_UDP, 0, 0, 4446), false},
+		{"of TCP", udpFilterIPv4(4445), packet4(unix.IPPROTO_TCP, 0, 0, 4445), false},
+		{"the first fragment", udpFilterIPv4(4445), packet4(unix.IPPROTO_UDP, 0, 0x2000, 4445), true},
+		{"a later fragment", udpFilterIPv4(4445), packet4(unix.IPPROTO_UDP, 0, 0x2010, 4445), false},
+		{"cut off", udpFilterIPv4(4445), packet4(unix.IPPROTO_UDP, 0, 0, 4445)[:21], false},
+		{"of IPv6, to the port", udpFilterIPv6(4445), packet6(unix.IPPROTO_UDP, 4445), true},
+		{"of IPv6, to another port", udpFilterIPv6(4445), packet6(unix.IPPROTO_UDP, 4446), false},
+		{"of IPv6, by TCP", udpFilterIPv6(4445), packet6(unix.IPPROTO_TCP, 4445), false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			vm, err := bpf.NewVM(c.filter)
@@ -62,7 +62,7 @@ func TestFilters(t *testing.T) {
 	}
 }
 
-func TestAddresses(t *testing.T) {
+func TestParseIPAddrs(t *testing.T) {
 	for _, c := range []struct {
 		name, from, to string
 		packet         []byte
@@ -78,18 +78,18 @@ func TestAddresses(t *testing.T) {
 			if c.from != "" {
 				wantFrom, wantTo = addr(c.from), addr(c.to)
 			}
-			if from, to := addresses(c.packet); from != wantFrom || to != wantTo {
+			if from, to := parseIPAddrs(c.packet); from != wantFrom || to != wantTo {
 				t.Errorf("got %v, %v", from, to)
 			}
 		})
 	}
 }
 
-func FuzzAddresses(f *testing.F) {
+func FuzzParseIPAddrs(f *testing.F) {
 	f.Add(packet4(17, 0, 0, 1))
 	f.Add(packet6(17, 1))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if from, to := addresses(b); from.IsValid() != to.IsValid() {
+		if from, to := parseIPAddrs(b); from.IsValid() != to.IsValid() {
 			t.Errorf("from %v to %v", from, to)
 		}
 	})

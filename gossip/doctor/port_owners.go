@@ -10,20 +10,20 @@ import (
 	"strings"
 )
 
-// maxHolders is how many programs of one port are named.
-const maxHolders = 8
+// maxPortOwners is how many programs of one port are named.
+const maxPortOwners = 8
 
-// holders returns the programs that have sockets at a UDP port, "dnsmasq (pid 7)", as far as one may know: those of other
+// udpPortOwners returns the programs that have sockets at a UDP port, "dnsmasq (pid 7)", as far as one may know: those of other
 // users only root sees.
-func holders(proc fs.FS, port uint16) []string { return holdersIn(proc, "net/udp", port) }
+func udpPortOwners(proc fs.FS, port uint16) []string { return portOwners(proc, "net/udp", port) }
 
 // TCPHolders returns the programs of this host that have sockets at a TCP port, "nginx (pid 7)". Those of other users only root sees.
-func TCPHolders(port uint16) []string { return holdersIn(os.DirFS("/proc"), "net/tcp", port) }
+func TCPHolders(port uint16) []string { return portOwners(os.DirFS("/proc"), "net/tcp", port) }
 
-func holdersIn(proc fs.FS, table string, port uint16) (names []string) {
+func portOwners(proc fs.FS, table string, port uint16) (names []string) {
 	inodes := map[string]bool{}
 	for _, file := range []string{table, table + "6"} {
-		for _, inode := range parseSockets(readProc(proc, file), port) {
+		for _, inode := range parseSocketInodes(readProcFile(proc, file), port) {
 			inodes["socket:["+inode+"]"] = true
 		}
 	}
@@ -36,10 +36,10 @@ func holdersIn(proc fs.FS, table string, port uint16) (names []string) {
 	}
 	for _, p := range pids {
 		if isNumber(p.Name()) && hasSocket(proc, p.Name(), inodes) {
-			name := strings.TrimSpace(readProc(proc, path.Join(p.Name(), "comm")))
+			name := strings.TrimSpace(readProcFile(proc, path.Join(p.Name(), "comm")))
 			names = append(names, name+" (pid "+p.Name()+")")
 		}
-		if len(names) == maxHolders {
+		if len(names) == maxPortOwners {
 			break
 		}
 	}
@@ -60,8 +60,8 @@ func hasSocket(proc fs.FS, pid string, inodes map[string]bool) bool {
 	})
 }
 
-// parseSockets reads a table such as net/udp, and returns the inodes of the sockets that are bound to the port.
-func parseSockets(text string, port uint16) (inodes []string) {
+// parseSocketInodes reads a table such as net/udp, and returns the inodes of the sockets that are bound to the port.
+func parseSocketInodes(text string, port uint16) (inodes []string) {
 	for line := range strings.Lines(text) {
 		w := strings.Fields(line) // number, local address, remote address, state, queues, timer, retransmits, user, timeout, inode
 		if len(w) < 10 {
@@ -76,11 +76,11 @@ func parseSockets(text string, port uint16) (inodes []string) {
 	return inodes
 }
 
-// heldByAgent reports whether an agent of this host has the address for beats of peers. It says so by a socket with this
+// isBoundByAgent reports whether an agent of this host has the address for beats of peers. It says so by a socket with this
 // name: see gossip.ListenUnicast.
-func heldByAgent(proc fs.FS, addr netip.AddrPort) bool {
+func isBoundByAgent(proc fs.FS, addr netip.AddrPort) bool {
 	name := "@backhand/" + addr.String()
-	for line := range strings.Lines(readProc(proc, "net/unix")) {
+	for line := range strings.Lines(readProcFile(proc, "net/unix")) {
 		line = strings.TrimSpace(line)
 		if strings.HasSuffix(line, " "+name) || strings.HasSuffix(line, " @"+name) {
 			return true

@@ -12,31 +12,31 @@ import (
 	"strings"
 )
 
-// maxProc bounds how much of a file of /proc is read: a router with all routes of the world has some 100 MB of them, of which
+// maxProcFileBytes bounds how much of a file of /proc is read: a router with all routes of the world has some 100 MB of them, of which
 // the first do.
-const maxProc = 4 << 20
+const maxProcFileBytes = 4 << 20
 
 // readKernel reads what it can of /proc, in the network namespace that we are in.
 func readKernel(proc fs.FS) Kernel {
 	k := Kernel{
 		RPFilter: readRPFilter(proc),
-		IGMP:     parseIGMP(readProc(proc, "net/igmp")),
-		Routes:   parseRoutes(readProc(proc, "net/route")),
+		IGMP:     parseIGMP(readProcFile(proc, "net/igmp")),
+		Routes:   parseRoutes(readProcFile(proc, "net/route")),
 	}
-	k.BufferMax, _ = strconv.Atoi(strings.TrimSpace(readProc(proc, "sys/net/core/rmem_max")))
-	k.ReversePath = parseCounter(readProc(proc, "net/netstat"), "TcpExt", "IPReversePathFilter")
-	k.Overrun = parseCounter(readProc(proc, "net/snmp"), "Udp", "RcvbufErrors")
+	k.BufferMax, _ = strconv.Atoi(strings.TrimSpace(readProcFile(proc, "sys/net/core/rmem_max")))
+	k.ReversePath = parseCounter(readProcFile(proc, "net/netstat"), "TcpExt", "IPReversePathFilter")
+	k.Overrun = parseCounter(readProcFile(proc, "net/snmp"), "Udp", "RcvbufErrors")
 	return k
 }
 
-// readProc returns the beginning of a file, or "" if it cannot be read.
-func readProc(proc fs.FS, name string) string {
+// readProcFile returns the beginning of a file, or "" if it cannot be read.
+func readProcFile(proc fs.FS, name string) string {
 	f, err := proc.Open(name)
 	if err != nil {
 		return ""
 	}
 	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, maxProc))
+	text, err := io.ReadAll(io.LimitReader(f, maxProcFileBytes))
 	if err != nil {
 		return ""
 	}
@@ -51,7 +51,7 @@ func readRPFilter(proc fs.FS) map[string]int {
 	}
 	modes := map[string]int{}
 	for _, e := range entries {
-		text := readProc(proc, path.Join(dir, e.Name(), "rp_filter"))
+		text := readProcFile(proc, path.Join(dir, e.Name(), "rp_filter"))
 		if n, err := strconv.Atoi(strings.TrimSpace(text)); err == nil {
 			modes[e.Name()] = n
 		}
@@ -86,8 +86,8 @@ func parseRoutes(text string) (routes []Route) {
 		if len(w) < 8 {
 			continue
 		}
-		dst, okDst := hexAddr(w[1])
-		mask, okMask := hexAddr(w[7])
+		dst, okDst := parseHexAddr(w[1])
+		mask, okMask := parseHexAddr(w[7])
 		flags, err := strconv.ParseUint(w[3], 16, 16)
 		metric, errMetric := strconv.Atoi(w[6])
 		if !okDst || !okMask || err != nil || errMetric != nil || flags&up == 0 || flags&reject != 0 {
@@ -102,8 +102,8 @@ func parseRoutes(text string) (routes []Route) {
 	return routes
 }
 
-// hexAddr reads an address as the kernel prints its number.
-func hexAddr(s string) (netip.Addr, bool) {
+// parseHexAddr reads an address as the kernel prints its number.
+func parseHexAddr(s string) (netip.Addr, bool) {
 	b, err := hex.DecodeString(s)
 	if err != nil || len(b) != 4 {
 		return netip.Addr{}, false

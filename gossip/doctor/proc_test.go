@@ -74,7 +74,7 @@ func TestReadKernelWithoutProc(t *testing.T) {
 	}
 }
 
-func TestHolders(t *testing.T) {
+func TestUDPPortOwners(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		port uint16
@@ -85,22 +85,22 @@ func TestHolders(t *testing.T) {
 		{"nobody has it", 4447, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if got := holders(proc(), c.port); !slices.Equal(got, c.want) {
+			if got := udpPortOwners(proc(), c.port); !slices.Equal(got, c.want) {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
 		})
 	}
 	t.Run("of other users nothing is known", func(t *testing.T) {
 		p := fstest.MapFS{"net/udp": file(udpText), "7/comm": file("dnsmasq\n")}
-		if got := holders(p, 4445); got != nil {
+		if got := udpPortOwners(p, 4445); got != nil {
 			t.Errorf("got %q", got)
 		}
 	})
 }
 
-func TestHeldByAgent(t *testing.T) {
+func TestIsBoundByAgent(t *testing.T) {
 	for a, want := range map[string]bool{"10.58.4.1:4445": true, "10.58.4.1:444": false, "0.58.4.1:4445": false} {
-		if got := heldByAgent(proc(), addrPort(a)); got != want {
+		if got := isBoundByAgent(proc(), addrPort(a)); got != want {
 			t.Errorf("%s: %v, want %v", a, got, want)
 		}
 	}
@@ -123,7 +123,7 @@ func FuzzProc(f *testing.F) {
 			}
 		}
 		parseCounter(text, "Udp", "RcvbufErrors")
-		for _, inode := range parseSockets(text, 4445) {
+		for _, inode := range parseSocketInodes(text, 4445) {
 			if !isNumber(inode) {
 				t.Errorf("inode %q", inode)
 			}

@@ -19,60 +19,60 @@ import (
 
 // Bounds of asking: peers may be slow, or no agents at all.
 const (
-	maxAsked  = 16
-	atOnce    = 4
-	askTime   = 3 * time.Second
-	maxPage   = 16 << 20 // bytes: 5,000 rows are half of it
-	maxHead   = 64 << 10
-	maxCounts = 32
-	maxReason = 32 // bytes of a reason's name
+	maxQueriedPeers = 16
+	maxConcurrency  = 4
+	queryTimeout    = 3 * time.Second
+	maxPageBytes    = 16 << 20 // bytes: 5,000 rows are half of it
+	maxHeaderBytes  = 64 << 10
+	maxDropReasons  = 32
+	maxReasonLen    = 32 // bytes of a reason's name
 )
 
-// ask asks some of the peers that are heard what they have heard of this host.
-func (x *examination) ask(ctx context.Context) []Answer {
-	peers := x.toAsk()
+// queryPeers asks some of the peers that are heard what they have heard of this host.
+func (x *examination) queryPeers(ctx context.Context) []Answer {
+	peers := x.peersToQuery()
 	answers := make([]Answer, len(peers))
-	slots := make(chan struct{}, atOnce)
+	slots := make(chan struct{}, maxConcurrency)
 	var wg sync.WaitGroup
 	for i, p := range peers {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			answers[i] = x.askOne(ctx, p)
+			answers[i] = x.queryPeer(ctx, p)
 		})
 	}
 	wg.Wait()
 	return answers
 }
 
-// toAsk returns the peers that are heard, by the doctor or by the agent of this host; not too many.
-func (x *examination) toAsk() []Heard {
+// peersToQuery returns the peers that are heard, by the doctor or by the agent of this host; not too many.
+func (x *examination) peersToQuery() []Heard {
 	f := x.facts
-	peers := f.peersOf(f.Links)
+	peers := f.acceptedPeers(f.Links)
 	if f.Agent != nil {
 		for _, k := range f.Agent.Nodes {
-			if len(peers) >= maxAsked {
+			if len(peers) >= maxQueriedPeers {
 				break
 			}
 			known := slices.ContainsFunc(peers, func(h Heard) bool { return h.ID.String() == k.ID })
-			if !known && !k.Left && !k.silent() && k.Addr.IsValid() {
+			if !known && !k.Left && !k.isSilent() && k.Addr.IsValid() {
 				peers = append(peers, Heard{Name: k.Name, Addr: k.Addr, TLS: k.TLS, Direct: k.Direct})
 			}
 		}
 	}
-	return peers[:min(len(peers), maxAsked)]
+	return peers[:min(len(peers), maxQueriedPeers)]
 }
 
-// askOne fetches the page of a peer as JSON.
-func (x *examination) askOne(ctx context.Context, p Heard) Answer {
+// queryPeer fetches the page of a peer as JSON.
+func (x *examination) queryPeer(ctx context.Context, p Heard) Answer {
 	a := Answer{Name: p.Name, Addr: p.Addr}
 	if p.Direct {
 		a.Error = "it only sends beats and has no status page"
 		return a
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTime)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	client := x.client()
+	client := x.newHTTPClient()
 	defer client.CloseIdleConnections()
 	scheme := "http://"
 	if p.TLS {
@@ -83,43 +83,43 @@ func (x *examination) askOne(ctx context.Context, p Heard) Answer {
 		a.Error = err.Error()
 		return a
 	}
-	asked := time.Now()
+	start := time.Now()
 	res, err := client.Do(req)
 	if err != nil {
-		a.Error = short(err)
+		a.Error = shortErrorText(err)
 		return a
 	}
 	defer res.Body.Close()
-	half := time.Since(asked) / 2
+	half := time.Since(start) / 2
 	if res.StatusCode != http.StatusOK {
 		a.Error = fmt.Sprintf("status %d", res.StatusCode)
 		return a
 	}
-	if err := readPage(io.LimitReader(res.Body, maxPage), x.ids(), &a, asked.Add(half)); err != nil {
+	if err := parseStatusPage(io.LimitReader(res.Body, maxPageBytes), x.ownIDs(), &a, start.Add(half)); err != nil {
 		a.Error = "the response is not an agent's status page"
 	}
 	return a
 }
 
-// client connects as agents do: from the address of this node, and to nothing else than what it is told.
-func (x *examination) client() *http.Client {
+// newHTTPClient connects as agents do: from the address of this node, and to nothing else than what it is told.
+func (x *examination) newHTTPClient() *http.Client {
 	dial := x.sys.dial
-	if a := x.facts.Address.Addr(); a.IsValid() && x.sys.dialFrom != nil {
-		dial = x.sys.dialFrom(a)
+	if a := x.facts.Address.Addr(); a.IsValid() && x.sys.dialerFrom != nil {
+		dial = x.sys.dialerFrom(a)
 	}
 	return &http.Client{
 		Transport: &http.Transport{
-			DialContext: dial, TLSClientConfig: x.opt.TLS, DisableKeepAlives: true, MaxResponseHeaderBytes: maxHead,
+			DialContext: dial, TLSClientConfig: x.opt.TLS, DisableKeepAlives: true, MaxResponseHeaderBytes: maxHeaderBytes,
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 }
 
-// short returns what of an error of the client matters.
-func short(err error) string {
+// shortErrorText returns what of an error of the client matters.
+func shortErrorText(err error) string {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		return "no response within " + askTime.String()
+		return "no response within " + queryTimeout.String()
 	case errors.As(err, new(*net.OpError)):
 		inner, _ := errors.AsType[*net.OpError](err)
 		return inner.Err.Error()
@@ -131,11 +131,11 @@ func short(err error) string {
 	return text
 }
 
-// readPage reads of a page what concerns this host. The rows may be many, so they are read one by one, and no further
+// parseStatusPage reads of a page what concerns this host. The rows may be many, so they are read one by one, and no further
 // than to ours. now is ours when the page was made.
-func readPage(r io.Reader, ids []node.ID, a *Answer, now time.Time) error {
+func parseStatusPage(r io.Reader, ids []node.ID, a *Answer, now time.Time) error {
 	d := json.NewDecoder(r)
-	if err := expect(d, '{'); err != nil {
+	if err := expectDelim(d, '{'); err != nil {
 		return err
 	}
 	rows := false
@@ -150,10 +150,10 @@ func readPage(r io.Reader, ids []node.ID, a *Answer, now time.Time) error {
 			err = d.Decode(&theirs)
 			a.Ahead = theirs.Sub(now)
 		case "beats":
-			err = readBeats(d, a)
+			err = parseRejectedCounts(d, a)
 		case "rows":
 			rows = true
-			err = readRows(d, ids, a)
+			err = findOwnRow(d, ids, a)
 		default:
 			err = d.Decode(new(json.RawMessage))
 		}
@@ -164,24 +164,24 @@ func readPage(r io.Reader, ids []node.ID, a *Answer, now time.Time) error {
 	if !rows {
 		return errors.New("no rows")
 	}
-	return expect(d, '}')
+	return expectDelim(d, '}')
 }
 
-func readBeats(d *json.Decoder, a *Answer) error {
+func parseRejectedCounts(d *json.Decoder, a *Answer) error {
 	var beats struct{ Rejected []Count }
 	if err := d.Decode(&beats); err != nil {
 		return err
 	}
-	a.Rejected = beats.Rejected[:min(len(beats.Rejected), maxCounts)]
+	a.Rejected = beats.Rejected[:min(len(beats.Rejected), maxDropReasons)]
 	for i, c := range a.Rejected {
-		a.Rejected[i].Name = c.Name[:min(len(c.Name), maxReason)]
+		a.Rejected[i].Name = c.Name[:min(len(c.Name), maxReasonLen)]
 	}
 	return nil
 }
 
-// readRows looks for the row of this host. Of several ids the first counts, and of a node with several rows any.
-func readRows(d *json.Decoder, ids []node.ID, a *Answer) error {
-	if err := expect(d, '['); err != nil {
+// findOwnRow looks for the row of this host. Of several ids the first counts, and of a node with several rows any.
+func findOwnRow(d *json.Decoder, ids []node.ID, a *Answer) error {
+	if err := expectDelim(d, '['); err != nil {
 		return err
 	}
 	for d.More() {
@@ -201,10 +201,10 @@ func readRows(d *json.Decoder, ids []node.ID, a *Answer) error {
 		a.Lists = true
 		a.Age = time.Duration(min(max(row.Host.Age, 0), 1e6) * float64(time.Second))
 	}
-	return expect(d, ']')
+	return expectDelim(d, ']')
 }
 
-func expect(d *json.Decoder, want json.Delim) error {
+func expectDelim(d *json.Decoder, want json.Delim) error {
 	t, err := d.Token()
 	if err != nil {
 		return err
@@ -215,7 +215,7 @@ func expect(d *json.Decoder, want json.Delim) error {
 	return nil
 }
 
-// dialFrom returns a dialer whose connections leave from the address.
-func dialFrom(a netip.Addr) func(ctx context.Context, network, address string) (net.Conn, error) {
+// dialerFrom returns a dialer whose connections leave from the address.
+func dialerFrom(a netip.Addr) func(ctx context.Context, network, address string) (net.Conn, error) {
 	return (&net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(netip.AddrPortFrom(a, 0))}).DialContext
 }

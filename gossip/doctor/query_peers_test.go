@@ -27,7 +27,7 @@ func row(id, age string) string {
 	return `{"entry": 0, "name": "x", "id": "` + id + `", "farm": "", "host": {"age_seconds": ` + age + `, "interval_seconds": 1}}`
 }
 
-func TestReadPage(t *testing.T) {
+func TestParseStatusPage(t *testing.T) {
 	at := time.Date(2026, 11, 22, 7, 0, 0, 0, time.UTC)
 	known := Answer{Ahead: 37 * time.Second, Rejected: []Count{{"cidr", 12}, {"seal", 0}}}
 	listed := known
@@ -51,7 +51,7 @@ func TestReadPage(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var got Answer
-			err := readPage(strings.NewReader(c.page), []node.ID{{1}, {9}}, &got, at)
+			err := parseStatusPage(strings.NewReader(c.page), []node.ID{{1}, {9}}, &got, at)
 			if (err != nil) != c.err {
 				t.Fatalf("error %v, want one: %v", err, c.err)
 			}
@@ -63,16 +63,16 @@ func TestReadPage(t *testing.T) {
 }
 
 // A page may have as many counts as it likes; few are kept.
-func TestReadPageIsBounded(t *testing.T) {
+func TestParseStatusPageIsBounded(t *testing.T) {
 	counts := strings.Repeat(`{"name": "`+strings.Repeat("x", 1000)+`", "n": 1},`, 1000)
 	var a Answer
-	err := readPage(strings.NewReader(`{"beats": {"rejected": [`+strings.TrimSuffix(counts, ",")+`]}, "rows": []}`), []node.ID{{1}}, &a, time.Now())
-	if err != nil || len(a.Rejected) != maxCounts || len(a.Rejected[0].Name) != maxReason {
+	err := parseStatusPage(strings.NewReader(`{"beats": {"rejected": [`+strings.TrimSuffix(counts, ",")+`]}, "rows": []}`), []node.ID{{1}}, &a, time.Now())
+	if err != nil || len(a.Rejected) != maxDropReasons || len(a.Rejected[0].Name) != maxReasonLen {
 		t.Errorf("%d counts, %v", len(a.Rejected), err)
 	}
 }
 
-func FuzzReadPage(f *testing.F) {
+func FuzzParseStatusPage(f *testing.F) {
 	f.Add(page(row(ours, "1.5")))
 	f.Add(page(row(others, "1e999")))
 	f.Add(`{"rows": [[[[[[`)
@@ -80,8 +80,8 @@ func FuzzReadPage(f *testing.F) {
 	f.Add(`{"rows": null, "beats": {"rejected": null}}`)
 	f.Fuzz(func(t *testing.T, text string) {
 		var a Answer
-		err := readPage(strings.NewReader(text), []node.ID{{1}}, &a, time.Unix(0, 0))
-		if a.Age < 0 || len(a.Rejected) > maxCounts {
+		err := parseStatusPage(strings.NewReader(text), []node.ID{{1}}, &a, time.Unix(0, 0))
+		if a.Age < 0 || len(a.Rejected) > maxDropReasons {
 			t.Errorf("%+v", a)
 		}
 		if err == nil && json.NewDecoder(strings.NewReader(text)).Decode(new(json.RawMessage)) != nil {
@@ -90,7 +90,7 @@ func FuzzReadPage(f *testing.F) {
 	})
 }
 
-func TestShort(t *testing.T) {
+func TestShortErrorText(t *testing.T) {
 	for _, c := range []struct {
 		err  error
 		want string
@@ -98,7 +98,7 @@ func TestShort(t *testing.T) {
 		{errors.New("bare"), "bare"},
 		{fmt.Errorf("Get \"http://x\": %w", errors.New("http: server gave HTTP response to HTTPS client")), "server gave HTTP response to HTTPS client"},
 	} {
-		if got := short(c.err); got != c.want {
+		if got := shortErrorText(c.err); got != c.want {
 			t.Errorf("%v: %q, want %q", c.err, got, c.want)
 		}
 	}

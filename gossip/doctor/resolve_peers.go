@@ -14,26 +14,26 @@ import (
 )
 
 const (
-	lookupTime = 3 * time.Second
-	doorTime   = 2 * time.Second
-	// maxPlaces and maxAddrs bound how many places are looked up, and how many addresses of each count.
-	maxPlaces = 64
-	maxAddrs  = 64
-	// maxDoors is how many addresses are connected to.
-	maxDoors = 16
+	lookupTimeout   = 3 * time.Second
+	seedDialTimeout = 2 * time.Second
+	// maxResolvedPeers and maxAddrs bound how many places are looked up, and how many addresses of each count.
+	maxResolvedPeers = 64
+	maxAddrsPerPeer  = 64
+	// maxSeedDials is how many addresses are connected to.
+	maxSeedDials = 16
 )
 
-// places looks up what the file names. self is this host among them.
-func (x *examination) places(ctx context.Context, peers []gossip.Peer, self netip.AddrPort) []Place {
-	peers = peers[:min(len(peers), maxPlaces)]
+// resolvePeers looks up what the file names. self is this host among them.
+func (x *examination) resolvePeers(ctx context.Context, peers []gossip.Peer, self netip.AddrPort) []Place {
+	peers = peers[:min(len(peers), maxResolvedPeers)]
 	places := make([]Place, len(peers))
-	slots := make(chan struct{}, atOnce)
+	slots := make(chan struct{}, maxConcurrency)
 	var wg sync.WaitGroup
 	for i, p := range peers {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			places[i] = x.place(ctx, p)
+			places[i] = x.resolvePeer(ctx, p)
 			places[i].Self = slices.Contains(places[i].Addrs, self)
 		})
 	}
@@ -41,20 +41,20 @@ func (x *examination) places(ctx context.Context, peers []gossip.Peer, self neti
 	return places
 }
 
-// place looks up one name.
-func (x *examination) place(ctx context.Context, p gossip.Peer) Place {
+// resolvePeer looks up one name.
+func (x *examination) resolvePeer(ctx context.Context, p gossip.Peer) Place {
 	out := Place{Name: p.String()}
-	ctx, cancel := context.WithTimeout(ctx, lookupTime)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	var err error
-	if out.Addrs, err = p.LookUp(ctx, x.sys.resolver, maxAddrs); len(out.Addrs) == 0 {
-		out.Error = lookupError(err)
+	if out.Addrs, err = p.LookUp(ctx, x.sys.resolver, maxAddrsPerPeer); len(out.Addrs) == 0 {
+		out.Error = lookupErrorText(err)
 	}
 	return out
 }
 
-// lookupError returns why a name has no address.
-func lookupError(err error) string {
+// lookupErrorText returns why a name has no address.
+func lookupErrorText(err error) string {
 	if e, isDNS := errors.AsType[*net.DNSError](err); isDNS {
 		if e.IsTimeout {
 			return "the DNS lookup timed out"
@@ -64,26 +64,26 @@ func lookupError(err error) string {
 	return err.Error()
 }
 
-// doors connects to each seed that has an address.
-func (x *examination) doors(ctx context.Context, places []Place) []Place {
+// dialSeeds connects to each seed that has an address.
+func (x *examination) dialSeeds(ctx context.Context, places []Place) []Place {
 	var wg sync.WaitGroup
-	slots := make(chan struct{}, atOnce)
+	slots := make(chan struct{}, maxConcurrency)
 	var mu sync.Mutex
 	n := 0
 	for i := range places {
 		p := &places[i]
 		p.Doors = map[string]string{}
 		for _, a := range p.Addrs {
-			if n++; n > maxDoors || a == x.facts.Advertise {
+			if n++; n > maxSeedDials || a == x.facts.Advertise {
 				continue
 			}
 			slots <- struct{}{}
 			wg.Go(func() {
 				defer func() { <-slots }()
-				why := x.knock(ctx, a)
+				reason := x.dialSeed(ctx, a)
 				mu.Lock()
 				defer mu.Unlock()
-				p.Doors[a.String()] = why
+				p.Doors[a.String()] = reason
 			})
 		}
 	}
@@ -91,9 +91,9 @@ func (x *examination) doors(ctx context.Context, places []Place) []Place {
 	return places
 }
 
-// knock returns why nobody listens there, or "".
-func (x *examination) knock(ctx context.Context, a netip.AddrPort) string {
-	ctx, cancel := context.WithTimeout(ctx, doorTime)
+// dialSeed returns why nobody listens there, or "".
+func (x *examination) dialSeed(ctx context.Context, a netip.AddrPort) string {
+	ctx, cancel := context.WithTimeout(ctx, seedDialTimeout)
 	defer cancel()
 	c, err := x.sys.dial(ctx, "tcp", a.String())
 	if err == nil {
@@ -101,7 +101,7 @@ func (x *examination) knock(ctx context.Context, a netip.AddrPort) string {
 		return ""
 	}
 	if ctx.Err() != nil {
-		return fmt.Sprintf("no response within %v", doorTime)
+		return fmt.Sprintf("no response within %v", seedDialTimeout)
 	}
-	return short(err)
+	return shortErrorText(err)
 }

@@ -34,7 +34,7 @@ func (z zone) LookupSRV(_ context.Context, service, proto, name string) (string,
 	return "", nil, &net.DNSError{Err: "i/o timeout", Name: name, IsTimeout: true}
 }
 
-func TestPlaces(t *testing.T) {
+func TestResolvePeers(t *testing.T) {
 	z := zone{
 		hosts: map[string][]netip.Addr{
 			"web.example.com": {addr("10.58.4.2"), addr("::ffff:10.58.4.3")}, "www1.example.com": {addr("10.58.4.1")},
@@ -62,9 +62,9 @@ func TestPlaces(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			x := &examination{facts: healthy(), sys: system{resolver: z}}
+			x := &examination{facts: healthy(), sys: hostSystem{resolver: z}}
 			c.want.Name = c.peer
-			got := x.places(t.Context(), []gossip.Peer{p}, addrPort("10.58.4.1:4445"))
+			got := x.resolvePeers(t.Context(), []gossip.Peer{p}, addrPort("10.58.4.1:4445"))
 			if diff := cmp.Diff([]Place{c.want}, got, byValue); diff != "" {
 				t.Error(diff)
 			}
@@ -72,10 +72,10 @@ func TestPlaces(t *testing.T) {
 	}
 }
 
-func TestDoors(t *testing.T) {
+func TestDialSeeds(t *testing.T) {
 	f := healthy()
 	f.Advertise = addrPort("10.58.4.1:4446")
-	x := &examination{facts: f, sys: system{dial: func(_ context.Context, network, address string) (net.Conn, error) {
+	x := &examination{facts: f, sys: hostSystem{dial: func(_ context.Context, network, address string) (net.Conn, error) {
 		switch {
 		case network != "tcp":
 			return nil, errors.New(network)
@@ -86,7 +86,7 @@ func TestDoors(t *testing.T) {
 		}
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
 	}}}
-	got := x.doors(t.Context(), []Place{
+	got := x.dialSeeds(t.Context(), []Place{
 		{Name: "two", Addrs: []netip.AddrPort{addrPort("10.58.4.1:4446"), addrPort("10.58.4.2:4446"), addrPort("10.58.4.3:4446")}},
 		{Name: "none", Error: "no such host"},
 	})

@@ -10,17 +10,17 @@ import (
 
 const (
 	// The doctor's first beats come as quickly as those of an agent that starts, which peers answer at once.
-	quickGap   = 200 * time.Millisecond
-	quickBeats = 3
+	startupBeatInterval = 200 * time.Millisecond
+	startupBeatCount    = 3
 )
 
-// speak sends beats until the context ends, unless the agent of this host does.
-func (x *examination) speak(ctx context.Context) {
+// sendBeats sends beats until the context ends, unless the agent of this host does.
+func (x *examination) sendBeats(ctx context.Context) {
 	if x.facts.Agent != nil {
 		<-ctx.Done()
 		return
 	}
-	n := x.describe()
+	n := x.doctorNode()
 	var buffers [][]byte
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -32,25 +32,25 @@ func (x *examination) speak(ctx context.Context) {
 		}
 		var err error
 		buffers, err = wire.Append(buffers[:0], &n, wire.HashCluster(x.facts.Cluster), x.opt.Keys)
-		for _, e := range x.ears {
-			if e.elsewhere == "" {
-				e.send(buffers, err)
+		for _, e := range x.receivers {
+			if e.otherInterface == "" {
+				e.sendBeat(buffers, err)
 			}
 		}
-		gap := x.facts.Interval
-		if n.Sequence < quickBeats {
-			gap = quickGap
+		interval := x.facts.Interval
+		if n.Sequence < startupBeatCount {
+			interval = startupBeatInterval
 		}
-		timer.Reset(gap)
+		timer.Reset(interval)
 	}
 }
 
-// fanout is what a transport has that sends to each peer by itself: how many there are at the moment.
-type fanout interface{ Fanout() int }
+// fanoutTransport is what a transport has that sends to each peer by itself: how many there are at the moment.
+type fanoutTransport interface{ Fanout() int }
 
-// send sends a beat, unless it could not be made or there is nobody yet to send it to.
-func (e *ear) send(datagrams [][]byte, err error) {
-	if f, ok := e.transport.(fanout); ok && f.Fanout() == 0 {
+// sendBeat sends a beat, unless it could not be made or there is nobody yet to sendBeat it to.
+func (e *receiver) sendBeat(datagrams [][]byte, err error) {
+	if f, ok := e.transport.(fanoutTransport); ok && f.Fanout() == 0 {
 		return
 	}
 	for _, b := range datagrams {
@@ -62,15 +62,15 @@ func (e *ear) send(datagrams [][]byte, err error) {
 		e.sendErr = err
 		return
 	}
-	e.sent++
+	e.beatsSent++
 }
 
-// describe returns the node that the doctor announces: one that nobody may choose.
-func (x *examination) describe() node.Node {
+// doctorNode returns the node that the doctor announces: one that nobody may choose.
+func (x *examination) doctorNode() node.Node {
 	f := x.facts
 	name := "doctor on " + f.Name
 	return node.Node{
-		ID: x.self, Boot: uint64(time.Now().UnixMilli()), Name: name[:min(len(name), node.MaxName)],
+		ID: x.doctorID, Boot: uint64(time.Now().UnixMilli()), Name: name[:min(len(name), node.MaxName)],
 		Addr: f.Address, TLS: f.TLS, State: node.Leaving, VersionMin: wire.VersionMin, VersionMax: wire.VersionMax,
 		Interval: f.Interval, Stats: node.Stats{CPUs: 1}, Keys: f.Held,
 	}

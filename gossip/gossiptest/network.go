@@ -22,17 +22,17 @@ type Conditions struct {
 	Jitter    time.Duration // at most that much longer; more than the time between two datagrams, and they change places
 }
 
-// inbox is how many datagrams wait for a receiver; like those of a socket, more are lost.
-const inbox = 1024
+// receiveQueueSize is how many datagrams wait for a receiver; like those of a socket, more are lost.
+const receiveQueueSize = 1024
 
 // Network carries what one transport sends to all of them, the sender's own among them, as a group of multicast does.
 // The same seed and the same order of sending have the same fate. In a synctest bubble its delays take no time.
 type Network struct {
-	mu         sync.Mutex
-	rand       *rand.Rand
-	conditions Conditions
-	transports []*transport
-	side       map[netip.Addr]int // of a partition; nil: there is none
+	mu              sync.Mutex
+	rand            *rand.Rand
+	conditions      Conditions
+	transports      []*transport
+	partitionByAddr map[netip.Addr]int // of a partition; nil: there is none
 }
 
 // NewNetwork returns a network in good condition.
@@ -53,20 +53,20 @@ func (n *Network) Partition(sides ...[]netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if len(sides) == 0 {
-		n.side = nil
+		n.partitionByAddr = nil
 		return
 	}
-	n.side = map[netip.Addr]int{}
+	n.partitionByAddr = map[netip.Addr]int{}
 	for i, side := range sides {
 		for _, a := range side {
-			n.side[a] = i
+			n.partitionByAddr[a] = i
 		}
 	}
 }
 
 // Transport returns a new transport whose datagrams come from addr.
 func (n *Network) Transport(addr netip.AddrPort) gossip.Transport {
-	t := &transport{network: n, addr: addr, in: make(chan datagram, inbox), closed: make(chan struct{})}
+	t := &transport{network: n, addr: addr, receiveQueue: make(chan datagram, receiveQueueSize), closed: make(chan struct{})}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.transports = append(n.transports, t)
@@ -77,7 +77,7 @@ func (n *Network) Transport(addr netip.AddrPort) gossip.Transport {
 func (n *Network) Inject(from netip.AddrPort, b []byte) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	d := datagram{b: bytes.Clone(b), from: from}
+	d := datagram{payload: bytes.Clone(b), from: from}
 	for _, t := range n.transports {
 		if n.connected(from.Addr(), t.addr.Addr()) {
 			n.deliver(d, t)
@@ -87,11 +87,11 @@ func (n *Network) Inject(from netip.AddrPort, b []byte) {
 
 // connected reports whether the partition, if there is one, lets a reach b.
 func (n *Network) connected(a, b netip.Addr) bool {
-	if n.side == nil || a == b {
+	if n.partitionByAddr == nil || a == b {
 		return true
 	}
-	sideA, okA := n.side[a]
-	sideB, okB := n.side[b]
+	sideA, okA := n.partitionByAddr[a]
+	sideB, okB := n.partitionByAddr[b]
 	return okA && okB && sideA == sideB
 }
 
@@ -107,55 +107,55 @@ func (n *Network) deliver(d datagram, to *transport) {
 	if lost {
 		return
 	}
-	to.arrive(d, delays[0])
+	to.scheduleDelivery(d, delays[0])
 	if twice {
-		to.arrive(d, delays[1])
+		to.scheduleDelivery(d, delays[1])
 	}
 }
 
 type datagram struct {
-	b    []byte
-	from netip.AddrPort
+	payload []byte
+	from    netip.AddrPort
 }
 
 type transport struct {
-	network *Network
-	addr    netip.AddrPort
-	in      chan datagram
-	late    []delayed // first to arrive first; guarded by network.mu
-	closed  chan struct{}
-	once    sync.Once
+	network      *Network
+	addr         netip.AddrPort
+	receiveQueue chan datagram
+	inFlight     []delayedDatagram // first to arrive first; guarded by network.mu
+	closed       chan struct{}
+	closeOnce    sync.Once
 }
 
-type delayed struct {
+type delayedDatagram struct {
 	datagram
-	at time.Time
+	arrivalTime time.Time
 }
 
-// arrive is called with network.mu held.
-func (t *transport) arrive(d datagram, delay time.Duration) {
+// scheduleDelivery is called with network.mu held.
+func (t *transport) scheduleDelivery(d datagram, delay time.Duration) {
 	if delay <= 0 {
-		t.put(d)
+		t.enqueue(d)
 		return
 	}
 	at := time.Now().Add(delay)
-	i := len(t.late)
-	for i > 0 && t.late[i-1].at.After(at) {
+	i := len(t.inFlight)
+	for i > 0 && t.inFlight[i-1].arrivalTime.After(at) {
 		i--
 	}
-	t.late = slices.Insert(t.late, i, delayed{d, at})
+	t.inFlight = slices.Insert(t.inFlight, i, delayedDatagram{d, at})
 	// Timers that are due at the same time run in any order. So each takes not its own datagram but the first.
 	time.AfterFunc(delay, func() {
 		t.network.mu.Lock()
 		defer t.network.mu.Unlock()
-		t.put(t.late[0].datagram)
-		t.late = t.late[1:]
+		t.enqueue(t.inFlight[0].datagram)
+		t.inFlight = t.inFlight[1:]
 	})
 }
 
-func (t *transport) put(d datagram) {
+func (t *transport) enqueue(d datagram) {
 	select {
-	case t.in <- d:
+	case t.receiveQueue <- d:
 	default: // as full as a socket's buffer
 	}
 }
@@ -182,15 +182,15 @@ func (t *transport) Receive(b []byte) (int, netip.AddrPort, error) {
 		return 0, netip.AddrPort{}, net.ErrClosed
 	}
 	select {
-	case d := <-t.in:
-		return copy(b, d.b), d.from, nil
+	case d := <-t.receiveQueue:
+		return copy(b, d.payload), d.from, nil
 	case <-t.closed:
 		return 0, netip.AddrPort{}, net.ErrClosed
 	}
 }
 
 func (t *transport) Close() error {
-	t.once.Do(func() {
+	t.closeOnce.Do(func() {
 		close(t.closed)
 		n := t.network
 		n.mu.Lock()

@@ -26,7 +26,7 @@ func TestNetworkIsATransport(t *testing.T) {
 func collect(tr gossip.Transport) string {
 	synctest.Wait()
 	var got []byte
-	for range len(tr.(*transport).in) {
+	for range len(tr.(*transport).receiveQueue) {
 		b := make([]byte, 1)
 		if _, _, err := tr.Receive(b); err != nil {
 			break
@@ -107,15 +107,15 @@ func TestPartition(t *testing.T) {
 	})
 }
 
-func TestInboxIsBounded(t *testing.T) {
+func TestReceiveQueueIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := NewNetwork(1)
 		a := n.Transport(one)
-		for range 2 * inbox {
+		for range 2 * receiveQueueSize {
 			n.Inject(two, []byte("x"))
 		}
-		if got := len(collect(a)); got != inbox {
-			t.Errorf("%d datagrams wait, want %d", got, inbox)
+		if got := len(collect(a)); got != receiveQueueSize {
+			t.Errorf("%d datagrams wait, want %d", got, receiveQueueSize)
 		}
 	})
 }

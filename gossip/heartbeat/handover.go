@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// heardHost is a host as it is left to the next process. Other versions read it: names stay as they are.
-type heardHost struct {
+// handoverHost is a host as it is left to the next process. Other versions read it: names stay as they are.
+type handoverHost struct {
 	From netip.Addr
 	Last Message
 	Ago  time.Duration
@@ -17,22 +17,22 @@ type heardHost struct {
 func (m *Monitor) HandOver() ([]byte, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	var all []heardHost
+	var all []handoverHost
 	for _, h := range m.table.hosts {
-		all = append(all, heardHost{h.addr.Addr(), h.last, time.Since(h.heard)})
+		all = append(all, handoverHost{h.addr.Addr(), h.lastMessage, time.Since(h.lastSeen)})
 	}
 	return json.Marshal(all)
 }
 
 // TakeOver takes in what HandOver has returned, if somebody listens. It is called after Set.
 func (m *Monitor) TakeOver(text []byte) error {
-	var all []heardHost
+	var all []handoverHost
 	err := json.Unmarshal(text, &all)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, h := range all {
 		if m.links.Listen != nil {
-			m.table.observe(h.Last, h.From, time.Now().Add(-h.Ago))
+			m.table.recordMessage(h.Last, h.From, time.Now().Add(-h.Ago))
 		}
 	}
 	return err

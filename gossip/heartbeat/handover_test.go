@@ -8,11 +8,11 @@ import (
 	"backhand/gossip"
 )
 
-func TestHostsGoFromProcessToProcess(t *testing.T) {
+func TestHandOverAndTakeOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		text := []byte(`[{"From":"10.58.4.7","Last":{"Ready":3,"Busy":1},"Ago":2000000000}]`) // as an agent has written it
 		for range 2 {
-			m := &Monitor{table: newTable()}
+			m := &Monitor{table: newHostTable()}
 			m.Set(Service{Farm: "web", Port: 80}, Links{Listen: struct{ gossip.Transport }{}})
 			err := m.TakeOver(text)
 			all := m.AppendNodes(nil, time.Now(), nil)

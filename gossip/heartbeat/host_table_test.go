@@ -21,16 +21,16 @@ func t0() time.Time { return time.Unix(1_700_000_000, 0) }
 func addr(s string) netip.Addr { return netip.MustParseAddr(s) }
 
 // web is a table for hosts that serve farm web at port 80, four requests at once.
-func web() *table {
-	t := newTable()
+func web() *hostTable {
+	t := newHostTable()
 	t.setService(Service{Farm: "web", Port: 80, Capacity: 4})
 	return t
 }
 
 // names returns the names of the hosts that are listed beside these nodes.
-func names(t *table, now time.Time, nodes ...*node.Node) []string {
+func names(t *hostTable, now time.Time, nodes ...*node.Node) []string {
 	var out []string
-	for _, n := range t.append(nodes, now, nil)[len(nodes):] {
+	for _, n := range t.appendNodes(nodes, now, nil)[len(nodes):] {
 		out = append(out, n.Name)
 	}
 	slices.Sort(out)
@@ -39,9 +39,9 @@ func names(t *table, now time.Time, nodes ...*node.Node) []string {
 
 func TestHostBecomesANode(t *testing.T) {
 	tab := web()
-	tab.observe(Message{Ready: 75, Busy: 5}, addr("10.58.4.2"), t0())
-	tab.observe(Message{Ready: 70, Busy: 10}, addr("10.58.4.2"), t0().Add(time.Second))
-	nodes := tab.append(nil, t0().Add(3*time.Second), nil)
+	tab.recordMessage(Message{Ready: 75, Busy: 5}, addr("10.58.4.2"), t0())
+	tab.recordMessage(Message{Ready: 70, Busy: 10}, addr("10.58.4.2"), t0().Add(time.Second))
+	nodes := tab.appendNodes(nil, t0().Add(3*time.Second), nil)
 	if len(nodes) != 1 {
 		t.Fatalf("%d nodes", len(nodes))
 	}
@@ -64,16 +64,16 @@ func TestHostBecomesANode(t *testing.T) {
 	if age := nodes[0].Age(t0().Add(3 * time.Second)); age != 2*time.Second {
 		t.Errorf("it is %v old", age)
 	}
-	if again := tab.append(nil, t0().Add(4*time.Second), nil); again[0] != nodes[0] {
+	if again := tab.appendNodes(nil, t0().Add(4*time.Second), nil); again[0] != nodes[0] {
 		t.Error("without a message between them, two looks give two nodes")
 	}
 }
 
 func TestHostWithoutWorkersIsNotReady(t *testing.T) {
 	tab := web()
-	tab.observe(Message{}, addr("10.58.4.2"), t0())
-	tab.observe(Message{Busy: 5}, addr("10.58.4.3"), t0())
-	for _, n := range tab.append(nil, t0(), nil) {
+	tab.recordMessage(Message{}, addr("10.58.4.2"), t0())
+	tab.recordMessage(Message{Busy: 5}, addr("10.58.4.3"), t0())
+	for _, n := range tab.appendNodes(nil, t0(), nil) {
 		ready := n.Name == "10.58.4.3" // all of its workers are busy, and a request may wait for one
 		if s := n.Services[0]; s.Ready != ready || (s.Why == "") != ready {
 			t.Errorf("%s: %+v", n.Name, s)
@@ -81,10 +81,10 @@ func TestHostWithoutWorkersIsNotReady(t *testing.T) {
 	}
 }
 
-func TestPortsOfOneAddressAreHosts(t *testing.T) {
+func TestEachPortIsASeparateHost(t *testing.T) {
 	tab := web()
 	for _, port := range []uint16{0, 8080, 80, 8080} {
-		tab.observe(Message{Ready: 1, Port: port}, addr("10.58.4.2"), t0())
+		tab.recordMessage(Message{Ready: 1, Port: port}, addr("10.58.4.2"), t0())
 	}
 	if d := cmp.Diff([]string{"10.58.4.2", "10.58.4.2:8080"}, names(tab, t0())); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
@@ -93,22 +93,22 @@ func TestPortsOfOneAddressAreHosts(t *testing.T) {
 
 func TestSilentHostsAreListedForAnHour(t *testing.T) {
 	tab := web()
-	tab.observe(Message{Ready: 1}, addr("10.58.4.2"), t0())
+	tab.recordMessage(Message{Ready: 1}, addr("10.58.4.2"), t0())
 	if got := names(tab, t0().Add(gossip.Shown-1)); len(got) != 1 {
 		t.Errorf("before the hour is over: %v", got)
 	}
 	if got := names(tab, t0().Add(gossip.Shown)); got != nil {
 		t.Errorf("after the hour: %v", got)
 	}
-	if len(tab.hosts)+len(tab.ports) > 0 {
-		t.Errorf("left behind: %v %v", tab.hosts, tab.ports)
+	if len(tab.hosts)+len(tab.hostsPerAddr) > 0 {
+		t.Errorf("left behind: %v %v", tab.hosts, tab.hostsPerAddr)
 	}
 }
 
-func TestClockThatWasSetBack(t *testing.T) {
+func TestClockSetBack(t *testing.T) {
 	tab := web()
-	tab.observe(Message{Ready: 1}, addr("10.58.4.2"), t0().Add(24*time.Hour))
-	nodes := tab.append(nil, t0(), nil)
+	tab.recordMessage(Message{Ready: 1}, addr("10.58.4.2"), t0().Add(24*time.Hour))
+	nodes := tab.appendNodes(nil, t0(), nil)
 	if len(nodes) != 1 || !nodes[0].Heard.Equal(t0()) {
 		t.Errorf("got %+v, want its silence to count from now", nodes)
 	}
@@ -118,62 +118,62 @@ func TestClockThatWasSetBack(t *testing.T) {
 }
 
 // fill makes the table full of hosts that were heard at that time.
-func fill(tab *table, at time.Time) {
+func fill(tab *hostTable, at time.Time) {
 	for i := range MaxHosts {
-		tab.observe(Message{Ready: 1}, netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)}), at)
+		tab.recordMessage(Message{Ready: 1}, netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)}), at)
 	}
 }
 
-func TestOnlySilenceMakesRoom(t *testing.T) {
+func TestOnlySilentHostsAreEvicted(t *testing.T) {
 	tab := web()
 	fill(tab, t0())
 	if n := len(tab.hosts); n != MaxHosts {
 		t.Fatalf("%d hosts", n)
 	}
 	newcomer := addr("10.58.4.2")
-	if tab.observe(Message{Ready: 1}, newcomer, t0().Add(roomAfter-1)) {
+	if tab.recordMessage(Message{Ready: 1}, newcomer, t0().Add(evictionAge-1)) {
 		t.Error("a newcomer took the place of the living")
 	}
-	later := t0().Add(roomAfter - 1)
-	tab.observe(Message{Ready: 1}, addr("10.1.0.7"), later) // one of them goes on
-	if !tab.observe(Message{Ready: 2}, addr("10.1.0.7"), later) {
+	later := t0().Add(evictionAge - 1)
+	tab.recordMessage(Message{Ready: 1}, addr("10.1.0.7"), later) // one of them goes on
+	if !tab.recordMessage(Message{Ready: 2}, addr("10.1.0.7"), later) {
 		t.Error("one that is known is not heard any more")
 	}
-	if !tab.observe(Message{Ready: 1}, newcomer, t0().Add(roomAfter+roomEvery)) {
+	if !tab.recordMessage(Message{Ready: 1}, newcomer, t0().Add(evictionAge+evictionInterval)) {
 		t.Error("there is no room, though all but one are silent")
 	}
-	if got := names(tab, t0().Add(roomAfter+roomEvery)); !slices.Equal(got, []string{"10.1.0.7", "10.58.4.2"}) {
+	if got := names(tab, t0().Add(evictionAge+evictionInterval)); !slices.Equal(got, []string{"10.1.0.7", "10.58.4.2"}) {
 		t.Errorf("listed: %v", got)
 	}
 }
 
-func TestOneAddressTakesNotAllTheRoom(t *testing.T) {
+func TestHostsPerAddressLimit(t *testing.T) {
 	tab := web()
 	taken := 0
 	for port := uint16(1); port < 200; port++ {
-		if tab.observe(Message{Ready: 1, Port: port}, addr("10.58.4.2"), t0()) {
+		if tab.recordMessage(Message{Ready: 1, Port: port}, addr("10.58.4.2"), t0()) {
 			taken++
 		}
 	}
-	if taken != maxPorts || len(tab.hosts) != maxPorts {
-		t.Errorf("%d ports of one address were taken, %d are known; want %d", taken, len(tab.hosts), maxPorts)
+	if taken != maxHostsPerAddr || len(tab.hosts) != maxHostsPerAddr {
+		t.Errorf("%d ports of one address were taken, %d are known; want %d", taken, len(tab.hosts), maxHostsPerAddr)
 	}
-	if !tab.observe(Message{Ready: 1}, addr("10.58.4.3"), t0()) {
+	if !tab.recordMessage(Message{Ready: 1}, addr("10.58.4.3"), t0()) {
 		t.Error("another address has no room")
 	}
-	if !tab.observe(Message{Ready: 1, Port: 999}, addr("10.58.4.2"), t0().Add(2*roomAfter)) {
+	if !tab.recordMessage(Message{Ready: 1, Port: 999}, addr("10.58.4.2"), t0().Add(2*evictionAge)) {
 		t.Error("silence makes no room at one address")
 	}
 }
 
 func TestReloadedService(t *testing.T) {
 	tab := web()
-	tab.observe(Message{Ready: 1}, addr("10.58.4.2"), t0())
-	tab.observe(Message{Ready: 1, Port: 8080}, addr("10.58.4.3"), t0())
-	before := tab.append(nil, t0(), nil)
+	tab.recordMessage(Message{Ready: 1}, addr("10.58.4.2"), t0())
+	tab.recordMessage(Message{Ready: 1, Port: 8080}, addr("10.58.4.3"), t0())
+	before := tab.appendNodes(nil, t0(), nil)
 
 	tab.setService(Service{Farm: "shop", Port: 80, Capacity: 8})
-	for _, n := range tab.append(nil, t0(), nil) {
+	for _, n := range tab.appendNodes(nil, t0(), nil) {
 		if s := n.Services[0]; s.Farm != "shop" || s.Slots != 8 {
 			t.Errorf("%s serves %+v after the farm was renamed", n.Name, s)
 		}
@@ -187,7 +187,7 @@ func TestReloadedService(t *testing.T) {
 	}
 }
 
-func TestWhoIsVouchedForWins(t *testing.T) {
+func TestGossipNodeTakesPrecedence(t *testing.T) {
 	beats := func(at string, state node.State, silent time.Duration, farms ...string) *node.Node {
 		n := &node.Node{ID: node.NewID(), Addr: netip.MustParseAddrPort(at), State: state, Interval: time.Second}
 		n.Heard = t0().Add(-silent)
@@ -215,25 +215,25 @@ func TestWhoIsVouchedForWins(t *testing.T) {
 		{"a node of another host", plain, beats("10.58.4.3:80", node.Up, 0, "web"), true},
 	} {
 		tab := web()
-		tab.observe(row.m, addr("10.58.4.2"), t0())
+		tab.recordMessage(row.m, addr("10.58.4.2"), t0())
 		if got := names(tab, t0(), row.other); (len(got) == 1) != row.listed {
 			t.Errorf("%s: listed %v, want %v", row.what, got, row.listed)
 		}
 	}
 }
 
-func TestNodeThatTookTheIDOfAHost(t *testing.T) {
+func TestNodeWithSameIDHidesHost(t *testing.T) {
 	tab := web()
-	tab.observe(Message{Ready: 1}, addr("10.58.4.2"), t0())
-	thief := &node.Node{ID: idOf(netip.MustParseAddrPort("10.58.4.2:80")), Addr: netip.MustParseAddrPort("10.9.9.9:80")}
+	tab.recordMessage(Message{Ready: 1}, addr("10.58.4.2"), t0())
+	thief := &node.Node{ID: hostID(netip.MustParseAddrPort("10.58.4.2:80")), Addr: netip.MustParseAddrPort("10.9.9.9:80")}
 	if got := names(tab, t0(), thief); got != nil {
 		t.Errorf("two nodes of one id: %v", got)
 	}
 }
 
-func TestPhysicalOfTheFileWins(t *testing.T) {
+func TestConfiguredPhysicalTakesPrecedence(t *testing.T) {
 	tab := web()
-	tab.observe(Message{Ready: 1}, addr("10.58.4.2"), t0())
+	tab.recordMessage(Message{Ready: 1}, addr("10.58.4.2"), t0())
 	for _, row := range []struct {
 		farm, url string
 		listed    int
@@ -248,7 +248,7 @@ func TestPhysicalOfTheFileWins(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := tab.append(nil, t0(), []node.Physical{{Farm: row.farm, URL: u}}); len(got) != row.listed {
+		if got := tab.appendNodes(nil, t0(), []node.Physical{{Farm: row.farm, URL: u}}); len(got) != row.listed {
 			t.Errorf("beside %s of %s: %d hosts, want %d", row.url, row.farm, len(got), row.listed)
 		}
 	}
@@ -257,7 +257,7 @@ func TestPhysicalOfTheFileWins(t *testing.T) {
 func TestIDs(t *testing.T) {
 	seen := map[node.ID]string{}
 	for _, s := range []string{"10.58.4.2:80", "10.58.4.2:8", "10.58.4.20:80", "[2001:db8::1]:80", "10.58.4.2:8080"} {
-		id := idOf(netip.MustParseAddrPort(s))
+		id := hostID(netip.MustParseAddrPort(s))
 		if was, ok := seen[id]; ok || id.IsZero() {
 			t.Errorf("%s has the id of %q", s, was)
 		}
@@ -265,7 +265,7 @@ func TestIDs(t *testing.T) {
 	}
 }
 
-func BenchmarkObserve(b *testing.B) {
+func BenchmarkRecordMessage(b *testing.B) {
 	tab := web()
 	fill(tab, t0())
 	text := []byte("v=1&ready=75&busy=5")
@@ -275,7 +275,7 @@ func BenchmarkObserve(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		tab.observe(m, netip.AddrFrom4([4]byte{10, 1, byte(i>>8) & 3, byte(i)}), t0())
+		tab.recordMessage(m, netip.AddrFrom4([4]byte{10, 1, byte(i>>8) & 3, byte(i)}), t0())
 	}
 }
 

@@ -27,13 +27,13 @@ type Message struct {
 
 // Why a message is not taken.
 var (
-	errSize    = fmt.Errorf("want 1 to %d bytes", MaxSize)
-	errByte    = errors.New("want a query string of printable ASCII")
-	errEscape  = errors.New("want keys without escapes")
-	errVersion = errors.New("want v=1")
-	errMissing = errors.New("want v, ready and busy")
-	errTwice   = errors.New("duplicate v, ready, busy or port")
-	errNumber  = fmt.Errorf("want ready and busy from 0 to %d, and port from 1 to 65535, "+
+	errSize         = fmt.Errorf("want 1 to %d bytes", MaxSize)
+	errInvalidByte  = errors.New("want a query string of printable ASCII")
+	errEscapedKey   = errors.New("want keys without escapes")
+	errVersion      = errors.New("want v=1")
+	errMissingKey   = errors.New("want v, ready and busy")
+	errDuplicateKey = errors.New("duplicate v, ready, busy or port")
+	errNumber       = fmt.Errorf("want ready and busy from 0 to %d, and port from 1 to 65535, "+
 		"as decimal digits", MaxWorkers)
 )
 
@@ -44,7 +44,7 @@ const (
 	keyBusy
 	keyPort
 
-	keysNeeded = keyVersion | keyReady | keyBusy
+	requiredKeys = keyVersion | keyReady | keyBusy
 )
 
 // Parse reads a message. Keys that it does not know are passed over, as the format's makers ask for. It is stricter than
@@ -55,7 +55,7 @@ func Parse(b []byte) (Message, error) {
 	}
 	for _, c := range b {
 		if c <= ' ' || c > '~' {
-			return Message{}, errByte
+			return Message{}, errInvalidByte
 		}
 	}
 	var m Message
@@ -63,40 +63,40 @@ func Parse(b []byte) (Message, error) {
 	for pair := range bytes.SplitSeq(b, []byte("&")) {
 		key, value, _ := bytes.Cut(pair, []byte("="))
 		if bytes.IndexByte(key, '%') >= 0 {
-			return Message{}, errEscape // to Apache it may be one of those below
+			return Message{}, errEscapedKey // to Apache it may be one of those below
 		}
-		bit, err := m.set(string(key), value)
+		bit, err := m.setField(string(key), value)
 		switch {
 		case err != nil:
 			return Message{}, err
 		case seen&bit != 0:
-			return Message{}, errTwice
+			return Message{}, errDuplicateKey
 		}
 		seen |= bit
 	}
-	if seen&keysNeeded != keysNeeded {
-		return Message{}, errMissing
+	if seen&requiredKeys != requiredKeys {
+		return Message{}, errMissingKey
 	}
 	return m, nil
 }
 
-// set takes one value, and returns which key that was; 0 for one that is not known.
-func (m *Message) set(key string, value []byte) (bit int, err error) {
+// setField takes one value, and returns which key that was; 0 for one that is not known.
+func (m *Message) setField(key string, value []byte) (bit int, err error) {
 	var n int
 	switch key {
 	case "v":
-		if n, err = number(value, MaxWorkers); err != nil || n != 1 {
+		if n, err = parseNumber(value, MaxWorkers); err != nil || n != 1 {
 			return 0, errVersion
 		}
 		return keyVersion, nil
 	case "ready":
-		m.Ready, err = number(value, MaxWorkers)
+		m.Ready, err = parseNumber(value, MaxWorkers)
 		return keyReady, err
 	case "busy":
-		m.Busy, err = number(value, MaxWorkers)
+		m.Busy, err = parseNumber(value, MaxWorkers)
 		return keyBusy, err
 	case "port":
-		if n, err = number(value, 65535); n == 0 {
+		if n, err = parseNumber(value, 65535); n == 0 {
 			err = errNumber
 		}
 		m.Port = uint16(n)
@@ -105,8 +105,8 @@ func (m *Message) set(key string, value []byte) (bit int, err error) {
 	return 0, nil
 }
 
-// number reads what printf's %u writes.
-func number(b []byte, most int) (int, error) {
+// parseNumber reads what printf's %u writes.
+func parseNumber(b []byte, limit int) (int, error) {
 	if len(b) == 0 || len(b) > 7 || b[0] == '0' && len(b) > 1 {
 		return 0, errNumber
 	}
@@ -117,7 +117,7 @@ func number(b []byte, most int) (int, error) {
 		}
 		n = 10*n + int(c-'0')
 	}
-	if n > most {
+	if n > limit {
 		return 0, errNumber
 	}
 	return n, nil
@@ -133,9 +133,9 @@ func (m Message) Append(dst []byte) []byte {
 	return dst
 }
 
-// quartered is by how much mod_lbmethod_heartbeat divides the ready workers of a host that has no busy one, in whole numbers:
+// idleHostDivisor is by how much mod_lbmethod_heartbeat divides the ready workers of a host that has no busy one, in whole numbers:
 // it takes it for one that has just started.
-const quartered = 4
+const idleHostDivisor = 4
 
 // Announce returns what a host that is up says when busy of its total workers are: never less than what makes Apache choose
 // it at all. Its chooser draws by the ready workers alone, so that a host without any gets nothing, and if no host has one
@@ -144,7 +144,7 @@ func Announce(total, busy int) Message {
 	total, busy = min(max(total, 0), MaxWorkers), min(max(busy, 0), MaxWorkers)
 	m := Message{Ready: max(total-busy, 1), Busy: busy}
 	if busy == 0 {
-		m.Ready = max(m.Ready, quartered)
+		m.Ready = max(m.Ready, idleHostDivisor)
 	}
 	return m
 }

@@ -26,18 +26,18 @@ func TestParse(t *testing.T) {
 
 		{"nothing", "", Message{}, errSize},
 		{"too long", "v=1&ready=3&busy=4&x=" + strings.Repeat("y", MaxSize-20), Message{}, errSize},
-		{"a line break at the end", "v=1&ready=3&busy=4\n", Message{}, errByte},
-		{"a zero byte", "v=1&ready=3&busy=4&x=\x00", Message{}, errByte},
-		{"a letter beyond ASCII", "v=1&ready=3&busy=4&x=é", Message{}, errByte},
-		{"a space", "v=1&ready= 3&busy=4", Message{}, errByte},
-		{"no version", "ready=3&busy=4", Message{}, errMissing},
-		{"no ready", "v=1&busy=4", Message{}, errMissing},
-		{"no busy", "v=1&ready=3", Message{}, errMissing},
-		{"a beat of ours", "BHND", Message{}, errMissing},
+		{"a line break at the end", "v=1&ready=3&busy=4\n", Message{}, errInvalidByte},
+		{"a zero byte", "v=1&ready=3&busy=4&x=\x00", Message{}, errInvalidByte},
+		{"a letter beyond ASCII", "v=1&ready=3&busy=4&x=é", Message{}, errInvalidByte},
+		{"a space", "v=1&ready= 3&busy=4", Message{}, errInvalidByte},
+		{"no version", "ready=3&busy=4", Message{}, errMissingKey},
+		{"no ready", "v=1&busy=4", Message{}, errMissingKey},
+		{"no busy", "v=1&ready=3", Message{}, errMissingKey},
+		{"a beat of ours", "BHND", Message{}, errMissingKey},
 		{"version 2", "v=2&ready=3&busy=4", Message{}, errVersion},
 		{"a version without number", "v&ready=3&busy=4", Message{}, errVersion},
-		{"ready twice", "v=1&ready=3&busy=4&ready=3", Message{}, errTwice},
-		{"the version twice", "v=1&v=1&ready=3&busy=4", Message{}, errTwice},
+		{"ready twice", "v=1&ready=3&busy=4&ready=3", Message{}, errDuplicateKey},
+		{"the version twice", "v=1&v=1&ready=3&busy=4", Message{}, errDuplicateKey},
 		{"a negative number", "v=1&ready=-1&busy=4", Message{}, errNumber},
 		{"a number with a sign", "v=1&ready=+1&busy=4", Message{}, errNumber},
 		{"a number with letters behind it", "v=1&ready=7x&busy=4", Message{}, errNumber},
@@ -46,7 +46,7 @@ func TestParse(t *testing.T) {
 		{"too many workers", "v=1&ready=1000001&busy=4", Message{}, errNumber},
 		{"a number that no int holds", "v=1&ready=99999999999999999999999&busy=4", Message{}, errNumber},
 		{"a number in disguise", "v=1&ready=%37&busy=4", Message{}, errNumber},
-		{"a key in disguise", "v=1&ready=3&busy=4&%72eady=9", Message{}, errEscape},
+		{"a key in disguise", "v=1&ready=3&busy=4&%72eady=9", Message{}, errEscapedKey},
 		{"port 0", "v=1&ready=3&busy=4&port=0", Message{}, errNumber},
 		{"port 65536", "v=1&ready=3&busy=4&port=65536", Message{}, errNumber},
 	} {
@@ -112,7 +112,7 @@ func chosen(m Message) int {
 	return m.Ready
 }
 
-func TestApacheGivesEveryHostThatIsUpSomething(t *testing.T) {
+func TestAnnounceKeepsHostEligibleInApache(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 10000 {
 		total, busy := r.IntN(20), r.IntN(30)

@@ -62,25 +62,25 @@ func (r Reason) String() string {
 
 // Monitor hears the others and announces this host. Its methods may be called by any number of goroutines.
 type Monitor struct {
-	cfg     Config
-	started atomic.Bool
-	dropped [Reasons]atomic.Uint64
-	dropLog [Reasons]atomic.Int64 // when the next line may be logged, see node.Nanos
+	cfg         Config
+	started     atomic.Bool
+	dropped     [Reasons]atomic.Uint64
+	nextDropLog [Reasons]atomic.Int64 // when the next line may be logged, see node.Nanos
 
-	mu      sync.Mutex
-	table   *table
-	links   Links
-	running context.Context
-	wg      sync.WaitGroup // of the goroutines that receive
+	mu     sync.Mutex
+	table  *hostTable
+	links  Links
+	runCtx context.Context
+	wg     sync.WaitGroup // of the goroutines that receive
 
 	// Only the announcing goroutine uses these.
-	outage   bool // the last message could not be sent
-	farewell int  // messages in a row that said that this host takes nothing
-	buf      []byte
+	sendFailing        bool // the last message could not be sent
+	zeroWorkerMessages int  // messages in a row that said that this host takes nothing
+	buf                []byte
 }
 
-// farewells is how often a host says that it takes nothing: once more than needed, since a datagram may get lost.
-const farewells = 2
+// maxZeroWorkerMessages is how often a host says that it takes nothing: once more than needed, since a datagram may get lost.
+const maxZeroWorkerMessages = 2
 
 // New returns a Monitor that does nothing until Run.
 func New(cfg Config) (*Monitor, error) {
@@ -93,7 +93,7 @@ func New(cfg Config) (*Monitor, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	return &Monitor{cfg: cfg, table: newTable()}, nil
+	return &Monitor{cfg: cfg, table: newHostTable()}, nil
 }
 
 // Set replaces what the hosts serve, and the ways to them: those that are not used any more are closed, new ones belong to the
@@ -103,22 +103,22 @@ func (m *Monitor) Set(s Service, l Links) {
 	defer m.mu.Unlock()
 	m.table.setService(s)
 	if l.Listen == nil {
-		m.table = newTable()
+		m.table = newHostTable()
 		m.table.service = s
 	}
-	if m.running != nil && m.running.Err() != nil {
+	if m.runCtx != nil && m.runCtx.Err() != nil {
 		l.Close()
 		l = Links{}
 	}
 	old := m.links
 	m.links = l
 	closeLinks(old, l)
-	if m.running == nil {
+	if m.runCtx == nil {
 		return
 	}
-	for _, t := range l.all() {
+	for _, t := range l.transports() {
 		if !old.has(t) {
-			m.wg.Go(func() { m.receive(m.running, t) })
+			m.wg.Go(func() { m.receiveLoop(m.runCtx, t) })
 		}
 	}
 }
@@ -130,8 +130,8 @@ func (m *Monitor) Links() Links {
 	return m.links
 }
 
-// all returns each transport once.
-func (l Links) all() []gossip.Transport {
+// transports returns each transport once.
+func (l Links) transports() []gossip.Transport {
 	var out []gossip.Transport
 	if l.Listen != nil {
 		out = append(out, l.Listen)
@@ -148,9 +148,9 @@ func (l Links) has(t gossip.Transport) bool { return t == l.Listen || t == l.Sen
 func (l Links) Close() { closeLinks(l, Links{}) }
 
 // closeLinks closes those of l that are not in kept as well.
-func closeLinks(l, kept Links) {
-	for _, t := range l.all() {
-		if !kept.has(t) {
+func closeLinks(l, keep Links) {
+	for _, t := range l.transports() {
+		if !keep.has(t) {
 			_ = t.Close() // of a datagram socket nothing gets lost
 		}
 	}
@@ -163,9 +163,9 @@ func (m *Monitor) Run(ctx context.Context) error {
 		return errors.New("heartbeat: Run called more than once")
 	}
 	m.mu.Lock()
-	m.running = ctx
-	for _, t := range m.links.all() {
-		m.wg.Go(func() { m.receive(ctx, t) })
+	m.runCtx = ctx
+	for _, t := range m.links.transports() {
+		m.wg.Go(func() { m.receiveLoop(ctx, t) })
 	}
 	m.mu.Unlock()
 
@@ -195,8 +195,8 @@ func (m *Monitor) announce() {
 	}
 	self := m.cfg.Self(time.Now())
 	if self.Ready+self.Busy > 0 {
-		m.farewell = 0
-	} else if m.farewell++; m.farewell > farewells {
+		m.zeroWorkerMessages = 0
+	} else if m.zeroWorkerMessages++; m.zeroWorkerMessages > maxZeroWorkerMessages {
 		return
 	}
 	m.buf = self.Append(m.buf[:0])
@@ -204,12 +204,12 @@ func (m *Monitor) announce() {
 	switch {
 	case errors.Is(err, net.ErrClosed):
 		return // it was replaced just now
-	case err != nil && !m.outage:
+	case err != nil && !m.sendFailing:
 		m.cfg.Log.Warn("cannot send Apache heartbeats; retrying", "to", to.String(), "err", err)
-	case err == nil && m.outage:
+	case err == nil && m.sendFailing:
 		m.cfg.Log.Info("sending Apache heartbeats again", "to", to.String())
 	}
-	m.outage = err != nil
+	m.sendFailing = err != nil
 }
 
 // AppendNodes appends the hosts that were heard within the last hour to the nodes, in no order. Who is there already wins
@@ -218,18 +218,18 @@ func (m *Monitor) announce() {
 func (m *Monitor) AppendNodes(nodes []*node.Node, now time.Time, physicals []node.Physical) []*node.Node {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.table.append(nodes, now, physicals)
+	return m.table.appendNodes(nodes, now, physicals)
 }
 
 // Addrs returns the addresses of the hosts that are known; nil: there are none.
 func (m *Monitor) Addrs() map[netip.Addr]bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if len(m.table.ports) == 0 {
+	if len(m.table.hostsPerAddr) == 0 {
 		return nil
 	}
-	addrs := make(map[netip.Addr]bool, len(m.table.ports))
-	for a := range m.table.ports {
+	addrs := make(map[netip.Addr]bool, len(m.table.hostsPerAddr))
+	for a := range m.table.hostsPerAddr {
 		addrs[a] = true
 	}
 	return addrs

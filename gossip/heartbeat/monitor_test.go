@@ -98,7 +98,7 @@ func (f *fixture) known() string {
 	return strings.Join(out, " ")
 }
 
-func TestHearsAndIsHeard(t *testing.T) {
+func TestMonitorSendsAndReceives(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := start(t)
 		other := f.network.Transport(netip.MustParseAddrPort("10.58.4.9:27999"))
@@ -139,7 +139,7 @@ func TestHearsAndIsHeard(t *testing.T) {
 
 // receiveNow returns what has come already.
 // Apache gives the last of its members requests with ready=0, and none to one that it has not heard for 10 s.
-func TestWhoTakesNothingFallsSilent(t *testing.T) {
+func TestHostWithoutWorkersStopsAnnouncing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := start(t)
 		other := f.network.Transport(netip.MustParseAddrPort("10.58.4.9:27999"))
@@ -207,7 +207,7 @@ func receiveNow(t gossip.Transport, b []byte) (n int, from netip.AddrPort, err e
 	return n, from, err
 }
 
-func TestWhatIsNotTaken(t *testing.T) {
+func TestDroppedDatagrams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := start(t)
 		for range 3 {
@@ -226,7 +226,7 @@ func TestWhatIsNotTaken(t *testing.T) {
 				t.Errorf("said %d times: %s", n, said)
 			}
 		}
-		time.Sleep(logEvery)
+		time.Sleep(dropLogInterval)
 		f.inject("192.0.2.1", "v=1&ready=75&busy=0")
 		if n := strings.Count(f.log.String(), "outside gossip.accept"); n != 2 {
 			t.Errorf("a minute later said %d times", n)
@@ -235,10 +235,10 @@ func TestWhatIsNotTaken(t *testing.T) {
 	})
 }
 
-func TestMoreHostsThanThereIsRoomFor(t *testing.T) {
+func TestHostsOverLimitAreDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := start(t)
-		for port := 1; port <= maxPorts+3; port++ {
+		for port := 1; port <= maxHostsPerAddr+3; port++ {
 			f.inject("10.58.4.2", string(Message{Ready: 1, Port: uint16(port)}.Append(nil)))
 		}
 		if got := f.Dropped()[DropFull]; got != 3 {
@@ -251,7 +251,7 @@ func TestMoreHostsThanThereIsRoomFor(t *testing.T) {
 	})
 }
 
-func TestOtherLinksWhileItRuns(t *testing.T) {
+func TestSetReplacesLinksWhileRunning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := start(t)
 		f.inject("10.58.4.2", "v=1&ready=1&busy=0")
@@ -320,7 +320,7 @@ func (d *deaf) Receive(b []byte) (int, netip.AddrPort, error) {
 	return d.Transport.Receive(b)
 }
 
-func TestNetworkThatIsDownForAWhile(t *testing.T) {
+func TestTemporaryNetworkOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := start(t)
 		d := &deaf{Transport: f.transport(), down: true}

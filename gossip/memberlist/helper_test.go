@@ -141,7 +141,7 @@ func (n *node) hasHeard(text string, from *node) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, h := range n.heard {
-		if h == fmt.Sprintf("%s from %v", text, from.beatsAt()) {
+		if h == fmt.Sprintf("%s from %v", text, from.beatListenAddr()) {
 			return true
 		}
 	}
@@ -150,7 +150,7 @@ func (n *node) hasHeard(text string, from *node) bool {
 
 // kill ends a node as a power cut would: nobody is told.
 func (n *node) kill() {
-	n.heir.Store(true) // Close does not say good-bye then
+	n.hasSuccessor.Store(true) // Close does not say good-bye then
 	_ = n.Close()
 	<-n.ended
 }

@@ -16,81 +16,81 @@ import (
 //	probe 1 s, time-out 500 ms, 3 others asked, TCP tried as well; dead after 4 to 24 s, log10 of the members more
 //	gossip to 3 members every 200 ms; the whole state every 30 s, more seldom above 32 members, to one by TCP
 const (
-	// packetSize is what the library fills a datagram with, at most. Like a beat it fits the smallest MTU of IPv6, which
+	// udpBufferSize is what the library fills a datagram with, at most. Like a beat it fits the smallest MTU of IPv6, which
 	// tunnels of clouds come near to.
-	packetSize = wire.MaxDatagram - 16
-	// streamTime is how long a connection may be silent. It was made by then, see dialTime.
-	streamTime = 10 * time.Second
-	// queueSize is how many messages of each kind wait; there are many where a large cluster starts.
-	queueSize = 4096
-	// leaveTime is how long we wait until a member has heard that we leave.
-	leaveTime = 2 * time.Second
+	udpBufferSize = wire.MaxDatagram - 16
+	// streamTimeout is how long a connection may be silent. It was made by then, see dialTime.
+	streamTimeout = 10 * time.Second
+	// handoffQueueDepth is how many messages of each kind wait; there are many where a large cluster starts.
+	handoffQueueDepth = 4096
+	// leaveTimeout is how long we wait until a member has heard that we leave.
+	leaveTimeout = 2 * time.Second
 )
 
-// engine is one instance of the library.
-type engine struct {
-	link    *link
-	roster  *roster
-	list    *hashicorp.Memberlist
-	ring    *hashicorp.Keyring
-	sealing sealing
-	begun   time.Time
+// instance is one instance of the library.
+type instance struct {
+	transport  *libraryTransport
+	roster     *roster
+	list       *hashicorp.Memberlist
+	keyring    *hashicorp.Keyring
+	encryption encryptionConfig
+	startedAt  time.Time
 }
 
-// sealing is what the library has of a keyring.
-type sealing struct {
-	keys     [][]byte // the first one encrypts
-	incoming bool     // all that comes in must be encrypted
-	outgoing bool     // what leaves is
+// encryptionConfig is what the library has of a keyring.
+type encryptionConfig struct {
+	keys            [][]byte // the first one encrypts
+	verifyIncoming  bool     // all that comes in must be encrypted
+	encryptOutgoing bool     // what leaves is
 }
 
-func sealingOf(k *wire.Keyring) sealing {
+func newEncryptionConfig(k *wire.Keyring) encryptionConfig {
 	primary, keys := k.MemberlistKeys()
 	if primary != nil {
 		keys = slices.DeleteFunc(keys, func(key []byte) bool { return bytes.Equal(key, primary) })
 		keys = slices.Insert(keys, 0, primary)
 	}
-	return sealing{keys: keys, incoming: k.Mode() == wire.Enforce, outgoing: k.Sealing() != 0}
+	return encryptionConfig{keys: keys, verifyIncoming: k.Mode() == wire.Enforce, encryptOutgoing: k.Sealing() != 0}
 }
 
-// newEngine starts the library.
-func (t *Transport) newEngine(s sealing) (*engine, error) {
+// newInstance starts the library.
+func (t *Transport) newInstance(s encryptionConfig) (*instance, error) {
 	ring := &hashicorp.Keyring{}
 	for _, key := range s.keys {
 		if err := ring.AddKey(key); err != nil {
 			return nil, fmt.Errorf("memberlist: add key: %w", err)
 		}
 	}
-	e := &engine{
-		link: newLink(t), roster: newRoster(t.self, t.cfg.BeatPort, t.accepts), ring: ring, sealing: s, begun: time.Now(),
+	inst := &instance{
+		transport: newLibraryTransport(t), roster: newRoster(t.selfName, t.cfg.BeatPort, t.acceptsAddr), keyring: ring, encryption: s, startedAt: time.Now(),
 	}
 	cfg := hashicorp.DefaultLANConfig()
-	cfg.Name, cfg.Label = t.self, t.label
-	cfg.Transport = e.link
+	cfg.Name, cfg.Label = t.selfName, t.label
+	cfg.Transport = inst.transport
 	cfg.BindAddr, cfg.BindPort = t.cfg.Bind.Addr().String(), int(t.cfg.Bind.Port())
 	cfg.AdvertiseAddr, cfg.AdvertisePort = t.cfg.Advertise.Addr().String(), int(t.cfg.Advertise.Port())
-	cfg.Keyring, cfg.GossipVerifyIncoming, cfg.GossipVerifyOutgoing = ring, s.incoming, s.outgoing
-	cfg.Delegate, cfg.Events, cfg.Alive = e.roster, e.roster, e.roster
+	cfg.Keyring, cfg.GossipVerifyIncoming, cfg.GossipVerifyOutgoing = ring, s.verifyIncoming, s.encryptOutgoing
+	cfg.Delegate, cfg.Events, cfg.Alive = inst.roster, inst.roster, inst.roster
 	// CIDRsAllowed is left alone: it covers only what is said of live members, an empty list allows everybody, and it cannot
 	// be changed. Transport and roster check all that it would, and more.
 	cfg.CIDRsAllowed = nil
 	cfg.EnableCompression = false // what is compressed is not taken, see guard
-	cfg.UDPBufferSize, cfg.TCPTimeout, cfg.HandoffQueueDepth = packetSize, streamTime, queueSize
+	cfg.UDPBufferSize, cfg.TCPTimeout, cfg.HandoffQueueDepth = udpBufferSize, streamTimeout, handoffQueueDepth
 	cfg.DNSConfigPath = "" // names are looked up by us
-	cfg.Logger = t.voice.library()
+	cfg.Logger = t.throttledLog.stdLogger()
 	var err error
-	if e.list, err = hashicorp.Create(cfg); err != nil {
-		_ = e.link.Shutdown()
+	if inst.list, err = hashicorp.Create(cfg); err != nil {
+		_ = inst.transport.Shutdown()
 		return nil, fmt.Errorf("memberlist: start: %w", err)
 	}
-	return e, nil
+	return inst, nil
 }
 
-// rekey takes other keys over while the library runs, and reports whether it could. It can learn keys and change the one that
+// tryUpdateKeys takes other keys over while the library runs, and reports whether it could. It can learn keys and change the one that
 // encrypts. It cannot forget one while somebody may be reading them, nor change whether it encrypts.
-func (e *engine) rekey(s sealing) bool {
-	old := e.sealing
-	if s.incoming != old.incoming || s.outgoing != old.outgoing || len(s.keys) == 0 {
+func (inst *instance) tryUpdateKeys(s encryptionConfig) bool {
+	old := inst.encryption
+	if s.verifyIncoming != old.verifyIncoming || s.encryptOutgoing != old.encryptOutgoing || len(s.keys) == 0 {
 		return false
 	}
 	for _, key := range old.keys {
@@ -99,20 +99,20 @@ func (e *engine) rekey(s sealing) bool {
 		}
 	}
 	for _, key := range s.keys {
-		if e.ring.AddKey(key) != nil {
+		if inst.keyring.AddKey(key) != nil {
 			return false
 		}
 	}
-	if e.ring.UseKey(s.keys[0]) != nil {
+	if inst.keyring.UseKey(s.keys[0]) != nil {
 		return false
 	}
-	e.sealing = s
+	inst.encryption = s
 	return true
 }
 
 // leave tells the others that we go, if there are any.
-func (e *engine) leave() error { return e.list.Leave(leaveTime) }
+func (inst *instance) leave() error { return inst.list.Leave(leaveTimeout) }
 
 // shutdown ends the library. What waits for an answer to a probe in it may take a few seconds more to end; it does nothing
 // then.
-func (e *engine) shutdown() { _ = e.list.Shutdown() } // that of a link returns no error
+func (inst *instance) shutdown() { _ = inst.list.Shutdown() } // that of a link returns no error

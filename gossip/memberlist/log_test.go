@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestVoice(t *testing.T) {
+func TestLibraryLogLines(t *testing.T) {
 	for _, c := range []struct {
 		name, line string
 		want       string // a part of what is logged; "" if it is nothing
@@ -24,8 +24,8 @@ func TestVoice(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var l logged
-			v := newVoice(l.logger())
-			v.library().Print(c.line)
+			v := newThrottledLogger(l.logger())
+			v.stdLogger().Print(c.line)
 			if !strings.Contains(l.String(), c.want) {
 				t.Errorf("got %s, want %s", l.String(), c.want)
 			}
@@ -33,32 +33,32 @@ func TestVoice(t *testing.T) {
 	}
 	t.Run("a line that is long", func(t *testing.T) {
 		var l logged
-		newVoice(l.logger()).library().Print("[ERR] memberlist: " + strings.Repeat("x", 10000))
-		if n := len(l.String()); n > 2*maxLine {
+		newThrottledLogger(l.logger()).stdLogger().Print("[ERR] memberlist: " + strings.Repeat("x", 10000))
+		if n := len(l.String()); n > 2*maxLogLineBytes {
 			t.Errorf("%d bytes are logged", n)
 		}
 	})
 }
 
-func TestVoiceIsSeldom(t *testing.T) {
+func TestWarningsAreThrottled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l logged
-		v := newVoice(l.logger())
+		v := newThrottledLogger(l.logger())
 		for i := range 1000 {
-			v.library().Printf("[ERR] memberlist: trouble %d", i)
+			v.stdLogger().Printf("[ERR] memberlist: trouble %d", i)
 		}
 		if n := strings.Count(l.String(), "\n"); n != 1 {
 			t.Errorf("%d lines at once", n)
 		}
-		time.Sleep(warnEvery)
+		time.Sleep(warnInterval)
 		v.warn("another one")
 		if !strings.Contains(l.String(), `msg="another one" other_warnings=999`) {
 			t.Errorf("it does not tell of the others: %s", l.String())
 		}
-		time.Sleep(warnEvery)
+		time.Sleep(warnInterval)
 		v.muted.Store(true)
 		v.warn("too late")
-		v.library().Print("[ERR] memberlist: too late")
+		v.stdLogger().Print("[ERR] memberlist: too late")
 		if strings.Contains(l.String(), "too late") {
 			t.Error("it speaks after its end")
 		}

@@ -32,69 +32,69 @@ const (
 	errorMsg        = 13
 	labelMsg        = 244
 
-	encryptedVersion = 1  // of AES-GCM without padding, the only one that version 2 of the protocol writes
-	encryptedExtra   = 29 // bytes of version, nonce and tag
+	encryptedVersion   = 1  // of AES-GCM without padding, the only one that version 2 of the protocol writes
+	encryptionOverhead = 29 // bytes of version, nonce and tag
 )
 
 // Bounds of what comes in. A cluster of MaxMembers members, and as many that are dead, fits a stream.
 const (
-	maxPacket      = 2048 // bytes; ours have at most 1,200
-	maxStream      = 8 << 20
-	maxStreamNodes = maxKnown + maxKnown/8
-	maxStreamHead  = 256 // bytes in which its header must end
+	maxPacketBytes       = 2048 // bytes; ours have at most 1,200
+	maxStreamBytes       = 8 << 20
+	maxStreamNodes       = maxKnownMembers + maxKnownMembers/8
+	maxStreamHeaderBytes = 256 // bytes in which its header must end
 )
 
-// guard says what may pass. The zero value is for a cluster without keys.
-type guard struct {
-	label     string
-	encrypted bool // all that comes in must be
+// messageFilter says what may pass. The zero value is for a cluster without keys.
+type messageFilter struct {
+	label             string
+	requireEncryption bool // all that comes in must be
 }
 
 // Reasons for what does not pass.
 var (
-	errCluster   = errors.New("message is from another cluster")
-	errPlain     = errors.New("message is not encrypted; check that the sender has the keys")
-	errKind      = errors.New("unexpected message type")
-	errTruncated = errors.New("message is truncated")
-	errTooMuch   = fmt.Errorf("message is larger than %d bytes", maxStream)
+	errWrongCluster   = errors.New("message is from another cluster")
+	errNotEncrypted   = errors.New("message is not encrypted; check that the sender has the keys")
+	errMessageType    = errors.New("unexpected message type")
+	errTruncated      = errors.New("message is truncated")
+	errStreamTooLarge = fmt.Errorf("message is larger than %d bytes", maxStreamBytes)
 )
 
-// labelOf stands for the name of a cluster. It says nothing about it to somebody who does not know it.
-func labelOf(cluster string) string {
+// clusterLabel stands for the name of a cluster. It says nothing about it to somebody who does not know it.
+func clusterLabel(cluster string) string {
 	h := wire.HashCluster(cluster)
 	return fmt.Sprintf("backhand-%x", h[:])
 }
 
-// packet returns why a datagram may not pass, or nil.
-func (g guard) packet(b []byte) error {
-	head := 2 + len(g.label)
+// checkPacket returns why a datagram may not pass, or nil.
+func (f messageFilter) checkPacket(b []byte) error {
+	header := 2 + len(f.label)
 	switch {
-	case len(b) > maxPacket:
-		return fmt.Errorf("message is larger than %d bytes", maxPacket)
+	case len(b) > maxPacketBytes:
+		return fmt.Errorf("message is larger than %d bytes", maxPacketBytes)
 	case len(b) < 2 || b[0] != labelMsg:
-		return errKind
-	case int(b[1]) != len(g.label) || len(b) < head || string(b[2:head]) != g.label:
-		return errCluster
-	case len(b) == head:
+		return errMessageType
+	case int(b[1]) != len(f.label) || len(b) < header || string(b[2:header]) != f.label:
+		return errWrongCluster
+	case len(b) == header:
 		return errTruncated
 	}
-	b = b[head:]
-	if g.encrypted {
-		if b[0] != encryptedVersion || len(b) <= encryptedExtra {
-			return errPlain
+	b = b[header:]
+	if f.requireEncryption {
+		if b[0] != encryptedVersion || len(b) <= encryptionOverhead {
+			return errNotEncrypted
 		}
 		return nil
 	}
-	return plainPacket(b)
+	return checkPlaintextPacket(b)
 }
 
-// plainPacket checks what may be without encryption: single messages, or several in one, with a checksum or without.
-func plainPacket(b []byte) error {
+// checkPlaintextPacket checks what may be without encryption: single messages, or several in one, with a checksum or without.
+func checkPlaintextPacket(b []byte) error {
 	if b[0] == crcMsg && len(b) > 5 {
 		b = b[5:]
 	}
 	if b[0] != compoundMsg {
-		return plainMessage(b)
+		return checkPlaintextMessage(b)
 	}
 	if len(b) < 2 {
 		return errTruncated
@@ -110,7 +110,7 @@ func plainPacket(b []byte) error {
 		if size == 0 || size > len(rest) {
 			return errTruncated
 		}
-		if err := plainMessage(rest[:size]); err != nil {
+		if err := checkPlaintextMessage(rest[:size]); err != nil {
 			return err
 		}
 		rest = rest[size:]
@@ -118,57 +118,57 @@ func plainPacket(b []byte) error {
 	return nil
 }
 
-func plainMessage(b []byte) error {
+func checkPlaintextMessage(b []byte) error {
 	switch b[0] {
 	case pingMsg, indirectPingMsg, ackMsg, suspectMsg, aliveMsg, deadMsg, nackMsg:
 		return nil
 	}
-	return errKind
+	return errMessageType
 }
 
-// guardedStream is a connection whose head was looked at, and that ends where it has brought too much.
-type guardedStream struct {
+// filteredConn is a connection whose head was looked at, and that ends where it has brought too much.
+type filteredConn struct {
 	net.Conn
-	guard   guard
-	labeled bool // the other side began it, so it begins with the label
-	checked bool
-	head    []byte // read, and not yet handed on
-	left    int    // bytes that may follow
+	filter        messageFilter
+	expectLabel   bool // the other side began it, so it begins with the label
+	headerChecked bool
+	unreadHeader  []byte // read, and not yet handed on
+	bytesLeft     int    // bytes that may follow
 }
 
 // Read implements [net.Conn]. One goroutine at a time may call it.
-func (s *guardedStream) Read(b []byte) (int, error) {
-	if !s.checked {
-		s.checked = true
-		head, err := s.guard.stream(s.Conn, s.labeled)
+func (s *filteredConn) Read(b []byte) (int, error) {
+	if !s.headerChecked {
+		s.headerChecked = true
+		header, err := s.filter.readStreamHeader(s.Conn, s.expectLabel)
 		if err != nil {
 			return 0, err
 		}
-		s.head, s.left = head, maxStream-len(head)
+		s.unreadHeader, s.bytesLeft = header, maxStreamBytes-len(header)
 	}
-	if len(s.head) > 0 {
-		n := copy(b, s.head)
-		s.head = s.head[n:]
+	if len(s.unreadHeader) > 0 {
+		n := copy(b, s.unreadHeader)
+		s.unreadHeader = s.unreadHeader[n:]
 		return n, nil
 	}
-	if s.left <= 0 {
-		return 0, errTooMuch
+	if s.bytesLeft <= 0 {
+		return 0, errStreamTooLarge
 	}
-	n, err := s.Conn.Read(b[:min(len(b), s.left)])
-	s.left -= n
+	n, err := s.Conn.Read(b[:min(len(b), s.bytesLeft)])
+	s.bytesLeft -= n
 	return n, err
 }
 
-// stream reads the head of a stream and returns it, or why it may not pass.
-func (g guard) stream(r io.Reader, labeled bool) ([]byte, error) {
-	t := tape{r: io.LimitReader(r, maxStreamHead)}
+// readStreamHeader reads the head of a readStreamHeader and returns it, or why it may not pass.
+func (f messageFilter) readStreamHeader(r io.Reader, labeled bool) ([]byte, error) {
+	t := recordingReader{r: io.LimitReader(r, maxStreamHeaderBytes)}
 	if labeled {
-		label := make([]byte, 2+len(g.label))
+		label := make([]byte, 2+len(f.label))
 		if _, err := io.ReadFull(&t, label); err != nil {
 			return nil, err
 		}
-		if label[0] != labelMsg || int(label[1]) != len(g.label) || string(label[2:]) != g.label {
-			return nil, errCluster
+		if label[0] != labelMsg || int(label[1]) != len(f.label) || string(label[2:]) != f.label {
+			return nil, errWrongCluster
 		}
 	}
 	kind, err := t.ReadByte()
@@ -176,70 +176,70 @@ func (g guard) stream(r io.Reader, labeled bool) ([]byte, error) {
 	case err != nil:
 		return nil, err
 	case kind == encryptMsg:
-		err = encryptedHead(&t)
-	case g.encrypted:
-		err = errPlain
+		err = checkEncryptedHeader(&t)
+	case f.requireEncryption:
+		err = errNotEncrypted
 	case kind == pushPullMsg:
-		err = stateHead(&t)
+		err = checkPushPullHeader(&t)
 	case kind != pingMsg && kind != ackMsg && kind != errorMsg:
-		err = errKind
+		err = errMessageType
 	}
 	if err != nil {
 		return nil, err
 	}
-	return t.read, nil
+	return t.recorded, nil
 }
 
-// encryptedHead reads the length of what is encrypted. The library would stumble over nothing in it.
-func encryptedHead(t *tape) error {
+// checkEncryptedHeader reads the length of what is encrypted. The library would stumble over nothing in it.
+func checkEncryptedHeader(t *recordingReader) error {
 	var size [4]byte
 	if _, err := io.ReadFull(t, size[:]); err != nil {
 		return err
 	}
 	switch n := binary.BigEndian.Uint32(size[:]); {
-	case n <= encryptedExtra:
+	case n <= encryptionOverhead:
 		return errTruncated
-	case n > maxStream:
-		return errTooMuch
+	case n > maxStreamBytes:
+		return errStreamTooLarge
 	}
 	version, err := t.ReadByte()
 	if err == nil && version != encryptedVersion {
-		err = errKind
+		err = errMessageType
 	}
 	return err
 }
 
-// stateHead reads how many members a node tells of, for which the library would make room at once.
-func stateHead(t *tape) error {
-	var head struct {
+// checkPushPullHeader reads how many members a node tells of, for which the library would make room at once.
+func checkPushPullHeader(t *recordingReader) error {
+	var header struct {
 		Nodes, UserStateLen int
 		Join                bool
 	}
-	if err := codec.NewDecoder(t, &codec.MsgpackHandle{}).Decode(&head); err != nil {
+	if err := codec.NewDecoder(t, &codec.MsgpackHandle{}).Decode(&header); err != nil {
 		return fmt.Errorf("message header: %w", err)
 	}
-	if head.Nodes < 0 || head.Nodes > maxStreamNodes {
-		return fmt.Errorf("invalid member count %d", head.Nodes)
+	if header.Nodes < 0 || header.Nodes > maxStreamNodes {
+		return fmt.Errorf("invalid member count %d", header.Nodes)
 	}
-	if head.UserStateLen != 0 {
-		return errKind
+	if header.UserStateLen != 0 {
+		return errMessageType
 	}
 	return nil
 }
 
-// tape keeps what was read from a reader.
-type tape struct {
-	r    io.Reader
-	read []byte
+// recordingReader keeps what was read from a reader.
+type recordingReader struct {
+	r        io.Reader
+	recorded []byte
 }
 
-func (t *tape) Read(b []byte) (int, error) {
+func (t *recordingReader) Read(b []byte) (int, error) {
 	n, err := t.r.Read(b)
-	t.read = append(t.read, b[:n]...)
+	t.recorded = append(t.recorded, b[:n]...)
 	return n, err
 }
 
-func (t *tape) ReadByte() (byte, error) {
+func (t *recordingReader) ReadByte() (byte, error) {
 	var b [1]byte
 	if _, err := io.ReadFull(t, b[:]); err != nil {
 		return 0, err

@@ -33,7 +33,7 @@ func sealed(size int) []byte {
 	return b
 }
 
-func TestGuardPacket(t *testing.T) {
+func TestFilterPacket(t *testing.T) {
 	other := labeled(pingMsg)
 	other[5]++
 	crc := func(b []byte) []byte { return append([]byte{crcMsg, 1, 2, 3, 4}, b...) }
@@ -48,7 +48,7 @@ func TestGuardPacket(t *testing.T) {
 		{"several in one", labeled(compound([]byte{pingMsg, 1}, []byte{deadMsg, 2})...), true, false},
 		{"several with a checksum", labeled(crc(compound([]byte{pingMsg, 1}, []byte{deadMsg, 2}))...), true, false},
 		{"what is encrypted", labeled(sealed(60)...), true, true},
-		{"what is too short to be encrypted", labeled(sealed(encryptedExtra)...), true, false},
+		{"what is too short to be encrypted", labeled(sealed(encryptionOverhead)...), true, false},
 		{"what is encrypted with padding, of old", labeled(make([]byte, 60)...), true, false},
 		{"nothing", nil, false, false},
 		{"only the label", labeled(), false, false},
@@ -67,13 +67,13 @@ func TestGuardPacket(t *testing.T) {
 		{"several, without lengths", labeled(compoundMsg, 200, 0, 0), false, false},
 		{"several, without a number", labeled(compoundMsg), false, false},
 		{"several, one of them empty", labeled(compound(nil)...), false, false},
-		{"what is too long", labeled(append(sealed(60), make([]byte, maxPacket)...)...), false, false},
+		{"what is too long", labeled(append(sealed(60), make([]byte, maxPacketBytes)...)...), false, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if err := (guard{label: testLabel}).packet(c.packet); (err == nil) != c.mayPlain {
+			if err := (messageFilter{label: testLabel}).checkPacket(c.packet); (err == nil) != c.mayPlain {
 				t.Errorf("without encryption: %v", err)
 			}
-			if err := (guard{label: testLabel, encrypted: true}).packet(c.packet); (err == nil) != c.maySealed {
+			if err := (messageFilter{label: testLabel, requireEncryption: true}).checkPacket(c.packet); (err == nil) != c.maySealed {
 				t.Errorf("where all must be encrypted: %v", err)
 			}
 		})
@@ -103,7 +103,7 @@ func encrypted(size uint32) []byte {
 	return append(binary.BigEndian.AppendUint32([]byte{encryptMsg}, size), encryptedVersion, 1, 2, 3)
 }
 
-func TestGuardStream(t *testing.T) {
+func TestFilterStream(t *testing.T) {
 	for _, c := range []struct {
 		name                string
 		head                []byte
@@ -118,9 +118,9 @@ func TestGuardStream(t *testing.T) {
 		{"its answer", []byte{ackMsg, 0x80}, true, false},
 		{"an error", []byte{errorMsg, 0x80}, true, false},
 		{"what is encrypted", encrypted(3000), true, true},
-		{"what is encrypted and as large as may be", encrypted(maxStream), true, true},
-		{"what is encrypted and larger", encrypted(maxStream + 1), false, false},
-		{"nothing, encrypted", encrypted(encryptedExtra), false, false},
+		{"what is encrypted and as large as may be", encrypted(maxStreamBytes), true, true},
+		{"what is encrypted and larger", encrypted(maxStreamBytes + 1), false, false},
+		{"nothing, encrypted", encrypted(encryptionOverhead), false, false},
 		{"what is encrypted with padding, of old", []byte{encryptMsg, 0, 0, 1, 0, 0, 1, 2}, false, false},
 		{"compressed", []byte{9, 0x80}, false, false},
 		{"a message for programs", []byte{8, 0x80}, false, false},
@@ -135,14 +135,14 @@ func TestGuardStream(t *testing.T) {
 				if fromThem {
 					stream = labeled(c.head...)
 				}
-				head, err := guard{label: testLabel}.stream(bytes.NewReader(stream), fromThem)
+				head, err := messageFilter{label: testLabel}.readStreamHeader(bytes.NewReader(stream), fromThem)
 				if (err == nil) != c.mayPlain {
 					t.Errorf("without encryption: %v", err)
 				}
 				if err == nil && !bytes.HasPrefix(stream, head) {
 					t.Errorf("it was read as %x, of %x", head, stream)
 				}
-				_, err = guard{label: testLabel, encrypted: true}.stream(bytes.NewReader(stream), fromThem)
+				_, err = messageFilter{label: testLabel, requireEncryption: true}.readStreamHeader(bytes.NewReader(stream), fromThem)
 				if (err == nil) != c.maySealed {
 					t.Errorf("where all must be encrypted: %v", err)
 				}
@@ -152,8 +152,8 @@ func TestGuardStream(t *testing.T) {
 	t.Run("another cluster", func(t *testing.T) {
 		other := labeled(state(t, 3, 0)...)
 		other[5]++
-		if _, err := (guard{label: testLabel}).stream(bytes.NewReader(other), true); !errors.Is(err, errCluster) {
-			t.Errorf("got %v, want %v", err, errCluster)
+		if _, err := (messageFilter{label: testLabel}).readStreamHeader(bytes.NewReader(other), true); !errors.Is(err, errWrongCluster) {
+			t.Errorf("got %v, want %v", err, errWrongCluster)
 		}
 	})
 }
@@ -172,13 +172,13 @@ func (e *endless) Read(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func TestStreamEnds(t *testing.T) {
-	s := guardedStream{
-		Conn: &endless{head: bytes.NewReader(labeled(state(t, 3, 0)...))}, guard: guard{label: testLabel}, labeled: true,
+func TestStreamSizeLimit(t *testing.T) {
+	s := filteredConn{
+		Conn: &endless{head: bytes.NewReader(labeled(state(t, 3, 0)...))}, filter: messageFilter{label: testLabel}, expectLabel: true,
 	}
 	n, err := io.Copy(io.Discard, &s)
-	if !errors.Is(err, errTooMuch) || n != maxStream {
-		t.Errorf("%d bytes and %v, want %d and %v", n, err, maxStream, errTooMuch)
+	if !errors.Is(err, errStreamTooLarge) || n != maxStreamBytes {
+		t.Errorf("%d bytes and %v, want %d and %v", n, err, maxStreamBytes, errStreamTooLarge)
 	}
 }
 
@@ -189,7 +189,7 @@ func FuzzPacket(f *testing.F) {
 	f.Add(labeled(append([]byte{crcMsg, 1, 2, 3, 4}, compound([]byte{aliveMsg})...)...))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		before := bytes.Clone(b)
-		plain, all := (guard{label: testLabel}).packet(b), (guard{label: testLabel, encrypted: true}).packet(b)
+		plain, all := (messageFilter{label: testLabel}).checkPacket(b), (messageFilter{label: testLabel, requireEncryption: true}).checkPacket(b)
 		if !bytes.Equal(b, before) {
 			t.Error("it was changed")
 		}
@@ -208,7 +208,7 @@ func FuzzStream(f *testing.F) {
 	f.Add(labeled(pingMsg))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r := bytes.NewReader(b)
-		head, err := guard{label: testLabel}.stream(r, true)
+		head, err := messageFilter{label: testLabel}.readStreamHeader(r, true)
 		if err != nil {
 			return
 		}
@@ -216,7 +216,7 @@ func FuzzStream(f *testing.F) {
 		if !bytes.Equal(append(head, rest...), b) {
 			t.Error("what was looked at is not what came")
 		}
-		if len(head) > maxStreamHead {
+		if len(head) > maxStreamHeaderBytes {
 			t.Errorf("%d bytes were looked at", len(head))
 		}
 	})

@@ -42,13 +42,13 @@ func parseMeta(b []byte) (beatPort uint16, err error) {
 
 // member is what we know of one from memberlist.
 type member struct {
-	name  string         // its address, as nameOf has it
-	beats netip.AddrPort // where its beats go
+	name     string         // its address, as nameOf has it
+	beatAddr netip.AddrPort // where its beats go
 }
 
-// nameOf returns the name of the member that memberlist reaches at this address. As the name says nothing else, two members
+// memberName returns the name of the member that memberlist reaches at this address. As the name says nothing else, two members
 // never have the same one, a host keeps its own over restarts, and nobody can take that of another.
-func nameOf(addr netip.AddrPort) string { return addr.String() }
+func memberName(addr netip.AddrPort) string { return addr.String() }
 
 // parseMember checks what is said of a member, by whomever.
 func parseMember(n *hashicorp.Node) (member, error) {
@@ -60,12 +60,12 @@ func parseMember(n *hashicorp.Node) (member, error) {
 	if n.Port == 0 || !gossip.IsHostAddr(addr) {
 		return member{}, fmt.Errorf("node address %v port %d is not a valid host address", addr, n.Port)
 	}
-	if want := nameOf(netip.AddrPortFrom(addr, n.Port)); n.Name != want {
+	if want := memberName(netip.AddrPortFrom(addr, n.Port)); n.Name != want {
 		return member{}, fmt.Errorf("node name is %.64q, want its address %s", n.Name, want)
 	}
 	port, err := parseMeta(n.Meta)
 	if err != nil {
 		return member{}, err
 	}
-	return member{name: n.Name, beats: netip.AddrPortFrom(addr, port)}, nil
+	return member{name: n.Name, beatAddr: netip.AddrPortFrom(addr, port)}, nil
 }

@@ -50,7 +50,7 @@ func TestParseMember(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			m, err := parseMember(&c.node)
-			got := m.beats.String()
+			got := m.beatAddr.String()
 			if err != nil {
 				got = err.Error()
 			}
@@ -78,7 +78,7 @@ func FuzzMember(f *testing.F) {
 			return
 		}
 		at, err := netip.ParseAddrPort(name)
-		if err != nil || m.name != name || at.Addr() != m.beats.Addr() || at.Port() != port || port == 0 || m.beats.Port() == 0 ||
+		if err != nil || m.name != name || at.Addr() != m.beatAddr.Addr() || at.Port() != port || port == 0 || m.beatAddr.Port() == 0 ||
 			!gossip.IsHostAddr(at.Addr()) {
 			t.Errorf("%q at %v port %d was taken as %+v (%v)", name, addr, port, m, err)
 		}

@@ -17,45 +17,45 @@ const (
 	MaxMembers   = 16384 // live members
 	MaxAtAddress = 256   // live members with one IP address
 
-	// maxKnown are the members that the library has in mind, live or dead. It forgets the dead when it has looked at each of
+	// maxKnownMembers are the members that the library has in mind, live or dead. It forgets the dead when it has looked at each of
 	// the live ones once, see forgottenAfter.
-	maxKnown = 2 * MaxMembers
+	maxKnownMembers = 2 * MaxMembers
 	// A member that is gone is called again now and then for as long as this, in case that only the network between us was.
-	missedFor = 24 * time.Hour
+	reconnectTimeout = 24 * time.Hour
 )
 
 // roster knows who is a member now. It is what the library tells of changes, by goroutines of its own.
 type roster struct {
-	self   string                // our own name
-	meta   []byte                // what we announce
-	accept func(netip.Addr) bool // whose beats count
-	now    func() time.Time
-	turned chan struct{} // something comes when the first other member has come, or the last has gone
+	selfName         string                // our own name
+	meta             []byte                // what we announce
+	acceptsAddr      func(netip.Addr) bool // whose beats count
+	now              func() time.Time
+	emptinessChanged chan struct{} // something comes when the first other member has come, or the last has gone
 
-	mu      sync.Mutex
-	live    map[string]netip.AddrPort // where beats go, by name
-	gone    map[string]time.Time      // when it went, by name
-	at      map[netip.Addr]int        // live members
-	before  []netip.AddrPort          // where beats went before the library was started anew; they still do
-	targets []netip.AddrPort          // all these, each once
-	stale   bool                      // targets are not right any more
+	mu               sync.Mutex
+	live             map[string]netip.AddrPort // where beats go, by name
+	departedAt       map[string]time.Time      // when it went, by name
+	countByAddr      map[netip.Addr]int        // live members
+	inheritedTargets []netip.AddrPort          // where beats went before the library was started anew; they still do
+	targets          []netip.AddrPort          // all these, each once
+	targetsStale     bool                      // targets are not right any more
 }
 
 func newRoster(self string, beatPort uint16, accept func(netip.Addr) bool) *roster {
 	return &roster{
-		self: self, meta: appendMeta(nil, beatPort), accept: accept, now: time.Now,
-		turned: make(chan struct{}, 1),
-		live:   map[string]netip.AddrPort{}, gone: map[string]time.Time{}, at: map[netip.Addr]int{},
+		selfName: self, meta: appendMeta(nil, beatPort), acceptsAddr: accept, now: time.Now,
+		emptinessChanged: make(chan struct{}, 1),
+		live:             map[string]netip.AddrPort{}, departedAt: map[string]time.Time{}, countByAddr: map[netip.Addr]int{},
 	}
 }
 
 // NotifyAlive is asked before anything that is said of a live member is taken in. Our own start is among it.
 func (r *roster) NotifyAlive(n *hashicorp.Node) error {
 	m, err := parseMember(n)
-	if err != nil || m.name == r.self {
+	if err != nil || m.name == r.selfName {
 		return err
 	}
-	if !r.accept(m.beats.Addr()) {
+	if !r.acceptsAddr(m.beatAddr.Addr()) {
 		return errors.New("node address is outside gossip.accept")
 	}
 	r.mu.Lock()
@@ -63,70 +63,70 @@ func (r *roster) NotifyAlive(n *hashicorp.Node) error {
 	if _, known := r.live[m.name]; known {
 		return nil
 	}
-	return r.room(m)
+	return r.checkLimits(m)
 }
 
-// room returns an error if there is none for one more. It is called with mu held.
-func (r *roster) room(m member) error {
+// checkLimits returns an error if there is none for one more. It is called with mu held.
+func (r *roster) checkLimits(m member) error {
 	if len(r.live) >= MaxMembers {
 		return fmt.Errorf("limit of %d members reached", MaxMembers)
 	}
-	if r.at[m.beats.Addr()] >= MaxAtAddress {
+	if r.countByAddr[m.beatAddr.Addr()] >= MaxAtAddress {
 		return fmt.Errorf("limit of %d members per address reached", MaxAtAddress)
 	}
-	if _, known := r.gone[m.name]; known || len(r.live)+len(r.gone) < maxKnown {
+	if _, known := r.departedAt[m.name]; known || len(r.live)+len(r.departedAt) < maxKnownMembers {
 		return nil
 	}
-	r.forget()
-	if len(r.live)+len(r.gone) >= maxKnown {
-		return fmt.Errorf("limit of %d members within %v reached", maxKnown, r.forgottenAfter())
+	r.pruneDeparted()
+	if len(r.live)+len(r.departedAt) >= maxKnownMembers {
+		return fmt.Errorf("limit of %d members within %v reached", maxKnownMembers, r.deadRetention())
 	}
 	return nil
 }
 
-// forgottenAfter is when the library has surely forgotten one that is dead: it does so when it has probed all the others,
+// deadRetention is when the library has surely forgotten one that is dead: it does so when it has probed all the others,
 // one a second, and then only those that it did not want to tell of it any more.
-func (r *roster) forgottenAfter() time.Duration {
+func (r *roster) deadRetention() time.Duration {
 	return time.Minute + 2*time.Duration(len(r.live))*time.Second
 }
 
-// forget drops those that are gone, and that the library has forgotten.
-func (r *roster) forget() {
-	now, after := r.now(), r.forgottenAfter()
-	for name, at := range r.gone {
+// pruneDeparted drops those that are gone, and that the library has forgotten.
+func (r *roster) pruneDeparted() {
+	now, after := r.now(), r.deadRetention()
+	for name, at := range r.departedAt {
 		if now.Sub(at) >= after {
-			delete(r.gone, name)
+			delete(r.departedAt, name)
 		}
 	}
 }
 
 // NotifyJoin takes in a member that NotifyAlive let pass.
-func (r *roster) NotifyJoin(n *hashicorp.Node) { r.set(n) }
+func (r *roster) NotifyJoin(n *hashicorp.Node) { r.addOrUpdate(n) }
 
 // NotifyUpdate takes in that a member announces something else now.
-func (r *roster) NotifyUpdate(n *hashicorp.Node) { r.set(n) }
+func (r *roster) NotifyUpdate(n *hashicorp.Node) { r.addOrUpdate(n) }
 
-func (r *roster) set(n *hashicorp.Node) {
+func (r *roster) addOrUpdate(n *hashicorp.Node) {
 	m, err := parseMember(n)
-	if err != nil || m.name == r.self {
+	if err != nil || m.name == r.selfName {
 		return // the former was checked by NotifyAlive
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if _, known := r.live[m.name]; !known {
-		r.at[m.beats.Addr()]++
-		delete(r.gone, m.name)
+		r.countByAddr[m.beatAddr.Addr()]++
+		delete(r.departedAt, m.name)
 	}
-	r.live[m.name] = m.beats
-	r.stale = true
+	r.live[m.name] = m.beatAddr
+	r.targetsStale = true
 	if len(r.live) == 1 {
-		r.turn()
+		r.signalEmptinessChanged()
 	}
 }
 
-func (r *roster) turn() {
+func (r *roster) signalEmptinessChanged() {
 	select {
-	case r.turned <- struct{}{}:
+	case r.emptinessChanged <- struct{}{}:
 	default:
 	}
 }
@@ -140,13 +140,13 @@ func (r *roster) NotifyLeave(n *hashicorp.Node) {
 		return
 	}
 	delete(r.live, n.Name)
-	if r.at[beats.Addr()]--; r.at[beats.Addr()] == 0 {
-		delete(r.at, beats.Addr())
+	if r.countByAddr[beats.Addr()]--; r.countByAddr[beats.Addr()] == 0 {
+		delete(r.countByAddr, beats.Addr())
 	}
-	r.gone[n.Name] = r.now()
-	r.stale = true
+	r.departedAt[n.Name] = r.now()
+	r.targetsStale = true
 	if len(r.live) == 0 {
-		r.turn()
+		r.signalEmptinessChanged()
 	}
 }
 
@@ -154,13 +154,13 @@ func (r *roster) NotifyLeave(n *hashicorp.Node) {
 func (r *roster) destinations() []netip.AddrPort {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.stale {
+	if !r.targetsStale {
 		return r.targets
 	}
-	seen := make(map[netip.AddrPort]bool, len(r.live)+len(r.before))
-	targets := make([]netip.AddrPort, 0, len(r.live)+len(r.before))
+	seen := make(map[netip.AddrPort]bool, len(r.live)+len(r.inheritedTargets))
+	targets := make([]netip.AddrPort, 0, len(r.live)+len(r.inheritedTargets))
 	add := func(to netip.AddrPort) {
-		if !seen[to] && r.accept(to.Addr()) {
+		if !seen[to] && r.acceptsAddr(to.Addr()) {
 			seen[to] = true
 			targets = append(targets, to)
 		}
@@ -168,51 +168,51 @@ func (r *roster) destinations() []netip.AddrPort {
 	for _, to := range r.live {
 		add(to)
 	}
-	for _, to := range r.before {
+	for _, to := range r.inheritedTargets {
 		add(to)
 	}
-	r.targets, r.stale = targets, false
+	r.targets, r.targetsStale = targets, false
 	return targets
 }
 
-// refresh has the destinations made anew: others are accepted now.
-func (r *roster) refresh() {
+// invalidateTargets has the destinations made anew: others are accepted now.
+func (r *roster) invalidateTargets() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.stale = true
+	r.targetsStale = true
 }
 
-// succeed takes over from a roster that is not told of anything any more: beats go on to the members of then until settle, and
+// inheritFrom takes over from a roster that is not told of anything any more: beats go on to the members of then until settle, and
 // all are called.
-func (r *roster) succeed(old *roster) {
+func (r *roster) inheritFrom(old *roster) {
 	before := old.destinations()
 	old.mu.Lock()
 	defer old.mu.Unlock()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.before, r.stale = before, true
+	r.inheritedTargets, r.targetsStale = before, true
 	for name := range old.live {
-		r.gone[name] = r.now()
+		r.departedAt[name] = r.now()
 	}
-	maps.Copy(r.gone, old.gone)
+	maps.Copy(r.departedAt, old.departedAt)
 }
 
-// settle says that the library has met others again, and knows who is alive.
-func (r *roster) settle() {
+// dropInheritedTargets says that the library has met others again, and knows who is alive.
+func (r *roster) dropInheritedTargets() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.before, r.stale = nil, true
+	r.inheritedTargets, r.targetsStale = nil, true
 }
 
-// carries reports whether beats still go to the members of before settle.
-func (r *roster) carries() bool {
+// hasInheritedTargets reports whether beats still go to the members of before settle.
+func (r *roster) hasInheritedTargets() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return len(r.before) > 0
+	return len(r.inheritedTargets) > 0
 }
 
-// count returns how many live members there are beside us.
-func (r *roster) count() int {
+// liveCount returns how many live members there are beside us.
+func (r *roster) liveCount() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.live)
@@ -226,18 +226,18 @@ func (r *roster) isLive(name string) bool {
 	return live
 }
 
-// missed returns how many members are gone and may come back, and some of them by chance.
-func (r *roster) missed(most int) (all int, some []string) {
+// sampleDeparted returns how many members are gone and may come back, and some of them by chance.
+func (r *roster) sampleDeparted(limit int) (total int, sample []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	names := make([]string, 0, len(r.gone))
-	for name, at := range r.gone {
-		if r.now().Sub(at) < missedFor {
+	names := make([]string, 0, len(r.departedAt))
+	for name, at := range r.departedAt {
+		if r.now().Sub(at) < reconnectTimeout {
 			names = append(names, name)
 		}
 	}
 	rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
-	return len(names), names[:min(len(names), most)]
+	return len(names), names[:min(len(names), limit)]
 }
 
 // NodeMeta returns what we announce.

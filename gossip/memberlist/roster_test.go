@@ -46,7 +46,7 @@ func (r *roster) sorted() string {
 	return strings.Join(all, " ")
 }
 
-func TestRosterSendsToTheLive(t *testing.T) {
+func TestRosterTargetsLiveMembers(t *testing.T) {
 	r, _ := testRoster()
 	check := func(when, want string) {
 		t.Helper()
@@ -76,8 +76,8 @@ func TestRosterSendsToTheLive(t *testing.T) {
 	if err := r.alive(nodeAt("192.0.2.9:4446")); err == nil {
 		t.Error("a member outside of gossip.accept was taken in")
 	}
-	r.accept = func(a netip.Addr) bool { return a != netip.MustParseAddr("10.0.0.3") }
-	r.refresh()
+	r.acceptsAddr = func(a netip.Addr) bool { return a != netip.MustParseAddr("10.0.0.3") }
+	r.invalidateTargets()
 	check("one that is not accepted any more", "10.0.0.2:9000")
 }
 
@@ -117,7 +117,7 @@ func TestRosterIsBounded(t *testing.T) {
 	})
 	t.Run("the dead, until the library has forgotten them", func(t *testing.T) {
 		r, now := testRoster()
-		for i := range maxKnown {
+		for i := range maxKnownMembers {
 			n := nodeAt(fmt.Sprintf("10.%d.%d.%d:4446", 1+i>>16, i>>8&255, i&255))
 			if err := r.alive(n); err != nil {
 				t.Fatalf("member %d: %v", i, err)
@@ -146,34 +146,34 @@ func TestRosterAfterARestart(t *testing.T) {
 	}
 	old.NotifyLeave(nodeAt("10.0.0.4:4446"))
 	r, _ := testRoster()
-	r.succeed(old)
+	r.inheritFrom(old)
 	if got, want := r.sorted(), "10.0.0.2:4447 10.0.0.3:4447"; got != want {
 		t.Errorf("beats go to %q, want %q", got, want)
 	}
-	if r.count() != 0 {
+	if r.liveCount() != 0 {
 		t.Error("it takes them for live, and asks nobody")
 	}
-	if n, some := r.missed(10); n != 3 || len(some) != 3 {
+	if n, some := r.sampleDeparted(10); n != 3 || len(some) != 3 {
 		t.Errorf("%d are called, want all 3", n)
 	}
 	if err := r.alive(nodeAt("10.0.0.2:4446")); err != nil {
 		t.Fatal(err)
 	}
-	r.settle()
+	r.dropInheritedTargets()
 	if got, want := r.sorted(), "10.0.0.2:4447"; got != want {
 		t.Errorf("once it has met somebody, beats go to %q, want %q", got, want)
 	}
-	*now = now.Add(missedFor)
-	if n, _ := old.missed(10); n != 0 {
+	*now = now.Add(reconnectTimeout)
+	if n, _ := old.sampleDeparted(10); n != 0 {
 		t.Errorf("%d are still called a day later", n)
 	}
 }
 
-func TestRosterTellsOfATurn(t *testing.T) {
+func TestRosterSignalsFirstJoinAndLastLeave(t *testing.T) {
 	r, _ := testRoster()
 	turned := func() bool {
 		select {
-		case <-r.turned:
+		case <-r.emptinessChanged:
 			return true
 		default:
 			return false

@@ -13,52 +13,52 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// receiveBuffer is how many bytes the kernel is asked to keep while we are busy: of beats some 8,000.
-const receiveBuffer = 4 << 20
+// receiveBufferSize is how many bytes the kernel is asked to keep while we are busy: of beats some 8,000.
+const receiveBufferSize = 4 << 20
 
-// open opens the three sockets: memberlist has datagrams and connections on one port, beats come on another. Those that the
+// openSockets opens the three sockets: memberlist has datagrams and connections on one port, beats come on another. Those that the
 // transport before has at the same address are shared with it until it is closed.
-func (t *Transport) open() error {
+func (t *Transport) openSockets() error {
 	var shared Transport // whose sockets are those to share
 	if b := t.cfg.Before; b != nil && b.cfg.Bind == t.cfg.Bind {
-		shared.streams, shared.packets = b.streams, b.packets
+		shared.tcpListener, shared.packetConn = b.tcpListener, b.packetConn
 	}
-	if b := t.cfg.Before; b != nil && b.beatsAt() == t.beatsAt() {
-		shared.beats = b.beats
+	if b := t.cfg.Before; b != nil && b.beatListenAddr() == t.beatListenAddr() {
+		shared.beatConn = b.beatConn
 	}
-	at := t.cfg.Bind
+	addr := t.cfg.Bind
 	var err error
-	if t.streams, err = listenTCP(at, shared.streams); err != nil {
-		return fmt.Errorf("memberlist: listen on TCP %v: %w", at, err)
+	if t.tcpListener, err = listenTCP(addr, shared.tcpListener); err != nil {
+		return fmt.Errorf("memberlist: listen on TCP %v: %w", addr, err)
 	}
-	if t.packets, err = listenUDP(at, shared.packets); err != nil {
+	if t.packetConn, err = listenUDP(addr, shared.packetConn); err != nil {
 		t.closeSockets()
-		return fmt.Errorf("memberlist: listen on UDP %v: %w", at, err)
+		return fmt.Errorf("memberlist: listen on UDP %v: %w", addr, err)
 	}
-	at = t.beatsAt()
-	if t.beats, err = listenUDP(at, shared.beats); err != nil {
+	addr = t.beatListenAddr()
+	if t.beatConn, err = listenUDP(addr, shared.beatConn); err != nil {
 		t.closeSockets()
-		return fmt.Errorf("memberlist: listen for beats on %v: %w", at, err)
+		return fmt.Errorf("memberlist: listen for beats on %v: %w", addr, err)
 	}
 	return nil
 }
 
-// beatsAt is where beats come in.
-func (t *Transport) beatsAt() netip.AddrPort {
+// beatListenAddr is where beats come in.
+func (t *Transport) beatListenAddr() netip.AddrPort {
 	return netip.AddrPortFrom(t.cfg.Bind.Addr(), t.cfg.BeatPort)
 }
 
 func (t *Transport) closeSockets() {
-	_ = t.streams.Close() // nothing gets lost by it, here and below
-	if t.packets != nil {
-		_ = t.packets.Close()
+	_ = t.tcpListener.Close() // nothing gets lost by it, here and below
+	if t.packetConn != nil {
+		_ = t.packetConn.Close()
 	}
-	if t.beats != nil {
-		_ = t.beats.Close()
+	if t.beatConn != nil {
+		_ = t.beatConn.Close()
 	}
 }
 
-func listenTCP(at netip.AddrPort, share *net.TCPListener) (*net.TCPListener, error) {
+func listenTCP(addr netip.AddrPort, share *net.TCPListener) (*net.TCPListener, error) {
 	if share != nil {
 		f, err := share.File()
 		if err != nil {
@@ -71,7 +71,7 @@ func listenTCP(at netip.AddrPort, share *net.TCPListener) (*net.TCPListener, err
 		}
 		return ln.(*net.TCPListener), nil
 	}
-	ln, err := (&net.ListenConfig{}).Listen(context.Background(), family("tcp", at), at.String())
+	ln, err := (&net.ListenConfig{}).Listen(context.Background(), networkName("tcp", addr), addr.String())
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +80,7 @@ func listenTCP(at netip.AddrPort, share *net.TCPListener) (*net.TCPListener, err
 
 // listenUDP asks for a buffer that holds a burst from a large cluster. The system may grant less of it: then more gets lost
 // on a busy host, and nothing else.
-func listenUDP(at netip.AddrPort, share *net.UDPConn) (*net.UDPConn, error) {
+func listenUDP(addr netip.AddrPort, share *net.UDPConn) (*net.UDPConn, error) {
 	if share != nil {
 		f, err := share.File()
 		if err != nil {
@@ -95,55 +95,55 @@ func listenUDP(at netip.AddrPort, share *net.UDPConn) (*net.UDPConn, error) {
 	}
 	lc := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
 		return c.Control(func(fd uintptr) {
-			if unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, receiveBuffer) != nil {
-				_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF, receiveBuffer)
+			if unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, receiveBufferSize) != nil {
+				_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF, receiveBufferSize)
 			}
 		})
 	}}
-	c, err := lc.ListenPacket(context.Background(), family("udp", at), at.String())
+	c, err := lc.ListenPacket(context.Background(), networkName("udp", addr), addr.String())
 	if err != nil {
 		return nil, err
 	}
 	return c.(*net.UDPConn), nil
 }
 
-// family makes 0.0.0.0 mean IPv4 alone; [::] is both.
-func family(protocol string, at netip.AddrPort) string {
-	if at.Addr().Is4() {
+// networkName makes 0.0.0.0 mean IPv4 alone; [::] is both.
+func networkName(protocol string, addr netip.AddrPort) string {
+	if addr.Addr().Is4() {
 		return protocol + "4"
 	}
 	return protocol
 }
 
-// pause is how long we wait after an error of a socket.
-const pause = 100 * time.Millisecond
+// socketRetryDelay is how long we wait after an error of a socket.
+const socketRetryDelay = 100 * time.Millisecond
 
 // readPackets hands the library its datagrams until the socket is closed.
 func (t *Transport) readPackets() {
-	buf := make([]byte, maxPacket+1)
+	buf := make([]byte, maxPacketBytes+1)
 	for {
-		n, from, err := t.packets.ReadFromUDPAddrPort(buf)
+		n, from, err := t.packetConn.ReadFromUDPAddrPort(buf)
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
 		if err != nil {
-			t.voice.warn("cannot receive memberlist datagrams; retrying", "err", err)
-			t.rest()
+			t.throttledLog.warn("cannot receive memberlist datagrams; retrying", "err", err)
+			t.waitBeforeRetry()
 			continue
 		}
-		t.takePacket(buf[:n], netip.AddrPortFrom(from.Addr().Unmap(), from.Port()))
+		t.handlePacket(buf[:n], netip.AddrPortFrom(from.Addr().Unmap(), from.Port()))
 	}
 }
 
-func (t *Transport) takePacket(b []byte, from netip.AddrPort) {
-	if !t.accepts(from.Addr()) {
+func (t *Transport) handlePacket(b []byte, from netip.AddrPort) {
+	if !t.acceptsAddr(from.Addr()) {
 		return // a flood from outside must cost nothing
 	}
-	if err := t.guardNow().packet(b); err != nil {
-		t.voice.warn("dropped datagrams on the memberlist port", "from", from, "err", err)
+	if err := t.currentFilter().checkPacket(b); err != nil {
+		t.throttledLog.warn("dropped datagrams on the memberlist port", "from", from, "err", err)
 		return
 	}
-	t.engine.Load().link.deliver(&hashicorp.Packet{
+	t.instance.Load().transport.deliverPacket(&hashicorp.Packet{
 		Buf: append([]byte(nil), b...), From: net.UDPAddrFromAddrPort(from), Timestamp: time.Now(),
 	})
 }
@@ -151,40 +151,40 @@ func (t *Transport) takePacket(b []byte, from netip.AddrPort) {
 // acceptStreams hands the library its connections until the socket is closed.
 func (t *Transport) acceptStreams() {
 	for {
-		c, err := t.streams.AcceptTCP()
+		c, err := t.tcpListener.AcceptTCP()
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
 		if err != nil {
-			t.voice.warn("cannot accept memberlist connections; retrying", "err", err)
-			t.rest()
+			t.throttledLog.warn("cannot accept memberlist connections; retrying", "err", err)
+			t.waitBeforeRetry()
 			continue
 		}
-		t.takeStream(c)
+		t.handleStream(c)
 	}
 }
 
-func (t *Transport) takeStream(c *net.TCPConn) {
+func (t *Transport) handleStream(c *net.TCPConn) {
 	from := c.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
-	if !t.accepts(from) {
+	if !t.acceptsAddr(from) {
 		_ = c.Close()
 		return
 	}
-	free := t.places.get(from)
-	if free == nil {
+	release := t.connLimiter.acquire(from)
+	if release == nil {
 		_ = c.Close()
-		t.voice.warn("too many concurrent memberlist connections; closing new ones", "from", from,
-			"limit", maxStreamsOf, "limit_of_all", maxStreams)
+		t.throttledLog.warn("too many concurrent memberlist connections; closing new ones", "from", from,
+			"limit", maxInboundConnsPerAddr, "limit_of_all", maxInboundConns)
 		return
 	}
-	t.engine.Load().link.take(&stream{
-		guardedStream: guardedStream{Conn: c, guard: t.guardNow(), labeled: true}, free: free,
+	t.instance.Load().transport.deliverStream(&trackedConn{
+		filteredConn: filteredConn{Conn: c, filter: t.currentFilter(), expectLabel: true}, releaseSlot: release,
 	})
 }
 
-// rest waits a moment, or until the transport is closed.
-func (t *Transport) rest() {
-	timer := time.NewTimer(pause)
+// waitBeforeRetry waits a moment, or until the transport is closed.
+func (t *Transport) waitBeforeRetry() {
+	timer := time.NewTimer(socketRetryDelay)
 	defer timer.Stop()
 	select {
 	case <-t.ctx.Done():

@@ -53,63 +53,63 @@ type Config struct {
 // Transport is a [gossip.Transport] to the members that memberlist finds. The first call of Receive starts it; before, its
 // sockets are open, and it sends nothing.
 type Transport struct {
-	cfg    Config // Join, Accept and Keys are as they were at first
-	self   string // our name: Advertise
-	label  string
-	voice  *voice
-	places places
-	rejoin chan struct{} // something comes when the seeds are to be tried at once
+	cfg          Config // Join, Accept and Keys are as they were at first
+	selfName     string // our name: Advertise
+	label        string
+	throttledLog *throttledLogger
+	connLimiter  connLimiter
+	joinWakeup   chan struct{} // something comes when the seeds are to be tried at once
 
-	callEvery atomic.Int64 // ns; see the constant
+	rejoinInterval atomic.Int64 // ns; see the constant
 
-	packets *net.UDPConn
-	streams *net.TCPListener
-	beats   *net.UDPConn
+	packetConn  *net.UDPConn
+	tcpListener *net.TCPListener
+	beatConn    *net.UDPConn
 
-	accept atomic.Pointer[[]netip.Prefix]
-	guard  atomic.Pointer[guard]
-	engine atomic.Pointer[engine] // nil before the start
-	copies gossip.Copies
-	heir   atomic.Bool // another transport has our name: there is nobody to say good-bye for
+	acceptPrefixes atomic.Pointer[[]netip.Prefix]
+	filter         atomic.Pointer[messageFilter]
+	instance       atomic.Pointer[instance] // nil before the start
+	beatSender     gossip.Copies
+	hasSuccessor   atomic.Bool // another transport has our name: there is nobody to say good-bye for
 
-	ctx     context.Context // ends with Close
-	cancel  context.CancelFunc
-	started sync.Once
-	closing sync.Once
-	wg      sync.WaitGroup // of our goroutines
+	ctx       context.Context // ends with Close
+	cancel    context.CancelFunc
+	startOnce sync.Once
+	closeOnce sync.Once
+	wg        sync.WaitGroup // of our goroutines
 
 	mu     sync.Mutex // one change at a time
 	closed bool
 	keys   *wire.Keyring
-	join   []gossip.Peer
+	seeds  []gossip.Peer
 }
 
 // Open checks the configuration and opens the sockets. Nothing is sent, and nothing runs, before Receive is called.
 func Open(cfg Config) (*Transport, error) {
-	if err := cfg.complete(); err != nil {
+	if err := cfg.applyDefaults(); err != nil {
 		return nil, err
 	}
 	t := &Transport{
-		cfg: cfg, self: nameOf(cfg.Advertise), label: labelOf(cfg.Cluster), voice: newVoice(cfg.Log),
-		places: places{at: map[netip.Addr]int{}}, rejoin: make(chan struct{}, 1),
-		keys: cfg.Keys, join: slices.Clone(cfg.Join), copies: gossip.Copies{Whom: "members", Log: cfg.Log},
+		cfg: cfg, selfName: memberName(cfg.Advertise), label: clusterLabel(cfg.Cluster), throttledLog: newThrottledLogger(cfg.Log),
+		connLimiter: connLimiter{perAddr: map[netip.Addr]int{}}, joinWakeup: make(chan struct{}, 1),
+		keys: cfg.Keys, seeds: slices.Clone(cfg.Join), beatSender: gossip.Copies{Whom: "members", Log: cfg.Log},
 	}
-	t.callEvery.Store(int64(callEvery))
+	t.rejoinInterval.Store(int64(defaultRejoinInterval))
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.SetAccept(cfg.Accept)
-	t.guard.Store(t.guardOf(sealingOf(cfg.Keys)))
-	if err := t.open(); err != nil {
+	t.filter.Store(t.newFilter(newEncryptionConfig(cfg.Keys)))
+	if err := t.openSockets(); err != nil {
 		t.cancel()
 		return nil, err
 	}
-	if b := cfg.Before; b != nil && b.self == t.self {
-		b.heir.Store(true)
+	if b := cfg.Before; b != nil && b.selfName == t.selfName {
+		b.hasSuccessor.Store(true)
 	}
 	return t, nil
 }
 
-// complete fills in what was left out.
-func (c *Config) complete() error {
+// applyDefaults fills in what was left out.
+func (c *Config) applyDefaults() error {
 	if c.Cluster == "" {
 		return errors.New("memberlist: missing cluster name")
 	}
@@ -143,26 +143,26 @@ func (c *Config) complete() error {
 
 // start starts the library and our goroutines, once. Its error means that it could not; it is not tried again.
 func (t *Transport) start() (err error) {
-	t.started.Do(func() {
+	t.startOnce.Do(func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		if t.closed {
 			return
 		}
-		var e *engine
-		if e, err = t.newEngine(sealingOf(t.keys)); err != nil {
+		var inst *instance
+		if inst, err = t.newInstance(newEncryptionConfig(t.keys)); err != nil {
 			return
 		}
 		if b := t.cfg.Before; b != nil {
 			t.cfg.Before = nil
-			if old := b.engine.Load(); old != nil {
-				e.roster.succeed(old.roster)
+			if old := b.instance.Load(); old != nil {
+				inst.roster.inheritFrom(old.roster)
 			}
 		}
-		t.engine.Store(e)
+		t.instance.Store(inst)
 		t.wg.Go(t.readPackets)
 		t.wg.Go(t.acceptStreams)
-		t.wg.Go(t.seek)
+		t.wg.Go(t.joinLoop)
 	})
 	return err
 }
@@ -172,52 +172,54 @@ func (t *Transport) SetKeys(keys *wire.Keyring) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.keys = keys
-	s := sealingOf(keys)
-	if e := t.engine.Load(); e != nil && !t.closed && !e.rekey(s) && !t.restart(e, s) {
+	s := newEncryptionConfig(keys)
+	if inst := t.instance.Load(); inst != nil && !t.closed && !inst.tryUpdateKeys(s) && !t.restartInstance(inst, s) {
 		return
 	}
-	t.guard.Store(t.guardOf(s))
+	t.filter.Store(t.newFilter(s))
 }
 
-// restart starts the library anew, with the same sockets, name and members: other members see no difference but that we
+// restartInstance starts the library anew, with the same sockets, name and members: other members see no difference but that we
 // join again. It reports whether it could.
-func (t *Transport) restart(old *engine, s sealing) bool {
-	e, err := t.newEngine(s)
+func (t *Transport) restartInstance(old *instance, s encryptionConfig) bool {
+	inst, err := t.newInstance(s)
 	if err != nil {
 		t.cfg.Log.Error("memberlist still uses the old keys; restart the agent", "err", err)
 		return false
 	}
-	e.roster.succeed(old.roster)
-	t.engine.Store(e)
+	inst.roster.inheritFrom(old.roster)
+	t.instance.Store(inst)
 	old.shutdown()
-	t.seekNow()
+	t.wakeJoinLoop()
 	return true
 }
 
 // SetAccept replaces Config.Accept. Members outside of it get nothing any more, and are soon taken for dead.
 func (t *Transport) SetAccept(accept []netip.Prefix) {
 	accept = slices.Clone(accept)
-	t.accept.Store(&accept)
-	if e := t.engine.Load(); e != nil {
-		e.roster.refresh()
+	t.acceptPrefixes.Store(&accept)
+	if inst := t.instance.Load(); inst != nil {
+		inst.roster.invalidateTargets()
 	}
 }
 
 // SetJoin replaces Config.Join.
 func (t *Transport) SetJoin(join []gossip.Peer) {
 	t.mu.Lock()
-	t.join = slices.Clone(join)
+	t.seeds = slices.Clone(join)
 	t.mu.Unlock()
-	t.seekNow()
+	t.wakeJoinLoop()
 }
 
-func (t *Transport) accepts(a netip.Addr) bool {
-	return slices.ContainsFunc(*t.accept.Load(), func(p netip.Prefix) bool { return p.Contains(a) })
+func (t *Transport) acceptsAddr(a netip.Addr) bool {
+	return slices.ContainsFunc(*t.acceptPrefixes.Load(), func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-func (t *Transport) guardNow() guard { return *t.guard.Load() }
+func (t *Transport) currentFilter() messageFilter { return *t.filter.Load() }
 
-func (t *Transport) guardOf(s sealing) *guard { return &guard{label: t.label, encrypted: s.incoming} }
+func (t *Transport) newFilter(s encryptionConfig) *messageFilter {
+	return &messageFilter{label: t.label, requireEncryption: s.verifyIncoming}
+}
 
 // Send implements [gossip.Transport]: it sends the datagram to each live member. If there is none, nothing is sent, which is no
 // error; if it cannot leave for some, that is logged once.
@@ -225,12 +227,12 @@ func (t *Transport) Send(b []byte) error {
 	if t.ctx.Err() != nil {
 		return net.ErrClosed
 	}
-	return t.copies.Send(t.beats, b, t.destinations())
+	return t.beatSender.Send(t.beatConn, b, t.destinations())
 }
 
 func (t *Transport) destinations() []netip.AddrPort {
-	if e := t.engine.Load(); e != nil {
-		return e.roster.destinations()
+	if inst := t.instance.Load(); inst != nil {
+		return inst.roster.destinations()
 	}
 	return nil
 }
@@ -244,7 +246,7 @@ func (t *Transport) Receive(b []byte) (int, netip.AddrPort, error) {
 	if err := t.start(); err != nil {
 		return 0, netip.AddrPort{}, err
 	}
-	n, from, err := t.beats.ReadFromUDPAddrPort(b)
+	n, from, err := t.beatConn.ReadFromUDPAddrPort(b)
 	if err != nil {
 		return 0, netip.AddrPort{}, err
 	}
@@ -253,25 +255,25 @@ func (t *Transport) Receive(b []byte) (int, netip.AddrPort, error) {
 
 // Close implements [gossip.Transport]. It tells the others that we leave, for which it waits 2 s at most.
 func (t *Transport) Close() error {
-	t.closing.Do(func() {
+	t.closeOnce.Do(func() {
 		t.mu.Lock()
 		t.closed = true
 		if b := t.cfg.Before; b != nil { // we never started, so it stays
-			b.heir.Store(false)
+			b.hasSuccessor.Store(false)
 		}
 		t.mu.Unlock()
 		t.cancel()
-		_ = t.beats.Close() // wakes Receive, before anything takes time
-		e := t.engine.Load()
-		if e != nil && !t.heir.Load() {
-			if err := e.leave(); err != nil {
+		_ = t.beatConn.Close() // wakes Receive, before anything takes time
+		inst := t.instance.Load()
+		if inst != nil && !t.hasSuccessor.Load() {
+			if err := inst.leave(); err != nil {
 				t.cfg.Log.Info("could not announce the shutdown through memberlist; "+
 					"other nodes will detect it", "err", err)
 			}
 		}
-		t.voice.muted.Store(true)
-		if e != nil {
-			e.shutdown()
+		t.throttledLog.muted.Store(true)
+		if inst != nil {
+			inst.shutdown()
 		}
 		t.closeSockets()
 		t.wg.Wait()
@@ -280,4 +282,4 @@ func (t *Transport) Close() error {
 }
 
 // String implements [gossip.Transport].
-func (t *Transport) String() string { return "memberlist " + t.self }
+func (t *Transport) String() string { return "memberlist " + t.selfName }

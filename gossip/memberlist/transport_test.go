@@ -113,12 +113,12 @@ func TestFlood(t *testing.T) {
 		}
 		sealed := append(append(bytes.Clone(prefix), encryptedVersion), garbage...)
 		dead := append(bytes.Clone(prefix), message(t, deadMsg, map[string]any{
-			"Incarnation": uint32(math.MaxUint32), "Node": nodes[1].self, "From": "x",
+			"Incarnation": uint32(math.MaxUint32), "Node": nodes[1].selfName, "From": "x",
 		})...)
 		for _, b := range [][]byte{garbage, sealed, dead, prefix} {
 			for _, n := range nodes {
 				_, _ = c.WriteToUDPAddrPort(b, n.cfg.Bind)
-				_, _ = c.WriteToUDPAddrPort(b, n.beatsAt())
+				_, _ = c.WriteToUDPAddrPort(b, n.beatListenAddr())
 			}
 		}
 	}
@@ -133,7 +133,7 @@ func TestFlood(t *testing.T) {
 	talk(t, nodes...)
 }
 
-func TestSeedThatComesLater(t *testing.T) {
+func TestSeedStartsLater(t *testing.T) {
 	net := newNetwork(t)
 	b := net.start(2, net.seed(1))
 	eventually(t, "it says that no seed answers", func() bool { return strings.Contains(b.log.String(), "no memberlist seed responds") })
@@ -175,7 +175,7 @@ func TestSeedsByName(t *testing.T) {
 	}
 }
 
-func TestAMemberThatLeaves(t *testing.T) {
+func TestMemberLeaves(t *testing.T) {
 	net := newNetwork(t)
 	a, b, c := net.start(1, nil), net.start(2, net.seed(1)), net.start(3, net.seed(1))
 	meet(t, a, b, c)
@@ -191,7 +191,7 @@ func TestAMemberThatLeaves(t *testing.T) {
 	talk(t, a, b, back)
 }
 
-func TestAMemberThatIsKilled(t *testing.T) {
+func TestMemberIsKilled(t *testing.T) {
 	lab.Long(t)
 	net := newNetwork(t)
 	a, b, c := net.start(1, nil), net.start(2, net.seed(1)), net.start(3, net.seed(1))
@@ -211,7 +211,7 @@ func TestAMemberThatIsKilled(t *testing.T) {
 	talk(t, b, back)
 }
 
-func TestStrangersNeverJoin(t *testing.T) {
+func TestUntrustedNodesCannotJoin(t *testing.T) {
 	ours := key(1, 7)
 	for _, c := range []struct {
 		name     string
@@ -237,8 +237,8 @@ func TestStrangersNeverJoin(t *testing.T) {
 			eventually(t, "it has tried", func() bool {
 				return strings.Contains(stranger.log.String(), "no memberlist seed responds") && strings.Contains(a.log.String(), c.said)
 			})
-			stranger.seekNow()
-			eventually(t, "it has tried again", func() bool { return len(stranger.rejoin) == 0 })
+			stranger.wakeJoinLoop()
+			eventually(t, "it has tried again", func() bool { return len(stranger.joinWakeup) == 0 })
 			if a.Fanout() != 1 || b.Fanout() != 1 || stranger.Fanout() != 0 {
 				t.Errorf("they send to %d and %d others, the stranger to %d", a.Fanout(), b.Fanout(), stranger.Fanout())
 			}
@@ -249,7 +249,7 @@ func TestStrangersNeverJoin(t *testing.T) {
 	}
 }
 
-func TestOutsideOfAccept(t *testing.T) {
+func TestAddressOutsideAccept(t *testing.T) {
 	net := newNetwork(t)
 	only := func(hosts ...int) func(*Config) {
 		return func(c *Config) {
@@ -269,7 +269,7 @@ func TestOutsideOfAccept(t *testing.T) {
 	all := []netip.Prefix{netip.PrefixFrom(net.addr(0), 24)}
 	a.SetAccept(all)
 	b.SetAccept(all)
-	c.seekNow()
+	c.wakeJoinLoop()
 	meet(t, a, b, c)
 	talk(t, a, b, c)
 	b.SetAccept(nil)
@@ -282,7 +282,7 @@ func TestOutsideOfAccept(t *testing.T) {
 }
 
 // A cluster gets keys, then others, and loses them again, host by host. Nobody is out of it for a moment.
-func TestKeysChangeLive(t *testing.T) {
+func TestLiveKeyRotation(t *testing.T) {
 	net := newNetwork(t)
 	nodes := []*node{net.start(1, nil), net.start(2, net.seed(1)), net.start(3, net.seed(1))}
 	meet(t, nodes...)
@@ -310,7 +310,7 @@ func TestKeysChangeLive(t *testing.T) {
 					t.Errorf("%s: %v sends to %d others", step.name, o, o.Fanout())
 				}
 			}
-			eventually(t, "it has met the others again", func() bool { return n.engine.Load().roster.count() == 2 })
+			eventually(t, "it has met the others again", func() bool { return n.instance.Load().roster.liveCount() == 2 })
 		}
 		meet(t, nodes...)
 		talk(t, nodes...)
@@ -334,10 +334,10 @@ func TestKeysChangeLive(t *testing.T) {
 	}
 }
 
-func TestCutInTwo(t *testing.T) {
+func TestNetworkPartition(t *testing.T) {
 	lab.Long(t)
 	net := newNetwork(t)
-	often := func(n *node) { n.callEvery.Store(int64(500 * time.Millisecond)) }
+	often := func(n *node) { n.rejoinInterval.Store(int64(500 * time.Millisecond)) }
 	nodes := []*node{net.start(1, nil), net.start(2, net.seed(1)), net.start(3, net.seed(1)), net.start(4, net.seed(1))}
 	meet(t, nodes...)
 	left := []netip.Prefix{netip.PrefixFrom(net.addr(1), 32), netip.PrefixFrom(net.addr(2), 32)}
@@ -347,19 +347,19 @@ func TestCutInTwo(t *testing.T) {
 		n.SetAccept([][]netip.Prefix{left, right}[i/2])
 	}
 	for _, n := range nodes {
-		eventually(t, "each half knows only itself", func() bool { return n.engine.Load().roster.count() == 1 })
+		eventually(t, "each half knows only itself", func() bool { return n.instance.Load().roster.liveCount() == 1 })
 	}
 	talk(t, nodes[:2]...)
 	talk(t, nodes[2:]...)
 	for _, n := range nodes {
 		n.SetAccept(append(left, right...))
-		n.seekNow()
+		n.wakeJoinLoop()
 	}
 	meet(t, nodes...)
 	talk(t, nodes...)
 }
 
-func TestReplaced(t *testing.T) {
+func TestTransportReplacement(t *testing.T) {
 	net := newNetwork(t)
 	a, b := net.start(1, nil), net.start(2, net.seed(1))
 	meet(t, a, b)
@@ -377,13 +377,13 @@ func TestReplaced(t *testing.T) {
 	})
 	t.Run("with beats at another port", func(t *testing.T) {
 		after := net.start(2, nil, func(c *Config) { c.BeatPort, c.Before = 4999, b.Transport })
-		eventually(t, "it has started", func() bool { return after.engine.Load() != nil })
+		eventually(t, "it has started", func() bool { return after.instance.Load() != nil })
 		if err := b.Close(); err != nil {
 			t.Error(err)
 		}
 		eventually(t, "the other sends there", func() bool {
 			to := a.destinations()
-			return len(to) == 1 && to[0] == after.beatsAt()
+			return len(to) == 1 && to[0] == after.beatListenAddr()
 		})
 		talk(t, a, after)
 	})
@@ -419,7 +419,7 @@ func TestReplaced(t *testing.T) {
 	})
 }
 
-func TestGoroutinesEnd(t *testing.T) {
+func TestNoGoroutineLeak(t *testing.T) {
 	net := newLoneNetwork(t)
 	a, b, c := net.start(1, nil), net.start(2, net.seed(1)), net.start(3, append(net.seed(77), net.seed(1)...))
 	meet(t, a, b, c)
@@ -435,13 +435,13 @@ func TestGoroutinesEnd(t *testing.T) {
 	go func() { wg.Wait(); close(done) }()
 	select {
 	case <-done:
-	case <-time.After(leaveTime + time.Second):
+	case <-time.After(leaveTimeout + time.Second):
 		t.Error("Close takes too long")
 	}
 	checkGoroutines(t)
 }
 
-func TestOpenRefuses(t *testing.T) {
+func TestOpenRejectsInvalidConfig(t *testing.T) {
 	at := netip.MustParseAddrPort
 	for _, c := range []struct {
 		name string

@@ -28,7 +28,7 @@ func parseGroups(t *testing.T, text string) []procfs.Cgroup {
 	return groups
 }
 
-func TestGroupLimits(t *testing.T) {
+func TestReadCgroupLimits(t *testing.T) {
 	inf, none := math.Inf(1), uint64(math.MaxUint64)
 	for _, c := range []struct {
 		name, root, groups string
@@ -60,7 +60,7 @@ func TestGroupLimits(t *testing.T) {
 		{"nothing that limits", "hybrid", "5:devices:/web\n8:pids:/", limits{inf, none, none}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, err := groupLimits(os.DirFS("testdata/cgroup/"+c.root), parseGroups(t, c.groups))
+			got, err := readCgroupLimits(os.DirFS("testdata/cgroup/"+c.root), parseGroups(t, c.groups))
 			if err != nil || got != c.want {
 				t.Errorf("got %+v, error %v, want %+v", got, err, c.want)
 			}
@@ -68,7 +68,7 @@ func TestGroupLimits(t *testing.T) {
 	}
 }
 
-func TestGroupLimitsOfOddFiles(t *testing.T) {
+func TestReadCgroupLimitsWithUnusualFiles(t *testing.T) {
 	file := func(s string) *fstest.MapFile { return &fstest.MapFile{Data: []byte(s)} }
 	for _, c := range []struct {
 		name, group string
@@ -123,7 +123,7 @@ func TestGroupLimitsOfOddFiles(t *testing.T) {
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, err := groupLimits(c.fs, parseGroups(t, c.group))
+			got, err := readCgroupLimits(c.fs, parseGroups(t, c.group))
 			switch {
 			case c.err != "":
 				if err == nil || !strings.Contains(err.Error(), c.err) {
@@ -181,14 +181,14 @@ func FuzzMemoryLimits(f *testing.F) {
 			"cgroup.controllers": {}, "memory.max": {Data: []byte(limit)}, "memory.current": {Data: []byte(usage)},
 			"memory.stat": {Data: []byte(stat)},
 		}
-		l, err := groupLimits(fsys, []procfs.Cgroup{{Path: "/a"}})
-		if err == nil && l.available > l.memory {
+		l, err := readCgroupLimits(fsys, []procfs.Cgroup{{Path: "/a"}})
+		if err == nil && l.memoryAvailable > l.memory {
 			t.Errorf("more available than there is: %+v", l)
 		}
 	})
 }
 
-func FuzzDirs(f *testing.F) {
+func FuzzCgroupAncestors(f *testing.F) {
 	f.Add("unified", "/a/b")
 	f.Add(".", "/../..//x/")
 	f.Add("cpu,cpuacct", "")
@@ -197,7 +197,7 @@ func FuzzDirs(f *testing.F) {
 			mount = "cpu"
 		}
 		last := ""
-		for d := range dirs(mount, group) {
+		for d := range cgroupAncestors(mount, group) {
 			if last = d; mount == "cpu" && d != "cpu" && !strings.HasPrefix(d, "cpu/") || strings.HasPrefix(d, "../") {
 				t.Fatalf("dirs(%q, %q) leaves the mount: %q", mount, group, d)
 			}

@@ -17,8 +17,8 @@ func Speed(d time.Duration) float64 {
 	runtime.LockOSThread() // whose time is read
 	defer runtime.UnlockOSThread()
 	began := time.Now()
-	ran := func() time.Duration {
-		if t, ok := threadTime(); ok {
+	cpuTime := func() time.Duration {
+		if t, ok := threadCPUTime(); ok {
 			return t
 		}
 		return time.Since(began)
@@ -26,25 +26,25 @@ func Speed(d time.Duration) float64 {
 	const slices = 10
 	best := 0.0
 	for range slices {
-		best = max(best, speedOf(d/slices, ran))
-		if time.Since(began) > patience*d {
+		best = max(best, measureSpeed(d/slices, cpuTime))
+		if time.Since(began) > maxWallTimeFactor*d {
 			break // the others have the CPU; one slice is less exact, and not wrong
 		}
 	}
 	return best
 }
 
-// patience is how many times longer than asked for it may take on a busy host, whose start waits for it.
-const patience = 10
+// maxWallTimeFactor is how many times longer than asked for it may take on a busy host, whose start waits for it.
+const maxWallTimeFactor = 10
 
-// speedOf measures one slice, by the time that ran tells.
-func speedOf(d time.Duration, ran func() time.Duration) float64 {
+// measureSpeed measures one slice, by the time that ran tells.
+func measureSpeed(d time.Duration, cpuTime func() time.Duration) float64 {
 	const batch = 4096 // some µs, so that looking at the clock costs little
 	x, steps := 1.0, 0
-	for start := ran(); ; {
-		x = spin(x, batch)
+	for start := cpuTime(); ; {
+		x = runBenchmarkLoop(x, batch)
 		steps += batch
-		took := ran() - start
+		took := cpuTime() - start
 		if took < d || took <= 0 {
 			continue
 		}
@@ -55,9 +55,9 @@ func speedOf(d time.Duration, ran func() time.Duration) float64 {
 	}
 }
 
-// spin does n steps, each of which needs the one before: a multiplication, a division and an addition. x
+// runBenchmarkLoop does n steps, each of which needs the one before: a multiplication, a division and an addition. x
 // comes to the square root of 3: a round number might be divided faster.
-func spin(x float64, n int) float64 {
+func runBenchmarkLoop(x float64, n int) float64 {
 	for range n {
 		x = 0.7*x + 0.9/x
 	}

@@ -18,8 +18,8 @@ func TestSpeed(t *testing.T) {
 }
 
 // On a busy host a slice takes longer by the clock, and finds the same speed.
-func TestSpeedIsByTheTimeThatTheCPUWasOurs(t *testing.T) {
-	if _, ok := threadTime(); !ok {
+func TestSpeedUsesThreadCPUTime(t *testing.T) {
+	if _, ok := threadCPUTime(); !ok {
 		t.Skip("this system does not tell for how long a thread has run")
 	}
 	alone := Speed(50 * time.Millisecond)
@@ -30,7 +30,7 @@ func TestSpeedIsByTheTimeThatTheCPUWasOurs(t *testing.T) {
 			runtime.LockOSThread()
 			defer runtime.UnlockOSThread()
 			for x := 1.0; !done.Load(); {
-				x = spin(x, 1000)
+				x = runBenchmarkLoop(x, 1000)
 			}
 		})
 	}
@@ -42,8 +42,8 @@ func TestSpeedIsByTheTimeThatTheCPUWasOurs(t *testing.T) {
 	}
 }
 
-func TestSpinStaysAtANumberWithAllDigits(t *testing.T) {
-	if got := spin(1, 1000); math.Abs(got-math.Sqrt(3)) > 1e-9 {
+func TestBenchmarkLoopConvergesToSqrt3(t *testing.T) {
+	if got := runBenchmarkLoop(1, 1000); math.Abs(got-math.Sqrt(3)) > 1e-9 {
 		t.Errorf("spin comes to %v, want the square root of 3", got)
 	}
 }

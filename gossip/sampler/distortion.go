@@ -24,7 +24,7 @@ type Distortion struct {
 func (h *Host) Distortion() Distortion {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	d, own := Distortion{Stolen: h.stolen}, h.last.unit
+	d, own := Distortion{Stolen: h.stealAverage}, h.last.systemdUnit
 	if own.name != "" && own.cpus < h.last.cpus {
 		d.Unit, d.CPUs = own.name, own.cpus
 	}
@@ -34,31 +34,31 @@ func (h *Host) Distortion() Distortion {
 	return d
 }
 
-// unit is a service of systemd with its own limits.
-type unit struct {
+// systemdUnit is a service of systemd with its own limits.
+type systemdUnit struct {
 	name string
 	limits
 }
 
-// unitOf returns the service that the groups are, if they are one.
-func unitOf(fsys fs.FS, groups []procfs.Cgroup) unit {
-	u := unit{limits: noLimits()}
+// readSystemdUnit returns the service that the groups are, if they are one.
+func readSystemdUnit(fsys fs.FS, groups []procfs.Cgroup) systemdUnit {
+	u := systemdUnit{limits: noLimits()}
 	for _, g := range groups {
-		if read := limitsOf(g); read != nil && path.Ext(g.Path) == ".service" {
-			if l, err := read(fsys, path.Join(mount(fsys, g), path.Clean("/"+g.Path))); err == nil {
-				u = unit{path.Base(g.Path), u.tightest(l)}
+		if read := limitReaderFor(g); read != nil && path.Ext(g.Path) == ".service" {
+			if l, err := read(fsys, path.Join(mountDir(fsys, g), path.Clean("/"+g.Path))); err == nil {
+				u = systemdUnit{path.Base(g.Path), u.tightest(l)}
 			}
 		}
 	}
 	return u
 }
 
-// stolenSince brings the average of stolen time up to date. One sample weighs little, however long it took: a host that was moved or
+// updateStealAverage brings the average of stolen time up to date. One sample weighs little, however long it took: a host that was moved or
 // suspended has lost all of it, once.
-func stolenSince(average float64, before, after procfs.CPUStat, period time.Duration) float64 {
+func updateStealAverage(average float64, before, after procfs.CPUStat, period time.Duration) float64 {
 	total := func(s procfs.CPUStat) float64 {
 		return s.User + s.Nice + s.System + s.Idle + s.Iowait + s.IRQ + s.SoftIRQ + s.Steal
 	}
 	weight := 1 - math.Exp(-min(period.Abs(), 5*time.Second).Minutes())
-	return average + weight*(share(after.Steal-before.Steal, total(after)-total(before))-average)
+	return average + weight*(clampedRatio(after.Steal-before.Steal, total(after)-total(before))-average)
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/procfs"
 )
 
-func TestLimitsOfTheAgentsOwnUnitAreADistortion(t *testing.T) {
+func TestDistortionReportsSystemdUnitLimits(t *testing.T) {
 	const group = "system.slice/backhand.service"
 	for name, c := range map[string]struct {
 		file, text string
@@ -20,21 +20,21 @@ func TestLimitsOfTheAgentsOwnUnitAreADistortion(t *testing.T) {
 		"that of all services is not":          {"system.slice/cpu.max", "50000 100000", Distortion{}},
 		"nor that of a container":              {"cpu.max", "50000 100000", Distortion{}},
 	} {
-		u := unitOf(fstest.MapFS{"cgroup.controllers": {}, c.file: {Data: []byte(c.text)}}, []procfs.Cgroup{{Path: "/" + group}})
-		h := &Host{last: reading{unit: u, cpus: 4, memTotal: 1 << 30}}
+		u := readSystemdUnit(fstest.MapFS{"cgroup.controllers": {}, c.file: {Data: []byte(c.text)}}, []procfs.Cgroup{{Path: "/" + group}})
+		h := &Host{last: reading{systemdUnit: u, cpus: 4, memTotal: 1 << 30}}
 		if got := h.Distortion(); got != c.want {
 			t.Errorf("%s: %+v, want %+v", name, got, c.want)
 		}
 	}
 }
 
-func TestStolenTimeCountsWhenItLasts(t *testing.T) {
-	if got := stolenSince(0, procfs.CPUStat{}, procfs.CPUStat{Steal: 60}, time.Minute); got > 0.1 {
+func TestOnlySustainedStealTimeCounts(t *testing.T) {
+	if got := updateStealAverage(0, procfs.CPUStat{}, procfs.CPUStat{Steal: 60}, time.Minute); got > 0.1 {
 		t.Errorf("after one pause %.2f counts as stolen", got)
 	}
 	got := 0.0
 	for range 300 {
-		got = stolenSince(got, procfs.CPUStat{}, procfs.CPUStat{User: 0.7, Steal: 0.3}, time.Second)
+		got = updateStealAverage(got, procfs.CPUStat{}, procfs.CPUStat{User: 0.7, Steal: 0.3}, time.Second)
 	}
 	if got < 0.29 || got > 0.3 {
 		t.Errorf("after five minutes of 0.3 it is %.2f", got)

@@ -107,7 +107,7 @@ func TestCheck(t *testing.T) {
 		},
 		{
 			name: "a head without end", path: "/health",
-			origin: &fake{answer: says("HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", maxHead+8<<10) + "\r\n\r\n")},
+			origin: &fake{answer: says("HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", maxHeaderBytes+8<<10) + "\r\n\r\n")},
 			why:    `GET /health: head longer than 16384 bytes`,
 		},
 		{
@@ -206,16 +206,16 @@ func TestCheckAndStatusShareTheTimeout(t *testing.T) {
 	})
 }
 
-func FuzzWhyNot(f *testing.F) {
+func FuzzFormatGetFailure(f *testing.F) {
 	f.Add("/health", "503")
 	f.Add("/?ä=ö", strings.Repeat("ü", 40))
 	f.Add("/"+strings.Repeat("x?é", 99), "no answer within 1s")
 	f.Fuzz(func(t *testing.T, path, reason string) {
-		u, err := checkPath(mustURL(t, "http://h"), path)
+		u, err := buildCheckURL(mustURL(t, "http://h"), path)
 		if err != nil {
 			return
 		}
-		why := new(Origin).whyNot(u, reason)
+		why := new(Origin).formatGetFailure(u, reason)
 		if len(why) > node.MaxWhy || strings.ToValidUTF8(why, "") != why {
 			t.Errorf("whyNot(%q, %q) = %q, %d bytes", path, reason, why, len(why))
 		}
@@ -226,7 +226,7 @@ func FuzzWhyNot(f *testing.F) {
 }
 
 // A SYN that is lost on the way is sent again by TCP only after a second: that puts no server down that is well.
-func TestOneLostSYNIsNoFailedCheck(t *testing.T) {
+func TestOneLostSYNDoesNotFailCheck(t *testing.T) {
 	for _, path := range []string{"", "/health"} {
 		synctest.Test(t, func(t *testing.T) {
 			web, dials := &fake{answer: response(200)}, 0

@@ -46,39 +46,39 @@ type OriginConfig struct {
 // Origin watches one origin. Ready, Busy, StatusError and NoteConnectFailure may be called at the same time by any number
 // of goroutines, the first three without a lock; Probe and Run by one.
 type Origin struct {
-	cfg   OriginConfig
-	check *url.URL // nil: a TCP connection is enough
+	cfg      OriginConfig
+	checkURL *url.URL // nil: a TCP connection is enough
 
-	health atomic.Pointer[health]
-	status atomic.Pointer[status]
+	health       atomic.Pointer[health]
+	workerStatus atomic.Pointer[workerStatus]
 
-	mu      sync.Mutex // for what a check changes
-	tally   tally
-	changed func() // while Run runs
+	mu       sync.Mutex // for what a check changes
+	riseFall riseFallCounter
+	onChange func() // while Run runs
 
-	knocked chan struct{} // has one if a request could not connect, and the origin was up
+	connectFailed chan struct{} // has one if a request could not connect, and the origin was up
 }
 
 // health is what Ready tells. It never changes once it is stored.
 type health struct {
-	ready bool
-	why   string // why it is not ready
+	ready  bool
+	reason string // why it is not ready
 }
 
-// status is what Busy tells. It never changes once it is stored.
-type status struct {
-	workers workers
+// workerStatus is what Busy tells. It never changes once it is stored.
+type workerStatus struct {
+	workers workerCounts
 	err     error
 }
 
 // NewOrigin checks the configuration. The origin is not ready until its first check succeeded; nothing is checked before
 // Probe or Run.
 func NewOrigin(cfg OriginConfig) (*Origin, error) {
-	if err := checkURL("origin", cfg.URL, "http", "https", "h2c"); err != nil {
+	if err := validateURL("origin", cfg.URL, "http", "https", "h2c"); err != nil {
 		return nil, err
 	}
 	if cfg.StatusURL != nil {
-		if err := checkURL("status_url", cfg.StatusURL, "http"); err != nil {
+		if err := validateURL("status_url", cfg.StatusURL, "http"); err != nil {
 			return nil, err
 		}
 	}
@@ -94,29 +94,29 @@ func NewOrigin(cfg OriginConfig) (*Origin, error) {
 	if cfg.Good == nil {
 		cfg.Good = func(status int) bool { return 200 <= status && status <= 399 }
 	}
-	o := &Origin{cfg: cfg, tally: tally{fall: cfg.Fall, rise: cfg.Rise}, knocked: make(chan struct{}, 1)}
+	o := &Origin{cfg: cfg, riseFall: riseFallCounter{fall: cfg.Fall, rise: cfg.Rise}, connectFailed: make(chan struct{}, 1)}
 	if cfg.Check != "" {
 		var err error
-		if o.check, err = checkPath(cfg.URL, cfg.Check); err != nil {
+		if o.checkURL, err = buildCheckURL(cfg.URL, cfg.Check); err != nil {
 			return nil, err
 		}
 	}
-	o.health.Store(&health{why: NotChecked})
+	o.health.Store(&health{reason: NotChecked})
 	return o, nil
 }
 
-func checkURL(what string, u *url.URL, schemes ...string) error {
+func validateURL(name string, u *url.URL, schemes ...string) error {
 	if u == nil {
-		return fmt.Errorf("%s is missing, want http://host:port", what)
+		return fmt.Errorf("%s is missing, want http://host:port", name)
 	}
 	if !slices.Contains(schemes, u.Scheme) || u.Hostname() == "" {
-		return fmt.Errorf("%s %q: want %s://host:port", what, u.Redacted(), strings.Join(schemes, " or "))
+		return fmt.Errorf("%s %q: want %s://host:port", name, u.Redacted(), strings.Join(schemes, " or "))
 	}
 	return nil
 }
 
-// checkPath returns the URL of a path at the origin.
-func checkPath(origin *url.URL, path string) (*url.URL, error) {
+// buildCheckURL returns the URL of a path at the origin.
+func buildCheckURL(origin *url.URL, path string) (*url.URL, error) {
 	p, err := url.ParseRequestURI(path)
 	if err != nil || path[0] != '/' {
 		return nil, fmt.Errorf("check %q: want a path such as /health", path)
@@ -133,15 +133,15 @@ func (o *Origin) Farm() string { return o.cfg.Farm }
 const NotChecked = "not checked yet"
 
 // Ready reports whether the origin is up, and if not, why, in at most node.MaxWhy bytes.
-func (o *Origin) Ready() (ready bool, why string) {
+func (o *Origin) Ready() (ready bool, reason string) {
 	h := o.health.Load()
-	return h.ready, h.why
+	return h.ready, h.reason
 }
 
 // Busy returns how many workers the status page of the origin counts as busy, of how many (0 if it does not say); ok is
 // false if there is no such page, or the last probe got none that can be read.
 func (o *Origin) Busy() (busy, workers int, ok bool) {
-	s := o.status.Load()
+	s := o.workerStatus.Load()
 	if s == nil || s.err != nil {
 		return 0, 0, false
 	}
@@ -150,14 +150,14 @@ func (o *Origin) Busy() (busy, workers int, ok bool) {
 
 // StatusError returns why the last probe could not read the status page; nil if it could, or did not ask.
 func (o *Origin) StatusError() error {
-	if s := o.status.Load(); s != nil {
+	if s := o.workerStatus.Load(); s != nil {
 		return s.err
 	}
 	return nil
 }
 
-// minInterval is the shortest time between two probes, so that a slip is no flood.
-const minInterval = 100 * time.Millisecond
+// minProbeInterval is the shortest time between two probes, so that a slip is no flood.
+const minProbeInterval = 100 * time.Millisecond
 
 // SoonAgain is how soon an origin is asked again that gives no answer: that costs it nothing, and it is missed.
 const SoonAgain = 200 * time.Millisecond
@@ -167,127 +167,127 @@ const SoonAgain = 200 * time.Millisecond
 // longer than the interval puts off the next one. Whenever Ready turns over, changed is called; it must not block, and may
 // come from Run or from NoteConnectFailure, once more even after Run has returned if that was under way.
 func (o *Origin) Run(ctx context.Context, interval time.Duration, changed func()) {
-	o.setChanged(changed)
-	defer o.setChanged(nil)
-	tick := time.NewTicker(max(interval, minInterval))
+	o.setOnChange(changed)
+	defer o.setOnChange(nil)
+	tick := time.NewTicker(max(interval, minProbeInterval))
 	defer tick.Stop()
 	for {
 		o.Probe(ctx)
-		var soon <-chan time.Time
-		if ready, why := o.Ready(); !ready && node.NoAnswer(why) {
-			soon = time.After(SoonAgain)
+		var retry <-chan time.Time
+		if ready, reason := o.Ready(); !ready && node.NoAnswer(reason) {
+			retry = time.After(SoonAgain)
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-		case <-soon:
-		case <-o.knocked:
+		case <-retry:
+		case <-o.connectFailed:
 		}
 	}
 }
 
-func (o *Origin) setChanged(f func()) {
+func (o *Origin) setOnChange(f func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.changed = f
+	o.onChange = f
 }
 
 // Probe makes one check, and reads the status page if there is one and the check is good; both together take at most
 // Timeout. A check that the end of ctx cut short does not count, nor one for which this host had no file left.
 func (o *Origin) Probe(ctx context.Context) {
-	limited, cancel := context.WithTimeout(ctx, o.cfg.Timeout)
+	probeCtx, cancel := context.WithTimeout(ctx, o.cfg.Timeout)
 	defer cancel()
-	why := o.checkOnce(limited)
-	if ctx.Err() != nil || strings.Contains(why, syscall.EMFILE.Error()) { // as that of ENFILE begins
+	reason := o.checkOnce(probeCtx)
+	if ctx.Err() != nil || strings.Contains(reason, syscall.EMFILE.Error()) { // as that of ENFILE begins
 		return
 	}
-	o.note(why)
-	if why != "" || o.cfg.StatusURL == nil {
-		o.status.Store(nil)
+	o.recordCheck(reason)
+	if reason != "" || o.cfg.StatusURL == nil {
+		o.workerStatus.Store(nil)
 		return
 	}
-	w, err := o.readStatus(limited)
+	w, err := o.readStatus(probeCtx)
 	if ctx.Err() == nil {
-		o.status.Store(&status{workers: w, err: err})
+		o.workerStatus.Store(&workerStatus{workers: w, err: err})
 	}
 }
 
 // NoteConnectFailure tells that a request could not connect to the origin just now. It is down at once, and takes Rise
 // good checks to come back: until then requests go elsewhere instead of failing one by one.
 func (o *Origin) NoteConnectFailure() {
-	o.turn(func() bool {
-		turned := o.tally.knock()
-		if turned {
+	o.updateHealth(func() bool {
+		flipped := o.riseFall.forceDown()
+		if flipped {
 			select {
-			case o.knocked <- struct{}{}:
+			case o.connectFailed <- struct{}{}:
 			default:
 			}
 		}
-		return turned
-	}, whyConnect+"failed for a request")
+		return flipped
+	}, reasonConnect+"failed for a request")
 }
 
-// note counts a check, which failed unless why is "".
-func (o *Origin) note(why string) {
-	o.turn(func() bool { return o.tally.add(why == "") }, why)
+// recordCheck counts a check, which failed unless why is "".
+func (o *Origin) recordCheck(reason string) {
+	o.updateHealth(func() bool { return o.riseFall.recordCheck(reason == "") }, reason)
 }
 
-// turn applies a change to the tally, and publishes what comes of it.
-func (o *Origin) turn(change func() (turned bool), why string) {
+// updateHealth applies a change to the tally, and publishes what comes of it.
+func (o *Origin) updateHealth(change func() (flipped bool), reason string) {
 	o.mu.Lock()
-	turned := change()
+	flipped := change()
 	switch {
-	case o.tally.up && turned:
+	case o.riseFall.isUp && flipped:
 		o.health.Store(&health{ready: true})
-	case !o.tally.up && why != "":
-		o.health.Store(&health{why: why})
+	case !o.riseFall.isUp && reason != "":
+		o.health.Store(&health{reason: reason})
 	}
-	changed := o.changed
+	changed := o.onChange
 	o.mu.Unlock()
-	if turned && changed != nil {
+	if flipped && changed != nil {
 		changed()
 	}
 }
 
-// tally makes up or down of single checks: so many in a row against what it holds turn it over. Its zero value is down,
+// riseFallCounter makes up or down of single checks: so many in a row against what it holds turn it over. Its zero value is down,
 // and until a first check has succeeded, one success suffices: whoever starts has waited long enough.
-type tally struct {
+type riseFallCounter struct {
 	fall, rise int // failures that make it down, successes that make it up
 
-	up   bool
-	seen bool // up at least once
-	run  int  // checks in a row that speak against up
+	isUp      bool
+	wasEverUp bool // up at least once
+	streak    int  // checks in a row that speak against up
 }
 
-// add counts a check and reports whether it turned the tally over.
-func (t *tally) add(good bool) (turned bool) {
-	if good == t.up {
-		t.run = 0
+// recordCheck counts a check and reports whether it turned the tally over.
+func (t *riseFallCounter) recordCheck(good bool) (flipped bool) {
+	if good == t.isUp {
+		t.streak = 0
 		return false
 	}
-	t.run++
-	if t.run < t.need() {
+	t.streak++
+	if t.streak < t.threshold() {
 		return false
 	}
-	t.up, t.seen, t.run = good, t.seen || good, 0
+	t.isUp, t.wasEverUp, t.streak = good, t.wasEverUp || good, 0
 	return true
 }
 
-// need returns how many checks in a row turn the tally over.
-func (t *tally) need() int {
+// threshold returns how many checks in a row turn the tally over.
+func (t *riseFallCounter) threshold() int {
 	switch {
-	case t.up:
+	case t.isUp:
 		return t.fall
-	case t.seen:
+	case t.wasEverUp:
 		return t.rise
 	}
 	return 1
 }
 
-// knock makes it down at once, and reports whether it was up.
-func (t *tally) knock() (turned bool) {
-	turned = t.up
-	t.up, t.run = false, 0
-	return turned
+// forceDown makes it down at once, and reports whether it was up.
+func (t *riseFallCounter) forceDown() (flipped bool) {
+	flipped = t.isUp
+	t.isUp, t.streak = false, 0
+	return flipped
 }

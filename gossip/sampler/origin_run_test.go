@@ -74,7 +74,7 @@ func TestRun(t *testing.T) {
 	})
 }
 
-func TestARequestThatCannotConnect(t *testing.T) {
+func TestConnectFailureMarksOriginDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		web := &fake{answer: silent}
 		o := newOrigin(t, OriginConfig{Dial: web.Dial})
@@ -120,7 +120,7 @@ func TestProbesNeverOverlap(t *testing.T) {
 	})
 }
 
-func TestRunIsNoFlood(t *testing.T) {
+func TestRunEnforcesMinProbeInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		web := &fake{answer: silent}
 		o := newOrigin(t, OriginConfig{Dial: web.Dial})
@@ -133,7 +133,7 @@ func TestRunIsNoFlood(t *testing.T) {
 	})
 }
 
-func TestACheckCutShortDoesNotCount(t *testing.T) {
+func TestCanceledCheckDoesNotCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		web := &fake{answer: response(200)}
 		o := newOrigin(t, OriginConfig{Check: "/", Fall: 1, Dial: web.Dial})

@@ -122,7 +122,7 @@ func response(status int) func(net.Conn) {
 	return says(fmt.Sprintf("HTTP/1.1 %d X\r\nContent-Length: 2\r\n\r\nok", status))
 }
 
-func TestNewOriginRefuses(t *testing.T) {
+func TestNewOriginRejectsInvalidConfig(t *testing.T) {
 	ok := mustURL(t, "http://127.0.0.1:8080")
 	for _, c := range []struct {
 		name string
@@ -180,7 +180,7 @@ func TestBusy(t *testing.T) {
 			{name: "silence", answer: silent, err: "status page: GET /server-status?auto: no answer within 1s"},
 			{
 				name: "too long", err: "longer than 65536 bytes",
-				answer: paths(map[string]string{"/server-status?auto": "Scoreboard: " + strings.Repeat("W", maxStatus)}),
+				answer: paths(map[string]string{"/server-status?auto": "Scoreboard: " + strings.Repeat("W", maxStatusPageBytes)}),
 			},
 			{
 				name: "cut off", err: "closed before the answer was whole",
@@ -284,7 +284,7 @@ func web(t *testing.T, version int, secure bool) *httptest.Server {
 	return s
 }
 
-func TestOtherSchemes(t *testing.T) {
+func TestCheckOverHTTPSAndH2C(t *testing.T) {
 	secure, h2c := web(t, 1, true), web(t, 2, false)
 	roots := secure.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs
 	asH2C := strings.Replace(h2c.URL, "http://", "h2c://", 1)
@@ -326,7 +326,7 @@ func TestNoProxyFromTheEnvironment(t *testing.T) {
 	}
 }
 
-func TestTally(t *testing.T) {
+func TestRiseFallCounter(t *testing.T) {
 	// One letter a check: + good, - failed, ! a request could not connect; below it what the tally then says.
 	for _, c := range []struct{ name, checks, want string }{
 		{"one success suffices at the start", "+", "U"},
@@ -341,20 +341,20 @@ func TestTally(t *testing.T) {
 		{"at the start it changes nothing", "!-!+", "DDDU"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			ta := tally{fall: 2, rise: 2}
+			ta := riseFallCounter{fall: 2, rise: 2}
 			var got strings.Builder
 			for _, check := range c.checks {
-				was := ta.up
+				was := ta.isUp
 				var turned bool
 				if check == '!' {
-					turned = ta.knock()
+					turned = ta.forceDown()
 				} else {
-					turned = ta.add(check == '+')
+					turned = ta.recordCheck(check == '+')
 				}
-				if turned != (was != ta.up) {
+				if turned != (was != ta.isUp) {
 					t.Errorf("after %q: turned = %v", got.String(), turned)
 				}
-				got.WriteByte(map[bool]byte{true: 'U', false: 'D'}[ta.up])
+				got.WriteByte(map[bool]byte{true: 'U', false: 'D'}[ta.isUp])
 			}
 			if got.String() != c.want {
 				t.Errorf("%s\ngot  %s\nwant %s", c.checks, got.String(), c.want)
@@ -363,7 +363,7 @@ func TestTally(t *testing.T) {
 	}
 }
 
-func TestACheckWithoutAFileSaysNothing(t *testing.T) {
+func TestCheckIgnoresFileDescriptorExhaustion(t *testing.T) {
 	for _, check := range []string{"", "/health"} {
 		o, err := NewOrigin(OriginConfig{
 			Farm: "web", URL: &url.URL{Scheme: "http", Host: "127.0.0.1:1"}, Check: check,
@@ -372,7 +372,7 @@ func TestACheckWithoutAFileSaysNothing(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		o.note("")
+		o.recordCheck("")
 		for range 5 {
 			o.Probe(t.Context())
 		}

@@ -29,37 +29,37 @@ type Sampler interface {
 
 // Host is the Sampler of a Linux host. Its methods may be called at the same time by any number of goroutines.
 type Host struct {
-	proc    procfs.FS
-	cgroups fs.FS
-	system  *system
+	proc     procfs.FS
+	cgroups  fs.FS
+	syscalls *hostSyscalls
 
-	mu   sync.Mutex
-	last reading
-	from procfs.CPUStat // where the share of idle time counts from
-	at   time.Time      // when that was; zero before the first Sample
+	mu           sync.Mutex
+	last         reading
+	baselineCPU  procfs.CPUStat // where the share of idle time counts from
+	baselineTime time.Time      // when that was; zero before the first Sample
 
-	stolen float64 // see Distortion
+	stealAverage float64 // see Distortion
 }
 
-// system is what the kernel says without a file.
-type system struct {
-	cpus func() int             // CPUs that this process may run on now
-	load func() (float64, bool) // the load average of the last minute
+// hostSyscalls is what the kernel says without a file.
+type hostSyscalls struct {
+	numCPU      func() int             // CPUs that this process may run on now
+	loadAverage func() (float64, bool) // the load average of the last minute
 }
 
 // reading is one look at all files. What could not be read is as it was before; zero, if it never could.
 type reading struct {
 	stats                  node.Stats
-	cpu                    procfs.CPUStat
+	cpuTimes               procfs.CPUStat
 	memTotal, memAvailable uint64 // of the machine
 	limits                 limits
-	unit                   unit
+	systemdUnit            systemdUnit
 	cpus, capacity         float64 // of the machine, and of this process
 }
 
-// minPeriod is the shortest time over which idle time is measured. The kernel counts in ticks of 10 ms, so that the share
+// minIdlePeriod is the shortest time over which idle time is measured. The kernel counts in ticks of 10 ms, so that the share
 // over less is mostly chance. Beats that follow a change of state at once come that early.
-const minPeriod = 50 * time.Millisecond
+const minIdlePeriod = 50 * time.Millisecond
 
 // NewHost returns a Sampler over these file systems, usually [ProcRoot] and [CgroupRoot]. It reads them once, so that
 // what cannot be measured is known at the start. Without control groups (cgroupRoot is missing) there are no limits.
@@ -71,15 +71,15 @@ func NewHost(procRoot, cgroupRoot string) (*Host, error) {
 	if err != nil {
 		return nil, fmt.Errorf("host metrics need the proc file system at %q: %w", procRoot, err)
 	}
-	h := &Host{proc: proc, cgroups: os.DirFS(cgroupRoot), system: &system{cpus: cpusNow, load: loadNow}}
-	err = h.begin()
+	h := &Host{proc: proc, cgroups: os.DirFS(cgroupRoot), syscalls: &hostSyscalls{numCPU: currentNumCPU, loadAverage: currentLoadAverage}}
+	err = h.takeFirstReading()
 	return h, err
 }
 
-// begin takes the first look.
-func (h *Host) begin() (err error) {
-	h.last, err = h.read(reading{limits: noLimits()})
-	h.last.stats.CPUIdle = h.last.idleSince(procfs.CPUStat{}, 0)
+// takeFirstReading takes the first look.
+func (h *Host) takeFirstReading() (err error) {
+	h.last, err = h.readAll(reading{limits: noLimits()})
+	h.last.stats.CPUIdle = h.last.idleFractionSince(procfs.CPUStat{}, 0)
 	return err
 }
 
@@ -90,25 +90,25 @@ func (h *Host) begin() (err error) {
 func (h *Host) Sample(now time.Time) (node.Stats, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	r, err := h.read(h.last)
-	if period := now.Sub(h.at); period >= minPeriod || period < 0 {
-		r.stats.CPUIdle = r.idleSince(h.from, h.last.stats.CPUIdle)
-		h.stolen = stolenSince(h.stolen, h.from, r.cpu, period)
-		h.from, h.at = r.cpu, now
+	r, err := h.readAll(h.last)
+	if period := now.Sub(h.baselineTime); period >= minIdlePeriod || period < 0 {
+		r.stats.CPUIdle = r.idleFractionSince(h.baselineCPU, h.last.stats.CPUIdle)
+		h.stealAverage = updateStealAverage(h.stealAverage, h.baselineCPU, r.cpuTimes, period)
+		h.baselineCPU, h.baselineTime = r.cpuTimes, now
 	}
 	h.last = r
 	return r.stats, err
 }
 
-// idleSince returns the share of idle time since the counters stood so, or what it was.
-func (r *reading) idleSince(from procfs.CPUStat, was float64) float64 {
-	if r.cpu == (procfs.CPUStat{}) { // it never could be read: not more is idle than the load leaves
+// idleFractionSince returns the share of idle time since the counters stood so, or what it was.
+func (r *reading) idleFractionSince(from procfs.CPUStat, previous float64) float64 {
+	if r.cpuTimes == (procfs.CPUStat{}) { // it never could be read: not more is idle than the load leaves
 		return max(0, 1-r.stats.Load1/r.cpus)
 	}
-	if share, ok := idle(from, r.cpu); ok {
+	if share, ok := idleFraction(from, r.cpuTimes); ok {
 		return share
 	}
-	return was
+	return previous
 }
 
 // Capacity returns how many CPUs' worth of time this process may use: 1.5 under a quota of 150 %. It is what Stats.CPUs is
@@ -119,11 +119,11 @@ func (h *Host) Capacity() float64 {
 	return h.last.capacity
 }
 
-// read looks at all files, and returns an error that names those that it could not read.
-func (h *Host) read(last reading) (r reading, err error) {
+// readAll looks at all files, and returns an error that names those that it could not readAll.
+func (h *Host) readAll(last reading) (r reading, err error) {
 	r = last
 	for _, part := range []struct {
-		what string
+		name string
 		read func(*reading) error
 	}{
 		{"load", h.readLoad},
@@ -132,31 +132,31 @@ func (h *Host) read(last reading) (r reading, err error) {
 		{"memory", h.readMemory},
 		{"cgroup limits", h.readLimits},
 	} {
-		bad := part.read(&r)
+		partErr := part.read(&r)
 		switch {
-		case bad == nil:
+		case partErr == nil:
 		case err == nil:
-			err = fmt.Errorf("%s of this host: %w", part.what, bad)
+			err = fmt.Errorf("%s of this host: %w", part.name, partErr)
 		default:
-			err = fmt.Errorf("%w; %s: %w", err, part.what, bad)
+			err = fmt.Errorf("%w; %s: %w", err, part.name, partErr)
 		}
 	}
-	r.limit(h.system.cpus())
+	r.applyLimits(h.syscalls.numCPU())
 	return r, err
 }
 
 // noMemoryLimit is what no machine has. Control groups of version 1 say that there is no limit by a number of that kind.
 const noMemoryLimit = 1 << 60
 
-// limit cuts what the machine has to what this process gets of it.
-func (r *reading) limit(cpus int) {
+// applyLimits cuts what the machine has to what this process gets of it.
+func (r *reading) applyLimits(cpus int) {
 	r.cpus = float64(cpus)
 	r.capacity = min(r.cpus, r.limits.cpus)
 	r.stats.CPUs = max(1, int(math.Ceil(r.capacity)))
 	r.stats.MemTotal = min(r.memTotal, r.limits.memory)
-	r.stats.MemAvailable = min(r.memAvailable, r.limits.available)
+	r.stats.MemAvailable = min(r.memAvailable, r.limits.memoryAvailable)
 	if r.memTotal == 0 && r.limits.memory < noMemoryLimit {
-		r.stats.MemTotal, r.stats.MemAvailable = r.limits.memory, r.limits.available
+		r.stats.MemTotal, r.stats.MemAvailable = r.limits.memory, r.limits.memoryAvailable
 	}
 }
 
@@ -166,7 +166,7 @@ func (h *Host) readLoad(r *reading) error {
 		err = fmt.Errorf("invalid load average %v", l.Load1)
 	}
 	if err != nil {
-		if load, ok := h.system.load(); ok {
+		if load, ok := h.syscalls.loadAverage(); ok {
 			r.stats.Load1 = load
 		}
 		return err
@@ -180,10 +180,10 @@ func (h *Host) readCPU(r *reading) error {
 	if err != nil {
 		return err
 	}
-	if _, ok := idle(procfs.CPUStat{}, s.CPUTotal); !ok {
+	if _, ok := idleFraction(procfs.CPUStat{}, s.CPUTotal); !ok {
 		return errors.New(`no CPU times in the "cpu" line of the file "stat"`)
 	}
-	r.cpu = s.CPUTotal
+	r.cpuTimes = s.CPUTotal
 	return nil
 }
 
@@ -200,7 +200,7 @@ func (h *Host) readPressure(r *reading) error {
 	}
 	r.stats.Pressure = 0
 	if p.Some != nil {
-		r.stats.Pressure = share(p.Some.Avg10, 100)
+		r.stats.Pressure = clampedRatio(p.Some.Avg10, 100)
 	}
 	return nil
 }
@@ -218,33 +218,33 @@ func (h *Host) readMemory(r *reading) error {
 }
 
 func (h *Host) readLimits(r *reading) error {
-	l, own, err := ownLimits(h.proc, h.cgroups)
+	l, own, err := readOwnLimits(h.proc, h.cgroups)
 	if err == nil {
-		r.limits, r.unit = l, own
+		r.limits, r.systemdUnit = l, own
 	}
 	return err
 }
 
-// idle returns the share of the time between two readings in which the CPUs had nothing to run, and false if no time
-// passed. Waiting for a disk is idle: the CPU could do something else. Time that a hypervisor gave to others is not.
+// idleFraction returns the share of the time between two readings in which the CPUs had nothing to run, and false if no time
+// passed. Waiting for a disk is idleFraction: the CPU could do something else. Time that a hypervisor gave to others is not.
 //
 // Each counter counts for itself: iowait may fall at any time (proc(5)), and after a suspend or a move to another machine
 // all may.
-func idle(before, after procfs.CPUStat) (float64, bool) {
-	grown := func(before, after float64) float64 { return max(0, after-before) }
-	free := grown(before.Idle, after.Idle) + grown(before.Iowait, after.Iowait)
+func idleFraction(before, after procfs.CPUStat) (float64, bool) {
+	delta := func(before, after float64) float64 { return max(0, after-before) }
+	free := delta(before.Idle, after.Idle) + delta(before.Iowait, after.Iowait)
 	// Guest and GuestNice are in User and Nice already.
-	busy := grown(before.User, after.User) + grown(before.Nice, after.Nice) +
-		grown(before.System, after.System) + grown(before.IRQ, after.IRQ) +
-		grown(before.SoftIRQ, after.SoftIRQ) + grown(before.Steal, after.Steal)
+	busy := delta(before.User, after.User) + delta(before.Nice, after.Nice) +
+		delta(before.System, after.System) + delta(before.IRQ, after.IRQ) +
+		delta(before.SoftIRQ, after.SoftIRQ) + delta(before.Steal, after.Steal)
 	if total := free + busy; total > 0 {
-		return share(free, total), true
+		return clampedRatio(free, total), true
 	}
 	return 0, false
 }
 
-// share returns part/whole, from 0 to 1 whatever the kernel says.
-func share(part, whole float64) float64 {
+// clampedRatio returns part/whole, from 0 to 1 whatever the kernel says.
+func clampedRatio(part, whole float64) float64 {
 	s := part / whole
 	if !(s > 0) { // NaN too
 		return 0

@@ -21,11 +21,11 @@ var start = time.Date(2026, 11, 21, 12, 0, 0, 0, time.UTC)
 // newHost returns a Host over fixtures, on a machine with so many CPUs.
 func newHost(t *testing.T, proc, cgroup string, cpus int) *Host {
 	t.Helper()
-	h := &Host{cgroups: os.DirFS(filepath.Join("testdata/cgroup", cgroup)), system: &system{
-		cpus: func() int { return cpus }, load: func() (float64, bool) { return 0, false },
+	h := &Host{cgroups: os.DirFS(filepath.Join("testdata/cgroup", cgroup)), syscalls: &hostSyscalls{
+		numCPU: func() int { return cpus }, loadAverage: func() (float64, bool) { return 0, false },
 	}}
 	point(t, h, filepath.Join("testdata/proc", proc))
-	if err := h.begin(); err != nil {
+	if err := h.takeFirstReading(); err != nil {
 		t.Fatal(err)
 	}
 	return h
@@ -42,7 +42,7 @@ func point(t *testing.T, h *Host, procRoot string) {
 
 const gib = 1 << 30
 
-func TestSampleOfFixtures(t *testing.T) {
+func TestSampleFixtures(t *testing.T) {
 	for _, c := range []struct {
 		name, proc, cgroup string
 		cpus               int
@@ -92,7 +92,7 @@ func TestSampleOfFixtures(t *testing.T) {
 	}
 }
 
-func TestIdleIsOfTheTimeBetweenTwoSamples(t *testing.T) {
+func TestIdleCoversTimeBetweenSamples(t *testing.T) {
 	h := newHost(t, "idle", "absent", 4)
 	sample := func(at time.Duration, proc string) float64 {
 		t.Helper()
@@ -150,7 +150,7 @@ func copyProc(t *testing.T, name string) string {
 	return dir
 }
 
-func TestWhatCannotBeReadStaysAsItWas(t *testing.T) {
+func TestUnreadableFilesKeepLastValues(t *testing.T) {
 	for _, c := range []struct {
 		file, text, want string
 		keep             func(last, now *node.Stats) // takes over what the file is about
@@ -195,7 +195,7 @@ func TestWhatCannotBeReadStaysAsItWas(t *testing.T) {
 }
 
 // systemd's ProcSubset=pid and some containers leave nothing but the processes in /proc.
-func TestHostWhoseFiguresAreHidden(t *testing.T) {
+func TestHostWithHiddenProcFiles(t *testing.T) {
 	dir := copyProc(t, "busy")
 	for _, file := range []string{"loadavg", "stat", "meminfo", "pressure/cpu"} {
 		if err := os.Remove(filepath.Join(dir, file)); err != nil {
@@ -211,11 +211,11 @@ func TestHostWhoseFiguresAreHidden(t *testing.T) {
 			CPUs: 2, Load1: 1, CPUIdle: 0.75, MemTotal: 2 * gib, MemAvailable: 5 * gib / 4,
 		}},
 	} {
-		h := &Host{cgroups: os.DirFS("testdata/cgroup/" + row.cgroup), system: &system{
-			cpus: func() int { return 4 }, load: func() (float64, bool) { return 1, true },
+		h := &Host{cgroups: os.DirFS("testdata/cgroup/" + row.cgroup), syscalls: &hostSyscalls{
+			numCPU: func() int { return 4 }, loadAverage: func() (float64, bool) { return 1, true },
 		}}
 		point(t, h, dir)
-		err := h.begin()
+		err := h.takeFirstReading()
 		for _, what := range []string{"load", "CPU time", "memory"} {
 			if err == nil || !strings.Contains(err.Error(), what) {
 				t.Errorf("%s: error %v, want one that names %s", row.what, err, what)
@@ -227,10 +227,10 @@ func TestHostWhoseFiguresAreHidden(t *testing.T) {
 	}
 }
 
-func TestCPUsThatAreAddedAreSeen(t *testing.T) {
+func TestCPUHotplug(t *testing.T) {
 	cpus := 4
 	h := newHost(t, "idle", "absent", 4)
-	h.system.cpus = func() int { return cpus }
+	h.syscalls.numCPU = func() int { return cpus }
 	for _, cpus = range []int{4, 8, 2} {
 		if s, err := h.Sample(start); s.CPUs != cpus || err != nil || h.Capacity() != float64(cpus) {
 			t.Errorf("of %d CPUs it knows %d, and %v", cpus, s.CPUs, h.Capacity())
@@ -238,7 +238,7 @@ func TestCPUsThatAreAddedAreSeen(t *testing.T) {
 	}
 }
 
-func TestWhatAKernelMayLack(t *testing.T) {
+func TestOptionalProcFilesMayBeMissing(t *testing.T) {
 	for _, file := range []string{"pressure/cpu", "4242/cgroup"} {
 		dir := copyProc(t, "busy")
 		if err := os.Remove(filepath.Join(dir, file)); err != nil {
@@ -253,27 +253,27 @@ func TestWhatAKernelMayLack(t *testing.T) {
 	}
 }
 
-func TestIdleIsAShareWhateverTheCounters(t *testing.T) {
+func TestIdleFractionStaysInRange(t *testing.T) {
 	counter := rapid.Float64Range(-1e18, 1e18)
 	cpu := func(t *rapid.T, name string) procfs.CPUStat {
 		n := func() float64 { return counter.Draw(t, name) }
 		return procfs.CPUStat{User: n(), Nice: n(), System: n(), Idle: n(), Iowait: n(), IRQ: n(), SoftIRQ: n(), Steal: n()}
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		share, _ := idle(cpu(t, "before"), cpu(t, "after"))
+		share, _ := idleFraction(cpu(t, "before"), cpu(t, "after"))
 		if !(share >= 0 && share <= 1) {
 			t.Fatalf("idle = %v", share)
 		}
 	})
 	for _, bad := range []float64{math.NaN(), math.Inf(1), math.Inf(-1), math.MaxFloat64} {
-		share, _ := idle(procfs.CPUStat{Idle: 1}, procfs.CPUStat{Idle: bad, User: bad})
+		share, _ := idleFraction(procfs.CPUStat{Idle: 1}, procfs.CPUStat{Idle: bad, User: bad})
 		if !(share >= 0 && share <= 1) {
 			t.Errorf("idle with %v = %v", bad, share)
 		}
 	}
 }
 
-func TestIdleWords(t *testing.T) {
+func TestIdleFraction(t *testing.T) {
 	zero := procfs.CPUStat{}
 	for _, c := range []struct {
 		name          string
@@ -288,7 +288,7 @@ func TestIdleWords(t *testing.T) {
 		{"iowait alone falls", procfs.CPUStat{Iowait: 9}, procfs.CPUStat{Idle: 3, User: 1}, 0.75, true},
 		{"moved to a machine just started", procfs.CPUStat{Idle: 900, User: 900}, procfs.CPUStat{Idle: 9, User: 9}, 0, false},
 	} {
-		if got, ok := idle(c.before, c.after); got != c.want || ok != c.ok {
+		if got, ok := idleFraction(c.before, c.after); got != c.want || ok != c.ok {
 			t.Errorf("%s: idle = %v, %v, want %v, %v", c.name, got, ok, c.want, c.ok)
 		}
 	}
@@ -320,7 +320,7 @@ func TestRealHost(t *testing.T) {
 	}
 }
 
-func TestNoFixtureIsBroken(t *testing.T) {
+func TestFixtureSymlinksResolve(t *testing.T) {
 	// A checkout without links would let the tests of control groups pass for the wrong reason.
 	for _, name := range []string{"idle", "busy", "container", "128cpus"} {
 		if _, err := fs.ReadFile(os.DirFS("testdata/proc/"+name), "self/cgroup"); err != nil {

@@ -8,7 +8,7 @@ import (
 )
 
 func TestStatusFixtures(t *testing.T) {
-	for file, want := range map[string]workers{
+	for file, want := range map[string]workerCounts{
 		"mod_status.txt":   {busy: 4, total: 150},
 		"stub_status.txt":  {busy: 185},
 		"php-fpm.txt":      {busy: 5}, // 8 run now, and pm.max_children may be any number
@@ -28,24 +28,24 @@ func TestStatusFixtures(t *testing.T) {
 func TestParseStatus(t *testing.T) {
 	for _, c := range []struct {
 		name, page string
-		want       workers
+		want       workerCounts
 		err        string
 	}{
-		{name: "a scoreboard alone", page: "Scoreboard: _W.SIKG_", want: workers{busy: 3, total: 8}},
-		{name: "no scoreboard", page: "BusyWorkers: 3\nIdleWorkers: 7\n", want: workers{busy: 3, total: 10}},
-		{name: "Apache 1.3", page: "BusyServers: 3\nIdleServers: 7\nScoreboard: WWW_______..", want: workers{busy: 3, total: 12}},
-		{name: "line ends of Windows", page: "BusyWorkers: 3\r\nIdleWorkers: 7\r\n", want: workers{busy: 3, total: 10}},
-		{name: "nothing runs", page: "BusyWorkers: 0\nIdleWorkers: 0\n", want: workers{}},
+		{name: "a scoreboard alone", page: "Scoreboard: _W.SIKG_", want: workerCounts{busy: 3, total: 8}},
+		{name: "no scoreboard", page: "BusyWorkers: 3\nIdleWorkers: 7\n", want: workerCounts{busy: 3, total: 10}},
+		{name: "Apache 1.3", page: "BusyServers: 3\nIdleServers: 7\nScoreboard: WWW_______..", want: workerCounts{busy: 3, total: 12}},
+		{name: "line ends of Windows", page: "BusyWorkers: 3\r\nIdleWorkers: 7\r\n", want: workerCounts{busy: 3, total: 10}},
+		{name: "nothing runs", page: "BusyWorkers: 0\nIdleWorkers: 0\n", want: workerCounts{}},
 		{
 			name: "Tengine, with a column more",
 			page: "Active connections: 1 \nserver accepts handled requests request_time\n 2 2 2 3\nReading: 0 Writing: 1 Waiting: 0 \n",
-			want: workers{busy: 1},
+			want: workerCounts{busy: 1},
 		},
-		{name: "JSON with figures in quotes", page: ` {"active processes":"2","total processes":3}`, want: workers{busy: 2}},
-		{name: "php-fpm with a fixed number", page: "process manager:      static\nactive processes: 2\ntotal processes: 3", want: workers{busy: 2, total: 3}},
-		{name: "the same in JSON", page: `{"process manager":"static","active processes":2,"total processes":3}`, want: workers{busy: 2, total: 3}},
-		{name: "php-fpm on demand", page: "process manager:      ondemand\nactive processes: 1\ntotal processes: 1", want: workers{busy: 1}},
-		{name: "workers that finish before they end", page: "BusyWorkers: 3\nGracefulWorkers: 2\nIdleWorkers: 7\n", want: workers{busy: 5, total: 12}},
+		{name: "JSON with figures in quotes", page: ` {"active processes":"2","total processes":3}`, want: workerCounts{busy: 2}},
+		{name: "php-fpm with a fixed number", page: "process manager:      static\nactive processes: 2\ntotal processes: 3", want: workerCounts{busy: 2, total: 3}},
+		{name: "the same in JSON", page: `{"process manager":"static","active processes":2,"total processes":3}`, want: workerCounts{busy: 2, total: 3}},
+		{name: "php-fpm on demand", page: "process manager:      ondemand\nactive processes: 1\ntotal processes: 1", want: workerCounts{busy: 1}},
+		{name: "workers that finish before they end", page: "BusyWorkers: 3\nGracefulWorkers: 2\nIdleWorkers: 7\n", want: workerCounts{busy: 5, total: 12}},
 		{name: "nothing", page: "", err: "unknown format"},
 		{name: "a page without ?auto", page: "<!DOCTYPE html><html>", err: "?auto"},
 		{name: "some other page", page: "Welcome: to nginx!", err: "unknown format"},
@@ -89,12 +89,12 @@ func FuzzParseStatus(f *testing.F) {
 	f.Add([]byte("Scoreboard: \xff\x00W"))
 	f.Add([]byte("Reading: 1\nActive connections: :"))
 	f.Fuzz(func(t *testing.T, page []byte) {
-		if len(page) > maxStatus {
+		if len(page) > maxStatusPageBytes {
 			return // never read
 		}
 		w, err := parseStatus(page)
 		switch {
-		case err != nil && w != (workers{}):
+		case err != nil && w != (workerCounts{}):
 			t.Errorf("figures %+v beside the error %v", w, err)
 		case w.busy < 0 || w.busy > 2*maxWorkers || w.total > 2*maxWorkers, w.total != 0 && w.busy > w.total:
 			t.Errorf("out of bounds: %+v", w)

@@ -23,8 +23,8 @@ type Host struct {
 	Namespace string       // as ip netns knows it
 }
 
-// port is the host's port at the switch.
-func (h *Host) port() string { return "p" + strconv.Itoa(h.Number) }
+// switchPort is the host's switchPort at the switch.
+func (h *Host) switchPort() string { return "p" + strconv.Itoa(h.Number) }
 
 // Command returns a command that runs the program at this host. The host shares everything but the network with the
 // machine: files, processes, and the host name.
@@ -37,13 +37,13 @@ func (h *Host) Command(ctx context.Context, name string, args ...string) *exec.C
 func (h *Host) Start(t testing.TB, name string, args ...string) *Process {
 	t.Helper()
 	p := Start(t, h.Command(context.Background(), name, args...))
-	h.lab.running[t] = append(h.lab.running[t], p)
+	h.lab.processesByTest[t] = append(h.lab.processesByTest[t], p)
 	t.Cleanup(func() {
-		for _, p := range h.lab.running[t] {
-			p.tell()
+		for _, p := range h.lab.processesByTest[t] {
+			p.terminate()
 		}
 	})
 	return p
 }
 
-func ownSession() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }
+func newSessionAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }

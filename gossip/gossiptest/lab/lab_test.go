@@ -147,7 +147,7 @@ func TestMulticast(t *testing.T) {
 	})
 }
 
-func TestProgramsAtHosts(t *testing.T) {
+func TestProgramsOnHosts(t *testing.T) {
 	l := New(t, 3)
 	foreign := l.AddForeign(netip.MustParsePrefix("192.168.77.9/24"))
 	t.Run("a client at one host, a program at another", func(t *testing.T) {
@@ -165,7 +165,7 @@ func TestProgramsAtHosts(t *testing.T) {
 		if got := get(t, http.DefaultClient, via); got != "10.58.4.3" {
 			t.Errorf("through a forward from host 3 the program saw %q", got)
 		}
-		if _, err := l.Host(1).Dial(t.Context(), "tcp", "www2:80"); !errors.Is(err, errNoNames) {
+		if _, err := l.Host(1).Dial(t.Context(), "tcp", "www2:80"); !errors.Is(err, errNotNumericAddr) {
 			t.Errorf("a name was looked up: %v", err)
 		}
 	})
@@ -255,8 +255,8 @@ func get(t *testing.T, client *http.Client, host string) string {
 
 func TestTwoLabsSideBySide(t *testing.T) {
 	a, b := New(t, 1), NewOn(t, netip.MustParsePrefix("10.99.0.0/24"), 2)
-	if a.prefix == b.prefix || b.Host(2).Addr != netip.MustParseAddr("10.99.0.2") {
-		t.Errorf("labs %s and %s, the second's host 2 is %v", a.prefix, b.prefix, b.Host(2).Addr)
+	if a.namespacePrefix == b.namespacePrefix || b.Host(2).Addr != netip.MustParseAddr("10.99.0.2") {
+		t.Errorf("labs %s and %s, the second's host 2 is %v", a.namespacePrefix, b.namespacePrefix, b.Host(2).Addr)
 	}
 }
 
@@ -265,7 +265,7 @@ func TestLabOfAKilledTestIsRemoved(t *testing.T) {
 	if os.Getenv("LAB_TO_BE_KILLED") != "" {
 		l := New(t, 1)
 		l.Host(1).Start(t, "sleep", "1000")
-		fmt.Printf("lab %s stands\n", l.prefix)
+		fmt.Printf("lab %s stands\n", l.namespacePrefix)
 		<-t.Context().Done()
 	}
 	Need(t, "root", "ip", "nft")

@@ -14,18 +14,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// machine is what this process holds of the machine-wide lock, by test. The lock is the machine's, so its holders are the
+// machineLocks is what this process holds of the machineLocks-wide lock, by test. The lock is the machineLocks's, so its holders are the
 // process's: this cannot be passed in.
-var machine = struct {
+var machineLocks = struct {
 	sync.Mutex
-	held map[string]*hold
-}{held: map[string]*hold{}}
+	held map[string]*testLock
+}{held: map[string]*testLock{}}
 
-// hold is the lock in the hands of one test with its subtests.
-type hold struct {
+// testLock is the lock in the hands of one test with its subtests.
+type testLock struct {
 	sync.Mutex
-	file  *os.File
-	count int
+	file     *os.File
+	refCount int
 }
 
 // Lock waits until no other test on this machine holds it, in whatever package or process, and keeps it until the test
@@ -34,31 +34,31 @@ type hold struct {
 func Lock(t testing.TB) {
 	t.Helper()
 	test, _, _ := strings.Cut(t.Name(), "/")
-	machine.Lock()
-	h := machine.held[test]
+	machineLocks.Lock()
+	h := machineLocks.held[test]
 	if h == nil {
-		h = &hold{}
-		machine.held[test] = h
+		h = &testLock{}
+		machineLocks.held[test] = h
 	}
-	machine.Unlock()
+	machineLocks.Unlock()
 
 	h.Lock()
 	defer h.Unlock()
-	if h.count == 0 {
+	if h.refCount == 0 {
 		f, err := lockFile(filepath.Join(os.TempDir(), "backhand-test.lock"), t.Logf)
 		if err != nil {
 			t.Fatalf("take the lock for tests with real parts: %v", err)
 		}
 		h.file = f
 	}
-	h.count++
+	h.refCount++
 	t.Cleanup(h.release)
 }
 
-func (h *hold) release() {
+func (h *testLock) release() {
 	h.Lock()
 	defer h.Unlock()
-	if h.count--; h.count == 0 {
+	if h.refCount--; h.refCount == 0 {
 		h.file.Close() // gives the lock up
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestLockIsHeldByOne(t *testing.T) {
+func TestLockIsExclusive(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "lock")
 	first, err := lockFile(path, t.Logf)
 	if err != nil {
@@ -35,12 +35,12 @@ func TestLockIsHeldByOne(t *testing.T) {
 func TestLockBelongsToTheTestWithItsSubtests(t *testing.T) {
 	Lock(t)
 	t.Run("taken again by a subtest", func(t *testing.T) { Lock(t) })
-	h := machine.held["TestLockBelongsToTheTestWithItsSubtests"]
-	if h.count != 1 {
-		t.Fatalf("held %d times after the subtest, want 1", h.count)
+	h := machineLocks.held["TestLockBelongsToTheTestWithItsSubtests"]
+	if h.refCount != 1 {
+		t.Fatalf("held %d times after the subtest, want 1", h.refCount)
 	}
 	Lock(t)
-	if h.count != 2 {
-		t.Errorf("held %d times, want 2", h.count)
+	if h.refCount != 2 {
+		t.Errorf("held %d times, want 2", h.refCount)
 	}
 }

@@ -13,7 +13,7 @@ import (
 // Long skips a test that needs nothing but much time, unless all tests are wanted, see [Need].
 func Long(t testing.TB) {
 	t.Helper()
-	if !wantAll() {
+	if !allTestsEnabled() {
 		t.Skip("takes long: set BACKHAND_TEST=all")
 	}
 }
@@ -37,7 +37,7 @@ func Port(t testing.TB) uint16 {
 			continue
 		}
 		t.Cleanup(func() { claim.Close() })
-		if unused(port) {
+		if isPortFree(port) {
 			return uint16(port)
 		}
 	}
@@ -45,8 +45,8 @@ func Port(t testing.TB) uint16 {
 	return 0
 }
 
-// unused reports whether a port can be bound. No process is started meanwhile: it would hold the socket for a moment longer.
-func unused(port int) bool {
+// isPortFree reports whether a port can be bound. No process is started meanwhile: it would hold the socket for a moment longer.
+func isPortFree(port int) bool {
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
 	for _, kind := range []int{syscall.SOCK_STREAM, syscall.SOCK_DGRAM} {

@@ -26,7 +26,7 @@ func (h *Host) Forward(t testing.TB, address string) string {
 			if err != nil {
 				return
 			}
-			wg.Go(func() { h.pass(ctx, in.(*net.TCPConn), address) })
+			wg.Go(func() { h.forwardConn(ctx, in.(*net.TCPConn), address) })
 		}
 	})
 	t.Cleanup(func() {
@@ -37,8 +37,8 @@ func (h *Host) Forward(t testing.TB, address string) string {
 	return ln.Addr().String()
 }
 
-// pass copies both ways until both sides have ended, or the context has.
-func (h *Host) pass(ctx context.Context, in *net.TCPConn, address string) {
+// forwardConn copies both ways until both sides have ended, or the context has.
+func (h *Host) forwardConn(ctx context.Context, in *net.TCPConn, address string) {
 	defer in.Close()
 	conn, err := h.Dial(ctx, "tcp", address)
 	if err != nil {
@@ -52,11 +52,11 @@ func (h *Host) pass(ctx context.Context, in *net.TCPConn, address string) {
 	})
 	defer stop()
 	var wg sync.WaitGroup
-	for _, way := range [][2]*net.TCPConn{{in, out}, {out, in}} {
+	for _, direction := range [][2]*net.TCPConn{{in, out}, {out, in}} {
 		wg.Go(func() {
-			_, _ = io.Copy(way[1], way[0])
-			_ = way[1].CloseWrite()
-			_ = way[0].CloseRead()
+			_, _ = io.Copy(direction[1], direction[0])
+			_ = direction[1].CloseWrite()
+			_ = direction[0].CloseRead()
 		})
 	}
 	wg.Wait()

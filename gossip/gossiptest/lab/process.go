@@ -17,18 +17,18 @@ import (
 
 // Process is a program that runs beside the test and ends with it.
 type Process struct {
-	cmd  *exec.Cmd
-	out  output
-	done chan struct{} // closed when it has ended
-	err  error         // how, valid after done
-	told sync.Once     // to end
+	cmd           *exec.Cmd
+	out           outputBuffer
+	done          chan struct{} // closed when it has ended
+	err           error         // how, valid after done
+	terminateOnce sync.Once     // to end
 }
 
 // For how long a process may take to end after SIGTERM before it is killed, and how much of its output is logged if the
 // test fails.
 const (
-	grace   = 15 * time.Second
-	maxShow = 64 << 10
+	stopTimeout     = 15 * time.Second
+	maxLoggedOutput = 64 << 10
 )
 
 // Start starts the command; its standard output and error are kept together. When the test ends, the process gets
@@ -37,7 +37,7 @@ const (
 func Start(t testing.TB, cmd *exec.Cmd) *Process {
 	t.Helper()
 	p := &Process{cmd: cmd, done: make(chan struct{})}
-	p.out.grown = make(chan struct{})
+	p.out.written = make(chan struct{})
 	cmd.Stdout, cmd.Stderr = &p.out, &p.out
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
@@ -56,7 +56,7 @@ func Start(t testing.TB, cmd *exec.Cmd) *Process {
 	t.Cleanup(func() {
 		p.Stop(t)
 		if t.Failed() {
-			t.Logf("%s, %v:\n%s", p, p.cmd.ProcessState, tail(p.Output(), maxShow))
+			t.Logf("%s, %v:\n%s", p, p.cmd.ProcessState, tail(p.Output(), maxLoggedOutput))
 		}
 	})
 	return p
@@ -71,21 +71,21 @@ func (p *Process) Pid() int { return p.cmd.Process.Pid }
 // Signal sends a signal. It is an error if the process has ended.
 func (p *Process) Signal(s os.Signal) error { return p.cmd.Process.Signal(s) }
 
-// tell tells the process to end, once: a second SIGTERM would have an agent drop what it still does.
-func (p *Process) tell() {
-	p.told.Do(func() { _ = p.Signal(syscall.SIGTERM) }) // it may have ended
+// terminate tells the process to end, once: a second SIGTERM would have an agent drop what it still does.
+func (p *Process) terminate() {
+	p.terminateOnce.Do(func() { _ = p.Signal(syscall.SIGTERM) }) // it may have ended
 }
 
 // Stop ends the process by SIGTERM and waits for it, if it has not ended yet.
 func (p *Process) Stop(t testing.TB) {
 	t.Helper()
-	p.tell()
-	timer := time.NewTimer(grace)
+	p.terminate()
+	timer := time.NewTimer(stopTimeout)
 	defer timer.Stop()
 	select {
 	case <-p.done:
 	case <-timer.C:
-		t.Errorf("%s did not end within %v of SIGTERM; killed", p, grace)
+		t.Errorf("%s did not end within %v of SIGTERM; killed", p, stopTimeout)
 		_ = syscall.Kill(-p.Pid(), syscall.SIGKILL)
 		<-p.done
 	}
@@ -116,7 +116,7 @@ func (p *Process) ExitCode() int {
 
 // Output returns what the process has written until now.
 func (p *Process) Output() string {
-	text, _ := p.out.read()
+	text, _ := p.out.snapshot()
 	return text
 }
 
@@ -129,46 +129,46 @@ func (p *Process) WaitFor(ctx context.Context, substring string) error {
 			ended = true // looked at before the output, so that its last words are seen
 		default:
 		}
-		text, grown := p.out.read()
+		text, written := p.out.snapshot()
 		if strings.Contains(text, substring) {
 			return nil
 		}
 		if ended {
-			return fmt.Errorf("%s ended (%v) without saying %q; it said:\n%s", p, p.err, substring, tail(text, maxShow))
+			return fmt.Errorf("%s ended (%v) without saying %q; it said:\n%s", p, p.err, substring, tail(text, maxLoggedOutput))
 		}
 		select {
-		case <-grown:
+		case <-written:
 		case <-p.done:
 		case <-ctx.Done():
-			return fmt.Errorf("%s has not said %q: %w; it said:\n%s", p, substring, context.Cause(ctx), tail(text, maxShow))
+			return fmt.Errorf("%s has not said %q: %w; it said:\n%s", p, substring, context.Cause(ctx), tail(text, maxLoggedOutput))
 		}
 	}
 }
 
-// output keeps what is written to it and tells those who wait for more.
-type output struct {
-	mu    sync.Mutex
-	text  bytes.Buffer
-	grown chan struct{} // closed and replaced at every write
+// outputBuffer keeps what is written to it and tells those who wait for more.
+type outputBuffer struct {
+	mu      sync.Mutex
+	text    bytes.Buffer
+	written chan struct{} // closed and replaced at every write
 }
 
-func (o *output) Write(b []byte) (int, error) {
+func (o *outputBuffer) Write(b []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	close(o.grown)
-	o.grown = make(chan struct{})
+	close(o.written)
+	o.written = make(chan struct{})
 	return o.text.Write(b)
 }
 
-func (o *output) read() (text string, grown <-chan struct{}) {
+func (o *outputBuffer) snapshot() (text string, written <-chan struct{}) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.text.String(), o.grown
+	return o.text.String(), o.written
 }
 
-func tail(s string, most int) string {
-	if len(s) <= most {
+func tail(s string, limit int) string {
+	if len(s) <= limit {
 		return s
 	}
-	return fmt.Sprintf("[%d bytes before]", len(s)-most) + s[len(s)-most:]
+	return fmt.Sprintf("[%d bytes before]", len(s)-limit) + s[len(s)-limit:]
 }

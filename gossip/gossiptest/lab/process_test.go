@@ -63,7 +63,7 @@ func TestProcess(t *testing.T) {
 	})
 }
 
-func TestProcessThatEndsItsGroupLeavesTheTestAlone(t *testing.T) {
+func TestProcessHasOwnProcessGroup(t *testing.T) {
 	p := Start(t, sh("kill -TERM 0; sleep 1000")) // as Apache does
 	if err := p.Wait(within(t, 10*time.Second)); err == nil || p.ExitCode() != -1 {
 		t.Errorf("%v, want it ended by the signal", err)
@@ -88,7 +88,7 @@ func TestUntil(t *testing.T) {
 }
 
 // Programs at hosts that end with the same test are told so together: here the last one ends only once the first was told.
-func TestProgramsAtHostsEndTogether(t *testing.T) {
+func TestProgramsOnHostsStopTogether(t *testing.T) {
 	Need(t, "root", "ip")
 	h, first := New(t, 1).Host(1), filepath.Join(t.TempDir(), "first")
 	t.Run("of two", func(t *testing.T) {

@@ -58,7 +58,7 @@ func TestNeed(t *testing.T) {
 				{"go", func() error { return nil }, ""},
 				{"lost", func() error { return fmt.Errorf("no such thing") }, "lost-utils"},
 			}
-			got := verdict(func(t testing.TB) { need(t, known, c.need) })
+			got := verdict(func(t testing.TB) { checkRequirements(t, known, c.need) })
 			if !strings.HasPrefix(got, c.want) {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
@@ -67,7 +67,7 @@ func TestNeed(t *testing.T) {
 }
 
 // What Need tells people to install is what .ci/run installs.
-func TestPackagesOfCI(t *testing.T) {
+func TestCIInstallsRequiredPackages(t *testing.T) {
 	script, err := os.ReadFile("../../../.ci/run")
 	if err != nil {
 		t.Fatal(err)
@@ -82,8 +82,8 @@ func TestPackagesOfCI(t *testing.T) {
 		installed[name] = true
 	}
 	for _, r := range requirements() {
-		if r.install != "" && !installed[r.install] {
-			t.Errorf("%s needs the Debian package %s, which .ci/run does not install", r.name, r.install)
+		if r.debianPackage != "" && !installed[r.debianPackage] {
+			t.Errorf("%s needs the Debian package %s, which .ci/run does not install", r.name, r.debianPackage)
 		}
 	}
 }

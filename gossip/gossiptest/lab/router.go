@@ -15,22 +15,22 @@ func Connect(t testing.TB, labs ...*Lab) {
 	t.Helper()
 	first := labs[0]
 	router := first.namespace("router")
-	first.ip("netns", "add", router)
-	first.at("router", "link", "set", "lo", "up")
-	first.run("ip", "netns", "exec", router, "sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward")
+	first.runIP("netns", "add", router)
+	first.runIPIn("router", "link", "set", "lo", "up")
+	first.mustRun("ip", "netns", "exec", router, "sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward")
 	for i, l := range labs {
 		dev := "eth" + strconv.Itoa(i)
-		l.at("switch", "link", "add", "router", "type", "veth", "peer", "name", dev, "netns", router)
-		l.at("switch", "link", "set", "router", "master", "br0", "up")
-		first.at("router", "addr", "add", netip.PrefixFrom(l.gateway(), l.subnet.Bits()).String(), "dev", dev)
-		first.at("router", "link", "set", dev, "up")
+		l.runIPIn("switch", "link", "add", "router", "type", "veth", "peer", "name", dev, "netns", router)
+		l.runIPIn("switch", "link", "set", "router", "master", "br0", "up")
+		first.runIPIn("router", "addr", "add", netip.PrefixFrom(l.gateway(), l.subnet.Bits()).String(), "dev", dev)
+		first.runIPIn("router", "link", "set", dev, "up")
 		l.awaitCarrier(router, dev, "router")
 	}
 	for _, l := range labs {
 		for _, h := range l.hosts {
 			for _, other := range labs {
 				if other != l {
-					l.at(h.Name, "route", "replace", other.subnet.String(), "via", l.gateway().String())
+					l.runIPIn(h.Name, "route", "replace", other.subnet.String(), "via", l.gateway().String())
 				}
 			}
 		}

@@ -22,17 +22,17 @@ import (
 // host for good. f must not end its goroutine (t.Fatal), and what it starts in other goroutines is outside.
 func (h *Host) Do(f func() error) error {
 	done := make(chan error, 1)
-	go func() { done <- h.do(f) }()
+	go func() { done <- h.runInNamespace(f) }()
 	return <-done
 }
 
-func (h *Host) do(f func() error) error {
+func (h *Host) runInNamespace(f func() error) error {
 	runtime.LockOSThread() // the thread dies with the goroutine, unless it was brought back
-	home, err := os.Open("/proc/thread-self/ns/net")
+	originalNS, err := os.Open("/proc/thread-self/ns/net")
 	if err != nil {
 		return err
 	}
-	defer home.Close()
+	defer originalNS.Close()
 	ns, err := os.Open("/run/netns/" + h.Namespace)
 	if err != nil {
 		return err
@@ -42,26 +42,26 @@ func (h *Host) do(f func() error) error {
 		return fmt.Errorf("enter the network of %s: %w", h.Name, err)
 	}
 	err = f()
-	if unix.Setns(int(home.Fd()), unix.CLONE_NEWNET) == nil {
+	if unix.Setns(int(originalNS.Fd()), unix.CLONE_NEWNET) == nil {
 		runtime.UnlockOSThread()
 	}
 	return err
 }
 
-// errNoNames says why an address is refused: a lab has no name service, and Go would ask the machine's own in another
+// errNotNumericAddr says why an address is refused: a lab has no name service, and Go would ask the machine's own in another
 // goroutine.
-var errNoNames = errors.New("want an IP address and a port")
+var errNotNumericAddr = errors.New("want an IP address and a port")
 
 // Dial connects from this host, as [net.Dialer] does. The address must be numeric.
 func (h *Host) Dial(ctx context.Context, network, address string) (net.Conn, error) {
-	return inside(h, "dial", address, func() (net.Conn, error) {
+	return openInNamespace(h, "dial", address, func() (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, network, address)
 	})
 }
 
 // Listen listens for connections at this host. The address must be numeric.
 func (h *Host) Listen(ctx context.Context, network, address string) (net.Listener, error) {
-	return inside(h, "listen", address, func() (net.Listener, error) {
+	return openInNamespace(h, "listen", address, func() (net.Listener, error) {
 		return (&net.ListenConfig{}).Listen(ctx, network, address)
 	})
 }
@@ -69,8 +69,8 @@ func (h *Host) Listen(ctx context.Context, network, address string) (net.Listene
 // ListenPacket opens a datagram socket at this host that shares its port with others (SO_REUSEADDR), such as an agent's
 // gossip port. The address must be numeric.
 func (h *Host) ListenPacket(ctx context.Context, network, address string) (net.PacketConn, error) {
-	return inside(h, "listen", address, func() (net.PacketConn, error) {
-		return (&net.ListenConfig{Control: shareAddress}).ListenPacket(ctx, network, address)
+	return openInNamespace(h, "listen", address, func() (net.PacketConn, error) {
+		return (&net.ListenConfig{Control: setReuseAddr}).ListenPacket(ctx, network, address)
 	})
 }
 
@@ -96,10 +96,10 @@ func (h *Host) HTTPClient(t testing.TB) *http.Client {
 	}
 }
 
-func inside[T any](h *Host, verb, address string, open func() (T, error)) (T, error) {
+func openInNamespace[T any](h *Host, verb, address string, open func() (T, error)) (T, error) {
 	var socket T
 	if _, err := netip.ParseAddrPort(address); err != nil {
-		return socket, fmt.Errorf("%s %q at %s: %w", verb, address, h.Name, errNoNames)
+		return socket, fmt.Errorf("%s %q at %s: %w", verb, address, h.Name, errNotNumericAddr)
 	}
 	err := h.Do(func() (err error) {
 		socket, err = open()
@@ -108,7 +108,7 @@ func inside[T any](h *Host, verb, address string, open func() (T, error)) (T, er
 	return socket, err
 }
 
-func shareAddress(_, _ string, c syscall.RawConn) error {
+func setReuseAddr(_, _ string, c syscall.RawConn) error {
 	var err error
 	return errors.Join(c.Control(func(fd uintptr) {
 		err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEADDR, 1)
