@@ -6,6 +6,7 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/hop"
 )
 
 // An open request is either work for its member or merely waiting. It waits while its client is
@@ -23,12 +24,6 @@ const (
 	minFlowGap = 5 * time.Millisecond
 	maxFlowGap = 400 * time.Millisecond
 )
-
-// fieldKind tells the member's agent what the front knows about a request: "work", "stream",
-// "pinned" or the last two. It only affects statistics, so it is not signed. Older agents drop it
-// and never send it. Without it, the member reports its errors as load, so "work" is sent only for
-// chains with byError.
-const fieldKind = "Backhand-Kind"
 
 // activityState is an attempt's part of that bookkeeping.
 type activityState struct {
@@ -67,7 +62,7 @@ func (at *attempt) classify(d *decision) {
 	}
 	at.isStream, at.pinned = x.expectsStream(), x.hop == nil
 	if x.hop != nil && x.req.Has(h1.BackhandOther) {
-		kind, _ := x.req.Lookup(fieldKind)
+		kind, _ := x.req.Lookup(hop.HeaderKind)
 		at.pinned = bytes.Contains(kind, []byte("pinned"))
 		if !at.isStream && bytes.Contains(kind, []byte("stream")) {
 			at.isStream = true
@@ -79,13 +74,13 @@ func (at *attempt) classify(d *decision) {
 func (at *attempt) appendKind(b []byte) []byte {
 	switch {
 	case at.isStream && at.pinned:
-		return h1.AppendField(b, fieldKind, "stream pinned")
+		return h1.AppendField(b, hop.HeaderKind, "stream pinned")
 	case at.isStream:
-		return h1.AppendField(b, fieldKind, "stream")
+		return h1.AppendField(b, hop.HeaderKind, "stream")
 	case at.pinned:
-		return h1.AppendField(b, fieldKind, "pinned")
+		return h1.AppendField(b, hop.HeaderKind, "pinned")
 	case at.byError:
-		return h1.AppendField(b, fieldKind, "work")
+		return h1.AppendField(b, hop.HeaderKind, "work")
 	}
 	return b
 }
@@ -154,7 +149,7 @@ func (at *attempt) checkActivity(now time.Time) {
 		if !at.isStream && class.isStream(x.uptime()) {
 			at.markStream()
 		}
-		if at.lingersIn != nil && x.route != nil && age > 8*time.Duration(x.route.pace.usual.Load()) {
+		if at.lingersIn != nil && x.route != nil && age > 8*time.Duration(x.route.pace.Median.Load()) {
 			at.unusual = true
 		}
 	}

@@ -3,6 +3,7 @@ package proxy
 import (
 	"errors"
 
+	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/pool"
 )
 
@@ -22,7 +23,7 @@ func (x *exchange) alone() bool {
 	before := x.missed
 	defer func() { x.missed = before }()
 	x.tick()
-	x.miss(connectTimeout)
+	x.miss(failure.ConnectTimeout)
 	switch {
 	case x.askedEnough():
 		return true

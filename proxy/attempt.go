@@ -11,7 +11,10 @@ import (
 	"backhand/candidacy"
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/pool"
+	"backhand/proxy/internal/proxyprotocol"
 	"backhand/proxy/internal/socket"
 )
 
@@ -111,10 +114,10 @@ func (x *exchange) try(d *decision) error {
 		}
 		err = x.judge(err)
 		at.misread(err)
-		if reasonOf(err) == membersRefused {
+		if failure.ReasonOf(err) == failure.MembersRefused {
 			at.refused() // in HTTP/2
 		} else {
-			at.fail(reasonOf(err))
+			at.fail(failure.ReasonOf(err))
 		}
 		return err
 	}
@@ -122,11 +125,11 @@ func (x *exchange) try(d *decision) error {
 		at.tie(x.res)
 	}
 	at.checkSaid()
-	if r := at.refusal(); r != proxied {
+	if r := at.refusal(); r != failure.None {
 		return at.sentBack(r)
 	}
 	if at.believed {
-		x.h.doubts.clear(at.member.Node.ID)
+		x.h.doubts.Clear(at.member.Node.ID)
 	}
 	at.answered = x.tick()
 	at.classifyResponse()
@@ -156,7 +159,7 @@ func (at *attempt) converse() error {
 			return err
 		}
 		if err = at.talk(); err == nil {
-			at.m.RecordResponse(at.asked, applyKeepAlive(x.res))
+			at.m.RecordResponse(at.asked, headers.ApplyKeepAlive(x.res))
 			return nil
 		}
 		if err == socket.ErrNotQuiet {
@@ -168,11 +171,11 @@ func (at *attempt) converse() error {
 		}
 		at.waiting = at.waiting && !x.body.streaming() // for the member, and not for the client
 		x.body.stop()
-		if _, ours := errors.AsType[*problem](err); !ours && connectionLost(err) && !at.m.Buffered() {
+		if _, ours := errors.AsType[*failure.Error](err); !ours && failure.IsConnLost(err) && !at.m.Buffered() {
 			at.m.RecordClose(at.asked)
 		}
 		if at.dest.H2C && socket.TimedOut(err) {
-			at.stream().conn.retire() // it is not sure that there is anybody
+			at.stream().RetireConn() // it is not sure that there is anybody
 		}
 		if !at.mayTalkAgain(err, tries) {
 			return err
@@ -199,7 +202,7 @@ func (at *attempt) mayTalkAgain(err error, tries int) bool {
 	if at.dest.H2C && at.mayTakeAnotherStream(err, tries) {
 		return true
 	}
-	return at.m.WasIdle() && !at.m.Buffered() && connectionLost(err) && at.x.mayRepeat()
+	return at.m.WasIdle() && !at.m.Buffered() && failure.IsConnLost(err) && at.x.mayRepeat()
 }
 
 // connect takes an idle connection, or makes one.
@@ -250,7 +253,7 @@ func (at *attempt) connect(p *pool.Pool, tries int) error {
 			x.tick()
 			x.unused(m)
 		}
-		return because(clientGone, err)
+		return failure.New(failure.ClientGone, err)
 	}
 	if err != nil {
 		return err
@@ -269,7 +272,7 @@ func (at *attempt) proxyHeader(tries int) []byte {
 		}
 		return nil
 	}
-	return appendProxyHeader(nil, at.reach.ProxyProtocol, netip.AddrPortFrom(at.x.client.Client, at.x.a.port), at.x.a.local)
+	return proxyprotocol.AppendHeader(nil, at.reach.ProxyProtocol, netip.AddrPortFrom(at.x.client.Client, at.x.a.port), at.x.a.local)
 }
 
 // drop closes the connection.
@@ -314,7 +317,7 @@ func (at *attempt) begin() error {
 		taken := at.beginAtOrigin()
 		if !taken {
 			at.ended = true
-			return because(tooBusy, nil)
+			return failure.New(failure.OriginBusy, nil)
 		}
 	}
 	if at.live != nil {
@@ -359,22 +362,22 @@ func (at *attempt) end(result node.Result) {
 }
 
 // fail counts a request to which there was no answer. What is the client's fault, or ours, is not the member's.
-func (at *attempt) fail(r reason) {
+func (at *attempt) fail(r failure.Reason) {
 	result := node.Failed
 	switch r {
-	case clientGone, clientSlow, badBody, bodyTooLong, bufferFailed, refusedTooLate:
+	case failure.ClientGone, failure.ClientTimeout, failure.BadBody, failure.BodyTooLarge, failure.BufferFailed, failure.RefusedTooLate:
 		result = node.GaveUp
-	case noResources, queueFull, overloaded, unknownName:
+	case failure.NoResources, failure.QueueFull, failure.Overloaded, failure.UnknownServerName:
 		at.unserved = true
 		result = node.GaveUp
-	case overall:
+	case failure.TotalTimeout:
 		at.unserved = at.asked.IsZero()
 		if !at.waiting { // the time may have passed with the client
 			result = node.GaveUp
 		}
-	case notConnected, connectTimeout:
+	case failure.ConnectFailed, failure.ConnectTimeout:
 		at.unserved = true
-	case fellSilent:
+	case failure.MemberUnreachable:
 		at.dialled(pool.ErrHostGone)
 		at.pool().CloseIdle() // the connections that there are lead nowhere, either
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/proxy/internal/hop"
 	"backhand/proxy/internal/pool"
 )
 
@@ -202,7 +203,7 @@ func TestConnectionsForWhichThereIsNothingLeft(t *testing.T) {
 				}
 			}
 			// The agent before us may know another member.
-			hopField := "Backhand-Hop: " + string(hop{idOf("one"), "own", netip.MustParseAddr(clientAddr), "http"}.append(nil))
+			hopField := "Backhand-Hop: " + string(hop.Info{Sender: idOf("one"), Farm: "own", Client: netip.MustParseAddr(clientAddr), Proto: "http"}.Append(nil))
 			got := l.sendTo(frontAddr, "10.0.0.2", request("GET", "/own", hopField))
 			if got.StatusCode != 503 || got.Header.Get("Backhand-Refused") != "busy" {
 				t.Errorf("%v: on a hop: %d, refused %q", lack, got.StatusCode, got.Header.Get("Backhand-Refused"))

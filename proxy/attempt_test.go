@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/proxy/internal/hop"
 )
 
 const deadAddr = "10.0.0.66:80" // nobody listens
@@ -150,7 +151,7 @@ func TestOwnOriginDown(t *testing.T) {
 		if ready = false; l.get("/").body != "p" || failed != 2 || l.outcome().Attempts != 1 {
 			t.Errorf("an origin that is down was asked all the same")
 		}
-		hopField := "Backhand-Hop: " + string(hop{idOf("www1"), "web", l.outcome().Client, "http"}.append(nil))
+		hopField := "Backhand-Hop: " + string(hop.Info{Sender: idOf("www1"), Farm: "web", Client: l.outcome().Client, Proto: "http"}.Append(nil))
 		l.addNode("www1", "10.0.0.2:80")
 		snap := l.snapshot("front")
 		h.cfg.Snapshot = func() *node.Snapshot { return snap }
@@ -237,7 +238,7 @@ func TestAConnectionThatWasClosedServesNobody(t *testing.T) {
 				_, _ = io.WriteString(far, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
 			}
 		}()
-		hopField := "Backhand-Hop: " + string(hop{idOf("one"), "own", netip.MustParseAddr(clientAddr), "http"}.append(nil))
+		hopField := "Backhand-Hop: " + string(hop.Info{Sender: idOf("one"), Farm: "own", Client: netip.MustParseAddr(clientAddr), Proto: "http"}.Append(nil))
 		for i, want := range []int{200, 504} {
 			if got := l.sendTo(frontAddr, "10.0.0.2", request("GET", "/own", hopField)); got.StatusCode != want {
 				t.Errorf("request %d: %d, want %d", i+1, got.StatusCode, want)

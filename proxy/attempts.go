@@ -6,7 +6,10 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/pool"
+	"backhand/proxy/internal/urlmap"
 )
 
 // attempts hands the request to one member after another until one answers.
@@ -18,13 +21,13 @@ import (
 func (x *exchange) attempts() error {
 	err := x.next(nil)
 	for err == nil {
-		failure := x.try(&x.chosen)
+		tryErr := x.try(&x.chosen)
 		if x.hedge != nil {
-			failure = x.settleHedge(failure)
+			tryErr = x.settleHedge(tryErr)
 		}
 		switch {
-		case failure != nil:
-			err = x.nextForFailure(failure)
+		case tryErr != nil:
+			err = x.nextForFailure(tryErr)
 		case x.worthAnother():
 			found := x.nextForStatus()
 			if !found {
@@ -35,7 +38,7 @@ func (x *exchange) attempts() error {
 			return nil
 		}
 	}
-	if x.missed.cause != nil && reasonOf(err) == membersRefused {
+	if x.missed.cause != nil && failure.ReasonOf(err) == failure.MembersRefused {
 		return x.missed.cause // a page that crashes its server is no farm that takes no requests
 	}
 	return err
@@ -44,7 +47,7 @@ func (x *exchange) attempts() error {
 // nextForFailure finds out who is asked in place of the member that has failed, or returns the problem with which the request ends.
 func (x *exchange) nextForFailure(last error) error {
 	x.note(&x.chosen)
-	x.miss(reasonOf(last))
+	x.miss(failure.ReasonOf(last))
 	switch x.termsAfter(last) {
 	case notAgain:
 		return last
@@ -62,7 +65,7 @@ func (x *exchange) nextForFailure(last error) error {
 	}
 	err := x.next(last)
 	if err == last && x.missed.down { // as if it had not been tried
-		return because(x.orders.nobody(), last)
+		return failure.New(x.orders.nobody(), last)
 	}
 	return err
 }
@@ -109,22 +112,22 @@ const (
 
 // termsAfter returns whether another member may be asked after that failure.
 func (x *exchange) termsAfter(last error) terms {
-	switch why := reasonOf(last); {
-	case why == notConnected, why == connectTimeout, why == queueFull, why == unknownName:
+	switch why := failure.ReasonOf(last); {
+	case why == failure.ConnectFailed, why == failure.ConnectTimeout, why == failure.QueueFull, why == failure.UnknownServerName:
 		return againFreely
-	case (why == membersRefused || why == membersDisbelieve) && x.body.replayable():
+	case (why == failure.MembersRefused || why == failure.MembersDistrustUs) && x.body.replayable():
 		return againFreely
 	case !x.mayRepeat():
 		return notAgain
-	case why == fellSilent: // its host is gone, with all that was under way there: that comes over us once
+	case why == failure.MemberUnreachable: // its host is gone, with all that was under way there: that comes over us once
 		return againFreely
-	case why == closedEarly && !x.orphan:
+	case why == failure.MemberClosedEarly && !x.orphan:
 		return againIfDead
-	case why == closedEarly:
+	case why == failure.MemberClosedEarly:
 		return againInBudget
-	case why == notHTTP && x.out.Unclear < 2: // another member most likely says the same: one more is asked, and no third
+	case why == failure.InvalidResponse && x.out.Unclear < 2: // another member most likely says the same: one more is asked, and no third
 		return againInBudget
-	case why == headTimeout && x.retriesOn(504): // it takes long, and would elsewhere: only such a route wants that
+	case why == failure.ResponseHeaderTimeout && x.retriesOn(504): // it takes long, and would elsewhere: only such a route wants that
 		return againInBudget
 	}
 	return notAgain
@@ -200,14 +203,14 @@ func (x *exchange) next(last error) error {
 	x.out.Farm, x.out.Forward = d.farm.Name, d.forward()
 	switch {
 	case d.nobody():
-		return because(x.orders.nobody(), nil)
+		return failure.New(x.orders.nobody(), nil)
 	case d.leadsAbove(x.below()):
 		return x.ledAbove(d)
 	case d.redirect != "":
 		x.out.Member = d.member
 		d.added()
 		x.location = x.redirect(d)
-		return because(redirected, nil)
+		return failure.New(failure.RedirectToMember, nil)
 	}
 	return nil
 }
@@ -215,20 +218,20 @@ func (x *exchange) next(last error) error {
 // missed counts the members that the request did not get through to. That does nothing, and mostly takes no time: so it leaves
 // the tries to those who are there, and has bounds of its own.
 type missed struct {
-	conns int           // that could not be made
-	hops  int           // that were not believed
-	took  time.Duration // all of them
-	down  bool          // a check had said so of the last one
-	cause *problem      // of one that was sent back though the origin got it, see fieldCause
+	conns int            // that could not be made
+	hops  int            // that were not believed
+	took  time.Duration  // all of them
+	down  bool           // a check had said so of the last one
+	cause *failure.Error // of one that was sent back though the origin got it, see fieldCause
 }
 
 // miss notes that the request did not get through to the member that was asked.
-func (x *exchange) miss(why reason) {
-	x.missed.down = x.chosen.action == choseDown && (why == notConnected || why == connectTimeout || why == membersRefused)
+func (x *exchange) miss(why failure.Reason) {
+	x.missed.down = x.chosen.action == choseDown && (why == failure.ConnectFailed || why == failure.ConnectTimeout || why == failure.MembersRefused)
 	switch why {
-	case notConnected, connectTimeout:
+	case failure.ConnectFailed, failure.ConnectTimeout:
 		x.missed.conns++
-	case membersDisbelieve:
+	case failure.MembersDistrustUs:
 		x.missed.hops++
 	default:
 		return
@@ -281,7 +284,7 @@ func (x *exchange) decideWithout(d *decision, gone []*node.Member) {
 	sc := x.h.scratch()
 	defer x.h.release(sc)
 	sc.ask(x.out.Method, x.host, x.path.Normal, x.client.Client)
-	sc.fields.section, sc.fields.query, sc.orders, sc.ties = &x.req.Section, x.query, x.orders, x.ties()
+	sc.fields.Section, sc.fields.RawQuery, sc.orders, sc.ties = &x.req.Section, x.query, x.orders, x.ties()
 	x.isStream = x.expectsStream()
 	sc.req.Stream = x.isStream
 	sc.tried, sc.ownTried = append(append(sc.tried, x.tried...), gone...), append(sc.ownTried, x.ownTried...)
@@ -293,9 +296,9 @@ func (x *exchange) decideWithout(d *decision, gone []*node.Member) {
 func (x *exchange) redirect(d *decision) string {
 	path := x.path.Raw
 	if d.member.Node == nil {
-		path = text(x.pathAt(d.member))
+		path = headers.UnsafeString(x.pathAt(d.member))
 	}
-	return schemeOf(d.member) + "://" + d.redirect + path + text(x.req.Query)
+	return urlmap.MemberScheme(d.member) + "://" + d.redirect + path + headers.UnsafeString(x.req.Query)
 }
 
 // nextOnHop returns our own origin: a request that came over a hop goes nowhere else. If the origin did not even get it, it
@@ -314,19 +317,19 @@ func (x *exchange) nextOnHop(last error) error {
 		}
 	}
 	switch {
-	case unclear(last) != nil:
+	case failure.AmbiguousResponse(last) != nil:
 		return last // the front hears what was wrong, and decides
 	case last == nil && why == "":
 		x.chosen = decision{member: x.selfMember(x.hop.Farm), origin: o}
 		return nil
 	case last == nil:
 		last = errors.New(why)
-	case reasonOf(last) == unknownName && pool.SaysUnknownName(last):
+	case failure.ReasonOf(last) == failure.UnknownServerName && pool.SaysUnknownName(last):
 		return last // so it is at the other nodes, too
-	case reasonOf(last) == queueFull:
-		return because(tooBusy, last)
+	case failure.ReasonOf(last) == failure.QueueFull:
+		return failure.New(failure.OriginBusy, last)
 	}
-	return because(originRefuses, last)
+	return failure.New(failure.OriginDown, last)
 }
 
 // isLastResort reports whether our own origin is to be tried though it is down, since nobody else of the farm is there.

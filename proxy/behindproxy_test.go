@@ -15,7 +15,8 @@ func TestClientBehindAnotherProxy(t *testing.T) {
 	const cdn, client = "198.51.100.1", "203.0.113.9"
 	const behindTLS, proxied = "10.0.0.1:81", "10.0.0.1:82"
 	sslTLV := func(flags byte) string {
-		return proxyV2(0x21, 0x11, proxyAddrs4, []byte{0x20, 0, 5, flags, 0, 0, 0, 1})
+		const v2 = "\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00\x14" // PROXY, TCP over IPv4, 20 bytes
+		return v2 + string([]byte{192, 0, 2, 7, 10, 0, 0, 1, 0x9c, 0x40, 0, 80, 0x20, 0, 5, flags, 0, 0, 0, 1})
 	}
 	spoofed := "X-Forwarded-For: 10.9.9.9\r\nCF-Connecting-IP: " + client
 	for _, tc := range []struct{ name, from, to, preamble, header, want string }{

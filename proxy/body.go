@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/socket"
 	"backhand/proxy/internal/spool"
 )
@@ -142,7 +143,7 @@ func (b *requestBody) took(n int, err error) {
 	b.read += int64(n)
 	switch most := b.x.maxBody(); {
 	case most > 0 && b.read > most:
-		b.err = because(bodyTooLong, nil)
+		b.err = failure.New(failure.BodyTooLarge, nil)
 	case err != nil:
 		b.err = err
 	}
@@ -153,10 +154,10 @@ func (b *requestBody) fault() error {
 	if b.err == nil || b.err == io.EOF {
 		return nil
 	}
-	if p, ok := errors.AsType[*problem](b.err); ok {
+	if p, ok := errors.AsType[*failure.Error](b.err); ok {
 		return p
 	}
-	return clientError(b.err)
+	return failure.FromClientError(b.err)
 }
 
 // whole reports whether all of the body is here, to be sent as often as is wanted. While a pump reads it, it is not.

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/socket"
 	"backhand/proxy/internal/spool"
 )
@@ -43,12 +45,12 @@ func (x *exchange) buffers(direction Buffering) bool {
 func (x *exchange) isDuplex() bool { return x.isGRPC() || x.upgrade() != "" }
 
 // mustStream reports whether the message asks not to be buffered, or has a type that may never end.
-func mustStream(headers *h1.Section) bool {
-	mediaType, _, _ := bytes.Cut(headers.Value(h1.ContentType), []byte(";"))
+func mustStream(s *h1.Section) bool {
+	mediaType, _, _ := bytes.Cut(s.Value(h1.ContentType), []byte(";"))
 	mediaType = bytes.TrimSpace(mediaType)
-	buffering, _ := headers.Lookup("X-Accel-Buffering")
-	return equalFold(buffering, "no") || equalFold(mediaType, "text/event-stream") ||
-		equalFold(mediaType, "multipart/x-mixed-replace")
+	buffering, _ := s.Lookup("X-Accel-Buffering")
+	return headers.EqualFold(buffering, "no") || headers.EqualFold(mediaType, "text/event-stream") ||
+		headers.EqualFold(mediaType, "multipart/x-mixed-replace")
 }
 
 func (s *site) spoolConfig() spool.Config {
@@ -64,7 +66,7 @@ func (b *requestBody) readAll() error {
 	if !b.asked {
 		b.asked, b.continued, x.req.ExpectContinue = true, true, false
 		if err := x.f.inform(&h1.Response{Status: 100}); err != nil {
-			return toldClient(err)
+			return failure.WrapClientError(err)
 		}
 	}
 	for {
@@ -80,9 +82,9 @@ func (b *requestBody) readAll() error {
 		case x.req.Framing == h1.FramingLength:
 			return nil
 		case errors.Is(err, spool.ErrBodyLimit):
-			return because(tooLongToBuffer, err)
+			return failure.New(failure.TooLargeToBuffer, err)
 		default:
-			return because(bufferFailed, err)
+			return failure.New(failure.BufferFailed, err)
 		}
 	}
 }
@@ -98,7 +100,7 @@ func (p *pump) sendSpooled() error {
 	for offset := int64(0); offset < b.spooled.Size(); offset += bulk {
 		part := block.Space()[:min(bulk, b.spooled.Size()-offset)]
 		if _, err := b.spooled.ReadAt(part, offset); err != nil {
-			b.err = because(bufferFailed, err)
+			b.err = failure.New(failure.BufferFailed, err)
 			return err
 		}
 		if err := p.send(part); err != nil {
@@ -139,7 +141,7 @@ func (x *exchange) relayBuffered() {
 		err = x.f.finish(trailers)
 	}
 	if x.tick(); err != nil {
-		x.abortResponse(toldClient(err))
+		x.abortResponse(failure.WrapClientError(err))
 	}
 }
 
@@ -148,10 +150,10 @@ func (x *exchange) readIntoPipe(pipe *spool.Pipe) error {
 	for !body.done() {
 		p, err := body.next(&m.Stream, bulk)
 		if err != nil {
-			return because(brokenOff, err)
+			return failure.New(failure.IncompleteResponse, err)
 		}
 		if err := pipe.Write(p); err != nil {
-			return because(clientGone, err)
+			return failure.New(failure.ClientGone, err)
 		}
 		if body.done() || len(p) > 0 && len(m.Data()) > 0 {
 			continue
@@ -171,7 +173,7 @@ func (x *exchange) readIntoPipe(pipe *spool.Pipe) error {
 func (x *exchange) sendFromPipe(pipe *spool.Pipe) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
-			err = becausef(bufferFailed, "panic: %v", r)
+			err = failure.Newf(failure.BufferFailed, "panic: %v", r)
 			x.h.cfg.Log.Error("panic while sending a buffered response; please report it",
 				"panic", r, "stack", string(debug.Stack()))
 		}
@@ -188,7 +190,7 @@ func (x *exchange) sendFromPipe(pipe *spool.Pipe) (err error) {
 		if err == io.EOF {
 			return nil
 		} else if err != nil {
-			return because(bufferFailed, err)
+			return failure.New(failure.BufferFailed, err)
 		}
 		x.sent += int64(block.Len())
 		err = x.f.write(block.Data())

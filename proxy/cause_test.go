@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"backhand/proxy/internal/hop"
 )
 
 func TestWhatAnOriginDidIsToldOverAHop(t *testing.T) {
@@ -20,7 +22,7 @@ func TestWhatAnOriginDidIsToldOverAHop(t *testing.T) {
 			l.serve("127.0.0.1:8081", page)
 			l.agent("n", agentAt(0), &Site{Origins: []*Origin{origin("web", "127.0.0.1:8081")}})
 			l.agent("front", frontAddr, l.toWeb("order n"))
-			if got := l.get("/"); got.StatusCode != 502 || !strings.Contains(got.body, want) || got.Header.Get(fieldCause) != "" {
+			if got := l.get("/"); got.StatusCode != 502 || !strings.Contains(got.body, want) || got.Header.Get(hop.HeaderCause) != "" {
 				t.Errorf("%d %q, want 502 and %q", got.StatusCode, got.body, want)
 			}
 		})

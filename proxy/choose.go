@@ -10,13 +10,14 @@ import (
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
+	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/pool"
 )
 
 // scratch is what a decision needs for a moment, kept from one request to the next so that deciding allocates nothing.
 type scratch struct {
 	req      candidacy.Request
-	fields   requestFields
+	fields   headers.RequestValues
 	pcg      rand.PCG
 	list     []*node.Member // what the chain works on
 	tried    []*node.Member // who is not to be asked again, or not at all
@@ -35,7 +36,7 @@ func (h *Handler) scratch() *scratch {
 
 // ask says what the decision is about. The host is as it came, the path as normalReading has it.
 func (s *scratch) ask(method, host, path string, client netip.Addr) {
-	s.req.Method, s.req.Host, s.req.Path, s.req.Client = method, hostName(host), path, client
+	s.req.Method, s.req.Host, s.req.Path, s.req.Client = method, headers.HostName(host), path, client
 }
 
 func newScratch() any {
@@ -50,7 +51,7 @@ func (h *Handler) release(s *scratch) {
 	clear(s.ownTried[:cap(s.ownTried)])
 	s.list, s.tried, s.ownTried = s.list[:0], s.tried[:0], s.ownTried[:0]
 	s.req.Reset()
-	s.fields, s.orders, s.ties = requestFields{}, nil, nil
+	s.fields, s.orders, s.ties = headers.RequestValues{}, nil, nil
 	h.scratches.Put(s)
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/h2"
 	"backhand/proxy/internal/socket"
 )
@@ -265,7 +266,7 @@ func (f *h1Front) readMore(most int, until *time.Time) error {
 		case socket.TimedOut(err) && now.Before(*until) && (begun || c.first || !c.s.closing.Load()):
 			continue
 		case socket.TimedOut(err) && begun && !now.Before(*until):
-			return because(headSlow, err)
+			return failure.New(failure.ClientHeaderTimeout, err)
 		}
 		return errNoRequest // who breaks off in a head, or sends nothing but empty lines, waits for no answer
 	}
@@ -380,29 +381,4 @@ func (f *h1Front) upgrade() *socket.Stream {
 	f.c.last = true
 	f.c.t.upgraded.Store(true)
 	return &f.c.Stream
-}
-
-// toldClient returns the problem that an error is with which a front sent something to its client, or nil.
-func toldClient(err error) error {
-	if err == nil {
-		return nil
-	}
-	if _, ok := errors.AsType[*problem](err); ok {
-		return err
-	}
-	return clientError(err)
-}
-
-// clientError returns why a client could not be read from or written to.
-func clientError(err error) error {
-	switch {
-	case socket.TimedOut(err):
-		return because(clientSlow, err)
-	case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.EOF), errors.Is(err, net.ErrClosed):
-		return because(clientGone, err)
-	}
-	if _, ok := errors.AsType[*h1.Error](err); ok {
-		return because(badBody, err)
-	}
-	return because(clientGone, err)
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/socket"
 )
 
@@ -20,7 +22,7 @@ func (f *h1Front) inform(res *h1.Response) error {
 	b := f.outgoing()
 	b = h1.AppendStatusLine(b, res.Status, res.Reason)
 	for i := range res.Fields {
-		if fd := &res.Fields[i]; passesBack(fd) {
+		if fd := &res.Fields[i]; headers.PassesInResponse(fd) {
 			b = fd.Append(b)
 		}
 	}
@@ -40,13 +42,13 @@ func (f *h1Front) outgoing() []byte {
 func (f *h1Front) respond(res *h1.Response, via []byte) error {
 	f.answer.begun = true
 	f.c.EndBy = time.Time{}
-	if f.x.reason == proxied && res.Status != 101 {
+	if f.x.reason == failure.None && res.Status != 101 {
 		f.c.EndBy = f.x.wait.total
 	}
 	b := f.outgoing()
 	b = h1.AppendStatusLine(b, res.Status, res.Reason)
 	for i := range res.Fields {
-		if fd := &res.Fields[i]; passesBack(fd) {
+		if fd := &res.Fields[i]; headers.PassesInResponse(fd) {
 			b = fd.Append(b)
 		}
 	}
@@ -125,9 +127,9 @@ func (f *h1Front) sent(err error) error {
 	}
 	f.answer.broken = true
 	if socket.TimedOut(err) && !f.c.EndBy.IsZero() && f.x.isOver(time.Now()) {
-		return because(overall, err)
+		return failure.New(failure.TotalTimeout, err)
 	}
-	return clientError(err)
+	return failure.FromClientError(err)
 }
 
 func (f *h1Front) flush() error {

@@ -188,13 +188,3 @@ func (cs *connSet) stats(st *Stats) {
 	defer cs.mu.Unlock()
 	st.Open, st.RefusedConns, st.RefusedPerAddr = len(cs.all), cs.refusedConns, cs.refusedPerAddr
 }
-
-// addrPortOf returns an address of TCP; of anything else, such as a Unix socket, 0.0.0.0:0.
-func addrPortOf(a net.Addr) netip.AddrPort {
-	if tcp, ok := a.(*net.TCPAddr); ok {
-		if ap := tcp.AddrPort(); ap.IsValid() {
-			return netip.AddrPortFrom(plainAddr(ap.Addr()), ap.Port())
-		}
-	}
-	return netip.AddrPortFrom(netip.IPv4Unspecified(), 0)
-}

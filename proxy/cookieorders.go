@@ -7,6 +7,8 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/headers"
 )
 
 // mostCookies is how many cookies of that name are looked at in a request. Each costs as many MACs as there are keys, and anybody
@@ -91,7 +93,7 @@ func (c *Cookie) read(s *h1.Section, now time.Time) *orders {
 		if s.Fields[i].ID != h1.Cookie {
 			continue
 		}
-		for piece := range strings.SplitSeq(text(s.Fields[i].Value), ";") {
+		for piece := range strings.SplitSeq(headers.UnsafeString(s.Fields[i].Value), ";") {
 			value, is := c.in(piece)
 			if !is {
 				continue
@@ -184,9 +186,9 @@ func (o *orders) told() (all []Ordered, bound bool) {
 }
 
 // nobody returns for which reason there is nobody to hand a request to.
-func (o *orders) nobody() reason {
+func (o *orders) nobody() failure.Reason {
 	if o != nil && o.refused {
-		return memberBound
+		return failure.PinnedMemberDown
 	}
-	return nobodyLeft
+	return failure.NoMember
 }

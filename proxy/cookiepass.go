@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/headers"
 )
 
 // appendCookies appends a Cookie field for a member. A cookie with an instruction goes to nobody but the member that it names, or
@@ -17,7 +18,7 @@ import (
 //go:noinline
 func (x *exchange) appendCookies(b []byte, f *h1.Field, at *attempt) []byte {
 	c := x.site.Cookie
-	if x.hop != nil || c != nil && !strings.Contains(text(f.Value), c.name) {
+	if x.hop != nil || c != nil && !strings.Contains(headers.UnsafeString(f.Value), c.name) {
 		c = nil // the agent that has chosen us has removed it
 	}
 	if c == nil && len(x.site.hidden) == 0 {
@@ -25,7 +26,7 @@ func (x *exchange) appendCookies(b []byte, f *h1.Field, at *attempt) []byte {
 	}
 	from, kept := len(b), 0
 	b = append(append(b, f.Name...), ": "...)
-	for piece := range strings.SplitSeq(text(f.Value), ";") {
+	for piece := range strings.SplitSeq(headers.UnsafeString(f.Value), ";") {
 		if c != nil && c.withholds(piece, x.orders, at) || x.site.isHidden(piece) {
 			continue
 		}

@@ -6,6 +6,7 @@ import (
 
 	"backhand/candidacy"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/headers"
 )
 
 // addCookie adds the one that leads the client back to the member that answers, if the chain wants it.
@@ -26,7 +27,7 @@ func setsCookie(s *h1.Section, name string) bool {
 		return false
 	}
 	return slices.ContainsFunc(s.Fields, func(f h1.Field) bool {
-		is, _, _ := strings.Cut(text(f.Value), "=")
+		is, _, _ := strings.Cut(headers.UnsafeString(f.Value), "=")
 		return f.ID == h1.SetCookie && strings.Trim(is, " \t") == name
 	})
 }

@@ -2,14 +2,11 @@ package proxy
 
 import (
 	"bytes"
-	"fmt"
 	"log/slog"
 	"net/http"
 	"strings"
 	"testing"
 	"time"
-
-	"backhand/gossip/node"
 )
 
 // A node that has just started knows nobody yet; one that goes on disbelieving us is worth a warning.
@@ -56,22 +53,4 @@ func TestWarningOfDisbelief(t *testing.T) {
 			t.Errorf("the log names nobody:\n%s", log.String())
 		}
 	})
-}
-
-func TestDoubtsAreFew(t *testing.T) {
-	var d doubts
-	now := time.Now()
-	add := func(i int, at time.Time) bool {
-		return d.add(&node.Node{ID: idOf(fmt.Sprint("node", i)), Interval: time.Second}, at)
-	}
-	for i := range 10 * maxDoubts {
-		add(i, now)
-	}
-	if len(d.since) != maxDoubts {
-		t.Errorf("%d nodes are remembered, want %d", len(d.since), maxDoubts)
-	}
-	d.clear(idOf(fmt.Sprint("node", 10*maxDoubts-1)))
-	if n := int(d.n.Load()); n != maxDoubts-1 || add(10*maxDoubts-1, now.Add(time.Hour)) {
-		t.Errorf("%d nodes are remembered after one believed us, want %d", n, maxDoubts-1)
-	}
 }

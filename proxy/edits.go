@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/template"
 )
 
@@ -87,7 +88,7 @@ func (x *exchange) settleRequest() {
 			}
 			if e.plain == "host" {
 				if host := x.written(e.value, nil); h1.ValidHost(host) {
-					x.otherHost = text(host)
+					x.otherHost = headers.UnsafeString(host)
 				}
 			}
 		}
@@ -113,7 +114,7 @@ func (x *exchange) editRequest(b []byte, from int) []byte {
 				continue
 			}
 			if !e.Add {
-				b = withoutLines(b, from, e.plain)
+				b = headers.RemoveLines(b, from, e.plain)
 			}
 			if value := x.written(e.value, nil); len(value) > 0 {
 				b = h1.AppendField(b, e.Name, value)
@@ -121,17 +122,6 @@ func (x *exchange) editRequest(b []byte, from int) []byte {
 		}
 	}
 	return b
-}
-
-// withoutLines removes the lines of a field from b[from:], also those that only CGI takes for it: X_User for X-User.
-func withoutLines(b []byte, from int, name string) []byte {
-	kept := b[:from]
-	for line := range bytes.Lines(b[from:]) {
-		if n := len(name); len(line) <= n || line[n] != ':' || !sameField(line[:n], name) {
-			kept = append(kept, line...)
-		}
-	}
-	return kept
 }
 
 // responseEdits yields the changes of the response, the one that has the last word last.
@@ -171,7 +161,7 @@ func (x *exchange) editResponse(via []byte) []byte {
 		}
 		for i := range res.Fields {
 			switch f := &res.Fields[i]; {
-			case e.Add || !sameField(f.Name, e.plain):
+			case e.Add || !headers.SameName(f.Name, e.plain):
 			case e.rewrites:
 				f.Value = x.written(e.value, f.Value)
 			default:
@@ -191,14 +181,14 @@ func (x *exchange) editResponse(via []byte) []byte {
 // setsInRequest reports whether a route sets or removes the field. It does not come in as a trailer then, either.
 func (x *exchange) setsInRequest(name []byte) bool {
 	return x.layers.first(func(r *route) bool {
-		return slices.ContainsFunc(r.request, func(e edit) bool { return !e.Add && sameField(name, e.plain) })
+		return slices.ContainsFunc(r.request, func(e edit) bool { return !e.Add && headers.SameName(name, e.plain) })
 	}) != nil
 }
 
 // setsInResponse is the same of the response.
 func (x *exchange) setsInResponse(name []byte) bool {
 	for e := range x.responseEdits {
-		if !e.Add && !e.rewrites && sameField(name, e.plain) {
+		if !e.Add && !e.rewrites && headers.SameName(name, e.plain) {
 			return true
 		}
 	}

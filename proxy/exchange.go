@@ -4,10 +4,12 @@ import (
 	"net/http"
 	"strings"
 	"time"
-	"unsafe"
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/hop"
 	"backhand/proxy/internal/urlpath"
 )
 
@@ -36,8 +38,8 @@ type exchange struct {
 
 	spareClass requestClass // see class
 
-	hopSeen hop   // over which the request came, if it is believed; written before it is read, as the next one
-	claimed Claim // that is being signed, or checked
+	hopSeen hop.Info // over which the request came, if it is believed; written before it is read, as the next one
+	claimed Claim    // that is being signed, or checked
 }
 
 // perRequest is what is forgotten with a request. The rest of an exchange keeps memory for the next one. A hedge runs on a
@@ -58,12 +60,12 @@ type perRequest struct {
 	orphan   bool // its member died, see noteDeath
 	isTwin   bool // it is the copy on which a hedge runs
 	isStream bool // see expectsStream
-	reason   reason
+	reason   failure.Reason
 	key      uint64       // see classKey; 0: not computed yet
 	status   int          // that was sent; 0: none
 	sent     int64        // bytes of the response's body
 	res      *h1.Response // the head of the response; nil: nothing of it has come
-	hop      *hop         // over which the request came: hopSeen; nil: from a client
+	hop      *hop.Info    // over which the request came: hopSeen; nil: from a client
 	route    *route       // that has the farm; nil: none
 	listener *listener    // at which a client came in, if that makes a difference
 	orders   *orders      // of its cookies; nil: none
@@ -79,11 +81,11 @@ type perRequest struct {
 	query  string // without question mark
 	host   string // as it came
 	to     []byte // path as members get it, below that of their own URL; nil: as it came
-	client forwarding
+	client headers.Forwarding
 
 	layers    layers
 	access    layers // the routes whose access rules apply
-	terms     routeTerms
+	terms     hop.RouteLimits
 	otherHost string // that members are told; "": the client's
 	supposed  bool   // nobody has sent it, see Explain
 
@@ -148,9 +150,6 @@ func (x *exchange) giveUp() {
 	}
 }
 
-// text returns bytes of a head as a string, without a copy. It holds as long as they do: until release.
-func text(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
-
 // serve carries the request in req from the client's end to its end.
 func (x *exchange) serve(f front, a *arrival) {
 	x.begin(f, a)
@@ -175,7 +174,7 @@ func (x *exchange) refuse(f front, a *arrival, err error) {
 	x.req.Minor = 1
 	x.begin(f, a)
 	if len(method) > 0 && len(target) > 0 {
-		x.out.Method, x.out.Target = text(method), text(target) // for the log, which escapes them
+		x.out.Method, x.out.Target = headers.UnsafeString(method), headers.UnsafeString(target) // for the log, which escapes them
 	}
 	x.f.closeAfter()
 	x.fail(err)
@@ -192,11 +191,11 @@ func (x *exchange) begin(f front, a *arrival) {
 	x.f, x.a, x.listener = f, a, x.site.listener(a.listener)
 	f.tellWaits(x)
 	x.client.Client = a.peer
-	x.host = text(x.req.Host)
+	x.host = headers.UnsafeString(x.req.Host)
 	x.body.begin(x)
 	o := &x.out // one by one: a literal would be made on the stack, and copied
-	o.Start, o.Client, o.Method, o.Target = x.tick(), a.peer, text(x.req.Method), text(x.req.Target)
-	o.Proto, o.Host, o.Referer, o.UserAgent = a.proto, x.host, text(x.req.Value(h1.Referer)), text(x.req.Value(h1.UserAgent))
+	o.Start, o.Client, o.Method, o.Target = x.tick(), a.peer, headers.UnsafeString(x.req.Method), headers.UnsafeString(x.req.Target)
+	o.Proto, o.Host, o.Referer, o.UserAgent = a.proto, x.host, headers.UnsafeString(x.req.Value(h1.Referer)), headers.UnsafeString(x.req.Value(h1.UserAgent))
 	switch {
 	case a.proto != "" || len(x.req.Method) == 0:
 	case x.req.Minor == 0:
@@ -216,7 +215,7 @@ func (x *exchange) admit() error {
 	}
 	err := x.identify()
 	if most := x.maxBody(); err == nil && most > 0 && x.req.Length > most {
-		return because(bodyTooLong, nil)
+		return failure.New(failure.BodyTooLarge, nil)
 	}
 	return err
 }
@@ -225,15 +224,15 @@ func (x *exchange) admit() error {
 func (x *exchange) identify() error {
 	switch {
 	case x.req.MethodID == h1.MethodConnect:
-		return because(badMethod, nil)
+		return failure.New(failure.BadMethod, nil)
 	case string(x.req.Path) == "*": // also OPTIONS for all of a host in absolute form: RFC 9112, section 3.2.4
-		return because(generalOptions, nil)
+		return failure.New(failure.ServerOptions, nil)
 	}
-	x.query = text(x.req.Query)
+	x.query = headers.UnsafeString(x.req.Query)
 	if x.query != "" {
 		x.query = x.query[1:]
 	}
-	x.path = urlpath.Read(text(x.req.Path))
+	x.path = urlpath.Read(headers.UnsafeString(x.req.Path))
 	var err error
 	x.isStatus, err = x.site.findStatus(&x.path)
 	if err != nil {
@@ -242,16 +241,16 @@ func (x *exchange) identify() error {
 	if x.isStatus {
 		return x.guardStatus()
 	}
-	if cameBack(&x.req.Section, x.h.pseudonym) {
-		return because(loop, nil)
+	if headers.HasLoop(&x.req.Section, x.h.pseudonym) {
+		return failure.New(failure.Loop, nil)
 	}
-	trimAnnounced(&x.req.Section)
+	headers.FilterTrailerNames(&x.req.Section)
 	if x.req.Has(h1.BackhandHop) {
 		return x.admitHop()
 	}
 	x.identifyClient()
 	if x.listener != nil && x.listener.NoClients {
-		return because(noClients, nil)
+		return failure.New(failure.ListenerForAgentsOnly, nil)
 	}
 	if x.site.Cookie != nil && x.req.Has(h1.Cookie) {
 		x.orders = x.site.Cookie.read(&x.req.Section, x.now)
@@ -260,9 +259,9 @@ func (x *exchange) identify() error {
 }
 
 func (x *exchange) admitHop() error {
-	err := errHopForm
-	if line, ok := only(&x.req.Section, h1.BackhandHop); ok {
-		x.hopSeen, err = parseHop(text(line))
+	err := hop.ErrMalformed
+	if line, ok := headers.Single(&x.req.Section, h1.BackhandHop); ok {
+		x.hopSeen, err = hop.ParseInfo(headers.UnsafeString(line))
 	}
 	if err == nil && x.a.noHops {
 		err = errNoHops
@@ -271,10 +270,10 @@ func (x *exchange) admitHop() error {
 		err = x.h.believe(x.hopSeen, x.a.socket, x.out.Start)
 	}
 	if err != nil && !x.provesToBeThere(err) {
-		return because(hopNotBelieved, err)
+		return failure.New(failure.HopUntrusted, err)
 	}
 	if err := x.checkHop(); err != nil {
-		return becausef(hopUnproved, "hop from %v as node %s: %w", x.a.socket,
+		return failure.Newf(failure.HopUnsigned, "hop from %v as node %s: %w", x.a.socket,
 			x.hopSeen.Sender.Short(), err)
 	}
 	x.hop, x.terms, x.listener = &x.hopSeen, x.hopTerms(), nil // the front has seen to the rest
@@ -294,9 +293,9 @@ func (x *exchange) lastForwarder() error {
 	case x.req.MaxForwards != 0:
 		return nil
 	case x.req.MethodID == h1.MethodTrace:
-		return because(badMethod, nil) // it is for us, and we do not echo what may hold cookies
+		return failure.New(failure.BadMethod, nil) // it is for us, and we do not echo what may hold cookies
 	}
-	return because(generalOptions, nil)
+	return failure.New(failure.ServerOptions, nil)
 }
 
 // forward hands the request to a member and the response back.
@@ -316,15 +315,15 @@ func (x *exchange) forward() {
 // fail answers a request that no member answers. A client that is gone gets nothing.
 func (x *exchange) fail(err error) {
 	defer x.tick()
-	x.reason = reasonOf(err)
-	if !x.reason.asWanted() {
+	x.reason = failure.ReasonOf(err)
+	if !x.reason.IsIntended() {
 		x.out.Err = err
 	}
 	switch x.reason {
-	case clientGone:
+	case failure.ClientGone:
 		x.f.abort()
 		return
-	case clientSlow, badBody, bodyTooLong, tooLongToBuffer, bufferFailed:
+	case failure.ClientTimeout, failure.BadBody, failure.BodyTooLarge, failure.TooLargeToBuffer, failure.BufferFailed:
 		x.f.closeAfter()
 	}
 	if x.hop != nil && x.refusedAs() != "" {
@@ -341,12 +340,12 @@ func (x *exchange) end() {
 	o := &x.out
 	o.Took = x.now.Sub(o.Start)
 	o.Status, o.Bytes = x.status, x.sent
-	if o.Status == 0 && x.reason == clientGone {
+	if o.Status == 0 && x.reason == failure.ClientGone {
 		o.Status = StatusClientGone
 	}
-	o.Reason = answers[x.reason].name
-	if x.reason == malformed {
-		o.Reason = malformedReason(o.Err)
+	o.Reason = x.reason.Label()
+	if x.reason == failure.MalformedHead {
+		o.Reason = failure.MalformedLabel(o.Err)
 	}
 	if x.orders != nil {
 		o.Cookies = x.orders.results()

@@ -9,6 +9,7 @@ import (
 	"backhand/candidacy"
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/socket"
 )
 
@@ -21,8 +22,8 @@ func TestExchangeForgets(t *testing.T) {
 	}
 	x.h, x.site, x.over, x.counted, x.again = h, &site{}, true, true, true
 	x.path.Raw, x.query, x.path.Normal, x.host, x.to = "/secret", "a", "/secret", "x", []byte("/other")
-	x.status, x.sent, x.reason, x.location, x.hop = 200, 7, redirected, "https://y/", &x.hopSeen
-	x.client.Proto, x.client.addresses, x.orders = "https", []string{"192.0.2.1"}, &orders{}
+	x.status, x.sent, x.reason, x.location, x.hop = 200, 7, failure.RedirectToMember, "https://y/", &x.hopSeen
+	x.client.Proto, x.client.ForwardedFor, x.orders = "https", []string{"192.0.2.1"}, &orders{}
 	x.chosen.member, x.tried, x.bounces, x.limited, x.insists = &node.Member{}, []*node.Member{nil}, []*node.Member{nil}, true, true
 	x.body.kept, x.body.err, x.resOptions = &socket.Buffer{}, errors.New("x"), []byte("close")
 	x.wait.gone.Store(true)

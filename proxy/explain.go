@@ -11,6 +11,8 @@ import (
 	"backhand/candidacy"
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/headers"
 )
 
 // Question is a request that nobody sends: where would it go?
@@ -93,7 +95,7 @@ func (h *Handler) Explain(q Question) Explanation {
 	x := h.newExchange()
 	defer x.release()
 	err := q.ask(x)
-	e := Explanation{Host: hostName(x.host)}
+	e := Explanation{Host: headers.HostName(x.host)}
 	if err == nil {
 		err = x.admit()
 		e.Path = x.path.Normal
@@ -109,7 +111,7 @@ func (h *Handler) Explain(q Question) Explanation {
 	case err != nil:
 		return e.refused(err)
 	case x.isStatus:
-		return e.refused(because(statusPage, nil))
+		return e.refused(failure.New(failure.StatusPage, nil))
 	case x.route == nil:
 		o := x.site.fallback
 		e.Farm = o.Farm
@@ -120,8 +122,8 @@ func (h *Handler) Explain(q Question) Explanation {
 	}
 	sc := h.scratch()
 	defer h.release(sc)
-	sc.ask(text(x.req.Method), x.host, x.path.Normal, x.client.Client)
-	sc.fields, sc.orders = requestFields{section: &x.req.Section, query: x.query}, x.orders
+	sc.ask(headers.UnsafeString(x.req.Method), x.host, x.path.Normal, x.client.Client)
+	sc.fields, sc.orders = headers.RequestValues{Section: &x.req.Section, RawQuery: x.query}, x.orders
 	if q.Seed != nil {
 		sc.pcg.Seed(*q.Seed, *q.Seed)
 	}
@@ -140,7 +142,7 @@ func (q *Question) ask(x *exchange) error {
 	if err == nil {
 		_, err = h1.ParseRequest(head, x.site.Limits, &x.req)
 	}
-	x.host = text(x.req.Host)
+	x.host = headers.UnsafeString(x.req.Host)
 	return err
 }
 
@@ -149,11 +151,11 @@ func (q *Question) head() ([]byte, error) {
 	method := cmp.Or(q.Method, http.MethodGet)
 	switch {
 	case !h1.ValidToken([]byte(method)):
-		return nil, refusal("method")
+		return nil, failure.MalformedRequest("method")
 	case strings.ContainsAny(q.Target, "\r\n"):
-		return nil, refusal("target")
+		return nil, failure.MalformedRequest("target")
 	case strings.ContainsAny(q.Host, "\r\n"):
-		return nil, refusal("host")
+		return nil, failure.MalformedRequest("host")
 	}
 	head := h1.AppendRequestLine(nil, method, q.Target, "")
 	if q.Host == "" {
@@ -267,12 +269,12 @@ func (e *Explanation) takeNotes(
 }
 
 // decided notes the decision. nobody is why, if there is nobody.
-func (e *Explanation) decided(x *exchange, d *decision, nobody reason) Explanation {
+func (e *Explanation) decided(x *exchange, d *decision, nobody failure.Reason) Explanation {
 	e.Action, e.Cookie = string(d.action), node.Printable(d.cookie.Line(false))
 	path := x.below()
 	switch {
 	case d.nobody():
-		e.Status, e.Answer = answerTo(nobody, nil, d.farm.Name)
+		e.Status, e.Answer = failure.Response(nobody, nil, d.farm.Name)
 	case d.leadsAbove(path):
 		return e.refused(x.ledAbove(d))
 	case d.member == nil:
@@ -292,12 +294,12 @@ func (e *Explanation) decided(x *exchange, d *decision, nobody reason) Explanati
 
 // refused notes what the client would read.
 func (e *Explanation) refused(err error) Explanation {
-	r := reasonOf(err)
-	e.Status, e.Answer = answerTo(r, err, e.Farm)
+	r := failure.ReasonOf(err)
+	e.Status, e.Answer = failure.Response(r, err, e.Farm)
 	switch r {
-	case statusPage:
+	case failure.StatusPage:
 		e.Status, e.Answer = http.StatusOK, "The status page handles this request."
-	case generalOptions:
+	case failure.ServerOptions:
 		e.Answer = "The agent responds itself with the methods that it supports."
 	}
 	return *e

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"backhand/proxy/internal/headers"
 )
 
 // Met is a rule or a limit that a request would meet.
@@ -19,12 +21,12 @@ type Met struct {
 // listenerOf returns the listener at which a question would come in: that of its port; if it names none, and there is none at the
 // usual one, the first that speaks its scheme.
 func (s *site) listenerOf(q *Question) (found Listener) {
-	port, tls := clientPort(q.Host, q.Scheme), q.Scheme == "https"
+	port, tls := headers.PortOrDefault(q.Host, q.Scheme), q.Scheme == "https"
 	for _, l := range s.Listeners {
 		if strconv.Itoa(int(l.Port)) == port && q.Scheme != "" {
 			return l
 		}
-		if found.Name == "" && (l.TLS || l.BehindTLS) == tls && q.Scheme != "" && portIn(q.Host) == "" {
+		if found.Name == "" && (l.TLS || l.BehindTLS) == tls && q.Scheme != "" && headers.Port(q.Host) == "" {
 			found = l
 		}
 	}
@@ -99,7 +101,7 @@ func (x *exchange) metEdits(all []Met, key string, edits []edit, from string) []
 		} else if !e.rewrites {
 			all = slices.DeleteFunc(all, func(m Met) bool {
 				name, _, _ := strings.Cut(strings.TrimPrefix(m.Value, "+"), ":")
-				return m.Key == key && sameField([]byte(name), e.plain)
+				return m.Key == key && headers.SameName([]byte(name), e.plain)
 			})
 		}
 		all = append(all, Met{key, line, from})

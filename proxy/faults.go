@@ -1,11 +1,11 @@
 package proxy
 
 import (
-	"errors"
 	"log/slog"
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
 )
 
 // Fault is what was wrong with how a member has written an answer. It holds as long as the Outcome does, but for the texts, which
@@ -36,38 +36,14 @@ func (at *attempt) noteFault(e *h1.Error, refused bool) {
 	}
 }
 
-// unclear returns why an answer was refused that could be read in two ways; else nil. That is the fault of a page or a script, of which
-// the server has others that are well. It is not so with who speaks no HTTP, or writes without end.
-func unclear(err error) *h1.Error {
-	e, ok := errors.AsType[*h1.Error](err)
-	if !ok || reasonOf(err) != notHTTP && reasonOf(err) != brokenOff {
-		return nil
-	}
-	switch e.Reason {
-	case "version", "line_size", "head_size", "field_count", "connection_size", "chunk_line_size":
-		return nil
-	}
-	return e
-}
-
 // misread ends an attempt whose answer was unclear: it is no failure of the member, or a single page would put it out wherever it
 // is asked for. Of any other error it does nothing.
 func (at *attempt) misread(err error) {
-	e := unclear(err)
+	e := failure.AmbiguousResponse(err)
 	if e == nil {
 		return
 	}
 	at.x.out.Unclear++
 	at.noteFault(e, true)
 	at.end(node.GaveUp)
-}
-
-// unclearBy returns the fault that another agent names by its word. Of one that is newer than we are, only that is known.
-func unclearBy(word string) *h1.Error {
-	for e := range h1.InResponse.Reasons {
-		if e.Reason == word {
-			return e
-		}
-	}
-	return &h1.Error{Status: 502, Reason: "other", Text: "The response is ambiguous."}
 }

@@ -11,35 +11,8 @@ import (
 	"backhand/candidacy/candidacytest"
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/headers"
 )
-
-func TestRequestFields(t *testing.T) {
-	f := &requestFields{
-		section: sectionOf("Cookie: a=1; b=\"2\";c", "Cookie: a=3=4 ;A=5"),
-		query:   "a=1&b=2;a=x%20y&c&a=%zz&&",
-	}
-	for name, want := range map[string][]string{"a": {"1", "3=4"}, "b": {"2"}, "c": nil, "A": {"5"}} {
-		if d := cmp.Diff(want, f.AppendCookies(nil, name)); d != "" {
-			t.Errorf("cookies %s (-want +got):\n%s", name, d)
-		}
-	}
-	for name, want := range map[string][]string{"a": {"1", "x y", "%zz"}, "b": {"2"}, "c": {""}, "d": nil} {
-		if d := cmp.Diff(want, f.AppendQuery(nil, name)); d != "" {
-			t.Errorf("query %s (-want +got):\n%s", name, d)
-		}
-	}
-	f.section = sectionOf("X-User: 7", "x-user:  8 ", "Accept: a", "Accept: b", "X-Hidden: 1", "Connection: x-hidden", "X-Empty:")
-	for name, want := range map[string][]string{
-		"x-USER": {"7", "8"}, "accept": {"a", "b"}, "X-Empty": {""}, "x-use": nil, "X-Hidden": nil, "": nil,
-	} {
-		if d := cmp.Diff(want, f.AppendHeader(nil, name)); d != "" {
-			t.Errorf("fields %s (-want +got):\n%s", name, d)
-		}
-	}
-	if got := (&requestFields{}).AppendHeader(nil, "accept"); got != nil {
-		t.Errorf("there is %q in no fields", got)
-	}
-}
 
 // A chain reads of a question what it would read of a request.
 func TestFieldsOfAQuestion(t *testing.T) {
@@ -52,12 +25,12 @@ func TestFieldsOfAQuestion(t *testing.T) {
 	if _, parse := h1.ParseRequest(head, nil, &req); err != nil || parse != nil {
 		t.Fatalf("%q: %v, %v", head, err, parse)
 	}
-	f := requestFields{section: &req.Section, query: "b=3"}
+	f := headers.RequestValues{Section: &req.Section, RawQuery: "b=3"}
 	got := [][]string{f.AppendCookies(nil, "a"), f.AppendQuery(nil, "b"), f.AppendHeader(nil, "x-user")}
 	if d := cmp.Diff([][]string{{"1", "2"}, {"3"}, {"7"}}, got); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
-	if n := len(f.section.Fields); n != 3 {
+	if n := len(f.Section.Fields); n != 3 {
 		t.Errorf("%d fields", n)
 	}
 }
@@ -135,8 +108,8 @@ func requestOf(lines ...string) *h1.Request {
 
 func TestStepsThatReadFieldsDoNotAllocate(t *testing.T) {
 	f := candidacytest.Cluster("www1\nwww2\nwww3")
-	fields := &requestFields{
-		section: sectionOf("Cookie: a=1; PHPSESSID=0a000002abc", "X-User: seven"), query: "id=3&PHPSESSID=0a000001",
+	fields := &headers.RequestValues{
+		Section: sectionOf("Cookie: a=1; PHPSESSID=0a000002abc", "X-User: seven"), RawQuery: "id=3&PHPSESSID=0a000001",
 	}
 	for _, step := range []string{
 		"bySession", "bySession none", "byHash cookie:a", "byHash query:id", "byHash header:X-User",

@@ -87,9 +87,3 @@ type arrival struct {
 	listener string      // its name
 	cert     *clientCert // that the client has shown; nil: none
 }
-
-// passesBack reports whether a field of a member's response is passed on to the client: what is for one connection only
-// is not, nor what frames the body, nor what is between agents.
-func passesBack(f *h1.Field) bool {
-	return !f.Named && !f.ID.HopByHop() && !f.ID.Ours() && f.ID != h1.ContentLength
-}

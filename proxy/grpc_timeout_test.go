@@ -6,32 +6,6 @@ import (
 	"time"
 )
 
-func TestGRPCTimeout(t *testing.T) {
-	for text, want := range map[string]time.Duration{
-		"1H": time.Hour, "2M": 2 * time.Minute, "30S": 30 * time.Second, "99999999m": 99999999 * time.Millisecond,
-		"5u": 5 * time.Microsecond, "0n": 0, "99999999H": maxDuration,
-		"": -1, "S": -1, "1": -1, "1s": -1, "-1S": -1, "1.5S": -1, "123456789S": -1, "1 S": -1,
-	} {
-		got, ok := grpcTimeout([]byte(text))
-		if !ok {
-			got = -1
-		}
-		if got != want {
-			t.Errorf("%q is %v, want %v", text, got, want)
-		}
-	}
-}
-
-func FuzzGRPCTimeout(f *testing.F) {
-	f.Add([]byte("99999999H"))
-	f.Add([]byte("100m"))
-	f.Fuzz(func(t *testing.T, v []byte) {
-		if d, ok := grpcTimeout(v); d < 0 || ok && len(v) < 2 || !ok && d != 0 {
-			t.Errorf("%q is %v, %v", v, d, ok)
-		}
-	})
-}
-
 // A member that breaks a call off when its time is over has not failed, and the client reads what gRPC has for that. One that
 // does so before has.
 func TestGRPCCallsThatAreBrokenOff(t *testing.T) {

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/htpasswd"
 	"backhand/proxy/internal/netset"
 	"backhand/proxy/internal/rate"
@@ -76,23 +78,23 @@ func (x *exchange) guard() error {
 	client := x.client.Client
 	for i := len(x.layers); i < len(x.access); i++ {
 		if inherited := x.access[i]; deniesAccess(inherited) {
-			return because(answered, ownStatus(inherited.Answer))
+			return failure.New(failure.RouteResponse, failure.RouteStatus(inherited.Answer))
 		}
 	}
 	anyClient := x.supposed && client.IsUnspecified()
 	for _, r := range x.access {
 		if hasDeny(r) && !anyClient && (r.denied.Contains(client) || r.denied.Contains(netset.BehindNAT64(client))) {
-			return because(clientDenied, nil)
+			return failure.New(failure.ClientDenied, nil)
 		}
 	}
 	for r := range x.access.holding(hasAllow) {
 		if !r.allowed.Contains(client) && !anyClient {
-			return because(notAllowed, nil)
+			return failure.New(failure.ClientNotAllowed, nil)
 		}
 	}
 	if x.access.first(wantsCert) != nil && !(x.supposed && x.listener != nil && x.listener.ClientCAs != nil) {
 		if err := x.verifyCert(); err != nil {
-			return because(noClientCert, err)
+			return failure.New(failure.NoClientCert, err)
 		}
 	}
 	for r := range x.access.holding(hasRate) {
@@ -102,7 +104,7 @@ func (x *exchange) guard() error {
 		g := &x.site.guards
 		g.funnel.Note(client, x.speaksForOthers(), x.now)
 		if wait := g.limiters[r.index].Take(client, x.now); wait > 0 {
-			return because(tooOften, comeBack(wait))
+			return failure.New(failure.RateLimited, failure.RetryAfter(wait))
 		}
 	}
 	for r := range x.access.holding(hasUsers) {
@@ -122,20 +124,12 @@ func (x *exchange) verifyCert() error {
 
 // speaksForOthers reports whether the address that we take for the client has named a client of its own.
 func (x *exchange) speaksForOthers() bool {
-	if len(x.client.addresses) == 0 {
-		return !x.client.trusted && x.req.Has(h1.XForwardedFor)
+	if len(x.client.ForwardedFor) == 0 {
+		return !x.client.PeerTrusted && x.req.Has(h1.XForwardedFor)
 	}
-	first, ok := rfc7239.ParseNode(x.client.addresses[0])
+	first, ok := rfc7239.ParseNode(x.client.ForwardedFor[0])
 	return ok && first != x.client.Client
 }
-
-// comeBack is in how long a client may ask again.
-type comeBack time.Duration
-
-func (c comeBack) seconds() int { return int((time.Duration(c) + time.Second - 1) / time.Second) }
-
-// Error implements error.
-func (c comeBack) Error() string { return fmt.Sprintf("retry in %d s", c.seconds()) }
 
 // guardStatus asks for the password of the status page. Who may not see it in any case gets no chance to guess.
 func (x *exchange) guardStatus() error {
@@ -143,8 +137,8 @@ func (x *exchange) guardStatus() error {
 		return nil
 	}
 	x.identifyClient()
-	if allow := x.site.StatusAllow; allow != nil && !x.supposed && !(contains(allow, x.a.peer) && contains(allow, x.client.Client)) {
-		return because(notAllowed, nil)
+	if allow := x.site.StatusAllow; allow != nil && !x.supposed && !(headers.ContainsAddr(allow, x.a.peer) && headers.ContainsAddr(allow, x.client.Client)) {
+		return failure.New(failure.ClientNotAllowed, nil)
 	}
 	if x.site.StatusUsers == "" {
 		return nil
@@ -155,23 +149,23 @@ func (x *exchange) guardStatus() error {
 // checkPassword holds the request against a file of users (RFC 7617). Over plain http no browser is made to ask for a password.
 func (x *exchange) checkPassword(file string) error {
 	if x.client.Proto != "https" {
-		return because(plainPassword, nil)
+		return failure.New(failure.PasswordNeedsHTTPS, nil)
 	}
 	if x.supposed {
 		return nil
 	}
-	line, one := only(&x.req.Section, h1.Authorization)
-	name, password, ok := parseBasic(text(line))
+	line, one := headers.Single(&x.req.Section, h1.Authorization)
+	name, password, ok := parseBasic(headers.UnsafeString(line))
 	if !one || !ok {
-		return because(noPassword, nil)
+		return failure.New(failure.NoPassword, nil)
 	}
 	err := x.site.guards.users[file].Check(name, password, uint64(rate.KeyOf(x.client.Client)), x.now)
 	x.tick()
 	switch {
 	case errors.Is(err, htpasswd.ErrBusy):
-		return because(passwordsBusy, err)
+		return failure.New(failure.PasswordChecksBusy, err)
 	case err != nil:
-		return because(wrongPassword, err)
+		return failure.New(failure.WrongPassword, err)
 	}
 	x.out.User = strings.Clone(name) // not with the password behind it
 	for i := range x.req.Fields {
@@ -188,7 +182,7 @@ func parseBasic(line string) (name, password string, ok bool) {
 		return "", "", false
 	}
 	both, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(strings.TrimSpace(rest), "="))
-	name, password, ok = strings.Cut(text(both), ":")
+	name, password, ok = strings.Cut(headers.UnsafeString(both), ":")
 	return name, password, ok && err == nil
 }
 

@@ -6,6 +6,8 @@ import (
 	"strconv"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/hop"
 )
 
 // appendHead appends the head of the request as a member gets it.
@@ -14,11 +16,11 @@ func (x *exchange) appendHead(b []byte, at *attempt) []byte {
 	b = x.appendTarget(b, at)
 	fields := len(b)
 	keep := x.hop != nil
-	trusted := !keep && x.client.trusted
+	trusted := !keep && x.client.PeerTrusted
 	toldPort := keep // by the front, unless its route takes that away
 	for i := range req.Fields {
 		f := &req.Fields[i]
-		if f.Named && f.ID != h1.CDNLoop || !passesOn(f) || f.ID == h1.MaxForwards && req.MaxForwards >= 0 {
+		if f.Named && f.ID != h1.CDNLoop || !headers.PassesInRequest(f) || f.ID == h1.MaxForwards && req.MaxForwards >= 0 {
 			continue
 		}
 		if !keep && (f.ID.Forwarder() || f.ID == h1.Unknown && x.site.namesClient(f.Name)) && !(trusted && x.keeps(f)) {
@@ -29,21 +31,21 @@ func (x *exchange) appendHead(b []byte, at *attempt) []byte {
 			b = x.appendCookies(b, f, at)
 			continue
 		case f.ID == h1.Via && !x.saysVia(at):
-			b = appendOthersVia(b, f)
+			b = headers.AppendViaWithoutAgents(b, f)
 			continue
 		case f.ID == h1.XForwardedOther:
-			toldPort = toldPort || sameField(f.Name, "x-forwarded-port")
+			toldPort = toldPort || headers.SameName(f.Name, "x-forwarded-port")
 		}
 		b = f.Append(b)
 	}
 	if !keep {
-		b = x.client.append(b, x.h.pseudonym)
+		b = x.client.Append(b, x.h.pseudonym)
 		if x.site.ClientIP {
 			b = append(x.client.Client.AppendTo(append(b, "Client-IP: "...)), "\r\n"...)
 		}
 	}
 	if !toldPort {
-		b = h1.AppendField(b, "X-Forwarded-Port", clientPort(x.askedHost(), x.client.Proto))
+		b = h1.AppendField(b, "X-Forwarded-Port", headers.PortOrDefault(x.askedHost(), x.client.Proto))
 	}
 	if x.ruled {
 		b = x.editRequest(b, fields)
@@ -53,7 +55,7 @@ func (x *exchange) appendHead(b []byte, at *attempt) []byte {
 		b = at.appendKind(x.appendHop(b, at))
 	}
 	if at.asksLengthAside() {
-		b = append(b, fieldLength+": ?\r\n"...)
+		b = append(b, hop.HeaderLength+": ?\r\n"...)
 	}
 	return x.appendConnection(b, at)
 }
@@ -69,19 +71,19 @@ func (x *exchange) appendTarget(b []byte, at *attempt) []byte {
 	if host := x.toldHost(); host != "" {
 		return h1.AppendField(b, "Host", host)
 	}
-	return h1.AppendField(b, "Host", authorityOf(at.dest.Addr)) // of HTTP/1.0
+	return h1.AppendField(b, "Host", headers.Authority(at.dest.Addr)) // of HTTP/1.0
 }
 
 // keeps reports whether a field passes in which a trusted proxy says who the client is.
 func (x *exchange) keeps(f *h1.Field) bool {
-	return x.client.keeps(f) && !(x.site.ClientIP && sameField(f.Name, "client-ip"))
+	return x.client.PassesThrough(f) && !(x.site.ClientIP && headers.SameName(f.Name, "client-ip"))
 }
 
 // appendHop tells the agent that the request was balanced already.
 func (x *exchange) appendHop(b []byte, at *attempt) []byte {
-	b = append(b, fieldHop+": "...)
+	b = append(b, hop.HeaderHop+": "...)
 	from := len(b)
-	b = hop{Sender: x.h.cfg.Self, Farm: at.member.Farm, Client: x.client.Client, Proto: x.client.Proto}.append(b)
+	b = hop.Info{Sender: x.h.cfg.Self, Farm: at.member.Farm, Client: x.client.Client, Proto: x.client.Proto}.Append(b)
 	said := b[from:]
 	b, limit := at.appendLimit(append(b, "\r\n"...))
 	return x.appendTerms(x.appendHopProof(b, said, limit), said)
@@ -129,7 +131,7 @@ func (x *exchange) appendExpect(b []byte) []byte {
 		return b
 	}
 	for i := range req.Fields {
-		if f := &req.Fields[i]; f.ID == h1.Expect && equalFold(f.Value, "100-continue") {
+		if f := &req.Fields[i]; f.ID == h1.Expect && headers.EqualFold(f.Value, "100-continue") {
 			return f.Append(b)
 		}
 	}
@@ -160,21 +162,6 @@ func wantsLength(m h1.MethodID) bool {
 	return m == h1.MethodPost || m == h1.MethodPut || m == h1.MethodPatch
 }
 
-// passesOn reports whether a field of a client's head may be passed on to a member, whoever the client is: what is said
-// anew for each connection, and what frames the body, is not, nor what only agents may say, nor Proxy, of which CGI makes
-// HTTP_PROXY.
-func passesOn(f *h1.Field) bool {
-	switch f.ID {
-	case h1.Unknown:
-		return true
-	case h1.Host, h1.ContentLength, h1.Proxy:
-		return false
-	case h1.Expect: // said anew
-		return !equalFold(f.Value, "100-continue")
-	}
-	return !f.ID.HopByHop() && !f.ID.Ours()
-}
-
 // upgrade returns the protocol that the client asks to switch to, if we let it, whatever the method. Of others nobody knows what
 // they carry past us (h2c, TLS).
 func (x *exchange) upgrade() string {
@@ -183,28 +170,9 @@ func (x *exchange) upgrade() string {
 		return ""
 	}
 	for _, p := range x.site.Protocols {
-		if equalFold(up, p) {
-			return text(up)
+		if headers.EqualFold(up, p) {
+			return headers.UnsafeString(up)
 		}
 	}
 	return ""
-}
-
-func equalFold(b []byte, s string) bool {
-	if len(b) != len(s) {
-		return false
-	}
-	for i := range b {
-		if lower(b[i]) != lower(s[i]) {
-			return false
-		}
-	}
-	return true
-}
-
-func lower(c byte) byte {
-	if 'A' <= c && c <= 'Z' {
-		return c | 0x20
-	}
-	return c
 }

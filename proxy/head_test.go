@@ -10,18 +10,6 @@ import (
 	"testing"
 )
 
-func TestClientPort(t *testing.T) {
-	for in, want := range map[string]string{
-		"http a.example": "80", "https a.example": "443", "http a.example:8443": "8443", "https [2001:db8::1]": "443", "http [::1]:81": "81",
-		"https a.example:": "443", "http ": "80", "http a:b": "80",
-	} {
-		proto, host, _ := strings.Cut(in, " ")
-		if got := clientPort(host, proto); got != want {
-			t.Errorf("%s: %s, want %s", in, got, want)
-		}
-	}
-}
-
 // The port is that which the client has asked for, whoever hands the request on, and once.
 func TestForwardedPort(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {

@@ -10,6 +10,8 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/hedging"
 )
 
 // hedge is a second attempt beside an overdue one (overdue.go). A request has at most one.
@@ -59,7 +61,7 @@ func (x *exchange) mayHedge() bool {
 // tryHedge sends a copy of an overdue request to another member, if route and budget allow it.
 func (x *exchange) tryHedge(now time.Time) {
 	h := &x.h.hedging
-	if !x.mayHedge() || h.budget.balance(now.Sub(h.since)) < hedgePrice {
+	if !x.mayHedge() || h.budget.Balance(now.Sub(h.since)) < hedging.Cost {
 		return
 	}
 	if len(x.bounces) > 0 {
@@ -69,7 +71,7 @@ func (x *exchange) tryHedge(now time.Time) {
 	if !x.standsIn(&other) {
 		return
 	}
-	paid := h.budget.spend(now.Sub(h.since))
+	paid := h.budget.TrySpend(now.Sub(h.since))
 	if paid {
 		x.startHedge(&other)
 	}
@@ -118,13 +120,13 @@ func (h *hedge) run(first *alarm) {
 }
 
 // settleHedge is called when the first attempt has its answer, or that failure. Afterwards x.at is the one that counts.
-func (x *exchange) settleHedge(failure error) error {
+func (x *exchange) settleHedge(firstErr error) error {
 	h := x.hedge
 	t := &h.twin
-	decided := failure == nil && x.res.Status < 500
+	decided := firstErr == nil && x.res.Status < 500
 	x.wait.alarm.expect(nil, h.cancel)
 	x.watchClient()
-	if decided || x.wait.gone.Load() || failure != nil && reasonOf(failure) == clientGone {
+	if decided || x.wait.gone.Load() || firstErr != nil && failure.ReasonOf(firstErr) == failure.ClientGone {
 		h.cancel()
 	}
 	<-h.done
@@ -137,9 +139,9 @@ func (x *exchange) settleHedge(failure error) error {
 	x.out.count(&t.out)
 	if decided || !h.usable || x.wait.gone.Load() {
 		x.note(&t.chosen)
-		return failure
+		return firstErr
 	}
-	if failure == nil {
+	if firstErr == nil {
 		x.at.abandon()
 	}
 	x.note(&x.chosen)
@@ -211,42 +213,4 @@ func (f hedgeFront) watch(gone func()) (stop func()) {
 			<-done
 		}
 	}
-}
-
-// Each request that was answered within the last minute earns a fiftieth of a hedge.
-const (
-	hedgePrice = 50
-	budgetSpan = 10 * time.Second
-)
-
-// hedgeBudget is what was earned and spent in each of the last spans. What is counted while one begins may be lost.
-type hedgeBudget [time.Minute / budgetSpan]struct{ span, balance atomic.Int64 }
-
-// add adds to the balance, at that age of the handler.
-func (b *hedgeBudget) add(age time.Duration, n int64) {
-	span := int64(max(0, age) / budgetSpan)
-	part := &b[span%int64(len(b))]
-	if old := part.span.Load(); old < span && part.span.CompareAndSwap(old, span) {
-		part.balance.Store(0)
-	}
-	part.balance.Add(n)
-}
-
-func (b *hedgeBudget) balance(age time.Duration) (sum int64) {
-	for i := range b {
-		if int64(age/budgetSpan)-b[i].span.Load() < int64(len(b)) {
-			sum += b[i].balance.Load()
-		}
-	}
-	return sum
-}
-
-// spend pays for a hedge if it can, and says so.
-func (b *hedgeBudget) spend(age time.Duration) bool {
-	b.add(age, -hedgePrice)
-	if b.balance(age) < 0 {
-		b.add(age, hedgePrice)
-		return false
-	}
-	return true
 }

@@ -17,6 +17,7 @@ import (
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
+	"backhand/proxy/internal/hedging"
 )
 
 var hedgeGets = flag.Int("hedge.gets", 600, "how many GETs each row of TestOneMemberOfElevenLags sends")
@@ -115,7 +116,7 @@ func (l *lab) hedgedSite(steps ...string) *Site {
 }
 
 // earn has so many requests answered in time as n hedges cost.
-func (l *lab) earn(n int) { l.steady(n*hedgePrice, usualTime+time.Millisecond, "/") }
+func (l *lab) earn(n int) { l.steady(n*hedging.Cost, usualTime+time.Millisecond, "/") }
 
 // With the default chain, at 200 GETs a second that take 20 ms.
 func TestOneMemberOfElevenLags(t *testing.T) {
@@ -154,7 +155,7 @@ func TestOneMemberOfElevenLags(t *testing.T) {
 					switch {
 					case reached > len(all)/100:
 						t.Error("the slow member keeps receiving requests")
-					case off && hedges > 0, hedges > len(all)/hedgePrice:
+					case off && hedges > 0, hedges > len(all)/hedging.Cost:
 						t.Error("too many hedges")
 					case !off && (failed > 0 || took >= tc.within):
 						t.Error("hedging does not hide the slow member")
@@ -213,7 +214,7 @@ func TestHedgeAndFirstAttemptAnswerAtOnce(t *testing.T) {
 		for range 10 {
 			m[0].is(usualTime, 200)
 			l.earn(1)
-			m[0].is(watchAfter+usualTime-50*time.Microsecond, 200) // for so long an idle pipe is looked at
+			m[0].is(hedging.FirstCheckDelay+usualTime-50*time.Microsecond, 200) // for so long an idle pipe is looked at
 			r, o := l.get("/"), l.outcome()
 			if o.Hedge == "" || r.body != o.Member.Name || l.liveOf("web", "m0").Outstanding() != 0 || l.liveOf("web", "m1").Outstanding() != 0 {
 				t.Fatalf("%q: %+v", r.body, o)
@@ -362,23 +363,6 @@ func TestHedgesKeepToTheirBudget(t *testing.T) {
 				t.Errorf("%v after 150 answers: %d hedges, want %d", pause, hedges, want)
 			}
 		})
-	}
-}
-
-// A member that still has its static files at hand is slow by its average.
-func TestMemberThatAnswersSomeInTime(t *testing.T) {
-	now := time.Now()
-	for latency, want := range map[time.Duration]bool{3 * usualTime: false, 5 * usualTime: true} {
-		var farm []*node.Member
-		for _, took := range []time.Duration{latency, usualTime, usualTime / 2} {
-			live := new(node.Live)
-			live.Answered(took)
-			live.AnsweredInTime(now)
-			farm = append(farm, &node.Member{Live: live})
-		}
-		if got := new(pace).lagsAlone(farm[0].Live, farm, now, time.Second); got != want {
-			t.Errorf("at %v it lags: %v", latency, got)
-		}
 	}
 }
 

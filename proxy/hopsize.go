@@ -1,27 +1,13 @@
 package proxy
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/headers"
 )
-
-// The room for what an agent adds to a head that has passed its limits: its own fields, and those of listener and route.
-const (
-	addedFields = 64
-	addedBytes  = 16 << 10
-)
-
-// limitsOfAgents returns the limits of heads that come from an agent, given those for everybody else.
-func limitsOfAgents(others *h1.Limits) h1.Limits {
-	lim := *cmp.Or(others, &h1.Limits{})
-	lim.Head = cmp.Or(max(lim.Head, 0), h1.DefaultHead) + addedBytes
-	lim.Fields = cmp.Or(max(lim.Fields, 0), h1.DefaultFields) + addedFields
-	return lim
-}
 
 // limits returns those for the head of the response.
 func (at *attempt) limits() *h1.Limits {
@@ -51,6 +37,6 @@ func (h *Handler) mayBeAgent(a *arrival) bool {
 		return false
 	}
 	return slices.ContainsFunc(h.cfg.Snapshot().Nodes, func(n *node.Node) bool {
-		return n.ID != h.cfg.Self && !n.Untrusted && (a.socket == plainAddr(n.Addr.Addr()) || a.socket == plainAddr(n.From))
+		return n.ID != h.cfg.Self && !n.Untrusted && (a.socket == headers.NormalizeAddr(n.Addr.Addr()) || a.socket == headers.NormalizeAddr(n.From))
 	})
 }

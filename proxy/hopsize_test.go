@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"backhand/proxy/internal/hop"
+
 	"backhand/proxy/h1"
 )
 
@@ -42,8 +44,8 @@ func TestWhatAgentsAddDoesNotCount(t *testing.T) {
 			})
 			l.overHop("http://" + ownAddr)
 			const get = "GET / HTTP/1.1\nHost: x\n"
-			said := hop{Sender: idOf("front"), Farm: "web", Client: netip.MustParseAddr(clientAddr), Proto: "http"}
-			asHop := get + fieldHop + ": " + string(said.append(nil)) + "\n"
+			said := hop.Info{Sender: idOf("front"), Farm: "web", Client: netip.MustParseAddr(clientAddr), Proto: "http"}
+			asHop := get + hop.HeaderHop + ": " + string(said.Append(nil)) + "\n"
 			for _, tc := range []struct {
 				what, to, from, request string
 				status                  int
@@ -52,7 +54,7 @@ func TestWhatAgentsAddDoesNotCount(t *testing.T) {
 				{"a request beyond it", frontAddr, clientAddr, fill(get, 1), 431},
 				{"a stranger in the accepted network who claims a hop", behindAddr, "10.0.0.99", fill(asHop, 1), 431},
 				{"a client on a node's host", behindAddr, "10.0.0.1", fill(get, 1), 431},
-				{"a hop beyond the room", behindAddr, "10.0.0.1", fill(asHop, addedBytes+1), 431},
+				{"a hop beyond the room", behindAddr, "10.0.0.1", fill(asHop, hop.ExtraHeaderBytes+1), 431},
 				{"a response beyond the limit", frontAddr, clientAddr, request("GET", "/?1"), 502},
 			} {
 				if r := l.sendTo(tc.to, tc.from, tc.request); r.StatusCode != tc.status {

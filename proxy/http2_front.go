@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/h2"
+	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/socket"
 )
 
@@ -44,9 +46,9 @@ func (f *h2Front) tellWaits(r socket.Reader)   { f.stream.Observe(r) }
 func (f *h2Front) objects(res *h1.Response) error {
 	switch {
 	case res.Status == 401 && f.x.a.tls && f.x.loginNeedsHTTP1(res): // in plain text the client knows of no other version
-		return because(needsHTTP1, nil)
+		return failure.New(failure.HTTP1Required, nil)
 	case f.stream.WebSocket() && res.Status < 300 && !opensWebSocket(&f.x.req, res):
-		return becausef(noWebSocket, "the response status is %d", res.Status)
+		return failure.Newf(failure.WebSocketRejected, "the response status is %d", res.Status)
 	}
 	return nil
 }
@@ -60,7 +62,7 @@ func (f *h2Front) inform(res *h1.Response) error {
 
 func appendPassing(fields []h1.Field, res *h1.Response) []h1.Field {
 	for i := range res.Fields {
-		if fd := &res.Fields[i]; passesBack(fd) && (res.Status != 101 || !equalFold(fd.Name, webSocketAccept)) {
+		if fd := &res.Fields[i]; headers.PassesInResponse(fd) && (res.Status != 101 || !headers.EqualFold(fd.Name, webSocketAccept)) {
 			fields = append(fields, *fd)
 		}
 	}
@@ -71,12 +73,12 @@ func (f *h2Front) respond(res *h1.Response, via []byte) error {
 	x, status := f.x, res.Status
 	f.noBody = x.out.Method == "HEAD" || status == 204 || status == 304
 	switch {
-	case x.reason == needsHTTP1:
+	case x.reason == failure.HTTP1Required:
 		f.stream.Reset(h2.HTTP11Required)
 		return nil
 	case status == 101:
 		status = 200 // RFC 8441, section 5
-	case x.reason == proxied && !x.wait.total.IsZero():
+	case x.reason == failure.None && !x.wait.total.IsZero():
 		f.stream.SetWriteDeadline(x.wait.total)
 	}
 	if res.Framing == h1.FramingLength {
@@ -102,8 +104,8 @@ func (f *h2Front) hidesLength() bool {
 
 // sent tells the end of the request's time from a client that is slow.
 func (f *h2Front) sent(err error) error {
-	if err != nil && socket.TimedOut(err) && f.x.reason == proxied && f.x.isOver(time.Now()) {
-		return because(overall, err)
+	if err != nil && socket.TimedOut(err) && f.x.reason == failure.None && f.x.isOver(time.Now()) {
+		return failure.New(failure.TotalTimeout, err)
 	}
 	return err
 }
@@ -122,7 +124,7 @@ func (f *h2Front) flush() error { return f.stream.Flush() }
 
 func (f *h2Front) finish(trailers []h1.Field) error {
 	switch {
-	case f.x.reason == needsHTTP1:
+	case f.x.reason == failure.HTTP1Required:
 		return nil
 	case f.tunnel:
 		return f.flush()
@@ -138,7 +140,7 @@ const discardWindow = 1 << 30
 // reset if the request body is incomplete then, but Java 17 and curl 7 hang unless they can send
 // all of it. curl reads no frame after the response, so the whole window is granted now.
 func (f *h2Front) giveUpBody() {
-	if x := f.x; !x.body.none && !f.unwanted && x.reason != clientSlow && !x.isGRPC() {
+	if x := f.x; !x.body.none && !f.unwanted && x.reason != failure.ClientTimeout && !x.isGRPC() {
 		f.unwanted = f.stream.Discard(discardWindow)
 	}
 }

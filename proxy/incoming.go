@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"time"
 
+	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/proxyprotocol"
 	"backhand/proxy/internal/socket"
 )
 
@@ -20,7 +22,7 @@ const protoHTTP2 = "h2"
 func (s *Server) take(nc net.Conn) {
 	s.accepted.Add(1)
 	cfg := s.cfg.Load()
-	t := &tracked{nc: nc, socket: nc, client: addrPortOf(nc.RemoteAddr()), local: addrPortOf(nc.LocalAddr())}
+	t := &tracked{nc: nc, socket: nc, client: headers.AddrPort(nc.RemoteAddr()), local: headers.AddrPort(nc.LocalAddr())}
 	if !s.h.room.await(s, t) {
 		s.noRoom.Add(1)
 		_ = nc.Close()
@@ -148,19 +150,19 @@ func (s *Server) begin(t *tracked, cfg *serving, header bool) (early []byte, ok 
 
 // beginProxied reads the header of the PROXY protocol, and counts the connection for the client that it names.
 func (s *Server) beginProxied(t *tracked, cfg *serving) (early []byte, ok bool) {
-	h, early, err := readProxyHeader(t.socket)
+	h, early, err := proxyprotocol.ReadHeader(t.socket)
 	if err != nil {
-		if !errors.Is(err, errNothingSent) {
+		if !errors.Is(err, proxyprotocol.ErrNothingSent) {
 			s.badProxy.Add(1)
 			s.h.logLimited(slog.LevelDebug, "no PROXY header", "from", t.client.String(), "err", err)
 		}
 		return nil, false
 	}
-	t.a.proxiedTLS = h.tls
-	if !h.client.IsValid() {
+	t.a.proxiedTLS = h.TLS
+	if !h.Client.IsValid() {
 		return early, true
 	}
-	t.client, t.local = h.client, h.local
+	t.client, t.local = h.Client, h.Local
 	return early, s.admitAddress(t, cfg)
 }
 

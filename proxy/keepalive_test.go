@@ -3,7 +3,6 @@ package proxy
 import (
 	"bufio"
 	"cmp"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -68,18 +67,4 @@ func TestKeepAliveRaces(t *testing.T) {
 			})
 		})
 	}
-}
-
-func FuzzKeepAlive(f *testing.F) {
-	f.Add(`max=0, Timeout = "5"`, uint16(5))
-	f.Add("timeout=99999999999,=,timeout", uint16(0))
-	f.Fuzz(func(t *testing.T, value string, seconds uint16) {
-		if timeout, _ := parseKeepAlive(value); timeout < 0 {
-			t.Errorf("%q: timeout %v", value, timeout)
-		}
-		timeout, last := parseKeepAlive(fmt.Sprintf("%s, timeout=%d", value, seconds))
-		if timeout != time.Duration(seconds)*time.Second || seconds == 0 && !last {
-			t.Errorf("%q with timeout=%d: %v, %v", value, seconds, timeout, last)
-		}
-	})
 }

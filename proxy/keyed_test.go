@@ -8,6 +8,9 @@ import (
 	"errors"
 	"hash"
 	"sync"
+
+	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/hop"
 )
 
 // mode is how far the roll-out of keys has come.
@@ -76,12 +79,12 @@ func (k *keyed) Check(line string, c *Claim) error {
 		}
 		return nil
 	}
-	if len(line) > mostProof {
+	if len(line) > hop.MaxProofLen {
 		panic("a proof that nobody has looked at")
 	}
 	s := k.states.Get().(*macState)
 	defer k.states.Put(s)
-	if s.line = k.sign(s.line[:0], c); line != text(s.line) {
+	if s.line = k.sign(s.line[:0], c); line != headers.UnsafeString(s.line) {
 		return errForged
 	}
 	return nil

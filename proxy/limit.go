@@ -4,11 +4,13 @@ import (
 	"context"
 	"math"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/hop"
 )
 
 // A chain may want a member that is busier than it looked from here to send the request back (orElse). The member is told
@@ -26,9 +28,9 @@ func (at *attempt) giveLimit(d *decision) {
 	}
 	if !x.limited {
 		x.limited = true
-		x.h.brake.request(x.now)
+		x.h.brake.RecordRequest(x.now)
 	}
-	at.limit = d.limit * x.h.brake.factor(x.now)
+	at.limit = d.limit * x.h.brake.Factor(x.now)
 }
 
 // appendLimit tells the agent. It returns the field's value, too; nil if there is none.
@@ -36,16 +38,16 @@ func (at *attempt) appendLimit(b []byte) (head, value []byte) {
 	if at.limit <= 0 {
 		return b, nil
 	}
-	b = append(b, fieldLimit+": "...)
+	b = append(b, hop.HeaderLimit+": "...)
 	from := len(b)
-	b = appendNumber(b, at.limit)
+	b = hop.AppendNumber(b, at.limit)
 	value = b[from:]
 	return append(b, "\r\n"...), value
 }
 
 // bounced notes that the member was too busy for the limit.
 func (at *attempt) bounced() {
-	at.x.h.brake.refusal(at.x.now)
+	at.x.h.brake.RecordRefusal(at.x.now)
 	at.x.bounces = append(at.x.bounces, at.member)
 }
 
@@ -96,7 +98,7 @@ func (at *attempt) awaitAdmission() error {
 			return nil
 		case <-ctx.Done():
 			at.unserved = true
-			return because(overloaded, nil)
+			return failure.New(failure.Overloaded, nil)
 		}
 	}
 }
@@ -116,48 +118,9 @@ func (x *exchange) hopLimit() (limit float64, ok bool) {
 	if x.hop == nil || !x.req.Has(h1.BackhandLimit) {
 		return 0, false
 	}
-	line, one := only(&x.req.Section, h1.BackhandLimit)
+	line, one := headers.Single(&x.req.Section, h1.BackhandLimit)
 	if !one {
 		return 0, false
 	}
-	return parseNumber(text(line), "")
-}
-
-// brake doubles the limits while requests are refused more than once each: then all members are busy, and asking around
-// only adds to that (reference: balancing, 3.4).
-type brake struct {
-	since    time.Time    // from when on seconds are counted
-	second   atomic.Int64 // that is going on
-	requests atomic.Int64 // that got a limit
-	refusals atomic.Int64 // for it
-	on       atomic.Bool  // the second before had too many
-}
-
-func (b *brake) request(now time.Time) {
-	b.turn(now)
-	b.requests.Add(1)
-}
-
-func (b *brake) refusal(now time.Time) {
-	b.turn(now)
-	b.refusals.Add(1)
-}
-
-// factor returns by what limits are to be multiplied.
-func (b *brake) factor(now time.Time) float64 {
-	b.turn(now)
-	if b.on.Load() {
-		return 2
-	}
-	return 1
-}
-
-// turn begins the next second, if it is time. What is counted while it does may go to either.
-func (b *brake) turn(now time.Time) {
-	s, old := int64(now.Sub(b.since)/time.Second), b.second.Load()
-	if s <= old || !b.second.CompareAndSwap(old, s) {
-		return
-	}
-	requests, refusals := b.requests.Swap(0), b.refusals.Swap(0)
-	b.on.Store(s == old+1 && refusals > requests)
+	return hop.ParseNumber(headers.UnsafeString(line), "")
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/proxy/internal/hop"
 )
 
 // threeAgents are nodes www1, www2 and www3 that serve web, and a node other that hands requests to them. Their origins
@@ -70,7 +71,7 @@ func (a *threeAgents) origin(name string) http.HandlerFunc {
 
 // hopFrom is the field with which a node hands a request on.
 func hopFrom(name string) string {
-	return "Backhand-Hop: " + string(hop{idOf(name), "web", netip.MustParseAddr(clientAddr), "http"}.append(nil))
+	return "Backhand-Hop: " + string(hop.Info{Sender: idOf(name), Farm: "web", Client: netip.MustParseAddr(clientAddr), Proto: "http"}.Append(nil))
 }
 
 // busy has the node that is the ith work on so many requests, which another one has handed to it.
@@ -274,43 +275,6 @@ func TestFullQueueOnAHop(t *testing.T) {
 	})
 }
 
-func TestBrake(t *testing.T) {
-	start := time.Date(2000, 1, 1, 0, 0, 0, 900_000_000, time.UTC)
-	at := func(ms int) time.Time { return start.Add(time.Duration(ms) * time.Millisecond) }
-	count := func(b *brake, ms, requests, refusals int) {
-		for range requests {
-			b.request(at(ms))
-		}
-		for range refusals {
-			b.refusal(at(ms))
-		}
-	}
-	b := &brake{since: start}
-	for _, tc := range []struct {
-		what               string
-		ms                 int
-		requests, refusals int
-		want               float64 // at that time, before they come
-	}{
-		{"at first", 0, 10, 10, 1},
-		{"as many refusals as requests", 1000, 10, 11, 1},
-		{"more refusals than requests, in the second that goes on", 1999, 0, 0, 1},
-		{"in the second behind it", 2000, 10, 25, 2},
-		{"at its end", 2999, 0, 0, 2},
-		{"and still", 3000, 10, 9, 2},
-		{"when it is over", 4000, 1, 5, 1},
-		{"nothing for a while", 6000, 1, 5, 1},
-		{"on again", 7000, 0, 0, 2},
-		{"a clock that went back changes nothing", 100, 0, 0, 2},
-		{"long afterwards", 1000_000, 0, 0, 1},
-	} {
-		if got := b.factor(at(tc.ms)); got != tc.want {
-			t.Errorf("%s: limits are multiplied by %v, want %v", tc.what, got, tc.want)
-		}
-		count(b, tc.ms, tc.requests, tc.refusals)
-	}
-}
-
 // The brake sees what goes over the wire, and what it says goes there.
 func TestBrakeLoosensLimits(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
@@ -319,7 +283,7 @@ func TestBrakeLoosensLimits(t *testing.T) {
 		a.busy(2, 3)
 		a.busy(3, 1)
 		a.front.SetSite(l.toWeb("order www1 www2 www3", "limit 2 3"))
-		time.Sleep(time.Until(a.front.brake.since.Add(10 * time.Second)))
+		time.Sleep(time.Until(a.front.brake.Epoch.Add(10 * time.Second)))
 		for i, want := range []string{"www3 0", "www1 0", "www3 0"} {
 			if got := l.get("/"); got.body != want {
 				t.Errorf("second %d: %q, want %q", i, got.body, want)

@@ -215,43 +215,6 @@ func TestMappingBackOfAMembersPath(t *testing.T) {
 	})
 }
 
-// What a member with a path says is mapped as far as it is below that path, or below that of the member it speaks of.
-func TestMappingOfAMembersPath(t *testing.T) {
-	snap := node.NewSnapshot(node.Parts{Live: node.NewLiveSet(), Physicals: []node.Physical{
-		{Farm: "reports", Name: "app01", URL: mustURL("http://app01.intern:8080/v1")},
-		{Farm: "reports", Name: "app02", URL: mustURL("http://app02.intern:8080/v2/")},
-		{Farm: "reports", Name: "app03", URL: mustURL("http://app01.intern:8080/v3")},
-	}})
-	alone := func(m *mapping) { m.base, m.members = "/v1", snap.Farm("reports").Members }
-	plain := func(m *mapping) { alone(m); m.public, m.to = "", "" }
-	for _, tc := range []mapCase{
-		{"a path", "/v1/app/x?y", "/public/x?y", alone},
-		{"the path itself", "/v1/app", "/public", alone},
-		{"one beside To", "/v1/apple", "", alone},
-		{"To without the member's path", "/app/x", "", alone},
-		{"one beside the member's path", "/v10/app", "", alone},
-		{"the path of another member", "/v2/app/x", "", alone},
-		{"dots that lead out", "/v1/app/../x", "", alone},
-		{"the member", "http://app01.intern:8080/v1/app/x", "https://www.example.com/public/x", alone},
-		{"another member at the same address", "http://app01.intern:8080/v3/app/x", "https://www.example.com/public/x", alone},
-		{"another member", "http://app02.intern:8080/v2/app/x", "https://www.example.com/public/x", alone},
-		{"a path that no member there has", "http://app02.intern:8080/v3/app/x", "", alone},
-		{"the farm", "http://reports/v1/app/x", "https://www.example.com/public/x", alone},
-		{"the farm, with the path of another member", "http://reports/v2/app/x", "", alone},
-		{"the client's host", "https://www.example.com/v1/app/x", "https://www.example.com/public/x", alone},
-		{"a foreign host", "http://evil.example/v1/app/x", "", alone},
-
-		{"a path, where the route does not rewrite", "/v1/x?y", "/x?y", plain},
-		{"the member's path itself", "/v1", "/", plain},
-		{"with a query", "/v1?y", "/?y", plain},
-		{"one beside it", "/v10", "", plain},
-		{"what would read as a host", "/v1//evil.example/x", "https://www.example.com//evil.example/x", plain},
-		{"the member itself", "http://app01.intern:8080/v1/", "https://www.example.com/", plain},
-	} {
-		tc.check(t, (*mapping).url)
-	}
-}
-
 // A member whose URL has a path costs no more than another one.
 func TestMembersPathAllocatesNothing(t *testing.T) {
 	answer := []byte("HTTP/1.1 200 OK\r\nDate: Sat, 01 Jan 2000 00:00:00 GMT\r\nContent-Length: 1024\r\n\r\n" + strings.Repeat("x", 1024))

@@ -24,6 +24,7 @@ import (
 
 	hosts "backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
+	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/pool"
 )
 
@@ -149,7 +150,7 @@ func TestTLSAsksForTheHostOfTheRequest(t *testing.T) {
 			for _, host := range []string{"shop.test", "blog.test:81", "SHOP.test", "blog.test.", "shop.test"} {
 				got := askAs(t, addr, host)
 				name, from, _ := strings.Cut(got, " ")
-				if name != hostName(host) || conns[name] != "" && conns[name] != from {
+				if name != headers.HostName(host) || conns[name] != "" && conns[name] != from {
 					t.Errorf("as %s: %q, want that site, on the connection that it has: %v", host, got, conns)
 				}
 				conns[name] = from

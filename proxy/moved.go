@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/template"
 	"backhand/proxy/internal/urlpath"
 )
@@ -43,7 +45,7 @@ func newTarget(redirect string) (*target, error) {
 	t.local = redirect[0] == '/' && !strings.HasPrefix(redirect, "//") || len(url) > 0 && url[:1].Has(template.Path, template.URI)
 	scheme, rest, _ := strings.Cut(strings.ToLower(redirect), "://")
 	switch {
-	case !visible(redirect) || strings.Contains(redirect, `\`):
+	case !headers.IsVisible(redirect) || strings.Contains(redirect, `\`):
 		return nil, errors.New("percent-encode spaces, backslashes and non-ASCII characters, " +
 			"such as %20")
 	case url.Has(template.Value, template.Member):
@@ -62,16 +64,13 @@ func newTarget(redirect string) (*target, error) {
 func (x *exchange) move(r *route) error {
 	t := r.target
 	if x.host == "" && t.url.Has(template.Host, template.HostPort) {
-		return because(noHost, nil)
+		return failure.New(failure.NoHost, nil)
 	}
 	url := string(x.expand(nil, t.url, nil))
 	if !t.whole {
 		rest := urlpath.Behind(x.path.Raw, strings.Count(r.prefix, "/"))
 		if urlpath.Climbs(rest) {
-			return because(badReadings, &ambiguity{
-				urlpath.PartAbove(x.path.Raw),
-				"it escapes the redirect target",
-			})
+			return failure.NewAmbiguousPath(urlpath.PartAbove(x.path.Raw), "it escapes the redirect target")
 		}
 		if !t.local && strings.Count(url, "/") == 2 {
 			url += "/" // so that nothing of the client's becomes a part of the host
@@ -83,7 +82,7 @@ func (x *exchange) move(r *route) error {
 		default:
 			url += rest
 		}
-		url += text(x.req.Query)
+		url += headers.UnsafeString(x.req.Query)
 	}
 	// Browsers take a backslash for a slash, drop tabs, and read a host behind two slashes.
 	url = unambiguous.Replace(url)
@@ -91,7 +90,7 @@ func (x *exchange) move(r *route) error {
 		url = "/" + strings.TrimLeft(url, "/")
 	}
 	x.location = url
-	return because(moved, ownStatus(cmp.Or(r.Answer, http.StatusPermanentRedirect)))
+	return failure.New(failure.RouteRedirect, failure.RouteStatus(cmp.Or(r.Answer, http.StatusPermanentRedirect)))
 }
 
 var unambiguous = strings.NewReplacer(`\`, "%5C", "\t", "%09", " ", "%20")
@@ -114,14 +113,14 @@ func (x *exchange) toHTTPS() error {
 	if !h1.ValidHost([]byte(host)) { // a proxy in front may have said anything
 		host = x.host
 	}
-	if host = withoutPort(host); host == "" {
-		return because(noHost, nil)
+	if host = headers.StripPort(host); host == "" {
+		return failure.New(failure.NoHost, nil)
 	}
 	if port := x.site.HTTPSPort; port != 0 && port != 443 {
 		host = net.JoinHostPort(strings.Trim(host, "[]"), strconv.Itoa(int(port)))
 	}
-	x.location = "https://" + host + x.path.Raw + text(x.req.Query)
-	return because(moved, ownStatus(status))
+	x.location = "https://" + host + x.path.Raw + headers.UnsafeString(x.req.Query)
+	return failure.New(failure.RouteRedirect, failure.RouteStatus(status))
 }
 
 // asksForToken reports whether the path is that of a challenge of ACME (RFC 8555, section 8.3), which a web server behind us may
@@ -129,12 +128,4 @@ func (x *exchange) toHTTPS() error {
 func asksForToken(path string) bool {
 	token, ok := strings.CutPrefix(path, challengePath)
 	return ok && token != "" && token[0] != '.' && !strings.ContainsAny(token, `/\%;`)
-}
-
-// withoutPort returns a host as it is written, up to its port.
-func withoutPort(host string) string {
-	if i := strings.LastIndexByte(host, ':'); i > strings.LastIndexByte(host, ']') {
-		return host[:i]
-	}
-	return host
 }

@@ -70,11 +70,3 @@ type Names interface {
 	// Leads reports whether an address is still one of host:port. It does not wait.
 	Leads(addr string, to netip.Addr) bool
 }
-
-// authorityOf returns the address of a member as it may stand in a URL, or in Host.
-func authorityOf(addr string) string {
-	if _, isSocket := node.SocketPath(addr); isSocket {
-		return node.SocketHost + ":80"
-	}
-	return addr
-}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/headers"
 )
 
 // challengePath is where an authority asks whether a name is ours (RFC 8555, section 8.3).
@@ -21,11 +22,11 @@ func (x *exchange) ownPage() http.Handler {
 		}
 		return nil
 	}
-	token, is := strings.CutPrefix(text(x.req.Path), challengePath)
+	token, is := strings.CutPrefix(headers.UnsafeString(x.req.Path), challengePath)
 	if !is || cfg.Challenge == nil || x.req.MethodID != h1.MethodGet {
 		return nil
 	}
-	answer := cfg.Challenge(strings.Clone(hostName(x.host)), strings.Clone(token))
+	answer := cfg.Challenge(strings.Clone(headers.HostName(x.host)), strings.Clone(token))
 	if answer == "" {
 		return nil // a web server may have a client of its own
 	}

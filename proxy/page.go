@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/socket"
 )
 
@@ -23,10 +24,10 @@ import (
 func (x *exchange) servePage() {
 	target, err := url.ParseRequestURI(string(x.req.Target))
 	if err != nil {
-		x.fail(because(badTarget, err))
+		x.fail(failure.New(failure.BadTarget, err))
 		return
 	}
-	x.reason = statusPage
+	x.reason = failure.StatusPage
 	s, t := x.f.page()
 	s.conns.changed()
 	ctx, cancel := context.WithCancel(context.WithValue(context.Background(), http.LocalAddrContextKey, t.nc.LocalAddr()))

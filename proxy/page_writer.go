@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/headers"
 )
 
 // pageWriter is the http.ResponseWriter of a page. As that of net/http, it adds Date, guesses Content-Type, and gives a short body
@@ -75,7 +76,7 @@ func (w *pageWriter) fix(status int) {
 		res.Upgrade = to
 	}
 	if _, said := w.header["Date"]; !said {
-		w.x.h.date.add(res, w.x.h.cfg.Now())
+		w.x.h.date.AddIfMissing(res, w.x.h.cfg.Now())
 	}
 	_, said := w.header["Content-Type"]
 	w.sniff = !said && w.header.Get("Content-Encoding") == ""
@@ -135,7 +136,7 @@ func (w *pageWriter) begin() {
 		return
 	}
 	if w.sniff && len(w.kept) > 0 {
-		addField(res, "Content-Type", http.DetectContentType(w.kept))
+		headers.Add(res, "Content-Type", http.DetectContentType(w.kept))
 	}
 	if res.Framing = h1.FramingChunked; res.Length >= 0 {
 		res.Framing = h1.FramingLength
@@ -224,7 +225,7 @@ func (w *pageWriter) end(whole bool) {
 func (w *pageWriter) trailers() []h1.Field {
 	announced, h := []byte(strings.Join(w.header["Trailer"], ",")), http.Header{}
 	for name, values := range w.header {
-		if name, marked := strings.CutPrefix(name, http.TrailerPrefix); marked || names(announced, []byte(name)) {
+		if name, marked := strings.CutPrefix(name, http.TrailerPrefix); marked || headers.ListContains(announced, []byte(name)) {
 			h[name] = values
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"backhand/proxy/internal/failure"
+
 	"backhand/proxy/internal/urlpath"
 )
 
@@ -23,8 +25,8 @@ func TestPathsThatAreReadInSteps(t *testing.T) {
 		at := urlpath.Read(path)
 		_, err := s.Routes.findRoute(nil, search{}, &at)
 		part := ""
-		if e, ok := errors.AsType[*ambiguity](err); ok {
-			part = e.part
+		if e, ok := errors.AsType[*failure.AmbiguousPathError](err); ok {
+			part = e.Part
 		}
 		if part != want {
 			t.Errorf("%s: refused for %q, want %q", path, part, want)

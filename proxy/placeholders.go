@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/template"
 )
 
@@ -54,11 +55,11 @@ func (x *exchange) appendPart(b []byte, p template.Part) []byte {
 			return appendValid(b, x.a.cert.chain[0].Subject.String())
 		}
 	case template.Host:
-		return append(b, withoutPort(x.host)...)
+		return append(b, headers.StripPort(x.host)...)
 	case template.HostPort:
 		return append(b, x.host...)
 	case template.Port:
-		return append(b, clientPort(x.clientSite(), x.scheme())...)
+		return append(b, headers.PortOrDefault(x.clientSite(), x.scheme())...)
 	case template.Scheme:
 		return append(b, x.scheme()...)
 	case template.Method:
@@ -83,7 +84,7 @@ func (x *exchange) appendPart(b []byte, p template.Part) []byte {
 	case template.Header:
 		return x.appendLines(b, p.Text)
 	case template.Cookie:
-		for _, line := range fieldLines(&x.req.Section, h1.Cookie) {
+		for _, line := range headers.Values(&x.req.Section, h1.Cookie) {
 			if value, ok := pairIn(line, ";", p.Text); ok {
 				return append(b, value...)
 			}
@@ -106,7 +107,7 @@ func (x *exchange) requestID() string {
 		var bits [16]byte
 		binary.BigEndian.PutUint64(bits[:], rand.Uint64())
 		binary.BigEndian.PutUint64(bits[8:], rand.Uint64())
-		x.out.ID = text(hex.AppendEncode(x.id[:0], bits[:]))
+		x.out.ID = headers.UnsafeString(hex.AppendEncode(x.id[:0], bits[:]))
 	}
 	return x.out.ID
 }
@@ -115,7 +116,7 @@ func (x *exchange) requestID() string {
 func (x *exchange) appendLines(b []byte, name string) []byte {
 	between := ""
 	for i := range x.req.Fields {
-		if f := &x.req.Fields[i]; equalFold(f.Name, name) {
+		if f := &x.req.Fields[i]; headers.EqualFold(f.Name, name) {
 			b = append(append(b, between...), f.Value...)
 			if between = ", "; f.ID == h1.Cookie {
 				between = "; "

@@ -5,15 +5,9 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/hop"
 )
-
-// By address alone a hop is believed of whoever can send from a node's address, and a load of whoever answers there. With
-// keys, which only agents have, each signs what it says: the one that hands a request on its hop and limit, the one that
-// answers its load and refusal. What is not proved is as if it had not been said.
-const fieldProof = "Backhand-Proof"
-
-// mostProof is how long a proof may be, in bytes: twice as long as one is.
-const mostProof = 128
 
 // Proof signs what agents say to one another in fields, and checks it. Any number of goroutines use it at once, on the path
 // of each request: it should neither wait nor allocate. It keeps nothing of what it is given, and changes nothing of it.
@@ -73,7 +67,7 @@ func (x *exchange) appendHopProof(b, said, limit []byte) []byte {
 	c := x.claim(false, x.h.cfg.Self)
 	c.Hop, c.Limit = said, limit
 	before := len(b)
-	b = append(b, fieldProof+": "...)
+	b = append(b, hop.HeaderProof+": "...)
 	from := len(b)
 	if b = x.h.cfg.Proof.Append(b, c); len(b) == from {
 		return b[:before]
@@ -82,7 +76,7 @@ func (x *exchange) appendHopProof(b, said, limit []byte) []byte {
 }
 
 // proofName is the name of the field that tellAgent adds.
-var proofName = []byte(fieldProof)
+var proofName = []byte(hop.HeaderProof)
 
 // tellAgent adds to a response that goes back over a hop how busy our origin is, and signs that and the value of
 // Backhand-Refused, if there is one. That a hop is not believed is signed, too: who handed it on must know it from us.
@@ -110,9 +104,9 @@ func (x *exchange) provesToBeThere(err error) bool {
 	if _, silent := errors.AsType[*silentSender](err); !ok || !silent {
 		return false
 	}
-	line, one := atMostOne(&x.req.Section, h1.BackhandProof)
+	line, one := headers.AtMostOne(&x.req.Section, h1.BackhandProof)
 	c, sound := x.hopClaim()
-	return one && sound && len(line) <= mostProof && newer.Newer(text(line), c)
+	return one && sound && len(line) <= hop.MaxProofLen && newer.Newer(headers.UnsafeString(line), c)
 }
 
 // checkHop returns why it is not proved that the hop and its limit come from the node in whose name they do, or nil.
@@ -136,8 +130,8 @@ func (x *exchange) checkHop() error {
 func (x *exchange) hopClaim() (c *Claim, ok bool) {
 	s := &x.req.Section
 	c = x.claim(false, x.hopSeen.Sender)
-	c.Hop, _ = only(s, h1.BackhandHop)
-	c.Limit, ok = atMostOne(s, h1.BackhandLimit)
+	c.Hop, _ = headers.Single(s, h1.BackhandHop)
+	c.Limit, ok = headers.AtMostOne(s, h1.BackhandLimit)
 	return c, ok
 }
 
@@ -156,15 +150,15 @@ func (at *attempt) checkSaid() {
 	}
 	c := x.claim(true, at.member.Node.ID)
 	var okLoad, okRefused bool
-	c.Load, okLoad = atMostOne(s, h1.BackhandLoad)
-	c.Refused, okRefused = atMostOne(s, h1.BackhandRefused)
+	c.Load, okLoad = headers.AtMostOne(s, h1.BackhandLoad)
+	c.Refused, okRefused = headers.AtMostOne(s, h1.BackhandRefused)
 	err := errRepeated
 	if okLoad && okRefused {
 		err = x.h.checkProof(s, c)
 	}
 	at.believed = err == nil
 	if at.believed {
-		x.h.unproved.clear(at.member.Node.ID)
+		x.h.unproved.Clear(at.member.Node.ID)
 		return
 	}
 	x.out.Unproved++
@@ -177,17 +171,9 @@ var (
 )
 
 func (h *Handler) checkProof(s *h1.Section, c *Claim) error {
-	line, ok := atMostOne(s, h1.BackhandProof)
-	if !ok || len(line) > mostProof {
+	line, ok := headers.AtMostOne(s, h1.BackhandProof)
+	if !ok || len(line) > hop.MaxProofLen {
 		return errProofForm
 	}
-	return h.cfg.Proof.Check(text(line), c)
-}
-
-// atMostOne returns the value of the field of that ID, nil if there is none; ok is false if there are several lines of it.
-func atMostOne(s *h1.Section, id h1.ID) (value []byte, ok bool) {
-	if !s.Has(id) {
-		return nil, true
-	}
-	return only(s, id)
+	return h.cfg.Proof.Check(headers.UnsafeString(line), c)
 }

@@ -7,6 +7,8 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/hop"
 )
 
 // fuzzed makes exchanges of an agent with keys, which has asked www1.
@@ -57,7 +59,7 @@ func one(values [][]byte) []byte {
 // Whatever comes in, a hop counts only with the one proof that belongs to it, to its limit and to the request.
 func FuzzHopProof(f *testing.F) {
 	z := newFuzzed()
-	said := string(hop{idOf("www1"), "web", netip.MustParseAddr(clientAddr), "http"}.append(nil))
+	said := string(hop.Info{Sender: idOf("www1"), Farm: "web", Client: netip.MustParseAddr(clientAddr), Proto: "http"}.Append(nil))
 	f.Add("/", "Backhand-Hop: "+said+"\r\n", true)
 	f.Add("/a?b", "Backhand-Hop: "+said+"\r\nBackhand-Limit: 5\r\n", true)
 	f.Add("http://x/", "backhand-hop:"+said+" \r\nBackhand-Limit: 5\r\nBackhand-Limit: 5\r\n", true)
@@ -77,7 +79,7 @@ func FuzzHopProof(f *testing.F) {
 		if len(hops) != 1 {
 			return
 		}
-		seen, err := parseHop(string(hops[0]))
+		seen, err := hop.ParseInfo(string(hops[0]))
 		if err != nil {
 			return
 		}
@@ -137,7 +139,7 @@ func FuzzSaidProof(f *testing.F) {
 		if at.checkSaid(); at.believed != (holds || !says) || (x.out.Unproved == 1) != (says && !holds) {
 			t.Errorf("%q is believed: %v, and counted %d times; want %v", head, at.believed, x.out.Unproved, holds)
 		}
-		if _, heard := at.heardLoad(); !holds && (heard || at.refusal() != proxied) {
+		if _, heard := at.heardLoad(); !holds && (heard || at.refusal() != failure.None) {
 			t.Errorf("%q counts, though it is not proved", head)
 		}
 	})

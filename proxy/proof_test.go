@@ -16,6 +16,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"backhand/proxy/internal/hop"
 )
 
 // onTheWay is somebody between a front and an agent, who reads what they say, and changes heads.
@@ -359,7 +361,7 @@ func TestProofOverHTTP2(t *testing.T) {
 		key := newKeyed("secret", enforce)
 		l.proofs = map[string]Proof{"www1": key}
 		twoAgents(l)
-		hopLine := strings.TrimPrefix(hopFrom("front"), fieldHop+": ")
+		hopLine := strings.TrimPrefix(hopFrom("front"), hop.HeaderHop+": ")
 		said := Claim{Sender: idOf("front"), Method: []byte("GET"), Target: []byte("/a?b"), Hop: []byte(hopLine)}
 		for _, tc := range []struct {
 			what, from, hop, proof string
@@ -375,8 +377,8 @@ func TestProofOverHTTP2(t *testing.T) {
 				return l.net.dial(ctx, netip.MustParseAddr(tc.from), "10.0.0.2:80")
 			}}
 			req := newRequest(t, "GET", "/a?b", nil)
-			if req.Header.Set(fieldProof, tc.proof); tc.hop != "" {
-				req.Header.Set(fieldHop, tc.hop)
+			if req.Header.Set(hop.HeaderProof, tc.proof); tc.hop != "" {
+				req.Header.Set(hop.HeaderHop, tc.hop)
 			}
 			res, body := fetch(tr, req)
 			tr.CloseIdleConnections()
@@ -385,7 +387,7 @@ func TestProofOverHTTP2(t *testing.T) {
 				c.Response, c.Sender, c.Method, c.Target = true, idOf("www1"), said.Method, said.Target
 				want = key.proofOf(*c)
 			}
-			if got := strings.Join(res.Header[fieldProof], "|"); got != want || res.StatusCode != tc.status {
+			if got := strings.Join(res.Header[hop.HeaderProof], "|"); got != want || res.StatusCode != tc.status {
 				t.Errorf("%s: %d %q with proof %q; want %d, %q", tc.what, res.StatusCode, body, got, tc.status, want)
 			}
 		}

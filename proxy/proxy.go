@@ -12,6 +12,9 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/proxy/internal/h2c"
+	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/hop"
 	"backhand/proxy/internal/pool"
 	"backhand/proxy/internal/spool"
 )
@@ -62,18 +65,18 @@ type Handler struct {
 	members   *pool.Set
 	inFlight  inFlight
 	room      room
-	again     atomic.Int64 // requests under way that were handed over again after a failure
-	doubts    doubts       // nodes that do not believe us
-	unproved  doubts       // nodes that do not prove what they say
-	brake     brake
-	date      date
+	again     atomic.Int64     // requests under way that were handed over again after a failure
+	doubts    hop.AuthFailures // nodes that do not believe us
+	unproved  hop.AuthFailures // nodes that do not prove what they say
+	brake     hop.Backoff
+	date      headers.DateCache
 	spool     spool.Store
 	logs      logLimiter
 	pseudonym string // in Via fields
 	via10     []byte // what we add to Via, by the version in which a message came
 	via11     []byte
 	via20     []byte
-	hedging   hedging
+	hedging   hedgeState
 	classes   requestClasses
 }
 
@@ -91,18 +94,18 @@ func New(cfg Config, s *Site) *Handler {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	h := &Handler{cfg: cfg, pseudonym: pseudonym(cfg.Self)}
+	h := &Handler{cfg: cfg, pseudonym: headers.Pseudonym(cfg.Self)}
 	if cfg.Node == nil {
 		h.cfg.Node = func(id node.ID) *node.Node { return h.cfg.Snapshot().Node(id) }
 	}
-	h.brake.since, h.hedging.since = cfg.Now(), cfg.Now()
+	h.brake.Epoch, h.hedging.since = cfg.Now(), cfg.Now()
 	h.inFlight.zero = make(chan struct{}, 1)
 	h.scratches.New = newScratch
 	h.exchanges.New = func() any { return new(exchange) }
 	h.via10, h.via11, h.via20 = []byte("1.0 "+h.pseudonym), []byte("1.1 "+h.pseudonym), []byte("2.0 "+h.pseudonym)
 	h.members = pool.NewSet(pool.Config{
 		Dial: cfg.Dial, Names: cfg.Names, LocalAddr: cfg.LocalAddr, Now: cfg.Now,
-		Streams: func(p *pool.Pool) pool.Streams { return &h2cConns{to: p, now: h.cfg.Now} },
+		Streams: func(p *pool.Pool) pool.Streams { return h2c.NewClient(p, h.cfg.Now) },
 	})
 	h.SetSite(s)
 	return h

@@ -14,6 +14,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"backhand/gossip/node"
+	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/hop"
 )
 
 // twoAgents is a front and one member with an origin behind it, that echoes.
@@ -41,7 +43,7 @@ func TestTwoAgents(t *testing.T) {
 			{"X-Forwarded-Proto", "http"},
 			{"X-Forwarded-Host", "www.example.com:8080"},
 			{"X-Forwarded-Port", "8080"},
-			{"Forwarded", `for=192.0.2.7;host="www.example.com:8080";proto=http;by=_` + pseudonym(idOf("front"))},
+			{"Forwarded", `for=192.0.2.7;host="www.example.com:8080";proto=http;by=_` + headers.Pseudonym(idOf("front"))},
 			{"Te", "trailers"},
 			{"X-Sum", "42"},
 			{"X-More", "43"},
@@ -50,7 +52,7 @@ func TestTwoAgents(t *testing.T) {
 				t.Errorf("the origin sees %s (-want +got):\n%s", tc.field, d)
 			}
 		}
-		front, www1 := pseudonym(idOf("front")), pseudonym(idOf("www1"))
+		front, www1 := headers.Pseudonym(idOf("front")), headers.Pseudonym(idOf("www1"))
 		if d := cmp.Diff([]string{front, www1}, field(got.body, "Cdn-Loop")); d != "" {
 			t.Errorf("the origin sees CDN-Loop (-want +got):\n%s", d)
 		}
@@ -126,7 +128,7 @@ func TestHeads(t *testing.T) {
 				[]string{"X-Forwarded-For: 1.2.3.4", "X-Forwarded-Port: 1", "X_Forwarded_For: 1.2.3.4", "Forwarded: for=1.2.3.4", "X-Forwarded-Server: x"},
 				map[string][]string{
 					"X-Forwarded-For": {"192.0.2.7"}, "X-Forwarded-Port": {"80"}, "X_forwarded_for": nil, "X-Forwarded-Server": nil,
-					"Forwarded": {"for=192.0.2.7;host=example.com;proto=http;by=_" + pseudonym(idOf("front"))},
+					"Forwarded": {"for=192.0.2.7;host=example.com;proto=http;by=_" + headers.Pseudonym(idOf("front"))},
 				},
 			},
 			{
@@ -158,7 +160,7 @@ func TestHeads(t *testing.T) {
 			{
 				"what other proxies say of themselves", clientAddr,
 				[]string{"Via: 1.0 other (a, b)", "CDN-Loop: cdn; loops=1", "Connection: CDN-Loop"},
-				map[string][]string{"Via": {"1.0 other (a, b)"}, "Cdn-Loop": {"cdn; loops=1", pseudonym(idOf("front"))}},
+				map[string][]string{"Via": {"1.0 other (a, b)"}, "Cdn-Loop": {"cdn; loops=1", headers.Pseudonym(idOf("front"))}},
 			},
 			{
 				"what CGI would take for the proxy that programs are to use", "192.0.2.9",
@@ -206,7 +208,7 @@ func TestAnsweredHere(t *testing.T) {
 			{"a route", request("GET", "/app/x"), 200, "physical", ""},
 			{"an absolute target", "GET http://example.com/app HTTP/1.1\nHost: other\n\n", 200, "physical", ""},
 			{"CONNECT", "CONNECT a:80 HTTP/1.1\nHost: a:80\n\n", 405, "does not support", "method"},
-			{"a loop", request("GET", "/app", "Via: 1.1 x, 1.1 "+strings.ToUpper(pseudonym(idOf("front")))), 508, "loop detected", "loop"},
+			{"a loop", request("GET", "/app", "Via: 1.1 x, 1.1 "+strings.ToUpper(headers.Pseudonym(idOf("front")))), 508, "loop detected", "loop"},
 			{"no route", request("GET", "/else"), 404, "No route", "route"},
 			{"a path with two readings", request("GET", "/app/../else"), 400, `ambiguous because it contains "app/.."`, "readings"},
 			{"a path that is encoded without need", request("GET", "/%61pp"), 200, "physical", ""},
@@ -229,7 +231,7 @@ func TestAnsweredHere(t *testing.T) {
 			{"parameters that some read as a dot segment", request("GET", "/app/..;a/x"), 400, `because it contains "..;a"`, "readings"},
 			{"a target of another scheme", request("GET", "x:/foo://h/app"), 400, "does not match the method", "target_form"},
 			{"the status page by a detour", request("GET", "/app/../backhand/"), 400, "is ambiguous", "readings"},
-			{"the status page is before loops", request("GET", "/backhand/", "Via: 1.1 "+pseudonym(idOf("front"))), 200, "status", "status"},
+			{"the status page is before loops", request("GET", "/backhand/", "Via: 1.1 "+headers.Pseudonym(idOf("front"))), 200, "status", "status"},
 			{"TRACE that may go no further", request("TRACE", "/app", "Max-Forwards: 0"), 405, "", "method"},
 			{"OPTIONS that may go no further", request("OPTIONS", "/app", "Max-Forwards: 0"), 204, "", "options"},
 			{"a hop header from a client", request("GET", "/app", "Backhand-Hop: v1 x web 1.2.3.4 http"), 421, "not trusted", "hop"},
@@ -304,7 +306,7 @@ func TestHop(t *testing.T) {
 		twoAgents(l)
 		l.addNode("www2", "10.0.0.3:80", "web")
 		hopOf := func(sender, farm string) string {
-			return "Backhand-Hop: " + string(hop{idOf(sender), farm, netip.MustParseAddr("192.0.2.7"), "https"}.append(nil))
+			return "Backhand-Hop: " + string(hop.Info{Sender: idOf(sender), Farm: farm, Client: netip.MustParseAddr("192.0.2.7"), Proto: "https"}.Append(nil))
 		}
 		for _, tc := range []struct {
 			what, from, field string

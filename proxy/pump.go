@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/h2c"
+	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/hedging"
 	"backhand/proxy/internal/pool"
 	"backhand/proxy/internal/socket"
 )
@@ -101,7 +104,7 @@ func (b *requestBody) look(now time.Time) error {
 	if b.x.at.waiting {
 		b.x.wait.from(now, b.x.responseHead())
 	}
-	b.x.wait.lookAt = now.Add(watchAfter)
+	b.x.wait.lookAt = now.Add(hedging.FirstCheckDelay)
 	return b.fault()
 }
 
@@ -268,8 +271,8 @@ func (p *pump) send(part []byte) error {
 
 // sendEnd writes what follows the last part.
 func (p *pump) sendEnd() error {
-	if s, ok := p.m.Conn().(*h2cStream); ok {
-		s.upload.finish(headerOf(p.x.requestTrailers))
+	if s, ok := p.m.Conn().(*h2c.Stream); ok {
+		s.FinishRequest(h2c.ToHTTPHeader(p.x.requestTrailers))
 		return nil
 	}
 	if p.x.req.Framing == h1.FramingLength {
@@ -284,10 +287,10 @@ func (p *pump) sendEnd() error {
 
 // requestTrailers returns those of the request that may be passed on.
 func (x *exchange) requestTrailers(yield func(*h1.Field) bool) {
-	options := connectionOptions(&x.req.Section)
+	options := headers.ConnectionOptions(&x.req.Section)
 	list := x.f.trailers()
 	for i := range list {
-		if f := &list[i]; passesInTrailers(f) && !names(options, f.Name) && !x.setsInRequest(f.Name) &&
+		if f := &list[i]; headers.PassesInTrailers(f) && !headers.ListContains(options, f.Name) && !x.setsInRequest(f.Name) &&
 			!x.site.namesClient(f.Name) && !yield(f) {
 			return
 		}

@@ -2,33 +2,35 @@ package proxy
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/hop"
 )
 
 // refusal returns as what an agent sent the request back; proxied if it did not.
-func (at *attempt) refusal() reason {
+func (at *attempt) refusal() failure.Reason {
 	res := at.x.res
 	if !at.believed || !res.Has(h1.BackhandRefused) {
-		return proxied
+		return failure.None
 	}
-	v, one := only(&res.Section, h1.BackhandRefused)
+	v, one := headers.Single(&res.Section, h1.BackhandRefused)
 	switch {
 	case !one:
-		return proxied
-	case res.Status == 503 && (string(v) == refusedOrigin || string(v) == refusedBusy):
-		return membersRefused
-	case res.Status == 421 && string(v) == refusedHop:
-		return membersDisbelieve
-	case res.Status == 502 && bytes.HasPrefix(v, []byte(refusedUnclear+" ")):
-		return notHTTP
+		return failure.None
+	case res.Status == 503 && (string(v) == hop.RefusedOrigin || string(v) == hop.RefusedBusy):
+		return failure.MembersRefused
+	case res.Status == 421 && string(v) == hop.RefusedHop:
+		return failure.MembersDistrustUs
+	case res.Status == 502 && bytes.HasPrefix(v, []byte(hop.RefusedAmbiguous+" ")):
+		return failure.InvalidResponse
 	}
-	return proxied
+	return failure.None
 }
 
 // refusalBody is how long the body of a refusal is waited for, and refusalMost how many bytes it may have, so that its
@@ -38,28 +40,25 @@ const (
 	refusalMost = 4 << 10
 )
 
-// errMemberFull explains a "busy" refusal of a request that carried no load limit.
-var errMemberFull = errors.New("no free connection to its origin")
-
 // sentBack counts a refusal, which is no attempt and no error. That the origin there gave an unclear answer is both, as if it were
 // ours.
-func (at *attempt) sentBack(r reason) error {
+func (at *attempt) sentBack(r failure.Reason) error {
 	x := at.x
-	if r == notHTTP {
+	if r == failure.InvalidResponse {
 		_, word, _ := strings.Cut(string(x.res.Value(h1.BackhandRefused)), " ")
 		at.discardBody()
-		err := because(notHTTP, unclearBy(word))
+		err := failure.New(failure.InvalidResponse, failure.ResponseError(word))
 		at.misread(err)
 		return err
 	}
-	err := becausef(r, "%s rejected the request: %s", at.dest.Addr, x.res.Value(h1.BackhandRefused))
-	if word, ok := x.res.Lookup(fieldCause); ok {
-		x.missed.cause = causeBy(string(word), err)
+	err := failure.Newf(r, "%s rejected the request: %s", at.dest.Addr, x.res.Value(h1.BackhandRefused))
+	if word, ok := x.res.Lookup(hop.HeaderCause); ok {
+		x.missed.cause = hop.ParseCause(string(word), err)
 	}
 	load, heard := at.heardLoad()
-	busy := r == membersRefused && string(x.res.Value(h1.BackhandRefused)) == refusedBusy
+	busy := r == failure.MembersRefused && string(x.res.Value(h1.BackhandRefused)) == hop.RefusedBusy
 	if busy && at.limit <= 0 {
-		err.cause = fmt.Errorf("%w: %w", err.cause, errMemberFull)
+		err.Cause = fmt.Errorf("%w: %w", err.Cause, failure.ErrMemberFull)
 	}
 	at.discardBody()
 	x.tick()
@@ -70,7 +69,7 @@ func (at *attempt) sentBack(r reason) error {
 	if busy && at.limit > 0 {
 		at.bounced()
 	}
-	if r == membersDisbelieve {
+	if r == failure.MembersDistrustUs {
 		at.live.Declined(x.now)
 		x.h.disbelieved(at.member)
 	}
@@ -78,32 +77,9 @@ func (at *attempt) sentBack(r reason) error {
 		return fault
 	}
 	if !x.body.replayable() {
-		return because(refusedTooLate, err)
+		return failure.New(failure.RefusedTooLate, err)
 	}
 	return err
-}
-
-// causeOf returns the value of fieldCause for a problem; "" if it has none.
-func causeOf(err error) string {
-	p, ok := errors.AsType[*problem](err)
-	if !ok || p.reason != originRefuses {
-		return ""
-	}
-	if e, ok := errors.AsType[*h1.Error](p.cause); ok {
-		return e.Reason
-	}
-	if reasonOf(p.cause) == closedEarly {
-		return answers[closedEarly].name
-	}
-	return ""
-}
-
-// causeBy returns the problem that another agent has had with its origin.
-func causeBy(word string, refusal error) *problem {
-	if word == answers[closedEarly].name {
-		return because(closedEarly, refusal)
-	}
-	return because(notHTTP, unclearBy(word))
 }
 
 func (at *attempt) refused() {

@@ -9,6 +9,9 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/hedging"
 	"backhand/proxy/internal/socket"
 )
 
@@ -32,14 +35,14 @@ func (x *exchange) relay() {
 	x.stopWatching() // what is written shows whether the client is there
 	x.wait.from(at.answered, x.site.ResponseIdle)
 	x.body.mayPause(at.answered)
-	x.h.date.add(x.res, at.answered)
-	x.wait.lookAt = at.start.Add(watchAfter)
+	x.h.date.AddIfMissing(x.res, at.answered)
+	x.wait.lookAt = at.start.Add(hedging.FirstCheckDelay)
 	at.startBody()
 	x.status = x.res.Status
 	if x.res.Framing == h1.FramingChunked {
-		x.resOptions = connectionOptions(&x.res.Section) // the head will be gone when the trailers come
+		x.resOptions = headers.ConnectionOptions(&x.res.Section) // the head will be gone when the trailers come
 	}
-	trimAnnounced(&x.res.Section)
+	headers.FilterTrailerNames(&x.res.Section)
 	if x.res.Reason == nil {
 		x.res.Reason = noReason
 	}
@@ -79,13 +82,13 @@ var noReason = []byte{}
 func (x *exchange) endAttempt(err error) error {
 	at := &x.at
 	x.tick()
-	err = toldClient(err)
-	if err != nil && reasonOf(err) == brokenOff && x.callOver() {
-		err = because(deadlinePassed, err)
+	err = failure.WrapClientError(err)
+	if err != nil && failure.ReasonOf(err) == failure.IncompleteResponse && x.callOver() {
+		err = failure.New(failure.GRPCDeadline, err)
 	}
 	result := node.Completed
 	switch {
-	case x.route.failsWith(x.status), err != nil && reasonOf(err) == brokenOff && unclear(err) == nil:
+	case x.route.failsWith(x.status), err != nil && failure.ReasonOf(err) == failure.IncompleteResponse && failure.AmbiguousResponse(err) == nil:
 		result = node.Failed
 	case err != nil:
 		result = node.GaveUp
@@ -101,7 +104,7 @@ func (x *exchange) endAttempt(err error) error {
 		at.end(result)
 		return nil
 	}
-	if e := unclear(err); e != nil {
+	if e := failure.AmbiguousResponse(err); e != nil {
 		at.noteFault(e, true)
 	}
 	at.end(result)
@@ -110,7 +113,7 @@ func (x *exchange) endAttempt(err error) error {
 
 // abortResponse ends an incomplete response so that the client notices.
 func (x *exchange) abortResponse(err error) {
-	x.reason, x.out.Err = reasonOf(err), err
+	x.reason, x.out.Err = failure.ReasonOf(err), err
 	if !x.endCall() {
 		x.f.abort()
 	}
@@ -144,7 +147,7 @@ func (x *exchange) relayBody() error {
 		p, err := at.body.next(&m.Stream, bulk)
 		switch {
 		case err != nil:
-			return because(brokenOff, err)
+			return failure.New(failure.IncompleteResponse, err)
 		case len(p) > 0:
 			x.sent += int64(len(p))
 			if err := x.f.write(p); err != nil {
@@ -201,21 +204,21 @@ func (x *exchange) moreBody() error {
 	case err == io.EOF && x.at.body.endsWith(&m.Stream):
 		return nil
 	}
-	if _, ok := errors.AsType[*problem](err); ok {
+	if _, ok := errors.AsType[*failure.Error](err); ok {
 		return err
 	}
-	return because(brokenOff, unexpected(err))
+	return failure.New(failure.IncompleteResponse, unexpected(err))
 }
 
 // responseTrailers returns those that may be passed on.
 func (x *exchange) responseTrailers() []h1.Field {
 	list := x.at.body.trailers()
 	if x.at.dest.H2C {
-		list = x.at.stream().trailers()
+		list = x.at.stream().Trailers()
 	}
 	n := 0
 	for i := range list {
-		if passesInTrailers(&list[i]) && !names(x.resOptions, list[i].Name) && !x.setsInResponse(list[i].Name) {
+		if headers.PassesInTrailers(&list[i]) && !headers.ListContains(x.resOptions, list[i].Name) && !x.setsInResponse(list[i].Name) {
 			list[n] = list[i]
 			n++
 		}
@@ -268,9 +271,9 @@ func (x *exchange) splice(out *net.TCPConn) (paused bool, err error) {
 		now := x.h.cfg.Now()
 		switch {
 		case err == nil && n == 0:
-			return false, because(brokenOff, io.ErrUnexpectedEOF)
+			return false, failure.New(failure.IncompleteResponse, io.ErrUnexpectedEOF)
 		case x.isOver(now):
-			return false, because(overall, err)
+			return false, failure.New(failure.TotalTimeout, err)
 		case socket.TimedOut(err) && now.Before(client.Deadline()):
 			return true, nil
 		case err != nil:
@@ -293,9 +296,9 @@ func (x *exchange) isOver(now time.Time) bool {
 func (x *exchange) spliceFailed(err error) error {
 	switch m := x.at.m; {
 	case socket.TimedOut(err):
-		return because(clientSlow, err)
+		return failure.New(failure.ClientTimeout, err)
 	case errors.Is(err, syscall.EPIPE), m.Look() != socket.SeenEnd:
-		return because(clientGone, err)
+		return failure.New(failure.ClientGone, err)
 	}
-	return because(brokenOff, err)
+	return failure.New(failure.IncompleteResponse, err)
 }

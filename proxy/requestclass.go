@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/proxy/internal/hedging"
 )
 
 // requestClass is the history of requests that probably behave alike, see classKey. Concurrent
@@ -87,7 +88,7 @@ func (c *requestClass) worstWait() time.Duration {
 // recordWait adds a wait for response headers. worstWait rises at once and falls slowly, so that a
 // long poll that sometimes returns immediately is still known to be slow.
 func (c *requestClass) recordWait(took time.Duration) {
-	update(&c.worst, int32(max(min(took, time.Hour), c.worstWait()/32*31, quick).Milliseconds()))
+	update(&c.worst, int32(max(min(took, time.Hour), c.worstWait()/32*31, hedging.MinLatency).Milliseconds()))
 }
 
 const (

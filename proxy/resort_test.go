@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"backhand/gossip/node"
+	"backhand/proxy/internal/hop"
 )
 
 const checkFailed = "connect: no answer within 1s"
@@ -137,7 +138,7 @@ func TestLastResortOverAHop(t *testing.T) {
 				t.Errorf("%s: %d %q (%v)", tc.what, got.StatusCode, got.body, l.outcome().Err)
 			}
 			if tc.another {
-				if got := l.sendTo("10.0.0.2:80", "10.0.0.1", request("GET", "/", hopFrom("front"))); got.Header.Get(fieldRefused) != refusedOrigin {
+				if got := l.sendTo("10.0.0.2:80", "10.0.0.1", request("GET", "/", hopFrom("front"))); got.Header.Get(hop.HeaderRefused) != hop.RefusedOrigin {
 					t.Errorf("%s, and it is asked all the same: %d %q", tc.what, got.StatusCode, got.body)
 				}
 			}

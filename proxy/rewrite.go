@@ -4,6 +4,8 @@ import (
 	"strings"
 
 	"backhand/gossip/node"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/urlpath"
 )
 
@@ -19,10 +21,7 @@ func (x *exchange) rewrite() error {
 	}
 	to, ok := x.route.appendTo(x.goal[:0], x.path.Raw)
 	if !ok {
-		return because(badReadings, &ambiguity{
-			urlpath.PartAbove(x.path.Raw),
-			"it escapes " + x.route.To,
-		})
+		return failure.NewAmbiguousPath(urlpath.PartAbove(x.path.Raw), "it escapes "+x.route.To)
 	}
 	x.goal, x.to = to, to
 	return nil
@@ -56,7 +55,7 @@ func (r *route) appendTo(b []byte, raw string) (to []byte, ok bool) {
 // below returns the path that members get, below that of their own URL.
 func (x *exchange) below() string {
 	if x.to != nil {
-		return text(x.to)
+		return headers.UnsafeString(x.to)
 	}
 	return x.path.Raw
 }
@@ -90,8 +89,5 @@ func (d *decision) leadsAbove(path string) bool {
 //
 //go:noinline
 func (x *exchange) ledAbove(d *decision) error {
-	return because(badReadings, &ambiguity{
-		urlpath.PartAbove(x.path.Raw),
-		"it escapes " + d.member.Path() + " of " + d.member.Name,
-	})
+	return failure.NewAmbiguousPath(urlpath.PartAbove(x.path.Raw), "it escapes "+d.member.Path()+" of "+d.member.Name)
 }

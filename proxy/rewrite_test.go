@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/urlpath"
 )
 
@@ -265,7 +266,7 @@ func FuzzRewrite(f *testing.F) {
 		f.Add(somePath(r) + "/reports" + somePath(r))
 	}
 	f.Fuzz(func(t *testing.T, raw string) {
-		if !strings.HasPrefix(raw, "/") || !visible(raw) || strings.ContainsAny(raw, "?#") {
+		if !strings.HasPrefix(raw, "/") || !headers.IsVisible(raw) || strings.ContainsAny(raw, "?#") {
 			return
 		}
 		for name, rs := range routes {

@@ -3,8 +3,6 @@ package proxy
 import (
 	"cmp"
 	"fmt"
-	"net"
-	"net/netip"
 	"path"
 	"slices"
 	"strings"
@@ -12,6 +10,9 @@ import (
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
+	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/hedging"
+	"backhand/proxy/internal/hop"
 	"backhand/proxy/internal/netset"
 	"backhand/proxy/internal/urlpath"
 	"backhand/proxy/internal/when"
@@ -72,7 +73,7 @@ func (r *route) failsWith(status int) bool {
 // route is a Route made ready.
 type route struct {
 	Route
-	pace   pace
+	pace   hedging.RouteLatency
 	label  string   // what metrics and logs call it; unique
 	prefix string   // as urlpath.Normal has it, without slash at the end
 	files  []string // likewise
@@ -120,7 +121,7 @@ func (r *route) check() (errs []error) {
 	}
 	r.prefix = strings.TrimRight(urlpath.Normal(p), "/")
 	for _, h := range r.Host {
-		r.hostNames = append(r.hostNames, hostName(h))
+		r.hostNames = append(r.hostNames, headers.HostName(h))
 	}
 	if len(r.Host) == 0 {
 		r.hostNames = []string{""}
@@ -143,7 +144,7 @@ func (r *route) check() (errs []error) {
 		}
 	}
 	needsFarm := r.Farm != "" || r.To != "" || !r.ruled
-	if needsFarm && !validFarm(r.Farm) {
+	if needsFarm && !hop.ValidFarm(r.Farm) {
 		bad("invalid farm name %q: want 1 to %d visible ASCII characters", r.Farm, node.MaxFarm)
 	}
 	if needsFarm && r.Chain == nil {
@@ -254,22 +255,4 @@ func (r *route) matchesFile(reading string) bool {
 		}
 	}
 	return false
-}
-
-// hostName returns the name of a Host field in lower case, without port, brackets and a dot at its end. An address of IPv6 is in
-// its shortest form.
-func hostName(host string) string {
-	if strings.IndexByte(host, ':') >= 0 {
-		if h, _, err := net.SplitHostPort(host); err == nil {
-			host = h
-		} else {
-			host = strings.TrimSuffix(strings.TrimPrefix(host, "["), "]")
-		}
-		if strings.IndexByte(host, ':') >= 0 { // only those of IPv6 can be written in several ways
-			if a, err := netip.ParseAddr(host); err == nil {
-				return a.String()
-			}
-		}
-	}
-	return strings.ToLower(strings.TrimSuffix(host, "."))
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"backhand/candidacy"
+	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/urlpath"
 )
 
@@ -30,7 +31,7 @@ func testRoutes(t testing.TB, farms map[string]Route) *Routes {
 }
 
 func routeOf(rs *Routes, host, path string) *route {
-	return rs.find(make(layers, 4), search{host: hostName(host)}, urlpath.Normal(path), 0).last()
+	return rs.find(make(layers, 4), search{host: headers.HostName(host)}, urlpath.Normal(path), 0).last()
 }
 
 func TestFindRoute(t *testing.T) {

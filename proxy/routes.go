@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/netset"
 	"backhand/proxy/internal/urlpath"
 	"backhand/proxy/internal/when"
@@ -258,15 +260,15 @@ func (rs *Routes) findRoute(ls layers, s search, path *urlpath.Path) (layers, er
 	})
 	if other != 0 {
 		return ls[:0],
-			because(badReadings, &ambiguity{other.Part(path.Raw), "another interpretation " +
-				"matches a different route"})
+			failure.NewAmbiguousPath(other.Part(path.Raw), "another interpretation "+
+				"matches a different route")
 	}
 	return ls, nil
 }
 
 // findRoute finds out where the request of a client goes, and under which rules.
 func (x *exchange) findRoute() error {
-	s := search{host: hostName(x.host)}
+	s := search{host: headers.HostName(x.host)}
 	if x.listener != nil {
 		s.port = x.listener.Port
 	}
@@ -296,7 +298,7 @@ func (x *exchange) findRoute() error {
 		}
 	}
 	if x.route == nil && x.site.fallback == nil {
-		return becausef(noRoute, "host %q, path %q", s.host, x.path.Normal)
+		return failure.Newf(failure.NoRoute, "host %q, path %q", s.host, x.path.Normal)
 	}
 	if err := x.lastForwarder(); err != nil || x.route == nil {
 		return err
@@ -307,14 +309,14 @@ func (x *exchange) findRoute() error {
 // asked is the request as conditions see it.
 type asked struct {
 	when.Request
-	requestFields
+	headers.RequestValues
 }
 
 // AppendHeader gives those fields, too, that Connection names: Upgrade is one, and a client could hide any other so.
 func (a *asked) AppendHeader(dst []string, name string) []string {
-	for i := range a.section.Fields {
-		if f := &a.section.Fields[i]; equalFold(f.Name, name) {
-			dst = append(dst, text(f.Value))
+	for i := range a.Section.Fields {
+		if f := &a.Section.Fields[i]; headers.EqualFold(f.Name, name) {
+			dst = append(dst, headers.UnsafeString(f.Value))
 		}
 	}
 	return dst
@@ -327,7 +329,7 @@ func (a *asked) AppendQuery(dst []string, name string) []string {
 			dst = append(dst, decodedAnyhow(value))
 		}
 	}
-	for arg := range strings.SplitSeq(a.query, "&") {
+	for arg := range strings.SplitSeq(a.RawQuery, "&") {
 		add(arg)
 		if strings.Contains(arg, ";") {
 			for part := range strings.SplitSeq(arg, ";") {
@@ -355,7 +357,7 @@ func decodedAnyhow(s string) string {
 		}
 		b = append(b, c)
 	}
-	return text(b)
+	return headers.UnsafeString(b)
 }
 
 func (x *exchange) conditions(host string) *when.Request {
@@ -363,8 +365,8 @@ func (x *exchange) conditions(host string) *when.Request {
 		x.asked = &asked{}
 	}
 	a := x.asked
-	a.requestFields = requestFields{section: &x.req.Section, query: x.query}
-	a.Method, a.Scheme, a.Host = strings.ToUpper(text(x.req.Method)), x.client.Proto, host // some servers take "post" for POST
+	a.RequestValues = headers.RequestValues{Section: &x.req.Section, RawQuery: x.query}
+	a.Method, a.Scheme, a.Host = strings.ToUpper(headers.UnsafeString(x.req.Method)), x.client.Proto, host // some servers take "post" for POST
 	a.Query, a.Client, a.Fields = x.query, x.client.Client, a
 	return &a.Request
 }

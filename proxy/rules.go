@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"backhand/proxy/internal/failure"
 )
 
 // Rules are what a route asks of its requests, and changes in them. They are followed once, by the agent at which the client comes
@@ -133,10 +135,10 @@ func (x *exchange) followRules() error {
 		return err
 	}
 	if r := x.layers.narrowest(hasMaxBody); r != nil {
-		x.terms.maxBody = r.MaxBody
+		x.terms.MaxBody = r.MaxBody
 	}
 	if r := x.layers.narrowest(hasResponseHead); r != nil {
-		x.terms.responseHead = r.ResponseHead
+		x.terms.ResponseHeaderTimeout = r.ResponseHead
 	}
 	if err := x.guard(); err != nil {
 		return err
@@ -148,7 +150,7 @@ func (x *exchange) followRules() error {
 	case r.target != nil:
 		return x.move(r)
 	default:
-		return because(answered, ownStatus(r.Answer))
+		return failure.New(failure.RouteResponse, failure.RouteStatus(r.Answer))
 	}
 }
 
@@ -165,9 +167,3 @@ func CheckAnswer(status int, redirects bool) error {
 	}
 	return nil
 }
-
-// ownStatus is the status with which a route answers. It is the cause of the reasons answered and moved.
-type ownStatus int
-
-// Error implements error.
-func (s ownStatus) Error() string { return fmt.Sprintf("status %d", int(s)) }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/proxy/internal/hop"
 )
 
 const (
@@ -281,7 +282,7 @@ func TestLimitsOfARouteHoldOverTheHop(t *testing.T) {
 				Route{Path: "/less", Rules: Rules{MaxBody: 2}})
 			s.MaxBody, s.ResponseHead, l.proofs = 4, time.Second, tc.proofs
 			l.withHop(s, func(_ http.ResponseWriter, r *http.Request) {
-				if r.Header.Get(fieldTerms) != "" {
+				if r.Header.Get(hop.HeaderTerms) != "" {
 					t.Error("the origin is told the terms")
 				}
 				if r.URL.Query().Has("slow") {
@@ -291,7 +292,7 @@ func TestLimitsOfARouteHoldOverTheHop(t *testing.T) {
 			got := []int{
 				l.send(request("POST", "/more", "Content-Length: 5") + "12345").StatusCode,
 				l.get("/more?slow").StatusCode,
-				l.send(request("POST", "/", "Content-Length: 5", fieldTerms+": -1,0") + "12345").StatusCode,
+				l.send(request("POST", "/", "Content-Length: 5", hop.HeaderTerms+": -1,0") + "12345").StatusCode,
 				l.get("/?slow").StatusCode,
 				l.send(request("POST", "/less", "Content-Length: 3") + "123").StatusCode,
 				l.send(request("POST", "/less", "Transfer-Encoding: chunked") + "3\n123\n0\n\n").StatusCode,
@@ -307,7 +308,7 @@ func FuzzTermsAndCredentials(f *testing.F) {
 	f.Add("-1,60000,later")
 	f.Add("basic YTpiOmM=")
 	f.Fuzz(func(t *testing.T, s string) {
-		if got, ok := parseTerms(s); ok && got.responseHead < 0 {
+		if got, ok := hop.ParseRouteLimits(s); ok && got.ResponseHeaderTimeout < 0 {
 			t.Errorf("%q is %v", s, got)
 		}
 		name, password, ok := (&http.Request{Header: http.Header{"Authorization": {s}}}).BasicAuth()

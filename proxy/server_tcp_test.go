@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"backhand/proxy/internal/proxyprotocol"
 )
 
 // keyPair is a certificate for example.com and 127.0.0.1, and a client's configuration that believes it.
@@ -133,7 +135,7 @@ func TestPROXYHeaderBeforeTLS(t *testing.T) {
 	tr := &http.Transport{Protocols: onlyHTTP2, TLSClientConfig: clientTLS, DialContext: func(context.Context, string, string) (net.Conn, error) {
 		nc, err := net.Dial("tcp", addr)
 		if err == nil {
-			_, err = nc.Write(appendProxyHeader(nil, 2, netip.MustParseAddrPort("198.51.100.1:5"), netip.MustParseAddrPort(addr)))
+			_, err = nc.Write(proxyprotocol.AppendHeader(nil, 2, netip.MustParseAddrPort("198.51.100.1:5"), netip.MustParseAddrPort(addr)))
 		}
 		return nc, err
 	}}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/proxy/internal/hop"
 )
 
 // originOf answers by the path, and says about load what is none of its business.
@@ -163,7 +164,7 @@ func TestErrorsAreLoadOnlyForOlderFronts(t *testing.T) {
 			l.sendTo("10.0.0.2:80", "10.0.0.1", request("POST", "/hangup", hopFrom("front")))
 		}
 		older := l.sendTo("10.0.0.2:80", "10.0.0.1", request("GET", "/500", hopFrom("front")))
-		if got := older.Header.Get(fieldLoad); !strings.HasPrefix(got, "n=5 ") {
+		if got := older.Header.Get(hop.HeaderLoad); !strings.HasPrefix(got, "n=5 ") {
 			t.Errorf("an older front got load %q, want n=5", got)
 		}
 		l.get("/500")

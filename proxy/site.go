@@ -12,7 +12,9 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/h2"
+	"backhand/proxy/internal/hop"
 	"backhand/proxy/internal/urlpath"
 )
 
@@ -139,7 +141,7 @@ func newSite(s *Site) *site {
 		st.status = urlpath.Normal(s.StatusPath)
 	}
 	st.http2 = http2Limits(&st.Site)
-	st.ofAgents = limitsOfAgents(s.Limits)
+	st.ofAgents = hop.HeaderLimits(s.Limits)
 	st.reach = map[string]*Reach{}
 	for farm, r := range s.Physicals {
 		st.reach[farm] = &r
@@ -181,8 +183,8 @@ func (s *site) findStatus(path *urlpath.Path) (bool, error) {
 	is := s.isStatus(path.Normal)
 	if other := path.Find(func(reading string, _ urlpath.Ways) bool { return s.isStatus(reading) != is }); other != 0 {
 		return false,
-			because(badReadings, &ambiguity{other.Part(path.Raw), "only some interpretations " +
-				"match the status page"})
+			failure.NewAmbiguousPath(other.Part(path.Raw), "only some interpretations "+
+				"match the status page")
 	}
 	return is, nil
 }

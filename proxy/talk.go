@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/hedging"
 	"backhand/proxy/internal/socket"
 )
 
@@ -19,7 +21,7 @@ func (at *attempt) talk() error {
 	out.Keep(x.appendHead(out.Data(), at))
 	now := at.asked
 	x.wait.from(now, x.responseHead())
-	x.wait.lookAt = now.Add(watchAfter)
+	x.wait.lookAt = now.Add(hedging.FirstCheckDelay)
 	if x.isTwin {
 		x.wait.lookAt = now.Add(time.Millisecond) // the first attempt waits until it has ended
 	}
@@ -121,7 +123,7 @@ func (at *attempt) readHead() error {
 			if err == nil && x.res.Interim() {
 				interim++
 				if interim > interimMost {
-					return errInterim
+					return failure.ErrTooManyInterim
 				}
 				if err := at.inform(); err != nil {
 					return err
@@ -148,8 +150,6 @@ func (at *attempt) readHead() error {
 	}
 }
 
-var errInterim = errors.New("the member sent too many interim (1xx) responses")
-
 // room makes room for more of the head.
 func (at *attempt) room() error {
 	m := at.m
@@ -174,7 +174,7 @@ func (at *attempt) inform() error {
 		}
 		x.body.asked = true
 	}
-	return toldClient(x.f.inform(x.res))
+	return failure.WrapClientError(x.f.inform(x.res))
 }
 
 // Heads of responses are kept apart from exchanges: an exchange that waits for its member has none, so that the few that are in

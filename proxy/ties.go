@@ -1,11 +1,11 @@
 package proxy
 
 import (
-	"hash/maphash"
 	"time"
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/pool"
 )
 
@@ -16,22 +16,6 @@ import (
 //
 // It takes one of the places of its member, as any connection does, and yields it to those who wait for one (package pool). Whoever
 // only claims to log in, at a server that has not asked for it, has the connection alone, but it is not kept.
-
-var pastSeed = maphash.MakeSeed()
-
-// pastOf returns a hash of what proxies in front of us say of who asks. Even if they are not trusted, it keeps those apart who come over
-// one of them. Whoever invents it only has to log in again.
-func pastOf(s *h1.Section) uint64 {
-	var h maphash.Hash
-	h.SetSeed(pastSeed)
-	for i := range s.Fields {
-		if f := &s.Fields[i]; f.ID == h1.XForwardedFor || f.ID == h1.Forwarded {
-			_, _ = h.Write(f.Value)
-			_ = h.WriteByte('\n')
-		}
-	}
-	return h.Sum64()
-}
 
 // ties returns those of the client's connection; nil: there never were any.
 func (x *exchange) ties() *pool.Ties {
@@ -47,7 +31,7 @@ func (x *exchange) ties() *pool.Ties {
 //go:noinline
 func (at *attempt) tie(res *h1.Response) {
 	m, client := at.m, at.x.logsIn()
-	asked := res != nil && serverLogsIn(res, client)
+	asked := res != nil && headers.ResponseHasConnAuth(res, client)
 	if m.Tie == nil {
 		if !client && !asked {
 			return
@@ -61,19 +45,9 @@ func (at *attempt) tie(res *h1.Response) {
 	m.Tie.Amid = client && asked && res.Status == 401
 }
 
-// serverLogsIn reports whether a response speaks of a login that holds for the connection. IIS says only that it lasts if nothing is
-// left to be proved to the client.
-func serverLogsIn(res *h1.Response, client bool) bool {
-	if res.Has(h1.WWWAuthenticate) && namesLogin(&res.Section, h1.WWWAuthenticate) {
-		return true
-	}
-	lasts, _ := res.Lookup("Persistent-Auth")
-	return client && equalFold(lasts, "true")
-}
-
 // owner returns to whom a connection would belong over which the request goes.
 func (at *attempt) owner() pool.Owner {
-	o := pool.Owner{Client: at.x.client.Client, Past: pastOf(&at.x.req.Section)}
+	o := pool.Owner{Client: at.x.client.Client, Past: headers.HashForwardedFor(&at.x.req.Section)}
 	if at.origin != nil {
 		o.Farm = at.origin.Farm
 	} else {
@@ -109,7 +83,7 @@ func (x *exchange) keep(m *pool.Conn) {
 
 // tied returns the farm's member with which the client has logged in, if it takes requests: one that drains does.
 func (s *site) tied(farm *node.Farm, sc *scratch) *node.Member {
-	key := sc.ties.Member(pool.Owner{Client: sc.req.Client, Past: pastOf(sc.fields.section), Farm: farm.Name})
+	key := sc.ties.Member(pool.Owner{Client: sc.req.Client, Past: headers.HashForwardedFor(sc.fields.Section), Farm: farm.Name})
 	for _, m := range farm.Members {
 		if m.Key == key && !sc.wasTried(m) && s.takes(m, farm) {
 			return m

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/socket"
 )
 
@@ -17,12 +19,12 @@ import (
 // the rest of the body first.
 func (x *exchange) switchProtocols() {
 	at := &x.at
-	if at.upgrade == "" || !equalFold(x.res.Upgrade, at.upgrade) {
-		err := becausef(notHTTP, "%s switched to protocol %q, but %q was requested", at.dest.Addr,
+	if at.upgrade == "" || !headers.EqualFold(x.res.Upgrade, at.upgrade) {
+		err := failure.Newf(failure.InvalidResponse, "%s switched to protocol %q, but %q was requested", at.dest.Addr,
 			x.res.Upgrade, at.upgrade)
 		x.body.stop() // it may be a request with a body
 		at.drop()
-		at.fail(notHTTP)
+		at.fail(failure.InvalidResponse)
 		x.fail(err)
 		return
 	}
@@ -41,7 +43,7 @@ func (x *exchange) switchProtocols() {
 		err = x.f.finish(nil)
 	}
 	if err != nil {
-		x.reason, x.out.Err = reasonOf(err), err
+		x.reason, x.out.Err = failure.ReasonOf(err), err
 	} else {
 		t := &tunnel{idle: x.site.TunnelIdle, h: x.h, upload: x.body.pump}
 		x.body.goOn()

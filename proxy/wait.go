@@ -9,14 +9,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/hedging"
 	"backhand/proxy/internal/pool"
 	"backhand/proxy/internal/socket"
 )
-
-// watchAfter is how long a response may take before the client is watched, to see whether it goes away: most take less,
-// and watching costs a goroutine. With 20 ms, a front on which 512 clients wait all the time, so that each answer takes
-// longer, needed a tenth more CPU.
-const watchAfter = 100 * time.Millisecond
 
 // afterOthers lets those go on first who are ready. Called before a response is sent, it makes all read who have something to
 // read, and then all send, as an event loop does: so those at the other ends find several messages when they wake, and need not
@@ -181,7 +178,7 @@ func (x *exchange) lookAround(m *pool.Conn) (now time.Time, err error) {
 		// While the response flows, a failing write will show whether the client is really gone.
 		flowsUntil := x.wait.since.Add(halfClosed)
 		if x.status == 0 || !x.wait.clientEOF.Load() || !now.Before(flowsUntil) {
-			return now, because(clientGone, nil)
+			return now, failure.New(failure.ClientGone, nil)
 		}
 		x.wait.lookAt = flowsUntil
 	}
@@ -201,7 +198,7 @@ func (x *exchange) lookAround(m *pool.Conn) (now time.Time, err error) {
 	}
 	if t := x.wait.deadline(); !t.IsZero() && !now.Before(t) {
 		if t.Equal(x.wait.total) {
-			return now, because(overall, os.ErrDeadlineExceeded)
+			return now, failure.New(failure.TotalTimeout, os.ErrDeadlineExceeded)
 		}
 		if now.Sub(t) > stoodStill && m.Look() == socket.SeenData {
 			x.wait.from(now, stoodStill) // it came in time, for all we know
@@ -224,17 +221,17 @@ func (x *exchange) lookForSilence(now time.Time) error {
 	if !x.body.streaming() {
 		x.watchClient()
 	} else {
-		x.wait.lookAt = now.Add(watchAfter)
+		x.wait.lookAt = now.Add(hedging.FirstCheckDelay)
 	}
 	if m := x.at.member; x.at.toAgent && x.at.waiting {
 		if late {
-			x.wait.woke, x.wait.lookAt = now, now.Add(watchAfter)
+			x.wait.woke, x.wait.lookAt = now, now.Add(hedging.FirstCheckDelay)
 			return nil
 		}
 		n := x.h.cfg.Node(m.Node.ID)
 		// Only silence counts that we were there to hear: nobody knows how long it takes to catch up.
 		if n == nil || min(n.Age(now), now.Sub(x.wait.woke)) > n.Beats(x.silentBeats()) {
-			return because(fellSilent, nil)
+			return failure.New(failure.MemberUnreachable, nil)
 		}
 		x.wait.lookAt = now.Add(n.Interval)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/pool"
 	"backhand/proxy/internal/socket"
 )
@@ -47,7 +48,7 @@ func TestNobodyIsJudgedWhenThisHostStoodStill(t *testing.T) {
 			t.Fatalf("while its beats may still wait to be read: %v", err)
 		}
 	}
-	if err := x.lookForSilence(x.wait.lookAt); reasonOf(err) != fellSilent {
+	if err := x.lookForSilence(x.wait.lookAt); failure.ReasonOf(err) != failure.MemberUnreachable {
 		t.Errorf("when it has been silent since then, too: %v", err)
 	}
 

@@ -1,4 +1,4 @@
-package proxy
+package h2c
 
 import (
 	"io"

@@ -1,4 +1,6 @@
-package proxy
+// Package h2c is the client for members with an h2c:// address: cleartext HTTP/2 with prior
+// knowledge (RFC 9113, section 3.3).
+package h2c
 
 import (
 	"cmp"
@@ -12,7 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"backhand/proxy/h1"
+	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/pool"
 )
 
@@ -40,8 +42,8 @@ const (
 	h2cSettle    = time.Minute      // for which a new one may be busy with something else, while requests go elsewhere
 )
 
-// h2cConns are the connections to one member that speaks HTTP/2.
-type h2cConns struct {
+// Client are the connections to one member that speaks HTTP/2.
+type Client struct {
 	to  *pool.Pool
 	now func() time.Time
 
@@ -51,18 +53,21 @@ type h2cConns struct {
 	wary   time.Time // until then, see leftBehind
 }
 
+// NewClient returns the client for the member behind p.
+func NewClient(p *pool.Pool, now func() time.Time) *Client { return &Client{to: p, now: now} }
+
 // h2cWary is for how long it is remembered that a member has left a request behind.
 const h2cWary = 10 * time.Minute
 
 // leftBehind notes that the member has ended a connection with requests on it that it had not begun. An upload would be lost so: for a
 // while each gets a connection of its own.
-func (h *h2cConns) leftBehind() {
+func (h *Client) leftBehind() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.wary = h.now().Add(h2cWary)
 }
 
-func (h *h2cConns) isWary() bool {
+func (h *Client) isWary() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.now().Before(h.wary)
@@ -71,7 +76,7 @@ func (h *h2cConns) isWary() bool {
 // h2cConn is one of them.
 type h2cConn struct {
 	*http.ClientConn
-	of      *h2cConns
+	of      *Client
 	begun   atomic.Int64 // streams, since it was made
 	active  atomic.Int64 // of them, those that have not ended
 	retired atomic.Bool  // closed when there is no stream any more
@@ -89,7 +94,7 @@ type h2cDial struct {
 
 // Open returns a stream on one of the connections. If there is none with room, one is made; made says that this was
 // done for this request. Errors are ctx's own, pool.ErrQueueFull, or of the dial.
-func (h *h2cConns) Open(ctx context.Context, s *pool.Settings, w *pool.Want) (_ pool.Stream, made bool, err error) {
+func (h *Client) Open(ctx context.Context, s *pool.Settings, w *pool.Want) (_ pool.Stream, made bool, err error) {
 	if w.Header != nil || w.Upload && h.isWary() { // it is for this request only
 		c, err := h.dialH2C(ctx, s, w, true)
 		if err != nil {
@@ -124,7 +129,7 @@ func (h *h2cConns) Open(ctx context.Context, s *pool.Settings, w *pool.Want) (_ 
 }
 
 // streamOrDial returns a stream, or the connection that is being made; mine says that this has just begun.
-func (h *h2cConns) streamOrDial(s *pool.Settings) (st *h2cStream, making *h2cDial, mine bool) {
+func (h *Client) streamOrDial(s *pool.Settings) (st *Stream, making *h2cDial, mine bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	now := h.now()
@@ -148,7 +153,7 @@ func (h *h2cConns) streamOrDial(s *pool.Settings) (st *h2cStream, making *h2cDia
 	return nil, h.making, mine
 }
 
-func (h *h2cConns) makeH2C(ctx context.Context, s *pool.Settings, d *h2cDial) {
+func (h *Client) makeH2C(ctx context.Context, s *pool.Settings, d *h2cDial) {
 	defer d.cancel()
 	c, err := h.dialH2C(ctx, s, &pool.Want{Patience: h2cSettle}, false)
 	h.mu.Lock()
@@ -164,7 +169,7 @@ func (h *h2cConns) makeH2C(ctx context.Context, s *pool.Settings, d *h2cDial) {
 //
 // To a member at h2c:// nothing is sent before its SETTINGS are there: until then it counts as one that could not be connected to,
 // so that one that hangs, or speaks another protocol, costs no request that must not run twice.
-func (h *h2cConns) dialH2C(ctx context.Context, s *pool.Settings, w *pool.Want, singleUse bool) (*h2cConn, error) {
+func (h *Client) dialH2C(ctx context.Context, s *pool.Settings, w *pool.Want, singleUse bool) (*h2cConn, error) {
 	limited, cancel := context.WithTimeout(ctx, max(s.Connect, w.Patience))
 	defer cancel()
 	nc, err := h.to.Dial(limited, s, w)
@@ -190,7 +195,7 @@ func (h *h2cConns) dialH2C(ctx context.Context, s *pool.Settings, w *pool.Want, 
 		t.IdleConnTimeout = h2cSingleUseIdle
 	}
 	t.Protocols.SetUnencryptedHTTP2(true)
-	cc, err := t.NewClientConn(limited, "http", authorityOf(h.to.Addr))
+	cc, err := t.NewClientConn(limited, "http", headers.Authority(h.to.Addr))
 	if err == nil {
 		if singleUse {
 			err = cc.Reserve()
@@ -270,7 +275,7 @@ var errNoHTTP2 = errors.New("the server did not start with a SETTINGS frame: " +
 	"use http:// in its address if it speaks HTTP/1.1")
 
 // stream returns a stream if there is room for another one, else nil.
-func (c *h2cConn) stream() *h2cStream {
+func (c *h2cConn) stream() *Stream {
 	if c.Reserve() != nil {
 		return nil
 	}
@@ -278,9 +283,9 @@ func (c *h2cConn) stream() *h2cStream {
 }
 
 // reservedStream returns the stream for an earlier call of Reserve.
-func (c *h2cConn) reservedStream() *h2cStream {
+func (c *h2cConn) reservedStream() *Stream {
 	c.active.Add(1)
-	st := &h2cStream{conn: c, earlier: int(c.begun.Add(1) - 1), news: make(chan struct{}, 1)}
+	st := &Stream{conn: c, earlier: int(c.begun.Add(1) - 1), news: make(chan struct{}, 1)}
 	return st
 }
 
@@ -301,12 +306,12 @@ func (c *h2cConn) retire() {
 }
 
 // prune forgets connections that are closed, or will be. h.mu is held.
-func (h *h2cConns) prune() {
+func (h *Client) prune() {
 	h.conns = slices.DeleteFunc(h.conns, func(c *h2cConn) bool { return c.Err() != nil || c.retired.Load() })
 }
 
 // CloseIdle closes connections without streams, and gives up the one that is being made.
-func (h *h2cConns) CloseIdle() {
+func (h *Client) CloseIdle() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.making != nil {
@@ -321,61 +326,9 @@ func (h *h2cConns) CloseIdle() {
 }
 
 // Empty reports whether there is no connection, and none is being made.
-func (h *h2cConns) Empty() bool {
+func (h *Client) Empty() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.prune()
 	return len(h.conns) == 0 && h.making == nil
-}
-
-// stream returns what the connection is, if the member speaks HTTP/2.
-func (at *attempt) stream() *h2cStream { return at.m.Conn().(*h2cStream) }
-
-// startStream sends the request, or begins to, if its body is not all here.
-func (at *attempt) startStream(head []byte, now time.Time) {
-	x, s := at.x, at.stream()
-	req := h2cRequest(head, &x.req)
-	switch {
-	case x.body.none:
-		s.start(req, nil)
-	case x.body.inMemory():
-		u := &h2cUpload{rest: x.body.content()}
-		u.finish(headerOf(x.requestTrailers))
-		s.start(req, u)
-	default:
-		s.start(req, newH2CUpload())
-		x.wait.from(now, 0)
-		x.startPump(at.m)
-	}
-}
-
-// h2cTries is how often a member may say that it has not touched the request, before another one is asked: it does so if
-// more streams come at once than it takes, and when it ends a connection.
-const h2cTries = 3
-
-// mayTakeAnotherStream reports whether the request may be sent to the same member again, whatever the method: nothing was
-// done of it.
-func (at *attempt) mayTakeAnotherStream(err error, tries int) bool {
-	x := at.x
-	return reasonOf(err) == membersRefused && tries < h2cTries && x.body.fault() == nil && !x.wait.gone.Load() && x.body.replayable()
-}
-
-// startBody makes ready to read the body of the response.
-func (at *attempt) startBody() {
-	x := at.x
-	at.body.startAs(&x.res.Head, x.site.Limits, h1.InResponse)
-	if x.res.Framing == h1.FramingChunked && at.asksLengthAside() {
-		x.takeLengthBack()
-	}
-	if !at.dest.H2C || at.body.done() {
-		return
-	}
-	at.body.framing = h1.FramingClose // net/http has taken the framing off
-	x.putLengthAside()
-	// Trailers may come, which in HTTP/1.1 only a body in chunks can have. Not all who take them are sent any: Firefox says so
-	// with each request. Those that nobody has announced come behind short bodies, whose length the server has counted itself.
-	mayCome := x.res.Has(h1.Trailer) || x.req.TETrailers && x.res.Length <= 4<<10
-	if x.res.Framing == h1.FramingLength && x.req.Minor > 0 && mayCome {
-		x.res.Framing = h1.FramingClose
-	}
 }

@@ -1,4 +1,4 @@
-package proxy
+package h2c
 
 import (
 	"context"
@@ -16,18 +16,19 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
 )
 
-// h2cStream is one request to a member that speaks HTTP/2, and the response to it, in the shape of a connection. What is
+// Stream is one request to a member that speaks HTTP/2, and the response to it, in the shape of a connection. What is
 // read from it is the head of the response as HTTP/1.1 would have it, so that it passes the same checks, with interim
 // ones before it; then the content of the body, without framing, to io.EOF if it is complete. What is written to it is
 // the body of the request.
-type h2cStream struct {
+type Stream struct {
 	conn    *h2cConn
 	earlier int // streams on the same connection before
 
 	cancel context.CancelFunc // ends the request; nil: none was sent
-	upload *h2cUpload         // nil: the request has no body
+	upload *RequestBody       // nil: the request has no body
 	isHead bool
 	body   pausableBody // of the response. Its deadline holds for all that is read
 
@@ -39,8 +40,8 @@ type h2cStream struct {
 	news   chan struct{} // capacity 1; there is something new among these
 }
 
-// start sends a request. Its body was not written yet, unless it is all in upload.
-func (s *h2cStream) start(req *http.Request, upload *h2cUpload) {
+// Start sends a request. Its body was not written yet, unless it is all in upload.
+func (s *Stream) Start(req *http.Request, upload *RequestBody) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel, s.upload, s.isHead = cancel, upload, req.Method == http.MethodHead
 	req = req.WithContext(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{Got1xxResponse: s.inform}))
@@ -54,7 +55,7 @@ func (s *h2cStream) start(req *http.Request, upload *h2cUpload) {
 }
 
 // inform notes an interim response. It is called by who reads the whole connection, and must not wait.
-func (s *h2cStream) inform(status int, h textproto.MIMEHeader) error {
+func (s *Stream) inform(status int, h textproto.MIMEHeader) error {
 	if status == http.StatusSwitchingProtocols {
 		return errH2CSwitch // RFC 9113, section 8.6
 	}
@@ -66,7 +67,7 @@ func (s *h2cStream) inform(status int, h textproto.MIMEHeader) error {
 	defer s.mu.Unlock()
 	const maxUnread = 32
 	if len(s.heads) > maxUnread {
-		return errInterim
+		return failure.ErrTooManyInterim
 	}
 	s.heads = append(s.heads, head)
 	s.tell()
@@ -74,7 +75,7 @@ func (s *h2cStream) inform(status int, h textproto.MIMEHeader) error {
 }
 
 // arrived notes the response, or why there is none.
-func (s *h2cStream) arrived(res *http.Response, err error) {
+func (s *Stream) arrived(res *http.Response, err error) {
 	var head []byte
 	if err != nil {
 		if err.Error() == h2cLeftBehind {
@@ -82,7 +83,7 @@ func (s *h2cStream) arrived(res *http.Response, err error) {
 		}
 		err = h2cProblem(err)
 	} else if head, err = h2cHeadOf(res, s.isHead); err != nil {
-		err = because(notHTTP, err)
+		err = failure.New(failure.InvalidResponse, err)
 	}
 	s.mu.Lock()
 	unwanted := res != nil && (err != nil || s.closed)
@@ -99,7 +100,7 @@ func (s *h2cStream) arrived(res *http.Response, err error) {
 	}
 }
 
-func (s *h2cStream) tell() {
+func (s *Stream) tell() {
 	select {
 	case s.news <- struct{}{}:
 	default:
@@ -107,7 +108,7 @@ func (s *h2cStream) tell() {
 }
 
 // Read returns a part of the response. Errors before its head are problems.
-func (s *h2cStream) Read(p []byte) (int, error) {
+func (s *Stream) Read(p []byte) (int, error) {
 	for {
 		passed := s.body.deadline.wait()
 		select {
@@ -135,7 +136,7 @@ func (s *h2cStream) Read(p []byte) (int, error) {
 	}
 }
 
-func (s *h2cStream) readHead(p []byte) int {
+func (s *Stream) readHead(p []byte) int {
 	n := copy(p, s.heads[0])
 	if s.heads[0] = s.heads[0][n:]; len(s.heads[0]) == 0 {
 		s.heads = s.heads[1:]
@@ -144,7 +145,7 @@ func (s *h2cStream) readHead(p []byte) int {
 }
 
 // readBody has net/http check that the body is as long as was announced.
-func (s *h2cStream) readBody(p []byte) (int, error) {
+func (s *Stream) readBody(p []byte) (int, error) {
 	n, err := s.body.Read(p)
 	if err != nil && err != io.EOF && err != os.ErrDeadlineExceeded {
 		err = fmt.Errorf("HTTP/2: %v", err) // whatever is in it, it is no deadline of ours
@@ -152,8 +153,8 @@ func (s *h2cStream) readBody(p []byte) (int, error) {
 	return n, err
 }
 
-// trailers returns those of the response, once its body has ended.
-func (s *h2cStream) trailers() []h1.Field {
+// Trailers returns those of the response, once its body has ended.
+func (s *Stream) Trailers() []h1.Field {
 	if s.res == nil || !s.body.done() {
 		return nil
 	}
@@ -161,7 +162,7 @@ func (s *h2cStream) trailers() []h1.Field {
 }
 
 // Close ends the request, wherever it is. What belongs to the exchange is not touched any more when it returns.
-func (s *h2cStream) Close() error {
+func (s *Stream) Close() error {
 	if s.cancel == nil {
 		s.conn.Release()
 		s.conn.ended()
@@ -180,7 +181,7 @@ func (s *h2cStream) Close() error {
 }
 
 // finish ends what the stream has started.
-func (s *h2cStream) finish(res *http.Response) {
+func (s *Stream) finish(res *http.Response) {
 	defer s.conn.ended()
 	s.body.stop(func() { _ = res.Body.Close() })
 	if res != nil {
@@ -188,23 +189,26 @@ func (s *h2cStream) finish(res *http.Response) {
 	}
 }
 
+// RetireConn prevents new streams on the stream's connection.
+func (s *Stream) RetireConn() { s.conn.retire() }
+
 // Earlier is for pool.Stream.
-func (s *h2cStream) Earlier() int { return s.earlier }
+func (s *Stream) Earlier() int { return s.earlier }
 
 // HostGone is for pool.Stream.
-func (s *h2cStream) HostGone() bool { return s.conn.gone.Load() }
+func (s *Stream) HostGone() bool { return s.conn.gone.Load() }
 
 // LocalAddr is there for net.Conn; nobody asks.
-func (s *h2cStream) LocalAddr() net.Addr { return &net.TCPAddr{} }
+func (s *Stream) LocalAddr() net.Addr { return &net.TCPAddr{} }
 
 // RemoteAddr is there for net.Conn; nobody asks.
-func (s *h2cStream) RemoteAddr() net.Addr { return &net.TCPAddr{} }
+func (s *Stream) RemoteAddr() net.Addr { return &net.TCPAddr{} }
 
 // SetReadDeadline makes a Read that waits, and later ones, end at that time.
-func (s *h2cStream) SetReadDeadline(t time.Time) error { s.body.deadline.set(t); return nil }
+func (s *Stream) SetReadDeadline(t time.Time) error { s.body.deadline.set(t); return nil }
 
 // SetDeadline sets both.
-func (s *h2cStream) SetDeadline(t time.Time) error {
+func (s *Stream) SetDeadline(t time.Time) error {
 	return errors.Join(s.SetReadDeadline(t), s.SetWriteDeadline(t))
 }
 
@@ -251,8 +255,8 @@ func h2cHeadOf(res *http.Response, bodiless bool) ([]byte, error) {
 	return h1.AppendEnd(b), nil
 }
 
-// h2cRequest turns a head that appendHead has made into a request of net/http's.
-func h2cRequest(head []byte, m *h1.Request) *http.Request {
+// NewRequest turns a head that appendHead has made into a request of net/http's.
+func NewRequest(head []byte, m *h1.Request) *http.Request {
 	line, rest, _ := strings.Cut(string(head), "\r\n")
 	method, target, _ := strings.Cut(strings.TrimSuffix(line, " HTTP/1.1"), " ")
 	req := &http.Request{
@@ -315,21 +319,21 @@ func h2cProblem(err error) error {
 	if reset, ok := errors.AsType[h2cReset](err); ok {
 		switch {
 		case reset.Cause == nil || reset.Cause.Error() != "received from peer":
-			return because(notHTTP, err)
+			return failure.New(failure.InvalidResponse, err)
 		case reset.Code == refusedStream:
-			return because(membersRefused, err)
+			return failure.New(failure.MembersRefused, err)
 		}
-		return because(closedEarly, err)
+		return failure.New(failure.MemberClosedEarly, err)
 	}
 	text := err.Error()
 	for _, untouched := range h2cUntouched {
 		if text == untouched {
-			return because(membersRefused, err)
+			return failure.New(failure.MembersRefused, err)
 		}
 	}
 	lost := strings.HasPrefix(text, "http2: client conn") || strings.HasPrefix(text, "http2: server sent GOAWAY")
-	if lost || connectionLost(err) {
-		return because(closedEarly, fmt.Errorf("%w: %s", io.ErrUnexpectedEOF, text))
+	if lost || failure.IsConnLost(err) {
+		return failure.New(failure.MemberClosedEarly, fmt.Errorf("%w: %s", io.ErrUnexpectedEOF, text))
 	}
-	return because(notHTTP, errors.New(text)) // whatever is in it, it is no deadline of ours
+	return failure.New(failure.InvalidResponse, errors.New(text)) // whatever is in it, it is no deadline of ours
 }

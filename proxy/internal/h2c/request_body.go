@@ -1,4 +1,4 @@
-package proxy
+package h2c
 
 import (
 	"io"
@@ -10,9 +10,9 @@ import (
 	"backhand/proxy/h1"
 )
 
-// h2cUpload is the body of a request as net/http reads it, in a goroutine of its own: all of it at once, or part by part
+// RequestBody is the body of a request as net/http reads it, in a goroutine of its own: all of it at once, or part by part
 // as the pump brings it. When it was closed, nothing of what belongs to the exchange is touched any more.
-type h2cUpload struct {
+type RequestBody struct {
 	req  *http.Request // whose Trailer is filled at the end
 	pipe net.Conn      // from which parts are read; nil: all is in rest
 	feed net.Conn      // its other end
@@ -24,15 +24,20 @@ type h2cUpload struct {
 	closed   bool
 }
 
-// newH2CUpload returns a body that is written part by part.
-func newH2CUpload() *h2cUpload {
-	u := new(h2cUpload)
+// NewStreamedBody returns a body that is written part by part.
+func NewStreamedBody() *RequestBody {
+	u := new(RequestBody)
 	u.pipe, u.feed = net.Pipe()
 	return u
 }
 
+// NewCompleteBody returns a body whose content and trailers are already known.
+func NewCompleteBody(content []byte, trailers http.Header) *RequestBody {
+	return &RequestBody{rest: content, trailers: trailers, ended: true}
+}
+
 // Read is net/http's. A body that does not end as it should is an error, which resets the stream.
-func (u *h2cUpload) Read(p []byte) (int, error) {
+func (u *RequestBody) Read(p []byte) (int, error) {
 	if u.pipe == nil {
 		return u.readRest(p)
 	}
@@ -43,7 +48,7 @@ func (u *h2cUpload) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (u *h2cUpload) readRest(p []byte) (int, error) {
+func (u *RequestBody) readRest(p []byte) (int, error) {
 	u.mu.Lock()
 	n := copy(p, u.rest)
 	u.rest = u.rest[n:]
@@ -56,7 +61,7 @@ func (u *h2cUpload) readRest(p []byte) (int, error) {
 }
 
 // end returns io.EOF if all of the body was there. net/http looks for trailers then.
-func (u *h2cUpload) end() error {
+func (u *RequestBody) end() error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if !u.ended || u.closed {
@@ -69,7 +74,7 @@ func (u *h2cUpload) end() error {
 }
 
 // Close is called by net/http when it wants no more, and by the stream when it ends.
-func (u *h2cUpload) Close() error {
+func (u *RequestBody) Close() error {
 	u.mu.Lock()
 	u.closed, u.rest = true, nil
 	u.mu.Unlock()
@@ -80,7 +85,7 @@ func (u *h2cUpload) Close() error {
 }
 
 // finish says that nothing comes behind what was written, but these trailers.
-func (u *h2cUpload) finish(trailers http.Header) {
+func (u *RequestBody) finish(trailers http.Header) {
 	u.mu.Lock()
 	u.ended, u.trailers = true, trailers
 	u.mu.Unlock()
@@ -89,8 +94,8 @@ func (u *h2cUpload) finish(trailers http.Header) {
 	}
 }
 
-// headerOf returns fields as net/http has them.
-func headerOf(fields func(yield func(*h1.Field) bool)) http.Header {
+// ToHTTPHeader returns fields as net/http has them.
+func ToHTTPHeader(fields func(yield func(*h1.Field) bool)) http.Header {
 	h := http.Header{}
 	for f := range fields {
 		h.Add(string(f.Name), string(f.Value))
@@ -99,15 +104,18 @@ func headerOf(fields func(yield func(*h1.Field) bool)) http.Header {
 }
 
 // Write brings a part of the request's body, and returns when net/http has taken it.
-func (s *h2cStream) Write(p []byte) (int, error) {
+func (s *Stream) Write(p []byte) (int, error) {
 	if s.upload == nil || s.upload.feed == nil {
 		return 0, net.ErrClosed
 	}
 	return s.upload.feed.Write(p)
 }
 
+// FinishRequest ends a streamed request body with the given trailers.
+func (s *Stream) FinishRequest(trailers http.Header) { s.upload.finish(trailers) }
+
 // SetWriteDeadline is for Write.
-func (s *h2cStream) SetWriteDeadline(t time.Time) error {
+func (s *Stream) SetWriteDeadline(t time.Time) error {
 	if s.upload == nil || s.upload.feed == nil {
 		return net.ErrClosed
 	}

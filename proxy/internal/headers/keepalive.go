@@ -1,4 +1,4 @@
-package proxy
+package headers
 
 import (
 	"strconv"
@@ -8,13 +8,13 @@ import (
 	"backhand/proxy/h1"
 )
 
-// applyKeepAlive returns the idle timeout that the response announces, or 0. If the Keep-Alive
+// ApplyKeepAlive returns the idle timeout that the response announces, or 0. If the Keep-Alive
 // header allows no further request, the response is marked as the last one on its connection.
-func applyKeepAlive(res *h1.Response) time.Duration {
+func ApplyKeepAlive(res *h1.Response) time.Duration {
 	if !res.Has(h1.KeepAlive) {
 		return 0
 	}
-	timeout, last := parseKeepAlive(text(res.Value(h1.KeepAlive)))
+	timeout, last := parseKeepAlive(UnsafeString(res.Value(h1.KeepAlive)))
 	res.Close = res.Close || last
 	return timeout
 }

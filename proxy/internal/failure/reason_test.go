@@ -1,4 +1,4 @@
-package proxy
+package failure
 
 import (
 	"fmt"
@@ -11,7 +11,7 @@ import (
 )
 
 func TestTroubleshootingPageListsEveryErrorReason(t *testing.T) {
-	page, err := os.ReadFile("../contrib/docs/troubleshooting.md")
+	page, err := os.ReadFile("../../../contrib/docs/troubleshooting.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -19,7 +19,7 @@ func TestTroubleshootingPageListsEveryErrorReason(t *testing.T) {
 	var want []string
 	for r, a := range answers {
 		// Malformed requests are reported under the parser's own reasons.
-		if a.status >= 400 && reason(r) != malformed && !reason(r).asWanted() {
+		if a.status >= 400 && Reason(r) != MalformedHead && !Reason(r).IsIntended() {
 			want = append(want, fmt.Sprintf("| %d | `%s`", a.status, a.name))
 		}
 	}

@@ -1,4 +1,5 @@
-package proxy
+// Package proxyprotocol reads and writes PROXY protocol headers, versions 1 and 2.
+package proxyprotocol
 
 import (
 	"bufio"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/pires/go-proxyproto"
 
+	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/socket"
 )
 
@@ -24,19 +26,19 @@ const (
 	readProxySize = 16 << 10 // that are read at once, so that a request behind the header mostly comes with it
 )
 
-// errNothingSent says that a connection was closed before a byte came, as health checks do.
-var errNothingSent = errors.New("closed before sending any data")
+// ErrNothingSent says that a connection was closed before a byte came, as health checks do.
+var ErrNothingSent = errors.New("closed before sending any data")
 
-// proxyHeader is what a PROXY header says. The addresses are invalid if the socket's own are to be used: the proxy
+// Header is what a PROXY header says. The addresses are invalid if the socket's own are to be used: the proxy
 // speaks for itself (LOCAL), or the client came neither by TCP over IPv4 nor over IPv6 (UNKNOWN, UNSPEC, Unix sockets).
-type proxyHeader struct {
-	client, local netip.AddrPort
-	tls           bool // the client connected to the proxy over TLS
+type Header struct {
+	Client, Local netip.AddrPort
+	TLS           bool // the client connected to the proxy over TLS
 }
 
-// readProxyHeader reads a header of version 1 or 2 from the beginning of a connection, in as many pieces as it comes. It
+// ReadHeader reads a header of version 1 or 2 from the beginning of a connection, in as many pieces as it comes. It
 // holds on to no more than 16 KiB and sets no deadline. What was read beyond the header is early.
-func readProxyHeader(nc io.Reader) (h proxyHeader, early []byte, err error) {
+func ReadHeader(nc io.Reader) (h Header, early []byte, err error) {
 	buf := socket.NewBuffer(readProxySize)
 	defer func() { buf.Release() }()
 	for {
@@ -50,7 +52,7 @@ func readProxyHeader(nc io.Reader) (h proxyHeader, early []byte, err error) {
 			h, err := parseProxyHeader(buf.Take(size))
 			return h, bytes.Clone(buf.Data()), err
 		case err == io.EOF && buf.Empty():
-			return h, nil, errNothingSent
+			return h, nil, ErrNothingSent
 		case err != nil:
 			return h, nil, fmt.Errorf("reading the PROXY header: %w", err)
 		}
@@ -88,20 +90,20 @@ func begins(b, sig []byte) bool {
 }
 
 // parseProxyHeader reads a header that is there in full.
-func parseProxyHeader(b []byte) (proxyHeader, error) {
+func parseProxyHeader(b []byte) (Header, error) {
 	const command, family, proxy, unspec = 12, 13, 0x21, 0x00
 	if b[0] == proxyproto.SIGV2[0] && b[command] == proxy && b[family] == unspec {
-		return proxyHeader{}, nil // lawful, but refused by the library
+		return Header{}, nil // lawful, but refused by the library
 	}
 	h, err := proxyproto.Read(bufio.NewReaderSize(bytes.NewReader(b), len(b)))
 	if err != nil {
-		return proxyHeader{}, fmt.Errorf("PROXY header %q: %w", b[:min(len(b), mostProxyV1)], err)
+		return Header{}, fmt.Errorf("PROXY header %q: %w", b[:min(len(b), mostProxyV1)], err)
 	}
-	client, local := addrPortOf(h.SourceAddr), addrPortOf(h.DestinationAddr)
+	client, local := headers.AddrPort(h.SourceAddr), headers.AddrPort(h.DestinationAddr)
 	if h.Command != proxyproto.PROXY || client.Addr().IsUnspecified() {
-		return proxyHeader{}, nil
+		return Header{}, nil
 	}
-	return proxyHeader{client: client, local: local, tls: hasTLSFlag(h)}, nil
+	return Header{Client: client, Local: local, TLS: hasTLSFlag(h)}, nil
 }
 
 // hasTLSFlag reports whether a version 2 header has PP2_CLIENT_SSL set.
@@ -113,10 +115,10 @@ func hasTLSFlag(h *proxyproto.Header) bool {
 	})
 }
 
-// appendProxyHeader appends the header of that version, 1 or 2, by which a member learns who the client is, and to which
+// AppendHeader appends the header of that version, 1 or 2, by which a member learns who the client is, and to which
 // of our addresses it connected. Of a client without an address, which came by a Unix socket, both are 0.0.0.0, as it is in
 // X-Forwarded-For: with UNKNOWN or LOCAL the member would take a stranger for this host itself, and Apache refuses UNKNOWN.
-func appendProxyHeader(dst []byte, version int, client, local netip.AddrPort) []byte {
+func AppendHeader(dst []byte, version int, client, local netip.AddrPort) []byte {
 	if !client.IsValid() || !local.IsValid() || client.Addr().IsUnspecified() || local.Addr().IsUnspecified() {
 		client = netip.AddrPortFrom(netip.IPv4Unspecified(), 0)
 		local = client

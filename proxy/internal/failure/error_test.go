@@ -1,4 +1,4 @@
-package proxy
+package failure
 
 import (
 	"errors"
@@ -12,11 +12,11 @@ func TestProblemsNameEachReasonOnce(t *testing.T) {
 		err  error
 		want string
 	}{
-		{"without a cause", because(clientGone, nil), "client"},
-		{"with a cause", because(clientGone, reset), "client: reset by peer"},
-		{"caused by the same", because(clientGone, because(clientGone, nil)), "client"},
-		{"caused by the same, which has a cause", because(clientGone, because(clientGone, reset)), "client: reset by peer"},
-		{"caused by another", because(clientGone, because(bodyTooLong, nil)), "client: body_size"},
+		{"without a cause", New(ClientGone, nil), "client"},
+		{"with a cause", New(ClientGone, reset), "client: reset by peer"},
+		{"caused by the same", New(ClientGone, New(ClientGone, nil)), "client"},
+		{"caused by the same, which has a cause", New(ClientGone, New(ClientGone, reset)), "client: reset by peer"},
+		{"caused by another", New(ClientGone, New(BodyTooLarge, nil)), "client: body_size"},
 	} {
 		if got := row.err.Error(); got != row.want {
 			t.Errorf("%s: %q, want %q", row.name, got, row.want)

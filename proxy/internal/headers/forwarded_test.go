@@ -1,4 +1,4 @@
-package proxy
+package headers
 
 import (
 	"bufio"
@@ -85,10 +85,10 @@ var forwardingCases = []forwardingCase{
 func TestForwarding(t *testing.T) {
 	trusted := []netip.Prefix{netip.MustParsePrefix("10.9.0.0/16"), netip.MustParsePrefix("2001:db8:9::/48")}
 	for _, tc := range forwardingCases {
-		var f forwarding
+		var f Forwarding
 		scheme := map[bool]string{false: "http", true: "https"}[tc.tls]
-		f.of(requestOf(tc.head...), netip.MustParseAddr(tc.peer), scheme, newSite(&Site{Trusted: trusted}))
-		res, err := http.ReadResponse(bufio.NewReader(strings.NewReader("HTTP/1.0 200 OK\r\n"+string(f.append(nil, "backhand-feedface"))+"\r\n")), nil)
+		f.Init(requestOf(tc.head...), netip.MustParseAddr(tc.peer), scheme, trusted, "")
+		res, err := http.ReadResponse(bufio.NewReader(strings.NewReader("HTTP/1.0 200 OK\r\n"+string(f.Append(nil, "backhand-feedface"))+"\r\n")), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,4 +1,4 @@
-package proxy
+package proxyprotocol
 
 import (
 	"bufio"
@@ -13,6 +13,8 @@ import (
 	"testing/iotest"
 
 	"github.com/pires/go-proxyproto"
+
+	"backhand/proxy/internal/headers"
 )
 
 // proxyV2 is a header of version 2.
@@ -82,7 +84,7 @@ func TestPROXYHeaderIn(t *testing.T) {
 				if c.bad == "EOF" || c.in == "" {
 					r = strings.NewReader(c.in)
 				}
-				h, early, err := readProxyHeader(r)
+				h, early, err := ReadHeader(r)
 				if c.bad != "" {
 					if err == nil || !strings.Contains(err.Error(), c.bad) {
 						t.Errorf("%s: %+v, %v, want an error with %q", how, h, err, c.bad)
@@ -90,7 +92,7 @@ func TestPROXYHeaderIn(t *testing.T) {
 					continue
 				}
 				rest, _ := io.ReadAll(r)
-				if err != nil || addrText(h.client) != c.client || addrText(h.local) != c.local || string(early)+string(rest) != request {
+				if err != nil || addrText(h.Client) != c.client || addrText(h.Local) != c.local || string(early)+string(rest) != request {
 					t.Errorf("%s: %+v, early %q and then %q, %v", how, h, early, rest, err)
 				}
 			}
@@ -114,7 +116,7 @@ func TestPROXYHeaderOut(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			for version := 1; version <= 2; version++ {
-				b := appendProxyHeader([]byte("before"), version, netip.MustParseAddrPort(c.client), netip.MustParseAddrPort(c.local))
+				b := AppendHeader([]byte("before"), version, netip.MustParseAddrPort(c.client), netip.MustParseAddrPort(c.local))
 				b, ok := bytes.CutPrefix(b, []byte("before"))
 				h, err := proxyproto.Read(bufio.NewReader(bytes.NewReader(b)))
 				if !ok || err != nil || int(h.Version) != version {
@@ -122,13 +124,13 @@ func TestPROXYHeaderOut(t *testing.T) {
 				}
 				got := "unknown" // which Apache refuses in version 1
 				if src, ok := h.SourceAddr.(*net.TCPAddr); ok {
-					got = addrPortOf(src).String() + " " + addrPortOf(h.DestinationAddr).String()
+					got = headers.AddrPort(src).String() + " " + headers.AddrPort(h.DestinationAddr).String()
 				}
 				if got != c.want {
 					t.Errorf("version %d: %q says %s, want %s", version, b, got, c.want)
 				}
-				back, _, err := readProxyHeader(bytes.NewReader(b))
-				if err != nil || back.client.IsValid() == strings.HasPrefix(c.want, "0.0.0.0") {
+				back, _, err := ReadHeader(bytes.NewReader(b))
+				if err != nil || back.Client.IsValid() == strings.HasPrefix(c.want, "0.0.0.0") {
 					t.Errorf("version %d: our own reader has %+v, %v", version, back, err)
 				}
 			}
@@ -142,8 +144,8 @@ func FuzzPROXYHeader(f *testing.F) {
 		f.Add([]byte(c.in+"GET"), uint8(20))
 	}
 	f.Fuzz(func(t *testing.T, in []byte, piece uint8) {
-		h, early, err := readProxyHeader(bytes.NewReader(in))
-		slow, slowEarly, slowErr := readProxyHeader(&pieces{in, int(piece) + 1})
+		h, early, err := ReadHeader(bytes.NewReader(in))
+		slow, slowEarly, slowErr := ReadHeader(&pieces{in, int(piece) + 1})
 		if h != slow || (err == nil) != (slowErr == nil) || !bytes.HasPrefix(early, slowEarly) {
 			t.Fatalf("in pieces of %d: %+v, %q, %v; in one: %+v, %q, %v", piece+1, slow, slowEarly, slowErr, h, early, err)
 		}
@@ -158,8 +160,8 @@ func FuzzPROXYHeader(f *testing.F) {
 			}
 			return
 		}
-		if want := addrPortOf(lib.SourceAddr); h.client.IsValid() && h.client != want {
-			t.Fatalf("%q names %s, to the library %s", used, h.client, want)
+		if want := headers.AddrPort(lib.SourceAddr); h.Client.IsValid() && h.Client != want {
+			t.Fatalf("%q names %s, to the library %s", used, h.Client, want)
 		}
 	})
 }
@@ -180,10 +182,10 @@ func (p *pieces) Read(b []byte) (int, error) {
 }
 
 func TestNothingSentIsToldFromABadHeader(t *testing.T) {
-	if _, _, err := readProxyHeader(strings.NewReader("")); !errors.Is(err, errNothingSent) {
+	if _, _, err := ReadHeader(strings.NewReader("")); !errors.Is(err, ErrNothingSent) {
 		t.Errorf("nothing: %v", err)
 	}
-	if _, _, err := readProxyHeader(strings.NewReader("P")); err == nil || errors.Is(err, errNothingSent) {
+	if _, _, err := ReadHeader(strings.NewReader("P")); err == nil || errors.Is(err, ErrNothingSent) {
 		t.Errorf("one byte: %v", err)
 	}
 }

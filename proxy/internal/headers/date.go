@@ -1,4 +1,4 @@
-package proxy
+package headers
 
 import (
 	"net/http"
@@ -8,17 +8,17 @@ import (
 	"backhand/proxy/h1"
 )
 
-// date keeps the Date field of the present second.
-type date struct{ now atomic.Pointer[dateOf] }
+// DateCache keeps the Date field of the present second.
+type DateCache struct{ now atomic.Pointer[dateOf] }
 
 type dateOf struct {
 	second int64 // since 1970
 	field  h1.Field
 }
 
-// add adds a Date to a head that has none: of our own answers, and of those that members send without (RFC 9110, section
+// AddIfMissing adds a Date to a head that has none: of our own answers, and of those that members send without (RFC 9110, section
 // 6.6.1).
-func (d *date) add(res *h1.Response, now time.Time) {
+func (d *DateCache) AddIfMissing(res *h1.Response, now time.Time) {
 	for i := range res.Fields {
 		if f := &res.Fields[i]; f.ID == h1.Date && !f.Named {
 			return

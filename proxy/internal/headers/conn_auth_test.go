@@ -1,4 +1,4 @@
-package proxy
+package headers
 
 import (
 	"strings"
@@ -35,7 +35,7 @@ func TestListsLogin(t *testing.T) {
 		"Digest ntlm=1, negotiate=\"\"": false,
 		"Nego":                          false,
 	} {
-		if got := listsLogin([]byte(value)); got != want {
+		if got := ListsConnAuth([]byte(value)); got != want {
 			t.Errorf("%q: %v, want %v", value, got, want)
 		}
 	}
@@ -47,10 +47,10 @@ func FuzzListsLogin(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, before string) {
-		if !listsLogin([]byte(before + ", NTLM")) {
+		if !ListsConnAuth([]byte(before + ", NTLM")) {
 			t.Errorf("behind %q, NTLM is not found", before)
 		}
-		if is := listsLogin([]byte(strings.ToValidUTF8(before, "?"))); is != listsLogin([]byte(asciiUpper(before))) {
+		if is := ListsConnAuth([]byte(strings.ToValidUTF8(before, "?"))); is != ListsConnAuth([]byte(asciiUpper(before))) {
 			t.Errorf("%q: %v, and in upper case not", before, is)
 		}
 	})

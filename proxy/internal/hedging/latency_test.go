@@ -1,10 +1,11 @@
-package proxy
+package hedging
 
 import (
 	"testing"
 	"time"
 
 	"backhand/candidacy/candidacytest"
+	"backhand/gossip/node"
 )
 
 func TestALongTailIsNotOverdue(t *testing.T) {
@@ -16,15 +17,15 @@ func TestALongTailIsNotOverdue(t *testing.T) {
 		"what every fourth takes is ordinary": {4, 130 * ms, 150 * ms},
 		"what one of fifty takes is not":      {50, 50 * ms, 60 * ms},
 	} {
-		var p pace
+		var p RouteLatency
 		for i := 1; i <= 1000; i++ {
 			if i%c.every == 0 {
-				p.note(150 * ms)
+				p.Record(150 * ms)
 			} else {
-				p.note(50 * ms)
+				p.Record(50 * ms)
 			}
 		}
-		if got := time.Duration(p.long.Load()); got < c.least || got > c.most {
+		if got := time.Duration(p.P90.Load()); got < c.least || got > c.most {
 			t.Errorf("%s: %v counts as long, want %v to %v", name, got, c.least, c.most)
 		}
 	}
@@ -46,8 +47,27 @@ func TestNoHedgeWhereBeatsSayThatOthersAreAnswered(t *testing.T) {
 		farm := candidacytest.Cluster("a mu=10\nb mu=10\nasked " + c.member)
 		m := candidacytest.Member(farm, "asked")
 		m.Service.Completions = c.completions
-		if got := saysItIsWell(m.Live, farm, candidacytest.Now(), c.waited); got != c.well {
+		if got := BeatsShowHealthy(m.Live, farm, candidacytest.Now(), c.waited); got != c.well {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
 }
+
+// A member that still has its static files at hand is slow by its average.
+func TestMemberThatAnswersSomeInTime(t *testing.T) {
+	now := time.Now()
+	for latency, want := range map[time.Duration]bool{3 * usualTime: false, 5 * usualTime: true} {
+		var farm []*node.Member
+		for _, took := range []time.Duration{latency, usualTime, usualTime / 2} {
+			live := new(node.Live)
+			live.Answered(took)
+			live.AnsweredInTime(now)
+			farm = append(farm, &node.Member{Live: live})
+		}
+		if got := new(RouteLatency).IsOutlier(farm[0].Live, farm, now, time.Second); got != want {
+			t.Errorf("at %v it lags: %v", latency, got)
+		}
+	}
+}
+
+const usualTime = 20 * time.Millisecond

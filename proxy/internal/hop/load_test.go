@@ -1,13 +1,15 @@
-package proxy
+package hop
 
 import (
 	"math"
 	"strings"
 	"testing"
+	"time"
 
 	"pgregory.net/rapid"
 
 	"backhand/gossip/node"
+	"backhand/proxy/internal/headers"
 )
 
 func TestParseLoad(t *testing.T) {
@@ -20,7 +22,7 @@ func TestParseLoad(t *testing.T) {
 		{"n=1000000000 c=1000000000.0 mu=0.000000001", node.Load{InFlight: 1e9, Slots: 1e9, Mu: 1e-9}},
 		{"n=007 c=04 mu=1.50", node.Load{InFlight: 7, Slots: 4, Mu: 1.5}},
 	} {
-		if got, ok := parseLoad(tc.line); !ok || got != tc.want {
+		if got, ok := ParseLoad(tc.line); !ok || got != tc.want {
 			t.Errorf("%q is taken for %+v, %v; want %+v", tc.line, got, ok, tc.want)
 		}
 	}
@@ -52,7 +54,7 @@ func TestParseLoad(t *testing.T) {
 		{"200 bytes", good + strings.Repeat(" ", 200)},
 		{"digits of another script", "n=\u0661 c=4 mu=1"},
 	} {
-		if got, ok := parseLoad(tc.line); ok {
+		if got, ok := ParseLoad(tc.line); ok {
 			t.Errorf("%s: %q is taken for %+v", tc.what, tc.line, got)
 		}
 	}
@@ -68,7 +70,7 @@ func TestAppendLoad(t *testing.T) {
 		{node.Load{InFlight: math.Inf(1), Slots: 1e300, Mu: math.NaN()}, "n=1000000000 c=1000000000 mu=0"},
 		{node.Load{InFlight: -1, Slots: math.SmallestNonzeroFloat64, Mu: 1e-9}, "n=0 c=0 mu=0.000000001"},
 	} {
-		if got := string(appendLoad(nil, tc.load)); got != tc.want {
+		if got := string(AppendLoad(nil, tc.load)); got != tc.want {
 			t.Errorf("%+v is written as %q, want %q", tc.load, got, tc.want)
 		}
 	}
@@ -82,8 +84,8 @@ func TestLoadsSurviveTheWire(t *testing.T) {
 			Slots:    rapid.Float64Range(1/mostNumber, mostNumber).Draw(t, "c"),
 			Mu:       rapid.Float64Range(0, mostNumber).Draw(t, "mu"),
 		}
-		line := string(appendLoad(nil, want))
-		got, ok := parseLoad(line)
+		line := string(AppendLoad(nil, want))
+		got, ok := ParseLoad(line)
 		near := func(a, b float64) bool { return math.Abs(a-b) <= 2e-7*a+1/mostNumber }
 		if !ok || !near(want.InFlight, got.InFlight) || !near(want.Slots, got.Slots) || !near(want.Mu, got.Mu) {
 			t.Errorf("%+v is written as %q and read as %+v, %v", want, line, got, ok)
@@ -98,7 +100,7 @@ func FuzzLoad(f *testing.F) {
 	f.Add("n=-0 c=.5 mu=5.")
 	f.Add("n=7 c=4 mu=18.3 h=0")
 	f.Fuzz(func(t *testing.T, s string) {
-		l, ok := parseLoad(s)
+		l, ok := ParseLoad(s)
 		if !ok {
 			if l != (node.Load{}) {
 				t.Errorf("%q is no load, and still says %+v", s, l)
@@ -110,7 +112,7 @@ func FuzzLoad(f *testing.F) {
 				t.Errorf("%q is taken for %+v", s, l)
 			}
 		}
-		if again, ok := parseLoad(string(appendLoad(nil, l))); l.Slots >= 1/mostNumber && !ok {
+		if again, ok := ParseLoad(string(AppendLoad(nil, l))); l.Slots >= 1/mostNumber && !ok {
 			t.Errorf("%q is taken for %+v, which is written as %+v", s, l, again)
 		}
 	})
@@ -120,11 +122,48 @@ func TestSayingTheLoadAllocatesNothing(t *testing.T) {
 	buf := make([]byte, 0, mostLoad)
 	l := node.Load{InFlight: 123456789, Slots: 0.123456789, Mu: 1234.5678}
 	if n := testing.AllocsPerRun(100, func() {
-		buf = appendLoad(buf[:0], l)
-		if _, ok := parseLoad(text(buf)); !ok {
+		buf = AppendLoad(buf[:0], l)
+		if _, ok := ParseLoad(headers.UnsafeString(buf)); !ok {
 			t.Fatalf("%q is not understood", buf)
 		}
 	}); n != 0 {
 		t.Errorf("%v allocations", n)
+	}
+}
+
+func TestBrake(t *testing.T) {
+	start := time.Date(2000, 1, 1, 0, 0, 0, 900_000_000, time.UTC)
+	at := func(ms int) time.Time { return start.Add(time.Duration(ms) * time.Millisecond) }
+	count := func(b *Backoff, ms, requests, refusals int) {
+		for range requests {
+			b.RecordRequest(at(ms))
+		}
+		for range refusals {
+			b.RecordRefusal(at(ms))
+		}
+	}
+	b := &Backoff{Epoch: start}
+	for _, tc := range []struct {
+		what               string
+		ms                 int
+		requests, refusals int
+		want               float64 // at that time, before they come
+	}{
+		{"at first", 0, 10, 10, 1},
+		{"as many refusals as requests", 1000, 10, 11, 1},
+		{"more refusals than requests, in the second that goes on", 1999, 0, 0, 1},
+		{"in the second behind it", 2000, 10, 25, 2},
+		{"at its end", 2999, 0, 0, 2},
+		{"and still", 3000, 10, 9, 2},
+		{"when it is over", 4000, 1, 5, 1},
+		{"nothing for a while", 6000, 1, 5, 1},
+		{"on again", 7000, 0, 0, 2},
+		{"a clock that went back changes nothing", 100, 0, 0, 2},
+		{"long afterwards", 1000_000, 0, 0, 1},
+	} {
+		if got := b.Factor(at(tc.ms)); got != tc.want {
+			t.Errorf("%s: limits are multiplied by %v, want %v", tc.what, got, tc.want)
+		}
+		count(b, tc.ms, tc.requests, tc.refusals)
 	}
 }

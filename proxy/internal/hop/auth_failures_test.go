@@ -1,0 +1,33 @@
+package hop
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"backhand/gossip/node"
+)
+
+func TestDoubtsAreFew(t *testing.T) {
+	var d AuthFailures
+	now := time.Now()
+	add := func(i int, at time.Time) bool {
+		return d.Record(&node.Node{ID: idOf(fmt.Sprint("node", i)), Interval: time.Second}, at)
+	}
+	for i := range 10 * maxDoubts {
+		add(i, now)
+	}
+	if len(d.since) != maxDoubts {
+		t.Errorf("%d nodes are remembered, want %d", len(d.since), maxDoubts)
+	}
+	d.Clear(idOf(fmt.Sprint("node", 10*maxDoubts-1)))
+	if n := int(d.n.Load()); n != maxDoubts-1 || add(10*maxDoubts-1, now.Add(time.Hour)) {
+		t.Errorf("%d nodes are remembered after one believed us, want %d", n, maxDoubts-1)
+	}
+}
+
+func idOf(name string) node.ID {
+	var id node.ID
+	copy(id[:], name)
+	return id
+}
