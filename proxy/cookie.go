@@ -6,10 +6,16 @@ import (
 	"encoding/base64"
 	"fmt"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"backhand/candidacy"
+	"backhand/gossip/node"
+	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/urlpath"
 )
 
@@ -181,4 +187,469 @@ func parseMAC(s string, mac *[sha256.Size]byte) bool {
 	}
 	n, err := base64.RawURLEncoding.Strict().Decode(mac[:], []byte(s))
 	return err == nil && n == len(mac)
+}
+
+// mostCookies is how many cookies of that name are looked at in a request. Each costs as many MACs as there are keys, and anybody
+// can send as many as a head has room for.
+const mostCookies = 8
+
+// cookieResult is what became of a cookie with an instruction: a word for metrics, of which the sentence is the error.
+type cookieResult string
+
+// The results. The first three are the instructions themselves, which were followed.
+const (
+	stickCookie     cookieResult = Stick
+	stayCookie      cookieResult = Stay
+	moveCookie      cookieResult = Move
+	movedCookie     cookieResult = "moved"
+	noFarmCookie    cookieResult = "no_farm"
+	noMemberCookie  cookieResult = "no_member"
+	repeatedCookie  cookieResult = "repeated"
+	malformedCookie cookieResult = "malformed"
+	unsignedCookie  cookieResult = "unsigned"
+	expiredCookie   cookieResult = "expired"
+	farCookie       cookieResult = "too_far"
+	manyCookie      cookieResult = "too_many"
+)
+
+// Error says what became of it.
+func (r cookieResult) Error() string {
+	switch r {
+	case stickCookie:
+		return "the request goes to this member regardless of its state"
+	case stayCookie:
+		return "the request stays with this member because it is eligible"
+	case moveCookie:
+		return "the request goes to this farm"
+	case movedCookie:
+		return "the member or its farm is unavailable, so the request is balanced as if it " +
+			"had no cookie"
+	case noFarmCookie:
+		return "ignored: unknown farm"
+	case noMemberCookie:
+		return "ignored: the farm has no member with that name"
+	case repeatedCookie:
+		return "ignored: an earlier cookie takes precedence"
+	case malformedCookie:
+		return "ignored: the format is not v1.DO.EXPIRES.TARGET.MAC"
+	case unsignedCookie:
+		return "ignored: not signed with any configured key"
+	case expiredCookie:
+		return "ignored: expired"
+	case farCookie:
+		return "ignored: expires in more than 400 days"
+	case manyCookie:
+		return "ignored, along with any later ones: too many cookies"
+	}
+	return "the cookie had no effect"
+}
+
+// order is a cookie with an instruction, as it stands in a request.
+type order struct {
+	Instruction
+	value  string // as it stands there; it holds as long as the head does
+	valid  bool   // we have signed it, and it counts now
+	result cookieResult
+}
+
+// orders are those of one request, in their order. A request without any has none: nil.
+type orders struct {
+	list []order
+
+	// What the last decision made of them.
+	bound   bool // the member was chosen without a chain, or is waited for in vain
+	refused bool // the member takes nothing, and nobody else may
+}
+
+// read returns the orders in the Cookie fields of a request; nil if there is no cookie of that name.
+//
+// A signed cookie (Site.Cookie) counts on all routes. Of several, the first that is valid counts that names a farm, and the first
+// that names a member; the farm goes first, and the member is looked for in it. At most eight are looked at.
+func (c *Cookie) read(s *h1.Section, now time.Time) *orders {
+	var o *orders
+	for i := range s.Fields {
+		if s.Fields[i].ID != h1.Cookie {
+			continue
+		}
+		for piece := range strings.SplitSeq(headers.UnsafeString(s.Fields[i].Value), ";") {
+			value, is := c.in(piece)
+			if !is {
+				continue
+			}
+			if o == nil {
+				o = new(orders)
+			}
+			o.add(c, value, now)
+		}
+	}
+	return o
+}
+
+// in returns the value of the cookie that a piece of a Cookie field is, and whether that is this one.
+func (c *Cookie) in(piece string) (value string, is bool) {
+	name, value, _ := strings.Cut(piece, "=")
+	return strings.Trim(value, " \t\""), strings.Trim(name, " \t") == c.name
+}
+
+func (o *orders) add(c *Cookie, value string, now time.Time) {
+	switch n := len(o.list); {
+	case n > mostCookies:
+		return
+	case n == mostCookies:
+		o.list = append(o.list, order{result: manyCookie})
+		return
+	}
+	in, result := c.verify(value, now)
+	a := order{Instruction: in, value: value, valid: result == "", result: result}
+	if a.valid && o.first(in.Do == Move) != nil {
+		a.result = repeatedCookie
+	}
+	o.list = append(o.list, a)
+}
+
+// clone returns a copy.
+func (o *orders) clone() *orders {
+	if o == nil {
+		return nil
+	}
+	c := *o
+	c.list = slices.Clone(o.list)
+	return &c
+}
+
+// first returns the order that counts: of those about a farm, or about a member, the first that is valid; nil if there is none.
+func (o *orders) first(move bool) *order {
+	for i := range o.list {
+		if a := &o.list[i]; a.valid && (a.Do == Move) == move {
+			return a
+		}
+	}
+	return nil
+}
+
+// results returns what became of each of them, in a word.
+//
+//go:noinline
+func (o *orders) results() []string {
+	words := make([]string, 0, len(o.list))
+	for i := range o.list {
+		if r := o.list[i].result; r != "" {
+			words = append(words, string(r))
+		}
+	}
+	return words
+}
+
+// Ordered is a cookie with an instruction, and what becomes of it.
+type Ordered struct {
+	Do      string    `json:"do,omitempty"`     // Stick, Stay or Move; "" if it cannot be read, or was not signed
+	Target  string    `json:"target,omitempty"` // what does not print is replaced by U+FFFD
+	Expires time.Time `json:"expires,omitzero"`
+	Result  string    `json:"result"` // a word, as Outcome.Cookies has it
+	Why     string    `json:"why"`    // a sentence
+}
+
+// told returns what is to be told of them, and whether a member was bound by one so that no chain chose.
+func (o *orders) told() (all []Ordered, bound bool) {
+	if o == nil {
+		return nil, false
+	}
+	for i := range o.list {
+		a := &o.list[i]
+		all = append(all, Ordered{
+			Do: a.Do, Target: node.Printable(a.Target), Expires: a.Expires, Result: string(a.result), Why: a.result.Error(),
+		})
+	}
+	return all, o.bound
+}
+
+// nobody returns for which reason there is nobody to hand a request to.
+func (o *orders) nobody() failure.Reason {
+	if o != nil && o.refused {
+		return failure.PinnedMemberDown
+	}
+	return failure.NoMember
+}
+
+// obey makes the decision for a request with orders: those about a farm go first, then those about one of its members; then the
+// chain chooses, as for any request. It has a frame of its own, since few requests have orders.
+//
+//go:noinline
+func (s *site) obey(d *decision, rt *route, snap *node.Snapshot, sc *scratch, run runChain) {
+	o := sc.orders
+	o.bound, o.refused = false, false
+	farm := s.orderedFarm(o, rt, snap)
+	if a := o.first(false); a != nil {
+		if s.bind(d, a, farm, rt, snap, sc, run) {
+			return
+		}
+	}
+	s.chooseOf(d, farm, rt, sc, run)
+	if d.nobody() || !sc.req.Forward.IsZero() {
+		s.elsewhere(d, rt, snap, sc, run)
+	}
+}
+
+// orderedFarm returns the farm for which the request is: that of an order, if anybody knows it, or that of the route.
+//
+// Of a farm that a cookie names the route's own chain chooses, and forwards and when_empty are as if the route named it.
+func (s *site) orderedFarm(o *orders, rt *route, snap *node.Snapshot) *node.Farm {
+	if a := o.first(true); a != nil {
+		if snap.Farm(a.Target) != nil || s.origin(a.Target) != nil || s.reach[a.Target] != nil {
+			a.result = moveCookie
+			return s.farmOf(snap, a.Target)
+		}
+		a.result = noFarmCookie
+	}
+	return s.farmOf(snap, rt.Farm)
+}
+
+// bind makes the decision by an order about a member. It returns false if the chain is to choose. A farm that is off or down takes
+// nothing, whoever is named.
+//
+// Where a cookie binds a request to a member, no chain runs: so there is no redirect, no cookie of addSession and no limit (orElse).
+// Draining or silent, and after a connection that failed, the member is asked. If it is off, down or out, or its origin is down, its
+// forward is followed, and without one the answer is 503. Nobody else of the farm is asked, ever.
+//
+// "stay" binds likewise, as long as the member is fit, or draining, and could be connected to a moment ago; else the request goes
+// where it would without the cookie. It does so, too, when the member fails the request and it may be sent again.
+func (s *site) bind(
+	d *decision, a *order, farm *node.Farm, rt *route, snap *node.Snapshot, sc *scratch, run runChain,
+) bool {
+	m, takes := s.named(a.Target, farm, sc)
+	if m == nil {
+		a.result = noMemberCookie
+		return false
+	}
+	a.result = movedCookie
+	asked := sc.wasTried(m)
+	if !farm.Standing.Fit() || a.Do == Stay && (!takes || asked || !reachable(m, sc)) {
+		return false
+	}
+	a.result = cookieResult(a.Do)
+	switch {
+	case !takes:
+		s.insteadOf(d, m, farm, rt, snap, sc, run)
+		return true
+	case asked:
+		sc.orders.bound = true
+		*d = decision{farm: farm}
+		return true
+	}
+	sc.orders.bound = true
+	sc.req.Farm = farm
+	*d = decision{farm: farm, member: m}
+	if m.Self {
+		d.origin = s.origin(farm.Name)
+	}
+	return true
+}
+
+// named returns the member of that name, and whether it takes requests; nil if there is none. Nodes may have one name, such as a
+// host that was set up anew and what is still known of the one before: then the first that takes requests and can be reached,
+// or that takes them, or else the first.
+//
+// A member that this front does not know does not bind: a node that has been silent for an hour, or was not heard yet since the
+// front was started.
+func (s *site) named(name string, farm *node.Farm, sc *scratch) (best *node.Member, takes bool) {
+	rank := -1
+	for _, m := range farm.Members {
+		if m.Name != name {
+			continue
+		}
+		t, r := s.takes(m, farm), 0
+		if t {
+			r = 1
+			if reachable(m, sc) {
+				r = 2
+			}
+		}
+		if r > rank {
+			best, takes, rank = m, t, r
+		}
+	}
+	return best, takes
+}
+
+// takes reports whether the member takes the requests that are bound to it: it is fit, but for draining.
+func (s *site) takes(m *node.Member, farm *node.Farm) bool {
+	if m.Self {
+		if own := s.origin(farm.Name); own == nil || own.ready() != "" {
+			return false
+		}
+	}
+	return slices.Contains(farm.Candidates, m) || slices.Contains(farm.Draining, m)
+}
+
+// reachable reports whether nothing speaks against asking the member: no connection that failed a moment ago, and no beats that
+// did not come.
+func reachable(m *node.Member, sc *scratch) bool {
+	silent := m.Node != nil && m.Age(sc.req.Now) > m.Node.Beats(node.SilentBeats)
+	return !silent && !m.Live.Unreachable(sc.req.Now)
+}
+
+// insteadOf decides for a request that is bound to a member which takes nothing: by the member's forward, and without one that
+// leads on, nobody has it.
+func (s *site) insteadOf(
+	d *decision, m *node.Member, farm *node.Farm, rt *route, snap *node.Snapshot, sc *scratch, run runChain,
+) {
+	*d = decision{farm: farm}
+	sc.req.Farm, sc.req.Forward = farm, node.Forward{}
+	if m.Physical != nil {
+		sc.req.Forward = m.Physical.Forwards.Down
+		if m.Physical.Standing.Off {
+			sc.req.Forward = m.Physical.Forwards.Off
+		}
+	}
+	if l := (leg{from: farm, to: sc.req.Forward}); !sc.mayFollow(&l, nil) {
+		sc.orders.bound, sc.orders.refused = true, true
+		return
+	}
+	s.elsewhere(d, rt, snap, sc, run)
+}
+
+// appendCookies appends a Cookie field for a member. A cookie with an instruction goes to nobody but the member that it names, or
+// the members of the farm that it names; from what all others get it is removed, whether it counts or not. A cookie by which we
+// lead a client back to its member goes to none, if an application could take it for its own. What stands beside them stays as
+// it is, byte for byte.
+//
+// So it is without a route, too, though there it decides nothing. Over a hop, the agent of the front has seen to that; all agents
+// need the same [cookie].
+//
+//go:noinline
+func (x *exchange) appendCookies(b []byte, f *h1.Field, at *attempt) []byte {
+	c := x.site.Cookie
+	if x.hop != nil || c != nil && !strings.Contains(headers.UnsafeString(f.Value), c.name) {
+		c = nil // the agent that has chosen us has removed it
+	}
+	if c == nil && len(x.site.hidden) == 0 {
+		return f.Append(b)
+	}
+	from, kept := len(b), 0
+	b = append(append(b, f.Name...), ": "...)
+	for piece := range strings.SplitSeq(headers.UnsafeString(f.Value), ";") {
+		if c != nil && c.withholds(piece, x.orders, at) || x.site.isHidden(piece) {
+			continue
+		}
+		if kept == 0 {
+			piece = strings.TrimLeft(piece, " \t")
+		} else {
+			b = append(b, ';')
+		}
+		b = append(b, piece...)
+		kept++
+	}
+	if kept == 0 {
+		return b[:from]
+	}
+	return append(b, "\r\n"...)
+}
+
+// withholds reports whether a piece of a Cookie field is not for whom the request is handed to.
+func (c *Cookie) withholds(piece string, o *orders, at *attempt) bool {
+	value, is := c.in(piece)
+	return is && !o.passes(value, at) || !is && c.hides(piece)
+}
+
+// hides reports whether a piece that is another cookie is this one for some application: Python ends a cookie at a blank or a comma,
+// and PHP reads a dot, a blank and a bracket in a name as an underscore, and what is in brackets as an array.
+func (c *Cookie) hides(piece string) bool {
+	name, _, _ := strings.Cut(piece, "=")
+	if name, _, _ = strings.Cut(strings.Trim(name, " \t"), "["); sameToPHP(name, c.name) {
+		return true
+	}
+	for rest := piece; ; {
+		i := strings.Index(rest, c.name)
+		if i < 0 {
+			return false
+		}
+		behind := strings.TrimLeft(rest[i+len(c.name):], " \t")
+		if i > 0 && strings.IndexByte(" \t,", rest[i-1]) >= 0 && strings.HasPrefix(behind, "=") {
+			return true
+		}
+		rest = rest[i+1:]
+	}
+}
+
+func sameToPHP(a, b string) bool {
+	if len(a) != len(b) {
+		return false
+	}
+	for i := range len(a) {
+		if a[i] != b[i] && (!isUnderscoreToPHP(a[i]) || !isUnderscoreToPHP(b[i])) {
+			return false
+		}
+	}
+	return true
+}
+
+func isUnderscoreToPHP(c byte) bool { return c == '_' || c == '.' || c == ' ' }
+
+// passes reports whether a cookie with that value is for whom the request is handed to.
+func (o *orders) passes(value string, at *attempt) bool {
+	if o == nil {
+		return false
+	}
+	for i := range o.list {
+		if a := &o.list[i]; a.valid && a.value == value && a.names(at) {
+			return true
+		}
+	}
+	return false
+}
+
+// names reports whether an order is about whom the request is handed to.
+func (a *order) names(at *attempt) bool {
+	switch {
+	case at.instead != nil:
+		return false
+	case a.Do != Move:
+		return at.member != nil && at.member.Name == a.Target
+	case at.member != nil:
+		return at.member.Farm == a.Target
+	}
+	return at.origin != nil && at.origin.Farm == a.Target
+}
+
+// addCookie adds the one that leads the client back to the member that answers, if the chain wants it.
+func (x *exchange) addCookie() {
+	c := &x.at.cookie
+	name := c.Name()
+	if name == "" {
+		return
+	}
+	if line := c.Line(setsCookie(&x.res.Section, name)); line != "" {
+		x.res.Fields = append(x.res.Fields, h1.Field{Name: []byte("Set-Cookie"), Value: []byte(line), ID: h1.SetCookie})
+	}
+}
+
+// setsCookie reports whether a response sets a cookie of that name.
+func setsCookie(s *h1.Section, name string) bool {
+	if !s.Has(h1.SetCookie) {
+		return false
+	}
+	return slices.ContainsFunc(s.Fields, func(f h1.Field) bool {
+		is, _, _ := strings.Cut(headers.UnsafeString(f.Value), "=")
+		return f.ID == h1.SetCookie && strings.Trim(is, " \t") == name
+	})
+}
+
+// hiddenCookies returns the names of the cookies that no member may see if they are ours.
+func hiddenCookies(r *Routes) (names []string) {
+	if r == nil {
+		return nil
+	}
+	for _, rt := range r.all {
+		if rt.Chain != nil {
+			names = append(names, rt.Chain.Hides()...)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// isHidden reports whether a piece of a Cookie field is such a cookie.
+func (s *site) isHidden(piece string) bool {
+	name, value, _ := strings.Cut(piece, "=")
+	return candidacy.IsMark(strings.Trim(value, " \t\"")) && slices.Contains(s.hidden, strings.Trim(name, " \t"))
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"log/slog"
 	"strconv"
 
 	"backhand/gossip/node"
@@ -14,10 +15,6 @@ import (
 	"backhand/proxy/internal/pool"
 	"backhand/proxy/internal/socket"
 )
-
-// StatusClientGone is the status of a request whose client went away before it was answered. It is never sent; nginx
-// introduced it for logs.
-const StatusClientGone = failure.StatusClientGone
 
 // answer sends what belongs to the reason.
 func (x *exchange) answer(err error) {
@@ -158,4 +155,34 @@ func (x *exchange) judge(err error) error {
 		return failure.New(failure.MemberClosedEarly, err)
 	}
 	return failure.New(failure.InvalidResponse, err)
+}
+
+// note notes what was wrong with the member's answer and mended. An agent passes on only what is clean, but for a status without a
+// meaning, which it has noted itself: it is not to blame.
+func (at *attempt) note(mended h1.Faults) {
+	for e := range mended.All {
+		at.noteFault(e, false)
+	}
+}
+
+func (at *attempt) noteFault(e *h1.Error, refused bool) {
+	x := at.x
+	x.h.logLimited(slog.LevelDebug, "malformed response from a member",
+		"address", at.dest.Addr, "farm", x.out.Farm, "method", x.out.Method,
+		"path", x.path.Raw, "fault", e.Reason, "refused", refused)
+	if !at.toAgent {
+		x.out.Faults = append(x.out.Faults, Fault{Member: at.member, Farm: x.out.Farm, Kind: e.Reason, Text: e.Text, Refused: refused})
+	}
+}
+
+// misread ends an attempt whose answer was unclear: it is no failure of the member, or a single page would put it out wherever it
+// is asked for. Of any other error it does nothing.
+func (at *attempt) misread(err error) {
+	e := failure.AmbiguousResponse(err)
+	if e == nil {
+		return
+	}
+	at.x.out.Unclear++
+	at.noteFault(e, true)
+	at.end(node.GaveUp)
 }

@@ -2,9 +2,11 @@ package proxy
 
 import (
 	"cmp"
+	"fmt"
 	"net/http"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -315,4 +317,210 @@ func marks(in []candidacy.Mark) []Mark {
 
 func mark(m *node.Member, note string) Mark {
 	return Mark{Name: node.Printable(m.Name), Address: node.Printable(m.HostPort()), Self: m.Self, Note: node.Printable(note)}
+}
+
+// Met is a rule or a limit that a request would meet.
+type Met struct {
+	Key   string `json:"key"` // as in the file
+	Value string `json:"value"`
+	From  string `json:"from"` // "route" and its label, "listen", "status", or "proxy" for what holds for all
+}
+
+// listenerOf returns the listener at which a question would come in: that of its port; if it names none, and there is none at the
+// usual one, the first that speaks its scheme.
+func (s *site) listenerOf(q *Question) (found Listener) {
+	port, tls := headers.PortOrDefault(q.Host, q.Scheme), q.Scheme == "https"
+	for _, l := range s.Listeners {
+		if strconv.Itoa(int(l.Port)) == port && q.Scheme != "" {
+			return l
+		}
+		if found.Name == "" && (l.TLS || l.BehindTLS) == tls && q.Scheme != "" && headers.Port(q.Host) == "" {
+			found = l
+		}
+	}
+	return found
+}
+
+// met returns the rules of the request in the order in which it meets them. forwarded adds those on the way to a member.
+func (x *exchange) met(forwarded bool) (all []Met) {
+	if x.isStatus {
+		if x.site.StatusUsers != "" {
+			all = append(all, Met{"users", x.site.StatusUsers, "status"})
+		}
+		return all
+	}
+	from := func(r *route) string {
+		if r == nil {
+			return "proxy"
+		}
+		return "route " + r.label
+	}
+	for _, r := range x.layers {
+		if r.When != "" {
+			all = append(all, Met{"when", strings.Join(strings.Fields(r.When), " "), from(r)})
+		}
+	}
+	for i, r := range x.access {
+		if i >= len(x.layers) && deniesAccess(r) {
+			all = append(all, Met{"answer", strconv.Itoa(r.Answer), from(r)})
+		}
+		if hasDeny(r) {
+			all = append(all, Met{"deny", networksText(r.Deny), from(r)})
+		}
+	}
+	for r := range x.access.holding(hasAllow) {
+		all = append(all, Met{"allow", networksText(r.Allow), from(r)})
+	}
+	if r := x.access.first(wantsCert); r != nil {
+		all = append(all, Met{"client_cert", "demanded", from(r)})
+	}
+	for r := range x.access.holding(hasRate) {
+		all = append(all, Met{"rate", r.Rate.String(), from(r)})
+	}
+	for r := range x.access.holding(hasUsers) {
+		all = append(all, Met{"users", r.Users, from(r)})
+	}
+	if forwarded {
+		all = append(all,
+			Met{"max_body", sizeText(x.maxBody()), from(x.layers.narrowest(hasMaxBody))},
+			Met{"response_head", x.responseHead().String(), from(x.layers.narrowest(hasResponseHead))})
+		if r := x.layers.narrowest(hasBuffer); r != nil {
+			all = append(all, Met{"buffer", string(r.Buffer), from(r)})
+		}
+		for _, r := range slices.Backward(x.layers) {
+			all = x.metEdits(all, "request_headers", r.request, from(r))
+		}
+	}
+	if x.listener != nil {
+		all = x.metEdits(all, "response_headers", x.listener.response, "listen")
+	}
+	for _, r := range slices.Backward(x.layers) {
+		all = x.metEdits(all, "response_headers", r.response, from(r))
+	}
+	return all
+}
+
+// metEdits adds changes of fields, and takes out the earlier ones that they undo.
+func (x *exchange) metEdits(all []Met, key string, edits []edit, from string) []Met {
+	for _, e := range edits {
+		line := e.Name + ": " + cmp.Or(string(x.written(e.value, nil)), "(removed)")
+		if e.Add {
+			line = "+" + line
+		} else if !e.rewrites {
+			all = slices.DeleteFunc(all, func(m Met) bool {
+				name, _, _ := strings.Cut(strings.TrimPrefix(m.Value, "+"), ":")
+				return m.Key == key && headers.SameName([]byte(name), e.plain)
+			})
+		}
+		all = append(all, Met{key, line, from})
+	}
+	return all
+}
+
+// networksText formats the first networks of a list, which may come from a large file.
+func networksText(list []netip.Prefix) string {
+	const maxShown = 32
+	text := cmp.Or(strings.Trim(fmt.Sprint(list[:min(len(list), maxShown)]), "[]"), "nobody")
+	if len(list) > maxShown {
+		text += fmt.Sprintf(" and %d more", len(list)-maxShown)
+	}
+	return text
+}
+
+func sizeText(n int64) string {
+	if n <= 0 {
+		return "no limit"
+	}
+	units := []string{" bytes", "KiB", "MiB", "GiB"}
+	for n%1024 == 0 && len(units) > 1 {
+		n, units = n/1024, units[1:]
+	}
+	return strconv.FormatInt(n, 10) + units[0]
+}
+
+// Trace is what became of one member in a decision.
+type Trace struct {
+	Member Mark    `json:"member"`          // noted: why it is no candidate of any chain, or is put last
+	Start  int     `json:"start"`           // place among the candidates from which the chain starts, from 1; 0: it is none
+	Of     int     `json:"of"`              // how many those are
+	Steps  []Place `json:"steps,omitempty"` // as long as it was there
+	Chosen bool    `json:"chosen"`          // the request goes to it
+}
+
+// Place is where a step left a member.
+type Place struct {
+	Step  string `json:"step"`
+	Place int    `json:"place"`          // from 1; 0: it was dropped
+	Of    int    `json:"of"`             // how many the step left
+	Note  string `json:"note,omitempty"` // by what it was ordered, or why it was dropped
+	Back  bool   `json:"back,omitempty"` // the step brought it back
+}
+
+// traces are those that are being written.
+type traces []*trace
+
+type trace struct {
+	Trace
+	member *node.Member
+	there  bool // among those whom the last step left
+}
+
+// follow begins a trace for each member of the request's farm that is called so. own is this host's origin of that farm, or nil.
+func follow(name string, req *candidacy.Request, own *Origin) (ts traces) {
+	if name == "" {
+		return nil
+	}
+	why := unfit(req, own)
+	for _, m := range req.Farm.Members {
+		if !isCalled(m, name) {
+			continue
+		}
+		note := why[m]
+		if note == "" && m.Live.Unreachable(req.Now) {
+			note = whyLast(m)
+		}
+		ts = append(ts, &trace{member: m, Trace: Trace{Member: mark(m, note)}})
+	}
+	return ts
+}
+
+func isCalled(m *node.Member, name string) bool {
+	return m.Name == name || node.Printable(m.Name) == name || m.HostPort() == name || m.Node != nil && m.Node.ID.String() == name
+}
+
+// start notes the candidates from which the chain starts.
+func (ts traces) start(in []*node.Member) {
+	for _, t := range ts {
+		t.Start, t.Of = slices.Index(in, t.member)+1, len(in)
+		t.there = t.Start > 0
+	}
+}
+
+// step notes what a step did.
+func (ts traces) step(st *candidacy.Stage) {
+	for _, t := range ts {
+		same := func(k candidacy.Mark) bool { return k.Member == t.member }
+		p := Place{Step: st.Step, Of: len(st.Kept)}
+		if i := slices.IndexFunc(st.Kept, same); i >= 0 {
+			p.Place, p.Note, p.Back = i+1, node.Printable(st.Kept[i].Note), !t.there
+			t.there = true
+			t.Steps = append(t.Steps, p)
+		} else if t.there {
+			t.there = false
+			if i := slices.IndexFunc(st.Dropped, same); i >= 0 {
+				p.Note = node.Printable(st.Dropped[i].Note)
+			}
+			t.Steps = append(t.Steps, p)
+		}
+	}
+}
+
+// ended returns the traces, once it is known who was chosen.
+func (ts traces) ended(d *decision) []Trace {
+	var all []Trace
+	for _, t := range ts {
+		t.Chosen = d.member != nil && d.member.Key == t.member.Key
+		all = append(all, t.Trace)
+	}
+	return all
 }

@@ -1,14 +1,27 @@
 package proxy
 
 import (
+	"bufio"
+	"cmp"
+	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
+	"net"
+	"net/http"
 	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/hop"
+	"backhand/proxy/internal/pool"
 )
 
 // believedFor is how long a node's word counts after its last beat, or six of its intervals if that is longer. What
@@ -50,3 +63,204 @@ func (e *silentSender) Error() string {
 }
 
 var errNoHops = errors.New("this listener does not accept hops")
+
+func (x *exchange) admitHop() error {
+	err := hop.ErrMalformed
+	if line, ok := headers.Single(&x.req.Section, h1.BackhandHop); ok {
+		x.hopSeen, err = hop.ParseInfo(headers.UnsafeString(line))
+	}
+	if err == nil && x.a.noHops {
+		err = errNoHops
+	}
+	if err == nil {
+		err = x.h.believe(x.hopSeen, x.a.socket, x.out.Start)
+	}
+	if err != nil && !x.provesToBeThere(err) {
+		return failure.New(failure.HopUntrusted, err)
+	}
+	if err := x.checkHop(); err != nil {
+		return failure.Newf(failure.HopUnsigned, "hop from %v as node %s: %w", x.a.socket,
+			x.hopSeen.Sender.Short(), err)
+	}
+	x.hop, x.terms, x.listener = &x.hopSeen, x.hopTerms(), nil // the front has seen to the rest
+	if o := x.site.origin(x.hop.Farm); o != nil {
+		x.hop.Farm = o.Farm // the other one is gone with the head
+	} else {
+		x.hop.Farm = strings.Clone(x.hop.Farm)
+	}
+	x.client.Client, x.client.Proto = x.hop.Client, x.hop.Proto
+	x.out.Hop, x.out.Client, x.out.Farm = true, x.hop.Client, x.hop.Farm
+	return x.lastForwarder()
+}
+
+// limits returns those for the head of the response.
+func (at *attempt) limits() *h1.Limits {
+	if at.toAgent {
+		return &at.x.site.ofAgents
+	}
+	return at.x.site.Limits
+}
+
+// mayBeAgent reports whether a connection is one on which a hop could be believed.
+func (h *Handler) mayBeAgent(a *arrival) bool {
+	if a.noHops || h.cfg.Accept == nil || !h.cfg.Accept(a.socket) {
+		return false
+	}
+	return slices.ContainsFunc(h.cfg.Snapshot().Nodes, func(n *node.Node) bool {
+		return n.ID != h.cfg.Self && !n.Untrusted && (a.socket == headers.NormalizeAddr(n.Addr.Addr()) || a.socket == headers.NormalizeAddr(n.From))
+	})
+}
+
+// maxBody returns how many bytes the request's body may have; 0 or less: any number.
+func (x *exchange) maxBody() int64 { return cmp.Or(x.terms.MaxBody, x.site.MaxBody) }
+
+// responseHead returns how long a member may take to answer the request.
+func (x *exchange) responseHead() time.Duration {
+	return cmp.Or(x.terms.ResponseHeaderTimeout, x.site.ResponseHead)
+}
+
+// appendTerms tells an agent the terms, if there are any. hop is the value of that field.
+func (x *exchange) appendTerms(b, hopValue []byte) []byte {
+	if x.terms == (hop.RouteLimits{}) {
+		return b
+	}
+	b = append(b, hop.HeaderTerms+": "...)
+	from := len(b)
+	b = append(strconv.AppendInt(b, x.terms.MaxBody, 10), ',')
+	b = strconv.AppendInt(b, x.terms.ResponseHeaderTimeout.Milliseconds(), 10)
+	if x.h.cfg.Proof != nil {
+		c := x.claim(false, x.h.cfg.Self)
+		c.Hop, c.Limit = hopValue, b[from:] // no limit has a comma: neither proof passes for the other
+		b = x.h.cfg.Proof.Append(append(b, ' '), c)
+	}
+	return append(b, "\r\n"...)
+}
+
+// hopTerms returns the terms that came over a believed hop. What is malformed, or not proved, is none.
+func (x *exchange) hopTerms() hop.RouteLimits {
+	if !x.req.Has(h1.BackhandOther) {
+		return hop.RouteLimits{}
+	}
+	line, found := x.req.Lookup(hop.HeaderTerms)
+	if !found {
+		return hop.RouteLimits{}
+	}
+	said, proof, _ := strings.Cut(headers.UnsafeString(line), " ")
+	t, ok := hop.ParseRouteLimits(said)
+	if ok && x.h.cfg.Proof != nil {
+		c, _ := x.hopClaim()
+		c.Limit = line[:len(said)]
+		ok = len(proof) <= hop.MaxProofLen && x.h.cfg.Proof.Check(proof, c) == nil
+	}
+	if !ok {
+		return hop.RouteLimits{}
+	}
+	return t
+}
+
+// asksLengthAside reports whether the member is told that the length may come beside chunks.
+func (at *attempt) asksLengthAside() bool { return at.toAgent && at.x.a.proto != "" }
+
+// putLengthAside has the response go back over the hop in chunks, if the front has asked for that.
+func (x *exchange) putLengthAside() {
+	if x.hop == nil || x.res.Framing != h1.FramingLength {
+		return
+	}
+	if _, asked := x.req.Lookup(hop.HeaderLength); asked {
+		headers.Add(x.res, hop.HeaderLength, strconv.FormatInt(x.res.Length, 10))
+		x.res.Framing = h1.FramingClose
+	}
+}
+
+// takeLengthBack gives a response in chunks the length that stands beside them.
+func (x *exchange) takeLengthBack() {
+	if said, ok := x.res.Lookup(hop.HeaderLength); ok {
+		if n, err := strconv.ParseUint(headers.UnsafeString(said), 10, 63); err == nil {
+			x.res.Framing, x.res.Length = h1.FramingLength, int64(n)
+		}
+	}
+}
+
+// What [Handler.Probe] finds, beside errors of the network.
+var (
+	ErrHopRefused  = errors.New("it does not trust this host as a node of its cluster")
+	ErrHopUnproved = errors.New("its responses are not signed with this host's keys")
+	ErrNoAgent     = errors.New("the server at that address is not its agent")
+)
+
+// probeAgent is the User-Agent of probes.
+const probeAgent = "backhand-probe"
+
+// IsProbe reports whether it was no client's request, but another agent's [Handler.Probe].
+func (o *Outcome) IsProbe() bool {
+	return o.Hop && o.UserAgent == probeAgent && o.Reason == failure.ServerOptions.Label()
+}
+
+// Probe finds out whether a request would get through to a member, on a connection of its own. To an agent it makes a
+// real hop, which no web server sees: agents of all versions answer OPTIONS with Max-Forwards 0 themselves, once they believe it. To any
+// other member it only connects.
+func (h *Handler) Probe(ctx context.Context, m *node.Member) error {
+	if m.Answers() && !hop.ValidFarm(m.Farm) { // a beat may name any
+		return fmt.Errorf("cannot hop to %q: invalid farm name %q", m.Name, m.Farm)
+	}
+	dial := h.cfg.Dial
+	if dial == nil {
+		dial = pool.DialTCP
+	}
+	var from netip.Addr
+	if m.Answers() {
+		from = h.cfg.LocalAddr()
+	}
+	conn, err := dial(ctx, from, m.HostPort())
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	if !m.Answers() {
+		return nil
+	}
+	if err = h.probeOver(conn, m); err != nil && ctx.Err() != nil {
+		return ctx.Err()
+	}
+	return err
+}
+
+func (h *Handler) probeOver(conn net.Conn, m *node.Member) error {
+	if m.Node.TLS {
+		c := h.site.Load().Agents.TLS.Clone()
+		if c == nil {
+			c = new(tls.Config)
+		}
+		if c.ServerName == "" {
+			c.ServerName = m.Node.Addr.Addr().String()
+		}
+		conn = tls.Client(conn, c)
+	}
+	c := &Claim{Sender: h.cfg.Self, Method: []byte(http.MethodOptions), Target: []byte("/")}
+	c.Hop = hop.Info{Sender: h.cfg.Self, Farm: m.Farm, Client: netip.IPv4Unspecified(), Proto: "http"}.Append(nil)
+	head := fmt.Appendf(nil, "OPTIONS / HTTP/1.1\r\nHost: %s\r\nMax-Forwards: 0\r\nUser-Agent: %s\r\nConnection: close\r\n%s: %s\r\n",
+		m.HostPort(), probeAgent, hop.HeaderHop, c.Hop)
+	if h.cfg.Proof != nil {
+		if proof := h.cfg.Proof.Append(nil, c); len(proof) > 0 {
+			head = fmt.Appendf(head, "%s: %s\r\n", hop.HeaderProof, proof)
+		}
+	}
+	if _, err := conn.Write(append(head, "\r\n"...)); err != nil {
+		return err
+	}
+	res, err := http.ReadResponse(bufio.NewReader(io.LimitReader(conn, 16<<10)), nil)
+	if err != nil {
+		return fmt.Errorf("%w: %.80s", ErrNoAgent, err)
+	}
+	c.Response, c.Sender, c.Hop, c.Load = true, m.Node.ID, nil, []byte(res.Header.Get(hop.HeaderLoad))
+	switch proof := res.Header.Get(hop.HeaderProof); {
+	case res.Header.Get(hop.HeaderRefused) == hop.RefusedHop:
+		return ErrHopRefused
+	case res.StatusCode != http.StatusNoContent || len(c.Load) == 0:
+		return fmt.Errorf("%w: status %d", ErrNoAgent, res.StatusCode)
+	case h.cfg.Proof != nil && (len(proof) > hop.MaxProofLen || h.cfg.Proof.Check(proof, c) != nil):
+		return ErrHopUnproved
+	}
+	return nil
+}

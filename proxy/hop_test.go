@@ -1,13 +1,27 @@
 package proxy
 
 import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
 	"net/netip"
+	"net/url"
+	"slices"
+	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"backhand/candidacy"
 	"backhand/gossip/node"
+	"backhand/proxy/h1"
 	"backhand/proxy/internal/hop"
+	"backhand/proxy/internal/pool"
 )
 
 func TestBelieve(t *testing.T) {
@@ -54,5 +68,253 @@ func TestBelieve(t *testing.T) {
 	h.cfg.Accept = nil
 	if h.believe(hop.Info{Sender: idOf("front")}, netip.MustParseAddr("10.0.0.2"), now) == nil {
 		t.Error("without Accept a hop is believed")
+	}
+}
+
+// Over real sockets on loopback: a front at 127.0.0.2 hands requests to an agent at 127.0.0.3, many at once.
+func TestAgentsOverTCP(t *testing.T) {
+	backend := httptest.NewServer(named("origin"))
+	defer backend.Close()
+	u, _ := url.Parse(backend.URL)
+	listen := func(addr string) net.Listener {
+		ln, err := net.Listen("tcp", addr+":0")
+		if err != nil {
+			t.Skipf("this system has no address %s: %v", addr, err)
+		}
+		return ln
+	}
+	frontLn, memberLn := listen("127.0.0.2"), listen("127.0.0.3")
+	addr := func(l net.Listener) netip.AddrPort { return netip.MustParseAddrPort(l.Addr().String()) }
+	now := time.Now()
+	nodes := []*node.Node{
+		{ID: idOf("front"), Name: "front", Addr: addr(frontLn), State: node.Up, Interval: time.Second, Heard: now},
+		{
+			ID: idOf("www1"), Name: "www1", Addr: addr(memberLn), State: node.Up, Interval: time.Second, Heard: now,
+			Services: []node.Service{{Farm: "web", Ready: true}},
+		},
+	}
+	routes, err := NewRoutes([]Route{{Farm: "web", Chain: anyChain(t)}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var mu sync.Mutex
+	var hops int
+	start := func(name string, ln net.Listener, s *Site) *Handler {
+		snap := node.NewSnapshot(node.Parts{Taken: now, Self: idOf(name), Nodes: nodes, Live: node.NewLiveSet()})
+		h := New(Config{
+			Self: idOf(name), Snapshot: func() *node.Snapshot { return snap }, LocalAddr: addr(ln).Addr,
+			Accept: netip.MustParsePrefix("127.0.0.0/8").Contains,
+			Done: func(o *Outcome) {
+				mu.Lock()
+				defer mu.Unlock()
+				if o.Hop {
+					hops++
+				}
+			},
+		}, s)
+		srv := h.NewServer(ServerConfig{})
+		go func() { _ = srv.Serve(ln) }()
+		t.Cleanup(func() { _ = srv.Close(); _ = h.Drain(context.Background()) })
+		return h
+	}
+	start("front", frontLn, &Site{Routes: routes})
+	member := start("www1", memberLn, &Site{Origins: []*Origin{{Farm: "web", URL: u, Meter: node.NewMeter(4, now)}}})
+	postMany(t, "http://"+frontLn.Addr().String()+"/", 8, 20)
+	if err := member.Drain(t.Context()); err != nil { // returns after the last Done
+		t.Fatal(err)
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	if hops != 160 {
+		t.Errorf("%d requests came over a hop that was believed, want 160", hops)
+	}
+}
+
+// postMany posts from several clients at the same time, and expects what the origin says.
+func postMany(t *testing.T, url string, clients, each int) {
+	var wg sync.WaitGroup
+	for range clients {
+		wg.Go(func() {
+			client := &http.Client{Transport: &http.Transport{}}
+			defer client.CloseIdleConnections()
+			for range each {
+				res, err := client.Post(url, "text/plain", strings.NewReader("hi"))
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				b, _ := io.ReadAll(res.Body)
+				_ = res.Body.Close()
+				if res.StatusCode != 200 || string(b) != "origin" {
+					t.Errorf("%d %q", res.StatusCode, b)
+				}
+			}
+		})
+	}
+	wg.Wait()
+}
+
+func TestDialAgentUsesOurAddress(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	for from, want := range map[string]string{"127.0.0.9": "127.0.0.9", "::1": "127.0.0.1", "": "127.0.0.1"} {
+		a, _ := netip.ParseAddr(from)
+		c, err := pool.DialTCP(t.Context(), a, ln.Addr().String())
+		if err != nil {
+			t.Errorf("from %q: %v", from, err)
+			continue
+		}
+		if got, _, _ := net.SplitHostPort(c.LocalAddr().String()); got != want {
+			t.Errorf("from %q: dialled from %s, want %s", from, got, want)
+		}
+		_ = c.Close()
+	}
+}
+
+// A physical that speaks TLS, once with a certificate that we know and once with one that we do not.
+
+// A physical that speaks TLS, once with a certificate that we know and once with one that we do not.
+func TestTLSMember(t *testing.T) {
+	srv := httptest.NewTLSServer(named("secret"))
+	srv.Config.ErrorLog = nil
+	defer srv.Close()
+	u, _ := url.Parse(srv.URL)
+	chain, _ := candidacy.NewRegistry().Parse(nil)
+	routes, err := NewRoutes([]Route{{Farm: "web", Chain: chain}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	roots := srv.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs
+	for _, tc := range []struct {
+		what   string
+		tls    *tls.Config
+		status int
+	}{
+		{"known", &tls.Config{RootCAs: roots}, 200},
+		{"unknown", nil, 502},
+	} {
+		live := node.NewLiveSet()
+		snap := node.NewSnapshot(node.Parts{
+			Taken: time.Now(), Live: live, Physicals: []node.Physical{{Farm: "web", Name: "p", URL: u}},
+		})
+		h := New(Config{Snapshot: func() *node.Snapshot { return snap }}, &Site{
+			Routes: routes, Physicals: map[string]Reach{"web": {TLS: tc.tls}},
+		})
+		ln, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		front := h.NewServer(ServerConfig{})
+		go func() { _ = front.Serve(ln) }()
+		res, err := http.Get("http://" + ln.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = res.Body.Close()
+		m := snap.Farm("web").Members[0]
+		if res.StatusCode != tc.status || m.Live.Unreachable(time.Now()) != (tc.status == 502) {
+			t.Errorf("a certificate that is %s: %d, unreachable %v", tc.what, res.StatusCode, m.Live.Unreachable(time.Now()))
+		}
+		_ = front.Close()
+		_ = h.Drain(t.Context())
+	}
+}
+
+func TestLengthAndUnannouncedTrailersPassAHop(t *testing.T) {
+	for _, size := range []int{5, 100 << 10} {
+		inLab(t, func(t *testing.T, l *lab) {
+			sent := strings.Repeat("x", size)
+			l.serveH2C(h2cAddr, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if r.Header[hop.HeaderLength] != nil {
+					t.Errorf("the origin gets %v", r.Header)
+				}
+				w.Header().Set("Content-Length", strconv.Itoa(size))
+				w.Header().Set(hop.HeaderLength, "1") // which only agents may say
+				_, _ = io.WriteString(w, sent)
+				w.Header().Set(http.TrailerPrefix+"X-Sum", "7")
+			}))
+			l.overHop("h2c://" + h2cAddr)
+			res, got := fetch(l.h2(), newRequest(t, "GET", "/", nil))
+			if got != sent || res.ContentLength != int64(size) || res.Trailer.Get("X-Sum") != "7" || res.Header[hop.HeaderLength] != nil {
+				t.Errorf("HTTP/2: %d of %d bytes, %v, trailers %v", len(got), size, res.Header, res.Trailer)
+			}
+			if r := l.get("/", hop.HeaderLength+": ?"); r.body != sent || r.ContentLength != int64(size) || r.Header[hop.HeaderLength] != nil {
+				t.Errorf("HTTP/1.1: %d of %d bytes, %v", len(r.body), size, r.Header)
+			}
+		})
+	}
+}
+
+const behindAddr = "10.0.0.2:80"
+
+// overHop runs a front that hands all to another agent, whose origin is at that URL.
+func (l *lab) overHop(url string) {
+	l.addNode("front", frontAddr)
+	l.addNode("www", behindAddr, "web")
+	o := origin("web", ownAddr)
+	o.URL = mustURL(url)
+	l.agent("www", behindAddr, &Site{Origins: []*Origin{o}})
+	l.agent("front", frontAddr, l.toWeb())
+}
+
+func TestWhatAgentsAddDoesNotCount(t *testing.T) {
+	// Each fills a head that has one field up to the limit, and so much beyond.
+	for name, fill := range map[string]func(head string, beyond int) string{
+		"fields": func(head string, beyond int) string {
+			return head + strings.Repeat("A: b\n", h1.DefaultFields-1+beyond) + "\n"
+		},
+		"bytes": func(head string, beyond int) string {
+			return head + "A: " + strings.Repeat("b", h1.DefaultHead-len(head)-len("\r\rA: \r\n\r\n")+beyond) + "\n\n"
+		},
+	} {
+		inLab(t, func(t *testing.T, l *lab) {
+			l.rawMember(ownAddr, func(_ int, c net.Conn, r *bufio.Reader) {
+				for req, err := http.ReadRequest(r); err == nil; req, err = http.ReadRequest(r) {
+					_, _ = io.WriteString(c, strings.ReplaceAll(fill("HTTP/1.1 200 OK\nContent-Length: 0\n", len(req.URL.RawQuery)), "\n", "\r\n"))
+				}
+			})
+			l.overHop("http://" + ownAddr)
+			const get = "GET / HTTP/1.1\nHost: x\n"
+			said := hop.Info{Sender: idOf("front"), Farm: "web", Client: netip.MustParseAddr(clientAddr), Proto: "http"}
+			asHop := get + hop.HeaderHop + ": " + string(said.Append(nil)) + "\n"
+			for _, tc := range []struct {
+				what, to, from, request string
+				status                  int
+			}{
+				{"request and response at the limit", frontAddr, clientAddr, fill(get, 0), 200},
+				{"a request beyond it", frontAddr, clientAddr, fill(get, 1), 431},
+				{"a stranger in the accepted network who claims a hop", behindAddr, "10.0.0.99", fill(asHop, 1), 431},
+				{"a client on a node's host", behindAddr, "10.0.0.1", fill(get, 1), 431},
+				{"a hop beyond the room", behindAddr, "10.0.0.1", fill(asHop, hop.ExtraHeaderBytes+1), 431},
+				{"a response beyond the limit", frontAddr, clientAddr, request("GET", "/?1"), 502},
+			} {
+				if r := l.sendTo(tc.to, tc.from, tc.request); r.StatusCode != tc.status {
+					t.Errorf("%s, %s: %d %q, want %d", name, tc.what, r.StatusCode, r.body, tc.status)
+				}
+			}
+		})
+	}
+}
+
+func TestWhatAnOriginDidIsToldOverAHop(t *testing.T) {
+	for want, page := range map[string]http.HandlerFunc{
+		"closed the connection": func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
+		"too many headers": func(w http.ResponseWriter, _ *http.Request) {
+			w.Header()["Set-Cookie"] = slices.Repeat([]string{"a=b"}, 200)
+		},
+	} {
+		inLab(t, func(t *testing.T, l *lab) {
+			l.addNode("front", frontAddr)
+			l.addNode("n", agentAt(0), "web")
+			l.serve("127.0.0.1:8081", page)
+			l.agent("n", agentAt(0), &Site{Origins: []*Origin{origin("web", "127.0.0.1:8081")}})
+			l.agent("front", frontAddr, l.toWeb("order n"))
+			if got := l.get("/"); got.StatusCode != 502 || !strings.Contains(got.body, want) || got.Header.Get(hop.HeaderCause) != "" {
+				t.Errorf("%d %q, want 502 and %q", got.StatusCode, got.body, want)
+			}
+		})
 	}
 }

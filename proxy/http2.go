@@ -1,14 +1,21 @@
 package proxy
 
 import (
+	"crypto/sha1"
+	"encoding/base64"
+	"io"
 	"iter"
 	"log/slog"
 	"net"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/h2"
+	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/socket"
 )
 
@@ -78,3 +85,208 @@ func http2Limits(s *Site) h2.Limits {
 
 // HTTP2Faults yields Stats.BadHTTP2 by reason: all that there are, in the same order each time.
 func (s *Server) HTTP2Faults() iter.Seq2[string, uint64] { return s.http2.Faults }
+
+// h2Front is the client's end of an exchange over HTTP/2: a stream.
+type h2Front struct {
+	c        *h2Conn
+	x        *exchange
+	stream   *h2.Stream
+	noBody   bool     // of the response
+	left     int64    // of its body, if that has a length
+	unwanted bool     // the rest of the request's body is
+	tunnel   bool     // the stream does not end with the response
+	digits   [20]byte // of its length
+}
+
+var viaName, lengthName = []byte("via"), []byte("content-length")
+
+var _ interface {
+	front
+	choosy
+} = (*h2Front)(nil)
+
+func (f *h2Front) readBody(p []byte) (int, error) {
+	if f.stream.WebSocket() {
+		return 0, io.EOF // what follows the head is for the tunnel
+	}
+	return f.stream.Read(p)
+}
+
+func (f *h2Front) trailers() []h1.Field        { return f.stream.Trailers() }
+func (f *h2Front) setBodyDeadline(t time.Time) { f.stream.SetReadDeadline(t) }
+func (f *h2Front) hasReadAhead() bool          { return f.stream.BodyBegun() }
+func (f *h2Front) tellWaits(r socket.Reader)   { f.stream.Observe(r) }
+
+func (f *h2Front) objects(res *h1.Response) error {
+	switch {
+	case res.Status == 401 && f.x.a.tls && f.x.loginNeedsHTTP1(res): // in plain text the client knows of no other version
+		return failure.New(failure.HTTP1Required, nil)
+	case f.stream.WebSocket() && res.Status < 300 && !opensWebSocket(&f.x.req, res):
+		return failure.Newf(failure.WebSocketRejected, "the response status is %d", res.Status)
+	}
+	return nil
+}
+
+func (f *h2Front) inform(res *h1.Response) error {
+	if err := f.stream.Respond(res.Status, appendPassing(nil, res)); err != nil {
+		return err
+	}
+	return f.flush()
+}
+
+func appendPassing(fields []h1.Field, res *h1.Response) []h1.Field {
+	for i := range res.Fields {
+		if fd := &res.Fields[i]; headers.PassesInResponse(fd) && (res.Status != 101 || !headers.EqualFold(fd.Name, webSocketAccept)) {
+			fields = append(fields, *fd)
+		}
+	}
+	return fields
+}
+
+func (f *h2Front) respond(res *h1.Response, via []byte) error {
+	x, status := f.x, res.Status
+	f.noBody = x.out.Method == "HEAD" || status == 204 || status == 304
+	switch {
+	case x.reason == failure.HTTP1Required:
+		f.stream.Reset(h2.HTTP11Required)
+		return nil
+	case status == 101:
+		status = 200 // RFC 8441, section 5
+	case x.reason == failure.None && !x.wait.total.IsZero():
+		f.stream.SetWriteDeadline(x.wait.total)
+	}
+	if res.Framing == h1.FramingLength {
+		f.left = res.Length
+	}
+	own := len(res.Fields) // those to be sent stand behind them, where memory is at hand
+	fields := appendPassing(res.Fields, res)
+	if len(via) > 0 {
+		fields = append(fields, h1.Field{Name: viaName, Value: via})
+	}
+	if res.Length >= 0 && status != 204 && !f.tunnel && !f.hidesLength() {
+		fields = append(fields, h1.Field{Name: lengthName, Value: strconv.AppendInt(f.digits[:0], res.Length, 10)})
+	}
+	res.Fields = fields[:own]
+	return f.sent(f.stream.Respond(status, fields[own:]))
+}
+
+// hidesLength reports whether the response goes without its length. curl 7 reads no frame once it has so many bytes: with more to send
+// than giveUpBody allows, it would never see the reset, and wait for ever.
+func (f *h2Front) hidesLength() bool {
+	return !f.x.body.none && f.x.status/100 == 2 && !f.noBody && f.stream.OpenEnded()
+}
+
+// sent tells the end of the request's time from a client that is slow.
+func (f *h2Front) sent(err error) error {
+	if err != nil && socket.TimedOut(err) && f.x.reason == failure.None && f.x.isOver(time.Now()) {
+		return failure.New(failure.TotalTimeout, err)
+	}
+	return err
+}
+
+func (f *h2Front) write(p []byte) error {
+	if f.noBody {
+		return nil
+	}
+	if f.left -= int64(len(p)); f.left == 0 && len(p) > 0 {
+		f.giveUpBody()
+	}
+	return f.sent(f.stream.Write(p))
+}
+
+func (f *h2Front) flush() error { return f.stream.Flush() }
+
+func (f *h2Front) finish(trailers []h1.Field) error {
+	switch {
+	case f.x.reason == failure.HTTP1Required:
+		return nil
+	case f.tunnel:
+		return f.flush()
+	}
+	f.giveUpBody()
+	return f.sent(f.stream.Finish(trailers))
+}
+
+// discardWindow is the flow control window for the rest of an unwanted request body.
+const discardWindow = 1 << 30
+
+// giveUpBody is called before the end of the response is written. RFC 9113, section 8.1, allows a
+// reset if the request body is incomplete then, but Java 17 and curl 7 hang unless they can send
+// all of it. curl reads no frame after the response, so the whole window is granted now.
+func (f *h2Front) giveUpBody() {
+	if x := f.x; !x.body.none && !f.unwanted && x.reason != failure.ClientTimeout && !x.isGRPC() {
+		f.unwanted = f.stream.Discard(discardWindow)
+	}
+}
+
+// skipBody waits for the end of an unwanted request body.
+func (f *h2Front) skipBody() {
+	var timer lingerTimer
+	for more := f.unwanted; more; {
+		more = f.stream.AwaitDiscarded(timer.deadline())
+	}
+}
+
+func (f *h2Front) abort() { f.stream.Reset(h2.InternalError) }
+
+// closeAfter has nothing to do: the rest of a body is in nobody's way.
+func (f *h2Front) closeAfter() {}
+
+func (f *h2Front) watch(gone func()) (stop func()) {
+	f.stream.Watch(gone)
+	return func() { f.stream.Watch(nil) }
+}
+
+func (f *h2Front) page() (*Server, *tracked) {
+	f.stream.Stay(f.x.site.ClientIdle)
+	return f.c.s, f.c.t
+}
+
+// A WebSocket over HTTP/2 (RFC 8441) is an upgrade of HTTP/1.1 to the exchange, and to members: package h2 writes its head so.
+
+const webSocketAccept = "Sec-WebSocket-Accept"
+
+// opensWebSocket reports whether the response proves that its sender has understood the request (RFC 6455, section 4.1). The client
+// cannot tell: the key is ours, and it takes any 2xx for a yes.
+func opensWebSocket(req *h1.Request, res *h1.Response) bool {
+	key, _ := req.Lookup("Sec-WebSocket-Key")
+	proof, _ := res.Lookup(webSocketAccept)
+	sum := sha1.Sum([]byte(string(key) + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"))
+	return res.Status == 101 && string(proof) == base64.StdEncoding.EncodeToString(sum[:])
+}
+
+func (f *h2Front) upgrade() *socket.Stream {
+	f.tunnel = true
+	f.stream.Observe(nil)
+	f.stream.Stay(f.x.site.TunnelIdle)
+	end := &socket.Stream{Least: socket.Ordinary}
+	end.Begin(streamConn{f.stream, f.c.t.nc})
+	return end
+}
+
+// streamConn is a stream as a net.Conn: END_STREAM stands for FIN, and RST_STREAM for RST.
+type streamConn struct {
+	stream *h2.Stream
+	on     net.Conn
+}
+
+func (c streamConn) Read(p []byte) (int, error) { return c.stream.Read(p) }
+
+func (c streamConn) Write(p []byte) (int, error) {
+	if err := c.stream.Write(p); err != nil {
+		return 0, err
+	}
+	return len(p), c.stream.Flush()
+}
+
+func (c streamConn) CloseWrite() error    { return c.stream.Finish(nil) }
+func (c streamConn) Close() error         { c.stream.Reset(h2.Cancel); return nil }
+func (c streamConn) LocalAddr() net.Addr  { return c.on.LocalAddr() }
+func (c streamConn) RemoteAddr() net.Addr { return c.on.RemoteAddr() }
+
+func (c streamConn) SetReadDeadline(t time.Time) error  { c.stream.SetReadDeadline(t); return nil }
+func (c streamConn) SetWriteDeadline(t time.Time) error { c.stream.SetWriteDeadline(t); return nil }
+func (c streamConn) SetDeadline(t time.Time) error {
+	c.stream.SetReadDeadline(t)
+	return c.SetWriteDeadline(t)
+}

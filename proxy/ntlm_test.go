@@ -1,161 +1,547 @@
 package proxy
 
 import (
+	"bufio"
 	"context"
-	"crypto/tls"
-	"encoding/base64"
-	"encoding/binary"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptest"
-	"os/exec"
+	"net/netip"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
-	"unicode/utf16"
+	"time"
 
-	hosts "backhand/gossip/gossiptest/lab"
-	"backhand/proxy/internal/certtest"
+	"backhand/gossip/node"
+	"backhand/proxy/internal/pool"
 )
 
-// Real clients that log in by NTLM. Whoever knows a user's name is let in: what is tried is on which connection.
-
-// ntlmChallenge is a message of type 2 (MS-NLMP, section 2.2.1.2): Unicode, NTLM, extended session security, and target information, of
-// which there is none.
-var ntlmChallenge = func() string {
-	b := make([]byte, 52)
-	copy(b, "NTLMSSP\x00\x02\x00\x00\x00")
-	le := binary.LittleEndian
-	le.PutUint32(b[16:], 48)
-	le.PutUint32(b[20:], 0x00880201)
-	copy(b[24:], "12345678")
-	le.PutUint16(b[40:], 4)
-	le.PutUint16(b[42:], 4)
-	le.PutUint32(b[44:], 48)
-	return base64.StdEncoding.EncodeToString(b)
-}()
-
-// ntlmUser returns the name in a message of type 3, "" in any other.
-func ntlmUser(message []byte) string {
-	le := binary.LittleEndian
-	if len(message) < 64 || le.Uint32(message[8:]) != 3 {
-		return ""
-	}
-	n, at := int(le.Uint16(message[36:])), int(le.Uint32(message[40:]))
-	if at+n > len(message) {
-		return ""
-	}
-	name := message[at : at+n]
-	if le.Uint32(message[60:])&1 == 0 {
-		return string(name)
-	}
-	var text []uint16
-	for ; len(name) > 1; name = name[2:] {
-		text = append(text, le.Uint16(name))
-	}
-	return string(utf16.Decode(text))
-}
-
-type ntlmConn struct{ user atomic.Pointer[string] }
-
-// startNTLM runs a web server that serves only those who have logged in on the connection.
-func startNTLM(t *testing.T, page http.HandlerFunc) *httptest.Server {
-	srv := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		c := r.Context().Value(ntlmConn{}).(*ntlmConn)
-		if token, ok := strings.CutPrefix(r.Header.Get("Authorization"), "NTLM "); ok {
-			message, _ := base64.StdEncoding.DecodeString(token)
-			if user := ntlmUser(message); user == "" {
-				c.user.Store(nil)
-				w.Header().Set("WWW-Authenticate", "NTLM "+ntlmChallenge)
-				w.WriteHeader(http.StatusUnauthorized)
+// logsInAt is a web server of that name whose logins belong to the connection, as those of NTLM do: the second of three requests
+// brings a challenge, and the third answers it on the same connection. From then on each request is that user's. It says who asks,
+// and over which of its connections.
+func logsInAt(server string) func(int, net.Conn, *bufio.Reader) {
+	return func(n int, c net.Conn, r *bufio.Reader) {
+		user, challenge := "", ""
+		for i := 0; ; i++ {
+			req, err := http.ReadRequest(r)
+			if err != nil {
 				return
-			} else {
-				c.user.Store(&user)
+			}
+			body, _ := io.ReadAll(req.Body)
+			ask := ""
+			if token, ok := strings.CutPrefix(req.Header.Get("Authorization"), "NTLM "); ok {
+				if name, answers := strings.CutSuffix(token, "+"+challenge); answers && challenge != "" {
+					user, challenge = name, ""
+				} else {
+					user, challenge = "", fmt.Sprintf("%s%d-%d", server, n, i)
+					ask = " " + challenge
+				}
+			}
+			said := ""
+			switch {
+			case user == "":
+				_, _ = fmt.Fprintf(c, "HTTP/1.1 401 X\r\nWWW-Authenticate: Negotiate\r\nWWW-Authenticate: NTLM%s\r\nContent-Length: 0\r\n\r\n", ask)
+				continue
+			case req.Header.Get("Upgrade") != "":
+				_, _ = fmt.Fprintf(c, "HTTP/1.1 101 X\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n%s", user)
+				_, _ = io.Copy(io.Discard, r)
+				return
+			}
+			said = fmt.Sprintf("%s at %s%d%s", user, server, n, body)
+			_, _ = fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n", len(said))
+			if req.Method != "HEAD" {
+				_, _ = io.WriteString(c, said)
 			}
 		}
-		user := c.user.Load()
-		if user == nil {
-			w.Header().Set("WWW-Authenticate", "NTLM")
-			w.WriteHeader(http.StatusUnauthorized)
-			return
-		}
-		w.Header().Set("X-User", *user)
-		page(w, r)
-	}))
-	srv.Config.ConnContext = func(ctx context.Context, _ net.Conn) context.Context {
-		return context.WithValue(ctx, ntlmConn{}, new(ntlmConn))
 	}
-	srv.Start()
-	t.Cleanup(srv.Close)
-	return srv
 }
 
-func ntlmHello(w http.ResponseWriter, r *http.Request) {
-	body, _ := io.ReadAll(r.Body)
-	_, _ = fmt.Fprintf(w, "%s: %s %s %s\n", w.Header().Get("X-User"), r.Method, r.URL.Path, body)
+// caller is a client with one connection.
+type caller struct {
+	l *lab
+	c net.Conn
 }
 
-func TestCurlLogsInByNTLM(t *testing.T) {
-	hosts.Need(t, "curl")
-	origins := []net.Addr{startNTLM(t, ntlmHello).Listener.Addr(), startNTLM(t, ntlmHello).Listener.Addr()}
-	_, addr := loopbackFront(t, ServerConfig{}, &Site{}, origins...)
-	curl := func(args ...string) string {
-		out, err := exec.CommandContext(t.Context(), "curl", append([]string{"-sS", "--noproxy", "*", "-m", "20"}, args...)...).CombinedOutput()
-		if err != nil {
-			t.Errorf("curl %q: %v", args, err)
-		}
-		return string(out)
+func (l *lab) caller(addr string) *caller { return &caller{l, l.conn(addr, frontAddr)} }
+
+// ask sends a request with these fields, and returns the body, or the status if that is not 200.
+func (v *caller) ask(fields ...string) string { return v.send(request("GET", "/", fields...)) }
+
+func (v *caller) send(request string) string {
+	v.l.t.Helper()
+	go func() { _, _ = io.WriteString(v.c, strings.ReplaceAll(request, "\n", "\r\n")) }()
+	res := v.l.read(v.c, strings.Fields(request)[0])
+	v.l.outcomes()
+	if res.StatusCode != 200 {
+		return res.Status + strings.TrimPrefix(last(res.Header["Www-Authenticate"]), "NTLM")
 	}
-	url := "http://" + addr
+	return res.body
+}
+
+func last(list []string) string {
+	if len(list) == 0 {
+		return ""
+	}
+	return list[len(list)-1]
+}
+
+// answering returns the field that answers the challenge in what ask returned.
+func answering(asked, user string) string {
+	return "Authorization: NTLM " + user + "+" + asked[strings.LastIndexByte(asked, ' ')+1:]
+}
+
+// login makes all three requests of a login, and returns what the last one brings.
+func (v *caller) login(user string, fields ...string) string {
+	v.l.t.Helper()
+	if got := v.ask(fields...); got != "401 X" {
+		v.l.t.Fatalf("without a login: %q", got)
+	}
+	return v.ask(append(fields, answering(v.ask(append(fields, "Authorization: NTLM hello")...), user))...)
+}
+
+// expect asks, and compares what comes.
+func (v *caller) expect(want, what string, fields ...string) {
+	v.l.t.Helper()
+	if got := v.ask(fields...); got != want {
+		v.l.t.Errorf("%s: %q, want %q", what, got, want)
+	}
+}
+
+// withLogins is a front with two physicals p and q where people log in. Its chain takes p, for now.
+func (l *lab) withLogins(change ...func(*Site)) *Handler {
+	for i, name := range []string{"p", "q"} {
+		addr := fmt.Sprintf("127.0.0.1:%d", 8080+i)
+		l.addPhysical("web", name, "http://"+addr)
+		l.rawMember(addr, logsInAt(name))
+	}
+	s := l.toWeb("order p q")
+	for _, f := range change {
+		f(s)
+	}
+	return l.agent("front", frontAddr, s)
+}
+
+// A login works in all its steps, holds for the client's connection, whatever the chain does then, and for nobody else.
+func TestLoginOfAConnection(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		h := l.withLogins()
+		alice, bob := l.caller(clientAddr), l.caller("192.0.2.8")
+		if got := alice.login("alice"); got != "alice at p1" {
+			t.Errorf("who logs in gets %q", got)
+		}
+		alice.expect("alice at p1", "the next request")
+		bob.expect("401 X", "somebody else")
+		h.SetSite(l.toWeb("order q p"))
+		alice.expect("alice at p1", "after a reload to another chain")
+		if got := bob.login("bob"); got != "bob at p2" {
+			t.Errorf("who was asked for a login by p gets %q", got)
+		}
+		carol := l.caller("192.0.2.9")
+		carol.expect("401 X", "somebody new")
+		alice.expect("alice at p1", "after others came")
+		time.Sleep(50 * time.Second)
+		alice.expect("alice at p1", "after a pause")
+		_, _, _ = alice.c.Close(), bob.c.Close(), carol.c.Close()
+		time.Sleep(10 * time.Second)
+		for _, p := range h.members.Stats() {
+			if p.Open != 0 {
+				t.Errorf("when all are gone, %d connections to %s are open", p.Open, p.Addr)
+			}
+		}
+		l.caller(clientAddr).expect("401 X", "the same client on a new connection")
+	})
+}
+
+// Requests of all kinds go over the connection of a login.
+func TestLoginHoldsForAllRequests(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.withLogins()
+		alice := l.caller(clientAddr)
+		if got := alice.send("POST / HTTP/1.1\nHost: x\nAuthorization: NTLM hello\nContent-Length: 0\n\n"); got != "401 X p1-0" {
+			t.Errorf("a POST whose body is held back, as curl sends it: %q", got)
+		}
+		for _, tc := range [][2]string{
+			{"POST / HTTP/1.1\nHost: x\nAuthorization: NTLM alice+p1-0\nContent-Length: 5\n\n, hi!", "alice at p1, hi!"},
+			{"POST / HTTP/1.1\nHost: x\nTransfer-Encoding: chunked\n\n5\n, hi!\n0\n\n", "alice at p1, hi!"},
+			{"POST / HTTP/1.1\nHost: x\nContent-Length: 100000\n\n" + strings.Repeat("x", 100000), "alice at p1" + strings.Repeat("x", 100000)},
+			{"HEAD / HTTP/1.1\nHost: x\n\n", ""},
+			{"GET / HTTP/1.1\nHost: x\n\n", "alice at p1"},
+			{strings.ReplaceAll(webSocket, "\r", ""), "101 X"},
+		} {
+			if got := alice.send(tc[0]); got != tc[1] {
+				t.Errorf("%.60q: %.60q, want %.60q", tc[0], got, tc[1])
+			}
+		}
+	})
+}
+
+// Over two agents, the second one knows each client by the connection that the first one keeps for it.
+func TestLoginOverTwoAgents(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.addNode("front", frontAddr)
+		l.addNode("www1", "10.0.0.2:80", "web")
+		l.addNode("www2", "10.0.0.3:80", "web")
+		for name, addr := range map[string]string{"www1": "10.0.0.2:80", "www2": "10.0.0.3:80"} {
+			l.rawMember(siteBehind(addr), logsInAt(name))
+			l.agent(name, addr, &Site{Origins: []*Origin{origin("web", siteBehind(addr))}})
+		}
+		h := l.agent("front", frontAddr, l.toWeb("order www1 www2"))
+		alice, bob := l.caller(clientAddr), l.caller("192.0.2.8")
+		if got := alice.login("alice"); got != "alice at www11" {
+			t.Errorf("who logs in gets %q", got)
+		}
+		bob.expect("401 X", "somebody else")
+		h.SetSite(l.toWeb("order www2 www1"))
+		alice.expect("alice at www11", "after a reload to another chain")
+		if got := bob.login("bob"); got != "bob at www12" {
+			t.Errorf("the second one to log in gets %q", got)
+		}
+		alice.expect("alice at www11", "after others came")
+		if o := l.last["www1"]; !o.Hop {
+			t.Error("no request came over a hop")
+		}
+		_, _ = alice.c.Close(), bob.c.Close()
+		time.Sleep(time.Second)
+		if s := l.handler["www1"].members.Stats()[0]; s.Open != 0 {
+			t.Errorf("when their clients are gone, %d connections to the web server are open", s.Open)
+		}
+	})
+}
+
+// siteBehind is where the web server behind an agent listens.
+func siteBehind(agent string) string { return strings.Replace(agent, ":80", ":8080", 1) }
+
+// A proxy in front of us may carry several clients over one connection, whether it is trusted or not.
+func TestLoginsOfSeveralClientsOnOneConnection(t *testing.T) {
+	for _, trusted := range [][]netip.Prefix{nil, {netip.MustParsePrefix(clientAddr + "/32")}} {
+		loginsOfSeveral(t, trusted)
+	}
+}
+
+func loginsOfSeveral(t *testing.T, trusted []netip.Prefix) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.withLogins(func(s *Site) { s.Trusted = trusted })
+		proxy := l.caller(clientAddr)
+		for i := range pool.MostTies {
+			from, user := fmt.Sprintf("X-Forwarded-For: 198.51.100.%d", i+1), fmt.Sprintf("user%d", i)
+			if got := proxy.login(user, from); !strings.HasPrefix(got, user+" at ") {
+				t.Fatalf("%s gets %q", user, got)
+			}
+		}
+		proxy.expect("user5 at p6", "the sixth one once more", "X-Forwarded-For: 198.51.100.6")
+		proxy.expect("401 X", "one that has not logged in", "X-Forwarded-For: 198.51.100.200")
+		proxy.expect("401 X", "who was idle longest, when there are too many", "X-Forwarded-For: 198.51.100.1")
+		proxy.expect("user5 at p6", "the sixth one, at last", "X-Forwarded-For: 198.51.100.6")
+	})
+}
+
+// Who only says that he logs in has the connection alone, but does not keep it.
+func TestClaimedLoginsKeepNothing(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.addPhysical("web", "p", "http://127.0.0.1:8080")
+		l.rawMember("127.0.0.1:8080", says(200, "p"))
+		h := l.agent("front", frontAddr, l.toWeb("order p"))
+		for range 10 {
+			l.caller(clientAddr).expect("p", "a claim", "Authorization: Negotiate YII=")
+		}
+		if s := h.members.Stats()[0]; s.Open != 0 {
+			t.Errorf("%d connections are open", s.Open)
+		}
+	})
+}
+
+// IIS says of a login that is complete with the client's first word only that it lasts.
+func TestLoginThatLasts(t *testing.T) {
+	for lasts, conns := range map[string]int{"true": 1, "false": 3} {
+		inLab(t, func(t *testing.T, l *lab) {
+			l.addPhysical("web", "p", "http://127.0.0.1:8080")
+			l.rawMember("127.0.0.1:8080", func(_ int, c net.Conn, r *bufio.Reader) {
+				for {
+					if _, err := http.ReadRequest(r); err != nil {
+						return
+					}
+					_, _ = fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nPersistent-Auth: %s\r\nContent-Length: 0\r\n\r\n", lasts)
+				}
+			})
+			l.agent("front", frontAddr, l.toWeb("order p"))
+			alice := l.caller(clientAddr)
+			for range 3 {
+				alice.expect("", "a request", "Authorization: Negotiate YII=")
+			}
+			if n := l.net.dialled("127.0.0.1:8080"); n != conns {
+				t.Errorf("Persistent-Auth: %s: %d connections, want %d", lasts, n, conns)
+			}
+		})
+	}
+}
+
+// An agent that sends the request back ends the login: it goes on to another member, as that of somebody who is not known there.
+func TestLoginAtAnAgentThatRefuses(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.addNode("front", frontAddr)
+		var down atomic.Bool
+		for name, addr := range map[string]string{"www1": "10.0.0.2:80", "www2": "10.0.0.3:80"} {
+			l.addNode(name, addr, "web")
+			l.rawMember(siteBehind(addr), logsInAt(name))
+		}
+		for name, addr := range map[string]string{"www1": "10.0.0.2:80", "www2": "10.0.0.3:80"} {
+			o := origin("web", siteBehind(addr))
+			if name == "www1" {
+				o.Ready = func() (bool, string) { return !down.Load(), "" }
+			}
+			l.agent(name, addr, &Site{Origins: []*Origin{o}})
+		}
+		l.agent("front", frontAddr, l.toWeb("order www1 www2"))
+		alice := l.caller(clientAddr)
+		if got := alice.login("alice"); got != "alice at www11" {
+			t.Errorf("who logs in gets %q", got)
+		}
+		down.Store(true)
+		alice.expect("401 X", "when the origin is down")
+		if got := alice.login("alice"); got != "alice at www21" {
+			t.Errorf("who logs in again gets %q", got)
+		}
+		down.Store(false)
+		alice.expect("alice at www21", "when it is back")
+	})
+}
+
+// Logins take no places that others need: who was idle longest has to log in again.
+func TestLoginsYield(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.withLogins(func(s *Site) { s.Physicals = map[string]Reach{"web": {Conns: 2}} })
+		alice, bob := l.caller(clientAddr), l.caller("192.0.2.8")
+		alice.login("alice")
+		bob.login("bob")
+		alice.expect("alice at p1", "while there is room")
+		start := time.Now()
+		l.caller("192.0.2.9").expect("401 X", "a third one")
+		if took := time.Since(start); took > 0 {
+			t.Errorf("the third one waited for %v", took)
+		}
+		alice.expect("alice at p1", "who was idle for less long")
+		bob.expect("401 X", "who was idle longest")
+		if got := bob.login("bob"); !strings.HasPrefix(got, "bob at p") {
+			t.Errorf("who logs in again gets %q", got)
+		}
+	})
+}
+
+// Who has yet to answer a challenge can do so, though others wait; but not for ever.
+func TestLoginsYieldNotInTheirMidst(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.withLogins(func(s *Site) { s.Physicals = map[string]Reach{"web": {Conns: 1}} })
+		alice, other := l.caller(clientAddr), l.caller("192.0.2.8")
+		asked := alice.ask("Authorization: NTLM hello")
+		got := make(chan string, 1)
+		start := time.Now()
+		go func() {
+			_, _ = io.WriteString(other.c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
+			got <- l.read(other.c, "GET").Status
+		}()
+		time.Sleep(100 * time.Millisecond)
+		alice.expect("alice at p1", "who answers soon", answering(asked, "alice"))
+		if s := <-got; s != "401 X" || time.Since(start) > 101*time.Millisecond {
+			t.Errorf("who waited for that gets %q after %v", s, time.Since(start))
+		}
+		asked = alice.ask("Authorization: NTLM hello")
+		start = time.Now()
+		other.expect("401 X", "who waits for one that does not answer")
+		if took := time.Since(start); took != 500*time.Millisecond {
+			t.Errorf("that took %v", took)
+		}
+		if s := alice.ask(answering(asked, "alice")); !strings.HasPrefix(s, "401 X p") {
+			t.Errorf("who answers too late gets %q", s)
+		}
+	})
+}
+
+// A login goes on as long as its member takes requests, and the request still leads to that farm.
+func TestLoginFollowsItsMember(t *testing.T) {
 	for _, tc := range []struct {
-		what, want string
-		args       []string
+		what     string
+		farms    []node.FarmInfo
+		standing node.Standing // of p
+		want     string
 	}{
-		{"a page", "alice: GET /a \n", []string{"--ntlm", "-u", "alice:x", url + "/a"}},
-		{"several on one connection", "bob: GET /1 \nbob: GET /2 \nbob: GET /3 \n", []string{"--ntlm", "-u", "bob:x", url + "/[1-3]", "--no-progress-meter"}},
-		{"a body, which comes with the last step", "carol: POST /b hi\n", []string{"--ntlm", "-u", "carol:x", "-d", "hi", url + "/b"}},
-		{"whatever the server offers", "dave: GET /c \n", []string{"--anyauth", "-u", "dave:x", url + "/c"}},
-		{"over HTTP/2, if it may", "erin: GET /d \n", []string{"--ntlm", "-u", "erin:x", "--http2", url + "/d"}},
-		{"without a password", "401", []string{"-o", "/dev/null", "-w", "%{http_code}", url}},
-		{"by Kerberos, of which there is no ticket", "401", []string{"--negotiate", "-u", ":", "-o", "/dev/null", "-w", "%{http_code}", url}},
+		{"all is well", nil, node.Standing{}, "alice at p1"},
+		{"the member drains", nil, node.Standing{Drain: true}, "alice at p1"},
+		{"the member is off", nil, node.Standing{Off: true}, "401 X"},
+		{"the farm is off", []node.FarmInfo{farm("web", node.Standing{Off: true}, "", "")}, node.Standing{}, "503 Service Unavailable"},
 	} {
-		if got := curl(tc.args...); got != tc.want {
-			t.Errorf("%s: %q, want %q", tc.what, got, tc.want)
-		}
+		t.Run(tc.what, func(t *testing.T) {
+			inLab(t, func(t *testing.T, l *lab) {
+				h := l.withLogins()
+				alice := l.caller(clientAddr)
+				alice.login("alice")
+				h.SetSite(l.toWeb("order q p"))
+				l.see("front", tc.farms, map[string]node.Standing{"p": tc.standing})
+				alice.expect(tc.want, tc.what)
+			})
+		})
 	}
 }
 
-// A browser fetches many things at once, over several connections, and logs in on each. One that came over HTTP/2 goes on in HTTP/1.1.
-func TestChromiumLogsInByNTLM(t *testing.T) {
-	hosts.Need(t, "chromium")
-	for _, scheme := range []string{"http", "https"} {
-		t.Run(scheme, func(t *testing.T) {
-			var wrong atomic.Int64
-			page := func(w http.ResponseWriter, r *http.Request) {
-				if w.Header().Get("X-User") != "alice" {
-					wrong.Add(1)
+// What has led to the member once may lead there again: forwards, cookies, complete URLs, no route at all.
+func TestLoginOnAllWays(t *testing.T) {
+	off := node.Standing{Off: true}
+	for _, tc := range []struct {
+		what  string
+		site  func(l *lab, s *Site)
+		farms func() []node.FarmInfo
+		field string
+	}{
+		{"a forward to another farm", func(l *lab, s *Site) {
+			s.Routes = l.routes(Route{Path: "/", Farm: "old", Chain: l.chain("shuffle")})
+		}, func() []node.FarmInfo { return []node.FarmInfo{farm("old", off, "web", "")} }, "A: b"},
+		{"a forward to a complete URL", func(l *lab, s *Site) {
+			s.Routes = l.routes(Route{Path: "/", Farm: "old", Chain: l.chain("shuffle")})
+		}, func() []node.FarmInfo { return []node.FarmInfo{farm("old", off, "http://127.0.0.1:8080/", "")} }, "A: b"},
+		{"a cookie that names the member", func(_ *lab, s *Site) { s.Cookie = testCookie() }, nil, "stick"},
+		{"our own origin, without a route", func(_ *lab, s *Site) {
+			s.Routes, s.Origins = nil, []*Origin{origin("web", "127.0.0.1:8080")}
+		}, nil, "A: b"},
+		{"a PROXY header", func(_ *lab, s *Site) { s.Physicals = map[string]Reach{"web": {ProxyProtocol: 1}} }, nil, "A: b"},
+	} {
+		t.Run(tc.what, func(t *testing.T) {
+			inLab(t, func(t *testing.T, l *lab) {
+				l.withLogins(func(s *Site) { tc.site(l, s) })
+				if tc.what == "a PROXY header" {
+					l.rawMember("127.0.0.1:8080", func(n int, c net.Conn, r *bufio.Reader) {
+						if line, _ := r.ReadString('\n'); !strings.HasPrefix(line, "PROXY TCP4 192.0.2.") {
+							t.Errorf("a connection begins with %q", line)
+						}
+						logsInAt("p")(n, c, r)
+					})
 				}
-				if r.URL.Path == "/in" { // a page whose URL has a password in it must not fetch anything
-					http.Redirect(w, r, scheme+"://"+r.Host+"/", http.StatusFound)
-					return
+				if tc.farms != nil {
+					l.see("front", tc.farms(), nil)
 				}
-				visited(w, r)
+				if tc.field == "stick" {
+					tc.field = carries(wants(Stick, "p"))
+				}
+				alice := l.caller(clientAddr)
+				got := alice.login("alice", tc.field)
+				if !strings.HasPrefix(got, "alice at ") {
+					t.Errorf("who logs in gets %q", got)
+				}
+				alice.expect(got, "the next request", tc.field)
+				if got := l.caller("192.0.2.8").ask(tc.field); got != "401 X" {
+					t.Errorf("somebody else gets %q", got)
+				}
+			})
+		})
+	}
+}
+
+// Where the member has closed the connection meanwhile, the request goes to it anew, and the client logs in again.
+func TestLoginWhoseConnectionWasClosed(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.withLogins(func(s *Site) { s.Routes = l.routes(Route{Path: "/", Farm: "web", Chain: l.chain("order q p")}) })
+		l.rawMember("127.0.0.1:8081", func(n int, c net.Conn, r *bufio.Reader) {
+			go func() { time.Sleep(5 * time.Second); _ = c.Close() }()
+			logsInAt("q")(n, c, r)
+		})
+		alice := l.caller(clientAddr)
+		if got := alice.login("alice"); got != "alice at q1" {
+			t.Errorf("who logs in gets %q", got)
+		}
+		time.Sleep(6 * time.Second)
+		if got := alice.send("POST / HTTP/1.1\nHost: x\nContent-Length: 2\n\nhi"); got != "401 X" {
+			t.Errorf("a POST after that gets %q", got)
+		}
+		if got := alice.login("alice"); got != "alice at q2" {
+			t.Errorf("who logs in again gets %q", got)
+		}
+	})
+}
+
+// A connection of HTTP/2 has its logins, too. What comes at once goes one after the other over the connection of the login.
+func TestLoginOverHTTP2(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.withLogins()
+		client := func() func(fields ...string) string {
+			tr := &http.Transport{Protocols: onlyH2C, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+				return l.net.dial(ctx, netip.MustParseAddr(clientAddr), frontAddr)
+			}}
+			t.Cleanup(tr.CloseIdleConnections)
+			return func(fields ...string) string {
+				req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://x/", nil)
+				for _, f := range fields {
+					req.Header.Set("Authorization", strings.TrimPrefix(f, "Authorization: "))
+				}
+				res, body := fetch(tr, req)
+				if res == nil || res.StatusCode != 200 {
+					return fmt.Sprint(body, " ", last(res.Header["Www-Authenticate"]))
+				}
+				return body
 			}
-			origins := []net.Addr{startNTLM(t, page).Listener.Addr(), startNTLM(t, page).Listener.Addr()}
-			var cfg ServerConfig
-			if scheme == "https" {
-				cert, _ := certtest.New(t)
-				cfg.TLS = &tls.Config{Certificates: []tls.Certificate{cert}}
-			}
-			_, addr := loopbackFront(t, cfg, &Site{}, origins...)
-			if said := visit(t, scheme+"://alice:x@"+addr+"/in"); said != "well" {
-				t.Error(said)
-			}
-			if n := wrong.Load(); n > 0 {
-				t.Errorf("%d requests were somebody else's", n)
-			}
+		}
+		alice, bob := client(), client()
+		var early sync.WaitGroup
+		for range 5 {
+			early.Go(func() {
+				if got := alice(); got != " NTLM" {
+					t.Errorf("without a login: %q", got)
+				}
+			})
+		}
+		early.Wait()
+		l.outcomes()
+		if got := alice(answering(alice("Authorization: NTLM hello"), "alice")); !strings.HasPrefix(got, "alice at p") {
+			t.Errorf("who logs in gets %q", got)
+		}
+		if got := bob(); got != " NTLM" {
+			t.Errorf("somebody else gets %q", got)
+		}
+		var wg sync.WaitGroup
+		for range 20 {
+			wg.Go(func() {
+				if got := alice(); !strings.HasPrefix(got, "alice at p") {
+					t.Errorf("one of many requests at once gets %q", got)
+				}
+			})
+		}
+		wg.Wait()
+		l.outcomes()
+	})
+}
+
+// Whoever logs in over a connection is alone on it, from the first field on that says so, whoever says it.
+func TestLoginKeepsOthersAway(t *testing.T) {
+	for _, tc := range []struct {
+		what            string
+		request, answer string // fields
+		conns           int    // for this request and another client's
+	}{
+		{"the client logs in", "Authorization: NTLM TlRM\r\n", "", 2},
+		{"the client logs in, in a field that goes no further", "Connection: authorization\r\nauthorization: negotiate YII=\r\n", "", 2},
+		{"the server asks for it", "", "WWW-Authenticate: Basic realm=\"a\", NTLM\r\n", 2},
+		{"the server ends it", "", "Www-Authenticate:negotiate oYG1\r\n", 2},
+		{"the login is that of a request", "Authorization: Basic YTpi\r\n", "WWW-Authenticate: Digest realm=\"NTLM\"\r\n", 1},
+	} {
+		t.Run(tc.what, func(t *testing.T) {
+			inLab(t, func(t *testing.T, l *lab) {
+				l.addPhysical("web", "p", "http://127.0.0.1:8080")
+				l.rawMember("127.0.0.1:8080", func(_ int, c net.Conn, r *bufio.Reader) {
+					for {
+						if _, err := http.ReadRequest(r); err != nil {
+							return
+						}
+						_, _ = fmt.Fprintf(c, "HTTP/1.1 401 X\r\n%sContent-Length: 0\r\n\r\n", tc.answer)
+					}
+				})
+				l.agent("front", frontAddr, l.toWeb("order p"))
+				l.send("GET / HTTP/1.1\nHost: x\n" + strings.ReplaceAll(tc.request, "\r", "") + "\n")
+				l.outcomes()
+				l.sendTo(frontAddr, "192.0.2.8", "GET / HTTP/1.1\nHost: x\n\n")
+				l.outcomes()
+				if n := l.net.dialled("127.0.0.1:8080"); n != tc.conns {
+					t.Errorf("two clients had %d connections, want %d", n, tc.conns)
+				}
+			})
 		})
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/proxy/internal/failure"
 )
 
 // Outcome is what became of one request. It and its texts hold until Config.Done returns; see Clone.
@@ -72,4 +73,18 @@ func (o *Outcome) Clone() *Outcome {
 		*s = strings.Clone(*s)
 	}
 	return &c
+}
+
+// StatusClientGone is the status of a request whose client went away before it was answered. It is never sent; nginx
+// introduced it for logs.
+const StatusClientGone = failure.StatusClientGone
+
+// Fault is what was wrong with how a member has written an answer. It holds as long as the Outcome does, but for the texts, which
+// do not change.
+type Fault struct {
+	Member  *node.Member // nil: our own origin, while we are no member
+	Farm    string
+	Kind    string // a word, see h1.Error
+	Text    string // a sentence
+	Refused bool   // it could be read in two ways, so that it was not passed on; else it was mended
 }

@@ -1,0 +1,455 @@
+package proxy
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"backhand/candidacy"
+	"backhand/gossip/node"
+	"backhand/proxy/internal/hop"
+)
+
+func TestWhenEmpty(t *testing.T) {
+	for _, tc := range []struct {
+		what, whenEmpty string
+		serves, up      bool // this host serves the farm; its check says that it is up
+		others          int
+		want            string
+		action          string
+	}{
+		{"default, serving it", "", true, true, 1, "own", "self"},
+		{"default, serving it badly", "", true, false, 1, "503", "503"},
+		{"default, not serving it", "", false, false, 1, "503", "503"},
+		{"self", "self", true, true, 1, "own", "self"},
+		{"self, though its check says no", "self", true, false, 1, "own", "self"},
+		{"self, not serving it", "self", false, false, 1, "503", "503"},
+		{"any", "any", false, false, 1, "p0", "any"},
+		{"any, alone", "any", true, true, 0, "own", "any"},
+		{"any, of nobody", "any", false, false, 0, "503", "none"},
+		{"503, though it serves it", "503", true, true, 1, "503", "503"},
+	} {
+		inLab(t, func(t *testing.T, l *lab) {
+			s := &Site{Routes: l.routes(Route{Farm: "web", Chain: l.chain("none"), WhenEmpty: tc.whenEmpty})}
+			if tc.serves {
+				l.addNode("front", frontAddr, "web")
+				l.serve("127.0.0.1:8080", named("own"))
+				o := origin("web", "127.0.0.1:8080")
+				o.Ready = func() (bool, string) { return tc.up, "" }
+				s.Origins = []*Origin{o}
+			}
+			for i := range tc.others {
+				name := fmt.Sprint("p", i)
+				addr := fmt.Sprintf("127.0.0.1:%d", 8081+i)
+				l.addPhysical("web", name, "http://"+addr)
+				l.serve(addr, named(name))
+			}
+			h := l.agent("front", frontAddr, s)
+			e := h.Explain(Question{Target: "/"})
+			got := l.get("/")
+			if tc.want == "503" && got.StatusCode != 503 || tc.want != "503" && got.body != tc.want {
+				t.Errorf("%s: %d %q, want %s", tc.what, got.StatusCode, got.body, tc.want)
+			}
+			if empty := l.outcome().Empty; empty != tc.action {
+				t.Errorf("%s: the outcome says %q, want %s", tc.what, empty, tc.action)
+			}
+			if e.Action != tc.action {
+				t.Errorf("%s: explained as %q; want %s", tc.what, e.Action, tc.action)
+			}
+		})
+	}
+}
+
+// "any" spreads over those that can be reached.
+func TestAnySpreads(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		for i := range 4 {
+			l.addPhysical("web", fmt.Sprint("p", i), fmt.Sprintf("http://127.0.0.1:%d", 8081+i))
+		}
+		s := &Site{Routes: l.routes(Route{Farm: "web", Chain: l.chain("none"), WhenEmpty: "any"})}
+		h := l.agent("front", frontAddr, s)
+		l.liveOf("web", "p2").ConnectFailed(time.Now())
+		got := map[string]int{}
+		for seed := range uint64(300) {
+			got[h.Explain(Question{Target: "/", Seed: new(seed + 1)}).Chosen.Name]++
+		}
+		if len(got) != 3 || got["p2"] != 0 || min(got["p0"], got["p1"], got["p3"]) < 70 {
+			t.Errorf("of 300 requests went %v, want about 100 to each but p2", got)
+		}
+	})
+}
+
+func TestExplainIsTheChoice(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.addNode("front", frontAddr, "web")
+		l.addNode("drains", "10.0.0.9:80", "web").State = node.Draining
+		for i := range 8 {
+			addr := fmt.Sprintf("127.0.0.1:%d", 8081+i)
+			l.addPhysical("web", fmt.Sprint("p", i), "http://"+addr)
+			l.serve(addr, named(fmt.Sprint("p", i)))
+		}
+		l.liveOf("web", "p0").ConnectFailed(time.Now())
+		s := l.toWeb("order p1 p2 p3 p4 p5 p6", "shuffle", "cookie who")
+		own := origin("web", "127.0.0.1:8080")
+		own.Ready = func() (bool, string) { return false, "HTTP 500" }
+		s.Origins = []*Origin{own}
+		h := l.agent("front", frontAddr, s)
+		seed := uint64(0)
+		h.cfg.Seed = func() uint64 { return seed }
+		seen := map[string]bool{}
+		for seed = range 40 {
+			e := h.Explain(Question{Host: "example.com", Target: "/"})
+			got := l.get("/").body
+			if e.Chosen == nil || e.Chosen.Name != got {
+				t.Fatalf("seed %d: explained %+v, chosen %s", seed, e.Chosen, got)
+			}
+			seen[got] = true
+		}
+		if len(seen) < 4 {
+			t.Errorf("40 seeds chose only %v", seen)
+		}
+		l.nodes[1].Name = "dr\u009b\u202eains\n\xff\u00e9"
+		snap := l.snapshot("front")
+		h.cfg.Snapshot = func() *node.Snapshot { return snap }
+		e := h.Explain(Question{Host: "EXAMPLE.com:80", Target: "/a?b", Header: http.Header{"Cookie": {"x=y; who=p4"}}})
+		names := func(list []Mark) string {
+			s := ""
+			for _, m := range list {
+				s += m.Name + " "
+			}
+			return s
+		}
+		last := e.Steps[2]
+		if e.Chosen.Name != "p4" || names(last.Kept) != "p4 " || len(last.Dropped) != 5 || last.Dropped[0].Note != "I am "+last.Dropped[0].Name {
+			t.Errorf("the last step is %+v, chosen %+v", last, e.Chosen)
+		}
+		if names(e.Candidates) != "p1 p2 p3 p4 p5 p6 p7 p0 " || names(e.PutLast) != "p0 " || e.Host != "example.com" || e.Path != "/a" {
+			t.Errorf("candidates %s, put last %s, host %s, path %s", names(e.Candidates), names(e.PutLast), e.Host, e.Path)
+		}
+		if e.Unfit[1].Name != "dr\ufffd\ufffdains\ufffd\ufffd\u00e9" {
+			t.Errorf("a name that does not print is shown as %q", e.Unfit[1].Name)
+		}
+		if len(e.Unfit) != 2 || e.Unfit[0].Note != "origin down: HTTP 500" || e.Unfit[1].Note != "draining" {
+			t.Errorf("unfit: %+v", e.Unfit)
+		}
+		s.StatusPath, s.Status = "/backhand/", named("status")
+		h.SetSite(s)
+		for target, want := range map[string]int{"/backhand/x": 200, "/backhand": 200, "//backhand/": 200, "/x/../backhand/": 400, "/a/../b": 0, "x": 400, "/a#b": 400} {
+			if e := h.Explain(Question{Target: target}); e.Status != want || (want != 0) != (e.Answer != "") {
+				t.Errorf("%q is explained as %d %q, want %d", target, e.Status, e.Answer, want)
+			}
+		}
+		if n := l.outcomes(); n != 40 {
+			t.Errorf("%d outcomes: explaining is counted as asking", n)
+		}
+	})
+}
+
+func TestExplainWhatNoChainDecides(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.addPhysical("web", "p", "http://127.0.0.1:8081")
+		own := origin("api", "127.0.0.1:8080")
+		h := l.agent("front", frontAddr, &Site{Routes: l.routes(
+			Route{Path: "/go", Farm: "web", Chain: l.chain("redirect www.example")},
+			Route{Path: "/api", Farm: "api", Chain: l.chain()},
+			Route{Path: "/none", Farm: "web", Chain: l.chain("none")},
+		), Origins: []*Origin{own}})
+		for _, tc := range []struct {
+			what, target string
+			want         Explanation
+		}{
+			{"a redirect", "/go/x?y", Explanation{Status: 302, Redirect: "http://www.example/go/x?y", Chosen: &Mark{Name: "p", Address: "127.0.0.1:8081"}}},
+			{"own origin, though we are no member yet", "/api", Explanation{Action: "self", Chosen: &Mark{Name: "own origin", Address: "127.0.0.1:8080", Self: true}}},
+			{"no route", "/else", Explanation{Chosen: &Mark{Name: "own origin", Address: "127.0.0.1:8080", Self: true}}},
+			{"nobody", "/none", Explanation{Status: 503, Action: "503", Answer: `No member of farm "web" is available.`}},
+		} {
+			got := h.Explain(Question{Target: tc.target})
+			got = Explanation{Status: got.Status, Answer: got.Answer, Action: got.Action, Chosen: got.Chosen, Redirect: got.Redirect}
+			if d := cmp.Diff(tc.want, got); d != "" {
+				t.Errorf("%s (-want +got):\n%s", tc.what, d)
+			}
+		}
+	})
+}
+
+func TestChoosingAllocatesNothing(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		for i := range 16 {
+			l.addPhysical("web", fmt.Sprint("p", i), fmt.Sprintf("http://127.0.0.1:%d", 8081+i))
+		}
+		rs := l.routes(Route{Farm: "web", Chain: l.chain("shuffle")})
+		h := l.agent("front", frontAddr, &Site{Routes: rs})
+		snap, st, now := l.snapshot("front"), h.site.Load(), time.Now()
+		sc := h.scratch()
+		sc.ask("GET", "example.com", "/", netip.IPv4Unspecified())
+		d := new(decision)
+		if n := testing.AllocsPerRun(100, func() {
+			if st.choose(d, rs.all[0], snap, now, sc, runQuickly); d.nobody() {
+				t.Error("nobody was chosen")
+			}
+		}); n != 0 {
+			t.Errorf("a decision allocates %v times", n)
+		}
+		h.release(sc)
+	})
+}
+
+const checkFailed = "connect: no answer within 1s"
+
+// When all members are down since their checks get no answer, requests go to them rather than to nobody: the check may be wrong.
+// If it is right, the answer is what it would be without that.
+func TestMembersThatAreDownByACheckAlone(t *testing.T) {
+	down := node.Standing{Down: true, NoAnswer: true, Why: checkFailed}
+	withdrawn := node.Standing{Down: true, Why: "GET /health: 503"}
+	for _, tc := range []struct {
+		what      string
+		p, q      node.Standing
+		listens   bool // q
+		whenEmpty string
+		forward   string
+		status    int
+		body      string
+		empty     string
+	}{
+		{"both, and one of them is well", down, down, true, "", "", 200, "q", "down"},
+		{"both, and that is right", down, down, false, "", "", 503, "", "503"},
+		{"the route says what then", down, down, true, "503", "", 503, "", "503"},
+		{"a forward says it", down, down, true, "", "reserve", 200, "r", "forward"},
+		{"one has answered that it wants nothing", down, withdrawn, true, "", "", 503, "", "503"},
+		{"the other one too", withdrawn, withdrawn, true, "", "", 503, "", "503"},
+	} {
+		inLab(t, func(t *testing.T, l *lab) {
+			l.addPhysical("web", "p", "http://127.0.0.1:8080") // refuses connections
+			l.addPhysical("web", "q", "http://127.0.0.1:8081")
+			l.addPhysical("reserve", "r", "http://127.0.0.1:8082")
+			l.serve("127.0.0.1:8082", named("r"))
+			if tc.listens {
+				l.serve("127.0.0.1:8081", named("q"))
+			}
+			l.agent("front", frontAddr, &Site{Routes: l.routes(Route{Path: "/", Farm: "web", Chain: l.chain(), WhenEmpty: tc.whenEmpty})})
+			l.see("front", []node.FarmInfo{farm("web", node.Standing{}, "", tc.forward)}, map[string]node.Standing{"p": tc.p, "q": tc.q})
+			for range 5 {
+				got, o := l.send(sized("POST", 3)), l.outcome()
+				if got.StatusCode != tc.status || tc.body != "" && got.body != tc.body || o.Empty != tc.empty {
+					t.Errorf("%s: %d %q, empty %q; want %d %q, %q", tc.what, got.StatusCode, got.body, o.Empty, tc.status, tc.body, tc.empty)
+				}
+			}
+		})
+	}
+}
+
+// One that could not be connected to is tried by one request at a time, and has them all as soon as that gets through.
+func TestOneAtATimeWhileAllAreDown(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.addPhysical("web", "p", "http://127.0.0.1:8080")
+		l.agent("front", frontAddr, l.toWeb())
+		l.see("front", nil, map[string]node.Standing{"p": {Down: true, NoAnswer: true, Why: checkFailed}})
+		l.net.dark["127.0.0.1:8080"] = true
+		many := func() (ok int) {
+			var wg sync.WaitGroup
+			var mu sync.Mutex
+			for range 20 {
+				wg.Go(func() {
+					if got := l.get("/"); got.StatusCode == 200 {
+						mu.Lock()
+						ok++
+						mu.Unlock()
+					}
+				})
+			}
+			wg.Wait()
+			return ok
+		}
+		many()
+		before := l.net.dialled("127.0.0.1:8080")
+		many()
+		if n := l.net.dialled("127.0.0.1:8080") - before; n > 2 { // the last resort is waited for a while longer
+			t.Errorf("20 requests at once dialled %d times", n)
+		}
+		l.net.mu.Lock()
+		delete(l.net.dark, "127.0.0.1:8080")
+		l.net.mu.Unlock()
+		l.serve("127.0.0.1:8080", named("p"))
+		if got := l.get("/"); got.StatusCode != 200 {
+			t.Errorf("as soon as it is back: %d %q", got.StatusCode, got.body)
+		}
+		if ok := many(); ok != 20 {
+			t.Errorf("then %d of 20 are answered", ok)
+		}
+	})
+}
+
+// Over two agents, the one whose own origin is down tries it, if the whole farm is. One that does not know that refuses as before.
+func TestLastResortOverAHop(t *testing.T) {
+	for _, tc := range []struct {
+		what, why string
+		another   bool // member of the farm is well, as www1 sees it
+		released  bool // www1 runs an agent that refuses whatever is down
+		status    int
+	}{
+		{"by its check alone", checkFailed, false, false, 200},
+		{"it has answered", "GET /health: 503", false, false, 503},
+		{"another one is there, it seems", checkFailed, true, false, 503},
+		{"an agent that knows nothing of that", checkFailed, false, true, 503},
+	} {
+		inLab(t, func(t *testing.T, l *lab) {
+			l.addNode("front", frontAddr)
+			www1 := l.addNode("www1", "10.0.0.2:80", "web")
+			www1.Services[0].Ready, www1.Services[0].Why = false, tc.why
+			l.serve("127.0.0.1:8080", named("www1"))
+			l.agent("front", frontAddr, l.toWeb())
+			if tc.another {
+				l.addNode("www2", "10.0.0.3:80", "web")
+			}
+			own := origin("web", "127.0.0.1:8080")
+			own.Ready = func() (bool, string) { return false, tc.why }
+			if tc.released {
+				l.rawMember("10.0.0.2:80", func(_ int, c net.Conn, r *bufio.Reader) {
+					for {
+						if _, err := http.ReadRequest(r); err != nil {
+							return
+						}
+						_, _ = io.WriteString(c, "HTTP/1.1 503 X\r\nBackhand-Refused: origin\r\nContent-Length: 0\r\n\r\n")
+					}
+				})
+			} else {
+				l.agent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{own}})
+			}
+
+			if got := l.get("/"); got.StatusCode != tc.status {
+				t.Errorf("%s: %d %q (%v)", tc.what, got.StatusCode, got.body, l.outcome().Err)
+			}
+			if tc.another {
+				if got := l.sendTo("10.0.0.2:80", "10.0.0.1", request("GET", "/", hopFrom("front"))); got.Header.Get(hop.HeaderRefused) != hop.RefusedOrigin {
+					t.Errorf("%s, and it is asked all the same: %d %q", tc.what, got.StatusCode, got.body)
+				}
+			}
+		})
+	}
+}
+
+// A member that fails at once looks idle. That its errors count as requests under way keeps it from drawing all others: at
+// the front (byError), and for nodes in what their agents say as well.
+func TestFastFailuresDrawFewRequests(t *testing.T) {
+	for _, tc := range []struct {
+		what        string
+		nodes       bool
+		chain       []string
+		least, most float64 // part of all requests that fail
+	}{
+		{"physicals, without byError", false, []string{"byTraffic"}, 0.3, 1},
+		{"physicals", false, []string{"byError 5s", "byTraffic"}, 0.001, 0.03},
+		{"nodes, whose agents count the errors", true, []string{"byTraffic"}, 0.001, 0.03},
+		{"nodes, with the default chain", true, candidacy.DefaultChain(), 0.001, 0.03},
+	} {
+		inLab(t, func(t *testing.T, l *lab) {
+			l.reg = candidacy.Builtin()
+			l.addNode("front", frontAddr)
+			names := []string{"good1", "good2", "good3", "bad"}
+			for i, name := range names {
+				if tc.nodes {
+					l.addNode(name, agentAt(i), "web")
+				} else {
+					l.addPhysical("web", name, "http://"+originAt(i))
+				}
+			}
+			for i, name := range names {
+				l.serve(originAt(i), worksOrFails(name != "bad"))
+				if tc.nodes {
+					l.agent(name, agentAt(i), &Site{Origins: []*Origin{origin("web", originAt(i))}})
+				}
+			}
+			l.agent("front", frontAddr, l.toWeb(tc.chain...))
+			asked, failed := l.load(8, 5*time.Second)
+			if part := failed / asked; part < tc.least || part > tc.most {
+				t.Errorf("%s: %v of %v requests fail, want %v to %v of them", tc.what, failed, asked, tc.least, tc.most)
+			}
+		})
+	}
+}
+
+// worksOrFails takes 50 ms, or fails in one.
+func worksOrFails(works bool) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		if works {
+			time.Sleep(50 * time.Millisecond)
+			return
+		}
+		time.Sleep(time.Millisecond)
+		w.WriteHeader(500)
+	}
+}
+
+func agentAt(i int) string  { return fmt.Sprintf("10.0.0.%d:80", 2+i) }
+func originAt(i int) string { return fmt.Sprintf("127.0.0.1:%d", 8080+i) }
+
+// load has clients send requests to the front, one after the other, with little pauses.
+func (l *lab) load(clients int, during time.Duration) (asked, failed float64) {
+	var all, bad atomic.Int64
+	var wg sync.WaitGroup
+	until := time.Now().Add(during)
+	for range clients {
+		wg.Go(func() {
+			for time.Now().Before(until) {
+				all.Add(1)
+				if l.get("/").StatusCode >= 500 {
+					bad.Add(1)
+				}
+				time.Sleep(10 * time.Millisecond)
+			}
+		})
+	}
+	wg.Wait()
+	return float64(all.Load()), float64(bad.Load())
+}
+
+// Who is sent to a member itself is sent to where that can be asked, whatever the client's own scheme and port are; explain says
+// the same.
+func TestRedirectsToMembers(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.reg = candidacy.Builtin()
+		l.addNode("front", frontAddr)
+		l.addNode("www1.example", "10.0.0.2:80", "web")
+		l.addNode("www2.example", "10.0.0.3:443", "web").TLS = true
+		l.addNode("www3.example", "[2001:db8::3]:8443", "web").TLS = true
+		l.addNode("www4.example", "10.0.0.5:443", "web")
+		l.addPhysical("web", "app1.example", "https://app1.intern:8443")
+		l.addPhysical("web", "app2.example", "https://10.0.0.7")
+		l.addPhysical("web", "app3.example", "h2c://[2001:db8::8]")
+		h := l.agent("front", frontAddr, &Site{})
+		for _, tc := range []struct{ member, byIP, byName string }{
+			{"www1", "http://10.0.0.2", "http://www1.example"},
+			{"www2", "https://10.0.0.3", "https://www2.example"},
+			{"www3", "https://[2001:db8::3]:8443", "https://www3.example:8443"},
+			{"www4", "http://10.0.0.5:443", "http://www4.example:443"},
+			{"app1", "https://app1.intern:8443", "https://app1.example:8443"},
+			{"app2", "https://10.0.0.7", "https://app2.example"},
+			{"app3", "http://[2001:db8::8]", "http://app3.example"},
+		} {
+			for step, want := range map[string]string{"HTTPRedirectToIP": tc.byIP, "HTTPRedirectToName": tc.byName} {
+				s := l.toWeb("byHostname "+tc.member, step)
+				s.Trusted = []netip.Prefix{netip.MustParsePrefix(clientAddr + "/32")}
+				h.SetSite(s)
+				for _, proto := range []string{"http", "https"} {
+					fields := http.Header{"X-Forwarded-For": {"192.0.2.77"}, "X-Forwarded-Proto": {proto}}
+					got := l.get("/x?y", "X-Forwarded-For: 192.0.2.77", "X-Forwarded-Proto: "+proto)
+					if to := got.Header.Get("Location"); got.StatusCode != 302 || to != want+"/x?y" {
+						t.Errorf("%s, %s: a client by %s is sent to %q (%d), want %s/x?y", tc.member, step, proto, to, got.StatusCode, want)
+					}
+					if e := h.Explain(Question{Host: "example.com", Target: "/x?y", Header: fields}); e.Redirect != want+"/x?y" {
+						t.Errorf("%s, %s: it is explained as %q, want %s/x?y", tc.member, step, e.Redirect, want)
+					}
+				}
+			}
+		}
+	})
+}

@@ -1,0 +1,156 @@
+package proxy
+
+import (
+	"bufio"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// fullRoom returns a front with room for seven clients and a peer, and seven clients that have sent that.
+func fullRoom(l *lab, sent string) (*Handler, []net.Conn) {
+	l.addPhysical("web", "app", "http://10.0.0.9:80")
+	l.serve("10.0.0.9:80", named("app"))
+	site := l.toWeb()
+	site.ClientHead = time.Hour
+	h := l.agent("front", frontAddr, site)
+	h.SetRoom(Room{Conns: 8})
+	var inside []net.Conn
+	for range 7 {
+		c := l.conn(clientAddr, frontAddr)
+		if inside = append(inside, c); sent != "" {
+			_, _ = io.WriteString(c, sent)
+		}
+		if strings.HasSuffix(sent, "\r\n\r\n") {
+			l.read(c, "GET")
+		}
+	}
+	synctest.Wait()
+	return h, inside
+}
+
+const wholeGET = "GET / HTTP/1.1\r\nHost: a\r\n\r\n"
+
+func TestWhoIsIdleMakesRoom(t *testing.T) {
+	for sent, want := range map[string]time.Duration{wholeGET: roomIdle, "": roomSilent} {
+		inLab(t, func(t *testing.T, l *lab) {
+			fullRoom(l, sent)
+			began := time.Now()
+			if r, took := l.get("/"), time.Since(began); r.StatusCode != 200 || took < want || took > want+2*roomSweep {
+				t.Errorf("behind those who have sent %q: %s after %v, want %v", sent, r.Status, took, want)
+			}
+		})
+	}
+}
+
+func TestClientsTakeTurnsInAFullRoom(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		_, inside := fullRoom(l, wholeGET)
+		next := l.conn(clientAddr, frontAddr)
+		synctest.Wait()
+		_, _ = io.WriteString(inside[0], wholeGET)
+		if r := l.read(inside[0], "GET"); !r.Close {
+			t.Error("a client keeps its connection while another one waits")
+		}
+		inside[0].Close()
+		began := time.Now()
+		_, _ = io.WriteString(next, wholeGET)
+		if r := l.read(next, "GET"); r.Close || time.Since(began) >= roomSweep {
+			t.Errorf("the one that has waited is answered after %v, and told to close: %v", time.Since(began), r.Close)
+		}
+	})
+}
+
+func TestARoomThatNobodyLeavesRefusesAllButPeers(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		h, inside := fullRoom(l, "GET /")
+		for _, want := range []time.Duration{roomPatience, 0} {
+			began := time.Now()
+			if got, _ := io.ReadAll(l.conn(clientAddr, frontAddr)); len(got) > 0 || time.Since(began) != want {
+				t.Errorf("%q after %v, want the end after %v", got, time.Since(began), want)
+			}
+		}
+		if r := l.sendTo(frontAddr, "10.0.0.2", request("GET", "/")); r.StatusCode != 200 {
+			t.Errorf("a peer gets %s", r.Status)
+		}
+		for _, c := range inside {
+			c.Close()
+		}
+		synctest.Wait()
+		if open, waited := h.Crowd(); open != 0 || waited != 2 || l.get("/").StatusCode != 200 {
+			t.Errorf("when all have gone %d are open, and %d have waited", open, waited)
+		}
+	})
+}
+
+func TestHowManyThereIsRoomFor(t *testing.T) {
+	for _, row := range []struct {
+		what           string
+		room           Room
+		requests, want int
+	}{
+		{"with few files each has two", Room{Files: 256}, 0, 104},
+		{"with many, idle ones have one", Room{Files: 20000}, 0, 18590},
+		{"and busy ones two", Room{Files: 20000}, 9359, 9359},
+		{"memory may end first", Room{Files: 20000, Conns: 500}, 0, 500},
+	} {
+		if got := row.room.Most(row.requests); got != row.want {
+			t.Errorf("%s: %d, want %d", row.what, got, row.want)
+		}
+	}
+}
+
+// frontAndMember starts a front with the given site and one member agent for the origin at ownAddr.
+func (l *lab) frontAndMember(front *Site, reach Reach) *Handler {
+	l.addNode("front", frontAddr).Interval = time.Hour
+	l.addNode("member", agentAt(0), "web").Interval = time.Hour
+	own := origin("web", ownAddr)
+	own.Reach = reach
+	l.agent("member", agentAt(0), &Site{Origins: []*Origin{own}})
+	return l.agent("front", frontAddr, front)
+}
+
+func TestOpenStreamsDoNotLockOutPages(t *testing.T) {
+	streams := 1100
+	if os.Getenv("BACKHAND_TEST") == "all" {
+		streams = 10_000
+	}
+	for _, tc := range []struct {
+		limit, streams int
+		want           string
+	}{{0, streams, "page"}, {10, 10, "serve.connections"}} {
+		inLab(t, func(t *testing.T, l *lab) {
+			l.rawMember(ownAddr, func(_ int, c net.Conn, r *bufio.Reader) {
+				req, err := http.ReadRequest(r)
+				if err != nil {
+					return
+				}
+				_, _ = io.WriteString(c, map[string]string{
+					"/":       "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\npage",
+					"/ws":     "HTTP/1.1 101 OK\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n",
+					"/events": "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n",
+				}[req.URL.Path])
+				_, _ = r.ReadByte()
+			})
+			l.frontAndMember(l.toWeb(), Reach{Conns: tc.limit})
+			for i := range tc.streams {
+				c := l.conn(clientAddr, frontAddr)
+				write(t, c, []string{
+					"GET /ws HTTP/1.1\r\nHost: x\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n",
+					"GET /events HTTP/1.1\r\nHost: x\r\n\r\n",
+				}[i%2])
+				if res, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil || res.StatusCode > 200 {
+					t.Fatalf("stream %d: %+v, %v", i, res, err)
+				}
+			}
+			if got := l.get("/"); !strings.Contains(got.body, tc.want) {
+				t.Errorf("connections = %d: %d %q", tc.limit, got.StatusCode, got.body)
+			}
+		})
+	}
+}

@@ -1,0 +1,361 @@
+package proxy
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"backhand/candidacy"
+)
+
+// A client comes back to the member that has served it, as long as that one is there.
+func TestSessionCookie(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.reg = candidacy.Builtin()
+		stop := map[string]func() error{}
+		for name, addr := range map[string]string{"p1": "127.0.0.1:8081", "p2": "127.0.0.1:8082"} {
+			l.addPhysical("web", name, "http://"+addr)
+			stop[name] = l.serve(addr, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				w.Header().Set("Set-Cookie", "own=1")
+				named(name)(w, r)
+			})).Close
+		}
+		l.agent("front", frontAddr, l.toWeb("bySession BACKHAND", "byRandom", "addSession BACKHAND Max-Age=60"))
+
+		first := l.get("/")
+		set := first.Cookies()
+		if len(set) != 2 || set[0].Name != "own" || set[1].Name != "BACKHAND" || set[1].MaxAge != 60 || !set[1].HttpOnly {
+			t.Fatalf("the client is given %v", first.Header["Set-Cookie"])
+		}
+		cookie := "Cookie: own=1; BACKHAND=" + set[1].Value
+		for range 10 {
+			got := l.get("/", cookie)
+			if got.body != first.body {
+				t.Errorf("served by %s, and first by %s", got.body, first.body)
+			}
+			if d := cmp.Diff([]string{"own=1"}, got.Header["Set-Cookie"]); d != "" {
+				t.Errorf("a client that has its cookie is given (-want +got):\n%s", d)
+			}
+		}
+
+		_ = stop[first.body]()
+		moved := l.get("/", cookie)
+		if moved.body == first.body || len(moved.Cookies()) != 2 || moved.Cookies()[1].Value == set[1].Value {
+			t.Errorf("after %s went, %s answers and gives %v", first.body, moved.body, moved.Header["Set-Cookie"])
+		}
+		for range 10 {
+			if got := l.get("/", "Cookie: BACKHAND="+moved.Cookies()[1].Value); got.body != moved.body || len(got.Cookies()) != 1 {
+				t.Errorf("served by %s, and moved to %s; given %v", got.body, moved.body, got.Header["Set-Cookie"])
+			}
+		}
+	})
+}
+
+// What backhand says of its own accord leads nobody anywhere.
+func TestNoSessionCookieWithoutAMember(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.reg = candidacy.Builtin()
+		l.addPhysical("web", "p1", "http://127.0.0.1:8081") // where nobody listens
+		l.agent("front", frontAddr, l.toWeb("addSession"))
+		got := l.get("/")
+		if got.StatusCode < 500 || strings.Join(got.Header["Set-Cookie"], "") != "" {
+			t.Errorf("%d, with the cookies %v", got.StatusCode, got.Header["Set-Cookie"])
+		}
+	})
+}
+
+// given returns the names of the cookies that a response gives, and the last one.
+func given(res *http.Response) (names []string, last *http.Cookie) {
+	for _, c := range res.Cookies() {
+		names, last = append(names, c.Name), c
+	}
+	return names, last
+}
+
+// Over both versions of HTTP, from members with an agent of their own, and beside what the origin itself says.
+func TestSessionCookieOverAHop(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.reg = candidacy.Builtin()
+		l.addNode("front", frontAddr)
+		for name, addr := range map[string]string{"www1": "10.0.0.2:80", "www2": "10.0.0.3:80"} {
+			l.addNode(name, addr, "web")
+			own := strings.Replace(addr, ":80", ":8080", 1)
+			l.serve(own, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				w.Header().Add("Set-Cookie", "a=1; Path=/x")
+				w.Header().Add("Set-Cookie", "b=2")
+				named(name)(w, r)
+			}))
+		}
+		for _, n := range l.nodes[1:] {
+			s := l.toWeb("addSession OTHER") // a hop takes no route
+			s.Origins = []*Origin{origin("web", strings.Replace(n.Addr.String(), ":80", ":8080", 1))}
+			l.agent(n.Name, n.Addr.String(), s)
+		}
+		l.agent("front", frontAddr, l.toWeb("bySession BACKHAND", "byRandom", "addSession"))
+		tr := &http.Transport{Protocols: onlyH2C, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return l.net.dial(ctx, netip.MustParseAddr(clientAddr), frontAddr)
+		}}
+		t.Cleanup(tr.CloseIdleConnections)
+		http2 := func(fields http.Header) (*http.Response, string) {
+			req := newRequest(t, "GET", "/", nil)
+			req.Header = fields
+			return fetch(tr, req)
+		}
+
+		first := l.get("/")
+		names, cookie := given(first.Response)
+		if d := cmp.Diff([]string{"a", "b", "BACKHAND"}, names); d != "" || cookie.Secure {
+			t.Fatalf("the client is given %v", first.Header["Set-Cookie"])
+		}
+		for range 5 {
+			res, body := http2(http.Header{"Cookie": {"BACKHAND=" + cookie.Value}})
+			if names, _ := given(res); body != first.body || !cmp.Equal(names, []string{"a", "b"}) {
+				t.Errorf("over HTTP/2, %s answers and gives %v, want %s and its own", body, res.Header["Set-Cookie"], first.body)
+			}
+		}
+		res, body := http2(http.Header{})
+		names, cookie = given(res)
+		if d := cmp.Diff([]string{"a", "b", "BACKHAND"}, names); d != "" || res.ProtoMajor != 2 {
+			t.Fatalf("over %s, the client is given %v", res.Proto, res.Header["Set-Cookie"])
+		}
+		if got := l.get("/", "Cookie: BACKHAND="+cookie.Value); got.body != body {
+			t.Errorf("%s answers, and over HTTP/2 %s did", got.body, body)
+		}
+	})
+}
+
+// Browsers neither send a Secure cookie over http nor let a response over http replace it. So it is the same cookie for both, unless
+// the file says otherwise.
+func TestSessionCookieCountsByHTTPAndHTTPS(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.reg = candidacy.Builtin()
+		l.addPhysical("web", "p1", "http://127.0.0.1:8081")
+		l.serve("127.0.0.1:8081", named("p1"))
+		for steps, want := range map[string]string{
+			"addSession": "; Path=/; SameSite=Lax; HttpOnly",
+			"addSession BACKHAND Secure SameSite=None": "; Path=/; SameSite=None; Secure; HttpOnly",
+		} {
+			s := l.toWeb(steps)
+			s.Trusted = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
+			l.agent("front", frontAddr, s)
+			for _, proto := range []string{"http", "https"} {
+				got := l.get("/", "X-Forwarded-Proto: "+proto).Header["Set-Cookie"]
+				if len(got) != 1 || !strings.HasSuffix(got[0], want) {
+					t.Errorf("%s gives %q by %s, want one that ends in %q", steps, got, proto, want)
+				}
+			}
+		}
+	})
+}
+
+// A client that is sent to a member itself needs nothing to be led back there; nor is it for us to give it anything then.
+func TestNoSessionCookieWithARedirect(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.reg = candidacy.Builtin()
+		l.addNode("www1", "10.0.0.2:80", "web")
+		h := l.agent("front", frontAddr, l.toWeb("addSession", "HTTPRedirectToIP"))
+		got := l.get("/x")
+		if got.StatusCode != 302 || got.Header.Get("Location") != "http://10.0.0.2/x" || len(got.Header["Set-Cookie"]) != 0 {
+			t.Errorf("%d to %q, with %v", got.StatusCode, got.Header.Get("Location"), got.Header["Set-Cookie"])
+		}
+		if e := h.Explain(Question{Target: "/x"}); e.Redirect == "" || e.Cookie != "" {
+			t.Errorf("explained as %q with the cookie %q", e.Redirect, e.Cookie)
+		}
+	})
+}
+
+// The member that answers is the one that counts, not the one that was chosen first and could not be reached.
+func TestSessionCookieAfterAFailure(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.reg = candidacy.Builtin()
+		l.addPhysical("web", "p1", "http://127.0.0.1:8081") // where nobody listens
+		l.addPhysical("web", "p2", "http://127.0.0.1:8082")
+		l.serve("127.0.0.1:8082", named("p2"))
+		h := l.agent("front", frontAddr, l.toWeb("bySession BACKHAND", "addSession"))
+		first := l.get("/")
+		_, cookie := given(first.Response)
+		if first.body != "p2" || cookie == nil || h.Explain(Question{Target: "/", Header: http.Header{"Cookie": {cookie.Name + "=" + cookie.Value}}}).Chosen.Name != "p2" {
+			t.Errorf("%s answers, and the client is given %v", first.body, first.Header["Set-Cookie"])
+		}
+		if n := h.cfg.Snapshot().Farm("web").Members[0]; !n.Live.Unreachable(time.Now()) {
+			t.Errorf("%s was not even tried", n.Name)
+		}
+	})
+}
+
+// phpLike is an application that has its sessions in files of its own host, and takes any value of its cookie for one, as PHP does
+// by default. /static does not ask for a session.
+type phpLike struct {
+	name, cookie string
+	made         *atomic.Int64 // sessions, by all of its hosts
+}
+
+func (p phpLike) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	session := ""
+	if c, err := r.Cookie(p.cookie); err == nil {
+		session = c.Value
+	}
+	if session == "" && !strings.HasPrefix(r.URL.Path, "/static") {
+		session = fmt.Sprintf("%s-%d", p.name, p.made.Add(1))
+		w.Header().Add("Set-Cookie", p.cookie+"="+session+"; path=/")
+	}
+	fmt.Fprintf(w, "%s %s", p.name, session)
+}
+
+// visitor is a browser, as far as these cookies go: the last of a name counts.
+type visitor struct {
+	l   *lab
+	jar map[string]string
+}
+
+func (v *visitor) keep(res *http.Response) {
+	for _, c := range res.Cookies() {
+		v.jar[c.Name] = c.Value
+	}
+}
+
+func (v *visitor) cookies() string {
+	var all []string
+	for name, value := range v.jar {
+		all = append(all, name+"="+value)
+	}
+	return "Cookie: " + strings.Join(all, "; ")
+}
+
+func (v *visitor) get(path string) (host, session string) {
+	v.l.t.Helper()
+	got := v.l.get(path, v.cookies())
+	v.keep(got.Response)
+	host, session, _ = strings.Cut(got.body, " ")
+	return host, session
+}
+
+// Each visitor has a session of his own, and stays where it is, whatever name the file gives our cookie, and whichever of an
+// application's responses is the first.
+func TestNobodySharesASession(t *testing.T) {
+	for _, row := range []struct{ cookie, chain string }{
+		{"PHPSESSID", "bySession PHPSESSID, byRandom, addSession PHPSESSID"},
+		{"PHPSESSID", "addSession PHPSESSID, bySession PHPSESSID, byRandom"},
+		{"PHPSESSID", "bySession, byRandom, addSession"},
+		{"PHPSESSID", "bySession, byRandom, addSession PHPSESSID"},
+		{"shop", "bySession shop, byRandom, addSession shop"}, // a name that nobody knows
+	} {
+		t.Run(row.chain, func(t *testing.T) {
+			inLab(t, func(t *testing.T, l *lab) {
+				l.reg = candidacy.Builtin()
+				l.addNode("front", frontAddr)
+				made := new(atomic.Int64)
+				for name, addr := range map[string]string{"www1": "10.0.0.2:80", "www2": "10.0.0.3:80", "www3": "10.0.0.4:80"} {
+					l.addNode(name, addr, "web")
+					own := strings.Replace(addr, ":80", ":8080", 1)
+					l.serve(own, phpLike{name, row.cookie, made})
+				}
+				chain := strings.Split(row.chain, ", ")
+				for _, n := range l.nodes[1:] {
+					s := l.toWeb(chain...)
+					s.Origins = []*Origin{origin("web", strings.Replace(n.Addr.String(), ":80", ":8080", 1))}
+					l.agent(n.Name, n.Addr.String(), s)
+				}
+				l.agent("front", frontAddr, l.toWeb(chain...))
+				sessions := map[string]int{}
+				for i := range 12 {
+					v := &visitor{l, map[string]string{}}
+					if i%3 == 1 {
+						v.get("/static")
+						v.get("/static")
+					}
+					host, session := v.get("/login")
+					if i%3 == 2 { // a picture that was asked for before the login was answered
+						first := l.get("/static")
+						v.keep(first.Response)
+						host, _, _ = strings.Cut(first.body, " ")
+					}
+					if other, taken := sessions[session]; taken {
+						t.Fatalf("visitors %d and %d have the session %s", other, i, session)
+					}
+					sessions[session] = i
+					for range 6 {
+						if h, s := v.get("/cart"); h != host || s != session {
+							t.Fatalf("visitor %d is at %s with the session %s, and was at %s with %s; cookies %v", i, h, s, host, session, v.jar)
+						}
+					}
+				}
+			})
+		})
+	}
+}
+
+// Clients have cookies of the agents of before, which gave them the name that PHP has.
+func TestASharedSessionEnds(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.reg = candidacy.Builtin()
+		made := new(atomic.Int64)
+		for name, addr := range map[string]string{"p1": "127.0.0.1:8081", "p2": "127.0.0.1:8082"} {
+			l.addPhysical("web", name, "http://"+addr)
+			l.serve(addr, phpLike{name, "PHPSESSID", made})
+		}
+		l.agent("front", frontAddr, l.toWeb("addSession PHPSESSID", "bySession PHPSESSID", "byRandom"))
+		_, cookie := given(l.get("/static").Response)
+		sessions := map[string]bool{}
+		for range 2 {
+			v := &visitor{l, map[string]string{"PHPSESSID": cookie.Value}}
+			host, session := v.get("/")
+			for range 5 {
+				if h, s := v.get("/"); h != host || s != session {
+					t.Errorf("who was at %s with the session %s is at %s with %s", host, session, h, s)
+				}
+			}
+			sessions[session] = true
+		}
+		if len(sessions) != 2 || sessions[cookie.Value] {
+			t.Errorf("two visitors have the sessions %v", sessions)
+		}
+	})
+}
+
+// What the application could take for its own cookie is taken out, over a hop too, and beside the cookie of an instruction; what
+// stands around it stays as it is.
+func TestMembersDoNotSeeOurCookieUnderTheirName(t *testing.T) {
+	chain, errs := candidacy.Builtin().Parse([]string{"addSession PHPSESSID"})
+	if errs != nil {
+		t.Fatal(errs)
+	}
+	routes, err := NewRoutes([]Route{{Path: "/", Farm: "web", Chain: chain}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	const ours = "PHPSESSID=m439f77c8eef55c57"
+	for _, row := range []struct{ name, value, want, overHop string }{
+		{"alone", ours, "", ""},
+		{"among others", "a=1;  " + ours + "; b=é", "a=1; b=é", "a=1; b=é"},
+		{"beside the application's", "PHPSESSID=x; " + ours, "PHPSESSID=x", "PHPSESSID=x"},
+		{"in quotes", `PHPSESSID="m439f77c8eef55c57"; a=1`, "a=1", "a=1"},
+		{"the application's own", "a=1;PHPSESSID=m439f77c8eef55c5;b", "a=1;PHPSESSID=m439f77c8eef55c5;b", "a=1;PHPSESSID=m439f77c8eef55c5;b"},
+		{"a name that is nobody's", "BACKHAND=m439f77c8eef55c57", "BACKHAND=m439f77c8eef55c57", "BACKHAND=m439f77c8eef55c57"},
+		{"beside an instruction", "athena=x; " + ours + "; a=1", "a=1", "athena=x; a=1"},
+	} {
+		for _, hopped := range []bool{false, true} {
+			x := &exchange{}
+			x.site = newSite(&Site{Routes: routes, Cookie: testCookie()})
+			want := row.want
+			if hopped {
+				x.hop, want = &x.hopSeen, row.overHop
+			}
+			if want != "" {
+				want = "Cookie: " + want + "\r\n"
+			}
+			f := &sectionOf("Cookie: " + row.value).Fields[1] // behind Host
+			if got := string(x.appendCookies(nil, f, &x.at)); got != want {
+				t.Errorf("%s, over a hop: %v: %q becomes %q, want %q", row.name, hopped, row.value, got, want)
+			}
+		}
+	}
+}

@@ -1,0 +1,598 @@
+package proxy
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"regexp"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"backhand/gossip/node"
+	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/hop"
+)
+
+// onTheWay is somebody between a front and an agent, who reads what they say, and changes heads.
+type onTheWay struct {
+	to                string // to whom the requests go on
+	request, response func(head string) string
+}
+
+func (l *lab) between(addr string, w *onTheWay) {
+	l.rawMember(addr, func(_ int, c net.Conn, r *bufio.Reader) {
+		onward, err := l.net.dial(context.Background(), netip.MustParseAddr("10.0.0.1"), w.to)
+		if err != nil {
+			return
+		}
+		defer onward.Close()
+		back := bufio.NewReader(onward)
+		for passOn(onward, r, w.request) == nil && passOn(c, back, w.response) == nil {
+		}
+	})
+}
+
+// passOn reads a message, and writes it with another head. The body is as long as was announced first.
+func passOn(to io.Writer, from *bufio.Reader, edit func(string) string) error {
+	head := ""
+	for !strings.HasSuffix(head, "\r\n\r\n") {
+		line, err := from.ReadString('\n')
+		if err != nil {
+			return err
+		}
+		head += line
+	}
+	length := 0
+	if _, rest, ok := strings.Cut(head, "\r\nContent-Length: "); ok {
+		_, _ = fmt.Sscan(rest, &length)
+	}
+	body := make([]byte, length)
+	if _, err := io.ReadFull(from, body); err != nil {
+		return err
+	}
+	if edit != nil {
+		head = edit(head)
+	}
+	_, err := io.WriteString(to, head+string(body))
+	return err
+}
+
+// replaced changes a part of a head, which must be there.
+func replaced(pattern, by string) func(string) string {
+	re := regexp.MustCompile(pattern)
+	return func(head string) string {
+		if !re.MatchString(head) {
+			return "there is no " + pattern + "\r\n\r\n"
+		}
+		return re.ReplaceAllString(head, by)
+	}
+}
+
+// added adds lines to a head.
+func added(lines string) func(string) string {
+	return func(head string) string { return strings.TrimSuffix(head, "\r\n") + lines + "\r\n\r\n" }
+}
+
+// proofRow is a request to a front, which hands it to www1, and that failing to www2.
+type proofRow struct {
+	what                string
+	front, www1         Proof
+	limit               bool   // www1 gets one
+	down                bool   // its origin is
+	request             string // of the client; "": a GET of /
+	onRequest, onAnswer func(head string) string
+	to                  string // who answers for www1; "": it does
+	want                proofResult
+}
+
+type proofResult struct {
+	status   int
+	body     string // the name of who has answered, or the reason for which an agent did not take the request
+	heard    bool   // the load of www1
+	reason   string // for which www1 did not take the request
+	refusals int
+	unproved int
+}
+
+// What becomes of most requests.
+var (
+	taken      = proofResult{200, "www1", true, "", 0, 0}
+	unheard    = proofResult{200, "www1", false, "", 0, 1}
+	disproved  = proofResult{200, "www2", false, "proof", 1, 0}
+	unbelieved = proofResult{421, "proof", false, "proof", 0, 1} // the refusal is not proved either
+	downUnsaid = proofResult{503, "origin", false, "origin", 0, 1}
+)
+
+func TestProofs(t *testing.T) {
+	signed, other := newKeyed("secret", enforce), newKeyed("another", enforce)
+	willing, silent := newKeyed("secret", permissive), newKeyed("secret", receiveOnly)
+	absolute := "GET http://a.example%s HTTP/1.1\nHost: x\n\n"
+	lies := request("GET", "/", "Backhand-Proof: v1 x", "backhand_proof: y", "Connection: Backhand-Proof")
+	for _, row := range []proofRow{
+		{what: "signed, and right", front: signed, www1: signed, want: taken},
+		{what: "signed with a limit", front: signed, www1: signed, limit: true, want: taken},
+		{what: "an absolute target", front: signed, www1: signed, request: fmt.Sprintf(absolute, "/b?c"), want: taken},
+		{what: "one without a path", front: signed, www1: signed, request: fmt.Sprintf(absolute, "?c"), want: taken},
+		{what: "a query", front: signed, www1: signed, request: request("DELETE", "/a//b%2fc?d=e?f"), want: taken},
+		{what: "what a client calls a proof", front: signed, www1: signed, request: lies, want: taken},
+		{what: "a refusal", front: signed, www1: signed, down: true, want: proofResult{200, "www2", true, "origin", 1, 0}},
+
+		{what: "nobody has keys", want: taken},
+		{what: "the front has none, the agent insists on a proof", www1: signed, want: disproved},
+		{what: "the front does not sign yet, the agent insists", front: silent, www1: signed, want: disproved},
+		{what: "the front does not sign yet, nobody insists", front: silent, www1: willing, want: taken},
+		{what: "the agent does not sign yet, the front insists", front: signed, www1: silent, want: unheard},
+		{what: "the agent does not sign yet, nobody insists", front: willing, www1: silent, want: taken},
+		{what: "the agent has no keys, the front insists", front: signed, want: unheard},
+		{what: "the agent has no keys, the front does not insist", front: willing, want: taken},
+		{what: "a refusal that is not signed, the front insists", front: signed, www1: silent, down: true, want: downUnsaid},
+		{what: "each has a key that the other has not", front: other, www1: signed, want: unbelieved},
+		{
+			what: "signed by another node than was asked", front: signed, to: "10.0.0.3:80",
+			want: proofResult{200, "www2", false, "", 0, 1},
+		},
+	} {
+		row.run(t)
+	}
+}
+
+// Somebody on the way changes what a front says.
+func TestProofsOfRequestsThatAreChanged(t *testing.T) {
+	signed, willing, silent := newKeyed("secret", enforce), newKeyed("secret", permissive), newKeyed("secret", receiveOnly)
+	for _, row := range []proofRow{
+		{what: "the proof is gone", onRequest: replaced(`Backhand-Proof: .*\r\n`, ""), want: disproved},
+		{what: "the proof is empty", onRequest: replaced(`Backhand-Proof: .*\r\n`, "Backhand-Proof:\r\n"), want: disproved},
+		{what: "the proof is forged", onRequest: replaced(`(Backhand-Proof: v1 .{9}).`, "${1}!"), want: disproved},
+		{what: "there are two", onRequest: replaced(`(Backhand-Proof: .*\r\n)`, "${1}${1}"), want: disproved},
+		{what: "it is long", onRequest: replaced(`(Backhand-Proof: .*)\r`, "${1}"+strings.Repeat("=", 99)+"\r"), want: disproved},
+		{what: "it has another name", onRequest: replaced(`Backhand-Proof`, "Backhand_Proof"), want: disproved},
+
+		{what: "a replay on another path", onRequest: replaced(`^GET / `, "GET /admin "), want: unbelieved},
+		{what: "a replay with a query", onRequest: replaced(`^GET / `, "GET /?a "), want: unbelieved},
+		{what: "a replay in absolute form", onRequest: replaced(`^GET / `, "GET http://b.example/ "), want: unbelieved},
+		{what: "a replay with another method", onRequest: replaced(`^GET / `, "DELETE / "), want: unbelieved},
+		{what: "a replay for another farm", onRequest: replaced(` web `, " api "), want: disproved},
+		{what: "a replay for another client", onRequest: replaced(` 192\.0\.2\.7 `, " 192.0.2.8 "), want: disproved},
+		{what: "a replay as https", onRequest: replaced(` http\r`, " https\r"), want: disproved},
+
+		{what: "the limit was changed", limit: true, onRequest: replaced(`Limit: 5`, "Limit: 0.1"), want: disproved},
+		{what: "it was taken away", limit: true, onRequest: replaced(`Backhand-Limit.*\r\n`, ""), want: disproved},
+		{what: "one was added", onRequest: added("Backhand-Limit: 0.1"), want: disproved},
+		{what: "it is there twice", limit: true, onRequest: added("Backhand-Limit: 5"), want: disproved},
+		{
+			what: "a forged proof counts less than none", front: willing, www1: willing,
+			onRequest: replaced(`(Backhand-Proof: v1 .{9}).`, "${1}!"), want: disproved,
+		},
+		{
+			what: "two limits, and nobody insists on a proof", front: silent, www1: willing, limit: true,
+			onRequest: added("Backhand-Limit: 5"), want: disproved,
+		},
+	} {
+		if row.front == nil {
+			row.front, row.www1 = signed, signed
+		}
+		row.run(t)
+	}
+}
+
+// Somebody on the way changes what an agent answers.
+func TestProofsOfAnswersThatAreChanged(t *testing.T) {
+	signed := newKeyed("secret", enforce)
+	status := func(line string) func(string) string { return replaced(`^HTTP/1.1 200 OK\r\n`, line) }
+	for _, row := range []proofRow{
+		{what: "the load was changed", onAnswer: replaced(`n=1 `, "n=0 "), want: unheard},
+		{what: "the load is there twice", onAnswer: replaced(`(Backhand-Load.*\r\n)`, "${1}${1}"), want: unheard},
+		{what: "the proof is gone", onAnswer: replaced(`Backhand-Proof: .*\r\n`, ""), want: unheard},
+		{what: "the proof is forged", onAnswer: replaced(`(Backhand-Proof: v1 .{9}).`, "${1}!"), want: unheard},
+		{what: "there are two", onAnswer: replaced(`(Backhand-Proof: .*\r\n)`, "${1}${1}"), want: unheard},
+		{
+			what: "the load is gone, too", onAnswer: replaced(`Backhand-.*\r\n`, ""),
+			want: proofResult{200, "www1", false, "", 0, 0},
+		},
+		{
+			what: "a response turned into a refusal", onAnswer: status("HTTP/1.1 503 X\r\nBackhand-Refused: busy\r\n"),
+			want: proofResult{503, "www1", false, "", 0, 1},
+		},
+		{
+			what: "a response turned into disbelief", onAnswer: status("HTTP/1.1 421 X\r\nBackhand-Refused: hop\r\n"),
+			want: proofResult{421, "www1", false, "", 0, 1},
+		},
+		{what: "a refusal for another reason", down: true, onAnswer: replaced(`Refused: origin`, "Refused: busy"), want: downUnsaid},
+		{what: "a refusal with another load", down: true, onAnswer: replaced(`n=0 `, "n=9 "), want: downUnsaid},
+	} {
+		row.front, row.www1 = signed, signed
+		row.run(t)
+	}
+}
+
+func (row *proofRow) run(t *testing.T) {
+	t.Helper()
+	inLab(t, func(t *testing.T, l *lab) {
+		l.proofs = map[string]Proof{"www2": newKeyed("secret", permissive)}
+		for name, p := range map[string]Proof{"front": row.front, "www1": row.www1} {
+			if p != nil {
+				l.proofs[name] = p
+			}
+		}
+		front := threeKeyed(l, row.down, &onTheWay{to: row.to, request: row.onRequest, response: row.onAnswer})
+		chain := []string{"order www1 www2"}
+		if row.limit {
+			chain = append(chain, "limit 5 2")
+		}
+		front.SetSite(l.toWeb(chain...))
+		reply, o := l.send(cmp.Or(row.request, request("GET", "/"))), l.outcome()
+		h := l.liveOf("web", "www1").LastHeard()
+		if h.At != 0 && (h.InFlight > 1 || h.Slots != 4) {
+			t.Errorf("%s: heard %+v, which the agent has not said", row.what, h)
+		}
+		got := proofResult{reply.StatusCode, reply.body, h.At != 0, "", o.Refusals, o.Unproved}
+		if www1 := l.last["www1"]; www1 != nil {
+			got.reason = www1.Reason
+		}
+		if len(got.body) > len("www1") { // a sentence of the agent's
+			got.body = got.reason
+		}
+		if got != row.want {
+			t.Errorf("%s: %+v, want %+v (%v)", row.what, got, row.want, o.Err)
+		}
+		for name := range reply.Header {
+			if strings.HasPrefix(strings.ToLower(name), "backhand") {
+				t.Errorf("%s: the client sees %s", row.what, name)
+			}
+		}
+	})
+}
+
+// threeKeyed is a front, an agent www1 behind somebody on the way, and an agent www2. Their origins claim to be agents.
+func threeKeyed(l *lab, down bool, w *onTheWay) (front *Handler) {
+	l.addNode("front", frontAddr)
+	l.addNode("www1", "10.0.0.2:80", "web")
+	l.addNode("www2", "10.0.0.3:80", "web")
+	for name, addr := range map[string]string{"www1": "127.0.0.1:8081", "www2": "127.0.0.1:8082"} {
+		l.serve(addr, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Backhand-Load", "n=77 c=77 mu=77")
+			w.Header().Set("Backhand-Proof", "v1 77")
+			for name := range r.Header {
+				if strings.HasPrefix(strings.ToLower(name), "backhand") {
+					l.t.Errorf("an origin sees %s", name)
+				}
+			}
+			_, _ = io.WriteString(w, name)
+		}))
+	}
+	own := origin("web", "127.0.0.1:8081")
+	own.Ready = func() (bool, string) { return !down, "test" }
+	l.agent("www1", "10.0.0.2:81", &Site{Origins: []*Origin{own}})
+	l.agent("www2", "10.0.0.3:80", &Site{Origins: []*Origin{origin("web", "127.0.0.1:8082")}})
+	if w.to == "" {
+		w.to = "10.0.0.2:81"
+	}
+	l.between("10.0.0.2:80", w)
+	return l.agent("front", frontAddr, &Site{})
+}
+
+// A response proves nothing of another request, and what a front has signed is no response.
+func TestProofsBelongToOneRequest(t *testing.T) {
+	load := regexp.MustCompile(`Backhand-Load: .*\r\nBackhand-Proof: .*\r\n`)
+	proof := regexp.MustCompile(`Backhand-Proof: .*\r\n`)
+	for _, tc := range []struct {
+		what, first, second string
+		reflects            bool // the request's proof comes back with the response
+		heard               bool
+	}{
+		{"the same once more, which only beats tell apart", "GET /a", "GET /a", false, true},
+		{"another path", "GET /a", "GET /b", false, false},
+		{"another method", "GET /a", "DELETE /a", false, false},
+		{"what the front has signed itself", "GET /a", "GET /a", true, false},
+	} {
+		inLab(t, func(t *testing.T, l *lab) {
+			key := newKeyed("secret", enforce)
+			l.proofs = map[string]Proof{"front": key, "www1": key}
+			var seen []string
+			sent := ""
+			front := threeKeyed(l, false, &onTheWay{
+				request: func(head string) string { sent = proof.FindString(head); return head },
+				response: func(head string) string {
+					seen = append(seen, load.FindString(head))
+					if len(seen) == 1 {
+						return head
+					}
+					if tc.reflects {
+						return proof.ReplaceAllLiteralString(head, sent)
+					}
+					return load.ReplaceAllLiteralString(head, seen[0])
+				},
+			})
+			front.SetSite(l.toWeb("order www1"))
+			for _, line := range []string{tc.first, tc.second} {
+				time.Sleep(time.Second)
+				method, target, _ := strings.Cut(line, " ")
+				if got := l.send(request(method, target)); got.StatusCode != 200 || got.body != "www1" {
+					t.Errorf("%s: %d %q", tc.what, got.StatusCode, got.body)
+				}
+			}
+			synctest.Wait()
+			heard := l.liveOf("web", "www1").LastHeard().At == time.Now().UnixNano()
+			if heard != tc.heard || len(seen) != 2 || seen[0] == "" {
+				t.Errorf("%s: heard %v, want %v; %q", tc.what, heard, tc.heard, seen)
+			}
+		})
+	}
+}
+
+// A front of which no beat came for long is believed if it proves that it is there, and not if it does not.
+func TestHopOfASilentFront(t *testing.T) {
+	key := newKeyed("secret", permissive)
+	for _, tc := range []struct {
+		what        string
+		front, www1 Proof
+		status      int
+	}{
+		{"it proves it", key, keyedNow{key}, 200},
+		{"what it proves may be old", key, key, 502},
+		{"by another key", newKeyed("other", permissive), keyedNow{key}, 421}, // which the front cannot read for a refusal
+		{"it signs nothing", newKeyed("secret", receiveOnly), keyedNow{key}, 502},
+		{"nobody has keys", nil, nil, 502},
+	} {
+		inLab(t, func(t *testing.T, l *lab) {
+			l.proofs = map[string]Proof{}
+			if tc.front != nil {
+				l.proofs["front"], l.proofs["www1"] = tc.front, tc.www1
+			}
+			twoAgents(l)
+			time.Sleep(2 * time.Minute)
+			if got := l.get("/"); got.StatusCode != tc.status {
+				t.Errorf("%s: %d %q", tc.what, got.StatusCode, got.body)
+			}
+		})
+	}
+}
+
+// An agent signs what it answers in HTTP/2 as well, and does so for nobody who does not hand requests on.
+func TestProofOverHTTP2(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		key := newKeyed("secret", enforce)
+		l.proofs = map[string]Proof{"www1": key}
+		twoAgents(l)
+		hopLine := strings.TrimPrefix(hopFrom("front"), hop.HeaderHop+": ")
+		said := Claim{Sender: idOf("front"), Method: []byte("GET"), Target: []byte("/a?b"), Hop: []byte(hopLine)}
+		for _, tc := range []struct {
+			what, from, hop, proof string
+			status                 int
+			answer                 *Claim // that is proved
+		}{
+			{"a front", "10.0.0.1", hopLine, key.proofOf(said), 200, &Claim{Load: []byte("n=1 c=4 mu=0")}},
+			{"a front that proves nothing", "10.0.0.1", hopLine, "v1 x", 421, &Claim{Refused: []byte("hop")}},
+			{"somebody at another address", clientAddr, hopLine, key.proofOf(said), 421, &Claim{Refused: []byte("hop")}},
+			{"a client", clientAddr, "", "v1 x", 200, nil},
+		} {
+			tr := &http.Transport{Protocols: onlyH2C, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+				return l.net.dial(ctx, netip.MustParseAddr(tc.from), "10.0.0.2:80")
+			}}
+			req := newRequest(t, "GET", "/a?b", nil)
+			if req.Header.Set(hop.HeaderProof, tc.proof); tc.hop != "" {
+				req.Header.Set(hop.HeaderHop, tc.hop)
+			}
+			res, body := fetch(tr, req)
+			tr.CloseIdleConnections()
+			want := ""
+			if c := tc.answer; c != nil {
+				c.Response, c.Sender, c.Method, c.Target = true, idOf("www1"), said.Method, said.Target
+				want = key.proofOf(*c)
+			}
+			if got := strings.Join(res.Header[hop.HeaderProof], "|"); got != want || res.StatusCode != tc.status {
+				t.Errorf("%s: %d %q with proof %q; want %d, %q", tc.what, res.StatusCode, body, got, tc.status, want)
+			}
+		}
+	})
+}
+
+// One that goes on saying what it does not prove is worth a warning.
+func TestWarningOfWhatIsNotProved(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.proofs = map[string]Proof{"front": newKeyed("secret", enforce)}
+		front, _ := twoAgents(l)
+		var log bytes.Buffer
+		front.cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
+		for _, step := range []struct {
+			after    time.Duration
+			warnings int // so far
+		}{{0, 0}, {1900 * time.Millisecond, 0}, {200 * time.Millisecond, 1}, {59 * time.Second, 1}, {2 * time.Second, 2}} {
+			time.Sleep(step.after)
+			l.get("/")
+			if n := strings.Count(log.String(), "node=www1 address=10.0.0.2:80 err=\"missing signature\""); n != step.warnings {
+				t.Errorf("%d warnings, want %d:\n%s", n, step.warnings, log.String())
+			}
+		}
+	})
+}
+
+// A node that has just started knows nobody yet; one that goes on disbelieving us is worth a warning.
+func TestWarningOfDisbelief(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.addNode("front", frontAddr)
+		l.addNode("young", "10.0.0.2:80", "web") // beats every second
+		l.addNode("ok", "10.0.0.3:80", "web")
+		believes := false
+		l.serve("10.0.0.2:80", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			if !believes {
+				w.Header().Set("Backhand-Refused", "hop")
+				w.WriteHeader(421)
+			}
+		}))
+		l.serve("10.0.0.3:80", named("ok"))
+		h := l.agent("front", frontAddr, l.toWeb("order young ok"))
+		var log bytes.Buffer
+		h.cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
+		for _, step := range []struct {
+			what     string
+			after    time.Duration
+			believes bool
+			warnings int // so far
+		}{
+			{"the first time", 0, false, 0},
+			{"again at once", 0, false, 0},
+			{"within two of its intervals", 2*time.Second - time.Millisecond, false, 0},
+			{"then it believes us", time.Second, true, 0},
+			{"it was started again", time.Hour, false, 0},
+			{"and a little later", time.Second, false, 0},
+			{"after more than two of its intervals", 2 * time.Second, false, 1},
+			{"not once more within a minute", 59 * time.Second, false, 1},
+			{"but after that", time.Second, false, 2},
+		} {
+			time.Sleep(step.after)
+			believes = step.believes
+			l.get("/")
+			if n := strings.Count(log.String(), "does not trust"); n != step.warnings {
+				t.Errorf("%s: %d warnings, want %d", step.what, n, step.warnings)
+			}
+		}
+		if !strings.Contains(log.String(), "node=young address=10.0.0.2:80") {
+			t.Errorf("the log names nobody:\n%s", log.String())
+		}
+	})
+}
+
+// fuzzed makes exchanges of an agent with keys, which has asked www1.
+type fuzzed struct {
+	key   *keyed
+	h     *Handler
+	asked *node.Member
+}
+
+func newFuzzed() *fuzzed {
+	n := &node.Node{
+		ID: idOf("www1"), Name: "www1", Addr: netip.MustParseAddrPort("10.0.0.2:80"), Interval: time.Second,
+		Services: []node.Service{{Farm: "web", Ready: true}},
+	}
+	snap := node.NewSnapshot(node.Parts{Self: idOf("front"), Nodes: []*node.Node{n}, Live: node.NewLiveSet()})
+	key := newKeyed("secret", enforce)
+	h := New(Config{Self: idOf("front"), Snapshot: func() *node.Snapshot { return snap }, Proof: key}, &Site{})
+	return &fuzzed{key, h, snap.Farm("web").Members[0]}
+}
+
+// request is an exchange of the request that begins with this head; nil if it is none.
+func (z *fuzzed) request(head string) *exchange {
+	x := &exchange{perRequest: perRequest{h: z.h}}
+	if _, err := h1.ParseRequest([]byte(head), nil, &x.req); err != nil {
+		return nil
+	}
+	return x
+}
+
+// linesOf returns the values of all lines of a field.
+func linesOf(s *h1.Section, id h1.ID) (values [][]byte) {
+	for i := range s.Fields {
+		if s.Fields[i].ID == id {
+			values = append(values, s.Fields[i].Value)
+		}
+	}
+	return values
+}
+
+// one returns the value of a field that is there at most once.
+func one(values [][]byte) []byte {
+	if len(values) == 0 {
+		return nil
+	}
+	return values[0]
+}
+
+// Whatever comes in, a hop counts only with the one proof that belongs to it, to its limit and to the request.
+func FuzzHopProof(f *testing.F) {
+	z := newFuzzed()
+	said := string(hop.Info{Sender: idOf("www1"), Farm: "web", Client: netip.MustParseAddr(clientAddr), Proto: "http"}.Append(nil))
+	f.Add("/", "Backhand-Hop: "+said+"\r\n", true)
+	f.Add("/a?b", "Backhand-Hop: "+said+"\r\nBackhand-Limit: 5\r\n", true)
+	f.Add("http://x/", "backhand-hop:"+said+" \r\nBackhand-Limit: 5\r\nBackhand-Limit: 5\r\n", true)
+	f.Add("/", "Backhand-Hop: "+said+"\r\nBackhand-Proof:\r\n", false)
+	f.Add("/", "Backhand-Hop: "+said+"\r\nBackhand-Proof: v1 x\r\n", true)
+	f.Add("/", "Backhand-Hop: "+said+"\r\nBackhand-Hop: "+said+"\r\n", true)
+	f.Add("/b", "Backhand-Hop: "+said+"\r\nBackhand-Proof: "+z.key.proofOf(Claim{
+		Sender: idOf("www1"), Method: []byte("GET"), Target: []byte("/"), Hop: []byte(said),
+	})+"\r\n", false)
+	f.Fuzz(func(t *testing.T, target, fields string, sign bool) {
+		head := "GET " + target + " HTTP/1.1\r\nHost: x\r\n" + fields
+		x := z.request(head + "\r\n")
+		if x == nil {
+			return
+		}
+		hops := linesOf(&x.req.Section, h1.BackhandHop)
+		if len(hops) != 1 {
+			return
+		}
+		seen, err := hop.ParseInfo(string(hops[0]))
+		if err != nil {
+			return
+		}
+		limits := linesOf(&x.req.Section, h1.BackhandLimit)
+		want := z.key.proofOf(Claim{
+			Sender: seen.Sender, Method: []byte("GET"), Target: x.req.Target, Hop: hops[0], Limit: one(limits),
+		})
+		if sign {
+			if x = z.request(head + "Backhand-Proof: " + want + "\r\n\r\n"); x == nil {
+				return // there may be as many fields as it can have
+			}
+		}
+		x.hopSeen = seen
+		proofs := linesOf(&x.req.Section, h1.BackhandProof)
+		holds := len(proofs) == 1 && string(proofs[0]) == want && len(limits) < 2
+		if err := x.checkHop(); (err == nil) != holds {
+			t.Errorf("%q: %v, want it to be believed: %v", head, err, holds)
+		}
+	})
+}
+
+// Whatever an agent answers, its load and its refusal count only with the one proof that belongs to both and to the request.
+func FuzzSaidProof(f *testing.F) {
+	z := newFuzzed()
+	f.Add(200, "Backhand-Load: n=1 c=4 mu=0\r\n", true)
+	f.Add(503, "Backhand-Load: n=1 c=4 mu=0\r\nBackhand-Refused: busy\r\n", true)
+	f.Add(503, "Backhand-Refused: busy\r\nBackhand-Refused: origin\r\n", true)
+	f.Add(421, "Backhand-Refused: hop\r\n", true)
+	f.Add(421, "Backhand-Refused: hop\r\nBackhand-Proof: v1 x\r\n", true)
+	f.Add(200, "Backhand-Proof: v1 x\r\n", false)
+	f.Add(200, "Backhand-Load: n=1 c=4 mu=0\r\nBackhand-Proof:\r\n", false)
+	f.Add(200, "X: 1\r\n", false)
+	f.Fuzz(func(t *testing.T, status int, fields string, sign bool) {
+		x := z.request("GET /a?b HTTP/1.1\r\nHost: x\r\n\r\n")
+		at := &x.at
+		x.res = new(h1.Response)
+		at.x, at.toAgent, at.member = x, true, z.asked
+		head := string(h1.AppendStatusLine(nil, min(max(status, 100), 599), nil)) + fields
+		if _, err := h1.ParseResponse([]byte(head+"\r\n"), nil, h1.MethodGet, x.res); err != nil {
+			return
+		}
+		loads, refusals := linesOf(&x.res.Section, h1.BackhandLoad), linesOf(&x.res.Section, h1.BackhandRefused)
+		want := z.key.proofOf(Claim{
+			Response: true, Sender: z.asked.Node.ID, Method: []byte("GET"), Target: []byte("/a?b"),
+			Load: one(loads), Refused: one(refusals),
+		})
+		if sign {
+			x.res.Reset()
+			all := head + "Backhand-Proof: " + want + "\r\n\r\n"
+			if _, err := h1.ParseResponse([]byte(all), nil, h1.MethodGet, x.res); err != nil {
+				return
+			}
+		}
+		proofs := linesOf(&x.res.Section, h1.BackhandProof)
+		says := len(loads)+len(refusals) > 0
+		holds := len(proofs) == 1 && string(proofs[0]) == want && len(loads) < 2 && len(refusals) < 2
+		if at.checkSaid(); at.believed != (holds || !says) || (x.out.Unproved == 1) != (says && !holds) {
+			t.Errorf("%q is believed: %v, and counted %d times; want %v", head, at.believed, x.out.Unproved, holds)
+		}
+		if _, heard := at.heardLoad(); !holds && (heard || at.refusal() != failure.None) {
+			t.Errorf("%q counts, though it is not proved", head)
+		}
+	})
+}

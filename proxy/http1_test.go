@@ -1,0 +1,73 @@
+package proxy
+
+import (
+	"io"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+
+	"backhand/proxy/h1"
+	"backhand/proxy/internal/socket"
+)
+
+// A client that waits is read from into little memory, and one that sends a body, or whose connection is a tunnel, into more.
+func TestABodyIsReadInLargerPartsThanAHead(t *testing.T) {
+	near, far := net.Pipe()
+	defer far.Close()
+	c := &conn{t: &tracked{}, s: &Server{}}
+	c.Begin(near)
+	defer near.Close()
+	x := &exchange{}
+	x.site, x.body.none = &site{}, true // nobody wants the body
+	f := &x.h1
+	f.begin(c, x)
+	head := "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n"
+	sizes := []int{}
+	for _, s := range []string{head, "3\r\nabc\r\n0\r\n\r\n"} {
+		go func() { _, _ = io.WriteString(far, s) }()
+		if err := c.Fill(); err != nil {
+			t.Fatal(err)
+		}
+		if sizes = append(sizes, cap(c.Data())); s == head {
+			n, err := h1.ParseRequest(c.Data(), nil, &x.req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			f.takeHead(n)
+		}
+	}
+	f.end()
+	if !slices.Equal(sizes, []int{2 << 10, socket.Ordinary}) || c.Least != 0 {
+		t.Errorf("the buffers are of %d bytes, and the next of %d at least", sizes, c.Least)
+	}
+}
+
+// What is refused by its head is told of once, with as much of its first line as was one.
+func TestOutcomesOfWhatIsNoRequest(t *testing.T) {
+	for _, tc := range []struct {
+		what, sent             string
+		status                 int
+		reason, method, target string
+	}{
+		{"a bad field", "GET /a?b HTTP/1.1\nHost: x\nBad Name: 1\n\n", 400, "field_name", "GET", "/a?b"},
+		{"no Host", "PUT /a HTTP/1.1\n\n", 400, "host_missing", "PUT", "/a"},
+		{"too many fields", "GET /a HTTP/1.1\nHost: x\n" + strings.Repeat("X: y\n", 200) + "\n", 431, "field_count", "GET", "/a"},
+		{"a bad method", "G@T /a HTTP/1.1\nHost: x\n\n", 400, "method", "", ""},
+		{"no line at all", "\x16\x03\x01\n\n", 400, "method", "", ""},
+	} {
+		inLab(t, func(t *testing.T, l *lab) {
+			l.agent("front", frontAddr, l.toWeb())
+			c := l.conn(clientAddr, frontAddr)
+			go func() { _, _ = c.Write([]byte(strings.ReplaceAll(tc.sent, "\n", "\r\n"))) }()
+			got := l.read(c, "GET")
+			o := l.outcome()
+			if got.StatusCode != tc.status || o.Status != tc.status || o.Reason != tc.reason {
+				t.Errorf("%s: %d; outcome %d, %q; want %d, %q", tc.what, got.StatusCode, o.Status, o.Reason, tc.status, tc.reason)
+			}
+			if o.Method != tc.method || o.Target != tc.target || l.outcomes() != 1 {
+				t.Errorf("%s: %q %q in %d outcomes, want %q %q in one", tc.what, o.Method, o.Target, l.outcomes(), tc.method, tc.target)
+			}
+		})
+	}
+}

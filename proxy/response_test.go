@@ -1,0 +1,167 @@
+package proxy
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"net/textproto"
+	"runtime"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"weak"
+
+	"github.com/google/go-cmp/cmp"
+
+	"backhand/gossip/node"
+)
+
+// What a web server says reaches clients of HTTP/1.1 and HTTP/2 alike, over one agent and over two: every field of the answer, its
+// length if it has said one, interim answers, and trailers. Date and Via are ours to add.
+func TestAnswersReachClientsWhole(t *testing.T) {
+	for _, tc := range []struct {
+		what, method string
+		answer       []string // lines of the head, and the body
+		want         string   // as summary has it
+	}{
+		{"an ordinary page", "GET", []string{
+			"HTTP/1.1 200 OK", "Server: x", "Link: </a>", "Link: </b>", "Set-Cookie: a=1", "Set-Cookie: b=2", "X-Empty:", "Age: 3", "ETag: \"1\"",
+			"Vary: A", "vary: B", "Alt-Svc: clear", "Content-Type: text/html", "Content-Length: 2", "", "hi",
+		}, `200 length 2 "hi" map[Age:[3] Alt-Svc:[clear] Content-Length:[2] Content-Type:[text/html] Etag:["1"] Link:[</a> </b>] Server:[x] Set-Cookie:[a=1 b=2] Vary:[A B] X-Empty:[]]`},
+		{"a page without a type", "GET", []string{"HTTP/1.1 200 OK", "Content-Length: 6", "", "<html>"}, `200 length 6 "<html>" map[Content-Length:[6]]`},
+		{"trailers, announced and not", "GET", []string{
+			"HTTP/1.1 200 OK", "Trailer: X-Sum", "Transfer-Encoding: chunked", "", "2", "hi", "0", "X-Sum: 5", "Server-Timing: a;dur=1", "Server-Timing: b;dur=2", "", "",
+		}, `200 length -1 "hi" map[] trailers map[Server-Timing:[a;dur=1 b;dur=2] X-Sum:[5]]`},
+		{
+			"trailers behind nothing", "GET",
+			[]string{"HTTP/1.1 200 OK", "Transfer-Encoding: chunked", "", "0", "X-Sum: 0", "", ""},
+			`200 length -1 "" map[] trailers map[X-Sum:[0]]`,
+		},
+		{
+			"the answer to HEAD", "HEAD",
+			[]string{"HTTP/1.1 200 OK", "Content-Type: a/b", "Content-Length: 15", "", ""},
+			`200 length 15 "" map[Content-Length:[15] Content-Type:[a/b]]`,
+		},
+		{"nothing", "DELETE", []string{"HTTP/1.1 204 No Content", "X-A: 1", "", ""}, `204 length 0 "" map[X-A:[1]]`},
+		{
+			"a page that has not changed", "HEAD",
+			[]string{"HTTP/1.1 304 Not Modified", "ETag: \"a\"", "Content-Length: 15", "", ""},
+			`304 length 15 "" map[Content-Length:[15] Etag:["a"]]`,
+		},
+		{"interim answers", "GET", []string{
+			"HTTP/1.1 103 Early Hints", "Link: </a>", "Link: </b>", "", "HTTP/1.1 102 Processing", "", "HTTP/1.1 200 OK", "Content-Length: 0", "", "",
+		}, `103 map[Link:[</a> </b>]] 102 map[] 200 length 0 "" map[Content-Length:[0]]`},
+	} {
+		t.Run(tc.what, func(t *testing.T) {
+			for _, agents := range []int{1, 2} {
+				for name, protocols := range map[string]*http.Protocols{"HTTP/1.1": onlyHTTP1, "HTTP/2": onlyH2C} {
+					t.Run(fmt.Sprint(name, " over ", agents), func(t *testing.T) {
+						inLab(t, func(t *testing.T, l *lab) {
+							l.rawMember(ownAddr, func(_ int, c net.Conn, r *bufio.Reader) {
+								if _, err := http.ReadRequest(r); err == nil {
+									_, _ = io.WriteString(c, strings.Join(tc.answer, "\r\n"))
+								}
+								_, _ = r.ReadByte()
+							})
+							l.chainOf(agents)
+							tr := l.h2()
+							tr.Protocols = protocols
+							if got := summary(t, tr, newRequest(t, tc.method, "/", nil)); got != tc.want {
+								t.Error(cmp.Diff(tc.want, got))
+							}
+							synctest.Wait()
+						})
+					})
+				}
+			}
+		})
+	}
+}
+
+// chainOf puts so many agents, one or two, before the server at ownAddr.
+func (l *lab) chainOf(agents int) {
+	site := &Site{Origins: []*Origin{origin("web", ownAddr)}}
+	if agents == 2 {
+		l.addNode("front", frontAddr)
+		l.addNode("www1", "10.0.0.2:80", "web")
+		l.agent("www1", "10.0.0.2:80", site)
+		site = l.toWeb("order www1")
+	}
+	l.agent("front", frontAddr, site)
+}
+
+// summary is all that a client gets for a request, but Date and Via, which must be there.
+func summary(t *testing.T, tr *http.Transport, req *http.Request) string {
+	var b strings.Builder
+	req = req.WithContext(httptrace.WithClientTrace(req.Context(), &httptrace.ClientTrace{
+		Got1xxResponse: func(code int, h textproto.MIMEHeader) error {
+			fmt.Fprint(&b, code, " ", h, " ")
+			return nil
+		},
+	}))
+	res, body := fetch(tr, req)
+	if len(res.Header["Date"]) != 1 || len(res.Header["Via"]) == 0 {
+		t.Errorf("Date %q, Via %q", res.Header["Date"], res.Header["Via"])
+	}
+	delete(res.Header, "Date")
+	delete(res.Header, "Via")
+	fmt.Fprintf(&b, "%d length %d %q %v", res.StatusCode, res.ContentLength, body, res.Header)
+	if len(res.Trailer) > 0 {
+		fmt.Fprint(&b, " trailers ", res.Trailer)
+	}
+	return b.String()
+}
+
+// A response may take hours, and a snapshot of a large cluster is large: a request that was decided lets go of it.
+func TestALongResponseHoldsNoSnapshot(t *testing.T) {
+	for _, row := range []struct {
+		name    string
+		status  int
+		retryOn []int
+	}{
+		{"of the member that was chosen", 200, nil},
+		{"upon which another one was sought in vain", 503, []int{503}},
+	} {
+		t.Run(row.name, func(t *testing.T) {
+			inLab(t, func(t *testing.T, l *lab) {
+				goOn := make(chan struct{})
+				l.serve("127.0.0.1:8081", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+					w.WriteHeader(row.status)
+					w.Write([]byte("first"))
+					_ = http.NewResponseController(w).Flush()
+					<-goOn
+				}))
+				l.addPhysical("web", "p", "http://127.0.0.1:8081")
+				l.addPhysical("web", "q", "http://127.0.0.1:8082")
+				h := l.agent("front", frontAddr, &Site{Routes: l.routes(Route{
+					Path: "/", Farm: "web", Chain: l.chain("order p"), RetryOn: row.retryOn,
+				})})
+				farm, other := weak.Make(h.cfg.Snapshot().Farm("web")), weak.Make(member(h, "q"))
+				c := l.conn(clientAddr, frontAddr)
+				if _, err := c.Write([]byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n")); err != nil {
+					t.Fatal(err)
+				}
+				synctest.Wait()
+				l.see("front", nil, nil) // another one
+				runtime.GC()
+				runtime.GC() // what was pooled goes with the second
+				if farm.Value() != nil || other.Value() != nil {
+					t.Error("the farm, or a member that was not chosen, is held while the response comes")
+				}
+				close(goOn)
+			})
+		})
+	}
+}
+
+func member(h *Handler, name string) *node.Physical {
+	for _, m := range h.cfg.Snapshot().Farm("web").Members {
+		if m.Name == name {
+			return m.Physical
+		}
+	}
+	return nil
+}

@@ -1,0 +1,135 @@
+package proxy
+
+import (
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+// All fields of all responses of the route are mapped, and of any other only where the member was asked.
+func TestMappingBack(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.addNode("front", frontAddr)
+		l.addNode("www1", "10.0.0.2:80", "web")
+		l.addPhysical("web", "app1", "http://127.0.0.1:8081")
+		answer := http.Header{
+			"Location":         {"http://127.0.0.1:8081/app/x"},
+			"Content-Location": {"/app/x.html"},
+			"Refresh":          {"5; url=http://web/app/y"},
+			"Set-Cookie":       {"a=b; Domain=127.0.0.1; Path=/app", "c=d; Path=/app/e; Domain=example.com"},
+			"Link":             {"</app/z>; rel=next"},
+		}
+		redirect := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			for name, values := range answer {
+				w.Header()[name] = slices.Clone(values)
+			}
+			w.WriteHeader(303)
+		})
+		l.serve("127.0.0.1:8081", redirect)
+		l.serve("127.0.0.1:8080", redirect)
+		l.agent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{origin("web", "127.0.0.1:8080")}})
+		h := l.agent("front", frontAddr, &Site{})
+		mapped := http.Header{
+			"Location":         {"http://example.com/public/x"},
+			"Content-Location": {"/public/x.html"},
+			"Refresh":          {"5; url=http://example.com/public/y"},
+			"Set-Cookie":       {"a=b; Path=/public", "c=d; Path=/public/e; Domain=example.com"},
+			"Link":             {"</app/z>; rel=next"},
+		}
+		for _, name := range []string{"app1", "www1"} {
+			plain := answer.Clone()
+			if name == "app1" { // the server behind www1 was asked at another port
+				plain.Set("Location", "http://example.com/app/x")
+			}
+			h.SetSite(&Site{Routes: l.routes(
+				Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain("order " + name)},
+				Route{Path: "/plain", Farm: "web", Chain: l.chain("order " + name)},
+			)})
+			for target, want := range map[string]http.Header{"/public/x": mapped, "/plain": plain} {
+				got := l.get(target)
+				for field := range want {
+					if d := cmp.Diff(want[field], got.Header[field]); d != "" {
+						t.Errorf("%s of %s: %s (-want +got):\n%s", target, name, field, d)
+					}
+				}
+			}
+		}
+	})
+}
+
+// What a trusted proxy says is the client's host, and scheme.
+func TestMappingBackBehindAProxy(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.addNode("front", frontAddr)
+		l.addPhysical("web", "app1", "http://127.0.0.1:8081")
+		l.serve("127.0.0.1:8081", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Location", "http://web/app/x")
+		}))
+		s := &Site{Routes: l.routes(Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain()})}
+		s.Trusted = []netip.Prefix{netip.MustParsePrefix(clientAddr + "/32")}
+		l.agent("front", frontAddr, s)
+		for host, want := range map[string]string{
+			"shop.example:8443": "https://shop.example:8443/public/x",
+			"evil.example/a?b=": "https://example.com/public/x", // no host: that of the request
+		} {
+			got := l.get("/public/", "X-Forwarded-For: 192.0.2.77", "X-Forwarded-Proto: https", "X-Forwarded-Host: "+host)
+			if to := got.Header.Get("Location"); to != want {
+				t.Errorf("X-Forwarded-Host %s: the client is sent to %q, want %q", host, to, want)
+			}
+		}
+	})
+}
+
+// Of two agents the one in front of the server knows both ends; without a route, and with one that rewrites, it is the same.
+func TestRedirectsLeadBack(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.addNode("front", frontAddr, "own")
+		l.addNode("www1", "10.0.0.2:80", "web")
+		l.addPhysical("web", "app1", "http://127.0.0.1:8080")
+		answer := ""
+		l.serve("127.0.0.1:8080", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Location", strings.ReplaceAll(answer, "PATH", r.URL.Path+"/"))
+			w.WriteHeader(301)
+		}))
+		h := l.agent("front", frontAddr, &Site{})
+		l.agent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{origin("web", "127.0.0.1:8080")}})
+		proxied := []string{"X-Forwarded-For: 192.0.2.77", "X-Forwarded-Proto: https"}
+		for _, member := range []string{"app1", "www1"} {
+			s := &Site{
+				Origins: []*Origin{origin("own", "127.0.0.1:8080")},
+				Routes: l.routes(
+					Route{Path: "/docs", Farm: "web", Chain: l.chain("order " + member)},
+					Route{Path: "/d", To: "/docs", Farm: "web", Chain: l.chain("order " + member)},
+				),
+				Trusted: []netip.Prefix{netip.MustParsePrefix(clientAddr + "/32")},
+			}
+			h.SetSite(s)
+			for _, tc := range []struct {
+				what   string
+				fields []string
+				answer string
+				want   string
+			}{
+				{"the port of the server", nil, "http://example.com:8080PATH", "http://example.com"},
+				{"its address", nil, "http://127.0.0.1:8080PATH", "http://example.com"},
+				{"a client with TLS", proxied, "http://example.com:8080PATH", "https://example.com"},
+				{"of which the server knows nothing", proxied, "http://example.comPATH", "https://example.com"},
+				{"and another host", append(proxied, "X-Forwarded-Host: shop.example:8443"), "http://example.com:8080PATH", "https://shop.example:8443"},
+				{"and a port", append(proxied, "X-Forwarded-Port: 8443"), "http://example.com:8080PATH", "https://example.com:8443"},
+				{"of the proxy's own", append(proxied, "X-Forwarded-Port: 80"), "http://example.com:8080PATH", "https://example.com"},
+				{"a move to https", nil, "https://example.comPATH", "https://example.com"},
+			} {
+				answer = tc.answer
+				for _, path := range []string{"/docs", "/d", "/else"} {
+					if got := l.get(path, tc.fields...).Header.Get("Location"); got != tc.want+path+"/" {
+						t.Errorf("%s, %s by %s: the client is sent to %q, want %q", tc.what, path, member, got, tc.want+path+"/")
+					}
+				}
+			}
+		}
+	})
+}

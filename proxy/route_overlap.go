@@ -1,0 +1,189 @@
+package proxy
+
+import (
+	"math"
+	"regexp"
+	"slices"
+	"strings"
+
+	"backhand/proxy/internal/urlpath"
+	"backhand/proxy/internal/when"
+)
+
+// This file compares the scopes of routes without looking at a request.
+
+func (r *route) listensOn(port uint16) bool {
+	return len(r.Listen) == 0 || slices.Contains(r.Listen, port)
+}
+
+func (r *route) matchesAllPaths() bool { return r.prefix == "" && len(r.Files) == 0 && r.When == "" }
+
+// samePaths reports whether two routes differ at most in their hosts and ports.
+func samePaths(a, b *route) bool {
+	return a.prefix == b.prefix && a.When == b.When && slices.Equal(a.files, b.files)
+}
+
+// withinPaths reports whether outer includes all paths of inner, whatever their hosts and ports.
+func withinPaths(inner, outer *route) bool {
+	isOtherFile := func(f string) bool { return !slices.Contains(outer.files, f) }
+	return prefixCovers(outer.prefix, inner.prefix) && (outer.When == "" || outer.When == inner.When) &&
+		(len(outer.files) == 0 || len(inner.files) > 0 && !slices.ContainsFunc(inner.files, isOtherFile))
+}
+
+// prefixCovers reports whether the path prefix outer includes inner.
+func prefixCovers(outer, inner string) bool {
+	rest, ok := strings.CutPrefix(inner, outer)
+	return ok && (rest == "" || rest[0] == '/')
+}
+
+// hostCovers reports whether the host name or wildcard outer includes inner. "" is any host.
+func hostCovers(outer, inner string) bool {
+	return outer == "" || outer == inner || outer[0] == '*' && strings.HasSuffix(inner, outer[1:])
+}
+
+// matchesHost reports whether the route includes a host name or wildcard.
+func (r *route) matchesHost(host string) bool {
+	return slices.ContainsFunc(r.hosts(), func(h string) bool { return hostCovers(h, host) })
+}
+
+// commonHosts returns the host names and wildcards of either route that both routes include.
+func commonHosts(a, b *route) (common []string) {
+	for _, r := range [...]*route{a, b} {
+		for _, h := range r.hosts() {
+			if a.matchesHost(h) && b.matchesHost(h) && !slices.Contains(common, h) {
+				common = append(common, h)
+			}
+		}
+	}
+	return common
+}
+
+// overlap reports whether the ports, hosts and paths of two routes allow a request to match both.
+func overlap(a, b *route) bool {
+	return (len(a.Listen) == 0 || slices.ContainsFunc(a.Listen, b.listensOn)) && overlapOnAnyPort(a, b)
+}
+
+func overlapOnAnyPort(a, b *route) bool {
+	x, y := a.prefix, b.prefix
+	if a.whole || b.whole {
+		x, y = urlpath.WithoutParameters(x), urlpath.WithoutParameters(y)
+	}
+	return (prefixCovers(x, y) || prefixCovers(y, x)) &&
+		(slices.ContainsFunc(a.hosts(), b.matchesHost) || slices.ContainsFunc(b.hosts(), a.matchesHost))
+}
+
+// listRank orders the lists in which [Routes.find] meets routes for a host: the highest first.
+func listRank(r *route, host string) (rank int) {
+	for _, h := range r.hosts() {
+		switch {
+		case h == "" || !hostCovers(h, host):
+		case h[0] == '*':
+			rank = max(rank, len(h))
+		default:
+			rank = math.MaxInt16
+		}
+	}
+	if len(r.Listen) > 0 {
+		rank += math.MaxInt16 + 1
+	}
+	return rank
+}
+
+// precedes reports whether the router tries a before b for a host that both include.
+func precedes(a, b *route, host string) bool {
+	if x, y := listRank(a, host), listRank(b, host); x != y {
+		return x > y
+	}
+	if order := moreSpecific(a, b); order != 0 {
+		return order < 0
+	}
+	return a.index < b.index
+}
+
+// isException reports whether r takes requests for a host away from a refusal in the same list.
+func isException(r, fence *route, host string) bool {
+	return overridesFence(r, fence) && listRank(r, host) == listRank(fence, host)
+}
+
+// covers reports whether outer matches every request that inner matches.
+func covers(outer, inner *route) bool {
+	missesPort := func(port uint16) bool { return !outer.listensOn(port) }
+	missesHost := func(host string) bool { return !outer.matchesHost(host) }
+	return len(outer.Files) == 0 && outer.When == "" && prefixCovers(outer.prefix, inner.prefix) &&
+		(len(outer.Listen) == 0 || len(inner.Listen) > 0 && !slices.ContainsFunc(inner.Listen, missesPort)) &&
+		!slices.ContainsFunc(inner.hosts(), missesHost)
+}
+
+// Farms returns the farms that can serve requests to which the rules of the i-th route apply.
+func (rs *Routes) Farms(i int) []string { return rs.farmsOf(rs.all[i]) }
+
+func (rs *Routes) farmsOf(r *route) (farms []string) {
+	if r.Farm != "" {
+		farms = append(farms, r.Farm)
+	}
+	var candidates, covering []*route
+	for _, o := range rs.all {
+		if o == r || o.Farm == "" || !overlap(r, o) {
+			continue
+		}
+		if r.Farm == "" || o.Inherit == InheritAccess {
+			candidates = append(candidates, o)
+		}
+		if covers(o, r) {
+			covering = append(covering, o)
+		}
+	}
+	for _, o := range candidates {
+		hosts := commonHosts(r, o)
+		shadows := func(c *route) bool {
+			return c != o && !slices.ContainsFunc(hosts, func(h string) bool { return !precedes(c, o, h) })
+		}
+		if !slices.Contains(farms, o.Farm) && !slices.ContainsFunc(covering, shadows) {
+			farms = append(farms, o.Farm)
+		}
+	}
+	return farms
+}
+
+// These functions express the scope of a route as a condition for [when.Solver].
+
+func hostsCondition(r *route) *when.Condition {
+	var hosts []*when.Condition
+	for _, h := range r.hosts() {
+		hosts = append(hosts, hostCondition(h))
+	}
+	return when.Any(hosts...)
+}
+
+func hostCondition(host string) *when.Condition {
+	if host == "" {
+		return when.All()
+	}
+	if suffix, isWildcard := strings.CutPrefix(host, "*"); isWildcard {
+		return when.Matches("host", quotePattern(suffix)+"$")
+	}
+	return when.Matches("host", "^"+quotePattern(host)+"$")
+}
+
+func prefixCondition(prefix string) *when.Condition {
+	return when.Matches("path", "^"+quotePattern(strings.TrimRight(prefix, "/"))+"(/|$)")
+}
+
+func quotePattern(s string) string { return regexp.QuoteMeta(strings.ToValidUTF8(s, "")) }
+
+// pathCondition returns the condition for a route's path, files and when. It ignores path
+// parameters, and so holds for more requests than a route that names some.
+func pathCondition(r *route) *when.Condition {
+	all := []*when.Condition{prefixCondition(urlpath.WithoutParameters(r.prefix))}
+	if len(r.files) > 0 && !r.whole {
+		var patterns []string
+		for _, f := range r.files {
+			patterns = append(patterns, urlpath.PatternRegexp(f))
+		}
+		all = append(all, when.Matches("path", "(^|/)("+strings.Join(patterns, "|")+")(/|$)"))
+	}
+	if r.when != nil {
+		all = append(all, r.when)
+	}
+	return when.All(all...)
+}

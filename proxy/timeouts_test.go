@@ -1,0 +1,311 @@
+package proxy
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"runtime"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"backhand/gossip/node"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/pool"
+	"backhand/proxy/internal/socket"
+)
+
+// A page that runs for longer than response_head runs on one host only, and the client is told so, whichever agent's time is up
+// first. A route that names 504 in retry_on wants it otherwise.
+func TestARequestThatTakesTooLongRunsOnce(t *testing.T) {
+	for _, row := range []struct {
+		name         string
+		front, nodes time.Duration // their response_head
+		retryOn      []int
+		runs         int64
+		took         time.Duration
+	}{
+		{"both have the same", time.Minute, time.Minute, nil, 1, time.Minute},
+		{"the front has more", 5 * time.Minute, time.Minute, nil, 1, time.Minute},
+		{"the front has less", time.Minute, 5 * time.Minute, nil, 1, time.Minute},
+		{"the route wants it tried again", time.Minute, 5 * time.Minute, []int{504}, 2, 2 * time.Minute},
+		{"and the other agent says it", 5 * time.Minute, time.Minute, []int{504}, 2, 2 * time.Minute},
+	} {
+		t.Run(row.name, func(t *testing.T) {
+			inLab(t, func(t *testing.T, l *lab) {
+				l.addNode("front", frontAddr)
+				var runs atomic.Int64
+				for name, addr := range map[string]string{"www1": "10.0.0.2:80", "www2": "10.0.0.3:80"} {
+					l.addNode(name, addr, "web").Interval = time.Hour // nobody falls silent
+					own := strings.Replace(addr, ":80", ":8080", 1)
+					l.serve(own, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+						runs.Add(1)
+						<-r.Context().Done()
+					}))
+				}
+				for _, n := range l.nodes[1:] {
+					l.agent(n.Name, n.Addr.String(), &Site{
+						Origins: []*Origin{origin("web", strings.Replace(n.Addr.String(), ":80", ":8080", 1))}, ResponseHead: row.nodes,
+					})
+				}
+				s := l.toWeb()
+				s.ResponseHead = row.front
+				s.Routes = l.routes(Route{Path: "/", Farm: "web", Chain: l.chain(), RetryOn: row.retryOn})
+				l.agent("front", frontAddr, s)
+				start := time.Now()
+				got := l.get("/")
+				took := time.Since(start).Round(time.Second)
+				if got.StatusCode != 504 || runs.Load() != row.runs || took != row.took {
+					t.Errorf("%d after %v, run %d times; want 504 after %v, run %d times", got.StatusCode, took, runs.Load(), row.took, row.runs)
+				}
+				want := "The member of farm \"web\" did not respond in time (response_head).\n"
+				if d := cmp.Diff(want, got.body); d != "" {
+					t.Errorf("the client reads (-want +got):\n%s", d)
+				}
+			})
+		})
+	}
+}
+
+// After this host stood still for a while (suspended, moved to another machine), what came meanwhile was not read yet: neither is a
+// node given up that seems silent, nor an answer refused that is there.
+func TestNobodyIsJudgedWhenThisHostStoodStill(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	pools := pool.NewSet(pool.Config{})
+	defer pools.CloseIdle()
+	c, err := pools.At(pool.Destination{Addr: ln.Addr().String()}, &pool.Reach{}, time.Minute).Open(t.Context(), pool.Want{}, func(error) {})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Drop()
+	m, err := ln.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer m.Close()
+	now := time.Now()
+	n := &node.Node{Interval: time.Second, Heard: now.Add(-10 * time.Second)}
+	x := &exchange{}
+	x.h = &Handler{cfg: Config{Now: time.Now, Node: func(node.ID) *node.Node { return n }}}
+	x.wait.unwatch = func() {}
+	x.at = attempt{perAttempt: perAttempt{x: x, m: c, member: &node.Member{Node: n}, toAgent: true, waiting: true}}
+	x.wait.lookAt = now.Add(-5 * time.Second)
+	if err := x.lookForSilence(now); err != nil || !x.wait.lookAt.After(now) {
+		t.Fatalf("looking much too late: %v, and the next look is at %v", err, x.wait.lookAt)
+	}
+	for x.wait.lookAt.Sub(now) <= n.Beats(x.silentBeats()) {
+		if err := x.lookForSilence(x.wait.lookAt); err != nil {
+			t.Fatalf("while its beats may still wait to be read: %v", err)
+		}
+	}
+	if err := x.lookForSilence(x.wait.lookAt); failure.ReasonOf(err) != failure.MemberUnreachable {
+		t.Errorf("when it has been silent since then, too: %v", err)
+	}
+
+	x.wait.lookAt = time.Time{}
+	x.wait.from(now.Add(-5*time.Second), time.Second)
+	if _, err := x.lookAround(c); !socket.TimedOut(err) {
+		t.Errorf("without an answer: %v, want a time-out", err)
+	}
+	if _, err := io.WriteString(m, "answer"); err != nil {
+		t.Fatal(err)
+	}
+	for end := time.Now().Add(time.Minute); c.Look() == socket.SeenNothing && time.Now().Before(end); {
+		runtime.Gosched()
+	}
+	if _, err := x.lookAround(c); err != nil {
+		t.Fatalf("with an answer: %v", err)
+	}
+	if err := x.more(c, time.Now()); err != nil || string(c.Data()) != "answer" {
+		t.Errorf("reading it: %v", err)
+	}
+}
+
+// Streams: request and response go on side by side, and each may pause.
+
+// inStreamLab runs a test on each way that a stream may take: the client speaks HTTP/1.1 or HTTP/2, to one agent or over two, to a
+// web server that speaks either. A client may pause for 10 s, and a response for 5 min.
+func inStreamLab(t *testing.T, member http.HandlerFunc, f func(t *testing.T, l *lab, client *http.Transport)) {
+	t.Helper()
+	const physical, agentAddr = "10.0.0.20:8080", "10.0.0.2:80"
+	for client, protocols := range map[string]*http.Protocols{"HTTP/1.1": onlyHTTP1, "HTTP/2": onlyH2C} {
+		for _, scheme := range []string{"http", "h2c"} {
+			for _, agents := range []int{1, 2} {
+				t.Run(fmt.Sprintf("%s over %d to %s", client, agents, scheme), func(t *testing.T) {
+					inLab(t, func(t *testing.T, l *lab) {
+						full := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+							_ = http.NewResponseController(w).EnableFullDuplex()
+							member(w, r)
+						})
+						if scheme == "h2c" {
+							l.serveH2C(physical, full)
+						} else {
+							l.serve(physical, full)
+						}
+						times := func(s *Site) *Site {
+							s.ClientIdle, s.ResponseHead, s.ResponseIdle = 10*time.Second, 30*time.Second, 5*time.Minute
+							return s
+						}
+						if agents == 1 {
+							l.addPhysical("web", "p", scheme+"://"+physical)
+							l.agent("front", frontAddr, times(l.toWeb()))
+						} else {
+							l.addNode("front", frontAddr)
+							l.addNode("www1", agentAddr, "web").Interval = time.Hour // no beat comes in this network
+							l.agent("front", frontAddr, times(l.toWeb("order www1")))
+							o := origin("web", physical)
+							o.URL.Scheme = scheme
+							l.agent("www1", agentAddr, times(&Site{Origins: []*Origin{o}}))
+						}
+						tr := &http.Transport{
+							Protocols: protocols, DisableCompression: true,
+							DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+								return l.net.dial(ctx, netip.MustParseAddr(clientAddr), frontAddr)
+							},
+						}
+						t.Cleanup(tr.CloseIdleConnections)
+						f(t, l, tr)
+					})
+				})
+			}
+		}
+	}
+}
+
+// sayNow sends a part of a response.
+func sayNow(w http.ResponseWriter, text string) {
+	_, _ = io.WriteString(w, text)
+	_ = http.NewResponseController(w).Flush()
+}
+
+// pausing sends parts with a pause behind each, and ends then, or with ctx.
+func pausing(ctx context.Context, pause time.Duration, parts ...string) io.Reader {
+	r, w := io.Pipe()
+	go func() {
+		defer w.Close()
+		for _, p := range parts {
+			if _, err := io.WriteString(w, p); err != nil {
+				return
+			}
+			select {
+			case <-time.After(pause):
+			case <-ctx.Done():
+				return
+			}
+		}
+	}()
+	return r
+}
+
+func TestStreamsMayPause(t *testing.T) {
+	const long = 4 * time.Minute // longer than a client may pause in an ordinary body
+	for _, tc := range []struct {
+		what   string
+		grpc   bool
+		pause  time.Duration // of the client behind each byte of its body
+		body   string        // "": none
+		member http.HandlerFunc
+		want   string
+	}{
+		{"an event stream", false, 0, "", func(w http.ResponseWriter, _ *http.Request) {
+			for _, event := range []string{"a", "b", "c"} {
+				sayNow(w, event)
+				time.Sleep(long)
+			}
+		}, "abc"},
+		{"a long poll", false, 0, "", func(w http.ResponseWriter, _ *http.Request) {
+			time.Sleep(25 * time.Second)
+			sayNow(w, "news")
+		}, "news"},
+		{
+			"an upload beside a response that has begun", false, 9 * time.Second, strings.Repeat("x", 80),
+			func(w http.ResponseWriter, r *http.Request) {
+				sayNow(w, "got ")
+				n, err := io.Copy(io.Discard, r.Body)
+				fmt.Fprint(w, n, err)
+			}, "got 80 <nil>",
+		},
+		{
+			"a client that only sends, now and then", false, long, "abc",
+			func(w http.ResponseWriter, r *http.Request) {
+				sayNow(w, "got ")
+				b, err := io.ReadAll(r.Body)
+				fmt.Fprintf(w, "%s %v", b, err)
+			}, "got abc <nil>",
+		},
+		{
+			"a client that has nothing more to say, and does not end", false, time.Hour, "a",
+			func(w http.ResponseWriter, r *http.Request) {
+				_, _ = r.Body.Read(make([]byte, 1))
+				for range 5 {
+					sayNow(w, "x")
+					time.Sleep(time.Minute)
+				}
+			}, "xxxxx",
+		},
+		{
+			"a call of gRPC in which both ends pause before the first answer", true, long, "ab",
+			func(w http.ResponseWriter, r *http.Request) {
+				b, err := io.ReadAll(r.Body)
+				fmt.Fprintf(w, "%s %v", b, err)
+			}, "ab <nil>",
+		},
+		{
+			"a subscription of gRPC: nothing is sent before there is an event", true, time.Hour, "a",
+			func(w http.ResponseWriter, r *http.Request) {
+				_, _ = r.Body.Read(make([]byte, 1))
+				time.Sleep(long)
+				sayNow(w, "event")
+			}, "event",
+		},
+	} {
+		t.Run(tc.what, func(t *testing.T) {
+			inStreamLab(t, tc.member, func(t *testing.T, l *lab, client *http.Transport) {
+				method, body := "GET", io.Reader(nil)
+				if tc.body != "" {
+					method, body = "POST", pausing(t.Context(), tc.pause, strings.Split(tc.body, "")...)
+				}
+				req := newRequest(t, method, "/", body)
+				if tc.grpc {
+					req.Header.Set("Content-Type", "application/grpc+proto")
+				}
+				if res, got := fetch(client, req); res.StatusCode != 200 || got != tc.want {
+					t.Errorf("%d %q, want %q", res.StatusCode, got, tc.want)
+				}
+				if o := l.outcome(); o.Err != nil {
+					t.Errorf("the outcome is %v", o.Err)
+				}
+			})
+		})
+	}
+}
+
+// Firefox takes trailers with every request over HTTP/2, and wants to know how long a download is.
+func TestLengthOfADownloadPasses(t *testing.T) {
+	const size = 100_000
+	member := func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Length", fmt.Sprint(size))
+		_, _ = w.Write(make([]byte, size))
+	}
+	inStreamLab(t, member, func(t *testing.T, l *lab, client *http.Transport) {
+		req := newRequest(t, "GET", "/", nil)
+		req.Header = http.Header{"Te": {"trailers"}}
+		if client.Protocols.HTTP1() {
+			req.Header.Set("Connection", "TE")
+		}
+		if res, got := fetch(client, req); res.ContentLength != size || len(got) != size {
+			t.Errorf("of %d bytes came %d, with the length %d", size, len(got), res.ContentLength)
+		}
+		l.outcome()
+	})
+}
