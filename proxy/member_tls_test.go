@@ -1,9 +1,6 @@
 package proxy
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
@@ -11,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"log"
-	"math/big"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -25,6 +21,7 @@ import (
 	hosts "backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/certtest"
 	"backhand/proxy/internal/pool"
 )
 
@@ -37,24 +34,10 @@ type sites struct {
 func newSites(t *testing.T, names ...string) *sites {
 	t.Helper()
 	s := &sites{x509.NewCertPool(), map[string]*tls.Certificate{}}
-	for i, name := range names {
-		key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-		if err != nil {
-			t.Fatal(err)
-		}
-		cert := &x509.Certificate{
-			SerialNumber: big.NewInt(int64(i + 1)), NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true, DNSNames: []string{name},
-		}
-		der, err := x509.CreateCertificate(rand.Reader, cert, cert, key.Public(), key)
-		if err != nil {
-			t.Fatal(err)
-		}
-		leaf, err := x509.ParseCertificate(der)
-		if err != nil {
-			t.Fatal(err)
-		}
-		s.roots.AddCert(leaf)
-		s.certs[name] = &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}
+	for _, name := range names {
+		cert := certtest.SelfSigned(t, name)
+		s.roots.AddCert(cert.Leaf)
+		s.certs[name] = &cert
 	}
 	return s
 }

@@ -13,8 +13,16 @@ import (
 	"time"
 )
 
-// New returns a certificate for origin.test and 127.0.0.1, and roots by which it is trusted.
+// New returns a self-signed certificate for origin.test and 127.0.0.1, and a pool that trusts it.
 func New(t *testing.T) (tls.Certificate, *x509.CertPool) {
+	t.Helper()
+	cert, roots := SelfSigned(t, "origin.test", net.IPv4(127, 0, 0, 1)), x509.NewCertPool()
+	roots.AddCert(cert.Leaf)
+	return cert, roots
+}
+
+// SelfSigned returns a certificate for the given name and addresses.
+func SelfSigned(t *testing.T, name string, ips ...net.IP) tls.Certificate {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -22,7 +30,7 @@ func New(t *testing.T) (tls.Certificate, *x509.CertPool) {
 	}
 	cert := &x509.Certificate{
 		SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true,
-		DNSNames: []string{"origin.test"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		DNSNames: []string{name}, IPAddresses: ips,
 	}
 	der, err := x509.CreateCertificate(rand.Reader, cert, cert, key.Public(), key)
 	if err != nil {
@@ -31,7 +39,5 @@ func New(t *testing.T) (tls.Certificate, *x509.CertPool) {
 	if cert, err = x509.ParseCertificate(der); err != nil {
 		t.Fatal(err)
 	}
-	roots := x509.NewCertPool()
-	roots.AddCert(cert)
-	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, roots
+	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: cert}
 }
