@@ -21,7 +21,7 @@ var accessKeys = []string{"deny", "allow", "client_cert", "rate", "users"}
 
 // readInherit reads route.inherit. A route that sets a chain without a farm inherits by default.
 func readInherit(s *section) proxy.Inheritance {
-	switch inherit := s.Flag("inherit"); {
+	switch inherit := s.Bool("inherit"); {
 	case inherit, !s.Has("inherit") && s.Has("chain") && !s.Has("farm") && !s.Has("to"):
 		return proxy.InheritAccess
 	case s.Has("inherit"):
@@ -32,19 +32,19 @@ func readInherit(s *section) proxy.Inheritance {
 
 // checkAccess analyzes the routes with the proxy's own router, so they must be free of errors.
 func (p *parser) checkAccess() {
-	if len(p.Mistakes()) > 0 {
+	if len(p.Errors()) > 0 {
 		return
 	}
 	for i, r := range p.cfg.Route {
 		if r.Farm == "" && r.Name == "" && r.Redirect == "" && r.Answer == 0 && r.Rules.IsZero() {
-			p.Wrong(p.route[i].Line(), "this route has no farm and no rule: "+
+			p.Errorf(p.routeTables[i].Line(), "this route has no farm and no rule: "+
 				"add one, or set inherit = false to drop the access rules of the enclosing routes")
 			return
 		}
 	}
 	site, err := p.routingSite()
 	if err != nil {
-		p.Wrong(1, "%v", err)
+		p.Errorf(1, "%v", err)
 		return
 	}
 	for _, b := range site.Bypasses() {
@@ -53,10 +53,10 @@ func (p *parser) checkAccess() {
 	hasClients := func(l proxy.Listener) bool { return !l.NoClients }
 	onlyHops := len(site.Listeners) > 0 && !slices.ContainsFunc(site.Listeners, hasClients)
 	for i := range p.cfg.Route {
-		r, s := &p.cfg.Route[i], p.route[i]
+		r, s := &p.cfg.Route[i], p.routeTables[i]
 		if r.Farm == "" && s.Has("chain") {
 			if r.InheritedFarms = site.Routes.Farms(i); r.InheritedFarms == nil {
-				p.Wrong(s.LineOf("chain"), "route.chain has no farm to choose from, because no "+
+				p.Errorf(s.LineOf("chain"), "route.chain has no farm to choose from, because no "+
 					`enclosing route names one: add farm = "NAME" to this route`)
 			}
 		}
@@ -81,9 +81,9 @@ func (p *parser) routingSite() (*proxy.Site, error) {
 	}
 	routes, err := proxy.NewRoutes(list)
 	site := &proxy.Site{Routes: routes, StatusPath: p.cfg.Status.Path, Trusted: p.cfg.Proxy.TrustedProxies}
-	for _, l := range p.listens {
+	for _, l := range p.listeners {
 		site.Listeners = append(site.Listeners, proxy.Listener{
-			Port: l.port, TLS: l.speaksTLS(), BehindTLS: l.conf.BehindTLS, ToHTTPS: l.conf.ToHTTPS,
+			Port: l.port, TLS: l.usesTLS(), BehindTLS: l.conf.BehindTLS, ToHTTPS: l.conf.ToHTTPS,
 			NoClients: l.conf.NoClients,
 		})
 	}
@@ -94,7 +94,7 @@ func (p *parser) routingSite() (*proxy.Site, error) {
 }
 
 func (p *parser) warnBypass(b proxy.Bypass) {
-	s, key := p.route[b.Route], b.Settings[0]
+	s, key := p.routeTables[b.Route], b.Settings[0]
 	problem := "route." + strings.Join(b.Settings, " and route.")
 	switch {
 	case b.Unproven:
@@ -110,7 +110,7 @@ func (p *parser) warnBypass(b proxy.Bypass) {
 		fix = `add a route with a farm for each host that this agent serves, and a route with path = "/" ` +
 			"and answer = 404 for all other requests"
 	} else {
-		other := fmt.Sprintf("the route in line %d", p.route[b.By].Line())
+		other := fmt.Sprintf("the route in line %d", p.routeTables[b.By].Line())
 		cause, fix = other+" matches first", "add inherit = true to that route to keep the rule"
 		switch {
 		case b.Elsewhere:
@@ -135,26 +135,26 @@ type AccessWarning struct {
 }
 
 func (p *parser) warnWithRemedy(line int, problem, remedy string) {
-	p.Odd(line, "%s: %s", problem, remedy)
+	p.Warnf(line, "%s: %s", problem, remedy)
 }
 
 // warnAccess adds a warning that a running agent also reports as a finding.
 func (p *parser) warnAccess(line int, problem, remedy string) {
 	p.warnWithRemedy(line, problem, remedy)
-	text := Mistake(p.At(line, "%s: %s", []any{problem, remedy})).String()
+	text := Mistake(p.Format(line, "%s: %s", []any{problem, remedy})).String()
 	p.cfg.Access.Warnings = append(p.cfg.Access.Warnings, AccessWarning{text, remedy})
 }
 
 // warnMisplacedSettings warns about a setting that was appended to a route or listener below a
 // table such as [route.response_headers], where TOML makes it a header.
 func (p *parser) warnMisplacedSettings() {
-	owners := slices.Clone(p.route)
-	for _, l := range p.listens {
+	owners := slices.Clone(p.routeTables)
+	for _, l := range p.listeners {
 		owners = append(owners, l.section)
 	}
 	for _, s := range owners {
 		for _, name := range []string{"request_headers", "response_headers"} {
-			if _, known := p.Asked[s.Full(name)]; !known || !s.Has(name) || s.Get(name) == nil {
+			if _, known := p.KnownKeys[s.FullKey(name)]; !known || !s.Has(name) || s.Get(name) == nil {
 				continue
 			}
 			if v := s.Get(name); v.Raw != nil || v.IsList {
@@ -162,7 +162,7 @@ func (p *parser) warnMisplacedSettings() {
 			}
 			table := s.Section(name)
 			for _, key := range table.Keys() {
-				if _, isSetting := p.Asked[s.Full(key)]; !isSetting || table.LineOf(key) == table.Line() {
+				if _, isSetting := p.KnownKeys[s.FullKey(key)]; !isSetting || table.LineOf(key) == table.Line() {
 					continue
 				}
 				warn := p.warnWithRemedy

@@ -38,14 +38,14 @@ type Secret []byte
 func (Secret) Format(f fmt.State, _ rune) { _, _ = fmt.Fprint(f, "(secret)") }
 
 const (
-	letsEncrypt = `"https://acme-v02.api.letsencrypt.org/directory"`
-	minSecret   = 32 // characters
+	letsEncryptURL   = `"https://acme-v02.api.letsencrypt.org/directory"`
+	minACMESecretLen = 32 // characters
 )
 
-var acmeSecret = secretKind{thing: "secret", example: "/etc/backhand/acme.secret"}
+var acmeSecretFile = secretKind{noun: "secret", examplePath: "/etc/backhand/acme.secret"}
 
-// takeAuto takes "auto" out of the certificates of a listener, and reports whether it was there.
-func takeAuto(s *section) bool {
+// removeAutoCertificate takes "auto" out of the certificates of a listener, and reports whether it was there.
+func removeAutoCertificate(s *section) bool {
 	isAuto := func(v *document.Value) bool {
 		text, _ := v.Raw.(string)
 		return strings.EqualFold(strings.TrimSpace(text), "auto")
@@ -62,62 +62,62 @@ func takeAuto(s *section) bool {
 func (p *parser) readACME(s *section) {
 	a := &p.cfg.ACME
 	var ok bool
-	if a.Directory, ok = s.Text("directory", letsEncrypt); ok {
+	if a.Directory, ok = s.String("directory", letsEncryptURL); ok {
 		if u, err := url.Parse(a.Directory); err != nil || u.Scheme != "https" || u.Host == "" || u.User != nil {
-			p.Wrong(s.LineOf("directory"),
-				"acme.directory must be an https:// URL without a user name, such as %s", letsEncrypt)
+			p.Errorf(s.LineOf("directory"),
+				"acme.directory must be an https:// URL without a user name, such as %s", letsEncryptURL)
 		}
-	} else if s.There() && !s.Has("directory") {
-		s.Missing("directory", letsEncrypt+" for Let's Encrypt (this accepts its terms of service)")
+	} else if s.Exists() && !s.Has("directory") {
+		s.ReportMissing("directory", letsEncryptURL+" for Let's Encrypt (this accepts its terms of service)")
 	}
-	if text, ok := s.Text("email", `"ops@example.com"`); ok {
+	if text, ok := s.String("email", `"ops@example.com"`); ok {
 		if to, err := mail.ParseAddress(strings.TrimPrefix(text, "mailto:")); err != nil {
-			p.Wrong(s.LineOf("email"),
+			p.Errorf(s.LineOf("email"),
 				`acme.email is %q: use a single email address, such as "ops@example.com"`, text)
 		} else {
 			a.Email = to.Address
 		}
 	}
-	if file, ok := s.Text("ca", `"/etc/backhand/ca.pem"`); ok {
-		a.Roots = p.readRoots(s, "ca", file)
+	if file, ok := s.String("ca", `"/etc/backhand/ca.pem"`); ok {
+		a.Roots = p.readCAFile(s, "ca", file)
 	}
 	s.Get("secret")
-	s.Close()
+	s.ReportUnknownKeys()
 
-	i := slices.IndexFunc(p.listens, func(l listener) bool { return l.conf.Auto })
+	i := slices.IndexFunc(p.listeners, func(l listener) bool { return l.conf.Auto })
 	switch {
-	case p.Broken || p.announce:
-	case i < 0 && s.There():
-		p.Odd(s.Line(),
+	case p.HasSyntaxError || p.announceOnly:
+	case i < 0 && s.Exists():
+		p.Warnf(s.Line(),
 			`[acme] has no effect: set certificates = ["auto"] in a [[listen]], or remove [acme]`)
 	case i < 0:
-	case !s.There():
-		p.Wrong(p.listens[i].section.LineOf("certificates"), `listen.certificates has "auto", but `+
+	case !s.Exists():
+		p.Errorf(p.listeners[i].section.LineOf("certificates"), `listen.certificates has "auto", but `+
 			"no ACME CA is configured: "+
 			"set [acme] directory = %s for Let's Encrypt (this accepts its terms of service)",
-			letsEncrypt)
+			letsEncryptURL)
 	default:
 		p.readACMESecret(s)
-		p.findNames(p.listens[i])
+		p.collectACMEHosts(p.listeners[i])
 		p.warnACME(s)
 	}
 }
 
 func (p *parser) readACMESecret(s *section) {
-	file, ok := s.Text("secret", `"`+acmeSecret.example+`"`)
+	file, ok := s.String("secret", `"`+acmeSecretFile.examplePath+`"`)
 	if !ok {
 		return
 	}
 	if p.lenient && path.IsAbs(file) {
 		if _, _, err := p.env.ReadSecret(file); err != nil {
 			p.cfg.ACME.Idle = true
-			p.absent(s.LineOf("secret"), Absent{What: "acme.secret", Certificate: true},
+			p.reportAbsent(s.LineOf("secret"), Absent{What: "acme.secret", Certificate: true},
 				"acme.secret cannot be read, so no certificates are ordered: "+
 					"correct the path, or give the agent's user read access")
 			return
 		}
 	}
-	p.secret(s, "secret", acmeSecret, func(_ string, text []byte) error {
+	p.readSecretSetting(s, "secret", acmeSecretFile, func(_ string, text []byte) error {
 		// Line ends, blanks and comments do not count: copies that an editor has touched are the same secret.
 		var secret Secret
 		for line := range strings.Lines(string(text)) {
@@ -125,10 +125,10 @@ func (p *parser) readACMESecret(s *section) {
 				secret = append(secret, line...)
 			}
 		}
-		if len(secret) < minSecret {
+		if len(secret) < minACMESecretLen {
 			return fmt.Errorf("the secret has %d characters, not counting comment lines: "+
 				"use at least %d random characters, such as the output of 'openssl rand -hex 32'",
-				len(secret), minSecret)
+				len(secret), minACMESecretLen)
 		}
 		keys, _ := wire.ParseKeys(text) // it need not be such a file
 		for _, k := range keys {
@@ -143,50 +143,50 @@ func (p *parser) readACMESecret(s *section) {
 	})
 }
 
-// findNames gathers the hosts for which some listener with "auto" has no file.
-func (p *parser) findNames(first listener) {
+// collectACMEHosts gathers the hosts for which some listener with "auto" has no file.
+func (p *parser) collectACMEHosts(first listener) {
 	a, seen := &p.cfg.ACME, map[string]bool{}
 	for i, r := range p.cfg.Route {
 		for _, host := range r.Host {
 			host = strings.TrimSuffix(strings.ToLower(host), ".")
-			if seen[host] || !slices.ContainsFunc(p.listens, func(l listener) bool { return l.lacks(r, host) }) {
+			if seen[host] || !slices.ContainsFunc(p.listeners, func(l listener) bool { return l.needsAutoCertificate(r, host) }) {
 				continue
 			}
-			if seen[host] = true; canBeOrdered(host) {
+			if seen[host] = true; isOrderableHost(host) {
 				a.Names = append(a.Names, host)
 				continue
 			}
-			p.Odd(p.route[i].LineOf("host"), "route.host %q gets no automatic certificate, "+
+			p.Warnf(p.routeTables[i].LineOf("host"), "route.host %q gets no automatic certificate, "+
 				"because that requires a fully qualified name without wildcards: "+
 				"list each name, or add a certificate file for it to listen.certificates", host)
 		}
 	}
 	switch line := first.section.LineOf("certificates"); {
 	case len(a.Names) > maxCertificates:
-		p.Wrong(line,
+		p.Errorf(line,
 			`listen.certificates has "auto", and the routes have %d hosts: the maximum is %d`,
 			len(a.Names), maxCertificates)
-	case len(a.Names) == 0 && first.section.Empty("certificates"):
-		p.Wrong(line, `listen.certificates is "auto", but no route has a host to order a `+
+	case len(a.Names) == 0 && first.section.IsEmptyList("certificates"):
+		p.Errorf(line, `listen.certificates is "auto", but no route has a host to order a `+
 			`certificate for: set host = ["www.example.com"] in a [[route]]`)
 	}
 }
 
-// lacks reports whether the listener wants an automatic certificate for a host of a route.
-func (l listener) lacks(r Route, host string) bool {
+// needsAutoCertificate reports whether the listener wants an automatic certificate for a host of a route.
+func (l listener) needsAutoCertificate(r Route, host string) bool {
 	return l.conf.Auto && (len(r.Listen) == 0 || slices.Contains(r.Listen, l.port)) &&
 		!slices.ContainsFunc(l.conf.Certificates, func(c Certificate) bool { return c.Pair.Leaf.VerifyHostname(host) == nil })
 }
 
-// canBeOrdered reports whether an authority can check a name over HTTP. It is that of a file, too.
-func canBeOrdered(host string) bool {
+// isOrderableHost reports whether an authority can check a name over HTTP. It is that of a file, too.
+func isOrderableHost(host string) bool {
 	_, err := netip.ParseAddr(host)
-	return err != nil && onlyOf(host, ".-") && strings.Index(host, ".") > 0 && !strings.HasSuffix(host, ".localhost")
+	return err != nil && isAlnumOr(host, ".-") && strings.Index(host, ".") > 0 && !strings.HasSuffix(host, ".localhost")
 }
 
 func (p *parser) warnACME(s *section) {
-	if !slices.ContainsFunc(p.listens, func(l listener) bool { return l.port == 80 }) {
-		p.Odd(s.Line(), "the CA validates hosts on port 80, but no [[listen]] uses that port: "+
+	if !slices.ContainsFunc(p.listeners, func(l listener) bool { return l.port == 80 }) {
+		p.Warnf(s.Line(), "the CA validates hosts on port 80, but no [[listen]] uses that port: "+
 			`add [[listen]] address = ":80", unless port 80 is forwarded to another listener`)
 	}
 }

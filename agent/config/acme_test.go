@@ -46,7 +46,7 @@ func frontHost(t *testing.T) Env {
 	return e
 }
 
-func TestWhichNamesGetCertificates(t *testing.T) {
+func TestACMEHostNames(t *testing.T) {
 	const both = "www.example.com example.com"
 	for _, c := range []struct{ when, old, with, names, warning string }{
 		{"with a word in place of the list", `["auto"]`, `"Auto"`, both, ""},
@@ -64,7 +64,7 @@ func TestWhichNamesGetCertificates(t *testing.T) {
 	}
 }
 
-func TestMistakesAboutAutomaticCertificatesAndCommands(t *testing.T) {
+func TestACMEAndObeyErrors(t *testing.T) {
 	for _, c := range []struct{ old, with, want string }{
 		{acmeTable, "", `14: listen.certificates has "auto", but no ACME CA is configured`},
 		{`directory = "https://ca.test/dir"`, "", "15: acme.directory is missing"},
@@ -84,7 +84,7 @@ func TestMistakesAboutAutomaticCertificatesAndCommands(t *testing.T) {
 	}
 }
 
-func TestTheSecretOfTheFronts(t *testing.T) {
+func TestACMESecret(t *testing.T) {
 	read := func(file string) *Config {
 		return good(t, strings.Replace(autoFile, "/secret", file, 1), frontHost(t), ForRun(), Lenient())
 	}

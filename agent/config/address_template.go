@@ -16,25 +16,27 @@ import (
 // isTemplate reports whether a text has go-sockaddr templates in it.
 func isTemplate(s string) bool { return strings.Contains(s, "{{") }
 
-// severalError is what a template ends in that asks for one address of several.
-type severalError struct{ ifs sockaddr.IfAddrs }
+// ambiguousAddressError is what a template ends in that asks for one address of several.
+type ambiguousAddressError struct{ ifs sockaddr.IfAddrs }
 
-func (e *severalError) Error() string { return "matches several addresses: " + pairs(e.ifs) }
+func (e *ambiguousAddressError) Error() string {
+	return "matches several addresses: " + formatInterfaces(e.ifs)
+}
 
-// evaluate runs a go-sockaddr template over the interfaces of this host. The library takes the first of several addresses where
+// execTemplate runs a go-sockaddr template over the interfaces of this host. The library takes the first of several addresses where
 // one is asked for, so that a host would change its address with the order of its interfaces; here it is an error, unless all but
 // one are virtual. Then these are in virtual.
-func (e Env) evaluate(text string) (out string, virtual sockaddr.IfAddrs, err error) {
+func (e Env) execTemplate(text string) (out string, virtual sockaddr.IfAddrs, err error) {
 	ifs := e.Interfaces
 	attr := func(name string, in any) (string, error) {
 		all, _ := in.(sockaddr.IfAddrs)
-		if all = reachable(all); len(all) == 1 {
+		if all = withoutLinkLocal(all); len(all) == 1 {
 			return template.Attr(name, all)
 		}
 		if len(all) > 1 {
-			own, ok := e.own(all)
+			own, ok := e.soleNonVirtualAddr(all)
 			if !ok {
-				return "", &severalError{all}
+				return "", &ambiguousAddressError{all}
 			}
 			virtual = all
 			return template.Attr(name, own)
@@ -62,7 +64,7 @@ func (e Env) evaluate(text string) (out string, virtual sockaddr.IfAddrs, err er
 				if err != nil {
 					return "", err
 				}
-				return first(func() (sockaddr.IfAddrs, error) { return forwardable(all) })()
+				return first(func() (sockaddr.IfAddrs, error) { return filterForwardable(all) })()
 			},
 		}).Parse(text)
 	if err != nil {
@@ -75,18 +77,18 @@ func (e Env) evaluate(text string) (out string, virtual sockaddr.IfAddrs, err er
 	return b.String(), virtual, nil
 }
 
-// reachable leaves link-local addresses of IPv6 away, which each interface has, and which mean nothing to other hosts.
-func reachable(all sockaddr.IfAddrs) (out sockaddr.IfAddrs) {
+// withoutLinkLocal leaves link-local addresses of IPv6 away, which each interface has, and which mean nothing to other hosts.
+func withoutLinkLocal(all sockaddr.IfAddrs) (out sockaddr.IfAddrs) {
 	for _, i := range all {
-		if !isLinkLocal(ifAddr(i)) {
+		if !isLinkLocal(interfaceAddr(i)) {
 			out = append(out, i)
 		}
 	}
 	return out
 }
 
-// forwardable leaves link-local addresses and the like away, as the library's GetInterfaceIP does.
-func forwardable(ifs sockaddr.IfAddrs) (sockaddr.IfAddrs, error) {
+// filterForwardable leaves link-local addresses and the like away, as the library's GetInterfaceIP does.
+func filterForwardable(ifs sockaddr.IfAddrs) (sockaddr.IfAddrs, error) {
 	out, _, err := sockaddr.IfByFlag("forwardable", ifs)
 	return out, err
 }
@@ -94,66 +96,66 @@ func forwardable(ifs sockaddr.IfAddrs) (sockaddr.IfAddrs, error) {
 // What stands in braces, and what ends a condition, of which the text between may be all that is meant.
 var templateAction, templateEnd = regexp.MustCompile(`(?s)\{\{.*?\}\}`), regexp.MustCompile(`\{\{[- ]*end\b`)
 
-// evaluateAll returns the words that a template gives, at least one.
-func (p *parser) evaluateAll(key string, line int, text string) []string {
-	out, several, err := p.env.evaluate(text)
-	var ambiguous *severalError
+// evalTemplate returns the words that a template gives, at least one.
+func (p *parser) evalTemplate(key string, line int, text string) []string {
+	out, several, err := p.env.execTemplate(text)
+	var ambiguous *ambiguousAddressError
 	words := strings.Fields(out)
 	switch {
 	case errors.As(err, &ambiguous):
-		p.Wrong(line, "%s: the template %v: "+
+		p.Errorf(line, "%s: the template %v: "+
 			`narrow it with include, or use join "string" " " if the setting accepts a list`, key,
 			ambiguous)
 		return nil
 	case err != nil:
-		p.Wrong(line, "%s: cannot evaluate the template: %v: see the go-sockaddr documentation", key,
+		p.Errorf(line, "%s: cannot evaluate the template: %v: see the go-sockaddr documentation", key,
 			err)
 		return nil
 	case len(words) == 0, !templateEnd.MatchString(text) && out == templateAction.ReplaceAllString(text, ""): // "www-{{ ... }}" is not "www-"
 		words = nil
-		p.absentAddress(key, line, text, "%s: the template matches no address: this host has %s", key,
-			pairs(p.env.Interfaces))
+		p.reportAbsentAddress(key, line, text, "%s: the template matches no address: this host has %s", key,
+			formatInterfaces(p.env.Interfaces))
 	case several != nil:
-		p.passOver(key, line, several, words[0])
+		p.warnVirtualIPsSkipped(key, line, several, words[0])
 	}
 	return words
 }
 
-// passOver warns of a template that also matches virtual addresses.
-func (p *parser) passOver(key string, line int, several sockaddr.IfAddrs, own string) {
-	p.Odd(line, "%s: the template matches %s: using %s, because the others are virtual IPs that "+
+// warnVirtualIPsSkipped warns of a template that also matches virtual addresses.
+func (p *parser) warnVirtualIPsSkipped(key string, line int, several sockaddr.IfAddrs, own string) {
+	p.Warnf(line, "%s: the template matches %s: using %s, because the others are virtual IPs that "+
 		"can move to another host; use include or exclude to select another address", key,
-		pairs(several), own)
+		formatInterfaces(several), own)
 }
 
-// evaluated returns a string that may be a template, and false if there is none.
-func (p *parser) evaluated(s *section, key, example string) (string, bool) {
-	text, ok := s.Exact(key, example)
+// readTemplatedString returns a string that may be a template, and false if there is none.
+func (p *parser) readTemplatedString(s *section, key, example string) (string, bool) {
+	text, ok := s.ExactString(key, example)
 	if !ok || !isTemplate(text) {
 		return text, ok
 	}
-	words := p.evaluateAll(s.Full(key), s.LineOf(key), text)
+	words := p.evalTemplate(s.FullKey(key), s.LineOf(key), text)
 	return strings.Join(words, " "), len(words) > 0
 }
 
-// evaluateOne returns the address that a template gives.
-func (p *parser) evaluateOne(key string, line int, text string) (netip.Addr, bool) {
-	words := p.evaluateAll(key, line, text)
-	if own, ok := p.env.own(p.env.ofWords(words)); ok && len(words) > 1 {
-		p.passOver(key, line, p.env.ofWords(words), ifAddr(own).String())
-		return ifAddr(own), true
+// evalTemplateAddr returns the address that a template gives.
+func (p *parser) evalTemplateAddr(key string, line int, text string) (netip.Addr, bool) {
+	words := p.evalTemplate(key, line, text)
+	if own, ok := p.env.soleNonVirtualAddr(p.env.lookupInterfaceAddrs(words)); ok && len(words) > 1 {
+		p.warnVirtualIPsSkipped(key, line, p.env.lookupInterfaceAddrs(words), interfaceAddr(own).String())
+		return interfaceAddr(own), true
 	}
 	if len(words) > 1 {
-		p.Wrong(line,
+		p.Errorf(line,
 			"%s: the template matches several addresses, %s: narrow it with include to one of %s",
-			key, strings.Join(words, " "), pairs(p.env.Interfaces))
+			key, strings.Join(words, " "), formatInterfaces(p.env.Interfaces))
 	}
 	if len(words) != 1 {
 		return netip.Addr{}, false
 	}
 	a, err := netip.ParseAddr(words[0])
 	if err != nil {
-		p.Wrong(line,
+		p.Errorf(line,
 			`%s: the template returns %q, which is not an address: end it with attr "address"`, key,
 			words[0])
 		return netip.Addr{}, false
@@ -181,12 +183,12 @@ func splitTemplate(s string) (template, port string, err error) {
 	return template, port, nil
 }
 
-// own returns the one of several addresses that is the host's own. The others are virtual: keepalived and the like add them beside it,
+// soleNonVirtualAddr returns the one of several addresses that is the host's soleNonVirtualAddr. The others are virtual: keepalived and the like add them beside it,
 // and take them away to another host.
-func (e Env) own(several sockaddr.IfAddrs) (own sockaddr.IfAddr, ok bool) {
+func (e Env) soleNonVirtualAddr(several sockaddr.IfAddrs) (own sockaddr.IfAddr, ok bool) {
 	n := 0
 	for _, i := range several {
-		if !e.virtual(i) {
+		if !e.isVirtualIP(i) {
 			own = i
 			n++
 		}
@@ -194,13 +196,13 @@ func (e Env) own(several sockaddr.IfAddrs) (own sockaddr.IfAddr, ok bool) {
 	return own, n == 1
 }
 
-// virtual reports whether an address is that of a network with a single host, /32 or /128, beside one of a wider network; or, as the
+// isVirtualIP reports whether an address is that of a network with a single host, /32 or /128, beside one of a wider network; or, as the
 // system calls it, secondary: of IPv4, in the very network of one that its interface had before.
-func (e Env) virtual(i sockaddr.IfAddr) bool {
-	p := network(i)
+func (e Env) isVirtualIP(i sockaddr.IfAddr) bool {
+	p := interfacePrefix(i)
 	before := true
 	for _, o := range e.Interfaces {
-		w, same := network(o), o.Name == i.Name
+		w, same := interfacePrefix(o), o.Name == i.Name
 		switch {
 		case same && w == p:
 			before = false
@@ -216,22 +218,22 @@ func (e Env) virtual(i sockaddr.IfAddr) bool {
 	return false
 }
 
-// network returns an address with the length of its network.
-func network(i sockaddr.IfAddr) netip.Prefix {
-	a, ip := ifAddr(i), sockaddr.ToIPAddr(i.SockAddr)
+// interfacePrefix returns an address with the length of its interfacePrefix.
+func interfacePrefix(i sockaddr.IfAddr) netip.Prefix {
+	a, ip := interfaceAddr(i), sockaddr.ToIPAddr(i.SockAddr)
 	if !a.IsValid() {
 		return netip.Prefix{}
 	}
 	return netip.PrefixFrom(a, (*ip).Maskbits())
 }
 
-// ofWords returns the interfaces' addresses that a template has given as words; nil if one of them is none.
-func (e Env) ofWords(words []string) (out sockaddr.IfAddrs) {
+// lookupInterfaceAddrs returns the interfaces' addresses that a template has given as words; nil if one of them is none.
+func (e Env) lookupInterfaceAddrs(words []string) (out sockaddr.IfAddrs) {
 	for _, w := range words {
 		a, err := netip.ParseAddr(w)
 		n := len(out)
 		for _, i := range e.Interfaces {
-			if err == nil && len(out) == n && ifAddr(i) == a.Unmap() {
+			if err == nil && len(out) == n && interfaceAddr(i) == a.Unmap() {
 				out = append(out, i)
 			}
 		}
@@ -242,11 +244,11 @@ func (e Env) ofWords(words []string) (out sockaddr.IfAddrs) {
 	return out
 }
 
-// networkOf returns the network of an interface for its first address, which is all that a template's attr "network" gives; else what it
+// widenToInterfaceNetwork returns the network of an interface for its first address, which is all that a template's attr "network" gives; else what it
 // was given.
-func (e Env) networkOf(x netip.Prefix) netip.Prefix {
+func (e Env) widenToInterfaceNetwork(x netip.Prefix) netip.Prefix {
 	for _, i := range e.Interfaces {
-		if w := network(i); x.IsSingleIP() && w.IsValid() && w.Addr() != x.Addr() && w.Masked().Addr() == x.Addr() {
+		if w := interfacePrefix(i); x.IsSingleIP() && w.IsValid() && w.Addr() != x.Addr() && w.Masked().Addr() == x.Addr() {
 			return w.Masked()
 		}
 	}
@@ -255,10 +257,10 @@ func (e Env) networkOf(x netip.Prefix) netip.Prefix {
 
 // readLiteral reads a string in which a template would be a name like any other.
 func readLiteral(s *section, key, example string) (string, bool) {
-	text, ok := s.Exact(key, example)
+	text, ok := s.ExactString(key, example)
 	if isTemplate(text) {
-		s.Odd(s.LineOf(key), "%s is %q, braces included, because it does not support templates: "+
-			"use a literal value, or ${NAME} for an environment variable", s.Full(key), text)
+		s.Warnf(s.LineOf(key), "%s is %q, braces included, because it does not support templates: "+
+			"use a literal value, or ${NAME} for an environment variable", s.FullKey(key), text)
 	}
 	return text, ok
 }

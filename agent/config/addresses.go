@@ -19,73 +19,75 @@ type Addresses struct {
 	Spread time.Duration
 }
 
-// maxShared is how many addresses may be shared; a host's claim to all of them fits one note.
-const maxShared = 32
+// maxSharedAddresses is how many addresses may be shared; a host's claim to all of them fits one note.
+const maxSharedAddresses = 32
 
 // AddressesOf returns the [addresses] of a file. It looks at nothing else, so that it works for a user who may not read the keys.
 func AddressesOf(path string) (Addresses, error) {
-	text, err := read(path)
+	text, err := readConfigFile(path)
 	if err != nil {
 		return Addresses{}, err
 	}
-	p, s := peek(path, text, Env{LookupEnv: os.LookupEnv}, "addresses")
+	p, s := parseOneTable(path, text, Env{LookupEnv: os.LookupEnv}, "addresses")
 	p.cfg = &Config{}
 	p.readAddresses(s)
-	var mistakes Errors
-	for _, m := range p.Mistakes() {
-		mistakes = append(mistakes, Mistake(m))
+	var errs Errors
+	for _, m := range p.Errors() {
+		errs = append(errs, Mistake(m))
 	}
-	return p.cfg.Addresses, mistakes.orNil()
+	return p.cfg.Addresses, errs.orNil()
 }
 
 // readAddresses comes before all tables with addresses, and hides the shared ones from them: a file means the same whoever holds them.
 func (p *parser) readAddresses(s *section) {
 	c := &p.cfg.Addresses
 	const example = `["10.58.4.100"]`
-	for _, it := range s.Names("shared", example) {
+	for _, it := range s.SplitStrings("shared", example) {
 		text, _, hasLength := strings.Cut(it.Text, "/")
 		a, err := netip.ParseAddr(text)
 		switch a = a.Unmap(); {
 		case err != nil || !a.IsGlobalUnicast() || a.Zone() != "":
-			p.Wrong(it.Line, "addresses.shared has %q: use an unused IP address in the load "+
+			p.Errorf(it.Line, "addresses.shared has %q: use an unused IP address in the load "+
 				"balancers' network, without a port, such as %s", it.Text, example)
 		case hasLength:
-			p.Wrong(it.Line,
+			p.Errorf(it.Line,
 				"addresses.shared has %q: list each address separately, without a prefix length: %q",
 				it.Text, text)
 		case slices.Contains(c.Shared, a):
-			p.Wrong(it.Line, "addresses.shared has %v twice: remove one", a)
+			p.Errorf(it.Line, "addresses.shared has %v twice: remove one", a)
 		default:
 			c.Shared = append(c.Shared, a)
 		}
 	}
-	if len(c.Shared) > maxShared {
-		p.Wrong(s.LineOf("shared"), "addresses.shared has %d addresses: the maximum is %d",
-			len(c.Shared), maxShared)
+	if len(c.Shared) > maxSharedAddresses {
+		p.Errorf(s.LineOf("shared"), "addresses.shared has %d addresses: the maximum is %d",
+			len(c.Shared), maxSharedAddresses)
 	}
-	if s.There() && !s.Has("shared") {
-		s.Missing("shared", example)
+	if s.Exists() && !s.Has("shared") {
+		s.ReportMissing("shared", example)
 	}
-	c.Interface, _ = s.Text("interface", `"eth0"`)
+	c.Interface, _ = s.String("interface", `"eth0"`)
 	c.Spread = s.Duration("spread", 30*time.Second, 0, 24*time.Hour)
-	s.Close()
-	p.env.Interfaces = slices.DeleteFunc(slices.Clone(p.env.Interfaces), func(i sockaddr.IfAddr) bool { return p.isShared(ifAddr(i)) })
+	s.ReportUnknownKeys()
+	p.env.Interfaces = slices.DeleteFunc(slices.Clone(p.env.Interfaces), func(i sockaddr.IfAddr) bool { return p.isSharedAddress(interfaceAddr(i)) })
 }
 
-func (p *parser) isShared(a netip.Addr) bool { return slices.Contains(p.cfg.Addresses.Shared, a) }
+func (p *parser) isSharedAddress(a netip.Addr) bool {
+	return slices.Contains(p.cfg.Addresses.Shared, a)
+}
 
 // checkAddresses notes what sharing lacks.
 func (p *parser) checkAddresses(s *section) {
-	if len(p.cfg.Addresses.Shared) == 0 || p.announce {
+	if len(p.cfg.Addresses.Shared) == 0 || p.announceOnly {
 		return
 	}
-	if !p.sends() {
-		p.Odd(s.Line(), "[addresses] needs beats, or the load balancers cannot see each other and "+
+	if !p.sendsBeats() {
+		p.Warnf(s.Line(), "[addresses] needs beats, or the load balancers cannot see each other and "+
 			`hand over addresses: set [gossip] send = ["239.255.221.20:4445,1"]`)
 	}
 	for _, a := range p.cfg.Addresses.Shared {
-		if !slices.ContainsFunc(p.listens, func(l listener) bool { return l.covers(a) }) {
-			p.Odd(s.LineOf("shared"),
+		if !slices.ContainsFunc(p.listeners, func(l listener) bool { return l.acceptsAddr(a) }) {
+			p.Warnf(s.LineOf("shared"),
 				`no [[listen]] accepts clients on the shared address %v: set address = ":80"`, a)
 		}
 	}

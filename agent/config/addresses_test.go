@@ -10,7 +10,7 @@ import (
 	"backhand/candidacy"
 )
 
-func TestSharedAddressesMeanTheSameWhoeverHoldsThem(t *testing.T) {
+func TestConfigIsIndependentOfSharedAddressOwner(t *testing.T) {
 	const file = `cluster = "web"
 [node]
 address = "10.58.4.1:80"

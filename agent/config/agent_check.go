@@ -17,46 +17,46 @@ type AgentCheck struct {
 func (p *parser) readAgentCheck(s *section) {
 	c := &p.cfg.AgentCheck
 	const example = `"10.58.4.1:4447"`
-	text, ok := s.Text("listen", example)
-	c.Farm = p.onlyFarm(s)
-	c.Allow = p.prefixes(s, "allow")
-	s.Close()
+	text, ok := s.String("listen", example)
+	c.Farm = p.readFarmOrSoleServed(s)
+	c.Allow = p.readNetworks(s, "allow")
+	s.ReportUnknownKeys()
 	switch {
-	case !s.There():
+	case !s.Exists():
 		return
 	case !ok && !s.Has("listen"):
-		s.Missing("listen", example)
+		s.ReportMissing("listen", example)
 	case ok:
-		p.checkAgentListen(s, text)
+		p.setAgentCheckListen(s, text)
 	}
-	p.agentCheck = s
-	if c.Farm != "" && !p.serves(c.Farm) {
-		p.Wrong(s.LineOf("farm"), "agent_check.farm %q is not served by this host, "+
+	p.agentCheckTable = s
+	if c.Farm != "" && !p.servesFarm(c.Farm) {
+		p.Errorf(s.LineOf("farm"), "agent_check.farm %q is not served by this host, "+
 			"so there is no load to report: add a [[serve]], or remove [agent_check]", c.Farm)
 	}
 	switch {
-	case s.Empty("allow"):
-		p.Wrong(s.LineOf("allow"), "agent_check.allow is empty, so no client is allowed: "+
+	case s.IsEmptyList("allow"):
+		p.Errorf(s.LineOf("allow"), "agent_check.allow is empty, so no client is allowed: "+
 			`set it to HAProxy's address, as in allow = ["10.58.4.9"]`)
 	case s.Has("allow"):
-	case p.gossip.Has("accept") && !p.gossip.Empty("accept"):
+	case p.gossipTable.Has("accept") && !p.gossipTable.IsEmptyList("accept"):
 		c.Allow = p.cfg.Gossip.Accept
 	default:
-		p.Wrong(s.Line(), "agent_check has no allow and there is no gossip.accept, "+
+		p.Errorf(s.Line(), "agent_check has no allow and there is no gossip.accept, "+
 			`so no client is allowed: add HAProxy's address, as in allow = ["10.58.4.9"]`)
 	}
 }
 
-// checkAgentListen takes the address over if it can be one to listen on.
-func (p *parser) checkAgentListen(s *section, text string) {
+// setAgentCheckListen takes the address over if it can be one to listen on.
+func (p *parser) setAgentCheckListen(s *section, text string) {
 	line := s.LineOf("listen")
-	l, address, ok := p.readListener("agent_check.listen", line, text)
+	l, address, ok := p.parseListenAddress("agent_check.listen", line, text)
 	if !ok {
 		return
 	}
-	for _, o := range p.listens {
-		if o.port == l.port && (o.covers(l.host) || l.covers(o.host)) && !p.announce {
-			p.Wrong(line,
+	for _, o := range p.listeners {
+		if o.port == l.port && (o.acceptsAddr(l.host) || l.acceptsAddr(o.host)) && !p.announceOnly {
+			p.Errorf(line,
 				"agent_check.listen %q conflicts with [[listen]] %q: give each its own port", text,
 				o.text)
 			return
@@ -65,7 +65,7 @@ func (p *parser) checkAgentListen(s *section, text string) {
 	p.cfg.AgentCheck.Listen = address
 }
 
-// tells reports whether a host that takes no beats' part still has somebody to tell how busy it is.
-func (p *parser) tells() bool {
-	return p.agentCheck != nil || p.heartbeat != nil && p.heartbeat.Has("send")
+// reportsLoadExternally reports whether a host that takes no beats' part still has somebody to tell how busy it is.
+func (p *parser) reportsLoadExternally() bool {
+	return p.agentCheckTable != nil || p.heartbeatTable != nil && p.heartbeatTable.Has("send")
 }

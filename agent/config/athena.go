@@ -42,29 +42,29 @@ const (
 
 func (p *parser) readAthena(s *section) {
 	a := &p.cfg.Athena
-	addresses := s.Names("listen", exampleAthena)
+	addresses := s.SplitStrings("listen", exampleAthena)
 	a.Path = p.readAthenaPath(s)
 	p.readAthenaAllow(s)
-	a.Mirrored = s.Flag("mirror")
-	a.TokenFile = p.secret(s, "token_file", tokenFile, func(file string, text []byte) (err error) {
+	a.Mirrored = s.Bool("mirror")
+	a.TokenFile = p.readSecretSetting(s, "token_file", tokenFile, func(file string, text []byte) (err error) {
 		a.Tokens, err = parseTokens(file, text)
 		return err
 	})
-	s.Close()
-	if !s.There() {
+	s.ReportUnknownKeys()
+	if !s.Exists() {
 		*a = Athena{}
 		return
 	}
-	p.athena = s
+	p.athenaTable = s
 	a.Chain = p.defaultChain(s)
 	switch {
 	case !s.Has("listen"):
-		s.Missing("listen", exampleAthena)
-	case s.Empty("listen"):
-		p.Wrong(s.LineOf("listen"), "athena.listen is empty: set listen = %s, or remove [athena]",
+		s.ReportMissing("listen", exampleAthena)
+	case s.IsEmptyList("listen"):
+		p.Errorf(s.LineOf("listen"), "athena.listen is empty: set listen = %s, or remove [athena]",
 			exampleAthena)
 	case len(addresses) > maxAthenaListen:
-		p.Wrong(s.LineOf("listen"), "athena.listen has %d addresses: the maximum is %d",
+		p.Errorf(s.LineOf("listen"), "athena.listen has %d addresses: the maximum is %d",
 			len(addresses), maxAthenaListen)
 		return
 	}
@@ -75,36 +75,36 @@ func (p *parser) readAthena(s *section) {
 
 // readAthenaListen takes an address over if it can be one to listen on.
 func (p *parser) readAthenaListen(it document.Item) {
-	l, address, ok := p.readListener("athena.listen", it.Line, it.Text)
+	l, address, ok := p.parseListenAddress("athena.listen", it.Line, it.Text)
 	if !ok {
 		return
 	}
-	if by := p.taker(l); by != "" {
-		p.Wrong(it.Line, "athena.listen %q conflicts with %s: give each its own port", it.Text, by)
+	if by := p.conflictingListener(l); by != "" {
+		p.Errorf(it.Line, "athena.listen %q conflicts with %s: give each its own port", it.Text, by)
 		return
 	}
-	p.athenaAt = append(p.athenaAt, l)
+	p.athenaListeners = append(p.athenaListeners, l)
 	p.cfg.Athena.Listen = append(p.cfg.Athena.Listen, address)
 }
 
-// taker returns who else listens on an address, in words; "" if nobody does.
-func (p *parser) taker(l listener) string {
-	type taken struct {
-		what string
-		by   []listener
+// conflictingListener returns who else listens on an address, in words; "" if nobody does.
+func (p *parser) conflictingListener(l listener) string {
+	type usage struct {
+		setting   string
+		listeners []listener
 	}
-	all := []taken{{"athena.listen", p.athenaAt}}
-	if !p.announce { // then [[listen]] does not count
-		all = append(all, taken{"[[listen]]", p.listens})
+	all := []usage{{"athena.listen", p.athenaListeners}}
+	if !p.announceOnly { // then [[listen]] does not count
+		all = append(all, usage{"[[listen]]", p.listeners})
 	}
 	if text := p.cfg.AgentCheck.Listen; text != "" {
-		host, port, _ := addrPort(text) // it was checked
-		all = append(all, taken{"agent_check.listen", []listener{{text: text, host: host, port: port}}})
+		host, port, _ := parseAddrPort(text) // it was checked
+		all = append(all, usage{"agent_check.listen", []listener{{text: text, host: host, port: port}}})
 	}
 	for _, t := range all {
-		for _, o := range t.by {
-			if o.port == l.port && (o.covers(l.host) || l.covers(o.host)) {
-				return fmt.Sprintf("%s %q", t.what, o.text)
+		for _, o := range t.listeners {
+			if o.port == l.port && (o.acceptsAddr(l.host) || l.acceptsAddr(o.host)) {
+				return fmt.Sprintf("%s %q", t.setting, o.text)
 			}
 		}
 	}
@@ -112,7 +112,7 @@ func (p *parser) taker(l listener) string {
 }
 
 func (p *parser) readAthenaPath(s *section) string {
-	text, ok := s.TextOr("path", defaultAthenaPath)
+	text, ok := s.StringOr("path", defaultAthenaPath)
 	if !ok {
 		return defaultAthenaPath
 	}
@@ -122,84 +122,84 @@ func (p *parser) readAthenaPath(s *section) string {
 		err = fmt.Errorf("use a path with at least one segment, such as %q", defaultAthenaPath)
 	}
 	if err != nil {
-		p.Wrong(s.LineOf("path"), "athena.path is %q: %v", text, err)
+		p.Errorf(s.LineOf("path"), "athena.path is %q: %v", text, err)
 		return defaultAthenaPath
 	}
 	return path
 }
 
-// athenaParts are the keys that say who may use which part.
-func (a *Athena) athenaParts() []athenaPart {
-	return []athenaPart{
+// allowLists are the keys that say who may use which part.
+func (a *Athena) allowLists() []athenaAllowList {
+	return []athenaAllowList{
 		{"allow_balance", &a.Balance}, {"allow_status", &a.Status}, {"allow_update", &a.Update}, {"allow_mirror", &a.Mirror},
 	}
 }
 
-type athenaPart struct {
+type athenaAllowList struct {
 	key   string
 	allow *[]netip.Prefix
 }
 
 // readAthenaAllow reads who may do what. What stands for a part replaces what stands for all.
 func (p *parser) readAthenaAllow(s *section) {
-	all := loopback()
-	if allow := p.prefixes(s, "allow"); s.Has("allow") {
+	all := loopbackNetworks()
+	if allow := p.readNetworks(s, "allow"); s.Has("allow") {
 		all = allow
 	}
-	anybody := false
-	for _, part := range p.cfg.Athena.athenaParts() {
+	anyAllowed := false
+	for _, part := range p.cfg.Athena.allowLists() {
 		*part.allow = all
-		if allow := p.prefixes(s, part.key); s.Has(part.key) {
+		if allow := p.readNetworks(s, part.key); s.Has(part.key) {
 			*part.allow = allow
 		}
-		anybody = anybody || len(*part.allow) > 0 || s.Has(part.key) && !s.Empty(part.key)
+		anyAllowed = anyAllowed || len(*part.allow) > 0 || s.Has(part.key) && !s.IsEmptyList(part.key)
 	}
-	if !anybody && s.Empty("allow") {
-		p.Wrong(s.LineOf("allow"), "athena.allow is empty, so no client is allowed: "+
+	if !anyAllowed && s.IsEmptyList("allow") {
+		p.Errorf(s.LineOf("allow"), "athena.allow is empty, so no client is allowed: "+
 			`set allow = ["10.58.4.0/24"], or remove [athena]`)
 	}
 }
 
 // warnAthena is about what strangers could do, or nobody can.
 func (p *parser) warnAthena() {
-	s := p.athena
+	s := p.athenaTable
 	if s == nil {
 		return
 	}
 	p.warnAthenaAllow(s)
-	if s.Has("allow_mirror") && !s.Empty("allow_mirror") && !p.cfg.Athena.Mirrored {
-		p.Odd(s.LineOf("allow_mirror"), "athena.allow_mirror has no effect while mirroring is "+
+	if s.Has("allow_mirror") && !s.IsEmptyList("allow_mirror") && !p.cfg.Athena.Mirrored {
+		p.Warnf(s.LineOf("allow_mirror"), "athena.allow_mirror has no effect while mirroring is "+
 			"disabled: set mirror = true, or remove it")
 	}
-	p.warnNames()
+	p.warnAthenaNames()
 }
 
 // warnAthenaAllow compares who may reach the listeners with who may do what.
 func (p *parser) warnAthenaAllow(s *section) {
-	outside := slices.ContainsFunc(p.athenaAt, func(l listener) bool { return !l.host.IsLoopback() })
+	outside := slices.ContainsFunc(p.athenaListeners, func(l listener) bool { return !l.host.IsLoopback() })
 	keyOf := func(key string) string {
 		if s.Has(key) {
 			return key
 		}
 		return "allow"
 	}
-	for _, part := range p.cfg.Athena.athenaParts() {
+	for _, part := range p.cfg.Athena.allowLists() {
 		if part.key != "allow_update" && part.key != "allow_mirror" {
 			continue
 		}
 		key := keyOf(part.key)
-		if p.cfg.lacks("athena.token_file") || p.cfg.Athena.Opened(strings.TrimPrefix(part.key, "allow_")) {
+		if p.cfg.isAbsent("athena.token_file") || p.cfg.Athena.Opened(strings.TrimPrefix(part.key, "allow_")) {
 			continue // the address is not all that counts
 		}
 		if outside && slices.ContainsFunc(*part.allow, func(a netip.Prefix) bool { return a.Bits() == 0 }) {
-			p.Odd(s.LineOf(key), "athena.%s allows all addresses and athena.listen is reachable "+
+			p.Warnf(s.LineOf(key), "athena.%s allows all addresses and athena.listen is reachable "+
 				"from other hosts, so any client can take all members out of service: "+
 				"list only trusted networks, or listen on 127.0.0.1", key)
 			break
 		}
 	}
-	reachable := len(p.athenaAt) == 0
-	for _, l := range p.athenaAt {
+	reachable := len(p.athenaListeners) == 0
+	for _, l := range p.athenaListeners {
 		reachable = reachable || !l.host.IsValid() || l.host.IsUnspecified() || l.host.IsLoopback()
 	}
 	onlyLoopback := func(allow []netip.Prefix) bool {
@@ -207,30 +207,30 @@ func (p *parser) warnAthenaAllow(s *section) {
 	}
 	a := p.cfg.Athena
 	if !reachable && onlyLoopback(slices.Concat(a.Balance, a.Status, a.Update, a.Mirror)) {
-		p.Odd(s.LineOf("allow"), "athena.allow permits only loopback, so other hosts cannot use "+
+		p.Warnf(s.LineOf("allow"), "athena.allow permits only loopback, so other hosts cannot use "+
 			"athena.listen %s: "+
 			`add the clients' network, as in allow = ["10.58.4.0/24"], or listen on 127.0.0.1`,
 			strings.Join(a.Listen, ", "))
 	}
 }
 
-// warnNames is about names that one cannot ask for as they are.
-func (p *parser) warnNames() {
+// warnAthenaNames is about names that one cannot ask for as they are.
+func (p *parser) warnAthenaNames() {
 	escaped := func(s *section, key, name string) {
 		if strings.HasPrefix(name, "E") {
-			p.Odd(s.LineOf(key), "%s %q begins with E, which marks an escaped value in Athena API "+
-				"queries: clients must request it as %q; consider another name", s.Full(key), name,
+			p.Warnf(s.LineOf(key), "%s %q begins with E, which marks an escaped value in Athena API "+
+				"queries: clients must request it as %q; consider another name", s.FullKey(key), name,
 				"E"+name)
 		}
 	}
 	for i, v := range p.cfg.Serve {
-		escaped(p.serve[i], "farm", v.Farm)
+		escaped(p.serveTables[i], "farm", v.Farm)
 	}
 	for i, f := range p.cfg.Farm {
-		escaped(p.farm[i], "name", f.Name)
+		escaped(p.farmTables[i], "name", f.Name)
 		for j, m := range f.Member {
 			if m.Name != "" && m.Name == p.cfg.Node.Name {
-				p.Odd(p.member[i][j].LineOf("name"), "farm.member.name %q is also the name of "+
+				p.Warnf(p.memberTables[i][j].LineOf("name"), "farm.member.name %q is also the name of "+
 					"this node, so updates for that name apply to the member and not to the node: "+
 					"rename the member", m.Name)
 			}

@@ -32,7 +32,7 @@ func TestAthena02PathIsAthenaByDefaultAndCanBeChanged(t *testing.T) {
 
 func TestAthenaSettings(t *testing.T) {
 	inside, apps := netip.MustParsePrefix("10.58.4.0/24"), netip.MustParsePrefix("10.58.5.7/32")
-	loop := loopback()
+	loop := loopbackNetworks()
 	for _, row := range []struct {
 		name, text string
 		want       Athena
@@ -81,7 +81,7 @@ allow_mirror = []`,
 	}
 }
 
-func TestMistakesOfAthena(t *testing.T) {
+func TestAthenaErrors(t *testing.T) {
 	testMistakes(t, []mistakeRow{
 		{"no address", "[athena]\npath = '/ath'", []string{"2: athena.listen is missing: " +
 			`add listen = "10.58.4.1:4446"`}},
@@ -165,7 +165,7 @@ origin = 'http://127.0.0.1:4446'`,
 	})
 }
 
-func TestWarningsOfAthena(t *testing.T) {
+func TestAthenaWarnings(t *testing.T) {
 	for _, row := range []struct {
 		name, text string
 		want       []string

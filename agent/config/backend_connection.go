@@ -31,17 +31,17 @@ type Reach struct {
 	Idle        time.Duration // for which an unused connection is kept
 }
 
-const maxReachConnections = 1000000
+const maxMemberConnections = 1000000
 
-// readReach reads the keys that [[serve]] and [[farm]] have in common. urls are the members.
-func (p *parser) readReach(s *section, urls ...*url.URL) Reach {
+// readConnectionSettings reads the keys that [[serve]] and [[farm]] have in common. urls are the members.
+func (p *parser) readConnectionSettings(s *section, urls ...*url.URL) Reach {
 	r := Reach{
-		Identity:    p.readIdentity(s),
-		Connections: s.Integer("connections", 0, 1, maxReachConnections),
+		Identity:    p.readTLSIdentity(s),
+		Connections: s.Integer("connections", 0, 1, maxMemberConnections),
 		Queue:       s.Duration("queue", proxy.DefaultQueue, time.Millisecond, 10*time.Minute),
 		Idle:        s.Duration("idle", proxy.DefaultIdle, 100*time.Millisecond, time.Hour),
 	}
-	r.SendProxy = map[string]int{"v1": 1, "v2": 2}[s.Word("send_proxy", "", "v1", "v2")]
+	r.SendProxy = map[string]int{"v1": 1, "v2": 2}[s.Enum("send_proxy", "", "v1", "v2")]
 	for _, u := range urls {
 		if u == nil || u.Scheme == "https" {
 			return r
@@ -49,48 +49,48 @@ func (p *parser) readReach(s *section, urls ...*url.URL) Reach {
 	}
 	for _, key := range []string{"ca", "server_name"} {
 		if s.Has(key) {
-			p.Odd(s.LineOf(key),
+			p.Warnf(s.LineOf(key),
 				"%s has no effect, because no server here uses https: remove it, or use https://",
-				s.Full(key))
+				s.FullKey(key))
 		}
 	}
 	return r
 }
 
-// readIdentity reads ca and server_name.
-func (p *parser) readIdentity(s *section) (id Identity) {
-	if file, ok := s.Text("ca", `"/etc/backhand/ca.pem"`); ok {
-		id.CA, id.Roots = file, p.readRoots(s, "ca", file)
+// readTLSIdentity reads ca and server_name.
+func (p *parser) readTLSIdentity(s *section) (id Identity) {
+	if file, ok := s.String("ca", `"/etc/backhand/ca.pem"`); ok {
+		id.CA, id.Roots = file, p.readCAFile(s, "ca", file)
 	}
-	name, ok := s.Text("server_name", `"app.internal"`)
+	name, ok := s.String("server_name", `"app.internal"`)
 	if ok && !isHost(name) {
-		p.Wrong(s.LineOf("server_name"),
+		p.Errorf(s.LineOf("server_name"),
 			`%s is %q: use a host name or an IP address, such as "app.internal"`,
-			s.Full("server_name"), name)
+			s.FullKey("server_name"), name)
 	}
 	id.ServerName = strings.TrimSuffix(name, ".")
 	return id
 }
 
-// readRoots returns the certificates of a file, or nil if it has a mistake.
-func (p *parser) readRoots(s *section, name, file string) *x509.CertPool {
-	line, key := s.LineOf(name), s.Full(name)
+// readCAFile returns the certificates of a file, or nil if it has a mistake.
+func (p *parser) readCAFile(s *section, name, file string) *x509.CertPool {
+	line, key := s.LineOf(name), s.FullKey(name)
 	if !path.IsAbs(file) {
-		p.Wrong(line, "%s is %q: use an absolute path", key, file)
+		p.Errorf(line, "%s is %q: use an absolute path", key, file)
 		return nil
 	}
 	text, err := p.env.ReadFile(file)
 	if err != nil {
-		p.unreadable(s, name, file, err)
+		p.reportUnreadable(s, name, file, err)
 		return x509.NewCertPool() // which trusts nobody; nil would be the roots of the system
 	}
-	certs, err := pemCertificates(text)
+	certs, err := parseCertificates(text)
 	if err != nil {
-		p.Wrong(line, "%s %q: %v: use the certificate file of the CA that signed the certificates",
+		p.Errorf(line, "%s %q: %v: use the certificate file of the CA that signed the certificates",
 			key, file, err)
 		return nil
 	}
-	p.warnDamage(line, key, file, text)
+	p.warnCorruptPEM(line, key, file, text)
 	pool := x509.NewCertPool()
 	for _, c := range certs {
 		pool.AddCert(c)
@@ -104,7 +104,7 @@ func (p *parser) readRoots(s *section, name, file string) *x509.CertPool {
 // readCheckHost reads for which site the servers of a [[serve]] or [[farm]] are asked whether they are well.
 func readCheckHost(s *section) string {
 	const key, example = "check_host", `"www.example.com"`
-	text, ok := s.Text(key, example)
+	text, ok := s.String(key, example)
 	host, port, err := net.SplitHostPort(text)
 	if err != nil || !isPort(port) {
 		host = text
@@ -112,11 +112,11 @@ func readCheckHost(s *section) string {
 	switch check := s.Get("check"); {
 	case !ok:
 	case !isHost(host):
-		s.Wrong(s.LineOf(key), "%s is %q: use a host name with an optional port, such as %s",
-			s.Full(key), text, example)
-	case check == nil || strings.EqualFold(fmt.Sprint(check.Raw), checkTCP):
-		s.Odd(s.LineOf(key), "%s sets the Host header of HTTP health checks, "+
-			`and none is configured: set check = "/health"`, s.Full(key))
+		s.Errorf(s.LineOf(key), "%s is %q: use a host name with an optional port, such as %s",
+			s.FullKey(key), text, example)
+	case check == nil || strings.EqualFold(fmt.Sprint(check.Raw), tcpHealthCheck):
+		s.Warnf(s.LineOf(key), "%s sets the Host header of HTTP health checks, "+
+			`and none is configured: set check = "/health"`, s.FullKey(key))
 	}
 	return text
 }

@@ -18,12 +18,12 @@ func (c *Config) CertificateFiles() (files []string) {
 			files = append(files, x.Cert, x.Key)
 		}
 	}
-	c.eachAuthority(func(file string, _ **x509.CertPool) { files = append(files, file) })
+	c.forEachCAFile(func(file string, _ **x509.CertPool) { files = append(files, file) })
 	return files
 }
 
-// eachAuthority visits the files of authorities, each with where its certificates are kept.
-func (c *Config) eachAuthority(visit func(file string, pool **x509.CertPool)) {
+// forEachCAFile visits the files of authorities, each with where its certificates are kept.
+func (c *Config) forEachCAFile(visit func(file string, pool **x509.CertPool)) {
 	all := []*Identity{&c.Node.Identity}
 	for i := range c.Serve {
 		all = append(all, &c.Serve[i].Reach.Identity)
@@ -51,9 +51,9 @@ func (c *Config) eachAuthority(visit func(file string, pool **x509.CertPool)) {
 func (c *Config) Renewed(now time.Time) (renewed *Config, changed []string, err error) {
 	n := *c
 	n.Listen, n.Serve, n.Farm, n.Mirror = slices.Clone(c.Listen), slices.Clone(c.Serve), slices.Clone(c.Farm), slices.Clone(c.Mirror)
-	note := func(file string, isNew bool, why error) {
-		if why != nil {
-			err = errors.Join(err, fmt.Errorf("%s: %w", file, why))
+	report := func(file string, isNew bool, reason error) {
+		if reason != nil {
+			err = errors.Join(err, fmt.Errorf("%s: %w", file, reason))
 		} else if isNew {
 			changed = append(changed, file)
 		}
@@ -61,15 +61,15 @@ func (c *Config) Renewed(now time.Time) (renewed *Config, changed []string, err 
 	for i := range n.Listen {
 		list := slices.Clone(n.Listen[i].Certificates)
 		for j := range list {
-			isNew, why := list[j].renew(now)
-			note(list[j].Cert, isNew, why)
+			isNew, reason := list[j].reload(now)
+			report(list[j].Cert, isNew, reason)
 		}
 		n.Listen[i].Certificates = list
 	}
-	n.eachAuthority(func(file string, pool **x509.CertPool) {
-		isNew, why := renewPool(file, pool)
+	n.forEachCAFile(func(file string, pool **x509.CertPool) {
+		isNew, reason := reloadCAPool(file, pool)
 		if isNew || !slices.ContainsFunc(c.Absent, func(a Absent) bool { return a.file == file }) { // else that is said already
-			note(file, isNew, why)
+			report(file, isNew, reason)
 		}
 	})
 	n.Warnings = slices.DeleteFunc(slices.Clone(c.Warnings), func(w string) bool { // about what was in those files
@@ -86,22 +86,22 @@ func (c *Config) Renewed(now time.Time) (renewed *Config, changed []string, err 
 	return &n, changed, err
 }
 
-func (c *Certificate) renew(now time.Time) (isNew bool, err error) {
+func (c *Certificate) reload(now time.Time) (isNew bool, err error) {
 	cert, certErr := readFile(c.Cert)
 	key, keyErr := readFile(c.Key)
 	if err := cmp.Or(certErr, keyErr); err != nil {
 		return false, err
 	}
-	pair, err := pairOf(cert, key, c.Key)
+	pair, err := parseKeyPair(cert, key, c.Key)
 	if err != nil || slices.EqualFunc(pair.Certificate, c.Pair.Certificate, bytes.Equal) {
 		return false, err
 	}
 	valid := func(x *x509.Certificate) bool { return !now.Before(x.NotBefore) && now.Before(x.NotAfter) }
 	if valid(c.Pair.Leaf) {
 		if !valid(pair.Leaf) {
-			return false, errors.New(expiry("the new certificate", pair.Leaf, now))
+			return false, errors.New(expiryWarning("the new certificate", pair.Leaf, now))
 		}
-		if err := checkWhole(cert); err != nil {
+		if err := checkPEMComplete(cert); err != nil {
 			return false, err
 		}
 	}
@@ -109,12 +109,12 @@ func (c *Certificate) renew(now time.Time) (isNew bool, err error) {
 	return true, nil
 }
 
-func renewPool(file string, pool **x509.CertPool) (isNew bool, err error) {
+func reloadCAPool(file string, pool **x509.CertPool) (isNew bool, err error) {
 	text, err := readFile(file)
 	if err != nil {
 		return false, err
 	}
-	certs, err := pemCertificates(text)
+	certs, err := parseCertificates(text)
 	fresh := x509.NewCertPool()
 	for _, c := range certs {
 		fresh.AddCert(c)
@@ -122,16 +122,16 @@ func renewPool(file string, pool **x509.CertPool) (isNew bool, err error) {
 	if fresh.Equal(*pool) {
 		return false, nil
 	}
-	if err := cmp.Or(err, checkWhole(text)); err != nil {
+	if err := cmp.Or(err, checkPEMComplete(text)); err != nil {
 		return false, err
 	}
 	*pool = fresh
 	return true, nil
 }
 
-// checkWhole refuses a file in PEM that may not have been written to its end.
-func checkWhole(text []byte) error {
-	if _, at := pemBlocks(text); at > 0 {
+// checkPEMComplete refuses a file in PEM that may not have been written to its end.
+func checkPEMComplete(text []byte) error {
+	if _, at := parsePEMBlocks(text); at > 0 {
 		return fmt.Errorf("the PEM block at line %d is truncated or corrupt: copy it again", at)
 	}
 	return nil

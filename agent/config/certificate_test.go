@@ -92,7 +92,7 @@ func withAnyFile(t testing.TB, e Env) Env {
 	return e
 }
 
-func TestMistakesOfCertificates(t *testing.T) {
+func TestCertificateErrors(t *testing.T) {
 	listen := "[[listen]]\naddress = ':443'\ncertificates = [\n"
 	for _, row := range []struct{ name, text, want string }{
 		{"a good pair", listen + "{ cert = '/c/good.pem', key = '/c/good.key' } ]", ""},
@@ -169,7 +169,7 @@ func TestMistakesOfCertificates(t *testing.T) {
 	}
 }
 
-func TestWarningsOfCertificates(t *testing.T) {
+func TestCertificateWarnings(t *testing.T) {
 	pair := func(name string) string {
 		return fmt.Sprintf("{ cert = '/c/%s.pem', key = '/c/%[1]s.key' },\n", name)
 	}
@@ -206,10 +206,10 @@ func TestWarningsOfCertificates(t *testing.T) {
 	}
 }
 
-func TestFilesOfTheRealSystem(t *testing.T) {
+func TestCertificatesOnRealFileSystem(t *testing.T) {
 	dir := t.TempDir()
 	file, large, pipe := filepath.Join(dir, "file"), filepath.Join(dir, "large"), filepath.Join(dir, "pipe")
-	for name, n := range map[string]int{file: 3, large: maxFile + 1} {
+	for name, n := range map[string]int{file: 3, large: maxReferencedFileSize + 1} {
 		if err := os.WriteFile(name, make([]byte, n), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -10,14 +10,14 @@ import (
 
 // readChain returns the chain of a route, or of a farm, the default one if it has none, or nil if it is wrong.
 func (p *parser) readChain(s *section) *candidacy.Chain {
-	items := s.Texts("chain", `"byAge 6"`)
+	items := s.Strings("chain", `"byAge 6"`)
 	if !s.Has("chain") {
 		return p.defaultChain(s)
 	}
-	if s.Empty("chain") {
-		p.Wrong(s.LineOf("chain"),
+	if s.IsEmptyList("chain") {
+		p.Errorf(s.LineOf("chain"),
 			`%s has no steps: remove it to use the default chain, or use ["off"] to disable balancing`,
-			s.Full("chain"))
+			s.FullKey("chain"))
 	}
 	if len(items) == 0 {
 		return nil
@@ -25,31 +25,31 @@ func (p *parser) readChain(s *section) *candidacy.Chain {
 	lines := make([]string, len(items))
 	for i, it := range items {
 		lines[i] = it.Text
-		if steps := p.reg.Split(it.Text); len(steps) > 1 {
-			note := p.Odd
-			if _, err := p.reg.Step(it.Text); err != nil {
-				note, lines[i] = p.Wrong, steps[0]
+		if steps := p.registry.Split(it.Text); len(steps) > 1 {
+			report := p.Warnf
+			if _, err := p.registry.Step(it.Text); err != nil {
+				report, lines[i] = p.Errorf, steps[0]
 			}
 			for n := range steps {
 				steps[n] = strconv.Quote(steps[n])
 			}
-			note(it.Line, "%s has %q as one step: use a separate string for each step, [%s]",
-				s.Full("chain"), it.Text, strings.Join(steps, ", "))
+			report(it.Line, "%s has %q as one step: use a separate string for each step, [%s]",
+				s.FullKey("chain"), it.Text, strings.Join(steps, ", "))
 		}
 	}
-	c, errs := p.reg.Parse(lines)
+	c, errs := p.registry.Parse(lines)
 	for _, e := range errs {
 		at := items[min(max(e.Step, 1), len(items))-1].Line
-		p.Wrong(at, "%s: %v", s.Full("chain"), e)
+		p.Errorf(at, "%s: %v", s.FullKey("chain"), e)
 	}
 	return c
 }
 
 // defaultChain returns the chain of those that have none of their own.
 func (p *parser) defaultChain(s *section) *candidacy.Chain {
-	c, errs := p.reg.Parse(candidacy.DefaultChain())
+	c, errs := p.registry.Parse(candidacy.DefaultChain())
 	for _, e := range errs {
-		p.Wrong(s.Line(), "%s has no chain, and the default chain is invalid: %v: set a chain",
+		p.Errorf(s.Line(), "%s has no chain, and the default chain is invalid: %v: set a chain",
 			s.Name(), e)
 	}
 	return c
@@ -63,33 +63,33 @@ func (p *parser) warnChains() {
 		if c == nil || !s.Has("chain") {
 			return
 		}
-		u := candidacy.Use{Chain: c, Members: p.membersOf(farm), OnlyPhysicals: p.hasPhysicals(farm) && !p.serves(farm), Busy: p.advice}
-		if p.sends() {
+		u := candidacy.Use{Chain: c, Members: p.staticMemberCount(farm), OnlyPhysicals: p.hasPhysicals(farm) && !p.servesFarm(farm), Busy: p.withAdvice}
+		if p.sendsBeats() {
 			u.Interval = p.cfg.Gossip.Interval
 		}
 		uses, tables = append(uses, u), append(tables, s)
 	}
 	for i, r := range p.cfg.Route {
-		add(p.route[i], r.Chain, cmp.Or(r.Farm, cmp.Or(r.InheritedFarms...)))
+		add(p.routeTables[i], r.Chain, cmp.Or(r.Farm, cmp.Or(r.InheritedFarms...)))
 	}
 	for i, f := range p.cfg.Farm {
-		if p.athena != nil { // else it is not used, which warnFarm says
-			add(p.farm[i], f.Chain, f.Name)
+		if p.athenaTable != nil { // else it is not used, which warnFarm says
+			add(p.farmTables[i], f.Chain, f.Name)
 		}
 	}
 	for _, a := range candidacy.Advise(uses) {
 		if s := tables[a.Use]; a.Step == 0 {
-			p.Odd(s.LineOf("chain"), "%s %s", s.Full("chain"), a.Text)
+			p.Warnf(s.LineOf("chain"), "%s %s", s.FullKey("chain"), a.Text)
 		} else {
-			p.Odd(p.lineOfStep(s, a.Step), "%s: %s", s.Full("chain"), a.Text)
+			p.Warnf(p.lineOfStep(s, a.Step), "%s: %s", s.FullKey("chain"), a.Text)
 		}
 	}
 }
 
 // lineOfStep returns where a step stands, counted from 1. One element of the list may stand for several.
 func (p *parser) lineOfStep(s *section, step int) int {
-	for _, it := range s.Texts("chain", `"byAge 6"`) {
-		if c, errs := p.reg.Parse([]string{it.Text}); errs == nil {
+	for _, it := range s.Strings("chain", `"byAge 6"`) {
+		if c, errs := p.registry.Parse([]string{it.Text}); errs == nil {
 			step -= len(c.Text())
 		}
 		if step <= 0 {
@@ -99,9 +99,9 @@ func (p *parser) lineOfStep(s *section, step int) int {
 	return s.LineOf("chain")
 }
 
-// membersOf returns how many members a farm has, if that is known from the file: if no other node can serve it; else 0.
-func (p *parser) membersOf(farm string) int {
-	if p.sends() || p.hears(farm) {
+// staticMemberCount returns how many members a farm has, if that is known from the file: if no other node can serve it; else 0.
+func (p *parser) staticMemberCount(farm string) int {
+	if p.sendsBeats() || p.receivesHeartbeatsFor(farm) {
 		return 0
 	}
 	n := 0
@@ -110,7 +110,7 @@ func (p *parser) membersOf(farm string) int {
 			n += len(f.Member)
 		}
 	}
-	if p.serves(farm) {
+	if p.servesFarm(farm) {
 		n++
 	}
 	return n

@@ -7,7 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestWarningsOfSessions(t *testing.T) {
+func TestSessionWarnings(t *testing.T) {
 	for _, row := range []struct{ name, chain, want string }{
 		{"both without a name", "bySession, auto, addSession", ""},
 		{"both with one", "bySession srv, auto, addSession srv Max-Age=3600", ""},
@@ -66,7 +66,7 @@ func TestWarningsOfSessions(t *testing.T) {
 	}
 }
 
-func TestASessionMayBeGivenByAnotherRoute(t *testing.T) {
+func TestSessionCookieMayBeSetByAnotherRoute(t *testing.T) {
 	const text = `cluster = 'web'
 node.address = '10.58.4.1:80'
 gossip.send = ['239.255.221.20:4445']

@@ -42,7 +42,7 @@ type Config struct {
 
 	Access Access
 
-	hide func(string) string // nil: there is nothing to hide
+	redact func(string) string // nil: there is nothing to hide
 
 	// HTTPSPort is where clients are sent to https: that of the first listener with TLS; 0 for 443, if one has that or there is none.
 	HTTPSPort uint16
@@ -54,43 +54,43 @@ func (c *Config) Hide(text string) string {
 	if !c.Hides() {
 		return text
 	}
-	return c.hide(text)
+	return c.redact(text)
 }
 
 // Hides reports whether [Config.Hide] has anything to do.
-func (c *Config) Hides() bool { return c.hide != nil }
+func (c *Config) Hides() bool { return c.redact != nil }
 
-// publicKey is one whose value other nodes are told, that things are asked for by, or that is one of a few words.
-var publicKey = regexp.MustCompile(`^(cluster|node\.(name|address|zone|labels\..*)|farm\.(member\.)?name|\w+\.(farm|key_mode|when_empty|format))$`)
+// publicSettingPattern is one whose value other nodes are told, that things are asked for by, or that is one of a few words.
+var publicSettingPattern = regexp.MustCompile(`^(cluster|node\.(name|address|zone|labels\..*)|farm\.(member\.)?name|\w+\.(farm|key_mode|when_empty|format))$`)
 
-func hider(all document.Variables) func(string) string {
+func newRedactor(all document.Variables) func(string) string {
 	public := map[string]bool{}
 	for _, v := range all {
-		public[v.Name] = public[v.Name] || publicKey.MatchString(v.Key)
+		public[v.Name] = public[v.Name] || publicSettingPattern.MatchString(v.Key)
 	}
 	all = slices.DeleteFunc(slices.Clone(all), func(v document.Variable) bool { return public[v.Name] })
 	if len(all) == 0 {
 		return nil
 	}
-	return all.Hider()
+	return all.Redactor()
 }
 
-// maxCluster is the most bytes a cluster's name may have.
-const maxCluster = 64
+// maxClusterNameLen is the most bytes a cluster's name may have.
+const maxClusterNameLen = 64
 
 func (p *parser) readCluster(top *section) {
 	name, ok := readLiteral(top, "cluster", `"web"`)
 	switch {
 	case !ok:
-		if !top.Has("cluster") && !p.Broken {
-			top.Missing("cluster", `"web", the same on all hosts`)
+		if !top.Has("cluster") && !p.HasSyntaxError {
+			top.ReportMissing("cluster", `"web", the same on all hosts`)
 		}
 	case name == "":
-		p.Wrong(top.LineOf("cluster"),
+		p.Errorf(top.LineOf("cluster"),
 			`cluster is empty: use a name such as "web", the same on all hosts`)
-	case len(name) > maxCluster:
-		p.Wrong(top.LineOf("cluster"), "cluster has %d bytes: the maximum is %d", len(name),
-			maxCluster)
+	case len(name) > maxClusterNameLen:
+		p.Errorf(top.LineOf("cluster"), "cluster has %d bytes: the maximum is %d", len(name),
+			maxClusterNameLen)
 	}
 	p.cfg.Cluster = name
 }

@@ -71,7 +71,7 @@ func good(t *testing.T, text string, env Env, opts ...Option) *Config {
 	return c
 }
 
-func TestFiveMistakesGiveFiveLines(t *testing.T) {
+func TestAllErrorsAreReportedAtOnce(t *testing.T) {
 	text := `cluster = "web"
 
 [node]
@@ -231,7 +231,7 @@ error_on = []
 	}
 }
 
-func TestHashIsOfTheText(t *testing.T) {
+func TestHashCoversFileContents(t *testing.T) {
 	a, b := good(t, "cluster = 'web'", host()), good(t, "cluster = 'web'", host())
 	other := good(t, "cluster = 'web' ", host())
 	if a.Hash != b.Hash || a.Hash == other.Hash {
@@ -239,7 +239,7 @@ func TestHashIsOfTheText(t *testing.T) {
 	}
 }
 
-func TestRunAndAnnounceNeedOtherThings(t *testing.T) {
+func TestRunAndAnnounceRequirements(t *testing.T) {
 	text := "cluster = 'web'\n"
 	listens := "1: there is no [[listen]], so the agent cannot accept requests: " +
 		`add [[listen]] address = ":80"; only 'backhand announce' runs without one`
@@ -296,7 +296,7 @@ func TestLoad(t *testing.T) {
 	}
 }
 
-func TestStateDirOfTheRealSystem(t *testing.T) {
+func TestStateDirOnRealFileSystem(t *testing.T) {
 	env, err := System()
 	if err != nil {
 		t.Fatal(err)
@@ -316,7 +316,7 @@ func TestStateDirOfTheRealSystem(t *testing.T) {
 	}
 }
 
-func TestExamplesAreGood(t *testing.T) {
+func TestExamplesAreValid(t *testing.T) {
 	files, err := filepath.Glob("../../contrib/examples/*.toml")
 	if err != nil || len(files) < 5 {
 		t.Fatalf("examples are %q, %v; want at least five", files, err)

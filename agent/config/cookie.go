@@ -22,49 +22,49 @@ type (
 // first also signs. They are text, so that an application in any language reads them: the bytes of the line are the key.
 
 const (
-	defaultCookie    = "athena"
-	maxCookieName    = 64  // bytes
-	maxCookieKeys    = 16  // of a file
-	minCookieKey     = 16  // bytes
-	maxCookieKey     = 256 // bytes
-	mostCookieFaults = 20  // of a file that are told; one that has more is something else
+	defaultCookieName  = "athena"
+	maxCookieNameLen   = 64  // bytes
+	maxCookieKeys      = 16  // of a file
+	minCookieKeyLen    = 16  // bytes
+	maxCookieKeyLen    = 256 // bytes
+	maxCookieKeyErrors = 20  // of a file that are told; one that has more is something else
 )
 
-var cookieFile = secretKind{thing: "key", example: "/etc/backhand/cookie.keys"}
+var cookieKeyFile = secretKind{noun: "key", examplePath: "/etc/backhand/cookie.keys"}
 
 // readCookie reads by which cookie applications say where requests go.
 func (p *parser) readCookie(s *section) {
 	name := p.readCookieName(s)
-	p.secret(s, "key_file", cookieFile, func(file string, text []byte) error {
+	p.readSecretSetting(s, "key_file", cookieKeyFile, func(file string, text []byte) error {
 		keys, err := parseCookieKeys(file, text)
 		if err == nil {
 			p.cfg.Cookie = proxy.NewCookie(name, keys...)
 		}
 		return err
 	})
-	if p.cfg.lacks("cookie.key_file") {
+	if p.cfg.isAbsent("cookie.key_file") {
 		// By a key that nobody knows, every such cookie is a forgery, and is removed. Without a Cookie members would get them all.
 		p.cfg.Cookie = proxy.NewCookie(name, []byte(rand.Text()))
 	}
-	s.Close()
+	s.ReportUnknownKeys()
 	switch {
-	case !s.There():
+	case !s.Exists():
 	case !s.Has("key_file"):
-		s.Missing("key_file", strconv.Quote(cookieFile.example)+", a file with one key per line")
-	case len(p.cfg.Route) == 0 && !p.Broken:
-		p.Odd(s.Line(), "[cookie] has no effect without a [[route]]")
+		s.ReportMissing("key_file", strconv.Quote(cookieKeyFile.examplePath)+", a file with one key per line")
+	case len(p.cfg.Route) == 0 && !p.HasSyntaxError:
+		p.Warnf(s.Line(), "[cookie] has no effect without a [[route]]")
 	}
 }
 
 func (p *parser) readCookieName(s *section) string {
-	name, ok := s.TextOr("name", defaultCookie)
+	name, ok := s.StringOr("name", defaultCookieName)
 	if !ok {
-		return defaultCookie
+		return defaultCookieName
 	}
-	if !h1.ValidToken([]byte(name)) || len(name) > maxCookieName {
-		p.Wrong(s.LineOf("name"),
+	if !h1.ValidToken([]byte(name)) || len(name) > maxCookieNameLen {
+		p.Errorf(s.LineOf("name"),
 			"cookie.name is %q: use at most %d letters, digits, hyphens and underscores", name,
-			maxCookieName)
+			maxCookieNameLen)
 	}
 	return name
 }
@@ -76,7 +76,7 @@ func parseCookieKeys(file string, text []byte) ([][]byte, error) {
 			wire.MaxKeyFile)
 	}
 	var keys [][]byte
-	var faults Errors
+	var errs Errors
 	n := 0
 	for line := range strings.Lines(string(text)) {
 		n++
@@ -84,23 +84,23 @@ func parseCookieKeys(file string, text []byte) ([][]byte, error) {
 		if key == "" || key[0] == '#' {
 			continue
 		}
-		fault := faultOfCookieKey(key)
+		problem := cookieKeyProblem(key)
 		switch {
-		case fault != "":
+		case problem != "":
 		case slices.ContainsFunc(keys, func(k []byte) bool { return string(k) == key }):
-			fault = "duplicate key: remove one"
+			problem = "duplicate key: remove one"
 		case len(keys) == maxCookieKeys:
-			fault = fmt.Sprintf("too many keys: "+
+			problem = fmt.Sprintf("too many keys: "+
 				"keep only keys that signed cookies still in use, at most %d", maxCookieKeys)
 		default:
 			keys = append(keys, []byte(key))
 			continue
 		}
-		if faults = append(faults, Mistake{File: file, Line: n, Message: fault}); len(faults) == mostCookieFaults {
+		if errs = append(errs, Mistake{File: file, Line: n, Message: problem}); len(errs) == maxCookieKeyErrors {
 			break
 		}
 	}
-	if err := faults.orNil(); err != nil {
+	if err := errs.orNil(); err != nil {
 		return nil, err
 	}
 	if keys == nil {
@@ -110,17 +110,17 @@ func parseCookieKeys(file string, text []byte) ([][]byte, error) {
 	return keys, nil
 }
 
-// faultOfCookieKey returns what is wrong with a key, or "".
-func faultOfCookieKey(key string) string {
+// cookieKeyProblem returns what is wrong with a key, or "".
+func cookieKeyProblem(key string) string {
 	for i := range len(key) {
 		if c := key[i]; c <= ' ' || c > '~' || c == '#' {
 			return "a key must be printable ASCII without spaces or #: put comments on separate lines"
 		}
 	}
-	if len(key) < minCookieKey || len(key) > maxCookieKey {
+	if len(key) < minCookieKeyLen || len(key) > maxCookieKeyLen {
 		return fmt.Sprintf("the key has %d characters: "+
-			"use %d to %d, such as the output of 'openssl rand -hex 32'", len(key), minCookieKey,
-			maxCookieKey)
+			"use %d to %d, such as the output of 'openssl rand -hex 32'", len(key), minCookieKeyLen,
+			maxCookieKeyLen)
 	}
 	return ""
 }
@@ -128,7 +128,7 @@ func faultOfCookieKey(key string) string {
 // ReadCookie returns the cookie of which the keys stand in that file, to sign and verify values by. Mistakes in its lines come
 // as *[Errors]; any other error means that it cannot be read, that others can, or that it has no key.
 func ReadCookie(file string) (*Cookie, error) {
-	text, err := cookieFile.read(file)
+	text, err := cookieKeyFile.read(file)
 	if err != nil {
 		return nil, err
 	}
@@ -136,5 +136,5 @@ func ReadCookie(file string) (*Cookie, error) {
 	if err != nil {
 		return nil, err
 	}
-	return proxy.NewCookie(defaultCookie, keys...), nil
+	return proxy.NewCookie(defaultCookieName, keys...), nil
 }

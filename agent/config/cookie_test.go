@@ -45,7 +45,7 @@ func withCookieKeys(e Env) Env {
 	return e
 }
 
-func TestMistakesOfTheCookie(t *testing.T) {
+func TestCookieErrors(t *testing.T) {
 	const key = "use 16 to 256, such as the output of 'openssl rand -hex 32'"
 	const word = "a key must be printable ASCII without spaces or #: put comments on separate lines"
 	for _, row := range []struct {
@@ -135,7 +135,7 @@ func TestMistakesOfTheCookie(t *testing.T) {
 }
 
 // Every key of the file verifies, and the first signs.
-func TestCookieOfTheFile(t *testing.T) {
+func TestCookieSettings(t *testing.T) {
 	const text = "cluster = 'web'\n[cookie]\nkey_file = '/etc/backhand/cookie.keys'\n[[route]]\npath = '/'\nfarm = 'web'\n[[serve]]\nfarm = 'web'\n" +
 		"origin = 'http://127.0.0.1:80'\n[node]\naddress = '127.0.0.1:81'"
 	c := good(t, text, withCookieKeys(host()))
@@ -167,7 +167,7 @@ func TestCookieOfTheFile(t *testing.T) {
 }
 
 // The commands look at the key file alone, and at nothing else of the file that names it.
-func TestCookieOfAFileWithMistakes(t *testing.T) {
+func TestCookieOfIgnoresUnrelatedErrors(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string, mode fs.FileMode) string {
 		file := filepath.Join(dir, name)
@@ -210,7 +210,7 @@ func FuzzCookieKeys(f *testing.F) {
 		}
 		seen := map[string]bool{}
 		for _, k := range keys {
-			if len(k) < minCookieKey || len(k) > maxCookieKey || seen[string(k)] || strings.ContainsAny(string(k), " \t\r\n#") {
+			if len(k) < minCookieKeyLen || len(k) > maxCookieKeyLen || seen[string(k)] || strings.ContainsAny(string(k), " \t\r\n#") {
 				t.Errorf("%q is taken for a key", k)
 			}
 			seen[string(k)] = true

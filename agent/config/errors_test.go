@@ -562,7 +562,7 @@ access = '-'
 	},
 }
 
-func TestMistakes(t *testing.T) { testMistakes(t, mistakes) }
+func TestErrors(t *testing.T) { testMistakes(t, mistakes) }
 
 // An empty wanted line stands for any.
 func testMistakes(t *testing.T, rows []mistakeRow) {
@@ -586,7 +586,7 @@ of the text:
 	}
 }
 
-func TestMistakesOfTheCluster(t *testing.T) {
+func TestClusterNameErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                 `1: cluster is missing: add cluster = "web", the same on all hosts`,
 		"\n[node]\n":       `1: cluster is missing: add cluster = "web", the same on all hosts`,

@@ -31,41 +31,43 @@ const (
 	maxWorkers  = 1000000
 )
 
-// farmName reads the name of a farm, or of a member of one.
-func (p *parser) farmName(s *section, key string) string {
-	name, ok := s.Text(key, `"web"`)
+// readFarmName reads the name of a farm, or of a member of one.
+func (p *parser) readFarmName(s *section, key string) string {
+	name, ok := s.String(key, `"web"`)
 	switch {
 	case !ok && s.Has(key):
 	case !ok:
-		s.Missing(key, `"web"`)
+		s.ReportMissing(key, `"web"`)
 	case name == "" || len(name) > node.MaxFarm:
-		p.Wrong(s.LineOf(key), "%s has %d bytes: use 1 to %d bytes", s.Full(key), len(name),
+		p.Errorf(s.LineOf(key), "%s has %d bytes: use 1 to %d bytes", s.FullKey(key), len(name),
 			node.MaxFarm)
-	case !onlyOf(name, farmSigns):
-		p.Wrong(s.LineOf(key), "%s is %q: use only letters, digits, dots, hyphens and underscores",
-			s.Full(key), name)
+	case !isAlnumOr(name, farmNamePunctuation):
+		p.Errorf(s.LineOf(key), "%s is %q: use only letters, digits, dots, hyphens and underscores",
+			s.FullKey(key), name)
 	default:
 		return name
 	}
 	return ""
 }
 
-// farmSigns may stand in the name of a farm, beside letters and digits.
-const farmSigns = "._-"
+// farmNamePunctuation may stand in the name of a farm, beside letters and digits.
+const farmNamePunctuation = "._-"
 
 // isFarmName reports whether a farm may have that name.
-func isFarmName(s string) bool { return s != "" && len(s) <= node.MaxFarm && onlyOf(s, farmSigns) }
+func isFarmName(s string) bool {
+	return s != "" && len(s) <= node.MaxFarm && isAlnumOr(s, farmNamePunctuation)
+}
 
 func (p *parser) readFarm(s *section) {
-	f := Farm{Name: p.farmName(s, "name")}
+	f := Farm{Name: p.readFarmName(s, "name")}
 	if slices.ContainsFunc(p.cfg.Farm, func(o Farm) bool { return f.Name != "" && o.Name == f.Name }) {
-		p.Wrong(s.LineOf("name"), "farm.name %q is defined twice: put all members in one [[farm]]",
+		p.Errorf(s.LineOf("name"), "farm.name %q is defined twice: put all members in one [[farm]]",
 			f.Name)
 	}
 	f.ExpectUpdate = p.readExpectUpdate(s, 0)
-	f.Forwards = p.readForwards(s)
+	f.Forwards = p.readFallbacks(s)
 	f.Chain = p.readChain(s)
-	f.Check = p.readCheck(s)
+	f.Check = p.readHealthCheck(s)
 	members := s.Sections("member")
 	p.checkMembers(s)
 	for _, ms := range members {
@@ -75,51 +77,51 @@ func (p *parser) readFarm(s *section) {
 	for i, m := range f.Member {
 		urls[i] = m.URL
 	}
-	f.Reach = p.readReach(s, urls...)
+	f.Reach = p.readConnectionSettings(s, urls...)
 	p.cfg.Farm = append(p.cfg.Farm, f)
-	p.member = append(p.member, members)
-	s.Close()
+	p.memberTables = append(p.memberTables, members)
+	s.ReportUnknownKeys()
 }
 
 // checkMembers notes that a farm lacks members. One of nodes needs none here, but then there must be something else to say.
 func (p *parser) checkMembers(s *section) {
-	if s.Has("member") && !s.Empty("member") {
+	if s.Has("member") && !s.IsEmptyList("member") {
 		return
 	}
 	if !s.Has("chain") && !s.Has("forward_off") && !s.Has("forward_down") {
-		p.Wrong(s.LineOf("member"), "farm.member is missing: "+
+		p.Errorf(s.LineOf("member"), "farm.member is missing: "+
 			`add member = [ { name = "app01", url = "http://10.58.4.21:8080" } ]`)
 		return
 	}
 	for _, key := range []string{"expect_update", "check"} {
 		if s.Has(key) {
-			p.Odd(s.LineOf(key), "farm.%s applies only to servers without an agent, "+
+			p.Warnf(s.LineOf(key), "farm.%s applies only to servers without an agent, "+
 				"and this farm has none: remove it; nodes report their own state", key)
 		}
 	}
 }
 
 const (
-	minExpect = time.Second
-	maxExpect = 24 * time.Hour
-	// oftenPushed is the shortest time between two pushes that programs have as a rule.
-	oftenPushed = time.Second
+	minExpectUpdate = time.Second
+	maxExpectUpdate = 24 * time.Hour
+	// typicalPushInterval is the shortest time between two pushes that programs have as a rule.
+	typicalPushInterval = time.Second
 )
 
 // readExpectUpdate reads within which time statistics must come of a server; def is what holds if nothing is said.
 func (p *parser) readExpectUpdate(s *section, def time.Duration) time.Duration {
-	d := s.Duration("expect_update", def, 0, maxExpect)
+	d := s.Duration("expect_update", def, 0, maxExpectUpdate)
 	switch {
 	case !s.Has("expect_update") || d == 0:
-	case d < minExpect:
-		p.Wrong(s.LineOf("expect_update"),
-			`%s is %s: use a duration from %s to %s, or "0s" to disable it`, s.Full("expect_update"),
-			document.Short(d), document.Short(minExpect), document.Short(maxExpect))
-	case d < 3*oftenPushed:
-		p.Odd(s.LineOf("expect_update"), "%s is %s, so a member that pushes statistics every %s "+
+	case d < minExpectUpdate:
+		p.Errorf(s.LineOf("expect_update"),
+			`%s is %s: use a duration from %s to %s, or "0s" to disable it`, s.FullKey("expect_update"),
+			document.FormatDuration(d), document.FormatDuration(minExpectUpdate), document.FormatDuration(maxExpectUpdate))
+	case d < 3*typicalPushInterval:
+		p.Warnf(s.LineOf("expect_update"), "%s is %s, so a member that pushes statistics every %s "+
 			"is out of service after one or two late pushes: "+
-			"use at least three times the push interval", s.Full("expect_update"), document.Short(d),
-			document.Short(oftenPushed))
+			"use at least three times the push interval", s.FullKey("expect_update"), document.FormatDuration(d),
+			document.FormatDuration(typicalPushInterval))
 	}
 	return d
 }
@@ -139,39 +141,39 @@ type Check struct {
 // On reports whether there is a check.
 func (c Check) On() bool { return c.TCP || c.Path != "" }
 
-// checkTCP is what the file has for a check by a connection.
-const checkTCP = "tcp"
+// tcpHealthCheck is what the file has for a check by a connection.
+const tcpHealthCheck = "tcp"
 
-// maxRise is the most checks in a row that may be wanted.
-const maxRise = 100
+// maxRiseFall is the most checks in a row that may be wanted.
+const maxRiseFall = 100
 
-func (p *parser) readCheck(s *section) (c Check) {
-	text, ok := s.Text("check", `"/health" or "tcp"`)
+func (p *parser) readHealthCheck(s *section) (c Check) {
+	text, ok := s.String("check", `"/health" or "tcp"`)
 	c.Interval = s.Duration("check_interval", time.Second, 100*time.Millisecond, time.Hour)
 	c.Host = readCheckHost(s)
 	c.Status = p.readCheckStatus(s)
-	c.Rise = s.Integer("rise", 2, 1, maxRise)
-	c.Fall = s.Integer("fall", 2, 1, maxRise)
+	c.Rise = s.Integer("rise", 2, 1, maxRiseFall)
+	c.Fall = s.Integer("fall", 2, 1, maxRiseFall)
 	switch {
 	case !ok:
-	case strings.EqualFold(text, checkTCP):
+	case strings.EqualFold(text, tcpHealthCheck):
 		c.TCP = true
-	case isTarget(text):
+	case isRequestTarget(text):
 		c.Path = text
 	default:
-		p.Wrong(s.LineOf("check"),
+		p.Errorf(s.LineOf("check"),
 			`%s is %q: use a path that begins with /, such as "/health", or "tcp" to only connect`,
-			s.Full("check"), text)
+			s.FullKey("check"), text)
 	}
 	if c.TCP && s.Has("check_status") {
-		p.Odd(s.LineOf("check_status"),
+		p.Warnf(s.LineOf("check_status"),
 			"%s applies only to HTTP health checks, and %s is %q: remove it, or check a path",
-			s.Full("check_status"), s.Full("check"), checkTCP)
+			s.FullKey("check_status"), s.FullKey("check"), tcpHealthCheck)
 	}
 	for _, key := range []string{"check_interval", "check_status", "rise", "fall"} {
 		if s.Has(key) && !s.Has("check") {
-			p.Odd(s.LineOf(key), `%s has no effect without %s: remove it, or set check = "/health"`,
-				s.Full(key), s.Full("check"))
+			p.Warnf(s.LineOf(key), `%s has no effect without %s: remove it, or set check = "/health"`,
+				s.FullKey(key), s.FullKey("check"))
 		}
 	}
 	return c
@@ -182,10 +184,10 @@ type StatusSet [7]uint64
 
 // Bounds of a set, and of how long its list may be.
 const (
-	minStatus = 200
-	maxStatus = 599
-	maxGood   = 199
-	maxRanges = 64
+	minStatus              = 200
+	maxStatus              = 599
+	maxDefaultStatusOffset = 199
+	maxStatusRanges        = 64
 )
 
 // Has reports whether a status is in the set.
@@ -193,7 +195,7 @@ func (s StatusSet) Has(status int) bool {
 	at := status - minStatus
 	switch {
 	case s == StatusSet{}:
-		return 0 <= at && at <= maxGood
+		return 0 <= at && at <= maxDefaultStatusOffset
 	case at < 0 || status > maxStatus:
 		return false
 	}
@@ -214,18 +216,18 @@ func (p *parser) readCheckStatus(s *section) (set StatusSet) {
 	switch {
 	case v == nil:
 		return StatusSet{}
-	case s.Empty(key):
-		p.Wrong(v.Line(), "%s is empty, so every health check would fail: "+
-			"use a list such as %s, or remove it to accept 200 to 399", s.Full(key), example)
-	case len(v.List) > maxRanges:
-		p.Wrong(v.Line(), "%s has %d elements: the maximum is %d; use status ranges", s.Full(key),
-			len(v.List), maxRanges)
+	case s.IsEmptyList(key):
+		p.Errorf(v.Line(), "%s is empty, so every health check would fail: "+
+			"use a list such as %s, or remove it to accept 200 to 399", s.FullKey(key), example)
+	case len(v.List) > maxStatusRanges:
+		p.Errorf(v.Line(), "%s has %d elements: the maximum is %d; use status ranges", s.FullKey(key),
+			len(v.List), maxStatusRanges)
 		return StatusSet{}
 	}
 	for _, e := range v.Elements() {
-		from, to, want := statusRange(e.Raw)
+		from, to, want := parseStatusRange(e.Raw)
 		if want != "" {
-			p.Wrong(e.Line(), "%s has %s: use %s", s.Full(key), e.Shown(), want)
+			p.Errorf(e.Line(), "%s has %s: use %s", s.FullKey(key), e.Describe(), want)
 			continue
 		}
 		set.add(from, to)
@@ -233,9 +235,9 @@ func (p *parser) readCheckStatus(s *section) (set StatusSet) {
 	return set
 }
 
-// statusRange reads a status, 401 or "401", or a range of them, "200-299" or "2xx"; both ends are in it. want says what to write
+// parseStatusRange reads a status, 401 or "401", or a range of them, "200-299" or "2xx"; both ends are in it. want says what to write
 // instead, if it is none.
-func statusRange(raw any) (from, to int, want string) {
+func parseStatusRange(raw any) (from, to int, want string) {
 	const some = `a status from 200 to 599, or a range such as "200-299"`
 	switch v := raw.(type) {
 	case int64:
@@ -248,8 +250,8 @@ func statusRange(raw any) (from, to int, want string) {
 		if !isRange {
 			last = first
 		}
-		from := statusOf(strings.Replace(strings.TrimSpace(first), "xx", "00", 1))
-		to := statusOf(strings.Replace(strings.TrimSpace(last), "xx", "99", 1))
+		from := parseStatus(strings.Replace(strings.TrimSpace(first), "xx", "00", 1))
+		to := parseStatus(strings.Replace(strings.TrimSpace(last), "xx", "99", 1))
 		switch {
 		case from == 0 || to == 0:
 			return 0, 0, some
@@ -261,8 +263,8 @@ func statusRange(raw any) (from, to int, want string) {
 	return 0, 0, some
 }
 
-// statusOf reads a status, or returns 0.
-func statusOf(s string) (status int) {
+// parseStatus reads a status, or returns 0.
+func parseStatus(s string) (status int) {
 	if len(s) != len("200") {
 		return 0
 	}
@@ -279,136 +281,136 @@ func statusOf(s string) (status int) {
 }
 
 const (
-	exampleForward = `"archive" (a farm) or "https://www.example.com/sorry.html"`
-	exampleURL     = `"https://www.example.com/sorry.html"`
+	exampleFallback    = `"archive" (a farm) or "https://www.example.com/sorry.html"`
+	exampleFallbackURL = `"https://www.example.com/sorry.html"`
 )
 
-// forwardKeys are the keys that name where requests go instead.
-func forwardKeys() []string { return []string{"forward_off", "forward_down"} }
+// fallbackKeys are the keys that name where requests go instead.
+func fallbackKeys() []string { return []string{"forward_off", "forward_down"} }
 
-// readForwards reads where requests go that a farm, or a member, does not take.
-func (p *parser) readForwards(s *section) node.Forwards {
-	return node.Forwards{Off: p.readForward(s, "forward_off"), Down: p.readForward(s, "forward_down")}
+// readFallbacks reads where requests go that a farm, or a member, does not take.
+func (p *parser) readFallbacks(s *section) node.Forwards {
+	return node.Forwards{Off: p.readFallback(s, "forward_off"), Down: p.readFallback(s, "forward_down")}
 }
 
-// readForward reads the name of a farm, or a complete URL.
-func (p *parser) readForward(s *section, key string) (f node.Forward) {
-	text, ok := s.Text(key, exampleForward)
+// readFallback reads the name of a farm, or a complete URL.
+func (p *parser) readFallback(s *section, key string) (f node.Forward) {
+	text, ok := s.String(key, exampleFallback)
 	switch {
 	case !ok:
 	case strings.Contains(text, "://"):
-		f.URL = p.completeURL(s, key, text)
+		f.URL = p.parseFallbackURL(s, key, text)
 	case isFarmName(text):
 		f.Farm = text
 	default:
-		p.Wrong(s.LineOf(key), "%s is %q: use a farm name, or an absolute URL such as %s",
-			s.Full(key), text, exampleURL)
+		p.Errorf(s.LineOf(key), "%s is %q: use a farm name, or an absolute URL such as %s",
+			s.FullKey(key), text, exampleFallbackURL)
 	}
 	return f
 }
 
-// completeURL reads a URL that takes the place of that of a request, its path and query included.
-func (p *parser) completeURL(s *section, key, text string) *url.URL {
-	u := parseURL(s, key, text, exampleURL, "http", "https")
+// parseFallbackURL reads a URL that takes the place of that of a request, its path and query included.
+func (p *parser) parseFallbackURL(s *section, key, text string) *url.URL {
+	u := parseURL(s, key, text, exampleFallbackURL, "http", "https")
 	if u == nil {
 		return nil
 	}
-	if !isTarget(u.RequestURI()) {
-		s.Wrong(s.LineOf(key), "%s is %q: percent-encode (%%XX) characters that are invalid in a "+
-			"request, such as non-ASCII letters", s.Full(key), text)
+	if !isRequestTarget(u.RequestURI()) {
+		s.Errorf(s.LineOf(key), "%s is %q: percent-encode (%%XX) characters that are invalid in a "+
+			"request, such as non-ASCII letters", s.FullKey(key), text)
 		return nil
 	}
 	u.Host = strings.TrimSuffix(u.Host, ":")
 	return u
 }
 
-// checkForwards notes forwards that lead nowhere, or back.
-func (p *parser) checkForwards() {
+// checkAllFallbacks notes forwards that lead nowhere, or back.
+func (p *parser) checkAllFallbacks() {
 	for i, f := range p.cfg.Farm {
-		p.checkForward(p.farm[i], f.Forwards)
+		p.checkFallbacks(p.farmTables[i], f.Forwards)
 		for j, m := range f.Member {
-			p.checkForward(p.member[i][j], m.Forwards)
+			p.checkFallbacks(p.memberTables[i][j], m.Forwards)
 		}
 	}
-	c := circles{parser: p, followed: map[string]bool{}}
+	c := fallbackLoopFinder{parser: p, visited: map[string]bool{}}
 	for _, f := range p.cfg.Farm {
-		c.follow(f.Name, nil)
+		c.visit(f.Name, nil)
 	}
 }
 
-func (p *parser) checkForward(s *section, all node.Forwards) {
-	for _, key := range forwardKeys() {
+func (p *parser) checkFallbacks(s *section, all node.Forwards) {
+	for _, key := range fallbackKeys() {
 		to := all.Down
 		if key == "forward_off" {
 			to = all.Off
 		}
 		switch {
-		case strings.Contains(to.Farm, ".") && !p.namesFarm(to.Farm):
-			note := p.Wrong
-			if p.mayServe(to.Farm) {
-				note = p.Odd
+		case strings.Contains(to.Farm, ".") && !p.mentionsFarm(to.Farm):
+			report := p.Errorf
+			if p.mayHaveMembers(to.Farm) {
+				report = p.Warnf
 			}
-			note(s.LineOf(key), "%s is %q, which is treated as a farm name, but this file defines "+
-				`no such farm: for a website, use an absolute URL, "https://%[2]s/"`, s.Full(key),
+			report(s.LineOf(key), "%s is %q, which is treated as a farm name, but this file defines "+
+				`no such farm: for a website, use an absolute URL, "https://%[2]s/"`, s.FullKey(key),
 				to.Farm)
-		case to.Farm != "" && !p.mayServe(to.Farm):
-			p.Wrong(s.LineOf(key), "%s names farm %q, which has no [[serve]] and no [[farm]], and "+
+		case to.Farm != "" && !p.mayHaveMembers(to.Farm):
+			p.Errorf(s.LineOf(key), "%s names farm %q, which has no [[serve]] and no [[farm]], and "+
 				"without gossip.send or gossip.peers no other node can serve it: "+
-				"correct the name or add one of these", s.Full(key), to.Farm)
-		case to.URL != nil && !p.announce && p.own(to.URL) != "":
-			p.Wrong(s.LineOf(key),
+				"correct the name or add one of these", s.FullKey(key), to.Farm)
+		case to.URL != nil && !p.announceOnly && p.ownListenerFor(to.URL) != "":
+			p.Errorf(s.LineOf(key),
 				"%s %v points to this agent, which listens on %q: use a farm name or another host",
-				s.Full(key), to.URL, p.own(to.URL))
+				s.FullKey(key), to.URL, p.ownListenerFor(to.URL))
 		}
 	}
 }
 
-// mayServe reports whether a farm of that name may have members, for all that the file tells.
-func (p *parser) mayServe(farm string) bool {
-	return p.sends() || p.hears(farm) || p.serves(farm) || p.isFarm(farm)
+// mayHaveMembers reports whether a farm of that name may have members, for all that the file tells.
+func (p *parser) mayHaveMembers(farm string) bool {
+	return p.sendsBeats() || p.receivesHeartbeatsFor(farm) || p.servesFarm(farm) || p.hasFarmTable(farm)
 }
 
-// circles finds forwards from farm to farm that lead in a circle.
-type circles struct {
+// fallbackLoopFinder finds forwards from farm to farm that lead in a circle.
+type fallbackLoopFinder struct {
 	*parser
-	followed map[string]bool // farms from which no other circle can be reached
+	visited map[string]bool // farms from which no other circle can be reached
 }
 
-// follow goes on from a farm that was reached by a way, and notes each circle once.
-func (c *circles) follow(name string, way []string) {
-	if i := slices.Index(way, name); i >= 0 {
+// visit goes on from a farm that was reached by a way, and notes each circle once.
+func (c *fallbackLoopFinder) visit(name string, visiting []string) {
+	if i := slices.Index(visiting, name); i >= 0 {
 		at := c.farmSection(name)
-		c.Wrong(at.Line(), "the fallbacks of farm %s form a loop: %s: "+
+		c.Errorf(at.Line(), "the fallbacks of farm %s form a loop: %s: "+
 			"point one forward_off or forward_down to a URL, or remove it", name,
-			strings.Join(append(way[i:], name), ", "))
+			strings.Join(append(visiting[i:], name), ", "))
 		return
 	}
 	i := slices.IndexFunc(c.cfg.Farm, func(f Farm) bool { return name != "" && f.Name == name })
-	if i < 0 || c.followed[name] {
+	if i < 0 || c.visited[name] {
 		return
 	}
 	for _, to := range []node.Forward{c.cfg.Farm[i].Forwards.Off, c.cfg.Farm[i].Forwards.Down} {
 		if to.Farm != "" {
-			c.follow(to.Farm, append(slices.Clone(way), name))
+			c.visit(to.Farm, append(slices.Clone(visiting), name))
 		}
 	}
-	c.followed[name] = true
+	c.visited[name] = true
 }
 
 // farmSection returns where the farm of that name stands, which is there.
 func (p *parser) farmSection(name string) *section {
-	return p.farm[slices.IndexFunc(p.cfg.Farm, func(f Farm) bool { return f.Name == name })]
+	return p.farmTables[slices.IndexFunc(p.cfg.Farm, func(f Farm) bool { return f.Name == name })]
 }
 
 // warnFarm is about what is said of a farm for those who ask for its members.
 func (p *parser) warnFarm(s *section, f Farm) {
-	if s.Has("chain") && f.Chain != nil && p.athena == nil && !p.Broken {
-		p.Odd(s.LineOf("chain"), "farm.chain applies only to the Athena API, and there is no "+
+	if s.Has("chain") && f.Chain != nil && p.athenaTable == nil && !p.HasSyntaxError {
+		p.Warnf(s.LineOf("chain"), "farm.chain applies only to the Athena API, and there is no "+
 			"[athena]; proxied requests use route.chain: remove it, or add [athena]")
 	}
 }
 
-func (p *parser) isFarm(name string) bool {
+func (p *parser) hasFarmTable(name string) bool {
 	return slices.ContainsFunc(p.cfg.Farm, func(f Farm) bool { return f.Name == name })
 }
 

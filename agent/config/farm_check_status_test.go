@@ -37,7 +37,7 @@ func FuzzStatusRange(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		from, to, want := statusRange(text)
+		from, to, want := parseStatusRange(text)
 		if want != "" {
 			return
 		}

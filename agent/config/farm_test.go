@@ -13,7 +13,7 @@ import (
 )
 
 // The text begins on line 2, as that of the other mistakes.
-func TestMistakesOfFarms(t *testing.T) {
+func TestFarmErrors(t *testing.T) {
 	testMistakes(t, []mistakeRow{
 		{
 			"every key of a farm and a member may be there", `[[farm]]
@@ -317,7 +317,7 @@ listen = '127.0.0.1:4446'
 	}
 }
 
-func TestWarningsOfFarms(t *testing.T) {
+func TestFarmWarnings(t *testing.T) {
 	const engine = "[athena]\nlisten = '127.0.0.1:4446'\n" // lines 2 and 3
 	for _, row := range []struct {
 		name, text string

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// foreign are keys of nginx, HAProxy, Apache, Caddy, Traefik and mod_backhand, and where the same is said here.
-var foreign = []struct{ keys, instead string }{
+// foreignSettings are keys of nginx, HAProxy, Apache, Caddy, Traefik and mod_backhand, and where the same is said here.
+var foreignSettings = []struct{ keys, instead string }{
 	{
 		"sticky sticky_session sticky_sessions sticky_cookie affinity session_affinity session " +
 			"persistence stick_table",
@@ -140,10 +140,10 @@ var foreign = []struct{ keys, instead string }{
 	{"unix_socket_dir", "set state_dir in [node]"},
 }
 
-// instead returns what to write for a key of another program, in any case and however its words are joined; "" if it is none.
-func instead(key string) string {
+// foreignSettingHint returns what to write for a key of another program, in any case and however its words are joined; "" if it is none.
+func foreignSettingHint(key string) string {
 	joined := strings.NewReplacer("_", "", "-", "").Replace
-	for _, f := range foreign {
+	for _, f := range foreignSettings {
 		if slices.Contains(strings.Fields(joined(f.keys)), joined(strings.ToLower(key))) {
 			return f.instead
 		}

@@ -14,9 +14,9 @@ import (
 func settingNames() map[string]string {
 	const tables = "[[serve]]\n[[farm]]\n[[farm.member]]\n[[route]]\n[[listen]]\n[[mirror]]\n"
 	top := document.Read("f", []byte(tables), nil)
-	p := &parser{Findings: top.Findings, env: host(), reg: candidacy.Builtin(), cfg: &Config{}}
+	p := &parser{Diagnostics: top.Diagnostics, env: host(), registry: candidacy.Builtin(), cfg: &Config{}}
 	p.parse(top)
-	return p.Asked
+	return p.KnownKeys
 }
 
 var codeSpan = regexp.MustCompile("`([^`]+)`")
@@ -32,7 +32,7 @@ func TestEquivalentsPageCoversHints(t *testing.T) {
 		for _, m := range codeSpan.FindAllStringSubmatch(row, -1) {
 			words := strings.Fields(m[1])
 			for _, name := range append(words, strings.Join(words, "_")) {
-				rows[instead(name)] += row
+				rows[foreignSettingHint(name)] += row
 			}
 		}
 	}
@@ -41,7 +41,7 @@ func TestEquivalentsPageCoversHints(t *testing.T) {
 		isSetting[full[strings.LastIndex(full, ".")+1:]] = true
 	}
 	recommended := regexp.MustCompile(`(?:\bset|,|\bor|\band) ([a-z_]+)`)
-	for _, f := range foreign {
+	for _, f := range foreignSettings {
 		text := rows[f.instead]
 		if text == "" {
 			t.Errorf("no row has any of these directives: %s", f.keys)

@@ -44,35 +44,35 @@ func (g *Gossip) Alone() bool { return len(g.Send) == 0 && len(g.Peers) == 0 && 
 
 func (p *parser) readGossip(s *section) {
 	g := &p.cfg.Gossip
-	for _, it := range s.Texts("send", `"239.255.221.20:4445,1"`) {
+	for _, it := range s.Strings("send", `"239.255.221.20:4445,1"`) {
 		d, err := gossip.ParseDestination(it.Text)
 		switch {
 		case err != nil:
-			p.Wrong(it.Line, "gossip.send: %v", err)
+			p.Errorf(it.Line, "gossip.send: %v", err)
 		case slices.ContainsFunc(g.Send, func(o gossip.Destination) bool { return o.Addr == d.Addr }):
-			p.Wrong(it.Line, "gossip.send has %v twice: remove one", d.Addr)
+			p.Errorf(it.Line, "gossip.send has %v twice: remove one", d.Addr)
 		default:
 			g.Send = append(g.Send, d)
 			p.sendLines = append(p.sendLines, it.Line)
 		}
 	}
-	g.Accept, p.acceptLines = p.prefixLines(s, "accept")
+	g.Accept, p.acceptLines = p.readNetworksWithLines(s, "accept")
 	g.Interval = s.Duration("interval", time.Second, 100*time.Millisecond, time.Minute)
 	var ok bool
-	if g.Interface, ok = s.Text("interface", `"eth0"`); ok && !p.hasInterface(g.Interface) {
-		p.absentAddress("gossip.interface", s.LineOf("interface"), g.Interface,
+	if g.Interface, ok = s.String("interface", `"eth0"`); ok && !p.hasInterface(g.Interface) {
+		p.reportAbsentAddress("gossip.interface", s.LineOf("interface"), g.Interface,
 			"gossip.interface %q does not exist on this host: use one of %s", g.Interface,
-			pairs(p.env.Interfaces))
+			formatInterfaces(p.env.Interfaces))
 	}
-	if text, ok := s.Text("source", `"10.58.4.1"`); ok {
-		p.readSource(text)
+	if text, ok := s.String("source", `"10.58.4.1"`); ok {
+		p.readGossipSource(text)
 	} else {
 		g.Source = p.cfg.Node.Address.Addr()
 	}
 	p.readPeers(s)
 	p.readMemberlist(s.Section("memberlist"))
 	p.readKeys(s)
-	s.Close()
+	s.ReportUnknownKeys()
 }
 
 func (p *parser) hasInterface(name string) bool {
@@ -84,33 +84,33 @@ func (p *parser) hasInterface(name string) bool {
 	return false
 }
 
-func (p *parser) readSource(text string) {
-	line := p.gossip.LineOf("source")
+func (p *parser) readGossipSource(text string) {
+	line := p.gossipTable.LineOf("source")
 	a, err := netip.ParseAddr(text)
 	if isTemplate(text) {
 		var ok bool
-		if a, ok = p.evaluateOne("gossip.source", line, text); !ok {
+		if a, ok = p.evalTemplateAddr("gossip.source", line, text); !ok {
 			return
 		}
 		err = nil
 	}
 	switch a = a.Unmap(); {
 	case err != nil || a.Zone() != "":
-		p.Wrong(line, "gossip.source is %q: use an address of this host, one of %s", text,
-			pairs(p.env.Interfaces))
-	case !p.env.local(a):
-		p.absentAddress("gossip.source", line, text,
+		p.Errorf(line, "gossip.source is %q: use an address of this host, one of %s", text,
+			formatInterfaces(p.env.Interfaces))
+	case !p.env.isLocalAddr(a):
+		p.reportAbsentAddress("gossip.source", line, text,
 			"gossip.source %v is not an address of this host: use one of %s", a,
-			pairs(p.env.Interfaces))
+			formatInterfaces(p.env.Interfaces))
 	default:
 		p.cfg.Gossip.Source = a
 	}
 }
 
-// checkSource notes destinations that beats cannot be sent to, since the interface has no address of their family.
-func (p *parser) checkSource() {
+// checkSourceFamily notes destinations that beats cannot be sent to, since the interface has no address of their family.
+func (p *parser) checkSourceFamily() {
 	g := &p.cfg.Gossip
-	if !g.Source.IsValid() || p.alone {
+	if !g.Source.IsValid() || p.gossipAddressAbsent {
 		return // which was noted
 	}
 	name := g.Interface
@@ -123,18 +123,18 @@ func (p *parser) checkSource() {
 			continue
 		}
 		key := "node.address"
-		if p.gossip.Has("source") {
+		if p.gossipTable.Has("source") {
 			key = "gossip.source"
 		}
-		kind := family(d.Addr.Addr())
-		p.Wrong(p.sendLines[i], "gossip.send %v is %s, but %s %v is not, and its interface has no "+
+		kind := familyName(d.Addr.Addr())
+		p.Errorf(p.sendLines[i], "gossip.send %v is %s, but %s %v is not, and its interface has no "+
 			"such address: set source to an %[2]s address of this host, one of %[5]s", d.Addr, kind,
-			key, g.Source, pairs(p.env.ofFamily(is4)))
+			key, g.Source, formatInterfaces(p.env.addrsOfFamily(is4)))
 	}
 }
 
-// family returns what kind of address it is, as people say it.
-func family(a netip.Addr) string {
+// familyName returns what kind of address it is, as people say it.
+func familyName(a netip.Addr) string {
 	if a.Is4() {
 		return "IPv4"
 	}
@@ -144,9 +144,9 @@ func family(a netip.Addr) string {
 // readPeers reads gossip.peers and gossip.listen.
 func (p *parser) readPeers(s *section) {
 	g := &p.cfg.Gossip
-	items := s.Names("peers", `"10.58.4.9:4445"`)
+	items := s.SplitStrings("peers", `"10.58.4.9:4445"`)
 	if len(items) > gossip.MaxPeers {
-		p.Wrong(items[gossip.MaxPeers].Line,
+		p.Errorf(items[gossip.MaxPeers].Line,
 			"gossip.peers has %d elements: the maximum is %d; use DNS names with several addresses",
 			len(items), gossip.MaxPeers)
 		items = items[:gossip.MaxPeers]
@@ -155,19 +155,19 @@ func (p *parser) readPeers(s *section) {
 		x, err := gossip.ParsePeer(it.Text)
 		switch {
 		case err != nil:
-			p.Wrong(it.Line, "gossip.peers: %v", err)
+			p.Errorf(it.Line, "gossip.peers: %v", err)
 		case slices.Contains(g.Peers, x):
-			p.Wrong(it.Line, "gossip.peers has %v twice: remove one", x)
+			p.Errorf(it.Line, "gossip.peers has %v twice: remove one", x)
 		default:
 			g.Peers = append(g.Peers, x)
 			p.peerLines = append(p.peerLines, it.Line)
 		}
 	}
-	text, ok := s.Text("listen", `"10.58.4.1:4445"`)
+	text, ok := s.String("listen", `"10.58.4.1:4445"`)
 	switch {
-	case !s.Has("peers") || s.Empty("peers"):
+	case !s.Has("peers") || s.IsEmptyList("peers"):
 		if s.Has("listen") {
-			p.Odd(s.LineOf("listen"), "gossip.listen has no effect without gossip.peers: "+
+			p.Warnf(s.LineOf("listen"), "gossip.listen has no effect without gossip.peers: "+
 				"remove it, or list the other hosts in peers")
 		}
 	case ok:
@@ -179,8 +179,8 @@ func (p *parser) readPeers(s *section) {
 
 // readPeersListen reads "host:port", where the host may be a template and, if it is empty, is that of node.address.
 func (p *parser) readPeersListen(text string) {
-	line := p.gossip.LineOf("listen")
-	a, port, ok := p.hostPort("gossip.listen", line, text)
+	line := p.gossipTable.LineOf("listen")
+	a, port, ok := p.resolveHostPort("gossip.listen", line, text)
 	switch {
 	case !ok:
 		return
@@ -189,33 +189,33 @@ func (p *parser) readPeersListen(text string) {
 			return // which is said elsewhere
 		}
 	case a.IsUnspecified():
-		p.Wrong(line, "gossip.listen %q has no specific host: "+
-			"use the address that peers use for this host, one of %s", text, pairs(p.env.Interfaces))
+		p.Errorf(line, "gossip.listen %q has no specific host: "+
+			"use the address that peers use for this host, one of %s", text, formatInterfaces(p.env.Interfaces))
 		return
-	case !p.env.local(a):
-		p.absentAddress("gossip.listen", line, text,
+	case !p.env.isLocalAddr(a):
+		p.reportAbsentAddress("gossip.listen", line, text,
 			"gossip.listen %v is not an address of this host: use one of %s", a,
-			pairs(p.env.Interfaces))
+			formatInterfaces(p.env.Interfaces))
 		return
 	case isLinkLocal(a):
-		p.Wrong(line, "gossip.listen %v is link-local, so peers cannot use it: use one of %s", a,
-			pairs(p.env.Interfaces))
+		p.Errorf(line, "gossip.listen %v is link-local, so peers cannot use it: use one of %s", a,
+			formatInterfaces(p.env.Interfaces))
 		return
 	}
 	p.cfg.Gossip.Listen = netip.AddrPortFrom(a, port)
 }
 
-// checkPeers notes peers that the socket cannot send to.
-func (p *parser) checkPeers() {
+// checkPeerFamilies notes peers that the socket cannot send to.
+func (p *parser) checkPeerFamilies() {
 	own := p.cfg.Gossip.Listen
 	if !own.IsValid() {
 		return // which was noted
 	}
 	for i, x := range p.cfg.Gossip.Peers {
 		if a := x.AddrPort(); a.IsValid() && a.Addr().Is4() != own.Addr().Is4() {
-			p.Wrong(p.peerLines[i], "gossip.peers has %v, which is %s, but beats to peers are "+
+			p.Errorf(p.peerLines[i], "gossip.peers has %v, which is %s, but beats to peers are "+
 				"sent from %v: use an %s address, or set gossip.listen to one of %s", x,
-				family(a.Addr()), own, family(own.Addr()), pairs(p.env.ofFamily(a.Addr().Is4())))
+				familyName(a.Addr()), own, familyName(own.Addr()), formatInterfaces(p.env.addrsOfFamily(a.Addr().Is4())))
 		}
 	}
 }
@@ -228,24 +228,24 @@ func (p *parser) warnAccept() {
 	}
 	for i, d := range g.Send {
 		if !p.acceptsFamily(d.Addr.Addr()) {
-			p.Odd(p.sendLines[i], "gossip.send %v is %s, but gossip.accept has no network of that "+
+			p.Warnf(p.sendLines[i], "gossip.send %v is %s, but gossip.accept has no network of that "+
 				"family, so these beats would be dropped: add the network of the other hosts", d.Addr,
-				family(d.Addr.Addr()))
+				familyName(d.Addr.Addr()))
 		}
 	}
 	switch {
 	case !g.Listen.IsValid():
 	case !p.acceptsFamily(g.Listen.Addr()):
-		p.Odd(p.gossip.LineOf("peers"), "gossip.peers are contacted over %s from %v, but "+
+		p.Warnf(p.gossipTable.LineOf("peers"), "gossip.peers are contacted over %s from %v, but "+
 			"gossip.accept has no network of that family, so their beats would be dropped: "+
-			"add the network of the other hosts", family(g.Listen.Addr()), g.Listen)
+			"add the network of the other hosts", familyName(g.Listen.Addr()), g.Listen)
 	default:
-		p.warnPeers()
+		p.warnUnacceptedPeers()
 	}
 }
 
-// warnPeers is about peers whose beats gossip.accept does not let in.
-func (p *parser) warnPeers() {
+// warnUnacceptedPeers is about peers whose beats gossip.accept does not let in.
+func (p *parser) warnUnacceptedPeers() {
 	g := &p.cfg.Gossip
 	var missing []int
 	for i, x := range g.Peers {
@@ -261,7 +261,7 @@ func (p *parser) warnPeers() {
 	if n := len(missing) - 1; n > 0 {
 		more = fmt.Sprintf(" and %d more", n)
 	}
-	p.Odd(p.peerLines[missing[0]], "gossip.peers has %v%s outside gossip.accept, "+
+	p.Warnf(p.peerLines[missing[0]], "gossip.peers has %v%s outside gossip.accept, "+
 		"so beats from there would be dropped: add that network to gossip.accept",
 		g.Peers[missing[0]], more)
 }
@@ -274,8 +274,8 @@ func (p *parser) acceptsFamily(a netip.Addr) bool {
 // readKeys reads gossip.keys with the file that it names, and gossip.key_mode.
 func (p *parser) readKeys(s *section) {
 	g := &p.cfg.Gossip
-	mode := s.Word("key_mode", "enforce", "receive-only", "permissive", "enforce")
-	g.KeyFile = p.secret(s, "keys", keyFile, func(file string, text []byte) (err error) {
+	mode := s.Enum("key_mode", "enforce", "receive-only", "permissive", "enforce")
+	g.KeyFile = p.readSecretSetting(s, "keys", gossipKeyFile, func(file string, text []byte) (err error) {
 		g.KeyMode, _ = wire.ParseMode(mode) // it is one of them
 		if g.Keys, err = parseKeys(file, text); err == nil && p.cfg.Cluster != "" {
 			_, err = wire.NewKeyring(p.cfg.Cluster, g.Keys, g.KeyMode)
@@ -283,7 +283,7 @@ func (p *parser) readKeys(s *section) {
 		return err
 	})
 	if s.Has("key_mode") && !s.Has("keys") {
-		p.Wrong(s.LineOf("key_mode"), "gossip.key_mode requires gossip.keys: run 'backhand keygen "+
+		p.Errorf(s.LineOf("key_mode"), "gossip.key_mode requires gossip.keys: run 'backhand keygen "+
 			`/etc/backhand/keys' and set keys = "/etc/backhand/keys", or remove key_mode`)
 	}
 }
@@ -291,42 +291,42 @@ func (p *parser) readKeys(s *section) {
 // Exposed reports whether beats leave this host, or may come from another one. Those of a trial do not, in which
 // node.address is on loopback: multicast then stays there, too.
 func (c *Config) Exposed() bool {
-	beyond := func(a netip.Addr) bool { return a.IsValid() && !a.IsLoopback() }
-	return !c.Gossip.Alone() && (beyond(c.Node.Address.Addr()) || beyond(c.Gossip.Source) || beyond(c.Gossip.Listen.Addr()) ||
-		c.Gossip.Memberlist != nil && beyond(c.Gossip.Memberlist.Bind.Addr()) ||
+	isExternal := func(a netip.Addr) bool { return a.IsValid() && !a.IsLoopback() }
+	return !c.Gossip.Alone() && (isExternal(c.Node.Address.Addr()) || isExternal(c.Gossip.Source) || isExternal(c.Gossip.Listen.Addr()) ||
+		c.Gossip.Memberlist != nil && isExternal(c.Gossip.Memberlist.Bind.Addr()) ||
 		slices.ContainsFunc(c.Gossip.Send, func(d gossip.Destination) bool {
-			return !d.Addr.Addr().IsMulticast() && beyond(d.Addr.Addr())
+			return !d.Addr.Addr().IsMulticast() && isExternal(d.Addr.Addr())
 		}))
 }
 
-// sends reports whether beats are sent, be it said right or not.
-func (p *parser) sends() bool { return p.sendsBy() != "" }
+// sendsBeats reports whether beats are sent, be it said right or not.
+func (p *parser) sendsBeats() bool { return p.beatDestinationKey() != "" }
 
-// sendsBy returns the first key of gossip that says where beats go, or "".
-func (p *parser) sendsBy() string {
+// beatDestinationKey returns the first key of gossip that says where beats go, or "".
+func (p *parser) beatDestinationKey() string {
 	for _, key := range []string{"send", "peers", "memberlist"} {
-		if p.gossip.Has(key) && !p.gossip.Empty(key) {
+		if p.gossipTable.Has(key) && !p.gossipTable.IsEmptyList(key) {
 			return key
 		}
 	}
 	return ""
 }
 
-// warnTrust is about who may say what where there are no keys. How far a cluster has come that is about to get some, its
+// warnUnauthenticatedGossip is about who may say what where there are no keys. How far a cluster has come that is about to get some, its
 // page says.
-func (p *parser) warnTrust() {
-	if p.gossip.Has("keys") {
+func (p *parser) warnUnauthenticatedGossip() {
+	if p.gossipTable.Has("keys") {
 		return
 	}
 	if p.cfg.Exposed() {
-		p.Odd(p.gossip.LineOf(p.sendsBy()),
+		p.Warnf(p.gossipTable.LineOf(p.beatDestinationKey()),
 			"beats are not authenticated: any host that can send from an address in gossip.accept "+
 				"can attract requests; restrict access to that network, or run 'backhand keygen "+
 				"/etc/backhand/keys' on one host and follow its instructions: "+wire.Steps)
 	}
 	for i, a := range p.cfg.Gossip.Accept {
-		if slices.ContainsFunc(loopback(), a.Overlaps) {
-			p.Odd(p.acceptLines[i], "gossip.accept has %v, which includes loopback, so any local "+
+		if slices.ContainsFunc(loopbackNetworks(), a.Overlaps) {
+			p.Warnf(p.acceptLines[i], "gossip.accept has %v, which includes loopback, so any local "+
 				"user could impersonate a node: remove loopback unless this is a single-host test", a)
 		}
 	}

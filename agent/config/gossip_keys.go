@@ -8,7 +8,7 @@ import (
 )
 
 // A key file is read together with the file that names it, and by a running agent whenever it has changed.
-var keyFile = secretKind{thing: "key", example: "/etc/backhand/keys", maker: "backhand keygen"}
+var gossipKeyFile = secretKind{noun: "key", examplePath: "/etc/backhand/keys", createCommand: "backhand keygen"}
 
 // Keyring returns the keys as they are to be used, or nil if gossip.keys names no file.
 func (c *Config) Keyring() (*wire.Keyring, error) {
@@ -22,7 +22,7 @@ func (c *Config) Keyring() (*wire.Keyring, error) {
 // ReadKeys reads a key file. Mistakes in its lines come as *[Errors]; any other error means that it cannot be read, that
 // others can, or that it has no key ([wire.ErrNoKey]).
 func ReadKeys(file string) ([]wire.Key, error) {
-	text, err := keyFile.read(file)
+	text, err := gossipKeyFile.read(file)
 	if err != nil {
 		return nil, err
 	}

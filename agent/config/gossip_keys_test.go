@@ -51,7 +51,7 @@ func withKeys(e Env) Env {
 	return e
 }
 
-func TestMistakesOfKeys(t *testing.T) {
+func TestGossipKeyErrors(t *testing.T) {
 	const open = "which lets other users read it or its group write it: " +
 		"run chmod 640 %s; if it may have been exposed, create a new key"
 	for _, row := range []struct {
@@ -138,7 +138,7 @@ func TestMistakesOfKeys(t *testing.T) {
 	}
 }
 
-func TestKeysOfAConfig(t *testing.T) {
+func TestGossipKeySettings(t *testing.T) {
 	text := "cluster = 'web'\n[gossip]\nkeys = '/k/good'\nkey_mode = 'permissive'"
 	env := withKeys(host("10.58.4.1/24"))
 	c := good(t, text, env)
@@ -193,7 +193,7 @@ func TestExposed(t *testing.T) {
 	}
 }
 
-func TestKeyFilesOfTheRealSystem(t *testing.T) {
+func TestKeyFilesOnRealFileSystem(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name string, mode fs.FileMode, text string) string {
 		file := filepath.Join(dir, name)

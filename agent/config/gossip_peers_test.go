@@ -58,12 +58,12 @@ func TestPeers(t *testing.T) {
 	}
 }
 
-func TestAnnounceToPeersAlone(t *testing.T) {
+func TestAnnounceToPeersOnly(t *testing.T) {
 	good(t, "cluster = 'web'\nnode.address = '10.58.4.1:80'\ngossip = { peers = ['10.58.4.9:4445'], accept = ['10.58.4.0/24'] }\n"+
 		"[[serve]]\nfarm = 'a'\norigin = 'http://10.58.4.1:80'\n", dual(), ForAnnounce())
 }
 
-func TestMistakesWithPeers(t *testing.T) {
+func TestPeerErrors(t *testing.T) {
 	const head = "cluster = 'web'\nnode.address = '10.58.4.1:80'\n[gossip]\naccept = ['10.58.4.0/24']\n" // 4 lines
 	for _, row := range []struct {
 		name, text string
@@ -166,7 +166,7 @@ func TestTooManyPeers(t *testing.T) {
 }
 
 // Where beats leave from, if the destination is of another family than node.address.
-func TestFamiliesOfSource(t *testing.T) {
+func TestSourceAddressFamilies(t *testing.T) {
 	const text = "cluster = 'web'\nnode.address = '%s'\ngossip.accept = ['10.0.0.0/8', 'fd00::/8']\ngossip.send = ['%s']\n%s"
 	const to4, to6 = "239.255.221.20:4445", "[ff05::db8:4445]:4445"
 	const have4 = "lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1"
@@ -212,7 +212,7 @@ func TestFamiliesOfSource(t *testing.T) {
 	}
 }
 
-func TestAcceptOfIPv6(t *testing.T) {
+func TestAcceptIPv6(t *testing.T) {
 	c := good(t, `cluster = 'web'
 gossip.accept = ['fd58:4::7/64', 'fd58:5::9', '::ffff:10.1.0.0/112', '{{ GetAllInterfaces | include "network" "fd58::/16" | join "string" " " }}']
 `, dual())
@@ -229,7 +229,7 @@ gossip.accept = ['fd58:4::7/64', 'fd58:5::9', '::ffff:10.1.0.0/112', '{{ GetAllI
 	}
 }
 
-func TestWarningsAboutAccept(t *testing.T) {
+func TestAcceptWarnings(t *testing.T) {
 	const keys = "not authenticated"
 	for _, row := range []struct {
 		name, text string
@@ -286,7 +286,7 @@ func TestWarningsAboutAccept(t *testing.T) {
 	}
 }
 
-func TestSummaryOfPeers(t *testing.T) {
+func TestPeerSummary(t *testing.T) {
 	const head = "cluster = 'web'\nnode.address = '10.58.4.1:80'\n[gossip]\naccept = ['10.58.4.0/24']\n"
 	for text, want := range map[string]string{
 		"peers = ['web.example.com:4445']":                                                      "beats go to web.example.com:4445",

@@ -30,116 +30,116 @@ func (h Heartbeat) Listens() bool { return h.Listen.Addr.IsValid() }
 // Sends reports whether this host is announced.
 func (h Heartbeat) Sends() bool { return h.Send.Addr.IsValid() }
 
-// exampleGroup is a group of those that an organisation may give out itself (RFC 2365), and the port of Apache's manual.
-const exampleGroup = "239.0.1.1:27999"
+// exampleMulticastGroup is a group of those that an organisation may give out itself (RFC 2365), and the port of Apache's manual.
+const exampleMulticastGroup = "239.0.1.1:27999"
 
 func (p *parser) readHeartbeat(s *section) {
 	h := &p.cfg.Heartbeat
-	h.Listen = p.group(s, "listen")
-	h.Send = p.group(s, "send")
-	h.Farm = p.onlyFarm(s)
+	h.Listen = p.readMulticastGroup(s, "listen")
+	h.Send = p.readMulticastGroup(s, "send")
+	h.Farm = p.readFarmOrSoleServed(s)
 	h.Port = uint16(s.Integer("port", 80, 1, 65535))
-	h.Capacity = s.Number("capacity", 0, maxCapacity)
-	s.Close()
-	if !s.There() {
+	h.Capacity = s.PositiveFloat("capacity", 0, maxCapacity)
+	s.ReportUnknownKeys()
+	if !s.Exists() {
 		return
 	}
 	if !s.Has("listen") && !s.Has("send") {
-		p.Wrong(s.Line(), "[heartbeat] has no effect: set listen = %q to receive from Apache's "+
-			"mod_heartbeat, send = %q to report to mod_heartmonitor, or both", exampleGroup,
-			exampleGroup)
+		p.Errorf(s.Line(), "[heartbeat] has no effect: set listen = %q to receive from Apache's "+
+			"mod_heartbeat, send = %q to report to mod_heartmonitor, or both", exampleMulticastGroup,
+			exampleMulticastGroup)
 	}
 	for _, key := range []string{"port", "capacity"} {
 		if s.Has(key) && !s.Has("listen") {
-			p.Odd(s.LineOf(key),
+			p.Warnf(s.LineOf(key),
 				"heartbeat.%s has no effect without heartbeat.listen: remove it, or set listen = %q",
-				key, exampleGroup)
+				key, exampleMulticastGroup)
 		}
 	}
-	p.heartbeat = s
+	p.heartbeatTable = s
 }
 
-// group reads the address of a multicast group of IPv4. Apache knows no other.
-func (p *parser) group(s *section, key string) gossip.Destination {
-	text, ok := s.Text(key, `"`+exampleGroup+`"`)
+// readMulticastGroup reads the address of a multicast readMulticastGroup of IPv4. Apache knows no other.
+func (p *parser) readMulticastGroup(s *section, key string) gossip.Destination {
+	text, ok := s.String(key, `"`+exampleMulticastGroup+`"`)
 	if !ok {
 		return gossip.Destination{}
 	}
 	d, err := gossip.ParseDestination(text)
 	switch {
 	case err != nil:
-		p.Wrong(s.LineOf(key), "%s: %v", s.Full(key), err)
+		p.Errorf(s.LineOf(key), "%s: %v", s.FullKey(key), err)
 	case !d.Addr.Addr().Is4() || !d.Multicast():
-		p.Wrong(s.LineOf(key), "%s is %q: use an IPv4 multicast group (224.0.0.0 to "+
-			"239.255.255.255) as in Apache's HeartbeatListen, such as %q", s.Full(key), text,
-			exampleGroup)
+		p.Errorf(s.LineOf(key), "%s is %q: use an IPv4 multicast group (224.0.0.0 to "+
+			"239.255.255.255) as in Apache's HeartbeatListen, such as %q", s.FullKey(key), text,
+			exampleMulticastGroup)
 	default:
 		return d
 	}
 	return gossip.Destination{}
 }
 
-// onlyFarm reads the farm that a section is about. Where the host serves just one, it need not be written.
-func (p *parser) onlyFarm(s *section) string {
+// readFarmOrSoleServed reads the farm that a section is about. Where the host serves just one, it need not be written.
+func (p *parser) readFarmOrSoleServed(s *section) string {
 	switch {
 	case s.Has("farm"):
-		return p.farmName(s, "farm")
-	case s.There() && len(p.cfg.Serve) == 1:
+		return p.readFarmName(s, "farm")
+	case s.Exists() && len(p.cfg.Serve) == 1:
 		s.Get("farm")
 		return p.cfg.Serve[0].Farm
-	case s.There():
-		s.Missing("farm", `"web"`)
+	case s.Exists():
+		s.ReportMissing("farm", `"web"`)
 	}
 	s.Get("farm")
 	return ""
 }
 
-// hears reports whether hosts that serve the farm may be heard, be the rest of the section right or not.
-func (p *parser) hears(farm string) bool {
-	return p.heartbeat != nil && p.heartbeat.Has("listen") && p.cfg.Heartbeat.Farm == farm
+// receivesHeartbeatsFor reports whether hosts that serve the farm may be heard, be the rest of the section right or not.
+func (p *parser) receivesHeartbeatsFor(farm string) bool {
+	return p.heartbeatTable != nil && p.heartbeatTable.Has("listen") && p.cfg.Heartbeat.Farm == farm
 }
 
 // checkHeartbeat notes what does not fit between [heartbeat] and the rest of the file.
 func (p *parser) checkHeartbeat() {
-	s, h := p.heartbeat, p.cfg.Heartbeat
+	s, h := p.heartbeatTable, p.cfg.Heartbeat
 	if s == nil {
 		return
 	}
-	if h.Listens() && (!p.gossip.Has("accept") || p.gossip.Empty("accept") && !p.sends()) {
-		p.Wrong(s.LineOf("listen"), "heartbeat.listen requires gossip.accept, or all heartbeats "+
+	if h.Listens() && (!p.gossipTable.Has("accept") || p.gossipTable.IsEmptyList("accept") && !p.sendsBeats()) {
+		p.Errorf(s.LineOf("listen"), "heartbeat.listen requires gossip.accept, or all heartbeats "+
 			`are dropped: set [gossip] accept = ["10.58.4.0/24"], the network of the other hosts`)
 	}
-	if h.Sends() && h.Farm != "" && !p.serves(h.Farm) {
-		p.Wrong(s.LineOf("send"), "heartbeat.send reports this host's load for farm %q, "+
+	if h.Sends() && h.Farm != "" && !p.servesFarm(h.Farm) {
+		p.Errorf(s.LineOf("send"), "heartbeat.send reports this host's load for farm %q, "+
 			"which it does not serve: add a [[serve]], or remove send", h.Farm)
 	}
 	for _, key := range []string{"listen", "send"} {
 		d := map[string]gossip.Destination{"listen": h.Listen, "send": h.Send}[key]
-		if d.Addr.IsValid() && p.beatsGoTo(d.Addr) {
-			p.Wrong(s.LineOf(key), "heartbeat.%s %v is also in gossip.send, "+
+		if d.Addr.IsValid() && p.isBeatDestination(d.Addr) {
+			p.Errorf(s.LineOf(key), "heartbeat.%s %v is also in gossip.send, "+
 				"and the two protocols are incompatible: give each its own group or port", key,
 				d.Addr)
 		}
 	}
-	hasWay := p.node.Has("address") || p.gossip.Has("source") || p.gossip.Has("interface")
-	if (h.Listens() || h.Sends()) && !hasWay {
-		p.Wrong(s.Line(), "[heartbeat] requires node.address or gossip.interface: set [node] "+
+	hasInterface := p.nodeTable.Has("address") || p.gossipTable.Has("source") || p.gossipTable.Has("interface")
+	if (h.Listens() || h.Sends()) && !hasInterface {
+		p.Errorf(s.Line(), "[heartbeat] requires node.address or gossip.interface: set [node] "+
 			`address = "10.58.4.1:80", where peers reach this host, `+
 			`or [gossip] interface = "eth0", the interface for heartbeats`)
 	}
 	if a := p.cfg.Gossip.Source; a.IsValid() && !a.Is4() && !p.env.hasFamily(cmp.Or(p.cfg.Gossip.Interface, p.env.interfaceOf(a)), true) {
-		p.Wrong(s.Line(), "[heartbeat] uses IPv4, but %v is not IPv4, and its interface has no "+
+		p.Errorf(s.Line(), "[heartbeat] uses IPv4, but %v is not IPv4, and its interface has no "+
 			"such address: set [gossip] source to an IPv4 address of this host, one of %s", a,
-			pairs(p.env.ofFamily(true)))
+			formatInterfaces(p.env.addrsOfFamily(true)))
 	}
 	if h.Listens() && !p.cfg.Node.Address.Addr().IsLoopback() {
-		p.Odd(s.LineOf("listen"), "Apache heartbeats are not authenticated, even with "+
+		p.Warnf(s.LineOf("listen"), "Apache heartbeats are not authenticated, even with "+
 			"gossip.keys: any host that can send from an address in gossip.accept can attract "+
 			"requests for farm %q; restrict access to that network", h.Farm)
 	}
 }
 
-func (p *parser) beatsGoTo(a netip.AddrPort) bool {
+func (p *parser) isBeatDestination(a netip.AddrPort) bool {
 	for _, d := range p.cfg.Gossip.Send {
 		if d.Addr == a {
 			return true

@@ -55,7 +55,7 @@ func TestAgentCheck(t *testing.T) {
 }
 
 // An agent that only announces may do it to Apache or HAProxy alone.
-func TestAnnounceToNeighboursAlone(t *testing.T) {
+func TestAnnounceToApacheOrHAProxyOnly(t *testing.T) {
 	const sends = "there is no gossip.send and no gossip.peers, so beats have no destination: " +
 		`set [gossip] send = ["239.255.221.20:4445,1"]`
 	for text, want := range map[string][]string{
@@ -71,7 +71,7 @@ func TestAnnounceToNeighboursAlone(t *testing.T) {
 	}
 }
 
-func TestMistakesAboutHeartbeats(t *testing.T) {
+func TestHeartbeatErrors(t *testing.T) {
 	testMistakes(t, []mistakeRow{
 		{"a heartbeat that does nothing", neighbourHead + "[heartbeat]\n", []string{
 			`9: [heartbeat] has no effect: set listen = "239.0.1.1:27999" to receive from ` +
@@ -130,7 +130,7 @@ heartbeat = { listen = "239.0.1.1:27999", farm = "web" }`, []string{
 	})
 }
 
-func TestMistakesAboutAgentCheck(t *testing.T) {
+func TestAgentCheckErrors(t *testing.T) {
 	testMistakes(t, []mistakeRow{
 		{"an agent_check without address", neighbourHead + "[agent_check]\nfarm = 'web'", []string{
 			`9: agent_check.listen is missing: add listen = "10.58.4.1:4447"`,
@@ -170,7 +170,7 @@ listen = ":4447"`, []string{
 	})
 }
 
-func TestWarningsAboutNeighbours(t *testing.T) {
+func TestHeartbeatAndAgentCheckWarnings(t *testing.T) {
 	const proof = "10: Apache heartbeats are not authenticated, even with gossip.keys: any host " +
 		`that can send from an address in gossip.accept can attract requests for farm "web"; ` +
 		"restrict access to that network"
@@ -206,7 +206,7 @@ farm = 'shop'
 	}
 }
 
-func TestSummaryOfNeighbours(t *testing.T) {
+func TestHeartbeatAndAgentCheckSummary(t *testing.T) {
 	c := good(t, "cluster = 'web'\n"+neighbourHead+`[heartbeat]
 listen = "239.0.1.1:27999"
 send = "239.0.1.2:27998,4"

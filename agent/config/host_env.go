@@ -49,13 +49,13 @@ func System() (Env, error) {
 		host = "" // then node.name must be in the file
 	}
 	return Env{
-		Hostname: host, Interfaces: ifs, CPUs: float64(runtime.GOMAXPROCS(0)), OpenFiles: openFiles(), Now: time.Now(),
-		LookupEnv: os.LookupEnv, Nonlocal: nonlocal, Writable: writable, ReadFile: readFile, ReadSecret: readSecret,
+		Hostname: host, Interfaces: ifs, CPUs: float64(runtime.GOMAXPROCS(0)), OpenFiles: openFileLimit(), Now: time.Now(),
+		LookupEnv: os.LookupEnv, Nonlocal: allowsNonlocalBind, Writable: checkWritable, ReadFile: readFile, ReadSecret: readSecret,
 	}, nil
 }
 
-// nonlocal reads net.ipv4.ip_nonlocal_bind, or that of IPv6.
-func nonlocal(is4 bool) bool {
+// allowsNonlocalBind reads net.ipv4.ip_nonlocal_bind, or that of IPv6.
+func allowsNonlocalBind(is4 bool) bool {
 	file := "/proc/sys/net/ipv6/ip_nonlocal_bind"
 	if is4 {
 		file = "/proc/sys/net/ipv4/ip_nonlocal_bind"
@@ -64,8 +64,8 @@ func nonlocal(is4 bool) bool {
 	return err == nil && strings.TrimSpace(string(text)) != "0"
 }
 
-// openFiles returns how many files the process may have open. Go has raised the limit as far as it may by now.
-func openFiles() int {
+// openFileLimit returns how many files the process may have open. Go has raised the limit as far as it may by now.
+func openFileLimit() int {
 	var limit unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) != nil {
 		return 0
@@ -73,9 +73,9 @@ func openFiles() int {
 	return int(min(limit.Cur, math.MaxInt32)) // RLIM_INFINITY is the largest number
 }
 
-// maxFile limits the size of a file that the configuration names. The largest are lists of
+// maxReferencedFileSize limits the size of a file that the configuration names. The largest are lists of
 // networks, and this is enough for half a million.
-const maxFile = 16 << 20
+const maxReferencedFileSize = 16 << 20
 
 // readFile reads a regular file. What is none, such as a pipe, might keep us waiting.
 func readFile(file string) ([]byte, error) {
@@ -85,14 +85,14 @@ func readFile(file string) ([]byte, error) {
 		return nil, err
 	case !st.Mode().IsRegular():
 		return nil, fmt.Errorf("%s is not a regular file", file)
-	case st.Size() > maxFile:
-		return nil, fmt.Errorf("%s has %d bytes: the maximum is %d", file, st.Size(), maxFile)
+	case st.Size() > maxReferencedFileSize:
+		return nil, fmt.Errorf("%s has %d bytes: the maximum is %d", file, st.Size(), maxReferencedFileSize)
 	}
 	return os.ReadFile(file)
 }
 
-// writable asks the system for the file or directory, or for the nearest directory above it that is there.
-func writable(file string) error {
+// checkWritable asks the system for the file or directory, or for the nearest directory above it that is there.
+func checkWritable(file string) error {
 	if st, err := os.Stat(file); err == nil && st.Mode().IsRegular() {
 		if err := unix.Faccessat(unix.AT_FDCWD, file, unix.W_OK, unix.AT_EACCESS); err != nil {
 			return fmt.Errorf("write to %s: %w", file, err)
@@ -118,17 +118,17 @@ func writable(file string) error {
 	}
 }
 
-// local reports whether packets to the address stay on this host.
-func (e Env) local(a netip.Addr) bool {
+// isLocalAddr reports whether packets to the address stay on this host.
+func (e Env) isLocalAddr(a netip.Addr) bool {
 	return a.IsLoopback() || slices.ContainsFunc(e.Interfaces, func(i sockaddr.IfAddr) bool {
-		return ifAddr(i) == a
+		return interfaceAddr(i) == a
 	})
 }
 
-// ofFamily returns the interfaces' addresses of IPv4 or of IPv6.
-func (e Env) ofFamily(is4 bool) (out sockaddr.IfAddrs) {
+// addrsOfFamily returns the interfaces' addresses of IPv4 or of IPv6.
+func (e Env) addrsOfFamily(is4 bool) (out sockaddr.IfAddrs) {
 	for _, i := range e.Interfaces {
-		if a := ifAddr(i); a.IsValid() && a.Is4() == is4 {
+		if a := interfaceAddr(i); a.IsValid() && a.Is4() == is4 {
 			out = append(out, i)
 		}
 	}
@@ -138,7 +138,7 @@ func (e Env) ofFamily(is4 bool) (out sockaddr.IfAddrs) {
 // interfaceOf returns the name of the interface that has the address, or "". All of 127.0.0.0/8 belongs to one.
 func (e Env) interfaceOf(a netip.Addr) string {
 	for _, i := range e.Interfaces {
-		if x := ifAddr(i); x == a || x.IsLoopback() && a.IsLoopback() {
+		if x := interfaceAddr(i); x == a || x.IsLoopback() && a.IsLoopback() {
 			return i.Name
 		}
 	}
@@ -147,11 +147,11 @@ func (e Env) interfaceOf(a netip.Addr) string {
 
 // hasFamily reports whether an interface has an address of IPv4, or of IPv6.
 func (e Env) hasFamily(name string, is4 bool) bool {
-	return slices.ContainsFunc(e.ofFamily(is4), func(i sockaddr.IfAddr) bool { return i.Name == name })
+	return slices.ContainsFunc(e.addrsOfFamily(is4), func(i sockaddr.IfAddr) bool { return i.Name == name })
 }
 
-// ifAddr returns the address, or the zero Addr for what is none.
-func ifAddr(i sockaddr.IfAddr) netip.Addr {
+// interfaceAddr returns the address, or the zero Addr for what is none.
+func interfaceAddr(i sockaddr.IfAddr) netip.Addr {
 	ip := sockaddr.ToIPAddr(i.SockAddr)
 	if ip == nil {
 		return netip.Addr{}
@@ -160,21 +160,21 @@ func ifAddr(i sockaddr.IfAddr) netip.Addr {
 	return a.Unmap()
 }
 
-// maxPairs is how many addresses a message lists.
-const maxPairs = 24
+// maxListedInterfaces is how many addresses a message lists.
+const maxListedInterfaces = 24
 
-// pairs returns interfaces and addresses for a message: "lo 127.0.0.1, eth0 10.58.4.1".
-func pairs(ifs sockaddr.IfAddrs) string {
+// formatInterfaces returns interfaces and addresses for a message: "lo 127.0.0.1, eth0 10.58.4.1".
+func formatInterfaces(ifs sockaddr.IfAddrs) string {
 	if len(ifs) == 0 {
 		return "(no addresses)"
 	}
 	var out []string
 	for i, a := range ifs {
-		if i == maxPairs {
+		if i == maxListedInterfaces {
 			out = append(out, fmt.Sprintf("and %d more", len(ifs)-i))
 			break
 		}
-		out = append(out, a.Name+" "+ifAddr(a).String())
+		out = append(out, a.Name+" "+interfaceAddr(a).String())
 	}
 	return strings.Join(out, ", ")
 }

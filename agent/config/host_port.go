@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// portOf reads a port from 1 to 65535.
-func portOf(s string) (uint16, error) {
+// parsePort reads a port from 1 to 65535.
+func parsePort(s string) (uint16, error) {
 	n, err := strconv.ParseUint(s, 10, 16)
 	if err != nil || n == 0 {
 		return 0, fmt.Errorf("the port is %q: use a number from 1 to 65535", s)
@@ -17,8 +17,8 @@ func portOf(s string) (uint16, error) {
 	return uint16(n), nil
 }
 
-// addrPort reads "host:port". The host is an IP address, or, if it is empty or *, the zero Addr. localhost is 127.0.0.1.
-func addrPort(s string) (netip.Addr, uint16, error) {
+// parseAddrPort reads "host:port". The host is an IP address, or, if it is empty or *, the zero Addr. localhost is 127.0.0.1.
+func parseAddrPort(s string) (netip.Addr, uint16, error) {
 	if _, bare, isURL := strings.Cut(s, "://"); isURL {
 		return netip.Addr{}, 0, fmt.Errorf("%q is a URL: use only address:port, as in %q", s,
 			strings.TrimSuffix(bare, "/"))
@@ -36,7 +36,7 @@ func addrPort(s string) (netip.Addr, uint16, error) {
 	if host = strings.TrimSpace(host); strings.EqualFold(host, "localhost") {
 		host = "127.0.0.1"
 	}
-	n, err := portOf(strings.TrimSpace(port))
+	n, err := parsePort(strings.TrimSpace(port))
 	if err != nil || host == "" || host == "*" {
 		return netip.Addr{}, n, err
 	}
@@ -51,25 +51,25 @@ func addrPort(s string) (netip.Addr, uint16, error) {
 	return a.Unmap(), n, nil
 }
 
-// hostPort reads "host:port", where the host may be a template that gives one address; if it is empty, it is the zero Addr.
+// resolveHostPort reads "host:port", where the host may be a template that gives one address; if it is empty, it is the zero Addr.
 // What is wrong is noted.
-func (p *parser) hostPort(key string, line int, text string) (a netip.Addr, port uint16, ok bool) {
+func (p *parser) resolveHostPort(key string, line int, text string) (a netip.Addr, port uint16, ok bool) {
 	if !isTemplate(text) {
-		a, port, err := addrPort(text)
+		a, port, err := parseAddrPort(text)
 		if err != nil {
-			p.Wrong(line, "%s: %v", key, err)
+			p.Errorf(line, "%s: %v", key, err)
 		}
 		return a, port, err == nil
 	}
 	tmpl, digits, err := splitTemplate(text)
 	if err == nil {
-		port, err = portOf(digits)
+		port, err = parsePort(digits)
 	}
 	if err != nil {
-		p.Wrong(line, "%s: %v", key, err)
+		p.Errorf(line, "%s: %v", key, err)
 		return netip.Addr{}, 0, false
 	}
-	a, ok = p.evaluateOne(key, line, tmpl)
+	a, ok = p.evalTemplateAddr(key, line, tmpl)
 	return a, port, ok
 }
 
@@ -81,11 +81,11 @@ func isHost(s string) bool {
 	if a, err := netip.ParseAddr(s); err == nil {
 		return !strings.ContainsFunc(a.Zone(), func(r rune) bool { return r <= ' ' || r > '~' }) // no URL could have it
 	}
-	return len(s) > 0 && len(s) <= 255 && onlyOf(s, "-._") && strings.Trim(s, ".-") != ""
+	return len(s) > 0 && len(s) <= 255 && isAlnumOr(s, "-._") && strings.Trim(s, ".-") != ""
 }
 
-// onlyOf reports whether a text has only letters, digits and these others.
-func onlyOf(s, others string) bool {
+// isAlnumOr reports whether a text has only letters, digits and these others.
+func isAlnumOr(s, others string) bool {
 	return strings.IndexFunc(s, func(r rune) bool {
 		isAlnum := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9'
 		return !isAlnum && !strings.ContainsRune(others, r)

@@ -92,7 +92,7 @@ func replacing(t *testing.T, old, typed string) func(string) string {
 	}
 }
 
-func TestOtherSpellingsMeanTheSame(t *testing.T) {
+func TestAlternativeSpellingsAreEquivalent(t *testing.T) {
 	meaning := func(change func(string) string) string {
 		c, err := parseTyped(change)
 		if err != nil {
@@ -153,7 +153,7 @@ func TestOtherSpellingsMeanTheSame(t *testing.T) {
 	}
 }
 
-func TestNothingTypedIsSilentlyWrong(t *testing.T) {
+func TestSuspiciousInputIsReported(t *testing.T) {
 	const warns, refuses = false, true
 	for _, row := range []struct {
 		old, typed string
@@ -234,14 +234,14 @@ func TestNothingTypedIsSilentlyWrong(t *testing.T) {
 	}
 }
 
-func TestVariablesArePutInOnceAfterParsing(t *testing.T) {
+func TestVariablesExpandOnceAfterParsing(t *testing.T) {
 	c, err := parseTyped(replacing(t, `"web"`, `"$${A} $B ${SECRET}" # ${NONE}`))
 	if err != nil || c.Cluster != "${A} $B S3cr3t\"\nvia = false ${PORT}" || !c.Proxy.Via {
 		t.Errorf("%+v, %v", c, err)
 	}
 }
 
-func TestNoMessageShowsAVariable(t *testing.T) {
+func TestMessagesRedactVariableValues(t *testing.T) {
 	for _, at := range regexp.MustCompile(`"[^"]*"`).FindAllStringIndex(proper, -1) {
 		for _, typed := range []string{`"${SECRET}"`, `"/${WORD}/*"`, `"${AT}"`, `"http://${AT}"`} {
 			text := proper[:at[0]] + typed + proper[at[1]:]
@@ -257,14 +257,14 @@ func TestNoMessageShowsAVariable(t *testing.T) {
 	}
 }
 
-func TestHintsForForeignKeysNameOurs(t *testing.T) {
+func TestForeignSettingHintsNameRealSettings(t *testing.T) {
 	_, asked := reference(t)
 	ours := map[string]bool{}
 	for full := range asked {
 		_, key := cutKey(full)
 		ours[key] = true
 	}
-	for _, f := range foreign {
+	for _, f := range foreignSettings {
 		for _, m := range regexp.MustCompile(`[a-z]+_[a-z_]+|[a-z]+ =`).FindAllString(f.instead, -1) {
 			if !ours[strings.TrimSuffix(m, " =")] {
 				t.Errorf("%s is no key: %s", m, f.instead)

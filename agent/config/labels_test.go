@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestMistakesOfLabels(t *testing.T) {
+func TestLabelErrors(t *testing.T) {
 	testMistakes(t, []mistakeRow{
 		{
 			"labels", `[node]

@@ -70,7 +70,7 @@ func (l Listen) Key() string {
 	if _, isUnix := l.UnixPath(); isUnix {
 		return l.Address
 	}
-	host, port, err := addrPort(l.Address)
+	host, port, err := parseAddrPort(l.Address)
 	switch {
 	case err != nil:
 		return l.Address
@@ -82,9 +82,9 @@ func (l Listen) Key() string {
 
 // Bounds of a listener.
 const (
-	maxConnections = 10000000
-	maxSocketPath  = 107 // bytes, the kernel's
-	defaultMode    = 0o660
+	maxConnections    = 10000000
+	maxSocketPath     = 107 // bytes, the kernel's
+	defaultSocketMode = 0o660
 )
 
 // listener is a [[listen]] that was read. Of a Unix socket only the text is set.
@@ -99,15 +99,15 @@ type listener struct {
 
 func (p *parser) readListen(s *section) {
 	before := len(p.cfg.Absent)
-	text, ok := s.Text("address", `":80"`)
-	file, isUnix := cutUnix(text)
-	p.atSocket = p.atSocket || isUnix
+	text, ok := s.String("address", `":80"`)
+	file, isUnix := cutUnixPrefix(text)
+	p.hasUnixListener = p.hasUnixListener || isUnix
 	l := p.readListenOptions(s)
-	p.readFront(s, &l)
-	s.Close()
+	p.readListenPolicy(s, &l)
+	s.ReportUnknownKeys()
 	if !ok {
 		if !s.Has("address") {
-			s.Missing("address", `":80"`)
+			s.ReportMissing("address", `":80"`)
 		}
 		return
 	}
@@ -117,9 +117,9 @@ func (p *parser) readListen(s *section) {
 	}
 	read := listener{text: text, section: s, conf: l}
 	if isUnix {
-		ok = p.checkUnix(&read)
+		ok = p.checkUnixListener(&read)
 	} else {
-		ok = p.checkTCP(&read)
+		ok = p.checkTCPListener(&read)
 	}
 	for i := range p.cfg.Absent[before:] {
 		if x := &p.cfg.Absent[before+i]; x.Certificate {
@@ -129,7 +129,7 @@ func (p *parser) readListen(s *section) {
 	if !ok {
 		return
 	}
-	p.listens = append(p.listens, read)
+	p.listeners = append(p.listeners, read)
 	if s.Has("certificates") && !l.TLS() {
 		return // without one that can be used it stays closed, and never speaks plain text
 	}
@@ -138,25 +138,25 @@ func (p *parser) readListen(s *section) {
 
 // readListenOptions reads all but the address.
 func (p *parser) readListenOptions(s *section) Listen {
-	auto := takeAuto(s)
+	auto := removeAutoCertificate(s)
 	l := Listen{
-		Peers:                 s.FlagOr("peers", true),
+		Peers:                 s.BoolOr("peers", true),
 		Certificates:          p.readCertificates(s, auto),
 		Auto:                  auto,
-		ProxyProtocol:         p.prefixes(s, "proxy_protocol"),
+		ProxyProtocol:         p.readNetworks(s, "proxy_protocol"),
 		Connections:           s.Integer("connections", p.defaultConnections(), 1, maxConnections),
 		ConnectionsPerAddress: s.Integer("connections_per_address", 0, 0, maxConnections),
-		Mode:                  defaultMode,
+		Mode:                  defaultSocketMode,
 	}
 	if s.Has("connections") && p.env.OpenFiles > 0 && l.Connections > p.env.OpenFiles {
-		p.Odd(s.LineOf("connections"), "listen.connections is %d, but this process is limited to "+
+		p.Warnf(s.LineOf("connections"), "listen.connections is %d, but this process is limited to "+
 			"%d file descriptors: raise the limit (ulimit -n, LimitNOFILE), or use less than %d",
 			l.Connections, p.env.OpenFiles, p.env.OpenFiles)
 	}
-	if text, ok := s.TextOr("mode", fmt.Sprintf("%#o", defaultMode)); ok {
+	if text, ok := s.StringOr("mode", fmt.Sprintf("%#o", defaultSocketMode)); ok {
 		mode, err := strconv.ParseUint(text, 8, 32)
 		if err != nil || mode > 0o777 {
-			p.Wrong(s.LineOf("mode"),
+			p.Errorf(s.LineOf("mode"),
 				`listen.mode is %q: use octal permissions as for chmod, from "0" to "0777"`, text)
 		}
 		l.Mode = fs.FileMode(mode)
@@ -169,72 +169,72 @@ func (p *parser) defaultConnections() int {
 	return min(max(p.env.OpenFiles/5*4, 1), maxConnections)
 }
 
-// checkUnix reports whether the address of a Unix socket can be used.
-func (p *parser) checkUnix(l *listener) bool {
+// checkUnixListener reports whether the address of a Unix socket can be used.
+func (p *parser) checkUnixListener(l *listener) bool {
 	file, _ := l.conf.UnixPath()
 	line := l.section.LineOf("address")
-	if err := checkSocket(file); err != nil {
-		p.Wrong(line, "listen.address is %q: %v", l.text, err)
+	if err := checkSocketPath(file); err != nil {
+		p.Errorf(line, "listen.address is %q: %v", l.text, err)
 		return false
 	}
 	l.conf.Address = unixPrefix + path.Clean(file)
-	for _, o := range p.listens {
+	for _, o := range p.listeners {
 		if o.conf.Address == l.conf.Address {
-			p.Wrong(line, "listen.address %q conflicts with %q: remove one", l.text, o.text)
+			p.Errorf(line, "listen.address %q conflicts with %q: remove one", l.text, o.text)
 			return false
 		}
 	}
 	if l.conf.ConnectionsPerAddress > 0 && len(l.conf.ProxyProtocol) == 0 {
-		p.Odd(l.section.LineOf("connections_per_address"), "listen.connections_per_address has no "+
+		p.Warnf(l.section.LineOf("connections_per_address"), "listen.connections_per_address has no "+
 			"effect on a Unix socket, whose clients have no address: "+
 			"remove it, or set proxy_protocol to receive their addresses")
 	}
 	return true
 }
 
-// checkTCP reports whether a TCP address can be used.
-func (p *parser) checkTCP(l *listener) bool {
+// checkTCPListener reports whether a TCP address can be used.
+func (p *parser) checkTCPListener(l *listener) bool {
 	line := l.section.LineOf("address")
-	if !p.readTCP(l, line) {
+	if !p.parseTCPAddress(l, line) {
 		return false
 	}
 	if l.section.Has("mode") {
-		p.Wrong(l.section.LineOf("mode"), "listen.mode applies only to Unix sockets: remove it")
+		p.Errorf(l.section.LineOf("mode"), "listen.mode applies only to Unix sockets: remove it")
 	}
 	if !p.canListen("listen.address", line, l.text, *l) {
 		return false
 	}
-	for _, o := range p.listens {
-		if o.port == l.port && (o.covers(l.host) || l.covers(o.host)) {
-			p.Wrong(line, "listen.address %q conflicts with %q: remove one", l.text, o.text)
+	for _, o := range p.listeners {
+		if o.port == l.port && (o.acceptsAddr(l.host) || l.acceptsAddr(o.host)) {
+			p.Errorf(line, "listen.address %q conflicts with %q: remove one", l.text, o.text)
 			return false
 		}
 	}
 	return true
 }
 
-// readTCP reads "host:port", where the host may be a template.
-func (p *parser) readTCP(l *listener, line int) (ok bool) {
+// parseTCPAddress reads "host:port", where the host may be a template.
+func (p *parser) parseTCPAddress(l *listener, line int) (ok bool) {
 	if isTemplate(l.text) {
-		l.host, l.port, ok = p.hostPort("listen.address", line, l.text)
+		l.host, l.port, ok = p.resolveHostPort("listen.address", line, l.text)
 		if ok {
 			l.conf.Address = l.address()
 		}
 		return ok
 	}
 	var err error
-	if l.host, l.port, err = addrPort(l.text); err == nil {
+	if l.host, l.port, err = parseAddrPort(l.text); err == nil {
 		l.conf.Address = l.address()
 		return true
 	}
-	_, noPort := portOf(l.text)
+	_, noPort := parsePort(l.text)
 	switch {
 	case noPort == nil:
 		err = fmt.Errorf(`%q has no colon: use ":%s" for all addresses of this host`, l.text, l.text)
 	case path.IsAbs(l.text):
 		err = fmt.Errorf("%q is a path: use %q for a Unix socket", l.text, unixPrefix+l.text)
 	}
-	p.Wrong(line, "listen.address: %v", err)
+	p.Errorf(line, "listen.address: %v", err)
 	return false
 }
 
@@ -246,8 +246,8 @@ func (l listener) address() string {
 	return netip.AddrPortFrom(l.host, l.port).String()
 }
 
-// covers reports whether connections to the address would come in here. [::] takes those of IPv4 too.
-func (l listener) covers(a netip.Addr) bool {
+// acceptsAddr reports whether connections to the address would come in here. [::] takes those of IPv4 too.
+func (l listener) acceptsAddr(a netip.Addr) bool {
 	switch {
 	case l.port == 0:
 		return false
@@ -259,24 +259,24 @@ func (l listener) covers(a netip.Addr) bool {
 	return l.host == a
 }
 
-// own returns the listener of this very agent that requests to the URL would come back to, or "".
-func (p *parser) own(u *url.URL) string {
+// ownListenerFor returns the listener of this very agent that requests to the URL would come back to, or "".
+func (p *parser) ownListenerFor(u *url.URL) string {
 	if u == nil {
 		return ""
 	}
-	for _, l := range p.listens {
+	for _, l := range p.listeners {
 		if l.port == 0 && l.conf.Address == node.HostPort(u) {
 			return l.text
 		}
 	}
 	_, digits, _ := net.SplitHostPort(node.HostPort(u)) // the URL was checked
-	port, err := portOf(digits)
+	port, err := parsePort(digits)
 	if err != nil {
 		return ""
 	}
 	for _, a := range p.localAddrs(u.Hostname()) {
-		for _, l := range slices.Concat(p.listens, p.athenaAt) {
-			if l.port == port && l.covers(a) {
+		for _, l := range slices.Concat(p.listeners, p.athenaListeners) {
+			if l.port == port && l.acceptsAddr(a) {
 				return l.text
 			}
 		}
@@ -293,7 +293,7 @@ func (p *parser) localAddrs(host string) []netip.Addr {
 		switch {
 		case a.IsUnspecified(): // the system takes it for loopback
 			return loopback
-		case p.env.local(a):
+		case p.env.isLocalAddr(a):
 			return []netip.Addr{a}
 		}
 		return nil
@@ -304,7 +304,7 @@ func (p *parser) localAddrs(host string) []netip.Addr {
 	case strings.EqualFold(host, p.env.Hostname):
 		out := loopback
 		for _, i := range p.env.Interfaces {
-			out = append(out, ifAddr(i))
+			out = append(out, interfaceAddr(i))
 		}
 		return out
 	}
@@ -313,38 +313,38 @@ func (p *parser) localAddrs(host string) []netip.Addr {
 
 // Port returns that of the address; 0 of a Unix socket.
 func (l Listen) Port() uint16 {
-	_, port, _ := addrPort(l.Address)
+	_, port, _ := parseAddrPort(l.Address)
 	return port
 }
 
-func (l listener) speaksTLS() bool { return l.section.Has("certificates") }
+func (l listener) usesTLS() bool { return l.section.Has("certificates") }
 
 // mayServeHTTPS reports whether requests can count as https without a trusted proxy's header.
 func (l listener) mayServeHTTPS() bool {
-	return l.speaksTLS() || l.conf.BehindTLS || len(l.conf.ProxyProtocol) > 0
+	return l.usesTLS() || l.conf.BehindTLS || len(l.conf.ProxyProtocol) > 0
 }
 
-// readFront reads what a listener asks of clients, and does to their requests.
-func (p *parser) readFront(s *section, l *Listen) {
-	l.ToHTTPS = s.Word("redirect", "", "https") != ""
-	l.ResponseFields = p.readFields(s, "response_headers")
-	l.NoClients = !s.FlagOr("clients", true)
-	l.BehindTLS = s.Flag("behind_tls")
+// readListenPolicy reads what a listener asks of clients, and does to their requests.
+func (p *parser) readListenPolicy(s *section, l *Listen) {
+	l.ToHTTPS = s.Enum("redirect", "", "https") != ""
+	l.ResponseFields = p.readHeaderEdits(s, "response_headers")
+	l.NoClients = !s.BoolOr("clients", true)
+	l.BehindTLS = s.Bool("behind_tls")
 	if l.BehindTLS && l.ToHTTPS {
-		p.Odd(s.LineOf("redirect"), "listen.redirect has no effect with behind_tls, because "+
+		p.Warnf(s.LineOf("redirect"), "listen.redirect has no effect with behind_tls, because "+
 			"requests count as https: move it to the listener for plain HTTP")
 	}
 	l.MinTLS = p.readMinTLS(s)
-	if file, ok := s.Text("client_ca", `"/etc/backhand/clients.pem"`); ok {
+	if file, ok := s.String("client_ca", `"/etc/backhand/clients.pem"`); ok {
 		l.ClientCA, l.ClientCAs = file, p.readClientCAs(s, file)
 	}
 	if l.ToHTTPS && s.Has("certificates") {
-		p.Wrong(s.LineOf("redirect"),
+		p.Errorf(s.LineOf("redirect"),
 			"listen.redirect is set on a TLS listener: move it to the listener without certificates")
 	}
 	for _, key := range []string{"min_tls", "client_ca"} {
 		if s.Has(key) && !s.Has("certificates") {
-			p.Wrong(s.LineOf(key),
+			p.Errorf(s.LineOf(key),
 				"listen.%s applies only to a TLS listener: add certificates, or remove it", key)
 		}
 	}
@@ -354,15 +354,15 @@ func (p *parser) readFront(s *section, l *Listen) {
 // a certificate.
 func (p *parser) readClientCAs(s *section, file string) *x509.CertPool {
 	if _, err := p.env.ReadFile(file); err != nil && path.IsAbs(file) {
-		p.unreadable(s, "client_ca", file, err)
+		p.reportUnreadable(s, "client_ca", file, err)
 		return nil
 	}
-	return p.readRoots(s, "client_ca", file)
+	return p.readCAFile(s, "client_ca", file)
 }
 
 // readMinTLS reads 1.3, "1.3", "TLSv1.3" and "VersionTLS13".
 func (p *parser) readMinTLS(s *section) uint16 {
-	s.Default("min_tls", "1.2")
+	s.SetDefault("min_tls", "1.2")
 	v := s.Get("min_tls")
 	if v == nil {
 		return 0
@@ -373,16 +373,16 @@ func (p *parser) readMinTLS(s *section) uint16 {
 	case "13":
 		return tls.VersionTLS13
 	}
-	p.Wrong(s.LineOf("min_tls"),
-		`listen.min_tls is %s: use "1.2" or "1.3"; older versions are not supported`, v.Shown())
+	p.Errorf(s.LineOf("min_tls"),
+		`listen.min_tls is %s: use "1.2" or "1.3"; older versions are not supported`, v.Describe())
 	return 0
 }
 
 // httpsPort returns where clients are sent to https: see [Config.HTTPSPort]. A listener that waits for its certificate counts.
 func (p *parser) httpsPort() uint16 {
 	var ports []uint16
-	for _, l := range p.listens {
-		if l.speaksTLS() {
+	for _, l := range p.listeners {
+		if l.usesTLS() {
 			ports = append(ports, l.port)
 		}
 	}

@@ -69,7 +69,7 @@ func TestListenersWithOneKeyCanShareASocket(t *testing.T) {
 	}
 }
 
-func TestMistakesOfListeners(t *testing.T) {
+func TestListenerErrors(t *testing.T) {
 	for _, row := range []struct {
 		name, text string
 		want       []string
@@ -158,7 +158,7 @@ certificates = { cert = '/c/good.pem', key = '/c/good.key' }`,
 	}
 }
 
-func TestWarningsOfListeners(t *testing.T) {
+func TestListenerWarnings(t *testing.T) {
 	node := func(address, listen string) string {
 		return fmt.Sprintf("cluster = 'web'\n[node]\naddress = %q\n[[listen]]\naddress = ':443'\n%s", address, listen)
 	}
@@ -240,7 +240,7 @@ upgrade = ['WebSocket', 'mqtt/5']
 	}
 }
 
-func TestReachValues(t *testing.T) {
+func TestBackendConnectionValues(t *testing.T) {
 	env := withFiles(t, host("10.58.4.1/24"))
 	c := good(t, `cluster = 'web'
 [node]
@@ -289,7 +289,7 @@ retry_on = [503, 500]
 	}
 }
 
-func TestMistakesOfLimits(t *testing.T) {
+func TestLimitErrors(t *testing.T) {
 	text := `cluster = 'web'
 [node]
 address = '10.58.4.1:80'

@@ -9,7 +9,7 @@ import (
 	"backhand/candidacy"
 )
 
-func TestElementsOfManyLines(t *testing.T) {
+func TestMultiLineListElements(t *testing.T) {
 	var b strings.Builder
 	b.WriteString("cluster = 'web'\ngossip.accept = [\n")
 	for i := range 300 {
@@ -23,7 +23,7 @@ func TestElementsOfManyLines(t *testing.T) {
 }
 
 // Each of these takes very long if the whole text is looked at again for each line.
-func TestLargeFilesEnd(t *testing.T) {
+func TestLargeFilesParseInBoundedTime(t *testing.T) {
 	var keys strings.Builder
 	for i := range 6000 {
 		fmt.Fprintf(&keys, "x%d=1\n", i)
@@ -38,8 +38,8 @@ func TestLargeFilesEnd(t *testing.T) {
 		"a long list of mistakes":      "gossip.accept=[\n" + strings.Repeat("'x',\n", 10000) + "]",
 		"deep lists":                   "x=" + strings.Repeat("[", 25000) + strings.Repeat("]", 25000),
 	} {
-		if got := found(t, text, host()); len(got) == 0 || len(got) > document.MaxMistakes {
-			t.Errorf("%s: %d mistakes, want some and at most %d", name, len(got), document.MaxMistakes)
+		if got := found(t, text, host()); len(got) == 0 || len(got) > document.MaxErrors {
+			t.Errorf("%s: %d mistakes, want some and at most %d", name, len(got), document.MaxErrors)
 		}
 	}
 }

@@ -28,7 +28,7 @@ func TestLog(t *testing.T) {
 	}
 }
 
-func TestMistakesOfLog(t *testing.T) {
+func TestLogErrors(t *testing.T) {
 	for name, row := range map[string]struct{ text, want string }{
 		"a format that there is not": {
 			"access = '-'\nformat = 'xml'",
@@ -52,7 +52,7 @@ func TestMistakesOfLog(t *testing.T) {
 	}
 }
 
-func TestAFormatOfNoLogIsOdd(t *testing.T) {
+func TestLogFormatWithoutAccessLogWarns(t *testing.T) {
 	c := good(t, "cluster = 'web'\nlog.format = 'json'", host())
 	want := []string{"f:2: log.format has no effect without log.access: " +
 		`set access = "/var/log/backhand/access.log"`}

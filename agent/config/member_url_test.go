@@ -15,7 +15,7 @@ func withMember(rawURL string) string {
 	return fmt.Sprintf("cluster = 'web'\n[[farm]]\nname = 'jobs'\nmember = [ { name = 'app01', url = %q } ]\n", rawURL)
 }
 
-func TestURLsOfMembers(t *testing.T) {
+func TestMemberURLs(t *testing.T) {
 	for _, row := range []struct{ what, in, want, path string }{
 		{"no path", "http://10.58.4.21:8080", "http://10.58.4.21:8080", ""},
 		{"a slash alone", "http://10.58.4.21:8080/", "http://10.58.4.21:8080", ""},
@@ -34,7 +34,7 @@ func TestURLsOfMembers(t *testing.T) {
 	}
 }
 
-func TestURLsThatNoMemberHas(t *testing.T) {
+func TestInvalidMemberURLs(t *testing.T) {
 	for _, row := range []struct{ what, in, want string }{
 		{"a query", "http://a:1/app?x", "remove the query string; the request's own query is used"},
 		{"an empty query", "http://a:1/app?", "remove the query string"},

@@ -22,15 +22,15 @@ type Memberlist struct {
 	Join []gossip.Peer
 }
 
-// memberlistPort is the port of memberlist if none is given; that of beats is one more.
-const memberlistPort = 4446
+// defaultMemberlistPort is the port of memberlist if none is given; that of beats is one more.
+const defaultMemberlistPort = 4446
 
-// maxJoin is how many seeds there may be. One is enough, and a name may have many addresses.
-const maxJoin = 64
+// maxJoinSeeds is how many seeds there may be. One is enough, and a name may have many addresses.
+const maxJoinSeeds = 64
 
 // readMemberlist reads [gossip.memberlist].
 func (p *parser) readMemberlist(s *section) {
-	if !s.There() {
+	if !s.Exists() {
 		return
 	}
 	m := &Memberlist{}
@@ -38,43 +38,43 @@ func (p *parser) readMemberlist(s *section) {
 	port := s.Integer("beat_port", int(m.Bind.Port())+1, 1, 65535)
 	switch {
 	case port == int(m.Bind.Port()):
-		p.Wrong(s.LineOf("beat_port"),
+		p.Errorf(s.LineOf("beat_port"),
 			"gossip.memberlist.beat_port is %d, the same port as bind: use a different port", port)
 	case port > 65535: // only as the default
-		p.Wrong(s.LineOf("bind"), "gossip.memberlist.bind uses the highest port, "+
+		p.Errorf(s.LineOf("bind"), "gossip.memberlist.bind uses the highest port, "+
 			"so beat_port cannot default to the next one: set beat_port to a port from 1 to 65534")
 	}
 	m.BeatPort = uint16(min(port, 65535))
 	p.readMemberlistAdvertise(s, m)
 	p.readJoin(s, m)
-	s.Close()
+	s.ReportUnknownKeys()
 	p.cfg.Gossip.Memberlist = m
 }
 
 // readMemberlistBind reads "host:port", where the host may be a template and, if it is empty, is that of node.address.
 func (p *parser) readMemberlistBind(s *section, m *Memberlist) {
 	host := p.cfg.Node.Address.Addr() // the zero Addr if there is none, which is noted elsewhere
-	m.Bind = netip.AddrPortFrom(host, memberlistPort)
-	text, ok := s.Text("bind", `"10.58.4.1:4446"`)
+	m.Bind = netip.AddrPortFrom(host, defaultMemberlistPort)
+	text, ok := s.String("bind", `"10.58.4.1:4446"`)
 	if !ok {
 		return
 	}
 	line := s.LineOf("bind")
-	a, port, ok := p.hostPort("gossip.memberlist.bind", line, text)
+	a, port, ok := p.resolveHostPort("gossip.memberlist.bind", line, text)
 	switch {
 	case !ok:
 		return
 	case !a.IsValid():
 		a = host
 	case a.IsUnspecified():
-	case !p.env.local(a):
-		p.absentAddress("gossip.memberlist.bind", line, text,
+	case !p.env.isLocalAddr(a):
+		p.reportAbsentAddress("gossip.memberlist.bind", line, text,
 			"gossip.memberlist.bind %v is not an address of this host: use one of %s", a,
-			pairs(p.env.Interfaces))
+			formatInterfaces(p.env.Interfaces))
 	case isLinkLocal(a):
-		p.Wrong(line,
+		p.Errorf(line,
 			"gossip.memberlist.bind %v is link-local, so other hosts cannot use it: use one of %s", a,
-			pairs(p.env.Interfaces))
+			formatInterfaces(p.env.Interfaces))
 	}
 	m.Bind = netip.AddrPortFrom(a, port)
 }
@@ -85,16 +85,16 @@ func (p *parser) readMemberlistAdvertise(s *section, m *Memberlist) {
 	if m.Bind.Addr().IsUnspecified() {
 		m.Advertise = netip.AddrPortFrom(p.cfg.Node.Address.Addr(), m.Bind.Port())
 	}
-	text, ok := s.Text("advertise", `"203.0.113.7:4446"`)
+	text, ok := s.String("advertise", `"203.0.113.7:4446"`)
 	if !ok {
 		return
 	}
 	line := s.LineOf("advertise")
-	a, port, ok := p.hostPort("gossip.memberlist.advertise", line, text)
+	a, port, ok := p.resolveHostPort("gossip.memberlist.advertise", line, text)
 	switch {
 	case !ok:
 	case !a.IsValid() || a.IsUnspecified() || a.IsMulticast() || isLinkLocal(a):
-		p.Wrong(line, "gossip.memberlist.advertise %q has no usable host: "+
+		p.Errorf(line, "gossip.memberlist.advertise %q has no usable host: "+
 			"use the address at which other hosts reach this one", text)
 	default:
 		m.Advertise = netip.AddrPortFrom(a, port)
@@ -102,36 +102,36 @@ func (p *parser) readMemberlistAdvertise(s *section, m *Memberlist) {
 }
 
 func (p *parser) readJoin(s *section, m *Memberlist) {
-	items := s.Names("join", `"10.58.4.9:4446"`)
-	if len(items) > maxJoin {
-		p.Wrong(items[maxJoin].Line,
+	items := s.SplitStrings("join", `"10.58.4.9:4446"`)
+	if len(items) > maxJoinSeeds {
+		p.Errorf(items[maxJoinSeeds].Line,
 			"gossip.memberlist.join has %d elements: the maximum is %d; one reachable node is enough",
-			len(items), maxJoin)
-		items = items[:maxJoin]
+			len(items), maxJoinSeeds)
+		items = items[:maxJoinSeeds]
 	}
 	for _, it := range items {
 		text := it.Text
 		if a, err := netip.ParseAddr(text); err == nil {
-			text = net.JoinHostPort(a.String(), strconv.Itoa(memberlistPort))
+			text = net.JoinHostPort(a.String(), strconv.Itoa(defaultMemberlistPort))
 		}
 		x, err := gossip.ParsePeer(text)
 		switch {
 		case err != nil:
-			p.Wrong(it.Line, "gossip.memberlist.join: %v", err)
+			p.Errorf(it.Line, "gossip.memberlist.join: %v", err)
 		case slices.Contains(m.Join, x):
-			p.Wrong(it.Line, "gossip.memberlist.join has %v twice: remove one", x)
+			p.Errorf(it.Line, "gossip.memberlist.join has %v twice: remove one", x)
 		default:
 			m.Join = append(m.Join, x)
-			if p.refused(x) {
-				p.Odd(it.Line, "gossip.memberlist.join has %v outside gossip.accept, "+
+			if p.isOutsideAccept(x) {
+				p.Warnf(it.Line, "gossip.memberlist.join has %v outside gossip.accept, "+
 					"so it is not contacted: add that network to gossip.accept", x)
 			}
 		}
 	}
 }
 
-// refused reports whether a seed is an address that nothing is taken from.
-func (p *parser) refused(x gossip.Peer) bool {
+// isOutsideAccept reports whether a seed is an address that nothing is taken from.
+func (p *parser) isOutsideAccept(x gossip.Peer) bool {
 	a := x.AddrPort().Addr()
 	return a.IsValid() && len(p.cfg.Gossip.Accept) > 0 &&
 		!slices.ContainsFunc(p.cfg.Gossip.Accept, func(n netip.Prefix) bool { return n.Contains(a) })

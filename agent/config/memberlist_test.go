@@ -54,7 +54,7 @@ bind = '{{ GetAllInterfaces | include "network" "10.58.5.0/24" | attr "address" 
 	}
 }
 
-func TestMistakesOfMemberlist(t *testing.T) {
+func TestMemberlistErrors(t *testing.T) {
 	const all = "lo 127.0.0.1, eth0 10.58.4.1"
 	for _, row := range []struct {
 		name, text string
@@ -105,7 +105,7 @@ func TestMistakesOfMemberlist(t *testing.T) {
 			[]string{"7: gossip.memberlist.join has 10.58.4.9:4446 twice: remove one"},
 		},
 		{
-			"too many seeds", "[gossip.memberlist]\njoin = [" + seeds(maxJoin+1) + "]",
+			"too many seeds", "[gossip.memberlist]\njoin = [" + seeds(maxJoinSeeds+1) + "]",
 			[]string{"7: gossip.memberlist.join has 65 elements: " +
 				"the maximum is 64; one reachable node is enough"},
 		},
@@ -128,7 +128,7 @@ func seeds(n int) string {
 	return strings.Join(all, ", ")
 }
 
-func TestMemberlistNeedsAnAddressAndSomebodyToAccept(t *testing.T) {
+func TestMemberlistRequiresAddressAndAccept(t *testing.T) {
 	got := found(t, "cluster = 'web'\n[gossip.memberlist]\n", host("10.58.4.1/24"))
 	want := []string{
 		"2: gossip.memberlist requires gossip.accept, or all beats are dropped: " +
@@ -141,7 +141,7 @@ func TestMemberlistNeedsAnAddressAndSomebodyToAccept(t *testing.T) {
 	}
 }
 
-func TestASeedThatIsNotAcceptedIsOdd(t *testing.T) {
+func TestSeedOutsideAcceptWarns(t *testing.T) {
 	c, err := Parse("f", []byte(`cluster = 'web'
 node.address = '10.58.4.1:80'
 [gossip]

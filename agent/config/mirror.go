@@ -26,37 +26,37 @@ const (
 	exampleMirror = "http://10.58.4.2:4446/athena"
 	maxMirrors    = 8
 
-	defaultMirrorEvery = 2 * time.Second
-	minMirrorEvery     = 500 * time.Millisecond
-	maxMirrorEvery     = time.Hour
+	defaultMirrorInterval = 2 * time.Second
+	minMirrorInterval     = 500 * time.Millisecond
+	maxMirrorInterval     = time.Hour
 )
 
 func (p *parser) readMirrors(all []*section) {
 	if len(all) > maxMirrors {
-		p.Wrong(all[maxMirrors].Line(), "[[mirror]] appears %d times: the maximum is %d", len(all),
+		p.Errorf(all[maxMirrors].Line(), "[[mirror]] appears %d times: the maximum is %d", len(all),
 			maxMirrors)
 		return
 	}
 	for _, s := range all {
-		m := Mirror{Every: s.Duration("every", defaultMirrorEvery, minMirrorEvery, maxMirrorEvery), Identity: p.readIdentity(s)}
-		kind := secretKind{thing: "token", example: "/etc/backhand/mirror.token"}
-		m.TokenFile = p.secret(s, "token_file", kind, func(file string, text []byte) (err error) {
+		m := Mirror{Every: s.Duration("every", defaultMirrorInterval, minMirrorInterval, maxMirrorInterval), Identity: p.readTLSIdentity(s)}
+		kind := secretKind{noun: "token", examplePath: "/etc/backhand/mirror.token"}
+		m.TokenFile = p.readSecretSetting(s, "token_file", kind, func(file string, text []byte) (err error) {
 			m.Token, err = parseOneToken(file, text)
 			return err
 		})
 		m.Closed = s.Has("token_file") && m.TokenFile == ""
-		text, ok := s.Text("to", strconv.Quote(exampleMirror))
-		s.Close()
+		text, ok := s.String("to", strconv.Quote(exampleMirror))
+		s.ReportUnknownKeys()
 		switch {
 		case !s.Has("to"):
-			s.Missing("to", strconv.Quote(exampleMirror))
+			s.ReportMissing("to", strconv.Quote(exampleMirror))
 			continue
 		case !ok:
 			continue
 		}
 		var err error
 		if m.To, err = ParseMirror(text); err != nil {
-			p.Wrong(s.LineOf("to"), "mirror.to: %v", err)
+			p.Errorf(s.LineOf("to"), "mirror.to: %v", err)
 			continue
 		}
 		if p.checkMirror(s, &m) {
@@ -68,28 +68,28 @@ func (p *parser) readMirrors(all []*section) {
 // ParseMirror reads the URL of another engine, its path included.
 func ParseMirror(text string) (*url.URL, error) {
 	u, err := url.Parse(text)
-	want := func(what string) (*url.URL, error) {
+	invalid := func(problem string) (*url.URL, error) {
 		return nil, fmt.Errorf("%.200q %s: use the URL of the other Athena API, "+
-			"including its path, such as %q", text, what, exampleMirror)
+			"including its path, such as %q", text, problem, exampleMirror)
 	}
 	switch {
-	case err != nil, len(text) > maxMirrorURL, strings.ContainsFunc(text, isControl):
-		return want("is not a URL")
+	case err != nil, len(text) > maxMirrorURLLen, strings.ContainsFunc(text, isControl):
+		return invalid("is not a URL")
 	case u.Scheme != "http" && u.Scheme != "https":
-		return want("is neither http:// nor https://")
+		return invalid("is neither http:// nor https://")
 	case u.User != nil:
-		return want("contains credentials (put the token in token_file instead)")
+		return invalid("contains credentials (put the token in token_file instead)")
 	case !isHost(u.Hostname()):
-		return want("has no host")
+		return invalid("has no host")
 	case u.Port() != "" && !isPort(u.Port()):
-		return want("has a port outside 1 to 65535")
+		return invalid("has a port outside 1 to 65535")
 	case u.RawQuery != "" || u.ForceQuery || u.Fragment != "":
-		return want("has a query or fragment")
+		return invalid("has a query or fragment")
 	}
 	return &url.URL{Scheme: u.Scheme, Host: strings.TrimSuffix(u.Host, ":"), Path: strings.TrimRight(u.Path, "/")}, nil
 }
 
-const maxMirrorURL = 1024 // bytes
+const maxMirrorURLLen = 1024 // bytes
 
 func isControl(r rune) bool { return r < ' ' || r == 0x7f }
 
@@ -103,12 +103,12 @@ func (p *parser) checkMirror(s *section, m *Mirror) bool {
 	line := s.LineOf("to")
 	for i := range p.cfg.Mirror {
 		if p.cfg.Mirror[i].To.String() == m.To.String() {
-			p.Wrong(line, "mirror.to %s appears twice: remove one", m.To)
+			p.Errorf(line, "mirror.to %s appears twice: remove one", m.To)
 			return false
 		}
 	}
-	if by := p.mirrorsToItself(m.To); by != "" {
-		p.Wrong(line, "mirror.to %s points to this agent's own athena.listen %q: "+
+	if by := p.ownAthenaListenerFor(m.To); by != "" {
+		p.Errorf(line, "mirror.to %s points to this agent's own athena.listen %q: "+
 			"use the URL of the other Athena API", m.To, by)
 		return false
 	}
@@ -116,13 +116,13 @@ func (p *parser) checkMirror(s *section, m *Mirror) bool {
 	if m.To.Scheme != "https" {
 		for _, key := range []string{"ca", "server_name"} {
 			if s.Has(key) {
-				p.Odd(s.LineOf(key),
+				p.Warnf(s.LineOf(key),
 					"%s has no effect, because mirror.to is not https://: remove it, or use https://",
-					s.Full(key))
+					s.FullKey(key))
 			}
 		}
 		if a, err := netip.ParseAddr(m.To.Hostname()); m.Token != "" && (err != nil || !a.IsLoopback()) {
-			p.Odd(s.LineOf("token_file"), "mirror.token_file: the token is sent unencrypted over "+
+			p.Warnf(s.LineOf("token_file"), "mirror.token_file: the token is sent unencrypted over "+
 				"http: use https:// if the other Athena API is behind a TLS proxy, "+
 				"or restrict access to that network")
 		}
@@ -135,7 +135,7 @@ func (p *parser) warnMirrorLag(s *section, m *Mirror) {
 	for _, f := range p.cfg.Farm {
 		for _, v := range f.Member {
 			if v.ExpectUpdate > 0 && m.Every >= v.ExpectUpdate {
-				p.Odd(s.LineOf("every"), "mirror.every is %v, but statistics for %s are expected "+
+				p.Warnf(s.LineOf("every"), "mirror.every is %v, but statistics for %s are expected "+
 					"within %v, so the mirror would usually consider it out of service: "+
 					"shorten every until it plus the push interval is less than expect_update",
 					m.Every, v.Name, v.ExpectUpdate)
@@ -145,15 +145,15 @@ func (p *parser) warnMirrorLag(s *section, m *Mirror) {
 	}
 }
 
-// mirrorsToItself returns the athena.listen that a URL leads to, or "".
-func (p *parser) mirrorsToItself(u *url.URL) string {
+// ownAthenaListenerFor returns the athena.listen that a URL leads to, or "".
+func (p *parser) ownAthenaListenerFor(u *url.URL) string {
 	addr, err := netip.ParseAddrPort(node.HostPort(u))
 	if err != nil {
 		return ""
 	}
-	for _, l := range p.athenaAt {
+	for _, l := range p.athenaListeners {
 		anywhere := !l.host.IsValid() || l.host.IsUnspecified()
-		if l.port == addr.Port() && (l.host == addr.Addr() || anywhere && p.env.local(addr.Addr())) {
+		if l.port == addr.Port() && (l.host == addr.Addr() || anywhere && p.env.isLocalAddr(addr.Addr())) {
 			return l.text
 		}
 	}

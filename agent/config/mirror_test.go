@@ -49,7 +49,7 @@ server_name = 'engine.internal'
 	}
 }
 
-func TestMistakesOfMirrors(t *testing.T) {
+func TestMirrorErrors(t *testing.T) {
 	to := func(url string) string { return "[[mirror]]\nto = '" + url + "'" }
 	wrong := func(url, what string) []string {
 		return []string{`3: mirror.to: "` + url + `" ` + what + ": use the URL of the other " +
@@ -96,7 +96,7 @@ func TestMistakesOfMirrors(t *testing.T) {
 	})
 }
 
-func TestMistakesOfTheTokenOfAMirror(t *testing.T) {
+func TestMirrorTokenErrors(t *testing.T) {
 	for _, row := range []struct {
 		name, text string
 		mode       fs.FileMode
@@ -132,7 +132,7 @@ func TestMistakesOfTheTokenOfAMirror(t *testing.T) {
 	}
 }
 
-func TestWarningsAboutMirrors(t *testing.T) {
+func TestMirrorWarnings(t *testing.T) {
 	for text, want := range map[string]string{
 		"[[mirror]]\nto = 'http://10.58.4.2/athena'\ntoken_file = '/t'":                                                                              "f:4: mirror.token_file: the token is sent unencrypted over http",
 		"[[mirror]]\nto = 'http://127.0.0.1:99/athena'\ntoken_file = '/t'":                                                                           "",

@@ -27,32 +27,32 @@ func Lenient() Option { return func(p *parser) { p.lenient = true } }
 
 // Elsewhere is Lenient for a file that is only looked at, perhaps on another host: a listener counts without its certificates, too.
 // No agent is to run by the result.
-func Elsewhere() Option { return func(p *parser) { p.lenient, p.looks = true, true } }
+func Elsewhere() Option { return func(p *parser) { p.lenient, p.inspectOnly = true, true } }
 
-// absent notes what this host does not have: a mistake, but for an agent that runs.
-func (p *parser) absent(line int, a Absent, format string, args ...any) {
+// reportAbsent notes what this host does not have: a mistake, but for an agent that runs.
+func (p *parser) reportAbsent(line int, a Absent, format string, args ...any) {
 	if !p.lenient {
-		p.Wrong(line, format, args...)
+		p.Errorf(line, format, args...)
 		return
 	}
-	p.Odd(line, format, args...)
-	a.Mistake = Mistake(p.At(line, format, args))
+	p.Warnf(line, format, args...)
+	a.Mistake = Mistake(p.Format(line, format, args))
 	p.cfg.Absent = append(p.cfg.Absent, a)
 }
 
-// absentAddress notes an address that no interface has. Without one that gossip needs, nobody could be heard, or reach us.
-func (p *parser) absentAddress(key string, line int, text, format string, args ...any) {
-	p.alone = p.alone || key == "node.address" || strings.HasPrefix(key, "gossip.") && key != "gossip.accept"
-	p.absent(line, Absent{What: key + " " + text}, format, args...)
+// reportAbsentAddress notes an address that no interface has. Without one that gossip needs, nobody could be heard, or reach us.
+func (p *parser) reportAbsentAddress(key string, line int, text, format string, args ...any) {
+	p.gossipAddressAbsent = p.gossipAddressAbsent || key == "node.address" || strings.HasPrefix(key, "gossip.") && key != "gossip.accept"
+	p.reportAbsent(line, Absent{What: key + " " + text}, format, args...)
 }
 
-// standAlone leaves out what cannot be without the addresses that are to come: other nodes, until the file is read again.
-func (p *parser) standAlone() {
+// disableGossipIfAddressAbsent leaves out what cannot be without the addresses that are to come: other nodes, until the file is read again.
+func (p *parser) disableGossipIfAddressAbsent() {
 	g := &p.cfg.Gossip
-	if p.lenient && len(g.Accept) == 0 && p.gossip.Has("accept") {
-		p.alone = true // a template has given nothing
+	if p.lenient && len(g.Accept) == 0 && p.gossipTable.Has("accept") {
+		p.gossipAddressAbsent = true // a template has given nothing
 	}
-	if !p.alone {
+	if !p.gossipAddressAbsent {
 		return
 	}
 	g.Send, g.Peers, g.Memberlist, g.Listen, g.Source, g.Interface = nil, nil, nil, netip.AddrPort{}, netip.Addr{}, ""
@@ -61,91 +61,91 @@ func (p *parser) standAlone() {
 
 // canListen reports whether a listener can be opened at an address, now or when this host has it.
 func (p *parser) canListen(key string, line int, text string, l listener) bool {
-	if !l.host.IsValid() || l.host.IsUnspecified() || p.env.local(l.host) || p.env.Nonlocal != nil && p.env.Nonlocal(l.host.Is4()) {
+	if !l.host.IsValid() || l.host.IsUnspecified() || p.env.isLocalAddr(l.host) || p.env.Nonlocal != nil && p.env.Nonlocal(l.host.Is4()) {
 		return true
 	}
-	p.absent(line,
+	p.reportAbsent(line,
 		Absent{What: key + " " + text, Listen: netip.AddrPortFrom(l.host, l.port).String()},
 		`%s %q is not an address of this host: use ":%d" for all addresses, or one of %s`, key, text,
-		l.port, pairs(p.env.Interfaces))
+		l.port, formatInterfaces(p.env.Interfaces))
 	return p.lenient
 }
 
-// readListener reads "host:port", where the host may be a template, and returns the address to listen at.
-func (p *parser) readListener(key string, line int, text string) (l listener, address string, ok bool) {
+// parseListenAddress reads "host:port", where the host may be a template, and returns the address to listen at.
+func (p *parser) parseListenAddress(key string, line int, text string) (l listener, address string, ok bool) {
 	l.text = text
-	if l.host, l.port, ok = p.hostPort(key, line, text); !ok || !p.canListen(key, line, text, l) {
+	if l.host, l.port, ok = p.resolveHostPort(key, line, text); !ok || !p.canListen(key, line, text, l) {
 		return l, "", false
 	}
 	return l, l.address(), true
 }
 
-// countClosed adds, for one who only looks, the listeners that lack their certificates, each with an empty one.
-func (p *parser) countClosed() {
-	for _, l := range p.listens {
-		if p.looks && l.speaksTLS() && !l.conf.TLS() {
+// addClosedTLSListeners adds, for one who only looks, the listeners that lack their certificates, each with an empty one.
+func (p *parser) addClosedTLSListeners() {
+	for _, l := range p.listeners {
+		if p.inspectOnly && l.usesTLS() && !l.conf.TLS() {
 			l.conf.Certificates = []Certificate{{}}
 			p.cfg.Listen = append(p.cfg.Listen, l.conf)
 		}
 	}
 }
 
-// protection is a key that names a file with secrets or authorities.
-type protection struct {
-	closes string // what holds while the file cannot be read
-	by     string // the key that tells its table from others of that name
+// securityFile is a key that names a file with secrets or authorities.
+type securityFile struct {
+	consequence string // what holds while the file cannot be read
+	idKey       string // the key that tells its table from others of that name
 }
 
-var protections = map[string]protection{
-	"gossip.keys":       {closes: "this host sends and accepts no beats or hops, and holds no shared address"},
-	"cookie.key_file":   {closes: "signed cookies are ignored and are not passed to members"},
-	"athena.token_file": {closes: "the [athena] ports stay closed"},
-	"mirror.token_file": {closes: "no updates are sent to that mirror", by: "to"},
-	"mirror.ca":         {closes: "TLS connections to that mirror fail", by: "to"},
-	"node.ca":           {closes: "TLS connections to other agents fail"},
-	"serve.ca":          {closes: "TLS connections to that origin fail", by: "farm"},
-	"farm.ca":           {closes: "TLS connections to that farm's members fail", by: "name"},
-	"listen.client_ca":  {closes: "routes with client_cert reject all clients of that listener", by: "address"},
-	"acme.ca":           {closes: "no certificates are ordered"},
+var securityFiles = map[string]securityFile{
+	"gossip.keys":       {consequence: "this host sends and accepts no beats or hops, and holds no shared address"},
+	"cookie.key_file":   {consequence: "signed cookies are ignored and are not passed to members"},
+	"athena.token_file": {consequence: "the [athena] ports stay closed"},
+	"mirror.token_file": {consequence: "no updates are sent to that mirror", idKey: "to"},
+	"mirror.ca":         {consequence: "TLS connections to that mirror fail", idKey: "to"},
+	"node.ca":           {consequence: "TLS connections to other agents fail"},
+	"serve.ca":          {consequence: "TLS connections to that origin fail", idKey: "farm"},
+	"farm.ca":           {consequence: "TLS connections to that farm's members fail", idKey: "name"},
+	"listen.client_ca":  {consequence: "routes with client_cert reject all clients of that listener", idKey: "address"},
+	"acme.ca":           {consequence: "no certificates are ordered"},
 }
 
-// unreadable notes a file that protects something and cannot be read. For a key of which it is not known what to close, that is a
+// reportUnreadable notes a file that protects something and cannot be read. For a key of which it is not known what to close, that is a
 // mistake in any case.
-func (p *parser) unreadable(s *section, name, file string, err error) {
+func (p *parser) reportUnreadable(s *section, name, file string, err error) {
 	const text = "%s cannot be read: %v: correct the path, or give the agent's user read access"
-	line, key := s.LineOf(name), s.Full(name)
-	x, known := protections[key]
+	line, key := s.LineOf(name), s.FullKey(name)
+	x, known := securityFiles[key]
 	if !known {
-		p.Wrong(line, text, key, err)
+		p.Errorf(line, text, key, err)
 		return
 	}
-	a := Absent{What: key, Closes: x.closes, file: file}
-	if x.by != "" && s.Has(x.by) {
-		a.What = fmt.Sprint(key, " of ", s.Get(x.by).Raw)
+	a := Absent{What: key, Closes: x.consequence, file: file}
+	if x.idKey != "" && s.Has(x.idKey) {
+		a.What = fmt.Sprint(key, " of ", s.Get(x.idKey).Raw)
 	}
-	p.absent(line, a, text, key, err)
+	p.reportAbsent(line, a, text, key, err)
 }
 
-func (c *Config) lacks(what string) bool {
-	return slices.ContainsFunc(c.Absent, func(a Absent) bool { return a.What == what })
+func (c *Config) isAbsent(setting string) bool {
+	return slices.ContainsFunc(c.Absent, func(a Absent) bool { return a.What == setting })
 }
 
 // LacksKeys reports whether gossip.keys names a file that cannot be read; see [Lenient]. No other node may be believed then.
-func (c *Config) LacksKeys() bool { return c.lacks("gossip.keys") }
+func (c *Config) LacksKeys() bool { return c.isAbsent("gossip.keys") }
 
-// closeUnprotected leaves out what would be open without its protection, until the file is read again.
-func (p *parser) closeUnprotected() {
+// disableUnprotected leaves out what would be open without its protection, until the file is read again.
+func (p *parser) disableUnprotected() {
 	c := p.cfg
-	if p.looks {
+	if p.inspectOnly {
 		return
 	}
 	if c.LacksKeys() {
 		c.Gossip.Send, c.Gossip.Peers, c.Gossip.Memberlist, c.Addresses.Shared = nil, nil, nil, nil
 	}
-	if c.lacks("athena.token_file") {
+	if c.isAbsent("athena.token_file") {
 		c.Athena.Listen = nil
 	}
-	if c.lacks("acme.ca") {
+	if c.isAbsent("acme.ca") {
 		c.ACME.Idle = true
 	}
 }

@@ -22,7 +22,7 @@ func onHost(addrs ...string) Env {
 	return e
 }
 
-func TestVirtualAddressesArePassedOver(t *testing.T) {
+func TestTemplatesSkipVirtualIPs(t *testing.T) {
 	const network = `{{ GetAllInterfaces | include "network" "10.58.0.0/16" | attr "address" }}:80`
 	const joined = `{{ GetAllInterfaces | include "network" "10.58.0.0/16" | join "address" " " }}:80`
 	for _, row := range []struct{ name, address, addrs, want string }{
@@ -57,7 +57,7 @@ func TestVirtualAddressesArePassedOver(t *testing.T) {
 	}
 }
 
-func TestNetworksByTemplates(t *testing.T) {
+func TestNetworksFromTemplates(t *testing.T) {
 	const text = "cluster = 'web'\n[status]\nallow = ['{{ GetAllInterfaces | include \"name\" \"eth0\" | attr \"network\" }}', " +
 		"'{{ GetAllInterfaces | include \"name\" \"eth1\" | attr \"address\" }}']\n"
 	c := good(t, text, onHost("eth0 10.58.4.1/24", "eth0 fe80::1/64", "eth1 10.9.9.9/24"))
@@ -66,7 +66,7 @@ func TestNetworksByTemplates(t *testing.T) {
 	}
 }
 
-func TestWhatAHostLacksKeepsNoAgentFromStarting(t *testing.T) {
+func TestMissingResourcesDoNotPreventStart(t *testing.T) {
 	const rest = "[gossip]\nsend = ['239.255.221.20:4445']\naccept = ['10.58.0.0/16']\n[[serve]]\nfarm = 'web'\norigin = 'http://127.0.0.1:8080'\n"
 	const match = `{{ GetAllInterfaces | include "network" "10.58.0.0/16" | attr "address" }}`
 	listens := func(c *Config) (all []string) {
@@ -162,7 +162,7 @@ func TestOneBadCertificateAmongGoodOnes(t *testing.T) {
 	}
 }
 
-func TestOneFileServesAllHosts(t *testing.T) {
+func TestOneConfigWorksOnAllHosts(t *testing.T) {
 	text := strings.ReplaceAll(`cluster = "web"
 node = { name = 'www-OWN', zone = 'OWN', labels = { at = 'OWN' } }
 listen = [{ address = 'OWN:80' }]

@@ -12,8 +12,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// prefix reads a CIDR, or an address, which stands for itself alone.
-func prefix(s string) (netip.Prefix, error) {
+// parseNetwork reads a CIDR, or an address, which stands for itself alone.
+func parseNetwork(s string) (netip.Prefix, error) {
 	if x, err := netip.ParsePrefix(asCIDR(s)); err == nil {
 		if a := x.Addr(); a.Is4In6() && x.Bits() >= 96 {
 			x = netip.PrefixFrom(a.Unmap(), x.Bits()-96)
@@ -29,20 +29,20 @@ func prefix(s string) (netip.Prefix, error) {
 	return netip.PrefixFrom(a, a.BitLen()), nil
 }
 
-// loopback returns the addresses that only this host itself can use.
-func loopback() []netip.Prefix {
+// loopbackNetworks returns the addresses that only this host itself can use.
+func loopbackNetworks() []netip.Prefix {
 	return []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128")}
 }
 
-// prefixes reads a list of CIDRs, addresses, and templates that give any number of both.
-func (p *parser) prefixes(s *section, key string) []netip.Prefix {
-	out, _ := p.prefixLines(s, key)
+// readNetworks reads a list of CIDRs, addresses, and templates that give any number of both.
+func (p *parser) readNetworks(s *section, key string) []netip.Prefix {
+	out, _ := p.readNetworksWithLines(s, key)
 	return out
 }
 
-// prefixLines also returns in which line each stands.
-func (p *parser) prefixLines(s *section, key string) (out []netip.Prefix, lines []int) {
-	return p.parseNetworks(s.Full(key), s.Names(key, `"10.58.4.0/24"`))
+// readNetworksWithLines also returns in which line each stands.
+func (p *parser) readNetworksWithLines(s *section, key string) (out []netip.Prefix, lines []int) {
+	return p.parseNetworks(s.FullKey(key), s.SplitStrings(key, `"10.58.4.0/24"`))
 }
 
 // parseNetworks parses the entries of a setting, and returns the line of each network.
@@ -50,18 +50,18 @@ func (p *parser) parseNetworks(key string, items []document.Item) (out []netip.P
 	for _, it := range items {
 		words := []string{it.Text}
 		if isTemplate(it.Text) {
-			words = p.evaluateAll(key, it.Line, it.Text)
+			words = p.evalTemplate(key, it.Line, it.Text)
 		} else if strings.EqualFold(it.Text, "localhost") {
 			words = []string{"127.0.0.1", "::1"}
 		}
 		for _, w := range words {
-			x, err := prefix(w)
+			x, err := parseNetwork(w)
 			if err != nil {
-				p.Wrong(it.Line, "%s: %v", key, err)
+				p.Errorf(it.Line, "%s: %v", key, err)
 				continue
 			}
 			if isTemplate(it.Text) {
-				x = p.env.networkOf(x)
+				x = p.env.widenToInterfaceNetwork(x)
 			} else {
 				p.warnNetwork(key, it, x)
 			}
@@ -110,16 +110,16 @@ func (p *parser) warnNetwork(key string, it document.Item, x netip.Prefix) {
 	a := x.Addr()
 	switch bare := x.IsSingleIP() && !strings.Contains(it.Text, "/"); {
 	case x.Bits() == 0 && strings.Trim(it.Text, "0.:/[]") != "":
-		p.Odd(it.Line, "%s has %q, which matches all addresses: "+
+		p.Warnf(it.Line, "%s has %q, which matches all addresses: "+
 			"put the network's prefix length after the /, or use %q if this is intended", key,
 			it.Text, x)
 	case !bare:
-	case a.IsUnspecified() && p.atSocket && (key == "proxy.trusted_proxies" || key == "listen.proxy_protocol"): // its clients
+	case a.IsUnspecified() && p.hasUnixListener && (key == "proxy.trusted_proxies" || key == "listen.proxy_protocol"): // its clients
 	case a.IsUnspecified():
-		p.Odd(it.Line, "%s has %q, a single address that matches no client: "+
+		p.Warnf(it.Line, "%s has %q, a single address that matches no client: "+
 			`use a network such as "10.58.4.0/24", or "%v/0" for all addresses`, key, it.Text, a)
 	case a.Is4() && a.As4()[3] == 0 || strings.HasSuffix(it.Text, "::"):
-		p.Odd(it.Line, "%s has %q, which is a single address, not a network: "+
+		p.Warnf(it.Line, "%s has %q, which is a single address, not a network: "+
 			`add a prefix length, as in "10.58.4.0/24", or use %q if this is intended`, key, it.Text,
 			x)
 	}
@@ -139,22 +139,22 @@ func (p *parser) readClientNetworks(s *section, key string) (networks []netip.Pr
 		return nil, true
 	}
 	var inline, files []document.Item
-	for _, it := range s.Texts(key, `"10.58.4.0/24"`) {
+	for _, it := range s.Strings(key, `"10.58.4.0/24"`) {
 		if strings.HasPrefix(it.Text, "/") {
 			files = append(files, it)
 		} else {
 			inline = append(inline, it.Split()...)
 		}
 	}
-	networks, _ = p.parseNetworks(s.Full(key), inline)
+	networks, _ = p.parseNetworks(s.FullKey(key), inline)
 	ok = true
 	for _, it := range files {
 		f := p.readNetworkFile(it.Text)
 		switch {
 		case f.err != nil:
 			ok = false
-			a := Absent{What: s.Full(key) + " " + it.Text, Closes: "the route rejects all clients"}
-			p.absent(it.Line, a, "%s: %v: correct the file or its path", s.Full(key), f.err)
+			a := Absent{What: s.FullKey(key) + " " + it.Text, Closes: "the route rejects all clients"}
+			p.reportAbsent(it.Line, a, "%s: %v: correct the file or its path", s.FullKey(key), f.err)
 		case networks == nil:
 			networks = f.networks // shared, so that the proxy indexes a file only once
 		default:
@@ -192,7 +192,7 @@ func parseNetworkFile(name string, text []byte) (networks []netip.Prefix, _ erro
 		if line = strings.TrimSpace(line); line == "" {
 			continue
 		}
-		n, err := prefix(line)
+		n, err := parseNetwork(line)
 		if err != nil { // the line is not quoted, because the wrong file may hold secrets
 			return nil, fmt.Errorf("%s:%d is not an address or a network such as 192.0.2.0/24", name, number)
 		}

@@ -42,82 +42,82 @@ const defaultStateDir = "/var/lib/backhand"
 // maxSpeed is far above what is measured, which is about a hundred.
 const maxSpeed = 1e9
 
-// maxStateDir leaves room for "/control.sock" in the 107 bytes that the name of a Unix socket may have.
-const maxStateDir = 107 - len("/control.sock")
+// maxStateDirLen leaves room for "/control.sock" in the 107 bytes that the name of a Unix socket may have.
+const maxStateDirLen = 107 - len("/control.sock")
 
 func (p *parser) readNode(s *section) {
 	n := &p.cfg.Node
-	if text, ok := s.Text("address", `"10.58.4.1:80"`); ok {
-		p.readAddress(text)
+	if text, ok := s.String("address", `"10.58.4.1:80"`); ok {
+		p.readNodeAddress(text)
 	}
-	name, named := p.evaluated(s, "name", `"www1"`)
+	name, named := p.readTemplatedString(s, "name", `"www1"`)
 	n.Name = name
 	switch {
 	case !named:
-		if n.Name = p.env.Hostname; n.Name == "" && !p.Broken {
-			p.Wrong(s.Line(), `cannot determine the host name: set [node] name = "www1"`)
+		if n.Name = p.env.Hostname; n.Name == "" && !p.HasSyntaxError {
+			p.Errorf(s.Line(), `cannot determine the host name: set [node] name = "www1"`)
 		}
 	case name == "" || len(name) > node.MaxName:
-		p.Wrong(s.LineOf("name"), "node.name has %d bytes: use 1 to %d bytes", len(name),
+		p.Errorf(s.LineOf("name"), "node.name has %d bytes: use 1 to %d bytes", len(name),
 			node.MaxName)
 	}
-	if n.Zone, _ = p.evaluated(s, "zone", `"rack1"`); len(n.Zone) > node.MaxZone {
-		p.Wrong(s.LineOf("zone"), "node.zone has %d bytes: the maximum is %d", len(n.Zone),
+	if n.Zone, _ = p.readTemplatedString(s, "zone", `"rack1"`); len(n.Zone) > node.MaxZone {
+		p.Errorf(s.LineOf("zone"), "node.zone has %d bytes: the maximum is %d", len(n.Zone),
 			node.MaxZone)
 	}
 	p.readLabels(s.Section("labels"))
-	n.Speed = s.Number("speed", 0, maxSpeed)
-	n.Identity = p.readIdentity(s)
+	n.Speed = s.PositiveFloat("speed", 0, maxSpeed)
+	n.Identity = p.readTLSIdentity(s)
 	p.readObey(s)
 	p.readStateDir(s)
-	s.Close()
+	s.ReportUnknownKeys()
 }
 
 func (p *parser) readObey(s *section) {
-	for _, it := range s.Texts("obey", `"drain", "undrain"`) {
+	for _, it := range s.Strings("obey", `"drain", "undrain"`) {
 		if word := strings.ToLower(it.Text); word == "drain" || word == "undrain" {
 			p.cfg.Node.Obey = append(p.cfg.Node.Obey, word)
 		} else {
-			p.Wrong(it.Line, `node.obey has %q: use ["drain", "undrain"], or one of the two`, it.Text)
+			p.Errorf(it.Line, `node.obey has %q: use ["drain", "undrain"], or one of the two`, it.Text)
 		}
 	}
 	switch {
 	case p.cfg.Node.Obey == nil:
-	case p.announce:
-		p.Odd(s.LineOf("obey"),
+	case p.announceOnly:
+		p.Warnf(s.LineOf("obey"),
 			"node.obey has no effect with 'backhand announce', which receives no commands: remove it")
-	case !p.gossip.Has("keys"):
-		p.Odd(s.LineOf("obey"), "node.obey has no effect without keys to authenticate commands: "+
+	case !p.gossipTable.Has("keys"):
+		p.Warnf(s.LineOf("obey"), "node.obey has no effect without keys to authenticate commands: "+
 			"set gossip.keys on all hosts")
 	}
 }
 
-// readAddress reads node.address: "[https://]host:port", where the host may be a template.
-func (p *parser) readAddress(text string) {
-	n, line := &p.cfg.Node, p.node.LineOf("address")
+// readNodeAddress reads node.address: "[https://]host:port", where the host may be a template.
+func (p *parser) readNodeAddress(text string) {
+	n, line := &p.cfg.Node, p.nodeTable.LineOf("address")
 	rest := text
-	if scheme, behind, _ := strings.Cut(text, "://"); strings.EqualFold(scheme, "http") || strings.EqualFold(scheme, "https") {
-		n.TLS, rest = strings.EqualFold(scheme, "https"), strings.TrimSuffix(behind, "/")
+	if scheme, suffix, _ := strings.Cut(text, "://"); strings.EqualFold(scheme, "http") || strings.EqualFold(scheme, "https") {
+		n.TLS, rest = strings.EqualFold(scheme, "https"), strings.TrimSuffix(suffix, "/")
 	}
-	a, port, ok := p.hostPort("node.address", line, rest)
+	a, port, ok := p.resolveHostPort("node.address", line, rest)
 	switch {
 	case !ok:
 	case !a.IsValid() || a.IsUnspecified():
-		p.Wrong(line, "node.address %q has no specific host: "+
+		p.Errorf(line, "node.address %q has no specific host: "+
 			"use the address at which peers reach this host, one of %s", text,
-			pairs(p.env.Interfaces))
-	case p.isShared(a):
-		p.Wrong(line,
+			formatInterfaces(p.env.Interfaces))
+	case p.isSharedAddress(a):
+		p.Errorf(line,
 			"node.address %v is in addresses.shared, so it can move to another host: use one of %s",
-			a, pairs(p.env.Interfaces))
-	case !p.env.local(a):
-		p.absentAddress("node.address", line, text,
+			a, formatInterfaces(p.env.Interfaces))
+	case !p.env.isLocalAddr(a):
+		p.reportAbsentAddress("node.address", line, text,
 			"node.address %v is not an address of this host: use one of %s", a,
-			pairs(p.env.Interfaces))
+			formatInterfaces(p.env.Interfaces))
 	case isLinkLocal(a):
-		p.Wrong(line,
+		p.Errorf(line,
 			"node.address %v is link-local, so other hosts cannot use it: use another address from %s",
-			a, pairs(p.env.Interfaces))
+			a, formatInterfaces(p.env.Interfaces))
 	default:
 		n.Address = netip.AddrPortFrom(a, port)
 	}
@@ -125,27 +125,27 @@ func (p *parser) readAddress(text string) {
 
 func (p *parser) readStateDir(s *section) {
 	n := &p.cfg.Node
-	dir, ok := readPlace(s, "state_dir", defaultStateDir)
-	s.Default("state_dir", defaultStateDir)
+	dir, ok := readPathSetting(s, "state_dir", defaultStateDir)
+	s.SetDefault("state_dir", defaultStateDir)
 	switch {
 	case !s.Has("state_dir"):
 		n.StateDir = defaultStateDir
 		if err := p.env.Writable(n.StateDir); err != nil {
 			n.StateDir = ""
-			p.Odd(s.Line(), "no state_dir: %v: the node ID changes on every start, and commands "+
+			p.Warnf(s.Line(), "no state_dir: %v: the node ID changes on every start, and commands "+
 				"cannot reach the running agent; set [node] state_dir to a writable directory", err)
 		}
 	case !ok:
 	case !path.IsAbs(dir):
-		p.Wrong(s.LineOf("state_dir"), "node.state_dir is %q: use an absolute path", dir)
-	case len(dir) > maxStateDir:
-		p.Wrong(s.LineOf("state_dir"),
+		p.Errorf(s.LineOf("state_dir"), "node.state_dir is %q: use an absolute path", dir)
+	case len(dir) > maxStateDirLen:
+		p.Errorf(s.LineOf("state_dir"),
 			"node.state_dir has %d bytes: the maximum is %d, so that the control socket's path fits",
-			len(dir), maxStateDir)
+			len(dir), maxStateDirLen)
 	default:
 		n.StateDir = path.Clean(dir)
 		if err := p.env.Writable(n.StateDir + "/."); err != nil { // a directory, and no file
-			p.Odd(s.LineOf("state_dir"), "node.state_dir %q is not writable: %v: the node ID and "+
+			p.Warnf(s.LineOf("state_dir"), "node.state_dir %q is not writable: %v: the node ID and "+
 				"drain state may be lost on restart; give the agent's user write access, "+
 				"and check that the disk is not full or read-only", dir, err)
 		}
@@ -154,101 +154,101 @@ func (p *parser) readStateDir(s *section) {
 
 // readLabels reads node.labels, of which the user chooses the keys.
 func (p *parser) readLabels(s *section) {
-	if !s.There() {
+	if !s.Exists() {
 		return
 	}
 	size := 0
 	for _, key := range s.Keys() {
-		value, ok := s.Text(key, `"r1"`)
+		value, ok := s.String(key, `"r1"`)
 		if isTemplate(value) {
-			value, ok = p.evaluated(s, key, `"r1"`)
+			value, ok = p.readTemplatedString(s, key, `"r1"`)
 		}
 		size += len(key) + len(value)
 		switch line := s.LineOf(key); {
 		case !ok:
 		case key == "" || len(key) > node.MaxLabel:
-			p.Wrong(line, "%s has a label name of %d bytes: use 1 to %d bytes", s.Name(), len(key),
+			p.Errorf(line, "%s has a label name of %d bytes: use 1 to %d bytes", s.Name(), len(key),
 				node.MaxLabel)
-		case !onlyOf(key, "._-"):
-			p.Wrong(line,
+		case !isAlnumOr(key, "._-"):
+			p.Errorf(line,
 				"%s has the label name %q: use only letters, digits, dots, hyphens and underscores",
 				s.Name(), key)
 		case len(value) > node.MaxLabel:
-			p.Wrong(line, "%s has %d bytes: the maximum is %d", s.Full(key), len(value),
+			p.Errorf(line, "%s has %d bytes: the maximum is %d", s.FullKey(key), len(value),
 				node.MaxLabel)
-		case !isWord(value):
-			p.Wrong(line,
+		case !isPrintableWord(value):
+			p.Errorf(line,
 				"%s is %q: remove spaces and control characters, so that a chain can refer to it",
-				s.Full(key), value)
+				s.FullKey(key), value)
 		default:
 			p.cfg.Node.Labels = append(p.cfg.Node.Labels, node.Label{Key: key, Value: value})
 		}
 	}
 	switch n := len(s.Keys()); {
 	case n > node.MaxLabels:
-		p.Wrong(s.Line(), "%s has %d labels: the maximum is %d", s.Name(), n, node.MaxLabels)
+		p.Errorf(s.Line(), "%s has %d labels: the maximum is %d", s.Name(), n, node.MaxLabels)
 	case size > node.MaxLabelsSize:
-		p.Wrong(s.Line(), "%s has %d bytes of names and values: at most %d fit in a beat", s.Name(),
+		p.Errorf(s.Line(), "%s has %d bytes of names and values: at most %d fit in a beat", s.Name(),
 			size, node.MaxLabelsSize)
 	}
 }
 
-// isWord reports whether a text can be one word of a step.
-func isWord(s string) bool {
-	odd := func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }
-	return utf8.ValidString(s) && strings.IndexFunc(s, odd) < 0
+// isPrintableWord reports whether a text can be one word of a step.
+func isPrintableWord(s string) bool {
+	isInvalid := func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }
+	return utf8.ValidString(s) && strings.IndexFunc(s, isInvalid) < 0
 }
 
 // checkNode notes what is not said about this node and must be.
 func (p *parser) checkNode() {
 	const address = `set [node] address = "10.58.4.1:80", where peers reach this host`
 	const accept = `set accept = ["10.58.4.0/24"], the network of the other hosts`
-	by := p.sendsBy()
-	line := p.gossip.LineOf(by)
+	by := p.beatDestinationKey()
+	line := p.gossipTable.LineOf(by)
 	switch {
 	case by == "":
-	case !p.gossip.Has("accept"):
-		p.Wrong(line, "gossip.%s requires gossip.accept, or all beats are dropped: %s", by, accept)
-	case p.gossip.Empty("accept"):
-		p.Wrong(p.gossip.LineOf("accept"),
+	case !p.gossipTable.Has("accept"):
+		p.Errorf(line, "gossip.%s requires gossip.accept, or all beats are dropped: %s", by, accept)
+	case p.gossipTable.IsEmptyList("accept"):
+		p.Errorf(p.gossipTable.LineOf("accept"),
 			"gossip.accept is empty, so all beats would be dropped: %s", accept)
 	}
 	switch {
-	case p.node.Has("address"):
+	case p.nodeTable.Has("address"):
 	case by != "":
-		p.Wrong(line, "gossip.%s requires node.address: %s", by, address)
-	case len(p.serve) > 0:
-		p.Wrong(p.serve[0].Line(), "[[serve]] requires node.address: %s", address)
+		p.Errorf(line, "gossip.%s requires node.address: %s", by, address)
+	case len(p.serveTables) > 0:
+		p.Errorf(p.serveTables[0].Line(), "[[serve]] requires node.address: %s", address)
 	}
 }
 
-// warnReach is about a node whose address leads nowhere.
-func (p *parser) warnReach() {
+// warnUnreachableNode is about a node whose address leads nowhere.
+func (p *parser) warnUnreachableNode() {
 	n := p.cfg.Node
-	if p.announce || !n.Address.IsValid() || len(p.listens) == 0 {
+	if p.announceOnly || !n.Address.IsValid() || len(p.listeners) == 0 {
 		return
 	}
-	line := p.node.LineOf("address")
-	i := slices.IndexFunc(p.listens, func(l listener) bool {
-		return l.port == n.Address.Port() && l.covers(n.Address.Addr())
+	line := p.nodeTable.LineOf("address")
+	i := slices.IndexFunc(p.listeners, func(l listener) bool {
+		return l.port == n.Address.Port() && l.acceptsAddr(n.Address.Addr())
 	})
 	if i < 0 {
-		p.Odd(line, "node.address %v has no [[listen]], so requests from peers would fail: "+
+		p.Warnf(line, "node.address %v has no [[listen]], so requests from peers would fail: "+
 			`add [[listen]] address = ":%d"`, n.Address, n.Address.Port())
 		return
 	}
-	l := p.listens[i].conf
+	l := p.listeners[i].conf
 	switch hasTLS := l.TLS(); {
 	case !l.Peers:
-		p.Odd(line, "node.address %v is [[listen]] %q, which has peers = false and rejects hops "+
+		p.Warnf(line, "node.address %v is [[listen]] %q, which has peers = false and rejects hops "+
 			"from other nodes: remove peers, or point node.address to another listener", n.Address,
 			l.Address)
 	case hasTLS && !n.TLS:
-		p.Odd(line,
+		p.Warnf(line,
 			"node.address %v is [[listen]] %q, which uses TLS: add https:// before the address",
 			n.Address, l.Address)
-	case !hasTLS && n.TLS && !p.listens[i].section.Has("certificates"):
-		p.Odd(line, "node.address is https://%v, but [[listen]] %q has no certificates: "+
+	case !hasTLS && n.TLS && !p.listeners[i].section.Has("certificates"):
+		p.Warnf(line, "node.address is https://%v, but [[listen]] %q has no certificates: "+
 			"add them, or remove https://", n.Address, l.Address)
 	}
 }

@@ -14,15 +14,15 @@ import (
 	"backhand/agent/config/internal/document"
 )
 
-// peek opens one table of a file, for a command that needs a key of it and must work while the rest has mistakes.
-func peek(name string, text []byte, env Env, table string) (*parser, *section) {
+// parseOneTable opens one table of a file, for a command that needs a key of it and must work while the rest has mistakes.
+func parseOneTable(name string, text []byte, env Env, table string) (*parser, *section) {
 	top := document.Read(name, text, env.LookupEnv)
-	return &parser{Findings: top.Findings, env: env}, top.Section(table)
+	return &parser{Diagnostics: top.Diagnostics, env: env}, top.Section(table)
 }
 
-// failed returns the first mistake in what was looked at, and says which flag does without the file.
-func (p *parser) failed(flag string) error {
-	if all := p.Mistakes(); len(all) > 0 {
+// firstError returns the first mistake in what was looked at, and says which flag does without the file.
+func (p *parser) firstError(flag string) error {
+	if all := p.Errors(); len(all) > 0 {
 		return fmt.Errorf("%v (use %s without the configuration file)", Mistake(all[0]), flag)
 	}
 	return nil
@@ -31,13 +31,13 @@ func (p *parser) failed(flag string) error {
 // StateDir returns the state_dir that a file names, or the default. It looks at nothing else, so that the commands that talk
 // to a running agent work while its file has mistakes, or is not there.
 func StateDir(path string) (string, error) {
-	text, err := read(path)
+	text, err := readConfigFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", err
 	}
-	p, s := peek(path, text, Env{LookupEnv: os.LookupEnv}, "node")
-	dir, _ := readPlace(s, "state_dir", defaultStateDir)
-	if err := p.failed("--state-dir to name the directory"); err != nil {
+	p, s := parseOneTable(path, text, Env{LookupEnv: os.LookupEnv}, "node")
+	dir, _ := readPathSetting(s, "state_dir", defaultStateDir)
+	if err := p.firstError("--state-dir to name the directory"); err != nil {
 		return "", err
 	}
 	return cmp.Or(dir, defaultStateDir), nil
@@ -46,13 +46,13 @@ func StateDir(path string) (string, error) {
 // CookieOf returns the cookie of which the file names the keys, to sign and verify values by. It looks at nothing else, so that it
 // works while the file has mistakes, and for a user who may not read all that it names.
 func CookieOf(path string) (*Cookie, error) {
-	text, err := read(path)
+	text, err := readConfigFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("%w (use --key-file to name the key file directly)", err)
 	}
-	p, s := peek(path, text, Env{LookupEnv: os.LookupEnv}, "cookie")
-	file, _ := s.Text("key_file", strconv.Quote(cookieFile.example))
-	switch err := p.failed("--key-file to name the key file"); {
+	p, s := parseOneTable(path, text, Env{LookupEnv: os.LookupEnv}, "cookie")
+	file, _ := s.String("key_file", strconv.Quote(cookieKeyFile.examplePath))
+	switch err := p.firstError("--key-file to name the key file"); {
 	case err != nil:
 		return nil, err
 	case file == "":
@@ -68,7 +68,7 @@ func CookieOf(path string) (*Cookie, error) {
 // athena.path. It is "" if there is no file, or no [athena] in it. Nothing else of the file is looked at, so that commands find
 // a running agent while its file has mistakes.
 func EngineURL(path string) (string, error) {
-	text, err := read(path)
+	text, err := readConfigFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}
@@ -79,18 +79,18 @@ func EngineURL(path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return engineURL(path, string(text), env)
+	return athenaURL(path, string(text), env)
 }
 
-func engineURL(name, text string, env Env) (string, error) {
-	p, s := peek(name, []byte(text), env, "athena")
+func athenaURL(name, text string, env Env) (string, error) {
+	p, s := parseOneTable(name, []byte(text), env, "athena")
 	var host netip.Addr
 	var port uint16
-	if listen := s.Names("listen", exampleAthena); len(listen) > 0 {
-		host, port, _ = p.hostPort("athena.listen", listen[0].Line, listen[0].Text)
+	if listen := s.SplitStrings("listen", exampleAthena); len(listen) > 0 {
+		host, port, _ = p.resolveHostPort("athena.listen", listen[0].Line, listen[0].Text)
 	}
 	at := p.readAthenaPath(s)
-	if err := p.failed("--engine to name the Athena API"); err != nil || port == 0 {
+	if err := p.firstError("--engine to name the Athena API"); err != nil || port == 0 {
 		return "", err
 	}
 	switch {

@@ -35,7 +35,7 @@ func checkPath(s string) error {
 			if !ok {
 				return errors.New("use two hexadecimal digits after %, or %25 for a literal %")
 			}
-			if d < 0x80 && onlyOf(string(rune(d)), "-._~") {
+			if d < 0x80 && isAlnumOr(string(rune(d)), "-._~") {
 				return fmt.Errorf("use %c instead of %s; it is decoded before matching", d, s[i:i+3])
 			}
 		case c >= utf8.RuneSelf:
@@ -66,8 +66,8 @@ func hexByte(s string) (byte, bool) {
 	return d, true
 }
 
-// checkPattern says what is wrong with a pattern of file names.
-func checkPattern(s string) error {
+// checkFilePattern says what is wrong with a pattern of file names.
+func checkFilePattern(s string) error {
 	switch _, err := path.Match(s, ""); {
 	case s == "":
 		return errors.New(`use a pattern, such as "*.php"`)
@@ -80,8 +80,8 @@ func checkPattern(s string) error {
 	return nil
 }
 
-// checkSent returns what is wrong with a path that is sent to members in place of a route's, or before it.
-func checkSent(path string) error {
+// checkUpstreamPath returns what is wrong with a path that is sent to members in place of a route's, or before it.
+func checkUpstreamPath(path string) error {
 	if err := checkPath(path); err != nil {
 		return err
 	}
@@ -91,8 +91,8 @@ func checkSent(path string) error {
 	return nil
 }
 
-// isTarget reports whether a text may stand in a request line, as path and query.
-func isTarget(s string) bool {
-	odd := func(r rune) bool { return r <= ' ' || r >= 0x7f || r == '#' }
-	return strings.HasPrefix(s, "/") && strings.IndexFunc(s, odd) < 0
+// isRequestTarget reports whether a text may stand in a request line, as path and query.
+func isRequestTarget(s string) bool {
+	isInvalid := func(r rune) bool { return r <= ' ' || r >= 0x7f || r == '#' }
+	return strings.HasPrefix(s, "/") && strings.IndexFunc(s, isInvalid) < 0
 }

@@ -13,45 +13,45 @@ import (
 
 // What other programs read as a pattern is often a name like any other here. It keeps that meaning, and gets a warning with our form.
 
-// warnLiterals is about such values in routes.
-func (p *parser) warnLiterals() {
+// warnPatternLikeValues is about such values in routes.
+func (p *parser) warnPatternLikeValues() {
 	for i, r := range p.cfg.Route {
-		s := p.route[i]
+		s := p.routeTables[i]
 		if hint := pathHint(r.Path); hint != "" {
-			p.Odd(s.LineOf("path"), "route.path %q is matched literally, not as a pattern: %s",
+			p.Warnf(s.LineOf("path"), "route.path %q is matched literally, not as a pattern: %s",
 				r.Path, hint)
 		}
 		if strings.ContainsAny(r.To, "*$") {
-			p.Odd(s.LineOf("to"), "route.to has the path %q, in which * and $ are sent literally: "+
+			p.Warnf(s.LineOf("to"), "route.to has the path %q, in which * and $ are sent literally: "+
 				"remove them; the part of the request path after route.path is appended automatically",
 				r.To)
 		}
 		for _, f := range r.Files {
 			if hint := filesHint(f); hint != "" {
-				p.Odd(s.LineOf("files"), "route.files %q must match a whole file name, "+
+				p.Warnf(s.LineOf("files"), "route.files %q must match a whole file name, "+
 					"and supports only the wildcards *, ? and []: %s", f, hint)
 			}
 		}
 		for _, h := range r.Host {
 			if h == "_" {
-				p.Odd(s.LineOf("host"),
+				p.Warnf(s.LineOf("host"),
 					`route.host "_" is matched literally: omit host to match all hosts`)
 			} else if bare, is := strings.CutPrefix(h, "."); is {
-				p.Odd(s.LineOf("host"), "route.host %q matches no request: use [%q, %q]", h, bare,
+				p.Warnf(s.LineOf("host"), "route.host %q matches no request: use [%q, %q]", h, bare,
 					"*"+h)
 			}
 		}
-		if like := p.farmLike(r.Farm); like != "" {
-			p.Odd(s.LineOf(farmKey(s)),
+		if similar := p.farmDifferingInCase(r.Farm); similar != "" {
+			p.Warnf(s.LineOf(farmKey(s)),
 				"route.%s names farm %q, and farm names are case-sensitive: did you mean %q?",
-				farmKey(s), r.Farm, like)
+				farmKey(s), r.Farm, similar)
 		}
 	}
 }
 
-// farmLike returns the farm of this file that a name would be but for its case; "" if it is one itself.
-func (p *parser) farmLike(name string) string {
-	if p.serves(name) || p.isFarm(name) {
+// farmDifferingInCase returns the farm of this file that a name would be but for its case; "" if it is one itself.
+func (p *parser) farmDifferingInCase(name string) string {
+	if p.servesFarm(name) || p.hasFarmTable(name) {
 		return ""
 	}
 	for _, v := range p.cfg.Serve {
@@ -67,11 +67,11 @@ func (p *parser) farmLike(name string) string {
 	return ""
 }
 
-var pathPattern = regexp.MustCompile(`\.?\*|\.\+|[(\[]|\$$|/:\w|/\.\.\.$`)
+var wildcardInPath = regexp.MustCompile(`\.?\*|\.\+|[(\[]|\$$|/:\w|/\.\.\.$`)
 
 // pathHint says what to write for a path that looks like a pattern; "" if it does not.
 func pathHint(text string) string {
-	at := pathPattern.FindStringIndex(text)
+	at := wildcardInPath.FindStringIndex(text)
 	switch dir, name := path.Split(text); {
 	case strings.Contains(text, ",/") || strings.Contains(text, ";/"):
 		return "add a [[route]] for each path"
@@ -84,8 +84,8 @@ func pathHint(text string) string {
 }
 
 var (
-	alternatives = regexp.MustCompile(`^(.*?)[{(]([^{}()]*)[})](.*)$`)
-	usualEnding  = regexp.MustCompile(`(?i)^\.?(php\d?|aspx?|jsp|cgi|pl|py|s?html?|css|js|json|xml|txt|pdf|zip|jpe?g|png|gif|svg|webp|ico|mp[34]|woff2?)$`)
+	alternationPattern  = regexp.MustCompile(`^(.*?)[{(]([^{}()]*)[})](.*)$`)
+	commonFileExtension = regexp.MustCompile(`(?i)^\.?(php\d?|aspx?|jsp|cgi|pl|py|s?html?|css|js|json|xml|txt|pdf|zip|jpe?g|png|gif|svg|webp|ico|mp[34]|woff2?)$`)
 )
 
 // filesHint says what to write for a pattern of the shell, a regular expression, a list or a bare ending; "" if it is none of them.
@@ -97,13 +97,13 @@ func filesHint(text string) string {
 	if strings.Contains(text, `\.`) || strings.HasSuffix(text, "$") || strings.HasPrefix(text, "^") {
 		glob = strings.NewReplacer(`\.`, ".", ".*", "*", ".+", "*", "?:", "", "^", "", "$", "", "~*", "", "~", "", " ", "").Replace(text)
 	}
-	before, behind := "", ""
-	if m := alternatives.FindStringSubmatch(glob); m != nil {
-		before, glob, behind = m[1], m[2], m[3]
+	before, suffix := "", ""
+	if m := alternationPattern.FindStringSubmatch(glob); m != nil {
+		before, glob, suffix = m[1], m[2], m[3]
 	}
 	var all []string
 	for one := range strings.FieldsFuncSeq(glob, func(r rune) bool { return strings.ContainsRune(",;| ", r) }) {
-		if one = before + one + behind; usualEnding.MatchString(one) {
+		if one = before + one + suffix; commonFileExtension.MatchString(one) {
 			one = "*." + strings.TrimPrefix(one, ".")
 		}
 		all = append(all, strconv.Quote(one))
@@ -114,8 +114,8 @@ func filesHint(text string) string {
 	return ""
 }
 
-// asBrowsersSend returns a host name with letters beyond ASCII in Punycode.
-func asBrowsersSend(host string) string {
+// toPunycode returns a host name with letters beyond ASCII in Punycode.
+func toPunycode(host string) string {
 	bare := strings.TrimPrefix(host, "*.")
 	if ascii, err := idna.Lookup.ToASCII(bare); err == nil {
 		return host[:len(host)-len(bare)] + ascii
@@ -123,10 +123,10 @@ func asBrowsersSend(host string) string {
 	return host
 }
 
-// readPlace reads the path of something that the agent makes. A blank at its end stays, with a warning: it may have been made so.
-func readPlace(s *section, key, example string) (string, bool) {
+// readPathSetting reads the path of something that the agent makes. A blank at its end stays, with a warning: it may have been made so.
+func readPathSetting(s *section, key, example string) (string, bool) {
 	if v := s.Get(key); v != nil && strings.HasPrefix(fmt.Sprint(v.Raw), "/") {
 		return readLiteral(s, key, strconv.Quote(example))
 	}
-	return s.Text(key, strconv.Quote(example))
+	return s.String(key, strconv.Quote(example))
 }

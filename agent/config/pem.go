@@ -19,26 +19,26 @@ import (
 // Certificates and keys come by mail, from web pages and through cat. encoding/pem passes over a block without a word unless its lines
 // are exactly right, and a chain that lacks one works in the browser of who tries it, and fails for others.
 
-// pemMark begins or ends a block. A word processor makes other dashes.
-var pemMark = regexp.MustCompile(`[-–—]{2,5} ?(BEGIN|END) ([A-Z0-9 ]+?) ?[-–—]{2,5}`)
+// pemBoundary begins or ends a block. A word processor makes other dashes.
+var pemBoundary = regexp.MustCompile(`[-–—]{2,5} ?(BEGIN|END) ([A-Z0-9 ]+?) ?[-–—]{2,5}`)
 
 // pemComment is a line that somebody has put out of use.
 var pemComment = regexp.MustCompile(`(?m)^[ \t]*(#|;|// *-).*`)
 
-// encryptedKey is the type of a block with a passphrase, of whichever format.
-const encryptedKey = "ENCRYPTED PRIVATE KEY"
+// encryptedKeyType is the type of a block with a passphrase, of whichever format.
+const encryptedKeyType = "ENCRYPTED PRIVATE KEY"
 
-// pemBlocks returns the blocks of a file, whatever stands between them and however its lines are broken, and the line of the first
+// parsePEMBlocks returns the blocks of a file, whatever stands between them and however its lines are broken, and the line of the first
 // that is cut off or no base64; 0 if none is.
-func pemBlocks(saved []byte) (blocks []*pem.Block, damaged int) {
-	text := pemComment.ReplaceAllString(string(node.PlainText(saved)), "")
-	marks := pemMark.FindAllStringSubmatchIndex(text, -1)
+func parsePEMBlocks(data []byte) (blocks []*pem.Block, damaged int) {
+	text := pemComment.ReplaceAllString(string(node.PlainText(data)), "")
+	marks := pemBoundary.FindAllStringSubmatchIndex(text, -1)
 	begins := func(i int) bool { return text[marks[i][2]] == 'B' }
 	for i := 0; i < len(marks); i++ {
 		first := marks[i]
 		if begins(i) && i+1 < len(marks) && !begins(i+1) {
 			i++
-			if b := pemBlock(text[first[4]:first[5]], text[first[1]:marks[i][0]]); b != nil {
+			if b := decodePEMBlock(text[first[4]:first[5]], text[first[1]:marks[i][0]]); b != nil {
 				blocks = append(blocks, b)
 				continue
 			}
@@ -53,9 +53,9 @@ func pemBlocks(saved []byte) (blocks []*pem.Block, damaged int) {
 // pemFiller is what may stand in a block beside base64: headers, blanks, and line ends as JSON has them.
 var pemFiller = regexp.MustCompile(`(?m)^[\w-]+:.*|[\s\pZ]|\\[rn]`)
 
-func pemBlock(kind, body string) *pem.Block {
+func decodePEMBlock(kind, body string) *pem.Block {
 	if strings.Contains(body, "Proc-Type:") && strings.HasSuffix(kind, "PRIVATE KEY") {
-		return &pem.Block{Type: encryptedKey}
+		return &pem.Block{Type: encryptedKeyType}
 	}
 	der, err := base64.StdEncoding.DecodeString(pemFiller.ReplaceAllString(body, ""))
 	if err != nil {
@@ -64,20 +64,20 @@ func pemBlock(kind, body string) *pem.Block {
 	return &pem.Block{Type: kind, Bytes: der}
 }
 
-// warnDamage notes a block that is passed over.
-func (p *parser) warnDamage(line int, key, file string, text []byte) {
-	if _, at := pemBlocks(text); at > 0 {
-		p.Odd(line, "%s: the PEM block at line %d of %s is truncated or corrupt and is ignored: "+
+// warnCorruptPEM notes a block that is passed over.
+func (p *parser) warnCorruptPEM(line int, key, file string, text []byte) {
+	if _, at := parsePEMBlocks(text); at > 0 {
+		p.Warnf(line, "%s: the PEM block at line %d of %s is truncated or corrupt and is ignored: "+
 			"copy it again, from -----BEGIN through the -----END line", key, at, file)
 	}
 }
 
-// pemCertificates returns the certificates of a file in PEM or DER; what else is in it does not count.
-func pemCertificates(text []byte) (out []*x509.Certificate, err error) {
+// parseCertificates returns the certificates of a file in PEM or DER; what else is in it does not count.
+func parseCertificates(text []byte) (out []*x509.Certificate, err error) {
 	if out, err := x509.ParseCertificates(text); err == nil && len(out) > 0 {
 		return out, nil
 	}
-	blocks, damaged := pemBlocks(text)
+	blocks, damaged := parsePEMBlocks(text)
 	for _, block := range blocks {
 		if block.Type != "CERTIFICATE" {
 			continue
@@ -106,15 +106,15 @@ func pemCertificates(text []byte) (out []*x509.Certificate, err error) {
 	return nil, errors.New(none)
 }
 
-// pairOf makes one of the two files. The server's certificate is the one that goes with the key, wherever it stands. The library's
+// parseKeyPair makes one of the two files. The server's certificate is the one that goes with the key, wherever it stands. The library's
 // errors name neither the file nor what to do.
-func pairOf(cert, key []byte, keyFile string) (tls.Certificate, error) {
-	certs, err := pemCertificates(cert)
+func parseKeyPair(cert, key []byte, keyFile string) (tls.Certificate, error) {
+	certs, err := parseCertificates(cert)
 	if err != nil {
 		return tls.Certificate{}, fmt.Errorf("%w: use a file that contains the certificate "+
 			"followed by its intermediate certificates", err)
 	}
-	private, err := privateKey(key, keyFile)
+	private, err := parsePrivateKey(key, keyFile)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
@@ -124,11 +124,11 @@ func pairOf(cert, key []byte, keyFile string) (tls.Certificate, error) {
 		return tls.Certificate{}, errors.New("the certificate does not match the private key: " +
 			"use the key that it was issued for")
 	}
-	return tls.Certificate{Certificate: inOrder(certs, leaf), PrivateKey: private, Leaf: certs[leaf]}, nil
+	return tls.Certificate{Certificate: orderCertificateChain(certs, leaf), PrivateKey: private, Leaf: certs[leaf]}, nil
 }
 
-// inOrder returns a chain as clients want it: the leaf, each one's issuer behind it, and then the others as they stood.
-func inOrder(certs []*x509.Certificate, leaf int) (chain [][]byte) {
+// orderCertificateChain returns a chain as clients want it: the leaf, each one's issuer behind it, and then the others as they stood.
+func orderCertificateChain(certs []*x509.Certificate, leaf int) (chain [][]byte) {
 	rest := slices.Clone(certs)
 	for i := leaf; len(rest) > 0; {
 		c := rest[i]
@@ -138,9 +138,9 @@ func inOrder(certs []*x509.Certificate, leaf int) (chain [][]byte) {
 	return chain
 }
 
-// privateKey returns the first one of a file in PEM or DER.
-func privateKey(text []byte, file string) (crypto.Signer, error) {
-	blocks, damaged := pemBlocks(text)
+// parsePrivateKey returns the first one of a file in PEM or DER.
+func parsePrivateKey(text []byte, file string) (crypto.Signer, error) {
+	blocks, damaged := parsePEMBlocks(text)
 	for _, b := range append(blocks, &pem.Block{Bytes: text}) {
 		if key, err := x509.ParsePKCS8PrivateKey(b.Bytes); err == nil {
 			if signer, ok := key.(crypto.Signer); ok {
@@ -155,7 +155,7 @@ func privateKey(text []byte, file string) (crypto.Signer, error) {
 		}
 	}
 	switch {
-	case slices.ContainsFunc(blocks, func(b *pem.Block) bool { return b.Type == encryptedKey }):
+	case slices.ContainsFunc(blocks, func(b *pem.Block) bool { return b.Type == encryptedKeyType }):
 		return nil, fmt.Errorf("the private key has a passphrase, which is not supported: "+
 			"run 'openssl pkey -in %s -out %[1]s.plain', and set key to that file", file)
 	case damaged > 0:

@@ -38,7 +38,7 @@ func chainOfThree(t *testing.T) (leaf, issuer, root, key string) {
 	return leaf, issuer, root, string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))
 }
 
-func TestCertificatesAsPeopleSaveThem(t *testing.T) {
+func TestCertificateFileVariants(t *testing.T) {
 	leaf, issuer, root, key := chainOfThree(t)
 	all := leaf + issuer + root + key
 	for _, row := range []struct {
@@ -75,7 +75,7 @@ func FuzzPEM(f *testing.F) {
 	f.Add("-----BEGIN A-----\n", []byte("\xff\xff\xff"))
 	f.Fuzz(func(t *testing.T, before string, data []byte) {
 		text := append([]byte("ours\n"+before+"\n"), pem.EncodeToMemory(&pem.Block{Type: "X", Bytes: data})...)
-		if blocks, _ := pemBlocks(text); len(blocks) == 0 || !bytes.Equal(blocks[len(blocks)-1].Bytes, data) {
+		if blocks, _ := parsePEMBlocks(text); len(blocks) == 0 || !bytes.Equal(blocks[len(blocks)-1].Bytes, data) {
 			t.Errorf("%q gives %v", text, blocks)
 		}
 	})

@@ -6,14 +6,14 @@ import (
 	"path"
 )
 
-// claim is a port that a part of the file wants. The zero Addr is all addresses of this host, and an unspecified one all of its family.
-type claim struct {
-	what string
-	host netip.Addr
-	port uint16
+// portClaim is a port that a part of the file wants. The zero Addr is all addresses of this host, and an unspecified one all of its family.
+type portClaim struct {
+	owner string
+	host  netip.Addr
+	port  uint16
 }
 
-func (c claim) meets(o claim) bool {
+func (c portClaim) conflictsWith(o portClaim) bool {
 	a, b := c.host, o.host
 	switch {
 	case c.port != o.port:
@@ -24,12 +24,12 @@ func (c claim) meets(o claim) bool {
 	return a.Is4() == b.Is4() && (a == b || a.IsUnspecified() || b.IsUnspecified())
 }
 
-// checkTaken notes ports that memberlist wants and another part has, of TCP and of UDP. Listeners are compared as they are read, and the
+// checkPortConflicts notes ports that memberlist wants and another part has, of TCP and of UDP. Listeners are compared as they are read, and the
 // sockets for beats to groups and to peers share theirs.
-func (p *parser) checkTaken() {
-	for _, l := range p.listens {
+func (p *parser) checkPortConflicts() {
+	for _, l := range p.listeners {
 		if file, isUnix := l.conf.UnixPath(); isUnix && p.cfg.Node.StateDir != "" && file == path.Join(p.cfg.Node.StateDir, "control.sock") {
-			p.Wrong(l.section.LineOf("address"),
+			p.Errorf(l.section.LineOf("address"),
 				"listen.address %q is the agent's control socket: use another path", l.text)
 		}
 	}
@@ -37,52 +37,52 @@ func (p *parser) checkTaken() {
 	if m == nil || !m.Bind.Addr().IsValid() {
 		return
 	}
-	s := p.gossip.Section("memberlist")
-	check := func(key, protocol string, port uint16, others []claim) {
-		c := claim{host: m.Bind.Addr(), port: port}
+	s := p.gossipTable.Section("memberlist")
+	check := func(key, protocol string, port uint16, others []portClaim) {
+		c := portClaim{host: m.Bind.Addr(), port: port}
 		if c.host == netip.IPv6Unspecified() {
 			c.host = netip.Addr{} // memberlist's [::] is both
 		}
 		for _, o := range others {
-			if c.meets(o) {
-				p.Wrong(s.LineOf(key), "gossip.memberlist.%s needs port %d on %v (%s), "+
+			if c.conflictsWith(o) {
+				p.Errorf(s.LineOf(key), "gossip.memberlist.%s needs port %d on %v (%s), "+
 					"which conflicts with %s: set %s to another port", key, port, m.Bind.Addr(),
-					protocol, o.what, key)
+					protocol, o.owner, key)
 				return
 			}
 		}
 	}
-	datagrams := p.datagramClaims()
-	check("bind", "TCP", m.Bind.Port(), p.streamClaims())
+	datagrams := p.udpPortClaims()
+	check("bind", "TCP", m.Bind.Port(), p.tcpPortClaims())
 	check("bind", "UDP", m.Bind.Port(), datagrams)
 	check("beat_port", "UDP", m.BeatPort, datagrams)
 }
 
-// streamClaims are the listeners.
-func (p *parser) streamClaims() (all []claim) {
+// tcpPortClaims are the listeners.
+func (p *parser) tcpPortClaims() (all []portClaim) {
 	add := func(key string, listeners ...listener) {
 		for _, l := range listeners {
 			if l.host == netip.IPv6Unspecified() {
 				l.host = netip.Addr{} // takes connections of IPv4, too
 			}
 			if l.port != 0 {
-				all = append(all, claim{fmt.Sprintf("%s %q", key, l.text), l.host, l.port})
+				all = append(all, portClaim{fmt.Sprintf("%s %q", key, l.text), l.host, l.port})
 			}
 		}
 	}
-	if !p.announce {
-		add("[[listen]]", p.listens...)
+	if !p.announceOnly {
+		add("[[listen]]", p.listeners...)
 	}
-	add("athena.listen", p.athenaAt...)
+	add("athena.listen", p.athenaListeners...)
 	if text := p.cfg.AgentCheck.Listen; text != "" {
-		host, port, _ := addrPort(text) // it was checked
+		host, port, _ := parseAddrPort(text) // it was checked
 		add("agent_check.listen", listener{text: text, host: host, port: port})
 	}
 	return all
 }
 
-// datagramClaims are the sockets for beats and heartbeats. What is sent to a group or by broadcast is heard at all addresses.
-func (p *parser) datagramClaims() (all []claim) {
+// udpPortClaims are the sockets for beats and heartbeats. What is sent to a group or by broadcast is heard at all addresses.
+func (p *parser) udpPortClaims() (all []portClaim) {
 	group := func(key string, a netip.AddrPort) {
 		if !a.IsValid() {
 			return
@@ -91,7 +91,7 @@ func (p *parser) datagramClaims() (all []claim) {
 		if a.Addr().Is4() {
 			host = netip.IPv4Unspecified()
 		}
-		all = append(all, claim{fmt.Sprintf("%s %v", key, a), host, a.Port()})
+		all = append(all, portClaim{fmt.Sprintf("%s %v", key, a), host, a.Port()})
 	}
 	g, h := &p.cfg.Gossip, &p.cfg.Heartbeat
 	for _, d := range g.Send {
@@ -100,7 +100,7 @@ func (p *parser) datagramClaims() (all []claim) {
 	group("heartbeat.listen", h.Listen.Addr)
 	group("heartbeat.send", h.Send.Addr)
 	if g.Listen.IsValid() {
-		all = append(all, claim{fmt.Sprintf("gossip.listen %v", g.Listen), g.Listen.Addr(), g.Listen.Port()})
+		all = append(all, portClaim{fmt.Sprintf("gossip.listen %v", g.Listen), g.Listen.Addr(), g.Listen.Port()})
 	}
 	return all
 }

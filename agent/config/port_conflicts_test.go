@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestPartsThatWantOnePort(t *testing.T) {
+func TestPortConflicts(t *testing.T) {
 	const head = "cluster = 'web'\n[node]\naddress = '10.58.4.1:80'\nstate_dir = '/s'\n[gossip]\naccept = ['10.58.4.0/24']\n"
 	const meet = "[gossip.memberlist]\njoin = ['10.58.4.9:4446']\n"
 	for _, row := range []struct{ name, text, want string }{

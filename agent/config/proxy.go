@@ -46,16 +46,16 @@ type Proxy struct {
 	BufferTotal int64  // bytes on disk in total
 }
 
-const maxHead = 1 << 20 // bytes, the most that proxy.max_head may be: each connection may make us hold as much
+const maxHeaderBytesLimit = 1 << 20 // bytes, the most that proxy.max_head may be: each connection may make us hold as much
 
 func (p *parser) readProxy(s *section) {
 	const day = 24 * time.Hour
 	x := &p.cfg.Proxy
-	x.TrustedProxies = p.prefixes(s, "trusted_proxies")
+	x.TrustedProxies = p.readNetworks(s, "trusted_proxies")
 	x.ClientHeader = p.readClientHeader(s)
-	x.ClientIP = s.Flag("client_ip")
-	x.Via = s.Flag("via")
-	x.NoCompareAccess = !s.FlagOr("compare_access", true)
+	x.ClientIP = s.Bool("client_ip")
+	x.Via = s.Bool("via")
+	x.NoCompareAccess = !s.BoolOr("compare_access", true)
 	x.Tries = s.Integer("tries", proxy.DefaultTries, 1, 16)
 	x.Upgrade = p.readUpgrade(s)
 
@@ -71,7 +71,7 @@ func (p *parser) readProxy(s *section) {
 	x.Drain = s.Duration("drain", 30*time.Second, 0, time.Hour)
 
 	x.MaxBody = s.Size("max_body", 0, 0, 1<<50)
-	x.MaxHead = int(s.Size("max_head", h1.DefaultHead, 1<<10, maxHead))
+	x.MaxHead = int(s.Size("max_head", h1.DefaultHead, 1<<10, maxHeaderBytesLimit))
 	x.MaxFields = s.Integer("max_fields", h1.DefaultFields, 8, 4096)
 	x.MaxLine = int(s.Size("max_line", int64(min(h1.DefaultLine, x.MaxHead)), 256, int64(x.MaxHead)))
 	x.MaxStreams = s.Integer("max_streams", proxy.DefaultMaxStreams, 1, 5000)
@@ -79,20 +79,20 @@ func (p *parser) readProxy(s *section) {
 	x.BufferDir = p.readBufferDir(s)
 	x.BufferMax = s.Size("buffer_max", proxy.DefaultBufferMax, 64<<10, 1<<50)
 	x.BufferTotal = s.Size("buffer_total", proxy.DefaultBufferTotal, 64<<10, 1<<50)
-	s.Close()
+	s.ReportUnknownKeys()
 }
 
 func (p *parser) readBufferDir(s *section) string {
 	const key = "buffer_dir"
-	dir, ok := readPlace(s, key, "/var/tmp")
+	dir, ok := readPathSetting(s, key, "/var/tmp")
 	if !ok {
 		return ""
 	}
 	if !path.IsAbs(dir) {
-		p.Wrong(s.LineOf(key), "%s is %q: use an absolute path", s.Full(key), dir)
+		p.Errorf(s.LineOf(key), "%s is %q: use an absolute path", s.FullKey(key), dir)
 	} else if err := p.env.Writable(path.Join(dir, ".buffer")); err != nil {
-		p.Odd(s.LineOf(key), "%s %q is not writable: %v: give the agent's user write access",
-			s.Full(key), dir, err)
+		p.Warnf(s.LineOf(key), "%s %q is not writable: %v: give the agent's user write access",
+			s.FullKey(key), dir, err)
 	}
 	return dir
 }
@@ -111,36 +111,36 @@ func (x *Proxy) Site() *proxy.Site {
 
 func (p *parser) readClientHeader(s *section) string {
 	const key, example = "real_ip_header", `"CF-Connecting-IP"`
-	name, ok := s.Text(key, example)
+	name, ok := s.String(key, example)
 	name = strings.TrimSpace(name)
 	usable := []h1.ID{h1.Unknown, h1.XForwardedFor, h1.XForwardedOther}
 	switch {
 	case !ok:
-	case name == "" || !onlyOf(name, "-") || !slices.Contains(usable, h1.IDOf(name)):
-		p.Wrong(s.LineOf(key),
+	case name == "" || !isAlnumOr(name, "-") || !slices.Contains(usable, h1.IDOf(name)):
+		p.Errorf(s.LineOf(key),
 			"%s is %q: use the name of a header that contains only addresses, such as %s",
-			s.Full(key), name, example)
+			s.FullKey(key), name, example)
 	case !s.Has("trusted_proxies"):
-		p.Odd(s.LineOf(key), "%s is accepted only from trusted proxies: add their networks to "+
-			"proxy.trusted_proxies", s.Full(key))
+		p.Warnf(s.LineOf(key), "%s is accepted only from trusted proxies: add their networks to "+
+			"proxy.trusted_proxies", s.FullKey(key))
 	}
 	return name
 }
 
 // readUpgrade reads the protocols that a connection may be upgraded to. An empty list is not nil.
 func (p *parser) readUpgrade(s *section) []string {
-	s.Default("upgrade", proxy.DefaultProtocols())
+	s.SetDefault("upgrade", proxy.DefaultProtocols())
 	if !s.Has("upgrade") {
 		return proxy.DefaultProtocols()
 	}
 	out := []string{}
-	for _, it := range s.Texts("upgrade", `"websocket"`) {
+	for _, it := range s.Strings("upgrade", `"websocket"`) {
 		name := strings.ToLower(it.Text)
 		switch err := checkProtocol(name); {
 		case err != nil:
-			p.Wrong(it.Line, "proxy.upgrade: %q: %v", it.Text, err)
+			p.Errorf(it.Line, "proxy.upgrade: %q: %v", it.Text, err)
 		case slices.Contains(out, name):
-			p.Wrong(it.Line, "proxy.upgrade has %q twice: remove one", it.Text)
+			p.Errorf(it.Line, "proxy.upgrade has %q twice: remove one", it.Text)
 		default:
 			out = append(out, name)
 		}
@@ -153,7 +153,7 @@ func checkProtocol(name string) error {
 	proto, version, hasVersion := strings.Cut(name, "/")
 	const others = "!#$%&'*+-.^_`|~"
 	switch {
-	case proto == "" || !onlyOf(proto, others), hasVersion && (version == "" || !onlyOf(version, others)), len(name) > 64:
+	case proto == "" || !isAlnumOr(proto, others), hasVersion && (version == "" || !isAlnumOr(version, others)), len(name) > 64:
 		return errors.New(`use a protocol name, such as "websocket"`)
 	case proto == "h2c" || proto == "http" || proto == "tls":
 		return errors.New("requests on such a connection would bypass the routes: remove it")

@@ -59,71 +59,71 @@ type Route struct {
 
 func (p *parser) readRoute(s *section) {
 	r := Route{}
-	for _, it := range s.Names("host", `"www.example.com"`) {
-		if h, err := hostPattern(it.Text); err != nil {
-			p.Wrong(it.Line, "route.host is %q: %v", it.Text, err)
+	for _, it := range s.SplitStrings("host", `"www.example.com"`) {
+		if h, err := parseHostPattern(it.Text); err != nil {
+			p.Errorf(it.Line, "route.host is %q: %v", it.Text, err)
 		} else {
 			r.Host = append(r.Host, h)
 		}
 	}
 	for _, key := range []string{"host", "files", "listen"} {
-		if s.Empty(key) {
-			p.Wrong(s.LineOf(key),
+		if s.IsEmptyList(key) {
+			p.Errorf(s.LineOf(key),
 				"route.%s is an empty list, which matches no request: omit it to match all requests",
 				key)
 		}
 	}
-	text, ok := s.Text("path", `"/"`)
+	text, ok := s.String("path", `"/"`)
 	switch err := checkPath(text); {
 	case !s.Has("path") && slices.ContainsFunc(append([]string{"host", "files", "listen", "when"}, ruleKeys...), s.Has):
 		r.Path = "/"
 	case !ok && !s.Has("path"):
-		s.Missing("path", `"/"`)
+		s.ReportMissing("path", `"/"`)
 	case ok && err != nil:
-		p.Wrong(s.LineOf("path"), "route.path is %q: %v", text, err)
+		p.Errorf(s.LineOf("path"), "route.path is %q: %v", text, err)
 	case ok:
 		r.Path = text
 		if len(text) > 1 {
 			r.Path = strings.TrimSuffix(text, "/")
 		}
 	}
-	for _, it := range s.Texts("files", `"*.php"`) {
-		if err := checkPattern(it.Text); err != nil {
-			p.Wrong(it.Line, "route.files is %q: %v", it.Text, err)
+	for _, it := range s.Strings("files", `"*.php"`) {
+		if err := checkFilePattern(it.Text); err != nil {
+			p.Errorf(it.Line, "route.files is %q: %v", it.Text, err)
 		} else {
 			r.Files = append(r.Files, it.Text)
 		}
 	}
 	p.readConditions(s, &r)
 	r.Rules = p.readRules(s)
-	var g goal
-	if noFarm := p.readAnswer(s, &r); !noFarm {
-		g = p.readFarmOf(s, &r)
+	var target rewriteTarget
+	if noFarm := p.readDirectResponse(s, &r); !noFarm {
+		target = p.readRouteFarm(s, &r)
 	}
 	r.Chain = p.readChain(s)
-	r.WhenEmpty = s.Word("when_empty", "", "self", "any", "503")
-	r.RetryOn = s.Statuses("retry_on", nil, "only 500, 502, 503, 504", func(n int64) bool { return n == 500 || 502 <= n && n <= 504 })
-	r.Hedge = s.Flag("hedge")
+	r.WhenEmpty = s.Enum("when_empty", "", "self", "any", "503")
+	r.RetryOn = s.StatusCodes("retry_on", nil, "only 500, 502, 503, 504", func(n int64) bool { return n == 500 || 502 <= n && n <= 504 })
+	r.Hedge = s.Bool("hedge")
 	r.NoHedge = s.Has("hedge") && !r.Hedge
-	r.ErrorOn = s.Statuses("error_on", proxy.DefaultErrorOn(), "statuses from 500 to 599",
+	r.ErrorOn = s.StatusCodes("error_on", proxy.DefaultErrorOn(), "statuses from 500 to 599",
 		func(n int64) bool { return 500 <= n && n <= 599 })
-	p.cfg.Route, p.goals = append(p.cfg.Route, r), append(p.goals, g)
-	s.Close()
+	p.cfg.Route, p.rewriteTargets = append(p.cfg.Route, r), append(p.rewriteTargets, target)
+	s.ReportUnknownKeys()
 }
 
-// hostPattern is hostName for the host of a route, which may begin with "*.".
-func hostPattern(s string) (string, error) {
+// parseHostPattern is hostName for the host of a route, which may begin with "*.".
+func parseHostPattern(s string) (string, error) {
 	domain, isPattern := strings.CutPrefix(s, "*.")
-	h, err := hostName(domain)
+	h, err := normalizeHost(domain)
 	if isPattern {
 		h = "*." + h
 	}
 	return h, err
 }
 
-// hostName returns a name as it is compared with the Host of requests.
-func hostName(s string) (string, error) {
-	h := strings.TrimSuffix(asBrowsersSend(strings.ToLower(s)), ".")
+// normalizeHost returns a name as it is compared with the Host of requests.
+func normalizeHost(s string) (string, error) {
+	h := strings.TrimSuffix(toPunycode(strings.ToLower(s)), ".")
 	switch trimmed := strings.TrimSuffix(strings.TrimPrefix(h, "["), "]"); {
 	case isHost(trimmed):
 		return trimmed, nil
@@ -140,31 +140,31 @@ func hostName(s string) (string, error) {
 
 func (p *parser) checkWhenEmpty() {
 	for i, r := range p.cfg.Route {
-		if r.WhenEmpty == "self" && r.Farm != "" && !p.serves(r.Farm) {
-			p.Wrong(p.route[i].LineOf("when_empty"), `route.when_empty is "self", `+
+		if r.WhenEmpty == "self" && r.Farm != "" && !p.servesFarm(r.Farm) {
+			p.Errorf(p.routeTables[i].LineOf("when_empty"), `route.when_empty is "self", `+
 				`but this host does not serve %q: use "any" or "503", or add a [[serve]]`, r.Farm)
 		}
 	}
 }
 
-// checkOverlaps notes routes of which nothing says which one is meant.
-func (p *parser) checkOverlaps() {
+// checkDuplicateRoutes notes routes of which nothing says which one is meant.
+func (p *parser) checkDuplicateRoutes() {
 	for i, r := range p.cfg.Route {
 		for j, o := range p.cfg.Route[:i] {
-			if r.Path == "" || r.Path != o.Path || !share(r.Host, o.Host) || !share(r.Files, o.Files) || !share(r.Listen, o.Listen) || r.When != o.When {
+			if r.Path == "" || r.Path != o.Path || !listsOverlap(r.Host, o.Host) || !listsOverlap(r.Files, o.Files) || !listsOverlap(r.Listen, o.Listen) || r.When != o.When {
 				continue
 			}
-			p.Wrong(p.route[i].LineOf("path"), "route.path %q duplicates line %d for the same "+
+			p.Errorf(p.routeTables[i].LineOf("path"), "route.path %q duplicates line %d for the same "+
 				"host and files: change or remove one of the routes", r.Path,
-				p.route[j].LineOf("path"))
+				p.routeTables[j].LineOf("path"))
 			break
 		}
 	}
 }
 
-// share reports whether two lists have an element in common; an empty list, which stands for everything, is only like
+// listsOverlap reports whether two lists have an element in common; an empty list, which stands for everything, is only like
 // another one.
-func share[T comparable](a, b []T) bool {
+func listsOverlap[T comparable](a, b []T) bool {
 	if len(a) == 0 || len(b) == 0 {
 		return len(a) == len(b)
 	}
@@ -173,15 +173,15 @@ func share[T comparable](a, b []T) bool {
 
 func (p *parser) warnRoute(s *section, r Route) {
 	if strings.HasPrefix(r.Path+"/", p.cfg.Status.Path) && r.Path != "" {
-		p.Odd(s.LineOf("path"),
+		p.Warnf(s.LineOf("path"),
 			"route.path %q is below status.path %q and receives no requests: change one of them",
 			r.Path, p.cfg.Status.Path)
 	}
-	p.warnCircle(s, r)
-	if r.Farm == "" || p.Broken || p.mayServe(r.Farm) {
+	p.warnRedirectLoop(s, r)
+	if r.Farm == "" || p.HasSyntaxError || p.mayHaveMembers(r.Farm) {
 		return
 	}
-	p.Odd(s.LineOf(farmKey(s)), "route.%s %q has no [[serve]] and no [[farm]], and without "+
+	p.Warnf(s.LineOf(farmKey(s)), "route.%s %q has no [[serve]] and no [[farm]], and without "+
 		"gossip.send or gossip.peers no other node can serve it: correct the name or add one of these",
 		farmKey(s), r.Farm)
 }
@@ -192,61 +192,61 @@ func (p *parser) warnRoute(s *section, r Route) {
 // Farm and member are called host:port, with the port always there: no other farm can have that name. It is sent the Host of the
 // client, as all members are.
 
-// goal is a URL in to.
-type goal struct {
-	text   string
-	scheme string
-	host   string   // as it is written, without its port
-	url    *url.URL // where requests go if the host is no farm, with its port; nil: it can only be a farm
-	port   bool     // the port is written
-	path   string   // without slash at the end, but for "/"
+// rewriteTarget is a URL in to.
+type rewriteTarget struct {
+	text    string
+	scheme  string
+	host    string   // as it is written, without its port
+	url     *url.URL // where requests go if the host is no farm, with its port; nil: it can only be a farm
+	hasPort bool     // the port is written
+	path    string   // without slash at the end, but for "/"
 }
 
 const (
-	exampleTo = `"http://reports/app/"`
-	farmGoal  = "use http:// and a farm name, such as " + exampleTo + "; each member's own URL " +
+	exampleTo      = `"http://reports/app/"`
+	farmTargetHint = "use http:// and a farm name, such as " + exampleTo + "; each member's own URL " +
 		"determines whether it uses TLS"
-	otherGoal = "; or use the URL of a server, with a dot or a port in its host"
+	serverTargetHint = "; or use the URL of a server, with a dot or a port in its host"
 )
 
-// readFarmOf reads the farm of a route: by its name or, where the path is rewritten, by a URL.
-func (p *parser) readFarmOf(s *section, r *Route) (g goal) {
-	text, ok := s.Text("to", exampleTo)
+// readRouteFarm reads the farm of a route: by its name or, where the path is rewritten, by a URL.
+func (p *parser) readRouteFarm(s *section, r *Route) (g rewriteTarget) {
+	text, ok := s.String("to", exampleTo)
 	switch {
 	case !s.Has("to"):
-		r.Farm = p.farmName(s, "farm")
+		r.Farm = p.readFarmName(s, "farm")
 		return g
 	case s.Has("farm"):
-		p.Wrong(s.LineOf("farm"),
+		p.Errorf(s.LineOf("farm"),
 			"route.farm and route.to are both set: remove farm, because the host in to names the farm")
 	}
 	if s.Get("farm"); !ok {
 		return g
 	}
-	g, err := readGoal(text)
+	g, err := parseRewriteTarget(text)
 	if err != nil {
-		p.Wrong(s.LineOf("to"), "route.to is %q: %v", text, err)
-		return goal{}
+		p.Errorf(s.LineOf("to"), "route.to is %q: %v", text, err)
+		return rewriteTarget{}
 	}
 	r.To = g.path
 	return g
 }
 
-// readGoal reads "http://farm/path/", or the URL of a server.
-func readGoal(text string) (g goal, err error) {
+// parseRewriteTarget reads "http://farm/path/", or the URL of a server.
+func parseRewriteTarget(text string) (g rewriteTarget, err error) {
 	scheme, rest, ok := strings.Cut(text, "://")
 	if scheme = strings.ToLower(scheme); !ok || !slices.Contains([]string{"http", "https", "h2c"}, scheme) {
-		return g, errors.New(farmGoal + otherGoal)
+		return g, errors.New(farmTargetHint + serverTargetHint)
 	}
-	g = goal{text: text, scheme: scheme, host: rest, path: "/"}
+	g = rewriteTarget{text: text, scheme: scheme, host: rest, path: "/"}
 	if i := strings.IndexByte(rest, '/'); i >= 0 {
 		g.host, g.path = rest[:i], rest[i:]
 	}
-	if err := g.readHost(); err != nil {
-		return goal{}, err
+	if err := g.parseHost(); err != nil {
+		return rewriteTarget{}, err
 	}
-	if err := checkSent(g.path); err != nil {
-		return goal{}, err
+	if err := checkUpstreamPath(g.path); err != nil {
+		return rewriteTarget{}, err
 	}
 	if len(g.path) > 1 {
 		g.path = strings.TrimSuffix(g.path, "/")
@@ -254,8 +254,8 @@ func readGoal(text string) (g goal, err error) {
 	return g, nil
 }
 
-// readHost finds out whether the host can be that of a server: an address, or a name with a dot or a port.
-func (g *goal) readHost() error {
+// parseHost finds out whether the host can be that of a server: an address, or a name with a dot or a port.
+func (g *rewriteTarget) parseHost() error {
 	u, err := url.Parse(g.scheme + "://" + g.host)
 	isServer := err == nil && u.Host == g.host && isHost(u.Hostname()) && !strings.HasSuffix(g.host, ":") &&
 		(u.Port() != "" || strings.ContainsAny(g.host, ".:"))
@@ -263,12 +263,12 @@ func (g *goal) readHost() error {
 	case !isServer && !isFarmName(g.host):
 		return fmt.Errorf("%q is not a valid farm name: "+
 			"use at most %d letters, digits, dots, hyphens and underscores%s", g.host, node.MaxFarm,
-			otherGoal)
+			serverTargetHint)
 	case !isServer:
 		return nil
 	}
-	if g.port = u.Port() != ""; g.port {
-		if _, err := portOf(u.Port()); err != nil {
+	if g.hasPort = u.Port() != ""; g.hasPort {
+		if _, err := parsePort(u.Port()); err != nil {
 			return err
 		}
 		g.host = strings.TrimSuffix(g.host, ":"+u.Port())
@@ -278,9 +278,9 @@ func (g *goal) readHost() error {
 	return nil
 }
 
-// farm returns what the farm of a server is called, and its only member: host:port or, where that is too long for a name, its
+// implicitFarmName returns what the implicitFarmName of a server is called, and its only member: host:port or, where that is too long for a name, its
 // beginning with a sum of the whole.
-func (g *goal) farm() string {
+func (g *rewriteTarget) implicitFarmName() string {
 	name := g.url.Host
 	if len(name) <= node.MaxFarm {
 		return name
@@ -291,66 +291,66 @@ func (g *goal) farm() string {
 	return name[:node.MaxFarm-len(mark)] + mark
 }
 
-// setGoals finds out which routes that rewrite lead to a farm, and which to another host. It takes the whole file to know.
-func (p *parser) setGoals() {
-	for i, g := range p.goals {
+// resolveRewriteTargets finds out which routes that rewrite lead to a farm, and which to another host. It takes the whole file to know.
+func (p *parser) resolveRewriteTargets() {
+	for i, g := range p.rewriteTargets {
 		if g.path != "" {
-			p.cfg.Route[i].Farm = p.farmOf(i, &g)
+			p.cfg.Route[i].Farm = p.farmForTarget(i, &g)
 		}
 	}
 }
 
-// farmOf returns the farm to which a route leads; "" if there is a mistake in it.
-func (p *parser) farmOf(route int, g *goal) string {
-	wrong := func(what string) string {
-		p.Wrong(p.route[route].LineOf("to"), "route.to is %q: %s", g.text, what)
+// farmForTarget returns the farm to which a route leads; "" if there is a mistake in it.
+func (p *parser) farmForTarget(route int, g *rewriteTarget) string {
+	reportError := func(problem string) string {
+		p.Errorf(p.routeTables[route].LineOf("to"), "route.to is %q: %s", g.text, problem)
 		return ""
 	}
-	switch isFarm := g.url == nil || p.namesFarm(g.host); {
+	switch isFarm := g.url == nil || p.mentionsFarm(g.host); {
 	case !isFarm:
-		return p.hostFarm(route, g)
-	case g.port:
-		return wrong("remove the port; each member of a farm has its own")
+		return p.ensureImplicitFarm(route, g)
+	case g.hasPort:
+		return reportError("remove the port; each member of a farm has its own")
 	case g.scheme != "http":
-		return wrong(farmGoal)
+		return reportError(farmTargetHint)
 	}
 	return g.host
 }
 
-// namesFarm reports whether the file speaks of a farm of that name, other than in to.
-func (p *parser) namesFarm(name string) bool {
-	return p.isFarm(name) || p.serves(name) || p.hears(name) ||
+// mentionsFarm reports whether the file speaks of a farm of that name, other than in to.
+func (p *parser) mentionsFarm(name string) bool {
+	return p.hasFarmTable(name) || p.servesFarm(name) || p.receivesHeartbeatsFor(name) ||
 		slices.ContainsFunc(p.cfg.Route, func(r Route) bool { return r.To == "" && r.Farm == name })
 }
 
-// hostFarm returns the farm of a host that is no farm, which is made for the first route that leads there.
-func (p *parser) hostFarm(route int, g *goal) string {
-	s, name := p.route[route], g.farm()
+// ensureImplicitFarm returns the farm of a host that is no farm, which is made for the first route that leads there.
+func (p *parser) ensureImplicitFarm(route int, g *rewriteTarget) string {
+	s, name := p.routeTables[route], g.implicitFarmName()
 	line := s.LineOf("to")
 	if i := slices.IndexFunc(p.cfg.Farm, func(f Farm) bool { return f.Name == name }); i >= 0 {
 		if o := p.cfg.Farm[i].Member[0].URL; o.Scheme != g.scheme {
-			p.Wrong(line, "route.to is %q, but another route uses %s:// for the same port: "+
+			p.Errorf(line, "route.to is %q, but another route uses %s:// for the same port: "+
 				"use the scheme that the server expects in both", g.text, o.Scheme)
 		}
 		return name
 	}
-	if l := p.own(g.url); l != "" && !p.announce {
-		p.Wrong(line,
+	if l := p.ownListenerFor(g.url); l != "" && !p.announceOnly {
+		p.Errorf(line,
 			"route.to %q points to this agent, which listens on %q: use a farm name or another host",
 			g.text, l)
 		return ""
 	}
-	if _, err := netip.ParseAddr(g.url.Hostname()); err != nil && !g.port && p.sends() {
-		p.Odd(line, "route.to is %q, and %q is not a farm in this file, so it is treated as a "+
+	if _, err := netip.ParseAddr(g.url.Hostname()); err != nil && !g.hasPort && p.sendsBeats() {
+		p.Warnf(line, "route.to is %q, and %q is not a farm in this file, so it is treated as a "+
 			"host: add the port, %q, or, if it is a farm that other nodes serve, "+
 			"add [[farm]] name = %q with a chain", g.text, g.host, g.url.Host, g.host)
 	}
-	none := p.None("farm")
+	none := p.AbsentSection("farm")
 	p.cfg.Farm = append(p.cfg.Farm, Farm{
-		Name: name, Chain: p.defaultChain(s), Reach: p.readReach(none, g.url),
+		Name: name, Chain: p.defaultChain(s), Reach: p.readConnectionSettings(none, g.url),
 		Member: []Physical{{Name: name, URL: g.url, Weight: 1}},
 	})
-	p.farm, p.member = append(p.farm, none), append(p.member, []*section{none})
+	p.farmTables, p.memberTables = append(p.farmTables, none), append(p.memberTables, []*section{none})
 	return name
 }
 
@@ -362,26 +362,26 @@ func farmKey(s *section) string {
 	return "farm"
 }
 
-// maxRouteName is how many bytes the name of a route may have.
-const maxRouteName = 64
+// maxRouteNameLen is how many bytes the name of a route may have.
+const maxRouteNameLen = 64
 
 // readConditions reads what a route is called, and what it matches beside host, path and files.
 func (p *parser) readConditions(s *section, r *Route) {
 	var ok bool
-	r.Name, ok = s.Text("name", `"uploads"`)
-	if ok && (r.Name == "" || len(r.Name) > maxRouteName || strings.ContainsFunc(r.Name, func(c rune) bool { return !unicode.IsPrint(c) })) {
-		p.Wrong(s.LineOf("name"),
+	r.Name, ok = s.String("name", `"uploads"`)
+	if ok && (r.Name == "" || len(r.Name) > maxRouteNameLen || strings.ContainsFunc(r.Name, func(c rune) bool { return !unicode.IsPrint(c) })) {
+		p.Errorf(s.LineOf("name"),
 			`route.name is %q: use 1 to %d bytes of printable text, such as "uploads"`, r.Name,
-			maxRouteName)
+			maxRouteNameLen)
 	}
-	if r.When, ok = s.Text("when", `'method == "POST"'`); ok {
+	if r.When, ok = s.String("when", `'method == "POST"'`); ok {
 		if err := proxy.CheckWhen(r.When); err != nil {
-			p.Wrong(s.LineOf("when"), "route.when: %v", err)
+			p.Errorf(s.LineOf("when"), "route.when: %v", err)
 		}
 	}
-	for _, text := range listenTexts(s) {
-		if port, err := portOf(text[strings.LastIndexByte(text, ':')+1:]); err != nil {
-			p.Wrong(s.LineOf("listen"),
+	for _, text := range routeListenValues(s) {
+		if port, err := parsePort(text[strings.LastIndexByte(text, ':')+1:]); err != nil {
+			p.Errorf(s.LineOf("listen"),
 				"route.listen is %q: use the port of a [[listen]], such as 8448, or a list of ports",
 				text)
 		} else if !slices.Contains(r.Listen, port) {
@@ -390,8 +390,8 @@ func (p *parser) readConditions(s *section, r *Route) {
 	}
 }
 
-// listenTexts returns the ports of a route as they are written: 443, ":443", or the whole address of the listener.
-func listenTexts(s *section) (texts []string) {
+// routeListenValues returns the ports of a route as they are written: 443, ":443", or the whole address of the listener.
+func routeListenValues(s *section) (texts []string) {
 	if v := s.Get("listen"); v != nil {
 		for _, e := range v.Elements() {
 			texts = append(texts, strings.TrimSpace(fmt.Sprint(e.Raw)))
@@ -400,14 +400,14 @@ func listenTexts(s *section) (texts []string) {
 	return texts
 }
 
-// readAnswer reads what a route may have in place of a farm, and reports whether it does without one.
-func (p *parser) readAnswer(s *section, r *Route) (noFarm bool) {
+// readDirectResponse reads what a route may have in place of a farm, and reports whether it does without one.
+func (p *parser) readDirectResponse(s *section, r *Route) (noFarm bool) {
 	var ok bool
-	if r.Redirect, ok = s.Text("redirect", `"https://example.com"`); strings.EqualFold(r.Redirect, proxy.RedirectHTTPS) {
+	if r.Redirect, ok = s.String("redirect", `"https://example.com"`); strings.EqualFold(r.Redirect, proxy.RedirectHTTPS) {
 		r.Redirect = proxy.RedirectHTTPS
 	}
 	if err := proxy.CheckRedirect(cmp.Or(r.Redirect, "?")); ok && err != nil {
-		p.Wrong(s.LineOf("redirect"), "route.redirect is %q: %v", r.Redirect, err)
+		p.Errorf(s.LineOf("redirect"), "route.redirect is %q: %v", r.Redirect, err)
 	}
 	if v := s.Get("answer"); v != nil {
 		if n, err := strconv.ParseInt(strings.TrimSpace(fmt.Sprint(v.Raw)), 10, 64); err == nil {
@@ -416,11 +416,11 @@ func (p *parser) readAnswer(s *section, r *Route) (noFarm bool) {
 	}
 	r.Answer = s.Integer("answer", 0, 200, 599)
 	if err := proxy.CheckAnswer(r.Answer, s.Has("redirect")); err != nil {
-		p.Wrong(s.LineOf("answer"), "route.answer is %d: %v", r.Answer, err)
+		p.Errorf(s.LineOf("answer"), "route.answer is %d: %v", r.Answer, err)
 	}
 	if s.Has("farm") || s.Has("to") {
-		if r.answers() {
-			p.Wrong(s.LineOf(farmKey(s)), "route.%s conflicts with redirect or answer, "+
+		if r.respondsDirectly() {
+			p.Errorf(s.LineOf(farmKey(s)), "route.%s conflicts with redirect or answer, "+
 				"which send no request to a member: remove one", farmKey(s))
 		}
 		return false
@@ -430,26 +430,26 @@ func (p *parser) readAnswer(s *section, r *Route) (noFarm bool) {
 	}
 	s.Get("farm") // known, for what is misspelt
 	s.Get("to")
-	for _, key := range farmKeys {
-		if s.Has(key) && (key != "chain" || r.answers()) {
-			p.Wrong(s.LineOf(key), "route.%s applies only to a route that names its farm: "+
+	for _, key := range balancingKeys {
+		if s.Has(key) && (key != "chain" || r.respondsDirectly()) {
+			p.Errorf(s.LineOf(key), "route.%s applies only to a route that names its farm: "+
 				"add farm and inherit = true, or remove it", key)
 		}
 	}
 	for _, key := range []string{"request_headers", "max_body", "response_head", "buffer"} {
-		if s.Has(key) && r.answers() {
-			p.Odd(s.LineOf(key),
+		if s.Has(key) && r.respondsDirectly() {
+			p.Warnf(s.LineOf(key),
 				"route.%s has no effect on a route that sends no request to a member: remove it", key)
 		}
 	}
 	return true
 }
 
-// farmKeys say how a member of the farm is chosen and judged.
-var farmKeys = []string{"chain", "when_empty", "retry_on", "error_on", "hedge"}
+// balancingKeys say how a member of the farm is chosen and judged.
+var balancingKeys = []string{"chain", "when_empty", "retry_on", "error_on", "hedge"}
 
-// answers reports whether the route answers all its requests itself.
-func (r Route) answers() bool {
+// respondsDirectly reports whether the route respondsDirectly all its requests itself.
+func (r Route) respondsDirectly() bool {
 	return r.Redirect != proxy.RedirectHTTPS && (r.Redirect != "" || r.Answer != 0)
 }
 
@@ -467,87 +467,87 @@ func (p *parser) nameRoutes() {
 			r.Name = fmt.Sprintf("%s when#%d", label, conditions[label])
 		}
 		if j, is := named[r.label()]; is && r.Name+p.cfg.Route[j].Name != "" {
-			p.Wrong(p.route[i].LineOf("name"),
+			p.Errorf(p.routeTables[i].LineOf("name"),
 				"the route in line %d is also named %q: give each route its own name",
-				p.route[j].Line(), r.label())
+				p.routeTables[j].Line(), r.label())
 		}
 		named[r.label()] = i
 	}
 }
 
-// checkRules notes what routes want of listeners that these do not have.
-func (p *parser) checkRules() {
-	if len(p.listens) == 0 || len(p.cfg.Absent) > 0 {
+// checkRoutesAgainstListeners notes what routes want of listeners that these do not have.
+func (p *parser) checkRoutesAgainstListeners() {
+	if len(p.listeners) == 0 || len(p.cfg.Absent) > 0 {
 		return // not all are known
 	}
 	for i, r := range p.cfg.Route {
-		s := p.route[i]
-		p.checkPorts(s)
-		asks := func(l listener) bool {
+		s := p.routeTables[i]
+		p.checkRoutePorts(s)
+		requestsCert := func(l listener) bool {
 			return l.section.Has("client_ca") && (len(r.Listen) == 0 || slices.Contains(r.Listen, l.port))
 		}
-		if r.ClientCert && !slices.ContainsFunc(p.listens, asks) {
-			p.Wrong(s.LineOf("client_cert"), "route.client_cert is set, but no listener requests "+
+		if r.ClientCert && !slices.ContainsFunc(p.listeners, requestsCert) {
+			p.Errorf(s.LineOf("client_cert"), "route.client_cert is set, but no listener requests "+
 				`client certificates: set client_ca = "/etc/backhand/clients.pem" in [[listen]]`)
 		}
 		if r.Redirect == proxy.RedirectHTTPS {
-			p.wantsHTTPS(s, "redirect")
+			p.warnIfNoHTTPS(s, "redirect")
 		}
-		p.wantsHTTPS(s, "users")
+		p.warnIfNoHTTPS(s, "users")
 	}
-	p.wantsHTTPS(p.status, "users")
-	for _, l := range p.listens {
-		p.wantsHTTPS(l.section, "redirect")
-		if l.section.Has("client_ca") && !slices.ContainsFunc(p.cfg.Route, usesCert) {
-			p.Odd(l.section.LineOf("client_ca"), "listen.client_ca requests a client certificate "+
+	p.warnIfNoHTTPS(p.statusTable, "users")
+	for _, l := range p.listeners {
+		p.warnIfNoHTTPS(l.section, "redirect")
+		if l.section.Has("client_ca") && !slices.ContainsFunc(p.cfg.Route, usesClientCert) {
+			p.Warnf(l.section.LineOf("client_ca"), "listen.client_ca requests a client certificate "+
 				"but does not require one: set client_cert = true in the routes that require it")
 		}
 	}
 }
 
-func usesCert(r Route) bool {
+func usesClientCert(r Route) bool {
 	return r.ClientCert || slices.ContainsFunc(r.RequestFields, func(f proxy.Field) bool { return strings.Contains(f.Value, "{client_subject}") })
 }
 
-func (p *parser) checkPorts(s *section) {
-	for _, text := range listenTexts(s) {
+func (p *parser) checkRoutePorts(s *section) {
+	for _, text := range routeListenValues(s) {
 		colon := strings.LastIndexByte(text, ':')
-		port, err := portOf(text[colon+1:])
-		there := slices.DeleteFunc(slices.Clone(p.listens), func(l listener) bool { return l.port != port })
+		port, err := parsePort(text[colon+1:])
+		onPort := slices.DeleteFunc(slices.Clone(p.listeners), func(l listener) bool { return l.port != port })
 		switch {
 		case err != nil:
-		case len(there) == 0:
-			p.Wrong(s.LineOf("listen"),
+		case len(onPort) == 0:
+			p.Errorf(s.LineOf("listen"),
 				"route.listen is %s, but no [[listen]] uses that port: correct it, or add a listener",
 				text)
-		case colon > 0 && text[0] != '*' && (len(there) > 1 || there[0].text != text):
-			p.Wrong(s.LineOf("listen"), "route.listen is %q, but a route applies to all addresses "+
+		case colon > 0 && text[0] != '*' && (len(onPort) > 1 || onPort[0].text != text):
+			p.Errorf(s.LineOf("listen"), "route.listen is %q, but a route applies to all addresses "+
 				"of a port: use %d, and restrict clients with allow", text, port)
 		}
 	}
 }
 
-// wantsHTTPS warns of a key that is of no use if nobody can come by https.
-func (p *parser) wantsHTTPS(s *section, key string) {
-	if s.Has(key) && len(p.cfg.Proxy.TrustedProxies) == 0 && !slices.ContainsFunc(p.listens, listener.mayServeHTTPS) {
-		p.Odd(s.LineOf(key), "%s requires HTTPS, but no request can arrive over HTTPS: add a "+
+// warnIfNoHTTPS warns of a key that is of no use if nobody can come by https.
+func (p *parser) warnIfNoHTTPS(s *section, key string) {
+	if s.Has(key) && len(p.cfg.Proxy.TrustedProxies) == 0 && !slices.ContainsFunc(p.listeners, listener.mayServeHTTPS) {
+		p.Warnf(s.LineOf(key), "%s requires HTTPS, but no request can arrive over HTTPS: add a "+
 			"[[listen]] with certificates, "+
-			"or add the proxy that terminates TLS to proxy.trusted_proxies", s.Full(key))
+			"or add the proxy that terminates TLS to proxy.trusted_proxies", s.FullKey(key))
 	}
 }
 
-// isBelow reports whether a path is a prefix, or below it.
-func isBelow(path, prefix string) bool {
+// hasPathPrefix reports whether a path is a prefix, or below it.
+func hasPathPrefix(path, prefix string) bool {
 	return prefix == "/" || strings.HasPrefix(path+"/", prefix+"/")
 }
 
-// warnCircle warns of a redirect to a path that the same route takes again.
-func (p *parser) warnCircle(s *section, r Route) {
+// warnRedirectLoop warns of a redirect to a path that the same route takes again.
+func (p *parser) warnRedirectLoop(s *section, r Route) {
 	to, _, _ := strings.Cut(r.Redirect, "?")
-	takes := func(o Route) bool { return len(o.Path) > len(r.Path) && isBelow(to, o.Path) }
-	if strings.HasPrefix(to, "/") && r.When == "" && len(r.Files) == 0 && isBelow(to, r.Path) &&
-		!strings.HasPrefix(to+"/", p.cfg.Status.Path) && !slices.ContainsFunc(p.cfg.Route, takes) {
-		p.Odd(s.LineOf("redirect"), "route.redirect %q is below the route's own path, "+
+	matchesFirst := func(o Route) bool { return len(o.Path) > len(r.Path) && hasPathPrefix(to, o.Path) }
+	if strings.HasPrefix(to, "/") && r.When == "" && len(r.Files) == 0 && hasPathPrefix(to, r.Path) &&
+		!strings.HasPrefix(to+"/", p.cfg.Status.Path) && !slices.ContainsFunc(p.cfg.Route, matchesFirst) {
+		p.Warnf(s.LineOf("redirect"), "route.redirect %q is below the route's own path, "+
 			"which causes a redirect loop: set when = 'path == %q' to match only that path",
 			r.Redirect, r.Path)
 	}
@@ -562,10 +562,10 @@ var ruleKeys = []string{
 // readRules reads what a route asks of its requests, and changes in them.
 func (p *parser) readRules(s *section) proxy.Rules {
 	r := proxy.Rules{
-		Inherit: readInherit(s), ClientCert: s.Flag("client_cert"), Rate: p.readRate(s), Users: p.readUsers(s),
+		Inherit: readInherit(s), ClientCert: s.Bool("client_cert"), Rate: p.readRate(s), Users: p.readUsers(s),
 		MaxBody: s.Size("max_body", 0, 0, 1<<50), ResponseHead: s.Duration("response_head", 0, 100*time.Millisecond, 24*time.Hour),
-		RequestFields: p.readFields(s, "request_headers"), ResponseFields: p.readFields(s, "response_headers"),
-		Buffer: proxy.Buffering(s.Word("buffer", "", "true", "false", "request", "response")),
+		RequestFields: p.readHeaderEdits(s, "request_headers"), ResponseFields: p.readHeaderEdits(s, "response_headers"),
+		Buffer: proxy.Buffering(s.Enum("buffer", "", "true", "false", "request", "response")),
 	}
 	var allowOK, denyOK bool
 	r.Allow, allowOK = p.readClientNetworks(s, "allow")
@@ -584,27 +584,27 @@ func (p *parser) readRules(s *section) proxy.Rules {
 
 func (p *parser) readRate(s *section) proxy.Rate {
 	burst := s.Integer("burst", 0, 1, 1e9)
-	text, ok := s.Text("rate", `"10/s"`)
+	text, ok := s.String("rate", `"10/s"`)
 	if !ok {
 		if s.Has("burst") && !s.Has("rate") {
-			p.Wrong(s.LineOf("burst"), `route.burst requires route.rate: add rate = "10/s"`)
+			p.Errorf(s.LineOf("burst"), `route.burst requires route.rate: add rate = "10/s"`)
 		}
 		return proxy.Rate{}
 	}
 	rate, err := parseRate(text)
 	rate.Burst = burst
 	if err = cmp.Or(err, rate.Check()); err != nil {
-		p.Wrong(s.LineOf("rate"), "route.rate is %q: %v", text, err)
+		p.Errorf(s.LineOf("rate"), "route.rate is %q: %v", text, err)
 	}
 	return rate
 }
 
 // In a fraction there are no three figures: "1.000/s" is a thousand to many.
-var rateForm = regexp.MustCompile(`^(\d{1,9}(?:\.\d\d?)?) *(?:r|reqs?|requests?)? *(?:/|per|p|in) *([\d.]*) *([a-z]+)$`)
+var ratePattern = regexp.MustCompile(`^(\d{1,9}(?:\.\d\d?)?) *(?:r|reqs?|requests?)? *(?:/|per|p|in) *([\d.]*) *([a-z]+)$`)
 
 // parseRate reads "10/s", "10r/s", "10 rps", "100/10s", "5 per minute" and "0.5/s".
 func parseRate(text string) (proxy.Rate, error) {
-	if m := rateForm.FindStringSubmatch(strings.ToLower(text)); m != nil {
+	if m := ratePattern.FindStringSubmatch(strings.ToLower(text)); m != nil {
 		n, _ := strconv.ParseFloat(m[1], 64) // it has the form of one
 		if per, err := node.ParseDuration(cmp.Or(m[2], "1") + m[3]); err == nil && n > 0 && per > 0 && per <= 31*24*time.Hour {
 			whole := math.Ceil(n)
@@ -619,13 +619,13 @@ func parseRate(text string) (proxy.Rate, error) {
 // mended. What is no path is not shown, as it may be a password.
 func (p *parser) readUsers(s *section) string {
 	const example = "/etc/backhand/users"
-	file, ok := s.Text("users", strconv.Quote(example))
-	line, key := s.LineOf("users"), s.Full("users")
+	file, ok := s.String("users", strconv.Quote(example))
+	line, key := s.LineOf("users"), s.FullKey("users")
 	if !ok {
 		return ""
 	}
 	if !path.IsAbs(file) {
-		p.Wrong(line, "%s is not an absolute path: "+
+		p.Errorf(line, "%s is not an absolute path: "+
 			"use the path of an htpasswd file, created with 'htpasswd -cB %s NAME'", key, example)
 		return ""
 	}
@@ -634,41 +634,41 @@ func (p *parser) readUsers(s *section) string {
 	}
 	text, err := p.env.ReadFile(file)
 	if err != nil {
-		p.Wrong(line, "%s cannot be read: %v: correct the path, or give the agent's user read access",
+		p.Errorf(line, "%s cannot be read: %v: correct the path, or give the agent's user read access",
 			key, err)
 		return file
 	}
 	for _, err := range proxy.CheckUsers(text) {
-		p.Wrong(line, "%s %s: %v", key, file, err)
+		p.Errorf(line, "%s %s: %v", key, file, err)
 	}
 	return file
 }
 
-// readFields reads a table of fields. Those that are added stand last, whatever the order of the file: a table has none.
-func (p *parser) readFields(s *section, key string) []proxy.Field {
+// readHeaderEdits reads a table of fields. Those that are added stand last, whatever the order of the file: a table has none.
+func (p *parser) readHeaderEdits(s *section, key string) []proxy.Field {
 	if v := s.Get(key); v != nil && (v.Raw != nil || v.IsList) {
-		s.WrongType(key, v, `a table, such as { "X-Frame-Options" = "DENY", "Server" = "" }`)
+		s.ReportWrongType(key, v, `a table, such as { "X-Frame-Options" = "DENY", "Server" = "" }`)
 		return nil
 	}
 	var set, added []proxy.Field
 	table := s.Section(key)
 	for _, written := range table.Keys() {
-		wrong := func(what any) { p.Wrong(table.LineOf(written), "%s %q: %v", table.Name(), written, what) }
+		reportError := func(problem any) { p.Errorf(table.LineOf(written), "%s %q: %v", table.Name(), written, problem) }
 		name, add := strings.CutPrefix(strings.TrimSpace(written), "+")
 		name = strings.TrimSpace(name)
-		for i, value := range fieldValues(table, written) {
+		for i, value := range headerValues(table, written) {
 			f := proxy.Field{Name: name, Value: value, Add: add || i > 0}
 			switch err := f.Check(key == "response_headers"); {
 			case strings.HasPrefix(name, "-"):
-				wrong(fmt.Sprintf(`use %q = "" to remove the header`, name[1:]))
+				reportError(fmt.Sprintf(`use %q = "" to remove the header`, name[1:]))
 			case strings.Contains(name, "*"):
-				wrong("wildcards are not supported: list each header name")
+				reportError("wildcards are not supported: list each header name")
 			case err != nil:
-				wrong(err)
+				reportError(err)
 			case f.Add:
 				added = append(added, f)
 			case slices.ContainsFunc(set, func(o proxy.Field) bool { return strings.EqualFold(o.Name, name) }):
-				wrong("duplicate header (names are case-insensitive): " +
+				reportError("duplicate header (names are case-insensitive): " +
 					"remove one, or use a list for several values")
 			default:
 				set = append(set, f)
@@ -680,23 +680,23 @@ func (p *parser) readFields(s *section, key string) []proxy.Field {
 
 var lineBreak = regexp.MustCompile(`\s*\n\s*`)
 
-// fieldValues returns the lines of a field: a text, which may be broken as long policies are, a whole number, true, or a list of such.
-func fieldValues(table *section, key string) (values []string) {
+// headerValues returns the lines of a field: a text, which may be broken as long policies are, a whole number, true, or a list of such.
+func headerValues(table *section, key string) (values []string) {
 	v := table.Get(key)
 	if v == nil {
 		return nil
 	}
-	if table.Empty(key) {
+	if table.IsEmptyList(key) {
 		return []string{""}
 	}
 	for _, e := range v.Elements() {
 		_, isNumber := e.Raw.(int64)
-		if text, isText := e.Raw.(string); isText {
+		if text, isString := e.Raw.(string); isString {
 			values = append(values, lineBreak.ReplaceAllString(strings.TrimSpace(text), " "))
 		} else if isNumber || e.Raw == true { // false may mean that it is to go
 			values = append(values, fmt.Sprint(e.Raw))
 		} else {
-			table.WrongType(key, e, `a quoted value, or "" to remove the header`)
+			table.ReportWrongType(key, e, `a quoted value, or "" to remove the header`)
 		}
 	}
 	return values

@@ -11,7 +11,7 @@ import (
 	"backhand/proxy"
 )
 
-func TestMistakesOfRoutesThatRewrite(t *testing.T) {
+func TestRewriteErrors(t *testing.T) {
 	const orServer = "; or use the URL of a server, with a dot or a port in its host"
 	testMistakes(t, []mistakeRow{
 		{
@@ -116,7 +116,7 @@ address = ':80'`,
 	})
 }
 
-func TestGoalsOfRoutesThatRewrite(t *testing.T) {
+func TestRewriteTargets(t *testing.T) {
 	const long = "internal-web-1234567890.eu-west-1.elb.example.com"
 	for _, row := range []struct {
 		what, to         string
@@ -193,7 +193,7 @@ to = '`+row.to+`'
 }
 
 // Whether a name with a dot is a farm of other nodes or a host, nobody can tell from the file.
-func TestHostsThatMayBeFarmsOfOtherNodes(t *testing.T) {
+func TestAmbiguousRewriteHost(t *testing.T) {
 	const head = "cluster = 'web'\n[node]\naddress = '127.0.0.1:80'\n[gossip]\nsend = ['239.255.221.20:4445,0']\naccept = ['10.58.4.0/24']\n" +
 		"[[listen]]\naddress = '127.0.0.1:80'\n"
 	for _, row := range []struct {
@@ -229,7 +229,7 @@ func FuzzRewriteTo(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		g, err := readGoal(text)
+		g, err := parseRewriteTarget(text)
 		if err != nil {
 			return
 		}
@@ -239,7 +239,7 @@ func FuzzRewriteTo(f *testing.F) {
 		}
 		names := []string{g.host}
 		if g.url != nil {
-			names = []string{g.farm()}
+			names = []string{g.implicitFarmName()}
 			if addr := node.HostPort(g.url); addr != g.url.Host {
 				t.Errorf("%q is at %q, but it should be at %q", text, g.url.Host, addr)
 			}

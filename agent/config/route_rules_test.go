@@ -18,7 +18,7 @@ func withRoute(t *testing.T, text string, opts ...Option) (*Config, error) {
 
 const tlsListener = "\n[[listen]]\naddress = ':8443'\ncertificates = [{ cert = '/a.pem', key = '/a.key' }]\n"
 
-func TestRulesAsPeopleWriteThem(t *testing.T) {
+func TestRuleSyntaxVariants(t *testing.T) {
 	for text, want := range map[string]string{
 		`rate = "10r/s"`:                   "10/s, burst 10",
 		`rate = "10 RPS"`:                  "10/s, burst 10",
@@ -48,7 +48,7 @@ func TestRulesAsPeopleWriteThem(t *testing.T) {
 	}
 }
 
-func TestMistakesAndWarningsOfRules(t *testing.T) {
+func TestRuleErrorsAndWarnings(t *testing.T) {
 	const next = "\n[[route]]\nfarm = 'web'\n"
 	for _, tc := range [][2]string{
 		{"rate = '10'", `f:3: route.rate is "10": use requests per period`},
@@ -107,13 +107,13 @@ func TestMistakesAndWarningsOfRules(t *testing.T) {
 	}
 }
 
-func TestAnAgentStartsWithoutItsUsers(t *testing.T) {
+func TestAgentStartsWithoutUsersFile(t *testing.T) {
 	if c, err := withRoute(t, "users = '/a.pem'\nallow = []", Lenient()); err != nil || c.Route[0].Users == "" || c.Route[0].Allow == nil {
 		t.Errorf("it does not, or the route is open: %v", err)
 	}
 }
 
-func TestExamplesOfFrontsLoadAsTheyStand(t *testing.T) {
+func TestFrontExamplesLoadUnmodified(t *testing.T) {
 	files, _ := filepath.Glob("../../contrib/examples/fronts/*.toml")
 	if len(files) == 0 {
 		t.Fatal("there are none")
@@ -138,7 +138,7 @@ func FuzzRate(f *testing.F) {
 	})
 }
 
-func TestAnAgentStartsWithoutItsClientCA(t *testing.T) {
+func TestAgentStartsWithoutClientCA(t *testing.T) {
 	env := withAnyFile(t, host("10.58.4.1/24"))
 	read := env.ReadFile
 	env.ReadFile = func(file string) ([]byte, error) {

@@ -2,7 +2,7 @@ package config
 
 import "testing"
 
-func TestMistakesOfRoutes(t *testing.T) {
+func TestRouteErrors(t *testing.T) {
 	testMistakes(t, []mistakeRow{
 		{
 			"statuses that are no errors of a member", `[[route]]

@@ -20,28 +20,28 @@ import (
 
 // secretKind is a kind of file with secrets, in the words that messages have for it.
 type secretKind struct {
-	thing   string // what stands in it: "key", "token"
-	example string // its usual path
-	maker   string // the command that makes one at that path, if there is any
+	noun          string // what stands in it: "key", "token"
+	examplePath   string // its usual path
+	createCommand string // the command that makes one at that path, if there is any
 }
 
-// secret reads the file with secrets that a key names, has parse read its text, and returns its path; "" if the key is not there, or
+// readSecretSetting reads the file with secrets that a key names, has parse read its text, and returns its path; "" if the key is not there, or
 // a mistake or its absence was noted. An error of parse that is *[Errors] is about lines of that file. What stands behind the key is never shown, as
-// somebody may write the secret itself where its file should be.
-func (p *parser) secret(s *section, key string, kind secretKind, parse func(file string, text []byte) error) string {
-	file, ok := s.Text(key, strconv.Quote(kind.example))
+// somebody may write the readSecretSetting itself where its file should be.
+func (p *parser) readSecretSetting(s *section, key string, kind secretKind, parse func(file string, text []byte) error) string {
+	file, ok := s.String(key, strconv.Quote(kind.examplePath))
 	if !ok {
 		return ""
 	}
-	line, name := s.LineOf(key), s.Full(key)
+	line, name := s.LineOf(key), s.FullKey(key)
 	if !path.IsAbs(file) {
-		such := fmt.Sprintf("a file such as %q", kind.example)
-		if kind.maker != "" {
-			such = fmt.Sprintf("the %s file created by '%s %s'", kind.thing, kind.maker, kind.example)
+		example := fmt.Sprintf("a file such as %q", kind.examplePath)
+		if kind.createCommand != "" {
+			example = fmt.Sprintf("the %s file created by '%s %s'", kind.noun, kind.createCommand, kind.examplePath)
 		}
-		p.Wrong(line, "%s is not an absolute path: "+
-			"use the path of %s; never put the %s itself in the configuration file", name, such,
-			kind.thing)
+		p.Errorf(line, "%s is not an absolute path: "+
+			"use the path of %s; never put the %s itself in the configuration file", name, example,
+			kind.noun)
 		return ""
 	}
 	text, perm, err := p.env.ReadSecret(file)
@@ -49,41 +49,41 @@ func (p *parser) secret(s *section, key string, kind secretKind, parse func(file
 		if e, isPath := errors.AsType[*fs.PathError](err); isPath {
 			err = e.Err
 		}
-		p.unreadable(s, key, file, err)
+		p.reportUnreadable(s, key, file, err)
 		return ""
 	}
-	text = plainSecret(text)
+	text = decodeSecretText(text)
 	for _, err := range []error{kind.checkMode(file, perm), parse(file, text)} {
-		if mistakes, isList := errors.AsType[*Errors](err); isList {
-			p.elsewhere = append(p.elsewhere, *mistakes...)
+		if errs, isList := errors.AsType[*Errors](err); isList {
+			p.otherFileErrors = append(p.otherFileErrors, *errs...)
 		} else if err != nil {
-			p.Wrong(line, "%s: %v", name, err)
+			p.Errorf(line, "%s: %v", name, err)
 		}
 		ok = ok && err == nil
 	}
 	if !ok {
 		return ""
 	}
-	if n, what := wrapped(text); n > 0 && kind != keyFile { // whose keys are base64, and known without quotes
-		p.Odd(line, "%s: line %d of %s has %s, which is read as part of the secret: "+
+	if n, decoration := findSecretDecoration(text); n > 0 && kind != gossipKeyFile { // whose keys are base64, and known without quotes
+		p.Warnf(line, "%s: line %d of %s has %s, which is read as part of the secret: "+
 			"keep only the %s, unless all its users include that text too", name, n, file,
-			fmt.Sprintf(what, kind.thing), kind.thing)
+			fmt.Sprintf(decoration, kind.noun), kind.noun)
 	}
 	return file
 }
 
-// plainSecret decodes a file. One that is too large stays so, for its parser to say that: only its beginning was read.
-func plainSecret(text []byte) []byte {
+// decodeSecretText decodes a file. One that is too large stays so, for its parser to say that: only its beginning was read.
+func decodeSecretText(text []byte) []byte {
 	if len(text) > wire.MaxKeyFile {
 		return text
 	}
 	return node.PlainText(text)
 }
 
-var assignment = regexp.MustCompile(`^[A-Za-z_]+=[^=]`)
+var assignmentPattern = regexp.MustCompile(`^[A-Za-z_]+=[^=]`)
 
-// wrapped returns the first line in which a secret stands as it would in a program or in a file of variables, or 0.
-func wrapped(text []byte) (line int, what string) {
+// findSecretDecoration returns the first line in which a secret stands as it would in a program or in a file of variables, or 0.
+func findSecretDecoration(text []byte) (line int, format string) {
 	for l := range strings.Lines(string(text)) {
 		line++
 		for word := range strings.FieldsSeq(l) {
@@ -93,7 +93,7 @@ func wrapped(text []byte) (line int, what string) {
 			if document.InQuotes(strings.TrimRight(word, ",;")) {
 				return line, "quotes around a %s"
 			}
-			if assignment.MatchString(word) {
+			if assignmentPattern.MatchString(word) {
 				return line, "NAME= before a %s"
 			}
 		}
@@ -105,21 +105,21 @@ func wrapped(text []byte) (line int, what string) {
 func (k secretKind) read(file string) ([]byte, error) {
 	text, perm, err := readSecret(file)
 	if err != nil {
-		return nil, fmt.Errorf("%s file: %w", k.thing, err)
+		return nil, fmt.Errorf("%s file: %w", k.noun, err)
 	}
-	return plainSecret(text), k.checkMode(file, perm)
+	return decodeSecretText(text), k.checkMode(file, perm)
 }
 
-// tooOpen are the permissions that a file with secrets must not have: writing for the group, and all for others.
-const tooOpen fs.FileMode = 0o027
+// forbiddenSecretPerms are the permissions that a file with secrets must not have: writing for the group, and all for others.
+const forbiddenSecretPerms fs.FileMode = 0o027
 
 func (k secretKind) checkMode(file string, perm fs.FileMode) error {
-	if perm.Perm()&tooOpen == 0 {
+	if perm.Perm()&forbiddenSecretPerms == 0 {
 		return nil
 	}
 	return fmt.Errorf("%s has mode %04o, which lets other users read it or its group write it: "+
 		"run chmod 640 %[1]s; if it may have been exposed, create a new %[3]s", file, perm.Perm(),
-		k.thing)
+		k.noun)
 }
 
 // readSecret reads a regular file of a sensible size, and tells its permissions at that moment.

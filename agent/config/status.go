@@ -17,23 +17,23 @@ const defaultStatusPath = "/backhand/"
 func (p *parser) readStatus(s *section) {
 	st := &p.cfg.Status
 	st.Path = defaultStatusPath
-	if text, ok := s.TextOr("path", defaultStatusPath); ok {
+	if text, ok := s.StringOr("path", defaultStatusPath); ok {
 		st.Path = text
 		switch {
 		case !strings.HasPrefix(text, "/") || !strings.HasSuffix(text, "/") || len(text) < 3:
-			p.Wrong(s.LineOf("path"),
+			p.Errorf(s.LineOf("path"),
 				"status.path is %q: use a path that begins and ends with /, such as %q", text,
 				defaultStatusPath)
 		default:
 			if err := checkPath(text); err != nil {
-				p.Wrong(s.LineOf("path"), "status.path is %q: %v", text, err)
+				p.Errorf(s.LineOf("path"), "status.path is %q: %v", text, err)
 			}
 		}
 	}
-	st.Allow = p.prefixes(s, "allow")
+	st.Allow = p.readNetworks(s, "allow")
 	if !s.Has("allow") {
-		st.Allow = loopback()
+		st.Allow = loopbackNetworks()
 	}
 	st.Users = p.readUsers(s)
-	s.Close()
+	s.ReportUnknownKeys()
 }

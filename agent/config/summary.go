@@ -25,7 +25,7 @@ func (c *Config) summary() string {
 		s += "s"
 	}
 	if c.Gossip.Alone() {
-		return s + "; no beats are sent" + c.listens() + c.neighbours()
+		return s + "; no beats are sent" + c.listenerSummary() + c.integrationSummary()
 	}
 	var to []string
 	for _, d := range c.Gossip.Send {
@@ -39,11 +39,11 @@ func (c *Config) summary() string {
 	if m := c.Gossip.Memberlist; m != nil {
 		to = append(to, "the nodes that memberlist discovers from "+m.Advertise.String())
 	}
-	return s + "; beats go to " + strings.Join(to, " and ") + c.listens() + c.neighbours()
+	return s + "; beats go to " + strings.Join(to, " and ") + c.listenerSummary() + c.integrationSummary()
 }
 
-// listens returns the listeners, with what is special about them.
-func (c *Config) listens() string {
+// listenerSummary returns the listeners, with what is special about them.
+func (c *Config) listenerSummary() string {
 	if len(c.Listen) == 0 {
 		return ""
 	}
@@ -72,8 +72,8 @@ func (l Listen) String() string {
 	return l.Address + " (" + strings.Join(notes, ", ") + ")"
 }
 
-// neighbours returns for the summary what is shared with programs that are no agents.
-func (c *Config) neighbours() (text string) {
+// integrationSummary returns for the summary what is shared with programs that are no agents.
+func (c *Config) integrationSummary() (text string) {
 	if c.Heartbeat.Listens() {
 		text += "; receives Apache heartbeats on " + c.Heartbeat.Listen.Addr.String()
 	}

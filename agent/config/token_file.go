@@ -18,19 +18,19 @@ type Token struct {
 }
 
 const (
-	maxTokens    = 64
-	maxTokenName = 32
-	maxTokenFile = 64 << 10 // bytes
+	maxTokens        = 64
+	maxTokenNameLen  = 32
+	maxTokenFileSize = 64 << 10 // bytes
 	// A token has so many visible ASCII characters.
-	minToken, maxToken = 16, 256
-	// tokenLine is what a line of the file looks like.
-	tokenLine = "NAME TOKEN PART[,PART], as in 'deploy Fq3... update,status'"
+	minTokenLen, maxTokenLen = 16, 256
+	// tokenLineFormat is what a line of the file looks like.
+	tokenLineFormat = "NAME TOKEN PART[,PART], as in 'deploy Fq3... update,status'"
 )
 
-var tokenFile = secretKind{thing: "token", example: "/etc/backhand/tokens"}
+var tokenFile = secretKind{noun: "token", examplePath: "/etc/backhand/tokens"}
 
-// tokenParts are what a token may open.
-func tokenParts() []string { return []string{"balance", "status", "update", "mirror"} }
+// tokenScopes are what a token may open.
+func tokenScopes() []string { return []string{"balance", "status", "update", "mirror"} }
 
 // Opened reports whether some token opens a part, which is then closed to whoever sends none.
 func (a *Athena) Opened(part string) bool {
@@ -40,11 +40,11 @@ func (a *Athena) Opened(part string) bool {
 // parseTokens reads the text of a file of tokens: a line each, of name, token and parts. Mistakes in its lines come as *[Errors];
 // none shows what stands there, as the token may stand anywhere.
 func parseTokens(file string, text []byte) ([]Token, error) {
-	if len(text) > maxTokenFile {
-		return nil, fmt.Errorf("%s is too large: the maximum is %d bytes", file, maxTokenFile)
+	if len(text) > maxTokenFileSize {
+		return nil, fmt.Errorf("%s is too large: the maximum is %d bytes", file, maxTokenFileSize)
 	}
 	var all []Token
-	var mistakes Errors
+	var errs Errors
 	lines := map[[sha256.Size]byte]int{} // of tokens
 	number := 0
 	for line := range strings.Lines(string(text)) {
@@ -53,46 +53,46 @@ func parseTokens(file string, text []byte) ([]Token, error) {
 		if len(words) == 0 || strings.HasPrefix(words[0], "#") {
 			continue
 		}
-		t, want := parseTokenLine(words)
-		if want == "" && lines[t.Hash] > 0 {
-			want = fmt.Sprintf("duplicate of the token in line %d: "+
+		t, problem := parseTokenLine(words)
+		if problem == "" && lines[t.Hash] > 0 {
+			problem = fmt.Sprintf("duplicate of the token in line %d: "+
 				"create a separate token, so that each client can be identified", lines[t.Hash])
 		}
-		if want == "" && len(all) == maxTokens {
-			want = fmt.Sprintf("too many tokens: the maximum is %d", maxTokens)
+		if problem == "" && len(all) == maxTokens {
+			problem = fmt.Sprintf("too many tokens: the maximum is %d", maxTokens)
 		}
-		if want != "" {
-			if len(mistakes) < document.MaxMistakes {
-				mistakes = append(mistakes, Mistake{File: file, Line: number, Message: want})
+		if problem != "" {
+			if len(errs) < document.MaxErrors {
+				errs = append(errs, Mistake{File: file, Line: number, Message: problem})
 			}
 			continue
 		}
 		all, lines[t.Hash] = append(all, t), number
 	}
-	if err := mistakes.orNil(); err != nil {
+	if err := errs.orNil(); err != nil {
 		return nil, err
 	}
 	if len(all) == 0 {
 		return nil, fmt.Errorf("%s contains no token: "+
 			"add lines of the form %s, or remove token_file to control access by address only", file,
-			tokenLine)
+			tokenLineFormat)
 	}
 	return all, nil
 }
 
 // parseTokenLine reads the words of a line, or says what they could have been.
-func parseTokenLine(words []string) (t Token, want string) {
+func parseTokenLine(words []string) (t Token, problem string) {
 	if len(words) < 3 {
-		return t, "expected " + tokenLine
+		return t, "expected " + tokenLineFormat
 	}
 	name, token := words[0], words[1]
 	switch {
-	case len(name) > maxTokenName || !onlyOf(name, "-._"):
+	case len(name) > maxTokenNameLen || !isAlnumOr(name, "-._"):
 		return t, fmt.Sprintf("expected the token's name first, at most %d letters, digits, dots, "+
-			"hyphens and underscores: %s", maxTokenName, tokenLine)
+			"hyphens and underscores: %s", maxTokenNameLen, tokenLineFormat)
 	case !isToken(token):
 		return t, fmt.Sprintf("expected a token of %d to %d printable ASCII characters after the "+
-			"name, such as the output of 'openssl rand -hex 32'", minToken, maxToken)
+			"name, such as the output of 'openssl rand -hex 32'", minTokenLen, maxTokenLen)
 	}
 	t = Token{Name: name, Hash: sha256.Sum256([]byte(token))}
 	opens := map[string]bool{}
@@ -100,16 +100,16 @@ func parseTokenLine(words []string) (t Token, want string) {
 	for word := range strings.SplitSeq(parts, ",") {
 		switch word = strings.TrimSpace(word); {
 		case word == "all":
-			for _, part := range tokenParts() {
+			for _, part := range tokenScopes() {
 				opens[part] = true
 			}
-		case !slices.Contains(tokenParts(), word):
+		case !slices.Contains(tokenScopes(), word):
 			return t, "expected a comma-separated list of the API parts that the token allows: " +
 				"balance, status, update, mirror or all"
 		}
 		opens[word] = true
 	}
-	for _, part := range tokenParts() {
+	for _, part := range tokenScopes() {
 		if opens[part] {
 			t.Parts = append(t.Parts, part)
 		}
@@ -119,7 +119,7 @@ func parseTokenLine(words []string) (t Token, want string) {
 
 // isToken is what status/athena takes for one.
 func isToken(s string) bool {
-	return len(s) >= minToken && len(s) <= maxToken && strings.IndexFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }) < 0
+	return len(s) >= minTokenLen && len(s) <= maxTokenLen && strings.IndexFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }) < 0
 }
 
 // ReadToken reads a file with the one token that a program sends: a line, beside empty ones and such as begin with #. No error
@@ -146,7 +146,7 @@ func parseOneToken(file string, text []byte) (token string, err error) {
 				number)
 		case !isToken(line):
 			return "", fmt.Errorf("%s:%d: expected only the token, %d to %d printable ASCII characters",
-				file, number, minToken, maxToken)
+				file, number, minTokenLen, maxTokenLen)
 		}
 		token = line
 	}

@@ -37,7 +37,7 @@ func token(name, text string, parts ...string) Token {
 
 const tokenHead = "cluster = 'web'\n[athena]\nlisten = ':4446'\nallow = ['10.58.4.0/24']\n"
 
-func TestTokensOfAFile(t *testing.T) {
+func TestTokenFile(t *testing.T) {
 	text := "# who may what\r\n\r\n  deploy\t" + secretToken + "   update,status\r\n" +
 		"watch x" + secretToken + " status\nboss y" + secretToken + " all\ndeploy z" + secretToken + " mirror,mirror,balance"
 	got := good(t, tokenHead+"token_file = '/t'", withTokenFile(text, 0o640)).Athena
@@ -55,7 +55,7 @@ func TestTokensOfAFile(t *testing.T) {
 	}
 }
 
-func TestMistakesOfTokens(t *testing.T) {
+func TestTokenErrors(t *testing.T) {
 	const (
 		good = "a " + secretToken + " all\n"
 		line = "NAME TOKEN PART[,PART], as in 'deploy Fq3... update,status'"
@@ -145,7 +145,7 @@ func manyTokens(n int) string {
 	return b.String()
 }
 
-func TestTokensAreNoReasonToWarn(t *testing.T) {
+func TestTokensSuppressOpenAccessWarning(t *testing.T) {
 	text := "cluster = 'web'\n[athena]\nlisten = ':4446'\nallow = ['0.0.0.0/0']\nallow_mirror = []\ntoken_file = '/t'"
 	for tokens, want := range map[string]int{"a " + secretToken + " update": 0, "a " + secretToken + " status": 1} {
 		c := good(t, text, withTokenFile(tokens, 0o600))
@@ -161,7 +161,7 @@ func TestTokensAreNoReasonToWarn(t *testing.T) {
 	}
 }
 
-func TestTheTokenThatAProgramSends(t *testing.T) {
+func TestReadToken(t *testing.T) {
 	for _, row := range []struct {
 		name, text string
 		mode       fs.FileMode
@@ -202,7 +202,7 @@ func TestTheTokenThatAProgramSends(t *testing.T) {
 	}
 }
 
-func TestWhereTheEngineOfAFileIs(t *testing.T) {
+func TestEngineURL(t *testing.T) {
 	for _, row := range []struct{ name, text, want string }{
 		{"an address", "[athena]\nlisten = '10.58.4.1:4446'", "http://10.58.4.1:4446/athena"},
 		{"the first of several, and another path", "[athena]\nlisten = ['[fd00::1]:1', ':2']\npath = '/ath/'", "http://[fd00::1]:1/ath"},
@@ -224,7 +224,7 @@ listen = '{{ GetAllInterfaces | include "network" "10.58.4.0/24" | attr "address
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			got, err := engineURL("f", row.text, host("10.58.4.1/24"))
+			got, err := athenaURL("f", row.text, host("10.58.4.1/24"))
 			if err != nil {
 				got = "error: " + err.Error()
 			}
@@ -268,7 +268,7 @@ func FuzzTokens(f *testing.F) {
 		}
 		seen := map[[sha256.Size]byte]bool{}
 		for _, one := range all {
-			if seen[one.Hash] || len(one.Parts) == 0 || one.Name == "" || len(one.Name) > maxTokenName {
+			if seen[one.Hash] || len(one.Parts) == 0 || one.Name == "" || len(one.Name) > maxTokenNameLen {
 				t.Errorf("%+v", one)
 			}
 			seen[one.Hash] = true

@@ -15,8 +15,8 @@ import (
 // unixPrefix is what the address of a Unix socket begins with.
 const unixPrefix = "unix:"
 
-// cutUnix returns what stands behind "unix:", which other programs spell "unix://" (gRPC), "unix@" (HAProxy) or "unix/" (Caddy).
-func cutUnix(text string) (file string, isUnix bool) {
+// cutUnixPrefix returns what stands behind "unix:", which other programs spell "unix://" (gRPC), "unix@" (HAProxy) or "unix/" (Caddy).
+func cutUnixPrefix(text string) (file string, isUnix bool) {
 	for _, prefix := range []string{unixPrefix + "//", unixPrefix, "unix@", "unix/"} {
 		if len(text) >= len(prefix) && strings.EqualFold(text[:len(prefix)], prefix) {
 			if file, isUnix = strings.TrimSpace(text[len(prefix):]), true; path.IsAbs(file) {
@@ -27,8 +27,8 @@ func cutUnix(text string) (file string, isUnix bool) {
 	return file, isUnix
 }
 
-// checkSocket says what is wrong with the path of a Unix socket.
-func checkSocket(file string) error {
+// checkSocketPath says what is wrong with the path of a Unix socket.
+func checkSocketPath(file string) error {
 	switch {
 	case !path.IsAbs(file):
 		return errors.New(`use an absolute socket path, such as "unix:/run/backhand/http.sock"`)
@@ -40,16 +40,16 @@ func checkSocket(file string) error {
 	return nil
 }
 
-// cutSocket parts "unix:/run/app.sock", or the same behind a scheme. A host may be called unix, too: then a port follows, or nothing.
-func cutSocket(text string) (scheme, socket string, isSocket bool) {
-	if socket, isSocket = cutUnix(text); isSocket {
+// cutSocketURL parts "unix:/run/app.sock", or the same behind a scheme. A host may be called unix, too: then a port follows, or nothing.
+func cutSocketURL(text string) (scheme, socket string, isSocket bool) {
+	if socket, isSocket = cutUnixPrefix(text); isSocket {
 		return "http", socket, true
 	}
 	if path.IsAbs(text) && strings.Contains(path.Base(text), "sock") || strings.HasSuffix(text, ".sock") && !strings.Contains(text, ":") {
 		return "http", text, true
 	}
 	scheme, rest, _ := strings.Cut(text, "://")
-	socket, isSocket = cutUnix(rest)
+	socket, isSocket = cutUnixPrefix(rest)
 	return strings.ToLower(scheme), socket, isSocket && path.IsAbs(socket)
 }
 
@@ -65,15 +65,15 @@ func socketURL(s *section, key, scheme, socket string, schemes []string) *url.UR
 	case scheme == "https" || !slices.Contains(schemes, scheme):
 		err = fmt.Errorf("%s is not supported on a Unix socket: use %q", scheme, unixPrefix+socket)
 	default:
-		err = cmp.Or(checkSocket(file), checkSent(sent), err)
+		err = cmp.Or(checkSocketPath(file), checkUpstreamPath(sent), err)
 	}
 	if err != nil {
-		s.Wrong(s.LineOf(key), "%s is %q: %v", s.Full(key), unixPrefix+socket, err)
+		s.Errorf(s.LineOf(key), "%s is %q: %v", s.FullKey(key), unixPrefix+socket, err)
 		return nil
 	}
 	if strings.Contains(file, "fpm") {
-		s.Odd(s.LineOf(key), "%s %q looks like a php-fpm socket, which serves FastCGI, not HTTP: "+
-			"use the address of the web server in front of it", s.Full(key), file)
+		s.Warnf(s.LineOf(key), "%s %q looks like a php-fpm socket, which serves FastCGI, not HTTP: "+
+			"use the address of the web server in front of it", s.FullKey(key), file)
 	}
 	u.Scheme, u.RawQuery = scheme, query
 	return node.SocketURL(*u, path.Clean(file))

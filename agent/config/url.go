@@ -10,18 +10,18 @@ import (
 	"backhand/gossip/node"
 )
 
-const exampleBase = `"http://127.0.0.1:8080"`
+const exampleServerURL = `"http://127.0.0.1:8080"`
 
-// readBase reads "http://host:port", https or h2c, and gives a port to what has none, so that nobody needs to know which it
+// readServerURL reads "http://host:port", https or h2c, and gives a port to what has none, so that nobody needs to know which it
 // is.
-func readBase(s *section, key string) *url.URL {
-	u := readURL(s, key, exampleBase, "http", "https", "h2c")
+func readServerURL(s *section, key string) *url.URL {
+	u := readURL(s, key, exampleServerURL, "http", "https", "h2c")
 	if u == nil {
 		return nil
 	}
 	if u.Path != "" && u.Path != "/" || u.RawQuery != "" || u.ForceQuery {
-		s.Wrong(s.LineOf(key),
-			"%s is %q: remove everything after the port; the request's own path is used", s.Full(key),
+		s.Errorf(s.LineOf(key),
+			"%s is %q: remove everything after the port; the request's own path is used", s.FullKey(key),
 			u)
 		return nil
 	}
@@ -29,29 +29,29 @@ func readBase(s *section, key string) *url.URL {
 	return u
 }
 
-// readBasePath reads what readBase does, and a path behind it, which loses the slash at its end.
-func readBasePath(s *section, key string) *url.URL {
-	u := readURL(s, key, exampleBase, "http", "https", "h2c")
+// readServerURLWithPath reads what readBase does, and a path behind it, which loses the slash at its end.
+func readServerURLWithPath(s *section, key string) *url.URL {
+	u := readURL(s, key, exampleServerURL, "http", "https", "h2c")
 	switch {
 	case u == nil:
 		return nil
 	case u.RawQuery != "" || u.ForceQuery:
-		s.Wrong(s.LineOf(key), "%s is %q: remove the query string; the request's own query is used",
-			s.Full(key), u)
+		s.Errorf(s.LineOf(key), "%s is %q: remove the query string; the request's own query is used",
+			s.FullKey(key), u)
 		return nil
 	}
 	if u.Opaque != "" {
 		return u // a Unix socket, whose path was seen to
 	}
-	text, _ := s.Text(key, exampleBase)
+	text, _ := s.String(key, exampleServerURL)
 	_, rest, _ := strings.Cut(withScheme(text), "://")
 	n := strings.IndexByte(rest, '/')
 	if n < 0 {
 		return u
 	}
 	path := rest[n:] // as it is written; u has encoded what may not stand in it
-	if err := checkSent(path); err != nil {
-		s.Wrong(s.LineOf(key), "%s is %q: %v", s.Full(key), text, err)
+	if err := checkUpstreamPath(path); err != nil {
+		s.Errorf(s.LineOf(key), "%s is %q: %v", s.FullKey(key), text, err)
 		return nil
 	}
 	if strings.HasSuffix(path, "/") {
@@ -60,30 +60,30 @@ func readBasePath(s *section, key string) *url.URL {
 	return u
 }
 
-// readPage reads the URL of a page: "http://host:port/path?query".
-func readPage(s *section, key, example string) *url.URL { return readURL(s, key, example, "http") }
+// readPageURL reads the URL of a page: "http://host:port/path?query".
+func readPageURL(s *section, key, example string) *url.URL { return readURL(s, key, example, "http") }
 
 // readURL reads a URL of one of the schemes, and gives it a port if it has none.
 func readURL(s *section, key, example string, schemes ...string) *url.URL {
-	text, ok := s.Text(key, example)
+	text, ok := s.String(key, example)
 	if !ok {
 		return nil
 	}
-	if scheme, socket, isSocket := cutSocket(text); isSocket {
+	if scheme, socket, isSocket := cutSocketURL(text); isSocket {
 		return socketURL(s, key, scheme, socket, schemes)
 	}
 	u := parseURL(s, key, withScheme(text), example, schemes...)
 	if u != nil {
 		switch _, err := netip.ParseAddr(u.Hostname()); {
 		case withScheme(text) != text && (u.Port() == "443" || u.Port() == "8443"):
-			s.Wrong(s.LineOf(key),
+			s.Errorf(s.LineOf(key),
 				"%s is %q, and that port is commonly used for TLS: add https:// or http:// before it",
-				s.Full(key), text)
+				s.FullKey(key), text)
 		case err != nil && strings.Trim(u.Hostname(), "0123456789.") == "":
-			s.Odd(s.LineOf(key), "%s is %q, whose host is not a valid IP address and would be "+
+			s.Warnf(s.LineOf(key), "%s is %q, whose host is not a valid IP address and would be "+
 				"looked up in DNS: "+
 				"use four numbers from 0 to 255 without leading zeros, and a colon before the port",
-				s.Full(key), text)
+				s.FullKey(key), text)
 		}
 		u.Host = node.HostPort(u)
 	}
@@ -107,28 +107,28 @@ func withScheme(text string) string {
 // parseURL reads a URL of one of the schemes, with a port or without.
 func parseURL(s *section, key, text, example string, schemes ...string) *url.URL {
 	u, err := url.Parse(text)
-	why := ""
+	reason := ""
 	switch {
 	case err != nil || u.Scheme == "" || u.Opaque != "" || strings.ContainsAny(text, " \t\r\n"):
-		why = "which is not a URL: use one such as " + example
+		reason = "which is not a URL: use one such as " + example
 	case !slices.Contains(schemes, u.Scheme):
-		why = "but this setting supports only " + strings.Join(schemes, ", ") +
+		reason = "but this setting supports only " + strings.Join(schemes, ", ") +
 			": use a URL such as " + example
 	case u.Hostname() == "" || u.User != nil || strings.Contains(text, "#"):
-		why = "but it must have a host and no user name or fragment: use a URL such as " + example
+		reason = "but it must have a host and no user name or fragment: use a URL such as " + example
 	case !isHost(u.Hostname()):
-		why = "whose host is not a valid name or IP address: use a URL such as " + example
+		reason = "whose host is not a valid name or IP address: use a URL such as " + example
 	}
-	if why != "" {
+	if reason != "" {
 		if u != nil && u.User != nil {
 			text = u.Redacted()
 		}
-		s.Wrong(s.LineOf(key), "%s is %q, %s", s.Full(key), text, why)
+		s.Errorf(s.LineOf(key), "%s is %q, %s", s.FullKey(key), text, reason)
 		return nil
 	}
 	if port := u.Port(); port != "" {
-		if _, err := portOf(port); err != nil {
-			s.Wrong(s.LineOf(key), "%s is %q: %v", s.Full(key), text, err)
+		if _, err := parsePort(port); err != nil {
+			s.Errorf(s.LineOf(key), "%s is %q: %v", s.FullKey(key), text, err)
 			return nil
 		}
 	}

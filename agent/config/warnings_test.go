@@ -287,7 +287,7 @@ farm = 'a'`,
 }
 
 // How busy the cluster is, a running agent knows.
-func TestARunningAgentDoesNotWarnOfTheHerd(t *testing.T) {
+func TestHerdWarningRequiresAdvice(t *testing.T) {
 	c := good(t, `cluster = "web"
 node.address = "127.0.0.1:80"
 gossip.send = ["239.255.221.20:4445"]
@@ -304,7 +304,7 @@ address = "127.0.0.1:80"`, host(), ForRun())
 }
 
 // What is right on many a host is not said at each start.
-func TestARunningAgentDoesNotWarnOfCapacity(t *testing.T) {
+func TestCapacityWarningRequiresAdvice(t *testing.T) {
 	c := good(t, `cluster = "web"
 node.address = "127.0.0.1:80"
 [[serve]]

@@ -65,7 +65,7 @@ func TestAthena09PhysicalThatIsOffOrDownOrOutIsNeverACandidate(t *testing.T) {
 
 // That a physical drains is no state of mod_athena's, and follows the same rules: it is never a candidate, others come to know,
 // it is kept while it is in, and it ends when somebody says on or off.
-func TestAPhysicalThatDrains(t *testing.T) {
+func TestDrainingPhysical(t *testing.T) {
 	l := twoFarms()
 	a, b := newStore(t, 1, l), newStore(t, 2, l)
 	a.must(t, start, say("physical app01 drain: update"))
@@ -101,20 +101,20 @@ func TestAPhysicalThatDrains(t *testing.T) {
 }
 
 // Two agents were told of one physical at the same moment, under one version: all agree on which counts.
-func TestOfOneVersionOffGoesBeforeDrainAndThatBeforeOn(t *testing.T) {
+func TestEqualVersionsPreferOffThenDrainThenOn(t *testing.T) {
 	v := version{7, id(1)}
-	on, drain, off := state{version: v}, state{drain: true, version: v}, state{set: true, version: v}
+	on, drain, off := state{version: v}, state{drain: true, version: v}, state{disabled: true, version: v}
 	for _, row := range []struct {
 		newer, than *state
 	}{{&drain, &on}, {&off, &drain}, {&off, &on}} {
-		if !row.newer.newer(row.than) || row.than.newer(row.newer) {
-			t.Errorf("%s is not newer than %s, or is so both ways", row.newer.word(onOff), row.than.word(onOff))
+		if !row.newer.newerThan(row.than) || row.than.newerThan(row.newer) {
+			t.Errorf("%s is not newer than %s, or is so both ways", row.newer.stateName(onOff), row.than.stateName(onOff))
 		}
 	}
 }
 
 // Check 10: in/out changes with no operator action when updates stop; on/off and up/down never do.
-func TestAthena10OutComesByItselfOffAndDownNeverDo(t *testing.T) {
+func TestAthena10OnlyOutIsSetAutomatically(t *testing.T) {
 	s := newStore(t, 1, twoFarms())
 	s.must(t, start, push("app01", "load", 1.0), say("physical app02 off, down: disk"), push("app02"))
 	for _, tc := range []struct {
@@ -203,7 +203,7 @@ func TestAthena14StateIsTheSameAtEveryAgent(t *testing.T) {
 
 // Check 19, the part of those who apply: a second engine that is fed with what the first one says, ages included, stands
 // as that does, and judges in/out itself.
-func TestAthena19SecondEngineStandsAsTheFirst(t *testing.T) {
+func TestAthena19MirrorTargetMatchesSource(t *testing.T) {
 	l := twoFarms()
 	first := newStore(t, 1, l)
 	first.must(t, start, say("physical app01 off: disk"), say("farm jobs down"), push("app01", "load", 0.5))

@@ -112,12 +112,12 @@ func BenchmarkNotes(b *testing.B) {
 		s.must(b, start, say("physical "+all[i].Name+" off: disk"))
 	}
 	now := start
-	for ; len(s.newStates)+len(s.newStats) > 0; now = now.Add(tellEvery) {
+	for ; len(s.stateQueue)+len(s.statsQueue) > 0; now = now.Add(minSendInterval) {
 		_, _ = s.Notes(now)
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		now = now.Add(tellEvery)
+		now = now.Add(minSendInterval)
 		_, _ = s.Notes(now)
 	}
 }

@@ -113,7 +113,7 @@ func TestChangesAreLoggedOnce(t *testing.T) {
 	}
 }
 
-func TestAThousandThatGoOutMakeOneLine(t *testing.T) {
+func TestManyExpiredPhysicalsLogOneLine(t *testing.T) {
 	l := manyPhysicals(1000)
 	l.Farms[0].ExpectUpdate = time.Second
 	s, out := logged(t, 1, l)
@@ -128,24 +128,24 @@ func TestAThousandThatGoOutMakeOneLine(t *testing.T) {
 }
 
 // Whoever may say things shall not fill the disk by saying them.
-func TestTheLogIsBounded(t *testing.T) {
+func TestChangeLogIsRateLimited(t *testing.T) {
 	s, out := logged(t, 1, twoFarms())
 	now := start
 	for i := range 5000 {
 		now = now.Add(time.Millisecond)
 		s.must(t, now, say(fmt.Sprintf("physical app01 off: %d", i)))
 	}
-	if n := strings.Count(out.String(), "\n"); n != journalLines {
-		t.Errorf("%d lines in five seconds, want %d", n, journalLines)
+	if n := strings.Count(out.String(), "\n"); n != maxLogLines {
+		t.Errorf("%d lines in five seconds, want %d", n, maxLogLines)
 	}
 	out.Reset()
-	s.must(t, start.Add(journalEvery+time.Second), say("physical app01 on"))
+	s.must(t, start.Add(logLimitWindow+time.Second), say("physical app01 on"))
 	if got := out.String(); !strings.Contains(got, "to=on") || !strings.Contains(got, "other_changes=4000") {
 		t.Errorf("the next line does not say how many it stands for: %q", got)
 	}
 }
 
-func TestWhoHasSetAStateIsToldOnEveryAgent(t *testing.T) {
+func TestStateAuthorIsReportedOnEveryAgent(t *testing.T) {
 	var told []string
 	said := func(_ bool, name, state, why, by string) { told = append(told, name+" "+state+" "+why+" "+by) }
 	here := newStoreOf(t, Config{Self: id(1), Layout: twoFarms(), Start: start, Log: slog.New(slog.DiscardHandler), Said: said})

@@ -28,7 +28,7 @@ type letter struct {
 type key struct {
 	farm bool
 	name string
-	pair pair
+	pair stateAxis
 }
 
 func newWorld(rt *rapid.T, t *testing.T) *world {
@@ -54,7 +54,7 @@ func (w *world) say(rt *rapid.T, t *testing.T) {
 	if u.Farm = rapid.Bool().Draw(rt, "farm"); u.Farm {
 		u.Name = "jobs"
 	}
-	p, set := pair(rapid.IntRange(0, 1).Draw(rt, "pair")), rapid.Bool().Draw(rt, "set")
+	p, set := stateAxis(rapid.IntRange(0, 1).Draw(rt, "pair")), rapid.Bool().Draw(rt, "set")
 	switch {
 	case p == onOff && !u.Farm && rapid.Bool().Draw(rt, "drain"):
 		u.Drain = new(true)
@@ -65,8 +65,8 @@ func (w *world) say(rt *rapid.T, t *testing.T) {
 	}
 	w.stores[i].must(t, w.clock(i), u)
 	k := key{u.Farm, u.Name, p}
-	v := w.stores[i].entities[kindOf(u.Farm)][u.Name].states[p]
-	if before := w.newest[k]; v.newer(&before) {
+	v := w.stores[i].entities[kindIndex(u.Farm)][u.Name].states[p]
+	if before := w.newest[k]; v.newerThan(&before) {
 		w.newest[k] = v
 	}
 }
@@ -102,20 +102,20 @@ func (w *world) arrive(rt *rapid.T, t *testing.T) {
 // restart starts one of them anew, with what it has kept.
 func (w *world) restart(rt *rapid.T, t *testing.T) {
 	i := rapid.IntRange(0, 2).Draw(rt, "agent")
-	f := w.stores[i].kept()
+	f := w.stores[i].snapshotStates()
 	text, err := encodeFile(&f)
 	if err != nil {
 		t.Fatal(err)
 	}
 	w.stores[i] = newStoreOf(t, Config{Self: id(uint64(i + 1)), Layout: twoFarms(), Start: w.clock(i)})
-	if err := w.stores[i].restore(text, w.clock(i)); err != nil {
+	if err := w.stores[i].restoreStates(text, w.clock(i)); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // Whatever is lost, doubled or late, whatever clocks say, and whoever is started anew: once they hear each other, all know
 // the newest of all that was ever said.
-func TestAgentsComeToKnowTheSame(t *testing.T) {
+func TestAgentsConverge(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newWorld(rt, t)
 		rt.Repeat(map[string]func(*rapid.T){
@@ -139,7 +139,7 @@ func TestAgentsComeToKnowTheSame(t *testing.T) {
 func (w *world) neverAhead(rt *rapid.T) {
 	for i, s := range w.stores {
 		for k, newest := range w.newest {
-			if v := s.entities[kindOf(k.farm)][k.name].states[k.pair]; v.newer(&newest) {
+			if v := s.entities[kindIndex(k.farm)][k.name].states[k.pair]; v.newerThan(&newest) {
 				rt.Fatalf("agent %d knows %+v of %+v, and the newest is %+v", i+1, v, k, newest)
 			}
 		}
@@ -148,7 +148,7 @@ func (w *world) neverAhead(rt *rapid.T) {
 
 // settle lets them hear each other for as long as a turn of repeats takes.
 func (w *world) settle(t *testing.T) {
-	for end := w.now.Add(10 * time.Second); w.now.Before(end); w.now = w.now.Add(tellEvery) {
+	for end := w.now.Add(10 * time.Second); w.now.Before(end); w.now = w.now.Add(minSendInterval) {
 		for i, from := range w.stores {
 			notes, _ := from.Notes(w.clock(i))
 			for _, n := range notes {
@@ -170,34 +170,34 @@ func (w *world) truth() string {
 }
 
 func (w *world) knows(s *Store) string {
-	return w.text(func(k key) state { return s.entities[kindOf(k.farm)][k.name].states[k.pair] })
+	return w.text(func(k key) state { return s.entities[kindIndex(k.farm)][k.name].states[k.pair] })
 }
 
 func (w *world) text(of func(key) state) (text string) {
 	for _, name := range []string{"app01", "jobs"} {
-		for p := range pair(pairs) {
+		for p := range stateAxis(numAxes) {
 			v := of(key{name == "jobs", name, p})
-			text += fmt.Sprintf("%s %s (%q, %d by %s), ", name, v.word(p), v.why, v.version.counter, v.version.node.Short())
+			text += fmt.Sprintf("%s %s (%q, %d by %s), ", name, v.stateName(p), v.reason, v.version.counter, v.version.node.Short())
 		}
 	}
 	return text
 }
 
 // Two sayings may carry one version, if somebody makes them up: even then all agree.
-func TestStatesOfOneVersionAreOrdered(t *testing.T) {
+func TestStatesWithEqualVersionsAreOrdered(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		draw := func(label string) state {
 			return state{
-				set: rapid.Bool().Draw(rt, label), why: rapid.StringN(0, 1, 1).Draw(rt, label),
-				by:      rapid.StringN(0, 1, 1).Draw(rt, label),
+				disabled: rapid.Bool().Draw(rt, label), reason: rapid.StringN(0, 1, 1).Draw(rt, label),
+				author:  rapid.StringN(0, 1, 1).Draw(rt, label),
 				version: version{rapid.Uint64Range(1, 2).Draw(rt, label), id(rapid.Uint64Range(1, 2).Draw(rt, label))},
 			}
 		}
 		a, b, c := draw("a"), draw("b"), draw("c")
-		if a != b && a.newer(&b) == b.newer(&a) {
+		if a != b && a.newerThan(&b) == b.newerThan(&a) {
 			rt.Fatalf("neither or both are the newer: %+v, %+v", a, b)
 		}
-		if a.newer(&b) && b.newer(&c) && !a.newer(&c) {
+		if a.newerThan(&b) && b.newerThan(&c) && !a.newerThan(&c) {
 			rt.Fatalf("%+v, %+v, %+v have no order", a, b, c)
 		}
 	})

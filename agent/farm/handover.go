@@ -9,34 +9,34 @@ import (
 	"backhand/gossip/node"
 )
 
-// estate is what a store leaves to that of the next process. Other versions read it: names stay as they are.
-type estate struct {
-	Entities []leftEntity
-	Members  []leftMember
+// handoverState is what a store leaves to that of the next process. Other versions read it: names stay as they are.
+type handoverState struct {
+	Entities []handoverEntity
+	Members  []handoverMember
 }
 
-type leftEntity struct {
+type handoverEntity struct {
 	Farm               bool
-	States             keptEntity
-	Stats              []leftStat
+	States             savedEntity
+	Stats              []handoverStat
 	Fresh, Own, Pushed time.Time
 }
 
-type leftStat struct {
+type handoverStat struct {
 	node.Stat
 	Own, Mirrored bool
 }
 
-type leftMember struct {
+type handoverMember struct {
 	Farm, Name string
 	Awaited    time.Time // since when statistics are; zero: none are
 	Failed     time.Time // since when its check does; zero: it does not
 	Why        string
 }
 
-// seenFrom returns a function that makes a time as long before now by both clocks. Only the wall clock is written down, and it may
+// rebaseTimes returns a function that makes a time as long before now by both clocks. Only the wall clock is written down, and it may
 // have been set since.
-func seenFrom(now time.Time) func(time.Time) time.Time {
+func rebaseTimes(now time.Time) func(time.Time) time.Time {
 	return func(t time.Time) time.Time {
 		if t.IsZero() {
 			return t
@@ -48,91 +48,91 @@ func seenFrom(now time.Time) func(time.Time) time.Time {
 // HandOver returns all that is known, as JSON, for the store of another process. The file is that one's from then on, until resume
 // is called.
 func (s *Store) HandOver(now time.Time) (text []byte, resume func(), err error) {
-	s.hand(true)
+	s.setHandedOver(true)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	left, at := estate{}, seenFrom(now)
-	for _, e := range s.repeating {
-		v := leftEntity{
-			Farm: e.farm, States: keptEntity{Name: e.name, OnOff: keptOf(e, onOff), UpDown: keptOf(e, upDown)},
-			Fresh: at(e.fresh), Own: at(e.own), Pushed: at(e.pushed),
+	handover, rebase := handoverState{}, rebaseTimes(now)
+	for _, e := range s.allEntities {
+		v := handoverEntity{
+			Farm: e.isFarm, States: savedEntity{Name: e.name, OnOff: savedStateOf(e, onOff), UpDown: savedStateOf(e, upDown)},
+			Fresh: rebase(e.lastUpdate), Own: rebase(e.lastOwnUpdate), Pushed: rebase(e.lastPush),
 		}
 		for _, st := range e.stats {
-			st.At = at(st.At)
-			v.Stats = append(v.Stats, leftStat{st.Stat, st.own, st.mirrored})
+			st.At = rebase(st.At)
+			v.Stats = append(v.Stats, handoverStat{st.Stat, st.isOwn, st.mirrored})
 		}
-		left.Entities = append(left.Entities, v)
+		handover.Entities = append(handover.Entities, v)
 	}
 	for _, m := range s.members {
-		v := leftMember{Farm: m.at.farm, Name: m.at.name}
-		if m.expect > 0 {
-			v.Awaited = at(m.since)
+		v := handoverMember{Farm: m.key.farm, Name: m.key.name}
+		if m.expectUpdate > 0 {
+			v.Awaited = rebase(m.expectedSince)
 		}
 		if m.check.failed {
-			v.Failed, v.Why = at(m.check.since), m.check.why
+			v.Failed, v.Why = rebase(m.check.since), m.check.reason
 		}
-		left.Members = append(left.Members, v)
+		handover.Members = append(handover.Members, v)
 	}
-	text, err = json.Marshal(left)
-	return text, func() { s.hand(false) }, err
+	text, err = json.Marshal(handover)
+	return text, func() { s.setHandedOver(false) }, err
 }
 
-// hand says whether the file is another process's.
-func (s *Store) hand(over bool) {
-	s.writing.Lock()
-	defer s.writing.Unlock()
-	s.handed = over
+// setHandedOver says whether the file is another process's.
+func (s *Store) setHandedOver(over bool) {
+	s.fileMu.Lock()
+	defer s.fileMu.Unlock()
+	s.handedOver = over
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.unsaved() // once it is ours again: who knows what the other one has written
+	s.scheduleSave() // once it is ours again: who knows what the other one has written
 }
 
 // TakeOver takes in what HandOver has returned, as far as the layout lists it and nothing newer is known. What checks have found is
 // taken for the farms that checked names: their members stay down until Check says otherwise.
 func (s *Store) TakeOver(text []byte, checked []string, now time.Time) error {
-	var left estate
-	err := json.Unmarshal(text, &left) // what it can read of it is of use
-	at := seenFrom(now)
+	var handover handoverState
+	err := json.Unmarshal(text, &handover) // what it can read of it is of use
+	rebase := rebaseTimes(now)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, v := range left.Entities {
-		if e := s.entities[kindOf(v.Farm)][v.States.Name]; e != nil {
-			err = errors.Join(err, s.takeStates(e, &v.States, now))
-			s.takeStats(e, &v, at, now)
+	for _, v := range handover.Entities {
+		if e := s.entities[kindIndex(v.Farm)][v.States.Name]; e != nil {
+			err = errors.Join(err, s.importStates(e, &v.States, now))
+			s.importStats(e, &v, rebase, now)
 		}
 	}
-	for _, v := range left.Members {
-		m := s.members[place{v.Farm, v.Name}]
+	for _, v := range handover.Members {
+		m := s.members[memberKey{v.Farm, v.Name}]
 		if m != nil && !v.Awaited.IsZero() {
-			m.since = at(v.Awaited)
+			m.expectedSince = rebase(v.Awaited)
 		}
 		if m != nil && !v.Failed.IsZero() && slices.Contains(checked, v.Farm) {
-			m.check = fault{failed: true, why: v.Why, since: at(v.Failed)}
+			m.check = checkResult{failed: true, reason: v.Why, since: rebase(v.Failed)}
 		}
 	}
-	s.news = nil // the other one has logged them
-	s.change()
+	s.unloggedChanges = nil // the other one has logged them
+	s.notifyChanged()
 	return err
 }
 
-func (s *Store) takeStates(e *entity, k *keptEntity, now time.Time) error {
-	states, err := k.states(now)
+func (s *Store) importStates(e *entity, k *savedEntity, now time.Time) error {
+	states, err := k.decodeStates(now)
 	for p, v := range states {
-		if v.said() && v.newer(&e.states[p]) {
-			s.say(e, pair(p), v, node.ID{})
-			s.tellState(e, pair(p)) // the other one may not have come to it
+		if v.wasSet() && v.newerThan(&e.states[p]) {
+			s.mergeState(e, stateAxis(p), v, node.ID{})
+			s.enqueueState(e, stateAxis(p)) // the other one may not have come to it
 		}
 	}
 	return err
 }
 
-func (s *Store) takeStats(e *entity, v *leftEntity, at func(time.Time) time.Time, now time.Time) {
+func (s *Store) importStats(e *entity, v *handoverEntity, rebase func(time.Time) time.Time, now time.Time) {
 	for _, st := range v.Stats {
-		st.At = at(st.At)
-		if i, found := e.find(st.Name); validStat(&st.Stat) == nil && (!found || renews(&st.Stat, &e.stats[i].Stat)) {
-			e.put(stat{Stat: st.Stat, own: st.Own, mirrored: st.Mirrored}, now)
-			s.touch(e)
+		st.At = rebase(st.At)
+		if i, found := e.find(st.Name); validateStat(&st.Stat) == nil && (!found || isNewerStat(&st.Stat, &e.stats[i].Stat)) {
+			e.put(stat{Stat: st.Stat, isOwn: st.Own, mirrored: st.Mirrored}, now)
+			s.markForMirroring(e)
 		}
 	}
-	e.fresh, e.own, e.pushed = later(e.fresh, at(v.Fresh)), later(e.own, at(v.Own)), later(e.pushed, at(v.Pushed))
+	e.lastUpdate, e.lastOwnUpdate, e.lastPush = laterTime(e.lastUpdate, rebase(v.Fresh)), laterTime(e.lastOwnUpdate, rebase(v.Own)), laterTime(e.lastPush, rebase(v.Pushed))
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestASuccessorKnowsWhatTheStoreKnew(t *testing.T) {
+func TestHandoverPreservesState(t *testing.T) {
 	old, now := newStore(t, 1, twoFarms()), start.Add(time.Minute)
 	old.must(t, now, say("physical app01 drain: disks"), push("app01", "load", 0.5))
 	old.Check("reports", "app02", errors.New("refused"), now)
@@ -38,11 +38,11 @@ func TestASuccessorKnowsWhatTheStoreKnew(t *testing.T) {
 	is("what is newer stays", next.stands("reports", "app01", now)+" "+next.has("app01", now), "on up in load=0.7")
 }
 
-func TestWhoWritesTheFileAndWhen(t *testing.T) {
+func TestStateFileOwnershipDuringHandover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStoreOf(t, Config{Self: id(1), Layout: twoFarms(), Dir: t.TempDir(), Start: time.Now()})
 		var onDisk atomic.Value
-		s.write = func(_ string, text []byte) error { onDisk.Store(string(text)); return nil }
+		s.writeFile = func(_ string, text []byte) error { onDisk.Store(string(text)); return nil }
 		go s.Run(t.Context())
 		kept := func(why string) bool {
 			s.must(t, time.Now(), say("physical app01 off: "+why))

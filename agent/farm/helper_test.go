@@ -107,8 +107,8 @@ func (s *Store) stands(farm, name string, now time.Time) string {
 }
 
 func words(st node.Standing) string {
-	first := state{set: st.Off, drain: st.Drain}
-	text := first.word(onOff) + " " + upDown.word(st.Down) + " " + map[bool]string{true: "out", false: "in"}[st.Out]
+	first := state{disabled: st.Off, drain: st.Drain}
+	text := first.stateName(onOff) + " " + upDown.stateName(st.Down) + " " + map[bool]string{true: "out", false: "in"}[st.Out]
 	if st.Why != "" {
 		text += ": " + st.Why
 	}
@@ -137,7 +137,7 @@ func woken(c <-chan struct{}) bool {
 // exchange has the stores tell each other all that they want to, from then on and for that long. It returns when it ended.
 func exchange(t testing.TB, now time.Time, long time.Duration, stores ...*Store) time.Time {
 	t.Helper()
-	for end := now.Add(long); now.Before(end); now = now.Add(tellEvery) {
+	for end := now.Add(long); now.Before(end); now = now.Add(minSendInterval) {
 		for _, from := range stores {
 			notes, _ := from.Notes(now)
 			for _, n := range notes {

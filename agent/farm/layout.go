@@ -28,37 +28,37 @@ type MemberEntry struct {
 	Forwards     node.Forwards
 }
 
-// place is where a physical is listed.
-type place struct{ farm, name string }
+// memberKey is where a physical is listed.
+type memberKey struct{ farm, name string }
 
 // member is a physical, as one farm lists it, and what is known of it only there.
 type member struct {
 	*entity
-	at       place
-	forwards node.Forwards
-	expect   time.Duration
-	since    time.Time // when statistics were first expected
-	check    fault
-	out      bool // as Fill found it last
+	key           memberKey
+	forwards      node.Forwards
+	expectUpdate  time.Duration
+	expectedSince time.Time // when statistics were first expected
+	check         checkResult
+	wasOut        bool // as Fill found it last
 }
 
-// listedFarm is a farm, as the file lists it.
-type listedFarm struct {
+// configuredFarm is a farm, as the file lists it.
+type configuredFarm struct {
 	*entity
 	forwards node.Forwards
 }
 
 // layout is what the file lists, with what is said of it.
 type layout struct {
-	farms     []listedFarm // in the order of the file
-	members   map[place]*member
-	entities  [2]map[string]*entity // physicals, farms: see kindOf
-	known     [2][]string           // their names, sorted; never written to
-	repeating []*entity             // all of them, in one order
+	farms       []configuredFarm // in the order of the file
+	members     map[memberKey]*member
+	entities    [2]map[string]*entity // physicals, farms: see kindOf
+	sortedNames [2][]string           // their names, sorted; never written to
+	allEntities []*entity             // all of them, in one order
 }
 
-// kindOf returns the place of farms, or of physicals, in layout.
-func kindOf(farm bool) int {
+// kindIndex returns the place of farms, or of physicals, in layout.
+func kindIndex(farm bool) int {
 	if farm {
 		return 1
 	}
@@ -74,56 +74,56 @@ func (s *Store) SetLayout(l Layout, now time.Time) {
 	for kind, all := range old.entities {
 		for name := range all {
 			if s.layout.entities[kind][name] == nil {
-				s.unsaved() // the file need not hold it any more
+				s.scheduleSave() // the file need not hold it any more
 			}
 		}
 	}
-	gone := func(e *entity) bool { return s.layout.entities[kindOf(e.farm)][e.name] != e }
-	s.newStates = slices.DeleteFunc(s.newStates, gone)
-	s.newStats = slices.DeleteFunc(s.newStats, gone)
-	s.change()
+	gone := func(e *entity) bool { return s.layout.entities[kindIndex(e.isFarm)][e.name] != e }
+	s.stateQueue = slices.DeleteFunc(s.stateQueue, gone)
+	s.statsQueue = slices.DeleteFunc(s.statsQueue, gone)
+	s.notifyChanged()
 }
 
 // newLayout takes over what the old one knows of what remains.
 func newLayout(l Layout, old *layout, now time.Time) layout {
-	fresh := layout{members: map[place]*member{}, entities: [2]map[string]*entity{{}, {}}}
+	next := layout{members: map[memberKey]*member{}, entities: [2]map[string]*entity{{}, {}}}
 	for _, f := range l.Farms {
-		fresh.farms = append(fresh.farms, listedFarm{fresh.keep(old, true, f.Name), f.Forwards})
+		next.farms = append(next.farms, configuredFarm{next.ensureEntity(old, true, f.Name), f.Forwards})
 		for _, m := range f.Members {
 			expect := m.ExpectUpdate
 			if expect == 0 {
 				expect = f.ExpectUpdate
 			}
-			at := place{f.Name, m.Name}
+			at := memberKey{f.Name, m.Name}
 			v := &member{
-				entity: fresh.keep(old, false, m.Name), at: at, forwards: m.Forwards, expect: max(0, expect), since: now,
+				entity: next.ensureEntity(old, false, m.Name), key: at, forwards: m.Forwards, expectUpdate: max(0, expect), expectedSince: now,
 			}
 			if before := old.members[at]; before != nil {
-				v.check, v.out = before.check, before.out
-				if before.expect > 0 {
-					v.since = before.since
+				v.check, v.wasOut = before.check, before.wasOut
+				if before.expectUpdate > 0 {
+					v.expectedSince = before.expectedSince
 				}
 			}
-			fresh.members[at] = v
+			next.members[at] = v
 		}
 	}
-	for kind, all := range fresh.entities {
-		fresh.known[kind] = slices.Sorted(maps.Keys(all))
+	for kind, all := range next.entities {
+		next.sortedNames[kind] = slices.Sorted(maps.Keys(all))
 	}
-	return fresh
+	return next
 }
 
-// keep returns the farm or physical of that name: that of the old layout, if it had it.
-func (l *layout) keep(old *layout, farm bool, name string) *entity {
-	kind := kindOf(farm)
+// ensureEntity returns the farm or physical of that name: that of the old layout, if it had it.
+func (l *layout) ensureEntity(old *layout, farm bool, name string) *entity {
+	kind := kindIndex(farm)
 	e := l.entities[kind][name]
 	if e != nil {
 		return e
 	}
 	if e = old.entities[kind][name]; e == nil {
-		e = &entity{farm: farm, name: name}
+		e = &entity{isFarm: farm, name: name}
 	}
 	l.entities[kind][name] = e
-	l.repeating = append(l.repeating, e)
+	l.allEntities = append(l.allEntities, e)
 	return e
 }

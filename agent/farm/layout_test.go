@@ -80,7 +80,7 @@ func TestSetLayoutKeepsChecks(t *testing.T) {
 	}
 }
 
-func TestSetLayoutGoesOnWithForwards(t *testing.T) {
+func TestSetLayoutUpdatesForwards(t *testing.T) {
 	elsewhere := node.Forward{URL: &url.URL{Scheme: "https", Host: "sorry.example.org", Path: "/"}}
 	l := twoFarms()
 	s := newStore(t, 1, l)
@@ -98,7 +98,7 @@ func TestSetLayoutGoesOnWithForwards(t *testing.T) {
 	}
 }
 
-func TestNotesDoNotTellOfWhatHasGone(t *testing.T) {
+func TestNotesOmitRemovedEntities(t *testing.T) {
 	s := newStore(t, 1, twoFarms())
 	s.must(t, start, say("physical app02 off"), push("app02", "load", 1.0), say("farm jobs off"))
 	s.SetLayout(Layout{Farms: []FarmEntry{{Name: "reports"}}}, start)

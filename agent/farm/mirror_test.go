@@ -60,7 +60,7 @@ func names(said []node.Said) string {
 	return strings.Join(all, " ")
 }
 
-func TestMirrorIsToldEverythingAndThenWhatIsNew(t *testing.T) {
+func TestMirrorGetsFullStateThenChanges(t *testing.T) {
 	s := newStore(t, 1, twoFarms())
 	s.must(t, start, say("physical app01 off: disks"), push("app01", "load", 0.5))
 	all, mark := s.Said(0)
@@ -68,7 +68,7 @@ func TestMirrorIsToldEverythingAndThenWhatIsNew(t *testing.T) {
 		{Farm: true, Name: "reports", Members: []string{"app01", "app02"}},
 		{
 			Name: "app01", Stats: []node.Stat{{Name: "load", Value: 0.5, At: start}}, Updated: start,
-			OnOff: &node.SaidState{State: "off", Why: "disks", By: "10.58.4.9", Since: start, Counter: millis(start), Node: id(1)},
+			OnOff: &node.SaidState{State: "off", Why: "disks", By: "10.58.4.9", Since: start, Counter: unixMillis(start), Node: id(1)},
 		},
 		{Name: "app02"},
 		{Farm: true, Name: "jobs", Members: []string{"app01"}},
@@ -88,7 +88,7 @@ func TestMirrorIsToldEverythingAndThenWhatIsNew(t *testing.T) {
 	}
 }
 
-func TestMirrorFollows(t *testing.T) {
+func TestMirrorFollowsSource(t *testing.T) {
 	a, b := newStore(t, 1, twoFarms()), newStore(t, 2, twoFarms())
 	a.must(t, start, say("physical app01 off, down: disks"), push("app02", "load", 2.0), say("farm jobs down: fire"))
 	if d := a.mirrorTo(t, b, start.Add(time.Second)); len(d) != 0 {
@@ -112,7 +112,7 @@ func TestMirrorFollows(t *testing.T) {
 }
 
 // In and out are worked out by the target, from the ages that it is told.
-func TestMirroredStatisticsCountWithTheirAge(t *testing.T) {
+func TestMirroredStatisticsKeepTheirAge(t *testing.T) {
 	a := newStore(t, 1, twoFarms())
 	b := newStoreOf(t, Config{Self: id(2), Layout: twoFarms(), Start: start.Add(-time.Hour)})
 	b.must(t, start.Add(-time.Hour), push("app01", "load", 9.0))
@@ -135,7 +135,7 @@ func TestMirroredStatisticsCountWithTheirAge(t *testing.T) {
 	}
 }
 
-func TestMirrorNamesDifferencesAndTakesTheRest(t *testing.T) {
+func TestMirrorReportsDifferencesAndAppliesTheRest(t *testing.T) {
 	a := newStore(t, 1, Layout{Farms: []FarmEntry{
 		{Name: "reports", Members: []MemberEntry{{Name: "app01"}, {Name: "app09"}}}, {Name: "shop"},
 	}})
@@ -169,7 +169,7 @@ func TestMirrorNamesDifferencesAndTakesTheRest(t *testing.T) {
 	}
 }
 
-func TestNothingIsTakenOfAMirrorThatCannotBe(t *testing.T) {
+func TestInvalidMirrorDataIsRejectedEntirely(t *testing.T) {
 	state := func(edit func(*node.SaidState)) node.Said {
 		v := node.SaidState{State: "off", Since: start, Counter: 5, Node: id(9)}
 		edit(&v)
@@ -205,7 +205,7 @@ func TestNothingIsTakenOfAMirrorThatCannotBe(t *testing.T) {
 }
 
 // What a mirror says, the agents of the target's cluster hear, and nothing of it goes back but states, which are no news there.
-func TestMirroredIsToldOnInTheClusterOfTheTarget(t *testing.T) {
+func TestMirroredDataSpreadsInTargetCluster(t *testing.T) {
 	a, b1, b2 := newStore(t, 1, twoFarms()), newStore(t, 2, twoFarms()), newStore(t, 3, twoFarms())
 	a.must(t, start, say("physical app01 off: disks"), push("app02", "load", 2.0))
 	a.mirrorTo(t, b1, start)
@@ -240,7 +240,7 @@ func TestNewerStatesWinOverMirroredOnes(t *testing.T) {
 	}
 }
 
-func TestRepeatedStatisticsAreNoNews(t *testing.T) {
+func TestRepeatedStatisticsAreNotChanges(t *testing.T) {
 	a, b := newStore(t, 1, twoFarms()), newStore(t, 2, twoFarms())
 	a.must(t, start, push("app01", "load", 2.0))
 	a.mirrorTo(t, b, start)
@@ -253,7 +253,7 @@ func TestRepeatedStatisticsAreNoNews(t *testing.T) {
 	if _, _, err := b.Mirror(mirroredBy, arrived(said, 30*time.Millisecond), start.Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
-	if woken(b.Changed()) || len(b.newStats) != 0 {
+	if woken(b.Changed()) || len(b.statsQueue) != 0 {
 		t.Error("a statistic that was told twice is told on again")
 	}
 }
@@ -275,7 +275,7 @@ func BenchmarkMirror(b *testing.B) {
 
 // Two engines that mirror to each other, with clocks that differ and ways that take long: neither states nor statistics go round
 // and round, and in the end both know the same.
-func TestEnginesThatMirrorToEachOtherComeToRest(t *testing.T) {
+func TestMutualMirroringConverges(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		ahead := time.Duration(rapid.IntRange(-3600, 3600).Draw(rt, "clock of b, s")) * time.Second
 		a := newStore(t, 1, twoFarms())

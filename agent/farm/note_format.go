@@ -23,132 +23,132 @@ const MaxNote = 1024
 const (
 	noteVersion = 1
 
-	stateKind = 1
-	statsKind = 2
+	stateRecordType = 1
+	statsRecordType = 2
 
-	farmFlag  = 1 // it is a farm's, else a physical's
-	downFlag  = 2 // it is up or down, else on, off or drain
-	setFlag   = 4 // it is off, or down
-	drainFlag = 8 // it drains: of a physical, with no other flag of these
+	farmFlag     = 1 // it is a farm's, else a physical's
+	upDownFlag   = 2 // it is up or down, else on, off or drain
+	disabledFlag = 4 // it is off, or down
+	drainFlag    = 8 // it drains: of a physical, with no other flag of these
 
-	knownFlags = farmFlag | downFlag | setFlag | drainFlag
+	knownFlags = farmFlag | upDownFlag | disabledFlag | drainFlag
 
-	recordHead = 3
-	maxRecord  = 500 // bytes of a record that we make: of two, both go into a note
+	recordHeaderSize = 3
+	maxRecordSize    = 500 // bytes of a record that we make: of two, both go into a note
 
-	maxAge = maxAhead // of a state, in ms
+	maxStateAgeMillis = maxCounterLeadMillis // of a state, in ms
 )
 
 // note is what one says, with times by our own clock.
 type note struct {
-	states []stateSaid
-	stats  []statsSaid
+	states []stateRecord
+	stats  []statsRecord
 }
 
-// stateSaid is a state of a farm or physical.
-type stateSaid struct {
-	farm bool
-	name string
-	pair pair
+// stateRecord is a state of a farm or physical.
+type stateRecord struct {
+	isFarm bool
+	name   string
+	axis   stateAxis
 	state
 }
 
-// statsSaid are statistics of a physical.
-type statsSaid struct {
-	name  string
-	fresh time.Time
-	stats []node.Stat // none: somebody said that it is alive
+// statsRecord are statistics of a physical.
+type statsRecord struct {
+	name       string
+	lastUpdate time.Time
+	stats      []node.Stat // none: somebody said that it is alive
 }
 
 // appendState appends a record of a state.
-func appendState(b []byte, v *stateSaid, now time.Time) []byte {
+func appendState(b []byte, v *stateRecord, now time.Time) []byte {
 	flags := byte(0)
 	for _, f := range []struct {
 		on  bool
 		bit byte
-	}{{v.farm, farmFlag}, {v.pair == upDown, downFlag}, {v.set, setFlag}, {v.drain, drainFlag}} {
+	}{{v.isFarm, farmFlag}, {v.axis == upDown, upDownFlag}, {v.disabled, disabledFlag}, {v.drain, drainFlag}} {
 		if f.on {
 			flags |= f.bit
 		}
 	}
 	start := len(b)
-	b = append(b, stateKind, 0, 0, flags)
+	b = append(b, stateRecordType, 0, 0, flags)
 	b = binary.BigEndian.AppendUint64(b, v.version.counter)
 	b = append(b, v.version.node[:]...)
-	b = binary.BigEndian.AppendUint64(b, uint64(ageOf(v.since, now, maxAge)))
-	b = appendText(b, v.name, node.MaxFarm)
-	b = appendText(b, v.why, node.MaxWhy)
-	b = appendText(b, v.by, MaxBy)
-	return closeRecord(b, start)
+	b = binary.BigEndian.AppendUint64(b, uint64(ageMillis(v.since, now, maxStateAgeMillis)))
+	b = appendString(b, v.name, node.MaxFarm)
+	b = appendString(b, v.reason, node.MaxWhy)
+	b = appendString(b, v.author, MaxBy)
+	return setRecordLength(b, start)
 }
 
 // appendStats appends a record of statistics, with as many of them as fit, and returns how many those are.
-func appendStats(b []byte, v *statsSaid, now time.Time) ([]byte, int) {
+func appendStats(b []byte, v *statsRecord, now time.Time) ([]byte, int) {
 	start := len(b)
-	b = append(b, statsKind, 0, 0)
-	b = binary.BigEndian.AppendUint32(b, uint32(ageOf(v.fresh, now, math.MaxUint32)))
-	b = appendText(b, v.name, node.MaxFarm)
+	b = append(b, statsRecordType, 0, 0)
+	b = binary.BigEndian.AppendUint32(b, uint32(ageMillis(v.lastUpdate, now, math.MaxUint32)))
+	b = appendString(b, v.name, node.MaxFarm)
 	count := len(b)
 	b = append(b, 0)
 	n := 0
 	for i := range v.stats {
 		st := &v.stats[i]
-		if len(b)-start+1+len(st.Name)+8+4 > maxRecord {
+		if len(b)-start+1+len(st.Name)+8+4 > maxRecordSize {
 			break
 		}
-		b = appendText(b, st.Name, node.MaxStatName)
+		b = appendString(b, st.Name, node.MaxStatName)
 		b = binary.BigEndian.AppendUint64(b, math.Float64bits(st.Value))
-		b = binary.BigEndian.AppendUint32(b, uint32(ageOf(st.At, now, math.MaxUint32)))
+		b = binary.BigEndian.AppendUint32(b, uint32(ageMillis(st.At, now, math.MaxUint32)))
 		n++
 	}
 	b[count] = byte(n)
-	return closeRecord(b, start), n
+	return setRecordLength(b, start), n
 }
 
-func closeRecord(b []byte, start int) []byte {
-	binary.BigEndian.PutUint16(b[start+1:], uint16(len(b)-start-recordHead))
+func setRecordLength(b []byte, start int) []byte {
+	binary.BigEndian.PutUint16(b[start+1:], uint16(len(b)-start-recordHeaderSize))
 	return b
 }
 
-func appendText(b []byte, s string, most int) []byte {
-	s = s[:min(len(s), most)]
+func appendString(b []byte, s string, limit int) []byte {
+	s = s[:min(len(s), limit)]
 	return append(append(b, byte(len(s))), s...)
 }
 
-// ageOf returns how many ms ago that was, from 0 to most.
-func ageOf(at, now time.Time, most int64) int64 {
+// ageMillis returns how many ms ago that was, from 0 to most.
+func ageMillis(at, now time.Time, limit int64) int64 {
 	if at.IsZero() {
-		return most
+		return limit
 	}
-	return min(max(0, now.Sub(at).Milliseconds()), most)
+	return min(max(0, now.Sub(at).Milliseconds()), limit)
 }
 
-// malformed is what is wrong with a note.
-type malformed string
+// malformedError is what is wrong with a note.
+type malformedError string
 
 // Error says it.
-func (m malformed) Error() string { return "malformed note: " + string(m) }
+func (m malformedError) Error() string { return "malformed note: " + string(m) }
 
 // parseNote reads a note that came at that time. It keeps nothing of b. The error is the first mistake in it; all that is well
 // formed is in n nevertheless.
 func parseNote(b []byte, now time.Time) (n note, err error) {
 	if len(b) == 0 || len(b) > MaxNote {
-		return note{}, malformed("size")
+		return note{}, malformedError("size")
 	}
 	r := reader{b: b}
 	if r.u8() != noteVersion {
-		return note{}, malformed("version")
+		return note{}, malformedError("version")
 	}
 	for len(r.b) > 0 {
 		kind := r.u8()
 		record := r.record()
 		switch {
 		case !record.ok():
-		case kind == stateKind:
+		case kind == stateRecordType:
 			if v := record.state(now); record.ok() {
 				n.states = append(n.states, v)
 			}
-		case kind == statsKind:
+		case kind == statsRecordType:
 			if v, ok := record.stats(now); ok {
 				n.stats = append(n.stats, v)
 			}
@@ -160,29 +160,29 @@ func parseNote(b []byte, now time.Time) (n note, err error) {
 	return n, err
 }
 
-func (r *reader) state(now time.Time) (v stateSaid) {
+func (r *reader) state(now time.Time) (v stateRecord) {
 	flags := r.u8() & knownFlags
-	v.farm, v.set, v.drain = flags&farmFlag != 0, flags&setFlag != 0, flags&drainFlag != 0
-	if flags&downFlag != 0 {
-		v.pair = upDown
+	v.isFarm, v.disabled, v.drain = flags&farmFlag != 0, flags&disabledFlag != 0, flags&drainFlag != 0
+	if flags&upDownFlag != 0 {
+		v.axis = upDown
 	}
 	v.version.counter = r.u64()
 	copy(v.version.node[:], r.take(len(v.version.node)))
 	age := r.u64()
-	v.name, v.why, v.by = r.text(node.MaxFarm), r.text(node.MaxWhy), r.text(MaxBy)
+	v.name, v.reason, v.author = r.text(node.MaxFarm), r.text(node.MaxWhy), r.text(MaxBy)
 	switch {
 	case !r.ok():
 	case v.drain && flags != drainFlag:
 		r.fail("flags")
-	case !plausible(v.version.counter, now):
+	case !isPlausibleCounter(v.version.counter, now):
 		r.fail("counter")
 	case v.version.node.IsZero():
 		r.fail("node id")
-	case age > maxAge:
+	case age > maxStateAgeMillis:
 		r.fail("age")
 	case v.name == "":
 		r.fail("name")
-	case !isClean(v.why) || !isClean(v.by):
+	case !isSanitized(v.reason) || !isSanitized(v.author):
 		r.fail("text")
 	default:
 		v.since = now.Add(-time.Duration(age) * time.Millisecond)
@@ -191,8 +191,8 @@ func (r *reader) state(now time.Time) (v stateSaid) {
 }
 
 // stats reads those of a physical, and reports whether it says of which. A statistic that is malformed is left out.
-func (r *reader) stats(now time.Time) (v statsSaid, ok bool) {
-	v.fresh = now.Add(-time.Duration(r.u32()) * time.Millisecond)
+func (r *reader) stats(now time.Time) (v statsRecord, ok bool) {
+	v.lastUpdate = now.Add(-time.Duration(r.u32()) * time.Millisecond)
 	v.name = r.text(node.MaxFarm)
 	count := int(r.u8())
 	switch {
@@ -202,7 +202,7 @@ func (r *reader) stats(now time.Time) (v statsSaid, ok bool) {
 		r.fail("name")
 		return v, false
 	}
-	wrong := malformed("")
+	problem := malformedError("")
 	for range count {
 		s := node.Stat{Name: r.text(math.MaxUint8), Value: math.Float64frombits(r.u64())}
 		s.At = now.Add(-time.Duration(r.u32()) * time.Millisecond)
@@ -210,17 +210,17 @@ func (r *reader) stats(now time.Time) (v statsSaid, ok bool) {
 		case !r.ok():
 			return v, true
 		case len(v.stats) == node.MaxStats:
-			wrong = "number of statistics"
-		case validStat(&s) != nil || math.Signbit(s.Value):
-			wrong = "statistic"
+			problem = "number of statistics"
+		case validateStat(&s) != nil || math.Signbit(s.Value):
+			problem = "statistic"
 		case slices.ContainsFunc(v.stats, func(o node.Stat) bool { return o.Name == s.Name }):
-			wrong = "duplicate statistic"
+			problem = "duplicate statistic"
 		default:
 			v.stats = append(v.stats, s)
 		}
 	}
-	if wrong != "" {
-		r.fail(wrong)
+	if problem != "" {
+		r.fail(problem)
 	}
 	return v, true
 }

@@ -19,21 +19,21 @@ func noteOf(records ...[]byte) []byte {
 	return slices.Concat(append([][]byte{{noteVersion}}, records...)...)
 }
 
-func sampleState() stateSaid {
-	return stateSaid{farm: true, name: "reports", pair: upDown, state: state{
-		set: true, why: "on fire", by: "10.58.4.9", since: start.Add(-90 * time.Second),
+func sampleState() stateRecord {
+	return stateRecord{isFarm: true, name: "reports", axis: upDown, state: state{
+		disabled: true, reason: "on fire", author: "10.58.4.9", since: start.Add(-90 * time.Second),
 		version: version{1_790_000_000_000, id(7)},
 	}}
 }
 
-func sampleStats() statsSaid {
-	return statsSaid{name: "app01", fresh: start.Add(-time.Second), stats: []node.Stat{
+func sampleStats() statsRecord {
+	return statsRecord{name: "app01", lastUpdate: start.Add(-time.Second), stats: []node.Stat{
 		{Name: "load", Value: 0.5, At: start.Add(-time.Second)}, {Name: "sessions", Value: 12, At: start.Add(-time.Minute)},
 	}}
 }
 
 // The bytes are a contract with agents of other versions: who changes them needs another kind of record.
-func TestBytesOfANote(t *testing.T) {
+func TestNoteEncoding(t *testing.T) {
 	state, stats := sampleState(), sampleStats()
 	pushed, n := appendStats(nil, &stats, start)
 	if n != 2 {
@@ -48,15 +48,15 @@ func TestBytesOfANote(t *testing.T) {
 	if got := hex.EncodeToString(noteOf(appendState(nil, &state, start), pushed)); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
-	state.farm, state.pair, state.set, state.drain = false, onOff, false, true
-	if got := appendState(nil, &state, start)[recordHead]; got != 8 {
+	state.isFarm, state.axis, state.disabled, state.drain = false, onOff, false, true
+	if got := appendState(nil, &state, start)[recordHeaderSize]; got != 8 {
 		t.Errorf("the flags of a physical that drains are %d, want 8", got)
 	}
 }
 
-var inNotes = cmp.AllowUnexported(note{}, stateSaid{}, statsSaid{}, state{}, version{})
+var inNotes = cmp.AllowUnexported(note{}, stateRecord{}, statsRecord{}, state{}, version{})
 
-func TestNotesAreReadAsTheyWereWritten(t *testing.T) {
+func TestNoteRoundTrip(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		var want note
 		b := noteOf()
@@ -65,27 +65,27 @@ func TestNotesAreReadAsTheyWereWritten(t *testing.T) {
 			return start.Add(-time.Duration(ms) * time.Millisecond)
 		})
 		for range rapid.IntRange(0, 4).Draw(rt, "states") {
-			v := stateSaid{
-				farm: rapid.Bool().Draw(rt, "farm"), name: rapid.StringMatching(`[a-z0-9._-]{1,32}`).Draw(rt, "name"),
-				pair: pair(rapid.IntRange(0, 1).Draw(rt, "pair")),
+			v := stateRecord{
+				isFarm: rapid.Bool().Draw(rt, "farm"), name: rapid.StringMatching(`[a-z0-9._-]{1,32}`).Draw(rt, "name"),
+				axis: stateAxis(rapid.IntRange(0, 1).Draw(rt, "pair")),
 				state: state{
-					set: rapid.Bool().Draw(rt, "set"), drain: rapid.Bool().Draw(rt, "drain"), why: clean(text.Draw(rt, "why"), node.MaxWhy),
-					by: clean(text.Draw(rt, "by"), MaxBy), since: age.Draw(rt, "since"),
+					disabled: rapid.Bool().Draw(rt, "set"), drain: rapid.Bool().Draw(rt, "drain"), reason: sanitizeText(text.Draw(rt, "why"), node.MaxWhy),
+					author: sanitizeText(text.Draw(rt, "by"), MaxBy), since: age.Draw(rt, "since"),
 					version: version{
-						rapid.Uint64Range(1, millis(start)+maxAhead).Draw(rt, "counter"), id(rapid.Uint64Min(1).Draw(rt, "node")),
+						rapid.Uint64Range(1, unixMillis(start)+maxCounterLeadMillis).Draw(rt, "counter"), id(rapid.Uint64Min(1).Draw(rt, "node")),
 					},
 				},
 			}
-			v.drain = v.drain && !v.farm && !v.set && v.pair == onOff
+			v.drain = v.drain && !v.isFarm && !v.disabled && v.axis == onOff
 			record := appendState(nil, &v, start)
 			e := entity{name: v.name}
-			e.states[v.pair] = v.state
-			if size := stateSize(&e, v.pair); size != len(record) {
+			e.states[v.axis] = v.state
+			if size := stateRecordSize(&e, v.axis); size != len(record) {
 				rt.Fatalf("%d bytes, taken for %d", len(record), size)
 			}
 			b, want.states = append(b, record...), append(want.states, v)
 		}
-		v := statsSaid{name: "app01", fresh: age.Draw(rt, "fresh")}
+		v := statsRecord{name: "app01", lastUpdate: age.Draw(rt, "fresh")}
 		names := rapid.SliceOfNDistinct(rapid.StringMatching(`[a-z][a-z0-9._-]{0,10}`), 0, 10, rapid.ID)
 		for _, name := range names.Draw(rt, "stats") {
 			v.stats = append(v.stats, node.Stat{
@@ -105,12 +105,12 @@ func TestNotesAreReadAsTheyWereWritten(t *testing.T) {
 }
 
 func TestMalformedNotes(t *testing.T) {
-	state := func(edit func(*stateSaid)) []byte {
+	state := func(edit func(*stateRecord)) []byte {
 		v := sampleState()
 		edit(&v)
 		return noteOf(appendState(nil, &v, start))
 	}
-	stats := func(edit func(*statsSaid)) []byte {
+	stats := func(edit func(*statsRecord)) []byte {
 		v := sampleStats()
 		edit(&v)
 		b, _ := appendStats(nil, &v, start)
@@ -120,11 +120,11 @@ func TestMalformedNotes(t *testing.T) {
 		b[place] = v
 		return b
 	}
-	good := state(func(*stateSaid) {})
+	good := state(func(*stateRecord) {})
 	const flags, counter, name = 4, 5, 37 // places in a note with one state
 	long := slices.Concat(good[:name], []byte{33}, []byte(strings.Repeat("a", 33)), []byte{0, 0})
 	long[3] = byte(len(long) - 4)
-	many := append([]byte{statsKind, 0, 0, 0, 0, 0, 0}, "\x05app01\x41"...)
+	many := append([]byte{statsRecordType, 0, 0, 0, 0, 0, 0}, "\x05app01\x41"...)
 	for i := range node.MaxStats + 1 {
 		many = append(append(many, 2, 'a'+byte(i/10), '0'+byte(i%10)), make([]byte, 8+4)...)
 	}
@@ -135,37 +135,37 @@ func TestMalformedNotes(t *testing.T) {
 		"nothing at all":                            {nil, "size"},
 		"more than fits":                            {make([]byte, MaxNote+1), "size"},
 		"another version":                           {[]byte{2}, "version"},
-		"a kind without a length":                   {noteOf([]byte{stateKind}), "truncated"},
+		"a kind without a length":                   {noteOf([]byte{stateRecordType}), "truncated"},
 		"a length that is not there":                {noteOf([]byte{99, 0, 5, 1, 2}), "truncated"},
 		"an unknown kind with a length that is not": {noteOf([]byte{99, 255, 255}), "truncated"},
-		"a state that is cut short":                 {noteOf([]byte{stateKind, 0, 2, 0, 0}), "truncated"},
+		"a state that is cut short":                 {noteOf([]byte{stateRecordType, 0, 2, 0, 0}), "truncated"},
 		"a farm that drains":                        {at(slices.Clone(good), flags, farmFlag|drainFlag), "flags"},
-		"one that is off and drains":                {at(slices.Clone(good), flags, setFlag|drainFlag), "flags"},
-		"one that is up and drains":                 {at(slices.Clone(good), flags, downFlag|drainFlag), "flags"},
+		"one that is off and drains":                {at(slices.Clone(good), flags, disabledFlag|drainFlag), "flags"},
+		"one that is up and drains":                 {at(slices.Clone(good), flags, upDownFlag|drainFlag), "flags"},
 		"a counter of the far future":               {at(slices.Clone(good), counter, 1), "counter"},
-		"no counter":                                {state(func(v *stateSaid) { v.version.counter = 0 }), "counter"},
-		"no node":                                   {state(func(v *stateSaid) { v.version.node = node.ID{} }), "node id"},
-		"a farm without a name":                     {state(func(v *stateSaid) { v.name = "" }), "name"},
+		"no counter":                                {state(func(v *stateRecord) { v.version.counter = 0 }), "counter"},
+		"no node":                                   {state(func(v *stateRecord) { v.version.node = node.ID{} }), "node id"},
+		"a farm without a name":                     {state(func(v *stateRecord) { v.name = "" }), "name"},
 		"a name that is too long":                   {long, "string too long"},
-		"a reason with a newline":                   {state(func(v *stateSaid) { v.why = "a\nb" }), "text"},
-		"a reason that is no UTF-8":                 {state(func(v *stateSaid) { v.why = "\xff" }), "text"},
-		"somebody with an escape sequence":          {state(func(v *stateSaid) { v.by = "\x1b[2J" }), "text"},
-		"a physical without a name":                 {stats(func(v *statsSaid) { v.name = "" }), "name"},
-		"a statistic without a name":                {stats(func(v *statsSaid) { v.stats[0].Name = "" }), "statistic"},
-		"a statistic with a bad name":               {stats(func(v *statsSaid) { v.stats[0].Name = "9" }), "statistic"},
-		"a statistic that is no number":             {stats(func(v *statsSaid) { v.stats[0].Value = math.NaN() }), "statistic"},
-		"a negative one":                            {stats(func(v *statsSaid) { v.stats[0].Value = -1 }), "statistic"},
-		"minus zero":                                {stats(func(v *statsSaid) { v.stats[0].Value = math.Copysign(0, -1) }), "statistic"},
-		"one without end":                           {stats(func(v *statsSaid) { v.stats[0].Value = math.Inf(1) }), "statistic"},
-		"one twice":                                 {stats(func(v *statsSaid) { v.stats[1].Name = "load" }), "duplicate statistic"},
-		"fewer statistics than it says":             {at(stats(func(*statsSaid) {}), 14, 3), "truncated"},
-		"more statistics than there may be":         {noteOf(closeRecord(many, 0)), "number of statistics"},
+		"a reason with a newline":                   {state(func(v *stateRecord) { v.reason = "a\nb" }), "text"},
+		"a reason that is no UTF-8":                 {state(func(v *stateRecord) { v.reason = "\xff" }), "text"},
+		"somebody with an escape sequence":          {state(func(v *stateRecord) { v.author = "\x1b[2J" }), "text"},
+		"a physical without a name":                 {stats(func(v *statsRecord) { v.name = "" }), "name"},
+		"a statistic without a name":                {stats(func(v *statsRecord) { v.stats[0].Name = "" }), "statistic"},
+		"a statistic with a bad name":               {stats(func(v *statsRecord) { v.stats[0].Name = "9" }), "statistic"},
+		"a statistic that is no number":             {stats(func(v *statsRecord) { v.stats[0].Value = math.NaN() }), "statistic"},
+		"a negative one":                            {stats(func(v *statsRecord) { v.stats[0].Value = -1 }), "statistic"},
+		"minus zero":                                {stats(func(v *statsRecord) { v.stats[0].Value = math.Copysign(0, -1) }), "statistic"},
+		"one without end":                           {stats(func(v *statsRecord) { v.stats[0].Value = math.Inf(1) }), "statistic"},
+		"one twice":                                 {stats(func(v *statsRecord) { v.stats[1].Name = "load" }), "duplicate statistic"},
+		"fewer statistics than it says":             {at(stats(func(*statsRecord) {}), 14, 3), "truncated"},
+		"more statistics than there may be":         {noteOf(setRecordLength(many, 0)), "number of statistics"},
 	} {
 		t.Run(what, func(t *testing.T) {
 			s := newStore(t, 1, twoFarms())
 			hear := func(b []byte) {
 				err := s.Hear(id(2), b, start)
-				if _, is := err.(malformed); !is || err.Error() != "malformed note: "+tc.want {
+				if _, is := err.(malformedError); !is || err.Error() != "malformed note: "+tc.want {
 					t.Errorf("%x: %v, want %s", b, err, tc.want)
 				}
 			}
@@ -199,20 +199,20 @@ func TestNotesOfLaterVersionsAreRead(t *testing.T) {
 	}
 }
 
-func TestTheYoungerIsHeardWhateverIsRepeated(t *testing.T) {
+func TestNewerStatisticWinsOverRepeats(t *testing.T) {
 	a, b := newStore(t, 1, twoFarms()), newStore(t, 2, twoFarms())
 	a.must(t, start, push("app01", "load", 1.0))
 	_, _ = a.Notes(start) // which nobody hears
 	now := start.Add(time.Second)
 	b.must(t, now, push("app01", "load", 2.0))
 	_, _ = b.Notes(now)
-	now = exchange(t, now.Add(repeatAll), repeatAll, a, b)
+	now = exchange(t, now.Add(repeatCycle), repeatCycle, a, b)
 	if got := a.has("app01", now) + " " + b.has("app01", now); got != "load=2 load=2" {
 		t.Errorf("after both were repeated: %s", got)
 	}
 }
 
-func TestHeardStatisticsAreBounded(t *testing.T) {
+func TestReceivedStatisticsAreBounded(t *testing.T) {
 	a, b, to := newStore(t, 1, twoFarms()), newStore(t, 2, twoFarms()), newStore(t, 3, twoFarms())
 	a.must(t, start, node.Update{Name: "app01", Stats: numbered(0, 64)})
 	now := exchange(t, start, time.Second, a, to)
@@ -221,8 +221,8 @@ func TestHeardStatisticsAreBounded(t *testing.T) {
 	if got := to.has("app01", now); !strings.HasPrefix(got, "n000=0 n001=100 n002=2 ") || strings.Count(got, "=") != 64 {
 		t.Errorf("it has %s, want 64, of which one has changed", got)
 	}
-	b.must(t, start.Add(staleAfter), push("app01", "load", 2.0))
-	now = exchange(t, start.Add(staleAfter), time.Second, b, to)
+	b.must(t, start.Add(statTTL), push("app01", "load", 2.0))
+	now = exchange(t, start.Add(statTTL), time.Second, b, to)
 	if got := to.has("app01", now); got != "load=2 n001=100" {
 		t.Errorf("it has %s, want none that are an hour old", got)
 	}
@@ -237,7 +237,7 @@ func FuzzHear(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, other := newStore(t, 1, twoFarms()), newStore(t, 2, twoFarms())
 		err := s.Hear(id(2), b, start)
-		if _, is := err.(malformed); err != nil && !is {
+		if _, is := err.(malformedError); err != nil && !is {
 			t.Fatalf("%v is not one of ours", err)
 		}
 		if again := s.Hear(id(3), b, start); (err == nil) != (again == nil) {
@@ -247,11 +247,11 @@ func FuzzHear(f *testing.F) {
 			p := s.filled("reports", name, start)
 			why := p.Standing.Why
 			if len(p.Stats) > node.MaxStats || p.Updated.After(start) || p.Standing.Since.After(start) ||
-				len(why) > node.MaxWhy || !isClean(why) {
+				len(why) > node.MaxWhy || !isSanitized(why) {
 				t.Fatalf("%+v", p)
 			}
 			for _, st := range p.Stats {
-				if validStat(&st) != nil || st.At.After(start) {
+				if validateStat(&st) != nil || st.At.After(start) {
 					t.Fatalf("%+v", st)
 				}
 			}

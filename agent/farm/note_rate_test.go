@@ -7,7 +7,7 @@ import (
 	"backhand/gossip/node"
 )
 
-func TestNotesAreFewWhereEachCostsMuch(t *testing.T) {
+func TestUnicastLowersNoteRate(t *testing.T) {
 	const seconds = 60
 	for name, tc := range map[string]struct {
 		audience Audience
@@ -40,7 +40,7 @@ func TestNotesAreFewWhereEachCostsMuch(t *testing.T) {
 	}
 }
 
-func TestRepeatsAreSharedByAllAgents(t *testing.T) {
+func TestRepeatRateIsSharedByAllAgents(t *testing.T) {
 	l := manyPhysicals(3000)
 	count := func(a Audience) (notes int) {
 		s := newStore(t, 1, l)
@@ -49,10 +49,10 @@ func TestRepeatsAreSharedByAllAgents(t *testing.T) {
 			s.must(t, start, say("physical "+m.Name+" off"))
 		}
 		now := start
-		for ; len(s.newStates) > 0; now = now.Add(tellEvery) {
+		for ; len(s.stateQueue) > 0; now = now.Add(minSendInterval) {
 			_, _ = s.Notes(now)
 		}
-		for end := now.Add(100 * time.Second); now.Before(end); now = now.Add(tellEvery) {
+		for end := now.Add(100 * time.Second); now.Before(end); now = now.Add(minSendInterval) {
 			all, _ := s.Notes(now)
 			notes += len(all)
 		}
@@ -65,7 +65,7 @@ func TestRepeatsAreSharedByAllAgents(t *testing.T) {
 }
 
 // However little may leave, of all that is repeated each has its turn.
-func TestRepeatsAreOfStatesAndStatistics(t *testing.T) {
+func TestRepeatsCoverStatesAndStatistics(t *testing.T) {
 	for _, copies := range []int{1, 400, 1000} {
 		for _, ahead := range []time.Duration{-time.Second, 0, 500 * time.Millisecond} {
 			l := manyPhysicals(30)
@@ -76,7 +76,7 @@ func TestRepeatsAreOfStatesAndStatistics(t *testing.T) {
 				s.must(t, start.Add(ahead), node.Update{Name: m.Name, Stats: numbered(0, 12)})
 			}
 			states, stats := 0, 0
-			for now, end := start, start.Add(10*time.Minute); now.Before(end); now = now.Add(tellEvery) {
+			for now, end := start, start.Add(10*time.Minute); now.Before(end); now = now.Add(minSendInterval) {
 				notes, _ := s.Notes(now)
 				for _, b := range notes {
 					n, err := parseNote(b, now)

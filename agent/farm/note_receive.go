@@ -14,31 +14,31 @@ func (s *Store) Hear(from node.ID, payload []byte, now time.Time) error {
 		return err
 	}
 	s.mu.Lock()
-	defer s.unlock(now)
+	defer s.unlockAndLog(now)
 	for i := range n.states {
 		v := &n.states[i]
-		if e := s.entities[kindOf(v.farm)][v.name]; e != nil {
-			s.say(e, v.pair, v.state, from)
+		if e := s.entities[kindIndex(v.isFarm)][v.name]; e != nil {
+			s.mergeState(e, v.axis, v.state, from)
 		}
 	}
 	for i := range n.stats {
 		v := &n.stats[i]
-		if e := s.entities[kindOf(false)][v.name]; e != nil && e.hearAll(v, now) {
-			s.change()
+		if e := s.entities[kindIndex(false)][v.name]; e != nil && e.mergeRecord(v, now) {
+			s.notifyChanged()
 		}
 	}
 	return err
 }
 
-// hearAll takes in what another agent told, and reports whether that was anything new.
-func (s *statistics) hearAll(v *statsSaid, now time.Time) (news bool) {
+// mergeRecord takes in what another agent told, and reports whether that was anything new.
+func (s *statistics) mergeRecord(v *statsRecord, now time.Time) (changed bool) {
 	for _, st := range v.stats {
-		if s.hear(st, now) {
-			news = true
+		if s.mergeReceived(st, now) {
+			changed = true
 		}
 	}
-	if v.fresh.After(s.fresh) {
-		s.fresh, news = v.fresh, true
+	if v.lastUpdate.After(s.lastUpdate) {
+		s.lastUpdate, changed = v.lastUpdate, true
 	}
-	return news
+	return changed
 }

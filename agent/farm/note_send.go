@@ -6,10 +6,10 @@ import (
 
 // How fast notes are sent. A note is one datagram.
 const (
-	tellEvery = 40 * time.Millisecond // how often notes are made at most, so that what is new is out after 50 ms
-	tellRate  = 180                   // notes a second, and
-	tellBurst = 20                    // that many more at once: at most 200 within a second
-	idleEvery = time.Second           // how often, if the file lists nothing
+	minSendInterval   = 40 * time.Millisecond // how often notes are made at most, so that what is new is out after 50 ms
+	maxNotesPerSecond = 180                   // notes a second, and
+	maxNoteBurst      = 20                    // that many more at once: at most 200 within a second
+	idlePollInterval  = time.Second           // how often, if the file lists nothing
 )
 
 // Notes returns what the others are to hear now, each at most [MaxNote] bytes and the caller's to keep, and after how long to ask
@@ -18,37 +18,37 @@ const (
 func (s *Store) Notes(now time.Time) (payloads [][]byte, again time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.repeating) == 0 {
-		return nil, idleEvery
+	if len(s.allEntities) == 0 {
+		return nil, idlePollInterval
 	}
-	if since := now.Sub(s.told); since >= 0 && since < tellEvery {
-		return nil, tellEvery - since
+	if since := now.Sub(s.lastNoteSent); since >= 0 && since < minSendInterval {
+		return nil, minSendInterval - since
 	}
-	out := packer{most: s.budget.at(now, s.audience)}
-	s.newStates = flush(s.newStates, func(e *entity) bool { return s.putStates(&out, e, now) })
+	out := notePacker{maxNotes: s.sendLimiter.refill(now, s.audience)}
+	s.stateQueue = drainQueue(s.stateQueue, func(e *entity) bool { return s.packUnsentStates(&out, e, now) })
 	s.repeatStates(&out, now)
-	s.newStats = flush(s.newStats, func(e *entity) bool { return s.putStats(&out, e, false, now) })
+	s.statsQueue = drainQueue(s.statsQueue, func(e *entity) bool { return s.packStats(&out, e, false, now) })
 	s.repeatStats(&out, now)
-	if s.budget.left -= float64(len(out.notes)); out.notes != nil {
-		s.told = now
+	if s.sendLimiter.tokens -= float64(len(out.notes)); out.notes != nil {
+		s.lastNoteSent = now
 	}
-	return out.notes, tellEvery
+	return out.notes, minSendInterval
 }
 
-// packer puts records into notes.
-type packer struct {
-	notes [][]byte
-	most  int // notes
+// notePacker puts records into notes.
+type notePacker struct {
+	notes    [][]byte
+	maxNotes int // notes
 }
 
-// room returns how many more notes there may be.
-func (p *packer) room() int { return p.most - len(p.notes) }
+// notesLeft returns how many more notes there may be.
+func (p *notePacker) notesLeft() int { return p.maxNotes - len(p.notes) }
 
 // add reports whether there was room for the record.
-func (p *packer) add(record []byte) bool {
+func (p *notePacker) add(record []byte) bool {
 	last := len(p.notes) - 1
 	if last < 0 || len(p.notes[last])+len(record) > MaxNote {
-		if len(p.notes) >= p.most {
+		if len(p.notes) >= p.maxNotes {
 			return false
 		}
 		p.notes = append(p.notes, append(make([]byte, 0, MaxNote), noteVersion))
@@ -58,42 +58,42 @@ func (p *packer) add(record []byte) bool {
 	return true
 }
 
-// budget says how many notes may go. The zero value has all of them.
-type budget struct {
-	left float64
-	last time.Time
+// noteLimiter says how many notes may go. The zero value has all of them.
+type noteLimiter struct {
+	tokens     float64
+	lastRefill time.Time
 }
 
-// at returns how many may go to them at that time.
-func (b *budget) at(now time.Time, a Audience) int {
-	if since := now.Sub(b.last); since > 0 {
-		rate := a.tellRate()
-		b.left = min(tellBurst, max(1, rate), b.left+since.Seconds()*rate)
+// refill returns how many may go to them refill that time.
+func (b *noteLimiter) refill(now time.Time, a Audience) int {
+	if since := now.Sub(b.lastRefill); since > 0 {
+		rate := a.maxNoteRate()
+		b.tokens = min(maxNoteBurst, max(1, rate), b.tokens+since.Seconds()*rate)
 	}
-	b.last = now
-	return int(b.left)
+	b.lastRefill = now
+	return int(b.tokens)
 }
 
-// tellState has the others told of a state.
-func (s *Store) tellState(e *entity, p pair) {
-	e.untold[p] = true
-	if !e.queued {
-		e.queued = true
-		s.newStates = append(s.newStates, e)
-	}
-}
-
-// tellStats has the others told of statistics, or that a physical is alive.
-func (s *Store) tellStats(e *entity) {
-	e.aliveNews = true
-	if !e.waiting {
-		e.waiting = true
-		s.newStats = append(s.newStats, e)
+// enqueueState has the others told of a state.
+func (s *Store) enqueueState(e *entity, p stateAxis) {
+	e.unsent[p] = true
+	if !e.statesQueued {
+		e.statesQueued = true
+		s.stateQueue = append(s.stateQueue, e)
 	}
 }
 
-// flush puts one after the other, for as long as there is room, and returns those that are left.
-func flush(queue []*entity, put func(*entity) bool) []*entity {
+// enqueueStats has the others told of statistics, or that a physical is alive.
+func (s *Store) enqueueStats(e *entity) {
+	e.updateUnsent = true
+	if !e.statsQueued {
+		e.statsQueued = true
+		s.statsQueue = append(s.statsQueue, e)
+	}
+}
+
+// drainQueue puts one after the other, for as long as there is room, and returns those that are left.
+func drainQueue(queue []*entity, put func(*entity) bool) []*entity {
 	done := 0
 	for done < len(queue) && put(queue[done]) {
 		done++
@@ -103,54 +103,54 @@ func flush(queue []*entity, put func(*entity) bool) []*entity {
 	return left
 }
 
-// putStates puts what is new of one, and reports whether there was room for it.
-func (s *Store) putStates(out *packer, e *entity, now time.Time) bool {
-	for p := range e.untold {
-		if e.untold[p] {
-			if !s.putState(out, e, pair(p), now) {
+// packUnsentStates puts what is new of one, and reports whether there was room for it.
+func (s *Store) packUnsentStates(out *notePacker, e *entity, now time.Time) bool {
+	for p := range e.unsent {
+		if e.unsent[p] {
+			if !s.packState(out, e, stateAxis(p), now) {
 				return false
 			}
-			e.untold[p] = false
+			e.unsent[p] = false
 		}
 	}
-	e.queued = false
+	e.statesQueued = false
 	return true
 }
 
-// putState puts a state, and reports whether there was room for it.
-func (s *Store) putState(out *packer, e *entity, p pair, now time.Time) bool {
-	v := stateSaid{farm: e.farm, name: e.name, pair: p, state: e.states[p]}
+// packState puts a state, and reports whether there was room for it.
+func (s *Store) packState(out *notePacker, e *entity, p stateAxis, now time.Time) bool {
+	v := stateRecord{isFarm: e.isFarm, name: e.name, axis: p, state: e.states[p]}
 	s.scratch = appendState(s.scratch[:0], &v, now)
 	return out.add(s.scratch)
 }
 
-// putStats puts what is new of one, or all that was pushed here, and reports whether there was room for it.
-func (s *Store) putStats(out *packer, e *entity, all bool, now time.Time) bool {
-	v := statsSaid{name: e.name, fresh: e.own}
+// packStats puts what is new of one, or all that was pushed here, and reports whether there was room for it.
+func (s *Store) packStats(out *notePacker, e *entity, all bool, now time.Time) bool {
+	v := statsRecord{name: e.name, lastUpdate: e.lastOwnUpdate}
 	var from []*stat
 	for i := range e.stats {
 		st := &e.stats[i]
-		if st.own && (all || st.news) {
+		if st.isOwn && (all || st.unsent) {
 			v.stats, from = append(v.stats, st.Stat), append(from, st)
 		}
 	}
-	for all || e.aliveNews || len(from) > 0 {
+	for all || e.updateUnsent || len(from) > 0 {
 		var n int
 		s.scratch, n = appendStats(s.scratch[:0], &v, now)
 		if !out.add(s.scratch) {
 			return false
 		}
 		for _, st := range from[:n] {
-			st.news = false
+			st.unsent = false
 		}
 		v.stats, from = v.stats[n:], from[n:]
-		e.aliveNews, e.toldOwn = false, now
+		e.updateUnsent, e.lastSent = false, now
 		if len(from) == 0 {
 			break
 		}
 	}
 	if !all {
-		e.waiting = false
+		e.statsQueued = false
 	}
 	return true
 }
@@ -163,11 +163,11 @@ type Audience struct {
 }
 
 const (
-	// repeatRate is how many repeats a second all agents together send of states, and as many of statistics. Ten agents reach it
+	// maxClusterRepeatRate is how many repeats a second all agents together send of states, and as many of statistics. Ten agents reach it
 	// if each repeats as fast as it may.
-	repeatRate = 200
-	// copyRate is how many datagrams a second an agent sends at most, if each note takes several.
-	copyRate = 512
+	maxClusterRepeatRate = 200
+	// maxDatagramRate is how many datagrams a second an agent sends at most, if each note takes several.
+	maxDatagramRate = 512
 )
 
 // SetAudience says who hears our notes from now on. Until it is called, one agent does.
@@ -177,12 +177,14 @@ func (s *Store) SetAudience(a Audience) {
 	s.audience = a
 }
 
-// tellRate returns how many notes a second may leave.
-func (a Audience) tellRate() float64 { return min(tellRate, copyRate/float64(max(a.Copies, 1))) }
+// maxNoteRate returns how many notes a second may leave.
+func (a Audience) maxNoteRate() float64 {
+	return min(maxNotesPerSecond, maxDatagramRate/float64(max(a.Copies, 1)))
+}
 
-// repeatMost returns the least time between two repeats of ours: half of what may leave is for news.
-func (a Audience) repeatMost() time.Duration {
-	alone := time.Duration(a.Agents) * time.Second / repeatRate
-	copied := time.Duration(a.Copies) * 4 * time.Second / copyRate // states, and statistics
-	return max(repeatMost, alone, copied)
+// repeatSpacing returns the least time between two repeats of ours: half of what may leave is for news.
+func (a Audience) repeatSpacing() time.Duration {
+	alone := time.Duration(a.Agents) * time.Second / maxClusterRepeatRate
+	copied := time.Duration(a.Copies) * 4 * time.Second / maxDatagramRate // states, and statistics
+	return max(minRepeatInterval, alone, copied)
 }

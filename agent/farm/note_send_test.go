@@ -10,7 +10,7 @@ import (
 	"backhand/gossip/node"
 )
 
-func TestWhatIsNewIsToldOnce(t *testing.T) {
+func TestChangesAreSentOnce(t *testing.T) {
 	s := newStore(t, 1, twoFarms())
 	told := func(now time.Time) (all []string) {
 		t.Helper()
@@ -21,7 +21,7 @@ func TestWhatIsNewIsToldOnce(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, v := range n.states {
-				all = append(all, fmt.Sprintf("%s %s %s", kindName(v.farm), v.name, v.pair.word(v.set)))
+				all = append(all, fmt.Sprintf("%s %s %s", kindName(v.isFarm), v.name, v.axis.stateName(v.disabled)))
 			}
 			for _, v := range n.stats {
 				all = append(all, fmt.Sprintf("physical %s has %d", v.name, len(v.stats)))
@@ -52,25 +52,25 @@ func TestWhatIsNewIsToldOnce(t *testing.T) {
 			"physical app01 has 1, physical app02 off",
 		},
 	} {
-		now = now.Add(tellEvery)
+		now = now.Add(minSendInterval)
 		s.must(t, now, tc.say...)
 		if got := strings.Join(told(now), ", "); got != tc.want {
 			t.Errorf("%s: told %q, want %q", tc.name, got, tc.want)
 		}
-		now = now.Add(tellEvery)
+		now = now.Add(minSendInterval)
 		if got := told(now); got != nil {
 			t.Errorf("%s: told again: %q", tc.name, got)
 		}
 	}
 }
 
-func TestWhatIsHeardIsNotToldAtOnce(t *testing.T) {
+func TestReceivedChangesAreNotResentImmediately(t *testing.T) {
 	a, b := newStore(t, 1, twoFarms()), newStore(t, 2, twoFarms())
 	_, _ = b.Notes(start)
 	a.must(t, start, say("physical app01 off"), push("app01", "load", 1.0))
 	notes, _ := a.Notes(start)
 	hearAll(t, a, notes[0], start, []*Store{b})
-	if notes, _ := b.Notes(start.Add(tellEvery)); notes != nil || len(b.newStates)+len(b.newStats) > 0 {
+	if notes, _ := b.Notes(start.Add(minSendInterval)); notes != nil || len(b.stateQueue)+len(b.statsQueue) > 0 {
 		t.Error("what was heard is told on, by everybody who heard it")
 	}
 	if got := b.stands("reports", "app01", start) + " " + b.has("app01", start); got != "off up in load=1" {
@@ -88,7 +88,7 @@ func TestWhatIsHeardIsNotToldAtOnce(t *testing.T) {
 }
 
 // Whoever asks after each change sends one datagram for many of them all the same, and none of them late.
-func TestChangesThatFollowEachOtherGoTogether(t *testing.T) {
+func TestConsecutiveChangesAreBatched(t *testing.T) {
 	l := manyPhysicals(1000)
 	from, to := newStore(t, 1, l), newStore(t, 2, l)
 	said := map[string]time.Time{}
@@ -101,7 +101,7 @@ func TestChangesThatFollowEachOtherGoTogether(t *testing.T) {
 			said[name] = now
 		}
 		notes, again := from.Notes(now)
-		if sent += len(notes); notes == nil && again > tellEvery {
+		if sent += len(notes); notes == nil && again > minSendInterval {
 			t.Fatalf("asked again after %v", again)
 		}
 		for _, n := range notes {
@@ -120,7 +120,7 @@ func TestChangesThatFollowEachOtherGoTogether(t *testing.T) {
 	}
 }
 
-func TestItsOwnNotesSayNothingNew(t *testing.T) {
+func TestOwnNotesAreIgnored(t *testing.T) {
 	s := newStore(t, 1, twoFarms())
 	v := sampleState()
 	if err := s.Hear(s.self, noteOf(appendState(nil, &v, start)), start); err != nil || s.Farms(start)[0].Standing.Down {
@@ -179,12 +179,12 @@ func TestManyChangesTakeFewDatagrams(t *testing.T) {
 	bytes := 0
 	for _, m := range l.Farms[0].Members {
 		s.must(t, start, say("physical "+m.Name+" off"), push(m.Name, "load", 0.5, "sessions", 12.0))
-		e := s.entities[kindOf(false)][m.Name]
-		v := statsSaid{name: e.name, stats: e.show()}
+		e := s.entities[kindIndex(false)][m.Name]
+		v := statsRecord{name: e.name, stats: e.snapshot()}
 		record, _ := appendStats(nil, &v, start)
-		bytes += stateSize(e, onOff) + len(record)
+		bytes += stateRecordSize(e, onOff) + len(record)
 	}
-	s.statesTurn.last, s.statsTurn.last = start, start // nothing is repeated yet
+	s.stateCursor.lastRepeat, s.statsCursor.lastRepeat = start, start // nothing is repeated yet
 	notes, _ := s.Notes(start)
 	if most := bytes/MaxNote + 2; len(notes) > most {
 		t.Errorf("%d datagrams for %d bytes, want at most %d", len(notes), bytes, most)
@@ -211,12 +211,12 @@ func TestRepeats(t *testing.T) {
 				s.must(t, start, say("physical "+m.Name+" off: "+reason))
 			}
 			now := start
-			for ; len(s.newStates) > 0; now = now.Add(tellEvery) {
+			for ; len(s.stateQueue) > 0; now = now.Add(minSendInterval) {
 				_, _ = s.Notes(now)
 			}
 			now = now.Add(3 * time.Second)
 			begun, heard := newStore(t, 2, l), 0
-			for end := now.Add(tc.within); now.Before(end); now = now.Add(tellEvery) {
+			for end := now.Add(tc.within); now.Before(end); now = now.Add(minSendInterval) {
 				notes, _ := s.Notes(now)
 				heard += len(notes)
 				for _, n := range notes {
@@ -235,7 +235,7 @@ func TestRepeats(t *testing.T) {
 	}
 }
 
-func TestStatisticsAreRepeatedWhoWasPushedTo(t *testing.T) {
+func TestStatisticsAreRepeatedByTheAgentPushedTo(t *testing.T) {
 	a, b, late := newStore(t, 1, twoFarms()), newStore(t, 2, twoFarms()), newStore(t, 3, twoFarms())
 	a.must(t, start, push("app01", "load", 1.0))
 	now := exchange(t, start, time.Second, a, b)
@@ -251,11 +251,11 @@ func TestStatisticsAreRepeatedWhoWasPushedTo(t *testing.T) {
 	if age := now.Sub(p.Updated); age < now.Sub(start) || age > now.Sub(start)+10*time.Millisecond {
 		t.Errorf("taken %v ago, it seems; want %v", age, now.Sub(start))
 	}
-	now = exchange(t, start.Add(staleAfter), time.Second, a)
+	now = exchange(t, start.Add(statTTL), time.Second, a)
 	begun := newStore(t, 4, twoFarms())
 	now = exchange(t, now, 20*time.Second, a, begun)
 	if got := begun.has("app01", now); got != "" {
-		t.Errorf("%q is still repeated after %v", got, staleAfter)
+		t.Errorf("%q is still repeated after %v", got, statTTL)
 	}
 }
 
@@ -267,7 +267,7 @@ func TestStatisticsThatArePushedOftenAreNotRepeated(t *testing.T) {
 		for range 18 {
 			notes, _ := s.Notes(now)
 			sent += len(notes)
-			now = now.Add(tellEvery)
+			now = now.Add(minSendInterval)
 		}
 	}
 	if sent != 100 {
@@ -275,7 +275,7 @@ func TestStatisticsThatArePushedOftenAreNotRepeated(t *testing.T) {
 	}
 }
 
-func TestNothingIsToldOfNothing(t *testing.T) {
+func TestEmptyStoreSendsNoNotes(t *testing.T) {
 	s := newStore(t, 1, Layout{})
 	notes, again := s.Notes(start)
 	if notes != nil || again != time.Second {
@@ -283,7 +283,7 @@ func TestNothingIsToldOfNothing(t *testing.T) {
 	}
 	s.SetLayout(twoFarms(), start)
 	for i := range 1000 {
-		if notes, _ := s.Notes(start.Add(time.Duration(i) * tellEvery)); notes != nil {
+		if notes, _ := s.Notes(start.Add(time.Duration(i) * minSendInterval)); notes != nil {
 			t.Fatalf("%x is told, and nothing was ever said", notes)
 		}
 	}

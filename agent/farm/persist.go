@@ -20,25 +20,25 @@ const FileName = "states.json"
 
 // How often the file is written: at most, when something has changed, and for what was said again although it is so.
 const (
-	keepEvery  = time.Second
-	keepAgains = time.Minute
+	minSaveInterval      = time.Second
+	periodicSaveInterval = time.Minute
 )
 
 // The file, as people may read it. Only what was ever said is in it.
-type keptFile struct {
-	Farms     []keptEntity `json:"farms"`
-	Physicals []keptEntity `json:"physicals"`
+type savedFile struct {
+	Farms     []savedEntity `json:"farms"`
+	Physicals []savedEntity `json:"physicals"`
 }
 
-type keptEntity struct {
-	Name   string     `json:"name"`
-	OnOff  *keptState `json:"on_off,omitempty"`
-	UpDown *keptState `json:"up_down,omitempty"`
+type savedEntity struct {
+	Name   string      `json:"name"`
+	OnOff  *savedState `json:"on_off,omitempty"`
+	UpDown *savedState `json:"up_down,omitempty"`
 }
 
-type keptState struct {
+type savedState struct {
 	State   string    `json:"state"`
-	Why     string    `json:"why"`
+	Reason  string    `json:"why"`
 	By      string    `json:"by"`
 	Since   time.Time `json:"since"`
 	Counter uint64    `json:"counter"`
@@ -52,117 +52,117 @@ func (s *Store) Run(ctx context.Context) {
 		<-ctx.Done()
 		return
 	}
-	again := time.NewTicker(keepAgains)
-	defer again.Stop()
-	rest := time.NewTimer(0)
-	defer rest.Stop()
+	periodic := time.NewTicker(periodicSaveInterval)
+	defer periodic.Stop()
+	cooldown := time.NewTimer(0)
+	defer cooldown.Stop()
 	failing := false
-	save := s.save // nil while it rests
+	save := s.saveNeeded // nil while it rests
 	for {
 		done := make(chan struct{})
 		select {
 		case <-ctx.Done():
-			s.keep(&failing)
+			s.saveIfDirty(&failing)
 			return
-		case <-rest.C:
-			save = s.save
+		case <-cooldown.C:
+			save = s.saveNeeded
 			continue
 		case <-save:
-		case <-again.C:
-		case done = <-s.urgent:
+		case <-periodic.C:
+		case done = <-s.saveRequests:
 		}
-		s.keep(&failing)
+		s.saveIfDirty(&failing)
 		close(done)
 		save = nil
-		rest.Reset(keepEvery)
+		cooldown.Reset(minSaveInterval)
 	}
 }
 
-// keepWait is how long anybody waits for the disk.
-const keepWait = time.Second
+// saveTimeout is how long anybody waits for the disk.
+const saveTimeout = time.Second
 
 // Keep has Run write the file at once, if a state has changed since or it could not be written, and waits for that, a second at
 // most. It returns why the file could not be written the last time.
 func (s *Store) Keep() error {
 	s.mu.Lock()
-	due := s.file != "" && (s.turns != s.turnsTried || s.fault != nil)
+	due := s.file != "" && (s.stateChanges != s.stateChangesAtSave || s.saveErr != nil)
 	s.mu.Unlock()
 	if !due {
 		return nil
 	}
-	done, late := make(chan struct{}), time.After(keepWait)
+	done, timeout := make(chan struct{}), time.After(saveTimeout)
 	select {
-	case s.urgent <- done:
+	case s.saveRequests <- done:
 		select {
 		case <-done:
-		case <-late:
+		case <-timeout:
 		}
-	case <-late:
+	case <-timeout:
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.fault
+	return s.saveErr
 }
 
 // FileLost says that the file was removed, so that [Store.Keep] writes it again.
 func (s *Store) FileLost() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.unkept = true
-	s.turns++
+	s.dirty = true
+	s.stateChanges++
 }
 
-// keep writes the file, if it does not hold what is known. failing says whether it could not be written the last time.
-func (s *Store) keep(failing *bool) {
-	s.writing.Lock()
-	defer s.writing.Unlock()
-	if s.handed {
+// saveIfDirty writes the file, if it does not hold what is known. failing says whether it could not be written the last time.
+func (s *Store) saveIfDirty(failing *bool) {
+	s.fileMu.Lock()
+	defer s.fileMu.Unlock()
+	if s.handedOver {
 		return
 	}
 	s.mu.Lock()
-	unkept, turns := s.unkept, s.turns
-	s.unkept = false
-	var f keptFile
-	if unkept {
-		f = s.kept()
+	dirty, changes := s.dirty, s.stateChanges
+	s.dirty = false
+	var f savedFile
+	if dirty {
+		f = s.snapshotStates()
 	}
 	s.mu.Unlock()
-	if !unkept {
+	if !dirty {
 		return
 	}
 	text, err := encodeFile(&f)
 	if err == nil {
-		err = s.write(s.file, text)
+		err = s.writeFile(s.file, text)
 	}
 	s.mu.Lock()
-	s.unkept, s.turnsTried, s.fault = s.unkept || err != nil, turns, err
+	s.dirty, s.stateChangesAtSave, s.saveErr = s.dirty || err != nil, changes, err
 	s.mu.Unlock()
 	switch {
 	case err != nil:
 		if !*failing {
-			s.journal.log.Warn("cannot save the states of farms and physicals; "+
+			s.changeLog.log.Warn("cannot save the states of farms and physicals; "+
 				"a restart would lose them", "err", err)
 		}
 	case *failing:
-		s.journal.log.Info("saving the states of farms and physicals works again", "file", s.file)
+		s.changeLog.log.Info("saving the states of farms and physicals works again", "file", s.file)
 	}
 	*failing = err != nil
 }
 
 func replaceFile(file string, text []byte) error { return statefile.Write(file, text) }
 
-func encodeFile(f *keptFile) ([]byte, error) {
+func encodeFile(f *savedFile) ([]byte, error) {
 	text, err := json.MarshalIndent(f, "", "  ")
 	return append(text, '\n'), err
 }
 
-// kept returns what was ever said. It is called with mu held.
-func (l *layout) kept() (f keptFile) {
-	for _, e := range l.repeating {
-		k := keptEntity{Name: e.name, OnOff: keptOf(e, onOff), UpDown: keptOf(e, upDown)}
+// snapshotStates returns what was ever said. It is called with mu held.
+func (l *layout) snapshotStates() (f savedFile) {
+	for _, e := range l.allEntities {
+		k := savedEntity{Name: e.name, OnOff: savedStateOf(e, onOff), UpDown: savedStateOf(e, upDown)}
 		switch {
 		case k.OnOff == nil && k.UpDown == nil:
-		case e.farm:
+		case e.isFarm:
 			f.Farms = append(f.Farms, k)
 		default:
 			f.Physicals = append(f.Physicals, k)
@@ -171,49 +171,49 @@ func (l *layout) kept() (f keptFile) {
 	return f
 }
 
-func keptOf(e *entity, p pair) *keptState {
+func savedStateOf(e *entity, p stateAxis) *savedState {
 	v := &e.states[p]
-	if !v.said() {
+	if !v.wasSet() {
 		return nil
 	}
-	return &keptState{
-		State: v.word(p), Why: v.why, By: v.by, Since: v.since.UTC(), Counter: v.version.counter, Node: v.version.node.String(),
+	return &savedState{
+		State: v.stateName(p), Reason: v.reason, By: v.author, Since: v.since.UTC(), Counter: v.version.counter, Node: v.version.node.String(),
 	}
 }
 
-// load reads what was kept. A file that cannot be understood is set aside, so that a person can look at it, and counts as
+// loadFile reads what was kept. A file that cannot be understood is set aside, so that a person can look at it, and counts as
 // absent; so does one that cannot be read.
-func (s *Store) load(now time.Time) {
+func (s *Store) loadFile(now time.Time) {
 	text, err := os.ReadFile(s.file)
 	if err == nil {
-		err = s.restore(text, now)
+		err = s.restoreStates(text, now)
 	}
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
 		return
 	}
-	aside := s.file + ".broken"
-	if errors.Is(os.Rename(s.file, aside), fs.ErrNotExist) {
+	brokenPath := s.file + ".broken"
+	if errors.Is(os.Rename(s.file, brokenPath), fs.ErrNotExist) {
 		return
 	}
-	s.journal.log.Warn("renamed a corrupt file in state_dir; all farms and physicals are on and "+
-		"up unless other agents report otherwise", "file", s.file, "now", aside, "err", err)
+	s.changeLog.log.Warn("renamed a corrupt file in state_dir; all farms and physicals are on and "+
+		"up unless other agents report otherwise", "file", s.file, "now", brokenPath, "err", err)
 }
 
-// restore takes over what is kept of what the layout lists: all of it, or on an error nothing.
-func (s *Store) restore(text []byte, now time.Time) error {
-	var f keptFile
+// restoreStates takes over what is kept of what the layout lists: all of it, or on an error nothing.
+func (s *Store) restoreStates(text []byte, now time.Time) error {
+	var f savedFile
 	if err := json.Unmarshal(text, &f); err != nil {
 		return err
 	}
-	restored := map[*entity][pairs]state{}
-	for kind, all := range [][]keptEntity{f.Physicals, f.Farms} {
+	restored := map[*entity][numAxes]state{}
+	for kind, all := range [][]savedEntity{f.Physicals, f.Farms} {
 		for _, k := range all {
-			states, err := k.states(now)
-			if err == nil && kind == kindOf(true) && states[onOff].drain {
+			states, err := k.decodeStates(now)
+			if err == nil && kind == kindIndex(true) && states[onOff].drain {
 				err = errors.New("a farm cannot be drained")
 			}
 			if err != nil {
-				return fmt.Errorf("%s %q: %w", kindName(kind == kindOf(true)), k.Name, err)
+				return fmt.Errorf("%s %q: %w", kindName(kind == kindIndex(true)), k.Name, err)
 			}
 			if e := s.entities[kind][k.Name]; e != nil {
 				restored[e] = states
@@ -226,23 +226,23 @@ func (s *Store) restore(text []byte, now time.Time) error {
 	return nil
 }
 
-// states checks what is kept of one.
-func (k *keptEntity) states(now time.Time) (all [pairs]state, err error) {
-	for p, kept := range [pairs]*keptState{onOff: k.OnOff, upDown: k.UpDown} {
-		if kept == nil {
+// decodeStates checks what is kept of one.
+func (k *savedEntity) decodeStates(now time.Time) (all [numAxes]state, err error) {
+	for p, saved := range [numAxes]*savedState{onOff: k.OnOff, upDown: k.UpDown} {
+		if saved == nil {
 			continue
 		}
-		if all[p], err = kept.state(pair(p), now); err != nil {
+		if all[p], err = saved.decode(stateAxis(p), now); err != nil {
 			return all, err
 		}
 	}
 	return all, nil
 }
 
-func (k *keptState) state(p pair, now time.Time) (state, error) {
-	words := []string{p.word(false), p.word(true)}
+func (k *savedState) decode(p stateAxis, now time.Time) (state, error) {
+	words := []string{p.stateName(false), p.stateName(true)}
 	if p == onOff {
-		words = append(words, drainWord)
+		words = append(words, drainStateName)
 	}
 	if !slices.Contains(words, k.State) {
 		return state{}, fmt.Errorf("invalid state %q: want one of %s",
@@ -252,14 +252,14 @@ func (k *keptState) state(p pair, now time.Time) (state, error) {
 	if err != nil {
 		return state{}, err
 	}
-	if id.IsZero() || !plausible(k.Counter, now) {
+	if id.IsZero() || !isPlausibleCounter(k.Counter, now) {
 		return state{}, fmt.Errorf("invalid version %d from node %s", k.Counter, id)
 	}
 	if k.Since.UTC().Year() < 1 { // it could not be written
 		return state{}, fmt.Errorf("invalid since time %v", k.Since)
 	}
 	return state{
-		set: k.State == p.word(true), drain: k.State == drainWord, why: clean(k.Why, node.MaxWhy), by: clean(k.By, MaxBy),
-		since: when(k.Since, now), version: version{k.Counter, id},
+		disabled: k.State == p.stateName(true), drain: k.State == drainStateName, reason: sanitizeText(k.Reason, node.MaxWhy), author: sanitizeText(k.By, MaxBy),
+		since: clampToNow(k.Since, now), version: version{k.Counter, id},
 	}, nil
 }

@@ -24,10 +24,10 @@ func kept(t testing.TB, self uint64, dir string, log *slog.Logger) *Store {
 
 func (s *Store) saveNow() {
 	failing := false
-	s.keep(&failing)
+	s.saveIfDirty(&failing)
 }
 
-func TestStatesOutliveARestart(t *testing.T) {
+func TestStatesSurviveRestart(t *testing.T) {
 	dir := t.TempDir()
 	s := kept(t, 1, dir, nil)
 	s.must(t, start.Add(-time.Hour), say("physical app01 off: disk"), say("physical app02 down, drain: update"))
@@ -54,7 +54,7 @@ func TestStatesOutliveARestart(t *testing.T) {
 }
 
 // An agent that was down while others were told more has to believe them, and not those who know less than it did.
-func TestVersionsOutliveARestart(t *testing.T) {
+func TestVersionsSurviveRestart(t *testing.T) {
 	dir := t.TempDir()
 	s, other := kept(t, 1, dir, nil), newStore(t, 2, twoFarms())
 	other.must(t, start, say("physical app01 off: old"))
@@ -75,7 +75,7 @@ func TestVersionsOutliveARestart(t *testing.T) {
 	}
 }
 
-func TestTheFileCanBeRead(t *testing.T) {
+func TestStateFileFormat(t *testing.T) {
 	dir := t.TempDir()
 	s := kept(t, 1, dir, nil)
 	s.must(t, start, say("physical app01 off: disk"))
@@ -110,10 +110,10 @@ func TestTheFileCanBeRead(t *testing.T) {
 	}
 }
 
-func TestABrokenFileIsSetAside(t *testing.T) {
+func TestCorruptStateFileIsRenamed(t *testing.T) {
 	whole := `{"physicals":[{"name":"app01","on_off":{"state":"off","why":"","by":"","since":"2026-11-22T11:00:00Z","counter":7,` +
 		`"node":"00000000000000010000000000000000"}}]}`
-	if s := newStore(t, 1, twoFarms()); s.restore([]byte(whole), start) != nil || s.stands("reports", "app01", start) != "off up in" {
+	if s := newStore(t, 1, twoFarms()); s.restoreStates([]byte(whole), start) != nil || s.stands("reports", "app01", start) != "off up in" {
 		t.Fatal("the one that all are made of is broken")
 	}
 	for name, text := range map[string]string{
@@ -158,7 +158,7 @@ func TestABrokenFileIsSetAside(t *testing.T) {
 	}
 }
 
-func TestAFileThatCannotBeReadCountsAsAbsent(t *testing.T) {
+func TestUnreadableStateFileCountsAsAbsent(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, FileName), 0o700); err != nil {
 		t.Fatal(err)
@@ -171,13 +171,13 @@ func TestAFileThatCannotBeReadCountsAsAbsent(t *testing.T) {
 	}
 }
 
-func TestWhatTheFileDoesNotListIsNotKept(t *testing.T) {
+func TestUnconfiguredEntitiesAreNotSaved(t *testing.T) {
 	dir := t.TempDir()
 	s := kept(t, 1, dir, nil)
 	s.must(t, start, say("physical app01 off"), say("physical app02 off"))
 	s.saveNow()
 	s.SetLayout(Layout{Farms: []FarmEntry{{Name: "reports", Members: []MemberEntry{{Name: "app02"}}}}}, start)
-	if !woken(s.save) {
+	if !woken(s.saveNeeded) {
 		t.Error("the file is not written anew")
 	}
 	s.saveNow()
@@ -195,7 +195,7 @@ func runs(t *testing.T, log *bytes.Buffer) (s *Store, writes *[]time.Duration, f
 		Self: id(1), Layout: twoFarms(), Start: begun, Dir: t.TempDir(),
 		Log: slog.New(slog.NewTextHandler(log, nil)),
 	})
-	s.write = func(string, []byte) error {
+	s.writeFile = func(string, []byte) error {
 		*writes = append(*writes, time.Since(begun))
 		if full.Load() {
 			return errors.New("no space left on device")
@@ -234,7 +234,7 @@ func TestRunWritesAtMostOnceASecondAndAtTheEnd(t *testing.T) {
 	})
 }
 
-func TestRunWritesWhatWasSaidAgainOnceAMinute(t *testing.T) {
+func TestRunSavesReassertedStatesOnceAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, writes, _, stop := runs(t, new(bytes.Buffer))
 		time.Sleep(time.Millisecond)
@@ -251,7 +251,7 @@ func TestRunWritesWhatWasSaidAgainOnceAMinute(t *testing.T) {
 	})
 }
 
-func TestRunWritesNothingOfStatistics(t *testing.T) {
+func TestRunDoesNotSaveStatistics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, writes, _, stop := runs(t, new(bytes.Buffer))
 		s.must(t, time.Now(), push("app01", "load", 1.0))
@@ -263,15 +263,15 @@ func TestRunWritesNothingOfStatistics(t *testing.T) {
 	})
 }
 
-func TestRunSaysOnceThatItCannotWrite(t *testing.T) {
+func TestRunLogsSaveFailureOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		s, writes, full, stop := runs(t, &out)
 		full.Store(true)
 		s.must(t, time.Now(), say("physical app01 off"))
-		time.Sleep(2*keepAgains + time.Second)
+		time.Sleep(2*periodicSaveInterval + time.Second)
 		full.Store(false)
-		time.Sleep(2 * keepAgains)
+		time.Sleep(2 * periodicSaveInterval)
 		stop()
 		if len(*writes) != 4 {
 			t.Errorf("written %d times, want at once, twice in vain, and then for good", len(*writes))
@@ -309,7 +309,7 @@ func TestRunWithoutADirectoryWaits(t *testing.T) {
 func FuzzRestore(f *testing.F) {
 	s := newStore(f, 1, twoFarms())
 	s.must(f, start, say("physical app01 off, down: disk"), say("physical app02 drain: update"), say("farm jobs down: holiday"))
-	file := s.kept()
+	file := s.snapshotStates()
 	text, err := encodeFile(&file)
 	if err != nil {
 		f.Fatal(err)
@@ -318,9 +318,9 @@ func FuzzRestore(f *testing.F) {
 	f.Add([]byte(`{}`))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		s := newStore(t, 1, twoFarms())
-		before := s.kept()
-		err := s.restore(text, start)
-		taken := s.kept()
+		before := s.snapshotStates()
+		err := s.restoreStates(text, start)
+		taken := s.snapshotStates()
 		if err != nil {
 			if diff := cmp.Diff(before, taken); diff != "" {
 				t.Fatalf("something was taken of a broken file: %s", diff)
@@ -332,10 +332,10 @@ func FuzzRestore(f *testing.F) {
 			t.Fatal(err)
 		}
 		again := newStore(t, 1, twoFarms())
-		if err := again.restore(text, start); err != nil {
+		if err := again.restoreStates(text, start); err != nil {
 			t.Fatal(err)
 		}
-		if diff := cmp.Diff(taken, again.kept()); diff != "" {
+		if diff := cmp.Diff(taken, again.snapshotStates()); diff != "" {
 			t.Fatalf("-first +again\n%s", diff)
 		}
 	})

@@ -5,12 +5,12 @@ import "encoding/binary"
 // reader takes values off the front of b. The first mistake sticks, and all values after it are zero.
 type reader struct {
 	b    []byte
-	what malformed
+	what malformedError
 }
 
 func (r *reader) ok() bool { return r.what == "" }
 
-func (r *reader) fail(what malformed) {
+func (r *reader) fail(what malformedError) {
 	if r.ok() {
 		r.b, r.what = nil, what
 	}
@@ -60,9 +60,9 @@ func (r *reader) u64() uint64 {
 	return 0
 }
 
-func (r *reader) text(most int) string {
+func (r *reader) text(limit int) string {
 	b := r.take(int(r.u8()))
-	if len(b) > most {
+	if len(b) > limit {
 		r.fail("string too long")
 		return ""
 	}

@@ -6,7 +6,7 @@ import (
 )
 
 // Who heard nobody for a minute does not take out those whose statistics were awaited meanwhile, nor bring back who was out before.
-func TestStandingStillPutsNobodyOut(t *testing.T) {
+func TestStallDoesNotExpireMembers(t *testing.T) {
 	s := newStore(t, 1, twoFarms())
 	before := start.Add(15 * time.Second)
 	if app01, app02 := s.stands("reports", "app01", before), s.stands("reports", "app02", before); app01 != "on up out" || app02 != "on up in" {

@@ -14,17 +14,17 @@ import (
 // MaxBy is how many bytes of who said something are kept.
 const MaxBy = 96
 
-// pair is one of the two pairs of states that are said.
-type pair uint8
+// stateAxis is one of the two pairs of states that are said.
+type stateAxis uint8
 
 const (
-	onOff pair = iota
+	onOff stateAxis = iota
 	upDown
-	pairs = 2
+	numAxes = 2
 )
 
-// word returns the state of the pair.
-func (p pair) word(set bool) string {
+// stateName returns the state of the pair.
+func (p stateAxis) stateName(set bool) string {
 	switch {
 	case p == onOff && set:
 		return "off"
@@ -36,17 +36,17 @@ func (p pair) word(set bool) string {
 	return "up"
 }
 
-// drainWord is the third word of onOff, which physicals alone have.
-const drainWord = "drain"
+// drainStateName is the third word of onOff, which physicals alone have.
+const drainStateName = "drain"
 
 // state is what was said last of a pair. The zero value is on, or up, and was never said.
 type state struct {
-	set     bool // it is off, or down
-	drain   bool // it drains: of onOff only, and not while it is set
-	why     string
-	by      string    // who said it
-	since   time.Time // since when it is so, by our own clock
-	version version
+	disabled bool // it is off, or down
+	drain    bool // it drains: of onOff only, and not while it is set
+	reason   string
+	author   string    // who said it
+	since    time.Time // since when it is so, by our own clock
+	version  version
 }
 
 // version tells which of two sayings is the newer. The zero value is older than all.
@@ -55,76 +55,76 @@ type version struct {
 	node    node.ID // which was told
 }
 
-// maxAhead is how many ms, about a hundred years, a counter may be ahead of our clock: clocks may be wrong, but nobody shall
+// maxCounterLeadMillis is how many ms, about a hundred years, a counter may be ahead of our clock: clocks may be wrong, but nobody shall
 // use up all the numbers.
-const maxAhead = 100 * 365 * 24 * 3600 * 1000
+const maxCounterLeadMillis = 100 * 365 * 24 * 3600 * 1000
 
-func millis(t time.Time) uint64 { return uint64(max(0, t.UnixMilli())) }
+func unixMillis(t time.Time) uint64 { return uint64(max(0, t.UnixMilli())) }
 
-// plausible reports whether somebody can have counted so.
-func plausible(counter uint64, now time.Time) bool {
-	return counter > 0 && counter <= millis(now)+maxAhead
+// isPlausibleCounter reports whether somebody can have counted so.
+func isPlausibleCounter(counter uint64, now time.Time) bool {
+	return counter > 0 && counter <= unixMillis(now)+maxCounterLeadMillis
 }
 
 // next returns the version of what is said now.
 func (v version) next(self node.ID, now time.Time) version {
-	return version{max(v.counter+1, millis(now)), self}
+	return version{max(v.counter+1, unixMillis(now)), self}
 }
 
 func (v version) compare(o version) int {
 	return cmp.Or(cmp.Compare(v.counter, o.counter), bytes.Compare(v.node[:], o.node[:]))
 }
 
-// newer reports whether s was said after o. Two that carry one version, as after a clock that was set back or from somebody
+// newerThan reports whether s was said after o. Two that carry one version, as after a clock that was set back or from somebody
 // who makes them up, are told apart by what they say, so that all agree even then.
-func (s *state) newer(o *state) bool {
+func (s *state) newerThan(o *state) bool {
 	c := s.version.compare(o.version)
 	switch {
 	case c != 0:
 		return c > 0
-	case s.set != o.set:
-		return s.set
+	case s.disabled != o.disabled:
+		return s.disabled
 	case s.drain != o.drain:
 		return s.drain
 	}
-	return cmp.Or(strings.Compare(s.why, o.why), strings.Compare(s.by, o.by)) > 0
+	return cmp.Or(strings.Compare(s.reason, o.reason), strings.Compare(s.author, o.author)) > 0
 }
 
-// said reports whether anybody ever said it.
-func (s *state) said() bool { return s.version != version{} }
+// wasSet reports whether anybody ever wasSet it.
+func (s *state) wasSet() bool { return s.version != version{} }
 
-// word returns the state in a word.
-func (s *state) word(p pair) string {
+// stateName returns the state in a stateName.
+func (s *state) stateName(p stateAxis) string {
 	if s.drain {
-		return drainWord
+		return drainStateName
 	}
-	return p.word(s.set)
+	return p.stateName(s.disabled)
 }
 
-// agrees reports whether both are the same word, whatever the reason.
-func (s *state) agrees(o *state) bool { return s.set == o.set && s.drain == o.drain }
+// sameValue reports whether both are the same word, whatever the reason.
+func (s *state) sameValue(o *state) bool { return s.disabled == o.disabled && s.drain == o.drain }
 
-// same reports whether both stand for the same, whenever it was said.
-func (s *state) same(o *state) bool {
-	return s.agrees(o) && (!s.set && !s.drain || s.why == o.why)
+// sameValueAndReason reports whether both stand for the sameValueAndReason, whenever it was said.
+func (s *state) sameValueAndReason(o *state) bool {
+	return s.sameValue(o) && (!s.disabled && !s.drain || s.reason == o.reason)
 }
 
-// fault is what our own check of a member found.
-type fault struct {
+// checkResult is what our own check of a member found.
+type checkResult struct {
 	failed bool
-	why    string
+	reason string
 	since  time.Time // since when it is so; zero: since ever
 }
 
 // entity is a farm or a physical, and what is said of it.
 type entity struct {
-	farm   bool
-	name   string
-	states [pairs]state
-	untold [pairs]bool // it was said here, and the others do not know yet
-	queued bool        // it is in Store.newStates
+	isFarm       bool
+	name         string
+	states       [numAxes]state
+	unsent       [numAxes]bool // it was said here, and the others do not know yet
+	statesQueued bool          // it is in Store.newStates
 
-	changed uint64 // number of the last change of which other engines are told, see Mark
+	changeSeq uint64 // number of the last change of which other engines are told, see Mark
 
 	statistics // of a physical
 }
@@ -132,14 +132,14 @@ type entity struct {
 // standing works out how a farm stands.
 func (e *entity) standing() node.Standing {
 	off, down := &e.states[onOff], &e.states[upDown]
-	s := node.Standing{Off: off.set, Drain: off.drain, Down: down.set}
+	s := node.Standing{Off: off.disabled, Drain: off.drain, Down: down.disabled}
 	switch {
 	case s.Off || s.Drain:
-		s.Why, s.Since = off.why, off.since
+		s.Why, s.Since = off.reason, off.since
 	case s.Down:
-		s.Why, s.Since = down.why, down.since
+		s.Why, s.Since = down.reason, down.since
 	default:
-		s.Since = later(off.since, down.since)
+		s.Since = laterTime(off.since, down.since)
 	}
 	return s
 }
@@ -147,27 +147,29 @@ func (e *entity) standing() node.Standing {
 // standing works out how a physical stands in a farm.
 func (m *member) standing(now time.Time) node.Standing {
 	s := m.entity.standing()
-	said := s.Off || s.Drain || s.Down
+	isExplicit := s.Off || s.Drain || s.Down
 	s.Down = s.Down || m.check.failed
 	s.Out = m.isOut(now)
 	switch {
-	case said:
+	case isExplicit:
 	case m.check.failed:
-		s.Why, s.Since = m.check.why, m.check.since
+		s.Why, s.Since = m.check.reason, m.check.since
 		s.NoAnswer = node.NoAnswer(s.Why)
 	case s.Out:
-		s.Since = m.awaited().Add(m.expect)
+		s.Since = m.waitingSince().Add(m.expectUpdate)
 	default:
-		s.Since = later(s.Since, m.check.since)
+		s.Since = laterTime(s.Since, m.check.since)
 	}
 	return s
 }
 
 // isOut reports whether statistics are expected, and none came for as long as that.
-func (m *member) isOut(now time.Time) bool { return m.expect > 0 && now.Sub(m.awaited()) >= m.expect }
+func (m *member) isOut(now time.Time) bool {
+	return m.expectUpdate > 0 && now.Sub(m.waitingSince()) >= m.expectUpdate
+}
 
-// awaited is since when statistics are waited for.
-func (m *member) awaited() time.Time { return later(m.since, m.fresh) }
+// waitingSince is since when statistics are waited for.
+func (m *member) waitingSince() time.Time { return laterTime(m.expectedSince, m.lastUpdate) }
 
 // StoodStill says that this agent heard nobody for that long, through no fault of theirs: statistics that are expected have as much
 // more time to come.
@@ -175,23 +177,23 @@ func (s *Store) StoodStill(d time.Duration, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, m := range s.members {
-		if m.since = m.awaited().Add(d); m.since.After(now) {
-			m.since = now
+		if m.expectedSince = m.waitingSince().Add(d); m.expectedSince.After(now) {
+			m.expectedSince = now
 		}
 	}
 }
 
-func later(a, b time.Time) time.Time {
+func laterTime(a, b time.Time) time.Time {
 	if b.After(a) {
 		return b
 	}
 	return a
 }
 
-// clean returns a text that may stand in a line, on a page and in a log: at most that many bytes of UTF-8, nothing that steers
+// sanitizeText returns a text that may stand in a line, on a page and in a log: at most that many bytes of UTF-8, nothing that steers
 // a terminal, and no end of a line.
-func clean(s string, most int) string {
-	s = s[:min(len(s), 4*most)] // more is cut off anyway
+func sanitizeText(s string, limit int) string {
+	s = s[:min(len(s), 4*limit)] // more is cut off anyway
 	s = strings.Map(func(r rune) rune {
 		if r == utf8.RuneError || unicode.IsControl(r) {
 			return ' '
@@ -199,14 +201,14 @@ func clean(s string, most int) string {
 		return r
 	}, s)
 	s = strings.TrimSpace(s)
-	for len(s) > most {
+	for len(s) > limit {
 		_, size := utf8.DecodeLastRuneInString(s)
 		s = s[:len(s)-size]
 	}
 	return strings.Clone(strings.TrimSpace(s)) // what it was cut from may be large
 }
 
-// isClean reports whether clean would leave nothing out of a text that somebody sent us.
-func isClean(s string) bool {
+// isSanitized reports whether clean would leave nothing out of a text that somebody sent us.
+func isSanitized(s string) bool {
 	return utf8.ValidString(s) && strings.IndexFunc(s, unicode.IsControl) < 0
 }

@@ -24,49 +24,49 @@ type Config struct {
 // Store knows what is said of the farms and physicals of the file. Its methods may be called by any number of goroutines; time
 // comes in.
 type Store struct {
-	self    node.ID
-	file    string // "": nothing is kept
-	write   func(file string, text []byte) error
-	journal journal
-	changed chan struct{}
-	save    chan struct{}      // something comes when the file should be written
-	urgent  chan chan struct{} // what comes is closed when that was tried
+	self         node.ID
+	file         string // "": nothing is kept
+	writeFile    func(file string, text []byte) error
+	changeLog    changeLog
+	changed      chan struct{}
+	saveNeeded   chan struct{}      // something comes when the file should be written
+	saveRequests chan chan struct{} // what comes is closed when that was tried
 
-	writing sync.Mutex // held while the file is written; before mu
-	handed  bool       // the file is another process's; only with writing held
+	fileMu     sync.Mutex // held while the file is written; before mu
+	handedOver bool       // the file is another process's; only with writing held
 
 	mu sync.Mutex
 	layout
-	news     []change // that the journal has not got yet
-	unkept   bool     // the file does not hold what is known
-	budget   budget   // of datagrams
-	audience Audience
-	told     time.Time // when there were some last
-	scratch  []byte
+	unloggedChanges []stateChange // that the journal has not got yet
+	dirty           bool          // the file does not hold what is known
+	sendLimiter     noteLimiter   // of datagrams
+	audience        Audience
+	lastNoteSent    time.Time // when there were some last
+	scratch         []byte
 
-	turns, turnsTried uint64 // states that have changed: until now, and until the file was last written
-	fault             error  // of that writing
+	stateChanges, stateChangesAtSave uint64 // states that have changed: until now, and until the file was last written
+	saveErr                          error  // of that writing
 
-	newStates, newStats []*entity // of which there is something that the others have not been told, the oldest first
-	changes             uint64    // see Mark
-	statesTurn          turn
-	statsTurn           turn
+	stateQueue, statsQueue []*entity // of which there is something that the others have not been told, the oldest first
+	lastChangeSeq          uint64    // see Mark
+	stateCursor            repeatCursor
+	statsCursor            repeatCursor
 }
 
 // New makes a store, and reads what was kept. It starts nothing. A file that is broken is set aside, and one that cannot be read
 // counts as absent: nobody is to wait for a disk. So there is no error today.
 func New(cfg Config) (*Store, error) {
 	s := &Store{
-		self: cfg.Self, write: replaceFile, changed: make(chan struct{}, 1), save: make(chan struct{}, 1),
-		urgent: make(chan chan struct{}), layout: newLayout(cfg.Layout, &layout{}, cfg.Start),
+		self: cfg.Self, writeFile: replaceFile, changed: make(chan struct{}, 1), saveNeeded: make(chan struct{}, 1),
+		saveRequests: make(chan chan struct{}), layout: newLayout(cfg.Layout, &layout{}, cfg.Start),
 	}
-	s.journal.log, s.journal.said = cfg.Log, cfg.Said
-	if s.journal.log == nil {
-		s.journal.log = slog.Default()
+	s.changeLog.log, s.changeLog.onChange = cfg.Log, cfg.Said
+	if s.changeLog.log == nil {
+		s.changeLog.log = slog.Default()
 	}
 	if cfg.Dir != "" {
 		s.file = filepath.Join(cfg.Dir, FileName)
-		s.load(cfg.Start)
+		s.loadFile(cfg.Start)
 	}
 	return s, nil
 }
@@ -75,10 +75,10 @@ func New(cfg Config) (*Store, error) {
 // of changes. It is for one reader. That a physical goes out by the clock is not among them.
 func (s *Store) Changed() <-chan struct{} { return s.changed }
 
-// change lets the reader of Changed know.
-func (s *Store) change() { wake(s.changed) }
+// notifyChanged lets the reader of Changed know.
+func (s *Store) notifyChanged() { trySignal(s.changed) }
 
-func wake(c chan struct{}) {
+func trySignal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
@@ -88,27 +88,27 @@ func wake(c chan struct{}) {
 // Fill sets Standing, Forwards, Stats and Updated of each physical, as they are now. Those that the layout has not got stay as
 // they are. Stats are shared: nobody may write to them, and they never change.
 func (s *Store) Fill(p []node.Physical, now time.Time) {
-	var in, out []place
+	var in, out []memberKey
 	s.mu.Lock()
 	for i := range p {
-		m := s.members[place{p[i].Farm, p[i].Name}]
+		m := s.members[memberKey{p[i].Farm, p[i].Name}]
 		if m == nil {
 			continue
 		}
 		v := &p[i]
-		v.Standing, v.Forwards, v.Stats, v.Updated = m.standing(now), m.forwards, m.show(), m.fresh
+		v.Standing, v.Forwards, v.Stats, v.Updated = m.standing(now), m.forwards, m.snapshot(), m.lastUpdate
 		switch {
-		case m.out == v.Standing.Out:
-		case m.out:
-			in = append(in, m.at)
+		case m.wasOut == v.Standing.Out:
+		case m.wasOut:
+			in = append(in, m.key)
 		default:
-			out = append(out, m.at)
+			out = append(out, m.key)
 		}
-		m.out = v.Standing.Out
+		m.wasOut = v.Standing.Out
 	}
 	s.mu.Unlock()
-	s.journal.turned("out", out)
-	s.journal.turned("in", in)
+	s.changeLog.logInOutChanges("out", out)
+	s.changeLog.logInOutChanges("in", in)
 }
 
 // Farms returns how the farms of the file stand, in its order.
@@ -126,60 +126,60 @@ func (s *Store) Farms(_ time.Time) []node.FarmInfo {
 // for that farm only, and is not told on. Whoever stops checking a member says nil last.
 func (s *Store) Check(farm, name string, err error, now time.Time) {
 	s.mu.Lock()
-	m := s.members[place{farm, name}]
+	m := s.members[memberKey{farm, name}]
 	if m == nil || err == nil && !m.check.failed {
 		s.mu.Unlock()
 		return
 	}
-	found := fault{failed: err != nil, since: now}
-	if found.failed {
-		found.why = clean(err.Error(), node.MaxWhy)
+	result := checkResult{failed: err != nil, since: now}
+	if result.failed {
+		result.reason = sanitizeText(err.Error(), node.MaxWhy)
 	}
-	if found.failed == m.check.failed {
-		found.since = m.check.since // only the reason is another
+	if result.failed == m.check.failed {
+		result.since = m.check.since // only the reason is another
 	} else {
-		s.news = append(s.news, change{
-			name: name, of: farm, from: upDown.word(m.check.failed), to: upDown.word(found.failed), by: "check", why: found.why,
+		s.unloggedChanges = append(s.unloggedChanges, stateChange{
+			name: name, checkedFarm: farm, from: upDown.stateName(m.check.failed), to: upDown.stateName(result.failed), by: "check", reason: result.reason,
 		})
 	}
-	m.check = found
-	s.change()
-	s.unlock(now)
+	m.check = result
+	s.notifyChanged()
+	s.unlockAndLog(now)
 }
 
-// say takes in a state, unless a newer one is known. It was heard from that node; zero: it was said here.
-func (s *Store) say(e *entity, p pair, v state, heard node.ID) {
+// mergeState takes in a state, unless a newer one is known. It was heard from that node; zero: it was said here.
+func (s *Store) mergeState(e *entity, p stateAxis, v state, receivedFrom node.ID) {
 	old := &e.states[p]
-	if !v.newer(old) {
+	if !v.newerThan(old) {
 		return
 	}
-	if v.agrees(old) && old.said() {
+	if v.sameValue(old) && old.wasSet() {
 		v.since = old.since
 	}
-	if !v.same(old) {
-		s.news = append(s.news, change{
-			farm: e.farm, name: e.name, from: old.word(p), to: v.word(p), by: v.by, why: v.why, heard: heard,
+	if !v.sameValueAndReason(old) {
+		s.unloggedChanges = append(s.unloggedChanges, stateChange{
+			isFarm: e.isFarm, name: e.name, from: old.stateName(p), to: v.stateName(p), by: v.author, reason: v.reason, receivedFrom: receivedFrom,
 		})
-		s.change()
-		s.turns++
-		wake(s.save)
+		s.notifyChanged()
+		s.stateChanges++
+		trySignal(s.saveNeeded)
 	}
 	*old = v
-	s.touch(e)
-	e.untold[p] = false // whoever told us of it tells the others
-	s.unkept = true
+	s.markForMirroring(e)
+	e.unsent[p] = false // whoever told us of it tells the others
+	s.dirty = true
 }
 
-// unsaved has the file written.
-func (s *Store) unsaved() {
-	s.unkept = true
-	wake(s.save)
+// scheduleSave has the file written.
+func (s *Store) scheduleSave() {
+	s.dirty = true
+	trySignal(s.saveNeeded)
 }
 
-// unlock ends what has begun with s.mu.Lock, and logs what was changed in between: a log may be slow.
-func (s *Store) unlock(now time.Time) {
-	news := s.news
-	s.news = nil
+// unlockAndLog ends what has begun with s.mu.Lock, and logs what was changed in between: a log may be slow.
+func (s *Store) unlockAndLog(now time.Time) {
+	changed := s.unloggedChanges
+	s.unloggedChanges = nil
 	s.mu.Unlock()
-	s.journal.write(news, now)
+	s.changeLog.logChanges(changed, now)
 }

@@ -175,7 +175,7 @@ func TestFilledStatisticsNeverChange(t *testing.T) {
 	}
 }
 
-func TestFillWithoutChangesTakesNoMemory(t *testing.T) {
+func TestFillWithoutChangesDoesNotAllocate(t *testing.T) {
 	s := newStore(t, 1, manyPhysicals(100))
 	p := make([]node.Physical, 100)
 	for i, m := range manyPhysicals(100).Farms[0].Members {
@@ -188,7 +188,7 @@ func TestFillWithoutChangesTakesNoMemory(t *testing.T) {
 	}
 }
 
-func TestChangedTellsOfWhatMatters(t *testing.T) {
+func TestChangedSignalsOnlyRelevantChanges(t *testing.T) {
 	s := newStore(t, 1, twoFarms())
 	for _, tc := range []struct {
 		name string

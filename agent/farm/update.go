@@ -11,8 +11,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// maxNamed is how many names an UnknownError spells out.
-const maxNamed = 32
+// maxNamesInError is how many names an UnknownError spells out.
+const maxNamesInError = 32
 
 // UnknownError says that the file does not list what was named.
 type UnknownError struct {
@@ -24,9 +24,9 @@ type UnknownError struct {
 // Error names what there is instead, as far as that can be read.
 func (e *UnknownError) Error() string {
 	known := "none"
-	switch more := len(e.Known) - maxNamed; {
+	switch more := len(e.Known) - maxNamesInError; {
 	case more > 0:
-		known = fmt.Sprintf("%s and %d more", strings.Join(e.Known[:maxNamed], ", "), more)
+		known = fmt.Sprintf("%s and %d more", strings.Join(e.Known[:maxNamesInError], ", "), more)
 	case len(e.Known) > 0:
 		known = strings.Join(e.Known, ", ")
 	}
@@ -42,7 +42,7 @@ type LimitError struct {
 // Error says what to do.
 func (e *LimitError) Error() string {
 	return fmt.Sprintf("physical %q would have more than %d statistics: push fewer names; "+
-		"a name that is not pushed for %v frees its slot", e.Name, e.Most, staleAfter)
+		"a name that is not pushed for %v frees its slot", e.Name, e.Most, statTTL)
 }
 
 // kindName returns what people call the kind.
@@ -58,19 +58,19 @@ func kindName(farm bool) string {
 // that is wrong.
 func (s *Store) Update(now time.Time, by string, updates []node.Update) error {
 	s.mu.Lock()
-	defer s.unlock(now)
-	if err := s.checkUpdates(updates, now); err != nil {
+	defer s.unlockAndLog(now)
+	if err := s.validateUpdates(updates, now); err != nil {
 		return err
 	}
-	by = clean(by, MaxBy)
+	by = sanitizeText(by, MaxBy)
 	for i := range updates {
-		s.apply(&updates[i], by, now)
+		s.applyUpdate(&updates[i], by, now)
 	}
 	return nil
 }
 
-// checkUpdates returns why the updates cannot be taken.
-func (s *Store) checkUpdates(updates []node.Update, now time.Time) error {
+// validateUpdates returns why the updates cannot be taken.
+func (s *Store) validateUpdates(updates []node.Update, now time.Time) error {
 	pushed := 0
 	for i := range updates {
 		pushed += len(updates[i].Stats)
@@ -78,16 +78,16 @@ func (s *Store) checkUpdates(updates []node.Update, now time.Time) error {
 	var added map[*entity][]string // statistics that are new
 	for i := range updates {
 		u := &updates[i]
-		kind := kindOf(u.Farm)
+		kind := kindIndex(u.Farm)
 		e := s.entities[kind][u.Name]
 		if e == nil {
-			return &UnknownError{What: kindName(u.Farm), Name: u.Name, Known: s.known[kind]}
+			return &UnknownError{What: kindName(u.Farm), Name: u.Name, Known: s.sortedNames[kind]}
 		}
-		if err := checkUpdate(u); err != nil {
+		if err := validateUpdate(u); err != nil {
 			return fmt.Errorf("update %d (%s %q): %w", i+1, kindName(u.Farm), u.Name, err)
 		}
 		if added[e] == nil && len(e.stats)+pushed > node.MaxStats {
-			e.forgetStale(now)
+			e.dropStale(now)
 		}
 		for k := range u.Stats {
 			name := u.Stats[k].Name
@@ -106,8 +106,8 @@ func (s *Store) checkUpdates(updates []node.Update, now time.Time) error {
 	return nil
 }
 
-// checkUpdate returns what is wrong with an update by itself.
-func checkUpdate(u *node.Update) error {
+// validateUpdate returns what is wrong with an update by itself.
+func validateUpdate(u *node.Update) error {
 	switch {
 	case u.Farm && len(u.Stats) > 0:
 		return errors.New("a farm has no statistics: push them for its members")
@@ -117,46 +117,46 @@ func checkUpdate(u *node.Update) error {
 		return errors.New("no state given: use on, off, up or down")
 	}
 	for i := range u.Stats {
-		if err := validStat(&u.Stats[i]); err != nil {
+		if err := validateStat(&u.Stats[i]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// apply takes in an update that was found right.
-func (s *Store) apply(u *node.Update, by string, now time.Time) {
-	e := s.entities[kindOf(u.Farm)][u.Name]
-	v := state{why: clean(u.Why, node.MaxWhy), by: by}
-	if off, drain, said := u.OnOff(); said {
-		v.set, v.drain = off, drain
-		s.tell(e, onOff, v, now)
+// applyUpdate takes in an update that was found right.
+func (s *Store) applyUpdate(u *node.Update, by string, now time.Time) {
+	e := s.entities[kindIndex(u.Farm)][u.Name]
+	v := state{reason: sanitizeText(u.Why, node.MaxWhy), author: by}
+	if off, drain, ok := u.OnOff(); ok {
+		v.disabled, v.drain = off, drain
+		s.setLocalState(e, onOff, v, now)
 	}
 	if u.Down != nil {
-		v.set, v.drain = *u.Down, false
-		s.tell(e, upDown, v, now)
+		v.disabled, v.drain = *u.Down, false
+		s.setLocalState(e, upDown, v, now)
 	}
 	if len(u.Stats) == 0 && !u.SaysState() {
-		s.alive(e, now)
+		s.markAlive(e, now)
 	}
 	for _, v := range u.Stats {
-		v.At, v.Value = when(v.At, now), math.Abs(v.Value) // of 0 there are two
-		e.push(v, now)
-		s.alive(e, v.At)
+		v.At, v.Value = clampToNow(v.At, now), math.Abs(v.Value) // of 0 there are two
+		e.mergePushed(v, now)
+		s.markAlive(e, v.At)
 	}
 }
 
-// tell takes in a state that is said here, and has the others told of it.
-func (s *Store) tell(e *entity, p pair, v state, now time.Time) {
+// setLocalState takes in a state that is said here, and has the others told of it.
+func (s *Store) setLocalState(e *entity, p stateAxis, v state, now time.Time) {
 	v.since, v.version = now, e.states[p].version.next(s.self, now)
-	s.say(e, p, v, node.ID{})
-	s.tellState(e, p)
+	s.mergeState(e, p, v, node.ID{})
+	s.enqueueState(e, p)
 }
 
-// alive notes that a physical was heard of by us.
-func (s *Store) alive(e *entity, at time.Time) {
-	e.fresh, e.own, e.pushed = later(e.fresh, at), later(e.own, at), later(e.pushed, at)
-	s.touch(e)
-	s.tellStats(e)
-	s.change()
+// markAlive notes that a physical was heard of by us.
+func (s *Store) markAlive(e *entity, at time.Time) {
+	e.lastUpdate, e.lastOwnUpdate, e.lastPush = laterTime(e.lastUpdate, at), laterTime(e.lastOwnUpdate, at), laterTime(e.lastPush, at)
+	s.markForMirroring(e)
+	s.enqueueStats(e)
+	s.notifyChanged()
 }

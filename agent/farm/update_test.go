@@ -19,7 +19,7 @@ func numbered(from, to int) (all []node.Stat) {
 	return all
 }
 
-func TestUpdateIsRefused(t *testing.T) {
+func TestInvalidUpdateIsRejected(t *testing.T) {
 	value := func(v float64) []node.Update { return []node.Update{push("app01", "load", v)} }
 	const rule = "use 1 to 32 letters, digits, dots, hyphens and underscores, starting with a letter"
 	called := func(name string) []node.Update { return []node.Update{push("app01", name, 1.0)} }
@@ -95,7 +95,7 @@ func TestUpdateIsRefused(t *testing.T) {
 	}
 }
 
-func TestErrorsOfUpdatesCanBeToldApart(t *testing.T) {
+func TestUpdateErrorTypes(t *testing.T) {
 	s := newStore(t, 1, manyPhysicals(40))
 	var unknown *UnknownError
 	err := s.Update(start, "", []node.Update{push("app09", "load", 1.0)})
@@ -180,7 +180,7 @@ func old(all []node.Stat) []node.Update {
 	return []node.Update{{Name: "app01", Stats: all}}
 }
 
-func TestUpdatedIsWhenTheYoungestWasTaken(t *testing.T) {
+func TestUpdatedIsTimeOfNewestStatistic(t *testing.T) {
 	s := newStore(t, 1, twoFarms())
 	if got := s.filled("reports", "app02", start).Updated; !got.IsZero() {
 		t.Errorf("before all statistics: %v", got)

@@ -10,23 +10,23 @@ import (
 
 // Read returns the top of a file, whose name is only for messages. Of one with bad syntax it has all that can be read. lookup gives
 // the variables of the environment; nil: there are none.
-func Read(name string, saved []byte, lookup func(string) (string, bool)) *Section {
-	text := tidy(string(node.PlainText(saved)))
-	f := &Findings{
-		file: name, last: strings.Count(strings.TrimSuffix(text, "\n"), "\n") + 1, lookup: lookup,
-		Asked: map[string]string{}, strays: map[int]string{},
+func Read(name string, data []byte, lookup func(string) (string, bool)) *Section {
+	text := normalizeSource(string(node.PlainText(data)))
+	f := &Diagnostics{
+		file: name, lastLine: strings.Count(strings.TrimSuffix(text, "\n"), "\n") + 1, lookupEnv: lookup,
+		KnownKeys: map[string]string{}, misplacedKeys: map[int]string{},
 	}
-	root, syntax := readDocument(text)
-	if syntax != nil && tooDeep(text) == 0 {
-		if mended := f.mend(text); len(f.mistakes) > 0 {
-			root, syntax = readDocument(mended)
+	root, syntaxErr := parseTree(text)
+	if syntaxErr != nil && firstTooDeepLine(text) == 0 {
+		if repaired := f.repairSyntax(text); len(f.errs) > 0 {
+			root, syntaxErr = parseTree(repaired)
 		}
 	}
-	if syntax != nil {
-		f.Broken = true
-		f.Wrong(syntax.Position.Line,
+	if syntaxErr != nil {
+		f.HasSyntaxError = true
+		f.Errorf(syntaxErr.Position.Line,
 			"invalid TOML: %s: fix this first so that the rest of the file can be checked",
-			syntax.Message)
+			syntaxErr.Message)
 	}
-	return &Section{Findings: f, table: root}
+	return &Section{Diagnostics: f, table: root}
 }

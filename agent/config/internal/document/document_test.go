@@ -30,10 +30,10 @@ func leaves(name string, v *Value) []string {
 		}
 		return out
 	}
-	return []string{fmt.Sprintf("%s:%d %v", name, v.at(), v.Raw)}
+	return []string{fmt.Sprintf("%s:%d %v", name, v.line(), v.Raw)}
 }
 
-func TestEveryValueKnowsItsLine(t *testing.T) {
+func TestValueLineNumbers(t *testing.T) {
 	text := `a = 1 # [x]
 b.c = 2
 "d e".f = [ # [
@@ -81,7 +81,7 @@ t = 19
 		"o.1.p:32 16", "o.1.s.0.t:38 19", "w.x.y:34 17", "w.z:36 18",
 	}
 	for _, ends := range []string{"\n", "\r\n"} {
-		root, syntax := readDocument(strings.ReplaceAll(text, "\n", ends))
+		root, syntax := parseTree(strings.ReplaceAll(text, "\n", ends))
 		if syntax != nil {
 			t.Fatal(syntax)
 		}
@@ -112,11 +112,11 @@ func TestDepthIsBounded(t *testing.T) {
 		{"many headers are not deep", strings.Repeat("[[route]]\npath = '/'\n", 300), 0},
 		{"an open string ends with its line", "a = '" + strings.Repeat("[", 99) + "\nb = [1]", 0},
 	} {
-		if got := tooDeep(row.text); got != row.line {
+		if got := firstTooDeepLine(row.text); got != row.line {
 			t.Errorf("%s: line %d, want %d", row.name, got, row.line)
 		}
 	}
-	got := Read("f", []byte("cluster = 'web'\na = "+strings.Repeat("{a=", 60000)), nil).Mistakes()
+	got := Read("f", []byte("cluster = 'web'\na = "+strings.Repeat("{a=", 60000)), nil).Errors()
 	if len(got) != 1 || got[0].Line != 2 || !strings.Contains(got[0].Message,
 		"nested more than 16 levels") {
 		t.Errorf("got %.200v", got)
@@ -138,7 +138,7 @@ func TestSizes(t *testing.T) {
 		}
 	}
 	for n, want := range map[int64]string{0: "0", 1: "1B", 1000: "1kB", 1024: "1KiB", 1 << 50: "1PiB", 1500: "1500B", 3 << 20: "3MiB"} {
-		if got := sizeText(n); got != want {
+		if got := formatSize(n); got != want {
 			t.Errorf("%d is written as %s, want %s", n, got, want)
 		}
 	}
@@ -156,8 +156,8 @@ func FuzzSize(f *testing.F) {
 		if n < 0 {
 			t.Fatalf("%q is %d", text, n)
 		}
-		if again, err := parseSize(sizeText(n)); n > 0 && (err != nil || again != n) {
-			t.Fatalf("%q is %d, written as %q, which is %d, %v", text, n, sizeText(n), again, err)
+		if again, err := parseSize(formatSize(n)); n > 0 && (err != nil || again != n) {
+			t.Fatalf("%q is %d, written as %q, which is %d, %v", text, n, formatSize(n), again, err)
 		}
 	})
 }

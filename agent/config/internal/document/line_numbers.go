@@ -7,43 +7,43 @@ import (
 	"github.com/BurntSushi/toml"
 )
 
-// nowhere is a type whose decoding fails, since only then does the library tell where it is.
-type nowhere struct{}
+// positionProbe is a type whose decoding fails, since only then does the library tell where it is.
+type positionProbe struct{}
 
-var errNowhere = errors.New("nowhere")
+var errPositionProbe = errors.New("nowhere")
 
 // UnmarshalTOML always fails.
-func (*nowhere) UnmarshalTOML(any) error { return errNowhere }
+func (*positionProbe) UnmarshalTOML(any) error { return errPositionProbe }
 
 // lineOf returns where in the file the value of a key begins.
 func (b *block) lineOf(p toml.Primitive, v *Value) int {
 	var e toml.ParseError
-	known := errors.As(b.md.PrimitiveDecode(p, &nowhere{}), &e) && e.Position.Line > 0
-	_, isText := v.Raw.(string)
-	switch at := b.first - 1 + e.Position.Line; {
-	case known && isText:
+	known := errors.As(b.md.PrimitiveDecode(p, &positionProbe{}), &e) && e.Position.Line > 0
+	_, isString := v.Raw.(string)
+	switch at := b.firstLine - 1 + e.Position.Line; {
+	case known && isString:
 		return b.stringLine(at)
 	case known:
 		return at
 	case v.table != nil && len(v.table.keys) > 0: // only dotted keys make it
-		return v.table.at()
+		return v.table.line()
 	}
-	return b.first
+	return b.firstLine
 }
 
-// maxLines bounds the search for lines that the library does not know.
-const maxLines = 1000
+// maxLineSearch bounds the search for lines that the library does not know.
+const maxLineSearch = 1000
 
 // stringLine returns the line on which a string begins. Of a long one, which has several, the library knows the last: we go
 // up from there, to where the text is whole.
 func (b *block) stringLine(last int) int {
-	end := last - b.first
+	end := last - b.firstLine
 	if !strings.Contains(b.lines[end], `"""`) && !strings.Contains(b.lines[end], "'''") {
 		return last
 	}
-	for i := end; i >= max(0, end-maxLines); i-- {
+	for i := end; i >= max(0, end-maxLineSearch); i-- {
 		if _, err := toml.Decode(strings.Join(b.lines[i:end+1], "\n")+"\n", &map[string]any{}); err == nil {
-			return b.first + i
+			return b.firstLine + i
 		}
 	}
 	return last
@@ -54,8 +54,8 @@ func (b *block) stringLine(last int) int {
 // and its elements are counted.
 func (b *block) elementLines(at, n int) []int {
 	out := make([]int, 0, n)
-	lines := b.lines[at-b.first:]
-	for i := 1; i <= min(len(lines), maxLines) && len(out) < n; i++ {
+	lines := b.lines[at-b.firstLine:]
+	for i := 1; i <= min(len(lines), maxLineSearch) && len(out) < n; i++ {
 		root := map[string]any{}
 		text := strings.Join(lines[:i], "\n") + "\n"
 		if _, err := toml.Decode(text+"]", &root); err != nil {
@@ -63,7 +63,7 @@ func (b *block) elementLines(at, n int) []int {
 				continue
 			}
 		}
-		for have := len(onlyList(root)); len(out) < min(have, n); {
+		for have := len(soleList(root)); len(out) < min(have, n); {
 			out = append(out, at+i-1)
 		}
 	}
@@ -73,8 +73,8 @@ func (b *block) elementLines(at, n int) []int {
 	return out
 }
 
-// onlyList returns the list behind a key that may be dotted, in a text that has no other.
-func onlyList(v any) []any {
+// soleList returns the list behind a key that may be dotted, in a text that has no other.
+func soleList(v any) []any {
 	for {
 		m, isTable := v.(map[string]any)
 		if !isTable {

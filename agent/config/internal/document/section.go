@@ -14,10 +14,10 @@ import (
 
 // Section reads the keys of one table. Each key that is asked for becomes known; Close reports the others.
 type Section struct {
-	*Findings
-	name  string // "gossip"; "" for the top of the file
-	table *table // nil if the file has none
-	known []string
+	*Diagnostics
+	name      string // "gossip"; "" for the top of the file
+	table     *table // nil if the file has none
+	knownKeys []string
 }
 
 // Line returns that of the header.
@@ -25,11 +25,11 @@ func (s *Section) Line() int {
 	if s.table == nil {
 		return 1
 	}
-	return s.table.at()
+	return s.table.line()
 }
 
-// Full returns the name of a key as messages have it.
-func (s *Section) Full(key string) string {
+// FullKey returns the name of a key as messages have it.
+func (s *Section) FullKey(key string) string {
 	if s.name == "" {
 		return key
 	}
@@ -38,33 +38,33 @@ func (s *Section) Full(key string) string {
 
 // Get makes the key known and returns what stands behind it, or nil: also where a variable is lacking, which is noted.
 func (s *Section) Get(key string) *Value {
-	if !slices.Contains(s.known, key) {
-		s.known = append(s.known, key)
-		s.Asked[s.Full(key)] += ""
+	if !slices.Contains(s.knownKeys, key) {
+		s.knownKeys = append(s.knownKeys, key)
+		s.KnownKeys[s.FullKey(key)] += ""
 	}
 	if s.table == nil {
 		return nil
 	}
 	v := s.table.keys[key]
-	if s.expand(key, v); v != nil && v.lacking {
+	if s.expandVariables(key, v); v != nil && v.unresolved {
 		return nil
 	}
 	return v
 }
 
-// Default makes the key known, and notes what holds without it, so that the manual can be held to that.
-func (s *Section) Default(key string, def any) {
+// SetDefault makes the key known, and notes what holds without it, so that the manual can be held to that.
+func (s *Section) SetDefault(key string, def any) {
 	s.Get(key)
 	if text, err := toml.Marshal(map[string]any{"v": def}); err == nil && !reflect.ValueOf(def).IsZero() {
-		s.Asked[s.Full(key)] = strings.TrimSpace(strings.TrimPrefix(string(text), "v ="))
+		s.KnownKeys[s.FullKey(key)] = strings.TrimSpace(strings.TrimPrefix(string(text), "v ="))
 	}
 }
 
 // Name returns that of the table: "gossip"; "" for the top of the file.
 func (s *Section) Name() string { return s.name }
 
-// There reports whether the file has the table.
-func (s *Section) There() bool { return s.table != nil }
+// Exists reports whether the file has the table.
+func (s *Section) Exists() bool { return s.table != nil }
 
 // Keys returns those that stand in the table, sorted.
 func (s *Section) Keys() []string {
@@ -74,13 +74,15 @@ func (s *Section) Keys() []string {
 	return slices.Sorted(maps.Keys(s.table.keys))
 }
 
-// None returns a table that is not in the file, so that every key has its default.
-func (f *Findings) None(name string) *Section { return &Section{Findings: f, name: name} }
+// AbsentSection returns a table that is not in the file, so that every key has its default.
+func (f *Diagnostics) AbsentSection(name string) *Section {
+	return &Section{Diagnostics: f, name: name}
+}
 
 // LineOf returns the line of a key, or that of the header if it is not there.
 func (s *Section) LineOf(key string) int {
 	if s.table != nil && s.table.keys[key] != nil {
-		return s.table.keys[key].at()
+		return s.table.keys[key].line()
 	}
 	return s.Line()
 }
@@ -88,37 +90,37 @@ func (s *Section) LineOf(key string) int {
 // Has reports whether the key is there.
 func (s *Section) Has(key string) bool { return s.table != nil && s.table.keys[key] != nil }
 
-// Empty reports whether the key has a list without elements.
-func (s *Section) Empty(key string) bool {
+// IsEmptyList reports whether the key has a list without elements.
+func (s *Section) IsEmptyList(key string) bool {
 	return s.Has(key) && s.table.keys[key].IsList && len(s.table.keys[key].List) == 0
 }
 
-// Missing notes that a key must be there. If it is there and misspelt, Close says so, and one mistake is enough.
-func (s *Section) Missing(key, example string) {
-	for typed := range s.table.keys {
-		if spelling.Nearest(typed, []string{key}) != "" {
+// ReportMissing notes that a key must be there. If it is there and misspelt, Close says so, and one mistake is enough.
+func (s *Section) ReportMissing(key, example string) {
+	for input := range s.table.keys {
+		if spelling.Nearest(input, []string{key}) != "" {
 			return
 		}
 	}
-	s.Wrong(s.Line(), "%s is missing: add %s = %s", s.Full(key), key, example)
+	s.Errorf(s.Line(), "%s is missing: add %s = %s", s.FullKey(key), key, example)
 }
 
-// WrongType notes that a value is of the wrong type.
-func (s *Section) WrongType(key string, v *Value, want string) {
-	s.Wrong(v.at(), "%s is %s: use %s", s.Full(key), v.kind(), want)
+// ReportWrongType notes that a value is of the wrong type.
+func (s *Section) ReportWrongType(key string, v *Value, want string) {
+	s.Errorf(v.line(), "%s is %s: use %s", s.FullKey(key), v.typeName(), want)
 }
 
 // Section returns the table behind a key; it has no keys if there is none.
 func (s *Section) Section(key string) *Section {
-	out := &Section{Findings: s.Findings, name: s.Full(key)}
+	out := &Section{Diagnostics: s.Diagnostics, name: s.FullKey(key)}
 	switch v := s.Get(key); {
 	case v == nil:
 	case v.table != nil:
 		out.table = v.table
 	case v.IsList:
-		s.Wrong(v.at(), "%s must be a single table: use [%s]", s.Full(key), s.Full(key))
+		s.Errorf(v.line(), "%s must be a single table: use [%s]", s.FullKey(key), s.FullKey(key))
 	default:
-		s.WrongType(key, v, "a table, ["+s.Full(key)+"]")
+		s.ReportWrongType(key, v, "a table, ["+s.FullKey(key)+"]")
 	}
 	return out
 }
@@ -130,61 +132,61 @@ func (s *Section) Sections(key string) []*Section {
 		return nil
 	}
 	if v.table != nil {
-		s.Wrong(v.at(), "%s must be an array of tables: use [[%s]], or [ { ... } ] on one line",
-			s.Full(key), s.Full(key))
-		return []*Section{{Findings: s.Findings, name: s.Full(key), table: v.table}}
+		s.Errorf(v.line(), "%s must be an array of tables: use [[%s]], or [ { ... } ] on one line",
+			s.FullKey(key), s.FullKey(key))
+		return []*Section{{Diagnostics: s.Diagnostics, name: s.FullKey(key), table: v.table}}
 	}
 	if !v.IsList {
-		s.WrongType(key, v, "an array of tables, [["+s.Full(key)+"]]")
+		s.ReportWrongType(key, v, "an array of tables, [["+s.FullKey(key)+"]]")
 		return nil
 	}
 	var out []*Section
 	for i, e := range v.List {
 		if e.table == nil {
-			s.Wrong(e.at(), "%s: element %d is %s: use a table, { ... }", s.Full(key), i+1, e.kind())
+			s.Errorf(e.line(), "%s: element %d is %s: use a table, { ... }", s.FullKey(key), i+1, e.typeName())
 			continue
 		}
-		out = append(out, &Section{Findings: s.Findings, name: s.Full(key), table: e.table})
+		out = append(out, &Section{Diagnostics: s.Diagnostics, name: s.FullKey(key), table: e.table})
 	}
 	return out
 }
 
-// Close reports the keys that nobody asked for.
-func (s *Section) Close() {
+// ReportUnknownKeys reports the keys that nobody asked for.
+func (s *Section) ReportUnknownKeys() {
 	if s.table == nil {
 		return
 	}
-	slices.Sort(s.known)
+	slices.Sort(s.knownKeys)
 	for _, key := range s.Keys() {
-		if slices.Contains(s.known, key) || s.enough() {
+		if slices.Contains(s.knownKeys, key) || s.errorLimitReached() {
 			continue
 		}
 		v := s.table.keys[key]
-		like := spelling.Nearest(key, s.known)
-		if s.Instead != nil && s.Instead(key) != "" && !sameWords(key, like) {
-			hint := s.Instead(key)
-			if like != "" {
-				hint = "did you mean " + like + "? Otherwise, " + hint
+		nearest := spelling.Nearest(key, s.knownKeys)
+		if s.UnknownKeyHint != nil && s.UnknownKeyHint(key) != "" && !equalIgnoringSeparators(key, nearest) {
+			hint := s.UnknownKeyHint(key)
+			if nearest != "" {
+				hint = "did you mean " + nearest + "? Otherwise, " + hint
 			}
-			s.Wrong(v.at(), "unknown setting %s: %s", quoted(s.Full(key)), hint)
+			s.Errorf(v.line(), "unknown setting %s: %s", quoteKeyIfNeeded(s.FullKey(key)), hint)
 			continue
 		}
-		if like != "" {
-			s.Wrong(v.at(), "unknown setting %s: did you mean %s?", quoted(s.Full(key)), like)
+		if nearest != "" {
+			s.Errorf(v.line(), "unknown setting %s: did you mean %s?", quoteKeyIfNeeded(s.FullKey(key)), nearest)
 			continue
 		}
-		s.strays[len(s.mistakes)] = key
+		s.misplacedKeys[len(s.errs)] = key
 		where := "the top level"
 		if s.name != "" {
 			where = s.name
 		}
-		s.Wrong(v.at(), "unknown setting %s: remove it; %s accepts %s", quoted(s.Full(key)), where,
-			strings.Join(s.known, ", "))
+		s.Errorf(v.line(), "unknown setting %s: remove it; %s accepts %s", quoteKeyIfNeeded(s.FullKey(key)), where,
+			strings.Join(s.knownKeys, ", "))
 	}
 }
 
-// quoted returns a key as it is, or in quotes if it needs them to be read.
-func quoted(key string) string {
+// quoteKeyIfNeeded returns a key as it is, or in quotes if it needs them to be read.
+func quoteKeyIfNeeded(key string) string {
 	if q := strconv.Quote(key); q[1:len(q)-1] != key || strings.ContainsAny(key, " ") || key == "" {
 		return q
 	}

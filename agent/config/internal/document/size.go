@@ -9,15 +9,15 @@ import (
 	"strings"
 )
 
-// unit is one of those that sizes are written in.
-type unit struct {
+// sizeUnit is one of those that sizes are written in.
+type sizeUnit struct {
 	name  string
 	bytes int64
 }
 
-// units returns all of them. In messages a size has the first one that divides it.
-func units() []unit {
-	return []unit{
+// sizeUnits returns all of them. In messages a size has the first one that divides it.
+func sizeUnits() []sizeUnit {
+	return []sizeUnit{
 		{"PiB", 1 << 50},
 		{"TiB", 1 << 40},
 		{"GiB", 1 << 30},
@@ -36,52 +36,52 @@ func units() []unit {
 // as "10MiB". KiB are 1024 bytes, and so is k, as in nginx; kB are 1000; case does not count.
 func (s *Section) Size(key string, def, low, high int64) int64 {
 	if def > 0 {
-		s.Default(key, sizeText(def))
+		s.SetDefault(key, formatSize(def))
 	}
 	v := s.Get(key)
 	if v == nil {
 		return def
 	}
 	var n int64
-	switch raw := v.typed().(type) {
+	switch raw := v.coerced().(type) {
 	case int64:
 		if n = raw; low <= 1 && 0 < n && n <= 1024 {
-			s.Odd(v.at(), "%s is %d without a unit, which means bytes: "+
-				`use "%[2]dMiB", or "%[2]dB" if you mean bytes`, s.Full(key), n)
+			s.Warnf(v.line(), "%s is %d without a unit, which means bytes: "+
+				`use "%[2]dMiB", or "%[2]dB" if you mean bytes`, s.FullKey(key), n)
 		}
 	case string:
 		var err error
 		if n, err = parseSize(raw); err != nil {
-			s.Wrong(v.at(), "%s is %q: %v", s.Full(key), raw, err)
+			s.Errorf(v.line(), "%s is %q: %v", s.FullKey(key), raw, err)
 			return def
 		}
 	default:
-		s.WrongType(key, v, `a size, such as "10MiB", or a number of bytes`)
+		s.ReportWrongType(key, v, `a size, such as "10MiB", or a number of bytes`)
 		return def
 	}
 	if n < low || n > high {
-		s.Wrong(v.at(), "%s is %v: use a size from %s to %s", s.Full(key), v.Raw, sizeText(low),
-			sizeText(high))
+		s.Errorf(v.line(), "%s is %v: use a size from %s to %s", s.FullKey(key), v.Raw, formatSize(low),
+			formatSize(high))
 		return def
 	}
 	return n
 }
 
-// sizeForm is a number and its unit. Three figures behind a point may be thousands, and are not taken.
-var sizeForm = regexp.MustCompile(`^(\d{1,19}(?:\.\d\d?)?)[\s\pZ]*(\pL*)$`)
+// sizePattern is a number and its unit. Three figures behind a point may be thousands, and are not taken.
+var sizePattern = regexp.MustCompile(`^(\d{1,19}(?:\.\d\d?)?)[\s\pZ]*(\pL*)$`)
 
-// unitWords shortens those that are written out.
-var unitWords = strings.NewReplacer("bytes", "b", "byte", "b", "kilo", "k", "mega", "m", "giga", "g", "kibi", "ki", "mebi", "mi", "gibi", "gi")
+// unitAbbreviator shortens those that are written out.
+var unitAbbreviator = strings.NewReplacer("bytes", "b", "byte", "b", "kilo", "k", "mega", "m", "giga", "g", "kibi", "ki", "mebi", "mi", "gibi", "gi")
 
 // parseSize reads a size with its unit.
 func parseSize(text string) (int64, error) {
-	m := sizeForm.FindStringSubmatch(strings.ToLower(trim(text)))
+	m := sizePattern.FindStringSubmatch(strings.ToLower(trimInvisible(text)))
 	if m == nil {
 		return 0, errors.New(`use a whole number and a unit, such as "10MiB"`)
 	}
-	typed := unitWords.Replace(m[2])
-	for _, u := range units() {
-		if name := strings.ToLower(u.name); typed == "" || !strings.HasPrefix(name, typed) {
+	input := unitAbbreviator.Replace(m[2])
+	for _, u := range sizeUnits() {
+		if name := strings.ToLower(u.name); input == "" || !strings.HasPrefix(name, input) {
 			continue
 		}
 		r, _ := new(big.Rat).SetString(m[1]) // it is a number
@@ -95,9 +95,9 @@ func parseSize(text string) (int64, error) {
 		`such as "%sMiB"`, m[1])
 }
 
-// sizeText writes a size as a person would.
-func sizeText(n int64) string {
-	for _, u := range units() {
+// formatSize writes a size as a person would.
+func formatSize(n int64) string {
+	for _, u := range sizeUnits() {
 		if n >= u.bytes && n%u.bytes == 0 {
 			return strconv.FormatInt(n/u.bytes, 10) + u.name
 		}

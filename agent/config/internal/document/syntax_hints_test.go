@@ -58,10 +58,10 @@ var slipRows = []struct {
 	{`token_file = s3cr3t`, 1, `write token_file = "..."`},
 }
 
-func TestASlipIsToldWithItsLineAndTheRightForm(t *testing.T) {
+func TestSyntaxErrorHasLineAndSuggestion(t *testing.T) {
 	for _, row := range slipRows {
 		for _, behind := range []string{"", "\n", "\nz = 1\n", "\r\n\r\n[[z]]\r\ny = 1\r\n"} {
-			got := Read("f", []byte("first = 1\n"+row.text+behind), nil).Mistakes()
+			got := Read("f", []byte("first = 1\n"+row.text+behind), nil).Errors()
 			if len(got) != 1 || got[0].Line != row.line+1 || !strings.HasSuffix(got[0].Message, row.want) {
 				t.Errorf("%q: %v, want in line %d: %s", row.text+behind, got, row.line+1, row.want)
 			}
@@ -69,35 +69,35 @@ func TestASlipIsToldWithItsLineAndTheRightForm(t *testing.T) {
 	}
 }
 
-func TestAllSlipsAreToldAtOnce(t *testing.T) {
+func TestAllSyntaxErrorsAreReportedAtOnce(t *testing.T) {
 	top := Read("f", []byte("// ours\na: x\nb = [1\nc = 2\nd = “y”\n"), nil)
-	if got := top.Mistakes(); len(got) != 4 || top.Broken {
+	if got := top.Errors(); len(got) != 4 || top.HasSyntaxError {
 		t.Errorf("%v, want four, and the rest read", got)
 	}
 }
 
-func TestWhatHasNoMeaningIsNoMistake(t *testing.T) {
+func TestInsignificantCharactersAreIgnored(t *testing.T) {
 	top := Read("f", []byte("# gr\xfcn\n\u00a0a\u200b =\u00a0' x#y\u200b'\n"), nil)
-	if got, _ := top.Text("a", ""); got != "x#y" || len(top.Mistakes()) > 0 {
-		t.Errorf("%q, %v", got, top.Mistakes())
+	if got, _ := top.String("a", ""); got != "x#y" || len(top.Errors()) > 0 {
+		t.Errorf("%q, %v", got, top.Errors())
 	}
 }
 
 // What the library reads means the same when it was tidied, and what it does not then is a mistake.
-func FuzzSlips(f *testing.F) {
+func FuzzSyntaxRepair(f *testing.F) {
 	for _, row := range slipRows {
 		f.Add(row.text)
 	}
 	f.Add(`a = ["""x"""", "#"] # "`)
 	f.Fuzz(func(t *testing.T, text string) {
 		text = string(node.PlainText([]byte(text)))
-		mistakes := Read("f", []byte(text), nil).Mistakes()
-		if tooDeep(text) > 0 || string(node.PlainText([]byte(text))) != text {
+		mistakes := Read("f", []byte(text), nil).Errors()
+		if firstTooDeepLine(text) > 0 || string(node.PlainText([]byte(text))) != text {
 			return
 		}
 		var was, is map[string]any
 		_, before := toml.Decode(text, &was)
-		_, after := toml.Decode(tidy(text), &is)
+		_, after := toml.Decode(normalizeSource(text), &is)
 		if before == nil && (after != nil || fmt.Sprint(was) != fmt.Sprint(is)) || after != nil && len(mistakes) == 0 {
 			t.Errorf("it was %v, %v, and is %v, %v, with %v", was, before, is, after, mistakes)
 		}

@@ -11,9 +11,9 @@ import (
 // needs three; the TOML library takes time and memory by the square of it.
 const maxDepth = 16
 
-// pieces cuts a text into strings with their quotes, comments, and the single characters between them, each with its line. It is no
+// tokenize cuts a text into strings with their quotes, comments, and the single characters between them, each with its line. It is no
 // parser, and takes any text.
-func pieces(text string) iter.Seq2[int, string] {
+func tokenize(text string) iter.Seq2[int, string] {
 	return func(yield func(int, string) bool) {
 		for line, rest := 1, text; rest != ""; {
 			_, n := utf8.DecodeRuneInString(rest)
@@ -22,7 +22,7 @@ func pieces(text string) iter.Seq2[int, string] {
 				comment, _, _ := strings.Cut(rest, "\n")
 				n = len(comment)
 			case '"', '\'':
-				n = stringLength(rest)
+				n = stringLiteralLen(rest)
 			}
 			if !yield(line, rest[:n]) {
 				return
@@ -32,10 +32,10 @@ func pieces(text string) iter.Seq2[int, string] {
 	}
 }
 
-// tooDeep returns the line in which a text goes deeper than maxDepth, or 0.
-func tooDeep(text string) int {
+// firstTooDeepLine returns the line in which a text goes deeper than maxDepth, or 0.
+func firstTooDeepLine(text string) int {
 	depth, dots := 0, 0
-	for line, piece := range pieces(text) {
+	for line, piece := range tokenize(text) {
 		switch piece {
 		case "[", "{":
 			depth++
@@ -54,11 +54,11 @@ func tooDeep(text string) int {
 	return 0
 }
 
-// tidy takes away what the library refuses and has no meaning: comments, which may be in any encoding, and the odd blanks that come
+// normalizeSource takes away what the library refuses and has no meaning: comments, which may be in any encoding, and the odd blanks that come
 // with text from a web page. Strings and lines stay as they are.
-func tidy(text string) string {
+func normalizeSource(text string) string {
 	var b strings.Builder
-	for _, piece := range pieces(text) {
+	for _, piece := range tokenize(text) {
 		switch r, _ := utf8.DecodeRuneInString(piece); {
 		case r == '#', r == '\r', unicode.Is(unicode.Cf, r):
 		case r != '\n' && unicode.IsSpace(r):
@@ -70,14 +70,14 @@ func tidy(text string) string {
 	return b.String()
 }
 
-// trim drops the blanks around a value, and characters without width.
-func trim(s string) string {
+// trimInvisible drops the blanks around a value, and characters without width.
+func trimInvisible(s string) string {
 	return strings.TrimFunc(s, func(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) })
 }
 
-// stringLength returns how long the string is that a text begins with: one of four kinds. One that is not closed goes to the
+// stringLiteralLen returns how long the string is that a text begins with: one of four kinds. One that is not closed goes to the
 // end of its line, or of the text.
-func stringLength(s string) int {
+func stringLiteralLen(s string) int {
 	quote, end := s[:1], "\n"
 	if long := strings.Repeat(quote, 3); strings.HasPrefix(s, long) {
 		quote, end = long, ""

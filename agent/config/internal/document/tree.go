@@ -19,68 +19,68 @@ import (
 
 // table is a TOML table, of whichever spelling.
 type table struct {
-	at   func() int // line of its header, or of its first key
+	line func() int // line of its header, or of its first key
 	keys map[string]*Value
 }
 
 // Value is what stands behind a key, or an element of a list.
 type Value struct {
-	at     func() int
+	line   func() int
 	Raw    any    // string, int64, float64, bool or time.Time; nil for a table or list
 	table  *table // nil if it is none
 	List   []*Value
 	IsList bool
 
-	asked    bool // variables have been put in
-	expanded bool // it had some
-	lacking  bool // one could not be put in, which was noted
+	visited      bool // variables have been put in
+	hasVariables bool // it had some
+	unresolved   bool // one could not be put in, which was noted
 }
 
 // Line returns where it stands.
-func (v *Value) Line() int { return v.at() }
+func (v *Value) Line() int { return v.line() }
 
-// line returns a function for table.at and value.at.
-func line(n int) func() int { return func() int { return n } }
+// fixedLine returns a function for table.at and value.at.
+func fixedLine(n int) func() int { return func() int { return n } }
 
 // Bounds of the search for blocks, which tries again and again.
 const (
-	maxBroken = 16  // blocks with bad syntax
-	maxTries  = 200 // lines in one block that start with "[" and begin no other
+	maxInvalidBlocks = 16  // blocks with bad syntax
+	maxBoundaryTries = 200 // lines in one block that start with "[" and begin no other
 )
 
-// readDocument returns the tree of all that can be read of the text, and the first mistake of syntax, or nil.
-func readDocument(text string) (*table, *toml.ParseError) {
-	root := &table{at: line(1), keys: map[string]*Value{}}
-	if n := tooDeep(text); n > 0 {
+// parseTree returns the tree of all that can be read of the text, and the first mistake of syntax, or nil.
+func parseTree(text string) (*table, *toml.ParseError) {
+	root := &table{line: fixedLine(1), keys: map[string]*Value{}}
+	if n := firstTooDeepLine(text); n > 0 {
 		return root, &toml.ParseError{
 			Message: fmt.Sprintf("tables, lists or dotted names are nested more than %d levels deep",
 				maxDepth),
 			Position: toml.Position{Line: n},
 		}
 	}
-	syntax := badSyntax(text)
-	all, skipped := blocks(text)
-	if syntax == nil && skipped > 0 {
-		syntax = &toml.ParseError{
+	syntaxErr := firstSyntaxError(text)
+	all, skipped := splitBlocks(text)
+	if syntaxErr == nil && skipped > 0 {
+		syntaxErr = &toml.ParseError{
 			Message: fmt.Sprintf("more than %d lines start with [ but are not table headers",
-				maxTries),
+				maxBoundaryTries),
 			Position: toml.Position{Line: skipped},
 		}
 	}
 	for _, b := range all {
-		if !b.header {
-			root.keys = b.table(b.root, nil).keys
+		if !b.hasHeader {
+			root.keys = b.buildTable(b.root, nil).keys
 			continue
 		}
 		header := b.md.Keys()[0]
-		t, isList := b.headed(header)
-		root.add(header, isList, t)
+		t, isList := b.headerTable(header)
+		root.addSubtable(header, isList, t)
 	}
-	return root, syntax
+	return root, syntaxErr
 }
 
-// badSyntax returns the first mistake of syntax, or nil.
-func badSyntax(text string) *toml.ParseError {
+// firstSyntaxError returns the first mistake of syntax, or nil.
+func firstSyntaxError(text string) *toml.ParseError {
 	_, err := toml.Decode(text, &map[string]any{})
 	if err == nil {
 		return nil
@@ -95,41 +95,41 @@ func badSyntax(text string) *toml.ParseError {
 
 // block is a piece of the file that is whole: what stands before the first table header, or one with what belongs to it.
 type block struct {
-	header bool
-	first  int // line in the file
-	lines  []string
-	root   map[string]toml.Primitive
-	md     toml.MetaData
+	hasHeader bool
+	firstLine int // line in the file
+	lines     []string
+	root      map[string]toml.Primitive
+	md        toml.MetaData
 }
 
-// cut is a place where a block may begin.
-type cut struct{ offset, line int }
+// boundary is a place where a block may begin.
+type boundary struct{ offset, line int }
 
-// cuts returns the lines that start with "[", and the end of the text.
-func cuts(text string) []cut {
-	var out []cut
+// blockBoundaries returns the lines that start with "[", and the end of the text.
+func blockBoundaries(text string) []boundary {
+	var out []boundary
 	offset, n := 0, 1
 	for l := range strings.Lines(text) {
 		if strings.HasPrefix(strings.TrimLeft(l, " \t"), "[") {
-			out = append(out, cut{offset, n})
+			out = append(out, boundary{offset, n})
 		}
 		offset += len(l)
 		n++
 	}
-	return append(out, cut{len(text), n})
+	return append(out, boundary{len(text), n})
 }
 
-// blocks cuts the text before each table header. A line that starts with "[" is one if what stands before it, from the
+// splitBlocks cuts the text before each table header. A line that starts with "[" is one if what stands before it, from the
 // last header on, is whole; inside of a list or a long string it is not. Where the syntax is bad, we go on at the next
 // line that starts with "["; skipped is where the first piece begins that is left out so, or 0.
-func blocks(text string) (out []*block, skipped int) {
-	at := cut{0, 1}
-	for next, broken := cuts(text), 0; at.offset < len(text) && broken < maxBroken; {
+func splitBlocks(text string) (out []*block, skipped int) {
+	at := boundary{0, 1}
+	for next, broken := blockBoundaries(text), 0; at.offset < len(text) && broken < maxInvalidBlocks; {
 		isHeader := next[0] == at
 		if isHeader {
 			next = next[1:]
 		}
-		i := slices.IndexFunc(tries(next), func(c cut) bool {
+		i := slices.IndexFunc(limitBoundaries(next), func(c boundary) bool {
 			b := newBlock(text[at.offset:c.offset], at.line, isHeader)
 			if b != nil {
 				out = append(out, b)
@@ -146,12 +146,12 @@ func blocks(text string) (out []*block, skipped int) {
 	return out, skipped
 }
 
-// tries returns the places where a block is tried to end.
-func tries(next []cut) []cut { return next[:min(len(next), maxTries)] }
+// limitBoundaries returns the places where a block is tried to end.
+func limitBoundaries(next []boundary) []boundary { return next[:min(len(next), maxBoundaryTries)] }
 
 // newBlock returns nil if the text is not whole.
 func newBlock(text string, first int, header bool) *block {
-	b := &block{header: header, first: first, root: map[string]toml.Primitive{}}
+	b := &block{hasHeader: header, firstLine: first, root: map[string]toml.Primitive{}}
 	var err error
 	if b.md, err = toml.Decode(text, &b.root); err != nil || header && len(b.md.Keys()) == 0 {
 		return nil
@@ -160,8 +160,8 @@ func newBlock(text string, first int, header bool) *block {
 	return b
 }
 
-// headed returns the table that the block's header begins, and whether the header has two brackets.
-func (b *block) headed(header toml.Key) (t *table, isList bool) {
+// headerTable returns the table that the block's header begins, and whether the header has two brackets.
+func (b *block) headerTable(header toml.Key) (t *table, isList bool) {
 	m := b.root
 	for _, name := range header {
 		p := m[name]
@@ -172,45 +172,45 @@ func (b *block) headed(header toml.Key) (t *table, isList bool) {
 		if isList {
 			var list []toml.Primitive
 			if b.md.PrimitiveDecode(p, &list) != nil || len(list) == 0 {
-				return &table{at: line(b.first), keys: map[string]*Value{}}, true
+				return &table{line: fixedLine(b.firstLine), keys: map[string]*Value{}}, true
 			}
 			p = list[0]
 		}
 		m = nil
 		_ = b.md.PrimitiveDecode(p, &m) // it is a table: a header makes no other
 	}
-	t = b.table(m, nil)
-	t.at = line(b.first)
+	t = b.buildTable(m, nil)
+	t.line = fixedLine(b.firstLine)
 	return t, isList
 }
 
-// table returns the tree of a table. Inside of a list, the library does not know where keys stand: there at is the place
+// buildTable returns the tree of a buildTable. Inside of a list, the library does not know where keys stand: there at is the place
 // of the list's element; elsewhere it is nil. Places are looked up only when they are asked for, since each costs a look at
 // the whole block.
-func (b *block) table(m map[string]toml.Primitive, at func() int) *table {
-	t := &table{at: at, keys: map[string]*Value{}}
+func (b *block) buildTable(m map[string]toml.Primitive, at func() int) *table {
+	t := &table{line: at, keys: map[string]*Value{}}
 	for name, p := range m {
-		t.keys[name] = b.value(p, at)
+		t.keys[name] = b.buildValue(p, at)
 	}
 	if at == nil {
-		t.at = sync.OnceValue(t.firstKey)
+		t.line = sync.OnceValue(t.firstKeyLine)
 	}
 	return t
 }
 
-// firstKey returns the line of the key that comes first.
-func (t *table) firstKey() int {
+// firstKeyLine returns the line of the key that comes first.
+func (t *table) firstKeyLine() int {
 	first := math.MaxInt
 	for _, v := range t.keys {
-		first = min(first, v.at())
+		first = min(first, v.line())
 	}
 	return first
 }
 
-func (b *block) value(p toml.Primitive, at func() int) *Value {
-	v := &Value{at: at}
+func (b *block) buildValue(p toml.Primitive, at func() int) *Value {
+	v := &Value{line: at}
 	if at == nil {
-		v.at = sync.OnceValue(func() int { return b.lineOf(p, v) })
+		v.line = sync.OnceValue(func() int { return b.lineOf(p, v) })
 	}
 	var raw any
 	_ = b.md.PrimitiveDecode(p, &raw) // anything fits
@@ -218,37 +218,37 @@ func (b *block) value(p toml.Primitive, at func() int) *Value {
 	case map[string]any:
 		var m map[string]toml.Primitive
 		_ = b.md.PrimitiveDecode(p, &m) // it is one
-		if v.table = b.table(m, at); len(m) == 0 {
-			v.table.at = v.at
+		if v.table = b.buildTable(m, at); len(m) == 0 {
+			v.table.line = v.line
 		}
 	case []any, []map[string]any:
-		b.list(v, p, at)
+		b.buildList(v, p, at)
 	default:
 		v.Raw = raw
 	}
 	return v
 }
 
-func (b *block) list(v *Value, p toml.Primitive, at func() int) {
+func (b *block) buildList(v *Value, p toml.Primitive, at func() int) {
 	v.IsList = true
 	var elements []toml.Primitive
 	_ = b.md.PrimitiveDecode(p, &elements) // it is a list
-	lines := sync.OnceValue(func() []int { return b.elementLines(v.at(), len(elements)) })
+	lines := sync.OnceValue(func() []int { return b.elementLines(v.line(), len(elements)) })
 	for i, e := range elements {
 		where := at
 		if at == nil {
 			where = func() int { return lines()[i] }
 		}
-		v.List = append(v.List, b.value(e, where))
+		v.List = append(v.List, b.buildValue(e, where))
 	}
 }
 
-// add puts a table in its place. What does not fit there is a mistake of syntax, which was noted.
-func (t *table) add(header toml.Key, isList bool, sub *table) {
+// addSubtable puts a table in its place. What does not fit there is a mistake of syntax, which was noted.
+func (t *table) addSubtable(header toml.Key, isList bool, sub *table) {
 	for _, name := range header[:len(header)-1] {
 		v := t.keys[name]
 		if v == nil {
-			v = &Value{at: sub.at, table: &table{at: sub.at, keys: map[string]*Value{}}}
+			v = &Value{line: sub.line, table: &table{line: sub.line, keys: map[string]*Value{}}}
 			t.keys[name] = v
 		}
 		if v.IsList && len(v.List) > 0 {
@@ -262,13 +262,13 @@ func (t *table) add(header toml.Key, isList bool, sub *table) {
 	v := t.keys[name]
 	switch {
 	case v == nil && isList:
-		t.keys[name] = &Value{at: sub.at, IsList: true, List: []*Value{{at: sub.at, table: sub}}}
+		t.keys[name] = &Value{line: sub.line, IsList: true, List: []*Value{{line: sub.line, table: sub}}}
 	case v == nil:
-		t.keys[name] = &Value{at: sub.at, table: sub}
+		t.keys[name] = &Value{line: sub.line, table: sub}
 	case isList && v.IsList:
-		v.List = append(v.List, &Value{at: sub.at, table: sub})
+		v.List = append(v.List, &Value{line: sub.line, table: sub})
 	case !isList && v.table != nil:
-		v.table.at = sub.at
+		v.table.line = sub.line
 		maps.Copy(v.table.keys, sub.keys)
 	}
 }

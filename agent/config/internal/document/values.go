@@ -19,23 +19,23 @@ type Item struct {
 	Line int
 }
 
-// Text returns a string without the blanks around it, and false if there is none that could be used.
-func (s *Section) Text(key, example string) (string, bool) {
+// String returns a string without the blanks around it, and false if there is none that could be used.
+func (s *Section) String(key, example string) (string, bool) {
 	v := s.Get(key)
 	if v == nil {
 		return "", false
 	}
 	t, ok := v.Raw.(string)
 	if !ok {
-		s.WrongType(key, v, "a string, such as "+example)
+		s.ReportWrongType(key, v, "a string, such as "+example)
 	}
-	return trim(t), ok
+	return trimInvisible(t), ok
 }
 
-// Exact returns a string of which every character counts, as it is compared with what other hosts or earlier runs have. Blanks or
+// ExactString returns a string of which every character counts, as it is compared with what other hosts or earlier runs have. Blanks or
 // quotes around it stay, with a warning.
-func (s *Section) Exact(key, example string) (string, bool) {
-	bare, ok := s.Text(key, example)
+func (s *Section) ExactString(key, example string) (string, bool) {
+	bare, ok := s.String(key, example)
 	if !ok {
 		return "", false
 	}
@@ -45,82 +45,82 @@ func (s *Section) Exact(key, example string) (string, bool) {
 		bare = string(r[1:max(1, len(r)-1)])
 	}
 	if t != bare {
-		s.Odd(s.LineOf(key),
+		s.Warnf(s.LineOf(key),
 			"%s is %q, including the surrounding spaces or quotes: use %q if they are unintended",
-			s.Full(key), t, bare)
+			s.FullKey(key), t, bare)
 	}
 	return t, true
 }
 
-// TextOr returns a string, or def and false if there is none that could be used.
-func (s *Section) TextOr(key, def string) (string, bool) {
-	s.Default(key, def)
-	if t, ok := s.Text(key, strconv.Quote(def)); ok {
+// StringOr returns a string, or def and false if there is none that could be used.
+func (s *Section) StringOr(key, def string) (string, bool) {
+	s.SetDefault(key, def)
+	if t, ok := s.String(key, strconv.Quote(def)); ok {
 		return t, true
 	}
 	return def, false
 }
 
-// Word returns which of some fixed words stands there, in any case and joined by -, _ or a blank, or def if none does.
-func (s *Section) Word(key, def string, words ...string) string {
-	s.Default(key, def)
+// Enum returns which of some fixed words stands there, in any case and joined by -, _ or a blank, or def if none does.
+func (s *Section) Enum(key, def string, words ...string) string {
+	s.SetDefault(key, def)
 	if v := s.Get(key); v != nil && slices.Contains(words, fmt.Sprint(v.Raw)) {
 		return fmt.Sprint(v.Raw) // 503 is "503"
 	}
 	last := len(words) - 1
-	t, ok := s.Text(key, strconv.Quote(words[last]))
+	t, ok := s.String(key, strconv.Quote(words[last]))
 	if !ok {
 		return def
 	}
-	if i := slices.IndexFunc(words, func(w string) bool { return sameWords(w, t) }); i >= 0 {
+	if i := slices.IndexFunc(words, func(w string) bool { return equalIgnoringSeparators(w, t) }); i >= 0 {
 		return words[i]
 	}
 	want := strconv.Quote(words[last])
 	if last > 0 {
 		want = `"` + strings.Join(words[:last], `", "`) + `" or ` + want
 	}
-	s.Wrong(s.LineOf(key), "%s is %q: use %s", s.Full(key), t, want)
+	s.Errorf(s.LineOf(key), "%s is %q: use %s", s.FullKey(key), t, want)
 	return def
 }
 
-// sameWords reports whether two texts differ only in case and in how their words are joined.
-func sameWords(a, b string) bool {
+// equalIgnoringSeparators reports whether two texts differ only in case and in how their words are joined.
+func equalIgnoringSeparators(a, b string) bool {
 	joined := strings.NewReplacer("-", "", "_", "", " ", "").Replace
 	return strings.EqualFold(joined(a), joined(b))
 }
 
-// Texts returns the elements of a list of strings, or the one string that stands in its place.
-func (s *Section) Texts(key, example string) []Item {
+// Strings returns the elements of a list of strings, or the one string that stands in its place.
+func (s *Section) Strings(key, example string) []Item {
 	v := s.Get(key)
 	if v == nil {
 		return nil
 	}
-	if t, isText := v.Raw.(string); isText {
-		return []Item{{Text: trim(t), Line: v.at()}}
+	if t, isString := v.Raw.(string); isString {
+		return []Item{{Text: trimInvisible(t), Line: v.line()}}
 	}
 	if !v.IsList {
-		s.WrongType(key, v, "a list of strings, such as ["+example+"]")
+		s.ReportWrongType(key, v, "a list of strings, such as ["+example+"]")
 		return nil
 	}
 	out := make([]Item, 0, len(v.List))
 	for i, e := range v.List {
 		t, ok := e.Raw.(string)
 		if !ok {
-			s.Wrong(e.at(), "%s: element %d is %s: use a string, such as %s", s.Full(key), i+1,
-				e.kind(), example)
+			s.Errorf(e.line(), "%s: element %d is %s: use a string, such as %s", s.FullKey(key), i+1,
+				e.typeName(), example)
 			continue
 		}
-		if !e.lacking {
-			out = append(out, Item{Text: trim(t), Line: e.at()})
+		if !e.unresolved {
+			out = append(out, Item{Text: trimInvisible(t), Line: e.line()})
 		}
 	}
 	return out
 }
 
-// Names is Texts for hosts and networks, in which neither commas nor blanks can stand: so these part several in one string. A template
+// SplitStrings is Texts for hosts and networks, in which neither commas nor blanks can stand: so these part several in one string. A template
 // stays whole.
-func (s *Section) Names(key, example string) (out []Item) {
-	for _, it := range s.Texts(key, example) {
+func (s *Section) SplitStrings(key, example string) (out []Item) {
+	for _, it := range s.Strings(key, example) {
 		out = append(out, it.Split()...)
 	}
 	return out
@@ -147,19 +147,19 @@ func (v *Value) Elements() []*Value {
 	return []*Value{v}
 }
 
-// Flag returns a boolean; false if there is none.
-func (s *Section) Flag(key string) bool { return s.FlagOr(key, false) }
+// Bool returns a boolean; false if there is none.
+func (s *Section) Bool(key string) bool { return s.BoolOr(key, false) }
 
-// FlagOr returns a boolean, or def if there is none.
-func (s *Section) FlagOr(key string, def bool) bool {
-	s.Default(key, def)
+// BoolOr returns a boolean, or def if there is none.
+func (s *Section) BoolOr(key string, def bool) bool {
+	s.SetDefault(key, def)
 	v := s.Get(key)
 	if v == nil {
 		return def
 	}
-	b, ok := v.typed().(bool)
+	b, ok := v.coerced().(bool)
 	if !ok {
-		s.WrongType(key, v, "true or false, without quotes")
+		s.ReportWrongType(key, v, "true or false, without quotes")
 		return def
 	}
 	return b
@@ -167,45 +167,45 @@ func (s *Section) FlagOr(key string, def bool) bool {
 
 // Integer returns a whole number from low to high, or def if there is none.
 func (s *Section) Integer(key string, def, low, high int) int {
-	s.Default(key, def)
+	s.SetDefault(key, def)
 	v := s.Get(key)
 	if v == nil {
 		return def
 	}
-	n, ok := v.typed().(int64)
+	n, ok := v.coerced().(int64)
 	switch {
 	case !ok:
-		s.WrongType(key, v, fmt.Sprintf("a whole number from %d to %d, without quotes", low, high))
+		s.ReportWrongType(key, v, fmt.Sprintf("a whole number from %d to %d, without quotes", low, high))
 	case n < int64(low) || n > int64(high):
-		s.Wrong(v.at(), "%s is %d: use a number from %d to %d", s.Full(key), n, low, high)
+		s.Errorf(v.line(), "%s is %d: use a number from %d to %d", s.FullKey(key), n, low, high)
 	default:
 		return int(n)
 	}
 	return def
 }
 
-// Statuses returns the elements of a list of numbers, each of which must be right, and there once, or def if there is no
+// StatusCodes returns the elements of a list of numbers, each of which must be right, and there once, or def if there is no
 // list. want says which are right.
-func (s *Section) Statuses(key string, def []int, want string, right func(int64) bool) []int {
-	s.Default(key, def)
+func (s *Section) StatusCodes(key string, def []int, want string, isValid func(int64) bool) []int {
+	s.SetDefault(key, def)
 	v := s.Get(key)
 	if v == nil {
 		return def
 	}
-	if _, isOne := v.typed().(int64); !v.IsList && !isOne {
-		s.WrongType(key, v, fmt.Sprintf("a list containing %s, such as [502]", want))
+	if _, isOne := v.coerced().(int64); !v.IsList && !isOne {
+		s.ReportWrongType(key, v, fmt.Sprintf("a list containing %s, such as [502]", want))
 		return def
 	}
 	out := []int{}
 	for _, e := range v.Elements() {
-		switch n, ok := e.typed().(int64); {
+		switch n, ok := e.coerced().(int64); {
 		case !ok:
-			s.Wrong(e.at(), "%s has %s in its list: use %s, without quotes", s.Full(key), e.kind(),
+			s.Errorf(e.line(), "%s has %s in its list: use %s, without quotes", s.FullKey(key), e.typeName(),
 				want)
-		case !right(n):
-			s.Wrong(e.at(), "%s has %d: use %s", s.Full(key), n, want)
+		case !isValid(n):
+			s.Errorf(e.line(), "%s has %d: use %s", s.FullKey(key), n, want)
 		case slices.Contains(out, int(n)):
-			s.Wrong(e.at(), "%s has %d twice: remove one", s.Full(key), n)
+			s.Errorf(e.line(), "%s has %d twice: remove one", s.FullKey(key), n)
 		default:
 			out = append(out, int(n))
 		}
@@ -213,25 +213,25 @@ func (s *Section) Statuses(key string, def []int, want string, right func(int64)
 	return out
 }
 
-// Number returns a finite number above 0 and up to high, or def if there is none.
-func (s *Section) Number(key string, def, high float64) float64 {
-	s.Default(key, def)
+// PositiveFloat returns a finite number above 0 and up to high, or def if there is none.
+func (s *Section) PositiveFloat(key string, def, high float64) float64 {
+	s.SetDefault(key, def)
 	v := s.Get(key)
 	if v == nil {
 		return def
 	}
 	var f float64
-	switch n := v.typed().(type) {
+	switch n := v.coerced().(type) {
 	case int64:
 		f = float64(n)
 	case float64:
 		f = n
 	default:
-		s.WrongType(key, v, fmt.Sprintf("a number above 0 and up to %v, without quotes", high))
+		s.ReportWrongType(key, v, fmt.Sprintf("a number above 0 and up to %v, without quotes", high))
 		return def
 	}
 	if !(f > 0 && f <= high) || math.IsInf(f, 0) {
-		s.Wrong(v.at(), "%s is %v: use a number above 0 and up to %v", s.Full(key), f, high)
+		s.Errorf(v.line(), "%s is %v: use a number above 0 and up to %v", s.FullKey(key), f, high)
 		return def
 	}
 	return f
@@ -240,58 +240,58 @@ func (s *Section) Number(key string, def, high float64) float64 {
 // Duration returns a length of time from low to high, or def if there is none. A number without a unit is a mistake.
 func (s *Section) Duration(key string, def, low, high time.Duration) time.Duration {
 	if def > 0 {
-		s.Default(key, Short(def))
+		s.SetDefault(key, FormatDuration(def))
 	}
 	v := s.Get(key)
 	if v == nil {
 		return def
 	}
-	example := strconv.Quote(Short(cmp.Or(def, time.Minute)))
+	example := strconv.Quote(FormatDuration(cmp.Or(def, time.Minute)))
 	switch n := v.Raw.(type) {
 	case int64, float64:
-		s.noUnit(key, v, fmt.Sprint(n), low, high)
+		s.reportMissingUnit(key, v, fmt.Sprint(n), low, high)
 		return def
 	case string:
-		n = trim(n)
+		n = trimInvisible(n)
 		d, err := node.ParseDuration(n)
-		_, bare := strconv.ParseFloat(n, 64)
+		_, floatErr := strconv.ParseFloat(n, 64)
 		switch {
-		case bare == nil:
-			s.noUnit(key, v, n, low, high)
+		case floatErr == nil:
+			s.reportMissingUnit(key, v, n, low, high)
 		case err != nil && strings.Contains(n, ","):
-			s.Wrong(v.at(), `%s is %q: use no commas, and a period for decimals, such as "1.5s"`,
-				s.Full(key), n)
+			s.Errorf(v.line(), `%s is %q: use no commas, and a period for decimals, such as "1.5s"`,
+				s.FullKey(key), n)
 		case err != nil:
-			s.Wrong(v.at(), "%s is %q, which is not a duration: use a value such as %s", s.Full(key),
+			s.Errorf(v.line(), "%s is %q, which is not a duration: use a value such as %s", s.FullKey(key),
 				n, example)
 		case d < low || d > high:
-			s.Wrong(v.at(), "%s is %s: use a duration from %s to %s", s.Full(key), n, Short(low),
-				Short(high))
+			s.Errorf(v.line(), "%s is %s: use a duration from %s to %s", s.FullKey(key), n, FormatDuration(low),
+				FormatDuration(high))
 		default:
 			return d
 		}
 		return def
 	}
-	s.WrongType(key, v, "a duration, such as "+example)
+	s.ReportWrongType(key, v, "a duration, such as "+example)
 	return def
 }
 
-// noUnit notes a duration that is a mere number. What it is told to be must be right: many a 500 is meant as milliseconds.
-func (s *Section) noUnit(key string, v *Value, number string, low, high time.Duration) {
+// reportMissingUnit notes a duration that is a mere number. What it is told to be must be right: many a 500 is meant as milliseconds.
+func (s *Section) reportMissingUnit(key string, v *Value, number string, low, high time.Duration) {
 	shown := number
-	if _, isText := v.Raw.(string); isText {
+	if _, isString := v.Raw.(string); isString {
 		shown = strconv.Quote(number)
 	}
 	if d, err := time.ParseDuration(number + "s"); err != nil || d < low || d > high {
-		s.Wrong(v.at(), `%s is %s without a unit: use a duration from %s to %s, such as "%s"`,
-			s.Full(key), shown, Short(low), Short(high), Short(max(low, min(high, time.Second))))
+		s.Errorf(v.line(), `%s is %s without a unit: use a duration from %s to %s, such as "%s"`,
+			s.FullKey(key), shown, FormatDuration(low), FormatDuration(high), FormatDuration(max(low, min(high, time.Second))))
 		return
 	}
-	s.Wrong(v.at(), `%s is %s without a unit: use "%ss" for seconds`, s.Full(key), shown, number)
+	s.Errorf(v.line(), `%s is %s without a unit: use "%ss" for seconds`, s.FullKey(key), shown, number)
 }
 
-// Short writes a duration as a person would: "1m", not "1m0s".
-func Short(d time.Duration) string {
+// FormatDuration writes a duration as a person would: "1m", not "1m0s".
+func FormatDuration(d time.Duration) string {
 	if d > time.Minute && d%time.Minute != 0 && d%time.Second == 0 {
 		return fmt.Sprintf("%ds", d/time.Second)
 	}
@@ -305,8 +305,8 @@ func Short(d time.Duration) string {
 	return t
 }
 
-// kind returns what a value is, in words.
-func (v *Value) kind() string {
+// typeName returns what a value is, in words.
+func (v *Value) typeName() string {
 	switch v.Raw.(type) {
 	case string:
 		return "a string"
@@ -323,13 +323,13 @@ func (v *Value) kind() string {
 	return "a table"
 }
 
-// Shown returns a value of a list as a message has it.
-func (v *Value) Shown() string {
+// Describe returns a value of a list as a message has it.
+func (v *Value) Describe() string {
 	switch r := v.Raw.(type) {
 	case string:
 		return fmt.Sprintf("%.64q", r)
 	case int64, float64:
 		return fmt.Sprint(r)
 	}
-	return v.kind() + " in its list"
+	return v.typeName() + " in its list"
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestPiecesOfAValueAreHidden(t *testing.T) {
+func TestPartsOfVariableValuesAreRedacted(t *testing.T) {
 	for _, c := range []struct {
 		name, value string
 		line        int // of the message; the variable is in the first
@@ -20,16 +20,16 @@ func TestPiecesOfAValueAreHidden(t *testing.T) {
 	} {
 		top := Read("f", []byte("route.when = '${V}'\n\n"), func(string) (string, bool) { return c.value, true })
 		top.Section("route").Get("when")
-		if got := top.At(c.line, "%s", []any{c.said}).Message; got != c.want {
+		if got := top.Format(c.line, "%s", []any{c.said}).Message; got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}
 }
 
-func TestAVariableWithoutBracesStaysAndIsWarnedOf(t *testing.T) {
+func TestUnbracedVariableWarnsAndIsNotExpanded(t *testing.T) {
 	for text, warned := range map[string]bool{"Bearer $TOKEN": true, `header("X") == "$TOKEN"`: true, "pa$TOKEN": false, "/$metadata": false} {
 		top := Read("f", []byte("key = '"+text+"'"), nil)
-		if got, _ := top.Text("key", ""); got != text || strings.Contains(fmt.Sprint(top.Warnings()),
+		if got, _ := top.String("key", ""); got != text || strings.Contains(fmt.Sprint(top.Warnings()),
 			"use ${") != warned {
 			t.Errorf("%s: %q, %v", text, got, top.Warnings())
 		}
