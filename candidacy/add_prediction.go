@@ -16,7 +16,7 @@ func addPrediction() Spec {
 			"(byBusyChildren) and one busy CPU (byCPU). Physicals have no beats; this host's " +
 			"in-flight requests to them are counted anyway.\n\n" +
 			"It does not change the candidates and can appear anywhere in the chain.",
-		Source: builtinsH + "; the amounts added are specific to backhand", Example: "addPrediction",
+		Source: sourceBuiltinsH + "; the amounts added are specific to backhand", Example: "addPrediction",
 		Make: makeAddPrediction,
 	}
 }
@@ -29,22 +29,22 @@ func makeAddPrediction(*Args) Step {
 			return in
 		},
 		Note: func(_ *Request, m *node.Member) string {
-			if m.Node == nil || predicted(m) == 0 {
+			if m.Node == nil || predictedRequests(m) == 0 {
 				return ""
 			}
-			return fmt.Sprintf("%.0f since its last beat", predicted(m))
+			return fmt.Sprintf("%.0f since its last beat", predictedRequests(m))
 		},
 		OnlyFirst: true,
 	}
 }
 
-// predicted returns how many requests are added to what a node announced of the member, see addPrediction.
-func predicted(m *node.Member) float64 { return float64(m.Live.Predicted(m.Node.Sequence)) }
+// predictedRequests returns how many requests are added to what a node announced of the member, see addPrediction.
+func predictedRequests(m *node.Member) float64 { return float64(m.Live.Predicted(m.Node.Sequence)) }
 
 // predictionNote tells what was added to a figure that the node announced.
 func predictionNote(m *node.Member) string {
-	if m.Node == nil || predicted(m) == 0 {
+	if m.Node == nil || predictedRequests(m) == 0 {
 		return ""
 	}
-	return fmt.Sprintf(" + %.0f predicted", predicted(m))
+	return fmt.Sprintf(" + %.0f predicted", predictedRequests(m))
 }

@@ -38,7 +38,7 @@ func TestAddPrediction(t *testing.T) {
 	}
 }
 
-func TestAddPredictionMayStandAnywhere(t *testing.T) {
+func TestAddPredictionWorksAtAnyPosition(t *testing.T) {
 	checkRows(t, []row{
 		{"it changes no order", "www2\nwww1", []string{"addPrediction"}, "www1 www2"},
 		{"it may stand first", "www1 load=1\nwww2", []string{"addPrediction", "byLoad"}, "www2 www1"},

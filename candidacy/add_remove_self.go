@@ -11,7 +11,7 @@ func removeSelf() Spec {
 		Name: "removeSelf", Usage: "removeSelf",
 		Doc: "Drops this host from the candidates. Use it on a host that should only forward " +
 			"requests.",
-		Source: builtinsH, Example: "removeSelf",
+		Source: sourceBuiltinsH, Example: "removeSelf",
 		Make: func(*Args) Step { return Step{Ahead: Once, Sifts: true, Run: dropSelf, Why: "is this host"} },
 	}
 }
@@ -26,7 +26,7 @@ func addSelf() Spec {
 		Doc: "Appends this host to the candidates if an earlier step dropped it. This host must " +
 			"serve the farm, have a healthy origin and not be draining. The farm must not be off " +
 			"or down.",
-		Source: builtinsH, Example: "addSelf",
+		Source: sourceBuiltinsH, Example: "addSelf",
 		Make: func(*Args) Step { return Step{Run: appendSelf} },
 	}
 }

@@ -33,7 +33,7 @@ func TestSelfSteps(t *testing.T) {
 	})
 }
 
-func TestNoStepBringsBackSelfThatWasTried(t *testing.T) {
+func TestTriedSelfIsNotAddedAgain(t *testing.T) {
 	for _, step := range []string{"addSelf", "off"} {
 		f := candidacytest.Cluster("self www1\nwww2\nwww3")
 		req := candidacytest.Request(f)

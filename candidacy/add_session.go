@@ -15,10 +15,10 @@ import (
 )
 
 const (
-	defaultCookie    = "BACKHAND"
-	maxCookieAge     = 400 * 24 * time.Hour // browsers keep none for longer (RFC 6265bis)
-	maxCookiePath    = 255                  // bytes
-	cookieAttributes = "Secure, SameSite=Lax, SameSite=Strict, SameSite=None, Partitioned, Max-Age=SECONDS, Path=PATH or Domain=DOMAIN"
+	defaultCookieName    = "BACKHAND"
+	maxCookieAge         = 400 * 24 * time.Hour // browsers keep none for longer (RFC 6265bis)
+	maxCookiePathLen     = 255                  // bytes
+	cookieAttributeUsage = "Secure, SameSite=Lax, SameSite=Strict, SameSite=None, Partitioned, Max-Age=SECONDS, Path=PATH or Domain=DOMAIN"
 )
 
 func addSession() Spec {
@@ -35,7 +35,7 @@ func addSession() Spec {
 			"`Partitioned`, `Max-Age=SECONDS` (at most 400 days), `Path=PATH` or " +
 			"`Domain=DOMAIN`.\n\n" +
 			"An application's cookie is never overwritten. If the application uses NAME, the " +
-			"agent derives another name (" + apart(defaultSession) + " for PHPSESSID), which " +
+			"agent derives another name (" + fallbackCookieName(defaultSessionName) + " for PHPSESSID), which " +
 			"`bySession NAME` also reads.\n\n" +
 			"The cookie does not reveal the member's address. It is not signed, so a client can " +
 			"use it to pick a member, but for nothing else. This step does not change the " +
@@ -46,9 +46,9 @@ func addSession() Spec {
 }
 
 func makeAddSession(a *Args) Step {
-	c := parseCookie(a)
-	line := func(req *Request, m *node.Member) string { return c.of(req, m).Line(false) }
-	set := SetCookie{Line: line, by: c}
+	c := parseCookieArgs(a)
+	line := func(req *Request, m *node.Member) string { return c.forMember(req, m).Line(false) }
+	set := SetCookie{Line: line, cookie: c}
 	return Step{
 		Ahead: Again, // it drops nobody
 		Run: func(req *Request, in []*node.Member) []*node.Member {
@@ -67,46 +67,46 @@ func makeAddSession(a *Args) Step {
 	}
 }
 
-// cookie is addSession with its arguments.
-type cookie struct {
-	name       string
-	apart      string      // its name where an application has the other one
-	attributes string      // as they stand behind the value
-	line       string      // all of it, if a function of a user's own has written it
-	taken      atomic.Bool // an application has the name: it is known for that, or has set the cookie
+// stickyCookie is addSession with its arguments.
+type stickyCookie struct {
+	name          string
+	fallbackName  string      // its name where an application has the other one
+	attributes    string      // as they stand behind the value
+	customHeader  string      // all of it, if a function of a user's own has written it
+	nameUsedByApp atomic.Bool // an application has the name: it is known for that, or has set the cookie
 }
 
-func parseCookie(a *Args) *cookie {
-	c := &cookie{name: strings.TrimSuffix(a.Word(defaultCookie), "=")}
-	if !isToken(c.name) || len(c.name) > maxSessionName {
-		a.Fail("NAME is %q, want a cookie name of at most %d bytes", c.name, maxSessionName)
+func parseCookieArgs(a *Args) *stickyCookie {
+	c := &stickyCookie{name: strings.TrimSuffix(a.Word(defaultCookieName), "=")}
+	if !isHTTPToken(c.name) || len(c.name) > maxSessionNameLen {
+		a.Fail("NAME is %q, want a cookie name of at most %d bytes", c.name, maxSessionNameLen)
 	}
-	c.apart = apart(c.name)
-	c.taken.Store(CookieOwner(c.name) != "")
-	given := map[string]string{"path": "/", "samesite": "Lax"}
+	c.fallbackName = fallbackCookieName(c.name)
+	c.nameUsedByApp.Store(CookieOwner(c.name) != "")
+	attrs := map[string]string{"path": "/", "samesite": "Lax"}
 	if prefix := strings.ToLower(c.name); strings.HasPrefix(prefix, "__host-") || strings.HasPrefix(prefix, "__secure-") {
-		given["secure"] = "" // or browsers would not take it (RFC 6265bis, section 4.1.3)
+		attrs["secure"] = "" // or browsers would not take it (RFC 6265bis, section 4.1.3)
 	}
 	for w := a.Word(""); w != ""; w = a.Word("") {
 		key, value, _ := strings.Cut(w, "=")
 		if key = strings.ToLower(key); key == "samesite" && value != "" {
 			value = strings.ToUpper(value[:1]) + strings.ToLower(value[1:])
 		}
-		if !validAttribute(key, value, w) {
-			a.Fail("invalid cookie attribute %q, want %s", w, cookieAttributes)
+		if !validCookieAttribute(key, value, w) {
+			a.Fail("invalid cookie attribute %q, want %s", w, cookieAttributeUsage)
 		}
-		given[key] = value
+		attrs[key] = value
 	}
-	_, secure := given["secure"]
-	_, partitioned := given["partitioned"]
+	_, secure := attrs["secure"]
+	_, partitioned := attrs["partitioned"]
 	switch {
-	case given["samesite"] == "None" && !secure:
+	case attrs["samesite"] == "None" && !secure:
 		a.Fail("browsers reject SameSite=None without Secure: add Secure")
 	case partitioned && !secure:
 		a.Fail("browsers reject Partitioned without Secure: add Secure")
 	}
 	for _, key := range []string{"Path", "Domain", "Max-Age", "SameSite"} {
-		if v, ok := given[strings.ToLower(key)]; ok {
+		if v, ok := attrs[strings.ToLower(key)]; ok {
 			c.attributes += "; " + key + "=" + v
 		}
 	}
@@ -120,18 +120,18 @@ func parseCookie(a *Args) *cookie {
 	return c
 }
 
-// apart returns the name that our cookie gets where an application has the other one. Nothing of that is in it: caches and scripts
+// fallbackCookieName returns the name that our cookie gets where an application has the other one. Nothing of that is in it: caches and scripts
 // look for "PHPSESSID" anywhere among the cookies, to tell who is logged in.
-func apart(name string) string {
+func fallbackCookieName(name string) string {
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(name))
-	return defaultCookie + "_" + hex.EncodeToString(h.Sum(nil))
+	return defaultCookieName + "_" + hex.EncodeToString(h.Sum(nil))
 }
 
-// pathCharacters are those of a path (RFC 3986, section 3.3) that no cookie gives a meaning of its own.
-const pathCharacters = "/abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._~!$&'()*+=:@%"
+// cookiePathChars are those of a path (RFC 3986, section 3.3) that no cookie gives a meaning of its own.
+const cookiePathChars = "/abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._~!$&'()*+=:@%"
 
-func validAttribute(key, value, word string) bool {
+func validCookieAttribute(key, value, word string) bool {
 	switch key {
 	case "secure", "partitioned":
 		return !strings.Contains(word, "=")
@@ -143,29 +143,29 @@ func validAttribute(key, value, word string) bool {
 	case "domain":
 		return validHostName(value)
 	case "path":
-		return strings.HasPrefix(value, "/") && len(value) <= maxCookiePath && strings.Trim(value, pathCharacters) == ""
+		return strings.HasPrefix(value, "/") && len(value) <= maxCookiePathLen && strings.Trim(value, cookiePathChars) == ""
 	}
 	return false
 }
 
-// markLetter begins a mark. It is no hexadecimal digit, so that no mark is an address.
-const markLetter = 'm'
+// memberTokenPrefix begins a mark. It is no hexadecimal digit, so that no mark is an address.
+const memberTokenPrefix = 'm'
 
-// mark returns what stands in the cookie for a member of that hash: m and its 16 hexadecimal digits. It stays the same as long
+// formatMemberToken returns what stands in the cookie for a member of that hash: m and its 16 hexadecimal digits. It stays the same as long
 // as the node has its ID, or the physical its name.
-func mark(hash uint64) string {
+func formatMemberToken(hash uint64) string {
 	var b [8]byte
 	binary.BigEndian.PutUint64(b[:], hash)
 	var text [1 + 2*len(b)]byte
-	text[0] = markLetter
+	text[0] = memberTokenPrefix
 	hex.Encode(text[1:], b[:])
 	return string(text[:])
 }
 
-// markOf returns the hash of the member whose mark a value is.
-func markOf(value string) (hash uint64, ok bool) {
+// parseMemberToken returns the hash of the member whose mark a value is.
+func parseMemberToken(value string) (hash uint64, ok bool) {
 	var b [8]byte
-	if len(value) != 1+2*len(b) || value[0] != markLetter {
+	if len(value) != 1+2*len(b) || value[0] != memberTokenPrefix {
 		return 0, false
 	}
 	if _, err := hex.Decode(b[:], []byte(value[1:])); err != nil {
@@ -180,18 +180,18 @@ type SetCookie struct {
 	// answers the request, and not only the first that was chosen.
 	Line func(req *Request, m *node.Member) string
 
-	by *cookie // of addSession, for which the response counts as well
+	cookie *stickyCookie // of addSession, for which the response counts as well
 }
 
 // For returns the cookie that a client is to have with the response of a member.
 func (s SetCookie) For(req *Request, m *node.Member) MemberCookie {
 	switch {
-	case s.by != nil:
-		return s.by.of(req, m)
+	case s.cookie != nil:
+		return s.cookie.forMember(req, m)
 	case s.Line != nil:
 		if line := s.Line(req, m); line != "" {
 			name, _, _ := strings.Cut(line, "=")
-			return MemberCookie{by: &cookie{name: name, line: line}}
+			return MemberCookie{cookie: &stickyCookie{name: name, customHeader: line}}
 		}
 	}
 	return MemberCookie{}
@@ -200,37 +200,37 @@ func (s SetCookie) For(req *Request, m *node.Member) MemberCookie {
 // MemberCookie leads a client back to a member. What is to be set of it turns out when the response is there: it may set a cookie
 // of the same name, which is the application's. The zero value is none.
 type MemberCookie struct {
-	by   *cookie
-	hash uint64 // of the member
-	has  holding
+	cookie     *stickyCookie
+	memberHash uint64 // of the member
+	clientHas  cookieFlags
 }
 
-// holding is what of a cookie a client has.
-type holding uint8
+// cookieFlags is what of a cookie a client has.
+type cookieFlags uint8
 
 const (
-	itsOwn     holding = 1 << iota // a cookie of that name that is the application's
-	named                          // ours, for this member
-	apartNamed                     // ours for this member, under the name that no application has
-	apartOther                     // the same for another member
+	hasAppCookie           cookieFlags = 1 << iota // a cookie of that name that is the application's
+	hasMemberCookie                                // ours, for this member
+	hasFallbackCookie                              // ours for this member, under the name that no application has
+	hasStaleFallbackCookie                         // the same for another member
 )
 
-// of finds out what the client has.
-func (c *cookie) of(req *Request, m *node.Member) MemberCookie {
-	g := MemberCookie{by: c, hash: m.Hash}
-	for _, value := range req.cookies(c.name) {
-		switch hash, ours := markOf(value); {
-		case !ours:
-			g.has |= itsOwn
+// forMember finds out what the client has.
+func (c *stickyCookie) forMember(req *Request, m *node.Member) MemberCookie {
+	g := MemberCookie{cookie: c, memberHash: m.Hash}
+	for _, value := range req.cookieValues(c.name) {
+		switch hash, isToken := parseMemberToken(value); {
+		case !isToken:
+			g.clientHas |= hasAppCookie
 		case hash == m.Hash:
-			g.has |= named
+			g.clientHas |= hasMemberCookie
 		}
 	}
-	for _, value := range req.cookies(c.apart) {
-		if hash, _ := markOf(value); hash == m.Hash {
-			g.has |= apartNamed
+	for _, value := range req.cookieValues(c.fallbackName) {
+		if hash, _ := parseMemberToken(value); hash == m.Hash {
+			g.clientHas |= hasFallbackCookie
 		} else {
-			g.has |= apartOther
+			g.clientHas |= hasStaleFallbackCookie
 		}
 	}
 	return g
@@ -238,33 +238,33 @@ func (c *cookie) of(req *Request, m *node.Member) MemberCookie {
 
 // Name returns the name under which the cookie would be set; "" if there is none.
 func (g MemberCookie) Name() string {
-	if g.by == nil {
+	if g.cookie == nil {
 		return ""
 	}
-	return g.by.name
+	return g.cookie.name
 }
 
 // Line returns what is to stand in a Set-Cookie field, or "" if the client has all that it needs. taken says that the response sets
 // a cookie of that name itself: then ours gets another one, and so it does from then on for all clients. One that is on its way
 // beside the application's would else take its place.
-func (g MemberCookie) Line(taken bool) string {
-	c := g.by
+func (g MemberCookie) Line(setByApp bool) string {
+	c := g.cookie
 	switch {
 	case c == nil:
 		return ""
-	case c.line != "":
-		return c.line
-	case taken && !c.taken.Load():
-		c.taken.Store(true)
+	case c.customHeader != "":
+		return c.customHeader
+	case setByApp && !c.nameUsedByApp.Load():
+		c.nameUsedByApp.Store(true)
 	}
-	name, has := c.name, named
-	if c.taken.Load() || g.has&(itsOwn|apartNamed|apartOther) != 0 {
-		name, has = c.apart, apartNamed
+	name, has := c.name, hasMemberCookie
+	if c.nameUsedByApp.Load() || g.clientHas&(hasAppCookie|hasFallbackCookie|hasStaleFallbackCookie) != 0 {
+		name, has = c.fallbackName, hasFallbackCookie
 	}
-	if g.has&has != 0 {
+	if g.clientHas&has != 0 {
 		return ""
 	}
-	return name + "=" + mark(g.hash) + c.attributes
+	return name + "=" + formatMemberToken(g.memberHash) + c.attributes
 }
 
 // Hides returns the names of the cookies of the chain that no application may see, as it could take them for its own: PHP makes a
@@ -272,7 +272,7 @@ func (g MemberCookie) Line(taken bool) string {
 func (c *Chain) Hides() []string {
 	var names []string
 	for i := range c.steps {
-		if n := c.steps[i].Gives; n != "" && n != defaultCookie && !slices.Contains(names, n) {
+		if n := c.steps[i].Gives; n != "" && n != defaultCookieName && !slices.Contains(names, n) {
 			names = append(names, n)
 		}
 	}
@@ -281,7 +281,7 @@ func (c *Chain) Hides() []string {
 
 // IsMark reports whether the value of a cookie is one of those that addSession gives.
 func IsMark(value string) bool {
-	_, ok := markOf(value)
+	_, ok := parseMemberToken(value)
 	return ok
 }
 
@@ -328,7 +328,7 @@ var appCookies = []struct{ pattern, owner string }{
 func CookieOwner(name string) string {
 	name = strings.ToLower(name)
 	for _, c := range appCookies {
-		if is, _ := path.Match(c.pattern, name); is {
+		if matched, _ := path.Match(c.pattern, name); matched {
 			return c.owner
 		}
 	}

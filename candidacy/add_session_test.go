@@ -17,7 +17,7 @@ func cookieFor(req *candidacy.Request, m *node.Member, step string) string {
 	return req.Session.Line(req, m)
 }
 
-func TestAddSessionLeadsBack(t *testing.T) {
+func TestAddSessionCookieRoutesToSameMember(t *testing.T) {
 	// Two members on one host, one that has a name only, and one with an IPv6 address: bySession tells them all apart.
 	f := candidacytest.Cluster(`
 		www1 addr=10.0.0.1:80
@@ -50,7 +50,7 @@ func TestAddSessionLeadsBack(t *testing.T) {
 	}
 }
 
-func TestAddSessionStaysTheSameCookie(t *testing.T) {
+func TestAddSessionCookieIsStableAcrossVersions(t *testing.T) {
 	f := candidacytest.Cluster("www1\nphysical app1")
 	for name, want := range map[string]string{"www1": "BACKHAND=m439f77c8eef55c57;", "app1": "BACKHAND=mf5a87fa21671dd22;"} {
 		got := cookieFor(candidacytest.Request(f), candidacytest.Member(f, name), "addSession")
@@ -82,7 +82,7 @@ func TestAddSessionAttributes(t *testing.T) {
 	}
 }
 
-func TestAddSessionRefusesMistakes(t *testing.T) {
+func TestAddSessionRejectsInvalidArguments(t *testing.T) {
 	const usage = " (usage: addSession [NAME [ATTRIBUTE ...]])"
 	wants := map[string]string{"addSession s SameSite=None": "addSession: browsers reject SameSite=None without Secure: add Secure" + usage}
 	wants["addSession ="] = `addSession: NAME is "", want a cookie name of at most 64 bytes` + usage
@@ -110,7 +110,7 @@ func Example_addSession() {
 }
 
 // What the client has, what the response sets, and what we then give it. M is the mark of the member that answers, O that of another.
-func TestAddSessionNeverTakesACookieOfTheApplication(t *testing.T) {
+func TestAddSessionNeverOverwritesAppCookie(t *testing.T) {
 	f := candidacytest.Cluster("www1\nwww2")
 	marks := strings.NewReplacer("M", markIn(f, "www1"), "O", markIn(f, "www2"))
 	for _, row := range []struct {
@@ -153,7 +153,7 @@ func markIn(f *node.Farm, name string) string {
 }
 
 // One client's response may be on its way while another one sets the application's cookie: so nobody gets that name any more.
-func TestAddSessionRemembersWhatAnApplicationHas(t *testing.T) {
+func TestAddSessionRemembersNameConflict(t *testing.T) {
 	f := candidacytest.Cluster("www1")
 	chain := candidacytest.Chain(candidacy.Builtin(), "addSession srv")
 	give := func(taken bool) string {
@@ -167,7 +167,7 @@ func TestAddSessionRemembersWhatAnApplicationHas(t *testing.T) {
 	}
 }
 
-func TestBySessionFindsWhatAddSessionGives(t *testing.T) {
+func TestBySessionReadsAddSessionCookie(t *testing.T) {
 	f := candidacytest.Cluster("www1\nwww2\nwww3")
 	for _, row := range []struct{ by, add, apps string }{
 		{"bySession", "addSession", ""},

@@ -32,32 +32,32 @@ type Advice struct {
 // Advise looks at all chains of a site together, since one may read the cookie that another gives.
 func Advise(uses []Use) (all []Advice) {
 	advisers := make([]adviser, len(uses))
-	var gives, reads []string
+	var cookiesSet, reads []string
 	for i, u := range uses {
-		a := adviser{Use: u, index: i}
+		a := adviser{Use: u, useIndex: i}
 		for n, step := range u.Chain.steps {
-			text := u.Chain.text[n]
+			text := u.Chain.stepTexts[n]
 			a.steps = append(a.steps, namedStep{Step: step, name: strings.Fields(text)[0], text: text, number: n + 1})
-			a.reads = append(a.reads, step.Reads...)
+			a.cookiesRead = append(a.cookiesRead, step.Reads...)
 			if step.Gives != "" {
-				gives = append(gives, step.Gives)
+				cookiesSet = append(cookiesSet, step.Gives)
 			}
 		}
-		advisers[i], reads = a, append(reads, a.reads...)
+		advisers[i], reads = a, append(reads, a.cookiesRead...)
 	}
 	for _, a := range advisers {
-		a.aboutGiven(reads)
-		a.aboutRead(gives)
-		a.aboutWindow()
-		a.aboutAlone()
-		a.aboutArguments()
+		a.checkCookiesSet(reads)
+		a.checkCookiesRead(cookiesSet)
+		a.checkSessionAfterWindow()
+		a.checkSingleCandidate()
+		a.checkLiteralArguments()
 		if a.Interval > 0 {
 			if a.Busy {
-				a.aboutHerd()
+				a.checkHerding()
 			}
-			a.aboutAge()
+			a.checkAgeLimit()
 		}
-		all = append(all, a.said...)
+		all = append(all, a.advice...)
 	}
 	return all
 }
@@ -65,10 +65,10 @@ func Advise(uses []Use) (all []Advice) {
 // adviser looks at one chain.
 type adviser struct {
 	Use
-	index int
-	steps []namedStep
-	reads []string // cookies in which its steps look for a session
-	said  []Advice
+	useIndex    int
+	steps       []namedStep
+	cookiesRead []string // cookies in which its steps look for a session
+	advice      []Advice
 }
 
 // namedStep is a step, and how and where it is written.
@@ -79,16 +79,16 @@ type namedStep struct {
 	number int
 }
 
-func (a *adviser) say(step int, format string, args ...any) {
-	a.said = append(a.said, Advice{Use: a.index, Step: step, Text: fmt.Sprintf(format, args...)})
+func (a *adviser) advisef(step int, format string, args ...any) {
+	a.advice = append(a.advice, Advice{Use: a.useIndex, Step: step, Text: fmt.Sprintf(format, args...)})
 }
 
-// members returns how many there may be.
-func (a *adviser) members() int { return cmp.Or(a.Members, math.MaxInt) }
+// maxMembers returns how many there may be.
+func (a *adviser) maxMembers() int { return cmp.Or(a.Members, math.MaxInt) }
 
-// aboutHerd finds chains by which all fronts may choose the same member. How many requests that
+// checkHerding finds chains by which all fronts may choose the same member. How many requests that
 // takes is not known from a file: a running agent warns of those that there are.
-func (a *adviser) aboutHerd() {
+func (a *adviser) checkHerding() {
 	shuffled, narrowed := false, false
 	for i, st := range a.steps {
 		switch {
@@ -98,19 +98,19 @@ func (a *adviser) aboutHerd() {
 		case st.name == "byLogWindow":
 			narrowed = shuffled
 		case st.Sorts && !narrowed:
-			a.say(st.number, "%q sorts by a metric that all nodes share, so between beats they all "+
+			a.advisef(st.number, "%q sorts by a metric that all nodes share, so between beats they all "+
 				"choose the same member; add \"byRandom\" and \"byLogWindow\" before it, or replace "+
 				"the chain with \"auto\"", st.text)
 			return
 		case st.name == "byLoad" && a.hasStep("addPrediction") && a.hasStep("orElse"):
 		case st.name == "byLoad":
-			a.say(st.number, "%q sorts by a metric that all nodes share: above about five requests "+
+			a.advisef(st.number, "%q sorts by a metric that all nodes share: above about five requests "+
 				"per member per gossip.interval (K in 'backhand status'), they choose the same few "+
 				"members; add \"byTraffic\" after it or, to keep choosing by load average, "+
 				"\"addPrediction\" and \"orElse\"", st.text)
 			return
 		case st.Sorts:
-			a.say(st.number, "%q sorts by a metric that all nodes share: above about five requests "+
+			a.advisef(st.number, "%q sorts by a metric that all nodes share: above about five requests "+
 				"per member per gossip.interval (K in 'backhand status'), they choose the same few "+
 				"members; use \"auto\" to avoid this", st.text)
 			return
@@ -122,9 +122,9 @@ func (a *adviser) hasStep(name string) bool {
 	return slices.ContainsFunc(a.steps, func(st namedStep) bool { return st.name == name })
 }
 
-// aboutAlone finds steps that have nothing to choose from. bySession leaves one only sometimes.
-func (a *adviser) aboutAlone() {
-	n := a.members()
+// checkSingleCandidate finds steps that have nothing to choose from. bySession leaves one only sometimes.
+func (a *adviser) checkSingleCandidate() {
+	n := a.maxMembers()
 	if n == 1 {
 		return // it may be the first of many
 	}
@@ -140,20 +140,20 @@ func (a *adviser) aboutAlone() {
 		if n != 1 {
 			continue
 		}
-		for _, behind := range a.steps[i+1:] {
-			if behind.OnlyFirst || behind.name == "addSelf" || strings.HasPrefix(behind.name, "HTTPRedirect") {
+		for _, later := range a.steps[i+1:] {
+			if later.OnlyFirst || later.name == "addSelf" || strings.HasPrefix(later.name, "HTTPRedirect") {
 				continue
 			}
-			a.say(behind.number, "%q comes after %q, which leaves only one candidate: "+
-				"move it earlier or remove it", behind.text, st.text)
+			a.advisef(later.number, "%q comes after %q, which leaves only one candidate: "+
+				"move it earlier or remove it", later.text, st.text)
 			return
 		}
 		return
 	}
 }
 
-// aboutAge finds chains that drop members too soon, or never.
-func (a *adviser) aboutAge() {
+// checkAgeLimit finds chains that drop members too soon, or never.
+func (a *adviser) checkAgeLimit() {
 	interval := a.Interval
 	has := func(name string) bool {
 		return slices.ContainsFunc(a.steps, func(st namedStep) bool { return st.name == name })
@@ -164,72 +164,72 @@ func (a *adviser) aboutAge() {
 		}
 		args := newArgs(strings.TrimPrefix(strings.TrimSpace(st.text), st.name))
 		switch age := args.Age("SECONDS", Age{Time: defaultAge}); {
-		case args.done() != nil: // the chain is right, so this byAge is another program's own
+		case args.finish() != nil: // the chain is right, so this byAge is another program's own
 		case age.Beats > 0 && age.Beats < 3:
-			a.say(st.number, "%q drops a member after one or two lost beats; use 3b or more", st.text)
+			a.advisef(st.number, "%q drops a member after one or two lost beats; use 3b or more", st.text)
 		case age.Beats == 0 && age.Time < 3*interval:
-			a.say(st.number, "%q is less than three beat intervals of %s; use %s or more, or 3b",
+			a.advisef(st.number, "%q is less than three beat intervals of %s; use %s or more, or 3b",
 				st.text, interval, 3*interval)
 		}
 	}
 	if !has("byAge") && !has("off") && !a.OnlyPhysicals {
-		a.say(0, "has no byAge, so dead nodes remain candidates; add \"byAge 6b\" as the first "+
+		a.advisef(0, "has no byAge, so dead nodes remain candidates; add \"byAge 6b\" as the first "+
 			"step or after removeSelf")
 	}
 }
 
-// aboutGiven finds cookies that an application has, and such as nobody reads.
-func (a *adviser) aboutGiven(reads []string) {
+// checkCookiesSet finds cookies that an application has, and such as nobody reads.
+func (a *adviser) checkCookiesSet(reads []string) {
 	for _, st := range a.steps {
 		if st.Gives == "" {
 			continue
 		}
-		if who := CookieOwner(st.Gives); who != "" {
-			a.say(st.number, "%q: %s may set a cookie with this name, so backhand will use a "+
-				"different name; use \"bySession\" and \"addSession\" without a name", st.text, who)
+		if owner := CookieOwner(st.Gives); owner != "" {
+			a.advisef(st.number, "%q: %s may set a cookie with this name, so backhand will use a "+
+				"different name; use \"bySession\" and \"addSession\" without a name", st.text, owner)
 		}
-		if !slices.Contains(reads, st.Gives) && len(a.reads) == 0 {
-			a.say(st.number, "%q sets a cookie that no step reads; add %q before the steps that "+
-				"choose a member", st.text, reading(st))
+		if !slices.Contains(reads, st.Gives) && len(a.cookiesRead) == 0 {
+			a.advisef(st.number, "%q sets a cookie that no step reads; add %q before the steps that "+
+				"choose a member", st.text, bySessionStepFor(st))
 		}
 	}
 }
 
-// aboutRead finds a bySession that finds nothing. One for which no cookie is given may read that of an application which begins it
+// checkCookiesRead finds a bySession that finds nothing. One for which no cookie is given may read that of an application which begins it
 // with its member's address, as mod_backhand had it; that is not known from a file, but where the name belongs to somebody who
 // writes something else.
-func (a *adviser) aboutRead(gives []string) {
-	finds := func(reads []string) bool {
-		return slices.ContainsFunc(reads, func(name string) bool { return slices.Contains(gives, name) })
+func (a *adviser) checkCookiesRead(cookiesSet []string) {
+	anySet := func(reads []string) bool {
+		return slices.ContainsFunc(reads, func(name string) bool { return slices.Contains(cookiesSet, name) })
 	}
 	for _, st := range a.steps {
-		if len(st.Reads) == 0 || finds(st.Reads) {
+		if len(st.Reads) == 0 || anySet(st.Reads) {
 			continue
 		}
-		i := slices.IndexFunc(a.steps, func(g namedStep) bool { return g.Gives != "" && !slices.Contains(a.reads, g.Gives) })
+		i := slices.IndexFunc(a.steps, func(g namedStep) bool { return g.Gives != "" && !slices.Contains(a.cookiesRead, g.Gives) })
 		switch {
 		case i >= 0:
-			a.say(st.number, "%q does not read the cookie that %q sets: use %q",
-				st.text, a.steps[i].text, reading(a.steps[i]))
-		case len(st.Reads) == 1 && namesNobody(st.Reads[0]):
-			a.say(st.number, "%q never finds a member: the cookie %s does not identify one, and no "+
+			a.advisef(st.number, "%q does not read the cookie that %q sets: use %q",
+				st.text, a.steps[i].text, bySessionStepFor(a.steps[i]))
+		case len(st.Reads) == 1 && isOpaqueSessionCookie(st.Reads[0]):
+			a.advisef(st.number, "%q never finds a member: the cookie %s does not identify one, and no "+
 				"addSession sets it; use \"bySession\" here and add \"addSession\" at the end of "+
 				"the chain", st.text, st.Reads[0])
 		}
 	}
 }
 
-// reading returns the step that reads what an addSession gives.
-func reading(st namedStep) string {
+// bySessionStepFor returns the step that reads what an addSession gives.
+func bySessionStepFor(st namedStep) string {
 	if len(strings.Fields(st.text)) == 1 {
 		return "bySession"
 	}
 	return "bySession " + st.Gives
 }
 
-// namesNobody reports whether a cookie never begins with an address: it is ours, or that of a framework which leaves its value to nobody.
+// isOpaqueSessionCookie reports whether a cookie never begins with an address: it is ours, or that of a framework which leaves its value to nobody.
 // PHP's is not among them, for applications choose it.
-func namesNobody(cookie string) bool {
+func isOpaqueSessionCookie(cookie string) bool {
 	switch strings.ToLower(cookie) {
 	case "backhand", "jsessionid", "asp.net_sessionid", "connect.sid", "laravel_session", "_session_id", "sessionid", "rack.session":
 		return true
@@ -237,65 +237,65 @@ func namesNobody(cookie string) bool {
 	return false
 }
 
-// aboutWindow finds members that are dropped before their sessions count.
-func (a *adviser) aboutWindow() {
+// checkSessionAfterWindow finds members that are dropped before their sessions count.
+func (a *adviser) checkSessionAfterWindow() {
 	window := slices.IndexFunc(a.steps, func(st namedStep) bool { return st.name == "byLogWindow" })
-	if window < 0 || a.members() < 4 { // of three it leaves one, which aboutAlone finds
+	if window < 0 || a.maxMembers() < 4 { // of three it leaves one, which aboutAlone finds
 		return
 	}
 	for _, st := range a.steps[window:] {
 		if len(st.Reads) > 0 {
-			a.say(st.number, "%q comes after %q, which may drop the member that holds the session: "+
+			a.advisef(st.number, "%q comes after %q, which may drop the member that holds the session: "+
 				"move it earlier", st.text, a.steps[window].text)
 		}
 	}
 }
 
 var (
-	labelKey   = regexp.MustCompile(`^[\w.-]+$`)
-	shellStars = regexp.MustCompile(`^[\w.-]*[\w-]\*[\w.-]*$`)
+	labelKeyRegexp  = regexp.MustCompile(`^[\w.-]+$`)
+	shellGlobRegexp = regexp.MustCompile(`^[\w.-]*[\w-]\*[\w.-]*$`)
 )
 
-// aboutArguments finds names and patterns that are taken as they stand, and so match nobody, or too many.
-func (a *adviser) aboutArguments() {
+// checkLiteralArguments finds names and patterns that are taken as they stand, and so match nobody, or too many.
+func (a *adviser) checkLiteralArguments() {
 	for _, st := range a.steps {
 		words := strings.Fields(st.text)
-		a.aboutUnits(st, words[1:])
+		a.checkUnits(st, words[1:])
 		if len(words) != 2 || !slices.Contains([]string{"byLabel", "byZone", "byHostname", "bySession"}, st.name) {
 			continue
 		}
 		arg := words[1]
-		write := func(why string, oldNew ...string) {
-			a.say(st.number, "%q %s: use %q", st.text, why, st.name+" "+strings.NewReplacer(oldNew...).Replace(arg))
+		suggest := func(reason string, oldNew ...string) {
+			a.advisef(st.number, "%q %s: use %q", st.text, reason, st.name+" "+strings.NewReplacer(oldNew...).Replace(arg))
 		}
 		switch key, value, _ := strings.Cut(arg, "="); {
 		case strings.ContainsAny(arg, `"'“”`):
-			write("treats the quotes as part of the name", `"`, "", "'", "", "“", "", "”", "")
-		case st.name == "byHostname" && shellStars.MatchString(arg):
-			write("is a regular expression, in which * repeats the preceding character", "*", ".*")
+			suggest("treats the quotes as part of the name", `"`, "", "'", "", "“", "", "”", "")
+		case st.name == "byHostname" && shellGlobRegexp.MatchString(arg):
+			suggest("is a regular expression, in which * repeats the preceding character", "*", ".*")
 		case st.name == "byHostname" && strings.Contains(arg, ",") && !strings.Contains(arg, "{"):
-			write("is a regular expression, in which a comma is a literal character", ",", "|")
+			suggest("is a regular expression, in which a comma is a literal character", ",", "|")
 		case st.name == "byLabel" && (strings.Contains(key, ":") || strings.HasPrefix(value, "=")):
-			write("matches no label", ":", "=", "==", "=")
-		case st.name == "byLabel" && (!labelKey.MatchString(key) || strings.ContainsAny(value, ",;|*")):
-			a.say(st.number, `%q matches one label literally: use a "byLabel KEY=VALUE" step for `+
+			suggest("matches no label", ":", "=", "==", "=")
+		case st.name == "byLabel" && (!labelKeyRegexp.MatchString(key) || strings.ContainsAny(value, ",;|*")):
+			a.advisef(st.number, `%q matches one label literally: use a "byLabel KEY=VALUE" step for `+
 				`each label, or a condition such as 'byExpr label("rack") != "r1"'`, st.text)
 		case st.name == "byZone" && strings.ContainsAny(arg, ",;|*="):
-			a.say(st.number, `%q matches one zone name literally: use a single name, or `+
+			a.advisef(st.number, `%q matches one zone name literally: use a single name, or `+
 				`'byExpr zone == "a" || zone == "b"'`, st.text)
 		}
 	}
 }
 
-// aboutUnits finds numbers that seem to be meant in another unit than they have.
-func (a *adviser) aboutUnits(st namedStep, args []string) {
+// checkUnits finds numbers that seem to be meant in another unit than they have.
+func (a *adviser) checkUnits(st namedStep, args []string) {
 	for _, arg := range args {
 		n, _ := strconv.ParseFloat(strings.TrimLeft(arg, "<>="), 64)
 		if st.name == "byAge" && n >= 1000 {
-			a.say(st.number, `%q is in seconds: use "byAge %vms", or "byAge %[2]vs" if you mean seconds`, st.text, n)
+			a.advisef(st.number, `%q is in seconds: use "byAge %vms", or "byAge %[2]vs" if you mean seconds`, st.text, n)
 		}
 		if f, _ := node.FigureNamed(strings.ToLower(args[0])); st.name == "byStat" && f.Unit == "share" && n > 1 {
-			a.say(st.number, "%q compares a fraction from 0 to 1: use %.6g for %v%%", st.text, n/100, n)
+			a.advisef(st.number, "%q compares a fraction from 0 to 1: use %.6g for %v%%", st.text, n/100, n)
 		}
 	}
 }

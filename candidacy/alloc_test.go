@@ -55,7 +55,7 @@ func TestDecisionsDoNotAllocate(t *testing.T) {
 	}
 }
 
-func BenchmarkSeedChain(b *testing.B) {
+func BenchmarkClassicChain(b *testing.B) {
 	f := hundred()
 	c := candidacytest.Chain(candidacy.Builtin(), seedChain()...)
 	req := candidacytest.Request(f)

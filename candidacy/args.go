@@ -13,37 +13,37 @@ import (
 // Args are the words behind a function's name in a step. A Spec's Make takes them one by one; the first mistake
 // sticks, so that it need not check after each.
 type Args struct {
-	text string // what is left, with white space neither before nor behind it
-	err  error
+	remaining string // what is left, with white space neither before nor behind it
+	err       error
 }
 
 // newArgs returns the arguments in what stands behind a function's name.
-func newArgs(text string) *Args { return &Args{text: strings.TrimSpace(text)} }
+func newArgs(text string) *Args { return &Args{remaining: strings.TrimSpace(text)} }
 
 // Word returns the next word, or def if there is none.
 func (a *Args) Word(def string) string {
-	if a.text == "" {
+	if a.remaining == "" {
 		return def
 	}
-	end := strings.IndexFunc(a.text, unicode.IsSpace)
+	end := strings.IndexFunc(a.remaining, unicode.IsSpace)
 	if end < 0 {
-		end = len(a.text)
+		end = len(a.remaining)
 	}
-	w := a.text[:end]
-	a.text = strings.TrimSpace(a.text[end:])
+	w := a.remaining[:end]
+	a.remaining = strings.TrimSpace(a.remaining[end:])
 	return w
 }
 
 // Rest returns all words that are left as they stand in the file, with the white space between them; "" if there is none.
 func (a *Args) Rest() string {
-	rest := a.text
-	a.text = ""
+	rest := a.remaining
+	a.remaining = ""
 	return rest
 }
 
 // Need returns the next word, which must be there.
 func (a *Args) Need(name string) string {
-	if a.text == "" {
+	if a.remaining == "" {
 		a.Fail("%s is missing", name)
 	}
 	return a.Word("")
@@ -100,7 +100,7 @@ const (
 // Age returns the next word as an Age: a bare number is in seconds, as mod_backhand's was, "6s" and "500ms" are what
 // they say, "6b" is as long as six of the member's beats take at most.
 func (a *Args) Age(name string, def Age) Age {
-	w := a.timeWord()
+	w := a.durationWord()
 	if w == "" {
 		return def
 	}
@@ -118,27 +118,27 @@ func (a *Args) Age(name string, def Age) Age {
 }
 
 // Seconds returns the next word as a length of time above 0 and at most that long: a bare number is in seconds.
-func (a *Args) Seconds(name string, def, most time.Duration) time.Duration {
-	w := a.timeWord()
+func (a *Args) Seconds(name string, def, maxValue time.Duration) time.Duration {
+	w := a.durationWord()
 	if w == "" {
 		return def
 	}
 	d, err := parseSeconds(w)
-	if err != nil || d <= 0 || d > most {
-		a.Fail("%s is %q, want seconds (5) or a duration (500ms), above 0 and at most %v", name, w, most)
+	if err != nil || d <= 0 || d > maxValue {
+		a.Fail("%s is %q, want seconds (5) or a duration (500ms), above 0 and at most %v", name, w, maxValue)
 		return def
 	}
 	return d
 }
 
-// timeWord returns the next word, with the one behind it if that is its unit: "6 s".
-func (a *Args) timeWord() string {
+// durationWord returns the next word, with the one behind it if that is its unit: "6 s".
+func (a *Args) durationWord() string {
 	w := a.Word("")
-	ahead := *a
-	unit := ahead.Word("")
-	_, noNumber := strconv.ParseFloat(w, 64)
-	_, noTime := node.ParseDuration(w + " " + unit)
-	if n, isBeats := cutBeats(unit); noNumber == nil && (noTime == nil || isBeats && n == "") {
+	peek := *a
+	unit := peek.Word("")
+	_, numberErr := strconv.ParseFloat(w, 64)
+	_, durationErr := node.ParseDuration(w + " " + unit)
+	if n, isBeats := cutBeats(unit); numberErr == nil && (durationErr == nil || isBeats && n == "") {
 		return w + a.Word("")
 	}
 	return w
@@ -165,9 +165,9 @@ func (a *Args) Fail(format string, args ...any) {
 	}
 }
 
-// done returns the first mistake; words that nobody asked for are one.
-func (a *Args) done() error {
-	if a.err == nil && a.text != "" {
+// finish returns the first mistake; words that nobody asked for are one.
+func (a *Args) finish() error {
+	if a.err == nil && a.remaining != "" {
 		a.Fail("unexpected argument %q", a.Word(""))
 	}
 	return a.err

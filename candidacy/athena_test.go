@@ -57,7 +57,7 @@ func athenaChains() [][]string {
 }
 
 // mod_athena: each negative state alone makes a physical unavailable, whatever the algorithm and the client want.
-func TestAthena09APhysicalThatIsOffOrDownOrOutIsNeverChosen(t *testing.T) {
+func TestAthena09IneligiblePhysicalIsNeverChosen(t *testing.T) {
 	physicals, unfit := athenaFarm()
 	for _, farm := range []struct {
 		name, text string
@@ -133,7 +133,7 @@ const mixedFarm = `
 
 // Whatever a chain is made of, it takes nodes and physicals together: whom it leaves are members of the farm, the very ones, and
 // nobody twice. What a step says of each, for people, is said of both kinds.
-func TestAthenaEveryFunctionTakesNodesAndPhysicalsTogether(t *testing.T) {
+func TestAthenaAllFunctionsAcceptMixedFarms(t *testing.T) {
 	for _, steps := range athenaChains() {
 		for _, ahead := range []bool{false, true} {
 			f := candidacytest.Cluster(mixedFarm)
@@ -161,7 +161,7 @@ func TestAthenaEveryFunctionTakesNodesAndPhysicalsTogether(t *testing.T) {
 }
 
 // What is pushed of physicals orders them, and among nodes of which the same is pushed.
-func TestAthenaFunctionsThatOrderByAPushedFigureOrderPhysicals(t *testing.T) {
+func TestAthenaPushedStatsSortPhysicals(t *testing.T) {
 	checkRows(t, []row{
 		{
 			"byStat sorts both kinds by it, those last of which it is not pushed", mixedFarm,

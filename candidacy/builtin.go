@@ -26,9 +26,9 @@ func DefaultChain() []string {
 
 // Where the rules come from.
 const (
-	whitePaper   = "mod_backhand white paper (CNDS-2000-2)"
-	builtinsH    = "mod_backhand, builtins.h"
-	announcement = "mod_backhand 1.0.9, announcement"
-	ours         = "backhand"
-	book         = "Apache: The Definitive Guide, 3rd edition"
+	sourceWhitePaper   = "mod_backhand white paper (CNDS-2000-2)"
+	sourceBuiltinsH    = "mod_backhand, builtins.h"
+	sourceAnnouncement = "mod_backhand 1.0.9, announcement"
+	sourceBackhand     = "backhand"
+	sourceApacheBook   = "Apache: The Definitive Guide, 3rd edition"
 )

@@ -20,7 +20,7 @@ func byAge() Spec {
 			"The age is the time since the beat arrived, plus the age of its metrics when it was " +
 			"sent. This host and physicals are never dropped. To expire a physical, set " +
 			"`expect_update`.",
-		Source: whitePaper, Example: "byAge 6",
+		Source: sourceWhitePaper, Example: "byAge 6",
 		Make: makeByAge,
 	}
 }
@@ -28,9 +28,9 @@ func byAge() Spec {
 func makeByAge(a *Args) Step {
 	limit := a.Age("SECONDS", Age{Time: defaultAge})
 	return Step{
-		Ahead: Again, Holds: limit.holds, Sifts: true, maxAge: &limit,
+		Ahead: Again, Holds: limit.earliestExpiry, Sifts: true, maxAge: &limit,
 		Run: func(req *Request, in []*node.Member) []*node.Member {
-			return slices.DeleteFunc(in, func(m *node.Member) bool { return limit.exceeded(m, req.Now) })
+			return slices.DeleteFunc(in, func(m *node.Member) bool { return limit.exceededBy(m, req.Now) })
 		},
 		Note: func(req *Request, m *node.Member) string {
 			switch {
@@ -45,26 +45,26 @@ func makeByAge(a *Args) Step {
 	}
 }
 
-// holds returns until when none of the members is older than that.
-func (l Age) holds(in []*node.Member) time.Time {
+// earliestExpiry returns until when none of the members is older than that.
+func (l Age) earliestExpiry(in []*node.Member) time.Time {
 	until := time.Unix(0, math.MaxInt64)
 	for _, m := range in {
 		if m.Self || m.Node == nil || m.Node.Kept {
 			continue
 		}
-		most := l.Time
+		limit := l.Time
 		if l.Beats > 0 {
-			most = min(m.Node.Beats(l.Beats), maxAge)
+			limit = min(m.Node.Beats(l.Beats), maxAge)
 		}
-		if t := m.Node.Heard.Add(most - m.Node.SampleAge); t.Before(until) {
+		if t := m.Node.Heard.Add(limit - m.Node.SampleAge); t.Before(until) {
 			until = t
 		}
 	}
 	return until
 }
 
-// exceeded reports whether what is known of the member is strictly older than that.
-func (l Age) exceeded(m *node.Member, now time.Time) bool {
+// exceededBy reports whether what is known of the member is strictly older than that.
+func (l Age) exceededBy(m *node.Member, now time.Time) bool {
 	switch {
 	case m.Node == nil:
 		return false

@@ -27,7 +27,7 @@ func TestByAge(t *testing.T) {
 	})
 }
 
-func TestByAgeRefusesWhatIsNoAge(t *testing.T) {
+func TestByAgeRejectsInvalidAges(t *testing.T) {
 	const want = ", want seconds (6), a duration (500ms) or beats (6b), above 0 and at most 24h or 10000b (usage: byAge [SECONDS])"
 	wants := map[string]string{"byAge 6 7": `byAge: unexpected argument "7" (usage: byAge [SECONDS])`}
 	for _, w := range []string{

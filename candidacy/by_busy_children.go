@@ -14,7 +14,7 @@ func byBusyChildren() Spec {
 			"are used. For a physical, this host's in-flight requests to it are used.\n\n" +
 			"BIAS (an integer, default 0) is subtracted from this host's count, to prefer " +
 			"serving locally.",
-		Source: builtinsH + "; BIAS is not confirmed by that source", Example: "byBusyChildren 2",
+		Source: sourceBuiltinsH + "; BIAS is not confirmed by that source", Example: "byBusyChildren 2",
 		Make: makeByBusyChildren,
 	}
 }
@@ -33,13 +33,13 @@ func makeByBusyChildren(a *Args) Step {
 			return sortBy(in, func(m *node.Member) float64 { return busy(req, m) })
 		},
 		First: func(req *Request, in []*node.Member) []*node.Member {
-			return firstBy(in, func(m *node.Member) float64 { return busy(req, m) })
+			return moveMinToFront(in, func(m *node.Member) float64 { return busy(req, m) })
 		},
 		Note: func(req *Request, m *node.Member) string {
 			if m.Service == nil {
 				return fmt.Sprintf("%.0f busy", req.Under(m))
 			}
-			return fmt.Sprintf("%d busy", announcedBusy(m)) + predictionNote(m) + biasNote(m, bias)
+			return fmt.Sprintf("%d busy", reportedBusyWorkers(m)) + predictionNote(m) + biasNote(m, bias)
 		},
 	}
 }
@@ -48,12 +48,12 @@ func busyChildren(req *Request, m *node.Member) float64 {
 	if m.Service == nil {
 		return req.Under(m)
 	}
-	return float64(announcedBusy(m)) + predicted(m)
+	return float64(reportedBusyWorkers(m)) + predictedRequests(m)
 }
 
-// announcedBusy returns how many children of its origin a node's last beat called busy. Of many it is not known how many there
+// reportedBusyWorkers returns how many children of its origin a node's last beat called busy. Of many it is not known how many there
 // may be, such as of nginx; and an agent that only announces knows of no requests but those that the status page counts.
-func announcedBusy(m *node.Member) int {
+func reportedBusyWorkers(m *node.Member) int {
 	if m.Service.Workers > 0 {
 		return m.Service.Busy
 	}

@@ -36,7 +36,7 @@ func TestByBusyChildren(t *testing.T) {
 }
 
 // Requests begin and end while a chain runs: the result must stay whole.
-func TestByBusyChildrenBearsFiguresThatChange(t *testing.T) {
+func TestByBusyChildrenToleratesChangingMetrics(t *testing.T) {
 	f := candidacytest.Cluster("physical app1\nphysical app2\nphysical app3\nphysical app4")
 	done, stopped := make(chan struct{}), make(chan struct{})
 	go func() {

@@ -17,7 +17,7 @@ func byCapacity() Spec {
 			"slots). Speed is the requests per second that one busy slot completes. Nodes report " +
 			"these values in their beats; for physicals, set `capacity` and `weight`. An unknown " +
 			"speed counts as the farm's median.",
-		Source: ours + "; weighted sampling: Efraimidis and Spirakis, 2006", Example: "byCapacity",
+		Source: sourceBackhand + "; weighted sampling: Efraimidis and Spirakis, 2006", Example: "byCapacity",
 		Make: makeByCapacity,
 	}
 }
@@ -25,19 +25,21 @@ func byCapacity() Spec {
 func makeByCapacity(*Args) Step {
 	return Step{
 		Run: func(req *Request, in []*node.Member) []*node.Member {
-			return sortBy(in, func(m *node.Member) float64 { return arrival(req, capacity(req.Farm, m)) })
+			return sortBy(in, func(m *node.Member) float64 { return weightedRandomKey(req, maxThroughput(req.Farm, m)) })
 		},
 		First: func(req *Request, in []*node.Member) []*node.Member {
-			return firstBy(in, func(m *node.Member) float64 { return arrival(req, capacity(req.Farm, m)) })
+			return moveMinToFront(in, func(m *node.Member) float64 { return weightedRandomKey(req, maxThroughput(req.Farm, m)) })
 		},
 		Note: func(req *Request, m *node.Member) string {
-			return fmt.Sprintf("%.3g/s: %s", capacity(req.Farm, m), capacityNote(req.Farm, m))
+			return fmt.Sprintf("%.3g/s: %s", maxThroughput(req.Farm, m), capacityNote(req.Farm, m))
 		},
 	}
 }
 
-// capacity returns how many requests a second the member completes when all its slots are busy, times its weight.
-func capacity(farm *node.Farm, m *node.Member) float64 { return due(m) * slotRate(farm, m) }
+// maxThroughput returns how many requests a second the member completes when all its slots are busy, times its weight.
+func maxThroughput(farm *node.Farm, m *node.Member) float64 {
+	return weightedCapacity(m) * slotRate(farm, m)
+}
 
 // slotRate returns how many requests a second one busy slot of the member completes. Where nobody's is known, all count
 // alike.
@@ -55,9 +57,9 @@ func capacityNote(farm *node.Farm, m *node.Member) string {
 	return fmt.Sprintf("%.3g slots, %.3g/s each", m.Slots(), slotRate(farm, m))
 }
 
-// arrival returns when a member of that weight arrives in a race in which each is the next with a chance in proportion to
+// weightedRandomKey returns when a member of that weight arrives in a race in which each is the next with a chance in proportion to
 // its weight. One without weight comes last. It asks for chance once, whatever the weight.
-func arrival(req *Request, weight float64) float64 {
+func weightedRandomKey(req *Request, weight float64) float64 {
 	e := req.Rand.ExpFloat64()
 	if weight > 0 {
 		return e / weight

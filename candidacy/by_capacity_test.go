@@ -74,7 +74,7 @@ func TestByCapacityShufflesAll(t *testing.T) {
 	}
 }
 
-func TestByCapacityBearsNonsense(t *testing.T) {
+func TestByCapacityToleratesInvalidMetrics(t *testing.T) {
 	f := candidacytest.Cluster("www1 slots=1e15 mu=1e15\nwww2\nwww3")
 	f.Members[1].Service.Mu = math.NaN()
 	f.Members[2].Service.Slots = math.Inf(1)

@@ -20,7 +20,7 @@ func byCost() Spec {
 			"- `mark` is the highest such load in the cluster, rounded up to a power of two. It " +
 			"halves in ten minutes.\n\n" +
 			"Physicals have no cost. They come last and keep their order.",
-		Source: whitePaper + "; Amir, Awerbuch, Borgstrom: A Cost-Benefit Framework, 1998", Example: "byCost",
+		Source: sourceWhitePaper + "; Amir, Awerbuch, Borgstrom: A Cost-Benefit Framework, 1998", Example: "byCost",
 		Make: makeByCost,
 	}
 }
@@ -29,54 +29,54 @@ func makeByCost(*Args) Step {
 	return Step{
 		Sorts: true,
 		Run: func(req *Request, in []*node.Member) []*node.Member {
-			c := newPrices(req.Farm)
-			return sortBy(in, c.of)
+			c := newCostModel(req.Farm)
+			return sortBy(in, c.cost)
 		},
 		First: func(req *Request, in []*node.Member) []*node.Member {
-			c := newPrices(req.Farm)
-			return firstBy(in, c.of)
+			c := newCostModel(req.Farm)
+			return moveMinToFront(in, c.cost)
 		},
 		Note: func(req *Request, m *node.Member) string {
 			if m.Node == nil {
 				return "cost unknown"
 			}
-			c := newPrices(req.Farm)
+			c := newCostModel(req.Farm)
 			return fmt.Sprintf("cost %.3g: n %.0f, memory %.0f%%, load %.2f%s, speed %.0f%%, mark %.0f",
-				c.of(m), c.n, 100*memoryInUse(m), m.Node.Stats.Load1, predictionNote(m), 100/c.slowness(m), c.mark)
+				c.cost(m), c.numMembers, 100*memoryInUse(m), m.Node.Stats.Load1, predictionNote(m), 100/c.slowness(m), c.highWaterLoad)
 		},
 	}
 }
 
-// prices are what the costs of a farm's members are made of.
-type prices struct {
-	n       float64 // members
-	mark    float64 // load that counts as full
-	fastest float64 // highest speed; 0: not known
+// costModel are what the costs of a farm's members are made of.
+type costModel struct {
+	numMembers    float64 // members
+	highWaterLoad float64 // load that counts as full
+	maxSpeed      float64 // highest speed; 0: not known
 }
 
-// newPrices returns them. With n below 2 all would cost the same.
-func newPrices(farm *node.Farm) prices {
+// newCostModel returns them. With n below 2 all would cost the same.
+func newCostModel(farm *node.Farm) costModel {
 	if farm == nil {
-		return prices{n: 2, mark: 1}
+		return costModel{numMembers: 2, highWaterLoad: 1}
 	}
-	return prices{n: float64(max(2, len(farm.Candidates))), mark: max(1, farm.HighWater), fastest: farm.Fastest}
+	return costModel{numMembers: float64(max(2, len(farm.Candidates))), highWaterLoad: max(1, farm.HighWater), maxSpeed: farm.Fastest}
 }
 
-// of returns what a member costs.
-func (c *prices) of(m *node.Member) float64 {
+// cost returns what a member costs.
+func (c *costModel) cost(m *node.Member) float64 {
 	if m.Node == nil {
 		return math.Inf(1)
 	}
-	load := (m.Node.Stats.Load1 + predicted(m)) * c.slowness(m)
-	return math.Pow(c.n, memoryInUse(m)) + math.Pow(c.n, load/c.mark)
+	load := (m.Node.Stats.Load1 + predictedRequests(m)) * c.slowness(m)
+	return math.Pow(c.numMembers, memoryInUse(m)) + math.Pow(c.numMembers, load/c.highWaterLoad)
 }
 
 // slowness returns how many times faster the fastest host is: a load is as much heavier here.
-func (c *prices) slowness(m *node.Member) float64 {
-	if m.Node.Stats.Speed <= 0 || c.fastest <= 0 {
+func (c *costModel) slowness(m *node.Member) float64 {
+	if m.Node.Stats.Speed <= 0 || c.maxSpeed <= 0 {
 		return 1
 	}
-	return max(1, c.fastest/m.Node.Stats.Speed)
+	return max(1, c.maxSpeed/m.Node.Stats.Speed)
 }
 
 // memoryInUse returns which part of the member's memory is in use; all of it, if that is not known.

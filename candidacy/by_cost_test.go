@@ -32,7 +32,7 @@ func TestByCost(t *testing.T) {
 }
 
 // The figures of a real cluster (mod_backhand.md, 3.6): with a mark that never fell, the overloaded host was never the last.
-func TestByCostIsNotBlindToLoadUnderAMarkThatFits(t *testing.T) {
+func TestByCostDependsOnHighWaterMark(t *testing.T) {
 	const hosts = "www1 mem=70% load=1\nwww2 mem=60% load=15\nwww3 mem=50% load=2"
 	if got := ordered(t, candidacytest.Cluster(hosts), 1, "byCost"); got != "www3 www1 www2" {
 		t.Errorf("with a mark of 16 the order is %s", got)
@@ -44,7 +44,7 @@ func TestByCostIsNotBlindToLoadUnderAMarkThatFits(t *testing.T) {
 	}
 }
 
-func TestByCostBearsNonsense(t *testing.T) {
+func TestByCostToleratesInvalidMetrics(t *testing.T) {
 	f := candidacytest.Cluster("www1\nwww2 load=1e15\nwww3 mem=50%\nwww4 load=1")
 	f.Members[0].Node.Stats.Load1 = math.NaN()
 	f.Members[2].Node.Stats.MemAvailable = math.MaxUint64

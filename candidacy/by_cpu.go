@@ -12,7 +12,7 @@ func byCPU() Spec {
 		Name: "byCPU", Usage: "byCPU",
 		Doc: "Sorts by CPU idle time, most idle first. Idle time is measured between the last " +
 			"two beats. Physicals do not report it, so they come last and keep their order.",
-		Source: whitePaper, Example: "byCPU",
+		Source: sourceWhitePaper, Example: "byCPU",
 		Make: makeByCPU,
 	}
 }
@@ -22,18 +22,18 @@ func makeByCPU(*Args) Step {
 		if m.Node == nil {
 			return math.Inf(1)
 		}
-		return predicted(m)/float64(max(1, m.Node.Stats.CPUs)) - m.Node.Stats.CPUIdle
+		return predictedRequests(m)/float64(max(1, m.Node.Stats.CPUs)) - m.Node.Stats.CPUIdle
 	}
 	return Step{
 		Sorts: true,
 		Run:   func(_ *Request, in []*node.Member) []*node.Member { return sortBy(in, busy) },
-		First: func(_ *Request, in []*node.Member) []*node.Member { return firstBy(in, busy) },
+		First: func(_ *Request, in []*node.Member) []*node.Member { return moveMinToFront(in, busy) },
 		Note: func(_ *Request, m *node.Member) string {
 			if m.Node == nil {
 				return "CPU idle unknown"
 			}
 			idle := fmt.Sprintf("idle %.0f%%", 100*m.Node.Stats.CPUIdle)
-			if n := predicted(m); n > 0 {
+			if n := predictedRequests(m); n > 0 {
 				return idle + fmt.Sprintf(" - %.0f predicted on %d CPUs", n, max(1, m.Node.Stats.CPUs))
 			}
 			return idle

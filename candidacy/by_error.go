@@ -23,7 +23,7 @@ func byError() Spec {
 			"receiving new requests.\n\n" +
 			"Errors are failed connections, timeouts, malformed or truncated responses, and the " +
 			"statuses in the route's `error_on`.",
-		Source: ours, Example: "byError 5s",
+		Source: sourceBackhand, Example: "byError 5s",
 		Make: makeByError,
 	}
 }
@@ -68,5 +68,5 @@ func (r *Request) errorLoad(m *node.Member) float64 {
 	return load
 }
 
-// demoted reports whether the chain has byError and the member's results stand out from its farm's.
-func (r *Request) demoted(m *node.Member) bool { return r.ErrorWindow > 0 && !m.Demoted.IsZero() }
+// isDemoted reports whether the chain has byError and the member's results stand out from its farm's.
+func (r *Request) isDemoted(m *node.Member) bool { return r.ErrorWindow > 0 && !m.Demoted.IsZero() }

@@ -49,94 +49,94 @@ func makeByExpr(a *Args) Step {
 		a.Fail("%w", err)
 		return Step{}
 	}
-	if e.class == condition {
-		return Step{Run: e.keep, Note: e.note, Why: "condition is false", Ahead: e.ahead()}
+	if e.resultType == typeBool {
+		return Step{Run: e.filter, Note: e.explain, Why: "condition is false", Ahead: e.precomputeMode()}
 	}
-	return Step{Run: e.sort, First: e.first, Note: e.note, Sorts: e.herds()}
+	return Step{Run: e.sort, First: e.moveBestToFront, Note: e.explain, Sorts: e.causesHerding()}
 }
 
 // expression is one that was found right. It does not change.
 type expression struct {
-	class   class
-	program *vm.Program
-	names   []exprName // of the candidate, that it uses
-	asked   []exprName // of the request
+	resultType  exprType
+	program     *vm.Program
+	memberVars  []exprVar // of the candidate, that it uses
+	requestVars []exprVar // of the request
 
-	machines sync.Pool // of *machine
+	evaluators sync.Pool // of *machine
 }
 
-// ahead says whether the condition asks for nothing but what a snapshot has.
-func (e *expression) ahead() Ahead {
-	moves := func(n exprName) bool { return n.own || n.moves }
-	if len(e.asked) > 0 || slices.ContainsFunc(e.names, moves) {
+// precomputeMode says whether the condition asks for nothing but what a snapshot has.
+func (e *expression) precomputeMode() Ahead {
+	isVolatile := func(n exprVar) bool { return n.isLocal || n.isTimeDependent }
+	if len(e.requestVars) > 0 || slices.ContainsFunc(e.memberVars, isVolatile) {
 		return Never
 	}
 	return Once
 }
 
-// herds reports whether the number is one that all nodes hear alike: what this node itself knows makes it private, as long
+// causesHerding reports whether the number is one that all nodes hear alike: what this node itself knows makes it private, as long
 // as all else in it is what a member always is.
-func (e *expression) herds() bool {
-	own := slices.ContainsFunc(e.names, func(n exprName) bool { return n.own })
-	heard := slices.ContainsFunc(e.names, func(n exprName) bool { return !n.own })
-	changes := slices.ContainsFunc(e.names, func(n exprName) bool { return !n.own && !n.steady })
-	return changes || heard && !own
+func (e *expression) causesHerding() bool {
+	usesLocal := slices.ContainsFunc(e.memberVars, func(n exprVar) bool { return n.isLocal })
+	usesShared := slices.ContainsFunc(e.memberVars, func(n exprVar) bool { return !n.isLocal })
+	changes := slices.ContainsFunc(e.memberVars, func(n exprVar) bool { return !n.isLocal && !n.rarelyChanges })
+	return changes || usesShared && !usesLocal
 }
 
-func (e *expression) keep(req *Request, in []*node.Member) []*node.Member {
-	m := e.machine(req)
-	defer e.release(m)
-	return slices.DeleteFunc(in, func(c *node.Member) bool { return !m.holds(req, c) })
+func (e *expression) filter(req *Request, in []*node.Member) []*node.Member {
+	m := e.acquireEvaluator(req)
+	defer e.releaseEvaluator(m)
+	return slices.DeleteFunc(in, func(c *node.Member) bool { return !m.evalBool(req, c) })
 }
 
 func (e *expression) sort(req *Request, in []*node.Member) []*node.Member {
-	m := e.machine(req)
-	defer e.release(m)
-	return sortBy(in, func(c *node.Member) float64 { return m.number(req, c) })
+	m := e.acquireEvaluator(req)
+	defer e.releaseEvaluator(m)
+	return sortBy(in, func(c *node.Member) float64 { return m.evalNumber(req, c) })
 }
 
-// first brings forward the candidate that sort would make the first.
-func (e *expression) first(req *Request, in []*node.Member) []*node.Member {
-	m := e.machine(req)
-	defer e.release(m)
-	return firstBy(in, func(c *node.Member) float64 { return m.number(req, c) })
+// moveBestToFront brings forward the candidate that sort would make the moveBestToFront.
+func (e *expression) moveBestToFront(req *Request, in []*node.Member) []*node.Member {
+	m := e.acquireEvaluator(req)
+	defer e.releaseEvaluator(m)
+	return moveMinToFront(in, func(c *node.Member) float64 { return m.evalNumber(req, c) })
 }
 
-// note says what the expression saw of a candidate: "0.0775: load1 0.31, cpus 4".
-func (e *expression) note(req *Request, c *node.Member) string {
-	m := e.machine(req)
-	defer e.release(m)
-	var said []string
-	if e.class == number {
-		said = append(said, figureText(m.number(req, c)))
+// explain says what the expression saw of a candidate: "0.0775: load1 0.31, cpus 4".
+func (e *expression) explain(req *Request, c *node.Member) string {
+	m := e.acquireEvaluator(req)
+	defer e.releaseEvaluator(m)
+	var parts []string
+	if e.resultType == typeNumber {
+		parts = append(parts, formatMetric(m.evalNumber(req, c)))
 	}
-	for _, n := range e.names {
-		said = append(said, n.name+" "+n.written(req, c))
+	for _, n := range e.memberVars {
+		parts = append(parts, n.name+" "+n.formatValue(req, c))
 	}
-	if e.class == number && len(said) > 1 {
-		return said[0] + ": " + strings.Join(said[1:], ", ")
+	if e.resultType == typeNumber && len(parts) > 1 {
+		return parts[0] + ": " + strings.Join(parts[1:], ", ")
 	}
-	return strings.Join(said, ", ")
+	return strings.Join(parts, ", ")
 }
 
-// figureText writes a figure as people read it.
-func figureText(v float64) string {
+// formatMetric writes a figure as people read it.
+func formatMetric(v float64) string {
 	if math.IsNaN(v) {
 		return "unknown"
 	}
 	return strconv.FormatFloat(v, 'g', 4, 64)
 }
 
-// machine evaluates one expression, for one decision at a time. It keeps what the library would else allocate for each
+// evaluator evaluates one expression, for one decision at a time. It keeps what the library would else allocate for each
 // candidate.
-type machine struct {
-	vm      vm.VM
-	program *vm.Program
-	names   []exprName // of the candidate
-	values  map[string]any
-	env     any       // the same
-	numbers []float64 // as they stand in values, by names
-	texts   []string
+type evaluator struct {
+	vm         vm.VM
+	program    *vm.Program
+	memberVars []exprVar // of the candidate
+	values     map[string]any
+	env        any       // the same
+	numbers    []float64 // as they stand in values, by names
+	strings    []string
 
 	candidate *node.Member // that labels and statistics are read of
 }
@@ -144,83 +144,83 @@ type machine struct {
 // maxExprMemory is how many values, roughly, one evaluation may make: an expression as long as allowed needs fewer.
 const maxExprMemory = 4096
 
-func (e *expression) newMachine() any {
-	names := slices.DeleteFunc(slices.Clone(e.names), func(n exprName) bool { return n.called })
-	m := &machine{
-		program: e.program, names: names, values: map[string]any{},
-		numbers: make([]float64, len(names)), texts: make([]string, len(names)),
+func (e *expression) newEvaluator() any {
+	names := slices.DeleteFunc(slices.Clone(e.memberVars), func(n exprVar) bool { return n.isCall })
+	m := &evaluator{
+		program: e.program, memberVars: names, values: map[string]any{},
+		numbers: make([]float64, len(names)), strings: make([]string, len(names)),
 	}
 	m.vm.MemoryBudget = maxExprMemory
 	m.env = m.values
 	for i, n := range names {
-		switch n.class {
-		case number:
+		switch n.typ {
+		case typeNumber:
 			m.values[n.name] = m.numbers[i]
-		case text:
-			m.values[n.name] = m.texts[i]
+		case typeString:
+			m.values[n.name] = m.strings[i]
 		}
 	}
-	m.values[labelFunc] = func(key string) string {
+	m.values[labelFuncName] = func(key string) string {
 		value, _ := m.candidate.Label(key)
 		return value
 	}
-	m.values[hasFunc] = func(key string) bool {
+	m.values[hasFuncName] = func(key string) bool {
 		_, has := m.candidate.Label(key)
 		return has
 	}
-	m.values[statFunc] = func(name string) float64 { return pushed(m.candidate, name) }
+	m.values[statFuncName] = func(name string) float64 { return pushedStat(m.candidate, name) }
 	return m
 }
 
-// machine returns one that knows the request.
-func (e *expression) machine(req *Request) *machine {
-	m := e.machines.Get().(*machine)
-	for _, n := range e.asked {
-		m.values[n.name] = n.text(req, nil)
+// acquireEvaluator returns one that knows the request.
+func (e *expression) acquireEvaluator(req *Request) *evaluator {
+	m := e.evaluators.Get().(*evaluator)
+	for _, n := range e.requestVars {
+		m.values[n.name] = n.stringValue(req, nil)
 	}
 	return m
 }
 
-// release forgets the request: its texts may be parts of a buffer that is used again.
-func (e *expression) release(m *machine) {
-	for _, n := range e.asked {
+// releaseEvaluator forgets the request: its texts may be parts of a buffer that is used again.
+func (e *expression) releaseEvaluator(m *evaluator) {
+	for _, n := range e.requestVars {
 		m.values[n.name] = ""
 	}
 	clear(m.vm.Stack[:cap(m.vm.Stack)])
 	m.candidate = nil
-	e.machines.Put(m)
+	e.evaluators.Put(m)
 }
 
-// run evaluates the expression for a candidate. An error is none that a user could do something about: compileExpr lets
+// eval evaluates the expression for a candidate. An error is none that a user could do something about: compileExpr lets
 // nothing pass that could fail.
-func (m *machine) run(req *Request, c *node.Member) (any, error) {
+func (m *evaluator) eval(req *Request, c *node.Member) (any, error) {
 	m.candidate = c
-	for i, n := range m.names {
-		switch n.class {
-		case number: // what is as it was need not be put into an interface once more, which allocates
-			if v := n.number(req, c); math.Float64bits(v) != math.Float64bits(m.numbers[i]) {
+	for i, n := range m.memberVars {
+		switch n.typ {
+		case typeNumber: // what is as it was need not be put into an interface once more, which allocates
+			if v := n.numberValue(req, c); math.Float64bits(v) != math.Float64bits(m.numbers[i]) {
 				m.numbers[i], m.values[n.name] = v, v
 			}
-		case text:
-			if v := n.text(req, c); v != m.texts[i] {
-				m.texts[i], m.values[n.name] = v, v
+		case typeString:
+			if v := n.stringValue(req, c); v != m.strings[i] {
+				m.strings[i], m.values[n.name] = v, v
 			}
 		default:
-			m.values[n.name] = n.holds(req, c)
+			m.values[n.name] = n.boolValue(req, c)
 		}
 	}
 	return m.vm.Run(m.program, m.env)
 }
 
-func (m *machine) holds(req *Request, c *node.Member) bool {
-	v, err := m.run(req, c)
-	holds, _ := v.(bool)
-	return err == nil && holds
+func (m *evaluator) evalBool(req *Request, c *node.Member) bool {
+	v, err := m.eval(req, c)
+	result, _ := v.(bool)
+	return err == nil && result
 }
 
-// number returns NaN for what is none.
-func (m *machine) number(req *Request, c *node.Member) float64 {
-	v, err := m.run(req, c)
+// evalNumber returns NaN for what is none.
+func (m *evaluator) evalNumber(req *Request, c *node.Member) float64 {
+	v, err := m.eval(req, c)
 	switch v := v.(type) {
 	case float64:
 		if err == nil {
@@ -234,13 +234,13 @@ func (m *machine) number(req *Request, c *node.Member) float64 {
 	return math.NaN()
 }
 
-// written returns what the name stands for, for people.
-func (n exprName) written(req *Request, c *node.Member) string {
-	switch n.class {
-	case number:
-		return figureText(n.number(req, c))
-	case text:
-		return strconv.Quote(n.text(req, c))
+// formatValue returns what the name stands for, for people.
+func (n exprVar) formatValue(req *Request, c *node.Member) string {
+	switch n.typ {
+	case typeNumber:
+		return formatMetric(n.numberValue(req, c))
+	case typeString:
+		return strconv.Quote(n.stringValue(req, c))
 	}
-	return fmt.Sprint(n.holds(req, c))
+	return fmt.Sprint(n.boolValue(req, c))
 }

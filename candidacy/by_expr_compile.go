@@ -16,25 +16,25 @@ import (
 )
 
 const (
-	maxExpr      = 512 // bytes of an expression
+	maxExprLen   = 512 // bytes of an expression
 	maxExprNodes = 256 // parts of one
 )
 
-// exprFuncs are the functions of the library that cost next to nothing, whatever they are given.
-func exprFuncs() []string { return []string{"abs", "ceil", "floor", "max", "min", "round"} }
+// allowedExprFuncs are the functions of the library that cost next to nothing, whatever they are given.
+func allowedExprFuncs() []string { return []string{"abs", "ceil", "floor", "max", "min", "round"} }
 
 // compileExpr reads an expression and checks that it is one of numbers and conditions that ends soon and cannot fail. An
 // error says where it is wrong.
 func compileExpr(source string) (*expression, error) {
 	switch {
-	case len(source) > maxExpr:
-		return nil, fmt.Errorf("EXPRESSION is %d bytes long, want at most %d", len(source), maxExpr)
+	case len(source) > maxExprLen:
+		return nil, fmt.Errorf("EXPRESSION is %d bytes long, want at most %d", len(source), maxExprLen)
 	case !utf8.ValidString(source):
 		return nil, errors.New("EXPRESSION is not valid UTF-8")
 	}
-	names := exprNames()
+	names := exprVars()
 	options := []expr.Option{expr.Env(exprTypes(names)), expr.MaxNodes(maxExprNodes), expr.DisableAllBuiltins()}
-	for _, f := range exprFuncs() {
+	for _, f := range allowedExprFuncs() {
 		options = append(options, expr.EnableBuiltin(f))
 	}
 	// As it was written: what the optimizer makes of it is another expression.
@@ -42,10 +42,10 @@ func compileExpr(source string) (*expression, error) {
 	if err != nil {
 		return nil, exprError(source, err)
 	}
-	c := exprCheck{names: names, lets: map[string]class{}}
-	e := &expression{class: c.check(asWritten.Node())}
-	if c.err == nil && e.class != condition && e.class != number {
-		c.refuse(asWritten.Node(), "the expression is %v, want a condition or a number", e.class)
+	c := exprChecker{vars: names, letTypes: map[string]exprType{}}
+	e := &expression{resultType: c.check(asWritten.Node())}
+	if c.err == nil && e.resultType != typeBool && e.resultType != typeNumber {
+		c.rejectf(asWritten.Node(), "the expression is %v, want a condition or a number", e.resultType)
 	}
 	if c.err != nil {
 		return nil, exprError(source, c.err)
@@ -53,14 +53,14 @@ func compileExpr(source string) (*expression, error) {
 	if e.program, err = expr.Compile(source, options...); err != nil {
 		return nil, exprError(source, err)
 	}
-	for _, n := range c.used {
-		if n.request {
-			e.asked = append(e.asked, n)
+	for _, n := range c.usedVars {
+		if n.fromRequest {
+			e.requestVars = append(e.requestVars, n)
 		} else {
-			e.names = append(e.names, n)
+			e.memberVars = append(e.memberVars, n)
 		}
 	}
-	e.machines.New = e.newMachine
+	e.evaluators.New = e.newEvaluator
 	return e, nil
 }
 
@@ -78,27 +78,27 @@ func exprError(source string, err error) error {
 	message := fe.Message
 	switch name, isName := strings.CutPrefix(message, "unknown name "); {
 	case isName:
-		message = exprHint(name)
+		message = unknownNameHint(name)
 	case strings.Contains(message, "exceeds maximum allowed nodes"):
 		message = fmt.Sprintf("too complex, want at most %d operands and operators", maxExprNodes)
-	case strings.HasPrefix(message, fieldOfStat):
-		message = fmt.Sprintf("use %s(%q) to read a pushed statistic", statFunc, strings.TrimPrefix(message, fieldOfStat))
-	case strings.Contains(message, mismatch):
-		before, after, _ := strings.Cut(message, mismatch)
-		message = before + mismatch + strings.NewReplacer("float64", "number", "int", "number", "bool", "condition").Replace(after)
+	case strings.HasPrefix(message, statFieldMessage):
+		message = fmt.Sprintf("use %s(%q) to read a pushed statistic", statFuncName, strings.TrimPrefix(message, statFieldMessage))
+	case strings.Contains(message, typeMismatchMessage):
+		before, after, _ := strings.Cut(message, typeMismatchMessage)
+		message = before + typeMismatchMessage + strings.NewReplacer("float64", "number", "int", "number", "bool", "condition").Replace(after)
 	}
 	return fmt.Errorf("%s of the expression: %s", at, message)
 }
 
 // How the library begins to say that two types do not go together, and that stat.NAME is nothing.
 const (
-	mismatch    = "(mismatched types "
-	fieldOfStat = "type func(string) float64 has no field "
+	typeMismatchMessage = "(mismatched types "
+	statFieldMessage    = "type func(string) float64 has no field "
 )
 
-// exprHint returns what to say of a name that stands for nothing.
-func exprHint(name string) string {
-	for _, n := range exprNames() {
+// unknownNameHint returns what to say of a name that stands for nothing.
+func unknownNameHint(name string) string {
+	for _, n := range exprVars() {
 		if strings.EqualFold(n.name, name) || n.name == strings.ReplaceAll(strings.ToLower(name), "-", "_") {
 			return fmt.Sprintf("unknown metric %q; did you mean %s?", name, n.name)
 		}
@@ -106,183 +106,183 @@ func exprHint(name string) string {
 	return fmt.Sprintf("unknown metric %q; 'backhand functions byStat' lists them", name)
 }
 
-// exprCheck goes through an expression of which the library has found the types right.
-type exprCheck struct {
-	names []exprName
-	lets  map[string]class // what let has named
-	used  []exprName
-	err   *file.Error // the first that is wrong
+// exprChecker goes through an expression of which the library has found the types right.
+type exprChecker struct {
+	vars     []exprVar
+	letTypes map[string]exprType // what let has named
+	usedVars []exprVar
+	err      *file.Error // the first that is wrong
 }
 
-func (c *exprCheck) refuse(n ast.Node, format string, args ...any) class {
+func (c *exprChecker) rejectf(n ast.Node, format string, args ...any) exprType {
 	if c.err == nil {
 		c.err = &file.Error{Location: n.Location(), Message: fmt.Sprintf(format, args...)}
 	}
-	return unknown
+	return typeInvalid
 }
 
 // check returns what the part of an expression stands for, and refuses what could cost much, or fail.
-func (c *exprCheck) check(n ast.Node) class {
+func (c *exprChecker) check(n ast.Node) exprType {
 	switch n := n.(type) {
 	case *ast.IntegerNode, *ast.FloatNode:
-		return number
+		return typeNumber
 	case *ast.BoolNode:
-		return condition
+		return typeBool
 	case *ast.StringNode:
-		return text
+		return typeString
 	case *ast.IdentifierNode:
-		return c.identifier(n)
+		return c.checkIdentifier(n)
 	case *ast.UnaryNode:
-		return c.unary(n)
+		return c.checkUnary(n)
 	case *ast.BinaryNode:
-		return c.binary(n)
+		return c.checkBinary(n)
 	case *ast.BuiltinNode:
-		return c.builtin(n)
+		return c.checkBuiltin(n)
 	case *ast.CallNode:
-		return c.call(n)
+		return c.checkCall(n)
 	case *ast.ConditionalNode:
-		return c.conditional(n)
+		return c.checkConditional(n)
 	case *ast.VariableDeclaratorNode:
-		c.lets[n.Name] = c.check(n.Value)
+		c.letTypes[n.Name] = c.check(n.Value)
 		return c.check(n.Expr)
 	}
-	return c.refuse(n, "%s is not supported", cmp.Or(strings.TrimSpace(n.String()), "this"))
+	return c.rejectf(n, "%s is not supported", cmp.Or(strings.TrimSpace(n.String()), "this"))
 }
 
-// builtin lets functions of numbers pass. The library has more than we switched on: those that go through lists.
-func (c *exprCheck) builtin(n *ast.BuiltinNode) class {
-	if !slices.Contains(exprFuncs(), n.Name) {
-		return c.refuse(n, "%s is not supported", n.Name)
+// checkBuiltin lets functions of numbers pass. The library has more than we switched on: those that go through lists.
+func (c *exprChecker) checkBuiltin(n *ast.BuiltinNode) exprType {
+	if !slices.Contains(allowedExprFuncs(), n.Name) {
+		return c.rejectf(n, "%s is not supported", n.Name)
 	}
 	for _, a := range n.Arguments {
-		c.want(a, number)
+		c.expectType(a, typeNumber)
 	}
-	return number
+	return typeNumber
 }
 
-// want refuses a part that is something else.
-func (c *exprCheck) want(n ast.Node, want class) {
+// expectType refuses a part that is something else.
+func (c *exprChecker) expectType(n ast.Node, want exprType) {
 	if got := c.check(n); got != want {
-		c.refuse(n, "this is %v, want %v", got, want)
+		c.rejectf(n, "this is %v, want %v", got, want)
 	}
 }
 
-func (c *exprCheck) identifier(n *ast.IdentifierNode) class {
-	if is, ok := c.lets[n.Value]; ok {
-		return is
+func (c *exprChecker) checkIdentifier(n *ast.IdentifierNode) exprType {
+	if typ, ok := c.letTypes[n.Value]; ok {
+		return typ
 	}
-	i := slices.IndexFunc(c.names, func(e exprName) bool { return e.name == n.Value })
+	i := slices.IndexFunc(c.vars, func(e exprVar) bool { return e.name == n.Value })
 	if i < 0 {
-		return c.refuse(n, "%s is not supported", n.Value)
+		return c.rejectf(n, "%s is not supported", n.Value)
 	}
-	if c.names[i].class == function {
-		word, _, example := argumentOf(n.Value)
-		return c.refuse(n, `%s is a function and needs a %s, as in %s(%q)`, n.Value, word, n.Value, example)
+	if c.vars[i].typ == typeFunc {
+		word, _, example := describeArgument(n.Value)
+		return c.rejectf(n, `%s is a function and needs a %s, as in %s(%q)`, n.Value, word, n.Value, example)
 	}
-	c.use(c.names[i])
-	return c.names[i].class
+	c.markUsed(c.vars[i])
+	return c.vars[i].typ
 }
 
-func (c *exprCheck) use(n exprName) {
-	if !slices.ContainsFunc(c.used, func(u exprName) bool { return u.name == n.name }) {
-		c.used = append(c.used, n)
+func (c *exprChecker) markUsed(n exprVar) {
+	if !slices.ContainsFunc(c.usedVars, func(u exprVar) bool { return u.name == n.name }) {
+		c.usedVars = append(c.usedVars, n)
 	}
 }
 
-func (c *exprCheck) unary(n *ast.UnaryNode) class {
+func (c *exprChecker) checkUnary(n *ast.UnaryNode) exprType {
 	switch n.Operator {
 	case "!", "not":
-		c.want(n.Node, condition)
-		return condition
+		c.expectType(n.Node, typeBool)
+		return typeBool
 	case "-", "+":
-		c.want(n.Node, number)
-		return number
+		c.expectType(n.Node, typeNumber)
+		return typeNumber
 	}
-	return c.refuse(n, "%s is not supported", n.Operator)
+	return c.rejectf(n, "%s is not supported", n.Operator)
 }
 
-func (c *exprCheck) binary(n *ast.BinaryNode) class {
-	both := func(want, result class) class {
-		c.want(n.Left, want)
-		c.want(n.Right, want)
+func (c *exprChecker) checkBinary(n *ast.BinaryNode) exprType {
+	both := func(want, result exprType) exprType {
+		c.expectType(n.Left, want)
+		c.expectType(n.Right, want)
 		return result
 	}
 	switch n.Operator {
 	case "+", "-", "*", "/", "**", "^":
-		return both(number, number)
+		return both(typeNumber, typeNumber)
 	case "<", "<=", ">", ">=":
-		return both(number, condition)
+		return both(typeNumber, typeBool)
 	case "&&", "and", "||", "or":
-		return both(condition, condition)
+		return both(typeBool, typeBool)
 	case "contains", "startsWith", "endsWith":
-		return both(text, condition)
+		return both(typeString, typeBool)
 	case "matches":
-		c.want(n.Left, text)
-		if _, isFixed := n.Right.(*ast.StringNode); !isFixed {
-			return c.refuse(n.Right, "the pattern is %s, want a quoted string", n.Right)
+		c.expectType(n.Left, typeString)
+		if _, isLiteral := n.Right.(*ast.StringNode); !isLiteral {
+			return c.rejectf(n.Right, "the pattern is %s, want a quoted string", n.Right)
 		}
-		return condition
+		return typeBool
 	case "==", "!=":
 		left := c.check(n.Left)
-		c.want(n.Right, left)
-		return condition
+		c.expectType(n.Right, left)
+		return typeBool
 	case "in":
-		return c.in(n)
+		return c.checkInOperator(n)
 	}
-	return c.refuse(n, "%s is not supported", n.Operator)
+	return c.rejectf(n, "%s is not supported", n.Operator)
 }
 
-// in is for lists that are written out, so that nobody makes a long one.
-func (c *exprCheck) in(n *ast.BinaryNode) class {
+// checkInOperator is for lists that are written out, so that nobody makes a long one.
+func (c *exprChecker) checkInOperator(n *ast.BinaryNode) exprType {
 	left := c.check(n.Left)
 	list, isList := n.Right.(*ast.ArrayNode)
 	if !isList {
-		return c.refuse(n.Right, `expected a list such as ["a", "b"]`)
+		return c.rejectf(n.Right, `expected a list such as ["a", "b"]`)
 	}
-	if left != number && left != text {
-		return c.refuse(n.Left, "this is %v, want a number or a string", left)
+	if left != typeNumber && left != typeString {
+		return c.rejectf(n.Left, "this is %v, want a number or a string", left)
 	}
 	for _, v := range list.Nodes {
-		c.want(v, left)
+		c.expectType(v, left)
 	}
-	return condition
+	return typeBool
 }
 
-// argumentOf returns what one of our functions is to be given, and an example.
-func argumentOf(fn string) (word, of, example string) {
-	if fn == statFunc {
+// describeArgument returns what one of our functions is to be given, and an example.
+func describeArgument(fn string) (word, subject, example string) {
+	if fn == statFuncName {
 		return "name", "the statistic", "queue"
 	}
 	return "key", "the label", "gpu"
 }
 
-func (c *exprCheck) call(n *ast.CallNode) class {
+func (c *exprChecker) checkCall(n *ast.CallNode) exprType {
 	callee, isName := n.Callee.(*ast.IdentifierNode)
-	if !isName || callee.Value != labelFunc && callee.Value != hasFunc && callee.Value != statFunc {
-		return c.refuse(n, "%s is not supported", n.Callee)
+	if !isName || callee.Value != labelFuncName && callee.Value != hasFuncName && callee.Value != statFuncName {
+		return c.rejectf(n, "%s is not supported", n.Callee)
 	}
-	word, of, _ := argumentOf(callee.Value)
+	word, subject, _ := describeArgument(callee.Value)
 	if len(n.Arguments) != 1 { // the library has said so before
-		return c.refuse(n, "%s needs the %s of %s", callee.Value, word, of)
+		return c.rejectf(n, "%s needs the %s of %s", callee.Value, word, subject)
 	}
-	fixed, isFixed := n.Arguments[0].(*ast.StringNode)
-	if !isFixed {
-		return c.refuse(n.Arguments[0], "the %s of %s is %s, want a quoted string", word, of, n.Arguments[0])
+	literal, isLiteral := n.Arguments[0].(*ast.StringNode)
+	if !isLiteral {
+		return c.rejectf(n.Arguments[0], "the %s of %s is %s, want a quoted string", word, subject, n.Arguments[0])
 	}
-	used := labelName(callee.Value, fixed.Value)
-	if callee.Value == statFunc {
-		if !node.ValidStatName(fixed.Value) {
-			return c.refuse(fixed, "%v", badStatName(fixed.Value))
+	used := labelCallVar(callee.Value, literal.Value)
+	if callee.Value == statFuncName {
+		if !node.ValidStatName(literal.Value) {
+			return c.rejectf(literal, "%v", invalidStatNameError(literal.Value))
 		}
-		used = statName(fixed.Value)
+		used = statCallVar(literal.Value)
 	}
-	c.use(used)
-	return used.class
+	c.markUsed(used)
+	return used.typ
 }
 
-func (c *exprCheck) conditional(n *ast.ConditionalNode) class {
-	c.want(n.Cond, condition)
-	is := c.check(n.Exp1)
-	c.want(n.Exp2, is)
-	return is
+func (c *exprChecker) checkConditional(n *ast.ConditionalNode) exprType {
+	c.expectType(n.Cond, typeBool)
+	typ := c.check(n.Exp1)
+	c.expectType(n.Exp2, typ)
+	return typ
 }

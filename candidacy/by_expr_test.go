@@ -98,7 +98,7 @@ func TestByExprReadsLabels(t *testing.T) {
 	}
 }
 
-func TestByExprReadsWhatProgramsPush(t *testing.T) {
+func TestByExprReadsPushedStats(t *testing.T) {
 	f := candidacytest.Cluster("www1 stat.queue=2 slots=4\nwww2\nphysical app1 stat.queue=3 stat.load1=0.5 weight=6\nphysical app2 stat.queue=1 stat.a-b=2")
 	for step, want := range map[string]string{
 		`byExpr stat("queue")`:                                            "app2 www1 app1 www2",
@@ -127,7 +127,7 @@ func TestByExprReadsWhatProgramsPush(t *testing.T) {
 	}
 }
 
-func TestByExprRefuses(t *testing.T) {
+func TestByExprRejectsInvalidExpressions(t *testing.T) {
 	wants := map[string]string{
 		"":                              `EXPRESSION is missing`,
 		"lod1 < 2":                      `column 1 of the expression: unknown metric "lod1"; 'backhand functions byStat' lists them`,
@@ -185,7 +185,7 @@ func TestByExprRefuses(t *testing.T) {
 }
 
 // What holds for a whole snapshot is found out once for all requests; what does not is not.
-func TestByExprRunsAheadWhereItMay(t *testing.T) {
+func TestByExprIsPrecomputedWhenPossible(t *testing.T) {
 	for step, want := range map[string]candidacy.Ahead{
 		`byExpr load1 < 2 && zone == "a" && has("gpu")`: candidacy.Once,
 		`byExpr true`:            candidacy.Once,
@@ -202,7 +202,7 @@ func TestByExprRunsAheadWhereItMay(t *testing.T) {
 	}
 }
 
-func TestByExprKnowsWhatHerds(t *testing.T) {
+func TestByExprDetectsHerding(t *testing.T) {
 	for step, want := range map[string]bool{
 		`byExpr load1`:                     true,
 		`byExpr load1 + outstanding`:       true,
@@ -245,7 +245,7 @@ func TestByExprAllocatesLittle(t *testing.T) {
 }
 
 // An expression decides for many requests at once, and knows each one's own.
-func TestByExprAtOnce(t *testing.T) {
+func TestByExprConcurrent(t *testing.T) {
 	c := candidacytest.Chain(candidacy.Builtin(), `byExpr name == host ? 0 : 1`)
 	f := candidacytest.Cluster(nodes(8))
 	var wg sync.WaitGroup
@@ -264,7 +264,7 @@ func TestByExprAtOnce(t *testing.T) {
 }
 
 // Figures of which nothing sensible was announced do no harm, whatever is done with them.
-func TestByExprBearsAnyFigures(t *testing.T) {
+func TestByExprToleratesInvalidMetrics(t *testing.T) {
 	steps := []string{
 		`byExpr load1 / cpus * 0 + mu ** -load1`, `byExpr min(load1, mu) < max(cpus, -load1)`, `byExpr round(load1) == floor(mu)`,
 		`byExpr load1 in [1, 2.5] || abs(load1) > 1`,

@@ -10,81 +10,81 @@ import (
 	"backhand/gossip/node"
 )
 
-// class is what a part of an expression stands for.
-type class uint8
+// exprType is what a part of an expression stands for.
+type exprType uint8
 
 const (
-	unknown class = iota
-	condition
-	number
-	text
-	function
+	typeInvalid exprType = iota
+	typeBool
+	typeNumber
+	typeString
+	typeFunc
 )
 
 // String returns the word for people.
-func (c class) String() string {
+func (c exprType) String() string {
 	return [...]string{"an unsupported value", "a condition", "a number", "a string", "a function"}[c]
 }
 
-// exprName is a name that an expression may use, and what it stands for: the function of its class.
-type exprName struct {
-	name  string
-	class class
+// exprVar is a name that an expression may use, and what it stands for: the function of its class.
+type exprVar struct {
+	name string
+	typ  exprType
 
-	number func(req *Request, c *node.Member) float64
-	text   func(req *Request, c *node.Member) string
-	holds  func(req *Request, c *node.Member) bool
+	numberValue func(req *Request, c *node.Member) float64
+	stringValue func(req *Request, c *node.Member) string
+	boolValue   func(req *Request, c *node.Member) bool
 
-	request bool // it is of the request; c may be nil
-	own     bool // this agent alone knows it
-	moves   bool // it changes between two snapshots
-	steady  bool // it seldom changes at all
-	called  bool // it is what a function returns for a fixed argument: the expression calls for it itself
+	fromRequest     bool // it is of the request; c may be nil
+	isLocal         bool // this agent alone knows it
+	isTimeDependent bool // it changes between two snapshots
+	rarelyChanges   bool // it seldom changes at all
+	isCall          bool // it is what a function returns for a fixed argument: the expression calls for it itself
 }
 
 // The functions that read labels, and statistics that are pushed.
 const (
-	labelFunc = "label"
-	hasFunc   = "has"
-	statFunc  = "stat"
+	labelFuncName = "label"
+	hasFuncName   = "has"
+	statFuncName  = "stat"
 )
 
-// exprNames returns all names.
-func exprNames() []exprName {
-	names := []exprName{
-		{name: "name", class: text, steady: true, text: func(_ *Request, c *node.Member) string { return c.Name }},
-		{name: "zone", class: text, steady: true, text: zoneOf},
-		{name: "self", class: condition, steady: true, holds: func(_ *Request, c *node.Member) bool { return c.Self }},
-		{name: labelFunc, class: function},
-		{name: hasFunc, class: function},
-		{name: statFunc, class: function},
-		{name: "method", class: text, request: true, text: func(r *Request, _ *node.Member) string { return r.Method }},
-		{name: "host", class: text, request: true, text: func(r *Request, _ *node.Member) string { return r.Host }},
-		{name: "path", class: text, request: true, text: func(r *Request, _ *node.Member) string { return r.Path }},
-		{name: "client", class: text, request: true, text: func(r *Request, _ *node.Member) string {
+// exprVars returns all names.
+func exprVars() []exprVar {
+	names := []exprVar{
+		{name: "name", typ: typeString, rarelyChanges: true, stringValue: func(_ *Request, c *node.Member) string { return c.Name }},
+		{name: "zone", typ: typeString, rarelyChanges: true, stringValue: zoneOf},
+		{name: "self", typ: typeBool, rarelyChanges: true, boolValue: func(_ *Request, c *node.Member) bool { return c.Self }},
+		{name: labelFuncName, typ: typeFunc},
+		{name: hasFuncName, typ: typeFunc},
+		{name: statFuncName, typ: typeFunc},
+		{name: "method", typ: typeString, fromRequest: true, stringValue: func(r *Request, _ *node.Member) string { return r.Method }},
+		{name: "host", typ: typeString, fromRequest: true, stringValue: func(r *Request, _ *node.Member) string { return r.Host }},
+		{name: "path", typ: typeString, fromRequest: true, stringValue: func(r *Request, _ *node.Member) string { return r.Path }},
+		{name: "client", typ: typeString, fromRequest: true, stringValue: func(r *Request, _ *node.Member) string {
 			return r.Client.Unmap().String()
 		}},
 	}
 	steady := []string{"cpus", "speed", "mem_total", "slots", "weight", "mu", "workers"}
 	for _, f := range node.Figures() {
-		names = append(names, exprName{
-			name: f.Name, class: number, own: f.Own, moves: f.Name == "age", steady: slices.Contains(steady, f.Name),
-			number: func(r *Request, c *node.Member) float64 { return f.Read(c, r.Now) },
+		names = append(names, exprVar{
+			name: f.Name, typ: typeNumber, isLocal: f.Own, isTimeDependent: f.Name == "age", rarelyChanges: slices.Contains(steady, f.Name),
+			numberValue: func(r *Request, c *node.Member) float64 { return f.Read(c, r.Now) },
 		})
 	}
 	return names
 }
 
-// labelName is what a call of one of the two functions for labels stands for.
-func labelName(fn, key string) exprName {
-	n := exprName{name: fmt.Sprintf("%s(%q)", fn, key), class: text, steady: true, called: true}
-	n.text = func(_ *Request, c *node.Member) string {
+// labelCallVar is what a call of one of the two functions for labels stands for.
+func labelCallVar(fn, key string) exprVar {
+	n := exprVar{name: fmt.Sprintf("%s(%q)", fn, key), typ: typeString, rarelyChanges: true, isCall: true}
+	n.stringValue = func(_ *Request, c *node.Member) string {
 		value, _ := c.Label(key)
 		return value
 	}
-	if fn == hasFunc {
-		n.class = condition
-		n.holds = func(_ *Request, c *node.Member) bool {
+	if fn == hasFuncName {
+		n.typ = typeBool
+		n.boolValue = func(_ *Request, c *node.Member) bool {
 			_, has := c.Label(key)
 			return has
 		}
@@ -92,16 +92,16 @@ func labelName(fn, key string) exprName {
 	return n
 }
 
-// statName is what a call of stat stands for. It changes as often as programs push it, but not within a snapshot.
-func statName(name string) exprName {
-	return exprName{
-		name: fmt.Sprintf("%s(%q)", statFunc, name), class: number, called: true,
-		number: func(_ *Request, c *node.Member) float64 { return pushed(c, name) },
+// statCallVar is what a call of stat stands for. It changes as often as programs push it, but not within a snapshot.
+func statCallVar(name string) exprVar {
+	return exprVar{
+		name: fmt.Sprintf("%s(%q)", statFuncName, name), typ: typeNumber, isCall: true,
+		numberValue: func(_ *Request, c *node.Member) float64 { return pushedStat(c, name) },
 	}
 }
 
-// pushed returns the statistic of that name that programs push, or NaN if none is known.
-func pushed(m *node.Member, name string) float64 {
+// pushedStat returns the statistic of that name that programs push, or NaN if none is known.
+func pushedStat(m *node.Member, name string) float64 {
 	if v, ok := m.Pushed(name); ok {
 		return v
 	}
@@ -116,20 +116,20 @@ func zoneOf(_ *Request, c *node.Member) string {
 }
 
 // exprTypes returns what the library is to know of the names.
-func exprTypes(names []exprName) types.Map {
+func exprTypes(names []exprVar) types.Map {
 	all := types.Map{}
 	for _, n := range names {
-		switch n.class {
-		case condition:
+		switch n.typ {
+		case typeBool:
 			all[n.name] = types.Bool
-		case number:
+		case typeNumber:
 			all[n.name] = types.Float64
-		case text:
+		case typeString:
 			all[n.name] = types.String
 		}
 	}
-	all[labelFunc] = types.TypeOf(func(string) string { return "" })
-	all[hasFunc] = types.TypeOf(func(string) bool { return false })
-	all[statFunc] = types.TypeOf(func(string) float64 { return 0 })
+	all[labelFuncName] = types.TypeOf(func(string) string { return "" })
+	all[hasFuncName] = types.TypeOf(func(string) bool { return false })
+	all[statFuncName] = types.TypeOf(func(string) float64 { return 0 })
 	return all
 }

@@ -7,8 +7,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// maxKeyName is the most bytes of the name of a cookie, argument or field.
-const maxKeyName = 64
+// maxHashKeyNameLen is the most bytes of the name of a cookie, argument or field.
+const maxHashKeyNameLen = 64
 
 func byHash() Spec {
 	return Spec{
@@ -20,35 +20,35 @@ func byHash() Spec {
 			"key is missing or empty, the order does not change.\n\n" +
 			"Keys are spread evenly, regardless of weights. When a member is removed, only its " +
 			"own keys move, each to its second choice.",
-		Source: ours + "; rendezvous hashing: Thaler and Ravishankar, 1998", Example: "byHash path",
+		Source: sourceBackhand + "; rendezvous hashing: Thaler and Ravishankar, 1998", Example: "byHash path",
 		Make: makeByHash,
 	}
 }
 
 func makeByHash(a *Args) Step {
 	k := parseHashKey(a)
-	binds := k.kind != "path" && k.kind != "host" // those are for caches; the others say who asks
+	isSticky := k.kind != "path" && k.kind != "host" // those are for caches; the others say who asks
 	score := func(key uint64, m *node.Member) uint64 { return node.Mix(key ^ m.Hash) }
 	rank := func(key uint64, m *node.Member) float64 { return -float64(score(key, m)) } // the highest comes first
 	return Step{
 		Run: func(req *Request, in []*node.Member) []*node.Member {
-			key, ok := k.of(req)
+			key, ok := k.hashRequest(req)
 			if !ok {
 				return in
 			}
-			req.Bound = req.Bound || binds
+			req.Bound = req.Bound || isSticky
 			return sortBy(in, func(m *node.Member) float64 { return rank(key, m) })
 		},
 		First: func(req *Request, in []*node.Member) []*node.Member {
-			key, ok := k.of(req)
+			key, ok := k.hashRequest(req)
 			if !ok {
 				return in
 			}
-			req.Bound = req.Bound || binds
-			return firstBy(in, func(m *node.Member) float64 { return rank(key, m) })
+			req.Bound = req.Bound || isSticky
+			return moveMinToFront(in, func(m *node.Member) float64 { return rank(key, m) })
 		},
 		Note: func(req *Request, m *node.Member) string {
-			key, ok := k.of(req)
+			key, ok := k.hashRequest(req)
 			if !ok {
 				return "no " + k.text
 			}
@@ -66,42 +66,42 @@ type hashKey struct {
 
 func parseHashKey(a *Args) hashKey {
 	k := hashKey{text: a.Need("KEY")}
-	named := false
-	k.kind, k.name, named = strings.Cut(k.text, ":")
+	hasName := false
+	k.kind, k.name, hasName = strings.Cut(k.text, ":")
 	switch k.kind = strings.ToLower(k.kind); k.kind {
 	case "path", "host", "client":
-		if !named {
+		if !hasName {
 			return k
 		}
 	case "cookie", "header":
-		if isToken(k.name) && len(k.name) <= maxKeyName {
+		if isHTTPToken(k.name) && len(k.name) <= maxHashKeyNameLen {
 			return k
 		}
 	case "query":
-		if k.name != "" && len(k.name) <= maxKeyName {
+		if k.name != "" && len(k.name) <= maxHashKeyNameLen {
 			return k
 		}
 	}
 	a.Fail("KEY is %q, want path, host, client, cookie:NAME, query:NAME or header:NAME, with a "+
-		"NAME of at most %d bytes", k.text, maxKeyName)
+		"NAME of at most %d bytes", k.text, maxHashKeyNameLen)
 	return k
 }
 
-// isToken reports whether a field or cookie may have that name (RFC 9110, section 5.6.2).
-func isToken(s string) bool {
+// isHTTPToken reports whether a field or cookie may have that name (RFC 9110, section 5.6.2).
+func isHTTPToken(s string) bool {
 	ok := func(r rune) bool {
 		return 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune("!#$%&'*+-.^_`|~", r)
 	}
 	return s != "" && strings.IndexFunc(s, func(r rune) bool { return !ok(r) }) < 0
 }
 
-// of returns the hash of the request's key, and whether it has one.
-func (k hashKey) of(req *Request) (hash uint64, ok bool) {
+// hashRequest returns the hash hashRequest the request's key, and whether it has one.
+func (k hashKey) hashRequest(req *Request) (hash uint64, ok bool) {
 	switch k.kind {
 	case "path":
-		return hashText(req.Path)
+		return hashString(req.Path)
 	case "host":
-		return hashText(req.Host)
+		return hashString(req.Host)
 	case "client":
 		b := req.Client.As16() // an IPv4 address is the same whether written as IPv6 or not
 		return hashBytes(b[:]), req.Client.IsValid()
@@ -109,19 +109,19 @@ func (k hashKey) of(req *Request) (hash uint64, ok bool) {
 	var values []string
 	switch k.kind {
 	case "cookie":
-		values = req.cookies(k.name)
+		values = req.cookieValues(k.name)
 	case "query":
-		values = req.query(k.name)
+		values = req.queryValues(k.name)
 	default:
-		values = req.header(k.name)
+		values = req.headerValues(k.name)
 	}
 	if len(values) == 0 {
 		return 0, false
 	}
-	return hashText(values[0])
+	return hashString(values[0])
 }
 
-func hashText(s string) (hash uint64, ok bool) { return hashBytes(s), s != "" }
+func hashString(s string) (hash uint64, ok bool) { return hashBytes(s), s != "" }
 
 // hashBytes is FNV-1a: the same number for the same bytes on every host, whatever its version, since all must agree. Who
 // may write the key can choose its member; there is no secret in it.

@@ -26,7 +26,7 @@ func chosenFor(f *node.Farm, paths int) map[string]string {
 	return out
 }
 
-func TestByHashGivesEachMemberAsManyKeys(t *testing.T) {
+func TestByHashDistributesKeysEvenly(t *testing.T) {
 	const paths, members = 8000, 8
 	count := map[string]int{}
 	for _, name := range chosenFor(candidacytest.Cluster(many(members)), paths) {
@@ -42,7 +42,7 @@ func TestByHashGivesEachMemberAsManyKeys(t *testing.T) {
 	}
 }
 
-func TestByHashMovesOnlyTheKeysOfWhoWentAway(t *testing.T) {
+func TestByHashMovesOnlyKeysOfRemovedMember(t *testing.T) {
 	f := candidacytest.Cluster(many(8))
 	before := chosenFor(f, 4000)
 	gone := f.Candidates[3].Name
@@ -128,7 +128,7 @@ func TestByHashWithoutAKeyLeavesTheOrder(t *testing.T) {
 	}
 }
 
-func TestByHashRefusesBadKeys(t *testing.T) {
+func TestByHashRejectsInvalidKeys(t *testing.T) {
 	const usage = " (usage: byHash KEY)"
 	wants := map[string]string{
 		"byHash":        "byHash: KEY is missing" + usage,

@@ -7,8 +7,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// maxPattern is the most bytes of a pattern; package regexp bounds what it may expand to.
-const maxPattern = 256
+// maxPatternLen is the most bytes of a pattern; package regexp bounds what it may expand to.
+const maxPatternLen = 256
 
 func byHostname() Spec {
 	return Spec{
@@ -17,15 +17,15 @@ func byHostname() Spec {
 			"anywhere in the name: `www`, `^www[0-9]+$`, `(sun|alpha)`. It is case-sensitive " +
 			"unless it starts with `(?i)`, and at most 256 bytes long. The syntax is RE2, in " +
 			"which common POSIX extended patterns work unchanged.",
-		Source: whitePaper + "; " + book, Example: "byHostname (sun|alpha)",
+		Source: sourceWhitePaper + "; " + sourceApacheBook, Example: "byHostname (sun|alpha)",
 		Make: makeByHostname,
 	}
 }
 
 func makeByHostname(a *Args) Step {
 	pattern := a.Need("REGEXP")
-	if len(pattern) > maxPattern {
-		a.Fail("REGEXP is %d bytes long, want at most %d", len(pattern), maxPattern)
+	if len(pattern) > maxPatternLen {
+		a.Fail("REGEXP is %d bytes long, want at most %d", len(pattern), maxPatternLen)
 		return Step{}
 	}
 	re, err := regexp.Compile(pattern)

@@ -19,7 +19,7 @@ func TestByHostname(t *testing.T) {
 	})
 }
 
-func TestByHostnameRefusesBadPatterns(t *testing.T) {
+func TestByHostnameRejectsInvalidPatterns(t *testing.T) {
 	const usage = " (usage: byHostname REGEXP)"
 	checkErrors(t, map[string]string{
 		"byHostname":     "byHostname: REGEXP is missing" + usage,

@@ -14,7 +14,7 @@ func byLabel() Spec {
 		Doc: "Keeps the members that have the label KEY. If VALUE is given, the label must have " +
 			"that value. Both are case-sensitive. Set `labels` in `[node]` for a node, or in the " +
 			"member's entry in `[[farm]]` for a physical.",
-		Source: ours, Example: "byLabel disk=ssd",
+		Source: sourceBackhand, Example: "byLabel disk=ssd",
 		Make: makeByLabel,
 	}
 }

@@ -14,7 +14,7 @@ func byLoad() Spec {
 			"so they come last and keep their order.\n\n" +
 			"BIAS (default 0) is subtracted from this host's load, to allow for the cost of " +
 			"forwarding a request. 0.5 is a reasonable value.",
-		Source: whitePaper + "; BIAS: " + book, Example: "byLoad 0.5",
+		Source: sourceWhitePaper + "; BIAS: " + sourceApacheBook, Example: "byLoad 0.5",
 		Make: makeByLoad,
 	}
 }
@@ -26,14 +26,14 @@ func makeByLoad(a *Args) Step {
 		case m.Node == nil:
 			return math.Inf(1)
 		case m.Self:
-			return m.Node.Stats.Load1 + predicted(m) - bias
+			return m.Node.Stats.Load1 + predictedRequests(m) - bias
 		}
-		return m.Node.Stats.Load1 + predicted(m)
+		return m.Node.Stats.Load1 + predictedRequests(m)
 	}
 	return Step{
 		Sorts: true,
 		Run:   func(_ *Request, in []*node.Member) []*node.Member { return sortBy(in, load) },
-		First: func(_ *Request, in []*node.Member) []*node.Member { return firstBy(in, load) },
+		First: func(_ *Request, in []*node.Member) []*node.Member { return moveMinToFront(in, load) },
 		Note: func(_ *Request, m *node.Member) string {
 			if m.Node == nil {
 				return "load unknown"

@@ -30,7 +30,7 @@ func TestByLoad(t *testing.T) {
 	})
 }
 
-func TestLoadThatIsNoNumberComesLast(t *testing.T) {
+func TestNaNLoadSortsLast(t *testing.T) {
 	f := candidacytest.Cluster("www1\nwww2 load=5")
 	f.Members[0].Node.Stats.Load1 = math.NaN()
 	if got := candidacytest.Names(selectFrom(candidacytest.Request(f), "byLoad")); got != "www2 www1" {
@@ -38,7 +38,7 @@ func TestLoadThatIsNoNumberComesLast(t *testing.T) {
 	}
 }
 
-func TestSortsHoldForMoreThanFitsTheStack(t *testing.T) {
+func TestSortLargeFarm(t *testing.T) {
 	var b strings.Builder
 	for i := range 500 {
 		fmt.Fprintf(&b, "www%03d load=%d\n", i, 500-i)
@@ -51,7 +51,7 @@ func TestSortsHoldForMoreThanFitsTheStack(t *testing.T) {
 	}
 }
 
-func TestOnlySortsByGossipSaySo(t *testing.T) {
+func TestSortsIsSetOnlyForSharedMetrics(t *testing.T) {
 	for _, s := range candidacy.Builtin().Specs() {
 		step := candidacytest.Step(candidacy.Builtin(), s.Example)
 		want := slices.Contains([]string{"byLoad", "byCPU", "byBusyChildren", "byCost", "byStat"}, s.Name)
@@ -64,7 +64,7 @@ func TestOnlySortsByGossipSaySo(t *testing.T) {
 	}
 }
 
-func TestBiasThatIsNone(t *testing.T) {
+func TestInvalidBiasIsRejected(t *testing.T) {
 	checkErrors(t, map[string]string{
 		"byLoad x":             `byLoad: BIAS is "x", want a number from 0 to 1e9 (usage: byLoad [BIAS])`,
 		"byLoad -1":            `byLoad: BIAS is "-1", want a number from 0 to 1e9 (usage: byLoad [BIAS])`,

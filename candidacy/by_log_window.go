@@ -13,7 +13,7 @@ func byLogWindow() Spec {
 			"of 3, 2 of 4, 3 of 10. Use it after byRandom and before a step that sorts. Each " +
 			"request then compares a few random members, so requests do not all go to the member " +
 			"that last reported the lowest load.",
-		Source: whitePaper, Example: "byLogWindow",
+		Source: sourceWhitePaper, Example: "byLogWindow",
 		Make: func(*Args) Step {
 			return Step{Run: keepLogWindow, Window: logWindow, Why: "not among the first log2(n)"}
 		},

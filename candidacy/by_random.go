@@ -6,7 +6,7 @@ func byRandom() Spec {
 	return Spec{
 		Name: "byRandom", Usage: "byRandom",
 		Doc:    "Shuffles the candidates. Every order is equally likely, regardless of weights.",
-		Source: whitePaper, Example: "byRandom",
+		Source: sourceWhitePaper, Example: "byRandom",
 		Make: func(*Args) Step {
 			return Step{Shuffles: true, Run: func(req *Request, in []*node.Member) []*node.Member {
 				return shuffle(req, in, len(in))

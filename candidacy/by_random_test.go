@@ -28,7 +28,7 @@ func TestByRandomKeepsAll(t *testing.T) {
 	}
 }
 
-func TestByRandomMakesEachOrderAsLikely(t *testing.T) {
+func TestByRandomIsUniform(t *testing.T) {
 	const each = 1000
 	f := candidacytest.Cluster(nodes(3))
 	req := candidacytest.Request(f)

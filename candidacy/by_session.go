@@ -13,13 +13,13 @@ import (
 
 // What bySession reads. Nothing longer is a name that anybody gives a session.
 const (
-	defaultSession = "PHPSESSID"
-	maxSessionName = 64
+	defaultSessionName = "PHPSESSID"
+	maxSessionNameLen  = 64
 )
 
-// drainingBeats is for how many of its intervals a draining member may be silent and still keep its sessions: it is no
+// maxDrainingMissedBeats is for how many of its intervals a draining member may be silent and still keep its sessions: it is no
 // candidate, so that byAge, in front of bySession, never saw it.
-const drainingBeats = 6
+const maxDrainingMissedBeats = 6
 
 func bySession() Spec {
 	return Spec{
@@ -43,56 +43,56 @@ func bySession() Spec {
 
 func makeBySession(a *Args) Step {
 	given := a.Word("")
-	name := strings.TrimSuffix(cmp.Or(given, defaultSession), "=")
-	if name == "" || len(name) > maxSessionName || strings.ContainsAny(name, `=;,&"\`) {
-		a.Fail("NAME is %q, want a cookie name of at most %d bytes", name, maxSessionName)
+	name := strings.TrimSuffix(cmp.Or(given, defaultSessionName), "=")
+	if name == "" || len(name) > maxSessionNameLen || strings.ContainsAny(name, `=;,&"\`) {
+		a.Fail("NAME is %q, want a cookie name of at most %d bytes", name, maxSessionNameLen)
 	}
-	s := session{name: name, cookies: []string{apart(name), name}, tally: new(sessionTally)}
+	s := sessionMatcher{name: name, cookieNames: []string{fallbackCookieName(name), name}, stats: new(sessionStats)}
 	reads := []string{name}
 	if given == "" { // then the cookie of addSession counts that has no name, either
-		s.cookies = append(s.cookies, apart(defaultCookie), defaultCookie)
-		reads = append(reads, defaultCookie)
+		s.cookieNames = append(s.cookieNames, fallbackCookieName(defaultCookieName), defaultCookieName)
+		reads = append(reads, defaultCookieName)
 	}
 	return Step{
-		Run: s.keepOwner, Note: s.note, Why: "the session is on another member",
-		Reads: reads, tally: s.tally, prefers: true,
+		Run: s.keepOwner, Note: s.explain, Why: "the session is on another member",
+		Reads: reads, sessionStats: s.stats, isPreference: true,
 	}
 }
 
-// session is what says to whom a session belongs.
-type session struct {
-	name    string // of the query argument, and of the path parameter
-	tally   *sessionTally
-	cookies []string // the first that names a member counts: where we had to give our own cookie a name apart, that
+// sessionMatcher is what says to whom a sessionMatcher belongs.
+type sessionMatcher struct {
+	name        string // of the query argument, and of the path parameter
+	stats       *sessionStats
+	cookieNames []string // the first that names a member counts: where we had to give our own cookie a name apart, that
 }
 
-func (s session) keepOwner(req *Request, in []*node.Member) []*node.Member {
-	m := s.owner(req, in)
-	s.tally.count(m != nil, req, s.cookies)
+func (s sessionMatcher) keepOwner(req *Request, in []*node.Member) []*node.Member {
+	m := s.findOwner(req, in)
+	s.stats.recordLookup(m != nil, req, s.cookieNames)
 	if m != nil {
 		req.Bound = true
 		return append(in[:0], m)
 	}
-	if f := s.forward(req); !f.IsZero() {
+	if f := s.findFallback(req); !f.IsZero() {
 		req.Forward = f
 	}
 	return in
 }
 
-// forward returns where a session goes that belongs to a physical which is off, down or out; zero if the file has it nowhere.
-func (s session) forward(req *Request) node.Forward {
+// findFallback returns where a session goes that belongs to a physical which is off, down or out; zero if the file has it nowhere.
+func (s sessionMatcher) findFallback(req *Request) node.Forward {
 	members := req.farm().Members
 	for i, m := range members {
-		if f := forwardOf(m); !f.IsZero() && s.owner(req, members[i:i+1]) == m {
+		if f := activeFallback(m); !f.IsZero() && s.findOwner(req, members[i:i+1]) == m {
 			return f
 		}
 	}
 	return node.Forward{}
 }
 
-// forwardOf returns where the requests of a physical go while it is off, down or out; zero if it is neither, or if the file has
+// activeFallback returns where the requests of a physical go while it is off, down or out; zero if it is neither, or if the file has
 // it nowhere. Nodes have none. One that merely drains keeps its sessions.
-func forwardOf(m *node.Member) node.Forward {
+func activeFallback(m *node.Member) node.Forward {
 	if m.Physical == nil {
 		return node.Forward{}
 	}
@@ -105,30 +105,30 @@ func forwardOf(m *node.Member) node.Forward {
 	return node.Forward{}
 }
 
-// owner returns the first member that a value names, or nil.
-func (s session) owner(req *Request, in []*node.Member) *node.Member {
-	for _, name := range s.cookies {
-		if m := firstOwner(req.cookies(name), req, in); m != nil {
+// findOwner returns the first member that a value names, or nil.
+func (s sessionMatcher) findOwner(req *Request, in []*node.Member) *node.Member {
+	for _, name := range s.cookieNames {
+		if m := firstSessionOwner(req.cookieValues(name), req, in); m != nil {
 			return m
 		}
 	}
-	if m := firstOwner(req.query(s.name), req, in); m != nil {
+	if m := firstSessionOwner(req.queryValues(s.name), req, in); m != nil {
 		return m
 	}
-	return firstOwner(req.pathParameters(s.name), req, in)
+	return firstSessionOwner(req.pathParameters(s.name), req, in)
 }
 
-func firstOwner(values []string, req *Request, in []*node.Member) *node.Member {
+func firstSessionOwner(values []string, req *Request, in []*node.Member) *node.Member {
 	for _, value := range values {
-		if m := ownerOf(value, req, in); m != nil {
+		if m := sessionOwner(value, req, in); m != nil {
 			return m
 		}
 	}
 	return nil
 }
 
-func (s session) note(req *Request, m *node.Member) string {
-	if s.owner(req, []*node.Member{m}) != m {
+func (s sessionMatcher) explain(req *Request, m *node.Member) string {
+	if s.findOwner(req, []*node.Member{m}) != m {
 		return ""
 	}
 	if addr, ok := m.Addr(); ok {
@@ -140,33 +140,33 @@ func (s session) note(req *Request, m *node.Member) string {
 // pathParameters returns those of that name: of /a;x=1;y=2/b;x=3, x is 1 and 3. Servlets have no other place for the session
 // of a client without cookies.
 func (r *Request) pathParameters(name string) []string {
-	r.values = r.values[:0]
+	r.valueBuf = r.valueBuf[:0]
 	for _, rest, found := strings.Cut(r.Path, ";"); found; _, rest, found = strings.Cut(rest, ";") {
 		word, _, _ := strings.Cut(rest, ";")
 		word, _, _ = strings.Cut(word, "/")
 		if n, v, ok := strings.Cut(word, "="); ok && n == name {
-			r.values = append(r.values, v)
+			r.valueBuf = append(r.valueBuf, v)
 		}
 	}
-	return r.values
+	return r.valueBuf
 }
 
-// ownerOf returns the member that a session's value names: a candidate, or else a draining one that was not tried yet.
-func ownerOf(value string, req *Request, in []*node.Member) *node.Member {
-	if m := sessionMember(in, value); m != nil || req.Farm == nil {
+// sessionOwner returns the member that a session's value names: a candidate, or else a draining one that was not tried yet.
+func sessionOwner(value string, req *Request, in []*node.Member) *node.Member {
+	if m := matchSessionValue(in, value); m != nil || req.Farm == nil {
 		return m
 	}
-	m := sessionMember(req.Farm.Draining, value)
-	if m == nil || wasTried(m, req.tried) || (Age{Beats: drainingBeats}).exceeded(m, req.Now) {
+	m := matchSessionValue(req.Farm.Draining, value)
+	if m == nil || wasTried(m, req.tried) || (Age{Beats: maxDrainingMissedBeats}).exceededBy(m, req.Now) {
 		return nil
 	}
 	return m
 }
 
-// sessionMember returns the first member whose address begins the value, or whose mark it is. The longer form goes
+// matchSessionValue returns the first member whose address begins the value, or whose mark it is. The longer form goes
 // first: of 32 digits that name no IPv6 member, the first 8 may be an IPv4 address and the rest the application's.
-func sessionMember(members []*node.Member, value string) *node.Member {
-	if hash, ok := markOf(value); ok {
+func matchSessionValue(members []*node.Member, value string) *node.Member {
+	if hash, ok := parseMemberToken(value); ok {
 		i := slices.IndexFunc(members, func(m *node.Member) bool { return m.Hash == hash })
 		if i < 0 {
 			return nil
@@ -174,7 +174,7 @@ func sessionMember(members []*node.Member, value string) *node.Member {
 		return members[i]
 	}
 	for _, digits := range [...]int{32, 8} {
-		addr, ok := hexAddr(value, digits)
+		addr, ok := parseHexAddrPrefix(value, digits)
 		if !ok {
 			continue
 		}
@@ -187,8 +187,8 @@ func sessionMember(members []*node.Member, value string) *node.Member {
 	return nil
 }
 
-// hexAddr returns the IP address that so many hexadecimal digits at the start of a value are.
-func hexAddr(value string, digits int) (netip.Addr, bool) {
+// parseHexAddrPrefix returns the IP address that so many hexadecimal digits at the start of a value are.
+func parseHexAddrPrefix(value string, digits int) (netip.Addr, bool) {
 	if len(value) < digits {
 		return netip.Addr{}, false
 	}
@@ -200,25 +200,25 @@ func hexAddr(value string, digits int) (netip.Addr, bool) {
 	return addr.Unmap(), ok
 }
 
-// strangeSessions is after how many requests with a session of nobody's it counts as certain that the application names no member.
-const strangeSessions = 100
+// unmatchedSessionThreshold is after how many requests with a session of nobody's it counts as certain that the application names no member.
+const unmatchedSessionThreshold = 100
 
-// sessionTally is whether a bySession has ever found a member. An application may write what it looks for, and from the file nobody
+// sessionStats is whether a bySession has ever found a member. An application may write what it looks for, and from the file nobody
 // knows whether it does. It is written to only until that is certain.
-type sessionTally struct {
-	found   atomic.Bool
-	strange atomic.Uint32 // requests whose session named nobody, before the first that did
+type sessionStats struct {
+	everMatched atomic.Bool
+	unmatched   atomic.Uint32 // requests whose session named nobody, before the first that did
 }
 
-func (t *sessionTally) count(found bool, req *Request, cookies []string) {
+func (t *sessionStats) recordLookup(found bool, req *Request, cookies []string) {
 	switch {
-	case t.found.Load():
+	case t.everMatched.Load():
 	case found:
-		t.found.Store(true)
-	case t.strange.Load() < strangeSessions:
+		t.everMatched.Store(true)
+	case t.unmatched.Load() < unmatchedSessionThreshold:
 		for _, name := range cookies {
-			if len(req.cookies(name)) > 0 {
-				t.strange.Add(1)
+			if len(req.cookieValues(name)) > 0 {
+				t.unmatched.Add(1)
 				return
 			}
 		}
@@ -228,8 +228,8 @@ func (t *sessionTally) count(found bool, req *Request, cookies []string) {
 // FindsNobody returns the steps that look for the member of a session, and have found none in the cookies of a hundred requests.
 func (c *Chain) FindsNobody() (steps []string) {
 	for i := range c.steps {
-		if t := c.steps[i].tally; t != nil && !t.found.Load() && t.strange.Load() >= strangeSessions {
-			steps = append(steps, c.text[i])
+		if t := c.steps[i].sessionStats; t != nil && !t.everMatched.Load() && t.unmatched.Load() >= unmatchedSessionThreshold {
+			steps = append(steps, c.stepTexts[i])
 		}
 	}
 	return steps

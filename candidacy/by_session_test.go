@@ -116,7 +116,7 @@ func TestBySessionChoosesAmongCandidates(t *testing.T) {
 	}
 }
 
-func TestBySessionDoesNotBringBackWhoWasTried(t *testing.T) {
+func TestBySessionSkipsTriedMembers(t *testing.T) {
 	f := candidacytest.Cluster("www1\nwww2 state=draining")
 	req := candidacytest.Request(f)
 	req.Fields = candidacytest.Fields{Cookie: []string{"PHPSESSID=0a000002"}}
@@ -128,7 +128,7 @@ func TestBySessionDoesNotBringBackWhoWasTried(t *testing.T) {
 }
 
 // A session of a physical that may not be chosen goes where the file says that its requests go, and to nobody else's forward.
-func TestBySessionFollowsTheForward(t *testing.T) {
+func TestBySessionUsesFallback(t *testing.T) {
 	const forwards = " forward_off=http://sorry.example.com/off forward_down=spare"
 	for _, row := range []struct {
 		name, said, want string
@@ -169,7 +169,7 @@ func TestBySessionFollowsTheForward(t *testing.T) {
 }
 
 // One that drains and was tried is not brought back, and its forward is not for it: the chain picks another.
-func TestASessionOfAPhysicalThatDrainsAndCannotBeReached(t *testing.T) {
+func TestBySessionWithUnreachableDrainingPhysical(t *testing.T) {
 	f := candidacytest.Cluster("www1\nphysical app2 drain forward_off=spare forward_down=spare")
 	req := candidacytest.Request(f)
 	req.Fields = candidacytest.Fields{Cookie: []string{"PHPSESSID=0a000002"}}
@@ -183,7 +183,7 @@ func TestASessionOfAPhysicalThatDrainsAndCannotBeReached(t *testing.T) {
 	}
 }
 
-func TestBySessionRefusesBadNames(t *testing.T) {
+func TestBySessionRejectsInvalidNames(t *testing.T) {
 	const want = ", want a cookie name of at most 64 bytes (usage: bySession [NAME])"
 	long := "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"
 	checkErrors(t, map[string]string{
@@ -253,7 +253,7 @@ func TestPreferenceForCrashedNodeFallsBack(t *testing.T) {
 	}
 }
 
-func TestASessionThatNamesNobodyIsTold(t *testing.T) {
+func TestUnmatchedSessionsAreReported(t *testing.T) {
 	for _, row := range []struct {
 		name, cookie string
 		requests     int

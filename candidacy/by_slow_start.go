@@ -21,47 +21,47 @@ func bySlowStart() Spec {
 			"random third of the requests. It starts when this host sees the member become " +
 			"eligible: after it joins, restarts, recovers or stops draining. If all candidates " +
 			"would be dropped, all are kept.",
-		Source: ours, Example: "bySlowStart 30s",
+		Source: sourceBackhand, Example: "bySlowStart 30s",
 		Make: makeBySlowStart,
 	}
 }
 
 func makeBySlowStart(a *Args) Step {
-	s := slowStart{length: a.Seconds("SECONDS", defaultSlowStart, maxSlowStart)}
+	s := slowStart{duration: a.Seconds("SECONDS", defaultSlowStart, maxSlowStart)}
 	return Step{
-		prefers: true,
+		isPreference: true,
 		Run: func(req *Request, in []*node.Member) []*node.Member {
-			return prefer(in, func(m *node.Member) bool {
-				part := s.part(req, m)
-				return part >= 1 || req.Rand.Float64() < part
+			return filterOrKeepAll(in, func(m *node.Member) bool {
+				fraction := s.trafficFraction(req, m)
+				return fraction >= 1 || req.Rand.Float64() < fraction
 			})
 		},
 		Note: func(req *Request, m *node.Member) string {
-			part := s.part(req, m)
-			if part >= 1 {
+			fraction := s.trafficFraction(req, m)
+			if fraction >= 1 {
 				return ""
 			}
 			return fmt.Sprintf("eligible for %v, kept for %.0f%% of requests",
-				time.Duration(part*float64(s.length)).Round(100*time.Millisecond), 100*part)
+				time.Duration(fraction*float64(s.duration)).Round(100*time.Millisecond), 100*fraction)
 		},
 		Why: "in slow start",
 	}
 }
 
 // slowStart is bySlowStart with its argument.
-type slowStart struct{ length time.Duration }
+type slowStart struct{ duration time.Duration }
 
-// part returns for which part of the requests the member stays; 1 or more for all.
-func (s slowStart) part(req *Request, m *node.Member) float64 {
+// trafficFraction returns for which trafficFraction of the requests the member stays; 1 or more for all.
+func (s slowStart) trafficFraction(req *Request, m *node.Member) float64 {
 	since := m.Live.Since()
 	if since.IsZero() {
 		return 1 // nobody knows; it may be one that a session brought back
 	}
-	return max(0, float64(req.Now.Sub(since))/float64(s.length))
+	return max(0, float64(req.Now.Sub(since))/float64(s.duration))
 }
 
-// prefer keeps those for whom keep holds; if it holds for nobody, it keeps all. keep is asked once of each, in their order.
-func prefer(in []*node.Member, keep func(*node.Member) bool) []*node.Member {
+// filterOrKeepAll keeps those for whom keep holds; if it holds for nobody, it keeps all. keep is asked once of each, in their order.
+func filterOrKeepAll(in []*node.Member, keep func(*node.Member) bool) []*node.Member {
 	n := 0
 	for _, m := range in {
 		if keep(m) {

@@ -45,7 +45,7 @@ func TestBySlowStart(t *testing.T) {
 	}
 }
 
-func TestBySlowStartRefusesBadTimes(t *testing.T) {
+func TestBySlowStartRejectsInvalidDurations(t *testing.T) {
 	wants := map[string]string{"bySlowStart 1 2": `bySlowStart: unexpected argument "2" (usage: bySlowStart [SECONDS])`}
 	for _, w := range []string{"0", "-1", "x", "2h", "6b", "NaN", "inf"} {
 		wants["bySlowStart "+w] = fmt.Sprintf("bySlowStart: SECONDS is %q, want seconds (5) or a duration (500ms), above 0 and at most 1h0m0s"+

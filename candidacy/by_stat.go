@@ -21,13 +21,13 @@ func byStat() Spec {
 			"- The bounds `<N`, `<=N`, `>N` and `>=N` drop members whose value is out of range " +
 			"or unknown. A step can have up to four. With bounds, the order changes only if you " +
 			"add `asc` or `desc`.\n\n" +
-			"Metrics: " + figureNames() + ".",
-		Source: ours, Example: "byStat load1 <4 asc",
+			"Metrics: " + metricNames() + ".",
+		Source: sourceBackhand, Example: "byStat load1 <4 asc",
 		Make: makeByStat,
 	}
 }
 
-func figureNames() string {
+func metricNames() string {
 	var b strings.Builder
 	for i, f := range node.Figures() {
 		if i > 0 {
@@ -43,76 +43,76 @@ func figureNames() string {
 }
 
 func makeByStat(a *Args) Step {
-	s := parseStat(a)
+	s := parseStatArgs(a)
 	step := Step{
-		Sorts: s.sorts && !s.figure.Own,
+		Sorts: s.sorts && !s.metric.Own,
 		Run: func(req *Request, in []*node.Member) []*node.Member {
-			in = s.keep(req, in)
+			in = s.filter(req, in)
 			if !s.sorts {
 				return in
 			}
-			return sortBy(in, func(m *node.Member) float64 { return s.rank(req, m) })
+			return sortBy(in, func(m *node.Member) float64 { return s.sortKey(req, m) })
 		},
 		First: func(req *Request, in []*node.Member) []*node.Member {
-			in = s.keep(req, in)
+			in = s.filter(req, in)
 			if !s.sorts {
 				return in
 			}
-			return firstBy(in, func(m *node.Member) float64 { return s.rank(req, m) })
+			return moveMinToFront(in, func(m *node.Member) float64 { return s.sortKey(req, m) })
 		},
-		Note: s.note,
-		Why:  s.why(),
+		Note: s.explain,
+		Why:  s.dropReason(),
 	}
-	if !s.sorts && !s.figure.Own {
+	if !s.sorts && !s.metric.Own {
 		step.Ahead = Once // what was announced or pushed does not change within a snapshot
 	}
 	return step
 }
 
-// stat is byStat with its arguments.
-type stat struct {
-	figure node.Figure
-	sorts  bool
-	desc   bool
-	bounds []bound
+// statStep is byStat with its arguments.
+type statStep struct {
+	metric     node.Figure
+	sorts      bool
+	descending bool
+	bounds     []statBound
 }
 
-// bound is a limit that the figure must keep.
-type bound struct {
-	text  string // as in the file
-	above bool   // the figure must be above it, not below
-	equal bool   // it may be the limit itself
-	limit float64
+// statBound is a limit that the figure must keep.
+type statBound struct {
+	text      string // as in the file
+	isLower   bool   // the figure must be above it, not below
+	inclusive bool   // it may be the limit itself
+	limit     float64
 }
 
 // maxBounds is the most bounds of one step; more is a mistake.
 const maxBounds = 4
 
-func parseStat(a *Args) stat {
-	s := stat{}
+func parseStatArgs(a *Args) statStep {
+	s := statStep{}
 	name := a.Need("NAME")
 	if n := len(node.PushedPrefix); len(name) >= n && strings.EqualFold(name[:n], node.PushedPrefix) {
 		name = node.PushedPrefix + name[n:] // of a name that programs choose, the case counts
 	} else if _, ok := node.FigureNamed(strings.ToLower(name)); ok {
 		name = strings.ToLower(name)
 	}
-	figure, ok := node.FigureNamed(name)
+	metric, ok := node.FigureNamed(name)
 	pushed, isPushed := strings.CutPrefix(name, node.PushedPrefix)
 	switch {
 	case ok || name == "":
 	case isPushed:
-		a.Fail("%w", badStatName(pushed))
+		a.Fail("%w", invalidStatNameError(pushed))
 	default:
-		a.Fail("unknown metric %q, want one of %s", name, figureNames())
+		a.Fail("unknown metric %q, want one of %s", name, metricNames())
 	}
-	s.figure = figure
+	s.metric = metric
 	for w := a.Word(""); w != ""; w = a.Word("") {
 		switch {
 		case strings.EqualFold(w, "asc") || strings.EqualFold(w, "desc"):
 			if s.sorts {
 				a.Fail("unexpected %q: the sort order is already set", w)
 			}
-			s.sorts, s.desc = true, strings.EqualFold(w, "desc")
+			s.sorts, s.descending = true, strings.EqualFold(w, "desc")
 		case len(s.bounds) == maxBounds:
 			a.Fail("unexpected argument %q, want at most %d bounds", w, maxBounds)
 			return s
@@ -124,21 +124,21 @@ func parseStat(a *Args) stat {
 	return s
 }
 
-// badStatName is what is wrong with a name that no statistic can have.
-func badStatName(name string) error {
+// invalidStatNameError is what is wrong with a name that no statistic can have.
+func invalidStatNameError(name string) error {
 	return fmt.Errorf("invalid statistic name %q, want 1 to %d letters, digits, dots, hyphens and "+
 		"underscores, starting with a letter", name, node.MaxStatName)
 }
 
-func parseBound(a *Args, w string) bound {
-	b := bound{text: w}
+func parseBound(a *Args, w string) statBound {
+	b := statBound{text: w}
 	rest, below := strings.CutPrefix(w, "<")
 	if !below {
-		rest, b.above = strings.CutPrefix(w, ">")
+		rest, b.isLower = strings.CutPrefix(w, ">")
 	}
-	rest, b.equal = strings.CutPrefix(rest, "=")
+	rest, b.inclusive = strings.CutPrefix(rest, "=")
 	limit, err := strconv.ParseFloat(rest, 64)
-	if !below && !b.above || err != nil || math.IsNaN(limit) || math.IsInf(limit, 0) {
+	if !below && !b.isLower || err != nil || math.IsNaN(limit) || math.IsInf(limit, 0) {
 		a.Fail("invalid order or bound %q, want asc, desc, <N, <=N, >N or >=N, with no space "+
 			"before the number", w)
 	}
@@ -146,25 +146,25 @@ func parseBound(a *Args, w string) bound {
 	return b
 }
 
-// keeps reports whether a figure keeps the bound. One that is not known does not.
-func (b *bound) keeps(v float64) bool {
+// allows reports whether a figure allows the bound. One that is not known does not.
+func (b *statBound) allows(v float64) bool {
 	switch {
 	case v == b.limit:
-		return b.equal
-	case b.above:
+		return b.inclusive
+	case b.isLower:
 		return v > b.limit
 	}
 	return v < b.limit
 }
 
-func (s *stat) keep(req *Request, in []*node.Member) []*node.Member {
+func (s *statStep) filter(req *Request, in []*node.Member) []*node.Member {
 	if len(s.bounds) == 0 {
 		return in
 	}
 	return slices.DeleteFunc(in, func(m *node.Member) bool {
-		v := s.figure.Read(m, req.Now)
+		v := s.metric.Read(m, req.Now)
 		for i := range s.bounds {
-			if !s.bounds[i].keeps(v) {
+			if !s.bounds[i].allows(v) {
 				return true
 			}
 		}
@@ -172,24 +172,24 @@ func (s *stat) keep(req *Request, in []*node.Member) []*node.Member {
 	})
 }
 
-// rank returns what the members are sorted by. NaN comes last.
-func (s *stat) rank(req *Request, m *node.Member) float64 {
-	v := s.figure.Read(m, req.Now)
-	if s.desc {
+// sortKey returns what the members are sorted by. NaN comes last.
+func (s *statStep) sortKey(req *Request, m *node.Member) float64 {
+	v := s.metric.Read(m, req.Now)
+	if s.descending {
 		return -v
 	}
 	return v
 }
 
-func (s *stat) note(req *Request, m *node.Member) string {
-	v := s.figure.Read(m, req.Now)
+func (s *statStep) explain(req *Request, m *node.Member) string {
+	v := s.metric.Read(m, req.Now)
 	if math.IsNaN(v) {
-		return s.figure.Name + " unknown"
+		return s.metric.Name + " unknown"
 	}
-	return strings.TrimSpace(fmt.Sprintf("%s %.4g %s", s.figure.Name, v, s.figure.Unit))
+	return strings.TrimSpace(fmt.Sprintf("%s %.4g %s", s.metric.Name, v, s.metric.Unit))
 }
 
-func (s *stat) why() string {
+func (s *statStep) dropReason() string {
 	if len(s.bounds) == 0 {
 		return ""
 	}

@@ -37,7 +37,7 @@ func TestByStat(t *testing.T) {
 	})
 }
 
-func TestByStatOfWhatProgramsPush(t *testing.T) {
+func TestByStatWithPushedStats(t *testing.T) {
 	const farm = "www1 stat.queue=2 load=9\nwww2\nphysical app1 stat.queue=3 stat.load1=0.5\nphysical app2 stat.queue=1"
 	checkRows(t, []row{
 		{"nodes and physicals are sorted alike, who has none last", farm, []string{"byStat stat.queue"}, "app2 www1 app1 www2"},
@@ -63,7 +63,7 @@ func TestByStatOfWhatProgramsPush(t *testing.T) {
 }
 
 // What is pushed changes from one snapshot to the next, and what was found out ahead belongs to one.
-func TestWhatProgramsPushIsReadAnewInEachSnapshot(t *testing.T) {
+func TestPushedStatsAreRereadPerSnapshot(t *testing.T) {
 	for _, text := range []string{"byStat stat.queue <3", `byExpr stat("queue") < 3`} {
 		c := candidacytest.Chain(candidacy.Builtin(), text)
 		for _, row := range []struct{ cluster, want string }{
@@ -81,7 +81,7 @@ func TestWhatProgramsPushIsReadAnewInEachSnapshot(t *testing.T) {
 }
 
 // Each figure can be chosen by.
-func TestByStatKnowsAllFigures(t *testing.T) {
+func TestByStatSupportsAllMetrics(t *testing.T) {
 	for _, f := range node.Figures() {
 		step := candidacytest.Step(candidacy.Builtin(), "byStat "+f.Name)
 		if step.Sorts == f.Own {
@@ -97,7 +97,7 @@ func TestByStatKnowsAllFigures(t *testing.T) {
 	}
 }
 
-func TestByStatRefusesMistakes(t *testing.T) {
+func TestByStatRejectsInvalidArguments(t *testing.T) {
 	const usage = " (usage: byStat NAME [asc|desc|<N|>N ...])"
 	wants := map[string]string{
 		"byStat":                    "byStat: NAME is missing" + usage,

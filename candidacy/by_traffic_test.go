@@ -191,7 +191,7 @@ func TestByTrafficBreaksTiesAtRandom(t *testing.T) {
 }
 
 // A guess is the same on all nodes, so that it must not decide the same everywhere.
-func TestByTrafficDoesNotTrustAGuess(t *testing.T) {
+func TestByTrafficJittersGuessedLoad(t *testing.T) {
 	f := candidacytest.Cluster("www1 slots=4 mu=10\nwww2 slots=4 mu=11\nwww3 slots=4 mu=12")
 	f.Level = 0.05
 	seen := map[string]int{}
@@ -284,7 +284,7 @@ func TestBeatReplacesReportedLoadLaterWithManyFronts(t *testing.T) {
 	}
 }
 
-func TestAutoKeepsToWeights(t *testing.T) {
+func TestAutoRespectsWeights(t *testing.T) {
 	for _, c := range []struct {
 		name, cluster string
 		share         float64 // of the member "canary"

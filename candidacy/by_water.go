@@ -6,8 +6,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// maxHorizon is the most beats that one may look ahead.
-const maxHorizon = 1000
+// maxHorizonBeats is the most beats that one may look ahead.
+const maxHorizonBeats = 1000
 
 func byWater() Spec {
 	return Spec{
@@ -26,72 +26,72 @@ func byWater() Spec {
 			"the choice is random, they can share these values without all choosing the same " +
 			"member. For a physical, `n` counts only this host's requests. If no member is below " +
 			"the level, byWater behaves like byCapacity.",
-		Source:  ours + "; Dahlin: Interpreting Stale Load Information, 2000; weighted sampling: Efraimidis and Spirakis, 2006",
+		Source:  sourceBackhand + "; Dahlin: Interpreting Stale Load Information, 2000; weighted sampling: Efraimidis and Spirakis, 2006",
 		Example: "byWater 1",
 		Make:    makeByWater,
 	}
 }
 
 func makeByWater(a *Args) Step {
-	w := water{horizon: a.Float("H", 1, 0)}
-	if w.horizon > maxHorizon {
-		a.Fail("H is %v, want at most %d beats", w.horizon, maxHorizon)
+	w := waterFilling{horizonBeats: a.Float("H", 1, 0)}
+	if w.horizonBeats > maxHorizonBeats {
+		a.Fail("H is %v, want at most %d beats", w.horizonBeats, maxHorizonBeats)
 	}
 	return Step{
-		Digest: w.level,
+		Digest: w.targetLevel,
 		Run: func(req *Request, in []*node.Member) []*node.Member {
-			if !w.anyBelow(req, in) {
-				return sortBy(in, func(m *node.Member) float64 { return arrival(req, capacity(req.Farm, m)) })
+			if !w.anyBelowLevel(req, in) {
+				return sortBy(in, func(m *node.Member) float64 { return weightedRandomKey(req, maxThroughput(req.Farm, m)) })
 			}
-			return sortBy(in, func(m *node.Member) float64 { return arrival(req, w.room(req, m)) })
+			return sortBy(in, func(m *node.Member) float64 { return weightedRandomKey(req, w.spareCapacity(req, m)) })
 		},
 		First: func(req *Request, in []*node.Member) []*node.Member {
-			if !w.anyBelow(req, in) {
-				return firstBy(in, func(m *node.Member) float64 { return arrival(req, capacity(req.Farm, m)) })
+			if !w.anyBelowLevel(req, in) {
+				return moveMinToFront(in, func(m *node.Member) float64 { return weightedRandomKey(req, maxThroughput(req.Farm, m)) })
 			}
-			return firstBy(in, func(m *node.Member) float64 { return arrival(req, w.room(req, m)) })
+			return moveMinToFront(in, func(m *node.Member) float64 { return weightedRandomKey(req, w.spareCapacity(req, m)) })
 		},
 		Note: func(req *Request, m *node.Member) string {
 			return fmt.Sprintf("spare %.3g: %s, level %.3gs, %.3g in flight",
-				max(0, w.room(req, m)), capacityNote(req.Farm, m), req.digest, w.underWay(req, m))
+				max(0, w.spareCapacity(req, m)), capacityNote(req.Farm, m), req.digest, w.inFlight(req, m))
 		},
 	}
 }
 
-// water is byWater with its argument.
-type water struct{ horizon float64 } // in beats
+// waterFilling is byWater with its argument.
+type waterFilling struct{ horizonBeats float64 } // in beats
 
-// level returns L + Lambda*H*T of the members, in seconds: how long they would need for what will be under way then.
-func (w water) level(farm *node.Farm, in []*node.Member) float64 {
-	requests, all := 0.0, 0.0
+// targetLevel returns L + Lambda*H*T of the members, in seconds: how long they would need for what will be under way then.
+func (w waterFilling) targetLevel(farm *node.Farm, in []*node.Member) float64 {
+	requests, throughput := 0.0, 0.0
 	for _, m := range in {
 		if s := m.Service; s != nil {
-			requests += float64(s.Active()) + w.horizon*m.Node.Interval.Seconds()*s.Arrivals
-			all += capacity(farm, m)
+			requests += float64(s.Active()) + w.horizonBeats*m.Node.Interval.Seconds()*s.Arrivals
+			throughput += maxThroughput(farm, m)
 		}
 	}
-	if all <= 0 {
+	if throughput <= 0 {
 		return 0
 	}
-	return requests / all
+	return requests / throughput
 }
 
-// room returns how many requests the member is below the level.
-func (w water) room(req *Request, m *node.Member) float64 {
-	return capacity(req.Farm, m)*req.digest - w.underWay(req, m)
+// spareCapacity returns how many requests the member is below the level.
+func (w waterFilling) spareCapacity(req *Request, m *node.Member) float64 {
+	return maxThroughput(req.Farm, m)*req.digest - w.inFlight(req, m)
 }
 
-// underWay returns how many requests are known to be under way at the member, errors that count as such included.
-func (w water) underWay(req *Request, m *node.Member) float64 {
+// inFlight returns how many requests are known to be under way at the member, errors that count as such included.
+func (w waterFilling) inFlight(req *Request, m *node.Member) float64 {
 	if m.Service == nil {
 		return req.Under(m)
 	}
 	return float64(m.Service.Active()) + req.errorLoad(m)
 }
 
-func (w water) anyBelow(req *Request, in []*node.Member) bool {
+func (w waterFilling) anyBelowLevel(req *Request, in []*node.Member) bool {
 	for _, m := range in {
-		if w.room(req, m) > 0 {
+		if w.spareCapacity(req, m) > 0 {
 			return true
 		}
 	}

@@ -54,14 +54,14 @@ func TestByWater(t *testing.T) {
 	}
 }
 
-func TestByWaterCountsErrorsAsUnderWay(t *testing.T) {
+func TestByWaterCountsErrorsAsInFlight(t *testing.T) {
 	// 10 to come on two alike: 5 each, of which www1 has 3 that failed.
 	const two = "www1 mu=10 arrivals=5 errors=3\nwww2 mu=10 arrivals=5"
 	checkShares(t, candidacytest.Cluster(two), map[string]float64{"www1": 2. / 7, "www2": 5. / 7}, "byError 5s", "byWater")
 	checkShares(t, candidacytest.Cluster(two), map[string]float64{"www1": 0.5, "www2": 0.5}, "byWater")
 }
 
-func TestByWaterDecidesAlikeAheadOfTheRequests(t *testing.T) {
+func TestByWaterPreparedMatchesUnprepared(t *testing.T) {
 	const text = "old age=9s inflight=50\nwww1 mu=10 inflight=8 arrivals=5\nwww2 mu=10 inflight=2 arrivals=5\nwww3 mu=10"
 	plain, ahead := candidacytest.Cluster(text), candidacytest.Cluster(text)
 	c := candidacytest.Chain(candidacy.Builtin(), "byAge 6", "byWater")
@@ -79,7 +79,7 @@ func TestByWaterDecidesAlikeAheadOfTheRequests(t *testing.T) {
 	}
 }
 
-func TestByWaterRefusesBadHorizons(t *testing.T) {
+func TestByWaterRejectsInvalidHorizons(t *testing.T) {
 	checkErrors(t, map[string]string{
 		"byWater x":    `byWater: H is "x", want a number from 0 to 1e9 (usage: byWater [H])`,
 		"byWater -1":   `byWater: H is "-1", want a number from 0 to 1e9 (usage: byWater [H])`,

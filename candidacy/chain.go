@@ -15,11 +15,11 @@ const MaxSteps = 64
 // Chain is an ordered list of steps. It does not change but for its counters, and may be used by any number of requests at
 // once.
 type Chain struct {
-	text    []string
-	steps   []Step
-	dropped []atomic.Uint64 // by each step
-	ahead   int             // steps at the start that can run ahead of the requests
-	first   int             // the step of which only the first candidate matters; -1: none
+	stepTexts        []string
+	steps            []Step
+	dropCounts       []atomic.Uint64 // by each step
+	numPrecomputed   int             // steps at the start that can run ahead of the requests
+	lastOrderingStep int             // the step of which only the first candidate matters; -1: none
 }
 
 // StepError is a mistake in one step of a chain.
@@ -43,7 +43,7 @@ func (r *Registry) Parse(lines []string) (*Chain, []*StepError) {
 	c := new(Chain)
 	var errs []*StepError
 	for i, line := range lines {
-		steps := []string{r.respelt(line)}
+		steps := []string{r.canonicalizeStep(line)}
 		if isAuto(line) {
 			steps = DefaultChain()
 		}
@@ -52,15 +52,15 @@ func (r *Registry) Parse(lines []string) (*Chain, []*StepError) {
 			if err != nil {
 				errs = append(errs, &StepError{Step: i + 1, Text: line, Err: err})
 			}
-			c.text, c.steps = append(c.text, text), append(c.steps, s)
+			c.stepTexts, c.steps = append(c.stepTexts, text), append(c.steps, s)
 		}
 	}
 	if errs != nil {
 		return nil, errs
 	}
-	c.dropped = make([]atomic.Uint64, len(c.steps))
+	c.dropCounts = make([]atomic.Uint64, len(c.steps))
 	c.preferOnlyLiveMembers()
-	c.plan()
+	c.planShortcuts()
 	return c, nil
 }
 
@@ -71,35 +71,35 @@ func (c *Chain) preferOnlyLiveMembers() {
 	first := slices.IndexFunc(c.steps, func(s Step) bool { return s.maxAge != nil })
 	for i := range first {
 		s, limit := &c.steps[i], *c.steps[first].maxAge
-		if !s.prefers {
+		if !s.isPreference {
 			continue
 		}
 		run := s.Run
 		s.Ahead = Never // the result now depends on the time
 		s.Run = func(req *Request, in []*node.Member) []*node.Member {
-			live := func(m *node.Member) bool { return !limit.exceeded(m, req.Now) }
-			return run(req, prefer(in, live))
+			live := func(m *node.Member) bool { return !limit.exceededBy(m, req.Now) }
+			return run(req, filterOrKeepAll(in, live))
 		}
 	}
 }
 
-// plan finds out what need not be done for each request.
-func (c *Chain) plan() {
-	for c.ahead < len(c.steps) && c.steps[c.ahead].Ahead != Never {
-		c.ahead++
+// planShortcuts finds out what need not be done for each request.
+func (c *Chain) planShortcuts() {
+	for c.numPrecomputed < len(c.steps) && c.steps[c.numPrecomputed].Ahead != Never {
+		c.numPrecomputed++
 	}
-	c.first = len(c.steps) - 1
-	for c.first >= 0 && c.steps[c.first].OnlyFirst {
-		c.first--
+	c.lastOrderingStep = len(c.steps) - 1
+	for c.lastOrderingStep >= 0 && c.steps[c.lastOrderingStep].OnlyFirst {
+		c.lastOrderingStep--
 	}
 }
 
 // Text returns the steps as they were written, those that [Auto] stands for one by one.
-func (c *Chain) Text() []string { return slices.Clone(c.text) }
+func (c *Chain) Text() []string { return slices.Clone(c.stepTexts) }
 
 // reordersAfter reports whether the step after step i is byTraffic, which replaces its order.
 func (c *Chain) reordersAfter(i int) bool {
-	return i+1 < len(c.text) && strings.Fields(c.text[i+1])[0] == "byTraffic"
+	return i+1 < len(c.stepTexts) && strings.Fields(c.stepTexts[i+1])[0] == "byTraffic"
 }
 
 // Sorts reports whether some step orders by figures that all nodes hear alike (see [Step]).
@@ -117,43 +117,43 @@ func (c *Chain) Sorts() bool {
 //
 // Of the result only the first member need be the best of those that are left.
 func (c *Chain) Select(req *Request, in []*node.Member) []*node.Member {
-	if p := req.prepared; p != nil {
-		for i, n := range p.dropped {
-			c.count(i, n)
+	if p := req.precomputed; p != nil {
+		for i, n := range p.dropCounts {
+			c.countDropped(i, n)
 		}
 	}
 	now := node.Nanos(req.Now)
 	for i := range c.steps {
 		s := &c.steps[i]
-		if c.holds(i, req, now) {
+		if c.canSkipStep(i, req, now) {
 			continue
 		}
 		before := len(in)
-		req.digest = c.digestOf(i, req, in)
+		req.digest = c.stepDigest(i, req, in)
 		switch {
-		case req.prepared.foresaw(i, in, now):
-			in = append(in[:0], req.prepared.later[i].out...)
+		case req.precomputed.hasCachedResult(i, in, now):
+			in = append(in[:0], req.precomputed.laterSteps[i].out...)
 		case s.Shuffles:
-			shuffle(req, in, c.kept(i, len(in)))
-		case i == c.first && s.First != nil:
+			shuffle(req, in, c.numKeptByNextStep(i, len(in)))
+		case i == c.lastOrderingStep && s.First != nil:
 			in = s.First(req, in)
 		default:
 			in = s.Run(req, in)
 		}
-		c.count(i, before-len(in))
+		c.countDropped(i, before-len(in))
 	}
 	return in
 }
 
-// count counts candidates that a step has dropped. Most steps only reorder, and a counter that is written to is not free.
-func (c *Chain) count(step, n int) {
+// countDropped counts candidates that a step has dropped. Most steps only reorder, and a counter that is written to is not free.
+func (c *Chain) countDropped(step, n int) {
 	if n > 0 {
-		c.dropped[step].Add(uint64(n))
+		c.dropCounts[step].Add(uint64(n))
 	}
 }
 
-// kept returns how many of n candidates the step behind keeps: what it drops anyway need not be in any order.
-func (c *Chain) kept(step, n int) int {
+// numKeptByNextStep returns how many of n candidates the step behind keeps: what it drops anyway need not be in any order.
+func (c *Chain) numKeptByNextStep(step, n int) int {
 	if step+1 < len(c.steps) && c.steps[step+1].Window != nil {
 		return c.steps[step+1].Window(n)
 	}
@@ -163,9 +163,9 @@ func (c *Chain) kept(step, n int) int {
 // Dropped returns how many candidates each step has dropped in Select since the chain was made: a reload begins anew. One
 // that a step brought back is counted against those that it dropped at the same time. Explain is not counted.
 func (c *Chain) Dropped() []uint64 {
-	out := make([]uint64, len(c.dropped))
-	for i := range c.dropped {
-		out[i] = c.dropped[i].Load()
+	out := make([]uint64, len(c.dropCounts))
+	for i := range c.dropCounts {
+		out[i] = c.dropCounts[i].Load()
 	}
 	return out
 }
@@ -174,7 +174,7 @@ func (c *Chain) Dropped() []uint64 {
 // tried for this request, and last those to which a connection failed a moment ago (see [node.Live]). It notes tried in
 // req, so that no step of the chain brings one of them back, and leaves room in dst for one that a step may add.
 func AppendCandidates(dst []*node.Member, req *Request, tried []*node.Member) []*node.Member {
-	req.tried, req.prepared = tried, nil
+	req.tried, req.precomputed = tried, nil
 	if req.Farm == nil {
 		return dst
 	}
@@ -202,9 +202,9 @@ func appendReachableFirst(dst []*node.Member, req *Request, members []*node.Memb
 			front++
 		}
 	}
-	late := dst[back:]
-	slices.Reverse(late)
-	return append(dst[:front], late...)
+	unreachable := dst[back:]
+	slices.Reverse(unreachable)
+	return append(dst[:front], unreachable...)
 }
 
 // wasTried compares by key: between two attempts a new snapshot may have come, with new Members.

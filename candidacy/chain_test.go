@@ -14,7 +14,7 @@ import (
 	"backhand/gossip/node"
 )
 
-func TestParseReportsEveryMistake(t *testing.T) {
+func TestParseReportsAllErrors(t *testing.T) {
 	steps := []string{"removeSelf", "by_age 6", "byAge x", "byRandom", "", "byLoad 1 2"}
 	c, errs := candidacy.Builtin().Parse(steps)
 	if c != nil {
@@ -38,7 +38,7 @@ func TestParseReportsEveryMistake(t *testing.T) {
 	}
 }
 
-func TestParseKeepsItsOwnText(t *testing.T) {
+func TestParseCopiesStepText(t *testing.T) {
 	steps := []string{"byAge 6", "byLoad"}
 	c, errs := candidacy.Builtin().Parse(steps)
 	if errs != nil {
@@ -105,13 +105,13 @@ func TestAppendCandidates(t *testing.T) {
 	}
 }
 
-func TestAppendCandidatesOfNoFarmIsNobody(t *testing.T) {
+func TestAppendCandidatesWithNilFarm(t *testing.T) {
 	if got := candidacy.AppendCandidates(nil, &candidacy.Request{}, nil); len(got) != 0 {
 		t.Errorf("got %q", candidacytest.Names(got))
 	}
 }
 
-func TestAppendCandidatesLeavesRoomForSelf(t *testing.T) {
+func TestAppendCandidatesReservesCapacityForSelf(t *testing.T) {
 	f := candidacytest.Cluster("self www1\nwww2")
 	req := candidacytest.Request(f)
 	in := candidacy.AppendCandidates(nil, req, f.Candidates[:1])
@@ -120,7 +120,7 @@ func TestAppendCandidatesLeavesRoomForSelf(t *testing.T) {
 	}
 }
 
-func TestAChainCountsWhatItsStepsDropped(t *testing.T) {
+func TestChainCountsDroppedCandidates(t *testing.T) {
 	f := candidacytest.Cluster("self www1\nwww2 age=7s\nwww3 age=9s\nwww4")
 	c := candidacytest.Chain(candidacy.Builtin(), "removeSelf", "byAge 6", "byRandom", "addSelf", "byAge 8")
 	if got := c.Dropped(); !slices.Equal(got, make([]uint64, 5)) {
@@ -144,7 +144,7 @@ func TestAChainCountsWhatItsStepsDropped(t *testing.T) {
 	}
 }
 
-func TestDroppedIsCountedByManyRequestsAtOnce(t *testing.T) {
+func TestDropCountsUnderConcurrency(t *testing.T) {
 	const workers, each = 8, 200
 	f := candidacytest.Cluster("self www1\nwww2 age=7s\nwww3 age=9s\nwww4")
 	c := candidacytest.Chain(candidacy.Builtin(), "removeSelf", "byAge 6")
@@ -164,7 +164,7 @@ func TestDroppedIsCountedByManyRequestsAtOnce(t *testing.T) {
 	}
 }
 
-func TestExplainTellsWhatEachStepDid(t *testing.T) {
+func TestExplainReportsEachStep(t *testing.T) {
 	f := candidacytest.Cluster("self www1\nwww2 age=7s load=1\nwww3 load=3\nwww4 load=2")
 	req := candidacytest.Request(f)
 	c := candidacytest.Chain(candidacy.Builtin(), "removeSelf", "byAge  6", "byLoad", "byLogWindow")
@@ -190,7 +190,7 @@ func TestExplainTellsWhatEachStepDid(t *testing.T) {
 	}
 }
 
-func TestExplainChoosesAsSelectDoes(t *testing.T) {
+func TestExplainMatchesSelect(t *testing.T) {
 	c := candidacytest.Chain(candidacy.Builtin(), "byAge 6b", "byRandom", "byLogWindow", "byLoad 0.5", "addSelf")
 	f := candidacytest.Cluster("self www0 load=1\n" + nodes(30))
 	for seed := range uint64(50) {

@@ -33,9 +33,9 @@ func (c *clock) after(d time.Duration) time.Time {
 	return now
 }
 
-// TestAClockThatIsSetChangesNoDecision: what members have done and said before somebody sets the clock, by hours back or forth,
+// TestWallClockJumpDoesNotAffectDecisions: what members have done and said before somebody sets the clock, by hours back or forth,
 // is as long ago as before.
-func TestAClockThatIsSetChangesNoDecision(t *testing.T) {
+func TestWallClockJumpDoesNotAffectDecisions(t *testing.T) {
 	began := time.Now()
 	for _, chain := range []string{"auto", "byRandom\nbySlowStart 90s", "byRandom\nbyError 5s", "byTraffic", "byRandom\nbyAge 6", "removeSelf\nbyAge 6b\nbySlowStart 5m\nbyTraffic\norElse 2"} {
 		t.Run(chain, func(t *testing.T) {

@@ -34,33 +34,33 @@ func Unfit(req *Request) []Mark {
 	f := req.farm()
 	var out []Mark
 	for _, m := range f.Members {
-		why := m.Unfit()
+		reason := m.Unfit()
 		switch {
-		case why == "" && f.Standing.Fit():
+		case reason == "" && f.Standing.Fit():
 			continue
-		case why == "":
-			why = "the farm is " + standingNote(&f.Standing, time.Time{}, req.Now)
+		case reason == "":
+			reason = "the farm is " + describeStanding(&f.Standing, time.Time{}, req.Now)
 		case m.Physical != nil:
-			why = standingNote(&m.Physical.Standing, m.Physical.Updated, req.Now)
+			reason = describeStanding(&m.Physical.Standing, m.Physical.Updated, req.Now)
 		}
-		out = append(out, Mark{Member: m, Note: why})
+		out = append(out, Mark{Member: m, Note: reason})
 	}
 	return out
 }
 
-// standingNote says all that speaks against a physical or a farm. updated is when statistics of it came last.
-func standingNote(s *node.Standing, updated, now time.Time) string {
-	var said []string
+// describeStanding says all that speaks against a physical or a farm. updated is when statistics of it came last.
+func describeStanding(s *node.Standing, updated, now time.Time) string {
+	var states []string
 	switch {
 	case s.Off:
-		said = append(said, "off")
+		states = append(states, "off")
 	case s.Drain:
-		said = append(said, "drain")
+		states = append(states, "drain")
 	}
 	if s.Down {
-		said = append(said, "down")
+		states = append(states, "down")
 	}
-	note := strings.Join(said, " and ")
+	note := strings.Join(states, " and ")
 	if note != "" && s.Why != "" {
 		note += fmt.Sprintf(", %q", s.Why) // anybody may have written it
 	}
@@ -86,7 +86,7 @@ func roundAge(d time.Duration) string { return max(0, d).Round(time.Second).Stri
 // that the same seed gives the same answer.
 func (c *Chain) Explain(req *Request, in []*node.Member) []Stage {
 	stages := make([]Stage, 0, len(c.steps))
-	req.prepared = nil
+	req.precomputed = nil
 	for i, s := range c.steps {
 		before := slices.Clone(in)
 		note := func(m *node.Member) string {
@@ -96,18 +96,18 @@ func (c *Chain) Explain(req *Request, in []*node.Member) []Stage {
 			return s.Note(req, m)
 		}
 		if s.Shuffles {
-			shuffle(req, in, c.kept(i, len(in))) // chance is asked as often as by Select
+			shuffle(req, in, c.numKeptByNextStep(i, len(in))) // chance is asked as often as by Select
 		} else {
-			req.digest = c.digestOf(i, req, in)
+			req.digest = c.stepDigest(i, req, in)
 			in = s.Run(req, in)
 		}
-		st := Stage{Step: c.text[i]}
+		st := Stage{Step: c.stepTexts[i]}
 		for _, m := range in {
 			st.Kept = append(st.Kept, Mark{Member: m, Note: note(m)})
 		}
 		for _, m := range before {
 			if !slices.Contains(in, m) {
-				st.Dropped = append(st.Dropped, Mark{Member: m, Note: reason(s.Why, note(m))})
+				st.Dropped = append(st.Dropped, Mark{Member: m, Note: joinDropReason(s.Why, note(m))})
 			}
 		}
 		stages = append(stages, st)
@@ -115,10 +115,10 @@ func (c *Chain) Explain(req *Request, in []*node.Member) []Stage {
 	return stages
 }
 
-// reason says why a member was dropped, and what the step saw of it.
-func reason(why, note string) string {
-	if why == "" || note == "" {
-		return why + note
+// joinDropReason says why a member was dropped, and what the step saw of it.
+func joinDropReason(reason, note string) string {
+	if reason == "" || note == "" {
+		return reason + note
 	}
-	return why + ": " + note
+	return reason + ": " + note
 }

@@ -18,7 +18,7 @@ func unfit(cluster string) string {
 	return b.String()
 }
 
-func TestWhyNoChainStartsWithAMember(t *testing.T) {
+func TestUnfitReportsReasons(t *testing.T) {
 	for _, row := range []struct{ name, cluster, want string }{
 		{"one that may be chosen is not named", "www1\nphysical app1\nwww2 age=1h\nphysical app2 unreachable=true", ""},
 		{"off", "physical app1 off", "app1: off\n"},

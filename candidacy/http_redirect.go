@@ -15,8 +15,8 @@ func httpRedirectToIP() Spec {
 		Doc: "Redirects the client (302) to the chosen member's IP address instead of proxying. " +
 			"The URL has the member's scheme, and its port unless that is the scheme's default. " +
 			"This step does not change the candidates.",
-		Source: announcement, Example: "HTTPRedirectToIP",
-		Make: func(*Args) Step { return redirectStep(addressOf) },
+		Source: sourceAnnouncement, Example: "HTTPRedirectToIP",
+		Make: func(*Args) Step { return redirectStep(memberHostPort) },
 	}
 }
 
@@ -34,7 +34,7 @@ func httpRedirectToName() Spec {
 			"The URL has the member's scheme, and its port unless that is the scheme's default. " +
 			"FORMAT can set another port: `%S:8080`. If the result is not a valid host name, the " +
 			"request is proxied. This step does not change the candidates.",
-		Source:  announcement + "; the FORMAT syntax is not confirmed by that source",
+		Source:  sourceAnnouncement + "; the FORMAT syntax is not confirmed by that source",
 		Example: "HTTPRedirectToName %-2S.%1H",
 		Make:    makeHTTPRedirectToName,
 	}
@@ -42,7 +42,7 @@ func httpRedirectToName() Spec {
 
 func makeHTTPRedirectToName(a *Args) Step {
 	f := parseNameFormat(a, a.Word("%S"))
-	return redirectStep(f.host)
+	return redirectStep(f.redirectHost)
 }
 
 // redirectStep returns a step that leaves the candidates alone and turns the answer into a redirect.
@@ -70,19 +70,19 @@ func redirectStep(hostOf func(*Request, *node.Member) string) Step {
 	}
 }
 
-// addressOf returns where the member itself can be reached: by IP address, or by the host that the file names.
-func addressOf(_ *Request, m *node.Member) string {
+// memberHostPort returns where the member itself can be reached: by IP address, or by the host that the file names.
+func memberHostPort(_ *Request, m *node.Member) string {
 	host := ""
 	if addr, ok := m.Addr(); !ok {
 		host = m.URL.Hostname()
 	} else if addr.IsValid() && addr.Zone() == "" { // a zone means something on this host only
 		host = addr.Unmap().String()
 	}
-	return withPort(host, portOf(m))
+	return locationHost(host, nonDefaultPort(m))
 }
 
-// portOf returns the port at which the member is reached, or "" if it is the default one of its scheme.
-func portOf(m *node.Member) string {
+// nonDefaultPort returns the port at which the member is reached, or "" if it is the default one of its scheme.
+func nonDefaultPort(m *node.Member) string {
 	_, port, err := net.SplitHostPort(m.HostPort())
 	secure := m.URL != nil && m.URL.Scheme == "https" || m.Node != nil && m.Node.TLS
 	if err != nil || secure && port == "443" || !secure && port == "80" {
@@ -91,8 +91,8 @@ func portOf(m *node.Member) string {
 	return port
 }
 
-// withPort returns host:port, host alone if there is no port, or "" if host is none that may stand in a Location.
-func withPort(host, port string) string {
+// locationHost returns host:port, host alone if there is no port, or "" if host is none that may stand in a Location.
+func locationHost(host, port string) string {
 	addr, err := netip.ParseAddr(host)
 	switch {
 	case err != nil && !validHostName(host):
@@ -123,8 +123,8 @@ func isHostRune(r rune) bool {
 	return 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || r == '-'
 }
 
-// maxFormat is the most bytes of a FORMAT: what is longer makes no valid host name.
-const maxFormat = 255
+// maxNameFormatLen is the most bytes of a FORMAT: what is longer makes no valid host name.
+const maxNameFormatLen = 255
 
 // nameFormat makes a host name of a member's name and of the Host that the client asked for.
 type nameFormat struct {
@@ -134,17 +134,17 @@ type nameFormat struct {
 
 // namePiece is literal text, or one of the two names without some of its parts.
 type namePiece struct {
-	text  string // literal, if name is 0
-	name  byte   // 'S', the member's name, or 'H', the Host
-	strip int    // how many of its parts to leave away
-	right bool   // strip those at the end, not at the start
+	literal        string // literal, if name is 0
+	verb           byte   // 'S', the member's name, or 'H', the Host
+	stripLabels    int    // how many of its parts to leave away
+	stripFromRight bool   // strip those at the end, not at the start
 }
 
 // parseNameFormat reads text with the pieces %S, %H, %#S, %#H, %-#S and %-#H, # being one digit.
 func parseNameFormat(a *Args, format string) nameFormat {
 	var f nameFormat
-	if len(format) > maxFormat {
-		a.Fail("FORMAT is %d bytes long, want at most %d", len(format), maxFormat)
+	if len(format) > maxNameFormatLen {
+		a.Fail("FORMAT is %d bytes long, want at most %d", len(format), maxNameFormatLen)
 		return f
 	}
 	rest, port, hasPort := strings.Cut(format, ":")
@@ -163,46 +163,46 @@ func parseNameFormat(a *Args, format string) nameFormat {
 			a.Fail("FORMAT is %q: %q is not valid in a host name, want letters, digits, "+
 				"hyphens and dots", format, text)
 		}
-		f.pieces = append(f.pieces, namePiece{text: text})
+		f.pieces = append(f.pieces, namePiece{literal: text})
 		if !found {
 			break
 		}
-		p, behind, ok := parseNamePiece(piece)
+		p, tail, ok := parseNamePiece(piece)
 		if !ok {
 			a.Fail("FORMAT is %q: want S or H after %%, or %%2S or %%-2S to omit two parts", format)
 			break
 		}
-		f.pieces, rest = append(f.pieces, p), behind
+		f.pieces, rest = append(f.pieces, p), tail
 	}
 	return f
 }
 
 // parseNamePiece reads a piece of which the % was read, and returns what stands behind it.
-func parseNamePiece(s string) (p namePiece, behind string, ok bool) {
-	s, p.right = strings.CutPrefix(s, "-")
+func parseNamePiece(s string) (p namePiece, tail string, ok bool) {
+	s, p.stripFromRight = strings.CutPrefix(s, "-")
 	if s != "" && '0' <= s[0] && s[0] <= '9' {
-		p.strip, s = int(s[0]-'0'), s[1:]
-	} else if p.right {
+		p.stripLabels, s = int(s[0]-'0'), s[1:]
+	} else if p.stripFromRight {
 		return p, "", false
 	}
 	if s == "" || s[0] != 'S' && s[0] != 'H' {
 		return p, "", false
 	}
-	p.name = s[0]
+	p.verb = s[0]
 	return p, s[1:], true
 }
 
-// host returns the name with the port to send the client to, or "" if it is no valid one.
-func (f nameFormat) host(req *Request, m *node.Member) string {
+// redirectHost returns the name with the port to send the client to, or "" if it is no valid one.
+func (f nameFormat) redirectHost(req *Request, m *node.Member) string {
 	var b strings.Builder
 	for _, p := range f.pieces {
-		switch p.name {
+		switch p.verb {
 		case 'S':
-			b.WriteString(p.cut(m.Name))
+			b.WriteString(p.strip(m.Name))
 		case 'H':
-			b.WriteString(p.cut(req.Host))
+			b.WriteString(p.strip(req.Host))
 		default:
-			b.WriteString(p.text)
+			b.WriteString(p.literal)
 		}
 	}
 	switch {
@@ -211,20 +211,20 @@ func (f nameFormat) host(req *Request, m *node.Member) string {
 	case f.port != "":
 		return b.String() + ":" + f.port
 	}
-	return withPort(b.String(), portOf(m))
+	return locationHost(b.String(), nonDefaultPort(m))
 }
 
 // cut leaves parts of a name away, all of them if it has no more.
-func (p namePiece) cut(name string) string {
-	for range p.strip {
+func (p namePiece) strip(name string) string {
+	for range p.stripLabels {
 		at := strings.IndexByte(name, '.')
-		if p.right {
+		if p.stripFromRight {
 			at = strings.LastIndexByte(name, '.')
 		}
 		switch {
 		case at < 0:
 			return ""
-		case p.right:
+		case p.stripFromRight:
 			name = name[:at]
 		default:
 			name = name[at+1:]

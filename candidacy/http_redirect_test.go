@@ -80,7 +80,7 @@ func TestHTTPRedirectToName(t *testing.T) {
 	}
 }
 
-func TestHostileNamesMakeNoRedirect(t *testing.T) {
+func TestUnsafeNamesAreNotRedirectedTo(t *testing.T) {
 	for _, name := range []string{
 		"", ".", "a..b", ".a", "a.", "a/b", "a@b", "a:80", "a b", "a\r\nSet-Cookie: x", "<script>", "www%2e", "a?b", "a#b", `a\b`,
 		"\x00", "ü.example", "a_b", "[::1]", strings.Repeat("a", 64), strings.Repeat("a.", 127) + "aa",
@@ -93,7 +93,7 @@ func TestHostileNamesMakeNoRedirect(t *testing.T) {
 	}
 }
 
-func TestTheLastRedirectCounts(t *testing.T) {
+func TestLastRedirectStepWins(t *testing.T) {
 	f := candidacytest.Cluster("www1")
 	req := candidacytest.Request(f)
 	selectFrom(req, "HTTPRedirectToIP", "HTTPRedirectToName")
@@ -102,7 +102,7 @@ func TestTheLastRedirectCounts(t *testing.T) {
 	}
 }
 
-func TestWithoutRedirectThereIsNone(t *testing.T) {
+func TestNoRedirectByDefault(t *testing.T) {
 	req := candidacytest.Request(candidacytest.Cluster("www1"))
 	selectFrom(req, candidacy.DefaultChain()...)
 	if req.Redirect.On {
@@ -110,7 +110,7 @@ func TestWithoutRedirectThereIsNone(t *testing.T) {
 	}
 }
 
-func TestHTTPRedirectRefusesBadFormats(t *testing.T) {
+func TestHTTPRedirectRejectsInvalidFormats(t *testing.T) {
 	const usage = " (usage: HTTPRedirectToName [FORMAT])"
 	wants := map[string]string{
 		"HTTPRedirectToIP x":     `HTTPRedirectToIP: unexpected argument "x" (usage: HTTPRedirectToIP)`,

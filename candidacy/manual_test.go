@@ -149,7 +149,7 @@ func readText(t *testing.T, name string) string {
 	return string(b)
 }
 
-func TestManualHasTheFunctionsOfTheCode(t *testing.T) {
+func TestManualIsUpToDate(t *testing.T) {
 	got, own := readText(t, manualPage), readText(t, "example_custom_test.go")
 	want := got
 	for _, part := range []struct{ start, end, text string }{
@@ -272,7 +272,7 @@ func TestManualInlineChainsCompile(t *testing.T) {
 	}
 }
 
-func TestManualsOwnFunctionWorks(t *testing.T) {
+func TestManualCustomFunctionWorks(t *testing.T) {
 	registry := candidacy.Builtin()
 	registry.Add(byWriter())
 	candidacytest.Check(t, candidacytest.Step(registry, "byWriter"))

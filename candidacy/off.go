@@ -13,7 +13,7 @@ func off() Spec {
 		Doc: "Disables load balancing by keeping only this host. If this host is not a " +
 			"candidate, no member is left and the route's `when_empty` applies. By default, that " +
 			"still sends the request to the local origin if it is up.",
-		Source: builtinsH + " (backhand_off)", Example: "off",
+		Source: sourceBuiltinsH + " (backhand_off)", Example: "off",
 		Make: func(*Args) Step { return Step{Run: keepSelf, Why: "not this host"} },
 	}
 }

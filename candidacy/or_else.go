@@ -11,8 +11,8 @@ import (
 const (
 	defaultHops = 2
 	maxHops     = 8
-	// anyLoad is a limit at which a member refuses only if it has no free connection.
-	anyLoad = 1e6
+	// noLoadLimit is a limit at which a member refuses only if it has no free connection.
+	noLoadLimit = 1e6
 )
 
 func orElse() Spec {
@@ -26,7 +26,7 @@ func orElse() Spec {
 			"times the farm's median. If weights differ, members do not refuse because of load, " +
 			"since a canary would receive those requests. Physicals never refuse.\n\n" +
 			"Put orElse after all steps that drop or reorder candidates.",
-		Source: ours, Example: "orElse 2",
+		Source: sourceBackhand, Example: "orElse 2",
 		Make: makeOrElse,
 	}
 }
@@ -37,58 +37,58 @@ func makeOrElse(a *Args) Step {
 	if hops > maxHops {
 		a.Fail("HOPS is %d, want at most %d", hops, maxHops)
 	}
-	limit := func(req *Request, m *node.Member) (most float64, ok bool) {
+	limit := func(req *Request, m *node.Member) (maxInFlight float64, ok bool) {
 		switch farm := req.farm(); {
-		case !m.Answers() || m.Self || req.demoted(m):
+		case !m.Answers() || m.Self || req.isDemoted(m):
 			return 0, false
 		case req.digest <= 0 || farm.Weighted || farm.Uncertain || req.Stream:
-			return anyLoad, m.Detailed()
+			return noLoadLimit, m.Detailed()
 		}
-		e := req.estimate(m, 1, node.Nanos(req.Now))
-		most = max(defaultKnee.reaches(kappa*req.digest*e.mu)*e.slots, e.slots-1)
-		if req.byTraffic {
+		e := req.estimateLoad(m, 1, node.Nanos(req.Now))
+		maxInFlight = max(defaultCostCurve.utilizationAt(kappa*req.digest*e.serviceRate)*e.slots, e.slots-1)
+		if req.rankedByTraffic {
 			// A member that is no busier than expected is still the best choice. In a burst it would
 			// otherwise refuse, and pass its requests on to busier ones.
-			most = max(most, min(e.busy+1, 1.5*float64(m.Live.Active())/cmp.Or(req.farm().Share, 1)))
+			maxInFlight = max(maxInFlight, min(e.inFlight+1, 1.5*float64(m.Live.Active())/cmp.Or(req.farm().Share, 1)))
 		}
-		return most, true
+		return maxInFlight, true
 	}
 	return Step{
 		OnlyFirst: true,
-		Digest:    usualCost,
+		Digest:    medianCost,
 		Run: func(req *Request, in []*node.Member) []*node.Member {
 			if len(in) == 0 {
 				return in
 			}
-			if most, ok := limit(req, in[0]); ok {
-				req.Limit, req.Hops = most, hops
+			if maxInFlight, ok := limit(req, in[0]); ok {
+				req.Limit, req.Hops = maxInFlight, hops
 			}
 			return in
 		},
 		Note: func(req *Request, m *node.Member) string {
-			if most, ok := limit(req, m); ok && most < anyLoad {
-				return fmt.Sprintf("may refuse above %.3g in flight", most)
+			if maxInFlight, ok := limit(req, m); ok && maxInFlight < noLoadLimit {
+				return fmt.Sprintf("may refuse above %.3g in flight", maxInFlight)
 			}
 			return ""
 		},
 	}
 }
 
-// usualCost returns what a request costs at the median member, by what they announced; 0 if that is not known.
-func usualCost(_ *node.Farm, in []*node.Member) float64 {
-	kept := rankings.Get().(*[]ranked)
-	defer rankings.Put(kept)
-	list := (*kept)[:0]
+// medianCost returns what a request costs at the median member, by what they announced; 0 if that is not known.
+func medianCost(_ *node.Farm, in []*node.Member) float64 {
+	buf := rankingPool.Get().(*[]rankedMember)
+	defer rankingPool.Put(buf)
+	list := (*buf)[:0]
 	for _, m := range in {
 		if m.Service == nil || m.Service.Mu <= 0 {
 			continue
 		}
-		list = append(list, ranked{figure: defaultKnee.at(float64(m.Service.Active())/m.Slots()) / m.Service.Mu})
+		list = append(list, rankedMember{sortKey: defaultCostCurve.costAt(float64(m.Service.Active())/m.Slots()) / m.Service.Mu})
 	}
-	*kept = list
+	*buf = list
 	if len(list) == 0 {
 		return 0
 	}
-	slices.SortFunc(list, compareFigures)
-	return list[len(list)/2].figure
+	slices.SortFunc(list, compareSortKeys)
+	return list[len(list)/2].sortKey
 }

@@ -10,7 +10,7 @@ import (
 	"backhand/gossip/node"
 )
 
-func TestPreparedChainsDecideAsOthers(t *testing.T) {
+func TestPreparedChainsMatchUnprepared(t *testing.T) {
 	for _, chain := range [][]string{
 		{"removeSelf", "byAge 6", "byRandom", "byLogWindow", "byLoad"},
 		candidacy.DefaultChain(),
@@ -50,7 +50,7 @@ func TestPreparedChainsDecideAsOthers(t *testing.T) {
 	}
 }
 
-func TestAStepThatSaysNothingOfItselfEndsNoPrefilter(t *testing.T) {
+func TestStepsAfterCustomStepArePrecomputed(t *testing.T) {
 	runs := 0
 	registry := candidacy.Builtin()
 	registry.Add(candidacy.Spec{Name: "lastForAdmins", Make: func(*candidacy.Args) candidacy.Step {
@@ -123,7 +123,7 @@ func BenchmarkAuto64Of1000(b *testing.B) {
 	}
 }
 
-func BenchmarkSeedChainOf100(b *testing.B) {
+func BenchmarkClassicChainOf100(b *testing.B) {
 	d := decide(hundred(), seedChain()...)
 	b.ReportAllocs()
 	for b.Loop() {
@@ -142,7 +142,7 @@ func BenchmarkPrepare10000(b *testing.B) {
 }
 
 // A further attempt may leave the zone when all in it were tried.
-func TestWhoIsLeftWhenAllPreparedWereTried(t *testing.T) {
+func TestFallbackWhenAllPreparedCandidatesWereTried(t *testing.T) {
 	f := candidacytest.Cluster("self www1 zone=a\nwww2 zone=a\nwww3 zone=b")
 	c := candidacytest.Chain(candidacy.Builtin(), "removeSelf", "byZone")
 	c.Prepare(f, candidacytest.Now())

@@ -62,11 +62,11 @@ type Step struct {
 	// Sifts says that the step drops nobody but this host and those that are not to be had now.
 	Sifts bool
 
-	tally *sessionTally // of bySession
+	sessionStats *sessionStats // of bySession
 	// maxAge is the limit of a byAge step.
 	maxAge *Age
-	// prefers marks a step that drops candidates only if better ones remain.
-	prefers bool
+	// isPreference marks a step that drops candidates only if better ones remain.
+	isPreference bool
 }
 
 // Ahead says whether a step that only drops candidates, or none, can do so ahead of the requests.
@@ -122,13 +122,13 @@ func (r *Registry) Step(text string) (Step, error) {
 	if len(words) == 0 {
 		return Step{}, fmt.Errorf("empty step, want a function name")
 	}
-	spec, ok := r.named(words[0])
+	spec, ok := r.lookup(words[0])
 	if !ok {
-		return Step{}, fmt.Errorf("unknown function %q%s", words[0], r.hint(words[0]))
+		return Step{}, fmt.Errorf("unknown function %q%s", words[0], r.unknownFunctionHint(words[0]))
 	}
 	a := newArgs(strings.TrimPrefix(strings.TrimSpace(text), words[0]))
 	s := spec.Make(a)
-	if err := a.done(); err != nil {
+	if err := a.finish(); err != nil {
 		return Step{}, fmt.Errorf("%s: %w (usage: %s)", spec.Name, err, spec.Usage)
 	}
 	if s.Run == nil {
@@ -137,15 +137,15 @@ func (r *Registry) Step(text string) (Step, error) {
 	return s, nil
 }
 
-// hint returns what the user probably meant by a name that we do not know.
-func (r *Registry) hint(name string) string {
+// unknownFunctionHint returns what the user probably meant by a name that we do not know.
+func (r *Registry) unknownFunctionHint(name string) string {
 	switch name {
 	case "backhand_off":
 		return "; use \"off\""
 	case "Backhand": // the directive of httpd.conf, copied with its arguments
 		return "; remove this word: a step starts with the function name"
 	}
-	if step := ourStep(name); step != "" {
+	if step := equivalentStep(name); step != "" {
 		return "; the closest equivalent is " + step
 	}
 	for _, s := range r.Specs() {
@@ -159,18 +159,18 @@ func (r *Registry) hint(name string) string {
 	return "; 'backhand functions' lists them"
 }
 
-// between is what people write between steps, beside blanks.
-const between = ",;|>-"
+// stepSeparators is what people write stepSeparators steps, beside blanks.
+const stepSeparators = ",;|>-"
 
 // Split returns the steps of a text in which somebody has written several, "byRandom, byLogWindow"; nil if it is not made of steps
 // that are right. It is for messages: an argument may well be spelt as a function is, so that no chain is read this way.
 func (r *Registry) Split(text string) (steps []string) {
 	words := strings.FieldsFunc(text, func(c rune) bool { return unicode.IsSpace(c) || c == ',' || c == ';' })
 	for _, w := range words {
-		switch _, isName := r.named(w); {
+		switch _, isName := r.lookup(w); {
 		case isName || isAuto(w) || steps == nil:
 			if n := len(steps) - 1; n >= 0 {
-				steps[n] = strings.TrimRight(steps[n], " "+between)
+				steps[n] = strings.TrimRight(steps[n], " "+stepSeparators)
 			}
 			steps = append(steps, w)
 		default:
@@ -183,8 +183,8 @@ func (r *Registry) Split(text string) (steps []string) {
 	return steps
 }
 
-// named returns the function of a name in any case. Of a program's own that differ in case alone, each must be spelt exactly.
-func (r *Registry) named(name string) (found Spec, ok bool) {
+// lookup returns the function of a name in any case. Of a program's own that differ in case alone, each must be spelt exactly.
+func (r *Registry) lookup(name string) (found Spec, ok bool) {
 	if s, ok := r.specs[name]; ok {
 		return s, true
 	}
@@ -198,10 +198,10 @@ func (r *Registry) named(name string) (found Spec, ok bool) {
 	return found, n == 1
 }
 
-// respelt returns a step with its function's name as the registry spells it.
-func (r *Registry) respelt(step string) string {
+// canonicalizeStep returns a step with its function's name as the registry spells it.
+func (r *Registry) canonicalizeStep(step string) string {
 	if words := strings.Fields(step); len(words) > 0 {
-		if s, ok := r.named(words[0]); ok {
+		if s, ok := r.lookup(words[0]); ok {
 			return strings.Replace(step, words[0], s.Name, 1)
 		}
 	}
@@ -210,8 +210,8 @@ func (r *Registry) respelt(step string) string {
 
 func isAuto(step string) bool { return strings.EqualFold(strings.TrimSpace(step), Auto) }
 
-// ourStep returns what to write for a way to choose as other balancers call it, or "".
-func ourStep(name string) string {
+// equivalentStep returns what to write for a way to choose as other balancers call it, or "".
+func equivalentStep(name string) string {
 	switch strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(name)) {
 	case "leastconn", "leasttime", "leastrequest", "bybusyness":
 		return `"auto"`

@@ -29,7 +29,7 @@ func TestUnknownNamesGetAHint(t *testing.T) {
 	})
 }
 
-func TestBuiltinHasTheFunctionsOfTheAncestor(t *testing.T) {
+func TestBuiltinHasModBackhandFunctions(t *testing.T) {
 	var got []string
 	for _, s := range candidacy.Builtin().Specs() {
 		got = append(got, s.Name)
@@ -45,7 +45,7 @@ func TestBuiltinHasTheFunctionsOfTheAncestor(t *testing.T) {
 	}
 }
 
-func TestDefaultChainIsUnderstood(t *testing.T) {
+func TestDefaultChainParses(t *testing.T) {
 	if _, errs := candidacy.Builtin().Parse(candidacy.DefaultChain()); errs != nil {
 		t.Error(errs)
 	}
@@ -66,7 +66,7 @@ func TestEachFunctionIsDescribed(t *testing.T) {
 }
 
 // Each function holds to the promises of Func, with the arguments of its example.
-func TestEachFunctionKeepsItsPromises(t *testing.T) {
+func TestEachFunctionMeetsFuncContract(t *testing.T) {
 	may := map[string]candidacytest.Option{
 		"addSelf":   candidacytest.MayAddSelf(),
 		"bySession": candidacytest.MayAddDraining(),
@@ -87,7 +87,7 @@ func TestEachFunctionKeepsItsPromises(t *testing.T) {
 	}
 }
 
-func TestFunctionsOfOnesOwnJoinTheOthers(t *testing.T) {
+func TestCustomFunctionsCombineWithBuiltins(t *testing.T) {
 	r := candidacy.Builtin()
 	r.Add(candidacy.Spec{Name: "first", Usage: "first [N]", Make: func(a *candidacy.Args) candidacy.Step {
 		n := a.Int("N", 1, 1)
@@ -124,7 +124,7 @@ func TestAddPanics(t *testing.T) {
 	}
 }
 
-func TestMakeMustMakeAStep(t *testing.T) {
+func TestMakeMustSetRun(t *testing.T) {
 	r := candidacy.NewRegistry(candidacy.Spec{Name: "mine", Make: func(*candidacy.Args) candidacy.Step { return candidacy.Step{} }})
 	if _, err := r.Step("mine"); err == nil || err.Error() != "mine: Make returned a Step without a Run function" {
 		t.Errorf("got %v", err)
@@ -194,7 +194,7 @@ func TestFailKeepsTheCause(t *testing.T) {
 	}
 }
 
-func TestStepsAsTheyAreTyped(t *testing.T) {
+func TestStepSpellingVariations(t *testing.T) {
 	reg := candidacy.Builtin()
 	for typed, proper := range map[string]string{
 		"BYAGE 6 s": "byAge 6", "byage 2min": "byAge 120", "byAge 6 Beats": "byAge 6b", "byAge 6B": "byAge 6b",

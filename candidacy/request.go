@@ -53,56 +53,56 @@ type Request struct {
 	// ErrorWindow is set by a step that wants the errors of that time to count as requests that are still under way.
 	ErrorWindow time.Duration
 
-	tried     []*node.Member // so that no step brings one of them back; see AppendCandidates
-	prepared  *prepared      // what the steps at the start of the chain left; nil: they have not run yet
-	digest    float64        // what the present step has found out ahead, see Step.Digest
-	byTraffic bool           // that step has ranked the candidates
-	values    []string       // of cookies, arguments or fields: memory for the step that runs
+	tried           []*node.Member // so that no step brings one of them back; see AppendCandidates
+	precomputed     *precomputed   // what the steps at the start of the chain left; nil: they have not run yet
+	digest          float64        // what the present step has found out ahead, see Step.Digest
+	rankedByTraffic bool           // that step has ranked the candidates
+	valueBuf        []string       // of cookies, arguments or fields: memory for the step that runs
 }
 
 // Reset forgets the request but for Rand, and makes r ready for another one.
 func (r *Request) Reset() {
-	clear(r.values[:cap(r.values)])
-	*r = Request{Rand: r.Rand, values: r.values[:0]}
+	clear(r.valueBuf[:cap(r.valueBuf)])
+	*r = Request{Rand: r.Rand, valueBuf: r.valueBuf[:0]}
 }
 
 // Digest returns what the running step has found out ahead of the requests, see [Step].
 func (r *Request) Digest() float64 { return r.digest }
 
-// cookies returns the values of the cookies of that name, until the next call of one of these three.
-func (r *Request) cookies(name string) []string {
+// cookieValues returns the values of the cookieValues of that name, until the next call of one of these three.
+func (r *Request) cookieValues(name string) []string {
 	if r.Fields == nil {
 		return nil
 	}
-	r.values = r.Fields.AppendCookies(r.values[:0], name)
-	return r.values
+	r.valueBuf = r.Fields.AppendCookies(r.valueBuf[:0], name)
+	return r.valueBuf
 }
 
-func (r *Request) query(name string) []string {
+func (r *Request) queryValues(name string) []string {
 	if r.Fields == nil {
 		return nil
 	}
-	r.values = r.Fields.AppendQuery(r.values[:0], name)
-	return r.values
+	r.valueBuf = r.Fields.AppendQuery(r.valueBuf[:0], name)
+	return r.valueBuf
 }
 
-func (r *Request) header(name string) []string {
+func (r *Request) headerValues(name string) []string {
 	if r.Fields == nil {
 		return nil
 	}
-	r.values = r.Fields.AppendHeader(r.values[:0], name)
-	return r.values
+	r.valueBuf = r.Fields.AppendHeader(r.valueBuf[:0], name)
+	return r.valueBuf
 }
 
 // farm returns the farm, or one without members.
 func (r *Request) farm() *node.Farm {
 	if r.Farm == nil {
-		return &noFarm
+		return &emptyFarm
 	}
 	return r.Farm
 }
 
-var noFarm node.Farm // never written
+var emptyFarm node.Farm // never written
 
 // Under returns this agent's active requests at the member, plus the load that byError adds.
 func (r *Request) Under(m *node.Member) float64 {

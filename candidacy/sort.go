@@ -9,47 +9,47 @@ import (
 	"backhand/gossip/node"
 )
 
-// ranked is a candidate and the figure by which it is sorted. Figures are read once, before the sort: some of them change
+// rankedMember is a candidate and the figure by which it is sorted. Figures are read once, before the sort: some of them change
 // at any time, and an order that changes under a sort is none.
-type ranked struct {
-	member *node.Member
-	figure float64
+type rankedMember struct {
+	member  *node.Member
+	sortKey float64
 }
 
-func compareFigures(a, b ranked) int { return cmp.Compare(a.figure, b.figure) }
+func compareSortKeys(a, b rankedMember) int { return cmp.Compare(a.sortKey, b.sortKey) }
 
-// rankings are lists to sort by, kept from one decision to the next. On the stack, one would make that of each connection
+// rankingPool are lists to sort by, kept from one decision to the next. On the stack, one would make that of each connection
 // larger for good.
-var rankings = sync.Pool{New: func() any { return new([]ranked) }}
+var rankingPool = sync.Pool{New: func() any { return new([]rankedMember) }}
 
 // sortBy sorts by figure, lowest first. Candidates with equal figures keep their order, so that a byRandom before breaks
 // ties. What is no number comes last: a node may announce anything.
-func sortBy(in []*node.Member, figure func(*node.Member) float64) []*node.Member {
-	kept := rankings.Get().(*[]ranked)
-	defer rankings.Put(kept)
-	list := (*kept)[:0]
+func sortBy(in []*node.Member, key func(*node.Member) float64) []*node.Member {
+	buf := rankingPool.Get().(*[]rankedMember)
+	defer rankingPool.Put(buf)
+	list := (*buf)[:0]
 	for _, m := range in {
-		f := figure(m)
+		f := key(m)
 		if math.IsNaN(f) {
 			f = math.Inf(1)
 		}
-		list = append(list, ranked{m, f})
+		list = append(list, rankedMember{m, f})
 	}
-	slices.SortStableFunc(list, compareFigures)
+	slices.SortStableFunc(list, compareSortKeys)
 	for i := range list {
 		in[i] = list[i].member
 	}
 	clear(list) // members of a snapshot that is gone
-	*kept = list
+	*buf = list
 	return in
 }
 
-// firstBy brings forward the candidate that sortBy would make the first.
-func firstBy(in []*node.Member, figure func(*node.Member) float64) []*node.Member {
-	best, least := 0, math.Inf(1)
+// moveMinToFront brings forward the candidate that sortBy would make the first.
+func moveMinToFront(in []*node.Member, key func(*node.Member) float64) []*node.Member {
+	best, minKey := 0, math.Inf(1)
 	for i, m := range in {
-		if f := figure(m); f < least {
-			best, least = i, f
+		if f := key(m); f < minKey {
+			best, minKey = i, f
 		}
 	}
 	if best > 0 {

@@ -16,7 +16,7 @@ import (
 	"backhand/gossip/node"
 )
 
-func TestClusterReadsWhatItIsTold(t *testing.T) {
+func TestClusterParsesNodeAttributes(t *testing.T) {
 	f := Cluster(`
 		# the farm of the seed
 		www2 age=7s sample=200ms load=3 idle=93% busy=4 workers=9 zone=a tls=true
@@ -55,7 +55,7 @@ func TestClusterReadsWhatItIsTold(t *testing.T) {
 	}
 }
 
-func TestClusterReadsWhatIsKnownOfLiveMembers(t *testing.T) {
+func TestClusterParsesLiveState(t *testing.T) {
 	f := Cluster(`
 		self www1 zone=a label=gpu label=rack=7 mem=45% served=9 serve=20ms load=3 speed=50
 		www2 slots=4 mu=10 heard=7@2 outstanding=3 predicted=2 errors=1 latency=20ms arrivals=30 average=2.5 dispatched=5 speed=100
@@ -100,7 +100,7 @@ func TestClusterReadsWhatIsKnownOfLiveMembers(t *testing.T) {
 	}
 }
 
-func TestClusterReadsWhatIsSaidOfPhysicalsAndFarms(t *testing.T) {
+func TestClusterParsesPhysicalsAndFarms(t *testing.T) {
 	s := Snapshot(`
 		farm web forward_off=http://sorry/a?b
 		www1 stat.queue=2
@@ -161,13 +161,13 @@ func TestClusterReadsWhatIsSaidOfPhysicalsAndFarms(t *testing.T) {
 	}
 }
 
-func TestClusterOfNobodyIsEmpty(t *testing.T) {
+func TestClusterWithoutMembersIsEmpty(t *testing.T) {
 	if f := Cluster(""); f == nil || len(f.Members) > 0 || f.Self != nil {
 		t.Errorf("got %+v", f)
 	}
 }
 
-func TestClusterRefusesWhatItCannotRead(t *testing.T) {
+func TestClusterPanicsOnInvalidText(t *testing.T) {
 	for _, text := range []string{
 		"self", "load=3", "www1 lode=3", "www1 load=x", "www1 age=7", "www1 state=dead", "www1 addr=1.2.3.4", "www1 busy=1.5",
 		"www1 heard=x", "www1 heard=1/2/3/4", "www1 heard=1@x", "www1 since=x", "www1 mem=x", "www1 served=-1",
@@ -203,7 +203,7 @@ func TestFieldsReadAllCookiesAndArguments(t *testing.T) {
 }
 
 // A check that finds nothing is worth nothing: each of these steps breaks a promise in some cluster.
-func TestCheckSeesBrokenPromises(t *testing.T) {
+func TestCheckDetectsContractViolations(t *testing.T) {
 	runs := 0
 	for _, row := range []struct {
 		name, want string
@@ -272,7 +272,7 @@ func TestCheckSeesBrokenPromises(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			gen, seen := rapid.Custom(drawCase), ""
 			for seed := range 100 {
-				if err := gen.Example(seed).check(candidacy.Step{Run: row.run}, promises{}); err != nil {
+				if err := gen.Example(seed).check(candidacy.Step{Run: row.run}, contract{}); err != nil {
 					seen = err.Error()
 					break
 				}
@@ -284,8 +284,8 @@ func TestCheckSeesBrokenPromises(t *testing.T) {
 	}
 }
 
-func TestCheckLetsAStepAddWhatItMay(t *testing.T) {
-	c := trial{cluster: "self www1\nwww2\nwww3 state=draining", order: []int{1}}
+func TestCheckAllowsPermittedAdditions(t *testing.T) {
+	c := testCase{cluster: "self www1\nwww2\nwww3 state=draining", candidateIndexes: []int{1}}
 	add := func(m func(*node.Farm) *node.Member) candidacy.Step {
 		return candidacy.Step{Run: func(req *candidacy.Request, in []*node.Member) []*node.Member {
 			return append(in, m(req.Farm))
@@ -293,20 +293,20 @@ func TestCheckLetsAStepAddWhatItMay(t *testing.T) {
 	}
 	self := add(func(f *node.Farm) *node.Member { return f.Self })
 	draining := add(func(f *node.Farm) *node.Member { return f.Draining[0] })
-	inFarm := trial{cluster: "self www1\nwww2\nfarm web off"}
-	if err := inFarm.check(self, promises{mayAddSelf: true}); err == nil {
+	inFarm := testCase{cluster: "self www1\nwww2\nfarm web off"}
+	if err := inFarm.check(self, contract{mayAddSelf: true}); err == nil {
 		t.Error("self may be added to a farm that is off")
 	}
 	for _, row := range []struct {
 		name     string
 		step     candidacy.Step
-		promises promises
+		promises contract
 		fine     bool
 	}{
-		{"self, which it may", self, promises{mayAddSelf: true}, true},
-		{"self, which it may not", self, promises{mayAddDraining: true}, false},
-		{"a draining member, which it may", draining, promises{mayAddDraining: true}, true},
-		{"a draining member, which it may not", draining, promises{mayAddSelf: true}, false},
+		{"self, which it may", self, contract{mayAddSelf: true}, true},
+		{"self, which it may not", self, contract{mayAddDraining: true}, false},
+		{"a draining member, which it may", draining, contract{mayAddDraining: true}, true},
+		{"a draining member, which it may not", draining, contract{mayAddSelf: true}, false},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			if err := c.check(row.step, row.promises); (err == nil) != row.fine {

@@ -16,15 +16,15 @@ import (
 )
 
 // Option says what more a step may do than others.
-type Option func(*promises)
+type Option func(*contract)
 
 // MayAddSelf lets a step bring back this node itself, as addSelf does.
-func MayAddSelf() Option { return func(p *promises) { p.mayAddSelf = true } }
+func MayAddSelf() Option { return func(p *contract) { p.mayAddSelf = true } }
 
 // MayAddDraining lets a step bring back draining members, as bySession does.
-func MayAddDraining() Option { return func(p *promises) { p.mayAddDraining = true } }
+func MayAddDraining() Option { return func(p *contract) { p.mayAddDraining = true } }
 
-type promises struct{ mayAddSelf, mayAddDraining bool }
+type contract struct{ mayAddSelf, mayAddDraining bool }
 
 // Check holds a step to the promises of [candidacy.Func], in clusters of any kind: its result is a subset of its input
 // without repeats; it changes nothing that it was shown; the same seed gives the same answer; one member, none, and a
@@ -32,7 +32,7 @@ type promises struct{ mayAddSelf, mayAddDraining bool }
 // sees if it shares anything between them.
 func Check(t *testing.T, step candidacy.Step, opts ...Option) {
 	t.Helper()
-	var p promises
+	var p contract
 	for _, o := range opts {
 		o(&p)
 	}
@@ -56,21 +56,21 @@ func Check(t *testing.T, step candidacy.Step, opts ...Option) {
 	})
 }
 
-// trial is a cluster, a request and the candidates in front of a step.
-type trial struct {
-	cluster string // as text
-	order   []int  // candidates: indices into those of the farm
-	fields  candidacy.Fields
-	seed    uint64
-	noFarm  bool
+// testCase is a cluster, a request and the candidates in front of a step.
+type testCase struct {
+	cluster          string // as text
+	candidateIndexes []int  // candidates: indices into those of the farm
+	fields           candidacy.Fields
+	seed             uint64
+	noFarm           bool
 }
 
 // check runs the step on the trial, and returns the first promise that it breaks.
-func (c trial) check(step candidacy.Step, p promises) error {
+func (c testCase) check(step candidacy.Step, p contract) error {
 	f := Cluster(c.cluster)
-	before, in := pictureOf(f), c.candidates(f)
+	before, in := copyFarm(f), c.candidates(f)
 	first, req := c.run(step, f)
-	if !intact(req, c.request(f)) {
+	if !requestUnchanged(req, c.request(f)) {
 		return fmt.Errorf("the step changed the request in more than Redirect")
 	}
 	if step.Note != nil {
@@ -80,24 +80,24 @@ func (c trial) check(step candidacy.Step, p promises) error {
 			}
 		}
 	}
-	if d := cmp.Diff(before, pictureOf(f), comparably()); d != "" {
+	if d := cmp.Diff(before, copyFarm(f), farmCopyCmpOption()); d != "" {
 		return fmt.Errorf("the step changed what it was shown (-before +after):\n%s", d)
 	}
-	if err := p.permits(f, in, first); err != nil {
+	if err := p.checkResult(f, in, first); err != nil {
 		return fmt.Errorf("%w\ncandidates: %s\nresult: %s\ncluster:\n%s", err, Names(in), Names(first), c.cluster)
 	}
 	second, again := c.run(step, f)
 	if !slices.Equal(first, second) {
 		return fmt.Errorf("same seed, other answer: %s, then %s\ncluster:\n%s", Names(first), Names(second), c.cluster)
 	}
-	if a, b := targets(req, f), targets(again, f); a != b {
+	if a, b := redirectTargets(req, f), redirectTargets(again, f); a != b {
 		return fmt.Errorf("same seed, other redirect: %s, then %s", a, b)
 	}
-	return c.checkShortCuts(step, f, first)
+	return c.checkShortcuts(step, f, first)
 }
 
-// checkShortCuts tests that what a chain may leave out for a request makes no difference. result is that of Run.
-func (c trial) checkShortCuts(step candidacy.Step, f *node.Farm, result []*node.Member) error {
+// checkShortcuts tests that what a chain may leave out for a request makes no difference. result is that of Run.
+func (c testCase) checkShortcuts(step candidacy.Step, f *node.Farm, result []*node.Member) error {
 	in := c.candidates(f)
 	if step.First != nil {
 		first := step.First(c.request(f), slices.Clone(in))
@@ -119,12 +119,12 @@ func (c trial) checkShortCuts(step candidacy.Step, f *node.Farm, result []*node.
 }
 
 // run runs the step as a chain would.
-func (c trial) run(step candidacy.Step, f *node.Farm) ([]*node.Member, *candidacy.Request) {
+func (c testCase) run(step candidacy.Step, f *node.Farm) ([]*node.Member, *candidacy.Request) {
 	req := c.request(f)
 	return step.Run(req, c.candidates(f)), req
 }
 
-func (c trial) request(f *node.Farm) *candidacy.Request {
+func (c testCase) request(f *node.Farm) *candidacy.Request {
 	req := Request(f)
 	req.Rand, req.Fields = Rand(c.seed), c.fields
 	if c.noFarm {
@@ -133,22 +133,22 @@ func (c trial) request(f *node.Farm) *candidacy.Request {
 	return req
 }
 
-// intact reports whether what a step may not change of a request is as before.
-func intact(after, before *candidacy.Request) bool {
+// requestUnchanged reports whether what a step may not change of a request is as before.
+func requestUnchanged(after, before *candidacy.Request) bool {
 	return after.Method == before.Method && after.Host == before.Host && after.Path == before.Path &&
 		after.Client == before.Client && after.Now.Equal(before.Now) && after.Farm == before.Farm
 }
 
-func (c trial) candidates(f *node.Farm) []*node.Member {
-	in := make([]*node.Member, len(c.order))
-	for i, k := range c.order {
+func (c testCase) candidates(f *node.Farm) []*node.Member {
+	in := make([]*node.Member, len(c.candidateIndexes))
+	for i, k := range c.candidateIndexes {
 		in[i] = f.Candidates[k]
 	}
 	return in
 }
 
-// permits returns which promise the result breaks.
-func (p promises) permits(f *node.Farm, in, out []*node.Member) error {
+// checkResult returns which promise the result breaks.
+func (p contract) checkResult(f *node.Farm, in, out []*node.Member) error {
 	for i, m := range out {
 		switch {
 		case m == nil:
@@ -165,8 +165,8 @@ func (p promises) permits(f *node.Farm, in, out []*node.Member) error {
 	return nil
 }
 
-// targets tells where each member's clients would be sent.
-func targets(req *candidacy.Request, f *node.Farm) string {
+// redirectTargets tells where each member's clients would be sent.
+func redirectTargets(req *candidacy.Request, f *node.Farm) string {
 	if !req.Redirect.On {
 		return "none"
 	}
@@ -177,8 +177,8 @@ func targets(req *candidacy.Request, f *node.Farm) string {
 	return strings.Join(hosts, " ")
 }
 
-// picture is a copy of all that a step is shown of a farm.
-type picture struct {
+// farmCopy is a copy of all that a step is shown of a farm.
+type farmCopy struct {
 	Farm    node.Farm
 	Members []node.Member
 	Nodes   []node.Node
@@ -187,8 +187,8 @@ type picture struct {
 	Live    []string
 }
 
-func pictureOf(f *node.Farm) picture {
-	p := picture{Farm: *f}
+func copyFarm(f *node.Farm) farmCopy {
+	p := farmCopy{Farm: *f}
 	p.Farm.Members, p.Farm.Candidates = slices.Clone(f.Members), slices.Clone(f.Candidates)
 	p.Farm.Draining, p.Farm.Prepared = slices.Clone(f.Draining), nil
 	for _, m := range f.Members {
@@ -212,8 +212,8 @@ func pictureOf(f *node.Farm) picture {
 	return p
 }
 
-// comparably compares pictures: members by which they are, all else by what it is.
-func comparably() cmp.Option {
+// farmCopyCmpOption compares pictures: members by which they are, all else by what it is.
+func farmCopyCmpOption() cmp.Option {
 	return cmp.Options{
 		cmpopts.EquateComparable(netip.Addr{}, netip.AddrPort{}, node.Member{}),
 		cmp.Comparer(func(a, b *node.Member) bool { return a == b }),

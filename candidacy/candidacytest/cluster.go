@@ -68,26 +68,26 @@ func Cluster(text string) *node.Farm {
 // The high-water mark is what the nodes' loads make it.
 func Snapshot(text string) *node.Snapshot {
 	p := node.Parts{Live: node.NewLiveSet()}
-	var rows []*row
+	var rows []*clusterLine
 	members := 0
 	for i, line := range strings.Split(text, "\n") {
 		words := strings.Fields(line)
 		if len(words) == 0 || strings.HasPrefix(words[0], "#") {
 			continue
 		}
-		r := newRow(members + 1)
-		if err := r.read(words); err != nil {
+		r := newClusterLine(members + 1)
+		if err := r.parse(words); err != nil {
 			panic(fmt.Sprintf("candidacytest: line %d, %q: %v", i+1, strings.TrimSpace(line), err))
 		}
 		rows = append(rows, r)
-		if !r.farm {
+		if !r.isFarm {
 			members++
 		}
 	}
-	for _, since := range joined(rows) {
+	for _, since := range distinctJoinAges(rows) {
 		p.Taken, p.Nodes, p.Physicals, p.Farms = Now().Add(-since), nil, nil, nil
 		for _, r := range rows {
-			if r.since >= since {
+			if r.eligibleFor >= since {
 				r.addTo(&p)
 			}
 		}
@@ -100,16 +100,16 @@ func Snapshot(text string) *node.Snapshot {
 	p.HighWater = new(node.HighWater).Update(p.Nodes, nil, p.Taken)
 	s := node.NewSnapshot(p)
 	for _, r := range rows {
-		r.setLive(s)
+		r.applyLiveState(s)
 	}
 	return s
 }
 
-// joined returns how long ago rows joined, the first of them first.
-func joined(rows []*row) []time.Duration {
+// distinctJoinAges returns how long ago rows distinctJoinAges, the first of them first.
+func distinctJoinAges(rows []*clusterLine) []time.Duration {
 	var all []time.Duration
 	for _, r := range rows {
-		all = append(all, r.since)
+		all = append(all, r.eligibleFor)
 	}
 	slices.SortFunc(all, func(a, b time.Duration) int { return cmp.Compare(b, a) })
 	return slices.Compact(all)
@@ -138,22 +138,22 @@ func Member(f *node.Farm, name string) *node.Member {
 	panic(fmt.Sprintf("candidacytest: farm %q has no member %q", f.Name, name))
 }
 
-// row is a line of the text.
-type row struct {
-	self, physical, farm bool
+// clusterLine is a line of the text.
+type clusterLine struct {
+	isSelf, isPhysical, isFarm bool
 
-	farms   []string
-	node    node.Node
-	service node.Service
-	url     *url.URL
-	since   time.Duration
-	said    said
-	live    live
+	farms       []string
+	node        node.Node
+	service     node.Service
+	url         *url.URL
+	eligibleFor time.Duration
+	admin       adminState
+	live        liveState
 }
 
-func newRow(n int) *row {
+func newClusterLine(n int) *clusterLine {
 	addr := netip.AddrFrom4([4]byte{10, 0, byte(n >> 8), byte(n)})
-	return &row{
+	return &clusterLine{
 		farms: []string{Farm},
 		node: node.Node{
 			ID: node.ID{14: byte(n >> 8), 15: byte(n)}, Boot: 1, Sequence: 1,
@@ -161,20 +161,20 @@ func newRow(n int) *row {
 			State: node.Up, VersionMin: 1, VersionMax: 1, Interval: time.Second, Heard: Now(),
 			Stats: node.Stats{CPUs: 1, CPUIdle: 1},
 		},
-		service: node.Service{Ready: true, Slots: 1},
-		url:     &url.URL{Scheme: "http", Host: addr.String()},
-		since:   time.Hour,
+		service:     node.Service{Ready: true, Slots: 1},
+		url:         &url.URL{Scheme: "http", Host: addr.String()},
+		eligibleFor: time.Hour,
 	}
 }
 
-func (r *row) read(words []string) error {
+func (r *clusterLine) parse(words []string) error {
 	switch words[0] {
 	case "self":
-		r.self, words = true, words[1:]
+		r.isSelf, words = true, words[1:]
 	case "physical":
-		r.physical, words = true, words[1:]
+		r.isPhysical, words = true, words[1:]
 	case "farm":
-		r.farm, words = true, words[1:]
+		r.isFarm, words = true, words[1:]
 	}
 	if len(words) == 0 || strings.Contains(words[0], "=") {
 		return fmt.Errorf("want a name")
@@ -182,15 +182,15 @@ func (r *row) read(words []string) error {
 	r.node.Name = words[0]
 	for _, w := range words[1:] {
 		key, value, _ := strings.Cut(w, "=")
-		if err := r.set(key, value); err != nil {
+		if err := r.setAttribute(key, value); err != nil {
 			return fmt.Errorf("%s: %w", key, err)
 		}
 	}
 	return nil
 }
 
-func (r *row) set(key, value string) (err error) {
-	if known, err := r.said.set(key, value, !r.physical && !r.farm); known {
+func (r *clusterLine) setAttribute(key, value string) (err error) {
+	if known, err := r.admin.setAttribute(key, value, !r.isPhysical && !r.isFarm); known {
 		return err
 	}
 	n, st, sv := &r.node, &r.node.Stats, &r.service
@@ -226,17 +226,17 @@ func (r *row) set(key, value string) (err error) {
 			n.Labels = append(n.Labels, node.Label{Key: k, Value: v})
 		}
 	case "since":
-		r.since, err = time.ParseDuration(value)
+		r.eligibleFor, err = time.ParseDuration(value)
 	case "serve":
 		sv.ServeTime, err = time.ParseDuration(value)
 	case "idle":
-		st.CPUIdle, err = parseShare(value)
+		st.CPUIdle, err = parseFraction(value)
 	case "mem":
 		var used float64
-		used, err = parseShare(value)
-		st.MemTotal, st.MemAvailable = memory, memory-uint64(used*memory)
+		used, err = parseFraction(value)
+		st.MemTotal, st.MemAvailable = hostMemoryBytes, hostMemoryBytes-uint64(used*hostMemoryBytes)
 	default:
-		if known, err := r.live.set(key, value); known {
+		if known, err := r.live.setAttribute(key, value); known {
 			return err
 		}
 		return r.setNumber(key, value)
@@ -244,10 +244,10 @@ func (r *row) set(key, value string) (err error) {
 	return err
 }
 
-// memory is that of each host of which mem= says how much is in use.
-const memory = 1000 << 20
+// hostMemoryBytes is that of each host of which mem= says how much is in use.
+const hostMemoryBytes = 1000 << 20
 
-func (r *row) setNumber(key, value string) (err error) {
+func (r *clusterLine) setNumber(key, value string) (err error) {
 	st, sv := &r.node.Stats, &r.service
 	ints := map[string]*int{
 		"cpus": &st.CPUs, "workers": &sv.Workers, "busy": &sv.Busy, "inflight": &sv.InFlight,
@@ -278,8 +278,8 @@ func parseState(s string) (node.State, error) {
 	return 0, fmt.Errorf("%q, want up, draining or leaving", s)
 }
 
-// parseShare reads "93%" or "0.93".
-func parseShare(s string) (float64, error) {
+// parseFraction reads "93%" or "0.93".
+func parseFraction(s string) (float64, error) {
 	n, percent := strings.CutSuffix(s, "%")
 	v, err := strconv.ParseFloat(n, 64)
 	if percent {
@@ -288,31 +288,31 @@ func parseShare(s string) (float64, error) {
 	return v, err
 }
 
-func (r *row) addTo(p *node.Parts) {
+func (r *clusterLine) addTo(p *node.Parts) {
 	switch {
-	case r.farm:
-		p.Farms = append(p.Farms, node.FarmInfo{Name: r.node.Name, Standing: r.said.standing, Forwards: r.said.forwards})
+	case r.isFarm:
+		p.Farms = append(p.Farms, node.FarmInfo{Name: r.node.Name, Standing: r.admin.standing, Forwards: r.admin.forwards})
 		return
-	case r.physical:
+	case r.isPhysical:
 		for _, f := range r.farms {
-			p.Physicals = append(p.Physicals, r.said.of(f, &r.node, r.url))
+			p.Physicals = append(p.Physicals, r.admin.buildPhysical(f, &r.node, r.url))
 		}
 		return
 	}
-	if r.self {
+	if r.isSelf {
 		p.Self = r.node.ID
 	}
 	r.node.Services = nil
 	for _, f := range r.farms {
 		s := r.service
-		s.Farm, s.Pushed = f, r.said.stats
+		s.Farm, s.Pushed = f, r.admin.stats
 		r.node.Services = append(r.node.Services, s)
 	}
 	p.Nodes = append(p.Nodes, &r.node)
 }
 
-// setLive brings what we know of the row's members to what it says.
-func (r *row) setLive(s *node.Snapshot) {
+// applyLiveState brings what we know of the row's members to what it says.
+func (r *clusterLine) applyLiveState(s *node.Snapshot) {
 	for _, f := range s.Farms {
 		for _, m := range f.Members {
 			if m.Node != &r.node && (m.Node != nil || m.URL != r.url) {
@@ -323,24 +323,24 @@ func (r *row) setLive(s *node.Snapshot) {
 	}
 }
 
-// live is what a line of a cluster's text says of a member's [node.Live].
-type live struct {
+// liveState is what a line of a cluster's text says of a member's [node.Live].
+type liveState struct {
 	outstanding, predicted, errors int
 
-	heard       string // n/c/mu@own; "": nothing
-	latency     time.Duration
-	unreachable bool
+	reportedLoad string // n/c/mu@own; "": nothing
+	latency      time.Duration
+	unreachable  bool
 }
 
-// set sets what the key stands for, and reports whether it stands for anything here.
-func (l *live) set(key, value string) (known bool, err error) {
+// setAttribute sets what the key stands for, and reports whether it stands for anything here.
+func (l *liveState) setAttribute(key, value string) (known bool, err error) {
 	ints := map[string]*int{"outstanding": &l.outstanding, "predicted": &l.predicted, "errors": &l.errors}
 	switch {
 	case ints[key] != nil:
 		*ints[key], err = strconv.Atoi(value)
 	case key == "heard":
-		l.heard = value
-		_, _, err = parseHeard(value, node.Load{})
+		l.reportedLoad = value
+		_, _, err = parseReportedLoad(value, node.Load{})
 	case key == "latency":
 		l.latency, err = time.ParseDuration(value)
 	case key == "unreachable":
@@ -351,17 +351,17 @@ func (l *live) set(key, value string) (known bool, err error) {
 	return true, err
 }
 
-// parseHeard reads n/c/mu@own. Where c or mu is left away, it is def's.
-func parseHeard(text string, def node.Load) (load node.Load, own int, err error) {
-	said, under, found := strings.Cut(text, "@")
+// parseReportedLoad reads n/c/mu@own. Where c or mu is left away, it is def's.
+func parseReportedLoad(text string, def node.Load) (load node.Load, own int, err error) {
+	reported, ownText, found := strings.Cut(text, "@")
 	if found {
-		if own, err = strconv.Atoi(under); err != nil {
+		if own, err = strconv.Atoi(ownText); err != nil {
 			return load, 0, err
 		}
 	}
-	figures := []*float64{&def.InFlight, &def.Slots, &def.Mu}
-	for i, w := range strings.SplitN(said, "/", len(figures)) {
-		if *figures[i], err = strconv.ParseFloat(w, 64); err != nil {
+	fields := []*float64{&def.InFlight, &def.Slots, &def.Mu}
+	for i, w := range strings.SplitN(reported, "/", len(fields)) {
+		if *fields[i], err = strconv.ParseFloat(w, 64); err != nil {
 			return load, 0, err
 		}
 	}
@@ -369,7 +369,7 @@ func parseHeard(text string, def node.Load) (load node.Load, own int, err error)
 }
 
 // apply brings what this agent knows of the member to what the line says.
-func (l *live) apply(m *node.Member) {
+func (l *liveState) apply(m *node.Member) {
 	for range l.predicted {
 		if m.Node != nil {
 			m.Live.Predict(m.Node.Sequence)
@@ -384,7 +384,7 @@ func (l *live) apply(m *node.Member) {
 	if l.unreachable {
 		m.Live.ConnectFailed(Now())
 	}
-	l.applyHeard(m)
+	l.applyReportedLoad(m)
 	for m.Live.Outstanding() < int64(l.outstanding) {
 		m.Live.Start()
 	}
@@ -393,11 +393,11 @@ func (l *live) apply(m *node.Member) {
 	}
 }
 
-func (l *live) applyHeard(m *node.Member) {
-	if l.heard == "" {
+func (l *liveState) applyReportedLoad(m *node.Member) {
+	if l.reportedLoad == "" {
 		return
 	}
-	load, own, err := parseHeard(l.heard, node.Load{Slots: m.Slots(), Mu: m.Mu()})
+	load, own, err := parseReportedLoad(l.reportedLoad, node.Load{Slots: m.Slots(), Mu: m.Mu()})
 	if err != nil {
 		panic("candidacytest: heard: " + err.Error()) // set has read it
 	}
@@ -407,8 +407,8 @@ func (l *live) applyHeard(m *node.Member) {
 	m.Live.Heard(load, Now())
 }
 
-// said is what a line says beyond what a beat could tell: of a physical, of a farm, and what programs push.
-type said struct {
+// adminState is what a line says beyond what a beat could tell: of a physical, of a farm, and what programs push.
+type adminState struct {
 	standing node.Standing
 	forwards node.Forwards
 	stats    []node.Stat
@@ -417,16 +417,16 @@ type said struct {
 	updated  time.Time
 }
 
-// set sets what the key stands for, and reports whether it stands for anything here. agent says that the line is a node's,
+// setAttribute sets what the key stands for, and reports whether it stands for anything here. agent says that the line is a node's,
 // which only programs on its host say something of.
-func (s *said) set(key, value string, agent bool) (known bool, err error) {
+func (s *adminState) setAttribute(key, value string, isNode bool) (known bool, err error) {
 	if name, pushed := strings.CutPrefix(key, node.PushedPrefix); pushed {
-		return true, s.push(name, value)
+		return true, s.addStat(name, value)
 	}
 	times := map[string]*time.Time{"standing": &s.standing.Since, "updated": &s.updated}
 	floats := map[string]*float64{"capacity": &s.capacity, "weight": &s.weight}
 	switch {
-	case agent:
+	case isNode:
 		return false, nil
 	case key == "off":
 		s.standing.Off, s.standing.Why = true, value
@@ -452,16 +452,16 @@ func (s *said) set(key, value string, agent bool) (known bool, err error) {
 	return true, err
 }
 
-// push adds a statistic. They stay in the order of their names.
-func (s *said) push(name, value string) error {
+// addStat adds a statistic. They stay in the order of their names.
+func (s *adminState) addStat(name, value string) error {
 	v, err := strconv.ParseFloat(value, 64)
-	i, twice := slices.BinarySearchFunc(s.stats, name, func(a node.Stat, b string) int { return strings.Compare(a.Name, b) })
+	i, duplicate := slices.BinarySearchFunc(s.stats, name, func(a node.Stat, b string) int { return strings.Compare(a.Name, b) })
 	switch {
 	case err != nil:
 		return err
 	case !node.ValidStatName(name) || math.IsNaN(v) || math.IsInf(v, 0) || v < 0:
 		return fmt.Errorf("want a name as node.ValidStatName has them, and a number from 0")
-	case twice:
+	case duplicate:
 		return fmt.Errorf("it is there twice")
 	}
 	s.stats = slices.Insert(s.stats, i, node.Stat{Name: name, Value: v, At: Now()})
@@ -477,8 +477,8 @@ func parseForward(value string) (node.Forward, error) {
 	return node.Forward{URL: u}, err
 }
 
-// of returns the physical that the line is, in that farm.
-func (s *said) of(farm string, n *node.Node, to *url.URL) node.Physical {
+// buildPhysical returns the physical that the line is, in that farm.
+func (s *adminState) buildPhysical(farm string, n *node.Node, to *url.URL) node.Physical {
 	p := node.Physical{
 		Farm: farm, Name: n.Name, URL: to, Capacity: s.capacity, Weight: s.weight, Labels: n.Labels,
 		Standing: s.standing, Forwards: s.forwards, Stats: s.stats, Updated: s.updated,

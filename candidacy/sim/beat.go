@@ -7,108 +7,108 @@ import (
 	"backhand/gossip/node"
 )
 
-// beat lets a node announce itself, unless its host is dead. The first beat, at the start, is one more.
-func (sim *simulation) beat(who int32, at int64) {
+// sendBeat lets a node announce itself, unless its host is dead. The first sendBeat, at the start, is one more.
+func (sim *simulation) sendBeat(index int32, at int64) {
 	if at > 0 {
-		jitter := sim.s.Gossip.Jitter * (2*sim.beatRand.Float64() - 1)
-		sim.alarms.set(alarm{at: sim.now + int64((1+jitter)*float64(sim.c.Interval)), kind: beatDue, who: who})
+		jitter := sim.scenario.Gossip.Jitter * (2*sim.beatRand.Float64() - 1)
+		sim.events.schedule(event{at: sim.now + int64((1+jitter)*float64(sim.simCase.Interval)), kind: beatDue, index: index})
 	}
-	if int(who) < len(sim.members) && sim.members[who].dead() {
+	if int(index) < len(sim.members) && sim.members[index].isDead() {
 		return
 	}
-	n := sim.describe(who)
-	if f := sim.frontOf(who); f != nil {
-		f.nodes[who] = n
-		sim.choose.heard(f, n)
+	n := sim.buildBeat(index)
+	if f := sim.frontOf(index); f != nil {
+		f.lastBeats[index] = n
+		sim.chooser.onBeat(f, n)
 	}
-	slot := int32(len(sim.beats))
-	if k := len(sim.freeBeats); k > 0 {
-		slot = sim.freeBeats[k-1]
-		sim.freeBeats = sim.freeBeats[:k-1]
+	slot := int32(len(sim.beatsInTransit))
+	if k := len(sim.freeBeatSlots); k > 0 {
+		slot = sim.freeBeatSlots[k-1]
+		sim.freeBeatSlots = sim.freeBeatSlots[:k-1]
 	} else {
-		sim.beats = append(sim.beats, nil)
+		sim.beatsInTransit = append(sim.beatsInTransit, nil)
 	}
-	sim.beats[slot] = n
-	sim.alarms.set(alarm{at: sim.now + sim.delay, kind: beatHeard, who: slot})
+	sim.beatsInTransit[slot] = n
+	sim.events.schedule(event{at: sim.now + sim.delay, kind: beatArrives, index: slot})
 }
 
 // frontOf returns the front that the node is, or nil.
-func (sim *simulation) frontOf(who int32) *front {
-	if sim.s.Fronts.AreMembers {
-		return sim.fronts[who]
+func (sim *simulation) frontOf(index int32) *front {
+	if sim.scenario.Fronts.AreMembers {
+		return sim.fronts[index]
 	}
-	if i := int(who) - len(sim.members); i >= 0 {
+	if i := int(index) - len(sim.members); i >= 0 {
 		return sim.fronts[i]
 	}
 	return nil
 }
 
-// describe returns what a node announces.
-func (sim *simulation) describe(who int32) *node.Node {
+// buildBeat returns what a node announces.
+func (sim *simulation) buildBeat(index int32) *node.Node {
 	n := &node.Node{
-		Boot: 1, Addr: address(who), State: node.Up, VersionMin: 1, VersionMax: 1, Interval: sim.c.Interval,
+		Boot: 1, Addr: nodeAddress(index), State: node.Up, VersionMin: 1, VersionMax: 1, Interval: sim.simCase.Interval,
 		Stats: node.Stats{CPUs: 1, CPUIdle: 1}, Heard: sim.time().Add(time.Duration(sim.delay)),
 	}
 	n.From = n.Addr.Addr()
-	if int(who) < len(sim.members) {
-		m := sim.members[who]
+	if int(index) < len(sim.members) {
+		m := sim.members[index]
 		m.sequence++
-		m.meter.SetPrior(sim.usualMu())
+		m.meter.SetPrior(sim.medianServiceRate())
 		n.ID, n.Name, n.Sequence = m.id, m.name, m.sequence
-		n.Stats = sim.stats(m)
-		n.Services = []node.Service{sim.service(m)}
+		n.Stats = sim.hostStats(m)
+		n.Services = []node.Service{sim.serviceStats(m)}
 	}
-	if f := sim.frontOf(who); f != nil {
+	if f := sim.frontOf(index); f != nil {
 		if n.Services == nil {
 			f.sequence++
 			n.ID, n.Name, n.Sequence = f.id, f.name, f.sequence
 		}
-		n.Stats.Dispatched = f.rate(sim.now)
+		n.Stats.Dispatched = f.takeDispatchRate(sim.now)
 	}
 	return n
 }
 
-// usualMu returns the median of the service rates that members have announced. Each agent has it from its own snapshot;
+// medianServiceRate returns the median of the service rates that members have announced. Each agent has it from its own snapshot;
 // here all get the same, computed once an interval.
-func (sim *simulation) usualMu() float64 {
-	u := &sim.usual
-	if u.at > 0 && sim.now < u.at+int64(sim.c.Interval) {
-		return u.mu
+func (sim *simulation) medianServiceRate() float64 {
+	u := &sim.medianRate
+	if u.computedAt > 0 && sim.now < u.computedAt+int64(sim.simCase.Interval) {
+		return u.serviceRate
 	}
-	u.at = max(1, sim.now)
-	u.all = u.all[:0]
+	u.computedAt = max(1, sim.now)
+	u.rates = u.rates[:0]
 	for _, m := range sim.members {
-		if m.announce > 0 {
-			u.all = append(u.all, m.announce)
+		if m.reportedServiceRate > 0 {
+			u.rates = append(u.rates, m.reportedServiceRate)
 		}
 	}
-	if len(u.all) > 0 {
-		slices.Sort(u.all)
-		u.mu = u.all[len(u.all)/2]
+	if len(u.rates) > 0 {
+		slices.Sort(u.rates)
+		u.serviceRate = u.rates[len(u.rates)/2]
 	}
-	return u.mu
+	return u.serviceRate
 }
 
-// usual is the service rate that is usual among the members.
-type usual struct {
-	mu  float64
-	at  int64
-	all []float64
+// medianCache is the service rate that is medianCache among the members.
+type medianCache struct {
+	serviceRate float64
+	computedAt  int64
+	rates       []float64
 }
 
-// hear lets all other fronts hear a beat, but for those that miss it.
-func (sim *simulation) hear(slot int32) {
-	n := sim.beats[slot]
-	sim.beats[slot] = nil
-	sim.freeBeats = append(sim.freeBeats, slot)
-	who := numberOf(n)
-	loss := sim.s.Gossip.Loss
+// deliverBeat lets all other fronts deliverBeat a beat, but for those that miss it.
+func (sim *simulation) deliverBeat(slot int32) {
+	n := sim.beatsInTransit[slot]
+	sim.beatsInTransit[slot] = nil
+	sim.freeBeatSlots = append(sim.freeBeatSlots, slot)
+	index := indexOfNode(n)
+	loss := sim.scenario.Gossip.Loss
 	for _, f := range sim.fronts {
 		lost := loss > 0 && n.Sequence > 1 && sim.lossRand.Float64() < loss
-		if f.self == who || lost {
+		if f.nodeIndex == index || lost {
 			continue
 		}
-		f.nodes[who] = n
-		sim.choose.heard(f, n)
+		f.lastBeats[index] = n
+		sim.chooser.onBeat(f, n)
 	}
 }

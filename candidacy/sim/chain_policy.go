@@ -9,86 +9,86 @@ import (
 	"backhand/gossip/node"
 )
 
-// chains are what the agents of all fronts do with a request: everything that decides is theirs.
-type chains struct {
-	sim     *simulation
-	rand    *rand.Rand
-	refresh int64
-	fronts  []chainFront
+// chainChooser are what the agents of all fronts do with a request: everything that decides is theirs.
+type chainChooser struct {
+	sim             *simulation
+	rand            *rand.Rand
+	refreshInterval int64
+	fronts          []chainFront
 
-	req   candidacy.Request
-	list  []*node.Member
-	tried []*node.Member
-	nodes []*node.Node
-	mark  node.HighWater
-	marks int64 // when mark was brought up to date
-	high  float64
+	req           candidacy.Request
+	candidates    []*node.Member
+	tried         []*node.Member
+	nodes         []*node.Node
+	highWaterMark node.HighWater
+	highWaterAt   int64 // when mark was brought up to date
+	highWaterLoad float64
 }
 
 // chainFront is what one agent knows.
 type chainFront struct {
-	chain   *candidacy.Chain
-	live    *node.LiveSet
-	farm    *node.Farm
-	members []*node.Member // of farm, by number
-	taken   int64
-	brake   brake
+	chain        *candidacy.Chain
+	live         *node.LiveSet
+	farm         *node.Farm
+	members      []*node.Member // of farm, by number
+	snapshotAt   int64
+	refusalBrake refusalBrake
 }
 
-// brake doubles the limits while requests are refused more than once each, as an agent does.
-type brake struct {
+// refusalBrake doubles the limits while requests are refused more than once each, as an agent does.
+type refusalBrake struct {
 	second             int64
 	requests, refusals int
-	on                 bool
+	engaged            bool
 }
 
-// factor returns by what a limit is multiplied, and counts a request that gets its first.
-func (b *brake) factor(now int64, first bool) float64 {
-	b.turn(now)
+// limitFactor returns by what a limit is multiplied, and counts a request that gets its first.
+func (b *refusalBrake) limitFactor(now int64, first bool) float64 {
+	b.advanceWindow(now)
 	if first {
 		b.requests++
 	}
-	if b.on {
+	if b.engaged {
 		return 2
 	}
 	return 1
 }
 
-func (b *brake) refusal(now int64) {
-	b.turn(now)
+func (b *refusalBrake) recordRefusal(now int64) {
+	b.advanceWindow(now)
 	b.refusals++
 }
 
-func (b *brake) turn(now int64) {
+func (b *refusalBrake) advanceWindow(now int64) {
 	second := now / 1e9
 	if second == b.second {
 		return
 	}
-	b.on = second == b.second+1 && b.refusals > b.requests
+	b.engaged = second == b.second+1 && b.refusals > b.requests
 	b.second, b.requests, b.refusals = second, 0, 0
 }
 
-// newChains returns the agents of a simulation. The chain was checked.
-func newChains(lines []string, sim *simulation, rng *rand.Rand) *chains {
-	c := &chains{
-		sim: sim, rand: rng, refresh: int64(sim.s.refresh(sim.c)), fronts: make([]chainFront, len(sim.fronts)), marks: -1,
+// newChainChooser returns the agents of a simulation. The chain was checked.
+func newChainChooser(lines []string, sim *simulation, rng *rand.Rand) *chainChooser {
+	c := &chainChooser{
+		sim: sim, rand: rng, refreshInterval: int64(sim.scenario.refreshInterval(sim.simCase)), fronts: make([]chainFront, len(sim.fronts)), highWaterAt: -1,
 	}
 	for i := range c.fronts {
 		chain, _ := candidacy.Builtin().Parse(lines)
 		c.fronts[i] = chainFront{chain: chain, live: node.NewLiveSet(), members: make([]*node.Member, len(sim.members))}
-		sim.fronts[i].nodes = make([]*node.Node, sim.nodes())
+		sim.fronts[i].lastBeats = make([]*node.Node, sim.numNodes())
 	}
 	return c
 }
 
-func (c *chains) heard(*front, *node.Node) {}
+func (c *chainChooser) onBeat(*front, *node.Node) {}
 
-func (c *chains) probed(*message) {}
+func (c *chainChooser) onProbe(*message) {}
 
-func (c *chains) choose(f *front, r *request) int32 {
-	cf := &c.fronts[f.number]
+func (c *chainChooser) choose(f *front, r *request) int32 {
+	cf := &c.fronts[f.index]
 	now := c.sim.time()
-	if cf.farm == nil || c.sim.now >= cf.taken+c.refresh {
+	if cf.farm == nil || c.sim.now >= cf.snapshotAt+c.refreshInterval {
 		c.takeSnapshot(f, cf, now)
 	}
 	c.req = candidacy.Request{
@@ -100,62 +100,62 @@ func (c *chains) choose(f *front, r *request) int32 {
 			c.tried = append(c.tried, m)
 		}
 	}
-	c.list = cf.chain.AppendCandidates(c.list[:0], &c.req, c.tried)
-	left := cf.chain.Select(&c.req, c.list)
+	c.candidates = cf.chain.AppendCandidates(c.candidates[:0], &c.req, c.tried)
+	left := cf.chain.Select(&c.req, c.candidates)
 	if len(left) == 0 {
-		return nobody
+		return noMember
 	}
 	m := left[0]
 	if c.req.Predict {
 		m.Live.Predict(m.Node.Sequence)
 	}
-	r.limited = c.req.Limit > 0 && len(left) > 1 && r.refusals < min(c.req.Hops, c.sim.tries-1)
-	if r.limited {
-		r.limit = c.req.Limit * cf.brake.factor(c.sim.now, r.refusals == 0)
+	r.hasLimit = c.req.Limit > 0 && len(left) > 1 && r.refusals < min(c.req.Hops, c.sim.maxTries-1)
+	if r.hasLimit {
+		r.limit = c.req.Limit * cf.refusalBrake.limitFactor(c.sim.now, r.refusals == 0)
 	}
 	m.Live.Start()
-	return numberOf(m.Node)
+	return indexOfNode(m.Node)
 }
 
 // takeSnapshot does what an agent does all the time: here only when a request asks for it.
-func (c *chains) takeSnapshot(f *front, cf *chainFront, now time.Time) {
+func (c *chainChooser) takeSnapshot(f *front, cf *chainFront, now time.Time) {
 	c.nodes = c.nodes[:0]
-	if own := f.nodes[f.self]; own != nil {
+	if own := f.lastBeats[f.nodeIndex]; own != nil {
 		c.nodes = append(c.nodes, own)
 	}
-	for i := range f.nodes {
+	for i := range f.lastBeats {
 		// Those that are only fronts come first by name, and what is sorted already is sorted fast.
-		if i += len(c.sim.members); i >= len(f.nodes) {
-			i -= len(f.nodes)
+		if i += len(c.sim.members); i >= len(f.lastBeats) {
+			i -= len(f.lastBeats)
 		}
-		if n := f.nodes[i]; n != nil && int32(i) != f.self {
+		if n := f.lastBeats[i]; n != nil && int32(i) != f.nodeIndex {
 			c.nodes = append(c.nodes, n)
 		}
 	}
 	snap := node.NewSnapshot(node.Parts{
 		Taken: now, Self: f.id, Nodes: c.nodes, HighWater: c.highWater(now), Live: cf.live,
 	})
-	cf.taken = c.sim.now
+	cf.snapshotAt = c.sim.now
 	clear(cf.members)
 	if cf.farm = snap.Farm(farmName); cf.farm == nil {
 		return
 	}
 	for _, m := range cf.farm.Members {
-		cf.members[numberOf(m.Node)] = m
+		cf.members[indexOfNode(m.Node)] = m
 	}
 	cf.chain.Prepare(cf.farm, now)
 }
 
 // highWater returns the mark of all loads. All agents hear the same, so that one keeps it for all.
-func (c *chains) highWater(now time.Time) float64 {
-	if c.marks < 0 || c.sim.now-c.marks >= int64(c.sim.c.Interval) {
-		c.high, c.marks = c.mark.Update(c.nodes, nil, now), c.sim.now
+func (c *chainChooser) highWater(now time.Time) float64 {
+	if c.highWaterAt < 0 || c.sim.now-c.highWaterAt >= int64(c.sim.simCase.Interval) {
+		c.highWaterLoad, c.highWaterAt = c.highWaterMark.Update(c.nodes, nil, now), c.sim.now
 	}
-	return c.high
+	return c.highWaterLoad
 }
 
-func (c *chains) ended(f *front, r *request) {
-	cf := &c.fronts[f.number]
+func (c *chainChooser) onAttemptEnd(f *front, r *request) {
+	cf := &c.fronts[f.index]
 	m := cf.members[r.member]
 	if m == nil {
 		return // forgotten meanwhile
@@ -163,29 +163,29 @@ func (c *chains) ended(f *front, r *request) {
 	now := c.sim.time()
 	live := m.Live
 	switch r.outcome {
-	case answered, failed:
+	case outcomeOK, outcomeErrorResponse:
 		live.Connected()
-		live.Answered(time.Duration(c.sim.now - r.asked))
+		live.Answered(time.Duration(c.sim.now - r.dispatchedAt))
 		if m.Answers() || m.Self {
 			live.Heard(r.load, now)
 		}
 		result := node.Completed
-		if r.outcome == failed {
+		if r.outcome == outcomeErrorResponse {
 			result = node.Failed
 			live.Fail(now)
 		}
 		live.RecordResult(now, result, false)
-	case refused:
+	case outcomeRefused:
 		// The member has not counted the request, so neither must we when we take note of what it says.
-		cf.brake.refusal(c.sim.now)
+		cf.refusalBrake.recordRefusal(c.sim.now)
 		live.Refuse()
 		live.End()
 		live.Heard(r.load, now)
 		return
-	case notConnected:
+	case outcomeConnectFailed:
 		live.Fail(now)
 		live.ConnectFailed(now)
-	case broken:
+	case outcomeConnReset:
 		live.Fail(now)
 	}
 	live.End()

@@ -9,22 +9,22 @@ const never = math.MaxInt64
 // next completion, the messages under way, and everything else. They are kept apart since the first three, of which there
 // are millions, need no heap.
 
-// alarm is something that happens at a time of its own.
-type alarm struct {
-	at      int64
-	order   uint64 // of two at the same time, the one that was set first comes first
-	kind    alarmKind
-	who     int32 // which node, or member
-	failure int   // which of the scenario's
-	r       *request
+// event is something that happens at a time of its own.
+type event struct {
+	at           int64
+	seq          uint64 // of two at the same time, the one that was set first comes first
+	kind         eventKind
+	index        int32 // which node, or member
+	failureIndex int   // which of the scenario's
+	req          *request
 }
 
-// alarmKind says what an alarm is about.
-type alarmKind uint8
+// eventKind says what an alarm is about.
+type eventKind uint8
 
 const (
-	beatDue alarmKind = iota
-	beatHeard
+	beatDue eventKind = iota
+	beatArrives
 	antagonistDue
 	failureBegins
 	failureEnds
@@ -34,22 +34,22 @@ const (
 	attemptTimesOut
 )
 
-// alarms is a heap of them, earliest first.
-type alarms struct {
-	heap  []alarm
-	order uint64
+// eventHeap is a heap of them, earliest first.
+type eventHeap struct {
+	heap    []event
+	lastSeq uint64
 }
 
-func (q *alarms) next() int64 {
+func (q *eventHeap) nextTime() int64 {
 	if len(q.heap) == 0 {
 		return never
 	}
 	return q.heap[0].at
 }
 
-func (q *alarms) set(a alarm) {
-	q.order++
-	a.order = q.order
+func (q *eventHeap) schedule(a event) {
+	q.lastSeq++
+	a.seq = q.lastSeq
 	h := append(q.heap, a)
 	i := len(h) - 1
 	for i > 0 {
@@ -64,10 +64,10 @@ func (q *alarms) set(a alarm) {
 	q.heap = h
 }
 
-func (q *alarms) pop() alarm {
+func (q *eventHeap) pop() event {
 	h := q.heap
 	first, last := h[0], h[len(h)-1]
-	h[len(h)-1] = alarm{}
+	h[len(h)-1] = event{}
 	h = h[:len(h)-1]
 	q.heap = h
 	for i := 0; len(h) > 0; {
@@ -85,13 +85,13 @@ func (q *alarms) pop() alarm {
 	return first
 }
 
-func (a *alarm) before(b *alarm) bool { return a.at < b.at || a.at == b.at && a.order < b.order }
+func (a *event) before(b *event) bool { return a.at < b.at || a.at == b.at && a.seq < b.seq }
 
 // message is something on its way between two nodes. All take the same time, so that the first sent is the first there.
 type message struct {
 	at   int64
 	kind messageKind
-	r    *request
+	req  *request
 	// Of a probe.
 	front, member int32
 	load          float64
@@ -102,54 +102,54 @@ type message struct {
 type messageKind uint8
 
 const (
-	toMember messageKind = iota
-	toFront
+	requestToMember messageKind = iota
+	responseToFront
 	probeToMember
 	probeToFront
 )
 
-// messages is a queue, first in, first out.
-type messages struct {
+// messageQueue is a queue, first in, first out.
+type messageQueue struct {
 	ring  []message // its length is a power of two
-	first int
+	head  int
 	count int
 }
 
-func (q *messages) next() int64 {
+func (q *messageQueue) nextTime() int64 {
 	if q.count == 0 {
 		return never
 	}
-	return q.ring[q.first].at
+	return q.ring[q.head].at
 }
 
-func (q *messages) push(m message) {
+func (q *messageQueue) push(m message) {
 	if q.count == len(q.ring) {
 		bigger := make([]message, max(64, 2*len(q.ring)))
-		n := copy(bigger, q.ring[q.first:])
-		copy(bigger[n:], q.ring[:q.first])
-		q.ring, q.first = bigger, 0
+		n := copy(bigger, q.ring[q.head:])
+		copy(bigger[n:], q.ring[:q.head])
+		q.ring, q.head = bigger, 0
 	}
-	q.ring[(q.first+q.count)&(len(q.ring)-1)] = m
+	q.ring[(q.head+q.count)&(len(q.ring)-1)] = m
 	q.count++
 }
 
-func (q *messages) pop() message {
-	m := q.ring[q.first]
-	q.first = (q.first + 1) & (len(q.ring) - 1)
+func (q *messageQueue) pop() message {
+	m := q.ring[q.head]
+	q.head = (q.head + 1) & (len(q.ring) - 1)
 	q.count--
 	return m
 }
 
-// earliest finds the member whose next completion comes first: a tournament in which each node of the tree holds the
+// completionTree finds the member whose next completion comes first: a tournament in which each node of the tree holds the
 // winner of the two below it, so that a change costs one match a level.
-type earliest struct {
+type completionTree struct {
 	at     []int64 // by member
 	winner []int32 // a tree in an array, its root at 1; leaves are implied
 	leaves int
 }
 
-func newEarliest(members int) earliest {
-	e := earliest{leaves: 1}
+func newCompletionTree(members int) completionTree {
+	e := completionTree{leaves: 1}
 	for e.leaves < members {
 		e.leaves *= 2
 	}
@@ -167,13 +167,13 @@ func newEarliest(members int) earliest {
 	return e
 }
 
-// first returns the member that is next, and when.
-func (e *earliest) first() (member int32, at int64) {
+// earliest returns the member that is next, and when.
+func (e *completionTree) earliest() (member int32, at int64) {
 	member = e.winner[1]
 	return member, e.at[member]
 }
 
-func (e *earliest) set(member int32, at int64) {
+func (e *completionTree) set(member int32, at int64) {
 	e.at[member] = at
 	for i := (e.leaves + int(member)) / 2; i > 0; i /= 2 {
 		a, b := e.winner[2*i], e.winner[2*i+1]

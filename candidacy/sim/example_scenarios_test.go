@@ -47,7 +47,7 @@ func TestExamples(t *testing.T) {
 }
 
 // The herd, and its cure, as herd.toml shows them: shorter, and one front less.
-func TestHerdAndItsCure(t *testing.T) {
+func TestAutoAvoidsHerding(t *testing.T) {
 	lab.Long(t)
 	text, err := os.ReadFile("../../contrib/examples/herd.toml")
 	if err != nil {

@@ -10,77 +10,77 @@ import (
 
 // front is a node that clients send requests to.
 type front struct {
-	number int32 // among the fronts
-	self   int32 // among the nodes
-	id     node.ID
-	name   string
+	index     int32 // among the fronts
+	nodeIndex int32 // among the nodes
+	id        node.ID
+	name      string
 
-	nodes []*node.Node // the last beat of each node that was heard
-	own   []int32      // requests that it has under way at each member
+	lastBeats []*node.Node // the last beat of each node that was heard
+	inFlight  []int32      // requests that it has under way at each member
 
-	sequence   uint64
-	dispatched int
-	ratedAt    int64
+	sequence    uint64
+	dispatched  int
+	rateResetAt int64
 }
 
 func newFront(number, self int32, members int) *front {
-	return &front{number: number, self: self, name: fmt.Sprintf("front%06d", number), own: make([]int32, members)}
+	return &front{index: number, nodeIndex: self, name: fmt.Sprintf("front%06d", number), inFlight: make([]int32, members)}
 }
 
-// numberOf returns a node's number.
-func numberOf(n *node.Node) int32 { return int32(binary.BigEndian.Uint32(n.ID[12:])) }
+// indexOfNode returns a node's number.
+func indexOfNode(n *node.Node) int32 { return int32(binary.BigEndian.Uint32(n.ID[12:])) }
 
-// rate returns the requests a second that it has chosen members for since the call before.
-func (f *front) rate(now int64) float64 {
-	passed := float64(now-f.ratedAt) / 1e9
-	if passed <= 0 {
+// takeDispatchRate returns the requests a second that it has chosen members for since the call before.
+func (f *front) takeDispatchRate(now int64) float64 {
+	elapsed := float64(now-f.rateResetAt) / 1e9
+	if elapsed <= 0 {
 		return 0
 	}
-	rate := float64(f.dispatched) / passed
-	f.dispatched, f.ratedAt = 0, now
+	rate := float64(f.dispatched) / elapsed
+	f.dispatched, f.rateResetAt = 0, now
 	return rate
 }
 
-// handOver chooses a member for the request and sends it there.
-func (sim *simulation) handOver(r *request) {
+// dispatch chooses a member for the request and sends it there.
+func (sim *simulation) dispatch(r *request) {
 	f := sim.fronts[r.front]
-	r.limited, r.asked = false, sim.now
-	r.member = sim.choose.choose(f, r)
-	if r.member == nobody {
-		sim.finish(r, false)
+	r.hasLimit, r.dispatchedAt = false, sim.now
+	r.member = sim.chooser.choose(f, r)
+	if r.member == noMember {
+		sim.finishRequest(r, false)
 		return
 	}
-	f.own[r.member]++
-	sim.members[r.member].assigned++
+	f.inFlight[r.member]++
+	sim.members[r.member].assignedRequests++
 	if sim.isLocal(r) {
-		sim.reach(r)
+		sim.receiveRequest(r)
 		return
 	}
-	sim.messages.push(message{at: sim.now + sim.delay, kind: toMember, r: r})
+	sim.messages.push(message{at: sim.now + sim.delay, kind: requestToMember, req: r})
 }
 
-// comeBack ends an attempt at the front. What another member may be asked for is as an agent has it, all requests being
+// endAttempt ends an attempt at the front. What another member may be asked for is as an agent has it, all requests being
 // idempotent and without a body.
-func (sim *simulation) comeBack(r *request) {
+func (sim *simulation) endAttempt(r *request) {
 	f := sim.fronts[r.front]
-	f.own[r.member]--
-	sim.members[r.member].assigned--
-	sim.choose.ended(f, r)
+	f.inFlight[r.member]--
+	sim.members[r.member].assignedRequests--
+	sim.chooser.onAttemptEnd(f, r)
 	switch r.outcome {
-	case answered, failed:
-		sim.finish(r, r.outcome == answered)
+	case outcomeOK, outcomeErrorResponse:
+		sim.finishRequest(r, r.outcome == outcomeOK)
 		return
-	case refused:
+	case outcomeRefused:
 		r.refusals++
-	case notConnected, broken:
+	case outcomeConnectFailed, outcomeConnReset:
 		r.attempts++
 	}
 	r.tried = append(r.tried, r.member)
-	if r.attempts >= sim.tries || r.refusals >= sim.tries {
-		sim.finish(r, false)
+	if r.attempts >= sim.maxTries || r.refusals >= sim.maxTries {
+		sim.finishRequest(r, false)
 		return
 	}
-	sim.handOver(r)
+	sim.dispatch(r)
 }
 
 // wasTried reports whether the member did not take the request before.

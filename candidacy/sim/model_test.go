@@ -32,12 +32,12 @@ func TestOriginSharesItsSlots(t *testing.T) {
 			for i, w := range c.works {
 				r := &request{work: w}
 				place[r] = i
-				o.add(0, r)
+				o.addRequest(0, r)
 			}
 			got := make([]float64, len(c.works))
 			for o.inFlight() > 0 {
-				at := o.next()
-				got[place[o.finish(at)]] = float64(at) / float64(second)
+				at := o.nextCompletion()
+				got[place[o.popCompleted(at)]] = float64(at) / float64(second)
 			}
 			for i := range got {
 				if math.Abs(got[i]-c.want[i]) > 1e-6 {
@@ -51,12 +51,12 @@ func TestOriginSharesItsSlots(t *testing.T) {
 
 func TestOriginThatSlowsDown(t *testing.T) {
 	o := origin{slots: 1, speed: 1}
-	o.add(0, &request{work: 2})
+	o.addRequest(0, &request{work: 2})
 	o.setSpeed(int64(time.Second), 0.25)
-	if got, want := o.next(), int64(5*time.Second); got != want {
+	if got, want := o.nextCompletion(), int64(5*time.Second); got != want {
 		t.Errorf("done at %v, want %v", time.Duration(got), time.Duration(want))
 	}
-	if lost := o.abandon(int64(2 * time.Second)); len(lost) != 1 || o.inFlight() != 0 || o.next() != never {
+	if lost := o.abortAll(int64(2 * time.Second)); len(lost) != 1 || o.inFlight() != 0 || o.nextCompletion() != never {
 		t.Errorf("%d are lost, %d left", len(lost), o.inFlight())
 	}
 }
@@ -64,17 +64,17 @@ func TestOriginThatSlowsDown(t *testing.T) {
 // The queues give what a sorted list would give.
 func TestQueues(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var q alarms
-		var m messages
+		var q eventHeap
+		var m messageQueue
 		var times []int64
 		for i, at := range rapid.SliceOfN(rapid.Int64Range(0, 20), 0, 60).Draw(t, "at") {
-			q.set(alarm{at: at, who: int32(i)})
+			q.schedule(event{at: at, index: int32(i)})
 			times = append(times, at)
 		}
 		slices.Sort(times)
 		for i, want := range times {
-			if q.next() != want {
-				t.Fatalf("alarm %d is at %d, want %d", i, q.next(), want)
+			if q.nextTime() != want {
+				t.Fatalf("alarm %d is at %d, want %d", i, q.nextTime(), want)
 			}
 			q.pop()
 			m.push(message{at: want})
@@ -83,11 +83,11 @@ func TestQueues(t *testing.T) {
 				t.Fatalf("message %d is at %d, want %d", i, got, times[i/2])
 			}
 		}
-		if q.next() != never {
+		if q.nextTime() != never {
 			t.Error("there is an alarm too many")
 		}
 		n := rapid.IntRange(1, 20).Draw(t, "members")
-		e, at := newEarliest(n), make([]int64, n)
+		e, at := newCompletionTree(n), make([]int64, n)
 		for i := range at {
 			at[i] = never
 		}
@@ -95,7 +95,7 @@ func TestQueues(t *testing.T) {
 			i := rapid.IntRange(0, n-1).Draw(t, "member")
 			at[i] = rapid.OneOf(rapid.Int64Range(0, 9), rapid.Just[int64](never)).Draw(t, "done")
 			e.set(int32(i), at[i])
-			if _, got := e.first(); got != slices.Min(at) {
+			if _, got := e.earliest(); got != slices.Min(at) {
 				t.Fatalf("first at %d, want %d of %v", got, slices.Min(at), at)
 			}
 		}
@@ -105,7 +105,7 @@ func TestQueues(t *testing.T) {
 func TestBoundedPareto(t *testing.T) {
 	for _, c := range []struct{ mean, alpha, cv float64 }{{0.05, 1.5, 2.3}, {1, 2.5, 0.5}, {3, 1, 1.5}, {1, 2, 1}} {
 		p := newBoundedPareto(c.mean, c.alpha, c.cv)
-		rng := stream(1, 1)
+		rng := newRandStream(1, 1)
 		var sum, squares float64
 		const n = 2_000_000
 		for range n {
@@ -143,10 +143,10 @@ func TestHistogram(t *testing.T) {
 
 // A rate that changes brings as many requests as it says, when it says.
 func TestRatesThatChange(t *testing.T) {
-	c := clients{rates: []float64{1000, 0, 3000}, step: int64(time.Second), rng: stream(1, 1), work: func() float64 { return 1 }}
+	c := arrivalProcess{rates: []float64{1000, 0, 3000}, stepLength: int64(time.Second), rng: newRandStream(1, 1), nextServiceTime: func() float64 { return 1 }}
 	var counts [6]int
 	for now := int64(0); ; {
-		now, _ = c.arrival(now)
+		now, _ = c.nextArrival(now)
 		if now >= int64(6*time.Second) {
 			break
 		}
@@ -160,10 +160,10 @@ func TestRatesThatChange(t *testing.T) {
 }
 
 func TestZipf(t *testing.T) {
-	c := clients{fronts: zipf(3, 1), nFronts: 3, rng: stream(1, 1)}
+	c := arrivalProcess{frontCDF: zipfCDF(3, 1), numFronts: 3, rng: newRandStream(1, 1)}
 	var got [3]float64
 	for range 110_000 {
-		got[c.front()]++
+		got[c.pickFront()]++
 	}
 	for i, want := range []float64{60_000, 30_000, 20_000} {
 		if math.Abs(got[i]-want) > 1000 {

@@ -10,27 +10,27 @@ type origin struct {
 	fifo  bool
 	speed float64 // work a second that one busy slot gets done
 
-	clock float64 // in seconds of work
-	at    int64   // when it showed that, in ns
-	work  []job   // under way, a heap by done
-	queue []job   // waiting for a slot, if fifo
-	first int     // of queue
+	virtualTime float64 // in seconds of work
+	updatedAt   int64   // when it showed that, in ns
+	running     []job   // under way, a heap by done
+	queue       []job   // waiting for a slot, if fifo
+	queueHead   int     // of queue
 
-	busy float64 // integral of the busy slots over time, in seconds
+	busySlotSeconds float64 // integral of the busy slots over time, in seconds
 }
 
 // job is a request that an origin has.
 type job struct {
-	done float64 // what the clock shows when it is done; while it waits, its work
-	r    *request
+	virtualFinish float64 // what the clock shows when it is done; while it waits, its work
+	req           *request
 }
 
 // inFlight returns how many requests the origin has.
-func (o *origin) inFlight() int { return len(o.work) + len(o.queue) - o.first }
+func (o *origin) inFlight() int { return len(o.running) + len(o.queue) - o.queueHead }
 
-// rate returns how fast the clock runs.
-func (o *origin) rate() float64 {
-	if n := len(o.work); !o.fifo && n > o.slots {
+// ratePerJob returns how fast the clock runs.
+func (o *origin) ratePerJob() float64 {
+	if n := len(o.running); !o.fifo && n > o.slots {
 		return o.speed * float64(o.slots) / float64(n)
 	}
 	return o.speed
@@ -38,83 +38,83 @@ func (o *origin) rate() float64 {
 
 // advance brings the clock to the time now.
 func (o *origin) advance(now int64) {
-	seconds := float64(now-o.at) / 1e9
-	o.at = now
-	o.busy += seconds * float64(min(len(o.work), o.slots))
-	if len(o.work) > 0 {
-		o.clock += seconds * o.rate()
+	seconds := float64(now-o.updatedAt) / 1e9
+	o.updatedAt = now
+	o.busySlotSeconds += seconds * float64(min(len(o.running), o.slots))
+	if len(o.running) > 0 {
+		o.virtualTime += seconds * o.ratePerJob()
 	}
 }
 
-func (o *origin) add(now int64, r *request) {
+func (o *origin) addRequest(now int64, r *request) {
 	o.advance(now)
-	if o.fifo && len(o.work) >= o.slots {
-		o.queue = append(o.queue, job{done: r.work, r: r})
+	if o.fifo && len(o.running) >= o.slots {
+		o.queue = append(o.queue, job{virtualFinish: r.work, req: r})
 		return
 	}
-	o.begin(job{done: r.work, r: r})
+	o.startJob(job{virtualFinish: r.work, req: r})
 }
 
-// begin makes a job one that is worked for.
-func (o *origin) begin(j job) {
-	j.done += o.clock
-	h := append(o.work, j)
+// startJob makes a job one that is worked for.
+func (o *origin) startJob(j job) {
+	j.virtualFinish += o.virtualTime
+	h := append(o.running, j)
 	i := len(h) - 1
-	for i > 0 && j.done < h[(i-1)/2].done {
+	for i > 0 && j.virtualFinish < h[(i-1)/2].virtualFinish {
 		h[i] = h[(i-1)/2]
 		i = (i - 1) / 2
 	}
 	h[i] = j
-	o.work = h
+	o.running = h
 }
 
-// next returns when the next request is done, if nothing changes.
-func (o *origin) next() int64 {
-	if len(o.work) == 0 {
+// nextCompletion returns when the nextCompletion request is done, if nothing changes.
+func (o *origin) nextCompletion() int64 {
+	if len(o.running) == 0 {
 		return never
 	}
-	rate := o.rate()
+	rate := o.ratePerJob()
 	if rate <= 0 {
 		return never
 	}
-	return o.at + int64(math.Ceil(max(0, o.work[0].done-o.clock)/rate*1e9))
+	return o.updatedAt + int64(math.Ceil(max(0, o.running[0].virtualFinish-o.virtualTime)/rate*1e9))
 }
 
-// finish takes out the request that is done first, at the time that next returned.
-func (o *origin) finish(now int64) *request {
+// popCompleted takes out the request that is done first, at the time that next returned.
+func (o *origin) popCompleted(now int64) *request {
 	o.advance(now)
-	h := o.work
-	r, last := h[0].r, h[len(h)-1]
-	o.clock = max(o.clock, h[0].done) // the rest of a ns that next has rounded away
+	h := o.running
+	r, last := h[0].req, h[len(h)-1]
+	o.virtualTime = max(o.virtualTime, h[0].virtualFinish) // the rest of a ns that next has rounded away
 	h[len(h)-1] = job{}
 	h = h[:len(h)-1]
-	o.work = h
+	o.running = h
 	for i := 0; len(h) > 0; {
 		down := 2*i + 1
-		if down+1 < len(h) && h[down+1].done < h[down].done {
+		if down+1 < len(h) && h[down+1].virtualFinish < h[down].virtualFinish {
 			down++
 		}
-		if down >= len(h) || last.done <= h[down].done {
+		if down >= len(h) || last.virtualFinish <= h[down].virtualFinish {
 			h[i] = last
 			break
 		}
 		h[i] = h[down]
 		i = down
 	}
-	if o.first < len(o.queue) {
-		o.begin(o.shift())
+	if o.queueHead < len(o.queue) {
+		o.startJob(o.dequeue())
 	}
 	return r
 }
 
-// shift takes the first of those that wait.
-func (o *origin) shift() job {
-	j := o.queue[o.first]
-	o.queue[o.first] = job{}
-	if o.first++; o.first == len(o.queue) {
-		o.queue, o.first = o.queue[:0], 0
-	} else if o.first > 64 && 2*o.first > len(o.queue) {
-		o.queue, o.first = append(o.queue[:0], o.queue[o.first:]...), 0
+// dequeue takes the first of those that wait.
+func (o *origin) dequeue() job {
+	j := o.queue[o.queueHead]
+	o.queue[o.queueHead] = job{}
+	if o.queueHead++; o.queueHead == len(o.queue) {
+		o.queue, o.queueHead = o.queue[:0], 0
+	} else if o.queueHead > 64 && 2*o.queueHead > len(o.queue) {
+		o.queue, o.queueHead = append(o.queue[:0], o.queue[o.queueHead:]...), 0
 	}
 	return j
 }
@@ -124,18 +124,18 @@ func (o *origin) setSpeed(now int64, speed float64) {
 	o.speed = speed
 }
 
-// abandon forgets all requests and returns them.
-func (o *origin) abandon(now int64) []*request {
+// abortAll forgets all requests and returns them.
+func (o *origin) abortAll(now int64) []*request {
 	o.advance(now)
 	lost := make([]*request, 0, o.inFlight())
-	for _, j := range o.work {
-		lost = append(lost, j.r)
+	for _, j := range o.running {
+		lost = append(lost, j.req)
 	}
-	for _, j := range o.queue[o.first:] {
-		lost = append(lost, j.r)
+	for _, j := range o.queue[o.queueHead:] {
+		lost = append(lost, j.req)
 	}
-	clear(o.work)
+	clear(o.running)
 	clear(o.queue)
-	o.work, o.queue, o.first = o.work[:0], o.queue[:0], 0
+	o.running, o.queue, o.queueHead = o.running[:0], o.queue[:0], 0
 	return lost
 }

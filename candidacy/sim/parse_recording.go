@@ -13,74 +13,74 @@ import (
 	"backhand/gossip/node"
 )
 
-// recording reads a file of numbers, most on each line. Blank lines and those that begin with # do not count, nor does a first one
+// readRecording reads a file of numbers, most on each line. Blank lines and those that begin with # do not count, nor does a first one
 // that names the columns. It reports whether it has noted no mistake.
-func (p *parser) recording(t *table, key string, most int, each func(v []float64) error) bool {
-	name := t.text(key)
+func (p *parser) readRecording(t *tomlTable, key string, maxColumns int, each func(v []float64) error) bool {
+	name := t.stringValue(key)
 	if name == "" {
-		t.bad(key, "want a file name")
+		t.keyErrorf(key, "want a file name")
 		return false
 	}
 	text, err := p.open(name)
 	if err != nil {
-		t.bad(key, "%v", err)
+		t.keyErrorf(key, "%v", err)
 		return false
 	}
 	lines := bufio.NewScanner(bytes.NewReader(node.PlainText(text)))
 	warned := false
 	for n, first := 1, true; lines.Scan(); n++ {
 		line, comment, _ := strings.Cut(lines.Text(), "#")
-		if cell := cellError.FindString(comment); cell != "" && !warned {
+		if cell := spreadsheetErrorRegexp.FindString(comment); cell != "" && !warned {
 			warned = true
-			p.s.Warnings = append(p.s.Warnings, fmt.Sprintf("%s:%d: #%s is read as a comment, here "+
+			p.scenario.Warnings = append(p.scenario.Warnings, fmt.Sprintf("%s:%d: #%s is read as a comment, here "+
 				"and on any other line: replace it with a number", name, n, cell))
 		}
-		words := columnsOf(line, most)
+		words := splitColumns(line, maxColumns)
 		if len(words) == 0 {
 			continue
 		}
-		_, noNumber := strconv.ParseFloat(words[0], 64)
-		isHead := first && noNumber != nil && !strings.ContainsAny(line, "0123456789")
-		if first = false; isHead {
+		_, numberErr := strconv.ParseFloat(words[0], 64)
+		isHeader := first && numberErr != nil && !strings.ContainsAny(line, "0123456789")
+		if first = false; isHeader {
 			continue
 		}
-		v, err := numbersOf(words, most)
+		v, err := parseNumbers(words, maxColumns)
 		if err == nil {
 			err = each(v)
 		}
 		if err != nil {
-			t.bad(key, "%s:%d: %v", name, n, err)
+			t.keyErrorf(key, "%s:%d: %v", name, n, err)
 			return false
 		}
 	}
 	if err := lines.Err(); err != nil {
-		t.bad(key, "%s: %v", name, err)
+		t.keyErrorf(key, "%s: %v", name, err)
 		return false
 	}
 	return true
 }
 
-// cellError is what a spreadsheet writes for a formula that has failed.
-var cellError = regexp.MustCompile(`^(N/A|[A-Z]+(/0)?[!?])`)
+// spreadsheetErrorRegexp is what a spreadsheet writes for a formula that has failed.
+var spreadsheetErrorRegexp = regexp.MustCompile(`^(N/A|[A-Z]+(/0)?[!?])`)
 
-// columnsOf parts a line as a spreadsheet or a script has written it. A comma parts only where it cannot be within a number: "1,5" may
+// splitColumns parts a line as a spreadsheet or a script has written it. A comma parts only where it cannot be within a number: "1,5" may
 // be one and a half, and "1,500.0" fifteen hundred.
-func columnsOf(line string, most int) []string {
+func splitColumns(line string, maxColumns int) []string {
 	line = strings.ReplaceAll(strings.ReplaceAll(line, `","`, " ")+" ", ", ", " ")
 	words := strings.FieldsFunc(line, func(r rune) bool { return unicode.IsSpace(r) || r == ';' || r == '"' })
-	if len(words) == 1 && most > 1 {
-		if before, behind, _ := strings.Cut(words[0], ","); strings.Contains(before, ".") && behind != "" {
-			return []string{before, behind}
+	if len(words) == 1 && maxColumns > 1 {
+		if before, after, _ := strings.Cut(words[0], ","); strings.Contains(before, ".") && after != "" {
+			return []string{before, after}
 		}
 	}
 	return words
 }
 
-func numbersOf(words []string, most int) ([]float64, error) {
-	if len(words) > most {
-		return nil, fmt.Errorf("found %d values, want at most %d numbers", len(words), most)
+func parseNumbers(words []string, maxColumns int) ([]float64, error) {
+	if len(words) > maxColumns {
+		return nil, fmt.Errorf("found %d values, want at most %d numbers", len(words), maxColumns)
 	}
-	out := make([]float64, 0, most)
+	out := make([]float64, 0, maxColumns)
 	for _, w := range words {
 		v, err := strconv.ParseFloat(w, 64)
 		if strings.Contains(w, ",") {
@@ -95,44 +95,44 @@ func numbersOf(words []string, most int) ([]float64, error) {
 	return out, nil
 }
 
-// recordedWorks reads a work in milliseconds from each line.
-func (p *parser) recordedWorks(t *table) (works []float64) {
-	read := p.recording(t, "file", 1, func(v []float64) error {
+// readServiceTimes reads a work in milliseconds from each line.
+func (p *parser) readServiceTimes(t *tomlTable) (times []float64) {
+	ok := p.readRecording(t, "file", 1, func(v []float64) error {
 		if v[0] == 0 {
 			return fmt.Errorf("service time is 0, want a positive number of milliseconds")
 		}
-		works = append(works, v[0]/1000)
+		times = append(times, v[0]/1000)
 		return nil
 	})
-	if read && len(works) == 0 {
-		t.bad("file", "the file contains no service times")
+	if ok && len(times) == 0 {
+		t.keyErrorf("file", "the file contains no service times")
 	}
-	return works
+	return times
 }
 
-// recordedRates reads the requests a second of a step from each line.
-func (p *parser) recordedRates(t *table) (rates []float64) {
+// readRates reads the requests a second of a step from each line.
+func (p *parser) readRates(t *tomlTable) (rates []float64) {
 	sum := 0.0
-	read := p.recording(t, "rates", 1, func(v []float64) error {
+	ok := p.readRecording(t, "rates", 1, func(v []float64) error {
 		rates = append(rates, v[0])
 		sum += v[0]
 		return nil
 	})
-	if read && sum == 0 {
-		t.bad("rates", "the file contains no requests")
+	if ok && sum == 0 {
+		t.keyErrorf("rates", "the file contains no requests")
 	}
 	return rates
 }
 
-// recordedArrivals reads a request from each line: seconds since the start and, if that is known, its work in milliseconds.
-func (p *parser) recordedArrivals(t *table) (trace []Arrival) {
+// readTrace reads a request from each line: seconds since the start and, if that is known, its work in milliseconds.
+func (p *parser) readTrace(t *tomlTable) (trace []Arrival) {
 	last := 0.0
-	read := p.recording(t, "trace", 2, func(v []float64) error {
+	ok := p.readRecording(t, "trace", 2, func(v []float64) error {
 		if v[0] < last {
 			return fmt.Errorf("the request is earlier than the previous one: sort by time")
 		}
-		if last = v[0]; last > maxPlay.Seconds() {
-			return fmt.Errorf("the request time exceeds the limit of %v", maxPlay)
+		if last = v[0]; last > maxSimulatedTime.Seconds() {
+			return fmt.Errorf("the request time exceeds the limit of %v", maxSimulatedTime)
 		}
 		a := Arrival{At: time.Duration(v[0] * float64(time.Second))}
 		if len(v) > 1 {
@@ -141,8 +141,8 @@ func (p *parser) recordedArrivals(t *table) (trace []Arrival) {
 		trace = append(trace, a)
 		return nil
 	})
-	if read && len(trace) == 0 {
-		t.bad("trace", "the file contains no requests")
+	if ok && len(trace) == 0 {
+		t.keyErrorf("trace", "the file contains no requests")
 	}
 	return trace
 }

@@ -97,7 +97,7 @@ rival = "c3"
 }
 
 // All mistakes come at once, each with its place.
-func TestMistakes(t *testing.T) {
+func TestParseReportsAllErrors(t *testing.T) {
 	_, err := Parse("bad.toml", `
 sedes   = [1]
 measure = 45
@@ -161,7 +161,7 @@ bad.toml:23: policy 1: chain: step 2: unknown function "byLod"`
 	}
 }
 
-func TestSingleMistakes(t *testing.T) {
+func TestParseErrorMessages(t *testing.T) {
 	const good = "members.count = 3\n[[policy]]\nrival = 'jsq'\n"
 	if _, err := Parse("good.toml", good, noFiles); err != nil {
 		t.Fatal(err)
@@ -234,7 +234,7 @@ func FuzzParse(f *testing.F) {
 			nodes = max(nodes, c.Fronts)
 		}
 		s.WarmUp, s.Measure = 0, min(s.Measure, 50*time.Millisecond)
-		if nodes > 50 || len(s.tasks()) > 20 || s.rate(s.cases()[0]) > 1000 {
+		if nodes > 50 || len(s.tasks()) > 20 || s.arrivalRate(s.cases()[0]) > 1000 {
 			return // too much for a fuzzer
 		}
 		if _, err := Run(t.Context(), s, Options{}); err != nil {
@@ -243,7 +243,7 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-func TestScenariosAsPeopleSaveThem(t *testing.T) {
+func TestParseToleratesFileFormatVariations(t *testing.T) {
 	parse := func(text, trace string) (*Scenario, error) {
 		return Parse("f", "members.count = 3\n"+text, func(string) ([]byte, error) { return []byte(trace), nil })
 	}

@@ -42,7 +42,7 @@ func sojourn(c int, load float64) float64 {
 	return 1 + wait/(float64(c)*(1-load))
 }
 
-func TestTheory(t *testing.T) {
+func TestMatchesQueueingTheory(t *testing.T) {
 	four, twenty := sojourn(4, 0.85), sojourn(20, 0.8)
 	for _, c := range []struct {
 		name  string

@@ -22,7 +22,7 @@ func (r *Report) WriteTable(w io.Writer) error {
 	}
 	fmt.Fprint(t, "\tpolicy\n")
 	for i := range r.Rows {
-		if i > 0 && r.Rows[i].differs(&r.Rows[i-1]) {
+		if i > 0 && r.Rows[i].differsInCase(&r.Rows[i-1]) {
 			fmt.Fprintln(t, strings.Repeat("\t", len(columns)+1))
 		}
 		for _, c := range columns {
@@ -33,7 +33,7 @@ func (r *Report) WriteTable(w io.Writer) error {
 	if err := t.Flush(); err != nil {
 		return err
 	}
-	r.legend(b)
+	r.writeLegend(b)
 	lines := strings.Split(b.String(), "\n")
 	for i := range lines {
 		lines[i] = strings.TrimRight(lines[i], " ")
@@ -42,8 +42,8 @@ func (r *Report) WriteTable(w io.Writer) error {
 	return err
 }
 
-// legend says what the columns are.
-func (r *Report) legend(b *strings.Builder) {
+// writeLegend says what the columns are.
+func (r *Report) writeLegend(b *strings.Builder) {
 	seeds := "1 seed"
 	if n := len(r.Seeds); n > 1 {
 		seeds = fmt.Sprintf("%d seeds", n)
@@ -51,7 +51,7 @@ func (r *Report) legend(b *strings.Builder) {
 	fmt.Fprintf(b, "\nLatencies in ms, measured for %s after a warm-up of %s, %s.\n"+
 		"spread: load imbalance between members (0 is even). refusals: refusals per request.\n"+
 		"K: requests per member per beat interval.\n",
-		seconds(r.Measure), seconds(r.WarmUp), seeds)
+		formatSeconds(r.Measure), formatSeconds(r.WarmUp), seeds)
 	for i := range r.Rows {
 		if r.Rows[i].Unfinished > 0 {
 			fmt.Fprint(b, "(+): some requests were still in flight a minute after the run, "+
@@ -61,7 +61,7 @@ func (r *Report) legend(b *strings.Builder) {
 	}
 }
 
-func seconds(s float64) string { return time.Duration(s * float64(time.Second)).String() }
+func formatSeconds(s float64) string { return time.Duration(s * float64(time.Second)).String() }
 
 // column is one of the table's.
 type column struct {
@@ -73,8 +73,8 @@ type column struct {
 func (r *Report) columns() (out []column) {
 	cases := []column{
 		{"work", func(r *Row) string { return time.Duration(r.Work * float64(time.Millisecond)).String() }},
-		{"beats", func(r *Row) string { return seconds(r.Interval) }},
-		{"load", func(r *Row) string { return percent(r.Load, 0) }},
+		{"beats", func(r *Row) string { return formatSeconds(r.Interval) }},
+		{"load", func(r *Row) string { return formatPercent(r.Load, 0) }},
 		{"K", func(r *Row) string { return strconv.FormatFloat(r.K, 'g', 3, 64) }},
 		{"fronts", func(r *Row) string { return strconv.Itoa(r.Fronts) }},
 	}
@@ -89,32 +89,32 @@ func (r *Report) columns() (out []column) {
 	return append(out,
 		column{"mean", func(r *Row) string {
 			if r.Unfinished > 0 {
-				return ms(r.Mean) + "(+)"
+				return formatMillis(r.Mean) + "(+)"
 			}
-			return ms(r.Mean)
+			return formatMillis(r.Mean)
 		}},
-		column{"p50", func(r *Row) string { return ms(r.P50) }},
-		column{"p99", func(r *Row) string { return ms(r.P99) }},
-		column{"p99.9", func(r *Row) string { return ms(r.P999) }},
+		column{"p50", func(r *Row) string { return formatMillis(r.P50) }},
+		column{"p99", func(r *Row) string { return formatMillis(r.P99) }},
+		column{"p99.9", func(r *Row) string { return formatMillis(r.P999) }},
 		column{"spread", func(r *Row) string { return strconv.FormatFloat(r.Spread, 'f', 2, 64) }},
 		column{"refusals", func(r *Row) string { return strconv.FormatFloat(r.Refusals, 'f', 2, 64) }},
-		column{"errors", func(r *Row) string { return percent(r.Errors, 2) }},
+		column{"errors", func(r *Row) string { return formatPercent(r.Errors, 2) }},
 	)
 }
 
-// differs reports whether the row is of another case.
-func (r *Row) differs(o *Row) bool {
+// differsInCase reports whether the row is of another case.
+func (r *Row) differsInCase(o *Row) bool {
 	return r.Fronts != o.Fronts || r.Load != o.Load || r.Work != o.Work || r.Interval != o.Interval
 }
 
-// ms writes milliseconds with about three digits.
-func ms(v float64) string {
+// formatMillis writes milliseconds with about three digits.
+func formatMillis(v float64) string {
 	if v < 99.95 {
 		return strconv.FormatFloat(v, 'f', 1, 64)
 	}
 	return strconv.FormatFloat(v, 'f', 0, 64)
 }
 
-func percent(share float64, digits int) string {
+func formatPercent(share float64, digits int) string {
 	return strconv.FormatFloat(100*share, 'f', digits, 64) + "%"
 }

@@ -11,18 +11,18 @@ type result struct {
 
 	latency histogram // of those without an error, in seconds
 
-	spreads float64
-	samples int
+	spreadSum     float64
+	spreadSamples int
 }
 
-// count counts a measured request that is finished.
-func (res *result) count(r *request, now int64, good bool) {
+// recordRequest counts a measured request that is finished.
+func (res *result) recordRequest(r *request, now int64, succeeded bool) {
 	res.Refusals += r.refusals
-	if !good {
+	if !succeeded {
 		res.Errors++
 		return
 	}
-	res.latency.add(float64(now-r.arrived) / 1e9)
+	res.latency.add(float64(now-r.arrivedAt) / 1e9)
 }
 
 // merge adds what was measured with another seed.
@@ -32,8 +32,8 @@ func (res *result) merge(o *result) {
 	res.Refusals += o.Refusals
 	res.Unfinished += o.Unfinished
 	res.latency.merge(&o.latency)
-	res.spreads += o.spreads
-	res.samples += o.samples
+	res.spreadSum += o.spreadSum
+	res.spreadSamples += o.spreadSamples
 }
 
 // histogram counts times in classes that are half a percent wide each, so that a quantile is right to a quarter of a
@@ -45,33 +45,33 @@ type histogram struct {
 }
 
 const (
-	classWidth  = 1.005
-	shortest    = 1e-6 // seconds
-	classNumber = 6000 // up to a hundred days
+	bucketRatio       = 1.005
+	minLatencySeconds = 1e-6 // seconds
+	numBuckets        = 6000 // up to a hundred days
 )
 
 func (h *histogram) add(seconds float64) {
 	if h.counts == nil {
-		h.counts = make([]uint64, classNumber)
+		h.counts = make([]uint64, numBuckets)
 	}
-	h.counts[classOf(seconds)]++
+	h.counts[bucketIndex(seconds)]++
 	h.total++
 	h.sum += seconds
 }
 
-func classOf(seconds float64) int {
-	if seconds <= shortest {
+func bucketIndex(seconds float64) int {
+	if seconds <= minLatencySeconds {
 		return 0
 	}
-	return min(classNumber-1, int(math.Log(seconds/shortest)/math.Log(classWidth)))
+	return min(numBuckets-1, int(math.Log(seconds/minLatencySeconds)/math.Log(bucketRatio)))
 }
 
 // quantile returns the time below which that share of all lie, in seconds; 0 if there are none.
-func (h *histogram) quantile(share float64) float64 {
-	rank := uint64(math.Ceil(share * float64(h.total)))
+func (h *histogram) quantile(q float64) float64 {
+	rank := uint64(math.Ceil(q * float64(h.total)))
 	for i, n := range h.counts {
 		if n >= rank && n > 0 {
-			return shortest * math.Pow(classWidth, float64(i)+0.5)
+			return minLatencySeconds * math.Pow(bucketRatio, float64(i)+0.5)
 		}
 		rank -= min(rank, n)
 	}
@@ -88,7 +88,7 @@ func (h *histogram) mean() float64 {
 // merge adds what the other has counted.
 func (h *histogram) merge(o *histogram) {
 	if h.counts == nil {
-		h.counts = make([]uint64, classNumber)
+		h.counts = make([]uint64, numBuckets)
 	}
 	for i, n := range o.counts {
 		h.counts[i] += n

@@ -29,12 +29,12 @@ func Rivals() []Rival {
 
 // rivalSpec describes a rival and makes one.
 type rivalSpec struct {
-	doc  string
-	make func(k *knowledge) rule
+	doc          string
+	newAlgorithm func(k *rivalEnv) algorithm
 }
 
-// rule is a rival's rule.
-type rule interface {
+// algorithm is a rival's algorithm.
+type algorithm interface {
 	// pick returns a member of the front's candidates.
 	pick(f *front, r *request, in []int32) int32
 }
@@ -42,11 +42,11 @@ type rule interface {
 // Some rules want to hear more.
 type (
 	responseListener interface {
-		// responded tells of a response, which took that long in seconds.
-		responded(f *front, member int32, took float64, r *request)
+		// onResponse tells of a response, which took that long in seconds.
+		onResponse(f *front, member int32, took float64, r *request)
 	}
-	beatListener interface{ heard(f *front, n *node.Node) }
-	prober       interface{ probed(m *message) }
+	beatListener interface{ onBeat(f *front, n *node.Node) }
+	prober       interface{ onProbe(m *message) }
 )
 
 func rivals() map[string]rivalSpec {
@@ -71,90 +71,90 @@ func rivals() map[string]rivalSpec {
 // rivalNames returns them in order.
 func rivalNames() []string { return slices.Sorted(maps.Keys(rivals())) }
 
-// knowledge is what all rivals have.
-type knowledge struct {
+// rivalEnv is what all rivals have.
+type rivalEnv struct {
 	sim  *simulation
 	rand *rand.Rand
 }
 
-// rivalFronts are the fronts of a rival.
-type rivalFronts struct {
-	knowledge
-	rule      rule
-	responses responseListener // nil if the rule does not listen
-	beats     beatListener
-	prober    prober
-	live      [][]*node.Live // by front and member
-	trouble   int64          // until when some member may be unreachable for someone
-	list      []int32
+// rivalChooser are the fronts of a rival.
+type rivalChooser struct {
+	rivalEnv
+	algorithm           algorithm
+	responses           responseListener // nil if the rule does not listen
+	beats               beatListener
+	prober              prober
+	live                [][]*node.Live // by front and member
+	anyUnreachableUntil int64          // until when some member may be unreachable for someone
+	candidates          []int32
 }
 
-func newRival(name string, sim *simulation, rng *rand.Rand) *rivalFronts {
-	rf := &rivalFronts{knowledge: knowledge{sim, rng}}
+func newRivalChooser(name string, sim *simulation, rng *rand.Rand) *rivalChooser {
+	rf := &rivalChooser{rivalEnv: rivalEnv{sim, rng}}
 	for _, f := range sim.fronts {
-		f.nodes = make([]*node.Node, sim.nodes())
+		f.lastBeats = make([]*node.Node, sim.numNodes())
 		live := make([]*node.Live, len(sim.members))
 		for i := range live {
 			live[i] = new(node.Live)
 		}
 		rf.live = append(rf.live, live)
 	}
-	rf.rule = rivals()[name].make(&rf.knowledge)
-	rf.responses, _ = rf.rule.(responseListener)
-	rf.beats, _ = rf.rule.(beatListener)
-	rf.prober, _ = rf.rule.(prober)
+	rf.algorithm = rivals()[name].newAlgorithm(&rf.rivalEnv)
+	rf.responses, _ = rf.algorithm.(responseListener)
+	rf.beats, _ = rf.algorithm.(beatListener)
+	rf.prober, _ = rf.algorithm.(prober)
 	return rf
 }
 
-func (rf *rivalFronts) choose(f *front, r *request) int32 {
-	rf.list = rf.list[:0]
-	all := len(r.tried) == 0 && rf.sim.now >= rf.trouble
+func (rf *rivalChooser) choose(f *front, r *request) int32 {
+	rf.candidates = rf.candidates[:0]
+	all := len(r.tried) == 0 && rf.sim.now >= rf.anyUnreachableUntil
 	now := rf.sim.time()
 	for i := range rf.sim.members {
-		if all || !r.wasTried(int32(i)) && !rf.live[f.number][i].Unreachable(now) {
-			rf.list = append(rf.list, int32(i))
+		if all || !r.wasTried(int32(i)) && !rf.live[f.index][i].Unreachable(now) {
+			rf.candidates = append(rf.candidates, int32(i))
 		}
 	}
-	if len(rf.list) == 0 { // rather than nobody, one that did not answer
+	if len(rf.candidates) == 0 { // rather than nobody, one that did not answer
 		for i := range rf.sim.members {
 			if !r.wasTried(int32(i)) {
-				rf.list = append(rf.list, int32(i))
+				rf.candidates = append(rf.candidates, int32(i))
 			}
 		}
 	}
-	if len(rf.list) == 0 {
-		return nobody
+	if len(rf.candidates) == 0 {
+		return noMember
 	}
-	return rf.rule.pick(f, r, rf.list)
+	return rf.algorithm.pick(f, r, rf.candidates)
 }
 
-func (rf *rivalFronts) ended(f *front, r *request) {
-	live := rf.live[f.number][r.member]
+func (rf *rivalChooser) onAttemptEnd(f *front, r *request) {
+	live := rf.live[f.index][r.member]
 	switch r.outcome {
-	case notConnected:
+	case outcomeConnectFailed:
 		live.ConnectFailed(rf.sim.time())
-		rf.trouble = rf.sim.now + int64(unreachableMost)
-	case answered, failed:
+		rf.anyUnreachableUntil = rf.sim.now + int64(maxUnreachableTime)
+	case outcomeOK, outcomeErrorResponse:
 		live.Connected()
 		if rf.responses != nil {
-			rf.responses.responded(f, r.member, float64(rf.sim.now-r.asked)/1e9, r)
+			rf.responses.onResponse(f, r.member, float64(rf.sim.now-r.dispatchedAt)/1e9, r)
 		}
 	}
 }
 
-// unreachableMost is for how long a member is put last at most.
-const unreachableMost = 10 * time.Second
+// maxUnreachableTime is for how long a member is put last at most.
+const maxUnreachableTime = 10 * time.Second
 
-func (rf *rivalFronts) heard(f *front, n *node.Node) {
+func (rf *rivalChooser) onBeat(f *front, n *node.Node) {
 	if rf.beats != nil && len(n.Services) > 0 {
-		rf.beats.heard(f, n)
+		rf.beats.onBeat(f, n)
 	}
 }
 
-func (rf *rivalFronts) probed(m *message) { rf.prober.probed(m) }
+func (rf *rivalChooser) onProbe(m *message) { rf.prober.onProbe(m) }
 
-// least returns the candidate with the lowest cost; chance decides among equal ones.
-func (k *knowledge) least(in []int32, cost func(member int32) float64) int32 {
+// pickCheapest returns the candidate with the lowest cost; chance decides among equal ones.
+func (k *rivalEnv) pickCheapest(in []int32, cost func(member int32) float64) int32 {
 	best, lowest, equal := in[0], math.Inf(1), 0
 	for _, i := range in {
 		switch c := cost(i); {
@@ -169,8 +169,8 @@ func (k *knowledge) least(in []int32, cost func(member int32) float64) int32 {
 	return best
 }
 
-// two returns two different candidates by chance, or the only one twice.
-func (k *knowledge) two(in []int32) (a, b int32) {
+// pickTwo returns pickTwo different candidates by chance, or the only one twice.
+func (k *rivalEnv) pickTwo(in []int32) (a, b int32) {
 	if len(in) == 1 {
 		return in[0], in[0]
 	}
@@ -183,18 +183,18 @@ func (k *knowledge) two(in []int32) (a, b int32) {
 
 // omniscient knows everything without delay.
 type omniscient struct {
-	*knowledge
+	*rivalEnv
 	cost func(m *member) float64
 }
 
 func (o omniscient) pick(_ *front, _ *request, in []int32) int32 {
-	return o.least(in, func(i int32) float64 { return o.cost(o.sim.members[i]) })
+	return o.pickCheapest(in, func(i int32) float64 { return o.cost(o.sim.members[i]) })
 }
 
 // newOmniscient scores as byTraffic does (reference: balancing, 3.4).
-func newOmniscient(k *knowledge) rule {
+func newOmniscient(k *rivalEnv) algorithm {
 	return omniscient{k, func(m *member) float64 {
-		x := float64(m.assigned+1) / m.slots
+		x := float64(m.assignedRequests+1) / m.slots
 		if x <= 1 {
 			return (0.25 + 0.75*x) / m.origin.speed
 		}
@@ -202,24 +202,24 @@ func newOmniscient(k *knowledge) rule {
 	}}
 }
 
-func newSED(k *knowledge) rule {
-	return omniscient{k, func(m *member) float64 { return float64(m.assigned+1) / (m.slots * m.origin.speed) }}
+func newSED(k *rivalEnv) algorithm {
+	return omniscient{k, func(m *member) float64 { return float64(m.assignedRequests+1) / (m.slots * m.origin.speed) }}
 }
 
-func newJSQ(k *knowledge) rule {
-	return omniscient{k, func(m *member) float64 { return float64(m.assigned) }}
+func newJSQ(k *rivalEnv) algorithm {
+	return omniscient{k, func(m *member) float64 { return float64(m.assignedRequests) }}
 }
 
-type random struct{ *knowledge }
+type random struct{ *rivalEnv }
 
-func newRandom(k *knowledge) rule { return random{k} }
+func newRandom(k *rivalEnv) algorithm { return random{k} }
 
 func (p random) pick(_ *front, _ *request, in []int32) int32 { return in[p.rand.IntN(len(in))] }
 
 // roundRobin takes members in turn; each front begins somewhere else.
 type roundRobin struct{ next []int }
 
-func newRoundRobin(k *knowledge) rule {
+func newRoundRobin(k *rivalEnv) algorithm {
 	p := roundRobin{}
 	for range k.sim.fronts {
 		p.next = append(p.next, k.rand.IntN(len(k.sim.members)))
@@ -228,45 +228,45 @@ func newRoundRobin(k *knowledge) rule {
 }
 
 func (p roundRobin) pick(f *front, _ *request, in []int32) int32 {
-	p.next[f.number]++
-	return in[p.next[f.number]%len(in)]
+	p.next[f.index]++
+	return in[p.next[f.index]%len(in)]
 }
 
-type leastConn struct{ *knowledge }
+type leastConn struct{ *rivalEnv }
 
-func newLeastConn(k *knowledge) rule { return leastConn{k} }
+func newLeastConn(k *rivalEnv) algorithm { return leastConn{k} }
 
 func (p leastConn) pick(f *front, _ *request, in []int32) int32 {
-	return p.least(in, func(i int32) float64 { return float64(f.own[i]) })
+	return p.pickCheapest(in, func(i int32) float64 { return float64(f.inFlight[i]) })
 }
 
-type twoChoices struct{ *knowledge }
+type twoChoices struct{ *rivalEnv }
 
-func newTwoChoices(k *knowledge) rule { return twoChoices{k} }
+func newTwoChoices(k *rivalEnv) algorithm { return twoChoices{k} }
 
 func (p twoChoices) pick(f *front, _ *request, in []int32) int32 {
-	a, b := p.two(in)
-	if f.own[b] < f.own[a] {
+	a, b := p.pickTwo(in)
+	if f.inFlight[b] < f.inFlight[a] {
 		return b
 	}
 	return a
 }
 
 // twoByBeats is two choices by what all have heard.
-type twoByBeats struct{ *knowledge }
+type twoByBeats struct{ *rivalEnv }
 
-func newTwoByBeats(k *knowledge) rule { return twoByBeats{k} }
+func newTwoByBeats(k *rivalEnv) algorithm { return twoByBeats{k} }
 
 func (p twoByBeats) pick(f *front, _ *request, in []int32) int32 {
-	a, b := p.two(in)
-	if announced(f.nodes[b]) < announced(f.nodes[a]) {
+	a, b := p.pickTwo(in)
+	if reportedInFlight(f.lastBeats[b]) < reportedInFlight(f.lastBeats[a]) {
 		return b
 	}
 	return a
 }
 
-// announced returns the requests in flight that a node has announced.
-func announced(n *node.Node) int {
+// reportedInFlight returns the requests in flight that a node has reportedInFlight.
+func reportedInFlight(n *node.Node) int {
 	if n == nil {
 		return 0
 	}
@@ -276,11 +276,11 @@ func announced(n *node.Node) int {
 // heartbeat is weighted by idle workers; one with none busy counts a fourth, since it may have been started just now, as
 // Apache does.
 type heartbeat struct {
-	*knowledge
+	*rivalEnv
 	weights []float64
 }
 
-func newHeartbeat(k *knowledge) rule {
+func newHeartbeat(k *rivalEnv) algorithm {
 	return &heartbeat{k, make([]float64, len(k.sim.members))}
 }
 
@@ -288,7 +288,7 @@ func (p *heartbeat) pick(f *front, _ *request, in []int32) int32 {
 	sum := 0.0
 	for i, m := range in {
 		w := 0.0
-		if n := f.nodes[m]; n != nil {
+		if n := f.lastBeats[m]; n != nil {
 			s := &n.Services[0]
 			w = float64(s.Workers - s.Busy)
 			if s.Busy == 0 {

@@ -5,31 +5,31 @@ import "math"
 // peakEWMA is linkerd's: latency as an average that jumps up to a peak at once and forgets it slowly, times the own
 // requests, of two members by chance.
 type peakEWMA struct {
-	*knowledge
-	latency [][]averaged // by front and member
+	*rivalEnv
+	latency [][]movingAverage // by front and member
 }
 
-// averaged is an average that forgets with time.
-type averaged struct {
-	value float64 // seconds
-	at    int64
+// movingAverage is an average that forgets with time.
+type movingAverage struct {
+	value     float64 // seconds
+	updatedAt int64
 }
 
 const (
-	peakDecay   = 10.0  // seconds
-	peakDefault = 0.030 // seconds, of a member that has not answered yet
+	peakDecaySeconds   = 10.0  // seconds
+	peakDefaultLatency = 0.030 // seconds, of a member that has not answered yet
 )
 
-func newPeakEWMA(k *knowledge) rule {
-	p := &peakEWMA{knowledge: k}
+func newPeakEWMA(k *rivalEnv) algorithm {
+	p := &peakEWMA{rivalEnv: k}
 	for range k.sim.fronts {
-		p.latency = append(p.latency, make([]averaged, len(k.sim.members)))
+		p.latency = append(p.latency, make([]movingAverage, len(k.sim.members)))
 	}
 	return p
 }
 
 func (p *peakEWMA) pick(f *front, _ *request, in []int32) int32 {
-	a, b := p.two(in)
+	a, b := p.pickTwo(in)
 	if p.cost(f, b) < p.cost(f, a) {
 		return b
 	}
@@ -37,70 +37,70 @@ func (p *peakEWMA) pick(f *front, _ *request, in []int32) int32 {
 }
 
 func (p *peakEWMA) cost(f *front, member int32) float64 {
-	l := p.latency[f.number][member]
-	if l.at == 0 {
-		l.value = peakDefault
+	l := p.latency[f.index][member]
+	if l.updatedAt == 0 {
+		l.value = peakDefaultLatency
 	}
 	// What was not asked for a while is forgotten, too.
-	idle := float64(p.sim.now-l.at) / 1e9
-	return l.value * math.Exp(-idle/peakDecay) * float64(f.own[member]+1)
+	idle := float64(p.sim.now-l.updatedAt) / 1e9
+	return l.value * math.Exp(-idle/peakDecaySeconds) * float64(f.inFlight[member]+1)
 }
 
-func (p *peakEWMA) responded(f *front, member int32, took float64, _ *request) {
-	l := &p.latency[f.number][member]
-	keep := math.Exp(-float64(p.sim.now-l.at) / 1e9 / peakDecay)
-	if took > l.value || l.at == 0 {
-		l.value = took
+func (p *peakEWMA) onResponse(f *front, member int32, latency float64, _ *request) {
+	l := &p.latency[f.index][member]
+	decay := math.Exp(-float64(p.sim.now-l.updatedAt) / 1e9 / peakDecaySeconds)
+	if latency > l.value || l.updatedAt == 0 {
+		l.value = latency
 	} else {
-		l.value = l.value*keep + took*(1-keep)
+		l.value = l.value*decay + latency*(1-decay)
 	}
-	l.at = p.sim.now
+	l.updatedAt = p.sim.now
 }
 
 // c3 is C3's score: R - 1/mu + q^3/mu, with q = 1 + own requests times the number of fronts + the average of the queue
 // that responses report, the one that is answered not counted.
 type c3 struct {
-	*knowledge
-	seen [][]c3Seen // by front and member
+	*rivalEnv
+	stats [][]c3Stats // by front and member
 }
 
-// c3Seen is what a front has seen of a member: averages over its responses.
-type c3Seen struct {
-	response, queue, rate float64
-	known                 bool
+// c3Stats is what a front has seen of a member: averages over its responses.
+type c3Stats struct {
+	responseTime, queueLength, serviceRate float64
+	known                                  bool
 }
 
-// c3Weight is that of the newest response.
-const c3Weight = 0.9
+// c3SmoothingFactor is that of the newest response.
+const c3SmoothingFactor = 0.9
 
-func newC3(k *knowledge) rule {
-	p := &c3{knowledge: k}
+func newC3(k *rivalEnv) algorithm {
+	p := &c3{rivalEnv: k}
 	for range k.sim.fronts {
-		p.seen = append(p.seen, make([]c3Seen, len(k.sim.members)))
+		p.stats = append(p.stats, make([]c3Stats, len(k.sim.members)))
 	}
 	return p
 }
 
 func (p *c3) pick(f *front, _ *request, in []int32) int32 {
 	clients := float64(len(p.sim.fronts))
-	return p.least(in, func(i int32) float64 {
-		s := &p.seen[f.number][i]
-		if !s.known || s.rate <= 0 {
-			return float64(f.own[i]) - 1 // unknown ones are tried first, those with the fewest own before
+	return p.pickCheapest(in, func(i int32) float64 {
+		s := &p.stats[f.index][i]
+		if !s.known || s.serviceRate <= 0 {
+			return float64(f.inFlight[i]) - 1 // unknown ones are tried first, those with the fewest own before
 		}
-		q := 1 + float64(f.own[i])*clients + s.queue
-		return s.response - 1/s.rate + q*q*q/s.rate
+		q := 1 + float64(f.inFlight[i])*clients + s.queueLength
+		return s.responseTime - 1/s.serviceRate + q*q*q/s.serviceRate
 	})
 }
 
-func (p *c3) responded(f *front, member int32, took float64, r *request) {
-	s := &p.seen[f.number][member]
-	rate, queue := r.load.Mu, float64(r.others)
+func (p *c3) onResponse(f *front, member int32, latency float64, r *request) {
+	s := &p.stats[f.index][member]
+	rate, queue := r.load.Mu, float64(r.inFlightAtResponse)
 	if !s.known {
-		*s = c3Seen{took, queue, rate, true}
+		*s = c3Stats{latency, queue, rate, true}
 		return
 	}
-	s.response += c3Weight * (took - s.response)
-	s.queue += c3Weight * (queue - s.queue)
-	s.rate = rate
+	s.responseTime += c3SmoothingFactor * (latency - s.responseTime)
+	s.queueLength += c3SmoothingFactor * (queue - s.queueLength)
+	s.serviceRate = rate
 }

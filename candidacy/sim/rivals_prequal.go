@@ -10,21 +10,21 @@ import (
 // the oldest and the worst in turn; members with more requests in flight than a share of 0.84 of those seen are hot. A
 // chosen member's entry counts the request that it just got.
 type prequal struct {
-	*knowledge
-	hot    float64 // quantile from which requests in flight are hot; 0: all are, and only they count
-	fronts []prequalFront
-	spent  [][]spent // by member: of the last responses
+	*rivalEnv
+	hotQuantile    float64 // quantile from which requests in flight are hot; 0: all are, and only they count
+	fronts         []prequalFront
+	latencySamples [][]latencySample // by member: of the last responses
 }
 
 type prequalFront struct {
-	pool   []probe
-	seen   [probesSeen]float64 // requests in flight of the last probes
-	count  int
-	oldest bool // the next one removed is the oldest
+	pool        []probeResult
+	recentLoads [probeHistoryLen]float64 // requests in flight of the last probes
+	probeCount  int
+	evictOldest bool // the next one removed is the oldest
 }
 
-// probe is what a member said.
-type probe struct {
+// probeResult is what a member said.
+type probeResult struct {
 	member  int32
 	at      int64
 	load    float64
@@ -32,72 +32,72 @@ type probe struct {
 	uses    int
 }
 
-// spent is what a request took at a member, and what it found in flight.
-type spent struct{ inFlight, latency float64 }
+// latencySample is what a request took at a member, and what it found in flight.
+type latencySample struct{ inFlight, latency float64 }
 
 const (
-	probesEach = 3
-	probesPool = 16
-	probesSeen = 128
-	probeAge   = int64(1e9)
-	spentKept  = 32
-	hotShare   = 0.84
+	probesPerRequest   = 3
+	probePoolSize      = 16
+	probeHistoryLen    = 128
+	maxProbeAge        = int64(1e9)
+	maxLatencySamples  = 32
+	defaultHotQuantile = 0.84
 )
 
-// probeUses is how often one answer may be used: (1 + delta) / ((1 - pool/members) probes - removed), as in the paper, with
+// maxProbeUses is how often one answer may be used: (1 + delta) / ((1 - pool/members) probes - removed), as in the paper, with
 // delta = 1.
-func probeUses(members int) int {
-	most := (1 - float64(probesPool)/float64(members)) * probesEach
-	if most <= 1 {
+func maxProbeUses(members int) int {
+	netProbes := (1 - float64(probePoolSize)/float64(members)) * probesPerRequest
+	if netProbes <= 1 {
 		return math.MaxInt32
 	}
-	return max(1, int(math.Ceil(2/(most-1))))
+	return max(1, int(math.Ceil(2/(netProbes-1))))
 }
 
-func newPrequal(k *knowledge) rule { return newPrequalWith(k, hotShare) }
+func newPrequal(k *rivalEnv) algorithm { return newPrequalWith(k, defaultHotQuantile) }
 
-func newPrequalRIF(k *knowledge) rule { return newPrequalWith(k, 0) }
+func newPrequalRIF(k *rivalEnv) algorithm { return newPrequalWith(k, 0) }
 
-func newPrequalWith(k *knowledge, hot float64) *prequal {
-	return &prequal{k, hot, make([]prequalFront, len(k.sim.fronts)), make([][]spent, len(k.sim.members))}
+func newPrequalWith(k *rivalEnv, hot float64) *prequal {
+	return &prequal{k, hot, make([]prequalFront, len(k.sim.fronts)), make([][]latencySample, len(k.sim.members))}
 }
 
 func (p *prequal) pick(f *front, _ *request, in []int32) int32 {
-	pf := &p.fronts[f.number]
-	p.ask(f, in)
-	pf.pool = slices.DeleteFunc(pf.pool, func(q probe) bool {
-		return p.sim.now-q.at > probeAge || !slices.Contains(in, q.member)
+	pf := &p.fronts[f.index]
+	p.sendProbes(f, in)
+	pf.pool = slices.DeleteFunc(pf.pool, func(q probeResult) bool {
+		return p.sim.now-q.at > maxProbeAge || !slices.Contains(in, q.member)
 	})
 	if len(pf.pool) < 2 {
 		return in[p.rand.IntN(len(in))]
 	}
-	hot := pf.threshold(p.hot)
+	hot := pf.hotThreshold(p.hotQuantile)
 	best := 0
 	for i := range pf.pool {
-		if pf.pool[i].better(&pf.pool[best], hot) {
+		if pf.pool[i].betterThan(&pf.pool[best], hot) {
 			best = i
 		}
 	}
 	chosen := pf.pool[best].member
 	pf.pool[best].load++
-	if pf.pool[best].uses++; pf.pool[best].uses >= probeUses(len(p.sim.members)) {
-		pf.remove(best)
+	if pf.pool[best].uses++; pf.pool[best].uses >= maxProbeUses(len(p.sim.members)) {
+		pf.removeProbe(best)
 	}
-	pf.trim(hot)
+	pf.evictProbe(hot)
 	return chosen
 }
 
-// ask sends probes.
-func (p *prequal) ask(f *front, in []int32) {
-	for range probesEach {
+// sendProbes sends probes.
+func (p *prequal) sendProbes(f *front, in []int32) {
+	for range probesPerRequest {
 		p.sim.messages.push(message{
-			at: p.sim.now + p.sim.delay, kind: probeToMember, front: f.number, member: in[p.rand.IntN(len(in))],
+			at: p.sim.now + p.sim.delay, kind: probeToMember, front: f.index, member: in[p.rand.IntN(len(in))],
 		})
 	}
 }
 
-// better reports whether a is to be chosen before b: cold ones by latency, before hot ones by requests in flight.
-func (q *probe) better(b *probe, hot float64) bool {
+// betterThan reports whether a is to be chosen before b: cold ones by latency, before hot ones by requests in flight.
+func (q *probeResult) betterThan(b *probeResult, hot float64) bool {
 	switch isHot, otherHot := q.load >= hot, b.load >= hot; {
 	case isHot && otherHot:
 		return q.load < b.load
@@ -107,86 +107,86 @@ func (q *probe) better(b *probe, hot float64) bool {
 	return q.latency < b.latency
 }
 
-// threshold returns from how many requests in flight on a member is hot.
-func (pf *prequalFront) threshold(quantile float64) float64 {
-	n := min(pf.count, probesSeen)
+// hotThreshold returns from how many requests in flight on a member is hot.
+func (pf *prequalFront) hotThreshold(quantile float64) float64 {
+	n := min(pf.probeCount, probeHistoryLen)
 	if quantile == 0 || n == 0 {
 		return 0
 	}
-	seen := slices.Clone(pf.seen[:n])
+	seen := slices.Clone(pf.recentLoads[:n])
 	slices.Sort(seen)
 	return seen[min(n-1, int(quantile*float64(n)))]
 }
 
-// trim removes one of the pool, if there is more than one: the oldest or the worst.
-func (pf *prequalFront) trim(hot float64) {
+// evictProbe removes one of the pool, if there is more than one: the oldest or the worst.
+func (pf *prequalFront) evictProbe(hot float64) {
 	if len(pf.pool) < 2 {
 		return
 	}
 	out := 0
-	pf.oldest = !pf.oldest
+	pf.evictOldest = !pf.evictOldest
 	for i := range pf.pool {
 		switch {
-		case pf.oldest && pf.pool[i].at < pf.pool[out].at:
+		case pf.evictOldest && pf.pool[i].at < pf.pool[out].at:
 			out = i
-		case !pf.oldest && pf.pool[out].better(&pf.pool[i], hot):
+		case !pf.evictOldest && pf.pool[out].betterThan(&pf.pool[i], hot):
 			out = i
 		}
 	}
-	pf.remove(out)
+	pf.removeProbe(out)
 }
 
-func (pf *prequalFront) remove(i int) { pf.pool = slices.Delete(pf.pool, i, i+1) }
+func (pf *prequalFront) removeProbe(i int) { pf.pool = slices.Delete(pf.pool, i, i+1) }
 
-func (p *prequal) probed(m *message) {
+func (p *prequal) onProbe(m *message) {
 	if m.kind == probeToMember {
-		who := p.sim.members[m.member]
-		if who.dead() {
+		target := p.sim.members[m.member]
+		if target.isDead() {
 			return
 		}
-		m.load = float64(who.origin.inFlight())
-		m.latency = p.estimate(m.member, m.load)
+		m.load = float64(target.origin.inFlight())
+		m.latency = p.estimateLatency(m.member, m.load)
 		m.kind, m.at = probeToFront, p.sim.now+p.sim.delay
 		p.sim.messages.push(*m)
 		return
 	}
 	pf := &p.fronts[m.front]
-	pf.seen[pf.count%probesSeen] = m.load
-	pf.count++
-	if len(pf.pool) >= probesPool {
+	pf.recentLoads[pf.probeCount%probeHistoryLen] = m.load
+	pf.probeCount++
+	if len(pf.pool) >= probePoolSize {
 		oldest := 0
 		for i := range pf.pool {
 			if pf.pool[i].at < pf.pool[oldest].at {
 				oldest = i
 			}
 		}
-		pf.remove(oldest)
+		pf.removeProbe(oldest)
 	}
-	pf.pool = append(pf.pool, probe{member: m.member, at: p.sim.now, load: m.load, latency: m.latency})
+	pf.pool = append(pf.pool, probeResult{member: m.member, at: p.sim.now, load: m.load, latency: m.latency})
 }
 
-// estimate is what a member says of its latency: the median of what its last requests took, each scaled from what it found
+// estimateLatency is what a member says of its latency: the median of what its last requests took, each scaled from what it found
 // in flight when it came to what is now. The paper takes those that found about as many as there are now; where none did,
 // it does not say what then, and what few say lags behind so far that members overshoot.
-func (p *prequal) estimate(member int32, inFlight float64) float64 {
-	kept := p.spent[member]
-	if len(kept) == 0 {
+func (p *prequal) estimateLatency(member int32, inFlight float64) float64 {
+	samples := p.latencySamples[member]
+	if len(samples) == 0 {
 		return 0
 	}
 	slots := p.sim.members[member].slots
-	share := func(n float64) float64 { return max(1, (n+1)/slots) }
-	var took [spentKept]float64
-	for i, s := range kept {
-		took[i] = s.latency * share(inFlight) / share(s.inFlight)
+	slowdown := func(n float64) float64 { return max(1, (n+1)/slots) }
+	var latencies [maxLatencySamples]float64
+	for i, s := range samples {
+		latencies[i] = s.latency * slowdown(inFlight) / slowdown(s.inFlight)
 	}
-	slices.Sort(took[:len(kept)])
-	return took[len(kept)/2]
+	slices.Sort(latencies[:len(samples)])
+	return latencies[len(samples)/2]
 }
 
-func (p *prequal) responded(_ *front, member int32, took float64, r *request) {
-	kept := p.spent[member]
-	if len(kept) == spentKept {
-		kept = slices.Delete(kept, 0, 1)
+func (p *prequal) onResponse(_ *front, member int32, latencies float64, r *request) {
+	samples := p.latencySamples[member]
+	if len(samples) == maxLatencySamples {
+		samples = slices.Delete(samples, 0, 1)
 	}
-	p.spent[member] = append(kept, spent{float64(r.found), took - 2*float64(p.sim.delay)/1e9})
+	p.latencySamples[member] = append(samples, latencySample{float64(r.inFlightAtArrival), latencies - 2*float64(p.sim.delay)/1e9})
 }

@@ -47,25 +47,25 @@ type Row struct {
 
 // task is one simulation of a run.
 type task struct {
-	c      Case
-	policy *Policy
-	seed   uint64
-	result result
-	err    error
+	simCase Case
+	policy  *Policy
+	seed    uint64
+	result  result
+	err     error
 }
 
 // Run plays all cases of a scenario, which must be one that [Parse] returns or [Scenario.Check] finds nothing wrong with.
 // If the context ends, so does it, with the context's error.
 func Run(ctx context.Context, s *Scenario, opt Options) (*Report, error) {
 	tasks := s.tasks()
-	p := &progress{tell: opt.Progress, shares: make([]float64, len(tasks))}
+	p := &progress{callback: opt.Progress, fractions: make([]float64, len(tasks))}
 	next := make(chan int)
 	var wg sync.WaitGroup
 	for range max(1, opt.Workers) {
 		wg.Go(func() {
 			for i := range next {
 				t := &tasks[i]
-				t.result, t.err = s.play(ctx, t.c, t.seed, t.policy, func(share float64) { p.note(i, share) })
+				t.result, t.err = s.simulate(ctx, t.simCase, t.seed, t.policy, func(fraction float64) { p.update(i, fraction) })
 			}
 		})
 	}
@@ -79,7 +79,7 @@ func Run(ctx context.Context, s *Scenario, opt Options) (*Report, error) {
 			return nil, tasks[i].err
 		}
 	}
-	return s.report(tasks), nil
+	return s.buildReport(tasks), nil
 }
 
 // tasks returns all simulations: those of one row are together.
@@ -88,7 +88,7 @@ func (s *Scenario) tasks() []task {
 	for _, c := range s.cases() {
 		for i := range s.Policies {
 			for _, seed := range s.Seeds {
-				out = append(out, task{c: c, policy: &s.Policies[i], seed: seed})
+				out = append(out, task{simCase: c, policy: &s.Policies[i], seed: seed})
 			}
 		}
 	}
@@ -97,25 +97,25 @@ func (s *Scenario) tasks() []task {
 
 // progress adds up how far all simulations are.
 type progress struct {
-	tell   func(share float64)
-	mu     sync.Mutex
-	shares []float64
-	sum    float64
+	callback  func(share float64)
+	mu        sync.Mutex
+	fractions []float64
+	sum       float64
 }
 
-func (p *progress) note(i int, share float64) {
-	if p.tell == nil {
+func (p *progress) update(i int, fraction float64) {
+	if p.callback == nil {
 		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.sum += share - p.shares[i]
-	p.shares[i] = share
-	p.tell(p.sum / float64(len(p.shares)))
+	p.sum += fraction - p.fractions[i]
+	p.fractions[i] = fraction
+	p.callback(p.sum / float64(len(p.fractions)))
 }
 
-// report puts the simulations of each row together.
-func (s *Scenario) report(tasks []task) *Report {
+// buildReport puts the simulations of each row together.
+func (s *Scenario) buildReport(tasks []task) *Report {
 	rep := &Report{Title: s.Title, Seeds: s.Seeds, WarmUp: s.WarmUp.Seconds(), Measure: s.Measure.Seconds()}
 	for len(tasks) > 0 {
 		var all result
@@ -124,20 +124,20 @@ func (s *Scenario) report(tasks []task) *Report {
 			all.merge(&tasks[i].result)
 			means = append(means, 1000*tasks[i].result.latency.mean())
 		}
-		rep.Rows = append(rep.Rows, s.row(&tasks[0], &all, means))
+		rep.Rows = append(rep.Rows, s.buildRow(&tasks[0], &all, means))
 		tasks = tasks[len(s.Seeds):]
 	}
 	return rep
 }
 
-func (s *Scenario) row(t *task, all *result, means []float64) Row {
-	ms := func(share float64) float64 { return 1000 * all.latency.quantile(share) }
+func (s *Scenario) buildRow(t *task, all *result, means []float64) Row {
+	ms := func(fraction float64) float64 { return 1000 * all.latency.quantile(fraction) }
 	requests := float64(max(1, all.Requests))
 	return Row{
-		Policy: t.policy.Name, Fronts: t.c.Fronts, Load: t.c.Load, K: s.K(t.c),
-		Work: float64(t.c.Mean) / float64(time.Millisecond), Interval: t.c.Interval.Seconds(),
+		Policy: t.policy.Name, Fronts: t.simCase.Fronts, Load: t.simCase.Load, K: s.K(t.simCase),
+		Work: float64(t.simCase.Mean) / float64(time.Millisecond), Interval: t.simCase.Interval.Seconds(),
 		Requests: all.Requests, Mean: 1000 * all.latency.mean(), P50: ms(0.5), P99: ms(0.99), P999: ms(0.999),
-		Spread: all.spreads / float64(max(1, all.samples)), Refusals: float64(all.Refusals) / requests,
+		Spread: all.spreadSum / float64(max(1, all.spreadSamples)), Refusals: float64(all.Refusals) / requests,
 		Errors: float64(all.Errors) / requests, Unfinished: all.Unfinished, Means: means,
 	}
 }

@@ -88,7 +88,7 @@ func scenario(t *testing.T, text string) *Scenario {
 
 func noFiles(string) ([]byte, error) { return nil, errors.New("there are no files here") }
 
-func TestSameScenarioSameFigures(t *testing.T) {
+func TestRunIsDeterministic(t *testing.T) {
 	lab.Long(t)
 	s := withAll(t, `"auto"`, `"byAge 6", "byRandom", "byLogWindow", "byLoad"`, `"byRandom", "byBusyChildren"`)
 	one, err := Run(t.Context(), s, Options{Workers: 1})
@@ -119,8 +119,8 @@ func TestEveryRequestEndsOnce(t *testing.T) {
 	s := withAll(t, `"auto"`)
 	s.Seeds = []uint64{1}
 	for _, tk := range s.tasks() {
-		sim := newSimulation(s, tk.c, tk.seed)
-		sim.choose = tk.policy.chooser(sim, stream(1, policyStream))
+		sim := newSimulation(s, tk.simCase, tk.seed)
+		sim.chooser = tk.policy.newChooser(sim, newRandStream(1, policyStream))
 		if err := sim.run(t.Context(), func(float64) {}); err != nil {
 			t.Fatal(err)
 		}
@@ -130,13 +130,13 @@ func TestEveryRequestEndsOnce(t *testing.T) {
 		}
 		own := 0
 		for _, f := range sim.fronts {
-			for _, n := range f.own {
+			for _, n := range f.inFlight {
 				own += int(n)
 			}
 		}
 		assigned, inFlight := 0, 0
 		for _, m := range sim.members {
-			assigned += m.assigned
+			assigned += m.assignedRequests
 			inFlight += m.origin.inFlight()
 		}
 		if own != assigned || inFlight > assigned {
@@ -146,7 +146,7 @@ func TestEveryRequestEndsOnce(t *testing.T) {
 }
 
 // All policies of a seed get the same requests.
-func TestCommonRequests(t *testing.T) {
+func TestPoliciesGetSameRequests(t *testing.T) {
 	rep, err := Run(t.Context(), withAll(t, `"auto"`), Options{Workers: 4})
 	if err != nil {
 		t.Fatal(err)
@@ -252,7 +252,7 @@ chain = ["removeSelf", "byTraffic"]
 	}
 }
 
-func TestARunCanBeStopped(t *testing.T) {
+func TestRunCancellation(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	s := withAll(t, `"auto"`)
 	s.Measure = time.Hour
@@ -270,7 +270,7 @@ func TestARunCanBeStopped(t *testing.T) {
 	}
 }
 
-func TestTableForPeople(t *testing.T) {
+func TestWriteTable(t *testing.T) {
 	rep := &Report{
 		Title: "A title", Seeds: []uint64{1, 2}, WarmUp: 5, Measure: 60,
 		Rows: []Row{

@@ -165,8 +165,8 @@ func (s *Scenario) cases() []Case {
 	return out
 }
 
-// rate returns how many requests a second come in the case, on average.
-func (s *Scenario) rate(c Case) float64 {
+// arrivalRate returns how many requests a second come in the case, on average.
+func (s *Scenario) arrivalRate(c Case) float64 {
 	switch a := &s.Arrivals; {
 	case a.Trace != nil:
 		last := a.Trace[len(a.Trace)-1].At
@@ -196,21 +196,21 @@ func (s *Scenario) capacity(c Case) float64 {
 // K returns how many requests a member gets in one interval: a chain that sorts by what beats say is better than chance
 // only while that is below about five (reference: balancing, table 3).
 func (s *Scenario) K(c Case) float64 {
-	return s.rate(c) / float64(s.Members.Count) * c.Interval.Seconds()
+	return s.arrivalRate(c) / float64(s.Members.Count) * c.Interval.Seconds()
 }
 
-// playTime returns for how long cases are simulated at least.
-func (s *Scenario) playTime() time.Duration { return s.WarmUp + s.Measure }
+// duration returns for how long cases are simulated at least.
+func (s *Scenario) duration() time.Duration { return s.WarmUp + s.Measure }
 
 // How often a front's snapshot is made. An agent makes one at most every 50 ms, and never spends more than a tenth of a
 // core on it. Here one core makes those of all fronts, so that they are made less often the more there are and the larger
 // they are; half of the interval is always soon enough, since that is how old beats are anyway.
 const (
-	refreshMost  = 50 * time.Millisecond
-	refreshNodes = 4000 // fronts times nodes up to which refreshMost is kept
+	minRefreshInterval      = 50 * time.Millisecond
+	refreshScalingThreshold = 4000 // fronts times nodes up to which refreshMost is kept
 )
 
-func (s *Scenario) refresh(c Case) time.Duration {
+func (s *Scenario) refreshInterval(c Case) time.Duration {
 	if s.Fronts.Refresh > 0 {
 		return s.Fronts.Refresh
 	}
@@ -218,6 +218,6 @@ func (s *Scenario) refresh(c Case) time.Duration {
 	if !s.Fronts.AreMembers {
 		nodes += c.Fronts
 	}
-	often := time.Duration(math.Round(float64(refreshMost) * float64(c.Fronts*nodes) / refreshNodes))
-	return min(max(often, refreshMost), max(c.Interval/2, refreshMost))
+	scaled := time.Duration(math.Round(float64(minRefreshInterval) * float64(c.Fronts*nodes) / refreshScalingThreshold))
+	return min(max(scaled, minRefreshInterval), max(c.Interval/2, minRefreshInterval))
 }

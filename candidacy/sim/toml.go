@@ -21,28 +21,28 @@ type Mistakes []string
 // Error returns a line for each.
 func (m *Mistakes) Error() string { return strings.Join(*m, "\n") }
 
-// wrong notes a mistake.
-func (m *Mistakes) wrong(format string, args ...any) {
-	if len(*m) < maxMistakes {
+// addf notes a mistake.
+func (m *Mistakes) addf(format string, args ...any) {
+	if len(*m) < maxErrors {
 		*m = append(*m, strings.NewReplacer("\r", " ", "\n", " ").Replace(fmt.Sprintf(format, args...)))
 	}
 }
 
-// maxMistakes is how many are noted; nobody reads more.
-const maxMistakes = 100
+// maxErrors is how many are noted; nobody reads more.
+const maxErrors = 100
 
-// table reads the keys of a TOML table. Each key that is asked for becomes known; close notes the others.
-type table struct {
+// tomlTable reads the keys of a TOML tomlTable. Each key that is asked for becomes known; close notes the others.
+type tomlTable struct {
 	*Mistakes
-	source *source
-	path   []any // keys and indexes that lead here
-	values map[string]any
-	known  []string
+	source    *tomlSource
+	path      []any // keys and indexes that lead here
+	values    map[string]any
+	knownKeys []string
 }
 
-// at returns how a message about the table, or a key of it, begins: "herd.toml:31: policy 2".
-func (t *table) at(key ...any) string {
-	parts := []string{t.source.place(slices.Concat(t.path, key))}
+// errorPrefix returns how a message about the table, or a key of it, begins: "herd.toml:31: policy 2".
+func (t *tomlTable) errorPrefix(key ...any) string {
+	parts := []string{t.source.position(slices.Concat(t.path, key))}
 	for _, step := range t.path {
 		if i, isIndex := step.(int); isIndex {
 			parts[len(parts)-1] += " " + strconv.Itoa(i+1)
@@ -53,49 +53,49 @@ func (t *table) at(key ...any) string {
 	return strings.Join(parts, ": ")
 }
 
-// below returns a table within this one.
-func (t *table) below(values map[string]any, path ...any) *table {
-	return &table{Mistakes: t.Mistakes, source: t.source, path: slices.Concat(t.path, path), values: values}
+// child returns a table within this one.
+func (t *tomlTable) child(values map[string]any, path ...any) *tomlTable {
+	return &tomlTable{Mistakes: t.Mistakes, source: t.source, path: slices.Concat(t.path, path), values: values}
 }
 
-func (t *table) get(key string) (any, bool) {
-	t.known = append(t.known, key)
+func (t *tomlTable) get(key string) (any, bool) {
+	t.knownKeys = append(t.knownKeys, key)
 	v, ok := t.values[key]
 	return v, ok
 }
 
-func (t *table) has(key string) bool { _, ok := t.values[key]; return ok }
+func (t *tomlTable) has(key string) bool { _, ok := t.values[key]; return ok }
 
-// bad notes what is wrong with the value of a key.
-func (t *table) bad(key, format string, args ...any) {
-	t.wrong("%s: %s: %s", t.at(key), key, fmt.Sprintf(format, args...))
+// keyErrorf notes what is wrong with the value of a key.
+func (t *tomlTable) keyErrorf(key, format string, args ...any) {
+	t.addf("%s: %s: %s", t.errorPrefix(key), key, fmt.Sprintf(format, args...))
 }
 
-// close notes the keys that nobody asked for.
-func (t *table) close() {
-	slices.Sort(t.known)
+// reportUnknownKeys notes the keys that nobody asked for.
+func (t *tomlTable) reportUnknownKeys() {
+	slices.Sort(t.knownKeys)
 	for _, key := range slices.Sorted(maps.Keys(t.values)) {
-		if !slices.Contains(t.known, key) {
-			t.wrong("%s: unknown setting %q: remove it; valid settings are %s", t.at(key), key, strings.Join(slices.Compact(t.known), ", "))
+		if !slices.Contains(t.knownKeys, key) {
+			t.addf("%s: unknown setting %q: remove it; valid settings are %s", t.errorPrefix(key), key, strings.Join(slices.Compact(t.knownKeys), ", "))
 		}
 	}
 }
 
 // table returns the table of a key; an empty one if there is none.
-func (t *table) table(key string) *table {
-	sub := t.below(nil, key)
+func (t *tomlTable) table(key string) *tomlTable {
+	sub := t.child(nil, key)
 	v, ok := t.get(key)
 	if !ok {
 		return sub
 	}
 	if sub.values, ok = v.(map[string]any); !ok {
-		t.bad(key, "want a table, [%s]", key)
+		t.keyErrorf(key, "want a table, [%s]", key)
 	}
 	return sub
 }
 
 // tables returns the tables of a key that may be there several times.
-func (t *table) tables(key string) (out []*table) {
+func (t *tomlTable) tables(key string) (out []*tomlTable) {
 	v, ok := t.get(key)
 	if !ok {
 		return nil
@@ -110,70 +110,70 @@ func (t *table) tables(key string) (out []*table) {
 		}
 	}
 	if !ok {
-		t.bad(key, "want tables, [[%s]] or [ { ... } ]", key)
+		t.keyErrorf(key, "want tables, [[%s]] or [ { ... } ]", key)
 		return nil
 	}
-	if len(list) > maxTables {
-		t.bad(key, "has %d tables, want at most %d", len(list), maxTables)
+	if len(list) > maxListLen {
+		t.keyErrorf(key, "has %d tables, want at most %d", len(list), maxListLen)
 		return nil
 	}
 	for i, m := range list {
-		out = append(out, t.below(m, key, i))
+		out = append(out, t.child(m, key, i))
 	}
 	return out
 }
 
-// maxTables is how many tables, or values, a list may have.
-const maxTables = 64
+// maxListLen is how many tables, or values, a list may have.
+const maxListLen = 64
 
-func (t *table) text(key string) string {
+func (t *tomlTable) stringValue(key string) string {
 	v, ok := t.get(key)
 	if !ok {
 		return ""
 	}
 	s, ok := v.(string)
 	if !ok {
-		t.bad(key, "want a string")
+		t.keyErrorf(key, "want a string")
 	}
 	if strings.ContainsRune(s, utf8.RuneError) {
-		t.bad(key, "is %q, which is not valid UTF-8: save the file as UTF-8", s)
+		t.keyErrorf(key, "is %q, which is not valid UTF-8: save the file as UTF-8", s)
 	}
 	return strings.TrimSpace(s)
 }
 
 // choice returns the number of a word among those that may stand there; 0 if there is none.
-func (t *table) choice(key string, words ...string) int {
+func (t *tomlTable) choice(key string, words ...string) int {
 	if !t.has(key) {
-		t.known = append(t.known, key)
+		t.knownKeys = append(t.knownKeys, key)
 		return 0
 	}
-	w := t.text(key)
+	w := t.stringValue(key)
 	i := slices.Index(words, strings.ToLower(w))
 	if i < 0 {
-		t.bad(key, "is %q, want one of %s", w, strings.Join(words, ", "))
+		t.keyErrorf(key, "is %q, want one of %s", w, strings.Join(words, ", "))
 		return 0
 	}
 	return i
 }
 
-func (t *table) flag(key string) bool {
+func (t *tomlTable) boolValue(key string) bool {
 	v, ok := t.get(key)
 	if !ok {
 		return false
 	}
 	b, ok := v.(bool)
 	if !ok {
-		t.bad(key, "want true or false")
+		t.keyErrorf(key, "want true or false")
 	}
 	return b
 }
 
-// texts returns a list of strings.
-func (t *table) texts(key string) (out []string) {
+// stringList returns a list of strings.
+func (t *tomlTable) stringList(key string) (out []string) {
 	for _, v := range t.list(key) {
 		s, ok := v.(string)
 		if !ok {
-			t.bad(key, "want strings, such as [\"byAge 6\"]")
+			t.keyErrorf(key, "want strings, such as [\"byAge 6\"]")
 			return nil
 		}
 		out = append(out, s)
@@ -182,7 +182,7 @@ func (t *table) texts(key string) (out []string) {
 }
 
 // list returns the elements of a list, or the only one if it is none.
-func (t *table) list(key string) []any {
+func (t *tomlTable) list(key string) []any {
 	v, ok := t.get(key)
 	if !ok {
 		return nil
@@ -191,24 +191,24 @@ func (t *table) list(key string) []any {
 	if !isList {
 		return []any{v}
 	}
-	if len(list) > maxTables {
-		t.bad(key, "has %d values, want at most %d", len(list), maxTables)
+	if len(list) > maxListLen {
+		t.keyErrorf(key, "has %d values, want at most %d", len(list), maxListLen)
 		return nil
 	}
 	return list
 }
 
 // number returns a number from low to high, or def if there is none.
-func (t *table) number(key string, def, low, high float64) float64 {
+func (t *tomlTable) number(key string, def, low, high float64) float64 {
 	return t.numbers(key, []float64{def}, low, high, 1)[0]
 }
 
 // numbers returns up to most numbers from low to high, or def if there are none.
-func (t *table) numbers(key string, def []float64, low, high float64, most int) []float64 {
-	return values(t, key, def, most, func(v any) (float64, bool) {
+func (t *tomlTable) numbers(key string, def []float64, low, high float64, maxLen int) []float64 {
+	return readValues(t, key, def, maxLen, func(v any) (float64, bool) {
 		f, ok := asFloat(v)
 		if !ok || !(f >= low && f <= high) {
-			t.bad(key, "is %v, want a number from %v to %v%s", v, low, high, unquoted(v))
+			t.keyErrorf(key, "is %v, want a number from %v to %v%s", v, low, high, quotedNumberHint(v))
 			return 0, false
 		}
 		return f, true
@@ -216,15 +216,15 @@ func (t *table) numbers(key string, def []float64, low, high float64, most int) 
 }
 
 // integer returns an integer from low to high, or def if there is none.
-func (t *table) integer(key string, def, low, high int) int {
+func (t *tomlTable) integer(key string, def, low, high int) int {
 	return t.integers(key, []int{def}, low, high, 1)[0]
 }
 
-func (t *table) integers(key string, def []int, low, high, most int) []int {
-	return values(t, key, def, most, func(v any) (int, bool) {
+func (t *tomlTable) integers(key string, def []int, low, high, maxLen int) []int {
+	return readValues(t, key, def, maxLen, func(v any) (int, bool) {
 		n, ok := v.(int64)
 		if !ok || n < int64(low) || n > int64(high) {
-			t.bad(key, "is %v, want an integer from %d to %d%s", v, low, high, unquoted(v))
+			t.keyErrorf(key, "is %v, want an integer from %d to %d%s", v, low, high, quotedNumberHint(v))
 			return 0, false
 		}
 		return int(n), true
@@ -232,30 +232,30 @@ func (t *table) integers(key string, def []int, low, high, most int) []int {
 }
 
 // duration returns a length of time from low to high, or def if there is none. It must have a unit.
-func (t *table) duration(key string, def, low, high time.Duration) time.Duration {
+func (t *tomlTable) duration(key string, def, low, high time.Duration) time.Duration {
 	return t.durations(key, []time.Duration{def}, low, high, 1)[0]
 }
 
-func (t *table) durations(key string, def []time.Duration, low, high time.Duration, most int) []time.Duration {
-	return values(t, key, def, most, func(v any) (time.Duration, bool) {
+func (t *tomlTable) durations(key string, def []time.Duration, low, high time.Duration, maxLen int) []time.Duration {
+	return readValues(t, key, def, maxLen, func(v any) (time.Duration, bool) {
 		s, _ := v.(string)
 		d, err := node.ParseDuration(s)
 		if err != nil || d < low || d > high {
-			t.bad(key, "is %s, want a duration from %v to %v, quoted and with a unit", shown(v), low, high)
+			t.keyErrorf(key, "is %s, want a duration from %v to %v, quoted and with a unit", formatValue(v), low, high)
 			return 0, false
 		}
 		return d, true
 	})
 }
 
-// values returns the values of a key, one or a list of up to most, or def if there are none that could be used.
-func values[T any](t *table, key string, def []T, most int, read func(any) (T, bool)) []T {
+// readValues returns the readValues of a key, one or a list of up to most, or def if there are none that could be used.
+func readValues[T any](t *tomlTable, key string, def []T, maxLen int, read func(any) (T, bool)) []T {
 	list := t.list(key)
 	if list == nil {
 		return def
 	}
-	if len(list) == 0 || len(list) > most {
-		t.bad(key, "has %d values, want 1 to %d", len(list), most)
+	if len(list) == 0 || len(list) > maxLen {
+		t.keyErrorf(key, "has %d values, want 1 to %d", len(list), maxLen)
 		return def
 	}
 	out := make([]T, 0, len(list))
@@ -279,49 +279,49 @@ func asFloat(v any) (float64, bool) {
 	return 0, false
 }
 
-func shown(v any) string {
+func formatValue(v any) string {
 	if s, ok := v.(string); ok {
 		return strconv.Quote(s)
 	}
 	return fmt.Sprint(v)
 }
 
-// unquoted ends the message about a number that stands in a string.
-func unquoted(v any) string {
+// quotedNumberHint ends the message about a number that stands in a string.
+func quotedNumberHint(v any) string {
 	if s, ok := v.(string); ok && strings.Trim(s, "0123456789., %") == "" {
 		return `, without quotes or %, and with a period as the decimal separator`
 	}
 	return ""
 }
 
-// source is a scenario's text. The TOML library knows one place for a key of all [[policy]] together, so the line of a mistake is
+// tomlSource is a scenario's text. The TOML library knows one place for a key of all [[policy]] together, so the line of a mistake is
 // searched for: it is the first with which the text has that key.
-type source struct {
-	file  string
-	lines []string
-	spent int // bytes decoded in all searches
+type tomlSource struct {
+	file         string
+	lines        []string
+	bytesDecoded int // bytes decoded in all searches
 }
 
-// maxSpent bounds the searches. Further mistakes name their table and key alone.
-const maxSpent = 2 << 20
+// maxBytesDecoded bounds the searches. Further mistakes name their table and key alone.
+const maxBytesDecoded = 2 << 20
 
-// place returns "file:line" for a path of keys and indexes. What is missing is at the table that lacks it; what stands within a value of
+// position returns "file:line" for a path of keys and indexes. What is missing is at the table that lacks it; what stands within a value of
 // several lines is at the first of them.
-func (s *source) place(path []any) string {
+func (s *tomlSource) position(path []any) string {
 	for ; len(path) > 0; path = path[:len(path)-1] {
-		i := sort.Search(len(s.lines), func(i int) bool { return holds(s.through(i), path) })
-		if i < len(s.lines) && s.spent <= maxSpent {
+		i := sort.Search(len(s.lines), func(i int) bool { return hasPath(s.decodeThroughLine(i), path) })
+		if i < len(s.lines) && s.bytesDecoded <= maxBytesDecoded {
 			return fmt.Sprintf("%s:%d", s.file, i+1)
 		}
 	}
 	return s.file
 }
 
-// through decodes the lines up to index i, and on to the end of a value that has begun.
-func (s *source) through(i int) map[string]any {
-	for ; i < len(s.lines) && s.spent <= maxSpent; i++ {
+// decodeThroughLine decodes the lines up to index i, and on to the end of a value that has begun.
+func (s *tomlSource) decodeThroughLine(i int) map[string]any {
+	for ; i < len(s.lines) && s.bytesDecoded <= maxBytesDecoded; i++ {
 		text := strings.Join(s.lines[:i+1], "\n")
-		s.spent += len(text)
+		s.bytesDecoded += len(text)
 		var values map[string]any
 		if _, err := toml.Decode(text, &values); err == nil {
 			return values
@@ -330,8 +330,8 @@ func (s *source) through(i int) map[string]any {
 	return nil
 }
 
-// holds reports whether a path leads to something in a decoded value.
-func holds(v any, path []any) bool {
+// hasPath reports whether a path leads to something in a decoded value.
+func hasPath(v any, path []any) bool {
 	if len(path) == 0 {
 		return v != nil
 	}
@@ -339,11 +339,11 @@ func holds(v any, path []any) bool {
 	i, _ := path[0].(int)
 	switch v := v.(type) {
 	case map[string]any:
-		return holds(v[key], path[1:])
+		return hasPath(v[key], path[1:])
 	case []map[string]any:
-		return i < len(v) && holds(v[i], path[1:])
+		return i < len(v) && hasPath(v[i], path[1:])
 	case []any:
-		return i < len(v) && holds(v[i], path[1:])
+		return i < len(v) && hasPath(v[i], path[1:])
 	}
 	return false
 }

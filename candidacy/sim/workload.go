@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// workSource returns the works of one request after the other, in seconds.
-type workSource func() float64
+// serviceTimeFunc returns the works of one request after the other, in seconds.
+type serviceTimeFunc func() float64
 
-// source returns works with that mean. A recorded trace has its own.
-func (w *Work) source(mean time.Duration, rng *rand.Rand) workSource {
+// newGenerator returns works with that mean. A recorded trace has its own.
+func (w *Work) newGenerator(mean time.Duration, rng *rand.Rand) serviceTimeFunc {
 	m := mean.Seconds()
 	switch w.Kind {
 	case Constant:
@@ -85,70 +85,70 @@ func (p boundedPareto) cv() float64 {
 }
 
 // quantile returns the value below which that share of all lie.
-func (p boundedPareto) quantile(share float64) float64 {
+func (p boundedPareto) quantile(q float64) float64 {
 	c := 1 - math.Pow(p.low/p.high, p.alpha)
-	return p.low * math.Pow(1-share*c, -1/p.alpha)
+	return p.low * math.Pow(1-q*c, -1/p.alpha)
 }
 
-// clients says when requests come, with which work, and to which front.
-type clients struct {
-	rates   []float64 // requests a second in each step
-	step    int64     // 0: one rate for ever
-	trace   []Arrival
-	next    int // of trace
-	rng     *rand.Rand
-	work    workSource
-	fronts  []float64 // sums of the fronts' parts, the last 1; nil: all alike
-	nFronts int
+// arrivalProcess says when requests come, with which work, and to which front.
+type arrivalProcess struct {
+	rates           []float64 // requests a second in each step
+	stepLength      int64     // 0: one rate for ever
+	trace           []Arrival
+	traceIndex      int // of trace
+	rng             *rand.Rand
+	nextServiceTime serviceTimeFunc
+	frontCDF        []float64 // sums of the fronts' parts, the last 1; nil: all alike
+	numFronts       int
 }
 
-// arrival returns when the next request after the time now comes, and its work.
-func (c *clients) arrival(now int64) (at int64, work float64) {
+// nextArrival returns when the next request after the time now comes, and its work.
+func (c *arrivalProcess) nextArrival(now int64) (at int64, work float64) {
 	if c.trace != nil {
-		if c.next == len(c.trace) {
+		if c.traceIndex == len(c.trace) {
 			return never, 0
 		}
-		a := c.trace[c.next]
-		c.next++
+		a := c.trace[c.traceIndex]
+		c.traceIndex++
 		if a.Work > 0 {
 			return int64(a.At), a.Work
 		}
-		return int64(a.At), c.work()
+		return int64(a.At), c.nextServiceTime()
 	}
-	return c.poisson(now), c.work()
+	return c.nextPoissonTime(now), c.nextServiceTime()
 }
 
-// poisson returns the next time of a process with a rate that changes from step to step: as much of the rate must pass as
+// nextPoissonTime returns the next time of a process with a rate that changes from step to step: as much of the rate must pass as
 // chance wants.
-func (c *clients) poisson(now int64) int64 {
-	due := c.rng.ExpFloat64()
-	if c.step == 0 {
-		return now + int64(due/c.rates[0]*1e9)
+func (c *arrivalProcess) nextPoissonTime(now int64) int64 {
+	remaining := c.rng.ExpFloat64()
+	if c.stepLength == 0 {
+		return now + int64(remaining/c.rates[0]*1e9)
 	}
 	for range 1 << 20 {
-		i := now / c.step
+		i := now / c.stepLength
 		rate := c.rates[i%int64(len(c.rates))]
-		end := (i + 1) * c.step
-		if passes := float64(end-now) / 1e9 * rate; passes < due {
-			due -= passes
+		end := (i + 1) * c.stepLength
+		if expected := float64(end-now) / 1e9 * rate; expected < remaining {
+			remaining -= expected
 			now = end
 			continue
 		}
-		return now + int64(due/rate*1e9)
+		return now + int64(remaining/rate*1e9)
 	}
 	return never
 }
 
-// front returns who gets the next request.
-func (c *clients) front() int32 {
-	if c.fronts == nil {
-		return int32(c.rng.IntN(c.nFronts))
+// pickFront returns who gets the next request.
+func (c *arrivalProcess) pickFront() int32 {
+	if c.frontCDF == nil {
+		return int32(c.rng.IntN(c.numFronts))
 	}
 	v := c.rng.Float64()
-	low, high := 0, len(c.fronts)-1
+	low, high := 0, len(c.frontCDF)-1
 	for low < high {
 		mid := (low + high) / 2
-		if c.fronts[mid] < v {
+		if c.frontCDF[mid] < v {
 			low = mid + 1
 		} else {
 			high = mid
@@ -157,8 +157,8 @@ func (c *clients) front() int32 {
 	return int32(low)
 }
 
-// zipf returns the sums of the fronts' parts, the r-th front having one in proportion to 1/r^s.
-func zipf(fronts int, s float64) []float64 {
+// zipfCDF returns the sums of the fronts' parts, the r-th front having one in proportion to 1/r^s.
+func zipfCDF(fronts int, s float64) []float64 {
 	if s == 0 {
 		return nil
 	}
