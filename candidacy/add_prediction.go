@@ -23,7 +23,7 @@ func addPrediction() Spec {
 
 func makeAddPrediction(*Args) Step {
 	return Step{
-		Ahead: Again, // it drops nobody
+		Ahead: Again, // drops no candidates
 		Run: func(req *Request, in []*node.Member) []*node.Member {
 			req.Predict = true
 			return in
@@ -38,10 +38,10 @@ func makeAddPrediction(*Args) Step {
 	}
 }
 
-// predictedRequests returns how many requests are added to what a node announced of the member, see addPrediction.
+// predictedRequests returns the requests that addPrediction counted since the member's last beat.
 func predictedRequests(m *node.Member) float64 { return float64(m.Live.Predicted(m.Node.Sequence)) }
 
-// predictionNote tells what was added to a figure that the node announced.
+// predictionNote describes the predicted load for Explain.
 func predictionNote(m *node.Member) string {
 	if m.Node == nil || predictedRequests(m) == 0 {
 		return ""

@@ -16,8 +16,8 @@ import (
 
 const (
 	defaultCookieName    = "BACKHAND"
-	maxCookieAge         = 400 * 24 * time.Hour // browsers keep none for longer (RFC 6265bis)
-	maxCookiePathLen     = 255                  // bytes
+	maxCookieAge         = 400 * 24 * time.Hour // the limit in browsers (RFC 6265bis)
+	maxCookiePathLen     = 255
 	cookieAttributeUsage = "Secure, SameSite=Lax, SameSite=Strict, SameSite=None, Partitioned, Max-Age=SECONDS, Path=PATH or Domain=DOMAIN"
 )
 
@@ -50,7 +50,7 @@ func makeAddSession(a *Args) Step {
 	line := func(req *Request, m *node.Member) string { return c.forMember(req, m).Line(false) }
 	set := SetCookie{Line: line, cookie: c}
 	return Step{
-		Ahead: Again, // it drops nobody
+		Ahead: Again, // drops no candidates
 		Run: func(req *Request, in []*node.Member) []*node.Member {
 			req.Session = set
 			return in
@@ -67,13 +67,13 @@ func makeAddSession(a *Args) Step {
 	}
 }
 
-// stickyCookie is addSession with its arguments.
+// stickyCookie is the configuration and state of an addSession step.
 type stickyCookie struct {
 	name          string
-	fallbackName  string      // its name where an application has the other one
-	attributes    string      // as they stand behind the value
-	customHeader  string      // all of it, if a function of a user's own has written it
-	nameUsedByApp atomic.Bool // an application has the name: it is known for that, or has set the cookie
+	fallbackName  string      // used if the application has a cookie called name
+	attributes    string      // the text after the value in Set-Cookie
+	customHeader  string      // the whole Set-Cookie value, if a custom function supplied it
+	nameUsedByApp atomic.Bool // name is in appCookies, or the application has set it
 }
 
 func parseCookieArgs(a *Args) *stickyCookie {
@@ -85,7 +85,7 @@ func parseCookieArgs(a *Args) *stickyCookie {
 	c.nameUsedByApp.Store(CookieOwner(c.name) != "")
 	attrs := map[string]string{"path": "/", "samesite": "Lax"}
 	if prefix := strings.ToLower(c.name); strings.HasPrefix(prefix, "__host-") || strings.HasPrefix(prefix, "__secure-") {
-		attrs["secure"] = "" // or browsers would not take it (RFC 6265bis, section 4.1.3)
+		attrs["secure"] = "" // required for these prefixes (RFC 6265bis, section 4.1.3)
 	}
 	for w := a.Word(""); w != ""; w = a.Word("") {
 		key, value, _ := strings.Cut(w, "=")
@@ -120,15 +120,15 @@ func parseCookieArgs(a *Args) *stickyCookie {
 	return c
 }
 
-// fallbackCookieName returns the name that our cookie gets where an application has the other one. Nothing of that is in it: caches and scripts
-// look for "PHPSESSID" anywhere among the cookies, to tell who is logged in.
+// fallbackCookieName returns the name to use if the application uses name. It does not contain
+// name, because caches and scripts search the Cookie header for "PHPSESSID" to detect logins.
 func fallbackCookieName(name string) string {
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(name))
 	return defaultCookieName + "_" + hex.EncodeToString(h.Sum(nil))
 }
 
-// cookiePathChars are those of a path (RFC 3986, section 3.3) that no cookie gives a meaning of its own.
+// cookiePathChars are the path characters (RFC 3986, section 3.3) that are not special in cookies.
 const cookiePathChars = "/abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._~!$&'()*+=:@%"
 
 func validCookieAttribute(key, value, word string) bool {
@@ -148,11 +148,11 @@ func validCookieAttribute(key, value, word string) bool {
 	return false
 }
 
-// memberTokenPrefix begins a mark. It is no hexadecimal digit, so that no mark is an address.
+// memberTokenPrefix is not a hex digit, so a token cannot be mistaken for an address.
 const memberTokenPrefix = 'm'
 
-// formatMemberToken returns what stands in the cookie for a member of that hash: m and its 16 hexadecimal digits. It stays the same as long
-// as the node has its ID, or the physical its name.
+// formatMemberToken returns the cookie value for a member: "m" and its hash in 16 hex digits. It is
+// stable as long as a node keeps its ID, or a physical its name.
 func formatMemberToken(hash uint64) string {
 	var b [8]byte
 	binary.BigEndian.PutUint64(b[:], hash)
@@ -162,7 +162,7 @@ func formatMemberToken(hash uint64) string {
 	return string(text[:])
 }
 
-// parseMemberToken returns the hash of the member whose mark a value is.
+// parseMemberToken is the inverse of formatMemberToken.
 func parseMemberToken(value string) (hash uint64, ok bool) {
 	var b [8]byte
 	if len(value) != 1+2*len(b) || value[0] != memberTokenPrefix {
@@ -174,16 +174,16 @@ func parseMemberToken(value string) (hash uint64, ok bool) {
 	return binary.BigEndian.Uint64(b[:]), true
 }
 
-// SetCookie gives the client a cookie that names the chosen member. Its zero value gives it none.
+// SetCookie produces a sticky cookie for the chosen member. The zero value produces none.
 type SetCookie struct {
-	// Line returns what stands in a Set-Cookie field, or "" if the client has that cookie. The member is the one that
-	// answers the request, and not only the first that was chosen.
+	// Line returns the Set-Cookie value, or "" if the client already has the cookie. m is the
+	// member that responded, which after a retry is not the one first chosen.
 	Line func(req *Request, m *node.Member) string
 
-	cookie *stickyCookie // of addSession, for which the response counts as well
+	cookie *stickyCookie // set by addSession, whose cookie also depends on the response
 }
 
-// For returns the cookie that a client is to have with the response of a member.
+// For returns the cookie to send with a response from m.
 func (s SetCookie) For(req *Request, m *node.Member) MemberCookie {
 	switch {
 	case s.cookie != nil:
@@ -197,25 +197,25 @@ func (s SetCookie) For(req *Request, m *node.Member) MemberCookie {
 	return MemberCookie{}
 }
 
-// MemberCookie leads a client back to a member. What is to be set of it turns out when the response is there: it may set a cookie
-// of the same name, which is the application's. The zero value is none.
+// MemberCookie is a sticky cookie for one member. Its final name depends on the response, in which
+// the application may set a cookie with the same name. The zero value is no cookie.
 type MemberCookie struct {
 	cookie     *stickyCookie
-	memberHash uint64 // of the member
+	memberHash uint64
 	clientHas  cookieFlags
 }
 
-// cookieFlags is what of a cookie a client has.
+// cookieFlags records which cookies the client sent.
 type cookieFlags uint8
 
 const (
-	hasAppCookie           cookieFlags = 1 << iota // a cookie of that name that is the application's
-	hasMemberCookie                                // ours, for this member
-	hasFallbackCookie                              // ours for this member, under the name that no application has
-	hasStaleFallbackCookie                         // the same for another member
+	hasAppCookie           cookieFlags = 1 << iota // the application's cookie with the same name
+	hasMemberCookie                                // the sticky cookie for this member
+	hasFallbackCookie                              // the same, under the fallback name
+	hasStaleFallbackCookie                         // the fallback name, for another member
 )
 
-// forMember finds out what the client has.
+// forMember returns the cookie for m and records which cookies the client already has.
 func (c *stickyCookie) forMember(req *Request, m *node.Member) MemberCookie {
 	g := MemberCookie{cookie: c, memberHash: m.Hash}
 	for _, value := range req.cookieValues(c.name) {
@@ -236,7 +236,7 @@ func (c *stickyCookie) forMember(req *Request, m *node.Member) MemberCookie {
 	return g
 }
 
-// Name returns the name under which the cookie would be set; "" if there is none.
+// Name returns the cookie's configured name, or "" if there is no cookie.
 func (g MemberCookie) Name() string {
 	if g.cookie == nil {
 		return ""
@@ -244,9 +244,9 @@ func (g MemberCookie) Name() string {
 	return g.cookie.name
 }
 
-// Line returns what is to stand in a Set-Cookie field, or "" if the client has all that it needs. taken says that the response sets
-// a cookie of that name itself: then ours gets another one, and so it does from then on for all clients. One that is on its way
-// beside the application's would else take its place.
+// Line returns the Set-Cookie value, or "" if the client needs none. setByApp means that the
+// response already sets a cookie with this name. From then on all clients get the fallback name,
+// because a concurrent response could otherwise overwrite the application's cookie.
 func (g MemberCookie) Line(setByApp bool) string {
 	c := g.cookie
 	switch {
@@ -267,8 +267,8 @@ func (g MemberCookie) Line(setByApp bool) string {
 	return name + "=" + formatMemberToken(g.memberHash) + c.attributes
 }
 
-// Hides returns the names of the cookies of the chain that no application may see, as it could take them for its own: PHP makes a
-// session of any value, the same one for all clients of a member. The default name is nobody's.
+// Hides returns the names of the chain's cookies that applications must not see: PHP would accept
+// the value as a session ID shared by all clients of a member. The default name is safe.
 func (c *Chain) Hides() []string {
 	var names []string
 	for i := range c.steps {
@@ -279,14 +279,14 @@ func (c *Chain) Hides() []string {
 	return names
 }
 
-// IsMark reports whether the value of a cookie is one of those that addSession gives.
+// IsMark reports whether a cookie value is a member token, as set by addSession.
 func IsMark(value string) bool {
 	_, ok := parseMemberToken(value)
 	return ok
 }
 
-// appCookies are cookies that applications, their frameworks and other balancers have for themselves, in lower case. Whoever
-// sets a cookie of such a name takes a session away, or gives the same one to everybody.
+// appCookies lists, in lower case, cookie names that applications, frameworks and other load
+// balancers use. Overwriting one would destroy a session or share it among all clients.
 var appCookies = []struct{ pattern, owner string }{
 	{"phpsessid", "PHP"},
 	{"jsessionid*", "Tomcat and other servlet engines"},
@@ -324,7 +324,7 @@ var appCookies = []struct{ pattern, owner string }{
 	{"awselb*", "Amazon's load balancer"},
 }
 
-// CookieOwner returns who is known to set a cookie of that name for itself: "PHP"; "" if nobody is.
+// CookieOwner returns the software known to set the named cookie, such as "PHP", or "".
 func CookieOwner(name string) string {
 	name = strings.ToLower(name)
 	for _, c := range appCookies {

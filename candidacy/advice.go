@@ -13,23 +13,23 @@ import (
 	"backhand/gossip/node"
 )
 
-// Use is a chain that somebody has written, with what is known ahead of the farm that it chooses from.
+// Use describes a configured chain and what is known in advance about its farm.
 type Use struct {
 	Chain         *Chain
-	Members       int           // how many the farm has; 0: not known, as they come and go
-	Interval      time.Duration // between two beats; 0: there are no other nodes
-	OnlyPhysicals bool          // as far as is known, no member has beats
-	Busy          bool          // advice is wanted also on what goes wrong only under much traffic
+	Members       int           // size of the farm; 0 if unknown because membership is dynamic
+	Interval      time.Duration // beat interval; 0 if there are no other nodes
+	OnlyPhysicals bool          // no member is known to send beats
+	Busy          bool          // also warn about problems that occur only under heavy traffic
 }
 
-// Advice is about something in a chain that works and is most likely not meant.
+// Advice is a warning about a chain that is valid but probably not what the user meant.
 type Advice struct {
-	Use  int    // index of the chain among those given to [Advise]
-	Step int    // among those of [Chain.Text], counted from 1; 0: the chain as a whole
-	Text string // what happens and what to write. Of a whole chain it goes on from its name: "has no byAge, ..."
+	Use  int    // index of the chain in the argument of [Advise]
+	Step int    // 1-based index in [Chain.Text]; 0 for the whole chain
+	Text string // problem and fix; for a whole chain, it follows the name: "has no byAge, ..."
 }
 
-// Advise looks at all chains of a site together, since one may read the cookie that another gives.
+// Advise lints all chains of a site together, because one may read a cookie that another sets.
 func Advise(uses []Use) (all []Advice) {
 	advisers := make([]adviser, len(uses))
 	var cookiesSet, reads []string
@@ -62,19 +62,19 @@ func Advise(uses []Use) (all []Advice) {
 	return all
 }
 
-// adviser looks at one chain.
+// adviser collects the warnings for one chain.
 type adviser struct {
 	Use
 	useIndex    int
 	steps       []namedStep
-	cookiesRead []string // cookies in which its steps look for a session
+	cookiesRead []string // session cookies that the chain's steps read
 	advice      []Advice
 }
 
-// namedStep is a step, and how and where it is written.
+// namedStep is a step with its source text and 1-based position.
 type namedStep struct {
 	Step
-	name   string // of its function
+	name   string // function name
 	text   string
 	number int
 }
@@ -83,11 +83,11 @@ func (a *adviser) advisef(step int, format string, args ...any) {
 	a.advice = append(a.advice, Advice{Use: a.useIndex, Step: step, Text: fmt.Sprintf(format, args...)})
 }
 
-// maxMembers returns how many there may be.
+// maxMembers returns an upper bound on the size of the farm.
 func (a *adviser) maxMembers() int { return cmp.Or(a.Members, math.MaxInt) }
 
-// checkHerding finds chains by which all fronts may choose the same member. How many requests that
-// takes is not known from a file: a running agent warns of those that there are.
+// checkHerding warns if all fronts may choose the same member. The request rate at which that
+// matters is not known from the configuration; a running agent warns based on its real rate.
 func (a *adviser) checkHerding() {
 	shuffled, narrowed := false, false
 	for i, st := range a.steps {
@@ -122,11 +122,12 @@ func (a *adviser) hasStep(name string) bool {
 	return slices.ContainsFunc(a.steps, func(st namedStep) bool { return st.name == name })
 }
 
-// checkSingleCandidate finds steps that have nothing to choose from. bySession leaves one only sometimes.
+// checkSingleCandidate warns about steps that always receive a single candidate. bySession is
+// ignored because it leaves a single one only sometimes.
 func (a *adviser) checkSingleCandidate() {
 	n := a.maxMembers()
 	if n == 1 {
-		return // it may be the first of many
+		return // the farm may grow later
 	}
 	for i, st := range a.steps {
 		switch st.name {
@@ -152,7 +153,7 @@ func (a *adviser) checkSingleCandidate() {
 	}
 }
 
-// checkAgeLimit finds chains that drop members too soon, or never.
+// checkAgeLimit warns about chains that drop silent members too early or never.
 func (a *adviser) checkAgeLimit() {
 	interval := a.Interval
 	has := func(name string) bool {
@@ -164,7 +165,7 @@ func (a *adviser) checkAgeLimit() {
 		}
 		args := newArgs(strings.TrimPrefix(strings.TrimSpace(st.text), st.name))
 		switch age := args.Age("SECONDS", Age{Time: defaultAge}); {
-		case args.finish() != nil: // the chain is right, so this byAge is another program's own
+		case args.finish() != nil: // the chain parsed, so this must be a custom byAge
 		case age.Beats > 0 && age.Beats < 3:
 			a.advisef(st.number, "%q drops a member after one or two lost beats; use 3b or more", st.text)
 		case age.Beats == 0 && age.Time < 3*interval:
@@ -178,7 +179,7 @@ func (a *adviser) checkAgeLimit() {
 	}
 }
 
-// checkCookiesSet finds cookies that an application has, and such as nobody reads.
+// checkCookiesSet warns about cookies that clash with an application's or that no step reads.
 func (a *adviser) checkCookiesSet(reads []string) {
 	for _, st := range a.steps {
 		if st.Gives == "" {
@@ -195,9 +196,9 @@ func (a *adviser) checkCookiesSet(reads []string) {
 	}
 }
 
-// checkCookiesRead finds a bySession that finds nothing. One for which no cookie is given may read that of an application which begins it
-// with its member's address, as mod_backhand had it; that is not known from a file, but where the name belongs to somebody who
-// writes something else.
+// checkCookiesRead warns about a bySession that can never match. Without addSession, it may still
+// read an application cookie that starts with the member's address, as in mod_backhand. The
+// configuration rules that out only for cookies known to have another format.
 func (a *adviser) checkCookiesRead(cookiesSet []string) {
 	anySet := func(reads []string) bool {
 		return slices.ContainsFunc(reads, func(name string) bool { return slices.Contains(cookiesSet, name) })
@@ -219,7 +220,7 @@ func (a *adviser) checkCookiesRead(cookiesSet []string) {
 	}
 }
 
-// bySessionStepFor returns the step that reads what an addSession gives.
+// bySessionStepFor returns the step that reads the cookie set by the addSession step st.
 func bySessionStepFor(st namedStep) string {
 	if len(strings.Fields(st.text)) == 1 {
 		return "bySession"
@@ -227,8 +228,8 @@ func bySessionStepFor(st namedStep) string {
 	return "bySession " + st.Gives
 }
 
-// isOpaqueSessionCookie reports whether a cookie never begins with an address: it is ours, or that of a framework which leaves its value to nobody.
-// PHP's is not among them, for applications choose it.
+// isOpaqueSessionCookie reports whether a cookie never starts with an address: it is backhand's, or
+// its framework generates the value. PHPSESSID is not listed because applications can choose it.
 func isOpaqueSessionCookie(cookie string) bool {
 	switch strings.ToLower(cookie) {
 	case "backhand", "jsessionid", "asp.net_sessionid", "connect.sid", "laravel_session", "_session_id", "sessionid", "rack.session":
@@ -237,10 +238,10 @@ func isOpaqueSessionCookie(cookie string) bool {
 	return false
 }
 
-// checkSessionAfterWindow finds members that are dropped before their sessions count.
+// checkSessionAfterWindow warns if byLogWindow may drop a member before bySession looks for it.
 func (a *adviser) checkSessionAfterWindow() {
 	window := slices.IndexFunc(a.steps, func(st namedStep) bool { return st.name == "byLogWindow" })
-	if window < 0 || a.maxMembers() < 4 { // of three it leaves one, which aboutAlone finds
+	if window < 0 || a.maxMembers() < 4 { // checkSingleCandidate covers up to three members
 		return
 	}
 	for _, st := range a.steps[window:] {
@@ -256,7 +257,7 @@ var (
 	shellGlobRegexp = regexp.MustCompile(`^[\w.-]*[\w-]\*[\w.-]*$`)
 )
 
-// checkLiteralArguments finds names and patterns that are taken as they stand, and so match nobody, or too many.
+// checkLiteralArguments warns about names and patterns that match no members or too many.
 func (a *adviser) checkLiteralArguments() {
 	for _, st := range a.steps {
 		words := strings.Fields(st.text)
@@ -287,7 +288,7 @@ func (a *adviser) checkLiteralArguments() {
 	}
 }
 
-// checkUnits finds numbers that seem to be meant in another unit than they have.
+// checkUnits warns about numbers that appear to be in the wrong unit.
 func (a *adviser) checkUnits(st namedStep, args []string) {
 	for _, arg := range args {
 		n, _ := strconv.ParseFloat(strings.TrimLeft(arg, "<>="), 64)

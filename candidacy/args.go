@@ -10,14 +10,13 @@ import (
 	"backhand/gossip/node"
 )
 
-// Args are the words behind a function's name in a step. A Spec's Make takes them one by one; the first mistake
-// sticks, so that it need not check after each.
+// Args holds the arguments that follow the function name in a step. [Spec.Make] consumes them in
+// order. The first error is sticky, so Make need not check after each call.
 type Args struct {
-	remaining string // what is left, with white space neither before nor behind it
+	remaining string // unread text, without leading or trailing white space
 	err       error
 }
 
-// newArgs returns the arguments in what stands behind a function's name.
 func newArgs(text string) *Args { return &Args{remaining: strings.TrimSpace(text)} }
 
 // Word returns the next word, or def if there is none.
@@ -34,14 +33,14 @@ func (a *Args) Word(def string) string {
 	return w
 }
 
-// Rest returns all words that are left as they stand in the file, with the white space between them; "" if there is none.
+// Rest consumes and returns the remaining text verbatim, or "" if there is none.
 func (a *Args) Rest() string {
 	rest := a.remaining
 	a.remaining = ""
 	return rest
 }
 
-// Need returns the next word, which must be there.
+// Need returns the next word and records an error if it is missing.
 func (a *Args) Need(name string) string {
 	if a.remaining == "" {
 		a.Fail("%s is missing", name)
@@ -63,7 +62,7 @@ func (a *Args) Float(name string, def, low float64) float64 {
 	return v
 }
 
-// Int returns the next word as a whole number of at least low, or def if there is none.
+// Int returns the next word as an integer of at least low, or def if there is none.
 func (a *Args) Int(name string, def, low int) int {
 	w := a.Word("")
 	if w == "" {
@@ -77,13 +76,13 @@ func (a *Args) Int(name string, def, low int) int {
 	return v
 }
 
-// Age is a length of time, or a number of a member's own beats.
+// Age is a duration or a number of a member's beat intervals.
 type Age struct {
 	Time  time.Duration
 	Beats float64 // if not 0, Time is not used
 }
 
-// String returns the form that [Args.Age] reads: "6s", "6b".
+// String returns the form that [Args.Age] parses: "6s", "6b".
 func (l Age) String() string {
 	if l.Beats > 0 {
 		return strconv.FormatFloat(l.Beats, 'f', -1, 64) + "b"
@@ -91,14 +90,14 @@ func (l Age) String() string {
 	return l.Time.String()
 }
 
-// What a user may write; more is a slip of the pen.
+// Upper limits for an Age; larger values are probably typos.
 const (
 	maxAge   = 24 * time.Hour
 	maxBeats = 10000
 )
 
-// Age returns the next word as an Age: a bare number is in seconds, as mod_backhand's was, "6s" and "500ms" are what
-// they say, "6b" is as long as six of the member's beats take at most.
+// Age returns the next word as an Age: seconds as in mod_backhand ("6"), a duration ("500ms"), or
+// the longest time that a number of the member's beats can take ("6b").
 func (a *Args) Age(name string, def Age) Age {
 	w := a.durationWord()
 	if w == "" {
@@ -117,7 +116,7 @@ func (a *Args) Age(name string, def Age) Age {
 	return def
 }
 
-// Seconds returns the next word as a length of time above 0 and at most that long: a bare number is in seconds.
+// Seconds returns the next word as a duration in (0, maxValue]. A bare number is in seconds.
 func (a *Args) Seconds(name string, def, maxValue time.Duration) time.Duration {
 	w := a.durationWord()
 	if w == "" {
@@ -131,7 +130,7 @@ func (a *Args) Seconds(name string, def, maxValue time.Duration) time.Duration {
 	return d
 }
 
-// durationWord returns the next word, with the one behind it if that is its unit: "6 s".
+// durationWord returns the next word, joined with the following one if that is its unit: "6 s".
 func (a *Args) durationWord() string {
 	w := a.Word("")
 	peek := *a
@@ -144,28 +143,28 @@ func (a *Args) durationWord() string {
 	return w
 }
 
-// cutBeats returns the number of "6b" or "6beats".
+// cutBeats returns the numeric part of "6b" or "6beats".
 func cutBeats(w string) (number string, isBeats bool) {
 	number, unit, isBeats := strings.Cut(strings.ToLower(w), "b")
 	return number, isBeats && (unit == "" || unit == "eat" || unit == "eats")
 }
 
-// parseSeconds reads a bare number as seconds, and anything else as a duration with its unit.
+// parseSeconds parses a bare number as seconds, and anything else as a duration with a unit.
 func parseSeconds(w string) (time.Duration, error) {
 	if _, err := strconv.ParseFloat(w, 64); err == nil {
-		w += "s" // ParseDuration is exact, where a product of floats is not
+		w += "s" // ParseDuration is exact, unlike float multiplication
 	}
 	return node.ParseDuration(w)
 }
 
-// Fail notes a mistake. Only the first is reported.
+// Fail records an error. Only the first is reported.
 func (a *Args) Fail(format string, args ...any) {
 	if a.err == nil {
 		a.err = fmt.Errorf(format, args...)
 	}
 }
 
-// finish returns the first mistake; words that nobody asked for are one.
+// finish returns the first error. Unconsumed arguments are an error.
 func (a *Args) finish() error {
 	if a.err == nil && a.remaining != "" {
 		a.Fail("unexpected argument %q", a.Word(""))

@@ -1,6 +1,6 @@
 package candidacy
 
-// Builtin returns a registry of all functions that backhand brings along.
+// Builtin returns a new registry with all built-in functions.
 func Builtin() *Registry {
 	return NewRegistry(
 		off(), addSelf(), removeSelf(),
@@ -16,15 +16,15 @@ func Builtin() *Registry {
 	)
 }
 
-// Auto is what stands for the steps of the default chain: it may be all of a chain, or stand behind other steps.
+// Auto expands to the steps of [DefaultChain]. It can be used alone or after other steps.
 const Auto = "auto"
 
-// DefaultChain is what [Auto] stands for, and the chain of a route that names none.
+// DefaultChain returns the expansion of [Auto], which routes without a chain also use.
 func DefaultChain() []string {
 	return []string{"byAge 6b", "byError 5s", "bySubset 64", "byTraffic", "orElse 2"}
 }
 
-// Where the rules come from.
+// Values for Spec.Source.
 const (
 	sourceWhitePaper   = "mod_backhand white paper (CNDS-2000-2)"
 	sourceBuiltinsH    = "mod_backhand, builtins.h"

@@ -8,7 +8,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// defaultAge is the white paper's. The book has 20 s; beats come every second in both, and five lost in a row are enough.
+// defaultAge follows the mod_backhand white paper. The Apache book has 20s, but both assume one
+// beat per second, and five consecutive losses are enough.
 const defaultAge = 5 * time.Second
 
 func byAge() Spec {
@@ -45,7 +46,7 @@ func makeByAge(a *Args) Step {
 	}
 }
 
-// earliestExpiry returns until when none of the members is older than that.
+// earliestExpiry returns the time at which the first of the members reaches the age limit.
 func (l Age) earliestExpiry(in []*node.Member) time.Time {
 	until := time.Unix(0, math.MaxInt64)
 	for _, m := range in {
@@ -63,7 +64,7 @@ func (l Age) earliestExpiry(in []*node.Member) time.Time {
 	return until
 }
 
-// exceededBy reports whether what is known of the member is strictly older than that.
+// exceededBy reports whether the member's metrics are strictly older than the limit.
 func (l Age) exceededBy(m *node.Member, now time.Time) bool {
 	switch {
 	case m.Node == nil:

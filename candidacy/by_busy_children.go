@@ -51,8 +51,9 @@ func busyChildren(req *Request, m *node.Member) float64 {
 	return float64(reportedBusyWorkers(m)) + predictedRequests(m)
 }
 
-// reportedBusyWorkers returns how many children of its origin a node's last beat called busy. Of many it is not known how many there
-// may be, such as of nginx; and an agent that only announces knows of no requests but those that the status page counts.
+// reportedBusyWorkers returns the busy workers in the member's last beat. Many origins, such as
+// nginx, report no worker limit. For those it uses the larger of Busy and InFlight, because an
+// agent that only sends beats sees no requests except those on the origin's status page.
 func reportedBusyWorkers(m *node.Member) int {
 	if m.Service.Workers > 0 {
 		return m.Service.Busy

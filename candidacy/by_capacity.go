@@ -36,13 +36,12 @@ func makeByCapacity(*Args) Step {
 	}
 }
 
-// maxThroughput returns how many requests a second the member completes when all its slots are busy, times its weight.
+// maxThroughput returns the member's requests per second with all slots busy, times its weight.
 func maxThroughput(farm *node.Farm, m *node.Member) float64 {
 	return weightedCapacity(m) * slotRate(farm, m)
 }
 
-// slotRate returns how many requests a second one busy slot of the member completes. Where nobody's is known, all count
-// alike.
+// slotRate returns the requests per second of one busy slot, or 1 if unknown for the whole farm.
 func slotRate(farm *node.Farm, m *node.Member) float64 {
 	switch {
 	case m.Mu() > 0:
@@ -57,8 +56,8 @@ func capacityNote(farm *node.Farm, m *node.Member) string {
 	return fmt.Sprintf("%.3g slots, %.3g/s each", m.Slots(), slotRate(farm, m))
 }
 
-// weightedRandomKey returns when a member of that weight arrives in a race in which each is the next with a chance in proportion to
-// its weight. One without weight comes last. It asks for chance once, whatever the weight.
+// weightedRandomKey returns a sort key whose chance of being the lowest is proportional to weight.
+// Zero weights sort last. It always consumes exactly one random number.
 func weightedRandomKey(req *Request, weight float64) float64 {
 	e := req.Rand.ExpFloat64()
 	if weight > 0 {

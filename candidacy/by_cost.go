@@ -47,14 +47,14 @@ func makeByCost(*Args) Step {
 	}
 }
 
-// costModel are what the costs of a farm's members are made of.
+// costModel holds the farm-wide parameters of byCost.
 type costModel struct {
-	numMembers    float64 // members
+	numMembers    float64
 	highWaterLoad float64 // load that counts as full
-	maxSpeed      float64 // highest speed; 0: not known
+	maxSpeed      float64 // 0 if unknown
 }
 
-// newCostModel returns them. With n below 2 all would cost the same.
+// newCostModel assumes at least two members, because with one all costs would be equal.
 func newCostModel(farm *node.Farm) costModel {
 	if farm == nil {
 		return costModel{numMembers: 2, highWaterLoad: 1}
@@ -62,7 +62,6 @@ func newCostModel(farm *node.Farm) costModel {
 	return costModel{numMembers: float64(max(2, len(farm.Candidates))), highWaterLoad: max(1, farm.HighWater), maxSpeed: farm.Fastest}
 }
 
-// cost returns what a member costs.
 func (c *costModel) cost(m *node.Member) float64 {
 	if m.Node == nil {
 		return math.Inf(1)
@@ -71,7 +70,7 @@ func (c *costModel) cost(m *node.Member) float64 {
 	return math.Pow(c.numMembers, memoryInUse(m)) + math.Pow(c.numMembers, load/c.highWaterLoad)
 }
 
-// slowness returns how many times faster the fastest host is: a load is as much heavier here.
+// slowness returns the factor that scales the member's load to the speed of the fastest host.
 func (c *costModel) slowness(m *node.Member) float64 {
 	if m.Node.Stats.Speed <= 0 || c.maxSpeed <= 0 {
 		return 1
@@ -79,7 +78,7 @@ func (c *costModel) slowness(m *node.Member) float64 {
 	return max(1, c.maxSpeed/m.Node.Stats.Speed)
 }
 
-// memoryInUse returns which part of the member's memory is in use; all of it, if that is not known.
+// memoryInUse returns the fraction of the member's memory that is in use, or 1 if unknown.
 func memoryInUse(m *node.Member) float64 {
 	if used := m.Node.Stats.MemUsed(); used >= 0 {
 		return used

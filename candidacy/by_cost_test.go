@@ -31,7 +31,8 @@ func TestByCost(t *testing.T) {
 	})
 }
 
-// The figures of a real cluster (mod_backhand.md, 3.6): with a mark that never fell, the overloaded host was never the last.
+// Metrics from a real mod_backhand cluster: with a high-water mark that never fell, the overloaded
+// host never sorted last.
 func TestByCostDependsOnHighWaterMark(t *testing.T) {
 	const hosts = "www1 mem=70% load=1\nwww2 mem=60% load=15\nwww3 mem=50% load=2"
 	if got := ordered(t, candidacytest.Cluster(hosts), 1, "byCost"); got != "www3 www1 www2" {

@@ -31,7 +31,7 @@ func byError() Spec {
 func makeByError(a *Args) Step {
 	window := a.Seconds("SECONDS", defaultErrorWindow, node.MaxPending)
 	return Step{
-		Ahead: Again, Sifts: true, // it drops nobody
+		Ahead: Again, Sifts: true, // drops no candidates
 		Run: func(req *Request, in []*node.Member) []*node.Member {
 			req.ErrorWindow = window
 			return in
@@ -68,5 +68,5 @@ func (r *Request) errorLoad(m *node.Member) float64 {
 	return load
 }
 
-// isDemoted reports whether the chain has byError and the member's results stand out from its farm's.
+// isDemoted reports whether the chain has byError and the member is an outlier in its farm.
 func (r *Request) isDemoted(m *node.Member) bool { return r.ErrorWindow > 0 && !m.Demoted.IsZero() }

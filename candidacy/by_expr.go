@@ -55,17 +55,17 @@ func makeByExpr(a *Args) Step {
 	return Step{Run: e.sort, First: e.moveBestToFront, Note: e.explain, Sorts: e.causesHerding()}
 }
 
-// expression is one that was found right. It does not change.
+// expression is a compiled and validated byExpr expression. It is immutable.
 type expression struct {
 	resultType  exprType
 	program     *vm.Program
-	memberVars  []exprVar // of the candidate, that it uses
-	requestVars []exprVar // of the request
+	memberVars  []exprVar // member variables that it uses
+	requestVars []exprVar // request variables that it uses
 
-	evaluators sync.Pool // of *machine
+	evaluators sync.Pool // of *evaluator
 }
 
-// precomputeMode says whether the condition asks for nothing but what a snapshot has.
+// precomputeMode returns Once if the condition depends only on the snapshot, otherwise Never.
 func (e *expression) precomputeMode() Ahead {
 	isVolatile := func(n exprVar) bool { return n.isLocal || n.isTimeDependent }
 	if len(e.requestVars) > 0 || slices.ContainsFunc(e.memberVars, isVolatile) {
@@ -74,8 +74,8 @@ func (e *expression) precomputeMode() Ahead {
 	return Once
 }
 
-// causesHerding reports whether the number is one that all nodes hear alike: what this node itself knows makes it private, as long
-// as all else in it is what a member always is.
+// causesHerding reports whether all nodes would compute the same sort key. A local variable makes
+// the key differ between nodes, provided that all shared variables are nearly constant.
 func (e *expression) causesHerding() bool {
 	usesLocal := slices.ContainsFunc(e.memberVars, func(n exprVar) bool { return n.isLocal })
 	usesShared := slices.ContainsFunc(e.memberVars, func(n exprVar) bool { return !n.isLocal })
@@ -95,14 +95,14 @@ func (e *expression) sort(req *Request, in []*node.Member) []*node.Member {
 	return sortBy(in, func(c *node.Member) float64 { return m.evalNumber(req, c) })
 }
 
-// moveBestToFront brings forward the candidate that sort would make the moveBestToFront.
+// moveBestToFront is like sort, but only the first candidate is in its final position.
 func (e *expression) moveBestToFront(req *Request, in []*node.Member) []*node.Member {
 	m := e.acquireEvaluator(req)
 	defer e.releaseEvaluator(m)
 	return moveMinToFront(in, func(c *node.Member) float64 { return m.evalNumber(req, c) })
 }
 
-// explain says what the expression saw of a candidate: "0.0775: load1 0.31, cpus 4".
+// explain returns the result and inputs for a candidate: "0.0775: load1 0.31, cpus 4".
 func (e *expression) explain(req *Request, c *node.Member) string {
 	m := e.acquireEvaluator(req)
 	defer e.releaseEvaluator(m)
@@ -119,7 +119,6 @@ func (e *expression) explain(req *Request, c *node.Member) string {
 	return strings.Join(parts, ", ")
 }
 
-// formatMetric writes a figure as people read it.
 func formatMetric(v float64) string {
 	if math.IsNaN(v) {
 		return "unknown"
@@ -127,21 +126,21 @@ func formatMetric(v float64) string {
 	return strconv.FormatFloat(v, 'g', 4, 64)
 }
 
-// evaluator evaluates one expression, for one decision at a time. It keeps what the library would else allocate for each
-// candidate.
+// evaluator evaluates one expression for one decision at a time. It holds the memory that the expr
+// library would otherwise allocate for each candidate.
 type evaluator struct {
 	vm         vm.VM
 	program    *vm.Program
-	memberVars []exprVar // of the candidate
+	memberVars []exprVar
 	values     map[string]any
-	env        any       // the same
-	numbers    []float64 // as they stand in values, by names
+	env        any       // values, converted to an interface once
+	numbers    []float64 // current entries of values, indexed like memberVars
 	strings    []string
 
-	candidate *node.Member // that labels and statistics are read of
+	candidate *node.Member // read by label, has and stat
 }
 
-// maxExprMemory is how many values, roughly, one evaluation may make: an expression as long as allowed needs fewer.
+// maxExprMemory roughly limits the values per evaluation. The longest expression needs fewer.
 const maxExprMemory = 4096
 
 func (e *expression) newEvaluator() any {
@@ -172,7 +171,7 @@ func (e *expression) newEvaluator() any {
 	return m
 }
 
-// acquireEvaluator returns one that knows the request.
+// acquireEvaluator returns a pooled evaluator with the request variables set.
 func (e *expression) acquireEvaluator(req *Request) *evaluator {
 	m := e.evaluators.Get().(*evaluator)
 	for _, n := range e.requestVars {
@@ -181,7 +180,7 @@ func (e *expression) acquireEvaluator(req *Request) *evaluator {
 	return m
 }
 
-// releaseEvaluator forgets the request: its texts may be parts of a buffer that is used again.
+// releaseEvaluator clears the request's strings, which may alias a reused buffer, and pools m.
 func (e *expression) releaseEvaluator(m *evaluator) {
 	for _, n := range e.requestVars {
 		m.values[n.name] = ""
@@ -191,13 +190,13 @@ func (e *expression) releaseEvaluator(m *evaluator) {
 	e.evaluators.Put(m)
 }
 
-// eval evaluates the expression for a candidate. An error is none that a user could do something about: compileExpr lets
-// nothing pass that could fail.
+// eval evaluates the expression for a candidate. An error is never the user's, because compileExpr
+// rejects everything that could fail.
 func (m *evaluator) eval(req *Request, c *node.Member) (any, error) {
 	m.candidate = c
 	for i, n := range m.memberVars {
 		switch n.typ {
-		case typeNumber: // what is as it was need not be put into an interface once more, which allocates
+		case typeNumber: // storing in an interface allocates, so skip unchanged values
 			if v := n.numberValue(req, c); math.Float64bits(v) != math.Float64bits(m.numbers[i]) {
 				m.numbers[i], m.values[n.name] = v, v
 			}
@@ -218,7 +217,7 @@ func (m *evaluator) evalBool(req *Request, c *node.Member) bool {
 	return err == nil && result
 }
 
-// evalNumber returns NaN for what is none.
+// evalNumber returns NaN if the result is not a number.
 func (m *evaluator) evalNumber(req *Request, c *node.Member) float64 {
 	v, err := m.eval(req, c)
 	switch v := v.(type) {
@@ -234,7 +233,6 @@ func (m *evaluator) evalNumber(req *Request, c *node.Member) float64 {
 	return math.NaN()
 }
 
-// formatValue returns what the name stands for, for people.
 func (n exprVar) formatValue(req *Request, c *node.Member) string {
 	switch n.typ {
 	case typeNumber:

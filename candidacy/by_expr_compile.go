@@ -16,15 +16,15 @@ import (
 )
 
 const (
-	maxExprLen   = 512 // bytes of an expression
-	maxExprNodes = 256 // parts of one
+	maxExprLen   = 512 // bytes
+	maxExprNodes = 256 // syntax tree nodes
 )
 
-// allowedExprFuncs are the functions of the library that cost next to nothing, whatever they are given.
+// allowedExprFuncs returns the expr library functions that are cheap for any argument.
 func allowedExprFuncs() []string { return []string{"abs", "ceil", "floor", "max", "min", "round"} }
 
-// compileExpr reads an expression and checks that it is one of numbers and conditions that ends soon and cannot fail. An
-// error says where it is wrong.
+// compileExpr compiles source and checks that it is a cheap numeric or boolean expression that
+// cannot fail at run time. Errors include the position.
 func compileExpr(source string) (*expression, error) {
 	switch {
 	case len(source) > maxExprLen:
@@ -37,7 +37,7 @@ func compileExpr(source string) (*expression, error) {
 	for _, f := range allowedExprFuncs() {
 		options = append(options, expr.EnableBuiltin(f))
 	}
-	// As it was written: what the optimizer makes of it is another expression.
+	// Validate the unoptimized tree, because the optimizer rewrites the expression.
 	asWritten, err := expr.Compile(source, append(slices.Clone(options), expr.Optimize(false))...)
 	if err != nil {
 		return nil, exprError(source, err)
@@ -64,7 +64,7 @@ func compileExpr(source string) (*expression, error) {
 	return e, nil
 }
 
-// exprError says where an expression is wrong, counted in characters from its start.
+// exprError rewords a library error and adds its position, counted in characters.
 func exprError(source string, err error) error {
 	fe, ok := errors.AsType[*file.Error](err)
 	if !ok {
@@ -90,13 +90,12 @@ func exprError(source string, err error) error {
 	return fmt.Errorf("%s of the expression: %s", at, message)
 }
 
-// How the library begins to say that two types do not go together, and that stat.NAME is nothing.
+// Fragments of the expr library's messages for a type mismatch and for the syntax stat.NAME.
 const (
 	typeMismatchMessage = "(mismatched types "
 	statFieldMessage    = "type func(string) float64 has no field "
 )
 
-// unknownNameHint returns what to say of a name that stands for nothing.
 func unknownNameHint(name string) string {
 	for _, n := range exprVars() {
 		if strings.EqualFold(n.name, name) || n.name == strings.ReplaceAll(strings.ToLower(name), "-", "_") {
@@ -106,12 +105,12 @@ func unknownNameHint(name string) string {
 	return fmt.Sprintf("unknown metric %q; 'backhand functions byStat' lists them", name)
 }
 
-// exprChecker goes through an expression of which the library has found the types right.
+// exprChecker restricts an expression that passed the library's type check to the allowed subset.
 type exprChecker struct {
 	vars     []exprVar
-	letTypes map[string]exprType // what let has named
+	letTypes map[string]exprType // types of the variables declared with let
 	usedVars []exprVar
-	err      *file.Error // the first that is wrong
+	err      *file.Error // first error
 }
 
 func (c *exprChecker) rejectf(n ast.Node, format string, args ...any) exprType {
@@ -121,7 +120,7 @@ func (c *exprChecker) rejectf(n ast.Node, format string, args ...any) exprType {
 	return typeInvalid
 }
 
-// check returns what the part of an expression stands for, and refuses what could cost much, or fail.
+// check returns the type of n and rejects constructs that could be expensive or fail.
 func (c *exprChecker) check(n ast.Node) exprType {
 	switch n := n.(type) {
 	case *ast.IntegerNode, *ast.FloatNode:
@@ -149,7 +148,7 @@ func (c *exprChecker) check(n ast.Node) exprType {
 	return c.rejectf(n, "%s is not supported", cmp.Or(strings.TrimSpace(n.String()), "this"))
 }
 
-// checkBuiltin lets functions of numbers pass. The library has more than we switched on: those that go through lists.
+// checkBuiltin allows only numeric functions. The library's list functions cannot be disabled.
 func (c *exprChecker) checkBuiltin(n *ast.BuiltinNode) exprType {
 	if !slices.Contains(allowedExprFuncs(), n.Name) {
 		return c.rejectf(n, "%s is not supported", n.Name)
@@ -160,7 +159,6 @@ func (c *exprChecker) checkBuiltin(n *ast.BuiltinNode) exprType {
 	return typeNumber
 }
 
-// expectType refuses a part that is something else.
 func (c *exprChecker) expectType(n ast.Node, want exprType) {
 	if got := c.check(n); got != want {
 		c.rejectf(n, "this is %v, want %v", got, want)
@@ -232,7 +230,7 @@ func (c *exprChecker) checkBinary(n *ast.BinaryNode) exprType {
 	return c.rejectf(n, "%s is not supported", n.Operator)
 }
 
-// checkInOperator is for lists that are written out, so that nobody makes a long one.
+// checkInOperator allows only list literals, which bounds the length of the list.
 func (c *exprChecker) checkInOperator(n *ast.BinaryNode) exprType {
 	left := c.check(n.Left)
 	list, isList := n.Right.(*ast.ArrayNode)
@@ -248,7 +246,7 @@ func (c *exprChecker) checkInOperator(n *ast.BinaryNode) exprType {
 	return typeBool
 }
 
-// describeArgument returns what one of our functions is to be given, and an example.
+// describeArgument describes the argument of stat, label or has for error messages.
 func describeArgument(fn string) (word, subject, example string) {
 	if fn == statFuncName {
 		return "name", "the statistic", "queue"
@@ -262,7 +260,7 @@ func (c *exprChecker) checkCall(n *ast.CallNode) exprType {
 		return c.rejectf(n, "%s is not supported", n.Callee)
 	}
 	word, subject, _ := describeArgument(callee.Value)
-	if len(n.Arguments) != 1 { // the library has said so before
+	if len(n.Arguments) != 1 { // already rejected by the library
 		return c.rejectf(n, "%s needs the %s of %s", callee.Value, word, subject)
 	}
 	literal, isLiteral := n.Arguments[0].(*ast.StringNode)

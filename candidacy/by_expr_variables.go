@@ -10,7 +10,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// exprType is what a part of an expression stands for.
+// exprType is the type of an expression or subexpression.
 type exprType uint8
 
 const (
@@ -21,12 +21,12 @@ const (
 	typeFunc
 )
 
-// String returns the word for people.
+// String returns the name used in error messages.
 func (c exprType) String() string {
 	return [...]string{"an unsupported value", "a condition", "a number", "a string", "a function"}[c]
 }
 
-// exprVar is a name that an expression may use, and what it stands for: the function of its class.
+// exprVar is a variable available to expressions. typ selects which getter applies.
 type exprVar struct {
 	name string
 	typ  exprType
@@ -35,21 +35,21 @@ type exprVar struct {
 	stringValue func(req *Request, c *node.Member) string
 	boolValue   func(req *Request, c *node.Member) bool
 
-	fromRequest     bool // it is of the request; c may be nil
-	isLocal         bool // this agent alone knows it
-	isTimeDependent bool // it changes between two snapshots
-	rarelyChanges   bool // it seldom changes at all
-	isCall          bool // it is what a function returns for a fixed argument: the expression calls for it itself
+	fromRequest     bool // describes the request, so c may be nil
+	isLocal         bool // known only to this agent
+	isTimeDependent bool // changes between snapshots
+	rarelyChanges   bool
+	isCall          bool // the result of a call with a constant argument, such as label("gpu")
 }
 
-// The functions that read labels, and statistics that are pushed.
+// Names of the functions that read labels and pushed statistics.
 const (
 	labelFuncName = "label"
 	hasFuncName   = "has"
 	statFuncName  = "stat"
 )
 
-// exprVars returns all names.
+// exprVars returns all predeclared variables and functions.
 func exprVars() []exprVar {
 	names := []exprVar{
 		{name: "name", typ: typeString, rarelyChanges: true, stringValue: func(_ *Request, c *node.Member) string { return c.Name }},
@@ -75,7 +75,7 @@ func exprVars() []exprVar {
 	return names
 }
 
-// labelCallVar is what a call of one of the two functions for labels stands for.
+// labelCallVar returns the variable that represents label(key) or has(key).
 func labelCallVar(fn, key string) exprVar {
 	n := exprVar{name: fmt.Sprintf("%s(%q)", fn, key), typ: typeString, rarelyChanges: true, isCall: true}
 	n.stringValue = func(_ *Request, c *node.Member) string {
@@ -92,7 +92,7 @@ func labelCallVar(fn, key string) exprVar {
 	return n
 }
 
-// statCallVar is what a call of stat stands for. It changes as often as programs push it, but not within a snapshot.
+// statCallVar returns the variable that represents stat(name). It is constant within a snapshot.
 func statCallVar(name string) exprVar {
 	return exprVar{
 		name: fmt.Sprintf("%s(%q)", statFuncName, name), typ: typeNumber, isCall: true,
@@ -100,7 +100,7 @@ func statCallVar(name string) exprVar {
 	}
 }
 
-// pushedStat returns the statistic of that name that programs push, or NaN if none is known.
+// pushedStat returns the member's named custom statistic, or NaN if none was pushed.
 func pushedStat(m *node.Member, name string) float64 {
 	if v, ok := m.Pushed(name); ok {
 		return v
@@ -115,7 +115,7 @@ func zoneOf(_ *Request, c *node.Member) string {
 	return c.Node.Zone
 }
 
-// exprTypes returns what the library is to know of the names.
+// exprTypes returns the type environment for the expr library.
 func exprTypes(names []exprVar) types.Map {
 	all := types.Map{}
 	for _, n := range names {

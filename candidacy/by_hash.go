@@ -7,7 +7,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// maxHashKeyNameLen is the most bytes of the name of a cookie, argument or field.
+// maxHashKeyNameLen limits the name of a cookie, query parameter or header, in bytes.
 const maxHashKeyNameLen = 64
 
 func byHash() Spec {
@@ -27,9 +27,10 @@ func byHash() Spec {
 
 func makeByHash(a *Args) Step {
 	k := parseHashKey(a)
-	isSticky := k.kind != "path" && k.kind != "host" // those are for caches; the others say who asks
+	isSticky := k.kind != "path" && k.kind != "host" // those two serve caches, not clients
 	score := func(key uint64, m *node.Member) uint64 { return node.Mix(key ^ m.Hash) }
-	rank := func(key uint64, m *node.Member) float64 { return -float64(score(key, m)) } // the highest comes first
+	// The highest score sorts first.
+	rank := func(key uint64, m *node.Member) float64 { return -float64(score(key, m)) }
 	return Step{
 		Run: func(req *Request, in []*node.Member) []*node.Member {
 			key, ok := k.hashRequest(req)
@@ -57,11 +58,11 @@ func makeByHash(a *Args) Step {
 	}
 }
 
-// hashKey says what of a request is hashed.
+// hashKey selects the part of a request that is hashed.
 type hashKey struct {
-	text string // as in the file
+	text string // as configured
 	kind string
-	name string // of a cookie, argument or field
+	name string // of the cookie, query parameter or header
 }
 
 func parseHashKey(a *Args) hashKey {
@@ -87,7 +88,7 @@ func parseHashKey(a *Args) hashKey {
 	return k
 }
 
-// isHTTPToken reports whether a field or cookie may have that name (RFC 9110, section 5.6.2).
+// isHTTPToken reports whether s is a valid header or cookie name (RFC 9110, section 5.6.2).
 func isHTTPToken(s string) bool {
 	ok := func(r rune) bool {
 		return 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune("!#$%&'*+-.^_`|~", r)
@@ -95,7 +96,7 @@ func isHTTPToken(s string) bool {
 	return s != "" && strings.IndexFunc(s, func(r rune) bool { return !ok(r) }) < 0
 }
 
-// hashRequest returns the hash hashRequest the request's key, and whether it has one.
+// hashRequest returns the hash of the request's key, and whether the key is present.
 func (k hashKey) hashRequest(req *Request) (hash uint64, ok bool) {
 	switch k.kind {
 	case "path":
@@ -103,7 +104,7 @@ func (k hashKey) hashRequest(req *Request) (hash uint64, ok bool) {
 	case "host":
 		return hashString(req.Host)
 	case "client":
-		b := req.Client.As16() // an IPv4 address is the same whether written as IPv6 or not
+		b := req.Client.As16() // an IPv4 address and its IPv4-mapped form hash alike
 		return hashBytes(b[:]), req.Client.IsValid()
 	}
 	var values []string
@@ -123,8 +124,8 @@ func (k hashKey) hashRequest(req *Request) (hash uint64, ok bool) {
 
 func hashString(s string) (hash uint64, ok bool) { return hashBytes(s), s != "" }
 
-// hashBytes is FNV-1a: the same number for the same bytes on every host, whatever its version, since all must agree. Who
-// may write the key can choose its member; there is no secret in it.
+// hashBytes is FNV-1a. All hosts and versions must compute the same value. The hash is not keyed,
+// so a client that controls the input can choose its member.
 func hashBytes[T string | []byte](s T) uint64 {
 	const offset, prime = 14695981039346656037, 1099511628211
 	h := uint64(offset)

@@ -7,7 +7,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// maxPatternLen is the most bytes of a pattern; package regexp bounds what it may expand to.
+// maxPatternLen limits a pattern, in bytes. Package regexp limits its compiled size.
 const maxPatternLen = 256
 
 func byHostname() Spec {

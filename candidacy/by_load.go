@@ -43,7 +43,7 @@ func makeByLoad(a *Args) Step {
 	}
 }
 
-// biasNote tells why this host comes before others whose figure is lower.
+// biasNote describes the bias in favor of this host for Explain.
 func biasNote(m *node.Member, bias float64) string {
 	if !m.Self || bias == 0 {
 		return ""

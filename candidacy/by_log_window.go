@@ -22,7 +22,7 @@ func byLogWindow() Spec {
 
 func keepLogWindow(_ *Request, in []*node.Member) []*node.Member { return in[:logWindow(len(in))] }
 
-// logWindow returns how many of n are kept.
+// logWindow returns how many of n candidates byLogWindow keeps.
 func logWindow(n int) int {
 	if n == 0 {
 		return 0

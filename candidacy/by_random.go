@@ -15,7 +15,7 @@ func byRandom() Spec {
 	}
 }
 
-// shuffle brings candidates into random order, but no more of them than the first n.
+// shuffle fills the first n positions of in with uniformly random candidates.
 func shuffle(req *Request, in []*node.Member, n int) []*node.Member {
 	for i := range min(n, len(in)-1) {
 		j := i + req.Rand.IntN(len(in)-i)

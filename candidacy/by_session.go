@@ -11,14 +11,14 @@ import (
 	"backhand/gossip/node"
 )
 
-// What bySession reads. Nothing longer is a name that anybody gives a session.
+// The default and maximum length of bySession's NAME.
 const (
 	defaultSessionName = "PHPSESSID"
 	maxSessionNameLen  = 64
 )
 
-// maxDrainingMissedBeats is for how many of its intervals a draining member may be silent and still keep its sessions: it is no
-// candidate, so that byAge, in front of bySession, never saw it.
+// maxDrainingMissedBeats is how long a silent draining member keeps its sessions. It is not a
+// candidate, so a preceding byAge does not check it.
 const maxDrainingMissedBeats = 6
 
 func bySession() Spec {
@@ -49,7 +49,7 @@ func makeBySession(a *Args) Step {
 	}
 	s := sessionMatcher{name: name, cookieNames: []string{fallbackCookieName(name), name}, stats: new(sessionStats)}
 	reads := []string{name}
-	if given == "" { // then the cookie of addSession counts that has no name, either
+	if given == "" { // also read addSession's default cookie
 		s.cookieNames = append(s.cookieNames, fallbackCookieName(defaultCookieName), defaultCookieName)
 		reads = append(reads, defaultCookieName)
 	}
@@ -59,11 +59,11 @@ func makeBySession(a *Args) Step {
 	}
 }
 
-// sessionMatcher is what says to whom a sessionMatcher belongs.
+// sessionMatcher finds the member that holds a request's session.
 type sessionMatcher struct {
-	name        string // of the query argument, and of the path parameter
+	name        string // of the query parameter and the path parameter
 	stats       *sessionStats
-	cookieNames []string // the first that names a member counts: where we had to give our own cookie a name apart, that
+	cookieNames []string // in order of precedence; a fallback name precedes its original
 }
 
 func (s sessionMatcher) keepOwner(req *Request, in []*node.Member) []*node.Member {
@@ -79,7 +79,7 @@ func (s sessionMatcher) keepOwner(req *Request, in []*node.Member) []*node.Membe
 	return in
 }
 
-// findFallback returns where a session goes that belongs to a physical which is off, down or out; zero if the file has it nowhere.
+// findFallback returns the fallback, if any, for a session on a physical that is off, down or out.
 func (s sessionMatcher) findFallback(req *Request) node.Forward {
 	members := req.farm().Members
 	for i, m := range members {
@@ -90,8 +90,8 @@ func (s sessionMatcher) findFallback(req *Request) node.Forward {
 	return node.Forward{}
 }
 
-// activeFallback returns where the requests of a physical go while it is off, down or out; zero if it is neither, or if the file has
-// it nowhere. Nodes have none. One that merely drains keeps its sessions.
+// activeFallback returns the configured fallback of a physical that is off, down or out, and
+// otherwise zero. Nodes have no fallback, and a draining physical keeps its sessions.
 func activeFallback(m *node.Member) node.Forward {
 	if m.Physical == nil {
 		return node.Forward{}
@@ -105,7 +105,7 @@ func activeFallback(m *node.Member) node.Forward {
 	return node.Forward{}
 }
 
-// findOwner returns the first member that a value names, or nil.
+// findOwner returns the first member identified by a cookie, query or path parameter, or nil.
 func (s sessionMatcher) findOwner(req *Request, in []*node.Member) *node.Member {
 	for _, name := range s.cookieNames {
 		if m := firstSessionOwner(req.cookieValues(name), req, in); m != nil {
@@ -137,8 +137,8 @@ func (s sessionMatcher) explain(req *Request, m *node.Member) string {
 	return "session matches its cookie"
 }
 
-// pathParameters returns those of that name: of /a;x=1;y=2/b;x=3, x is 1 and 3. Servlets have no other place for the session
-// of a client without cookies.
+// pathParameters returns the values of the named path parameter: in /a;x=1;y=2/b;x=3, x is 1 and 3.
+// Servlets put the session there if the client has no cookies.
 func (r *Request) pathParameters(name string) []string {
 	r.valueBuf = r.valueBuf[:0]
 	for _, rest, found := strings.Cut(r.Path, ";"); found; _, rest, found = strings.Cut(rest, ";") {
@@ -151,7 +151,7 @@ func (r *Request) pathParameters(name string) []string {
 	return r.valueBuf
 }
 
-// sessionOwner returns the member that a session's value names: a candidate, or else a draining one that was not tried yet.
+// sessionOwner returns the candidate, or else the untried draining member, that value identifies.
 func sessionOwner(value string, req *Request, in []*node.Member) *node.Member {
 	if m := matchSessionValue(in, value); m != nil || req.Farm == nil {
 		return m
@@ -163,8 +163,8 @@ func sessionOwner(value string, req *Request, in []*node.Member) *node.Member {
 	return m
 }
 
-// matchSessionValue returns the first member whose address begins the value, or whose mark it is. The longer form goes
-// first: of 32 digits that name no IPv6 member, the first 8 may be an IPv4 address and the rest the application's.
+// matchSessionValue returns the first member whose token is value or whose address starts it. IPv6
+// is tried first; if no member matches, the first 8 digits may still be an IPv4 address.
 func matchSessionValue(members []*node.Member, value string) *node.Member {
 	if hash, ok := parseMemberToken(value); ok {
 		i := slices.IndexFunc(members, func(m *node.Member) bool { return m.Hash == hash })
@@ -187,7 +187,7 @@ func matchSessionValue(members []*node.Member, value string) *node.Member {
 	return nil
 }
 
-// parseHexAddrPrefix returns the IP address that so many hexadecimal digits at the start of a value are.
+// parseHexAddrPrefix parses the given number of leading hex digits as an IP address.
 func parseHexAddrPrefix(value string, digits int) (netip.Addr, bool) {
 	if len(value) < digits {
 		return netip.Addr{}, false
@@ -200,14 +200,14 @@ func parseHexAddrPrefix(value string, digits int) (netip.Addr, bool) {
 	return addr.Unmap(), ok
 }
 
-// unmatchedSessionThreshold is after how many requests with a session of nobody's it counts as certain that the application names no member.
+// unmatchedSessionThreshold is the number of failed lookups after which FindsNobody reports a step.
 const unmatchedSessionThreshold = 100
 
-// sessionStats is whether a bySession has ever found a member. An application may write what it looks for, and from the file nobody
-// knows whether it does. It is written to only until that is certain.
+// sessionStats records whether a bySession step has ever matched, since the configuration does not
+// show whether the application's session IDs identify members. Writes stop once that is known.
 type sessionStats struct {
 	everMatched atomic.Bool
-	unmatched   atomic.Uint32 // requests whose session named nobody, before the first that did
+	unmatched   atomic.Uint32 // requests with an unmatched session cookie before the first match
 }
 
 func (t *sessionStats) recordLookup(found bool, req *Request, cookies []string) {
@@ -225,7 +225,7 @@ func (t *sessionStats) recordLookup(found bool, req *Request, cookies []string) 
 	}
 }
 
-// FindsNobody returns the steps that look for the member of a session, and have found none in the cookies of a hundred requests.
+// FindsNobody returns the bySession steps that saw 100 session cookies and never matched a member.
 func (c *Chain) FindsNobody() (steps []string) {
 	for i := range c.steps {
 		if t := c.steps[i].sessionStats; t != nil && !t.everMatched.Load() && t.unmatched.Load() >= unmatchedSessionThreshold {

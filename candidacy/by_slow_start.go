@@ -48,19 +48,19 @@ func makeBySlowStart(a *Args) Step {
 	}
 }
 
-// slowStart is bySlowStart with its argument.
+// slowStart is the configuration of a bySlowStart step.
 type slowStart struct{ duration time.Duration }
 
-// trafficFraction returns for which trafficFraction of the requests the member stays; 1 or more for all.
+// trafficFraction returns the fraction of requests for which m stays a candidate. It can exceed 1.
 func (s slowStart) trafficFraction(req *Request, m *node.Member) float64 {
 	since := m.Live.Since()
 	if since.IsZero() {
-		return 1 // nobody knows; it may be one that a session brought back
+		return 1 // unknown, for example for a member that bySession added back
 	}
 	return max(0, float64(req.Now.Sub(since))/float64(s.duration))
 }
 
-// filterOrKeepAll keeps those for whom keep holds; if it holds for nobody, it keeps all. keep is asked once of each, in their order.
+// filterOrKeepAll filters in by keep, unless no member passes. It calls keep once each, in order.
 func filterOrKeepAll(in []*node.Member, keep func(*node.Member) bool) []*node.Member {
 	n := 0
 	for _, m := range in {
@@ -70,7 +70,7 @@ func filterOrKeepAll(in []*node.Member, keep func(*node.Member) bool) []*node.Me
 		}
 	}
 	if n == 0 {
-		return in // nothing was written
+		return in // in is unmodified
 	}
 	clear(in[n:])
 	return in[:n]

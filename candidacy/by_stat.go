@@ -64,12 +64,12 @@ func makeByStat(a *Args) Step {
 		Why:  s.dropReason(),
 	}
 	if !s.sorts && !s.metric.Own {
-		step.Ahead = Once // what was announced or pushed does not change within a snapshot
+		step.Ahead = Once // reported and pushed values are constant within a snapshot
 	}
 	return step
 }
 
-// statStep is byStat with its arguments.
+// statStep is the configuration of a byStat step.
 type statStep struct {
 	metric     node.Figure
 	sorts      bool
@@ -77,22 +77,22 @@ type statStep struct {
 	bounds     []statBound
 }
 
-// statBound is a limit that the figure must keep.
+// statBound is a lower or upper bound on a metric.
 type statBound struct {
-	text      string // as in the file
-	isLower   bool   // the figure must be above it, not below
-	inclusive bool   // it may be the limit itself
+	text      string // as configured
+	isLower   bool
+	inclusive bool
 	limit     float64
 }
 
-// maxBounds is the most bounds of one step; more is a mistake.
+// maxBounds limits the number of bounds in one step.
 const maxBounds = 4
 
 func parseStatArgs(a *Args) statStep {
 	s := statStep{}
 	name := a.Need("NAME")
 	if n := len(node.PushedPrefix); len(name) >= n && strings.EqualFold(name[:n], node.PushedPrefix) {
-		name = node.PushedPrefix + name[n:] // of a name that programs choose, the case counts
+		name = node.PushedPrefix + name[n:] // custom names are case-sensitive
 	} else if _, ok := node.FigureNamed(strings.ToLower(name)); ok {
 		name = strings.ToLower(name)
 	}
@@ -124,7 +124,6 @@ func parseStatArgs(a *Args) statStep {
 	return s
 }
 
-// invalidStatNameError is what is wrong with a name that no statistic can have.
 func invalidStatNameError(name string) error {
 	return fmt.Errorf("invalid statistic name %q, want 1 to %d letters, digits, dots, hyphens and "+
 		"underscores, starting with a letter", name, node.MaxStatName)
@@ -146,7 +145,7 @@ func parseBound(a *Args, w string) statBound {
 	return b
 }
 
-// allows reports whether a figure allows the bound. One that is not known does not.
+// allows reports whether v satisfies the bound. An unknown value (NaN) does not.
 func (b *statBound) allows(v float64) bool {
 	switch {
 	case v == b.limit:
@@ -172,7 +171,7 @@ func (s *statStep) filter(req *Request, in []*node.Member) []*node.Member {
 	})
 }
 
-// sortKey returns what the members are sorted by. NaN comes last.
+// sortKey returns the member's metric, negated for descending order. NaN sorts last.
 func (s *statStep) sortKey(req *Request, m *node.Member) float64 {
 	v := s.metric.Read(m, req.Now)
 	if s.descending {

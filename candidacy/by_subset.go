@@ -11,8 +11,8 @@ import (
 
 const (
 	defaultSubsetSize = 64
-	// subsetShareFactor is how many members a subset has for each member that would do for this node's share of all requests
-	// (reference: balancing, 3.4).
+	// subsetShareFactor sizes the subset as a multiple of the members that this node's share of the
+	// traffic would keep busy. The value was found by simulation.
 	subsetShareFactor = 20
 )
 
@@ -49,9 +49,9 @@ func subsetSize(k, n int, farm *node.Farm) int {
 	return max(k, int(math.Ceil(min(subsetShareFactor*farm.Share, 1)*float64(n))))
 }
 
-// Subset returns how many of all the members of a farm the chain looks at, if it is one that keeps a subset of them, and
-// drops nobody before but those that are not to be had now: then those that come later in this node's order (see
-// [node.Distance]) need not be known one by one. Share and members are those of the farm. 0: it may look at any.
+// Subset returns how many members the chain considers, given this node's traffic share and the farm
+// size, if it takes a subset and drops only unavailable members before that. Members later in
+// [node.Distance] order then need no individual tracking. It returns 0 if any may be used.
 func (c *Chain) Subset(share float64, members int) int {
 	for i := range c.steps {
 		switch s := &c.steps[i]; {
@@ -68,10 +68,9 @@ func rendezvousDistance(farm *node.Farm, m *node.Member) uint64 {
 	return node.Distance(farm.Front, m.Hash)
 }
 
-// distancePool are kept from one time to the next.
 var distancePool = sync.Pool{New: func() any { return new([]uint64) }}
 
-// keepSubset keeps the k members with the lowest distance, in their order.
+// keepSubset keeps the k members with the lowest distance, preserving their order.
 func keepSubset(farm *node.Farm, in []*node.Member, k int) []*node.Member {
 	if len(in) <= k {
 		return in
@@ -79,7 +78,8 @@ func keepSubset(farm *node.Farm, in []*node.Member, k int) []*node.Member {
 	buf := distancePool.Get().(*[]uint64)
 	defer distancePool.Put(buf)
 	all := (*buf)[:0]
-	// Distances are spread evenly: the k lowest are nearly always among the lowest 2k/n of the range, and only those are sorted.
+	// Distances are uniform, so the k lowest almost always lie in the lowest 2k/n of the range. Try
+	// sorting only those first.
 	for _, bound := range [...]uint64{math.MaxUint64 / uint64(len(in)) * uint64(min(2*k, len(in))), math.MaxUint64} {
 		all = all[:0]
 		for _, m := range in {
@@ -93,7 +93,7 @@ func keepSubset(farm *node.Farm, in []*node.Member, k int) []*node.Member {
 	}
 	slices.Sort(all)
 	*buf = all
-	last, left := all[k-1], k // of members with one distance, no more than k in all
+	last, left := all[k-1], k // left caps the result at k if distances are equal
 	return slices.DeleteFunc(in, func(m *node.Member) bool {
 		if left == 0 || rendezvousDistance(farm, m) > last {
 			return true

@@ -10,26 +10,26 @@ import (
 	"backhand/gossip/node"
 )
 
-// What the score is made of, as it was found by simulation (reference: balancing, 3.4).
+// Parameters of the byTraffic score, tuned by simulation.
 const (
-	defaultCostSlope    = 0.75 // A: how much a slot more in use costs while some are free
-	defaultCostExponent = 3    // G: how fast it costs more when none is
+	defaultCostSlope    = 0.75 // A: slope of the cost below capacity
+	defaultCostExponent = 3    // G: exponent of the cost above capacity
 
-	// reportedLoadTTL is how long the load in a response stands alone. After that, the member's newer beat
-	// may lower it: a member that looked busy gets no requests, and so cannot report otherwise. A
-	// beat never raises it, and so the fronts keep their different views and do not herd.
+	// reportedLoadTTL is how long only the load in a response is used. After that, a newer beat may
+	// lower it, because a member that looked busy gets no requests and cannot report otherwise. A
+	// beat never raises it, so that fronts keep different views and do not herd.
 	reportedLoadTTL = time.Second
-	// ttlScalingFronts is the number of load balancers above which heardFor grows in proportion. Each of
-	// them then hears from a member so rarely that all would mostly act on the same beats, and herd.
+	// ttlScalingFronts is the number of fronts above which reportedLoadTTL grows in proportion.
+	// Each then gets responses from a member so rarely that all would act on the same beats.
 	ttlScalingFronts = 10
-	// speedTolerance is the factor within which a member counts as being as fast as its farm. Smaller
-	// differences are mostly noise, and would leave equal members without traffic at light load.
+	// speedTolerance is the factor within which a member counts as being as fast as its farm.
+	// Smaller differences are mostly noise, and would starve equal members at light load.
 	speedTolerance    = 1.3
 	capacityTolerance = 1.45 // the same for learned capacities
 	// lastResortPenalty multiplies the cost of a member that is chosen only if there is no other.
 	lastResortPenalty = 1e12
-	// newMemberJitter is by how much the score of a member that has said nothing is varied at random, up and down: it is guessed,
-	// and all nodes would guess the same and try it at the same moment.
+	// newMemberJitter randomizes the score of a member that has not reported its load, by this
+	// fraction either way. Otherwise all nodes would guess alike and try it at the same time.
 	newMemberJitter = 0.25
 )
 
@@ -61,7 +61,7 @@ func makeByTraffic(a *Args) Step {
 	return Step{Run: t.sort, First: t.moveBestToFront, Note: t.explain}
 }
 
-// costCurve is what being busy costs. x is the requests under way for each slot.
+// costCurve maps utilization (in-flight requests per slot) to cost.
 type costCurve struct{ slope, exponent float64 }
 
 var defaultCostCurve = &costCurve{defaultCostSlope, defaultCostExponent} // never written
@@ -76,7 +76,7 @@ func (k *costCurve) costAt(x float64) float64 {
 	return math.Pow(x, k.exponent)
 }
 
-// utilizationAt returns how many requests for each slot cost that much.
+// utilizationAt is the inverse of costAt.
 func (k *costCurve) utilizationAt(cost float64) float64 {
 	switch {
 	case cost > 1:
@@ -89,19 +89,19 @@ func (k *costCurve) utilizationAt(cost float64) float64 {
 
 type trafficScorer struct {
 	costCurve
-	requestWeight float64 // 0: by share
+	requestWeight float64 // the WEIGHT argument; 0 derives it from this node's traffic share
 }
 
-// loadEstimate is what is believed of a member at the moment of a decision.
+// loadEstimate is the estimated state of a member at the time of a decision.
 type loadEstimate struct {
-	inFlight    float64 // requests under way, those that other nodes may have sent included
+	inFlight    float64 // including requests from other nodes
 	slots       float64
 	serviceRate float64
-	isGuess     bool  // it has not said anything yet, as it would have if it had been asked
-	reportedAt  int64 // when it said so, by node.Nanos; 0: never, or it never does
+	isGuess     bool  // the member can report its load but has not done so yet
+	reportedAt  int64 // in node.Nanos; 0 if it never reported
 }
 
-// estimateLoad returns it. weight is how many requests one of our own stands for.
+// estimateLoad estimates the member's state. Each local request counts weight times.
 func (req *Request) estimateLoad(m *node.Member, weight float64, now int64) loadEstimate {
 	if req.farm().Uncertain {
 		return loadEstimate{inFlight: float64(req.farm().ProbableWork(m)) + req.errorLoad(m), slots: 1, serviceRate: 1}
@@ -121,9 +121,9 @@ func (req *Request) estimateLoad(m *node.Member, weight float64, now int64) load
 	return e
 }
 
-// adjustForOwnShare raises a member's load if this front has more than its share of it, and lowers it if
-// less. Otherwise fronts can settle on separate members, which is bad if their requests differ in
-// cost: those of one front may mostly wait for those of another.
+// adjustForOwnShare raises a member's load if this front has more than its share of it, and lowers
+// it if less. Otherwise fronts can settle on separate members, which is bad if their requests
+// differ in cost: one front's requests may mostly wait for another's.
 func adjustForOwnShare(m *node.Member, busy, weight float64) float64 {
 	const gain = 0.5
 	if weight <= 1 {
@@ -141,16 +141,16 @@ func (req *Request) effectiveServiceRate(mu float64) float64 {
 	return mu
 }
 
-// guessLoad is the estimate of a member of which nothing was ever heard.
+// guessLoad estimates the state of a member that has never reported its load.
 func (req *Request) guessLoad(m *node.Member, weight float64) loadEstimate {
 	e := loadEstimate{inFlight: weight * req.Under(m), slots: m.Slots(), serviceRate: req.effectiveServiceRate(m.Mu()), isGuess: m.Answers()}
 	if e.isGuess {
-		e.inFlight += req.farm().Level * e.slots * e.serviceRate // as busy as the others are
+		e.inFlight += req.farm().Level * e.slots * e.serviceRate // assume the farm's average load
 	}
 	return e
 }
 
-// defaultServiceRate returns the service rate of one of whom it is not known.
+// defaultServiceRate returns the rate to assume for a member whose rate is unknown.
 func (req *Request) defaultServiceRate() float64 {
 	if mu := req.farm().Mu; mu > 0 {
 		return mu
@@ -158,13 +158,13 @@ func (req *Request) defaultServiceRate() float64 {
 	return 1
 }
 
-// score returns the cost of one request more. salt is the chance of this decision.
+// score returns the cost of one more request. salt is a random value drawn once per decision.
 func (t *trafficScorer) score(req *Request, m *node.Member, weight float64, now int64, salt uint64) float64 {
 	penalty := req.penaltyFactor(m)
 	if req.Stream {
 		return penalty * req.streamCost(m)
 	}
-	// Nearly always this is all, and estimate would come to the same.
+	// Fast path for the common case; estimateLoad would give the same result.
 	at, busy, seconds, invSlots, ok := m.Live.Reckon(weight)
 	if ok && now-at <= int64(reportedLoadTTL) && !req.farm().Uncertain {
 		return penalty * t.cost(req, m, adjustForOwnShare(m, busy, weight), 1/invSlots, req.effectiveServiceRate(1/seconds))
@@ -217,7 +217,7 @@ func (req *Request) penaltyFactor(m *node.Member) float64 {
 	return 1
 }
 
-// effectiveRequestWeight returns how many requests one of this node's own stands for.
+// effectiveRequestWeight returns how many requests each of this node's requests counts as.
 func (t *trafficScorer) effectiveRequestWeight(req *Request) float64 {
 	switch {
 	case t.requestWeight > 0:
@@ -247,7 +247,7 @@ func (t *trafficScorer) sort(req *Request, in []*node.Member) []*node.Member {
 	})
 }
 
-// moveBestToFront brings forward the candidate that sort would make the moveBestToFront.
+// moveBestToFront is like sort, but only the first candidate is in its final position.
 func (t *trafficScorer) moveBestToFront(req *Request, in []*node.Member) []*node.Member {
 	if len(in) == 0 {
 		return in
@@ -270,7 +270,7 @@ func (t *trafficScorer) moveBestToFront(req *Request, in []*node.Member) []*node
 	return in
 }
 
-// winsTie reports whether a comes before b where they cost the same.
+// winsTie reports whether a sorts before b if their costs are equal.
 func winsTie(salt uint64, a, b *node.Member) bool {
 	return node.Mix(salt-a.Hash) < node.Mix(salt-b.Hash)
 }
@@ -301,21 +301,21 @@ func (t *trafficScorer) explain(req *Request, m *node.Member) string {
 		t.cost(req, m, e.inFlight, e.slots, e.serviceRate), e.inFlight, e.slots, e.serviceRate, details)
 }
 
-// weightedCapacity returns the member's part of the requests where weights differ, in an arbitrary unit: its capacity times its weight.
+// weightedCapacity returns the member's capacity times its weight: its relative traffic share.
 func weightedCapacity(m *node.Member) float64 {
 	if m.Physical != nil {
-		return m.Slots() // which has the weight in it
+		return m.Slots() // already includes the weight
 	}
 	return m.Slots() * m.Weight()
 }
 
-// chooseByWeight returns the place of the candidate that gets the request in a farm whose members differ in weight. By cost alone a
-// canary would get nothing while the others have room, and tell nothing of its release. So chance says which weight has its turn,
-// and cost which member of that weight; unless that one fails or falls behind.
+// chooseByWeight returns the index of the candidate to use in a farm with unequal weights. By cost
+// alone, a canary would get no traffic while the others have spare capacity. So it draws a weight
+// at random and picks the cheapest member with that weight, unless it fails or falls behind.
 func (t *trafficScorer) chooseByWeight(req *Request, in []*node.Member, ownWeight float64, now int64, salt uint64) int {
 	chosenWeight := pickRandomWeight(req, in)
 	best, minScore := -1, 0.0
-	leastLoaded, minLoad := 0, math.Inf(1) // who has the fewest requests under way for what is due to it
+	leastLoaded, minLoad := 0, math.Inf(1) // relative to weighted capacity
 	var othersBusy, othersCapacity float64
 	for i, m := range in {
 		busy := req.estimateLoad(m, 1, now).inFlight
@@ -335,7 +335,7 @@ func (t *trafficScorer) chooseByWeight(req *Request, in []*node.Member, ownWeigh
 	if othersCapacity == 0 {
 		return best
 	}
-	// Twice what the others' load explains, and on both sides as much as chance makes of small numbers.
+	// Allow twice the load that the others' load predicts, with slack for noise in small counts.
 	const slack = 2
 	if req.isDemoted(m) || m.Full() || m.Live.RecentErrors(req.Now, req.ErrorWindow) > slack ||
 		req.estimateLoad(m, 1, now).inFlight > slack+2*(othersBusy+slack)*weightedCapacity(m)/othersCapacity {
@@ -344,7 +344,7 @@ func (t *trafficScorer) chooseByWeight(req *Request, in []*node.Member, ownWeigh
 	return best
 }
 
-// pickRandomWeight returns the weight of one of the candidates, each as likely as is due to it.
+// pickRandomWeight returns the weight of a candidate drawn in proportion to weightedCapacity.
 func pickRandomWeight(req *Request, in []*node.Member) float64 {
 	left := 0.0
 	for _, m := range in {

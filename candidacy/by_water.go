@@ -6,7 +6,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// maxHorizonBeats is the most beats that one may look ahead.
+// maxHorizonBeats limits byWater's argument H.
 const maxHorizonBeats = 1000
 
 func byWater() Spec {
@@ -58,10 +58,10 @@ func makeByWater(a *Args) Step {
 	}
 }
 
-// waterFilling is byWater with its argument.
-type waterFilling struct{ horizonBeats float64 } // in beats
+// waterFilling is the configuration of a byWater step.
+type waterFilling struct{ horizonBeats float64 }
 
-// targetLevel returns L + Lambda*H*T of the members, in seconds: how long they would need for what will be under way then.
+// targetLevel returns L + Lambda*H*T: the seconds needed for the backlog expected at the horizon.
 func (w waterFilling) targetLevel(farm *node.Farm, in []*node.Member) float64 {
 	requests, throughput := 0.0, 0.0
 	for _, m := range in {
@@ -76,12 +76,12 @@ func (w waterFilling) targetLevel(farm *node.Farm, in []*node.Member) float64 {
 	return requests / throughput
 }
 
-// spareCapacity returns how many requests the member is below the level.
+// spareCapacity returns by how many requests the member is below the target level.
 func (w waterFilling) spareCapacity(req *Request, m *node.Member) float64 {
 	return maxThroughput(req.Farm, m)*req.digest - w.inFlight(req, m)
 }
 
-// inFlight returns how many requests are known to be under way at the member, errors that count as such included.
+// inFlight returns the member's known in-flight requests, plus the load that byError adds.
 func (w waterFilling) inFlight(req *Request, m *node.Member) float64 {
 	if m.Service == nil {
 		return req.Under(m)

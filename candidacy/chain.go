@@ -9,33 +9,33 @@ import (
 	"backhand/gossip/node"
 )
 
-// MaxSteps is the most steps a chain may have; more is a mistake.
+// MaxSteps is the maximum number of steps in a chain.
 const MaxSteps = 64
 
-// Chain is an ordered list of steps. It does not change but for its counters, and may be used by any number of requests at
-// once.
+// Chain is a balancing policy: an ordered list of steps. It is immutable except for its counters,
+// and safe for concurrent use.
 type Chain struct {
 	stepTexts        []string
 	steps            []Step
-	dropCounts       []atomic.Uint64 // by each step
-	numPrecomputed   int             // steps at the start that can run ahead of the requests
-	lastOrderingStep int             // the step of which only the first candidate matters; -1: none
+	dropCounts       []atomic.Uint64 // per step
+	numPrecomputed   int             // number of leading steps that can be precomputed
+	lastOrderingStep int             // later steps use only its first candidate; -1 if none
 }
 
-// StepError is a mistake in one step of a chain.
+// StepError is an error in one step of a chain.
 type StepError struct {
-	Step int // counted from 1
+	Step int // 1-based
 	Text string
 	Err  error
 }
 
-// Error names the step as a user counts it.
+// Error returns the message, prefixed with the step number.
 func (e *StepError) Error() string { return fmt.Sprintf("step %d: %v", e.Step, e.Err) }
 
-// Unwrap returns the mistake itself.
+// Unwrap returns the underlying error.
 func (e *StepError) Unwrap() error { return e.Err }
 
-// Parse makes a chain of its steps, as they stand in the file. It returns every mistake, not only the first.
+// Parse builds a chain from the text of its steps. It returns all errors, not only the first.
 func (r *Registry) Parse(lines []string) (*Chain, []*StepError) {
 	if len(lines) > MaxSteps {
 		return nil, []*StepError{{Step: MaxSteps + 1, Err: fmt.Errorf("a chain can have at most %d steps", MaxSteps)}}
@@ -83,7 +83,7 @@ func (c *Chain) preferOnlyLiveMembers() {
 	}
 }
 
-// planShortcuts finds out what need not be done for each request.
+// planShortcuts determines which work can be skipped for each request.
 func (c *Chain) planShortcuts() {
 	for c.numPrecomputed < len(c.steps) && c.steps[c.numPrecomputed].Ahead != Never {
 		c.numPrecomputed++
@@ -94,7 +94,7 @@ func (c *Chain) planShortcuts() {
 	}
 }
 
-// Text returns the steps as they were written, those that [Auto] stands for one by one.
+// Text returns the text of the steps, with [Auto] expanded.
 func (c *Chain) Text() []string { return slices.Clone(c.stepTexts) }
 
 // reordersAfter reports whether the step after step i is byTraffic, which replaces its order.
@@ -102,7 +102,7 @@ func (c *Chain) reordersAfter(i int) bool {
 	return i+1 < len(c.stepTexts) && strings.Fields(c.stepTexts[i+1])[0] == "byTraffic"
 }
 
-// Sorts reports whether some step orders by figures that all nodes hear alike (see [Step]).
+// Sorts reports whether a step sorts by a metric that all nodes share (see [Step.Sorts]).
 func (c *Chain) Sorts() bool {
 	for i, s := range c.steps {
 		if s.Sorts && !c.reordersAfter(i) {
@@ -112,10 +112,9 @@ func (c *Chain) Sorts() bool {
 	return false
 }
 
-// Select runs the steps over the candidates in, which it may reorder and overwrite, and returns those that are left,
-// best first. The result shares in's array, and addSelf may make it one longer than in.
-//
-// Of the result only the first member need be the best of those that are left.
+// Select runs the steps over the candidates in, which it may overwrite, and returns the remaining
+// ones. The first is the best; the others may be in any order. The result shares in's array, and
+// addSelf may make it one longer than in.
 func (c *Chain) Select(req *Request, in []*node.Member) []*node.Member {
 	if p := req.precomputed; p != nil {
 		for i, n := range p.dropCounts {
@@ -145,14 +144,14 @@ func (c *Chain) Select(req *Request, in []*node.Member) []*node.Member {
 	return in
 }
 
-// countDropped counts candidates that a step has dropped. Most steps only reorder, and a counter that is written to is not free.
+// countDropped avoids the atomic write for the many steps that only reorder.
 func (c *Chain) countDropped(step, n int) {
 	if n > 0 {
 		c.dropCounts[step].Add(uint64(n))
 	}
 }
 
-// numKeptByNextStep returns how many of n candidates the step behind keeps: what it drops anyway need not be in any order.
+// numKeptByNextStep returns how many of n candidates the next step keeps. Only those are shuffled.
 func (c *Chain) numKeptByNextStep(step, n int) int {
 	if step+1 < len(c.steps) && c.steps[step+1].Window != nil {
 		return c.steps[step+1].Window(n)
@@ -160,8 +159,8 @@ func (c *Chain) numKeptByNextStep(step, n int) int {
 	return n
 }
 
-// Dropped returns how many candidates each step has dropped in Select since the chain was made: a reload begins anew. One
-// that a step brought back is counted against those that it dropped at the same time. Explain is not counted.
+// Dropped returns how many candidates each step has dropped in Select, net of those it added in the
+// same call. Explain is not counted. A reload creates new chains and so resets the counts.
 func (c *Chain) Dropped() []uint64 {
 	out := make([]uint64, len(c.dropCounts))
 	for i := range c.dropCounts {
@@ -170,9 +169,9 @@ func (c *Chain) Dropped() []uint64 {
 	return out
 }
 
-// AppendCandidates appends to dst the members that a chain starts from: the farm's candidates without those already
-// tried for this request, and last those to which a connection failed a moment ago (see [node.Live]). It notes tried in
-// req, so that no step of the chain brings one of them back, and leaves room in dst for one that a step may add.
+// AppendCandidates appends a chain's input to dst: the farm's candidates except those in tried,
+// with recently unreachable members last (see [node.Live]). It records tried in req so that no step
+// adds them back, and reserves capacity for one member that a step may add.
 func AppendCandidates(dst []*node.Member, req *Request, tried []*node.Member) []*node.Member {
 	req.tried, req.precomputed = tried, nil
 	if req.Farm == nil {
@@ -185,8 +184,8 @@ func appendReachableFirst(dst []*node.Member, req *Request, members []*node.Memb
 	if len(req.tried) == 0 && req.Farm.AllReachable(req.Now) {
 		return append(slices.Grow(dst, len(members)+1), members...)
 	}
-	// Whether a member is reachable may change while we look, so each is asked once: the reachable are put down from
-	// the front, the others from the back, and then the gap between them is closed.
+	// Reachability can change concurrently, so test each member only once: fill in reachable
+	// members from the front and the others from the back, then close the gap.
 	start := len(dst)
 	dst = slices.Grow(dst, len(members)+1)
 	dst = dst[:start+len(members)]
@@ -207,7 +206,7 @@ func appendReachableFirst(dst []*node.Member, req *Request, members []*node.Memb
 	return append(dst[:front], unreachable...)
 }
 
-// wasTried compares by key: between two attempts a new snapshot may have come, with new Members.
+// wasTried compares keys because a retry may use a newer snapshot with different Member values.
 func wasTried(m *node.Member, tried []*node.Member) bool {
 	for _, t := range tried {
 		if t.Key == m.Key {

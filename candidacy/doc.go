@@ -1,20 +1,25 @@
-// Package candidacy decides who gets a request. A [Chain] is an ordered list of small functions, written in the file as
+// Package candidacy chooses the member (backend server) for a request. A [Chain] is a balancing
+// policy: an ordered list of candidacy functions, configured as
 //
 //	chain = ["removeSelf", "byAge 6", "byRandom", "byLogWindow", "byLoad"]
 //
-// that each take the ordered candidates and drop or reorder them; the first that is left is chosen. The functions are
-// those of mod_backhand, under their old names, and some of our own.
+// Each function filters or reorders the candidates, and the first remaining candidate is chosen.
+// Functions that come from mod_backhand keep their original names.
 //
-// All of it is pure: a function sees a [Request] and an immutable [node.Snapshot], time and chance come in as arguments,
-// and nothing here opens a socket, reads a clock, starts a goroutine or keeps a global.
+// The package opens no sockets, reads no clock and starts no goroutines. Its only mutable globals
+// are buffer pools. A function sees an immutable [node.Snapshot] and a [Request], which supplies
+// time and randomness.
 //
-// The default chain, [Auto], is made of what was found by simulation and on real hosts: multicast says what changes slowly,
-// and what changes fast each host learns from the responses to its own requests, since news that all have at once makes
-// all choose the same member. A host that is front and member does not prefer itself: by simulation (24 hosts, five of them
-// slow, 50 to 85 % load), to serve locally while a slot is free made the mean 7 to 18 % longer, since a slow host then keeps
-// what a fast one would do better. It gained something, 0.8 ms, only where all hosts were alike and half idle.
+// The default chain, [Auto], is based on simulations and tests on real hosts. Beats (heartbeats)
+// carry values that change slowly. Each front (load balancer) learns the current load from its own
+// responses, because shared data makes all fronts choose the same member (herding).
 //
-// To add a function, write one file with its [Spec] (name, arguments, meaning, source) and its Func, name it in [Builtin],
-// and give it a table test (the manual follows by go test -run Manual -update); candidacytest.Check holds it to the promises of [Func]. A program that embeds
-// the agent adds its own with [Registry.Add].
+// A host that is both front and member does not prefer itself. In a simulation (24 hosts, five of
+// them slow, 50 to 85% load), serving locally while a slot was free raised mean latency by 7 to
+// 18%, because slow hosts kept requests. It saved 0.8 ms only with equal, half-idle hosts.
+//
+// A program that embeds the agent registers its own functions with [Registry.Add]. To add a
+// built-in function, write its [Spec] in a file named after it, list it in [Builtin], add a table
+// test, and update the manual with "go test -run Manual -update". candidacytest.Check verifies the
+// contract of [Func].
 package candidacy

@@ -9,27 +9,27 @@ import (
 	"backhand/gossip/node"
 )
 
-// Stage is what one step of a chain made of the candidates.
+// Stage is the result of one step in [Chain.Explain].
 type Stage struct {
-	Step    string // as it stands in the file
-	Kept    []Mark // in the order in which the step left them
-	Dropped []Mark // in the order in which they came
+	Step    string // text of the step
+	Kept    []Mark // in output order
+	Dropped []Mark // in input order
 }
 
-// Mark is a member in a stage, and what the step saw of it.
+// Mark is a member with an annotation.
 type Mark struct {
 	Member *node.Member
-	Note   string // why it was dropped, or what it was ordered by, in a few words; may be ""
+	Note   string // short reason for dropping it, or the value it was sorted by; may be ""
 }
 
-// Unfit returns the members of the request's farm from which no chain starts, in the order of the farm, and why:
+// Unfit returns the ineligible members of the request's farm, in farm order, with reasons such as
 //
 //	off, "new disks", for 3m0s
 //	drain
 //	out: no statistics for 12s
 //	the farm is down, "night of the backup"
 //
-// Those that only another attempt leaves out, since they were tried, are not among them.
+// Members that are excluded only because they were already tried are not included.
 func Unfit(req *Request) []Mark {
 	f := req.farm()
 	var out []Mark
@@ -48,7 +48,7 @@ func Unfit(req *Request) []Mark {
 	return out
 }
 
-// describeStanding says all that speaks against a physical or a farm. updated is when statistics of it came last.
+// describeStanding says why a physical or farm is ineligible. updated is its last statistics push.
 func describeStanding(s *node.Standing, updated, now time.Time) string {
 	var states []string
 	switch {
@@ -62,7 +62,7 @@ func describeStanding(s *node.Standing, updated, now time.Time) string {
 	}
 	note := strings.Join(states, " and ")
 	if note != "" && s.Why != "" {
-		note += fmt.Sprintf(", %q", s.Why) // anybody may have written it
+		note += fmt.Sprintf(", %q", s.Why) // untrusted input
 	}
 	if note != "" && !s.Since.IsZero() {
 		note += ", for " + roundAge(now.Sub(s.Since))
@@ -82,8 +82,8 @@ func describeStanding(s *node.Standing, updated, now time.Time) string {
 
 func roundAge(d time.Duration) string { return max(0, d).Round(time.Second).String() }
 
-// Explain runs the chain as Select does, and tells what each step did. The request's Rand decides as it would there, so
-// that the same seed gives the same answer.
+// Explain runs the chain like Select and reports what each step did. It uses the request's Rand in
+// the same way, so the same seed gives the same choice.
 func (c *Chain) Explain(req *Request, in []*node.Member) []Stage {
 	stages := make([]Stage, 0, len(c.steps))
 	req.precomputed = nil
@@ -96,7 +96,7 @@ func (c *Chain) Explain(req *Request, in []*node.Member) []Stage {
 			return s.Note(req, m)
 		}
 		if s.Shuffles {
-			shuffle(req, in, c.numKeptByNextStep(i, len(in))) // chance is asked as often as by Select
+			shuffle(req, in, c.numKeptByNextStep(i, len(in))) // use Rand exactly as Select does
 		} else {
 			req.digest = c.stepDigest(i, req, in)
 			in = s.Run(req, in)
@@ -115,7 +115,6 @@ func (c *Chain) Explain(req *Request, in []*node.Member) []Stage {
 	return stages
 }
 
-// joinDropReason says why a member was dropped, and what the step saw of it.
 func joinDropReason(reason, note string) string {
 	if reason == "" || note == "" {
 		return reason + note

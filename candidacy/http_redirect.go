@@ -45,11 +45,11 @@ func makeHTTPRedirectToName(a *Args) Step {
 	return redirectStep(f.redirectHost)
 }
 
-// redirectStep returns a step that leaves the candidates alone and turns the answer into a redirect.
+// redirectStep returns a step that requests a redirect and leaves the candidates unchanged.
 func redirectStep(hostOf func(*Request, *node.Member) string) Step {
 	host := func(req *Request, m *node.Member) string {
 		if _, isSocket := node.SocketPath(m.HostPort()); isSocket {
-			return "" // no client can go there
+			return "" // clients cannot reach a Unix socket
 		}
 		return hostOf(req, m)
 	}
@@ -70,18 +70,18 @@ func redirectStep(hostOf func(*Request, *node.Member) string) Step {
 	}
 }
 
-// memberHostPort returns where the member itself can be reached: by IP address, or by the host that the file names.
+// memberHostPort returns the member's IP address or configured host name, and a non-default port.
 func memberHostPort(_ *Request, m *node.Member) string {
 	host := ""
 	if addr, ok := m.Addr(); !ok {
 		host = m.URL.Hostname()
-	} else if addr.IsValid() && addr.Zone() == "" { // a zone means something on this host only
+	} else if addr.IsValid() && addr.Zone() == "" { // an IPv6 zone is local to this host
 		host = addr.Unmap().String()
 	}
 	return locationHost(host, nonDefaultPort(m))
 }
 
-// nonDefaultPort returns the port at which the member is reached, or "" if it is the default one of its scheme.
+// nonDefaultPort returns the member's port, or "" if it is the default for its scheme.
 func nonDefaultPort(m *node.Member) string {
 	_, port, err := net.SplitHostPort(m.HostPort())
 	secure := m.URL != nil && m.URL.Scheme == "https" || m.Node != nil && m.Node.TLS
@@ -91,7 +91,7 @@ func nonDefaultPort(m *node.Member) string {
 	return port
 }
 
-// locationHost returns host:port, host alone if there is no port, or "" if host is none that may stand in a Location.
+// locationHost joins host and the optional port. It returns "" if host is unsafe in a Location.
 func locationHost(host, port string) string {
 	addr, err := netip.ParseAddr(host)
 	switch {
@@ -105,8 +105,8 @@ func locationHost(host, port string) string {
 	return host
 }
 
-// validHostName is strict since names come in beats, from anybody: nothing in one may end the host of a Location early,
-// such as a slash, an @, or a line break. Dots must stand between parts.
+// validHostName is strict because names in beats are untrusted. A slash, @ or line break could end
+// the host part of a Location header early. Empty labels are rejected.
 func validHostName(s string) bool {
 	if s == "" || len(s) > node.MaxName {
 		return false
@@ -123,24 +123,24 @@ func isHostRune(r rune) bool {
 	return 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || r == '-'
 }
 
-// maxNameFormatLen is the most bytes of a FORMAT: what is longer makes no valid host name.
+// maxNameFormatLen limits FORMAT, in bytes. A longer one cannot yield a valid host name.
 const maxNameFormatLen = 255
 
-// nameFormat makes a host name of a member's name and of the Host that the client asked for.
+// nameFormat builds a host name from a member's name and the request's Host.
 type nameFormat struct {
 	pieces []namePiece
-	port   string // that the format ends in; "" if it names none
+	port   string // "" if the format has no port
 }
 
-// namePiece is literal text, or one of the two names without some of its parts.
+// namePiece is literal text or a placeholder in a nameFormat.
 type namePiece struct {
-	literal        string // literal, if name is 0
-	verb           byte   // 'S', the member's name, or 'H', the Host
-	stripLabels    int    // how many of its parts to leave away
-	stripFromRight bool   // strip those at the end, not at the start
+	literal        string // used if verb is 0
+	verb           byte   // 'S' for the member's name, 'H' for the Host
+	stripLabels    int    // number of DNS labels to remove
+	stripFromRight bool
 }
 
-// parseNameFormat reads text with the pieces %S, %H, %#S, %#H, %-#S and %-#H, # being one digit.
+// parseNameFormat parses text with the placeholders %S, %H, %#S, %#H, %-#S and %-#H (# is a digit).
 func parseNameFormat(a *Args, format string) nameFormat {
 	var f nameFormat
 	if len(format) > maxNameFormatLen {
@@ -177,7 +177,7 @@ func parseNameFormat(a *Args, format string) nameFormat {
 	return f
 }
 
-// parseNamePiece reads a piece of which the % was read, and returns what stands behind it.
+// parseNamePiece parses the placeholder that follows a % and returns the remaining text.
 func parseNamePiece(s string) (p namePiece, tail string, ok bool) {
 	s, p.stripFromRight = strings.CutPrefix(s, "-")
 	if s != "" && '0' <= s[0] && s[0] <= '9' {
@@ -192,7 +192,7 @@ func parseNamePiece(s string) (p namePiece, tail string, ok bool) {
 	return p, s[1:], true
 }
 
-// redirectHost returns the name with the port to send the client to, or "" if it is no valid one.
+// redirectHost returns the host and port to redirect to, or "" if the name is invalid.
 func (f nameFormat) redirectHost(req *Request, m *node.Member) string {
 	var b strings.Builder
 	for _, p := range f.pieces {
@@ -214,7 +214,7 @@ func (f nameFormat) redirectHost(req *Request, m *node.Member) string {
 	return locationHost(b.String(), nonDefaultPort(m))
 }
 
-// cut leaves parts of a name away, all of them if it has no more.
+// strip removes p.stripLabels labels from name. It returns "" if none remain.
 func (p namePiece) strip(name string) string {
 	for range p.stripLabels {
 		at := strings.IndexByte(name, '.')

@@ -6,7 +6,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// off returns backhand_off, under the name that the book on Apache gives it.
+// off is mod_backhand's backhand_off, under the name used in "Apache: The Definitive Guide".
 func off() Spec {
 	return Spec{
 		Name: "off", Usage: "off",
@@ -18,7 +18,7 @@ func off() Spec {
 	}
 }
 
-// keepSelf takes self from the candidates rather than from the farm, so that a further attempt does not try it again.
+// keepSelf filters the candidates instead of using Farm.Self, so that a retry skips this host.
 func keepSelf(_ *Request, in []*node.Member) []*node.Member {
 	return slices.DeleteFunc(in, func(m *node.Member) bool { return !m.Self })
 }

@@ -11,7 +11,7 @@ import (
 const (
 	defaultHops = 2
 	maxHops     = 8
-	// noLoadLimit is a limit at which a member refuses only if it has no free connection.
+	// noLoadLimit is so high that a member refuses only if it has no free connection.
 	noLoadLimit = 1e6
 )
 
@@ -47,8 +47,8 @@ func makeOrElse(a *Args) Step {
 		e := req.estimateLoad(m, 1, node.Nanos(req.Now))
 		maxInFlight = max(defaultCostCurve.utilizationAt(kappa*req.digest*e.serviceRate)*e.slots, e.slots-1)
 		if req.rankedByTraffic {
-			// A member that is no busier than expected is still the best choice. In a burst it would
-			// otherwise refuse, and pass its requests on to busier ones.
+			// A member that is no busier than expected is still the best choice. In a burst it
+			// would otherwise refuse, and pass its requests on to busier ones.
 			maxInFlight = max(maxInFlight, min(e.inFlight+1, 1.5*float64(m.Live.Active())/cmp.Or(req.farm().Share, 1)))
 		}
 		return maxInFlight, true
@@ -74,7 +74,7 @@ func makeOrElse(a *Args) Step {
 	}
 }
 
-// medianCost returns what a request costs at the median member, by what they announced; 0 if that is not known.
+// medianCost returns the median cost of a request according to the beats, or 0 if unknown.
 func medianCost(_ *node.Farm, in []*node.Member) float64 {
 	buf := rankingPool.Get().(*[]rankedMember)
 	defer rankingPool.Put(buf)

@@ -9,25 +9,25 @@ import (
 	"backhand/gossip/node"
 )
 
-// precomputed is what a chain has found out about a farm ahead of the requests.
+// precomputed holds the results that [Chain.Prepare] computes once per farm snapshot.
 type precomputed struct {
-	candidates []*node.Member // what the steps with Ahead at its start have left
-	dropCounts []int          // by each of them
-	validUntil []int64        // until when each of them need not run again, by node.Nanos
-	laterSteps []cachedStep   // of each step; zero for those at the start, and for those that cannot run ahead
-	digests    []float64      // of each step; see Step.Digest
+	candidates []*node.Member // output of the leading steps that have Ahead set
+	dropCounts []int          // per leading step
+	validUntil []int64        // per leading step, in node.Nanos
+	laterSteps []cachedStep   // per step; zero for leading steps and those without Ahead
+	digests    []float64      // per step; see Step.Digest
 }
 
-// cachedStep is what a step with Ahead makes of the candidates if those before it, which cannot run ahead, leave them as they are.
-// Most do for most requests: bySession without a session, a program's own step for requests that are not its business.
+// cachedStep is the result of a step with Ahead that follows steps without it. It applies if those
+// leave the candidates unchanged, which is common: bySession without a session, for example.
 type cachedStep struct {
 	in, out    []*node.Member
-	validUntil int64 // until when, by node.Nanos
+	validUntil int64 // in node.Nanos
 }
 
-// Prepare runs the steps at the start of the chain that ask for nothing but the snapshot, and keeps the result with the
-// farm, which must not be published yet: each request then begins with those who are left. Of thousands of members, a
-// request so looks at a few dozen. It returns how many are left; none of a farm that is nil.
+// Prepare runs the leading steps that depend only on the snapshot and caches the result in farm,
+// which must not be published yet. Requests start from that result, so they examine dozens of
+// members instead of thousands. It returns the number of candidates left, or 0 for a nil farm.
 func (c *Chain) Prepare(farm *node.Farm, now time.Time) (left int) {
 	if farm == nil || farm.Prepared == nil {
 		return 0
@@ -54,7 +54,7 @@ func (c *Chain) Prepare(farm *node.Farm, now time.Time) (left int) {
 	return len(p.candidates)
 }
 
-// validUntil returns validUntil when a step that has run ahead need not run again for those who are left.
+// validUntil returns when the step's precomputed result, left, expires.
 func (s *Step) validUntil(left []*node.Member) int64 {
 	switch {
 	case s.Ahead == Once:
@@ -65,7 +65,7 @@ func (s *Step) validUntil(left []*node.Member) int64 {
 	return 0
 }
 
-// precomputeLaterSteps runs the steps with Ahead that stand behind one without. It returns nil if there are none.
+// precomputeLaterSteps runs the steps with Ahead that follow a step without it, if any.
 func (c *Chain) precomputeLaterSteps(req *Request, in []*node.Member) (all []cachedStep) {
 	for i := c.numPrecomputed; i < len(c.steps) && !c.steps[i].Shuffles; i++ {
 		s := &c.steps[i]
@@ -81,13 +81,13 @@ func (c *Chain) precomputeLaterSteps(req *Request, in []*node.Member) (all []cac
 	return all
 }
 
-// hasCachedResult reports whether it is known what the step makes of these candidates.
+// hasCachedResult reports whether the step has an unexpired result for exactly these candidates.
 func (p *precomputed) hasCachedResult(step int, in []*node.Member, now int64) bool {
 	return p != nil && p.laterSteps != nil && p.laterSteps[step].in != nil && now < p.laterSteps[step].validUntil && slices.Equal(in, p.laterSteps[step].in)
 }
 
-// AppendCandidates appends the members that the chain starts from, as the function of that name does: but for those that
-// it has dropped ahead of the requests. What Select makes of the result is the same.
+// AppendCandidates is like the function [AppendCandidates], but omits the members that
+// [Chain.Prepare] already dropped. The result of Select is the same.
 func (c *Chain) AppendCandidates(dst []*node.Member, req *Request, tried []*node.Member) []*node.Member {
 	req.tried = tried
 	if req.Farm == nil {
@@ -99,17 +99,17 @@ func (c *Chain) AppendCandidates(dst []*node.Member, req *Request, tried []*node
 			req.precomputed = p
 			return dst
 		}
-		dst = dst[:start] // all that were left have been tried: with those out of the way, the steps may leave others
+		dst = dst[:start] // all were tried; without them, the steps may keep other members
 	}
 	return AppendCandidates(dst, req, tried)
 }
 
-// canSkipStep reports whether a step has run ahead of the request and need not run again.
+// canSkipStep reports whether the step's precomputed result is still valid.
 func (c *Chain) canSkipStep(step int, req *Request, now int64) bool {
 	return req.precomputed != nil && step < c.numPrecomputed && now < req.precomputed.validUntil[step]
 }
 
-// stepDigest returns what a step has found out ahead, or finds it out now.
+// stepDigest returns the step's digest, computing it if it was not precomputed.
 func (c *Chain) stepDigest(step int, req *Request, in []*node.Member) float64 {
 	switch d := c.steps[step].Digest; {
 	case d == nil:

@@ -10,81 +10,79 @@ import (
 	"backhand/gossip/node"
 )
 
-// Spec describes a function to people and makes steps of it.
+// Spec documents a candidacy function and builds its steps.
 type Spec struct {
-	Name    string // as written in a chain, where any case will do
+	Name    string // name in a chain; case-insensitive
 	Usage   string // name and arguments: "byLoad [BIAS]"
-	Doc     string // what it does, with units and defaults; the first sentence is its summary
-	Source  string // where the rule comes from
-	Example string // a step as one would write it
+	Doc     string // behavior, units and defaults; the first sentence is the summary
+	Source  string // where the algorithm comes from
+	Example string // a valid step
 
-	// Make reads the arguments and returns the step. Mistakes go to Args.Fail.
+	// Make parses the arguments and returns the step. It reports errors with [Args.Fail].
 	Make func(a *Args) Step
 }
 
-// Step is a function with its arguments.
+// Step is a candidacy function bound to its arguments. Only Run is required.
 type Step struct {
 	Run Func
-	// Note says in a few words what of a candidate this step looks at, for Explain: "age 8.2s", "load 0.31". It may be
-	// nil, and return "" where there is nothing to say.
+	// Note returns the value that the step uses for a candidate, for Explain: "load 0.31", or "".
 	Note func(req *Request, m *node.Member) string
-	// Why says in a few words why the step drops a candidate, for Explain: "older than 6s". "" if it drops none.
+	// Why is the reason for dropping a candidate, for Explain: "older than 6s".
 	Why string
-	// Sorts says that the step orders by figures that all nodes hear alike, so that they may all choose the same member.
+	// Sorts marks a step that sorts by a metric that all nodes share, which can cause herding.
 	Sorts bool
 
-	// Ahead says whether the step can run ahead of the requests, once for each snapshot.
+	// Ahead says whether the step can be precomputed once per snapshot.
 	Ahead Ahead
-	// Holds returns until when a step that runs Again would drop nobody of those whom it has left, so that until then it
-	// does not run. It may be nil: then it always runs.
+	// Holds returns the time until which a step with Ahead set to Again would drop none of in. The
+	// step is skipped until then. If Holds is nil, it runs for every request.
 	Holds func(in []*node.Member) time.Time
-	// Digest finds out ahead of the requests what Run reads from [Request.Digest], from the members that the steps with
-	// Ahead leave. It may be nil.
+	// Digest precomputes a value from the members that the steps with Ahead leave. Run reads it
+	// with [Request.Digest].
 	Digest func(farm *node.Farm, in []*node.Member) float64
-	// First is Run where only the first candidate of what is left must be the right one, and costs less. It may be nil.
+	// First is a cheaper variant of Run that needs to order only the first candidate correctly.
 	First Func
-	// OnlyFirst says that the step neither drops nor reorders, and looks at nobody but the first candidate.
+	// OnlyFirst marks a step that neither drops nor reorders, and reads only the first candidate.
 	OnlyFirst bool
 
-	// Gives is the name of the cookie by which the step leads clients back, and Reads are those in which it looks for the
-	// member that a session belongs to.
+	// Gives names the sticky cookie that the step sets, and Reads the session cookies it reads.
 	Gives string
 	Reads []string
 
-	// Shuffles says that Run does nothing but make each order equally likely. The chain then shuffles by itself, and no more
-	// candidates than the Window of the next step keeps.
+	// Shuffles marks a step whose Run is only a uniform shuffle. The chain then does the shuffling
+	// itself, for only as many candidates as the next step's Window keeps.
 	Shuffles bool
-	// Window returns how many of n candidates the step keeps, if it keeps the first ones, whoever they are. It may be nil.
+	// Window is set if the step just truncates the list. It returns how many of n are kept.
 	Window func(n int) int
-	// Subset is the K of a step that keeps no others than bySubset K would. Of a large cluster only those are known one by one
-	// then, if all steps before it have Sifts.
+	// Subset is K if the step keeps only members that "bySubset K" keeps. If all earlier steps have
+	// Sifts, the agent tracks only those members of a large cluster individually.
 	Subset int
-	// Sifts says that the step drops nobody but this host and those that are not to be had now.
+	// Sifts marks a step that drops only this host or members that are currently unavailable.
 	Sifts bool
 
-	sessionStats *sessionStats // of bySession
+	sessionStats *sessionStats // set by bySession
 	// maxAge is the limit of a byAge step.
 	maxAge *Age
 	// isPreference marks a step that drops candidates only if better ones remain.
 	isPreference bool
 }
 
-// Ahead says whether a step that only drops candidates, or none, can do so ahead of the requests.
+// Ahead says whether a step that at most drops candidates can be precomputed by [Chain.Prepare].
 type Ahead uint8
 
-// Whether a step can run ahead. A step that asks for the request, or for what changes between two snapshots, never can.
+// A step that depends on the request, or on state that changes between snapshots, must use Never.
 const (
 	Never Ahead = iota
-	Once        // its result holds for the whole snapshot
-	Again       // what it drops stays dropped, but it runs once more for each request, since time goes on
+	Once        // the result is valid for the whole snapshot
+	Again       // dropped members stay dropped, but the step runs again as time passes
 )
 
-// Registry knows functions by name. It is a value that is passed in, so that a program may add its own.
+// Registry maps names to candidacy functions. A program can add its own.
 type Registry struct {
 	specs map[string]Spec
 }
 
-// NewRegistry returns a registry of these functions.
+// NewRegistry returns a registry with the given functions.
 func NewRegistry(specs ...Spec) *Registry {
 	r := &Registry{specs: map[string]Spec{}}
 	for _, s := range specs {
@@ -93,7 +91,7 @@ func NewRegistry(specs ...Spec) *Registry {
 	return r
 }
 
-// Add adds a function. It panics if the name is taken, or if the function has none that a chain could use, or no Make.
+// Add registers a function. It panics if the name is in use or not one word, or if Make is nil.
 func (r *Registry) Add(s Spec) {
 	if words := strings.Fields(s.Name); len(words) != 1 || words[0] != s.Name || s.Make == nil {
 		panic(fmt.Sprintf("candidacy: function %q needs a one-word Name and a Make function", s.Name))
@@ -104,7 +102,7 @@ func (r *Registry) Add(s Spec) {
 	r.specs[s.Name] = s
 }
 
-// Specs returns all functions by name.
+// Specs returns all functions, sorted by name.
 func (r *Registry) Specs() []Spec {
 	out := make([]Spec, 0, len(r.specs))
 	for _, s := range r.specs {
@@ -116,7 +114,7 @@ func (r *Registry) Specs() []Spec {
 	return out
 }
 
-// Step makes one step of a chain from its text. An error names the function.
+// Step parses one step of a chain. Errors include the function name.
 func (r *Registry) Step(text string) (Step, error) {
 	words := strings.Fields(text)
 	if len(words) == 0 {
@@ -137,12 +135,12 @@ func (r *Registry) Step(text string) (Step, error) {
 	return s, nil
 }
 
-// unknownFunctionHint returns what the user probably meant by a name that we do not know.
+// unknownFunctionHint returns a suggestion to append to the error for an unknown name.
 func (r *Registry) unknownFunctionHint(name string) string {
 	switch name {
 	case "backhand_off":
 		return "; use \"off\""
-	case "Backhand": // the directive of httpd.conf, copied with its arguments
+	case "Backhand": // the httpd.conf directive, copied along with its arguments
 		return "; remove this word: a step starts with the function name"
 	}
 	if step := equivalentStep(name); step != "" {
@@ -159,11 +157,11 @@ func (r *Registry) unknownFunctionHint(name string) string {
 	return "; 'backhand functions' lists them"
 }
 
-// stepSeparators is what people write stepSeparators steps, beside blanks.
+// stepSeparators are the characters other than spaces that users put between steps.
 const stepSeparators = ",;|>-"
 
-// Split returns the steps of a text in which somebody has written several, "byRandom, byLogWindow"; nil if it is not made of steps
-// that are right. It is for messages: an argument may well be spelt as a function is, so that no chain is read this way.
+// Split splits text such as "byRandom, byLogWindow" into steps, or returns nil if any is invalid.
+// It is only for error messages: an argument can look like a function name, so it is ambiguous.
 func (r *Registry) Split(text string) (steps []string) {
 	words := strings.FieldsFunc(text, func(c rune) bool { return unicode.IsSpace(c) || c == ',' || c == ';' })
 	for _, w := range words {
@@ -183,7 +181,7 @@ func (r *Registry) Split(text string) (steps []string) {
 	return steps
 }
 
-// lookup returns the function of a name in any case. Of a program's own that differ in case alone, each must be spelt exactly.
+// lookup finds a function, ignoring case. Names that differ only in case must match exactly.
 func (r *Registry) lookup(name string) (found Spec, ok bool) {
 	if s, ok := r.specs[name]; ok {
 		return s, true
@@ -198,7 +196,7 @@ func (r *Registry) lookup(name string) (found Spec, ok bool) {
 	return found, n == 1
 }
 
-// canonicalizeStep returns a step with its function's name as the registry spells it.
+// canonicalizeStep returns step with the function name spelled as in the registry.
 func (r *Registry) canonicalizeStep(step string) string {
 	if words := strings.Fields(step); len(words) > 0 {
 		if s, ok := r.lookup(words[0]); ok {
@@ -210,7 +208,7 @@ func (r *Registry) canonicalizeStep(step string) string {
 
 func isAuto(step string) bool { return strings.EqualFold(strings.TrimSpace(step), Auto) }
 
-// equivalentStep returns what to write for a way to choose as other balancers call it, or "".
+// equivalentStep returns the steps that correspond to another load balancer's algorithm, or "".
 func equivalentStep(name string) string {
 	switch strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(name)) {
 	case "leastconn", "leasttime", "leastrequest", "bybusyness":

@@ -8,68 +8,68 @@ import (
 	"backhand/gossip/node"
 )
 
-// A Func drops candidates or reorders them, best first, and returns those that are left. It owns the slice in and may
-// reuse it; it must not change what in points to, keep it, or block. The result is a subset of in without repeats
-// (addSelf, and bySession for a draining member, may bring one back that was not in it). Nothing left means that nobody
-// will do.
+// A Func filters or reorders the candidates and returns the remaining ones, best first. It may
+// overwrite the slice in, but must not retain it, modify the members, or block. The result is a
+// subset of in without duplicates, except that addSelf may add this host and bySession a draining
+// member. An empty result means that no member is acceptable.
 type Func func(req *Request, in []*node.Member) []*node.Member
 
-// Request is what a chain may know of the request that it decides about, and of the farm. One Request serves one
-// decision and must not be shared.
+// Request describes an HTTP request and its farm to a chain, and carries the chain's outputs. It
+// serves one decision at a time and must not be shared.
 type Request struct {
 	Method string
-	Host   string     // as the client wrote it, without port
+	Host   string     // as sent by the client, without the port
 	Path   string     // with unreserved characters decoded
-	Client netip.Addr // the client as the origin will see it
-	Fields Fields     // header fields and query; nil if there are none
-	Stream bool       // it will probably stay open and mostly wait: a WebSocket, event stream or long poll
+	Client netip.Addr // client address as the origin will see it
+	Fields Fields     // headers and query; nil if there are none
+	Stream bool       // likely long-lived and mostly idle: a WebSocket, event stream or long poll
 
 	Now  time.Time
 	Rand *rand.Rand // never nil
-	Farm *node.Farm // nil only where there are no candidates either
+	Farm *node.Farm // nil only if there are no candidates
 
-	// Redirect is set by a step that wants the client itself to go to the chosen member.
+	// Redirect is set by a step to redirect the client to the chosen member.
 	Redirect Redirect
 
-	// Session is set by a step that wants the client to get a cookie that leads it back to the chosen member.
+	// Session is set by a step to send the client a sticky session cookie.
 	Session SetCookie
 
-	// Forward is set by a step that finds that the request belongs to a physical that is off, down or out and no candidate for
-	// that reason: where its requests go instead of to those that are left. Zero: to those.
+	// Forward is set by a step if the request belongs to a physical that is off, down or out. It is
+	// the fallback to use instead of the remaining candidates. The zero value means none.
 	Forward node.Forward
 
-	// Bound is set by a step that finds that the request belongs to the chosen member, by a session or the like: no other is asked
-	// beside it then, however long it takes.
+	// Bound is set by a step if the request is pinned to the chosen member, for example by a
+	// session. Such a request is never hedged, however long it takes.
 	Bound bool
 
-	// Predict is set by a step that wants the request to be added to what is known of the chosen member.
+	// Predict is set by a step to add the request to the chosen member's reported load.
 	Predict bool
 
-	// Limit is set by a step that wants the chosen member, if it is an agent, to send the request back if more than that
-	// many are under way there already. Hops is how many members may do so before the next one must take it; 0: none.
+	// Limit is set by a step to let the chosen member's agent refuse the request if it has more
+	// than Limit in flight. After Hops refusals (0 allows none), the next member must accept.
 	Limit float64
 	Hops  int
 
-	// ErrorWindow is set by a step that wants the errors of that time to count as requests that are still under way.
+	// ErrorWindow is set by a step to count errors of at most this age as in-flight requests.
 	ErrorWindow time.Duration
 
-	tried           []*node.Member // so that no step brings one of them back; see AppendCandidates
-	precomputed     *precomputed   // what the steps at the start of the chain left; nil: they have not run yet
-	digest          float64        // what the present step has found out ahead, see Step.Digest
-	rankedByTraffic bool           // that step has ranked the candidates
-	valueBuf        []string       // of cookies, arguments or fields: memory for the step that runs
+	tried           []*node.Member // members that no step may add back; see AppendCandidates
+	precomputed     *precomputed   // nil if the leading steps were not precomputed
+	digest          float64        // of the current step; see Step.Digest
+	rankedByTraffic bool           // byTraffic has sorted the candidates
+	valueBuf        []string       // scratch space for cookie, query and header values
 }
 
-// Reset forgets the request but for Rand, and makes r ready for another one.
+// Reset clears all of r except Rand, so that it can be reused.
 func (r *Request) Reset() {
 	clear(r.valueBuf[:cap(r.valueBuf)])
 	*r = Request{Rand: r.Rand, valueBuf: r.valueBuf[:0]}
 }
 
-// Digest returns what the running step has found out ahead of the requests, see [Step].
+// Digest returns the result of the current step's [Step.Digest] function.
 func (r *Request) Digest() float64 { return r.digest }
 
-// cookieValues returns the values of the cookieValues of that name, until the next call of one of these three.
+// cookieValues, queryValues and headerValues return slices that the next such call overwrites.
 func (r *Request) cookieValues(name string) []string {
 	if r.Fields == nil {
 		return nil
@@ -94,7 +94,7 @@ func (r *Request) headerValues(name string) []string {
 	return r.valueBuf
 }
 
-// farm returns the farm, or one without members.
+// farm returns r.Farm, or an empty farm if that is nil.
 func (r *Request) farm() *node.Farm {
 	if r.Farm == nil {
 		return &emptyFarm
@@ -104,28 +104,27 @@ func (r *Request) farm() *node.Farm {
 
 var emptyFarm node.Farm // never written
 
-// Under returns this agent's active requests at the member, plus the load that byError adds.
+// Under returns this agent's in-flight requests to the member, plus the load that byError adds.
 func (r *Request) Under(m *node.Member) float64 {
 	return float64(m.Live.Active()) + r.errorLoad(m)
 }
 
-// Fields reads the parts of a request that few steps ask for, so that nothing is parsed for those that do not.
+// Fields gives access to a request's headers, cookies and query, which are parsed only on demand.
 type Fields interface {
-	// AppendCookies appends to dst the values of all cookies of that name, in all Cookie fields, in their order.
+	// AppendCookies appends the values of the named cookie from all Cookie headers, in order.
 	AppendCookies(dst []string, name string) []string
-	// AppendQuery appends the values of all query arguments of that name, in their order.
+	// AppendQuery appends the values of the named query parameter, in order.
 	AppendQuery(dst []string, name string) []string
-	// AppendHeader appends the values of all lines of the header field of that name, in any case, in their order. Those that
-	// a client has named in Connection, so that nobody behind this host sees them, are not among them.
+	// AppendHeader appends the values of the named header, in order. The name is case-insensitive.
+	// Hop-by-hop headers that the client lists in Connection are omitted.
 	AppendHeader(dst []string, name string) []string
 }
 
-// Redirect tells the client to go to the chosen member, instead of a hop. Its zero value means a hop. If this node
-// itself is chosen, there is no redirect: it would come back for ever.
+// Redirect asks for a redirect to the chosen member. The zero value means that the request is
+// proxied. If this node is chosen, there is no redirect, because it would loop.
 type Redirect struct {
 	On bool
-	// Host returns the host, and the port if it is not the default one of the member's scheme, to send the client to.
-	// Nothing but a host name or address that is safe in a Location is returned; "" means a hop after all, since the
-	// member has none.
+	// Host returns the redirect's host, with the port unless it is the scheme's default. The result
+	// is safe in a Location header. If it is "", the request is proxied instead.
 	Host func(req *Request, m *node.Member) string
 }

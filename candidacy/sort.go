@@ -9,8 +9,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// rankedMember is a candidate and the figure by which it is sorted. Figures are read once, before the sort: some of them change
-// at any time, and an order that changes under a sort is none.
+// rankedMember is a candidate with its sort key. Keys are read once before sorting, because some
+// metrics change concurrently and would make the comparison inconsistent.
 type rankedMember struct {
 	member  *node.Member
 	sortKey float64
@@ -18,12 +18,11 @@ type rankedMember struct {
 
 func compareSortKeys(a, b rankedMember) int { return cmp.Compare(a.sortKey, b.sortKey) }
 
-// rankingPool are lists to sort by, kept from one decision to the next. On the stack, one would make that of each connection
-// larger for good.
+// rankingPool holds sort buffers. A stack buffer would permanently grow each connection's stack.
 var rankingPool = sync.Pool{New: func() any { return new([]rankedMember) }}
 
-// sortBy sorts by figure, lowest first. Candidates with equal figures keep their order, so that a byRandom before breaks
-// ties. What is no number comes last: a node may announce anything.
+// sortBy sorts by key, lowest first. The sort is stable, so a preceding byRandom breaks ties. NaN
+// sorts last, because a node may report any value.
 func sortBy(in []*node.Member, key func(*node.Member) float64) []*node.Member {
 	buf := rankingPool.Get().(*[]rankedMember)
 	defer rankingPool.Put(buf)
@@ -39,12 +38,12 @@ func sortBy(in []*node.Member, key func(*node.Member) float64) []*node.Member {
 	for i := range list {
 		in[i] = list[i].member
 	}
-	clear(list) // members of a snapshot that is gone
+	clear(list) // do not retain members of an old snapshot
 	*buf = list
 	return in
 }
 
-// moveMinToFront brings forward the candidate that sortBy would make the first.
+// moveMinToFront is like sortBy, but only the first candidate is in its final position.
 func moveMinToFront(in []*node.Member, key func(*node.Member) float64) []*node.Member {
 	best, minKey := 0, math.Inf(1)
 	for i, m := range in {

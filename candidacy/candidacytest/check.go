@@ -15,21 +15,21 @@ import (
 	"backhand/gossip/node"
 )
 
-// Option says what more a step may do than others.
+// Option relaxes the contract that [Check] enforces.
 type Option func(*contract)
 
-// MayAddSelf lets a step bring back this node itself, as addSelf does.
+// MayAddSelf allows a step to add this node to the candidates, as addSelf does.
 func MayAddSelf() Option { return func(p *contract) { p.mayAddSelf = true } }
 
-// MayAddDraining lets a step bring back draining members, as bySession does.
+// MayAddDraining allows a step to add draining members, as bySession does.
 func MayAddDraining() Option { return func(p *contract) { p.mayAddDraining = true } }
 
 type contract struct{ mayAddSelf, mayAddDraining bool }
 
-// Check holds a step to the promises of [candidacy.Func], in clusters of any kind: its result is a subset of its input
-// without repeats; it changes nothing that it was shown; the same seed gives the same answer; one member, none, and a
-// request without fields are no reason to panic. Several requests at once may run it: with -race, the race detector
-// sees if it shares anything between them.
+// Check tests a step against the contract of [candidacy.Func] on random clusters. The result must
+// be a subset of the input without duplicates, and deterministic for a given seed. The step must
+// not modify the farm, or panic with one member, no members or nil Fields. Check also runs the step
+// concurrently, so that -race detects shared state.
 func Check(t *testing.T, step candidacy.Step, opts ...Option) {
 	t.Helper()
 	var p contract
@@ -56,16 +56,16 @@ func Check(t *testing.T, step candidacy.Step, opts ...Option) {
 	})
 }
 
-// testCase is a cluster, a request and the candidates in front of a step.
+// testCase is the input of a step: a cluster, a request and the candidates.
 type testCase struct {
-	cluster          string // as text
-	candidateIndexes []int  // candidates: indices into those of the farm
+	cluster          string // in the syntax of Snapshot
+	candidateIndexes []int  // into the farm's Candidates
 	fields           candidacy.Fields
 	seed             uint64
 	noFarm           bool
 }
 
-// check runs the step on the trial, and returns the first promise that it breaks.
+// check runs the step and returns the first contract violation.
 func (c testCase) check(step candidacy.Step, p contract) error {
 	f := Cluster(c.cluster)
 	before, in := copyFarm(f), c.candidates(f)
@@ -96,7 +96,7 @@ func (c testCase) check(step candidacy.Step, p contract) error {
 	return c.checkShortcuts(step, f, first)
 }
 
-// checkShortcuts tests that what a chain may leave out for a request makes no difference. result is that of Run.
+// checkShortcuts verifies that First, Ahead and OnlyFirst agree with result, the output of Run.
 func (c testCase) checkShortcuts(step candidacy.Step, f *node.Farm, result []*node.Member) error {
 	in := c.candidates(f)
 	if step.First != nil {
@@ -133,7 +133,7 @@ func (c testCase) request(f *node.Farm) *candidacy.Request {
 	return req
 }
 
-// requestUnchanged reports whether what a step may not change of a request is as before.
+// requestUnchanged reports whether the request's read-only fields are unchanged.
 func requestUnchanged(after, before *candidacy.Request) bool {
 	return after.Method == before.Method && after.Host == before.Host && after.Path == before.Path &&
 		after.Client == before.Client && after.Now.Equal(before.Now) && after.Farm == before.Farm
@@ -147,7 +147,7 @@ func (c testCase) candidates(f *node.Farm) []*node.Member {
 	return in
 }
 
-// checkResult returns which promise the result breaks.
+// checkResult returns an error if out has nil, duplicate or disallowed members.
 func (p contract) checkResult(f *node.Farm, in, out []*node.Member) error {
 	for i, m := range out {
 		switch {
@@ -165,7 +165,7 @@ func (p contract) checkResult(f *node.Farm, in, out []*node.Member) error {
 	return nil
 }
 
-// redirectTargets tells where each member's clients would be sent.
+// redirectTargets returns the redirect host of each member.
 func redirectTargets(req *candidacy.Request, f *node.Farm) string {
 	if !req.Redirect.On {
 		return "none"
@@ -177,7 +177,7 @@ func redirectTargets(req *candidacy.Request, f *node.Farm) string {
 	return strings.Join(hosts, " ")
 }
 
-// farmCopy is a copy of all that a step is shown of a farm.
+// farmCopy is a deep copy of everything in a farm that a step can see.
 type farmCopy struct {
 	Farm    node.Farm
 	Members []node.Member
@@ -212,7 +212,7 @@ func copyFarm(f *node.Farm) farmCopy {
 	return p
 }
 
-// farmCopyCmpOption compares pictures: members by which they are, all else by what it is.
+// farmCopyCmpOption compares member pointers by identity and everything else by value.
 func farmCopyCmpOption() cmp.Option {
 	return cmp.Options{
 		cmpopts.EquateComparable(netip.Addr{}, netip.AddrPort{}, node.Member{}),

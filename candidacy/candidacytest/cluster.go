@@ -14,14 +14,13 @@ import (
 	"backhand/gossip/node"
 )
 
-// Farm is the farm that members belong to, unless farm= says otherwise.
+// Farm is the default farm name, which farm= overrides.
 const Farm = "web"
 
-// Now is the time at which clusters are looked at.
+// Now returns the fixed current time of all test clusters.
 func Now() time.Time { return time.Date(2026, time.November, 21, 12, 0, 0, 0, time.UTC) }
 
-// Cluster returns the farm [Farm] of a cluster written as text, without members if none serves it. It panics if it
-// cannot read the text.
+// Cluster is like [Snapshot], but returns only the farm named [Farm], which may be empty.
 func Cluster(text string) *node.Farm {
 	if f := Snapshot(text).Farm(Farm); f != nil {
 		return f
@@ -29,43 +28,42 @@ func Cluster(text string) *node.Farm {
 	return &node.Farm{FarmInfo: node.FarmInfo{Name: Farm}}
 }
 
-// Snapshot returns a cluster written as text: a member a line, blank lines and those that begin with # aside. Members
-// come as in every snapshot: self, then nodes by name, then physicals. It panics if it cannot read the text.
+// Snapshot parses a cluster description with one member per line, ignoring blank lines and lines
+// that start with #. Members are in the usual order: self, nodes by name, then physicals. It panics
+// on invalid text.
 //
-// In front of the name may stand "self", "physical" or "farm". Behind it may stand any of
+// A line has an optional "self", "physical" or "farm", then a name, then any of these attributes:
 //
-//	addr=10.0.0.7:8080    default: 10.0.0.N:80, N being the number of the line's member
-//	url=http://app1:8080  of a physical; default: http://10.0.0.N
+//	addr=10.0.0.7:8080    default: 10.0.0.N:80 for the Nth member
+//	url=http://app1:8080  physicals only; default: http://10.0.0.N
 //	farm=web,reports      default: web
 //	state=draining        or leaving; default: up
-//	down=why              the origin is down; of a physical and a farm: it was said to be
-//	age=7s                since the beat came; default: 0
-//	sample=200ms          how old the figures were then; default: 0
-//	interval=1s           between two beats; default: 1s
+//	down=reason           the origin is down, or a physical or farm is marked down
+//	age=7s                time since the beat arrived; default: 0
+//	sample=200ms          age of the metrics in that beat; default: 0
+//	interval=1s           beat interval; default: 1s
 //	load=0.2  idle=93%  cpus=4  speed=100  mem=45%  dispatched=20  tls=true
-//	zone=a  label=gpu  label=rack=7  labels=gpu,rack=7    labels add up; of a physical, too
+//	zone=a  label=gpu  label=rack=7  labels=gpu,rack=7    labels accumulate; also for physicals
 //	slots=4  mu=10  workers=150  busy=3  inflight=3  average=2.5  arrivals=30
 //	served=100  serve=25ms
-//	stat.queue=3          that programs push; of a physical, too
-//	capacity=4  weight=2  of a physical; the weight of a node, too
-//	off=why  out          of a physical; off, as down, of a farm, too. A reason may be left away
-//	drain=why             of a physical
-//	standing=3m           since when it stands so; default: not known
-//	updated=5s            since statistics of a physical came; default: 0s if there are any, else never
-//	forward_off=http://sorry/  forward_down=reports    of a physical and a farm: a URL, or the name of a farm
-//	since=10s             how long it may be chosen; default: 1h
-//	heard=7/4/10@2        just now it has said that 7 were under way on 4 slots of 10 a second each; then 2 of them were ours;
-//	                      default of all but the first: slots, mu, 0
-//	outstanding=2         requests that we have under way there
-//	predicted=2           requests that were added to its figures since its beat
-//	errors=2              requests that it failed just now
-//	latency=20ms          how long it took lately
-//	unreachable=true      a connect to it failed just now
+//	stat.queue=3          pushed statistic; also for physicals
+//	capacity=4  weight=2  for physicals; weight also for nodes
+//	off=reason  out       for physicals; off also for farms. The reason is optional
+//	drain=reason          physicals only
+//	standing=3m           time in that state; default: unknown
+//	updated=5s            age of a physical's statistics; default: 0s if it has any, else never
+//	forward_off=http://sorry/  forward_down=reports    fallback URL or farm; physicals and farms
+//	since=10s             time since it became eligible; default: 1h
+//	heard=7/4/10@2        load just reported: 7 in flight, 4 slots, 10 per second per slot,
+//	                      2 from this host; the last three default to slots, mu and 0
+//	outstanding=2         this host's in-flight requests to it
+//	predicted=2           requests added to its load since its beat
+//	errors=2              requests that just failed
+//	latency=20ms          recent latency
+//	unreachable=true      a connection to it just failed
 //
-// Whether a physical is out is said here, as in a snapshot: what is expected of it is another's business. A farm needs no
-// line, unless there is something to say of it.
-//
-// The high-water mark is what the nodes' loads make it.
+// As in a real snapshot, "out" is an input and is not derived from the age of the statistics. A
+// farm needs a line only to set attributes. The high-water mark is computed from the nodes' loads.
 func Snapshot(text string) *node.Snapshot {
 	p := node.Parts{Live: node.NewLiveSet()}
 	var rows []*clusterLine
@@ -105,7 +103,7 @@ func Snapshot(text string) *node.Snapshot {
 	return s
 }
 
-// distinctJoinAges returns how long ago rows distinctJoinAges, the first of them first.
+// distinctJoinAges returns the distinct since= values, longest first.
 func distinctJoinAges(rows []*clusterLine) []time.Duration {
 	var all []time.Duration
 	for _, r := range rows {
@@ -115,7 +113,7 @@ func distinctJoinAges(rows []*clusterLine) []time.Duration {
 	return slices.Compact(all)
 }
 
-// Names returns the members' names in their order, with a space between them: "www2 www1".
+// Names returns the members' names, separated by spaces: "www2 www1".
 func Names(members []*node.Member) string {
 	names := make([]string, len(members))
 	for i, m := range members {
@@ -128,7 +126,7 @@ func Names(members []*node.Member) string {
 	return strings.Join(names, " ")
 }
 
-// Member returns the member of that name. It panics if there is none.
+// Member returns the named member. It panics if there is none.
 func Member(f *node.Farm, name string) *node.Member {
 	for _, m := range f.Members {
 		if m.Name == name {
@@ -138,7 +136,7 @@ func Member(f *node.Farm, name string) *node.Member {
 	panic(fmt.Sprintf("candidacytest: farm %q has no member %q", f.Name, name))
 }
 
-// clusterLine is a line of the text.
+// clusterLine is a parsed line of a cluster description.
 type clusterLine struct {
 	isSelf, isPhysical, isFarm bool
 
@@ -244,7 +242,7 @@ func (r *clusterLine) setAttribute(key, value string) (err error) {
 	return err
 }
 
-// hostMemoryBytes is that of each host of which mem= says how much is in use.
+// hostMemoryBytes is the total memory of each host with a mem= attribute.
 const hostMemoryBytes = 1000 << 20
 
 func (r *clusterLine) setNumber(key, value string) (err error) {
@@ -278,7 +276,7 @@ func parseState(s string) (node.State, error) {
 	return 0, fmt.Errorf("%q, want up, draining or leaving", s)
 }
 
-// parseFraction reads "93%" or "0.93".
+// parseFraction parses "93%" or "0.93".
 func parseFraction(s string) (float64, error) {
 	n, percent := strings.CutSuffix(s, "%")
 	v, err := strconv.ParseFloat(n, 64)
@@ -311,28 +309,28 @@ func (r *clusterLine) addTo(p *node.Parts) {
 	p.Nodes = append(p.Nodes, &r.node)
 }
 
-// applyLiveState brings what we know of the row's members to what it says.
+// applyLiveState applies r.live to the line's member in each farm.
 func (r *clusterLine) applyLiveState(s *node.Snapshot) {
 	for _, f := range s.Farms {
 		for _, m := range f.Members {
 			if m.Node != &r.node && (m.Node != nil || m.URL != r.url) {
-				continue // another row's
+				continue // belongs to another line
 			}
 			r.live.apply(m)
 		}
 	}
 }
 
-// liveState is what a line of a cluster's text says of a member's [node.Live].
+// liveState holds the attributes of a line that describe a member's [node.Live].
 type liveState struct {
 	outstanding, predicted, errors int
 
-	reportedLoad string // n/c/mu@own; "": nothing
+	reportedLoad string // n/c/mu@own, or ""
 	latency      time.Duration
 	unreachable  bool
 }
 
-// setAttribute sets what the key stands for, and reports whether it stands for anything here.
+// setAttribute sets an attribute and reports whether key belongs to liveState.
 func (l *liveState) setAttribute(key, value string) (known bool, err error) {
 	ints := map[string]*int{"outstanding": &l.outstanding, "predicted": &l.predicted, "errors": &l.errors}
 	switch {
@@ -351,7 +349,7 @@ func (l *liveState) setAttribute(key, value string) (known bool, err error) {
 	return true, err
 }
 
-// parseReportedLoad reads n/c/mu@own. Where c or mu is left away, it is def's.
+// parseReportedLoad parses n/c/mu@own. If c or mu is omitted, it is taken from def.
 func parseReportedLoad(text string, def node.Load) (load node.Load, own int, err error) {
 	reported, ownText, found := strings.Cut(text, "@")
 	if found {
@@ -368,7 +366,7 @@ func parseReportedLoad(text string, def node.Load) (load node.Load, own int, err
 	return def, own, nil
 }
 
-// apply brings what this agent knows of the member to what the line says.
+// apply updates m.Live to match l.
 func (l *liveState) apply(m *node.Member) {
 	for range l.predicted {
 		if m.Node != nil {
@@ -399,7 +397,7 @@ func (l *liveState) applyReportedLoad(m *node.Member) {
 	}
 	load, own, err := parseReportedLoad(l.reportedLoad, node.Load{Slots: m.Slots(), Mu: m.Mu()})
 	if err != nil {
-		panic("candidacytest: heard: " + err.Error()) // set has read it
+		panic("candidacytest: heard: " + err.Error()) // setAttribute already validated it
 	}
 	for range own {
 		m.Live.Start()
@@ -407,7 +405,7 @@ func (l *liveState) applyReportedLoad(m *node.Member) {
 	m.Live.Heard(load, Now())
 }
 
-// adminState is what a line says beyond what a beat could tell: of a physical, of a farm, and what programs push.
+// adminState holds the attributes set by operators or pushed by programs rather than measured.
 type adminState struct {
 	standing node.Standing
 	forwards node.Forwards
@@ -417,8 +415,8 @@ type adminState struct {
 	updated  time.Time
 }
 
-// setAttribute sets what the key stands for, and reports whether it stands for anything here. agent says that the line is a node's,
-// which only programs on its host say something of.
+// setAttribute sets an attribute and reports whether key belongs to adminState. For nodes, only
+// pushed statistics do.
 func (s *adminState) setAttribute(key, value string, isNode bool) (known bool, err error) {
 	if name, pushed := strings.CutPrefix(key, node.PushedPrefix); pushed {
 		return true, s.addStat(name, value)
@@ -452,7 +450,7 @@ func (s *adminState) setAttribute(key, value string, isNode bool) (known bool, e
 	return true, err
 }
 
-// addStat adds a statistic. They stay in the order of their names.
+// addStat adds a statistic, keeping the list sorted by name.
 func (s *adminState) addStat(name, value string) error {
 	v, err := strconv.ParseFloat(value, 64)
 	i, duplicate := slices.BinarySearchFunc(s.stats, name, func(a node.Stat, b string) int { return strings.Compare(a.Name, b) })
@@ -468,7 +466,7 @@ func (s *adminState) addStat(name, value string) error {
 	return nil
 }
 
-// parseForward reads a complete URL, or else the name of a farm.
+// parseForward parses an absolute URL or a farm name.
 func parseForward(value string) (node.Forward, error) {
 	if !strings.Contains(value, "://") {
 		return node.Forward{Farm: value}, nil
@@ -477,7 +475,7 @@ func parseForward(value string) (node.Forward, error) {
 	return node.Forward{URL: u}, err
 }
 
-// buildPhysical returns the physical that the line is, in that farm.
+// buildPhysical returns the line's physical in the given farm.
 func (s *adminState) buildPhysical(farm string, n *node.Node, to *url.URL) node.Physical {
 	p := node.Physical{
 		Farm: farm, Name: n.Name, URL: to, Capacity: s.capacity, Weight: s.weight, Labels: n.Labels,

@@ -1,8 +1,8 @@
-// Package candidacytest helps to test what decides about members: small clusters written as text, requests that decide
-// about them, and [Check], which holds a function to the promises of [candidacy.Func].
+// Package candidacytest helps test candidacy functions. It builds small clusters from text and
+// requests for them, and [Check] verifies the contract of [candidacy.Func].
 //
-// A cluster is written with a member, or a farm of which there is something to say, on each line: first its name, then what
-// differs from an idle node that is up:
+// A cluster description has one member or farm per line: its name, followed by the attributes that
+// differ from those of an idle, healthy node:
 //
 //	self www1 load=0.2
 //	www2 age=7s load=3 idle=93%
@@ -12,5 +12,5 @@
 //	physical app2 off=disks
 //	farm reports down forward_down=http://sorry.example.com/
 //
-// Nothing here reads a clock: the time is [Now], and ages count from there.
+// The package never reads the clock. Ages are relative to [Now].
 package candidacytest

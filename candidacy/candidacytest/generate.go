@@ -7,11 +7,11 @@ import (
 	"pgregory.net/rapid"
 )
 
-// largeClusterFactor is how often the members of a drawn cluster are repeated now and then: more than a few kinds show nothing new,
-// but what works on few may not work on many.
+// largeClusterFactor is how often members are repeated in the occasional large cluster. More kinds
+// of member would reveal nothing new, but a larger number can.
 const largeClusterFactor = 15
 
-// drawCase draws a cluster, a request and the candidates that earlier steps left.
+// drawCase generates a cluster, a request and the candidates that earlier steps left.
 func drawCase(t *rapid.T) testCase {
 	c := testCase{
 		cluster: drawCluster(t),
@@ -31,7 +31,7 @@ func drawCase(t *rapid.T) testCase {
 	return c
 }
 
-// drawCluster returns the text of a cluster of any kind: none, one or many members, some silent, down or draining.
+// drawCluster generates a cluster of any size, with some members silent, down or draining.
 func drawCluster(t *rapid.T) string {
 	kinds := make([]string, rapid.IntRange(0, 9).Draw(t, "members"))
 	for i := range kinds {
@@ -41,7 +41,7 @@ func drawCluster(t *rapid.T) string {
 	if rapid.IntRange(0, 29).Draw(t, "many") == 0 {
 		times = largeClusterFactor
 	}
-	self := rapid.IntRange(0, len(kinds)).Draw(t, "self") // if it is the last number, nobody
+	self := rapid.IntRange(0, len(kinds)).Draw(t, "self") // may be out of range: no self
 	var b strings.Builder
 	for i := range times * len(kinds) {
 		prefix, attrs, _ := strings.Cut(kinds[i%len(kinds)], "/")
@@ -57,7 +57,7 @@ func drawCluster(t *rapid.T) string {
 	return b.String()
 }
 
-// drawMember returns what stands before and behind a member's number, with a slash between.
+// drawMember generates a member's line, with a slash in place of its number.
 func drawMember(t *rapid.T) string {
 	prefix := rapid.SampledFrom([]string{"www", "db", "a.b.c", "physical app"}).Draw(t, "what")
 	load, idle := rapid.IntRange(0, 3).Draw(t, "load"), rapid.IntRange(0, 100).Draw(t, "idle")
@@ -77,10 +77,10 @@ func drawMember(t *rapid.T) string {
 	}).Draw(t, "and as a physical")
 }
 
-// physicalOnlyMarker stands in front of what can only be said of a physical. In itself it says nothing that is not so anyway.
+// physicalOnlyMarker precedes the attributes valid only for physicals. It has no effect itself.
 const physicalOnlyMarker = " updated=1s"
 
-// drawSessionFields returns fields with what may be a session of a member, and what may not.
+// drawSessionFields generates a cookie and a query that may or may not identify a member.
 func drawSessionFields(t *rapid.T) Fields {
 	value := rapid.OneOf(
 		rapid.Custom(func(t *rapid.T) string { return fmt.Sprintf("0a00%04xrest", rapid.IntRange(0, 12).Draw(t, "octets")) }),

@@ -10,7 +10,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// Request returns a request for a page of the farm, decided at [Now] and by a source of chance that always begins alike.
+// Request returns a GET request for the farm at time [Now], with a fixed random seed.
 func Request(f *node.Farm) *candidacy.Request {
 	return &candidacy.Request{
 		Method: "GET", Host: "www.example.com", Path: "/", Client: netip.MustParseAddr("192.0.2.1"),
@@ -18,20 +18,20 @@ func Request(f *node.Farm) *candidacy.Request {
 	}
 }
 
-// Rand returns a source of chance that gives the same numbers for the same seed.
+// Rand returns a deterministic random source.
 func Rand(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, seed)) }
 
-// Fields are the parts of a request that steps may ask for.
+// Fields implements [candidacy.Fields].
 type Fields struct {
-	Cookie []string    // Cookie fields, as they came
+	Cookie []string    // raw Cookie headers
 	Args   string      // the query, without ?
-	Fields http.Header // all other fields
+	Fields http.Header // all other headers
 }
 
-// AppendCookies appends the values of all cookies of that name.
+// AppendCookies appends the values of the named cookie.
 func (f Fields) AppendCookies(dst []string, name string) []string {
 	for _, line := range f.Cookie {
-		cookies, _ := http.ParseCookie(line) // a line that cannot be read has no cookies
+		cookies, _ := http.ParseCookie(line) // an invalid header has no cookies
 		for _, c := range cookies {
 			if c.Name == name {
 				dst = append(dst, c.Value)
@@ -41,13 +41,13 @@ func (f Fields) AppendCookies(dst []string, name string) []string {
 	return dst
 }
 
-// AppendQuery appends the values of all query arguments of that name.
+// AppendQuery appends the values of the named query parameter.
 func (f Fields) AppendQuery(dst []string, name string) []string {
-	args, _ := url.ParseQuery(f.Args) // what can be read of it
+	args, _ := url.ParseQuery(f.Args) // use the valid parameters
 	return append(dst, args[name]...)
 }
 
-// AppendHeader appends the values of all fields of that name.
+// AppendHeader appends the values of the named header.
 func (f Fields) AppendHeader(dst []string, name string) []string {
 	if http.CanonicalHeaderKey(name) == "Cookie" {
 		return append(dst, f.Cookie...)
@@ -55,7 +55,7 @@ func (f Fields) AppendHeader(dst []string, name string) []string {
 	return append(dst, f.Fields.Values(name)...)
 }
 
-// Step returns the step that its text stands for, with the registry's functions. It panics if there is a mistake in it.
+// Step parses one step with the registry's functions. It panics on error.
 func Step(r *candidacy.Registry, text string) candidacy.Step {
 	s, err := r.Step(text)
 	if err != nil {
@@ -64,7 +64,7 @@ func Step(r *candidacy.Registry, text string) candidacy.Step {
 	return s
 }
 
-// Chain returns a chain of these steps, of the registry's functions. It panics if there is a mistake in one.
+// Chain parses a chain with the registry's functions. It panics on error.
 func Chain(r *candidacy.Registry, steps ...string) *candidacy.Chain {
 	c, errs := r.Parse(steps)
 	if len(errs) > 0 {

@@ -7,7 +7,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// sendBeat lets a node announce itself, unless its host is dead. The first sendBeat, at the start, is one more.
+// sendBeat sends a node's beat unless its host is dead, and schedules the next one. The beat at
+// time 0 is an extra one and schedules nothing.
 func (sim *simulation) sendBeat(index int32, at int64) {
 	if at > 0 {
 		jitter := sim.scenario.Gossip.Jitter * (2*sim.beatRand.Float64() - 1)
@@ -32,7 +33,7 @@ func (sim *simulation) sendBeat(index int32, at int64) {
 	sim.events.schedule(event{at: sim.now + sim.delay, kind: beatArrives, index: slot})
 }
 
-// frontOf returns the front that the node is, or nil.
+// frontOf returns the front with the given node index, or nil.
 func (sim *simulation) frontOf(index int32) *front {
 	if sim.scenario.Fronts.AreMembers {
 		return sim.fronts[index]
@@ -43,7 +44,7 @@ func (sim *simulation) frontOf(index int32) *front {
 	return nil
 }
 
-// buildBeat returns what a node announces.
+// buildBeat returns the contents of a node's next beat.
 func (sim *simulation) buildBeat(index int32) *node.Node {
 	n := &node.Node{
 		Boot: 1, Addr: nodeAddress(index), State: node.Up, VersionMin: 1, VersionMax: 1, Interval: sim.simCase.Interval,
@@ -68,8 +69,8 @@ func (sim *simulation) buildBeat(index int32) *node.Node {
 	return n
 }
 
-// medianServiceRate returns the median of the service rates that members have announced. Each agent has it from its own snapshot;
-// here all get the same, computed once an interval.
+// medianServiceRate returns the median of the reported service rates. Real agents compute it from
+// their own snapshots; here all share one value, computed once per interval.
 func (sim *simulation) medianServiceRate() float64 {
 	u := &sim.medianRate
 	if u.computedAt > 0 && sim.now < u.computedAt+int64(sim.simCase.Interval) {
@@ -89,14 +90,14 @@ func (sim *simulation) medianServiceRate() float64 {
 	return u.serviceRate
 }
 
-// medianCache is the service rate that is medianCache among the members.
+// medianCache caches the result of medianServiceRate.
 type medianCache struct {
 	serviceRate float64
 	computedAt  int64
 	rates       []float64
 }
 
-// deliverBeat lets all other fronts deliverBeat a beat, but for those that miss it.
+// deliverBeat delivers a beat to all other fronts, subject to packet loss.
 func (sim *simulation) deliverBeat(slot int32) {
 	n := sim.beatsInTransit[slot]
 	sim.beatsInTransit[slot] = nil

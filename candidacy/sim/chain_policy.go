@@ -9,7 +9,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// chainChooser are what the agents of all fronts do with a request: everything that decides is theirs.
+// chainChooser chooses members for all fronts with the agent's real candidacy code.
 type chainChooser struct {
 	sim             *simulation
 	rand            *rand.Rand
@@ -21,28 +21,28 @@ type chainChooser struct {
 	tried         []*node.Member
 	nodes         []*node.Node
 	highWaterMark node.HighWater
-	highWaterAt   int64 // when mark was brought up to date
+	highWaterAt   int64 // time of the last update of highWaterMark
 	highWaterLoad float64
 }
 
-// chainFront is what one agent knows.
+// chainFront is the state of one front's agent.
 type chainFront struct {
 	chain        *candidacy.Chain
 	live         *node.LiveSet
 	farm         *node.Farm
-	members      []*node.Member // of farm, by number
+	members      []*node.Member // the farm's members, by node index
 	snapshotAt   int64
 	refusalBrake refusalBrake
 }
 
-// refusalBrake doubles the limits while requests are refused more than once each, as an agent does.
+// refusalBrake doubles the limits while refusals outnumber requests, as the agent does.
 type refusalBrake struct {
 	second             int64
 	requests, refusals int
 	engaged            bool
 }
 
-// limitFactor returns by what a limit is multiplied, and counts a request that gets its first.
+// limitFactor returns the multiplier for a limit. It counts the request if first is set.
 func (b *refusalBrake) limitFactor(now int64, first bool) float64 {
 	b.advanceWindow(now)
 	if first {
@@ -68,7 +68,7 @@ func (b *refusalBrake) advanceWindow(now int64) {
 	b.second, b.requests, b.refusals = second, 0, 0
 }
 
-// newChainChooser returns the agents of a simulation. The chain was checked.
+// newChainChooser returns a chooser for a chain that has already been validated.
 func newChainChooser(lines []string, sim *simulation, rng *rand.Rand) *chainChooser {
 	c := &chainChooser{
 		sim: sim, rand: rng, refreshInterval: int64(sim.scenario.refreshInterval(sim.simCase)), fronts: make([]chainFront, len(sim.fronts)), highWaterAt: -1,
@@ -117,14 +117,14 @@ func (c *chainChooser) choose(f *front, r *request) int32 {
 	return indexOfNode(m.Node)
 }
 
-// takeSnapshot does what an agent does all the time: here only when a request asks for it.
+// takeSnapshot rebuilds the front's snapshot. Unlike in an agent, this happens only on demand.
 func (c *chainChooser) takeSnapshot(f *front, cf *chainFront, now time.Time) {
 	c.nodes = c.nodes[:0]
 	if own := f.lastBeats[f.nodeIndex]; own != nil {
 		c.nodes = append(c.nodes, own)
 	}
 	for i := range f.lastBeats {
-		// Those that are only fronts come first by name, and what is sorted already is sorted fast.
+		// Start with the nodes that are only fronts: they sort first, and sorted input is faster.
 		if i += len(c.sim.members); i >= len(f.lastBeats) {
 			i -= len(f.lastBeats)
 		}
@@ -146,7 +146,7 @@ func (c *chainChooser) takeSnapshot(f *front, cf *chainFront, now time.Time) {
 	cf.chain.Prepare(cf.farm, now)
 }
 
-// highWater returns the mark of all loads. All agents hear the same, so that one keeps it for all.
+// highWater returns the load high-water mark. All agents get the same beats, so they share one.
 func (c *chainChooser) highWater(now time.Time) float64 {
 	if c.highWaterAt < 0 || c.sim.now-c.highWaterAt >= int64(c.sim.simCase.Interval) {
 		c.highWaterLoad, c.highWaterAt = c.highWaterMark.Update(c.nodes, nil, now), c.sim.now
@@ -158,7 +158,7 @@ func (c *chainChooser) onAttemptEnd(f *front, r *request) {
 	cf := &c.fronts[f.index]
 	m := cf.members[r.member]
 	if m == nil {
-		return // forgotten meanwhile
+		return // no longer in the snapshot
 	}
 	now := c.sim.time()
 	live := m.Live
@@ -176,7 +176,7 @@ func (c *chainChooser) onAttemptEnd(f *front, r *request) {
 		}
 		live.RecordResult(now, result, false)
 	case outcomeRefused:
-		// The member has not counted the request, so neither must we when we take note of what it says.
+		// The member did not count the request, so end it before recording the reported load.
 		cf.refusalBrake.recordRefusal(c.sim.now)
 		live.Refuse()
 		live.End()

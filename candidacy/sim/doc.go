@@ -1,27 +1,27 @@
-// Package sim runs candidacy chains over a cluster that exists only in memory: the same chains, over the same snapshots,
-// with the same bookkeeping of requests and the same meters as an agent has, so that what is learned here is true of the
-// agent. Only the network, the clock, the origins and the clients are played.
+// Package sim is a discrete-event simulator for candidacy chains. It uses the agent's own chains,
+// snapshots, request accounting and meters, so its results apply to the agent. Only the network,
+// the clock, the origins and the clients are simulated.
 //
-// It is a discrete-event simulation. A [Scenario] says how many members and fronts there are, how fast, how loaded, what
-// fails when, and which chains and rivals are compared; [Run] plays each of its cases and returns figures of each.
-// The same scenario gives the same figures, always.
+// A [Scenario] describes the members and fronts (load balancers), their speed, load and failures,
+// and the chains and rivals (other algorithms) to compare. [Run] simulates each of its cases. The
+// results are deterministic.
 //
-// # What is played
+// # Model
 //
-// Clients send requests in an open loop: they do not wait for one another. Each request has a work, in seconds on a member
-// of speed one. A front chooses a member; the request takes the one-way delay to get there, is worked for, and its
-// response takes the delay back. A member's origin shares its slots among all requests that it has (processor sharing),
-// or works for as many as it has slots, in the order in which they came. A member is slow for good, slowed now and then by
-// something else on its host (the antagonist), or fails as a [Failure] says.
+// Clients send requests in an open loop. Each request has a service time ("work"), in seconds on a
+// member of speed 1. A front chooses a member, and the request and response each incur the one-way
+// delay. An origin either shares its slots among all requests (processor sharing) or serves one
+// request per slot in arrival order. A member can be permanently slow, slowed at times by another
+// process on its host (the antagonist), or subject to a [Failure].
 //
-// Every agent, of fronts and members, announces itself once an interval, with the figures of its meter; each beat is lost
-// at each front by chance. What a response carries between agents ([node.Load]) it carries here.
+// Every front and member sends one beat per interval, which each front may lose at random.
+// Responses carry a [node.Load], as they do between real agents.
 //
-// All policies of one case and seed get the same requests with the same works at the same times, the same antagonists and
-// the same failures; only their own chance differs.
+// For a given case and seed, all policies see the same arrivals, service times, antagonists and
+// failures. Only their own random choices differ.
 //
-// # What is not
+// # Limitations
 //
-// Delays are the same for all. Connections cost nothing, bodies have no length, no client gives up, and agents never
-// restart. A rival is what its papers and manuals say of it, not its code: see rivals.go.
+// All network delays are equal. Connections are free, bodies have no size, clients never give up,
+// and agents never restart. Rivals follow their published descriptions, not their code.
 package sim

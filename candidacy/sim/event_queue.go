@@ -2,24 +2,23 @@ package sim
 
 import "math"
 
-// never is later than everything.
+// never is a time later than any event.
 const never = math.MaxInt64
 
-// Times within a simulation are in ns since its start. What happens next comes from four places: the next arrival, the
-// next completion, the messages under way, and everything else. They are kept apart since the first three, of which there
-// are millions, need no heap.
+// Simulation times are in ns since the start. There are four event sources: arrivals, completions,
+// messages in transit, and a heap for all else. The first three are separate because they occur
+// millions of times and need no heap.
 
-// event is something that happens at a time of its own.
+// event is an action scheduled for a given time.
 type event struct {
 	at           int64
-	seq          uint64 // of two at the same time, the one that was set first comes first
+	seq          uint64 // breaks ties in scheduling order
 	kind         eventKind
-	index        int32 // which node, or member
-	failureIndex int   // which of the scenario's
+	index        int32 // node or member index; for beatArrives, the slot in beatsInTransit
+	failureIndex int   // in Scenario.Failures
 	req          *request
 }
 
-// eventKind says what an alarm is about.
 type eventKind uint8
 
 const (
@@ -34,7 +33,7 @@ const (
 	attemptTimesOut
 )
 
-// eventHeap is a heap of them, earliest first.
+// eventHeap is a min-heap of events, ordered by time.
 type eventHeap struct {
 	heap    []event
 	lastSeq uint64
@@ -87,18 +86,17 @@ func (q *eventHeap) pop() event {
 
 func (a *event) before(b *event) bool { return a.at < b.at || a.at == b.at && a.seq < b.seq }
 
-// message is something on its way between two nodes. All take the same time, so that the first sent is the first there.
+// message is in transit between two nodes. All have the same delay, so they arrive in order.
 type message struct {
 	at   int64
 	kind messageKind
 	req  *request
-	// Of a probe.
+	// Set only for probes.
 	front, member int32
 	load          float64
 	latency       float64
 }
 
-// messageKind says where a message goes.
 type messageKind uint8
 
 const (
@@ -108,7 +106,7 @@ const (
 	probeToFront
 )
 
-// messageQueue is a queue, first in, first out.
+// messageQueue is a FIFO queue in a ring buffer.
 type messageQueue struct {
 	ring  []message // its length is a power of two
 	head  int
@@ -140,11 +138,11 @@ func (q *messageQueue) pop() message {
 	return m
 }
 
-// completionTree finds the member whose next completion comes first: a tournament in which each node of the tree holds the
-// winner of the two below it, so that a change costs one match a level.
+// completionTree is a tournament tree that finds the member with the earliest completion. Each node
+// holds the winner of its two children, so an update costs one comparison per level.
 type completionTree struct {
 	at     []int64 // by member
-	winner []int32 // a tree in an array, its root at 1; leaves are implied
+	winner []int32 // binary tree in an array, with the root at index 1
 	leaves int
 }
 
@@ -167,7 +165,7 @@ func newCompletionTree(members int) completionTree {
 	return e
 }
 
-// earliest returns the member that is next, and when.
+// earliest returns the member with the earliest completion, and its time.
 func (e *completionTree) earliest() (member int32, at int64) {
 	member = e.winner[1]
 	return member, e.at[member]

@@ -8,15 +8,15 @@ import (
 	"backhand/gossip/node"
 )
 
-// front is a node that clients send requests to.
+// front is a load balancer: a node that receives client requests.
 type front struct {
-	index     int32 // among the fronts
-	nodeIndex int32 // among the nodes
+	index     int32 // in simulation.fronts
+	nodeIndex int32 // among all nodes
 	id        node.ID
 	name      string
 
-	lastBeats []*node.Node // the last beat of each node that was heard
-	inFlight  []int32      // requests that it has under way at each member
+	lastBeats []*node.Node // by node index
+	inFlight  []int32      // this front's requests, by member
 
 	sequence    uint64
 	dispatched  int
@@ -27,10 +27,10 @@ func newFront(number, self int32, members int) *front {
 	return &front{index: number, nodeIndex: self, name: fmt.Sprintf("front%06d", number), inFlight: make([]int32, members)}
 }
 
-// indexOfNode returns a node's number.
+// indexOfNode returns the node index that newIDs encoded in the ID.
 func indexOfNode(n *node.Node) int32 { return int32(binary.BigEndian.Uint32(n.ID[12:])) }
 
-// takeDispatchRate returns the requests a second that it has chosen members for since the call before.
+// takeDispatchRate returns the requests per second dispatched since the previous call.
 func (f *front) takeDispatchRate(now int64) float64 {
 	elapsed := float64(now-f.rateResetAt) / 1e9
 	if elapsed <= 0 {
@@ -59,8 +59,8 @@ func (sim *simulation) dispatch(r *request) {
 	sim.messages.push(message{at: sim.now + sim.delay, kind: requestToMember, req: r})
 }
 
-// endAttempt ends an attempt at the front. What another member may be asked for is as an agent has it, all requests being
-// idempotent and without a body.
+// endAttempt handles an attempt's outcome at the front. It retries as the agent does for idempotent
+// requests without a body.
 func (sim *simulation) endAttempt(r *request) {
 	f := sim.fronts[r.front]
 	f.inFlight[r.member]--
@@ -83,7 +83,7 @@ func (sim *simulation) endAttempt(r *request) {
 	sim.dispatch(r)
 }
 
-// wasTried reports whether the member did not take the request before.
+// wasTried reports whether an earlier attempt went to the member.
 func (r *request) wasTried(member int32) bool {
 	return len(r.tried) > 0 && slices.Contains(r.tried, member)
 }

@@ -10,26 +10,26 @@ import (
 	"backhand/gossip/node"
 )
 
-// member is a node that serves the farm: an origin, and the agent in front of it.
+// member is a node that serves the farm: an origin and its agent.
 type member struct {
 	id               node.ID
 	name             string
 	origin           origin
 	meter            *node.Meter
 	slots            float64
-	baseSpeed        float64 // speed, if nothing slows it
-	antagonistActive bool    // the antagonist runs
-	slowdownFactor   float64 // by failures; 1: none
-	refusingFailures int     // failures of each kind that last
+	baseSpeed        float64 // without antagonist or failures
+	antagonistActive bool
+	slowdownFactor   float64 // from failures; 1 if none
+	refusingFailures int     // this and the next two count active failures
 	silentFailures   int
 	errorFailures    int
-	assignedRequests int // requests here and on their way here
+	assignedRequests int // in flight or in transit to this member
 
 	sequence            uint64
 	load1               float64
-	busyAtLastBeat      float64 // of the origin, at the last beat
-	lastBeatAt          int64   // when that was
-	reportedServiceRate float64 // service rate, as announced last
+	busyAtLastBeat      float64 // value of origin.busySlotSeconds
+	lastBeatAt          int64
+	reportedServiceRate float64 // in the last beat
 }
 
 func newMember(i int32, s *Scenario, speed float64) *member {
@@ -42,13 +42,13 @@ func newMember(i int32, s *Scenario, speed float64) *member {
 
 func (m *member) isDead() bool { return m.refusingFailures+m.silentFailures > 0 }
 
-// fastErrorDelay is how long a member that only fails takes for it.
+// fastErrorDelay is the response time of a member that fails every request.
 const fastErrorDelay = time.Millisecond
 
-// connectTimeout is an agent's default.
+// connectTimeout is the agent's default.
 const connectTimeout = time.Second
 
-// receiveRequest takes a request at its member.
+// receiveRequest handles a request's arrival at its member.
 func (sim *simulation) receiveRequest(r *request) {
 	m := sim.members[r.member]
 	now := sim.time()
@@ -80,7 +80,7 @@ func (sim *simulation) receiveRequest(r *request) {
 	sim.completions.set(r.member, m.origin.nextCompletion())
 }
 
-// completeRequest sends the response of the request that is done at the member.
+// completeRequest responds to the request that the member has just finished.
 func (sim *simulation) completeRequest(index int32) {
 	m := sim.members[index]
 	r := m.origin.popCompleted(sim.now)
@@ -91,7 +91,6 @@ func (sim *simulation) completeRequest(index int32) {
 	sim.respond(r, outcomeOK)
 }
 
-// respondWithError sends an error as the response.
 func (sim *simulation) respondWithError(r *request) {
 	m := sim.members[r.member]
 	now := sim.time()
@@ -100,7 +99,7 @@ func (sim *simulation) respondWithError(r *request) {
 	sim.respond(r, outcomeErrorResponse)
 }
 
-// respond sends something back to the front.
+// respond sends the attempt's outcome back to the front.
 func (sim *simulation) respond(r *request, o outcome) {
 	r.outcome = o
 	if sim.isLocal(r) {
@@ -110,12 +109,12 @@ func (sim *simulation) respond(r *request, o outcome) {
 	sim.messages.push(message{at: sim.now + sim.delay, kind: responseToFront, req: r})
 }
 
-// isLocal reports whether the request is served by the node that it came to.
+// isLocal reports whether the request is served by the node that received it.
 func (sim *simulation) isLocal(r *request) bool {
 	return sim.scenario.Fronts.AreMembers && r.front == r.member
 }
 
-// updateSpeed brings the origin to the speed that it has now.
+// updateSpeed recomputes the origin's speed after a failure or antagonist starts or stops.
 func (sim *simulation) updateSpeed(index int32) {
 	m := sim.members[index]
 	speed := m.baseSpeed / m.slowdownFactor
@@ -126,7 +125,7 @@ func (sim *simulation) updateSpeed(index int32) {
 	sim.completions.set(index, m.origin.nextCompletion())
 }
 
-// initAntagonist sets when the member's antagonist begins or ends for the first time, as if it had come and gone for ever.
+// initAntagonist draws the antagonist's initial state from its steady-state distribution.
 func (sim *simulation) initAntagonist(index int32, m *member) {
 	a := &sim.scenario.Antagonist
 	if a.Share <= 0 {
@@ -142,14 +141,13 @@ func (sim *simulation) initAntagonist(index int32, m *member) {
 	sim.events.schedule(event{at: sim.nextAntagonistStart(), kind: antagonistDue, index: index})
 }
 
-// nextAntagonistStart returns when an antagonist that does not run will.
+// nextAntagonistStart draws the time at which an idle antagonist starts.
 func (sim *simulation) nextAntagonistStart() int64 {
 	a := &sim.scenario.Antagonist
 	pause := float64(a.Length) * (1 - a.Share) / a.Share
 	return sim.now + int64(pause*sim.antagonistRand.ExpFloat64())
 }
 
-// toggleAntagonist begins or ends.
 func (sim *simulation) toggleAntagonist(index int32) {
 	m := sim.members[index]
 	m.antagonistActive = !m.antagonistActive
@@ -161,10 +159,9 @@ func (sim *simulation) toggleAntagonist(index int32) {
 	sim.updateSpeed(index)
 }
 
-// silentTimeoutBeats is for how many beats an agent waits for an answer of a node of which it hears nothing.
+// silentTimeoutBeats is how many beat intervals an agent waits for a response from a silent node.
 const silentTimeoutBeats = 3
 
-// beginFailure begins a failure of a member.
 func (sim *simulation) beginFailure(f *Failure, index int32) {
 	m := sim.members[index]
 	switch f.Kind {
@@ -180,7 +177,7 @@ func (sim *simulation) beginFailure(f *Failure, index int32) {
 		m.silentFailures++
 	}
 	if !m.isDead() {
-		return // it answers those that it has
+		return // requests in flight still complete
 	}
 	for _, r := range m.origin.abortAll(sim.now) {
 		r.metered.End(sim.time(), node.GaveUp, 0, false)
@@ -193,7 +190,6 @@ func (sim *simulation) beginFailure(f *Failure, index int32) {
 	sim.completions.set(index, never)
 }
 
-// endFailure ends it.
 func (sim *simulation) endFailure(f *Failure, index int32) {
 	m := sim.members[index]
 	switch f.Kind {
@@ -209,10 +205,10 @@ func (sim *simulation) endFailure(f *Failure, index int32) {
 	}
 }
 
-// loadAverageInterval is how often a Linux kernel takes the number of running processes for the load average of the last minute.
+// loadAverageInterval is how often Linux samples the run queue for the load average.
 const loadAverageInterval = 5 * time.Second
 
-// updateLoadAverages does what the kernel does with the members' load averages.
+// updateLoadAverages updates the members' 1-minute load averages as the kernel does.
 func (sim *simulation) updateLoadAverages() {
 	decay := math.Exp(-loadAverageInterval.Seconds() / time.Minute.Seconds())
 	for _, m := range sim.members {
@@ -221,14 +217,14 @@ func (sim *simulation) updateLoadAverages() {
 	sim.events.schedule(event{at: sim.now + int64(loadAverageInterval), kind: loadAverageDue})
 }
 
-// A host's hostMemoryBytes, for byCost: some of it is always used, and more for each request. In bytes, and shares of it.
+// The memory model for byCost: a fixed base plus an amount per in-flight request.
 const (
 	hostMemoryBytes          = 4 << 30
 	baseMemoryFraction       = 0.3
 	memoryFractionPerRequest = 0.005
 )
 
-// hostStats returns what the member says of its host with a beat.
+// hostStats returns the host metrics for the member's beat.
 func (sim *simulation) hostStats(m *member) node.Stats {
 	m.origin.advance(sim.now)
 	idle := 1.0
@@ -243,7 +239,7 @@ func (sim *simulation) hostStats(m *member) node.Stats {
 	}
 }
 
-// serviceStats returns what it says of the farm.
+// serviceStats returns the farm metrics for the member's beat.
 func (sim *simulation) serviceStats(m *member) node.Service {
 	s := node.Service{Farm: farmName, Ready: true, Workers: sim.scenario.Members.Workers}
 	m.meter.Read(&s, sim.time())
@@ -254,7 +250,7 @@ func (sim *simulation) serviceStats(m *member) node.Service {
 	return s
 }
 
-// nodeAddress returns an nodeAddress that no other node has.
+// nodeAddress returns a unique address for a node index.
 func nodeAddress(index int32) netip.AddrPort {
 	var b [4]byte
 	binary.BigEndian.PutUint32(b[:], 10<<24+uint32(index)+1)

@@ -2,33 +2,33 @@ package sim
 
 import "math"
 
-// origin works for requests. Those that it works for get the same rate each, so that their progress can be told from one
-// clock, which runs at that rate: a request is done when the clock shows what it showed at its begin, plus its work. What
-// changes the rate changes one number, and not all requests.
+// origin models a web server. All running requests progress at the same rate, so one virtual clock
+// tracks them all: a request finishes when the clock reaches its start time plus its service time.
+// A rate change therefore does not touch individual requests.
 type origin struct {
 	slots int
 	fifo  bool
-	speed float64 // work a second that one busy slot gets done
+	speed float64 // seconds of work per second for one busy slot
 
 	virtualTime float64 // in seconds of work
-	updatedAt   int64   // when it showed that, in ns
-	running     []job   // under way, a heap by done
+	updatedAt   int64   // simulation time of virtualTime, in ns
+	running     []job   // min-heap by virtualFinish
 	queue       []job   // waiting for a slot, if fifo
-	queueHead   int     // of queue
+	queueHead   int
 
-	busySlotSeconds float64 // integral of the busy slots over time, in seconds
+	busySlotSeconds float64 // integral of the busy slots over time
 }
 
-// job is a request that an origin has.
+// job is a request at an origin.
 type job struct {
-	virtualFinish float64 // what the clock shows when it is done; while it waits, its work
+	virtualFinish float64 // while the job is queued, its service time instead
 	req           *request
 }
 
-// inFlight returns how many requests the origin has.
+// inFlight returns the number of running and queued requests.
 func (o *origin) inFlight() int { return len(o.running) + len(o.queue) - o.queueHead }
 
-// ratePerJob returns how fast the clock runs.
+// ratePerJob returns the speed of the virtual clock.
 func (o *origin) ratePerJob() float64 {
 	if n := len(o.running); !o.fifo && n > o.slots {
 		return o.speed * float64(o.slots) / float64(n)
@@ -36,7 +36,7 @@ func (o *origin) ratePerJob() float64 {
 	return o.speed
 }
 
-// advance brings the clock to the time now.
+// advance updates the virtual clock to the simulation time now.
 func (o *origin) advance(now int64) {
 	seconds := float64(now-o.updatedAt) / 1e9
 	o.updatedAt = now
@@ -55,7 +55,7 @@ func (o *origin) addRequest(now int64, r *request) {
 	o.startJob(job{virtualFinish: r.work, req: r})
 }
 
-// startJob makes a job one that is worked for.
+// startJob adds j to the heap of running jobs.
 func (o *origin) startJob(j job) {
 	j.virtualFinish += o.virtualTime
 	h := append(o.running, j)
@@ -68,7 +68,7 @@ func (o *origin) startJob(j job) {
 	o.running = h
 }
 
-// nextCompletion returns when the nextCompletion request is done, if nothing changes.
+// nextCompletion returns when the next request finishes at the current rate.
 func (o *origin) nextCompletion() int64 {
 	if len(o.running) == 0 {
 		return never
@@ -80,12 +80,12 @@ func (o *origin) nextCompletion() int64 {
 	return o.updatedAt + int64(math.Ceil(max(0, o.running[0].virtualFinish-o.virtualTime)/rate*1e9))
 }
 
-// popCompleted takes out the request that is done first, at the time that next returned.
+// popCompleted removes the request that finishes first. now must be the time from nextCompletion.
 func (o *origin) popCompleted(now int64) *request {
 	o.advance(now)
 	h := o.running
 	r, last := h[0].req, h[len(h)-1]
-	o.virtualTime = max(o.virtualTime, h[0].virtualFinish) // the rest of a ns that next has rounded away
+	o.virtualTime = max(o.virtualTime, h[0].virtualFinish) // correct for rounding to ns
 	h[len(h)-1] = job{}
 	h = h[:len(h)-1]
 	o.running = h
@@ -107,7 +107,6 @@ func (o *origin) popCompleted(now int64) *request {
 	return r
 }
 
-// dequeue takes the first of those that wait.
 func (o *origin) dequeue() job {
 	j := o.queue[o.queueHead]
 	o.queue[o.queueHead] = job{}
@@ -124,7 +123,7 @@ func (o *origin) setSpeed(now int64, speed float64) {
 	o.speed = speed
 }
 
-// abortAll forgets all requests and returns them.
+// abortAll removes and returns all requests.
 func (o *origin) abortAll(now int64) []*request {
 	o.advance(now)
 	lost := make([]*request, 0, o.inFlight())

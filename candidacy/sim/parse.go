@@ -14,31 +14,32 @@ import (
 	"backhand/gossip/node"
 )
 
-// MaxSize is the most bytes a scenario file may have, and each of the recordings that it names.
+// Size limits in bytes for a scenario file and for each recording that it names.
 const (
 	MaxSize      = 256 << 10
 	MaxRecording = 64 << 20
 )
 
-// Bounds of a scenario: what is more takes days, or more memory than there is.
+// Limits of a scenario. Larger ones would take days or exhaust memory.
 const (
 	maxNodes         = 10_000
 	maxSeeds         = 100
-	maxSweepValues   = 16 // values of a key that has several
+	maxSweepValues   = 16 // per setting
 	maxSimulatedTime = 24 * time.Hour
-	maxRequests      = 1e9 // of one simulation
+	maxRequests      = 1e9 // per simulation
 )
 
-// Parse reads a scenario from a file's text, whose name is only for messages. open returns what is in a recording that the
-// file names. The error is always a *[Mistakes].
+// Parse parses a scenario file's text. name is used only in messages. open returns the contents of
+// a recording that the file names. The error is always a *[Mistakes].
 func Parse(name, text string, open func(name string) ([]byte, error)) (*Scenario, error) {
 	p := &parser{open: open, scenario: new(Scenario)}
 	if len(text) > MaxSize {
 		p.addf("%s: the file is too large: keep it below %d bytes", name, MaxSize)
 		return nil, &p.Mistakes
 	}
-	text = strings.ToValidUTF8(string(node.PlainText([]byte(text))), string(utf8.RuneError)) // which counts in strings alone
-	text = strings.NewReplacer("\u00a0", " ", "\u200b", "").Replace(text)                    // as they come from a web page
+	// Invalid UTF-8 is an error only in strings. The special spaces come from pasted web pages.
+	text = strings.ToValidUTF8(string(node.PlainText([]byte(text))), string(utf8.RuneError))
+	text = strings.NewReplacer("\u00a0", " ", "\u200b", "").Replace(text)
 	top := &tomlTable{Mistakes: &p.Mistakes, source: &tomlSource{file: name, lines: strings.Split(text, "\n")}}
 	if _, err := toml.Decode(text, &top.values); err != nil {
 		var e toml.ParseError
@@ -149,7 +150,7 @@ func (p *parser) readFronts(t *tomlTable) {
 	t.reportUnknownKeys()
 }
 
-// maxPlausibleLoad is the overload that somebody may mean; more looks like a percentage.
+// maxPlausibleLoad is the largest load without a warning. More is probably a percentage.
 const maxPlausibleLoad = 3
 
 func (p *parser) readArrivals(t *tomlTable) {
@@ -257,7 +258,7 @@ func (p *parser) checkChain(t *tomlTable, pol *Policy) {
 	}
 }
 
-// checkTotals checks what no key alone can be blamed for.
+// checkTotals checks the limits that depend on several settings.
 func (p *parser) checkTotals(top *tomlTable) {
 	s := p.scenario
 	if s.duration() > maxSimulatedTime {
@@ -266,7 +267,7 @@ func (p *parser) checkTotals(top *tomlTable) {
 	}
 	for _, c := range s.cases() {
 		if n := s.arrivalRate(c) * s.duration().Seconds(); n > maxRequests {
-			p.Mistakes = append(p.Mistakes, s.Warnings...) // which may be why
+			p.Mistakes = append(p.Mistakes, s.Warnings...) // they may explain the error
 			p.addf("%s: a case would have %.2g requests, want at most %.0g: shorten measure or "+
 				"lower the load", top.errorPrefix(), n, maxRequests)
 			return

@@ -13,8 +13,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// readRecording reads a file of numbers, most on each line. Blank lines and those that begin with # do not count, nor does a first one
-// that names the columns. It reports whether it has noted no mistake.
+// readRecording calls each for every line of numbers in the file that key names. It skips blank
+// lines, # comments and a header line. It reports whether there was no error.
 func (p *parser) readRecording(t *tomlTable, key string, maxColumns int, each func(v []float64) error) bool {
 	name := t.stringValue(key)
 	if name == "" {
@@ -60,11 +60,11 @@ func (p *parser) readRecording(t *tomlTable, key string, maxColumns int, each fu
 	return true
 }
 
-// spreadsheetErrorRegexp is what a spreadsheet writes for a formula that has failed.
+// spreadsheetErrorRegexp matches the text after # in a spreadsheet's formula error, such as #N/A.
 var spreadsheetErrorRegexp = regexp.MustCompile(`^(N/A|[A-Z]+(/0)?[!?])`)
 
-// splitColumns parts a line as a spreadsheet or a script has written it. A comma parts only where it cannot be within a number: "1,5" may
-// be one and a half, and "1,500.0" fifteen hundred.
+// splitColumns splits a line from a spreadsheet or script. A comma separates columns only if it
+// cannot be part of a number, as it can in "1,5" (1.5) and "1,500.0" (1500).
 func splitColumns(line string, maxColumns int) []string {
 	line = strings.ReplaceAll(strings.ReplaceAll(line, `","`, " ")+" ", ", ", " ")
 	words := strings.FieldsFunc(line, func(r rune) bool { return unicode.IsSpace(r) || r == ';' || r == '"' })
@@ -95,7 +95,7 @@ func parseNumbers(words []string, maxColumns int) ([]float64, error) {
 	return out, nil
 }
 
-// readServiceTimes reads a work in milliseconds from each line.
+// readServiceTimes reads one service time in milliseconds per line, and returns seconds.
 func (p *parser) readServiceTimes(t *tomlTable) (times []float64) {
 	ok := p.readRecording(t, "file", 1, func(v []float64) error {
 		if v[0] == 0 {
@@ -110,7 +110,7 @@ func (p *parser) readServiceTimes(t *tomlTable) (times []float64) {
 	return times
 }
 
-// readRates reads the requests a second of a step from each line.
+// readRates reads one step's requests per second from each line.
 func (p *parser) readRates(t *tomlTable) (rates []float64) {
 	sum := 0.0
 	ok := p.readRecording(t, "rates", 1, func(v []float64) error {
@@ -124,7 +124,7 @@ func (p *parser) readRates(t *tomlTable) (rates []float64) {
 	return rates
 }
 
-// readTrace reads a request from each line: seconds since the start and, if that is known, its work in milliseconds.
+// readTrace reads one request per line: seconds since the start and an optional service time in ms.
 func (p *parser) readTrace(t *tomlTable) (trace []Arrival) {
 	last := 0.0
 	ok := p.readRecording(t, "trace", 2, func(v []float64) error {

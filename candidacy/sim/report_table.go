@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// WriteTable writes the report for people: a line for each row, and first of it what differs between the cases.
+// WriteTable writes the report as a text table. The parameters that vary between cases come first.
 func (r *Report) WriteTable(w io.Writer) error {
 	b := new(strings.Builder)
 	if r.Title != "" {
@@ -42,7 +42,6 @@ func (r *Report) WriteTable(w io.Writer) error {
 	return err
 }
 
-// writeLegend says what the columns are.
 func (r *Report) writeLegend(b *strings.Builder) {
 	seeds := "1 seed"
 	if n := len(r.Seeds); n > 1 {
@@ -63,13 +62,13 @@ func (r *Report) writeLegend(b *strings.Builder) {
 
 func formatSeconds(s float64) string { return time.Duration(s * float64(time.Second)).String() }
 
-// column is one of the table's.
+// column is a column of the text table.
 type column struct {
 	name  string
 	value func(r *Row) string
 }
 
-// columns returns those of the table: of what may differ between cases, only what does.
+// columns returns the table's columns, omitting case parameters that do not vary.
 func (r *Report) columns() (out []column) {
 	cases := []column{
 		{"work", func(r *Row) string { return time.Duration(r.Work * float64(time.Millisecond)).String() }},
@@ -102,12 +101,12 @@ func (r *Report) columns() (out []column) {
 	)
 }
 
-// differsInCase reports whether the row is of another case.
+// differsInCase reports whether r and o belong to different cases.
 func (r *Row) differsInCase(o *Row) bool {
 	return r.Fronts != o.Fronts || r.Load != o.Load || r.Work != o.Work || r.Interval != o.Interval
 }
 
-// formatMillis writes milliseconds with about three digits.
+// formatMillis formats milliseconds with about three significant digits.
 func formatMillis(v float64) string {
 	if v < 99.95 {
 		return strconv.FormatFloat(v, 'f', 1, 64)

@@ -2,20 +2,20 @@ package sim
 
 import "math"
 
-// result is what was measured of one case with one seed and one policy.
+// result holds the measurements for one case, seed and policy.
 type result struct {
-	Requests   int // measured
-	Errors     int // of these, that the client did not get its answer to
+	Requests   int // in the measurement period
+	Errors     int // measured requests that failed
 	Refusals   int
 	Unfinished int // at the end of the simulation
 
-	latency histogram // of those without an error, in seconds
+	latency histogram // of successful requests, in seconds
 
 	spreadSum     float64
 	spreadSamples int
 }
 
-// recordRequest counts a measured request that is finished.
+// recordRequest records a finished request from the measurement period.
 func (res *result) recordRequest(r *request, now int64, succeeded bool) {
 	res.Refusals += r.refusals
 	if !succeeded {
@@ -25,7 +25,7 @@ func (res *result) recordRequest(r *request, now int64, succeeded bool) {
 	res.latency.add(float64(now-r.arrivedAt) / 1e9)
 }
 
-// merge adds what was measured with another seed.
+// merge adds the measurements from another seed.
 func (res *result) merge(o *result) {
 	res.Requests += o.Requests
 	res.Errors += o.Errors
@@ -36,8 +36,8 @@ func (res *result) merge(o *result) {
 	res.spreadSamples += o.spreadSamples
 }
 
-// histogram counts times in classes that are half a percent wide each, so that a quantile is right to a quarter of a
-// percent, whatever the times are; the mean is exact.
+// histogram counts latencies in logarithmic buckets that are 0.5% wide, so quantiles are accurate
+// to 0.25%. The mean is exact.
 type histogram struct {
 	counts []uint64
 	total  uint64
@@ -46,8 +46,8 @@ type histogram struct {
 
 const (
 	bucketRatio       = 1.005
-	minLatencySeconds = 1e-6 // seconds
-	numBuckets        = 6000 // up to a hundred days
+	minLatencySeconds = 1e-6
+	numBuckets        = 6000 // covers about 100 days
 )
 
 func (h *histogram) add(seconds float64) {
@@ -66,7 +66,7 @@ func bucketIndex(seconds float64) int {
 	return min(numBuckets-1, int(math.Log(seconds/minLatencySeconds)/math.Log(bucketRatio)))
 }
 
-// quantile returns the time below which that share of all lie, in seconds; 0 if there are none.
+// quantile returns the q-quantile in seconds, or 0 if the histogram is empty.
 func (h *histogram) quantile(q float64) float64 {
 	rank := uint64(math.Ceil(q * float64(h.total)))
 	for i, n := range h.counts {
@@ -85,7 +85,7 @@ func (h *histogram) mean() float64 {
 	return h.sum / float64(h.total)
 }
 
-// merge adds what the other has counted.
+// merge adds the counts of o to h.
 func (h *histogram) merge(o *histogram) {
 	if h.counts == nil {
 		h.counts = make([]uint64, numBuckets)

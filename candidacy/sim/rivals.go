@@ -10,14 +10,13 @@ import (
 	"backhand/gossip/node"
 )
 
-// A rival chooses members as another balancer, or a paper, does. They are written from what is published, not from code,
-// with the parameters that are usual. All of them put members last to which a connection failed a moment ago, as agents do
-// (see [node.Live.ConnectFailed]), and none marks a member as down for anything else.
+// Rivals follow published descriptions, with the usual parameters. Like the agent, they avoid
+// members after a failed connection (see [node.Live.ConnectFailed]), but for no other reason.
 
-// Rival is another way to choose.
+// Rival describes an algorithm from another load balancer or a paper, for comparison.
 type Rival struct{ Name, Doc string }
 
-// Rivals returns all rivals by name.
+// Rivals returns all rivals, sorted by name.
 func Rivals() []Rival {
 	all := rivals()
 	out := make([]Rival, 0, len(all))
@@ -27,22 +26,22 @@ func Rivals() []Rival {
 	return out
 }
 
-// rivalSpec describes a rival and makes one.
+// rivalSpec holds a rival's description and constructor.
 type rivalSpec struct {
 	doc          string
 	newAlgorithm func(k *rivalEnv) algorithm
 }
 
-// algorithm is a rival's algorithm.
+// algorithm is a rival's balancing algorithm.
 type algorithm interface {
-	// pick returns a member of the front's candidates.
+	// pick returns one of the candidates in.
 	pick(f *front, r *request, in []int32) int32
 }
 
-// Some rules want to hear more.
+// Optional interfaces that an algorithm can implement to receive events.
 type (
 	responseListener interface {
-		// onResponse tells of a response, which took that long in seconds.
+		// onResponse reports a response and its latency in seconds.
 		onResponse(f *front, member int32, took float64, r *request)
 	}
 	beatListener interface{ onBeat(f *front, n *node.Node) }
@@ -68,24 +67,24 @@ func rivals() map[string]rivalSpec {
 	}
 }
 
-// rivalNames returns them in order.
+// rivalNames returns the sorted names of all rivals.
 func rivalNames() []string { return slices.Sorted(maps.Keys(rivals())) }
 
-// rivalEnv is what all rivals have.
+// rivalEnv is the environment that all algorithms share.
 type rivalEnv struct {
 	sim  *simulation
 	rand *rand.Rand
 }
 
-// rivalChooser are the fronts of a rival.
+// rivalChooser chooses members for all fronts with a rival's algorithm.
 type rivalChooser struct {
 	rivalEnv
 	algorithm           algorithm
-	responses           responseListener // nil if the rule does not listen
+	responses           responseListener // nil if the algorithm does not implement it
 	beats               beatListener
 	prober              prober
 	live                [][]*node.Live // by front and member
-	anyUnreachableUntil int64          // until when some member may be unreachable for someone
+	anyUnreachableUntil int64          // after this time, all members count as reachable
 	candidates          []int32
 }
 
@@ -115,7 +114,7 @@ func (rf *rivalChooser) choose(f *front, r *request) int32 {
 			rf.candidates = append(rf.candidates, int32(i))
 		}
 	}
-	if len(rf.candidates) == 0 { // rather than nobody, one that did not answer
+	if len(rf.candidates) == 0 { // fall back to unreachable members
 		for i := range rf.sim.members {
 			if !r.wasTried(int32(i)) {
 				rf.candidates = append(rf.candidates, int32(i))
@@ -142,7 +141,7 @@ func (rf *rivalChooser) onAttemptEnd(f *front, r *request) {
 	}
 }
 
-// maxUnreachableTime is for how long a member is put last at most.
+// maxUnreachableTime is the longest that a member is avoided after a failed connection.
 const maxUnreachableTime = 10 * time.Second
 
 func (rf *rivalChooser) onBeat(f *front, n *node.Node) {
@@ -153,7 +152,7 @@ func (rf *rivalChooser) onBeat(f *front, n *node.Node) {
 
 func (rf *rivalChooser) onProbe(m *message) { rf.prober.onProbe(m) }
 
-// pickCheapest returns the candidate with the lowest cost; chance decides among equal ones.
+// pickCheapest returns the candidate with the lowest cost, breaking ties at random.
 func (k *rivalEnv) pickCheapest(in []int32, cost func(member int32) float64) int32 {
 	best, lowest, equal := in[0], math.Inf(1), 0
 	for _, i := range in {
@@ -169,7 +168,7 @@ func (k *rivalEnv) pickCheapest(in []int32, cost func(member int32) float64) int
 	return best
 }
 
-// pickTwo returns pickTwo different candidates by chance, or the only one twice.
+// pickTwo returns two distinct random candidates, or the only one twice.
 func (k *rivalEnv) pickTwo(in []int32) (a, b int32) {
 	if len(in) == 1 {
 		return in[0], in[0]
@@ -181,7 +180,7 @@ func (k *rivalEnv) pickTwo(in []int32) (a, b int32) {
 	return in[i], in[j]
 }
 
-// omniscient knows everything without delay.
+// omniscient chooses with perfect, instantaneous knowledge of all members.
 type omniscient struct {
 	*rivalEnv
 	cost func(m *member) float64
@@ -191,7 +190,7 @@ func (o omniscient) pick(_ *front, _ *request, in []int32) int32 {
 	return o.pickCheapest(in, func(i int32) float64 { return o.cost(o.sim.members[i]) })
 }
 
-// newOmniscient scores as byTraffic does (reference: balancing, 3.4).
+// newOmniscient uses byTraffic's default cost curve.
 func newOmniscient(k *rivalEnv) algorithm {
 	return omniscient{k, func(m *member) float64 {
 		x := float64(m.assignedRequests+1) / m.slots
@@ -216,7 +215,7 @@ func newRandom(k *rivalEnv) algorithm { return random{k} }
 
 func (p random) pick(_ *front, _ *request, in []int32) int32 { return in[p.rand.IntN(len(in))] }
 
-// roundRobin takes members in turn; each front begins somewhere else.
+// roundRobin picks members in turn. Each front starts at a random offset.
 type roundRobin struct{ next []int }
 
 func newRoundRobin(k *rivalEnv) algorithm {
@@ -252,7 +251,7 @@ func (p twoChoices) pick(f *front, _ *request, in []int32) int32 {
 	return a
 }
 
-// twoByBeats is two choices by what all have heard.
+// twoByBeats picks the less loaded of two random members according to their beats.
 type twoByBeats struct{ *rivalEnv }
 
 func newTwoByBeats(k *rivalEnv) algorithm { return twoByBeats{k} }
@@ -265,7 +264,7 @@ func (p twoByBeats) pick(f *front, _ *request, in []int32) int32 {
 	return a
 }
 
-// reportedInFlight returns the requests in flight that a node has reportedInFlight.
+// reportedInFlight returns the in-flight count from a node's beat.
 func reportedInFlight(n *node.Node) int {
 	if n == nil {
 		return 0
@@ -273,8 +272,8 @@ func reportedInFlight(n *node.Node) int {
 	return n.Services[0].InFlight
 }
 
-// heartbeat is weighted by idle workers; one with none busy counts a fourth, since it may have been started just now, as
-// Apache does.
+// heartbeat is Apache's mod_lbmethod_heartbeat: random, weighted by idle workers. A member with no
+// busy worker gets a quarter of its weight, because it may have just started.
 type heartbeat struct {
 	*rivalEnv
 	weights []float64

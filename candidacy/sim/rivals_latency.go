@@ -2,22 +2,22 @@ package sim
 
 import "math"
 
-// peakEWMA is linkerd's: latency as an average that jumps up to a peak at once and forgets it slowly, times the own
-// requests, of two members by chance.
+// peakEWMA is linkerd's algorithm. Of two random members, it picks the lower product of local
+// in-flight requests and a latency average that jumps to peaks and decays slowly.
 type peakEWMA struct {
 	*rivalEnv
 	latency [][]movingAverage // by front and member
 }
 
-// movingAverage is an average that forgets with time.
+// movingAverage is an average that decays exponentially over time.
 type movingAverage struct {
 	value     float64 // seconds
 	updatedAt int64
 }
 
 const (
-	peakDecaySeconds   = 10.0  // seconds
-	peakDefaultLatency = 0.030 // seconds, of a member that has not answered yet
+	peakDecaySeconds   = 10.0
+	peakDefaultLatency = 0.030 // seconds, for a member that has not responded yet
 )
 
 func newPeakEWMA(k *rivalEnv) algorithm {
@@ -41,7 +41,7 @@ func (p *peakEWMA) cost(f *front, member int32) float64 {
 	if l.updatedAt == 0 {
 		l.value = peakDefaultLatency
 	}
-	// What was not asked for a while is forgotten, too.
+	// The average also decays while the member gets no requests.
 	idle := float64(p.sim.now-l.updatedAt) / 1e9
 	return l.value * math.Exp(-idle/peakDecaySeconds) * float64(f.inFlight[member]+1)
 }
@@ -57,20 +57,20 @@ func (p *peakEWMA) onResponse(f *front, member int32, latency float64, _ *reques
 	l.updatedAt = p.sim.now
 }
 
-// c3 is C3's score: R - 1/mu + q^3/mu, with q = 1 + own requests times the number of fronts + the average of the queue
-// that responses report, the one that is answered not counted.
+// c3 implements the C3 score R - 1/mu + q^3/mu, where q = 1 + local in-flight requests * fronts +
+// the average queue length in responses, excluding the request being answered.
 type c3 struct {
 	*rivalEnv
 	stats [][]c3Stats // by front and member
 }
 
-// c3Stats is what a front has seen of a member: averages over its responses.
+// c3Stats holds one front's averages over a member's responses.
 type c3Stats struct {
 	responseTime, queueLength, serviceRate float64
 	known                                  bool
 }
 
-// c3SmoothingFactor is that of the newest response.
+// c3SmoothingFactor is the weight of the newest response.
 const c3SmoothingFactor = 0.9
 
 func newC3(k *rivalEnv) algorithm {
@@ -86,7 +86,7 @@ func (p *c3) pick(f *front, _ *request, in []int32) int32 {
 	return p.pickCheapest(in, func(i int32) float64 {
 		s := &p.stats[f.index][i]
 		if !s.known || s.serviceRate <= 0 {
-			return float64(f.inFlight[i]) - 1 // unknown ones are tried first, those with the fewest own before
+			return float64(f.inFlight[i]) - 1 // try unknown members first, least loaded first
 		}
 		q := 1 + float64(f.inFlight[i])*clients + s.queueLength
 		return s.responseTime - 1/s.serviceRate + q*q*q/s.serviceRate

@@ -6,17 +6,17 @@ import (
 	"backhand/gossip/node"
 )
 
-// orca is weighted round robin by requests a second for each unit of utilisation, as members report it.
+// orca is round robin weighted by each member's reported request rate divided by its utilization.
 type orca struct {
 	*rivalEnv
 	fronts []orcaFront
 }
 
-// orcaFront holds a schedule by earliest deadline first: each member is due again after one by its weight.
+// orcaFront is an earliest-deadline-first schedule. Each member's period is 1/weight.
 type orcaFront struct {
-	rate        []float64 // requests a second, by member, averaged; 0: not known
-	utilization []float64 // utilisation, averaged
-	weight      []float64 // rate by busy
+	rate        []float64 // moving average of requests per second, by member; 0 if unknown
+	utilization []float64 // moving average
+	weight      []float64 // rate / utilization
 	deadline    []float64
 	virtualTime float64
 }
@@ -27,7 +27,7 @@ func newORCA(k *rivalEnv) algorithm {
 		n := len(k.sim.members)
 		o := orcaFront{rate: make([]float64, n), utilization: make([]float64, n), weight: make([]float64, n), deadline: make([]float64, n)}
 		for i := range o.deadline {
-			o.deadline[i] = k.rand.Float64() // so that fronts do not begin alike
+			o.deadline[i] = k.rand.Float64() // desynchronize the fronts
 		}
 		p.fronts = append(p.fronts, o)
 	}
@@ -35,9 +35,9 @@ func newORCA(k *rivalEnv) algorithm {
 }
 
 const (
-	// minUtilization keeps an idle member from getting everything.
+	// minUtilization keeps an idle member from getting all requests.
 	minUtilization = 0.01
-	// orcaDecaySeconds is over how many seconds reports are averaged.
+	// orcaDecaySeconds is the time constant of the moving averages.
 	orcaDecaySeconds = 1.0
 )
 
@@ -54,7 +54,7 @@ func (p *orca) onBeat(f *front, n *node.Node) {
 
 func (p *orca) pick(f *front, _ *request, in []int32) int32 {
 	o := &p.fronts[f.index]
-	// One of which nothing is known has the mean weight of the others.
+	// A member without reports gets the mean weight of the others.
 	sum, known := 0.0, 0.0
 	for _, i := range in {
 		if o.weight[i] > 0 {

@@ -5,25 +5,24 @@ import (
 	"slices"
 )
 
-// prequal probes some members with each request and chooses from a small pool of answers (reference: Wydrowski and others,
-// NSDI 2024). Its parameters are those of the paper's testbed: 3 probes a request, 16 in the pool, one removed a request,
-// the oldest and the worst in turn; members with more requests in flight than a share of 0.84 of those seen are hot. A
-// chosen member's entry counts the request that it just got.
+// prequal sends probes with each request and chooses from a small pool of results (Wydrowski et
+// al., NSDI 2024). It uses the parameters of the paper's testbed. Each request evicts one result,
+// alternately the oldest and the worst, and adds to the load in the chosen member's result.
 type prequal struct {
 	*rivalEnv
-	hotQuantile    float64 // quantile from which requests in flight are hot; 0: all are, and only they count
+	hotQuantile    float64 // load quantile at which a member is hot; 0: all are hot
 	fronts         []prequalFront
-	latencySamples [][]latencySample // by member: of the last responses
+	latencySamples [][]latencySample // most recent responses, by member
 }
 
 type prequalFront struct {
 	pool        []probeResult
-	recentLoads [probeHistoryLen]float64 // requests in flight of the last probes
+	recentLoads [probeHistoryLen]float64 // in-flight counts from the latest probes
 	probeCount  int
-	evictOldest bool // the next one removed is the oldest
+	evictOldest bool // alternates between the oldest and the worst
 }
 
-// probeResult is what a member said.
+// probeResult is a member's reply to a probe.
 type probeResult struct {
 	member  int32
 	at      int64
@@ -32,7 +31,7 @@ type probeResult struct {
 	uses    int
 }
 
-// latencySample is what a request took at a member, and what it found in flight.
+// latencySample is a request's latency at a member, and the in-flight count when it arrived.
 type latencySample struct{ inFlight, latency float64 }
 
 const (
@@ -44,8 +43,8 @@ const (
 	defaultHotQuantile = 0.84
 )
 
-// maxProbeUses is how often one answer may be used: (1 + delta) / ((1 - pool/members) probes - removed), as in the paper, with
-// delta = 1.
+// maxProbeUses returns how often a result may be used. The paper's formula is (1 + delta) / ((1 -
+// pool/members) * probes - removed), here with delta = 1.
 func maxProbeUses(members int) int {
 	netProbes := (1 - float64(probePoolSize)/float64(members)) * probesPerRequest
 	if netProbes <= 1 {
@@ -87,7 +86,6 @@ func (p *prequal) pick(f *front, _ *request, in []int32) int32 {
 	return chosen
 }
 
-// sendProbes sends probes.
 func (p *prequal) sendProbes(f *front, in []int32) {
 	for range probesPerRequest {
 		p.sim.messages.push(message{
@@ -96,7 +94,7 @@ func (p *prequal) sendProbes(f *front, in []int32) {
 	}
 }
 
-// betterThan reports whether a is to be chosen before b: cold ones by latency, before hot ones by requests in flight.
+// betterThan orders cold members by latency, followed by hot members by in-flight count.
 func (q *probeResult) betterThan(b *probeResult, hot float64) bool {
 	switch isHot, otherHot := q.load >= hot, b.load >= hot; {
 	case isHot && otherHot:
@@ -107,7 +105,7 @@ func (q *probeResult) betterThan(b *probeResult, hot float64) bool {
 	return q.latency < b.latency
 }
 
-// hotThreshold returns from how many requests in flight on a member is hot.
+// hotThreshold returns the in-flight count at which a member counts as hot.
 func (pf *prequalFront) hotThreshold(quantile float64) float64 {
 	n := min(pf.probeCount, probeHistoryLen)
 	if quantile == 0 || n == 0 {
@@ -118,7 +116,7 @@ func (pf *prequalFront) hotThreshold(quantile float64) float64 {
 	return seen[min(n-1, int(quantile*float64(n)))]
 }
 
-// evictProbe removes one of the pool, if there is more than one: the oldest or the worst.
+// evictProbe removes the oldest or the worst result, unless it is the only one.
 func (pf *prequalFront) evictProbe(hot float64) {
 	if len(pf.pool) < 2 {
 		return
@@ -165,9 +163,9 @@ func (p *prequal) onProbe(m *message) {
 	pf.pool = append(pf.pool, probeResult{member: m.member, at: p.sim.now, load: m.load, latency: m.latency})
 }
 
-// estimateLatency is what a member says of its latency: the median of what its last requests took, each scaled from what it found
-// in flight when it came to what is now. The paper takes those that found about as many as there are now; where none did,
-// it does not say what then, and what few say lags behind so far that members overshoot.
+// estimateLatency returns the median of the member's recent latencies, each scaled from the load at
+// its arrival to the current load. The paper uses only samples taken at a similar load, but does
+// not cover the case of none, and a few samples lag so much that members get overloaded.
 func (p *prequal) estimateLatency(member int32, inFlight float64) float64 {
 	samples := p.latencySamples[member]
 	if len(samples) == 0 {

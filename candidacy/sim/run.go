@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// Options change how a scenario is played, and never what comes out.
+// Options control how a scenario is run. They never affect the results.
 type Options struct {
-	// Workers is how many simulations are played at once. Default 1.
+	// Workers is the number of concurrent simulations. The default is 1.
 	Workers int
-	// Progress is told how much of all is done, 0 to 1; never by two goroutines at once. nil: nobody is.
+	// Progress, if not nil, receives the completed fraction, 0 to 1. Calls are serialized.
 	Progress func(share float64)
 }
 
-// Report is what came out of a scenario.
+// Report holds the results of a scenario.
 type Report struct {
 	Title   string   `json:"title,omitempty"`
 	Seeds   []uint64 `json:"seeds"`
@@ -23,26 +23,26 @@ type Report struct {
 	Rows    []Row    `json:"rows"`
 }
 
-// Row is what came out of one case and one policy, over all seeds. Latencies are in milliseconds, of requests that were
-// answered without an error; each counts from when its client sent it.
+// Row holds the results of one case and policy over all seeds. Latencies are in milliseconds, cover
+// successful requests only, and start when the client sends the request.
 type Row struct {
 	Policy   string  `json:"policy"`
 	Fronts   int     `json:"fronts"`
-	Load     float64 `json:"load,omitempty"` // share of the members' capacity; none if arrivals were recorded
-	Work     float64 `json:"work_ms"`        // mean
-	Interval float64 `json:"interval_s"`     // of the beats
-	K        float64 `json:"k"`              // requests that a member gets in one interval
+	Load     float64 `json:"load,omitempty"` // fraction of capacity; 0 for recorded arrivals
+	Work     float64 `json:"work_ms"`        // mean service time
+	Interval float64 `json:"interval_s"`     // beat interval
+	K        float64 `json:"k"`              // requests per member per beat interval
 
-	Requests   int       `json:"requests"` // measured
+	Requests   int       `json:"requests"` // in the measurement period
 	Mean       float64   `json:"mean_ms"`
 	P50        float64   `json:"p50_ms"`
 	P99        float64   `json:"p99_ms"`
 	P999       float64   `json:"p999_ms"`
-	Spread     float64   `json:"spread"`     // standard deviation, over the members, of requests in flight for what each can do, by their mean
-	Refusals   float64   `json:"refusals"`   // for each request
-	Errors     float64   `json:"errors"`     // share of the requests
-	Unfinished int       `json:"unfinished"` // a minute after the end; they count as finished then
-	Means      []float64 `json:"means_ms"`   // of each seed
+	Spread     float64   `json:"spread"`     // coefficient of variation of member utilization
+	Refusals   float64   `json:"refusals"`   // per request
+	Errors     float64   `json:"errors"`     // fraction of requests
+	Unfinished int       `json:"unfinished"` // in flight a minute after the end; counted as done
+	Means      []float64 `json:"means_ms"`   // per seed
 }
 
 // task is one simulation of a run.
@@ -54,8 +54,8 @@ type task struct {
 	err     error
 }
 
-// Run plays all cases of a scenario, which must be one that [Parse] returns or [Scenario.Check] finds nothing wrong with.
-// If the context ends, so does it, with the context's error.
+// Run simulates all cases of a scenario, which must be valid, like those that [Parse] returns. If
+// ctx is canceled, Run stops and returns the context's error.
 func Run(ctx context.Context, s *Scenario, opt Options) (*Report, error) {
 	tasks := s.tasks()
 	p := &progress{callback: opt.Progress, fractions: make([]float64, len(tasks))}
@@ -82,7 +82,7 @@ func Run(ctx context.Context, s *Scenario, opt Options) (*Report, error) {
 	return s.buildReport(tasks), nil
 }
 
-// tasks returns all simulations: those of one row are together.
+// tasks returns all simulations. Those of one row are adjacent.
 func (s *Scenario) tasks() []task {
 	var out []task
 	for _, c := range s.cases() {
@@ -95,7 +95,7 @@ func (s *Scenario) tasks() []task {
 	return out
 }
 
-// progress adds up how far all simulations are.
+// progress aggregates the progress of all simulations.
 type progress struct {
 	callback  func(share float64)
 	mu        sync.Mutex
@@ -114,7 +114,7 @@ func (p *progress) update(i int, fraction float64) {
 	p.callback(p.sum / float64(len(p.fractions)))
 }
 
-// buildReport puts the simulations of each row together.
+// buildReport merges the simulations of each row.
 func (s *Scenario) buildReport(tasks []task) *Report {
 	rep := &Report{Title: s.Title, Seeds: s.Seeds, WarmUp: s.WarmUp.Seconds(), Measure: s.Measure.Seconds()}
 	for len(tasks) > 0 {

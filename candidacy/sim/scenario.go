@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// Scenario says what is simulated. [Parse] reads one from a file.
+// Scenario describes what to simulate. [Parse] reads one from a file.
 //
-// Fronts.Count, Arrivals.Load, Work.Mean and Gossip.Interval may have several values: each combination of them is one
-// case, and each policy plays each case once with each seed.
+// Fronts.Count, Arrivals.Load, Work.Mean and Gossip.Interval can have several values. Each
+// combination is a case, and each case is simulated once per policy and seed.
 type Scenario struct {
 	Title   string
 	Seeds   []uint64
-	WarmUp  time.Duration // simulated before anything is measured
-	Measure time.Duration // requests that arrive in that time count
+	WarmUp  time.Duration // simulated time before measurement starts
+	Measure time.Duration // requests that arrive in this period are measured
 
 	Members    Members
 	Antagonist Antagonist
@@ -22,42 +22,42 @@ type Scenario struct {
 	Arrivals   Arrivals
 	Fronts     Fronts
 	Gossip     Gossip
-	Delay      time.Duration // of the network, one way
+	Delay      time.Duration // one-way network delay
 	Failures   []Failure
 	Policies   []Policy
 
-	Warnings []string // what the file says and most likely does not mean, a line each
+	Warnings []string // settings that are valid but probably unintended, one line each
 }
 
-// Members are who serves the farm.
+// Members describes the backend servers.
 type Members struct {
 	Count   int
-	Slots   int    // requests that each runs at full speed at once
-	FIFO    bool   // each slot works for one request, others wait; else all share the slots
-	Workers int    // processes of the origin, as announced for byBusyChildren and heartbeat; 0: not announced
+	Slots   int    // concurrent requests that each serves at full speed
+	FIFO    bool   // queue excess requests instead of sharing the slots
+	Workers int    // worker limit reported for byBusyChildren and heartbeat; 0 for none
 	Slow    []Slow // the others have speed 1
 }
 
-// Slow is a number of members that need Factor times as long as others.
+// Slow is a group of members that take Factor times as long as the others.
 type Slow struct {
 	Count  int
 	Factor float64
 }
 
-// Antagonist is something else on a member's host that slows it now and then, each member on its own.
+// Antagonist is a noisy neighbor: a process that slows each member at independent random times.
 type Antagonist struct {
-	Share  float64       // of the time in which it runs; 0: never
-	Length time.Duration // of each of its runs
-	Factor float64       // how many times as long requests take while it runs
+	Share  float64       // fraction of the time that it runs
+	Length time.Duration // duration of each run
+	Factor float64       // slowdown while it runs
 }
 
-// Work is the distribution of what a request costs, in time on an idle member of speed 1.
+// Work is the distribution of service times on an idle member of speed 1.
 type Work struct {
 	Kind  WorkKind
 	Mean  []time.Duration
 	Alpha float64   // Pareto: the shape
-	CV    float64   // Pareto: standard deviation divided by the mean, which the upper bound follows from
-	Trace []float64 // Recorded: works in seconds, taken in turn
+	CV    float64   // Pareto: the coefficient of variation, which determines the upper bound
+	Trace []float64 // Recorded: service times in seconds, used cyclically
 }
 
 // WorkKind is a kind of distribution.
@@ -71,74 +71,74 @@ const (
 	Recorded
 )
 
-// Arrivals is when requests come: as a Poisson process, unless Trace is set.
+// Arrivals describes when requests arrive: as a Poisson process, unless Trace is set.
 type Arrivals struct {
-	Load  []float64     // share of what all members could serve, slow ones and antagonists counted, failures not
-	Rates []float64     // requests a second in each Step, one after the other and then again; if set, instead of Load
-	Step  time.Duration // of Rates
-	Trace []Arrival     // if set, instead of both: in the order of time
+	Load  []float64     // fraction of capacity, allowing for Slow and Antagonist but not failures
+	Rates []float64     // requests per second in each Step, repeated; overrides Load
+	Step  time.Duration // duration of each entry in Rates
+	Trace []Arrival     // sorted by time; overrides Load and Rates
 }
 
 // Arrival is a request of a recorded trace.
 type Arrival struct {
 	At   time.Duration // since the start
-	Work float64       // in seconds; 0: drawn from Work
+	Work float64       // service time in seconds; if 0, drawn from Scenario.Work
 }
 
-// Fronts are the nodes that clients send requests to.
+// Fronts describes the load balancers, which receive the client requests.
 type Fronts struct {
 	Count   []int
-	Zipf    float64       // the r-th front gets requests in proportion to 1/r^Zipf; 0: all alike
-	Refresh time.Duration // how often a front's snapshot is made at most; 0: as an agent does, less often if many are played
-	Tries   int           // members that a request is offered to at most, and that may refuse it
-	// AreMembers says that every node is both: Count is that of the members, and a request that its front keeps has no
-	// delay.
+	Zipf    float64       // front r gets traffic in proportion to 1/r^Zipf; 0 is uniform
+	Refresh time.Duration // minimum snapshot interval; 0: like the agent's, longer in large runs
+	Tries   int           // limit on failed attempts, and on refusals, per request
+	// AreMembers makes every member a front. Count is then the number of members, and a request
+	// that is served locally has no network delay.
 	AreMembers bool
 }
 
-// Gossip is how nodes announce themselves.
+// Gossip describes how nodes send beats.
 type Gossip struct {
 	Interval []time.Duration
-	Jitter   float64 // share of the interval by which a beat may be early or late
-	Loss     float64 // share of the beats that each node misses
+	Jitter   float64 // fraction of the interval by which a beat may be early or late
+	Loss     float64 // fraction of beats that each node misses
 }
 
-// Failure is something that goes wrong with some members.
+// Failure is a fault injected into some members.
 type Failure struct {
 	Kind    FailureKind
 	At      time.Duration // since the start
-	For     time.Duration // 0: to the end
-	Members int           // how many, chosen by chance
-	Factor  float64       // Slowed: how many times as long requests take
+	For     time.Duration // duration; 0 means until the end
+	Members int           // number of members, chosen at random
+	Factor  float64       // Slowed: the slowdown
 }
 
 // FailureKind is a kind of failure.
 type FailureKind uint8
 
-// The failures. A dead member sends no beats.
+// The kinds of failure. A dead member sends no beats.
 const (
-	Refuses FailureKind = iota // dead: connections are refused, those that are open are reset
-	Silent                     // dead: nothing comes back, not even a refusal
+	Refuses FailureKind = iota // dead: new connections are refused and open ones are reset
+	Silent                     // dead: all packets are dropped
 	Slowed
-	Errors // answers each request with an error, in a millisecond
+	Errors // every request gets an error response after a millisecond
 )
 
-// Policy is how fronts choose: by a chain, or by a rival.
+// Policy is the balancing policy of the fronts: a chain or a rival.
 type Policy struct {
 	Name  string
 	Chain []string
 	Rival string // instead of Chain; [Rivals] lists them
 }
 
-// Case is one combination of what a scenario varies.
+// Case is one combination of the parameters that a scenario varies.
 type Case struct {
 	Fronts   int
 	Load     float64       // 0 if arrivals were recorded
-	Mean     time.Duration // of the work
-	Interval time.Duration // of the beats
+	Mean     time.Duration // mean service time
+	Interval time.Duration // beat interval
 }
 
-// cases returns all combinations, in the order of the file.
+// cases returns all combinations, in the order of the scenario file.
 func (s *Scenario) cases() []Case {
 	loads := s.Arrivals.Load
 	if len(s.Arrivals.Rates) > 0 || s.Arrivals.Trace != nil {
@@ -165,7 +165,7 @@ func (s *Scenario) cases() []Case {
 	return out
 }
 
-// arrivalRate returns how many requests a second come in the case, on average.
+// arrivalRate returns the mean number of requests per second in the case.
 func (s *Scenario) arrivalRate(c Case) float64 {
 	switch a := &s.Arrivals; {
 	case a.Trace != nil:
@@ -181,7 +181,7 @@ func (s *Scenario) arrivalRate(c Case) float64 {
 	return c.Load * s.capacity(c)
 }
 
-// capacity returns how many requests a second all members could serve.
+// capacity returns how many requests per second all members together can serve.
 func (s *Scenario) capacity(c Case) float64 {
 	speeds := float64(s.Members.Count)
 	for _, slow := range s.Members.Slow {
@@ -193,21 +193,21 @@ func (s *Scenario) capacity(c Case) float64 {
 	return speeds * float64(s.Members.Slots) / s.Work.mean(c.Mean)
 }
 
-// K returns how many requests a member gets in one interval: a chain that sorts by what beats say is better than chance
-// only while that is below about five (reference: balancing, table 3).
+// K returns the requests per member per beat interval. In simulations, sorting by metrics from
+// beats is better than random choice only while K is below about five.
 func (s *Scenario) K(c Case) float64 {
 	return s.arrivalRate(c) / float64(s.Members.Count) * c.Interval.Seconds()
 }
 
-// duration returns for how long cases are simulated at least.
+// duration returns the minimum simulated time of each case.
 func (s *Scenario) duration() time.Duration { return s.WarmUp + s.Measure }
 
-// How often a front's snapshot is made. An agent makes one at most every 50 ms, and never spends more than a tenth of a
-// core on it. Here one core makes those of all fronts, so that they are made less often the more there are and the larger
-// they are; half of the interval is always soon enough, since that is how old beats are anyway.
+// An agent builds a snapshot at most every 50 ms and spends at most a tenth of a core on it. Here
+// one core builds the snapshots of all fronts, so the interval grows with their number and size, up
+// to half a beat interval, which is the average age of a beat anyway.
 const (
 	minRefreshInterval      = 50 * time.Millisecond
-	refreshScalingThreshold = 4000 // fronts times nodes up to which refreshMost is kept
+	refreshScalingThreshold = 4000 // fronts times nodes above which the interval grows
 )
 
 func (s *Scenario) refreshInterval(c Case) time.Duration {

@@ -13,16 +13,16 @@ import (
 // farmName is the farm that all members serve.
 const farmName = "web"
 
-// startTime is the time at which simulations begin. Any time will do: all that counts is how much has passed since.
+// startTime returns the wall-clock time at which simulations start. The value is arbitrary.
 func startTime() time.Time { return time.Unix(1_000_000_000, 0).UTC() }
 
-// simulation is one case with one seed and one policy, while it is played.
+// simulation is the state of one run: one case, seed and policy.
 type simulation struct {
 	scenario     *Scenario
 	simCase      Case
 	now          int64
-	measureStart int64 // requests that arrive from then on are measured,
-	measureEnd   int64 // until then
+	measureStart int64 // requests that arrive in [measureStart, measureEnd) are measured
+	measureEnd   int64
 
 	arrivals arrivalProcess
 	members  []*member
@@ -37,64 +37,64 @@ type simulation struct {
 	messages    messageQueue
 	completions completionTree
 
-	beatsInTransit []*node.Node // on their way, by the place that their alarm names
+	beatsInTransit []*node.Node // indexed by event.index
 	freeBeatSlots  []int32
-	freeRequests   []*request // not in use
-	pending        []*request // measured and not finished
+	freeRequests   []*request // pool for reuse
+	pending        []*request // measured requests that have not finished
 
 	lossRand, antagonistRand, beatRand *rand.Rand
 	medianRate                         medianCache
 	result                             result
 }
 
-// chooser is how fronts choose: by chains, or as a rival does.
+// chooser selects members for the fronts, with a chain or a rival.
 type chooser interface {
-	// choose returns the member that the front hands the request to, or nobody.
+	// choose returns the index of the member for the request, or noMember.
 	choose(f *front, r *request) int32
-	// onAttemptEnd tells that the front's attempt at r.member has onAttemptEnd as r.outcome says.
+	// onAttemptEnd reports that the front's attempt at r.member ended with r.outcome.
 	onAttemptEnd(f *front, r *request)
-	// onBeat tells that the front has onBeat a beat.
+	// onBeat reports that the front received a beat.
 	onBeat(f *front, n *node.Node)
-	// onProbe tells that a message of the chooser's own has arrived.
+	// onProbe reports the arrival of a probe message that the chooser sent.
 	onProbe(m *message)
 }
 
-// noMember is what choose returns if there is noMember to choose.
+// noMember is the result of choose if no member is available.
 const noMember = -1
 
-// request is one request of a client.
+// request is a client request.
 type request struct {
 	arrivedAt    int64
-	work         float64 // seconds at a member of speed 1
+	work         float64 // service time in seconds at speed 1
 	measured     bool
-	pendingIndex int // in simulation.open, if measured
+	pendingIndex int // in simulation.pending, if measured
 
 	front, member      int32
-	dispatchedAt       int64   // when the front handed it over
-	tried              []int32 // members that did not take it
+	dispatchedAt       int64   // start of the current attempt
+	tried              []int32 // members that failed or refused it
 	attempts           int
 	refusals           int
 	hasLimit           bool
-	limit              float64 // requests under way above which the member sends it back, if limited
+	limit              float64 // if hasLimit, the member refuses above this in-flight count
 	outcome            outcome
-	load               node.Load // as the response says
-	inFlightAtArrival  int       // requests at the origin when this one came
-	inFlightAtResponse int       // when its response was sent, this one not counted
+	load               node.Load // as reported in the response
+	inFlightAtArrival  int       // at the origin
+	inFlightAtResponse int       // at the origin, excluding this request
 	metered            node.Metered
 }
 
-// outcome is how an attempt has ended.
+// outcome is the result of an attempt.
 type outcome uint8
 
 const (
-	outcomeOK            outcome = iota
-	outcomeErrorResponse         // by an answer that is an error
-	outcomeRefused               // sent back by the member's agent
-	outcomeConnectFailed         // in either way
-	outcomeConnReset             // the member died meanwhile
+	outcomeOK outcome = iota
+	outcomeErrorResponse
+	outcomeRefused       // by the member's agent
+	outcomeConnectFailed // connection refused or timed out
+	outcomeConnReset     // the member died during the request
 )
 
-// Streams of chance: each has its own, so that a policy that asks for more of one gets no other values of another.
+// Independent random streams, so that a policy's use of one does not affect the others.
 const (
 	arrivalStream = iota + 1
 	workStream
@@ -107,7 +107,7 @@ const (
 
 func newRandStream(seed, number uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, number)) }
 
-// simulate plays one case with one seed and one policy. report is told now and then how much of it is done, 0 to 1.
+// simulate runs one case, seed and policy. It periodically calls report with the progress, 0 to 1.
 func (s *Scenario) simulate(ctx context.Context, c Case, seed uint64, p *Policy, report func(fraction float64)) (result, error) {
 	sim := newSimulation(s, c, seed)
 	sim.chooser = p.newChooser(sim, newRandStream(seed, policyStream))
@@ -117,7 +117,6 @@ func (s *Scenario) simulate(ctx context.Context, c Case, seed uint64, p *Policy,
 	return sim.result, nil
 }
 
-// newChooser returns who chooses.
 func (p *Policy) newChooser(sim *simulation, rng *rand.Rand) chooser {
 	if p.Rival != "" {
 		return newRivalChooser(p.Rival, sim, rng)
@@ -161,7 +160,7 @@ func newSimulation(s *Scenario, c Case, seed uint64) *simulation {
 	return sim
 }
 
-// newIDs returns IDs of nodes; their last four bytes are the node's number.
+// newIDs returns n node IDs. The last four bytes of each are the node's index.
 func newIDs(seed uint64, n int) []node.ID {
 	rng := newRandStream(seed, placementStream+100)
 	ids := make([]node.ID, n)
@@ -173,7 +172,7 @@ func newIDs(seed uint64, n int) []node.ID {
 	return ids
 }
 
-// memberSpeeds returns the speed of each member: which of them are slow is up to chance.
+// memberSpeeds returns the speed of each member. The slow members are chosen at random.
 func (s *Scenario) memberSpeeds(rng *rand.Rand) []float64 {
 	speeds := make([]float64, s.Members.Count)
 	order := rng.Perm(len(speeds))
@@ -189,11 +188,10 @@ func (s *Scenario) memberSpeeds(rng *rand.Rand) []float64 {
 	return speeds
 }
 
-// scheduleInitialEvents sets the first of each kind.
 func (sim *simulation) scheduleInitialEvents(placement *rand.Rand) {
 	interval := float64(sim.simCase.Interval)
 	for i := range sim.numNodes() {
-		// All know all from the start: one beat at once, the next when it happens to be due.
+		// Send one beat immediately, so that all nodes know each other, then one at a random phase.
 		sim.events.schedule(event{at: 0, kind: beatDue, index: int32(i)})
 		sim.events.schedule(event{at: int64(sim.beatRand.Float64() * interval), kind: beatDue, index: int32(i)})
 	}
@@ -212,7 +210,8 @@ func (sim *simulation) scheduleInitialEvents(placement *rand.Rand) {
 	sim.events.schedule(event{at: sim.measureStart, kind: sampleDue})
 }
 
-// numNodes returns how many numNodes there are: members first, then the fronts that are none.
+// numNodes returns the number of nodes. Members are indexed first, then fronts that are not
+// members.
 func (sim *simulation) numNodes() int {
 	if sim.scenario.Fronts.AreMembers {
 		return len(sim.members)
@@ -220,17 +219,17 @@ func (sim *simulation) numNodes() int {
 	return len(sim.members) + len(sim.fronts)
 }
 
-// time returns the present time as the agents' clocks show it.
+// time returns the current time on the agents' clocks.
 func (sim *simulation) time() time.Time { return startTime().Add(time.Duration(sim.now)) }
 
-// Bounds of a run: how often it looks whether it is to stop, and for how long it waits at the end for requests that were
-// measured and are not finished. Those that are not then count as if they were.
+// A run checks for cancellation every cancelCheckSteps steps. At the end it waits up to
+// drainTimeout for measured requests, then counts the remaining ones as finished.
 const (
 	cancelCheckSteps = 1 << 14
 	drainTimeout     = 60 * time.Second
 )
 
-// run lets time pass until all measured requests are finished.
+// run advances time until all measured requests have finished.
 func (sim *simulation) run(ctx context.Context, report func(float64)) error {
 	sim.nextArrival, sim.nextWork = sim.arrivals.nextArrival(0)
 	end := sim.measureEnd + int64(drainTimeout)
@@ -250,7 +249,7 @@ func (sim *simulation) run(ctx context.Context, report func(float64)) error {
 	return nil
 }
 
-// step does what comes next. It returns false if nothing does.
+// step processes the next event. It returns false if there is none.
 func (sim *simulation) step() bool {
 	index, completionAt := sim.completions.earliest()
 	eventAt, messageAt := sim.events.nextTime(), sim.messages.nextTime()
@@ -270,7 +269,7 @@ func (sim *simulation) step() bool {
 	return true
 }
 
-// handleArrival takes the request that a client sends now.
+// handleArrival dispatches a new client request.
 func (sim *simulation) handleArrival() {
 	r := sim.newRequest()
 	r.arrivedAt, r.work, r.front = sim.now, sim.nextWork, sim.arrivals.pickFront()
@@ -294,7 +293,7 @@ func (sim *simulation) newRequest() *request {
 	return new(request)
 }
 
-// finishRequest ends a request; good says that the client got what it wanted.
+// finishRequest records the request's result and returns it to the pool.
 func (sim *simulation) finishRequest(r *request, succeeded bool) {
 	if r.measured {
 		last := sim.pending[len(sim.pending)-1]
@@ -307,7 +306,7 @@ func (sim *simulation) finishRequest(r *request, succeeded bool) {
 	sim.freeRequests = append(sim.freeRequests, r)
 }
 
-// recordUnfinished counts the requests that are not finished, as if they were: they take that long at least.
+// recordUnfinished records pending requests as finishing now, a lower bound on their latency.
 func (sim *simulation) recordUnfinished() {
 	for _, r := range sim.pending {
 		sim.result.recordRequest(r, sim.now, true)
@@ -315,7 +314,6 @@ func (sim *simulation) recordUnfinished() {
 	}
 }
 
-// deliverMessage does what a message is for.
 func (sim *simulation) deliverMessage(m message) {
 	switch m.kind {
 	case requestToMember:
@@ -327,7 +325,6 @@ func (sim *simulation) deliverMessage(m message) {
 	}
 }
 
-// handleEvent does what an alarm is for.
 func (sim *simulation) handleEvent(a event) {
 	switch a.kind {
 	case beatDue:
@@ -352,10 +349,10 @@ func (sim *simulation) handleEvent(a event) {
 	}
 }
 
-// spreadSampleInterval is how often the spread is looked at.
+// spreadSampleInterval is how often load imbalance is sampled.
 const spreadSampleInterval = 100 * time.Millisecond
 
-// sampleSpread looks at how unequally the members are loaded: at the requests that each has, for what it can do.
+// sampleSpread records the coefficient of variation of in-flight requests relative to capacity.
 func (sim *simulation) sampleSpread() {
 	sum, squares, n := 0.0, 0.0, 0.0
 	for _, m := range sim.members {

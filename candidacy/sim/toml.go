@@ -15,32 +15,32 @@ import (
 	"backhand/gossip/node"
 )
 
-// Mistakes are what is wrong with a scenario file, all of it. A pointer to it is the error that [Parse] returns.
+// Mistakes lists all errors in a scenario file. [Parse] returns a *Mistakes as its error.
 type Mistakes []string
 
-// Error returns a line for each.
+// Error returns the errors, one per line.
 func (m *Mistakes) Error() string { return strings.Join(*m, "\n") }
 
-// addf notes a mistake.
+// addf records an error.
 func (m *Mistakes) addf(format string, args ...any) {
 	if len(*m) < maxErrors {
 		*m = append(*m, strings.NewReplacer("\r", " ", "\n", " ").Replace(fmt.Sprintf(format, args...)))
 	}
 }
 
-// maxErrors is how many are noted; nobody reads more.
+// maxErrors limits the number of errors reported.
 const maxErrors = 100
 
-// tomlTable reads the keys of a TOML tomlTable. Each key that is asked for becomes known; close notes the others.
+// tomlTable reads a TOML table. It tracks the keys that were requested, for reportUnknownKeys.
 type tomlTable struct {
 	*Mistakes
 	source    *tomlSource
-	path      []any // keys and indexes that lead here
+	path      []any // keys and indexes from the root to this table
 	values    map[string]any
 	knownKeys []string
 }
 
-// errorPrefix returns how a message about the table, or a key of it, begins: "herd.toml:31: policy 2".
+// errorPrefix returns the location of the table or one of its keys: "herd.toml:31: policy 2".
 func (t *tomlTable) errorPrefix(key ...any) string {
 	parts := []string{t.source.position(slices.Concat(t.path, key))}
 	for _, step := range t.path {
@@ -53,7 +53,7 @@ func (t *tomlTable) errorPrefix(key ...any) string {
 	return strings.Join(parts, ": ")
 }
 
-// child returns a table within this one.
+// child returns a nested table.
 func (t *tomlTable) child(values map[string]any, path ...any) *tomlTable {
 	return &tomlTable{Mistakes: t.Mistakes, source: t.source, path: slices.Concat(t.path, path), values: values}
 }
@@ -66,12 +66,12 @@ func (t *tomlTable) get(key string) (any, bool) {
 
 func (t *tomlTable) has(key string) bool { _, ok := t.values[key]; return ok }
 
-// keyErrorf notes what is wrong with the value of a key.
+// keyErrorf records an error about the value of key.
 func (t *tomlTable) keyErrorf(key, format string, args ...any) {
 	t.addf("%s: %s: %s", t.errorPrefix(key), key, fmt.Sprintf(format, args...))
 }
 
-// reportUnknownKeys notes the keys that nobody asked for.
+// reportUnknownKeys records an error for each key that was never requested.
 func (t *tomlTable) reportUnknownKeys() {
 	slices.Sort(t.knownKeys)
 	for _, key := range slices.Sorted(maps.Keys(t.values)) {
@@ -81,7 +81,7 @@ func (t *tomlTable) reportUnknownKeys() {
 	}
 }
 
-// table returns the table of a key; an empty one if there is none.
+// table returns the nested table at key, or an empty table if it is absent.
 func (t *tomlTable) table(key string) *tomlTable {
 	sub := t.child(nil, key)
 	v, ok := t.get(key)
@@ -94,14 +94,14 @@ func (t *tomlTable) table(key string) *tomlTable {
 	return sub
 }
 
-// tables returns the tables of a key that may be there several times.
+// tables returns the array of tables at key.
 func (t *tomlTable) tables(key string) (out []*tomlTable) {
 	v, ok := t.get(key)
 	if !ok {
 		return nil
 	}
 	list, ok := v.([]map[string]any)
-	if inline, isList := v.([]any); isList { // [ { ... } ] is of another type than [[...]]
+	if inline, isList := v.([]any); isList { // [ { ... } ] decodes to a different type than [[...]]
 		ok = true
 		for _, e := range inline {
 			m, isTable := e.(map[string]any)
@@ -123,7 +123,7 @@ func (t *tomlTable) tables(key string) (out []*tomlTable) {
 	return out
 }
 
-// maxListLen is how many tables, or values, a list may have.
+// maxListLen limits the number of tables or values in a list.
 const maxListLen = 64
 
 func (t *tomlTable) stringValue(key string) string {
@@ -141,7 +141,7 @@ func (t *tomlTable) stringValue(key string) string {
 	return strings.TrimSpace(s)
 }
 
-// choice returns the number of a word among those that may stand there; 0 if there is none.
+// choice returns the index in words of the key's value, or 0 if it is absent or invalid.
 func (t *tomlTable) choice(key string, words ...string) int {
 	if !t.has(key) {
 		t.knownKeys = append(t.knownKeys, key)
@@ -168,7 +168,6 @@ func (t *tomlTable) boolValue(key string) bool {
 	return b
 }
 
-// stringList returns a list of strings.
 func (t *tomlTable) stringList(key string) (out []string) {
 	for _, v := range t.list(key) {
 		s, ok := v.(string)
@@ -181,7 +180,7 @@ func (t *tomlTable) stringList(key string) (out []string) {
 	return out
 }
 
-// list returns the elements of a list, or the only one if it is none.
+// list returns the elements of a list. A scalar counts as a list of one.
 func (t *tomlTable) list(key string) []any {
 	v, ok := t.get(key)
 	if !ok {
@@ -203,7 +202,7 @@ func (t *tomlTable) number(key string, def, low, high float64) float64 {
 	return t.numbers(key, []float64{def}, low, high, 1)[0]
 }
 
-// numbers returns up to most numbers from low to high, or def if there are none.
+// numbers returns up to maxLen numbers from low to high, or def if there are none.
 func (t *tomlTable) numbers(key string, def []float64, low, high float64, maxLen int) []float64 {
 	return readValues(t, key, def, maxLen, func(v any) (float64, bool) {
 		f, ok := asFloat(v)
@@ -231,7 +230,7 @@ func (t *tomlTable) integers(key string, def []int, low, high, maxLen int) []int
 	})
 }
 
-// duration returns a length of time from low to high, or def if there is none. It must have a unit.
+// duration returns a duration from low to high, or def if there is none. A unit is required.
 func (t *tomlTable) duration(key string, def, low, high time.Duration) time.Duration {
 	return t.durations(key, []time.Duration{def}, low, high, 1)[0]
 }
@@ -248,7 +247,7 @@ func (t *tomlTable) durations(key string, def []time.Duration, low, high time.Du
 	})
 }
 
-// readValues returns the readValues of a key, one or a list of up to most, or def if there are none that could be used.
+// readValues returns the key's value or list of up to maxLen values, or def if absent or invalid.
 func readValues[T any](t *tomlTable, key string, def []T, maxLen int, read func(any) (T, bool)) []T {
 	list := t.list(key)
 	if list == nil {
@@ -286,7 +285,7 @@ func formatValue(v any) string {
 	return fmt.Sprint(v)
 }
 
-// quotedNumberHint ends the message about a number that stands in a string.
+// quotedNumberHint returns a suffix for the error message if v is a number written as a string.
 func quotedNumberHint(v any) string {
 	if s, ok := v.(string); ok && strings.Trim(s, "0123456789., %") == "" {
 		return `, without quotes or %, and with a period as the decimal separator`
@@ -294,19 +293,19 @@ func quotedNumberHint(v any) string {
 	return ""
 }
 
-// tomlSource is a scenario's text. The TOML library knows one place for a key of all [[policy]] together, so the line of a mistake is
-// searched for: it is the first with which the text has that key.
+// tomlSource finds line numbers for errors. The TOML library has only one position for a key in all
+// [[policy]] tables, so tomlSource searches for the shortest prefix that contains the key.
 type tomlSource struct {
 	file         string
 	lines        []string
-	bytesDecoded int // bytes decoded in all searches
+	bytesDecoded int // total over all searches
 }
 
-// maxBytesDecoded bounds the searches. Further mistakes name their table and key alone.
+// maxBytesDecoded bounds the cost of the searches. Later errors have no line number.
 const maxBytesDecoded = 2 << 20
 
-// position returns "file:line" for a path of keys and indexes. What is missing is at the table that lacks it; what stands within a value of
-// several lines is at the first of them.
+// position returns "file:line" for a path of keys and indexes. A missing key is reported at its
+// table, and an element of a multi-line value at the value's first line.
 func (s *tomlSource) position(path []any) string {
 	for ; len(path) > 0; path = path[:len(path)-1] {
 		i := sort.Search(len(s.lines), func(i int) bool { return hasPath(s.decodeThroughLine(i), path) })
@@ -317,7 +316,7 @@ func (s *tomlSource) position(path []any) string {
 	return s.file
 }
 
-// decodeThroughLine decodes the lines up to index i, and on to the end of a value that has begun.
+// decodeThroughLine decodes the lines up to index i, continuing to the end of an open value.
 func (s *tomlSource) decodeThroughLine(i int) map[string]any {
 	for ; i < len(s.lines) && s.bytesDecoded <= maxBytesDecoded; i++ {
 		text := strings.Join(s.lines[:i+1], "\n")
@@ -330,7 +329,7 @@ func (s *tomlSource) decodeThroughLine(i int) map[string]any {
 	return nil
 }
 
-// hasPath reports whether a path leads to something in a decoded value.
+// hasPath reports whether path exists in the decoded value v.
 func hasPath(v any, path []any) bool {
 	if len(path) == 0 {
 		return v != nil

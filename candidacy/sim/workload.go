@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// serviceTimeFunc returns the works of one request after the other, in seconds.
+// serviceTimeFunc returns the next request's service time, in seconds.
 type serviceTimeFunc func() float64
 
-// newGenerator returns works with that mean. A recorded trace has its own.
+// newGenerator returns a generator with the given mean, which a recorded trace ignores.
 func (w *Work) newGenerator(mean time.Duration, rng *rand.Rand) serviceTimeFunc {
 	m := mean.Seconds()
 	switch w.Kind {
@@ -28,7 +28,7 @@ func (w *Work) newGenerator(mean time.Duration, rng *rand.Rand) serviceTimeFunc 
 	return func() float64 { return m * rng.ExpFloat64() }
 }
 
-// mean returns the mean work, in seconds.
+// mean returns the mean service time, in seconds.
 func (w *Work) mean(set time.Duration) float64 {
 	if w.Kind != Recorded {
 		return set.Seconds()
@@ -43,8 +43,8 @@ func (w *Work) mean(set time.Duration) float64 {
 // boundedPareto is a Pareto distribution between low and high.
 type boundedPareto struct{ low, high, alpha float64 }
 
-// newBoundedPareto returns the one with that mean, shape and coefficient of variation. The wider the bounds, the greater
-// is the variation, so that their ratio is found by halving.
+// newBoundedPareto returns the distribution with the given mean, shape and coefficient of
+// variation. The variation grows with the ratio of the bounds, which is found by bisection.
 func newBoundedPareto(mean, alpha, cv float64) boundedPareto {
 	low, high := 1.0, maxParetoRatio
 	for range 200 {
@@ -60,13 +60,13 @@ func newBoundedPareto(mean, alpha, cv float64) boundedPareto {
 	return boundedPareto{scale, scale * low, alpha}
 }
 
-// maxParetoRatio is the widest that the bounds may be apart.
+// maxParetoRatio limits the ratio of the upper to the lower bound.
 const maxParetoRatio = 1e12
 
-// maxCV returns the greatest coefficient of variation that can be had with that shape.
+// maxCV returns the largest coefficient of variation possible with shape alpha.
 func maxCV(alpha float64) float64 { return boundedPareto{1, maxParetoRatio, alpha}.cv() }
 
-// moment returns the mean of the k-th power.
+// moment returns the k-th raw moment.
 func (p boundedPareto) moment(k float64) float64 {
 	a, r := p.alpha, p.high/p.low
 	if r <= 1 {
@@ -84,25 +84,25 @@ func (p boundedPareto) cv() float64 {
 	return math.Sqrt(max(0, p.moment(2)/(m*m)-1))
 }
 
-// quantile returns the value below which that share of all lie.
+// quantile returns the q-quantile.
 func (p boundedPareto) quantile(q float64) float64 {
 	c := 1 - math.Pow(p.low/p.high, p.alpha)
 	return p.low * math.Pow(1-q*c, -1/p.alpha)
 }
 
-// arrivalProcess says when requests come, with which work, and to which front.
+// arrivalProcess generates each request's arrival time, service time and front.
 type arrivalProcess struct {
-	rates           []float64 // requests a second in each step
-	stepLength      int64     // 0: one rate for ever
+	rates           []float64 // requests per second in each step
+	stepLength      int64     // 0 for a constant rate
 	trace           []Arrival
-	traceIndex      int // of trace
+	traceIndex      int
 	rng             *rand.Rand
 	nextServiceTime serviceTimeFunc
-	frontCDF        []float64 // sums of the fronts' parts, the last 1; nil: all alike
+	frontCDF        []float64 // cumulative traffic shares; nil if uniform
 	numFronts       int
 }
 
-// nextArrival returns when the next request after the time now comes, and its work.
+// nextArrival returns the arrival time and service time of the first request after now.
 func (c *arrivalProcess) nextArrival(now int64) (at int64, work float64) {
 	if c.trace != nil {
 		if c.traceIndex == len(c.trace) {
@@ -118,8 +118,8 @@ func (c *arrivalProcess) nextArrival(now int64) (at int64, work float64) {
 	return c.nextPoissonTime(now), c.nextServiceTime()
 }
 
-// nextPoissonTime returns the next time of a process with a rate that changes from step to step: as much of the rate must pass as
-// chance wants.
+// nextPoissonTime returns the next arrival of a Poisson process with a piecewise constant rate. It
+// integrates the rate until it reaches an exponentially distributed threshold.
 func (c *arrivalProcess) nextPoissonTime(now int64) int64 {
 	remaining := c.rng.ExpFloat64()
 	if c.stepLength == 0 {
@@ -139,7 +139,7 @@ func (c *arrivalProcess) nextPoissonTime(now int64) int64 {
 	return never
 }
 
-// pickFront returns who gets the next request.
+// pickFront returns the index of the front that receives the next request.
 func (c *arrivalProcess) pickFront() int32 {
 	if c.frontCDF == nil {
 		return int32(c.rng.IntN(c.numFronts))
@@ -157,7 +157,7 @@ func (c *arrivalProcess) pickFront() int32 {
 	return int32(low)
 }
 
-// zipfCDF returns the sums of the fronts' parts, the r-th front having one in proportion to 1/r^s.
+// zipfCDF returns cumulative traffic shares, where front r's share is proportional to 1/r^s.
 func zipfCDF(fronts int, s float64) []float64 {
 	if s == 0 {
 		return nil
