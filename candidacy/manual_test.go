@@ -154,7 +154,7 @@ func TestManualIsUpToDate(t *testing.T) {
 	want := got
 	for _, part := range []struct{ start, end, text string }{
 		{"<!-- begin generated functions -->\n", "<!-- end generated functions -->", functionsMarkdown()},
-		{"```go\n", "```", own[strings.Index(own, "func "):]},
+		{"```go\n", "```", own[strings.Index(own, "func byWriter"):]},
 	} {
 		before, rest, _ := strings.Cut(want, part.start)
 		_, after, found := strings.Cut(rest, part.end)
