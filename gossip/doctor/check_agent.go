@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// checkConfig is about the file as a whole.
+// checkConfig reports errors in the configuration file.
 func (f *Facts) checkConfig() outcome {
 	switch {
 	case len(f.Mistakes) > 0:
@@ -16,7 +16,7 @@ func (f *Facts) checkConfig() outcome {
 	return pass("cluster %q, node %s at %v", f.Cluster, f.Name, f.Address)
 }
 
-// checkAgent is about whether the checkAgent of this host runs.
+// checkAgent checks that the local agent is running with the current configuration file.
 func (f *Facts) checkAgent() outcome {
 	a := f.Agent
 	switch {
@@ -32,7 +32,7 @@ func (f *Facts) checkAgent() outcome {
 	return pass("running for %v as %s, state %s", a.Uptime.Round(time.Second), a.Name, a.State)
 }
 
-// checkDuplicateID is about other hosts that pass for this one.
+// checkDuplicateID detects other hosts that use this host's node ID.
 func (f *Facts) checkDuplicateID() outcome {
 	if len(f.Clones) == 0 {
 		return outcome{}
@@ -42,18 +42,18 @@ func (f *Facts) checkDuplicateID() outcome {
 		"%s has this host's node id, so one disk is a copy of the other", c)
 }
 
-// checkSilentNodes is about nodes that the agent knew and does not hear any more.
+// checkSilentNodes reports nodes that the agent knows but no longer receives beats from.
 func (f *Facts) checkSilentNodes() outcome {
 	silent := f.silentNodes()
 	if len(silent) == 0 || f.livePeerCount() == 0 {
-		return outcome{} // or all are: see peers
+		return outcome{} // checkPeers covers the case that all nodes are silent
 	}
 	return notice("", "%s", formatListFunc(silent, func(k Known) string {
 		return formatNode(k.Name, k.Addr.Addr()) + " has been silent for " + k.Age.Round(time.Second).String()
 	}))
 }
 
-// checkAgentFindings is what the agent of this host has found out by itself, over a longer time than the doctor has.
+// checkAgentFindings reports the local agent's findings, which cover a longer period.
 func (f *Facts) checkAgentFindings() outcome {
 	if f.Agent == nil || len(f.Agent.Findings) == 0 {
 		return outcome{}
@@ -64,7 +64,7 @@ func (f *Facts) checkAgentFindings() outcome {
 
 const maxFindings = 4
 
-// silentNodes returns the nodes that should be heard and are not.
+// silentNodes returns the nodes that stopped sending beats without announcing a shutdown.
 func (f *Facts) silentNodes() (silent []Known) {
 	if f.Agent == nil {
 		return nil

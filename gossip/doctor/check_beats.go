@@ -9,7 +9,6 @@ import (
 	"backhand/gossip/wire"
 )
 
-// sendersMatching returns the addresses of the sources that it holds for.
 func (l *Link) sendersMatching(match func(*Source) bool) (all []netip.Addr) {
 	for i := range l.Sources {
 		if match(&l.Sources[i]) {
@@ -23,7 +22,7 @@ func (l *Link) sendersOfKind(k datagramKind) []netip.Addr {
 	return l.sendersMatching(func(s *Source) bool { return s.Count[k] > 0 })
 }
 
-// checkVersion is about datagrams that cannot be read at all.
+// checkVersion reports datagrams that have an unsupported version or are not beats.
 func (f *Facts) checkVersion(l *Link) outcome {
 	heard := len(f.acceptedPeers([]Link{*l})) > 0
 	if other := l.sendersOfKind(kindOtherVersion); len(other) > 0 {
@@ -40,7 +39,7 @@ func (f *Facts) checkVersion(l *Link) outcome {
 	return outcome{}
 }
 
-// checkCluster is about beats of other clusters on the same wire.
+// checkCluster reports beats from other clusters on the same network.
 func (f *Facts) checkCluster(l *Link) outcome {
 	others := l.sendersOfKind(kindOtherCluster)
 	ours := l.sendersMatching(func(s *Source) bool { return s.clusterBeatCount() > 0 })
@@ -60,7 +59,7 @@ func (f *Facts) checkCluster(l *Link) outcome {
 		formatAddrs(others), f.Cluster)
 }
 
-// checkAccept is about addresses whose beats are not taken.
+// checkAccept reports senders whose beats are dropped because of gossip.accept.
 func (f *Facts) checkAccept(l *Link) outcome {
 	ours := l.sendersMatching(func(s *Source) bool { return s.clusterBeatCount() > 0 })
 	outside := slices.DeleteFunc(slices.Clone(ours), f.acceptsAddr)
@@ -79,14 +78,14 @@ func (f *Facts) checkAccept(l *Link) outcome {
 		downgradeIf(len(f.acceptedPeers([]Link{*l})) > 0 && !slices.ContainsFunc(outside, f.isConfiguredPeer)).partialIf(len(outside) < len(ours))
 }
 
-// isConfiguredPeer reports whether gossip.peers names a host with that address.
+// isConfiguredPeer reports whether a host in gossip.peers has the address a.
 func (f *Facts) isConfiguredPeer(a netip.Addr) bool {
 	return slices.ContainsFunc(f.PeerPlaces, func(p Place) bool {
 		return slices.ContainsFunc(p.Addrs, func(ap netip.AddrPort) bool { return ap.Addr() == a })
 	})
 }
 
-// checkKeys is about seals: theirs that cannot be opened here, and ours that cannot be there.
+// checkKeys checks that this host and its peers can decrypt each other's beats.
 func (f *Facts) checkKeys(l *Link) outcome {
 	acceptedSenders := func(k datagramKind) (first *Source, all []netip.Addr) {
 		for i := range l.Sources {
@@ -128,7 +127,6 @@ func (f *Facts) checkKeys(l *Link) outcome {
 	return pass("beats from peers can be decrypted with %s", f.formatHeldKeys())
 }
 
-// formatHeldKeys names the keys of this host.
 func (f *Facts) formatHeldKeys() string {
 	if len(f.Held) == 0 {
 		return "no keys"
@@ -136,7 +134,7 @@ func (f *Facts) formatHeldKeys() string {
 	return "key " + formatListFunc(f.Held, func(k node.KeyMark) string { return fmt.Sprint(k.ID) })
 }
 
-// peersWithoutOurKey returns the peers that say which keys they hold, and do not hold the one that seals our beats.
+// peersWithoutOurKey returns the peers that advertise a key list without our encryption key.
 func (f *Facts) peersWithoutOurKey(peers []Heard) (missingKey []Heard) {
 	i := slices.IndexFunc(f.Held, func(k node.KeyMark) bool { return k.ID == f.Sealing })
 	if f.Sealing == 0 || i < 0 {
@@ -150,7 +148,7 @@ func (f *Facts) peersWithoutOurKey(peers []Heard) (missingKey []Heard) {
 	return missingKey
 }
 
-// checkAnnouncedAddr is about nodes that announce an checkAnnouncedAddr that is not accepted, though their beats come from one that is.
+// checkAnnouncedAddr reports accepted senders that announce an address outside gossip.accept.
 func (f *Facts) checkAnnouncedAddr(l *Link) outcome {
 	for _, s := range l.Sources {
 		for _, n := range s.Nodes {
@@ -166,12 +164,13 @@ func (f *Facts) checkAnnouncedAddr(l *Link) outcome {
 	return outcome{}
 }
 
-// acceptsAnnouncedAddr reports whether an agent takes the address that a node announces.
+// acceptsAnnouncedAddr reports whether an agent would accept the address that n announces.
 func (f *Facts) acceptsAnnouncedAddr(n Heard) bool {
 	return n.Addr.Addr() == n.From || f.acceptsAddr(n.Addr.Addr())
 }
 
-// acceptedPeers returns the nodes whose beats are taken, each once. Who leaves is none, such as another doctor.
+// acceptedPeers returns the distinct nodes whose beats are accepted. It omits nodes that are
+// leaving, which includes other doctors.
 func (f *Facts) acceptedPeers(links []Link) (all []Heard) {
 	seen := map[node.ID]bool{}
 	for _, l := range links {
@@ -187,8 +186,8 @@ func (f *Facts) acceptedPeers(links []Link) (all []Heard) {
 	return all
 }
 
-// suggestCIDRs returns the CIDRs to accept for these addresses to be taken: the networks of this host that they are in, and
-// else each for itself.
+// suggestCIDRs formats the CIDRs to add to gossip.accept to allow the addresses: the local network
+// that contains each address, or else the single address.
 func (f *Facts) suggestCIDRs(all []netip.Addr) string {
 	var out []netip.Prefix
 	for _, a := range all {

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// checkRPFilter is about the kernel's check of where a packet came from (rp_filter in ip-sysctl): strict, it drops what did not
-// come by the way that an answer would take; loose, what could not be answered at all.
+// checkRPFilter checks the kernel's reverse path filter (rp_filter in ip-sysctl). Strict mode drops
+// packets whose reply would use another interface; loose mode, those with no route back.
 func (f *Facts) checkRPFilter(l *Link) outcome {
 	h, mode := f.beatInterface(), f.rpFilterMode(l)
 	if mode == 0 || l.Refused != "" {
@@ -27,7 +27,7 @@ func (f *Facts) checkRPFilter(l *Link) outcome {
 			a = a.Next()
 		}
 		if h.overlaps(p) || !a.Is4() || a.IsLoopback() || p.Bits() == 0 || l.WireKnown {
-			continue // the wire has shown what comes
+			continue // a packet capture, if there is one, has shown what really arrives
 		}
 		if reason, bad := f.failsReversePath(a, h, mode); bad {
 			return fail(rpFilterRemedy(a, h),
@@ -38,7 +38,7 @@ func (f *Facts) checkRPFilter(l *Link) outcome {
 	return pass("%s on %s; no beats are dropped", modeName, h.Name)
 }
 
-// rpFilterMode returns how strict the kernel is about what comes over the link: 0 is not at all, 1 strict, 2 loose.
+// rpFilterMode returns the effective rp_filter mode for l: 0 (off), 1 (strict) or 2 (loose).
 func (f *Facts) rpFilterMode(l *Link) int {
 	h := f.beatInterface()
 	if h == nil || !l.Addr.Addr().Is4() {
@@ -53,7 +53,7 @@ func rpFilterRemedy(a netip.Addr, h *Interface) string {
 		h.Name, h.Name)
 }
 
-// failsReversePath says by which way an answer to the address would go, if that is not the one that the mode asks for.
+// failsReversePath reports whether rp_filter drops packets from a that arrive on h, and why.
 func (f *Facts) failsReversePath(a netip.Addr, h *Interface, mode int) (reason string, bad bool) {
 	r := f.bestRoute(a)
 	switch {
@@ -67,7 +67,7 @@ func (f *Facts) failsReversePath(a netip.Addr, h *Interface, mode int) (reason s
 	return "", false
 }
 
-// bestRoute returns the one to the address: the narrowest, and of these the one with the least metric; nil if there is none.
+// bestRoute returns the route to a with the longest prefix and then the lowest metric, or nil.
 func (f *Facts) bestRoute(a netip.Addr) *Route {
 	var best *Route
 	for i := range f.Kernel.Routes {
@@ -82,12 +82,12 @@ func (f *Facts) bestRoute(a netip.Addr) *Route {
 	return best
 }
 
-// checkFirewall is about datagrams that come to the interface and reach no program.
+// checkFirewall reports datagrams that arrive on the interface but reach no socket.
 func (f *Facts) checkFirewall(l *Link) outcome {
 	hasPeers := len(f.acceptedPeers([]Link{*l})) > 0
 	lost := slices.DeleteFunc(l.undeliveredSenders(), func(a netip.Addr) bool {
 		_, bad := f.failsReversePath(a, f.beatInterface(), f.rpFilterMode(l))
-		return bad // which is said already
+		return bad // already reported by checkRPFilter
 	})
 	switch {
 	case l.Refused != "" || l.ByAgent || f.beatInterface() == nil:

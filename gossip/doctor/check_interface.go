@@ -8,32 +8,31 @@ import (
 )
 
 const (
-	// minMTU is that of IPv6 (RFC 8200, section 5), which a beat of 1,200 bytes is made for.
+	// minMTU is the IPv6 minimum MTU (RFC 8200, section 5), which 1,200-byte beats are sized for.
 	minMTU = 1280
-	// wantedReceiveBuffer is what an agent asks the kernel to keep for it: some 8,000 beats.
+	// wantedReceiveBuffer is the socket buffer size that an agent requests: about 8,000 beats.
 	wantedReceiveBuffer = 4 << 20
 )
 
 func (h *Interface) isLoopback() bool { return h.Flags&net.FlagLoopback != 0 }
 
-// hasAddr reports whether the address is one of the interface's. All of 127.0.0.0/8 belongs to lo, which lists only the first.
+// hasAddr reports whether h has address a. lo owns all of 127.0.0.0/8 but lists only 127.0.0.1.
 func (h *Interface) hasAddr(a netip.Addr) bool {
 	return slices.ContainsFunc(h.Addrs, func(p netip.Prefix) bool {
 		return p.Addr() == a || a.IsLoopback() && h.isLoopback() && p.Contains(a)
 	})
 }
 
-// isOnLink reports whether the address is in one of the interface's networks.
+// isOnLink reports whether a is in one of the interface's networks.
 func (h *Interface) isOnLink(a netip.Addr) bool {
 	return slices.ContainsFunc(h.Addrs, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// overlaps reports whether one of the interface's networks has an address in common with that one.
+// overlaps reports whether one of the interface's networks overlaps n.
 func (h *Interface) overlaps(n netip.Prefix) bool {
 	return slices.ContainsFunc(h.Addrs, n.Overlaps)
 }
 
-// broadcastAddrs returns the broadcastAddrs addresses of the interface's networks.
 func (h *Interface) broadcastAddrs() (all []netip.Addr) {
 	for _, p := range h.Addrs {
 		if a := p.Masked().Addr(); a.Is4() && p.Bits() < 31 {
@@ -45,12 +44,11 @@ func (h *Interface) broadcastAddrs() (all []netip.Addr) {
 	return all
 }
 
-// isLocalAddr reports whether the address is this host's.
 func (f *Facts) isLocalAddr(a netip.Addr) bool {
 	return slices.ContainsFunc(f.Interfaces, func(h Interface) bool { return h.hasAddr(a) })
 }
 
-// interfaceWithAddr returns the interface that has the address, or nil.
+// interfaceWithAddr returns the interface that has the address a, or nil.
 func (f *Facts) interfaceWithAddr(a netip.Addr) *Interface {
 	for i := range f.Interfaces {
 		if f.Interfaces[i].hasAddr(a) {
@@ -60,7 +58,7 @@ func (f *Facts) interfaceWithAddr(a netip.Addr) *Interface {
 	return nil
 }
 
-// beatInterface returns the interface that beats go by, or nil if there is none.
+// beatInterface returns the interface used for beats, or nil if it does not exist.
 func (f *Facts) beatInterface() *Interface {
 	if f.Interface == "" {
 		return f.interfaceWithAddr(f.Source)
@@ -73,7 +71,6 @@ func (f *Facts) beatInterface() *Interface {
 	return nil
 }
 
-// beatInterfaceName writes the name of the interface that beats go by.
 func (f *Facts) beatInterfaceName() string {
 	if h := f.beatInterface(); h != nil {
 		return h.Name
@@ -81,7 +78,7 @@ func (f *Facts) beatInterfaceName() string {
 	return "no interface"
 }
 
-// checkInterface is about the interface that beats go by.
+// checkInterface checks that the interface used for beats exists and is usable.
 func (f *Facts) checkInterface() outcome {
 	h := f.beatInterface()
 	switch {
@@ -110,7 +107,6 @@ func (f *Facts) checkInterface() outcome {
 	return pass("%s has %v and is up", h.Name, f.Source)
 }
 
-// usesMulticast reports whether any beats go to a group.
 func (f *Facts) usesMulticast() bool {
 	return slices.ContainsFunc(f.Links, Link.isMulticast)
 }

@@ -9,10 +9,10 @@ import (
 
 func (l Link) isMulticast() bool { return !l.Unicast && l.Addr.Addr().IsMulticast() }
 
-// hasTraffic reports whether anything comes from others.
+// hasTraffic reports whether any datagram from another host was received or captured.
 func (l Link) hasTraffic() bool { return len(l.Sources)+len(l.Wire) > 0 }
 
-// findSource returns what came from that address, or nil.
+// findSource returns the record of datagrams received from an address, or nil.
 func (l *Link) findSource(from netip.Addr) *Source {
 	for i := range l.Sources {
 		if l.Sources[i].From == from {
@@ -22,7 +22,7 @@ func (l *Link) findSource(from netip.Addr) *Source {
 	return nil
 }
 
-// checkPort is about the checkPort where beats come in.
+// checkPort checks that the UDP port for incoming beats can be bound.
 func (f *Facts) checkPort(l *Link) outcome {
 	port := l.Addr.Port()
 	switch {
@@ -44,7 +44,7 @@ func (f *Facts) checkPort(l *Link) outcome {
 	return pass("UDP port %d is free", port)
 }
 
-// checkSending is about whether beats leave.
+// checkSending checks that the agent or the doctor could send beats.
 func (f *Facts) checkSending(l *Link) outcome {
 	switch a := f.Agent; {
 	case l.Refused != "":
@@ -58,7 +58,7 @@ func (f *Facts) checkSending(l *Link) outcome {
 	case a != nil:
 		return pass("the agent sent %s in %v", pluralize(int(a.Sent), "datagram"), f.Took.Round(time.Millisecond))
 	case l.Sent == 0 && l.SendError == "":
-		return outcome{} // nobody to send to
+		return outcome{} // there were no destinations
 	case l.Sent == 0:
 		return fail("check the route to that address with 'ip route get'",
 			"cannot send beats to %s: %s",
@@ -70,7 +70,7 @@ func (f *Facts) checkSending(l *Link) outcome {
 	return pass("sent %s to %s", pluralize(l.Sent, "beat"), l.To)
 }
 
-// checkTTLOrBroadcast is about how far beats go.
+// checkTTLOrBroadcast checks that the multicast TTL or broadcast address can reach the peers.
 func (f *Facts) checkTTLOrBroadcast(l *Link) outcome {
 	h := f.beatInterface()
 	switch {
@@ -107,14 +107,14 @@ func (f *Facts) checkTTL(l *Link, h *Interface) outcome {
 	if len(offLink) == 0 {
 		return pass("1: beats stay within the network of %s", h.Name)
 	}
-	// That is no more than likely, so it must not hide what is seen.
+	// This cause is only a guess, so it must not mask a failure that was actually observed.
 	harmless := !all || l.Own == 0 || len(l.sendersMatching(func(s *Source) bool { return s.clusterBeatCount() > 0 })) > 0 || len(l.undeliveredSenders()) > 0
 	return fail(remedy,
 		"%s in gossip.accept %s outside the network of %s, and beats with TTL 1 do not cross routers",
 		formatList(offLink), isOrAre(len(offLink)), h.Name).downgradeIf(harmless)
 }
 
-// offLinkPeers returns the peers that are heard from outside of the interface's networks.
+// offLinkPeers returns the peers whose beats come from outside the interface's networks.
 func (f *Facts) offLinkPeers(l *Link, h *Interface) (offLink []Heard) {
 	for _, n := range f.acceptedPeers([]Link{*l}) {
 		if !h.isOnLink(n.From) && !f.isLocalAddr(n.From) {
@@ -124,8 +124,8 @@ func (f *Facts) offLinkPeers(l *Link, h *Interface) (offLink []Heard) {
 	return offLink
 }
 
-// offLinkAcceptPrefixes returns the networks in gossip.accept that have no address in common with those of the interface, and whether
-// there are no others.
+// offLinkAcceptPrefixes returns the networks in gossip.accept that overlap none of the interface's
+// networks, and reports whether that is true of all of them.
 func (f *Facts) offLinkAcceptPrefixes(h *Interface) (offLink []string, all bool) {
 	all = true
 	for _, p := range f.Accept {
@@ -140,7 +140,7 @@ func (f *Facts) offLinkAcceptPrefixes(h *Interface) (offLink []string, all bool)
 	return offLink, all
 }
 
-// checkLoopback is about our own beats, which come back to us from any network.
+// checkLoopback checks that this host receives its own beats, as it should on any network.
 func (f *Facts) checkLoopback(l *Link) outcome {
 	switch {
 	case l.Unicast || l.Refused != "":
@@ -163,7 +163,7 @@ func (f *Facts) checkLoopback(l *Link) outcome {
 			"so a local firewall probably drops incoming UDP on port %d", l.Addr.Port())
 }
 
-// checkOtherInterfaces is about beats that come by an interface on which nobody listens.
+// checkOtherInterfaces reports beats that arrive on an interface other than the configured one.
 func (f *Facts) checkOtherInterfaces(l *Link) outcome {
 	if len(l.Elsewhere) == 0 {
 		return outcome{}
@@ -175,10 +175,10 @@ func (f *Facts) checkOtherInterfaces(l *Link) outcome {
 		e.Interface, e.From, f.beatInterfaceName()).downgradeIf(len(f.acceptedPeers(f.Links)) > 0)
 }
 
-// undeliveredSenders returns whose datagrams came to the interface and reached no program.
+// undeliveredSenders returns the senders whose datagrams were captured but reached no socket.
 func (l *Link) undeliveredSenders() (lost []netip.Addr) {
 	if l.Crowded {
-		return nil // it may only have found no room
+		return nil // a sender may be missing only because maxSources was reached
 	}
 	for _, w := range l.Wire {
 		if l.findSource(w.From) == nil {

@@ -5,7 +5,6 @@ import (
 	"slices"
 )
 
-// unresolvedHosts returns the places that have no address.
 func unresolvedHosts(places []Place) (bad []Place) {
 	for _, p := range places {
 		if p.Error != "" {
@@ -20,7 +19,7 @@ func (f *Facts) checkSeedNames() outcome {
 	return checkNamesResolve(f.SeedPlaces, "gossip.memberlist.join")
 }
 
-// checkNamesResolve is about places that have no address.
+// checkNamesResolve checks that every host listed in a setting resolves to an address.
 func checkNamesResolve(places []Place, setting string) outcome {
 	bad := unresolvedHosts(places)
 	switch {
@@ -34,7 +33,7 @@ func checkNamesResolve(places []Place, setting string) outcome {
 	return pass("%s in %s %s", pluralize(len(places), "host"), setting, resolvesOrResolve(len(places)))
 }
 
-// checkPeersSendBeats is about a node at each place of gossip.peers. Any one of its addresses will do.
+// checkPeersSendBeats checks that each host in gossip.peers sends beats from some address.
 func (f *Facts) checkPeersSendBeats() outcome {
 	var unreachable []string
 	queried, heard := 0, 0
@@ -66,7 +65,7 @@ func (f *Facts) checkPeersSendBeats() outcome {
 	return pass("receiving beats from %s in gossip.peers", pluralize(heard, "host"))
 }
 
-// agentDropSummary says which beats the agent of this host has not taken while the doctor listened; "" if there were none.
+// agentDropSummary describes the beats that the local agent dropped during the check, if any.
 func (f *Facts) agentDropSummary() string {
 	if f.Agent == nil {
 		return ""
@@ -74,7 +73,7 @@ func (f *Facts) agentDropSummary() string {
 	return formatDropCounts(f.Agent.Rejected)
 }
 
-// hasLiveNodeAt reports whether a node is heard that is at that address, by the doctor or by the agent of this host.
+// hasLiveNodeAt reports whether the doctor or the local agent receives beats from a node at a.
 func (f *Facts) hasLiveNodeAt(a netip.Addr) bool {
 	for _, n := range f.acceptedPeers(f.Links) {
 		if n.From == a || n.Addr.Addr() == a {
@@ -86,7 +85,7 @@ func (f *Facts) hasLiveNodeAt(a netip.Addr) bool {
 	})
 }
 
-// beatsArriveFrom reports whether beats come from that address, be they taken or not.
+// beatsArriveFrom reports whether beats arrive from a, whether or not they are accepted.
 func (f *Facts) beatsArriveFrom(a netip.Addr) bool {
 	return slices.ContainsFunc(f.Links, func(l Link) bool {
 		s := l.findSource(a)
@@ -94,7 +93,7 @@ func (f *Facts) beatsArriveFrom(a netip.Addr) bool {
 	})
 }
 
-// checkSeedsReachable is about seeds at which nothing listens. One that answers is enough to join by.
+// checkSeedsReachable reports unreachable memberlist seeds. One reachable seed suffices to join.
 func (f *Facts) checkSeedsReachable() outcome {
 	var unreachable []string
 	reason, open := "", 0
@@ -124,7 +123,7 @@ func (f *Facts) checkSeedsReachable() outcome {
 	return pass("%s %s connections", pluralize(open, "memberlist seed"), acceptsOrAccept(open))
 }
 
-// checkMemberlist is about whether memberlist has found anybody, which only the agent knows.
+// checkMemberlist checks that memberlist has found another node. Only a running agent knows.
 func (f *Facts) checkMemberlist() outcome {
 	switch {
 	case !f.Members:

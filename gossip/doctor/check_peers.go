@@ -10,12 +10,12 @@ import (
 	"backhand/gossip/node"
 )
 
-// snoopingRemedy are what helps where a switch snoops IGMP without a querier: it passes a group on to those that have lately asked
-// for it, and nobody makes them ask again.
+// snoopingRemedy is the fix for a switch that snoops IGMP without a querier. Such a switch forwards
+// a group only to hosts that joined recently, and nothing prompts them to rejoin.
 const snoopingRemedy = "enable a querier on a router or switch, disable snooping for that VLAN, " +
 	"or list the hosts in gossip.peers"
 
-// checkPeers is about whether anybody else is heard, which is what all of this is for.
+// checkPeers checks that beats from at least one other node are received.
 func (f *Facts) checkPeers(l *Link) outcome {
 	heard := f.acceptedPeers([]Link{*l})
 	if len(heard) > 0 {
@@ -26,7 +26,7 @@ func (f *Facts) checkPeers(l *Link) outcome {
 	case h == nil || l.Refused != "":
 		return outcome{}
 	case l.Unicast:
-		return outcome{} // see answers
+		return outcome{} // covered by checkPeersSendBeats
 	case l.isMulticast() && !h.isLoopback():
 		return f.diagnoseSnooping(l, h)
 	}
@@ -39,8 +39,8 @@ func (f *Facts) checkPeers(l *Link) outcome {
 		l.Addr.Port()), "this host receives only its own beats")
 }
 
-// diagnoseSnooping says why nobody is heard in a group that our own beats come back from. Whether there is a querier the kernel
-// does not tell; of IPv4 it tells that there is one of an older version than it speaks by itself.
+// diagnoseSnooping explains why only our own beats arrive in a multicast group. The kernel reveals
+// a querier only for IPv4, and only if the querier uses an older IGMP version than the kernel.
 func (f *Facts) diagnoseSnooping(l *Link, h *Interface) outcome {
 	symptom := "this host receives only its own beats"
 	if l.WireKnown {
@@ -67,7 +67,7 @@ func (f *Facts) diagnoseSnooping(l *Link, h *Interface) outcome {
 		"%s%s", symptom, querierText)
 }
 
-// peersMissingOurBeats returns the answers of peers that do not hear this host.
+// peersMissingOurBeats returns the responses of peers that do not receive this host's beats.
 func (f *Facts) peersMissingOurBeats() (notReceiving []Answer) {
 	for _, a := range f.Answers {
 		if a.Error == "" && (!a.Lists || a.Age > node.Beats(f.Interval, node.SilentBeats)) {
@@ -77,7 +77,7 @@ func (f *Facts) peersMissingOurBeats() (notReceiving []Answer) {
 	return notReceiving
 }
 
-// checkPeersReceiveBeats is about the other direction: what the peers' pages say of this host.
+// checkPeersReceiveBeats checks the reverse direction, using the peers' status pages.
 func (f *Facts) checkPeersReceiveBeats() outcome {
 	notReceiving, unknown := f.peersMissingOurBeats(), 0
 	for _, a := range f.Answers {
@@ -107,7 +107,7 @@ func (f *Facts) checkPeersReceiveBeats() outcome {
 	return pass("%s", text)
 }
 
-// peerDropHint says what a peer has dropped, which may well be our beats.
+// peerDropHint describes the beats that a peer has dropped, which may include ours.
 func peerDropHint(a Answer) string {
 	if text := formatDropCounts(a.Rejected); text != "" {
 		return "; beats it has dropped since it started, by reason: " + text
@@ -115,8 +115,8 @@ func peerDropHint(a Answer) string {
 	return "; it has dropped no beats, so they do not reach it"
 }
 
-// formatDropCounts writes counts of beats that were not taken: "cidr 3, forged 1". Those of replay are beats that came by two ways, and
-// those of stranger and flood are notes.
+// formatDropCounts formats counts of dropped beats: "cidr 3, forged 1". It omits "replay", which
+// counts beats that arrived by two paths, and "stranger" and "flood", which count notes.
 func formatDropCounts(counts []Count) string {
 	const limit = 8
 	var all []string
@@ -128,10 +128,10 @@ func formatDropCounts(counts []Count) string {
 	return strings.Join(all, ", ")
 }
 
-// minReportedClockSkew is from when on a difference of wall clocks is told; what comes below may be the network's.
+// minReportedClockSkew is the smallest clock skew reported; less could be network latency.
 const minReportedClockSkew = 2 * time.Second
 
-// checkClockSkew says of wall checkClockSkew that differ that it does no harm, since ages are counted by the receiver's.
+// checkClockSkew reports wall clock skew, which is harmless: ages use the receiver's clock.
 func (f *Facts) checkClockSkew() outcome {
 	for _, a := range f.Answers {
 		if a.Error != "" || a.Ahead.Abs() < minReportedClockSkew {
@@ -147,7 +147,7 @@ func (f *Facts) checkClockSkew() outcome {
 	return outcome{}
 }
 
-// livePeerCount returns how many peers are heard, by the doctor or by the agent of this host.
+// livePeerCount returns the number of peers that the doctor or local agent receives beats from.
 func (f *Facts) livePeerCount() int {
 	heard := len(f.acceptedPeers(f.Links))
 	if f.Agent == nil {
@@ -162,7 +162,7 @@ func (f *Facts) livePeerCount() int {
 	return max(heard, fresh)
 }
 
-// successSummary says what is well, in half a sentence.
+// successSummary returns the clause of the verdict that describes what works.
 func (f *Facts) successSummary() string {
 	n := f.livePeerCount()
 	text := "this host receives beats from " + pluralize(n, "peer")

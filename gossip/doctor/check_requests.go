@@ -2,15 +2,16 @@ package doctor
 
 import "slices"
 
-// Trial is something on the way of requests that the agent of this host has tried: a hop to a node, a connection to a physical, a route.
+// Trial is the result of a connectivity test by the local agent: a hop to a node, a connection to a
+// physical, or a route.
 type Trial struct {
-	What     string // "www2 (10.58.4.2:80)"
-	Problem  string // a whole sentence; "": it works
+	What     string // the target, such as "www2 (10.58.4.2:80)"
+	Problem  string // a complete sentence, or "" on success
 	Remedy   string
-	Harmless bool // no route of this host leads there
+	Harmless bool // no local route uses the target
 }
 
-// checkRequests is about what beats are for: whether checkRequests get through.
+// checkRequests checks that the local agent can forward requests to its members.
 func (f *Facts) checkRequests() outcome {
 	if f.TrialError != "" && f.Agent == nil {
 		return notice("", "not tested: this needs a running agent on this host")

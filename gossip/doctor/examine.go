@@ -20,27 +20,27 @@ import (
 	"backhand/gossip/wire"
 )
 
-// Options are what [Examine] needs besides the file.
+// Options are the inputs to [Examine] that do not come from the configuration file.
 type Options struct {
 	For   time.Duration                          // how long to listen
-	Keys  *wire.Keyring                          // nil: none
-	Agent func(context.Context) (*Agent, error)  // asks the agent of this host
-	Try   func(context.Context) ([]Trial, error) // has it try the ways of requests; may be nil
-	Page  string                                 // path of the page of peers
-	TLS   *tls.Config                            // by which peers are asked whose address is https; nil: the default
+	Keys  *wire.Keyring                          // nil if there are no keys
+	Agent func(context.Context) (*Agent, error)  // queries the local agent
+	Try   func(context.Context) ([]Trial, error) // has the agent test connectivity; may be nil
+	Page  string                                 // path of the peers' status page
+	TLS   *tls.Config                            // for HTTPS peers; nil means the default
 }
 
 const (
-	// deliveryDelay is how long a datagram may take from the interface to us.
+	// deliveryDelay is the time allowed for a datagram to get from the interface to our socket.
 	deliveryDelay = 50 * time.Millisecond
-	// peerLookupTimeout is how long all the names and addresses of peers and seeds may take.
+	// peerLookupTimeout limits the total time for resolving peers and seeds and dialing seeds.
 	peerLookupTimeout = 10 * time.Second
-	// maxOtherInterfaces is on how many other interfaces is listened.
+	// maxOtherInterfaces limits how many additional interfaces the doctor listens on.
 	maxOtherInterfaces = 8
 )
 
-// Examine gathers the facts: it listens for as long as the options say, sends beats of its own if no agent of this host
-// does, and then asks peers. That ctx ended before is an error, and that the interfaces of this host cannot be listed.
+// Examine gathers facts. It listens for opt.For, sends its own beats if no local agent is running,
+// and then queries peers. It fails if ctx ends early or the interfaces cannot be listed.
 func Examine(ctx context.Context, cfg Config, opt Options) (*Facts, error) {
 	x := &examination{sys: realSystem(), opt: opt, doctorID: node.NewID(), facts: &Facts{Config: cfg}}
 	if err := x.run(ctx); err != nil {
@@ -55,7 +55,7 @@ func Examine(ctx context.Context, cfg Config, opt Options) (*Facts, error) {
 	return x.facts, nil
 }
 
-// hostSystem is what of the host is touched.
+// hostSystem abstracts access to the operating system so that tests can replace it.
 type hostSystem struct {
 	procFS         fs.FS
 	listInterfaces func() ([]Interface, error)
@@ -64,10 +64,11 @@ type hostSystem struct {
 	openSniffer    func(ifi string, to netip.AddrPort) (sniffer, error)
 	resolver       gossip.Resolver
 	dial           func(ctx context.Context, network, address string) (net.Conn, error)
-	dialerFrom     func(netip.Addr) func(ctx context.Context, network, address string) (net.Conn, error) // nil: dial does
+	// If dialerFrom is nil, dial is used.
+	dialerFrom func(netip.Addr) func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// sniffer tells of the datagrams that come to an interface. Close wakes next, which is then an error.
+// A sniffer reports datagrams arriving on an interface. Close unblocks nextSender with an error.
 type sniffer interface {
 	nextSender() (from netip.Addr, err error)
 	io.Closer
@@ -82,11 +83,11 @@ func realSystem() hostSystem {
 	}
 }
 
-// examination is one run of Examine.
+// examination holds the state of one call to Examine.
 type examination struct {
 	sys       hostSystem
 	opt       Options
-	doctorID  node.ID // of the doctor's own beats
+	doctorID  node.ID // node ID in the doctor's own beats
 	facts     *Facts
 	receivers []*receiver
 }
@@ -118,14 +119,14 @@ func (x *examination) run(ctx context.Context) (err error) {
 	return nil
 }
 
-// updateAgentCounters asks the agent once more, and keeps what it counted in between.
+// updateAgentCounters queries the agent again and stores the increase in its counters.
 func (x *examination) updateAgentCounters(ctx context.Context) {
 	before := x.facts.Agent
 	if before == nil {
 		return
 	}
 	after, err := x.opt.Agent(ctx)
-	if err != nil { // it has just stopped, or is too busy: what it said first has to do
+	if err != nil { // the agent has just stopped or is too busy; keep its first response
 		before.Sent = 0
 		before.Rejected = nil
 		return
@@ -141,7 +142,7 @@ func (x *examination) updateAgentCounters(ctx context.Context) {
 	x.facts.Agent = after
 }
 
-// openLinks opens what beats come by.
+// openLinks opens the transports on which beats arrive.
 func (x *examination) openLinks() {
 	f := x.facts
 	for _, d := range f.Send {
@@ -162,7 +163,7 @@ func (x *examination) openLinks() {
 	}
 }
 
-// openLink opens a link, or notes why it cannot be opened.
+// openLink opens a link, or records why it cannot be opened.
 func (x *examination) openLink(l Link, open func() (gossip.Transport, error)) {
 	t, err := open()
 	if err != nil {
@@ -192,7 +193,7 @@ func (x *examination) openLink(l Link, open func() (gossip.Transport, error)) {
 	}
 }
 
-// listenOnOtherInterfaces listens at a group on other interfaces, too: ours may be the wrong one.
+// listenOnOtherInterfaces joins the group on other interfaces, in case ours is the wrong one.
 func (x *examination) listenOnOtherInterfaces(d gossip.Destination, ours *Interface) {
 	n := 0
 	for _, h := range x.facts.Interfaces {
@@ -202,7 +203,7 @@ func (x *examination) listenOnOtherInterfaces(d gossip.Destination, ours *Interf
 		}
 		t, err := x.sys.openTransport(d, gossip.SocketConfig{Interface: h.Name})
 		if err != nil {
-			continue // it has no address of the group's kind
+			continue // the interface has no address in the group's address family
 		}
 		n++
 		x.receivers = append(x.receivers, &receiver{
@@ -211,7 +212,7 @@ func (x *examination) listenOnOtherInterfaces(d gossip.Destination, ours *Interf
 	}
 }
 
-// exchangeBeats lets beats come, and go, for as long as the options say.
+// exchangeBeats sends and receives beats for the duration of Options.For.
 func (x *examination) exchangeBeats(ctx context.Context) {
 	start := time.Now()
 	var wg, sniffers sync.WaitGroup
@@ -230,7 +231,7 @@ func (x *examination) exchangeBeats(ctx context.Context) {
 	listenCtx, stop := context.WithTimeout(ctx, x.opt.For)
 	defer stop()
 	x.sendBeats(listenCtx)
-	// What came to the interface must have had the time to come to us.
+	// Stop capturing first, so that every captured datagram has time to reach our socket.
 	for _, e := range x.receivers {
 		if e.sniffer != nil {
 			_ = e.sniffer.Close()
@@ -257,7 +258,6 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// listInterfaces lists those of this host.
 func listInterfaces() ([]Interface, error) {
 	list, err := net.Interfaces()
 	if err != nil {
@@ -280,7 +280,7 @@ func listInterfaces() ([]Interface, error) {
 	return all, nil
 }
 
-// ownIDs returns the ownIDs that this host announces itself by, first that which it does now.
+// ownIDs returns the node IDs that this host announces, starting with the one in use now.
 func (x *examination) ownIDs() []node.ID {
 	ids := []node.ID{x.doctorID}
 	if a := x.facts.Agent; a != nil {

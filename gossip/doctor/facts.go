@@ -9,28 +9,28 @@ import (
 	"backhand/gossip/node"
 )
 
-// Facts are all that [Judge] looks at.
+// Facts are the observations that [Judge] evaluates. It uses no other input.
 type Facts struct {
 	Config
-	Mistakes []string // of the file; if there are any, nothing else is known
+	Mistakes []string // configuration errors; if there are any, the other fields are unset
 
 	Interfaces []Interface
 	Kernel     Kernel
-	Agent      *Agent // that runs on this host; nil: none answers, and NoAgent says how
+	Agent      *Agent // the local agent; if nil, NoAgent gives the reason
 	NoAgent    string
-	Took       time.Duration // for which was listened
+	Took       time.Duration // time spent listening
 
 	Links      []Link
-	PeerPlaces []Place // of gossip.peers
-	SeedPlaces []Place // of memberlist
-	Clones     []Heard // nodes with our own id that are not this host
+	PeerPlaces []Place // resolved entries of gossip.peers
+	SeedPlaces []Place // resolved memberlist seeds
+	Clones     []Heard // other hosts that use our node ID
 	Answers    []Answer
 
 	Trials     []Trial
-	TrialError string // why there are none
+	TrialError string // why Trials is empty
 }
 
-// Interface is one of this host.
+// Interface describes a local network interface.
 type Interface struct {
 	Name  string
 	Flags net.Flags
@@ -38,85 +38,85 @@ type Interface struct {
 	Addrs []netip.Prefix
 }
 
-// Kernel is what /proc says. What cannot be read is left out.
+// Kernel holds network settings and counters from /proc. Unreadable values are left unset.
 type Kernel struct {
-	RPFilter  map[string]int    // 0 off, 1 strict, 2 loose; by interface, and "all"
-	IGMP      map[string]string // version that is spoken, by interface: V3 unless a querier of an older one is heard
-	Routes    []Route           // of IPv4
-	BufferMax int               // bytes that a socket may ask to keep; 0: not known
+	RPFilter  map[string]int    // 0 off, 1 strict, 2 loose; by interface name, and "all"
+	IGMP      map[string]string // version by interface; V3 unless an older querier was seen
+	Routes    []Route           // IPv4 only
+	BufferMax int               // maximum socket receive buffer in bytes; 0 if unknown
 
-	// While the doctor listened, of all programs: datagrams that were dropped for the way they came, and since a program
-	// was too slow to read them.
+	// ReversePath and Overrun count the datagrams dropped host-wide while the doctor listened, by
+	// the reverse path filter and because of full receive buffers respectively.
 	ReversePath, Overrun uint64
 }
 
-// Route is one of the main table.
+// Route is an entry in the main routing table.
 type Route struct {
 	Network   netip.Prefix
 	Interface string
 	Metric    int
 }
 
-// Agent is what the agent of this host says of itself and of the others.
+// Agent is the local agent's report on itself and the other nodes.
 type Agent struct {
-	ID         string // of its node
+	ID         string // node ID
 	Name       string
 	Cluster    string
 	State      string
-	ConfigHash string // of the file that it runs by
+	ConfigHash string // hash of the running configuration
 	Uptime     time.Duration
-	Sent       uint64   // datagrams while the doctor listened
-	Rejected   []Count  // datagrams, by reason, in the same time
-	Nodes      []Known  // the others
-	Findings   []string // what it has found out by itself
-	Doubles    bool     // one of them is that several nodes have one id, or one name
+	Sent       uint64   // datagrams sent while the doctor listened
+	Rejected   []Count  // datagrams dropped in the same period, by reason
+	Nodes      []Known  // the other nodes
+	Findings   []string // problems that the agent has detected
+	Doubles    bool     // a finding reports a duplicate node ID or name
 }
 
-// Known is a node as the agent of this host knows it.
+// Known is a node in the local agent's table.
 type Known struct {
 	ID       string
 	Name     string
-	Addr     netip.AddrPort // the zero value if it announces none
-	Age      time.Duration  // of the last that was heard
+	Addr     netip.AddrPort // zero if the node announces no address
+	Age      time.Duration  // time since its last beat
 	Interval time.Duration
-	Left     bool // said that it would
-	TLS      bool // Addr speaks TLS
-	Direct   bool // announces only
+	Left     bool // the node announced its shutdown
+	TLS      bool // Addr serves TLS
+	Direct   bool // the node only sends beats and does not proxy
 }
 
-// isSilent reports whether too many beats of the node are missing.
+// isSilent reports whether the node has missed too many beats.
 func (k *Known) isSilent() bool { return k.Age > node.Beats(k.Interval, node.SilentBeats) }
 
-// Link is one way that beats take: a destination of gossip.send, or the socket for gossip.peers.
+// Link is a transport for beats: a destination in gossip.send, or the socket for gossip.peers.
 type Link struct {
-	To        string // as the file has it
+	To        string // as written in the configuration file
 	Addr      netip.AddrPort
-	TTL       int  // of multicast
-	Unicast   bool // Addr is where we listen
+	TTL       int  // multicast TTL
+	Unicast   bool // Addr is our listen address
 	Refused   string
-	Taken     bool     // Refused since another program has the port
-	Holders   []string // of the port, by name and pid; as far as one may know
-	Sent      int      // datagrams that the doctor has sent
-	SendError string   // of the last that it could not send
+	Taken     bool     // Refused is set because another process has the port
+	Holders   []string // names and PIDs of the visible processes that use the port
+	Sent      int      // datagrams sent by the doctor
+	SendError string   // most recent send error
 
-	Own       int         // our own beats that came back: the agent's, or the doctor's
-	Sources   []Source    // by address
-	Wire      []Arrival   // what came to the interface, by address: our own not
-	WireKnown bool        // Wire was looked at, which takes root
-	Crowded   bool        // there were more sources than are kept
-	ByAgent   bool        // an agent of this host has it, whom we could not ask
-	Elsewhere []Elsewhere // beats of our cluster that came by other interfaces, by interface and address
+	Own       int         // the agent's or doctor's own beats that looped back
+	Sources   []Source    // received datagrams, sorted by sender
+	Wire      []Arrival   // captured datagrams from other hosts, sorted by sender
+	WireKnown bool        // packet capture, which requires root, was available
+	Crowded   bool        // Sources was truncated
+	ByAgent   bool        // the port is bound by a local agent that we could not query
+	Elsewhere []Elsewhere // our cluster's beats on other interfaces, by interface and sender
 }
 
-// Source is an address that datagrams came from, and what became of them.
+// Source summarizes the datagrams received from one address.
 type Source struct {
 	From  netip.Addr
 	Count [numKinds]int
-	KeyID uint8   // of the last beat that was sealed with a key that we do not hold, or that is not ours
-	Nodes []Heard // those of Taken
+	KeyID uint8   // key number of the last beat with an unknown or mismatched key
+	Nodes []Heard // nodes announced in accepted beats
 }
 
-// datagramKind is what the parser makes of a datagram.
+// datagramKind classifies a datagram by the result of parsing it.
 type datagramKind uint8
 
 const (
@@ -125,98 +125,98 @@ const (
 	kindMalformed
 	kindOtherVersion
 	kindOtherCluster
-	kindUnknownKey  // sealed with a key that we do not hold
-	kindKeyMismatch // sealed with another key than ours of that number
-	kindUnencrypted // and we take none such
+	kindUnknownKey  // encrypted with a key number that we do not have
+	kindKeyMismatch // encrypted with a key that differs from ours of that number
+	kindUnencrypted // not encrypted although encryption is required
 	numKinds
 )
 
-// clusterBeatCount counts the beats of our cluster, readable or not.
+// clusterBeatCount counts the beats from our cluster, including those rejected over encryption.
 func (s *Source) clusterBeatCount() int {
 	return s.Count[kindAccepted] + s.Count[kindUnknownKey] + s.Count[kindKeyMismatch] + s.Count[kindUnencrypted]
 }
 
-// Heard is a node that announced itself.
+// Heard is a node from which a beat was received.
 type Heard struct {
 	ID     node.ID
-	Name   string // anything
+	Name   string // untrusted
 	Addr   netip.AddrPort
 	TLS    bool
 	Direct bool
 	State  node.State
 	From   netip.Addr
-	Key    uint8          // that its beats are sealed with; 0: none
-	Keys   []node.KeyMark // that it holds, as far as it says
+	Key    uint8          // number of the key that encrypts its beats, or 0
+	Keys   []node.KeyMark // keys that it advertises
 }
 
-// String names the node for people.
+// String returns the node's name and source address.
 func (h Heard) String() string { return formatNode(h.Name, h.From) }
 
-// Arrival is who sent datagrams that came to the interface, before any firewall.
+// Arrival counts one sender's datagrams as captured on the interface, before any firewall.
 type Arrival struct {
 	From  netip.Addr
 	Count int
 }
 
-// Elsewhere is who sends beats of our cluster that come by another interface.
+// Elsewhere is a sender in our cluster whose beats arrive on another interface.
 type Elsewhere struct {
 	Interface string
 	From      netip.Addr
 }
 
-// Place is what the file names as a peer or a seed.
+// Place is a configured peer or seed and the addresses it resolves to.
 type Place struct {
-	Name  string // as the file has it
-	Error string // why it has no address
+	Name  string // as written in the configuration file
+	Error string // why the name did not resolve
 	Addrs []netip.AddrPort
-	Self  bool              // one of them is this host's
-	Doors map[string]string // of a seed: by address, why nobody answers there; "" for one that does
+	Self  bool              // one of Addrs is this host's
+	Doors map[string]string // for a seed, the dial error by address; "" means success
 }
 
-// Answer is what a peer says on its page about this host.
+// Answer is what a peer's status page reports about this host.
 type Answer struct {
 	Name  string
 	Addr  netip.AddrPort
-	Error string // why it says nothing; the rest is not known then
+	Error string // why the query failed; if set, the fields below are unknown
 
-	Lists    bool          // this host
-	Age      time.Duration // of what it heard of this host
-	Rejected []Count       // beats that it did not take since it started, by reason
-	Ahead    time.Duration // of its wall clock before ours
+	Lists    bool          // the peer lists this host
+	Age      time.Duration // time since the peer received a beat from this host
+	Rejected []Count       // beats that the peer has dropped since it started, by reason
+	Ahead    time.Duration // how far the peer's wall clock is ahead of ours
 }
 
-// Count is a number of something with a name.
+// Count is a named counter.
 type Count struct {
 	Name string
 	N    uint64
 }
 
-// Config is what the file of this host says of beats.
+// Config holds the gossip settings from this host's configuration file.
 type Config struct {
-	File      string // its path
-	Hash      string // of its text, as pages show it
+	File      string // path of the configuration file
+	Hash      string // hash of its contents, as shown on status pages
 	Cluster   string
-	Name      string         // of this node
+	Name      string         // this node's name
 	Address   netip.AddrPort // where peers reach the agent
-	TLS       bool           // Address speaks TLS
+	TLS       bool           // Address serves TLS
 	Send      []gossip.Destination
 	Peers     []gossip.Peer
-	Listen    netip.AddrPort // where beats of those come in
-	Members   bool           // memberlist is used, too
-	Seeds     []gossip.Peer  // of memberlist
-	Advertise netip.AddrPort // where memberlist of this host is reached
+	Listen    netip.AddrPort // where beats from Peers are received
+	Members   bool           // memberlist is enabled
+	Seeds     []gossip.Peer  // memberlist seeds
+	Advertise netip.AddrPort // this host's advertised memberlist address
 	Accept    []netip.Prefix
-	Interface string     // that beats go by; "": the one that has Source
-	Source    netip.Addr // that beats leave from
+	Interface string     // interface for beats; "" means the one that has Source
+	Source    netip.Addr // source address of outgoing beats
 	Interval  time.Duration
-	Sealing   uint8          // number of the key that seals our beats; 0: none does
-	Held      []node.KeyMark // keys that are held
+	Sealing   uint8          // number of the key that encrypts our beats, or 0
+	Held      []node.KeyMark // keys that this host has
 }
 
-// isStandalone reports whether beats neither go nor come.
+// isStandalone reports whether the agent neither sends nor receives beats.
 func (c *Config) isStandalone() bool { return len(c.Send)+len(c.Peers) == 0 && !c.Members }
 
-// acceptsAddr reports whether beats of that address are taken.
+// acceptsAddr reports whether a is in gossip.accept.
 func (c *Config) acceptsAddr(a netip.Addr) bool {
 	a = a.Unmap().WithZone("")
 	for _, p := range c.Accept {

@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-// WriteText writes a line for each check, and the verdict.
+// WriteText writes one line per check, followed by the verdict.
 func (r *Report) WriteText(w io.Writer) error {
 	width := 0
 	for _, c := range r.Checks {
@@ -27,7 +27,7 @@ func (r *Report) WriteText(w io.Writer) error {
 	return err
 }
 
-// formatList writes names as people do: "a, b and c". Of more than a handful, how many more there are.
+// formatList formats names as "a, b and c". Beyond five names, it only counts the rest.
 func formatList(names []string) string {
 	const limit = 5
 	if n := len(names); n > limit {
@@ -39,7 +39,7 @@ func formatList(names []string) string {
 	return strings.Join(names, "")
 }
 
-// formatListFunc writes values as list does.
+// formatListFunc is like formatList but converts each value with text.
 func formatListFunc[T any](values []T, text func(T) string) string {
 	names := make([]string, len(values))
 	for i, v := range values {
@@ -48,7 +48,7 @@ func formatListFunc[T any](values []T, text func(T) string) string {
 	return formatList(names)
 }
 
-// pluralize writes "1 peer", "2 peers".
+// pluralize returns "1 peer", "2 peers" and so on.
 func pluralize(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
@@ -56,7 +56,7 @@ func pluralize(n int, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-// formatNode names a node for people. The name may be anything.
+// formatNode formats a node's name and address. The name is untrusted, so it is truncated.
 func formatNode(name string, a netip.Addr) string {
 	const limit = 40
 	if r := []rune(name); len(r) > limit {
@@ -70,7 +70,7 @@ func formatNode(name string, a netip.Addr) string {
 
 func formatAddrs(all []netip.Addr) string { return formatListFunc(all, netip.Addr.String) }
 
-// pluralizeWithWas writes "1 datagram was", "2 datagrams pluralizeWithWas".
+// pluralizeWithWas returns "1 datagram was", "2 datagrams were" and so on.
 func pluralizeWithWas(n uint64, noun string) string {
 	if n == 1 {
 		return "1 " + noun + " was"

@@ -7,44 +7,44 @@ import (
 	"backhand/gossip/node"
 )
 
-// State is how a check went.
+// State is the outcome of a check.
 type State string
 
-// The states.
+// Possible states of a check.
 const (
 	OK      State = "ok"
 	Fail    State = "FAIL"
-	Note    State = "note"    // worth knowing, and no fault
-	Skipped State = "skipped" // a check above it failed
+	Note    State = "note"    // informational; not a failure
+	Skipped State = "skipped" // a check that it depends on failed
 )
 
-// Result is what one check has found. Its texts are one line each of visible characters.
+// Result is the result of one check. Each string is a single line of printable characters.
 type Result struct {
 	Check string `json:"check"`
 	State State  `json:"state"`
-	Text  string `json:"text"`         // what there is
-	Do    string `json:"do,omitempty"` // what to do about it
+	Text  string `json:"text"`         // what was observed
+	Do    string `json:"do,omitempty"` // suggested remedy
 }
 
-// Report is what [Judge] says.
+// Report is the result of [Judge].
 type Report struct {
 	Checks  []Result `json:"checks"`
-	Failed  int      `json:"failed"` // how many checks did
+	Failed  int      `json:"failed"` // number of failed checks
 	Verdict string   `json:"verdict"`
 }
 
-// outcome is a Result before it has a name. The zero value says that the check does not apply.
+// outcome is a Result without the check's name. The zero value means the check does not apply.
 type outcome struct {
 	state        State
 	text, remedy string
-	isPartial    bool // failed, and yet those below have something to judge
+	isPartial    bool // the check failed, but its children are still meaningful
 }
 
 func pass(format string, args ...any) outcome {
 	return outcome{state: OK, text: fmt.Sprintf(format, args...)}
 }
 
-// notice says what there is and, unless that is "", what to do.
+// notice returns an informational outcome. The remedy may be empty.
 func notice(remedy, format string, args ...any) outcome {
 	return outcome{state: Note, text: fmt.Sprintf(format, args...), remedy: remedy}
 }
@@ -53,7 +53,7 @@ func fail(remedy, format string, args ...any) outcome {
 	return outcome{state: Fail, text: fmt.Sprintf(format, args...), remedy: remedy}
 }
 
-// downgradeIf makes a failure a note if it harms nobody.
+// downgradeIf turns a failure into a note if harmless is true.
 func (f outcome) downgradeIf(harmless bool) outcome {
 	if harmless && f.state == Fail {
 		f.state = Note
@@ -61,20 +61,20 @@ func (f outcome) downgradeIf(harmless bool) outcome {
 	return f
 }
 
-// partialIf says that those below have something to judge although this failed.
+// partialIf marks a failure as partial if partial is true, so that child checks are not skipped.
 func (f outcome) partialIf(partial bool) outcome {
 	f.isPartial = partial
 	return f
 }
 
-// check is a node of the tree.
+// check is a node in the tree of checks.
 type check struct {
 	name     string
 	run      func() outcome
 	children []check
 }
 
-// nestChecks puts each check below the one before.
+// nestChecks makes each check a child of the previous one and returns the first.
 func nestChecks(checks ...check) check {
 	for i := len(checks) - 1; i > 0; i-- {
 		checks[i-1].children = append(checks[i-1].children, checks[i])
@@ -82,12 +82,12 @@ func nestChecks(checks ...check) check {
 	return checks[0]
 }
 
-// runChecks judges checks in order, each before those below it. failed is the one above them that failed, or "".
+// runChecks runs checks in preorder. failed is the name of a failed ancestor, or "".
 func (r *Report) runChecks(checks []check, failed string) {
 	for _, c := range checks {
 		f, failedAncestor := c.run(), failed
 		switch {
-		case f.state == "": // and yet those below it may apply
+		case f.state == "": // not applicable, but its children may be
 		case failed != "":
 			r.addResult(c.name, outcome{state: Skipped, text: "because " + failed + " failed"})
 		default:
@@ -107,7 +107,7 @@ func (r *Report) addResult(name string, f outcome) {
 	r.Checks = append(r.Checks, Result{Check: node.Printable(name), State: f.state, Text: node.Printable(f.text), Do: node.Printable(f.remedy)})
 }
 
-// Judge runs the tree of checks over the facts. The same facts give the same report.
+// Judge runs the tree of checks on f. The report depends only on f.
 func Judge(f *Facts) *Report {
 	r := &Report{Checks: []Result{}}
 	r.runChecks(f.checkTree(), "")
@@ -115,7 +115,7 @@ func Judge(f *Facts) *Report {
 	return r
 }
 
-// verdict says in one sentence how it stands.
+// verdict summarizes the report in one sentence.
 func (r *Report) verdict(f *Facts) string {
 	var failed []Result
 	for _, c := range r.Checks {
@@ -145,14 +145,14 @@ func (r *Report) verdict(f *Facts) string {
 	if f.livePeerCount() == 0 {
 		return "No problem found, but checking for peers needs a running agent on this host."
 	}
-	// A page that has come, and lists this host, shows that connections pass and that a hop would be believed.
+	// A fetched status page that lists this host shows that a hop would connect and be trusted.
 	if f.TrialError != "" && slices.ContainsFunc(f.Answers, func(a Answer) bool { return a.Error != "" }) {
 		return "Beats work: " + f.successSummary() + "; requests were not tested."
 	}
 	return "All checks passed: " + f.successSummary() + "."
 }
 
-// checkTree returns all checks that the facts call for.
+// checkTree returns the checks that apply to f.
 func (f *Facts) checkTree() []check {
 	top := check{name: "configuration", run: f.checkConfig}
 	findings := check{name: "findings", run: f.checkAgentFindings}
@@ -187,7 +187,7 @@ func (f *Facts) checkTree() []check {
 	return []check{top}
 }
 
-// linkChecks returns the checks of one destination. Its name stands behind theirs where there are several.
+// linkChecks returns the checks for l. With several links, their names include the destination.
 func (f *Facts) linkChecks(l *Link) check {
 	named := func(name string, run func(*Link) outcome) check {
 		if len(f.Links) > 1 {

@@ -12,15 +12,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// packetSniffer is a sniffer by AF_PACKET (packet(7)): it is told of what comes to the interface before any firewall and the check
-// of rp_filter are asked. What leaves it is not told of.
+// packetSniffer is a sniffer that uses AF_PACKET (see packet(7)). It sees incoming packets before
+// the firewall and rp_filter do. It does not see outgoing packets.
 type packetSniffer struct {
 	file *os.File
 	dst  netip.AddrPort
-	buf  [128]byte // both headers, with options of IPv4
+	buf  [128]byte // fits the IP header, including IPv4 options, and the UDP header
 }
 
-// openSniffer listens for UDP datagrams to that address. It takes CAP_NET_RAW.
+// openSniffer captures UDP datagrams sent to the given address. It requires CAP_NET_RAW.
 func openSniffer(ifi string, to netip.AddrPort) (sniffer, error) {
 	h, err := net.InterfaceByName(ifi)
 	if err != nil {
@@ -30,7 +30,7 @@ func openSniffer(ifi string, to netip.AddrPort) (sniffer, error) {
 	if to.Addr().Is4() {
 		protocol, filter = unix.ETH_P_IP, udpFilterIPv4(to.Port())
 	}
-	// Of protocol 0 it is told of nothing until it is bound, so that the filter comes first.
+	// With protocol 0 the socket receives nothing until bound, so the filter is attached in time.
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
 		return nil, fmt.Errorf("capture packets on %s: %w", ifi, err)
@@ -44,7 +44,7 @@ func openSniffer(ifi string, to netip.AddrPort) (sniffer, error) {
 	return &packetSniffer{file: os.NewFile(uintptr(fd), "packets of "+ifi), dst: to}, nil
 }
 
-// attachBPFFilter has the kernel drop all that the filter does not take.
+// attachBPFFilter makes the kernel drop all packets on fd that filter does not match.
 func attachBPFFilter(fd int, filter []bpf.Instruction) error {
 	raw, err := bpf.Assemble(filter)
 	if err != nil {
@@ -58,7 +58,7 @@ func attachBPFFilter(fd int, filter []bpf.Instruction) error {
 		&unix.SockFprog{Len: uint16(len(program)), Filter: &program[0]})
 }
 
-// udpFilterIPv4 takes UDP datagrams to the port, of IPv4; of those in fragments the first.
+// udpFilterIPv4 matches IPv4 UDP datagrams to port. Only the first fragment of each matches.
 func udpFilterIPv4(port uint16) []bpf.Instruction {
 	return []bpf.Instruction{
 		bpf.LoadAbsolute{Off: 9, Size: 1},
@@ -73,7 +73,7 @@ func udpFilterIPv4(port uint16) []bpf.Instruction {
 	}
 }
 
-// udpFilterIPv6 takes UDP datagrams to the port, of IPv6, without extension headers.
+// udpFilterIPv6 matches IPv6 UDP datagrams to port that have no extension headers.
 func udpFilterIPv6(port uint16) []bpf.Instruction {
 	return []bpf.Instruction{
 		bpf.LoadAbsolute{Off: 6, Size: 1},
@@ -98,7 +98,7 @@ func (p *packetSniffer) nextSender() (netip.Addr, error) {
 	}
 }
 
-// parseIPAddrs returns those of an IP packet.
+// parseIPAddrs returns the source and destination addresses of an IP packet.
 func parseIPAddrs(b []byte) (from, to netip.Addr) {
 	switch {
 	case len(b) >= 20 && b[0]>>4 == 4:

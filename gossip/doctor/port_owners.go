@@ -10,14 +10,14 @@ import (
 	"strings"
 )
 
-// maxPortOwners is how many programs of one port are named.
+// maxPortOwners limits how many processes are listed for one port.
 const maxPortOwners = 8
 
-// udpPortOwners returns the programs that have sockets at a UDP port, "dnsmasq (pid 7)", as far as one may know: those of other
-// users only root sees.
+// udpPortOwners is like [TCPHolders] for a UDP port.
 func udpPortOwners(proc fs.FS, port uint16) []string { return portOwners(proc, "net/udp", port) }
 
-// TCPHolders returns the programs of this host that have sockets at a TCP port, "nginx (pid 7)". Those of other users only root sees.
+// TCPHolders returns the local processes that have sockets on a TCP port, each formatted as "nginx
+// (pid 7)". Only root can see the processes of other users.
 func TCPHolders(port uint16) []string { return portOwners(os.DirFS("/proc"), "net/tcp", port) }
 
 func portOwners(proc fs.FS, table string, port uint16) (names []string) {
@@ -52,7 +52,7 @@ func hasSocket(proc fs.FS, pid string, inodes map[string]bool) bool {
 	dir := path.Join(pid, "fd")
 	files, err := fs.ReadDir(proc, dir)
 	if err != nil {
-		return false // another user's, or it has just ended
+		return false // the process belongs to another user or has just exited
 	}
 	return slices.ContainsFunc(files, func(e fs.DirEntry) bool {
 		to, err := fs.ReadLink(proc, path.Join(dir, e.Name()))
@@ -60,10 +60,11 @@ func hasSocket(proc fs.FS, pid string, inodes map[string]bool) bool {
 	})
 }
 
-// parseSocketInodes reads a table such as net/udp, and returns the inodes of the sockets that are bound to the port.
+// parseSocketInodes returns the inodes of the sockets bound to port in a table such as net/udp.
 func parseSocketInodes(text string, port uint16) (inodes []string) {
 	for line := range strings.Lines(text) {
-		w := strings.Fields(line) // number, local address, remote address, state, queues, timer, retransmits, user, timeout, inode
+		// Columns: slot, local, remote, state, queues, timer, retransmits, uid, timeout, inode.
+		w := strings.Fields(line)
 		if len(w) < 10 {
 			continue
 		}
@@ -76,8 +77,8 @@ func parseSocketInodes(text string, port uint16) (inodes []string) {
 	return inodes
 }
 
-// isBoundByAgent reports whether an agent of this host has the address for beats of peers. It says so by a socket with this
-// name: see gossip.ListenUnicast.
+// isBoundByAgent reports whether a local agent receives unicast beats on addr. Such an agent holds
+// an abstract Unix socket named after the address; see gossip.ListenUnicast.
 func isBoundByAgent(proc fs.FS, addr netip.AddrPort) bool {
 	name := "@backhand/" + addr.String()
 	for line := range strings.Lines(readProcFile(proc, "net/unix")) {

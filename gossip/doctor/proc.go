@@ -12,11 +12,11 @@ import (
 	"strings"
 )
 
-// maxProcFileBytes bounds how much of a file of /proc is read: a router with all routes of the world has some 100 MB of them, of which
-// the first do.
+// maxProcFileBytes limits how much of a /proc file is read. A full Internet routing table takes
+// about 100 MB, and its beginning is sufficient.
 const maxProcFileBytes = 4 << 20
 
-// readKernel reads what it can of /proc, in the network namespace that we are in.
+// readKernel reads the available values from /proc for the current network namespace.
 func readKernel(proc fs.FS) Kernel {
 	k := Kernel{
 		RPFilter: readRPFilter(proc),
@@ -29,7 +29,7 @@ func readKernel(proc fs.FS) Kernel {
 	return k
 }
 
-// readProcFile returns the beginning of a file, or "" if it cannot be read.
+// readProcFile returns up to maxProcFileBytes of a file, or "" if it cannot be read.
 func readProcFile(proc fs.FS, name string) string {
 	f, err := proc.Open(name)
 	if err != nil {
@@ -59,7 +59,8 @@ func readRPFilter(proc fs.FS) map[string]int {
 	return modes
 }
 
-// parseIGMP reads net/igmp: for each interface a line "2 eth0 : 3 V3", and one that is indented for each of its groups.
+// parseIGMP parses net/igmp, where each interface has a line like "2 eth0 : 3 V3" followed by an
+// indented line per group.
 func parseIGMP(text string) map[string]string {
 	versions := map[string]string{}
 	for line := range strings.Lines(text) {
@@ -77,8 +78,8 @@ func isNumber(s string) bool {
 	return err == nil
 }
 
-// parseRoutes reads net/route, the main table of IPv4: interface, destination, gateway, flags, three counters of which
-// the last is the metric, mask. Addresses are hexadecimal, in the byte order of the machine.
+// parseRoutes parses net/route, the main IPv4 routing table. The columns are interface,
+// destination, gateway, flags, two counters, metric and mask.
 func parseRoutes(text string) (routes []Route) {
 	const up, reject = 0x1, 0x200
 	for line := range strings.Lines(text) {
@@ -102,7 +103,7 @@ func parseRoutes(text string) (routes []Route) {
 	return routes
 }
 
-// parseHexAddr reads an address as the kernel prints its number.
+// parseHexAddr parses an IPv4 address printed as a hexadecimal integer in host byte order.
 func parseHexAddr(s string) (netip.Addr, bool) {
 	b, err := hex.DecodeString(s)
 	if err != nil || len(b) != 4 {
@@ -113,7 +114,8 @@ func parseHexAddr(s string) (netip.Addr, bool) {
 	return netip.AddrFrom4(a), true
 }
 
-// parseCounter reads net/netstat and net/snmp: a line of names and one of numbers, both beginning with the group.
+// parseCounter returns a counter from net/netstat or net/snmp, where each group has a line of names
+// and a line of values, both prefixed with the group name.
 func parseCounter(text, group, name string) uint64 {
 	var names []string
 	for line := range strings.Lines(text) {
@@ -128,7 +130,7 @@ func parseCounter(text, group, name string) uint64 {
 		}
 		for i, n := range names {
 			if n == name && i < len(words) {
-				v, _ := strconv.ParseUint(words[i], 10, 64) // 0 if it is none
+				v, _ := strconv.ParseUint(words[i], 10, 64) // 0 if malformed
 				return v
 			}
 		}

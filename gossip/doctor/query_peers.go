@@ -17,18 +17,18 @@ import (
 	"backhand/gossip/node"
 )
 
-// Bounds of asking: peers may be slow, or no agents at all.
+// Limits on status page queries. A peer may be slow, or may not be an agent at all.
 const (
 	maxQueriedPeers = 16
 	maxConcurrency  = 4
 	queryTimeout    = 3 * time.Second
-	maxPageBytes    = 16 << 20 // bytes: 5,000 rows are half of it
+	maxPageBytes    = 16 << 20 // 5,000 rows take about half of this
 	maxHeaderBytes  = 64 << 10
 	maxDropReasons  = 32
-	maxReasonLen    = 32 // bytes of a reason's name
+	maxReasonLen    = 32 // in bytes
 )
 
-// queryPeers asks some of the peers that are heard what they have heard of this host.
+// queryPeers asks some of the live peers whether they receive this host's beats.
 func (x *examination) queryPeers(ctx context.Context) []Answer {
 	peers := x.peersToQuery()
 	answers := make([]Answer, len(peers))
@@ -45,7 +45,7 @@ func (x *examination) queryPeers(ctx context.Context) []Answer {
 	return answers
 }
 
-// peersToQuery returns the peers that are heard, by the doctor or by the agent of this host; not too many.
+// peersToQuery returns up to maxQueriedPeers live peers known to the doctor or the local agent.
 func (x *examination) peersToQuery() []Heard {
 	f := x.facts
 	peers := f.acceptedPeers(f.Links)
@@ -63,7 +63,7 @@ func (x *examination) peersToQuery() []Heard {
 	return peers[:min(len(peers), maxQueriedPeers)]
 }
 
-// queryPeer fetches the page of a peer as JSON.
+// queryPeer fetches a peer's status page as JSON.
 func (x *examination) queryPeer(ctx context.Context, p Heard) Answer {
 	a := Answer{Name: p.Name, Addr: p.Addr}
 	if p.Direct {
@@ -101,7 +101,8 @@ func (x *examination) queryPeer(ctx context.Context, p Heard) Answer {
 	return a
 }
 
-// newHTTPClient connects as agents do: from the address of this node, and to nothing else than what it is told.
+// newHTTPClient returns a client that, like an agent, connects from this node's address and uses
+// neither proxies nor redirects.
 func (x *examination) newHTTPClient() *http.Client {
 	dial := x.sys.dial
 	if a := x.facts.Address.Addr(); a.IsValid() && x.sys.dialerFrom != nil {
@@ -115,7 +116,7 @@ func (x *examination) newHTTPClient() *http.Client {
 	}
 }
 
-// shortErrorText returns what of an error of the client matters.
+// shortErrorText returns the root cause of an HTTP client error.
 func shortErrorText(err error) string {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
@@ -131,8 +132,8 @@ func shortErrorText(err error) string {
 	return text
 }
 
-// parseStatusPage reads of a page what concerns this host. The rows may be many, so they are read one by one, and no further
-// than to ours. now is ours when the page was made.
+// parseStatusPage fills in a from the parts of a status page that concern this host. Rows are
+// decoded one at a time, as there may be many. now is our time when the page was generated.
 func parseStatusPage(r io.Reader, ids []node.ID, a *Answer, now time.Time) error {
 	d := json.NewDecoder(r)
 	if err := expectDelim(d, '{'); err != nil {
@@ -179,7 +180,7 @@ func parseRejectedCounts(d *json.Decoder, a *Answer) error {
 	return nil
 }
 
-// findOwnRow looks for the row of this host. Of several ids the first counts, and of a node with several rows any.
+// findOwnRow looks for a row with ids[0]. If the node has several rows, any of them will do.
 func findOwnRow(d *json.Decoder, ids []node.ID, a *Answer) error {
 	if err := expectDelim(d, '['); err != nil {
 		return err
@@ -215,7 +216,7 @@ func expectDelim(d *json.Decoder, want json.Delim) error {
 	return nil
 }
 
-// dialerFrom returns a dialer whose connections leave from the address.
+// dialerFrom returns a dial function that uses a as the source address.
 func dialerFrom(a netip.Addr) func(ctx context.Context, network, address string) (net.Conn, error) {
 	return (&net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(netip.AddrPortFrom(a, 0))}).DialContext
 }

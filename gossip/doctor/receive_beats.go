@@ -12,29 +12,28 @@ import (
 	"backhand/gossip/wire"
 )
 
-// Bounds of what is kept of datagrams, whoever sends them.
+// Limits on the state kept for received datagrams, which are untrusted.
 const (
-	maxSources        = 4096 // addresses
-	maxNodesPerSource = 8    // nodes that one address announces
+	maxSources        = 4096
+	maxNodesPerSource = 8
 	maxClones         = 8
-	receiveBufferSize = 2048 // more than any beat has
-	// receiveRetryDelay is for a transport that cannot receive at the moment.
+	receiveBufferSize = 2048 // larger than any beat
 	receiveRetryDelay = 50 * time.Millisecond
 )
 
-// receiver listens to one transport, and notes what came.
+// A receiver reads datagrams from one transport and records them.
 type receiver struct {
-	linkIndex        int    // in Facts.Links
-	otherInterface   string // name of the interface, if it is not ours
+	linkIndex        int    // index into Facts.Links
+	otherInterface   string // interface name, if it is not the configured one
 	transport        gossip.Transport
 	counter          *datagramCounter
-	sniffer          sniffer // nil: none
+	sniffer          sniffer // nil if packet capture is unavailable
 	capturedBySender map[netip.Addr]int
 	beatsSent        int
 	sendErr          error
 }
 
-// receiveLoop takes datagrams until the transport is closed.
+// receiveLoop records datagrams until the transport is closed.
 func (e *receiver) receiveLoop() {
 	buf := make([]byte, receiveBufferSize)
 	for {
@@ -50,7 +49,7 @@ func (e *receiver) receiveLoop() {
 	}
 }
 
-// captureLoop counts datagrams until the sniffer is closed.
+// captureLoop counts captured datagrams until the sniffer is closed.
 func (e *receiver) captureLoop() {
 	e.capturedBySender = map[netip.Addr]int{}
 	for {
@@ -64,7 +63,7 @@ func (e *receiver) captureLoop() {
 	}
 }
 
-// storeResults writes down what came. It is called when nothing comes any more.
+// storeResults copies the results into f. Both loops must have returned.
 func (e *receiver) storeResults(f *Facts) {
 	l := &f.Links[e.linkIndex]
 	sources := e.counter.sortedSources()
@@ -91,9 +90,9 @@ func (e *receiver) storeResults(f *Facts) {
 	slices.SortFunc(l.Wire, func(a, b Arrival) int { return a.From.Compare(b.From) })
 }
 
-// datagramCounter sorts datagrams by where they came from and what they are. One goroutine at a time may use it.
+// datagramCounter counts datagrams by sender and kind. It is not safe for concurrent use.
 type datagramCounter struct {
-	facts  *Facts // what of the file and of this host matters; it is not written to meanwhile
+	facts  *Facts // the configuration and host fields read here do not change while counting
 	ownIDs []node.ID
 	keys   *wire.Keyring
 	parser *wire.Parser
@@ -101,7 +100,7 @@ type datagramCounter struct {
 	note   wire.Note
 
 	ownBeats   int
-	overflowed bool // there were more sources than are kept
+	overflowed bool // maxSources was exceeded
 	sources    map[netip.Addr]*Source
 	clones     []Heard
 }
@@ -121,7 +120,7 @@ func (t *datagramCounter) record(b []byte, from netip.Addr) {
 	ourID := beat && slices.Contains(t.ownIDs, n.ID)
 	switch {
 	case k == kindAccepted && !beat && local:
-		return // whose beats say more
+		return // a note from this host; its beats are more informative
 	case beat && local && (ourID || n.Addr == t.facts.Address):
 		t.ownBeats++
 		return
@@ -131,7 +130,7 @@ func (t *datagramCounter) record(b []byte, from netip.Addr) {
 		}
 		return
 	case local && from == t.facts.Source && (k == kindUnknownKey || k == kindKeyMismatch || k == kindUnencrypted):
-		t.ownBeats++ // of our agent, which has other keys than the file by now
+		t.ownBeats++ // from the local agent, whose keys no longer match the key file
 	}
 	s := t.sources[from]
 	if s == nil {
@@ -151,8 +150,8 @@ func (t *datagramCounter) record(b []byte, from netip.Addr) {
 	}
 }
 
-// classify returns what a datagram is, and whether it is a beat that is taken, which t.beat then has. The other thing that agents
-// send are notes.
+// classify returns the kind of datagram b and reports whether it is a valid beat, which is then in
+// t.beat. The only other datagrams that agents send are notes.
 func (t *datagramCounter) classify(b []byte) (k datagramKind, beat bool) {
 	if wire.IsNote(b) {
 		return kindFromParseError(t.parser.ParseNote(b, t.keys, &t.note)), false
@@ -161,13 +160,13 @@ func (t *datagramCounter) classify(b []byte) (k datagramKind, beat bool) {
 	return k, k == kindAccepted
 }
 
-// recordNode keeps what the node said last.
+// recordNode stores the node's latest announcement.
 func (s *Source) recordNode(h Heard) {
 	i := slices.IndexFunc(s.Nodes, func(o Heard) bool { return o.ID == h.ID })
 	switch {
 	case i >= 0:
 		if h.Keys == nil {
-			h.Keys = s.Nodes[i].Keys // which only the first part of a beat tells
+			h.Keys = s.Nodes[i].Keys // only the first part of a beat lists the keys
 		}
 		s.Nodes[i] = h
 	case len(s.Nodes) < maxNodesPerSource:
@@ -183,7 +182,7 @@ func newHeard(n *node.Node, from netip.Addr) Heard {
 	return h
 }
 
-// kindFromParseError returns what a datagram is by the error of [wire.Parser.Parse] or [wire.Parser.ParseNote].
+// kindFromParseError classifies the error from [wire.Parser.Parse] or [wire.Parser.ParseNote].
 func kindFromParseError(err error) datagramKind {
 	for _, k := range []struct {
 		err  error
@@ -205,7 +204,7 @@ func kindFromParseError(err error) datagramKind {
 	return kindMalformed
 }
 
-// sortedSources returns the sources by address.
+// sortedSources returns the sources sorted by address.
 func (t *datagramCounter) sortedSources() []Source {
 	all := make([]Source, 0, len(t.sources))
 	for _, s := range t.sources {

@@ -14,16 +14,14 @@ import (
 )
 
 const (
-	lookupTimeout   = 3 * time.Second
-	seedDialTimeout = 2 * time.Second
-	// maxResolvedPeers and maxAddrs bound how many places are looked up, and how many addresses of each count.
+	lookupTimeout    = 3 * time.Second
+	seedDialTimeout  = 2 * time.Second
 	maxResolvedPeers = 64
 	maxAddrsPerPeer  = 64
-	// maxSeedDials is how many addresses are connected to.
-	maxSeedDials = 16
+	maxSeedDials     = 16
 )
 
-// resolvePeers looks up what the file names. self is this host among them.
+// resolvePeers resolves configured peers or seeds. self identifies this host among them.
 func (x *examination) resolvePeers(ctx context.Context, peers []gossip.Peer, self netip.AddrPort) []Place {
 	peers = peers[:min(len(peers), maxResolvedPeers)]
 	places := make([]Place, len(peers))
@@ -41,7 +39,6 @@ func (x *examination) resolvePeers(ctx context.Context, peers []gossip.Peer, sel
 	return places
 }
 
-// resolvePeer looks up one name.
 func (x *examination) resolvePeer(ctx context.Context, p gossip.Peer) Place {
 	out := Place{Name: p.String()}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
@@ -53,7 +50,6 @@ func (x *examination) resolvePeer(ctx context.Context, p gossip.Peer) Place {
 	return out
 }
 
-// lookupErrorText returns why a name has no address.
 func lookupErrorText(err error) string {
 	if e, isDNS := errors.AsType[*net.DNSError](err); isDNS {
 		if e.IsTimeout {
@@ -64,7 +60,7 @@ func lookupErrorText(err error) string {
 	return err.Error()
 }
 
-// dialSeeds connects to each seed that has an address.
+// dialSeeds connects to the seeds' addresses and records the results in Place.Doors.
 func (x *examination) dialSeeds(ctx context.Context, places []Place) []Place {
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, maxConcurrency)
@@ -91,7 +87,7 @@ func (x *examination) dialSeeds(ctx context.Context, places []Place) []Place {
 	return places
 }
 
-// dialSeed returns why nobody listens there, or "".
+// dialSeed connects to a over TCP and returns the reason for failure, or "" on success.
 func (x *examination) dialSeed(ctx context.Context, a netip.AddrPort) string {
 	ctx, cancel := context.WithTimeout(ctx, seedDialTimeout)
 	defer cancel()

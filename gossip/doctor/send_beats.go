@@ -9,12 +9,12 @@ import (
 )
 
 const (
-	// The doctor's first beats come as quickly as those of an agent that starts, which peers answer at once.
+	// The first beats are sent quickly, like those of a starting agent, so peers reply at once.
 	startupBeatInterval = 200 * time.Millisecond
 	startupBeatCount    = 3
 )
 
-// sendBeats sends beats until the context ends, unless the agent of this host does.
+// sendBeats sends beats until ctx ends. If a local agent is running, it only waits.
 func (x *examination) sendBeats(ctx context.Context) {
 	if x.facts.Agent != nil {
 		<-ctx.Done()
@@ -45,10 +45,10 @@ func (x *examination) sendBeats(ctx context.Context) {
 	}
 }
 
-// fanoutTransport is what a transport has that sends to each peer by itself: how many there are at the moment.
+// fanoutTransport is a transport that sends to each peer separately. Fanout is the peer count.
 type fanoutTransport interface{ Fanout() int }
 
-// sendBeat sends a beat, unless it could not be made or there is nobody yet to sendBeat it to.
+// sendBeat sends a beat, unless encoding it failed with err or there are no destinations yet.
 func (e *receiver) sendBeat(datagrams [][]byte, err error) {
 	if f, ok := e.transport.(fanoutTransport); ok && f.Fanout() == 0 {
 		return
@@ -65,7 +65,7 @@ func (e *receiver) sendBeat(datagrams [][]byte, err error) {
 	e.beatsSent++
 }
 
-// doctorNode returns the node that the doctor announces: one that nobody may choose.
+// doctorNode returns the node that the doctor announces. It is never eligible for requests.
 func (x *examination) doctorNode() node.Node {
 	f := x.facts
 	name := "doctor on " + f.Name

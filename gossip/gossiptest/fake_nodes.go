@@ -10,8 +10,8 @@ import (
 	"backhand/gossip/wire"
 )
 
-// Crowd is a number of nodes that are made up: what they send are real beats, for tests of what a large cluster costs, and
-// of what strangers may do. It may be used by one goroutine at a time.
+// Crowd is a set of fake nodes that produce real beats, for testing large clusters and untrusted
+// senders. It is not safe for concurrent use.
 type Crowd struct {
 	cluster wire.Hash
 	keys    *wire.Keyring
@@ -19,8 +19,8 @@ type Crowd struct {
 	buffers [][]byte
 }
 
-// NewCrowd makes up n nodes, at most 60,000, of a cluster. All are at one address, each at a port of its own, and serve one
-// farm. Two crowds with the same first number are the same nodes. keys seal what they say; nil: nothing does.
+// NewCrowd creates n fake nodes, at most 60,000, that share an address and a farm but have distinct
+// ports. Crowds with the same first have the same nodes. keys, if not nil, encrypt their beats.
 func NewCrowd(n int, first uint64, cluster string, keys *wire.Keyring, at netip.Addr, farm string, now time.Time) *Crowd {
 	c := &Crowd{cluster: wire.HashCluster(cluster), keys: keys, nodes: make([]node.Node, n)}
 	for i := range c.nodes {
@@ -36,7 +36,7 @@ func NewCrowd(n int, first uint64, cluster string, keys *wire.Keyring, at netip.
 	return c
 }
 
-// Beat returns the next beat of node i. It is one datagram, and holds until the next call.
+// Beat returns the next beat of node i as one datagram, which is valid until the next call.
 func (c *Crowd) Beat(i int) ([]byte, error) {
 	n := &c.nodes[i]
 	n.Sequence++

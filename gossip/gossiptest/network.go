@@ -1,5 +1,5 @@
-// Package gossiptest has a network in memory for tests of whatever gossips, and the check of what every
-// [gossip.Transport] promises.
+// Package gossiptest provides an in-memory network for gossip tests and a conformance test for
+// [gossip.Transport] implementations.
 package gossiptest
 
 import (
@@ -14,41 +14,41 @@ import (
 	"backhand/gossip"
 )
 
-// Conditions are what a network does to datagrams. The zero value does nothing to them.
+// Conditions are the faults that a Network injects. The zero value is a perfect network.
 type Conditions struct {
-	Loss      float64       // share of datagrams that do not arrive, from 0 to 1; decided for each receiver
-	Duplicate float64       // share that arrives twice
-	Delay     time.Duration // until a datagram arrives
-	Jitter    time.Duration // at most that much longer; more than the time between two datagrams, and they change places
+	Loss      float64       // probability of loss, from 0 to 1, drawn per receiver
+	Duplicate float64       // probability that a datagram arrives twice
+	Delay     time.Duration // base latency
+	Jitter    time.Duration // maximum extra latency; can reorder datagrams
 }
 
-// receiveQueueSize is how many datagrams wait for a receiver; like those of a socket, more are lost.
+// receiveQueueSize limits the datagrams queued per receiver. As with a socket, more are dropped.
 const receiveQueueSize = 1024
 
-// Network carries what one transport sends to all of them, the sender's own among them, as a group of multicast does.
-// The same seed and the same order of sending have the same fate. In a synctest bubble its delays take no time.
+// Network delivers each datagram to all transports, including the sender, like a multicast group.
+// It is deterministic for a given seed and send order. In a synctest bubble, delays take no time.
 type Network struct {
 	mu              sync.Mutex
 	rand            *rand.Rand
 	conditions      Conditions
 	transports      []*transport
-	partitionByAddr map[netip.Addr]int // of a partition; nil: there is none
+	partitionByAddr map[netip.Addr]int // partition index; nil if the network is not partitioned
 }
 
-// NewNetwork returns a network in good condition.
+// NewNetwork returns a network without faults.
 func NewNetwork(seed uint64) *Network {
 	return &Network{rand: rand.New(rand.NewPCG(seed, seed))}
 }
 
-// Set changes what happens to the datagrams that are sent from now on.
+// Set changes the conditions for datagrams sent from now on.
 func (n *Network) Set(c Conditions) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.conditions = c
 }
 
-// Partition cuts the network: from now on only addresses in the same side reach one another. Those that are in none
-// reach nobody but themselves. A later call replaces the former; without sides it heals the network.
+// Partition splits the network so that only addresses on the same side can communicate. Unlisted
+// addresses reach only themselves. Each call replaces the last; no sides heals the network.
 func (n *Network) Partition(sides ...[]netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -64,7 +64,7 @@ func (n *Network) Partition(sides ...[]netip.Addr) {
 	}
 }
 
-// Transport returns a new transport whose datagrams come from addr.
+// Transport returns a new transport with the source address addr.
 func (n *Network) Transport(addr netip.AddrPort) gossip.Transport {
 	t := &transport{network: n, addr: addr, receiveQueue: make(chan datagram, receiveQueueSize), closed: make(chan struct{})}
 	n.mu.Lock()
@@ -73,7 +73,7 @@ func (n *Network) Transport(addr netip.AddrPort) gossip.Transport {
 	return t
 }
 
-// Inject sends a datagram that comes from any address, as somebody might who is no agent.
+// Inject sends a datagram from an arbitrary source address, as a non-agent might.
 func (n *Network) Inject(from netip.AddrPort, b []byte) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -85,7 +85,7 @@ func (n *Network) Inject(from netip.AddrPort, b []byte) {
 	}
 }
 
-// connected reports whether the partition, if there is one, lets a reach b.
+// connected reports whether a can reach b under the current partition.
 func (n *Network) connected(a, b netip.Addr) bool {
 	if n.partitionByAddr == nil || a == b {
 		return true
@@ -97,8 +97,8 @@ func (n *Network) connected(a, b netip.Addr) bool {
 
 func (n *Network) deliver(d datagram, to *transport) {
 	c := n.conditions
-	// The dice fall in the same order whatever they show, so that one condition does not change the fate that another
-	// one deals out.
+	// Always draw the same random numbers, so that changing one condition does not affect the
+	// outcomes of the others.
 	lost, twice := n.rand.Float64() < c.Loss, n.rand.Float64() < c.Duplicate
 	delays := [2]time.Duration{c.Delay, c.Delay}
 	for i := range delays {
@@ -122,7 +122,7 @@ type transport struct {
 	network      *Network
 	addr         netip.AddrPort
 	receiveQueue chan datagram
-	inFlight     []delayedDatagram // first to arrive first; guarded by network.mu
+	inFlight     []delayedDatagram // sorted by arrival time; guarded by network.mu
 	closed       chan struct{}
 	closeOnce    sync.Once
 }
@@ -132,7 +132,7 @@ type delayedDatagram struct {
 	arrivalTime time.Time
 }
 
-// scheduleDelivery is called with network.mu held.
+// scheduleDelivery queues d after delay. network.mu must be held.
 func (t *transport) scheduleDelivery(d datagram, delay time.Duration) {
 	if delay <= 0 {
 		t.enqueue(d)
@@ -144,7 +144,7 @@ func (t *transport) scheduleDelivery(d datagram, delay time.Duration) {
 		i--
 	}
 	t.inFlight = slices.Insert(t.inFlight, i, delayedDatagram{d, at})
-	// Timers that are due at the same time run in any order. So each takes not its own datagram but the first.
+	// Timers due at the same time run in any order, so each one delivers the earliest datagram.
 	time.AfterFunc(delay, func() {
 		t.network.mu.Lock()
 		defer t.network.mu.Unlock()
@@ -156,7 +156,7 @@ func (t *transport) scheduleDelivery(d datagram, delay time.Duration) {
 func (t *transport) enqueue(d datagram) {
 	select {
 	case t.receiveQueue <- d:
-	default: // as full as a socket's buffer
+	default: // the queue is full; drop the datagram
 	}
 }
 

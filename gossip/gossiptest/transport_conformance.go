@@ -14,11 +14,11 @@ import (
 	"backhand/gossip/wire"
 )
 
-// receiveTimeout is for a datagram that must come. It only passes if the test is about to fail.
+// receiveTimeout limits the wait for an expected datagram. It expires only in a failing test.
 const receiveTimeout = 10 * time.Second
 
-// TestTransport checks what a [gossip.Transport] promises. open returns a new one each time it is called, from the address
-// want; two that are open at the same time reach one another.
+// TestTransport tests the [gossip.Transport] contract. Each call to open must return a new
+// transport with source address want that can reach the other open ones.
 func TestTransport(t *testing.T, want netip.Addr, open func(t *testing.T) gossip.Transport) {
 	t.Run("what one sends the other hears, from its address", func(t *testing.T) {
 		a, b := openWithCleanup(t, open), openWithCleanup(t, open)
@@ -32,8 +32,8 @@ func TestTransport(t *testing.T, want netip.Addr, open func(t *testing.T) gossip
 	t.Run("several send and close at the same time", func(t *testing.T) { testConcurrentSendAndClose(t, open) })
 }
 
-// TestGroup checks a [gossip.Transport] whose datagrams come back to their sender besides, as those of multicast do: two that
-// are open at the same time, on one host or on two, hear the same.
+// TestGroup is like [TestTransport] for a transport that, like multicast, also delivers to the
+// sender: all open transports, on one host or several, receive the same datagrams.
 func TestGroup(t *testing.T, want netip.Addr, open func(t *testing.T) gossip.Transport) {
 	TestTransport(t, want, open)
 	t.Run("what one sends both hear, from its address", func(t *testing.T) {
@@ -42,7 +42,7 @@ func TestGroup(t *testing.T, want netip.Addr, open func(t *testing.T) gossip.Tra
 	})
 }
 
-// testDelivery sends beats of several sizes from one transport to others.
+// testDelivery sends datagrams of several sizes from one transport and checks that they arrive.
 func testDelivery(t *testing.T, want netip.Addr, from gossip.Transport, to ...gossip.Transport) {
 	t.Helper()
 	for _, size := range []int{1, 300, wire.MaxDatagram} {
@@ -165,7 +165,7 @@ func randomBytes(n int) []byte {
 	return b
 }
 
-// awaitDatagram waits for that datagram; others, of whoever else uses the group, are passed over.
+// awaitDatagram waits for the datagram want, skipping those from other users of the group.
 func awaitDatagram(t *testing.T, tr gossip.Transport, want, buf []byte) (int, netip.AddrPort) {
 	t.Helper()
 	type result struct {

@@ -1,10 +1,12 @@
-// Package heartbeat speaks with Apache's cluster modules in their own form, so that hosts with an agent and hosts with
-// nothing but Apache can stand in one farm: it hears the datagrams of mod_heartbeat, whose senders become nodes, and
-// announces this host to mod_heartmonitor, by which mod_lbmethod_heartbeat chooses.
+// Package heartbeat implements Apache's heartbeat protocol, so that hosts with an agent and hosts
+// that run only Apache can share a farm. It turns senders of mod_heartbeat datagrams into nodes,
+// and announces this host to mod_heartmonitor, whose data mod_lbmethod_heartbeat balances by.
 //
-// A datagram is a query string, "v=1&ready=75&busy=0", sent once a second to a multicast group of IPv4. It carries neither
-// name nor proof: a host is known by the address that it came from, and its figures are what anybody who can send from
-// there says they are. So its node is marked [node.Node.Untrusted], is dialled directly, may hand on no request to us, and
-// gives way to a node that beats. (Sources: modules/cluster/mod_heartbeat.c, modules/cluster/mod_heartmonitor.c and
-// modules/proxy/balancers/mod_lbmethod_heartbeat.c of httpd 2.4.)
+// A datagram is a query string such as "v=1&ready=75&busy=0", sent once per second to an IPv4
+// multicast group. It has no name and no authentication: a host is identified by its source
+// address, and anyone who can send from that address can forge its metrics. Its node is therefore
+// marked [node.Node.Untrusted], is dialed directly, may not forward requests to us, and yields to a
+// node that sends beats. (Sources: modules/cluster/mod_heartbeat.c,
+// modules/cluster/mod_heartmonitor.c and modules/proxy/balancers/mod_lbmethod_heartbeat.c in httpd
+// 2.4.)
 package heartbeat

@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// handoverHost is a host as it is left to the next process. Other versions read it: names stay as they are.
+// handoverHost is a host as passed to a new process. Other versions read it; keep the field names.
 type handoverHost struct {
 	From netip.Addr
 	Last Message
 	Ago  time.Duration
 }
 
-// HandOver returns who was heard, as JSON, for the Monitor of another process.
+// HandOver returns the known hosts as JSON, for the Monitor of another process.
 func (m *Monitor) HandOver() ([]byte, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -24,7 +24,7 @@ func (m *Monitor) HandOver() ([]byte, error) {
 	return json.Marshal(all)
 }
 
-// TakeOver takes in what HandOver has returned, if somebody listens. It is called after Set.
+// TakeOver imports the result of HandOver if the Monitor is listening. Call it after Set.
 func (m *Monitor) TakeOver(text []byte) error {
 	var all []handoverHost
 	err := json.Unmarshal(text, &all)

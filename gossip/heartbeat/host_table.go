@@ -9,46 +9,46 @@ import (
 	"backhand/gossip/node"
 )
 
-// Bounds of what is known.
+// Limits on the host table.
 const (
-	MaxHosts = 1024 // hosts known at a time
+	MaxHosts = 1024 // maximum number of hosts tracked at a time
 
-	// maxHostsPerAddr is how many of them may have one address: a host that makes ports up shall not take all the room.
+	// maxHostsPerAddr keeps a host that invents ports from filling the table.
 	maxHostsPerAddr = 16
-	// evictionAge is for how long a host must have been silent to make room for a new one, before its hour is over. The living
-	// are never touched. They are looked for at most once in roomEvery, since that takes a walk through all.
+	// When the table is full, hosts silent for evictionAge are evicted early; live hosts never are.
+	// Eviction scans the whole table, so it runs at most once per evictionInterval.
 	evictionAge      = time.Minute
 	evictionInterval = time.Second
 )
 
-// reasonNoWorkers is why a host is no candidate that has neither a ready worker nor a busy one.
+// reasonNoWorkers is the not-ready reason of a host with neither ready nor busy workers.
 const reasonNoWorkers = "announces no workers"
 
-// hostTable is the hosts that were heard. It has no lock and no clock.
+// hostTable tracks the senders of heartbeats. Callers provide locking and the current time.
 type hostTable struct {
 	hosts        map[netip.AddrPort]*host
-	hostsPerAddr map[netip.Addr]int // hosts at each address
-	lastEviction time.Time          // when silent ones were looked for last
+	hostsPerAddr map[netip.Addr]int
+	lastEviction time.Time // time of the last scan for silent hosts
 	service      Service
 }
 
-// host is one of them. It is told from others by address and port.
+// host is a sender of heartbeats, identified by address and port.
 type host struct {
 	addr          netip.AddrPort
-	announcedPort bool // it has said its port itself
+	announcedPort bool // the port came from a message, not from the Service
 	lastMessage   Message
 	firstSeen     time.Time
 	lastSeen      time.Time
 	messageCount  uint64
 
-	cachedNode *node.Node // made when asked for; nil if something changed since
+	cachedNode *node.Node // built on demand; nil after any change
 }
 
 func newHostTable() *hostTable {
 	return &hostTable{hosts: map[netip.AddrPort]*host{}, hostsPerAddr: map[netip.Addr]int{}}
 }
 
-// setService says what the hosts serve from now on.
+// setService changes the service that all hosts are assumed to provide.
 func (t *hostTable) setService(s Service) {
 	if t.service == s {
 		return
@@ -57,7 +57,7 @@ func (t *hostTable) setService(s Service) {
 	for _, h := range t.hosts {
 		h.cachedNode = nil
 		if !h.announcedPort && h.addr.Port() != s.Port {
-			t.removeHost(h) // its next message makes it known where it is now
+			t.removeHost(h) // its next message adds it again with the new port
 		}
 	}
 }
@@ -70,7 +70,7 @@ func (t *hostTable) removeHost(h *host) {
 	}
 }
 
-// recordMessage takes in what came from an address, and returns false if there is no room for its sender.
+// recordMessage stores a message. It returns false if the table cannot hold a new sender.
 func (t *hostTable) recordMessage(m Message, from netip.Addr, at time.Time) bool {
 	key := netip.AddrPortFrom(from, t.service.Port)
 	if m.Port != 0 {
@@ -91,7 +91,7 @@ func (t *hostTable) recordMessage(m Message, from netip.Addr, at time.Time) bool
 	return true
 }
 
-// ensureCapacity reports whether one more host of that address may be listed.
+// ensureCapacity reports whether a host at from can be added, evicting silent hosts if needed.
 func (t *hostTable) ensureCapacity(from netip.Addr, now time.Time) bool {
 	if len(t.hosts) < MaxHosts && t.hostsPerAddr[from] < maxHostsPerAddr {
 		return true
@@ -103,8 +103,8 @@ func (t *hostTable) ensureCapacity(from netip.Addr, now time.Time) bool {
 	return len(t.hosts) < MaxHosts && t.hostsPerAddr[from] < maxHostsPerAddr
 }
 
-// expire takes hosts off the list that have been silent for an hour, as other nodes are. If now is before a host was heard,
-// then the clock was set back; its silence counts from now.
+// expire removes hosts that have been silent for an hour, as for other nodes. If a host was last
+// seen after now, the clock was set back, and its silence is counted from now.
 func (t *hostTable) expire(now time.Time) {
 	for _, h := range t.hosts {
 		if h.lastSeen.After(now) {
@@ -122,7 +122,7 @@ func (t *hostTable) removeSilent(now time.Time, silent time.Duration) {
 	}
 }
 
-// toNode returns the host as a node, which never changes.
+// toNode returns the host as an immutable node.
 func (h *host) toNode(s Service) *node.Node {
 	if h.cachedNode != nil {
 		return h.cachedNode
@@ -142,7 +142,7 @@ func (h *host) toNode(s Service) *node.Node {
 	return h.cachedNode
 }
 
-// hostName returns what people call the host: its address, and the port if that is not the one that is usual here.
+// hostName returns a host's display name: its address, with the port unless it is the default.
 func hostName(addr netip.AddrPort, defaultPort uint16) string {
 	if addr.Port() == defaultPort {
 		return addr.Addr().String()
@@ -150,13 +150,13 @@ func hostName(addr netip.AddrPort, defaultPort uint16) string {
 	return addr.String()
 }
 
-// hostID returns the id of the host at that address: the same on every agent and for ever.
+// hostID derives a host's node ID from its address, so it is stable and the same on all agents.
 func hostID(addr netip.AddrPort) node.ID {
 	sum := sha256.Sum256([]byte("backhand heartbeat " + addr.String()))
 	return node.ID(sum[:len(node.ID{})])
 }
 
-// appendNodes appends the hosts that none of those in the list stands for already.
+// appendNodes appends the hosts that are not already represented in nodes or physicals.
 func (t *hostTable) appendNodes(nodes []*node.Node, now time.Time, physicals []node.Physical) []*node.Node {
 	t.expire(now)
 	if len(t.hosts) == 0 {
@@ -171,14 +171,15 @@ func (t *hostTable) appendNodes(nodes []*node.Node, now time.Time, physicals []n
 	return nodes
 }
 
-// knownServers is where others stand, so that a host of that address is not listed beside them.
+// knownServers indexes nodes and physicals so that a host is not listed a second time.
 type knownServers struct {
 	ids     map[node.ID]bool
 	addrs   map[netip.AddrPort]bool
-	farmIPs map[netip.Addr]bool // that serve the farm, on whichever port
+	farmIPs map[netip.Addr]bool // IPs that serve the farm on any port
 }
 
-// collectKnownServers gathers it. A node that has left, and is silent since, stands for nothing any more: Apache may have its place.
+// collectKnownServers builds the index. It ignores the address of a node that has left and gone
+// silent, because Apache may have replaced it.
 func collectKnownServers(nodes []*node.Node, physicals []node.Physical, farm string, now time.Time) knownServers {
 	t := knownServers{
 		ids: make(map[node.ID]bool, len(nodes)), addrs: make(map[netip.AddrPort]bool, len(nodes)), farmIPs: map[netip.Addr]bool{},
@@ -203,8 +204,8 @@ func collectKnownServers(nodes []*node.Node, physicals []node.Physical, farm str
 	return t
 }
 
-// covers reports whether somebody stands for the host. One that covers not said its port is the whole host to us: if an agent
-// there serves the farm, that is its origin.
+// covers reports whether a known server represents h. A host that announced no port matches by IP
+// alone: if an agent at that IP serves the farm, the host is that agent's origin.
 func (t knownServers) covers(h *host, id node.ID) bool {
 	return t.ids[id] || t.addrs[h.addr] || !h.announcedPort && t.farmIPs[h.addr.Addr()]
 }

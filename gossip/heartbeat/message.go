@@ -8,24 +8,24 @@ import (
 	"time"
 )
 
-// Bounds of a message.
+// Protocol limits and defaults.
 const (
-	MaxSize    = 1000    // bytes; mod_heartmonitor takes no more either
-	MaxWorkers = 1000000 // of Ready and of Busy
+	MaxSize    = 1000    // message size limit in bytes, as in mod_heartmonitor
+	MaxWorkers = 1000000 // maximum value of Ready and Busy
 
-	UsualPort = 80 // of a host that does not say its port, to mod_heartmonitor
+	UsualPort = 80 // port that mod_heartmonitor assumes if a host announces none
 
-	Interval = time.Second // between two messages of a host, as mod_heartbeat has it (HEARTBEAT_INTERVAL)
+	Interval = time.Second // time between messages, mod_heartbeat's HEARTBEAT_INTERVAL
 )
 
-// Message is what a host says of itself.
+// Message is the content of a heartbeat.
 type Message struct {
-	Ready int    // workers that wait for a request, from 0 to MaxWorkers
-	Busy  int    // workers that have one, from 0 to MaxWorkers
-	Port  uint16 // of its web server; 0: not said, as mod_heartbeat does not
+	Ready int    // idle workers, from 0 to MaxWorkers
+	Busy  int    // workers handling a request, from 0 to MaxWorkers
+	Port  uint16 // web server port; 0 if omitted, as it is by mod_heartbeat
 }
 
-// Why a message is not taken.
+// Errors returned by Parse.
 var (
 	errSize         = fmt.Errorf("want 1 to %d bytes", MaxSize)
 	errInvalidByte  = errors.New("want a query string of printable ASCII")
@@ -37,7 +37,7 @@ var (
 		"as decimal digits", MaxWorkers)
 )
 
-// The keys that are read, a bit for each in the set of those that were there.
+// Bits in the set of keys that Parse has seen.
 const (
 	keyVersion = 1 << iota
 	keyReady
@@ -47,8 +47,8 @@ const (
 	requiredKeys = keyVersion | keyReady | keyBusy
 )
 
-// Parse reads a message. Keys that it does not know are passed over, as the format's makers ask for. It is stricter than
-// mod_heartmonitor: that takes the last of two values, reads "7x" as 7, and -1 as a negative number of workers.
+// Parse parses a message, skipping unknown keys as the format requires. It is stricter than
+// mod_heartmonitor, which uses the last of duplicate keys, reads "7x" as 7, and accepts -1.
 func Parse(b []byte) (Message, error) {
 	if len(b) == 0 || len(b) > MaxSize {
 		return Message{}, errSize
@@ -63,7 +63,7 @@ func Parse(b []byte) (Message, error) {
 	for pair := range bytes.SplitSeq(b, []byte("&")) {
 		key, value, _ := bytes.Cut(pair, []byte("="))
 		if bytes.IndexByte(key, '%') >= 0 {
-			return Message{}, errEscapedKey // to Apache it may be one of those below
+			return Message{}, errEscapedKey // Apache might decode it to a known key
 		}
 		bit, err := m.setField(string(key), value)
 		switch {
@@ -80,7 +80,7 @@ func Parse(b []byte) (Message, error) {
 	return m, nil
 }
 
-// setField takes one value, and returns which key that was; 0 for one that is not known.
+// setField stores one value and returns the key's bit, or 0 for an unknown key.
 func (m *Message) setField(key string, value []byte) (bit int, err error) {
 	var n int
 	switch key {
@@ -105,7 +105,7 @@ func (m *Message) setField(key string, value []byte) (bit int, err error) {
 	return 0, nil
 }
 
-// parseNumber reads what printf's %u writes.
+// parseNumber parses a number in printf's %u format that is at most limit.
 func parseNumber(b []byte, limit int) (int, error) {
 	if len(b) == 0 || len(b) > 7 || b[0] == '0' && len(b) > 1 {
 		return 0, errNumber
@@ -123,7 +123,7 @@ func parseNumber(b []byte, limit int) (int, error) {
 	return n, nil
 }
 
-// Append appends the message as mod_heartbeat writes it, with the port behind it if there is one.
+// Append appends the message in mod_heartbeat's format, followed by the port if it is set.
 func (m Message) Append(dst []byte) []byte {
 	dst = strconv.AppendInt(append(dst, "v=1&ready="...), int64(m.Ready), 10)
 	dst = strconv.AppendInt(append(dst, "&busy="...), int64(m.Busy), 10)
@@ -133,13 +133,14 @@ func (m Message) Append(dst []byte) []byte {
 	return dst
 }
 
-// idleHostDivisor is by how much mod_lbmethod_heartbeat divides the ready workers of a host that has no busy one, in whole numbers:
-// it takes it for one that has just started.
+// idleHostDivisor is the integer divisor that mod_lbmethod_heartbeat applies to the ready count of
+// a host with no busy workers, which it assumes has just started.
 const idleHostDivisor = 4
 
-// Announce returns what a host that is up says when busy of its total workers are: never less than what makes Apache choose
-// it at all. Its chooser draws by the ready workers alone, so that a host without any gets nothing, and if no host has one
-// the client gets 503, while a farm of agents would let the request wait. And of two or three idle workers a quarter is none.
+// Announce returns the message for a healthy host with the given worker counts. Ready is raised to
+// the minimum at which Apache still selects the host. Apache weights by ready workers alone, so a
+// host with none gets no requests, and if no host has any, the client gets a 503 where agents would
+// queue the request. On an idle host, fewer than four ready workers would round down to none.
 func Announce(total, busy int) Message {
 	total, busy = min(max(total, 0), MaxWorkers), min(max(busy, 0), MaxWorkers)
 	m := Message{Ready: max(total-busy, 1), Busy: busy}

@@ -14,44 +14,44 @@ import (
 	"backhand/gossip/node"
 )
 
-// Config says whom a [Monitor] believes and what it announces.
+// Config specifies which senders a [Monitor] trusts and what it announces.
 type Config struct {
-	// Accept reports whether what comes from an address may be believed. It is asked for every datagram. Required.
+	// Accept reports whether a sender is trusted. It is called for every datagram. Required.
 	Accept func(from netip.Addr) bool
-	// Self returns what this host announces. It is called once a second as long as there is somewhere to send it, and once more
-	// at the end. Required.
+	// Self returns this host's message. It is called once per second while there is a Send
+	// transport, and once more at shutdown. Required.
 	Self func(now time.Time) Message
-	// Changed is called when somebody was heard. It must not block. Default: nobody is told.
+	// Changed, if not nil, is called after each accepted heartbeat. It must not block.
 	Changed func()
-	// Log takes what people should know. Default: nobody is told.
+	// Log is the logger. If it is nil, nothing is logged.
 	Log *slog.Logger
 }
 
-// Service is what all hosts are taken to serve, since they do not say so.
+// Service is the service that all hosts are assumed to provide, since heartbeats name none.
 type Service struct {
 	Farm     string
-	Port     uint16  // of those that do not say theirs
-	Capacity float64 // requests that each runs at full speed at once; 0: not known
+	Port     uint16  // port of hosts that announce none
+	Capacity float64 // concurrent requests that a host can run at full speed; 0 if unknown
 }
 
-// Links are the ways to the others. A Listen that is Send as well is one socket.
+// Links are the transports of a Monitor. Listen and Send may be the same socket.
 type Links struct {
-	Listen gossip.Transport // nil: nobody is heard
-	Send   gossip.Transport // nil: nothing is announced
+	Listen gossip.Transport // nil disables receiving
+	Send   gossip.Transport // nil disables announcements
 }
 
 // Reason is why a datagram was dropped.
 type Reason uint8
 
-// The reasons, in the order in which they are checked.
+// Drop reasons, in the order in which they are checked.
 const (
-	DropCIDR      Reason = iota // it came from an address that is not accepted
-	DropMalformed               // against the format
-	DropFull                    // there is no room for its sender
-	Reasons                     // how many reasons there are
+	DropCIDR      Reason = iota // the source address is not accepted
+	DropMalformed               // the datagram is not a valid heartbeat
+	DropFull                    // the host table is full
+	Reasons                     // number of reasons
 )
 
-// String returns the word that metrics use.
+// String returns the label value used in metrics.
 func (r Reason) String() string {
 	names := [Reasons]string{"cidr", "malformed", "full"}
 	if r >= Reasons {
@@ -60,26 +60,26 @@ func (r Reason) String() string {
 	return names[r]
 }
 
-// Monitor hears the others and announces this host. Its methods may be called by any number of goroutines.
+// Monitor receives heartbeats and announces this host. It is safe for concurrent use.
 type Monitor struct {
 	cfg         Config
 	started     atomic.Bool
 	dropped     [Reasons]atomic.Uint64
-	nextDropLog [Reasons]atomic.Int64 // when the next line may be logged, see node.Nanos
+	nextDropLog [Reasons]atomic.Int64 // earliest time of the next log line; see node.Nanos
 
 	mu     sync.Mutex
 	table  *hostTable
 	links  Links
 	runCtx context.Context
-	wg     sync.WaitGroup // of the goroutines that receive
+	wg     sync.WaitGroup // tracks the receive loops
 
 	// Only the announcing goroutine uses these.
 	sendFailing        bool // the last message could not be sent
-	zeroWorkerMessages int  // messages in a row that said that this host takes nothing
+	zeroWorkerMessages int  // consecutive messages that announced no workers
 	buf                []byte
 }
 
-// maxZeroWorkerMessages is how often a host says that it takes nothing: once more than needed, since a datagram may get lost.
+// maxZeroWorkerMessages is how often "no workers" is sent: twice, in case a datagram is lost.
 const maxZeroWorkerMessages = 2
 
 // New returns a Monitor that does nothing until Run.
@@ -96,8 +96,8 @@ func New(cfg Config) (*Monitor, error) {
 	return &Monitor{cfg: cfg, table: newHostTable()}, nil
 }
 
-// Set replaces what the hosts serve, and the ways to them: those that are not used any more are closed, new ones belong to the
-// Monitor from now on. Once Run has ended, all are closed. Where nobody is listened to any more, nobody is known.
+// Set replaces the service and the transports. The Monitor takes ownership of new transports and
+// closes unused ones, or all of them once Run has ended. A nil l.Listen clears the host table.
 func (m *Monitor) Set(s Service, l Links) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -123,14 +123,14 @@ func (m *Monitor) Set(s Service, l Links) {
 	}
 }
 
-// Links returns the ways that are in use.
+// Links returns the transports in use.
 func (m *Monitor) Links() Links {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.links
 }
 
-// transports returns each transport once.
+// transports returns the distinct non-nil transports.
 func (l Links) transports() []gossip.Transport {
 	var out []gossip.Transport
 	if l.Listen != nil {
@@ -144,20 +144,20 @@ func (l Links) transports() []gossip.Transport {
 
 func (l Links) has(t gossip.Transport) bool { return t == l.Listen || t == l.Send }
 
-// Close closes both.
+// Close closes both transports.
 func (l Links) Close() { closeLinks(l, Links{}) }
 
-// closeLinks closes those of l that are not in kept as well.
+// closeLinks closes the transports in l that are not also in keep.
 func closeLinks(l, keep Links) {
 	for _, t := range l.transports() {
 		if !keep.has(t) {
-			_ = t.Close() // of a datagram socket nothing gets lost
+			_ = t.Close() // closing a datagram socket loses no data
 		}
 	}
 }
 
-// Run hears and announces until ctx ends. Then it announces once more, closes the ways, and returns when all that it started
-// has ended. Other than for a second call the error is nil: what the network does ends nothing.
+// Run receives and sends heartbeats until ctx ends. It then sends a final message, closes the
+// transports and waits for its goroutines. It fails only if called twice, not on network errors.
 func (m *Monitor) Run(ctx context.Context) error {
 	if !m.started.CompareAndSwap(false, true) {
 		return errors.New("heartbeat: Run called more than once")
@@ -178,16 +178,16 @@ func (m *Monitor) Run(ctx context.Context) error {
 		case <-ctx.Done():
 		}
 	}
-	m.announce() // by now it says that this host takes nothing more
+	m.announce() // by now Self reports no workers
 	m.Set(Service{}, Links{})
 	m.wg.Wait()
 	return nil
 }
 
-// announce sends one message. A network that is down ends nothing; that is logged once when it goes and once when it is back.
+// announce sends one message. A network outage is logged once at its start and once at its end.
 //
-// A host that takes nothing says so and falls silent: to mod_lbmethod_heartbeat the last one of a balancer's members gets
-// requests with ready=0, too, until it has not been heard for 10 s.
+// A host without workers announces that and then goes silent, because mod_lbmethod_heartbeat sends
+// requests to a balancer's last member even with ready=0, until it has been silent for 10 s.
 func (m *Monitor) announce() {
 	to := m.Links().Send
 	if to == nil {
@@ -203,7 +203,7 @@ func (m *Monitor) announce() {
 	err := to.Send(m.buf)
 	switch {
 	case errors.Is(err, net.ErrClosed):
-		return // it was replaced just now
+		return // the transport was just replaced
 	case err != nil && !m.sendFailing:
 		m.cfg.Log.Warn("cannot send Apache heartbeats; retrying", "to", to.String(), "err", err)
 	case err == nil && m.sendFailing:
@@ -212,16 +212,16 @@ func (m *Monitor) announce() {
 	m.sendFailing = err != nil
 }
 
-// AppendNodes appends the hosts that were heard within the last hour to the nodes, in no order. Who is there already wins
-// over a host at the same address, and so does a physical of the farm: what a key or the file vouches for is not replaced by
-// what anybody can send. The nodes never change.
+// AppendNodes appends the hosts seen in the last hour to nodes, as immutable nodes in unspecified
+// order. An existing node or a physical of the farm takes precedence over a host at the same
+// address, so that unauthenticated heartbeats cannot replace authenticated or configured members.
 func (m *Monitor) AppendNodes(nodes []*node.Node, now time.Time, physicals []node.Physical) []*node.Node {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.table.appendNodes(nodes, now, physicals)
 }
 
-// Addrs returns the addresses of the hosts that are known; nil: there are none.
+// Addrs returns the addresses of the known hosts, or nil if there are none.
 func (m *Monitor) Addrs() map[netip.Addr]bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

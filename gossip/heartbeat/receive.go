@@ -12,19 +12,18 @@ import (
 )
 
 const (
-	// A transport that cannot receive is asked again after a pause, which doubles from the first to the longest.
+	// After a receive error, the delay before retrying doubles between these bounds.
 	minReceiveBackoff = 10 * time.Millisecond
 	maxReceiveBackoff = time.Second
 
-	// dropLogInterval is how often each reason of a drop is logged at most: what anybody can cause by a datagram must not fill the
-	// log.
+	// dropLogInterval limits logging per drop reason, so that senders cannot flood the log.
 	dropLogInterval = time.Minute
 )
 
-// receiveLoop hears what comes over one transport until it is closed. One that only sends is heard too, and nothing is made of it,
-// so that the kernel need not keep what nobody reads.
+// receiveLoop reads from t until it is closed. A send-only transport is also drained, so that the
+// kernel does not buffer datagrams for it.
 func (m *Monitor) receiveLoop(ctx context.Context, t gossip.Transport) {
-	buf := make([]byte, MaxSize+1) // so that one too long shows as such
+	buf := make([]byte, MaxSize+1) // the extra byte detects oversized datagrams
 	backoff := minReceiveBackoff
 	for {
 		n, from, err := t.Receive(buf)
@@ -49,7 +48,7 @@ func (m *Monitor) receiveLoop(ctx context.Context, t gossip.Transport) {
 	}
 }
 
-// handleDatagram judges one datagram. Where it came from is asked before it is looked at.
+// handleDatagram processes one datagram. It checks the source address before parsing.
 func (m *Monitor) handleDatagram(b []byte, from netip.Addr, at time.Time) {
 	if !m.cfg.Accept(from) {
 		m.recordDrop(DropCIDR, from, at, nil)
@@ -70,7 +69,7 @@ func (m *Monitor) handleDatagram(b []byte, from netip.Addr, at time.Time) {
 	m.cfg.Changed()
 }
 
-// recordDrop counts a datagram that is not taken, and logs each reason at most once a minute.
+// recordDrop counts a dropped datagram and logs each reason at most once per minute.
 func (m *Monitor) recordDrop(r Reason, from netip.Addr, at time.Time, err error) {
 	m.dropped[r].Add(1)
 	next := m.nextDropLog[r].Load()

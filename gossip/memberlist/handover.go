@@ -5,8 +5,8 @@ import (
 	"net/netip"
 )
 
-// HandOver says that a transport of another process is to have our name, so that Close tells nobody that we leave. It returns the
-// members by name, with where beats go.
+// HandOver marks the transport as replaced by one in another process with the same name, so that
+// Close does not announce a leave. It returns the beat address of each live member, by name.
 func (t *Transport) HandOver() map[string]netip.AddrPort {
 	t.hasSuccessor.Store(true)
 	inst := t.instance.Load()
@@ -18,8 +18,8 @@ func (t *Transport) HandOver() map[string]netip.AddrPort {
 	return maps.Clone(inst.roster.live)
 }
 
-// TakeOver starts the transport with the members that HandOver has returned: beats go to them at once, and they are called,
-// whether a seed is among them or not.
+// TakeOver starts the transport with the members returned by HandOver. It sends beats to them
+// immediately and tries to join them, whether or not they include a seed.
 func (t *Transport) TakeOver(members map[string]netip.AddrPort) error {
 	err := t.start()
 	if inst := t.instance.Load(); inst != nil {

@@ -11,23 +11,24 @@ import (
 	"backhand/gossip/wire"
 )
 
-// Settings of the library that are not those of its LAN profile, and those of it that are meant to be what they are:
-//
-//	probe 1 s, time-out 500 ms, 3 others asked, TCP tried as well; dead after 4 to 24 s, log10 of the members more
-//	gossip to 3 members every 200 ms; the whole state every 30 s, more seldom above 32 members, to one by TCP
+// Overrides of the library's LAN profile. These defaults of the profile are kept deliberately:
+//   - Probes run every 1 s with a 500 ms timeout, 3 indirect probes and a TCP fallback.
+//   - A member is declared dead after 4 to 24 s, scaled by log10 of the cluster size.
+//   - Gossip goes to 3 members every 200 ms.
+//   - Full state is exchanged with one member over TCP every 30 s, less often above 32 members.
 const (
-	// udpBufferSize is what the library fills a datagram with, at most. Like a beat it fits the smallest MTU of IPv6, which
-	// tunnels of clouds come near to.
+	// udpBufferSize is the maximum size of the library's datagrams. Like a beat, they fit the
+	// minimum IPv6 MTU, which cloud tunnels come close to.
 	udpBufferSize = wire.MaxDatagram - 16
-	// streamTimeout is how long a connection may be silent. It was made by then, see dialTime.
+	// streamTimeout is the I/O timeout of an established connection; see also dialTimeout.
 	streamTimeout = 10 * time.Second
-	// handoffQueueDepth is how many messages of each kind wait; there are many where a large cluster starts.
+	// handoffQueueDepth is the queue length per message type, sized for a large cluster's start.
 	handoffQueueDepth = 4096
-	// leaveTimeout is how long we wait until a member has heard that we leave.
+	// leaveTimeout limits the wait for our leave message to reach another member.
 	leaveTimeout = 2 * time.Second
 )
 
-// instance is one instance of the library.
+// instance is one running instance of the memberlist library.
 type instance struct {
 	transport  *libraryTransport
 	roster     *roster
@@ -37,11 +38,11 @@ type instance struct {
 	startedAt  time.Time
 }
 
-// encryptionConfig is what the library has of a keyring.
+// encryptionConfig holds the library settings derived from a keyring.
 type encryptionConfig struct {
-	keys            [][]byte // the first one encrypts
-	verifyIncoming  bool     // all that comes in must be encrypted
-	encryptOutgoing bool     // what leaves is
+	keys            [][]byte // the first key encrypts
+	verifyIncoming  bool     // reject unencrypted messages
+	encryptOutgoing bool
 }
 
 func newEncryptionConfig(k *wire.Keyring) encryptionConfig {
@@ -53,7 +54,7 @@ func newEncryptionConfig(k *wire.Keyring) encryptionConfig {
 	return encryptionConfig{keys: keys, verifyIncoming: k.Mode() == wire.Enforce, encryptOutgoing: k.Sealing() != 0}
 }
 
-// newInstance starts the library.
+// newInstance starts an instance of the library.
 func (t *Transport) newInstance(s encryptionConfig) (*instance, error) {
 	ring := &hashicorp.Keyring{}
 	for _, key := range s.keys {
@@ -71,12 +72,12 @@ func (t *Transport) newInstance(s encryptionConfig) (*instance, error) {
 	cfg.AdvertiseAddr, cfg.AdvertisePort = t.cfg.Advertise.Addr().String(), int(t.cfg.Advertise.Port())
 	cfg.Keyring, cfg.GossipVerifyIncoming, cfg.GossipVerifyOutgoing = ring, s.verifyIncoming, s.encryptOutgoing
 	cfg.Delegate, cfg.Events, cfg.Alive = inst.roster, inst.roster, inst.roster
-	// CIDRsAllowed is left alone: it covers only what is said of live members, an empty list allows everybody, and it cannot
-	// be changed. Transport and roster check all that it would, and more.
+	// CIDRsAllowed is unused: it covers only alive messages, allows everything when empty, and
+	// cannot be updated. Transport and roster perform stricter checks.
 	cfg.CIDRsAllowed = nil
-	cfg.EnableCompression = false // what is compressed is not taken, see guard
+	cfg.EnableCompression = false // messageFilter rejects compressed messages
 	cfg.UDPBufferSize, cfg.TCPTimeout, cfg.HandoffQueueDepth = udpBufferSize, streamTimeout, handoffQueueDepth
-	cfg.DNSConfigPath = "" // names are looked up by us
+	cfg.DNSConfigPath = "" // resolveSeeds does the DNS lookups
 	cfg.Logger = t.throttledLog.stdLogger()
 	var err error
 	if inst.list, err = hashicorp.Create(cfg); err != nil {
@@ -86,8 +87,8 @@ func (t *Transport) newInstance(s encryptionConfig) (*instance, error) {
 	return inst, nil
 }
 
-// tryUpdateKeys takes other keys over while the library runs, and reports whether it could. It can learn keys and change the one that
-// encrypts. It cannot forget one while somebody may be reading them, nor change whether it encrypts.
+// tryUpdateKeys applies s to the running instance and reports whether it could. The library can add
+// keys and switch the primary key, but cannot safely remove a key or toggle encryption.
 func (inst *instance) tryUpdateKeys(s encryptionConfig) bool {
 	old := inst.encryption
 	if s.verifyIncoming != old.verifyIncoming || s.encryptOutgoing != old.encryptOutgoing || len(s.keys) == 0 {
@@ -110,9 +111,9 @@ func (inst *instance) tryUpdateKeys(s encryptionConfig) bool {
 	return true
 }
 
-// leave tells the others that we go, if there are any.
+// leave announces our departure to the other members, if any.
 func (inst *instance) leave() error { return inst.list.Leave(leaveTimeout) }
 
-// shutdown ends the library. What waits for an answer to a probe in it may take a few seconds more to end; it does nothing
-// then.
-func (inst *instance) shutdown() { _ = inst.list.Shutdown() } // that of a link returns no error
+// shutdown stops the library. Pending probes may linger for a few seconds but have no effect.
+// It ignores the error because libraryTransport.Shutdown never fails.
+func (inst *instance) shutdown() { _ = inst.list.Shutdown() }

@@ -12,19 +12,19 @@ import (
 )
 
 const (
-	// While we are alone the seeds are tried again after a pause, which doubles from the first to the longest.
+	// While no other member is known, the delay between join rounds doubles between these bounds.
 	minJoinBackoff = time.Second
 	maxJoinBackoff = 30 * time.Second
-	// Else, as often, one that is gone, or a seed, is called: two halves of a cluster find each other again so.
+	// Once joined, a departed member or a seed is contacted this often, to heal partitions.
 	defaultRejoinInterval = 30 * time.Second
-	// maxJoinAttempts is how many addresses are called one after the other before the next pause.
+	// maxJoinAttempts limits the seed addresses, and the departed members, tried in one round.
 	maxJoinAttempts = 16
-	// lookupTimeout is how long it may take to look all seeds up.
+	// lookupTimeout limits the total time for resolving the seeds.
 	lookupTimeout = 10 * time.Second
-	// inheritedTargetsTimeout is how long beats go on to the members that there were when the library was started anew, unless it has met one
-	// of them.
+	// inheritedTargetsTimeout is how long beats still go to the previous instance's members if the
+	// new instance cannot join any of them.
 	inheritedTargetsTimeout = time.Minute
-	// joinJitter is by how much of it a pause is shorter or longer, so that hosts that start together do not call together.
+	// joinJitter is the relative jitter of delays, so that hosts started together drift apart.
 	joinJitter = 0.3
 )
 
@@ -35,19 +35,19 @@ func (t *Transport) joinLoop() {
 	}
 }
 
-// joinState is what seek knows from one round to the next.
+// joinState is the state that joinLoop keeps between rounds.
 type joinState struct {
 	t        *Transport
 	instance *instance
-	backoff  time.Duration // after the next round that finds nobody
-	joined   bool          // somebody was there; what changed since was told
-	warned   bool          // that nobody is there was told
+	backoff  time.Duration // delay after the next unsuccessful round
+	joined   bool          // a successful join has been logged
+	warned   bool          // the absence of other members has been logged
 }
 
-// runRound calls who may be a member, and returns how long to wait for the next one.
+// runRound tries to join possible members and returns the delay until the next round.
 func (s *joinState) runRound() time.Duration {
 	t, inst := s.t, s.t.instance.Load()
-	disconnected := func() bool { return inst.roster.liveCount() == 0 || inst.roster.hasInheritedTargets() } // the library has met nobody, or not all
+	disconnected := func() bool { return inst.roster.liveCount() == 0 || inst.roster.hasInheritedTargets() }
 	switch {
 	case inst != s.instance:
 		s.instance, s.backoff = inst, minJoinBackoff
@@ -76,7 +76,7 @@ func (s *joinState) runRound() time.Duration {
 	return time.Duration(float64(wait) * (1 - joinJitter + 2*joinJitter*rand.Float64()))
 }
 
-// waitForNextJoin waits, but no longer than until it matters that we seek. It returns false when the transport is closed.
+// waitForNextJoin waits for d or until a join is needed. It returns false after Close.
 func (t *Transport) waitForNextJoin(inst *instance, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -89,7 +89,7 @@ func (t *Transport) waitForNextJoin(inst *instance, d time.Duration) bool {
 	return t.ctx.Err() == nil
 }
 
-// wakeJoinLoop ends a pause.
+// wakeJoinLoop makes joinLoop start its next round immediately.
 func (t *Transport) wakeJoinLoop() {
 	select {
 	case t.joinWakeup <- struct{}{}:
@@ -97,7 +97,7 @@ func (t *Transport) wakeJoinLoop() {
 	}
 }
 
-// tryJoin calls who may be a member until one answers, which tells us of all that it knows.
+// tryJoin contacts candidates until one responds with its member list.
 func (t *Transport) tryJoin(inst *instance, disconnected bool) (joined bool, err error) {
 	addrs, err := t.joinCandidates(inst, disconnected)
 	for _, addr := range addrs {
@@ -117,8 +117,9 @@ func (t *Transport) tryJoin(inst *instance, disconnected bool) (joined bool, err
 	return false, err
 }
 
-// joinCandidates returns whom to call. If we are lost those are all seeds and some of the members that were there. Else it is one
-// of them that is no member now, or none, so that all members together call about as many in that time as are gone.
+// joinCandidates returns the addresses to contact. When disconnected, these are the seeds and some
+// departed members. Otherwise it returns at most one that is not live, with a probability that
+// makes the whole cluster contact about as many addresses per interval as are missing.
 func (t *Transport) joinCandidates(inst *instance, disconnected bool) ([]string, error) {
 	t.mu.Lock()
 	seeds := t.seeds
@@ -150,7 +151,7 @@ func (t *Transport) joinCandidates(inst *instance, disconnected bool) ([]string,
 	return addrs, err
 }
 
-// resolveSeeds returns the addresses of the seeds, as far as they can be found and we may call them, or why there are none.
+// resolveSeeds returns the accepted addresses of the seeds. It fails only if there are none.
 func (t *Transport) resolveSeeds(seeds []gossip.Peer) (addrs []string, err error) {
 	ctx, cancel := context.WithTimeout(t.ctx, lookupTimeout)
 	defer cancel()

@@ -12,24 +12,25 @@ import (
 )
 
 const (
-	// dialTimeout is how long a connection may take to be made. The library would give 10 s to a seed that is down.
+	// dialTimeout limits connection setup. The library would wait 10 s for a seed that is down.
 	dialTimeout = 3 * time.Second
-	// packetQueueSize is how many datagrams wait while the library is busy; of more, those that come are dropped.
+	// packetQueueSize is how many datagrams are queued for the library before new ones are dropped.
 	packetQueueSize = 256
 )
 
-// libraryTransport is what one instance of the library has of our sockets. These outlive it: see [Transport.restart].
+// libraryTransport implements the library's Transport interface for one instance. It uses the
+// parent's sockets, which outlive it; see [Transport.restartInstance].
 type libraryTransport struct {
 	parent      *Transport
 	packets     chan *hashicorp.Packet
 	streams     chan net.Conn
 	done        chan struct{}
-	dialCtx     context.Context // ends with done
+	dialCtx     context.Context // canceled when done is closed
 	cancelDials context.CancelFunc
 
 	mu         sync.Mutex
 	isShutDown bool
-	openConns  map[*trackedConn]bool // that are open
+	openConns  map[*trackedConn]bool
 }
 
 func newLibraryTransport(t *Transport) *libraryTransport {
@@ -41,14 +42,14 @@ func newLibraryTransport(t *Transport) *libraryTransport {
 	return l
 }
 
-// FinalAdvertiseAddr returns where others reach us: what the configuration says, and never a guess.
+// FinalAdvertiseAddr returns the configured advertise address. It never guesses one.
 func (l *libraryTransport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	a := l.parent.cfg.Advertise
 	return a.Addr().AsSlice(), int(a.Port()), nil
 }
 
-// WriteTo sends a datagram. What may not be sent is lost, as far as the library knows: it is to take such a member for dead,
-// which it does not after an error of ours.
+// WriteTo sends a datagram. Datagrams to disallowed addresses are dropped without an error, because
+// the library would not declare the member dead after a local send error.
 func (l *libraryTransport) WriteTo(b []byte, addr string) (time.Time, error) {
 	select {
 	case <-l.done:
@@ -63,7 +64,7 @@ func (l *libraryTransport) WriteTo(b []byte, addr string) (time.Time, error) {
 	return time.Now(), err
 }
 
-// WriteToAddress is WriteTo: names are addresses.
+// WriteToAddress is like WriteTo. It ignores the member's name, which equals its address.
 func (l *libraryTransport) WriteToAddress(b []byte, a hashicorp.Address) (time.Time, error) {
 	return l.WriteTo(b, a.Addr)
 }
@@ -76,7 +77,7 @@ func (l *libraryTransport) DialTimeout(addr string, timeout time.Duration) (net.
 	}
 	d := net.Dialer{Timeout: min(timeout, dialTimeout)}
 	if from := l.parent.cfg.Bind.Addr(); !from.IsUnspecified() && from.Is4() == to.Addr().Is4() {
-		d.LocalAddr = &net.TCPAddr{IP: from.AsSlice()} // by which the other side knows us
+		d.LocalAddr = &net.TCPAddr{IP: from.AsSlice()} // the peer identifies us by this address
 	}
 	c, err := d.DialContext(l.dialCtx, "tcp", to.String())
 	if err != nil {
@@ -89,18 +90,18 @@ func (l *libraryTransport) DialTimeout(addr string, timeout time.Duration) (net.
 	return s, nil
 }
 
-// DialAddressTimeout is DialTimeout: names are addresses.
+// DialAddressTimeout is like DialTimeout. It ignores the member's name.
 func (l *libraryTransport) DialAddressTimeout(a hashicorp.Address, timeout time.Duration) (net.Conn, error) {
 	return l.DialTimeout(a.Addr, timeout)
 }
 
-// PacketCh brings the datagrams.
+// PacketCh returns the channel of incoming datagrams.
 func (l *libraryTransport) PacketCh() <-chan *hashicorp.Packet { return l.packets }
 
-// StreamCh brings the connections.
+// StreamCh returns the channel of incoming connections.
 func (l *libraryTransport) StreamCh() <-chan net.Conn { return l.streams }
 
-// Shutdown ends all that goes on over this link. The sockets stay open.
+// Shutdown cancels dials and closes this instance's connections. The parent's sockets stay open.
 func (l *libraryTransport) Shutdown() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -111,20 +112,20 @@ func (l *libraryTransport) Shutdown() error {
 	close(l.done)
 	l.cancelDials()
 	for s := range l.openConns {
-		_ = s.Conn.Close() // whoever reads from it closes the stream
+		_ = s.Conn.Close() // the reader then closes the trackedConn
 	}
 	return nil
 }
 
-// deliverPacket hands a datagram to the library.
+// deliverPacket queues a datagram for the library.
 func (l *libraryTransport) deliverPacket(p *hashicorp.Packet) {
 	select {
 	case l.packets <- p:
-	default: // a flood: gossip comes again
+	default: // the queue is full; gossip is retransmitted anyway
 	}
 }
 
-// deliverStream hands a connection to the library.
+// deliverStream passes an inbound connection to the library.
 func (l *libraryTransport) deliverStream(s *trackedConn) {
 	s.owner = l
 	if !l.trackConn(s) {
@@ -137,7 +138,7 @@ func (l *libraryTransport) deliverStream(s *trackedConn) {
 	}
 }
 
-// trackConn notes a connection as open. If the link has ended, it is closed.
+// trackConn registers s as open. After Shutdown, it closes s instead and returns false.
 func (l *libraryTransport) trackConn(s *trackedConn) bool {
 	l.mu.Lock()
 	if !l.isShutDown {
@@ -150,11 +151,11 @@ func (l *libraryTransport) trackConn(s *trackedConn) bool {
 	return false
 }
 
-// trackedConn is a connection of a link.
+// trackedConn is a connection that its libraryTransport closes on Shutdown.
 type trackedConn struct {
 	filteredConn
 	owner       *libraryTransport
-	releaseSlot func() // gives back its place among those that came in; nil if we began it
+	releaseSlot func() // releases the connLimiter slot; nil for outbound connections
 	closeOnce   sync.Once
 }
 
@@ -172,21 +173,21 @@ func (s *trackedConn) Close() error {
 	return err
 }
 
-// connLimiter bounds the connections that came in and are open.
+// connLimiter limits the number of open inbound connections.
 type connLimiter struct {
 	mu      sync.Mutex
 	total   int
 	perAddr map[netip.Addr]int
 }
 
-// How many connections may have come in: from all, and from one address. Each may cost as much memory as a large cluster's
-// state has.
+// Limits on inbound connections, in total and per address. Each connection can use as much memory
+// as the state of a large cluster.
 const (
 	maxInboundConns        = 32
 	maxInboundConnsPerAddr = 4
 )
 
-// acquire takes a place, and returns what gives it back, or nil if there is none.
+// acquire reserves a slot and returns a function that releases it, or nil if a limit is reached.
 func (p *connLimiter) acquire(from netip.Addr) (release func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -205,7 +206,8 @@ func (p *connLimiter) acquire(from netip.Addr) (release func()) {
 	}
 }
 
-// parseAllowedAddr returns the address of a member that we may send to: what somebody else says of one could lead us anywhere.
+// parseAllowedAddr parses a member's address and checks it against the accept list. Addresses come
+// from other members and could point anywhere.
 func (t *Transport) parseAllowedAddr(addr string) (netip.AddrPort, error) {
 	to, err := netip.ParseAddrPort(addr)
 	if err != nil {

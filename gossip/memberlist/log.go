@@ -11,26 +11,27 @@ import (
 	known "backhand/gossip/node"
 )
 
-// What strangers can cause by a datagram must not fill the log: one line a time, and the next one says how many it stands for.
+// Untrusted datagrams can trigger warnings, so only one warning is logged per warnInterval. The
+// next one reports how many were suppressed.
 const (
 	warnInterval    = 10 * time.Second
-	maxLogLineBytes = 300 // bytes of what the library says
+	maxLogLineBytes = 300 // longer lines from the library are truncated
 )
 
-// throttledLogger is where the library speaks, and we of what anybody can cause.
+// throttledLogger rate-limits the library's warnings and ours that remote hosts can trigger.
 type throttledLogger struct {
 	log           *slog.Logger
 	start         time.Time
-	muted         atomic.Bool   // the transport was closed: what still ends in the library needs not be told
-	nextWarnNanos atomic.Int64  // ns from start to when the next warning may pass
-	suppressed    atomic.Uint64 // warnings since the last one
+	muted         atomic.Bool   // set on Close, to discard the library's shutdown messages
+	nextWarnNanos atomic.Int64  // earliest time of the next warning, relative to start
+	suppressed    atomic.Uint64 // warnings dropped since the last logged one
 }
 
 func newThrottledLogger(l *slog.Logger) *throttledLogger {
 	return &throttledLogger{log: l, start: time.Now()}
 }
 
-// warn tells it, unless another warning was just told.
+// warn logs a warning unless one was logged within warnInterval.
 func (v *throttledLogger) warn(msg string, args ...any) {
 	if v.muted.Load() {
 		return
@@ -46,10 +47,10 @@ func (v *throttledLogger) warn(msg string, args ...any) {
 	v.log.Warn(msg, args...)
 }
 
-// stdLogger returns what the stdLogger logs by. It writes lines such as "[WARN] memberlist: Refuting a suspect message".
+// stdLogger returns a logger for the library, whose lines look like "[WARN] memberlist: text".
 func (v *throttledLogger) stdLogger() *log.Logger { return log.New(v, "", 0) }
 
-// Write implements [io.Writer] for a line of the library.
+// Write implements [io.Writer]. Each call passes one log line from the library.
 func (v *throttledLogger) Write(line []byte) (int, error) {
 	if v.muted.Load() {
 		return len(line), nil
@@ -60,7 +61,7 @@ func (v *throttledLogger) Write(line []byte) (int, error) {
 	}
 	text = sanitizeLogText(strings.TrimPrefix(text, "memberlist: "))
 	if strings.HasPrefix(text, "Refuting an alive message") {
-		level = "[INFO]" // that is how it goes on where it was: after each start
+		level = "[INFO]" // expected whenever a node restarts at the same address
 	}
 	switch level {
 	case "[DEBUG]", "[INFO]":
@@ -73,7 +74,7 @@ func (v *throttledLogger) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// sanitizeLogText returns a text in which nothing can steer a terminal: it may hold what somebody sent us.
+// sanitizeLogText collapses whitespace in untrusted text and replaces unprintable characters.
 func sanitizeLogText(s string) string {
 	return known.Printable(strings.Join(strings.Fields(s), " "))
 }

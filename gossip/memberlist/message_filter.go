@@ -12,45 +12,45 @@ import (
 	"backhand/gossip/wire"
 )
 
-// What comes in is looked at before the library sees it. The library would take in what costs much, and is of no use between
-// agents: compressed messages, which grow a thousandfold when they are unpacked, and messages for programs, of 20 MiB each.
-// None of us sends those, so they are let pass only where they are encrypted, by somebody who has a key.
+// Input is filtered before the library sees it. The library accepts expensive messages that agents
+// never send: compressed ones, which can expand a thousandfold, and user messages of up to 20 MiB.
+// These get through only when encrypted, which requires a key.
 
-// Kinds of messages, as the first byte has them (messageType of the library), and what else may be there.
+// Message types (the library's messageType, in the first byte) and encryption framing.
 const (
 	pingMsg         = 0
-	indirectPingMsg = 1 // the same byte begins what is encrypted
+	indirectPingMsg = 1 // also the first byte of an encrypted packet
 	ackMsg          = 2
 	suspectMsg      = 3
 	aliveMsg        = 4
 	deadMsg         = 5
 	pushPullMsg     = 6
 	compoundMsg     = 7
-	encryptMsg      = 10 // of streams
+	encryptMsg      = 10 // streams only
 	nackMsg         = 11
 	crcMsg          = 12
 	errorMsg        = 13
 	labelMsg        = 244
 
-	encryptedVersion   = 1  // of AES-GCM without padding, the only one that version 2 of the protocol writes
-	encryptionOverhead = 29 // bytes of version, nonce and tag
+	encryptedVersion   = 1  // AES-GCM without padding, the only format protocol version 2 writes
+	encryptionOverhead = 29 // bytes for the version, nonce and tag
 )
 
-// Bounds of what comes in. A cluster of MaxMembers members, and as many that are dead, fits a stream.
+// Input size limits. A stream can hold MaxMembers live members and as many dead ones.
 const (
-	maxPacketBytes       = 2048 // bytes; ours have at most 1,200
+	maxPacketBytes       = 2048 // agents send at most 1,200
 	maxStreamBytes       = 8 << 20
 	maxStreamNodes       = maxKnownMembers + maxKnownMembers/8
-	maxStreamHeaderBytes = 256 // bytes in which its header must end
+	maxStreamHeaderBytes = 256
 )
 
-// messageFilter says what may pass. The zero value is for a cluster without keys.
+// messageFilter validates incoming messages. By default it does not require encryption.
 type messageFilter struct {
 	label             string
-	requireEncryption bool // all that comes in must be
+	requireEncryption bool
 }
 
-// Reasons for what does not pass.
+// Reasons for rejecting a message.
 var (
 	errWrongCluster   = errors.New("message is from another cluster")
 	errNotEncrypted   = errors.New("message is not encrypted; check that the sender has the keys")
@@ -59,13 +59,13 @@ var (
 	errStreamTooLarge = fmt.Errorf("message is larger than %d bytes", maxStreamBytes)
 )
 
-// clusterLabel stands for the name of a cluster. It says nothing about it to somebody who does not know it.
+// clusterLabel returns a cluster's memberlist label, a hash that does not reveal its name.
 func clusterLabel(cluster string) string {
 	h := wire.HashCluster(cluster)
 	return fmt.Sprintf("backhand-%x", h[:])
 }
 
-// checkPacket returns why a datagram may not pass, or nil.
+// checkPacket returns an error if the datagram must be dropped.
 func (f messageFilter) checkPacket(b []byte) error {
 	header := 2 + len(f.label)
 	switch {
@@ -88,7 +88,7 @@ func (f messageFilter) checkPacket(b []byte) error {
 	return checkPlaintextPacket(b)
 }
 
-// checkPlaintextPacket checks what may be without encryption: single messages, or several in one, with a checksum or without.
+// checkPlaintextPacket checks an unencrypted single or compound message with optional checksum.
 func checkPlaintextPacket(b []byte) error {
 	if b[0] == crcMsg && len(b) > 5 {
 		b = b[5:]
@@ -126,17 +126,17 @@ func checkPlaintextMessage(b []byte) error {
 	return errMessageType
 }
 
-// filteredConn is a connection whose head was looked at, and that ends where it has brought too much.
+// filteredConn is a connection that validates the stream header and limits the bytes read.
 type filteredConn struct {
 	net.Conn
 	filter        messageFilter
-	expectLabel   bool // the other side began it, so it begins with the label
+	expectLabel   bool // the connection is inbound, so it starts with the label
 	headerChecked bool
-	unreadHeader  []byte // read, and not yet handed on
-	bytesLeft     int    // bytes that may follow
+	unreadHeader  []byte // header bytes not yet returned by Read
+	bytesLeft     int
 }
 
-// Read implements [net.Conn]. One goroutine at a time may call it.
+// Read implements [net.Conn]. It is not safe for concurrent use.
 func (s *filteredConn) Read(b []byte) (int, error) {
 	if !s.headerChecked {
 		s.headerChecked = true
@@ -159,7 +159,7 @@ func (s *filteredConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// readStreamHeader reads the head of a readStreamHeader and returns it, or why it may not pass.
+// readStreamHeader reads and validates the header of a stream and returns the bytes it consumed.
 func (f messageFilter) readStreamHeader(r io.Reader, labeled bool) ([]byte, error) {
 	t := recordingReader{r: io.LimitReader(r, maxStreamHeaderBytes)}
 	if labeled {
@@ -190,7 +190,7 @@ func (f messageFilter) readStreamHeader(r io.Reader, labeled bool) ([]byte, erro
 	return t.recorded, nil
 }
 
-// checkEncryptedHeader reads the length of what is encrypted. The library would stumble over nothing in it.
+// checkEncryptedHeader checks the length and version. The library mishandles an empty payload.
 func checkEncryptedHeader(t *recordingReader) error {
 	var size [4]byte
 	if _, err := io.ReadFull(t, size[:]); err != nil {
@@ -209,7 +209,7 @@ func checkEncryptedHeader(t *recordingReader) error {
 	return err
 }
 
-// checkPushPullHeader reads how many members a node tells of, for which the library would make room at once.
+// checkPushPullHeader checks the member count, for which the library allocates memory up front.
 func checkPushPullHeader(t *recordingReader) error {
 	var header struct {
 		Nodes, UserStateLen int
@@ -227,7 +227,7 @@ func checkPushPullHeader(t *recordingReader) error {
 	return nil
 }
 
-// recordingReader keeps what was read from a reader.
+// recordingReader records all bytes read from r.
 type recordingReader struct {
 	r        io.Reader
 	recorded []byte

@@ -11,12 +11,13 @@ import (
 	"backhand/gossip"
 )
 
-// What a member announces of itself, its meta data, is:
+// A member's metadata has this layout (offset, size, content):
 //
 //	0  1  version 1
-//	1  2  port that beats are received at, big-endian, not 0
+//	1  2  UDP port for beats, big-endian, nonzero
 //
-// What is new goes behind; a reader skips what it does not know. Another version means that it cannot know where beats go.
+// New fields are appended, and readers ignore unknown trailing bytes. A reader that sees another
+// version cannot determine the beat port.
 const (
 	metaVersion = 1
 	metaSize    = 3
@@ -26,7 +27,7 @@ func appendMeta(b []byte, beatPort uint16) []byte {
 	return binary.BigEndian.AppendUint16(append(b, metaVersion), beatPort)
 }
 
-// parseMeta returns the port that beats go to.
+// parseMeta returns the beat port from a member's metadata.
 func parseMeta(b []byte) (beatPort uint16, err error) {
 	switch {
 	case len(b) < metaSize || len(b) > hashicorp.MetaMaxSize:
@@ -40,17 +41,17 @@ func parseMeta(b []byte) (beatPort uint16, err error) {
 	return beatPort, nil
 }
 
-// member is what we know of one from memberlist.
+// member is a validated memberlist node.
 type member struct {
-	name     string         // its address, as nameOf has it
-	beatAddr netip.AddrPort // where its beats go
+	name     string         // its address; see memberName
+	beatAddr netip.AddrPort // where to send it beats
 }
 
-// memberName returns the name of the member that memberlist reaches at this address. As the name says nothing else, two members
-// never have the same one, a host keeps its own over restarts, and nobody can take that of another.
+// memberName returns the name of the member at addr. Because the name is just the address, it is
+// unique, survives restarts and cannot be claimed by another member.
 func memberName(addr netip.AddrPort) string { return addr.String() }
 
-// parseMember checks what is said of a member, by whomever.
+// parseMember validates a node description, which may come from any member.
 func parseMember(n *hashicorp.Node) (member, error) {
 	addr, ok := netip.AddrFromSlice(n.Addr)
 	if !ok {

@@ -12,33 +12,33 @@ import (
 	hashicorp "github.com/hashicorp/memberlist"
 )
 
-// Bounds of a cluster.
+// Cluster size limits.
 const (
 	MaxMembers   = 16384 // live members
 	MaxAtAddress = 256   // live members with one IP address
 
-	// maxKnownMembers are the members that the library has in mind, live or dead. It forgets the dead when it has looked at each of
-	// the live ones once, see forgottenAfter.
+	// maxKnownMembers limits the live and dead members that the library tracks; see deadRetention.
 	maxKnownMembers = 2 * MaxMembers
-	// A member that is gone is called again now and then for as long as this, in case that only the network between us was.
+	// reconnectTimeout is how long a departed member is retried, in case of a network partition.
 	reconnectTimeout = 24 * time.Hour
 )
 
-// roster knows who is a member now. It is what the library tells of changes, by goroutines of its own.
+// roster tracks the current members. It implements the library's delegate interfaces, whose methods
+// the library calls from its own goroutines.
 type roster struct {
-	selfName         string                // our own name
-	meta             []byte                // what we announce
-	acceptsAddr      func(netip.Addr) bool // whose beats count
+	selfName         string
+	meta             []byte                // our encoded metadata
+	acceptsAddr      func(netip.Addr) bool // checks the accept list
 	now              func() time.Time
-	emptinessChanged chan struct{} // something comes when the first other member has come, or the last has gone
+	emptinessChanged chan struct{} // signaled on the first join and the last leave
 
 	mu               sync.Mutex
-	live             map[string]netip.AddrPort // where beats go, by name
-	departedAt       map[string]time.Time      // when it went, by name
-	countByAddr      map[netip.Addr]int        // live members
-	inheritedTargets []netip.AddrPort          // where beats went before the library was started anew; they still do
-	targets          []netip.AddrPort          // all these, each once
-	targetsStale     bool                      // targets are not right any more
+	live             map[string]netip.AddrPort // beat address by member name
+	departedAt       map[string]time.Time      // by member name
+	countByAddr      map[netip.Addr]int        // live members per IP
+	inheritedTargets []netip.AddrPort          // previous instance's targets, still in use
+	targets          []netip.AddrPort          // live and inherited addresses, deduplicated
+	targetsStale     bool                      // targets must be rebuilt
 }
 
 func newRoster(self string, beatPort uint16, accept func(netip.Addr) bool) *roster {
@@ -49,7 +49,7 @@ func newRoster(self string, beatPort uint16, accept func(netip.Addr) bool) *rost
 	}
 }
 
-// NotifyAlive is asked before anything that is said of a live member is taken in. Our own start is among it.
+// NotifyAlive validates each alive message, including our own, before the library applies it.
 func (r *roster) NotifyAlive(n *hashicorp.Node) error {
 	m, err := parseMember(n)
 	if err != nil || m.name == r.selfName {
@@ -66,7 +66,7 @@ func (r *roster) NotifyAlive(n *hashicorp.Node) error {
 	return r.checkLimits(m)
 }
 
-// checkLimits returns an error if there is none for one more. It is called with mu held.
+// checkLimits returns an error if adding m would exceed a limit. r.mu must be held.
 func (r *roster) checkLimits(m member) error {
 	if len(r.live) >= MaxMembers {
 		return fmt.Errorf("limit of %d members reached", MaxMembers)
@@ -84,13 +84,13 @@ func (r *roster) checkLimits(m member) error {
 	return nil
 }
 
-// deadRetention is when the library has surely forgotten one that is dead: it does so when it has probed all the others,
-// one a second, and then only those that it did not want to tell of it any more.
+// deadRetention is an upper bound on how long the library remembers a dead member. It prunes them
+// after probing all others, at one per second, and only once it has stopped gossiping about them.
 func (r *roster) deadRetention() time.Duration {
 	return time.Minute + 2*time.Duration(len(r.live))*time.Second
 }
 
-// pruneDeparted drops those that are gone, and that the library has forgotten.
+// pruneDeparted removes the departed members that the library has forgotten.
 func (r *roster) pruneDeparted() {
 	now, after := r.now(), r.deadRetention()
 	for name, at := range r.departedAt {
@@ -100,16 +100,16 @@ func (r *roster) pruneDeparted() {
 	}
 }
 
-// NotifyJoin takes in a member that NotifyAlive let pass.
+// NotifyJoin adds a member that NotifyAlive accepted.
 func (r *roster) NotifyJoin(n *hashicorp.Node) { r.addOrUpdate(n) }
 
-// NotifyUpdate takes in that a member announces something else now.
+// NotifyUpdate applies a change in a member's metadata.
 func (r *roster) NotifyUpdate(n *hashicorp.Node) { r.addOrUpdate(n) }
 
 func (r *roster) addOrUpdate(n *hashicorp.Node) {
 	m, err := parseMember(n)
 	if err != nil || m.name == r.selfName {
-		return // the former was checked by NotifyAlive
+		return // NotifyAlive has already rejected invalid members
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -131,7 +131,7 @@ func (r *roster) signalEmptinessChanged() {
 	}
 }
 
-// NotifyLeave takes out a member that is dead or has left.
+// NotifyLeave removes a member that is dead or has left.
 func (r *roster) NotifyLeave(n *hashicorp.Node) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -150,7 +150,7 @@ func (r *roster) NotifyLeave(n *hashicorp.Node) {
 	}
 }
 
-// destinations returns where beats go. Nobody may write to it.
+// destinations returns the addresses to send beats to. Callers must not modify the slice.
 func (r *roster) destinations() []netip.AddrPort {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -175,15 +175,15 @@ func (r *roster) destinations() []netip.AddrPort {
 	return targets
 }
 
-// invalidateTargets has the destinations made anew: others are accepted now.
+// invalidateTargets forces the destinations to be rebuilt after the accept list changes.
 func (r *roster) invalidateTargets() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.targetsStale = true
 }
 
-// inheritFrom takes over from a roster that is not told of anything any more: beats go on to the members of then until settle, and
-// all are called.
+// inheritFrom takes over from a roster that no longer receives events. Its members become join
+// candidates and keep receiving beats until dropInheritedTargets is called.
 func (r *roster) inheritFrom(old *roster) {
 	before := old.destinations()
 	old.mu.Lock()
@@ -197,28 +197,26 @@ func (r *roster) inheritFrom(old *roster) {
 	maps.Copy(r.departedAt, old.departedAt)
 }
 
-// dropInheritedTargets says that the library has met others again, and knows who is alive.
+// dropInheritedTargets is called once the new instance has rejoined and knows the live members.
 func (r *roster) dropInheritedTargets() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.inheritedTargets, r.targetsStale = nil, true
 }
 
-// hasInheritedTargets reports whether beats still go to the members of before settle.
 func (r *roster) hasInheritedTargets() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.inheritedTargets) > 0
 }
 
-// liveCount returns how many live members there are beside us.
+// liveCount returns the number of live members, excluding this node.
 func (r *roster) liveCount() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.live)
 }
 
-// isLive reports whether there is a live member of that name.
 func (r *roster) isLive(name string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -226,7 +224,7 @@ func (r *roster) isLive(name string) bool {
 	return live
 }
 
-// sampleDeparted returns how many members are gone and may come back, and some of them by chance.
+// sampleDeparted returns how many departed members may still return, and a random sample.
 func (r *roster) sampleDeparted(limit int) (total int, sample []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -240,19 +238,19 @@ func (r *roster) sampleDeparted(limit int) (total int, sample []string) {
 	return len(names), names[:min(len(names), limit)]
 }
 
-// NodeMeta returns what we announce.
+// NodeMeta returns this node's metadata.
 func (r *roster) NodeMeta(int) []byte { return r.meta }
 
-// The library asks the following for what else is to be carried. There is nothing.
+// The remaining delegate methods carry application data, which this package does not use.
 
-// NotifyMsg drops what somebody sent through memberlist: beats do not come that way.
+// NotifyMsg discards user messages. Beats use their own socket.
 func (r *roster) NotifyMsg([]byte) {}
 
-// GetBroadcasts has nothing to spread.
+// GetBroadcasts returns nil.
 func (r *roster) GetBroadcasts(int, int) [][]byte { return nil }
 
-// LocalState has nothing to exchange.
+// LocalState returns nil.
 func (r *roster) LocalState(bool) []byte { return nil }
 
-// MergeRemoteState drops what somebody had to exchange.
+// MergeRemoteState discards the remote state.
 func (r *roster) MergeRemoteState([]byte, bool) {}

@@ -13,13 +13,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// receiveBufferSize is how many bytes the kernel is asked to keep while we are busy: of beats some 8,000.
+// receiveBufferSize is the requested size of a UDP socket's buffer: about 8,000 beats.
 const receiveBufferSize = 4 << 20
 
-// openSockets opens the three sockets: memberlist has datagrams and connections on one port, beats come on another. Those that the
-// transport before has at the same address are shared with it until it is closed.
+// openSockets opens memberlist's TCP and UDP sockets on one port and the beat socket on another.
+// Sockets that Config.Before has at the same address are shared with it until it is closed.
 func (t *Transport) openSockets() error {
-	var shared Transport // whose sockets are those to share
+	var shared Transport // holds the sockets to share
 	if b := t.cfg.Before; b != nil && b.cfg.Bind == t.cfg.Bind {
 		shared.tcpListener, shared.packetConn = b.tcpListener, b.packetConn
 	}
@@ -43,13 +43,12 @@ func (t *Transport) openSockets() error {
 	return nil
 }
 
-// beatListenAddr is where beats come in.
 func (t *Transport) beatListenAddr() netip.AddrPort {
 	return netip.AddrPortFrom(t.cfg.Bind.Addr(), t.cfg.BeatPort)
 }
 
 func (t *Transport) closeSockets() {
-	_ = t.tcpListener.Close() // nothing gets lost by it, here and below
+	_ = t.tcpListener.Close() // closing these sockets loses no data
 	if t.packetConn != nil {
 		_ = t.packetConn.Close()
 	}
@@ -78,8 +77,8 @@ func listenTCP(addr netip.AddrPort, share *net.TCPListener) (*net.TCPListener, e
 	return ln.(*net.TCPListener), nil
 }
 
-// listenUDP asks for a buffer that holds a burst from a large cluster. The system may grant less of it: then more gets lost
-// on a busy host, and nothing else.
+// listenUDP opens or shares a UDP socket, requesting a buffer for a large cluster's bursts. If the
+// kernel grants less, a busy host merely drops more datagrams.
 func listenUDP(addr netip.AddrPort, share *net.UDPConn) (*net.UDPConn, error) {
 	if share != nil {
 		f, err := share.File()
@@ -107,7 +106,7 @@ func listenUDP(addr netip.AddrPort, share *net.UDPConn) (*net.UDPConn, error) {
 	return c.(*net.UDPConn), nil
 }
 
-// networkName makes 0.0.0.0 mean IPv4 alone; [::] is both.
+// networkName returns a network for which 0.0.0.0 is IPv4 only and [::] is dual-stack.
 func networkName(protocol string, addr netip.AddrPort) string {
 	if addr.Addr().Is4() {
 		return protocol + "4"
@@ -115,10 +114,9 @@ func networkName(protocol string, addr netip.AddrPort) string {
 	return protocol
 }
 
-// socketRetryDelay is how long we wait after an error of a socket.
 const socketRetryDelay = 100 * time.Millisecond
 
-// readPackets hands the library its datagrams until the socket is closed.
+// readPackets passes datagrams to the library until the socket is closed.
 func (t *Transport) readPackets() {
 	buf := make([]byte, maxPacketBytes+1)
 	for {
@@ -137,7 +135,7 @@ func (t *Transport) readPackets() {
 
 func (t *Transport) handlePacket(b []byte, from netip.AddrPort) {
 	if !t.acceptsAddr(from.Addr()) {
-		return // a flood from outside must cost nothing
+		return // not logged, so that a flood from outside stays cheap
 	}
 	if err := t.currentFilter().checkPacket(b); err != nil {
 		t.throttledLog.warn("dropped datagrams on the memberlist port", "from", from, "err", err)
@@ -148,7 +146,7 @@ func (t *Transport) handlePacket(b []byte, from netip.AddrPort) {
 	})
 }
 
-// acceptStreams hands the library its connections until the socket is closed.
+// acceptStreams passes connections to the library until the listener is closed.
 func (t *Transport) acceptStreams() {
 	for {
 		c, err := t.tcpListener.AcceptTCP()
@@ -182,7 +180,7 @@ func (t *Transport) handleStream(c *net.TCPConn) {
 	})
 }
 
-// waitBeforeRetry waits a moment, or until the transport is closed.
+// waitBeforeRetry waits for socketRetryDelay or until the transport is closed.
 func (t *Transport) waitBeforeRetry() {
 	timer := time.NewTimer(socketRetryDelay)
 	defer timer.Stop()

@@ -15,52 +15,53 @@ import (
 	"backhand/gossip/wire"
 )
 
-// Ports if none are given. Datagrams and connections of memberlist use the first one, beats the second.
+// Default ports for memberlist (UDP and TCP) and for beats (UDP).
 const (
 	DefaultPort     = 4446
 	DefaultBeatPort = 4447
 )
 
-// Config says where this node is found, and where it finds the others.
+// Config specifies this node's addresses and how it finds other nodes.
 type Config struct {
-	// Cluster is the cluster's name: another one's members are not heard. Required.
+	// Cluster is the cluster name. Members of other clusters are ignored. Required.
 	Cluster string
-	// Bind is the address of this host at which memberlist listens, for UDP and TCP. Its host may be 0.0.0.0 or [::]; then
-	// Advertise is required. Required.
+	// Bind is the local address on which memberlist listens for UDP and TCP. If its host is 0.0.0.0
+	// or [::], Advertise must be set. Required.
 	Bind netip.AddrPort
-	// BeatPort is the UDP port at the same host to which the others send beats. Default: that of Bind and one more.
+	// BeatPort is the UDP port on which beats are received. Default: Bind's port plus one.
 	BeatPort uint16
-	// Advertise is where others reach this node, if it is not Bind: in front of it the ports of both may be translated, that of
-	// beats may not. Nothing is guessed.
+	// Advertise is the address at which others reach this node, if it differs from Bind. It is
+	// never guessed. NAT may translate memberlist's port, but not BeatPort.
 	Advertise netip.AddrPort
-	// Join are the seeds: addresses, names, or SRV records of members. They are tried until one answers, for ever, and again
-	// when there is no other member. Our own address among them is passed over. None: we wait for others to come.
+	// Join lists the seeds as addresses, names or SRV records. They are retried until one responds,
+	// and again whenever no other member is left. Our own address is skipped. With no seeds, the
+	// node waits for others to join it.
 	Join []gossip.Peer
-	// Accept is whose datagrams and connections are taken, by source address, and what addresses members may have.
+	// Accept lists the networks allowed as source addresses and as member addresses.
 	Accept []netip.Prefix
-	// Keys encrypt what memberlist sends, and prove what it gets, by AES-256-GCM; beats are sealed before they come here. nil:
-	// nothing is encrypted.
+	// Keys encrypt and authenticate memberlist traffic with AES-256-GCM; nil disables encryption.
+	// Beats are already encrypted when they reach the transport.
 	Keys *wire.Keyring
-	// Before is the transport that this one is to replace, if there is one: sockets at the same address and members go over to
-	// this one. It is to be closed when this one has started.
+	// Before is the transport that this one replaces, if any. The new one inherits its members and
+	// any sockets at the same address. Close Before once the new transport has started.
 	Before *Transport
-	// Resolver looks names up. Default: [net.DefaultResolver].
+	// Resolver resolves the seeds. Default: [net.DefaultResolver].
 	Resolver gossip.Resolver
-	// Log takes what people should know. Default: nobody is told.
+	// Log is the logger. If it is nil, nothing is logged.
 	Log *slog.Logger
 }
 
-// Transport is a [gossip.Transport] to the members that memberlist finds. The first call of Receive starts it; before, its
-// sockets are open, and it sends nothing.
+// Transport is a [gossip.Transport] to the members that memberlist discovers. The first call to
+// Receive starts it; until then, its sockets are open but it sends nothing.
 type Transport struct {
-	cfg          Config // Join, Accept and Keys are as they were at first
-	selfName     string // our name: Advertise
+	cfg          Config // Join, Accept and Keys keep their initial values
+	selfName     string // our member name, derived from Advertise
 	label        string
 	throttledLog *throttledLogger
 	connLimiter  connLimiter
-	joinWakeup   chan struct{} // something comes when the seeds are to be tried at once
+	joinWakeup   chan struct{} // signaled to try the seeds immediately
 
-	rejoinInterval atomic.Int64 // ns; see the constant
+	rejoinInterval atomic.Int64 // in nanoseconds; see defaultRejoinInterval
 
 	packetConn  *net.UDPConn
 	tcpListener *net.TCPListener
@@ -68,23 +69,23 @@ type Transport struct {
 
 	acceptPrefixes atomic.Pointer[[]netip.Prefix]
 	filter         atomic.Pointer[messageFilter]
-	instance       atomic.Pointer[instance] // nil before the start
+	instance       atomic.Pointer[instance] // nil until started
 	beatSender     gossip.Copies
-	hasSuccessor   atomic.Bool // another transport has our name: there is nobody to say good-bye for
+	hasSuccessor   atomic.Bool // another transport has our name, so do not announce a leave
 
-	ctx       context.Context // ends with Close
+	ctx       context.Context // canceled by Close
 	cancel    context.CancelFunc
 	startOnce sync.Once
 	closeOnce sync.Once
-	wg        sync.WaitGroup // of our goroutines
+	wg        sync.WaitGroup
 
-	mu     sync.Mutex // one change at a time
+	mu     sync.Mutex // serializes changes and guards the fields below
 	closed bool
 	keys   *wire.Keyring
 	seeds  []gossip.Peer
 }
 
-// Open checks the configuration and opens the sockets. Nothing is sent, and nothing runs, before Receive is called.
+// Open validates cfg and opens the sockets. Nothing runs or is sent until Receive is called.
 func Open(cfg Config) (*Transport, error) {
 	if err := cfg.applyDefaults(); err != nil {
 		return nil, err
@@ -108,7 +109,7 @@ func Open(cfg Config) (*Transport, error) {
 	return t, nil
 }
 
-// applyDefaults fills in what was left out.
+// applyDefaults fills in unset fields and validates the result.
 func (c *Config) applyDefaults() error {
 	if c.Cluster == "" {
 		return errors.New("memberlist: missing cluster name")
@@ -141,7 +142,7 @@ func (c *Config) applyDefaults() error {
 	return nil
 }
 
-// start starts the library and our goroutines, once. Its error means that it could not; it is not tried again.
+// start starts the library and our goroutines once. A failed start is not retried.
 func (t *Transport) start() (err error) {
 	t.startOnce.Do(func() {
 		t.mu.Lock()
@@ -167,7 +168,7 @@ func (t *Transport) start() (err error) {
 	return err
 }
 
-// SetKeys replaces Config.Keys. Beats go on meanwhile, and nobody takes us for dead.
+// SetKeys replaces Config.Keys without interrupting beats or getting this node declared dead.
 func (t *Transport) SetKeys(keys *wire.Keyring) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -179,8 +180,8 @@ func (t *Transport) SetKeys(keys *wire.Keyring) {
 	t.filter.Store(t.newFilter(s))
 }
 
-// restartInstance starts the library anew, with the same sockets, name and members: other members see no difference but that we
-// join again. It reports whether it could.
+// restartInstance restarts the library with the same sockets, name and members, and reports whether
+// it succeeded. Other members only see this node join again.
 func (t *Transport) restartInstance(old *instance, s encryptionConfig) bool {
 	inst, err := t.newInstance(s)
 	if err != nil {
@@ -194,7 +195,7 @@ func (t *Transport) restartInstance(old *instance, s encryptionConfig) bool {
 	return true
 }
 
-// SetAccept replaces Config.Accept. Members outside of it get nothing any more, and are soon taken for dead.
+// SetAccept replaces Config.Accept. Members outside it are cut off and soon declared dead.
 func (t *Transport) SetAccept(accept []netip.Prefix) {
 	accept = slices.Clone(accept)
 	t.acceptPrefixes.Store(&accept)
@@ -221,8 +222,8 @@ func (t *Transport) newFilter(s encryptionConfig) *messageFilter {
 	return &messageFilter{label: t.label, requireEncryption: s.verifyIncoming}
 }
 
-// Send implements [gossip.Transport]: it sends the datagram to each live member. If there is none, nothing is sent, which is no
-// error; if it cannot leave for some, that is logged once.
+// Send implements [gossip.Transport]. It sends b to each live member; having none is not an error.
+// Failures to send to some of the members are logged once.
 func (t *Transport) Send(b []byte) error {
 	if t.ctx.Err() != nil {
 		return net.ErrClosed
@@ -237,8 +238,8 @@ func (t *Transport) destinations() []netip.AddrPort {
 	return nil
 }
 
-// Fanout returns how many datagrams one Send sends. The interval of beats stretches with it, so that nobody sends more than
-// 256 a second: the limit of this transport, see the package's doc.
+// Fanout returns the number of datagrams that one Send transmits. The beat interval grows with it
+// so that no node sends more than 256 per second; see the package documentation.
 func (t *Transport) Fanout() int { return len(t.destinations()) }
 
 // Receive implements [gossip.Transport]. Its first call starts the transport.
@@ -253,17 +254,17 @@ func (t *Transport) Receive(b []byte) (int, netip.AddrPort, error) {
 	return n, netip.AddrPortFrom(from.Addr().Unmap(), from.Port()), nil
 }
 
-// Close implements [gossip.Transport]. It tells the others that we leave, for which it waits 2 s at most.
+// Close implements [gossip.Transport]. It spends up to 2 s announcing that this node leaves.
 func (t *Transport) Close() error {
 	t.closeOnce.Do(func() {
 		t.mu.Lock()
 		t.closed = true
-		if b := t.cfg.Before; b != nil { // we never started, so it stays
+		if b := t.cfg.Before; b != nil { // we never started, so Before remains in use
 			b.hasSuccessor.Store(false)
 		}
 		t.mu.Unlock()
 		t.cancel()
-		_ = t.beatConn.Close() // wakes Receive, before anything takes time
+		_ = t.beatConn.Close() // unblock Receive before the slow steps
 		inst := t.instance.Load()
 		if inst != nil && !t.hasSuccessor.Load() {
 			if err := inst.leave(); err != nil {

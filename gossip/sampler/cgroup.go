@@ -13,25 +13,25 @@ import (
 	"github.com/prometheus/procfs"
 )
 
-// limits are what the control groups of a process leave it of its host.
+// limits are the resource limits that cgroups impose on a process.
 type limits struct {
-	cpus            float64 // CPUs' worth of time; +Inf if not limited
-	memory          uint64  // bytes; MaxUint64 if not limited
-	memoryAvailable uint64  // bytes of these that it can still get; MaxUint64 if not limited
+	cpus            float64 // CPU quota in CPUs; +Inf if unlimited
+	memory          uint64  // bytes; MaxUint64 if unlimited
+	memoryAvailable uint64  // bytes still available; MaxUint64 if unlimited
 }
 
 func noLimits() limits {
 	return limits{cpus: math.Inf(1), memory: math.MaxUint64, memoryAvailable: math.MaxUint64}
 }
 
-// tightest returns the lower one of each limit.
+// tightest returns the minimum of each limit.
 func (l limits) tightest(o limits) limits {
 	return limits{
 		cpus: min(l.cpus, o.cpus), memory: min(l.memory, o.memory), memoryAvailable: min(l.memoryAvailable, o.memoryAvailable),
 	}
 }
 
-// readOwnLimits returns the limits of this process. It asks anew each time, since limits change, and processes are moved.
+// readOwnLimits returns this process's limits. It never caches: limits change and processes move.
 func readOwnLimits(proc procfs.FS, cgroups fs.FS) (limits, systemdUnit, error) {
 	self, err := proc.Self()
 	if err != nil {
@@ -39,7 +39,7 @@ func readOwnLimits(proc procfs.FS, cgroups fs.FS) (limits, systemdUnit, error) {
 	}
 	groups, err := self.Cgroups()
 	if errors.Is(err, fs.ErrNotExist) {
-		return noLimits(), systemdUnit{}, nil // a kernel without control groups
+		return noLimits(), systemdUnit{}, nil // the kernel has no cgroups
 	}
 	if err != nil {
 		return limits{}, systemdUnit{}, err
@@ -48,10 +48,10 @@ func readOwnLimits(proc procfs.FS, cgroups fs.FS) (limits, systemdUnit, error) {
 	return l, readSystemdUnit(cgroups, groups), err
 }
 
-// readCgroupLimits returns the tightest limits of the groups and of all above them, since each holds for what is below it.
+// readCgroupLimits returns the tightest limits among the groups and their ancestors.
 //
-// A group that we do not find is no mistake: a container sees its own group as the root of the file system, while
-// /proc/self/cgroup may name the path that it has on the host. The walk to the root finds the limits all the same.
+// A missing group is not an error. A container sees its own group as the file system root, while
+// /proc/self/cgroup may give its path on the host. Walking up to the root still finds the limits.
 func readCgroupLimits(fsys fs.FS, groups []procfs.Cgroup) (limits, error) {
 	all := noLimits()
 	for _, g := range groups {
@@ -70,7 +70,7 @@ func readCgroupLimits(fsys fs.FS, groups []procfs.Cgroup) (limits, error) {
 	return all, nil
 }
 
-// limitReaderFor returns what reads the limits of such a group, or nil if it limits neither CPU nor memory.
+// limitReaderFor returns a function that reads g's limits, or nil if g limits no CPU or memory.
 func limitReaderFor(g procfs.Cgroup) func(fs.FS, string) (limits, error) {
 	cpu, memory := slices.Contains(g.Controllers, "cpu"), slices.Contains(g.Controllers, "memory")
 	switch {
@@ -90,20 +90,20 @@ func limitReaderFor(g procfs.Cgroup) func(fs.FS, string) (limits, error) {
 	return nil
 }
 
-// mountDir returns the folder in which the hierarchy of a group is mounted, as distributions and containers do it.
+// mountDir returns the conventional mount directory of g's hierarchy.
 func mountDir(fsys fs.FS, g procfs.Cgroup) string {
 	exists := func(name string) bool {
 		_, err := fs.Stat(fsys, name)
 		return err == nil
 	}
-	if len(g.Controllers) == 0 { // version 2, alone or beside version 1
+	if len(g.Controllers) == 0 { // cgroup v2, alone or alongside v1
 		if exists("cgroup.controllers") {
 			return "."
 		}
 		return "unified"
 	}
 	all := strings.Join(g.Controllers, ",")
-	// Of "cpu,cpuacct" and its link "cpu", a container may have only one.
+	// A container may have only one of "cpu,cpuacct" and its symlink "cpu".
 	for _, name := range append([]string{all}, g.Controllers...) {
 		if exists(name) {
 			return name
@@ -112,16 +112,16 @@ func mountDir(fsys fs.FS, g procfs.Cgroup) string {
 	return all
 }
 
-// cgroupAncestors yields the folder of a group, and of all above it up to the mount itself.
+// cgroupAncestors yields the directories of a group and its ancestors, up to the mount point.
 func cgroupAncestors(mount, group string) func(yield func(string) bool) {
 	return func(yield func(string) bool) {
-		// A group outside of our namespace is shown as /../name. Clean keeps us below the mount.
+		// A group outside our namespace appears as /../name. Clean keeps the path in the mount.
 		for g := path.Clean("/" + group); yield(path.Join(mount, g)) && g != "/"; g = path.Dir(g) {
 		}
 	}
 }
 
-// readLimitsV2 reads a group of version 2 (Documentation/admin-guide/cgroup-v2.rst).
+// readLimitsV2 reads a v2 cgroup (Documentation/admin-guide/cgroup-v2.rst).
 func readLimitsV2(fsys fs.FS, dir string) (limits, error) {
 	text, err := readCgroupFile(fsys, dir, "cpu.max", "max")
 	if err != nil {
@@ -135,7 +135,7 @@ func readLimitsV2(fsys fs.FS, dir string) (limits, error) {
 	return l.tightest(m), err
 }
 
-// readCPULimitV1 reads a group of the controller cpu (Documentation/scheduler/sched-bwc.rst).
+// readCPULimitV1 reads a v1 cpu cgroup (Documentation/scheduler/sched-bwc.rst).
 func readCPULimitV1(fsys fs.FS, dir string) (limits, error) {
 	l := noLimits()
 	quota, err := readCgroupFile(fsys, dir, "cpu.cfs_quota_us", "-1")
@@ -152,16 +152,16 @@ func readCPULimitV1(fsys fs.FS, dir string) (limits, error) {
 	return l, nil
 }
 
-// readMemoryLimitV1 reads a group of the controller memory (Documentation/admin-guide/cgroup-v1/memory.rst).
+// readMemoryLimitV1 reads a v1 memory cgroup (Documentation/admin-guide/cgroup-v1/memory.rst).
 func readMemoryLimitV1(fsys fs.FS, dir string) (limits, error) {
 	return readMemoryLimit(fsys, dir, memoryFiles{"memory.limit_in_bytes", "memory.usage_in_bytes", "total_inactive_file"})
 }
 
-// memoryFiles are the files of a group, and the line of its memory.stat.
+// memoryFiles names a cgroup's limit and usage files and its memory.stat key for inactive cache.
 type memoryFiles struct{ limit, usage, inactiveStatKey string }
 
-// readMemoryLimit returns the limit of a group's memory. Files that were read long ago do not count as use: the kernel drops
-// them before anything else (the kubelet's working set leaves them out, too).
+// readMemoryLimit returns a cgroup's memory limit. As in the kubelet's working set, inactive page
+// cache does not count as used, because the kernel reclaims it first.
 func readMemoryLimit(fsys fs.FS, dir string, f memoryFiles) (limits, error) {
 	l := noLimits()
 	limit, err := readByteCount(fsys, dir, f.limit, "max")
@@ -185,7 +185,6 @@ func readMemoryLimit(fsys fs.FS, dir string, f memoryFiles) (limits, error) {
 	return l, nil
 }
 
-// readByteCount returns the number of bytes in a file of a group.
 func readByteCount(fsys fs.FS, dir, name, absent string) (uint64, error) {
 	text, err := readCgroupFile(fsys, dir, name, absent)
 	if err != nil {
@@ -198,7 +197,7 @@ func readByteCount(fsys fs.FS, dir, name, absent string) (uint64, error) {
 	return n, nil
 }
 
-// readCgroupFile returns the text of a file of a group, or absent if it is not there.
+// readCgroupFile returns the trimmed contents of a cgroup file, or absent if it does not exist.
 func readCgroupFile(fsys fs.FS, dir, name, absent string) (string, error) {
 	b, err := fs.ReadFile(fsys, path.Join(dir, name))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -207,8 +206,8 @@ func readCgroupFile(fsys fs.FS, dir, name, absent string) (string, error) {
 	return strings.TrimSpace(string(b)), err
 }
 
-// parseCPUMax reads "MAX PERIOD", both in µs, where MAX may be the word "max", and returns CPUs; +Inf for no limit. A
-// missing period is the kernel's default, 100 ms.
+// parseCPUMax converts "MAX PERIOD", both in µs, to a number of CPUs, or +Inf if MAX is "max". A
+// missing period means the kernel's default of 100 ms.
 func parseCPUMax(s string) (float64, error) {
 	quota, period, ok := strings.Cut(s, " ")
 	if !ok {
@@ -220,7 +219,7 @@ func parseCPUMax(s string) (float64, error) {
 	return parseQuota(quota, period)
 }
 
-// parseQuota returns CPUs of a quota and its period, both in µs; +Inf for a quota of -1.
+// parseQuota converts a quota and period in µs to a number of CPUs, or +Inf for a quota of -1.
 func parseQuota(quota, period string) (float64, error) {
 	q, errQ := strconv.ParseInt(quota, 10, 64)
 	p, errP := strconv.ParseInt(period, 10, 64)
@@ -233,7 +232,7 @@ func parseQuota(quota, period string) (float64, error) {
 	return float64(q) / float64(p), nil
 }
 
-// parseBytes reads a number of bytes, or "max", which is MaxUint64.
+// parseBytes parses a number of bytes. It returns MaxUint64 for "max".
 func parseBytes(s string) (uint64, error) {
 	if s == "max" {
 		return math.MaxUint64, nil
@@ -245,7 +244,7 @@ func parseBytes(s string) (uint64, error) {
 	return n, nil
 }
 
-// parseMemoryStat returns the figure of one line "name bytes", 0 if there is none.
+// parseMemoryStat returns the value of the line "name bytes", or 0 if there is no such line.
 func parseMemoryStat(s, name string) (uint64, error) {
 	for line := range strings.Lines(s) {
 		if value, ok := strings.CutPrefix(line, name+" "); ok {

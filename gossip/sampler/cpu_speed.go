@@ -6,15 +6,14 @@ import (
 	"time"
 )
 
-// Speed returns how fast one CPU of this host is: millions of steps a second of a short floating-point loop, the best of
-// several slices of the time d. What counts is the time in which the CPU was ours, not that on the clock: a host that was busy at its
-// first start would be slow for good. It takes d of it; 100 ms are plenty. The unit is arbitrary, only ratios between hosts mean
-// something.
+// Speed benchmarks one CPU for d of CPU time; 100 ms is plenty. It returns the best of several runs
+// of a floating-point loop, in millions of iterations per second. Only ratios between hosts are
+// meaningful. Using CPU time keeps a host that is busy at startup from being rated slow forever.
 //
-// It is mod_backhand's arriba: measured once, at the first start, and kept. It reads the real clock and does not end in a
-// synctest bubble, where time stands still meanwhile.
+// This is mod_backhand's arriba, which is measured at the first start and persisted. Speed needs
+// the real clock and does not return in a synctest bubble, where time does not advance.
 func Speed(d time.Duration) float64 {
-	runtime.LockOSThread() // whose time is read
+	runtime.LockOSThread() // CPU time is measured per thread
 	defer runtime.UnlockOSThread()
 	began := time.Now()
 	cpuTime := func() time.Duration {
@@ -28,18 +27,18 @@ func Speed(d time.Duration) float64 {
 	for range slices {
 		best = max(best, measureSpeed(d/slices, cpuTime))
 		if time.Since(began) > maxWallTimeFactor*d {
-			break // the others have the CPU; one slice is less exact, and not wrong
+			break // the host is busy; fewer runs are less precise but still valid
 		}
 	}
 	return best
 }
 
-// maxWallTimeFactor is how many times longer than asked for it may take on a busy host, whose start waits for it.
+// maxWallTimeFactor limits Speed, which delays startup, to this multiple of d on a busy host.
 const maxWallTimeFactor = 10
 
-// measureSpeed measures one slice, by the time that ran tells.
+// measureSpeed runs the benchmark for d, as measured by cpuTime.
 func measureSpeed(d time.Duration, cpuTime func() time.Duration) float64 {
-	const batch = 4096 // some µs, so that looking at the clock costs little
+	const batch = 4096 // a few µs of work, to amortize reading the clock
 	x, steps := 1.0, 0
 	for start := cpuTime(); ; {
 		x = runBenchmarkLoop(x, batch)
@@ -48,15 +47,15 @@ func measureSpeed(d time.Duration, cpuTime func() time.Duration) float64 {
 		if took < d || took <= 0 {
 			continue
 		}
-		if math.IsNaN(x) { // never; but with x unused the compiler might drop the work
+		if math.IsNaN(x) { // never true, but using x stops the compiler from removing the loop
 			return 0
 		}
 		return float64(steps) / 1e6 / took.Seconds()
 	}
 }
 
-// runBenchmarkLoop does n steps, each of which needs the one before: a multiplication, a division and an addition. x
-// comes to the square root of 3: a round number might be divided faster.
+// runBenchmarkLoop runs n dependent steps of multiplication, division and addition. x converges to
+// the square root of 3, because dividing by a round number might be faster.
 func runBenchmarkLoop(x float64, n int) float64 {
 	for range n {
 		x = 0.7*x + 0.9/x

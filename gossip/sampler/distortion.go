@@ -9,18 +9,18 @@ import (
 	"github.com/prometheus/procfs"
 )
 
-// Distortion is what makes the figures of a host say something else than how much its web server can do.
+// Distortion describes conditions under which host metrics misstate the web server's capacity.
 type Distortion struct {
-	// Unit is the service of systemd that this process is, if that has limits which the rest of the host has not; else "". The
-	// limits of a container or a slice may well be the web server's, too.
+	// Unit is this process's systemd service if it has tighter limits than the host, or else "".
+	// Container and slice limits are ignored because they may apply to the web server too.
 	Unit   string
-	CPUs   float64 // that the unit may use; 0: as many as there are
-	Memory uint64  // bytes, likewise
+	CPUs   float64 // the unit's CPU quota, or 0 if unlimited
+	Memory uint64  // the unit's memory limit in bytes, or 0 if unlimited
 
-	Stolen float64 // share of the CPUs' time that the hypervisor gave to others, over about the last minute
+	Stolen float64 // fraction of CPU time stolen by the hypervisor, averaged over about 1 min
 }
 
-// Distortion returns it, as of the last Sample.
+// Distortion returns the distortion as of the last Sample.
 func (h *Host) Distortion() Distortion {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -34,13 +34,13 @@ func (h *Host) Distortion() Distortion {
 	return d
 }
 
-// systemdUnit is a service of systemd with its own limits.
+// systemdUnit is a systemd service and its own limits.
 type systemdUnit struct {
 	name string
 	limits
 }
 
-// readSystemdUnit returns the service that the groups are, if they are one.
+// readSystemdUnit returns the systemd service that the cgroups belong to, if any.
 func readSystemdUnit(fsys fs.FS, groups []procfs.Cgroup) systemdUnit {
 	u := systemdUnit{limits: noLimits()}
 	for _, g := range groups {
@@ -53,8 +53,8 @@ func readSystemdUnit(fsys fs.FS, groups []procfs.Cgroup) systemdUnit {
 	return u
 }
 
-// updateStealAverage brings the average of stolen time up to date. One sample weighs little, however long it took: a host that was moved or
-// suspended has lost all of it, once.
+// updateStealAverage updates the moving average of CPU steal. A sample's weight is capped, because
+// a migrated or suspended host reports one long period as entirely stolen.
 func updateStealAverage(average float64, before, after procfs.CPUStat, period time.Duration) float64 {
 	total := func(s procfs.CPUStat) float64 {
 		return s.User + s.Nice + s.System + s.Idle + s.Iowait + s.IRQ + s.SoftIRQ + s.Steal

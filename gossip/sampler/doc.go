@@ -1,11 +1,11 @@
-// Package sampler measures this host and the origins on it: the figures that a node announces of itself.
+// Package sampler collects the host and origin metrics that a node announces in its beats.
 //
-//   - [Host] reads load, CPU and memory from /proc, and what the control groups leave this process of them.
-//   - [Origin] checks a web server every beat: is it up, and how many of its workers are busy?
-//   - [Speed] times one CPU, once.
+//   - [Host] reads load, CPU and memory from /proc and applies this process's cgroup limits.
+//   - [Origin] health-checks a web server once per beat and counts its busy workers.
+//   - [Speed] benchmarks one CPU.
 //
-// A program that has no real host to measure, such as the demo, stands in with a [Sampler] of its own.
+// A program without a real host to measure, such as the demo, provides its own [Sampler].
 //
-// Load, CPU and pressure are those of the whole machine, even in a container: they say how busy the CPUs are that its
-// processes will get. Memory and the number of CPUs are what the control groups allow this process.
+// Load, CPU usage and pressure cover the whole machine, even in a container, because its processes
+// compete for the same CPUs. Memory and the CPU count reflect the cgroup limits.
 package sampler

@@ -19,30 +19,30 @@ import (
 	"backhand/gossip/node"
 )
 
-// What an answer of an origin may cost us.
+// Size limits on an origin's responses.
 const (
-	maxHeaderBytes     = 16 << 10 // bytes of a response's head
-	maxCheckBodyBytes  = 4 << 10  // bytes of a check's answer; the rest is left unread
-	maxStatusPageBytes = 64 << 10 // bytes of a status page
+	maxHeaderBytes     = 16 << 10
+	maxCheckBodyBytes  = 4 << 10 // the rest of the body is left unread
+	maxStatusPageBytes = 64 << 10
 )
 
 // Do not reword these fragments of a health check reason. Reasons travel in beats, and
 // [node.NoAnswer] parses them on agents of other versions.
 const (
 	reasonConnect   = "connect: "
-	reasonTLS       = "TLS: " // follows whyConnect
+	reasonTLS       = "TLS: " // follows reasonConnect
 	reasonGet       = "GET "
 	reasonSeparator = ": " // between the path and the cause
 	reasonTimeout   = "no answer within "
 )
 
-// checkOnce returns why the origin is not up, or "" if it is.
+// checkOnce runs one health check and returns the reason for failure, or "" on success.
 func (o *Origin) checkOnce(ctx context.Context) (reason string) {
 	if o.checkURL == nil {
 		return o.checkConnect(ctx)
 	}
 	return o.get(ctx, o.checkURL, func(resp *http.Response) (reason string) {
-		// Some servers log an answer that nobody read as an error. If it does not come, the status has come all the same.
+		// Some servers log an error if the body is not read. Only the status decides the result.
 		_, _ = io.CopyN(io.Discard, resp.Body, maxCheckBodyBytes)
 		if !o.cfg.Good(resp.StatusCode) {
 			return o.formatGetFailure(o.checkURL, strconv.Itoa(resp.StatusCode))
@@ -51,11 +51,11 @@ func (o *Origin) checkOnce(ctx context.Context) (reason string) {
 	})
 }
 
-// checkConnect checks by a connection alone.
+// checkConnect runs a health check that only connects.
 func (o *Origin) checkConnect(ctx context.Context) (reason string) {
 	conn, err := o.dial(ctx, o.cfg.URL)
 	if isUnrecognizedNameAlert(err) {
-		return "" // it speaks TLS, with those who ask for one of its sites
+		return "" // the server speaks TLS but requires the name of one of its sites
 	}
 	if err != nil {
 		return truncateReason(reasonConnect + o.describeError(err))
@@ -64,20 +64,21 @@ func (o *Origin) checkConnect(ctx context.Context) (reason string) {
 	return ""
 }
 
-// isUnrecognizedNameAlert reports whether a server speaks TLS only with those who ask for a name that it knows (RFC 6066, section 3).
+// isUnrecognizedNameAlert reports whether the server rejected our SNI name (RFC 6066, section 3).
 func isUnrecognizedNameAlert(err error) bool {
 	const unrecognizedName = tls.AlertError(112)
 	alert, ok := errors.AsType[*net.OpError](err)
-	return ok && alert.Op == "remote error" && alert.Err.Error() == unrecognizedName.Error() // that of package tls has no type
+	// crypto/tls does not export the type of received alerts, so compare the text.
+	return ok && alert.Op == "remote error" && alert.Err.Error() == unrecognizedName.Error()
 }
 
-// dialWithRetry makes a connection, and if there was no answer within a third of the time, another one: what was lost on the way is
-// sent again by TCP only after a second, when most checks are over.
+// dialWithRetry dials addr, and dials again if a third of the timeout passes without a response.
+// TCP retransmits a lost SYN only after a second, by which time most checks have timed out.
 func (o *Origin) dialWithRetry(ctx context.Context, addr string) (net.Conn, error) {
 	if file, isSocket := node.SocketPath(addr); isSocket {
 		return o.dialUnix(ctx, file)
 	}
-	deadline, _ := ctx.Deadline() // that of Probe
+	deadline, _ := ctx.Deadline() // set by Probe
 	first, cancel := context.WithTimeout(ctx, time.Until(deadline)/3)
 	defer cancel()
 	conn, err := o.cfg.Dial(first, "tcp", addr)
@@ -87,7 +88,7 @@ func (o *Origin) dialWithRetry(ctx context.Context, addr string) (net.Conn, erro
 	return o.cfg.Dial(ctx, "tcp", addr)
 }
 
-// dialUnix connects to a Unix socket. One whose queue is full says so at once, where TCP would wait.
+// dialUnix connects to a Unix socket. Unlike TCP, a full backlog fails at once, so it retries.
 func (o *Origin) dialUnix(ctx context.Context, file string) (net.Conn, error) {
 	for {
 		if conn, err := o.cfg.Dial(ctx, "unix", file); !errors.Is(err, syscall.EAGAIN) {
@@ -101,7 +102,7 @@ func (o *Origin) dialUnix(ctx context.Context, file string) (net.Conn, error) {
 	}
 }
 
-// hostHeader returns the Host with which a page is asked for.
+// hostHeader returns the Host header for a request to u.
 func (o *Origin) hostHeader(u *url.URL) string {
 	if o.cfg.Host != "" && u != o.cfg.StatusURL {
 		return o.cfg.Host
@@ -109,14 +110,14 @@ func (o *Origin) hostHeader(u *url.URL) string {
 	return u.Host
 }
 
-// withoutSocketPath returns a URL without the Unix socket that it may name, which no request line has.
+// withoutSocketPath returns u without its Unix socket path, for use in a request line.
 func withoutSocketPath(u *url.URL) *url.URL {
 	page := *u
 	page.Opaque = ""
 	return &page
 }
 
-// dial makes a connection to the server of a URL, TLS included if its scheme is https.
+// dial connects to the server of u, and performs the TLS handshake if the scheme is https.
 func (o *Origin) dial(ctx context.Context, u *url.URL) (net.Conn, error) {
 	conn, err := o.dialWithRetry(ctx, node.HostPort(u))
 	if err != nil || u.Scheme != "https" {
@@ -127,7 +128,7 @@ func (o *Origin) dial(ctx context.Context, u *url.URL) (net.Conn, error) {
 		cfg = &tls.Config{}
 	}
 	name := u.Hostname()
-	if _, err := netip.ParseAddr(name); err == nil { // a server known by its address is asked for the site, as by requests
+	if _, err := netip.ParseAddr(name); err == nil { // for an IP, use Host for SNI, like requests
 		name = (&url.URL{Host: o.hostHeader(u)}).Hostname()
 	}
 	cfg.ServerName = cmp.Or(cfg.ServerName, name)
@@ -135,18 +136,16 @@ func (o *Origin) dial(ctx context.Context, u *url.URL) (net.Conn, error) {
 	if err := secure.HandshakeContext(ctx); err != nil {
 		_ = conn.Close()
 		if certErr, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-			err = certErr.Err // which says it in the few bytes that there are
+			err = certErr.Err // the cause alone fits in a short reason
 		}
 		return nil, fmt.Errorf(reasonTLS+"%w", err)
 	}
 	return secure, nil
 }
 
-// get asks for a page and has read look at the response, while ctx lasts. It returns what read returns, or why there is no
-// response.
-//
-// It is no http.Client, since a check wants none of what that adds (proxies, redirects, reuse, compression, goroutines that
-// go on dialling when ctx has ended), but each failure by its own name.
+// get requests u and passes the response to read. It returns read's result, or the reason why there
+// was no response. It avoids http.Client because a check must identify each failure and needs no
+// proxies, redirects, reuse, compression, or dials that outlive ctx.
 func (o *Origin) get(ctx context.Context, u *url.URL, read func(*http.Response) (reason string)) (reason string) {
 	conn, err := o.dial(ctx, u)
 	if err != nil {
@@ -171,17 +170,18 @@ func (o *Origin) get(ctx context.Context, u *url.URL, read func(*http.Response) 
 	return read(resp)
 }
 
-// roundTrip sends the request and returns the response when its head is there.
+// roundTrip sends req and returns as soon as the response headers have arrived.
 func roundTrip(ctx context.Context, conn net.Conn, req *http.Request) (*http.Response, error) {
 	if req.URL.Scheme == "h2c" {
 		return roundTripH2C(ctx, conn, req)
 	}
-	// Who is overloaded may answer and close before it has read the request: an error shows in the response soon enough.
+	// An overloaded server may respond and close early. Real errors surface when reading.
 	_ = req.Write(conn)
 	return readResponse(conn)
 }
 
-// roundTripH2C does so by HTTP/2 with prior knowledge (RFC 9113, section 3.3). What it starts ends when conn is closed.
+// roundTripH2C is roundTrip for HTTP/2 with prior knowledge (RFC 9113, section 3.3). Its goroutines
+// exit when conn is closed.
 func roundTripH2C(ctx context.Context, conn net.Conn, req *http.Request) (*http.Response, error) {
 	t := &http.Transport{
 		Protocols: new(http.Protocols), MaxResponseHeaderBytes: maxHeaderBytes, DisableCompression: true,
@@ -194,7 +194,7 @@ func roundTripH2C(ctx context.Context, conn net.Conn, req *http.Request) (*http.
 	return t.RoundTrip(req.WithContext(ctx))
 }
 
-// readStatus reads the status page.
+// readStatus fetches and parses the origin's status page.
 func (o *Origin) readStatus(ctx context.Context) (workerCounts, error) {
 	u := o.cfg.StatusURL
 	var page []byte
@@ -217,7 +217,7 @@ func (o *Origin) readStatus(ctx context.Context) (workerCounts, error) {
 	return parseStatus(page)
 }
 
-// describeError says in a few words what went wrong, as people know it.
+// describeError returns a short description of err for operators.
 func (o *Origin) describeError(err error) string {
 	var (
 		errno      syscall.Errno
@@ -237,7 +237,7 @@ func (o *Origin) describeError(err error) string {
 	return err.Error()
 }
 
-// formatGetFailure says what went wrong with a page. Where there is too little room, the path is cut, not the reason.
+// formatGetFailure formats a failed GET. If it is too long, the path is truncated first.
 func (o *Origin) formatGetFailure(u *url.URL, reason string) string {
 	path := withoutSocketPath(u).RequestURI()
 	if o.cfg.Hide != nil {
@@ -249,7 +249,7 @@ func (o *Origin) formatGetFailure(u *url.URL, reason string) string {
 	return truncateReason(reasonGet + path + reasonSeparator + reason)
 }
 
-// truncateReason cuts a reason to node.MaxWhy bytes, and never through a character.
+// truncateReason truncates s to node.MaxWhy bytes of valid UTF-8.
 func truncateReason(s string) string {
 	s = strings.ToValidUTF8(s, "?")
 	if len(s) > node.MaxWhy {

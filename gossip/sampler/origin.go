@@ -17,62 +17,62 @@ import (
 	"backhand/gossip/node"
 )
 
-// OriginConfig says which origin to watch, and how.
+// OriginConfig configures the health checks of an origin.
 type OriginConfig struct {
 	Farm string
-	URL  *url.URL // http://, https:// or h2c://host:port; a path in it does not count. Required
-	// Check is a path, with a query if need be, that must answer GET with a status that is Good. Default: a TCP
-	// connection is enough and, for https, that TLS can be spoken over it.
+	URL  *url.URL // http://, https:// or h2c://host:port; the path is ignored. Required.
+	// Check is the path and optional query of an HTTP health check; see Good. If it is empty, the
+	// check only connects and, for https, completes a TLS handshake.
 	Check string
-	// Host is that of Check, for a server with several sites. Default: that of URL.
+	// Host is the Host header for Check, for virtual hosts. Default: the host of URL.
 	Host string
-	// Hide takes secrets out of a path before it stands in a reason, which beats carry. It may be nil.
+	// Hide, if not nil, redacts secrets from a path in a failure reason, which is sent in beats.
 	Hide func(string) string
-	// Good reports whether a status answers Check well. Default: those from 200 to 399 do.
+	// Good reports whether a response status passes the check. Default: 200 to 399.
 	Good func(status int) bool
-	TLS  *tls.Config // for https. Default: the system's authorities, and the host of URL
-	// StatusURL is a page, by http, that tells how many workers are busy: mod_status (?auto), stub_status or php-fpm.
-	// Default: none.
+	TLS  *tls.Config // for https. Default: the system's CAs and the host of URL
+	// StatusURL is the optional http URL of a page that reports busy workers: mod_status (?auto),
+	// stub_status or php-fpm.
 	StatusURL *url.URL
 
-	Timeout time.Duration // of a probe as a whole. Default 1 s
-	Fall    int           // failed checks in a row that make the origin down. Default 2
-	Rise    int           // good checks in a row that bring it back. Default 2
+	Timeout time.Duration // for a whole probe. Default: 1 s
+	Fall    int           // consecutive failed checks that mark the origin down. Default: 2
+	Rise    int           // consecutive good checks that mark it up again. Default: 2
 
-	// Dial makes the connections. Default: a [net.Dialer] without options.
+	// Dial opens connections. Default: a zero [net.Dialer].
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
-// Origin watches one origin. Ready, Busy, StatusError and NoteConnectFailure may be called at the same time by any number
-// of goroutines, the first three without a lock; Probe and Run by one.
+// Origin monitors the health of one origin. Ready, Busy, StatusError and NoteConnectFailure are
+// safe for concurrent use, and the first three take no lock. Probe and Run need a single caller.
 type Origin struct {
 	cfg      OriginConfig
-	checkURL *url.URL // nil: a TCP connection is enough
+	checkURL *url.URL // nil for a connect-only check
 
 	health       atomic.Pointer[health]
 	workerStatus atomic.Pointer[workerStatus]
 
-	mu       sync.Mutex // for what a check changes
+	mu       sync.Mutex // guards riseFall and onChange
 	riseFall riseFallCounter
-	onChange func() // while Run runs
+	onChange func() // set while Run is running
 
-	connectFailed chan struct{} // has one if a request could not connect, and the origin was up
+	connectFailed chan struct{} // signaled when NoteConnectFailure marks the origin down
 }
 
-// health is what Ready tells. It never changes once it is stored.
+// health is the immutable result returned by Ready.
 type health struct {
 	ready  bool
-	reason string // why it is not ready
+	reason string // why the origin is not ready
 }
 
-// workerStatus is what Busy tells. It never changes once it is stored.
+// workerStatus is the immutable result returned by Busy.
 type workerStatus struct {
 	workers workerCounts
 	err     error
 }
 
-// NewOrigin checks the configuration. The origin is not ready until its first check succeeded; nothing is checked before
-// Probe or Run.
+// NewOrigin validates cfg and returns an Origin, which is not ready until a check succeeds. No
+// checks run until Probe or Run is called.
 func NewOrigin(cfg OriginConfig) (*Origin, error) {
 	if err := validateURL("origin", cfg.URL, "http", "https", "h2c"); err != nil {
 		return nil, err
@@ -115,7 +115,6 @@ func validateURL(name string, u *url.URL, schemes ...string) error {
 	return nil
 }
 
-// buildCheckURL returns the URL of a path at the origin.
 func buildCheckURL(origin *url.URL, path string) (*url.URL, error) {
 	p, err := url.ParseRequestURI(path)
 	if err != nil || path[0] != '/' {
@@ -129,17 +128,17 @@ func buildCheckURL(origin *url.URL, path string) (*url.URL, error) {
 // Farm returns the name of the farm that the origin serves.
 func (o *Origin) Farm() string { return o.cfg.Farm }
 
-// NotChecked is why an origin is not ready before its first check.
+// NotChecked is the reason that Ready returns before the first check.
 const NotChecked = "not checked yet"
 
-// Ready reports whether the origin is up, and if not, why, in at most node.MaxWhy bytes.
+// Ready reports whether the origin is up and, if not, a reason of at most node.MaxWhy bytes.
 func (o *Origin) Ready() (ready bool, reason string) {
 	h := o.health.Load()
 	return h.ready, h.reason
 }
 
-// Busy returns how many workers the status page of the origin counts as busy, of how many (0 if it does not say); ok is
-// false if there is no such page, or the last probe got none that can be read.
+// Busy returns the busy and total worker counts from the origin's status page; the total is 0 if
+// unknown. ok is false if there is no status page or the last probe could not read it.
 func (o *Origin) Busy() (busy, workers int, ok bool) {
 	s := o.workerStatus.Load()
 	if s == nil || s.err != nil {
@@ -148,7 +147,7 @@ func (o *Origin) Busy() (busy, workers int, ok bool) {
 	return s.workers.busy, s.workers.total, true
 }
 
-// StatusError returns why the last probe could not read the status page; nil if it could, or did not ask.
+// StatusError returns the last probe's error in reading the status page, if any.
 func (o *Origin) StatusError() error {
 	if s := o.workerStatus.Load(); s != nil {
 		return s.err
@@ -156,16 +155,16 @@ func (o *Origin) StatusError() error {
 	return nil
 }
 
-// minProbeInterval is the shortest time between two probes, so that a slip is no flood.
+// minProbeInterval keeps a misconfigured interval from flooding the origin.
 const minProbeInterval = 100 * time.Millisecond
 
-// SoonAgain is how soon an origin is asked again that gives no answer: that costs it nothing, and it is missed.
+// SoonAgain is the retry delay for an unresponsive origin. Such probes cost the origin nothing.
 const SoonAgain = 200 * time.Millisecond
 
-// Run probes the origin at once, and then every interval, but at least 100 ms apart, until ctx ends; more often while it is down
-// and gives no answer. A probe that takes
-// longer than the interval puts off the next one. Whenever Ready turns over, changed is called; it must not block, and may
-// come from Run or from NoteConnectFailure, once more even after Run has returned if that was under way.
+// Run probes the origin immediately and then every interval (at least 100 ms) until ctx ends, or
+// more often while the origin is unresponsive. A slow probe delays the next one. Run and
+// NoteConnectFailure call changed whenever readiness changes. It must not block, and a call that is
+// already in flight may arrive after Run has returned.
 func (o *Origin) Run(ctx context.Context, interval time.Duration, changed func()) {
 	o.setOnChange(changed)
 	defer o.setOnChange(nil)
@@ -193,13 +192,14 @@ func (o *Origin) setOnChange(f func()) {
 	o.onChange = f
 }
 
-// Probe makes one check, and reads the status page if there is one and the check is good; both together take at most
-// Timeout. A check that the end of ctx cut short does not count, nor one for which this host had no file left.
+// Probe runs one health check and, if it passes, reads the status page, all within Timeout. The
+// result is ignored if ctx ends or this host is out of file descriptors.
 func (o *Origin) Probe(ctx context.Context) {
 	probeCtx, cancel := context.WithTimeout(ctx, o.cfg.Timeout)
 	defer cancel()
 	reason := o.checkOnce(probeCtx)
-	if ctx.Err() != nil || strings.Contains(reason, syscall.EMFILE.Error()) { // as that of ENFILE begins
+	// EMFILE's text is a prefix of ENFILE's, so this matches both.
+	if ctx.Err() != nil || strings.Contains(reason, syscall.EMFILE.Error()) {
 		return
 	}
 	o.recordCheck(reason)
@@ -213,8 +213,8 @@ func (o *Origin) Probe(ctx context.Context) {
 	}
 }
 
-// NoteConnectFailure tells that a request could not connect to the origin just now. It is down at once, and takes Rise
-// good checks to come back: until then requests go elsewhere instead of failing one by one.
+// NoteConnectFailure records that a request could not connect to the origin. It marks the origin
+// down at once, so that requests go to other members until Rise checks have succeeded.
 func (o *Origin) NoteConnectFailure() {
 	o.updateHealth(func() bool {
 		flipped := o.riseFall.forceDown()
@@ -228,12 +228,12 @@ func (o *Origin) NoteConnectFailure() {
 	}, reasonConnect+"failed for a request")
 }
 
-// recordCheck counts a check, which failed unless why is "".
+// recordCheck records the result of a check. An empty reason means success.
 func (o *Origin) recordCheck(reason string) {
 	o.updateHealth(func() bool { return o.riseFall.recordCheck(reason == "") }, reason)
 }
 
-// updateHealth applies a change to the tally, and publishes what comes of it.
+// updateHealth applies change to the counter under the lock and publishes the resulting state.
 func (o *Origin) updateHealth(change func() (flipped bool), reason string) {
 	o.mu.Lock()
 	flipped := change()
@@ -250,17 +250,17 @@ func (o *Origin) updateHealth(change func() (flipped bool), reason string) {
 	}
 }
 
-// riseFallCounter makes up or down of single checks: so many in a row against what it holds turn it over. Its zero value is down,
-// and until a first check has succeeded, one success suffices: whoever starts has waited long enough.
+// riseFallCounter derives an up or down state from consecutive check results. It starts down, and
+// the first success marks it up regardless of rise, so that startup is not delayed.
 type riseFallCounter struct {
-	fall, rise int // failures that make it down, successes that make it up
+	fall, rise int // consecutive failures to go down, and successes to go up
 
 	isUp      bool
-	wasEverUp bool // up at least once
-	streak    int  // checks in a row that speak against up
+	wasEverUp bool
+	streak    int // consecutive results that contradict isUp
 }
 
-// recordCheck counts a check and reports whether it turned the tally over.
+// recordCheck counts a result and reports whether the state changed.
 func (t *riseFallCounter) recordCheck(good bool) (flipped bool) {
 	if good == t.isUp {
 		t.streak = 0
@@ -274,7 +274,7 @@ func (t *riseFallCounter) recordCheck(good bool) (flipped bool) {
 	return true
 }
 
-// threshold returns how many checks in a row turn the tally over.
+// threshold returns the number of consecutive results needed to change the state.
 func (t *riseFallCounter) threshold() int {
 	switch {
 	case t.isUp:
@@ -285,7 +285,7 @@ func (t *riseFallCounter) threshold() int {
 	return 1
 }
 
-// forceDown makes it down at once, and reports whether it was up.
+// forceDown sets the state to down and reports whether it was up.
 func (t *riseFallCounter) forceDown() (flipped bool) {
 	flipped = t.isUp
 	t.isUp, t.streak = false, 0

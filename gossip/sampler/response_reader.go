@@ -10,18 +10,18 @@ import (
 	"backhand/proxy/h1"
 )
 
-// responseBody is the body of a response. The codec that reads it is the one by which requests are answered: an origin whose answers reach
-// clients is not down because of how it writes them.
+// responseBody reads a response body with the proxy's HTTP/1 parser, so that a health check
+// tolerates the same malformed responses as proxied requests do.
 type responseBody struct {
 	conn      io.Reader
-	buf       []byte // what was read and not used yet
+	buf       []byte // bytes read but not yet consumed
 	framing   h1.Framing
-	bytesLeft int64 // of a body with a length
+	bytesLeft int64 // for a body with a Content-Length
 	chunks    h1.Chunked
 	err       error
 }
 
-// readResponse reads the head of the final response.
+// readResponse reads the headers of the final response, skipping 1xx responses.
 func readResponse(conn io.Reader) (*http.Response, error) {
 	var head h1.Response
 	body := &responseBody{conn: conn}
@@ -30,7 +30,7 @@ func readResponse(conn io.Reader) (*http.Response, error) {
 		if err == nil {
 			body.buf = body.buf[n:]
 			if head.Interim() {
-				continue // the limit bounds how many (RFC 9110, section 15.2)
+				continue // maxHeaderBytes limits their number (RFC 9110, section 15.2)
 			}
 			body.initFraming(&head.Head)
 			return &http.Response{StatusCode: head.Status, Body: io.NopCloser(body)}, nil
@@ -59,7 +59,7 @@ func (body *responseBody) initFraming(h *h1.Head) {
 	}
 }
 
-// Read returns content, up to io.EOF. Trailers are left unread.
+// Read implements [io.Reader] for the decoded body. Trailers are left unread.
 func (body *responseBody) Read(p []byte) (int, error) {
 	for body.err == nil {
 		if len(body.buf) == 0 {
@@ -89,7 +89,7 @@ func (body *responseBody) Read(p []byte) (int, error) {
 	return 0, body.err
 }
 
-// fill reads more. The connection's end is that of a body without a length, and breaks any other off.
+// fill reads more data. EOF ends a close-delimited body and is unexpected for any other.
 func (body *responseBody) fill() {
 	body.buf = make([]byte, 4<<10)
 	n, err := body.conn.Read(body.buf)

@@ -14,20 +14,20 @@ import (
 	"backhand/gossip/node"
 )
 
-// Where Linux shows its figures.
+// Standard mount points of procfs and the cgroup file system.
 const (
 	ProcRoot   = "/proc"
 	CgroupRoot = "/sys/fs/cgroup"
 )
 
-// A Sampler measures a host. Shares of time are of the time since the call before; now is when the figures are taken.
-// With an error it returns what could be measured all the same, and for the rest the last figures that were good. Speed, SendLate
-// and Dispatched are not its business and 0.
+// A Sampler measures a host at time now. Time fractions cover the period since the previous call.
+// On error, Sample returns what it could measure and the last good values for the rest. It leaves
+// Speed, SendLate and Dispatched zero.
 type Sampler interface {
 	Sample(now time.Time) (node.Stats, error)
 }
 
-// Host is the Sampler of a Linux host. Its methods may be called at the same time by any number of goroutines.
+// Host is the Sampler for a Linux host. It is safe for concurrent use.
 type Host struct {
 	proc     procfs.FS
 	cgroups  fs.FS
@@ -35,37 +35,37 @@ type Host struct {
 
 	mu           sync.Mutex
 	last         reading
-	baselineCPU  procfs.CPUStat // where the share of idle time counts from
-	baselineTime time.Time      // when that was; zero before the first Sample
+	baselineCPU  procfs.CPUStat // counters from which idle time is measured
+	baselineTime time.Time      // when baselineCPU was read; zero before the first Sample
 
 	stealAverage float64 // see Distortion
 }
 
-// hostSyscalls is what the kernel says without a file.
+// hostSyscalls provides the metrics that come from system calls rather than files.
 type hostSyscalls struct {
-	numCPU      func() int             // CPUs that this process may run on now
-	loadAverage func() (float64, bool) // the load average of the last minute
+	numCPU      func() int             // CPUs that this process may currently run on
+	loadAverage func() (float64, bool) // one-minute load average
 }
 
-// reading is one look at all files. What could not be read is as it was before; zero, if it never could.
+// reading is one snapshot of all files. Unreadable values keep their previous value, or zero.
 type reading struct {
 	stats                  node.Stats
 	cpuTimes               procfs.CPUStat
-	memTotal, memAvailable uint64 // of the machine
+	memTotal, memAvailable uint64 // for the whole machine
 	limits                 limits
 	systemdUnit            systemdUnit
-	cpus, capacity         float64 // of the machine, and of this process
+	cpus, capacity         float64 // CPUs of the machine, and this process's share of them
 }
 
-// minIdlePeriod is the shortest time over which idle time is measured. The kernel counts in ticks of 10 ms, so that the share
-// over less is mostly chance. Beats that follow a change of state at once come that early.
+// minIdlePeriod is the shortest period over which idle time is measured. The kernel counts in 10 ms
+// ticks, so shorter periods, as before a beat triggered by a state change, are mostly noise.
 const minIdlePeriod = 50 * time.Millisecond
 
-// NewHost returns a Sampler over these file systems, usually [ProcRoot] and [CgroupRoot]. It reads them once, so that
-// what cannot be measured is known at the start. Without control groups (cgroupRoot is missing) there are no limits.
+// NewHost returns a Sampler for the given file systems, usually [ProcRoot] and [CgroupRoot]. It
+// reads them once to detect problems at startup. If cgroupRoot is missing, no limits apply.
 //
-// A host on which some figures cannot be read, since a service manager or a container hides them, is returned beside the error and
-// measures the others. It is nil only where there is no proc file system at all.
+// If a service manager or container hides some metrics, NewHost returns both an error and a Host
+// that measures the rest. The Host is nil only if there is no proc file system at all.
 func NewHost(procRoot, cgroupRoot string) (*Host, error) {
 	proc, err := procfs.NewFS(procRoot)
 	if err != nil {
@@ -76,17 +76,16 @@ func NewHost(procRoot, cgroupRoot string) (*Host, error) {
 	return h, err
 }
 
-// takeFirstReading takes the first look.
 func (h *Host) takeFirstReading() (err error) {
 	h.last, err = h.readAll(reading{limits: noLimits()})
 	h.last.stats.CPUIdle = h.last.idleFractionSince(procfs.CPUStat{}, 0)
 	return err
 }
 
-// Sample measures the host. CPUIdle is the share of the time since the Sample before, or of that since boot for the
-// first; within 50 ms, and where the counters stand still or have gone backwards, it stays what it was. Of a file that cannot be
-// read or understood it returns the last figures that were good, and the error. Where there never were any, the load average
-// comes from the kernel, the idle time from that, and memory is 0, not known.
+// Sample measures the host. CPUIdle covers the time since the previous Sample, or since boot for
+// the first. It is unchanged if less than 50 ms have passed or the counters have not advanced. If a
+// file cannot be read or parsed, Sample returns its last good values and an error. Without any, the
+// load comes from sysinfo(2), idle time is estimated from the load, and memory is 0 (unknown).
 func (h *Host) Sample(now time.Time) (node.Stats, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -100,9 +99,9 @@ func (h *Host) Sample(now time.Time) (node.Stats, error) {
 	return r.stats, err
 }
 
-// idleFractionSince returns the share of idle time since the counters stood so, or what it was.
+// idleFractionSince returns the idle fraction since from, or previous if no time was counted.
 func (r *reading) idleFractionSince(from procfs.CPUStat, previous float64) float64 {
-	if r.cpuTimes == (procfs.CPUStat{}) { // it never could be read: not more is idle than the load leaves
+	if r.cpuTimes == (procfs.CPUStat{}) { // never readable; estimate from the load average
 		return max(0, 1-r.stats.Load1/r.cpus)
 	}
 	if share, ok := idleFraction(from, r.cpuTimes); ok {
@@ -111,15 +110,15 @@ func (r *reading) idleFractionSince(from procfs.CPUStat, previous float64) float
 	return previous
 }
 
-// Capacity returns how many CPUs' worth of time this process may use: 1.5 under a quota of 150 %. It is what Stats.CPUs is
-// rounded up from, as of the last Sample, and always above 0.
+// Capacity returns the number of CPUs that this process may use as of the last Sample, such as 1.5
+// under a 150% quota. It is always positive. Stats.CPUs is this value rounded up.
 func (h *Host) Capacity() float64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.last.capacity
 }
 
-// readAll looks at all files, and returns an error that names those that it could not readAll.
+// readAll reads all metrics. The error names those that could not be read.
 func (h *Host) readAll(last reading) (r reading, err error) {
 	r = last
 	for _, part := range []struct {
@@ -145,10 +144,10 @@ func (h *Host) readAll(last reading) (r reading, err error) {
 	return r, err
 }
 
-// noMemoryLimit is what no machine has. Control groups of version 1 say that there is no limit by a number of that kind.
+// noMemoryLimit exceeds any machine's memory. Cgroup v1 reports such a value for "unlimited".
 const noMemoryLimit = 1 << 60
 
-// applyLimits cuts what the machine has to what this process gets of it.
+// applyLimits caps the machine's CPUs and memory at this process's cgroup limits.
 func (r *reading) applyLimits(cpus int) {
 	r.cpus = float64(cpus)
 	r.capacity = min(r.cpus, r.limits.cpus)
@@ -187,8 +186,8 @@ func (h *Host) readCPU(r *reading) error {
 	return nil
 }
 
-// readPressure leaves 0 where the kernel has no PSI: it is older than 4.20, or has it switched off (psi=0), or a container
-// hides the file.
+// readPressure reads CPU pressure (PSI). It reports 0 if the kernel is older than 4.20, PSI is
+// disabled (psi=0), or a container hides the file.
 func (h *Host) readPressure(r *reading) error {
 	p, err := h.proc.PSIStatsForResource("cpu")
 	if errors.Is(err, procfs.ErrFileRead) {
@@ -225,15 +224,15 @@ func (h *Host) readLimits(r *reading) error {
 	return err
 }
 
-// idleFraction returns the share of the time between two readings in which the CPUs had nothing to run, and false if no time
-// passed. Waiting for a disk is idleFraction: the CPU could do something else. Time that a hypervisor gave to others is not.
+// idleFraction returns the fraction of CPU time that was idle between two readings, or false if no
+// time passed. I/O wait counts as idle, since the CPU could do other work; steal time does not.
 //
-// Each counter counts for itself: iowait may fall at any time (proc(5)), and after a suspend or a move to another machine
-// all may.
+// Each counter's delta is clamped separately: iowait can decrease at any time (see proc(5)), and
+// all counters can after a suspend or migration.
 func idleFraction(before, after procfs.CPUStat) (float64, bool) {
 	delta := func(before, after float64) float64 { return max(0, after-before) }
 	free := delta(before.Idle, after.Idle) + delta(before.Iowait, after.Iowait)
-	// Guest and GuestNice are in User and Nice already.
+	// User and Nice already include Guest and GuestNice.
 	busy := delta(before.User, after.User) + delta(before.Nice, after.Nice) +
 		delta(before.System, after.System) + delta(before.IRQ, after.IRQ) +
 		delta(before.SoftIRQ, after.SoftIRQ) + delta(before.Steal, after.Steal)
@@ -243,10 +242,10 @@ func idleFraction(before, after procfs.CPUStat) (float64, bool) {
 	return 0, false
 }
 
-// clampedRatio returns part/whole, from 0 to 1 whatever the kernel says.
+// clampedRatio returns part/whole, clamped to the range [0, 1].
 func clampedRatio(part, whole float64) float64 {
 	s := part / whole
-	if !(s > 0) { // NaN too
+	if !(s > 0) { // also catches NaN
 		return 0
 	}
 	return min(1, s)

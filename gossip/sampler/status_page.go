@@ -9,23 +9,23 @@ import (
 	"strings"
 )
 
-// workerCounts are the processes or threads of an origin, as its status page counts them. The one that makes the page is
-// among the busy.
+// workerCounts are an origin's process or thread counts as reported by its status page. The worker
+// that serves the page counts as busy.
 type workerCounts struct {
 	busy  int
-	total int // that there may be; 0 if the page does not tell
+	total int // maximum number of workers, or 0 if unknown
 }
 
-// maxWorkers bounds what a status page may claim; more is a mistake.
+// maxWorkers is the largest worker count accepted from a status page.
 const maxWorkers = 1 << 20
 
-// parseStatus reads a status page; which kind it is shows in what is in it:
+// parseStatus parses a status page, detecting its format from the content:
 //
-//   - mod_status with "?auto" (Apache): BusyWorkers; total is the length of the scoreboard, with the slots not in use
-//     (MaxRequestWorkers), or busy and idle ones without it;
-//   - stub_status (nginx): Reading and Writing are busy; the page does not tell how many there may be;
-//   - php-fpm, as text or JSON: active processes. Those in total are all that run now, which are all that there may be
-//     (pm.max_children) only where its process manager is static.
+//   - Apache mod_status with "?auto": busy is BusyWorkers. The total is the scoreboard length
+//     including open slots (MaxRequestWorkers), or busy plus idle without a scoreboard.
+//   - nginx stub_status: busy is Reading plus Writing. The total is unknown.
+//   - php-fpm, as text or JSON: busy is "active processes". "total processes" counts running
+//     processes, so it is the maximum (pm.max_children) only with the static process manager.
 func parseStatus(page []byte) (workerCounts, error) {
 	page = bytes.TrimSpace(page)
 	if bytes.HasPrefix(page, []byte("{")) {
@@ -48,14 +48,15 @@ func parseStatus(page []byte) (workerCounts, error) {
 		"stub_status or php-fpm")
 }
 
-// statusFields are the lines "name: value" of a page.
+// statusFields holds the "name: value" lines of a status page.
 type statusFields map[string]string
 
 func parseStatusFields(page string) statusFields {
 	f := statusFields{}
 	for line := range strings.Lines(page) {
 		name, value, ok := strings.Cut(line, ":")
-		if name = strings.TrimSpace(name); ok && !f.has(name) { // the first counts: php-fpm's "full" repeats names
+		// The first occurrence wins, because php-fpm's "full" page repeats names.
+		if name = strings.TrimSpace(name); ok && !f.has(name) {
 			f[name] = strings.TrimSpace(value)
 		}
 	}
@@ -69,7 +70,6 @@ func (f statusFields) has(name string) bool {
 
 func (f statusFields) count(name string) (int, error) { return parseCount(name, f[name]) }
 
-// parseCount reads one number of workers.
 func parseCount(name, s string) (int, error) {
 	n, err := strconv.Atoi(s)
 	if err != nil || n < 0 || n > maxWorkers {
@@ -78,7 +78,7 @@ func parseCount(name, s string) (int, error) {
 	return n, nil
 }
 
-// parseModStatus reads what mod_status gives for ?auto. Apache 1.3 said servers where 2.0 and later say workers.
+// parseModStatus parses mod_status ?auto output. Apache 1.3 calls workers "servers".
 func parseModStatus(f statusFields) (workerCounts, error) {
 	board := f["Scoreboard"]
 	kind := "Workers"
@@ -93,7 +93,7 @@ func parseModStatus(f statusFields) (workerCounts, error) {
 	if err := errors.Join(errB, errI); err != nil {
 		return workerCounts{}, err
 	}
-	if f.has("GracefulWorkers") { // newer versions do not count them among the busy, though they finish requests
+	if f.has("GracefulWorkers") { // newer versions omit these from BusyWorkers, but they are busy
 		graceful, err := f.count("GracefulWorkers")
 		if err != nil {
 			return workerCounts{}, err
@@ -103,8 +103,8 @@ func parseModStatus(f statusFields) (workerCounts, error) {
 	return workerCounts{busy: busy, total: max(busy+idle, len(board))}, nil
 }
 
-// countBusyInScoreboard counts the busy workers of a scoreboard as mod_status does: all but those that wait (_), start (S), are
-// about to end for lack of work (I), or are no more than a free slot (.).
+// countBusyInScoreboard counts busy workers as mod_status does: all slots except waiting (_),
+// starting (S), idle cleanup (I) and open (.).
 func countBusyInScoreboard(board string) int {
 	busy := 0
 	for i := range len(board) {
@@ -115,7 +115,7 @@ func countBusyInScoreboard(board string) int {
 	return busy
 }
 
-// parseStubStatus reads nginx's page, whose last line is "Reading: 6 Writing: 179 Waiting: 106".
+// parseStubStatus parses nginx's page, which ends with "Reading: 6 Writing: 179 Waiting: 106".
 func parseStubStatus(f statusFields) (workerCounts, error) {
 	words := strings.Fields("Reading: " + f["Reading"])
 	busy := 0
@@ -132,7 +132,7 @@ func parseStubStatus(f statusFields) (workerCounts, error) {
 	return workerCounts{busy: busy}, nil
 }
 
-// parseFPM reads php-fpm's page.
+// parseFPM parses php-fpm's status page.
 func parseFPM(f statusFields) (workerCounts, error) {
 	busy, errB := f.count("active processes")
 	total, errT := f.count("total processes")
@@ -145,7 +145,7 @@ func parseFPM(f statusFields) (workerCounts, error) {
 	return workerCounts{busy: busy, total: max(busy, total)}, nil
 }
 
-// parseFPMJSON reads it with "?json".
+// parseFPMJSON parses php-fpm's status page in its "?json" format.
 func parseFPMJSON(page []byte) (workerCounts, error) {
 	var p struct {
 		Manager string      `json:"process manager"`
@@ -153,7 +153,7 @@ func parseFPMJSON(page []byte) (workerCounts, error) {
 		Total   json.Number `json:"total processes"`
 	}
 	if err := json.Unmarshal(page, &p); err != nil {
-		// Cut, since some of these errors quote the page.
+		// Truncate the error, because it may quote the page.
 		return workerCounts{}, errors.New("status page: php-fpm JSON: " + truncateReason(err.Error()))
 	}
 	return parseFPM(statusFields{

@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// currentNumCPU asks anew each time, since CPUs are added to machines that run: the runtime's number is that of its start.
+// currentNumCPU queries the kernel, since runtime.NumCPU misses CPUs added after startup.
 func currentNumCPU() int {
 	var set unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &set); err != nil || set.Count() == 0 {
@@ -24,7 +24,7 @@ func currentLoadAverage() (float64, bool) {
 	return float64(info.Loads[0]) / (1 << 16), true
 }
 
-// threadCPUTime returns for how long the thread of the caller has run.
+// threadCPUTime returns the CPU time used by the calling thread.
 func threadCPUTime() (time.Duration, bool) {
 	var t unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &t); err != nil {

@@ -11,29 +11,29 @@ import (
 	"testing"
 )
 
-// Host is one host of a lab.
+// Host is a simulated host in a Lab.
 type Host struct {
 	lab *Lab
 
-	Number    int          // from 1
-	Name      string       // host1
-	Addr      netip.Addr   // its address on the wire
-	Prefix    netip.Prefix // the same with the length of its network
-	Dev       string       // its interface to the wire: eth0
-	Namespace string       // as ip netns knows it
+	Number    int          // starts at 1
+	Name      string       // such as "host1"
+	Addr      netip.Addr   // address on the lab network
+	Prefix    netip.Prefix // Addr with its prefix length
+	Dev       string       // interface name, initially "eth0"
+	Namespace string       // name for "ip netns"
 }
 
-// switchPort is the host's switchPort at the switch.
+// switchPort returns the name of the host's port on the bridge.
 func (h *Host) switchPort() string { return "p" + strconv.Itoa(h.Number) }
 
-// Command returns a command that runs the program at this host. The host shares everything but the network with the
-// machine: files, processes, and the host name.
+// Command returns a command that runs a program on this host. Only the network is separate: files,
+// processes and the hostname are shared with the machine.
 func (h *Host) Command(ctx context.Context, name string, args ...string) *exec.Cmd {
 	return exec.CommandContext(ctx, "ip", append([]string{"netns", "exec", h.Namespace, name}, args...)...)
 }
 
-// Start starts the program at this host; see the function [Start] for its end. All programs of a lab that end with the same
-// test are told so at once, and then waited for.
+// Start starts a program on this host, like the function [Start]. When a test ends, all of its
+// programs in the lab are signaled together and then waited for.
 func (h *Host) Start(t testing.TB, name string, args ...string) *Process {
 	t.Helper()
 	p := Start(t, h.Command(context.Background(), name, args...))

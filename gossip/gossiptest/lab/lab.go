@@ -18,25 +18,25 @@ import (
 	"time"
 )
 
-// Lab is a number of hosts on one wire. Its methods are for the goroutine of its test; those of its hosts that take no
-// testing.TB and return an error may be called by any.
+// Lab is a set of hosts on one network segment. Call its methods from the test's goroutine. Host
+// methods that take no testing.TB and return an error may be called from any goroutine.
 type Lab struct {
 	t               testing.TB
-	namespacePrefix string // of the names of its namespaces, and of nobody else's
+	namespacePrefix string // unique to this lab
 	subnet          netip.Prefix
 	hosts           []*Host
-	// foreignNetworks are networks on the same wire to which the hosts have a route.
+	// foreignNetworks are other subnets on the same segment, to which all hosts have routes.
 	foreignNetworks []netip.Prefix
-	processesByTest map[testing.TB][]*Process // by the test that they end with
+	processesByTest map[testing.TB][]*Process
 }
 
-// New makes a lab in the network 10.58.4.0/24: host i has 10.58.4.i. Several labs can stand side by side.
+// New creates a lab in 10.58.4.0/24, where host i has 10.58.4.i. Several labs can coexist.
 func New(t testing.TB, hosts int) *Lab {
 	t.Helper()
 	return NewOn(t, netip.MustParsePrefix("10.58.4.0/24"), hosts)
 }
 
-// NewOn makes a lab in another IPv4 network, which must be /24: host i, from 1 to 99, has its i-th address.
+// NewOn creates a lab in another IPv4 /24 network. Host i, from 1 to 99, has the i-th address.
 func NewOn(t testing.TB, subnet netip.Prefix, hosts int) *Lab {
 	t.Helper()
 	if !subnet.Addr().Is4() || subnet.Bits() != 24 || hosts < 1 || hosts > 99 {
@@ -54,7 +54,7 @@ func NewOn(t testing.TB, subnet netip.Prefix, hosts int) *Lab {
 		t.Fatalf("network namespaces are needed: ip netns add: %v: %s", err, out)
 	}
 	l.runIPIn("switch", "link", "set", "lo", "up")
-	// Without snooping the bridge floods multicast as a simple switch does, and nothing ages out in a long run.
+	// Without snooping, the bridge floods multicast and no group membership expires in a long run.
 	l.runIPIn("switch", "link", "add", "br0", "type", "bridge", "mcast_snooping", "0")
 	l.runIPIn("switch", "link", "set", "br0", "up")
 	for i := 1; i <= hosts; i++ {
@@ -65,7 +65,7 @@ func NewOn(t testing.TB, subnet netip.Prefix, hosts int) *Lab {
 	return l
 }
 
-// addHost plugs a host with the address into the next port of the switch.
+// addHost creates a host with the given address on the next port of the switch.
 func (l *Lab) addHost(addr netip.Prefix) *Host {
 	l.t.Helper()
 	n := len(l.hosts) + 1
@@ -78,7 +78,7 @@ func (l *Lab) addHost(addr netip.Prefix) *Host {
 	return h
 }
 
-// attachToSwitch puts an interface into the host, and its cable into the switch.
+// attachToSwitch creates the host's interface and connects it to the switch.
 func (l *Lab) attachToSwitch(h *Host) {
 	l.t.Helper()
 	l.runIPIn("switch", "link", "add", h.switchPort(), "type", "veth", "peer", "name", h.Dev, "netns", h.Namespace)
@@ -104,9 +104,9 @@ func (l *Lab) awaitCarrier(namespace, dev, port string) {
 	}
 }
 
-// AddForeign adds a host whose address, such as 192.168.77.9/24, lies outside the lab's network, on the same wire: its
-// beats arrive, and it can connect. Every host gets a route to the foreign network, since without one the kernel
-// silently drops what comes from there (rp_filter 1 and 2, which many distributions set).
+// AddForeign adds a host on the same segment with an address outside the lab's subnet, such as
+// 192.168.77.9/24. It can send beats and connect. Every host gets a route to its network, since
+// otherwise rp_filter, which many distributions enable, would silently drop its packets.
 func (l *Lab) AddForeign(addr netip.Prefix) *Host {
 	l.t.Helper()
 	if !addr.Addr().Is4() || l.subnet.Overlaps(addr) {
@@ -120,7 +120,7 @@ func (l *Lab) AddForeign(addr netip.Prefix) *Host {
 	return h
 }
 
-// addRoutes gives the host its routes to the networks that it is not in. They vanish when its interface goes down.
+// addRoutes adds routes to the subnets that h is not in. They are lost if its link goes down.
 func (l *Lab) addRoutes(h *Host) {
 	l.t.Helper()
 	for _, network := range append([]netip.Prefix{l.subnet}, l.foreignNetworks...) {
@@ -130,7 +130,7 @@ func (l *Lab) addRoutes(h *Host) {
 	}
 }
 
-// Host returns host i, from 1; foreign hosts count on from the others.
+// Host returns host i, counting from 1. Foreign hosts are numbered after the others.
 func (l *Lab) Host(i int) *Host {
 	l.t.Helper()
 	if i < 1 || i > len(l.hosts) {
@@ -144,7 +144,7 @@ func (l *Lab) Hosts() []*Host { return append([]*Host(nil), l.hosts...) }
 
 func (l *Lab) namespace(name string) string { return l.namespacePrefix + "-" + name }
 
-// runIP runs the command runIP; if it fails, the test ends.
+// runIP runs the ip command and fails the test on error.
 func (l *Lab) runIP(args ...string) {
 	l.t.Helper()
 	l.mustRun("ip", args...)
@@ -156,7 +156,7 @@ func (l *Lab) runIPIn(name string, args ...string) {
 	l.runIP(append([]string{"-n", l.namespace(name)}, args...)...)
 }
 
-// runNftIn runs a script of nftables inside the namespace of a host or of the switch.
+// runNftIn runs an nftables script inside the namespace of a host or of the switch.
 func (l *Lab) runNftIn(name, script string) {
 	l.t.Helper()
 	l.mustRun("ip", "netns", "exec", l.namespace(name), "nft", script)
@@ -169,9 +169,9 @@ func (l *Lab) mustRun(name string, args ...string) {
 	}
 }
 
-// cleanupScript waits until its standard input ends, which it does when the lab is closed, and also when the process of the test
-// is gone, for whatever reason. Then it removes the namespaces of the prefix $1 with what still runs in them, but
-// for the process of the test, $2, which may have a thread there.
+// cleanupScript waits for EOF on standard input, which occurs when the lab is closed or the test
+// process dies. It then deletes the namespaces with prefix $1 and kills their processes, except the
+// test process $2, which may have a thread in one.
 const cleanupScript = `
 read -r _
 for ns in $(ip netns list | cut -d' ' -f1); do
@@ -180,7 +180,7 @@ for ns in $(ip netns list | cut -d' ' -f1); do
 	ip netns delete "$ns"
 done`
 
-// startCleanupProcess starts the janitor and has the test close the lab at its end.
+// startCleanupProcess starts cleanupScript and arranges to close the lab when the test ends.
 func (l *Lab) startCleanupProcess() {
 	l.t.Helper()
 	cmd := exec.Command("sh", "-c", cleanupScript, "lab-janitor", l.namespacePrefix, strconv.Itoa(os.Getpid()))

@@ -14,23 +14,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// machineLocks is what this process holds of the machineLocks-wide lock, by test. The lock is the machineLocks's, so its holders are the
-// process's: this cannot be passed in.
+// machineLocks records this process's holds on the machine-wide lock, by top-level test. It is
+// global because the lock is.
 var machineLocks = struct {
 	sync.Mutex
 	held map[string]*testLock
 }{held: map[string]*testLock{}}
 
-// testLock is the lock in the hands of one test with its subtests.
+// testLock is the machine-wide lock as held by one test and its subtests.
 type testLock struct {
 	sync.Mutex
 	file     *os.File
 	refCount int
 }
 
-// Lock waits until no other test on this machine holds it, in whatever package or process, and keeps it until the test
-// ends. A test with real parts takes it, so that such tests do not slow each other down. [New] takes it by itself. A test
-// that already has it, or whose parent has, may take it again.
+// Lock acquires a machine-wide lock, shared by all packages and processes, until the test ends.
+// Integration tests use it to avoid slowing each other down; [New] calls it. It is reentrant within
+// a test and its subtests.
 func Lock(t testing.TB) {
 	t.Helper()
 	test, _, _ := strings.Cut(t.Name(), "/")
@@ -59,11 +59,11 @@ func (h *testLock) release() {
 	h.Lock()
 	defer h.Unlock()
 	if h.refCount--; h.refCount == 0 {
-		h.file.Close() // gives the lock up
+		h.file.Close() // releases the flock
 	}
 }
 
-// lockFile waits for the lock on a file that it makes if need be. The file is never removed: that would make two locks.
+// lockFile locks a file, creating it if needed. It is never removed, which could allow two holders.
 func lockFile(path string, logf func(string, ...any)) (*os.File, error) {
 	f, err := openLock(path)
 	if err != nil {
@@ -84,8 +84,8 @@ func lockFile(path string, logf func(string, ...any)) (*os.File, error) {
 	return f, nil
 }
 
-// openLock opens the file for reading, which is enough for the lock: many kernels refuse O_CREATE on somebody else's file
-// in a sticky directory (fs.protected_regular), to root too.
+// openLock opens the file read-only, which suffices for flock. Many kernels reject O_CREAT on
+// another user's file in a sticky directory, even for root (fs.protected_regular).
 func openLock(path string) (*os.File, error) {
 	for {
 		f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW, 0)

@@ -7,38 +7,38 @@ import (
 	"net/netip"
 )
 
-// Cut pulls host i's cable at the switch: nothing comes or goes, and the host keeps hearing itself.
+// Cut disconnects host i at the switch. The host still receives its own multicast.
 func (l *Lab) Cut(i int) {
 	l.t.Helper()
 	l.runIPIn("switch", "link", "set", l.Host(i).switchPort(), "down")
 }
 
-// Heal plugs host i's cable in again. Sockets and group memberships have survived.
+// Heal undoes Cut. Sockets and multicast group memberships survive.
 func (l *Lab) Heal(i int) {
 	l.t.Helper()
 	l.runIPIn("switch", "link", "set", l.Host(i).switchPort(), "up")
 }
 
-// LinkDown takes the host's interface down, as its administrator would: sending fails at once.
+// LinkDown sets the host's interface administratively down, so that sending fails immediately.
 func (h *Host) LinkDown() {
 	h.lab.t.Helper()
 	h.lab.runIPIn(h.Name, "link", "set", h.Dev, "down")
 }
 
-// LinkUp takes the interface up again. Group memberships have survived.
+// LinkUp undoes LinkDown. Multicast group memberships survive.
 func (h *Host) LinkUp() {
 	h.lab.t.Helper()
 	h.lab.runIPIn(h.Name, "link", "set", h.Dev, "up")
 	h.lab.addRoutes(h)
 }
 
-// Lose makes the host lose that many of a hundred packets that it receives, each by chance.
+// Lose makes the host randomly drop the given percentage of incoming packets.
 func (h *Host) Lose(percent int) {
 	h.lab.t.Helper()
 	h.dropIncoming(percent, "")
 }
 
-// LoseBeats makes the host lose that many of a hundred datagrams of UDP that it receives.
+// LoseBeats is like Lose but affects only UDP.
 func (h *Host) LoseBeats(percent int) {
 	h.lab.t.Helper()
 	h.dropIncoming(percent, "meta l4proto udp")
@@ -53,19 +53,19 @@ func (h *Host) dropIncoming(percent int, match string) {
 		add rule inet lab in iifname %s %s numgen random mod 100 < %d drop`, h.Dev, match, percent))
 }
 
-// Mute loses all that the host sends by the protocol, "udp" or "tcp", on its way to the switch. It still hears the others.
+// Mute drops the host's outgoing "udp" or "tcp" packets at the switch. It can still receive.
 func (h *Host) Mute(protocol string) {
 	h.lab.t.Helper()
 	h.dropAtSwitch("ingress", "ip protocol "+protocol)
 }
 
-// Deafen loses all that others send to the host by the protocol, "udp" or "tcp". They still hear it.
+// Deafen drops the host's incoming "udp" or "tcp" packets at the switch. It can still send.
 func (h *Host) Deafen(protocol string) {
 	h.lab.t.Helper()
 	h.dropAtSwitch("egress", "ip protocol "+protocol)
 }
 
-// Shield loses the datagrams of UDP that come from that address to this host.
+// Shield drops UDP datagrams from the given address to this host.
 func (h *Host) Shield(from netip.Addr) {
 	h.lab.t.Helper()
 	h.dropAtSwitch("egress", "ip protocol udp ip saddr "+from.String())
@@ -82,13 +82,13 @@ func (h *Host) dropAtSwitch(hook, match string) {
 // Clear undoes Lose, LoseBeats, Mute, Deafen and Shield.
 func (h *Host) Clear() {
 	h.lab.t.Helper()
-	// Adding first: deleting what is not there is an error.
+	// Add each table first, because deleting a missing table is an error.
 	h.lab.runNftIn(h.Name, "add table inet lab; delete table inet lab")
 	h.lab.runNftIn("switch", fmt.Sprintf("add table netdev %[1]s; delete table netdev %[1]s", h.switchPort()))
 }
 
-// Isolate parts host i from all others while its link stays up, as when the switch that it is at has lost its uplink. To the others
-// it is a host without power.
+// Isolate separates host i from all others while its link stays up, as if its switch had lost its
+// uplink. To the others, it looks powered off.
 func (l *Lab) Isolate(i int) {
 	l.t.Helper()
 	l.runIPIn("switch", "link", "set", l.Host(i).switchPort(), "nomaster")
@@ -100,8 +100,8 @@ func (l *Lab) Rejoin(i int) {
 	l.runIPIn("switch", "link", "set", l.Host(i).switchPort(), "master", "br0")
 }
 
-// Rename gives the host's interface another name, as udev or an administrator may. Linux takes it down for that, and its
-// routes are gone; addresses and group memberships survive.
+// Rename renames the host's interface, as udev or an administrator might. This takes the link down,
+// which clears its routes; addresses and group memberships survive.
 func (h *Host) Rename(dev string) {
 	h.lab.t.Helper()
 	h.lab.runIPIn(h.Name, "link", "set", h.Dev, "down")
@@ -111,7 +111,7 @@ func (h *Host) Rename(dev string) {
 	h.lab.addRoutes(h)
 }
 
-// Readdress gives the host another address instead of the one that it has. Connections from and to the old one are dead.
+// Readdress replaces the host's address, which breaks connections that use the old one.
 func (h *Host) Readdress(addr netip.Addr) {
 	h.lab.t.Helper()
 	h.lab.runIPIn(h.Name, "addr", "flush", "dev", h.Dev)
@@ -120,19 +120,19 @@ func (h *Host) Readdress(addr netip.Addr) {
 	h.lab.addRoutes(h)
 }
 
-// Unplug takes the host's interface out of it, with all that hangs on it: addresses, routes, group memberships.
+// Unplug deletes the host's interface along with its addresses, routes and group memberships.
 func (h *Host) Unplug() {
 	h.lab.t.Helper()
 	h.lab.runIPIn(h.Name, "link", "delete", h.Dev)
 }
 
-// Plug puts a new interface of the same name in, with the same address, at the same port of the switch.
+// Plug undoes Unplug with a new interface that has the same name, address and switch port.
 func (h *Host) Plug() {
 	h.lab.t.Helper()
 	h.lab.attachToSwitch(h)
 }
 
-// Move unplugs the host's cable and plugs it in at another port of the switch, which does not know the host there.
+// Move simulates moving the host to another switch port, where the switch must relearn it.
 func (h *Host) Move() {
 	h.lab.t.Helper()
 	l := h.lab

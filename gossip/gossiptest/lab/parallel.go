@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// Long skips a test that needs nothing but much time, unless all tests are wanted, see [Need].
+// Long skips a slow test unless BACKHAND_TEST=all is set; see [Need].
 func Long(t testing.TB) {
 	t.Helper()
 	if !allTestsEnabled() {
@@ -18,15 +18,15 @@ func Long(t testing.TB) {
 	}
 }
 
-// MostlyWaiting runs the tests of a package, more of the parallel ones at once than there are CPUs: they wait for beats and timers.
-// TestMain calls it. The flag -parallel still counts.
+// MostlyWaiting runs a package's tests with at least six in parallel, for tests that mostly wait
+// for beats and timers. Call it from TestMain. An explicit -parallel flag takes precedence.
 func MostlyWaiting(m *testing.M) int {
-	_ = flag.Set("test.parallel", strconv.Itoa(max(6, runtime.GOMAXPROCS(0)))) // a number, of a flag that is there
+	_ = flag.Set("test.parallel", strconv.Itoa(max(6, runtime.GOMAXPROCS(0)))) // cannot fail
 	return m.Run()
 }
 
-// Port returns a port that is free for TCP and UDP, and stays so while the test has it closed: Linux gives out none so low by itself,
-// and other tests, in whatever process, see by a socket of that name that it is taken.
+// Port reserves a free TCP and UDP port until the test ends, even while it is unbound. The port is
+// below Linux's ephemeral range, and an abstract Unix socket marks it as taken for other tests.
 func Port(t testing.TB) uint16 {
 	t.Helper()
 	for range 1000 {
@@ -45,7 +45,7 @@ func Port(t testing.TB) uint16 {
 	return 0
 }
 
-// isPortFree reports whether a port can be bound. No process is started meanwhile: it would hold the socket for a moment longer.
+// isPortFree reports whether port can be bound. It blocks forks, as a child would hold the socket.
 func isPortFree(port int) bool {
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()

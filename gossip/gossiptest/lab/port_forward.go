@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// Forward gives a program outside of the lab, such as a browser, a way in: it returns an address on the machine's
-// loopback from which connections are passed on to the numeric address as seen from this host, until the test ends.
+// Forward lets a program outside the lab, such as a browser, connect into it. It returns a loopback
+// address that forwards connections through this host to the numeric address until the test ends.
 func (h *Host) Forward(t testing.TB, address string) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -37,12 +37,12 @@ func (h *Host) Forward(t testing.TB, address string) string {
 	return ln.Addr().String()
 }
 
-// forwardConn copies both ways until both sides have ended, or the context has.
+// forwardConn copies data in both directions until both are closed or ctx ends.
 func (h *Host) forwardConn(ctx context.Context, in *net.TCPConn, address string) {
 	defer in.Close()
 	conn, err := h.Dial(ctx, "tcp", address)
 	if err != nil {
-		return // the browser sees that the connection was closed
+		return // the client sees its connection close
 	}
 	out := conn.(*net.TCPConn)
 	defer out.Close()

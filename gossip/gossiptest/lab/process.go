@@ -15,25 +15,26 @@ import (
 	"time"
 )
 
-// Process is a program that runs beside the test and ends with it.
+// Process is a child process that is stopped when the test ends.
 type Process struct {
 	cmd           *exec.Cmd
 	out           outputBuffer
-	done          chan struct{} // closed when it has ended
-	err           error         // how, valid after done
-	terminateOnce sync.Once     // to end
+	done          chan struct{} // closed when the process has exited
+	err           error         // result of Wait, valid after done is closed
+	terminateOnce sync.Once
 }
 
-// For how long a process may take to end after SIGTERM before it is killed, and how much of its output is logged if the
-// test fails.
+// stopTimeout is the time between SIGTERM and SIGKILL. maxLoggedOutput limits the output that is
+// logged when a test fails.
 const (
 	stopTimeout     = 15 * time.Second
 	maxLoggedOutput = 64 << 10
 )
 
-// Start starts the command; its standard output and error are kept together. When the test ends, the process gets
-// SIGTERM, and after 15 s its process group, which is its own, SIGKILL, which is an error of the test; if the test failed,
-// the output is logged. Make the command with a context that outlives the test: t.Context() ends before, and would kill it.
+// Start starts cmd in its own process group and captures its combined output. When the test ends,
+// the process gets SIGTERM. If it still runs after 15 s, its group gets SIGKILL and the test fails.
+// The output is logged if the test failed. Do not create cmd with t.Context(), which is canceled
+// before cleanup and would kill the process.
 func Start(t testing.TB, cmd *exec.Cmd) *Process {
 	t.Helper()
 	p := &Process{cmd: cmd, done: make(chan struct{})}
@@ -42,7 +43,7 @@ func Start(t testing.TB, cmd *exec.Cmd) *Process {
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
 	}
-	cmd.SysProcAttr.Setpgid = true // Apache ends its whole process group, which must not be that of the test
+	cmd.SysProcAttr.Setpgid = true // Apache signals its whole process group when it exits
 	if cmd.WaitDelay == 0 {
 		cmd.WaitDelay = 5 * time.Second // for children that keep the output open
 	}
@@ -68,15 +69,15 @@ func (p *Process) String() string { return strings.Join(p.cmd.Args, " ") }
 // Pid returns the process's id.
 func (p *Process) Pid() int { return p.cmd.Process.Pid }
 
-// Signal sends a signal. It is an error if the process has ended.
+// Signal sends a signal. It returns an error if the process has exited.
 func (p *Process) Signal(s os.Signal) error { return p.cmd.Process.Signal(s) }
 
-// terminate tells the process to end, once: a second SIGTERM would have an agent drop what it still does.
+// terminate sends SIGTERM once. A second SIGTERM would abort an agent's graceful shutdown.
 func (p *Process) terminate() {
-	p.terminateOnce.Do(func() { _ = p.Signal(syscall.SIGTERM) }) // it may have ended
+	p.terminateOnce.Do(func() { _ = p.Signal(syscall.SIGTERM) }) // it may have exited
 }
 
-// Stop ends the process by SIGTERM and waits for it, if it has not ended yet.
+// Stop sends SIGTERM and waits for the process to exit, unless it already has.
 func (p *Process) Stop(t testing.TB) {
 	t.Helper()
 	p.terminate()
@@ -91,10 +92,10 @@ func (p *Process) Stop(t testing.TB) {
 	}
 }
 
-// Done is closed when the process has ended.
+// Done returns a channel that is closed when the process has exited.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
-// Wait waits until the process has ended and says how, as [exec.Cmd.Wait] does: nil is exit code 0.
+// Wait waits for the process to exit and returns the result of [exec.Cmd.Wait].
 func (p *Process) Wait(ctx context.Context) error {
 	select {
 	case <-p.done:
@@ -104,7 +105,7 @@ func (p *Process) Wait(ctx context.Context) error {
 	}
 }
 
-// ExitCode returns what the process exited with: -1 while it runs and after a deadly signal.
+// ExitCode returns the exit code, or -1 if the process is running or was killed by a signal.
 func (p *Process) ExitCode() int {
 	select {
 	case <-p.done:
@@ -114,19 +115,19 @@ func (p *Process) ExitCode() int {
 	}
 }
 
-// Output returns what the process has written until now.
+// Output returns the process's output so far.
 func (p *Process) Output() string {
 	text, _ := p.out.snapshot()
 	return text
 }
 
-// WaitFor waits until the output contains the substring. It is an error if the process ends before.
+// WaitFor waits until the output contains substring. It fails if the process exits first.
 func (p *Process) WaitFor(ctx context.Context, substring string) error {
 	for {
 		ended := false
 		select {
 		case <-p.done:
-			ended = true // looked at before the output, so that its last words are seen
+			ended = true // checked before reading, so that the final output is not missed
 		default:
 		}
 		text, written := p.out.snapshot()
@@ -145,7 +146,7 @@ func (p *Process) WaitFor(ctx context.Context, substring string) error {
 	}
 }
 
-// outputBuffer keeps what is written to it and tells those who wait for more.
+// outputBuffer collects output and notifies waiters of each write.
 type outputBuffer struct {
 	mu      sync.Mutex
 	text    bytes.Buffer

@@ -9,11 +9,11 @@ import (
 	"testing"
 )
 
-// requirement is something that a test may need of the machine.
+// requirement is a privilege or program that a test may need.
 type requirement struct {
 	name          string // as given to Need
 	check         func() error
-	debianPackage string // Debian packages that bring it, as named in .ci/run
+	debianPackage string // package that provides it, as named in .ci/run
 }
 
 func requirements() []requirement {
@@ -44,10 +44,10 @@ func requirements() []requirement {
 	}
 }
 
-// Need names what the test needs of the machine: "root", "ip", "nft", "nginx", "apache2", "haproxy", "php" (Apache's module, and
-// the program), "php-fpm", "chromium", "firefox", "java", "curl", "nghttp", "h2load", "python3", "python3-h2", "systemd-analyze", "systemd-socket-activate". Such a test runs
-// only if the environment says BACKHAND_TEST=all, as .ci/run does: so the others take little time, and need nothing. There it
-// fails if something is missing, so that nothing is left out unseen.
+// Need declares what a test requires, such as "root", "nginx", "php" (Apache's module and the
+// binary) or "python3-h2"; the function requirements lists all names. The test is skipped unless
+// BACKHAND_TEST=all is set, as in .ci/run, so that the default run is fast and needs nothing. If it
+// is set, a missing requirement fails the test, so that nothing is skipped unnoticed.
 func Need(t testing.TB, names ...string) {
 	t.Helper()
 	checkRequirements(t, requirements(), names...)

@@ -8,9 +8,8 @@ import (
 	"testing"
 )
 
-// Connect puts a router between labs: a host with an interface to each. It passes on what is meant for one host and, as
-// routers are, neither multicast nor broadcast. Its address in each network ends in 254. A host whose interface was taken
-// down finds it no more.
+// Connect joins labs with a router that forwards unicast, but not multicast or broadcast. Its
+// address in each subnet ends in 254. A host loses its route to it when its link goes down.
 func Connect(t testing.TB, labs ...*Lab) {
 	t.Helper()
 	first := labs[0]
@@ -37,7 +36,7 @@ func Connect(t testing.TB, labs ...*Lab) {
 	}
 }
 
-// gateway is the address of the router.
+// gateway returns the router's address in this lab.
 func (l *Lab) gateway() netip.Addr {
 	addr := l.subnet.Addr().As4()
 	addr[3] = 254

@@ -18,8 +18,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Do runs f on a thread that is inside the host's network, and returns its error. A socket that f opens belongs to the
-// host for good. f must not end its goroutine (t.Fatal), and what it starts in other goroutines is outside.
+// Do runs f on a thread in the host's network namespace, where sockets that f opens remain. f must
+// not exit its goroutine (t.Fatal), and goroutines that it starts run outside the namespace.
 func (h *Host) Do(f func() error) error {
 	done := make(chan error, 1)
 	go func() { done <- h.runInNamespace(f) }()
@@ -27,7 +27,7 @@ func (h *Host) Do(f func() error) error {
 }
 
 func (h *Host) runInNamespace(f func() error) error {
-	runtime.LockOSThread() // the thread dies with the goroutine, unless it was brought back
+	runtime.LockOSThread() // unless its namespace is restored, the thread exits with the goroutine
 	originalNS, err := os.Open("/proc/thread-self/ns/net")
 	if err != nil {
 		return err
@@ -48,8 +48,8 @@ func (h *Host) runInNamespace(f func() error) error {
 	return err
 }
 
-// errNotNumericAddr says why an address is refused: a lab has no name service, and Go would ask the machine's own in another
-// goroutine.
+// errNotNumericAddr rejects hostnames. A lab has no DNS, and Go would query the machine's resolver
+// from another goroutine.
 var errNotNumericAddr = errors.New("want an IP address and a port")
 
 // Dial connects from this host, as [net.Dialer] does. The address must be numeric.
@@ -59,22 +59,22 @@ func (h *Host) Dial(ctx context.Context, network, address string) (net.Conn, err
 	})
 }
 
-// Listen listens for connections at this host. The address must be numeric.
+// Listen listens for connections on this host. The address must be numeric.
 func (h *Host) Listen(ctx context.Context, network, address string) (net.Listener, error) {
 	return openInNamespace(h, "listen", address, func() (net.Listener, error) {
 		return (&net.ListenConfig{}).Listen(ctx, network, address)
 	})
 }
 
-// ListenPacket opens a datagram socket at this host that shares its port with others (SO_REUSEADDR), such as an agent's
-// gossip port. The address must be numeric.
+// ListenPacket opens a datagram socket on this host with SO_REUSEADDR, so that it can share a port
+// such as an agent's gossip port. The address must be numeric.
 func (h *Host) ListenPacket(ctx context.Context, network, address string) (net.PacketConn, error) {
 	return openInNamespace(h, "listen", address, func() (net.PacketConn, error) {
 		return (&net.ListenConfig{Control: setReuseAddr}).ListenPacket(ctx, network, address)
 	})
 }
 
-// Interface returns the host's interface to the wire, as x/net/ipv4 wants it for a group.
+// Interface returns the host's network interface, for joining a group with x/net/ipv4.
 func (h *Host) Interface() (*net.Interface, error) {
 	var ifi *net.Interface
 	err := h.Do(func() (err error) {
@@ -84,8 +84,8 @@ func (h *Host) Interface() (*net.Interface, error) {
 	return ifi, err
 }
 
-// HTTPClient returns a client at this host. URLs need numeric hosts; set Request.Host for another name. It follows no
-// redirects, and gives up after 30 s.
+// HTTPClient returns a client that connects from this host. URLs need numeric hosts; set
+// Request.Host to send a name. The client follows no redirects and times out after 30 s.
 func (h *Host) HTTPClient(t testing.TB) *http.Client {
 	transport := &http.Transport{DialContext: h.Dial, DisableCompression: true}
 	t.Cleanup(transport.CloseIdleConnections)

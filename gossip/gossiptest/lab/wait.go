@@ -7,10 +7,9 @@ import (
 	"time"
 )
 
-// how often Until looks.
 const pollInterval = 20 * time.Millisecond
 
-// Until calls holds every 20 ms until it returns nil, or until the context ends: then the error is its last one.
+// Until calls cond every 20 ms until it returns nil. If ctx ends first, it returns the last error.
 func Until(ctx context.Context, cond func() error) error {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
@@ -27,7 +26,7 @@ func Until(ctx context.Context, cond func() error) error {
 	}
 }
 
-// Eventually is [Until] for a time that is generous and counted from now; if it passes, the test fails and ends.
+// Eventually is like [Until] but takes a timeout, which should be generous, and fails the test.
 func Eventually(t testing.TB, within time.Duration, cond func() error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), within)
