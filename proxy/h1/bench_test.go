@@ -27,7 +27,7 @@ const plainResponse = "HTTP/1.1 200 OK\r\n" +
 	"ETag: \"651bdb74-400\"\r\n" +
 	"Connection: keep-alive\r\n\r\n"
 
-func TestNothingIsAllocated(t *testing.T) {
+func TestZeroAllocations(t *testing.T) {
 	var (
 		r    Request
 		resp Response

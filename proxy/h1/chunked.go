@@ -12,16 +12,16 @@ type Chunked struct {
 	// Section holds the trailers, when ReadTrailers has come to its end.
 	Section
 
-	direction  Direction
-	state      chunkState
-	escaped    bool  // within a quoted string, behind a backslash
-	digits     uint8 // of the size
-	left       int64 // bytes of data to come, in this chunk
-	line       int   // bytes of the line
-	extensions int   // bytes of all lines that belong to extensions
-	failed     verdict
-	mended     Faults // of what is not in the trailers
-	limits     *Limits
+	direction      Direction
+	state          chunkState
+	escaped        bool  // within a quoted string, behind a backslash
+	sizeDigits     uint8 // of the size
+	remaining      int64 // bytes of data to come, in this chunk
+	lineLen        int   // bytes of the line
+	extensionBytes int   // bytes of all lines that belong to extensions
+	failure        parseResult
+	faults         Faults // of what is not in the trailers
+	limits         *Limits
 }
 
 // Part is what bytes of a chunked body are.
@@ -40,19 +40,19 @@ const (
 type chunkState uint8
 
 const (
-	inSize      chunkState = iota // hexadecimal digits
-	beforeSemi                    // white space behind size or extension, a semicolon must follow
-	beforeName                    // white space behind the semicolon
-	inName                        // an extension's name
-	afterName                     // white space behind it, = or ; must follow
-	beforeValue                   // white space behind =
-	inToken                       // an extension's value
-	inQuoted                      // the same as a quoted string
-	afterQuoted                   // behind the closing quote
-	lineEnd                       // LF must follow
+	inChunkSize     chunkState = iota // hexadecimal digits
+	beforeSemicolon                   // white space behind size or extension, a semicolon must follow
+	beforeExtName                     // white space behind the semicolon
+	inExtName                         // an extension's name
+	afterExtName                      // white space behind it, = or ; must follow
+	beforeExtValue                    // white space behind =
+	inExtToken                        // an extension's value
+	inExtQuoted                       // the same as a quoted string
+	afterExtQuoted                    // behind the closing quote
+	beforeSizeLF                      // LF must follow
 	inData
-	dataCR // CR must follow
-	dataLF // LF must follow
+	beforeDataCR // CR must follow
+	beforeDataLF // LF must follow
 	inTrailers
 )
 
@@ -69,7 +69,7 @@ func (c *Chunked) Left() int64 {
 	if c.state != inData {
 		return 0
 	}
-	return c.left
+	return c.remaining
 }
 
 // Skip says that n bytes of data, at most Left, went another way.
@@ -77,13 +77,13 @@ func (c *Chunked) Skip(n int64) {
 	if n < 0 || n > c.Left() {
 		panic("h1: skipped past the end of the chunk")
 	}
-	c.pass(n)
+	c.consumeData(n)
 }
 
-func (c *Chunked) pass(n int64) {
-	c.left -= n
-	if c.state == inData && c.left == 0 {
-		c.state = dataCR
+func (c *Chunked) consumeData(n int64) {
+	c.remaining -= n
+	if c.state == inData && c.remaining == 0 {
+		c.state = beforeDataCR
 	}
 }
 
@@ -91,20 +91,20 @@ func (c *Chunked) pass(n int64) {
 // The error is an *Error, and stays.
 func (c *Chunked) Next(b []byte) (n int, p Part, err error) {
 	switch {
-	case c.failed != fine:
-		return 0, Frame, c.direction.err(c.failed)
+	case c.failure != parseOK:
+		return 0, Frame, c.direction.errorFor(c.failure)
 	case c.state == inTrailers:
 		return 0, Trailers, nil
 	case c.state == inData:
-		n = int(min(c.left, int64(len(b))))
-		c.pass(int64(n))
+		n = int(min(c.remaining, int64(len(b))))
+		c.consumeData(int64(n))
 		return n, Data, nil
 	}
 	for n < len(b) && c.state != inData && c.state != inTrailers {
-		if v := c.frame(b[n]); v != fine {
-			if v = c.mend(b[n], v); v != fine {
-				c.failed = v
-				return 0, Frame, c.direction.err(v)
+		if v := c.readFramingByte(b[n]); v != parseOK {
+			if v = c.tolerateFramingByte(b[n], v); v != parseOK {
+				c.failure = v
+				return 0, Frame, c.direction.errorFor(v)
 			}
 		}
 		n++
@@ -132,27 +132,27 @@ func (c *Chunked) ReadTrailers(buf []byte) (n int, err error) {
 	if len(buf) == 0 {
 		return 0, ErrIncomplete
 	}
-	if !c.progress.resumes(buf) {
-		c.Section = Section{Fields: c.Fields[:0], progress: progress{
-			base: &buf[0], state: inFields, lenient: c.direction == InResponse,
+	if !c.parser.canResume(buf) {
+		c.Section = Section{Fields: c.Fields[:0], parser: lineParser{
+			bufBase: &buf[0], state: stateHeaders, lenient: c.direction == InResponse,
 		}}
 	}
-	v := c.readFields(buf, c.limits)
+	v := c.readHeaders(buf, c.limits)
 	if v == incomplete {
 		return 0, ErrIncomplete
 	}
-	c.progress.state = over
-	if v != fine {
-		return 0, c.direction.err(v)
+	c.parser.state = stateDone
+	if v != parseOK {
+		return 0, c.direction.errorFor(v)
 	}
-	if c.progress.mended != nil {
-		c.scrub()
+	if c.parser.repairs != nil {
+		c.sanitizeValues()
 	}
-	return c.progress.line, nil
+	return c.parser.lineStart, nil
 }
 
 // Mended returns what was wrong with the chunks and trailers of a response, and taken all the same.
-func (c *Chunked) Mended() Faults { return c.mended | c.Section.Mended() }
+func (c *Chunked) Mended() Faults { return c.faults | c.Section.Mended() }
 
 // EndsWith reports whether a response is whole whose sender has closed the connection, with rest still unread: many leave out the
 // empty line behind the last chunk. Trailers of which the end is missing are none.
@@ -160,168 +160,168 @@ func (c *Chunked) EndsWith(rest []byte) bool {
 	if c.direction != InResponse || c.state != inTrailers || len(rest) > 1 || len(rest) == 1 && rest[0] != '\r' {
 		return false
 	}
-	c.mended |= 1 << noLastLine
+	c.faults |= 1 << missingFinalCRLF
 	return true
 }
 
-// frame takes a byte that is not data, or refuses it: then the state stays as it was.
-func (c *Chunked) frame(b byte) verdict {
+// readFramingByte takes a byte that is not data, or refuses it: then the state stays as it was.
+func (c *Chunked) readFramingByte(b byte) parseResult {
 	switch c.state {
-	case dataCR:
+	case beforeDataCR:
 		if b != '\r' {
 			return badChunkEnd
 		}
-		c.state = dataLF
-		return fine
-	case dataLF:
+		c.state = beforeDataLF
+		return parseOK
+	case beforeDataLF:
 		if b != '\n' {
 			return badChunkEnd
 		}
-		c.state, c.digits, c.line = inSize, 0, 0
-		return fine
+		c.state, c.sizeDigits, c.lineLen = inChunkSize, 0, 0
+		return parseOK
 	}
-	if c.line++; c.line > c.limits.chunkLine() {
+	if c.lineLen++; c.lineLen > c.limits.maxChunkLine() {
 		return chunkLineTooLong
 	}
 	switch {
-	case c.state == lineEnd:
-		return c.endLine(b)
-	case c.state == inSize:
-		return c.size(b)
+	case c.state == beforeSizeLF:
+		return c.endSizeLine(b)
+	case c.state == inChunkSize:
+		return c.readSizeByte(b)
 	}
-	if c.extensions++; c.extensions > c.limits.chunkExtensions() && c.direction == InRequest {
+	if c.extensionBytes++; c.extensionBytes > c.limits.maxChunkExtensions() && c.direction == InRequest {
 		return tooManyExtensions
 	}
-	return c.extension(b)
+	return c.readExtensionByte(b)
 }
 
-func unless(ok bool, v verdict) verdict {
+func failUnless(ok bool, v parseResult) parseResult {
 	if ok {
-		return fine
+		return parseOK
 	}
 	return v
 }
 
-// size takes a byte of chunk-size, which has at most 16 digits, zeros in front included.
-func (c *Chunked) size(b byte) verdict {
-	if class[b]&isHex == 0 {
-		if c.digits == 0 {
+// readSizeByte takes a byte of chunk-readSizeByte, which has at most 16 digits, zeros in front included.
+func (c *Chunked) readSizeByte(b byte) parseResult {
+	if charClass[b]&isHexDigit == 0 {
+		if c.sizeDigits == 0 {
 			return badChunkSize
 		}
-		return c.afterSize(b)
+		return c.readAfterSize(b)
 	}
 	d := int64(b & 0xf)
 	if b > '9' {
 		d += 9
 	}
-	if c.digits == maxChunkDigits || c.left > (math.MaxInt64-d)/16 {
+	if c.sizeDigits == maxChunkDigits || c.remaining > (math.MaxInt64-d)/16 {
 		return chunkTooLarge
 	}
-	c.left, c.digits = c.left*16+d, c.digits+1
-	return fine
+	c.remaining, c.sizeDigits = c.remaining*16+d, c.sizeDigits+1
+	return parseOK
 }
 
-func (c *Chunked) afterSize(b byte) verdict {
+func (c *Chunked) readAfterSize(b byte) parseResult {
 	switch b {
 	case '\r':
-		c.state = lineEnd
+		c.state = beforeSizeLF
 	case ';':
-		c.state = beforeName
+		c.state = beforeExtName
 	case ' ', '\t':
-		c.state = beforeSemi
+		c.state = beforeSemicolon
 	default:
 		return badChunkSize
 	}
-	return fine
+	return parseOK
 }
 
-// endLine takes the LF behind the CR of a chunk's first line. A bare CR is refused here, a bare LF above.
-func (c *Chunked) endLine(b byte) verdict {
+// endSizeLine takes the LF behind the CR of a chunk's first line. A bare CR is refused here, a bare LF above.
+func (c *Chunked) endSizeLine(b byte) parseResult {
 	switch {
 	case b != '\n':
 		return badChunkExtension
-	case c.left == 0:
+	case c.remaining == 0:
 		c.state = inTrailers
 	default:
 		c.state = inData
 	}
-	return fine
+	return parseOK
 }
 
-// extension takes a byte of *( BWS ";" BWS name [ BWS "=" BWS value ] ), RFC 9112, section 7.1.1.
-func (c *Chunked) extension(b byte) verdict {
-	blank := b == ' ' || b == '\t'
-	token := class[b]&isToken != 0
+// readExtensionByte takes a byte of *( BWS ";" BWS name [ BWS "=" BWS value ] ), RFC 9112, section 7.1.1.
+func (c *Chunked) readExtensionByte(b byte) parseResult {
+	isSpace := b == ' ' || b == '\t'
+	token := charClass[b]&isTokenChar != 0
 	switch c.state {
-	case beforeSemi:
-		return c.to(beforeName, b == ';', blank)
-	case beforeName:
-		return c.to(inName, token, blank)
-	case inName, afterName:
+	case beforeSemicolon:
+		return c.advanceExtension(beforeExtName, b == ';', isSpace)
+	case beforeExtName:
+		return c.advanceExtension(inExtName, token, isSpace)
+	case inExtName, afterExtName:
 		switch {
 		case b == '=':
-			c.state = beforeValue
-			return fine
-		case blank:
-			c.state = afterName
-			return fine
-		case b == '\r' && c.state == afterName:
+			c.state = beforeExtValue
+			return parseOK
+		case isSpace:
+			c.state = afterExtName
+			return parseOK
+		case b == '\r' && c.state == afterExtName:
 			return badChunkExtension
-		case token && c.state == inName:
-			return fine
+		case token && c.state == inExtName:
+			return parseOK
 		}
 		return c.endExtension(b)
-	case beforeValue:
+	case beforeExtValue:
 		if b == '"' {
-			c.state = inQuoted
-			return fine
+			c.state = inExtQuoted
+			return parseOK
 		}
-		return c.to(inToken, token, blank)
-	case inToken:
+		return c.advanceExtension(inExtToken, token, isSpace)
+	case inExtToken:
 		if token {
-			return fine
+			return parseOK
 		}
 		return c.endExtension(b)
-	case inQuoted:
-		return c.quoted(b)
+	case inExtQuoted:
+		return c.readQuotedByte(b)
 	}
 	return c.endExtension(b) // afterQuoted
 }
 
-// to goes to a state if a byte that leads there came, and stays if one came that may be repeated.
-func (c *Chunked) to(s chunkState, leads, repeats bool) verdict {
-	if leads {
+// advanceExtension goes advanceExtension a state if a byte that leads there came, and stays if one came that may be repeated.
+func (c *Chunked) advanceExtension(s chunkState, advances, repeats bool) parseResult {
+	if advances {
 		c.state = s
 	}
-	return unless(leads || repeats, badChunkExtension)
+	return failUnless(advances || repeats, badChunkExtension)
 }
 
-func (c *Chunked) endExtension(b byte) verdict {
+func (c *Chunked) endExtension(b byte) parseResult {
 	switch b {
 	case ';':
-		c.state = beforeName
+		c.state = beforeExtName
 	case '\r':
-		c.state = lineEnd
+		c.state = beforeSizeLF
 	case ' ', '\t':
-		c.state = beforeSemi
+		c.state = beforeSemicolon
 	default:
 		return badChunkExtension
 	}
-	return fine
+	return parseOK
 }
 
-// quoted takes a byte of a quoted string (RFC 9110, section 5.6.4).
-func (c *Chunked) quoted(b byte) verdict {
+// readQuotedByte takes a byte of a readQuotedByte string (RFC 9110, section 5.6.4).
+func (c *Chunked) readQuotedByte(b byte) parseResult {
 	switch {
 	case c.escaped:
 		c.escaped = false
-		return unless(class[b]&isText != 0, badChunkExtension)
+		return failUnless(charClass[b]&isValueChar != 0, badChunkExtension)
 	case b == '\\':
 		c.escaped = true
 	case b == '"':
-		c.state = afterQuoted
+		c.state = afterExtQuoted
 	default:
-		return unless(class[b]&isQuoted != 0, badChunkExtension)
+		return failUnless(charClass[b]&isQuotedChar != 0, badChunkExtension)
 	}
-	return fine
+	return parseOK
 }

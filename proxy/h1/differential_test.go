@@ -361,7 +361,7 @@ const (
 )
 
 // Messages made of pieces that are good at their place or bad anywhere: deeper than bytes alone come.
-func TestPiecesAgainstNetHTTP(t *testing.T) {
+func TestGeneratedMessagesAgainstNetHTTP(t *testing.T) {
 	first := rapid.SampledFrom([]string{
 		get, post, "GET http://a:80?b HTTP/1.1↵Host: a↵", "OPTIONS * HTTP/1.1↵Host: [::1]:8↵",
 		"CONNECT a:1 HTTP/1.1↵Host: a↵",

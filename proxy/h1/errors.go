@@ -15,51 +15,51 @@ type Error struct {
 // Error is for the log.
 func (e *Error) Error() string { return e.Reason + ": " + e.Text }
 
-// verdict is what the functions in here say of a piece of a message. What goes out of the package is one of the errors.
-type verdict uint8
+// parseResult is what the functions in here say of a piece of a message. What goes out of the package is one of the errors.
+type parseResult uint8
 
 const (
-	fine verdict = iota
+	parseOK parseResult = iota
 	incomplete
 
 	lineTooLong
-	headTooLong
-	tooManyFields
+	headersTooLarge
+	tooManyHeaders
 	tooManyEmptyLines
 	bareLF
-	badLine
+	badStartLine
 	badMethod
 	methodTooLong
 	badVersion
-	otherVersion
+	unsupportedVersion
 	badTarget
-	badForm
+	badTargetForm
 	badScheme
 	hasUserinfo
 	badAuthority
 
-	folded
+	obsoleteFolding
 	noColon
 	spaceBeforeColon
-	badName
-	badValue
+	badHeaderName
+	badHeaderValue
 
 	hostMissing
 	hostRepeated
 	badHost
 
-	badLength
-	lengthRepeated
-	lengthAndCoding
-	codingTooOld
-	badCoding
-	codingUnknown
-	codingRepeated
+	badContentLength
+	contentLengthRepeated
+	lengthWithEncoding
+	encodingInHTTP10
+	badTransferEncoding
+	unsupportedEncoding
+	chunkedRepeated
 	chunkedNotLast
 
-	badConnection
-	badOption
-	tooManyOptions
+	badConnectionHeader
+	badConnectionOption
+	tooManyConnOptions
 	badMaxForwards
 	traceWithBody
 	badStatus
@@ -71,57 +71,57 @@ const (
 	tooManyExtensions
 	badChunkEnd
 
-	blankLine
-	needlessBody
-	noLastLine
+	whitespaceOnlyLine
+	unexpectedBody
+	missingFinalCRLF
 
-	verdicts // how many there are
+	numParseResults // how many there are
 )
 
 // requestErrors are the errors by verdict. Each sentence holds for a request and for a response.
-var requestErrors = [verdicts]Error{
+var requestErrors = [numParseResults]Error{
 	lineTooLong:       {414, "line_size", "The first line is too long (proxy.max_line)."},
-	headTooLong:       {431, "head_size", "The headers are too large (proxy.max_head)."},
-	tooManyFields:     {431, "field_count", "There are too many headers (proxy.max_fields)."},
+	headersTooLarge:   {431, "head_size", "The headers are too large (proxy.max_head)."},
+	tooManyHeaders:    {431, "field_count", "There are too many headers (proxy.max_fields)."},
 	tooManyEmptyLines: {400, "empty_lines", "There are too many empty lines before the request."},
 	bareLF:            {400, "bare_lf", "A line does not end with CRLF."},
-	badLine: {400, "start_line", "The first line does not have three parts separated " +
+	badStartLine: {400, "start_line", "The first line does not have three parts separated " +
 		"by single spaces."},
-	badMethod:     {400, "method", "The method contains an invalid character."},
-	methodTooLong: {501, "method_size", "The method is too long."},
-	badVersion:    {400, "version", "The first line has no valid HTTP version."},
-	otherVersion:  {505, "version_major", "The HTTP version is not 1.0 or 1.1."},
+	badMethod:          {400, "method", "The method contains an invalid character."},
+	methodTooLong:      {501, "method_size", "The method is too long."},
+	badVersion:         {400, "version", "The first line has no valid HTTP version."},
+	unsupportedVersion: {505, "version_major", "The HTTP version is not 1.0 or 1.1."},
 	badTarget: {400, "target", "The request target contains an unencoded character or invalid " +
 		"percent-encoding."},
-	badForm:      {400, "target_form", "The form of the request target does not match the method."},
-	badScheme:    {400, "scheme", "The scheme of the request target is not http or https."},
-	hasUserinfo:  {400, "userinfo", "The request target contains a user name or password."},
-	badAuthority: {400, "authority", "The request target has an invalid host or port."},
+	badTargetForm: {400, "target_form", "The form of the request target does not match the method."},
+	badScheme:     {400, "scheme", "The scheme of the request target is not http or https."},
+	hasUserinfo:   {400, "userinfo", "The request target contains a user name or password."},
+	badAuthority:  {400, "authority", "The request target has an invalid host or port."},
 
-	folded:  {400, "folding", "A header uses obsolete line folding."},
-	noColon: {400, "no_colon", "A header has no colon."},
+	obsoleteFolding: {400, "folding", "A header uses obsolete line folding."},
+	noColon:         {400, "no_colon", "A header has no colon."},
 	spaceBeforeColon: {400, "space_before_colon", "There is whitespace between a header name and " +
 		"its colon."},
-	badName:  {400, "field_name", "A header name is empty or contains an invalid character."},
-	badValue: {400, "field_value", "A header value contains a control character."},
+	badHeaderName:  {400, "field_name", "A header name is empty or contains an invalid character."},
+	badHeaderValue: {400, "field_value", "A header value contains a control character."},
 
 	hostMissing:  {400, "host_missing", "The Host header is missing."},
 	hostRepeated: {400, "host_repeated", "There is more than one Host header."},
 	badHost:      {400, "host", "The Host header is not a valid host or host:port."},
 
-	badLength:      {400, "content_length", "The Content-Length header is not a single number."},
-	lengthRepeated: {400, "content_length_repeated", "There is more than one Content-Length header."},
-	lengthAndCoding: {400, "length_and_coding", "The message has both Content-Length and " +
+	badContentLength:      {400, "content_length", "The Content-Length header is not a single number."},
+	contentLengthRepeated: {400, "content_length_repeated", "There is more than one Content-Length header."},
+	lengthWithEncoding: {400, "length_and_coding", "The message has both Content-Length and " +
 		"Transfer-Encoding."},
-	codingTooOld:   {400, "coding_version", "Transfer-Encoding is not allowed in HTTP/1.0."},
-	badCoding:      {400, "coding_syntax", "The Transfer-Encoding header is malformed."},
-	codingUnknown:  {501, "coding_unknown", "Only the chunked transfer coding is supported."},
-	codingRepeated: {400, "coding_repeated", "The chunked transfer coding is applied more than once."},
-	chunkedNotLast: {400, "chunked_not_last", "The last transfer coding is not chunked."},
+	encodingInHTTP10:    {400, "coding_version", "Transfer-Encoding is not allowed in HTTP/1.0."},
+	badTransferEncoding: {400, "coding_syntax", "The Transfer-Encoding header is malformed."},
+	unsupportedEncoding: {501, "coding_unknown", "Only the chunked transfer coding is supported."},
+	chunkedRepeated:     {400, "coding_repeated", "The chunked transfer coding is applied more than once."},
+	chunkedNotLast:      {400, "chunked_not_last", "The last transfer coding is not chunked."},
 
-	badConnection: {400, "connection", "The Connection header is malformed."},
-	badOption:     {400, "connection_option", "The Connection header lists an end-to-end header."},
-	tooManyOptions: {431, "connection_size", "The Connection header lists too many options " +
+	badConnectionHeader: {400, "connection", "The Connection header is malformed."},
+	badConnectionOption: {400, "connection_option", "The Connection header lists an end-to-end header."},
+	tooManyConnOptions: {431, "connection_size", "The Connection header lists too many options " +
 		"(proxy.max_fields)."},
 	badMaxForwards: {400, "max_forwards", "The Max-Forwards header is not a single number."},
 	traceWithBody:  {400, "trace_body", "A TRACE request must not have a body."},
@@ -134,24 +134,24 @@ var requestErrors = [verdicts]Error{
 	tooManyExtensions: {400, "chunk_extensions_size", "There are too many chunk extensions."},
 	badChunkEnd:       {400, "chunk_end", "A chunk does not end with CRLF."},
 
-	blankLine: {400, "blank_line", "A header line contains only whitespace."},
-	needlessBody: {400, "needless_body", "The message has Content-Length or Transfer-Encoding " +
+	whitespaceOnlyLine: {400, "blank_line", "A header line contains only whitespace."},
+	unexpectedBody: {400, "needless_body", "The message has Content-Length or Transfer-Encoding " +
 		"but must not have a body."},
-	noLastLine: {400, "last_line", "The empty line after the last chunk is missing."},
+	missingFinalCRLF: {400, "last_line", "The empty line after the last chunk is missing."},
 }
 
 // responseErrors are the same for responses: whatever is wrong with one is a bad gateway to the client.
-var responseErrors = asResponses(requestErrors)
+var responseErrors = toResponseErrors(requestErrors)
 
-func asResponses(errs [verdicts]Error) [verdicts]Error {
+func toResponseErrors(errs [numParseResults]Error) [numParseResults]Error {
 	for i := range errs {
 		errs[i].Status = 502
 	}
-	for v, text := range map[verdict]string{
-		tooManyEmptyLines: "There are empty lines or spaces before the response.",
-		lengthRepeated:    "Content-Length has more than one value.",
-		badChunkExtension: "A chunk size is followed by whitespace or an invalid extension.",
-		badChunkSize:      "A chunk size is not a hexadecimal number, or has leading whitespace.",
+	for v, text := range map[parseResult]string{
+		tooManyEmptyLines:     "There are empty lines or spaces before the response.",
+		contentLengthRepeated: "Content-Length has more than one value.",
+		badChunkExtension:     "A chunk size is followed by whitespace or an invalid extension.",
+		badChunkSize:          "A chunk size is not a hexadecimal number, or has leading whitespace.",
 	} {
 		errs[v].Text = text
 	}
@@ -161,12 +161,12 @@ func asResponses(errs [verdicts]Error) [verdicts]Error {
 // Faults are what was wrong with a response that could be read in one way only, so that it was taken: a bit for each verdict.
 type Faults uint64
 
-const _ = uint8(64 - verdicts)
+const _ = uint8(64 - numParseResults)
 
 // All yields them as the errors for which a request would have been refused.
 func (f Faults) All(yield func(*Error) bool) {
-	for v := incomplete + 1; v < verdicts; v++ {
-		if f>>v&1 != 0 && !yield(InResponse.err(v)) {
+	for v := incomplete + 1; v < numParseResults; v++ {
+		if f>>v&1 != 0 && !yield(InResponse.errorFor(v)) {
 			return
 		}
 	}
@@ -181,8 +181,8 @@ const (
 	InResponse
 )
 
-// err returns the error for a verdict that is neither fine nor incomplete.
-func (d Direction) err(v verdict) *Error {
+// errorFor returns the error for a verdict that is neither fine nor incomplete.
+func (d Direction) errorFor(v parseResult) *Error {
 	if d == InResponse {
 		return &responseErrors[v]
 	}
@@ -191,8 +191,8 @@ func (d Direction) err(v verdict) *Error {
 
 // Reasons yields every error that a message of that direction can get, so that metrics can be made beforehand.
 func (d Direction) Reasons(yield func(*Error) bool) {
-	for v := incomplete + 1; v < verdicts; v++ {
-		if !yield(d.err(v)) {
+	for v := incomplete + 1; v < numParseResults; v++ {
+		if !yield(d.errorFor(v)) {
 			return
 		}
 	}

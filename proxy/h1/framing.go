@@ -33,65 +33,65 @@ type Head struct {
 	Close     bool // the Connection field holds close
 	KeepAlive bool // the Connection field holds keep-alive
 
-	chunked bool
-	unclear verdict // what is wrong with the fields that say how a response's body ends; it counts if there is one
+	chunked        bool
+	framingFailure parseResult // what is wrong with the fields that say how a response's body ends; it counts if there is one
 }
 
 // Persistent reports whether the sender lets the connection live after this message (RFC 9112, section 9.3). A client
 // of HTTP/1.0 that asks for keep-alive gets it: towards it we are no proxy. After a response that was mended it does not:
 // who writes one thing oddly may have written another one so that we did not notice.
 func (h *Head) Persistent() bool {
-	return !h.Close && h.progress.mended == nil && (h.Minor >= 1 || h.KeepAlive) && h.Framing < FramingClose
+	return !h.Close && h.parser.repairs == nil && (h.Minor >= 1 || h.KeepAlive) && h.Framing < FramingClose
 }
 
-// readCommon reads the fields that decide about body and connection. A plain GET has few of them, so what is there is
+// readFramingHeaders reads the fields that decide about body and connection. A plain GET has few of them, so what is there is
 // asked first.
-func (h *Head) readCommon(lim *Limits) verdict {
+func (h *Head) readFramingHeaders(lim *Limits) parseResult {
 	h.Length = -1
 	if h.Has(ContentLength) {
-		if v := h.readLength(); v != fine {
-			if !h.progress.lenient {
+		if v := h.readContentLength(); v != parseOK {
+			if !h.parser.lenient {
 				return v
 			}
-			h.mendLength(v)
+			h.repairContentLength(v)
 		}
 	}
 	if h.Has(TransferEncoding) {
-		if v := h.readCodings(); v != fine {
-			if !h.progress.lenient {
+		if v := h.readTransferEncoding(); v != parseOK {
+			if !h.parser.lenient {
 				return v
 			}
-			h.mendCodings(v)
+			h.repairTransferEncoding(v)
 		}
 	}
 	if h.Has(Connection) {
 		return h.readConnection(lim)
 	}
-	return fine
+	return parseOK
 }
 
-// readLength reads Content-Length (RFC 9110, section 8.6; RFC 9112, section 6.3). Repeated with the same value, a
+// readContentLength reads Content-Length (RFC 9110, section 8.6; RFC 9112, section 6.3). Repeated with the same value, a
 // recipient may refuse it or take it; requests are refused, as nobody sends that in good faith.
-func (h *Head) readLength() verdict {
+func (h *Head) readContentLength() parseResult {
 	for i := range h.Fields {
 		f := &h.Fields[i]
 		if f.ID != ContentLength {
 			continue
 		}
-		n, ok := number(f.Value)
+		n, ok := parseDecimal(f.Value)
 		switch {
 		case !ok:
-			return badLength
+			return badContentLength
 		case h.Length >= 0:
-			return lengthRepeated
+			return contentLengthRepeated
 		}
 		h.Length = n
 	}
-	return fine
+	return parseOK
 }
 
-// number reads 1*DIGIT, as 64 bits with a sign can hold it.
-func number(b []byte) (n int64, ok bool) {
+// parseDecimal reads 1*DIGIT, as 64 bits with a sign can hold it.
+func parseDecimal(b []byte) (n int64, ok bool) {
 	for _, c := range b {
 		if c < '0' || '9' < c {
 			return 0, false
@@ -105,14 +105,14 @@ func number(b []byte) (n int64, ok bool) {
 	return n, len(b) > 0
 }
 
-// readCodings reads Transfer-Encoding (RFC 9112, sections 6.1 and 6.3). All lines together are one list. Empty elements
+// readTransferEncoding reads Transfer-Encoding (RFC 9112, sections 6.1 and 6.3). All lines together are one list. Empty elements
 // of a list are skipped elsewhere, but not here, where others read them differently.
-func (h *Head) readCodings() verdict {
+func (h *Head) readTransferEncoding() parseResult {
 	switch {
 	case h.Minor == 0:
-		return codingTooOld
+		return encodingInHTTP10
 	case h.Length >= 0:
-		return lengthAndCoding
+		return lengthWithEncoding
 	}
 	other := false
 	for i := range h.Fields {
@@ -122,13 +122,13 @@ func (h *Head) readCodings() verdict {
 		for list, more := h.Fields[i].Value, true; more; {
 			var coding []byte
 			coding, list, more = bytes.Cut(list, comma)
-			coding = trim(coding)
-			isChunked := sameName(coding, "chunked")
+			coding = trimSpace(coding)
+			isChunked := equalKnownName(coding, "chunked")
 			switch {
-			case span(coding, isToken) == 0:
-				return badCoding
+			case classPrefixLen(coding, isTokenChar) == 0:
+				return badTransferEncoding
 			case isChunked && h.chunked:
-				return codingRepeated
+				return chunkedRepeated
 			case h.chunked:
 				return chunkedNotLast
 			}
@@ -140,65 +140,65 @@ func (h *Head) readCodings() verdict {
 	case !h.chunked:
 		return chunkedNotLast
 	case other:
-		return codingUnknown
+		return unsupportedEncoding
 	}
-	return fine
+	return parseOK
 }
 
 var comma = []byte(",")
 
 // readConnection reads Connection (RFC 9110, section 7.6.1): what it says of the connection, and which fields are not
 // to be passed on. The number of options is bounded since each is compared with each field.
-func (h *Head) readConnection(lim *Limits) verdict {
-	left := lim.fields()
+func (h *Head) readConnection(lim *Limits) parseResult {
+	remaining := lim.maxHeaders()
 	for i := range h.Fields {
 		if h.Fields[i].ID != Connection {
 			continue
 		}
-		for list := h.Fields[i].Value; ; left-- {
-			option, rest, ok := element(list)
+		for list := h.Fields[i].Value; ; remaining-- {
+			option, rest, ok := cutListElement(list)
 			if !ok {
 				break
 			}
-			if left == 0 {
-				return tooManyOptions
+			if remaining == 0 {
+				return tooManyConnOptions
 			}
-			if v := h.readOption(option); v != fine {
+			if v := h.readConnectionOption(option); v != parseOK {
 				return v
 			}
 			list = rest
 		}
 	}
-	return fine
+	return parseOK
 }
 
-func (h *Head) readOption(option []byte) verdict {
+func (h *Head) readConnectionOption(option []byte) parseResult {
 	if !ValidToken(option) {
-		return h.progress.tolerates(badConnection)
+		return h.parser.tolerate(badConnectionHeader)
 	}
 	switch {
-	case sameName(option, "close"):
+	case equalKnownName(option, "close"):
 		h.Close = true
-		return fine
-	case sameName(option, "keep-alive"):
+		return parseOK
+	case equalKnownName(option, "keep-alive"):
 		h.KeepAlive = true
 	}
-	id := identify(option)
+	id := lookupID(option)
 	switch id {
 	case Host, ContentLength:
-		return h.progress.tolerates(badOption)
+		return h.parser.tolerate(badConnectionOption)
 	case Upgrade:
 		h.readUpgrade()
 	}
 	if id != Unknown && !h.Has(id) {
-		return fine
+		return parseOK
 	}
 	for i := range h.Fields {
 		if f := &h.Fields[i]; len(f.Name) == len(option) && equalFold(f.Name, option) {
 			f.Named = true
 		}
 	}
-	return fine
+	return parseOK
 }
 
 // readUpgrade takes the Upgrade field (RFC 9110, section 7.8: ignored in HTTP/1.0). Several of them are ignored, as a

@@ -9,15 +9,15 @@ import (
 )
 
 // A sender of single bytes must not cost more than one of whole heads: what was read is not read again.
-func TestASlowSenderIsReadOnce(t *testing.T) {
+func TestIncrementalParseDoesNotRescan(t *testing.T) {
 	buf := []byte(browserRequest)
 	var r Request
 	for i := 1; i < len(buf); i++ {
 		if _, err := ParseRequest(buf[:i], nil, &r); !errors.Is(err, ErrIncomplete) {
 			t.Fatalf("after %d bytes: %v", i, err)
 		}
-		if r.progress.clean != i {
-			t.Fatalf("after %d bytes, the next LF is looked for from byte %d on", i, r.progress.clean)
+		if r.parser.scannedTo != i {
+			t.Fatalf("after %d bytes, the next LF is looked for from byte %d on", i, r.parser.scannedTo)
 		}
 		lines := strings.Count(string(buf[:i]), "\r\n")
 		if want := max(lines-1, 0); len(r.Fields) != want {
@@ -27,7 +27,7 @@ func TestASlowSenderIsReadOnce(t *testing.T) {
 }
 
 // One Request serves a connection, with many requests in one buffer.
-func TestOneRequestAfterTheOther(t *testing.T) {
+func TestPipelinedRequests(t *testing.T) {
 	const first, second = "POST /1 HTTP/1.0\r\nConnection: close, x\r\nX: a\r\nContent-Length: 0\r\nHost: a\r\n\r\n",
 		"GET /2 HTTP/1.1\r\nHost: b\r\n\r\n"
 	var r Request
@@ -144,13 +144,13 @@ func TestErrors(t *testing.T) {
 			t.Errorf("of a response: %+v", e)
 		}
 	}
-	if len(reasons) != int(verdicts-incomplete-1) {
-		t.Errorf("%d reasons for %d verdicts", len(reasons), verdicts-incomplete-1)
+	if len(reasons) != int(numParseResults-incomplete-1) {
+		t.Errorf("%d reasons for %d verdicts", len(reasons), numParseResults-incomplete-1)
 	}
 }
 
 func TestIDs(t *testing.T) {
-	for id := Unknown + 1; id < ids; id++ {
+	for id := Unknown + 1; id < numIDs; id++ {
 		name := id.String()
 		if name == "" {
 			continue // more than one name
@@ -174,7 +174,7 @@ func TestIDs(t *testing.T) {
 }
 
 // What becomes of a field on its way.
-func TestClasses(t *testing.T) {
+func TestHeaderClasses(t *testing.T) {
 	type class struct{ HopByHop, InTrailers, Ours, Forwarder bool }
 	for name, want := range map[string]class{
 		"Connection":        {HopByHop: true},
@@ -204,7 +204,7 @@ func TestClasses(t *testing.T) {
 	}
 }
 
-func TestLookingUpFields(t *testing.T) {
+func TestHeaderLookup(t *testing.T) {
 	var r Request
 	must(ParseRequest([]byte("GET / HTTP/1.1\r\nHost: a\r\nX-A: 1\r\nCookie:\r\nx-a: 2\r\n\r\n"), nil, &r))
 	if !r.Has(Host) || r.Has(Via) || string(r.Value(Host)) != "a" || r.Value(Via) != nil || r.Value(Cookie) == nil {
@@ -238,7 +238,7 @@ func TestMethods(t *testing.T) {
 }
 
 // Chunked keeps to its contract where it is used in a way that the tables do not show.
-func TestChunkedInPieces(t *testing.T) {
+func TestChunkedIncremental(t *testing.T) {
 	var c Chunked
 	c.Reset(nil, InRequest)
 	must3(c.Next([]byte("a\r\n")))
@@ -270,7 +270,7 @@ func must3(_ int, _ Part, err error) {
 	}
 }
 
-func TestHeadsWritten(t *testing.T) {
+func TestAppendHeaders(t *testing.T) {
 	for _, c := range []struct{ got, want string }{
 		{string(AppendRequestLine(nil, "GET", "/a", "?b")), "GET /a?b HTTP/1.1\r\n"},
 		{string(AppendStatusLine(nil, 404, nil)), "HTTP/1.1 404 Not Found\r\n"},
@@ -289,7 +289,7 @@ func TestHeadsWritten(t *testing.T) {
 }
 
 // An interim response and the one behind it are one answer: if the first was mended, the connection ends behind the second.
-func TestMendedInterimResponses(t *testing.T) {
+func TestNormalizedInterimResponses(t *testing.T) {
 	var r Response
 	interim, final := []byte("HTTP/1.1 103 Early Hints\nLink: a\n\n"), []byte("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
 	must(ParseResponse(interim, nil, MethodGet, &r))
@@ -304,7 +304,7 @@ func TestMendedInterimResponses(t *testing.T) {
 }
 
 // Many servers leave out the empty line behind the last chunk, and close the connection instead.
-func TestAChunkedBodyWithoutItsLastLine(t *testing.T) {
+func TestChunkedBodyWithoutFinalCRLF(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		of   Direction
@@ -322,7 +322,7 @@ func TestAChunkedBodyWithoutItsLastLine(t *testing.T) {
 		var chunks Chunked
 		chunks.Reset(nil, c.of)
 		must3(0, Frame, second(chunks.Pass([]byte(c.in))))
-		if got := chunks.EndsWith([]byte(c.rest)); got != c.want || got != (chunks.Mended() == 1<<noLastLine) {
+		if got := chunks.EndsWith([]byte(c.rest)); got != c.want || got != (chunks.Mended() == 1<<missingFinalCRLF) {
 			t.Errorf("%s: %v%s", c.name, got, describeMended(chunks.Mended()))
 		}
 	}

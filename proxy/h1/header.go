@@ -14,32 +14,32 @@ type Field struct {
 type Section struct {
 	Fields []Field // in the order in which they came
 
-	seen     uint64 // a bit for each ID that is among them
-	progress progress
+	presentIDs uint64 // a bit for each ID that is among them
+	parser     lineParser
 }
 
-// progress is where reading goes on when more of a message has come.
-type progress struct {
-	base  *byte // the buffer's first byte: if it moved, what was found points to the old place
-	state state
-	start int // where the message begins, behind empty lines
-	line  int // where the line begins that is to be read next
-	clean int // up to here there is no LF from line on
+// lineParser is where reading goes on when more of a message has come.
+type lineParser struct {
+	bufBase      *byte // the buffer's first byte: if it moved, what was found points to the old place
+	state        parseState
+	messageStart int // where the message begins, behind empty lines
+	lineStart    int // where the line begins that is to be read next
+	scannedTo    int // up to here there is no LF from line on
 
-	lenient bool    // it is a response: what can be read in one way only is mended, see mend.go
-	mended  *mended // nil: nothing was, so that a clean message bears no more than this
+	lenient bool         // it is a response: what can be read in one way only is mended, see mend.go
+	repairs *repairState // nil: nothing was, so that a clean message bears no more than this
 }
 
-type state uint8
+type parseState uint8
 
 const (
-	over     state = iota // the next call begins a message
-	atStart               // the start line is not complete
-	inFields              // the field section is not complete
+	stateDone      parseState = iota // the next call begins a message
+	stateStartLine                   // the start line is not complete
+	stateHeaders                     // the field section is not complete
 )
 
 // Has reports whether a field of that ID is there. It takes no search.
-func (s *Section) Has(id ID) bool { return s.seen>>id&1 != 0 }
+func (s *Section) Has(id ID) bool { return s.presentIDs>>id&1 != 0 }
 
 // Value returns the value of the first field of that ID, or nil if there is none.
 func (s *Section) Value(id ID) []byte {
@@ -64,114 +64,114 @@ func (s *Section) Lookup(name string) (value []byte, ok bool) {
 	return nil, false
 }
 
-// resumes reports whether buf is what was read of before, with more behind it.
-func (p *progress) resumes(buf []byte) bool {
-	return p.state != over && p.base == &buf[0] && p.clean <= len(buf)
+// canResume reports whether buf is what was read of before, with more behind it.
+func (p *lineParser) canResume(buf []byte) bool {
+	return p.state != stateDone && p.bufBase == &buf[0] && p.scannedTo <= len(buf)
 }
 
-// next returns the next line without its end. Whether a line is too long is decided before anything in it is looked at:
+// nextLine returns the nextLine line without its end. Whether a line is too long is decided before anything in it is looked at:
 // so the verdict is the same when it comes in pieces. Both from, where counting begins, and most are in bytes.
-func (p *progress) next(buf []byte, from, most int, tooLong verdict) (line []byte, v verdict) {
-	i := bytes.IndexByte(buf[p.clean:], '\n')
+func (p *lineParser) nextLine(buf []byte, from, limit int, tooLong parseResult) (line []byte, v parseResult) {
+	i := bytes.IndexByte(buf[p.scannedTo:], '\n')
 	if i < 0 {
-		p.clean = len(buf)
-		if len(buf)-from >= most {
+		p.scannedTo = len(buf)
+		if len(buf)-from >= limit {
 			return nil, tooLong
 		}
 		return nil, incomplete
 	}
-	end := p.clean + i
-	if end+1-from > most {
+	end := p.scannedTo + i
+	if end+1-from > limit {
 		return nil, tooLong
 	}
-	if end == p.line || buf[end-1] != '\r' {
-		return p.bareLF(buf, end)
+	if end == p.lineStart || buf[end-1] != '\r' {
+		return p.readBareLFLine(buf, end)
 	}
-	line = buf[p.line : end-1 : end-1]
-	p.line, p.clean = end+1, end+1
-	return line, fine
+	line = buf[p.lineStart : end-1 : end-1]
+	p.lineStart, p.scannedTo = end+1, end+1
+	return line, parseOK
 }
 
-// readFields reads field lines up to and with the empty line behind them.
-func (s *Section) readFields(buf []byte, lim *Limits) verdict {
-	head, most := lim.head(), lim.fields()
+// readHeaders reads field lines up to and with the empty line behind them.
+func (s *Section) readHeaders(buf []byte, lim *Limits) parseResult {
+	maxBytes, maxHeaders := lim.maxHeaderBytes(), lim.maxHeaders()
 	for {
-		line, v := s.progress.next(buf, s.progress.start, head, headTooLong)
+		line, v := s.parser.nextLine(buf, s.parser.messageStart, maxBytes, headersTooLarge)
 		switch {
-		case v != fine:
+		case v != parseOK:
 			return v
 		case len(line) == 0:
-			return fine
-		case len(s.Fields) >= most:
-			return tooManyFields
+			return parseOK
+		case len(s.Fields) >= maxHeaders:
+			return tooManyHeaders
 		}
-		if v := s.add(line); v != fine {
-			if !s.progress.lenient {
+		if v := s.parseHeaderLine(line); v != parseOK {
+			if !s.parser.lenient {
 				return v
 			}
-			if end, v := s.mend(buf, line, v); end || v != fine {
+			if end, v := s.repairHeaderLine(buf, line, v); end || v != parseOK {
 				return v
 			}
 		}
 	}
 }
 
-// add takes a field line (RFC 9112, section 5).
-func (s *Section) add(line []byte) verdict {
-	n := span(line, isToken)
+// parseHeaderLine takes a field line (RFC 9112, section 5).
+func (s *Section) parseHeaderLine(line []byte) parseResult {
+	n := classPrefixLen(line, isTokenChar)
 	if n == 0 || n == len(line) || line[n] != ':' {
-		return whyNoField(line, n)
+		return headerLineError(line, n)
 	}
-	value := trim(line[n+1:])
+	value := trimSpace(line[n+1:])
 	if !ValidValue(value) {
-		return badValue
+		return badHeaderValue
 	}
-	id := identify(line[:n])
-	s.seen |= 1 << id
+	id := lookupID(line[:n])
+	s.presentIDs |= 1 << id
 	s.Fields = append(s.Fields, Field{Name: line[:n:n], Value: value, ID: id})
-	return fine
+	return parseOK
 }
 
-// whyNoField says what is wrong with a line of which the first n bytes could be a name.
-func whyNoField(line []byte, n int) verdict {
+// headerLineError says what is wrong with a line of which the first n bytes could be a name.
+func headerLineError(line []byte, n int) parseResult {
 	switch {
 	case line[0] == ' ' || line[0] == '\t':
-		return folded // RFC 9112, sections 2.2 and 5.2
+		return obsoleteFolding // RFC 9112, sections 2.2 and 5.2
 	case bytes.IndexByte(line, ':') < 0:
 		return noColon
-	case n > 0 && line[n] != ':' && trim(line[n:])[0] == ':':
+	case n > 0 && line[n] != ':' && trimSpace(line[n:])[0] == ':':
 		return spaceBeforeColon // RFC 9112, section 5.1
 	}
-	return badName
+	return badHeaderName
 }
 
 // equalFold is for names of equal length of which neither need be a known one.
 func equalFold[A, B ~string | ~[]byte](a A, b B) bool {
 	for i := range len(a) {
-		if lower(a[i]) != lower(b[i]) {
+		if toLower(a[i]) != toLower(b[i]) {
 			return false
 		}
 	}
 	return true
 }
 
-func lower(c byte) byte {
+func toLower(c byte) byte {
 	if 'A' <= c && c <= 'Z' {
 		return c | 0x20
 	}
 	return c
 }
 
-// element cuts the first element off a comma-separated list (RFC 9110, section 5.6.1). Empty elements are skipped, as a
+// cutListElement cuts the first cutListElement off a comma-separated list (RFC 9110, section 5.6.1). Empty elements are skipped, as a
 // recipient must; ok is false when there is no more. Quoted strings are not known here: the lists that are read hold
 // tokens.
-func element(list []byte) (first, rest []byte, ok bool) {
+func cutListElement(list []byte) (first, rest []byte, ok bool) {
 	for len(list) > 0 {
 		first, rest = list, nil
 		if i := bytes.IndexByte(list, ','); i >= 0 {
 			first, rest = list[:i], list[i+1:]
 		}
-		if first = trim(first); len(first) > 0 {
+		if first = trimSpace(first); len(first) > 0 {
 			return first, rest, true
 		}
 		list = rest

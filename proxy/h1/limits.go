@@ -31,37 +31,37 @@ type Limits struct {
 	ChunkExtensions int
 }
 
-func (l *Limits) head() int {
+func (l *Limits) maxHeaderBytes() int {
 	if l == nil || l.Head <= 0 {
 		return DefaultHead
 	}
 	return l.Head
 }
 
-func (l *Limits) fields() int {
+func (l *Limits) maxHeaders() int {
 	if l == nil || l.Fields <= 0 {
 		return DefaultFields
 	}
 	return l.Fields
 }
 
-// line returns the limit of a start line. It is no higher than that of the head, so that a line that never ends gets
+// maxStartLine returns the limit of a start maxStartLine. It is no higher than that of the head, so that a maxStartLine that never ends gets
 // the same verdict whether it comes at once or byte by byte.
-func (l *Limits) line() int {
+func (l *Limits) maxStartLine() int {
 	if l == nil || l.Line <= 0 {
-		return min(DefaultLine, l.head())
+		return min(DefaultLine, l.maxHeaderBytes())
 	}
-	return min(l.Line, l.head())
+	return min(l.Line, l.maxHeaderBytes())
 }
 
-func (l *Limits) chunkLine() int {
+func (l *Limits) maxChunkLine() int {
 	if l == nil || l.ChunkLine <= 0 {
 		return DefaultChunkLine
 	}
 	return l.ChunkLine
 }
 
-func (l *Limits) chunkExtensions() int {
+func (l *Limits) maxChunkExtensions() int {
 	if l == nil || l.ChunkExtensions <= 0 {
 		return DefaultChunkExtensions
 	}

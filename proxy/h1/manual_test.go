@@ -12,7 +12,7 @@ import (
 )
 
 // The page about what is taken and refused names all that the cases do, under the right heading, and nothing else.
-func TestTheManualSaysWhatTheCasesDo(t *testing.T) {
+func TestManualMatchesCases(t *testing.T) {
 	page, err := os.ReadFile("../../contrib/docs/http.md")
 	if err != nil {
 		t.Fatal(err)

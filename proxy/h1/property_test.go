@@ -28,7 +28,7 @@ func fieldsOf(fields []Field) (all [][2]string) {
 var (
 	tokens = rapid.StringMatching("[a-zA-Z0-9!#$%&'*+.^_`|~-]{1,20}")
 	values = rapid.Map(rapid.SliceOfN(rapid.ByteRange(0x20, 0xff), 0, 60), func(b []byte) string {
-		return string(trim(bytes.ReplaceAll(b, []byte{0x7f}, []byte{'\t'})))
+		return string(trimSpace(bytes.ReplaceAll(b, []byte{0x7f}, []byte{'\t'})))
 	})
 	paths   = rapid.StringMatching("/([a-zA-Z0-9/._~!$&'()*+,;=:@|^-]|%[0-9A-Fa-f]{2}){0,40}")
 	queries = rapid.StringMatching("(\\?[a-zA-Z0-9/?%&=.;+|-]{0,40})?")
@@ -80,7 +80,7 @@ func (h *head) same(t *rapid.T, buf []byte, n int, got head) {
 	}
 }
 
-func TestWhatIsWrittenIsRead(t *testing.T) {
+func TestHeaderRoundTrip(t *testing.T) {
 	t.Run("requests", rapid.MakeCheck(func(t *rapid.T) {
 		method := rapid.SampledFrom([]string{"GET", "POST", "PURGE", "m~"}).Draw(t, "method")
 		w := head{Start: []string{method, paths.Draw(t, "path"), queries.Draw(t, "query"), hosts.Draw(t, "host")}}
@@ -114,7 +114,7 @@ func TestWhatIsWrittenIsRead(t *testing.T) {
 	}))
 }
 
-func TestChunksThatAreWrittenAreRead(t *testing.T) {
+func TestChunkedRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var buf, want, got []byte
 		for range rapid.IntRange(0, 5).Draw(t, "chunks") {
@@ -158,7 +158,7 @@ func TestChunksThatAreWrittenAreRead(t *testing.T) {
 }
 
 // The fast loop says what the definition does.
-func TestValidValueIsItsDefinition(t *testing.T) {
+func TestValidValueMatchesDefinition(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b := rapid.SliceOfN(rapid.OneOf(rapid.ByteRange(0x20, 0x7e), rapid.Byte()), 0, 40).Draw(t, "value")
 		want := true
@@ -180,7 +180,7 @@ func TestValidValueIsItsDefinition(t *testing.T) {
 	}
 }
 
-func TestIPv6IsThatOfNetip(t *testing.T) {
+func TestValidIPv6MatchesNetip(t *testing.T) {
 	check := func(t interface{ Fatalf(string, ...any) }, s string) {
 		a, err := netip.ParseAddr(s)
 		want := err == nil && a.Is6() && a.Zone() == ""
@@ -204,7 +204,7 @@ func TestIPv6IsThatOfNetip(t *testing.T) {
 	})
 }
 
-func TestStatusTextIsThatOfTheRegistry(t *testing.T) {
+func TestStatusTextMatchesRegistry(t *testing.T) {
 	renamed := map[int]string{ // RFC 9110 and the registry have newer names than net/http
 		413: "Content Too Large",
 		414: "URI Too Long",

@@ -79,7 +79,7 @@ func methodID(name []byte) MethodID {
 
 const (
 	maxEmptyLines = 4  // before a request line
-	maxMethod     = 64 // bytes; the longest registered one has 17
+	maxMethodLen  = 64 // bytes; the longest registered one has 17
 )
 
 // ParseRequest reads the head of a request from the front of buf and returns how many bytes it takes, empty lines before
@@ -89,19 +89,19 @@ func ParseRequest(buf []byte, lim *Limits, r *Request) (n int, err error) {
 	if len(buf) == 0 {
 		return 0, ErrIncomplete
 	}
-	if !r.progress.resumes(buf) {
+	if !r.parser.canResume(buf) {
 		r.Reset()
-		r.progress = progress{base: &buf[0], state: atStart}
+		r.parser = lineParser{bufBase: &buf[0], state: stateStartLine}
 	}
-	v := r.read(buf, lim)
+	v := r.parse(buf, lim)
 	if v == incomplete {
 		return 0, ErrIncomplete
 	}
-	r.progress.state = over
-	if v != fine {
-		return 0, InRequest.err(v)
+	r.parser.state = stateDone
+	if v != parseOK {
+		return 0, InRequest.errorFor(v)
 	}
-	return r.progress.line, nil
+	return r.parser.lineStart, nil
 }
 
 // Reset forgets a request that came only in part. The slice of fields is kept for the next one.
@@ -112,111 +112,111 @@ func (r *Request) Reset() {
 // Begun reports whether, of a request that is not complete, more has come than empty lines: whether its sender waits for
 // an answer, or is idle.
 func (r *Request) Begun() bool {
-	return r.progress.state != over && r.progress.clean > r.progress.start
+	return r.parser.state != stateDone && r.parser.scannedTo > r.parser.messageStart
 }
 
-func (r *Request) read(buf []byte, lim *Limits) verdict {
-	if r.progress.state == atStart {
-		if v := r.readStart(buf, lim); v != fine {
+func (r *Request) parse(buf []byte, lim *Limits) parseResult {
+	if r.parser.state == stateStartLine {
+		if v := r.readRequestLine(buf, lim); v != parseOK {
 			return v
 		}
-		r.progress.state = inFields
+		r.parser.state = stateHeaders
 	}
-	if v := r.readFields(buf, lim); v != fine {
+	if v := r.readHeaders(buf, lim); v != parseOK {
 		return v
 	}
-	return r.readKnown(lim)
+	return r.interpretHeaders(lim)
 }
 
-// readStart reads the request line: method SP target SP version (RFC 9112, section 3).
-func (r *Request) readStart(buf []byte, lim *Limits) verdict {
-	p := &r.progress
-	if p.clean == p.start {
-		if v := p.skipEmptyLines(buf); v != fine {
+// readRequestLine reads the request line: method SP target SP version (RFC 9112, section 3).
+func (r *Request) readRequestLine(buf []byte, lim *Limits) parseResult {
+	p := &r.parser
+	if p.scannedTo == p.messageStart {
+		if v := p.skipEmptyLines(buf); v != parseOK {
 			return v
 		}
 	}
-	line, v := p.next(buf, p.start, lim.line(), lineTooLong)
-	if v != fine {
+	line, v := p.nextLine(buf, p.messageStart, lim.maxStartLine(), lineTooLong)
+	if v != parseOK {
 		return v
 	}
-	n := span(line, isToken)
+	n := classPrefixLen(line, isTokenChar)
 	if n == len(line) {
-		return badLine
+		return badStartLine
 	}
 	if line[n] != ' ' {
 		return badMethod
 	}
 	rest := line[n+1:]
 	if len(rest) < len(" HTTP/1.1") {
-		return badLine
+		return badStartLine
 	}
 	split := len(rest) - len(" HTTP/1.1")
-	if r.Minor, v = version(rest[split+1:]); v != fine {
+	if r.Minor, v = parseVersion(rest[split+1:]); v != parseOK {
 		return v
 	}
 	if rest[split] != ' ' {
-		return badLine
+		return badStartLine
 	}
-	if n > maxMethod {
+	if n > maxMethodLen {
 		return methodTooLong // RFC 9112, section 3
 	}
 	r.Method, r.MethodID = line[:n:n], methodID(line[:n])
 	r.Target = rest[:split:split]
-	if v := r.readTarget(); v != fine {
+	if v := r.readTarget(); v != parseOK {
 		if bytes.IndexByte(r.Target, ' ') >= 0 {
-			return badLine
+			return badStartLine
 		}
 		return v
 	}
-	return fine
+	return parseOK
 }
 
 // skipEmptyLines goes to the first byte of the request line (RFC 9112, section 2.2). That byte is looked at at once: a
 // client that speaks TLS or anything else may never send a line.
-func (p *progress) skipEmptyLines(buf []byte) verdict {
-	for p.start < len(buf) {
-		switch c := buf[p.start]; {
+func (p *lineParser) skipEmptyLines(buf []byte) parseResult {
+	for p.messageStart < len(buf) {
+		switch c := buf[p.messageStart]; {
 		case c == '\n':
 			return bareLF
-		case c != '\r' && class[c]&isToken == 0:
+		case c != '\r' && charClass[c]&isTokenChar == 0:
 			return badMethod
 		case c != '\r':
-			p.line, p.clean = p.start, p.start
-			return fine
-		case p.start+1 == len(buf):
+			p.lineStart, p.scannedTo = p.messageStart, p.messageStart
+			return parseOK
+		case p.messageStart+1 == len(buf):
 			return incomplete
-		case buf[p.start+1] != '\n':
-			return badLine
-		case p.start/2 == maxEmptyLines:
+		case buf[p.messageStart+1] != '\n':
+			return badStartLine
+		case p.messageStart/2 == maxEmptyLines:
 			return tooManyEmptyLines
 		}
-		p.start += 2
-		p.clean = p.start
+		p.messageStart += 2
+		p.scannedTo = p.messageStart
 	}
 	return incomplete
 }
 
-// version reads HTTP-version (RFC 9112, section 2.3) and returns the minor one: 0 or 1.
-func version(b []byte) (minor uint8, v verdict) {
+// parseVersion reads HTTP-parseVersion (RFC 9112, section 2.3) and returns the minor one: 0 or 1.
+func parseVersion(b []byte) (minor uint8, v parseResult) {
 	const form = "HTTP/d.d"
-	if len(b) != len(form) || string(b[:5]) != form[:5] || b[6] != '.' || !digit(b[5]) || !digit(b[7]) {
+	if len(b) != len(form) || string(b[:5]) != form[:5] || b[6] != '.' || !isDigit(b[5]) || !isDigit(b[7]) {
 		return 0, badVersion
 	}
 	if b[5] != '1' {
-		return 0, otherVersion
+		return 0, unsupportedVersion
 	}
-	return min(b[7]-'0', 1), fine
+	return min(b[7]-'0', 1), parseOK
 }
 
-func digit(c byte) bool { return '0' <= c && c <= '9' }
+func isDigit(c byte) bool { return '0' <= c && c <= '9' }
 
-// readKnown reads the fields that decide about routing, body and connection, when all have come.
-func (r *Request) readKnown(lim *Limits) verdict {
-	if v := r.readHost(); v != fine {
+// interpretHeaders reads the fields that decide about routing, body and connection, when all have come.
+func (r *Request) interpretHeaders(lim *Limits) parseResult {
+	if v := r.readHost(); v != parseOK {
 		return v
 	}
-	if v := r.readCommon(lim); v != fine {
+	if v := r.readFramingHeaders(lim); v != parseOK {
 		return v
 	}
 	switch {
@@ -228,13 +228,13 @@ func (r *Request) readKnown(lim *Limits) verdict {
 	if r.MethodID == MethodTrace && (r.chunked || r.Length > 0) {
 		return traceWithBody // RFC 9110, section 9.3.8
 	}
-	r.ExpectContinue = r.Has(Expect) && r.Minor >= 1 && (r.chunked || r.Length > 0) && r.lists(Expect, "100-continue")
-	r.TETrailers = r.Has(TE) && r.lists(TE, "trailers")
+	r.ExpectContinue = r.Has(Expect) && r.Minor >= 1 && (r.chunked || r.Length > 0) && r.listContains(Expect, "100-continue")
+	r.TETrailers = r.Has(TE) && r.listContains(TE, "trailers")
 	return r.readMaxForwards()
 }
 
 // readHost reads Host (RFC 9112, section 3.2), and takes the target's authority instead where there is one.
-func (r *Request) readHost() verdict {
+func (r *Request) readHost() parseResult {
 	count := 0
 	for i := range r.Fields {
 		if f := &r.Fields[i]; f.ID == Host {
@@ -255,17 +255,17 @@ func (r *Request) readHost() verdict {
 	if r.Authority != nil {
 		r.Host = r.Authority
 	}
-	return fine
+	return parseOK
 }
 
-// lists reports whether the fields of that ID hold the element.
-func (s *Section) lists(id ID, want string) bool {
+// listContains reports whether the fields of that ID hold the element.
+func (s *Section) listContains(id ID, want string) bool {
 	for i := range s.Fields {
 		if s.Fields[i].ID != id {
 			continue
 		}
 		for list := s.Fields[i].Value; ; {
-			e, rest, ok := element(list)
+			e, rest, ok := cutListElement(list)
 			if !ok {
 				break
 			}
@@ -280,10 +280,10 @@ func (s *Section) lists(id ID, want string) bool {
 
 // readMaxForwards reads Max-Forwards of the two methods that have it. What is malformed is refused: it is meant to end
 // loops. A number too large for us is as good as the largest.
-func (r *Request) readMaxForwards() verdict {
+func (r *Request) readMaxForwards() parseResult {
 	r.MaxForwards = -1
 	if !r.Has(MaxForwards) || r.MethodID != MethodTrace && r.MethodID != MethodOptions {
-		return fine
+		return parseOK
 	}
 	for i := range r.Fields {
 		f := &r.Fields[i]
@@ -294,11 +294,11 @@ func (r *Request) readMaxForwards() verdict {
 		if r.MaxForwards >= 0 || !digits || len(f.Value) == 0 {
 			return badMaxForwards
 		}
-		n, ok := number(f.Value)
+		n, ok := parseDecimal(f.Value)
 		if !ok {
 			n = math.MaxInt32
 		}
 		r.MaxForwards = int32(min(n, math.MaxInt32))
 	}
-	return fine
+	return parseOK
 }

@@ -34,11 +34,11 @@ var (
 
 // readTarget takes the target apart. Each form but the first two belongs to one method (RFC 9112, sections 3.2.1 to
 // 3.2.4).
-func (r *Request) readTarget() verdict {
+func (r *Request) readTarget() parseResult {
 	t := r.Target
 	switch {
 	case len(t) == 0:
-		return badLine
+		return badStartLine
 	case r.MethodID == MethodConnect:
 		return r.readAuthorityForm()
 	case t[0] == '/':
@@ -46,16 +46,16 @@ func (r *Request) readTarget() verdict {
 	case len(t) == 1 && t[0] == '*':
 		r.Form, r.Path = AsteriskForm, t
 		if r.MethodID != MethodOptions {
-			return badForm
+			return badTargetForm
 		}
-		return fine
+		return parseOK
 	}
 	return r.readAbsoluteForm()
 }
 
 // readPath splits path and query, and sees that both hold nothing that they must not. A question mark is left in
 // the query.
-func (r *Request) readPath(b []byte) verdict {
+func (r *Request) readPath(b []byte) parseResult {
 	i := 0
 	for ; i < len(b) && b[i] != '?'; i++ {
 		switch {
@@ -65,17 +65,17 @@ func (r *Request) readPath(b []byte) verdict {
 				return badTarget
 			}
 			i += size - 1
-		case class[b[i]]&isTarget == 0:
+		case charClass[b[i]]&isTargetChar == 0:
 			return badTarget
-		case b[i] == '%' && (i+2 >= len(b) || class[b[i+1]]&class[b[i+2]]&isHex == 0):
+		case b[i] == '%' && (i+2 >= len(b) || charClass[b[i+1]]&charClass[b[i+2]]&isHexDigit == 0):
 			return badTarget
 		}
 	}
 	r.Path, r.Query = b[:i:i], b[i:]
-	if span(r.Query, isTarget) < len(r.Query) {
+	if classPrefixLen(r.Query, isTargetChar) < len(r.Query) {
 		return badTarget
 	}
-	return fine
+	return parseOK
 }
 
 // mayBeTrimmed reports whether some servers strip the character from a path. With it, a request
@@ -83,19 +83,19 @@ func (r *Request) readPath(b []byte) verdict {
 func mayBeTrimmed(c rune) bool { return unicode.IsSpace(c) || unicode.IsControl(c) || c == '\ufeff' }
 
 // readAbsoluteForm reads the form that clients use towards proxies, and which every recipient must accept.
-func (r *Request) readAbsoluteForm() verdict {
+func (r *Request) readAbsoluteForm() parseResult {
 	r.Form = AbsoluteForm
 	i := bytes.Index(r.Target, []byte("://"))
 	if i < 0 {
-		return badForm
+		return badTargetForm
 	}
 	switch scheme := r.Target[:i]; {
-	case sameName(scheme, "http"):
+	case equalKnownName(scheme, "http"):
 		r.Scheme = HTTP
-	case sameName(scheme, "https"):
+	case equalKnownName(scheme, "https"):
 		r.Scheme = HTTPS
-	case span(scheme, isToken) < len(scheme) || len(scheme) == 0:
-		return badForm
+	case classPrefixLen(scheme, isTokenChar) < len(scheme) || len(scheme) == 0:
+		return badTargetForm
 	default:
 		return badScheme
 	}
@@ -104,38 +104,38 @@ func (r *Request) readAbsoluteForm() verdict {
 	if n < 0 {
 		n = len(rest)
 	}
-	if v := r.readAuthority(rest[:n:n]); v != fine {
+	if v := r.readAuthority(rest[:n:n]); v != parseOK {
 		return v
 	}
-	if v := r.readPath(rest[n:]); v != fine {
+	if v := r.readPath(rest[n:]); v != parseOK {
 		return v
 	}
 	if len(r.Path) > 0 {
-		return fine
+		return parseOK
 	}
 	r.Path = slash
 	if r.MethodID == MethodOptions && len(r.Query) == 0 {
 		r.Path = asterisk // RFC 9112, section 3.2.4
 	}
-	return fine
+	return parseOK
 }
 
 // readAuthorityForm reads host:port, where the port must be there (RFC 9110, section 9.3.6).
-func (r *Request) readAuthorityForm() verdict {
+func (r *Request) readAuthorityForm() parseResult {
 	r.Form = AuthorityForm
 	if bytes.IndexByte(r.Target, '/') >= 0 {
-		return badForm
+		return badTargetForm
 	}
-	if v := r.readAuthority(r.Target); v != fine {
+	if v := r.readAuthority(r.Target); v != parseOK {
 		return v
 	}
 	if port, _ := splitAuthority(r.Target); len(port) == 0 {
 		return badAuthority
 	}
-	return fine
+	return parseOK
 }
 
-func (r *Request) readAuthority(b []byte) verdict {
+func (r *Request) readAuthority(b []byte) parseResult {
 	if bytes.IndexByte(b, '@') >= 0 {
 		return hasUserinfo // RFC 9110, section 4.2.4
 	}
@@ -143,7 +143,7 @@ func (r *Request) readAuthority(b []byte) verdict {
 		return badAuthority
 	}
 	r.Authority = b
-	return fine
+	return parseOK
 }
 
 // ValidHost reports whether b can be the value of Host: see doc.go for what is narrower than RFC 3986.
@@ -152,18 +152,18 @@ func ValidHost(b []byte) bool {
 	return ok
 }
 
-const maxHost = 255 // bytes, as DNS has it
+const maxHostLen = 255 // bytes, as DNS has it
 
 // splitAuthority reads uri-host [":" port] (RFC 9110, section 4.2.1). The port may be empty behind its colon.
 func splitAuthority(b []byte) (port []byte, ok bool) {
-	n := span(b, isHost)
+	n := classPrefixLen(b, isHostChar)
 	if len(b) > 0 && b[0] == '[' {
 		n = bytes.IndexByte(b, ']') + 1
 		if n == 0 || !validIPv6(b[1:n-1]) {
 			return nil, false
 		}
 	}
-	if n == 0 || n > maxHost {
+	if n == 0 || n > maxHostLen {
 		return nil, false
 	}
 	if n == len(b) {
@@ -176,7 +176,7 @@ func splitAuthority(b []byte) (port []byte, ok bool) {
 	if len(port) == 0 {
 		return nil, true
 	}
-	value, ok := number(port)
+	value, ok := parseDecimal(port)
 	return port, ok && len(port) <= 5 && 1 <= value && value <= 65535
 }
 
@@ -187,7 +187,7 @@ func validIPv6(b []byte) bool {
 		shortened, b = true, b[2:]
 	}
 	for len(b) > 0 {
-		n := span(b, isHex)
+		n := classPrefixLen(b, isHexDigit)
 		if n < len(b) && b[n] == '.' {
 			if !validIPv4(b) {
 				return false
@@ -222,10 +222,10 @@ func validIPv6(b []byte) bool {
 func validIPv4(b []byte) bool {
 	for i := range 4 {
 		n := 0
-		for n < len(b) && digit(b[n]) {
+		for n < len(b) && isDigit(b[n]) {
 			n++
 		}
-		value, ok := number(b[:n])
+		value, ok := parseDecimal(b[:n])
 		if !ok || n > 3 || value > 255 || n > 1 && b[0] == '0' {
 			return false
 		}

@@ -21,28 +21,28 @@ func ParseResponse(buf []byte, lim *Limits, method MethodID, r *Response) (n int
 	if len(buf) == 0 {
 		return 0, ErrIncomplete
 	}
-	if !r.progress.resumes(buf) {
-		before := r.mendedInterim()
+	if !r.parser.canResume(buf) {
+		repairs := r.interimRepairs()
 		r.Reset()
-		r.progress = progress{base: &buf[0], state: atStart, lenient: true, mended: before}
+		r.parser = lineParser{bufBase: &buf[0], state: stateStartLine, lenient: true, repairs: repairs}
 	}
-	v := r.read(buf, lim, method)
+	v := r.parse(buf, lim, method)
 	if v == incomplete {
 		return 0, ErrIncomplete
 	}
-	r.progress.state = over
-	if v != fine {
-		return 0, InResponse.err(v)
+	r.parser.state = stateDone
+	if v != parseOK {
+		return 0, InResponse.errorFor(v)
 	}
-	return r.progress.line, nil
+	return r.parser.lineStart, nil
 }
 
-// mendedInterim returns what was mended of an interim response that was read before: what follows belongs to the same answer.
-func (r *Response) mendedInterim() *mended {
-	if r.progress.mended == nil || r.progress.state != over || !r.Interim() {
+// interimRepairs returns what was mended of an interim response that was read before: what follows belongs to the same answer.
+func (r *Response) interimRepairs() *repairState {
+	if r.parser.repairs == nil || r.parser.state != stateDone || !r.Interim() {
 		return nil
 	}
-	return &mended{faults: r.progress.mended.faults}
+	return &repairState{faults: r.parser.repairs.faults}
 }
 
 // Reset forgets a response that came only in part. The slice of fields is kept for the next one.
@@ -50,59 +50,59 @@ func (r *Response) Reset() {
 	*r = Response{Head: Head{Section: Section{Fields: r.Fields[:0]}}}
 }
 
-func (r *Response) read(buf []byte, lim *Limits, method MethodID) verdict {
-	if r.progress.state == atStart {
-		if v := r.readStart(buf, lim); v != fine {
+func (r *Response) parse(buf []byte, lim *Limits, method MethodID) parseResult {
+	if r.parser.state == stateStartLine {
+		if v := r.readStatusLine(buf, lim); v != parseOK {
 			return v
 		}
-		r.progress.state = inFields
+		r.parser.state = stateHeaders
 	}
-	if v := r.readFields(buf, lim); v != fine {
+	if v := r.readHeaders(buf, lim); v != parseOK {
 		return v
 	}
-	if r.progress.mended != nil {
-		r.Reason = scrubbed(r.Reason)
-		r.scrub()
+	if r.parser.repairs != nil {
+		r.Reason = sanitizeValue(r.Reason)
+		r.sanitizeValues()
 	}
-	if v := r.readCommon(lim); v != fine {
+	if v := r.readFramingHeaders(lim); v != parseOK {
 		return v
 	}
-	return r.frame(method)
+	return r.determineFraming(method)
 }
 
-// readStart reads the status line.
-func (r *Response) readStart(buf []byte, lim *Limits) verdict {
-	p := &r.progress
-	if p.start == len(buf) || buf[p.start] != 'H' {
-		if v := p.findStart(buf); v != fine {
+// readStatusLine reads the status line.
+func (r *Response) readStatusLine(buf []byte, lim *Limits) parseResult {
+	p := &r.parser
+	if p.messageStart == len(buf) || buf[p.messageStart] != 'H' {
+		if v := p.findStatusLine(buf); v != parseOK {
 			return v
 		}
 	}
-	line, v := p.next(buf, p.start, lim.line(), lineTooLong)
-	if v != fine {
+	line, v := p.nextLine(buf, p.messageStart, lim.maxStartLine(), lineTooLong)
+	if v != parseOK {
 		return v
 	}
-	if v = r.readStatus(line); v != fine {
-		return r.mendStart(line, v)
+	if v = r.parseStatusLine(line); v != parseOK {
+		return r.repairStatusLine(line, v)
 	}
-	return fine
+	return parseOK
 }
 
-// readStatus reads version SP status SP [reason] (RFC 9112, section 4).
-func (r *Response) readStatus(line []byte) (v verdict) {
+// parseStatusLine reads version SP status SP [reason] (RFC 9112, section 4).
+func (r *Response) parseStatusLine(line []byte) (v parseResult) {
 	const form = "HTTP/1.1 200"
 	if len(line) < len(form) {
-		return badLine
+		return badStartLine
 	}
-	if r.Minor, v = version(line[:8]); v != fine {
+	if r.Minor, v = parseVersion(line[:8]); v != parseOK {
 		return v
 	}
 	if line[8] != ' ' {
-		return badLine
+		return badStartLine
 	}
 	r.Status = 0
 	for _, c := range line[9:12] {
-		if !digit(c) {
+		if !isDigit(c) {
 			return badStatus
 		}
 		r.Status = r.Status*10 + int(c-'0')
@@ -113,39 +113,39 @@ func (r *Response) readStatus(line []byte) (v verdict) {
 	return r.readReason(line[12:])
 }
 
-func (r *Response) readReason(b []byte) verdict {
+func (r *Response) readReason(b []byte) parseResult {
 	switch {
 	case len(b) == 0:
-		return fine
-	case digit(b[0]):
+		return parseOK
+	case isDigit(b[0]):
 		return badStatus
 	case b[0] != ' ':
-		return badLine
+		return badStartLine
 	case !ValidValue(b[1:]):
-		return badValue
+		return badHeaderValue
 	}
 	r.Reason = b[1:]
-	return fine
+	return parseOK
 }
 
-// frame finds how the body ends, by the rules of RFC 9112, section 6.3, in their order.
-func (r *Response) frame(method MethodID) verdict {
+// determineFraming finds how the body ends, by the rules of RFC 9112, section 6.3, in their order.
+func (r *Response) determineFraming(method MethodID) parseResult {
 	switch {
 	case r.Status == 101:
 		r.Framing = FramingTunnel
-		r.mendUpgrade()
+		r.repairUpgrade()
 	case method == MethodConnect && r.Status/100 == 2:
 		r.Framing = FramingTunnel
 	case r.Status < 200 || r.Status == 204:
 		// What says that it has a body may be followed by one, which must not be taken for the next response.
 		if r.chunked || r.Length > 0 {
-			r.progress.add(needlessBody)
+			r.parser.recordFault(unexpectedBody)
 		}
 	case method == MethodHead || r.Status == 304:
 	case r.chunked:
 		r.Framing = FramingChunked
-	case r.unclear != fine:
-		return r.unclear
+	case r.framingFailure != parseOK:
+		return r.framingFailure
 	case r.Length >= 0:
 		r.Framing = FramingLength
 	default:
@@ -154,5 +154,5 @@ func (r *Response) frame(method MethodID) verdict {
 	if r.Framing == FramingTunnel || r.Status < 200 || r.Status == 204 {
 		r.Length, r.chunked = -1, false // must not be there: RFC 9110, section 8.6; RFC 9112, section 6.1
 	}
-	return fine
+	return parseOK
 }

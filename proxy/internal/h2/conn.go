@@ -39,9 +39,9 @@ type Handler interface {
 
 // Server is what the connections of a listener share. The zero value is ready.
 type Server struct {
-	workers workers
-	due     due
-	faults  [reasons]atomic.Uint64
+	workers    workerPool
+	writeBatch writeBatch
+	faults     [numFaultReasons]atomic.Uint64
 }
 
 // Faults yields how often clients have lost a stream or a connection by their own doing, for each reason that there is.
@@ -53,89 +53,89 @@ func (s *Server) Faults(yield func(reason string, n uint64) bool) {
 	}
 }
 
-// phase is how far a connection's life has come.
-type phase uint8
+// connState is how far a connection's life has come.
+type connState uint8
 
 const (
-	serving   phase = iota
-	warned          // by a first GOAWAY: what the client has sent before it knew is still taken
-	finishing       // a second one has named the last stream
-	failed          // GOAWAY has named a fault; there are no streams
-	lingering       // all is sent: closed with bytes unread, the socket would lose what has not arrived yet
-	closed
+	stateServing    connState = iota
+	stateGoAwaySent           // by a first GOAWAY: what the client has sent before it knew is still taken
+	stateDraining             // a second one has named the last stream
+	stateFailed               // GOAWAY has named a fault; there are no streams
+	stateLingering            // all is sent: closed with bytes unread, the socket would lose what has not arrived yet
+	stateClosed
 )
 
 // How long the phases last at most, where the client does not end them by answering a PING, or by closing.
 const (
-	moment     = 100 * time.Millisecond // of a connection on which nothing goes on
-	roundTrip  = time.Second
-	longLinger = 5 * time.Second
+	shortCloseDelay  = 100 * time.Millisecond // of a connection on which nothing goes on
+	roundTripTimeout = time.Second
+	lingerTimeout    = 5 * time.Second
 )
 
 // Conn is a client's connection.
 type Conn struct {
-	server  *Server
-	wire    Wire
-	handler Handler
-	others  sync.WaitGroup // goroutines beside the reader
+	server     *Server
+	wire       Wire
+	handler    Handler
+	goroutines sync.WaitGroup // goroutines beside the reader
 
-	mu    sync.Mutex
-	phase phase
-	until time.Time // when the phase ends; zero: not by time
-	fault *fault    // with which it has failed
+	mu            sync.Mutex
+	state         connState
+	stateDeadline time.Time  // when the phase ends; zero: not by time
+	connErr       *connError // with which it has failed
 
-	baseStreams int // Limits.Streams when the connection opened
-	maxStreams  int // the advertised limit, see makeRoomForWebSocket
+	baseMaxStreams int // Limits.Streams when the connection opened
+	maxStreams     int // the advertised limit, see makeRoomForWebSocket
 
-	streams   streams   // that are open for the client
-	unstarted []*Stream // of them, those that nobody serves yet
-	running   int       // streams that are being served, open or not
-	staying   int       // of them, those that may stay for ever
-	last      uint32    // the highest number that the client has used
-	taken     uint32    // the highest that we took
-	dropped   uint32    // the highest that we ended while the client could still send on it
-	spare     int       // what is left of spareWindow
-	owed      int       // to the window of the connection
+	streams             streamList // that are open for the client
+	queuedStreams       []*Stream  // of them, those that nobody serves yet
+	runningHandlers     int        // streams that are being served, open or not
+	longLivedStreams    int        // of them, those that may stay for ever
+	maxClientStreamID   uint32     // the highest number that the client has used
+	maxAcceptedID       uint32     // the highest that we took
+	maxDroppedID        uint32     // the highest that we ended while the client could still send on it
+	windowBudget        int        // what is left of spareWindow
+	pendingWindowUpdate int        // to the window of the connection
 
-	came, useful int64 // bytes of all frames that were read; of them, heads and bodies
-	resets       int   // see countReset
-	resetsAt     time.Time
+	bytesReceived, usefulBytes int64 // bytes of all frames that were read; of them, heads and bodies
+	resets                     int   // see countReset
+	resetsRefilledAt           time.Time
 
-	idleSince time.Time // when the last stream was through, or the connection began
-	headSince time.Time // when the head began that is not complete, or the preface; zero: there is none
-	leftAt    time.Time // when it was warned
-	timer     *time.Timer
-	lookAt    time.Time // when that fires; zero: it does not
+	idleSince    time.Time // when the last stream was through, or the connection began
+	headersSince time.Time // when the head began that is not complete, or the preface; zero: there is none
+	goAwaySentAt time.Time // when it was warned
+	timer        *time.Timer
+	timerAt      time.Time // when that fires; zero: it does not
 
-	output
-	input
+	writeState
+	readState
 }
 
 // NewConn returns a connection of which nothing was read yet. Serve must be called.
 func (s *Server) NewConn(w Wire, h Handler) *Conn {
 	now := time.Now()
-	c := &Conn{server: s, wire: w, handler: h, spare: spareWindow, idleSince: now, headSince: now}
-	c.decoder.most, c.encoder.most = tableSize, tableSize
-	c.window, c.streamWindow = firstWindow, firstWindow
-	c.baseStreams = cmp.Or(h.Limits().Streams, DefaultStreams)
-	c.maxStreams = c.baseStreams
-	c.greet()
+	c := &Conn{server: s, wire: w, handler: h, windowBudget: maxWindowGrowth, idleSince: now, headersSince: now}
+	c.decoder.maxSize, c.encoder.maxSize = maxTableSize, maxTableSize
+	c.sendWindow, c.initialSendWindow = initialWindow, initialWindow
+	c.baseMaxStreams = cmp.Or(h.Limits().Streams, DefaultStreams)
+	c.maxStreams = c.baseMaxStreams
+	c.queueServerPreface()
 	return c
 }
 
 // Serve serves the connection to its end, and returns when nothing of it runs any more. The error is what the client did wrong.
 func (c *Conn) Serve() error {
-	c.server.workers.enter()
-	defer c.server.workers.leave()
-	c.read()
-	c.others.Wait()
-	if c.fault != nil {
-		return c.fault
+	c.server.workers.addConn()
+	defer c.server.workers.removeConn()
+	c.readLoop()
+	c.goroutines.Wait()
+	if c.connErr != nil {
+		return c.connErr
 	}
 	return nil
 }
 
-func (c *Conn) locked(f func()) {
+func (c *Conn) withLock(f func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f()
@@ -146,8 +146,8 @@ func (c *Conn) locked(f func()) {
 func (c *Conn) GoAway() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.last > 0 || time.Since(c.idleSince) >= roundTrip {
-		c.warn()
+	if c.maxClientStreamID > 0 || time.Since(c.idleSince) >= roundTripTimeout {
+		c.startGracefulShutdown()
 	}
 }
 
@@ -155,131 +155,131 @@ func (c *Conn) GoAway() {
 func (c *Conn) Stays() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.staying > 0 && c.staying == c.running && c.phase != warned && !c.writing && c.out == nil
+	return c.longLivedStreams > 0 && c.longLivedStreams == c.runningHandlers && c.state != stateGoAwaySent && !c.writing && c.writeBuf == nil
 }
 
-// leavePing is sent behind the first GOAWAY: whoever answers it has read that (RFC 9113, section 6.8).
-const leavePing = "good bye"
+// goAwayPingData is sent behind the first GOAWAY: whoever answers it has read that (RFC 9113, section 6.8).
+const goAwayPingData = "good bye"
 
-func (c *Conn) warn() {
-	if c.phase != serving {
+func (c *Conn) startGracefulShutdown() {
+	if c.state != stateServing {
 		return
 	}
-	c.appendGoAway(most31, noError, "")
-	c.control(pingFrame, 0, 0, []byte(leavePing))
-	if c.leftAt = time.Now(); c.running > 0 || len(c.streams) > 0 {
-		c.enter(warned, roundTrip)
+	c.appendGoAway(maxUint31, noError, "")
+	c.queueControlFrame(pingFrame, 0, 0, []byte(goAwayPingData))
+	if c.goAwaySentAt = time.Now(); c.runningHandlers > 0 || len(c.streams) > 0 {
+		c.enterState(stateGoAwaySent, roundTripTimeout)
 	} else {
-		c.enter(warned, moment)
+		c.enterState(stateGoAwaySent, shortCloseDelay)
 	}
-	c.flushAside()
+	c.flushAsync()
 }
 
-func (c *Conn) finish(code Code, text string) {
-	c.appendGoAway(c.taken, code, text)
-	c.phase, c.until = finishing, time.Time{}
-	c.flushAside()
+func (c *Conn) sendFinalGoAway(code Code, text string) {
+	c.appendGoAway(c.maxAcceptedID, code, text)
+	c.state, c.stateDeadline = stateDraining, time.Time{}
+	c.flushAsync()
 }
 
 // fail ends the connection for a fault, of which the client is told if it listens.
-func (c *Conn) fail(f *fault) {
-	if c.phase >= failed {
+func (c *Conn) fail(f *connError) {
+	if c.state >= stateFailed {
 		return
 	}
-	c.count(f.reason)
-	c.fault = f
-	c.appendGoAway(c.taken, f.code, f.text)
-	c.enter(failed, roundTrip)
-	c.loseStreams(errConnEnded)
-	c.flushAside()
+	c.countFault(f.reason)
+	c.connErr = f
+	c.appendGoAway(c.maxAcceptedID, f.code, f.text)
+	c.enterState(stateFailed, roundTripTimeout)
+	c.abortStreams(errConnClosed)
+	c.flushAsync()
 }
 
 func (c *Conn) appendGoAway(last uint32, code Code, text string) {
 	p := binary.BigEndian.AppendUint64(nil, uint64(last)<<32|uint64(code))
-	c.control(goAwayFrame, 0, 0, append(p, text...))
+	c.queueControlFrame(goAwayFrame, 0, 0, append(p, text...))
 }
 
-// through reports whether nothing is to be sent beyond what waits already.
-func (c *Conn) through() bool {
-	return c.phase == failed || c.phase == finishing && c.running == 0 && len(c.streams) == 0
+// doneSending reports whether nothing is to be sent beyond what waits already.
+func (c *Conn) doneSending() bool {
+	return c.state == stateFailed || c.state == stateDraining && c.runningHandlers == 0 && len(c.streams) == 0
 }
 
-// linger begins the last phase. A client that has a long response still to read opens windows meanwhile, and must be able to.
-func (c *Conn) linger() {
-	if c.fault == nil && c.sent > firstWindow/2 && c.idleSince.After(c.leftAt) {
-		c.enter(lingering, longLinger)
+// startLinger begins the last phase. A client that has a long response still to read opens windows meanwhile, and must be able to.
+func (c *Conn) startLinger() {
+	if c.connErr == nil && c.bodyBytesSent > initialWindow/2 && c.idleSince.After(c.goAwaySentAt) {
+		c.enterState(stateLingering, lingerTimeout)
 	} else {
-		c.enter(lingering, moment)
+		c.enterState(stateLingering, shortCloseDelay)
 	}
 }
 
-var errConnEnded = errors.New("the client connection is closed")
+var errConnClosed = errors.New("the client connection is closed")
 
 // close cuts the connection off. Its streams get that error.
 func (c *Conn) close(err error) {
-	if c.phase == closed {
+	if c.state == stateClosed {
 		return
 	}
-	c.phase = closed
+	c.state = stateClosed
 	if c.timer != nil {
 		c.timer.Stop()
 	}
 	_ = c.wire.Close()
-	c.out.Release()
-	c.out = nil
-	c.loseStreams(err)
+	c.writeBuf.Release()
+	c.writeBuf = nil
+	c.abortStreams(err)
 }
 
-func (c *Conn) loseStreams(err error) {
+func (c *Conn) abortStreams(err error) {
 	for len(c.streams) > 0 {
-		c.streams[0].stream.lose(err)
+		c.streams[0].stream.abort(err)
 	}
 }
 
-func (c *Conn) count(r reason) { c.server.faults[r].Add(1) }
+func (c *Conn) countFault(r faultReason) { c.server.faults[r].Add(1) }
 
-func (c *Conn) enter(p phase, atMost time.Duration) {
-	c.phase, c.until = p, time.Now().Add(atMost)
-	c.lookBy(c.until)
+func (c *Conn) enterState(p connState, timeout time.Duration) {
+	c.state, c.stateDeadline = p, time.Now().Add(timeout)
+	c.scheduleTimeoutCheck(c.stateDeadline)
 }
 
-// lookBy has look called at that time, or earlier. So the timer is not touched for each request.
-func (c *Conn) lookBy(t time.Time) {
+// scheduleTimeoutCheck has look called at that time, or earlier. So the timer is not touched for each request.
+func (c *Conn) scheduleTimeoutCheck(t time.Time) {
 	switch {
-	case c.phase == closed, !c.lookAt.IsZero() && !c.lookAt.After(t):
+	case c.state == stateClosed, !c.timerAt.IsZero() && !c.timerAt.After(t):
 		return
 	case c.timer == nil:
-		c.timer = time.AfterFunc(time.Until(t), func() { c.locked(c.look) })
+		c.timer = time.AfterFunc(time.Until(t), func() { c.withLock(c.checkTimeouts) })
 	default:
 		c.timer.Reset(time.Until(t))
 	}
-	c.lookAt = t
+	c.timerAt = t
 }
 
-// look does what is due, and sees to it that it is called again when the next thing is.
-func (c *Conn) look() {
-	c.lookAt = time.Time{}
+// checkTimeouts does what is due, and sees to it that it is called again when the next thing is.
+func (c *Conn) checkTimeouts() {
+	c.timerAt = time.Time{}
 	now, lim := time.Now(), c.handler.Limits()
 	due := func(t time.Time) bool {
 		if now.Before(t) {
-			c.lookBy(t)
+			c.scheduleTimeoutCheck(t)
 		}
 		return !now.Before(t)
 	}
-	if !c.headSince.IsZero() && due(c.headSince.Add(lim.Head)) {
-		c.fail(&fault{enhanceYourCalm, slowHead, "timed out waiting for headers or the " +
+	if !c.headersSince.IsZero() && due(c.headersSince.Add(lim.Head)) {
+		c.fail(&connError{enhanceYourCalm, headersTimedOut, "timed out waiting for headers or the " +
 			"connection preface"})
 	}
-	if c.running == 0 && due(c.idleSince.Add(lim.KeepAlive)) {
-		c.warn()
+	if c.runningHandlers == 0 && due(c.idleSince.Add(lim.KeepAlive)) {
+		c.startGracefulShutdown()
 	}
 	switch {
-	case c.until.IsZero() || !due(c.until):
-	case c.phase == warned:
-		c.finish(noError, "")
-	case c.phase == lingering && c.fault == nil && now.Sub(c.idleSince) < lim.Idle && !c.wire.Delivered():
-		c.enter(lingering, moment)
+	case c.stateDeadline.IsZero() || !due(c.stateDeadline):
+	case c.state == stateGoAwaySent:
+		c.sendFinalGoAway(noError, "")
+	case c.state == stateLingering && c.connErr == nil && now.Sub(c.idleSince) < lim.Idle && !c.wire.Delivered():
+		c.enterState(stateLingering, shortCloseDelay)
 	default:
-		c.close(errConnEnded)
+		c.close(errConnClosed)
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 const warning = "GOAWAY 2147483647 NO_ERROR, PING"
 
-func TestLife(t *testing.T) {
+func TestConnLifecycle(t *testing.T) {
 	for what, test := range map[string]func(c *client){
 		"what was on its way at the first GOAWAY is answered, and nothing behind the second": func(c *client) {
 			c.post(1)
@@ -21,7 +21,7 @@ func TestLife(t *testing.T) {
 			c.wants(warning)
 			c.get(3)
 			c.wants("3 200 END")
-			_ = c.WritePing(true, [8]byte([]byte(leavePing)))
+			_ = c.WritePing(true, [8]byte([]byte(goAwayPingData)))
 			c.wants("GOAWAY 3 NO_ERROR")
 			c.post(5)
 			c.data(5, true, "late")
@@ -45,7 +45,7 @@ func TestLife(t *testing.T) {
 			c.wants("1 200 END")
 			c.conn.GoAway()
 			c.wants(warning)
-			c.wantsAfter(moment, "GOAWAY 1 NO_ERROR, EOF")
+			c.wantsAfter(shortCloseDelay, "GOAWAY 1 NO_ERROR, EOF")
 		},
 		"idle time counts from the last stream, whatever else comes": func(c *client) {
 			time.Sleep(time.Minute)
@@ -55,7 +55,7 @@ func TestLife(t *testing.T) {
 			_ = c.WritePing(false, [8]byte{})
 			c.wants("PING")
 			c.wantsAfter(15*time.Second, warning)
-			c.wantsAfter(moment, "GOAWAY 1 NO_ERROR, EOF")
+			c.wantsAfter(shortCloseDelay, "GOAWAY 1 NO_ERROR, EOF")
 		},
 		"a head has its time from its first frame": func(c *client) {
 			time.Sleep(time.Minute)
@@ -74,7 +74,7 @@ func TestLife(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			talk(t, echo, func(c *client) {
 				test(c)
-				if time.Sleep(moment); !c.isClosed() {
+				if time.Sleep(shortCloseDelay); !c.isClosed() {
 					t.Error("the connection is open")
 				}
 			})
@@ -83,7 +83,7 @@ func TestLife(t *testing.T) {
 }
 
 // Each is borne so often, and costs the connection before it was done a tenth more often.
-func TestGuards(t *testing.T) {
+func TestFloodLimits(t *testing.T) {
 	begin := func(c *client) { _ = c.WriteRawFrame(headersFrame, 0, 1, nil) }
 	for _, tc := range []struct {
 		what    string
@@ -94,9 +94,9 @@ func TestGuards(t *testing.T) {
 	}{
 		{"empty frames of a head", begin, func(c *client, _ uint32) { _ = c.WriteContinuation(1, false, nil) }, 63, "head_frames 1"},
 		{"full ones", begin, func(c *client, _ uint32) { _ = c.WriteContinuation(1, false, make([]byte, 2<<10)) }, 36, "head_size 1"},
-		{"PING, unread", stuck, func(c *client, _ uint32) { _ = c.WritePing(false, [8]byte{}) }, mostReplies, "replies 1"},
-		{"SETTINGS, unread", stuck, func(c *client, _ uint32) { _ = c.WriteSettings() }, mostReplies, "replies 1"},
-		{"unknown frames", nil, func(c *client, _ uint32) { _ = c.WriteRawFrame(0x77, 0, 0, make([]byte, frameSize)) }, 500, "overhead 1"},
+		{"PING, unread", stuck, func(c *client, _ uint32) { _ = c.WritePing(false, [8]byte{}) }, maxQueuedControlFrames, "replies 1"},
+		{"SETTINGS, unread", stuck, func(c *client, _ uint32) { _ = c.WriteSettings() }, maxQueuedControlFrames, "replies 1"},
+		{"unknown frames", nil, func(c *client, _ uint32) { _ = c.WriteRawFrame(0x77, 0, 0, make([]byte, maxFrameSize)) }, 500, "overhead 1"},
 		{"padding", func(c *client) { c.post(1) }, func(c *client, _ uint32) {
 			_ = c.WriteDataPadded(1, false, nil, make([]byte, 255))
 		}, 31_000, "overhead 1"},
@@ -108,15 +108,15 @@ func TestGuards(t *testing.T) {
 				}
 				for i := range tc.borne * 11 / 10 {
 					if i == tc.borne {
-						if c.hears(); c.conn.fault != nil {
-							t.Errorf("too early: %v", c.conn.fault)
+						if c.hears(); c.conn.connErr != nil {
+							t.Errorf("too early: %v", c.conn.connErr)
 						}
 					}
 					tc.again(c, 2*i+1)
 				}
 				c.hears()
-				if time.Sleep(time.Second); !c.isClosed() || c.conn.fault.code != enhanceYourCalm {
-					t.Errorf("closed: %v, for %v", c.isClosed(), c.conn.fault)
+				if time.Sleep(time.Second); !c.isClosed() || c.conn.connErr.code != enhanceYourCalm {
+					t.Errorf("closed: %v, for %v", c.isClosed(), c.conn.connErr)
 				}
 				c.counted(tc.counted)
 			})
@@ -124,7 +124,7 @@ func TestGuards(t *testing.T) {
 	}
 }
 
-func TestResetGuardLetsHealthyStreamsFinish(t *testing.T) {
+func TestResetLimitLetsHealthyStreamsFinish(t *testing.T) {
 	for name, reset := range map[string]func(c *client, id uint32){
 		"by the client":     func(c *client, id uint32) { _ = c.WriteRSTStream(id, http2.ErrCodeCancel) },
 		"by a client error": func(c *client, id uint32) { _ = c.WriteWindowUpdate(id, 0) },
@@ -168,7 +168,7 @@ func stuck(c *client) {
 	c.hears()
 }
 
-func TestHonestResetsAreBorneWithoutEnd(t *testing.T) {
+func TestLegitimateResetsAreAlwaysTolerated(t *testing.T) {
 	for what, between := range map[string]func(c *client, id uint32){
 		"as many as are answered": func(c *client, id uint32) { c.get(id) },
 		"a hundred a second":      func(*client, uint32) { time.Sleep(10 * time.Millisecond) },
@@ -187,7 +187,7 @@ func TestHonestResetsAreBorneWithoutEnd(t *testing.T) {
 	}
 }
 
-func TestStreamsWaitWhileThoseThatWereResetFillTheLimit(t *testing.T) {
+func TestStreamsQueueWhileResetHandlersFillLimit(t *testing.T) {
 	var begun atomic.Int64
 	talk(t, func(s *Stream) {
 		begun.Add(1)
@@ -207,13 +207,13 @@ func TestStreamsWaitWhileThoseThatWereResetFillTheLimit(t *testing.T) {
 	})
 }
 
-func TestSmallBlockThatStandsForAHugeHeadCostsItsStream(t *testing.T) {
+func TestHPACKBombFailsOnlyItsStream(t *testing.T) {
 	talk(t, func(s *Stream) {
 		head, err := s.Head()
 		if cap(head) > 4<<10 && err != nil {
 			t.Errorf("%d bytes are held for it", cap(head))
 		}
-		if err == errHeadSize {
+		if err == errHeadersTooLarge {
 			_ = s.Respond(431, nil)
 		} else if bytes.HasSuffix(head, []byte("\r\nA: b\r\n\r\n")) {
 			_ = s.Respond(200, nil)
@@ -221,10 +221,10 @@ func TestSmallBlockThatStandsForAHugeHeadCostsItsStream(t *testing.T) {
 		_ = s.Finish(nil)
 	}, func(c *client) {
 		get := string(literals(asking("GET", "/")...))
-		large := string(appendPlain([]byte("\x40\x01x"), bytes.Repeat([]byte("y"), 4000)))
-		_ = c.WriteRawFrame(headersFrame, endHeaders|endStream, 1, []byte(get+large+strings.Repeat("\xbe", 10_000)+"\x40\x01a\x01b"))
+		large := string(appendRawString([]byte("\x40\x01x"), bytes.Repeat([]byte("y"), 4000)))
+		_ = c.WriteRawFrame(headersFrame, flagEndHeaders|flagEndStream, 1, []byte(get+large+strings.Repeat("\xbe", 10_000)+"\x40\x01a\x01b"))
 		c.wants("1 431 END")
-		_ = c.WriteRawFrame(headersFrame, endHeaders|endStream, 3, []byte(get+"\xbe")) // the table is still the client's
+		_ = c.WriteRawFrame(headersFrame, flagEndHeaders|flagEndStream, 3, []byte(get+"\xbe")) // the table is still the client's
 		c.wants("3 200 END")
 		c.counted("head_size 1")
 	})
@@ -241,7 +241,7 @@ func FuzzFrames(f *testing.F) {
 			c.headers(1, true, "x", "y")
 		},
 		func(c *client) {
-			_ = c.WriteSettings(http2.Setting{ID: setWindow, Val: 1}, http2.Setting{ID: setTableSize, Val: 50})
+			_ = c.WriteSettings(http2.Setting{ID: settingInitialWindowSize, Val: 1}, http2.Setting{ID: settingHeaderTableSize, Val: 50})
 			_ = c.WriteRawFrame(headersFrame, 0, 1, nil)
 			_ = c.WriteContinuation(1, true, literals(asking("PUT", "/")...))
 			c.data(1, true, "abc")
@@ -262,10 +262,10 @@ func FuzzFrames(f *testing.F) {
 			}
 			var err error
 			rest := bytes.NewBuffer(frames)
-			for theirs := http2.NewFramer(nil, rest); err == nil && rest.Len() >= headerSize && rest.Len() >= headerSize+payloadSize(rest.Bytes()); {
+			for theirs := http2.NewFramer(nil, rest); err == nil && rest.Len() >= frameHeaderLen && rest.Len() >= frameHeaderLen+payloadSize(rest.Bytes()); {
 				_, err = theirs.ReadFrame()
 			}
-			if _, fatal := err.(http2.ConnectionError); fatal && c.conn.fault == nil {
+			if _, fatal := err.(http2.ConnectionError); fatal && c.conn.connErr == nil {
 				t.Errorf("we go on where x/net says %v", err)
 			}
 		})

@@ -5,76 +5,76 @@ import (
 	"fmt"
 )
 
-// greet appends what a server begins with.
-func (c *Conn) greet() {
+// queueServerPreface appends what a server begins with.
+func (c *Conn) queueServerPreface() {
 	var p []byte
 	set := func(id uint16, value int) {
 		p = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint16(p, id), uint32(value))
 	}
 	lim := c.handler.Limits()
-	set(setStreams, c.maxStreams)
-	set(setListSize, lim.list())
-	set(setNoOldPriorities, 1)
+	set(settingMaxConcurrentStreams, c.maxStreams)
+	set(settingMaxHeaderListSize, lim.maxHeaderListSize())
+	set(settingNoRFC7540Priorities, 1)
 	if lim.WebSocket {
-		set(setConnect, 1)
+		set(settingEnableConnectProtocol, 1)
 	}
-	c.control(settingsFrame, 0, 0, p)
-	c.controlNumber(windowFrame, 0, connWindow-firstWindow)
+	c.queueControlFrame(settingsFrame, 0, 0, p)
+	c.queueUint32Frame(windowUpdateFrame, 0, connWindow-initialWindow)
 }
 
-var errWindowSize = &fault{flowControlError, badFlow, "flow control window is too large"}
+var errWindowSize = &connError{flowControlError, badFlowControl, "flow control window is too large"}
 
-func (c *Conn) takeSettings(f *frame) *fault {
-	if f.flags&ack != 0 {
+func (c *Conn) processSettings(f *frame) *connError {
+	if f.flags&flagAck != 0 {
 		return nil
 	}
-	before := c.streamWindow
+	before := c.initialSendWindow
 	for p := f.payload; len(p) > 0; p = p[6:] {
 		switch value := binary.BigEndian.Uint32(p[2:]); binary.BigEndian.Uint16(p) {
-		case setTableSize:
-			c.encoder.limit(value)
-		case setPush, setConnect, setNoOldPriorities:
+		case settingHeaderTableSize:
+			c.encoder.setMaxTableSize(value)
+		case settingEnablePush, settingEnableConnectProtocol, settingNoRFC7540Priorities:
 			if value > 1 {
-				return protocolFault("a boolean setting is not 0 or 1")
+				return newProtocolError("a boolean setting is not 0 or 1")
 			}
-		case setWindow:
-			if value > most31 {
+		case settingInitialWindowSize:
+			if value > maxUint31 {
 				return errWindowSize
 			}
-			c.streamWindow = int64(value)
-		case setFrameSize: // ours stay as small as they are, so that streams take turns
+			c.initialSendWindow = int64(value)
+		case settingMaxFrameSize: // ours stay as small as they are, so that streams take turns
 			if value < 1<<14 || value >= 1<<24 {
-				return protocolFault("invalid SETTINGS_MAX_FRAME_SIZE")
+				return newProtocolError("invalid SETTINGS_MAX_FRAME_SIZE")
 			}
 		}
 	}
-	if c.streamWindow != before {
+	if c.initialSendWindow != before {
 		for _, open := range c.streams {
 			s := open.stream
-			if s.window += c.streamWindow - before; s.window > most31 {
+			if s.sendWindow += c.initialSendWindow - before; s.sendWindow > maxUint31 {
 				return errWindowSize
 			}
 		}
 	}
-	c.control(settingsFrame, ack, 0, nil)
+	c.queueControlFrame(settingsFrame, flagAck, 0, nil)
 	return nil
 }
 
-func (c *Conn) takeWindow(f *frame) *fault {
-	n := int64(uint31(f.payload))
-	switch s := c.streams.get(f.id); {
-	case f.id == 0 && n == 0:
-		return protocolFault("WINDOW_UPDATE with an increment of 0")
-	case f.id == 0:
-		if c.window += n; c.window > most31 {
+func (c *Conn) processWindowUpdate(f *frame) *connError {
+	n := int64(readUint31(f.payload))
+	switch s := c.streams.get(f.streamID); {
+	case f.streamID == 0 && n == 0:
+		return newProtocolError("WINDOW_UPDATE with an increment of 0")
+	case f.streamID == 0:
+		if c.sendWindow += n; c.sendWindow > maxUint31 {
 			return errWindowSize
 		}
 	case s == nil:
 	case n == 0:
-		s.fail(protocolError, badProtocol)
+		s.resetForClientError(protocolError, badProtocol)
 	default:
-		if s.window += n; s.window > most31 {
-			s.fail(flowControlError, badFlow)
+		if s.sendWindow += n; s.sendWindow > maxUint31 {
+			s.resetForClientError(flowControlError, badFlowControl)
 		}
 	}
 	return nil
@@ -87,45 +87,45 @@ func (e resetError) Error() string {
 	return fmt.Sprintf("the client reset the stream (code %d)", uint32(e))
 }
 
-func (c *Conn) takeReset(f *frame) {
-	s := c.streams.get(f.id)
+func (c *Conn) processReset(f *frame) {
+	s := c.streams.get(f.streamID)
 	if s == nil {
 		return
 	}
-	if !s.answered {
+	if !s.headersSent {
 		c.countReset()
 	}
-	s.lose(resetError(binary.BigEndian.Uint32(f.payload)))
+	s.abort(resetError(binary.BigEndian.Uint32(f.payload)))
 }
 
-func (c *Conn) takePing(f *frame) {
+func (c *Conn) processPing(f *frame) {
 	switch {
-	case f.flags&ack == 0:
-		c.control(pingFrame, ack, 0, f.payload)
-	case c.phase == warned && string(f.payload) == leavePing:
-		c.finish(noError, "")
+	case f.flags&flagAck == 0:
+		c.queueControlFrame(pingFrame, flagAck, 0, f.payload)
+	case c.state == stateGoAwaySent && string(f.payload) == goAwayPingData:
+		c.sendFinalGoAway(noError, "")
 	}
 }
 
-// checkDependency is all that is done with the priorities of RFC 7540 (section 5.3.1).
-func checkDependency(id uint32, priority []byte) *fault {
+// checkStreamDependency is all that is done with the priorities of RFC 7540 (section 5.3.1).
+func checkStreamDependency(id uint32, priority []byte) *connError {
 	switch {
 	case len(priority) < 5:
 		return errFrameSize
-	case uint31(priority) == id:
-		return protocolFault("a stream depends on itself")
+	case readUint31(priority) == id:
+		return newProtocolError("a stream depends on itself")
 	}
 	return nil
 }
 
-// takePriority changes the urgency of a stream that is open (RFC 9218, section 7.1).
-func (c *Conn) takePriority(f *frame) *fault {
-	id := uint31(f.payload)
+// processPriorityUpdate changes the urgency of a stream that is open (RFC 9218, section 7.1).
+func (c *Conn) processPriorityUpdate(f *frame) *connError {
+	id := readUint31(f.payload)
 	if id == 0 {
-		return protocolFault("PRIORITY_UPDATE for stream 0")
+		return newProtocolError("PRIORITY_UPDATE for stream 0")
 	}
 	if s := c.streams.get(id); s != nil {
-		s.urgency = urgencyOf(string(f.payload[4:]))
+		s.urgency = parseUrgency(string(f.payload[4:]))
 	}
 	return nil
 }

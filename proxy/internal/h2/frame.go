@@ -12,33 +12,33 @@ const (
 	priorityFrame
 	resetFrame
 	settingsFrame
-	pushFrame
+	pushPromiseFrame
 	pingFrame
 	goAwayFrame
-	windowFrame
+	windowUpdateFrame
 	continuationFrame
 	priorityUpdateFrame = 0x10
 )
 
 // Their flags.
 const (
-	ack         = 0x1
-	endStream   = 0x1
-	endHeaders  = 0x4
-	padded      = 0x8
-	hasPriority = 0x20
+	flagAck        = 0x1
+	flagEndStream  = 0x1
+	flagEndHeaders = 0x4
+	flagPadded     = 0x8
+	flagPriority   = 0x20
 )
 
 // Settings (section 6.5.2; the last two: RFC 8441 and 9218).
 const (
-	setTableSize       = 1
-	setPush            = 2
-	setStreams         = 3
-	setWindow          = 4
-	setFrameSize       = 5
-	setListSize        = 6
-	setConnect         = 8
-	setNoOldPriorities = 9
+	settingHeaderTableSize       = 1
+	settingEnablePush            = 2
+	settingMaxConcurrentStreams  = 3
+	settingInitialWindowSize     = 4
+	settingMaxFrameSize          = 5
+	settingMaxHeaderListSize     = 6
+	settingEnableConnectProtocol = 8
+	settingNoRFC7540Priorities   = 9
 )
 
 // Code says why a stream or a connection ends (section 7).
@@ -60,70 +60,70 @@ const (
 )
 
 const (
-	headerSize = 9         // of a frame
-	most31     = 1<<31 - 1 // the highest number of a stream, and the largest window
+	frameHeaderLen = 9         // of a frame
+	maxUint31      = 1<<31 - 1 // the highest number of a stream, and the largest window
 )
 
 // frame is one that was read. Its payload holds until more is.
 type frame struct {
 	kind, flags byte
-	id          uint32
+	streamID    uint32
 	payload     []byte
 }
 
 func payloadSize(header []byte) int { return int(binary.BigEndian.Uint32(header) >> 8) }
 
-// uint31 reads a number before which a bit is reserved.
-func uint31(b []byte) uint32 { return binary.BigEndian.Uint32(b) & most31 }
+// readUint31 reads a number before which a bit is reserved.
+func readUint31(b []byte) uint32 { return binary.BigEndian.Uint32(b) & maxUint31 }
 
-func appendHeader(b []byte, size int, kind, flags byte, id uint32) []byte {
+func appendFrameHeader(b []byte, size int, kind, flags byte, id uint32) []byte {
 	return binary.BigEndian.AppendUint32(append(b, byte(size>>16), byte(size>>8), byte(size), kind, flags), id)
 }
 
-// check returns what is wrong with the frame's size, or with its being on a stream or on none.
-func (f *frame) check() *fault {
-	n, sized, placed := len(f.payload), true, true
+// validate returns what is wrong with the frame's size, or with its being on a stream or on none.
+func (f *frame) validate() *connError {
+	n, sizeOK, streamOK := len(f.payload), true, true
 	switch f.kind {
 	case dataFrame, headersFrame, continuationFrame:
-		placed = f.id != 0
+		streamOK = f.streamID != 0
 	case priorityFrame:
-		sized, placed = n == 5, f.id != 0
+		sizeOK, streamOK = n == 5, f.streamID != 0
 	case resetFrame:
-		sized, placed = n == 4, f.id != 0
+		sizeOK, streamOK = n == 4, f.streamID != 0
 	case settingsFrame:
-		sized, placed = n%6 == 0 && (n == 0 || f.flags&ack == 0), f.id == 0
-	case pushFrame:
-		placed = false
+		sizeOK, streamOK = n%6 == 0 && (n == 0 || f.flags&flagAck == 0), f.streamID == 0
+	case pushPromiseFrame:
+		streamOK = false
 	case pingFrame:
-		sized, placed = n == 8, f.id == 0
+		sizeOK, streamOK = n == 8, f.streamID == 0
 	case goAwayFrame:
-		sized, placed = n >= 8, f.id == 0
-	case windowFrame:
-		sized = n == 4
+		sizeOK, streamOK = n >= 8, f.streamID == 0
+	case windowUpdateFrame:
+		sizeOK = n == 4
 	case priorityUpdateFrame:
-		sized, placed = n >= 4, f.id == 0
+		sizeOK, streamOK = n >= 4, f.streamID == 0
 	}
 	switch {
-	case !placed:
-		return protocolFault("frame type is not allowed on this stream")
-	case !sized:
+	case !streamOK:
+		return newProtocolError("frame type is not allowed on this stream")
+	case !sizeOK:
 		return errFrameSize
 	}
 	return nil
 }
 
-var errFrameSize = &fault{frameSizeError, badProtocol, "invalid size for the frame type"}
+var errFrameSize = &connError{frameSizeError, badProtocol, "invalid size for the frame type"}
 
-// content returns the payload of DATA or HEADERS without padding.
-func (f *frame) content() ([]byte, *fault) {
+// unpaddedPayload returns the payload of DATA or HEADERS without padding.
+func (f *frame) unpaddedPayload() ([]byte, *connError) {
 	p := f.payload
 	switch {
-	case f.flags&padded == 0:
+	case f.flags&flagPadded == 0:
 		return p, nil
 	case len(p) == 0:
 		return nil, errFrameSize
 	case int(p[0]) >= len(p):
-		return nil, protocolFault("a frame has more padding than payload")
+		return nil, newProtocolError("a frame has more padding than payload")
 	}
 	return p[1 : len(p)-int(p[0])], nil
 }

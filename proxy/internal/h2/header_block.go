@@ -7,121 +7,121 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// block is the head, or the trailers, that is being read.
-type block struct {
-	id     uint32 // 0: none is
-	ends   bool   // the stream with it
-	frames int
-	begun  *socket.Buffer // what the frames before had; nil: this is the first
+// headerBlock is the head, or the trailers, that is being read.
+type headerBlock struct {
+	streamID   uint32 // 0: none is
+	endsStream bool   // the stream with it
+	frameCount int
+	fragments  *socket.Buffer // what the frames before had; nil: this is the first
 }
 
-func (c *Conn) takeHeaders(f *frame) *fault {
-	p, bad := f.content()
-	if bad != nil {
-		return bad
+func (c *Conn) processHeaders(f *frame) *connError {
+	p, err := f.unpaddedPayload()
+	if err != nil {
+		return err
 	}
-	if f.id%2 == 0 {
-		return protocolFault("the client used an even stream ID")
+	if f.streamID%2 == 0 {
+		return newProtocolError("the client used an even stream ID")
 	}
-	if f.flags&hasPriority != 0 {
-		if bad := checkDependency(f.id, p); bad != nil {
-			return bad
+	if f.flags&flagPriority != 0 {
+		if err := checkStreamDependency(f.streamID, p); err != nil {
+			return err
 		}
 		p = p[5:]
 	}
-	c.block = block{id: f.id, ends: f.flags&endStream != 0}
-	return c.takeFragment(p, f.flags)
+	c.block = headerBlock{streamID: f.streamID, endsStream: f.flags&flagEndStream != 0}
+	return c.processHeaderFragment(p, f.flags)
 }
 
-// takeFragment takes a part of the block. One that is too long costs the connection: the table would not be the client's without it.
-func (c *Conn) takeFragment(p []byte, flags byte) *fault {
+// processHeaderFragment takes a part of the block. One that is too long costs the connection: the table would not be the client's without it.
+func (c *Conn) processHeaderFragment(p []byte, flags byte) *connError {
 	b, lim := &c.block, c.handler.Limits()
-	if b.frames++; b.frames > max(mostHeadFrames, lim.list()/frameSize+1) {
-		return &fault{enhanceYourCalm, manyHeadFrames, "too many frames in a header block"}
+	if b.frameCount++; b.frameCount > max(maxHeaderFrames, lim.maxHeaderListSize()/maxFrameSize+1) {
+		return &connError{enhanceYourCalm, tooManyHeaderFrames, "too many frames in a header block"}
 	}
-	if b.begun != nil || flags&endHeaders == 0 {
-		if b.begun != nil && b.begun.Len() > lim.list() {
-			return &fault{enhanceYourCalm, largeHead, "header block is too large"}
+	if b.fragments != nil || flags&flagEndHeaders == 0 {
+		if b.fragments != nil && b.fragments.Len() > lim.maxHeaderListSize() {
+			return &connError{enhanceYourCalm, headersTooLarge, "header block is too large"}
 		}
-		b.begun = b.begun.Append(p)
-		p = b.begun.Data()
+		b.fragments = b.fragments.Append(p)
+		p = b.fragments.Data()
 	}
-	if flags&endHeaders == 0 {
+	if flags&flagEndHeaders == 0 {
 		return nil
 	}
-	bad := c.takeBlock(p, lim)
-	b.begun.Release()
-	c.block, c.headSince = block{}, time.Time{}
-	return bad
+	err := c.processHeaderBlock(p, lim)
+	b.fragments.Release()
+	c.block, c.headersSince = headerBlock{}, time.Time{}
+	return err
 }
 
-func (c *Conn) takeBlock(p []byte, lim *Limits) *fault {
-	l := lists.Get().(*list)
-	defer l.free()
-	if !c.decoder.decode(p, l, lim.list()) {
-		return &fault{compressionError, badCompression, "cannot decode the header block"}
+func (c *Conn) processHeaderBlock(p []byte, lim *Limits) *connError {
+	l := headerListPool.Get().(*headerList)
+	defer l.release()
+	if !c.decoder.decode(p, l, lim.maxHeaderListSize()) {
+		return &connError{compressionError, badCompression, "cannot decode the header block"}
 	}
-	id := c.block.id
-	if id <= c.last {
-		return c.takeTrailers(l, lim)
+	id := c.block.streamID
+	if id <= c.maxClientStreamID {
+		return c.processTrailers(l, lim)
 	}
-	switch c.last = id; {
-	case c.phase == finishing: // the client learns from GOAWAY that it may ask elsewhere
-		c.drop(id, 0)
+	switch c.maxClientStreamID = id; {
+	case c.state == stateDraining: // the client learns from GOAWAY that it may ask elsewhere
+		c.markDropped(id, 0)
 	case len(c.streams) >= c.maxStreams:
-		c.count(manyStreams)
+		c.countFault(tooManyStreams)
 		c.handler.StreamRefused()
-		c.controlNumber(resetFrame, id, uint32(refusedStream))
-		c.drop(id, firstWindow)
+		c.queueUint32Frame(resetFrame, id, uint32(refusedStream))
+		c.markDropped(id, initialWindow)
 	default:
-		c.useful += int64(len(p))
-		c.open(l, lim)
+		c.usefulBytes += int64(len(p))
+		c.openStream(l, lim)
 	}
 	return nil
 }
 
-// drop notes that frames may still come for a stream that we have ended, with so many bytes of a body. The client is not to blame.
-func (c *Conn) drop(id uint32, window int) {
-	c.dropped = max(c.dropped, id)
-	c.useful += int64(min(window, connWindow) / 8)
+// markDropped notes that frames may still come for a stream that we have ended, with so many bytes of a body. The client is not to blame.
+func (c *Conn) markDropped(id uint32, window int) {
+	c.maxDroppedID = max(c.maxDroppedID, id)
+	c.usefulBytes += int64(min(window, connWindow) / 8)
 }
 
-// open opens the stream whose head was read.
-func (c *Conn) open(l *list, lim *Limits) {
-	s := spareStreams.Get().(*Stream)
-	s.c, s.id, s.headOnly, s.window, s.idle = c, c.block.id, c.block.ends, c.streamWindow, lim.Idle
+// openStream opens the stream whose head was read.
+func (c *Conn) openStream(l *headerList, lim *Limits) {
+	s := streamPool.Get().(*Stream)
+	s.c, s.id, s.noBody, s.sendWindow, s.stallTimeout = c, c.block.streamID, c.block.endsStream, c.initialSendWindow, lim.Idle
 	s.changed.L = &c.mu
-	s.body.ended, s.body.size, s.body.window = c.block.ends, firstWindow, firstWindow
-	s.head = socket.NewBuffer(min(l.size, socket.Ordinary)) // a longer one takes what it needs, if it is written at all
-	head, refusal := s.appendHead(s.head.Data(), l, s.body.ended, lim)
-	s.head.Keep(head)
-	if s.refusal = refusal; refusal != nil {
-		s.refuse(s.refusal)
+	s.body.ended, s.body.maxBuffered, s.body.recvWindow = c.block.endsStream, initialWindow, initialWindow
+	s.http1Headers = socket.NewBuffer(min(l.size, socket.Ordinary)) // a longer one takes what it needs, if it is written at all
+	head, headerErr := s.appendHTTP1Request(s.http1Headers.Data(), l, s.body.ended, lim)
+	s.http1Headers.Keep(head)
+	if s.headerErr = headerErr; headerErr != nil {
+		s.rejectRequest(s.headerErr)
 	}
-	c.streams, c.taken = append(c.streams, numbered{s.id, s}), s.id
-	c.unstarted = append(c.unstarted, s)
-	if s.webSocket {
-		c.makeRoomForWebSocket()
+	c.streams, c.maxAcceptedID = append(c.streams, streamEntry{s.id, s}), s.id
+	c.queuedStreams = append(c.queuedStreams, s)
+	if s.isWebSocket {
+		c.adjustLimitForWebSocket()
 	}
 }
 
-func (c *Conn) takeTrailers(l *list, lim *Limits) *fault {
-	switch s := c.streams.get(c.block.id); {
-	case s == nil && c.block.id <= c.dropped:
-	case s == nil && c.block.id == c.last:
-		return &fault{streamClosed, badProtocol, "HEADERS on a closed stream"}
+func (c *Conn) processTrailers(l *headerList, lim *Limits) *connError {
+	switch s := c.streams.get(c.block.streamID); {
+	case s == nil && c.block.streamID <= c.maxDroppedID:
+	case s == nil && c.block.streamID == c.maxClientStreamID:
+		return &connError{streamClosed, badProtocol, "HEADERS on a closed stream"}
 	case s == nil:
-		return protocolFault("stream ID is lower than an earlier one")
+		return newProtocolError("stream ID is lower than an earlier one")
 	case s.body.ended:
-		s.fail(streamClosed, badProtocol)
-	case !c.block.ends || s.webSocket:
-		s.fail(protocolError, badRequest)
+		s.resetForClientError(streamClosed, badProtocol)
+	case !c.block.endsStream || s.isWebSocket:
+		s.resetForClientError(protocolError, badRequest)
 	default:
-		trailers, err := trailersOf(l, lim)
+		trailers, err := convertTrailers(l, lim)
 		if s.body.trailers = trailers; err != nil {
-			s.refuse(err)
+			s.rejectRequest(err)
 		}
-		s.receive(nil, true)
+		s.receiveBody(nil, true)
 	}
 	return nil
 }
@@ -129,15 +129,15 @@ func (c *Conn) takeTrailers(l *list, lim *Limits) *fault {
 // startStreams has those served that wait for it. While streams that were reset fill the limit they wait on: so resets get a client no
 // more work at once than patience does (CVE-2023-44487), and one that has only changed its mind is refused nothing.
 func (c *Conn) startStreams() {
-	n := min(len(c.unstarted), c.maxStreams-c.running)
+	n := min(len(c.queuedStreams), c.maxStreams-c.runningHandlers)
 	if n == 0 {
 		return
 	}
-	c.running += n
-	c.others.Add(n)
-	for _, s := range c.unstarted[:n] {
+	c.runningHandlers += n
+	c.goroutines.Add(n)
+	for _, s := range c.queuedStreams[:n] {
 		s.started = true
 		c.server.workers.start(s)
 	}
-	c.unstarted = slices.Delete(c.unstarted, 0, n)
+	c.queuedStreams = slices.Delete(c.queuedStreams, 0, n)
 }

@@ -84,8 +84,8 @@ func talk(t *testing.T, serve func(*Stream), test func(c *client)) {
 		c := &client{t: t, to: to, serve: serve, panics: make(chan any, 1000)}
 		c.wire = &memWire{PipeReader: from, closed: make(chan struct{})}
 		c.Framer = http2.NewFramer(&c.unsent, &c.wire.out)
-		c.AllowIllegalWrites, c.ReadMetaHeaders = true, hpack.NewDecoder(tableSize, nil)
-		c.SetMaxReadFrameSize(frameSize)
+		c.AllowIllegalWrites, c.ReadMetaHeaders = true, hpack.NewDecoder(maxTableSize, nil)
+		c.SetMaxReadFrameSize(maxFrameSize)
 		c.conn = c.server.NewConn(c.wire, c)
 		var served sync.WaitGroup
 		served.Go(func() { _ = c.conn.Serve() })
@@ -95,8 +95,8 @@ func talk(t *testing.T, serve func(*Stream), test func(c *client)) {
 			if len(c.panics) > 0 {
 				t.Errorf("a panic: %v", <-c.panics)
 			}
-			if n := c.conn; n.running+n.staying+len(n.streams)+len(n.unstarted)+len(n.waiting) != 0 || n.spare != spareWindow {
-				t.Errorf("at the end %d streams run, %d are open, and %d bytes are spare", n.running, len(n.streams), n.spare)
+			if n := c.conn; n.runningHandlers+n.longLivedStreams+len(n.streams)+len(n.queuedStreams)+len(n.waitingWriters) != 0 || n.windowBudget != maxWindowGrowth {
+				t.Errorf("at the end %d streams run, %d are open, and %d bytes are spare", n.runningHandlers, len(n.streams), n.windowBudget)
 			}
 		}()
 		c.unsent.WriteString(Preface)
@@ -130,7 +130,7 @@ func (c *client) hears() string {
 
 func describe(f http2.Frame) string {
 	id, end := f.Header().StreamID, ""
-	if f.Header().Flags.Has(endStream) {
+	if f.Header().Flags.Has(flagEndStream) {
 		end = " END"
 	}
 	switch f := f.(type) {
@@ -230,8 +230,8 @@ func (c *client) data(id uint32, end bool, text string) { _ = c.WriteData(id, en
 
 // upload writes so many bytes of a body.
 func (c *client) upload(id uint32, n int) {
-	for ; n > 0; n -= frameSize {
-		_ = c.WriteData(id, false, make([]byte, min(n, frameSize)))
+	for ; n > 0; n -= maxFrameSize {
+		_ = c.WriteData(id, false, make([]byte, min(n, maxFrameSize)))
 	}
 }
 

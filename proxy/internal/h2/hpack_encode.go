@@ -6,34 +6,34 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// encoder writes the fields of responses. What is likely to come again goes to the table, and takes one byte from then on. The rest
+// hpackEncoder writes the fields of responses. What is likely to come again goes to the table, and takes one byte from then on. The rest
 // goes as it is: Huffman's code would save a fifth of few bytes, and be worked out each time.
-type encoder struct {
-	table
-	resized bool // and the client is yet to be told
-	least   int  // size that the table has had since it was
+type hpackEncoder struct {
+	dynamicTable
+	sizeUpdatePending bool // and the client is yet to be told
+	minSize           int  // size that the table has had since it was
 }
 
-// limit takes the size that the client allows the table.
-func (e *encoder) limit(allowed uint32) {
-	size := int(min(allowed, tableSize))
-	if size == e.most {
+// setMaxTableSize takes the size that the client allows the table.
+func (e *hpackEncoder) setMaxTableSize(allowed uint32) {
+	size := int(min(allowed, maxTableSize))
+	if size == e.maxSize {
 		return
 	}
-	if !e.resized || size < e.least {
-		e.least = size
+	if !e.sizeUpdatePending || size < e.minSize {
+		e.minSize = size
 	}
-	e.resized = true
+	e.sizeUpdatePending = true
 	e.resize(size)
 }
 
-// begin begins a block: of a response with that status, or of trailers with 0.
-func (e *encoder) begin(b []byte, status int) []byte {
-	if e.resized {
-		if e.least < e.most { // RFC 7541, section 4.2
-			b = appendNumber(b, 0x20, 5, e.least)
+// beginBlock begins a block: of a response with that status, or of trailers with 0.
+func (e *hpackEncoder) beginBlock(b []byte, status int) []byte {
+	if e.sizeUpdatePending {
+		if e.minSize < e.maxSize { // RFC 7541, section 4.2
+			b = appendInt(b, 0x20, 5, e.minSize)
 		}
-		b, e.resized = appendNumber(b, 0x20, 5, e.most), false
+		b, e.sizeUpdatePending = appendInt(b, 0x20, 5, e.maxSize), false
 	}
 	const first = 8 // index of these in the static table
 	if i := slices.Index([]int{200, 204, 206, 304, 400, 404, 500}, status); i >= 0 {
@@ -45,22 +45,22 @@ func (e *encoder) begin(b []byte, status int) []byte {
 	return append(b, first, 3, '0'+byte(status/100), '0'+byte(status/10%10), '0'+byte(status%10))
 }
 
-// staticNames are the indexes of names in the static table.
-var staticNames = func() map[string]int {
+// staticIndexByName are the indexes of names in the static table.
+var staticIndexByName = func() map[string]int {
 	m := map[string]int{}
-	for i, f := range static[1:] {
+	for i, f := range staticTable[1:] {
 		m[f.name] = i + 1
 	}
 	return m
 }()
 
 // Those that nearly every response has are not looked up each time.
-var dateIndex, lengthIndex = staticNames["date"], staticNames["content-length"]
+var dateIndex, contentLengthIndex = staticIndexByName["date"], staticIndexByName["content-length"]
 
-// append appends a field, whose name may be in any case.
-func (e *encoder) append(b, anyCase, value []byte) []byte {
-	var room [64]byte
-	name := append(room[:0], anyCase...)
+// appendHeader appends a field, whose name may be in any case.
+func (e *hpackEncoder) appendHeader(b, rawName, value []byte) []byte {
+	var buf [64]byte
+	name := append(buf[:0], rawName...)
 	for i, c := range name {
 		if 'A' <= c && c <= 'Z' {
 			name[i] = c | 0x20
@@ -68,43 +68,43 @@ func (e *encoder) append(b, anyCase, value []byte) []byte {
 	}
 	switch string(name) {
 	case "set-cookie", "www-authenticate", "authentication-info": // secrets: sizes must not tell that one was guessed (section 7.1)
-		return appendPlain(appendName(b, 0x10, 4, name), value)
+		return appendRawString(appendLiteralName(b, 0x10, 4, name), value)
 	case "date":
-		return appendPlain(appendNumber(b, 0, 4, dateIndex), value)
+		return appendRawString(appendInt(b, 0, 4, dateIndex), value)
 	case "content-length":
-		return appendPlain(appendNumber(b, 0, 4, lengthIndex), value)
+		return appendRawString(appendInt(b, 0, 4, contentLengthIndex), value)
 	case "etag", "last-modified", "expires", "age", "content-range", "location", "x-request-id":
-		return appendPlain(appendName(b, 0, 4, name), value)
+		return appendRawString(appendLiteralName(b, 0, 4, name), value)
 	}
 	for i, f := range e.fields {
 		if f.value == string(value) && f.name == string(name) {
-			return appendNumber(b, 0x80, 7, len(static)+len(e.fields)-1-i)
+			return appendInt(b, 0x80, 7, len(staticTable)+len(e.fields)-1-i)
 		}
 	}
-	if len(name)+len(value)+fieldOverhead > e.most*3/4 { // it would push all others out
-		return appendPlain(appendName(b, 0, 4, name), value)
+	if len(name)+len(value)+headerFieldOverhead > e.maxSize*3/4 { // it would push all others out
+		return appendRawString(appendLiteralName(b, 0, 4, name), value)
 	}
-	f := field{string(name), string(value)}
+	f := headerField{string(name), string(value)}
 	e.add(f)
-	b = appendName(b, 0x40, 6, name)
+	b = appendLiteralName(b, 0x40, 6, name)
 	if n := int(hpack.HuffmanEncodeLength(f.value)); n < len(value) {
-		return hpack.AppendHuffmanString(appendNumber(b, 0x80, 7, n), f.value)
+		return hpack.AppendHuffmanString(appendInt(b, 0x80, 7, n), f.value)
 	}
-	return appendPlain(b, value)
+	return appendRawString(b, value)
 }
 
-// appendName begins a literal of the kind that first says.
-func appendName(b []byte, first byte, bits int, name []byte) []byte {
-	if i := staticNames[string(name)]; i > 0 {
-		return appendNumber(b, first, bits, i)
+// appendLiteralName begins a literal of the kind that first says.
+func appendLiteralName(b []byte, first byte, bits int, name []byte) []byte {
+	if i := staticIndexByName[string(name)]; i > 0 {
+		return appendInt(b, first, bits, i)
 	}
-	return appendPlain(append(b, first), name)
+	return appendRawString(append(b, first), name)
 }
 
-func appendPlain(b, text []byte) []byte { return append(appendNumber(b, 0, 7, len(text)), text...) }
+func appendRawString(b, text []byte) []byte { return append(appendInt(b, 0, 7, len(text)), text...) }
 
-// appendNumber appends one that begins in so many bits of first.
-func appendNumber(b []byte, first byte, bits, n int) []byte {
+// appendInt appends one that begins in so many bits of first.
+func appendInt(b []byte, first byte, bits, n int) []byte {
 	prefix := 1<<bits - 1
 	if n < prefix {
 		return append(b, first|byte(n))

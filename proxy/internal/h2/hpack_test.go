@@ -10,36 +10,36 @@ import (
 	"pgregory.net/rapid"
 )
 
-func same(ours []field, theirs []hpack.HeaderField) bool {
-	return slices.EqualFunc(ours, theirs, func(a field, b hpack.HeaderField) bool { return a == field{b.Name, b.Value} })
+func same(ours []headerField, theirs []hpack.HeaderField) bool {
+	return slices.EqualFunc(ours, theirs, func(a headerField, b hpack.HeaderField) bool { return a == headerField{b.Name, b.Value} })
 }
 
-func anyFields(t *rapid.T) (fields []field) {
+func anyFields(t *rapid.T) (fields []headerField) {
 	for range rapid.IntRange(0, 20).Draw(t, "fields") {
 		name := rapid.SampledFrom([]string{"server", "date", "set-cookie", "x-a", "x-b", strings.Repeat("n", 130)}).Draw(t, "name")
 		size := rapid.SampledFrom([]int{0, 1, 2, 126, 127, 128, 255, 1000, 3000, 5000}).Draw(t, "size")
-		fields = append(fields, field{name, strings.Repeat(rapid.SampledFrom([]string{"a", "\xff"}).Draw(t, "octet"), size)})
+		fields = append(fields, headerField{name, strings.Repeat(rapid.SampledFrom([]string{"a", "\xff"}).Draw(t, "octet"), size)})
 	}
 	return fields
 }
 
 var anyTableSize = rapid.SampledFrom([]uint32{4096, 4096, 4096, 0, 100, 2000, 65536})
 
-func TestOthersDecodeWhatIsEncoded(t *testing.T) {
+func TestHPACKEncodeAgainstXNet(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		ours, theirs := encoder{table: table{most: tableSize}}, hpack.NewDecoder(tableSize, nil)
+		ours, theirs := hpackEncoder{dynamicTable: dynamicTable{maxSize: maxTableSize}}, hpack.NewDecoder(maxTableSize, nil)
 		for range 8 {
 			if rapid.Bool().Draw(t, "emptied") {
-				ours.limit(0)
+				ours.setMaxTableSize(0)
 			}
-			ours.limit(anyTableSize.Draw(t, "table"))
+			ours.setMaxTableSize(anyTableSize.Draw(t, "table"))
 			status, fields := rapid.SampledFrom([]int{103, 200, 204, 206, 304, 400, 404, 500, 999}).Draw(t, "status"), anyFields(t)
-			b := ours.begin(nil, status)
+			b := ours.beginBlock(nil, status)
 			for _, f := range fields {
-				b = ours.append(b, []byte(strings.ToUpper(f.name)), []byte(f.value))
+				b = ours.appendHeader(b, []byte(strings.ToUpper(f.name)), []byte(f.value))
 			}
 			got, err := theirs.DecodeFull(b)
-			if err != nil || !same(append([]field{{":status", strconv.Itoa(status)}}, fields...), got) || ours.size > tableSize {
+			if err != nil || !same(append([]headerField{{":status", strconv.Itoa(status)}}, fields...), got) || ours.size > maxTableSize {
 				t.Fatalf("%v, %v; the table has %d bytes", got, err, ours.size)
 			}
 			for _, f := range got {
@@ -51,10 +51,10 @@ func TestOthersDecodeWhatIsEncoded(t *testing.T) {
 	})
 }
 
-func TestWhatOthersEncodeIsDecoded(t *testing.T) {
+func TestHPACKDecodeAgainstXNet(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var text strings.Builder
-		ours, theirs := table{most: tableSize}, hpack.NewEncoder(&text)
+		ours, theirs := dynamicTable{maxSize: maxTableSize}, hpack.NewEncoder(&text)
 		for range 8 {
 			theirs.SetMaxDynamicTableSize(anyTableSize.Draw(t, "table"))
 			theirs.SetMaxDynamicTableSize(anyTableSize.Draw(t, "table"))
@@ -63,21 +63,21 @@ func TestWhatOthersEncodeIsDecoded(t *testing.T) {
 			for _, f := range fields {
 				_ = theirs.WriteField(hpack.HeaderField{Name: f.name, Value: f.value})
 			}
-			l, block := lists.Get().(*list), []byte(text.String())
+			l, block := headerListPool.Get().(*headerList), []byte(text.String())
 			if !ours.decode(block, l, 1<<20) || !slices.Equal(l.fields, fields) {
 				t.Fatalf("%q", l.fields)
 			}
 			clear(block) // the table has its own copies
-			l.free()
+			l.release()
 		}
 	})
 }
 
-func TestFieldThatComesAgainTakesOneByte(t *testing.T) {
-	e := encoder{table: table{most: tableSize}}
+func TestRepeatedHeaderEncodesToOneByte(t *testing.T) {
+	e := hpackEncoder{dynamicTable: dynamicTable{maxSize: maxTableSize}}
 	name, value := []byte("Content-Security-Policy"), []byte(strings.Repeat("default-src 'self'; ", 100))
-	e.append(nil, name, value)
-	if b := e.append(nil, name, value); len(b) != 1 {
+	e.appendHeader(nil, name, value)
+	if b := e.appendHeader(nil, name, value); len(b) != 1 {
 		t.Errorf("it takes %d", len(b))
 	}
 }

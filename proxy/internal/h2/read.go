@@ -7,37 +7,37 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// input is what the reader keeps.
-type input struct {
-	prefaced bool // the client's preface was read
-	greeted  bool // and the SETTINGS behind it
-	decoder  table
-	block    block
-	small    [512]byte // into which is read while no frame is begun: most requests fit
+// readState is what the reader keeps.
+type readState struct {
+	sawPreface  bool // the client's preface was read
+	sawSettings bool // and the SETTINGS behind it
+	decoder     dynamicTable
+	block       headerBlock
+	smallBuf    [512]byte // into which is read while no frame is begun: most requests fit
 }
 
-// mostUnheard is how much is still read of a client that has failed, in bytes, so that it gets to read why.
-const mostUnheard = 256 << 10
+// maxDiscardAfterError is how much is still read of a client that has failed, in bytes, so that it gets to read why.
+const maxDiscardAfterError = 256 << 10
 
-// read reads until the connection ends. It is called without the mutex.
-func (c *Conn) read() {
+// readLoop reads until the connection ends. It is called without the mutex.
+func (c *Conn) readLoop() {
 	defer func() {
 		if r := recover(); r != nil {
 			c.handler.Panicked(r)
 		}
-		c.locked(func() { c.close(errConnEnded) })
+		c.withLock(func() { c.close(errConnClosed) })
 	}()
-	c.locked(func() { c.look(); c.flushAside() })
+	c.withLock(func() { c.checkTimeouts(); c.flushAsync() })
 	var large *socket.Buffer // with the beginning of a frame; nil: there is none
-	for unheard := 0; unheard < mostUnheard; {
-		b := c.small[:0]
+	for discarded := 0; discarded < maxDiscardAfterError; {
+		b := c.smallBuf[:0]
 		if large != nil {
 			b = large.Data()
 		}
 		n, err := c.wire.Read(b[len(b):cap(b)])
-		rest, heard := c.take(b[:len(b)+n])
-		if !heard {
-			unheard += n
+		rest, accepted := c.processInput(b[:len(b)+n])
+		if !accepted {
+			discarded += n
 		}
 		switch {
 		case err != nil:
@@ -48,62 +48,62 @@ func (c *Conn) read() {
 			large = nil
 			continue
 		case large == nil:
-			large = socket.NewBuffer(headerSize + frameSize)
+			large = socket.NewBuffer(frameHeaderLen + maxFrameSize)
 		}
 		large.Keep(append(large.Data()[:0], rest...))
 	}
-	time.Sleep(moment) // for GOAWAY to go out
+	time.Sleep(shortCloseDelay) // for GOAWAY to go out
 }
 
-// take takes the mutex and all whole frames of b, starts their streams, and returns the rest. heard is false if it is too late for frames.
-func (c *Conn) take(b []byte) (rest []byte, heard bool) {
+// processInput takes the mutex and all whole frames of b, starts their streams, and returns the rest. heard is false if it is too late for frames.
+func (c *Conn) processInput(b []byte) (rest []byte, accepted bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.phase >= failed {
+	if c.state >= stateFailed {
 		return nil, false
 	}
-	replies := c.replies
-	rest, f := c.takeFrames(b)
+	queuedBefore := c.queuedControlFrames
+	rest, f := c.processFrames(b)
 	if f != nil {
 		c.fail(f)
 		return nil, false
 	}
-	inHead := c.block.id != 0 || len(rest) > 3 && rest[3] == headersFrame
-	if inHead && c.headSince.IsZero() {
-		c.headSince = time.Now()
-		c.lookBy(c.headSince.Add(c.handler.Limits().Head))
+	inHeaders := c.block.streamID != 0 || len(rest) > 3 && rest[3] == headersFrame
+	if inHeaders && c.headersSince.IsZero() {
+		c.headersSince = time.Now()
+		c.scheduleTimeoutCheck(c.headersSince.Add(c.handler.Limits().Head))
 	}
 	c.startStreams()
-	c.wakeNext()
-	if c.replies > replies {
-		c.flushAside()
+	c.wakeNextWriter()
+	if c.queuedControlFrames > queuedBefore {
+		c.flushAsync()
 	}
 	return rest, true
 }
 
-func (c *Conn) takeFrames(b []byte) (rest []byte, _ *fault) {
-	if !c.prefaced {
+func (c *Conn) processFrames(b []byte) (rest []byte, _ *connError) {
+	if !c.sawPreface {
 		if !strings.HasPrefix(Preface, string(b[:min(len(b), len(Preface))])) {
-			return nil, protocolFault("invalid HTTP/2 connection preface")
+			return nil, newProtocolError("invalid HTTP/2 connection preface")
 		}
 		if len(b) < len(Preface) {
 			return b, nil
 		}
-		b, c.prefaced = b[len(Preface):], true
+		b, c.sawPreface = b[len(Preface):], true
 	}
-	for len(b) >= headerSize {
-		end := headerSize + payloadSize(b)
-		if end > headerSize+frameSize {
+	for len(b) >= frameHeaderLen {
+		end := frameHeaderLen + payloadSize(b)
+		if end > frameHeaderLen+maxFrameSize {
 			return nil, errFrameSize
 		}
 		if end > len(b) {
 			break
 		}
-		c.came += int64(end)
-		if f := c.takeFrame(&frame{b[3], b[4], uint31(b[5:]), b[headerSize:end]}); f != nil {
+		c.bytesReceived += int64(end)
+		if f := c.processFrame(&frame{b[3], b[4], readUint31(b[5:]), b[frameHeaderLen:end]}); f != nil {
 			return nil, f
 		}
-		if f := c.excess(); f != nil {
+		if f := c.checkFloodLimits(); f != nil {
 			return nil, f
 		}
 		b = b[end:]
@@ -111,41 +111,41 @@ func (c *Conn) takeFrames(b []byte) (rest []byte, _ *fault) {
 	return b, nil
 }
 
-func (c *Conn) takeFrame(f *frame) *fault {
-	if (c.block.id != 0) != (f.kind == continuationFrame) || c.block.id != 0 && c.block.id != f.id {
-		return protocolFault("the frames of a header block are not contiguous")
+func (c *Conn) processFrame(f *frame) *connError {
+	if (c.block.streamID != 0) != (f.kind == continuationFrame) || c.block.streamID != 0 && c.block.streamID != f.streamID {
+		return newProtocolError("the frames of a header block are not contiguous")
 	}
-	if bad := f.check(); bad != nil {
-		return bad
+	if err := f.validate(); err != nil {
+		return err
 	}
-	if !c.greeted {
-		if f.kind != settingsFrame || f.flags&ack != 0 {
-			return protocolFault("the first frame is not SETTINGS")
+	if !c.sawSettings {
+		if f.kind != settingsFrame || f.flags&flagAck != 0 {
+			return newProtocolError("the first frame is not SETTINGS")
 		}
-		c.greeted, c.headSince = true, time.Time{}
+		c.sawSettings, c.headersSince = true, time.Time{}
 	}
-	if (f.kind == dataFrame || f.kind == resetFrame || f.kind == windowFrame) && f.id != 0 && (f.id > c.last || f.id%2 == 0) {
-		return protocolFault("a frame is on a stream that was never opened")
+	if (f.kind == dataFrame || f.kind == resetFrame || f.kind == windowUpdateFrame) && f.streamID != 0 && (f.streamID > c.maxClientStreamID || f.streamID%2 == 0) {
+		return newProtocolError("a frame is on a stream that was never opened")
 	}
 	switch f.kind {
 	case headersFrame:
-		return c.takeHeaders(f)
+		return c.processHeaders(f)
 	case continuationFrame:
-		return c.takeFragment(f.payload, f.flags)
+		return c.processHeaderFragment(f.payload, f.flags)
 	case dataFrame:
-		return c.takeData(f)
+		return c.processData(f)
 	case settingsFrame:
-		return c.takeSettings(f)
-	case windowFrame:
-		return c.takeWindow(f)
+		return c.processSettings(f)
+	case windowUpdateFrame:
+		return c.processWindowUpdate(f)
 	case resetFrame:
-		c.takeReset(f)
+		c.processReset(f)
 	case pingFrame:
-		c.takePing(f)
+		c.processPing(f)
 	case priorityFrame:
-		return checkDependency(f.id, f.payload)
+		return checkStreamDependency(f.streamID, f.payload)
 	case priorityUpdateFrame:
-		return c.takePriority(f)
+		return c.processPriorityUpdate(f)
 	}
 	return nil // GOAWAY, too: it is about streams that we would have opened
 }

@@ -10,118 +10,118 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// body is that of a request, between the reader and whoever serves the stream.
-type body struct {
-	parts    []*socket.Buffer // what has come and was not read, in as few as it fits into, however it came
-	kept     int              // how much it is
-	came     int64
-	ended    bool // the client has sent END_STREAM
-	unwanted bool // what comes is thrown away
-	cut      bool // and is too much to wait for
-	err      *h1.Error
-	trailers []h1.Field
+// requestBody is that of a request, between the reader and whoever serves the stream.
+type requestBody struct {
+	chunks          []*socket.Buffer // what has come and was not read, in as few as it fits into, however it came
+	buffered        int              // how much it is
+	received        int64
+	ended           bool // the client has sent END_STREAM
+	discarding      bool // what comes is thrown away
+	tooLargeToDrain bool // and is too much to wait for
+	err             *h1.Error
+	trailers        []h1.Field
 
-	size   int // how much may be kept
-	window int // how much the client may send before it is told more
-	readBy deadline
+	maxBuffered  int // how much may be kept
+	recvWindow   int // how much the client may send before it is told more
+	readDeadline deadline
 }
 
-func (b *body) put(p []byte) {
-	b.kept += len(p)
+func (b *requestBody) write(p []byte) {
+	b.buffered += len(p)
 	for len(p) > 0 {
-		if n := len(b.parts); n == 0 {
-			b.parts = append(b.parts, socket.NewBuffer(len(p)))
-		} else if len(b.parts[n-1].Space()) == 0 {
-			b.parts = append(b.parts, socket.NewBuffer(frameSize))
+		if n := len(b.chunks); n == 0 {
+			b.chunks = append(b.chunks, socket.NewBuffer(len(p)))
+		} else if len(b.chunks[n-1].Space()) == 0 {
+			b.chunks = append(b.chunks, socket.NewBuffer(maxFrameSize))
 		}
-		last := b.parts[len(b.parts)-1]
+		last := b.chunks[len(b.chunks)-1]
 		n := copy(last.Space(), p)
 		last.Add(n)
 		p = p[n:]
 	}
 }
 
-// get fills p, which is not longer than what is kept.
-func (b *body) get(p []byte) {
-	b.kept -= len(p)
+// read fills p, which is not longer than what is kept.
+func (b *requestBody) read(p []byte) {
+	b.buffered -= len(p)
 	for len(p) > 0 {
-		first := b.parts[0]
+		first := b.chunks[0]
 		if p = p[copy(p, first.Take(len(p))):]; first.Empty() {
 			first.Release()
-			b.parts = slices.Delete(b.parts, 0, 1)
+			b.chunks = slices.Delete(b.chunks, 0, 1)
 		}
 	}
 }
 
-func (b *body) free() {
-	for _, part := range b.parts {
+func (b *requestBody) release() {
+	for _, part := range b.chunks {
 		part.Release()
 	}
-	b.parts, b.kept = nil, 0
+	b.chunks, b.buffered = nil, 0
 }
 
-func (c *Conn) takeData(f *frame) *fault {
-	p, bad := f.content()
-	if bad != nil {
-		return bad
+func (c *Conn) processData(f *frame) *connError {
+	p, err := f.unpaddedPayload()
+	if err != nil {
+		return err
 	}
-	if c.owed += len(f.payload); c.owed >= connWindow/8 {
-		c.controlNumber(windowFrame, 0, uint32(c.owed))
-		c.owed = 0
+	if c.pendingWindowUpdate += len(f.payload); c.pendingWindowUpdate >= connWindow/8 {
+		c.queueUint32Frame(windowUpdateFrame, 0, uint32(c.pendingWindowUpdate))
+		c.pendingWindowUpdate = 0
 	}
-	switch s := c.streams.get(f.id); {
-	case s == nil && f.id <= c.dropped:
+	switch s := c.streams.get(f.streamID); {
+	case s == nil && f.streamID <= c.maxDroppedID:
 	case s == nil:
-		c.count(badProtocol)
-		c.controlNumber(resetFrame, f.id, uint32(streamClosed))
-		c.drop(f.id, 0)
+		c.countFault(badProtocol)
+		c.queueUint32Frame(resetFrame, f.streamID, uint32(streamClosed))
+		c.markDropped(f.streamID, 0)
 	case s.body.ended:
-		s.fail(streamClosed, badProtocol)
-	case len(f.payload) > s.body.window:
-		s.fail(flowControlError, badFlow)
-	case s.length == 0 && len(p) > 0: // nobody reads such a body, and would find out
-		s.fail(protocolError, badRequest)
+		s.resetForClientError(streamClosed, badProtocol)
+	case len(f.payload) > s.body.recvWindow:
+		s.resetForClientError(flowControlError, badFlowControl)
+	case s.contentLength == 0 && len(p) > 0: // nobody reads such a body, and would find out
+		s.resetForClientError(protocolError, badRequest)
 	default:
-		c.useful += int64(len(p))
-		s.body.window -= len(f.payload)
-		if s.receive(p, f.flags&endStream != 0); len(p) < len(f.payload) {
-			s.openWindow(false) // nobody reads padding
+		c.usefulBytes += int64(len(p))
+		s.body.recvWindow -= len(f.payload)
+		if s.receiveBody(p, f.flags&flagEndStream != 0); len(p) < len(f.payload) {
+			s.updateRecvWindow(false) // nobody reads padding
 		}
 	}
 	return nil
 }
 
-// receive takes a part of the body.
-func (s *Stream) receive(p []byte, last bool) {
+// receiveBody takes a part of the body.
+func (s *Stream) receiveBody(p []byte, last bool) {
 	b := &s.body
-	b.came, b.ended = b.came+int64(len(p)), last
-	if s.length >= 0 && !b.unwanted && (b.came > s.length || last && b.came < s.length) {
-		s.refuse(errBodyLength)
+	b.received, b.ended = b.received+int64(len(p)), last
+	if s.contentLength >= 0 && !b.discarding && (b.received > s.contentLength || last && b.received < s.contentLength) {
+		s.rejectRequest(errBodyLength)
 	}
-	if b.err == nil && !b.unwanted {
-		b.put(p)
+	if b.err == nil && !b.discarding {
+		b.write(p)
 	}
-	if last && b.unwanted { // curl 7 notices that it has ended the stream itself only when another frame comes
-		s.c.owed--
-		s.c.controlNumber(windowFrame, 0, 1)
+	if last && b.discarding { // curl 7 notices that it has ended the stream itself only when another frame comes
+		s.c.pendingWindowUpdate--
+		s.c.queueUint32Frame(windowUpdateFrame, 0, 1)
 	}
 	s.closeIfEnded()
 	s.changed.Broadcast()
 }
 
-// openWindow lets the client send as much as was read, if that is worth a frame, and reports whether it was. The window of a body that
+// updateRecvWindow lets the client send as much as was read, if that is worth a frame, and reports whether it was. The window of a body that
 // is being read grows, since it is all that can be sent in a round trip.
-func (s *Stream) openWindow(grow bool) bool {
+func (s *Stream) updateRecvWindow(grow bool) bool {
 	b, c := &s.body, s.c
-	if b.ended || b.unwanted || b.err != nil || b.size-b.kept-b.window < b.size/4 {
+	if b.ended || b.discarding || b.err != nil || b.maxBuffered-b.buffered-b.recvWindow < b.maxBuffered/4 {
 		return false
 	}
 	if grow {
-		more := min(3*b.size, mostWindow-b.size, c.spare/4)
-		b.size, c.spare = b.size+more, c.spare-more
+		more := min(3*b.maxBuffered, maxStreamWindow-b.maxBuffered, c.windowBudget/4)
+		b.maxBuffered, c.windowBudget = b.maxBuffered+more, c.windowBudget-more
 	}
-	c.controlNumber(windowFrame, s.id, uint32(b.size-b.kept-b.window))
-	b.window = b.size - b.kept
+	c.queueUint32Frame(windowUpdateFrame, s.id, uint32(b.maxBuffered-b.buffered-b.recvWindow))
+	b.recvWindow = b.maxBuffered - b.buffered
 	return true
 }
 
@@ -132,34 +132,34 @@ func (s *Stream) Read(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for {
-		n := b.kept
-		if n > 0 && b.came == s.length && !b.ended {
+		n := b.buffered
+		if n > 0 && b.received == s.contentLength && !b.ended {
 			n-- // with the last byte a member would have a whole request, of which it is not known yet that it is one
 		}
 		switch {
-		case s.err != nil, b.unwanted && b.ended:
+		case s.err != nil, b.discarding && b.ended:
 			return 0, io.ErrUnexpectedEOF
 		case b.err != nil:
 			return 0, b.err
 		case n > 0 || b.ended:
-			return s.read(p[:min(n, len(p))])
-		case b.readBy.passed():
+			return s.readBuffered(p[:min(n, len(p))])
+		case b.readDeadline.passed():
 			return 0, os.ErrDeadlineExceeded
-		case s.expects && !s.answered && b.came == 0:
-			s.appendBlock(100, nil)
-			c.replies++
+		case s.expectsContinue && !s.headersSent && b.received == 0:
+			s.appendHeaderBlock(100, nil)
+			c.queuedControlFrames++
 			c.flush()
 		default:
-			s.wait(&b.readBy, time.Time{})
+			s.wait(&b.readDeadline, time.Time{})
 		}
 	}
 }
 
-func (s *Stream) read(p []byte) (int, error) {
-	if s.body.get(p); s.body.ended && s.body.kept == 0 {
+func (s *Stream) readBuffered(p []byte) (int, error) {
+	if s.body.read(p); s.body.ended && s.body.buffered == 0 {
 		return len(p), io.EOF
 	}
-	if s.openWindow(true) {
+	if s.updateRecvWindow(true) {
 		s.c.flush()
 	}
 	return len(p), nil
@@ -174,13 +174,13 @@ func (s *Stream) Discard(n int) bool {
 	if s.err != nil || b.err != nil || b.ended {
 		return false
 	}
-	b.free()
-	if b.unwanted, b.cut = true, s.length-b.came > int64(n); !b.cut {
-		b.window += n
-		s.c.controlNumber(windowFrame, s.id, uint32(n))
-		if missing := n - (connWindow - s.c.owed); missing > 0 {
-			s.c.owed -= missing
-			s.c.controlNumber(windowFrame, 0, uint32(missing))
+	b.release()
+	if b.discarding, b.tooLargeToDrain = true, s.contentLength-b.received > int64(n); !b.tooLargeToDrain {
+		b.recvWindow += n
+		s.c.queueUint32Frame(windowUpdateFrame, s.id, uint32(n))
+		if missing := n - (connWindow - s.c.pendingWindowUpdate); missing > 0 {
+			s.c.pendingWindowUpdate -= missing
+			s.c.queueUint32Frame(windowUpdateFrame, 0, uint32(missing))
 		}
 	}
 	return true
@@ -192,31 +192,31 @@ func (s *Stream) AwaitDiscarded(deadline time.Time) bool {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	b := &s.body
-	b.readBy.at = deadline
-	for before := b.came; s.err == nil && !b.ended && !b.readBy.passed(); {
-		if b.came > before {
+	b.readDeadline.at = deadline
+	for before := b.received; s.err == nil && !b.ended && !b.readDeadline.passed(); {
+		if b.received > before {
 			return true
 		}
-		s.wait(&b.readBy, time.Time{})
+		s.wait(&b.readDeadline, time.Time{})
 	}
 	return false
 }
 
 // SetReadDeadline makes a Read that has to wait return os.ErrDeadlineExceeded at that time. With a later one reading goes on.
-func (s *Stream) SetReadDeadline(t time.Time) { s.setDeadline(&s.body.readBy, t) }
+func (s *Stream) SetReadDeadline(t time.Time) { s.setDeadline(&s.body.readDeadline, t) }
 
 // BodyBegun reports whether something of the body has come.
 func (s *Stream) BodyBegun() bool {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
-	return s.body.came > 0
+	return s.body.received > 0
 }
 
 // OpenEnded reports whether the client is still sending a body of which it has not said the length.
 func (s *Stream) OpenEnded() bool {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
-	return s.length < 0 && !s.body.ended
+	return s.contentLength < 0 && !s.body.ended
 }
 
 // Trailers returns those of the request, once Read has returned io.EOF.

@@ -14,29 +14,29 @@ import (
 
 // Why a request is refused: in the codec's words, where it has some.
 var (
-	errMethod       = codecError("method")
-	errTarget       = codecError("target")
-	errTargetForm   = codecError("target_form")
-	errScheme       = codecError("scheme")
-	errHost         = codecError("host")
-	errHostRepeated = codecError("host_repeated")
-	errLength       = codecError("content_length")
-	errName         = codecError("field_name")
-	errValue        = codecError("field_value")
-	errHeadSize     = codecError("head_size")
-	errFieldCount   = codecError("field_count")
+	errMethod          = h1Error("method")
+	errTarget          = h1Error("target")
+	errTargetForm      = h1Error("target_form")
+	errScheme          = h1Error("scheme")
+	errHost            = h1Error("host")
+	errHostRepeated    = h1Error("host_repeated")
+	errContentLength   = h1Error("content_length")
+	errHeaderName      = h1Error("field_name")
+	errHeaderValue     = h1Error("field_value")
+	errHeadersTooLarge = h1Error("head_size")
+	errTooManyHeaders  = h1Error("field_count")
 
-	errPseudo = &h1.Error{Status: 400, Reason: "start_line", Text: "A pseudo-header is " +
+	errPseudoHeader = &h1.Error{Status: 400, Reason: "start_line", Text: "A pseudo-header is " +
 		"missing, repeated or unknown."}
-	errConnection = &h1.Error{Status: 400, Reason: "connection", Text: "Connection-specific " +
+	errConnectionHeader = &h1.Error{Status: 400, Reason: "connection", Text: "Connection-specific " +
 		"headers are not allowed in HTTP/2."}
 	errBodyLength = &h1.Error{Status: 400, Reason: "content_length", Text: "The body length does " +
 		"not match Content-Length."}
-	errProtocol = &h1.Error{Status: 501, Reason: "method", Text: "CONNECT is not supported for " +
+	errConnectProtocol = &h1.Error{Status: 501, Reason: "method", Text: "CONNECT is not supported for " +
 		"this protocol."}
 )
 
-func codecError(reason string) *h1.Error {
+func h1Error(reason string) *h1.Error {
 	for err := range h1.InRequest.Reasons {
 		if err.Reason == reason {
 			return err
@@ -45,19 +45,19 @@ func codecError(reason string) *h1.Error {
 	panic("the codec has no reason " + reason)
 }
 
-// request is what a stream must know of its head.
-type request struct {
-	length    int64 // of the body; -1: not said
-	urgency   uint8 // RFC 9218: 0 goes first
-	expects   bool  // the client waits for 100 before it sends the body
-	webSocket bool  // what follows the head is no body, but for the tunnel
+// requestInfo is what a stream must know of its head.
+type requestInfo struct {
+	contentLength   int64 // of the body; -1: not said
+	urgency         uint8 // RFC 9218: 0 goes first
+	expectsContinue bool  // the client waits for 100 before it sends the body
+	isWebSocket     bool  // what follows the head is no body, but for the tunnel
 }
 
-// pseudo are the pseudo-header fields of a request; "" if absent.
-type pseudo struct{ method, scheme, authority, path, protocol string }
+// pseudoHeaders are the pseudoHeaders-header fields of a request; "" if absent.
+type pseudoHeaders struct{ method, scheme, authority, path, protocol string }
 
-// read takes them from the front of fields, and returns the others.
-func (p *pseudo) read(fields []field) ([]field, *h1.Error) {
+// parse takes them from the front of fields, and returns the others.
+func (p *pseudoHeaders) parse(fields []headerField) ([]headerField, *h1.Error) {
 	for i, f := range fields {
 		var to *string
 		switch f.name {
@@ -76,7 +76,7 @@ func (p *pseudo) read(fields []field) ([]field, *h1.Error) {
 		}
 		for _, before := range fields[:i] {
 			if before.name == f.name {
-				return nil, errPseudo
+				return nil, errPseudoHeader
 			}
 		}
 		*to = f.value
@@ -84,26 +84,26 @@ func (p *pseudo) read(fields []field) ([]field, *h1.Error) {
 	return nil, nil
 }
 
-// line returns the method and the target of the request line. For a WebSocket they are those of HTTP/1.1 (RFC 8441, section 5).
-func (p *pseudo) line(webSocket bool) (method, target string, err *h1.Error) {
+// requestLine returns the method and the target of the request requestLine. For a WebSocket they are those of HTTP/1.1 (RFC 8441, section 5).
+func (p *pseudoHeaders) requestLine(webSocket bool) (method, target string, err *h1.Error) {
 	connect := p.method == "CONNECT"
 	switch {
 	case p.method == "", p.protocol != "" && !connect:
-		err = errPseudo
+		err = errPseudoHeader
 	case !h1.ValidToken([]byte(p.method)):
 		err = errMethod
-	case !visible(p.authority):
+	case !hasNoSpaceOrControl(p.authority):
 		err = errHost
 	case connect && p.protocol == "":
 		if p.scheme == "" && p.path == "" && p.authority != "" {
 			return p.method, p.authority, nil
 		}
-		err = errPseudo
+		err = errPseudoHeader
 	case p.scheme == "", p.path == "":
-		err = errPseudo
+		err = errPseudoHeader
 	case !strings.EqualFold(p.scheme, "https") && !strings.EqualFold(p.scheme, "http"):
 		err = errScheme
-	case !visible(p.path):
+	case !hasNoSpaceOrControl(p.path):
 		err = errTarget
 	case p.path[0] != '/' && (p.path != "*" || p.method != "OPTIONS"): // a URL would take the place of the authority
 		err = errTargetForm
@@ -112,13 +112,13 @@ func (p *pseudo) line(webSocket bool) (method, target string, err *h1.Error) {
 	case webSocket && strings.EqualFold(p.protocol, "websocket"):
 		return "GET", p.path, nil
 	default:
-		err = errProtocol
+		err = errConnectProtocol
 	}
 	return "", "", err
 }
 
-// visible reports whether the text has neither white space nor control characters.
-func visible(s string) bool {
+// hasNoSpaceOrControl reports whether the text has neither white space nor control characters.
+func hasNoSpaceOrControl(s string) bool {
 	for i := range len(s) {
 		if s[i] <= ' ' || s[i] == 0x7f {
 			return false
@@ -127,120 +127,120 @@ func visible(s string) bool {
 	return true
 }
 
-// appendHead appends the head of a request, and notes in r what it says. ended: the stream has ended with it. Of one that is refused
+// appendHTTP1Request appends the head of a request, and notes in r what it says. ended: the stream has ended with it. Of one that is refused
 // it appends the first line if that is sound, for the log, and never the empty one at the end.
-func (r *request) appendHead(b []byte, l *list, ended bool, lim *Limits) ([]byte, *h1.Error) {
-	*r = request{length: -1, urgency: usualUrgency}
-	if l.size > lim.list() {
-		return b, errHeadSize
+func (r *requestInfo) appendHTTP1Request(b []byte, l *headerList, ended bool, lim *Limits) ([]byte, *h1.Error) {
+	*r = requestInfo{contentLength: -1, urgency: defaultUrgency}
+	if l.size > lim.maxHeaderListSize() {
+		return b, errHeadersTooLarge
 	}
-	var p pseudo
-	fields, err := p.read(l.fields)
+	var p pseudoHeaders
+	fields, err := p.parse(l.fields)
 	if err != nil {
 		return b, err
 	}
-	method, target, err := p.line(lim.WebSocket)
+	method, target, err := p.requestLine(lim.WebSocket)
 	if err != nil {
 		return b, err
 	}
-	r.webSocket = p.protocol != ""
+	r.isWebSocket = p.protocol != ""
 	b = h1.AppendRequestLine(b, method, target, "")
-	head, trailers, err := r.appendFields(b, p.authority, fields)
+	head, trailers, err := r.appendHeaders(b, p.authority, fields)
 	switch {
 	case err != nil:
 		return b, err
-	case r.length > 0 && (ended || r.webSocket): // a member would take the next request for this one's body
+	case r.contentLength > 0 && (ended || r.isWebSocket): // a member would take the next request for this one's body
 		return b, errBodyLength
-	case r.webSocket:
-		r.length, r.expects = -1, false
-		head = appendUpgrade(head)
-	case r.length >= 0 && (ended || !trailers): // only chunks can have trailers behind them
-		head = h1.AppendContentLength(head, r.length)
+	case r.isWebSocket:
+		r.contentLength, r.expectsContinue = -1, false
+		head = appendWebSocketUpgrade(head)
+	case r.contentLength >= 0 && (ended || !trailers): // only chunks can have trailers behind them
+		head = h1.AppendContentLength(head, r.contentLength)
 	case !ended && method != "CONNECT":
 		head = h1.AppendField(head, "Transfer-Encoding", "chunked")
 	}
 	return h1.AppendEnd(head), nil
 }
 
-// appendFields appends all but those that frame the body, and reports whether trailers are announced.
-func (r *request) appendFields(b []byte, authority string, fields []field) (_ []byte, trailers bool, _ *h1.Error) {
+// appendHeaders appends all but those that frame the body, and reports whether trailers are announced.
+func (r *requestInfo) appendHeaders(b []byte, authority string, fields []headerField) (_ []byte, trailers bool, _ *h1.Error) {
 	if authority != "" {
 		b = h1.AppendField(b, "Host", authority)
 	}
-	var host, cookie bool // was seen
+	var sawHost, sawCookie bool // was seen
 	for i, f := range fields {
-		if err := f.check(); err != nil {
+		if err := f.validate(); err != nil {
 			return nil, false, err
 		}
 		switch f.name {
 		case "host":
-			if host || authority != "" && !strings.EqualFold(f.value, authority) {
+			if sawHost || authority != "" && !strings.EqualFold(f.value, authority) {
 				return nil, false, errHostRepeated
 			}
-			if host = true; authority != "" {
+			if sawHost = true; authority != "" {
 				continue
 			}
 		case "content-length":
 			n, err := strconv.ParseUint(f.value, 10, 63)
-			if err != nil || r.length >= 0 {
-				return nil, false, errLength
+			if err != nil || r.contentLength >= 0 {
+				return nil, false, errContentLength
 			}
-			r.length = int64(n)
+			r.contentLength = int64(n)
 			continue
 		case "cookie":
-			if !cookie {
-				b, cookie = appendCookie(b, fields[i:]), true
+			if !sawCookie {
+				b, sawCookie = appendCookie(b, fields[i:]), true
 			}
 			continue
 		case "sec-websocket-key":
-			if r.webSocket {
+			if r.isWebSocket {
 				continue
 			}
 		case "trailer":
 			trailers = true
 		case "expect":
-			r.expects = r.expects || strings.EqualFold(f.value, "100-continue")
+			r.expectsContinue = r.expectsContinue || strings.EqualFold(f.value, "100-continue")
 		case "priority":
-			r.urgency = urgencyOf(f.value)
+			r.urgency = parseUrgency(f.value)
 		}
-		b = h1.AppendField(appendCapitalized(b, f.name), "", f.value)
+		b = h1.AppendField(appendCanonicalName(b, f.name), "", f.value)
 	}
 	return b, trailers, nil
 }
 
-// inName says of each octet whether a name may have it.
-var inName = func() (t [256]bool) {
+// validNameByte says of each octet whether a name may have it.
+var validNameByte = func() (t [256]bool) {
 	for c := range t {
 		t[c] = h1.ValidToken([]byte{byte(c)}) && (c < 'A' || c > 'Z')
 	}
 	return t
 }()
 
-// check returns why a head, or trailers, cannot have the field (section 8.2).
-func (f field) check() *h1.Error {
+// validate returns why a head, or trailers, cannot have the field (section 8.2).
+func (f headerField) validate() *h1.Error {
 	for i := range len(f.name) {
-		if !inName[f.name[i]] {
-			return errName
+		if !validNameByte[f.name[i]] {
+			return errHeaderName
 		}
 	}
 	switch f.name {
 	case "":
-		return errName
+		return errHeaderName
 	case "connection", "proxy-connection", "keep-alive", "transfer-encoding", "upgrade":
-		return errConnection
+		return errConnectionHeader
 	case "te":
 		if f.value != "" && !strings.EqualFold(f.value, "trailers") {
-			return errConnection
+			return errConnectionHeader
 		}
 	}
 	if !h1.ValidValue([]byte(f.value)) {
-		return errValue
+		return errHeaderValue
 	}
 	return nil
 }
 
-// appendCapitalized appends a name as clients of HTTP/1.1 write it: there are servers that know it only so.
-func appendCapitalized(b []byte, name string) []byte {
+// appendCanonicalName appends a name as clients of HTTP/1.1 write it: there are servers that know it only so.
+func appendCanonicalName(b []byte, name string) []byte {
 	b = append(b, name...)
 	before, written := byte('-'), b[len(b)-len(name):]
 	for i, c := range written {
@@ -256,7 +256,7 @@ func appendCapitalized(b []byte, name string) []byte {
 }
 
 // appendCookie appends as one field all crumbs among fields, of which the first is one (section 8.2.3).
-func appendCookie(b []byte, fields []field) []byte {
+func appendCookie(b []byte, fields []headerField) []byte {
 	b = append(append(b, "Cookie: "...), fields[0].value...)
 	for _, f := range fields[1:] {
 		if f.name == "cookie" {
@@ -266,37 +266,37 @@ func appendCookie(b []byte, fields []field) []byte {
 	return h1.AppendEnd(b)
 }
 
-// appendUpgrade appends what asks for a WebSocket in HTTP/1.1 (RFC 6455, section 4.1).
-func appendUpgrade(b []byte) []byte {
+// appendWebSocketUpgrade appends what asks for a WebSocket in HTTP/1.1 (RFC 6455, section 4.1).
+func appendWebSocketUpgrade(b []byte) []byte {
 	var key [16]byte
 	_, _ = rand.Read(key[:])
 	b = append(b, "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Key: "...)
 	return h1.AppendEnd(base64.StdEncoding.AppendEncode(b, key[:]))
 }
 
-// trailersOf returns a copy of the fields that have come behind a body.
-func trailersOf(l *list, lim *Limits) ([]h1.Field, *h1.Error) {
+// convertTrailers returns a copy of the fields that have come behind a body.
+func convertTrailers(l *headerList, lim *Limits) ([]h1.Field, *h1.Error) {
 	switch {
-	case l.size > lim.list():
-		return nil, errHeadSize
-	case len(l.fields) > lim.fields():
-		return nil, errFieldCount
+	case l.size > lim.maxHeaderListSize():
+		return nil, errHeadersTooLarge
+	case len(l.fields) > lim.maxHeaders():
+		return nil, errTooManyHeaders
 	}
 	out := make([]h1.Field, len(l.fields))
 	for i, f := range l.fields {
-		if err := f.check(); err != nil {
+		if err := f.validate(); err != nil {
 			return nil, err
 		}
-		out[i] = h1.Field{Name: appendCapitalized(nil, f.name), Value: []byte(strings.Trim(f.value, " \t")), ID: h1.IDOf(f.name)}
+		out[i] = h1.Field{Name: appendCanonicalName(nil, f.name), Value: []byte(strings.Trim(f.value, " \t")), ID: h1.IDOf(f.name)}
 	}
 	return out, nil
 }
 
-const usualUrgency = 3
+const defaultUrgency = 3
 
-// urgencyOf reads the value of a Priority field, such as "u=1, i" (RFC 9218, section 4).
-func urgencyOf(value string) uint8 {
-	urgency := uint8(usualUrgency)
+// parseUrgency reads the value of a Priority field, such as "u=1, i" (RFC 9218, section 4).
+func parseUrgency(value string) uint8 {
+	urgency := uint8(defaultUrgency)
 	for member := range strings.SplitSeq(value, ",") {
 		member, _, _ = strings.Cut(strings.TrimSpace(member), ";")
 		if u, ok := strings.CutPrefix(member, "u="); ok && len(u) == 1 && '0' <= u[0] && u[0] <= '7' {

@@ -17,9 +17,9 @@ import (
 
 // headOf returns the head that the fields make, with | for the end of a line, or the reason for which we or the codec refuse it.
 func headOf(fields []string, ended bool) string {
-	var l list
-	new(table).decode(literals(fields...), &l, testLimits.list())
-	head, refusal := new(request).appendHead(nil, &l, ended, &testLimits)
+	var l headerList
+	new(dynamicTable).decode(literals(fields...), &l, testLimits.maxHeaderListSize())
+	head, refusal := new(requestInfo).appendHTTP1Request(nil, &l, ended, &testLimits)
 	if refusal == nil {
 		_, err := h1.ParseRequest(head, nil, new(h1.Request))
 		refusal, _ = errors.AsType[*h1.Error](err)
@@ -32,7 +32,7 @@ func headOf(fields []string, ended bool) string {
 
 var anyKey = regexp.MustCompile(`\S{22}==`)
 
-func TestHeads(t *testing.T) {
+func TestRequestHeaders(t *testing.T) {
 	const plain, body, none = "GET / HTTP/1.1|Host: example.com|", false, true
 	get := func(more ...string) []string { return asking("GET", "/", more...) }
 	at := func(authority string, more ...string) []string {
@@ -99,42 +99,42 @@ func TestHeads(t *testing.T) {
 }
 
 // A block that is taken has the fields that x/net finds in it, and its head is to net/http one request, which says what they say.
-func FuzzHead(f *testing.F) {
+func FuzzRequestHeaders(f *testing.F) {
 	f.Add([]byte("\x82\x86\x84\x41\x01a\x00\x01x\x03a b\x60\x01a\xbe"), true)
 	f.Add([]byte("\x3f\x45\x83\x87\x04\x02/x\x01\x01a\x5c\x015"), false)
 	f.Add(literals(asking("CONNECT", "/", ":protocol", "websocket", "te", "trailers")...), false)
 	f.Fuzz(func(t *testing.T, block []byte, ended bool) {
-		var l list
-		if !(&table{most: tableSize}).decode(block, &l, 1<<30) {
+		var l headerList
+		if !(&dynamicTable{maxSize: maxTableSize}).decode(block, &l, 1<<30) {
 			return
 		}
-		if theirs, err := hpack.NewDecoder(tableSize, nil).DecodeFull(block); err != nil || !same(l.fields, theirs) {
+		if theirs, err := hpack.NewDecoder(maxTableSize, nil).DecodeFull(block); err != nil || !same(l.fields, theirs) {
 			t.Fatalf("we read %q, x/net %v, %v", l.fields, theirs, err)
 		}
-		var r request
+		var r requestInfo
 		var ours h1.Request
-		head, refusal := r.appendHead(nil, &l, ended, &testLimits)
+		head, refusal := r.appendHTTP1Request(nil, &l, ended, &testLimits)
 		n, err := h1.ParseRequest(head, nil, &ours)
 		switch {
 		case refusal != nil && err == nil, refusal == nil && err == h1.ErrIncomplete, err == nil && n != len(head):
 			t.Fatalf("%q, refused for %v, reads as %d bytes, %v", head, refusal, n, err)
 		case err != nil || ours.MethodID == h1.MethodConnect:
 			return
-		case (ended || r.webSocket) && (ours.Length > 0 || ours.Framing == h1.FramingChunked), ours.Length >= 0 && ours.Length != r.length:
+		case (ended || r.isWebSocket) && (ours.Length > 0 || ours.Framing == h1.FramingChunked), ours.Length >= 0 && ours.Length != r.contentLength:
 			t.Fatalf("%q has another body than its stream", head)
 		}
 		theirs, err := http.ReadRequest(bufio.NewReader(bytes.NewReader(head)))
 		if err != nil {
 			return // it has rules of its own for targets and for announced trailers
 		}
-		var p pseudo
-		_, _ = p.read(l.fields)
-		if theirs.RequestURI != p.path || !r.webSocket && theirs.Method != p.method || p.authority != "" && theirs.Host != p.authority {
+		var p pseudoHeaders
+		_, _ = p.parse(l.fields)
+		if theirs.RequestURI != p.path || !r.isWebSocket && theirs.Method != p.method || p.authority != "" && theirs.Host != p.authority {
 			t.Fatalf("%q reads as %s %s for %s", l.fields, theirs.Method, theirs.RequestURI, theirs.Host)
 		}
 		for name := range theirs.Header {
-			sent := slices.ContainsFunc(l.fields, func(f field) bool { return strings.EqualFold(f.name, name) })
-			if !sent && !r.webSocket && name != "Cache-Control" { // which it makes of Pragma
+			sent := slices.ContainsFunc(l.fields, func(f headerField) bool { return strings.EqualFold(f.name, name) })
+			if !sent && !r.isWebSocket && name != "Cache-Control" { // which it makes of Pragma
 				t.Fatalf("%q has got the field %s", l.fields, name)
 			}
 		}

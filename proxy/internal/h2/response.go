@@ -14,7 +14,7 @@ import (
 func (s *Stream) Observe(o socket.Reader) { s.observer = o }
 
 // SetWriteDeadline makes what has to wait for the client reset the stream at that time, and return os.ErrDeadlineExceeded.
-func (s *Stream) SetWriteDeadline(t time.Time) { s.setDeadline(&s.writeBy, t) }
+func (s *Stream) SetWriteDeadline(t time.Time) { s.setDeadline(&s.writeDeadline, t) }
 
 // Respond writes the head of the response, or an interim one; 100 only to a client that waits for it. The fields are valid, and none is
 // for a connection. Nothing need be sent before Flush.
@@ -22,55 +22,55 @@ func (s *Stream) Respond(status int, fields []h1.Field) error {
 	c := s.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	defer c.wakeNext()
-	if err := s.turn(false, &stall{}); err != nil || status == 100 && !s.expects {
+	defer c.wakeNextWriter()
+	if err := s.acquireWriteTurn(false, &stallSnapshot{}); err != nil || status == 100 && !s.expectsContinue {
 		return err
 	}
-	if s.appendBlock(status, fields); status >= 200 {
-		s.answered, c.resets = true, max(c.resets-1, 0)
+	if s.appendHeaderBlock(status, fields); status >= 200 {
+		s.headersSent, c.resets = true, max(c.resets-1, 0)
 	}
 	return nil
 }
 
-// appendBlock appends a head, or trailers if the status is 0.
-func (s *Stream) appendBlock(status int, fields []h1.Field) {
+// appendHeaderBlock appends a head, or trailers if the status is 0.
+func (s *Stream) appendHeaderBlock(status int, fields []h1.Field) {
 	c := s.c
-	s.expects = s.expects && status != 100
-	size := 2 * fieldOverhead
+	s.expectsContinue = s.expectsContinue && status != 100
+	size := 2 * headerFieldOverhead
 	for i := range fields {
 		size += len(fields[i].Name) + len(fields[i].Value) + 8
 	}
-	b := c.encoder.begin(appendHeader(s.nextFrame(size), 0, 0, 0, 0), status)
+	b := c.encoder.beginBlock(appendFrameHeader(s.reserveFrame(size), 0, 0, 0, 0), status)
 	for i := range fields {
-		b = c.encoder.append(b, fields[i].Name, fields[i].Value)
+		b = c.encoder.appendHeader(b, fields[i].Name, fields[i].Value)
 	}
-	before, block := b[:s.lastFrame], b[s.lastFrame+headerSize:]
-	if len(block) <= frameSize {
-		appendHeader(before, len(block), headersFrame, endHeaders, s.id) // into the room that was left for it
-		c.out.Keep(b)
+	before, block := b[:s.lastFrameOffset], b[s.lastFrameOffset+frameHeaderLen:]
+	if len(block) <= maxFrameSize {
+		appendFrameHeader(before, len(block), headersFrame, flagEndHeaders, s.id) // into the room that was left for it
+		c.writeBuf.Keep(b)
 		return
 	}
 	b, kind, last := before, byte(headersFrame), 0
-	for part := range slices.Chunk(bytes.Clone(block), frameSize) {
+	for part := range slices.Chunk(bytes.Clone(block), maxFrameSize) {
 		last = len(b)
-		b, kind = append(appendHeader(b, len(part), kind, 0, s.id), part...), continuationFrame
+		b, kind = append(appendFrameHeader(b, len(part), kind, 0, s.id), part...), continuationFrame
 	}
-	b[last+flagsAt] |= endHeaders
-	c.out.Keep(b)
+	b[last+frameFlagsOffset] |= flagEndHeaders
+	c.writeBuf.Keep(b)
 }
 
-// flagsAt is where the flags are in a frame.
-const flagsAt = 4
+// frameFlagsOffset is where the flags are in a frame.
+const frameFlagsOffset = 4
 
-// nextFrame returns what is to be sent, with room for a frame of the stream's.
-func (s *Stream) nextFrame(size int) []byte {
+// reserveFrame returns what is to be sent, with room for a frame of the stream's.
+func (s *Stream) reserveFrame(size int) []byte {
 	c := s.c
-	if c.out == nil && c.running > 2 {
-		size = max(size, frameSize-headerSize) // for those of the others, too
+	if c.writeBuf == nil && c.runningHandlers > 2 {
+		size = max(size, maxFrameSize-frameHeaderLen) // for those of the others, too
 	}
-	c.out = c.out.WithRoom(headerSize + size)
-	s.lastFrame, s.lastRound = c.out.Len(), c.round
-	return c.out.Data()
+	c.writeBuf = c.writeBuf.WithRoom(frameHeaderLen + size)
+	s.lastFrameOffset, s.lastFrameFlush = c.writeBuf.Len(), c.flushCount
+	return c.writeBuf.Data()
 }
 
 // Write writes a part of the body, and waits as long as windows are closed or too much is unsent. Nothing need be sent before Flush.
@@ -78,20 +78,20 @@ func (s *Stream) Write(p []byte) error {
 	c := s.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	defer c.wakeNext()
-	var st stall
-	for since := 0; len(p) > 0; {
-		if err := s.turn(true, &st); err != nil {
+	defer c.wakeNextWriter()
+	var st stallSnapshot
+	for written := 0; len(p) > 0; {
+		if err := s.acquireWriteTurn(true, &st); err != nil {
 			return err
 		}
-		open := int(min(int64(len(p)), s.window, c.window))
-		n := min(open, frameSize)
-		b := s.nextFrame(max(n, min(open, mostOut-c.unsent()))) // room for those that follow, too
-		c.out.Keep(append(appendHeader(b, n, dataFrame, 0, s.id), p[:n]...))
+		open := int(min(int64(len(p)), s.sendWindow, c.sendWindow))
+		n := min(open, maxFrameSize)
+		b := s.reserveFrame(max(n, min(open, maxQueuedBytes-c.queuedBytes()))) // room for those that follow, too
+		c.writeBuf.Keep(append(appendFrameHeader(b, n, dataFrame, 0, s.id), p[:n]...))
 		p = p[n:]
-		s.window, c.window, c.sent = s.window-int64(n), c.window-int64(n), c.sent+int64(n)
-		if since += n; since >= frameSize { // a window that is opened by single bytes earns no time
-			st, since = stall{}, 0
+		s.sendWindow, c.sendWindow, c.bodyBytesSent = s.sendWindow-int64(n), c.sendWindow-int64(n), c.bodyBytesSent+int64(n)
+		if written += n; written >= maxFrameSize { // a window that is opened by single bytes earns no time
+			st, written = stallSnapshot{}, 0
 		}
 	}
 	return nil
@@ -110,112 +110,112 @@ func (s *Stream) Finish(trailers []h1.Field) error {
 	c := s.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	defer c.wakeNext()
-	if err := s.writable(); err != nil {
+	defer c.wakeNextWriter()
+	if err := s.checkWritable(); err != nil {
 		return err
 	}
 	if len(trailers) > 0 {
-		if err := s.turn(false, &stall{}); err != nil {
+		if err := s.acquireWriteTurn(false, &stallSnapshot{}); err != nil {
 			return err
 		}
-		s.appendBlock(0, trailers)
-	} else if s.lastRound != c.round || !s.answered { // else the last frame is still here, and can say it
-		b := s.nextFrame(0)
-		c.out.Keep(appendHeader(b, 0, dataFrame, 0, s.id))
+		s.appendHeaderBlock(0, trailers)
+	} else if s.lastFrameFlush != c.flushCount || !s.headersSent { // else the last frame is still here, and can say it
+		b := s.reserveFrame(0)
+		c.writeBuf.Keep(appendFrameHeader(b, 0, dataFrame, 0, s.id))
 	}
-	c.out.Data()[s.lastFrame+flagsAt] |= endStream
-	s.finished = true
-	if s.closeIfEnded(); s.body.cut {
-		s.reset(noError, errFinished)
+	c.writeBuf.Data()[s.lastFrameOffset+frameFlagsOffset] |= flagEndStream
+	s.responseEnded = true
+	if s.closeIfEnded(); s.body.tooLargeToDrain {
+		s.reset(noError, errResponseEnded)
 	}
-	if s.webSocket && !s.body.ended {
+	if s.isWebSocket && !s.body.ended {
 		s.resetAfterGrace()
 	}
 	c.flush()
 	return nil
 }
 
-func (s *Stream) writable() error {
-	if s.err == nil && s.finished {
-		return errFinished
+func (s *Stream) checkWritable() error {
+	if s.err == nil && s.responseEnded {
+		return errResponseEnded
 	}
 	return s.err
 }
 
-// ready reports whether there is room, and window, for what the stream wants to write.
-func (s *Stream) ready() bool {
-	return s.c.unsent() < mostOut && (!s.wantsData || s.window > 0 && s.c.window > 0)
+// canWrite reports whether there is room, and window, for what the stream wants to write.
+func (s *Stream) canWrite() bool {
+	return s.c.queuedBytes() < maxQueuedBytes && (!s.writingData || s.sendWindow > 0 && s.c.sendWindow > 0)
 }
 
-// next returns whose turn it is: of the waiting streams that are ready the most urgent, and of those the one that came first; or nil.
-func (c *Conn) next() (first *Stream) {
-	for _, s := range c.waiting {
-		if (first == nil || s.urgency < first.urgency) && s.ready() {
+// nextWriter returns whose turn it is: of the waiting streams that are ready the most urgent, and of those the one that came first; or nil.
+func (c *Conn) nextWriter() (first *Stream) {
+	for _, s := range c.waitingWriters {
+		if (first == nil || s.urgency < first.urgency) && s.canWrite() {
 			first = s
 		}
 	}
 	return first
 }
 
-// wakeNext wakes the stream whose turn it is, which does the same when it has written.
-func (c *Conn) wakeNext() {
-	if s := c.next(); s != nil {
+// wakeNextWriter wakes the stream whose turn it is, which does the same when it has written.
+func (c *Conn) wakeNextWriter() {
+	if s := c.nextWriter(); s != nil {
 		s.changed.Broadcast()
 	}
 }
 
-// stall is how things stood when a stream began to wait for its client.
-type stall struct {
-	until time.Time // when it is judged; zero: it has not waited
-	came  int64     // of its body
-	sent  int64     // on the connection
+// stallSnapshot is how things stood when a stream began to wait for its client.
+type stallSnapshot struct {
+	deadline     time.Time // when it is judged; zero: it has not waited
+	bodyReceived int64     // of its body
+	connSent     int64     // on the connection
 }
 
-// turn returns when the stream may append a frame: DATA, or another one.
-func (s *Stream) turn(data bool, st *stall) error {
+// acquireWriteTurn returns when the stream may append a frame: DATA, or another one.
+func (s *Stream) acquireWriteTurn(data bool, st *stallSnapshot) error {
 	c := s.c
-	if s.wantsData = data; !s.ready() {
-		c.send()
+	if s.writingData = data; !s.canWrite() {
+		c.sendNonblocking()
 	}
-	if err := s.writable(); err != nil || s.ready() && c.next() == nil {
+	if err := s.checkWritable(); err != nil || s.canWrite() && c.nextWriter() == nil {
 		return err
 	}
-	return s.awaitTurn(st)
+	return s.awaitWriteTurn(st)
 }
 
-func (s *Stream) awaitTurn(st *stall) error {
+func (s *Stream) awaitWriteTurn(st *stallSnapshot) error {
 	c := s.c
-	c.waiting = append(c.waiting, s)
-	defer func() { c.waiting = without(c.waiting, s) }()
+	c.waitingWriters = append(c.waitingWriters, s)
+	defer func() { c.waitingWriters = removeStream(c.waitingWriters, s) }()
 	if s.observer != nil {
 		s.observer.WaitedFor(true)
 		defer s.observer.WaitedFor(false)
 	}
-	for s.err == nil && c.next() != s {
+	for s.err == nil && c.nextWriter() != s {
 		switch now := time.Now(); {
-		case s.writeBy.passed():
+		case s.writeDeadline.passed():
 			s.reset(Cancel, os.ErrDeadlineExceeded)
-		case now.Before(st.until):
-			if c.wakeNext(); !s.ready() {
-				c.flushAside() // the client opens no window for what it has not got
+		case now.Before(st.deadline):
+			if c.wakeNextWriter(); !s.canWrite() {
+				c.flushAsync() // the client opens no window for what it has not got
 			}
-			s.wait(&s.writeBy, st.until)
-		case st.until.IsZero() || s.excused(st):
-			*st = stall{now.Add(s.idle), s.body.came, c.sent}
+			s.wait(&s.writeDeadline, st.deadline)
+		case st.deadline.IsZero() || s.mayKeepWaiting(st):
+			*st = stallSnapshot{now.Add(s.stallTimeout), s.body.received, c.bodyBytesSent}
 		default:
-			c.count(closedWindow)
+			c.countFault(windowTimedOut)
 			s.reset(Cancel, os.ErrDeadlineExceeded)
 		}
 	}
 	if s.err != nil {
-		c.flushAside()
+		c.flushAsync()
 	}
 	return s.err
 }
 
-// excused reports whether a stream that has waited for its time gets as much again: its client sends on it; or it waits only for other
+// mayKeepWaiting reports whether a stream that has waited for its time gets as much again: its client sends on it; or it waits only for other
 // streams, which get on, or for the wire, which has its own patience.
-func (s *Stream) excused(st *stall) bool {
+func (s *Stream) mayKeepWaiting(st *stallSnapshot) bool {
 	c := s.c
-	return s.body.came > st.came || (!s.wantsData || s.window > 0) && (c.sent-st.sent >= frameSize || c.unsent() >= mostOut)
+	return s.body.received > st.bodyReceived || (!s.writingData || s.sendWindow > 0) && (c.bodyBytesSent-st.connSent >= maxFrameSize || c.queuedBytes() >= maxQueuedBytes)
 }

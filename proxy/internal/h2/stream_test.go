@@ -15,7 +15,7 @@ import (
 	"backhand/proxy/h1"
 )
 
-func TestBodies(t *testing.T) {
+func TestRequestBodies(t *testing.T) {
 	const refused = "1 400 END, 1 RST PROTOCOL_ERROR"
 	for _, tc := range []struct {
 		what string
@@ -64,18 +64,18 @@ func TestBodies(t *testing.T) {
 	}
 }
 
-func TestEarlyAnswerEndsTheBodyAndWhatWasOnItsWayIsNoMistake(t *testing.T) {
+func TestEarlyResponseEndsBodyAndIgnoresInFlightData(t *testing.T) {
 	talk(t, hello, func(c *client) {
 		c.post(1)
 		c.wants("1 200, 1 'hello' END, 1 RST NO_ERROR")
-		c.upload(1, firstWindow)
+		c.upload(1, initialWindow)
 		c.headers(1, true, "x-sum", "1")
 		c.wants("")
 		c.counted("")
 	})
 }
 
-func TestBodyThatIsDiscardedIsNotKeptAndNeverWhole(t *testing.T) {
+func TestDiscardedBodyIsNotBufferedOrCompleted(t *testing.T) {
 	talk(t, func(s *Stream) {
 		s.Discard(1 << 20)
 		hello(s)
@@ -94,7 +94,7 @@ func TestBodyThatIsDiscardedIsNotKeptAndNeverWhole(t *testing.T) {
 	})
 }
 
-func TestUploadsThatStallHoldUpNobody(t *testing.T) {
+func TestStalledUploadsDoNotBlockOtherStreams(t *testing.T) {
 	const last = 2*DefaultStreams - 1
 	talk(t, func(s *Stream) {
 		if s.id == last {
@@ -108,7 +108,7 @@ func TestUploadsThatStallHoldUpNobody(t *testing.T) {
 		windows := map[uint32]int{0: connWindow}
 		upload := func(id uint32, most int) (sent int) {
 			c.post(id)
-			for windows[id] = firstWindow; ; {
+			for windows[id] = initialWindow; ; {
 				n := min(windows[id], windows[0], most-sent)
 				if n == 0 {
 					return sent
@@ -138,7 +138,7 @@ func TestUploadsThatStallHoldUpNobody(t *testing.T) {
 	})
 }
 
-func TestLongHeadGoesInSeveralFrames(t *testing.T) {
+func TestLargeHeadersUseContinuationFrames(t *testing.T) {
 	long := strings.Repeat("x", 40<<10)
 	talk(t, func(s *Stream) {
 		_ = s.Respond(204, []h1.Field{{Name: []byte("X-Long"), Value: []byte(long)}})
@@ -149,7 +149,7 @@ func TestLongHeadGoesInSeveralFrames(t *testing.T) {
 	})
 }
 
-func TestResponsesThatAreReadyLeaveTogether(t *testing.T) {
+func TestReadyResponsesAreCoalesced(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // with processors to spare nobody is waited for
 	talk(t, hello, func(c *client) {
 		for i := range uint32(1000) {
@@ -163,10 +163,10 @@ func TestResponsesThatAreReadyLeaveTogether(t *testing.T) {
 	})
 }
 
-func TestWindowGoesToTheMostUrgent(t *testing.T) {
+func TestMostUrgentStreamGetsWindow(t *testing.T) {
 	talk(t, func(s *Stream) {
 		if s.id == 1 {
-			_ = say(s, strings.Repeat("x", firstWindow))
+			_ = say(s, strings.Repeat("x", initialWindow))
 		} else {
 			hello(s)
 		}
@@ -223,7 +223,7 @@ func TestClosedWindow(t *testing.T) {
 }
 
 // Whoever writes for all is not kept by a client that reads nothing, and little waits for that client.
-func TestDeadlineHoldsThoughTheWireIsStuck(t *testing.T) {
+func TestWriteDeadlineOnBlockedConn(t *testing.T) {
 	talk(t, func(s *Stream) {
 		begun := time.Now()
 		s.SetWriteDeadline(begun.Add(time.Second))
@@ -238,8 +238,8 @@ func TestDeadlineHoldsThoughTheWireIsStuck(t *testing.T) {
 		c.get(3)
 		c.hears()
 		time.Sleep(time.Minute)
-		if !c.isClosed() || c.conn.sent > 2*(mostOut+frameSize) {
-			t.Errorf("%d bytes were taken; closed: %v", c.conn.sent, c.isClosed())
+		if !c.isClosed() || c.conn.bodyBytesSent > 2*(maxQueuedBytes+maxFrameSize) {
+			t.Errorf("%d bytes were taken; closed: %v", c.conn.bodyBytesSent, c.isClosed())
 		}
 	})
 }
@@ -265,7 +265,7 @@ func TestPanicEndsOneStreamEvenWithTheMutexHeld(t *testing.T) {
 	})
 }
 
-func TestWatchThatWasStoppedIsNotCalled(t *testing.T) {
+func TestStoppedWatchIsNotCalled(t *testing.T) {
 	talk(t, func(s *Stream) {
 		for s.Flush() == nil {
 			watching := true // the race detector sees a late call, too

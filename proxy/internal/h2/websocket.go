@@ -5,39 +5,39 @@ import (
 	"time"
 )
 
-// makeRoomForWebSocket keeps WebSockets from using up the streams that page loads need. The first
+// adjustLimitForWebSocket keeps WebSockets from using up the streams that page loads need. The first
 // one doubles the connection's limit. Once WebSockets exceed their half, the client is asked to
 // open another connection, and the open streams continue on this one.
-func (c *Conn) makeRoomForWebSocket() {
-	if c.maxStreams == c.baseStreams {
+func (c *Conn) adjustLimitForWebSocket() {
+	if c.maxStreams == c.baseMaxStreams {
 		c.maxStreams *= 2
-		setting := binary.BigEndian.AppendUint32([]byte{0, setStreams}, uint32(c.maxStreams))
-		c.control(settingsFrame, 0, 0, setting)
+		setting := binary.BigEndian.AppendUint32([]byte{0, settingMaxConcurrentStreams}, uint32(c.maxStreams))
+		c.queueControlFrame(settingsFrame, 0, 0, setting)
 	}
 	open := 0
 	for _, n := range c.streams {
-		if n.stream.webSocket && !n.stream.finished {
+		if n.stream.isWebSocket && !n.stream.responseEnded {
 			open++
 		}
 	}
-	if open > c.baseStreams {
-		c.warn()
+	if open > c.baseMaxStreams {
+		c.startGracefulShutdown()
 	}
 }
 
-// closeGrace is how long a client may keep its half of a WebSocket open after the server's half has
+// webSocketCloseGrace is how long a client may keep its half of a WebSocket open after the server's half has
 // ended. Firefox never ends its half, and Chromium reports an immediate reset as close code 1006.
-const closeGrace = time.Second
+const webSocketCloseGrace = time.Second
 
 // resetAfterGrace resets the stream unless the client ends it within closeGrace.
 func (s *Stream) resetAfterGrace() {
 	c := s.c
-	time.AfterFunc(closeGrace, func() {
+	time.AfterFunc(webSocketCloseGrace, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if s.err == nil && !s.body.ended {
-			s.reset(noError, errFinished)
-			c.flushAside()
+			s.reset(noError, errResponseEnded)
+			c.flushAsync()
 		}
 	})
 }

@@ -23,7 +23,7 @@ func TestHalfClosedWebSocketIsResetAfterGrace(t *testing.T) {
 		c.openWebSocket(3)
 		c.hears()
 		c.data(3, true, "")
-		c.wantsAfter(closeGrace, "1 RST NO_ERROR")
+		c.wantsAfter(webSocketCloseGrace, "1 RST NO_ERROR")
 		c.counted("")
 	})
 }

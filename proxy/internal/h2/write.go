@@ -7,136 +7,136 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// output is what a connection sends.
-type output struct {
-	out     *socket.Buffer // frames that wait; nil: none
-	replies int            // of them, those that are no part of a response
-	round   int            // how often out was taken
-	claimed bool           // somebody is about to send it
-	writing bool           // somebody uses the wire, and sees to what is appended meanwhile
+// writeState is what a connection sends.
+type writeState struct {
+	writeBuf            *socket.Buffer // frames that wait; nil: none
+	queuedControlFrames int            // of them, those that are no part of a response
+	flushCount          int            // how often out was taken
+	inBatch             bool           // somebody is about to send it
+	writing             bool           // somebody uses the wire, and sees to what is appended meanwhile
 
-	encoder      encoder
-	window       int64     // of the client, for the connection
-	streamWindow int64     // with which its streams begin
-	sent         int64     // bytes of bodies
-	waiting      []*Stream // for their turn, in the order in which they came
+	encoder           hpackEncoder
+	sendWindow        int64     // of the client, for the connection
+	initialSendWindow int64     // with which its streams begin
+	bodyBytesSent     int64     // bytes of bodies
+	waitingWriters    []*Stream // for their turn, in the order in which they came
 }
 
-// unsent returns how many bytes wait.
-func (o *output) unsent() int {
-	if o.out == nil {
+// queuedBytes returns how many bytes wait.
+func (o *writeState) queuedBytes() int {
+	if o.writeBuf == nil {
 		return 0
 	}
-	return o.out.Len()
+	return o.writeBuf.Len()
 }
 
-// control appends a frame that is no part of a response.
-func (c *Conn) control(kind, flags byte, id uint32, payload []byte) {
-	if c.phase >= failed {
+// queueControlFrame appends a frame that is no part of a response.
+func (c *Conn) queueControlFrame(kind, flags byte, id uint32, payload []byte) {
+	if c.state >= stateFailed {
 		return
 	}
-	c.out = c.out.WithRoom(headerSize + len(payload))
-	c.out.Keep(append(appendHeader(c.out.Data(), len(payload), kind, flags, id), payload...))
-	c.replies++
+	c.writeBuf = c.writeBuf.WithRoom(frameHeaderLen + len(payload))
+	c.writeBuf.Keep(append(appendFrameHeader(c.writeBuf.Data(), len(payload), kind, flags, id), payload...))
+	c.queuedControlFrames++
 }
 
-// controlNumber appends RST_STREAM or WINDOW_UPDATE.
-func (c *Conn) controlNumber(kind byte, id, n uint32) {
+// queueUint32Frame appends RST_STREAM or WINDOW_UPDATE.
+func (c *Conn) queueUint32Frame(kind byte, id, n uint32) {
 	var p [4]byte
 	binary.BigEndian.PutUint32(p[:], n)
-	c.control(kind, 0, id, p[:])
+	c.queueControlFrame(kind, 0, id, p[:])
 }
 
 // flush has sent what waits. Streams that are ready get to append theirs first, so that one record and one system call do for all. It
 // lets go of the mutex meanwhile.
 func (c *Conn) flush() {
 	switch {
-	case c.claimed || c.writing:
-	case c.out == nil || c.out.Len() > littleOut:
-		c.send()
+	case c.inBatch || c.writing:
+	case c.writeBuf == nil || c.writeBuf.Len() > maxBatchedBytes:
+		c.sendNonblocking()
 	default:
-		c.claimed = true
-		c.others.Add(1)
-		c.gather()
+		c.inBatch = true
+		c.goroutines.Add(1)
+		c.yieldToWriters()
 		c.mu.Unlock()
 		defer c.mu.Lock()
-		c.server.due.add(c)
+		c.server.writeBatch.add(c)
 	}
 }
 
-// gather lets the other streams run, as long as they append something. One turn is not enough on a busy front: the scheduler comes
+// yieldToWriters lets the other streams run, as long as they append something. One turn is not enough on a busy front: the scheduler comes
 // back after some sixty goroutines.
-func (c *Conn) gather() {
+func (c *Conn) yieldToWriters() {
 	const turns = 3
-	for turn, before := 0, 0; turn < turns && c.running > 1 && before < c.unsent() && c.unsent() <= littleOut; turn++ {
-		before = c.unsent()
+	for turn, before := 0, 0; turn < turns && c.runningHandlers > 1 && before < c.queuedBytes() && c.queuedBytes() <= maxBatchedBytes; turn++ {
+		before = c.queuedBytes()
 		c.mu.Unlock()
 		runtime.Gosched()
 		c.mu.Lock()
 	}
 }
 
-// send sends one round, unless somebody else does, and never waits for the client: the caller has a stream to look after. It lets go of
+// sendNonblocking sends one round, unless somebody else does, and never waits for the client: the caller has a stream to look after. It lets go of
 // the mutex meanwhile.
-func (c *Conn) send() {
+func (c *Conn) sendNonblocking() {
 	if c.writing {
 		return
 	}
 	c.writing = true
-	if c.out != nil && !c.sendRound() {
-		c.others.Go(func() { c.writeAll(false) })
+	if c.writeBuf != nil && !c.sendQueued() {
+		c.goroutines.Go(func() { c.writeLoop(false) })
 		return
 	}
 	c.writing = false
-	c.flushAside()
+	c.flushAsync()
 }
 
-// flushAside has another goroutine send what waits, and end the connection if that was the last.
-func (c *Conn) flushAside() {
-	if !c.writing && (c.out != nil || c.through()) {
+// flushAsync has another goroutine send what waits, and end the connection if that was the last.
+func (c *Conn) flushAsync() {
+	if !c.writing && (c.writeBuf != nil || c.doneSending()) {
 		c.writing = true
-		c.others.Go(func() { c.writeAll(true) })
+		c.goroutines.Go(func() { c.writeLoop(true) })
 	}
 }
 
-// writeAll is that goroutine. drained: the wire has nothing left of the round before.
-func (c *Conn) writeAll(drained bool) {
+// writeLoop is that goroutine. drained: the wire has nothing left of the round before.
+func (c *Conn) writeLoop(drained bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	idle := c.handler.Limits().Idle
 	for {
 		if !drained {
-			c.useWire(func() error { return c.wire.Drain(idle) })
+			c.writeUnlocked(func() error { return c.wire.Drain(idle) })
 		}
-		if c.out == nil {
+		if c.writeBuf == nil {
 			break
 		}
-		drained = c.sendRound()
+		drained = c.sendQueued()
 	}
-	if c.through() {
-		c.linger()
-		c.useWire(func() error { c.wire.CloseWrite(); return nil })
+	if c.doneSending() {
+		c.startLinger()
+		c.writeUnlocked(func() error { c.wire.CloseWrite(); return nil })
 	}
 	c.writing = false
 }
 
-// sendRound hands what waits to the wire, and reports whether that has nothing left to send.
-func (c *Conn) sendRound() (all bool) {
-	out := c.out
-	c.out, c.replies = nil, 0
-	c.round++
-	c.wakeNext()
-	c.useWire(func() (err error) {
+// sendQueued hands what waits to the wire, and reports whether that has nothing left to send.
+func (c *Conn) sendQueued() (all bool) {
+	out := c.writeBuf
+	c.writeBuf, c.queuedControlFrames = nil, 0
+	c.flushCount++
+	c.wakeNextWriter()
+	c.writeUnlocked(func() (err error) {
 		all, err = c.wire.Send(out.Data())
 		return err
 	})
 	out.Release()
-	return all || c.phase == closed
+	return all || c.state == stateClosed
 }
 
-// useWire calls f without the mutex, and closes the connection if that does not go well.
-func (c *Conn) useWire(f func() error) {
-	err := errConnEnded
+// writeUnlocked calls f without the mutex, and closes the connection if that does not go well.
+func (c *Conn) writeUnlocked(f func() error) {
+	err := errConnClosed
 	c.mu.Unlock()
 	defer func() {
 		if r := recover(); r != nil {

@@ -5,33 +5,33 @@ import (
 	"sync"
 )
 
-// due are the connections that have little to send, and are about to. Who flushes first lets all go on who are ready to run, and then
+// writeBatch are the connections that have little to send, and are about to. Who flushes first lets all go on who are ready to run, and then
 // sends for all of them: the others need not run again for it.
-type due struct {
+type writeBatch struct {
 	mu    sync.Mutex
 	n     int
-	conns [dueMost]*Conn
+	conns [maxBatchConns]*Conn
 }
 
 // What one stream does for other connections is bounded, since other cores could do it meanwhile.
 const (
-	dueMost   = 32
-	littleOut = frameSize
+	maxBatchConns   = 32
+	maxBatchedBytes = maxFrameSize
 )
 
 // add is called without the mutex of any connection.
-func (d *due) add(c *Conn) {
+func (d *writeBatch) add(c *Conn) {
 	d.mu.Lock()
 	d.conns[d.n] = c
 	d.n++
-	leave := d.n == dueMost
+	mustSend := d.n == maxBatchConns
 	if d.n == 1 {
 		d.mu.Unlock()
 		runtime.Gosched()
 		d.mu.Lock()
-		leave = d.conns[0] == c
+		mustSend = d.conns[0] == c
 	}
-	if !leave {
+	if !mustSend {
 		d.mu.Unlock()
 		return
 	}
@@ -40,14 +40,14 @@ func (d *due) add(c *Conn) {
 	d.n = 0
 	d.mu.Unlock()
 	for _, c := range conns[:n] {
-		c.sendDue()
+		c.sendBatched()
 	}
 }
 
-func (c *Conn) sendDue() {
-	defer c.others.Done()
+func (c *Conn) sendBatched() {
+	defer c.goroutines.Done()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.claimed = false
-	c.send()
+	c.inBatch = false
+	c.sendNonblocking()
 }

@@ -15,7 +15,7 @@ func (c *client) beside() (_ *client, end func()) {
 	o := &client{t: c.t, to: to, serve: c.serve, panics: c.panics}
 	o.wire = &memWire{PipeReader: from, closed: make(chan struct{})}
 	o.Framer = http2.NewFramer(&o.unsent, &o.wire.out)
-	o.ReadMetaHeaders = hpack.NewDecoder(tableSize, nil)
+	o.ReadMetaHeaders = hpack.NewDecoder(maxTableSize, nil)
 	o.conn = c.server.NewConn(o.wire, o)
 	var served sync.WaitGroup
 	served.Go(func() { _ = o.conn.Serve() })
@@ -25,12 +25,12 @@ func (c *client) beside() (_ *client, end func()) {
 	return o, func() { _ = to.Close(); served.Wait() }
 }
 
-func TestConnectionsThatAreAnsweredAtOnceDoNotWaitForOneThatIsStuck(t *testing.T) {
+func TestBlockedConnDoesNotDelayWriteBatch(t *testing.T) {
 	var answer chan struct{}
 	talk(t, func(s *Stream) { <-answer; hello(s) }, func(c *client) {
 		answer = make(chan struct{})
 		var reading []*client
-		for i := range 3*dueMost + 1 {
+		for i := range 3*maxBatchConns + 1 {
 			o, end := c.beside()
 			defer end()
 			o.get(1)
@@ -48,7 +48,7 @@ func TestConnectionsThatAreAnsweredAtOnceDoNotWaitForOneThatIsStuck(t *testing.T
 	})
 }
 
-func TestALateCallOnAStreamThatOthersKnowOfHarmsNoLaterRequest(t *testing.T) {
+func TestLateCallOnSharedStreamDoesNotAffectLaterRequest(t *testing.T) {
 	for name, row := range map[string]struct{ body, stays bool }{"it had a body": {body: true}, "it might have stayed": {stays: true}} {
 		t.Run(name, func(t *testing.T) {
 			var first *Stream

@@ -30,7 +30,7 @@ func open(t *testing.T) *File {
 	return Open(write(t, filepath.Join(t.TempDir(), "users"), sample), NewTurns(1), time.Now())
 }
 
-func TestHashesAsTheToolsWriteThem(t *testing.T) {
+func TestHashFormats(t *testing.T) {
 	f := open(t)
 	for name := range strings.FieldsSeq("bcrypt apr1 sha1 sha256 sha512 md5 nobody") {
 		for _, try := range []string{"", password, password + "2"} {
@@ -41,7 +41,7 @@ func TestHashesAsTheToolsWriteThem(t *testing.T) {
 	}
 }
 
-func TestFilesAsPeopleSaveThem(t *testing.T) {
+func TestFileFormatVariants(t *testing.T) {
 	wide := []byte{0xff, 0xfe}
 	for _, r := range sample {
 		wide = append(wide, byte(r), byte(r>>8))
@@ -60,7 +60,7 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 	}
 }
 
-func TestMistakesNameTheLineAndCiteNothing(t *testing.T) {
+func TestErrorsGiveLineNumberWithoutContent(t *testing.T) {
 	for _, line := range []string{"hunter2", "joe:hunter2", ":hunter2", "joe:$apr1$hunter2$cut", "joe:$2y$31$" + strings.Repeat("a", 53)} {
 		err := errors.Join(Mistakes([]byte("# users\n" + line))...)
 		if err == nil || !strings.HasPrefix(err.Error(), "line 2 ") || strings.Contains(err.Error(), "hunter2") {
@@ -69,11 +69,11 @@ func TestMistakesNameTheLineAndCiteNothing(t *testing.T) {
 	}
 }
 
-func TestTheFileIsFollowed(t *testing.T) {
+func TestFileIsReloaded(t *testing.T) {
 	f, now := open(t), time.Now()
 	want := func(what string, in, sound bool) {
 		t.Helper()
-		now = now.Add(readEvery)
+		now = now.Add(reloadInterval)
 		if err := f.Check("sha1", password, 1, now); (err == nil) != in || (f.Err(now) == nil) != sound {
 			t.Errorf("%s: %v; of the file: %v", what, err, f.Err(now))
 		}
@@ -96,13 +96,13 @@ func (s *slow) MatchesPassword(p string) bool {
 	return p == password
 }
 
-func TestHashingIsBoundedAndRemembered(t *testing.T) {
+func TestHashingIsLimitedAndCached(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, guessed, own := open(t), &slow{}, &slow{}
-		f.state.Load().first.hash, f.state.Load().byName["md5"].hash = guessed, own
+		f.state.Load().decoy.hash, f.state.Load().byName["md5"].hash = guessed, own
 		start := time.Now()
 		var guesses, browser sync.WaitGroup
-		for range 2 * mostOfClient {
+		for range 2 * maxWaitingPerClient {
 			guesses.Go(func() { _ = f.Check("root", "guess", 1, start) })
 		}
 		synctest.Wait()
@@ -119,8 +119,8 @@ func TestHashingIsBoundedAndRemembered(t *testing.T) {
 		if browser.Wait(); own.calls.Load() != 1 || time.Since(start) > 2*time.Second {
 			t.Errorf("50 requests of another client took %d hashes and %v", own.calls.Load(), time.Since(start))
 		}
-		if guesses.Wait(); guessed.calls.Load() > 11 || len(f.turns.queues) > 0 {
-			t.Errorf("%d guesses were hashed, and %d queues are left", guessed.calls.Load(), len(f.turns.queues))
+		if guesses.Wait(); guessed.calls.Load() > 11 || len(f.limiter.queues) > 0 {
+			t.Errorf("%d guesses were hashed, and %d queues are left", guessed.calls.Load(), len(f.limiter.queues))
 		}
 	})
 }
@@ -131,10 +131,10 @@ func FuzzParse(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		us, mistakes := parse([]byte(text))
-		if us.first == nil && mistakes == nil {
+		if us.decoy == nil && mistakes == nil {
 			t.Error("neither a user nor a mistake")
 		}
-		if us.first != nil && !strings.Contains(text, "$1") && us.first.hash.MatchesPassword("another") { // bcrypt from 10 on takes long
+		if us.decoy != nil && !strings.Contains(text, "$1") && us.decoy.hash.MatchesPassword("another") { // bcrypt from 10 on takes long
 			t.Error("any password is right")
 		}
 	})

@@ -19,64 +19,64 @@ import (
 	"backhand/gossip/node"
 )
 
-// users is what a file held.
-type users struct {
+// userTable is what a file held.
+type userTable struct {
 	byName map[string]*user
-	first  *user // whose hash is computed for names that are not known, so that the time does not tell; nil: there is nobody
+	decoy  *user // whose hash is computed for names that are not known, so that the time does not tell; nil: there is nobody
 }
 
 type user struct {
-	hash  hashes.EncodedPasswd
-	right atomic.Pointer[[sha256.Size]byte] // the salted sum of the password that was right last
+	hash      hashes.EncodedPasswd
+	cachedSum atomic.Pointer[[sha256.Size]byte] // the salted sum of the password that was right last
 }
 
-type kind struct {
-	form *regexp.Regexp
-	read hashes.PasswdParser
+type hashFormat struct {
+	pattern *regexp.Regexp
+	parse   hashes.PasswdParser
 }
 
-// kinds are the hashes that are taken. The library looks only at how one begins; here it must be whole, and its cost bounded.
-var kinds = sync.OnceValue(func() []kind {
-	form := func(s string) *regexp.Regexp {
+// hashFormats are the hashes that are taken. The library looks only at how one begins; here it must be whole, and its cost bounded.
+var hashFormats = sync.OnceValue(func() []hashFormat {
+	pattern := func(s string) *regexp.Regexp {
 		return regexp.MustCompile("^" + strings.ReplaceAll(s, "@", "[./0-9A-Za-z]") + "$")
 	}
 	const salted = `\$(rounds=[1-9]\d{3,5}\$)?[!-#%-<>-~]{1,16}\$`
-	return []kind{
-		{form(`\$2[aby]\$(0[4-9]|1[0-7])\$@{53}`), hashes.AcceptBcrypt},
-		{form(`\$(apr)?1\$[!-#%-~]{1,8}\$@{22}`), hashes.AcceptMd5},
-		{form(`\$5` + salted + `@{43}`), hashes.AcceptCryptSha},
-		{form(`\$6` + salted + `@{86}`), hashes.AcceptCryptSha},
-		{form(`\{SHA\}[+/0-9A-Za-z]{27}=`), hashes.AcceptSha},
-		{form(`\{SSHA\}[+/0-9A-Za-z]{28,128}={0,2}`), hashes.AcceptSsha},
+	return []hashFormat{
+		{pattern(`\$2[aby]\$(0[4-9]|1[0-7])\$@{53}`), hashes.AcceptBcrypt},
+		{pattern(`\$(apr)?1\$[!-#%-~]{1,8}\$@{22}`), hashes.AcceptMd5},
+		{pattern(`\$5` + salted + `@{43}`), hashes.AcceptCryptSha},
+		{pattern(`\$6` + salted + `@{86}`), hashes.AcceptCryptSha},
+		{pattern(`\{SHA\}[+/0-9A-Za-z]{27}=`), hashes.AcceptSha},
+		{pattern(`\{SSHA\}[+/0-9A-Za-z]{28,128}={0,2}`), hashes.AcceptSsha},
 	}
 })
 
-// mostMistakes is how many lines are named: it may be another kind of file altogether.
-const mostMistakes = 5
+// maxErrors is how many lines are named: it may be another kind of file altogether.
+const maxErrors = 5
 
 // parse returns the users of the lines that are good, and what is wrong with the others. Nothing of those is cited: it may be a
 // password. Of two lines for one name the first counts, as for Apache and nginx.
-func parse(data []byte) (us *users, mistakes []error) {
-	us = &users{byName: map[string]*user{}}
+func parse(data []byte) (users *userTable, errs []error) {
+	users = &userTable{byName: map[string]*user{}}
 	for i, line := range strings.Split(string(node.PlainText(data)), "\n") {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue
 		}
 		name, hash, err := parseLine(line)
 		switch {
-		case err != nil && len(mistakes) < mostMistakes:
-			mistakes = append(mistakes, fmt.Errorf("line %d %w", i+1, err))
-		case err == nil && us.byName[name] == nil:
-			us.byName[name] = &user{hash: hash}
-			if us.first == nil {
-				us.first = us.byName[name]
+		case err != nil && len(errs) < maxErrors:
+			errs = append(errs, fmt.Errorf("line %d %w", i+1, err))
+		case err == nil && users.byName[name] == nil:
+			users.byName[name] = &user{hash: hash}
+			if users.decoy == nil {
+				users.decoy = users.byName[name]
 			}
 		}
 	}
-	if us.first == nil && mistakes == nil {
-		mistakes = []error{errors.New("the file has no users: add one with 'htpasswd -B FILE NAME'")}
+	if users.decoy == nil && errs == nil {
+		errs = []error{errors.New("the file has no users: add one with 'htpasswd -B FILE NAME'")}
 	}
-	return us, mistakes
+	return users, errs
 }
 
 func parseLine(line string) (string, hashes.EncodedPasswd, error) {
@@ -89,9 +89,9 @@ func parseLine(line string) (string, hashes.EncodedPasswd, error) {
 	if strings.HasPrefix(text, "$$") { // copied from a file of Docker Compose
 		text = strings.ReplaceAll(text, "$$", "$")
 	}
-	for _, k := range kinds() {
-		if k.form.MatchString(text) {
-			if hash, err := k.read(text); err == nil && hash != nil {
+	for _, k := range hashFormats() {
+		if k.pattern.MatchString(text) {
+			if hash, err := k.parse(text); err == nil && hash != nil {
 				return name, hash, nil
 			}
 		}
@@ -103,6 +103,6 @@ func parseLine(line string) (string, hashes.EncodedPasswd, error) {
 
 // Mistakes returns what is wrong with the content of a file.
 func Mistakes(data []byte) []error {
-	_, mistakes := parse(data)
-	return mistakes
+	_, errs := parse(data)
+	return errs
 }

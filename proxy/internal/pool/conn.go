@@ -12,23 +12,23 @@ import (
 
 // Conn is a connection to a member. Who got it from a pool gives it back or drops it.
 type Conn struct {
-	pool  *Pool
-	h2c   Stream    // that this is; nil: it is a connection
-	uses  int       // requests that went over it before
-	since time.Time // when it became idle
-	bound bool      // it began with a PROXY header, and is for one client only
-	Tie   *Tie      // to whom it belongs, since somebody has logged in over it; nil: to nobody
-	name  string    // see Want
-	lead  Lead      // of a connection to a name, not of a stream
-	ended bool      // written under pool.mu
+	pool            *Pool
+	h2cStream       Stream    // that this is; nil: it is a connection
+	uses            int       // requests that went over it before
+	idleSince       time.Time // when it became idle
+	sentProxyHeader bool      // it began with a PROXY header, and is for one client only
+	Tie             *Tie      // to whom it belongs, since somebody has logged in over it; nil: to nobody
+	serverName      string    // see Want
+	resolved        Lead      // of a connection to a name, not of a stream
+	closed          bool      // written under pool.mu
 	socket.Stream
-	tls  *tls.Config // by which it was made, as Reach has it
-	from netip.Addr
-	gone atomic.Bool // see hostWatch
+	tlsConfig *tls.Config // by which it was made, as Reach has it
+	localAddr netip.Addr
+	hostDead  atomic.Bool // see hostWatch
 }
 
 func newConn(p *Pool, s *Settings, nc net.Conn, w *Want) *Conn {
-	c := &Conn{pool: p, bound: w.Header != nil, name: w.Name, tls: s.reach.TLS, from: s.from}
+	c := &Conn{pool: p, sentProxyHeader: w.Header != nil, serverName: w.Name, tlsConfig: s.options.TLS, localAddr: s.localAddr}
 	c.Begin(nc)
 	c.Reader = c
 	c.Least = socket.Ordinary
@@ -43,7 +43,7 @@ func (c *Conn) Give(now time.Time) {
 
 // GiveUnused puts a connection back over which nothing went.
 func (c *Conn) GiveUnused(now time.Time) {
-	if c.h2c != nil {
+	if c.h2cStream != nil {
 		c.Drop()
 	} else {
 		c.pool.putBack(c, now)
@@ -52,17 +52,17 @@ func (c *Conn) GiveUnused(now time.Time) {
 
 // Drop closes the connection, and lets another be made in its place. It may be called again, and while it is written to.
 func (c *Conn) Drop() {
-	wasOpen := c.end()
+	wasOpen := c.closeKeepingSlot()
 	if wasOpen {
-		c.pool.freed(1)
+		c.pool.releaseSlots(1)
 	}
 }
 
-// end closes the connection, and reports whether it was open.
-func (c *Conn) end() bool {
+// closeKeepingSlot closes the connection, and reports whether it was open.
+func (c *Conn) closeKeepingSlot() bool {
 	c.pool.mu.Lock()
-	open := !c.ended
-	c.ended = true
+	open := !c.closed
+	c.closed = true
 	c.pool.mu.Unlock()
 	if open {
 		_ = c.Conn().Close() // nothing is to be sent any more
@@ -70,14 +70,14 @@ func (c *Conn) end() bool {
 	return open
 }
 
-// glance is how long ClosedByPeer looks at a connection that is no socket.
-const glance = 50 * time.Microsecond
+// probeReadTimeout is how long ClosedByPeer looks at a connection that is no socket.
+const probeReadTimeout = 50 * time.Microsecond
 
 // ClosedByPeer reports whether the member has closed an idle connection, or sent what nobody asked for, so that it is
 // not to be used. On a socket, that costs one system call, and nothing is read.
 func (c *Conn) ClosedByPeer() bool {
-	if c.Buffered() || c.h2c != nil {
-		return c.h2c == nil
+	if c.Buffered() || c.h2cStream != nil {
+		return c.h2cStream == nil
 	}
 	switch c.Look() {
 	case socket.SeenNothing:
@@ -89,7 +89,7 @@ func (c *Conn) ClosedByPeer() bool {
 		return true
 	}
 	defer c.ForgetDeadline()
-	if err := c.Conn().SetReadDeadline(time.Now().Add(glance)); err != nil {
+	if err := c.Conn().SetReadDeadline(time.Now().Add(probeReadTimeout)); err != nil {
 		return true
 	}
 	var b [1]byte
@@ -102,12 +102,12 @@ func (c *Conn) ClosedByPeer() bool {
 
 // WasIdle reports whether the member may have closed the connection before it was used, as it may at any time while nothing is
 // under way.
-func (c *Conn) WasIdle() bool { return c.uses > 0 || !c.since.IsZero() }
+func (c *Conn) WasIdle() bool { return c.uses > 0 || !c.idleSince.IsZero() }
 
 // Lasts reports whether the connection may be used once more, be it by one client only.
 func (c *Conn) Lasts() bool {
 	if c.Tie != nil {
 		return c.Tie.Asked
 	}
-	return !c.bound
+	return !c.sentProxyHeader
 }

@@ -20,43 +20,45 @@ var ErrHostGone = errors.New("the host is unreachable: it has acknowledged no da
 // unanswered. That is looked for once a second, on connections on which somebody has waited for long; on those where nothing
 // is under way, the kernel's own probes do it (keepAlive).
 const (
-	lookForHosts = time.Second
-	looksInVain  = 3  // after the first that finds something unanswered
-	looksForOne  = 10 // the same while that was sent only once: it may just be lost, and at a closed window the next comes late
+	hostCheckInterval        = time.Second
+	maxUnackedChecks         = 3  // after the first that finds something unanswered
+	maxUnackedChecksSentOnce = 10 // the same while that was sent only once: it may just be lost, and at a closed window the next comes late
 )
 
-// hostWatch looks after connections to other hosts, until they are closed.
-type hostWatch struct {
-	mu    sync.Mutex
-	conns map[*net.TCPConn]*hostLook
-	timer *time.Timer // nil until there is one
-	on    bool        // it runs
+// deadHostDetector looks after connections to other hosts, until they are closed.
+type deadHostDetector struct {
+	mu           sync.Mutex
+	conns        map[*net.TCPConn]*watchedConn
+	timer        *time.Timer // nil until there is one
+	timerRunning bool        // it runs
 }
 
-// hostLook is what was seen of one connection.
-type hostLook struct {
-	raw    syscall.RawConn
-	gone   *atomic.Bool // told before it is closed; may be nil
-	looked time.Time
-	vain   int // looks in a row since something is unanswered
+// watchedConn is what was seen of one connection.
+type watchedConn struct {
+	raw           syscall.RawConn
+	hostDead      *atomic.Bool // told before it is closed; may be nil
+	checkedAt     time.Time
+	unackedChecks int // looks in a row since something is unanswered
 }
 
-// pulse is what TCP knows of a connection at a moment.
-type pulse struct {
-	underWay bool          // data were sent that are not acknowledged
-	probes   int           // of a closed window, that are not answered
-	sent     time.Duration // since data were sent, or sent again
-	heard    time.Duration // since the other end has acknowledged anything, a probe included
+// tcpInfo is what TCP knows of a connection at a moment.
+type tcpInfo struct {
+	hasUnackedData bool          // data were sent that are not acknowledged
+	unackedProbes  int           // of a closed window, that are not answered
+	sinceLastSend  time.Duration // since data were sent, or sent again
+	sinceLastAck   time.Duration // since the other end has acknowledged anything, a probe included
 }
 
-// unanswered reports whether something was sent to which no answer came. A window that closes under data has them sent again
+// awaitingAck reports whether something was sent to which no answer came. A window that closes under data has them sent again
 // and again, less and less often, and each time acknowledged without being taken: so what counts is which came last.
-func (p pulse) unanswered() bool { return p.probes > 0 || p.underWay && p.sent < p.heard }
+func (p tcpInfo) awaitingAck() bool {
+	return p.unackedProbes > 0 || p.hasUnackedData && p.sinceLastSend < p.sinceLastAck
+}
 
 // watch looks after a connection from now on, if it is one to another host. It may be called again.
-func (h *hostWatch) watch(nc net.Conn, gone *atomic.Bool) {
+func (h *deadHostDetector) watch(nc net.Conn, hostDead *atomic.Bool) {
 	c := socket.TCPBelow(nc)
-	if c == nil || !canFeelPulse {
+	if c == nil || !hasTCPInfo {
 		return
 	}
 	if to, ok := c.RemoteAddr().(*net.TCPAddr); !ok || to.IP.IsLoopback() {
@@ -65,7 +67,7 @@ func (h *hostWatch) watch(nc net.Conn, gone *atomic.Bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if l := h.conns[c]; l != nil {
-		l.gone = gone
+		l.hostDead = hostDead
 		return
 	}
 	raw, err := c.SyscallConn()
@@ -73,69 +75,69 @@ func (h *hostWatch) watch(nc net.Conn, gone *atomic.Bool) {
 		return
 	}
 	if h.conns == nil {
-		h.conns = map[*net.TCPConn]*hostLook{}
+		h.conns = map[*net.TCPConn]*watchedConn{}
 	}
-	h.conns[c] = &hostLook{raw: raw, gone: gone}
+	h.conns[c] = &watchedConn{raw: raw, hostDead: hostDead}
 	switch {
-	case h.on:
+	case h.timerRunning:
 	case h.timer == nil:
-		h.timer = time.AfterFunc(lookForHosts, h.look)
+		h.timer = time.AfterFunc(hostCheckInterval, h.checkConns)
 	default:
-		h.timer.Reset(lookForHosts)
+		h.timer.Reset(hostCheckInterval)
 	}
-	h.on = true
+	h.timerRunning = true
 }
 
-// look closes connections to hosts that are gone, and forgets those that are closed.
-func (h *hostWatch) look() {
+// checkConns closes connections to hosts that are gone, and forgets those that are closed.
+func (h *deadHostDetector) checkConns() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	now := time.Now()
 	for c, l := range h.conns {
-		p, open := feelPulse(l.raw)
-		if open && !l.note(now, p) {
+		p, open := readTCPInfo(l.raw)
+		if open && !l.checkDead(now, p) {
 			continue
 		}
 		delete(h.conns, c)
 		if open {
-			if l.gone != nil {
-				l.gone.Store(true)
+			if l.hostDead != nil {
+				l.hostDead.Store(true)
 			}
 			_ = c.Close()
 		}
 	}
-	h.on = len(h.conns) > 0
-	if h.on {
-		h.timer.Reset(lookForHosts)
+	h.timerRunning = len(h.conns) > 0
+	if h.timerRunning {
+		h.timer.Reset(hostCheckInterval)
 	}
 }
 
-// note reports whether the other end is gone.
-func (l *hostLook) note(now time.Time, p pulse) bool {
-	heard := p.heard < now.Sub(l.looked) // since the last look
-	l.looked = now
+// checkDead reports whether the other end is gone.
+func (l *watchedConn) checkDead(now time.Time, p tcpInfo) bool {
+	acked := p.sinceLastAck < now.Sub(l.checkedAt) // since the last look
+	l.checkedAt = now
 	switch {
-	case !p.unanswered():
-		l.vain = 0
+	case !p.awaitingAck():
+		l.unackedChecks = 0
 		return false
-	case heard:
-		l.vain = 0 // what is unanswered was sent since then
+	case acked:
+		l.unackedChecks = 0 // what is unanswered was sent since then
 	}
-	l.vain++
-	repeated := p.probes > 1 || p.underWay && p.sent < time.Duration(l.vain-1)*lookForHosts
-	return l.vain > looksInVain && repeated || l.vain > looksForOne
+	l.unackedChecks++
+	repeated := p.unackedProbes > 1 || p.hasUnackedData && p.sinceLastSend < time.Duration(l.unackedChecks-1)*hostCheckInterval
+	return l.unackedChecks > maxUnackedChecks && repeated || l.unackedChecks > maxUnackedChecksSentOnce
 }
 
 // LookOut has the host at the other end looked after, since somebody waits for it.
 func (c *Conn) LookOut() {
-	if c.h2c == nil { // else it is looked after anyway
-		c.pool.all.hosts.watch(c.Conn(), &c.gone)
+	if c.h2cStream == nil { // else it is looked after anyway
+		c.pool.set.deadHosts.watch(c.Conn(), &c.hostDead)
 	}
 }
 
 // WaitedFor is told when the member does not take at once what is written to it.
-func (c *Conn) WaitedFor(yes bool) {
-	if yes {
+func (c *Conn) WaitedFor(waiting bool) {
+	if waiting {
 		c.LookOut()
 	}
 }
@@ -145,7 +147,7 @@ func (c *Conn) Cause(err error) error {
 	switch {
 	case err == nil, err == socket.ErrNotQuiet: // it was lost while it was idle: the host may be back, and nothing was sent
 		return err
-	case c.gone.Load(), c.h2c != nil && c.h2c.HostGone(), errors.Is(err, syscall.ETIMEDOUT), errors.Is(err, syscall.EHOSTUNREACH):
+	case c.hostDead.Load(), c.h2cStream != nil && c.h2cStream.HostGone(), errors.Is(err, syscall.ETIMEDOUT), errors.Is(err, syscall.EHOSTUNREACH):
 		return ErrHostGone
 	}
 	return err

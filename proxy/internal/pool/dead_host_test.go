@@ -9,43 +9,43 @@ import (
 )
 
 // Who answers is there, however little he takes. The rows are what TCP_INFO says once a second of connections between two hosts.
-func TestWhoIsGoneAndWhoIsBusy(t *testing.T) {
+func TestDeadHostIsDistinguishedFromBusyHost(t *testing.T) {
 	ms := func(n int) time.Duration { return time.Duration(n) * time.Millisecond }
 	for _, row := range []struct {
 		name string
-		at   func(second int) pulse
+		at   func(second int) tcpInfo
 		gone int // in which second; 0: never
 	}{
-		{"nothing is under way for long", func(s int) pulse { return pulse{sent: ms(1000 * s), heard: ms(1000 * s)} }, 0},
-		{"data flow", func(int) pulse { return pulse{underWay: true, sent: ms(0), heard: ms(12)} }, 0},
-		{"the window is closed, and probes are answered ever less often", func(s int) pulse {
-			return pulse{sent: ms(1000 * s), heard: ms(1000 * s % 6700)}
+		{"nothing is under way for long", func(s int) tcpInfo { return tcpInfo{sinceLastSend: ms(1000 * s), sinceLastAck: ms(1000 * s)} }, 0},
+		{"data flow", func(int) tcpInfo { return tcpInfo{hasUnackedData: true, sinceLastSend: ms(0), sinceLastAck: ms(12)} }, 0},
+		{"the window is closed, and probes are answered ever less often", func(s int) tcpInfo {
+			return tcpInfo{sinceLastSend: ms(1000 * s), sinceLastAck: ms(1000 * s % 6700)}
 		}, 0},
-		{"data were sent again into a window that closed, and each time acknowledged without being taken", func(s int) pulse {
-			return pulse{underWay: true, sent: ms(1000*s%6700 + 4), heard: ms(1000 * s % 6700)}
+		{"data were sent again into a window that closed, and each time acknowledged without being taken", func(s int) tcpInfo {
+			return tcpInfo{hasUnackedData: true, sinceLastSend: ms(1000*s%6700 + 4), sinceLastAck: ms(1000 * s % 6700)}
 		}, 0},
-		{"one probe in two is lost", func(s int) pulse {
-			return pulse{probes: s / 2 % 2, sent: ms(1000 * s), heard: ms(1000 * (s % 4))}
+		{"one probe in two is lost", func(s int) tcpInfo {
+			return tcpInfo{unackedProbes: s / 2 % 2, sinceLastSend: ms(1000 * s), sinceLastAck: ms(1000 * (s % 4))}
 		}, 0},
-		{"one probe is lost, and the next comes 7 s later", func(s int) pulse {
+		{"one probe is lost, and the next comes 7 s later", func(s int) tcpInfo {
 			if s < 8 {
-				return pulse{probes: 1, sent: ms(9000 + 1000*s), heard: ms(3000 + 1000*s)}
+				return tcpInfo{unackedProbes: 1, sinceLastSend: ms(9000 + 1000*s), sinceLastAck: ms(3000 + 1000*s)}
 			}
-			return pulse{sent: ms(9000 + 1000*s), heard: ms(1000 * (s - 8))}
+			return tcpInfo{sinceLastSend: ms(9000 + 1000*s), sinceLastAck: ms(1000 * (s - 8))}
 		}, 0},
-		{"one probe is unanswered, and the next is far off", func(s int) pulse {
-			return pulse{probes: 1, sent: ms(30000 + 1000*s), heard: ms(13000 + 1000*s)}
+		{"one probe is unanswered, and the next is far off", func(s int) tcpInfo {
+			return tcpInfo{unackedProbes: 1, sinceLastSend: ms(30000 + 1000*s), sinceLastAck: ms(13000 + 1000*s)}
 		}, 11},
-		{"data are sent again and again, and nobody answers", func(s int) pulse {
-			return pulse{underWay: true, sent: ms(300), heard: ms(12000 + 1000*s)}
+		{"data are sent again and again, and nobody answers", func(s int) tcpInfo {
+			return tcpInfo{hasUnackedData: true, sinceLastSend: ms(300), sinceLastAck: ms(12000 + 1000*s)}
 		}, 4},
-		{"the window is closed, and nobody answers the probes", func(s int) pulse {
-			return pulse{probes: max(0, s-2), sent: ms(9000 + 1000*s), heard: ms(2000 + 1000*s)}
+		{"the window is closed, and nobody answers the probes", func(s int) tcpInfo {
+			return tcpInfo{unackedProbes: max(0, s-2), sinceLastSend: ms(9000 + 1000*s), sinceLastAck: ms(2000 + 1000*s)}
 		}, 6},
 	} {
-		l, now, gone := &hostLook{}, time.Now(), 0
+		l, now, gone := &watchedConn{}, time.Now(), 0
 		for s := 1; s < 60 && gone == 0; s++ {
-			if l.note(now.Add(time.Duration(s)*time.Second), row.at(s)) {
+			if l.checkDead(now.Add(time.Duration(s)*time.Second), row.at(s)) {
 				gone = s
 			}
 		}
@@ -68,7 +68,7 @@ func TestConnectionLostWhileIdleFailsNoRequest(t *testing.T) {
 	}
 	var c Conn
 	c.Begin(nc)
-	c.gone.Store(true)
+	c.hostDead.Store(true)
 	_ = nc.Close()
 	if err := c.Cause(c.Ask(socket.NewBuffer(socket.Ordinary), true, time.Second)); err != socket.ErrNotQuiet {
 		t.Errorf("%v, want that another connection is taken", err)

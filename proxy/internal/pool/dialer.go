@@ -42,33 +42,33 @@ func LacksResources(err error) bool {
 // DialTCP connects to a member: to another agent from our own address, by which it believes us. Of a name with several
 // addresses, they are tried in the resolver's order.
 func DialTCP(ctx context.Context, from netip.Addr, addr string) (net.Conn, error) {
-	d := net.Dialer{KeepAliveConfig: keepAlive(addr)}
+	d := net.Dialer{KeepAliveConfig: tcpKeepAlive(addr)}
 	to, err := netip.ParseAddrPort(addr)
 	if err != nil || !to.Addr().IsLoopback() {
-		d.Control = remoteSocket
+		d.Control = setRemoteSockopts
 	}
 	if err == nil && from.IsValid() && to.Addr().Is4() == from.Is4() {
-		d.LocalAddr, d.Control = net.TCPAddrFromAddrPort(netip.AddrPortFrom(from, 0)), remoteSocket
+		d.LocalAddr, d.Control = net.TCPAddrFromAddrPort(netip.AddrPortFrom(from, 0)), setRemoteSockopts
 	}
 	return d.DialContext(ctx, "tcp", addr)
 }
 
-// dialSocket connects to a member at a Unix socket. One whose queue is full says so at once, where TCP would wait: it is busy, not gone.
-func dialSocket(ctx context.Context, file string) (net.Conn, error) {
-	for pause := time.Millisecond; ; pause = min(2*pause, 50*time.Millisecond) {
+// dialUnix connects to a member at a Unix socket. One whose queue is full says so at once, where TCP would wait: it is busy, not gone.
+func dialUnix(ctx context.Context, file string) (net.Conn, error) {
+	for delay := time.Millisecond; ; delay = min(2*delay, 50*time.Millisecond) {
 		if conn, err := new(net.Dialer).DialContext(ctx, "unix", file); !errors.Is(err, syscall.EAGAIN) {
 			return conn, err
 		}
 		select {
 		case <-ctx.Done(): // which the next dial says
-		case <-time.After(pause):
+		case <-time.After(delay):
 		}
 	}
 }
 
-// keepAlive returns how TCP asks for a member that says nothing while nothing is under way: one whose host is gone is
+// tcpKeepAlive returns how TCP asks for a member that says nothing while nothing is under way: one whose host is gone is
 // noticed after 6 s. On this host, only the server itself can go, and then TCP says so.
-func keepAlive(addr string) net.KeepAliveConfig {
+func tcpKeepAlive(addr string) net.KeepAliveConfig {
 	if to, err := netip.ParseAddrPort(addr); err == nil && to.Addr().IsLoopback() {
 		return net.KeepAliveConfig{}
 	}
@@ -86,60 +86,60 @@ func (p *Pool) Dial(ctx context.Context, s *Settings, w *Want) (net.Conn, error)
 	if w.Patience > 0 {
 		limit = max(limit, PatientDial)
 	}
-	limited, cancel := context.WithTimeout(ctx, limit)
+	dialCtx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	dial := p.all.Config.Dial
+	dial := p.set.Config.Dial
 	if dial == nil {
 		dial = DialTCP
 	}
-	conn, err := p.connect(limited, func(ctx context.Context, addr string) (net.Conn, error) { return dial(ctx, s.from, addr) })
+	conn, err := p.connect(dialCtx, func(ctx context.Context, addr string) (net.Conn, error) { return dial(ctx, s.localAddr, addr) })
 	if err != nil {
 		return nil, err
 	}
-	if err = writeWithin(limited, conn, w.Header); err != nil {
+	if err = writeWithContext(dialCtx, conn, w.Header); err != nil {
 		_ = conn.Close()
 		return nil, fmt.Errorf("PROXY header to %s: %w", p.Addr, err)
 	}
-	if s.client == nil {
+	if s.tlsConfig == nil {
 		return conn, nil
 	}
 	if w.Patience > limit {
-		p.all.hosts.watch(conn, nil)
-		limited, cancel = context.WithTimeout(ctx, w.Patience)
+		p.set.deadHosts.watch(conn, nil)
+		dialCtx, cancel = context.WithTimeout(ctx, w.Patience)
 		defer cancel()
 	}
-	secure, err := p.shake(limited, s, conn, w.Name)
+	tlsConn, err := p.handshake(dialCtx, s, conn, w.Name)
 	if err != nil {
 		_ = conn.Close()
 		return nil, err
 	}
-	return secure, nil
+	return tlsConn, nil
 }
 
-// blames reports whether a dial that failed says something of the member. One that took too long need not: a SYN may have been
+// isMemberFailure reports whether a dial that failed says something of the member. One that took too long need not: a SYN may have been
 // lost, which TCP sends again only after a second. It does if nobody has got through since it began, and it is not the only
 // one, or had the time.
-func (p *Pool) blames(err error, w *Want, begun time.Time) bool {
+func (p *Pool) isMemberFailure(err error, w *Want, start time.Time) bool {
 	switch {
 	case LacksResources(err):
 		return false
 	case !(&DialError{err}).Timeout() || w.Patience > 0:
 		_, byName := errors.AsType[*NameError](err)
 		return !byName
-	case p.reached.Load() >= node.Nanos(begun):
+	case p.lastDialSuccess.Load() >= node.Nanos(start):
 		return false
 	}
-	return p.unanswered.Add(1) > 1
+	return p.dialTimeouts.Add(1) > 1
 }
 
-// reachedAt notes that a connection was made.
-func (p *Pool) reachedAt(now time.Time) {
-	p.reached.Store(node.Nanos(now))
-	p.unanswered.Store(0)
+// recordDialSuccess notes that a connection was made.
+func (p *Pool) recordDialSuccess(now time.Time) {
+	p.lastDialSuccess.Store(node.Nanos(now))
+	p.dialTimeouts.Store(0)
 }
 
-// writeWithin writes b before ctx ends.
-func writeWithin(ctx context.Context, conn net.Conn, b []byte) error {
+// writeWithContext writes b before ctx ends.
+func writeWithContext(ctx context.Context, conn net.Conn, b []byte) error {
 	if len(b) == 0 {
 		return nil
 	}
@@ -151,9 +151,9 @@ func writeWithin(ctx context.Context, conn net.Conn, b []byte) error {
 	return err
 }
 
-// ended returns with what a context has ended, or nil. One whose deadline has passed has ended, even if its timer is
+// contextErr returns with what a context has contextErr, or nil. One whose deadline has passed has contextErr, even if its timer is
 // late: package net goes by the deadline.
-func ended(ctx context.Context) error {
+func contextErr(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}

@@ -42,7 +42,7 @@ func TestOpenResolvesANameEachTime(t *testing.T) {
 	}
 }
 
-func TestOpenTellsOfDials(t *testing.T) {
+func TestOpenReportsDialResults(t *testing.T) {
 	refused := &net.OpError{Op: "dial", Net: "tcp", Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
 	noPort := &net.OpError{Op: "dial", Net: "tcp", Err: os.NewSyscallError("connect", syscall.EADDRNOTAVAIL)}
 	for _, row := range []struct {
@@ -86,7 +86,7 @@ type lateContext struct{ context.Context }
 
 func (lateContext) Deadline() (time.Time, bool) { return time.Now().Add(-1), true }
 
-func TestOpenDoesNotChargeTheMemberForTheRequestsDeadline(t *testing.T) {
+func TestRequestDeadlineIsNotMemberFailure(t *testing.T) {
 	ps := NewSet(Config{Dial: func(context.Context, netip.Addr, string) (net.Conn, error) {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: os.ErrDeadlineExceeded}
 	}})
@@ -100,7 +100,7 @@ func TestOpenDoesNotChargeTheMemberForTheRequestsDeadline(t *testing.T) {
 
 const memberHeader = "PROXY TCP4 192.0.2.7 10.0.0.2 50000 80\r\n"
 
-func TestOpenBeginsWithTheProxyHeader(t *testing.T) {
+func TestOpenSendsProxyHeaderFirst(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
 		l.reach = &Reach{ProxyProtocol: 1, Conns: 1}
 		o := l.start(t.Context(), []byte(memberHeader))
@@ -131,7 +131,7 @@ func TestOpenBeginsWithTheProxyHeader(t *testing.T) {
 }
 
 // The time to connect is for all: TCP, PROXY header and TLS.
-func TestOpenIsGivenUp(t *testing.T) {
+func TestOpenTimesOut(t *testing.T) {
 	for _, row := range []struct {
 		name string
 		tls  bool

@@ -15,21 +15,21 @@ type Names interface {
 	Leads(addr string, to netip.Addr) bool
 }
 
-// followEvery is how often it is asked of a connection, at most, whether it still leads to the member.
-const followEvery = time.Second
+// dnsCheckInterval is how often it is asked of a connection, at most, whether it still leads to the member.
+const dnsCheckInterval = time.Second
 
 // Lead is where a connection leads that was made to a name.
 type Lead struct {
-	to     netip.Addr // invalid: the member's address is no name
-	looked time.Time  // when that was last found to be right
+	addr      netip.Addr // invalid: the member's address is no name
+	checkedAt time.Time  // when that was last found to be right
 }
 
 // connect makes a connection to the member; dial makes one to an address.
 func (p *Pool) connect(ctx context.Context, dial func(ctx context.Context, addr string) (net.Conn, error)) (net.Conn, error) {
 	if file, isSocket := node.SocketPath(p.Addr); isSocket {
-		return dialSocket(ctx, file)
+		return dialUnix(ctx, file)
 	}
-	if n := p.all.Config.Names; n != nil {
+	if n := p.set.Config.Names; n != nil {
 		return n.Dial(ctx, p.Addr, dial)
 	}
 	return dial(ctx, p.Addr)
@@ -37,7 +37,7 @@ func (p *Pool) connect(ctx context.Context, dial func(ctx context.Context, addr 
 
 // LeadOf returns where a connection of the pool leads.
 func (p *Pool) LeadOf(nc net.Conn, now time.Time) Lead {
-	if p.all.Config.Names == nil || isAddress(p.Addr) {
+	if p.set.Config.Names == nil || hasIPHost(p.Addr) {
 		return Lead{}
 	}
 	to, _ := nc.RemoteAddr().(*net.TCPAddr)
@@ -50,9 +50,9 @@ func (p *Pool) LeadOf(nc net.Conn, now time.Time) Lead {
 // Astray reports whether the member's name has moved, so that the connection is not to be used any more. Else a busy one would lead to
 // where the member once was for ever.
 func (p *Pool) Astray(l *Lead, now time.Time) bool {
-	if !l.to.IsValid() || now.Sub(l.looked) < followEvery {
+	if !l.addr.IsValid() || now.Sub(l.checkedAt) < dnsCheckInterval {
 		return false
 	}
-	l.looked = now
-	return !p.all.Config.Names.Leads(p.Addr, l.to)
+	l.checkedAt = now
+	return !p.set.Config.Names.Leads(p.Addr, l.addr)
 }

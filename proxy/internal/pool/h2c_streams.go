@@ -26,4 +26,4 @@ type Stream interface {
 }
 
 // Watch closes a connection when its host is gone, and sets gone before.
-func (p *Pool) Watch(nc net.Conn, gone *atomic.Bool) { p.all.hosts.watch(nc, gone) }
+func (p *Pool) Watch(nc net.Conn, hostDead *atomic.Bool) { p.set.deadHosts.watch(nc, hostDead) }

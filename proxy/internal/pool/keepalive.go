@@ -14,8 +14,8 @@ import (
 const (
 	// settleTime is how long a connection must have stayed open before a request that cannot be
 	// retried is the first to reuse one. Servers without keep-alive close sooner.
-	settleTime = 150 * time.Millisecond
-	settlePoll = 5 * time.Millisecond
+	settleTime         = 150 * time.Millisecond
+	settlePollInterval = 5 * time.Millisecond
 
 	// An unexpected close is remembered for minDistrust, and four times as long on each repeat.
 	minDistrust = time.Second
@@ -33,9 +33,9 @@ type keepAliveHistory struct {
 	// unexpectedly, or 0. It is 1 for a server without keep-alive.
 	closesAfter atomic.Int64
 
-	mu       sync.Mutex
-	closedAt time.Time     // of that close
-	distrust time.Duration // how long closesAfter applies
+	mu             sync.Mutex
+	closedAt       time.Time     // of that close
+	distrustPeriod time.Duration // how long closesAfter applies
 }
 
 // idleTimeout returns how long the pool keeps an idle connection.
@@ -56,7 +56,7 @@ func (p *Pool) provenIdle() time.Duration {
 	return proven
 }
 
-func (h *keepAliveHistory) proveIdle(idle time.Duration) {
+func (h *keepAliveHistory) recordProvenIdle(idle time.Duration) {
 	if int64(idle) > h.provenIdle.Load() {
 		h.provenIdle.Store(int64(idle))
 	}
@@ -69,10 +69,10 @@ func (c *Conn) RecordResponse(sent time.Time, timeout time.Duration) {
 	if idle := int64(timeout - min(timeout/2, time.Second)); idle != h.announcedIdle.Load() {
 		h.announcedIdle.Store(idle)
 	}
-	if c.uses == 0 || c.h2c != nil {
+	if c.uses == 0 || c.h2cStream != nil {
 		return
 	}
-	h.proveIdle(max(sent.Sub(c.since), settleTime/2))
+	h.recordProvenIdle(max(sent.Sub(c.idleSince), settleTime/2))
 	if h.closesAfter.Load() == int64(c.uses) {
 		h.closesAfter.Store(0)
 	}
@@ -81,9 +81,9 @@ func (c *Conn) RecordResponse(sent time.Time, timeout time.Duration) {
 // RecordClose records that the member closed the connection instead of answering a request at the
 // given time.
 func (c *Conn) RecordClose(now time.Time) {
-	h, idle := &c.pool.history, now.Sub(c.since)
+	h, idle := &c.pool.history, now.Sub(c.idleSince)
 	proven := time.Duration(h.provenIdle.Load())
-	if c.uses == 0 || c.h2c != nil || idle > max(proven, 2*settleTime) {
+	if c.uses == 0 || c.h2cStream != nil || idle > max(proven, 2*settleTime) {
 		return // an ordinary idle timeout, which provenIdle stays below
 	}
 	h.provenIdle.Store(int64(min(proven, settleTime/2)))
@@ -97,51 +97,51 @@ func (c *Conn) RecordClose(now time.Time) {
 	defer h.mu.Unlock()
 	switch {
 	case h.closesAfter.Swap(int64(c.uses)) != int64(c.uses):
-		h.closedAt, h.distrust = now, minDistrust
-	case now.Sub(h.closedAt) >= h.distrust:
-		h.closedAt, h.distrust = now, min(4*h.distrust, maxDistrust)
+		h.closedAt, h.distrustPeriod = now, minDistrust
+	case now.Sub(h.closedAt) >= h.distrustPeriod:
+		h.closedAt, h.distrustPeriod = now, min(4*h.distrustPeriod, maxDistrust)
 	}
 }
 
-// distrusted reports whether the member recently closed a connection after as many requests.
-func (c *Conn) distrusted(now time.Time) bool {
+// isDistrusted reports whether the member recently closed a connection after as many requests.
+func (c *Conn) isDistrusted(now time.Time) bool {
 	h := &c.pool.history
 	if c.uses == 0 || h.closesAfter.Load() != int64(c.uses) {
 		return false
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return now.Sub(h.closedAt) < h.distrust
+	return now.Sub(h.closedAt) < h.distrustPeriod
 }
 
 // SafeWithoutRetry reports whether a request that cannot be retried may use the idle connection.
 func (c *Conn) SafeWithoutRetry(now time.Time) bool {
-	return now.Sub(c.since) < c.pool.provenIdle()/2 && !c.distrusted(now)
+	return now.Sub(c.idleSince) < c.pool.provenIdle()/2 && !c.isDistrusted(now)
 }
 
-// verify is SafeWithoutRetry, but also learns from the state of the connection. If nothing is known
+// verifyReusable is SafeWithoutRetry, but also learns from the state of the connection. If nothing is known
 // about the member, it waits up to settleTime to see whether the connection stays open.
-func (c *Conn) verify(ctx context.Context) bool {
+func (c *Conn) verifyReusable(ctx context.Context) bool {
 	p := c.pool
 	for ctx.Err() == nil {
-		now := p.all.Config.Now()
-		switch idle := now.Sub(c.since); {
+		now := p.set.Config.Now()
+		switch idle := now.Sub(c.idleSince); {
 		case c.SafeWithoutRetry(now):
 			return true
-		case c.distrusted(now):
+		case c.isDistrusted(now):
 			return false
 		case c.ClosedByPeer():
 			c.RecordClose(now)
 			return false
 		case p.provenIdle() > 0:
 			if c.uses > 0 { // servers wait longer for the first request
-				p.history.proveIdle(idle)
+				p.history.recordProvenIdle(idle)
 			}
 			return false
 		case idle >= settleTime || c.uses == 0:
 			return idle < settleTime*5/4
 		}
-		time.Sleep(settlePoll)
+		time.Sleep(settlePollInterval)
 	}
 	return false
 }

@@ -20,21 +20,21 @@ var ErrQueueFull = errors.New("all connections to the member are in use, and non
 // waits longest.
 type Pool struct {
 	Destination
-	all        *Set
-	settings   atomic.Pointer[Settings]
-	wanted     atomic.Bool  // asked for since empty pools were last looked for
-	reached    atomic.Int64 // when a connection was made, see node.Nanos
-	unanswered atomic.Int32 // dials in a row since then to which no answer came in time
-	secured    atomic.Int64 // when a handshake of TLS went well
-	history    keepAliveHistory
-	streams    Streams // nil: the member speaks HTTP/1
+	set             *Set
+	settings        atomic.Pointer[Settings]
+	recentlyUsed    atomic.Bool  // asked for since empty pools were last looked for
+	lastDialSuccess atomic.Int64 // when a connection was made, see node.Nanos
+	dialTimeouts    atomic.Int32 // dials in a row since then to which no answer came in time
+	lastHandshake   atomic.Int64 // when a handshake of TLS went well
+	history         keepAliveHistory
+	streams         Streams // nil: the member speaks HTTP/1
 
-	mu        sync.Mutex // held for a few instructions only; connections are closed without it
-	conns     int        // idle ones included, and those that are being made
-	idle      []*Conn    // all may be used by the settings of now; who has been idle longest is the first
-	tied      list.List  // of *Conn: idle, too, but each belongs to a client (tied.go). In the same order
-	queue     list.List  // of *waiter; who waits longest is the first
-	forgotten bool       // nobody sweeps it any more
+	mu         sync.Mutex // held for a few instructions only; connections are closed without it
+	numConns   int        // idle ones included, and those that are being made
+	idle       []*Conn    // all may be used by the settings of now; who has been idle longest is the first
+	idlePinned list.List  // of *Conn: idle, too, but each belongs to a client (tied.go). In the same order
+	waiters    list.List  // of *waiter; who waits longest is the first
+	removed    bool       // nobody sweeps it any more
 }
 
 // Want says what a request needs of a connection.
@@ -53,8 +53,8 @@ type Want struct {
 	Taken *Conn
 }
 
-// fits reports whether a connection that was used before does.
-func (w *Want) fits(c *Conn) bool { return w.Header == nil && w.Name == c.name }
+// canReuse reports whether a connection that was used before does.
+func (w *Want) canReuse(c *Conn) bool { return w.Header == nil && w.Name == c.serverName }
 
 // waiter is a request that waits for a connection.
 type waiter struct {
@@ -67,7 +67,7 @@ type waiter struct {
 func (p *Pool) Take(now time.Time, name string) *Conn {
 	p.mu.Lock()
 	n := len(p.idle) - 1
-	for n >= 0 && p.idle[n].name != name {
+	for n >= 0 && p.idle[n].serverName != name {
 		n--
 	}
 	if n < 0 {
@@ -75,11 +75,11 @@ func (p *Pool) Take(now time.Time, name string) *Conn {
 		return nil
 	}
 	c := p.idle[n]
-	if now.Sub(c.since) > p.idleTimeout() {
+	if now.Sub(c.idleSince) > p.idleTimeout() {
 		old := slices.Clone(p.idle[:n+1]) // those before it even more so
 		p.idle = slices.Delete(p.idle, 0, n+1)
 		p.mu.Unlock()
-		p.discard(old)
+		p.closeConns(old)
 		return nil
 	}
 	p.idle = slices.Delete(p.idle, n, n+1)
@@ -93,53 +93,53 @@ func (p *Pool) Take(now time.Time, name string) *Conn {
 // blames), or ctx ended.
 //
 // Errors are ctx's own, ErrQueueFull, or a *DialError.
-func (p *Pool) Open(ctx context.Context, w Want, told func(error)) (c *Conn, err error) {
+func (p *Pool) Open(ctx context.Context, w Want, report func(error)) (c *Conn, err error) {
 	if c = w.Taken; c == nil {
-		if c, err = p.slot(ctx, w); err != nil {
+		if c, err = p.acquireSlot(ctx, w); err != nil {
 			return nil, err
 		}
 	}
 	if c != nil {
-		if !w.NoRetry || c.verify(ctx) {
+		if !w.NoRetry || c.verifyReusable(ctx) {
 			return c, nil
 		}
-		c.end() // the new connection takes its slot
+		c.closeKeepingSlot() // the new connection takes its slot
 	}
-	s, begun := p.settings.Load(), p.all.Config.Now()
-	c, made, err := p.make(ctx, s, &w)
+	s, start := p.settings.Load(), p.set.Config.Now()
+	c, dialed, err := p.openConn(ctx, s, &w)
 	if err == nil {
-		if made {
-			p.reachedAt(p.all.Config.Now())
-			told(nil)
+		if dialed {
+			p.recordDialSuccess(p.set.Config.Now())
+			report(nil)
 		}
 		return c, nil
 	}
-	defer p.freed(1)
-	if end := ended(ctx); end != nil {
+	defer p.releaseSlots(1)
+	if end := contextErr(ctx); end != nil {
 		return nil, end
 	}
 	if err == ErrQueueFull {
 		return nil, err
 	}
-	if p.blames(err, &w, begun) {
-		told(err)
+	if p.isMemberFailure(err, &w, start) {
+		report(err)
 	}
 	return nil, &DialError{err}
 }
 
-// make makes a connection, or what takes its place: a stream of HTTP/2. made says that there was a dial.
-func (p *Pool) make(ctx context.Context, s *Settings, w *Want) (c *Conn, made bool, err error) {
+// openConn makes a connection, or what takes its place: a stream of HTTP/2. made says that there was a dial.
+func (p *Pool) openConn(ctx context.Context, s *Settings, w *Want) (c *Conn, dialed bool, err error) {
 	if p.H2C {
-		st, made, err := p.streams.Open(ctx, s, w)
+		st, dialed, err := p.streams.Open(ctx, s, w)
 		if err != nil {
-			return nil, made, err
+			return nil, dialed, err
 		}
 		c = newConn(p, s, st, w)
-		c.h2c, c.uses = st, st.Earlier()
-		return c, made, nil
+		c.h2cStream, c.uses = st, st.Earlier()
+		return c, dialed, nil
 	}
 	nc, err := p.Dial(ctx, s, w)
-	freed := p.all.FreeFiles(err)
+	freed := p.set.FreeFiles(err)
 	if freed {
 		nc, err = p.Dial(ctx, s, w)
 	}
@@ -147,25 +147,25 @@ func (p *Pool) make(ctx context.Context, s *Settings, w *Want) (c *Conn, made bo
 		return nil, true, err
 	}
 	c = newConn(p, s, nc, w)
-	c.lead = p.LeadOf(nc, p.all.Config.Now())
+	c.resolved = p.LeadOf(nc, p.set.Config.Now())
 	return c, true, nil
 }
 
-// slot returns a connection, or nil if one may be made, which is counted already.
-func (p *Pool) slot(ctx context.Context, w Want) (*Conn, error) {
-	now := p.all.Config.Now()
+// acquireSlot returns a connection, or nil if one may be made, which is counted already.
+func (p *Pool) acquireSlot(ctx context.Context, w Want) (*Conn, error) {
+	now := p.set.Config.Now()
 	p.mu.Lock()
 	s := p.settings.Load()
 	n := len(p.idle) - 1
-	for n >= 0 && !w.fits(p.idle[n]) {
+	for n >= 0 && !w.canReuse(p.idle[n]) {
 		n--
 	}
 	switch {
-	case p.conns < s.conns: // so nobody waits
-		p.conns++
+	case p.numConns < s.maxConns: // so nobody waits
+		p.numConns++
 		p.mu.Unlock()
 		return nil, nil
-	case n >= 0 && now.Sub(p.idle[n].since) <= p.idleTimeout():
+	case n >= 0 && now.Sub(p.idle[n].idleSince) <= p.idleTimeout():
 		c := p.idle[n]
 		p.idle = slices.Delete(p.idle, n, n+1)
 		p.mu.Unlock()
@@ -174,25 +174,25 @@ func (p *Pool) slot(ctx context.Context, w Want) (*Conn, error) {
 		c := p.idle[0]
 		p.idle = slices.Delete(p.idle, 0, 1)
 		p.mu.Unlock()
-		c.end()
+		c.closeKeepingSlot()
 		return nil, nil
 	}
-	if c := p.yields(now); c != nil {
+	if c := p.evictPinned(now); c != nil {
 		p.mu.Unlock()
-		c.end()
+		c.closeKeepingSlot()
 		return nil, nil
 	}
-	if p.tied.Len() > 0 {
-		p.yieldLater(s)
+	if p.idlePinned.Len() > 0 {
+		p.schedulePinnedEviction(s)
 	}
-	waits := &waiter{Want: w, ready: make(chan *Conn, 1)}
-	place := p.queue.PushBack(waits)
+	queued := &waiter{Want: w, ready: make(chan *Conn, 1)}
+	elem := p.waiters.PushBack(queued)
 	p.mu.Unlock()
-	return p.wait(ctx, waits, place, s.Queue)
+	return p.waitForSlot(ctx, queued, elem, s.Queue)
 }
 
-// wait returns what is given to a waiter.
-func (p *Pool) wait(ctx context.Context, w *waiter, place *list.Element, limit time.Duration) (*Conn, error) {
+// waitForSlot returns what is given to a waiter.
+func (p *Pool) waitForSlot(ctx context.Context, w *waiter, elem *list.Element, limit time.Duration) (*Conn, error) {
 	t := time.NewTimer(limit)
 	defer t.Stop()
 	var err error
@@ -207,7 +207,7 @@ func (p *Pool) wait(ctx context.Context, w *waiter, place *list.Element, limit t
 	p.mu.Lock()
 	served := w.served
 	if !served {
-		p.queue.Remove(place)
+		p.waiters.Remove(elem)
 	}
 	p.mu.Unlock()
 	if !served {
@@ -218,101 +218,101 @@ func (p *Pool) wait(ctx context.Context, w *waiter, place *list.Element, limit t
 	case err == ErrQueueFull:
 		return c, nil
 	case c != nil:
-		p.putBack(c, p.all.Config.Now())
+		p.putBack(c, p.set.Config.Now())
 	default:
-		p.freed(1)
+		p.releaseSlots(1)
 	}
 	return nil, err
 }
 
-// serve gives who waits longest a connection, or the right to make one. There is somebody, and p.mu is held.
-func (p *Pool) serve(c *Conn) {
-	w := p.queue.Remove(p.queue.Front()).(*waiter)
+// serveWaiter gives who waits longest a connection, or the right to make one. There is somebody, and p.mu is held.
+func (p *Pool) serveWaiter(c *Conn) {
+	w := p.waiters.Remove(p.waiters.Front()).(*waiter)
 	w.served = true
 	w.ready <- c
 }
 
-// grant lets those who wait make connections, as far as there may be more. p.mu is held.
-func (p *Pool) grant() {
-	for most := p.settings.Load().conns; p.conns < most && p.queue.Len() > 0; {
-		p.conns++
-		p.serve(nil)
+// grantFreeSlots lets those who wait make connections, as far as there may be more. p.mu is held.
+func (p *Pool) grantFreeSlots() {
+	for maxConns := p.settings.Load().maxConns; p.numConns < maxConns && p.waiters.Len() > 0; {
+		p.numConns++
+		p.serveWaiter(nil)
 	}
 }
 
-// freed says that there are n connections less.
-func (p *Pool) freed(n int) {
+// releaseSlots says that there are n connections less.
+func (p *Pool) releaseSlots(n int) {
 	p.mu.Lock()
-	p.conns -= n
-	p.grant()
+	p.numConns -= n
+	p.grantFreeSlots()
 	p.mu.Unlock()
 }
 
 // putBack lets who waits longest have the connection; if nobody waits, it is idle.
 func (p *Pool) putBack(c *Conn, now time.Time) {
-	if p.Astray(&c.lead, now) {
+	if p.Astray(&c.resolved, now) {
 		c.Drop()
 		return
 	}
 	p.mu.Lock()
 	s := p.settings.Load()
-	first := p.queue.Front()
-	c.since = now
+	first := p.waiters.Front()
+	c.idleSince = now
 	switch {
-	case p.forgotten, p.conns > s.conns, !s.allow(c), first != nil && !first.Value.(*waiter).fits(c):
+	case p.removed, p.numConns > s.maxConns, !s.canReuse(c), first != nil && !first.Value.(*waiter).canReuse(c):
 		p.mu.Unlock()
 		c.Drop()
 	case first != nil:
-		p.serve(c)
+		p.serveWaiter(c)
 		p.mu.Unlock()
 	default:
 		p.idle = append(p.idle, c)
 		p.mu.Unlock()
-		p.all.sweepBy(now.Add(p.idleTimeout()))
+		p.set.scheduleSweep(now.Add(p.idleTimeout()))
 	}
 }
 
-// discard closes connections that were idle.
-func (p *Pool) discard(list []*Conn) {
+// closeConns closes connections that were idle.
+func (p *Pool) closeConns(list []*Conn) {
 	for _, c := range list {
 		c.Drop()
 	}
 }
 
-// change replaces the settings, and closes idle connections that do not agree with them, or are too many.
-func (p *Pool) change(r *Reach, connect time.Duration, from netip.Addr) {
+// updateSettings replaces the settings, and closes idle connections that do not agree with them, or are too many.
+func (p *Pool) updateSettings(r *Reach, connect time.Duration, from netip.Addr) {
 	p.mu.Lock()
 	old := p.settings.Load()
 	s := p.newSettings(r, connect, from, old)
 	p.settings.Store(s)
 	var out []*Conn
 	p.idle = slices.DeleteFunc(p.idle, func(c *Conn) bool {
-		unwanted := p.conns-len(out) > s.conns || !s.allow(c)
+		unwanted := p.numConns-len(out) > s.maxConns || !s.canReuse(c)
 		if unwanted {
 			out = append(out, c)
 		}
 		return unwanted
 	})
-	p.grant()
+	p.grantFreeSlots()
 	p.mu.Unlock()
-	p.discard(out)
-	p.closeTied(false)
+	p.closeConns(out)
+	p.closeIdlePinned(false)
 }
 
-// expire closes what was idle for too long, and returns when the next connection will have been.
-func (p *Pool) expire(now time.Time) (next time.Time) {
+// closeExpired closes what was idle for too long, and returns when the next connection will have been.
+func (p *Pool) closeExpired(now time.Time) (next time.Time) {
 	p.mu.Lock()
 	limit, n := p.idleTimeout(), 0
-	for n < len(p.idle) && now.Sub(p.idle[n].since) >= limit {
+	for n < len(p.idle) && now.Sub(p.idle[n].idleSince) >= limit {
 		n++
 	}
 	old := slices.Clone(p.idle[:n])
 	p.idle = slices.Delete(p.idle, 0, n)
 	if len(p.idle) > 0 {
-		next = p.idle[0].since.Add(limit)
+		next = p.idle[0].idleSince.Add(limit)
 	}
 	p.mu.Unlock()
-	p.discard(old)
+	p.closeConns(old)
 	return next
 }
 
@@ -322,23 +322,23 @@ func (p *Pool) CloseIdle() {
 	all := p.idle
 	p.idle = nil
 	p.mu.Unlock()
-	p.discard(all)
-	p.closeTied(true)
+	p.closeConns(all)
+	p.closeIdlePinned(true)
 	if p.H2C {
 		p.streams.CloseIdle()
 	}
 }
 
-// retire reports whether the pool may be forgotten: it is empty, and was not asked for since the last time.
-func (p *Pool) retire() bool {
+// retireIfUnused reports whether the pool may be forgotten: it is empty, and was not asked for since the last time.
+func (p *Pool) retireIfUnused() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.forgotten = !p.wanted.Swap(false) && p.conns == 0 && p.queue.Len() == 0 && (!p.H2C || p.streams.Empty())
-	return p.forgotten
+	p.removed = !p.recentlyUsed.Swap(false) && p.numConns == 0 && p.waiters.Len() == 0 && (!p.H2C || p.streams.Empty())
+	return p.removed
 }
 
 func (p *Pool) stats() Stats {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return Stats{Destination: p.Destination, Open: p.conns, Idle: len(p.idle) + p.tied.Len(), Waiting: p.queue.Len()}
+	return Stats{Destination: p.Destination, Open: p.numConns, Idle: len(p.idle) + p.idlePinned.Len(), Waiting: p.waiters.Len()}
 }

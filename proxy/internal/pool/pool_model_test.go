@@ -45,7 +45,7 @@ const (
 	walkConnect = 20 * time.Millisecond
 )
 
-func TestPoolWalk(t *testing.T) {
+func TestPoolAgainstModel(t *testing.T) {
 	for seed := range uint64(150) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

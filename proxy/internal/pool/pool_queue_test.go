@@ -63,7 +63,7 @@ func TestPoolQueueDefaults(t *testing.T) {
 	})
 }
 
-func TestPoolWhoWaitsMayMakeOneWhenADialFails(t *testing.T) {
+func TestFailedDialPassesSlotToWaiter(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
 		l.reach = &Reach{Conns: 1}
 		l.dark = true
@@ -89,7 +89,7 @@ func TestPoolWhoWaitsMayMakeOneWhenADialFails(t *testing.T) {
 	})
 }
 
-func TestPoolContextEnds(t *testing.T) {
+func TestPoolWaitCanceled(t *testing.T) {
 	for _, row := range []struct {
 		name string
 		ctx  func(context.Context) (context.Context, context.CancelFunc)
@@ -135,7 +135,7 @@ func TestPoolContextEnds(t *testing.T) {
 }
 
 // What is handed over in the instant in which ctx ends goes back, or to the next.
-func TestPoolContextEndsAsAConnectionComes(t *testing.T) {
+func TestPoolCancelRacesWithHandoff(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
 		l.reach = &Reach{Conns: 1, Queue: time.Hour}
 		c := l.open()
@@ -165,7 +165,7 @@ func TestPoolContextEndsAsAConnectionComes(t *testing.T) {
 }
 
 // What came just as ctx ended goes back.
-func TestPoolTakesBackWhatCameTooLate(t *testing.T) {
+func TestPoolReclaimsConnAfterCancel(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
 		l.reach = &Reach{Conns: 1}
 		c, p := l.open(), l.pool()
@@ -175,10 +175,10 @@ func TestPoolTakesBackWhatCameTooLate(t *testing.T) {
 		for i := range 100 { // select chooses at random
 			w := &waiter{ready: make(chan *Conn, 1)}
 			p.mu.Lock()
-			place := p.queue.PushBack(w)
-			p.serve(c)
+			place := p.waiters.PushBack(w)
+			p.serveWaiter(c)
 			p.mu.Unlock()
-			got, err := p.wait(ctx, w, place, time.Second)
+			got, err := p.waitForSlot(ctx, w, place, time.Second)
 			switch {
 			case got == c && err == nil:
 				late[0]++
@@ -196,7 +196,7 @@ func TestPoolTakesBackWhatCameTooLate(t *testing.T) {
 					t.Fatalf("the next got %+v", next)
 				}
 			}
-			if c.ended || c.uses != 0 {
+			if c.closed || c.uses != 0 {
 				t.Fatalf("the connection was closed, or counts as used: %+v", c)
 			}
 		}
@@ -206,10 +206,10 @@ func TestPoolTakesBackWhatCameTooLate(t *testing.T) {
 		for range 100 { // as the time in the queue is over, it is taken
 			w := &waiter{ready: make(chan *Conn, 1)}
 			p.mu.Lock()
-			place := p.queue.PushBack(w)
-			p.serve(c)
+			place := p.waiters.PushBack(w)
+			p.serveWaiter(c)
 			p.mu.Unlock()
-			if got, err := p.wait(t.Context(), w, place, 0); got != c || err != nil {
+			if got, err := p.waitForSlot(t.Context(), w, place, 0); got != c || err != nil {
 				t.Fatalf("got %v, %v", got, err)
 			}
 		}

@@ -55,12 +55,12 @@ const (
 	DefaultIdle  = 4 * time.Second // shorter than the other end keeps a connection: Apache does for 5 s
 )
 
-// idleToAgent is for how long an unused connection to another agent is kept: shorter than its DefaultKeepAlive.
-const idleToAgent = 30 * time.Second
+// agentIdleTimeout is for how long an unused connection to another agent is kept: shorter than its DefaultKeepAlive.
+const agentIdleTimeout = 30 * time.Second
 
 const (
-	sweepPause  = 250 * time.Millisecond // at least, between two sweeps
-	ForgetAfter = time.Minute            // after which a pool that is empty and not asked for is forgotten
+	minSweepInterval = 250 * time.Millisecond // at least, between two sweeps
+	ForgetAfter      = time.Minute            // after which a pool that is empty and not asked for is forgotten
 )
 
 // Config is what all pools have in common.
@@ -75,14 +75,14 @@ type Config struct {
 // Set holds the connections to members, by destination. They outlive reloads. One timer closes what was idle for too
 // long; it runs while there are pools, until CloseIdle.
 type Set struct {
-	Config Config
-	byDest atomic.Pointer[map[Destination]*Pool] // does not change; replaced under mu
-	hosts  hostWatch
-	next   atomic.Int64 // when the timer fires, see node.Nanos; MaxInt64: never
+	Config    Config
+	byDest    atomic.Pointer[map[Destination]*Pool] // does not change; replaced under mu
+	deadHosts deadHostDetector
+	nextSweep atomic.Int64 // when the timer fires, see node.Nanos; MaxInt64: never
 
-	mu     sync.Mutex // to be locked before that of a pool
-	timer  *time.Timer
-	pruned time.Time // when empty pools were last looked for
+	mu       sync.Mutex // to be locked before that of a pool
+	timer    *time.Timer
+	prunedAt time.Time // when empty pools were last looked for
 }
 
 // NewSet returns one without pools.
@@ -93,9 +93,9 @@ func NewSet(cfg Config) *Set {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	ps := &Set{Config: cfg, pruned: cfg.Now()}
+	ps := &Set{Config: cfg, prunedAt: cfg.Now()}
 	ps.byDest.Store(&map[Destination]*Pool{})
-	ps.next.Store(math.MaxInt64)
+	ps.nextSweep.Store(math.MaxInt64)
 	return ps
 }
 
@@ -106,15 +106,15 @@ func (ps *Set) At(d Destination, r *Reach, connect time.Duration) *Pool {
 	if p == nil {
 		p = ps.add(d)
 	}
-	if !p.wanted.Load() {
-		p.wanted.Store(true)
+	if !p.recentlyUsed.Load() {
+		p.recentlyUsed.Store(true)
 	}
 	var from netip.Addr
 	if d.Kind == ToAgent {
 		from = ps.Config.LocalAddr()
 	}
-	if s := p.settings.Load(); s.reach != r || s.Connect != connect || s.from != from {
-		p.change(r, connect, from)
+	if s := p.settings.Load(); s.options != r || s.Connect != connect || s.localAddr != from {
+		p.updateSettings(r, connect, from)
 	}
 	return p
 }
@@ -124,34 +124,34 @@ func (ps *Set) add(d Destination) *Pool {
 	old := *ps.byDest.Load()
 	p := old[d]
 	if p == nil {
-		p = &Pool{Destination: d, all: ps}
+		p = &Pool{Destination: d, set: ps}
 		if d.H2C {
 			p.streams = ps.Config.Streams(p)
 		}
-		p.wanted.Store(true)
+		p.recentlyUsed.Store(true)
 		p.settings.Store(&Settings{})
 		m := maps.Clone(old)
 		m[d] = p
 		ps.byDest.Store(&m)
 	}
 	ps.mu.Unlock()
-	ps.sweepBy(ps.Config.Now().Add(ForgetAfter))
+	ps.scheduleSweep(ps.Config.Now().Add(ForgetAfter))
 	return p
 }
 
-// sweepBy has a sweep made at that time, or before.
-func (ps *Set) sweepBy(due time.Time) {
+// scheduleSweep has a sweep made at that time, or before.
+func (ps *Set) scheduleSweep(due time.Time) {
 	at := node.Nanos(due)
-	if at >= ps.next.Load() {
+	if at >= ps.nextSweep.Load() {
 		return
 	}
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	if at >= ps.next.Load() {
+	if at >= ps.nextSweep.Load() {
 		return
 	}
-	ps.next.Store(at)
-	wait := max(due.Sub(ps.Config.Now()), sweepPause)
+	ps.nextSweep.Store(at)
+	wait := max(due.Sub(ps.Config.Now()), minSweepInterval)
 	if ps.timer == nil {
 		ps.timer = time.AfterFunc(wait, ps.sweep)
 	} else {
@@ -162,41 +162,41 @@ func (ps *Set) sweepBy(due time.Time) {
 // sweep closes connections that were idle for too long, and forgets empty pools.
 func (ps *Set) sweep() {
 	ps.mu.Lock()
-	ps.next.Store(math.MaxInt64) // first, so that what becomes idle behind our back sets the timer again
+	ps.nextSweep.Store(math.MaxInt64) // first, so that what becomes idle behind our back sets the timer again
 	ps.mu.Unlock()
 	now := ps.Config.Now()
 	for _, p := range *ps.byDest.Load() {
-		if due := p.expire(now); !due.IsZero() {
-			ps.sweepBy(due)
+		if due := p.closeExpired(now); !due.IsZero() {
+			ps.scheduleSweep(due)
 		}
 	}
-	if due := ps.forget(now); !due.IsZero() {
-		ps.sweepBy(due)
+	if due := ps.pruneUnusedPools(now); !due.IsZero() {
+		ps.scheduleSweep(due)
 	}
 }
 
-// forget drops pools that are empty and were not asked for since the last time. It returns when to look again; zero if
+// pruneUnusedPools drops pools that are empty and were not asked for since the last time. It returns when to look again; zero if
 // there are none left.
-func (ps *Set) forget(now time.Time) time.Time {
+func (ps *Set) pruneUnusedPools(now time.Time) time.Time {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	all := *ps.byDest.Load()
-	if now.Sub(ps.pruned) >= ForgetAfter {
-		ps.pruned = now
+	if now.Sub(ps.prunedAt) >= ForgetAfter {
+		ps.prunedAt = now
 		all = maps.Clone(all)
-		maps.DeleteFunc(all, func(_ Destination, p *Pool) bool { return p.retire() })
+		maps.DeleteFunc(all, func(_ Destination, p *Pool) bool { return p.retireIfUnused() })
 		ps.byDest.Store(&all)
 	}
 	if len(all) == 0 {
 		return time.Time{}
 	}
-	return ps.pruned.Add(ForgetAfter)
+	return ps.prunedAt.Add(ForgetAfter)
 }
 
 // CloseIdle closes all idle connections and stops the timer, until there is another connection or pool.
 func (ps *Set) CloseIdle() {
 	ps.mu.Lock()
-	ps.next.Store(math.MaxInt64)
+	ps.nextSweep.Store(math.MaxInt64)
 	if ps.timer != nil {
 		ps.timer.Stop()
 	}
@@ -226,39 +226,39 @@ func (ps *Set) Stats() []Stats {
 
 // Settings are what holds for a pool now. They do not change.
 type Settings struct {
-	reach   *Reach // what they were made of
-	Connect time.Duration
-	from    netip.Addr // of agents' pools: our own address
+	options   *Reach // what they were made of
+	Connect   time.Duration
+	localAddr netip.Addr // of agents' pools: our own address
 
-	conns       int
+	maxConns    int
 	Queue, Idle time.Duration
-	client      *tls.Config // with which TLS is begun; nil: plain text
-	anyName     bool        // it has no name of its own in TLS, so that clients' names are asked for
+	tlsConfig   *tls.Config // with which TLS is begun; nil: plain text
+	forwardsSNI bool        // it has no name of its own in TLS, so that clients' names are asked for
 }
 
 func (d Destination) newSettings(r *Reach, connect time.Duration, from netip.Addr, old *Settings) *Settings {
 	idle := DefaultIdle
 	if d.Kind == ToAgent {
-		idle = idleToAgent
+		idle = agentIdleTimeout
 	}
 	s := &Settings{
-		reach: r, Connect: connect, from: from,
-		conns: cmp.Or(r.Conns, math.MaxInt), Queue: cmp.Or(r.Queue, DefaultQueue), Idle: cmp.Or(r.Idle, idle),
+		options: r, Connect: connect, localAddr: from,
+		maxConns: cmp.Or(r.Conns, math.MaxInt), Queue: cmp.Or(r.Queue, DefaultQueue), Idle: cmp.Or(r.Idle, idle),
 	}
 	switch {
 	case !d.TLS:
-	case old.client != nil && old.reach.TLS == r.TLS:
-		s.client = old.client
+	case old.tlsConfig != nil && old.options.TLS == r.TLS:
+		s.tlsConfig = old.tlsConfig
 	default:
-		s.client = dialTLS(r.TLS, d.Addr)
+		s.tlsConfig = newTLSConfig(r.TLS, d.Addr)
 	}
-	s.anyName = d.TLS && isAddress(d.Addr) && (r.TLS == nil || r.TLS.ServerName == "")
+	s.forwardsSNI = d.TLS && hasIPHost(d.Addr) && (r.TLS == nil || r.TLS.ServerName == "")
 	return s
 }
 
-// allow reports whether a connection may be used, or used again.
-func (s *Settings) allow(c *Conn) bool {
-	return !c.bound && s.reach.ProxyProtocol == 0 && c.tls == s.reach.TLS && c.from == s.from
+// canReuse reports whether a connection may be used, or used again.
+func (s *Settings) canReuse(c *Conn) bool {
+	return !c.sentProxyHeader && s.options.ProxyProtocol == 0 && c.tlsConfig == s.options.TLS && c.localAddr == s.localAddr
 }
 
 // FreeFiles closes the idle connections to all members if the error is that no file is left, and reports whether it is.

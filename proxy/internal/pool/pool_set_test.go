@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestPoolGoesByOurAddress(t *testing.T) {
+func TestPoolFollowsLocalAddr(t *testing.T) {
 	for _, row := range []struct {
 		name string
 		kind uint8
@@ -54,7 +54,7 @@ func TestPoolClosesIdle(t *testing.T) {
 	})
 }
 
-func TestPoolIsForgotten(t *testing.T) {
+func TestUnusedPoolIsRemoved(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
 		other := l.dest
 		l.dest.Addr = "10.0.0.3:80"

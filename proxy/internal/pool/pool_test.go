@@ -173,7 +173,7 @@ func (l *poolLab) wantClosed(want ...bool) {
 	}
 }
 
-func TestPoolGivesTheNewestIdleConnection(t *testing.T) {
+func TestPoolReturnsNewestIdleConn(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
 		if c := l.pool().Take(time.Now(), ""); c != nil {
 			t.Fatal("an empty pool gave a connection")
@@ -220,7 +220,7 @@ func TestPoolIdleLimit(t *testing.T) {
 					t.Fatal("an idle connection was not given before its time was over")
 				}
 				list[1].Give(time.Now())
-				time.Sleep(time.Second + sweepPause)
+				time.Sleep(time.Second + minSweepInterval)
 				l.wantStats(1, 1, 0) // the sweep found the first, and left the second
 				l.wantClosed(true, false)
 				time.Sleep(row.limit)
@@ -231,7 +231,7 @@ func TestPoolIdleLimit(t *testing.T) {
 	}
 }
 
-func TestPoolDoesNotGiveWhatNoSweepFoundYet(t *testing.T) {
+func TestPoolSkipsExpiredConnBeforeSweep(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
 		l.opens(2)
 		l.ps.timer.Stop()
@@ -297,7 +297,7 @@ func TestPoolReloadsItsLimits(t *testing.T) {
 	})
 }
 
-func TestPoolReloadsHowConnectionsAreMade(t *testing.T) {
+func TestPoolReloadsDialSettings(t *testing.T) {
 	t.Run("PROXY headers are wanted: what began without is not used", func(t *testing.T) {
 		inPoolLab(t, func(t *testing.T, l *poolLab) {
 			c := l.open()
@@ -336,7 +336,7 @@ func TestPoolReloadsHowConnectionsAreMade(t *testing.T) {
 }
 
 // Connections are counted over all names of a member. Where there may be no more, the one that has been idle for longest makes room.
-func TestPoolKeepsConnectionsByName(t *testing.T) {
+func TestPoolMatchesConnsByServerName(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
 		l.reach = &Reach{Conns: 2}
 		open := func(name string) *Conn {
@@ -365,8 +365,8 @@ func TestPoolKeepsConnectionsByName(t *testing.T) {
 		synctest.Wait()
 		l.wantStats(2, 0, 1)
 		c.Give(time.Now())
-		if d := <-waits; d == c || d.name != "d" {
-			t.Errorf("who waits for d got %q", d.name)
+		if d := <-waits; d == c || d.serverName != "d" {
+			t.Errorf("who waits for d got %q", d.serverName)
 		}
 		l.wantStats(2, 0, 0)
 	})

@@ -12,7 +12,7 @@ import (
 
 // Sockets are set up to notice soon that the other host is gone, and not to take one that is busy for that. To agents they begin
 // at our own address.
-func TestSockets(t *testing.T) {
+func TestSocketOptions(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -57,7 +57,7 @@ func TestSockets(t *testing.T) {
 		})
 	}
 	for addr, want := range map[string]bool{"127.0.0.1:80": false, "[::1]:80": false, "10.0.0.2:80": true, "app01:80": true} {
-		if k := keepAlive(addr); k.Enable != want || want && k.Idle+time.Duration(k.Count)*k.Interval > 6*time.Second {
+		if k := tcpKeepAlive(addr); k.Enable != want || want && k.Idle+time.Duration(k.Count)*k.Interval > 6*time.Second {
 			t.Errorf("%s: %+v", addr, k)
 		}
 	}

@@ -13,13 +13,13 @@ import (
 	"backhand/gossip/node"
 )
 
-// resumable is of how many names the sessions with one member are remembered.
-const resumable = 64
+// tlsSessionCacheSize is of how many names the sessions with one member are remembered.
+const tlsSessionCacheSize = 64
 
-// dialTLS returns the configuration with which TLS is begun, by what a Reach says. It is made once, so that its sessions
+// newTLSConfig returns the configuration with which TLS is begun, by what a Reach says. It is made once, so that its sessions
 // can be resumed.
-func dialTLS(given *tls.Config, addr string) *tls.Config {
-	cfg := given.Clone()
+func newTLSConfig(base *tls.Config, addr string) *tls.Config {
+	cfg := base.Clone()
 	if cfg == nil {
 		cfg = &tls.Config{}
 	}
@@ -27,54 +27,54 @@ func dialTLS(given *tls.Config, addr string) *tls.Config {
 		cfg.ServerName, _, _ = net.SplitHostPort(addr)
 	}
 	if cfg.ClientSessionCache == nil {
-		cfg.ClientSessionCache = tls.NewLRUClientSessionCache(resumable)
+		cfg.ClientSessionCache = tls.NewLRUClientSessionCache(tlsSessionCacheSize)
 	}
 	cfg.NextProtos = []string{"http/1.1"}
 	return cfg
 }
 
-// shake begins TLS. name is what the client asks for; "": the member has the same name for all.
-func (p *Pool) shake(ctx context.Context, s *Settings, conn net.Conn, name string) (net.Conn, error) {
-	cfg := s.client
+// handshake begins TLS. name is what the client asks for; "": the member has the same name for all.
+func (p *Pool) handshake(ctx context.Context, s *Settings, conn net.Conn, name string) (net.Conn, error) {
+	cfg := s.tlsConfig
 	if name != "" {
 		cfg = cfg.Clone()
 		cfg.ServerName = name
 		if !cfg.InsecureSkipVerify { // else who has given it does not want that, or checks it himself
-			cfg.InsecureSkipVerify, cfg.VerifyConnection = true, verifyEither(s.client, name)
+			cfg.InsecureSkipVerify, cfg.VerifyConnection = true, verifyEitherName(s.tlsConfig, name)
 		}
 	}
-	secure := tls.Client(conn, cfg)
-	err := secure.HandshakeContext(ctx)
+	tlsConn := tls.Client(conn, cfg)
+	err := tlsConn.HandshakeContext(ctx)
 	if err == nil {
-		p.secured.Store(node.Nanos(p.all.Config.Now()))
-		return secure, nil
+		p.lastHandshake.Store(node.Nanos(p.set.Config.Now()))
+		return tlsConn, nil
 	}
 	err = fmt.Errorf("TLS with %s: %w", p.Addr, err)
-	said := SaysUnknownName(err)
-	lately := node.Nanos(p.all.Config.Now())-p.secured.Load() < int64(secureLately)
-	if name != "" && ended(ctx) == nil && (said || lately) {
+	rejected := SaysUnknownName(err)
+	recentSuccess := node.Nanos(p.set.Config.Now())-p.lastHandshake.Load() < int64(recentHandshakeWindow)
+	if name != "" && contextErr(ctx) == nil && (rejected || recentSuccess) {
 		return nil, &NameError{name, err}
 	}
 	return nil, err
 }
 
-// verifyEither returns what crypto/tls does by itself for one name only: the certificate must be for the name that the client
+// verifyEitherName returns what crypto/tls does by itself for one name only: the certificate must be for the name that the client
 // asks for, or for that in the member's URL.
-func verifyEither(own *tls.Config, name string) func(tls.ConnectionState) error {
+func verifyEitherName(base *tls.Config, name string) func(tls.ConnectionState) error {
 	return func(state tls.ConnectionState) error {
 		leaf := state.PeerCertificates[0]
-		opts := x509.VerifyOptions{Roots: own.RootCAs, Intermediates: x509.NewCertPool()}
+		opts := x509.VerifyOptions{Roots: base.RootCAs, Intermediates: x509.NewCertPool()}
 		for _, c := range state.PeerCertificates[1:] {
 			opts.Intermediates.AddCert(c)
 		}
 		if _, err := leaf.Verify(opts); err != nil {
 			return err
 		}
-		if err := leaf.VerifyHostname(name); err != nil && leaf.VerifyHostname(own.ServerName) != nil {
+		if err := leaf.VerifyHostname(name); err != nil && leaf.VerifyHostname(base.ServerName) != nil {
 			return err
 		}
-		if own.VerifyConnection != nil {
-			return own.VerifyConnection(state)
+		if base.VerifyConnection != nil {
+			return base.VerifyConnection(state)
 		}
 		return nil
 	}
@@ -92,8 +92,8 @@ func (e *NameError) Error() string { return fmt.Sprintf("server name %q: %v", e.
 // Unwrap returns what went wrong.
 func (e *NameError) Unwrap() error { return e.err }
 
-// secureLately is for how long a handshake that went well shows that it is the name for which another one does not.
-const secureLately = time.Minute
+// recentHandshakeWindow is for how long a handshake that went well shows that it is the name for which another one does not.
+const recentHandshakeWindow = time.Minute
 
 // SaysUnknownName reports whether a member has said itself that it does not have the name: by an alert, or by its certificate.
 // Others only hang up, or speak of something else.
@@ -106,8 +106,8 @@ func SaysUnknownName(err error) bool {
 	return ok && alert.Op == "remote error" && alert.Err.Error() == unrecognizedName.Error()
 }
 
-// isAddress reports whether a host and port begin with an IP address.
-func isAddress(addr string) bool {
+// hasIPHost reports whether a host and port begin with an IP address.
+func hasIPHost(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
 		return false
@@ -117,4 +117,4 @@ func isAddress(addr string) bool {
 }
 
 // TakesAnyName reports whether the member speaks TLS and has no name of its own in it, so that Want.Name is asked for.
-func (p *Pool) TakesAnyName() bool { return p.TLS && p.settings.Load().anyName }
+func (p *Pool) TakesAnyName() bool { return p.TLS && p.settings.Load().forwardsSNI }

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestFullQueueOfASocketIsWaitedFor(t *testing.T) {
+func TestDialUnixWaitsOnFullBacklog(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "s")
 	ln, err := net.ListenUnix("unix", &net.UnixAddr{Name: file})
 	if err != nil {
@@ -19,14 +19,14 @@ func TestFullQueueOfASocketIsWaitedFor(t *testing.T) {
 	defer ln.Close()
 	raw, _ := ln.SyscallConn()
 	_ = raw.Control(func(fd uintptr) { _ = unix.Listen(int(fd), 0) }) // room for one
-	first, err := dialSocket(t.Context(), file)
+	first, err := dialUnix(t.Context(), file)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer first.Close()
 	soon, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
-	if _, err := dialSocket(soon, file); !(&DialError{err}).Timeout() {
+	if _, err := dialUnix(soon, file); !(&DialError{err}).Timeout() {
 		t.Errorf("got %v, want it to wait until its time is over", err)
 	}
 }

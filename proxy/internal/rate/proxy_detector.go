@@ -13,38 +13,38 @@ type Funnel struct {
 	sample [sampleSize]netip.Addr // invalid: of one who speaks for itself
 	n      int
 
-	found       netip.Addr
-	since, last time.Time
+	proxyAddr           netip.Addr
+	firstSeen, lastSeen time.Time
 }
 
 const (
-	sampleSize = 32              // requests that are judged together
-	remembered = 5 * time.Minute // after the last sample that showed it
+	sampleSize   = 32              // requests that are judged together
+	detectionTTL = 5 * time.Minute // after the last sample that showed it
 )
 
 // Note notes a request, unless another one is being noted: it is a sample, and nobody is to wait for it.
-func (f *Funnel) Note(from netip.Addr, forOthers bool, now time.Time) {
+func (f *Funnel) Note(from netip.Addr, forwarded bool, now time.Time) {
 	if !f.mu.TryLock() {
 		return
 	}
 	defer f.mu.Unlock()
-	if !forOthers {
+	if !forwarded {
 		from = netip.Addr{}
 	}
 	f.sample[f.n] = from
 	if f.n = (f.n + 1) % sampleSize; f.n > 0 {
 		return
 	}
-	if most := majority(f.sample[:]); most.IsValid() {
-		if most != f.found || now.Sub(f.last) > remembered {
-			f.found, f.since = most, now
+	if addr := majorityAddr(f.sample[:]); addr.IsValid() {
+		if addr != f.proxyAddr || now.Sub(f.lastSeen) > detectionTTL {
+			f.proxyAddr, f.firstSeen = addr, now
 		}
-		f.last = now
+		f.lastSeen = now
 	}
 }
 
-// majority returns the address that is more than half of the list, or an invalid one.
-func majority(list []netip.Addr) netip.Addr {
+// majorityAddr returns the address that is more than half of the list, or an invalid one.
+func majorityAddr(list []netip.Addr) netip.Addr {
 	for i, a := range list[:len(list)/2] {
 		if !a.IsValid() {
 			continue
@@ -66,5 +66,5 @@ func majority(list []netip.Addr) netip.Addr {
 func (f *Funnel) Found(now time.Time) (addr netip.Addr, since time.Time, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.found, f.since, f.found.IsValid() && now.Sub(f.last) <= remembered
+	return f.proxyAddr, f.firstSeen, f.proxyAddr.IsValid() && now.Sub(f.lastSeen) <= detectionTTL
 }

@@ -17,65 +17,65 @@ import (
 // A client has its place in one row, which a seeded hash chooses. Where a row is full, the one is forgotten that owes least: a
 // crowd of new addresses is not locked out, and does not free those who are at their limit.
 const (
-	shards = 256
-	rows   = 32 // of a shard
-	places = 8  // of a row
+	numShards    = 256
+	rowsPerShard = 32 // of a shard
+	slotsPerRow  = 8  // of a row
 
 	// Clients is how many a limiter knows at once, in 16 bytes each.
-	Clients = shards * rows * places
+	Clients = numShards * rowsPerShard * slotsPerRow
 )
 
 // Limiter is one limit. Any number of goroutines may use it.
 type Limiter struct {
-	every time.Duration // what a request costs
-	ahead time.Duration // what a client may owe, and still make one
-	since time.Time
-	seed  maphash.Seed
+	interval       time.Duration // what a request costs
+	burstTolerance time.Duration // what a client may owe, and still make one
+	epoch          time.Time
+	seed           maphash.Seed
 
-	shards [shards]struct {
+	shards [numShards]struct {
 		sync.Mutex
-		rows *[rows][places]client // nil until somebody comes
+		rows *[rowsPerShard][slotsPerRow]clientSlot // nil until somebody comes
 	}
 }
 
-type client struct {
-	hash uint64
-	paid time.Duration // from since
+type clientSlot struct {
+	hash      uint64
+	paidUntil time.Duration // from since
 }
 
 // New returns a limiter that lets a client make burst requests at once, and then one every so often.
-func New(every time.Duration, burst int, now time.Time) *Limiter {
-	return &Limiter{every: every, ahead: time.Duration(burst-1) * every, since: now, seed: maphash.MakeSeed()}
+func New(interval time.Duration, burst int, now time.Time) *Limiter {
+	return &Limiter{interval: interval, burstTolerance: time.Duration(burst-1) * interval, epoch: now, seed: maphash.MakeSeed()}
 }
 
 // Take counts a request and returns 0, or returns how long the client has to wait. What is refused is not counted.
 func (l *Limiter) Take(addr netip.Addr, now time.Time) (wait time.Duration) {
-	hash, at := maphash.Comparable(l.seed, KeyOf(addr)), max(0, now.Sub(l.since))
-	s := &l.shards[hash%shards]
+	hash, at := maphash.Comparable(l.seed, KeyOf(addr)), max(0, now.Sub(l.epoch))
+	s := &l.shards[hash%numShards]
 	s.Lock()
 	defer s.Unlock()
 	if s.rows == nil {
-		s.rows = new([rows][places]client)
+		s.rows = new([rowsPerShard][slotsPerRow]clientSlot)
 	}
-	c := placeIn(&s.rows[hash/shards%rows], hash)
-	if wait = c.paid - at - l.ahead; wait > 0 {
+	c := findOrEvict(&s.rows[hash/numShards%rowsPerShard], hash)
+	if wait = c.paidUntil - at - l.burstTolerance; wait > 0 {
 		return wait
 	}
-	c.paid = max(c.paid, at) + l.every
+	c.paidUntil = max(c.paidUntil, at) + l.interval
 	return 0
 }
 
-func placeIn(row *[places]client, hash uint64) *client {
+func findOrEvict(row *[slotsPerRow]clientSlot, hash uint64) *clientSlot {
 	least := &row[0]
 	for i := range row {
 		switch c := &row[i]; {
 		case c.hash == hash:
 			return c
-		case c.paid < least.paid:
+		case c.paidUntil < least.paidUntil:
 			least = c
 		}
 	}
-	*least = client{hash: hash}
+	*least = clientSlot{hash: hash}
 	return least
 }
 

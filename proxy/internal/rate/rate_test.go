@@ -41,7 +41,7 @@ func TestTake(t *testing.T) {
 	}
 }
 
-func TestACrowdNeitherIsLockedOutNorFreesWhoIsAtTheLimit(t *testing.T) {
+func TestEvictionAdmitsNewClientsAndKeepsLimitedOnes(t *testing.T) {
 	l, greedy := New(time.Second, 5, start), ip("192.0.2.1")
 	var wg sync.WaitGroup
 	var passed atomic.Int32
@@ -66,7 +66,7 @@ func TestACrowdNeitherIsLockedOutNorFreesWhoIsAtTheLimit(t *testing.T) {
 	}
 }
 
-func TestFunnel(t *testing.T) {
+func TestProxyDetection(t *testing.T) {
 	for _, tc := range []struct {
 		what            string
 		ofFour          int

@@ -85,11 +85,11 @@ func (b *Buffer) Empty() bool { return b.r == b.w }
 
 // Grown returns a buffer of at least twice the size, but never more than most, with what was read; b is given back. It
 // returns nil if b is as large already.
-func (b *Buffer) Grown(most int) *Buffer {
-	if len(b.b) >= most {
+func (b *Buffer) Grown(maxSize int) *Buffer {
+	if len(b.b) >= maxSize {
 		return nil
 	}
-	g := NewBuffer(min(2*len(b.b), most))
+	g := NewBuffer(min(2*len(b.b), maxSize))
 	g.w = copy(g.b, b.Data())
 	b.Release()
 	return g

@@ -50,7 +50,7 @@ func wired(t *testing.T, client *tls.Config, wrap func(net.Conn) net.Conn) (*Wir
 	return NewWire(ours), theirs
 }
 
-func TestWireNeverWaitsAndLosesNothing(t *testing.T) {
+func TestSendNeverBlocksOrLosesData(t *testing.T) {
 	for what, client := range map[string]*tls.Config{
 		"TLS 1.3":             {},
 		"the largest records": {MaxVersion: tls.VersionTLS12, CipherSuites: []uint16{tls.TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA}},
@@ -71,7 +71,7 @@ func TestWireNeverWaitsAndLosesNothing(t *testing.T) {
 		if w.Delivered() {
 			t.Errorf("%s: all is said to have arrived", what)
 		}
-		if _, err := w.below.Write(make([]byte, 2*asideRoom)); err != errAside {
+		if _, err := w.transport.Write(make([]byte, 2*maxTLSReplyBytes)); err != errTLSReplyOverflow {
 			t.Errorf("%s: what TLS says by itself meanwhile has no bound: %v", what, err)
 		}
 		go func() {
@@ -84,12 +84,12 @@ func TestWireNeverWaitsAndLosesNothing(t *testing.T) {
 	}
 }
 
-func TestRecordsOfAStreamLeaveTogether(t *testing.T) {
+func TestTLSRecordsAreCoalesced(t *testing.T) {
 	var writes countedWrites
 	w, theirs := wired(t, &tls.Config{}, func(nc net.Conn) net.Conn { writes.Conn = nc; return &writes })
 	go func() { _, _ = io.Copy(io.Discard, theirs) }()
 	var s Stream
-	s.Begin(w.above)
+	s.Begin(w.conn)
 	writes.n = 0
 	if err := s.Write(time.Minute, []byte("head"), make([]byte, 50<<10), []byte("end")); err != nil || writes.n != 1 {
 		t.Errorf("%d writes, %v", writes.n, err)
@@ -112,12 +112,12 @@ func (g *gated) Write(p []byte) (int, error) {
 }
 
 // A client can make TLS write by itself, and not read that. Who calls Send may have the responses of other clients to send next.
-func TestSendDoesNotWaitForWhatTLSWritesByItself(t *testing.T) {
+func TestSendDoesNotBlockOnTLSReplies(t *testing.T) {
 	var g gated
 	w, theirs := wired(t, &tls.Config{}, func(nc net.Conn) net.Conn { g.Conn = nc; return &g })
 	gate := make(chan struct{})
 	g.gate = gate
-	go func() { _, _ = io.WriteString(w.above, "stuck, ") }()
+	go func() { _, _ = io.WriteString(w.conn, "stuck, ") }()
 	gate <- struct{}{}
 	late := time.AfterFunc(20*time.Second, func() { close(gate) })
 	if all, err := w.Send([]byte("sent")); !late.Stop() || all || err != nil {

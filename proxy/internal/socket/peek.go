@@ -16,33 +16,33 @@ const (
 // Look tells what the socket has received, also below TLS, without reading it or waiting.
 func (s *Stream) Look() Seen {
 	if s.peeker == nil {
-		raw := socketBelow(s.nc)
+		raw := rawTCPConn(s.nc)
 		if raw == nil {
 			return SeenUnknown
 		}
 		s.peeker = newPeeker(raw)
 	}
-	return s.peeker.look()
+	return s.peeker.peek()
 }
 
 // peeker looks at what a socket has received without reading it. It is made once a connection, since a function that is given to
 // RawConn is allocated.
 type peeker struct {
-	raw  syscall.RawConn
-	f    func(fd uintptr)
-	what Seen
+	raw      syscall.RawConn
+	peekFunc func(fd uintptr)
+	result   Seen
 }
 
 func newPeeker(raw syscall.RawConn) *peeker {
 	p := &peeker{raw: raw}
-	p.f = func(fd uintptr) { p.what = peek(fd) }
+	p.peekFunc = func(fd uintptr) { p.result = peek(fd) }
 	return p
 }
 
-// look does not wait.
-func (p *peeker) look() Seen {
-	if err := p.raw.Control(p.f); err != nil {
+// peek does not wait.
+func (p *peeker) peek() Seen {
+	if err := p.raw.Control(p.peekFunc); err != nil {
 		return SeenEnd
 	}
-	return p.what
+	return p.result
 }

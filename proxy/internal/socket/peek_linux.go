@@ -25,9 +25,9 @@ func peek(fd uintptr) Seen {
 // peekAll sets Revents of the sockets that have received anything, or have ended.
 func peekAll(sockets []unix.PollFd) {
 	if len(sockets) > 1 {
-		var atOnce unix.Timespec
+		var noWait unix.Timespec
 		_, _, errno := syscall.RawSyscall6(syscall.SYS_PPOLL, uintptr(unsafe.Pointer(&sockets[0])), uintptr(len(sockets)),
-			uintptr(unsafe.Pointer(&atOnce)), 0, 0, 0)
+			uintptr(unsafe.Pointer(&noWait)), 0, 0, 0)
 		if errno == 0 {
 			return
 		}

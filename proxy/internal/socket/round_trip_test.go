@@ -42,7 +42,7 @@ func arrives(t *testing.T, s *Stream) {
 
 // On a connection that was used before nothing is sent if the other end has closed it, or has sent what nobody asked for: that
 // would be taken for the answer.
-func TestAskOnAConnectionThatIsToBeQuiet(t *testing.T) {
+func TestRoundTripOnReusedConn(t *testing.T) {
 	const request = "request"
 	silent := func(net.Conn) {}
 	says := func(c net.Conn) { _, _ = io.WriteString(c, "HTTP/1.1 408 Request Timeout\r\n\r\n") }
@@ -94,7 +94,7 @@ func TestAskOnAConnectionThatIsToBeQuiet(t *testing.T) {
 			if sent := <-got; !errors.Is(err, row.want) || sent != want {
 				t.Errorf("the error is %v, want %v; %q was sent, want %q", err, row.want, sent, want)
 			}
-			if c.question.unsent != nil {
+			if c.request.unsent != nil {
 				t.Error("it still holds what was to be sent")
 			}
 		})

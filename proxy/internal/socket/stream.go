@@ -16,27 +16,27 @@ import (
 type Stream struct {
 	// What each request needs stands together: of many connections none is at hand when its turn comes.
 
-	in      *Buffer               // what was read; nil: nothing
-	raw     syscall.RawConn       // of what has a file descriptor; nil: it has none
-	ready   func(fd uintptr) bool // readReady, bound once
-	Least   int                   // bytes of the first buffer that is read into
-	readErr error
-	rd      deadline // for reading
+	readBuf      *Buffer               // what was read; nil: nothing
+	raw          syscall.RawConn       // of what has a file descriptor; nil: it has none
+	readFunc     func(fd uintptr) bool // readReady, bound once
+	Least        int                   // bytes of the first buffer that is read into
+	readErr      error
+	readDeadline lazyDeadline // for reading
 
-	question question
+	request pendingRequest
 
-	room     func(fd uintptr) // writeReady, bound once
-	count    int              // of pieces
-	pieces   [3][]byte        // to be written by writeReady
-	writeErr error
-	wire     *Wire     // of TLS on a Below; else nil
-	Reader   Reader    // is told when whoever is written to takes less than there is; nil: nobody
-	EndBy    time.Time // when writing ends in any case; zero: never
+	writeFunc    func(fd uintptr) // writeReady, bound once
+	numWriteBufs int              // of pieces
+	writeBufs    [3][]byte        // to be written by writeReady
+	writeErr     error
+	tlsWriter    *Wire     // of TLS on a Below; else nil
+	Reader       Reader    // is told when whoever is written to takes less than there is; nil: nobody
+	EndBy        time.Time // when writing ends in any case; zero: never
 
-	nc       net.Conn
-	tcp      *net.TCPConn // the same, if it is plain TCP
-	patience *Patience    // nil: whoever is written to took all at once until now
-	peeker   *peeker      // nil: nobody has looked yet
+	nc           net.Conn
+	tcp          *net.TCPConn // the same, if it is plain TCP
+	writeTimeout *Patience    // nil: whoever is written to took all at once until now
+	peeker       *peeker      // nil: nobody has looked yet
 }
 
 // Reader is told of the other end of a connection that it does not take at once what is written to it, and that it has.
@@ -50,11 +50,11 @@ func (s *Stream) TCP() *net.TCPConn { return s.tcp }
 
 // Begin makes the zero Stream one of that connection. It must not be copied from then on.
 func (s *Stream) Begin(nc net.Conn) {
-	s.nc, s.wire = nc, NewWire(nc)
+	s.nc, s.tlsWriter = nc, NewWire(nc)
 	s.tcp, _ = nc.(*net.TCPConn)
 	if sc, ok := nc.(syscall.Conn); ok {
 		if raw, err := sc.SyscallConn(); err == nil {
-			s.raw, s.ready, s.room = raw, s.readReady, s.writeReady
+			s.raw, s.readFunc, s.writeFunc = raw, s.readNonblocking, s.writeNonblocking
 		}
 	}
 }
@@ -62,26 +62,26 @@ func (s *Stream) Begin(nc net.Conn) {
 // Fill waits until there is more to read, and appends it to Data; the stream is not Full. A connection that was closed by the
 // other end is io.EOF.
 func (s *Stream) Fill() error {
-	if b := s.in; b != nil {
+	if b := s.readBuf; b != nil {
 		if b.Empty() {
 			b.r, b.w = 0, 0
 		}
 		if len(b.Space()) == 0 {
-			return errNoRoom // what read 0 bytes would look like the end
+			return errBufferFull // what read 0 bytes would look like the end
 		}
 	}
 	if s.raw != nil {
 		s.readErr = nil
-		if err := s.raw.Read(s.ready); err != nil {
+		if err := s.raw.Read(s.readFunc); err != nil {
 			return err
 		}
 		return s.readErr
 	}
-	if s.in == nil {
-		s.in = NewBuffer(s.Least)
+	if s.readBuf == nil {
+		s.readBuf = NewBuffer(s.Least)
 	}
-	n, err := s.nc.Read(s.in.Space())
-	s.in.w += n
+	n, err := s.nc.Read(s.readBuf.Space())
+	s.readBuf.w += n
 	s.LetGo()
 	if n > 0 {
 		return nil
@@ -89,22 +89,22 @@ func (s *Stream) Fill() error {
 	return err
 }
 
-var errNoRoom = errors.New("internal error: the read buffer is full")
+var errBufferFull = errors.New("internal error: the read buffer is full")
 
-// readReady reads if there is something to read; else it returns false, which makes RawConn wait and call again. Only
+// readNonblocking reads if there is something to read; else it returns false, which makes RawConn wait and call again. Only
 // then is there need for a buffer.
-func (s *Stream) readReady(fd uintptr) bool {
-	switch q := &s.question; q.stage {
-	case toBeQueued:
-		s.sendBeforeWaiting(fd)
+func (s *Stream) readNonblocking(fd uintptr) bool {
+	switch req := &s.request; req.stage {
+	case stageToQueue:
+		s.enqueueRequest(fd)
 		return false
-	case queued:
-		q.withdraw()
-		if q.unsent != nil {
+	case stageQueued:
+		req.leaveBatch()
+		if req.unsent != nil {
 			return true // what has come is no answer to it
 		}
 	}
-	b := s.in
+	b := s.readBuf
 	if b == nil {
 		b = NewBuffer(s.Least)
 	}
@@ -112,9 +112,9 @@ func (s *Stream) readReady(fd uintptr) bool {
 	switch {
 	case n > 0:
 		b.w += n
-		s.in = b
+		s.readBuf = b
 		return true
-	case s.in == nil:
+	case s.readBuf == nil:
 		b.Release()
 	}
 	if err == syscall.EAGAIN {
@@ -123,64 +123,64 @@ func (s *Stream) readReady(fd uintptr) bool {
 	if err == nil {
 		s.readErr = io.EOF
 	} else {
-		s.readErr = s.systemError("read", err)
+		s.readErr = s.syscallError("read", err)
 	}
 	return true
 }
 
-// systemError returns the error of a system call as package net does.
+// syscallError returns the error of a system call as package net does.
 //
 //go:noinline
-func (s *Stream) systemError(call string, err error) error {
+func (s *Stream) syscallError(call string, err error) error {
 	return &net.OpError{Op: call, Net: "tcp", Addr: s.nc.RemoteAddr(), Err: os.NewSyscallError(call, err)}
 }
 
 // Write sends up to three pieces, in one system call if it can. idle is how long the other end may take for each 64 KiB.
 func (s *Stream) Write(idle time.Duration, pieces ...[]byte) error {
-	n := copy(s.pieces[:len(pieces)], pieces)
-	defer clear(s.pieces[:])
-	if s.wire != nil {
-		return s.writeRecords(n, idle)
+	n := copy(s.writeBufs[:len(pieces)], pieces)
+	defer clear(s.writeBufs[:])
+	if s.tlsWriter != nil {
+		return s.writeTLS(n, idle)
 	}
-	if err := s.writeAtOnce(n); err != nil {
+	if err := s.tryWrite(n); err != nil {
 		return err
 	}
-	for _, p := range s.pieces[:n] {
-		if err := s.writeSlowly(p, idle); err != nil {
+	for _, p := range s.writeBufs[:n] {
+		if err := s.writeBlocking(p, idle); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// writeAtOnce sends of the first n pieces what needs no waiting, and leaves the rest in them.
-func (s *Stream) writeAtOnce(n int) error {
+// tryWrite sends of the first n pieces what needs no waiting, and leaves the rest in them.
+func (s *Stream) tryWrite(n int) error {
 	if s.raw == nil {
 		return nil
 	}
-	s.count, s.writeErr = n, nil
-	if err := s.raw.Control(s.room); err != nil {
+	s.numWriteBufs, s.writeErr = n, nil
+	if err := s.raw.Control(s.writeFunc); err != nil {
 		return err
 	}
 	if s.writeErr != nil {
-		return s.systemError("write", s.writeErr)
+		return s.syscallError("write", s.writeErr)
 	}
 	return nil
 }
 
-// writeRecords sends the first n pieces through TLS.
-func (s *Stream) writeRecords(n int, idle time.Duration) error {
-	if all, err := s.wire.send(s.pieces[:n]...); all || err != nil {
+// writeTLS sends the first n pieces through TLS.
+func (s *Stream) writeTLS(n int, idle time.Duration) error {
+	if all, err := s.tlsWriter.send(s.writeBufs[:n]...); all || err != nil {
 		return err
 	}
-	below := &s.wire.below.socket
-	below.Reader, below.EndBy = s.Reader, s.EndBy
-	defer func() { below.Reader = nil }()
-	return s.wire.Drain(idle)
+	transport := &s.tlsWriter.transport.stream
+	transport.Reader, transport.EndBy = s.Reader, s.EndBy
+	defer func() { transport.Reader = nil }()
+	return s.tlsWriter.Drain(idle)
 }
 
-// writeSlowly sends bytes to one who does not take them at once.
-func (s *Stream) writeSlowly(b []byte, idle time.Duration) error {
+// writeBlocking sends bytes to one who does not take them at once.
+func (s *Stream) writeBlocking(b []byte, idle time.Duration) error {
 	if len(b) == 0 {
 		return nil
 	}
@@ -188,16 +188,16 @@ func (s *Stream) writeSlowly(b []byte, idle time.Duration) error {
 		s.Reader.WaitedFor(true)
 		defer s.Reader.WaitedFor(false)
 	}
-	if s.patience == nil {
-		s.patience = NewPatience(s.nc)
+	if s.writeTimeout == nil {
+		s.writeTimeout = NewPatience(s.nc)
 	}
-	s.patience.Begin(idle, s.EndBy)
-	defer s.patience.End()
+	s.writeTimeout.Begin(idle, s.EndBy)
+	defer s.writeTimeout.End()
 	for len(b) > 0 {
-		if err := s.patience.Renew(time.Now()); err != nil {
+		if err := s.writeTimeout.Renew(time.Now()); err != nil {
 			return err
 		}
-		n, err := s.nc.Write(b[:min(len(b), slowPart)])
+		n, err := s.nc.Write(b[:min(len(b), minProgressBytes)])
 		if err != nil {
 			return err
 		}

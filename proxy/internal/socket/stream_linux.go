@@ -6,9 +6,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// writeReady sends the pieces, as far as that needs no waiting, and leaves what remains in them.
-func (s *Stream) writeReady(fd uintptr) {
-	pieces := s.pieces[:s.count]
+// writeNonblocking sends the pieces, as far as that needs no waiting, and leaves what remains in them.
+func (s *Stream) writeNonblocking(fd uintptr) {
+	pieces := s.writeBufs[:s.numWriteBufs]
 	for {
 		var n int
 		var err error

@@ -15,27 +15,27 @@ import (
 // those of the socket.
 type Below struct {
 	net.Conn
-	socket        Stream // the same, for writing
-	early         []byte
+	stream        Stream // the same, for writing
+	prefetched    []byte
 	remote, local netip.AddrPort
 
-	ready func(fd uintptr) bool // readReady, bound once
-	into  []byte
-	got   int
-	err   error
+	readFunc func(fd uintptr) bool // readReady, bound once
+	readBuf  []byte
+	readN    int
+	readErr  error
 
-	mu      sync.Mutex
-	wired   bool    // a Wire writes, and nobody else sets deadlines for that
-	holding bool    // it does so now
-	aside   bool    // TLS is writing by itself, and may be stuck
-	held    *Buffer // nil: nothing is
+	mu            sync.Mutex
+	hasWriter     bool    // a Wire writes, and nobody else sets deadlines for that
+	buffering     bool    // it does so now
+	inDirectWrite bool    // TLS is writing by itself, and may be stuck
+	records       *Buffer // nil: nothing is
 }
 
 // NewBelow returns one on any connection. An address that is unspecified stays that of the connection.
 func NewBelow(nc net.Conn, early []byte, remote, local netip.AddrPort) *Below {
-	b := &Below{Conn: nc, early: early, remote: remote, local: local}
-	b.socket.Begin(nc)
-	b.ready = b.readReady
+	b := &Below{Conn: nc, prefetched: early, remote: remote, local: local}
+	b.stream.Begin(nc)
+	b.readFunc = b.readNonblocking
 	return b
 }
 
@@ -57,82 +57,82 @@ func addrOr(a netip.AddrPort, other net.Addr) net.Addr {
 
 // Read returns the early bytes first. It is called by one goroutine at a time.
 func (b *Below) Read(p []byte) (int, error) {
-	if len(b.early) > 0 {
-		n := copy(p, b.early)
-		if b.early = b.early[n:]; len(b.early) == 0 {
-			b.early = nil
+	if len(b.prefetched) > 0 {
+		n := copy(p, b.prefetched)
+		if b.prefetched = b.prefetched[n:]; len(b.prefetched) == 0 {
+			b.prefetched = nil
 		}
 		return n, nil
 	}
-	if b.socket.raw == nil || len(p) == 0 {
+	if b.stream.raw == nil || len(p) == 0 {
 		return b.Conn.Read(p)
 	}
-	b.into = p
-	err := b.socket.raw.Read(b.ready)
-	switch b.into = nil; {
+	b.readBuf = p
+	err := b.stream.raw.Read(b.readFunc)
+	switch b.readBuf = nil; {
 	case err != nil:
 		return 0, err
-	case b.err != nil:
-		return 0, b.socket.systemError("read", b.err)
-	case b.got == 0:
+	case b.readErr != nil:
+		return 0, b.stream.syscallError("read", b.readErr)
+	case b.readN == 0:
 		return 0, io.EOF
 	}
-	return b.got, nil
+	return b.readN, nil
 }
 
-func (b *Below) readReady(fd uintptr) bool {
-	b.got, b.err = receive(fd, b.into)
-	return b.err != syscall.EAGAIN
+func (b *Below) readNonblocking(fd uintptr) bool {
+	b.readN, b.readErr = receive(fd, b.readBuf)
+	return b.readErr != syscall.EAGAIN
 }
 
 // TLS also writes by itself, while it is read: alerts, and that it has changed its keys, for which a client may ask at will. That
 // has so much time, and behind a write that is stuck so much room.
 const (
-	asideTime = 5 * time.Second
-	asideRoom = 2 << 10
+	directWriteTimeout = 5 * time.Second
+	maxTLSReplyBytes   = 2 << 10
 )
 
-var errAside = errors.New("the client triggers TLS replies faster than it reads them")
+var errTLSReplyOverflow = errors.New("the client triggers TLS replies faster than it reads them")
 
 // Write sends bytes, or keeps them for the Wire.
 func (b *Below) Write(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !b.holding {
-		if b.wired {
-			_ = b.SetWriteDeadline(time.Now().Add(asideTime))
+	if !b.buffering {
+		if b.hasWriter {
+			_ = b.SetWriteDeadline(time.Now().Add(directWriteTimeout))
 		}
-		b.aside = true
+		b.inDirectWrite = true
 		b.mu.Unlock()
-		defer func() { b.mu.Lock(); b.aside = false }()
+		defer func() { b.mu.Lock(); b.inDirectWrite = false }()
 		return b.Conn.Write(p)
 	}
-	if b.held == nil {
-		b.held = NewBuffer(asideRoom)
+	if b.records == nil {
+		b.records = NewBuffer(maxTLSReplyBytes)
 	}
-	if len(p) > len(b.held.Space()) {
-		return 0, errAside
+	if len(p) > len(b.records.Space()) {
+		return 0, errTLSReplyOverflow
 	}
-	b.held.Add(copy(b.held.Space(), p))
+	b.records.Add(copy(b.records.Space(), p))
 	return len(p), nil
 }
 
-// hold has the records of n bytes kept. The first of a connection have 1 KiB, and none takes more than 100 bytes for itself.
+// startBuffering has the records of n bytes kept. The first of a connection have 1 KiB, and none takes more than 100 bytes for itself.
 // It reports whether TLS can be written to without waiting.
-func (b *Below) hold(n int) (free bool) {
+func (b *Below) startBuffering(n int) (free bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.holding, b.held = true, NewBuffer(n+min(n/8, 2<<10)+n/128+512)
-	return !b.aside
+	b.buffering, b.records = true, NewBuffer(n+min(n/8, 2<<10)+n/128+512)
+	return !b.inDirectWrite
 }
 
-// take returns what was kept. If that is nothing, no more is.
-func (b *Below) take() *Buffer {
+// takeRecords returns what was kept. If that is nothing, no more is.
+func (b *Below) takeRecords() *Buffer {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	held := b.held
-	b.held, b.holding = nil, held != nil
-	return held
+	records := b.records
+	b.records, b.buffering = nil, records != nil
+	return records
 }
 
 // CloseWrite says that nothing more is sent, where the connection can say so.

@@ -12,62 +12,62 @@ import (
 // asks does not run again before there is an answer. Nothing waits for a batch to fill: it leaves when those who were ready to run
 // have had their turn.
 
-// batchMost is how many leave together. One goroutine sends them, in about half a millisecond.
-const batchMost = 64
+// maxBatchSize is how many leave together. One goroutine sends them, in about half a millisecond.
+const maxBatchSize = 64
 
-type batch struct {
+type writeBatch struct {
 	n       int
-	entries [batchMost]entry
-	sockets [batchMost]unix.PollFd
+	entries [maxBatchSize]batchEntry
+	pollFDs [maxBatchSize]unix.PollFd
 }
 
-type entry struct {
-	stream *Stream
-	ticket uint32
+type batchEntry struct {
+	stream     *Stream
+	generation uint32
 }
 
-var batches = sync.Pool{New: func() any { return new(batch) }}
+var batchPool = sync.Pool{New: func() any { return new(writeBatch) }}
 
-// gatherer has the batch that is being filled. Any number of others may be leaving meanwhile.
-type gatherer struct {
-	mu   sync.Mutex
-	open *batch // nil: none
+// writeBatcher has the batch that is being filled. Any number of others may be leaving meanwhile.
+type writeBatcher struct {
+	mu      sync.Mutex
+	current *writeBatch // nil: none
 }
 
-var outbox gatherer
+var batcher writeBatcher
 
 // add has the stream's question sent: by who began the batch, or who fills it.
-func (g *gatherer) add(e entry, fd uintptr) {
-	g.mu.Lock()
-	if g.open == nil {
-		g.open = batches.Get().(*batch)
+func (wb *writeBatcher) add(e batchEntry, fd uintptr) {
+	wb.mu.Lock()
+	if wb.current == nil {
+		wb.current = batchPool.Get().(*writeBatch)
 	}
-	b := g.open
-	b.entries[b.n], b.sockets[b.n] = e, unix.PollFd{Fd: int32(fd), Events: unix.POLLIN}
+	b := wb.current
+	b.entries[b.n], b.pollFDs[b.n] = e, unix.PollFd{Fd: int32(fd), Events: unix.POLLIN}
 	b.n++
-	leaves := b.n == batchMost
+	mustSend := b.n == maxBatchSize
 	if b.n == 1 {
-		g.mu.Unlock()
+		wb.mu.Unlock()
 		runtime.Gosched()
-		g.mu.Lock()
-		leaves = g.open == b && b.entries[0] == e
+		wb.mu.Lock()
+		mustSend = wb.current == b && b.entries[0] == e
 	}
-	if leaves {
-		g.open = nil
+	if mustSend {
+		wb.current = nil
 	}
-	g.mu.Unlock()
-	if leaves {
+	wb.mu.Unlock()
+	if mustSend {
 		b.send()
 	}
 }
 
-func (b *batch) send() {
+func (b *writeBatch) send() {
 	entries := b.entries[:b.n]
-	peekAll(b.sockets[:b.n])
+	peekAll(b.pollFDs[:b.n])
 	for i, e := range entries {
-		e.stream.sendQueued(e.ticket, b.sockets[i].Revents == 0)
+		e.stream.sendQueued(e.generation, b.pollFDs[i].Revents == 0)
 	}
 	clear(entries)
 	b.n = 0
-	batches.Put(b)
+	batchPool.Put(b)
 }

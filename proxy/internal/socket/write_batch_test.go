@@ -13,21 +13,21 @@ import (
 )
 
 // heldBatch begins a batch that nobody sends. take waits until n have joined it.
-func heldBatch(t *testing.T) (take func(n int) *batch) {
-	b := &batch{n: 1}
-	b.entries[0], b.sockets[0].Fd = entry{new(Stream), 1}, -1
-	outbox.mu.Lock()
-	defer outbox.mu.Unlock()
-	outbox.open = b
-	return func(n int) *batch {
-		outbox.mu.Lock()
-		defer outbox.mu.Unlock()
+func heldBatch(t *testing.T) (take func(n int) *writeBatch) {
+	b := &writeBatch{n: 1}
+	b.entries[0], b.pollFDs[0].Fd = batchEntry{new(Stream), 1}, -1
+	batcher.mu.Lock()
+	defer batcher.mu.Unlock()
+	batcher.current = b
+	return func(n int) *writeBatch {
+		batcher.mu.Lock()
+		defer batcher.mu.Unlock()
 		for began := time.Now(); b.n <= n && time.Since(began) < time.Minute; {
-			outbox.mu.Unlock()
+			batcher.mu.Unlock()
 			runtime.Gosched()
-			outbox.mu.Lock()
+			batcher.mu.Lock()
 		}
-		if outbox.open = nil; b.n <= n {
+		if batcher.current = nil; b.n <= n {
 			t.Fatalf("%d have joined, want %d", b.n-1, n)
 		}
 		return b
@@ -46,7 +46,7 @@ func ask(s *Stream, request string) (string, error) {
 	return string(s.Data()), err
 }
 
-func TestWhatHappensToOneOfABatchHarmsNoOther(t *testing.T) {
+func TestBatchEntriesFailIndependently(t *testing.T) {
 	type step func(near *Stream, far net.Conn)
 	nothing := func(*Stream, net.Conn) {}
 	says := func(_ *Stream, far net.Conn) { _, _ = io.WriteString(far, "unasked") }
@@ -105,11 +105,11 @@ func TestWhatHappensToOneOfABatchHarmsNoOther(t *testing.T) {
 	members.Wait()
 }
 
-func TestABatchThatIsLateDoesNotSendTheNextQuestion(t *testing.T) {
+func TestStaleBatchDoesNotSendNextRequest(t *testing.T) {
 	near, far := pair(t)
 	go func() { _, _ = io.Copy(far, far) }()
 	var asker sync.WaitGroup
-	asks := func(text string) *batch {
+	asks := func(text string) *writeBatch {
 		take := heldBatch(t)
 		asker.Go(func() {
 			if got, err := ask(near, text); got != text {
@@ -121,7 +121,7 @@ func TestABatchThatIsLateDoesNotSendTheNextQuestion(t *testing.T) {
 	late := asks("1")
 	_ = near.nc.SetReadDeadline(LongAgo)
 	asker.Wait()
-	q := &near.question
+	q := &near.request
 	q.unsent = BufferOf([]byte("2")) // as it is between the beginning of Ask and the next batch
 	if late.send(); q.unsent == nil {
 		t.Error("it was sent, by what was seen of the socket before")
@@ -130,9 +130,9 @@ func TestABatchThatIsLateDoesNotSendTheNextQuestion(t *testing.T) {
 	asker.Wait()
 }
 
-func TestMoreThanABatchAskAtOnce(t *testing.T) {
+func TestMoreRequestsThanBatchSize(t *testing.T) {
 	var askers sync.WaitGroup
-	for i := range 3 * batchMost {
+	for i := range 3 * maxBatchSize {
 		near, far := pair(t)
 		go func() { _, _ = io.Copy(struct{ io.Writer }{far}, struct{ io.Reader }{far}) }() // without pipes, which are files
 		askers.Go(func() {

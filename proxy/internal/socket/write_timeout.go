@@ -16,18 +16,18 @@ type Patience struct {
 	nc  net.Conn
 	raw syscall.RawConn // of the socket below; nil: it is none of TCP
 
-	mu    sync.Mutex
-	on    bool
-	idle  time.Duration
-	endBy time.Time // when the time ends in any case; zero: never
-	by    time.Time // the deadline as it is set
-	known bool      // acked was looked for since the deadline was set
-	acked uint64
-	timer *time.Timer
+	mu           sync.Mutex
+	active       bool
+	timeout      time.Duration
+	hardDeadline time.Time // when the time ends in any case; zero: never
+	deadline     time.Time // the deadline as it is set
+	ackedValid   bool      // acked was looked for since the deadline was set
+	bytesAcked   uint64
+	timer        *time.Timer
 }
 
 // NewPatience returns one that does not count yet.
-func NewPatience(nc net.Conn) *Patience { return &Patience{nc: nc, raw: socketBelow(nc)} }
+func NewPatience(nc net.Conn) *Patience { return &Patience{nc: nc, raw: rawTCPConn(nc)} }
 
 // TCPBelow returns the TCP connection below TLS, and below whatever else has the method NetConn; nil if there is none.
 func TCPBelow(nc net.Conn) *net.TCPConn {
@@ -43,8 +43,8 @@ func TCPBelow(nc net.Conn) *net.TCPConn {
 	}
 }
 
-// socketBelow returns the TCP socket of a connection, or nil.
-func socketBelow(nc net.Conn) syscall.RawConn {
+// rawTCPConn returns the TCP socket of a connection, or nil.
+func rawTCPConn(nc net.Conn) syscall.RawConn {
 	if c := TCPBelow(nc); c != nil {
 		if raw, err := c.SyscallConn(); err == nil {
 			return raw
@@ -53,19 +53,19 @@ func socketBelow(nc net.Conn) syscall.RawConn {
 	return nil
 }
 
-// looksAWait is how often is looked while the other end has time.
-const looksAWait = 4
+// checksPerTimeout is how often is looked while the other end has time.
+const checksPerTimeout = 4
 
 // Begin starts to count: from each call of Renew, the other end has that time for what is written, and again whenever it
 // has taken slowPart.
 func (p *Patience) Begin(idle time.Duration, endBy time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.on, p.idle, p.endBy = true, idle, endBy
-	switch every := idle / looksAWait; {
+	p.active, p.timeout, p.hardDeadline = true, idle, endBy
+	switch every := idle / checksPerTimeout; {
 	case p.raw == nil:
 	case p.timer == nil:
-		p.timer = time.AfterFunc(every, p.look)
+		p.timer = time.AfterFunc(every, p.checkProgress)
 	default:
 		p.timer.Reset(every)
 	}
@@ -75,52 +75,52 @@ func (p *Patience) Begin(idle time.Duration, endBy time.Time) {
 func (p *Patience) Renew(now time.Time) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.known = false
-	return p.set(now)
+	p.ackedValid = false
+	return p.extendDeadline(now)
 }
 
-func (p *Patience) set(now time.Time) error {
-	p.by = now.Add(p.idle)
-	if !p.endBy.IsZero() && p.endBy.Before(p.by) {
-		p.by = p.endBy
+func (p *Patience) extendDeadline(now time.Time) error {
+	p.deadline = now.Add(p.timeout)
+	if !p.hardDeadline.IsZero() && p.hardDeadline.Before(p.deadline) {
+		p.deadline = p.hardDeadline
 	}
-	return p.nc.SetWriteDeadline(p.by)
+	return p.nc.SetWriteDeadline(p.deadline)
 }
 
-func (p *Patience) look() {
+func (p *Patience) checkProgress() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.on {
+	if !p.active {
 		return
 	}
-	n := acknowledged(p.raw)
+	n := tcpBytesAcked(p.raw)
 	switch {
-	case !p.known:
-		p.known, p.acked = true, n
-	case n-p.acked >= slowPart:
-		p.acked = n
-		_ = p.set(time.Now())
+	case !p.ackedValid:
+		p.ackedValid, p.bytesAcked = true, n
+	case n-p.bytesAcked >= minProgressBytes:
+		p.bytesAcked = n
+		_ = p.extendDeadline(time.Now())
 	}
-	p.timer.Reset(p.idle / looksAWait)
+	p.timer.Reset(p.timeout / checksPerTimeout)
 }
 
 // Deadline returns when the other end's time ends.
 func (p *Patience) Deadline() time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.by
+	return p.deadline
 }
 
 // End stops counting.
 func (p *Patience) End() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.on = false
+	p.active = false
 	if p.timer != nil {
 		p.timer.Stop()
 	}
 	_ = p.nc.SetWriteDeadline(time.Time{}) // it may be closed by now
 }
 
-// slowPart is how much one who reads slowly must take within the time that he has, in bytes.
-const slowPart = 64 << 10
+// minProgressBytes is how much one who reads slowly must take within the time that he has, in bytes.
+const minProgressBytes = 64 << 10

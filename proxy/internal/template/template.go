@@ -37,17 +37,17 @@ const (
 	Argument
 )
 
-var names = [...]string{
+var placeholderNames = [...]string{
 	Client: "client", ClientPort: "client_port", ClientSubject: "client_subject", Host: "host", HostPort: "hostport", Port: "port",
 	Scheme: "scheme", Method: "method", Path: "path", Query: "query", URI: "uri", ID: "id", User: "user", Time: "time",
 	Member: "member", Value: "value", Header: "header.NAME", Cookie: "cookie.NAME", Argument: "query.NAME",
 }
 
 // String returns the placeholder as it is written.
-func (n Name) String() string { return "{" + names[n] + "}" }
+func (n Name) String() string { return "{" + placeholderNames[n] + "}" }
 
-// elsewhere is what nginx, HAProxy, Apache and Caddy call them.
-var elsewhere = map[string]Name{
+// otherProxyVariables is what nginx, HAProxy, Apache and Caddy call them.
+var otherProxyVariables = map[string]Name{
 	"remote_addr": Client, "remote_host": Client, "remote": Client, "client_ip": Client, "src": Client, "proxy_add_x_forwarded_for": Client,
 	"remote_port": ClientPort, "ssl_client_s_dn": ClientSubject, "host": Host, "server_name": Host, "http_host": HostPort,
 	"server_port": Port, "dst_port": Port, "scheme": Scheme, "proto": Scheme, "request_scheme": Scheme, "request_method": Method,
@@ -64,47 +64,47 @@ type Part struct {
 // Template is a text that was read. That of "" has no part.
 type Template []Part
 
-const word = `[A-Za-z][\w.-]*`
+const namePattern = `[A-Za-z][\w.-]*`
 
-var marks = regexp.MustCompile(`\{\{` + word + `\}\}|%?\{` + word + `\}|\$\w+|%\[\w+\]`)
+var placeholderRegexp = regexp.MustCompile(`\{\{` + namePattern + `\}\}|%?\{` + namePattern + `\}|\$\w+|%\[\w+\]`)
 
 // Parse reads a text. A variable of another proxy is a mistake: it would be sent as it stands.
 func Parse(text string) (t Template, err error) {
 	from := 0
-	for _, at := range marks.FindAllStringIndex(text, -1) {
-		t = t.withText(text[from:at[0]])
-		mark := text[at[0]:at[1]]
+	for _, at := range placeholderRegexp.FindAllStringIndex(text, -1) {
+		t = t.appendText(text[from:at[0]])
+		match := text[at[0]:at[1]]
 		from = at[1]
-		inner := strings.Trim(mark, "{}$%[]")
-		part, known := partOf(inner)
-		switch like := elsewhere[strings.ToLower(inner)]; {
-		case strings.HasPrefix(mark, "{{"):
-			t = t.withText(mark[1 : len(mark)-1])
-		case known && mark[0] == '{':
+		inner := strings.Trim(match, "{}$%[]")
+		part, known := parsePlaceholder(inner)
+		switch equivalent := otherProxyVariables[strings.ToLower(inner)]; {
+		case strings.HasPrefix(match, "{{"):
+			t = t.appendText(match[1 : len(match)-1])
+		case known && match[0] == '{':
 			t = append(t, part)
-		case like != Text:
-			return nil, fmt.Errorf("use %v instead of %s", like, mark)
-		case mark[0] == '$':
-			t = t.withText(mark)
+		case equivalent != Text:
+			return nil, fmt.Errorf("use %v instead of %s", equivalent, match)
+		case match[0] == '$':
+			t = t.appendText(match)
 		default:
 			return nil, fmt.Errorf("unknown placeholder %s: use one of {%s}, "+
-				"or double the braces to send them literally", mark,
-				strings.Join(names[1:], "}, {"))
+				"or double the braces to send them literally", match,
+				strings.Join(placeholderNames[1:], "}, {"))
 		}
 	}
-	return t.withText(text[from:]), nil
+	return t.appendText(text[from:]), nil
 }
 
-func partOf(inner string) (Part, bool) {
-	name, which, dotted := strings.Cut(inner, ".")
+func parsePlaceholder(inner string) (Part, bool) {
+	name, key, dotted := strings.Cut(inner, ".")
 	if name = strings.ToLower(name); dotted {
 		name += ".NAME"
 	}
-	i := slices.Index(names[:], name)
-	return Part{Name(i), which}, i > 0 && dotted == (which != "")
+	i := slices.Index(placeholderNames[:], name)
+	return Part{Name(i), key}, i > 0 && dotted == (key != "")
 }
 
-func (t Template) withText(text string) Template {
+func (t Template) appendText(text string) Template {
 	switch {
 	case text == "":
 	case len(t) > 0 && t[len(t)-1].Name == Text:

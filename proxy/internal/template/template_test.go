@@ -22,7 +22,7 @@ func TestParse(t *testing.T) {
 	}
 }
 
-func TestMistakes(t *testing.T) {
+func TestParseErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		"$remote_addr":  "use {client} instead of $remote_addr",
 		"%[dst_port]":   "use {port}",

@@ -11,15 +11,15 @@ func NormalPattern(pattern string) string {
 	const syntax = `*?[]\^`
 	var b []byte
 	for i := 0; i < len(pattern); {
-		c, size := byteAt(pattern, i)
+		c, size := decodeByteAt(pattern, i)
 		isSyntax := strings.IndexByte(syntax, c) >= 0
 		switch {
-		case size == 1 && (isSyntax || pathBytes[c]):
+		case size == 1 && (isSyntax || validPathByte[c]):
 			b = append(b, c)
-		case isSyntax && pathBytes[c]: // an asterisk that is one
+		case isSyntax && validPathByte[c]: // an asterisk that is one
 			b = append(b, '\\', c)
 		default:
-			b = appendNormal(b, pattern[i:i+size])
+			b = appendNormalized(b, pattern[i:i+size])
 		}
 		i += size
 	}
@@ -68,16 +68,16 @@ func EncodeOdd(s string) string {
 	return string(append(b, s[from:]...))
 }
 
-// appendNormal appends a part of a path, with encoded what must be, and nothing else but what would part it.
-func appendNormal(b []byte, part string) []byte {
+// appendNormalized appends a part of a path, with encoded what must be, and nothing else but what would part it.
+func appendNormalized(b []byte, part string) []byte {
 	for i := 0; i < len(part); {
-		if c := part[i]; pathBytes[c] {
+		if c := part[i]; validPathByte[c] {
 			b = append(b, c)
 			i++
 			continue
 		}
-		c, size := byteAt(part, i)
-		if pathBytes[c] && c != '/' && c != ';' {
+		c, size := decodeByteAt(part, i)
+		if validPathByte[c] && c != '/' && c != ';' {
 			b = append(b, c)
 		} else {
 			b = append(b, '%', upperHex[c>>4], upperHex[c&15])
@@ -87,8 +87,8 @@ func appendNormal(b []byte, part string) []byte {
 	return b
 }
 
-// byteAt returns the byte that stands there, and how many it takes.
-func byteAt(s string, i int) (c byte, size int) {
+// decodeByteAt returns the byte that stands there, and how many it takes.
+func decodeByteAt(s string, i int) (c byte, size int) {
 	if s[i] == '%' && i+2 < len(s) {
 		if hi, lo := unhex(s[i+1]), unhex(s[i+2]); hi >= 0 && lo >= 0 {
 			return byte(hi<<4 | lo), 3
@@ -111,8 +111,8 @@ func unhex(c byte) int {
 	return -1
 }
 
-// pathBytes are those that a path may hold as they are, but for the percent sign: pchar of RFC 3986, section 3.3, and the slash.
-var pathBytes = func() (is [256]bool) {
+// validPathByte are those that a path may hold as they are, but for the percent sign: pchar of RFC 3986, section 3.3, and the slash.
+var validPathByte = func() (is [256]bool) {
 	for c := range is {
 		is[c] = IsUnreserved(byte(c)) || strings.IndexByte("/!$&'()*+,;=:@", byte(c)) >= 0
 	}

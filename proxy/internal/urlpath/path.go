@@ -14,22 +14,22 @@ import (
 type Ways uint8
 
 const (
-	openSlashes     Ways = 1 << iota // %2F is a slash: to nginx and Caddy, and to all who decode a path before they part it
-	openBackslashes                  // \ and %5C are slashes: to IIS
-	openLast                         // they become so when dot segments were removed, and then that is done again: Apache
-	cutParameters                    // "..;x" is "..", and ";x" nothing: to Java servlets
-	keepDots                         // ".." is a name: to all who look only at how a path begins
-	keepSlashes                      // "//" holds a segment, which ".." removes: RFC 3986, section 5.2.4
+	decodeSlashes     Ways = 1 << iota // %2F is a slash: to nginx and Caddy, and to all who decode a path before they part it
+	backslashIsSlash                   // \ and %5C are slashes: to IIS
+	decodeAfterDots                    // they become so when dot segments were removed, and then that is done again: Apache
+	stripParameters                    // "..;x" is "..", and ";x" nothing: to Java servlets
+	keepDotSegments                    // ".." is a name: to all who look only at how a path begins
+	keepEmptySegments                  // "//" holds a segment, which ".." removes: RFC 3986, section 5.2.4
 
 	// AllWays is all of them together.
-	AllWays = 2*keepSlashes - 1
+	AllWays = 2*keepEmptySegments - 1
 )
 
 // Path is the path of a request, and how it reads.
 type Path struct {
-	Raw     string // as it came, with a slash at its beginning
-	Normal  string // as Normal has it
-	besides Ways   // in which it may be read besides
+	Raw    string // as it came, with a slash at its beginning
+	Normal string // as Normal has it
+	quirks Ways   // in which it may be read besides
 }
 
 // Read reads a path as it came. A plain one costs no memory.
@@ -37,7 +37,7 @@ func Read(raw string) Path {
 	if isPlain(raw) {
 		return Path{Raw: raw, Normal: raw}
 	}
-	return Path{raw, ReadAs(raw, 0), otherWays(raw)}
+	return Path{raw, ReadAs(raw, 0), applicableQuirks(raw)}
 }
 
 // Normal returns the path without dot segments, with one slash for several, and with decoded what means the same so (RFC
@@ -54,7 +54,7 @@ func isPlain(path string) bool {
 	before := byte(0)
 	for i := range len(path) {
 		c := path[i]
-		if !pathBytes[c] || before == '/' && (c == '/' || c == '.' || c == ';') {
+		if !validPathByte[c] || before == '/' && (c == '/' || c == '.' || c == ';') {
 			return false
 		}
 		before = c
@@ -62,104 +62,104 @@ func isPlain(path string) bool {
 	return true
 }
 
-// otherWays returns in which ways the path may be read otherwise than as Normal has it.
-func otherWays(path string) (w Ways) {
+// applicableQuirks returns in which ways the path may be read otherwise than as Normal has it.
+func applicableQuirks(path string) (w Ways) {
 	for i := range len(path) {
-		switch c, size := byteAt(path, i); {
+		switch c, size := decodeByteAt(path, i); {
 		case c == '/' && size > 1:
-			w |= openSlashes
+			w |= decodeSlashes
 		case c == '\\':
-			w |= openBackslashes
+			w |= backslashIsSlash
 		}
 	}
-	open := w
+	separators := w
 	for i := 0; i < len(path); {
 		var segment string
-		segment, i = open.next(path, i)
-		k := kindOf(segment, true)
+		segment, i = separators.nextSegment(path, i)
+		k := segmentKind(segment, true)
 		switch {
-		case k == up:
-			w |= keepDots
-		case k == nothing && i < len(path):
-			w |= keepSlashes
+		case k == dotDotSegment:
+			w |= keepDotSegments
+		case k == emptySegment && i < len(path):
+			w |= keepEmptySegments
 		}
-		if k != name && kindOf(segment, false) == name {
-			w |= cutParameters
+		if k != namedSegment && segmentKind(segment, false) == namedSegment {
+			w |= stripParameters
 		}
 	}
 	switch {
-	case w&keepDots == 0:
-		return w &^ keepSlashes
-	case open != 0:
-		return w | openLast
+	case w&keepDotSegments == 0:
+		return w &^ keepEmptySegments
+	case separators != 0:
+		return w | decodeAfterDots
 	}
 	return w
 }
 
 // ReadAs returns the path as it reads to those who differ from Normal in these ways.
 func ReadAs(path string, w Ways) string {
-	return string(appendAs(make([]byte, 0, len(path)+8), path, w))
+	return string(appendWithQuirks(make([]byte, 0, len(path)+8), path, w))
 }
 
-// appendAs is ReadAs, into b, which is empty.
-func appendAs(b []byte, path string, w Ways) []byte {
-	if w&openLast != 0 {
-		open := w & (openSlashes | openBackslashes)
-		return appendAs(b, ReadAs(path, w&^(open|openLast)), w&^openLast)
+// appendWithQuirks is ReadAs, into b, which is empty.
+func appendWithQuirks(b []byte, path string, w Ways) []byte {
+	if w&decodeAfterDots != 0 {
+		separators := w & (decodeSlashes | backslashIsSlash)
+		return appendWithQuirks(b, ReadAs(path, w&^(separators|decodeAfterDots)), w&^decodeAfterDots)
 	}
 	for i := 0; i < len(path); {
 		var segment string
-		segment, i = w.next(path, i)
+		segment, i = w.nextSegment(path, i)
 		last := i == len(path)
-		switch k := kindOf(segment, w&cutParameters != 0); {
-		case k == nothing && w&keepSlashes != 0 && !last:
+		switch k := segmentKind(segment, w&stripParameters != 0); {
+		case k == emptySegment && w&keepEmptySegments != 0 && !last:
 			b = append(b, '/')
 			continue
-		case k == up && w&keepDots == 0:
+		case k == dotDotSegment && w&keepDotSegments == 0:
 			b = b[:max(0, bytes.LastIndexByte(b, '/'))]
-		case k == name, k == up:
-			b = appendNormal(append(b, '/'), segment)
+		case k == namedSegment, k == dotDotSegment:
+			b = appendNormalized(append(b, '/'), segment)
 			continue
 		}
 		if last {
 			b = append(b, '/')
 		}
 	}
-	if w&keepSlashes != 0 {
-		return appendAs(b[:0], string(b), w&keepDots) // they are one where there is no dot segment any more
+	if w&keepEmptySegments != 0 {
+		return appendWithQuirks(b[:0], string(b), w&keepDotSegments) // they are one where there is no dot segment any more
 	}
 	return b
 }
 
-// next returns the segment behind the slash with which path[i:] begins, as it came, and where the next slash is, or the end.
-func (w Ways) next(path string, i int) (segment string, end int) {
-	i += w.slashAt(path, i)
+// nextSegment returns the segment behind the slash with which path[i:] begins, as it came, and where the nextSegment slash is, or the end.
+func (w Ways) nextSegment(path string, i int) (segment string, end int) {
+	i += w.separatorLen(path, i)
 	end = i
-	if w&(openSlashes|openBackslashes) == 0 {
+	if w&(decodeSlashes|backslashIsSlash) == 0 {
 		if n := strings.IndexByte(path[i:], '/'); n >= 0 {
 			return path[i : i+n], i + n
 		}
 		return path[i:], len(path)
 	}
-	for end < len(path) && (pathBytes[path[end]] && path[end] != '/' || w.slashAt(path, end) == 0) {
+	for end < len(path) && (validPathByte[path[end]] && path[end] != '/' || w.separatorLen(path, end) == 0) {
 		end++
 	}
 	return path[i:end], end
 }
 
-// slashAt returns how many bytes a slash takes there; 0: there is none.
-func (w Ways) slashAt(path string, i int) int {
+// separatorLen returns how many bytes a slash takes there; 0: there is none.
+func (w Ways) separatorLen(path string, i int) int {
 	switch path[i] {
 	case '/':
 		return 1
 	case '\\':
-		return int(w & openBackslashes / openBackslashes)
+		return int(w & backslashIsSlash / backslashIsSlash)
 	case '%':
-		if w&(openSlashes|openBackslashes) == 0 {
+		if w&(decodeSlashes|backslashIsSlash) == 0 {
 			return 0
 		}
-		c, size := byteAt(path, i)
-		if c == '/' && w&openSlashes != 0 || c == '\\' && w&openBackslashes != 0 {
+		c, size := decodeByteAt(path, i)
+		if c == '/' && w&decodeSlashes != 0 || c == '\\' && w&backslashIsSlash != 0 {
 			return size
 		}
 	}
@@ -168,22 +168,22 @@ func (w Ways) slashAt(path string, i int) int {
 
 // What a segment is.
 const (
-	nothing = iota // empty
-	here           // "."
-	up             // ".."
-	name
+	emptySegment  = iota // empty
+	dotSegment           // "."
+	dotDotSegment        // ".."
+	namedSegment
 )
 
-// kindOf returns what a segment is. cut: its parameters do not count.
-func kindOf(segment string, cut bool) int {
+// segmentKind returns what a segment is. cut: its parameters do not count.
+func segmentKind(segment string, stripParams bool) int {
 	dots := 0
 	for i := 0; i < len(segment); {
-		c, size := byteAt(segment, i)
-		if c == ';' && cut {
+		c, size := decodeByteAt(segment, i)
+		if c == ';' && stripParams {
 			break
 		}
-		if c != '.' || dots == up {
-			return name
+		if c != '.' || dots == dotDotSegment {
+			return namedSegment
 		}
 		dots++
 		i += size
@@ -193,33 +193,33 @@ func kindOf(segment string, cut bool) int {
 
 // Climbs reports whether a path leads above where it begins, for any who reads it.
 func Climbs(path string) bool {
-	w := otherWays(path)
-	if w&keepDots == 0 {
+	w := applicableQuirks(path)
+	if w&keepDotSegments == 0 {
 		return false
 	}
 	last := ""
-	if w&openLast != 0 {
+	if w&decodeAfterDots != 0 {
 		last = ReadAs(path, 0)
 	}
-	bare := WithoutParameters(path) // see Path.Find
-	for slashes := range openSlashes | openBackslashes + 1 {
-		if slashes&^w == 0 && (slashes.climbs(path) || slashes.climbs(last) || slashes.climbs(bare)) {
+	stripped := WithoutParameters(path) // see Path.Find
+	for slashes := range decodeSlashes | backslashIsSlash + 1 {
+		if slashes&^w == 0 && (slashes.escapesRoot(path) || slashes.escapesRoot(last) || slashes.escapesRoot(stripped)) {
 			return true
 		}
 	}
 	return false
 }
 
-// climbs is that for those to whom these are slashes. They take whatever may be "..", for it.
-func (w Ways) climbs(path string) bool {
+// escapesRoot is that for those to whom these are slashes. They take whatever may be "..", for it.
+func (w Ways) escapesRoot(path string) bool {
 	depth := 0
 	for i := 0; i < len(path); {
 		var segment string
-		segment, i = w.next(path, i)
-		switch kindOf(segment, true) {
-		case name:
+		segment, i = w.nextSegment(path, i)
+		switch segmentKind(segment, true) {
+		case namedSegment:
 			depth++
-		case up:
+		case dotDotSegment:
 			if depth--; depth < 0 {
 				return true
 			}
@@ -233,8 +233,8 @@ func (w Ways) climbs(path string) bool {
 func Behind(path string, names int) string {
 	i := 0
 	for names > 0 && i < len(path) {
-		segment, end := Ways(0).next(path, i)
-		if i = end; kindOf(segment, false) != name {
+		segment, end := Ways(0).nextSegment(path, i)
+		if i = end; segmentKind(segment, false) != namedSegment {
 			continue
 		}
 		if names--; names == 0 {
@@ -249,8 +249,8 @@ func Behind(path string, names int) string {
 // FromFirstName returns the path without slashes and single dots before its first name: "//x" reads as a host in many places.
 func FromFirstName(path string) string {
 	for path != "" {
-		segment, end := Ways(0).next(path, 0)
-		if end == len(path) || kindOf(segment, false) > here {
+		segment, end := Ways(0).nextSegment(path, 0)
+		if end == len(path) || segmentKind(segment, false) > dotSegment {
 			break
 		}
 		path = path[end:]
@@ -282,14 +282,14 @@ func IsClean(to string) bool {
 		return false
 	}
 	for i := range len(to) {
-		if _, size := byteAt(to, i); !pathBytes[to[i]] && size == 1 {
+		if _, size := decodeByteAt(to, i); !validPathByte[to[i]] && size == 1 {
 			return false
 		}
 	}
 	for i := 0; i < len(to); {
 		var segment string
-		segment, i = Ways(0).next(to, i)
-		if k := kindOf(segment, false); k == here || k == up {
+		segment, i = Ways(0).nextSegment(to, i)
+		if k := segmentKind(segment, false); k == dotSegment || k == dotDotSegment {
 			return false
 		}
 	}
@@ -298,7 +298,7 @@ func IsClean(to string) bool {
 
 // Prefix returns a prefix, as Normal has it and without a slash at its end, as they read it to whom more than the slash is a slash.
 func (w Ways) Prefix(prefix string) string {
-	w &= openSlashes | openBackslashes
+	w &= decodeSlashes | backslashIsSlash
 	if w == 0 || strings.IndexByte(prefix, '%') < 0 {
 		return prefix
 	}

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestReadings(t *testing.T) {
+func TestNormalization(t *testing.T) {
 	for _, tc := range []struct {
 		in, normal string
 		besides    Ways
@@ -20,52 +20,52 @@ func TestReadings(t *testing.T) {
 		{"/a/.", "/a/", 0},
 		{"/a/./b/.c", "/a/b/.c", 0},
 		{"/..a/b../c..d", "/..a/b../c..d", 0},
-		{"/a/..", "/", keepDots},
-		{"/a/../b", "/b", keepDots},
-		{"/../../a", "/a", keepDots},
-		{"/a/./b/../c/", "/a/c/", keepDots},
-		{"/a//../b", "/b", keepDots | keepSlashes},
-		{"/%2e%2E/a", "/a", keepDots},
+		{"/a/..", "/", keepDotSegments},
+		{"/a/../b", "/b", keepDotSegments},
+		{"/../../a", "/a", keepDotSegments},
+		{"/a/./b/../c/", "/a/c/", keepDotSegments},
+		{"/a//../b", "/b", keepDotSegments | keepEmptySegments},
+		{"/%2e%2E/a", "/a", keepDotSegments},
 
 		{"/%61%2d%7Ejoe", "/a-~joe", 0},
 		{"/%40scope%3Ax%2B", "/@scope:x+", 0},
-		{"/a%2fb%5c", "/a%2Fb%5C", openSlashes | openBackslashes},
+		{"/a%2fb%5c", "/a%2Fb%5C", decodeSlashes | backslashIsSlash},
 		{"/a%3bb", "/a%3Bb", 0},
 		{"/%252e", "/%252e", 0},
-		{`/a\b|c"`, "/a%5Cb%7Cc%22", openBackslashes},
+		{`/a\b|c"`, "/a%5Cb%7Cc%22", backslashIsSlash},
 		{"/\xc3\xa9", "/%C3%A9", 0},
 		{"/%fc", "/%FC", 0},
 		{"/%", "/%25", 0},
 		{"/%zz", "/%25zz", 0},
 
-		{"/;x/a", "/;x/a", cutParameters},
-		{"/a/..;x/b", "/a/..;x/b", cutParameters | keepDots},
-		{"/a%2F..", "/a%2F..", openSlashes | openLast | keepDots},
+		{"/;x/a", "/;x/a", stripParameters},
+		{"/a/..;x/b", "/a/..;x/b", stripParameters | keepDotSegments},
+		{"/a%2F..", "/a%2F..", decodeSlashes | decodeAfterDots | keepDotSegments},
 	} {
-		if got := Read(tc.in); got.Raw != tc.in || got.Normal != tc.normal || got.besides != tc.besides {
-			t.Errorf("%q reads %q, and besides in the ways %05b; want %q, %05b", tc.in, got.Normal, got.besides, tc.normal, tc.besides)
+		if got := Read(tc.in); got.Raw != tc.in || got.Normal != tc.normal || got.quirks != tc.besides {
+			t.Errorf("%q reads %q, and besides in the ways %05b; want %q, %05b", tc.in, got.Normal, got.quirks, tc.normal, tc.besides)
 		}
 	}
 }
 
-func TestOtherReadings(t *testing.T) {
+func TestAlternativeInterpretations(t *testing.T) {
 	for _, tc := range []struct {
 		in   string
 		w    Ways
 		want string
 	}{
-		{"/a%2fb%5cc", openSlashes, "/a/b%5Cc"},
-		{`/a%2fb%5cc\d`, openBackslashes, "/a%2Fb/c/d"},
-		{"/a%2F..%2Fb", openSlashes, "/b"},
-		{"/a%2F..%2Fb", openSlashes | keepDots, "/a/../b"},
-		{"/a%2Fb/../c%2F..%2Fd", openSlashes, "/a/d"},
-		{"/a%2Fb/../c%2F..%2Fd", openSlashes | openLast, "/d"},
-		{"/a/..;x=1/b", cutParameters, "/b"},
-		{"/;x/a;y", cutParameters, "/a;y"},
-		{"/a/%2e./b", keepDots, "/a/../b"},
-		{"/a//../b", keepSlashes, "/a/b"},
-		{"/a//b", keepSlashes, "/a/b"},
-		{"/a%2F%2F../b", openSlashes | keepSlashes, "/a/b"},
+		{"/a%2fb%5cc", decodeSlashes, "/a/b%5Cc"},
+		{`/a%2fb%5cc\d`, backslashIsSlash, "/a%2Fb/c/d"},
+		{"/a%2F..%2Fb", decodeSlashes, "/b"},
+		{"/a%2F..%2Fb", decodeSlashes | keepDotSegments, "/a/../b"},
+		{"/a%2Fb/../c%2F..%2Fd", decodeSlashes, "/a/d"},
+		{"/a%2Fb/../c%2F..%2Fd", decodeSlashes | decodeAfterDots, "/d"},
+		{"/a/..;x=1/b", stripParameters, "/b"},
+		{"/;x/a;y", stripParameters, "/a;y"},
+		{"/a/%2e./b", keepDotSegments, "/a/../b"},
+		{"/a//../b", keepEmptySegments, "/a/b"},
+		{"/a//b", keepEmptySegments, "/a/b"},
+		{"/a%2F%2F../b", decodeSlashes | keepEmptySegments, "/a/b"},
 	} {
 		if got := ReadAs(tc.in, tc.w); got != tc.want {
 			t.Errorf("%q reads %q in the ways %05b, want %q", tc.in, got, tc.w, tc.want)
@@ -74,20 +74,20 @@ func TestOtherReadings(t *testing.T) {
 }
 
 // What a client is told is the part of the path that did it, in ASCII, and not too long.
-func TestPartThatIsReadInTwoWays(t *testing.T) {
+func TestAmbiguousPart(t *testing.T) {
 	for _, tc := range []struct {
 		in   string
 		w    Ways
 		want string
 	}{
-		{"/x/app/../y", keepDots, "app/.."},
-		{"/a//../b", keepSlashes, "a//.."},
-		{"/../b", keepDots, "/.."},
-		{"/x/a%2fb/y", openSlashes, "a%2Fb"},
-		{`/x/a\<b>/y`, openBackslashes, "a%5C%3Cb%3E"},
-		{"/x/..;\xfc/y", cutParameters | keepDots, "..;%FC"},
-		{"/" + strings.Repeat("a", 100) + "/..", keepDots, strings.Repeat("a", 80) + "..."},
-		{"/a", keepDots, ""},
+		{"/x/app/../y", keepDotSegments, "app/.."},
+		{"/a//../b", keepEmptySegments, "a//.."},
+		{"/../b", keepDotSegments, "/.."},
+		{"/x/a%2fb/y", decodeSlashes, "a%2Fb"},
+		{`/x/a\<b>/y`, backslashIsSlash, "a%5C%3Cb%3E"},
+		{"/x/..;\xfc/y", stripParameters | keepDotSegments, "..;%FC"},
+		{"/" + strings.Repeat("a", 100) + "/..", keepDotSegments, strings.Repeat("a", 80) + "..."},
+		{"/a", keepDotSegments, ""},
 	} {
 		if got := tc.w.Part(tc.in); got != tc.want {
 			t.Errorf("of %q the part is %q, want %q", tc.in, got, tc.want)
@@ -95,7 +95,7 @@ func TestPartThatIsReadInTwoWays(t *testing.T) {
 	}
 }
 
-func FuzzReadings(f *testing.F) {
+func FuzzInterpretations(f *testing.F) {
 	for _, s := range []string{
 		"/", "/a/../b", "/%2e%2e/%2F", "/a//./..", "/%", "/\xff|", "/.%2e/.", "/a/...", "//x/../", "/\\x//..", "/;/..;a/%3b", "/a%2f..%5c../b",
 	} {
@@ -117,12 +117,12 @@ func FuzzReadings(f *testing.F) {
 		if _, err := url.PathUnescape(p.Normal); err != nil || p.Normal[0] != '/' {
 			t.Errorf("%q reads %q: %v", path, p.Normal, err)
 		}
-		for w := Ways(1); w < 2*keepSlashes; w++ {
+		for w := Ways(1); w < 2*keepEmptySegments; w++ {
 			other := ReadAs(path, w)
-			if w&p.besides == 0 && other != p.Normal {
+			if w&p.quirks == 0 && other != p.Normal {
 				t.Errorf("%q reads %q, and %q in the ways %05b, which it has not", path, p.Normal, other, w)
 			}
-			if part := w.Part(path); len(part) > maxPart+len("...") || strings.Trim(part, upperHex+"%") != "" && strings.ContainsFunc(part, func(c rune) bool { return c <= ' ' || c >= 0x7f }) {
+			if part := w.Part(path); len(part) > maxExcerptLen+len("...") || strings.Trim(part, upperHex+"%") != "" && strings.ContainsFunc(part, func(c rune) bool { return c <= ' ' || c >= 0x7f }) {
 				t.Errorf("of %q the part is %q", path, part)
 			}
 		}

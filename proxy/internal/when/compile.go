@@ -36,19 +36,19 @@ type Request struct {
 }
 
 const (
-	mostBytes = 16 << 10 // lists of robots are long
-	mostParts = 4096     // with what let has named counted each time
+	maxSourceLen = 16 << 10 // lists of robots are long
+	maxNodes     = 4096     // with what let has named counted each time
 )
 
 // Compile reads a condition. An error says where it is wrong.
 func Compile(source string) (*Condition, error) {
-	if len(source) > mostBytes {
-		return nil, fmt.Errorf("the expression has %d bytes; the limit is %d", len(source), mostBytes)
+	if len(source) > maxSourceLen {
+		return nil, fmt.Errorf("the expression has %d bytes; the limit is %d", len(source), maxSourceLen)
 	}
 	tree, err := parser.Parse(source)
 	if err == nil {
 		c := compiler{}
-		holds := c.condition(part{Node: tree.Node}, true)
+		holds := c.compileCondition(scopedNode{Node: tree.Node}, true)
 		if c.err == nil {
 			return holds, nil
 		}
@@ -62,11 +62,11 @@ func Compile(source string) (*Condition, error) {
 	if fe.Line > 1 {
 		at = fmt.Sprintf("line %d, %s", fe.Line, at)
 	}
-	return nil, fmt.Errorf("%s of the expression: %s%s", at, fe.Message, remedy(fe.Message))
+	return nil, fmt.Errorf("%s of the expression: %s%s", at, fe.Message, syntaxHint(fe.Message))
 }
 
-// remedy returns what to add to the library's words for what people write by habit.
-func remedy(message string) string {
+// syntaxHint returns what to add to the library's words for what people write by habit.
+func syntaxHint(message string) string {
 	switch {
 	case strings.Contains(message, "char escape"):
 		return ": double the backslash, or put the pattern between backquotes"
@@ -78,49 +78,49 @@ func remedy(message string) string {
 	return ""
 }
 
-// part is one of an expression, with what let has named around it.
-type part struct {
+// scopedNode is one of an expression, with what let has named around it.
+type scopedNode struct {
 	ast.Node
-	lets map[string]part
+	bindings map[string]scopedNode
 }
 
-func (p part) at(n ast.Node) part { return part{n, p.lets} }
+func (p scopedNode) child(n ast.Node) scopedNode { return scopedNode{n, p.bindings} }
 
 // compiler keeps the first mistake. What it returns after one is never called.
 type compiler struct {
-	parts int
-	err   *file.Error
+	nodeCount int
+	err       *file.Error
 }
 
-func (c *compiler) refuse(p part, format string, args ...any) {
+func (c *compiler) errorf(p scopedNode, format string, args ...any) {
 	if c.err == nil {
 		c.err = &file.Error{Location: p.Location(), Message: fmt.Sprintf(format, args...)}
 	}
 }
 
 // resolve returns what a part stands for, through let and its names.
-func (c *compiler) resolve(p part) part {
-	if c.parts++; c.parts > mostParts {
-		c.refuse(p, "the expression is too complex: split it into several routes")
-		return part{Node: &ast.NilNode{}}
+func (c *compiler) resolve(p scopedNode) scopedNode {
+	if c.nodeCount++; c.nodeCount > maxNodes {
+		c.errorf(p, "the expression is too complex: split it into several routes")
+		return scopedNode{Node: &ast.NilNode{}}
 	}
 	switch n := p.Node.(type) {
 	case *ast.VariableDeclaratorNode:
-		lets := map[string]part{}
-		maps.Copy(lets, p.lets)
-		lets[n.Name] = p.at(n.Value)
-		return c.resolve(part{n.Expr, lets})
+		lets := map[string]scopedNode{}
+		maps.Copy(lets, p.bindings)
+		lets[n.Name] = p.child(n.Value)
+		return c.resolve(scopedNode{n.Expr, lets})
 	case *ast.IdentifierNode:
-		if named, ok := p.lets[n.Value]; ok {
+		if named, ok := p.bindings[n.Value]; ok {
 			return c.resolve(named)
 		}
 	}
 	return p
 }
 
-// condition returns the condition that p can come out as want. This pushes negations down to the
+// compileCondition returns the compileCondition that p can come out as want. This pushes negations down to the
 // comparisons.
-func (c *compiler) condition(p part, want bool) *Condition {
+func (c *compiler) compileCondition(p scopedNode, want bool) *Condition {
 	p = c.resolve(p)
 	switch n := p.Node.(type) {
 	case *ast.BoolNode:
@@ -130,23 +130,23 @@ func (c *compiler) condition(p part, want bool) *Condition {
 		return Any()
 	case *ast.UnaryNode:
 		if n.Operator == "!" || n.Operator == "not" {
-			return c.condition(p.at(n.Node), !want)
+			return c.compileCondition(p.child(n.Node), !want)
 		}
 	case *ast.ConditionalNode:
-		yes, no := c.condition(p.at(n.Cond), true), c.condition(p.at(n.Cond), false)
-		return Any(All(yes, c.condition(p.at(n.Exp1), want)), All(no, c.condition(p.at(n.Exp2), want)))
+		yes, no := c.compileCondition(p.child(n.Cond), true), c.compileCondition(p.child(n.Cond), false)
+		return Any(All(yes, c.compileCondition(p.child(n.Exp1), want)), All(no, c.compileCondition(p.child(n.Exp2), want)))
 	case *ast.BinaryNode:
 		and := n.Operator == "&&" || n.Operator == "and"
 		if !and && n.Operator != "||" && n.Operator != "or" {
-			return c.comparison(p, n, want)
+			return c.compileComparison(p, n, want)
 		}
-		a, b := c.condition(p.at(n.Left), want), c.condition(p.at(n.Right), want)
+		a, b := c.compileCondition(p.child(n.Left), want), c.compileCondition(p.child(n.Right), want)
 		if and == want {
 			return All(a, b)
 		}
 		return Any(a, b)
 	}
-	c.refuse(p,
+	c.errorf(p,
 		`not a condition: use a comparison such as header("X-Key") != "", `+
 			`in parentheses if it follows "not"`)
 	return nil
@@ -163,82 +163,82 @@ var comparisons = map[string]struct {
 	"endsWith":   {strings.HasSuffix, "%s$"},
 }
 
-func (c *compiler) comparison(p part, n *ast.BinaryNode, want bool) *Condition {
-	op, left, right := n.Operator, c.resolve(p.at(n.Left)), c.resolve(p.at(n.Right))
+func (c *compiler) compileComparison(p scopedNode, n *ast.BinaryNode, want bool) *Condition {
+	op, left, right := n.Operator, c.resolve(p.child(n.Left)), c.resolve(p.child(n.Right))
 	if op == "!=" {
 		op, want = "==", !want
 	}
-	_, isFixed := right.Node.(*ast.StringNode)
-	how, known := comparisons[op]
+	_, isLiteral := right.Node.(*ast.StringNode)
+	cmp, known := comparisons[op]
 	switch {
-	case nameOf(left) == "client" && (op == "in" || op == "==" && isFixed):
-		return clientTest(c.networks(right), want)
+	case identifierName(left) == "client" && (op == "in" || op == "==" && isLiteral):
+		return clientCondition(c.parseNetworks(right), want)
 	case !known && op != "in" && op != "matches":
-		c.refuse(p,
+		c.errorf(p,
 			"unsupported operator %s: use ==, !=, in, contains, startsWith, endsWith or matches",
 			op)
 		return nil
 	}
-	switch o := c.operand(left); {
+	switch o := c.compileOperand(left); {
 	case op == "in":
 		set := map[string]bool{}
 		var quoted []string
-		for _, item := range c.list(right) {
-			s := o.normalize(c.fixed(item))
+		for _, item := range c.listItems(right) {
+			s := o.normalize(c.stringLiteral(item))
 			set[s], quoted = true, append(quoted, regexp.QuoteMeta(s))
 		}
 		pattern := "^(?:" + strings.Join(quoted, "|") + ")$"
 		return o.compare(func(s string) bool { return set[s] }, pattern, want)
 	case op == "matches":
-		pattern := c.fixed(right)
+		pattern := c.stringLiteral(right)
 		re, err := regexp.Compile(pattern)
 		if err != nil {
-			c.refuse(right, "%v", err)
+			c.errorf(right, "%v", err)
 		}
 		// A pattern such as ^[^%]*$ is about the encoding, and must not see the decoded path.
 		encoded := strings.Contains(pattern, "%") && isASCII(pattern) && !strings.Contains(pattern, " ")
-		o.decodes = o.subject.name == "path" && !encoded
+		o.alsoDecoded = o.subject.name == "path" && !encoded
 		return o.compare(re.MatchString, pattern, want)
-	case isFixed:
-		with := o.normalize(c.fixed(right))
-		pattern := fmt.Sprintf(how.format, regexp.QuoteMeta(with))
-		return o.compare(func(s string) bool { return how.match(s, with) }, pattern, want)
+	case isLiteral:
+		literal := o.normalize(c.stringLiteral(right))
+		pattern := fmt.Sprintf(cmp.format, regexp.QuoteMeta(literal))
+		return o.compare(func(s string) bool { return cmp.match(s, literal) }, pattern, want)
 	default:
-		return comparePair(o, c.operand(right), how.match, want)
+		return comparePair(o, c.compileOperand(right), cmp.match, want)
 	}
 }
 
-// list returns the items of a list that is written out. A text is a list of one.
-func (c *compiler) list(p part) (items []part) {
+// listItems returns the items of a listItems that is written out. A text is a listItems of one.
+func (c *compiler) listItems(p scopedNode) (items []scopedNode) {
 	switch n := p.Node.(type) {
 	case *ast.StringNode:
-		return []part{p}
+		return []scopedNode{p}
 	case *ast.ArrayNode:
 		for _, item := range n.Nodes {
-			items = append(items, c.resolve(p.at(item)))
+			items = append(items, c.resolve(p.child(item)))
 		}
 	default:
-		c.refuse(p, `expected a list, such as ["GET", "HEAD"]`)
+		c.errorf(p, `expected a list, such as ["GET", "HEAD"]`)
 	}
 	return items
 }
 
-func (c *compiler) fixed(p part) string {
+func (c *compiler) stringLiteral(p scopedNode) string {
 	if n, ok := p.Node.(*ast.StringNode); ok {
 		return n.Value
 	}
-	c.refuse(p, "expected a quoted string")
+	c.errorf(p, "expected a quoted string")
 	return ""
 }
 
-// networks reads a list of addresses and networks.
-func (c *compiler) networks(p part) (list []netip.Prefix) {
-	for _, item := range c.list(p) {
-		network, err := netip.ParsePrefix(c.fixed(item))
-		if a, errAddr := netip.ParseAddr(c.fixed(item)); errAddr == nil {
+// parseNetworks reads a list of addresses and parseNetworks.
+func (c *compiler) parseNetworks(p scopedNode) (list []netip.Prefix) {
+	for _, item := range c.listItems(p) {
+		network, err := netip.ParsePrefix(c.stringLiteral(item))
+		if a, errAddr := netip.ParseAddr(c.stringLiteral(item)); errAddr == nil {
 			network = netip.PrefixFrom(a.Unmap(), a.Unmap().BitLen())
 		} else if err != nil {
-			c.refuse(item, `expected an address or a network, such as "10.58.4.0/24"`)
+			c.errorf(item, `expected an address or a network, such as "10.58.4.0/24"`)
 		}
 		list = append(list, network)
 	}

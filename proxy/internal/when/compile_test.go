@@ -62,7 +62,7 @@ func TestConditions(t *testing.T) {
 	}
 }
 
-func TestMistakes(t *testing.T) {
+func TestCompileErrors(t *testing.T) {
 	for source, want := range map[string]string{
 		`method = "GET"`:        "use == to compare",
 		`path ~ "a"`:            "use matches",
@@ -85,7 +85,7 @@ func TestMistakes(t *testing.T) {
 	}
 }
 
-func TestDecidingAllocatesNothing(t *testing.T) {
+func TestEvaluationDoesNotAllocate(t *testing.T) {
 	holds, _ := Compile(`method in ["POST"] && query("do") == "delete" && client in ["10.0.0.0/8"] && header("Origin") endsWith host`)
 	r := request()
 	if n := testing.AllocsPerRun(100, func() { holds.Holds(r) }); n != 0 {

@@ -8,9 +8,9 @@ import (
 
 // Condition is a boolean expression over a request. It is safe for concurrent use.
 type Condition struct {
-	op    operator
-	parts []*Condition
-	test  *test // set if op is opTest
+	op        operator
+	children  []*Condition
+	predicate *predicate // set if op is opTest
 }
 
 type operator uint8
@@ -19,15 +19,15 @@ const (
 	opAll operator = iota
 	opAny
 	opNot
-	opTest
+	opPredicate
 )
 
-// test is one comparison. It holds if the comparison comes out as want for any value of the
-// operand. All fields but holds describe it to the Solver, which cannot reason about a test that
+// predicate is one comparison. It holds if the comparison comes out as want for any value of the
+// operand. All fields but holds describe it to the Solver, which cannot reason about a predicate that
 // has neither accepts nor networks.
-type test struct {
-	holds func(*Request) bool
-	want  bool
+type predicate struct {
+	eval func(*Request) bool
+	want bool
 
 	operand  operand
 	accepts  func(value string) bool // applies the comparison to one value of the subject
@@ -36,13 +36,13 @@ type test struct {
 }
 
 // All returns the conjunction of parts, which is true if there are none.
-func All(parts ...*Condition) *Condition { return &Condition{op: opAll, parts: parts} }
+func All(parts ...*Condition) *Condition { return &Condition{op: opAll, children: parts} }
 
 // Any returns the disjunction of parts, which is false if there are none.
-func Any(parts ...*Condition) *Condition { return &Condition{op: opAny, parts: parts} }
+func Any(parts ...*Condition) *Condition { return &Condition{op: opAny, children: parts} }
 
 // Not returns the negation of c.
-func Not(c *Condition) *Condition { return &Condition{op: opNot, parts: []*Condition{c}} }
+func Not(c *Condition) *Condition { return &Condition{op: opNot, children: []*Condition{c}} }
 
 // Matches returns the condition that the method, scheme, host or encoded path matches a regular
 // expression. It panics if the expression is invalid.
@@ -52,25 +52,25 @@ func Matches(name, pattern string) *Condition {
 }
 
 // ClientIn returns the condition that the client's address is in one of the networks.
-func ClientIn(networks []netip.Prefix) *Condition { return clientTest(networks, true) }
+func ClientIn(networks []netip.Prefix) *Condition { return clientCondition(networks, true) }
 
-func clientTest(networks []netip.Prefix, want bool) *Condition {
+func clientCondition(networks []netip.Prefix, want bool) *Condition {
 	holds := func(r *Request) bool {
 		contains := func(n netip.Prefix) bool { return n.Contains(r.Client) }
 		return slices.ContainsFunc(networks, contains) == want
 	}
-	return &Condition{op: opTest, test: &test{holds: holds, want: want, networks: networks}}
+	return &Condition{op: opPredicate, predicate: &predicate{eval: holds, want: want, networks: networks}}
 }
 
 // Holds reports whether the request meets the condition.
 func (c *Condition) Holds(r *Request) bool {
 	switch c.op {
-	case opTest:
-		return c.test.holds(r)
+	case opPredicate:
+		return c.predicate.eval(r)
 	case opNot:
-		return !c.parts[0].Holds(r)
+		return !c.children[0].Holds(r)
 	}
-	for _, p := range c.parts {
+	for _, p := range c.children {
 		if p.Holds(r) == (c.op == opAny) {
 			return c.op == opAny
 		}
@@ -82,10 +82,10 @@ func (c *Condition) Holds(r *Request) bool {
 // cookies and the query are compared, because they may be secrets.
 func (c *Condition) AppendOutline(b []byte) []byte {
 	b = append(b, byte(c.op), '(')
-	for _, p := range c.parts {
+	for _, p := range c.children {
 		b = p.AppendOutline(b)
 	}
-	if t := c.test; t != nil {
+	if t := c.predicate; t != nil {
 		s := t.operand.subject
 		b = append(append(b, s.name...), s.key...)
 		if s.key == "" && s.name != "query" {

@@ -16,14 +16,14 @@ type subject struct{ name, key string }
 
 // operand is one side of a comparison.
 type operand struct {
-	subject  subject // zero for a constant
-	constant string
-	change   func(string) string // strings.ToLower, strings.ToUpper or nil
-	decodes  bool                // the comparison is also tried on the decoded path
+	subject     subject // zero for a constant
+	constant    string
+	caseFunc    func(string) string // strings.ToLower, strings.ToUpper or nil
+	alsoDecoded bool                // the comparison is also tried on the decoded path
 }
 
 var (
-	names = map[string]func(*Request) string{
+	requestGetters = map[string]func(*Request) string{
 		"method": func(r *Request) string { return r.Method },
 		"scheme": func(r *Request) string { return r.Scheme },
 		"host":   func(r *Request) string { return r.Host },
@@ -31,40 +31,40 @@ var (
 		"query":  func(r *Request) string { return r.Query },
 		"client": func(r *Request) string { return r.Client.String() },
 	}
-	lookups = map[string]func(Fields, []string, string) []string{
+	multiValueGetters = map[string]func(Fields, []string, string) []string{
 		"header": Fields.AppendHeader, "cookie": Fields.AppendCookies, "query": Fields.AppendQuery,
 	}
-	changes = map[string]func(string) string{"lower": strings.ToLower, "upper": strings.ToUpper}
+	caseFuncs = map[string]func(string) string{"lower": strings.ToLower, "upper": strings.ToUpper}
 )
 
-// nameOf returns the identifier in lower case, or "" if p is not an identifier.
-func nameOf(p part) string {
+// identifierName returns the identifier in lower case, or "" if p is not an identifier.
+func identifierName(p scopedNode) string {
 	if n, ok := p.Node.(*ast.IdentifierNode); ok {
 		return strings.ToLower(n.Value)
 	}
 	return ""
 }
 
-func (c *compiler) operand(p part) operand {
+func (c *compiler) compileOperand(p scopedNode) operand {
 	var function string
 	var args []ast.Node
 	switch n := p.Node.(type) {
 	case *ast.StringNode:
 		return operand{constant: n.Value}
 	case *ast.UnaryNode:
-		c.refuse(p,
+		c.errorf(p,
 			"%s applies only to the next operand: put the comparison after it in parentheses",
 			n.Operator)
 	case *ast.CallNode:
-		function, args = nameOf(p.at(n.Callee)), n.Arguments
+		function, args = identifierName(p.child(n.Callee)), n.Arguments
 	case *ast.BuiltinNode:
 		function, args = n.Name, n.Arguments
 	}
 	switch {
-	case names[nameOf(p)] != nil:
-		return operand{subject: subject{name: nameOf(p)}}
-	case lookups[function] != nil && len(args) == 1:
-		key := c.fixed(c.resolve(p.at(args[0])))
+	case requestGetters[identifierName(p)] != nil:
+		return operand{subject: subject{name: identifierName(p)}}
+	case multiValueGetters[function] != nil && len(args) == 1:
+		key := c.stringLiteral(c.resolve(p.child(args[0])))
 		if key == "" {
 			return operand{} // no header, cookie or argument has an empty name
 		}
@@ -72,12 +72,12 @@ func (c *compiler) operand(p part) operand {
 			key = strings.ToLower(key)
 		}
 		return operand{subject: subject{function, key}}
-	case changes[function] != nil && len(args) == 1:
-		o := c.operand(c.resolve(p.at(args[0])))
-		o.change, o.decodes = changes[function], o.subject.name == "path"
+	case caseFuncs[function] != nil && len(args) == 1:
+		o := c.compileOperand(c.resolve(p.child(args[0])))
+		o.caseFunc, o.alsoDecoded = caseFuncs[function], o.subject.name == "path"
 		return o
 	}
-	c.refuse(p,
+	c.errorf(p,
 		`unknown operand %s: use method, scheme, host, path, query, client, header("NAME"), `+
 			`cookie("NAME"), query("NAME"), lower(...), upper(...) or a quoted string`, p.Node)
 	return operand{}
@@ -90,9 +90,9 @@ func (o operand) normalize(s string) string {
 	case name == "host" && !isASCII(s):
 		domain := strings.TrimPrefix(s, ".")
 		if ascii, err := idna.Lookup.ToASCII(domain); err == nil {
-			return o.changed(s[:len(s)-len(domain)] + ascii)
+			return o.applyCase(s[:len(s)-len(domain)] + ascii)
 		}
-	case o.change != nil:
+	case o.caseFunc != nil:
 	case name == "method":
 		return strings.ToUpper(s)
 	case name == "host", name == "scheme":
@@ -135,19 +135,19 @@ func appendDecoded(b []byte, path string) []byte {
 
 func isHex(c byte) bool { return '0' <= c && c <= '9' || 'A' <= c && c <= 'F' }
 
-func (o operand) changed(s string) string {
-	if o.change == nil {
+func (o operand) applyCase(s string) string {
+	if o.caseFunc == nil {
 		return s
 	}
-	return o.change(s)
+	return o.caseFunc(s)
 }
 
 // valuesFunc appends at least one value, which is "" for a missing part of the request.
 type valuesFunc func(dst []string, r *Request) []string
 
-// values returns the function that reads the operand's values, before any change of case.
-func (o operand) values() valuesFunc {
-	switch get, lookup := names[o.subject.name], lookups[o.subject.name]; {
+// valuesGetter returns the function that reads the operand's valuesGetter, before any change of case.
+func (o operand) valuesGetter() valuesFunc {
+	switch get, lookup := requestGetters[o.subject.name], multiValueGetters[o.subject.name]; {
 	case o.subject.key != "":
 		return func(dst []string, r *Request) []string {
 			if all := lookup(r.Fields, dst, o.subject.key); len(all) > len(dst) {
@@ -165,38 +165,38 @@ func (o operand) values() valuesFunc {
 // a regular expression that is equivalent to match.
 func (o operand) compare(match func(string) bool, pattern string, want bool) *Condition {
 	accepts := func(value string, scratch *[]byte) bool {
-		if match(o.changed(value)) {
+		if match(o.applyCase(value)) {
 			return true
 		}
-		if !o.decodes || !strings.Contains(value, "%") {
+		if !o.alsoDecoded || !strings.Contains(value, "%") {
 			return false
 		}
 		*scratch = appendDecoded((*scratch)[:0], value)
-		return match(o.changed(unsafe.String(unsafe.SliceData(*scratch), len(*scratch))))
+		return match(o.applyCase(unsafe.String(unsafe.SliceData(*scratch), len(*scratch))))
 	}
-	values := o.values()
-	t := &test{want: want, operand: o, pattern: pattern}
-	t.holds = func(r *Request) bool {
+	values := o.valuesGetter()
+	t := &predicate{want: want, operand: o, pattern: pattern}
+	t.eval = func(r *Request) bool {
 		r.values = values(r.values[:0], r)
 		return slices.ContainsFunc(r.values, func(v string) bool { return accepts(v, &r.decoded) == want })
 	}
 	if name := o.subject.name; name != "" && name != "client" {
 		t.accepts = func(value string) bool { return accepts(value, new([]byte)) }
 	}
-	return &Condition{op: opTest, test: t}
+	return &Condition{op: opPredicate, predicate: t}
 }
 
 // comparePair is compare for two operands that both depend on the request.
 func comparePair(left, right operand, match func(a, b string) bool, want bool) *Condition {
-	leftValues, rightValues := left.values(), right.values()
+	leftValues, rightValues := left.valuesGetter(), right.valuesGetter()
 	holds := func(r *Request) bool {
 		as := leftValues(r.values[:0], r)
 		r.values = rightValues(as, r)
 		for i, v := range r.values {
 			if i < len(as) {
-				r.values[i] = left.changed(v)
+				r.values[i] = left.applyCase(v)
 			} else {
-				r.values[i] = right.changed(v)
+				r.values[i] = right.applyCase(v)
 			}
 		}
 		as, bs := firstAndLast(r.values[:len(as)]), firstAndLast(r.values[len(as):])
@@ -204,7 +204,7 @@ func comparePair(left, right operand, match func(a, b string) bool, want bool) *
 			return slices.ContainsFunc(bs, func(b string) bool { return match(a, b) == want })
 		})
 	}
-	return &Condition{op: opTest, test: &test{holds: holds, want: want, operand: left}}
+	return &Condition{op: opPredicate, predicate: &predicate{eval: holds, want: want, operand: left}}
 }
 
 // firstAndLast keeps the first few values and the last, one of which a server will use. A header

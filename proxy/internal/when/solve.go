@@ -28,11 +28,11 @@ const (
 // It enumerates the branches of a condition. Within a branch each part of the request is
 // constrained by regular languages, whose intersection findString searches.
 type Solver struct {
-	steps, limit int
-	hints        map[string][]string
-	unsure       bool // a branch was abandoned without a result
-	request      *Request
-	programs     map[string]*syntax.Prog // by pattern
+	steps, stepLimit int
+	hints            map[string][]string
+	inconclusive     bool // a branch was abandoned without a result
+	request          *Request
+	programs         map[string]*syntax.Prog // by pattern
 }
 
 // goal is a condition with the truth value that it must have.
@@ -43,9 +43,9 @@ type goal struct {
 
 // constraint demands that a test's comparison comes out as accepted for a value.
 type constraint struct {
-	*test
-	accepted bool
-	every    bool // of a subject with several values all must comply, not just one
+	*predicate
+	accepted  bool
+	allValues bool // of a subject with several values all must comply, not just one
 }
 
 func (c constraint) allows(value string) bool { return c.accepts(value) == c.accepted }
@@ -60,12 +60,12 @@ type assignment struct {
 // Solve searches for a request that meets c. hints has the values to try first for "method",
 // "scheme", "host" and "path". With the verdict Unknown the request is only an approximation.
 func (s *Solver) Solve(c *Condition, hints map[string][]string) (*Request, Verdict) {
-	s.hints, s.unsure, s.limit = hints, false, min(s.steps+maxStepsPerSearch, maxSteps)
+	s.hints, s.inconclusive, s.stepLimit = hints, false, min(s.steps+maxStepsPerSearch, maxSteps)
 	start := assignment{constraints: map[subject][]constraint{}, values: map[subject][]string{}}
 	switch {
 	case s.search(start, c, []goal{{c, true}}):
 		return s.request, Found
-	case s.unsure:
+	case s.inconclusive:
 		return s.newRequest(start, netip.Addr{}), Unknown
 	}
 	return nil, Impossible
@@ -74,8 +74,8 @@ func (s *Solver) Solve(c *Condition, hints map[string][]string) (*Request, Verdi
 // step counts work and reports whether the search may continue.
 func (s *Solver) step(n int) bool {
 	s.steps += n
-	s.unsure = s.unsure || s.steps > s.limit
-	return s.steps <= s.limit
+	s.inconclusive = s.inconclusive || s.steps > s.stepLimit
+	return s.steps <= s.stepLimit
 }
 
 // search extends a to a solution of whole. It first adds all goals that leave no choice, so that
@@ -87,26 +87,26 @@ func (s *Solver) search(a assignment, whole *Condition, goals []goal) bool {
 	for i := 0; i < len(goals) && s.step(1); i++ {
 		switch g := goals[i]; {
 		case g.op == opNot:
-			goals = append(goals, goal{g.parts[0], !g.truth})
-		case g.op != opTest && (len(g.parts) == 1 || (g.op == opAll) == g.truth):
-			for _, p := range g.parts {
+			goals = append(goals, goal{g.children[0], !g.truth})
+		case g.op != opPredicate && (len(g.children) == 1 || (g.op == opAll) == g.truth):
+			for _, p := range g.children {
 				goals = append(goals, goal{p, g.truth})
 			}
-		case g.op != opTest:
+		case g.op != opPredicate:
 			choices = append(choices, g)
-		case g.test.networks != nil:
+		case g.predicate.networks != nil:
 			a.clientGoals = append(slices.Clip(a.clientGoals), g)
-		case g.test.accepts != nil:
-			about := g.test.operand.subject
-			c := constraint{g.test, g.test.want == g.truth, !g.truth}
-			a.constraints[about] = append(slices.Clip(a.constraints[about]), c)
-			if !slices.Contains(changed, about) {
-				changed = append(changed, about)
+		case g.predicate.accepts != nil:
+			subj := g.predicate.operand.subject
+			c := constraint{g.predicate, g.predicate.want == g.truth, !g.truth}
+			a.constraints[subj] = append(slices.Clip(a.constraints[subj]), c)
+			if !slices.Contains(changed, subj) {
+				changed = append(changed, subj)
 			}
 		}
 	}
-	for _, about := range changed {
-		if a.values[about] = s.findValues(about, a); a.values[about] == nil {
+	for _, subj := range changed {
+		if a.values[subj] = s.findValues(subj, a); a.values[subj] == nil {
 			return false
 		}
 	}
@@ -118,29 +118,29 @@ func (s *Solver) search(a assignment, whole *Condition, goals []goal) bool {
 		return true
 	}
 	if len(choices) == 0 {
-		s.unsure = true // the request fails a test that the solver cannot reason about
+		s.inconclusive = true // the request fails a test that the solver cannot reason about
 		return false
 	}
-	return slices.ContainsFunc(choices[0].parts, func(p *Condition) bool {
+	return slices.ContainsFunc(choices[0].children, func(p *Condition) bool {
 		return s.search(a, whole, append([]goal{{p, choices[0].truth}}, choices[1:]...))
 	})
 }
 
 // findValues returns values of a subject that meet its constraints, or nil.
-func (s *Solver) findValues(about subject, a assignment) []string {
-	all := a.constraints[about]
-	likely := slices.Concat(a.values[about], s.hints[about.name])
-	if value, ok := s.findString(all, likely, about.name == "path"); ok {
+func (s *Solver) findValues(subj subject, a assignment) []string {
+	all := a.constraints[subj]
+	likely := slices.Concat(a.values[subj], s.hints[subj.name])
+	if value, ok := s.findString(all, likely, subj.name == "path"); ok {
 		return []string{value}
 	}
-	if about.key == "" {
+	if subj.key == "" {
 		return nil
 	}
 	// A header, cookie or argument can occur several times, with one value for each test.
 	var values []string
-	onEvery := slices.DeleteFunc(slices.Clone(all), func(c constraint) bool { return !c.every })
+	onEvery := slices.DeleteFunc(slices.Clone(all), func(c constraint) bool { return !c.allValues })
 	for _, c := range all {
-		if !c.every {
+		if !c.allValues {
 			value, ok := s.findString(append(slices.Clip(onEvery), c), values, false)
 			if !ok {
 				return nil
@@ -160,7 +160,7 @@ func (s *Solver) findClient(goals []goal) netip.Addr {
 	}
 	networks := 0
 	for _, g := range goals {
-		for _, n := range g.test.networks {
+		for _, n := range g.predicate.networks {
 			candidates = append(candidates, n.Masked().Addr(), addressAfter(n))
 			networks++
 		}
@@ -214,15 +214,15 @@ func (f solvedFields) AppendQuery(dst []string, name string) []string {
 // in "cookie canary". It omits their values, which may be secrets.
 func (r *Request) Extras() (extras []string) {
 	fields, _ := r.Fields.(solvedFields)
-	for about, values := range fields {
+	for subj, values := range fields {
 		switch {
 		case !slices.ContainsFunc(values, func(v string) bool { return v != "" }):
-		case about.name == "query" && about.key == "":
+		case subj.name == "query" && subj.key == "":
 			extras = append(extras, "query")
-		case about.name == "query":
-			extras = append(extras, "query argument "+about.key)
-		case about.key != "":
-			extras = append(extras, about.name+" "+about.key)
+		case subj.name == "query":
+			extras = append(extras, "query argument "+subj.key)
+		case subj.key != "":
+			extras = append(extras, subj.name+" "+subj.key)
 		}
 	}
 	slices.Sort(extras)

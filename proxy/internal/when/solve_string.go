@@ -26,13 +26,13 @@ func (s *Solver) findString(all []constraint, likely []string, isPath bool) (str
 	}
 	type candidate struct {
 		text   string
-		states []state
+		states []nfaState
 	}
 	automata := s.newAutomata(all)
-	symbols := alphabet(automata, isPath)
-	queue := []candidate{{states: make([]state, len(automata))}}
+	symbols := representativeSymbols(automata, isPath)
+	queue := []candidate{{states: make([]nfaState, len(automata))}}
 	seen := map[string]bool{}
-	states := make([]state, len(automata))
+	states := make([]nfaState, len(automata))
 	var key []byte
 	for ; len(queue) > 0; queue = queue[1:] {
 		c := queue[0]
@@ -75,7 +75,7 @@ func (s *Solver) newAutomata(all []constraint) (automata []automaton) {
 		prog := s.compile(c.pattern)
 		a := automaton{constraint: c, prog: prog, anchored: prog.StartCond()&syntax.EmptyBeginText != 0}
 		automata = append(automata, a)
-		if a.decoded = true; c.operand.decodes {
+		if a.decoded = true; c.operand.alsoDecoded {
 			automata = append(automata, a)
 		}
 	}
@@ -96,14 +96,14 @@ func (s *Solver) compile(pattern string) *syntax.Prog {
 	return s.programs[pattern]
 }
 
-// state is the state of an automaton. The zero value is the state before any input.
-type state struct {
+// nfaState is the nfaState of an automaton. The zero value is the nfaState before any input.
+type nfaState struct {
 	threads []uint32 // sorted instructions that wait for input
 	last    rune     // the class of the previous character, for \b and ^; 0 at the start
 	matched bool
 }
 
-func (st state) appendKey(key []byte) []byte {
+func (st nfaState) appendKey(key []byte) []byte {
 	if st.matched {
 		return append(key, 0)
 	}
@@ -116,20 +116,20 @@ func (st state) appendKey(key []byte) []byte {
 
 // isDeadEnd reports whether no further input can satisfy the constraint. The automaton's own state
 // is the last of states.
-func (a automaton) isDeadEnd(states []state) bool {
+func (a automaton) isDeadEnd(states []nfaState) bool {
 	last := len(states) - 1
 	if !a.accepted {
 		return states[last].matched
 	}
-	failed := func(st state) bool { return a.anchored && !st.matched && len(st.threads) == 0 }
-	return failed(states[last]) && (!a.operand.decodes || a.decoded && failed(states[last-1]))
+	failed := func(st nfaState) bool { return a.anchored && !st.matched && len(st.threads) == 0 }
+	return failed(states[last]) && (!a.operand.alsoDecoded || a.decoded && failed(states[last-1]))
 }
 
-func (a automaton) advance(st state, symbol string) state {
+func (a automaton) advance(st nfaState, symbol string) nfaState {
 	if a.decoded && len(symbol) > 1 {
 		symbol = string(appendDecoded(nil, symbol))
 	}
-	for _, r := range a.operand.changed(symbol) {
+	for _, r := range a.operand.applyCase(symbol) {
 		if !st.matched {
 			st = a.advanceRune(st, r)
 		}
@@ -137,8 +137,8 @@ func (a automaton) advance(st state, symbol string) state {
 	return st
 }
 
-func (a automaton) advanceRune(st state, r rune) state {
-	next := state{last: ' '}
+func (a automaton) advanceRune(st nfaState, r rune) nfaState {
+	next := nfaState{last: ' '}
 	if syntax.IsWordChar(r) {
 		next.last = 'a'
 	}
@@ -157,7 +157,7 @@ func (a automaton) advanceRune(st state, r rune) state {
 		visited[todo[i]] = true
 		switch inst := &a.prog.Inst[todo[i]]; inst.Op {
 		case syntax.InstMatch:
-			return state{matched: true}
+			return nfaState{matched: true}
 		case syntax.InstFail:
 		case syntax.InstAlt, syntax.InstAltMatch:
 			todo = append(todo, inst.Out, inst.Arg)
@@ -178,9 +178,9 @@ func (a automaton) advanceRune(st state, r rune) state {
 	return next
 }
 
-// alphabet returns a representative of each class of characters that the automata distinguish,
+// representativeSymbols returns a representative of each class of characters that the automata distinguish,
 // the most readable first. For a path the characters are percent-encoded.
-func alphabet(automata []automaton, isPath bool) (symbols []string) {
+func representativeSymbols(automata []automaton, isPath bool) (symbols []string) {
 	seen := map[string]bool{}
 	add := func(symbol string) {
 		if isPath && symbol != "/" && (len(symbol) > 1 || !urlpath.IsUnreserved(symbol[0])) {
