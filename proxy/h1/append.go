@@ -2,15 +2,15 @@ package h1
 
 import "strconv"
 
-// What is appended must be valid: what was parsed is, and what comes from elsewhere is checked once, where it comes in
-// (ValidToken, ValidValue, ValidHost). Nothing is checked again here, and nothing is escaped. dst grows only if it has
-// no room.
+// The Append functions neither validate nor escape: check unparsed input once, on entry, with
+// ValidToken, ValidValue or ValidHost. They allocate only if dst lacks capacity.
 
-// Text is what can be appended.
+// Text is a string or a byte slice.
 type Text interface{ ~string | ~[]byte }
 
-// AppendRequestLine appends a request line of HTTP/1.1. Path and query together are the target: in origin form as a
-// Request has them (a target in absolute form is thereby turned into one), else all of it as path.
+// AppendRequestLine appends an HTTP/1.1 request line whose target is path followed by query.
+// Passing a Request's Path and Query yields origin form, even if the request used absolute form.
+// For other forms, pass the whole target as path.
 func AppendRequestLine[M, P, Q Text](dst []byte, method M, path P, query Q) []byte {
 	dst = append(dst, method...)
 	dst = append(dst, ' ')
@@ -19,8 +19,8 @@ func AppendRequestLine[M, P, Q Text](dst []byte, method M, path P, query Q) []by
 	return append(dst, " HTTP/1.1\r\n"...)
 }
 
-// AppendStatusLine appends a status line of HTTP/1.1. The status is from 100 to 999. A reason of nil, but not an empty
-// one, is replaced by the usual one.
+// AppendStatusLine appends an HTTP/1.1 status line. status must be from 100 to 999. A nil reason,
+// but not an empty one, is replaced by the standard reason phrase.
 func AppendStatusLine(dst []byte, status int, reason []byte) []byte {
 	dst = append(dst, "HTTP/1.1 "...)
 	dst = append(dst, '0'+byte(status/100), '0'+byte(status/10%10), '0'+byte(status%10), ' ')
@@ -32,7 +32,7 @@ func AppendStatusLine(dst []byte, status int, reason []byte) []byte {
 	return append(dst, "\r\n"...)
 }
 
-// AppendField appends a field line: a token, and a value as ValidValue wants it.
+// AppendField appends a header line. name must be a token and value must satisfy ValidValue.
 func AppendField[N, V Text](dst []byte, name N, value V) []byte {
 	dst = append(dst, name...)
 	dst = append(dst, ": "...)
@@ -40,12 +40,11 @@ func AppendField[N, V Text](dst []byte, name N, value V) []byte {
 	return append(dst, "\r\n"...)
 }
 
-// Append appends the field as a line.
+// Append appends the header line.
 func (f *Field) Append(dst []byte) []byte { return AppendField(dst, f.Name, f.Value) }
 
-// AppendFraming appends the field that says how the message's body ends, if there is one to append. It is for a head
-// whose body is passed on as it was framed, and for those without a body whose length is told all the same (responses
-// to HEAD, and 304).
+// AppendFraming appends the message's Transfer-Encoding or Content-Length, if any. Use it when the
+// body keeps its framing, and for a length without a body (304 and responses to HEAD).
 func (h *Head) AppendFraming(dst []byte) []byte {
 	switch {
 	case h.Framing == FramingChunked:
@@ -56,27 +55,27 @@ func (h *Head) AppendFraming(dst []byte) []byte {
 	return dst
 }
 
-// AppendContentLength appends a Content-Length field. n is at least 0.
+// AppendContentLength appends a Content-Length header. n must not be negative.
 func AppendContentLength(dst []byte, n int64) []byte {
 	dst = append(dst, "Content-Length: "...)
 	dst = strconv.AppendInt(dst, n, 10)
 	return append(dst, "\r\n"...)
 }
 
-// AppendEnd appends the empty line that ends a header or trailer section, and the CR LF that ends a chunk.
+// AppendEnd appends the CRLF that ends a header section, a trailer section or a chunk.
 func AppendEnd(dst []byte) []byte { return append(dst, "\r\n"...) }
 
-// AppendChunkHeader appends the first line of a chunk of n bytes, which is at least 1: a chunk of 0 would be the last.
-// The data and AppendEnd follow.
+// AppendChunkHeader appends the size line of a chunk of n bytes. n must be positive, because size 0
+// marks the last chunk. The caller then appends the data and calls AppendEnd.
 func AppendChunkHeader(dst []byte, n int64) []byte {
 	dst = strconv.AppendInt(dst, n, 16)
 	return append(dst, "\r\n"...)
 }
 
-// AppendLastChunk appends the last chunk. Trailers, if any, and AppendEnd follow.
+// AppendLastChunk appends the last chunk. The caller then appends any trailers and calls AppendEnd.
 func AppendLastChunk(dst []byte) []byte { return append(dst, "0\r\n"...) }
 
-// AppendStatusText appends the usual reason phrase of a status, if it has one.
+// AppendStatusText appends the standard reason phrase of a status code, if it has one.
 func AppendStatusText(dst []byte, status int) []byte {
 	if i := status - 100; 0 <= i && i < len(statusText) {
 		dst = append(dst, statusText[i]...)
@@ -84,7 +83,7 @@ func AppendStatusText(dst []byte, status int) []byte {
 	return dst
 }
 
-// statusText has the phrases of RFC 9110, section 15, and of the registry beyond it, by status less 100.
+// statusText[code-100] is the reason phrase from RFC 9110, section 15, or the IANA registry.
 var statusText = [...]string{
 	0: "Continue",
 	1: "Switching Protocols",

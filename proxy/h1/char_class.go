@@ -2,17 +2,15 @@ package h1
 
 import "encoding/binary"
 
-// What an octet may be part of.
 const (
 	isTokenChar  = 1 << iota // tchar: RFC 9110, section 5.6.2
-	isTargetChar             // a path or a query, see doc.go
-	isHostChar               // unreserved and sub-delims: RFC 3986, section 3.2.2, less percent-encoding
+	isTargetChar             // valid in a path or query; see the package documentation
+	isHostChar               // unreserved and sub-delims, but not "%": RFC 3986, section 3.2.2
 	isHexDigit               // HEXDIG in either case
 	isValueChar              // field-vchar, obs-text, SP and HTAB: RFC 9110, section 5.5
 	isQuotedChar             // qdtext: RFC 9110, section 5.6.4
 )
 
-// charClass is what each octet is, made once.
 var charClass = buildCharClasses()
 
 func buildCharClasses() (t [256]uint8) {
@@ -44,7 +42,7 @@ func isOneOf(c byte, set string) bool {
 	return false
 }
 
-// classPrefixLen returns how many octets b begins with that are all of the class.
+// classPrefixLen returns the number of leading bytes of b that are in the class.
 func classPrefixLen(b []byte, class uint8) int {
 	for i, c := range b {
 		if charClass[c]&class == 0 {
@@ -54,7 +52,7 @@ func classPrefixLen(b []byte, class uint8) int {
 	return len(b)
 }
 
-// ValidToken reports whether b can be a method, a field's name or an option (RFC 9110, section 5.6.2).
+// ValidToken reports whether b is a valid method, header name or option (RFC 9110, section 5.6.2).
 func ValidToken(b []byte) bool { return len(b) > 0 && classPrefixLen(b, isTokenChar) == len(b) }
 
 const (
@@ -62,15 +60,15 @@ const (
 	byteHighBits = 0x8080808080808080
 )
 
-// ValidValue reports whether b can be a field's value (RFC 9110, section 5.5), white space around it aside. Most
-// values are long and valid, so eight octets are looked at together, and one by one only where one may be a control
-// character.
+// ValidValue reports whether b is a valid header value (RFC 9110, section 5.5), ignoring
+// surrounding whitespace. Most values are long and valid, so it tests eight bytes at a time and
+// checks single bytes only where there may be a control character.
 func ValidValue(b []byte) bool {
 	for len(b) >= 8 {
 		w := binary.LittleEndian.Uint64(b)
-		control := (w - 0x20*byteLowBits) &^ w // top bit set if any octet is below 0x20
+		control := (w - 0x20*byteLowBits) &^ w // high bit set if any byte is below 0x20
 		del := w ^ 0x7f*byteLowBits
-		del = (del - byteLowBits) &^ del // top bit set if any octet is 0x7f
+		del = (del - byteLowBits) &^ del // high bit set if any byte is 0x7f
 		if (control|del)&byteHighBits != 0 && classPrefixLen(b[:8], isValueChar) < 8 {
 			return false
 		}
@@ -79,7 +77,7 @@ func ValidValue(b []byte) bool {
 	return classPrefixLen(b, isValueChar) == len(b)
 }
 
-// trimSpace returns b without spaces and tabs around it, and without room to append to.
+// trimSpace returns b without surrounding spaces and tabs, and with no spare capacity.
 func trimSpace(b []byte) []byte {
 	for len(b) > 0 && (b[0] == ' ' || b[0] == '\t') {
 		b = b[1:]

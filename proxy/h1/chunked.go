@@ -2,38 +2,37 @@ package h1
 
 import "math"
 
-// Chunked follows a chunked body (RFC 9112, section 7.1) as it passes, however it was cut, and checks every byte that is
-// not data. It keeps none of them. Reset it before each body. Of a response it also takes what is odd, if it can be read in one
-// way only; Mended tells.
+// Chunked is a streaming parser for a chunked body (RFC 9112, section 7.1). It accepts input split
+// at any point, validates every framing byte and buffers nothing. Call Reset before each body. In
+// responses it tolerates malformed but unambiguous framing; see Mended.
 //
-// Next goes as far as the last chunk. What is behind that, the trailer section with the empty line that ends it, is read
-// by ReadTrailers, from a buffer that holds it from its beginning.
+// Next parses up to the last chunk. ReadTrailers then parses the trailer section, including its
+// final empty line, from a buffer that holds the section from its start.
 type Chunked struct {
-	// Section holds the trailers, when ReadTrailers has come to its end.
+	// Section holds the trailers after ReadTrailers has succeeded.
 	Section
 
 	direction      Direction
 	state          chunkState
-	escaped        bool  // within a quoted string, behind a backslash
-	sizeDigits     uint8 // of the size
-	remaining      int64 // bytes of data to come, in this chunk
-	lineLen        int   // bytes of the line
-	extensionBytes int   // bytes of all lines that belong to extensions
+	escaped        bool  // after a backslash in a quoted string
+	sizeDigits     uint8 // digits read of the chunk size
+	remaining      int64 // data bytes left in this chunk
+	lineLen        int   // bytes read of the size line
+	extensionBytes int   // total bytes of chunk extensions in the body
 	failure        parseResult
-	faults         Faults // of what is not in the trailers
+	faults         Faults // tolerated faults, excluding those in the trailers
 	limits         *Limits
 }
 
-// Part is what bytes of a chunked body are.
+// Part classifies the bytes of a chunked body.
 type Part uint8
 
-// The parts.
 const (
-	// Frame is for sizes, extensions and line ends. Whoever recodes the body drops them.
+	// Frame is chunk sizes, extensions and line endings. Drop these bytes when re-encoding.
 	Frame Part = iota
-	// Data is for what the body is made of.
+	// Data is the body's content.
 	Data
-	// Trailers begin here, or the empty line that says there are none.
+	// Trailers is the start of the trailer section, which may be only the final empty line.
 	Trailers
 )
 
@@ -41,15 +40,15 @@ type chunkState uint8
 
 const (
 	inChunkSize     chunkState = iota // hexadecimal digits
-	beforeSemicolon                   // white space behind size or extension, a semicolon must follow
-	beforeExtName                     // white space behind the semicolon
-	inExtName                         // an extension's name
-	afterExtName                      // white space behind it, = or ; must follow
-	beforeExtValue                    // white space behind =
-	inExtToken                        // an extension's value
-	inExtQuoted                       // the same as a quoted string
-	afterExtQuoted                    // behind the closing quote
-	beforeSizeLF                      // LF must follow
+	beforeSemicolon                   // whitespace after a size or extension; ";" must follow
+	beforeExtName                     // whitespace after ";"
+	inExtName
+	afterExtName   // whitespace after the name; "=" or ";" must follow
+	beforeExtValue // whitespace after "="
+	inExtToken     // extension value, as a token
+	inExtQuoted    // extension value, as a quoted string
+	afterExtQuoted // after the closing quote
+	beforeSizeLF   // LF must follow to end the size line
 	inData
 	beforeDataCR // CR must follow
 	beforeDataLF // LF must follow
@@ -58,13 +57,13 @@ const (
 
 const maxChunkDigits = 16
 
-// Reset makes ready for a body. The slice of trailers is kept.
+// Reset prepares c for a new body. It keeps the trailer slice for reuse.
 func (c *Chunked) Reset(lim *Limits, d Direction) {
 	*c = Chunked{Section: Section{Fields: c.Fields[:0]}, limits: lim, direction: d}
 }
 
-// Left returns how many bytes of data follow before the chunk ends; 0 if the next byte is none. They may be moved past
-// Next (Skip).
+// Left returns the number of data bytes left in the current chunk, or 0 if the next byte is not
+// data. The caller may transfer them without calling Next; see Skip.
 func (c *Chunked) Left() int64 {
 	if c.state != inData {
 		return 0
@@ -72,7 +71,7 @@ func (c *Chunked) Left() int64 {
 	return c.remaining
 }
 
-// Skip says that n bytes of data, at most Left, went another way.
+// Skip records that n data bytes, at most Left, were transferred without calling Next.
 func (c *Chunked) Skip(n int64) {
 	if n < 0 || n > c.Left() {
 		panic("h1: skipped past the end of the chunk")
@@ -87,8 +86,8 @@ func (c *Chunked) consumeData(n int64) {
 	}
 }
 
-// Next says what b begins with: its first n bytes are all of one part. n is 0 only if b is empty or the trailers begin.
-// The error is an *Error, and stays.
+// Next classifies the start of b: its first n bytes all belong to part p. n is 0 only if b is empty
+// or the trailers begin. Errors are of type *Error and are sticky.
 func (c *Chunked) Next(b []byte) (n int, p Part, err error) {
 	switch {
 	case c.failure != parseOK:
@@ -112,8 +111,8 @@ func (c *Chunked) Next(b []byte) (n int, p Part, err error) {
 	return n, Frame, nil
 }
 
-// Pass goes over b as far as the body goes in it, for those who pass it on as it is, extensions included. It returns how
-// many bytes that are, and whether the trailers begin behind them.
+// Pass validates b up to the trailers, for callers that forward the body unchanged, including
+// extensions. It returns the number of bytes consumed and whether the trailers follow them.
 func (c *Chunked) Pass(b []byte) (n int, trailers bool, err error) {
 	for n < len(b) && c.state != inTrailers {
 		m, _, err := c.Next(b[n:])
@@ -125,9 +124,9 @@ func (c *Chunked) Pass(b []byte) (n int, trailers bool, err error) {
 	return n, c.state == inTrailers, nil
 }
 
-// ReadTrailers reads the trailer section from the front of buf and returns how many bytes it takes; the body ends behind
-// them. The rules and limits are those of header fields. The error is ErrIncomplete if more bytes are needed, which are
-// to be given with those that came before, else an *Error. Not all trailers may be passed on, see ID.InTrailers.
+// ReadTrailers parses the trailer section at the start of buf, by the rules and limits for headers,
+// and returns its length. The body ends there. On ErrIncomplete, call again with more bytes
+// appended; other errors are *Error. Not all trailers may be forwarded; see ID.InTrailers.
 func (c *Chunked) ReadTrailers(buf []byte) (n int, err error) {
 	if len(buf) == 0 {
 		return 0, ErrIncomplete
@@ -151,11 +150,12 @@ func (c *Chunked) ReadTrailers(buf []byte) (n int, err error) {
 	return c.parser.lineStart, nil
 }
 
-// Mended returns what was wrong with the chunks and trailers of a response, and taken all the same.
+// Mended returns the faults that were tolerated in a response's chunks and trailers.
 func (c *Chunked) Mended() Faults { return c.faults | c.Section.Mended() }
 
-// EndsWith reports whether a response is whole whose sender has closed the connection, with rest still unread: many leave out the
-// empty line behind the last chunk. Trailers of which the end is missing are none.
+// EndsWith reports whether a response is complete although its sender closed the connection with
+// only rest unparsed. Many servers omit the empty line after the last chunk. An unterminated
+// trailer section does not count as complete.
 func (c *Chunked) EndsWith(rest []byte) bool {
 	if c.direction != InResponse || c.state != inTrailers || len(rest) > 1 || len(rest) == 1 && rest[0] != '\r' {
 		return false
@@ -164,7 +164,7 @@ func (c *Chunked) EndsWith(rest []byte) bool {
 	return true
 }
 
-// readFramingByte takes a byte that is not data, or refuses it: then the state stays as it was.
+// readFramingByte consumes one non-data byte. On failure the state is unchanged.
 func (c *Chunked) readFramingByte(b byte) parseResult {
 	switch c.state {
 	case beforeDataCR:
@@ -202,7 +202,7 @@ func failUnless(ok bool, v parseResult) parseResult {
 	return v
 }
 
-// readSizeByte takes a byte of chunk-readSizeByte, which has at most 16 digits, zeros in front included.
+// readSizeByte consumes a byte of chunk-size, which has at most 16 digits including leading zeros.
 func (c *Chunked) readSizeByte(b byte) parseResult {
 	if charClass[b]&isHexDigit == 0 {
 		if c.sizeDigits == 0 {
@@ -235,7 +235,7 @@ func (c *Chunked) readAfterSize(b byte) parseResult {
 	return parseOK
 }
 
-// endSizeLine takes the LF behind the CR of a chunk's first line. A bare CR is refused here, a bare LF above.
+// endSizeLine consumes a size line's LF. It rejects a bare CR; earlier states reject a bare LF.
 func (c *Chunked) endSizeLine(b byte) parseResult {
 	switch {
 	case b != '\n':
@@ -248,7 +248,7 @@ func (c *Chunked) endSizeLine(b byte) parseResult {
 	return parseOK
 }
 
-// readExtensionByte takes a byte of *( BWS ";" BWS name [ BWS "=" BWS value ] ), RFC 9112, section 7.1.1.
+// readExtensionByte parses *( BWS ";" BWS name [ BWS "=" BWS value ] ) (RFC 9112, section 7.1.1).
 func (c *Chunked) readExtensionByte(b byte) parseResult {
 	isSpace := b == ' ' || b == '\t'
 	token := charClass[b]&isTokenChar != 0
@@ -285,10 +285,10 @@ func (c *Chunked) readExtensionByte(b byte) parseResult {
 	case inExtQuoted:
 		return c.readQuotedByte(b)
 	}
-	return c.endExtension(b) // afterQuoted
+	return c.endExtension(b) // afterExtQuoted
 }
 
-// advanceExtension goes advanceExtension a state if a byte that leads there came, and stays if one came that may be repeated.
+// advanceExtension enters state s if the byte advances. Otherwise the byte must be repeatable.
 func (c *Chunked) advanceExtension(s chunkState, advances, repeats bool) parseResult {
 	if advances {
 		c.state = s
@@ -310,7 +310,7 @@ func (c *Chunked) endExtension(b byte) parseResult {
 	return parseOK
 }
 
-// readQuotedByte takes a byte of a readQuotedByte string (RFC 9110, section 5.6.4).
+// readQuotedByte consumes a byte of a quoted string (RFC 9110, section 5.6.4).
 func (c *Chunked) readQuotedByte(b byte) parseResult {
 	switch {
 	case c.escaped:

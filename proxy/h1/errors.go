@@ -2,20 +2,20 @@ package h1
 
 import "errors"
 
-// ErrIncomplete says that the message goes on behind the bytes that were given.
+// ErrIncomplete means that more bytes are needed to parse the message.
 var ErrIncomplete = errors.New("incomplete message")
 
-// Error is why a message was refused. The values are made once and never change, so that bad input costs nothing.
+// Error describes a rejected message. Values are shared and immutable, to avoid allocation.
 type Error struct {
-	Status int    // what to answer: 400, 414, 431, 501 or 505 to a request; 502 if it was the response that was bad
-	Reason string // one word for metrics and logs; it does not change between releases
-	Text   string // a sentence for people
+	Status int    // status to send: 400, 414, 431, 501 or 505; 502 for a bad response
+	Reason string // label for metrics and logs; stable across releases
+	Text   string // human-readable description
 }
 
-// Error is for the log.
+// Error formats the error for logging.
 func (e *Error) Error() string { return e.Reason + ": " + e.Text }
 
-// parseResult is what the functions in here say of a piece of a message. What goes out of the package is one of the errors.
+// parseResult is the outcome of a parsing step. Exported functions convert it to an error.
 type parseResult uint8
 
 const (
@@ -75,10 +75,10 @@ const (
 	unexpectedBody
 	missingFinalCRLF
 
-	numParseResults // how many there are
+	numParseResults
 )
 
-// requestErrors are the errors by verdict. Each sentence holds for a request and for a response.
+// requestErrors maps each parseResult to its error. Most texts also apply to responses.
 var requestErrors = [numParseResults]Error{
 	lineTooLong:       {414, "line_size", "The first line is too long (proxy.max_line)."},
 	headersTooLarge:   {431, "head_size", "The headers are too large (proxy.max_head)."},
@@ -140,7 +140,7 @@ var requestErrors = [numParseResults]Error{
 	missingFinalCRLF: {400, "last_line", "The empty line after the last chunk is missing."},
 }
 
-// responseErrors are the same for responses: whatever is wrong with one is a bad gateway to the client.
+// responseErrors is like requestErrors, but every status is 502.
 var responseErrors = toResponseErrors(requestErrors)
 
 func toResponseErrors(errs [numParseResults]Error) [numParseResults]Error {
@@ -158,12 +158,12 @@ func toResponseErrors(errs [numParseResults]Error) [numParseResults]Error {
 	return errs
 }
 
-// Faults are what was wrong with a response that could be read in one way only, so that it was taken: a bit for each verdict.
+// Faults is the set of violations that were tolerated in a malformed but unambiguous response.
 type Faults uint64
 
 const _ = uint8(64 - numParseResults)
 
-// All yields them as the errors for which a request would have been refused.
+// All yields each fault as the error with which a strict parser would have rejected the message.
 func (f Faults) All(yield func(*Error) bool) {
 	for v := incomplete + 1; v < numParseResults; v++ {
 		if f>>v&1 != 0 && !yield(InResponse.errorFor(v)) {
@@ -172,16 +172,15 @@ func (f Faults) All(yield func(*Error) bool) {
 	}
 }
 
-// Direction says whose message it is.
+// Direction says whether a message is a request or a response.
 type Direction uint8
 
-// The two directions.
 const (
 	InRequest Direction = iota
 	InResponse
 )
 
-// errorFor returns the error for a verdict that is neither fine nor incomplete.
+// errorFor returns the error for a result other than parseOK and incomplete.
 func (d Direction) errorFor(v parseResult) *Error {
 	if d == InResponse {
 		return &responseErrors[v]
@@ -189,7 +188,7 @@ func (d Direction) errorFor(v parseResult) *Error {
 	return &requestErrors[v]
 }
 
-// Reasons yields every error that a message of that direction can get, so that metrics can be made beforehand.
+// Reasons yields every possible error for the direction, so that metrics can be registered early.
 func (d Direction) Reasons(yield func(*Error) bool) {
 	for v := incomplete + 1; v < numParseResults; v++ {
 		if !yield(d.errorFor(v)) {

@@ -5,47 +5,47 @@ import (
 	"math"
 )
 
-// Framing is how the end of a message's body is found (RFC 9112, section 6.3).
+// Framing is how a message's body is delimited (RFC 9112, section 6.3).
 type Framing uint8
 
 const (
-	// FramingNone is for a message without a body: it ends with its head.
+	// FramingNone means that the message has no body.
 	FramingNone Framing = iota
-	// FramingLength is for a body of Length bytes, which may be 0.
+	// FramingLength means a body of Length bytes, which may be 0.
 	FramingLength
-	// FramingChunked is for a body in chunks, see Chunked.
+	// FramingChunked means a chunked body; see Chunked.
 	FramingChunked
-	// FramingClose is for a response that ends when the connection does.
+	// FramingClose means a response body that ends when the connection closes.
 	FramingClose
-	// FramingTunnel is for a response that ends HTTP on the connection: 101, and 2xx to CONNECT.
+	// FramingTunnel means that the connection leaves HTTP after 101, or after 2xx to CONNECT.
 	FramingTunnel
 )
 
-// Head is what requests and responses have in common.
+// Head is the header section and framing information common to requests and responses.
 type Head struct {
 	Section
 
-	Upgrade []byte  // the value of the only Upgrade field, if Connection names it and both speak HTTP/1.1; else nil
-	Length  int64   // what Content-Length says, -1 if absent or not allowed there; in a response it may go with FramingNone
-	Framing Framing // how the body ends
-	Minor   uint8   // of the version: 0 or 1; what is higher is read as 1
+	Upgrade []byte // the sole Upgrade header, if Connection lists it in HTTP/1.1; else nil
+	Length  int64  // Content-Length, or -1 if absent or forbidden; may accompany FramingNone
+	Framing Framing
+	Minor   uint8 // minor version, 0 or 1; higher versions are treated as 1
 
-	Close     bool // the Connection field holds close
-	KeepAlive bool // the Connection field holds keep-alive
+	Close     bool // Connection lists "close"
+	KeepAlive bool // Connection lists "keep-alive"
 
 	chunked        bool
-	framingFailure parseResult // what is wrong with the fields that say how a response's body ends; it counts if there is one
+	framingFailure parseResult // ambiguous response framing; fatal only if there is a body
 }
 
-// Persistent reports whether the sender lets the connection live after this message (RFC 9112, section 9.3). A client
-// of HTTP/1.0 that asks for keep-alive gets it: towards it we are no proxy. After a response that was mended it does not:
-// who writes one thing oddly may have written another one so that we did not notice.
+// Persistent reports whether the connection may be reused after this message (RFC 9112, section
+// 9.3). HTTP/1.0 keep-alive is honored, because to its clients the proxy is a gateway. A normalized
+// response is never persistent, since its sender may have made other, undetected errors.
 func (h *Head) Persistent() bool {
 	return !h.Close && h.parser.repairs == nil && (h.Minor >= 1 || h.KeepAlive) && h.Framing < FramingClose
 }
 
-// readFramingHeaders reads the fields that decide about body and connection. A plain GET has few of them, so what is there is
-// asked first.
+// readFramingHeaders interprets Content-Length, Transfer-Encoding and Connection. A plain GET has
+// few of them, so it tests for presence first.
 func (h *Head) readFramingHeaders(lim *Limits) parseResult {
 	h.Length = -1
 	if h.Has(ContentLength) {
@@ -70,8 +70,8 @@ func (h *Head) readFramingHeaders(lim *Limits) parseResult {
 	return parseOK
 }
 
-// readContentLength reads Content-Length (RFC 9110, section 8.6; RFC 9112, section 6.3). Repeated with the same value, a
-// recipient may refuse it or take it; requests are refused, as nobody sends that in good faith.
+// readContentLength parses Content-Length (RFC 9110, section 8.6; RFC 9112, section 6.3). The RFCs
+// allow accepting identical duplicates, but no legitimate client sends them, so they are rejected.
 func (h *Head) readContentLength() parseResult {
 	for i := range h.Fields {
 		f := &h.Fields[i]
@@ -90,7 +90,7 @@ func (h *Head) readContentLength() parseResult {
 	return parseOK
 }
 
-// parseDecimal reads 1*DIGIT, as 64 bits with a sign can hold it.
+// parseDecimal parses 1*DIGIT. It fails if the value overflows an int64.
 func parseDecimal(b []byte) (n int64, ok bool) {
 	for _, c := range b {
 		if c < '0' || '9' < c {
@@ -105,8 +105,8 @@ func parseDecimal(b []byte) (n int64, ok bool) {
 	return n, len(b) > 0
 }
 
-// readTransferEncoding reads Transfer-Encoding (RFC 9112, sections 6.1 and 6.3). All lines together are one list. Empty elements
-// of a list are skipped elsewhere, but not here, where others read them differently.
+// readTransferEncoding parses all Transfer-Encoding headers as one list (RFC 9112, sections 6.1 and
+// 6.3). It rejects empty elements, because implementations disagree about them here.
 func (h *Head) readTransferEncoding() parseResult {
 	switch {
 	case h.Minor == 0:
@@ -147,8 +147,8 @@ func (h *Head) readTransferEncoding() parseResult {
 
 var comma = []byte(",")
 
-// readConnection reads Connection (RFC 9110, section 7.6.1): what it says of the connection, and which fields are not
-// to be passed on. The number of options is bounded since each is compared with each field.
+// readConnection parses Connection (RFC 9110, section 7.6.1) and marks the headers that it lists.
+// The number of options is limited, because each is compared with every header.
 func (h *Head) readConnection(lim *Limits) parseResult {
 	remaining := lim.maxHeaders()
 	for i := range h.Fields {
@@ -201,8 +201,8 @@ func (h *Head) readConnectionOption(option []byte) parseResult {
 	return parseOK
 }
 
-// readUpgrade takes the Upgrade field (RFC 9110, section 7.8: ignored in HTTP/1.0). Several of them are ignored, as a
-// recipient may: which one was meant is not worth a guess.
+// readUpgrade sets h.Upgrade, except in HTTP/1.0 (RFC 9110, section 7.8). Repeated Upgrade headers
+// are ambiguous and are ignored, as the RFC allows.
 func (h *Head) readUpgrade() {
 	if h.Minor == 0 || !h.Has(Upgrade) {
 		return

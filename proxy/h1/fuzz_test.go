@@ -7,7 +7,7 @@ import (
 )
 
 // Each target holds two promises: the verdict does not depend on how the bytes were cut, and what we accept, net/http
-// accepts and reads in the same way, but for what oracle_test.go permits. The seeds are the table.
+// accepts and reads in the same way, but for what differential_test.go permits. The seeds are the table.
 
 func seeds(f *testing.F, add func(c verdictCase, in []byte)) {
 	for _, c := range cases {

@@ -2,46 +2,45 @@ package h1
 
 import "bytes"
 
-// Field is one header or trailer field. Name and Value point into the buffer that was parsed; Value is without white
-// space around it.
+// Field is a header or trailer. Name and Value point into the parsed buffer; Value is trimmed.
 type Field struct {
 	Name, Value []byte
 	ID          ID
-	Named       bool // the Connection field names it, so that it is not passed on; it may still be read
+	Named       bool // listed in the Connection header, so it must not be forwarded
 }
 
-// Section is a header or trailer section, and how far reading it has come.
+// Section is a header or trailer section, together with its parsing state.
 type Section struct {
-	Fields []Field // in the order in which they came
+	Fields []Field // in the order received
 
-	presentIDs uint64 // a bit for each ID that is among them
+	presentIDs uint64 // bit set of the IDs in Fields
 	parser     lineParser
 }
 
-// lineParser is where reading goes on when more of a message has come.
+// lineParser holds the state needed to resume parsing when more of a message arrives.
 type lineParser struct {
-	bufBase      *byte // the buffer's first byte: if it moved, what was found points to the old place
+	bufBase      *byte // first byte of the buffer, to detect that it has moved
 	state        parseState
-	messageStart int // where the message begins, behind empty lines
-	lineStart    int // where the line begins that is to be read next
-	scannedTo    int // up to here there is no LF from line on
+	messageStart int // offset of the message, after any empty lines
+	lineStart    int // offset of the next line to parse
+	scannedTo    int // buf[lineStart:scannedTo] contains no LF
 
-	lenient bool         // it is a response: what can be read in one way only is mended, see mend.go
-	repairs *repairState // nil: nothing was, so that a clean message bears no more than this
+	lenient bool         // parsing a response; see normalize.go
+	repairs *repairState // nil for a well-formed message
 }
 
 type parseState uint8
 
 const (
-	stateDone      parseState = iota // the next call begins a message
-	stateStartLine                   // the start line is not complete
-	stateHeaders                     // the field section is not complete
+	stateDone      parseState = iota // the next call starts a new message
+	stateStartLine                   // the start line is incomplete
+	stateHeaders                     // the header section is incomplete
 )
 
-// Has reports whether a field of that ID is there. It takes no search.
+// Has reports whether a header with the ID is present. It takes constant time.
 func (s *Section) Has(id ID) bool { return s.presentIDs>>id&1 != 0 }
 
-// Value returns the value of the first field of that ID, or nil if there is none.
+// Value returns the value of the first header with the ID, or nil if there is none.
 func (s *Section) Value(id ID) []byte {
 	if !s.Has(id) {
 		return nil
@@ -54,7 +53,7 @@ func (s *Section) Value(id ID) []byte {
 	return nil
 }
 
-// Lookup returns the value of the first field of that name, in any case, and whether there is one.
+// Lookup returns the value of the first header with the name, ignoring case.
 func (s *Section) Lookup(name string) (value []byte, ok bool) {
 	for i := range s.Fields {
 		if f := &s.Fields[i]; len(f.Name) == len(name) && equalFold(f.Name, name) {
@@ -64,13 +63,13 @@ func (s *Section) Lookup(name string) (value []byte, ok bool) {
 	return nil, false
 }
 
-// canResume reports whether buf is what was read of before, with more behind it.
+// canResume reports whether buf extends the buffer of an unfinished parse.
 func (p *lineParser) canResume(buf []byte) bool {
 	return p.state != stateDone && p.bufBase == &buf[0] && p.scannedTo <= len(buf)
 }
 
-// nextLine returns the nextLine line without its end. Whether a line is too long is decided before anything in it is looked at:
-// so the verdict is the same when it comes in pieces. Both from, where counting begins, and most are in bytes.
+// nextLine returns the next line without its terminator, or tooLong if it ends more than limit
+// bytes after offset from. Length is checked before content, so splitting cannot change the result.
 func (p *lineParser) nextLine(buf []byte, from, limit int, tooLong parseResult) (line []byte, v parseResult) {
 	i := bytes.IndexByte(buf[p.scannedTo:], '\n')
 	if i < 0 {
@@ -92,7 +91,6 @@ func (p *lineParser) nextLine(buf []byte, from, limit int, tooLong parseResult) 
 	return line, parseOK
 }
 
-// readHeaders reads field lines up to and with the empty line behind them.
 func (s *Section) readHeaders(buf []byte, lim *Limits) parseResult {
 	maxBytes, maxHeaders := lim.maxHeaderBytes(), lim.maxHeaders()
 	for {
@@ -116,7 +114,7 @@ func (s *Section) readHeaders(buf []byte, lim *Limits) parseResult {
 	}
 }
 
-// parseHeaderLine takes a field line (RFC 9112, section 5).
+// parseHeaderLine parses a header line (RFC 9112, section 5) and adds it to the section.
 func (s *Section) parseHeaderLine(line []byte) parseResult {
 	n := classPrefixLen(line, isTokenChar)
 	if n == 0 || n == len(line) || line[n] != ':' {
@@ -132,7 +130,7 @@ func (s *Section) parseHeaderLine(line []byte) parseResult {
 	return parseOK
 }
 
-// headerLineError says what is wrong with a line of which the first n bytes could be a name.
+// headerLineError classifies an invalid header line whose first n bytes are token characters.
 func headerLineError(line []byte, n int) parseResult {
 	switch {
 	case line[0] == ' ' || line[0] == '\t':
@@ -145,7 +143,7 @@ func headerLineError(line []byte, n int) parseResult {
 	return badHeaderName
 }
 
-// equalFold is for names of equal length of which neither need be a known one.
+// equalFold compares two strings of equal length, ignoring ASCII case.
 func equalFold[A, B ~string | ~[]byte](a A, b B) bool {
 	for i := range len(a) {
 		if toLower(a[i]) != toLower(b[i]) {
@@ -162,9 +160,9 @@ func toLower(c byte) byte {
 	return c
 }
 
-// cutListElement cuts the first cutListElement off a comma-separated list (RFC 9110, section 5.6.1). Empty elements are skipped, as a
-// recipient must; ok is false when there is no more. Quoted strings are not known here: the lists that are read hold
-// tokens.
+// cutListElement removes the first element from a comma-separated list (RFC 9110, section 5.6.1),
+// skipping empty ones as required. ok is false if none is left. It does not handle quoted strings,
+// because it is used only on lists of tokens.
 func cutListElement(list []byte) (first, rest []byte, ok bool) {
 	for len(list) > 0 {
 		first, rest = list, nil

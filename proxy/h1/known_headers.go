@@ -1,9 +1,9 @@
 package h1
 
-// ID names a field that somebody on the way of a message looks at. The zero value is any other field.
+// ID identifies a header that the proxy inspects. The zero value stands for any other header.
 type ID uint8
 
-// The known fields. Those that the parsers read themselves come first.
+// The known headers. Those that the parsers interpret come first.
 const (
 	Unknown ID = iota
 
@@ -27,13 +27,13 @@ const (
 	BackhandLimit
 	BackhandRefused
 	BackhandProof
-	BackhandOther // any other name that begins with Backhand-, or with an underscore for a hyphen
+	BackhandOther // any other Backhand-* name; underscores count as hyphens
 
 	Forwarded
 	XForwardedFor
 	XForwardedHost
 	XForwardedProto
-	XForwardedOther // any other name that begins with X-Forwarded-, or with an underscore for a hyphen
+	XForwardedOther // any other X-Forwarded-* name; underscores count as hyphens
 	Via
 
 	Trailer
@@ -67,28 +67,28 @@ const (
 	AcceptEncoding
 	AcceptLanguage
 
-	Proxy // of requests: CGI makes HTTP_PROXY of it, which programs take for the proxy that they are to use (CVE-2016-5385)
+	Proxy // CGI turns this request header into HTTP_PROXY (httpoxy, CVE-2016-5385)
 	CDNLoop
 	ContentLocation
 	Refresh
 
-	numIDs // how many there are
+	numIDs
 )
 
-// Section.seen has a bit for each.
+// Every ID must fit in Section.presentIDs.
 const _ = uint8(64 - numIDs)
 
-// What becomes of a field on its way.
+// Flags that control how a header is forwarded.
 const (
-	hopByHop         = 1 << iota // for the next recipient only: RFC 9110, section 7.6.1
-	notInTrailers                // not in trailers
-	forwardingHeader             // X-Forwarded-* and Forwarded
-	backhandHeader               // Backhand-*
+	hopByHop = 1 << iota // for the next recipient only: RFC 9110, section 7.6.1
+	notInTrailers
+	forwardingHeader // X-Forwarded-* and Forwarded
+	backhandHeader   // Backhand-*
 )
 
-// knownHeaders says of each ID its name and what becomes of it. Trailers must not carry what frames, routes, modifies or
-// authenticates a message or says how its content is read (RFC 9110, section 6.5.1), since whoever merged them into the
-// head would change it after the decision.
+// knownHeaders holds each ID's name and flags. Trailers must not affect framing, routing, request
+// modifiers, authentication or content interpretation (RFC 9110, section 6.5.1): a recipient that
+// merged them into the headers would change the message after the proxy had acted on it.
 var knownHeaders = [numIDs]struct {
 	name  string
 	flags uint8
@@ -159,27 +159,26 @@ var knownHeaders = [numIDs]struct {
 	Refresh:         {"Refresh", notInTrailers},
 }
 
-// String returns the name as it is usually written, or "" if the ID stands for more than one name.
+// String returns the canonical header name, or "" if the ID stands for several names.
 func (id ID) String() string { return knownHeaders[id].name }
 
-// HopByHop reports whether the field is for the next recipient only and is never passed on. Those that Connection names
-// are so too, see Field.Named.
+// HopByHop reports whether the header is hop-by-hop and must not be forwarded. Headers listed in
+// Connection are hop-by-hop too; see Field.Named.
 func (id ID) HopByHop() bool { return knownHeaders[id].flags&hopByHop != 0 }
 
-// InTrailers reports whether the field may be passed on in a trailer section.
+// InTrailers reports whether the header may be forwarded as a trailer.
 func (id ID) InTrailers() bool { return knownHeaders[id].flags&notInTrailers == 0 }
 
-// Ours reports whether the field is one of Backhand-*.
+// Ours reports whether the header is one of Backhand-*.
 func (id ID) Ours() bool { return knownHeaders[id].flags&backhandHeader != 0 }
 
-// Forwarder reports whether the field tells who forwarded the request and for whom: Forwarded, and all of X-Forwarded-*.
+// Forwarder reports whether the header is Forwarded or one of X-Forwarded-*.
 func (id ID) Forwarder() bool { return knownHeaders[id].flags&forwardingHeader != 0 }
 
-// IDOf returns the ID of a field's name in any case. The name must be a token, as those of parsed fields are.
+// IDOf returns the ID of a header name, ignoring case. The name must be a token.
 func IDOf[S ~string | ~[]byte](name S) ID { return lookupID([]byte(name)) }
 
-// lookupID finds a name by its length and its first and last letter, which hardly two of the known ones share, and then
-// compares.
+// lookupID finds a name by a hash of its length and first and last letters, which rarely collides.
 func lookupID(name []byte) ID {
 	if len(name) == 0 {
 		return Unknown
@@ -202,12 +201,12 @@ func lookupID(name []byte) ID {
 	return Unknown
 }
 
-// idsByHash is a hash table of the known names, made once.
+// idsByHash is the hash table of the known header names.
 var idsByHash = buildIDHashTable()
 
 type idHashTable struct {
-	first [256]ID    // by shape
-	next  [numIDs]ID // those of the same shape, one after the other
+	first [256]ID    // first ID of each bucket
+	next  [numIDs]ID // next ID in the same bucket
 }
 
 func buildIDHashTable() (s idHashTable) {
@@ -226,8 +225,8 @@ func hashName(length int, first, last byte) uint8 {
 	return uint8(length)*9 ^ (first|0x20)<<3 ^ (last|0x20)*5
 }
 
-// equalKnownName reports whether two tokens are equal but for the case of letters. For characters of a token, setting bit 5
-// makes only a letter's two cases equal, of what a known name may hold: letters, digits and hyphens.
+// equalKnownName compares two tokens, ignoring case. Setting bit 5 is enough to fold case, as long
+// as known contains only letters, digits and hyphens.
 func equalKnownName[S ~string | ~[]byte](name []byte, known S) bool {
 	if len(name) != len(known) {
 		return false
@@ -240,8 +239,8 @@ func equalKnownName[S ~string | ~[]byte](name []byte, known S) bool {
 	return true
 }
 
-// hasNamePrefix reports whether a name begins with what is given in lower case. An underscore counts as a hyphen: CGI makes
-// the same variable of both.
+// hasNamePrefix reports whether name starts with the lower-case prefix, ignoring case. An
+// underscore matches a hyphen, because CGI maps both to the same variable.
 func hasNamePrefix(name []byte, prefix string) bool {
 	if len(name) < len(prefix) {
 		return false

@@ -1,6 +1,6 @@
 package h1
 
-// The limits that stand where a Limits says nothing.
+// Default values of the fields of Limits.
 const (
 	DefaultHead            = 64 << 10
 	DefaultFields          = 128
@@ -9,25 +9,26 @@ const (
 	DefaultChunkExtensions = 8 << 10
 )
 
-// Limits bound what a sender may make us hold and scan. A field that is zero, and a nil *Limits, mean the defaults.
+// Limits bounds the memory and work per message. A zero field or nil *Limits selects the default.
 type Limits struct {
-	// Head is the most bytes of a head, from its first line to the empty line, both included; the same for a trailer
-	// section. Too low refuses clients with many cookies; each connection may hold as much. Default: 64 KiB. Beyond: 431.
+	// Head is the maximum size of the start line and headers, including the final empty line, and
+	// of a trailer section. A low value rejects clients with many cookies, but each connection may
+	// buffer this much. Default: 64 KiB. Exceeding it yields 431.
 	Head int
 
-	// Fields is the most field lines of a head or a trailer section, and the most options in Connection. Default: 128.
-	// Beyond: 431.
+	// Fields is the maximum number of headers, of trailers, and of options in Connection. Default:
+	// 128. Exceeding it yields 431.
 	Fields int
 
-	// Line is the most bytes of a request line or status line, its end included; never more than Head. Default: 16 KiB;
-	// RFC 9112, section 3, asks for at least 8000. Beyond: 414.
+	// Line is the maximum size of a start line including CRLF, capped at Head. Default: 16 KiB; RFC
+	// 9112, section 3, recommends at least 8000. Exceeding it yields 414.
 	Line int
 
-	// ChunkLine is the most bytes of a line with a chunk's size and extensions, its end included. Default: 4 KiB.
+	// ChunkLine is the maximum size of a chunk size line with extensions and CRLF. Default: 4 KiB.
 	ChunkLine int
 
-	// ChunkExtensions is the most bytes of chunk extensions of a whole body, which carry nothing that anybody reads
-	// (RFC 9112, section 7.1.1, asks for such a limit). Default: 8 KiB.
+	// ChunkExtensions is the maximum total size of a request's (unused) chunk extensions. RFC
+	// 9112, section 7.1.1, recommends such a limit. Default: 8 KiB.
 	ChunkExtensions int
 }
 
@@ -45,8 +46,8 @@ func (l *Limits) maxHeaders() int {
 	return l.Fields
 }
 
-// maxStartLine returns the limit of a start maxStartLine. It is no higher than that of the head, so that a maxStartLine that never ends gets
-// the same verdict whether it comes at once or byte by byte.
+// maxStartLine returns the size limit of a start line. It is capped at the header limit, so that an
+// endless line gets the same result whether it arrives at once or byte by byte.
 func (l *Limits) maxStartLine() int {
 	if l == nil || l.Line <= 0 {
 		return min(DefaultLine, l.maxHeaderBytes())

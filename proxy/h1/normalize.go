@@ -5,14 +5,14 @@ import (
 	"iter"
 )
 
-// What stands in this file is done to responses only, and only where the strict reading of something has failed: a clean one
-// never comes here. What can be read in one way only is taken, and noted as what it would have been refused for (Mended).
-// What comes out is valid HTTP, whoever gets it: names are tokens, and values one line without control characters.
+// This file normalizes responses after strict parsing has failed; well-formed responses never reach
+// it. Unambiguous faults are accepted and recorded (see Mended). The result is valid HTTP: names
+// are tokens, and values are single lines without control characters.
 //
-// The buffer is written to when all of the head is there, and not before: if it is read anew from a buffer that has moved,
-// what was odd must still be so.
+// The buffer is modified only once the header section is complete, so that a parse that restarts in
+// a moved buffer finds the same faults.
 
-// tolerate notes a fault of a response, and returns it for a request.
+// tolerate records the fault v in a response. For a request it returns v.
 func (p *lineParser) tolerate(v parseResult) parseResult {
 	if !p.lenient {
 		return v
@@ -21,12 +21,12 @@ func (p *lineParser) tolerate(v parseResult) parseResult {
 	return parseOK
 }
 
-// repairState is what was odd about a message so far.
+// repairState tracks the normalization of a malformed response.
 type repairState struct {
 	faults           Faults
-	afterDroppedLine int // where the line begins that follows a field that was left out; 0: none was
-	foldedValueStart int // where the value begins that went on in another line last
-	headersAtFold    int // how many fields there were then: if there are more, it is over
+	afterDroppedLine int // offset of the line after the last dropped header, or 0
+	foldedValueStart int // offset of the most recent folded value
+	headersAtFold    int // header count at that time; a further header ends the fold
 }
 
 func (p *lineParser) recordFault(v parseResult) { p.recordFaults(1 << v) }
@@ -38,7 +38,7 @@ func (p *lineParser) recordFaults(f Faults) {
 	p.repairs.faults |= f
 }
 
-// readBareLFLine returns a line that ends with LF alone, at end (RFC 9112, section 2.2, lets us take it or refuse it).
+// readBareLFLine handles a line terminated by a bare LF at offset end (RFC 9112, section 2.2).
 func (p *lineParser) readBareLFLine(buf []byte, end int) (line []byte, v parseResult) {
 	if !p.lenient {
 		return nil, bareLF
@@ -49,7 +49,7 @@ func (p *lineParser) readBareLFLine(buf []byte, end int) (line []byte, v parseRe
 	return line, parseOK
 }
 
-// Mended returns what was wrong with a response, or its trailers, and taken all the same.
+// Mended returns the faults that were tolerated and normalized in a response's headers or trailers.
 func (s *Section) Mended() Faults {
 	if s.parser.repairs == nil {
 		return 0
@@ -57,8 +57,8 @@ func (s *Section) Mended() Faults {
 	return s.parser.repairs.faults
 }
 
-// findStatusLine goes to the first byte of a status line that does not begin with an H. Empty lines before it come from scripts that
-// wrote more behind the response before than they had announced.
+// findStatusLine advances to the status line of a response that does not start with "H". Leading
+// empty lines come from scripts that wrote past the declared end of the previous response.
 func (p *lineParser) findStatusLine(buf []byte) parseResult {
 	for ; p.messageStart < len(buf); p.messageStart++ {
 		switch buf[p.messageStart] {
@@ -72,15 +72,15 @@ func (p *lineParser) findStatusLine(buf []byte) parseResult {
 			p.lineStart, p.scannedTo = p.messageStart, max(p.scannedTo, p.messageStart)
 			return parseOK
 		}
-		return badVersion // not HTTP: there may never be a line
+		return badVersion // not HTTP, so a line ending may never arrive
 	}
 	p.lineStart, p.scannedTo = p.messageStart, p.messageStart
 	return incomplete
 }
 
-// repairStatusLine reads a status line that is refused for the reason v: with several blanks or tabs, the name of HTTP in lower case,
-// another version (what comes as text is HTTP/1, whatever it says), a status from 600 to 999 (RFC 9110, section 15), or with
-// decimals, as IIS has them (403.1). "ICY" is what SHOUTcast has for HTTP/1.0.
+// repairStatusLine parses a status line that was rejected with v. It accepts extra whitespace,
+// lower-case "http", other versions (a text response is always HTTP/1), status codes from 600 to
+// 999 (RFC 9110, section 15), IIS substatus codes (403.1), and SHOUTcast's "ICY" for HTTP/1.0.
 func (r *Response) repairStatusLine(line []byte, v parseResult) parseResult {
 	if r.parser.trimExtraCR(&line) {
 		if v = r.parseStatusLine(line); v == parseOK {
@@ -134,7 +134,7 @@ func (r *Response) repairStatusLine(line []byte, v parseResult) parseResult {
 	return parseOK
 }
 
-// trimExtraCR takes off what a line has before its end by CR LF, if it is CR: what writes CR LF as text on Windows sends CR CR LF.
+// trimExtraCR removes trailing CRs from a line. Writing CRLF in Windows text mode sends CR CR LF.
 func (p *lineParser) trimExtraCR(line *[]byte) bool {
 	cut := bytes.TrimRight(*line, "\r")
 	if len(cut) == len(*line) {
@@ -145,15 +145,16 @@ func (p *lineParser) trimExtraCR(line *[]byte) bool {
 	return true
 }
 
-// looksLikeStatusLine reports whether a line begins like a status line.
 func looksLikeStatusLine(line []byte) bool {
 	return len(line) > len("HTTP/") && equalFold(line[:len("HTTP/")], "HTTP/") && isDigit(line[len("HTTP/")])
 }
 
-// repairHeaderLine takes a line that add has refused for the reason v. If it is the empty line behind the fields, end is true.
+// repairHeaderLine handles a line that parseHeaderLine rejected with v. end reports whether it is
+// the empty line that ends the section.
 //
-// A field whose name is none is left out: it cannot be passed on, and nobody knows it. With white space or a control character
-// in the name it may as well be text, from a body before which the empty line is missing; so may a line without a colon.
+// A header with an invalid name is dropped, since it can be neither forwarded nor understood. A
+// line without a colon, or with whitespace or a control character in the name, is rejected: it may
+// be body text after a missing empty line.
 func (s *Section) repairHeaderLine(buf, line []byte, v parseResult) (end bool, _ parseResult) {
 	p := &s.parser
 	from := p.lineStart - len("\n") - len(line)
@@ -172,7 +173,7 @@ func (s *Section) repairHeaderLine(buf, line []byte, v parseResult) (end bool, _
 	switch {
 	case v == obsoleteFolding:
 		return false, s.unfoldLine(buf, from, line)
-	case looksLikeStatusLine(line): // IIS sends a second status line when a script does
+	case looksLikeStatusLine(line): // IIS sends a second status line if a script writes one
 		p.recordFault(v)
 		p.repairs.afterDroppedLine = p.lineStart
 		return false, parseOK
@@ -199,8 +200,9 @@ func (s *Section) repairHeaderLine(buf, line []byte, v parseResult) (end bool, _
 	return false, parseOK
 }
 
-// unfoldLine adds a line to the value of the field before it (RFC 9112, section 5.2). Before the first field it may be one of its own
-// that is indented (section 2.2), and one of white space only the end of the head: these are not guessed at.
+// unfoldLine appends a continuation line to the previous header's value (RFC 9112, section 5.2). It
+// rejects two ambiguous cases: a line before the first header, which may be an indented header
+// (section 2.2), and a whitespace-only line, which may be the end of the section.
 func (s *Section) unfoldLine(buf []byte, from int, line []byte) parseResult {
 	p := &s.parser
 	switch {
@@ -223,15 +225,14 @@ func (s *Section) unfoldLine(buf []byte, from int, line []byte) parseResult {
 	return parseOK
 }
 
-// sanitizeValues cleans the values of a section that is complete.
 func (s *Section) sanitizeValues() {
 	for i := range s.Fields {
 		s.Fields[i].Value = sanitizeValue(s.Fields[i].Value)
 	}
 }
 
-// sanitizeValue writes a value anew, in its own place, if it is not valid: a space stands for each control character (RFC 9110, section
-// 5.5), and one for each end of a line with the white space around it.
+// sanitizeValue rewrites an invalid value in place. A space replaces each control character (RFC
+// 9110, section 5.5), and each line break with its surrounding whitespace.
 func sanitizeValue(b []byte) []byte {
 	if ValidValue(b) {
 		return b
@@ -256,8 +257,8 @@ func sanitizeValue(b []byte) []byte {
 	return trimSpace(b[:n])
 }
 
-// repairContentLength reads the Content-Length fields of a response that do not hold one number. Equal ones are one; what is empty or
-// negative says that the length is not known, as servers write it that compute it.
+// repairContentLength handles response Content-Length headers that are not a single number. Equal
+// values are merged. An empty or negative value is how some servers express an unknown length.
 func (h *Head) repairContentLength(v parseResult) {
 	h.Length = -1
 	h.parser.recordFault(v)
@@ -278,7 +279,7 @@ func (h *Head) repairContentLength(v parseResult) {
 	}
 }
 
-// listElements yields those of all lists in the fields of that ID.
+// listElements yields the comma-separated elements of all headers with the ID.
 func (h *Head) listElements(id ID) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		for i := range h.Fields {
@@ -294,8 +295,9 @@ func (h *Head) listElements(id ID) iter.Seq[[]byte] {
 	}
 }
 
-// repairTransferEncoding reads the Transfer-Encoding fields of a response that do not say chunked, once, and nothing else. Chunked goes before
-// any length, also in HTTP/1.0; twice it means once, since frameworks add the field without looking whether it is there.
+// repairTransferEncoding handles a response whose Transfer-Encoding is not just "chunked" in
+// HTTP/1.1 without a length. Chunked overrides any length, even in HTTP/1.0. A repeated "chunked"
+// counts once, because frameworks add the header without checking for it.
 func (h *Head) repairTransferEncoding(v parseResult) {
 	h.chunked = false
 	h.parser.recordFault(v)
@@ -303,7 +305,7 @@ func (h *Head) repairTransferEncoding(v parseResult) {
 		switch e, _, _ = bytes.Cut(e, []byte(";")); { // chunked has no parameters
 		case equalName(trimSpace(e), "chunked"):
 			h.chunked = true
-		case !isIdentityCoding(e): // it would have to be taken off, since not all clients know it
+		case !isIdentityCoding(e): // it would need decoding, since not all clients support it
 			h.chunked, h.framingFailure = false, unsupportedEncoding
 			return
 		}
@@ -313,7 +315,8 @@ func (h *Head) repairTransferEncoding(v parseResult) {
 	}
 }
 
-// repairUpgrade takes the Upgrade field of a 101 that says HTTP/1.0, or lacks it among its Connection options: the status says the same.
+// repairUpgrade accepts Upgrade in a 101 response that claims HTTP/1.0 or does not list it in
+// Connection. The status code alone is unambiguous.
 func (r *Response) repairUpgrade() {
 	if r.Upgrade != nil || !r.Has(Upgrade) {
 		return
@@ -326,8 +329,8 @@ func (r *Response) repairUpgrade() {
 	}
 }
 
-// isIdentityCoding reports whether a word says that a body was not changed: identity in older versions of HTTP, and the others in MIME
-// (RFC 2045, section 6.2), from where people know them.
+// isIdentityCoding reports whether a transfer coding leaves the body unchanged: "identity" from
+// older HTTP, or one of the MIME equivalents (RFC 2045, section 6.2).
 func isIdentityCoding(name []byte) bool {
 	for _, coding := range [...]string{"identity", "binary", "8bit", "7bit"} {
 		if equalName(name, coding) {
@@ -339,8 +342,8 @@ func isIdentityCoding(name []byte) bool {
 
 func equalName(b []byte, name string) bool { return len(b) == len(name) && equalFold(b, name) }
 
-// tolerateFramingByte takes a byte between chunks that frame has refused for the reason v, if it is a response's. A line may end with LF alone or
-// with CR CR LF, and behind a size and its first blank or semicolon anything may stand, since nobody reads that.
+// tolerateFramingByte handles a response byte that was rejected with v. Lines may end with LF or CR
+// CR LF. Anything may follow a chunk size and a space or semicolon, since it is unused.
 func (c *Chunked) tolerateFramingByte(b byte, v parseResult) parseResult {
 	switch {
 	case c.direction == InRequest, v == chunkLineTooLong, v == chunkTooLarge:
@@ -366,7 +369,7 @@ func (c *Chunked) tolerateFramingByte(b byte, v parseResult) parseResult {
 	case b == '\r':
 		c.state = beforeSizeLF
 	default:
-		c.state = afterExtQuoted // or behind whatever it was
+		c.state = afterExtQuoted // treat the byte as the end of an extension
 	}
 	c.faults |= 1 << v
 	return parseOK

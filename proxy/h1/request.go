@@ -5,29 +5,29 @@ import (
 	"math"
 )
 
-// Request is the head of a request. Its slices point into the buffer that was parsed.
+// Request is a parsed request line and header section. Its slices point into the parsed buffer.
 type Request struct {
 	Head
 
-	MethodID       MethodID // which one of the known ones the method is
-	Form           Form     // of the target
-	Scheme         Scheme   // of a target in absolute form
-	ExpectContinue bool     // the client waits for 100 before it sends the body (RFC 9110, section 10.1.1)
-	TETrailers     bool     // the client takes trailers (RFC 9110, section 10.1.4)
-	MaxForwards    int32    // of TRACE and OPTIONS (RFC 9110, section 7.6.2); -1 if not limited
+	MethodID       MethodID
+	Form           Form   // form of the target
+	Scheme         Scheme // set if the target is in absolute form
+	ExpectContinue bool   // Expect: 100-continue applies (RFC 9110, section 10.1.1)
+	TETrailers     bool   // the client accepts trailers (RFC 9110, section 10.1.4)
+	MaxForwards    int32  // for TRACE and OPTIONS (RFC 9110, section 7.6.2); -1 if unlimited
 
-	Method    []byte // as it came; methods are case-sensitive
-	Target    []byte // as it came
-	Authority []byte // of a target in absolute or authority form, else nil
+	Method    []byte // as received; methods are case-sensitive
+	Target    []byte // as received
+	Authority []byte // nil unless the target is in absolute or authority form
 	Path      []byte // begins with a slash; "*" in asterisk form; nil in authority form
-	Query     []byte // with its question mark; empty if there is none
+	Query     []byte // includes the "?"; empty if there is no query
 
-	// Host is what the request is for, with the port if it names one: the target's authority, else the Host field. It is
-	// empty only in HTTP/1.0.
+	// Host is the requested host and optional port, from the target's authority or else the Host
+	// header. It can be empty only in HTTP/1.0.
 	Host []byte
 }
 
-// MethodID names a method that somebody asks for. The zero value is any other.
+// MethodID identifies a standard method. The zero value stands for any other method.
 type MethodID uint8
 
 // The methods of RFC 9110, section 9, and PATCH (RFC 5789).
@@ -44,7 +44,7 @@ const (
 	MethodPatch
 )
 
-// Idempotent reports whether the request may be sent again (RFC 9110, section 9.2.2).
+// Idempotent reports whether the method is idempotent (RFC 9110, section 9.2.2).
 func (m MethodID) Idempotent() bool {
 	switch m {
 	case MethodGet, MethodHead, MethodPut, MethodDelete, MethodOptions, MethodTrace:
@@ -79,12 +79,12 @@ func methodID(name []byte) MethodID {
 
 const (
 	maxEmptyLines = 4  // before a request line
-	maxMethodLen  = 64 // bytes; the longest registered one has 17
+	maxMethodLen  = 64 // the longest registered method has 17 bytes
 )
 
-// ParseRequest reads the head of a request from the front of buf and returns how many bytes it takes, empty lines before
-// it included. The error is ErrIncomplete if more bytes are needed, else an *Error with the status to answer. See doc.go
-// for what happens when it is called again.
+// ParseRequest parses the request line and headers at the start of buf and returns their length,
+// including leading empty lines. The error is ErrIncomplete if more bytes are needed, or else an
+// *Error with the status to send. The package documentation explains how parsing resumes.
 func ParseRequest(buf []byte, lim *Limits, r *Request) (n int, err error) {
 	if len(buf) == 0 {
 		return 0, ErrIncomplete
@@ -104,13 +104,13 @@ func ParseRequest(buf []byte, lim *Limits, r *Request) (n int, err error) {
 	return r.parser.lineStart, nil
 }
 
-// Reset forgets a request that came only in part. The slice of fields is kept for the next one.
+// Reset discards a partly parsed request. It keeps the header slice for reuse.
 func (r *Request) Reset() {
 	*r = Request{Head: Head{Section: Section{Fields: r.Fields[:0]}}}
 }
 
-// Begun reports whether, of a request that is not complete, more has come than empty lines: whether its sender waits for
-// an answer, or is idle.
+// Begun reports whether an incomplete request contains more than empty lines, which distinguishes a
+// client that expects a response from an idle one.
 func (r *Request) Begun() bool {
 	return r.parser.state != stateDone && r.parser.scannedTo > r.parser.messageStart
 }
@@ -128,7 +128,7 @@ func (r *Request) parse(buf []byte, lim *Limits) parseResult {
 	return r.interpretHeaders(lim)
 }
 
-// readRequestLine reads the request line: method SP target SP version (RFC 9112, section 3).
+// readRequestLine parses method SP target SP version (RFC 9112, section 3).
 func (r *Request) readRequestLine(buf []byte, lim *Limits) parseResult {
 	p := &r.parser
 	if p.scannedTo == p.messageStart {
@@ -172,8 +172,8 @@ func (r *Request) readRequestLine(buf []byte, lim *Limits) parseResult {
 	return parseOK
 }
 
-// skipEmptyLines goes to the first byte of the request line (RFC 9112, section 2.2). That byte is looked at at once: a
-// client that speaks TLS or anything else may never send a line.
+// skipEmptyLines advances to the first byte of the request line (RFC 9112, section 2.2). It checks
+// that byte immediately, because a client speaking TLS or another protocol may never send a line.
 func (p *lineParser) skipEmptyLines(buf []byte) parseResult {
 	for p.messageStart < len(buf) {
 		switch c := buf[p.messageStart]; {
@@ -197,7 +197,7 @@ func (p *lineParser) skipEmptyLines(buf []byte) parseResult {
 	return incomplete
 }
 
-// parseVersion reads HTTP-parseVersion (RFC 9112, section 2.3) and returns the minor one: 0 or 1.
+// parseVersion parses HTTP-version (RFC 9112, section 2.3) and returns the minor version, 0 or 1.
 func parseVersion(b []byte) (minor uint8, v parseResult) {
 	const form = "HTTP/d.d"
 	if len(b) != len(form) || string(b[:5]) != form[:5] || b[6] != '.' || !isDigit(b[5]) || !isDigit(b[7]) {
@@ -211,7 +211,7 @@ func parseVersion(b []byte) (minor uint8, v parseResult) {
 
 func isDigit(c byte) bool { return '0' <= c && c <= '9' }
 
-// interpretHeaders reads the fields that decide about routing, body and connection, when all have come.
+// interpretHeaders evaluates the routing, framing and connection headers of a complete request.
 func (r *Request) interpretHeaders(lim *Limits) parseResult {
 	if v := r.readHost(); v != parseOK {
 		return v
@@ -233,7 +233,7 @@ func (r *Request) interpretHeaders(lim *Limits) parseResult {
 	return r.readMaxForwards()
 }
 
-// readHost reads Host (RFC 9112, section 3.2), and takes the target's authority instead where there is one.
+// readHost sets r.Host from the target's authority or the Host header (RFC 9112, section 3.2).
 func (r *Request) readHost() parseResult {
 	count := 0
 	for i := range r.Fields {
@@ -258,7 +258,7 @@ func (r *Request) readHost() parseResult {
 	return parseOK
 }
 
-// listContains reports whether the fields of that ID hold the element.
+// listContains reports whether a header with the ID lists the element want.
 func (s *Section) listContains(id ID, want string) bool {
 	for i := range s.Fields {
 		if s.Fields[i].ID != id {
@@ -278,8 +278,8 @@ func (s *Section) listContains(id ID, want string) bool {
 	return false
 }
 
-// readMaxForwards reads Max-Forwards of the two methods that have it. What is malformed is refused: it is meant to end
-// loops. A number too large for us is as good as the largest.
+// readMaxForwards parses Max-Forwards for TRACE and OPTIONS. A malformed value is rejected, because
+// the header exists to stop loops. A value that overflows is clamped.
 func (r *Request) readMaxForwards() parseResult {
 	r.MaxForwards = -1
 	if !r.Has(MaxForwards) || r.MethodID != MethodTrace && r.MethodID != MethodOptions {

@@ -9,7 +9,6 @@ import (
 // Form is the form of a request's target (RFC 9112, section 3.2).
 type Form uint8
 
-// The forms.
 const (
 	OriginForm    Form = iota // /path?query
 	AbsoluteForm              // http://host/path?query
@@ -17,10 +16,9 @@ const (
 	AsteriskForm              // *, with OPTIONS
 )
 
-// Scheme is what a target in absolute form begins with.
+// Scheme is the scheme of a target in absolute form.
 type Scheme uint8
 
-// The schemes.
 const (
 	NoScheme Scheme = iota // the target is in another form
 	HTTP
@@ -32,8 +30,8 @@ var (
 	asterisk = []byte("*")
 )
 
-// readTarget takes the target apart. Each form but the first two belongs to one method (RFC 9112, sections 3.2.1 to
-// 3.2.4).
+// readTarget parses the request target. Authority form is only for CONNECT, and asterisk form only
+// for OPTIONS (RFC 9112, sections 3.2.1 to 3.2.4).
 func (r *Request) readTarget() parseResult {
 	t := r.Target
 	switch {
@@ -53,8 +51,7 @@ func (r *Request) readTarget() parseResult {
 	return r.readAbsoluteForm()
 }
 
-// readPath splits path and query, and sees that both hold nothing that they must not. A question mark is left in
-// the query.
+// readPath splits and validates the path and query. The query keeps its question mark.
 func (r *Request) readPath(b []byte) parseResult {
 	i := 0
 	for ; i < len(b) && b[i] != '?'; i++ {
@@ -82,7 +79,7 @@ func (r *Request) readPath(b []byte) parseResult {
 // could miss the access rules for /admin here and still reach /admin there.
 func mayBeTrimmed(c rune) bool { return unicode.IsSpace(c) || unicode.IsControl(c) || c == '\ufeff' }
 
-// readAbsoluteForm reads the form that clients use towards proxies, and which every recipient must accept.
+// readAbsoluteForm parses the form that clients send to proxies, which every recipient must accept.
 func (r *Request) readAbsoluteForm() parseResult {
 	r.Form = AbsoluteForm
 	i := bytes.Index(r.Target, []byte("://"))
@@ -120,7 +117,7 @@ func (r *Request) readAbsoluteForm() parseResult {
 	return parseOK
 }
 
-// readAuthorityForm reads host:port, where the port must be there (RFC 9110, section 9.3.6).
+// readAuthorityForm parses host:port. The port is required (RFC 9110, section 9.3.6).
 func (r *Request) readAuthorityForm() parseResult {
 	r.Form = AuthorityForm
 	if bytes.IndexByte(r.Target, '/') >= 0 {
@@ -146,15 +143,15 @@ func (r *Request) readAuthority(b []byte) parseResult {
 	return parseOK
 }
 
-// ValidHost reports whether b can be the value of Host: see doc.go for what is narrower than RFC 3986.
+// ValidHost reports whether b is a valid Host value. The package documentation gives the rules.
 func ValidHost(b []byte) bool {
 	_, ok := splitAuthority(b)
 	return ok
 }
 
-const maxHostLen = 255 // bytes, as DNS has it
+const maxHostLen = 255 // the limit of DNS
 
-// splitAuthority reads uri-host [":" port] (RFC 9110, section 4.2.1). The port may be empty behind its colon.
+// splitAuthority parses uri-host [":" port] (RFC 9110, section 4.2.1). The port may be empty.
 func splitAuthority(b []byte) (port []byte, ok bool) {
 	n := classPrefixLen(b, isHostChar)
 	if len(b) > 0 && b[0] == '[' {
@@ -213,12 +210,12 @@ func validIPv6(b []byte) bool {
 		}
 	}
 	if shortened {
-		return groups < 8 // "::" stands for one group at least
+		return groups < 8 // "::" stands for at least one group
 	}
 	return groups == 8
 }
 
-// validIPv4 reports whether b is four numbers from 0 to 255, without zeros in front.
+// validIPv4 reports whether b is four numbers from 0 to 255, without leading zeros.
 func validIPv4(b []byte) bool {
 	for i := range 4 {
 		n := 0

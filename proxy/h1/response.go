@@ -1,22 +1,21 @@
 package h1
 
-// Response is the head of a response. Its slices point into the buffer that was parsed.
+// Response is a parsed status line and header section. Its slices point into the parsed buffer.
 type Response struct {
 	Head
 
-	Status int    // 100 to 999; above 599 it is one of those that have no meaning in HTTP
+	Status int    // 100 to 999; HTTP defines none above 599
 	Reason []byte // may be empty
 }
 
 // Interim reports whether another response to the same request follows: 1xx, but not 101.
 func (r *Response) Interim() bool { return r.Status < 200 && r.Status != 101 }
 
-// ParseResponse reads the head of a response to a request with that method from the front of buf and returns how many
-// bytes it takes. The error is ErrIncomplete if more bytes are needed, else an *Error with status 502. See doc.go for
-// what happens when it is called again.
+// ParseResponse parses the status line and headers at the start of buf and returns their length.
+// method is that of the request. The error is ErrIncomplete if more bytes are needed, or else an
+// *Error with status 502. The package documentation explains how parsing resumes.
 //
-// It takes also what is odd, if it can be read in one way only; Mended tells. Of such a response, parts of buf are written
-// anew.
+// A malformed but unambiguous response is normalized, which modifies buf; see Mended.
 func ParseResponse(buf []byte, lim *Limits, method MethodID, r *Response) (n int, err error) {
 	if len(buf) == 0 {
 		return 0, ErrIncomplete
@@ -37,7 +36,7 @@ func ParseResponse(buf []byte, lim *Limits, method MethodID, r *Response) (n int
 	return r.parser.lineStart, nil
 }
 
-// interimRepairs returns what was mended of an interim response that was read before: what follows belongs to the same answer.
+// interimRepairs returns the faults of a preceding 1xx response, which carry over to the next one.
 func (r *Response) interimRepairs() *repairState {
 	if r.parser.repairs == nil || r.parser.state != stateDone || !r.Interim() {
 		return nil
@@ -45,7 +44,7 @@ func (r *Response) interimRepairs() *repairState {
 	return &repairState{faults: r.parser.repairs.faults}
 }
 
-// Reset forgets a response that came only in part. The slice of fields is kept for the next one.
+// Reset discards a partly parsed response. It keeps the header slice for reuse.
 func (r *Response) Reset() {
 	*r = Response{Head: Head{Section: Section{Fields: r.Fields[:0]}}}
 }
@@ -70,7 +69,6 @@ func (r *Response) parse(buf []byte, lim *Limits, method MethodID) parseResult {
 	return r.determineFraming(method)
 }
 
-// readStatusLine reads the status line.
 func (r *Response) readStatusLine(buf []byte, lim *Limits) parseResult {
 	p := &r.parser
 	if p.messageStart == len(buf) || buf[p.messageStart] != 'H' {
@@ -88,7 +86,7 @@ func (r *Response) readStatusLine(buf []byte, lim *Limits) parseResult {
 	return parseOK
 }
 
-// parseStatusLine reads version SP status SP [reason] (RFC 9112, section 4).
+// parseStatusLine strictly parses version SP status SP [reason] (RFC 9112, section 4).
 func (r *Response) parseStatusLine(line []byte) (v parseResult) {
 	const form = "HTTP/1.1 200"
 	if len(line) < len(form) {
@@ -128,7 +126,7 @@ func (r *Response) readReason(b []byte) parseResult {
 	return parseOK
 }
 
-// determineFraming finds how the body ends, by the rules of RFC 9112, section 6.3, in their order.
+// determineFraming sets r.Framing by applying the rules of RFC 9112, section 6.3, in order.
 func (r *Response) determineFraming(method MethodID) parseResult {
 	switch {
 	case r.Status == 101:
@@ -137,7 +135,7 @@ func (r *Response) determineFraming(method MethodID) parseResult {
 	case method == MethodConnect && r.Status/100 == 2:
 		r.Framing = FramingTunnel
 	case r.Status < 200 || r.Status == 204:
-		// What says that it has a body may be followed by one, which must not be taken for the next response.
+		// A declared body may really follow, and must not be mistaken for the next response.
 		if r.chunked || r.Length > 0 {
 			r.parser.recordFault(unexpectedBody)
 		}
@@ -152,7 +150,7 @@ func (r *Response) determineFraming(method MethodID) parseResult {
 		r.Framing = FramingClose
 	}
 	if r.Framing == FramingTunnel || r.Status < 200 || r.Status == 204 {
-		r.Length, r.chunked = -1, false // must not be there: RFC 9110, section 8.6; RFC 9112, section 6.1
+		r.Length, r.chunked = -1, false // forbidden by RFC 9110, section 8.6; RFC 9112, section 6.1
 	}
 	return parseOK
 }

@@ -9,42 +9,43 @@ import (
 	"time"
 )
 
-// Wire is what a connection is spoken on. Send, Drain and CloseWrite are called one at a time, the others beside them.
+// Wire is the transport of a connection. Calls to Send, Drain and CloseWrite are serialized. The
+// other methods may run concurrently with them.
 type Wire interface {
-	// Read waits for bytes.
+	// Read blocks until data arrives.
 	Read(p []byte) (int, error)
-	// Send takes all of p, sends what can be sent without waiting, and reports whether that was all.
+	// Send accepts all of p, writes what it can without blocking, and reports whether that was all.
 	Send(p []byte) (all bool, err error)
-	// Drain sends the rest. It gives up on a client that takes too little in that time.
+	// Drain writes the rest. It fails if the client makes too little progress within idle.
 	Drain(idle time.Duration) error
-	// CloseWrite says that nothing more is sent.
+	// CloseWrite half-closes the connection.
 	CloseWrite()
-	// Delivered reports whether all that was sent has arrived, but for a few last bytes, as far as that can be known.
+	// Delivered reports whether the peer appears to have received all but the last few bytes.
 	Delivered() bool
-	// Close makes the others return. It does not wait.
+	// Close unblocks the other methods. It does not block.
 	Close() error
 }
 
-// Handler is for whom a connection is served.
+// Handler serves the requests of a connection.
 type Handler interface {
-	// Serve answers a request, in a goroutine of its own. A stream that it has not finished is reset.
+	// Serve handles a request in its own goroutine. A stream that it leaves unfinished is reset.
 	Serve(*Stream)
-	// Limits returns those that hold now.
+	// Limits returns the current limits.
 	Limits() *Limits
 	// StreamRefused reports a stream beyond Limits.Streams. It must not use the connection.
 	StreamRefused()
-	// Panicked is told of a mistake of ours, on the stack on which it was made.
+	// Panicked reports a recovered panic. It is called on the panicking goroutine's stack.
 	Panicked(any)
 }
 
-// Server is what the connections of a listener share. The zero value is ready.
+// Server holds the state shared by a listener's connections. The zero value is ready to use.
 type Server struct {
 	workers    workerPool
 	writeBatch writeBatch
 	faults     [numFaultReasons]atomic.Uint64
 }
 
-// Faults yields how often clients have lost a stream or a connection by their own doing, for each reason that there is.
+// Faults yields, for each reason, how many streams and connections were ended by client errors.
 func (s *Server) Faults(yield func(reason string, n uint64) bool) {
 	for r, name := range reasonNames {
 		if !yield(name, s.faults[r].Load()) {
@@ -53,65 +54,64 @@ func (s *Server) Faults(yield func(reason string, n uint64) bool) {
 	}
 }
 
-// connState is how far a connection's life has come.
 type connState uint8
 
 const (
 	stateServing    connState = iota
-	stateGoAwaySent           // by a first GOAWAY: what the client has sent before it knew is still taken
-	stateDraining             // a second one has named the last stream
-	stateFailed               // GOAWAY has named a fault; there are no streams
-	stateLingering            // all is sent: closed with bytes unread, the socket would lose what has not arrived yet
+	stateGoAwaySent           // first GOAWAY sent; requests already in flight are still accepted
+	stateDraining             // second GOAWAY sent, with the last stream ID
+	stateFailed               // GOAWAY sent with an error; no streams remain
+	stateLingering            // all is sent; closing with unread input could lose undelivered data
 	stateClosed
 )
 
-// How long the phases last at most, where the client does not end them by answering a PING, or by closing.
+// Maximum durations of the states, unless the client ends them by acknowledging a PING or closing.
 const (
-	shortCloseDelay  = 100 * time.Millisecond // of a connection on which nothing goes on
+	shortCloseDelay  = 100 * time.Millisecond // for an idle connection
 	roundTripTimeout = time.Second
 	lingerTimeout    = 5 * time.Second
 )
 
-// Conn is a client's connection.
+// Conn is the server side of an HTTP/2 connection.
 type Conn struct {
 	server     *Server
 	wire       Wire
 	handler    Handler
-	goroutines sync.WaitGroup // goroutines beside the reader
+	goroutines sync.WaitGroup // all goroutines except the read loop
 
 	mu            sync.Mutex
 	state         connState
-	stateDeadline time.Time  // when the phase ends; zero: not by time
-	connErr       *connError // with which it has failed
+	stateDeadline time.Time  // when the state expires; zero if it does not
+	connErr       *connError // the error that ended the connection
 
 	baseMaxStreams int // Limits.Streams when the connection opened
-	maxStreams     int // the advertised limit, see makeRoomForWebSocket
+	maxStreams     int // the advertised limit; see adjustLimitForWebSocket
 
-	streams             streamList // that are open for the client
-	queuedStreams       []*Stream  // of them, those that nobody serves yet
-	runningHandlers     int        // streams that are being served, open or not
-	longLivedStreams    int        // of them, those that may stay for ever
-	maxClientStreamID   uint32     // the highest number that the client has used
-	maxAcceptedID       uint32     // the highest that we took
-	maxDroppedID        uint32     // the highest that we ended while the client could still send on it
-	windowBudget        int        // what is left of spareWindow
-	pendingWindowUpdate int        // to the window of the connection
+	streams             streamList // streams that are open from the client's point of view
+	queuedStreams       []*Stream  // open streams whose handler has not started
+	runningHandlers     int        // includes handlers of closed streams
+	longLivedStreams    int        // running handlers that have called Stream.Stay
+	maxClientStreamID   uint32     // highest stream ID that the client has used
+	maxAcceptedID       uint32     // highest stream ID that was accepted
+	maxDroppedID        uint32     // highest ID that was closed while the client could still send
+	windowBudget        int        // unused part of maxWindowGrowth
+	pendingWindowUpdate int        // bytes not yet refunded to the connection window
 
-	bytesReceived, usefulBytes int64 // bytes of all frames that were read; of them, heads and bodies
+	bytesReceived, usefulBytes int64 // all frames; only headers and bodies
 	resets                     int   // see countReset
 	resetsRefilledAt           time.Time
 
-	idleSince    time.Time // when the last stream was through, or the connection began
-	headersSince time.Time // when the head began that is not complete, or the preface; zero: there is none
-	goAwaySentAt time.Time // when it was warned
+	idleSince    time.Time // when the last handler returned or the connection opened
+	headersSince time.Time // start of the incomplete header block or preface, or zero
+	goAwaySentAt time.Time // when the first GOAWAY was queued
 	timer        *time.Timer
-	timerAt      time.Time // when that fires; zero: it does not
+	timerAt      time.Time // when timer fires; zero if it is not running
 
 	writeState
 	readState
 }
 
-// NewConn returns a connection of which nothing was read yet. Serve must be called.
+// NewConn returns a connection on w, from which nothing has been read. The caller must call Serve.
 func (s *Server) NewConn(w Wire, h Handler) *Conn {
 	now := time.Now()
 	c := &Conn{server: s, wire: w, handler: h, windowBudget: maxWindowGrowth, idleSince: now, headersSince: now}
@@ -123,7 +123,8 @@ func (s *Server) NewConn(w Wire, h Handler) *Conn {
 	return c
 }
 
-// Serve serves the connection to its end, and returns when nothing of it runs any more. The error is what the client did wrong.
+// Serve serves the connection and returns when it is closed and all its goroutines have finished. A
+// non-nil error describes the client's protocol violation.
 func (c *Conn) Serve() error {
 	c.server.workers.addConn()
 	defer c.server.workers.removeConn()
@@ -141,8 +142,8 @@ func (c *Conn) withLock(f func()) {
 	f()
 }
 
-// GoAway tells the client to make no further use of the connection, which ends when all is answered that it has asked for until it
-// knew. One that was opened just now is left alone until its first request, which is most likely on its way.
+// GoAway starts a graceful shutdown: the connection closes once all requests in flight are
+// answered. It skips a connection that has just opened, whose first request is probably in transit.
 func (c *Conn) GoAway() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -151,14 +152,15 @@ func (c *Conn) GoAway() {
 	}
 }
 
-// Stays reports whether there are streams, and nothing goes on but such as may stay for ever.
+// Stays reports whether the only remaining activity is at least one long-lived stream.
 func (c *Conn) Stays() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.longLivedStreams > 0 && c.longLivedStreams == c.runningHandlers && c.state != stateGoAwaySent && !c.writing && c.writeBuf == nil
 }
 
-// goAwayPingData is sent behind the first GOAWAY: whoever answers it has read that (RFC 9113, section 6.8).
+// goAwayPingData is the PING payload that follows the first GOAWAY. Its acknowledgment proves that
+// the client has read the GOAWAY (RFC 9113, section 6.8).
 const goAwayPingData = "good bye"
 
 func (c *Conn) startGracefulShutdown() {
@@ -181,7 +183,7 @@ func (c *Conn) sendFinalGoAway(code Code, text string) {
 	c.flushAsync()
 }
 
-// fail ends the connection for a fault, of which the client is told if it listens.
+// fail ends the connection with a connection error, which it reports to the client in GOAWAY.
 func (c *Conn) fail(f *connError) {
 	if c.state >= stateFailed {
 		return
@@ -199,12 +201,12 @@ func (c *Conn) appendGoAway(last uint32, code Code, text string) {
 	c.queueControlFrame(goAwayFrame, 0, 0, append(p, text...))
 }
 
-// doneSending reports whether nothing is to be sent beyond what waits already.
+// doneSending reports whether nothing will be sent beyond the frames already queued.
 func (c *Conn) doneSending() bool {
 	return c.state == stateFailed || c.state == stateDraining && c.runningHandlers == 0 && len(c.streams) == 0
 }
 
-// startLinger begins the last phase. A client that has a long response still to read opens windows meanwhile, and must be able to.
+// startLinger delays the close, so that a client reading a long response can send WINDOW_UPDATE.
 func (c *Conn) startLinger() {
 	if c.connErr == nil && c.bodyBytesSent > initialWindow/2 && c.idleSince.After(c.goAwaySentAt) {
 		c.enterState(stateLingering, lingerTimeout)
@@ -215,7 +217,7 @@ func (c *Conn) startLinger() {
 
 var errConnClosed = errors.New("the client connection is closed")
 
-// close cuts the connection off. Its streams get that error.
+// close closes the connection immediately and aborts its streams with err.
 func (c *Conn) close(err error) {
 	if c.state == stateClosed {
 		return
@@ -243,7 +245,8 @@ func (c *Conn) enterState(p connState, timeout time.Duration) {
 	c.scheduleTimeoutCheck(c.stateDeadline)
 }
 
-// scheduleTimeoutCheck has look called at that time, or earlier. So the timer is not touched for each request.
+// scheduleTimeoutCheck arranges for checkTimeouts to run at t or earlier. Allowing an early run
+// avoids resetting the timer for each request.
 func (c *Conn) scheduleTimeoutCheck(t time.Time) {
 	switch {
 	case c.state == stateClosed, !c.timerAt.IsZero() && !c.timerAt.After(t):
@@ -256,7 +259,7 @@ func (c *Conn) scheduleTimeoutCheck(t time.Time) {
 	c.timerAt = t
 }
 
-// checkTimeouts does what is due, and sees to it that it is called again when the next thing is.
+// checkTimeouts handles the expired timeouts and schedules itself for the next one.
 func (c *Conn) checkTimeouts() {
 	c.timerAt = time.Time{}
 	now, lim := time.Now(), c.handler.Limits()

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// queueServerPreface appends what a server begins with.
+// queueServerPreface queues the initial SETTINGS and WINDOW_UPDATE frames.
 func (c *Conn) queueServerPreface() {
 	var p []byte
 	set := func(id uint16, value int) {
@@ -42,7 +42,7 @@ func (c *Conn) processSettings(f *frame) *connError {
 				return errWindowSize
 			}
 			c.initialSendWindow = int64(value)
-		case settingMaxFrameSize: // ours stay as small as they are, so that streams take turns
+		case settingMaxFrameSize: // validated but unused: small frames let streams interleave
 			if value < 1<<14 || value >= 1<<24 {
 				return newProtocolError("invalid SETTINGS_MAX_FRAME_SIZE")
 			}
@@ -80,7 +80,7 @@ func (c *Conn) processWindowUpdate(f *frame) *connError {
 	return nil
 }
 
-// resetError is the code with which the client has reset a stream.
+// resetError is the error code of a client's RST_STREAM frame.
 type resetError Code
 
 func (e resetError) Error() string {
@@ -107,7 +107,7 @@ func (c *Conn) processPing(f *frame) {
 	}
 }
 
-// checkStreamDependency is all that is done with the priorities of RFC 7540 (section 5.3.1).
+// checkStreamDependency validates an RFC 7540 priority (section 5.3.1), which is otherwise ignored.
 func checkStreamDependency(id uint32, priority []byte) *connError {
 	switch {
 	case len(priority) < 5:
@@ -118,7 +118,7 @@ func checkStreamDependency(id uint32, priority []byte) *connError {
 	return nil
 }
 
-// processPriorityUpdate changes the urgency of a stream that is open (RFC 9218, section 7.1).
+// processPriorityUpdate changes the urgency of an open stream (RFC 9218, section 7.1).
 func (c *Conn) processPriorityUpdate(f *frame) *connError {
 	id := readUint31(f.payload)
 	if id == 0 {

@@ -2,10 +2,10 @@ package h2
 
 import "encoding/binary"
 
-// Preface is what a client begins with (RFC 9113, section 3.4).
+// Preface is the client connection preface (RFC 9113, section 3.4).
 const Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
-// The types of frames (section 6; the last: RFC 9218).
+// Frame types (RFC 9113, section 6, and RFC 9218).
 const (
 	dataFrame = iota
 	headersFrame
@@ -20,7 +20,6 @@ const (
 	priorityUpdateFrame = 0x10
 )
 
-// Their flags.
 const (
 	flagAck        = 0x1
 	flagEndStream  = 0x1
@@ -29,7 +28,7 @@ const (
 	flagPriority   = 0x20
 )
 
-// Settings (section 6.5.2; the last two: RFC 8441 and 9218).
+// Setting identifiers (RFC 9113, section 6.5.2, RFC 8441 and RFC 9218).
 const (
 	settingHeaderTableSize       = 1
 	settingEnablePush            = 2
@@ -41,10 +40,10 @@ const (
 	settingNoRFC7540Priorities   = 9
 )
 
-// Code says why a stream or a connection ends (section 7).
+// Code is an HTTP/2 error code (RFC 9113, section 7).
 type Code uint32
 
-// The codes that are sent.
+// The error codes that this package sends.
 const (
 	noError          Code = 0x0
 	protocolError    Code = 0x1
@@ -60,11 +59,11 @@ const (
 )
 
 const (
-	frameHeaderLen = 9         // of a frame
-	maxUint31      = 1<<31 - 1 // the highest number of a stream, and the largest window
+	frameHeaderLen = 9
+	maxUint31      = 1<<31 - 1 // the highest stream ID and the largest window
 )
 
-// frame is one that was read. Its payload holds until more is.
+// frame is a received frame. Its payload is valid until the next read.
 type frame struct {
 	kind, flags byte
 	streamID    uint32
@@ -73,14 +72,14 @@ type frame struct {
 
 func payloadSize(header []byte) int { return int(binary.BigEndian.Uint32(header) >> 8) }
 
-// readUint31 reads a number before which a bit is reserved.
+// readUint31 reads a 31-bit integer, ignoring the reserved high bit.
 func readUint31(b []byte) uint32 { return binary.BigEndian.Uint32(b) & maxUint31 }
 
 func appendFrameHeader(b []byte, size int, kind, flags byte, id uint32) []byte {
 	return binary.BigEndian.AppendUint32(append(b, byte(size>>16), byte(size>>8), byte(size), kind, flags), id)
 }
 
-// validate returns what is wrong with the frame's size, or with its being on a stream or on none.
+// validate checks the frame's size and stream ID against its type.
 func (f *frame) validate() *connError {
 	n, sizeOK, streamOK := len(f.payload), true, true
 	switch f.kind {
@@ -114,7 +113,6 @@ func (f *frame) validate() *connError {
 
 var errFrameSize = &connError{frameSizeError, badProtocol, "invalid size for the frame type"}
 
-// unpaddedPayload returns the payload of DATA or HEADERS without padding.
 func (f *frame) unpaddedPayload() ([]byte, *connError) {
 	p := f.payload
 	switch {

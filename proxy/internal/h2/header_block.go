@@ -7,12 +7,12 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// headerBlock is the head, or the trailers, that is being read.
+// headerBlock is the block of headers or trailers that is being received.
 type headerBlock struct {
-	streamID   uint32 // 0: none is
-	endsStream bool   // the stream with it
+	streamID   uint32 // 0 if no block is in progress
+	endsStream bool   // HEADERS had END_STREAM
 	frameCount int
-	fragments  *socket.Buffer // what the frames before had; nil: this is the first
+	fragments  *socket.Buffer // payload of earlier frames; nil during the first frame
 }
 
 func (c *Conn) processHeaders(f *frame) *connError {
@@ -33,7 +33,8 @@ func (c *Conn) processHeaders(f *frame) *connError {
 	return c.processHeaderFragment(p, f.flags)
 }
 
-// processHeaderFragment takes a part of the block. One that is too long costs the connection: the table would not be the client's without it.
+// processHeaderFragment adds a fragment to the header block. An oversized block is a connection
+// error, because skipping it would desynchronize the HPACK table.
 func (c *Conn) processHeaderFragment(p []byte, flags byte) *connError {
 	b, lim := &c.block, c.handler.Limits()
 	if b.frameCount++; b.frameCount > max(maxHeaderFrames, lim.maxHeaderListSize()/maxFrameSize+1) {
@@ -66,7 +67,7 @@ func (c *Conn) processHeaderBlock(p []byte, lim *Limits) *connError {
 		return c.processTrailers(l, lim)
 	}
 	switch c.maxClientStreamID = id; {
-	case c.state == stateDraining: // the client learns from GOAWAY that it may ask elsewhere
+	case c.state == stateDraining: // GOAWAY tells the client that it may retry elsewhere
 		c.markDropped(id, 0)
 	case len(c.streams) >= c.maxStreams:
 		c.countFault(tooManyStreams)
@@ -80,19 +81,20 @@ func (c *Conn) processHeaderBlock(p []byte, lim *Limits) *connError {
 	return nil
 }
 
-// markDropped notes that frames may still come for a stream that we have ended, with so many bytes of a body. The client is not to blame.
+// markDropped records that frames with up to window bytes of body may still arrive for a stream
+// that the server closed. They do not count against the client.
 func (c *Conn) markDropped(id uint32, window int) {
 	c.maxDroppedID = max(c.maxDroppedID, id)
 	c.usefulBytes += int64(min(window, connWindow) / 8)
 }
 
-// openStream opens the stream whose head was read.
 func (c *Conn) openStream(l *headerList, lim *Limits) {
 	s := streamPool.Get().(*Stream)
 	s.c, s.id, s.noBody, s.sendWindow, s.stallTimeout = c, c.block.streamID, c.block.endsStream, c.initialSendWindow, lim.Idle
 	s.changed.L = &c.mu
 	s.body.ended, s.body.maxBuffered, s.body.recvWindow = c.block.endsStream, initialWindow, initialWindow
-	s.http1Headers = socket.NewBuffer(min(l.size, socket.Ordinary)) // a longer one takes what it needs, if it is written at all
+	// Larger headers grow the buffer, unless they are rejected first.
+	s.http1Headers = socket.NewBuffer(min(l.size, socket.Ordinary))
 	head, headerErr := s.appendHTTP1Request(s.http1Headers.Data(), l, s.body.ended, lim)
 	s.http1Headers.Keep(head)
 	if s.headerErr = headerErr; headerErr != nil {
@@ -126,8 +128,9 @@ func (c *Conn) processTrailers(l *headerList, lim *Limits) *connError {
 	return nil
 }
 
-// startStreams has those served that wait for it. While streams that were reset fill the limit they wait on: so resets get a client no
-// more work at once than patience does (CVE-2023-44487), and one that has only changed its mind is refused nothing.
+// startStreams starts handlers for queued streams, up to the stream limit. Handlers of reset
+// streams count toward it, so resets gain a client no extra concurrency (Rapid Reset,
+// CVE-2023-44487), while a client that merely cancels requests has none rejected.
 func (c *Conn) startStreams() {
 	n := min(len(c.queuedStreams), c.maxStreams-c.runningHandlers)
 	if n == 0 {

@@ -10,18 +10,17 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// HPACK (RFC 7541). Huffman's code and the static table are those of x/net. Its decoder and encoder are not used: they keep two
-// maps each for every connection, however idle, and make a string of every literal.
+// HPACK (RFC 7541). Only the Huffman code and static table come from x/net, whose decoder and
+// encoder each keep two maps per connection, even when idle, and allocate every literal.
 
-// headerField is one as HPACK has it.
 type headerField struct{ name, value string }
 
-// headerFieldOverhead is by how much a field counts as larger than its name and value.
+// headerFieldOverhead is added to the lengths of name and value to compute a field's HPACK size.
 const headerFieldOverhead = 32
 
 func (f headerField) size() int { return len(f.name) + len(f.value) + headerFieldOverhead }
 
-// staticTable is the staticTable table, by index; there is no 0.
+// staticTable is the HPACK static table. Index 0 is unused.
 var staticTable = func() (t [62]headerField) {
 	d := hpack.NewDecoder(0, nil)
 	for i := 1; i < len(t); i++ {
@@ -31,9 +30,8 @@ var staticTable = func() (t [62]headerField) {
 	return t
 }()
 
-// dynamicTable is a dynamic dynamicTable.
 type dynamicTable struct {
-	fields        []headerField // the newest is the last
+	fields        []headerField // oldest first
 	size, maxSize int
 }
 
@@ -60,11 +58,11 @@ func (t *dynamicTable) lookup(i int) (f headerField, ok bool) {
 	return headerField{}, false
 }
 
-// headerList is a block, decoded. Its strings hold for as long as the block does, and until free.
+// headerList is a decoded header block. Its strings may alias the block, and last until release.
 type headerList struct {
 	fields     []headerField
-	size       int          // of all; of a list that is too large, more than its limit, and fields has only the first
-	huffmanBuf bytes.Buffer // what was in Huffman's code
+	size       int          // total size; once it exceeds the limit, further fields are omitted
+	huffmanBuf bytes.Buffer // backs the Huffman-decoded strings
 }
 
 var headerListPool = sync.Pool{New: func() any { return new(headerList) }}
@@ -76,8 +74,8 @@ func (l *headerList) release() {
 	headerListPool.Put(l)
 }
 
-// decode reads a block into l, and reports whether it is one. Fields beyond most bytes change only the table: so the work depends on
-// the size of the block, and not on what it stands for.
+// decode decodes a header block into l and reports whether it is valid. Fields beyond maxSize bytes
+// only update the table, so the work depends on the block's encoded size, not its decoded size.
 func (t *dynamicTable) decode(block []byte, l *headerList, maxSize int) bool {
 	r := hpackReader{rest: block, huffmanBuf: &l.huffmanBuf}
 	for len(r.rest) > 0 && !r.failed {
@@ -109,14 +107,15 @@ func (t *dynamicTable) decode(block []byte, l *headerList, maxSize int) bool {
 	return !r.failed
 }
 
-// hpackReader reads the parts of a block. What it cannot read is zero, and makes it bad.
+// hpackReader reads HPACK primitives. On invalid input it returns zero values and sets failed.
 type hpackReader struct {
 	rest       []byte
 	huffmanBuf *bytes.Buffer
 	failed     bool
 }
 
-// readInt reads one that begins in so many bits of the next byte (section 5.1). None that makes sense has more than 28.
+// readInt reads an integer with a prefix of the given number of bits (RFC 7541, section 5.1). No
+// legitimate value needs more than 28 bits.
 func (r *hpackReader) readInt(bits int) int {
 	prefix := 1<<bits - 1
 	n := 0
@@ -162,7 +161,7 @@ func (r *hpackReader) lookupIndex(t *dynamicTable, i int) headerField {
 	return f
 }
 
-// readLiteral reads a field whose name has that index, or follows if that is 0.
+// readLiteral reads a literal field. Its name has table index i, or is a literal too if i is 0.
 func (r *hpackReader) readLiteral(t *dynamicTable, i int) (f headerField) {
 	if i == 0 {
 		f.name = r.readString()

@@ -6,15 +6,15 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// hpackEncoder writes the fields of responses. What is likely to come again goes to the table, and takes one byte from then on. The rest
-// goes as it is: Huffman's code would save a fifth of few bytes, and be worked out each time.
+// hpackEncoder encodes response headers. Those likely to repeat are indexed and then take one byte.
+// Others are sent raw: Huffman coding each time would save only a fifth of a few bytes.
 type hpackEncoder struct {
 	dynamicTable
-	sizeUpdatePending bool // and the client is yet to be told
-	minSize           int  // size that the table has had since it was
+	sizeUpdatePending bool // the client has not been told of a table size change
+	minSize           int  // smallest table size since the last size update
 }
 
-// setMaxTableSize takes the size that the client allows the table.
+// setMaxTableSize applies the client's SETTINGS_HEADER_TABLE_SIZE.
 func (e *hpackEncoder) setMaxTableSize(allowed uint32) {
 	size := int(min(allowed, maxTableSize))
 	if size == e.maxSize {
@@ -27,7 +27,7 @@ func (e *hpackEncoder) setMaxTableSize(allowed uint32) {
 	e.resize(size)
 }
 
-// beginBlock begins a block: of a response with that status, or of trailers with 0.
+// beginBlock starts a header block with the given :status, or a trailer block if status is 0.
 func (e *hpackEncoder) beginBlock(b []byte, status int) []byte {
 	if e.sizeUpdatePending {
 		if e.minSize < e.maxSize { // RFC 7541, section 4.2
@@ -35,7 +35,7 @@ func (e *hpackEncoder) beginBlock(b []byte, status int) []byte {
 		}
 		b, e.sizeUpdatePending = appendInt(b, 0x20, 5, e.maxSize), false
 	}
-	const first = 8 // index of these in the static table
+	const first = 8 // static table index of ":status: 200"
 	if i := slices.Index([]int{200, 204, 206, 304, 400, 404, 500}, status); i >= 0 {
 		return append(b, 0x80|byte(first+i))
 	}
@@ -45,7 +45,6 @@ func (e *hpackEncoder) beginBlock(b []byte, status int) []byte {
 	return append(b, first, 3, '0'+byte(status/100), '0'+byte(status/10%10), '0'+byte(status%10))
 }
 
-// staticIndexByName are the indexes of names in the static table.
 var staticIndexByName = func() map[string]int {
 	m := map[string]int{}
 	for i, f := range staticTable[1:] {
@@ -54,10 +53,10 @@ var staticIndexByName = func() map[string]int {
 	return m
 }()
 
-// Those that nearly every response has are not looked up each time.
+// Nearly every response has these headers, so their indexes are cached.
 var dateIndex, contentLengthIndex = staticIndexByName["date"], staticIndexByName["content-length"]
 
-// appendHeader appends a field, whose name may be in any case.
+// appendHeader encodes a header. The name may be in any case.
 func (e *hpackEncoder) appendHeader(b, rawName, value []byte) []byte {
 	var buf [64]byte
 	name := append(buf[:0], rawName...)
@@ -67,7 +66,8 @@ func (e *hpackEncoder) appendHeader(b, rawName, value []byte) []byte {
 		}
 	}
 	switch string(name) {
-	case "set-cookie", "www-authenticate", "authentication-info": // secrets: sizes must not tell that one was guessed (section 7.1)
+	// Never index secrets: sizes would reveal a correct guess (RFC 7541, section 7.1).
+	case "set-cookie", "www-authenticate", "authentication-info":
 		return appendRawString(appendLiteralName(b, 0x10, 4, name), value)
 	case "date":
 		return appendRawString(appendInt(b, 0, 4, dateIndex), value)
@@ -81,7 +81,7 @@ func (e *hpackEncoder) appendHeader(b, rawName, value []byte) []byte {
 			return appendInt(b, 0x80, 7, len(staticTable)+len(e.fields)-1-i)
 		}
 	}
-	if len(name)+len(value)+headerFieldOverhead > e.maxSize*3/4 { // it would push all others out
+	if len(name)+len(value)+headerFieldOverhead > e.maxSize*3/4 { // it would evict the rest
 		return appendRawString(appendLiteralName(b, 0, 4, name), value)
 	}
 	f := headerField{string(name), string(value)}
@@ -93,7 +93,7 @@ func (e *hpackEncoder) appendHeader(b, rawName, value []byte) []byte {
 	return appendRawString(b, value)
 }
 
-// appendLiteralName begins a literal of the kind that first says.
+// appendLiteralName starts a literal field, whose representation is selected by the bits in first.
 func appendLiteralName(b []byte, first byte, bits int, name []byte) []byte {
 	if i := staticIndexByName[string(name)]; i > 0 {
 		return appendInt(b, first, bits, i)
@@ -103,7 +103,7 @@ func appendLiteralName(b []byte, first byte, bits int, name []byte) []byte {
 
 func appendRawString(b, text []byte) []byte { return append(appendInt(b, 0, 7, len(text)), text...) }
 
-// appendInt appends one that begins in so many bits of first.
+// appendInt appends n as an integer whose prefix is the low bits of first.
 func appendInt(b []byte, first byte, bits, n int) []byte {
 	prefix := 1<<bits - 1
 	if n < prefix {

@@ -9,42 +9,43 @@ import (
 // DefaultStreams is the default of Limits.Streams.
 const DefaultStreams = 250
 
-// What a connection may make us hold, in bytes.
+// Memory limits per connection, in bytes.
 //
 // Unread request bodies are bounded by the stream windows: Limits.Streams × initialWindow +
-// maxWindowGrowth. The connection window reopens as data arrives, so stalled streams block no others.
+// maxWindowGrowth. The connection window reopens as data arrives, so stalled streams block no
+// others.
 const (
-	maxFrameSize    = 16 << 10  // of a frame's payload, in both directions
-	maxTableSize    = 4 << 10   // of HPACK's table, in both directions
-	initialWindow   = 1<<16 - 1 // of a stream, as the protocol has it
-	maxStreamWindow = 1 << 20   // to which it grows while its body is read
-	maxWindowGrowth = 4 << 20   // by which those of all streams may have grown
+	maxFrameSize    = 16 << 10  // frame payload, in both directions
+	maxTableSize    = 4 << 10   // HPACK dynamic table, in both directions
+	initialWindow   = 1<<16 - 1 // the protocol's default stream window
+	maxStreamWindow = 1 << 20   // a stream's window grows to this while its body is read
+	maxWindowGrowth = 4 << 20   // total growth of all stream windows
 	connWindow      = 16 << 20
-	maxQueuedBytes  = 128 << 10 // that waits to be sent, beside as much that is being sent
+	maxQueuedBytes  = 128 << 10 // waiting to be written; as much again may be in a write
 )
 
-// What a connection may make us do.
+// Flood limits per connection.
 const (
-	maxHeaderFrames        = 64      // HEADERS and CONTINUATION of one head
-	maxQueuedControlFrames = 10_000  // frames that are no part of a response, and wait to be sent
-	overheadAllowance      = 1 << 20 // by which an eighth of all bytes that came may be more than the heads and bodies that passed
+	maxHeaderFrames        = 64      // HEADERS and CONTINUATION frames per header block
+	maxQueuedControlFrames = 10_000  // control frames waiting to be written
+	overheadAllowance      = 1 << 20 // by which received bytes / 8 may exceed the useful bytes
 )
 
-// Limits are those that the file sets.
+// Limits holds the configurable limits.
 type Limits struct {
 	// Streams limits a connection's open streams, and also its running handlers, which include
 	// those of streams that were reset. It is fixed when the connection opens. 0: DefaultStreams.
 	Streams int
 
-	Heads     *h1.Limits    // nil: the defaults
-	Head      time.Duration // for the preface, and from the first byte of a head to its last
-	KeepAlive time.Duration // for which a connection stays without a stream
-	Idle      time.Duration // for which a window may stay closed
-	WebSocket bool          // is offered (RFC 8441)
+	Heads     *h1.Limits    // header limits; nil selects the defaults
+	Head      time.Duration // timeout for the preface and for each header block
+	KeepAlive time.Duration // timeout for a connection without streams
+	Idle      time.Duration // timeout for a closed flow control window
+	WebSocket bool          // offer WebSockets (RFC 8441)
 }
 
-// maxHeaderListSize returns how large a head may be, as it comes and as HTTP/2 counts its fields. It is a little more than the codec takes:
-// that is who refuses a head, in the same words for both versions.
+// maxHeaderListSize returns the size limit of a header block, encoded or decoded. It is slightly
+// above the limit of package h1, so that both HTTP versions get the same error from there.
 func (l *Limits) maxHeaderListSize() int {
 	head := h1.DefaultHead
 	if l.Heads != nil && l.Heads.Head > 0 {
@@ -60,7 +61,7 @@ func (l *Limits) maxHeaders() int {
 	return h1.DefaultFields
 }
 
-// faultReason is why a client has lost a stream, or its connection.
+// faultReason classifies the client errors that end a stream or connection.
 type faultReason uint8
 
 const (
@@ -76,17 +77,17 @@ const (
 	headersTimedOut
 	tooMuchOverhead
 	windowTimedOut
-	numFaultReasons // how many there are
+	numFaultReasons
 )
 
-// reasonNames are for metrics: they do not change between releases.
+// reasonNames are metric labels, and are stable across releases.
 var reasonNames = [numFaultReasons]string{
 	badProtocol: "protocol", badCompression: "compression", badFlowControl: "flow_control", badRequest: "malformed",
 	tooManyStreams: "streams", tooManyResets: "resets", tooManyControlFrames: "replies", tooManyHeaderFrames: "head_frames", headersTooLarge: "head_size",
 	headersTimedOut: "head_slow", tooMuchOverhead: "overhead", windowTimedOut: "window",
 }
 
-// connError is a mistake of the client's that ends its connection. The client reads the text in GOAWAY.
+// connError is a client error that ends the connection. Its text is sent in GOAWAY.
 type connError struct {
 	code   Code
 	reason faultReason
@@ -97,7 +98,7 @@ func (f *connError) Error() string { return reasonNames[f.reason] + ": " + f.tex
 
 func newProtocolError(text string) *connError { return &connError{protocolError, badProtocol, text} }
 
-// checkFloodLimits returns what the client has done too much of, or nil.
+// checkFloodLimits returns an error if the client causes excessive control frames or overhead.
 func (c *Conn) checkFloodLimits() *connError {
 	switch {
 	case c.queuedControlFrames > maxQueuedControlFrames:
@@ -109,7 +110,7 @@ func (c *Conn) checkFloodLimits() *connError {
 	return nil
 }
 
-// countReset counts a stream that the client has ended before its response, or has made us end.
+// countReset counts a stream that the client reset before its response, or caused to be reset.
 //
 // Resets are normal: browsers leave pages and gRPC deadlines expire. The budget is four times the
 // stream limit. Each response restores one reset, and each second restores the stream limit. A

@@ -7,16 +7,16 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// readState is what the reader keeps.
+// readState is the state of a connection's read loop.
 type readState struct {
-	sawPreface  bool // the client's preface was read
-	sawSettings bool // and the SETTINGS behind it
+	sawPreface  bool
+	sawSettings bool
 	decoder     dynamicTable
 	block       headerBlock
-	smallBuf    [512]byte // into which is read while no frame is begun: most requests fit
+	smallBuf    [512]byte // read buffer unless a partial frame is pending; most requests fit
 }
 
-// maxDiscardAfterError is how much is still read of a client that has failed, in bytes, so that it gets to read why.
+// maxDiscardAfterError is how much is still read after an error, so that the client gets GOAWAY.
 const maxDiscardAfterError = 256 << 10
 
 // readLoop reads until the connection ends. It is called without the mutex.
@@ -28,7 +28,7 @@ func (c *Conn) readLoop() {
 		c.withLock(func() { c.close(errConnClosed) })
 	}()
 	c.withLock(func() { c.checkTimeouts(); c.flushAsync() })
-	var large *socket.Buffer // with the beginning of a frame; nil: there is none
+	var large *socket.Buffer // holds a partial frame; nil if there is none
 	for discarded := 0; discarded < maxDiscardAfterError; {
 		b := c.smallBuf[:0]
 		if large != nil {
@@ -52,10 +52,11 @@ func (c *Conn) readLoop() {
 		}
 		large.Keep(append(large.Data()[:0], rest...))
 	}
-	time.Sleep(shortCloseDelay) // for GOAWAY to go out
+	time.Sleep(shortCloseDelay) // give GOAWAY time to be written
 }
 
-// processInput takes the mutex and all whole frames of b, starts their streams, and returns the rest. heard is false if it is too late for frames.
+// processInput locks the mutex, processes the complete frames in b, starts their streams and
+// returns the rest. accepted is false if the connection no longer processes frames.
 func (c *Conn) processInput(b []byte) (rest []byte, accepted bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -147,5 +148,5 @@ func (c *Conn) processFrame(f *frame) *connError {
 	case priorityUpdateFrame:
 		return c.processPriorityUpdate(f)
 	}
-	return nil // GOAWAY, too: it is about streams that we would have opened
+	return nil // unknown types, and GOAWAY, which concerns only server-initiated streams
 }

@@ -10,19 +10,19 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// requestBody is that of a request, between the reader and whoever serves the stream.
+// requestBody buffers a request body between the read loop and the stream's handler.
 type requestBody struct {
-	chunks          []*socket.Buffer // what has come and was not read, in as few as it fits into, however it came
-	buffered        int              // how much it is
+	chunks          []*socket.Buffer // unread data, packed into as few buffers as possible
+	buffered        int              // total bytes in chunks
 	received        int64
 	ended           bool // the client has sent END_STREAM
-	discarding      bool // what comes is thrown away
-	tooLargeToDrain bool // and is too much to wait for
+	discarding      bool // incoming data is thrown away
+	tooLargeToDrain bool // the discarded remainder is too large to wait for
 	err             *h1.Error
 	trailers        []h1.Field
 
-	maxBuffered  int // how much may be kept
-	recvWindow   int // how much the client may send before it is told more
+	maxBuffered  int // current size of the flow control window
+	recvWindow   int // bytes the client may send before the next WINDOW_UPDATE
 	readDeadline deadline
 }
 
@@ -41,7 +41,7 @@ func (b *requestBody) write(p []byte) {
 	}
 }
 
-// read fills p, which is not longer than what is kept.
+// read fills p, which must not be longer than b.buffered.
 func (b *requestBody) read(p []byte) {
 	b.buffered -= len(p)
 	for len(p) > 0 {
@@ -79,19 +79,19 @@ func (c *Conn) processData(f *frame) *connError {
 		s.resetForClientError(streamClosed, badProtocol)
 	case len(f.payload) > s.body.recvWindow:
 		s.resetForClientError(flowControlError, badFlowControl)
-	case s.contentLength == 0 && len(p) > 0: // nobody reads such a body, and would find out
+	case s.contentLength == 0 && len(p) > 0: // the handler would not read it and notice
 		s.resetForClientError(protocolError, badRequest)
 	default:
 		c.usefulBytes += int64(len(p))
 		s.body.recvWindow -= len(f.payload)
 		if s.receiveBody(p, f.flags&flagEndStream != 0); len(p) < len(f.payload) {
-			s.updateRecvWindow(false) // nobody reads padding
+			s.updateRecvWindow(false) // the handler never reads padding, so refund it here
 		}
 	}
 	return nil
 }
 
-// receiveBody takes a part of the body.
+// receiveBody adds data to the request body. last marks END_STREAM.
 func (s *Stream) receiveBody(p []byte, last bool) {
 	b := &s.body
 	b.received, b.ended = b.received+int64(len(p)), last
@@ -101,7 +101,7 @@ func (s *Stream) receiveBody(p []byte, last bool) {
 	if b.err == nil && !b.discarding {
 		b.write(p)
 	}
-	if last && b.discarding { // curl 7 notices that it has ended the stream itself only when another frame comes
+	if last && b.discarding { // curl 7 notices its own END_STREAM only when another frame arrives
 		s.c.pendingWindowUpdate--
 		s.c.queueUint32Frame(windowUpdateFrame, 0, 1)
 	}
@@ -109,8 +109,8 @@ func (s *Stream) receiveBody(p []byte, last bool) {
 	s.changed.Broadcast()
 }
 
-// updateRecvWindow lets the client send as much as was read, if that is worth a frame, and reports whether it was. The window of a body that
-// is being read grows, since it is all that can be sent in a round trip.
+// updateRecvWindow sends WINDOW_UPDATE if enough of the body was consumed, and reports whether it
+// did. With grow it also enlarges the window, which limits the throughput per round trip.
 func (s *Stream) updateRecvWindow(grow bool) bool {
 	b, c := &s.body, s.c
 	if b.ended || b.discarding || b.err != nil || b.maxBuffered-b.buffered-b.recvWindow < b.maxBuffered/4 {
@@ -125,8 +125,8 @@ func (s *Stream) updateRecvWindow(grow bool) bool {
 	return true
 }
 
-// Read reads the request's body. At the end it returns io.EOF, with the last bytes if they are there. A body that is not as it was
-// announced is an *h1.Error, and never read in full; that of a stream that was lost is io.ErrUnexpectedEOF.
+// Read reads the request body, returning io.EOF with the last bytes if possible. A body that
+// contradicts its headers is cut short by an *h1.Error; an aborted one by io.ErrUnexpectedEOF.
 func (s *Stream) Read(p []byte) (int, error) {
 	c, b := s.c, &s.body
 	c.mu.Lock()
@@ -134,7 +134,7 @@ func (s *Stream) Read(p []byte) (int, error) {
 	for {
 		n := b.buffered
 		if n > 0 && b.received == s.contentLength && !b.ended {
-			n-- // with the last byte a member would have a whole request, of which it is not known yet that it is one
+			n-- // withhold the last byte until END_STREAM proves that the request is valid
 		}
 		switch {
 		case s.err != nil, b.discarding && b.ended:
@@ -165,8 +165,9 @@ func (s *Stream) readBuffered(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Discard throws away a body that has not ended, and lets the client send n bytes more of it. It reports whether there is such a one.
-// Read then only waits for its end, which is io.ErrUnexpectedEOF. If more was announced, the stream is reset with the response's end.
+// Discard drops an unfinished request body and lets the client send n more bytes of it. It reports
+// whether there was such a body. Read then only waits for the end and returns io.ErrUnexpectedEOF.
+// If Content-Length exceeds that allowance, the stream is reset when the response ends.
 func (s *Stream) Discard(n int) bool {
 	b := &s.body
 	s.c.mu.Lock()
@@ -187,7 +188,7 @@ func (s *Stream) Discard(n int) bool {
 }
 
 // AwaitDiscarded waits for more of a discarded body. It returns false when the body has ended, the
-// stream is lost or the deadline has passed.
+// stream is aborted or the deadline has passed.
 func (s *Stream) AwaitDiscarded(deadline time.Time) bool {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
@@ -202,24 +203,24 @@ func (s *Stream) AwaitDiscarded(deadline time.Time) bool {
 	return false
 }
 
-// SetReadDeadline makes a Read that has to wait return os.ErrDeadlineExceeded at that time. With a later one reading goes on.
+// SetReadDeadline makes a blocked Read return os.ErrDeadlineExceeded at t. It can be extended.
 func (s *Stream) SetReadDeadline(t time.Time) { s.setDeadline(&s.body.readDeadline, t) }
 
-// BodyBegun reports whether something of the body has come.
+// BodyBegun reports whether any of the request body has arrived.
 func (s *Stream) BodyBegun() bool {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	return s.body.received > 0
 }
 
-// OpenEnded reports whether the client is still sending a body of which it has not said the length.
+// OpenEnded reports whether the client is still sending a body of unknown length.
 func (s *Stream) OpenEnded() bool {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	return s.contentLength < 0 && !s.body.ended
 }
 
-// Trailers returns those of the request, once Read has returned io.EOF.
+// Trailers returns the request trailers, once Read has returned io.EOF.
 func (s *Stream) Trailers() []h1.Field {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()

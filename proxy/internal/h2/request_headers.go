@@ -9,10 +9,10 @@ import (
 	"backhand/proxy/h1"
 )
 
-// A request's fields are written as a head of HTTP/1.1. Refused here is what would read as something else there, and what only
-// HTTP/2 forbids (RFC 9113, section 8). All that a head can say is left to the codec.
+// This file translates request headers to HTTP/1.1. It rejects only what would change meaning in
+// translation and what HTTP/2 alone forbids (RFC 9113, section 8). Package h1 validates the rest.
 
-// Why a request is refused: in the codec's words, where it has some.
+// Errors for rejected requests. They are those of package h1 where it has an equivalent.
 var (
 	errMethod          = h1Error("method")
 	errTarget          = h1Error("target")
@@ -45,18 +45,18 @@ func h1Error(reason string) *h1.Error {
 	panic("the codec has no reason " + reason)
 }
 
-// requestInfo is what a stream must know of its head.
+// requestInfo is what a stream needs to know from its request headers.
 type requestInfo struct {
-	contentLength   int64 // of the body; -1: not said
-	urgency         uint8 // RFC 9218: 0 goes first
-	expectsContinue bool  // the client waits for 100 before it sends the body
-	isWebSocket     bool  // what follows the head is no body, but for the tunnel
+	contentLength   int64 // -1 if unknown
+	urgency         uint8 // RFC 9218; 0 is the most urgent
+	expectsContinue bool  // the client waits for 100 Continue before it sends the body
+	isWebSocket     bool  // DATA frames carry tunnel data instead of a body
 }
 
-// pseudoHeaders are the pseudoHeaders-header fields of a request; "" if absent.
+// pseudoHeaders holds a request's pseudo-headers. Absent ones are "".
 type pseudoHeaders struct{ method, scheme, authority, path, protocol string }
 
-// parse takes them from the front of fields, and returns the others.
+// parse consumes the leading pseudo-headers of fields and returns the regular headers.
 func (p *pseudoHeaders) parse(fields []headerField) ([]headerField, *h1.Error) {
 	for i, f := range fields {
 		var to *string
@@ -72,7 +72,7 @@ func (p *pseudoHeaders) parse(fields []headerField) ([]headerField, *h1.Error) {
 		case ":protocol":
 			to = &p.protocol
 		default:
-			return fields[i:], nil // among which a name with a colon is refused
+			return fields[i:], nil // a later pseudo-header is rejected as an invalid name
 		}
 		for _, before := range fields[:i] {
 			if before.name == f.name {
@@ -84,7 +84,7 @@ func (p *pseudoHeaders) parse(fields []headerField) ([]headerField, *h1.Error) {
 	return nil, nil
 }
 
-// requestLine returns the method and the target of the request requestLine. For a WebSocket they are those of HTTP/1.1 (RFC 8441, section 5).
+// requestLine returns the HTTP/1.1 method and target. A WebSocket uses GET (RFC 8441, section 5).
 func (p *pseudoHeaders) requestLine(webSocket bool) (method, target string, err *h1.Error) {
 	connect := p.method == "CONNECT"
 	switch {
@@ -105,7 +105,8 @@ func (p *pseudoHeaders) requestLine(webSocket bool) (method, target string, err 
 		err = errScheme
 	case !hasNoSpaceOrControl(p.path):
 		err = errTarget
-	case p.path[0] != '/' && (p.path != "*" || p.method != "OPTIONS"): // a URL would take the place of the authority
+	// An absolute URL in :path would override :authority.
+	case p.path[0] != '/' && (p.path != "*" || p.method != "OPTIONS"):
 		err = errTargetForm
 	case !connect:
 		return p.method, p.path, nil
@@ -117,7 +118,6 @@ func (p *pseudoHeaders) requestLine(webSocket bool) (method, target string, err 
 	return "", "", err
 }
 
-// hasNoSpaceOrControl reports whether the text has neither white space nor control characters.
 func hasNoSpaceOrControl(s string) bool {
 	for i := range len(s) {
 		if s[i] <= ' ' || s[i] == 0x7f {
@@ -127,8 +127,9 @@ func hasNoSpaceOrControl(s string) bool {
 	return true
 }
 
-// appendHTTP1Request appends the head of a request, and notes in r what it says. ended: the stream has ended with it. Of one that is refused
-// it appends the first line if that is sound, for the log, and never the empty one at the end.
+// appendHTTP1Request appends the request line and headers in HTTP/1.1 syntax, and fills in r. ended
+// means that HEADERS had END_STREAM. For a rejected request it appends at most a valid request
+// line, for logging, and never the final empty line.
 func (r *requestInfo) appendHTTP1Request(b []byte, l *headerList, ended bool, lim *Limits) ([]byte, *h1.Error) {
 	*r = requestInfo{contentLength: -1, urgency: defaultUrgency}
 	if l.size > lim.maxHeaderListSize() {
@@ -149,12 +150,13 @@ func (r *requestInfo) appendHTTP1Request(b []byte, l *headerList, ended bool, li
 	switch {
 	case err != nil:
 		return b, err
-	case r.contentLength > 0 && (ended || r.isWebSocket): // a member would take the next request for this one's body
+	// A member would mistake the next request for this one's body.
+	case r.contentLength > 0 && (ended || r.isWebSocket):
 		return b, errBodyLength
 	case r.isWebSocket:
 		r.contentLength, r.expectsContinue = -1, false
 		head = appendWebSocketUpgrade(head)
-	case r.contentLength >= 0 && (ended || !trailers): // only chunks can have trailers behind them
+	case r.contentLength >= 0 && (ended || !trailers): // trailers require chunked encoding
 		head = h1.AppendContentLength(head, r.contentLength)
 	case !ended && method != "CONNECT":
 		head = h1.AppendField(head, "Transfer-Encoding", "chunked")
@@ -162,12 +164,12 @@ func (r *requestInfo) appendHTTP1Request(b []byte, l *headerList, ended bool, li
 	return h1.AppendEnd(head), nil
 }
 
-// appendHeaders appends all but those that frame the body, and reports whether trailers are announced.
+// appendHeaders appends all headers but Content-Length, and reports whether trailers are declared.
 func (r *requestInfo) appendHeaders(b []byte, authority string, fields []headerField) (_ []byte, trailers bool, _ *h1.Error) {
 	if authority != "" {
 		b = h1.AppendField(b, "Host", authority)
 	}
-	var sawHost, sawCookie bool // was seen
+	var sawHost, sawCookie bool
 	for i, f := range fields {
 		if err := f.validate(); err != nil {
 			return nil, false, err
@@ -208,7 +210,7 @@ func (r *requestInfo) appendHeaders(b []byte, authority string, fields []headerF
 	return b, trailers, nil
 }
 
-// validNameByte says of each octet whether a name may have it.
+// validNameByte marks the bytes that are allowed in an HTTP/2 header name.
 var validNameByte = func() (t [256]bool) {
 	for c := range t {
 		t[c] = h1.ValidToken([]byte{byte(c)}) && (c < 'A' || c > 'Z')
@@ -216,7 +218,7 @@ var validNameByte = func() (t [256]bool) {
 	return t
 }()
 
-// validate returns why a head, or trailers, cannot have the field (section 8.2).
+// validate checks that f is allowed as a header or trailer (RFC 9113, section 8.2).
 func (f headerField) validate() *h1.Error {
 	for i := range len(f.name) {
 		if !validNameByte[f.name[i]] {
@@ -239,7 +241,7 @@ func (f headerField) validate() *h1.Error {
 	return nil
 }
 
-// appendCanonicalName appends a name as clients of HTTP/1.1 write it: there are servers that know it only so.
+// appendCanonicalName appends a header name in its usual HTTP/1.1 case, which some servers require.
 func appendCanonicalName(b []byte, name string) []byte {
 	b = append(b, name...)
 	before, written := byte('-'), b[len(b)-len(name):]
@@ -255,7 +257,7 @@ func appendCanonicalName(b []byte, name string) []byte {
 	return b
 }
 
-// appendCookie appends as one field all crumbs among fields, of which the first is one (section 8.2.3).
+// appendCookie joins fields[0] and later cookie crumbs into one header (RFC 9113, section 8.2.3).
 func appendCookie(b []byte, fields []headerField) []byte {
 	b = append(append(b, "Cookie: "...), fields[0].value...)
 	for _, f := range fields[1:] {
@@ -266,7 +268,7 @@ func appendCookie(b []byte, fields []headerField) []byte {
 	return h1.AppendEnd(b)
 }
 
-// appendWebSocketUpgrade appends what asks for a WebSocket in HTTP/1.1 (RFC 6455, section 4.1).
+// appendWebSocketUpgrade appends the HTTP/1.1 WebSocket handshake headers (RFC 6455, section 4.1).
 func appendWebSocketUpgrade(b []byte) []byte {
 	var key [16]byte
 	_, _ = rand.Read(key[:])
@@ -274,7 +276,6 @@ func appendWebSocketUpgrade(b []byte) []byte {
 	return h1.AppendEnd(base64.StdEncoding.AppendEncode(b, key[:]))
 }
 
-// convertTrailers returns a copy of the fields that have come behind a body.
 func convertTrailers(l *headerList, lim *Limits) ([]h1.Field, *h1.Error) {
 	switch {
 	case l.size > lim.maxHeaderListSize():
@@ -294,7 +295,7 @@ func convertTrailers(l *headerList, lim *Limits) ([]h1.Field, *h1.Error) {
 
 const defaultUrgency = 3
 
-// parseUrgency reads the value of a Priority field, such as "u=1, i" (RFC 9218, section 4).
+// parseUrgency parses a Priority header value such as "u=1, i" (RFC 9218, section 4).
 func parseUrgency(value string) uint8 {
 	urgency := uint8(defaultUrgency)
 	for member := range strings.SplitSeq(value, ",") {

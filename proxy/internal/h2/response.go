@@ -10,14 +10,15 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// Observe has o told while the client does not take what is written. o must not use the connection. Nothing is being written.
+// Observe registers o to be notified while writes wait for the client. o must not use the
+// connection. Observe must not be called during a write.
 func (s *Stream) Observe(o socket.Reader) { s.observer = o }
 
-// SetWriteDeadline makes what has to wait for the client reset the stream at that time, and return os.ErrDeadlineExceeded.
+// SetWriteDeadline makes a write blocked at t reset the stream and return os.ErrDeadlineExceeded.
 func (s *Stream) SetWriteDeadline(t time.Time) { s.setDeadline(&s.writeDeadline, t) }
 
-// Respond writes the head of the response, or an interim one; 100 only to a client that waits for it. The fields are valid, and none is
-// for a connection. Nothing need be sent before Flush.
+// Respond writes final or interim response headers. It sends 100 only if the client expects it. The
+// headers must be valid and not connection-specific. They may be buffered until Flush.
 func (s *Stream) Respond(status int, fields []h1.Field) error {
 	c := s.c
 	c.mu.Lock()
@@ -32,7 +33,7 @@ func (s *Stream) Respond(status int, fields []h1.Field) error {
 	return nil
 }
 
-// appendHeaderBlock appends a head, or trailers if the status is 0.
+// appendHeaderBlock queues response headers, or trailers if status is 0.
 func (s *Stream) appendHeaderBlock(status int, fields []h1.Field) {
 	c := s.c
 	s.expectsContinue = s.expectsContinue && status != 100
@@ -46,7 +47,8 @@ func (s *Stream) appendHeaderBlock(status int, fields []h1.Field) {
 	}
 	before, block := b[:s.lastFrameOffset], b[s.lastFrameOffset+frameHeaderLen:]
 	if len(block) <= maxFrameSize {
-		appendFrameHeader(before, len(block), headersFrame, flagEndHeaders, s.id) // into the room that was left for it
+		// Overwrite the placeholder frame header.
+		appendFrameHeader(before, len(block), headersFrame, flagEndHeaders, s.id)
 		c.writeBuf.Keep(b)
 		return
 	}
@@ -59,21 +61,21 @@ func (s *Stream) appendHeaderBlock(status int, fields []h1.Field) {
 	c.writeBuf.Keep(b)
 }
 
-// frameFlagsOffset is where the flags are in a frame.
 const frameFlagsOffset = 4
 
-// reserveFrame returns what is to be sent, with room for a frame of the stream's.
+// reserveFrame returns the write buffer's contents, with capacity for a payload of size bytes.
 func (s *Stream) reserveFrame(size int) []byte {
 	c := s.c
 	if c.writeBuf == nil && c.runningHandlers > 2 {
-		size = max(size, maxFrameSize-frameHeaderLen) // for those of the others, too
+		size = max(size, maxFrameSize-frameHeaderLen) // leave space for the frames of other streams
 	}
 	c.writeBuf = c.writeBuf.WithRoom(frameHeaderLen + size)
 	s.lastFrameOffset, s.lastFrameFlush = c.writeBuf.Len(), c.flushCount
 	return c.writeBuf.Data()
 }
 
-// Write writes a part of the body, and waits as long as windows are closed or too much is unsent. Nothing need be sent before Flush.
+// Write writes body data. It blocks while a flow control window is closed or the write buffer is
+// full. The data may be buffered until Flush.
 func (s *Stream) Write(p []byte) error {
 	c := s.c
 	c.mu.Lock()
@@ -86,18 +88,19 @@ func (s *Stream) Write(p []byte) error {
 		}
 		open := int(min(int64(len(p)), s.sendWindow, c.sendWindow))
 		n := min(open, maxFrameSize)
-		b := s.reserveFrame(max(n, min(open, maxQueuedBytes-c.queuedBytes()))) // room for those that follow, too
+		// Reserve space for the following frames too.
+		b := s.reserveFrame(max(n, min(open, maxQueuedBytes-c.queuedBytes())))
 		c.writeBuf.Keep(append(appendFrameHeader(b, n, dataFrame, 0, s.id), p[:n]...))
 		p = p[n:]
 		s.sendWindow, c.sendWindow, c.bodyBytesSent = s.sendWindow-int64(n), c.sendWindow-int64(n), c.bodyBytesSent+int64(n)
-		if written += n; written >= maxFrameSize { // a window that is opened by single bytes earns no time
+		if written += n; written >= maxFrameSize { // tiny window updates do not restart the timeout
 			st, written = stallSnapshot{}, 0
 		}
 	}
 	return nil
 }
 
-// Flush has sent what was written. It does not wait for the client.
+// Flush starts sending buffered frames. It does not wait for the client.
 func (s *Stream) Flush() error {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
@@ -105,7 +108,7 @@ func (s *Stream) Flush() error {
 	return s.err
 }
 
-// Finish ends the response, with these trailers, and flushes. The request's body may still be read.
+// Finish ends the response with optional trailers and flushes. The request body remains readable.
 func (s *Stream) Finish(trailers []h1.Field) error {
 	c := s.c
 	c.mu.Lock()
@@ -119,7 +122,8 @@ func (s *Stream) Finish(trailers []h1.Field) error {
 			return err
 		}
 		s.appendHeaderBlock(0, trailers)
-	} else if s.lastFrameFlush != c.flushCount || !s.headersSent { // else the last frame is still here, and can say it
+	} else if s.lastFrameFlush != c.flushCount || !s.headersSent {
+		// No queued frame of this stream can carry END_STREAM, so add an empty one.
 		b := s.reserveFrame(0)
 		c.writeBuf.Keep(appendFrameHeader(b, 0, dataFrame, 0, s.id))
 	}
@@ -142,12 +146,12 @@ func (s *Stream) checkWritable() error {
 	return s.err
 }
 
-// canWrite reports whether there is room, and window, for what the stream wants to write.
+// canWrite reports whether the write buffer and the windows allow the stream's next frame.
 func (s *Stream) canWrite() bool {
 	return s.c.queuedBytes() < maxQueuedBytes && (!s.writingData || s.sendWindow > 0 && s.c.sendWindow > 0)
 }
 
-// nextWriter returns whose turn it is: of the waiting streams that are ready the most urgent, and of those the one that came first; or nil.
+// nextWriter returns the most urgent waiting stream that can write, oldest first, or nil.
 func (c *Conn) nextWriter() (first *Stream) {
 	for _, s := range c.waitingWriters {
 		if (first == nil || s.urgency < first.urgency) && s.canWrite() {
@@ -157,21 +161,21 @@ func (c *Conn) nextWriter() (first *Stream) {
 	return first
 }
 
-// wakeNextWriter wakes the stream whose turn it is, which does the same when it has written.
+// wakeNextWriter wakes the next waiting stream, which does the same after it has written.
 func (c *Conn) wakeNextWriter() {
 	if s := c.nextWriter(); s != nil {
 		s.changed.Broadcast()
 	}
 }
 
-// stallSnapshot is how things stood when a stream began to wait for its client.
+// stallSnapshot records the progress counters when a stream starts to wait for its client.
 type stallSnapshot struct {
-	deadline     time.Time // when it is judged; zero: it has not waited
-	bodyReceived int64     // of its body
-	connSent     int64     // on the connection
+	deadline     time.Time // when to check for progress; zero if the stream has not waited
+	bodyReceived int64     // request body bytes of the stream
+	connSent     int64     // response body bytes of the connection
 }
 
-// acquireWriteTurn returns when the stream may append a frame: DATA, or another one.
+// acquireWriteTurn blocks until the stream may queue a frame. data says whether it is a DATA frame.
 func (s *Stream) acquireWriteTurn(data bool, st *stallSnapshot) error {
 	c := s.c
 	if s.writingData = data; !s.canWrite() {
@@ -197,7 +201,7 @@ func (s *Stream) awaitWriteTurn(st *stallSnapshot) error {
 			s.reset(Cancel, os.ErrDeadlineExceeded)
 		case now.Before(st.deadline):
 			if c.wakeNextWriter(); !s.canWrite() {
-				c.flushAsync() // the client opens no window for what it has not got
+				c.flushAsync() // the client cannot acknowledge data that it has not received
 			}
 			s.wait(&s.writeDeadline, st.deadline)
 		case st.deadline.IsZero() || s.mayKeepWaiting(st):
@@ -213,8 +217,9 @@ func (s *Stream) awaitWriteTurn(st *stallSnapshot) error {
 	return s.err
 }
 
-// mayKeepWaiting reports whether a stream that has waited for its time gets as much again: its client sends on it; or it waits only for other
-// streams, which get on, or for the wire, which has its own patience.
+// mayKeepWaiting reports whether a stalled stream gets another timeout period. It does if the
+// client is still sending on it, or if it waits only for other streams that make progress, or for
+// the transport, which has its own write timeout.
 func (s *Stream) mayKeepWaiting(st *stallSnapshot) bool {
 	c := s.c
 	return s.body.received > st.bodyReceived || (!s.writingData || s.sendWindow > 0) && (c.bodyBytesSent-st.connSent >= maxFrameSize || c.queuedBytes() >= maxQueuedBytes)

@@ -10,39 +10,39 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// Stream is a request and its response. One goroutine may read while another one writes; any may set deadlines, and reset it. If
-// the request has a body, or Stay was called, it is never used for another request, so that a call that comes late from another goroutine
-// harms nobody. Any other is the handler's until that returns.
+// Stream is a request and its response. One goroutine may read while another writes, and any may
+// set deadlines or reset it. It is valid only until the handler returns, unless the request has a
+// body or Stay was called: then it is never reused, so late calls are harmless.
 type Stream struct {
 	c            *Conn
 	id           uint32
 	http1Headers *socket.Buffer
-	headerErr    *h1.Error // of the head
+	headerErr    *h1.Error // why the request headers were rejected
 	requestInfo
 	body requestBody
 
-	changed sync.Cond // for who waits to read, or to write
-	err     error     // why it was lost; nil: it was not
+	changed sync.Cond // wakes blocked reads and writes
+	err     error     // non-nil once the stream is aborted
 	onAbort func()    // see Watch
 
 	started       bool
-	malformed     bool // the request is; the stream is reset behind the response that says so
-	headersSent   bool // the head of the response was written
-	responseEnded bool // and its end
+	malformed     bool // the request is malformed; reset the stream after the error response
+	headersSent   bool
+	responseEnded bool
 	longLived     bool
-	noBody        bool // the request is
+	noBody        bool // the request ended with its headers
 
-	sendWindow      int64 // of the client, for the response
-	writingData     bool  // it waits to write a part of the body, and not a head
-	lastFrameOffset int   // where its last frame begins in c.out,
-	lastFrameFlush  int   // as long as c.round is this
+	sendWindow      int64 // the client's flow control window
+	writingData     bool  // the pending frame is DATA, not HEADERS
+	lastFrameOffset int   // offset of the stream's last frame in c.writeBuf
+	lastFrameFlush  int   // lastFrameOffset is valid while c.flushCount equals this
 	stallTimeout    time.Duration
 	writeDeadline   deadline
 	observer        socket.Reader
 }
 
-// Head returns the request's head as HTTP/1.1 has it, or why it is refused, an *h1.Error, and at most its first line. The bytes are
-// the handler's until it returns.
+// Head returns the request line and headers in HTTP/1.1 syntax. For a rejected request it returns
+// at most the request line, and an *h1.Error. The bytes are valid until the handler returns.
 func (s *Stream) Head() ([]byte, error) {
 	if s.headerErr != nil {
 		return s.http1Headers.Data(), s.headerErr
@@ -50,11 +50,12 @@ func (s *Stream) Head() ([]byte, error) {
 	return s.http1Headers.Data(), nil
 }
 
-// WebSocket reports whether the request is for one. Its head asks for an upgrade then; a response of 2xx opens it.
+// WebSocket reports whether Head returns a WebSocket upgrade, which a 2xx response accepts.
 func (s *Stream) WebSocket() bool { return s.isWebSocket }
 
-// Watch has gone called, once, if the stream is lost or was so. gone must neither wait nor use the connection. When Watch returns,
-// the function of the call before does not run, and never will. nil is none.
+// Watch arranges for onAbort to be called once if the stream is or becomes aborted. onAbort must
+// not block or use the connection. It replaces the previous function, which is not running and will
+// not run once Watch returns. onAbort may be nil.
 func (s *Stream) Watch(onAbort func()) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
@@ -63,7 +64,7 @@ func (s *Stream) Watch(onAbort func()) {
 	}
 }
 
-// Stay says that the stream may stay for ever (see Conn.Stays), and for how long its window may be closed.
+// Stay marks the stream as long-lived (see [Conn.Stays]) and sets its closed-window timeout.
 func (s *Stream) Stay(idle time.Duration) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
@@ -73,7 +74,7 @@ func (s *Stream) Stay(idle time.Duration) {
 	s.longLived, s.stallTimeout = true, idle
 }
 
-// Reset ends the stream behind what was written, unless it has ended.
+// Reset sends RST_STREAM after the frames already written, unless the stream has ended.
 func (s *Stream) Reset(code Code) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
@@ -102,14 +103,14 @@ func (s *Stream) reset(code Code, err error) {
 	s.abort(err)
 }
 
-// resetForClientError resets the stream for a mistake of the client's. That counts as if the client had reset it (CVE-2025-8671).
+// resetForClientError sends a stream error, and counts it as a client reset (CVE-2025-8671).
 func (s *Stream) resetForClientError(code Code, reason faultReason) {
 	s.c.countFault(reason)
 	s.c.countReset()
 	s.reset(code, errResetForClientError)
 }
 
-// rejectRequest notes what is wrong with the request. Whoever serves it finds out by Head or Read, and answers.
+// rejectRequest marks the request as invalid. The handler gets err from Head or Read and responds.
 func (s *Stream) rejectRequest(err *h1.Error) {
 	if s.body.err != nil {
 		return
@@ -124,7 +125,7 @@ func (s *Stream) rejectRequest(err *h1.Error) {
 	}
 }
 
-// abort ends the stream for the client, and tells whoever serves it.
+// abort removes the stream from the connection and notifies its handler.
 func (s *Stream) abort(err error) {
 	c := s.c
 	s.err = err
@@ -146,14 +147,14 @@ func removeStream(list []*Stream, s *Stream) []*Stream {
 	return slices.Delete(list, i, i+1)
 }
 
-// closeIfEnded makes room for another stream once both directions have ended: the client may open one as soon as it knows.
+// closeIfEnded frees the slot when both directions have ended, as the client may then reuse it.
 func (s *Stream) closeIfEnded() {
 	if s.responseEnded && s.body.ended {
 		s.c.streams.remove(s.id)
 	}
 }
 
-// serve has the request answered. It is called without the mutex.
+// serve runs the handler. It is called without the mutex.
 func (s *Stream) serve() {
 	c := s.c
 	defer c.goroutines.Done()
@@ -168,12 +169,12 @@ func (s *Stream) serve() {
 		}
 	}()
 	c.handler.Serve(s)
-	s.http1Headers.Release() // not after a panic: nobody knows who still reads it
+	s.http1Headers.Release() // skipped after a panic, when the buffer may still be in use
 }
 
 var streamPool = sync.Pool{New: func() any { return new(Stream) }}
 
-// recycle has a stream that has ended used again, if no other goroutine and no timer can know of it.
+// recycle returns a finished stream to the pool if no other goroutine or timer can refer to it.
 func (s *Stream) recycle() {
 	if s.noBody && !s.longLived && s.writeDeadline.timer == nil && s.body.readDeadline.timer == nil {
 		*s = Stream{}
@@ -181,12 +182,12 @@ func (s *Stream) recycle() {
 	}
 }
 
-// handlerDone is called when nobody serves the stream any more.
+// handlerDone cleans up after the stream's handler has returned.
 func (s *Stream) handlerDone() {
 	c := s.c
 	queuedBefore := c.queuedControlFrames
 	if s.onAbort = nil; s.responseEnded {
-		s.reset(noError, errResponseEnded) // the rest of the body is not wanted (RFC 9113, section 8.1)
+		s.reset(noError, errResponseEnded) // decline the rest of the body (RFC 9113, section 8.1)
 	} else {
 		s.reset(InternalError, errReset)
 	}
@@ -203,9 +204,8 @@ func (s *Stream) handlerDone() {
 	}
 }
 
-// deadline is when reading, or writing, ends.
 type deadline struct {
-	at    time.Time // zero: never
+	at    time.Time // zero means no deadline
 	timer *time.Timer
 }
 
@@ -218,7 +218,7 @@ func (s *Stream) setDeadline(d *deadline, t time.Time) {
 	s.changed.Broadcast()
 }
 
-// wait waits until something has changed, at most until the deadline, or until latest if that is not zero.
+// wait blocks until the stream changes, d passes, or latest passes if it is not zero.
 func (s *Stream) wait(d *deadline, latest time.Time) {
 	if latest.IsZero() || !d.at.IsZero() && d.at.Before(latest) {
 		latest = d.at
@@ -234,7 +234,7 @@ func (s *Stream) wait(d *deadline, latest time.Time) {
 	s.changed.Wait()
 }
 
-// streamList are those of a connection, in no order. Of so few a list is quicker than a map, and smaller.
+// streamList is an unordered set of streams. At this size a slice is faster and smaller than a map.
 type streamList []streamEntry
 
 type streamEntry struct {
@@ -246,7 +246,6 @@ func (l streamList) index(id uint32) int {
 	return slices.IndexFunc(l, func(n streamEntry) bool { return n.id == id })
 }
 
-// get returns nil if there is none.
 func (l streamList) get(id uint32) *Stream {
 	if i := l.index(id); i >= 0 {
 		return l[i].stream

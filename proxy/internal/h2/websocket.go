@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// adjustLimitForWebSocket keeps WebSockets from using up the streams that page loads need. The first
-// one doubles the connection's limit. Once WebSockets exceed their half, the client is asked to
-// open another connection, and the open streams continue on this one.
+// adjustLimitForWebSocket keeps WebSockets from using up the streams that page loads need. The
+// first one doubles the connection's limit. Once WebSockets exceed their half, the client is asked
+// to open another connection, and the open streams continue on this one.
 func (c *Conn) adjustLimitForWebSocket() {
 	if c.maxStreams == c.baseMaxStreams {
 		c.maxStreams *= 2
@@ -25,11 +25,11 @@ func (c *Conn) adjustLimitForWebSocket() {
 	}
 }
 
-// webSocketCloseGrace is how long a client may keep its half of a WebSocket open after the server's half has
-// ended. Firefox never ends its half, and Chromium reports an immediate reset as close code 1006.
+// webSocketCloseGrace is how long a client's half of a WebSocket may outlive the server's. Firefox
+// never ends its half, and Chromium reports an immediate reset as close code 1006.
 const webSocketCloseGrace = time.Second
 
-// resetAfterGrace resets the stream unless the client ends it within closeGrace.
+// resetAfterGrace resets the stream unless the client ends it within webSocketCloseGrace.
 func (s *Stream) resetAfterGrace() {
 	c := s.c
 	time.AfterFunc(webSocketCloseGrace, func() {

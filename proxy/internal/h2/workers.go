@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// workerPool are goroutines that serve one stream after the other: a new one would have to grow its stack for each. Those that have
-// had nothing to do for dismissAfter end, and all with the server's last connection.
+// workerPool reuses handler goroutines, which saves growing a new stack for each stream. A worker
+// exits after workerIdleTimeout without work, or when the server's last connection closes.
 type workerPool struct {
 	mu       sync.Mutex
 	conns    int
-	idle     []chan *Stream // of each; who has worked last is the last, and the next
-	unneeded int            // so many of the first were not needed since the timer was started
-	timer    *time.Timer    // nil: none runs
+	idle     []chan *Stream // one channel per idle worker; used as a stack
+	unneeded int            // workers at the bottom of idle that were unused since timer started
+	timer    *time.Timer    // nil if not running
 }
 
 const workerIdleTimeout = time.Second
@@ -69,7 +69,7 @@ func (w *workerPool) markIdle(next chan *Stream) {
 	}
 }
 
-// stopIdle ends the first n, and has the others looked after.
+// stopIdle stops the n longest-idle workers and restarts the timer for the others.
 func (w *workerPool) stopIdle(n int) {
 	for _, next := range w.idle[:n] {
 		close(next)

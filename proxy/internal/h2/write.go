@@ -7,22 +7,21 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// writeState is what a connection sends.
+// writeState is the sending side of a connection.
 type writeState struct {
-	writeBuf            *socket.Buffer // frames that wait; nil: none
-	queuedControlFrames int            // of them, those that are no part of a response
-	flushCount          int            // how often out was taken
-	inBatch             bool           // somebody is about to send it
-	writing             bool           // somebody uses the wire, and sees to what is appended meanwhile
+	writeBuf            *socket.Buffer // queued frames; nil if there are none
+	queuedControlFrames int            // frames in writeBuf that are not part of a response
+	flushCount          int            // how often writeBuf was handed to the transport
+	inBatch             bool           // a writeBatch is about to send writeBuf
+	writing             bool           // a goroutine is writing, and will send later frames too
 
 	encoder           hpackEncoder
-	sendWindow        int64     // of the client, for the connection
-	initialSendWindow int64     // with which its streams begin
-	bodyBytesSent     int64     // bytes of bodies
-	waitingWriters    []*Stream // for their turn, in the order in which they came
+	sendWindow        int64 // the client's connection window
+	initialSendWindow int64 // the client's SETTINGS_INITIAL_WINDOW_SIZE
+	bodyBytesSent     int64
+	waitingWriters    []*Stream // in arrival order
 }
 
-// queuedBytes returns how many bytes wait.
 func (o *writeState) queuedBytes() int {
 	if o.writeBuf == nil {
 		return 0
@@ -30,7 +29,7 @@ func (o *writeState) queuedBytes() int {
 	return o.writeBuf.Len()
 }
 
-// queueControlFrame appends a frame that is no part of a response.
+// queueControlFrame queues a frame that is not part of a response.
 func (c *Conn) queueControlFrame(kind, flags byte, id uint32, payload []byte) {
 	if c.state >= stateFailed {
 		return
@@ -40,15 +39,15 @@ func (c *Conn) queueControlFrame(kind, flags byte, id uint32, payload []byte) {
 	c.queuedControlFrames++
 }
 
-// queueUint32Frame appends RST_STREAM or WINDOW_UPDATE.
+// queueUint32Frame queues a RST_STREAM or WINDOW_UPDATE frame.
 func (c *Conn) queueUint32Frame(kind byte, id, n uint32) {
 	var p [4]byte
 	binary.BigEndian.PutUint32(p[:], n)
 	c.queueControlFrame(kind, 0, id, p[:])
 }
 
-// flush has sent what waits. Streams that are ready get to append theirs first, so that one record and one system call do for all. It
-// lets go of the mutex meanwhile.
+// flush sends the queued frames. It first lets runnable streams add theirs, so that they share one
+// TLS record and one system call. It releases the mutex temporarily.
 func (c *Conn) flush() {
 	switch {
 	case c.inBatch || c.writing:
@@ -64,8 +63,8 @@ func (c *Conn) flush() {
 	}
 }
 
-// yieldToWriters lets the other streams run, as long as they append something. One turn is not enough on a busy front: the scheduler comes
-// back after some sixty goroutines.
+// yieldToWriters lets other streams run for as long as they queue frames. One yield is not enough
+// under load, because the scheduler returns after about sixty goroutines.
 func (c *Conn) yieldToWriters() {
 	const turns = 3
 	for turn, before := 0, 0; turn < turns && c.runningHandlers > 1 && before < c.queuedBytes() && c.queuedBytes() <= maxBatchedBytes; turn++ {
@@ -76,8 +75,8 @@ func (c *Conn) yieldToWriters() {
 	}
 }
 
-// sendNonblocking sends one round, unless somebody else does, and never waits for the client: the caller has a stream to look after. It lets go of
-// the mutex meanwhile.
+// sendNonblocking writes the queued frames once, unless a write is in progress. It never waits for
+// the client, because the caller has a stream to serve. It releases the mutex temporarily.
 func (c *Conn) sendNonblocking() {
 	if c.writing {
 		return
@@ -91,7 +90,7 @@ func (c *Conn) sendNonblocking() {
 	c.flushAsync()
 }
 
-// flushAsync has another goroutine send what waits, and end the connection if that was the last.
+// flushAsync starts writeLoop if there are queued frames or the connection is done sending.
 func (c *Conn) flushAsync() {
 	if !c.writing && (c.writeBuf != nil || c.doneSending()) {
 		c.writing = true
@@ -99,7 +98,8 @@ func (c *Conn) flushAsync() {
 	}
 }
 
-// writeLoop is that goroutine. drained: the wire has nothing left of the round before.
+// writeLoop writes until the queue is empty, then half-closes a connection that is done sending.
+// drained means that the transport has nothing left from the previous write.
 func (c *Conn) writeLoop(drained bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -120,7 +120,7 @@ func (c *Conn) writeLoop(drained bool) {
 	c.writing = false
 }
 
-// sendQueued hands what waits to the wire, and reports whether that has nothing left to send.
+// sendQueued hands the queued frames to the transport and reports whether it wrote them all.
 func (c *Conn) sendQueued() (all bool) {
 	out := c.writeBuf
 	c.writeBuf, c.queuedControlFrames = nil, 0
@@ -134,7 +134,7 @@ func (c *Conn) sendQueued() (all bool) {
 	return all || c.state == stateClosed
 }
 
-// writeUnlocked calls f without the mutex, and closes the connection if that does not go well.
+// writeUnlocked calls f without the mutex, and closes the connection if f fails or panics.
 func (c *Conn) writeUnlocked(f func() error) {
 	err := errConnClosed
 	c.mu.Unlock()

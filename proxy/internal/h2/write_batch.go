@@ -5,21 +5,21 @@ import (
 	"sync"
 )
 
-// writeBatch are the connections that have little to send, and are about to. Who flushes first lets all go on who are ready to run, and then
-// sends for all of them: the others need not run again for it.
+// writeBatch collects connections with small pending writes. The first goroutine to flush yields to
+// the other runnable goroutines and then writes for all, so they need not be scheduled again.
 type writeBatch struct {
 	mu    sync.Mutex
 	n     int
 	conns [maxBatchConns]*Conn
 }
 
-// What one stream does for other connections is bounded, since other cores could do it meanwhile.
+// Limits on the work done for other connections, which other cores could do in parallel.
 const (
 	maxBatchConns   = 32
 	maxBatchedBytes = maxFrameSize
 )
 
-// add is called without the mutex of any connection.
+// add adds c to the batch. The caller must not hold any connection's mutex.
 func (d *writeBatch) add(c *Conn) {
 	d.mu.Lock()
 	d.conns[d.n] = c

@@ -14,19 +14,18 @@ import (
 )
 
 const (
-	maxFileSize    = 16 << 20    // of a file, as in package config
-	maxPasswordLen = 256         // bytes; htpasswd takes no more, and some hashes cost by the square of it
-	reloadInterval = time.Second // at most, and only while it is asked
+	maxFileSize    = 16 << 20    // the same limit as in package config
+	maxPasswordLen = 256         // the limit of htpasswd; some hashes cost quadratic time
+	reloadInterval = time.Second // minimum; the file is reloaded only on use
 )
 
-// Why somebody is not let in.
 var (
 	ErrWrong = errors.New("unknown user or wrong password")
 	ErrBusy  = errors.New("too many passwords are waiting to be checked")
 )
 
-// File is a file of users, which is read again when it has changed. While it cannot be read, nobody is let in. Any number of
-// goroutines may use it.
+// File is an htpasswd file that is reloaded when it changes. While it is unreadable, all logins
+// fail. It is safe for concurrent use.
 type File struct {
 	path    string
 	limiter *Turns
@@ -43,14 +42,14 @@ type snapshot struct {
 	loadedAt time.Time
 }
 
-// Open reads a file. Hashes are computed in those turns.
+// Open loads the file at path. limiter bounds its hash computations.
 func Open(path string, limiter *Turns, now time.Time) *File {
 	f := &File{path: path, limiter: limiter, salt: rand.Text()}
 	f.Read(now)
 	return f
 }
 
-// Read reads the file again at once.
+// Read reloads the file immediately.
 func (f *File) Read(now time.Time) {
 	f.reloadMu.Lock()
 	defer f.reloadMu.Unlock()
@@ -63,7 +62,7 @@ func (f *File) reloadLocked(now time.Time) {
 	switch old := f.state.Load(); {
 	case err != nil:
 	case old != nil && len(data) > 0 && bytes.Equal(data, old.data):
-		next.userTable, next.err = old.userTable, old.err // with what is remembered
+		next.userTable, next.err = old.userTable, old.err // unchanged, so keep the cached passwords
 	default:
 		var errs []error
 		if next.userTable, errs = parse(data); errs != nil {
@@ -80,7 +79,7 @@ func readFile(path string) ([]byte, error) {
 	return os.ReadFile(path)
 }
 
-// currentSnapshot returns what the file holds. One caller reads it if it is time; the others do not wait for the disk.
+// currentSnapshot reloads the file if due. Concurrent callers get the old contents meanwhile.
 func (f *File) currentSnapshot(now time.Time) *snapshot {
 	if now.Sub(f.state.Load().loadedAt) >= reloadInterval && f.reloadMu.TryLock() {
 		defer f.reloadMu.Unlock()
@@ -89,17 +88,17 @@ func (f *File) currentSnapshot(now time.Time) *snapshot {
 	return f.state.Load()
 }
 
-// Err returns why the file, or a line of it, cannot be used.
+// Err returns the error that makes the file or one of its lines unusable, or nil.
 func (f *File) Err(now time.Time) error { return f.currentSnapshot(now).err }
 
-// Check returns nil if that is the user's password, else [ErrWrong] or [ErrBusy]. client tells apart those who ask.
+// Check returns nil for a correct password, else [ErrWrong] or [ErrBusy]. client selects a queue.
 func (f *File) Check(name, password string, client uint64, now time.Time) error {
 	s := f.currentSnapshot(now)
 	if s.decoy == nil || len(password) > maxPasswordLen {
 		return ErrWrong
 	}
 	u, sum := s.byName[name], sha256.Sum256([]byte(f.salt+password))
-	// Who has all the hashes under way that it may have could else try passwords against the remembered one, as fast as it is refused.
+	// Otherwise a client with a full queue could test guesses against the cache at full speed.
 	if f.limiter.isQueueFull(client) {
 		return ErrBusy
 	}

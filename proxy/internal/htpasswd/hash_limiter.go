@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// Bounds of the waiting for a turn.
 const (
-	maxWaitingPerClient = 500 // twice the streams of a connection
+	maxWaitingPerClient = 500 // twice the default HTTP/2 stream limit
 	maxWaiting          = 4096
 	waitTimeout         = 10 * time.Second
 )
 
-// Turns bounds the hashing. Each client queues by itself first, so that one who guesses holds others up by one hash.
+// Turns limits concurrent hash computations. Each client first waits in its own queue, so one that
+// guesses passwords delays others by at most one hash.
 type Turns struct {
 	slots chan struct{}
 
@@ -26,13 +26,13 @@ type clientQueue struct {
 	waiting int
 }
 
-// NewTurns returns turns for so many hashes at once.
+// NewTurns returns a limiter that allows the given number of concurrent hash computations.
 func NewTurns(concurrency int) *Turns {
 	return &Turns{slots: make(chan struct{}, concurrency), queues: map[uint64]*clientQueue{}}
 }
 
-// do calls hash when it is the client's turn; not at all if too many wait, or for too long, or if settled says
-// that one who stood before it has done the work: a browser asks for many things at once.
+// do calls hash once the client gets a slot. It skips hash if the queue is full, the wait times
+// out, or done reports that an earlier request did the work, as with a browser's parallel requests.
 func (t *Turns) do(client uint64, done func() bool, hash func()) {
 	q := t.enqueue(client)
 	if q == nil {
@@ -55,7 +55,6 @@ func (t *Turns) do(client uint64, done func() bool, hash func()) {
 	hash()
 }
 
-// isQueueFull reports whether as many of the client's wait as may.
 func (t *Turns) isQueueFull(client uint64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -1,7 +1,8 @@
-// Package htpasswd checks passwords against a file as Apache's htpasswd writes it.
+// Package htpasswd checks passwords against a file in Apache's htpasswd format.
 //
-// A good hash is slow on purpose, and any stranger can ask for one. So few are computed at once and one at a time for each client
-// (see [Turns]), and a password that was right is remembered: who is in stays in, whatever others try.
+// Password hashes are slow by design, and any client can trigger one. So only a few are computed
+// concurrently, and one at a time per client (see [Turns]). Correct passwords are cached, so that
+// guessing does not affect authenticated users.
 package htpasswd
 
 import (
@@ -19,15 +20,14 @@ import (
 	"backhand/gossip/node"
 )
 
-// userTable is what a file held.
 type userTable struct {
 	byName map[string]*user
-	decoy  *user // whose hash is computed for names that are not known, so that the time does not tell; nil: there is nobody
+	decoy  *user // checked for unknown names to hide them from timing; nil if there are no users
 }
 
 type user struct {
 	hash      hashes.EncodedPasswd
-	cachedSum atomic.Pointer[[sha256.Size]byte] // the salted sum of the password that was right last
+	cachedSum atomic.Pointer[[sha256.Size]byte] // salted SHA-256 of the last correct password
 }
 
 type hashFormat struct {
@@ -35,7 +35,8 @@ type hashFormat struct {
 	parse   hashes.PasswdParser
 }
 
-// hashFormats are the hashes that are taken. The library looks only at how one begins; here it must be whole, and its cost bounded.
+// hashFormats lists the supported hashes. The library checks only the prefix, so these patterns
+// also require a complete hash with a bounded cost.
 var hashFormats = sync.OnceValue(func() []hashFormat {
 	pattern := func(s string) *regexp.Regexp {
 		return regexp.MustCompile("^" + strings.ReplaceAll(s, "@", "[./0-9A-Za-z]") + "$")
@@ -51,11 +52,11 @@ var hashFormats = sync.OnceValue(func() []hashFormat {
 	}
 })
 
-// maxErrors is how many lines are named: it may be another kind of file altogether.
+// maxErrors limits the reported lines, because the file may not be an htpasswd file at all.
 const maxErrors = 5
 
-// parse returns the users of the lines that are good, and what is wrong with the others. Nothing of those is cited: it may be a
-// password. Of two lines for one name the first counts, as for Apache and nginx.
+// parse returns the users of the valid lines and errors for the others. Errors never quote a line,
+// which may contain a password. The first entry for a name wins, as in Apache and nginx.
 func parse(data []byte) (users *userTable, errs []error) {
 	users = &userTable{byName: map[string]*user{}}
 	for i, line := range strings.Split(string(node.PlainText(data)), "\n") {
@@ -81,12 +82,12 @@ func parse(data []byte) (users *userTable, errs []error) {
 
 func parseLine(line string) (string, hashes.EncodedPasswd, error) {
 	name, rest, ok := strings.Cut(line, ":")
-	text, _, _ := strings.Cut(rest, ":") // nginx lets a comment follow
+	text, _, _ := strings.Cut(rest, ":") // nginx allows a trailing comment
 	name, text = strings.TrimSpace(name), strings.TrimSpace(text)
 	if !ok || name == "" || strings.ContainsFunc(name, unicode.IsControl) {
 		return "", nil, errors.New("is not NAME:HASH: create it with 'htpasswd -B FILE NAME'")
 	}
-	if strings.HasPrefix(text, "$$") { // copied from a file of Docker Compose
+	if strings.HasPrefix(text, "$$") { // escaped for a Docker Compose file
 		text = strings.ReplaceAll(text, "$$", "$")
 	}
 	for _, k := range hashFormats() {
@@ -101,7 +102,7 @@ func parseLine(line string) (string, hashes.EncodedPasswd, error) {
 			"crypt are not supported): reset the password with 'htpasswd -B FILE NAME'")
 }
 
-// Mistakes returns what is wrong with the content of a file.
+// Mistakes returns the errors in the content of an htpasswd file.
 func Mistakes(data []byte) []error {
 	_, errs := parse(data)
 	return errs

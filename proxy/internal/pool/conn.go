@@ -10,21 +10,21 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// Conn is a connection to a member. Who got it from a pool gives it back or drops it.
+// Conn is a connection to a member. The caller must return it to its pool or close it.
 type Conn struct {
 	pool            *Pool
-	h2cStream       Stream    // that this is; nil: it is a connection
-	uses            int       // requests that went over it before
-	idleSince       time.Time // when it became idle
-	sentProxyHeader bool      // it began with a PROXY header, and is for one client only
-	Tie             *Tie      // to whom it belongs, since somebody has logged in over it; nil: to nobody
-	serverName      string    // see Want
-	resolved        Lead      // of a connection to a name, not of a stream
-	closed          bool      // written under pool.mu
+	h2cStream       Stream // non-nil if this is an HTTP/2 stream, not a connection
+	uses            int    // number of earlier requests on the connection
+	idleSince       time.Time
+	sentProxyHeader bool   // it started with a PROXY header, so it serves only one client
+	Tie             *Tie   // non-nil if authentication has pinned it to a client
+	serverName      string // see Want.Name
+	resolved        Lead   // set if the member has a host name; zero for a stream
+	closed          bool   // written under pool.mu
 	socket.Stream
-	tlsConfig *tls.Config // by which it was made, as Reach has it
+	tlsConfig *tls.Config // the Reach.TLS with which it was dialed
 	localAddr netip.Addr
-	hostDead  atomic.Bool // see hostWatch
+	hostDead  atomic.Bool // set by deadHostDetector
 }
 
 func newConn(p *Pool, s *Settings, nc net.Conn, w *Want) *Conn {
@@ -35,13 +35,13 @@ func newConn(p *Pool, s *Settings, nc net.Conn, w *Want) *Conn {
 	return c
 }
 
-// Give puts the connection back for the next request. What was sent and received over it is complete.
+// Give returns the connection to the pool after a complete request and response.
 func (c *Conn) Give(now time.Time) {
 	c.uses++
 	c.pool.putBack(c, now)
 }
 
-// GiveUnused puts a connection back over which nothing went.
+// GiveUnused returns a connection on which nothing was sent to the pool.
 func (c *Conn) GiveUnused(now time.Time) {
 	if c.h2cStream != nil {
 		c.Drop()
@@ -50,7 +50,7 @@ func (c *Conn) GiveUnused(now time.Time) {
 	}
 }
 
-// Drop closes the connection, and lets another be made in its place. It may be called again, and while it is written to.
+// Drop closes the connection and frees its pool slot. It is idempotent and may run during a write.
 func (c *Conn) Drop() {
 	wasOpen := c.closeKeepingSlot()
 	if wasOpen {
@@ -58,23 +58,23 @@ func (c *Conn) Drop() {
 	}
 }
 
-// closeKeepingSlot closes the connection, and reports whether it was open.
+// closeKeepingSlot closes the connection but not its pool slot, and reports whether it was open.
 func (c *Conn) closeKeepingSlot() bool {
 	c.pool.mu.Lock()
 	open := !c.closed
 	c.closed = true
 	c.pool.mu.Unlock()
 	if open {
-		_ = c.Conn().Close() // nothing is to be sent any more
+		_ = c.Conn().Close() // there is nothing left to send
 	}
 	return open
 }
 
-// probeReadTimeout is how long ClosedByPeer looks at a connection that is no socket.
+// probeReadTimeout is how long ClosedByPeer reads from a connection that is not a socket.
 const probeReadTimeout = 50 * time.Microsecond
 
-// ClosedByPeer reports whether the member has closed an idle connection, or sent what nobody asked for, so that it is
-// not to be used. On a socket, that costs one system call, and nothing is read.
+// ClosedByPeer reports whether an idle connection is unusable because the member closed it or sent
+// unsolicited data. On a socket it takes one system call and consumes no data.
 func (c *Conn) ClosedByPeer() bool {
 	if c.Buffered() || c.h2cStream != nil {
 		return c.h2cStream == nil
@@ -83,7 +83,7 @@ func (c *Conn) ClosedByPeer() bool {
 	case socket.SeenNothing:
 		return false
 	case socket.SeenData:
-		// Below TLS that may be tickets for other sessions, until the first response was read.
+		// With TLS, data before the first response may be session tickets.
 		return c.TCP() != nil || c.uses > 0
 	case socket.SeenEnd:
 		return true
@@ -100,11 +100,10 @@ func (c *Conn) ClosedByPeer() bool {
 	return c.Conn().SetReadDeadline(time.Time{}) != nil
 }
 
-// WasIdle reports whether the member may have closed the connection before it was used, as it may at any time while nothing is
-// under way.
+// WasIdle reports whether the connection was reused or idle, so the member may have closed it.
 func (c *Conn) WasIdle() bool { return c.uses > 0 || !c.idleSince.IsZero() }
 
-// Lasts reports whether the connection may be used once more, be it by one client only.
+// Lasts reports whether the connection can be reused, even if only by one client.
 func (c *Conn) Lasts() bool {
 	if c.Tie != nil {
 		return c.Tie.Asked

@@ -11,51 +11,53 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// ErrHostGone ends a connection whose other end does not answer any more: not the server, but its system.
+// ErrHostGone means that the peer's host, not just its server process, has stopped responding.
 var ErrHostGone = errors.New("the host is unreachable: it has acknowledged no data or probes for 3 s")
 
-// A host that is gone (no power, no network) says nothing. TCP goes on sending for a quarter of an hour. TCP_USER_TIMEOUT
-// would end that sooner, but it also ends connections to servers that are busy and read nothing for a while: once their window
-// is closed, data wait, though the host answers each probe. What tells them apart is whether something that was sent is
-// unanswered. That is looked for once a second, on connections on which somebody has waited for long; on those where nothing
-// is under way, the kernel's own probes do it (keepAlive).
+// A host without power or network sends nothing, and TCP retransmits for 15 minutes.
+// TCP_USER_TIMEOUT would give up sooner, but it also kills connections to busy servers that stop
+// reading, although they acknowledge every zero-window probe. The difference is whether something
+// that was sent remains unacknowledged. That is checked every second on connections that have been
+// waited on for long. Idle connections rely on TCP keep-alive (see tcpKeepAlive).
 const (
-	hostCheckInterval        = time.Second
-	maxUnackedChecks         = 3  // after the first that finds something unanswered
-	maxUnackedChecksSentOnce = 10 // the same while that was sent only once: it may just be lost, and at a closed window the next comes late
+	hostCheckInterval = time.Second
+	maxUnackedChecks  = 3 // checks after the first that finds unacknowledged data
+	// The limit if nothing was retransmitted yet: the packet may simply be lost, and the next
+	// zero-window probe can be far off.
+	maxUnackedChecksSentOnce = 10
 )
 
-// deadHostDetector looks after connections to other hosts, until they are closed.
+// deadHostDetector monitors connections to remote hosts until they are closed.
 type deadHostDetector struct {
 	mu           sync.Mutex
 	conns        map[*net.TCPConn]*watchedConn
-	timer        *time.Timer // nil until there is one
-	timerRunning bool        // it runs
+	timer        *time.Timer // created on first use
+	timerRunning bool
 }
 
-// watchedConn is what was seen of one connection.
 type watchedConn struct {
 	raw           syscall.RawConn
-	hostDead      *atomic.Bool // told before it is closed; may be nil
+	hostDead      *atomic.Bool // set before the connection is closed; may be nil
 	checkedAt     time.Time
-	unackedChecks int // looks in a row since something is unanswered
+	unackedChecks int // consecutive checks that found something unacknowledged
 }
 
-// tcpInfo is what TCP knows of a connection at a moment.
+// tcpInfo is a snapshot of a connection's TCP_INFO.
 type tcpInfo struct {
-	hasUnackedData bool          // data were sent that are not acknowledged
-	unackedProbes  int           // of a closed window, that are not answered
-	sinceLastSend  time.Duration // since data were sent, or sent again
-	sinceLastAck   time.Duration // since the other end has acknowledged anything, a probe included
+	hasUnackedData bool
+	unackedProbes  int           // zero-window probes
+	sinceLastSend  time.Duration // includes retransmissions
+	sinceLastAck   time.Duration // includes acknowledgments of probes
 }
 
-// awaitingAck reports whether something was sent to which no answer came. A window that closes under data has them sent again
-// and again, less and less often, and each time acknowledged without being taken: so what counts is which came last.
+// awaitingAck reports whether the last data or probe is unacknowledged. Data sent into a window
+// that closes is retransmitted with backoff, and acknowledged each time without being accepted, so
+// what matters is whether the last event was a send or an ACK.
 func (p tcpInfo) awaitingAck() bool {
 	return p.unackedProbes > 0 || p.hasUnackedData && p.sinceLastSend < p.sinceLastAck
 }
 
-// watch looks after a connection from now on, if it is one to another host. It may be called again.
+// watch starts monitoring a connection if its peer is a remote host. It may be called repeatedly.
 func (h *deadHostDetector) watch(nc net.Conn, hostDead *atomic.Bool) {
 	c := socket.TCPBelow(nc)
 	if c == nil || !hasTCPInfo {
@@ -88,7 +90,7 @@ func (h *deadHostDetector) watch(nc net.Conn, hostDead *atomic.Bool) {
 	h.timerRunning = true
 }
 
-// checkConns closes connections to hosts that are gone, and forgets those that are closed.
+// checkConns closes connections to dead hosts and stops monitoring closed connections.
 func (h *deadHostDetector) checkConns() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -112,40 +114,41 @@ func (h *deadHostDetector) checkConns() {
 	}
 }
 
-// checkDead reports whether the other end is gone.
+// checkDead records a sample and reports whether the peer's host is dead.
 func (l *watchedConn) checkDead(now time.Time, p tcpInfo) bool {
-	acked := p.sinceLastAck < now.Sub(l.checkedAt) // since the last look
+	acked := p.sinceLastAck < now.Sub(l.checkedAt) // an ACK arrived since the last check
 	l.checkedAt = now
 	switch {
 	case !p.awaitingAck():
 		l.unackedChecks = 0
 		return false
 	case acked:
-		l.unackedChecks = 0 // what is unanswered was sent since then
+		l.unackedChecks = 0 // the unacknowledged data is newer than that ACK
 	}
 	l.unackedChecks++
 	repeated := p.unackedProbes > 1 || p.hasUnackedData && p.sinceLastSend < time.Duration(l.unackedChecks-1)*hostCheckInterval
 	return l.unackedChecks > maxUnackedChecks && repeated || l.unackedChecks > maxUnackedChecksSentOnce
 }
 
-// LookOut has the host at the other end looked after, since somebody waits for it.
+// LookOut starts dead host detection for the connection. Call it when a request waits on the peer.
 func (c *Conn) LookOut() {
-	if c.h2cStream == nil { // else it is looked after anyway
+	if c.h2cStream == nil { // a stream's connection is always monitored
 		c.pool.set.deadHosts.watch(c.Conn(), &c.hostDead)
 	}
 }
 
-// WaitedFor is told when the member does not take at once what is written to it.
+// WaitedFor starts dead host detection when a write to the member blocks.
 func (c *Conn) WaitedFor(waiting bool) {
 	if waiting {
 		c.LookOut()
 	}
 }
 
-// Cause returns why reading or writing has failed: ErrHostGone, if that is it, or err.
+// Cause returns ErrHostGone if a read or write failed because the host is dead, and otherwise err.
 func (c *Conn) Cause(err error) error {
 	switch {
-	case err == nil, err == socket.ErrNotQuiet: // it was lost while it was idle: the host may be back, and nothing was sent
+	// If the connection was lost while idle, nothing was sent and the host may be back.
+	case err == nil, err == socket.ErrNotQuiet:
 		return err
 	case c.hostDead.Load(), c.h2cStream != nil && c.h2cStream.HostGone(), errors.Is(err, syscall.ETIMEDOUT), errors.Is(err, syscall.EHOSTUNREACH):
 		return ErrHostGone

@@ -9,7 +9,7 @@ import (
 
 const hasTCPInfo = true
 
-// readTCPInfo returns what TCP knows of a connection, and whether it is open.
+// readTCPInfo returns a connection's TCP state and whether the connection is still open.
 func readTCPInfo(raw syscall.RawConn) (p tcpInfo, open bool) {
 	err := raw.Control(func(fd uintptr) {
 		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)

@@ -13,34 +13,34 @@ import (
 	"backhand/gossip/node"
 )
 
-// dialFunc makes a TCP connection from an address, if it is valid, to host:port.
+// dialFunc connects to host:port over TCP, from the given local address if that is valid.
 type dialFunc func(ctx context.Context, from netip.Addr, addr string) (net.Conn, error)
 
-// DialError says that a connection could not be made, so that nothing was sent.
+// DialError means that a connection could not be established, so no request was sent.
 type DialError struct{ err error }
 
-// Error names the address, as those of package net do.
+// Error returns the underlying error's message, which includes the address.
 func (e *DialError) Error() string { return e.err.Error() }
 
-// Unwrap returns the error of the network.
+// Unwrap returns the underlying network error.
 func (e *DialError) Unwrap() error { return e.err }
 
-// Timeout reports whether it took too long.
+// Timeout reports whether the dial timed out.
 func (e *DialError) Timeout() bool {
 	n, ok := errors.AsType[net.Error](e.err)
 	return ok && n.Timeout() || errors.Is(e.err, context.DeadlineExceeded)
 }
 
-// LacksResources reports whether a connection could not be made for want of something on this host, so that it says
-// nothing of the member: file descriptors, of ours or of all processes; an address or port to dial from; memory.
+// LacksResources reports whether a dial failed because this host ran out of file descriptors, local
+// addresses or ports, or memory. Such an error says nothing about the member.
 func LacksResources(err error) bool {
 	return slices.ContainsFunc([]syscall.Errno{
 		syscall.EMFILE, syscall.ENFILE, syscall.EADDRNOTAVAIL, syscall.ENOBUFS, syscall.ENOMEM,
 	}, func(e syscall.Errno) bool { return errors.Is(err, e) })
 }
 
-// DialTCP connects to a member: to another agent from our own address, by which it believes us. Of a name with several
-// addresses, they are tried in the resolver's order.
+// DialTCP connects to a member. from is the local address by which another agent recognizes and
+// trusts this one. The addresses of a host name are tried in the resolver's order.
 func DialTCP(ctx context.Context, from netip.Addr, addr string) (net.Conn, error) {
 	d := net.Dialer{KeepAliveConfig: tcpKeepAlive(addr)}
 	to, err := netip.ParseAddrPort(addr)
@@ -53,21 +53,22 @@ func DialTCP(ctx context.Context, from netip.Addr, addr string) (net.Conn, error
 	return d.DialContext(ctx, "tcp", addr)
 }
 
-// dialUnix connects to a member at a Unix socket. One whose queue is full says so at once, where TCP would wait: it is busy, not gone.
+// dialUnix connects to a member's Unix socket. Unlike TCP, a full backlog fails immediately. That
+// means the member is busy rather than down, so dialUnix retries.
 func dialUnix(ctx context.Context, file string) (net.Conn, error) {
 	for delay := time.Millisecond; ; delay = min(2*delay, 50*time.Millisecond) {
 		if conn, err := new(net.Dialer).DialContext(ctx, "unix", file); !errors.Is(err, syscall.EAGAIN) {
 			return conn, err
 		}
 		select {
-		case <-ctx.Done(): // which the next dial says
+		case <-ctx.Done(): // the next dial returns the error
 		case <-time.After(delay):
 		}
 	}
 }
 
-// tcpKeepAlive returns how TCP asks for a member that says nothing while nothing is under way: one whose host is gone is
-// noticed after 6 s. On this host, only the server itself can go, and then TCP says so.
+// tcpKeepAlive returns keep-alive settings that detect a dead host on an idle connection after 6 s.
+// Loopback needs no special settings: only the server can die, and TCP reports that.
 func tcpKeepAlive(addr string) net.KeepAliveConfig {
 	if to, err := netip.ParseAddrPort(addr); err == nil && to.Addr().IsLoopback() {
 		return net.KeepAliveConfig{}
@@ -75,12 +76,13 @@ func tcpKeepAlive(addr string) net.KeepAliveConfig {
 	return net.KeepAliveConfig{Enable: true, Idle: 3 * time.Second, Interval: time.Second, Count: 3}
 }
 
-// PatientDial is for how long a connection is waited for where nobody else can be asked. TCP sends again what got lost on
-// the way after 1 s, 2 s or 3 s, and later.
+// PatientDial is the minimum dial timeout when there is no other member to try. It allows for TCP
+// retransmitting a lost SYN after 1 s, and again after 2 s or 3 s.
 const PatientDial = 4 * time.Second
 
-// Dial makes a connection within the time for it: TCP, the PROXY header, if there is one, and TLS. A server that is busy may
-// take long for the latter, though its host is there: if nobody else can be asked, it has as long as for an answer.
+// Dial connects, sends the PROXY header if any, and completes the TLS handshake, all within the
+// connect timeout. A live but busy server may be slow to handshake, so if there is no other member
+// to try, the handshake gets the response timeout.
 func (p *Pool) Dial(ctx context.Context, s *Settings, w *Want) (net.Conn, error) {
 	limit := s.Connect
 	if w.Patience > 0 {
@@ -116,9 +118,9 @@ func (p *Pool) Dial(ctx context.Context, s *Settings, w *Want) (net.Conn, error)
 	return tlsConn, nil
 }
 
-// isMemberFailure reports whether a dial that failed says something of the member. One that took too long need not: a SYN may have been
-// lost, which TCP sends again only after a second. It does if nobody has got through since it began, and it is not the only
-// one, or had the time.
+// isMemberFailure reports whether a dial error counts against the member. A timeout may be only a
+// lost SYN, which TCP retransmits after a second. So it counts only if the dial had the extended
+// timeout, or if it is a repeated timeout and no dial has succeeded since it started.
 func (p *Pool) isMemberFailure(err error, w *Want, start time.Time) bool {
 	switch {
 	case LacksResources(err):
@@ -132,13 +134,11 @@ func (p *Pool) isMemberFailure(err error, w *Want, start time.Time) bool {
 	return p.dialTimeouts.Add(1) > 1
 }
 
-// recordDialSuccess notes that a connection was made.
 func (p *Pool) recordDialSuccess(now time.Time) {
 	p.lastDialSuccess.Store(node.Nanos(now))
 	p.dialTimeouts.Store(0)
 }
 
-// writeWithContext writes b before ctx ends.
 func writeWithContext(ctx context.Context, conn net.Conn, b []byte) error {
 	if len(b) == 0 {
 		return nil
@@ -146,13 +146,13 @@ func writeWithContext(ctx context.Context, conn net.Conn, b []byte) error {
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetWriteDeadline(time.Unix(1, 0)) })
 	_, err := conn.Write(b)
 	if !stop() {
-		return ctx.Err() // even if it was written: from now on writing fails
+		return ctx.Err() // even if b was written, because the deadline now fails all writes
 	}
 	return err
 }
 
-// contextErr returns with what a context has contextErr, or nil. One whose deadline has passed has contextErr, even if its timer is
-// late: package net goes by the deadline.
+// contextErr is like ctx.Err, but also reports a passed deadline whose timer has not fired yet,
+// because package net checks the deadline itself.
 func contextErr(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err

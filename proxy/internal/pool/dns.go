@@ -9,22 +9,22 @@ import (
 	"backhand/gossip/node"
 )
 
-// Names is proxy.Names.
+// Names resolves and dials members' host names. It mirrors proxy.Names.
 type Names interface {
 	Dial(ctx context.Context, addr string, dial func(ctx context.Context, addr string) (net.Conn, error)) (net.Conn, error)
 	Leads(addr string, to netip.Addr) bool
 }
 
-// dnsCheckInterval is how often it is asked of a connection, at most, whether it still leads to the member.
+// dnsCheckInterval is the minimum time between checks that a connection's address is still current.
 const dnsCheckInterval = time.Second
 
-// Lead is where a connection leads that was made to a name.
+// Lead records the IP address to which a connection's host name resolved.
 type Lead struct {
-	addr      netip.Addr // invalid: the member's address is no name
-	checkedAt time.Time  // when that was last found to be right
+	addr      netip.Addr // invalid if the member has no host name
+	checkedAt time.Time  // when addr was last checked
 }
 
-// connect makes a connection to the member; dial makes one to an address.
+// connect resolves the member's address and connects to it, using dial for TCP.
 func (p *Pool) connect(ctx context.Context, dial func(ctx context.Context, addr string) (net.Conn, error)) (net.Conn, error) {
 	if file, isSocket := node.SocketPath(p.Addr); isSocket {
 		return dialUnix(ctx, file)
@@ -35,7 +35,7 @@ func (p *Pool) connect(ctx context.Context, dial func(ctx context.Context, addr 
 	return dial(ctx, p.Addr)
 }
 
-// LeadOf returns where a connection of the pool leads.
+// LeadOf returns the resolved address of nc, or the zero value if there is nothing to track.
 func (p *Pool) LeadOf(nc net.Conn, now time.Time) Lead {
 	if p.set.Config.Names == nil || hasIPHost(p.Addr) {
 		return Lead{}
@@ -47,8 +47,8 @@ func (p *Pool) LeadOf(nc net.Conn, now time.Time) Lead {
 	return Lead{to.AddrPort().Addr().Unmap(), now}
 }
 
-// Astray reports whether the member's name has moved, so that the connection is not to be used any more. Else a busy one would lead to
-// where the member once was for ever.
+// Astray reports whether the member's host name no longer resolves to the connection's address.
+// Without this check, a busy connection would use the old address forever.
 func (p *Pool) Astray(l *Lead, now time.Time) bool {
 	if !l.addr.IsValid() || now.Sub(l.checkedAt) < dnsCheckInterval {
 		return false

@@ -6,24 +6,25 @@ import (
 	"sync/atomic"
 )
 
-// Streams are the connections to a member that takes many requests on each. What the pool counts and hands out then are the streams.
+// Streams is a multiplexing transport. Its pool counts and hands out streams, not connections.
 type Streams interface {
-	// Open returns a stream; dialled says that a connection was made for it. Errors are ctx's own, ErrQueueFull, or of the dial.
+	// Open returns a new stream; dialled reports whether that required a new connection. The error
+	// is ctx's error, ErrQueueFull or a dial error.
 	Open(ctx context.Context, s *Settings, w *Want) (st Stream, dialled bool, err error)
 	// CloseIdle closes connections without streams.
 	CloseIdle()
-	// Empty reports whether there is no connection, and none is being made.
+	// Empty reports whether there is no connection and no dial in progress.
 	Empty() bool
 }
 
-// Stream is one request in the shape of a connection. It is never idle.
+// Stream presents one multiplexed request as a connection. It is never reused.
 type Stream interface {
 	net.Conn
-	// Earlier returns how many there were on the same connection before.
+	// Earlier returns the number of earlier streams on the same connection.
 	Earlier() int
 	// HostGone reports whether that connection was closed by [Pool.Watch].
 	HostGone() bool
 }
 
-// Watch closes a connection when its host is gone, and sets gone before.
+// Watch monitors nc. If its host dies, Watch sets hostDead and then closes nc.
 func (p *Pool) Watch(nc net.Conn, hostDead *atomic.Bool) { p.set.deadHosts.watch(nc, hostDead) }

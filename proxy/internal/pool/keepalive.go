@@ -34,7 +34,7 @@ type keepAliveHistory struct {
 	closesAfter atomic.Int64
 
 	mu             sync.Mutex
-	closedAt       time.Time     // of that close
+	closedAt       time.Time     // time of that close
 	distrustPeriod time.Duration // how long closesAfter applies
 }
 
@@ -78,8 +78,7 @@ func (c *Conn) RecordResponse(sent time.Time, timeout time.Duration) {
 	}
 }
 
-// RecordClose records that the member closed the connection instead of answering a request at the
-// given time.
+// RecordClose records that the member closed the connection instead of answering a request.
 func (c *Conn) RecordClose(now time.Time) {
 	h, idle := &c.pool.history, now.Sub(c.idleSince)
 	proven := time.Duration(h.provenIdle.Load())
@@ -119,8 +118,8 @@ func (c *Conn) SafeWithoutRetry(now time.Time) bool {
 	return now.Sub(c.idleSince) < c.pool.provenIdle()/2 && !c.isDistrusted(now)
 }
 
-// verifyReusable is SafeWithoutRetry, but also learns from the state of the connection. If nothing is known
-// about the member, it waits up to settleTime to see whether the connection stays open.
+// verifyReusable is like SafeWithoutRetry, but also learns from the connection's state. If nothing
+// is known about the member, it waits up to settleTime to see whether the connection stays open.
 func (c *Conn) verifyReusable(ctx context.Context) bool {
 	p := c.pool
 	for ctx.Err() == nil {

@@ -9,43 +9,42 @@ import (
 	"time"
 )
 
-// Owner is to whom a connection to a member belongs, of those on one connection of a client's.
+// Owner identifies one of the clients that may share a client connection through a proxy.
 type Owner struct {
 	Client netip.Addr
-	Past   uint64 // a hash of what proxies in front say of who asks
-	Farm   string // for which the client has logged in
+	Past   uint64 // hash of the client identity reported by proxies in front
+	Farm   string // the farm to which the client authenticated
 }
 
-// Tie is what is known of a connection that belongs to a client.
+// Tie is the state of a connection that is pinned to a client, as NTLM authentication requires.
 type Tie struct {
 	Owner
-	Member   string        // its key; "": our own origin, while we are no member
-	Asked    bool          // by the server: there may be a login
-	Tried    bool          // the client has begun one
-	Amid     bool          // the client has yet to answer, on this connection
-	idleElem *list.Element // in pool.tied, by pool.mu; nil: it is not idle
+	Member   string        // the member's key; "" for the local origin while this node is no member
+	Asked    bool          // the server has sent a challenge
+	Tried    bool          // the client has started to authenticate
+	Amid     bool          // mid-handshake: the client's next message must use this connection
+	idleElem *list.Element // in Pool.idlePinned, guarded by Pool.mu; nil if not idle
 }
 
-// MostTies is how many connections are kept for one of a client's. A client by itself has one for each farm.
+// MostTies limits the pinned connections per client connection. A direct client needs one per farm.
 const MostTies = 64
 
-// Ties are the connections to members that belong to clients on one connection.
+// Ties holds the member connections that are pinned to one client connection.
 type Ties struct {
 	mu      sync.Mutex
-	conns   []*Conn       // who was used last is the last; some may be closed
-	changed chan struct{} // closed when one is idle, or gone; nil: nobody waits for that
+	conns   []*Conn       // least recently used first; some may be closed
+	changed chan struct{} // closed when a connection becomes idle or is lost; nil without waiters
 }
 
-// hasDuplicate reports whether the client has another connection for the same. Of many requests at once, which there are in HTTP/2, each
-// may have been asked for a login: it will be made on one connection, and what follows must go over that.
+// hasDuplicate reports whether m's owner has another pinned connection in the pool. Concurrent
+// HTTP/2 requests may each get a challenge, but later ones must use the one that authenticates.
 func (ts *Ties) hasDuplicate(m *Conn) bool {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	return slices.ContainsFunc(ts.conns, func(c *Conn) bool { return c != m && c.pool == m.pool && c.Tie.Owner == m.Tie.Owner })
 }
 
-// Keep keeps a connection for the client to whom it belongs, as the one that was used last. What was sent and received over it is
-// complete.
+// Keep stores a pinned connection for its owner, after a complete request and response.
 func (ts *Ties) Keep(m *Conn, now time.Time) {
 	if !m.Tie.Tried && ts.hasDuplicate(m) {
 		m.Drop()
@@ -66,14 +65,14 @@ func (ts *Ties) Keep(m *Conn, now time.Time) {
 	ts.wakeWaiters()
 }
 
-// Lost tells those who wait for a connection that one was dropped.
+// Lost notifies waiters that a pinned connection was closed.
 func (ts *Ties) Lost() {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	ts.wakeWaiters()
 }
 
-// wakeWaiters lets those look again who wait for a connection. ts.mu is held.
+// wakeWaiters makes waiting requests try again. ts.mu must be held.
 func (ts *Ties) wakeWaiters() {
 	if ts.changed != nil {
 		close(ts.changed)
@@ -81,7 +80,7 @@ func (ts *Ties) wakeWaiters() {
 	}
 }
 
-// End closes all, since the client is gone.
+// End closes all pinned connections. Call it when the client disconnects.
 func (ts *Ties) End() {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
@@ -92,7 +91,7 @@ func (ts *Ties) End() {
 	ts.conns = nil
 }
 
-// Member returns the key of the member with which the client has logged in for the farm; "": there is none.
+// Member returns the key of the member to which the owner is pinned, or "".
 func (ts *Ties) Member(o Owner) string {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
@@ -104,8 +103,8 @@ func (ts *Ties) Member(o Owner) string {
 	return ""
 }
 
-// Take returns the client's connection in the pool, the one that was used last, or nil. If it is used by another request of the
-// client's, which there are in HTTP/2 only, busy is closed when to look again.
+// Take returns the owner's most recently used pinned connection in p, or nil. If another HTTP/2
+// request of the client is using it, Take returns a channel that is closed when to try again.
 func (ts *Ties) Take(p *Pool, o Owner, name string) (m *Conn, busy <-chan struct{}) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
@@ -132,7 +131,7 @@ func (ts *Ties) Take(p *Pool, o Owner, name string) (m *Conn, busy <-chan struct
 	return nil, ts.changed
 }
 
-// Wait is Take, but waits while all are used: as long as for any connection to the member.
+// Wait is like Take, but waits up to the pool's queue timeout while the connections are busy.
 func (ts *Ties) Wait(ctx context.Context, p *Pool, o Owner, name string) *Conn {
 	t := time.NewTimer(p.settings.Load().Queue)
 	defer t.Stop()
@@ -151,16 +150,16 @@ func (ts *Ties) Wait(ctx context.Context, p *Pool, o Owner, name string) *Conn {
 	}
 }
 
-// Connections that belong to a client (ties.go) take a place in their pool, so that they are bounded as all are. While they are idle
-// they yield it to whoever would have to wait: who was idle longest goes first, and its client logs in again. Only who is in the
-// midst of a login has a moment to answer, else nobody could log in at a busy member.
+// Pinned connections count toward the pool's limit. Idle ones are evicted, oldest first, in favor
+// of requests that would have to wait; their clients then authenticate again. One in mid-handshake
+// gets a grace period, or no client could authenticate to a busy member.
 
-// canReusePinned reports whether a connection that belongs to a client may be used again.
+// canReusePinned reports whether a pinned connection is still compatible with the settings.
 func (s *Settings) canReusePinned(c *Conn) bool {
 	return c.sentProxyHeader == (s.options.ProxyProtocol != 0) && c.tlsConfig == s.options.TLS && c.localAddr == s.localAddr
 }
 
-// putPinned lets a connection wait for its client.
+// putPinned makes a pinned connection idle, or closes it if the pool cannot keep it.
 func (p *Pool) putPinned(c *Conn, now time.Time) {
 	p.mu.Lock()
 	s := p.settings.Load()
@@ -176,7 +175,7 @@ func (p *Pool) putPinned(c *Conn, now time.Time) {
 	p.mu.Unlock()
 }
 
-// takePinned takes such a connection for its client. If it cannot, ended says that the connection is gone, and not just used.
+// takePinned claims an idle pinned connection. On failure, closed tells closed from busy.
 func (p *Pool) takePinned(c *Conn) (ok, closed bool) {
 	p.mu.Lock()
 	if c.closed || c.Tie.idleElem == nil {
@@ -193,7 +192,7 @@ func (p *Pool) takePinned(c *Conn) (ok, closed bool) {
 	return ok, !ok
 }
 
-// evictPinned returns the connection of a client that has been idle longest, and may be closed for somebody else, or nil. p.mu is held.
+// evictPinned removes the oldest evictable pinned connection, if any. p.mu must be held.
 func (p *Pool) evictPinned(now time.Time) *Conn {
 	s := p.settings.Load()
 	for e := p.idlePinned.Front(); e != nil; e = e.Next() {
@@ -206,7 +205,7 @@ func (p *Pool) evictPinned(now time.Time) *Conn {
 	return nil
 }
 
-// schedulePinnedEviction looks again when those have had their moment who are in the midst of a login. p.mu is held.
+// schedulePinnedEviction retries eviction after the handshake grace period. p.mu must be held.
 func (p *Pool) schedulePinnedEviction(s *Settings) {
 	time.AfterFunc(s.Queue/2, func() {
 		for {
@@ -224,7 +223,7 @@ func (p *Pool) schedulePinnedEviction(s *Settings) {
 	})
 }
 
-// closeIdlePinned closes idle connections of clients: all, or those that do not agree with the settings, or are too many.
+// closeIdlePinned closes all idle pinned connections, or only the incompatible and surplus ones.
 func (p *Pool) closeIdlePinned(all bool) {
 	var out []*Conn
 	p.mu.Lock()

@@ -11,59 +11,58 @@ import (
 	"time"
 )
 
-// ErrQueueFull says that no connection to the member became free in time.
+// ErrQueueFull means that no connection to the member became free within the queue timeout.
 var ErrQueueFull = errors.New("all connections to the member are in use, and none became free in time")
 
 // Pool holds the connections to one destination.
 //
-// While somebody waits, no connection is idle that anybody might use, and none more may be made: what becomes free goes to who
-// waits longest.
+// While there are waiters, no shared connection is idle and the pool is at its limit. A freed
+// connection or slot goes to the oldest waiter.
 type Pool struct {
 	Destination
 	set             *Set
 	settings        atomic.Pointer[Settings]
-	recentlyUsed    atomic.Bool  // asked for since empty pools were last looked for
-	lastDialSuccess atomic.Int64 // when a connection was made, see node.Nanos
-	dialTimeouts    atomic.Int32 // dials in a row since then to which no answer came in time
-	lastHandshake   atomic.Int64 // when a handshake of TLS went well
+	recentlyUsed    atomic.Bool  // requested since unused pools were last pruned
+	lastDialSuccess atomic.Int64 // see node.Nanos
+	dialTimeouts    atomic.Int32 // consecutive timeouts since lastDialSuccess
+	lastHandshake   atomic.Int64 // time of the last successful TLS handshake
 	history         keepAliveHistory
-	streams         Streams // nil: the member speaks HTTP/1
+	streams         Streams // nil if the member uses HTTP/1
 
-	mu         sync.Mutex // held for a few instructions only; connections are closed without it
-	numConns   int        // idle ones included, and those that are being made
-	idle       []*Conn    // all may be used by the settings of now; who has been idle longest is the first
-	idlePinned list.List  // of *Conn: idle, too, but each belongs to a client (tied.go). In the same order
-	waiters    list.List  // of *waiter; who waits longest is the first
-	removed    bool       // nobody sweeps it any more
+	mu         sync.Mutex // held only briefly, and never while closing a connection
+	numConns   int        // includes idle connections and dials in progress
+	idle       []*Conn    // oldest first; all match the current settings
+	idlePinned list.List  // idle *Conns that are pinned to a client, oldest first
+	waiters    list.List  // of *waiter, oldest first
+	removed    bool       // no longer in the Set, and so no longer swept
 }
 
-// Want says what a request needs of a connection.
+// Want describes the connection that a request needs.
 type Want struct {
-	Header []byte // the PROXY header that it begins with; not nil: it is made anew
-	Name   string // that the handshake of TLS asks for, since the client does; "": the same for all clients
-	// Patience is how long a busy member has until it answers; 0: others can be asked, and are, if it takes longer than
-	// Settings.Connect.
+	Header []byte // PROXY header to send first; non-nil forces a new connection
+	Name   string // TLS server name (SNI) from the client; "" for the member's default
+	// Patience is the response timeout if there is no other member to try. If it is 0, the request
+	// moves to another member after Settings.Connect.
 	Patience time.Duration
 
-	Upload bool // the request may have more of a body than is kept, and could not be sent again
+	Upload bool // the body may exceed the replay buffer, which prevents a retry
 
-	// NoRetry says that the request fails if the member closes a reused connection under it.
+	// NoRetry means that the request fails if the member closes a reused connection under it.
 	NoRetry bool
 	// Taken is a connection from Take that is not SafeWithoutRetry. Open verifies or replaces it.
 	Taken *Conn
 }
 
-// canReuse reports whether a connection that was used before does.
+// canReuse reports whether an existing connection satisfies w.
 func (w *Want) canReuse(c *Conn) bool { return w.Header == nil && w.Name == c.serverName }
 
-// waiter is a request that waits for a connection.
 type waiter struct {
 	Want
-	ready  chan *Conn // gets a connection, or nil: make one
-	served bool       // ready got it
+	ready  chan *Conn // receives a connection, or nil as permission to dial
+	served bool       // a value was sent on ready
 }
 
-// Take returns an idle connection that was made for that name, the one that was used last, or nil. It does not wait.
+// Take returns the most recently used idle connection for a TLS server name, or nil if none.
 func (p *Pool) Take(now time.Time, name string) *Conn {
 	p.mu.Lock()
 	n := len(p.idle) - 1
@@ -76,7 +75,7 @@ func (p *Pool) Take(now time.Time, name string) *Conn {
 	}
 	c := p.idle[n]
 	if now.Sub(c.idleSince) > p.idleTimeout() {
-		old := slices.Clone(p.idle[:n+1]) // those before it even more so
+		old := slices.Clone(p.idle[:n+1]) // the connections before it are even older
 		p.idle = slices.Delete(p.idle, 0, n+1)
 		p.mu.Unlock()
 		p.closeConns(old)
@@ -87,12 +86,11 @@ func (p *Pool) Take(now time.Time, name string) *Conn {
 	return c
 }
 
-// Open makes a connection, or waits for one that comes back, if there are Reach.Conns already: for Reach.Queue at most,
-// first come, first served. told is
-// called with the result of the dial, if there was one: nil or the error. It is not if that says nothing of the member (see
-// blames), or ctx ended.
+// Open dials a connection. If the pool is at its limit, it waits in FIFO order, up to the queue
+// timeout, for a connection or a free slot. If it dials, it calls report with the result, unless
+// ctx has ended or the error is not the member's fault (see isMemberFailure).
 //
-// Errors are ctx's own, ErrQueueFull, or a *DialError.
+// The error is ctx's error, ErrQueueFull or a *DialError.
 func (p *Pool) Open(ctx context.Context, w Want, report func(error)) (c *Conn, err error) {
 	if c = w.Taken; c == nil {
 		if c, err = p.acquireSlot(ctx, w); err != nil {
@@ -127,7 +125,7 @@ func (p *Pool) Open(ctx context.Context, w Want, report func(error)) (c *Conn, e
 	return nil, &DialError{err}
 }
 
-// openConn makes a connection, or what takes its place: a stream of HTTP/2. made says that there was a dial.
+// openConn dials a connection or opens an HTTP/2 stream. dialed reports whether it had to dial.
 func (p *Pool) openConn(ctx context.Context, s *Settings, w *Want) (c *Conn, dialed bool, err error) {
 	if p.H2C {
 		st, dialed, err := p.streams.Open(ctx, s, w)
@@ -151,7 +149,7 @@ func (p *Pool) openConn(ctx context.Context, s *Settings, w *Want) (c *Conn, dia
 	return c, true, nil
 }
 
-// acquireSlot returns a connection, or nil if one may be made, which is counted already.
+// acquireSlot returns an existing connection, or nil after reserving a slot for a new one.
 func (p *Pool) acquireSlot(ctx context.Context, w Want) (*Conn, error) {
 	now := p.set.Config.Now()
 	p.mu.Lock()
@@ -161,7 +159,7 @@ func (p *Pool) acquireSlot(ctx context.Context, w Want) (*Conn, error) {
 		n--
 	}
 	switch {
-	case p.numConns < s.maxConns: // so nobody waits
+	case p.numConns < s.maxConns: // implies that there are no waiters
 		p.numConns++
 		p.mu.Unlock()
 		return nil, nil
@@ -170,7 +168,7 @@ func (p *Pool) acquireSlot(ctx context.Context, w Want) (*Conn, error) {
 		p.idle = slices.Delete(p.idle, n, n+1)
 		p.mu.Unlock()
 		return c, nil
-	case len(p.idle) > 0: // the new one takes its place
+	case len(p.idle) > 0: // replace the oldest idle connection
 		c := p.idle[0]
 		p.idle = slices.Delete(p.idle, 0, 1)
 		p.mu.Unlock()
@@ -191,7 +189,7 @@ func (p *Pool) acquireSlot(ctx context.Context, w Want) (*Conn, error) {
 	return p.waitForSlot(ctx, queued, elem, s.Queue)
 }
 
-// waitForSlot returns what is given to a waiter.
+// waitForSlot blocks until w is served, and returns its connection, or nil if it may dial.
 func (p *Pool) waitForSlot(ctx context.Context, w *waiter, elem *list.Element, limit time.Duration) (*Conn, error) {
 	t := time.NewTimer(limit)
 	defer t.Stop()
@@ -213,7 +211,7 @@ func (p *Pool) waitForSlot(ctx context.Context, w *waiter, elem *list.Element, l
 	if !served {
 		return nil, err
 	}
-	c := <-w.ready // it came at the last moment
+	c := <-w.ready // served just as the wait ended
 	switch {
 	case err == ErrQueueFull:
 		return c, nil
@@ -225,14 +223,14 @@ func (p *Pool) waitForSlot(ctx context.Context, w *waiter, elem *list.Element, l
 	return nil, err
 }
 
-// serveWaiter gives who waits longest a connection, or the right to make one. There is somebody, and p.mu is held.
+// serveWaiter hands c to the oldest waiter, which must exist; nil lets it dial. p.mu must be held.
 func (p *Pool) serveWaiter(c *Conn) {
 	w := p.waiters.Remove(p.waiters.Front()).(*waiter)
 	w.served = true
 	w.ready <- c
 }
 
-// grantFreeSlots lets those who wait make connections, as far as there may be more. p.mu is held.
+// grantFreeSlots lets waiters dial while the pool is below its limit. p.mu must be held.
 func (p *Pool) grantFreeSlots() {
 	for maxConns := p.settings.Load().maxConns; p.numConns < maxConns && p.waiters.Len() > 0; {
 		p.numConns++
@@ -240,7 +238,7 @@ func (p *Pool) grantFreeSlots() {
 	}
 }
 
-// releaseSlots says that there are n connections less.
+// releaseSlots frees the slots of n closed connections or failed dials.
 func (p *Pool) releaseSlots(n int) {
 	p.mu.Lock()
 	p.numConns -= n
@@ -248,7 +246,7 @@ func (p *Pool) releaseSlots(n int) {
 	p.mu.Unlock()
 }
 
-// putBack lets who waits longest have the connection; if nobody waits, it is idle.
+// putBack hands c to the oldest waiter or makes it idle. It closes c if it cannot be reused.
 func (p *Pool) putBack(c *Conn, now time.Time) {
 	if p.Astray(&c.resolved, now) {
 		c.Drop()
@@ -272,14 +270,13 @@ func (p *Pool) putBack(c *Conn, now time.Time) {
 	}
 }
 
-// closeConns closes connections that were idle.
 func (p *Pool) closeConns(list []*Conn) {
 	for _, c := range list {
 		c.Drop()
 	}
 }
 
-// updateSettings replaces the settings, and closes idle connections that do not agree with them, or are too many.
+// updateSettings applies new settings and closes idle connections that are incompatible or surplus.
 func (p *Pool) updateSettings(r *Reach, connect time.Duration, from netip.Addr) {
 	p.mu.Lock()
 	old := p.settings.Load()
@@ -299,7 +296,7 @@ func (p *Pool) updateSettings(r *Reach, connect time.Duration, from netip.Addr) 
 	p.closeIdlePinned(false)
 }
 
-// closeExpired closes what was idle for too long, and returns when the next connection will have been.
+// closeExpired closes connections past their idle timeout and returns when the next one expires.
 func (p *Pool) closeExpired(now time.Time) (next time.Time) {
 	p.mu.Lock()
 	limit, n := p.idleTimeout(), 0
@@ -316,7 +313,7 @@ func (p *Pool) closeExpired(now time.Time) (next time.Time) {
 	return next
 }
 
-// CloseIdle closes the connections that nobody uses now.
+// CloseIdle closes the pool's idle connections.
 func (p *Pool) CloseIdle() {
 	p.mu.Lock()
 	all := p.idle
@@ -329,7 +326,7 @@ func (p *Pool) CloseIdle() {
 	}
 }
 
-// retireIfUnused reports whether the pool may be forgotten: it is empty, and was not asked for since the last time.
+// retireIfUnused reports whether it retired the pool for being empty and unused since last called.
 func (p *Pool) retireIfUnused() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -1,8 +1,10 @@
-// Package pool makes and keeps connections to members: by destination, capped, with a queue. It finds out which hosts are gone
-// (silence.go) and which names have moved (names.go), and keeps connections for clients that have logged in over them (ties.go). It
-// knows nothing of requests.
+// Package pool dials and reuses connections to members. Each destination has a pool with a
+// connection limit and a wait queue. The package also detects dead hosts and DNS changes, and pins
+// connections to clients that use connection-based authentication such as NTLM. It does not handle
+// requests.
 //
-// Who has a [Conn], from [Pool.Take] or [Pool.Open], ends with one of [Conn.Give], [Conn.GiveUnused], [Conn.Drop] and [Ties.Keep].
+// A [Conn] from [Pool.Take] or [Pool.Open] must be passed to one of [Conn.Give], [Conn.GiveUnused],
+// [Conn.Drop] and [Ties.Keep].
 package pool
 
 import (
@@ -22,16 +24,16 @@ import (
 	"backhand/gossip/node"
 )
 
-// Destination is where a connection leads and how it is made: the key of a pool.
+// Destination is the key of a pool: an address and how to connect to it.
 type Destination struct {
-	Addr string // host:port. A name stays one, so that a change of its addresses is seen (names.go)
+	Addr string // host:port; names stay unresolved so that DNS changes are noticed
 	TLS  bool
-	H2C  bool   // HTTP/2 is spoken, in plain text
+	H2C  bool   // cleartext HTTP/2
 	Kind uint8  // ToAgent, ToOrigin or ToPhysical
-	Farm string // whose Reach holds; "" for agents
+	Farm string // the farm whose options apply; "" for agents
 }
 
-// Speaks says in what a member is spoken to, by the scheme of its address.
+// Speaks sets the protocol from the URL scheme of a member's address.
 func (d *Destination) Speaks(scheme string) { d.TLS, d.H2C = scheme == "https", scheme == "h2c" }
 
 // The kinds of a destination.
@@ -41,7 +43,7 @@ const (
 	ToPhysical
 )
 
-// Reach is proxy.Reach, field by field, so that a pointer to one is a pointer to the other.
+// Reach holds a farm's connection options. It must mirror proxy.Reach, for pointer conversion.
 type Reach struct {
 	TLS           *tls.Config
 	ProxyProtocol int
@@ -49,43 +51,42 @@ type Reach struct {
 	Queue, Idle   time.Duration
 }
 
-// The defaults of a Reach.
 const (
 	DefaultQueue = time.Second
-	DefaultIdle  = 4 * time.Second // shorter than the other end keeps a connection: Apache does for 5 s
+	DefaultIdle  = 4 * time.Second // below common keep-alive timeouts, such as Apache's 5 s
 )
 
-// agentIdleTimeout is for how long an unused connection to another agent is kept: shorter than its DefaultKeepAlive.
+// agentIdleTimeout applies to connections to other agents. It is below proxy.DefaultKeepAlive.
 const agentIdleTimeout = 30 * time.Second
 
 const (
-	minSweepInterval = 250 * time.Millisecond // at least, between two sweeps
-	ForgetAfter      = time.Minute            // after which a pool that is empty and not asked for is forgotten
+	minSweepInterval = 250 * time.Millisecond
+	ForgetAfter      = time.Minute // time after which an empty, unused pool is removed
 )
 
-// Config is what all pools have in common.
+// Config is the configuration shared by all pools of a Set.
 type Config struct {
-	Dial      dialFunc            // nil: on the network of this host
-	Names     Names               // nil: those that Dial knows
-	LocalAddr func() netip.Addr   // from which agents are dialled; invalid or nil: any
-	Now       func() time.Time    // nil: time.Now
-	Streams   func(*Pool) Streams // for destinations that speak HTTP/2
+	Dial      dialFunc            // nil means DialTCP
+	Names     Names               // nil leaves name resolution to Dial
+	LocalAddr func() netip.Addr   // source address for dialing agents; nil or invalid means any
+	Now       func() time.Time    // nil means time.Now
+	Streams   func(*Pool) Streams // creates the transport for an HTTP/2 destination
 }
 
-// Set holds the connections to members, by destination. They outlive reloads. One timer closes what was idle for too
-// long; it runs while there are pools, until CloseIdle.
+// Set holds one pool per destination. Pools survive reloads. A single timer closes expired idle
+// connections; it runs while there are pools, until CloseIdle.
 type Set struct {
 	Config    Config
-	byDest    atomic.Pointer[map[Destination]*Pool] // does not change; replaced under mu
+	byDest    atomic.Pointer[map[Destination]*Pool] // copy-on-write; replaced under mu
 	deadHosts deadHostDetector
-	nextSweep atomic.Int64 // when the timer fires, see node.Nanos; MaxInt64: never
+	nextSweep atomic.Int64 // when timer fires (see node.Nanos); MaxInt64 means never
 
-	mu       sync.Mutex // to be locked before that of a pool
+	mu       sync.Mutex // lock before any Pool.mu
 	timer    *time.Timer
-	prunedAt time.Time // when empty pools were last looked for
+	prunedAt time.Time // when unused pools were last pruned
 }
 
-// NewSet returns one without pools.
+// NewSet returns an empty Set.
 func NewSet(cfg Config) *Set {
 	if cfg.LocalAddr == nil {
 		cfg.LocalAddr = func() netip.Addr { return netip.Addr{} }
@@ -99,8 +100,8 @@ func NewSet(cfg Config) *Set {
 	return ps
 }
 
-// At returns the pool of a destination, to be used now. What r and connect say holds from now on; neither does r change
-// later. Pools to agents go by our own address, too.
+// At returns the pool for d, for immediate use, creating it if needed. It applies r, the connect
+// timeout and, for agents, the current local address. r must not be modified afterwards.
 func (ps *Set) At(d Destination, r *Reach, connect time.Duration) *Pool {
 	p := (*ps.byDest.Load())[d]
 	if p == nil {
@@ -139,7 +140,7 @@ func (ps *Set) add(d Destination) *Pool {
 	return p
 }
 
-// scheduleSweep has a sweep made at that time, or before.
+// scheduleSweep arranges for a sweep at due or earlier.
 func (ps *Set) scheduleSweep(due time.Time) {
 	at := node.Nanos(due)
 	if at >= ps.nextSweep.Load() {
@@ -159,10 +160,9 @@ func (ps *Set) scheduleSweep(due time.Time) {
 	}
 }
 
-// sweep closes connections that were idle for too long, and forgets empty pools.
 func (ps *Set) sweep() {
 	ps.mu.Lock()
-	ps.nextSweep.Store(math.MaxInt64) // first, so that what becomes idle behind our back sets the timer again
+	ps.nextSweep.Store(math.MaxInt64) // first, so that a newly idle connection restarts the timer
 	ps.mu.Unlock()
 	now := ps.Config.Now()
 	for _, p := range *ps.byDest.Load() {
@@ -175,8 +175,8 @@ func (ps *Set) sweep() {
 	}
 }
 
-// pruneUnusedPools drops pools that are empty and were not asked for since the last time. It returns when to look again; zero if
-// there are none left.
+// pruneUnusedPools removes pools that are empty and were not requested since the last pruning. It
+// returns when to prune next, or zero if no pools remain.
 func (ps *Set) pruneUnusedPools(now time.Time) time.Time {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -193,7 +193,7 @@ func (ps *Set) pruneUnusedPools(now time.Time) time.Time {
 	return ps.prunedAt.Add(ForgetAfter)
 }
 
-// CloseIdle closes all idle connections and stops the timer, until there is another connection or pool.
+// CloseIdle closes all idle connections and stops the timer until a connection or pool is added.
 func (ps *Set) CloseIdle() {
 	ps.mu.Lock()
 	ps.nextSweep.Store(math.MaxInt64)
@@ -206,13 +206,13 @@ func (ps *Set) CloseIdle() {
 	}
 }
 
-// Stats are the numbers of one pool. Idle connections are open ones, and so are those that are being made.
+// Stats holds one pool's counters. Open includes idle connections and dials in progress.
 type Stats struct {
 	Destination
 	Open, Idle, Waiting int
 }
 
-// Stats returns the numbers of all pools, by farm and address.
+// Stats returns the counters of all pools, sorted by farm and address.
 func (ps *Set) Stats() []Stats {
 	var list []Stats
 	for _, p := range *ps.byDest.Load() {
@@ -224,16 +224,16 @@ func (ps *Set) Stats() []Stats {
 	return list
 }
 
-// Settings are what holds for a pool now. They do not change.
+// Settings is an immutable snapshot of a pool's effective settings.
 type Settings struct {
-	options   *Reach // what they were made of
+	options   *Reach // the options from which the settings derive
 	Connect   time.Duration
-	localAddr netip.Addr // of agents' pools: our own address
+	localAddr netip.Addr // source address; set only for pools to agents
 
 	maxConns    int
 	Queue, Idle time.Duration
-	tlsConfig   *tls.Config // with which TLS is begun; nil: plain text
-	forwardsSNI bool        // it has no name of its own in TLS, so that clients' names are asked for
+	tlsConfig   *tls.Config // nil for cleartext
+	forwardsSNI bool        // the member has no TLS server name, so the client's is sent
 }
 
 func (d Destination) newSettings(r *Reach, connect time.Duration, from netip.Addr, old *Settings) *Settings {
@@ -256,12 +256,12 @@ func (d Destination) newSettings(r *Reach, connect time.Duration, from netip.Add
 	return s
 }
 
-// canReuse reports whether a connection may be used, or used again.
+// canReuse reports whether c may be shared between clients under these settings.
 func (s *Settings) canReuse(c *Conn) bool {
 	return !c.sentProxyHeader && s.options.ProxyProtocol == 0 && c.tlsConfig == s.options.TLS && c.localAddr == s.localAddr
 }
 
-// FreeFiles closes the idle connections to all members if the error is that no file is left, and reports whether it is.
+// FreeFiles reports whether err is EMFILE, and if so closes all pools' idle connections.
 func (ps *Set) FreeFiles(err error) bool {
 	if !errors.Is(err, syscall.EMFILE) {
 		return false

@@ -13,11 +13,10 @@ import (
 	"backhand/gossip/node"
 )
 
-// tlsSessionCacheSize is of how many names the sessions with one member are remembered.
+// tlsSessionCacheSize is the number of server names per member whose sessions can be resumed.
 const tlsSessionCacheSize = 64
 
-// newTLSConfig returns the configuration with which TLS is begun, by what a Reach says. It is made once, so that its sessions
-// can be resumed.
+// newTLSConfig derives the TLS configuration for addr. It is reused so that sessions can resume.
 func newTLSConfig(base *tls.Config, addr string) *tls.Config {
 	cfg := base.Clone()
 	if cfg == nil {
@@ -33,13 +32,13 @@ func newTLSConfig(base *tls.Config, addr string) *tls.Config {
 	return cfg
 }
 
-// handshake begins TLS. name is what the client asks for; "": the member has the same name for all.
+// handshake performs the TLS handshake. name is the client's SNI, or "" for the member's own name.
 func (p *Pool) handshake(ctx context.Context, s *Settings, conn net.Conn, name string) (net.Conn, error) {
 	cfg := s.tlsConfig
 	if name != "" {
 		cfg = cfg.Clone()
 		cfg.ServerName = name
-		if !cfg.InsecureSkipVerify { // else who has given it does not want that, or checks it himself
+		if !cfg.InsecureSkipVerify { // otherwise verification is disabled or custom
 			cfg.InsecureSkipVerify, cfg.VerifyConnection = true, verifyEitherName(s.tlsConfig, name)
 		}
 	}
@@ -58,8 +57,8 @@ func (p *Pool) handshake(ctx context.Context, s *Settings, conn net.Conn, name s
 	return nil, err
 }
 
-// verifyEitherName returns what crypto/tls does by itself for one name only: the certificate must be for the name that the client
-// asks for, or for that in the member's URL.
+// verifyEitherName returns a verifier that accepts a certificate for either the client's server
+// name or the one in the member's URL. Package crypto/tls can verify only one name.
 func verifyEitherName(base *tls.Config, name string) func(tls.ConnectionState) error {
 	return func(state tls.ConnectionState) error {
 		leaf := state.PeerCertificates[0]
@@ -80,33 +79,33 @@ func verifyEitherName(base *tls.Config, name string) func(tls.ConnectionState) e
 	}
 }
 
-// NameError says that a member does not speak TLS for the name that a client asks for. That is no fault of the member.
+// NameError means that a member rejected the client's TLS server name. It is not a member failure.
 type NameError struct {
 	name string
 	err  error
 }
 
-// Error names both, for the log.
+// Error returns the server name and the cause.
 func (e *NameError) Error() string { return fmt.Sprintf("server name %q: %v", e.name, e.err) }
 
-// Unwrap returns what went wrong.
+// Unwrap returns the handshake error.
 func (e *NameError) Unwrap() error { return e.err }
 
-// recentHandshakeWindow is for how long a handshake that went well shows that it is the name for which another one does not.
+// recentHandshakeWindow is how long after a successful handshake other handshake failures are
+// attributed to the server name rather than to the member.
 const recentHandshakeWindow = time.Minute
 
-// SaysUnknownName reports whether a member has said itself that it does not have the name: by an alert, or by its certificate.
-// Others only hang up, or speak of something else.
+// SaysUnknownName reports whether a member explicitly rejected the server name, by an alert or with
+// a certificate for other names. Some servers only close the connection or send an unrelated alert.
 func SaysUnknownName(err error) bool {
 	const unrecognizedName = tls.AlertError(112) // RFC 6066, section 3
 	if _, ok := errors.AsType[x509.HostnameError](err); ok {
 		return true
 	}
-	alert, ok := errors.AsType[*net.OpError](err) // that of package tls has no type
+	alert, ok := errors.AsType[*net.OpError](err) // crypto/tls does not export its alert type
 	return ok && alert.Op == "remote error" && alert.Err.Error() == unrecognizedName.Error()
 }
 
-// hasIPHost reports whether a host and port begin with an IP address.
 func hasIPHost(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -116,5 +115,5 @@ func hasIPHost(addr string) bool {
 	return err == nil
 }
 
-// TakesAnyName reports whether the member speaks TLS and has no name of its own in it, so that Want.Name is asked for.
+// TakesAnyName reports whether the member uses TLS and takes its server name from the client.
 func (p *Pool) TakesAnyName() bool { return p.TLS && p.settings.Load().forwardsSNI }

@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// Funnel notices that most requests come from one address that says it speaks for others: a proxy that is not trusted, all of whose
-// clients share one limit. The zero value is ready; any number of goroutines may use it.
+// Funnel detects an untrusted proxy, whose clients share one rate limit: an address that sends most
+// requests, with forwarding headers. The zero value is usable. It is safe for concurrent use.
 type Funnel struct {
 	mu     sync.Mutex
-	sample [sampleSize]netip.Addr // invalid: of one who speaks for itself
+	sample [sampleSize]netip.Addr // invalid for a request without forwarding headers
 	n      int
 
 	proxyAddr           netip.Addr
@@ -18,11 +18,11 @@ type Funnel struct {
 }
 
 const (
-	sampleSize   = 32              // requests that are judged together
-	detectionTTL = 5 * time.Minute // after the last sample that showed it
+	sampleSize   = 32              // requests evaluated together
+	detectionTTL = 5 * time.Minute // how long a detection lasts after its last sample
 )
 
-// Note notes a request, unless another one is being noted: it is a sample, and nobody is to wait for it.
+// Note samples a request. To avoid blocking, it skips the request if the lock is held.
 func (f *Funnel) Note(from netip.Addr, forwarded bool, now time.Time) {
 	if !f.mu.TryLock() {
 		return
@@ -43,7 +43,7 @@ func (f *Funnel) Note(from netip.Addr, forwarded bool, now time.Time) {
 	}
 }
 
-// majorityAddr returns the address that is more than half of the list, or an invalid one.
+// majorityAddr returns the address that makes up more than half of list, or the zero Addr.
 func majorityAddr(list []netip.Addr) netip.Addr {
 	for i, a := range list[:len(list)/2] {
 		if !a.IsValid() {
@@ -62,7 +62,7 @@ func majorityAddr(list []netip.Addr) netip.Addr {
 	return netip.Addr{}
 }
 
-// Found returns the address and since when it is so, if it has been lately.
+// Found returns a recently detected proxy's address and when it was first detected.
 func (f *Funnel) Found(now time.Time) (addr netip.Addr, since time.Time, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -1,7 +1,8 @@
-// Package rate limits how many requests each client makes in a time, in memory that does not grow with the clients.
+// Package rate limits the request rate per client, in constant memory.
 //
-// Of a client one number is kept: the time until which its requests so far are paid for (the generic cell rate algorithm, which
-// behaves as a token bucket does). A client whose time has passed is as one that was never seen, so nothing needs sweeping.
+// It uses the generic cell rate algorithm, which behaves like a token bucket but stores only one
+// time per client: when its past requests are paid off. A client whose time has passed is the same
+// as a new one, so no cleanup is needed.
 package rate
 
 import (
@@ -14,41 +15,41 @@ import (
 	"backhand/proxy/internal/netset"
 )
 
-// A client has its place in one row, which a seeded hash chooses. Where a row is full, the one is forgotten that owes least: a
-// crowd of new addresses is not locked out, and does not free those who are at their limit.
+// A seeded hash assigns each client to a row. A full row evicts the client with the least debt, so
+// a flood of new addresses is not locked out and does not reset clients that are at their limit.
 const (
 	numShards    = 256
-	rowsPerShard = 32 // of a shard
-	slotsPerRow  = 8  // of a row
+	rowsPerShard = 32
+	slotsPerRow  = 8
 
-	// Clients is how many a limiter knows at once, in 16 bytes each.
+	// Clients is the number of clients that a Limiter can track, at 16 bytes each.
 	Clients = numShards * rowsPerShard * slotsPerRow
 )
 
-// Limiter is one limit. Any number of goroutines may use it.
+// Limiter enforces one rate limit for each client. It is safe for concurrent use.
 type Limiter struct {
-	interval       time.Duration // what a request costs
-	burstTolerance time.Duration // what a client may owe, and still make one
+	interval       time.Duration // cost of one request
+	burstTolerance time.Duration // debt up to which a request is still allowed
 	epoch          time.Time
 	seed           maphash.Seed
 
 	shards [numShards]struct {
 		sync.Mutex
-		rows *[rowsPerShard][slotsPerRow]clientSlot // nil until somebody comes
+		rows *[rowsPerShard][slotsPerRow]clientSlot // allocated on first use
 	}
 }
 
 type clientSlot struct {
 	hash      uint64
-	paidUntil time.Duration // from since
+	paidUntil time.Duration // relative to Limiter.epoch
 }
 
-// New returns a limiter that lets a client make burst requests at once, and then one every so often.
+// New returns a limiter that allows each client a burst of requests, and then one per interval.
 func New(interval time.Duration, burst int, now time.Time) *Limiter {
 	return &Limiter{interval: interval, burstTolerance: time.Duration(burst-1) * interval, epoch: now, seed: maphash.MakeSeed()}
 }
 
-// Take counts a request and returns 0, or returns how long the client has to wait. What is refused is not counted.
+// Take counts an allowed request and returns 0. For a rejected one it returns the time to wait.
 func (l *Limiter) Take(addr netip.Addr, now time.Time) (wait time.Duration) {
 	hash, at := maphash.Comparable(l.seed, KeyOf(addr)), max(0, now.Sub(l.epoch))
 	s := &l.shards[hash%numShards]
@@ -79,7 +80,7 @@ func findOrEvict(row *[slotsPerRow]clientSlot, hash uint64) *clientSlot {
 	return least
 }
 
-// Key is who counts as one client.
+// Key identifies a client for rate limiting.
 type Key uint64
 
 // localNAT64 is the range of prefixes for local IPv4/IPv6 translation (RFC 8215).
@@ -94,7 +95,7 @@ func KeyOf(addr netip.Addr) Key {
 		return Key(binary.BigEndian.Uint64(b[:8]) ^ binary.BigEndian.Uint64(b[8:])*0x9e3779b97f4a7c15)
 	}
 	if addr.Unmap().Is4() {
-		return 0xff<<56 | Key(binary.BigEndian.Uint32(b[12:])) // among those of multicast, from which nobody comes
+		return 0xff<<56 | Key(binary.BigEndian.Uint32(b[12:])) // multicast is never a source
 	}
 	return Key(binary.BigEndian.Uint64(b[:8]))
 }

@@ -1,4 +1,4 @@
-// Package rfc7239 reads and writes the field Forwarded. Whose word counts is not its business.
+// Package rfc7239 parses and formats the Forwarded header. It makes no trust decisions.
 package rfc7239
 
 import (
@@ -7,13 +7,12 @@ import (
 	"strings"
 )
 
-// Element is what one proxy said in the field Forwarded (RFC 7239).
+// Element is one proxy's entry in a Forwarded header (RFC 7239).
 type Element struct{ For, Host, Proto string }
 
 var errForwarded = errors.New("malformed Forwarded header")
 
-// Parse reads all lines of the field. It is strict: a list of which a part cannot be read says nothing for
-// sure of the rest.
+// Parse parses all Forwarded values. One malformed element makes the whole list unreliable.
 func Parse(lines []string) ([]Element, error) {
 	var out []Element
 	for _, text := range Split(strings.Join(lines, ",")) {
@@ -26,7 +25,7 @@ func Parse(lines []string) ([]Element, error) {
 	return out, nil
 }
 
-// Split cuts at commas that are not within quotes, and leaves away empty elements (RFC 9110, section 5.6.1.2).
+// Split splits s at unquoted commas and omits empty elements (RFC 9110, section 5.6.1.2).
 func Split(s string) []string {
 	var out []string
 	for _, e := range splitQuoted(s, ',') {
@@ -37,7 +36,6 @@ func Split(s string) []string {
 	return out
 }
 
-// splitQuoted cuts s at each sep that is not within a quoted string.
 func splitQuoted(s string, sep byte) []string {
 	var out []string
 	quoted, start := false, 0
@@ -68,7 +66,7 @@ func parseElement(text string) (Element, error) {
 		if !ok || !isToken(name) || seen[name] {
 			return e, errForwarded
 		}
-		seen[name] = true // each but once in an element (section 4)
+		seen[name] = true // a parameter may occur only once per element (section 4)
 		v, ok := unquote(value)
 		if !ok {
 			return e, errForwarded
@@ -80,7 +78,7 @@ func parseElement(text string) (Element, error) {
 	return e, nil
 }
 
-// unquote reads a token or a quoted string (RFC 9110, section 5.6.4).
+// unquote parses a token or a quoted string (RFC 9110, section 5.6.4).
 func unquote(s string) (string, bool) {
 	if !strings.HasPrefix(s, `"`) {
 		return s, isToken(s)
@@ -118,7 +116,7 @@ func appendQuoted(b []byte, s string) []byte {
 	return append(b, '"')
 }
 
-// AppendElement writes one element. Host and proto may be "".
+// AppendElement appends one Forwarded element. It omits host and proto if they are empty.
 func AppendElement(b []byte, client netip.Addr, host, proto string) []byte {
 	b = append(b, "for="...)
 	if client.Is6() {
@@ -135,7 +133,7 @@ func AppendElement(b []byte, client netip.Addr, host, proto string) []byte {
 	return b
 }
 
-// isToken: RFC 9110, section 5.6.2.
+// isToken reports whether s is a token (RFC 9110, section 5.6.2).
 func isToken(s string) bool {
 	if len(s) == 0 {
 		return false
@@ -150,8 +148,8 @@ func isToken(s string) bool {
 	return true
 }
 
-// ParseNode reads an address as X-Forwarded-For and Forwarded write it (RFC 7239, section 6): with or without port,
-// IPv6 in brackets or, in the former, bare.
+// ParseNode parses an address from X-Forwarded-For or Forwarded (RFC 7239, section 6). The port is
+// optional, and an IPv6 address may be bracketed or, as in X-Forwarded-For, bare.
 func ParseNode(s string) (netip.Addr, bool) {
 	if a, err := netip.ParseAddr(s); err == nil {
 		return a.Unmap().WithZone(""), true

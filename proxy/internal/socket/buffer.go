@@ -2,17 +2,17 @@ package socket
 
 import "sync"
 
-// Buffer is a piece of memory that is kept for the next who needs one. What has been read is b[r:w].
+// Buffer is a pooled byte buffer. Its unconsumed data is b[r:w].
 type Buffer struct {
 	b    []byte
 	r, w int
 }
 
-// The sizes of buffers: most heads fit into the first, small answers into the second, all that a connection of HTTP/2
-// sends at once into the last.
+// bufferSizes are the size classes. The first fits most header sections, the second small
+// responses, and the last the largest single write of an HTTP/2 connection.
 var bufferSizes = [...]int{2 << 10, 4 << 10, 16 << 10, 68 << 10, 152 << 10}
 
-// Ordinary is the size of what is made to be sent.
+// Ordinary is the default buffer size.
 const Ordinary = 4 << 10
 
 var bufferPools = [len(bufferSizes)]sync.Pool{}
@@ -32,7 +32,7 @@ func NewBuffer(n int) *Buffer {
 	return &Buffer{b: make([]byte, n)}
 }
 
-// Release gives the buffer back. nil is none.
+// Release returns the buffer to its pool. b may be nil.
 func (b *Buffer) Release() {
 	if b == nil {
 		return
@@ -45,7 +45,7 @@ func (b *Buffer) Release() {
 	}
 }
 
-// BufferOf returns a buffer with a copy of p; nil if that is empty.
+// BufferOf returns a buffer with a copy of p, or nil if p is empty.
 func BufferOf(p []byte) *Buffer {
 	if len(p) == 0 {
 		return nil
@@ -55,36 +55,36 @@ func BufferOf(p []byte) *Buffer {
 	return b
 }
 
-// Data returns what is in it and was not taken. It may be appended to, see Keep.
+// Data returns the unconsumed bytes. The caller may append to them; see [Buffer.Keep].
 func (b *Buffer) Data() []byte { return b.b[b.r:b.w] }
 
-// Space returns the room behind Data, see Add.
+// Space returns the free space after Data; see Add.
 func (b *Buffer) Space() []byte { return b.b[b.w:] }
 
-// Len returns how long Data is.
+// Len returns the length of Data.
 func (b *Buffer) Len() int { return b.w - b.r }
 
-// Add says that n bytes were written to Space.
+// Add records that n bytes were written to Space.
 func (b *Buffer) Add(n int) { b.w += n }
 
-// Keep takes Data back, with what was appended to it.
+// Keep replaces the contents with data, which is typically the result of appending to Data.
 func (b *Buffer) Keep(data []byte) { b.b, b.r, b.w = data[:cap(data)], 0, len(data) }
 
-// Take takes at most n bytes. They hold until the buffer is written to.
+// Take consumes and returns up to n bytes. They are valid until the next write to the buffer.
 func (b *Buffer) Take(n int) []byte {
 	p := b.b[b.r : b.r+min(n, b.w-b.r)]
 	b.r += len(p)
 	return p
 }
 
-// Reset makes all of it Space.
+// Reset empties the buffer.
 func (b *Buffer) Reset() { b.r, b.w = 0, 0 }
 
-// Empty reports whether there is no Data.
+// Empty reports whether the buffer has no data.
 func (b *Buffer) Empty() bool { return b.r == b.w }
 
-// Grown returns a buffer of at least twice the size, but never more than most, with what was read; b is given back. It
-// returns nil if b is as large already.
+// Grown moves the data to a buffer of twice the size, capped at maxSize but rounded up to a size
+// class, and releases b. It returns nil if b has reached maxSize.
 func (b *Buffer) Grown(maxSize int) *Buffer {
 	if len(b.b) >= maxSize {
 		return nil
@@ -95,7 +95,7 @@ func (b *Buffer) Grown(maxSize int) *Buffer {
 	return g
 }
 
-// WithRoom returns a buffer with the Data of b, which may be nil, and Space for n bytes. If it is another one, b is given back.
+// WithRoom returns b, or replaces and releases it, so that n more bytes fit. b may be nil.
 func (b *Buffer) WithRoom(n int) *Buffer {
 	if b == nil {
 		return NewBuffer(n)
@@ -109,7 +109,7 @@ func (b *Buffer) WithRoom(n int) *Buffer {
 	return g
 }
 
-// Append returns a buffer as WithRoom does, with p behind its Data.
+// Append appends p and returns the buffer, which it may replace as [Buffer.WithRoom] does.
 func (b *Buffer) Append(p []byte) *Buffer {
 	b = b.WithRoom(len(p))
 	b.w += copy(b.Space(), p)

@@ -8,16 +8,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Wire writes to a Below, through TLS or without, in two steps: what needs no waiting, and the rest. TLS alone cannot: it is of no use
-// after a write that was cut short. One goroutine writes at a time.
+// Wire writes to a [Below], with or without TLS, in a non-blocking Send and a blocking Drain.
+// crypto/tls alone cannot, because a partial write breaks it. Writes must not be concurrent.
 type Wire struct {
-	conn             net.Conn // TLS, or below itself
+	conn             net.Conn // the TLS connection, or transport itself
 	transport        *Below
-	pendingPlaintext *Buffer // that TLS has not taken; nil: nothing
-	pendingRecords   *Buffer // that the socket has not taken; nil: nothing
+	pendingPlaintext *Buffer // not yet passed to TLS; may be nil
+	pendingRecords   *Buffer // not yet accepted by the socket; may be nil
 }
 
-// NewWire returns the wire of a Below, or of TLS on one whose handshake is done; of any other connection nil.
+// NewWire returns a writer if nc is a [Below] or established TLS on one, and otherwise nil.
 func NewWire(nc net.Conn) *Wire {
 	under := nc
 	if tc, ok := nc.(*tls.Conn); ok {
@@ -31,10 +31,11 @@ func NewWire(nc net.Conn) *Wire {
 	return &Wire{conn: nc, transport: b}
 }
 
-// Read waits for bytes.
+// Read blocks until data arrives.
 func (w *Wire) Read(p []byte) (int, error) { return w.conn.Read(p) }
 
-// Send takes all of p, sends what can be sent without waiting, and reports whether that was all. If not, Drain is next.
+// Send accepts all of p, writes what it can without blocking, and reports whether that was all. If
+// not, the caller must call Drain next.
 func (w *Wire) Send(p []byte) (all bool, err error) { return w.send(p) }
 
 func (w *Wire) send(pieces ...[]byte) (all bool, err error) {
@@ -73,7 +74,7 @@ func (w *Wire) nextRecords() {
 	w.pendingRecords = w.transport.takeRecords()
 }
 
-// Drain sends the rest. idle is how long the other end may take for each 64 KiB.
+// Drain writes what Send left over. idle is the timeout per 64 KiB.
 func (w *Wire) Drain(idle time.Duration) error {
 	if plain := w.pendingPlaintext; plain != nil {
 		w.pendingPlaintext = nil
@@ -91,7 +92,7 @@ func (w *Wire) Drain(idle time.Duration) error {
 	return nil
 }
 
-// CloseWrite says that nothing more is sent, as far as that can be said.
+// CloseWrite half-closes TLS and the socket, where supported.
 func (w *Wire) CloseWrite() {
 	if tc, ok := w.conn.(*tls.Conn); ok {
 		_ = tc.CloseWrite()
@@ -99,11 +100,11 @@ func (w *Wire) CloseWrite() {
 	_ = w.transport.CloseWrite()
 }
 
-// maxShutdownBytes is how many bytes it takes at most to say good bye in HTTP/2, TLS and TCP.
+// maxShutdownBytes is the most that the closing messages of HTTP/2, TLS and TCP take together.
 const maxShutdownBytes = 256
 
-// Delivered reports whether the other end's system has all that was sent, as far as that can be known. lastWords do not count: a
-// client that has gone to sleep never takes them.
+// Delivered reports whether the peer's kernel appears to have received all data. It ignores the
+// last maxShutdownBytes, which a suspended client never acknowledges.
 func (w *Wire) Delivered() bool {
 	left := 0
 	if s := &w.transport.stream; s.tcp != nil {
@@ -112,10 +113,11 @@ func (w *Wire) Delivered() bool {
 	return left <= maxShutdownBytes
 }
 
-// Close closes the socket, without a word of TLS, for which it might have to wait.
+// Close closes the socket without a TLS close_notify, which could block.
 func (w *Wire) Close() error { return w.transport.Close() }
 
-// GiveAway returns the connection to one who writes to it by himself from now on, with deadlines of his own. Nobody uses it meanwhile.
+// GiveAway hands the connection to a caller that writes to it and sets deadlines directly from now
+// on. The stream must not be in use during the call.
 func (s *Stream) GiveAway() net.Conn {
 	if s.tlsWriter != nil {
 		s.tlsWriter.transport.hasWriter = false

@@ -2,18 +2,17 @@ package socket
 
 import "syscall"
 
-// Seen is what a look at a socket showed.
+// Seen is the result of peeking at a socket.
 type Seen uint8
 
-// What there is to be seen.
 const (
 	SeenNothing Seen = iota
 	SeenData
-	SeenEnd     // or an error
-	SeenUnknown // it is no socket
+	SeenEnd     // EOF or an error
+	SeenUnknown // the connection is not a socket
 )
 
-// Look tells what the socket has received, also below TLS, without reading it or waiting.
+// Look peeks at the underlying socket, even below TLS, without consuming data or blocking.
 func (s *Stream) Look() Seen {
 	if s.peeker == nil {
 		raw := rawTCPConn(s.nc)
@@ -25,8 +24,7 @@ func (s *Stream) Look() Seen {
 	return s.peeker.peek()
 }
 
-// peeker looks at what a socket has received without reading it. It is made once a connection, since a function that is given to
-// RawConn is allocated.
+// peeker peeks at a socket. It is reused, because a closure passed to RawConn is allocated.
 type peeker struct {
 	raw      syscall.RawConn
 	peekFunc func(fd uintptr)
@@ -39,7 +37,6 @@ func newPeeker(raw syscall.RawConn) *peeker {
 	return p
 }
 
-// peek does not wait.
 func (p *peeker) peek() Seen {
 	if err := p.raw.Control(p.peekFunc); err != nil {
 		return SeenEnd

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// peek looks at a socket. It never waits, so that the scheduler need not know of it; and it costs a third of poll(2), which
-// would tell the same. syscall.Recvfrom allocates an address.
+// peek checks a socket for input. It never blocks, so it can bypass the scheduler, and it costs a
+// third of poll(2). It avoids syscall.Recvfrom, which allocates an address.
 func peek(fd uintptr) Seen {
 	var b [1]byte
 	n, _, errno := syscall.RawSyscall6(syscall.SYS_RECVFROM, fd, uintptr(unsafe.Pointer(&b)), 1,
@@ -22,7 +22,7 @@ func peek(fd uintptr) Seen {
 	return SeenEnd
 }
 
-// peekAll sets Revents of the sockets that have received anything, or have ended.
+// peekAll sets Revents for each socket that has pending input or is closed.
 func peekAll(sockets []unix.PollFd) {
 	if len(sockets) > 1 {
 		var noWait unix.Timespec

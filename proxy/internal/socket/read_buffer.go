@@ -1,9 +1,9 @@
 package socket
 
-// Buffered reports whether the stream holds a buffer. After LetGo that means: something was read and not taken.
+// Buffered reports whether the stream holds a buffer. After [Stream.LetGo] it is never empty.
 func (s *Stream) Buffered() bool { return s.readBuf != nil }
 
-// Data returns what was read and not taken.
+// Data returns the buffered, unconsumed input.
 func (s *Stream) Data() []byte {
 	if s.readBuf == nil {
 		return nil
@@ -11,7 +11,7 @@ func (s *Stream) Data() []byte {
 	return s.readBuf.Data()
 }
 
-// Take takes at most n bytes of Data. They hold until the stream is read from again, or lets go.
+// Take consumes up to n bytes of Data. They are valid until the next read or buffer release.
 func (s *Stream) Take(n int) []byte {
 	if s.readBuf == nil {
 		return nil
@@ -19,20 +19,21 @@ func (s *Stream) Take(n int) []byte {
 	return s.readBuf.Take(n)
 }
 
-// Full reports whether the buffer was filled to its end.
+// Full reports whether the read buffer has no space left at its end.
 func (s *Stream) Full() bool { return s.readBuf != nil && s.readBuf.w == len(s.readBuf.b) }
 
-// Unread makes a copy of p the Data of a stream that has none.
+// Unread makes a copy of p the buffered input. The stream must have none.
 func (s *Stream) Unread(p []byte) { s.readBuf = BufferOf(p) }
 
-// Reserve has the next Fill read into a buffer of n bytes, unless there is one.
+// Reserve allocates a read buffer of n bytes for the next Fill, unless the stream has one.
 func (s *Stream) Reserve(n int) {
 	if s.readBuf == nil {
 		s.readBuf = NewBuffer(n)
 	}
 }
 
-// Detach gives the buffer to the caller, so that the first n bytes of Data stay where they are. The rest is copied to another one.
+// Detach hands the read buffer to the caller, so that the first n bytes of Data remain valid. The
+// stream keeps a copy of the rest.
 func (s *Stream) Detach(n int) *Buffer {
 	b := s.readBuf
 	s.readBuf = BufferOf(b.Data()[n:])
@@ -47,7 +48,7 @@ func (s *Stream) Compact() {
 	}
 }
 
-// Grow makes room for the next Fill, for which Data may move. The stream stays Full if it holds most bytes, or more.
+// Grow makes space for the next Fill, up to a buffer of maxSize bytes. It may move Data.
 func (s *Stream) Grow(maxSize int) {
 	s.Compact()
 	if s.Full() && len(s.readBuf.b) < maxSize {
@@ -55,7 +56,7 @@ func (s *Stream) Grow(maxSize int) {
 	}
 }
 
-// LetGo gives the buffer back if nothing is in it.
+// LetGo releases the read buffer if it is empty.
 func (s *Stream) LetGo() {
 	if s.readBuf != nil && s.readBuf.Empty() {
 		s.readBuf.Release()
@@ -63,7 +64,7 @@ func (s *Stream) LetGo() {
 	}
 }
 
-// Discard gives the buffer back, whatever is in it.
+// Discard releases the read buffer and drops any data in it.
 func (s *Stream) Discard() {
 	s.readBuf.Release()
 	s.readBuf = nil

@@ -6,17 +6,19 @@ import (
 	"time"
 )
 
-// lazyDeadline is a read lazyDeadline that is set as seldom as can be, since setting it costs more than looking at the clock: it
-// may come too early, never too late. Whoever gets os.ErrDeadlineExceeded calls ForgetDeadline, and looks at the clock.
+// lazyDeadline is a read deadline that is updated as rarely as possible, because that costs more
+// than reading the clock. It may fire early, but never late. After os.ErrDeadlineExceeded, the
+// caller must call ForgetDeadline and check the time.
 type lazyDeadline struct {
-	at       time.Time // zero: none, or one that has passed
-	disabled bool      // there is none
+	at       time.Time // zero if disabled or unknown
+	disabled bool      // the connection is known to have no deadline
 }
 
-// A deadline that comes so minDeadlineLead is set anew: on a busy front many reads last that long, and to wake in vain costs more.
+// minDeadlineLead is how far away a deadline must be to be left in place. Under load many reads
+// take this long, and a spurious wakeup costs more than an update.
 const minDeadlineLead = 40 * time.Millisecond
 
-// ReadBy makes reading end at that time, or earlier. The zero time is never.
+// ReadBy makes reads time out at latest, or possibly earlier. The zero time means no deadline.
 func (s *Stream) ReadBy(now, latest time.Time) {
 	d := &s.readDeadline
 	if d.disabled && latest.IsZero() || !d.at.IsZero() && d.at.Sub(now) > minDeadlineLead && (latest.IsZero() || !d.at.After(latest)) {
@@ -26,11 +28,11 @@ func (s *Stream) ReadBy(now, latest time.Time) {
 	_ = s.nc.SetReadDeadline(latest)
 }
 
-// ForgetDeadline notes that the deadline has passed, or that somebody has changed it.
+// ForgetDeadline records that the read deadline has expired or was changed directly.
 func (s *Stream) ForgetDeadline() { s.readDeadline = lazyDeadline{} }
 
-// LongAgo is a deadline that ends a read at once.
+// LongAgo is a deadline in the past, which interrupts a read immediately.
 var LongAgo = time.Unix(1, 0)
 
-// TimedOut reports whether the error is that of a deadline.
+// TimedOut reports whether err is caused by an expired deadline.
 func TimedOut(err error) bool { return errors.Is(err, os.ErrDeadlineExceeded) }

@@ -7,18 +7,17 @@ import (
 	"time"
 )
 
-// pendingRequest is what Ask has to send. While that waits in a batch, all but the stage is guarded by mu.
+// pendingRequest is the data that [Stream.Ask] sends. While in a batch, mu guards all but stage.
 type pendingRequest struct {
 	mu           sync.Mutex
-	generation   uint32 // under which it waits; any other that a batch has is void
+	generation   uint32 // batch entries with another generation are stale
 	stage        requestStage
-	requireQuiet bool             // nothing is to be written if the other end has sent anything, or closed
-	unsent       *Buffer          // nil: all was written
-	err          error            // of writing
-	writeFunc    func(fd uintptr) // writeReady, bound once
+	requireQuiet bool             // do not write if the peer has sent anything or closed
+	unsent       *Buffer          // nil once everything is written
+	err          error            // the write error
+	writeFunc    func(fd uintptr) // writeNonblocking, bound once to avoid allocation
 }
 
-// requestStage is how far who asks has come.
 type requestStage uint8
 
 const (
@@ -27,15 +26,15 @@ const (
 	stageQueued
 )
 
-// ErrNotQuiet says that nothing was written, since the other end has closed the connection, or sent what nobody asked for.
+// ErrNotQuiet means that nothing was written, because the peer closed or sent unsolicited data.
 var ErrNotQuiet = errors.New("the connection cannot be reused")
 
-// AskLooks reports whether Ask can find out by itself that the other end is not quiet, which costs less than Look.
+// AskLooks reports whether [Stream.Ask] can detect a stale connection, saving a separate peek.
 func (s *Stream) AskLooks() bool { return s.raw != nil && s.readBuf == nil }
 
-// Ask writes what is in b, which it gives back, and waits for what comes then, which is appended to Data. If quiet is set, which
-// AskLooks must allow, it may return ErrNotQuiet instead. idle is how long the other end may take for each 64 KiB that it does not
-// take at once. The deadline for reading may come too early, as that of ReadBy.
+// Ask writes the request in b, releases b, and waits for response bytes, which it appends to Data.
+// If quiet is set, which requires [Stream.AskLooks], it may return [ErrNotQuiet] without writing.
+// idle is the write timeout per 64 KiB. The read deadline may fire early, as with [Stream.ReadBy].
 func (s *Stream) Ask(b *Buffer, quiet bool, idle time.Duration) error {
 	req := &s.request
 	req.unsent, req.requireQuiet, req.err = b, quiet, nil
@@ -54,14 +53,14 @@ func (s *Stream) Ask(b *Buffer, quiet bool, idle time.Duration) error {
 	return err
 }
 
-// enqueueRequest has the request written from inside the callback for reading, which saves a system call: RawConn has made ready to
-// wait by then, so the answer cannot be missed, and need not be looked for in vain first.
+// enqueueRequest queues the write from inside the read callback. RawConn is prepared to wait by
+// then, so the response cannot be missed, and the usual first read that fails with EAGAIN is saved.
 func (s *Stream) enqueueRequest(fd uintptr) {
 	s.request.stage = stageQueued
 	batcher.add(batchEntry{s, s.request.generation}, fd)
 }
 
-// leaveBatch makes the question its asker's again, be it sent or not.
+// leaveBatch takes the request back from its batch, whether or not it was sent.
 func (req *pendingRequest) leaveBatch() {
 	if req.stage == stageQueued {
 		req.mu.Lock()
@@ -71,7 +70,8 @@ func (req *pendingRequest) leaveBatch() {
 	req.stage = stageIdle
 }
 
-// sendQueued is called by whoever sends the batch, who waits for nobody: where not all goes well, the asker is woken and sees to it.
+// sendQueued writes the request on the batch sender's goroutine, and never blocks. If the write is
+// incomplete, it wakes the request's own goroutine to finish.
 func (s *Stream) sendQueued(generation uint32, isQuiet bool) {
 	req := &s.request
 	req.mu.Lock()
@@ -80,7 +80,7 @@ func (s *Stream) sendQueued(generation uint32, isQuiet bool) {
 		return
 	}
 	if isQuiet || !req.requireQuiet {
-		_ = s.raw.Control(req.writeFunc) // which refuses if the socket was closed: its number may be another one's by now
+		_ = s.raw.Control(req.writeFunc) // fails once closed, so a reused fd is safe
 	}
 	if req.unsent != nil {
 		_ = s.nc.SetReadDeadline(LongAgo)
@@ -91,17 +91,17 @@ func (req *pendingRequest) writeNonblocking(fd uintptr) {
 	n, err := send(fd, req.unsent.Data())
 	switch {
 	case n == req.unsent.Len():
-		req.unsent.Release() // no memory is held while the other end thinks
+		req.unsent.Release() // hold no memory while waiting for the response
 		req.unsent = nil
 	case n > 0:
 		req.unsent.Take(n)
-		req.requireQuiet = false // what comes now is an answer
+		req.requireQuiet = false // from now on, incoming data is a response
 	case err != syscall.EAGAIN:
 		req.err = err
 	}
 }
 
-// roundTripUnbatched is Ask for what no batch has sent.
+// roundTripUnbatched sends what no batch has sent, and then waits for the response.
 //
 //go:noinline
 func (s *Stream) roundTripUnbatched(idle time.Duration) error {

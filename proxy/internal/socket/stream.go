@@ -1,5 +1,5 @@
-// Package socket reads and writes connections with as few system calls as can be, and without a buffer while they wait. It knows
-// nothing of HTTP.
+// Package socket reads and writes connections with as few system calls as possible, and holds no
+// buffer while a connection waits. It is independent of HTTP.
 package socket
 
 import (
@@ -11,44 +11,44 @@ import (
 	"time"
 )
 
-// Stream is a connection as bytes, of a client or to a member. What was read and not used yet is in a pooled buffer; a
-// stream that waits holds none.
+// Stream is a buffered connection to a client or a member. Unconsumed input is kept in a pooled
+// buffer, which a waiting stream does not hold.
 type Stream struct {
-	// What each request needs stands together: of many connections none is at hand when its turn comes.
+	// Fields that every request uses come first: with many connections, they are rarely in cache.
 
-	readBuf      *Buffer               // what was read; nil: nothing
-	raw          syscall.RawConn       // of what has a file descriptor; nil: it has none
-	readFunc     func(fd uintptr) bool // readReady, bound once
-	Least        int                   // bytes of the first buffer that is read into
+	readBuf      *Buffer               // nil if nothing is buffered
+	raw          syscall.RawConn       // nil if the connection has no file descriptor
+	readFunc     func(fd uintptr) bool // readNonblocking, bound once to avoid allocation
+	Least        int                   // initial size of the read buffer
 	readErr      error
-	readDeadline lazyDeadline // for reading
+	readDeadline lazyDeadline
 
 	request pendingRequest
 
-	writeFunc    func(fd uintptr) // writeReady, bound once
-	numWriteBufs int              // of pieces
-	writeBufs    [3][]byte        // to be written by writeReady
+	writeFunc    func(fd uintptr) // writeNonblocking, bound once to avoid allocation
+	numWriteBufs int
+	writeBufs    [3][]byte // input and remainder of writeNonblocking
 	writeErr     error
-	tlsWriter    *Wire     // of TLS on a Below; else nil
-	Reader       Reader    // is told when whoever is written to takes less than there is; nil: nobody
-	EndBy        time.Time // when writing ends in any case; zero: never
+	tlsWriter    *Wire     // non-nil if the connection is, or wraps, a Below
+	Reader       Reader    // notified when a write blocks; may be nil
+	EndBy        time.Time // absolute write deadline; zero means none
 
 	nc           net.Conn
-	tcp          *net.TCPConn // the same, if it is plain TCP
-	writeTimeout *Patience    // nil: whoever is written to took all at once until now
-	peeker       *peeker      // nil: nobody has looked yet
+	tcp          *net.TCPConn // nc, if it is plain TCP
+	writeTimeout *Patience    // created when a write first blocks
+	peeker       *peeker      // created on first use
 }
 
-// Reader is told of the other end of a connection that it does not take at once what is written to it, and that it has.
+// Reader is an observer that is notified when a write starts and stops waiting for the peer.
 type Reader interface{ WaitedFor(yes bool) }
 
-// Conn returns the connection. Who sets its deadline for reading calls ForgetDeadline.
+// Conn returns the connection. After setting its read deadline directly, call ForgetDeadline.
 func (s *Stream) Conn() net.Conn { return s.nc }
 
-// TCP returns the connection if it is plain TCP; else nil.
+// TCP returns the connection if it is plain TCP, or else nil.
 func (s *Stream) TCP() *net.TCPConn { return s.tcp }
 
-// Begin makes the zero Stream one of that connection. It must not be copied from then on.
+// Begin initializes a zero Stream with nc. The Stream must not be copied afterwards.
 func (s *Stream) Begin(nc net.Conn) {
 	s.nc, s.tlsWriter = nc, NewWire(nc)
 	s.tcp, _ = nc.(*net.TCPConn)
@@ -59,15 +59,15 @@ func (s *Stream) Begin(nc net.Conn) {
 	}
 }
 
-// Fill waits until there is more to read, and appends it to Data; the stream is not Full. A connection that was closed by the
-// other end is io.EOF.
+// Fill blocks until input arrives and appends it to Data. The stream must not be Full. It returns
+// io.EOF if the peer has closed the connection.
 func (s *Stream) Fill() error {
 	if b := s.readBuf; b != nil {
 		if b.Empty() {
 			b.r, b.w = 0, 0
 		}
 		if len(b.Space()) == 0 {
-			return errBufferFull // what read 0 bytes would look like the end
+			return errBufferFull // a zero-length read would look like EOF
 		}
 	}
 	if s.raw != nil {
@@ -91,8 +91,8 @@ func (s *Stream) Fill() error {
 
 var errBufferFull = errors.New("internal error: the read buffer is full")
 
-// readNonblocking reads if there is something to read; else it returns false, which makes RawConn wait and call again. Only
-// then is there need for a buffer.
+// readNonblocking is the RawConn read callback. If there is no input it returns false, which makes
+// RawConn wait and call it again. It keeps a buffer only if it has read something.
 func (s *Stream) readNonblocking(fd uintptr) bool {
 	switch req := &s.request; req.stage {
 	case stageToQueue:
@@ -101,7 +101,7 @@ func (s *Stream) readNonblocking(fd uintptr) bool {
 	case stageQueued:
 		req.leaveBatch()
 		if req.unsent != nil {
-			return true // what has come is no answer to it
+			return true // the request was not fully sent, so the input is not its response
 		}
 	}
 	b := s.readBuf
@@ -128,14 +128,14 @@ func (s *Stream) readNonblocking(fd uintptr) bool {
 	return true
 }
 
-// syscallError returns the error of a system call as package net does.
+// syscallError wraps a system call error as package net does.
 //
 //go:noinline
 func (s *Stream) syscallError(call string, err error) error {
 	return &net.OpError{Op: call, Net: "tcp", Addr: s.nc.RemoteAddr(), Err: os.NewSyscallError(call, err)}
 }
 
-// Write sends up to three pieces, in one system call if it can. idle is how long the other end may take for each 64 KiB.
+// Write sends up to three slices, in one system call if possible. idle is the timeout per 64 KiB.
 func (s *Stream) Write(idle time.Duration, pieces ...[]byte) error {
 	n := copy(s.writeBufs[:len(pieces)], pieces)
 	defer clear(s.writeBufs[:])
@@ -153,7 +153,7 @@ func (s *Stream) Write(idle time.Duration, pieces ...[]byte) error {
 	return nil
 }
 
-// tryWrite sends of the first n pieces what needs no waiting, and leaves the rest in them.
+// tryWrite writes as much of the first n writeBufs as it can without blocking, and advances them.
 func (s *Stream) tryWrite(n int) error {
 	if s.raw == nil {
 		return nil
@@ -168,7 +168,6 @@ func (s *Stream) tryWrite(n int) error {
 	return nil
 }
 
-// writeTLS sends the first n pieces through TLS.
 func (s *Stream) writeTLS(n int, idle time.Duration) error {
 	if all, err := s.tlsWriter.send(s.writeBufs[:n]...); all || err != nil {
 		return err
@@ -179,7 +178,7 @@ func (s *Stream) writeTLS(n int, idle time.Duration) error {
 	return s.tlsWriter.Drain(idle)
 }
 
-// writeBlocking sends bytes to one who does not take them at once.
+// writeBlocking writes b under the write timeout, waiting for a slow peer.
 func (s *Stream) writeBlocking(b []byte, idle time.Duration) error {
 	if len(b) == 0 {
 		return nil

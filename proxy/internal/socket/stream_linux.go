@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// writeNonblocking sends the pieces, as far as that needs no waiting, and leaves what remains in them.
+// writeNonblocking writes as much of writeBufs as it can without blocking, and advances them.
 func (s *Stream) writeNonblocking(fd uintptr) {
 	pieces := s.writeBufs[:s.numWriteBufs]
 	for {

@@ -7,9 +7,9 @@ import (
 	"unsafe"
 )
 
-// receive reads what a socket has received, and send writes what it has room for, without waiting: so the scheduler need not know
-// of it. read and write would go through the layer of files first, which costs a fifteenth of what a request does altogether; Recvfrom and
-// Sendto of package syscall allocate an address.
+// receive and send are non-blocking, so they can bypass the scheduler. They avoid read(2) and
+// write(2), whose pass through the kernel's file layer costs a fifteenth of a whole request, and
+// syscall.Recvfrom and Sendto, which allocate an address.
 func receive(fd uintptr, p []byte) (int, error) {
 	return socketSyscall(syscall.SYS_RECVFROM, fd, p, syscall.MSG_DONTWAIT)
 }
@@ -18,7 +18,7 @@ func send(fd uintptr, p []byte) (int, error) {
 	return socketSyscall(syscall.SYS_SENDTO, fd, p, syscall.MSG_DONTWAIT|syscall.MSG_NOSIGNAL)
 }
 
-// socketSyscall returns -1 with an error, as read and write do.
+// socketSyscall calls recvfrom or sendto. Like read and write, it returns -1 on error.
 func socketSyscall(call, fd uintptr, p []byte, flags uintptr) (int, error) {
 	for {
 		n, _, errno := syscall.RawSyscall6(call, fd, uintptr(unsafe.Pointer(unsafe.SliceData(p))), uintptr(len(p)), flags, 0, 0)
@@ -28,7 +28,7 @@ func socketSyscall(call, fd uintptr, p []byte, flags uintptr) (int, error) {
 		case syscall.EINTR:
 			continue
 		case syscall.EAGAIN:
-			return -1, syscall.EAGAIN // made of a constant, it takes no memory
+			return -1, syscall.EAGAIN // converting a constant to error does not allocate
 		}
 		return -1, errno
 	}

@@ -4,8 +4,8 @@ package socket
 
 import "syscall"
 
-// receive reads what a socket has received, and send writes what it has room for, without waiting. The race detector knows what
-// read and write do.
+// receive and send are non-blocking. In race builds they use read and write, which the race
+// detector treats as synchronization.
 func receive(fd uintptr, p []byte) (int, error) { return ignoringEINTR(syscall.Read, int(fd), p) }
 
 func send(fd uintptr, p []byte) (int, error) { return ignoringEINTR(syscall.Write, int(fd), p) }

@@ -10,28 +10,28 @@ import (
 	"time"
 )
 
-// Below is a client's socket as crypto/tls gets it. It reads past Go's layer of files, and keeps the records that a Wire has
-// written, so that they leave with one system call. Some of its bytes may have been read already, and its ends may be others than
-// those of the socket.
+// Below is the client connection underneath crypto/tls. It reads with raw socket calls, and buffers
+// the records that a [Wire] writes to send them in one system call. For the PROXY protocol, it can
+// replay bytes that were already read and override the socket's addresses.
 type Below struct {
 	net.Conn
-	stream        Stream // the same, for writing
+	stream        Stream // wraps Conn
 	prefetched    []byte
 	remote, local netip.AddrPort
 
-	readFunc func(fd uintptr) bool // readReady, bound once
+	readFunc func(fd uintptr) bool // readNonblocking, bound once to avoid allocation
 	readBuf  []byte
 	readN    int
 	readErr  error
 
 	mu            sync.Mutex
-	hasWriter     bool    // a Wire writes, and nobody else sets deadlines for that
-	buffering     bool    // it does so now
-	inDirectWrite bool    // TLS is writing by itself, and may be stuck
-	records       *Buffer // nil: nothing is
+	hasWriter     bool    // a Wire is attached, and only it sets write deadlines
+	buffering     bool    // writes go to records
+	inDirectWrite bool    // TLS is writing on its own initiative, and may be blocked
+	records       *Buffer // buffered TLS records; nil if there are none
 }
 
-// NewBelow returns one on any connection. An address that is unspecified stays that of the connection.
+// NewBelow wraps nc. early holds bytes already read from it. Unspecified addresses are nc's.
 func NewBelow(nc net.Conn, early []byte, remote, local netip.AddrPort) *Below {
 	b := &Below{Conn: nc, prefetched: early, remote: remote, local: local}
 	b.stream.Begin(nc)
@@ -39,13 +39,13 @@ func NewBelow(nc net.Conn, early []byte, remote, local netip.AddrPort) *Below {
 	return b
 }
 
-// NetConn returns the socket.
+// NetConn returns the underlying connection.
 func (b *Below) NetConn() net.Conn { return b.Conn }
 
-// RemoteAddr is the client's.
+// RemoteAddr returns the client's address.
 func (b *Below) RemoteAddr() net.Addr { return addrOr(b.remote, b.Conn.RemoteAddr()) }
 
-// LocalAddr is the address to which the client has connected: a certificate may be for it.
+// LocalAddr returns the address to which the client connected, which may select a certificate.
 func (b *Below) LocalAddr() net.Addr { return addrOr(b.local, b.Conn.LocalAddr()) }
 
 func addrOr(a netip.AddrPort, other net.Addr) net.Addr {
@@ -55,7 +55,7 @@ func addrOr(a netip.AddrPort, other net.Addr) net.Addr {
 	return net.TCPAddrFromAddrPort(a)
 }
 
-// Read returns the early bytes first. It is called by one goroutine at a time.
+// Read returns the prefetched bytes first. It is not safe for concurrent use.
 func (b *Below) Read(p []byte) (int, error) {
 	if len(b.prefetched) > 0 {
 		n := copy(p, b.prefetched)
@@ -85,8 +85,8 @@ func (b *Below) readNonblocking(fd uintptr) bool {
 	return b.readErr != syscall.EAGAIN
 }
 
-// TLS also writes by itself, while it is read: alerts, and that it has changed its keys, for which a client may ask at will. That
-// has so much time, and behind a write that is stuck so much room.
+// TLS also writes during reads: alerts, and key updates that a client can request at will. These
+// constants limit how long such a write may block, and how much may queue behind a blocked one.
 const (
 	directWriteTimeout = 5 * time.Second
 	maxTLSReplyBytes   = 2 << 10
@@ -94,7 +94,7 @@ const (
 
 var errTLSReplyOverflow = errors.New("the client triggers TLS replies faster than it reads them")
 
-// Write sends bytes, or keeps them for the Wire.
+// Write sends p, or buffers it while a [Wire] is writing.
 func (b *Below) Write(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -117,8 +117,8 @@ func (b *Below) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// startBuffering has the records of n bytes kept. The first of a connection have 1 KiB, and none takes more than 100 bytes for itself.
-// It reports whether TLS can be written to without waiting.
+// startBuffering starts collecting the records for n bytes; the first ones hold 1 KiB, and each
+// adds at most 100 bytes. It reports whether TLS accepts a write without blocking.
 func (b *Below) startBuffering(n int) (free bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -126,7 +126,7 @@ func (b *Below) startBuffering(n int) (free bool) {
 	return !b.inDirectWrite
 }
 
-// takeRecords returns what was kept. If that is nothing, no more is.
+// takeRecords returns the buffered records. If there are none, it returns nil and stops buffering.
 func (b *Below) takeRecords() *Buffer {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -135,10 +135,10 @@ func (b *Below) takeRecords() *Buffer {
 	return records
 }
 
-// CloseWrite says that nothing more is sent, where the connection can say so.
+// CloseWrite half-closes the connection, if it supports that.
 func (b *Below) CloseWrite() error { return HalfClose(b.Conn) }
 
-// HalfClose says that nothing more is sent, or returns errors.ErrUnsupported.
+// HalfClose shuts down the writing side of nc, or returns errors.ErrUnsupported.
 func HalfClose(nc net.Conn) error {
 	if cw, ok := nc.(interface{ CloseWrite() error }); ok {
 		return cw.CloseWrite()

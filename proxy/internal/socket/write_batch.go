@@ -7,12 +7,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Requests that are ready at the same time leave in a batch, as they would from an event loop. One system call tells of all their
-// connections whether they are quiet; those at the other ends find several when they wake, and need not be woken for each; and who
-// asks does not run again before there is an answer. Nothing waits for a batch to fill: it leaves when those who were ready to run
-// have had their turn.
+// Requests that are ready at the same time are written in a batch, as an event loop would do. One
+// system call checks all their connections for staleness, the peers wake once for several requests,
+// and the requesting goroutines do not run again until their responses arrive. A batch never waits
+// to fill: it is sent as soon as the runnable goroutines have had their turn.
 
-// maxBatchSize is how many leave together. One goroutine sends them, in about half a millisecond.
+// maxBatchSize limits a batch. One goroutine sends a full batch in about half a millisecond.
 const maxBatchSize = 64
 
 type writeBatch struct {
@@ -28,15 +28,15 @@ type batchEntry struct {
 
 var batchPool = sync.Pool{New: func() any { return new(writeBatch) }}
 
-// writeBatcher has the batch that is being filled. Any number of others may be leaving meanwhile.
+// writeBatcher holds the batch that is being filled. Others may be in the process of being sent.
 type writeBatcher struct {
 	mu      sync.Mutex
-	current *writeBatch // nil: none
+	current *writeBatch // may be nil
 }
 
 var batcher writeBatcher
 
-// add has the stream's question sent: by who began the batch, or who fills it.
+// add adds a request to the current batch. The goroutine that starts or fills the batch sends it.
 func (wb *writeBatcher) add(e batchEntry, fd uintptr) {
 	wb.mu.Lock()
 	if wb.current == nil {

@@ -7,29 +7,30 @@ import (
 	"time"
 )
 
-// Patience gives the other end of a connection time for what is written to it, and cuts off who takes too little.
+// Patience is a write timeout that is extended for as long as the peer makes progress.
 //
-// A deadline alone would cut off the slow, too: once the kernel's buffer is full, it says that there is room only when a
-// third of it is free, and that may be more than a megabyte. So it is looked for what the other end has acknowledged. A
-// deadline cannot be moved when it has passed: of TLS, and of what is spliced, nobody knows then what was written.
+// A plain deadline would also cut off slow readers: a full send buffer becomes writable only when a
+// third of it is free, which can exceed a megabyte. So the acknowledged byte count is polled
+// instead. The deadline must be extended before it expires, because afterwards it is unknown how
+// much TLS or splice has written.
 type Patience struct {
 	nc  net.Conn
-	raw syscall.RawConn // of the socket below; nil: it is none of TCP
+	raw syscall.RawConn // the underlying TCP socket; nil if there is none
 
 	mu           sync.Mutex
 	active       bool
 	timeout      time.Duration
-	hardDeadline time.Time // when the time ends in any case; zero: never
-	deadline     time.Time // the deadline as it is set
-	ackedValid   bool      // acked was looked for since the deadline was set
+	hardDeadline time.Time // never extend past this; zero means no limit
+	deadline     time.Time // the current write deadline
+	ackedValid   bool      // bytesAcked was sampled since the last Renew
 	bytesAcked   uint64
 	timer        *time.Timer
 }
 
-// NewPatience returns one that does not count yet.
+// NewPatience returns an inactive write timeout for nc.
 func NewPatience(nc net.Conn) *Patience { return &Patience{nc: nc, raw: rawTCPConn(nc)} }
 
-// TCPBelow returns the TCP connection below TLS, and below whatever else has the method NetConn; nil if there is none.
+// TCPBelow returns the TCP connection under TLS and other wrappers with a NetConn method, or nil.
 func TCPBelow(nc net.Conn) *net.TCPConn {
 	for {
 		switch c := nc.(type) {
@@ -43,7 +44,6 @@ func TCPBelow(nc net.Conn) *net.TCPConn {
 	}
 }
 
-// rawTCPConn returns the TCP socket of a connection, or nil.
 func rawTCPConn(nc net.Conn) syscall.RawConn {
 	if c := TCPBelow(nc); c != nil {
 		if raw, err := c.SyscallConn(); err == nil {
@@ -53,11 +53,10 @@ func rawTCPConn(nc net.Conn) syscall.RawConn {
 	return nil
 }
 
-// checksPerTimeout is how often is looked while the other end has time.
 const checksPerTimeout = 4
 
-// Begin starts to count: from each call of Renew, the other end has that time for what is written, and again whenever it
-// has taken slowPart.
+// Begin activates the timeout. The peer gets idle from each call of Renew, and again whenever it
+// has acknowledged minProgressBytes, but never past endBy.
 func (p *Patience) Begin(idle time.Duration, endBy time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -71,7 +70,7 @@ func (p *Patience) Begin(idle time.Duration, endBy time.Time) {
 	}
 }
 
-// Renew says that something else is about to be written.
+// Renew restarts the timeout. Call it before each write.
 func (p *Patience) Renew(now time.Time) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -104,14 +103,14 @@ func (p *Patience) checkProgress() {
 	p.timer.Reset(p.timeout / checksPerTimeout)
 }
 
-// Deadline returns when the other end's time ends.
+// Deadline returns the current write deadline.
 func (p *Patience) Deadline() time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.deadline
 }
 
-// End stops counting.
+// End deactivates the timeout and clears the write deadline.
 func (p *Patience) End() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -119,8 +118,8 @@ func (p *Patience) End() {
 	if p.timer != nil {
 		p.timer.Stop()
 	}
-	_ = p.nc.SetWriteDeadline(time.Time{}) // it may be closed by now
+	_ = p.nc.SetWriteDeadline(time.Time{}) // the connection may be closed by now
 }
 
-// minProgressBytes is how much one who reads slowly must take within the time that he has, in bytes.
+// minProgressBytes is how much a slow reader must accept per timeout period.
 const minProgressBytes = 64 << 10

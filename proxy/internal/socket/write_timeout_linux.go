@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// tcpBytesAcked returns how many bytes the other end's system has taken in all; 0 if that cannot be known.
+// tcpBytesAcked returns the total number of bytes that the peer has acknowledged, or 0 if unknown.
 func tcpBytesAcked(raw syscall.RawConn) (n uint64) {
 	_ = raw.Control(func(fd uintptr) {
 		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {

@@ -16,7 +16,7 @@ var (
 
 // Config says where files are created and how large they may grow.
 type Config struct {
-	Dir      string // "": the system's temporary directory
+	Dir      string // "" means the system's temporary directory
 	MaxBody  int64  // bytes per file
 	MaxTotal int64  // bytes of all files of a Store
 }
@@ -27,7 +27,7 @@ type Store struct {
 	failure atomic.Pointer[Failure]
 }
 
-// Failure is a write that failed for another reason than the size of its own body.
+// Failure records a write that failed for a reason other than the per-body limit.
 type Failure struct {
 	Err  error
 	Time time.Time

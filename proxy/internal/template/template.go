@@ -1,6 +1,7 @@
-// Package template reads texts in which names in braces stand for parts of a request: "for={client}".
+// Package template parses strings with placeholders for parts of a request, such as "for={client}".
 //
-// Only a name in braces is a placeholder, so JSON needs no escaping; "{{client}}" is the text "{client}".
+// Only a name in braces is a placeholder, so JSON needs no escaping. "{{client}}" yields the
+// literal "{client}".
 package template
 
 import (
@@ -10,12 +11,12 @@ import (
 	"strings"
 )
 
-// Name is what a placeholder stands for.
+// Name identifies a placeholder.
 type Name uint8
 
-// The placeholders. contrib/docs/headers.md says what each is.
+// The placeholders, which are documented in contrib/docs/headers.md.
 const (
-	Text Name = iota // none
+	Text Name = iota // literal text
 	Client
 	ClientPort
 	ClientSubject
@@ -32,7 +33,7 @@ const (
 	Time
 	Member
 	Value
-	Header // this and the following ones have a name behind a dot
+	Header // this and the following take a key, as in {header.NAME}
 	Cookie
 	Argument
 )
@@ -43,10 +44,10 @@ var placeholderNames = [...]string{
 	Member: "member", Value: "value", Header: "header.NAME", Cookie: "cookie.NAME", Argument: "query.NAME",
 }
 
-// String returns the placeholder as it is written.
+// String returns the placeholder in template syntax.
 func (n Name) String() string { return "{" + placeholderNames[n] + "}" }
 
-// otherProxyVariables is what nginx, HAProxy, Apache and Caddy call them.
+// otherProxyVariables maps variables of nginx, HAProxy, Apache and Caddy to placeholders.
 var otherProxyVariables = map[string]Name{
 	"remote_addr": Client, "remote_host": Client, "remote": Client, "client_ip": Client, "src": Client, "proxy_add_x_forwarded_for": Client,
 	"remote_port": ClientPort, "ssl_client_s_dn": ClientSubject, "host": Host, "server_name": Host, "http_host": HostPort,
@@ -55,20 +56,20 @@ var otherProxyVariables = map[string]Name{
 	"remote_user": User, "msec": Time, "upstream_addr": Member, "http_origin": Header,
 }
 
-// Part is a placeholder, or what stands between two.
+// Part is a placeholder or a run of literal text.
 type Part struct {
 	Name Name
-	Text string // of Text, itself; of Header, Cookie and Argument, which one
+	Text string // the literal text, or the key of Header, Cookie or Argument
 }
 
-// Template is a text that was read. That of "" has no part.
+// Template is a parsed template. The empty string has no parts.
 type Template []Part
 
 const namePattern = `[A-Za-z][\w.-]*`
 
 var placeholderRegexp = regexp.MustCompile(`\{\{` + namePattern + `\}\}|%?\{` + namePattern + `\}|\$\w+|%\[\w+\]`)
 
-// Parse reads a text. A variable of another proxy is a mistake: it would be sent as it stands.
+// Parse parses a template. It rejects other proxies' variables, which would be sent literally.
 func Parse(text string) (t Template, err error) {
 	from := 0
 	for _, at := range placeholderRegexp.FindAllStringIndex(text, -1) {
@@ -115,7 +116,7 @@ func (t Template) appendText(text string) Template {
 	return t
 }
 
-// Has reports whether one of these placeholders is in it.
+// Has reports whether the template contains any of the placeholders.
 func (t Template) Has(names ...Name) bool {
 	return slices.ContainsFunc(t, func(p Part) bool { return slices.Contains(names, p.Name) })
 }

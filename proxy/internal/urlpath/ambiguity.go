@@ -5,14 +5,14 @@ import (
 	"unsafe"
 )
 
-// Not all readings of a path are looked at that is long and mixes more than people do: each takes time.
+// To bound the work, a long path with implausibly many quirks counts as ambiguous unchecked.
 const (
-	maxQuirksInLongPath = 4    // ways
+	maxQuirksInLongPath = 4
 	longPathLen         = 1024 // bytes
 )
 
-// Find returns the first way, or several, in which the path leads elsewhere, as leads says of each reading; or 0. A reading
-// holds until leads returns.
+// Find calls differs for each alternative interpretation of the path, and returns the quirks of the
+// first for which it reports true, or 0. The path passed to differs is valid only during the call.
 func (p *Path) Find(differs func(path string, w Ways) bool) Ways {
 	if p.quirks == 0 {
 		return 0
@@ -20,8 +20,8 @@ func (p *Path) Find(differs func(path string, w Ways) bool) Ways {
 	if other := p.quirks.findCombination(p.Raw, differs); other != 0 {
 		return other
 	}
-	// Tomcat cuts parameters off first, up to the next slash that is one to all, and only then opens others. And a server may get the
-	// path from another one that has removed dot segments already, as it reads them.
+	// Tomcat strips parameters up to the next literal slash before it decodes other slashes. And a
+	// server may receive the path from another one that has already removed dot segments.
 	for _, before := range [...]string{WithoutParameters(p.Raw), p.Normal} {
 		if before == p.Raw {
 			continue
@@ -49,18 +49,19 @@ func (w Ways) findCombination(path string, differs func(path string, w Ways) boo
 	return 0
 }
 
-// isRedundant reports whether fewer of these ways are the same: where no dot segment is removed it does not matter how.
+// isRedundant reports whether a subset of these quirks gives the same interpretation. For example,
+// if dot segments are kept, the rules for removing them do not matter.
 func (w Ways) isRedundant() bool {
 	return w&keepDotSegments != 0 && w&(keepEmptySegments|decodeAfterDots) != 0 || w&decodeAfterDots != 0 && w&(decodeSlashes|backslashIsSlash) == 0
 }
 
-// maxExcerptLen is how many bytes of a path are cited.
+// maxExcerptLen limits how many bytes of a path an error message quotes.
 const maxExcerptLen = 80
 
-// Part returns the part of the path that only some read in the first of these ways, encoded as paths are.
+// Part returns the percent-encoded part of path that the first of these quirks makes ambiguous.
 func (w Ways) Part(path string) string {
 	w &= -w
-	before := 0 // where the name before begins
+	before := 0 // start of the previous named segment
 	for i := 0; i < len(path); {
 		segment, end := Ways(0).nextSegment(path, i)
 		i = end - len(segment)
@@ -77,7 +78,7 @@ func (w Ways) Part(path string) string {
 	return ""
 }
 
-// excerpt returns a part of a path as an answer can have it.
+// excerpt encodes and truncates part of a path for use in an error response.
 func excerpt(part string) string {
 	b := appendNormalized(nil, part)
 	if len(b) > maxExcerptLen {
@@ -86,7 +87,7 @@ func excerpt(part string) string {
 	return string(b)
 }
 
-// PartAbove returns the part of a path that leads above where it begins.
+// PartAbove returns the part of a path that escapes its root.
 func PartAbove(path string) string {
 	if part := keepDotSegments.Part(path); part != "" {
 		return part

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// NormalPattern returns a pattern of segments as Normal has them: with encoded what must be, and nothing else.
+// NormalPattern normalizes the percent-encoding of a glob pattern to match the output of [Normal].
 func NormalPattern(pattern string) string {
 	const syntax = `*?[]\^`
 	var b []byte
@@ -16,7 +16,7 @@ func NormalPattern(pattern string) string {
 		switch {
 		case size == 1 && (isSyntax || validPathByte[c]):
 			b = append(b, c)
-		case isSyntax && validPathByte[c]: // an asterisk that is one
+		case isSyntax && validPathByte[c]: // an encoded metacharacter is a literal
 			b = append(b, '\\', c)
 		default:
 			b = appendNormalized(b, pattern[i:i+size])
@@ -52,7 +52,7 @@ func PatternRegexp(pattern string) string {
 	return string(b)
 }
 
-// EncodeOdd encodes what would end a request line, or must not stand in one.
+// EncodeOdd percent-encodes the bytes that are not allowed in a request line's target.
 func EncodeOdd(s string) string {
 	var b []byte
 	from := 0
@@ -68,7 +68,7 @@ func EncodeOdd(s string) string {
 	return string(append(b, s[from:]...))
 }
 
-// appendNormalized appends a part of a path, with encoded what must be, and nothing else but what would part it.
+// appendNormalized appends part of a path with minimal encoding. Encoded delimiters stay encoded.
 func appendNormalized(b []byte, part string) []byte {
 	for i := 0; i < len(part); {
 		if c := part[i]; validPathByte[c] {
@@ -87,7 +87,7 @@ func appendNormalized(b []byte, part string) []byte {
 	return b
 }
 
-// decodeByteAt returns the byte that stands there, and how many it takes.
+// decodeByteAt returns the byte at s[i], decoding a percent escape, and its encoded length.
 func decodeByteAt(s string, i int) (c byte, size int) {
 	if s[i] == '%' && i+2 < len(s) {
 		if hi, lo := unhex(s[i+1]), unhex(s[i+2]); hi >= 0 && lo >= 0 {
@@ -111,7 +111,7 @@ func unhex(c byte) int {
 	return -1
 }
 
-// validPathByte are those that a path may hold as they are, but for the percent sign: pchar of RFC 3986, section 3.3, and the slash.
+// validPathByte marks "/" and pchar (RFC 3986, section 3.3) except "%", which need no encoding.
 var validPathByte = func() (is [256]bool) {
 	for c := range is {
 		is[c] = IsUnreserved(byte(c)) || strings.IndexByte("/!$&'()*+,;=:@", byte(c)) >= 0

@@ -1,8 +1,8 @@
-// Package urlpath reads the path of a request in all the ways in which servers do.
+// Package urlpath normalizes request paths and detects paths that servers interpret differently.
 //
-// Routes are found by the path as most read it who serve it: Normal. Some read it otherwise, and a route may fence
-// something off. So a path that leads elsewhere in another reading is refused (see [Path.Find]). contrib/docs/urls.md tells what
-// becomes of which path.
+// Routes match the most common interpretation, which [Normal] returns. Some servers have parsing
+// quirks that could bypass a route's access rules, so the proxy rejects a path that another
+// interpretation would route differently (see [Path.Find]). contrib/docs/urls.md has examples.
 package urlpath
 
 import (
@@ -10,29 +10,29 @@ import (
 	"strings"
 )
 
-// Ways are those in which some read a path otherwise than Normal. Any of them may come together.
+// Ways is a set of quirks by which a server's path parsing differs from [Normal].
 type Ways uint8
 
 const (
-	decodeSlashes     Ways = 1 << iota // %2F is a slash: to nginx and Caddy, and to all who decode a path before they part it
-	backslashIsSlash                   // \ and %5C are slashes: to IIS
-	decodeAfterDots                    // they become so when dot segments were removed, and then that is done again: Apache
-	stripParameters                    // "..;x" is "..", and ";x" nothing: to Java servlets
-	keepDotSegments                    // ".." is a name: to all who look only at how a path begins
-	keepEmptySegments                  // "//" holds a segment, which ".." removes: RFC 3986, section 5.2.4
+	decodeSlashes     Ways = 1 << iota // %2F is a slash: nginx, Caddy and others that decode first
+	backslashIsSlash                   // \ and %5C are slashes: IIS
+	decodeAfterDots                    // remove dot segments, decode, then repeat: Apache
+	stripParameters                    // "..;x" is ".." and ";x" is empty: Java servlets
+	keepDotSegments                    // ".." is an ordinary name: servers that match only a prefix
+	keepEmptySegments                  // ".." removes the segment in "//": RFC 3986, section 5.2.4
 
-	// AllWays is all of them together.
+	// AllWays is the set of all quirks.
 	AllWays = 2*keepEmptySegments - 1
 )
 
-// Path is the path of a request, and how it reads.
+// Path is a request path in raw and normalized form.
 type Path struct {
-	Raw    string // as it came, with a slash at its beginning
-	Normal string // as Normal has it
-	quirks Ways   // in which it may be read besides
+	Raw    string // as received; starts with a slash
+	Normal string // see the function Normal
+	quirks Ways   // the quirks that may change its interpretation
 }
 
-// Read reads a path as it came. A plain one costs no memory.
+// Read parses a raw request path. It does not allocate if the path is already normalized.
 func Read(raw string) Path {
 	if isPlain(raw) {
 		return Path{Raw: raw, Normal: raw}
@@ -40,8 +40,8 @@ func Read(raw string) Path {
 	return Path{raw, ReadAs(raw, 0), applicableQuirks(raw)}
 }
 
-// Normal returns the path without dot segments, with one slash for several, and with decoded what means the same so (RFC
-// 3986, section 6.2.2). %2F, %5C and %3B stay: decoded, they would part it.
+// Normal removes dot segments, merges slashes and decodes unnecessary escapes (RFC 3986, section
+// 6.2.2). %2F, %5C and %3B stay encoded, because decoding them would add delimiters.
 func Normal(path string) string {
 	if isPlain(path) {
 		return path
@@ -49,7 +49,7 @@ func Normal(path string) string {
 	return ReadAs(path, 0)
 }
 
-// isPlain reports whether there is one way only to read the path, and nothing to change; that of nearly every request is so.
+// isPlain reports whether the path is normalized and unambiguous, as nearly all paths are.
 func isPlain(path string) bool {
 	before := byte(0)
 	for i := range len(path) {
@@ -62,7 +62,7 @@ func isPlain(path string) bool {
 	return true
 }
 
-// applicableQuirks returns in which ways the path may be read otherwise than as Normal has it.
+// applicableQuirks returns the quirks that may change the interpretation of path.
 func applicableQuirks(path string) (w Ways) {
 	for i := range len(path) {
 		switch c, size := decodeByteAt(path, i); {
@@ -96,12 +96,12 @@ func applicableQuirks(path string) (w Ways) {
 	return w
 }
 
-// ReadAs returns the path as it reads to those who differ from Normal in these ways.
+// ReadAs normalizes path as a server with the quirks w would.
 func ReadAs(path string, w Ways) string {
 	return string(appendWithQuirks(make([]byte, 0, len(path)+8), path, w))
 }
 
-// appendWithQuirks is ReadAs, into b, which is empty.
+// appendWithQuirks is like [ReadAs], but writes to b, which must be empty.
 func appendWithQuirks(b []byte, path string, w Ways) []byte {
 	if w&decodeAfterDots != 0 {
 		separators := w & (decodeSlashes | backslashIsSlash)
@@ -126,12 +126,13 @@ func appendWithQuirks(b []byte, path string, w Ways) []byte {
 		}
 	}
 	if w&keepEmptySegments != 0 {
-		return appendWithQuirks(b[:0], string(b), w&keepDotSegments) // they are one where there is no dot segment any more
+		// Merge slashes now that the dot segments are resolved.
+		return appendWithQuirks(b[:0], string(b), w&keepDotSegments)
 	}
 	return b
 }
 
-// nextSegment returns the segment behind the slash with which path[i:] begins, as it came, and where the nextSegment slash is, or the end.
+// nextSegment returns the raw segment after the separator at path[i], and the offset of its end.
 func (w Ways) nextSegment(path string, i int) (segment string, end int) {
 	i += w.separatorLen(path, i)
 	end = i
@@ -147,7 +148,7 @@ func (w Ways) nextSegment(path string, i int) (segment string, end int) {
 	return path[i:end], end
 }
 
-// separatorLen returns how many bytes a slash takes there; 0: there is none.
+// separatorLen returns the length of the segment separator at path[i], or 0 if there is none.
 func (w Ways) separatorLen(path string, i int) int {
 	switch path[i] {
 	case '/':
@@ -166,15 +167,15 @@ func (w Ways) separatorLen(path string, i int) int {
 	return 0
 }
 
-// What a segment is.
+// Segment kinds. The first three equal the segment's number of dots.
 const (
-	emptySegment  = iota // empty
-	dotSegment           // "."
-	dotDotSegment        // ".."
+	emptySegment = iota
+	dotSegment
+	dotDotSegment
 	namedSegment
 )
 
-// segmentKind returns what a segment is. cut: its parameters do not count.
+// segmentKind classifies a segment. With stripParams it ignores everything from the first ";".
 func segmentKind(segment string, stripParams bool) int {
 	dots := 0
 	for i := 0; i < len(segment); {
@@ -191,7 +192,7 @@ func segmentKind(segment string, stripParams bool) int {
 	return dots
 }
 
-// Climbs reports whether a path leads above where it begins, for any who reads it.
+// Climbs reports whether ".." segments escape the path's root under any interpretation.
 func Climbs(path string) bool {
 	w := applicableQuirks(path)
 	if w&keepDotSegments == 0 {
@@ -210,7 +211,7 @@ func Climbs(path string) bool {
 	return false
 }
 
-// escapesRoot is that for those to whom these are slashes. They take whatever may be "..", for it.
+// escapesRoot is like [Climbs] for the separators in w. It treats "..;x" as "..".
 func (w Ways) escapesRoot(path string) bool {
 	depth := 0
 	for i := 0; i < len(path); {
@@ -228,8 +229,8 @@ func (w Ways) escapesRoot(path string) bool {
 	return false
 }
 
-// Behind returns what of a path, as it came, stands behind its first names: slashes and single dots before them are not counted.
-// The parameters of the last one are behind it.
+// Behind returns the rest of a raw path after the given number of named segments. Empty and "."
+// segments are not counted. The parameters of the last skipped segment are part of the result.
 func Behind(path string, names int) string {
 	i := 0
 	for names > 0 && i < len(path) {
@@ -246,7 +247,7 @@ func Behind(path string, names int) string {
 	return path[i:]
 }
 
-// FromFirstName returns the path without slashes and single dots before its first name: "//x" reads as a host in many places.
+// FromFirstName removes leading empty and "." segments, because "//x" is often parsed as a host.
 func FromFirstName(path string) string {
 	for path != "" {
 		segment, end := Ways(0).nextSegment(path, 0)
@@ -258,7 +259,7 @@ func FromFirstName(path string) string {
 	return path
 }
 
-// WithoutParameters returns a path without what stands behind a semicolon in its segments: "/a;b=c/d" is "/a/d".
+// WithoutParameters removes the semicolon parameters of each segment: "/a;b=c/d" becomes "/a/d".
 func WithoutParameters(path string) string {
 	at := strings.IndexByte(path, ';')
 	if at < 0 {
@@ -276,7 +277,7 @@ func WithoutParameters(path string) string {
 	return string(append(b, path...))
 }
 
-// IsClean reports whether a path can take the place of a prefix: as it stands in request lines, and without dot segments.
+// IsClean reports whether to can replace a prefix: it is absolute, encoded and has no dot segments.
 func IsClean(to string) bool {
 	if !strings.HasPrefix(to, "/") {
 		return false
@@ -296,7 +297,7 @@ func IsClean(to string) bool {
 	return true
 }
 
-// Prefix returns a prefix, as Normal has it and without a slash at its end, as they read it to whom more than the slash is a slash.
+// Prefix reinterprets a normalized prefix, without trailing slash, using the separators in w.
 func (w Ways) Prefix(prefix string) string {
 	w &= decodeSlashes | backslashIsSlash
 	if w == 0 || strings.IndexByte(prefix, '%') < 0 {

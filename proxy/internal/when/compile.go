@@ -1,8 +1,9 @@
-// Package when decides conditions over a request, written in the language of byExpr.
+// Package when compiles and evaluates route conditions, written in the expr language like byExpr.
 //
-// The library reads the text; what it finds is made into a Condition here, since its machine knows one value a name. A field, a cookie
-// or an argument may come several times, and servers differ in which they take. So a comparison holds if it does for any of the
-// values, and a negated one if that does: a second value never gets a request past a route that refuses the first.
+// The expr library only parses the source, because its VM allows just one value per name. A header,
+// cookie or query argument may be repeated, and servers differ in which value they use. So a
+// comparison, negated or not, holds if it holds for any of the values. Adding a second value
+// therefore never gets a request past a route that denies the first.
 package when
 
 import (
@@ -18,14 +19,14 @@ import (
 	"github.com/expr-lang/expr/parser"
 )
 
-// Fields gives all the values that a request has under a name.
+// Fields provides all values of a request's headers, cookies and query arguments by name.
 type Fields interface {
 	AppendHeader(dst []string, name string) []string
 	AppendCookies(dst []string, name string) []string
 	AppendQuery(dst []string, name string) []string
 }
 
-// Request is what a condition looks at. One that is used again allocates nothing.
+// Request is the input of a condition. Reusing a Request avoids allocation.
 type Request struct {
 	Method, Scheme, Host, Path, Query string
 	Client                            netip.Addr
@@ -36,11 +37,11 @@ type Request struct {
 }
 
 const (
-	maxSourceLen = 16 << 10 // lists of robots are long
-	maxNodes     = 4096     // with what let has named counted each time
+	maxSourceLen = 16 << 10 // lists of bot names are long
+	maxNodes     = 4096     // a let binding counts each time it is used
 )
 
-// Compile reads a condition. An error says where it is wrong.
+// Compile compiles a condition. Errors include the position in the source.
 func Compile(source string) (*Condition, error) {
 	if len(source) > maxSourceLen {
 		return nil, fmt.Errorf("the expression has %d bytes; the limit is %d", len(source), maxSourceLen)
@@ -65,7 +66,7 @@ func Compile(source string) (*Condition, error) {
 	return nil, fmt.Errorf("%s of the expression: %s%s", at, fe.Message, syntaxHint(fe.Message))
 }
 
-// syntaxHint returns what to add to the library's words for what people write by habit.
+// syntaxHint returns a suggested fix to append to the parser's message for a common error.
 func syntaxHint(message string) string {
 	switch {
 	case strings.Contains(message, "char escape"):
@@ -78,7 +79,7 @@ func syntaxHint(message string) string {
 	return ""
 }
 
-// scopedNode is one of an expression, with what let has named around it.
+// scopedNode is a syntax node with the let bindings that are in scope.
 type scopedNode struct {
 	ast.Node
 	bindings map[string]scopedNode
@@ -86,7 +87,7 @@ type scopedNode struct {
 
 func (p scopedNode) child(n ast.Node) scopedNode { return scopedNode{n, p.bindings} }
 
-// compiler keeps the first mistake. What it returns after one is never called.
+// compiler records the first error. Conditions that it returns after an error are never evaluated.
 type compiler struct {
 	nodeCount int
 	err       *file.Error
@@ -98,7 +99,7 @@ func (c *compiler) errorf(p scopedNode, format string, args ...any) {
 	}
 }
 
-// resolve returns what a part stands for, through let and its names.
+// resolve expands let declarations and bound names, and returns the node that p stands for.
 func (c *compiler) resolve(p scopedNode) scopedNode {
 	if c.nodeCount++; c.nodeCount > maxNodes {
 		c.errorf(p, "the expression is too complex: split it into several routes")
@@ -118,8 +119,7 @@ func (c *compiler) resolve(p scopedNode) scopedNode {
 	return p
 }
 
-// compileCondition returns the compileCondition that p can come out as want. This pushes negations down to the
-// comparisons.
+// compileCondition returns the condition that p can equal want, pushing negations to the leaves.
 func (c *compiler) compileCondition(p scopedNode, want bool) *Condition {
 	p = c.resolve(p)
 	switch n := p.Node.(type) {
@@ -208,7 +208,7 @@ func (c *compiler) compileComparison(p scopedNode, n *ast.BinaryNode, want bool)
 	}
 }
 
-// listItems returns the items of a listItems that is written out. A text is a listItems of one.
+// listItems returns the items of a list literal. A string literal counts as a list of one.
 func (c *compiler) listItems(p scopedNode) (items []scopedNode) {
 	switch n := p.Node.(type) {
 	case *ast.StringNode:
@@ -231,7 +231,6 @@ func (c *compiler) stringLiteral(p scopedNode) string {
 	return ""
 }
 
-// parseNetworks reads a list of addresses and parseNetworks.
 func (c *compiler) parseNetworks(p scopedNode) (list []netip.Prefix) {
 	for _, item := range c.listItems(p) {
 		network, err := netip.ParsePrefix(c.stringLiteral(item))

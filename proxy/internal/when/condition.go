@@ -10,7 +10,7 @@ import (
 type Condition struct {
 	op        operator
 	children  []*Condition
-	predicate *predicate // set if op is opTest
+	predicate *predicate // set if op is opPredicate
 }
 
 type operator uint8
@@ -22,9 +22,9 @@ const (
 	opPredicate
 )
 
-// predicate is one comparison. It holds if the comparison comes out as want for any value of the
-// operand. All fields but holds describe it to the Solver, which cannot reason about a predicate that
-// has neither accepts nor networks.
+// predicate is one comparison. It holds if the comparison's result equals want for any value of the
+// operand. All fields but eval describe it to the Solver, which cannot reason about a predicate
+// that has neither accepts nor networks.
 type predicate struct {
 	eval func(*Request) bool
 	want bool
@@ -32,7 +32,7 @@ type predicate struct {
 	operand  operand
 	accepts  func(value string) bool // applies the comparison to one value of the subject
 	pattern  string                  // the comparison as a regular expression
-	networks []netip.Prefix          // for a test of the client's address
+	networks []netip.Prefix          // set if the predicate tests the client's address
 }
 
 // All returns the conjunction of parts, which is true if there are none.

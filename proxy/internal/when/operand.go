@@ -145,7 +145,7 @@ func (o operand) applyCase(s string) string {
 // valuesFunc appends at least one value, which is "" for a missing part of the request.
 type valuesFunc func(dst []string, r *Request) []string
 
-// valuesGetter returns the function that reads the operand's valuesGetter, before any change of case.
+// valuesGetter returns the function that reads the operand's values, before any change of case.
 func (o operand) valuesGetter() valuesFunc {
 	switch get, lookup := requestGetters[o.subject.name], multiValueGetters[o.subject.name]; {
 	case o.subject.key != "":
@@ -161,8 +161,8 @@ func (o operand) valuesGetter() valuesFunc {
 	return func(dst []string, _ *Request) []string { return append(dst, o.constant) }
 }
 
-// compare returns the test that match comes out as want for any value of the operand. pattern is
-// a regular expression that is equivalent to match.
+// compare returns the condition that match returns want for any value of the operand. pattern is a
+// regular expression that is equivalent to match.
 func (o operand) compare(match func(string) bool, pattern string, want bool) *Condition {
 	accepts := func(value string, scratch *[]byte) bool {
 		if match(o.applyCase(value)) {
@@ -186,7 +186,7 @@ func (o operand) compare(match func(string) bool, pattern string, want bool) *Co
 	return &Condition{op: opPredicate, predicate: t}
 }
 
-// comparePair is compare for two operands that both depend on the request.
+// comparePair is like compare, for two operands that both depend on the request.
 func comparePair(left, right operand, match func(a, b string) bool, want bool) *Condition {
 	leftValues, rightValues := left.valuesGetter(), right.valuesGetter()
 	holds := func(r *Request) bool {

@@ -10,7 +10,6 @@ import (
 // Verdict is the result of a search for a request.
 type Verdict uint8
 
-// The verdicts.
 const (
 	Impossible Verdict = iota // no request meets the condition
 	Found
@@ -41,11 +40,11 @@ type goal struct {
 	truth bool
 }
 
-// constraint demands that a test's comparison comes out as accepted for a value.
+// constraint requires that a predicate's comparison returns accepted for a value.
 type constraint struct {
 	*predicate
 	accepted  bool
-	allValues bool // of a subject with several values all must comply, not just one
+	allValues bool // every value of the subject must comply, not just one
 }
 
 func (c constraint) allows(value string) bool { return c.accepts(value) == c.accepted }
@@ -118,7 +117,7 @@ func (s *Solver) search(a assignment, whole *Condition, goals []goal) bool {
 		return true
 	}
 	if len(choices) == 0 {
-		s.inconclusive = true // the request fails a test that the solver cannot reason about
+		s.inconclusive = true // the request fails a predicate that the solver cannot reason about
 		return false
 	}
 	return slices.ContainsFunc(choices[0].children, func(p *Condition) bool {
@@ -136,7 +135,7 @@ func (s *Solver) findValues(subj subject, a assignment) []string {
 	if subj.key == "" {
 		return nil
 	}
-	// A header, cookie or argument can occur several times, with one value for each test.
+	// A header, cookie or argument can occur several times, with one value for each predicate.
 	var values []string
 	onEvery := slices.DeleteFunc(slices.Clone(all), func(c constraint) bool { return !c.allValues })
 	for _, c := range all {

@@ -96,7 +96,7 @@ func (s *Solver) compile(pattern string) *syntax.Prog {
 	return s.programs[pattern]
 }
 
-// nfaState is the nfaState of an automaton. The zero value is the nfaState before any input.
+// nfaState is the state of an automaton. The zero value is the state before any input.
 type nfaState struct {
 	threads []uint32 // sorted instructions that wait for input
 	last    rune     // the class of the previous character, for \b and ^; 0 at the start
@@ -114,8 +114,7 @@ func (st nfaState) appendKey(key []byte) []byte {
 	return key
 }
 
-// isDeadEnd reports whether no further input can satisfy the constraint. The automaton's own state
-// is the last of states.
+// isDeadEnd reports whether no further input can satisfy the constraint. a's own state is last.
 func (a automaton) isDeadEnd(states []nfaState) bool {
 	last := len(states) - 1
 	if !a.accepted {
@@ -178,8 +177,8 @@ func (a automaton) advanceRune(st nfaState, r rune) nfaState {
 	return next
 }
 
-// representativeSymbols returns a representative of each class of characters that the automata distinguish,
-// the most readable first. For a path the characters are percent-encoded.
+// representativeSymbols returns one character from each class that the automata distinguish, the
+// most readable first. For a path the characters are percent-encoded.
 func representativeSymbols(automata []automaton, isPath bool) (symbols []string) {
 	seen := map[string]bool{}
 	add := func(symbol string) {
