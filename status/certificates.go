@@ -7,14 +7,14 @@ import (
 	"time"
 )
 
-// Certificate is one that this agent shows to clients, or wants to.
+// Certificate is a TLS server certificate that this agent uses or is waiting for.
 type Certificate struct {
 	Names     []string  `json:"names"`
-	Until     time.Time `json:"until,omitzero"`       // when it ends; zero: there is none yet
-	Renew     time.Time `json:"renew,omitzero"`       // when it is ordered next; zero: not by this cluster
-	Source    string    `json:"source,omitempty"`     // its file, or the authority that issued it
-	OrderedBy string    `json:"ordered_by,omitempty"` // name of the node that ordered it; "" for one from a file
-	Error     string    `json:"error,omitempty"`      // what went wrong when it was last ordered or read; "" if nothing did
+	Until     time.Time `json:"until,omitzero"`       // expiry; zero if not issued yet
+	Renew     time.Time `json:"renew,omitzero"`       // next order; zero if not managed here
+	Source    string    `json:"source,omitempty"`     // file name or issuing CA
+	OrderedBy string    `json:"ordered_by,omitempty"` // ordering node; empty if from a file
+	Error     string    `json:"error,omitempty"`      // from the last order or load, if any
 }
 
 func newCertificates(all []Certificate) (out []Certificate) {
@@ -27,14 +27,14 @@ func newCertificates(all []Certificate) (out []Certificate) {
 	return out
 }
 
-// urgentCertificates returns a few: first those with which something went wrong, then by when they end.
+// urgentCertificates returns the first few certificates: those with errors, then by expiry.
 func (v *View) urgentCertificates(c pageOptions) truncatedList[Certificate] {
 	return truncateList(slices.SortedStableFunc(slices.Values(v.Certificates), func(a, b Certificate) int {
 		return cmp.Or(cmp.Compare(boolToFloat(b.Error != ""), boolToFloat(a.Error != "")), a.Until.Compare(b.Until))
 	}), 5, c, "certificates")
 }
 
-// expiryText says until when the certificate holds, and when it is ordered next.
+// expiryText describes when the certificate expires and when it is ordered next.
 func (c Certificate) expiryText(now time.Time) string {
 	text := "expires " + c.Until.Format(time.DateOnly) + ", in " + formatRoughDuration(c.Until.Sub(now))
 	switch {
@@ -49,7 +49,6 @@ func (c Certificate) expiryText(now time.Time) string {
 	return text
 }
 
-// terminalLine is all of it, for a terminal.
 func (c Certificate) terminalLine(now time.Time) string {
 	text := strings.Join(c.Names, ", ") + ": " + c.expiryText(now)
 	if c.OrderedBy != "" {

@@ -13,21 +13,21 @@ import (
 	"backhand/gossip/node"
 )
 
-// rateWindow is the time that rates and percentiles are of.
+// rateWindow is the period over which rates and percentiles are computed.
 const rateWindow = 10 * time.Second
 
-// What package proxy says of a request whose client left before there was an answer, and of one whose answer broke off.
+// Package proxy reports these for a client that disconnected early and for an aborted response.
 const (
 	statusClientGone = 499
 	reasonAborted    = "broken"
 )
 
-// clientCounters counts how this agent's own clientCounters fare on one route. A request that goes well costs one atomic addition.
+// clientCounters counts this agent's client requests on one route. A success costs one atomic add.
 type clientCounters struct {
 	waitBuckets     [node.WaitBuckets]atomic.Uint64
-	untimedRequests atomic.Uint64 // requests that are in none of them
+	untimedRequests atomic.Uint64 // requests that are in no bucket
 	errors          atomic.Uint64
-	lastError       atomic.Pointer[errorSource] // of the last error
+	lastError       atomic.Pointer[errorSource]
 }
 
 type errorSource struct {
@@ -40,7 +40,8 @@ func (c *clientCounters) observe(o *Observation) {
 	case o.Wait > 0:
 		c.waitBuckets[node.WaitBucket(o.Wait)].Add(1)
 	case o.Attempts > 0, o.Status == statusClientGone:
-		c.waitBuckets[node.WaitBucket(o.Took)].Add(1) // waited in vain: a farm that hangs must not look fast
+		// Count the time waited without a response, so that a hanging farm does not look fast.
+		c.waitBuckets[node.WaitBucket(o.Took)].Add(1)
 	default:
 		c.untimedRequests.Add(1)
 	}
@@ -53,7 +54,7 @@ func (c *clientCounters) observe(o *Observation) {
 	c.errors.Add(1)
 }
 
-// clientTotals are what clients had counted at some time.
+// clientTotals is a snapshot of clientCounters.
 type clientTotals struct {
 	waitBuckets      [node.WaitBuckets]uint64
 	requests, errors uint64
@@ -68,7 +69,7 @@ func (c *clientCounters) totals() clientTotals {
 	return t
 }
 
-// clientSamples are the totals of each of the last seconds, the oldest first.
+// clientSamples holds the totals of the last few seconds, oldest first.
 type clientSamples struct {
 	mu   sync.Mutex
 	list []clientSample
@@ -79,7 +80,8 @@ type clientSample struct {
 	routes map[*routeMetrics]clientTotals
 }
 
-// recordAndGetBaseline notes a mark, and returns the newest one that is at least as old as lately, or else the first.
+// recordAndGetBaseline stores a sample and returns the newest one that is at least rateWindow old,
+// or else the oldest.
 func (m *clientSamples) recordAndGetBaseline(sample clientSample) clientSample {
 	if n := len(m.list); n == 0 || sample.at.Sub(m.list[n-1].at) >= time.Second/2 {
 		m.list = append(m.list, sample)
@@ -90,8 +92,9 @@ func (m *clientSamples) recordAndGetBaseline(sample clientSample) clientSample {
 	return m.list[0]
 }
 
-// Traffic returns how this agent's own clients have fared in the last ten seconds, or since the call before if that is longer ago: for
-// its beat. Farms without requests are left out. Those with the most errors, and then with the most requests, come first.
+// Traffic summarizes this agent's client requests per farm, for its beat. It covers the last ten
+// seconds, or the time since the previous call if that is longer. Idle farms are omitted. The
+// result is sorted by errors and then by requests, highest first.
 func (m *Metrics) Traffic(now time.Time) []node.Traffic {
 	m.clientSamples.mu.Lock()
 	defer m.clientSamples.mu.Unlock()
@@ -120,7 +123,7 @@ func (m *Metrics) Traffic(now time.Time) []node.Traffic {
 	return all
 }
 
-// addTraffic adds to that of a farm what one of its routes has counted between two marks.
+// addTraffic adds the difference between two samples of a route to its farm's traffic.
 func addTraffic(t *node.Traffic, current, previous *clientTotals, last *errorSource) {
 	add := func(to *uint32, n uint64) { *to = uint32(min(uint64(*to)+n, math.MaxUint32)) }
 	errors := min(current.errors-previous.errors, current.requests-previous.requests)
@@ -134,7 +137,7 @@ func addTraffic(t *node.Traffic, current, previous *clientTotals, last *errorSou
 	}
 }
 
-// describeErrorReason says what the Reason of a [node.Traffic] means.
+// describeErrorReason turns the Reason of a [node.Traffic] into a phrase.
 func describeErrorReason(reason string) string {
 	if _, err := strconv.Atoi(reason); err == nil {
 		return "returns " + reason

@@ -9,47 +9,48 @@ import (
 	"backhand/gossip/node"
 )
 
-// clusterStatus is how users, farms and members fare at one instant: a snapshot, read beside what is remembered. Page, JSON, terminal, metrics
-// and the history itself are all made of one, so that they cannot disagree. It may be used while the lock of its history is held.
+// clusterStatus is the state of traffic, farms and members at one instant, derived from a snapshot
+// and the history. The page, JSON, terminal output, metrics and history are all built from it, so
+// they cannot disagree. It may be used only while history.mu is held.
 type clusterStatus struct {
 	snapshot      *node.Snapshot
 	info          *Info
 	history       *History
 	now           time.Time
-	snapshotClock time.Time // by which the chooser judges members, see node.Snapshot.Clock
+	snapshotClock time.Time // the time that balancing uses for ages; see node.Snapshot.Clock
 
 	allMembers       memberList
-	members          []memberStatus // of those that have a row
-	farms            []*farmStatus  // by name; at most maxFarms
+	members          []memberStatus // the members that get a row
+	farms            []*farmStatus  // sorted by name; at most maxFarms
 	nodesWithoutFarm []*memberStatus
 
-	requestRate, errorRate float64   // a second, of all farms
-	activeFronts           int       // that have had requests lately
-	uncountedNodes         nodeGroup // nodes that do not say so
+	requestRate, errorRate float64   // per second, across all farms
+	activeFronts           int       // load balancers with recent requests
+	uncountedNodes         nodeGroup // nodes too old to report their traffic
 }
 
-// farmStatus is a farm in a survey.
+// farmStatus is the state of one farm in a clusterStatus.
 type farmStatus struct {
 	name             string
-	info             *node.Farm // nil if only a route or a front knows of it
+	info             *node.Farm // nil if only a route or another front names the farm
 	hasRoute         bool
 	members          []*memberStatus
 	availableMembers int
 
 	traffic          node.TrafficSum
-	localRequestRate float64           // requests a second of our own clients
-	errorsByMember   map[string]string // why, by the names of the members that fronts blame; "" for none
+	localRequestRate float64           // requests per second from this agent's clients
+	errorsByMember   map[string]string // error text by member name; key "" if no member is at fault
 
-	utilization  *float64 // nil: not known
+	utilization  *float64 // nil if unknown
 	spareMembers *int
 }
 
-// newClusterStatus reads the snapshot. Only measure makes it whole.
+// newClusterStatus reads the snapshot. The result is incomplete until computeUtilization is called.
 func newClusterStatus(s *node.Snapshot, info *Info, history *History, now time.Time) *clusterStatus {
 	cs := &clusterStatus{snapshot: s, info: info, history: history, now: now, snapshotClock: s.Clock(now)}
 	cs.allMembers = newMemberList(s, info.Routes, cs.snapshotClock)
 	farms := farmSet{}
-	for _, r := range info.Routes { // first: nobody pushes them out by announcing others
+	for _, r := range info.Routes { // first, so that announced farms cannot displace them
 		farms.getOrAdd(s, r.Farm).hasRoute = true
 	}
 	shown := cs.allMembers.limitByPriority(MaxRows)
@@ -78,7 +79,7 @@ func newClusterStatus(s *node.Snapshot, info *Info, history *History, now time.T
 	return cs
 }
 
-// computeUtilization works out how busy members and farms are.
+// computeUtilization fills in the load and condition of all members and farms.
 func (cs *clusterStatus) computeUtilization() *clusterStatus {
 	for i := range cs.members {
 		cs.members[i].computeCondition(cs.now)
@@ -91,7 +92,7 @@ func (cs *clusterStatus) computeUtilization() *clusterStatus {
 
 type farmSet map[string]*farmStatus
 
-// getOrAdd returns the farm of that name; if there are too many, one that is not kept.
+// getOrAdd returns the named farm. Beyond maxFarms it returns a new value without storing it.
 func (set farmSet) getOrAdd(s *node.Snapshot, name string) *farmStatus {
 	f := set[name]
 	if f != nil {
@@ -107,7 +108,7 @@ func (set farmSet) getOrAdd(s *node.Snapshot, name string) *farmStatus {
 	return f
 }
 
-// addTraffic adds up what the fronts that are heard say of their clients.
+// addTraffic sums the client traffic reported by all live fronts.
 func (cs *clusterStatus) addTraffic(farms farmSet) {
 	s := cs.snapshot
 	if o := s.Others; o != nil {
@@ -147,7 +148,7 @@ func (f *farmStatus) addTraffic(t *node.Traffic, own bool) {
 	}
 }
 
-// memberCount is how many members the farm has, those that are not listed included.
+// memberCount includes unlisted members.
 func (f *farmStatus) memberCount() int {
 	if f.info == nil {
 		return 0
@@ -155,14 +156,13 @@ func (f *farmStatus) memberCount() int {
 	return len(f.info.Members) + f.info.Others.Members
 }
 
-// errorRatio is the part of its requests that failed.
 func (f *farmStatus) errorRatio() float64 { return finiteOrZero(f.traffic.Errors / f.traffic.Requests) }
 
-// maxUtilizationAfterLoss is how busy the rest of a farm may be for members to count as such that it could lose.
+// maxUtilizationAfterLoss is the highest utilization that a farm may reach after losing its spares.
 const maxUtilizationAfterLoss = 0.95
 
-// computeUtilization works out how busy those are that can serve, and how many of them could go, the largest first. If that is not known of one
-// of them, it is not of the farm.
+// computeUtilization computes the utilization of the available members and how many of them the
+// farm could lose, largest first. If one member's utilization is unknown, so is the farm's.
 func (f *farmStatus) computeUtilization() {
 	if f.availableMembers <= 1 {
 		f.spareMembers = new(0)
@@ -170,7 +170,7 @@ func (f *farmStatus) computeUtilization() {
 	if f.availableMembers == 0 {
 		return
 	}
-	var sizes []float64 // in requests a second, or in slots where nobody knows how fast one is
+	var sizes []float64 // in requests per second, or in slots if the rate per slot is unknown
 	load, capacity := 0.0, 0.0
 	for _, m := range f.members {
 		if !m.canServe() {
@@ -194,10 +194,10 @@ func (f *farmStatus) computeUtilization() {
 		}
 		spare++
 	}
-	f.spareMembers = new(spare * f.availableMembers / len(sizes)) // those that are listed are a fair sample of thousands
+	// Extrapolate: the listed members are a fair sample of a large farm.
+	f.spareMembers = new(spare * f.availableMembers / len(sizes))
 }
 
-// filterByCondition returns those of the members that are so.
 func filterByCondition(members []*memberStatus, c Condition) (out []*memberStatus) {
 	for _, m := range members {
 		if m.condition == c {

@@ -1,27 +1,26 @@
-// Package status shows the cluster as this agent sees it: the page at /backhand/, the same as JSON and as a table for a
-// terminal, and figures for Prometheus. It is the only package that knows Prometheus.
+// Package status presents the cluster as this agent sees it: as the status page at /backhand/, as
+// JSON, as terminal tables and as Prometheus metrics. No other package imports Prometheus.
 //
-// All of it is drawn from a [View], which [NewView] makes of the very [node.Snapshot] that requests are balanced by: what
-// the page calls a candidate is what a chain starts from. The page therefore cannot be green while members are down.
+// [NewView] builds a [View] from the same [node.Snapshot] that requests are balanced by, so the
+// page cannot disagree with the balancer about which members are candidates. Traffic totals are
+// summed from beats: each front counts its own clients ([Metrics.Traffic]), and every agent shows
+// the same numbers. The data flows through these files:
 //
-// How the users fare is added up from beats: each front counts its own clients ([Metrics.Traffic]), so that every agent has the same
-// figures. The way from there, a file a station:
+//	cluster_status.go  combines a snapshot with the history (for members: member_status.go)
+//	verdict.go         derives the overall health and its causes
+//	history*.go        samples once per second and records rates, routing and events (events.go)
+//	view*.go           builds the View; metrics*.go exports the same data to Prometheus
+//	page*.go           renders the View as HTML; terminal.go renders it as text
 //
-//	survey.go     a snapshot beside what is remembered: sums of farms, and the [Condition] of each member (condition.go)
-//	verdict.go    the rules by which that is put into words
-//	history.go    looks once a second, and remembers: figures, events (episodes.go), where routes lead (flow.go)
-//	users.go      the survey in a View; userseries.go for Prometheus
-//	page.go       the View for the templates, as the viewer has chosen (choice.go): tanks.go, table.go, draw.go
-//	text.go       the View for a terminal
+// All HTML is rendered by the agent. The script polls for the whole page and patches the DOM. If
+// updates stop, the style sheet alone shows "No data".
 //
-// Only the agent writes HTML. The script asks for the whole page and changes what differs; the styles alone say "No data" when it does not.
+// Physicals and farms have mod_athena's three independent flags: on/off, up/down and in/out. Their
+// [State] is the first of off, down and out that applies. The page and the terminal show a member's
+// first few pushed statistics, and the JSON has all. The number of their Prometheus series is
+// limited, because clients choose the names.
 //
-// How a physical or a farm stands by what was said of it is told in mod_athena's three pairs, kept apart: on or off, up or
-// down, in or out, with the reason and since when. The one word for its state is the first of off, down and out that holds.
-// Of the statistics that programs push, the page and the terminal show the first few of a member, by name, and the JSON all.
-// Figures for Prometheus are bounded in number, since their names are anybody's choice.
-//
-// Whatever came in a beat or an update (names, farms, zones, labels, reasons) was written by a stranger. It is cleaned of
-// control and other invisible characters on its way into a View and escaped on its way out, and how much of it is shown is
-// bounded.
+// Strings from beats and updates (names, farms, zones, labels, reasons) are untrusted. Control and
+// invisible characters are cleaned out when they enter a View. They are escaped on output, and the
+// amount shown is limited.
 package status

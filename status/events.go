@@ -6,30 +6,32 @@ import (
 	"time"
 )
 
-// Event is something that happened: a member was out for a while, users got errors, somebody gave a command.
+// Event is an entry in the event log, such as a member outage, client errors or an operator
+// command.
 type Event struct {
-	ID     uint64    `json:"id"` // counts from 1 since the agent's start
+	ID     uint64    `json:"id"` // counts from 1 since the agent started
 	At     time.Time `json:"at"`
-	Until  time.Time `json:"until,omitzero"` // zero while it lasts; of what took no time the same as At
+	Until  time.Time `json:"until,omitzero"` // zero while ongoing; At if instantaneous
 	Member string    `json:"member,omitempty"`
 	Farm   string    `json:"farm,omitempty"`
-	State  string    `json:"state"` // a State, "failing", "errors", or what was done in a word or two: "drain", "reload"
-	Why    string    `json:"why,omitempty"`
-	Who    string    `json:"who,omitempty"` // did it, if somebody did: "root@www1"
+	// State is a [State], "failing", "errors", or an action such as "drain" or "reload".
+	State string `json:"state"`
+	Why   string `json:"why,omitempty"`
+	Who   string `json:"who,omitempty"` // the operator, if any: "root@www1"
 }
 
 const (
 	maxEvents    = 200
-	maxEventText = 255 // characters of each of its texts
+	maxEventText = 255 // characters per string field
 )
 
-// eventLog are the last maxEvents, the oldest first.
+// eventLog holds the last maxEvents events, oldest first.
 type eventLog struct {
 	list   []*Event
 	lastID uint64
 }
 
-// add returns the event as it is kept, for whoever will end it.
+// add stores a sanitized copy of e and returns it, so that the caller can set Until later.
 func (l *eventLog) add(e Event) *Event {
 	for _, s := range []*string{&e.Member, &e.Farm, &e.State, &e.Why, &e.Who} {
 		*s = truncate(sanitize(*s), maxEventText)
@@ -37,7 +39,7 @@ func (l *eventLog) add(e Event) *Event {
 	l.lastID++
 	e.ID = l.lastID
 	if len(l.list) == maxEvents {
-		// A member that comes and goes all night shall not push out what still lasts, nor what people did.
+		// A flapping member must not evict ongoing events or operator actions.
 		i := max(0, slices.IndexFunc(l.list[:maxEvents/2], func(e *Event) bool { return !e.Until.IsZero() && e.Who == "" }))
 		l.list = slices.Delete(l.list, i, i+1)
 	}
@@ -45,7 +47,7 @@ func (l *eventLog) add(e Event) *Event {
 	return &e
 }
 
-// newestFirst returns copies, with their times by the clock as it is set at the time now.
+// newestFirst returns copies of the events, with times adjusted by toWallClock.
 func (l *eventLog) newestFirst(now time.Time) []Event {
 	out := make([]Event, 0, len(l.list))
 	for _, stored := range slices.Backward(l.list) {
@@ -56,8 +58,8 @@ func (l *eventLog) newestFirst(now time.Time) []Event {
 	return out
 }
 
-// toWallClock returns t without its monotonic reading. If the host's clock was set since, t moves with it, so that it stays as long
-// before now as it was.
+// toWallClock strips the monotonic reading from t. If the system clock was stepped since t, the
+// result is shifted by the same amount, so that its age stays correct.
 func toWallClock(t, now time.Time) time.Time {
 	if t.IsZero() {
 		return t
@@ -67,22 +69,22 @@ func toWallClock(t, now time.Time) time.Time {
 }
 
 const (
-	// minGroupEventMembers is from how many members on, which go the same way in the same second, there is one event for all of them.
+	// minGroupEventMembers simultaneous, identical transitions are merged into one event.
 	minGroupEventMembers = 6
-	// eventReopenWindow is how soon a member must be lost or failing again for it to be the same event.
+	// A member that fails again within eventReopenWindow continues its previous event.
 	eventReopenWindow = 6 * time.Second
-	// eventStateErrors is the State of an event in which the users of a farm got errors.
+	// eventStateErrors is the State of an event in which a farm's clients got errors.
 	eventStateErrors = "errors"
 )
 
-// incident is an event of members, which lasts until the last of them has left its condition.
+// incident tracks an event of one or more members. It ends when the last leaves the condition.
 type incident struct {
 	event         *Event
 	condition     Condition
-	activeMembers int // that are still in it
+	activeMembers int // members still in the condition
 }
 
-// eventState is the word that an event has for how the member stands.
+// eventState returns the Event.State for the member's current condition.
 func (m *memberStatus) eventState() string {
 	if m.condition == Failing {
 		return string(Failing)
@@ -90,14 +92,14 @@ func (m *memberStatus) eventState() string {
 	return string(m.state())
 }
 
-// updateEvent keeps up with what turns out: who could not be reached is silent a few seconds later.
+// updateEvent refreshes the state and reason, as when an unreachable member later turns silent.
 func (e *incident) updateEvent(m *memberStatus, now time.Time) {
-	if e.event.Member != "" && e.event.Who == "" { // what somebody did stays as it was
+	if e.event.Member != "" && e.event.Who == "" { // operator actions are never rewritten
 		e.event.State, e.event.Why = m.eventState(), m.describeProblem(now)
 	}
 }
 
-// leaveIncident ends the member's part in its episode, if it is in one.
+// leaveIncident removes the member from its current incident, if any.
 func (p *memberHistory) leaveIncident(now time.Time) {
 	if e := p.incident; e != nil && p.condition == e.condition {
 		if e.activeMembers--; e.activeMembers == 0 {
@@ -106,7 +108,7 @@ func (p *memberHistory) leaveIncident(now time.Time) {
 	}
 }
 
-// openIncidents makes events of members whose condition has changed.
+// openIncidents creates or reopens events for members whose condition has changed.
 func (h *History) openIncidents(changed []*memberStatus, cs *clusterStatus) {
 	type transition struct{ farm, state string }
 	var transitions []transition
@@ -153,7 +155,7 @@ func (h *History) openIncident(members []*memberStatus, cs *clusterStatus) {
 	}
 }
 
-// recordOutages keeps an event for each farm as long as its users get errors.
+// recordOutages keeps an event open for each farm while its clients get errors.
 func (h *History) recordOutages(now time.Time) {
 	ongoing := map[string]bool{}
 	for _, c := range h.causes {
@@ -174,12 +176,12 @@ func (h *History) recordOutages(now time.Time) {
 	}
 }
 
-// isUnplanned reports whether nobody wanted what happened.
+// isUnplanned reports whether the event is a failure rather than an operator action.
 func (e Event) isUnplanned() bool {
 	return e.Who == "" && slices.Contains([]State{Down, Unreachable, Out, Stale, Unknown, State(Failing), eventStateErrors}, State(e.State))
 }
 
-// durationText says how long the event took: "for 34 s", "2 min so far"; "" if it took no time.
+// durationText returns text such as "for 34 s" or "2 min so far", or "" for an instantaneous event.
 func (e Event) durationText(now time.Time) string {
 	switch {
 	case e.Until.IsZero():

@@ -9,28 +9,28 @@ import (
 	"strings"
 )
 
-// An Explainer says what would become of a GET of that client, and changes nothing.
+// An Explainer reports how a GET from the client would be routed, without side effects.
 type Explainer func(host, target string, client netip.Addr) Explanation
 
-// Explanation is where a request would go, and why. Its texts print, see node.Printable.
+// Explanation says where a request would go and why. Its strings are printable; see node.Printable.
 type Explanation struct {
-	Route, Farm string   // "" if none applies
-	Chosen      string   // name of the member; "" if none is asked
-	Answer      string   // what the client gets then, in a sentence
-	Notes       []string // forwards that were followed, and what was done since the chain left nobody
+	Route, Farm string   // empty if none applies
+	Chosen      string   // member name; empty if the request goes to no member
+	Answer      string   // describes the response in that case
+	Notes       []string // fallbacks followed, and the action taken if the chain selected no member
 	Stages      []Stage
 }
 
-// Stage is what a step made of the candidates.
+// Stage is the result of one chain step.
 type Stage struct {
 	Step          string
 	Kept, Dropped []Remark
 }
 
-// Remark is a member, and why it was dropped or what it was ordered by.
+// Remark names a member and the reason it was dropped, or the value it was sorted by.
 type Remark struct{ Name, Note string }
 
-// explainInput explains what a viewer has explainInput: a path on the host of the page, or a URL with or without its scheme.
+// explainInput explains user input: a path on the page's host, or a URL with an optional scheme.
 func (explain Explainer) explainInput(text string, r *http.Request) *Explanation {
 	text, _, _ = strings.Cut(strings.TrimSpace(text), "#")
 	if !strings.HasPrefix(text, "/") && !strings.HasPrefix(text, "http://") && !strings.HasPrefix(text, "https://") {
@@ -40,16 +40,16 @@ func (explain Explainer) explainInput(text string, r *http.Request) *Explanation
 	if err != nil {
 		return &Explanation{Answer: "Invalid URL. Examples: /cart, www.example.org/cart."}
 	}
-	client, _ := netip.ParseAddrPort(r.RemoteAddr) // whose address is none was refused before
+	client, _ := netip.ParseAddrPort(r.RemoteAddr) // access control has already validated it
 	return new(explain(cmp.Or(u.Host, r.Host), u.RequestURI(), client.Addr().Unmap()))
 }
 
-// formatRemarks names the first few: "www1 (3 busy of 8), www2 and 4 more".
+// formatRemarks lists the first two remarks: "www1 (3 busy of 8), www2 and 4 more".
 func formatRemarks(all []Remark) string {
 	var words []string
 	for i, r := range all[:min(len(all), 2)] {
 		if i == 0 && len(all) > 1 && all[1].Note == r.Note {
-			r.Note = "" // once for both
+			r.Note = "" // show a shared note only once
 		}
 		words = append(words, strings.TrimSpace(truncate(r.Name, maxCellWidth)+" "+parenthesize(r.Note)))
 	}

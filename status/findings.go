@@ -47,7 +47,7 @@ func newFindings(info Info, now time.Time) []Finding {
 	return out
 }
 
-// findingAgeText says for how long a finding has held: "for 3 min"; "" if that is not known.
+// findingAgeText returns text such as "for 3 min", or "" if the finding's start is unknown.
 func (v View) findingAgeText(f Finding) string {
 	if f.Since.IsZero() {
 		return ""

@@ -10,10 +10,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// missingValue stands where a figure is not known.
 const missingValue = "–"
 
-// formatSeconds writes a length of time in the two units that matter at most.
+// formatSeconds formats a duration with at most two units.
 func formatSeconds(seconds float64) string {
 	s := int64(seconds)
 	switch {
@@ -29,7 +28,7 @@ func formatSeconds(seconds float64) string {
 	return fmt.Sprintf("%d d %d h", s/86400, s/3600%24)
 }
 
-// formatRoughDuration writes a length of time in one unit.
+// formatRoughDuration formats a duration with one unit.
 func formatRoughDuration(d time.Duration) string {
 	switch {
 	case d < 90*time.Second:
@@ -42,7 +41,7 @@ func formatRoughDuration(d time.Duration) string {
 	return fmt.Sprintf("%d days", d/(24*time.Hour))
 }
 
-// formatTimeOfDay writes a time of day in the zone of now, with its date if that is not plain.
+// formatTimeOfDay formats t in now's time zone, with the date if t is over 12 hours ago.
 func formatTimeOfDay(t, now time.Time) string {
 	if t = t.In(now.Location()); now.Sub(t) > 12*time.Hour {
 		return t.Format("Jan 2 15:04")
@@ -50,18 +49,18 @@ func formatTimeOfDay(t, now time.Time) string {
 	return t.Format(time.TimeOnly)
 }
 
-// formatSince writes formatSince when, and for how long.
+// formatSince returns text such as "since 12:00:00, 3 min".
 func formatSince(t, now time.Time) string {
 	return "since " + formatTimeOfDay(t, now) + ", " + formatRoughDuration(now.Sub(t))
 }
 
-// roundSignificant returns a figure of 1 or more with so many digits, so that it stands still.
+// roundSignificant rounds v, which must be at least 1, so that the displayed value is stable.
 func roundSignificant(v float64, digits int) uint64 {
 	unit := math.Pow10(max(0, int(math.Log10(v))+1-digits))
 	return uint64(math.Round(v/unit) * unit)
 }
 
-// formatRate writes how many there are a second. What is not nothing is never written so.
+// formatRate formats a per-second rate. A positive rate is never shown as 0.
 func formatRate(v float64) string {
 	switch {
 	case !(v > 0):
@@ -72,7 +71,6 @@ func formatRate(v float64) string {
 	return formatCount(roundSignificant(min(v, 1e18), 3))
 }
 
-// formatLatency writes the time that a request took.
 func formatLatency(seconds float64) string {
 	switch {
 	case !(seconds > 0):
@@ -85,7 +83,7 @@ func formatLatency(seconds float64) string {
 	return formatSeconds(seconds)
 }
 
-// formatBytes writes bytes in the unit that leaves three digits.
+// formatBytes formats b in binary units with at most three digits.
 func formatBytes(b uint64) string {
 	const units = "KMGTPE"
 	if b == 0 {
@@ -101,7 +99,7 @@ func formatBytes(b uint64) string {
 	return fmt.Sprintf("%.1f %sB", v, unit)
 }
 
-// formatCount writes a count with a comma before each three digits.
+// formatCount formats n with thousands separators.
 func formatCount(n uint64) string {
 	s := strconv.FormatUint(n, 10)
 	for i := len(s) - 3; i > 0; i -= 3 {
@@ -110,7 +108,7 @@ func formatCount(n uint64) string {
 	return s
 }
 
-// formatDecimal writes a figure that has no unit with three digits.
+// formatDecimal formats v with about three significant digits.
 func formatDecimal(v float64) string {
 	switch {
 	case v < 9.995 && v > -9.995:
@@ -123,7 +121,6 @@ func formatDecimal(v float64) string {
 	return strconv.FormatFloat(v, 'g', 3, 64)
 }
 
-// formatPercent writes a share.
 func formatPercent(share float64) string {
 	if share != 0 && share < 0.0995 {
 		return strconv.FormatFloat(100*share, 'f', 1, 64) + "%"
@@ -131,9 +128,9 @@ func formatPercent(share float64) string {
 	return strconv.FormatFloat(100*share, 'f', 0, 64) + "%"
 }
 
-// The cells of a row, as both the page and the terminal show them.
+// The Cell methods format a row's values for both the page and the terminal.
 
-// ageCell is how old what is known of the member is.
+// ageCell shows the age of the member's latest beat or pushed statistics.
 func (r Row) ageCell() string {
 	switch {
 	case r.Host != nil:
@@ -144,7 +141,7 @@ func (r Row) ageCell() string {
 	return missingValue
 }
 
-// workersCell are the ready and all the processes of the origin.
+// workersCell shows the origin's idle and total worker processes.
 func (r Row) workersCell() string {
 	if r.Service == nil || r.Service.Workers == 0 {
 		return missingValue
@@ -152,7 +149,7 @@ func (r Row) workersCell() string {
 	return fmt.Sprintf("%d/%d", r.Service.Idle, r.Service.Workers)
 }
 
-// serveTimeCell is the ancestor's "~ms/req [#req]".
+// serveTimeCell is mod_backhand's "~ms/req [#req]" column.
 func (r Row) serveTimeCell() string {
 	if r.Service == nil || r.Service.Served == 0 {
 		return missingValue
@@ -174,7 +171,7 @@ func (r Row) inFlightCell() string {
 	return strconv.Itoa(r.Service.InFlight)
 }
 
-// requestsCell are those that this agent handed to the member, and their share of the farm's.
+// requestsCell shows the requests that this agent sent to the member and their share of the farm's.
 func (r Row) requestsCell() string {
 	if r.Farm == "" {
 		return missingValue
@@ -182,7 +179,7 @@ func (r Row) requestsCell() string {
 	return fmt.Sprintf("%s (%s)", formatCount(r.Chosen), formatPercent(r.Share))
 }
 
-// candidateCell says in a word whether chains start with the member. They do with one that is stale; byAge drops it.
+// candidateCell shows whether the member is a candidate. A stale one is, until byAge drops it.
 func (r Row) candidateCell() string {
 	switch {
 	case r.Farm == "":
@@ -197,7 +194,7 @@ func (r Row) candidateCell() string {
 	return "no"
 }
 
-// hostCell returns a figure of the host, or none where nothing is announced.
+// hostCell formats a host metric with f, or returns missingValue if there are none.
 func (r Row) hostCell(f func(*Host) string) string {
 	if h := r.trustedHost(); h != nil {
 		return f(h)
@@ -205,7 +202,7 @@ func (r Row) hostCell(f func(*Host) string) string {
 	return missingValue
 }
 
-// trustedHost are those of the host; nil where nothing is announced, or nothing but how busy its workers are.
+// trustedHost returns the host metrics, or nil if the member reports none or only worker counts.
 func (r Row) trustedHost() *Host {
 	if r.Untrusted {
 		return nil
@@ -213,7 +210,6 @@ func (r Row) trustedHost() *Host {
 	return r.Host
 }
 
-// requestsPerBeatText writes a route's K.
 func (r RouteView) requestsPerBeatText() string {
 	if r.K == nil {
 		return missingValue
@@ -221,7 +217,7 @@ func (r RouteView) requestsPerBeatText() string {
 	return formatDecimal(*r.K)
 }
 
-// clusterSummary says in a sentence what the cluster consists of.
+// clusterSummary counts nodes and physicals, in total and by state.
 func (v View) clusterSummary() string {
 	var text strings.Builder
 	text.WriteString(pluralize(v.Nodes, "node"))
@@ -246,13 +242,13 @@ func pluralize(n int, word string) string {
 	return formatCount(uint64(n)) + " " + word + "s"
 }
 
-// formatHighWater writes the load that counts as full, which is a power of two.
+// formatHighWater formats the load that counts as full, which is a power of two.
 func formatHighWater(v float64) string { return strconv.FormatFloat(v, 'g', -1, 64) }
 
-// sanitize returns a text that came from somebody else as one line of visible characters.
+// sanitize reduces untrusted text to one line of printable characters.
 func sanitize(s string) string { return node.Printable(s) }
 
-// sanitizeAll returns the cleaned texts, never nil: JSON has [] for none.
+// sanitizeAll sanitizes each string. The result is non-nil, so that it encodes as [] in JSON.
 func sanitizeAll(texts []string) []string {
 	out := make([]string, 0, len(texts))
 	for _, s := range texts {
@@ -261,7 +257,7 @@ func sanitizeAll(texts []string) []string {
 	return out
 }
 
-// finiteOrZero returns v, or 0 for what JSON cannot write.
+// finiteOrZero replaces NaN and infinities, which JSON cannot encode, with 0.
 func finiteOrZero(v float64) float64 {
 	if math.IsNaN(v) || math.IsInf(v, 0) {
 		return 0

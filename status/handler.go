@@ -14,35 +14,35 @@ import (
 	"backhand/status/internal/clientaddr"
 )
 
-// DefaultPrefix is where the page is unless the file says otherwise; mod_backhand's users put it there.
+// DefaultPrefix is the default path of the status page, as was customary with mod_backhand.
 const DefaultPrefix = "/backhand/"
 
-// Config is what NewHandler needs.
+// Config configures the handler returned by [NewHandler].
 type Config struct {
-	// Prefix is the path of the page, with a slash at either end. Default: DefaultPrefix.
+	// Prefix is the page's path, with leading and trailing slashes. Default: DefaultPrefix.
 	Prefix string
-	// Source is asked at every request. Required.
+	// Source supplies the current data for requests. Required.
 	Source Source
-	// Allow says who may see the page and everything below it. Default: loopback only.
+	// Allow reports whether an address may access the endpoints. Default: loopback only.
 	Allow func(netip.Addr) bool
-	// Metrics answers below "metrics". Without it there are none.
+	// Metrics serves the "metrics" endpoint. Optional.
 	Metrics http.Handler
-	// Explain is asked for a URL that a viewer has typed. Without it the page has no such field.
+	// Explain explains URLs entered on the page. If nil, the page has no such form.
 	Explain Explainer
-	// Now is the time. Default: time.Now.
+	// Now returns the current time. Default: time.Now.
 	Now func() time.Time
 }
 
-// NewHandler returns what answers at the prefix, with or without its last slash, and everywhere below it:
+// NewHandler returns a handler for the prefix, with or without its trailing slash, and these paths:
 //
-//	(nothing)   the page; its query has what the viewer has chosen to see
-//	view.json   the same as JSON
-//	metrics     figures for Prometheus
-//	live        200 as long as the process runs
-//	ready       200 if the agent takes requests, 503 while it is draining or leaving
+//	(empty)     the status page; query parameters select what it shows
+//	view.json   the same data as JSON
+//	metrics     Prometheus metrics
+//	live        200 while the process runs
+//	ready       200 if the agent accepts requests, 503 while it is draining or shutting down
 //
-// A request is answered only if its TCP peer and every address that it names in X-Forwarded-For, X-Real-Ip or
-// Forwarded are allowed. Anybody else gets 403, whatever is asked for.
+// The TCP peer and every address in X-Forwarded-For, X-Real-Ip and Forwarded must be allowed.
+// Otherwise the response is 403, regardless of the path.
 func NewHandler(cfg Config) http.Handler {
 	if cfg.Prefix == "" {
 		cfg.Prefix = DefaultPrefix
@@ -70,7 +70,7 @@ func NewHandler(cfg Config) http.Handler {
 type handler struct {
 	cfg          Config
 	pageTemplate *template.Template
-	templateErr  error // why there is no page: a mistake in the template, which tests would have found
+	templateErr  error // a template parse error, which would be a bug
 	endpoints    map[string]http.HandlerFunc
 
 	mu         sync.Mutex
@@ -105,7 +105,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// denialReason returns why the request is not answered, or "".
+// denialReason returns why access is denied, or "" if it is allowed.
 func (h *handler) denialReason(r *http.Request) string {
 	all, err := clientaddr.Append(nil, r)
 	if err != nil {
@@ -120,7 +120,7 @@ func (h *handler) denialReason(r *http.Request) string {
 	return ""
 }
 
-// redirectToSlash leads from the prefix without its last slash to the page: links on it are relative.
+// redirectToSlash adds the trailing slash, which the page's relative links need.
 func (h *handler) redirectToSlash(w http.ResponseWriter, r *http.Request) {
 	to := url.URL{Path: h.cfg.Prefix, RawQuery: r.URL.RawQuery}
 	http.Redirect(w, r, to.String(), http.StatusFound)
@@ -132,7 +132,7 @@ func (h *handler) buildView(r *http.Request) View {
 	return NewView(s, info, h.cfg.Now())
 }
 
-// describeClient is who asks, as the ancestor's REMOTE_ADDR, and for whom.
+// describeClient returns the peer address (mod_backhand's REMOTE_ADDR) and any forwarded addresses.
 func describeClient(r *http.Request) string {
 	all, err := clientaddr.Append(nil, r)
 	if err != nil {
@@ -150,10 +150,11 @@ func describeClient(r *http.Request) string {
 	return text.String()
 }
 
-// viewCacheTTL is for how long open pages, which ask every second, share one frame: ten viewers cost little more than one.
+// viewCacheTTL is how long polling pages share a view, so ten viewers cost little more than one.
 const viewCacheTTL = 800 * time.Millisecond
 
-// loadView returns a new one, unless one of a moment ago will do.
+// loadView returns the cached view if shared is set and the view is fresh. Otherwise it rebuilds
+// it.
 func (h *handler) loadView(shared bool) *cachedView {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -219,12 +220,11 @@ func assetHandler(name, contentType string) http.HandlerFunc {
 	}
 }
 
-// writeText answers with one plain sentence.
 func writeText(w http.ResponseWriter, status int, message string) {
 	writeResponse(w, "text/plain; charset=utf-8", status, []byte(message+"\n"))
 }
 
-// writeResponse answers with the whole body at once. Whether the viewer still waits for it is nobody's business.
+// writeResponse writes a complete response. It ignores write errors: the client may be gone.
 func writeResponse(w http.ResponseWriter, contentType string, status int, body []byte) {
 	w.Header().Set("Content-Type", contentType)
 	w.Header().Set("Content-Length", strconv.Itoa(len(body)))

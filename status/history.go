@@ -11,45 +11,46 @@ import (
 	"backhand/gossip/node"
 )
 
-// What is remembered: a quarter of an hour in maxHistorySteps, and of each member its last minute.
+// The history covers 15 minutes in 10-second steps, and the last minute of each member.
 const (
 	sampleInterval    = time.Second
 	stepDuration      = rateWindow
 	maxHistorySteps   = 90
-	minBaselineSteps  = 12 // steps, before which nothing is usual
+	minBaselineSteps  = 12 // steps needed before a baseline exists
 	timelineSeconds   = 60
 	maxRecentFailures = 5
 )
 
-// History is what an agent remembers for its map: events, a quarter of an hour of each farm, a minute of each member. It is
-// bounded as a [View] is, and is kept in memory only. Its methods may be called by any number of goroutines.
+// History records events, 15 minutes of each farm and one minute of each member for the status
+// page. It is held in memory and has the same size limits as a [View]. It is safe for concurrent
+// use.
 type History struct {
 	src            Source
 	requestMetrics *requestMetrics
 
 	mu            sync.Mutex
 	events        eventLog
-	firstSampleAt time.Time // the first look
-	lastSampleAt  time.Time // the last
-	currentStep   int       // that the last look fell into
+	firstSampleAt time.Time
+	lastSampleAt  time.Time
+	currentStep   int // index of the step that contains lastSampleAt
 
-	clusterPoints []historyPoint // of the whole cluster, the oldest first; the last is of the step that runs
+	clusterPoints []historyPoint // oldest first; the last is the current step
 	farmPoints    map[string][]historyPoint
 	members       map[memberKey]*memberHistory
 	routes        map[string]*routeHistory
 
 	causes      []trackedCause
-	outages     map[string]*Event // of the farms whose users get errors
+	outages     map[string]*Event // open error events by farm
 	level       Level
 	levelSince  time.Time
 	lastErrorAt time.Time
 }
 
-// historyPoint is one step of a farm, or of the cluster.
+// historyPoint summarizes one step for a farm or the cluster.
 type historyPoint struct {
 	requests, errors, p50, p99 float32
-	minAvailable               int32 // the least
-	worstLevel                 int8  // the worst
+	minAvailable               int32
+	worstLevel                 int8
 }
 
 type memberKey struct {
@@ -64,21 +65,20 @@ func newMemberKey(m *node.Member) memberKey {
 	return memberKey{id: m.Node.ID, farm: m.Farm}
 }
 
-// memberHistory is what is remembered of a member.
 type memberHistory struct {
 	lastSampleAt                time.Time
 	chosen, failed              counterReading
 	requests, errors, busySlots slidingWindow
-	localFailures               slidingWindow // of what fails on the way there, its own agent knows nothing
+	localFailures               slidingWindow // includes transit failures that its agent cannot see
 	timeline                    []byte
-	failures                    []Failure // the newest first
+	failures                    []Failure // newest first
 
 	condition      Condition
 	conditionSince time.Time
-	incident       *incident // the last time that it was not well; nil: never
+	incident       *incident // the most recent incident, if any
 }
 
-// slidingWindow has a figure of each of the last looks.
+// slidingWindow is a ring buffer of the samples within rateWindow.
 type slidingWindow struct {
 	samples [rateWindow / sampleInterval]float32
 	count   int
@@ -101,10 +101,10 @@ func (w *slidingWindow) mean() float64 {
 	return finiteOrZero(sum / float64(min(w.count, len(w.samples))))
 }
 
-// counterReading is where a counter stood at the last look.
+// counterReading is a counter's value at the previous sample.
 type counterReading uint64
 
-// advanceTo returns how far it has counted since. One that stands lower has begun anew.
+// advanceTo stores a new reading and returns the increase. A lower value means a counter reset.
 func (o *counterReading) advanceTo(to uint64) float64 {
 	from := uint64(*o)
 	if *o = counterReading(to); to < from {
@@ -113,7 +113,7 @@ func (o *counterReading) advanceTo(to uint64) float64 {
 	return float64(to - from)
 }
 
-// Add notes something that was done, and took no time. Without At it happens now. Its texts may be anybody's.
+// Add records an instantaneous event. If e.At is zero, it is set to now. Strings may be untrusted.
 func (h *History) Add(e Event) {
 	e.At = cmp.Or(e.At, time.Now())
 	e.Until = e.At
@@ -122,14 +122,14 @@ func (h *History) Add(e Event) {
 	h.events.add(e)
 }
 
-// Events returns what has happened, the newest first.
+// Events returns the recorded events, newest first.
 func (h *History) Events(now time.Time) []Event {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.events.newestFirst(now)
 }
 
-// Run looks at the source of its [Metrics] once a second, whether anybody looks at the map or not, until the context ends.
+// Run samples the source of its [Metrics] once per second until ctx is done.
 func (h *History) Run(ctx context.Context) {
 	tick := time.NewTicker(sampleInterval)
 	defer tick.Stop()
@@ -144,7 +144,8 @@ func (h *History) Run(ctx context.Context) {
 	}
 }
 
-// withClusterStatus calls use with the survey of a snapshot. Without a history in info, it is that of an agent that remembers nothing.
+// withClusterStatus calls fn with the status of s, holding the history's lock. If info has no
+// history, it uses an empty one.
 func withClusterStatus(s *node.Snapshot, info *Info, now time.Time, fn func(*clusterStatus)) {
 	h := cmp.Or(info.History, new(History))
 	h.mu.Lock()
@@ -152,7 +153,7 @@ func withClusterStatus(s *node.Snapshot, info *Info, now time.Time, fn func(*clu
 	fn(newClusterStatus(s, info, h, now).computeUtilization())
 }
 
-// recordSample remembers how things stand.
+// recordSample adds the current state of the cluster to the history.
 func (h *History) recordSample(s *node.Snapshot, info *Info, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -162,7 +163,7 @@ func (h *History) recordSample(s *node.Snapshot, info *Info, now time.Time) {
 	}
 	elapsed := now.Sub(h.lastSampleAt)
 	if s.Clock(now).Before(now) || elapsed < sampleInterval/2 {
-		return // this agent stood still, which says nothing of the others
+		return // this agent was paused, which says nothing about the others
 	}
 	h.lastSampleAt = now
 	cs := newClusterStatus(s, info, h, now)
@@ -183,7 +184,7 @@ func (h *History) recordSample(s *node.Snapshot, info *Info, now time.Time) {
 	h.recordPoints(cs)
 }
 
-// recordMemberLoad notes what a member has done since the last look.
+// recordMemberLoad records a member's requests, errors and busy slots since the previous sample.
 func (h *History) recordMemberLoad(m *memberStatus, seconds float64) {
 	live := m.member.Live
 	if m.history == nil {
@@ -195,7 +196,7 @@ func (h *History) recordMemberLoad(m *memberStatus, seconds float64) {
 	sentRate := p.chosen.advanceTo(m.timesChosen) / seconds
 	if !m.member.Answers() {
 		w.requestRate, w.busySlots = sentRate, cmp.Or(sentRate*live.Latency().Seconds(), float64(live.Active()))
-		if live.Streams() > 0 { // the latency may be that of long polls
+		if live.Streams() > 0 { // long polls may distort the latency
 			w.busySlots = float64(live.Active())
 		}
 	}
@@ -205,7 +206,7 @@ func (h *History) recordMemberLoad(m *memberStatus, seconds float64) {
 	p.busySlots.add(w.busySlots)
 }
 
-// recordConditions draws the strips, and begins and ends the events of members.
+// recordConditions extends each member's timeline and opens and closes its incidents.
 func (h *History) recordConditions(cs *clusterStatus) {
 	var changed []*memberStatus
 	for i := range cs.members {
@@ -216,7 +217,8 @@ func (h *History) recordConditions(cs *clusterStatus) {
 			p.failures = slices.Insert(p.failures[:min(len(p.failures), maxRecentFailures-1)], 0, Failure{At: cs.now, Text: m.describeFailure()})
 		}
 		if m.condition == Lost {
-			p.errors, p.localFailures = slidingWindow{}, slidingWindow{} // when it is back, those of its death do not make it a failing one
+			// Forget the errors from the outage, or the member would count as failing on return.
+			p.errors, p.localFailures = slidingWindow{}, slidingWindow{}
 		}
 		if m.condition.ignoringFull() != p.condition {
 			p.leaveIncident(cs.now)
@@ -236,7 +238,8 @@ func (h *History) recordConditions(cs *clusterStatus) {
 	})
 }
 
-// recordPoints writes the step that runs. Rates are means of as long as a step is, so its last look speaks for all of it.
+// recordPoints updates the current step. Rates are averaged over one step's length, so the last
+// sample represents the whole step.
 func (h *History) recordPoints(cs *clusterStatus) {
 	at := int(cs.now.Sub(h.firstSampleAt) / stepDuration)
 	ahead := at - h.currentStep
@@ -256,7 +259,8 @@ func (h *History) recordPoints(cs *clusterStatus) {
 	h.farmPoints = farms
 }
 
-// addPoint returns the points with one that is so many steps ahead of their last.
+// addPoint adds p, which is ahead steps after the last point. It merges p if ahead is 0 and fills
+// gaps.
 func addPoint(points []historyPoint, ahead int, p historyPoint) []historyPoint {
 	switch {
 	case len(points) == 0:
@@ -273,7 +277,7 @@ func addPoint(points []historyPoint, ahead int, p historyPoint) []historyPoint {
 	return appendBounded(points, p, maxHistorySteps)
 }
 
-// appendBounded appends, and drops the first if there would be too many.
+// appendBounded appends v, dropping the oldest element if the list is at its limit.
 func appendBounded[T any](list []T, v T, limit int) []T {
 	if len(list) == limit {
 		list = slices.Delete(list, 0, 1)
@@ -281,7 +285,7 @@ func appendBounded[T any](list []T, v T, limit int) []T {
 	return append(list, v)
 }
 
-// baselineMedian returns the median of a figure; 0 if too little is known.
+// baselineMedian returns the median of value over points, or 0 if there are too few points.
 func baselineMedian(points []historyPoint, value func(historyPoint) float32) float64 {
 	if len(points) < minBaselineSteps {
 		return 0

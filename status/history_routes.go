@@ -8,21 +8,21 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-// Share is a member, and which part of a route's requests it got.
+// Share is the fraction of a route's requests that went to one member.
 type Share struct {
 	Name  string  `json:"name"`
 	Share float64 `json:"share"`
 }
 
-// routeHistory is where this agent has sent the requests of a route lately.
+// routeHistory tracks where this agent has recently sent a route's requests.
 type routeHistory struct {
 	chain                []string
 	requests, emptyChain counterRate
-	dropped              []counterRate // by each step
+	dropped              []counterRate // candidates dropped, per chain step
 	memberRates          map[string]*counterRate
 }
 
-// counterRate is the rate of a counter.
+// counterRate tracks a counter's rate over a sliding window.
 type counterRate struct {
 	counterReading
 	slidingWindow
@@ -58,7 +58,7 @@ func (h *History) recordRoutes(routes []Route, seconds float64) {
 	h.routes = current
 }
 
-// newZeroFilledRate returns one whose window is full of zeros, so that it can be compared with those that began earlier.
+// newZeroFilledRate returns a rate with a full window of zeros, to be comparable with older ones.
 func newZeroFilledRate(total uint64) *counterRate {
 	f := &counterRate{counterReading: counterReading(total)}
 	f.count = len(f.samples)
@@ -77,7 +77,7 @@ func newRouteHistory(r Route, byMember map[string]uint64) *routeHistory {
 	return p
 }
 
-// requestsByMember returns how many requests of a route each member has got since the start.
+// requestsByMember returns the total number of the route's requests sent to each member.
 func (s *requestMetrics) requestsByMember(route string) map[string]uint64 {
 	out := map[string]uint64{}
 	for _, r := range s.routesNamed(route) {
@@ -95,16 +95,16 @@ func (s *requestMetrics) requestsByMember(route string) map[string]uint64 {
 	return out
 }
 
-// maxMemberShares is of how many members a route tells their share.
 const maxMemberShares = 16
 
-// fillRouteView says where the requests of the route went, whose chain starts from that many candidates. p may be nil.
+// fillRouteView sets r's recent traffic, given the chain's initial candidate count. p may be nil.
 func (p *routeHistory) fillRouteView(r *RouteView, candidates int) {
 	if p == nil || p.requests.mean() == 0 || len(p.dropped) != len(r.Chain) {
 		return
 	}
 	r.Rate = p.requests.mean()
-	// What a step drops is counted at each attempt, and a request at its end: but who was handed one was left.
+	// Drops are counted per attempt but requests only on completion, so the estimate needs a lower
+	// bound: a request that got a member had at least one candidate left.
 	left, minLeft := float64(candidates), max(0, 1-p.emptyChain.mean()/r.Rate)
 	for i := range p.dropped {
 		left -= p.dropped[i].mean() / r.Rate

@@ -6,84 +6,84 @@ import (
 	"backhand/gossip/node"
 )
 
-// A Source returns the snapshot that requests are balanced by now, which is never nil, and what else there is to show. It
-// may be called at any time by any number of goroutines.
+// A Source returns the current balancing snapshot, which is never nil, and the agent's own
+// information. It must be safe for concurrent use.
 type Source func() (*node.Snapshot, Info)
 
-// Info is what the page shows of the agent itself. The snapshot knows nothing of it.
+// Info is the information about this agent that is not in the snapshot.
 type Info struct {
 	Cluster string
-	Name    string     // of this node
-	ID      node.ID    // of this node
-	State   node.State // what this agent says of itself as a member; zero means up
+	Name    string     // this node's name
+	ID      node.ID    // this node's ID
+	State   node.State // the state that this agent announces; zero means up
 	Version string
-	Build   string // revision and date, Go version, or whatever tells one build from another
+	Build   string // identifies the build, for example by revision and date
 	Started time.Time
 
 	ConfigPath string // "" if the configuration was not read from a file
 	ConfigHash uint64
-	Routes     []Route  // in the order in which they are to be shown
-	Warnings   []string // what works and is most likely not meant, each a sentence
+	Routes     []Route  // in display order
+	Warnings   []string // valid but probably unintended settings, one sentence each
 
-	// Note is shown at the top, for a cluster whose figures are not what they seem: those of the demo are stand-ins.
+	// Note is shown at the top of the page. The demo uses it to say that its metrics are simulated.
 	Note string
-	// Unauthenticated says that beats without proof of origin are taken, on something else than loopback.
+	// Unauthenticated is set if unauthenticated beats are accepted on a non-loopback network.
 	Unauthenticated bool
-	Keys            *Keys     // nil: none
-	Findings        []Finding // what has turned out to be wrong
-	FindingKinds    []string  // additional kinds that an embedding program reports, for the metrics
+	Keys            *Keys     // nil if the agent has no keys
+	Findings        []Finding // problems detected at run time
+	FindingKinds    []string  // extra kinds that an embedding program reports, for metrics
 
-	Faults []FaultCount // what was wrong with the answers of members, see [Metrics.Faults]
+	Faults []FaultCount // malformed responses from members; see [Metrics.Faults]
 
-	Requests uint64 // that were answered since the start
-	LogLost  uint64 // lines of the access log that could not be written
+	Requests uint64 // completed since the agent started
+	LogLost  uint64 // access log lines that could not be written
 	Beats    Beats
 
-	Listeners []Listener // each with a name of its own
-	Mirrors   []Mirror   // each with a URL of its own
+	Listeners []Listener // names must be unique
+	Mirrors   []Mirror   // URLs must be unique
 
 	Certificates []Certificate
 
-	// History is what is remembered, see [Metrics.History]; nil: nothing is.
+	// History is the result of [Metrics.History]. It may be nil.
 	History *History
 
-	// Viewer is the address of whoever is looking; the handler fills it in.
+	// Viewer is the client's address. The handler sets it.
 	Viewer string
 
-	// Hide takes out of a finished view what nobody is to see. It may be nil.
+	// Hide, if not nil, redacts the finished view.
 	Hide func(View) View
 }
 
-// Route is a route as the page shows it.
+// Route describes a configured route and its counters.
 type Route struct {
-	Name      string // host, path and files, as [Observation.Route] has it
+	Name      string // host, path and files, as in [Observation.Route]
 	Farm      string
-	Chain     []string // its steps, as they stand in the file
-	Dropped   []uint64 // parallel to Chain: how many candidates each step dropped, see candidacy.Chain.Dropped
-	Sorts     bool     // some step orders by what all nodes hear alike, see candidacy.Chain.Sorts
-	WhenEmpty string   // what happens if the chain leaves nobody: self, any or 503
-	Requests  uint64   // that took this route since the start
-	Empty     uint64   // for how many of these the chain left nobody
+	Chain     []string // the steps as configured
+	Dropped   []uint64 // candidates dropped by each step; see candidacy.Chain.Dropped
+	Sorts     bool     // a step sorts by load that all nodes share; see candidacy.Chain.Sorts
+	WhenEmpty string   // action if the chain selects no member: self, any or 503
+	Requests  uint64   // total since the agent started
+	Empty     uint64   // requests for which the chain selected no member
 }
 
-// Listener is a listening socket and those who came in by it. All but Open counts since it was opened.
+// Listener holds the statistics of a listening socket. Counters are totals since it was opened.
 type Listener struct {
-	Name      string  // its address, as the file has it
-	Open      int     // connections that are there now
-	Accepted  uint64  // those that were refused included
-	Refused   []Count // that were closed at once, by reason
-	Handshake uint64  // whose TLS handshake did not succeed
-	HTTP2     []Count // streams and connections that clients have lost by their own doing, by reason
+	Name      string  // the address as configured
+	Open      int     // currently open connections
+	Accepted  uint64  // includes rejected connections
+	Refused   []Count // connections closed immediately, by reason
+	Handshake uint64  // failed TLS handshakes
+	HTTP2     []Count // streams and connections closed for client errors, by reason
 }
 
-// Beats counts announcements since the start.
+// Beats counts heartbeats since the agent started.
 type Beats struct {
 	Sent     uint64  `json:"sent"`
-	Received uint64  `json:"received"` // all that came: of others, its own, and what was not taken
+	Received uint64  `json:"received"` // includes own and rejected beats
 	Rejected []Count `json:"rejected"` // by reason
 }
 
-// Count is a number of something with a name.
+// Count is a named counter value.
 type Count struct {
 	Name string `json:"name"`
 	N    uint64 `json:"n"`

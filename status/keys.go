@@ -11,30 +11,30 @@ import (
 	"backhand/gossip/node"
 )
 
-// Keys are the keys of this agent. Their secrets are nobody's business here.
+// Keys describes this agent's cluster keys, without their secrets.
 type Keys struct {
-	Mode    string         // receive-only, permissive or enforce, as gossip.key_mode has it
-	Sealing uint8          // number of the key that beats leave sealed with; 0: they leave unsealed
-	Held    []node.KeyMark // in the order of their numbers
+	Mode    string         // gossip.key_mode: receive-only, permissive or enforce
+	Sealing uint8          // ID of the key that encrypts outgoing beats; 0 if unencrypted
+	Held    []node.KeyMark // sorted by ID
 }
 
-// Seal says how a node's beats are proved, beside the keys of this agent.
+// Seal describes how a node encrypts its beats and how its keys compare with this agent's.
 type Seal struct {
-	Key     int   `json:"key"`     // number of the key that its last beat was sealed with; 0: it was not sealed
-	Holds   []int `json:"holds"`   // numbers of the keys that it holds
-	Lacks   []int `json:"lacks"`   // this agent holds these, and it does not
-	Extra   []int `json:"extra"`   // it holds these, and this agent does not
-	Differs []int `json:"differs"` // both hold a key of these numbers, and not the same one
+	Key     int   `json:"key"`     // ID of the key that encrypted its last beat; 0 if none
+	Holds   []int `json:"holds"`   // IDs of its keys
+	Lacks   []int `json:"lacks"`   // keys that only this agent has
+	Extra   []int `json:"extra"`   // keys that only the node has
+	Differs []int `json:"differs"` // IDs for which the two have different keys
 }
 
-// newSeal compares what a node announced with our own keys. Both lists are in the order of their numbers.
+// newSeal compares a node's announced keys with the local ones. Both lists are sorted by ID.
 func newSeal(n *node.Node, self bool, localKeys *Keys) Seal {
 	s := Seal{Key: int(n.Key), Holds: []int{}, Lacks: []int{}, Extra: []int{}, Differs: []int{}}
 	switch {
 	case self && localKeys == nil:
 		s.Key = 0
 		return s
-	case self: // what we have said of ourselves may be a beat old
+	case self: // our own announcement may be one beat old
 		s.Key, s.Holds = int(localKeys.Sealing), keyIDs(localKeys.Held)
 		return s
 	}
@@ -70,7 +70,7 @@ func keyIDs(keys []node.KeyMark) []int {
 	return out
 }
 
-// keyCell is the cell of a row: "2", "unencrypted; lacks 1, 2".
+// keyCell returns text such as "2" or "unencrypted; lacks 1, 2".
 func (r Row) keyCell() string {
 	if r.Seal == nil {
 		return missingValue
@@ -85,7 +85,7 @@ func (r Row) keyCell() string {
 	return text
 }
 
-// describeDifferences says how its keys differ from ours; "" if they do not.
+// describeDifferences says how the node's keys differ from the local ones, or returns "".
 func (s *Seal) describeDifferences() string {
 	var words []string
 	for _, w := range []struct {
@@ -107,20 +107,20 @@ func formatKeyIDs(keys []int) string {
 	return strings.Join(words, ", ")
 }
 
-// KeyView says how far the cluster has come with its keys. The figures are of the nodes that are heard, this one among
-// them, but for those that nobody vouches for (see node.Node.Untrusted), which cannot have a key.
+// KeyView shows the progress of a key rollout or rotation. It counts live nodes, including this one
+// but excluding untrusted ones (see node.Node.Untrusted), which cannot have keys.
 type KeyView struct {
-	Mode     string   `json:"mode"`              // of this agent; "" if it has no keys
-	Sealing  int      `json:"sealing"`           // number of the key that it seals with; 0: none
-	Holds    []int    `json:"holds"`             // numbers of the keys that it holds
-	Nodes    int      `json:"nodes"`             // that are heard
-	Unsealed int      `json:"unsealed_nodes"`    // of them, those whose beats are not sealed
-	Other    int      `json:"other_key_nodes"`   // that seal with another key than the newest one that anybody seals with
-	Lacking  int      `json:"lacking_key_nodes"` // that have not got all our keys; of nodes that are not listed, at least so many
-	Summary  []string `json:"summary"`           // sentences: what is still to be done, or what may be done now
+	Mode     string   `json:"mode"`              // this agent's mode; empty without keys
+	Sealing  int      `json:"sealing"`           // ID of its encryption key; 0 if none
+	Holds    []int    `json:"holds"`             // IDs of its keys
+	Nodes    int      `json:"nodes"`             // live nodes
+	Unsealed int      `json:"unsealed_nodes"`    // nodes that send unencrypted beats
+	Other    int      `json:"other_key_nodes"`   // nodes not using the newest key in use
+	Lacking  int      `json:"lacking_key_nodes"` // nodes missing a local key (lower bound)
+	Summary  []string `json:"summary"`           // blockers or next steps, as sentences
 }
 
-// modeSummary says in a few words how this agent uses its keys.
+// modeSummary briefly describes how this agent uses its keys.
 func (k *KeyView) modeSummary() string {
 	switch {
 	case k.Mode == "":
@@ -131,10 +131,10 @@ func (k *KeyView) modeSummary() string {
 	return fmt.Sprintf("%s, has keys %s, encrypts with key %d", k.Mode, formatKeyIDs(k.Holds), k.Sealing)
 }
 
-// nodesByKey has nodes by the number of a key.
+// nodesByKey groups nodes by key ID.
 type nodesByKey map[int]*nodeGroup
 
-// nodeGroup is some nodes, of which those that are not listed one by one have no name here.
+// nodeGroup is a set of nodes. Unlisted nodes are included in count but have no name.
 type nodeGroup struct {
 	count int
 	names []string
@@ -148,7 +148,6 @@ func (b nodesByKey) add(name string, keys ...int) {
 	}
 }
 
-// addUnnamed adds nodes without names.
 func (b nodesByKey) addUnnamed(n, key int) {
 	if n > 0 {
 		b.groupFor(key).count += n
@@ -164,7 +163,6 @@ func (b nodesByKey) groupFor(key int) *nodeGroup {
 	return g
 }
 
-// count returns how many nodes there are of a key.
 func (b nodesByKey) count(key int) int {
 	if g := b[key]; g != nil {
 		return g.count
@@ -172,22 +170,22 @@ func (b nodesByKey) count(key int) int {
 	return 0
 }
 
-// sortedKeys returns those of which there are nodes, in order.
 func (b nodesByKey) sortedKeys() []int { return slices.Sorted(maps.Keys(b)) }
 
-// keyUsage is who seals with what, and who holds which keys.
+// keyUsage records which keys the nodes have and which they encrypt with.
 type keyUsage struct {
-	localKeys        *Keys // nil: none
-	inUse            bool  // somebody has keys
+	localKeys        *Keys // nil if this agent has no keys
+	inUse            bool  // some node has keys
 	nodeCount        int
-	newestKey        int // highest number that anybody seals with; 0: nobody seals
-	nodesLackingKeys int // nodes that have not got all of our keys
+	newestKey        int // highest key ID that any node encrypts with; 0 if none
+	nodesLackingKeys int // nodes missing at least one local key
 
-	byEncryptionKey, byMissingKey, byExtraKey, byMismatchedKey nodesByKey // by Seal.Key, Lacks, Extra and Differs
+	byEncryptionKey, byMissingKey, byExtraKey, byMismatchedKey nodesByKey // see the fields of Seal
 	silentNodes                                                nodeGroup
 }
 
-// newKeyUsage asks every node. How one is that is silent, nobody knows; one that has left does not matter.
+// newKeyUsage tallies all live nodes. Silent nodes are listed separately, since their keys are
+// unknown. Nodes that have shut down are ignored.
 func newKeyUsage(s *node.Snapshot, localKeys *Keys, now time.Time) *keyUsage {
 	c := &keyUsage{localKeys: localKeys, inUse: localKeys != nil, byEncryptionKey: nodesByKey{}, byMissingKey: nodesByKey{}, byExtraKey: nodesByKey{}, byMismatchedKey: nodesByKey{}}
 	for _, n := range s.Nodes {
@@ -220,7 +218,7 @@ func (c *keyUsage) addNode(name string, s Seal) {
 	}
 }
 
-// addUnlistedNodes adds those that are heard of the nodes that are known as sums only.
+// addUnlistedNodes adds the live nodes that are known only as totals.
 func (c *keyUsage) addUnlistedNodes(o *node.Others) {
 	live := 0
 	for k, n := range o.Keys {
@@ -231,7 +229,7 @@ func (c *keyUsage) addUnlistedNodes(o *node.Others) {
 	c.nodeCount += live
 	c.inUse = c.inUse || c.newestKey > 0 || len(o.Held) > 0
 	localKeys := map[uint8]node.KeyMark{}
-	without := map[uint8]int{} // our keys, by how many hold none of that number
+	without := map[uint8]int{} // for each local key ID, the nodes without it
 	if c.localKeys != nil {
 		for _, k := range c.localKeys.Held {
 			localKeys[k.ID], without[k.ID] = k, live
@@ -249,7 +247,7 @@ func (c *keyUsage) addUnlistedNodes(o *node.Others) {
 			without[k.ID] -= n
 		}
 	}
-	maxLacking := 0 // lack the same key: of all that lack any, those are known to be different nodes
+	maxLacking := 0 // the most nodes missing any one key: a lower bound for those missing some key
 	for k, n := range without {
 		c.byMissingKey.addUnnamed(n, int(k))
 		maxLacking = max(maxLacking, live-o.Held[localKeys[k]])
@@ -257,10 +255,9 @@ func (c *keyUsage) addUnlistedNodes(o *node.Others) {
 	c.nodesLackingKeys += maxLacking
 }
 
-// countUnencrypted returns how many nodes send beats that are not sealed.
 func (c *keyUsage) countUnencrypted() int { return c.byEncryptionKey.count(0) }
 
-// countOtherKey returns how many seal with another key than the newest one.
+// countOtherKey returns how many nodes encrypt with a key other than the newest.
 func (c *keyUsage) countOtherKey() int {
 	return c.nodeCount - c.countUnencrypted() - c.countNewestKey()
 }
@@ -272,7 +269,7 @@ func (c *keyUsage) countNewestKey() int {
 	return c.byEncryptionKey.count(c.newestKey)
 }
 
-// view returns nil if nobody has keys.
+// view returns nil if no node has keys.
 func (c *keyUsage) view() *KeyView {
 	if !c.inUse {
 		return nil
@@ -287,7 +284,7 @@ func (c *keyUsage) view() *KeyView {
 	return v
 }
 
-// summary says in sentences what keeps a roll-out or a rotation from going on, or else how it may.
+// summary describes what blocks a rollout or rotation, or else the next steps.
 func (c *keyUsage) summary() []string {
 	var out []string
 	switch {
@@ -309,14 +306,14 @@ func (c *keyUsage) summary() []string {
 	return out
 }
 
-// rolloutBlockers are what must be put right before anything else.
+// rolloutBlockers describes the problems that must be fixed before the rollout can continue.
 func (c *keyUsage) rolloutBlockers() (out []string) {
 	for _, k := range c.byMismatchedKey.sortedKeys() {
 		out = append(out, c.describeGroup(c.byMismatchedKey[k], "has", "have",
 			fmt.Sprintf(" a different key %d than this agent", k)))
 	}
 	for _, k := range c.byMissingKey.sortedKeys() {
-		if k >= c.newestKey { // older ones are on their way out
+		if k >= c.newestKey { // older keys are being retired
 			out = append(out, c.describeGroup(c.byMissingKey[k], "lacks", "lack", " key "+strconv.Itoa(k)))
 		}
 	}
@@ -341,10 +338,10 @@ func (c *keyUsage) rolloutBlockers() (out []string) {
 	return out
 }
 
-// nextRolloutSteps are what may be done where nothing is in the way.
+// nextRolloutSteps describes what the operator can do once there are no blockers.
 func (c *keyUsage) nextRolloutSteps() (out []string) {
 	held := keyIDs(c.localKeys.Held)
-	newest := 0 // of ours
+	newest := 0 // newest local key
 	if len(held) > 0 {
 		newest = held[len(held)-1]
 	}
@@ -366,7 +363,7 @@ func (c *keyUsage) nextRolloutSteps() (out []string) {
 				c.nodeCount, c.newestKey, k))
 		}
 	}
-	for _, k := range c.byExtraKey.sortedKeys() { // older ones: the others are obstacles
+	for _, k := range c.byExtraKey.sortedKeys() { // only old keys; newer ones are blockers
 		out = append(out, c.describeGroup(c.byExtraKey[k], "still has", "still have", " key "+strconv.Itoa(k)))
 	}
 	if out == nil {
@@ -375,7 +372,7 @@ func (c *keyUsage) nextRolloutSteps() (out []string) {
 	return out
 }
 
-// describeGroup says which of the nodes do something: "2 of 10 nodes lack key 2: www3, www4".
+// describeGroup returns text such as "2 of 10 nodes lack key 2: www3, www4".
 func (c *keyUsage) describeGroup(group *nodeGroup, singular, plural, suffix string) string {
 	verb := plural
 	if group.count == 1 {
@@ -384,12 +381,12 @@ func (c *keyUsage) describeGroup(group *nodeGroup, singular, plural, suffix stri
 	return fmt.Sprintf("%s of %s %s%s: %s", formatCount(uint64(group.count)), pluralize(c.nodeCount, "node"), verb, suffix, group)
 }
 
-// nodesWithKeys are the nodes that hold a key where we hold none.
+// nodesWithKeys returns the nodes that have any key. It assumes that this agent has none.
 func (c *keyUsage) nodesWithKeys() *nodeGroup {
 	out := &nodeGroup{}
 	for _, k := range c.byExtraKey.sortedKeys() {
 		g := c.byExtraKey[k]
-		out.count = max(out.count, g.count-len(g.names)) // of those without names, at least
+		out.count = max(out.count, g.count-len(g.names)) // lower bound of unnamed nodes
 		out.names = append(out.names, g.names...)
 	}
 	out.names = slices.Compact(slices.Sorted(slices.Values(out.names)))
@@ -397,7 +394,7 @@ func (c *keyUsage) nodesWithKeys() *nodeGroup {
 	return out
 }
 
-// countWithVerb puts a number before the words that go with it.
+// countWithVerb returns n followed by the singular or plural phrase.
 func countWithVerb(n int, one, many string) string {
 	if n == 1 {
 		return "1 " + one
@@ -405,13 +402,13 @@ func countWithVerb(n int, one, many string) string {
 	return formatCount(uint64(n)) + " " + many
 }
 
-// maxGroupNames is how many nodes a sentence names, and maxGroupNameLen how many characters of each.
+// Limits on the node names listed in one sentence.
 const (
 	maxGroupNames   = 8
 	maxGroupNameLen = 48
 )
 
-// String lists the names, as many as a sentence bears.
+// String lists up to maxGroupNames names and counts the rest.
 func (g *nodeGroup) String() string {
 	shown := make([]string, 0, maxGroupNames)
 	for _, n := range slices.Sorted(slices.Values(g.names))[:min(len(g.names), maxGroupNames)] {
@@ -428,8 +425,9 @@ func (g *nodeGroup) String() string {
 	}
 }
 
-// CutOff names the nodes that are heard, and that would not be any more or would not hear this agent if its keys changed so; nil:
-// it has none. It is empty if there are none of them. Those that are cut off already do not count.
+// CutOff lists the live nodes that would lose contact with this agent, in either direction, if its
+// keys changed from old to new. Nil means no keys. Nodes that are already cut off are not included.
+// The result is "" if there are none.
 func CutOff(s *node.Snapshot, old, new *Keys, now time.Time) string {
 	var lost nodeGroup
 	for _, n := range s.Nodes {
@@ -450,18 +448,19 @@ func CutOff(s *node.Snapshot, old, new *Keys, now time.Time) string {
 	return lost.String()
 }
 
-// disconnectsNode reports whether an agent with these keys, which had the old ones until now, and the node do not hear one another.
+// disconnectsNode reports whether an agent that changed its keys from old to k would be unable to
+// exchange beats with n.
 func (k *Keys) disconnectsNode(n *node.Node, old *Keys) bool {
 	switch {
 	case n.Key == 0 && k.isEnforcing(), n.Key != 0 && !k.hasKey(n.Key):
-		return true // we do not take its beats
+		return true // we would reject its beats
 	case k == nil || k.Sealing == 0:
-		return n.Key != 0 && old.isEnforcing() // it most likely enforces, too: nothing says so but that we did
+		return n.Key != 0 && old.isEnforcing() // if we enforced keys, the node probably does too
 	}
 	return !slices.Contains(n.Keys, k.encryptionKey())
 }
 
-// countDisconnectedOthers returns how many of the nodes that are known as sums only do not hear us, or we them: at least.
+// countDisconnectedOthers returns a lower bound of the unlisted nodes that k would cut off.
 func (k *Keys) countDisconnectedOthers(o *node.Others) int {
 	live, disconnected := 0, 0
 	for key, n := range o.Keys {
@@ -482,7 +481,6 @@ func (k *Keys) hasKey(id uint8) bool {
 	return k != nil && slices.ContainsFunc(k.Held, func(m node.KeyMark) bool { return m.ID == id })
 }
 
-// encryptionKey returns the key that seals, with its mark.
 func (k *Keys) encryptionKey() node.KeyMark {
 	i := slices.IndexFunc(k.Held, func(m node.KeyMark) bool { return m.ID == k.Sealing })
 	if i < 0 {

@@ -6,40 +6,40 @@ import (
 	"backhand/gossip/node"
 )
 
-// memberList is all that is known, with an entry for each row of a page without end: the nodes in the order of the snapshot,
-// each with its farms by name, and then the physicals. Whoever announces nodes can make it long, so an entry is small, and
-// rows and figures are made only of those that are kept.
+// memberList has an entry for every potential row: nodes in snapshot order, each with its farms by
+// name, then physicals. Forged beats can make it very long, so entries are small, and rows and
+// metrics are built only for those that limitByPriority keeps.
 type memberList []memberEntry
 
-// memberEntry is what a row is made of.
+// memberEntry holds the data from which a Row is built.
 type memberEntry struct {
-	index       int          // from 0, which is this node if it announces anything
-	member      *node.Member // of a node that serves nothing a stand-in, without a farm
+	index       int          // position in the list; 0 is this node if it sends beats
+	member      *node.Member // a placeholder without a farm if the node serves none
 	farm        *farmTotals
 	priority    keepPriority
 	faults      memberFaults
-	timesChosen uint64 // others go on counting, so it is read only once: the shares of a farm add up
+	timesChosen uint64 // read once, so that a farm's shares add up despite concurrent updates
 }
 
-// farmTotals is what the entries of one farm share.
+// farmTotals is the data shared by a farm's entries.
 type farmTotals struct {
-	info        *node.Farm // nil for nodes that serve nothing
-	hasRoute    bool       // a route names the farm
+	info        *node.Farm // nil for nodes that serve no farm
+	hasRoute    bool
 	candidates  map[*node.Member]bool
-	timesChosen uint64 // the sum over its members
+	timesChosen uint64 // sum over the members
 }
 
-// keepPriority says who is kept where there are too many. It does not depend on names: a host that poses as thousands of nodes
-// chooses theirs, and would choose those that come first.
+// keepPriority decides which members are shown if there are too many; lower values win. It ignores
+// names, because a host that poses as thousands of nodes could pick names that sort first.
 type keepPriority uint8
 
 const (
 	prioritySelf     keepPriority = iota
-	priorityPhysical              // stands in the file
-	priorityChosen                // was handed a request
-	priorityRouted                // serves a farm that a route names
+	priorityPhysical              // listed in the configuration
+	priorityChosen                // has been sent a request
+	priorityRouted                // serves a farm that a route uses
 	priorityOther
-	numPriorities // how many there are
+	numPriorities
 )
 
 func newMemberList(s *node.Snapshot, routes []Route, now time.Time) memberList {
@@ -67,8 +67,8 @@ func newMemberList(s *node.Snapshot, routes []Route, now time.Time) memberList {
 	return all
 }
 
-// allocateNodeEntries returns a roster with a place for each member that a node is, and where the places of each node begin. Those
-// of nodes that serve nothing are taken already.
+// allocateNodeEntries returns a list with a slot for each farm of each node, and the index of each
+// node's first slot. The entries of nodes that serve no farm are already filled in.
 func allocateNodeEntries(s *node.Snapshot, now time.Time) (memberList, map[*node.Node]int) {
 	first, size := make(map[*node.Node]int, len(s.Nodes)), 0
 	for _, n := range s.Nodes {
@@ -109,7 +109,7 @@ func newMemberEntry(m *node.Member, t *farmTotals, now time.Time) memberEntry {
 	return e
 }
 
-// requestShare returns how much of all that was handed to the farm the member got.
+// requestShare returns the member's fraction of the requests sent to its farm.
 func (e memberEntry) requestShare() float64 {
 	if e.farm.timesChosen == 0 {
 		return 0
@@ -117,7 +117,8 @@ func (e memberEntry) requestShare() float64 {
 	return float64(e.timesChosen) / float64(e.farm.timesChosen)
 }
 
-// describeFaults returns all that is wrong with the member in words, what is said of its farm included; "" if nothing is.
+// describeFaults describes all problems of the member and its farm, or returns "" if there are
+// none.
 func (e memberEntry) describeFaults(now time.Time) string {
 	reason := e.faults.describeAll(e.member, now)
 	if e.farm.info == nil || e.farm.info.Standing.Fit() {
@@ -129,8 +130,8 @@ func (e memberEntry) describeFaults(now time.Time) string {
 	return reason + withReason("its farm is "+string(farmState(e.farm.info)), &e.farm.info.Standing, now)
 }
 
-// limitByPriority returns at most that many entries, of the best ranks, in the order in which they were. Of the rank for which there
-// is no more room, the first stay.
+// limitByPriority returns at most limit entries, preserving their order. It keeps those with the
+// best priority and, among equals, the earliest.
 func (r memberList) limitByPriority(limit int) memberList {
 	if len(r) <= limit {
 		return r
@@ -154,7 +155,7 @@ func (r memberList) limitByPriority(limit int) memberList {
 	return selected
 }
 
-// farmMembers returns the entries without those of nodes that serve nothing.
+// farmMembers returns the entries that belong to a farm.
 func (r memberList) farmMembers() memberList {
 	out := make(memberList, 0, len(r))
 	for _, e := range r {
@@ -165,7 +166,7 @@ func (r memberList) farmMembers() memberList {
 	return out
 }
 
-// onePerNode returns one entry for each node: that of its members that ranks best.
+// onePerNode returns each node's entry with the best priority.
 func (r memberList) onePerNode() memberList {
 	out := make(memberList, 0, len(r))
 	for _, e := range r {
@@ -181,7 +182,7 @@ func (r memberList) onePerNode() memberList {
 	return out
 }
 
-// countPhysicals returns how many countPhysicals there are. Those of one name that several farms list are one.
+// countPhysicals counts distinct physicals. One that is in several farms counts once.
 func (r memberList) countPhysicals() int {
 	names := map[string]bool{}
 	for i := range r {

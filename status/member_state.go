@@ -8,39 +8,39 @@ import (
 	"backhand/gossip/node"
 )
 
-// State is one word for how a member stands. It is for people: who may be chosen is [Row.Candidate], which the snapshot
-// alone decides. A stale member may well be a candidate, since silence is byAge's business.
+// State summarizes a member's status for display. Eligibility is [Row.Candidate], which only the
+// snapshot decides. A stale member can be a candidate, because dropping it is left to byAge.
 type State string
 
 // The states, from best to worst.
 const (
 	Up          State = "up"
-	Draining    State = "draining"    // takes no new requests; a physical keeps the sessions that it has
-	Leaving     State = "leaving"     // is about to stop
-	Left        State = "left"        // said so, and is silent since
-	Off         State = "off"         // a physical or a farm that was taken out of service by hand
-	Down        State = "down"        // its origin is; of a physical or a farm: it was said to be
-	Unreachable State = "unreachable" // we could not connect to it a moment ago
-	Out         State = "out"         // a physical whose programs push no statistics any more
-	Stale       State = "stale"       // silent for more than staleAfter of its own beats
-	Unknown     State = "unknown"     // announces a state that we do not know
+	Draining    State = "draining"    // no new requests, except a physical's sticky sessions
+	Leaving     State = "leaving"     // is shutting down
+	Left        State = "left"        // has shut down gracefully
+	Off         State = "off"         // a physical or farm that was manually taken out of service
+	Down        State = "down"        // the origin is down, or a physical or farm was marked down
+	Unreachable State = "unreachable" // a recent connection attempt failed
+	Out         State = "out"         // a physical whose pushed statistics are overdue
+	Stale       State = "stale"       // has missed more than staleAfterBeats beats
+	Unknown     State = "unknown"     // announces a state that this version does not know
 )
 
-// allStates returns them from best to worst.
+// allStates returns the states from best to worst.
 func allStates() []State {
 	return []State{Up, Draining, Leaving, Left, Off, Down, Unreachable, Out, Stale, Unknown}
 }
 
-// staleAfterBeats is how many of its own beats a node may miss: as many as the default byAge bears.
+// staleAfterBeats is how many beats a node may miss. It matches the default of byAge.
 const staleAfterBeats = 6
 
-// isSilent reports whether nothing was heard of the member for too long. We ourselves and physicals never are.
+// isSilent reports whether the member has missed too many beats. This node and physicals never
+// have.
 func isSilent(m *node.Member, now time.Time) bool {
 	return m.Node != nil && m.Age(now) > m.Node.Beats(staleAfterBeats)
 }
 
-// memberFaults are all that is wrong with a member, a bit for each. The lowest one gives the word for its state, all of them the
-// reason.
+// memberFaults is a bit set of a member's problems. The lowest set bit determines its State.
 type memberFaults uint16
 
 const (
@@ -54,10 +54,9 @@ const (
 	faultStatsOverdue
 	faultOriginDown
 	faultUnreachable
-	faultSilentButRetained // no fault of its own: we suspect ourselves
+	faultSilentButRetained // silent, but this node suspects its own reception
 )
 
-// detectFaults returns what is wrong with a member.
 func detectFaults(m *node.Member, now time.Time) memberFaults {
 	var f memberFaults
 	if m.Live.Unreachable(now) {
@@ -74,7 +73,7 @@ func detectFaults(m *node.Member, now time.Time) memberFaults {
 	}
 	if isSilent(m, now) {
 		if m.Node.State == node.Leaving {
-			return f | faultLeft // in good order
+			return f | faultLeft // graceful shutdown
 		}
 		f |= faultSilent
 	}
@@ -90,7 +89,7 @@ func detectFaults(m *node.Member, now time.Time) memberFaults {
 	return f
 }
 
-// physicalFaults returns what was said against a physical.
+// physicalFaults returns the faults implied by a physical's flags.
 func physicalFaults(p *node.Physical) memberFaults {
 	var f memberFaults
 	if p.Standing.Off {
@@ -108,7 +107,6 @@ func physicalFaults(p *node.Physical) memberFaults {
 	return f
 }
 
-// state returns the word for the faults.
 func (f memberFaults) state() State {
 	switch f & -f {
 	case 0, faultSilentButRetained:
@@ -133,7 +131,7 @@ func (f memberFaults) state() State {
 	return Unknown
 }
 
-// describeAll returns all the faults of a member in words, or "" if it has none.
+// describeAll describes every fault in f, or returns "" if there are none.
 func (f memberFaults) describeAll(m *node.Member, now time.Time) string {
 	var reason []string
 	for bit := faultSilent; bit <= faultSilentButRetained; bit <<= 1 {
@@ -144,7 +142,7 @@ func (f memberFaults) describeAll(m *node.Member, now time.Time) string {
 	return strings.Join(reason, "; ")
 }
 
-// describeOne returns one fault in words.
+// describeOne describes f, which must be a single fault.
 func (f memberFaults) describeOne(m *node.Member, now time.Time) string {
 	switch f {
 	case faultSilent:
@@ -177,7 +175,7 @@ func (f memberFaults) describeOne(m *node.Member, now time.Time) string {
 	return "reports a state unknown to this version"
 }
 
-// drainReason returns why a node drains and who wanted it, as far as it says: "new disks, by root@www1".
+// drainReason returns the announced reason and operator of a drain: "new disks, by root@www1".
 func drainReason(n *node.Node) string {
 	if n.By == "" {
 		return sanitize(n.Why)
@@ -185,7 +183,7 @@ func drainReason(n *node.Node) string {
 	return sanitize(strings.TrimPrefix(n.Why+", by "+n.By, ", "))
 }
 
-// describePhysical returns in words what was describePhysical against a physical. The reason and the time that go with off and down are told once.
+// describePhysical describes one fault of a physical. The reason and duration are shown only once.
 func (f memberFaults) describePhysical(p *node.Physical, now time.Time) string {
 	switch {
 	case f == faultStatsOverdue && p.Updated.IsZero():
@@ -193,15 +191,15 @@ func (f memberFaults) describePhysical(p *node.Physical, now time.Time) string {
 	case f == faultStatsOverdue:
 		return "no statistics for " + formatSeconds(max(0, now.Sub(p.Updated)).Seconds())
 	case f == faultMarkedDown && (p.Standing.Off || p.Standing.Drain):
-		return "unhealthy" // the reason stands beside the other
+		return "unhealthy" // the reason is shown with off or drain
 	case f == faultMarkedDown:
 		return withReason("unhealthy", &p.Standing, now)
 	}
 	return withReason("taken out of service", &p.Standing, now)
 }
 
-// withReason adds to a text why, and for how long, a physical or a farm is off or down, where that is known: "unhealthy (disk
-// full, for 3 min)".
+// withReason appends the reason and duration of a physical's or farm's state, if known: "unhealthy
+// (disk full, for 3 min)".
 func withReason(text string, s *node.Standing, now time.Time) string {
 	if reason := standingReason(s, now); reason != "" {
 		text += " (" + reason + ")"
@@ -220,7 +218,6 @@ func standingReason(s *node.Standing, now time.Time) string {
 	return strings.Join(known, ", ")
 }
 
-// farmState returns the word for how a farm stands.
 func farmState(f *node.Farm) State {
 	switch {
 	case f.Standing.Off:
@@ -231,7 +228,7 @@ func farmState(f *node.Farm) State {
 	return Up
 }
 
-// agentState returns the word for what this agent says of itself.
+// agentState converts the state that an agent announces to a State.
 func agentState(s node.State) State {
 	switch s {
 	case node.Draining:
@@ -242,12 +239,12 @@ func agentState(s node.State) State {
 	return Up
 }
 
-// countStates returns how many nodes and physicals are in each of the states that occur. One that serves several farms
-// counts once, as the worst of its members. Of those that are not listed only what they announced is known.
+// countStates counts nodes and physicals by state, omitting empty states. One that serves several
+// farms counts once, in its worst state. For unlisted nodes only the announced state is known.
 func countStates(all memberList, others *node.Others) []Count {
 	order := allStates()
 	n := make([]uint64, len(order))
-	worst, physicals := 0, map[string]int{} // by name: those that several farms list are one
+	worst, physicals := 0, map[string]int{} // by name, to merge across farms
 	for i := range all {
 		at, state := all[i].member.Node, slices.Index(order, all[i].faults.state())
 		if at == nil {

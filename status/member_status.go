@@ -7,16 +7,16 @@ import (
 	"backhand/gossip/node"
 )
 
-// Condition is what the state and the figures of a member mean to whoever looks.
+// Condition is a member's health category, derived from its state, load and error rate.
 type Condition string
 
 // The conditions, from best to worst.
 const (
 	Well    Condition = "up"
-	Aside   Condition = "aside"   // out on purpose: draining, leaving, left or off, or its farm is off
-	Full    Condition = "full"    // up, and busier than fullFrom
-	Failing Condition = "failing" // up, and fails more than failingFrom of its requests
-	Lost    Condition = "lost"    // out, and nobody wanted that
+	Aside   Condition = "aside"   // in maintenance: draining, leaving, left, off or its farm is off
+	Full    Condition = "full"    // up, with utilization above fullThreshold
+	Failing Condition = "failing" // up, with an error ratio above failingThreshold
+	Lost    Condition = "lost"    // unexpectedly unavailable
 )
 
 func allConditions() []Condition { return []Condition{Well, Aside, Full, Failing, Lost} }
@@ -26,22 +26,22 @@ const (
 	failingThreshold = 0.02
 )
 
-// memberStatus is a member in a survey.
+// memberStatus is the state of one member in a clusterStatus.
 type memberStatus struct {
 	memberEntry
-	farmStatus *farmStatus    // nil for a node that serves nothing
-	history    *memberHistory // nil: nothing is remembered of it
+	farmStatus *farmStatus    // nil for a node that serves no farm
+	history    *memberHistory // nil if not sampled yet
 
-	requestRate, errorRate float64  // a second, lately
-	utilization            *float64 // nil: not known
+	requestRate, errorRate float64  // per second, over rateWindow
+	utilization            *float64 // nil if unknown
 	condition              Condition
-	conditionSince         time.Time // it is in that condition; being full does not count
+	conditionSince         time.Time // changes between Well and Full do not count
 }
 
-// canServe reports whether chains start with the member, and it is heard and can be reached.
+// canServe reports whether the member is a candidate that is live and reachable.
 func (e memberEntry) canServe() bool { return e.farm.candidates[e.member] && e.faults.state() == Up }
 
-// state is that of the member or, if nothing is wrong with it, that of its farm.
+// state returns the member's state or, if the member is up, its farm's.
 func (e memberEntry) state() State {
 	if s := e.faults.state(); s != Up || e.farm.info == nil || e.farm.info.Standing.Fit() {
 		return s
@@ -52,7 +52,7 @@ func (e memberEntry) state() State {
 	return Down
 }
 
-// capacity is how many requests the member runs at full speed at once, whatever its weight; 0 if nobody said.
+// capacity returns the member's unweighted number of concurrent request slots, or 0 if unknown.
 func (e memberEntry) capacity() float64 {
 	if p := e.member.Physical; p != nil {
 		return finiteOrZero(p.Capacity)
@@ -60,13 +60,13 @@ func (e memberEntry) capacity() float64 {
 	return finiteOrZero(e.member.Service.Slots)
 }
 
-// memberLoad is what a member does in a second.
+// memberLoad is a member's current load. Rates are per second.
 type memberLoad struct {
 	requestRate, errorRate float64
-	busySlots              float64 // that are busy
+	busySlots              float64
 }
 
-// announcedLoad is what the member's own agent has counted, of all fronts.
+// announcedLoad returns the load from all fronts, as measured by the member's agent.
 func (e memberEntry) announcedLoad() memberLoad {
 	s := e.member.Service
 	if !e.member.Answers() || e.faults&(faultSilent|faultLeft|faultSilentButRetained) != 0 {
@@ -74,13 +74,15 @@ func (e memberEntry) announcedLoad() memberLoad {
 	}
 	w := memberLoad{requestRate: finiteOrZero(s.Arrivals), errorRate: finiteOrZero(s.Errors), busySlots: finiteOrZero(s.Average)}
 	if s.Mu > 0 && s.Completions > 0 {
-		w.busySlots = min(w.busySlots, finiteOrZero(s.Arrivals/s.Mu)) // who waits in a queue, or for a slow reader, takes no slot
+		// Requests that are queued or wait for a slow client do not occupy a slot.
+		w.busySlots = min(w.busySlots, finiteOrZero(s.Arrivals/s.Mu))
 	}
 	return w
 }
 
-// utilizationFor returns how busy the member is with that many slots at work; nil if that is not known. Of one that no agent counts for
-// we know our own requests only, and take it that other fronts choose as we do.
+// utilizationFor returns the utilization for a number of busy slots, or nil if it is unknown. For a
+// member without an agent only local requests are known, so it assumes that other fronts balance
+// the same way.
 func (m *memberStatus) utilizationFor(slots float64) *float64 {
 	if m.farmStatus == nil || m.capacity() <= 0 {
 		return nil
@@ -115,7 +117,7 @@ func (m *memberStatus) computeCondition(now time.Time) {
 	m.conditionSince = m.conditionStart(now)
 }
 
-// ignoringFull is the condition as events tell it: being full comes and goes.
+// ignoringFull maps Full to Well. Full is too transient to create events for.
 func (c Condition) ignoringFull() Condition {
 	if c == Full {
 		return Well
@@ -123,7 +125,7 @@ func (c Condition) ignoringFull() Condition {
 	return c
 }
 
-// conditionStart returns since when the member is in its condition.
+// conditionStart returns when the member entered its current condition.
 func (m *memberStatus) conditionStart(now time.Time) time.Time {
 	p := m.member.Physical
 	switch {
@@ -137,7 +139,8 @@ func (m *memberStatus) conditionStart(now time.Time) time.Time {
 	return now
 }
 
-// describeProblem says why the member is lost, failing or set aside, in words that stay true: without for how long.
+// describeProblem says why the member is lost, failing or in maintenance. It omits durations, so
+// that the text stays true.
 func (m *memberStatus) describeProblem(now time.Time) string {
 	first := m.faults & -m.faults
 	switch p := m.member.Physical; {
@@ -158,22 +161,22 @@ func (m *memberStatus) describeProblem(now time.Time) string {
 	return first.describeOne(m.member, now)
 }
 
-// genericFailureText is said of a member of whose errors no front tells: their requests went on to others.
+// genericFailureText is used if no front reports the member's errors, because retries hid them.
 const genericFailureText = "fails requests"
 
-// describeFailure says how the member fails.
 func (m *memberStatus) describeFailure() string {
 	name := m.member.Name
 	if reason := m.farmStatus.errorsByMember[name[:min(len(name), node.MaxBlamed)]]; reason != "" && name != "" {
 		return reason
 	}
 	if p := m.history; p != nil && p.condition == Failing && len(p.failures) > 0 {
-		return p.failures[0].Text // a front tells of its last error only, which may be another's
+		return p.failures[0].Text // fronts report only their last error, maybe another member's
 	}
 	return genericFailureText
 }
 
-// timelineChar is the member's character in [Row.Beats], for a second in which that many slots were at work, by a snapshot taken then.
+// timelineChar returns the character of [Row.Beats] for one second, given the busy slots and the
+// time of the snapshot.
 func (m *memberStatus) timelineChar(slots float64, taken time.Time) byte {
 	switch n := m.member.Node; {
 	case m.condition == Aside:

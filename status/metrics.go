@@ -13,43 +13,39 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-// Observation is what became of one request, for the counters.
+// Observation is the outcome of one request.
 type Observation struct {
-	Route    string        // its [Route.Name]; "" if there was none for it
-	Farm     string        // "" if there was none
-	Member   string        // name of the member that was chosen last; "" if none was
-	Empty    string        // what was done since the chain left nobody: forward, self, any or 503; "" if it left somebody
-	Reason   string        // why this agent answered itself, or why it went badly, in a word; "" if a member answered
-	Status   int           // of the response; 0 if the client was gone before there was one
-	Attempts int           // at members
-	Refusals int           // by members, before they had asked their origin
-	Unproved int           // responses of agents whose load or refusal was not believed, since it was not proved
-	Hedge    string        // "won" or "lost" if a second member was asked beside one that was overdue; else ""
-	Cookies  []string      // what became of each cookie that says where the request goes, in a word; nil: there was none
-	Faults   []Fault       // what was wrong with how members have written their answers; nil: nothing was
-	Path     string        // of the request; wanted only with Faults
-	Hop      bool          // it came from another agent, whose client it counts for
-	Wait     time.Duration // from the request's head to that of the response; 0 if none came
-	Took     time.Duration // from the request's head to the last byte of the response
+	Route    string        // the [Route.Name]; empty if no route matched
+	Farm     string        // empty if none
+	Member   string        // the last member chosen, if any
+	Empty    string        // action if the chain selected no member: forward, self, any or 503
+	Reason   string        // one-word cause of a local response or failure; else empty
+	Status   int           // 0 if the client disconnected before the response
+	Attempts int           // attempts to send the request to a member
+	Refusals int           // attempts that a member rejected without contacting its origin
+	Unproved int           // agent responses whose load or rejection had no valid signature
+	Hedge    string        // "won" or "lost" if the request was hedged; else empty
+	Cookies  []string      // one-word result for each routing cookie
+	Faults   []Fault       // protocol errors in members' responses
+	Path     string        // request path; needed only with Faults
+	Hop      bool          // forwarded by another agent, which counts it as client traffic
+	Wait     time.Duration // from request headers to response headers; 0 without a response
+	Took     time.Duration // from request headers to the last byte of the response
 }
 
-// Totals are what has been observed since the start.
+// Totals are request counts since the agent started.
 type Totals struct {
 	Requests uint64
-	Empty    uint64 // of them, those for which the chain left nobody
+	Empty    uint64 // requests for which the chain selected no member
 }
 
-// Metrics are the figures for Prometheus. They live in a registry of their own, so that several agents can run in one
-// process.
+// Metrics holds the Prometheus metrics. It has its own registry, so that several agents can run in
+// one process.
 //
-// The names are those that peers.md, section 1, suggests; the labels follow the glossary of package node instead:
-//
-//	path        route, since a host and files are part of it too
-//	peer        member where one is chosen, since physicals and we ourselves are no peers; node where beats are told of
-//	reason=mac  reason=unsealed, seal or forged, by what is wrong with it
-//
-// A node's name is not trusted, so what is told of one node, or of it as a member, has its id as well; only the long-lived
-// backhand_decision_total has not.
+// The label "route" covers host, path and files. "member" names the target of a request, which may
+// be a physical or this node, and "node" names the sender of beats. Beats that fail authentication
+// have the reason unsealed, seal or forged. Node names are untrusted, so series of a node or member
+// also have an id label, except for the long-lived backhand_decision_total.
 type Metrics struct {
 	registry       *prometheus.Registry
 	requestMetrics *requestMetrics
@@ -58,7 +54,7 @@ type Metrics struct {
 	clientSamples  *clientSamples
 }
 
-// NewMetrics returns figures of which those about the cluster are taken from src at each scrape. It starts nothing.
+// NewMetrics returns metrics that read the cluster from src on each scrape. It starts no goroutine.
 func NewMetrics(src Source) *Metrics { return newMetrics(src, time.Now) }
 
 func newMetrics(src Source, now func() time.Time) *Metrics {
@@ -74,10 +70,10 @@ func newMetrics(src Source, now func() time.Time) *Metrics {
 	return m
 }
 
-// Handler answers scrapes. With members=no in the query it leaves out the series of each node and each member: every agent of a large
-// cluster has them, and one that tells them is enough.
+// Handler serves scrapes. With members=no in the query it omits per-node and per-member series,
+// which in a large cluster need to be scraped from only one agent.
 func (m *Metrics) Handler() http.Handler {
-	// A scrape beside which two others are under way is one too many; it is told to come back.
+	// Excess concurrent scrapes get a 503.
 	opts := promhttp.HandlerOpts{MaxRequestsInFlight: 3}
 	all, few := promhttp.HandlerFor(m.registry, opts), promhttp.HandlerFor(prometheus.GathererFunc(m.gatherWithoutMembers), opts)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -93,7 +89,7 @@ func (m *Metrics) Handler() http.Handler {
 	})
 }
 
-// gatherWithoutMembers gathers what has no label that names a node or a member.
+// gatherWithoutMembers gathers the series that have no node or member label.
 func (m *Metrics) gatherWithoutMembers() ([]*dto.MetricFamily, error) {
 	families, err := m.registry.Gather()
 	named := func(metric *dto.Metric) bool {
@@ -105,8 +101,8 @@ func (m *Metrics) gatherWithoutMembers() ([]*dto.MetricFamily, error) {
 	return slices.DeleteFunc(families, func(f *dto.MetricFamily) bool { return len(f.Metric) == 0 }), err
 }
 
-// Observe counts a request that has ended. It may be called by any number of goroutines at once, and in the long run
-// neither takes a lock nor allocates, but for answers with faults. It keeps none of the texts: what is new to it, it copies.
+// Observe counts a completed request. It is safe for concurrent use. Once its labels are known, it
+// neither locks nor allocates unless o has faults. It copies the strings that it keeps.
 func (m *Metrics) Observe(o Observation) {
 	m.requestMetrics.observe(o)
 	if len(o.Faults) > 0 {
@@ -114,10 +110,10 @@ func (m *Metrics) Observe(o Observation) {
 	}
 }
 
-// History returns what is remembered for the map. It lives as long as the figures do.
+// History returns the history for the status page, which has the same lifetime as m.
 func (m *Metrics) History() *History { return m.history }
 
-// Faults returns what was wrong with the answers of which member, for [Info].
+// Faults returns the counts of malformed responses per member, for [Info].
 func (m *Metrics) Faults() []FaultCount { return m.faults.list() }
 
 // Route returns the totals of one route, for [Route].

@@ -6,8 +6,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// alertingMetrics are the figures that alarms need. Those of farms are of all fronts together, so that each agent has the same: take
-// their max, never their sum.
+// alertingMetrics are the metrics meant for alerts. Farm metrics cover all fronts and are the same
+// on every agent, so aggregate them with max, never with sum.
 type alertingMetrics struct {
 	descs []*prometheus.Desc
 
@@ -100,7 +100,7 @@ func (u *alertingMetrics) collectFarm(e *metricEmitter, f FarmFigures, routed bo
 		e.gauge(u.p99, f.P99, f.Name)
 	}
 	if f.Members == 0 && !routed {
-		return // they stand in the file of another front
+		return // the members are configured on another front
 	}
 	e.gauge(u.members, float64(f.Members), f.Name)
 	e.gauge(u.availableMembers, float64(f.CanServe), f.Name)

@@ -11,12 +11,12 @@ import (
 	"backhand/gossip/node"
 )
 
-// maxMemberSeries is of how many nodes, and of how many members, figures are given. They are picked as the rows of the
-// page are; who is left out is counted.
+// maxMemberSeries limits how many nodes, and how many members, get their own series. They are
+// selected like the rows of the page, and the rest are counted.
 const maxMemberSeries = 1024
 
-// clusterCollector gives the figures of the cluster as the snapshot has them at the time of a scrape. Nothing is kept
-// from one scrape to the next, so that what has gone is gone.
+// clusterCollector exports the cluster's metrics from the current snapshot. It keeps no state
+// between scrapes, so the series of removed members disappear.
 type clusterCollector struct {
 	src Source
 	now func() time.Time
@@ -175,7 +175,7 @@ func (c *clusterCollector) Collect(ch chan<- prometheus.Metric) {
 		e.gauge(c.nodes, float64(n.N), n.Name)
 	}
 	for _, s := range allStates() {
-		e.gauge(c.nodes, 0, string(s)) // unless it was given: an alert can only compare what is there
+		e.gauge(c.nodes, 0, string(s)) // export unused states as 0, for alerts
 	}
 	omitted := c.collectNodes(e, all.onePerNode(), info.Keys, now) + c.collectMembers(e, all.farmMembers(), now)
 	if s.Others != nil {
@@ -193,7 +193,7 @@ func (c *clusterCollector) Collect(ch chan<- prometheus.Metric) {
 	e.gauge(c.snapshotAge, max(0, now.Sub(s.Taken)).Seconds())
 }
 
-// collectNodes returns how many were left out.
+// collectNodes returns the number of nodes omitted.
 func (c *clusterCollector) collectNodes(e *metricEmitter, nodes memberList, localKeys *Keys, now time.Time) int {
 	shown := nodes.limitByPriority(maxMemberSeries)
 	for _, n := range shown {
@@ -210,7 +210,7 @@ func (c *clusterCollector) collectNodes(e *metricEmitter, nodes memberList, loca
 	return len(nodes) - len(shown)
 }
 
-// collectMembers returns how many were left out.
+// collectMembers returns the number of members omitted.
 func (c *clusterCollector) collectMembers(e *metricEmitter, members memberList, now time.Time) int {
 	shown := members.limitByPriority(maxMemberSeries)
 	for _, m := range shown {
@@ -274,7 +274,7 @@ func (c *clusterCollector) collectAgent(e *metricEmitter, info Info, now time.Ti
 func (c *clusterCollector) collectChains(e *metricEmitter, routes []Route) {
 	for _, r := range routes {
 		for i, step := range r.Chain[:min(len(r.Chain), len(r.Dropped))] {
-			// With its number, since a chain may have the same step twice.
+			// Include the step's number, since a chain may have the same step twice.
 			e.counter(c.chainDropped, r.Dropped[i], routeLabel(r.Name), strconv.Itoa(i+1)+" "+sanitize(step))
 		}
 	}
@@ -305,8 +305,8 @@ func (c *clusterCollector) collectListeners(e *metricEmitter, listeners []Listen
 	}
 }
 
-// metricEmitter sends figures, each name and labels only once: a second one, made by a node that poses as another, would
-// make Prometheus refuse the whole scrape.
+// metricEmitter sends metrics and drops duplicate series. A duplicate, caused by a node that poses
+// as another, would make Prometheus reject the whole scrape.
 type metricEmitter struct {
 	ch   chan<- prometheus.Metric
 	seen map[seriesKey]bool
@@ -314,7 +314,7 @@ type metricEmitter struct {
 
 type seriesKey struct {
 	desc   *prometheus.Desc
-	labels [4]string // no desc has more
+	labels [4]string // no metric has more labels
 }
 
 func (e *metricEmitter) gauge(d *prometheus.Desc, v float64, labels ...string) {

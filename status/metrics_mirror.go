@@ -6,16 +6,16 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Mirror is another engine that is told what is said to this agent.
+// Mirror is the status of a mirror target: another agent that receives this agent's Athena updates.
 type Mirror struct {
 	To          string    // URL
-	Told        time.Time // when it took something last; zero: never
-	Failures    uint64    // attempts that went wrong, since the file has it
-	Differences int       // of its file and ours
-	Failing     bool      // the last attempt went wrong
+	Told        time.Time // time of the last accepted update; zero if none
+	Failures    uint64    // failed attempts since the target was configured
+	Differences int       // differences between its configuration and ours
+	Failing     bool      // the last attempt failed
 }
 
-// mirrorMetrics are the figures of engines that are told. They stand in the file, so they are few.
+// mirrorMetrics exports the status of mirror targets. They are configured, so no limit is needed.
 type mirrorMetrics struct{ up, updateAge, failures, differences *prometheus.Desc }
 
 func newMirrorMetrics() *mirrorMetrics {

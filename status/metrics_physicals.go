@@ -9,14 +9,14 @@ import (
 	"backhand/gossip/node"
 )
 
-// Statistics have any name, and come from programs and, those of other nodes, from the network. Of more there are no figures:
-// each name and each member is a series in Prometheus. Those of this node and of physicals go before those of others.
+// Limits on the series for pushed statistics, whose names are chosen by clients and other nodes.
+// The statistics of this node and of physicals take precedence.
 const (
 	maxStatNames  = 128
 	maxStatSeries = 4096
 )
 
-// physicalMetrics are the figures of what people and programs said of physicals and farms.
+// physicalMetrics exports the flags set on physicals and farms, and pushed statistics.
 type physicalMetrics struct {
 	memberOff, memberDrain, memberDown, statsOverdue, updateAge, stat, statsOmitted *prometheus.Desc
 	farmOff, farmDown, farmCandidates                                               *prometheus.Desc
@@ -88,7 +88,7 @@ func (s *physicalMetrics) collectMember(e *metricEmitter, r *Row) {
 	}
 }
 
-// collectStats gives the statistics of the members that are kept, as many as there is room for.
+// collectStats exports the members' pushed statistics in priority order, up to the limits.
 func (s *physicalMetrics) collectStats(e *metricEmitter, members memberList, now time.Time) {
 	ranked := slices.Clone(members)
 	slices.SortStableFunc(ranked, func(a, b memberEntry) int { return int(a.priority) - int(b.priority) })

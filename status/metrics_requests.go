@@ -11,18 +11,18 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Names come from the file and, those of members, from the network. Beyond so many different ones, all others share the
-// name "other": each costs memory here and in Prometheus for as long as they run.
+// Limits on distinct label values, which come from the configuration and the network. Each value
+// costs memory permanently, here and in Prometheus, so any further ones share overflowLabel.
 const (
 	maxMemberNames = 1024
 	maxRouteNames  = 1024
-	maxReasons     = 64 // of answers, and of what is done about an empty chain
+	maxReasons     = 64 // per counterMap of reasons, cookie results or fallback actions
 	overflowLabel  = "other"
-	noneLabel      = "none" // for a request that took no route or has no farm
+	noneLabel      = "none" // for a request without a route or farm
 )
 
-// requestMetrics are what requests are counted by. The children that a route needs are kept in maps that are replaced whole when
-// one is added, so that a request whose route and member are known only reads.
+// requestMetrics holds the per-request counters and histograms. Their children are cached in
+// copy-on-write maps, so that a request with a known route and member takes no lock.
 type requestMetrics struct {
 	requests          *prometheus.CounterVec
 	decisions         *prometheus.CounterVec
@@ -39,20 +39,20 @@ type requestMetrics struct {
 	routes        atomic.Pointer[map[routeKey]*routeMetrics]
 	routesByName  atomic.Pointer[map[string][]*routeMetrics]
 	reasons       counterMap
-	cookieResults counterMap // of cookies
+	cookieResults counterMap
 
-	mu          sync.Mutex // held while a route, a member or a reason is added
+	mu          sync.Mutex // held while adding a route, member or reason
 	memberNames map[string]bool
 }
 
 type routeKey struct{ route, farm string }
 
-// routeMetrics are the children of one route and farm.
+// routeMetrics caches the child metrics of one route and farm.
 type routeMetrics struct {
-	name              string // as the label has it
+	name              string // value of the route label
 	total             atomic.Uint64
 	emptyChain        atomic.Uint64
-	byStatusClass     [6]prometheus.Counter // by the first digit of the status; 0 for none
+	byStatusClass     [6]prometheus.Counter // indexed by statusClass
 	attempts          prometheus.Counter
 	refusals          prometheus.Counter
 	unsignedResponses prometheus.Counter
@@ -63,12 +63,12 @@ type routeMetrics struct {
 	clients           clientCounters
 }
 
-// counterMap are children by the value of one label. The map is replaced whole when one is added.
+// counterMap is a copy-on-write map from a label value to its counter.
 type counterMap struct {
 	byLabel atomic.Pointer[map[string]prometheus.Counter]
 }
 
-// get returns nil for one that is not known.
+// get returns the counter for value, or nil.
 func (c *counterMap) get(value string) prometheus.Counter {
 	if known := c.byLabel.Load(); known != nil {
 		return (*known)[value]
@@ -76,7 +76,7 @@ func (c *counterMap) get(value string) prometheus.Counter {
 	return nil
 }
 
-// add makes one known. Called with series.mu held.
+// add stores a counter. The caller must hold requestMetrics.mu.
 func (c *counterMap) add(value string, n prometheus.Counter) {
 	var old map[string]prometheus.Counter
 	if known := c.byLabel.Load(); known != nil {
@@ -85,7 +85,6 @@ func (c *counterMap) add(value string, n prometheus.Counter) {
 	c.byLabel.Store(copyMapWith(old, value, n))
 }
 
-// len returns how many there are.
 func (c *counterMap) len() int {
 	if known := c.byLabel.Load(); known != nil {
 		return len(*known)
@@ -93,7 +92,7 @@ func (c *counterMap) len() int {
 	return 0
 }
 
-// durationBuckets bounds the buckets from a file out of memory to a page that took a minute.
+// durationBuckets spans from a cached file to a page that takes a minute.
 func durationBuckets() []float64 {
 	return []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60}
 }
@@ -146,7 +145,6 @@ func newRequestMetrics() *requestMetrics {
 	return s
 }
 
-// collectors are the collectors that series consists of.
 func (s *requestMetrics) collectors() []prometheus.Collector {
 	return []prometheus.Collector{s.requests, s.decisions, s.emptyChain, s.localResponses, s.attempts, s.refusals, s.unsignedResponses, s.hedges, s.cookies, s.duration, s.timeToHeaders}
 }
@@ -203,7 +201,7 @@ func (s *requestMetrics) observe(o Observation) {
 	}
 }
 
-// metricsForRoute returns the children of a metricsForRoute and farm, and makes them the first time.
+// metricsForRoute returns the metrics of a route and farm, creating them on first use.
 func (s *requestMetrics) metricsForRoute(route, farm string) *routeMetrics {
 	key := routeKey{route, farm}
 	if r := (*s.routes.Load())[key]; r != nil {
@@ -240,7 +238,7 @@ func (s *requestMetrics) newRoute(key routeKey) *routeMetrics {
 	return r
 }
 
-// memberCounter returns the counter of a route's decisions for a memberCounter.
+// memberCounter returns the counter of a route's requests to a member.
 func (s *requestMetrics) memberCounter(r *routeMetrics, name string) prometheus.Counter {
 	if c := r.members.get(name); c != nil {
 		return c
@@ -260,22 +258,20 @@ func (s *requestMetrics) memberCounter(r *routeMetrics, name string) prometheus.
 	return c
 }
 
-// reasonCounter returns the counter of a reasonCounter.
 func (s *requestMetrics) reasonCounter(word string) prometheus.Counter {
 	return s.boundedCounter(&s.reasons, word, func(label string) prometheus.Counter { return s.localResponses.WithLabelValues(label) })
 }
 
-// cookieCounter returns the counter of what became of a cookie.
 func (s *requestMetrics) cookieCounter(word string) prometheus.Counter {
 	return s.boundedCounter(&s.cookieResults, word, func(label string) prometheus.Counter { return s.cookies.WithLabelValues(label) })
 }
 
-// fallbackCounter returns the counter of what a route did about an empty chain.
+// fallbackCounter returns the counter of the action taken when a route's chain selected no member.
 func (s *requestMetrics) fallbackCounter(r *routeMetrics, word string) prometheus.Counter {
 	return s.boundedCounter(&r.fallbackActions, word, func(label string) prometheus.Counter { return s.emptyChain.WithLabelValues(r.name, label) })
 }
 
-// boundedCounter returns the counter of a word, and adds it to c the first time, unless there are too many already.
+// boundedCounter returns the counter for word, adding it to c unless c has reached maxReasons.
 func (s *requestMetrics) boundedCounter(c *counterMap, word string, child func(label string) prometheus.Counter) prometheus.Counter {
 	if n := c.get(word); n != nil {
 		return n
@@ -294,7 +290,7 @@ func (s *requestMetrics) boundedCounter(c *counterMap, word string, child func(l
 	return n
 }
 
-// routesNamed returns the children of a route: one for each farm at which its requests have ended.
+// routesNamed returns a route's metrics, one for each farm in which its requests have ended.
 func (s *requestMetrics) routesNamed(route string) []*routeMetrics {
 	return (*s.routesByName.Load())[routeLabel(route)]
 }
@@ -307,7 +303,7 @@ func sumTotals(routes iter.Seq[*routeMetrics]) (t Totals) {
 	return t
 }
 
-// copyMapWith returns a copy of the map copyMapWith one entry more: readers of the old one need no lock.
+// copyMapWith returns a copy of old with one entry added, so that readers of old need no lock.
 func copyMapWith[K comparable, V any](old map[K]V, key K, v V) *map[K]V {
 	m := make(map[K]V, len(old)+1)
 	maps.Copy(m, old)
@@ -322,8 +318,8 @@ func routeLabel(name string) string {
 	return sanitize(name)
 }
 
-// statusClass returns the first digit of a status, or 0 for what is none. One above 599 has no meaning in HTTP, and counts as an error of the
-// server (RFC 9110, section 15).
+// statusClass returns the first digit of status, or 0 if there is no status. Codes above 599 count
+// as server errors (RFC 9110, section 15).
 func statusClass(status int) int {
 	if status < 100 {
 		return 0

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// assets are the files of the page. Nothing is loaded from anywhere else.
+// assets holds all files of the page, which loads nothing from other origins.
 //
 //go:embed *.tmpl style.css page.js icon.svg
 var assets embed.FS
@@ -34,11 +34,11 @@ func parseTemplates() (*template.Template, error) {
 	return t, nil
 }
 
-// cachedView is a view that several pages may be written of, with the parts that are long and the same in many of them.
+// cachedView is a View shared by several requests, with a cache of rendered HTML fragments.
 type cachedView struct {
 	View
 	createdAt  time.Time
-	pathPrefix string // of the page, here and most likely on the other nodes
+	pathPrefix string // the page's path here, and presumably on other nodes
 
 	mu        sync.Mutex
 	fragments map[fragmentKey]template.HTML
@@ -49,21 +49,20 @@ type fragmentKey struct {
 	options pageOptions
 }
 
-// maxCachedFragments is how many a frame keeps.
 const maxCachedFragments = 64
 
-// page is what the templates are given.
+// page is the data passed to the templates.
 type page struct {
 	*cachedView
 	Options     pageOptions
 	Viewer      string
-	CanExplain  bool         // it can
-	Explanation *Explanation // nil: nobody asked
+	CanExplain  bool
+	Explanation *Explanation // nil unless requested
 
 	templates *template.Template
 }
 
-// render returns the whole page, or an error and nothing of it.
+// render returns the complete page, or an error and no partial output.
 func (p page) render(t *template.Template) ([]byte, error) {
 	var b bytes.Buffer
 	p.templates = t
@@ -73,8 +72,8 @@ func (p page) render(t *template.Template) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// Fragment is what the template of that name writes, and so has escaped. It runs once for all viewers who have chosen the same, whatever
-// details they have open, and may not use Fragment itself.
+// Fragment renders the named template and caches the escaped result for all viewers with the same
+// options, ignoring the selected member. The template must not call Fragment itself.
 func (p page) Fragment(name string) (template.HTML, error) {
 	p.Options.Member, p.Options.ExplainURL, p.Viewer, p.Explanation = "", "", "", nil
 	key := fragmentKey{name, p.Options}
@@ -94,13 +93,12 @@ func (p page) Fragment(name string) (template.HTML, error) {
 	return p.fragments[key], nil
 }
 
-// IsStale reports whether the agent answers, but has had no news itself.
+// IsStale reports whether the agent's own snapshot is out of date.
 func (p page) IsStale() bool { return p.Snapshot > maxSnapshotAge.Seconds() }
 
-// link leads somewhere.
 type link struct{ Text, Href string }
 
-// PeerLinks are the maps of a few other agents that were heard last, fronts first.
+// PeerLinks returns links to the status pages of a few other live agents, fronts first.
 func (p page) PeerLinks() (out []link) {
 	for _, front := range []bool{true, false} {
 		for i := 0; i < len(p.Rows) && len(out) < 4; i++ {
@@ -121,13 +119,12 @@ func (p page) PeerLinks() (out []link) {
 	return out
 }
 
-// conditionCount counts the members of one condition.
 type conditionCount struct {
 	Condition Condition
 	N         int
 }
 
-// ConditionCounts are the conditions that occur, and the one that is chosen.
+// ConditionCounts counts the members in each condition that occurs or is selected as the filter.
 func (p page) ConditionCounts() (out []conditionCount) {
 	n := map[Condition]int{}
 	for i := range p.Rows {
@@ -141,7 +138,7 @@ func (p page) ConditionCounts() (out []conditionCount) {
 	return out
 }
 
-// label is what the page calls it.
+// label returns the condition's name on the page.
 func (c Condition) label() string {
 	switch c {
 	case Aside:
@@ -152,7 +149,7 @@ func (c Condition) label() string {
 	return string(c)
 }
 
-// MatchingRows returns the rows that filter and search leave.
+// MatchingRows returns the rows that match the filter and the search.
 func (p page) MatchingRows() (out []*Row) {
 	for i := range p.Rows {
 		if p.Options.matchesRow(&p.Rows[i]) {
@@ -162,13 +159,13 @@ func (p page) MatchingRows() (out []*Row) {
 	return out
 }
 
-// truncatedList are the first of a list.
+// truncatedList is the start of a list and the number of elements left out.
 type truncatedList[T any] struct {
 	List    []T
 	Omitted int
 }
 
-// truncateList returns so many of the list, or all if the viewer has asked for them by that name.
+// truncateList keeps the first n elements, or all if the viewer has expanded the named list.
 func truncateList[T any](list []T, n int, c pageOptions, name string) truncatedList[T] {
 	if c.ExpandedList == name || len(list) <= n {
 		return truncatedList[T]{List: list}
@@ -176,12 +173,12 @@ func truncateList[T any](list []T, n int, c pageOptions, name string) truncatedL
 	return truncatedList[T]{list[:n], len(list) - n}
 }
 
-// TopCauses are those that the head of the page has room for.
+// TopCauses returns the causes shown in the page header.
 func (p page) TopCauses() truncatedList[Cause] {
 	return truncateList(p.Verdict.Causes, 3, p.Options, "causes")
 }
 
-// RecentEvents are the events that last, and those of the last quarter of an hour.
+// RecentEvents returns ongoing events and those of the last 15 minutes.
 func (p page) RecentEvents() truncatedList[Event] {
 	list := slices.Clone(p.Events)
 	if p.Options.ExpandedList != "events" {
@@ -192,7 +189,7 @@ func (p page) RecentEvents() truncatedList[Event] {
 	return truncatedList[Event]{list, len(p.Events) - len(list)}
 }
 
-// FindingsAndWarnings are findings, the outlook and warnings, the worst first.
+// FindingsAndWarnings returns findings, risks and configuration warnings, worst first.
 func (p page) FindingsAndWarnings() truncatedList[Finding] {
 	all := slices.Concat(p.Findings, p.Outlook)
 	for _, w := range p.Warnings {
@@ -202,12 +199,12 @@ func (p page) FindingsAndWarnings() truncatedList[Finding] {
 	return truncateList(all, 12, p.Options, "findings")
 }
 
-// VisibleRoutes are the routes, as the file has them.
+// VisibleRoutes returns the first routes in configuration order.
 func (p page) VisibleRoutes() truncatedList[RouteView] {
 	return truncateList(p.Routes, 12, p.Options, "routes")
 }
 
-// VisibleCertificates are the certificates that need a look first.
+// VisibleCertificates returns the most urgent certificates.
 func (p page) VisibleCertificates() truncatedList[Certificate] {
 	return p.urgentCertificates(p.Options)
 }

@@ -1,19 +1,19 @@
-// Asks the agent for the page once a second, and changes what differs. It writes no figure itself, and the page is whole without it.
-// The styles turn the page into "No data" 3 s after it came; all that this script can do about that is bring news.
+// Polls the page once per second and patches the DOM. It renders nothing itself, and the page works
+// without it. The CSS shows "No data" 3 s after loading; each fresh response restarts that timer.
 "use strict";
 
 const $ = (s, e = document) => e.querySelector(s), $$ = (s, e = document) => [...e.querySelectorAll(s)];
 const pollInterval = 1000, staleAfter = 3000, fetchTimeout = 5000;
 const root = document.documentElement;
-let query = new URLSearchParams(location.search); // all that the viewer has chosen
-let lastUpdate = Date.now(); // when news came
+let query = new URLSearchParams(location.search); // the page options
+let lastUpdate = Date.now(); // time of the last fresh response
 let lastRequestID = 0, inFlight = 0, failed = false;
-let focusedMember = ""; // the member whose tank had the focus last
+let focusedMember = ""; // the member whose tile last had the focus
 
 const memberOf = (a) => new URLSearchParams(a.getAttribute("href")).get("member");
 const staleAnimations = () => [$("#old"), $("#verdict")].flatMap((e) => e.getAnimations());
 
-// morph makes the old node like the fresh one, and leaves alone what is the same: focus, selection and scrolling stay.
+// morph updates old to match fresh. Unchanged nodes keep their focus, selection and scroll offset.
 function morph(old, fresh) {
   if (old.isEqualNode(fresh) || (old.id === "because" && !fresh.firstChild)) return;
   if (old.nodeType !== Node.ELEMENT_NODE) return void (old.nodeValue = fresh.nodeValue);
@@ -35,7 +35,7 @@ function morph(old, fresh) {
   }
 }
 
-// rove leaves one stop of the Tab key in each farm; arrows lead to its other tanks.
+// setTabStops leaves one Tab stop per farm; the arrow keys reach its other tiles.
 function setTabStops(map) {
   for (const farm of $$(".farm", map)) {
     const tiles = $$(".tanks a:not([inert])", farm), first = (focusedMember && tiles.find((a) => memberOf(a) === focusedMember)) || tiles[0];
@@ -44,13 +44,13 @@ function setTabStops(map) {
   return map;
 }
 
-// tell is read aloud, but only when the words change.
+// announce updates the title and the screen reader's live region, but only if their text changes.
 function announce(words, title) {
   if ($("#say").textContent !== words) $("#say").textContent = words;
   if (document.title !== title) document.title = title;
 }
 
-// take shows the page as the agent has it now. What is only in more is asked for this once.
+// refresh fetches the page and applies it. extraParams apply to this request only.
 async function refresh(extraParams = {}) {
   const requestID = ++lastRequestID, began = Date.now();
   let page, map;
@@ -61,7 +61,7 @@ async function refresh(extraParams = {}) {
     page = new DOMParser().parseFromString(await response.text(), "text/html");
     map = response.ok && $("#map", page);
   } catch {
-    // The fuse burns down by itself.
+    // The "No data" timer keeps running.
   }
   inFlight--;
   failed = !map || map.matches(".old");
@@ -69,17 +69,17 @@ async function refresh(extraParams = {}) {
   const isFresh = !failed && map.dataset.now !== $("#map").dataset.now && Date.now() - began < staleAfter;
   const focused = document.activeElement;
   morph($("#map"), setTabStops(map));
-  if (focused !== document.activeElement) focused?.focus({ preventScroll: true }); // its row has moved
+  if (focused !== document.activeElement) focused?.focus({ preventScroll: true }); // its row moved
   if (!isFresh) return;
   lastUpdate = Date.now();
   for (const a of staleAnimations()) a.currentTime = 0;
   announce([$("h1"), ...$$("#verdict .who")].map((e) => e.textContent).join(". "), page.title);
 }
 
-// late says for how long there was no news. It goes by the clock on the wall, which runs on while a laptop sleeps.
+// checkStale shows the age of stale data. It uses the wall clock, which also runs during suspend.
 function checkStale() {
   const ms = Date.now() - lastUpdate, s = Math.floor(ms / 1000);
-  if (ms < staleAfter || (document.hidden && !failed)) return; // a hidden tab is woken seldom, and has not asked yet
+  if (ms < staleAfter || (document.hidden && !failed)) return; // hidden tabs are throttled
   for (const a of staleAnimations()) a.finish();
   $("#for").textContent = s < 120 ? ` for ${s} s` : ` for ${Math.floor(s / 60)} min`;
   announce("No data. This page may be out of date.", `No data · ${$("#map").dataset.cluster} · backhand`);
@@ -101,7 +101,8 @@ addEventListener("click", (e) => {
     navigate(link.search);
   } else if (e.target.matches(".command button")) {
     getSelection().selectAllChildren(e.target.previousElementSibling);
-    if (document.execCommand("copy")) e.target.textContent = "Copied"; // navigator.clipboard is not there without TLS
+    // navigator.clipboard is unavailable without TLS.
+    if (document.execCommand("copy")) e.target.textContent = "Copied";
   }
 });
 
@@ -131,7 +132,7 @@ addEventListener("keydown", (e) => {
   best.focus();
 });
 
-// All pictures of time have the same 15 minutes: a line at the pointer goes through all of them.
+// All time charts cover the same 15 minutes, so one cursor line is drawn through all of them.
 addEventListener("pointermove", (e) => {
   const box = e.target.closest?.(".time")?.getBoundingClientRect();
   root.classList.toggle("at", !!box);

@@ -10,12 +10,11 @@ import (
 	"time"
 )
 
-// All pictures of time are as many units wide as there are steps, and end now.
+// Time charts are maxHistorySteps units wide, and their right edge is the present.
 
-// svgPath is a path of SVG.
 type svgPath struct{ Class, D string }
 
-// chart is a figure of a farm, with its quarter of an hour.
+// chart is a metric's current value and its 15-minute graph.
 type chart struct {
 	Name, Current string
 	Alert         bool
@@ -43,7 +42,8 @@ func (f FarmFigures) charts() []chart {
 	}
 }
 
-// areaChartPath draws figures into a picture that is 24 high. Its foot, its right side and the figure 0 lie outside.
+// areaChartPath returns an SVG path for an area chart 24 units high, scaled to top. The bottom
+// edge, the right edge and zero values lie outside the view box.
 func areaChartPath(values []float32, top float32) string {
 	const bottom = 26
 	y := func(i int) int {
@@ -68,7 +68,8 @@ func areaChartPath(values []float32, top float32) string {
 	return string(b) + "3 0V26z"
 }
 
-// runLengthPaths draws a line for each class over the places that are of it, in a picture so wide; "" is not drawn.
+// runLengthPaths draws n positions, right-aligned within width, as one path of horizontal lines per
+// class. Positions whose class is "" are skipped.
 func runLengthPaths(n, width int, class func(i int) string) (out []svgPath) {
 	for from, to := 0, 0; from < n; from = to {
 		c := class(from)
@@ -91,7 +92,7 @@ func appendPath(paths []svgPath, class, d string) []svgPath {
 	return paths
 }
 
-// levelTimelineChart draws the levels of the verdict, and says the same in words.
+// levelTimelineChart draws the history of verdict levels, with a text alternative as its name.
 func levelTimelineChart(levels []Level) chart {
 	n := map[Level]time.Duration{}
 	for _, l := range levels {
@@ -115,12 +116,12 @@ func timelineClass(c byte) string {
 	return ""
 }
 
-// outagePaths draws the seconds of [Row.Beats] in which the member was not there.
+// outagePaths draws the seconds of [Row.Beats] in which the member was out of service.
 func outagePaths(beats string) []svgPath {
 	return runLengthPaths(len(beats), timelineSeconds, func(i int) string { return timelineClass(beats[i]) })
 }
 
-// utilizationBars draws all of them, each as high as the member was busy.
+// utilizationBars draws a bar for each second of [Row.Beats].
 func utilizationBars(beats string) (out []svgPath) {
 	for i, c := range []byte(beats) {
 		class, height := timelineClass(c), 4
@@ -132,21 +133,21 @@ func utilizationBars(beats string) (out []svgPath) {
 	return out
 }
 
-// timelinePath draws when the event was.
+// timelinePath draws the event's time span.
 func (e Event) timelinePath(now time.Time) string {
 	x := func(t time.Time) int { return max(-1, maxHistorySteps-1-int(now.Sub(t)/stepDuration)) }
 	return fmt.Sprintf("M%d 0H%d", x(e.At), x(cmp.Or(e.Until, now))+1)
 }
 
-// funnelStage is a stretch of a route's stream: what a step has left.
+// funnelStage shows how many candidates remain after one step of a chain.
 type funnelStage struct {
 	Step, Remaining string
 	Width           int // 0 to 8
 }
 
-// chainFunnel begins with the candidates of the farm. Behind them it is dry while no request takes the route.
+// chainFunnel returns the farm's candidates and then a stage per step, empty if the route is idle.
 func (r RouteView) chainFunnel() []funnelStage {
-	if r.Farm == "" { // it answers by itself
+	if r.Farm == "" { // the agent itself responds
 		return []funnelStage{{Step: strings.Join(r.Chain, ", ")}}
 	}
 	width := func(left int) int {
@@ -163,7 +164,7 @@ func (r RouteView) chainFunnel() []funnelStage {
 	return out
 }
 
-// destinationsText says where the route's requests went.
+// destinationsText lists the members that received most of the route's requests.
 func (r RouteView) destinationsText() string {
 	var words []string
 	for _, s := range r.To[:min(len(r.To), maxNamedMembers)] {

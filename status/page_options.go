@@ -9,22 +9,22 @@ import (
 	"backhand/gossip/node"
 )
 
-// pageOptions is what a viewer has chosen to see. All of it is in the query, so that it needs no script and can be sent to a colleague.
+// pageOptions selects what the page shows. All options are query parameters, so they work without
+// JavaScript and links can be shared.
 type pageOptions struct {
-	Layout          string    // "table"; "" for tanks
-	Sort            string    // key of a column, with "-" before it for the other way round
-	TablePage       string    // of the table, from 1
-	ConditionFilter Condition // "": all
-	Search          string    // words that all must be in a member's name, farm, zone, address or state
-	Member          string    // whose details are shown
-	ExplainURL      string    // to explain
-	ExpandedList    string    // the list that is not cut short
-	Refresh         string    // seconds after which a browser without script asks anew; "0": the page holds still, with script too
+	Layout          string    // "table", or empty for tiles
+	Sort            string    // column key; a "-" prefix reverses the order
+	TablePage       string    // 1-based
+	ConditionFilter Condition // empty shows all
+	Search          string    // words that must all occur in name, farm, zone, address or state
+	Member          string    // the member whose details are open
+	ExplainURL      string
+	ExpandedList    string // name of the list to show in full
+	Refresh         string // seconds between reloads without JavaScript; "0" pauses all updates
 }
 
-// Bounds of a choice.
 const (
-	defaultRefreshSeconds = "2" // so that news comes before the page says that there is none
+	defaultRefreshSeconds = "2" // short enough to reload before the page shows "No data"
 	maxRefreshSeconds     = 3600
 	maxExplainURLLen      = 2048
 )
@@ -36,7 +36,7 @@ func (c *pageOptions) fieldsByParam() map[string]*string {
 	}
 }
 
-// parsePageOptions reads a query. What makes no sense is as if it were not there.
+// parsePageOptions reads the options from a query and ignores invalid values.
 func parsePageOptions(q url.Values) (c pageOptions) {
 	for name, field := range c.fieldsByParam() {
 		limit := 64
@@ -61,7 +61,7 @@ func parsePageOptions(q url.Values) (c pageOptions) {
 	return c
 }
 
-// QueryWithout returns the choice as a query, without one of its fields and without what is not to outlast a change of that.
+// QueryWithout returns the options as a query, without the named one and those that it resets.
 func (c pageOptions) QueryWithout(name string) url.Values {
 	if c.ExplainURL = ""; name == "sort" || name == "only" || name == "find" {
 		c.TablePage = ""
@@ -75,7 +75,7 @@ func (c pageOptions) QueryWithout(name string) url.Values {
 	return q
 }
 
-// LinkWith returns the link to the same page with one field changed.
+// LinkWith returns a link to the page with one option changed.
 func (c pageOptions) LinkWith(name, value string) string {
 	q := c.QueryWithout(name)
 	if value != "" {
@@ -84,7 +84,7 @@ func (c pageOptions) LinkWith(name, value string) string {
 	return "?" + q.Encode()
 }
 
-// memberLinkPrefix returns what, with a name behind it, is the link to a member's details.
+// memberLinkPrefix returns the link to a member's details, up to the member's name.
 func (c pageOptions) memberLinkPrefix() string {
 	if q := c.QueryWithout("member"); len(q) > 0 {
 		return "?" + q.Encode() + "&member="
@@ -92,7 +92,8 @@ func (c pageOptions) memberLinkPrefix() string {
 	return "?member="
 }
 
-// RefreshSeconds returns after how many seconds a browser without script is to ask anew; "": never. An explanation stays to be read.
+// RefreshSeconds returns the reload interval for browsers without JavaScript, or "" for none. A
+// page with an explanation is not reloaded, so that it can be read.
 func (c pageOptions) RefreshSeconds() string {
 	switch {
 	case c.Refresh == "0", c.ExplainURL != "":
@@ -103,12 +104,12 @@ func (c pageOptions) RefreshSeconds() string {
 	return c.Refresh
 }
 
-// RefreshesSlowly reports whether the page is meant to grow old in a browser without script.
+// RefreshesSlowly reports whether the viewer chose to let the page age between reloads.
 func (c pageOptions) RefreshesSlowly() bool {
 	return c.RefreshSeconds() != "1" && c.RefreshSeconds() != defaultRefreshSeconds
 }
 
-// matchesRow reports whether filter and search leave the row.
+// matchesRow reports whether r passes the condition filter and the search.
 func (c *pageOptions) matchesRow(r *Row) bool {
 	if c.ConditionFilter != "" && r.Condition != c.ConditionFilter {
 		return false

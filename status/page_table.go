@@ -11,14 +11,14 @@ import (
 	"strings"
 )
 
-// memberAttribute is something that the page tells of a member: in its details and, if it has a key, as a column of the table.
+// memberAttribute is an item in a member's details and, if it has a key, a table column.
 type memberAttribute struct {
 	key, title string
-	text       func(Row) string   // "" or none: nothing is known
-	sortValue  func(*Row) float64 // by which it is sorted, the greatest first; nil: by its text
+	text       func(Row) string   // returns "" or missingValue if unknown
+	sortValue  func(*Row) float64 // sorted descending; if nil, the text is sorted
 }
 
-// memberAttributes begin with name and state. From Age to CPU idle they are those of mod_backhand's page.
+// memberAttributes lists all attributes, name and state first. Age to CPU idle are mod_backhand's.
 func (v *View) memberAttributes() []memberAttribute {
 	host := func(key, title string, value func(*Host) float64, text func(float64) string) memberAttribute {
 		return memberAttribute{
@@ -74,33 +74,32 @@ func (v *View) memberAttributes() []memberAttribute {
 	return all
 }
 
-// Of rows that have none. Never written.
+// Read-only defaults for rows without a Host or Service.
 var (
 	zeroHost    Host
 	zeroService Service
 )
 
-// rowsPerPage is how many rows the table has at a time.
 const rowsPerPage = 100
 
 type htmlTable struct {
 	Headers []columnHeader
 	Rows    []tableRow
-	Pages   []link // none if there is but one; that which is shown leads nowhere
+	Pages   []link // empty if there is only one page; the current page has no Href
 }
 
 type columnHeader struct {
 	link
-	SortOrder string // as aria-sort has it; "" if the table is sorted by another
+	SortOrder string // aria-sort value; empty if this is not the sort column
 }
 
 type tableRow struct {
-	Row              *Row // not embedded: templates are slow to find such fields
+	Row              *Row // not embedded, because templates resolve promoted fields slowly
 	Href, StateLabel string
-	Cells            []string // behind name and state
+	Cells            []string // the cells after name and state
 }
 
-// Table is the page of the table that was chosen.
+// Table returns the selected page of the member table.
 func (p page) Table() (t htmlTable) {
 	columns := slices.DeleteFunc(p.memberAttributes(), func(f memberAttribute) bool { return f.key == "" })
 	key, reverse := strings.CutPrefix(p.Options.Sort, "-")
@@ -138,7 +137,8 @@ func (p page) Table() (t htmlTable) {
 	return t
 }
 
-// renderCells writes texts as renderCells of a row, escaped. An action for each of two thousand renderCells would be most of what the table costs.
+// renderCells returns escaped td elements. A template action per cell would dominate the rendering
+// time.
 func renderCells(texts []string) template.HTML {
 	var b strings.Builder
 	for _, text := range texts {
@@ -157,7 +157,7 @@ func (f memberAttribute) compare(a, b *Row) (c int) {
 	return cmp.Or(c, compareNatural(a.Name, b.Name))
 }
 
-// paginate returns the rows of the page that was chosen, and links to all pages.
+// paginate returns the rows of the selected page and links to all pages.
 func (c pageOptions) paginate(rows []*Row) (_ []*Row, pages []link) {
 	if len(rows) <= rowsPerPage {
 		return rows, nil
@@ -166,20 +166,19 @@ func (c pageOptions) paginate(rows []*Row) (_ []*Row, pages []link) {
 	for i, part := range all {
 		pages = append(pages, link{strconv.Itoa(i*rowsPerPage+1) + "–" + strconv.Itoa(i*rowsPerPage+len(part)), c.LinkWith("page", strconv.Itoa(i+1))})
 	}
-	n, _ := strconv.Atoi(c.TablePage) // what is no number is the first
+	n, _ := strconv.Atoi(c.TablePage) // an invalid number selects the first page
 	n = min(max(n, 1), len(all))
 	pages[n-1].Href = ""
 	return all[n-1], pages
 }
 
-// memberDetails are all that is known of a member.
 type memberDetails struct {
 	Row
 	StateLabel string
 	Attributes [][2]string
 }
 
-// Details are those of the members of the name that was chosen: a node may serve several farms.
+// Details returns the details of the selected member, one entry per farm that it serves.
 func (p page) Details() truncatedList[memberDetails] {
 	var all []memberDetails
 	for i := range p.Rows {
@@ -214,7 +213,7 @@ func (r Row) loadCell() string {
 	return fmt.Sprintf("%d active, %d streams, %d queued", r.Active, r.Streams, r.Queued)
 }
 
-// slotsCell says how much the member can do.
+// slotsCell describes the member's capacity.
 func (r Row) slotsCell() string {
 	switch s := r.Service; {
 	case s != nil && s.Mu > 0 && s.Learned:
@@ -243,11 +242,11 @@ func (r Row) agentCell() string {
 	return r.Version
 }
 
-// shellSafeName is a name that means nothing to a shell, and is no flag and no pattern. Others are never offered for pasting.
+// shellSafeName matches names that contain no shell syntax and are not flags or patterns.
 var shellSafeName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 
-// suggestedCommands are what an operator may want to do with the member. The page does nothing itself: it shares its origin with the site,
-// whose scripts could do all that it can.
+// suggestedCommands returns commands that an operator can paste. The page itself is read-only,
+// because it shares its origin with the site, whose scripts could do anything that it can.
 func (r Row) suggestedCommands() []string {
 	switch s := r.Standing; {
 	case r.Farm == "", r.Untrusted, !shellSafeName.MatchString(r.Name), r.State == Stale, r.State == Left:

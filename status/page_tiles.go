@@ -10,22 +10,22 @@ import (
 	"unicode/utf8"
 )
 
-// How many members are few, and from where on they are many: so many tanks have no names.
+// Row counts at which the layout changes. In large clusters, tiles have no names.
 const (
 	maxSmallClusterRows = 8
 	minLargeClusterRows = 61
-	// maxChartedFarms is how many farms have charts although nothing is wrong with them.
+	// maxChartedFarms is how many farms get charts even though they are healthy.
 	maxChartedFarms = 8
 )
 
-// farmPanel is a farm with its tanks. That of the nodes which serve nothing has no name.
+// farmPanel is a farm with its member tiles. The panel of nodes that serve no farm has no name.
 type farmPanel struct {
 	FarmFigures
-	Settings     *FarmView // nil: nothing is said of it
+	Settings     *FarmView // state and fallbacks; nil if the farm has no FarmView
 	Class        string
 	ShowCharts   bool
-	HideNames    bool                      // its tanks are
-	NotableTiles truncatedList[memberTile] // of many, those that are not just up
+	HideNames    bool
+	NotableTiles truncatedList[memberTile] // if HideNames: unhealthy members and search matches
 	Zones        []zoneTiles
 }
 
@@ -34,16 +34,16 @@ type zoneTiles struct {
 	Tiles []memberTile
 }
 
-// memberTile is a member: as wide as it has slots, and as full as it is busy.
+// memberTile draws a member. Its width shows the capacity, and its fill shows the utilization.
 type memberTile struct {
 	*Row
 	Class, Href, Title string
-	ShortName          string // its name, without what all of its farm begin with
-	Caption            string // a word on it
-	FilteredOut        bool   // filter or search leave it out
+	ShortName          string // the name without the prefix and suffix common to the farm
+	Caption            string
+	FilteredOut        bool // excluded by the filter or search
 }
 
-// SizeClass is few, some or many.
+// SizeClass returns the CSS class for the cluster's size.
 func (p page) SizeClass() string {
 	switch {
 	case len(p.Rows) >= minLargeClusterRows:
@@ -54,7 +54,7 @@ func (p page) SizeClass() string {
 	return "few"
 }
 
-// FarmPanels are the farms, the largest first. Places change only when members are added or forgotten.
+// FarmPanels returns the farms, largest first. The layout changes only when membership does.
 func (p page) FarmPanels() []farmPanel {
 	rows := map[string][]*Row{}
 	for i := range p.Rows {
@@ -65,7 +65,7 @@ func (p page) FarmPanels() []farmPanel {
 		farms = append(farms, FarmFigures{})
 	}
 	out := make([]farmPanel, len(farms))
-	tiles := 0 // of this farm and all smaller ones
+	tiles := 0 // in this farm and all smaller ones
 	for i, f := range slices.Backward(farms) {
 		panel := &out[i]
 		panel.FarmFigures, panel.Class, panel.ShowCharts = f, "farm", i < maxChartedFarms
@@ -120,7 +120,7 @@ func (p page) fillFarmPanel(panel *farmPanel, rows []*Row) {
 
 func (c Condition) severity() int { return slices.Index(allConditions(), c) }
 
-// newMemberTile returns that of a row, in a farm whose usual member has unit slots.
+// newMemberTile returns the tile for r. unit is the median capacity in its farm.
 func (p page) newMemberTile(r *Row, unit float64, hideNames bool) memberTile {
 	t := memberTile{Row: r, Class: string(r.Condition), Caption: r.stateLabel()}
 	t.Title = r.Name + ": " + t.Caption
@@ -149,7 +149,7 @@ func (p page) newMemberTile(r *Row, unit float64, hideNames bool) memberTile {
 	return t
 }
 
-// stateLabel is the state of the row or, if that is up, its condition.
+// stateLabel returns the row's state or, if that is up, its condition.
 func (r Row) stateLabel() string {
 	if r.State == Up && r.Condition != "" {
 		return r.Condition.label()
@@ -157,7 +157,7 @@ func (r Row) stateLabel() string {
 	return string(r.State)
 }
 
-// capacity is how wide its tank is; above 0.
+// capacity returns the number of slots, which determines the tile's width. It is always positive.
 func (r *Row) capacity() float64 {
 	if r.Service != nil && r.Service.Slots > 0 {
 		return r.Service.Slots
@@ -165,8 +165,9 @@ func (r *Row) capacity() float64 {
 	return cmp.Or(r.Capacity, 1)
 }
 
-// commonAffixLengths returns how many bytes long names share at their front, up to a stop, and at their back, from a dot on: of
-// shop-web-01.example.org and shop-web-02.example.org a tank has room for 01 and 02.
+// commonAffixLengths returns the byte lengths of the prefix (up to a separator) and the suffix
+// (from a dot) that long names share. It reduces shop-web-01.example.org and
+// shop-web-02.example.org to 01 and 02.
 func commonAffixLengths(rows []*Row) (prefixLen, suffixLen int) {
 	if len(rows) < 2 || !slices.ContainsFunc(rows, func(r *Row) bool { return utf8.RuneCountInString(r.Name) > 10 }) {
 		return 0, 0
@@ -186,7 +187,7 @@ func commonAffixLengths(rows []*Row) (prefixLen, suffixLen int) {
 	return prefixLen, suffixLen
 }
 
-// compareNatural compares names so that www2 stands before www10.
+// compareNatural compares names in natural order, so that www2 sorts before www10.
 func compareNatural(a, b string) int {
 	digits := func(s string) (n int) {
 		for n < len(s) && '0' <= s[n] && s[n] <= '9' {

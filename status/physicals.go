@@ -10,22 +10,22 @@ import (
 	"backhand/gossip/node"
 )
 
-// Standing is how a physical or a farm stands, by what was said of it: three states that are kept apart. It takes requests if
-// none of them is true.
+// Standing holds the administrative and health flags of a physical or farm. They are independent,
+// and it accepts requests only if none is set.
 type Standing struct {
-	Off   bool      `json:"off"`            // taken out of service by hand
-	Drain bool      `json:"drain"`          // keeps the sessions that it has, and gets nothing else; never of a farm
-	Down  bool      `json:"down"`           // not well, as people, scripts or checks say
-	Out   bool      `json:"out"`            // expected statistics did not come; never of a farm
-	Why   string    `json:"why,omitempty"`  // the reason that was given for off, drain or down
-	Since time.Time `json:"since,omitzero"` // since when it stands so; zero if that is not known
+	Off   bool      `json:"off"`            // manually taken out of service
+	Drain bool      `json:"drain"`          // gets only its sticky sessions; physicals only
+	Down  bool      `json:"down"`           // marked unhealthy by an operator, script or check
+	Out   bool      `json:"out"`            // pushed statistics are overdue; physicals only
+	Why   string    `json:"why,omitempty"`  // reason given for Off, Drain or Down
+	Since time.Time `json:"since,omitzero"` // time of the last change; zero if unknown
 }
 
 func newStanding(s *node.Standing) *Standing {
 	return &Standing{Off: s.Off, Drain: s.Drain, Down: s.Down, Out: s.Out, Why: sanitize(s.Why), Since: s.Since.Round(0)}
 }
 
-// flagsText are the three states in mod_athena's flagsText: "on, up, in".
+// flagsText returns the flags in mod_athena's terms: "on, up, in".
 func (s *Standing) flagsText() string {
 	word := func(is bool, yes, no string) string {
 		if is {
@@ -36,10 +36,10 @@ func (s *Standing) flagsText() string {
 	return word(s.Off, "off", word(s.Drain, "drain", "on")) + ", " + word(s.Down, "down", "up") + ", " + word(s.Out, "out", "in")
 }
 
-// Forwards are where requests go that a farm or a physical does not take: the name of a farm, or a URL.
+// Forwards are the fallbacks of a farm or physical. Each is a farm name or a URL.
 type Forwards struct {
-	Off  string `json:"off,omitempty"`  // while it is off
-	Down string `json:"down,omitempty"` // while it is down or out; of a farm also while all its members are unfit
+	Off  string `json:"off,omitempty"`  // used while it is off
+	Down string `json:"down,omitempty"` // used while it is down or out, or has no eligible member
 }
 
 func newForwards(f node.Forwards) *Forwards {
@@ -49,7 +49,7 @@ func newForwards(f node.Forwards) *Forwards {
 	return &Forwards{Off: forwardText(f.Off), Down: forwardText(f.Down)}
 }
 
-// forwardText writes a forward as the file has it, less a password.
+// forwardText formats a fallback as configured, with any password redacted.
 func forwardText(f node.Forward) string {
 	if f.URL != nil {
 		return sanitize(f.URL.Redacted())
@@ -57,7 +57,7 @@ func forwardText(f node.Forward) string {
 	return sanitize(f.Farm)
 }
 
-// fillPhysical fills in what the file says of a physical beyond its address, and what was said of it.
+// fillPhysical sets the fields of r that are specific to physicals.
 func (r *Row) fillPhysical(p *node.Physical, now time.Time) {
 	r.Standing, r.Forwards = newStanding(&p.Standing), newForwards(p.Forwards)
 	r.Capacity, r.Weight, r.Labels = finiteOrZero(p.Capacity), finiteOrZero(cmp.Or(p.Weight, 1)), newLabels(p.Labels)
@@ -67,14 +67,14 @@ func (r *Row) fillPhysical(p *node.Physical, now time.Time) {
 	}
 }
 
-// Stat is a figure that programs push.
+// Stat is a statistic pushed through the Athena API.
 type Stat struct {
 	Name  string  `json:"name"`
 	Value float64 `json:"value"`
-	Age   float64 `json:"age_seconds"` // since it was pushed; of another node since its beat came
+	Age   float64 `json:"age_seconds"` // since the push or, for another node, since its beat
 }
 
-// newStats returns what programs push of a member.
+// newStats returns a member's pushed statistics.
 func newStats(m *node.Member, now time.Time) []Stat {
 	var all []node.Stat
 	switch {
@@ -94,10 +94,10 @@ func newStats(m *node.Member, now time.Time) []Stat {
 	return out
 }
 
-// maxShownStats is how many statistics of a member the page and the terminal show. There may be 64; all are in the JSON.
+// maxShownStats limits the statistics per member on the page and terminal. The JSON has all.
 const maxShownStats = 4
 
-// statsCell lists what programs push: "queue 3, threads 12, 5 more".
+// statsCell lists pushed statistics: "queue 3, threads 12, 5 more".
 func (r Row) statsCell() string {
 	var words []string
 	for _, s := range r.Stats[:min(len(r.Stats), maxShownStats)] {
@@ -109,7 +109,7 @@ func (r Row) statsCell() string {
 	return strings.Join(words, ", ")
 }
 
-// formatStatValue writes a figure of which nobody knows what it is: whole numbers as such, of others four digits.
+// formatStatValue formats a value of unknown unit: integers in full, others with four digits.
 func formatStatValue(v float64) string {
 	if v == math.Trunc(v) && math.Abs(v) < 1e12 {
 		return strconv.FormatFloat(v, 'f', 0, 64)
@@ -117,7 +117,7 @@ func formatStatValue(v float64) string {
 	return strconv.FormatFloat(v, 'g', 4, 64)
 }
 
-// flagsCell lists the three states of a physical, or "" of a node, whose own agent decides.
+// flagsCell returns a physical's flags, or "" for a node, whose own agent decides its state.
 func (r Row) flagsCell() string {
 	if r.Standing == nil {
 		return ""

@@ -11,15 +11,15 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Fault is what was wrong with how a member has written an answer.
+// Fault is a protocol error in a member's response.
 type Fault struct {
 	Farm, Member string
-	Kind         string // a word
-	Text         string // a sentence
-	Refused      bool   // it could be read in two ways, and was not passed on; else it was mended
+	Kind         string // one-word identifier
+	Text         string // description
+	Refused      bool   // the response was ambiguous and was rejected, rather than normalized
 }
 
-// FaultCount says how often a member has written answers so, and what for it did last.
+// FaultCount counts one kind of fault for one member.
 type FaultCount struct {
 	Farm    string    `json:"farm"`
 	Member  string    `json:"member"`
@@ -27,23 +27,23 @@ type FaultCount struct {
 	Text    string    `json:"text"`
 	Refused bool      `json:"refused"`
 	N       uint64    `json:"n"`
-	Path    string    `json:"path"` // of the last request that was answered so
+	Path    string    `json:"path"` // of the last affected request
 	Last    time.Time `json:"last"`
 }
 
-// Names of members come from the network, and paths from clients. Beyond so many counts, all further members share one name.
+// Member names and paths are untrusted. Beyond maxFaultCounters, members share overflowLabel.
 const (
 	maxFaultCounters = 512
 	maxFaultPath     = 200 // bytes
 )
 
-// faultFindingTTL is for how long after the last one the faults of a member are a finding.
+// faultFindingTTL is how long a finding remains after a member's last fault.
 const faultFindingTTL = time.Hour
 
-// FindingAnswers is the kind of the findings that tell of faults in answers.
+// FindingAnswers is the kind of findings about malformed responses.
 const FindingAnswers = "answers"
 
-// faults counts what was wrong with answers. Only such requests come here.
+// faultCollector counts malformed responses. Requests without faults never take its lock.
 type faultCollector struct {
 	now  func() time.Time
 	desc *prometheus.Desc
@@ -87,7 +87,7 @@ func (c *faultCollector) observe(path string, faults []Fault) {
 	}
 }
 
-// list returns the counts, those of a member together.
+// list returns the counts, sorted by farm and member.
 func (c *faultCollector) list() []FaultCount {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -120,10 +120,10 @@ func (c *faultCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// maxFaultFindings is of how many members there are findings of their own: a script that runs on all of them is one thing to do.
+// maxFaultFindings limits per-member findings, since one faulty script may run on all members.
 const maxFaultFindings = 8
 
-// faultFindings returns what is to be done about the faults, which stand in the order of list.
+// faultFindings turns recent faults into findings. all must be sorted as by faultCollector.list.
 func faultFindings(all []FaultCount, now time.Time) (out []Finding) {
 	more := 0
 	for i := 0; i < len(all); {

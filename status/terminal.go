@@ -13,14 +13,14 @@ import (
 	"unicode/utf8"
 )
 
-// maxCellWidth is how many characters of a name a column of the table shows.
+// maxCellWidth is the maximum number of characters shown of a name.
 const maxCellWidth = 32
 
-// textColumn is one of the table for a terminal.
+// textColumn is a column of a terminal table.
 type textColumn struct {
 	title      string
-	alignRight bool // figures stand under their last digit
-	// dropPriority says which columns go first if the terminal is too narrow: those with the highest.
+	alignRight bool
+	// In a narrow terminal, the columns with the highest dropPriority go first. 0 is never dropped.
 	dropPriority int
 	cell         func(v *View, r Row) string
 }
@@ -59,9 +59,9 @@ func memberColumns() []textColumn {
 	}
 }
 
-// WriteTable writes the view as a table for a terminal of that many characters a line; 0 is as many as it takes. What does
-// not fit loses the columns that tell least. Nothing that came in a beat can move the cursor: the view may have come from
-// an agent of who knows which version, so it is cleaned once more.
+// WriteTable writes the view as tables for a terminal of the given width; 0 means unlimited. The
+// least important columns are dropped to fit. The view may come from an agent of any version, so
+// all text is sanitized again to keep control sequences out of the terminal.
 func (v View) WriteTable(w io.Writer, width int) error {
 	b := bufio.NewWriter(w)
 	line := func(format string, args ...any) { writeWrapped(b, sanitize(fmt.Sprintf(format, args...)), width) }
@@ -124,7 +124,7 @@ func (v View) WriteTable(w io.Writer, width int) error {
 	return b.Flush()
 }
 
-// textTable is a table before it is written: each row has a cell for each column.
+// textTable is a table before layout. Each row has one cell per column.
 type textTable struct {
 	columns []textColumn
 	rows    [][]string
@@ -169,7 +169,7 @@ func (v *View) routeTable() textTable {
 	}}
 	for _, r := range v.Routes {
 		candidates := fmt.Sprintf("%d of %d", r.Candidates, r.Members)
-		if r.Farm == "" { // it answers by itself
+		if r.Farm == "" { // the agent itself responds
 			r.Farm, candidates = missingValue, missingValue
 		}
 		g.rows = append(g.rows, []string{
@@ -180,7 +180,7 @@ func (v *View) routeTable() textTable {
 	return g
 }
 
-// writeTextTable writes a table, less the columns that it has no room for. The last column is cut off rather than left out.
+// writeTextTable writes g without the columns that do not fit. It prefers to truncate the last one.
 func writeTextTable(b *bufio.Writer, g textTable, width int) {
 	widths := make([]int, len(g.columns))
 	for i, c := range g.columns {
@@ -214,7 +214,7 @@ func writeTextTable(b *bufio.Writer, g textTable, width int) {
 	}
 }
 
-// fitColumns returns which columns there is room for.
+// fitColumns reports which columns fit in width.
 func fitColumns(columns []textColumn, widths []int, width int) []bool {
 	shown := make([]bool, len(columns))
 	need := -2
@@ -222,7 +222,7 @@ func fitColumns(columns []textColumn, widths []int, width int) []bool {
 		shown[i] = true
 		need += 2 + widths[i]
 	}
-	last := len(columns) - 1 // text of any length: what is cut off of it does not count
+	last := len(columns) - 1 // the last column can be truncated to minLastWidth
 	const minLastWidth = 12
 	need -= max(0, widths[last]-minLastWidth)
 	for width > 0 && need > width {
@@ -233,7 +233,7 @@ func fitColumns(columns []textColumn, widths []int, width int) []bool {
 			}
 		}
 		if worst < 0 {
-			break // the rest is cut off
+			break // the lines will be truncated
 		}
 		shown[worst] = false
 		need -= 2 + widths[worst]
@@ -244,10 +244,10 @@ func fitColumns(columns []textColumn, widths []int, width int) []bool {
 	return shown
 }
 
-// writeWrapped writes a text in lines of that many characters, all but the first indented; 0 is one line.
+// writeWrapped writes text wrapped at width, indenting continuation lines. 0 disables wrapping.
 func writeWrapped(b *bufio.Writer, text string, width int) {
 	const indent = "    "
-	l, n := "", 0 // the line so far and its characters
+	l, n := "", 0 // the current line and its length in characters
 	for word := range strings.SplitSeq(text, " ") {
 		word = truncate(word, max(0, width-len(indent)))
 		w := utf8.RuneCountInString(word)
@@ -264,7 +264,7 @@ func writeWrapped(b *bufio.Writer, text string, width int) {
 	fmt.Fprintln(b, truncate(l, width))
 }
 
-// truncate shortens a text to that many characters; 0 is all.
+// truncate shortens s to width characters, ending in an ellipsis. 0 means unlimited.
 func truncate(s string, width int) string {
 	if width <= 0 || utf8.RuneCountInString(s) <= width {
 		return s
@@ -286,7 +286,7 @@ func orMissing(s string) string {
 	return s
 }
 
-// nameCell is the name with what is special about the row.
+// nameCell returns the name with a tag such as "(self)" or "(physical)".
 func (r Row) nameCell() string {
 	switch {
 	case r.Self:
@@ -308,7 +308,7 @@ func (r Row) outstandingCell() string {
 	return strconv.FormatInt(r.Outstanding, 10)
 }
 
-// rejectedText lists the beats that were not taken.
+// rejectedText lists the rejected beats by reason.
 func (b Beats) rejectedText() string {
 	var text strings.Builder
 	for _, c := range b.Rejected {
@@ -319,7 +319,7 @@ func (b Beats) rejectedText() string {
 	return text.String()
 }
 
-// writeVerdict writes the head of the page. The view of an older agent has none.
+// writeVerdict writes the verdict and its causes. Views from older agents have none.
 func (v *View) writeVerdict(b *bufio.Writer, width int) {
 	if v.Verdict.Text == "" {
 		return
@@ -340,7 +340,7 @@ func (v *View) writeVerdict(b *bufio.Writer, width int) {
 	fmt.Fprintln(b)
 }
 
-// trafficTable is the table of how the users of each farm fare.
+// trafficTable shows the client traffic of each farm.
 func (v *View) trafficTable() textTable {
 	g := textTable{columns: []textColumn{
 		{title: "TRAFFIC TO"},
@@ -367,8 +367,8 @@ func (v *View) trafficTable() textTable {
 	return g
 }
 
-// WriteWatch writes what is worth watching on a terminal of so many characters and lines, 0 for any number: the verdict, the farms, and the
-// last minute of each member, the worst first.
+// WriteWatch writes one screen of the watch display: the verdict, the farms and the last minute of
+// each member, worst first. A width or height of 0 means unlimited.
 func (v View) WriteWatch(w io.Writer, width, height int) error {
 	var all bytes.Buffer
 	b := bufio.NewWriter(&all)
@@ -383,9 +383,10 @@ func (v View) WriteWatch(w io.Writer, width, height int) error {
 			writeTextTable(b, g, width)
 		}
 	}
-	_ = b.Flush() // into memory
+	_ = b.Flush() // writing to memory cannot fail
 	lines := slices.Collect(strings.Lines(all.String()))
-	if maxLines := height - 2; maxLines > 0 && len(lines) > maxLines+1 { // the last line is the cursor's
+	// Leave the last line for the cursor.
+	if maxLines := height - 2; maxLines > 0 && len(lines) > maxLines+1 {
 		lines = append(lines[:maxLines], truncate(fmt.Sprintf("%d more lines", len(lines)-maxLines), width)+"\n")
 	}
 	_, err := io.WriteString(w, strings.Join(lines, ""))
@@ -423,7 +424,7 @@ func (v *View) timelineTable(width int) textTable {
 	return g
 }
 
-// Line returns the event as one line for a terminal, as it stands at the time now.
+// Line formats the event as one terminal line, with its duration as of now.
 func (e Event) Line(now time.Time) string {
 	text := e.At.Format(time.DateTime) + "  " + strings.TrimSpace(strings.Trim(e.Farm+"/"+e.Member, "/")+" "+e.State+" "+parenthesize(e.durationText(now)))
 	if e.Why != "" {

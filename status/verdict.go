@@ -10,54 +10,55 @@ import (
 	"time"
 )
 
-// Level says how much somebody should care.
+// Level is the severity of a verdict, cause or finding.
 type Level int
 
-// The levels.
+// The levels. LevelWell means healthy.
 const (
-	LevelUnknown Level = iota - 1 // in [View.History]: the agent stood still
+	LevelUnknown Level = iota - 1 // in [View.History]: the agent was paused
 	LevelWell
-	LevelLook   // users are served, as far as is known, but something is wrong
-	LevelErrors // users get errors
+	LevelLook   // warning: something is wrong, but clients seem to be served
+	LevelErrors // critical: clients get errors
 )
 
-// Verdict answers whether the users are all right, and if not, who, since when and why.
+// Verdict is the overall health of the cluster from its clients' point of view, with the causes.
 type Verdict struct {
 	Level  Level     `json:"level"`
 	Text   string    `json:"text"`
-	Since  time.Time `json:"since,omitzero"` // it is at that level
-	Causes []Cause   `json:"causes"`         // the worst first; at most 32
+	Since  time.Time `json:"since,omitzero"` // when this level was reached
+	Causes []Cause   `json:"causes"`         // worst first; at most 32
 }
 
 // Cause is one reason for a verdict.
 type Cause struct {
 	Level   Level     `json:"level"`
-	Text    string    `json:"text"` // as a verdict would have it
+	Text    string    `json:"text"` // the headline if this is the top cause
 	Farm    string    `json:"farm,omitempty"`
 	Members []string  `json:"members,omitempty"` // the first three
 	More    int       `json:"members_omitted,omitempty"`
 	What    string    `json:"what"`
 	Since   time.Time `json:"since"`
-	Until   time.Time `json:"until,omitzero"` // zero while it lasts
+	Until   time.Time `json:"until,omitzero"` // zero while ongoing
 }
 
-// From where on something is a cause.
+// Thresholds and limits for causes.
 const (
 	criticalErrorRatio = 0.01 // of a farm's requests
 	warningErrorRatio  = 0.001
 	warningUtilization = 0.85
-	slowP99Factor      = 3   // the usual p99
-	minSlowP99Seconds  = 0.1 // seconds: below that nobody notices
+	slowP99Factor      = 3   // times the baseline p99
+	minSlowP99Seconds  = 0.1 // users do not notice less
 	lowTrafficRatio    = 1.0 / 3
-	minSignificantRate = 5 // requests a second, below which a percentile or a lull is chance
+	minSignificantRate = 5 // requests per second; below this, percentiles and dips are noise
 	maxSnapshotAge     = 3 * time.Second
 
-	causeHoldDuration = 30 * time.Second // after its cause is over, so that what comes and goes is seen
+	causeHoldDuration = 30 * time.Second // how long a resolved cause stays visible
 	maxCauses         = 32
 	maxNamedMembers   = 3
 )
 
-// causeKind orders the causes of one level. From lostMembers on, users are known to be served.
+// causeKind orders causes of the same level. From causeMembersUnavailable on, clients are known to
+// be served.
 type causeKind int
 
 const (
@@ -79,11 +80,11 @@ type causeKey struct {
 	subject string
 }
 
-// trackedCause is a Cause as it is remembered.
+// trackedCause is a Cause with the state needed to follow it across samples.
 type trackedCause struct {
 	Cause
 	causeKey
-	resolvedText string // its Text when it is over; "": it is not held then
+	resolvedText string // replaces Text once resolved; if empty, the cause is dropped at once
 }
 
 func (c trackedCause) withMembers(members []*memberStatus) trackedCause {
@@ -100,7 +101,7 @@ func (c trackedCause) withMembers(members []*memberStatus) trackedCause {
 	return c
 }
 
-// causes returns all that is wrong, or was a moment ago, the worst first.
+// causes returns the current and recently resolved causes, worst first.
 func (cs *clusterStatus) causes() []trackedCause {
 	all := cs.clusterCauses()
 	for _, f := range cs.farms {
@@ -129,7 +130,7 @@ func (cs *clusterStatus) causes() []trackedCause {
 	return all[:min(len(all), maxCauses)]
 }
 
-// verdict puts causes into words.
+// verdict summarizes causes, which must be sorted worst first.
 func (cs *clusterStatus) verdict(causes []trackedCause) Verdict {
 	v := Verdict{Text: "Healthy", Since: cs.now, Causes: make([]Cause, 0, len(causes))}
 	for _, c := range causes {
@@ -153,7 +154,7 @@ func (cs *clusterStatus) verdict(causes []trackedCause) Verdict {
 	return v
 }
 
-// clusterCauses are those of no single farm.
+// clusterCauses returns the causes that are not specific to one farm.
 func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 	self := sanitize(cs.info.Name)
 	add := func(key causeKey, text, detail string, since time.Time) {
@@ -222,13 +223,15 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 	return all
 }
 
-// isHanging reports whether a farm that usually answers all the time is full and answers nobody. No error shows that until a timeout is over.
+// isHanging reports whether a normally busy farm is full and completes no requests. No errors
+// reveal this until requests time out.
 func (cs *clusterStatus) isHanging(f *farmStatus) bool {
 	return f.traffic.Requests == 0 && f.utilization != nil && *f.utilization > fullThreshold && cs.uncountedNodes.count == 0 &&
 		baselineMedian(cs.history.farmPoints[f.name], func(p historyPoint) float32 { return p.requests }) >= minSignificantRate
 }
 
-// withErrorSources names who causes the errors of a farm: those that are seen to fail, or else those that fronts blame.
+// withErrorSources names the members behind a farm's errors: the failing ones, or else those that
+// fronts report.
 func (c trackedCause) withErrorSources(f *farmStatus, failing []*memberStatus) trackedCause {
 	if len(failing) > 0 {
 		c.What = failing[0].describeFailure()
@@ -247,17 +250,18 @@ func (c trackedCause) withErrorSources(f *farmStatus, failing []*memberStatus) t
 	return c
 }
 
-// noMemberCause is that of a farm of which no member can serve; none if that is meant so, and nobody asks for it.
+// noMemberCause returns the cause for a farm without available members, or nil if that is intended
+// and the farm gets no requests.
 func (cs *clusterStatus) noMemberCause(f *farmStatus, lost []*memberStatus) []trackedCause {
 	name := sanitize(f.name)
 	text := "No member of " + name + " is available"
 	c := trackedCause{Cause{Level: LevelErrors, Text: text, Farm: name}, causeKey{causeNoMemberAvailable, f.name}, ""}
 	switch wanted := f.hasRoute || f.traffic.Requests > 0; {
-	case !f.hasRoute && f.memberCount() == 0: // its physicals stand in another front's file, which says how they fare
+	case !f.hasRoute && f.memberCount() == 0: // another front configures and reports its physicals
 		return nil
 	case !wanted && len(lost) == 0:
 		return nil
-	case !wanted && len(cs.info.Routes) > 0: // without routes of our own, we cannot tell that none leads there
+	case !wanted && len(cs.info.Routes) > 0: // without local routes, we cannot tell it is unused
 		c.Level = LevelLook
 	}
 	if len(lost) == 0 {
@@ -270,7 +274,7 @@ func (cs *clusterStatus) noMemberCause(f *farmStatus, lost []*memberStatus) []tr
 	return []trackedCause{c.withMembers(lost)}
 }
 
-// fallbackTarget returns where the requests of a farm go that nobody serves; "" if nowhere.
+// fallbackTarget returns where the farm's requests go while it has no available member, or "".
 func (f *farmStatus) fallbackTarget() string {
 	switch {
 	case f.info == nil:
@@ -298,7 +302,7 @@ func (cs *clusterStatus) unavailableCause(key causeKey, lost []*memberStatus, pl
 	return c
 }
 
-// describeProblems says why members are out: the reason if they have the same, else how many are in each state.
+// describeProblems returns the members' common problem, or else their number in each state.
 func (cs *clusterStatus) describeProblems(members []*memberStatus) string {
 	reason, same, n := "", true, map[State]int{}
 	for i, m := range members {
@@ -318,7 +322,7 @@ func (cs *clusterStatus) describeProblems(members []*memberStatus) string {
 	return strings.Join(words, ", ")
 }
 
-// describeErrorRatio says which share of a farm's requests fails, so roughly that the words stand still.
+// describeErrorRatio describes a farm's error ratio coarsely, so that the text does not flicker.
 func describeErrorRatio(share float64, farm string) string {
 	switch {
 	case share > 0.98:
@@ -331,10 +335,9 @@ func describeErrorRatio(share float64, farm string) string {
 	return "1 in " + formatCount(uint64(n)) + " requests to " + farm + " is failing"
 }
 
-// shortenName cuts a name that would take the room of all others.
 func shortenName(name string) string { return truncate(name, 48) }
 
-// subjectText names the members of a cause, or else its farm.
+// subjectText names the cause's members, or else its farm.
 func (c Cause) subjectText() string {
 	var names []string
 	for _, name := range c.Members {

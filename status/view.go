@@ -8,51 +8,52 @@ import (
 	"backhand/gossip/node"
 )
 
-// View is all that the page shows, as plain values. Times are in seconds, memory is in bytes, shares are from 0 to 1.
+// View is the data of the status page. Durations are in seconds, memory is in bytes, and shares
+// range from 0 to 1.
 type View struct {
 	Cluster  string    `json:"cluster"`
 	Note     string    `json:"note,omitempty"`
 	Agent    Agent     `json:"agent"`
 	Viewer   string    `json:"viewer"`
 	Now      time.Time `json:"now"`
-	Snapshot float64   `json:"snapshot_age_seconds"` // how old the snapshot is that all of this was taken from
+	Snapshot float64   `json:"snapshot_age_seconds"` // age of the underlying snapshot
 	Warnings []string  `json:"warnings"`
 	Findings []Finding `json:"findings"`
-	Keys     *KeyView  `json:"keys,omitempty"` // nil if nobody has keys
+	Keys     *KeyView  `json:"keys,omitempty"` // nil if no node has keys
 
-	Faults []FaultCount `json:"answer_faults,omitempty"` // what was wrong with the answers of members since the start
+	Faults []FaultCount `json:"answer_faults,omitempty"` // malformed responses from members
 
 	Certificates []Certificate `json:"certificates,omitempty"`
 
 	Requests  uint64  `json:"requests"`
 	Beats     Beats   `json:"beats"`
-	HighWater float64 `json:"load_high_water"` // load that counts as full
+	HighWater float64 `json:"load_high_water"` // load average that counts as full
 
 	Nodes     int         `json:"nodes"`
-	Unlisted  int         `json:"nodes_unlisted,omitempty"` // of them, those that are known as sums only: no chain of ours looks at them
+	Unlisted  int         `json:"nodes_unlisted,omitempty"` // nodes known only as totals
 	Physicals int         `json:"physicals"`
-	States    []Count     `json:"states"` // how many nodes and physicals are in which
-	Farms     []FarmView  `json:"farms"`  // those of which there is something to say
+	States    []Count     `json:"states"` // nodes and physicals by state
+	Farms     []FarmView  `json:"farms"`  // see FarmView for which farms
 	MoreFarms int         `json:"farms_omitted,omitempty"`
 	Routes    []RouteView `json:"routes"`
 	Rows      []Row       `json:"rows"`
-	Omitted   int         `json:"rows_omitted"` // how many rows there are beyond MaxRows
+	Omitted   int         `json:"rows_omitted"` // rows beyond MaxRows
 
-	// How the users fare, at all fronts together. Rates are those of the last ten seconds.
+	// Client traffic across all fronts. Rates cover the last ten seconds.
 	Verdict       Verdict       `json:"verdict"`
-	History       []Level       `json:"history"`                   // the worst level of each step, as in a Series
-	ErrorFree     time.Time     `json:"error_free_since,omitzero"` // as far as this agent saw; zero while there are errors
+	History       []Level       `json:"history"`                   // worst level per Series step
+	ErrorFree     time.Time     `json:"error_free_since,omitzero"` // zero during errors
 	Rate          float64       `json:"requests_per_second"`
 	Errors        float64       `json:"errors_per_second"`
-	Fronts        int           `json:"fronts"`    // nodes that have had requests of clients
-	Uncounted     []string      `json:"uncounted"` // nodes whose agents are too old to tell of their clients
+	Fronts        int           `json:"fronts"`    // nodes with recent client requests
+	Uncounted     []string      `json:"uncounted"` // nodes too old to report their traffic
 	MoreUncounted int           `json:"uncounted_omitted,omitempty"`
-	AllFarms      []FarmFigures `json:"all_farms"` // by name
-	Outlook       []Finding     `json:"outlook"`   // what is about to go wrong
-	Events        []Event       `json:"events"`    // the newest first
+	AllFarms      []FarmFigures `json:"all_farms"` // sorted by name
+	Outlook       []Finding     `json:"outlook"`   // risks that are not yet problems
+	Events        []Event       `json:"events"`    // newest first
 }
 
-// Agent is the agent that shows the page.
+// Agent describes the agent that serves the page.
 type Agent struct {
 	Name            string    `json:"name"`
 	ID              string    `json:"id"`
@@ -66,42 +67,43 @@ type Agent struct {
 	Unauthenticated bool      `json:"unauthenticated"`
 }
 
-// RouteView is a route and how its farm stands.
+// RouteView is the status of a route and its farm.
 type RouteView struct {
 	Name       string   `json:"name"`
 	Farm       string   `json:"farm"`
-	FarmState  State    `json:"farm_state,omitempty"` // off or down, if it is
+	FarmState  State    `json:"farm_state,omitempty"` // off or down; empty if up
 	Chain      []string `json:"chain"`
 	WhenEmpty  string   `json:"when_empty"`
 	Requests   uint64   `json:"requests"`
 	Empty      uint64   `json:"empty"`
 	Members    int      `json:"members"`
 	Candidates int      `json:"candidates"`
-	// K is how many requests a member gets from one of its beats to the next, from all nodes together: the mean over the
-	// farm's nodes that are heard. A chain that sorts by announced figures herds where it is above 5. Nil without nodes.
+	// K is the mean number of requests that a live node of the farm receives between two of its
+	// beats, from all fronts. It is nil if the farm has no live nodes.
 	K *float64 `json:"k"`
-	// Herds says that the chain sorts so, K is above 5, and there is more than one to choose from.
+	// Herds reports a risk of sending bursts to the same few members: the chain sorts by announced
+	// load, K is above 5, and there are several candidates.
 	Herds bool `json:"herds"`
 
-	// What this agent itself did in the last ten seconds; nothing without requests.
+	// This agent's traffic in the last ten seconds; zero if the route was idle.
 	Rate   float64 `json:"requests_per_second"`
-	Left   []int   `json:"left,omitempty"` // parallel to Chain: candidates after each step, on average
-	To     []Share `json:"to,omitempty"`   // who got the most
+	Left   []int   `json:"left,omitempty"` // mean candidates after each step of Chain
+	To     []Share `json:"to,omitempty"`   // members with the most requests
 	MoreTo int     `json:"to_omitted,omitempty"`
 }
 
-// MaxRows is how many rows a View has at most: a page that no browser can show helps nobody. Of more, it has those of this
-// node, of the physicals, of members that were handed a request and of those in farms that a route names, before all others.
+// MaxRows limits the rows of a View, so that browsers can display it. This node, physicals, members
+// that were sent a request and members of routed farms take precedence, in that order.
 const MaxRows = 5000
 
-// The K from which on a chain that sorts by announced figures, and first cuts the members down to a few at random, is worse
-// than chance alone; and that from which on even the better of two at random is (reference: balancing, table 3).
+// Values of K above which, in simulations, balancing by announced load is worse than random choice:
+// first for a chain that sorts a few random members, then even for the better of two.
 const (
 	herdingThreshold       = 5
 	severeHerdingThreshold = 20
 )
 
-// NewView makes the view of a snapshot at the time now. It changes nothing.
+// NewView builds the view of a snapshot at the time now. It has no side effects.
 func NewView(s *node.Snapshot, info Info, now time.Time) View {
 	v := View{
 		Cluster: sanitize(info.Cluster), Note: sanitize(info.Note), Agent: newAgent(info, now), Viewer: sanitize(info.Viewer),
@@ -136,7 +138,7 @@ func NewView(s *node.Snapshot, info Info, now time.Time) View {
 func newAgent(info Info, now time.Time) Agent {
 	up := max(0, now.Sub(info.Started)).Seconds()
 	if info.Started.IsZero() {
-		up = 0 // it has not said
+		up = 0 // start time unknown
 	}
 	return Agent{
 		Name: sanitize(info.Name), ID: info.ID.String(), State: agentState(info.State),
@@ -162,7 +164,7 @@ func newRouteView(r Route, f *node.Farm, now time.Time) RouteView {
 		Requests: r.Requests, Empty: r.Empty,
 	}
 	if f == nil {
-		return rv // nobody serves it, as far as we know
+		return rv // no known members
 	}
 	rv.Members, rv.Candidates = len(f.Members)+f.Others.Members, countCandidates(f)
 	if state := farmState(f); state != Up {
@@ -174,11 +176,12 @@ func newRouteView(r Route, f *node.Farm, now time.Time) RouteView {
 	return rv
 }
 
-// requestsPerBeat returns a farm's K, and false if no node of it is heard.
+// requestsPerBeat returns a farm's K (see RouteView.K), or false if it has no live nodes.
 func requestsPerBeat(f *node.Farm, now time.Time) (k float64, ok bool) {
 	sum, nodes := 0.0, 0
 	for _, m := range f.Members {
-		if m.Node != nil && !m.Node.Untrusted && !isSilent(m, now) { // who is not trusted does not tell
+		// Untrusted nodes do not report arrivals.
+		if m.Node != nil && !m.Node.Untrusted && !isSilent(m, now) {
 			sum += finiteOrZero(m.Service.Arrivals) * m.Node.Interval.Seconds()
 			nodes++
 		}
@@ -195,7 +198,7 @@ func herdingWarning(r RouteView) string {
 		"pile up on the same few members; use \"auto\" as its chain", strconv.Quote(r.Name), formatDecimal(*r.K), herdingThreshold)
 }
 
-// herdingClass returns how bad that is, as a class of the page's style: "herdingClass", "herdingClass much", or "" if it is not.
+// herdingClass returns the CSS class for the route's herding risk, or "" if there is none.
 func (r RouteView) herdingClass() string {
 	switch {
 	case !r.Herds:
@@ -206,5 +209,5 @@ func (r RouteView) herdingClass() string {
 	return "herd"
 }
 
-// hexHash writes a hash of a configuration so that people can compare two.
+// hexHash formats a configuration hash for display.
 func hexHash(h uint64) string { return fmt.Sprintf("%016x", h) }

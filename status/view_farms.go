@@ -8,22 +8,22 @@ import (
 	"backhand/gossip/node"
 )
 
-// FarmView is a farm of which the file, or somebody, says something beyond who serves it: it has physicals or forwards, or was
-// taken out of service.
+// FarmView is the administrative status of a farm. Only farms that have physicals, fallbacks or an
+// explicitly set state have one.
 type FarmView struct {
 	Name       string    `json:"name"`
 	State      State     `json:"state"`         // up, off or down
-	Why        string    `json:"why,omitempty"` // why and for how long it is off or down, in words
+	Why        string    `json:"why,omitempty"` // reason and duration if off or down
 	Standing   *Standing `json:"standing"`
-	Forwards   *Forwards `json:"forwards,omitempty"` // nil: none
+	Forwards   *Forwards `json:"forwards,omitempty"` // nil if none
 	Members    int       `json:"members"`
-	Candidates int       `json:"candidates"` // none while it is off or down
+	Candidates int       `json:"candidates"` // 0 while off or down
 }
 
-// maxFarms is of how many farms a View tells. They all stand in the file.
+// maxFarms limits the number of farms in a View.
 const maxFarms = 1000
 
-// newFarmViews returns the farms of which there is something to say, and how many there are beyond maxFarms.
+// newFarmViews returns the farms that need a FarmView, and the number omitted beyond maxFarms.
 func newFarmViews(s *node.Snapshot, now time.Time) (farms []FarmView, omitted int) {
 	farms = []FarmView{}
 	for _, f := range s.Farms {
@@ -38,7 +38,7 @@ func newFarmViews(s *node.Snapshot, now time.Time) (farms []FarmView, omitted in
 	return farms, omitted
 }
 
-// needsFarmView reports whether there is something to say of a farm. What strangers announce is no reason.
+// needsFarmView reports whether f has local settings or state. Untrusted beats alone do not count.
 func needsFarmView(f *node.Farm) bool {
 	isPhysical := func(m *node.Member) bool { return m.Node == nil }
 	return f.Standing != (node.Standing{}) || f.Forwards != (node.Forwards{}) || slices.ContainsFunc(f.Members, isPhysical)
@@ -55,7 +55,7 @@ func newFarmView(f *node.Farm, now time.Time) FarmView {
 	return v
 }
 
-// countCandidates returns how many members of the farm may be chosen, those that are not listed included.
+// countCandidates returns the number of eligible members, including unlisted ones.
 func countCandidates(f *node.Farm) int {
 	if !f.Standing.Fit() {
 		return 0
@@ -63,7 +63,6 @@ func countCandidates(f *node.Farm) int {
 	return len(f.Candidates) + f.Others.Candidates
 }
 
-// forwardOffText and forwardDown write where requests of the farm go then.
 func (v FarmView) forwardOffText() string {
 	if v.Forwards == nil {
 		return missingValue
@@ -78,7 +77,6 @@ func (v FarmView) forwardDownText() string {
 	return orMissing(v.Forwards.Down)
 }
 
-// farmTable is the table of farms for a terminal.
 func (v *View) farmTable() textTable {
 	g := textTable{columns: []textColumn{
 		{title: "FARM"},
@@ -103,7 +101,7 @@ func (v *View) farmTable() textTable {
 	return g
 }
 
-// farmLabel writes the farmLabel of a route, with how it stands if it takes no requests: "reports (off)".
+// farmLabel returns the route's farm, with its state unless it is up: "reports (off)".
 func (r RouteView) farmLabel() string {
 	if r.FarmState == "" {
 		return r.Farm

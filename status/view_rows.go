@@ -10,68 +10,69 @@ import (
 	"backhand/gossip/node"
 )
 
-// Row is a member: a node or a physical that serves a farm. A node that serves nothing has a row too, without a farm.
+// Row is the status of a node or physical in one farm. A node that serves no farm has a row too.
 type Row struct {
-	Entry     int    `json:"entry"` // from 0, which is this node if it announces anything; those that are left out count
+	Entry     int    `json:"entry"` // index among all rows; this node is 0 if it sends beats
 	Name      string `json:"name"`
-	ID        string `json:"id,omitempty"`      // of the node
-	Version   string `json:"version,omitempty"` // of its agent, if that says so
+	ID        string `json:"id,omitempty"`      // node ID
+	Version   string `json:"version,omitempty"` // agent version, if announced
 	Zone      string `json:"zone,omitempty"`
-	Farm      string `json:"farm"` // "" for a node that serves nothing
+	Farm      string `json:"farm"` // empty for a node that serves no farm
 	Address   string `json:"address"`
 	Self      bool   `json:"self"`
 	Physical  bool   `json:"physical"`
-	Direct    bool   `json:"direct"`    // announces only: the address is the web server's
-	Untrusted bool   `json:"untrusted"` // nobody vouches for it, see node.Node.Untrusted
+	Direct    bool   `json:"direct"`    // the agent only sends beats; Address is the origin's
+	Untrusted bool   `json:"untrusted"` // unauthenticated; see node.Node.Untrusted
 	State     State  `json:"state"`
 	Why       string `json:"why,omitempty"`
-	Candidate bool   `json:"candidate"` // chains of the farm's routes start with it
-	PutLast   bool   `json:"put_last"`  // if a candidate, behind all others: a connect failed a moment ago
+	Candidate bool   `json:"candidate"` // in the initial candidate list of the farm's chains
+	PutLast   bool   `json:"put_last"`  // ordered last because a connection attempt just failed
 
-	Labels map[string]string `json:"labels,omitempty"` // of the node or the physical, by key
+	Labels map[string]string `json:"labels,omitempty"`
 
-	Seal    *Seal    `json:"seal,omitempty"`    // nil for a physical, and for a node that nobody vouches for
-	Host    *Host    `json:"host,omitempty"`    // nil for a physical, of which nothing is announced
-	Service *Service `json:"service,omitempty"` // nil for a physical, and for a node that serves nothing
+	Seal    *Seal    `json:"seal,omitempty"`    // nil for physicals and untrusted nodes
+	Host    *Host    `json:"host,omitempty"`    // nil for physicals
+	Service *Service `json:"service,omitempty"` // nil for physicals and nodes without a farm
 
-	// Of a physical, as the file has it and as was said of it. A node says for itself how it stands.
+	// Configuration and flags of a physical. A node announces its own state.
 	Standing  *Standing `json:"standing,omitempty"`           // nil for a node
-	Forwards  *Forwards `json:"forwards,omitempty"`           // nil: none
-	Capacity  float64   `json:"capacity,omitempty"`           // requests that it runs at full speed at once; 0 if not known
-	Weight    float64   `json:"weight,omitempty"`             // by which that is multiplied; 0 for a node that has none
-	UpdateAge *float64  `json:"update_age_seconds,omitempty"` // since statistics of it came last; nil: none came
+	Forwards  *Forwards `json:"forwards,omitempty"`           // nil if none
+	Capacity  float64   `json:"capacity,omitempty"`           // concurrent requests; 0 if unknown
+	Weight    float64   `json:"weight,omitempty"`             // capacity factor; 0 if unset
+	UpdateAge *float64  `json:"update_age_seconds,omitempty"` // since the last push; nil if none
 
-	Stats []Stat `json:"stats,omitempty"` // that programs push, by name
+	Stats []Stat `json:"stats,omitempty"` // pushed statistics, sorted by name
 
-	// What this agent itself did since it started, or since it first heard of the member.
-	Outstanding int64   `json:"outstanding"` // requests it has under way there
-	Chosen      uint64  `json:"chosen"`      // requests it ever handed to it
-	Share       float64 `json:"share"`       // of all the requests that it handed to members of the farm
+	// This agent's own traffic to the member, since it started or first saw the member.
+	Outstanding int64   `json:"outstanding"` // requests in flight
+	Chosen      uint64  `json:"chosen"`      // requests sent
+	Share       float64 `json:"share"`       // fraction of the requests sent to the farm
 	Failed      uint64  `json:"failed"`
 	Refused     uint64  `json:"refused"`
-	Latency     float64 `json:"latency_seconds"` // until the head of its answers, on average of the last; 0: there was none
+	Latency     float64 `json:"latency_seconds"` // recent mean time to headers; 0 if no response
 
 	// The member's load: from all fronts if its agent reports it, otherwise from this one.
-	Active  int  `json:"active"`            // requests that it works on
+	Active  int  `json:"active"`            // requests being processed
 	Streams int  `json:"streams"`           // waiting requests and upgraded connections
 	Queued  int  `json:"queued"`            // requests that its agent holds back
-	Demoted bool `json:"demoted,omitempty"` // for its response statuses
+	Demoted bool `json:"demoted,omitempty"` // because of its response status codes
 
-	// The last ten seconds: of all fronts if an agent counts for the member, else of this one.
+	// The last ten seconds: from all fronts if the member's agent reports it, else from this one.
 	Rate   float64  `json:"requests_per_second"`
 	Errors float64  `json:"errors_per_second"`
-	Busy   *float64 `json:"busy"` // share of its slots; nil: not known
+	Busy   *float64 `json:"busy"` // utilization from 0 to 1; nil if unknown
 
 	Condition Condition `json:"condition"`
-	Since     time.Time `json:"since,omitzero"` // it is in that condition, as far as this agent knows; full counts as up
-	// Beats has a character for each second of the last minute: 0 to 9 tenths busy, - no beat came, ! lost otherwise, ~ set aside.
+	Since     time.Time `json:"since,omitzero"` // start of Condition; Full counts as Well
+	// Beats is a timeline of the last minute with one character per second: 0 to 9 for utilization
+	// in tenths, - for a missed beat, ! for otherwise unavailable, ~ for maintenance.
 	Beats    string    `json:"beats"`
-	Failures []Failure `json:"failures,omitempty"` // the last five, the newest first
+	Failures []Failure `json:"failures,omitempty"` // the last five, newest first
 }
 
-// Host is what a node announced of its host.
+// Host holds the host metrics that a node announced.
 type Host struct {
-	Age          float64 `json:"age_seconds"` // of all that is known of the node
+	Age          float64 `json:"age_seconds"` // age of the node's data
 	Interval     float64 `json:"interval_seconds"`
 	ConfigHash   string  `json:"config_hash"`
 	CPUs         int     `json:"cpus"`
@@ -85,13 +86,13 @@ type Host struct {
 	Dispatched   float64 `json:"dispatched_per_second"`
 }
 
-// Service is what a node announced of a farm that it serves.
+// Service holds the metrics that a node announced for one of its farms.
 type Service struct {
 	Ready       bool    `json:"ready"`
 	Slots       float64 `json:"slots"`
 	Learned     bool    `json:"slots_learned,omitempty"`
 	Mu          float64 `json:"slot_rate_per_second"`
-	Workers     int     `json:"workers"` // 0 if not known
+	Workers     int     `json:"workers"` // 0 if unknown
 	Idle        int     `json:"idle_workers"`
 	InFlight    int     `json:"in_flight"`
 	Average     float64 `json:"in_flight_average"`
@@ -99,11 +100,10 @@ type Service struct {
 	Completions float64 `json:"completions_per_second"`
 	Errors      float64 `json:"errors_per_second"`
 	Refusals    float64 `json:"refusals_per_second"`
-	Served      uint64  `json:"served"` // for other nodes
+	Served      uint64  `json:"served"` // requests served for other nodes
 	ServeTime   float64 `json:"serve_time_seconds"`
 }
 
-// newRow makes the newRow of an entry.
 func (e memberEntry) newRow(now time.Time) Row {
 	m := e.member
 	r := Row{
@@ -142,7 +142,7 @@ func (r *Row) fillNode(n *node.Node, age time.Duration) {
 	}
 }
 
-// newLabels returns nil for none.
+// newLabels returns nil for an empty list.
 func newLabels(list []node.Label) map[string]string {
 	if len(list) == 0 {
 		return nil
@@ -164,7 +164,7 @@ func newService(s *node.Service) *Service {
 	}
 }
 
-// zoneAndLabelsCell says where the member stands and what it has: "zone north, weight 2, gpu, rack=r1"; "" if there is nothing to say.
+// zoneAndLabelsCell returns text such as "zone north, weight 2, gpu, rack=r1", or "".
 func (r Row) zoneAndLabelsCell() string {
 	var words []string
 	if r.Zone != "" {
@@ -182,8 +182,8 @@ func (r Row) zoneAndLabelsCell() string {
 	return strings.Join(words, ", ")
 }
 
-// formatNodeAddress returns where a node is reached, or "" for one that nobody can reach: a pure balancer may announce none. The
-// zone of an IPv6 formatNodeAddress may hold anything.
+// formatNodeAddress returns "" for an invalid address, which a pure load balancer may announce. The
+// result is sanitized because an IPv6 zone can contain anything.
 func formatNodeAddress(a netip.AddrPort, tls bool) string {
 	switch {
 	case !a.IsValid():

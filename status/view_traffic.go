@@ -6,41 +6,42 @@ import (
 	"time"
 )
 
-// FarmFigures is how the users of a farm fare, at all fronts together, and how much room it has. Rates and percentiles are those of the
-// last ten seconds.
+// FarmFigures holds a farm's client traffic across all fronts, and its spare capacity. Rates and
+// percentiles cover the last ten seconds.
 type FarmFigures struct {
 	Name       string   `json:"name"`
 	Rate       float64  `json:"requests_per_second"`
-	Errors     float64  `json:"errors_per_second"` // a status of 500 or more, or an answer that broke off
-	P50        float64  `json:"p50_seconds"`       // until the head of the response; 0 without requests
+	Errors     float64  `json:"errors_per_second"` // status 500 or above, or aborted
+	P50        float64  `json:"p50_seconds"`       // time to response headers; 0 if idle
 	P99        float64  `json:"p99_seconds"`
 	Members    int      `json:"members"`
-	Candidates int      `json:"candidates"` // that chains start from
-	CanServe   int      `json:"can_serve"`  // of them, those that are heard and can be reached
-	Busy       *float64 `json:"busy"`       // of what those can do; nil if that is not known of one of them
-	Spare      *int     `json:"spare"`      // how many of them could go, the largest first, with the rest below 95 %; nil: not known
-	Series     Series   `json:"series"`
+	Candidates int      `json:"candidates"`
+	CanServe   int      `json:"can_serve"` // candidates that are live and reachable
+	Busy       *float64 `json:"busy"`      // their utilization; nil if unknown
+	// Spare is how many of them could fail, largest first, with the rest staying below 95%
+	// utilization. It is nil if unknown.
+	Spare  *int   `json:"spare"`
+	Series Series `json:"series"`
 }
 
-// Series is up to a quarter of an hour of a farm, in steps of ten seconds, the oldest first.
+// Series is up to 15 minutes of a farm's metrics in 10-second steps, oldest first.
 type Series struct {
 	Requests []float32 `json:"requests"`
 	Errors   []float32 `json:"errors"`
 	P50      []float32 `json:"p50"`
 	P99      []float32 `json:"p99"`
-	CanServe []float32 `json:"can_serve"` // the least in each step
+	CanServe []float32 `json:"can_serve"` // minimum within each step
 }
 
-// Failure is a second in which a member has failed requests.
+// Failure records a second in which a member failed requests.
 type Failure struct {
 	At   time.Time `json:"at"`
 	Text string    `json:"text"`
 }
 
-// maxUncountedNames is how many of the nodes that are not counted a view names.
 const maxUncountedNames = 64
 
-// fillView makes the rows of a view that has its routes, and adds how the users fare.
+// fillView adds the rows, traffic, verdict and events to v, whose Routes must be set already.
 func (cs *clusterStatus) fillView(v *View) {
 	history := cs.history
 	v.Verdict = cs.verdict(cs.causes())
@@ -103,7 +104,7 @@ func (cs *clusterStatus) newRow(m *memberStatus) Row {
 	return r
 }
 
-// riskFindings is what is not wrong yet.
+// riskFindings returns the findings for View.Outlook: risks that are not yet problems.
 func (cs *clusterStatus) riskFindings() []Finding {
 	out := []Finding{}
 	add := func(kind string, level Level, problem, remedy string) {
@@ -129,7 +130,7 @@ func (cs *clusterStatus) riskFindings() []Finding {
 	return out
 }
 
-// spareCapacityText says how many members the farm could lose.
+// spareCapacityText describes how many members the farm could lose.
 func (f FarmFigures) spareCapacityText() string {
 	switch {
 	case f.Members == 0 && f.Rate > f.Errors:

@@ -11,8 +11,8 @@ import (
 	"backhand/status/internal/clientaddr"
 )
 
-// authorize returns an error if one of those who ask may not use a part, or has not the token that it takes. Where there is nothing,
-// whoever may use some part is told so.
+// authorize checks that every client address may use the part and that the request has the required
+// token. For an unknown path, access to any part is enough to be told about the 404.
 func (h *handler) authorize(x *exchange, part Part, pathExists bool) error {
 	var err error
 	if x.clientAddrs, err = clientaddr.Append(x.clientAddrs, x.req); err != nil {
@@ -47,34 +47,35 @@ func (h *handler) allowsAnyPart(a netip.Addr) bool {
 	return false
 }
 
-// isCrossSiteRequest reports whether a browser sent the request for a page that is not ours, or may have. Writes are GETs here, which
-// any page in the browser of somebody on the right network could send. Browsers say for whom they ask only where they trust the way:
-// over https, and to loopback by its own name.
+// isCrossSiteRequest reports whether a browser sent, or may have sent, the request on behalf of
+// another site. This guards against CSRF, because this API accepts updates by GET. Browsers send
+// Sec-Fetch-Site only over HTTPS and to localhost, but their User-Agent always starts
+// with "Mozilla/".
 func isCrossSiteRequest(r *http.Request) bool {
 	switch r.Header.Get("Sec-Fetch-Site") {
 	case "none", "same-origin":
 		return false
 	case "":
-		return r.Header.Get("Origin") != "" || strings.HasPrefix(r.UserAgent(), "Mozilla/") // as that of every browser begins
+		return r.Header.Get("Origin") != "" || strings.HasPrefix(r.UserAgent(), "Mozilla/")
 	}
 	return true
 }
 
-// Bounds of a token, in visible ASCII characters: what is shorter can be guessed.
+// Length limits of a token, in visible ASCII characters. Shorter tokens could be guessed.
 const (
 	MinToken = 16
 	MaxToken = 256
 )
 
-// Token is a secret that programs send for the parts that it opens, as "Authorization: Bearer TOKEN". A part that any token opens
-// is closed to whoever sends none of those that do.
+// Token is a bearer token, sent as "Authorization: Bearer TOKEN". Once any token lists a part,
+// requests for that part require one of the tokens that list it.
 type Token struct {
-	Name  string            // of who has it, for logs and pages; trusted. Several tokens may have one name
-	Hash  [sha256.Size]byte // SHA-256 of the token: what we hold opens nothing
-	Parts []Part            // that it opens
+	Name  string            // owner, for logs and pages; trusted; need not be unique
+	Hash  [sha256.Size]byte // SHA-256 of the token, so that the secret is not stored
+	Parts []Part            // the parts that it grants access to
 }
 
-// partSet is a set of partSet.
+// partSet is a bit set of Part values.
 type partSet uint8
 
 const allParts partSet = 1<<PartBalance | 1<<PartStatus | 1<<PartUpdate | 1<<PartMirror
@@ -86,11 +87,11 @@ func newPartSet(list ...Part) (s partSet) {
 	return s
 }
 
-// bearerChallenge is what a challenge is for, as RFC 6750 has it.
+// bearerChallenge is the WWW-Authenticate challenge (RFC 6750).
 const bearerChallenge = `Bearer realm="athena"`
 
-// checkToken returns an error unless one of these parts needs no token, or the request has sent a token for one of them. Who may
-// not by address has been refused before.
+// checkToken returns an error unless one of the wanted parts needs no token or the request has a
+// token for one of them. The caller has already checked the client addresses.
 func (h *handler) checkToken(x *exchange, wanted partSet) error {
 	if wanted&^h.tokenParts != 0 {
 		return nil
@@ -118,7 +119,7 @@ func (h *handler) checkToken(x *exchange, wanted partSet) error {
 	return nil
 }
 
-// findToken returns the token of that text; nil if there is none. How long it takes says nothing about those there are.
+// findToken returns the configured token that matches text, or nil. It runs in constant time.
 func (h *handler) findToken(text string) (found *Token) {
 	sum := sha256.Sum256([]byte(text))
 	for i := range h.cfg.Tokens {
@@ -129,7 +130,7 @@ func (h *handler) findToken(text string) (found *Token) {
 	return found
 }
 
-// parseBearerToken returns the token of the values of Authorization, of which there must be one; false if that is none.
+// parseBearerToken extracts a valid token from exactly one Authorization header value.
 func parseBearerToken(values []string) (token string, ok bool) {
 	if len(values) != 1 {
 		return "", false
@@ -142,7 +143,7 @@ func parseBearerToken(values []string) (token string, ok bool) {
 	return token, ValidToken(token)
 }
 
-// ValidToken reports whether a text may be a token: MinToken to MaxToken visible ASCII characters.
+// ValidToken reports whether s has MinToken to MaxToken visible ASCII characters.
 func ValidToken(s string) bool {
 	if len(s) < MinToken || len(s) > MaxToken {
 		return false

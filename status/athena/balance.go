@@ -10,13 +10,12 @@ import (
 	"backhand/gossip/node"
 )
 
-// Limits of one query for members.
+// Limits of one balance query.
 const (
-	maxFarms   = 64 // farms of all embedded requests together
-	maxMembers = 64 // members of one farm
+	maxFarms   = 64 // across all embedded requests
+	maxMembers = 64 // per farm
 )
 
-// outputFormat is how the answer to a query is written.
 type outputFormat uint8
 
 const (
@@ -25,24 +24,24 @@ const (
 	outputJSON
 )
 
-// balanceOptions is what one embedded request asks of its farms.
+// balanceOptions holds the options of one embedded balance request.
 type balanceOptions struct {
 	memberCount int
 	output      outputFormat
 	explain     bool
 	client      netip.Addr
-	reportsDone bool // it asks for nobody, and says whose work has ended
+	reportsDone bool // the request reports finished work instead of choosing members
 }
 
-// balanceResult is what the engine chose of a farm.
+// balanceResult is the engine's choice for one farm.
 type balanceResult struct {
 	farm    string
 	options balanceOptions
 	Choice
 }
 
-// balanceArgKind returns which argument of a query for members a key stands for: 'g' a farm, 'n' how many members, 'f' the format, 'x'
-// explain, 'd' done, 'c' client; 0: none.
+// balanceArgKind classifies an argument of a balance query: 'g' farm, 'n' member count, 'f' format,
+// 'x' explain, 'd' done, 'c' client, or 0 if it is unknown.
 func balanceArgKind(a *arg) byte {
 	switch a.key {
 	case "":
@@ -68,7 +67,7 @@ func balanceArgKind(a *arg) byte {
 
 func isFarmArg(a *arg) bool { return balanceArgKind(a) == 'g' }
 
-// serveBalance answers a query for members: all that it asks is understood before anybody is chosen.
+// serveBalance handles a balance query. It validates the whole query before choosing members.
 func (h *handler) serveBalance(x *exchange) error {
 	if len(x.args) == 0 {
 		return x.errorAt(0, "expected a farm name, as in balance?farm_one")
@@ -93,7 +92,7 @@ func (h *handler) serveBalance(x *exchange) error {
 	return x.writeResults()
 }
 
-// parseBalanceOptions reads what one embedded request asks, and how many farms it names.
+// parseBalanceOptions returns the options of one embedded request and how many farms it names.
 func (x *exchange) parseBalanceOptions(args []arg) (opts balanceOptions, farms int, err error) {
 	opts = balanceOptions{memberCount: 1, client: x.clientAddrs[0]}
 	at, seen := 0, uint32(0)
@@ -136,7 +135,7 @@ func (x *exchange) parseBalanceOptions(args []arg) (opts balanceOptions, farms i
 	return opts, farms, nil
 }
 
-// setOption takes an option, or returns what it could have been.
+// setOption sets one option. If the value is invalid, it returns a description of valid values.
 func (opts *balanceOptions) setOption(key byte, value string) (want string) {
 	switch key {
 	case 'n':
@@ -170,7 +169,7 @@ func (opts *balanceOptions) setOption(key byte, value string) (want string) {
 	return ""
 }
 
-// executeBalance has the engine do all that is asked. What has ended it is told last: that cannot be taken back.
+// executeBalance runs all embedded requests. Done reports go last because they cannot be undone.
 func (h *handler) executeBalance(x *exchange) error {
 	for i, opts := range x.balanceOptions {
 		var err error
@@ -189,7 +188,7 @@ func (h *handler) executeBalance(x *exchange) error {
 	return h.cfg.Engine.Done(x.doneReports)
 }
 
-// chooseMembers has the engine choose for one embedded request.
+// chooseMembers asks the engine for members of each farm in one embedded request.
 func (h *handler) chooseMembers(x *exchange, args []arg, opts balanceOptions) error {
 	for i := range args {
 		if !isFarmArg(&args[i]) {
@@ -208,7 +207,7 @@ func (h *handler) chooseMembers(x *exchange, args []arg, opts balanceOptions) er
 	return nil
 }
 
-// collectDoneReports notes what one embedded request reports.
+// collectDoneReports appends the done=MEMBER arguments of one embedded request to x.doneReports.
 func (x *exchange) collectDoneReports(args []arg) error {
 	farm, start := "", len(x.doneReports)
 	for i := range args {
@@ -224,13 +223,13 @@ func (x *exchange) collectDoneReports(args []arg) error {
 			x.doneReports = append(x.doneReports, Ended{Member: value})
 		}
 	}
-	for i := start; i < len(x.doneReports); i++ { // the farm may stand behind its members
+	for i := start; i < len(x.doneReports); i++ { // the farm may appear after its members
 		x.doneReports[i].Farm = farm
 	}
 	return nil
 }
 
-// mapEngineError makes a reply of an error of the engine: only of what it does not know is it the client's fault.
+// mapEngineError passes on an UnknownError, the client's fault, and turns other errors into a 500.
 func (h *handler) mapEngineError(err error) error {
 	if _, ok := errors.AsType[*UnknownError](err); ok {
 		return err
@@ -239,19 +238,20 @@ func (h *handler) mapEngineError(err error) error {
 	return &httpError{http.StatusInternalServerError, "the query failed: see the agent's log"}
 }
 
-// releaseChosenMembers says of those who were chosen for a query that could not be answered as a whole that they have nothing to do.
+// releaseChosenMembers undoes the assignments of a query that failed partway.
 func (h *handler) releaseChosenMembers(x *exchange) {
 	for i := range x.results {
 		if x.results[i].options.explain {
-			continue // it was not counted
+			continue // explain queries are not counted as assignments
 		}
 		for _, m := range x.results[i].Members {
-			_ = h.cfg.Engine.Done([]Ended{{x.results[i].farm, m.Name}}) // gone meanwhile: nothing is left to take back
+			// An error means that the member is gone, so there is nothing to release.
+			_ = h.cfg.Engine.Done([]Ended{{x.results[i].farm, m.Name}})
 		}
 	}
 }
 
-// writeResults writes a line for each farm, in the order asked: the members, with blanks between them.
+// writeResults writes one line of space-separated members per farm, in request order.
 func (x *exchange) writeResults() error {
 	for i := range x.results {
 		if len(x.results[i].Members) == 0 {
@@ -293,7 +293,6 @@ func (x *exchange) writeResult(a *balanceResult) {
 	}
 }
 
-// balanceResultJSON is an answer in JSON.
 type balanceResultJSON struct {
 	Farm    string       `json:"farm"`
 	Members []memberJSON `json:"members"`

@@ -14,30 +14,32 @@ import (
 	"strings"
 )
 
-// Target is an engine that is asked over HTTP: by a command, or by an engine that is mirrored to it. Its methods may be called by
-// any number of goroutines.
+// Target is an HTTP client for a remote Athena API, used by commands and for mirroring. It is safe
+// for concurrent use.
 type Target struct {
-	URL    *url.URL     // of the engine, its path included: http://10.58.4.2:4446/athena
-	Token  string       // is sent as Authorization: Bearer; "": none is
-	Client *http.Client // follows no redirects; nil: a connection for each request
+	URL    *url.URL     // base URL including the path: http://10.58.4.2:4446/athena
+	Token  string       // bearer token; optional
+	Client *http.Client // must not follow redirects; if nil, each request opens a connection
 }
 
-// defaultClient uses no proxy, since engines are inside, and follows no redirect, since the token is for nobody else.
+// defaultClient uses no proxy, because targets are on the internal network, and follows no
+// redirects, so that the token cannot leak.
 var defaultClient = &http.Client{
 	Transport:     &http.Transport{DisableKeepAlives: true, DisableCompression: true, MaxResponseHeaderBytes: 64 << 10},
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 }
 
-// Reply is what was answered at an engine's URL. Nothing of it is trusted.
+// Reply is an untrusted response from a [Target].
 type Reply struct {
 	Status  int
 	Body    []byte
-	JSON    bool   // its type says so
-	Refusal string // why not, if an engine says that
+	JSON    bool   // the Content-Type is JSON
+	Refusal string // the API's error message, if any
 }
 
-// Ask sends a request to a place below the engine's path, such as "balance?web": a POST of the JSON, or a GET if that is nil. A reply
-// of more than most bytes is an error. Errors do not name the engine.
+// Ask sends a request to an endpoint under the base URL, such as "balance?web". It POSTs body as
+// JSON, or sends a GET if body is nil. A response larger than limit bytes is an error. Errors do
+// not include the URL.
 func (t *Target) Ask(ctx context.Context, endpoint string, body []byte, limit int) (Reply, error) {
 	path, query, _ := strings.Cut(endpoint, "?")
 	to := t.URL.JoinPath(path)

@@ -9,42 +9,43 @@ import (
 	"backhand/gossip/node"
 )
 
-// codeRole is what a code is for, beside being shown.
+// codeRole says how a field code can be used in a request, besides being displayed.
 type codeRole uint8
 
 const (
-	roleReadOnly   codeRole = iota // it can be read only
-	roleName                       // it names whom a request concerns
-	roleNameAlias                  // it is another name for that
-	roleFarmFilter                 // it names the farm that they are in
-	roleFormat                     // it says how the reply is written; it has no value of its own
-	roleState                      // on, off or drain, can be written
-	roleHealth                     // up or down, can be written
-	roleReason                     // why, is written with one of those
-	roleStatistic                  // it stands for the pushed statistic of its name
+	roleReadOnly   codeRole = iota
+	roleName                // selects entities by name
+	roleNameAlias           // an alias of the roleName code
+	roleFarmFilter          // restricts the selection to one farm
+	roleFormat              // sets the response format; has no value itself
+	roleState               // writable: on, off or drain
+	roleHealth              // writable: up or down
+	roleReason              // writable together with state or health
+	roleStatistic           // writable: the pushed statistic with the code's name
 )
 
-// fieldCode is a field of a farm, a physical or the engine: one letter, or its long name, stands for it in formats, and as a key.
+// fieldCode describes a field of a farm, a physical or the engine. Formats and argument keys refer
+// to it by letter or by name.
 type fieldCode[T any] struct {
 	letter      byte
 	name        string
 	role        codeRole
-	description string // with "(mod_athena)" at its end if it is attested there; else it is our own
+	description string // mentions mod_athena if the code is documented there
 	value       func(v *T, now time.Time) any
 }
 
-// codeTable is all codes of a kind of entity.
+// codeTable lists the field codes of one kind of entity.
 type codeTable[T any] struct {
 	entityKind      string // "farm", "physical" or "engine"
 	codes           []fieldCode[T]
 	nameOf          func(*T) string
-	farmOf          func(*T) string      // that it is in; nil: it is in none
-	statsOf         func(*T) []node.Stat // pushed; nil: it has none
-	matchesWildcard func(*T) bool        // an update whose name holds a * concerns it; nil: always
+	farmOf          func(*T) string      // nil if the entity is not part of a farm
+	statsOf         func(*T) []node.Stat // nil if the entity has no pushed statistics
+	matchesWildcard func(*T) bool        // whether wildcard updates apply; nil means always
 }
 
-// findCode returns the code of a letter or a long name. Every other name that a statistic may have is a statistic's. Nil: there
-// is no such code.
+// findCode returns the code with the given letter or name, or nil. Any other valid statistic name
+// yields a code for that statistic.
 func (t *codeTable[T]) findCode(key string) *fieldCode[T] {
 	for i := range t.codes {
 		if c := &t.codes[i]; key == c.name || len(key) == 1 && key[0] == c.letter {
@@ -52,12 +53,12 @@ func (t *codeTable[T]) findCode(key string) *fieldCode[T] {
 		}
 	}
 	if t.statsOf == nil || len(key) == 1 || !node.ValidStatName(key) {
-		return nil // letters are kept for codes
+		return nil // single letters are reserved for codes
 	}
 	return &fieldCode[T]{name: key, role: roleStatistic, value: func(v *T, _ time.Time) any { return statValue(t.statsOf(v), key) }}
 }
 
-// statValue returns the value of a statistic, or nil.
+// statValue returns the value of the named statistic, or nil.
 func statValue(stats []node.Stat, name string) any {
 	for i := range stats {
 		if stats[i].Name == name {
@@ -67,7 +68,6 @@ func statValue(stats []node.Stat, name string) any {
 	return nil
 }
 
-// unknownCodeMessage returns what to say of a key that find does not know.
 func (t *codeTable[T]) unknownCodeMessage(key string) string {
 	var all []string
 	for i := range t.codes {
@@ -82,10 +82,10 @@ func (t *codeTable[T]) unknownCodeMessage(key string) string {
 	return fmt.Sprintf("unknown %s code %s: use one of %s%s", t.entityKind, quoteTruncated(key), strings.Join(all, ", "), statistics)
 }
 
-// letterAndName returns the letter and the name, as h/name.
+// letterAndName returns both keys of the code, as in "h/name".
 func (c *fieldCode[T]) letterAndName() string { return string(rune(c.letter)) + "/" + c.name }
 
-// appendLine writes all fields of an entity as k=v, its statistics last.
+// appendLine appends all fields of an entity as key=value pairs, with statistics last.
 func (t *codeTable[T]) appendLine(dst []byte, v *T, now time.Time) []byte {
 	start := len(dst)
 	for i := range t.codes {
@@ -103,16 +103,15 @@ func (t *codeTable[T]) appendLine(dst []byte, v *T, now time.Time) []byte {
 	return append(dst, '\n')
 }
 
-// isListed reports whether the code has a place of its own where all fields of an entity are isListed: statistics are there as
-// what they are.
+// isListed reports whether a listing of all fields includes the code. Statistics are separate.
 func (c *fieldCode[T]) isListed() bool {
 	return c.role != roleNameAlias && c.role != roleFormat && c.role != roleStatistic && c.name != allStatsCode
 }
 
-// allStatsCode is the name of the code for all statistics at once.
+// allStatsCode is the name of the code that stands for all statistics.
 const allStatsCode = "stats"
 
-// jsonObject returns all fields of an entity for JSON.
+// jsonObject returns all fields of an entity for JSON encoding.
 func (t *codeTable[T]) jsonObject(v *T, now time.Time) map[string]any {
 	all := make(map[string]any, len(t.codes))
 	for i := range t.codes {
@@ -123,7 +122,7 @@ func (t *codeTable[T]) jsonObject(v *T, now time.Time) map[string]any {
 	return all
 }
 
-// helpText returns the table as text: letter, name, what can be done with it and what it means.
+// helpText returns one line per code: letter, name, usage and description.
 func (t *codeTable[T]) helpText() string {
 	var b strings.Builder
 	for i := range t.codes {
@@ -133,7 +132,6 @@ func (t *codeTable[T]) helpText() string {
 	return b.String()
 }
 
-// usageLabel says what can be done with a code.
 func (c *fieldCode[T]) usageLabel() string {
 	switch c.role {
 	case roleName, roleNameAlias, roleFarmFilter:
@@ -146,7 +144,7 @@ func (c *fieldCode[T]) usageLabel() string {
 	return "read"
 }
 
-// The words for whether an entity is in service. That a physical drains is our own.
+// Values of the state field. mod_athena has no drain state.
 const (
 	stateOn    = "on"
 	stateOff   = "off"
@@ -170,7 +168,7 @@ func formatUpDown(down bool) string {
 	return "up"
 }
 
-// nilIfZero returns a figure, or nil if it is 0, which stands for one that is not nilIfZero.
+// nilIfZero maps 0, which means unknown, to nil.
 func nilIfZero(v float64) any {
 	if v == 0 {
 		return nil
@@ -178,8 +176,9 @@ func nilIfZero(v float64) any {
 	return v
 }
 
-// newPhysTable returns the codes of physicals. Of mod_athena's own table only h, f and %c are attested, and not what c means:
-// its other letters take their places here once they are known.
+// newPhysTable returns the codes for physicals. The surviving mod_athena documentation shows only
+// h, f and %c, and does not define c. Its other letters should take precedence if they become
+// known.
 func newPhysTable() *codeTable[Phys] {
 	return &codeTable[Phys]{
 		entityKind:      "physical",
@@ -216,7 +215,7 @@ func newPhysTable() *codeTable[Phys] {
 	}
 }
 
-// physStatCode is a letter for a statistic that is often pushed. Every other one has its long name only.
+// physStatCode assigns a letter to a common statistic. Other statistics have only their name.
 func physStatCode(letter byte, name, description string) fieldCode[Phys] {
 	return fieldCode[Phys]{letter, name, roleStatistic, description, func(p *Phys, _ time.Time) any { return statValue(p.Stats, name) }}
 }
@@ -259,7 +258,7 @@ func physLabels(p *Phys, _ time.Time) any {
 	return all
 }
 
-// newFarmTable returns the codes of farms. Nothing of mod_athena's table is attested but that there was one, and f.
+// newFarmTable returns the codes for farms. Only f is known to match mod_athena.
 func newFarmTable() *codeTable[Farm] {
 	return &codeTable[Farm]{
 		entityKind: "farm",
@@ -298,7 +297,6 @@ func formatForward(f node.Forward) string {
 	return f.Farm
 }
 
-// newEngineTable returns the codes of the engine itself.
 func newEngineTable() *codeTable[Self] {
 	return &codeTable[Self]{
 		entityKind: "engine",

@@ -1,6 +1,6 @@
-// Package athena is mod_athena's interface over HTTP: programs ask it which member of a farm to use, look at farms, physicals and
-// the engine, push statistics and set states. It owns the paths, the grammar, the codes and the replies; who is chosen, and
-// what becomes of an update, is its [Engine]'s business.
+// Package athena implements mod_athena's HTTP API. Programs use it to ask which member of a farm to
+// use, inspect farms, physicals and the agent, push statistics and set states. The package handles
+// paths, query syntax, field codes and responses. An [Engine] chooses members and applies updates.
 //
-// The reference of the interface is contrib/docs/athena-api.md.
+// The API reference is contrib/docs/athena-api.md.
 package athena

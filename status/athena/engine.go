@@ -7,108 +7,110 @@ import (
 	"backhand/gossip/node"
 )
 
-// Engine is what the interface asks and changes: farms, physicals and this agent itself, the same whichever address was asked.
-// Its methods may be called by any number of goroutines.
+// Engine is the backend of the API. It gives access to farms, physicals and the agent, regardless
+// of the listener that a request arrived on. It must be safe for concurrent use.
 type Engine interface {
-	// Balance chooses members of a farm by its chain for queries, and counts each as an assignment. It returns an
-	// *UnknownError if there is no such farm; a Choice without members if nobody is eligible. Any other error is the
-	// engine's own fault. The slices of a Choice are only read.
+	// Balance chooses members with the farm's query chain and counts each as an assignment. It
+	// returns an *UnknownError for an unknown farm, and a Choice without members if none is
+	// eligible. Any other error is internal. The caller does not modify the Choice's slices.
 	Balance(Question) (Choice, error)
-	// Done says that the work for which members were chosen has ended, of all of these, 1 or more, or of none. It is optional for
-	// programs to say so. The handler says it as well of members that it was given for a query that it could not answer as a
-	// whole. It returns an *UnknownError if there is no such farm, or no such member of it. The slice is only read.
+	// Done atomically reports that one or more assignments have finished. Clients need not report
+	// this. The handler also calls it to undo a query that failed partway. It returns an
+	// *UnknownError for an unknown farm or member, and must not modify the slice.
 	Done([]Ended) error
-	// Farms and Physes return all there are, in the order of the file, then by name. The caller may keep them.
+	// Farms and Physes list all entities in configuration order, then by name. The caller may
+	// retain the results.
 	Farms(now time.Time) []Farm
 	Physes(now time.Time) []Phys
-	// Self returns what the engine knows of itself.
+	// Self returns the agent's own status.
 	Self(now time.Time) Self
-	// Update takes all of the updates, 1 to 1,000, or none. by is who sent them: an address ("192.0.2.1 for 10.0.0.7" through a
-	// proxy), the name of a token and an address ("deploy at 10.0.0.7"), or a person at this host. Names are as they came, and may be unknown: then it returns an *UnknownError. Of what
-	// is no business of the interface's it returns a *RefusedError. Any other error is said in the reply (400). The updates
-	// may share what their pointers and slices hold: it is only read.
+	// Update atomically applies 1 to 1,000 updates. by identifies the sender: an address
+	// ("192.0.2.1 for 10.0.0.7" through a proxy), a token name and address ("deploy at 10.0.0.7"),
+	// or a local user. It returns an *UnknownError for an unknown name and a *RefusedError for a
+	// change that the API may not make. Other errors are sent to the client with status 400. The
+	// updates may share pointers and slices, which must not be modified.
 	Update(by string, updates []node.Update) error
 }
 
-// Question is a query for members.
+// Question is a balance query for one farm.
 type Question struct {
 	Farm    string
-	Members int        // how many different ones are wanted, 1 to 64
-	Client  netip.Addr // on whose behalf: who asks, unless the query says otherwise; always valid
-	Explain bool       // lines for people are wanted; such a query is no assignment
+	Members int        // number of distinct members wanted, 1 to 64
+	Client  netip.Addr // the caller, unless the query names another client; always valid
+	Explain bool       // explain the choice; such a query is not an assignment
 }
 
-// Choice is the answer.
+// Choice is the result of a balance query.
 type Choice struct {
-	Members []Chosen // the best first; none: nobody is eligible
-	Forward string   // complete URL to go to instead, if nobody is eligible; "": there is none
-	Why     string   // why nobody is eligible
-	Explain []string // lines for people, if they were asked for
+	Members []Chosen // best first; empty if no member is eligible
+	Forward string   // absolute fallback URL if no member is eligible; may be empty
+	Why     string   // the reason that no member is eligible
+	Explain []string // human-readable explanation, if requested
 }
 
-// Ended is that the work has ended for which a member was chosen.
+// Ended reports that an assignment has finished. Both names are unvalidated client input.
 type Ended struct {
-	Farm   string // that was asked for
-	Member string // as people call it; both as they came, and may be unknown
+	Farm   string
+	Member string
 }
 
-// Chosen is a member that was chosen.
+// Chosen is a member selected by a balance query.
 type Chosen struct {
-	Name string // as people call it
-	URL  string // http://, https:// or h2c://host:port, perhaps with a path
+	Name string
+	URL  string // http://, https:// or h2c://host:port, with an optional path
 }
 
-// Farm is a farm as the interface shows it.
+// Farm is the status of a farm.
 type Farm struct {
 	node.FarmInfo
-	Chain      []string // the steps for queries
+	Chain      []string // steps of the chain used for queries
 	Members    int
 	Candidates int
-	Names      []string // of the members
-	Chosen     uint64   // by this agent, queries included
+	Names      []string // member names
+	Chosen     uint64   // assignments made by this agent, including queries
 }
 
-// Phys is a member of a farm: a physical or a node. One physical in several farms is one for each.
+// Phys is the status of a physical or node in one farm. A member of several farms has one per farm.
 type Phys struct {
 	Name     string
 	Farm     string
 	URL      string
-	Node     bool // it runs an agent
+	Node     bool // the member runs an agent
 	Standing node.Standing
-	Capacity float64 // 0: not known
+	Capacity float64 // 0 if unknown
 	Weight   float64
 	Labels   []node.Label
-	Stats    []node.Stat // pushed, by name; never written to
-	Updated  time.Time   // when statistics came last; zero: never
+	Stats    []node.Stat // pushed statistics, sorted by name; read-only
+	Updated  time.Time   // time of the last push; zero if none
 	Expect   time.Duration
 	Chosen   uint64
-	Under    int64 // requests that this agent has under way there
-	Fit      bool  // may be chosen
+	Under    int64 // requests in flight from this agent
+	Fit      bool  // eligible to be chosen
 	Why      string
 }
 
-// Self is the agent's own state.
+// Self is the agent's own status.
 type Self struct {
 	Name, ID, Version string
 	Started           time.Time
 	Farms, Physicals  int
 	Nodes             int
 
-	Mirrors []string // the engines to which it is mirrored, and how that goes, a sentence each
+	Mirrors []string // one sentence per mirror target, describing its state
 
-	// As [Counts] has them. The handler fills them in; what an engine says of them does not matter.
+	// The handler overwrites these with the values from [Counts].
 	Queries, Updates, Mirrored, Refused uint64
 }
 
-// UnknownError says that nothing is known under a name.
+// UnknownError reports an unknown name (status 404).
 type UnknownError struct {
-	What  string   // "farm", "physical" and the like
-	Name  string   // what was asked for
-	Known []string // what there is
+	What  string   // kind of entity, such as "farm" or "physical"
+	Name  string   // the requested name
+	Known []string // the valid names
 }
 
-// RefusedError says why nobody may do what was asked for here, and what to do instead (403).
+// RefusedError reports that an operation is forbidden, and what to do instead (status 403).
 type RefusedError struct{ Why string }
 
-// Error returns it.
+// Error returns e.Why.
 func (e *RefusedError) Error() string { return e.Why }

@@ -11,10 +11,9 @@ import (
 
 const statusTooLarge = http.StatusRequestEntityTooLarge
 
-// maxKnownNames is how many names an UnknownError tells.
 const maxKnownNames = 32
 
-// Error names what there is, at most 32 of it.
+// Error returns a message that lists up to 32 valid names.
 func (e *UnknownError) Error() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "unknown %s %s", e.What, quoteTruncated(e.Name))
@@ -29,7 +28,7 @@ func (e *UnknownError) Error() string {
 	return b.String()
 }
 
-// quoteTruncated writes what a client sent, shortened.
+// quoteTruncated quotes client input for an error message.
 func quoteTruncated(s string) string {
 	const maxLen = 80
 	if len(s) > maxLen {
@@ -38,7 +37,7 @@ func quoteTruncated(s string) string {
 	return strconv.Quote(s)
 }
 
-// httpError is an error with the status that goes with it.
+// httpError is an error with an HTTP status code.
 type httpError struct {
 	status  int
 	message string
@@ -46,7 +45,6 @@ type httpError struct {
 
 func (e *httpError) Error() string { return e.message }
 
-// errorStatusCode returns the status of a reply that tells of an error.
 func errorStatusCode(err error) int {
 	if f, ok := errors.AsType[*httpError](err); ok {
 		return f.status
@@ -60,7 +58,8 @@ func errorStatusCode(err error) int {
 	return http.StatusBadRequest
 }
 
-// escapingHint returns what to do about an error where the mark E is likely to be its cause, or "".
+// escapingHint returns a hint if the E prefix, which marks a query as URL-encoded, is the likely
+// cause of err. Otherwise it returns "".
 func (q *query) escapingHint(err error) string {
 	if _, ok := errors.AsType[*syntaxError](err); ok && q.looksEscaped() {
 		return "; a URL-encoded query string must begin with E"

@@ -11,28 +11,27 @@ import (
 )
 
 const (
-	maxFormatBytes = 1024 // bytes of a format
-	maxPadWidth    = 200  // characters to which a value is filled up
+	maxFormatBytes = 1024
+	maxPadWidth    = 200 // in characters
 )
 
-// lineFormat is how an entity is written: printf's manner, with codes in place of types.
+// lineFormat is a parsed printf-style format for one entity, with field codes as verbs.
 type lineFormat[T any] []formatSegment[T]
 
-// formatSegment is text, or a code.
+// formatSegment is either literal text or a field code.
 type formatSegment[T any] struct {
 	text  string
-	code  *fieldCode[T] // nil: text
-	width int           // characters that it takes at least; below 0: filled up on the right
+	code  *fieldCode[T] // nil for literal text
+	width int           // minimum width in characters; negative pads on the right
 }
 
-// formatError is what is wrong with a format.
 type formatError struct {
-	offset  int // offset
+	offset  int
 	message string
 }
 
-// parseFormat reads a format: %h or %{name} for a value, %8h and %-8h for one that is filled up with blanks, %% for a percent
-// sign; \n, \t, \\ and \" as in C.
+// parseFormat parses a format. %h and %{name} insert a value, %8h and %-8h pad it with spaces, and
+// %% is a percent sign. \n, \t, \\ and \" are as in C.
 func parseFormat[T any](t *codeTable[T], s string) (lineFormat[T], *formatError) {
 	if len(s) > maxFormatBytes {
 		return nil, &formatError{maxFormatBytes, "the format is longer than 1024 bytes"}
@@ -72,7 +71,7 @@ func parseFormat[T any](t *codeTable[T], s string) (lineFormat[T], *formatError)
 	return all, nil
 }
 
-// decodeBackslashEscape returns what a backslash before s stands for.
+// decodeBackslashEscape decodes the escape sequence whose backslash precedes s.
 func decodeBackslashEscape(s string) (byte, bool) {
 	if s == "" {
 		return 0, false
@@ -88,7 +87,7 @@ func decodeBackslashEscape(s string) (byte, bool) {
 	return 0, false
 }
 
-// parseFormatVerb reads what follows a percent sign, and says how many bytes it takes.
+// parseFormatVerb parses the verb after a percent sign and returns its length in bytes.
 func parseFormatVerb[T any](t *codeTable[T], s string) (p formatSegment[T], n int, formatErr *formatError) {
 	left := strings.HasPrefix(s, "-")
 	if left {
@@ -117,7 +116,7 @@ func parseFormatVerb[T any](t *codeTable[T], s string) (p formatSegment[T], n in
 	return p, n + size, nil
 }
 
-// parseCodeKey returns the letter, or the name in braces, that s begins with, and how many bytes it takes.
+// parseCodeKey returns the letter or {name} at the start of s and its length in bytes.
 func parseCodeKey(s string) (key string, size int, formatErr *formatError) {
 	switch {
 	case s == "":
@@ -133,7 +132,7 @@ func parseCodeKey(s string) (key string, size int, formatErr *formatError) {
 	return s[1:end], end + 1, nil
 }
 
-// append writes an entity, and ends the line if the format does not.
+// append formats v, appends it to dst and adds a final newline if there is none.
 func (f lineFormat[T]) append(dst []byte, v *T, now time.Time) []byte {
 	start := len(dst)
 	for i := range f {
@@ -152,7 +151,7 @@ func (f lineFormat[T]) append(dst []byte, v *T, now time.Time) []byte {
 	return dst
 }
 
-// padToWidth brings what begins at start to a width.
+// padToWidth pads dst[start:] with spaces, on the right if width is negative.
 func padToWidth(dst []byte, start, width int) []byte {
 	padding := max(width, -width) - utf8.RuneCount(dst[start:])
 	if padding <= 0 {
@@ -166,13 +165,12 @@ func padToWidth(dst []byte, start, width int) []byte {
 	return append(dst, value...)
 }
 
-// missingValue stands where there is no figure.
 const missingValue = "-"
 
-// The values of codes are strings, bools, ints, uint64s, float64s, lists of strings, lists of statistics, or nil for what is
-// not known.
+// A field's value is a string, bool, int, uint64, float64, []string, []node.Stat, or nil if
+// unknown.
 
-// appendValue writes the value of a code as text, on one line.
+// appendValue appends a field's value as single-line text.
 func appendValue(dst []byte, value any) []byte {
 	switch v := value.(type) {
 	case string:
@@ -204,7 +202,7 @@ func appendValue(dst []byte, value any) []byte {
 	return append(dst, missingValue...)
 }
 
-// appendStats writes statistics as name=value, with a separator between them.
+// appendStats appends statistics as name=value pairs.
 func appendStats(dst []byte, stats []node.Stat, separator byte) []byte {
 	for i, s := range stats {
 		if i > 0 {
@@ -216,7 +214,7 @@ func appendStats(dst []byte, stats []node.Stat, separator byte) []byte {
 	return dst
 }
 
-// appendNumber writes a number as JSON does: with an exponent only if it is very large or small.
+// appendNumber formats v as JSON does, with an exponent only if it is very large or small.
 func appendNumber(dst []byte, v float64) []byte {
 	if a := math.Abs(v); a != 0 && (a < 1e-6 || a >= 1e21) {
 		return strconv.AppendFloat(dst, v, 'e', -1, 64)
@@ -224,7 +222,7 @@ func appendNumber(dst []byte, v float64) []byte {
 	return strconv.AppendFloat(dst, v, 'f', -1, 64)
 }
 
-// appendPair writes name=value for people and scripts: a value with spaces or quotes is quoted as in Go.
+// appendPair appends name=value. A value with spaces or quotes is quoted as in Go.
 func appendPair(dst []byte, name string, value any) []byte {
 	dst = append(append(dst, name...), '=')
 	text := string(appendValue(nil, value))
@@ -234,7 +232,7 @@ func appendPair(dst []byte, name string, value any) []byte {
 	return append(dst, text...)
 }
 
-// jsonValue returns the value of a code as encoding/json is to write it.
+// jsonValue sanitizes a field's value for encoding/json.
 func jsonValue(value any) any {
 	switch v := value.(type) {
 	case string:
@@ -244,7 +242,7 @@ func jsonValue(value any) any {
 			return nil
 		}
 	case []string:
-		all := make([]string, 0, len(v)) // never nil: JSON has [] for none
+		all := make([]string, 0, len(v)) // non-nil, to encode as []
 		for _, s := range v {
 			all = append(all, node.Printable(s))
 		}
@@ -261,10 +259,10 @@ func jsonValue(value any) any {
 
 func isFinite(v float64) bool { return !math.IsNaN(v) && !math.IsInf(v, 0) }
 
-// roundedSeconds returns a length of time in roundedSeconds, exact to a millisecond.
+// roundedSeconds converts d to seconds with millisecond precision.
 func roundedSeconds(d time.Duration) float64 { return math.Round(d.Seconds()*1000) / 1000 }
 
-// secondsSince returns for how many seconds something has been so; nil if it is not known secondsSince when.
+// secondsSince returns the seconds from t to now, or nil if t is zero.
 func secondsSince(t, now time.Time) any {
 	if t.IsZero() {
 		return nil

@@ -14,13 +14,13 @@ import (
 	"backhand/gossip/node"
 )
 
-// DefaultPath is where the interface is unless the file says otherwise, as in mod_athena.
+// DefaultPath is the default path prefix of the API, as in mod_athena.
 const DefaultPath = "/athena"
 
-// Part is a part of the interface to which access is given.
+// Part is a section of the API with its own access control.
 type Part uint8
 
-// The parts, as mod_athena's directories had them.
+// The parts correspond to mod_athena's directories.
 const (
 	PartBalance Part = iota
 	PartStatus
@@ -28,7 +28,7 @@ const (
 	PartMirror
 )
 
-// String returns the word that stands in the path and in the file.
+// String returns the name used in paths and in the configuration.
 func (p Part) String() string {
 	switch p {
 	case PartBalance:
@@ -41,37 +41,37 @@ func (p Part) String() string {
 	return "mirror"
 }
 
-// Config is what New needs.
+// Config configures the handler returned by [New].
 type Config struct {
-	// Path is below which everything is. Default: DefaultPath.
+	// Path is the path prefix of all endpoints. Default: DefaultPath.
 	Path string
-	// Engine is asked and told. Required.
+	// Engine answers queries and applies updates. Required.
 	Engine Engine
-	// Allow says who may use a part. It is asked for the TCP peer and for every address that the request names in
-	// X-Forwarded-For, X-Real-Ip or Forwarded. Default: loopback only, for all parts.
+	// Allow reports whether an address may use a part. It is called for the TCP peer and for every
+	// address in X-Forwarded-For, X-Real-Ip and Forwarded. Default: loopback only.
 	Allow func(part Part, addr netip.Addr) bool
-	// Tokens are what has to be sent besides, for the parts that they open. They are only read. Default: none, and nothing has to.
+	// Tokens are required, in addition, for the parts that they list. The slice is not modified.
 	Tokens []Token
-	// Mirror takes in what other engines tell. Default: mirroring is not enabled.
+	// Mirror applies state sent by other agents. If nil, mirroring is disabled.
 	Mirror Mirror
-	// Log hears of what the engine should not have done. Default: nobody does.
+	// Log receives unexpected engine errors. Default: discard.
 	Log *slog.Logger
-	// Now is the time. Default: time.Now.
+	// Now returns the current time. Default: time.Now.
 	Now func() time.Time
-	// Counts is where it counts, so that a handler can go on where another one has stopped. Default: from 0.
+	// Counts lets a new handler continue the counters of an old one. Default: new counters.
 	Counts *Counts
 }
 
-// Counts is what was done.
+// Counts holds the API's usage counters.
 type Counts struct {
-	Queries atomic.Uint64 // farms for which members were asked
-	Updates atomic.Uint64 // of a farm or a physical, that were taken
-	Refused atomic.Uint64 // requests over HTTP that were answered by an error
+	Queries atomic.Uint64 // farms queried for members
+	Updates atomic.Uint64 // accepted updates of a farm or physical
+	Refused atomic.Uint64 // HTTP requests that got an error response
 
-	Mirrored atomic.Uint64 // farms and physicals of which other engines told, and that are listed here
+	Mirrored atomic.Uint64 // mirrored entries received for locally configured farms and physicals
 }
 
-// New returns what answers below the path, as the package's documentation has it; everywhere else it answers 404.
+// New returns a handler that serves the API under cfg.Path and responds with 404 elsewhere.
 func New(cfg Config) http.Handler {
 	if cfg.Allow == nil {
 		cfg.Allow = func(_ Part, a netip.Addr) bool { return a.IsLoopback() }
@@ -100,32 +100,31 @@ func New(cfg Config) http.Handler {
 
 type handler struct {
 	cfg          Config
-	pathPrefix   string // path below which everything is, with a slash at either end
+	pathPrefix   string // begins and ends with a slash
 	farmCodes    *codeTable[Farm]
 	physCodes    *codeTable[Phys]
 	engineCodes  *codeTable[Self]
 	endpoints    map[string]endpoint
-	tokenParts   partSet   // that need a token
+	tokenParts   partSet   // parts that require a token
 	exchangePool sync.Pool // of *exchange
 
-	textContentType, jsonContentType, noStore, noSniff []string // values of fields, shared by all replies and never written to
+	textContentType, jsonContentType, noStore, noSniff []string // shared header values; read-only
 
 	counts *Counts
 
-	mirrorMu sync.Mutex // held while what another engine tells is taken in
+	mirrorMu sync.Mutex // serializes applyMirrorBody
 }
 
-// endpoint is a path of the interface.
 type endpoint struct {
 	part           Part
-	allowedMethods string // methods
+	allowedMethods string // value of the Allow header
 	serve          func(*exchange) error
-	startsRequest  func(*arg) bool // begins the next embedded request of a form
+	startsRequest  func(*arg) bool // reports whether a form argument starts an embedded request
 }
 
 const (
 	readMethods     = "GET, HEAD"
-	writeMethods    = "GET, POST" // no HEAD: nobody expects that it changes something
+	writeMethods    = "GET, POST" // no HEAD, which must not have side effects
 	postOnlyMethods = "POST"
 )
 
@@ -143,29 +142,30 @@ func (h *handler) newEndpoints() map[string]endpoint {
 	}
 }
 
-// endpointNames are the paths, in the order in which they are told.
+// endpointNames lists the endpoints for error messages.
 const endpointNames = "balance, status/farm, status/phys, status/engine, status/debug, update/farm, update/phys, mirror/farm and " +
 	"mirror/phys"
 
-// exchange is one request over HTTP and its reply. It is used again, so that a query for members takes no memory.
+// exchange holds one HTTP request and its response. It is pooled, so balance queries do not
+// allocate.
 type exchange struct {
 	query
 	req            *http.Request
-	clientAddrs    []netip.Addr // the TCP peer, and for whom it asks
-	tokenName      string       // who has the token that was asked for; "": none was
+	clientAddrs    []netip.Addr // the TCP peer, then the forwarded addresses
+	tokenName      string       // owner of the token; empty if none was required
 	balanceOptions []balanceOptions
 	results        []balanceResult
 	doneReports    []Ended
-	receivedAt     time.Time // when the body of another engine began to come
-	mirrorBody     []byte    // of another engine
+	receivedAt     time.Time // when reading of mirrorBody began
+	mirrorBody     []byte
 
 	status        int
-	authChallenge string // WWW-Authenticate; "": none
-	respondJSON   bool   // the reply is JSON
+	authChallenge string // WWW-Authenticate value, if any
+	respondJSON   bool
 	responseBody  []byte
 }
 
-// Exchanges that grew larger are not used again.
+// Exchanges that have grown beyond these limits are not returned to the pool.
 const (
 	maxPooledBodyBytes = 64 << 10
 	maxPooledArgs      = 1024
@@ -194,7 +194,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		header.Set("WWW-Authenticate", x.authChallenge)
 	}
 	w.WriteHeader(x.status)
-	_, _ = w.Write(x.responseBody) // whether the client still waits for it is nobody's business
+	_, _ = w.Write(x.responseBody) // the client may be gone
 	if cap(x.responseBody) <= maxPooledBodyBytes && cap(x.args) <= maxPooledArgs {
 		clear(x.results)
 		clear(x.doneReports)
@@ -204,7 +204,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serve finds out what is asked for, and whether this may be.
+// serve authorizes, parses and dispatches the request.
 func (h *handler) serve(x *exchange, w http.ResponseWriter) error {
 	name := h.relativePath(x.req.URL.Path)
 	p, pathExists := h.endpoints[name]
@@ -238,7 +238,7 @@ func (h *handler) serve(x *exchange, w http.ResponseWriter) error {
 	return p.serve(x)
 }
 
-// relativePath returns the part of a path that is relativePath ours, without a slash at its end; "" if it is not.
+// relativePath strips the API's prefix and a trailing slash. It returns "" for other paths.
 func (h *handler) relativePath(path string) string {
 	name, ok := strings.CutPrefix(path, h.pathPrefix)
 	if !ok {
@@ -247,7 +247,7 @@ func (h *handler) relativePath(path string) string {
 	return strings.TrimSuffix(name, "/")
 }
 
-// containsMethod reports whether a list of methods has one.
+// containsMethod reports whether the comma-separated list contains method.
 func containsMethod(list, method string) bool {
 	for m := range strings.SplitSeq(list, ", ") {
 		if m == method {
@@ -257,7 +257,7 @@ func containsMethod(list, method string) bool {
 	return false
 }
 
-// writeError makes a reply of an error.
+// writeError replaces the response with an error message.
 func (h *handler) writeError(x *exchange, err error) {
 	h.counts.Refused.Add(1)
 	x.status = errorStatusCode(err)
@@ -270,7 +270,7 @@ func (h *handler) writeError(x *exchange, err error) {
 	x.responseBody = append(append(x.responseBody, "error: "+text...), '\n')
 }
 
-// writeJSON appends a value to the reply as JSON.
+// writeJSON appends v to the response as JSON.
 func (x *exchange) writeJSON(v any) error {
 	x.respondJSON = true
 	text, err := json.Marshal(v)

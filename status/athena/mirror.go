@@ -12,27 +12,27 @@ import (
 	"backhand/gossip/node"
 )
 
-// Mirror takes in what another engine tells of farms, or of physicals, at most 1,000 of them: of those that are listed here,
-// what is newer than what is known. It returns how many are listed, and in what the two engines differ, a sentence each. The error
-// is that something cannot be, which is a mistake of who sends it (400): then nothing was taken. by is who sends it, as of updates.
+// Mirror applies the state of up to 1,000 farms or physicals sent by another agent. It uses only
+// entries that are configured locally and newer than the local state. It returns the number of
+// locally configured entries and one sentence per difference between the two configurations. If an
+// entry is invalid, it applies nothing and returns an error (status 400). by identifies the sender,
+// as in [Engine.Update].
 type Mirror func(by string, said []node.Said) (listed int, differences []string, err error)
 
 const (
-	// mirrorDisabledMessage is a fixed protocol constant: [Told.add] compares replies with it across versions.
+	// mirrorDisabledMessage is part of the protocol: Told.addReply matches it across versions.
 	mirrorDisabledMessage = "mirroring is not enabled"
-	differencePrefix      = "difference: " // begins a line of the reply
+	differencePrefix      = "difference: " // starts each line of a text response
 )
 
-// mirrorResponse is the reply to another engine.
 type mirrorResponse struct {
-	Engine      string   `json:"engine"` // another one after a restart
+	Engine      string   `json:"engine"` // instance ID; changes on restart
 	Listed      int      `json:"listed"`
 	Differences []string `json:"differences"`
 }
 
-// readMirrorBody reads the body for a place of mirror.
 func (h *handler) readMirrorBody(x *exchange, w http.ResponseWriter) (err error) {
-	x.receivedAt = h.cfg.Now() // ages count from here: a body may take long
+	x.receivedAt = h.cfg.Now() // ages are relative to this time, since the body may arrive slowly
 	_, x.mirrorBody, err = readBody(w, x.req, mediaTypeJSON)
 	return err
 }
@@ -40,7 +40,7 @@ func (h *handler) readMirrorBody(x *exchange, w http.ResponseWriter) (err error)
 func (h *handler) serveMirrorFarm(x *exchange) error { return h.serveMirror(x, true) }
 func (h *handler) serveMirrorPhys(x *exchange) error { return h.serveMirror(x, false) }
 
-// serveMirror hands on what another engine tells, once all of it is understood.
+// serveMirror validates the whole body, passes it to Config.Mirror and reports the differences.
 func (h *handler) serveMirror(x *exchange, farms bool) error {
 	listed, differences, err := h.applyMirrorBody(x, farms)
 	if err != nil {
@@ -59,7 +59,7 @@ func (h *handler) serveMirror(x *exchange, farms bool) error {
 	return nil
 }
 
-// applyMirrorBody takes one body at a time: understood, it may take many times the memory that it did as text.
+// applyMirrorBody handles one body at a time, because a parsed body can be many times larger.
 func (h *handler) applyMirrorBody(x *exchange, farms bool) (listed int, differences []string, err error) {
 	h.mirrorMu.Lock()
 	defer h.mirrorMu.Unlock()
@@ -70,28 +70,29 @@ func (h *handler) applyMirrorBody(x *exchange, farms bool) (listed int, differen
 	return h.cfg.Mirror(x.describeSender(), entries)
 }
 
-// instanceID returns what is another after each start of the engine: then it has forgotten statistics.
+// instanceID returns an ID that changes on each restart, when pushed statistics are lost.
 func (h *handler) instanceID(now time.Time) string {
 	s := h.cfg.Engine.Self(now)
 	return s.ID + "-" + s.Started.UTC().Format("20060102T150405.000")
 }
 
 const (
-	mirrorTimeout          = 5 * time.Second // for one request and its reply
-	maxMirrorResponseBytes = 1 << 20         // bytes of a reply that are read
-	maxRemoteTextBytes     = 256             // bytes of what another engine says that are kept
+	mirrorTimeout          = 5 * time.Second // per request
+	maxMirrorResponseBytes = 1 << 20
+	maxRemoteTextBytes     = 256 // per string from the target
 	maxDifferences         = 1001
 )
 
-// Told is what another engine said to what it was told.
+// Told is a mirror target's combined response to [Target.Tell].
 type Told struct {
-	Engine      string   // is another one after each start of it; "" if it was not told anything
-	Listed      int      // of what it was told of, how many farms and physicals its file lists
-	Differences []string // of the two files, a sentence each; not trusted, but on one line of visible characters
+	Engine      string   // instance ID, which changes on restart; empty if no request succeeded
+	Listed      int      // how many of the sent farms and physicals the target has configured
+	Differences []string // configuration differences; untrusted, but sanitized to one line each
 }
 
-// Tell tells the engine all of that, farms before physicals, in as many requests as it takes, each within 5 s. After an error it
-// has perhaps taken some of it, which does no harm. Where there is nothing to tell, it only looks who answers.
+// Tell mirrors the entries to the target, farms first, in as many requests as needed. Each request
+// times out after 5 s. After an error the target may have applied some entries, which is harmless.
+// With no entries, Tell only probes the target.
 func (t *Target) Tell(ctx context.Context, entries []node.Said) (result Told, err error) {
 	if len(entries) == 0 {
 		return result, t.postMirrorBody(ctx, false, []byte("[]"), &result)
@@ -104,7 +105,8 @@ func (t *Target) Tell(ctx context.Context, entries []node.Said) (result Told, er
 			}
 		}
 		for len(batch) > 0 {
-			body, n, err := encodeMirrorBody(batch, time.Now()) // now: ages would grow while they wait
+			// Encode just before sending, so that the ages are current.
+			body, n, err := encodeMirrorBody(batch, time.Now())
 			if err != nil {
 				return result, err
 			}
@@ -117,7 +119,7 @@ func (t *Target) Tell(ctx context.Context, entries []node.Said) (result Told, er
 	return result, nil
 }
 
-// postMirrorBody sends a body, and adds the reply to what was said before.
+// postMirrorBody sends one body and merges the response into result.
 func (t *Target) postMirrorBody(ctx context.Context, farms bool, body []byte, result *Told) error {
 	ctx, cancel := context.WithTimeout(ctx, mirrorTimeout)
 	defer cancel()
@@ -132,7 +134,7 @@ func (t *Target) postMirrorBody(ctx context.Context, farms bool, body []byte, re
 	return result.addReply(r)
 }
 
-// addReply takes a reply in.
+// addReply validates a response and merges it into t.
 func (t *Told) addReply(r Reply) error {
 	const checkURL = "check that the URL includes the API's path, as in http://10.58.4.2:4446/athena"
 	var reply mirrorResponse
@@ -158,7 +160,7 @@ func (t *Told) addReply(r Reply) error {
 	return nil
 }
 
-// sanitizeRemoteText returns what another engine says as one that may be shown.
+// sanitizeRemoteText truncates text from another agent and makes it printable.
 func sanitizeRemoteText(s string) string {
 	return node.Printable(strings.Clone(strings.ToValidUTF8(s[:min(len(s), maxRemoteTextBytes)], "")))
 }

@@ -12,7 +12,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// The bodies of mirror/farm and mirror/phys, as the package's documentation has them.
+// The is an element of the list that is posted to mirror/farm or mirror/phys.
 type mirrorEntryJSON struct {
 	Name    string     `json:"name"`
 	Members []string   `json:"members,omitzero"`
@@ -38,12 +38,13 @@ type statJSON struct {
 }
 
 const (
-	maxMirrorAge  = 100 * 365 * 24 * time.Hour // of anything in a body
-	maxStateBytes = 16                         // bytes of a state's word
+	maxMirrorAge  = 100 * 365 * 24 * time.Hour
+	maxStateBytes = 16
 )
 
-// encodeMirrorBody writes a body about the first of all, as many of them as fit: farms or physicals, whichever the first is. At least
-// one is in it, if there is one.
+// encodeMirrorBody encodes the longest prefix of all that fits in one body and has only farms or
+// only physicals. It returns the number of entries encoded, which is at least 1 unless all is
+// empty.
 func encodeMirrorBody(all []node.Said, now time.Time) (body []byte, n int, err error) {
 	body = append(body, '[')
 	for ; n < min(len(all), maxRequests) && all[n].Farm == all[0].Farm; n++ {
@@ -80,12 +81,12 @@ func newStateJSON(v *node.SaidState, now time.Time) *stateJSON {
 	return &stateJSON{v.State, v.Why, v.By, ageSeconds(v.Since, now), v.Counter, v.Node.String()}
 }
 
-// ageSeconds returns how many seconds ago that was, exact to a millisecond.
+// ageSeconds returns the age of at in seconds, clamped to [0, maxMirrorAge].
 func ageSeconds(at, now time.Time) float64 {
 	return roundedSeconds(min(max(0, now.Sub(at)), maxMirrorAge))
 }
 
-// parseMirrorBody reads a body that came at that time.
+// parseMirrorBody parses a body. Ages in it are relative to now.
 func parseMirrorBody(body []byte, farms bool, now time.Time) (all []node.Said, err error) {
 	dec := json.NewDecoder(bytes.NewReader(body))
 	if t, err := dec.Token(); err != nil || t != json.Delim('[') {
@@ -117,7 +118,7 @@ func parseMirrorBody(body []byte, farms bool, now time.Time) (all []node.Said, e
 	return all, nil
 }
 
-// bodySyntaxError is a mistake in the element that begins behind an offset.
+// bodySyntaxError returns an error for the first JSON element at or after offset at.
 func bodySyntaxError(body []byte, at int, message string) error {
 	for at < len(body) && bytes.IndexByte([]byte(" \t\r\n,"), body[at]) >= 0 {
 		at++
@@ -136,7 +137,7 @@ func describeJSONError(err error) string {
 	return "invalid JSON: " + err.Error()
 }
 
-// decode checks what can be checked here: whether versions and states can be, the engine knows.
+// decode validates the entry's syntax and converts it. The engine validates versions and states.
 func (w *mirrorEntryJSON) decode(farms bool, now time.Time) (v node.Said, err error) {
 	v = node.Said{Farm: farms, Name: w.Name, Members: w.Members}
 	if err := checkName(w.Name); err != nil {
@@ -187,7 +188,7 @@ func (w *stateJSON) decode(now time.Time) (v *node.SaidState, err error) {
 	return v, nil
 }
 
-// decodeStats reads statistics, each name once.
+// decodeStats converts statistics and rejects duplicate names.
 func decodeStats(all []statJSON, now time.Time) (stats []node.Stat, err error) {
 	for _, w := range all {
 		s := node.Stat{Name: w.Name, Value: w.Value}
@@ -207,7 +208,7 @@ func decodeStats(all []statJSON, now time.Time) (stats []node.Stat, err error) {
 	return stats, nil
 }
 
-// timeFromAge returns the time that many seconds ago.
+// timeFromAge returns the time age seconds before now.
 func timeFromAge(now time.Time, age float64) (time.Time, error) {
 	if !(age >= 0 && age <= maxMirrorAge.Seconds()) {
 		return time.Time{}, fmt.Errorf("expected an age from 0 to %.0f seconds, not %v", maxMirrorAge.Seconds(), age)
@@ -215,7 +216,7 @@ func timeFromAge(now time.Time, age float64) (time.Time, error) {
 	return now.Add(-time.Duration(age * float64(time.Second))), nil
 }
 
-// checkName returns what is wrong with the name of a farm or physical.
+// checkName validates the name of a farm or physical.
 func checkName(name string) error {
 	if name == "" || len(name) > node.MaxFarm || indexInvalidChar(name) >= 0 {
 		return fmt.Errorf("expected a name of 1 to %d bytes, without control characters", node.MaxFarm)

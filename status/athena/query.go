@@ -7,66 +7,65 @@ import (
 	"unicode/utf8"
 )
 
-// Limits of what one request over HTTP may ask.
+// Limits per HTTP request.
 const (
-	maxRequestsPerGET = 16   // embedded requests of a GET; mod_athena's ATH_MAX_EMBED
-	maxRequests       = 1000 // embedded requests of a POST, and updates of either
-	maxArgs           = 128  // arguments of one embedded request
-	maxQueryBytes     = 8192 // bytes of a query string
+	maxRequestsPerGET = 16   // embedded requests in a GET; mod_athena's ATH_MAX_EMBED
+	maxRequests       = 1000 // embedded requests in a POST, and updates by either method
+	maxArgs           = 128  // arguments per embedded request
+	maxQueryBytes     = 8192
 )
 
-// query is what one request over HTTP holds: embedded requests, each a list of arguments. Query strings, forms and JSON all
-// become this. It is used again for other requests.
+// query is a parsed query string, form or JSON body. One HTTP request can hold several embedded
+// requests, each a list of arguments. A query is reused across HTTP requests.
 type query struct {
 	args        []arg
-	requestEnds []int  // where in args each embedded request ends
-	raw         string // the query string as it was sent; "" for a body
-	decoded     string // the query string that args point into, escapes resolved
-	isEscaped   bool   // raw begins with E
+	requestEnds []int  // end index in args of each embedded request
+	raw         string // the query string as sent; empty for a body
+	decoded     string // the unescaped query string, which args point into
+	isEscaped   bool   // raw has the E prefix, which marks it as URL-encoded
 }
 
-// arg is one argument.
+// arg is a key=value argument or a bare word.
 type arg struct {
-	key         string // "" for a word that stands alone
-	value       string // the word, or what follows the equals sign; of quoted ones what is between the quotes, backslashes included
+	key         string // empty for a bare word
+	value       string // without surrounding quotes, but with backslash escapes intact
 	quoted      bool
-	inStats     bool // it stands among statistics, and is nothing else
-	offset      int  // offset of the argument
-	valueOffset int  // offset of the value
+	inStats     bool // appeared in a JSON "stats" object, so it must be a statistic
+	offset      int
+	valueOffset int
 }
 
-// syntaxError says what is wrong with the arguments, and where.
 type syntaxError struct {
-	position int // byte of the query string or the body as it was sent, from 1
+	position int // 1-based byte position in the query string or body as sent
 	message  string
 }
 
 func (e *syntaxError) Error() string { return fmt.Sprintf("at byte %d: %s", e.position, e.message) }
 
-// errorAt returns an error about what is at an offset.
+// errorAt returns a syntax error at the given offset in the decoded input.
 func (q *query) errorAt(at int, format string, args ...any) error {
 	return &syntaxError{position: q.rawPosition(at), message: fmt.Sprintf(format, args...)}
 }
 
-// rawPosition returns which byte of what was sent, from 1, stands at an offset.
+// rawPosition converts an offset in the decoded input to a 1-based position in the raw input.
 func (q *query) rawPosition(at int) int {
 	if !q.isEscaped {
 		return at + 1
 	}
-	i := 1 // behind the mark
+	i := 1 // skip the E prefix
 	for ; at > 0 && i < len(q.raw); at-- {
 		i += escapedLen(q.raw[i:])
 	}
 	return i + 1
 }
 
-// reset empties the query for a body, or for a query string if there is one.
+// reset prepares q for parsing the query string raw, or a body if raw is empty.
 func (q *query) reset(raw string) {
 	clear(q.args)
 	*q = query{args: q.args[:0], requestEnds: q.requestEnds[:0], raw: raw, decoded: raw}
 }
 
-// parseQueryString reads a query string, all that follows the question mark. An empty one holds no request.
+// parseQueryString parses a raw query string. An empty one has no embedded requests.
 func (q *query) parseQueryString(raw string) error {
 	q.reset(raw)
 	if len(raw) > maxQueryBytes {
@@ -85,7 +84,7 @@ func (q *query) parseQueryString(raw string) error {
 	return q.scanArgs()
 }
 
-// scanArgs takes the text of a query string apart.
+// scanArgs splits the decoded query string into embedded requests and arguments.
 func (q *query) scanArgs() error {
 	for at := 0; ; at++ {
 		a, end, err := q.scanArg(at)
@@ -109,7 +108,7 @@ func (q *query) scanArgs() error {
 	}
 }
 
-// scanArg reads one scanArg, and returns the offset of what follows it.
+// scanArg scans the argument at offset at and returns its end offset.
 func (q *query) scanArg(at int) (a arg, end int, err error) {
 	a = arg{offset: at, valueOffset: at}
 	for end = at; end < len(q.decoded) && !isArgSeparator(q.decoded[end]) && q.decoded[end] != '"' && q.decoded[end] != '='; end++ {
@@ -137,17 +136,16 @@ func (q *query) scanArg(at int) (a arg, end int, err error) {
 	return a, end, nil
 }
 
-// isArgSeparator reports whether an argument isArgSeparator before that byte.
 func isArgSeparator(c byte) bool { return c == ',' || c == ';' }
 
-// scanQuotedValue reads the rest of an argument whose value begins with a quote.
+// scanQuotedValue finishes scanning an argument whose value starts with a quote.
 func (q *query) scanQuotedValue(a arg) (arg, int, error) {
 	a.quoted = true
 	a.valueOffset++
 	for i := a.valueOffset; i < len(q.decoded); i++ {
 		switch q.decoded[i] {
 		case '\\':
-			i++ // whatever it is, it does not end the value
+			i++ // skip the escaped byte
 		case '"':
 			a.value = q.decoded[a.valueOffset:i]
 			if i++; i < len(q.decoded) && !isArgSeparator(q.decoded[i]) {
@@ -159,7 +157,7 @@ func (q *query) scanQuotedValue(a arg) (arg, int, error) {
 	return arg{}, 0, q.errorAt(a.valueOffset-1, "missing closing quote")
 }
 
-// addArg appends an argument to the request that is being read.
+// addArg appends an argument to the current embedded request.
 func (q *query) addArg(a arg) error {
 	if len(q.args)-q.requestStart(len(q.requestEnds)) == maxArgs {
 		return q.errorAt(a.offset, "expected at most %d arguments in one request", maxArgs)
@@ -168,10 +166,10 @@ func (q *query) addArg(a arg) error {
 	return nil
 }
 
-// endRequest ends the request that is being read.
+// endRequest ends the current embedded request.
 func (q *query) endRequest() { q.requestEnds = append(q.requestEnds, len(q.args)) }
 
-// requestStart returns where in args an embedded request begins.
+// requestStart returns the index in args at which embedded request i starts.
 func (q *query) requestStart(i int) int {
 	if i == 0 {
 		return 0
@@ -179,10 +177,10 @@ func (q *query) requestStart(i int) int {
 	return q.requestEnds[i-1]
 }
 
-// requestArgs returns the arguments of an embedded requestArgs, counted from 0.
+// requestArgs returns the arguments of embedded request i.
 func (q *query) requestArgs(i int) []arg { return q.args[q.requestStart(i):q.requestEnds[i]] }
 
-// unquoteValue returns a value that is no format: in quotes, a backslash stands before another one, or before a quote.
+// unquoteValue resolves \\ and \" in a quoted value. Formats have their own escapes.
 func (q *query) unquoteValue(a *arg) (string, error) {
 	if !a.quoted || strings.IndexByte(a.value, '\\') < 0 {
 		return a.value, nil
@@ -190,7 +188,8 @@ func (q *query) unquoteValue(a *arg) (string, error) {
 	var b strings.Builder
 	for i := 0; i < len(a.value); i++ {
 		if a.value[i] == '\\' {
-			if i++; a.value[i] != '\\' && a.value[i] != '"' { // there is one more: quotedValue saw to it
+			// scanQuotedValue guarantees that a byte follows the backslash.
+			if i++; a.value[i] != '\\' && a.value[i] != '"' {
 				return "", q.errorAt(a.valueOffset+i-1, `invalid escape: only \\ and \" are allowed in this value`)
 			}
 		}
@@ -199,8 +198,8 @@ func (q *query) unquoteValue(a *arg) (string, error) {
 	return b.String(), nil
 }
 
-// unescape resolves %XX, and plus signs, which most clients write for blanks. A percent sign without two digits stays one: the
-// manual's own example, Eh=app01,f="%h,%c", has two of these.
+// unescape decodes %XX, and + as a space. A percent sign without two hex digits is literal, because
+// mod_athena's documented example Eh=app01,f="%h,%c" relies on that.
 func unescape(s string) string {
 	if strings.IndexByte(s, '%') < 0 && strings.IndexByte(s, '+') < 0 {
 		return s
@@ -221,7 +220,7 @@ func unescape(s string) string {
 	return b.String()
 }
 
-// escapedLen returns how many bytes of an escaped text its first byte takes.
+// escapedLen returns 3 if s starts with a %XX escape, and 1 otherwise.
 func escapedLen(s string) int {
 	if s[0] == '%' && len(s) > 2 && hexDigit(s[1]) >= 0 && hexDigit(s[2]) >= 0 {
 		return 3
@@ -239,7 +238,7 @@ func hexDigit(c byte) int {
 	return -1
 }
 
-// indexInvalidChar returns the offset of the first control character, or byte that is no UTF-8; -1 if there is none.
+// indexInvalidChar returns the index of the first control character or invalid UTF-8 byte, or -1.
 func indexInvalidChar(s string) int {
 	for i, r := range s {
 		if unicode.IsControl(r) || r == utf8.RuneError && !strings.HasPrefix(s[i:], string(utf8.RuneError)) {
@@ -249,7 +248,7 @@ func indexInvalidChar(s string) int {
 	return -1
 }
 
-// looksEscaped reports whether a query string without the mark holds what a client is likely to have escaped.
+// looksEscaped reports whether a query string lacks the E prefix but appears to be URL-encoded.
 func (q *query) looksEscaped() bool {
 	if q.isEscaped {
 		return false

@@ -16,17 +16,14 @@ import (
 	"backhand/gossip/node"
 )
 
-// maxBodyBytes is the most bytes of a body.
 const maxBodyBytes = 1 << 20
 
-// Kinds of bodies.
 const (
 	mediaTypeForm = "application/x-www-form-urlencoded"
 	mediaTypeJSON = "application/json"
 )
 
-// parseBody reads the body of a POST: a form or JSON. begins says of which arguments the first of several begins the next
-// embedded request of a form.
+// parseBody parses a POST body, either a form or JSON. See parseForm for startsRequest.
 func (q *query) parseBody(w http.ResponseWriter, r *http.Request, startsRequest func(*arg) bool) error {
 	q.reset("")
 	if r.URL.RawQuery != "" {
@@ -36,19 +33,20 @@ func (q *query) parseBody(w http.ResponseWriter, r *http.Request, startsRequest 
 	switch {
 	case err != nil:
 		return err
-	case mediaType == mediaTypeJSON, looksLikeJSON(body): // curl -d calls all a form
+	case mediaType == mediaTypeJSON, looksLikeJSON(body): // curl -d labels any body a form
 		return q.parseJSON(body)
 	}
-	return q.parseForm(strings.TrimRight(string(body), " \t\r\n"), startsRequest) // as echo and editors end it
+	// Ignore the trailing newline that echo and editors add.
+	return q.parseForm(strings.TrimRight(string(body), " \t\r\n"), startsRequest)
 }
 
-// looksLikeJSON reports whether a body begins as no form can.
+// looksLikeJSON reports whether body starts with { or [, which a form cannot.
 func looksLikeJSON(body []byte) bool {
 	body = bytes.TrimSpace(body)
 	return len(body) > 0 && (body[0] == '{' || body[0] == '[')
 }
 
-// readBody reads the body of a POST, which must be of one of those kinds.
+// readBody reads a POST body, which must be UTF-8 and have one of the given media types.
 func readBody(w http.ResponseWriter, r *http.Request, mediaTypes ...string) (mediaType string, body []byte, err error) {
 	mediaType, _, err = mime.ParseMediaType(r.Header.Get("Content-Type"))
 	if err != nil || !slices.Contains(mediaTypes, mediaType) {
@@ -62,7 +60,7 @@ func readBody(w http.ResponseWriter, r *http.Request, mediaTypes ...string) (med
 	if err != nil {
 		return "", nil, &httpError{http.StatusBadRequest, "incomplete request body: " + err.Error()}
 	}
-	// encoding/json would put another sign for what is not UTF-8, without a word.
+	// encoding/json would silently replace invalid UTF-8.
 	if body = node.PlainText(body); !utf8.Valid(body) {
 		at, good := 0, bytes.ToValidUTF8(body, []byte("?"))
 		for body[at] == good[at] {
@@ -74,7 +72,7 @@ func readBody(w http.ResponseWriter, r *http.Request, mediaTypes ...string) (med
 	return mediaType, body, nil
 }
 
-// endBodyRequest ends an embedded request of a body, if one endBodyRequest fits.
+// endBodyRequest ends the current embedded request of a body, enforcing maxRequests.
 func (q *query) endBodyRequest() error {
 	if len(q.requestEnds) == maxRequests {
 		return tooManyRequestsError()
@@ -88,10 +86,10 @@ func tooManyRequestsError() error {
 		"processed: send them in parts", maxRequests)}
 }
 
-// addBodyArg appends an argument that came from a body.
+// addBodyArg trims, validates and appends an argument from a body.
 func (q *query) addBodyArg(a arg) error {
-	if a.key != "why" { // which is free text
-		a.value = strings.Trim(a.value, " \u00a0") // as wc and uptime pad their figures
+	if a.key != "why" { // the reason is free text
+		a.value = strings.Trim(a.value, " \u00a0") // wc and uptime pad their numbers
 	}
 	if indexInvalidChar(a.key) >= 0 || indexInvalidChar(a.value) >= 0 {
 		return q.errorAt(a.offset, "expected UTF-8 text without control characters")
@@ -99,13 +97,13 @@ func (q *query) addBodyArg(a arg) error {
 	return q.addArg(a)
 }
 
-// parseForm reads key=value&key=value. An argument that names an entity begins the next embedded request, unless there is
-// nothing but such ones yet.
+// parseForm parses key=value&key=value. An argument for which startsRequest is true names an
+// entity. It starts a new embedded request unless the current one has only names so far.
 func (q *query) parseForm(body string, startsRequest func(*arg) bool) error {
 	if body == "" {
 		return nil
 	}
-	onlyNames := true // the request holds nothing but entities
+	onlyNames := true // the current request has only entity names so far
 	for at := 0; at <= len(body); at++ {
 		pair, _, _ := strings.Cut(body[at:], "&")
 		a, err := q.parseFormPair(pair, at)
@@ -127,7 +125,6 @@ func (q *query) parseForm(body string, startsRequest func(*arg) bool) error {
 	return q.endBodyRequest()
 }
 
-// parseFormPair reads one argument of a form.
 func (q *query) parseFormPair(pair string, at int) (arg, error) {
 	key, value, hasValue := strings.Cut(pair, "=")
 	a := arg{offset: at, valueOffset: at + len(key) + 1}
@@ -145,8 +142,8 @@ func (q *query) parseFormPair(pair string, at int) (arg, error) {
 	return a, nil
 }
 
-// parseJSON reads an object, or a list of them: each is an embedded request. Values are texts, numbers, true or false, or
-// lists of these; "stats" may hold an object of statistics.
+// parseJSON parses an object or a list of objects, each an embedded request. Values are strings,
+// numbers, booleans or lists of these. "stats" may be an object of statistics.
 func (q *query) parseJSON(body []byte) error {
 	p := &jsonReader{query: q, body: body, dec: json.NewDecoder(bytes.NewReader(body))}
 	p.dec.UseNumber()
@@ -171,16 +168,16 @@ func (q *query) parseJSON(body []byte) error {
 	return nil
 }
 
-// jsonReader takes JSON apart token by token: each may be refused with its place.
+// jsonReader parses JSON token by token, so that errors can report their position.
 type jsonReader struct {
 	query *query
 	body  []byte
 	dec   *json.Decoder
 
-	inStats bool // what is read stands in an object of statistics
+	inStats bool // inside the "stats" object
 }
 
-// nextOffset returns the offset of what is read next.
+// nextOffset returns the offset of the next token.
 func (p *jsonReader) nextOffset() int {
 	at := int(p.dec.InputOffset())
 	for at < len(p.body) && strings.IndexByte(" \t\r\n,:", p.body[at]) >= 0 {
@@ -197,7 +194,7 @@ func (p *jsonReader) nextToken() (t json.Token, at int, err error) {
 	return t, at, nil
 }
 
-// readObjectList reads the rest of a list of readObjectList.
+// readObjectList reads a list of objects after its opening bracket.
 func (p *jsonReader) readObjectList() error {
 	for p.dec.More() {
 		t, at, err := p.nextToken()
@@ -215,7 +212,7 @@ func (p *jsonReader) readObjectList() error {
 	return err
 }
 
-// readObject reads the rest of an readObject: an embedded request.
+// readObject reads one embedded request after its opening brace.
 func (p *jsonReader) readObject() error {
 	if err := p.readPairs(true); err != nil {
 		return err
@@ -223,7 +220,7 @@ func (p *jsonReader) readObject() error {
 	return p.query.endBodyRequest()
 }
 
-// readPairs reads the rest of an object. The outer one may hold lists, and an object of statistics.
+// readPairs reads the rest of an object. Only an outer object may contain lists or "stats".
 func (p *jsonReader) readPairs(outer bool) error {
 	for p.dec.More() {
 		t, at, err := p.nextToken()
@@ -242,7 +239,6 @@ func (p *jsonReader) readPairs(outer bool) error {
 	return err
 }
 
-// readValue reads the readValue of a key.
 func (p *jsonReader) readValue(key string, at int, outer bool) error {
 	t, valueAt, err := p.nextToken()
 	switch {
@@ -258,7 +254,7 @@ func (p *jsonReader) readValue(key string, at int, outer bool) error {
 	return p.addScalar(t, key, at, valueAt)
 }
 
-// readList reads the rest of a readList: each of its values is an argument of that key.
+// readList reads the rest of a list and adds each element as an argument with the given key.
 func (p *jsonReader) readList(key string, at int) error {
 	for p.dec.More() {
 		t, valueAt, err := p.nextToken()

@@ -10,15 +10,14 @@ import (
 	"time"
 )
 
-// maxResponseBytes is about the most bytes of a reply.
 const maxResponseBytes = 16 << 20
 
-// statusRequest is what one embedded request wants to see.
+// statusRequest is one parsed embedded request to a status endpoint.
 type statusRequest[T any] struct {
-	names        []string // with * for any characters; none: all
-	farmFilter   string   // farm; "": any
+	names        []string // may contain * wildcards; empty selects all
+	farmFilter   string   // empty selects all farms
 	format       lineFormat[T]
-	hasFormat    bool // there is a format; without one it is all fields
+	hasFormat    bool // if false, all fields are shown
 	wantsJSON    bool
 	formatOffset int
 }
@@ -33,7 +32,8 @@ func (h *handler) servePhysStatus(x *exchange) error {
 	return writeStatus(x, h.physCodes, h.cfg.Engine.Physes(now), now)
 }
 
-// serveEngineStatus tells of the engine itself. help tells of all codes; true stands for nothing, as something has to.
+// serveEngineStatus reports the agent's status. The argument "help" lists all field codes, and
+// "true" is a placeholder for no arguments.
 func (h *handler) serveEngineStatus(x *exchange) error {
 	if len(x.args) == 1 && x.args[0].key == "" {
 		switch x.args[0].value {
@@ -49,7 +49,7 @@ func (h *handler) serveEngineStatus(x *exchange) error {
 	return writeStatus(x, h.engineCodes, []Self{h.engineStatus(now)}, now)
 }
 
-// engineStatus returns what the engine says of itself, with what was counted here.
+// engineStatus returns the engine's status with the handler's counters filled in.
 func (h *handler) engineStatus(now time.Time) Self {
 	s := h.cfg.Engine.Self(now)
 	s.Queries, s.Updates, s.Refused = h.counts.Queries.Load(), h.counts.Updates.Load(), h.counts.Refused.Load()
@@ -63,7 +63,7 @@ func (h *handler) helpText() string {
 		"\nengine (status/engine)\n" + h.engineCodes.helpText()
 }
 
-// serveDebugStatus shows all there is. Its arguments do not matter: mod_athena wanted some, and did not look at them.
+// serveDebugStatus dumps all entities. It ignores arguments, which mod_athena required but ignored.
 func (h *handler) serveDebugStatus(x *exchange) error {
 	now := h.cfg.Now()
 	self := []Self{h.engineStatus(now)}
@@ -84,14 +84,14 @@ func (h *handler) serveDebugStatus(x *exchange) error {
 	return err
 }
 
-// appendLines writes a line for each entity, behind a word. The line with which the reply grows too long is the last one.
+// appendLines appends one prefixed line per entity, stopping once maxResponseBytes is exceeded.
 func appendLines[T any](x *exchange, prefix string, t *codeTable[T], all []T, now time.Time) {
 	for i := 0; i < len(all) && len(x.responseBody) <= maxResponseBytes; i++ {
 		x.responseBody = t.appendLine(append(x.responseBody, prefix...), &all[i], now)
 	}
 }
 
-// appendObjects writes entities as JSON, behind what opens them. That with which the reply grows too long is the last one.
+// appendObjects appends open and one JSON object per entity, with the same limit as appendLines.
 func appendObjects[T any](x *exchange, open string, t *codeTable[T], all []T, now time.Time) error {
 	x.responseBody = append(x.responseBody, open...)
 	for i := 0; i < len(all) && len(x.responseBody) <= maxResponseBytes; i++ {
@@ -102,7 +102,8 @@ func appendObjects[T any](x *exchange, open string, t *codeTable[T], all []T, no
 	return nil
 }
 
-// writeStatus shows entities as the embedded requests want them, one after the other. Without any it shows all.
+// writeStatus writes the entities that each embedded request selects, or all if there is no
+// request.
 func writeStatus[T any](x *exchange, t *codeTable[T], all []T, now time.Time) error {
 	requests, err := t.parseStatusRequests(&x.query)
 	if err != nil {
@@ -140,7 +141,7 @@ func responseTooLargeError(suggestion string) error {
 	return &httpError{statusTooLarge, fmt.Sprintf("the response would exceed %d bytes: request %s", maxResponseBytes, suggestion)}
 }
 
-// writeStatusJSON writes a list of objects.
+// writeStatusJSON writes the selected entities as a JSON list.
 func writeStatusJSON[T any](x *exchange, t *codeTable[T], requests []statusRequest[T], all []T, now time.Time) error {
 	x.responseBody = append(x.responseBody, '[')
 	for i := range requests {
@@ -161,7 +162,7 @@ func writeStatusJSON[T any](x *exchange, t *codeTable[T], requests []statusReque
 	return nil
 }
 
-// appendObject writes an object, with a comma if there is one before it.
+// appendObject appends o as JSON, preceded by a comma if it follows another object.
 func (x *exchange) appendObject(o map[string]any) error {
 	one, err := json.Marshal(o)
 	if err != nil {
@@ -174,7 +175,8 @@ func (x *exchange) appendObject(o map[string]any) error {
 	return nil
 }
 
-// parseStatusRequests reads all embedded requests; none is one without arguments.
+// parseStatusRequests parses all embedded requests. An empty query yields one that selects
+// everything.
 func (t *codeTable[T]) parseStatusRequests(q *query) ([]statusRequest[T], error) {
 	if len(q.requestEnds) == 0 {
 		return make([]statusRequest[T], 1), nil
@@ -217,14 +219,15 @@ func (t *codeTable[T]) parseStatusRequest(q *query, args []arg) (v statusRequest
 	return v, nil
 }
 
-// codeForArg returns the code that an argument gives a value; a word alone is a name. Nil: there is no such code.
+// codeForArg returns the code for an argument's key, or nil if it is unknown. A bare word is a
+// name.
 func (t *codeTable[T]) codeForArg(a *arg) *fieldCode[T] {
 	if a.key == "" {
 		return t.findCode("h")
 	}
 	c := t.findCode(a.key)
 	if lower := strings.ToLower(a.key); lower != a.key && len(lower) > 1 && !a.inStats {
-		// "State=off" can only mean the code; "Weight=3" is a statistic of that very name.
+		// "State=off" can only mean the code, but "Weight=3" is a statistic named Weight.
 		_, isNumber := parseNumber(a.value)
 		if o := t.findCode(lower); o != nil && o.role != roleStatistic && (c == nil || !isNumber) {
 			c = o
@@ -241,7 +244,6 @@ func (t *codeTable[T]) isNameArg(a *arg) bool {
 	return c != nil && c.role == roleName
 }
 
-// appendName appends a name.
 func (t *codeTable[T]) appendName(q *query, a *arg, names *[]string) error {
 	name, err := q.unquoteValue(a)
 	if err != nil {
@@ -254,7 +256,7 @@ func (t *codeTable[T]) appendName(q *query, a *arg, names *[]string) error {
 	return nil
 }
 
-// parseFormatArg reads a format. The words text and json are none: all fields, as text or as JSON.
+// parseFormatArg parses the f argument. The values "text" and "json" select all fields.
 func (v *statusRequest[T]) parseFormatArg(q *query, t *codeTable[T], a *arg) error {
 	v.formatOffset = a.offset
 	switch a.value {
@@ -272,8 +274,8 @@ func (v *statusRequest[T]) parseFormatArg(q *query, t *codeTable[T], a *arg) err
 	return nil
 }
 
-// selectEntities returns the entities of these names, each once, in the order of the names; for no names all. updating leaves out
-// those that an update concerns only if it names them.
+// selectEntities returns the entities that match names, without duplicates and in the order of
+// names. No names selects all. If updating is set, wildcards honor t.matchesWildcard.
 func (t *codeTable[T]) selectEntities(all []T, names []string, farm string, updating bool) ([]*T, error) {
 	if farm != "" && !slices.ContainsFunc(all, func(e T) bool { return t.farmOf(&e) == farm }) {
 		return nil, t.unknownFarmError(all, farm)
@@ -301,7 +303,7 @@ func (t *codeTable[T]) selectEntities(all []T, names []string, farm string, upda
 	return chosen, nil
 }
 
-// knownNames returns the names of what there is in a farm, or anywhere, each once.
+// knownNames returns the distinct entity names in farm, or in all farms if farm is empty.
 func (t *codeTable[T]) knownNames(all []T, farm string) (names []string) {
 	seen := make(map[string]bool, len(all))
 	for i := range all {
@@ -323,9 +325,9 @@ func (t *codeTable[T]) unknownFarmError(all []T, farm string) error {
 	return e
 }
 
-// matchWildcard reports whether a name fits a pattern, in which * stands for any characters.
+// matchWildcard reports whether name matches pattern, in which * matches any run of characters.
 func matchWildcard(pattern, name string) bool {
-	star, mark := -1, 0 // where the last * stands, and up to where it has been tried to reach
+	star, mark := -1, 0 // position of the last * in pattern, and the end of its match in name
 	p, n := 0, 0
 	for n < len(name) {
 		switch {
@@ -335,7 +337,7 @@ func matchWildcard(pattern, name string) bool {
 		case p < len(pattern) && pattern[p] == name[n]:
 			p++
 			n++
-		case star >= 0: // it reaches one further
+		case star >= 0: // backtrack: let the * match one more byte
 			mark++
 			p, n = star+1, mark
 		default:

@@ -11,10 +11,10 @@ import (
 	"backhand/gossip/node"
 )
 
-// updateRequest is what one embedded request says of some entities.
+// updateRequest is one parsed embedded request to an update endpoint.
 type updateRequest struct {
-	names      []string // with * for any characters
-	farmFilter string   // farm; "": any
+	names      []string // may contain * wildcards
+	farmFilter string   // empty selects all farms
 	update     node.Update
 	reasonArg  *arg
 }
@@ -27,7 +27,7 @@ func (h *handler) servePhysUpdate(x *exchange) error {
 	return applyUpdates(h, x, h.physCodes, h.cfg.Engine.Physes)
 }
 
-// applyUpdates hands on what all embedded requests say, once all of it is understood.
+// applyUpdates validates all embedded requests and then passes their updates to the engine.
 func applyUpdates[T any](h *handler, x *exchange, t *codeTable[T], list func(time.Time) []T) error {
 	if len(x.args) == 0 {
 		return x.errorAt(0, "expected the name of a %s, as in h=NAME, and the values to set", t.entityKind)
@@ -35,7 +35,7 @@ func applyUpdates[T any](h *handler, x *exchange, t *codeTable[T], list func(tim
 	now := h.cfg.Now()
 	var updates []node.Update
 	var all []T
-	patternCount := 0 // names for which all there is was gone through
+	patternCount := 0 // names that needed a scan of all entities
 	for i := range x.requestEnds {
 		c, err := t.parseUpdateRequest(&x.query, x.requestArgs(i), now)
 		if err != nil {
@@ -62,7 +62,7 @@ func applyUpdates[T any](h *handler, x *exchange, t *codeTable[T], list func(tim
 			updates = append(updates, u)
 		}
 	}
-	if len(updates) == 0 { // * of nothing at all
+	if len(updates) == 0 { // a wildcard matched nothing
 		return nil
 	}
 	if err := h.cfg.Engine.Update(x.describeSender(), updates); err != nil {
@@ -72,7 +72,7 @@ func applyUpdates[T any](h *handler, x *exchange, t *codeTable[T], list func(tim
 	return nil
 }
 
-// describeSender returns who sends an update, and for whom.
+// describeSender returns the token's owner and the client addresses, for [Engine.Update].
 func (x *exchange) describeSender() string {
 	var b strings.Builder
 	if x.tokenName != "" {
@@ -87,7 +87,7 @@ func (x *exchange) describeSender() string {
 	return b.String()
 }
 
-// expandPatterns returns the names that patterns stand for, each once: a physical is the same in all its farms.
+// expandPatterns returns the distinct matching names. A physical is the same in all its farms.
 func (t *codeTable[T]) expandPatterns(all []T, patterns []string, farm string) (names []string, err error) {
 	chosen, err := t.selectEntities(all, patterns, farm, true)
 	if err != nil {
@@ -102,7 +102,6 @@ func (t *codeTable[T]) expandPatterns(all []T, patterns []string, farm string) (
 	return names, nil
 }
 
-// parseUpdateRequest reads one embedded request.
 func (t *codeTable[T]) parseUpdateRequest(q *query, args []arg, now time.Time) (c updateRequest, err error) {
 	for i := range args {
 		if err := t.parseUpdateArg(q, &args[i], now, &c); err != nil {
@@ -120,7 +119,6 @@ func (t *codeTable[T]) parseUpdateRequest(q *query, args []arg, now time.Time) (
 	return c, nil
 }
 
-// parseUpdateArg reads one argument.
 func (t *codeTable[T]) parseUpdateArg(q *query, a *arg, now time.Time, c *updateRequest) error {
 	code := t.codeForArg(a)
 	if code == nil {
@@ -169,7 +167,7 @@ func (t *codeTable[T]) parseUpdateArg(q *query, a *arg, now time.Time, c *update
 	return nil
 }
 
-// setState has an update say that its entity is on, off or drains, or returns what the value could have been.
+// setState sets on, off or drain in u. For an invalid value it describes the valid ones.
 func (t *codeTable[T]) setState(u *node.Update, value string) (want string) {
 	canDrain := t.entityKind == "physical"
 	switch {
@@ -186,7 +184,7 @@ func (t *codeTable[T]) setState(u *node.Update, value string) (want string) {
 	return want
 }
 
-// parseBoolWord returns whether a value is the second of two words, or what it could have been.
+// parseBoolWord maps the words no and yes to a bool. For another value it describes the valid ones.
 func parseBoolWord(value, no, yes string) (is *bool, want string) {
 	switch value = strings.ToLower(value); value {
 	case no, yes:
@@ -196,7 +194,7 @@ func parseBoolWord(value, no, yes string) (is *bool, want string) {
 	return nil, no + " or " + yes
 }
 
-// addStat adds a statistic to an update, or returns what its value could have been.
+// addStat adds a statistic to u. For an invalid value it describes the valid ones.
 func addStat(u *node.Update, name, value string, now time.Time) (want string) {
 	v, ok := parseNumber(value)
 	if !ok {
@@ -206,14 +204,14 @@ func addStat(u *node.Update, name, value string, now time.Time) (want string) {
 	return ""
 }
 
-// parseNumber reads a decimal number that is finite and not negative.
+// parseNumber parses a finite, non-negative decimal number.
 func parseNumber(s string) (v float64, ok bool) {
 	if s == "" || strings.Trim(s, "0123456789.eE+-") != "" {
-		return 0, false // ParseFloat reads inf, nan and hexadecimal numbers as well
+		return 0, false // ParseFloat would also accept inf, nan and hexadecimal
 	}
 	v, err := strconv.ParseFloat(s, 64)
 	if err != nil || v < 0 {
 		return 0, false
 	}
-	return math.Abs(v), true // -0 is 0
+	return math.Abs(v), true // normalize -0
 }

@@ -1,6 +1,8 @@
-// Package clientaddr finds out for whom a request is, for the map and the engine alike: each of them must be allowed.
+// Package clientaddr extracts all client and proxy addresses from a request, for access control on
+// the status page and the Athena API.
 //
-// Every address counts, whoever wrote it there, so that a field can only close a door. What cannot be read closes it, too.
+// Callers require every address to be allowed, so a forged header can only deny access. A malformed
+// header denies access too.
 package clientaddr
 
 import (
@@ -11,15 +13,14 @@ import (
 	"strings"
 )
 
-// Bounds of what is looked at to learn for whom a request is. Whoever needs more is refused.
+// Requests that exceed these limits are rejected.
 const (
-	maxAddrs       = 32   // addresses, the TCP peer among them
-	maxHeaderBytes = 4096 // of all the fields together
+	maxAddrs       = 32   // including the TCP peer
+	maxHeaderBytes = 4096 // all forwarding headers combined
 )
 
-// Append appends the addresses of all who take part in a request, as far as it tells: the TCP peer first, then every
-// address in X-Forwarded-For, X-Real-Ip and Forwarded (RFC 7239), whoever wrote it there. An error means that some of it
-// cannot be understood, so that nobody knows who asks.
+// Append appends the TCP peer's address, then every address in X-Forwarded-For, X-Real-Ip and
+// Forwarded (RFC 7239), trusted or not. An error means that the client cannot be identified.
 func Append(addrs []netip.Addr, r *http.Request) ([]netip.Addr, error) {
 	peer, err := netip.ParseAddrPort(r.RemoteAddr)
 	switch {
@@ -48,7 +49,7 @@ func Append(addrs []netip.Addr, r *http.Request) ([]netip.Addr, error) {
 	return addrs, nil
 }
 
-// appendAddressList reads addresses with commas between them.
+// appendAddressList appends the addresses in a comma-separated list.
 func appendAddressList(addrs []netip.Addr, value string) ([]netip.Addr, error) {
 	for word := range strings.SplitSeq(value, ",") {
 		var err error
@@ -59,7 +60,7 @@ func appendAddressList(addrs []netip.Addr, value string) ([]netip.Addr, error) {
 	return addrs, nil
 }
 
-// appendForwarded reads the addresses in for= and by= of one Forwarded field (RFC 7239, section 4).
+// appendForwarded appends the for= and by= addresses of a Forwarded header (RFC 7239, section 4).
 func appendForwarded(addrs []netip.Addr, value string) ([]netip.Addr, error) {
 	for rest, more := value, true; more; {
 		var name, text string
@@ -67,7 +68,7 @@ func appendForwarded(addrs []netip.Addr, value string) ([]netip.Addr, error) {
 		if name, text, rest, more, err = cutForwardedPair(rest); err != nil {
 			return nil, err
 		}
-		// Where a proxy hides the address at which it was asked, as agents do, that from which it asks is told by the next one.
+		// Skip an obfuscated by=, as agents send. The next hop reports that proxy's address.
 		if strings.EqualFold(name, "for") || strings.EqualFold(name, "by") && !strings.HasPrefix(text, "_") {
 			if addrs, err = appendAddress(addrs, text); err != nil {
 				return nil, err
@@ -79,7 +80,8 @@ func appendForwarded(addrs []netip.Addr, value string) ([]netip.Addr, error) {
 
 var errMalformedForwarded = errors.New("expected pairs like for=192.0.2.1, separated by ; or ,")
 
-// cutForwardedPair cuts the first name=value off a Forwarded field. An empty pair, as in "for=192.0.2.1;", is allowed.
+// cutForwardedPair cuts the first name=value pair off a Forwarded header. An empty pair, as in
+// "for=192.0.2.1;", is allowed.
 func cutForwardedPair(s string) (name, value, rest string, more bool, err error) {
 	s = strings.TrimLeft(s, " \t")
 	end := strings.IndexAny(s, "=;,")
@@ -107,7 +109,7 @@ func cutForwardedPair(s string) (name, value, rest string, more bool, err error)
 	return "", "", "", false, errMalformedForwarded
 }
 
-// cutForwardedValue cuts a token or a quoted string off.
+// cutForwardedValue cuts a token or quoted string off the start of s.
 func cutForwardedValue(s string) (value, rest string, err error) {
 	if !strings.HasPrefix(s, `"`) {
 		end := strings.IndexAny(s, " \t;,\"")
@@ -126,11 +128,11 @@ func cutForwardedValue(s string) (value, rest string, err error) {
 		}
 		b.WriteByte(s[i])
 	}
-	return "", "", errMalformedForwarded // the quote is never closed
+	return "", "", errMalformedForwarded // unterminated quote
 }
 
-// appendAddress reads one address, with or without a port: 192.0.2.1, 192.0.2.1:80, 2001:db8::1, [2001:db8::1]:80 or
-// [2001:db8::1].
+// appendAddress parses and appends one address, with or without a port: 192.0.2.1, 192.0.2.1:80,
+// 2001:db8::1, [2001:db8::1]:80 or [2001:db8::1].
 func appendAddress(addrs []netip.Addr, text string) ([]netip.Addr, error) {
 	if len(addrs) >= maxAddrs {
 		return nil, fmt.Errorf("more than %d addresses", maxAddrs)
