@@ -12,7 +12,7 @@ import (
 type Access struct {
 	// Warnings are the lines of [Config.Warnings] about access rules that do not apply as written.
 	Warnings []AccessWarning
-	// Digests has the result of [proxy.Site.AccessDigests], or nil if proxy.compare_access is false.
+	// Digests is the result of [proxy.Site.AccessDigests], or nil if compare_access is false.
 	Digests map[string]uint16
 }
 

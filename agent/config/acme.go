@@ -15,26 +15,27 @@ import (
 	"backhand/gossip/wire"
 )
 
-// ACME says from which authority the listeners get certificates that have "auto" among theirs.
+// ACME configures automatic certificates for listeners whose certificates include "auto".
 type ACME struct {
-	// Directory is the authority's URL. There is no default: nobody is contacted whom the file does not name.
+	// Directory is the CA's directory URL. It has no default, so no CA is contacted implicitly.
 	Directory string
-	// Email is where the authority may write to. Default: none.
+	// Email is the contact address given to the CA. Default: none.
 	Email string
-	// Roots sign the authority's own certificate. Default: those of the system.
+	// Roots verify the CA's own TLS certificate. Default: the system roots.
 	Roots *x509.CertPool
-	// Secret is what all fronts hold, and only they. Default: this front has an account of its own, and shares nothing.
+	// Secret is shared by all load balancers and no other hosts. Without it, this agent uses its
+	// own account and shares nothing.
 	Secret Secret
-	// Idle reports that the secret cannot be read yet, see [Lenient]: nothing is ordered until it can.
+	// Idle suspends ordering because the secret or CA file cannot be read yet; see [Lenient].
 	Idle bool
-	// Names are the hosts of the routes for which a certificate is wanted, in the order of the file.
+	// Names are the route hosts that need a certificate, in configuration order.
 	Names []string
 }
 
-// Secret is bytes that are not printed.
+// Secret is a byte string that is redacted when formatted.
 type Secret []byte
 
-// Format keeps it out of logs, whatever the verb is.
+// Format prints a placeholder for every verb, to keep the secret out of logs.
 func (Secret) Format(f fmt.State, _ rune) { _, _ = fmt.Fprint(f, "(secret)") }
 
 const (
@@ -44,7 +45,7 @@ const (
 
 var acmeSecretFile = secretKind{noun: "secret", examplePath: "/etc/backhand/acme.secret"}
 
-// removeAutoCertificate takes "auto" out of the certificates of a listener, and reports whether it was there.
+// removeAutoCertificate removes "auto" from listen.certificates and reports whether it was present.
 func removeAutoCertificate(s *section) bool {
 	isAuto := func(v *document.Value) bool {
 		text, _ := v.Raw.(string)
@@ -58,7 +59,7 @@ func removeAutoCertificate(s *section) bool {
 	return true
 }
 
-// readACME reads [acme], after routes and listeners.
+// readACME reads [acme]. Routes and listeners must have been read.
 func (p *parser) readACME(s *section) {
 	a := &p.cfg.ACME
 	var ok bool
@@ -118,7 +119,7 @@ func (p *parser) readACMESecret(s *section) {
 		}
 	}
 	p.readSecretSetting(s, "secret", acmeSecretFile, func(_ string, text []byte) error {
-		// Line ends, blanks and comments do not count: copies that an editor has touched are the same secret.
+		// Ignore whitespace and comments, so that copies changed by an editor still match.
 		var secret Secret
 		for line := range strings.Lines(string(text)) {
 			if line = strings.Join(strings.Fields(line), ""); !strings.HasPrefix(line, "#") {
@@ -130,7 +131,7 @@ func (p *parser) readACMESecret(s *section) {
 				"use at least %d random characters, such as the output of 'openssl rand -hex 32'",
 				len(secret), minACMESecretLen)
 		}
-		keys, _ := wire.ParseKeys(text) // it need not be such a file
+		keys, _ := wire.ParseKeys(text) // an error only means that it is not a key file
 		for _, k := range keys {
 			if slices.ContainsFunc(p.cfg.Gossip.Keys, func(g wire.Key) bool { return g.Secret == k.Secret }) {
 				return errors.New("the file contains a key from gossip.keys, which every web " +
@@ -143,7 +144,7 @@ func (p *parser) readACMESecret(s *section) {
 	})
 }
 
-// collectACMEHosts gathers the hosts for which some listener with "auto" has no file.
+// collectACMEHosts collects the route hosts for which an "auto" listener has no certificate file.
 func (p *parser) collectACMEHosts(first listener) {
 	a, seen := &p.cfg.ACME, map[string]bool{}
 	for i, r := range p.cfg.Route {
@@ -172,13 +173,13 @@ func (p *parser) collectACMEHosts(first listener) {
 	}
 }
 
-// needsAutoCertificate reports whether the listener wants an automatic certificate for a host of a route.
 func (l listener) needsAutoCertificate(r Route, host string) bool {
 	return l.conf.Auto && (len(r.Listen) == 0 || slices.Contains(r.Listen, l.port)) &&
 		!slices.ContainsFunc(l.conf.Certificates, func(c Certificate) bool { return c.Pair.Leaf.VerifyHostname(host) == nil })
 }
 
-// isOrderableHost reports whether an authority can check a name over HTTP. It is that of a file, too.
+// isOrderableHost reports whether a CA can validate host over HTTP. Such a host is also safe to use
+// as a file name.
 func isOrderableHost(host string) bool {
 	_, err := netip.ParseAddr(host)
 	return err != nil && isAlnumOr(host, ".-") && strings.Index(host, ".") > 0 && !strings.HasSuffix(host, ".localhost")

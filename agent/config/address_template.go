@@ -13,19 +13,19 @@ import (
 	"github.com/hashicorp/go-sockaddr/template"
 )
 
-// isTemplate reports whether a text has go-sockaddr templates in it.
+// isTemplate reports whether s contains a go-sockaddr template.
 func isTemplate(s string) bool { return strings.Contains(s, "{{") }
 
-// ambiguousAddressError is what a template ends in that asks for one address of several.
+// ambiguousAddressError reports that a template matched several addresses where one is needed.
 type ambiguousAddressError struct{ ifs sockaddr.IfAddrs }
 
 func (e *ambiguousAddressError) Error() string {
 	return "matches several addresses: " + formatInterfaces(e.ifs)
 }
 
-// execTemplate runs a go-sockaddr template over the interfaces of this host. The library takes the first of several addresses where
-// one is asked for, so that a host would change its address with the order of its interfaces; here it is an error, unless all but
-// one are virtual. Then these are in virtual.
+// execTemplate runs a go-sockaddr template on this host's interfaces. Where one address is needed
+// and several match, the library picks the first, which depends on interface order. Here that is an
+// error, unless all but one are virtual IPs; virtual then holds all the matches.
 func (e Env) execTemplate(text string) (out string, virtual sockaddr.IfAddrs, err error) {
 	ifs := e.Interfaces
 	attr := func(name string, in any) (string, error) {
@@ -77,7 +77,7 @@ func (e Env) execTemplate(text string) (out string, virtual sockaddr.IfAddrs, er
 	return b.String(), virtual, nil
 }
 
-// withoutLinkLocal leaves link-local addresses of IPv6 away, which each interface has, and which mean nothing to other hosts.
+// withoutLinkLocal drops IPv6 link-local addresses, which other hosts cannot use.
 func withoutLinkLocal(all sockaddr.IfAddrs) (out sockaddr.IfAddrs) {
 	for _, i := range all {
 		if !isLinkLocal(interfaceAddr(i)) {
@@ -87,16 +87,17 @@ func withoutLinkLocal(all sockaddr.IfAddrs) (out sockaddr.IfAddrs) {
 	return out
 }
 
-// filterForwardable leaves link-local addresses and the like away, as the library's GetInterfaceIP does.
+// filterForwardable drops link-local and similar addresses, like the library's GetInterfaceIP.
 func filterForwardable(ifs sockaddr.IfAddrs) (sockaddr.IfAddrs, error) {
 	out, _, err := sockaddr.IfByFlag("forwardable", ifs)
 	return out, err
 }
 
-// What stands in braces, and what ends a condition, of which the text between may be all that is meant.
+// templateAction matches an action. templateEnd detects a conditional, whose output may
+// legitimately be only literal text.
 var templateAction, templateEnd = regexp.MustCompile(`(?s)\{\{.*?\}\}`), regexp.MustCompile(`\{\{[- ]*end\b`)
 
-// evalTemplate returns the words that a template gives, at least one.
+// evalTemplate returns the words that a template yields, or none after recording a problem.
 func (p *parser) evalTemplate(key string, line int, text string) []string {
 	out, several, err := p.env.execTemplate(text)
 	var ambiguous *ambiguousAddressError
@@ -111,7 +112,8 @@ func (p *parser) evalTemplate(key string, line int, text string) []string {
 		p.Errorf(line, "%s: cannot evaluate the template: %v: see the go-sockaddr documentation", key,
 			err)
 		return nil
-	case len(words) == 0, !templateEnd.MatchString(text) && out == templateAction.ReplaceAllString(text, ""): // "www-{{ ... }}" is not "www-"
+	// An empty action counts as no match: "www-{{ ... }}" must not yield "www-".
+	case len(words) == 0, !templateEnd.MatchString(text) && out == templateAction.ReplaceAllString(text, ""):
 		words = nil
 		p.reportAbsentAddress(key, line, text, "%s: the template matches no address: this host has %s", key,
 			formatInterfaces(p.env.Interfaces))
@@ -121,14 +123,13 @@ func (p *parser) evalTemplate(key string, line int, text string) []string {
 	return words
 }
 
-// warnVirtualIPsSkipped warns of a template that also matches virtual addresses.
 func (p *parser) warnVirtualIPsSkipped(key string, line int, several sockaddr.IfAddrs, own string) {
 	p.Warnf(line, "%s: the template matches %s: using %s, because the others are virtual IPs that "+
 		"can move to another host; use include or exclude to select another address", key,
 		formatInterfaces(several), own)
 }
 
-// readTemplatedString returns a string that may be a template, and false if there is none.
+// readTemplatedString reads a string, evaluating it if it is a template, and reports success.
 func (p *parser) readTemplatedString(s *section, key, example string) (string, bool) {
 	text, ok := s.ExactString(key, example)
 	if !ok || !isTemplate(text) {
@@ -138,7 +139,7 @@ func (p *parser) readTemplatedString(s *section, key, example string) (string, b
 	return strings.Join(words, " "), len(words) > 0
 }
 
-// evalTemplateAddr returns the address that a template gives.
+// evalTemplateAddr returns the single address that a template yields.
 func (p *parser) evalTemplateAddr(key string, line int, text string) (netip.Addr, bool) {
 	words := p.evalTemplate(key, line, text)
 	if own, ok := p.env.soleNonVirtualAddr(p.env.lookupInterfaceAddrs(words)); ok && len(words) > 1 {
@@ -163,8 +164,8 @@ func (p *parser) evalTemplateAddr(key string, line int, text string) (netip.Addr
 	return a.Unmap(), true
 }
 
-// splitTemplate parts "{{ ... }}:80" behind the template, which is to be evaluated alone: one that matches nothing would
-// otherwise leave ":80", which is every address.
+// splitTemplate splits "{{ ... }}:80" into template and port. The template is evaluated alone,
+// because an empty result would otherwise leave ":80", which means all addresses.
 func splitTemplate(s string) (template, port string, err error) {
 	end := strings.LastIndex(s, "}}")
 	if end < 0 {
@@ -183,8 +184,8 @@ func splitTemplate(s string) (template, port string, err error) {
 	return template, port, nil
 }
 
-// soleNonVirtualAddr returns the one of several addresses that is the host's soleNonVirtualAddr. The others are virtual: keepalived and the like add them beside it,
-// and take them away to another host.
+// soleNonVirtualAddr returns the only address in several that is not a virtual IP, such as those
+// that keepalived moves between hosts.
 func (e Env) soleNonVirtualAddr(several sockaddr.IfAddrs) (own sockaddr.IfAddr, ok bool) {
 	n := 0
 	for _, i := range several {
@@ -196,8 +197,8 @@ func (e Env) soleNonVirtualAddr(several sockaddr.IfAddrs) (own sockaddr.IfAddr, 
 	return own, n == 1
 }
 
-// isVirtualIP reports whether an address is that of a network with a single host, /32 or /128, beside one of a wider network; or, as the
-// system calls it, secondary: of IPv4, in the very network of one that its interface had before.
+// isVirtualIP reports whether i is a /32 or /128 address alongside one of a wider network, or a
+// secondary IPv4 address: one in the same network as an earlier address of its interface.
 func (e Env) isVirtualIP(i sockaddr.IfAddr) bool {
 	p := interfacePrefix(i)
 	before := true
@@ -218,7 +219,7 @@ func (e Env) isVirtualIP(i sockaddr.IfAddr) bool {
 	return false
 }
 
-// interfacePrefix returns an address with the length of its interfacePrefix.
+// interfacePrefix returns the address of i with its prefix length.
 func interfacePrefix(i sockaddr.IfAddr) netip.Prefix {
 	a, ip := interfaceAddr(i), sockaddr.ToIPAddr(i.SockAddr)
 	if !a.IsValid() {
@@ -227,7 +228,7 @@ func interfacePrefix(i sockaddr.IfAddr) netip.Prefix {
 	return netip.PrefixFrom(a, (*ip).Maskbits())
 }
 
-// lookupInterfaceAddrs returns the interfaces' addresses that a template has given as words; nil if one of them is none.
+// lookupInterfaceAddrs maps each word to an interface address. It returns nil if one has no match.
 func (e Env) lookupInterfaceAddrs(words []string) (out sockaddr.IfAddrs) {
 	for _, w := range words {
 		a, err := netip.ParseAddr(w)
@@ -244,8 +245,8 @@ func (e Env) lookupInterfaceAddrs(words []string) (out sockaddr.IfAddrs) {
 	return out
 }
 
-// widenToInterfaceNetwork returns the network of an interface for its first address, which is all that a template's attr "network" gives; else what it
-// was given.
+// widenToInterfaceNetwork returns an interface's network if x is its base address, which is all
+// that a template's attr "network" yields. Otherwise it returns x.
 func (e Env) widenToInterfaceNetwork(x netip.Prefix) netip.Prefix {
 	for _, i := range e.Interfaces {
 		if w := interfacePrefix(i); x.IsSingleIP() && w.IsValid() && w.Addr() != x.Addr() && w.Masked().Addr() == x.Addr() {
@@ -255,7 +256,7 @@ func (e Env) widenToInterfaceNetwork(x netip.Prefix) netip.Prefix {
 	return x
 }
 
-// readLiteral reads a string in which a template would be a name like any other.
+// readLiteral reads a string that does not support templates, and warns if it looks like one.
 func readLiteral(s *section, key, example string) (string, bool) {
 	text, ok := s.ExactString(key, example)
 	if isTemplate(text) {

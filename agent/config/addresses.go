@@ -10,19 +10,20 @@ import (
 	"github.com/hashicorp/go-sockaddr"
 )
 
-// Addresses are those that move to a host whose agent is ready, where 'backhand addresses' runs.
+// Addresses configures virtual IPs, which 'backhand addresses' moves to hosts whose agent is ready.
 type Addresses struct {
-	Shared []netip.Addr // at most 32, of IPv4 or IPv6. Default: none
-	// Interface is where they are put. Default: for each the one in whose network it is.
+	Shared []netip.Addr // at most 32, IPv4 or IPv6. Default: none
+	// Interface receives the addresses. Default: for each, the interface on its network.
 	Interface string
-	// Spread is for how long a host may hold two more than another, before one is moved. Default 30 s; 0: for ever.
+	// Spread is how long a host may hold two addresses more than another before one is moved.
+	// Default: 30s. Zero disables rebalancing.
 	Spread time.Duration
 }
 
-// maxSharedAddresses is how many addresses may be shared; a host's claim to all of them fits one note.
+// maxSharedAddresses is small enough that a host's claim to all addresses fits in one note.
 const maxSharedAddresses = 32
 
-// AddressesOf returns the [addresses] of a file. It looks at nothing else, so that it works for a user who may not read the keys.
+// AddressesOf reads only the [addresses] table of a file, so it needs no access to the key files.
 func AddressesOf(path string) (Addresses, error) {
 	text, err := readConfigFile(path)
 	if err != nil {
@@ -38,7 +39,8 @@ func AddressesOf(path string) (Addresses, error) {
 	return p.cfg.Addresses, errs.orNil()
 }
 
-// readAddresses comes before all tables with addresses, and hides the shared ones from them: a file means the same whoever holds them.
+// readAddresses reads [addresses] and hides the shared addresses from the interface list, so that
+// the file means the same on every host. It must run before other tables with addresses are read.
 func (p *parser) readAddresses(s *section) {
 	c := &p.cfg.Addresses
 	const example = `["10.58.4.100"]`
@@ -76,7 +78,7 @@ func (p *parser) isSharedAddress(a netip.Addr) bool {
 	return slices.Contains(p.cfg.Addresses.Shared, a)
 }
 
-// checkAddresses notes what sharing lacks.
+// checkAddresses warns if shared addresses lack gossip or a listener.
 func (p *parser) checkAddresses(s *section) {
 	if len(p.cfg.Addresses.Shared) == 0 || p.announceOnly {
 		return

@@ -4,13 +4,13 @@ import (
 	"net/netip"
 )
 
-// AgentCheck says where HAProxy may ask how busy this host is: the agent-check of its server lines.
+// AgentCheck configures the listener that reports this host's load to HAProxy's agent-check.
 type AgentCheck struct {
-	// Listen is host:port, where an empty host is all addresses. None: nobody can ask.
+	// Listen is host:port; an empty host means all addresses. Default: disabled.
 	Listen string
-	// Farm is what the answers are about, which this host must serve. Default: that of the only [[serve]].
+	// Farm is the locally served farm to report on. Default: the farm of the only [[serve]].
 	Farm string
-	// Allow is who may ask. Default: gossip.accept.
+	// Allow lists the networks that may connect. Default: gossip.accept.
 	Allow []netip.Prefix
 }
 
@@ -47,7 +47,7 @@ func (p *parser) readAgentCheck(s *section) {
 	}
 }
 
-// setAgentCheckListen takes the address over if it can be one to listen on.
+// setAgentCheckListen validates and stores agent_check.listen.
 func (p *parser) setAgentCheckListen(s *section, text string) {
 	line := s.LineOf("listen")
 	l, address, ok := p.parseListenAddress("agent_check.listen", line, text)
@@ -65,7 +65,7 @@ func (p *parser) setAgentCheckListen(s *section, text string) {
 	p.cfg.AgentCheck.Listen = address
 }
 
-// reportsLoadExternally reports whether a host that takes no beats' part still has somebody to tell how busy it is.
+// reportsLoadExternally reports whether this host reports its load to HAProxy or Apache.
 func (p *parser) reportsLoadExternally() bool {
 	return p.agentCheckTable != nil || p.heartbeatTable != nil && p.heartbeatTable.Has("send")
 }

@@ -10,33 +10,32 @@ import (
 	"backhand/candidacy"
 )
 
-// Athena says where programs ask which members to use, see what is known of farms and servers, and tell of them: the engine of
-// mod_athena. It has listeners of its own, so that none of it can be reached by those that clients use.
+// Athena configures the Athena API (mod_athena's engine), with which programs pick members and read
+// or update states. It has its own listeners, so it is never reachable through client listeners.
 type Athena struct {
-	// Listen is host:port, where an empty host is all addresses. None: nobody can ask.
+	// Listen lists host:port addresses; an empty host means all addresses. Default: disabled.
 	Listen []string
-	// Path is what the path of each request to it begins with, without slash at the end. Default /athena. Nothing else is
-	// answered there, and nothing of it is ever proxied.
+	// Path is the API's path prefix, without a trailing slash. Default: /athena. These listeners
+	// serve nothing else and never proxy.
 	Path string
-	// Who may ask for members, see how things stand, tell of them, and mirror another engine. Default: loopback. No address:
-	// nobody.
+	// The networks allowed to use each part of the API. Default: loopback. Empty allows no client.
 	Balance, Status, Update, Mirror []netip.Prefix
-	// Mirrored says that other engines may mirror to this one, those in Mirror. Default false.
+	// Mirrored accepts mirrored updates from the networks in Mirror. Default: false.
 	Mirrored bool
-	// Tokens are what has to be sent besides, for the parts that they open, of the file TokenFile; "": no tokens.
+	// TokenFile, if set, holds the Tokens that are also required for the API parts they cover.
 	TokenFile string
 	Tokens    []Token
-	// Chain picks the members of farms to which no [[farm]] gives another: the default one. nil without [athena].
+	// Chain is the default chain, for farms that do not set one. It is nil without [athena].
 	Chain *candidacy.Chain
 }
 
-// On reports whether anybody can ask.
+// On reports whether the API is enabled.
 func (a Athena) On() bool { return len(a.Listen) > 0 }
 
 const (
 	defaultAthenaPath = "/athena"
 	exampleAthena     = `"10.58.4.1:4446"`
-	// maxAthenaListen is how many addresses there may be.
+	// maxAthenaListen limits the addresses in athena.listen.
 	maxAthenaListen = 16
 )
 
@@ -73,7 +72,7 @@ func (p *parser) readAthena(s *section) {
 	}
 }
 
-// readAthenaListen takes an address over if it can be one to listen on.
+// readAthenaListen validates and stores one address of athena.listen.
 func (p *parser) readAthenaListen(it document.Item) {
 	l, address, ok := p.parseListenAddress("athena.listen", it.Line, it.Text)
 	if !ok {
@@ -87,18 +86,18 @@ func (p *parser) readAthenaListen(it document.Item) {
 	p.cfg.Athena.Listen = append(p.cfg.Athena.Listen, address)
 }
 
-// conflictingListener returns who else listens on an address, in words; "" if nobody does.
+// conflictingListener describes the listener whose address overlaps l, or returns "".
 func (p *parser) conflictingListener(l listener) string {
 	type usage struct {
 		setting   string
 		listeners []listener
 	}
 	all := []usage{{"athena.listen", p.athenaListeners}}
-	if !p.announceOnly { // then [[listen]] does not count
+	if !p.announceOnly { // [[listen]] is ignored when only announcing
 		all = append(all, usage{"[[listen]]", p.listeners})
 	}
 	if text := p.cfg.AgentCheck.Listen; text != "" {
-		host, port, _ := parseAddrPort(text) // it was checked
+		host, port, _ := parseAddrPort(text) // already validated
 		all = append(all, usage{"agent_check.listen", []listener{{text: text, host: host, port: port}}})
 	}
 	for _, t := range all {
@@ -128,7 +127,7 @@ func (p *parser) readAthenaPath(s *section) string {
 	return path
 }
 
-// allowLists are the keys that say who may use which part.
+// allowLists returns the allowlist setting for each part of the API.
 func (a *Athena) allowLists() []athenaAllowList {
 	return []athenaAllowList{
 		{"allow_balance", &a.Balance}, {"allow_status", &a.Status}, {"allow_update", &a.Update}, {"allow_mirror", &a.Mirror},
@@ -140,7 +139,7 @@ type athenaAllowList struct {
 	allow *[]netip.Prefix
 }
 
-// readAthenaAllow reads who may do what. What stands for a part replaces what stands for all.
+// readAthenaAllow reads the allowlists. A setting for one part overrides athena.allow.
 func (p *parser) readAthenaAllow(s *section) {
 	all := loopbackNetworks()
 	if allow := p.readNetworks(s, "allow"); s.Has("allow") {
@@ -160,7 +159,7 @@ func (p *parser) readAthenaAllow(s *section) {
 	}
 }
 
-// warnAthena is about what strangers could do, or nobody can.
+// warnAthena warns about API settings that are too permissive or have no effect.
 func (p *parser) warnAthena() {
 	s := p.athenaTable
 	if s == nil {
@@ -174,7 +173,7 @@ func (p *parser) warnAthena() {
 	p.warnAthenaNames()
 }
 
-// warnAthenaAllow compares who may reach the listeners with who may do what.
+// warnAthenaAllow compares the listen addresses with the allowlists.
 func (p *parser) warnAthenaAllow(s *section) {
 	outside := slices.ContainsFunc(p.athenaListeners, func(l listener) bool { return !l.host.IsLoopback() })
 	keyOf := func(key string) string {
@@ -189,7 +188,7 @@ func (p *parser) warnAthenaAllow(s *section) {
 		}
 		key := keyOf(part.key)
 		if p.cfg.isAbsent("athena.token_file") || p.cfg.Athena.Opened(strings.TrimPrefix(part.key, "allow_")) {
-			continue // the address is not all that counts
+			continue // a token is also required
 		}
 		if outside && slices.ContainsFunc(*part.allow, func(a netip.Prefix) bool { return a.Bits() == 0 }) {
 			p.Warnf(s.LineOf(key), "athena.%s allows all addresses and athena.listen is reachable "+
@@ -214,7 +213,7 @@ func (p *parser) warnAthenaAllow(s *section) {
 	}
 }
 
-// warnAthenaNames is about names that one cannot ask for as they are.
+// warnAthenaNames warns about names that need escaping or are ambiguous in the Athena API.
 func (p *parser) warnAthenaNames() {
 	escaped := func(s *section, key, name string) {
 		if strings.HasPrefix(name, "E") {

@@ -12,28 +12,28 @@ import (
 	"backhand/proxy"
 )
 
-// Identity says how a server that speaks TLS proves who it is.
+// Identity configures how a server's TLS certificate is verified.
 type Identity struct {
-	CA    string         // file of PEM certificates, one of which must have signed the server's. Default: the system's
-	Roots *x509.CertPool // of that file, as it was when it was read; nil: the system's
-	// ServerName is the name that the server's certificate must have, and is asked for (SNI): a host name or an IP
-	// address. Default: the host of the server's URL.
+	CA    string         // path of a PEM file with the trusted CAs. Default: the system roots
+	Roots *x509.CertPool // contents of CA at load time; nil means the system roots
+	// ServerName is the host name or IP address that is sent as SNI and must be in the certificate.
+	// Default: the host of the server's URL.
 	ServerName string
 }
 
-// Reach says how connections to the members of a farm are made and kept. The defaults are those of [proxy.Reach].
+// Reach configures the connections to a farm's members. The defaults come from [proxy.Reach].
 type Reach struct {
 	Identity  Identity
-	SendProxy int // version of the PROXY header that connections begin with: 1 or 2. Default 0: none
+	SendProxy int // PROXY protocol version to send, 1 or 2. Default: 0, none
 	// Connections limits the concurrent connections to one member. Default 0: no limit.
 	Connections int
-	Queue       time.Duration // for which a request waits for a connection
-	Idle        time.Duration // for which an unused connection is kept
+	Queue       time.Duration // how long a request may wait for a connection
+	Idle        time.Duration // how long an idle connection is kept open
 }
 
 const maxMemberConnections = 1000000
 
-// readConnectionSettings reads the keys that [[serve]] and [[farm]] have in common. urls are the members.
+// readConnectionSettings reads the keys shared by [[serve]] and [[farm]]. urls are the servers.
 func (p *parser) readConnectionSettings(s *section, urls ...*url.URL) Reach {
 	r := Reach{
 		Identity:    p.readTLSIdentity(s),
@@ -72,7 +72,7 @@ func (p *parser) readTLSIdentity(s *section) (id Identity) {
 	return id
 }
 
-// readCAFile returns the certificates of a file, or nil if it has a mistake.
+// readCAFile returns the certificates in a CA file, or nil if the path or contents are invalid.
 func (p *parser) readCAFile(s *section, name, file string) *x509.CertPool {
 	line, key := s.LineOf(name), s.FullKey(name)
 	if !path.IsAbs(file) {
@@ -82,7 +82,7 @@ func (p *parser) readCAFile(s *section, name, file string) *x509.CertPool {
 	text, err := p.env.ReadFile(file)
 	if err != nil {
 		p.reportUnreadable(s, name, file, err)
-		return x509.NewCertPool() // which trusts nobody; nil would be the roots of the system
+		return x509.NewCertPool() // trust no CA; nil would mean the system roots
 	}
 	certs, err := parseCertificates(text)
 	if err != nil {
@@ -94,14 +94,14 @@ func (p *parser) readCAFile(s *section, name, file string) *x509.CertPool {
 	pool := x509.NewCertPool()
 	for _, c := range certs {
 		pool.AddCert(c)
-		if len(certs) == 1 { // a bundle has old ones, and nobody minds
+		if len(certs) == 1 { // bundles often contain harmless expired certificates
 			p.warnExpiry(line, key+" "+file, c)
 		}
 	}
 	return pool
 }
 
-// readCheckHost reads for which site the servers of a [[serve]] or [[farm]] are asked whether they are well.
+// readCheckHost reads the Host header for the health checks of a [[serve]] or [[farm]].
 func readCheckHost(s *section) string {
 	const key, example = "check_host", `"www.example.com"`
 	text, ok := s.String(key, example)

@@ -13,16 +13,16 @@ import (
 	"backhand/gossip/node"
 )
 
-// Certificate is a server's certificate with its key, read together with the file that names them.
+// Certificate is a server certificate and its key, loaded together with the configuration.
 type Certificate struct {
-	Cert, Key string // files, in PEM; Cert has the chain behind the certificate itself
+	Cert, Key string // PEM file paths; Cert holds the leaf followed by its chain
 	Pair      tls.Certificate
 }
 
-// expiryWarningPeriod is how long before its end a certificate is warned of. Let's Encrypt's are renewed 30 days before.
+// expiryWarningPeriod is well below the 30 days before expiry at which Let's Encrypt renews.
 const expiryWarningPeriod = 14 * 24 * time.Hour
 
-// maxCertificates is how many a listener may have.
+// maxCertificates limits the certificates of one listener.
 const maxCertificates = 1000
 
 func (p *parser) readCertificates(s *section, auto bool) (out []Certificate) {
@@ -39,7 +39,7 @@ func (p *parser) readCertificates(s *section, auto bool) (out []Certificate) {
 	var lines []int
 	for _, c := range all {
 		certFile, cert := p.readCertificateFile(c, "cert", "/etc/backhand/www.pem")
-		keyFile, key := certFile, cert // one file may have both, as HAProxy's do
+		keyFile, key := certFile, cert // one file may hold both, as with HAProxy
 		if c.Get("key") != nil || cert != nil && !bytes.Contains(node.PlainText(cert), []byte("PRIVATE KEY")) {
 			keyFile, key = p.readCertificateFile(c, "key", "/etc/backhand/www.key")
 		}
@@ -66,12 +66,12 @@ func (p *parser) readCertificates(s *section, auto bool) (out []Certificate) {
 	return out
 }
 
-// reportAbsentCertificate notes one that cannot be used. The others of its listener serve.
+// reportAbsentCertificate records an unusable certificate. The listener still uses its others.
 func (p *parser) reportAbsentCertificate(line int, file, format string, args ...any) {
 	p.reportAbsent(line, Absent{What: "listen.certificates " + file, Certificate: true}, format, args...)
 }
 
-// requireUsableListener are mistakes after all, if clients could come by none of them.
+// requireUsableListener turns missing certificates into errors if no listener is left.
 func (p *parser) requireUsableListener() {
 	if !p.forRun || len(p.cfg.Listen) > 0 || p.athenaTable != nil {
 		return
@@ -83,8 +83,8 @@ func (p *parser) requireUsableListener() {
 	}
 }
 
-// Expiry says what is wrong with when a certificate is valid, and what to do; "" if nothing is, or if another one of its listener
-// is for the same names.
+// Expiry returns a warning with a remedy if c is not yet valid, has expired or expires soon. It
+// returns "" otherwise, or if a valid certificate in all covers the same names.
 func (c Certificate) Expiry(all []Certificate, now time.Time) string {
 	leaf := c.Pair.Leaf
 	text := expiryWarning("listen.certificates "+c.Cert, leaf, now)
@@ -94,7 +94,7 @@ func (c Certificate) Expiry(all []Certificate, now time.Time) string {
 	return text
 }
 
-// Covered reports whether others are for all the names and addresses that a certificate is for.
+// Covered reports whether others together cover all of c's DNS names and IP addresses.
 func (c Certificate) Covered(others []Certificate) bool {
 	for _, name := range c.Pair.Leaf.DNSNames {
 		if !slices.ContainsFunc(others, func(o Certificate) bool { return hasDNSName(o.Pair.Leaf, name) }) {
@@ -113,7 +113,7 @@ func hasDNSName(c *x509.Certificate, name string) bool {
 	return slices.ContainsFunc(c.DNSNames, func(n string) bool { return strings.EqualFold(n, name) })
 }
 
-// supersedes reports whether a certificate is valid, and not about to end, and is for all that another one is for.
+// supersedes reports whether c is valid, does not expire soon, and covers all names of other.
 func supersedes(c, other *x509.Certificate, now time.Time) bool {
 	if c == other || now.Before(c.NotBefore) || c.NotAfter.Sub(now) < expiryWarningPeriod {
 		return false
@@ -131,7 +131,7 @@ func supersedes(c, other *x509.Certificate, now time.Time) bool {
 	return len(other.DNSNames)+len(other.IPAddresses) > 0
 }
 
-// readCertificateFile reads one of the two files of a certificate; nil if it cannot be read.
+// readCertificateFile reads the certificate or key file that key names. text is nil on failure.
 func (p *parser) readCertificateFile(s *section, key, example string) (file string, text []byte) {
 	file, ok := s.String(key, `"`+example+`"`)
 	switch {
@@ -154,14 +154,13 @@ func (p *parser) readCertificateFile(s *section, key, example string) (file stri
 	return file, text
 }
 
-// warnExpiry notes a certificate that is not valid now, or not for long.
 func (p *parser) warnExpiry(line int, subject string, c *x509.Certificate) {
 	if text := expiryWarning(subject, c, p.env.Now); text != "" {
 		p.Warnf(line, "%s", text)
 	}
 }
 
-// expiryWarning says that a certificate is not valid now, or not for long; "" if all is well.
+// expiryWarning returns a warning if c is not valid now or expires soon, and otherwise "".
 func expiryWarning(subject string, c *x509.Certificate, now time.Time) string {
 	const day = "2006-01-02 15:04"
 	remedy := expiryRemedy(c, now)

@@ -22,7 +22,7 @@ func (c *Config) CertificateFiles() (files []string) {
 	return files
 }
 
-// forEachCAFile visits the files of authorities, each with where its certificates are kept.
+// forEachCAFile calls visit with each CA file and a pointer to the pool loaded from it.
 func (c *Config) forEachCAFile(visit func(file string, pool **x509.CertPool)) {
 	all := []*Identity{&c.Node.Identity}
 	for i := range c.Serve {
@@ -46,8 +46,8 @@ func (c *Config) forEachCAFile(visit func(file string, pool **x509.CertPool)) {
 	}
 }
 
-// Renewed returns a copy with the certificates and authorities that are in their files now, and the files in which they are other
-// ones. Nothing else is read. Those that would be worse than the old ones stay as they are, which the error says.
+// Renewed reloads only the certificate and CA files, and returns an updated copy of c and the files
+// that changed. If a new file is worse than what is loaded, the old one is kept and err says why.
 func (c *Config) Renewed(now time.Time) (renewed *Config, changed []string, err error) {
 	n := *c
 	n.Listen, n.Serve, n.Farm, n.Mirror = slices.Clone(c.Listen), slices.Clone(c.Serve), slices.Clone(c.Farm), slices.Clone(c.Mirror)
@@ -68,16 +68,19 @@ func (c *Config) Renewed(now time.Time) (renewed *Config, changed []string, err 
 	}
 	n.forEachCAFile(func(file string, pool **x509.CertPool) {
 		isNew, reason := reloadCAPool(file, pool)
-		if isNew || !slices.ContainsFunc(c.Absent, func(a Absent) bool { return a.file == file }) { // else that is said already
+		// Do not repeat the error for a file that is already reported as absent.
+		if isNew || !slices.ContainsFunc(c.Absent, func(a Absent) bool { return a.file == file }) {
 			report(file, isNew, reason)
 		}
 	})
-	n.Warnings = slices.DeleteFunc(slices.Clone(c.Warnings), func(w string) bool { // about what was in those files
+	// Drop the warnings about the old contents.
+	n.Warnings = slices.DeleteFunc(slices.Clone(c.Warnings), func(w string) bool {
 		return slices.ContainsFunc(changed, func(file string) bool { return strings.Contains(w, " "+c.Hide(file)+" ") })
 	})
 	n.Absent = nil
 	for _, a := range c.Absent {
-		if slices.Contains(changed, a.file) && a.What != "acme.ca" { // which only a reload reads
+		// acme.ca requires a full reload.
+		if slices.Contains(changed, a.file) && a.What != "acme.ca" {
 			n.Warnings = slices.DeleteFunc(n.Warnings, func(w string) bool { return w == a.String() })
 		} else {
 			n.Absent = append(n.Absent, a)
@@ -129,7 +132,7 @@ func reloadCAPool(file string, pool **x509.CertPool) (isNew bool, err error) {
 	return true, nil
 }
 
-// checkPEMComplete refuses a file in PEM that may not have been written to its end.
+// checkPEMComplete rejects a PEM file that may be only partly written.
 func checkPEMComplete(text []byte) error {
 	if _, at := parsePEMBlocks(text); at > 0 {
 		return fmt.Errorf("the PEM block at line %d is truncated or corrupt: copy it again", at)

@@ -8,7 +8,7 @@ import (
 	"backhand/candidacy"
 )
 
-// readChain returns the chain of a route, or of a farm, the default one if it has none, or nil if it is wrong.
+// readChain returns the chain of a route or farm, the default chain if unset, or nil if invalid.
 func (p *parser) readChain(s *section) *candidacy.Chain {
 	items := s.Strings("chain", `"byAge 6"`)
 	if !s.Has("chain") {
@@ -45,7 +45,6 @@ func (p *parser) readChain(s *section) *candidacy.Chain {
 	return c
 }
 
-// defaultChain returns the chain of those that have none of their own.
 func (p *parser) defaultChain(s *section) *candidacy.Chain {
 	c, errs := p.registry.Parse(candidacy.DefaultChain())
 	for _, e := range errs {
@@ -55,7 +54,7 @@ func (p *parser) defaultChain(s *section) *candidacy.Chain {
 	return c
 }
 
-// warnChains passes on what package candidacy says of the chains that the user has written.
+// warnChains reports the advice of package candidacy about explicitly configured chains.
 func (p *parser) warnChains() {
 	var uses []candidacy.Use
 	var tables []*section
@@ -73,7 +72,7 @@ func (p *parser) warnChains() {
 		add(p.routeTables[i], r.Chain, cmp.Or(r.Farm, cmp.Or(r.InheritedFarms...)))
 	}
 	for i, f := range p.cfg.Farm {
-		if p.athenaTable != nil { // else it is not used, which warnFarm says
+		if p.athenaTable != nil { // otherwise the chain is unused, which warnFarm reports
 			add(p.farmTables[i], f.Chain, f.Name)
 		}
 	}
@@ -86,7 +85,7 @@ func (p *parser) warnChains() {
 	}
 }
 
-// lineOfStep returns where a step stands, counted from 1. One element of the list may stand for several.
+// lineOfStep returns the line of a 1-based chain step. A list element may expand to several steps.
 func (p *parser) lineOfStep(s *section, step int) int {
 	for _, it := range s.Strings("chain", `"byAge 6"`) {
 		if c, errs := p.registry.Parse([]string{it.Text}); errs == nil {
@@ -99,7 +98,7 @@ func (p *parser) lineOfStep(s *section, step int) int {
 	return s.LineOf("chain")
 }
 
-// staticMemberCount returns how many members a farm has, if that is known from the file: if no other node can serve it; else 0.
+// staticMemberCount returns the number of a farm's members, or 0 if other nodes may also serve it.
 func (p *parser) staticMemberCount(farm string) int {
 	if p.sendsBeats() || p.receivesHeartbeatsFor(farm) {
 		return 0

@@ -7,11 +7,11 @@ import (
 	"backhand/agent/config/internal/document"
 )
 
-// Config is a file that was read and found right. Templates are evaluated and defaults are filled in.
+// Config is a validated configuration, with templates evaluated and defaults applied.
 type Config struct {
-	Path    string // of the file; "" if it was not read from one
-	Hash    uint64 // of its text: equal files have equal hashes
-	Cluster string // bound into every beat: two clusters on one wire never mix
+	Path    string // "" if not loaded from a file
+	Hash    uint64 // hash of the file's contents
+	Cluster string // bound into every beat, so that clusters on one network never mix
 
 	Node   Node
 	Gossip Gossip
@@ -28,28 +28,28 @@ type Config struct {
 	Heartbeat  Heartbeat
 	AgentCheck AgentCheck
 	Athena     Athena
-	Mirror     []Mirror // engines that this agent tells what is said to it
+	Mirror     []Mirror // Athena APIs to which this agent forwards updates
 
-	// Cookie is that by which applications say where their clients' requests go: the cookie of that name, signed by a key of a
-	// file that must not be open to others. nil: they have no say in it.
+	// Cookie is the signed cookie with which applications route their clients, or nil if disabled.
 	Cookie *Cookie
 
-	// Absent is what the file names and this host does not have yet; see [Lenient].
+	// Absent lists the configured resources that this host lacks; see [Lenient].
 	Absent []Absent
 
-	// Warnings are what works and is most likely not meant, each a line to show to the user: "backhand.toml:12: ...".
+	// Warnings describe valid but probably unintended settings, as "backhand.toml:12: ...".
 	Warnings []string
 
 	Access Access
 
-	redact func(string) string // nil: there is nothing to hide
+	redact func(string) string // nil if there is nothing to redact
 
-	// HTTPSPort is where clients are sent to https: that of the first listener with TLS; 0 for 443, if one has that or there is none.
+	// HTTPSPort is the port for redirects to HTTPS, which is that of the first TLS listener. It is
+	// 0, meaning 443, if a TLS listener uses 443 or there is none.
 	HTTPSPort uint16
 }
 
-// Hide returns a text for people with ${NAME} in place of each value that the file has taken from the environment. Names of the
-// cluster, of farms and of members, and this node's address, zone and labels, stay: they are there to be known.
+// Hide redacts text for display, replacing values from environment variables with ${NAME}. Public
+// values are kept: cluster, farm and member names, and this node's address, zone and labels.
 func (c *Config) Hide(text string) string {
 	if !c.Hides() {
 		return text
@@ -57,10 +57,10 @@ func (c *Config) Hide(text string) string {
 	return c.redact(text)
 }
 
-// Hides reports whether [Config.Hide] has anything to do.
+// Hides reports whether [Config.Hide] has any values to redact.
 func (c *Config) Hides() bool { return c.redact != nil }
 
-// publicSettingPattern is one whose value other nodes are told, that things are asked for by, or that is one of a few words.
+// publicSettingPattern matches settings whose values are announced, identifiers or enumerations.
 var publicSettingPattern = regexp.MustCompile(`^(cluster|node\.(name|address|zone|labels\..*)|farm\.(member\.)?name|\w+\.(farm|key_mode|when_empty|format))$`)
 
 func newRedactor(all document.Variables) func(string) string {
@@ -75,7 +75,6 @@ func newRedactor(all document.Variables) func(string) string {
 	return all.Redactor()
 }
 
-// maxClusterNameLen is the most bytes a cluster's name may have.
 const maxClusterNameLen = 64
 
 func (p *parser) readCluster(top *section) {

@@ -12,27 +12,26 @@ import (
 	"backhand/proxy/h1"
 )
 
-// What applications say of where requests go, and by what, for those who know the file only.
+// Aliases for the routing cookie and its contents, so that callers need not import package proxy.
 type (
 	Cookie      = proxy.Cookie
 	Instruction = proxy.Instruction
 )
 
-// The file with the keys by which applications sign the cookie of [cookie] has one key a line. Every one of them verifies, the
-// first also signs. They are text, so that an application in any language reads them: the bytes of the line are the key.
+// The cookie key file has one key per line. All keys verify, and the first also signs. A key is the
+// literal bytes of its line, so that applications in any language can read it.
 
 const (
 	defaultCookieName  = "athena"
-	maxCookieNameLen   = 64  // bytes
-	maxCookieKeys      = 16  // of a file
-	minCookieKeyLen    = 16  // bytes
-	maxCookieKeyLen    = 256 // bytes
-	maxCookieKeyErrors = 20  // of a file that are told; one that has more is something else
+	maxCookieNameLen   = 64
+	maxCookieKeys      = 16
+	minCookieKeyLen    = 16
+	maxCookieKeyLen    = 256
+	maxCookieKeyErrors = 20 // with more errors, it is probably not a key file
 )
 
 var cookieKeyFile = secretKind{noun: "key", examplePath: "/etc/backhand/cookie.keys"}
 
-// readCookie reads by which cookie applications say where requests go.
 func (p *parser) readCookie(s *section) {
 	name := p.readCookieName(s)
 	p.readSecretSetting(s, "key_file", cookieKeyFile, func(file string, text []byte) error {
@@ -43,7 +42,8 @@ func (p *parser) readCookie(s *section) {
 		return err
 	})
 	if p.cfg.isAbsent("cookie.key_file") {
-		// By a key that nobody knows, every such cookie is a forgery, and is removed. Without a Cookie members would get them all.
+		// With a random key, all routing cookies fail verification and are removed. With a nil
+		// Cookie, they would reach the members unverified.
 		p.cfg.Cookie = proxy.NewCookie(name, []byte(rand.Text()))
 	}
 	s.ReportUnknownKeys()
@@ -69,7 +69,7 @@ func (p *parser) readCookieName(s *section) string {
 	return name
 }
 
-// parseCookieKeys reads the text of a file with such keys. No error shows one.
+// parseCookieKeys parses a cookie key file. Errors never contain a key.
 func parseCookieKeys(file string, text []byte) ([][]byte, error) {
 	if len(text) > wire.MaxKeyFile {
 		return nil, fmt.Errorf("%s is too large: the maximum for a key file is %d bytes", file,
@@ -110,7 +110,7 @@ func parseCookieKeys(file string, text []byte) ([][]byte, error) {
 	return keys, nil
 }
 
-// cookieKeyProblem returns what is wrong with a key, or "".
+// cookieKeyProblem describes why key is invalid, or returns "".
 func cookieKeyProblem(key string) string {
 	for i := range len(key) {
 		if c := key[i]; c <= ' ' || c > '~' || c == '#' {
@@ -125,8 +125,8 @@ func cookieKeyProblem(key string) string {
 	return ""
 }
 
-// ReadCookie returns the cookie of which the keys stand in that file, to sign and verify values by. Mistakes in its lines come
-// as *[Errors]; any other error means that it cannot be read, that others can, or that it has no key.
+// ReadCookie returns a Cookie that signs and verifies with the keys in file. Invalid lines yield
+// *[Errors]. Other errors mean that the file is unreadable, has unsafe permissions or has no key.
 func ReadCookie(file string) (*Cookie, error) {
 	text, err := cookieKeyFile.read(file)
 	if err != nil {

@@ -1,11 +1,11 @@
-// Package config reads the one TOML file of an agent and checks it: every mistake of a file is reported at once, each
-// with its line and what to do about it.
+// Package config loads and validates an agent's TOML configuration file. It reports all errors at
+// once, each with its line and a suggested fix.
 //
-// A key that is not known is a mistake, and so is a duration without a unit. The checks of an address, a chain or a route
-// are those of the packages that use them; nothing is judged twice.
+// Unknown settings and durations without a unit are errors. Addresses, chains and routes are
+// validated by the packages that use them, so that no check is duplicated.
 //
-// Each table of the TOML has one file here, named after it, with its struct, its reading and its checks; load.go has their order.
-// A new key is a field and a line there, and a line in contrib/docs/configuration.md, which a test holds to the keys and their defaults.
-// What several tables share is in address.go, chain.go, path.go, reach.go, secret.go and template.go. The text itself, with its
-// lines and spellings, is read by package internal/document.
+// Each TOML table has one source file, named after it, with its struct, parser and checks; load.go
+// calls them in order. A new setting needs a field and a parser line there, and a line in
+// contrib/docs/configuration.md, which a test compares with the settings and their defaults. The
+// other files hold shared helpers. Package internal/document handles syntax and line numbers.
 package config

@@ -5,21 +5,21 @@ import (
 	"strings"
 )
 
-// Mistake is something in a file that is wrong, or odd, and what to do about it.
+// Mistake is an error or warning about a line of a file. Its message includes the suggested fix.
 type Mistake struct {
 	File    string
-	Line    int // counted from 1
+	Line    int // 1-based
 	Message string
 }
 
-// String returns one line in the form that editors jump to: "backhand.toml:12: message".
+// String formats m in the form that editors recognize: "backhand.toml:12: message".
 func (m Mistake) String() string { return fmt.Sprintf("%s:%d: %s", m.File, m.Line, m.Message) }
 
-// Errors are all mistakes of a file, but no more than the first 500, by line. A pointer to it is the error that [Parse]
-// and [Load] return about what a file says.
+// Errors lists the first 500 errors in a file, sorted by line. [Parse] and [Load] return validation
+// errors as *Errors.
 type Errors []Mistake
 
-// Error returns a line for each mistake.
+// Error returns one line per error.
 func (e Errors) Error() string {
 	lines := make([]string, len(e))
 	for i, m := range e {
@@ -28,7 +28,7 @@ func (e Errors) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// orNil returns the mistakes as an error, if there is one.
+// orNil returns e as an error, or nil if it is empty.
 func (e Errors) orNil() error {
 	if len(e) == 0 {
 		return nil

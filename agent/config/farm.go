@@ -12,18 +12,18 @@ import (
 	"backhand/gossip/node"
 )
 
-// Farm is what the file says of a farm as a whole, and its servers without an agent.
+// Farm configures a backend pool and lists its servers that run no agent.
 type Farm struct {
 	Name   string
-	Member []Physical // none: all its members are nodes
-	Reach  Reach      // of each member
-	// Chain picks the members that programs ask for (see Athena). Default: see candidacy.DefaultChain.
+	Member []Physical // empty if all members are nodes
+	Reach  Reach      // connection settings for each member
+	// Chain picks members for the [Athena] API. Default: see candidacy.DefaultChain.
 	Chain *candidacy.Chain
-	// ExpectUpdate is within which time statistics must come of a member, or it is out until the next come. Default 0:
-	// never. From 1 s to 24 h. It stands in each member's as well, unless the file has another there.
+	// ExpectUpdate takes a member out of service while it has pushed no statistics for this long,
+	// from 1s to 24h. It is copied to members that do not set their own. Default: 0, disabled.
 	ExpectUpdate time.Duration
-	Forwards     node.Forwards // where requests for the farm go while it takes none. Default: nowhere
-	Check        Check         // of each member, by this agent itself
+	Forwards     node.Forwards // fallbacks while the farm is off or down. Default: none
+	Check        Check         // this agent's active health check of each member
 }
 
 const (
@@ -31,7 +31,7 @@ const (
 	maxWorkers  = 1000000
 )
 
-// readFarmName reads the name of a farm, or of a member of one.
+// readFarmName reads the name of a farm or of a member.
 func (p *parser) readFarmName(s *section, key string) string {
 	name, ok := s.String(key, `"web"`)
 	switch {
@@ -50,10 +50,9 @@ func (p *parser) readFarmName(s *section, key string) string {
 	return ""
 }
 
-// farmNamePunctuation may stand in the name of a farm, beside letters and digits.
+// farmNamePunctuation lists the characters allowed in a farm name besides letters and digits.
 const farmNamePunctuation = "._-"
 
-// isFarmName reports whether a farm may have that name.
 func isFarmName(s string) bool {
 	return s != "" && len(s) <= node.MaxFarm && isAlnumOr(s, farmNamePunctuation)
 }
@@ -83,7 +82,7 @@ func (p *parser) readFarm(s *section) {
 	s.ReportUnknownKeys()
 }
 
-// checkMembers notes that a farm lacks members. One of nodes needs none here, but then there must be something else to say.
+// checkMembers requires members, unless the table sets a chain or fallback for a farm of nodes.
 func (p *parser) checkMembers(s *section) {
 	if s.Has("member") && !s.IsEmptyList("member") {
 		return
@@ -104,11 +103,10 @@ func (p *parser) checkMembers(s *section) {
 const (
 	minExpectUpdate = time.Second
 	maxExpectUpdate = 24 * time.Hour
-	// typicalPushInterval is the shortest time between two pushes that programs have as a rule.
+	// typicalPushInterval is the shortest common interval between pushes of statistics.
 	typicalPushInterval = time.Second
 )
 
-// readExpectUpdate reads within which time statistics must come of a server; def is what holds if nothing is said.
 func (p *parser) readExpectUpdate(s *section, def time.Duration) time.Duration {
 	d := s.Duration("expect_update", def, 0, maxExpectUpdate)
 	switch {
@@ -126,25 +124,24 @@ func (p *parser) readExpectUpdate(s *section, def time.Duration) time.Duration {
 	return d
 }
 
-// Check says how this agent itself asks the members of a farm whether they are well, since they run no agent that could. What
-// it finds is its own: another agent may see it otherwise.
+// Check configures active health checks of members without an agent. Results are local to this
+// agent, so other agents may disagree.
 type Check struct {
-	Path     string        // must answer with a status of Status, asked for as it is, without the path of the member's URL; "" if TCP
-	Host     string        // that it is asked with. Default: that of the member's URL
-	Status   StatusSet     // those that are good. Default: 200 to 399
-	TCP      bool          // a connection is enough
-	Interval time.Duration // from one check of a member to the next. Default 1 s, from 100 ms to 1 h
-	Rise     int           // good checks in a row that bring a member back. Default 2, from 1 to 100
-	Fall     int           // failed checks in a row after which it is down. Default 2, from 1 to 100
+	Path     string        // requested as is, without the member URL's path; "" for TCP
+	Host     string        // Host header. Default: the host of the member's URL
+	Status   StatusSet     // healthy status codes. Default: 200 to 399
+	TCP      bool          // only open a connection
+	Interval time.Duration // 100ms to 1h. Default: 1s
+	Rise     int           // consecutive successes that mark a member up, 1 to 100. Default: 2
+	Fall     int           // consecutive failures that mark a member down, 1 to 100. Default: 2
 }
 
-// On reports whether there is a check.
+// On reports whether the health check is enabled.
 func (c Check) On() bool { return c.TCP || c.Path != "" }
 
-// tcpHealthCheck is what the file has for a check by a connection.
+// tcpHealthCheck is the value of the check setting that only opens a connection.
 const tcpHealthCheck = "tcp"
 
-// maxRiseFall is the most checks in a row that may be wanted.
 const maxRiseFall = 100
 
 func (p *parser) readHealthCheck(s *section) (c Check) {
@@ -179,10 +176,9 @@ func (p *parser) readHealthCheck(s *section) (c Check) {
 	return c
 }
 
-// StatusSet is a set of HTTP statuses from 200 to 599. The zero value stands for the default: 200 to 399.
+// StatusSet is a set of HTTP status codes from 200 to 599. The zero value means 200 to 399.
 type StatusSet [7]uint64
 
-// Bounds of a set, and of how long its list may be.
 const (
 	minStatus              = 200
 	maxStatus              = 599
@@ -209,7 +205,7 @@ func (s *StatusSet) add(from, to int) {
 	}
 }
 
-// readCheckStatus reads which statuses are good answers to a check.
+// readCheckStatus reads the status codes that pass a health check.
 func (p *parser) readCheckStatus(s *section) (set StatusSet) {
 	const key, example = "check_status", `["200-299", 401]`
 	v := s.Get(key)
@@ -235,8 +231,8 @@ func (p *parser) readCheckStatus(s *section) (set StatusSet) {
 	return set
 }
 
-// parseStatusRange reads a status, 401 or "401", or a range of them, "200-299" or "2xx"; both ends are in it. want says what to write
-// instead, if it is none.
+// parseStatusRange parses a status (401 or "401") or an inclusive range ("200-299" or "2xx"). For
+// invalid input, want describes the expected form.
 func parseStatusRange(raw any) (from, to int, want string) {
 	const some = `a status from 200 to 599, or a range such as "200-299"`
 	switch v := raw.(type) {
@@ -263,7 +259,7 @@ func parseStatusRange(raw any) (from, to int, want string) {
 	return 0, 0, some
 }
 
-// parseStatus reads a status, or returns 0.
+// parseStatus returns the status code in s, or 0 if it is invalid.
 func parseStatus(s string) (status int) {
 	if len(s) != len("200") {
 		return 0
@@ -285,15 +281,14 @@ const (
 	exampleFallbackURL = `"https://www.example.com/sorry.html"`
 )
 
-// fallbackKeys are the keys that name where requests go instead.
 func fallbackKeys() []string { return []string{"forward_off", "forward_down"} }
 
-// readFallbacks reads where requests go that a farm, or a member, does not take.
+// readFallbacks reads where requests go while a farm or member is off or down.
 func (p *parser) readFallbacks(s *section) node.Forwards {
 	return node.Forwards{Off: p.readFallback(s, "forward_off"), Down: p.readFallback(s, "forward_down")}
 }
 
-// readFallback reads the name of a farm, or a complete URL.
+// readFallback reads a farm name or an absolute URL.
 func (p *parser) readFallback(s *section, key string) (f node.Forward) {
 	text, ok := s.String(key, exampleFallback)
 	switch {
@@ -309,7 +304,7 @@ func (p *parser) readFallback(s *section, key string) (f node.Forward) {
 	return f
 }
 
-// parseFallbackURL reads a URL that takes the place of that of a request, its path and query included.
+// parseFallbackURL parses a URL that replaces the whole request URL, including path and query.
 func (p *parser) parseFallbackURL(s *section, key, text string) *url.URL {
 	u := parseURL(s, key, text, exampleFallbackURL, "http", "https")
 	if u == nil {
@@ -324,7 +319,7 @@ func (p *parser) parseFallbackURL(s *section, key, text string) *url.URL {
 	return u
 }
 
-// checkAllFallbacks notes forwards that lead nowhere, or back.
+// checkAllFallbacks reports fallbacks that name an unknown farm or form a loop.
 func (p *parser) checkAllFallbacks() {
 	for i, f := range p.cfg.Farm {
 		p.checkFallbacks(p.farmTables[i], f.Forwards)
@@ -365,18 +360,18 @@ func (p *parser) checkFallbacks(s *section, all node.Forwards) {
 	}
 }
 
-// mayHaveMembers reports whether a farm of that name may have members, for all that the file tells.
+// mayHaveMembers reports whether the configuration allows the farm to have any members.
 func (p *parser) mayHaveMembers(farm string) bool {
 	return p.sendsBeats() || p.receivesHeartbeatsFor(farm) || p.servesFarm(farm) || p.hasFarmTable(farm)
 }
 
-// fallbackLoopFinder finds forwards from farm to farm that lead in a circle.
+// fallbackLoopFinder detects cycles among farm fallbacks by depth-first search.
 type fallbackLoopFinder struct {
 	*parser
-	visited map[string]bool // farms from which no other circle can be reached
+	visited map[string]bool // farms that are fully explored
 }
 
-// visit goes on from a farm that was reached by a way, and notes each circle once.
+// visit explores the fallbacks of a farm reached through visiting, and reports each cycle once.
 func (c *fallbackLoopFinder) visit(name string, visiting []string) {
 	if i := slices.Index(visiting, name); i >= 0 {
 		at := c.farmSection(name)
@@ -397,12 +392,12 @@ func (c *fallbackLoopFinder) visit(name string, visiting []string) {
 	c.visited[name] = true
 }
 
-// farmSection returns where the farm of that name stands, which is there.
+// farmSection returns the table of the named farm, which must exist.
 func (p *parser) farmSection(name string) *section {
 	return p.farmTables[slices.IndexFunc(p.cfg.Farm, func(f Farm) bool { return f.Name == name })]
 }
 
-// warnFarm is about what is said of a farm for those who ask for its members.
+// warnFarm warns if farm.chain is set without the Athena API.
 func (p *parser) warnFarm(s *section, f Farm) {
 	if s.Has("chain") && f.Chain != nil && p.athenaTable == nil && !p.HasSyntaxError {
 		p.Warnf(s.LineOf("chain"), "farm.chain applies only to the Athena API, and there is no "+

@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// foreignSettings are keys of nginx, HAProxy, Apache, Caddy, Traefik and mod_backhand, and where the same is said here.
+// foreignSettings maps settings of nginx, HAProxy, Apache, Caddy, Traefik and mod_backhand to
+// advice on the backhand equivalent.
 var foreignSettings = []struct{ keys, instead string }{
 	{
 		"sticky sticky_session sticky_sessions sticky_cookie affinity session_affinity session " +
@@ -140,7 +141,7 @@ var foreignSettings = []struct{ keys, instead string }{
 	{"unix_socket_dir", "set state_dir in [node]"},
 }
 
-// foreignSettingHint returns what to write for a key of another program, in any case and however its words are joined; "" if it is none.
+// foreignSettingHint returns the advice for key, ignoring case and separators, or "".
 func foreignSettingHint(key string) string {
 	joined := strings.NewReplacer("_", "", "-", "").Replace
 	for _, f := range foreignSettings {

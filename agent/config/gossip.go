@@ -10,36 +10,35 @@ import (
 	"backhand/gossip/wire"
 )
 
-// Gossip says how beats are sent and which are believed.
+// Gossip configures how beats are sent and which senders are trusted.
 type Gossip struct {
-	// Send is where beats go: "address:port" with ",ttl" behind it for multicast. Default: nowhere.
+	// Send lists the beat destinations: "address:port", plus ",ttl" for multicast. Default: none.
 	Send []gossip.Destination
-	// Peers are whom beats go to one by one, where a network carries neither multicast nor broadcast: at most 1024 addresses,
-	// host names and names of SRV records. Our own address may be among them. Default: nobody.
+	// Peers lists up to 1024 unicast destinations (addresses, host names or SRV names) for networks
+	// without multicast or broadcast. It may include this host. Default: none.
 	Peers []gossip.Peer
-	// Listen is where beats to and from Peers leave and come in. Default: the host of node.address, port 4445.
+	// Listen is the local address for beats to and from Peers. Default: node.address, port 4445.
 	Listen netip.AddrPort
-	// Memberlist finds the other nodes, and tells where beats to each of them go, if there is a [gossip.memberlist]. nil: there
-	// is none.
+	// Memberlist configures discovery of other nodes. It is nil without [gossip.memberlist].
 	Memberlist *Memberlist
-	// Accept is whose beats count and whose hop header is believed: CIDRs, addresses, go-sockaddr templates.
+	// Accept lists the networks whose beats and hop headers are trusted.
 	Accept []netip.Prefix
-	// Interval between two beats. Default 1 s, from 100 ms to 60 s.
+	// Interval is the time between beats, from 100ms to 60s. Default: 1s.
 	Interval time.Duration
-	// Interface that beats leave by and are heard on. Default: the one that has node.address.
+	// Interface sends and receives beats. Default: the interface that has node.address.
 	Interface string
-	// Source address of what goes to Send. Default: the host of node.address. To a destination of the other family, IPv4 or
-	// IPv6, it leaves from the first address that the same interface has of that.
+	// Source is the source address for Send. Default: the host of node.address. Destinations of the
+	// other IP family use the same interface's first address of that family.
 	Source netip.Addr
-	// KeyFile has the keys that prove beats and hops, a key a line; it must not be open to others. Default: none, and whoever
-	// may send from an address in Accept is believed.
+	// KeyFile holds the keys that authenticate beats and hops, one per line. Other users must not
+	// have access to it. Default: none, which trusts every sender in Accept.
 	KeyFile string
-	Keys    []wire.Key // what stands in it
-	// KeyMode is how they are used: "receive-only", "permissive" or "enforce". Default with keys: enforce.
+	Keys    []wire.Key // contents of KeyFile
+	// KeyMode is "receive-only", "permissive" or "enforce". Default with keys: enforce.
 	KeyMode wire.Mode
 }
 
-// Alone reports whether beats go nowhere, so that the agent knows of nobody else.
+// Alone reports whether beats have no destination, so that the agent knows no other nodes.
 func (g *Gossip) Alone() bool { return len(g.Send) == 0 && len(g.Peers) == 0 && g.Memberlist == nil }
 
 func (p *parser) readGossip(s *section) {
@@ -107,11 +106,11 @@ func (p *parser) readGossipSource(text string) {
 	}
 }
 
-// checkSourceFamily notes destinations that beats cannot be sent to, since the interface has no address of their family.
+// checkSourceFamily reports destinations of an IP family for which the interface has no address.
 func (p *parser) checkSourceFamily() {
 	g := &p.cfg.Gossip
 	if !g.Source.IsValid() || p.gossipAddressAbsent {
-		return // which was noted
+		return // already reported
 	}
 	name := g.Interface
 	if name == "" {
@@ -133,7 +132,6 @@ func (p *parser) checkSourceFamily() {
 	}
 }
 
-// familyName returns what kind of address it is, as people say it.
 func familyName(a netip.Addr) string {
 	if a.Is4() {
 		return "IPv4"
@@ -141,7 +139,6 @@ func familyName(a netip.Addr) string {
 	return "IPv6"
 }
 
-// readPeers reads gossip.peers and gossip.listen.
 func (p *parser) readPeers(s *section) {
 	g := &p.cfg.Gossip
 	items := s.SplitStrings("peers", `"10.58.4.9:4445"`)
@@ -177,7 +174,7 @@ func (p *parser) readPeers(s *section) {
 	}
 }
 
-// readPeersListen reads "host:port", where the host may be a template and, if it is empty, is that of node.address.
+// readPeersListen parses gossip.listen. Its host may be a template, or empty for node.address.
 func (p *parser) readPeersListen(text string) {
 	line := p.gossipTable.LineOf("listen")
 	a, port, ok := p.resolveHostPort("gossip.listen", line, text)
@@ -186,7 +183,7 @@ func (p *parser) readPeersListen(text string) {
 		return
 	case !a.IsValid():
 		if a = p.cfg.Node.Address.Addr(); !a.IsValid() {
-			return // which is said elsewhere
+			return // reported elsewhere
 		}
 	case a.IsUnspecified():
 		p.Errorf(line, "gossip.listen %q has no specific host: "+
@@ -205,11 +202,11 @@ func (p *parser) readPeersListen(text string) {
 	p.cfg.Gossip.Listen = netip.AddrPortFrom(a, port)
 }
 
-// checkPeerFamilies notes peers that the socket cannot send to.
+// checkPeerFamilies reports peers whose IP family differs from that of gossip.listen.
 func (p *parser) checkPeerFamilies() {
 	own := p.cfg.Gossip.Listen
 	if !own.IsValid() {
-		return // which was noted
+		return // already reported
 	}
 	for i, x := range p.cfg.Gossip.Peers {
 		if a := x.AddrPort(); a.IsValid() && a.Addr().Is4() != own.Addr().Is4() {
@@ -220,11 +217,11 @@ func (p *parser) checkPeerFamilies() {
 	}
 }
 
-// warnAccept is about beats that come and that gossip.accept does not let in.
+// warnAccept warns if gossip.accept would drop the beats of the configured destinations.
 func (p *parser) warnAccept() {
 	g := &p.cfg.Gossip
 	if len(g.Accept) == 0 {
-		return // which is a mistake
+		return // reported as an error
 	}
 	for i, d := range g.Send {
 		if !p.acceptsFamily(d.Addr.Addr()) {
@@ -244,7 +241,7 @@ func (p *parser) warnAccept() {
 	}
 }
 
-// warnUnacceptedPeers is about peers whose beats gossip.accept does not let in.
+// warnUnacceptedPeers warns about peers outside gossip.accept.
 func (p *parser) warnUnacceptedPeers() {
 	g := &p.cfg.Gossip
 	var missing []int
@@ -266,17 +263,17 @@ func (p *parser) warnUnacceptedPeers() {
 		g.Peers[missing[0]], more)
 }
 
-// acceptsFamily reports whether any address of the kind is accepted.
+// acceptsFamily reports whether gossip.accept has a network of a's IP family.
 func (p *parser) acceptsFamily(a netip.Addr) bool {
 	return slices.ContainsFunc(p.cfg.Gossip.Accept, func(n netip.Prefix) bool { return n.Addr().Is4() == a.Is4() })
 }
 
-// readKeys reads gossip.keys with the file that it names, and gossip.key_mode.
+// readKeys reads gossip.keys, the file that it names, and gossip.key_mode.
 func (p *parser) readKeys(s *section) {
 	g := &p.cfg.Gossip
 	mode := s.Enum("key_mode", "enforce", "receive-only", "permissive", "enforce")
 	g.KeyFile = p.readSecretSetting(s, "keys", gossipKeyFile, func(file string, text []byte) (err error) {
-		g.KeyMode, _ = wire.ParseMode(mode) // it is one of them
+		g.KeyMode, _ = wire.ParseMode(mode) // validated by Enum
 		if g.Keys, err = parseKeys(file, text); err == nil && p.cfg.Cluster != "" {
 			_, err = wire.NewKeyring(p.cfg.Cluster, g.Keys, g.KeyMode)
 		}
@@ -288,8 +285,8 @@ func (p *parser) readKeys(s *section) {
 	}
 }
 
-// Exposed reports whether beats leave this host, or may come from another one. Those of a trial do not, in which
-// node.address is on loopback: multicast then stays there, too.
+// Exposed reports whether beats can leave this host or arrive from another. They cannot in a local
+// test with node.address on loopback, where multicast also stays on loopback.
 func (c *Config) Exposed() bool {
 	isExternal := func(a netip.Addr) bool { return a.IsValid() && !a.IsLoopback() }
 	return !c.Gossip.Alone() && (isExternal(c.Node.Address.Addr()) || isExternal(c.Gossip.Source) || isExternal(c.Gossip.Listen.Addr()) ||
@@ -299,10 +296,10 @@ func (c *Config) Exposed() bool {
 		}))
 }
 
-// sendsBeats reports whether beats are sent, be it said right or not.
+// sendsBeats reports whether a beat destination is configured, even an invalid one.
 func (p *parser) sendsBeats() bool { return p.beatDestinationKey() != "" }
 
-// beatDestinationKey returns the first key of gossip that says where beats go, or "".
+// beatDestinationKey returns the first [gossip] key that sets a destination, or "".
 func (p *parser) beatDestinationKey() string {
 	for _, key := range []string{"send", "peers", "memberlist"} {
 		if p.gossipTable.Has(key) && !p.gossipTable.IsEmptyList(key) {
@@ -312,8 +309,8 @@ func (p *parser) beatDestinationKey() string {
 	return ""
 }
 
-// warnUnauthenticatedGossip is about who may say what where there are no keys. How far a cluster has come that is about to get some, its
-// page says.
+// warnUnauthenticatedGossip warns about the risks of running without keys. The status page, not
+// this check, reports the progress of a key rollout.
 func (p *parser) warnUnauthenticatedGossip() {
 	if p.gossipTable.Has("keys") {
 		return

@@ -7,10 +7,10 @@ import (
 	"backhand/gossip/wire"
 )
 
-// A key file is read together with the file that names it, and by a running agent whenever it has changed.
+// gossipKeyFile is read with the configuration, and again by a running agent when it changes.
 var gossipKeyFile = secretKind{noun: "key", examplePath: "/etc/backhand/keys", createCommand: "backhand keygen"}
 
-// Keyring returns the keys as they are to be used, or nil if gossip.keys names no file.
+// Keyring returns the gossip keyring, or nil if gossip.keys is not set.
 func (c *Config) Keyring() (*wire.Keyring, error) {
 	g := c.Gossip
 	if g.KeyFile == "" {
@@ -19,8 +19,8 @@ func (c *Config) Keyring() (*wire.Keyring, error) {
 	return wire.NewKeyring(c.Cluster, g.Keys, g.KeyMode)
 }
 
-// ReadKeys reads a key file. Mistakes in its lines come as *[Errors]; any other error means that it cannot be read, that
-// others can, or that it has no key ([wire.ErrNoKey]).
+// ReadKeys reads a gossip key file. Invalid lines yield *[Errors]. Other errors mean that the file
+// is unreadable, has unsafe permissions or has no key ([wire.ErrNoKey]).
 func ReadKeys(file string) ([]wire.Key, error) {
 	text, err := gossipKeyFile.read(file)
 	if err != nil {
@@ -29,7 +29,7 @@ func ReadKeys(file string) ([]wire.Key, error) {
 	return parseKeys(file, text)
 }
 
-// parseKeys reads the text of a key file. No error shows a secret.
+// parseKeys parses a gossip key file. Errors never contain a secret.
 func parseKeys(file string, text []byte) ([]wire.Key, error) {
 	keys, err := wire.ParseKeys(text)
 	if err == nil {

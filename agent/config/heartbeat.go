@@ -7,30 +7,30 @@ import (
 	"backhand/gossip"
 )
 
-// Heartbeat says how hosts without an agent are heard that run Apache's mod_heartbeat, and how this host is announced to
-// Apache's mod_heartmonitor.
+// Heartbeat configures interoperation with Apache: receiving from hosts that run mod_heartbeat
+// instead of an agent, and announcing this host to mod_heartmonitor.
 type Heartbeat struct {
-	// Listen is the group on which mod_heartbeat announces: an IPv4 address and port, "239.0.1.1:27999". None: nobody is heard.
-	// Whom gossip.accept names is believed.
+	// Listen is the IPv4 multicast group of mod_heartbeat, such as "239.0.1.1:27999". Senders in
+	// gossip.accept are trusted. Default: disabled.
 	Listen gossip.Destination
-	// Send is the group on which mod_heartmonitor listens, with ",ttl" behind it if need be. None: nothing is announced.
+	// Send is the multicast group of mod_heartmonitor, with an optional ",ttl". Default: disabled.
 	Send gossip.Destination
-	// Farm is what the hosts serve that are heard, and what is announced of this host. Default: that of the only [[serve]].
+	// Farm is the farm of the Apache hosts, and the one announced. Default: the only [[serve]].
 	Farm string
-	// Port of the web servers that do not say theirs, as mod_heartbeat does not. Default 80.
+	// Port is used for web servers that announce none, as with mod_heartbeat. Default: 80.
 	Port uint16
-	// Capacity is how many requests each of the hosts runs at full speed at once, up to 1e6. Default 0: not known, which counts
-	// as 1, alike for all.
+	// Capacity is the number of concurrent requests that each host handles at full speed, up to
+	// 1e6. Default: 0, unknown, which counts as 1.
 	Capacity float64
 }
 
-// Listens reports whether hosts are heard.
+// Listens reports whether Apache heartbeats are received.
 func (h Heartbeat) Listens() bool { return h.Listen.Addr.IsValid() }
 
-// Sends reports whether this host is announced.
+// Sends reports whether Apache heartbeats are sent.
 func (h Heartbeat) Sends() bool { return h.Send.Addr.IsValid() }
 
-// exampleMulticastGroup is a group of those that an organisation may give out itself (RFC 2365), and the port of Apache's manual.
+// exampleMulticastGroup is administratively scoped (RFC 2365), with the port from Apache's manual.
 const exampleMulticastGroup = "239.0.1.1:27999"
 
 func (p *parser) readHeartbeat(s *section) {
@@ -59,7 +59,7 @@ func (p *parser) readHeartbeat(s *section) {
 	p.heartbeatTable = s
 }
 
-// readMulticastGroup reads the address of a multicast readMulticastGroup of IPv4. Apache knows no other.
+// readMulticastGroup reads an IPv4 multicast group. Apache does not support IPv6 here.
 func (p *parser) readMulticastGroup(s *section, key string) gossip.Destination {
 	text, ok := s.String(key, `"`+exampleMulticastGroup+`"`)
 	if !ok {
@@ -79,7 +79,7 @@ func (p *parser) readMulticastGroup(s *section, key string) gossip.Destination {
 	return gossip.Destination{}
 }
 
-// readFarmOrSoleServed reads the farm that a section is about. Where the host serves just one, it need not be written.
+// readFarmOrSoleServed reads the farm setting, which is optional if the host serves just one farm.
 func (p *parser) readFarmOrSoleServed(s *section) string {
 	switch {
 	case s.Has("farm"):
@@ -94,12 +94,12 @@ func (p *parser) readFarmOrSoleServed(s *section) string {
 	return ""
 }
 
-// receivesHeartbeatsFor reports whether hosts that serve the farm may be heard, be the rest of the section right or not.
+// receivesHeartbeatsFor reports whether heartbeat.listen is set, even invalidly, for the farm.
 func (p *parser) receivesHeartbeatsFor(farm string) bool {
 	return p.heartbeatTable != nil && p.heartbeatTable.Has("listen") && p.cfg.Heartbeat.Farm == farm
 }
 
-// checkHeartbeat notes what does not fit between [heartbeat] and the rest of the file.
+// checkHeartbeat checks [heartbeat] against the rest of the configuration.
 func (p *parser) checkHeartbeat() {
 	s, h := p.heartbeatTable, p.cfg.Heartbeat
 	if s == nil {

@@ -17,28 +17,28 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Env is what a file is checked against besides itself: the host that it is read on.
+// Env describes the host against which a configuration is validated.
 type Env struct {
-	Hostname   string           // "" if not known
+	Hostname   string           // "" if unknown
 	Interfaces sockaddr.IfAddrs // every address of every interface
-	CPUs       float64          // default of serve.capacity, above 0
-	OpenFiles  int              // how many files the process may have open; 0 if not known
-	Now        time.Time        // when the file is read, for what expires
+	CPUs       float64          // default for serve.capacity; positive
+	OpenFiles  int              // file descriptor limit; 0 if unknown
+	Now        time.Time        // used to check certificate expiry
 
-	// LookupEnv returns a variable of the environment, for ${NAME}. nil: there are none.
+	// LookupEnv resolves ${NAME}. If it is nil, no variables are set.
 	LookupEnv func(name string) (value string, isSet bool)
-	// Nonlocal reports whether a listener of IPv4, or of IPv6, may have an address that this host does not have. nil: never.
+	// Nonlocal reports whether listeners may bind non-local IPv4 or IPv6 addresses. Nil means no.
 	Nonlocal func(is4 bool) bool
-	// Writable tells why a file cannot be written, or why files cannot be kept in a directory. It changes nothing; what is not there
-	// but can be made is fine.
+	// Writable returns an error if a file or directory is neither writable nor creatable. It has no
+	// side effects.
 	Writable func(path string) error
 	// ReadFile returns a file that the configuration names, such as a certificate.
 	ReadFile func(file string) ([]byte, error)
-	// ReadSecret returns a file with keys, of which the permissions count.
+	// ReadSecret returns the contents and permissions of a secret file.
 	ReadSecret func(file string) (text []byte, perm fs.FileMode, err error)
 }
 
-// System returns the host that we run on. Its CPUs are those that Go uses: limits of the cgroup count.
+// System returns the Env of this host. CPUs is GOMAXPROCS, which respects cgroup limits.
 func System() (Env, error) {
 	ifs, err := sockaddr.GetAllInterfaces()
 	if err != nil {
@@ -46,7 +46,7 @@ func System() (Env, error) {
 	}
 	host, err := os.Hostname()
 	if err != nil {
-		host = "" // then node.name must be in the file
+		host = "" // node.name is then required
 	}
 	return Env{
 		Hostname: host, Interfaces: ifs, CPUs: float64(runtime.GOMAXPROCS(0)), OpenFiles: openFileLimit(), Now: time.Now(),
@@ -54,7 +54,7 @@ func System() (Env, error) {
 	}, nil
 }
 
-// allowsNonlocalBind reads net.ipv4.ip_nonlocal_bind, or that of IPv6.
+// allowsNonlocalBind reads the ip_nonlocal_bind sysctl for IPv4 or IPv6.
 func allowsNonlocalBind(is4 bool) bool {
 	file := "/proc/sys/net/ipv6/ip_nonlocal_bind"
 	if is4 {
@@ -64,20 +64,20 @@ func allowsNonlocalBind(is4 bool) bool {
 	return err == nil && strings.TrimSpace(string(text)) != "0"
 }
 
-// openFileLimit returns how many files the process may have open. Go has raised the limit as far as it may by now.
+// openFileLimit returns the file descriptor limit, which the Go runtime has already raised.
 func openFileLimit() int {
 	var limit unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) != nil {
 		return 0
 	}
-	return int(min(limit.Cur, math.MaxInt32)) // RLIM_INFINITY is the largest number
+	return int(min(limit.Cur, math.MaxInt32)) // RLIM_INFINITY would overflow
 }
 
-// maxReferencedFileSize limits the size of a file that the configuration names. The largest are lists of
-// networks, and this is enough for half a million.
+// maxReferencedFileSize limits the size of a file that the configuration names. The largest are
+// lists of networks, and this is enough for half a million.
 const maxReferencedFileSize = 16 << 20
 
-// readFile reads a regular file. What is none, such as a pipe, might keep us waiting.
+// readFile reads a regular file. It rejects other kinds, such as pipes, which could block.
 func readFile(file string) ([]byte, error) {
 	st, err := os.Stat(file)
 	switch {
@@ -91,7 +91,7 @@ func readFile(file string) ([]byte, error) {
 	return os.ReadFile(file)
 }
 
-// checkWritable asks the system for the file or directory, or for the nearest directory above it that is there.
+// checkWritable checks write access to file or, if it does not exist, to its nearest ancestor.
 func checkWritable(file string) error {
 	if st, err := os.Stat(file); err == nil && st.Mode().IsRegular() {
 		if err := unix.Faccessat(unix.AT_FDCWD, file, unix.W_OK, unix.AT_EACCESS); err != nil {
@@ -118,14 +118,14 @@ func checkWritable(file string) error {
 	}
 }
 
-// isLocalAddr reports whether packets to the address stay on this host.
+// isLocalAddr reports whether a is a loopback address or assigned to this host.
 func (e Env) isLocalAddr(a netip.Addr) bool {
 	return a.IsLoopback() || slices.ContainsFunc(e.Interfaces, func(i sockaddr.IfAddr) bool {
 		return interfaceAddr(i) == a
 	})
 }
 
-// addrsOfFamily returns the interfaces' addresses of IPv4 or of IPv6.
+// addrsOfFamily returns the host's IPv4 or IPv6 interface addresses.
 func (e Env) addrsOfFamily(is4 bool) (out sockaddr.IfAddrs) {
 	for _, i := range e.Interfaces {
 		if a := interfaceAddr(i); a.IsValid() && a.Is4() == is4 {
@@ -135,7 +135,7 @@ func (e Env) addrsOfFamily(is4 bool) (out sockaddr.IfAddrs) {
 	return out
 }
 
-// interfaceOf returns the name of the interface that has the address, or "". All of 127.0.0.0/8 belongs to one.
+// interfaceOf returns the name of the interface that has a, or "". All loopback addresses match.
 func (e Env) interfaceOf(a netip.Addr) string {
 	for _, i := range e.Interfaces {
 		if x := interfaceAddr(i); x == a || x.IsLoopback() && a.IsLoopback() {
@@ -145,12 +145,12 @@ func (e Env) interfaceOf(a netip.Addr) string {
 	return ""
 }
 
-// hasFamily reports whether an interface has an address of IPv4, or of IPv6.
+// hasFamily reports whether the named interface has an IPv4 (is4) or IPv6 address.
 func (e Env) hasFamily(name string, is4 bool) bool {
 	return slices.ContainsFunc(e.addrsOfFamily(is4), func(i sockaddr.IfAddr) bool { return i.Name == name })
 }
 
-// interfaceAddr returns the address, or the zero Addr for what is none.
+// interfaceAddr returns the IP address of i, or the zero Addr if it has none.
 func interfaceAddr(i sockaddr.IfAddr) netip.Addr {
 	ip := sockaddr.ToIPAddr(i.SockAddr)
 	if ip == nil {
@@ -160,10 +160,9 @@ func interfaceAddr(i sockaddr.IfAddr) netip.Addr {
 	return a.Unmap()
 }
 
-// maxListedInterfaces is how many addresses a message lists.
 const maxListedInterfaces = 24
 
-// formatInterfaces returns interfaces and addresses for a message: "lo 127.0.0.1, eth0 10.58.4.1".
+// formatInterfaces formats addresses for a message: "lo 127.0.0.1, eth0 10.58.4.1".
 func formatInterfaces(ifs sockaddr.IfAddrs) string {
 	if len(ifs) == 0 {
 		return "(no addresses)"

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// parsePort reads a port from 1 to 65535.
+// parsePort parses a port from 1 to 65535.
 func parsePort(s string) (uint16, error) {
 	n, err := strconv.ParseUint(s, 10, 16)
 	if err != nil || n == 0 {
@@ -17,7 +17,7 @@ func parsePort(s string) (uint16, error) {
 	return uint16(n), nil
 }
 
-// parseAddrPort reads "host:port". The host is an IP address, or, if it is empty or *, the zero Addr. localhost is 127.0.0.1.
+// parseAddrPort parses "IP:port". An empty host or * yields the zero Addr; localhost is 127.0.0.1.
 func parseAddrPort(s string) (netip.Addr, uint16, error) {
 	if _, bare, isURL := strings.Cut(s, "://"); isURL {
 		return netip.Addr{}, 0, fmt.Errorf("%q is a URL: use only address:port, as in %q", s,
@@ -51,8 +51,8 @@ func parseAddrPort(s string) (netip.Addr, uint16, error) {
 	return a.Unmap(), n, nil
 }
 
-// resolveHostPort reads "host:port", where the host may be a template that gives one address; if it is empty, it is the zero Addr.
-// What is wrong is noted.
+// resolveHostPort is like parseAddrPort, but the host may be a template that yields one address. It
+// records any error.
 func (p *parser) resolveHostPort(key string, line int, text string) (a netip.Addr, port uint16, ok bool) {
 	if !isTemplate(text) {
 		a, port, err := parseAddrPort(text)
@@ -73,18 +73,19 @@ func (p *parser) resolveHostPort(key string, line int, text string) (a netip.Add
 	return a, port, ok
 }
 
-// isLinkLocal reports whether an address of IPv6 means nothing to whoever does not know the interface.
+// isLinkLocal reports whether a is an IPv6 link-local address, which is useless without a zone.
 func isLinkLocal(a netip.Addr) bool { return a.Is6() && a.IsLinkLocalUnicast() }
 
-// isHost reports whether a text may be a host name or an IP address.
+// isHost reports whether s is a plausible host name or an IP address.
 func isHost(s string) bool {
 	if a, err := netip.ParseAddr(s); err == nil {
-		return !strings.ContainsFunc(a.Zone(), func(r rune) bool { return r <= ' ' || r > '~' }) // no URL could have it
+		// Reject zones that cannot appear in a URL.
+		return !strings.ContainsFunc(a.Zone(), func(r rune) bool { return r <= ' ' || r > '~' })
 	}
 	return len(s) > 0 && len(s) <= 255 && isAlnumOr(s, "-._") && strings.Trim(s, ".-") != ""
 }
 
-// isAlnumOr reports whether a text has only letters, digits and these others.
+// isAlnumOr reports whether s contains only ASCII letters, digits and characters in others.
 func isAlnumOr(s, others string) bool {
 	return strings.IndexFunc(s, func(r rune) bool {
 		isAlnum := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9'

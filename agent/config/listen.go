@@ -18,54 +18,54 @@ import (
 	"backhand/proxy"
 )
 
-// Listen is an address on which requests come in.
+// Listen configures a listener for HTTP requests.
 type Listen struct {
-	// Address is host:port, where an empty host is all addresses, or "unix:" and the path of a Unix socket. In the file the host may
-	// be a go-sockaddr template that gives one address.
+	// Address is host:port, where an empty host means all addresses, or "unix:" and a socket path.
+	// In the file, the host may be a go-sockaddr template that yields one address.
 	Address string
-	// Peers says that other agents' hops are believed here. Default true. false is for an address that strangers reach.
+	// Peers trusts hops from other agents. Default: true. Disable it on public addresses.
 	Peers bool
-	// Certificates make the listener speak TLS, 1.2 or later. The name that a client asks for chooses among them; who asks
-	// for none, or for one that is unknown, gets one for the address to which it has connected, else what the first one is
-	// for. Of several the one counts that is valid now, and that the client can use. Default: plain text. At most 1000.
+	// Certificates, at most 1000, enable TLS 1.2 or later. They are selected by SNI, then by the
+	// local address, and finally by the names of the first certificate. Among several matches, one
+	// that is currently valid and that the client supports is preferred. Default: plain HTTP.
 	Certificates []Certificate
-	// Auto says that "auto" is among them: for the hosts of the routes that no file is for, they come from [ACME].
+	// Auto obtains certificates through [ACME] for route hosts that no certificate file covers.
 	Auto bool
-	// ProxyProtocol is whose connections must begin with a header of the PROXY protocol, version 1 or 2, which says who
-	// the client is; those of others must not. At a Unix socket, whose clients have no address, all must if it is not
-	// empty. Default: nobody's.
+	// ProxyProtocol lists the networks that must send a PROXY protocol header (version 1 or 2);
+	// others must not. On a Unix socket, a non-empty list applies to all clients. Default: none.
 	ProxyProtocol []netip.Prefix
-	// Connections is how many there are at once at most; further ones are closed. Default: 0.8 of the files that the
-	// process may have open (ulimit -n), as each takes one or, with its connection to a member, two. From 1 to 10,000,000.
+	// Connections limits concurrent connections, from 1 to 10,000,000; excess ones are closed.
+	// Default: 80% of the file descriptor limit, as each uses one, or two with its backend.
 	Connections int
-	// ConnectionsPerAddress is how many one address may have at once. Default 0: no limit. Behind one address there may
-	// be a whole company; the networks in ProxyProtocol are counted by who the client is.
+	// ConnectionsPerAddress limits concurrent connections per client address, which is taken from
+	// the PROXY header if there is one. Default: 0, no limit, because many users may share a NAT.
 	ConnectionsPerAddress int
-	// Mode is the permissions of a Unix socket: who may write to it may connect. Default 0660.
+	// Mode sets the permissions of a Unix socket; connecting requires write access. Default: 0660.
 	Mode fs.FileMode
 
 	// NoClients is clients = false: only hops, agent traffic and the status path are accepted.
 	NoClients bool
 	// BehindTLS declares that TLS ends in front of the listener, so its requests count as https.
 	BehindTLS bool
-	// ToHTTPS sends clients to https, see [proxy.Listener].
+	// ToHTTPS redirects clients to HTTPS; see [proxy.Listener].
 	ToHTTPS bool
-	// MinTLS is the lowest version of TLS. 0: 1.2.
+	// MinTLS is the minimum TLS version. Zero means 1.2.
 	MinTLS uint16
-	// ClientCAs are those for whose certificates clients are asked; routes demand one. nil: nobody is asked.
+	// ClientCAs, if not nil, makes the listener request client certificates. Routes require them.
 	ClientCAs *x509.CertPool
-	ClientCA  string // their file
-	// ResponseFields are changed in all responses but our own pages.
+	ClientCA  string // path of the ClientCAs file
+	// ResponseFields are header edits for all responses except the agent's own pages.
 	ResponseFields []proxy.Field
 }
 
-// TLS reports whether the listener speaks it.
+// TLS reports whether the listener uses TLS.
 func (l Listen) TLS() bool { return l.Auto || len(l.Certificates) > 0 }
 
-// UnixPath returns the path of a Unix socket, and false if the listener is none.
+// UnixPath returns the socket path and whether the listener is a Unix socket.
 func (l Listen) UnixPath() (string, bool) { return strings.CutPrefix(l.Address, unixPrefix) }
 
-// Key returns the address such that listeners with the same key can use one socket: ":80" and "[::]:80" can.
+// Key returns a normalized address that is equal for listeners that can use the same socket, such
+// as ":80" and "[::]:80".
 func (l Listen) Key() string {
 	if _, isUnix := l.UnixPath(); isUnix {
 		return l.Address
@@ -80,18 +80,17 @@ func (l Listen) Key() string {
 	return netip.AddrPortFrom(host, port).String()
 }
 
-// Bounds of a listener.
 const (
 	maxConnections    = 10000000
-	maxSocketPath     = 107 // bytes, the kernel's
+	maxSocketPath     = 107 // bytes; the kernel's limit
 	defaultSocketMode = 0o660
 )
 
-// listener is a [[listen]] that was read. Of a Unix socket only the text is set.
+// listener is a parsed listen address. For a Unix socket, host and port are zero.
 type listener struct {
 	text string
-	host netip.Addr // the zero Addr: all addresses
-	port uint16     // 0: a Unix socket
+	host netip.Addr // the zero Addr means all addresses
+	port uint16
 
 	section *section
 	conf    Listen
@@ -131,12 +130,12 @@ func (p *parser) readListen(s *section) {
 	}
 	p.listeners = append(p.listeners, read)
 	if s.Has("certificates") && !l.TLS() {
-		return // without one that can be used it stays closed, and never speaks plain text
+		return // no usable certificate: stay closed rather than serve plain HTTP
 	}
 	p.cfg.Listen = append(p.cfg.Listen, read.conf)
 }
 
-// readListenOptions reads all but the address.
+// readListenOptions reads the TLS certificates and the connection-level settings of a listener.
 func (p *parser) readListenOptions(s *section) Listen {
 	auto := removeAutoCertificate(s)
 	l := Listen{
@@ -164,12 +163,12 @@ func (p *parser) readListenOptions(s *section) Listen {
 	return l
 }
 
-// defaultConnections returns 0.8 of the files that the process may have open.
+// defaultConnections returns 80% of the file descriptor limit.
 func (p *parser) defaultConnections() int {
 	return min(max(p.env.OpenFiles/5*4, 1), maxConnections)
 }
 
-// checkUnixListener reports whether the address of a Unix socket can be used.
+// checkUnixListener reports whether the socket path is valid and not already in use.
 func (p *parser) checkUnixListener(l *listener) bool {
 	file, _ := l.conf.UnixPath()
 	line := l.section.LineOf("address")
@@ -192,7 +191,7 @@ func (p *parser) checkUnixListener(l *listener) bool {
 	return true
 }
 
-// checkTCPListener reports whether a TCP address can be used.
+// checkTCPListener reports whether the TCP address is valid, local and not already in use.
 func (p *parser) checkTCPListener(l *listener) bool {
 	line := l.section.LineOf("address")
 	if !p.parseTCPAddress(l, line) {
@@ -213,7 +212,7 @@ func (p *parser) checkTCPListener(l *listener) bool {
 	return true
 }
 
-// parseTCPAddress reads "host:port", where the host may be a template.
+// parseTCPAddress parses "host:port", where host may be a template.
 func (p *parser) parseTCPAddress(l *listener, line int) (ok bool) {
 	if isTemplate(l.text) {
 		l.host, l.port, ok = p.resolveHostPort("listen.address", line, l.text)
@@ -238,7 +237,7 @@ func (p *parser) parseTCPAddress(l *listener, line int) (ok bool) {
 	return false
 }
 
-// address returns host:port as package net takes it.
+// address returns host:port in the form that net.Listen accepts.
 func (l listener) address() string {
 	if !l.host.IsValid() {
 		return fmt.Sprintf(":%d", l.port)
@@ -246,7 +245,7 @@ func (l listener) address() string {
 	return netip.AddrPortFrom(l.host, l.port).String()
 }
 
-// acceptsAddr reports whether connections to the address would come in here. [::] takes those of IPv4 too.
+// acceptsAddr reports whether l receives connections to a. [::] also accepts IPv4.
 func (l listener) acceptsAddr(a netip.Addr) bool {
 	switch {
 	case l.port == 0:
@@ -259,7 +258,7 @@ func (l listener) acceptsAddr(a netip.Addr) bool {
 	return l.host == a
 }
 
-// ownListenerFor returns the listener of this very agent that requests to the URL would come back to, or "".
+// ownListenerFor returns the address of this agent's listener that u points to, or "".
 func (p *parser) ownListenerFor(u *url.URL) string {
 	if u == nil {
 		return ""
@@ -269,7 +268,7 @@ func (p *parser) ownListenerFor(u *url.URL) string {
 			return l.text
 		}
 	}
-	_, digits, _ := net.SplitHostPort(node.HostPort(u)) // the URL was checked
+	_, digits, _ := net.SplitHostPort(node.HostPort(u)) // u is already validated
 	port, err := parsePort(digits)
 	if err != nil {
 		return ""
@@ -284,14 +283,13 @@ func (p *parser) ownListenerFor(u *url.URL) string {
 	return ""
 }
 
-// localAddrs returns the addresses of this host that a name or address in a URL means; names of others are not looked
-// up.
+// localAddrs returns the local addresses that a URL host refers to. It does not use DNS.
 func (p *parser) localAddrs(host string) []netip.Addr {
 	loopback := []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1}), netip.IPv6Loopback()}
 	if a, err := netip.ParseAddr(host); err == nil {
 		a = a.Unmap()
 		switch {
-		case a.IsUnspecified(): // the system takes it for loopback
+		case a.IsUnspecified(): // the kernel treats it as loopback
 			return loopback
 		case p.env.isLocalAddr(a):
 			return []netip.Addr{a}
@@ -311,7 +309,7 @@ func (p *parser) localAddrs(host string) []netip.Addr {
 	return nil
 }
 
-// Port returns that of the address; 0 of a Unix socket.
+// Port returns the listener's port, or 0 for a Unix socket.
 func (l Listen) Port() uint16 {
 	_, port, _ := parseAddrPort(l.Address)
 	return port
@@ -324,7 +322,7 @@ func (l listener) mayServeHTTPS() bool {
 	return l.usesTLS() || l.conf.BehindTLS || len(l.conf.ProxyProtocol) > 0
 }
 
-// readListenPolicy reads what a listener asks of clients, and does to their requests.
+// readListenPolicy reads a listener's settings for redirects, headers, client access and TLS.
 func (p *parser) readListenPolicy(s *section, l *Listen) {
 	l.ToHTTPS = s.Enum("redirect", "", "https") != ""
 	l.ResponseFields = p.readHeaderEdits(s, "response_headers")
@@ -350,8 +348,8 @@ func (p *parser) readListenPolicy(s *section, l *Listen) {
 	}
 }
 
-// readClientCAs returns the authorities of a file. An agent starts without it: until it is there, only the routes are closed that demand
-// a certificate.
+// readClientCAs loads listen.client_ca. An agent can start without the file; only the routes that
+// require a client certificate then reject requests.
 func (p *parser) readClientCAs(s *section, file string) *x509.CertPool {
 	if _, err := p.env.ReadFile(file); err != nil && path.IsAbs(file) {
 		p.reportUnreadable(s, "client_ca", file, err)
@@ -360,7 +358,7 @@ func (p *parser) readClientCAs(s *section, file string) *x509.CertPool {
 	return p.readCAFile(s, "client_ca", file)
 }
 
-// readMinTLS reads 1.3, "1.3", "TLSv1.3" and "VersionTLS13".
+// readMinTLS accepts forms such as 1.3, "1.3", "TLSv1.3" and "VersionTLS13".
 func (p *parser) readMinTLS(s *section) uint16 {
 	s.SetDefault("min_tls", "1.2")
 	v := s.Get("min_tls")
@@ -378,7 +376,7 @@ func (p *parser) readMinTLS(s *section) uint16 {
 	return 0
 }
 
-// httpsPort returns where clients are sent to https: see [Config.HTTPSPort]. A listener that waits for its certificate counts.
+// httpsPort computes [Config.HTTPSPort]. It includes listeners whose certificates are missing.
 func (p *parser) httpsPort() uint16 {
 	var ports []uint16
 	for _, l := range p.listeners {

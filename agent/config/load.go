@@ -10,25 +10,25 @@ import (
 	"backhand/candidacy"
 )
 
-// MaxSize is the most bytes a file may have.
+// MaxSize is the maximum size of a configuration file in bytes.
 const MaxSize = 256 << 10
 
-// Option changes what a file is checked for.
+// Option changes how a configuration is validated.
 type Option func(*parser)
 
-// ForRun is for an agent that takes requests: there must be a [[listen]].
+// ForRun validates for an agent that serves requests, which requires a [[listen]].
 func ForRun() Option { return func(p *parser) { p.forRun = true } }
 
-// ForAnnounce is for an agent that measures and announces only: node.address is then that of the web server itself,
-// [[listen]] does not count, and there must be something to announce and somewhere to send it.
+// ForAnnounce validates for an agent that only announces its load. node.address is then the web
+// server's address, [[listen]] is ignored, and a [[serve]] and a destination are required.
 func ForAnnounce() Option { return func(p *parser) { p.announceOnly = true } }
 
-// WithAdvice also warns of what is wrong only in a busy cluster. It is for 'backhand check': a running agent knows how busy
-// the cluster is, and says so itself.
+// WithAdvice adds warnings that matter only in a busy cluster. It is for 'backhand check'; a
+// running agent knows the actual load and reports these problems itself.
 func WithAdvice() Option { return func(p *parser) { p.withAdvice = true } }
 
-// Load reads the file and checks it against this host. Mistakes in what it says come as *[Errors], all of them; any other
-// error means that it could not be read.
+// Load reads a configuration file and validates it against this host. It returns all validation
+// errors as *[Errors]; any other error means that the file could not be read.
 func Load(path string, reg *candidacy.Registry, opts ...Option) (*Config, error) {
 	text, err := readConfigFile(path)
 	if err != nil {
@@ -46,7 +46,7 @@ func Load(path string, reg *candidacy.Registry, opts ...Option) (*Config, error)
 	return c, nil
 }
 
-// Parse reads a file's text, whose name is only for messages, and checks it. The error is always an *[Errors].
+// Parse parses and validates text. name is used only in messages. The error is always *[Errors].
 func Parse(name string, text []byte, env Env, reg *candidacy.Registry, opts ...Option) (*Config, error) {
 	if len(text) > MaxSize {
 		return nil, &Errors{{File: name, Line: 1, Message: fmt.Sprintf("the configuration file is "+
@@ -76,13 +76,13 @@ func hashOf(text []byte) uint64 {
 	return h.Sum64()
 }
 
-// section is a table of the file.
+// section is a TOML table.
 type section = document.Section
 
-// parser reads one file.
+// parser holds the state for parsing one configuration file.
 type parser struct {
 	*document.Diagnostics
-	otherFileErrors []Mistake // in files that this one names, in their order
+	otherFileErrors []Mistake // errors in referenced files, in the order found
 
 	env                 Env
 	registry            *candidacy.Registry
@@ -91,30 +91,30 @@ type parser struct {
 	withAdvice          bool
 	inspectOnly         bool // see Elsewhere
 	lenient             bool
-	gossipAddressAbsent bool // an address is to come without which there are no other nodes
-	hasUnixListener     bool // a [[listen]] that was read is a Unix socket
+	gossipAddressAbsent bool // an address that gossip needs is not assigned yet
+	hasUnixListener     bool // some [[listen]] is a Unix socket
 	cfg                 *Config
 	listeners           []listener
 
 	networkFiles map[string]networkFile // by path
 
-	// The tables as they were read, for the lines of what is judged after all of them; serve, farm and route have the order
-	// that cfg has.
+	// The parsed tables give line numbers to the cross-table checks. The slices are parallel to
+	// those in cfg.
 	statusTable                          *section
 	nodeTable, gossipTable               *section
-	heartbeatTable                       *section // nil: there is none
-	agentCheckTable                      *section // nil: there is none
-	athenaTable                          *section // nil: there is none
+	heartbeatTable                       *section // nil if absent
+	agentCheckTable                      *section // nil if absent
+	athenaTable                          *section // nil if absent
 	athenaListeners                      []listener
 	serveTables, farmTables, routeTables []*section
 	memberTables                         [][]*section    // by farm
-	rewriteTargets                       []rewriteTarget // by route; of those that do not rewrite, the zero value
-	sendLines                            []int           // of cfg.Gossip.Send
-	peerLines                            []int           // of cfg.Gossip.Peers
-	acceptLines                          []int           // of cfg.Gossip.Accept
+	rewriteTargets                       []rewriteTarget // by route; zero for routes without "to"
+	sendLines                            []int           // line of each cfg.Gossip.Send
+	peerLines                            []int           // line of each cfg.Gossip.Peers
+	acceptLines                          []int           // line of each cfg.Gossip.Accept
 }
 
-// parse reads table after table, and then judges what takes several of them to know.
+// parse reads each table and then runs the checks that involve several tables.
 func (p *parser) parse(top *section) {
 	p.readCluster(top)
 	addresses := top.Section("addresses")
@@ -146,7 +146,7 @@ func (p *parser) parse(top *section) {
 	p.readCookie(top.Section("cookie"))
 	p.readMirrors(top.Sections("mirror"))
 	p.resolveRewriteTargets()
-	if !p.HasSyntaxError { // otherwise what looks like a table may be a piece of something else
+	if !p.HasSyntaxError { // after a syntax error, tables may be missing or misread
 		top.ReportUnknownKeys()
 		p.checkNode()
 		p.checkSourceFamily()
@@ -170,7 +170,7 @@ func (p *parser) parse(top *section) {
 	p.addClosedTLSListeners()
 }
 
-// readConfigFile returns a file, or of one that is too large a little more than MaxSize bytes.
+// readConfigFile reads at most MaxSize+1 bytes, so that callers can detect an oversized file.
 func readConfigFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -184,7 +184,7 @@ func readConfigFile(path string) ([]byte, error) {
 	return text, nil
 }
 
-// checkRequiredForMode notes what an agent lacks that takes requests, or one that only announces.
+// checkRequiredForMode reports missing settings that [ForRun] or [ForAnnounce] requires.
 func (p *parser) checkRequiredForMode(top *section) {
 	if p.forRun && (!top.Has("listen") || top.IsEmptyList("listen")) && p.athenaTable == nil {
 		p.Errorf(1, "there is no [[listen]], so the agent cannot accept requests: "+
@@ -200,7 +200,7 @@ func (p *parser) checkRequiredForMode(top *section) {
 	}
 }
 
-// addWarnings notes what works and is most likely not meant.
+// addWarnings warns about settings that are valid but probably unintended.
 func (p *parser) addWarnings() {
 	p.warnUnauthenticatedGossip()
 	p.warnAccept()
@@ -220,7 +220,7 @@ func (p *parser) addWarnings() {
 	}
 }
 
-// CheckSyntax returns what keeps any text from being TOML as *[Errors], with what to write instead; nil if nothing does.
+// CheckSyntax returns the TOML syntax errors in text, with suggested fixes, as *[Errors], or nil.
 func CheckSyntax(name string, text []byte) error {
 	return collectErrors(document.Read(name, text, nil).Diagnostics).orNil()
 }

@@ -18,8 +18,8 @@ type Log struct {
 
 // The formats of the access log.
 const (
-	LogCombined = "combined" // Apache's, with more fields behind it
-	LogJSON     = "json"     // an object a line
+	LogCombined = "combined" // Apache's format with extra fields appended
+	LogJSON     = "json"     // one object per line
 )
 
 func (p *parser) readLog(s *section) {

@@ -10,23 +10,23 @@ import (
 	"backhand/gossip/node"
 )
 
-// Physical is a server without an agent. What is said of it over HTTP is kept by its name: in all the farms that list a server
-// of that name it is one.
+// Physical is a backend server without an agent. Its state and statistics are stored by name, so
+// all farms that list the same name share them.
 type Physical struct {
 	Name string
-	// URL is http://, https:// or h2c://host:port, with the port always there, and perhaps a path without slash at its end, which
-	// stands before the path of each request. Or a [node.SocketURL].
+	// URL is a [node.SocketURL] or an http, https or h2c URL with an explicit port. Its optional
+	// path has no trailing slash and is prepended to each request path.
 	URL *url.URL
-	// Capacity is how many requests it runs at full speed at once, up to 1e6. Default 0: not known, which counts as 1, alike
-	// for all.
+	// Capacity is the number of concurrent requests that it handles at full speed, up to 1e6.
+	// Default: 0, unknown, which counts as 1.
 	Capacity float64
-	// Weight is by which Capacity is multiplied, above 0 and up to 1e6. Default 1.
+	// Weight multiplies Capacity. It is above 0 and at most 1e6. Default: 1.
 	Weight float64
-	// Labels are what byLabel chooses by, as those of a node: "gpu" or "rack=7" in the file.
+	// Labels are matched by byLabel, like a node's. They are written as "gpu" or "rack=7".
 	Labels       []node.Label
 	ExpectUpdate time.Duration // default: the farm's
-	// Forwards is where a request goes that insists on this member, as by a cookie, while it takes none. Default: the chain
-	// picks another member.
+	// Forwards are the fallbacks for requests pinned to this member, such as by a cookie, while it
+	// is off or down. Default: the chain picks another member.
 	Forwards node.Forwards
 }
 
@@ -52,7 +52,7 @@ func (p *parser) readMember(s *section, f *Farm) {
 	s.ReportUnknownKeys()
 }
 
-// readLabelList reads the labels of a server: "gpu", or "rack=7" for one with a value.
+// readLabelList reads a member's labels, each of the form "gpu" or "rack=7".
 func (p *parser) readLabelList(s *section) (labels []node.Label) {
 	const key = "labels"
 	for _, it := range s.Strings(key, `"gpu" or "rack=7"`) {

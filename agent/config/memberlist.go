@@ -9,26 +9,25 @@ import (
 	"backhand/gossip"
 )
 
-// Memberlist says how nodes find each other where there is no multicast and nobody wants to list them all.
+// Memberlist configures node discovery for networks without multicast or a static peer list.
 type Memberlist struct {
-	// Bind is where it listens, by UDP and TCP; its host may be 0.0.0.0 or [::]. Default: the host of node.address, port 4446.
+	// Bind is the UDP and TCP listen address, possibly a wildcard. Default: node.address, port
+	// 4446.
 	Bind netip.AddrPort
-	// BeatPort is the UDP port of the same host that beats come in at. Default: that of Bind and one more, 4447.
+	// BeatPort is the UDP port on the same host that receives beats. Default: Bind's port plus 1.
 	BeatPort uint16
-	// Advertise is where other nodes reach Bind. Default: Bind; if its host is 0.0.0.0 or [::], that of node.address.
+	// Advertise is where other nodes reach Bind. Default: Bind, with node.address for a wildcard.
 	Advertise netip.AddrPort
-	// Join are the nodes to begin with, of which one that answers is enough: at most 64 addresses, host names and names of SRV
-	// records. Our own address may be among them. Default: nobody; then others must join us.
+	// Join lists up to 64 seeds (addresses, host names or SRV names), of which one must respond. It
+	// may include this host. Default: none, so other nodes must join this one.
 	Join []gossip.Peer
 }
 
-// defaultMemberlistPort is the port of memberlist if none is given; that of beats is one more.
 const defaultMemberlistPort = 4446
 
-// maxJoinSeeds is how many seeds there may be. One is enough, and a name may have many addresses.
+// maxJoinSeeds can be low, because one seed is enough and a name may have many addresses.
 const maxJoinSeeds = 64
 
-// readMemberlist reads [gossip.memberlist].
 func (p *parser) readMemberlist(s *section) {
 	if !s.Exists() {
 		return
@@ -40,7 +39,7 @@ func (p *parser) readMemberlist(s *section) {
 	case port == int(m.Bind.Port()):
 		p.Errorf(s.LineOf("beat_port"),
 			"gossip.memberlist.beat_port is %d, the same port as bind: use a different port", port)
-	case port > 65535: // only as the default
+	case port > 65535: // possible only for the default
 		p.Errorf(s.LineOf("bind"), "gossip.memberlist.bind uses the highest port, "+
 			"so beat_port cannot default to the next one: set beat_port to a port from 1 to 65534")
 	}
@@ -51,9 +50,9 @@ func (p *parser) readMemberlist(s *section) {
 	p.cfg.Gossip.Memberlist = m
 }
 
-// readMemberlistBind reads "host:port", where the host may be a template and, if it is empty, is that of node.address.
+// readMemberlistBind reads bind. Its host may be a template, or empty for node.address.
 func (p *parser) readMemberlistBind(s *section, m *Memberlist) {
-	host := p.cfg.Node.Address.Addr() // the zero Addr if there is none, which is noted elsewhere
+	host := p.cfg.Node.Address.Addr() // zero if missing, which is reported elsewhere
 	m.Bind = netip.AddrPortFrom(host, defaultMemberlistPort)
 	text, ok := s.String("bind", `"10.58.4.1:4446"`)
 	if !ok {
@@ -79,7 +78,7 @@ func (p *parser) readMemberlistBind(s *section, m *Memberlist) {
 	m.Bind = netip.AddrPortFrom(a, port)
 }
 
-// readMemberlistAdvertise reads "host:port"; the address need not be one of this host.
+// readMemberlistAdvertise reads advertise, which need not be a local address.
 func (p *parser) readMemberlistAdvertise(s *section, m *Memberlist) {
 	m.Advertise = m.Bind
 	if m.Bind.Addr().IsUnspecified() {
@@ -130,7 +129,7 @@ func (p *parser) readJoin(s *section, m *Memberlist) {
 	}
 }
 
-// isOutsideAccept reports whether a seed is an address that nothing is taken from.
+// isOutsideAccept reports whether x is an IP address that gossip.accept does not include.
 func (p *parser) isOutsideAccept(x gossip.Peer) bool {
 	a := x.AddrPort().Addr()
 	return a.IsValid() && len(p.cfg.Gossip.Accept) > 0 &&

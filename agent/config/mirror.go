@@ -11,15 +11,15 @@ import (
 	"backhand/gossip/node"
 )
 
-// Mirror is another engine that is told what programs and people say to this agent of farms and physicals.
+// Mirror is another Athena API to which this agent forwards state updates and statistics.
 type Mirror struct {
-	To    *url.URL      // http:// or https://host:port/path, without slash at the end
-	Every time.Duration // from one time to the next. Default 2 s, from 500 ms to 1 h
-	// TokenFile has one token, which is sent along; it must not be open to others. Default: none.
+	To    *url.URL      // http or https URL without a trailing slash
+	Every time.Duration // send interval, 500ms to 1h. Default: 2s
+	// TokenFile holds the token to send. Other users must not have access to it. Default: none.
 	TokenFile string
-	Token     string // what stands in it
+	Token     string // contents of TokenFile
 	Identity  Identity
-	Closed    bool // its token cannot be read, and it is told nothing; see [Lenient]
+	Closed    bool // disabled because TokenFile is unreadable; see [Lenient]
 }
 
 const (
@@ -65,7 +65,7 @@ func (p *parser) readMirrors(all []*section) {
 	}
 }
 
-// ParseMirror reads the URL of another engine, its path included.
+// ParseMirror parses the URL of a mirror target, including its path.
 func ParseMirror(text string) (*url.URL, error) {
 	u, err := url.Parse(text)
 	invalid := func(problem string) (*url.URL, error) {
@@ -89,7 +89,7 @@ func ParseMirror(text string) (*url.URL, error) {
 	return &url.URL{Scheme: u.Scheme, Host: strings.TrimSuffix(u.Host, ":"), Path: strings.TrimRight(u.Path, "/")}, nil
 }
 
-const maxMirrorURLLen = 1024 // bytes
+const maxMirrorURLLen = 1024
 
 func isControl(r rune) bool { return r < ' ' || r == 0x7f }
 
@@ -98,7 +98,7 @@ func isPort(text string) bool {
 	return err == nil && n > 0
 }
 
-// checkMirror reports whether an engine can be told, as far as the file knows. It reads the rest of the file for that.
+// checkMirror checks m against the rest of the configuration and reports whether it is usable.
 func (p *parser) checkMirror(s *section, m *Mirror) bool {
 	line := s.LineOf("to")
 	for i := range p.cfg.Mirror {
@@ -130,7 +130,7 @@ func (p *parser) checkMirror(s *section, m *Mirror) bool {
 	return true
 }
 
-// warnMirrorLag is about figures that are too old when they come to the other engine.
+// warnMirrorLag warns if statistics would reach the mirror target too late for expect_update.
 func (p *parser) warnMirrorLag(s *section, m *Mirror) {
 	for _, f := range p.cfg.Farm {
 		for _, v := range f.Member {
@@ -145,7 +145,7 @@ func (p *parser) warnMirrorLag(s *section, m *Mirror) {
 	}
 }
 
-// ownAthenaListenerFor returns the athena.listen that a URL leads to, or "".
+// ownAthenaListenerFor returns the athena.listen address that u points to, or "".
 func (p *parser) ownAthenaListenerFor(u *url.URL) string {
 	addr, err := netip.ParseAddrPort(node.HostPort(u))
 	if err != nil {

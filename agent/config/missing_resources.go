@@ -7,29 +7,29 @@ import (
 	"strings"
 )
 
-// Absent is something that the file names and that this host does not have, or not yet: an address that comes later, or a certificate,
-// secret or authority that cannot be read. The part that needs it stays closed.
+// Absent is a configured resource that this host lacks, perhaps temporarily: an unassigned address,
+// or an unreadable certificate, secret or CA file. The feature that needs it stays disabled.
 type Absent struct {
-	Mistake        // as which 'backhand check' shows it
-	What    string // the key and what stands there; the same for as long as the file is
-	// Listen is the address of the listener that needs it; "": it is needed elsewhere, or that is not known.
+	Mistake        // the error that 'backhand check' reports
+	What    string // the setting and its value; stable while the configuration is unchanged
+	// Listen is the address of the listener that needs the resource, or "" if none or unknown.
 	Listen string
-	// Certificate reports whether it is one, and no address.
+	// Certificate reports whether the resource is a certificate.
 	Certificate bool
-	// Closes says, of a file with secrets or authorities, what stays closed without it; "" of all else.
+	// Closes describes what is disabled while a secret or CA file is missing, and is otherwise "".
 	Closes string
-	file   string // that one
+	file   string // path of that file
 }
 
-// Lenient is for an agent that runs: what the host does not have yet is in [Config.Absent] and no mistake, so that the rest can
-// serve.
+// Lenient reports missing resources in [Config.Absent] instead of as errors, so that a running
+// agent can serve with the rest of the configuration.
 func Lenient() Option { return func(p *parser) { p.lenient = true } }
 
-// Elsewhere is Lenient for a file that is only looked at, perhaps on another host: a listener counts without its certificates, too.
-// No agent is to run by the result.
+// Elsewhere is like [Lenient], but for inspecting a file that may belong to another host: listeners
+// are kept even without their certificates. The result must not be used to run an agent.
 func Elsewhere() Option { return func(p *parser) { p.lenient, p.inspectOnly = true, true } }
 
-// reportAbsent notes what this host does not have: a mistake, but for an agent that runs.
+// reportAbsent records a missing resource, as a warning in lenient mode and otherwise as an error.
 func (p *parser) reportAbsent(line int, a Absent, format string, args ...any) {
 	if !p.lenient {
 		p.Errorf(line, format, args...)
@@ -40,17 +40,17 @@ func (p *parser) reportAbsent(line int, a Absent, format string, args ...any) {
 	p.cfg.Absent = append(p.cfg.Absent, a)
 }
 
-// reportAbsentAddress notes an address that no interface has. Without one that gossip needs, nobody could be heard, or reach us.
+// reportAbsentAddress records an address that no interface has, and whether gossip depends on it.
 func (p *parser) reportAbsentAddress(key string, line int, text, format string, args ...any) {
 	p.gossipAddressAbsent = p.gossipAddressAbsent || key == "node.address" || strings.HasPrefix(key, "gossip.") && key != "gossip.accept"
 	p.reportAbsent(line, Absent{What: key + " " + text}, format, args...)
 }
 
-// disableGossipIfAddressAbsent leaves out what cannot be without the addresses that are to come: other nodes, until the file is read again.
+// disableGossipIfAddressAbsent turns off gossip until the next reload if it lacks an address.
 func (p *parser) disableGossipIfAddressAbsent() {
 	g := &p.cfg.Gossip
 	if p.lenient && len(g.Accept) == 0 && p.gossipTable.Has("accept") {
-		p.gossipAddressAbsent = true // a template has given nothing
+		p.gossipAddressAbsent = true // a template matched nothing
 	}
 	if !p.gossipAddressAbsent {
 		return
@@ -59,7 +59,7 @@ func (p *parser) disableGossipIfAddressAbsent() {
 	p.cfg.Heartbeat = Heartbeat{}
 }
 
-// canListen reports whether a listener can be opened at an address, now or when this host has it.
+// canListen reports whether l's address can be bound now or, in lenient mode, once it is assigned.
 func (p *parser) canListen(key string, line int, text string, l listener) bool {
 	if !l.host.IsValid() || l.host.IsUnspecified() || p.env.isLocalAddr(l.host) || p.env.Nonlocal != nil && p.env.Nonlocal(l.host.Is4()) {
 		return true
@@ -71,7 +71,7 @@ func (p *parser) canListen(key string, line int, text string, l listener) bool {
 	return p.lenient
 }
 
-// parseListenAddress reads "host:port", where the host may be a template, and returns the address to listen at.
+// parseListenAddress parses and checks "host:port", where host may be a template.
 func (p *parser) parseListenAddress(key string, line int, text string) (l listener, address string, ok bool) {
 	l.text = text
 	if l.host, l.port, ok = p.resolveHostPort(key, line, text); !ok || !p.canListen(key, line, text, l) {
@@ -80,7 +80,8 @@ func (p *parser) parseListenAddress(key string, line int, text string) (l listen
 	return l, l.address(), true
 }
 
-// addClosedTLSListeners adds, for one who only looks, the listeners that lack their certificates, each with an empty one.
+// addClosedTLSListeners implements [Elsewhere] by adding the TLS listeners that have no usable
+// certificate, each with an empty placeholder.
 func (p *parser) addClosedTLSListeners() {
 	for _, l := range p.listeners {
 		if p.inspectOnly && l.usesTLS() && !l.conf.TLS() {
@@ -90,10 +91,10 @@ func (p *parser) addClosedTLSListeners() {
 	}
 }
 
-// securityFile is a key that names a file with secrets or authorities.
+// securityFile describes a setting that names a secret or CA file.
 type securityFile struct {
-	consequence string // what holds while the file cannot be read
-	idKey       string // the key that tells its table from others of that name
+	consequence string // what happens while the file is unreadable
+	idKey       string // the key that identifies the table in an array of tables
 }
 
 var securityFiles = map[string]securityFile{
@@ -109,8 +110,8 @@ var securityFiles = map[string]securityFile{
 	"acme.ca":           {consequence: "no certificates are ordered"},
 }
 
-// reportUnreadable notes a file that protects something and cannot be read. For a key of which it is not known what to close, that is a
-// mistake in any case.
+// reportUnreadable records an unreadable secret or CA file. For a setting that is not in
+// securityFiles, this is an error even in lenient mode.
 func (p *parser) reportUnreadable(s *section, name, file string, err error) {
 	const text = "%s cannot be read: %v: correct the path, or give the agent's user read access"
 	line, key := s.LineOf(name), s.FullKey(name)
@@ -130,10 +131,10 @@ func (c *Config) isAbsent(setting string) bool {
 	return slices.ContainsFunc(c.Absent, func(a Absent) bool { return a.What == setting })
 }
 
-// LacksKeys reports whether gossip.keys names a file that cannot be read; see [Lenient]. No other node may be believed then.
+// LacksKeys reports whether gossip.keys is unreadable (see [Lenient]). If so, no node is trusted.
 func (c *Config) LacksKeys() bool { return c.isAbsent("gossip.keys") }
 
-// disableUnprotected leaves out what would be open without its protection, until the file is read again.
+// disableUnprotected turns off, until the next reload, features whose secret or CA file is missing.
 func (p *parser) disableUnprotected() {
 	c := p.cfg
 	if p.inspectOnly {

@@ -12,7 +12,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// parseNetwork reads a CIDR, or an address, which stands for itself alone.
+// parseNetwork parses a CIDR network, or an IP address as a single-address network.
 func parseNetwork(s string) (netip.Prefix, error) {
 	if x, err := netip.ParsePrefix(asCIDR(s)); err == nil {
 		if a := x.Addr(); a.Is4In6() && x.Bits() >= 96 {
@@ -29,18 +29,17 @@ func parseNetwork(s string) (netip.Prefix, error) {
 	return netip.PrefixFrom(a, a.BitLen()), nil
 }
 
-// loopbackNetworks returns the addresses that only this host itself can use.
 func loopbackNetworks() []netip.Prefix {
 	return []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128")}
 }
 
-// readNetworks reads a list of CIDRs, addresses, and templates that give any number of both.
+// readNetworks reads a list of CIDR networks, addresses and templates that yield either.
 func (p *parser) readNetworks(s *section, key string) []netip.Prefix {
 	out, _ := p.readNetworksWithLines(s, key)
 	return out
 }
 
-// readNetworksWithLines also returns in which line each stands.
+// readNetworksWithLines is like readNetworks but also returns the line of each network.
 func (p *parser) readNetworksWithLines(s *section, key string) (out []netip.Prefix, lines []int) {
 	return p.parseNetworks(s.FullKey(key), s.SplitStrings(key, `"10.58.4.0/24"`))
 }
@@ -71,13 +70,15 @@ func (p *parser) parseNetworks(key string, items []document.Item) (out []netip.P
 	return out, lines
 }
 
-// asCIDR writes the other ways to say a network as a CIDR: "10.58.4.*", "10.58.4.0/255.255.255.0", "[fd00::]/8". Anything else stays.
+// asCIDR converts notations such as "10.58.4.*", "10.58.4.0/255.255.255.0" and "[fd00::]/8" to
+// CIDR. It returns other input unchanged.
 func asCIDR(s string) string {
 	if strings.HasPrefix(s, "[") && !strings.Contains(s, "]:") {
 		return strings.Replace(s[1:], "]", "", 1)
 	}
 	if addr, mask, _ := strings.Cut(s, "/"); net.ParseIP(mask).To4() != nil && !strings.Contains(addr, ":") {
-		if ones, _ := net.IPMask(net.ParseIP(mask).To4()).Size(); ones > 0 { // 0.0.0.0 is one host in a router's spelling
+		// The mask 0.0.0.0 is excluded: in router notation it means one host.
+		if ones, _ := net.IPMask(net.ParseIP(mask).To4()).Size(); ones > 0 {
 			return addr + "/" + strconv.Itoa(ones)
 		}
 	}
@@ -91,7 +92,8 @@ func asCIDR(s string) string {
 	return s
 }
 
-// networkHint says what to write for what is no network. Who may do something is never widened by a guess.
+// networkHint returns advice for an invalid network. Guesses are only suggested, never applied,
+// because they could widen access.
 func networkHint(s string) string {
 	if slices.Contains([]string{"*", "*.*.*.*", "all", "any", "0/0"}, strings.ToLower(s)) {
 		return `use ["0.0.0.0/0", "::/0"] to match all addresses`
@@ -105,7 +107,7 @@ func networkHint(s string) string {
 	return `use a value such as "10.58.4.0/24"`
 }
 
-// warnNetwork is about one that has far fewer addresses, or far more, than it seems to.
+// warnNetwork warns about a network that is much smaller or larger than it appears.
 func (p *parser) warnNetwork(key string, it document.Item, x netip.Prefix) {
 	a := x.Addr()
 	switch bare := x.IsSingleIP() && !strings.Contains(it.Text, "/"); {
@@ -114,7 +116,8 @@ func (p *parser) warnNetwork(key string, it document.Item, x netip.Prefix) {
 			"put the network's prefix length after the /, or use %q if this is intended", key,
 			it.Text, x)
 	case !bare:
-	case a.IsUnspecified() && p.hasUnixListener && (key == "proxy.trusted_proxies" || key == "listen.proxy_protocol"): // its clients
+	// The unspecified address matches clients of a Unix socket.
+	case a.IsUnspecified() && p.hasUnixListener && (key == "proxy.trusted_proxies" || key == "listen.proxy_protocol"):
 	case a.IsUnspecified():
 		p.Warnf(it.Line, "%s has %q, a single address that matches no client: "+
 			`use a network such as "10.58.4.0/24", or "%v/0" for all addresses`, key, it.Text, a)

@@ -11,38 +11,38 @@ import (
 	"backhand/gossip/node"
 )
 
-// Node says who this agent is.
+// Node configures this agent's identity.
 type Node struct {
-	// Address is where peers reach this agent: host:port, where the host may be a go-sockaddr template that gives exactly
-	// one address, with "https://" before it if the port speaks TLS. Required if there is a [[serve]] or gossip.send.
+	// Address is where peers reach this agent. It is written as host:port, prefixed by https:// for
+	// TLS; host may be a go-sockaddr template. It is required with [[serve]] or gossip.send.
 	Address netip.AddrPort
 	TLS     bool
-	// Name is shown to people and matched by byHostname. Default: the host name. At most 255 bytes.
+	// Name is displayed and matched by byHostname. At most 255 bytes. Default: the host name.
 	Name string
-	// Zone is where the node stands, for byZone, at most 32 bytes. Default: none.
+	// Zone is the node's location, for byZone. At most 32 bytes. Default: none.
 	Zone string
-	// Labels are what byLabel chooses by, in the order of their keys: at most 16, keys of 1 to 32 bytes, values of at most
-	// 32, 480 bytes together. Default: none.
+	// Labels are matched by byLabel and sorted by key. There are at most 16, with keys of 1 to 32
+	// bytes, values of up to 32 bytes, and 480 bytes in total. Default: none.
 	Labels []node.Label
-	// Speed is how fast one CPU of the host is, as compared with those of the other hosts, up to 1e9. Default 0: it is
-	// measured at the first start.
+	// Speed is the speed of one CPU relative to other hosts, up to 1e9. Default: 0, which measures
+	// it at the first start.
 	Speed float64
-	// StateDir keeps the node's id, its boot number and the control socket. Default: /var/lib/backhand, and if that cannot be
-	// written, none: then the id is random at every start, and the commands that need the socket do not work.
+	// StateDir holds the node ID, boot number and control socket. Default: /var/lib/backhand if
+	// writable. Otherwise it is "", the ID changes on every start, and there is no control socket.
 	StateDir string
-	// Identity says how agents whose address is https prove who they are. As they are dialled by address, ServerName is
-	// the name that stands in the certificates of all of them; without it, each must have its address in its own.
+	// Identity verifies other agents that use TLS. They are dialed by IP address, so their
+	// certificates must all contain ServerName or, without it, each agent's own address.
 	Identity Identity
-	// Obey is the commands that other nodes may give this one: "drain", "undrain". Default: none.
+	// Obey lists the commands accepted from other nodes: "drain", "undrain". Default: none.
 	Obey []string
 }
 
 const defaultStateDir = "/var/lib/backhand"
 
-// maxSpeed is far above what is measured, which is about a hundred.
+// maxSpeed is far above measured speeds, which are around 100.
 const maxSpeed = 1e9
 
-// maxStateDirLen leaves room for "/control.sock" in the 107 bytes that the name of a Unix socket may have.
+// maxStateDirLen leaves room for "/control.sock" within the 107-byte limit of a socket path.
 const maxStateDirLen = 107 - len("/control.sock")
 
 func (p *parser) readNode(s *section) {
@@ -92,7 +92,7 @@ func (p *parser) readObey(s *section) {
 	}
 }
 
-// readNodeAddress reads node.address: "[https://]host:port", where the host may be a template.
+// readNodeAddress parses node.address: "[https://]host:port", where host may be a template.
 func (p *parser) readNodeAddress(text string) {
 	n, line := &p.cfg.Node, p.nodeTable.LineOf("address")
 	rest := text
@@ -144,7 +144,7 @@ func (p *parser) readStateDir(s *section) {
 			len(dir), maxStateDirLen)
 	default:
 		n.StateDir = path.Clean(dir)
-		if err := p.env.Writable(n.StateDir + "/."); err != nil { // a directory, and no file
+		if err := p.env.Writable(n.StateDir + "/."); err != nil { // "/." requires a directory
 			p.Warnf(s.LineOf("state_dir"), "node.state_dir %q is not writable: %v: the node ID and "+
 				"drain state may be lost on restart; give the agent's user write access, "+
 				"and check that the disk is not full or read-only", dir, err)
@@ -152,7 +152,7 @@ func (p *parser) readStateDir(s *section) {
 	}
 }
 
-// readLabels reads node.labels, of which the user chooses the keys.
+// readLabels reads node.labels, a table with user-defined keys.
 func (p *parser) readLabels(s *section) {
 	if !s.Exists() {
 		return
@@ -193,13 +193,13 @@ func (p *parser) readLabels(s *section) {
 	}
 }
 
-// isPrintableWord reports whether a text can be one word of a step.
+// isPrintableWord reports whether s can be used as one argument of a chain step.
 func isPrintableWord(s string) bool {
 	isInvalid := func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }
 	return utf8.ValidString(s) && strings.IndexFunc(s, isInvalid) < 0
 }
 
-// checkNode notes what is not said about this node and must be.
+// checkNode reports a missing node.address or gossip.accept if other settings require it.
 func (p *parser) checkNode() {
 	const address = `set [node] address = "10.58.4.1:80", where peers reach this host`
 	const accept = `set accept = ["10.58.4.0/24"], the network of the other hosts`
@@ -222,7 +222,7 @@ func (p *parser) checkNode() {
 	}
 }
 
-// warnUnreachableNode is about a node whose address leads nowhere.
+// warnUnreachableNode warns if no listener accepts hops at node.address.
 func (p *parser) warnUnreachableNode() {
 	n := p.cfg.Node
 	if p.announceOnly || !n.Address.IsValid() || len(p.listeners) == 0 {

@@ -14,13 +14,13 @@ import (
 	"backhand/agent/config/internal/document"
 )
 
-// parseOneTable opens one table of a file, for a command that needs a key of it and must work while the rest has mistakes.
+// parseOneTable opens a single table, for commands that must work despite errors elsewhere.
 func parseOneTable(name string, text []byte, env Env, table string) (*parser, *section) {
 	top := document.Read(name, text, env.LookupEnv)
 	return &parser{Diagnostics: top.Diagnostics, env: env}, top.Section(table)
 }
 
-// firstError returns the first mistake in what was looked at, and says which flag does without the file.
+// firstError returns the first recorded error, if any, and suggests flag as an alternative.
 func (p *parser) firstError(flag string) error {
 	if all := p.Errors(); len(all) > 0 {
 		return fmt.Errorf("%v (use %s without the configuration file)", Mistake(all[0]), flag)
@@ -28,8 +28,8 @@ func (p *parser) firstError(flag string) error {
 	return nil
 }
 
-// StateDir returns the state_dir that a file names, or the default. It looks at nothing else, so that the commands that talk
-// to a running agent work while its file has mistakes, or is not there.
+// StateDir returns a file's node.state_dir, or the default. It reads no other setting, so that
+// commands can reach a running agent even if the file is invalid or missing.
 func StateDir(path string) (string, error) {
 	text, err := readConfigFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -43,8 +43,8 @@ func StateDir(path string) (string, error) {
 	return cmp.Or(dir, defaultStateDir), nil
 }
 
-// CookieOf returns the cookie of which the file names the keys, to sign and verify values by. It looks at nothing else, so that it
-// works while the file has mistakes, and for a user who may not read all that it names.
+// CookieOf returns a Cookie with the keys from a file's cookie.key_file. It reads no other setting,
+// so it works if the file has errors or names files that the user cannot read.
 func CookieOf(path string) (*Cookie, error) {
 	text, err := readConfigFile(path)
 	if err != nil {
@@ -64,9 +64,9 @@ func CookieOf(path string) (*Cookie, error) {
 	return ReadCookie(file)
 }
 
-// EngineURL returns where the agent of this host answers programs, as a file says: the first address of athena.listen, and
-// athena.path. It is "" if there is no file, or no [athena] in it. Nothing else of the file is looked at, so that commands find
-// a running agent while its file has mistakes.
+// EngineURL returns the URL of the local Athena API, built from the first athena.listen address and
+// athena.path, or "" if the file or [athena] is missing. It reads no other setting, so that
+// commands can reach a running agent even if the file has errors.
 func EngineURL(path string) (string, error) {
 	text, err := readConfigFile(path)
 	if errors.Is(err, fs.ErrNotExist) {

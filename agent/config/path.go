@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 )
 
-// checkPath says what is wrong with a path that requests are compared with.
+// checkPath validates a path that is matched against request paths.
 func checkPath(s string) error {
 	switch {
 	case strings.HasPrefix(s, "^"), strings.HasPrefix(s, "~"), strings.HasPrefix(s, "*"), strings.Contains(s, "/{") && strings.Contains(s, "}"):
@@ -50,7 +50,7 @@ func checkPath(s string) error {
 	return nil
 }
 
-// hexByte reads the two hexadecimal figures that a text begins with.
+// hexByte decodes the two hexadecimal digits at the start of s.
 func hexByte(s string) (byte, bool) {
 	if len(s) < 2 {
 		return 0, false
@@ -66,7 +66,7 @@ func hexByte(s string) (byte, bool) {
 	return d, true
 }
 
-// checkFilePattern says what is wrong with a pattern of file names.
+// checkFilePattern validates a file name glob.
 func checkFilePattern(s string) error {
 	switch _, err := path.Match(s, ""); {
 	case s == "":
@@ -80,18 +80,18 @@ func checkFilePattern(s string) error {
 	return nil
 }
 
-// checkUpstreamPath returns what is wrong with a path that is sent to members in place of a route's, or before it.
+// checkUpstreamPath validates a path that replaces or prefixes the request path sent to members.
 func checkUpstreamPath(path string) error {
 	if err := checkPath(path); err != nil {
 		return err
 	}
-	if i := strings.IndexAny(path, "[]"); i >= 0 { // which are compared if need be, but not sent
+	if i := strings.IndexAny(path, "[]"); i >= 0 { // allowed for matching, but not for sending
 		return fmt.Errorf("use %%%02X instead of the byte %q", path[i], path[i:i+1])
 	}
 	return nil
 }
 
-// isRequestTarget reports whether a text may stand in a request line, as path and query.
+// isRequestTarget reports whether s is valid as the path and query of a request line.
 func isRequestTarget(s string) bool {
 	isInvalid := func(r rune) bool { return r <= ' ' || r >= 0x7f || r == '#' }
 	return strings.HasPrefix(s, "/") && strings.IndexFunc(s, isInvalid) < 0

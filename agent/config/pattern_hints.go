@@ -11,9 +11,9 @@ import (
 	"golang.org/x/net/idna"
 )
 
-// What other programs read as a pattern is often a name like any other here. It keeps that meaning, and gets a warning with our form.
+// Some values that other proxies treat as patterns are literal here. They stay literal, and get a
+// warning that suggests the backhand syntax.
 
-// warnPatternLikeValues is about such values in routes.
 func (p *parser) warnPatternLikeValues() {
 	for i, r := range p.cfg.Route {
 		s := p.routeTables[i]
@@ -49,7 +49,7 @@ func (p *parser) warnPatternLikeValues() {
 	}
 }
 
-// farmDifferingInCase returns the farm of this file that a name would be but for its case; "" if it is one itself.
+// farmDifferingInCase returns a configured farm that differs from name only in case, or "".
 func (p *parser) farmDifferingInCase(name string) string {
 	if p.servesFarm(name) || p.hasFarmTable(name) {
 		return ""
@@ -69,7 +69,7 @@ func (p *parser) farmDifferingInCase(name string) string {
 
 var wildcardInPath = regexp.MustCompile(`\.?\*|\.\+|[(\[]|\$$|/:\w|/\.\.\.$`)
 
-// pathHint says what to write for a path that looks like a pattern; "" if it does not.
+// pathHint returns advice for a path that looks like a pattern, or "".
 func pathHint(text string) string {
 	at := wildcardInPath.FindStringIndex(text)
 	switch dir, name := path.Split(text); {
@@ -88,7 +88,7 @@ var (
 	commonFileExtension = regexp.MustCompile(`(?i)^\.?(php\d?|aspx?|jsp|cgi|pl|py|s?html?|css|js|json|xml|txt|pdf|zip|jpe?g|png|gif|svg|webp|ico|mp[34]|woff2?)$`)
 )
 
-// filesHint says what to write for a pattern of the shell, a regular expression, a list or a bare ending; "" if it is none of them.
+// filesHint returns advice for a brace pattern, regular expression, list or bare extension, or "".
 func filesHint(text string) string {
 	if strings.HasPrefix(text, "!") {
 		return "add a route for these files without the !, and a route without files for the rest"
@@ -114,7 +114,7 @@ func filesHint(text string) string {
 	return ""
 }
 
-// toPunycode returns a host name with letters beyond ASCII in Punycode.
+// toPunycode converts an internationalized host name to the ASCII form that browsers send.
 func toPunycode(host string) string {
 	bare := strings.TrimPrefix(host, "*.")
 	if ascii, err := idna.Lookup.ToASCII(bare); err == nil {
@@ -123,7 +123,8 @@ func toPunycode(host string) string {
 	return host
 }
 
-// readPathSetting reads the path of something that the agent makes. A blank at its end stays, with a warning: it may have been made so.
+// readPathSetting reads the path of a file or directory that the agent creates. Trailing spaces are
+// kept, with a warning, because the path may already exist with them.
 func readPathSetting(s *section, key, example string) (string, bool) {
 	if v := s.Get(key); v != nil && strings.HasPrefix(fmt.Sprint(v.Raw), "/") {
 		return readLiteral(s, key, strconv.Quote(example))

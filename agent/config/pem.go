@@ -16,20 +16,21 @@ import (
 	"backhand/gossip/node"
 )
 
-// Certificates and keys come by mail, from web pages and through cat. encoding/pem passes over a block without a word unless its lines
-// are exactly right, and a chain that lacks one works in the browser of who tries it, and fails for others.
+// PEM files get mangled by mail, web pages and cat, so this file parses them leniently.
+// encoding/pem silently skips a malformed block, and a chain without an intermediate certificate
+// may work in the operator's browser but fail for other clients.
 
-// pemBoundary begins or ends a block. A word processor makes other dashes.
+// pemBoundary matches a BEGIN or END line, even with the dashes that a word processor substitutes.
 var pemBoundary = regexp.MustCompile(`[-–—]{2,5} ?(BEGIN|END) ([A-Z0-9 ]+?) ?[-–—]{2,5}`)
 
-// pemComment is a line that somebody has put out of use.
+// pemComment matches a commented-out line.
 var pemComment = regexp.MustCompile(`(?m)^[ \t]*(#|;|// *-).*`)
 
-// encryptedKeyType is the type of a block with a passphrase, of whichever format.
+// encryptedKeyType is the block type used for passphrase-protected keys of any format.
 const encryptedKeyType = "ENCRYPTED PRIVATE KEY"
 
-// parsePEMBlocks returns the blocks of a file, whatever stands between them and however its lines are broken, and the line of the first
-// that is cut off or no base64; 0 if none is.
+// parsePEMBlocks returns the blocks in data, ignoring surrounding text and line wrapping. damaged
+// is the line of the first truncated or undecodable block, or 0.
 func parsePEMBlocks(data []byte) (blocks []*pem.Block, damaged int) {
 	text := pemComment.ReplaceAllString(string(node.PlainText(data)), "")
 	marks := pemBoundary.FindAllStringSubmatchIndex(text, -1)
@@ -50,7 +51,7 @@ func parsePEMBlocks(data []byte) (blocks []*pem.Block, damaged int) {
 	return blocks, damaged
 }
 
-// pemFiller is what may stand in a block beside base64: headers, blanks, and line ends as JSON has them.
+// pemFiller matches the non-base64 content of a block: headers, spaces and JSON-escaped newlines.
 var pemFiller = regexp.MustCompile(`(?m)^[\w-]+:.*|[\s\pZ]|\\[rn]`)
 
 func decodePEMBlock(kind, body string) *pem.Block {
@@ -64,7 +65,6 @@ func decodePEMBlock(kind, body string) *pem.Block {
 	return &pem.Block{Type: kind, Bytes: der}
 }
 
-// warnCorruptPEM notes a block that is passed over.
 func (p *parser) warnCorruptPEM(line int, key, file string, text []byte) {
 	if _, at := parsePEMBlocks(text); at > 0 {
 		p.Warnf(line, "%s: the PEM block at line %d of %s is truncated or corrupt and is ignored: "+
@@ -72,7 +72,7 @@ func (p *parser) warnCorruptPEM(line int, key, file string, text []byte) {
 	}
 }
 
-// parseCertificates returns the certificates of a file in PEM or DER; what else is in it does not count.
+// parseCertificates returns the certificates in a PEM or DER file and ignores other content.
 func parseCertificates(text []byte) (out []*x509.Certificate, err error) {
 	if out, err := x509.ParseCertificates(text); err == nil && len(out) > 0 {
 		return out, nil
@@ -106,8 +106,8 @@ func parseCertificates(text []byte) (out []*x509.Certificate, err error) {
 	return nil, errors.New(none)
 }
 
-// parseKeyPair makes one of the two files. The server's certificate is the one that goes with the key, wherever it stands. The library's
-// errors name neither the file nor what to do.
+// parseKeyPair is like tls.X509KeyPair, but finds the leaf at any position by matching the key, and
+// returns errors that name the file and the fix.
 func parseKeyPair(cert, key []byte, keyFile string) (tls.Certificate, error) {
 	certs, err := parseCertificates(cert)
 	if err != nil {
@@ -118,16 +118,17 @@ func parseKeyPair(cert, key []byte, keyFile string) (tls.Certificate, error) {
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	public, _ := private.Public().(interface{ Equal(crypto.PublicKey) bool }) // as all of the library's are
+	public, _ := private.Public().(interface{ Equal(crypto.PublicKey) bool }) // always succeeds
 	leaf := slices.IndexFunc(certs, func(c *x509.Certificate) bool { return public.Equal(c.PublicKey) })
-	if leaf < 0 || leaf > 0 && certs[leaf].IsCA && len(certs[leaf].DNSNames) == 0 { // the authority's key is not the server's
+	// A match with a CA certificate in the chain is not the server's key.
+	if leaf < 0 || leaf > 0 && certs[leaf].IsCA && len(certs[leaf].DNSNames) == 0 {
 		return tls.Certificate{}, errors.New("the certificate does not match the private key: " +
 			"use the key that it was issued for")
 	}
 	return tls.Certificate{Certificate: orderCertificateChain(certs, leaf), PrivateKey: private, Leaf: certs[leaf]}, nil
 }
 
-// orderCertificateChain returns a chain as clients want it: the leaf, each one's issuer behind it, and then the others as they stood.
+// orderCertificateChain returns the leaf, then each issuer in turn, then the rest in file order.
 func orderCertificateChain(certs []*x509.Certificate, leaf int) (chain [][]byte) {
 	rest := slices.Clone(certs)
 	for i := leaf; len(rest) > 0; {
@@ -138,7 +139,7 @@ func orderCertificateChain(certs []*x509.Certificate, leaf int) (chain [][]byte)
 	return chain
 }
 
-// parsePrivateKey returns the first one of a file in PEM or DER.
+// parsePrivateKey returns the first private key in a PEM or DER file.
 func parsePrivateKey(text []byte, file string) (crypto.Signer, error) {
 	blocks, damaged := parsePEMBlocks(text)
 	for _, b := range append(blocks, &pem.Block{Bytes: text}) {

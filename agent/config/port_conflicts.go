@@ -6,7 +6,8 @@ import (
 	"path"
 )
 
-// portClaim is a port that a part of the file wants. The zero Addr is all addresses of this host, and an unspecified one all of its family.
+// portClaim is a port that a setting binds. The zero Addr means all addresses, and an unspecified
+// address means all of its IP family.
 type portClaim struct {
 	owner string
 	host  netip.Addr
@@ -24,8 +25,9 @@ func (c portClaim) conflictsWith(o portClaim) bool {
 	return a.Is4() == b.Is4() && (a == b || a.IsUnspecified() || b.IsUnspecified())
 }
 
-// checkPortConflicts notes ports that memberlist wants and another part has, of TCP and of UDP. Listeners are compared as they are read, and the
-// sockets for beats to groups and to peers share theirs.
+// checkPortConflicts reports conflicts with the control socket and with memberlist's TCP and UDP
+// ports. Listeners are compared while they are read, and multicast and peer sockets can share a
+// port.
 func (p *parser) checkPortConflicts() {
 	for _, l := range p.listeners {
 		if file, isUnix := l.conf.UnixPath(); isUnix && p.cfg.Node.StateDir != "" && file == path.Join(p.cfg.Node.StateDir, "control.sock") {
@@ -41,7 +43,7 @@ func (p *parser) checkPortConflicts() {
 	check := func(key, protocol string, port uint16, others []portClaim) {
 		c := portClaim{host: m.Bind.Addr(), port: port}
 		if c.host == netip.IPv6Unspecified() {
-			c.host = netip.Addr{} // memberlist's [::] is both
+			c.host = netip.Addr{} // memberlist's [::] is dual-stack
 		}
 		for _, o := range others {
 			if c.conflictsWith(o) {
@@ -58,12 +60,12 @@ func (p *parser) checkPortConflicts() {
 	check("beat_port", "UDP", m.BeatPort, datagrams)
 }
 
-// tcpPortClaims are the listeners.
+// tcpPortClaims returns the ports of all TCP listeners.
 func (p *parser) tcpPortClaims() (all []portClaim) {
 	add := func(key string, listeners ...listener) {
 		for _, l := range listeners {
 			if l.host == netip.IPv6Unspecified() {
-				l.host = netip.Addr{} // takes connections of IPv4, too
+				l.host = netip.Addr{} // dual-stack
 			}
 			if l.port != 0 {
 				all = append(all, portClaim{fmt.Sprintf("%s %q", key, l.text), l.host, l.port})
@@ -75,13 +77,14 @@ func (p *parser) tcpPortClaims() (all []portClaim) {
 	}
 	add("athena.listen", p.athenaListeners...)
 	if text := p.cfg.AgentCheck.Listen; text != "" {
-		host, port, _ := parseAddrPort(text) // it was checked
+		host, port, _ := parseAddrPort(text) // already validated
 		add("agent_check.listen", listener{text: text, host: host, port: port})
 	}
 	return all
 }
 
-// udpPortClaims are the sockets for beats and heartbeats. What is sent to a group or by broadcast is heard at all addresses.
+// udpPortClaims returns the ports for beats and heartbeats. Multicast and broadcast sockets bind
+// all addresses.
 func (p *parser) udpPortClaims() (all []portClaim) {
 	group := func(key string, a netip.AddrPort) {
 		if !a.IsValid() {

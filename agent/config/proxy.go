@@ -12,30 +12,30 @@ import (
 	"backhand/proxy/h1"
 )
 
-// Proxy bounds attempts, waiting and sizes, and says whom to believe about clients. The defaults are those of
+// Proxy configures retries, timeouts, size limits and trusted proxies. The defaults come from
 // packages proxy and h1.
 type Proxy struct {
-	TrustedProxies []netip.Prefix // whose X-Forwarded-* and Forwarded are passed on. Default: nobody's
-	ClientHeader   string         // in which trusted proxies send the client's address; "": X-Forwarded-For
-	ClientIP       bool           // members are told who the client is in the field Client-IP, too (mod_athena's client-ip)
-	Via            bool           // web servers are sent our Via, too, upon which many do not compress
-	Tries          int            // members that one request is offered to at most
-	Upgrade        []string       // protocols that a connection may be upgraded to; empty: none
+	TrustedProxies []netip.Prefix // their X-Forwarded-* and Forwarded headers are kept
+	ClientHeader   string         // client address header of trusted proxies; "": X-Forwarded-For
+	ClientIP       bool           // also send the Client-IP header (mod_athena's client-ip)
+	Via            bool           // send Via to web servers too; many then stop compressing
+	Tries          int            // maximum number of members tried per request
+	Upgrade        []string       // protocols allowed in Upgrade; empty allows none
 
-	Connect      time.Duration // to make a connection, TLS included
-	ResponseHead time.Duration // from the request's last byte to the response's head
-	ResponseIdle time.Duration // for which a member may pause in a response's body
-	Total        time.Duration // from a request's head to the response's last byte. 0: no limit
-	TunnelIdle   time.Duration // for which an upgraded connection may be silent
+	Connect      time.Duration // dial timeout, including the TLS handshake
+	ResponseHead time.Duration // timeout from the end of the request to the response headers
+	ResponseIdle time.Duration // maximum pause in a response body
+	Total        time.Duration // timeout from request headers to end of response; 0: none
+	TunnelIdle   time.Duration // idle timeout of an upgraded connection
 
-	ClientHead time.Duration // from a request's first byte to the end of its head
-	ClientIdle time.Duration // for which a client may pause in a body, or not take a response
-	Idle       time.Duration // for which a client's connection waits for the next request
-	Drain      time.Duration // for which a stopping agent waits for requests under way
+	ClientHead time.Duration // timeout from a request's first byte to the end of its headers
+	ClientIdle time.Duration // maximum pause of a client in sending a body or reading a response
+	Idle       time.Duration // keep-alive timeout of client connections
+	Drain      time.Duration // graceful shutdown timeout for requests in flight
 
-	MaxBody    int64 // bytes of a request's body. 0: no limit
-	MaxHead    int   // bytes of a head, in both directions
-	MaxFields  int   // field lines of a head
+	MaxBody    int64 // request body bytes; 0: no limit
+	MaxHead    int   // header bytes of a request or response
+	MaxFields  int   // header lines of a request or response
 	MaxLine    int   // bytes of a request line
 	MaxStreams int   // concurrent streams of an HTTP/2 connection
 
@@ -46,7 +46,8 @@ type Proxy struct {
 	BufferTotal int64  // bytes on disk in total
 }
 
-const maxHeaderBytesLimit = 1 << 20 // bytes, the most that proxy.max_head may be: each connection may make us hold as much
+// maxHeaderBytesLimit caps proxy.max_head, because every connection can hold that much memory.
+const maxHeaderBytesLimit = 1 << 20
 
 func (p *parser) readProxy(s *section) {
 	const day = 24 * time.Hour
@@ -97,7 +98,7 @@ func (p *parser) readBufferDir(s *section) string {
 	return dir
 }
 
-// Site returns a site with all that [proxy] says, and nothing else yet.
+// Site returns a new Site with only the settings of the [proxy] table filled in.
 func (x *Proxy) Site() *proxy.Site {
 	return &proxy.Site{
 		Trusted: x.TrustedProxies, ClientIP: x.ClientIP, Via: x.Via, Tries: x.Tries, Protocols: x.Upgrade,
@@ -127,7 +128,7 @@ func (p *parser) readClientHeader(s *section) string {
 	return name
 }
 
-// readUpgrade reads the protocols that a connection may be upgraded to. An empty list is not nil.
+// readUpgrade reads the allowed Upgrade protocols. An empty list yields a non-nil slice.
 func (p *parser) readUpgrade(s *section) []string {
 	s.SetDefault("upgrade", proxy.DefaultProtocols())
 	if !s.Has("upgrade") {
@@ -148,7 +149,7 @@ func (p *parser) readUpgrade(s *section) []string {
 	return out
 }
 
-// checkProtocol says what is wrong with the name of a protocol (RFC 9110, section 7.8).
+// checkProtocol validates an Upgrade protocol name (RFC 9110, section 7.8).
 func checkProtocol(name string) error {
 	proto, version, hasVersion := strings.Cut(name, "/")
 	const others = "!#$%&'*+-.^_`|~"

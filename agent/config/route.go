@@ -21,35 +21,39 @@ import (
 	"backhand/proxy"
 )
 
-// Route maps requests to a farm and to the chain that picks the member, or redirects or answers them, or only has rules: see [proxy.Route].
+// Route sends matching requests to a farm through a chain, redirects them, responds directly, or
+// only applies rules. See [proxy.Route].
 type Route struct {
-	Name   string   // for logs and metrics; one with When always has one
-	Listen []uint16 // ports of listeners; none: all
-	Host   []string // host names, lower case, without port, brackets and dot at the end, perhaps with "*." before them; none: all
-	Path   string   // prefix, in whole segments; without slash at the end, but for "/"
-	Files  []string // patterns of the last segment: "*.php"; none: all
-	When   string   // a condition over the request; "": always
+	Name   string   // for logs and metrics; always set if When is
+	Listen []uint16 // listener ports; empty matches all
+	Host   []string // lowercase, no port, brackets or final dot; may begin "*."; empty matches all
+	Path   string   // prefix of whole segments; no trailing slash unless it is "/"
+	Files  []string // globs for the last segment, such as "*.php"; empty matches all
+	When   string   // condition on the request; "" always matches
 
 	Redirect string
 	Answer   int
 	proxy.Rules
 
-	Farm string // "": it names none, and what follows does not count
+	Farm string // "" if the route names no farm
 	// InheritedFarms are the farms from which a route with a chain but no farm can choose.
 	InheritedFarms []string
-	// To is the path that members see in place of Path, without slash at the end, but for "/"; "" leaves the path as it is. In
-	// the file it is a URL, to = "http://farm_one/reports/", of which the host is the farm. A host that is none, and has a dot or
-	// a port, is a farm by itself: Config.Farm has one called host:port then, whose only member it is.
+	// To replaces Path in the request sent to members; "" disables rewriting. It has no trailing
+	// slash unless it is "/". The setting is a URL whose host is the farm:
+	// "http://farm_one/reports/". Any other host with a dot or port gets a single-member farm named
+	// host:port in Config.Farm.
 	To string
 	// Chain picks the member. Default: see candidacy.DefaultChain.
 	Chain *candidacy.Chain
-	// WhenEmpty is what happens if the chain leaves nobody: "self", "any" or "503". "" is self if this host serves the farm,
-	// else a member whose check got no answer, if all are down, else 503.
+	// WhenEmpty is the action if the chain leaves no member: "self", "any" or "503". The default is
+	// self if this host serves the farm; else, if all members are down, one whose health check got
+	// no response; else 503.
 	WhenEmpty string
-	// RetryOn are statuses, of 500, 502, 503 and 504, upon which a request that may run twice is handed to another member.
-	// Default: none.
+	// RetryOn lists the statuses (500, 502, 503, 504) on which an idempotent request is retried on
+	// another member. Default: none.
 	RetryOn []int
-	// ErrorOn are statuses, from 500 to 599, that count as an error of the member, for byError. Default: [proxy.DefaultErrorOn].
+	// ErrorOn lists the 5xx statuses that byError counts as failures. Default:
+	// [proxy.DefaultErrorOn].
 	ErrorOn []int
 	// Hedge is hedge = true: a copy of an overdue GET or HEAD is sent to a second member.
 	Hedge bool
@@ -111,7 +115,7 @@ func (p *parser) readRoute(s *section) {
 	s.ReportUnknownKeys()
 }
 
-// parseHostPattern is hostName for the host of a route, which may begin with "*.".
+// parseHostPattern is like normalizeHost but allows a leading "*.".
 func parseHostPattern(s string) (string, error) {
 	domain, isPattern := strings.CutPrefix(s, "*.")
 	h, err := normalizeHost(domain)
@@ -121,7 +125,7 @@ func parseHostPattern(s string) (string, error) {
 	return h, err
 }
 
-// normalizeHost returns a name as it is compared with the Host of requests.
+// normalizeHost validates a host name and returns the form that is compared with the Host header.
 func normalizeHost(s string) (string, error) {
 	h := strings.TrimSuffix(toPunycode(strings.ToLower(s)), ".")
 	switch trimmed := strings.TrimSuffix(strings.TrimPrefix(h, "["), "]"); {
@@ -147,7 +151,7 @@ func (p *parser) checkWhenEmpty() {
 	}
 }
 
-// checkDuplicateRoutes notes routes of which nothing says which one is meant.
+// checkDuplicateRoutes reports routes that match the same requests with equal priority.
 func (p *parser) checkDuplicateRoutes() {
 	for i, r := range p.cfg.Route {
 		for j, o := range p.cfg.Route[:i] {
@@ -162,8 +166,8 @@ func (p *parser) checkDuplicateRoutes() {
 	}
 }
 
-// listsOverlap reports whether two lists have an element in common; an empty list, which stands for everything, is only like
-// another one.
+// listsOverlap reports whether a and b share an element. An empty list, which means "all", overlaps
+// only another empty list.
 func listsOverlap[T comparable](a, b []T) bool {
 	if len(a) == 0 || len(b) == 0 {
 		return len(a) == len(b)
@@ -186,20 +190,19 @@ func (p *parser) warnRoute(s *section, r Route) {
 		farmKey(s), r.Farm)
 }
 
-// A route that rewrites names its goal by a URL, since ProxyPass wanted one. If the host in it is a farm of this file, or a word
-// alone, members of that farm are asked. Any other host is left as it is (mod_athena): requests go to that very URL. It is a farm
-// of its own then, with itself as the only member, so that it has states, statistics and a place on the page as others have.
-// Farm and member are called host:port, with the port always there: no other farm can have that name. It is sent the Host of the
-// client, as all members are.
+// route.to is a URL, as in Apache's ProxyPass. A host that is a configured farm or a single word
+// names a farm. As in mod_athena, any other host is a server. It becomes an implicit farm with one
+// member, so that it has states and statistics and appears on the status page. Both are named
+// host:port, which no explicit farm can be. Like all members, it receives the client's Host header.
 
-// rewriteTarget is a URL in to.
+// rewriteTarget is the parsed URL of route.to.
 type rewriteTarget struct {
 	text    string
 	scheme  string
-	host    string   // as it is written, without its port
-	url     *url.URL // where requests go if the host is no farm, with its port; nil: it can only be a farm
-	hasPort bool     // the port is written
-	path    string   // without slash at the end, but for "/"
+	host    string   // as written, without the port
+	url     *url.URL // server URL with port, if host is not a farm; nil if it must be a farm
+	hasPort bool     // the port is explicit
+	path    string   // no trailing slash unless it is "/"
 }
 
 const (
@@ -209,7 +212,7 @@ const (
 	serverTargetHint = "; or use the URL of a server, with a dot or a port in its host"
 )
 
-// readRouteFarm reads the farm of a route: by its name or, where the path is rewritten, by a URL.
+// readRouteFarm reads route.farm or, for a route that rewrites the path, route.to.
 func (p *parser) readRouteFarm(s *section, r *Route) (g rewriteTarget) {
 	text, ok := s.String("to", exampleTo)
 	switch {
@@ -232,7 +235,7 @@ func (p *parser) readRouteFarm(s *section, r *Route) (g rewriteTarget) {
 	return g
 }
 
-// parseRewriteTarget reads "http://farm/path/", or the URL of a server.
+// parseRewriteTarget parses "http://farm/path/" or the URL of a server.
 func parseRewriteTarget(text string) (g rewriteTarget, err error) {
 	scheme, rest, ok := strings.Cut(text, "://")
 	if scheme = strings.ToLower(scheme); !ok || !slices.Contains([]string{"http", "https", "h2c"}, scheme) {
@@ -254,7 +257,7 @@ func parseRewriteTarget(text string) (g rewriteTarget, err error) {
 	return g, nil
 }
 
-// parseHost finds out whether the host can be that of a server: an address, or a name with a dot or a port.
+// parseHost sets g.url if the host can be a server: an IP address, or a name with a dot or port.
 func (g *rewriteTarget) parseHost() error {
 	u, err := url.Parse(g.scheme + "://" + g.host)
 	isServer := err == nil && u.Host == g.host && isHost(u.Hostname()) && !strings.HasSuffix(g.host, ":") &&
@@ -278,20 +281,19 @@ func (g *rewriteTarget) parseHost() error {
 	return nil
 }
 
-// implicitFarmName returns what the implicitFarmName of a server is called, and its only member: host:port or, where that is too long for a name, its
-// beginning with a sum of the whole.
+// implicitFarmName returns host:port, truncated and suffixed with a hash if it is too long.
 func (g *rewriteTarget) implicitFarmName() string {
 	name := g.url.Host
 	if len(name) <= node.MaxFarm {
 		return name
 	}
 	sum := fnv.New32a()
-	_, _ = sum.Write([]byte(name)) // which never fails
+	_, _ = sum.Write([]byte(name)) // never fails
 	mark := fmt.Sprintf("~%08x", sum.Sum32())
 	return name[:node.MaxFarm-len(mark)] + mark
 }
 
-// resolveRewriteTargets finds out which routes that rewrite lead to a farm, and which to another host. It takes the whole file to know.
+// resolveRewriteTargets sets the farm of each route with route.to. All tables must have been read.
 func (p *parser) resolveRewriteTargets() {
 	for i, g := range p.rewriteTargets {
 		if g.path != "" {
@@ -300,7 +302,7 @@ func (p *parser) resolveRewriteTargets() {
 	}
 }
 
-// farmForTarget returns the farm to which a route leads; "" if there is a mistake in it.
+// farmForTarget returns the farm that g refers to, or "" after recording an error.
 func (p *parser) farmForTarget(route int, g *rewriteTarget) string {
 	reportError := func(problem string) string {
 		p.Errorf(p.routeTables[route].LineOf("to"), "route.to is %q: %s", g.text, problem)
@@ -317,13 +319,13 @@ func (p *parser) farmForTarget(route int, g *rewriteTarget) string {
 	return g.host
 }
 
-// mentionsFarm reports whether the file speaks of a farm of that name, other than in to.
+// mentionsFarm reports whether a setting other than route.to names the farm.
 func (p *parser) mentionsFarm(name string) bool {
 	return p.hasFarmTable(name) || p.servesFarm(name) || p.receivesHeartbeatsFor(name) ||
 		slices.ContainsFunc(p.cfg.Route, func(r Route) bool { return r.To == "" && r.Farm == name })
 }
 
-// ensureImplicitFarm returns the farm of a host that is no farm, which is made for the first route that leads there.
+// ensureImplicitFarm returns the single-member farm for a server URL, creating it on first use.
 func (p *parser) ensureImplicitFarm(route int, g *rewriteTarget) string {
 	s, name := p.routeTables[route], g.implicitFarmName()
 	line := s.LineOf("to")
@@ -362,10 +364,9 @@ func farmKey(s *section) string {
 	return "farm"
 }
 
-// maxRouteNameLen is how many bytes the name of a route may have.
 const maxRouteNameLen = 64
 
-// readConditions reads what a route is called, and what it matches beside host, path and files.
+// readConditions reads route.name, route.when and route.listen.
 func (p *parser) readConditions(s *section, r *Route) {
 	var ok bool
 	r.Name, ok = s.String("name", `"uploads"`)
@@ -390,7 +391,7 @@ func (p *parser) readConditions(s *section, r *Route) {
 	}
 }
 
-// routeListenValues returns the ports of a route as they are written: 443, ":443", or the whole address of the listener.
+// routeListenValues returns the elements of route.listen as written: 443, ":443" or a full address.
 func routeListenValues(s *section) (texts []string) {
 	if v := s.Get("listen"); v != nil {
 		for _, e := range v.Elements() {
@@ -400,7 +401,7 @@ func routeListenValues(s *section) (texts []string) {
 	return texts
 }
 
-// readDirectResponse reads what a route may have in place of a farm, and reports whether it does without one.
+// readDirectResponse reads route.redirect and route.answer, and reports whether no farm is needed.
 func (p *parser) readDirectResponse(s *section, r *Route) (noFarm bool) {
 	var ok bool
 	if r.Redirect, ok = s.String("redirect", `"https://example.com"`); strings.EqualFold(r.Redirect, proxy.RedirectHTTPS) {
@@ -411,7 +412,7 @@ func (p *parser) readDirectResponse(s *section, r *Route) (noFarm bool) {
 	}
 	if v := s.Get("answer"); v != nil {
 		if n, err := strconv.ParseInt(strings.TrimSpace(fmt.Sprint(v.Raw)), 10, 64); err == nil {
-			v.Raw = n // in quotes, as when_empty has its status
+			v.Raw = n // accept a quoted status, as when_empty does
 		}
 	}
 	r.Answer = s.Integer("answer", 0, 200, 599)
@@ -426,9 +427,9 @@ func (p *parser) readDirectResponse(s *section, r *Route) (noFarm bool) {
 		return false
 	}
 	if !slices.ContainsFunc(ruleKeys, s.Has) {
-		return false // it is missing
+		return false // the caller reports the missing farm
 	}
-	s.Get("farm") // known, for what is misspelt
+	s.Get("farm") // mark as known, for spelling suggestions
 	s.Get("to")
 	for _, key := range balancingKeys {
 		if s.Has(key) && (key != "chain" || r.respondsDirectly()) {
@@ -445,10 +446,10 @@ func (p *parser) readDirectResponse(s *section, r *Route) (noFarm bool) {
 	return true
 }
 
-// balancingKeys say how a member of the farm is chosen and judged.
+// balancingKeys are the route settings that control member selection and retries.
 var balancingKeys = []string{"chain", "when_empty", "retry_on", "error_on", "hedge"}
 
-// respondsDirectly reports whether the route respondsDirectly all its requests itself.
+// respondsDirectly reports whether the route handles all its requests without a member.
 func (r Route) respondsDirectly() bool {
 	return r.Redirect != proxy.RedirectHTTPS && (r.Redirect != "" || r.Answer != 0)
 }
@@ -457,7 +458,7 @@ func (r Route) label() string {
 	return proxy.Route{Name: r.Name, Listen: r.Listen, Host: r.Host, Path: r.Path, Files: r.Files}.Label()
 }
 
-// nameRoutes sees to it that logs and metrics can tell all routes apart.
+// nameRoutes ensures that every route has a distinct label in logs and metrics.
 func (p *parser) nameRoutes() {
 	conditions, named := map[string]int{}, map[string]int{}
 	for i := range p.cfg.Route {
@@ -475,10 +476,10 @@ func (p *parser) nameRoutes() {
 	}
 }
 
-// checkRoutesAgainstListeners notes what routes want of listeners that these do not have.
+// checkRoutesAgainstListeners reports route settings that no listener supports.
 func (p *parser) checkRoutesAgainstListeners() {
 	if len(p.listeners) == 0 || len(p.cfg.Absent) > 0 {
-		return // not all are known
+		return // some listeners are unknown
 	}
 	for i, r := range p.cfg.Route {
 		s := p.routeTables[i]
@@ -527,7 +528,7 @@ func (p *parser) checkRoutePorts(s *section) {
 	}
 }
 
-// warnIfNoHTTPS warns of a key that is of no use if nobody can come by https.
+// warnIfNoHTTPS warns if key is set but no request can arrive over HTTPS.
 func (p *parser) warnIfNoHTTPS(s *section, key string) {
 	if s.Has(key) && len(p.cfg.Proxy.TrustedProxies) == 0 && !slices.ContainsFunc(p.listeners, listener.mayServeHTTPS) {
 		p.Warnf(s.LineOf(key), "%s requires HTTPS, but no request can arrive over HTTPS: add a "+
@@ -536,12 +537,12 @@ func (p *parser) warnIfNoHTTPS(s *section, key string) {
 	}
 }
 
-// hasPathPrefix reports whether a path is a prefix, or below it.
+// hasPathPrefix reports whether path is prefix or lies below it.
 func hasPathPrefix(path, prefix string) bool {
 	return prefix == "/" || strings.HasPrefix(path+"/", prefix+"/")
 }
 
-// warnRedirectLoop warns of a redirect to a path that the same route takes again.
+// warnRedirectLoop warns about a redirect to a path that the same route matches again.
 func (p *parser) warnRedirectLoop(s *section, r Route) {
 	to, _, _ := strings.Cut(r.Redirect, "?")
 	matchesFirst := func(o Route) bool { return len(o.Path) > len(r.Path) && hasPathPrefix(to, o.Path) }
@@ -553,13 +554,13 @@ func (p *parser) warnRedirectLoop(s *section, r Route) {
 	}
 }
 
-// ruleKeys are those of which a route needs one to be of use without a farm.
+// ruleKeys are the settings that make a route useful without a farm.
 var ruleKeys = []string{
 	"name", "redirect", "answer", "allow", "client_cert", "rate", "burst", "users", "max_body", "response_head", "request_headers", "response_headers",
 	"buffer", "deny", "inherit", "chain",
 }
 
-// readRules reads what a route asks of its requests, and changes in them.
+// readRules reads a route's access rules, limits and header edits.
 func (p *parser) readRules(s *section) proxy.Rules {
 	r := proxy.Rules{
 		Inherit: readInherit(s), ClientCert: s.Bool("client_cert"), Rate: p.readRate(s), Users: p.readUsers(s),
@@ -599,13 +600,13 @@ func (p *parser) readRate(s *section) proxy.Rate {
 	return rate
 }
 
-// In a fraction there are no three figures: "1.000/s" is a thousand to many.
+// ratePattern rejects three decimals, because "1.000/s" means a thousand in many locales.
 var ratePattern = regexp.MustCompile(`^(\d{1,9}(?:\.\d\d?)?) *(?:r|reqs?|requests?)? *(?:/|per|p|in) *([\d.]*) *([a-z]+)$`)
 
-// parseRate reads "10/s", "10r/s", "10 rps", "100/10s", "5 per minute" and "0.5/s".
+// parseRate parses forms such as "10/s", "10r/s", "10 rps", "100/10s", "5 per minute" and "0.5/s".
 func parseRate(text string) (proxy.Rate, error) {
 	if m := ratePattern.FindStringSubmatch(strings.ToLower(text)); m != nil {
-		n, _ := strconv.ParseFloat(m[1], 64) // it has the form of one
+		n, _ := strconv.ParseFloat(m[1], 64) // validated by ratePattern
 		if per, err := node.ParseDuration(cmp.Or(m[2], "1") + m[3]); err == nil && n > 0 && per > 0 && per <= 31*24*time.Hour {
 			whole := math.Ceil(n)
 			return proxy.Rate{Requests: int(whole), Per: time.Duration(float64(per) * (whole / n))}, nil
@@ -615,8 +616,9 @@ func parseRate(text string) (proxy.Rate, error) {
 		`"30/m" or "100/10s"; the burst is a separate setting: burst = 20`)
 }
 
-// readUsers returns the path of an htpasswd file. An agent starts without it: it lets nobody in there, and says so, until the file is
-// mended. What is no path is not shown, as it may be a password.
+// readUsers returns the path of an htpasswd file. An agent can start without the file; it then
+// denies access and reports the problem. A value that is not a path may be a password, so it is
+// never shown.
 func (p *parser) readUsers(s *section) string {
 	const example = "/etc/backhand/users"
 	file, ok := s.String("users", strconv.Quote(example))
@@ -644,7 +646,7 @@ func (p *parser) readUsers(s *section) string {
 	return file
 }
 
-// readHeaderEdits reads a table of fields. Those that are added stand last, whatever the order of the file: a table has none.
+// readHeaderEdits reads a table of headers. TOML tables are unordered, so additions come last.
 func (p *parser) readHeaderEdits(s *section, key string) []proxy.Field {
 	if v := s.Get(key); v != nil && (v.Raw != nil || v.IsList) {
 		s.ReportWrongType(key, v, `a table, such as { "X-Frame-Options" = "DENY", "Server" = "" }`)
@@ -680,7 +682,7 @@ func (p *parser) readHeaderEdits(s *section, key string) []proxy.Field {
 
 var lineBreak = regexp.MustCompile(`\s*\n\s*`)
 
-// headerValues returns the lines of a field: a text, which may be broken as long policies are, a whole number, true, or a list of such.
+// headerValues returns a header's values, each a string (with line breaks folded), integer or true.
 func headerValues(table *section, key string) (values []string) {
 	v := table.Get(key)
 	if v == nil {
@@ -693,7 +695,7 @@ func headerValues(table *section, key string) (values []string) {
 		_, isNumber := e.Raw.(int64)
 		if text, isString := e.Raw.(string); isString {
 			values = append(values, lineBreak.ReplaceAllString(strings.TrimSpace(text), " "))
-		} else if isNumber || e.Raw == true { // false may mean that it is to go
+		} else if isNumber || e.Raw == true { // false is ambiguous: it may mean removal
 			values = append(values, fmt.Sprint(e.Raw))
 		} else {
 			table.ReportWrongType(key, e, `a quoted value, or "" to remove the header`)

@@ -18,16 +18,16 @@ import (
 	"backhand/gossip/wire"
 )
 
-// secretKind is a kind of file with secrets, in the words that messages have for it.
+// secretKind describes a kind of secret file for messages.
 type secretKind struct {
-	noun          string // what stands in it: "key", "token"
-	examplePath   string // its usual path
-	createCommand string // the command that makes one at that path, if there is any
+	noun          string // "key", "token" or "secret"
+	examplePath   string
+	createCommand string // command that creates such a file, if any
 }
 
-// readSecretSetting reads the file with secrets that a key names, has parse read its text, and returns its path; "" if the key is not there, or
-// a mistake or its absence was noted. An error of parse that is *[Errors] is about lines of that file. What stands behind the key is never shown, as
-// somebody may write the readSecretSetting itself where its file should be.
+// readSecretSetting passes the secret file that key names to parse, and returns its path, or "" if
+// the key is unset or a problem was recorded. An *[Errors] from parse refers to lines of that file.
+// A value that is not a path is never shown, because it may be the secret itself.
 func (p *parser) readSecretSetting(s *section, key string, kind secretKind, parse func(file string, text []byte) error) string {
 	file, ok := s.String(key, strconv.Quote(kind.examplePath))
 	if !ok {
@@ -64,7 +64,8 @@ func (p *parser) readSecretSetting(s *section, key string, kind secretKind, pars
 	if !ok {
 		return ""
 	}
-	if n, decoration := findSecretDecoration(text); n > 0 && kind != gossipKeyFile { // whose keys are base64, and known without quotes
+	// Gossip keys are base64, and their parser strips quotes.
+	if n, decoration := findSecretDecoration(text); n > 0 && kind != gossipKeyFile {
 		p.Warnf(line, "%s: line %d of %s has %s, which is read as part of the secret: "+
 			"keep only the %s, unless all its users include that text too", name, n, file,
 			fmt.Sprintf(decoration, kind.noun), kind.noun)
@@ -72,7 +73,8 @@ func (p *parser) readSecretSetting(s *section, key string, kind secretKind, pars
 	return file
 }
 
-// decodeSecretText decodes a file. One that is too large stays so, for its parser to say that: only its beginning was read.
+// decodeSecretText converts text to UTF-8. An oversized file was read only in part, and is left
+// unchanged for its parser to reject.
 func decodeSecretText(text []byte) []byte {
 	if len(text) > wire.MaxKeyFile {
 		return text
@@ -82,7 +84,8 @@ func decodeSecretText(text []byte) []byte {
 
 var assignmentPattern = regexp.MustCompile(`^[A-Za-z_]+=[^=]`)
 
-// findSecretDecoration returns the first line in which a secret stands as it would in a program or in a file of variables, or 0.
+// findSecretDecoration returns the first line with quotes or NAME= around a secret, or 0, and a
+// format string that describes it.
 func findSecretDecoration(text []byte) (line int, format string) {
 	for l := range strings.Lines(string(text)) {
 		line++
@@ -101,7 +104,7 @@ func findSecretDecoration(text []byte) (line int, format string) {
 	return 0, ""
 }
 
-// read returns the text of such a file on this host, unless others can read it.
+// read returns the decoded contents of a secret file, and an error if its permissions are unsafe.
 func (k secretKind) read(file string) ([]byte, error) {
 	text, perm, err := readSecret(file)
 	if err != nil {
@@ -110,7 +113,7 @@ func (k secretKind) read(file string) ([]byte, error) {
 	return decodeSecretText(text), k.checkMode(file, perm)
 }
 
-// forbiddenSecretPerms are the permissions that a file with secrets must not have: writing for the group, and all for others.
+// forbiddenSecretPerms are write access for the group and any access for others.
 const forbiddenSecretPerms fs.FileMode = 0o027
 
 func (k secretKind) checkMode(file string, perm fs.FileMode) error {
@@ -122,9 +125,9 @@ func (k secretKind) checkMode(file string, perm fs.FileMode) error {
 		k.noun)
 }
 
-// readSecret reads a regular file of a sensible size, and tells its permissions at that moment.
+// readSecret reads a regular file up to a size limit, and returns its permissions at that time.
 func readSecret(file string) (text []byte, perm fs.FileMode, err error) {
-	f, err := os.OpenFile(file, os.O_RDONLY|unix.O_NONBLOCK, 0) // a pipe shall not keep us waiting
+	f, err := os.OpenFile(file, os.O_RDONLY|unix.O_NONBLOCK, 0) // do not block on a pipe
 	if err != nil {
 		return nil, 0, err
 	}

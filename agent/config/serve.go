@@ -8,30 +8,30 @@ import (
 	"backhand/gossip/node"
 )
 
-// Serve is a farm that this host itself serves, from the web server on it.
+// Serve configures a farm that this host serves from its local web server, the origin.
 type Serve struct {
 	Farm   string   // at most 32 bytes
-	Origin *url.URL // http://, https:// or h2c://host:port, with the port always there; or a [node.SocketURL]
+	Origin *url.URL // http, https or h2c URL with an explicit port, or a [node.SocketURL]
 	Reach  Reach
-	// Capacity is how many requests the origin runs at full speed at once, up to 1e6: about its CPUs, or more if it mostly
-	// waits for others. Default: the CPUs, limits of the cgroup included.
+	// Capacity is the number of concurrent requests that the origin handles at full speed, up to
+	// 1e6: about its CPU count, or more if it mostly waits. Default: the CPUs within cgroup limits.
 	Capacity float64
 	// LearnCapacity says that capacity is not configured, so Capacity is only the first guess.
 	LearnCapacity bool
 	// OverloadProtection makes the agent queue requests that an overloaded origin cannot take.
 	// Default: true, unless Reach.Connections is set.
 	OverloadProtection bool
-	// Weight is by which its share of the requests is multiplied, above 0 and up to 1e6. Default 1.
+	// Weight multiplies its share of requests. It is above 0 and at most 1e6. Default: 1.
 	Weight float64
-	// Workers is the limit of its processes or threads, which is no capacity: it is only shown, and used by byBusyChildren.
+	// Workers is its process or thread limit, used only for display and by byBusyChildren.
 	Workers int
-	// Check is a path that must answer with a status from 200 to 399. Default: a TCP connect.
+	// Check is the health check path, which must return 200 to 399. Default: a TCP connect.
 	Check string
-	// CheckHost is the Host that it is asked with. Default: that of Origin.
+	// CheckHost is the Host header of the health check. Default: the host of Origin.
 	CheckHost string
-	// StatusURL is a mod_status (?auto), stub_status or php-fpm page that tells how many workers are busy.
+	// StatusURL is a mod_status (?auto), stub_status or php-fpm page that reports busy workers.
 	StatusURL *url.URL
-	// Default marks the one that serves requests for which there is no route, where there are several.
+	// Default selects this origin, among several, for requests that match no route.
 	Default bool
 }
 
@@ -67,13 +67,13 @@ func (p *parser) readServe(s *section) {
 	s.ReportUnknownKeys()
 }
 
-// servesFarm reports whether this host itself servesFarm the farm.
+// servesFarm reports whether this host has a [[serve]] for the farm.
 func (p *parser) servesFarm(farm string) bool {
 	return slices.ContainsFunc(p.cfg.Serve, func(s Serve) bool { return s.Farm == farm })
 }
 
-// checkProxyLoops notes origins and members that are this agent itself, so that requests would go in a circle. An agent that
-// only announces has no listeners.
+// checkProxyLoops reports origins and members that point to this agent's own listeners. An agent
+// that only announces has none.
 func (p *parser) checkProxyLoops() {
 	if p.announceOnly {
 		return
@@ -95,17 +95,17 @@ func (p *parser) checkProxyLoops() {
 	}
 }
 
-// maxPlausibleCapacityPerCPU is how many requests a CPU has to run at full speed before that looks like a limit of processes instead.
+// Above maxPlausibleCapacityPerCPU, a capacity is probably a worker limit given by mistake.
 const maxPlausibleCapacityPerCPU = 4
 
-// warnCapacity is about origins of this host that are said to run more at full speed than it can.
+// warnCapacity warns about local origins whose capacity is implausible for this host's CPUs.
 func (p *parser) warnCapacity() {
 	for i, s := range p.cfg.Serve {
 		if s.Origin == nil || !(s.Capacity > maxPlausibleCapacityPerCPU*p.env.CPUs) {
 			continue
 		}
 		if a, err := netip.ParseAddr(s.Origin.Hostname()); err == nil && !p.env.isLocalAddr(a.Unmap()) {
-			continue // the CPUs of another host
+			continue // the origin is on another host
 		}
 		p.Warnf(p.serveTables[i].LineOf("capacity"), "serve.capacity %v is more than %v times this host's "+
 			"CPU count of %v: capacity is the number of concurrent requests that the origin "+

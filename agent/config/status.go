@@ -5,11 +5,11 @@ import (
 	"strings"
 )
 
-// Status says where the page is and who may see it.
+// Status configures the path of the status page and access to it.
 type Status struct {
 	Path  string         // begins and ends with a slash. Default /backhand/
 	Allow []netip.Prefix // default: loopback
-	Users string         // path of an htpasswd file, of which those who are allowed must name a user, too; "": none
+	Users string         // htpasswd file for basic auth, required in addition to Allow; "": none
 }
 
 const defaultStatusPath = "/backhand/"

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Summary says in one line what the file makes of this host: `cluster "web": node www1 at 10.58.4.2:80 serves web; 1 route;
-// beats go to 239.255.221.20:4445,1; listens on :80 and :443 (TLS)`.
+// Summary describes the configuration in one line, such as `cluster "web": node www1 at
+// 10.58.4.2:80 serves web; 1 route; beats go to 239.255.221.20:4445,1; listens on :80`.
 func (c *Config) Summary() string { return c.Hide(c.summary()) }
 
 func (c *Config) summary() string {
@@ -42,7 +42,6 @@ func (c *Config) summary() string {
 	return s + "; beats go to " + strings.Join(to, " and ") + c.listenerSummary() + c.integrationSummary()
 }
 
-// listenerSummary returns the listeners, with what is special about them.
 func (c *Config) listenerSummary() string {
 	if len(c.Listen) == 0 {
 		return ""
@@ -54,7 +53,7 @@ func (c *Config) listenerSummary() string {
 	return "; listens on " + strings.Join(all, " and ")
 }
 
-// String returns the address, with what is special about the listener behind it: ":443 (TLS, no peers)".
+// String returns the address followed by notable options, such as ":443 (TLS, no peers)".
 func (l Listen) String() string {
 	var notes []string
 	if l.TLS() {
@@ -72,7 +71,7 @@ func (l Listen) String() string {
 	return l.Address + " (" + strings.Join(notes, ", ") + ")"
 }
 
-// integrationSummary returns for the summary what is shared with programs that are no agents.
+// integrationSummary describes the Apache, HAProxy, Athena API and mirror settings.
 func (c *Config) integrationSummary() (text string) {
 	if c.Heartbeat.Listens() {
 		text += "; receives Apache heartbeats on " + c.Heartbeat.Listen.Addr.String()

@@ -9,43 +9,42 @@ import (
 	"backhand/agent/config/internal/document"
 )
 
-// Token is a secret that programs send to use parts of the engine's interface, beside having the right address. The token itself
-// is not kept.
+// Token authorizes a client for parts of the Athena API, in addition to the address allowlist. Only
+// its hash is stored.
 type Token struct {
-	Name  string            // of who has it: 1 to 32 letters, digits, dots, dashes and underscores
-	Hash  [sha256.Size]byte // SHA-256 of it
-	Parts []string          // that it opens: balance, status, update and mirror, at least one, in that order
+	Name  string // the holder: 1 to 32 letters, digits, dots, hyphens and underscores
+	Hash  [sha256.Size]byte
+	Parts []string // one or more of balance, status, update and mirror, in that order
 }
 
 const (
 	maxTokens        = 64
 	maxTokenNameLen  = 32
-	maxTokenFileSize = 64 << 10 // bytes
-	// A token has so many visible ASCII characters.
+	maxTokenFileSize = 64 << 10
+	// A token consists of printable ASCII characters.
 	minTokenLen, maxTokenLen = 16, 256
-	// tokenLineFormat is what a line of the file looks like.
-	tokenLineFormat = "NAME TOKEN PART[,PART], as in 'deploy Fq3... update,status'"
+	tokenLineFormat          = "NAME TOKEN PART[,PART], as in 'deploy Fq3... update,status'"
 )
 
 var tokenFile = secretKind{noun: "token", examplePath: "/etc/backhand/tokens"}
 
-// tokenScopes are what a token may open.
+// tokenScopes returns the API parts that a token can authorize.
 func tokenScopes() []string { return []string{"balance", "status", "update", "mirror"} }
 
-// Opened reports whether some token opens a part, which is then closed to whoever sends none.
+// Opened reports whether any token covers the API part, which then requires a token.
 func (a *Athena) Opened(part string) bool {
 	return slices.ContainsFunc(a.Tokens, func(t Token) bool { return slices.Contains(t.Parts, part) })
 }
 
-// parseTokens reads the text of a file of tokens: a line each, of name, token and parts. Mistakes in its lines come as *[Errors];
-// none shows what stands there, as the token may stand anywhere.
+// parseTokens parses a token file, with a name, a token and API parts on each line. Invalid lines
+// yield *[Errors], which never quote the line, because any word could be the token.
 func parseTokens(file string, text []byte) ([]Token, error) {
 	if len(text) > maxTokenFileSize {
 		return nil, fmt.Errorf("%s is too large: the maximum is %d bytes", file, maxTokenFileSize)
 	}
 	var all []Token
 	var errs Errors
-	lines := map[[sha256.Size]byte]int{} // of tokens
+	lines := map[[sha256.Size]byte]int{} // line number by token hash
 	number := 0
 	for line := range strings.Lines(string(text)) {
 		number++
@@ -80,7 +79,7 @@ func parseTokens(file string, text []byte) ([]Token, error) {
 	return all, nil
 }
 
-// parseTokenLine reads the words of a line, or says what they could have been.
+// parseTokenLine parses the words of one line, or describes what was expected.
 func parseTokenLine(words []string) (t Token, problem string) {
 	if len(words) < 3 {
 		return t, "expected " + tokenLineFormat
@@ -117,13 +116,13 @@ func parseTokenLine(words []string) (t Token, problem string) {
 	return t, ""
 }
 
-// isToken is what status/athena takes for one.
+// isToken reports whether s has the token syntax that package status/athena accepts.
 func isToken(s string) bool {
 	return len(s) >= minTokenLen && len(s) <= maxTokenLen && strings.IndexFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }) < 0
 }
 
-// ReadToken reads a file with the one token that a program sends: a line, beside empty ones and such as begin with #. No error
-// shows it.
+// ReadToken reads a file with the single token that a client sends, ignoring empty lines and #
+// comments. Errors never contain the token.
 func ReadToken(file string) (string, error) {
 	text, err := tokenFile.read(file)
 	if err != nil {
@@ -132,7 +131,6 @@ func ReadToken(file string) (string, error) {
 	return parseOneToken(file, text)
 }
 
-// parseOneToken reads the text of a file with one token.
 func parseOneToken(file string, text []byte) (token string, err error) {
 	number := 0
 	for line := range strings.Lines(string(text)) {

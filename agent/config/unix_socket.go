@@ -12,10 +12,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// unixPrefix is what the address of a Unix socket begins with.
 const unixPrefix = "unix:"
 
-// cutUnixPrefix returns what stands behind "unix:", which other programs spell "unix://" (gRPC), "unix@" (HAProxy) or "unix/" (Caddy).
+// cutUnixPrefix strips "unix:", or "unix://" (gRPC), "unix@" (HAProxy) or "unix/" (Caddy).
 func cutUnixPrefix(text string) (file string, isUnix bool) {
 	for _, prefix := range []string{unixPrefix + "//", unixPrefix, "unix@", "unix/"} {
 		if len(text) >= len(prefix) && strings.EqualFold(text[:len(prefix)], prefix) {
@@ -27,7 +26,6 @@ func cutUnixPrefix(text string) (file string, isUnix bool) {
 	return file, isUnix
 }
 
-// checkSocketPath says what is wrong with the path of a Unix socket.
 func checkSocketPath(file string) error {
 	switch {
 	case !path.IsAbs(file):
@@ -40,7 +38,8 @@ func checkSocketPath(file string) error {
 	return nil
 }
 
-// cutSocketURL parts "unix:/run/app.sock", or the same behind a scheme. A host may be called unix, too: then a port follows, or nothing.
+// cutSocketURL splits "unix:/run/app.sock", optionally preceded by a scheme. A host named unix,
+// followed by a port or nothing, is not a socket.
 func cutSocketURL(text string) (scheme, socket string, isSocket bool) {
 	if socket, isSocket = cutUnixPrefix(text); isSocket {
 		return "http", socket, true
@@ -53,7 +52,7 @@ func cutSocketURL(text string) (scheme, socket string, isSocket bool) {
 	return strings.ToLower(scheme), socket, isSocket && path.IsAbs(socket)
 }
 
-// socketURL reads "/run/app.sock", with perhaps a colon and a path behind it; nil if it is wrong.
+// socketURL parses "/run/app.sock" with an optional ":/path" suffix. It returns nil on error.
 func socketURL(s *section, key, scheme, socket string, schemes []string) *url.URL {
 	file, page, _ := strings.Cut(socket, ":")
 	sent, query, _ := strings.Cut(cmp.Or(page, "/"), "?")

@@ -12,8 +12,7 @@ import (
 
 const exampleServerURL = `"http://127.0.0.1:8080"`
 
-// readServerURL reads "http://host:port", https or h2c, and gives a port to what has none, so that nobody needs to know which it
-// is.
+// readServerURL reads an http, https or h2c URL without a path, and adds the default port.
 func readServerURL(s *section, key string) *url.URL {
 	u := readURL(s, key, exampleServerURL, "http", "https", "h2c")
 	if u == nil {
@@ -29,7 +28,7 @@ func readServerURL(s *section, key string) *url.URL {
 	return u
 }
 
-// readServerURLWithPath reads what readBase does, and a path behind it, which loses the slash at its end.
+// readServerURLWithPath is like readServerURL but allows a path, and strips its trailing slash.
 func readServerURLWithPath(s *section, key string) *url.URL {
 	u := readURL(s, key, exampleServerURL, "http", "https", "h2c")
 	switch {
@@ -41,7 +40,7 @@ func readServerURLWithPath(s *section, key string) *url.URL {
 		return nil
 	}
 	if u.Opaque != "" {
-		return u // a Unix socket, whose path was seen to
+		return u // a Unix socket; socketURL has checked the path
 	}
 	text, _ := s.String(key, exampleServerURL)
 	_, rest, _ := strings.Cut(withScheme(text), "://")
@@ -49,7 +48,7 @@ func readServerURLWithPath(s *section, key string) *url.URL {
 	if n < 0 {
 		return u
 	}
-	path := rest[n:] // as it is written; u has encoded what may not stand in it
+	path := rest[n:] // as written; u has already escaped invalid characters
 	if err := checkUpstreamPath(path); err != nil {
 		s.Errorf(s.LineOf(key), "%s is %q: %v", s.FullKey(key), text, err)
 		return nil
@@ -60,10 +59,10 @@ func readServerURLWithPath(s *section, key string) *url.URL {
 	return u
 }
 
-// readPageURL reads the URL of a page: "http://host:port/path?query".
+// readPageURL reads a URL of the form "http://host:port/path?query".
 func readPageURL(s *section, key, example string) *url.URL { return readURL(s, key, example, "http") }
 
-// readURL reads a URL of one of the schemes, and gives it a port if it has none.
+// readURL reads a URL with one of the given schemes, and adds the default port if it has none.
 func readURL(s *section, key, example string, schemes ...string) *url.URL {
 	text, ok := s.String(key, example)
 	if !ok {
@@ -90,8 +89,8 @@ func readURL(s *section, key, example string, schemes ...string) *url.URL {
 	return u
 }
 
-// withScheme puts http:// before "host:port/path", of which an empty host is this one. Anything else stays as it is, also a single word,
-// which may as well be a port or the name of a farm.
+// withScheme prefixes "host:port/path" with http://, using 127.0.0.1 for an empty host. Other input
+// is unchanged, including a single word, which could be a port or a farm name.
 func withScheme(text string) string {
 	first, _, _ := strings.Cut(text, "/")
 	host, port, err := net.SplitHostPort(first)
@@ -104,7 +103,7 @@ func withScheme(text string) string {
 	return text
 }
 
-// parseURL reads a URL of one of the schemes, with a port or without.
+// parseURL parses a URL with one of the given schemes and an optional port.
 func parseURL(s *section, key, text, example string, schemes ...string) *url.URL {
 	u, err := url.Parse(text)
 	reason := ""

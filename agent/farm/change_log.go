@@ -9,36 +9,35 @@ import (
 	"backhand/gossip/node"
 )
 
-// What is changed is logged, each change once; but whoever can change things shall not fill the disk by that.
+// Each change is logged once, with a rate limit so that API clients cannot fill the disk.
 const (
 	maxLogLines    = 1000
-	logLimitWindow = 10 * time.Second // in which there are at most so many lines
-	maxLoggedNames = 8                // of physicals that go out together
+	logLimitWindow = 10 * time.Second // period to which maxLogLines applies
+	maxLoggedNames = 8                // physicals named in one in/out line
 )
 
-// stateChange is a state that was changed.
+// stateChange is a state transition to be logged.
 type stateChange struct {
 	isFarm       bool
 	name         string
-	checkedFarm  string // farm in which a check found it; "": it was said
+	checkedFarm  string // farm whose health check caused it; "" if set explicitly
 	from, to     string
 	by, reason   string
-	receivedFrom node.ID // from whom; zero: it was said, or found, here
-	mirroredBy   string  // by whom, of what another engine told; "": it was not mirrored
+	receivedFrom node.ID // zero for a local change
+	mirroredBy   string  // mirror source; "" if not mirrored
 }
 
-// changeLog tells the operator who changed what.
+// changeLog logs who changed which state.
 type changeLog struct {
 	log      *slog.Logger
-	onChange func(isFarm bool, name, state, why, by string) // see Config
+	onChange func(isFarm bool, name, state, why, by string) // Config.Said
 
 	mu            sync.Mutex
 	windowStart   time.Time
 	linesInWindow int
-	suppressed    int // that were too many
+	suppressed    int // lines dropped by the rate limit
 }
 
-// logChanges logs the changes.
 func (j *changeLog) logChanges(all []stateChange, now time.Time) {
 	for i, c := range all {
 		if j.onChange != nil && c.checkedFarm == "" && c.from != c.to {
@@ -50,7 +49,7 @@ func (j *changeLog) logChanges(all []stateChange, now time.Time) {
 	}
 }
 
-// allowLine reports whether one more line may be written, and how many before it were not.
+// allowLine reports whether a line may be logged, and how many were suppressed before it.
 func (j *changeLog) allowLine(now time.Time) (suppressed int, ok bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -84,7 +83,7 @@ func (j *changeLog) logChange(c *stateChange, suppressed int) {
 	j.log.Info("state changed", args...)
 }
 
-// logInOutChanges logs that physicals went out, or came in, by the clock: one line for all.
+// logInOutChanges logs one line for all physicals that went in or out because of expect_update.
 func (j *changeLog) logInOutChanges(to string, all []memberKey) {
 	if len(all) == 0 {
 		return

@@ -9,7 +9,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// handoverState is what a store leaves to that of the next process. Other versions read it: names stay as they are.
+// handoverState is passed as JSON to the new process during an upgrade. Other versions read it, so
+// its field names, and those of the types below, must not change.
 type handoverState struct {
 	Entities []handoverEntity
 	Members  []handoverMember
@@ -29,13 +30,13 @@ type handoverStat struct {
 
 type handoverMember struct {
 	Farm, Name string
-	Awaited    time.Time // since when statistics are; zero: none are
-	Failed     time.Time // since when its check does; zero: it does not
+	Awaited    time.Time // start of the expect_update period; zero if disabled
+	Failed     time.Time // when the health check began to fail; zero if it passes
 	Why        string
 }
 
-// rebaseTimes returns a function that makes a time as long before now by both clocks. Only the wall clock is written down, and it may
-// have been set since.
+// rebaseTimes returns a function that gives a time the same distance from now on the wall and
+// monotonic clocks. Only the wall clock is serialized, and it may have been changed.
 func rebaseTimes(now time.Time) func(time.Time) time.Time {
 	return func(t time.Time) time.Time {
 		if t.IsZero() {
@@ -45,8 +46,8 @@ func rebaseTimes(now time.Time) func(time.Time) time.Time {
 	}
 }
 
-// HandOver returns all that is known, as JSON, for the store of another process. The file is that one's from then on, until resume
-// is called.
+// HandOver returns the store's contents as JSON for a new process, and stops writing the state file
+// until resume is called.
 func (s *Store) HandOver(now time.Time) (text []byte, resume func(), err error) {
 	s.setHandedOver(true)
 	s.mu.Lock()
@@ -77,21 +78,22 @@ func (s *Store) HandOver(now time.Time) (text []byte, resume func(), err error) 
 	return text, func() { s.setHandedOver(false) }, err
 }
 
-// setHandedOver says whether the file is another process's.
+// setHandedOver records whether another process owns the state file.
 func (s *Store) setHandedOver(over bool) {
 	s.fileMu.Lock()
 	defer s.fileMu.Unlock()
 	s.handedOver = over
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.scheduleSave() // once it is ours again: who knows what the other one has written
+	s.scheduleSave() // rewrite the file after resuming; the other process may have changed it
 }
 
-// TakeOver takes in what HandOver has returned, as far as the layout lists it and nothing newer is known. What checks have found is
-// taken for the farms that checked names: their members stay down until Check says otherwise.
+// TakeOver merges the output of [Store.HandOver], skipping unconfigured names and older data. It
+// imports failed health checks only for the farms in checked, whose members then stay down until
+// [Store.Check] reports otherwise.
 func (s *Store) TakeOver(text []byte, checked []string, now time.Time) error {
 	var handover handoverState
-	err := json.Unmarshal(text, &handover) // what it can read of it is of use
+	err := json.Unmarshal(text, &handover) // use whatever was decoded, even on error
 	rebase := rebaseTimes(now)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -110,7 +112,7 @@ func (s *Store) TakeOver(text []byte, checked []string, now time.Time) error {
 			m.check = checkResult{failed: true, reason: v.Why, since: rebase(v.Failed)}
 		}
 	}
-	s.unloggedChanges = nil // the other one has logged them
+	s.unloggedChanges = nil // the old process has logged them
 	s.notifyChanged()
 	return err
 }
@@ -120,7 +122,7 @@ func (s *Store) importStates(e *entity, k *savedEntity, now time.Time) error {
 	for p, v := range states {
 		if v.wasSet() && v.newerThan(&e.states[p]) {
 			s.mergeState(e, stateAxis(p), v, node.ID{})
-			s.enqueueState(e, stateAxis(p)) // the other one may not have come to it
+			s.enqueueState(e, stateAxis(p)) // the old process may not have sent it
 		}
 	}
 	return err

@@ -8,30 +8,30 @@ import (
 	"backhand/gossip/node"
 )
 
-// Layout is what the file lists. Names have 1 to node.MaxFarm bytes.
+// Layout lists the configured farms and their members. Names have 1 to node.MaxFarm bytes.
 type Layout struct {
-	Farms []FarmEntry // each name once
+	Farms []FarmEntry // names are unique
 }
 
-// FarmEntry is a farm of the file.
+// FarmEntry is a configured farm.
 type FarmEntry struct {
 	Name         string
-	ExpectUpdate time.Duration // within which statistics of each member are expected; 0: none are
+	ExpectUpdate time.Duration // maximum time between a member's statistics; 0 disables it
 	Forwards     node.Forwards
-	Members      []MemberEntry // each name once; none of a farm that only nodes serve
+	Members      []MemberEntry // names are unique; empty if only nodes serve the farm
 }
 
-// MemberEntry is a physical, as one farm lists it.
+// MemberEntry is the configuration of a physical within one farm.
 type MemberEntry struct {
 	Name         string
-	ExpectUpdate time.Duration // 0: the farm's
+	ExpectUpdate time.Duration // 0 means the farm's value
 	Forwards     node.Forwards
 }
 
-// memberKey is where a physical is listed.
+// memberKey identifies a physical within a farm.
 type memberKey struct{ farm, name string }
 
-// member is a physical, as one farm lists it, and what is known of it only there.
+// member is a physical with its per-farm settings and state.
 type member struct {
 	*entity
 	key           memberKey
@@ -39,25 +39,24 @@ type member struct {
 	expectUpdate  time.Duration
 	expectedSince time.Time // when statistics were first expected
 	check         checkResult
-	wasOut        bool // as Fill found it last
+	wasOut        bool // result of the last Fill
 }
 
-// configuredFarm is a farm, as the file lists it.
 type configuredFarm struct {
 	*entity
 	forwards node.Forwards
 }
 
-// layout is what the file lists, with what is said of it.
+// layout holds the configured farms and physicals with their current state.
 type layout struct {
-	farms       []configuredFarm // in the order of the file
+	farms       []configuredFarm // in configuration order
 	members     map[memberKey]*member
-	entities    [2]map[string]*entity // physicals, farms: see kindOf
-	sortedNames [2][]string           // their names, sorted; never written to
-	allEntities []*entity             // all of them, in one order
+	entities    [2]map[string]*entity // indexed by kindIndex, then by name
+	sortedNames [2][]string           // keys of entities; immutable
+	allEntities []*entity             // in a stable order
 }
 
-// kindIndex returns the place of farms, or of physicals, in layout.
+// kindIndex returns the index of farms or physicals in layout.entities and layout.sortedNames.
 func kindIndex(farm bool) int {
 	if farm {
 		return 1
@@ -65,7 +64,7 @@ func kindIndex(farm bool) int {
 	return 0
 }
 
-// SetLayout goes on with another file, from that time on. What remains keeps its states and statistics.
+// SetLayout applies a new configuration. Names that remain keep their states and statistics.
 func (s *Store) SetLayout(l Layout, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -74,7 +73,7 @@ func (s *Store) SetLayout(l Layout, now time.Time) {
 	for kind, all := range old.entities {
 		for name := range all {
 			if s.layout.entities[kind][name] == nil {
-				s.scheduleSave() // the file need not hold it any more
+				s.scheduleSave() // drop it from the state file
 			}
 		}
 	}
@@ -84,7 +83,7 @@ func (s *Store) SetLayout(l Layout, now time.Time) {
 	s.notifyChanged()
 }
 
-// newLayout takes over what the old one knows of what remains.
+// newLayout builds the layout for l, carrying over the state of names that are also in old.
 func newLayout(l Layout, old *layout, now time.Time) layout {
 	next := layout{members: map[memberKey]*member{}, entities: [2]map[string]*entity{{}, {}}}
 	for _, f := range l.Farms {
@@ -113,7 +112,7 @@ func newLayout(l Layout, old *layout, now time.Time) layout {
 	return next
 }
 
-// ensureEntity returns the farm or physical of that name: that of the old layout, if it had it.
+// ensureEntity returns the named farm or physical, adding it from old or creating it if necessary.
 func (l *layout) ensureEntity(old *layout, farm bool, name string) *entity {
 	kind := kindIndex(farm)
 	e := l.entities[kind][name]

@@ -10,19 +10,20 @@ import (
 	"backhand/gossip/node"
 )
 
-// Mark is up to where another engine has been told. The zero value is nothing at all.
+// Mark is a cursor that records which changes a mirror target has received. Zero means none.
 type Mark uint64
 
-// maxDifferences is how many differences Mirror names.
+// maxDifferences limits the configuration differences that Mirror lists.
 const maxDifferences = 1000
 
-// statAgeTolerance is how much younger a statistic must be to count as pushed again, if its value is the same: on its way from one engine
-// to another its age is never exactly kept.
+// statAgeTolerance is how much newer a statistic with an unchanged value must be to count as a new
+// push, because mirroring does not preserve ages exactly.
 const statAgeTolerance = time.Second
 
-// Said returns what other engines are to be told of what was said since the mark, and the mark for the next time. Since the zero
-// Mark that is all farms and physicals of the file, with the members of each farm; also those of which nobody ever said anything,
-// so that differences of the two files are found. All statistics of a physical go together.
+// Said returns the changes since the mark, for sending to a mirror target, and the next mark. For
+// the zero Mark it returns every configured farm, with its members, and every physical, even if
+// never updated, so that the target can compare configurations. A physical's statistics are always
+// returned together.
 func (s *Store) Said(since Mark) (all []node.Said, next Mark) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -46,13 +47,13 @@ func (s *Store) Said(since Mark) (all []node.Said, next Mark) {
 	return all, Mark(s.lastChangeSeq + 1)
 }
 
-// markForMirroring has other engines told of a farm or physical, at their next turn.
+// markForMirroring includes e in the next update to each mirror target.
 func (s *Store) markForMirroring(e *entity) {
 	s.lastChangeSeq++
 	e.changeSeq = s.lastChangeSeq
 }
 
-// exportState returns what was said of a pair; nil if nobody ever did.
+// exportState returns the state on one axis, or nil if it was never set.
 func (e *entity) exportState(p stateAxis) *node.SaidState {
 	v := &e.states[p]
 	if !v.wasSet() {
@@ -63,7 +64,7 @@ func (e *entity) exportState(p stateAxis) *node.SaidState {
 	}
 }
 
-// locallyPushed returns the statistics that programs have pushed to this very agent: the others have a mirror of their own.
+// locallyPushed returns the statistics pushed directly to this agent. Other agents mirror theirs.
 func (s *statistics) locallyPushed() (all []node.Stat) {
 	for i := range s.stats {
 		if st := &s.stats[i]; st.isOwn && !st.mirrored {
@@ -73,7 +74,7 @@ func (s *statistics) locallyPushed() (all []node.Stat) {
 	return all
 }
 
-// memberNamesByFarm returns the names of the physicals of each farm, sorted.
+// memberNamesByFarm returns the sorted names of each farm's physicals.
 func (l *layout) memberNamesByFarm() map[string][]string {
 	all := make(map[string][]string, len(l.farms))
 	for at := range l.members {
@@ -85,10 +86,13 @@ func (l *layout) memberNamesByFarm() map[string][]string {
 	return all
 }
 
-// Mirror takes in what another engine tells: of what our file lists, that which is newer than what we know. The other agents hear
-// of it as if it had been said here. Further engines hear of the states alone: nobody could tell how often a statistic has gone
-// round. by is who tells, for the log: who said it is in what is told, and may be invented. It returns how many of them the file lists, and in what else the two files differ, a sentence each, at most 1,001. The
-// error is that something cannot be: then nothing is taken.
+// Mirror merges data from a mirror source, applying the entries that are configured locally and
+// newer. Other agents receive them like local updates. Only states are mirrored further, because a
+// loop of statistics could not be detected. by identifies the source in the log; the authors named
+// in said are not verified.
+//
+// Mirror returns the number of entries that are configured locally and up to 1,001 sentences that
+// describe differences between the configurations. If any entry is invalid, it applies nothing.
 func (s *Store) Mirror(by string, said []node.Said, now time.Time) (listed int, differences []string, err error) {
 	states := make([][numAxes]*state, len(said))
 	for i := range said {
@@ -122,7 +126,7 @@ func (s *Store) Mirror(by string, said []node.Said, now time.Time) (listed int, 
 	return listed, d.list(), nil
 }
 
-// validateMirrored returns the states that another engine tells of; nil is one of which it tells nothing.
+// validateMirrored checks a mirrored entry and returns its states, with nil for an absent axis.
 func validateMirrored(v *node.Said, now time.Time) (states [numAxes]*state, err error) {
 	for p, remote := range [numAxes]*node.SaidState{onOff: v.OnOff, upDown: v.UpDown} {
 		if remote == nil {
@@ -155,7 +159,7 @@ func validateMirrored(v *node.Said, now time.Time) (states [numAxes]*state, err 
 	return states, nil
 }
 
-// applyMirroredStates takes in states. Those that are no news are not told on, so that engines which mirror each other come to rest.
+// applyMirroredStates merges states. Only newer ones propagate, so mutual mirroring converges.
 func (s *Store) applyMirroredStates(e *entity, states [numAxes]*state, by string) {
 	for p, v := range states {
 		if v != nil && v.newerThan(&e.states[p]) {
@@ -169,14 +173,14 @@ func (s *Store) applyMirroredStates(e *entity, states [numAxes]*state, by string
 	}
 }
 
-// applyMirroredStats takes in statistics of a physical, and that it was alive then.
+// applyMirroredStats merges a physical's statistics and the time of its last update.
 func (s *Store) applyMirroredStats(e *entity, v *node.Said, now time.Time, d *configDiff) {
 	lastUpdate, changed := v.Updated, false
 	if lastUpdate.After(now) {
 		lastUpdate = now
 	}
 	for _, st := range v.Stats {
-		st.At, st.Value = clampToNow(st.At, now), math.Abs(st.Value) // of 0 there are two
+		st.At, st.Value = clampToNow(st.At, now), math.Abs(st.Value) // Abs turns -0 into 0
 		if i, found := e.find(st.Name); found && !isNewerStat(&st, &e.stats[i].Stat) {
 			continue
 		}
@@ -197,13 +201,13 @@ func (s *Store) applyMirroredStats(e *entity, v *node.Said, now time.Time, d *co
 	}
 }
 
-// isNewerStat reports whether a statistic was pushed after the one that is known.
+// isNewerStat reports whether st was pushed after known.
 func isNewerStat(st, known *node.Stat) bool {
 	younger := st.At.Sub(known.At)
 	return younger >= statAgeTolerance || younger > 0 && st.Value != known.Value
 }
 
-// configDiff gathers in what two files differ.
+// configDiff collects the differences between the mirror source's and the local configuration.
 type configDiff struct {
 	messages []string
 	omitted  int
@@ -224,7 +228,7 @@ func (d *configDiff) list() []string {
 	return d.messages
 }
 
-// compareMembers compares the physicals of a farm with those that our file lists in it, sorted.
+// compareMembers compares a mirrored farm's members with the sorted local ones.
 func (d *configDiff) compareMembers(v *node.Said, local []string) {
 	remote := slices.Compact(slices.Sorted(slices.Values(v.Members)))
 	for _, name := range remote {

@@ -9,43 +9,44 @@ import (
 	"backhand/gossip/node"
 )
 
-// MaxNote is how many bytes a note has at most.
+// MaxNote is the maximum size of a note in bytes.
 const MaxNote = 1024
 
-// A note is the version of its format, a byte, and records. A record is its kind, a byte, two bytes of length, and as many
-// of content. Records of kinds that are not known are passed over, and so is what follows in a record behind what is known
-// of its kind, and flags that are not known: that is how the format may grow. A record that is malformed costs only itself,
-// and so does a statistic in one. Numbers begin with their greatest byte, a text with a byte of its length.
-// All times are ages when the note was made, so that no two wall clocks are compared.
+// A note is a version byte followed by records. A record is a type byte, a two-byte length and the
+// content. For forward compatibility, readers ignore unknown record types, unknown flags and
+// trailing bytes in a record. A malformed record or statistic does not invalidate the others.
+// Numbers are big-endian, and strings have a one-byte length prefix. Times are ages relative to the
+// creation of the note, so wall clocks are never compared.
 //
-//	state       flags, counter (8), node id (16), age in ms (8), name, why, by
-//	statistics  age of the youngest in ms (4), name of the physical, their number, and of each: name, value (8), age in ms (4)
+//	state       flags, counter (8), node ID (16), age in ms (8), name, reason, author
+//	statistics  age of the last update in ms (4), physical name, count (1),
+//	            then for each: name, value (8), age in ms (4)
 const (
 	noteVersion = 1
 
 	stateRecordType = 1
 	statsRecordType = 2
 
-	farmFlag     = 1 // it is a farm's, else a physical's
-	upDownFlag   = 2 // it is up or down, else on, off or drain
-	disabledFlag = 4 // it is off, or down
-	drainFlag    = 8 // it drains: of a physical, with no other flag of these
+	farmFlag     = 1 // a farm, not a physical
+	upDownFlag   = 2 // the up/down axis, not on/off/drain
+	disabledFlag = 4 // off or down
+	drainFlag    = 8 // draining; excludes the other flags
 
 	knownFlags = farmFlag | upDownFlag | disabledFlag | drainFlag
 
 	recordHeaderSize = 3
-	maxRecordSize    = 500 // bytes of a record that we make: of two, both go into a note
+	maxRecordSize    = 500 // limit when encoding, so that any two records fit in a note
 
-	maxStateAgeMillis = maxCounterLeadMillis // of a state, in ms
+	maxStateAgeMillis = maxCounterLeadMillis
 )
 
-// note is what one says, with times by our own clock.
+// note is a decoded note, with ages converted to local times.
 type note struct {
 	states []stateRecord
 	stats  []statsRecord
 }
 
-// stateRecord is a state of a farm or physical.
+// stateRecord is one state of a farm or physical.
 type stateRecord struct {
 	isFarm bool
 	name   string
@@ -53,14 +54,14 @@ type stateRecord struct {
 	state
 }
 
-// statsRecord are statistics of a physical.
+// statsRecord holds statistics of a physical.
 type statsRecord struct {
 	name       string
 	lastUpdate time.Time
-	stats      []node.Stat // none: somebody said that it is alive
+	stats      []node.Stat // empty for a keep-alive
 }
 
-// appendState appends a record of a state.
+// appendState appends a state record.
 func appendState(b []byte, v *stateRecord, now time.Time) []byte {
 	flags := byte(0)
 	for _, f := range []struct {
@@ -82,7 +83,7 @@ func appendState(b []byte, v *stateRecord, now time.Time) []byte {
 	return setRecordLength(b, start)
 }
 
-// appendStats appends a record of statistics, with as many of them as fit, and returns how many those are.
+// appendStats appends a record with as many statistics as fit, and returns their number.
 func appendStats(b []byte, v *statsRecord, now time.Time) ([]byte, int) {
 	start := len(b)
 	b = append(b, statsRecordType, 0, 0)
@@ -115,7 +116,7 @@ func appendString(b []byte, s string, limit int) []byte {
 	return append(append(b, byte(len(s))), s...)
 }
 
-// ageMillis returns how many ms ago that was, from 0 to most.
+// ageMillis returns the milliseconds from at to now, clamped to [0, limit].
 func ageMillis(at, now time.Time, limit int64) int64 {
 	if at.IsZero() {
 		return limit
@@ -123,14 +124,14 @@ func ageMillis(at, now time.Time, limit int64) int64 {
 	return min(max(0, now.Sub(at).Milliseconds()), limit)
 }
 
-// malformedError is what is wrong with a note.
+// malformedError names the invalid part of a note.
 type malformedError string
 
-// Error says it.
+// Error implements the error interface.
 func (m malformedError) Error() string { return "malformed note: " + string(m) }
 
-// parseNote reads a note that came at that time. It keeps nothing of b. The error is the first mistake in it; all that is well
-// formed is in n nevertheless.
+// parseNote decodes a note received at now, without retaining b. It returns all well-formed records
+// together with the first error.
 func parseNote(b []byte, now time.Time) (n note, err error) {
 	if len(b) == 0 || len(b) > MaxNote {
 		return note{}, malformedError("size")
@@ -190,7 +191,7 @@ func (r *reader) state(now time.Time) (v stateRecord) {
 	return v
 }
 
-// stats reads those of a physical, and reports whether it says of which. A statistic that is malformed is left out.
+// stats decodes a statistics record, skipping malformed statistics. ok reports a valid header.
 func (r *reader) stats(now time.Time) (v statsRecord, ok bool) {
 	v.lastUpdate = now.Add(-time.Duration(r.u32()) * time.Millisecond)
 	v.name = r.text(node.MaxFarm)

@@ -6,8 +6,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// Hear takes in a note of another agent: of what it says, that which is newer than what we know, of what our file lists. The
-// error is the first thing in it that is malformed; the rest is taken.
+// Hear merges a note received from another agent. It applies the records that are newer than the
+// local data and name a configured farm or physical. If parts of the note are malformed, Hear
+// applies the rest and returns the first error.
 func (s *Store) Hear(from node.ID, payload []byte, now time.Time) error {
 	n, err := parseNote(payload, now)
 	if from == s.self {
@@ -30,7 +31,7 @@ func (s *Store) Hear(from node.ID, payload []byte, now time.Time) error {
 	return err
 }
 
-// mergeRecord takes in what another agent told, and reports whether that was anything new.
+// mergeRecord merges statistics from another agent and reports whether anything changed.
 func (s *statistics) mergeRecord(v *statsRecord, now time.Time) (changed bool) {
 	for _, st := range v.stats {
 		if s.mergeReceived(st, now) {

@@ -6,23 +6,23 @@ import (
 	"backhand/gossip/node"
 )
 
-// How fast what is known is repeated.
 const (
-	repeatCycle       = 10 * time.Second      // in which all is repeated, unless that takes more than
-	minRepeatInterval = 50 * time.Millisecond // a note for each, of states and of statistics; of many agents more, see Audience
-	maxRepeatBacklog  = 4                     // notes that are made up for, if nobody asked in time
-	minFullNoteSize   = 800                   // that a note holds at least, if there are more: none is as large as the rest
-	statsRepeatDelay  = repeatCycle / 2       // a physical of which was told since then is not repeated
+	// repeatCycle is the target time for repeating everything once.
+	repeatCycle       = 10 * time.Second
+	minRepeatInterval = 50 * time.Millisecond // per record type; Audience may raise it
+	maxRepeatBacklog  = 4                     // missed notes that a late call makes up for
+	minFullNoteSize   = 800                   // a full note holds at least this many bytes
+	statsRepeatDelay  = repeatCycle / 2       // statistics sent more recently are not repeated
 )
 
-// repeatCursor is how far everything was repeated.
+// repeatCursor tracks the progress of round-robin repeating.
 type repeatCursor struct {
 	nextIndex  int
 	lastRepeat time.Time
 }
 
-// notesDue returns how many notes are to be filled now, if all that is repeated has so many bytes, with at least that time between
-// two. Those for which there is no room stay notesDue.
+// notesDue returns how many notes to send now in order to repeat totalBytes per cycle, at least
+// minInterval apart. Notes beyond maxNotes remain due.
 func (t *repeatCursor) notesDue(totalBytes int, minInterval time.Duration, maxNotes int, now time.Time) (notes int) {
 	if totalBytes == 0 {
 		t.lastRepeat = now
@@ -39,7 +39,7 @@ func (t *repeatCursor) notesDue(totalBytes int, minInterval time.Duration, maxNo
 	return notes
 }
 
-// fillNotes puts one after the other of that many places, from where the turn stands, until that many notes are full.
+// fillNotes calls put for up to count indexes, resuming at the cursor, until the notes are full.
 func (t *repeatCursor) fillNotes(out *notePacker, notes, count int, put func(at int) bool) {
 	limit := out.maxNotes
 	out.maxNotes = min(limit, len(out.notes)+notes)
@@ -53,7 +53,7 @@ func (t *repeatCursor) fillNotes(out *notePacker, notes, count int, put func(at 
 	}
 }
 
-// repeatStates repeats those that are due.
+// repeatStates packs the states that are due for repeating.
 func (s *Store) repeatStates(out *notePacker, now time.Time) {
 	totalBytes := 0
 	for _, e := range s.allEntities {
@@ -71,13 +71,12 @@ func (s *Store) repeatStates(out *notePacker, now time.Time) {
 	}
 }
 
-// stateRecordSize returns how many bytes a record of it has.
 func stateRecordSize(e *entity, p stateAxis) int {
 	v := &e.states[p]
 	return recordHeaderSize + 1 + 8 + len(node.ID{}) + 8 + 3 + len(e.name) + len(v.reason) + len(v.author)
 }
 
-// repeatStats repeats those that are due, and were not told of lately.
+// repeatStats packs the statistics that are due for repeating and were not sent recently.
 func (s *Store) repeatStats(out *notePacker, now time.Time) {
 	totalBytes := 0
 	for _, e := range s.allEntities {
@@ -93,12 +92,12 @@ func (s *Store) repeatStats(out *notePacker, now time.Time) {
 	}
 }
 
-// needsRepeat reports whether the others are to hear again what was pushed here.
+// needsRepeat reports whether this agent is responsible for repeating the statistics.
 func (s *statistics) needsRepeat(now time.Time) bool {
 	return !s.lastOwnUpdate.IsZero() && now.Sub(s.lastOwnUpdate) < statTTL
 }
 
-// estimateStatsSize returns about how many bytes its records have, if its statistics have names of usual length.
+// estimateStatsSize returns the approximate encoded size of e's statistics, assuming typical names.
 func estimateStatsSize(e *entity) int {
 	return recordHeaderSize + 4 + 1 + len(e.name) + 1 + len(e.stats)*(1+12+8+4)
 }

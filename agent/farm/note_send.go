@@ -4,17 +4,18 @@ import (
 	"time"
 )
 
-// How fast notes are sent. A note is one datagram.
+// Rate limits for sending notes. A note is one datagram.
 const (
-	minSendInterval   = 40 * time.Millisecond // how often notes are made at most, so that what is new is out after 50 ms
-	maxNotesPerSecond = 180                   // notes a second, and
-	maxNoteBurst      = 20                    // that many more at once: at most 200 within a second
-	idlePollInterval  = time.Second           // how often, if the file lists nothing
+	minSendInterval   = 40 * time.Millisecond // so that a change is sent within 50 ms
+	maxNotesPerSecond = 180
+	maxNoteBurst      = 20          // with the rate, at most 200 in any second
+	idlePollInterval  = time.Second // used when no farms are configured
 )
 
-// Notes returns what the others are to hear now, each at most [MaxNote] bytes and the caller's to keep, and after how long to ask
-// again at the latest. It may be asked more often: what is new goes at once, but what comes right behind it waits, so that it
-// goes together. States go before statistics; what is too much at once waits, too.
+// Notes returns the notes to send now and the maximum delay until the next call. Each note has at
+// most [MaxNote] bytes and belongs to the caller. Calling earlier sends a change at once, but
+// changes that closely follow it are batched. States take priority over statistics, and anything
+// over the rate limit waits.
 func (s *Store) Notes(now time.Time) (payloads [][]byte, again time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -35,16 +36,15 @@ func (s *Store) Notes(now time.Time) (payloads [][]byte, again time.Duration) {
 	return out.notes, minSendInterval
 }
 
-// notePacker puts records into notes.
+// notePacker packs records into a limited number of notes.
 type notePacker struct {
 	notes    [][]byte
-	maxNotes int // notes
+	maxNotes int
 }
 
-// notesLeft returns how many more notes there may be.
 func (p *notePacker) notesLeft() int { return p.maxNotes - len(p.notes) }
 
-// add reports whether there was room for the record.
+// add appends a record and reports whether it fit.
 func (p *notePacker) add(record []byte) bool {
 	last := len(p.notes) - 1
 	if last < 0 || len(p.notes[last])+len(record) > MaxNote {
@@ -58,13 +58,13 @@ func (p *notePacker) add(record []byte) bool {
 	return true
 }
 
-// noteLimiter says how many notes may go. The zero value has all of them.
+// noteLimiter is a token bucket for sending notes. The zero value is full.
 type noteLimiter struct {
 	tokens     float64
 	lastRefill time.Time
 }
 
-// refill returns how many may go to them refill that time.
+// refill adds the tokens accrued until now and returns how many notes may be sent.
 func (b *noteLimiter) refill(now time.Time, a Audience) int {
 	if since := now.Sub(b.lastRefill); since > 0 {
 		rate := a.maxNoteRate()
@@ -74,7 +74,7 @@ func (b *noteLimiter) refill(now time.Time, a Audience) int {
 	return int(b.tokens)
 }
 
-// enqueueState has the others told of a state.
+// enqueueState queues a state for sending to other agents.
 func (s *Store) enqueueState(e *entity, p stateAxis) {
 	e.unsent[p] = true
 	if !e.statesQueued {
@@ -83,7 +83,7 @@ func (s *Store) enqueueState(e *entity, p stateAxis) {
 	}
 }
 
-// enqueueStats has the others told of statistics, or that a physical is alive.
+// enqueueStats queues a physical's statistics or keep-alive for sending to other agents.
 func (s *Store) enqueueStats(e *entity) {
 	e.updateUnsent = true
 	if !e.statsQueued {
@@ -92,7 +92,7 @@ func (s *Store) enqueueStats(e *entity) {
 	}
 }
 
-// drainQueue puts one after the other, for as long as there is room, and returns those that are left.
+// drainQueue calls put for each entity until it returns false, and returns the remaining queue.
 func drainQueue(queue []*entity, put func(*entity) bool) []*entity {
 	done := 0
 	for done < len(queue) && put(queue[done]) {
@@ -103,7 +103,7 @@ func drainQueue(queue []*entity, put func(*entity) bool) []*entity {
 	return left
 }
 
-// packUnsentStates puts what is new of one, and reports whether there was room for it.
+// packUnsentStates packs e's unsent states and reports whether they all fit.
 func (s *Store) packUnsentStates(out *notePacker, e *entity, now time.Time) bool {
 	for p := range e.unsent {
 		if e.unsent[p] {
@@ -117,14 +117,14 @@ func (s *Store) packUnsentStates(out *notePacker, e *entity, now time.Time) bool
 	return true
 }
 
-// packState puts a state, and reports whether there was room for it.
+// packState packs one state and reports whether it fit.
 func (s *Store) packState(out *notePacker, e *entity, p stateAxis, now time.Time) bool {
 	v := stateRecord{isFarm: e.isFarm, name: e.name, axis: p, state: e.states[p]}
 	s.scratch = appendState(s.scratch[:0], &v, now)
 	return out.add(s.scratch)
 }
 
-// packStats puts what is new of one, or all that was pushed here, and reports whether there was room for it.
+// packStats packs e's own statistics, unsent ones or all, and reports whether they fit.
 func (s *Store) packStats(out *notePacker, e *entity, all bool, now time.Time) bool {
 	v := statsRecord{name: e.name, lastUpdate: e.lastOwnUpdate}
 	var from []*stat
@@ -155,36 +155,36 @@ func (s *Store) packStats(out *notePacker, e *entity, all bool, now time.Time) b
 	return true
 }
 
-// Audience is who hears our notes. Each of many agents must not repeat what it knows as often as one of few would, nor may a note
-// of which each agent gets a copy by itself cost as much as its beats do many times over.
+// Audience describes the receivers of notes, and scales the send rates. With many agents, each one
+// repeats less often. With unicast, notes must not cost many times more than beats.
 type Audience struct {
-	Agents int // that repeat what they know, this one included; 0 counts as 1
-	Copies int // datagrams that one note takes; 0 counts as 1
+	Agents int // number of agents, including this one; 0 counts as 1
+	Copies int // datagrams sent per note; 0 counts as 1
 }
 
 const (
-	// maxClusterRepeatRate is how many repeats a second all agents together send of states, and as many of statistics. Ten agents reach it
-	// if each repeats as fast as it may.
+	// maxClusterRepeatRate limits the repeat notes per second of all agents together, separately
+	// for states and statistics. Ten agents at full speed reach it.
 	maxClusterRepeatRate = 200
-	// maxDatagramRate is how many datagrams a second an agent sends at most, if each note takes several.
+	// maxDatagramRate limits an agent's datagrams per second when each note needs several.
 	maxDatagramRate = 512
 )
 
-// SetAudience says who hears our notes from now on. Until it is called, one agent does.
+// SetAudience sets the receivers of notes. The default is a single agent.
 func (s *Store) SetAudience(a Audience) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.audience = a
 }
 
-// maxNoteRate returns how many notes a second may leave.
+// maxNoteRate returns how many notes may be sent per second.
 func (a Audience) maxNoteRate() float64 {
 	return min(maxNotesPerSecond, maxDatagramRate/float64(max(a.Copies, 1)))
 }
 
-// repeatSpacing returns the least time between two repeats of ours: half of what may leave is for news.
+// repeatSpacing returns the minimum time between repeats, leaving half the rate for changes.
 func (a Audience) repeatSpacing() time.Duration {
 	alone := time.Duration(a.Agents) * time.Second / maxClusterRepeatRate
-	copied := time.Duration(a.Copies) * 4 * time.Second / maxDatagramRate // states, and statistics
+	copied := time.Duration(a.Copies) * 4 * time.Second / maxDatagramRate // a quarter of the rate
 	return max(minRepeatInterval, alone, copied)
 }

@@ -15,16 +15,17 @@ import (
 	"backhand/gossip/node"
 )
 
-// FileName is where states are kept, in the state directory.
+// FileName is the name of the file in the state directory that holds the states.
 const FileName = "states.json"
 
-// How often the file is written: at most, when something has changed, and for what was said again although it is so.
+// A changed state is saved after at most minSaveInterval. A state that was only set to the same
+// value again waits for the periodic save.
 const (
 	minSaveInterval      = time.Second
 	periodicSaveInterval = time.Minute
 )
 
-// The file, as people may read it. Only what was ever said is in it.
+// savedFile is the JSON format of the state file. It holds only states that were explicitly set.
 type savedFile struct {
 	Farms     []savedEntity `json:"farms"`
 	Physicals []savedEntity `json:"physicals"`
@@ -45,8 +46,8 @@ type savedState struct {
 	Node    string    `json:"node"`
 }
 
-// Run writes the file, at most once a second unless Keep asks for it, and what is left when the context ends. If it cannot be written, the operator is
-// told once, and it is tried again.
+// Run saves the state file at most once per second, immediately when [Store.Keep] asks, and a last
+// time when ctx is done. A failure is logged once, and the save is retried.
 func (s *Store) Run(ctx context.Context) {
 	if s.file == "" {
 		<-ctx.Done()
@@ -57,7 +58,7 @@ func (s *Store) Run(ctx context.Context) {
 	cooldown := time.NewTimer(0)
 	defer cooldown.Stop()
 	failing := false
-	save := s.saveNeeded // nil while it rests
+	save := s.saveNeeded // nil during the cooldown
 	for {
 		done := make(chan struct{})
 		select {
@@ -78,11 +79,10 @@ func (s *Store) Run(ctx context.Context) {
 	}
 }
 
-// saveTimeout is how long anybody waits for the disk.
 const saveTimeout = time.Second
 
-// Keep has Run write the file at once, if a state has changed since or it could not be written, and waits for that, a second at
-// most. It returns why the file could not be written the last time.
+// Keep makes Run save the state file now if a state has changed or the last save failed, and waits
+// up to a second for it. It returns the error of the last save.
 func (s *Store) Keep() error {
 	s.mu.Lock()
 	due := s.file != "" && (s.stateChanges != s.stateChangesAtSave || s.saveErr != nil)
@@ -104,7 +104,7 @@ func (s *Store) Keep() error {
 	return s.saveErr
 }
 
-// FileLost says that the file was removed, so that [Store.Keep] writes it again.
+// FileLost records that the state file was removed, so that [Store.Keep] writes it again.
 func (s *Store) FileLost() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -112,7 +112,7 @@ func (s *Store) FileLost() {
 	s.stateChanges++
 }
 
-// saveIfDirty writes the file, if it does not hold what is known. failing says whether it could not be written the last time.
+// saveIfDirty writes the state file if it is out of date. *failing tracks whether saving fails.
 func (s *Store) saveIfDirty(failing *bool) {
 	s.fileMu.Lock()
 	defer s.fileMu.Unlock()
@@ -156,7 +156,7 @@ func encodeFile(f *savedFile) ([]byte, error) {
 	return append(text, '\n'), err
 }
 
-// snapshotStates returns what was ever said. It is called with mu held.
+// snapshotStates returns all explicitly set states. The caller must hold Store.mu.
 func (l *layout) snapshotStates() (f savedFile) {
 	for _, e := range l.allEntities {
 		k := savedEntity{Name: e.name, OnOff: savedStateOf(e, onOff), UpDown: savedStateOf(e, upDown)}
@@ -181,8 +181,8 @@ func savedStateOf(e *entity, p stateAxis) *savedState {
 	}
 }
 
-// loadFile reads what was kept. A file that cannot be understood is set aside, so that a person can look at it, and counts as
-// absent; so does one that cannot be read.
+// loadFile reads the state file. A corrupt or unreadable file is renamed for inspection and treated
+// as absent.
 func (s *Store) loadFile(now time.Time) {
 	text, err := os.ReadFile(s.file)
 	if err == nil {
@@ -199,7 +199,7 @@ func (s *Store) loadFile(now time.Time) {
 		"up unless other agents report otherwise", "file", s.file, "now", brokenPath, "err", err)
 }
 
-// restoreStates takes over what is kept of what the layout lists: all of it, or on an error nothing.
+// restoreStates applies the saved states of all configured names, or none if there is an error.
 func (s *Store) restoreStates(text []byte, now time.Time) error {
 	var f savedFile
 	if err := json.Unmarshal(text, &f); err != nil {
@@ -226,7 +226,7 @@ func (s *Store) restoreStates(text []byte, now time.Time) error {
 	return nil
 }
 
-// decodeStates checks what is kept of one.
+// decodeStates validates and converts the saved states of one farm or physical.
 func (k *savedEntity) decodeStates(now time.Time) (all [numAxes]state, err error) {
 	for p, saved := range [numAxes]*savedState{onOff: k.OnOff, upDown: k.UpDown} {
 		if saved == nil {
@@ -255,7 +255,7 @@ func (k *savedState) decode(p stateAxis, now time.Time) (state, error) {
 	if id.IsZero() || !isPlausibleCounter(k.Counter, now) {
 		return state{}, fmt.Errorf("invalid version %d from node %s", k.Counter, id)
 	}
-	if k.Since.UTC().Year() < 1 { // it could not be written
+	if k.Since.UTC().Year() < 1 { // could not be marshaled again
 		return state{}, fmt.Errorf("invalid since time %v", k.Since)
 	}
 	return state{

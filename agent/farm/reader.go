@@ -2,7 +2,7 @@ package farm
 
 import "encoding/binary"
 
-// reader takes values off the front of b. The first mistake sticks, and all values after it are zero.
+// reader consumes values from b. The first error is sticky, and later values are zero.
 type reader struct {
 	b    []byte
 	what malformedError

@@ -11,10 +11,10 @@ import (
 	"backhand/gossip/node"
 )
 
-// MaxBy is how many bytes of who said something are kept.
+// MaxBy is the maximum stored length, in bytes, of an update's author.
 const MaxBy = 96
 
-// stateAxis is one of the two pairs of states that are said.
+// stateAxis selects one of the two settable states: on/off or up/down.
 type stateAxis uint8
 
 const (
@@ -23,7 +23,6 @@ const (
 	numAxes = 2
 )
 
-// stateName returns the state of the pair.
 func (p stateAxis) stateName(set bool) string {
 	switch {
 	case p == onOff && set:
@@ -36,37 +35,36 @@ func (p stateAxis) stateName(set bool) string {
 	return "up"
 }
 
-// drainStateName is the third word of onOff, which physicals alone have.
+// drainStateName is the third value of onOff. It applies only to physicals.
 const drainStateName = "drain"
 
-// state is what was said last of a pair. The zero value is on, or up, and was never said.
+// state is the latest value on one axis. The zero value is on or up, and was never set.
 type state struct {
-	disabled bool // it is off, or down
-	drain    bool // it drains: of onOff only, and not while it is set
+	disabled bool // off or down
+	drain    bool // only for onOff, and never together with disabled
 	reason   string
-	author   string    // who said it
-	since    time.Time // since when it is so, by our own clock
+	author   string
+	since    time.Time // when the value last changed, by the local clock
 	version  version
 }
 
-// version tells which of two sayings is the newer. The zero value is older than all.
+// version orders the updates of a state. The zero value is older than all others.
 type version struct {
-	counter uint64  // ms since 1970, or more
-	node    node.ID // which was told
+	counter uint64  // at least the Unix time of the update in ms
+	node    node.ID // node that accepted the update
 }
 
-// maxCounterLeadMillis is how many ms, about a hundred years, a counter may be ahead of our clock: clocks may be wrong, but nobody shall
-// use up all the numbers.
+// maxCounterLeadMillis, about 100 years, limits how far a counter may be ahead of the local clock.
+// It tolerates wrong clocks but keeps a sender from exhausting the counter.
 const maxCounterLeadMillis = 100 * 365 * 24 * 3600 * 1000
 
 func unixMillis(t time.Time) uint64 { return uint64(max(0, t.UnixMilli())) }
 
-// isPlausibleCounter reports whether somebody can have counted so.
 func isPlausibleCounter(counter uint64, now time.Time) bool {
 	return counter > 0 && counter <= unixMillis(now)+maxCounterLeadMillis
 }
 
-// next returns the version of what is said now.
+// next returns the version for an update made now.
 func (v version) next(self node.ID, now time.Time) version {
 	return version{max(v.counter+1, unixMillis(now)), self}
 }
@@ -75,8 +73,8 @@ func (v version) compare(o version) int {
 	return cmp.Or(cmp.Compare(v.counter, o.counter), bytes.Compare(v.node[:], o.node[:]))
 }
 
-// newerThan reports whether s was said after o. Two that carry one version, as after a clock that was set back or from somebody
-// who makes them up, are told apart by what they say, so that all agree even then.
+// newerThan reports whether s supersedes o. Equal versions, caused by a clock that was set back or
+// by forgery, are ordered by content so that all agents still agree.
 func (s *state) newerThan(o *state) bool {
 	c := s.version.compare(o.version)
 	switch {
@@ -90,10 +88,8 @@ func (s *state) newerThan(o *state) bool {
 	return cmp.Or(strings.Compare(s.reason, o.reason), strings.Compare(s.author, o.author)) > 0
 }
 
-// wasSet reports whether anybody ever wasSet it.
 func (s *state) wasSet() bool { return s.version != version{} }
 
-// stateName returns the state in a stateName.
 func (s *state) stateName(p stateAxis) string {
 	if s.drain {
 		return drainStateName
@@ -101,35 +97,34 @@ func (s *state) stateName(p stateAxis) string {
 	return p.stateName(s.disabled)
 }
 
-// sameValue reports whether both are the same word, whatever the reason.
 func (s *state) sameValue(o *state) bool { return s.disabled == o.disabled && s.drain == o.drain }
 
-// sameValueAndReason reports whether both stand for the sameValueAndReason, whenever it was said.
+// sameValueAndReason reports whether s and o are equivalent. The reason is ignored for on and up.
 func (s *state) sameValueAndReason(o *state) bool {
 	return s.sameValue(o) && (!s.disabled && !s.drain || s.reason == o.reason)
 }
 
-// checkResult is what our own check of a member found.
+// checkResult is the result of this agent's health check of a member.
 type checkResult struct {
 	failed bool
 	reason string
-	since  time.Time // since when it is so; zero: since ever
+	since  time.Time // when failed last changed; zero if never
 }
 
-// entity is a farm or a physical, and what is said of it.
+// entity is a farm or a physical with its replicated state.
 type entity struct {
 	isFarm       bool
 	name         string
 	states       [numAxes]state
-	unsent       [numAxes]bool // it was said here, and the others do not know yet
-	statesQueued bool          // it is in Store.newStates
+	unsent       [numAxes]bool // set locally and not yet sent to other agents
+	statesQueued bool          // in Store.stateQueue
 
-	changeSeq uint64 // number of the last change of which other engines are told, see Mark
+	changeSeq uint64 // sequence number of the last change to mirror; see Mark
 
-	statistics // of a physical
+	statistics // physicals only
 }
 
-// standing works out how a farm stands.
+// standing returns the combined state of both axes.
 func (e *entity) standing() node.Standing {
 	off, down := &e.states[onOff], &e.states[upDown]
 	s := node.Standing{Off: off.disabled, Drain: off.drain, Down: down.disabled}
@@ -144,7 +139,7 @@ func (e *entity) standing() node.Standing {
 	return s
 }
 
-// standing works out how a physical stands in a farm.
+// standing returns the member's combined state, including its health check and in/out.
 func (m *member) standing(now time.Time) node.Standing {
 	s := m.entity.standing()
 	isExplicit := s.Off || s.Drain || s.Down
@@ -163,16 +158,16 @@ func (m *member) standing(now time.Time) node.Standing {
 	return s
 }
 
-// isOut reports whether statistics are expected, and none came for as long as that.
+// isOut reports whether expected statistics are overdue.
 func (m *member) isOut(now time.Time) bool {
 	return m.expectUpdate > 0 && now.Sub(m.waitingSince()) >= m.expectUpdate
 }
 
-// waitingSince is since when statistics are waited for.
+// waitingSince returns the start of the current expect_update period.
 func (m *member) waitingSince() time.Time { return laterTime(m.expectedSince, m.lastUpdate) }
 
-// StoodStill says that this agent heard nobody for that long, through no fault of theirs: statistics that are expected have as much
-// more time to come.
+// StoodStill records that this agent was stalled for d and could not receive updates. It extends
+// all expect_update deadlines by d.
 func (s *Store) StoodStill(d time.Duration, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -190,10 +185,10 @@ func laterTime(a, b time.Time) time.Time {
 	return a
 }
 
-// sanitizeText returns a text that may stand in a line, on a page and in a log: at most that many bytes of UTF-8, nothing that steers
-// a terminal, and no end of a line.
+// sanitizeText makes s safe for logs and pages: at most limit bytes of valid UTF-8, without control
+// characters or line breaks.
 func sanitizeText(s string, limit int) string {
-	s = s[:min(len(s), 4*limit)] // more is cut off anyway
+	s = s[:min(len(s), 4*limit)] // bound the work; the rest is cut off anyway
 	s = strings.Map(func(r rune) rune {
 		if r == utf8.RuneError || unicode.IsControl(r) {
 			return ' '
@@ -205,10 +200,10 @@ func sanitizeText(s string, limit int) string {
 		_, size := utf8.DecodeLastRuneInString(s)
 		s = s[:len(s)-size]
 	}
-	return strings.Clone(strings.TrimSpace(s)) // what it was cut from may be large
+	return strings.Clone(strings.TrimSpace(s)) // do not retain a large original
 }
 
-// isSanitized reports whether clean would leave nothing out of a text that somebody sent us.
+// isSanitized reports whether s is valid UTF-8 without control characters.
 func isSanitized(s string) bool {
 	return utf8.ValidString(s) && strings.IndexFunc(s, unicode.IsControl) < 0
 }

@@ -10,31 +10,30 @@ import (
 	"backhand/gossip/node"
 )
 
-// statTTL is after how long a statistic that nobody pushed again may make room for another, and is not repeated any more.
+// statTTL is the age at which a statistic is no longer repeated and may be evicted.
 const statTTL = time.Hour
 
-// statistics are those of a physical.
+// statistics holds the pushed statistics of a physical.
 type statistics struct {
-	stats          []stat      // by name, each name once
-	cachedSnapshot []node.Stat // the same, for everybody to read; nil if something changed since
-	lastUpdate     time.Time   // when the youngest was taken, or somebody said that it is alive; zero: never
+	stats          []stat      // sorted by unique name
+	cachedSnapshot []node.Stat // immutable copy of stats; nil after a change
+	lastUpdate     time.Time   // newest statistic or keep-alive; zero if none
 
-	lastOwnUpdate time.Time // the same, of those that were pushed here, or to another engine that mirrors to us
-	lastPush      time.Time // the same, of those that were pushed here
-	lastSent      time.Time // when the others were last told of them
-	updateUnsent  bool      // own is not told yet
-	statsQueued   bool      // it is in Store.newStats
+	lastOwnUpdate time.Time // like lastUpdate, but only pushed or mirrored to this agent
+	lastPush      time.Time // like lastUpdate, but only pushed to this agent
+	lastSent      time.Time // when they were last sent in a note
+	updateUnsent  bool      // lastOwnUpdate has not been sent yet
+	statsQueued   bool      // in Store.statsQueue
 }
 
-// stat is a statistic, and what the others know of it.
+// stat is a statistic with its replication state.
 type stat struct {
 	node.Stat
-	isOwn    bool // it was pushed here, or to another engine that mirrors to us
-	unsent   bool // and is not told yet
-	mirrored bool // and it was another engine
+	isOwn    bool // pushed or mirrored to this agent
+	unsent   bool // own, and not yet sent to other agents
+	mirrored bool // own, and received by mirroring
 }
 
-// validateStat returns what is wrong with a statistic that was pushed.
 func validateStat(s *node.Stat) error {
 	switch {
 	case !node.ValidStatName(s.Name):
@@ -53,20 +52,20 @@ func (s *statistics) find(name string) (at int, found bool) {
 	return slices.BinarySearchFunc(s.stats, name, func(v stat, name string) int { return strings.Compare(v.Name, name) })
 }
 
-// dropStale drops those that nobody pushed for long, so that others have room.
+// dropStale evicts the statistics that have reached statTTL.
 func (s *statistics) dropStale(now time.Time) {
 	s.stats = slices.DeleteFunc(s.stats, func(v stat) bool { return now.Sub(v.At) >= statTTL })
 	s.cachedSnapshot = nil
 }
 
-// mergePushed takes in a statistic that was pushed here. It replaces one that is not younger.
+// mergePushed stores a locally pushed statistic unless a newer one is known.
 func (s *statistics) mergePushed(v node.Stat, now time.Time) {
 	if i, found := s.find(v.Name); !found || !v.At.Before(s.stats[i].At) {
 		s.put(stat{Stat: v, isOwn: true, unsent: true}, now)
 	}
 }
 
-// mergeReceived takes in one that another agent told of. It replaces one that is older. It reports whether it did anything.
+// mergeReceived stores a statistic from another agent if it is newer, and reports whether it did.
 func (s *statistics) mergeReceived(v node.Stat, now time.Time) bool {
 	if i, found := s.find(v.Name); found && !v.At.After(s.stats[i].At) {
 		return false
@@ -74,7 +73,7 @@ func (s *statistics) mergeReceived(v node.Stat, now time.Time) bool {
 	return s.put(stat{Stat: v}, now)
 }
 
-// put writes a statistic. It reports false if there is no room.
+// put stores a statistic. It returns false if the physical already has node.MaxStats others.
 func (s *statistics) put(v stat, now time.Time) bool {
 	i, found := s.find(v.Name)
 	if !found && len(s.stats) >= node.MaxStats {
@@ -88,14 +87,14 @@ func (s *statistics) put(v stat, now time.Time) bool {
 	case len(s.stats) >= node.MaxStats:
 		return false
 	default:
-		v.Name = strings.Clone(v.Name) // it may be part of a request
+		v.Name = strings.Clone(v.Name) // do not retain the request buffer
 		s.stats = slices.Insert(s.stats, i, v)
 	}
 	s.cachedSnapshot = nil
 	return true
 }
 
-// snapshot returns the statistics as others may have them, and keep them.
+// snapshot returns an immutable copy of the statistics, which callers may retain.
 func (s *statistics) snapshot() []node.Stat {
 	if s.cachedSnapshot == nil && len(s.stats) > 0 {
 		s.cachedSnapshot = make([]node.Stat, len(s.stats))
@@ -106,7 +105,7 @@ func (s *statistics) snapshot() []node.Stat {
 	return s.cachedSnapshot
 }
 
-// clampToNow returns clampToNow a statistic was taken, of which that is said.
+// clampToNow returns t, or now if t is zero or in the future.
 func clampToNow(t, now time.Time) time.Time {
 	if t.IsZero() || t.After(now) {
 		return now

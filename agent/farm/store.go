@@ -9,52 +9,53 @@ import (
 	"backhand/gossip/node"
 )
 
-// Config is what a [Store] needs.
+// Config configures a [Store].
 type Config struct {
-	Self   node.ID // of this agent
+	Self   node.ID // this agent's ID
 	Layout Layout
-	Dir    string       // where states are kept, which exists; "": nothing is kept
-	Log    *slog.Logger // gets what was changed, and by whom; nil: slog.Default()
-	Start  time.Time    // from when statistics are expected
+	Dir    string       // existing directory for the state file; "" disables persistence
+	Log    *slog.Logger // receives state changes and their authors; nil means slog.Default()
+	Start  time.Time    // start of the first expect_update period
 
-	// Said is told when somebody, here or elsewhere, has put a physical or a farm into another state; may be nil.
+	// Said, if not nil, is called when a local or remote update changes a farm or physical's state.
 	Said func(isFarm bool, name, state, why, by string)
 }
 
-// Store knows what is said of the farms and physicals of the file. Its methods may be called by any number of goroutines; time
-// comes in.
+// Store holds the states and statistics of the configured farms and physicals. It is safe for
+// concurrent use. Callers pass in the current time.
 type Store struct {
 	self         node.ID
-	file         string // "": nothing is kept
+	file         string // "" disables persistence
 	writeFile    func(file string, text []byte) error
 	changeLog    changeLog
 	changed      chan struct{}
-	saveNeeded   chan struct{}      // something comes when the file should be written
-	saveRequests chan chan struct{} // what comes is closed when that was tried
+	saveNeeded   chan struct{}      // signaled when the file should be saved
+	saveRequests chan chan struct{} // Run saves at once, then closes the received channel
 
-	fileMu     sync.Mutex // held while the file is written; before mu
-	handedOver bool       // the file is another process's; only with writing held
+	fileMu     sync.Mutex // held while writing the file; acquired before mu
+	handedOver bool       // another process owns the file; guarded by fileMu
 
 	mu sync.Mutex
 	layout
-	unloggedChanges []stateChange // that the journal has not got yet
-	dirty           bool          // the file does not hold what is known
-	sendLimiter     noteLimiter   // of datagrams
+	unloggedChanges []stateChange // logged by unlockAndLog
+	dirty           bool          // the state file is out of date
+	sendLimiter     noteLimiter
 	audience        Audience
-	lastNoteSent    time.Time // when there were some last
+	lastNoteSent    time.Time
 	scratch         []byte
 
-	stateChanges, stateChangesAtSave uint64 // states that have changed: until now, and until the file was last written
-	saveErr                          error  // of that writing
+	stateChanges, stateChangesAtSave uint64 // total, and as of the last save attempt
+	saveErr                          error  // result of the last save attempt
 
-	stateQueue, statsQueue []*entity // of which there is something that the others have not been told, the oldest first
+	stateQueue, statsQueue []*entity // entities with unsent changes, oldest first
 	lastChangeSeq          uint64    // see Mark
 	stateCursor            repeatCursor
 	statsCursor            repeatCursor
 }
 
-// New makes a store, and reads what was kept. It starts nothing. A file that is broken is set aside, and one that cannot be read
-// counts as absent: nobody is to wait for a disk. So there is no error today.
+// New returns a Store with the saved states loaded. It starts no goroutine. A corrupt or unreadable
+// state file counts as absent, so that a disk problem cannot block startup, and the error is
+// currently always nil.
 func New(cfg Config) (*Store, error) {
 	s := &Store{
 		self: cfg.Self, writeFile: replaceFile, changed: make(chan struct{}, 1), saveNeeded: make(chan struct{}, 1),
@@ -71,11 +72,10 @@ func New(cfg Config) (*Store, error) {
 	return s, nil
 }
 
-// Changed returns a channel on which something comes if anything was said since the last time: one value stands for any number
-// of changes. It is for one reader. That a physical goes out by the clock is not among them.
+// Changed returns a channel for a single reader that is signaled after updates. Signals are
+// coalesced. A physical going out because of expect_update does not signal.
 func (s *Store) Changed() <-chan struct{} { return s.changed }
 
-// notifyChanged lets the reader of Changed know.
 func (s *Store) notifyChanged() { trySignal(s.changed) }
 
 func trySignal(c chan struct{}) {
@@ -85,8 +85,8 @@ func trySignal(c chan struct{}) {
 	}
 }
 
-// Fill sets Standing, Forwards, Stats and Updated of each physical, as they are now. Those that the layout has not got stay as
-// they are. Stats are shared: nobody may write to them, and they never change.
+// Fill sets the current Standing, Forwards, Stats and Updated of each configured physical in p and
+// leaves the others unchanged. The Stats slices are shared and immutable.
 func (s *Store) Fill(p []node.Physical, now time.Time) {
 	var in, out []memberKey
 	s.mu.Lock()
@@ -111,7 +111,7 @@ func (s *Store) Fill(p []node.Physical, now time.Time) {
 	s.changeLog.logInOutChanges("in", in)
 }
 
-// Farms returns how the farms of the file stand, in its order.
+// Farms returns the state of each farm, in configuration order.
 func (s *Store) Farms(_ time.Time) []node.FarmInfo {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -122,8 +122,9 @@ func (s *Store) Farms(_ time.Time) []node.FarmInfo {
 	return all
 }
 
-// Check takes in what this agent's own check of a member found now: nil if it is well. It counts as down beside what was said,
-// for that farm only, and is not told on. Whoever stops checking a member says nil last.
+// Check records the result of this agent's health check of a member; nil means healthy. A failure
+// marks the member down in that farm only and is not replicated. A caller that stops checking a
+// member must report nil last.
 func (s *Store) Check(farm, name string, err error, now time.Time) {
 	s.mu.Lock()
 	m := s.members[memberKey{farm, name}]
@@ -136,7 +137,7 @@ func (s *Store) Check(farm, name string, err error, now time.Time) {
 		result.reason = sanitizeText(err.Error(), node.MaxWhy)
 	}
 	if result.failed == m.check.failed {
-		result.since = m.check.since // only the reason is another
+		result.since = m.check.since // only the reason changed
 	} else {
 		s.unloggedChanges = append(s.unloggedChanges, stateChange{
 			name: name, checkedFarm: farm, from: upDown.stateName(m.check.failed), to: upDown.stateName(result.failed), by: "check", reason: result.reason,
@@ -147,7 +148,7 @@ func (s *Store) Check(farm, name string, err error, now time.Time) {
 	s.unlockAndLog(now)
 }
 
-// mergeState takes in a state, unless a newer one is known. It was heard from that node; zero: it was said here.
+// mergeState applies v unless a newer state is known. receivedFrom is zero for a local update.
 func (s *Store) mergeState(e *entity, p stateAxis, v state, receivedFrom node.ID) {
 	old := &e.states[p]
 	if !v.newerThan(old) {
@@ -166,17 +167,16 @@ func (s *Store) mergeState(e *entity, p stateAxis, v state, receivedFrom node.ID
 	}
 	*old = v
 	s.markForMirroring(e)
-	e.unsent[p] = false // whoever told us of it tells the others
+	e.unsent[p] = false // the sender informs the other agents
 	s.dirty = true
 }
 
-// scheduleSave has the file written.
 func (s *Store) scheduleSave() {
 	s.dirty = true
 	trySignal(s.saveNeeded)
 }
 
-// unlockAndLog ends what has begun with s.mu.Lock, and logs what was changed in between: a log may be slow.
+// unlockAndLog releases s.mu and only then logs the pending changes, because logging may be slow.
 func (s *Store) unlockAndLog(now time.Time) {
 	changed := s.unloggedChanges
 	s.unloggedChanges = nil

@@ -11,17 +11,16 @@ import (
 	"backhand/gossip/node"
 )
 
-// maxNamesInError is how many names an UnknownError spells out.
 const maxNamesInError = 32
 
-// UnknownError says that the file does not list what was named.
+// UnknownError reports that an update names a farm or physical that is not configured.
 type UnknownError struct {
 	What  string   // "farm" or "physical"
-	Name  string   // what was named
-	Known []string // what there is, sorted; nobody may write to it
+	Name  string   // the unknown name
+	Known []string // the configured names, sorted; must not be modified
 }
 
-// Error names what there is instead, as far as that can be read.
+// Error returns a message that lists the first configured names.
 func (e *UnknownError) Error() string {
 	known := "none"
 	switch more := len(e.Known) - maxNamesInError; {
@@ -33,19 +32,18 @@ func (e *UnknownError) Error() string {
 	return fmt.Sprintf("unknown %s %.64q: the configuration file lists %s", e.What, e.Name, known)
 }
 
-// LimitError says that a physical would have more statistics than it may.
+// LimitError reports that a physical would exceed the maximum number of statistics.
 type LimitError struct {
-	Name string // of the physical
-	Most int    // statistics
+	Name string // the physical
+	Most int    // the maximum
 }
 
-// Error says what to do.
+// Error returns a message that includes the fix.
 func (e *LimitError) Error() string {
 	return fmt.Sprintf("physical %q would have more than %d statistics: push fewer names; "+
 		"a name that is not pushed for %v frees its slot", e.Name, e.Most, statTTL)
 }
 
-// kindName returns what people call the kind.
 func kindName(farm bool) string {
 	if farm {
 		return "farm"
@@ -53,9 +51,9 @@ func kindName(farm bool) string {
 	return "physical"
 }
 
-// Update takes in what somebody says: all of the updates, in their order, or on an error none. by is who that is, of which
-// MaxBy bytes are kept, and of a reason node.MaxWhy. The error is an [*UnknownError], a [*LimitError], or names the update
-// that is wrong.
+// Update applies all updates in order, or none if one is invalid. by names their author and is
+// truncated to MaxBy bytes; reasons are truncated to node.MaxWhy. The error is an [*UnknownError],
+// a [*LimitError], or identifies the invalid update.
 func (s *Store) Update(now time.Time, by string, updates []node.Update) error {
 	s.mu.Lock()
 	defer s.unlockAndLog(now)
@@ -69,13 +67,12 @@ func (s *Store) Update(now time.Time, by string, updates []node.Update) error {
 	return nil
 }
 
-// validateUpdates returns why the updates cannot be taken.
 func (s *Store) validateUpdates(updates []node.Update, now time.Time) error {
 	pushed := 0
 	for i := range updates {
 		pushed += len(updates[i].Stats)
 	}
-	var added map[*entity][]string // statistics that are new
+	var added map[*entity][]string // names of new statistics
 	for i := range updates {
 		u := &updates[i]
 		kind := kindIndex(u.Farm)
@@ -106,7 +103,7 @@ func (s *Store) validateUpdates(updates []node.Update, now time.Time) error {
 	return nil
 }
 
-// validateUpdate returns what is wrong with an update by itself.
+// validateUpdate performs the checks that do not depend on the store.
 func validateUpdate(u *node.Update) error {
 	switch {
 	case u.Farm && len(u.Stats) > 0:
@@ -124,7 +121,7 @@ func validateUpdate(u *node.Update) error {
 	return nil
 }
 
-// applyUpdate takes in an update that was found right.
+// applyUpdate applies a validated update.
 func (s *Store) applyUpdate(u *node.Update, by string, now time.Time) {
 	e := s.entities[kindIndex(u.Farm)][u.Name]
 	v := state{reason: sanitizeText(u.Why, node.MaxWhy), author: by}
@@ -140,20 +137,20 @@ func (s *Store) applyUpdate(u *node.Update, by string, now time.Time) {
 		s.markAlive(e, now)
 	}
 	for _, v := range u.Stats {
-		v.At, v.Value = clampToNow(v.At, now), math.Abs(v.Value) // of 0 there are two
+		v.At, v.Value = clampToNow(v.At, now), math.Abs(v.Value) // Abs turns -0 into 0
 		e.mergePushed(v, now)
 		s.markAlive(e, v.At)
 	}
 }
 
-// setLocalState takes in a state that is said here, and has the others told of it.
+// setLocalState applies a local state update and queues it for the other agents.
 func (s *Store) setLocalState(e *entity, p stateAxis, v state, now time.Time) {
 	v.since, v.version = now, e.states[p].version.next(s.self, now)
 	s.mergeState(e, p, v, node.ID{})
 	s.enqueueState(e, p)
 }
 
-// markAlive notes that a physical was heard of by us.
+// markAlive records that this agent received a push for a physical.
 func (s *Store) markAlive(e *entity, at time.Time) {
 	e.lastUpdate, e.lastOwnUpdate, e.lastPush = laterTime(e.lastUpdate, at), laterTime(e.lastOwnUpdate, at), laterTime(e.lastPush, at)
 	s.markForMirroring(e)

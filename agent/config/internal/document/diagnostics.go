@@ -8,41 +8,40 @@ import (
 	"strings"
 )
 
-// Diagnostic is something in a file that is wrong, or odd.
+// Diagnostic is an error or warning about a line of a file.
 type Diagnostic struct {
 	File    string
-	Line    int // counted from 1
+	Line    int // 1-based
 	Message string
 }
 
-// Diagnostics gathers what is wrong and what is odd about a file.
+// Diagnostics collects the errors and warnings for one file.
 type Diagnostics struct {
 	file     string
-	lastLine int // number of the file's last line
+	lastLine int
 	errs     []Diagnostic
 	warnings []Diagnostic
 
-	// HasSyntaxError says that the syntax is bad, so that parts of the file are not known.
+	// HasSyntaxError reports that parts of the file could not be parsed.
 	HasSyntaxError bool
-	// KnownKeys are all keys that were asked for, by their full names, each with its default as it would be written, or "".
+	// KnownKeys maps the full name of every key looked up so far to its default in TOML, or "".
 	KnownKeys map[string]string
-	// UnknownKeyHint returns what to write for a key that is not known in its table, or "". It may be nil.
+	// UnknownKeyHint, if not nil, returns advice for an unknown key, or "".
 	UnknownKeyHint func(key string) string
-	misplacedKeys  map[int]string // keys that may belong in another table, by the index of their mistake
+	misplacedKeys  map[int]string // keys that may belong in another table, by index in errs
 
-	// Variables are those that were put in so far. No finding shows their values.
+	// Variables lists the variables expanded so far. Diagnostics never show their values.
 	Variables     Variables
 	lookupEnv     func(string) (string, bool)
-	expandedBytes int // bytes of their values
+	expandedBytes int // total size of the expanded values
 }
 
-// MaxErrors is how many mistakes are reported of one file; nobody reads more.
+// MaxErrors limits the number of errors reported for one file.
 const MaxErrors = 500
 
-// errorLimitReached reports whether no further mistakes are noted.
 func (f *Diagnostics) errorLimitReached() bool { return len(f.errs) >= MaxErrors }
 
-// Errorf notes a mistake.
+// Errorf records an error at the given line.
 func (f *Diagnostics) Errorf(line int, format string, args ...any) {
 	if f.errorLimitReached() {
 		return
@@ -54,33 +53,34 @@ func (f *Diagnostics) Errorf(line int, format string, args ...any) {
 	f.errs = append(f.errs, m)
 }
 
-// foreignVariableSyntax is one as the shell, Caddy, Kubernetes or Windows have it.
+// foreignVariableSyntax matches a variable in shell, Caddy, Kubernetes or Windows syntax.
 var foreignVariableSyntax = regexp.MustCompile(`(?:\$\(?|\{env\.)([A-Z][A-Z\d_]+)\b|%([A-Z][A-Z_]{2,})%`)
 
-// Warnf notes what works and is most likely not meant.
+// Warnf records a warning about something that is valid but probably unintended.
 func (f *Diagnostics) Warnf(line int, format string, args ...any) {
 	f.warnings = append(f.warnings, f.Format(line, format, args))
 }
 
-// Format returns a finding without noting it.
+// Format builds a diagnostic without recording it.
 func (f *Diagnostics) Format(line int, format string, args []any) Diagnostic {
 	text := fmt.Sprintf(format, args...)
 	if len(f.Variables) > 0 {
 		text = f.Variables.redactorForLine(line)(text)
 	}
-	// What users wrote may hold line breaks; a finding is one line.
+	// User input may contain line breaks, but a diagnostic is a single line.
 	text = strings.NewReplacer("\r", " ", "\n", " ").Replace(text)
 	return Diagnostic{File: f.file, Line: min(max(line, 1), f.lastLine), Message: text}
 }
 
-// sortByLine sorts findings by line, and those of one line as they were found; what was found twice is left away.
+// sortByLine returns a copy of found, stably sorted by line, without consecutive duplicates.
 func sortByLine(found []Diagnostic) []Diagnostic {
 	found = slices.Clone(found)
 	slices.SortStableFunc(found, func(a, b Diagnostic) int { return cmp.Compare(a.Line, b.Line) })
 	return slices.Compact(found)
 }
 
-// Errors returns what is wrong, by line. Only now that all tables are read is it known where a stray key belongs.
+// Errors returns the errors sorted by line. It also adds the hints about misplaced keys, which
+// requires that all tables have been read.
 func (f *Diagnostics) Errors() []Diagnostic {
 	for i, key := range f.misplacedKeys {
 		var tables []string
@@ -99,5 +99,5 @@ func (f *Diagnostics) Errors() []Diagnostic {
 	return sortByLine(f.errs)
 }
 
-// Warnings returns what is odd, by line.
+// Warnings returns the warnings sorted by line.
 func (f *Diagnostics) Warnings() []Diagnostic { return sortByLine(f.warnings) }

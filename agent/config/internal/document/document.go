@@ -1,5 +1,6 @@
-// Package document reads a TOML file that a person has written: every value knows its line, and all mistakes are gathered, each with
-// what to write instead. It knows texts, numbers, durations and sizes, and nothing of what backhand does with them.
+// Package document parses a hand-written TOML file. It tracks the line of every value and collects
+// all errors, each with a suggested fix. It provides typed getters for strings, numbers, durations
+// and sizes, and knows nothing about backhand's settings.
 package document
 
 import (
@@ -8,8 +9,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// Read returns the top of a file, whose name is only for messages. Of one with bad syntax it has all that can be read. lookup gives
-// the variables of the environment; nil: there are none.
+// Read parses data and returns its top-level table, which holds the parsable parts even after a
+// syntax error. name is used only in messages. lookup reads environment variables and may be nil.
 func Read(name string, data []byte, lookup func(string) (string, bool)) *Section {
 	text := normalizeSource(string(node.PlainText(data)))
 	f := &Diagnostics{

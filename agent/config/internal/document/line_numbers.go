@@ -7,7 +7,7 @@ import (
 	"github.com/BurntSushi/toml"
 )
 
-// positionProbe is a type whose decoding fails, since only then does the library tell where it is.
+// positionProbe always fails to decode, because the TOML library reports positions only in errors.
 type positionProbe struct{}
 
 var errPositionProbe = errors.New("nowhere")
@@ -15,7 +15,7 @@ var errPositionProbe = errors.New("nowhere")
 // UnmarshalTOML always fails.
 func (*positionProbe) UnmarshalTOML(any) error { return errPositionProbe }
 
-// lineOf returns where in the file the value of a key begins.
+// lineOf returns the line on which the value of a key begins.
 func (b *block) lineOf(p toml.Primitive, v *Value) int {
 	var e toml.ParseError
 	known := errors.As(b.md.PrimitiveDecode(p, &positionProbe{}), &e) && e.Position.Line > 0
@@ -25,17 +25,17 @@ func (b *block) lineOf(p toml.Primitive, v *Value) int {
 		return b.stringLine(at)
 	case known:
 		return at
-	case v.table != nil && len(v.table.keys) > 0: // only dotted keys make it
+	case v.table != nil && len(v.table.keys) > 0: // a table implied by dotted keys
 		return v.table.line()
 	}
 	return b.firstLine
 }
 
-// maxLineSearch bounds the search for lines that the library does not know.
+// maxLineSearch limits how many lines are searched for a position that the library does not report.
 const maxLineSearch = 1000
 
-// stringLine returns the line on which a string begins. Of a long one, which has several, the library knows the last: we go
-// up from there, to where the text is whole.
+// stringLine returns the first line of a string. The library reports the last line of a multi-line
+// string, so stringLine searches upward until the text parses.
 func (b *block) stringLine(last int) int {
 	end := last - b.firstLine
 	if !strings.Contains(b.lines[end], `"""`) && !strings.Contains(b.lines[end], "'''") {
@@ -49,9 +49,9 @@ func (b *block) stringLine(last int) int {
 	return last
 }
 
-// elementLines returns on which line of the file each of the n elements of a list ends that begins on the line at; those
-// too far down are said to be there. The library does not know: so the list is closed after one line, after two and so on,
-// and its elements are counted.
+// elementLines returns the line on which each of the n elements of a list ends. The list begins on
+// line at, which is also used for elements beyond maxLineSearch. The library has no positions for
+// elements, so elementLines closes the list after each line in turn and counts the elements.
 func (b *block) elementLines(at, n int) []int {
 	out := make([]int, 0, n)
 	lines := b.lines[at-b.firstLine:]
@@ -73,7 +73,7 @@ func (b *block) elementLines(at, n int) []int {
 	return out
 }
 
-// soleList returns the list behind a key that may be dotted, in a text that has no other.
+// soleList returns the list in a document that has a single, possibly dotted, key.
 func soleList(v any) []any {
 	for {
 		m, isTable := v.(map[string]any)

@@ -12,15 +12,16 @@ import (
 	"backhand/agent/internal/spelling"
 )
 
-// Section reads the keys of one table. Each key that is asked for becomes known; Close reports the others.
+// Section reads the keys of one table. Looking up a key marks it as known, and
+// [Section.ReportUnknownKeys] reports the rest.
 type Section struct {
 	*Diagnostics
-	name      string // "gossip"; "" for the top of the file
-	table     *table // nil if the file has none
+	name      string // such as "gossip"; "" for the top level
+	table     *table // nil if the table is absent
 	knownKeys []string
 }
 
-// Line returns that of the header.
+// Line returns the line of the table header.
 func (s *Section) Line() int {
 	if s.table == nil {
 		return 1
@@ -28,7 +29,7 @@ func (s *Section) Line() int {
 	return s.table.line()
 }
 
-// FullKey returns the name of a key as messages have it.
+// FullKey returns key prefixed with the table name, as used in messages.
 func (s *Section) FullKey(key string) string {
 	if s.name == "" {
 		return key
@@ -36,7 +37,8 @@ func (s *Section) FullKey(key string) string {
 	return s.name + "." + key
 }
 
-// Get makes the key known and returns what stands behind it, or nil: also where a variable is lacking, which is noted.
+// Get marks key as known and returns its value. It returns nil if the key is absent or a variable
+// in it cannot be expanded, which is recorded as an error.
 func (s *Section) Get(key string) *Value {
 	if !slices.Contains(s.knownKeys, key) {
 		s.knownKeys = append(s.knownKeys, key)
@@ -52,7 +54,7 @@ func (s *Section) Get(key string) *Value {
 	return v
 }
 
-// SetDefault makes the key known, and notes what holds without it, so that the manual can be held to that.
+// SetDefault marks key as known and records its default, which tests compare with the manual.
 func (s *Section) SetDefault(key string, def any) {
 	s.Get(key)
 	if text, err := toml.Marshal(map[string]any{"v": def}); err == nil && !reflect.ValueOf(def).IsZero() {
@@ -60,13 +62,13 @@ func (s *Section) SetDefault(key string, def any) {
 	}
 }
 
-// Name returns that of the table: "gossip"; "" for the top of the file.
+// Name returns the table name, such as "gossip", or "" for the top level.
 func (s *Section) Name() string { return s.name }
 
-// Exists reports whether the file has the table.
+// Exists reports whether the file contains the table.
 func (s *Section) Exists() bool { return s.table != nil }
 
-// Keys returns those that stand in the table, sorted.
+// Keys returns the keys present in the table, sorted.
 func (s *Section) Keys() []string {
 	if s.table == nil {
 		return nil
@@ -79,7 +81,7 @@ func (f *Diagnostics) AbsentSection(name string) *Section {
 	return &Section{Diagnostics: f, name: name}
 }
 
-// LineOf returns the line of a key, or that of the header if it is not there.
+// LineOf returns the line of key, or of the table header if the key is absent.
 func (s *Section) LineOf(key string) int {
 	if s.table != nil && s.table.keys[key] != nil {
 		return s.table.keys[key].line()
@@ -87,15 +89,16 @@ func (s *Section) LineOf(key string) int {
 	return s.Line()
 }
 
-// Has reports whether the key is there.
+// Has reports whether key is present.
 func (s *Section) Has(key string) bool { return s.table != nil && s.table.keys[key] != nil }
 
-// IsEmptyList reports whether the key has a list without elements.
+// IsEmptyList reports whether key is set to an empty list.
 func (s *Section) IsEmptyList(key string) bool {
 	return s.Has(key) && s.table.keys[key].IsList && len(s.table.keys[key].List) == 0
 }
 
-// ReportMissing notes that a key must be there. If it is there and misspelt, Close says so, and one mistake is enough.
+// ReportMissing records that a required key is absent, unless the table has a misspelling of it,
+// which ReportUnknownKeys reports.
 func (s *Section) ReportMissing(key, example string) {
 	for input := range s.table.keys {
 		if spelling.Nearest(input, []string{key}) != "" {
@@ -105,12 +108,12 @@ func (s *Section) ReportMissing(key, example string) {
 	s.Errorf(s.Line(), "%s is missing: add %s = %s", s.FullKey(key), key, example)
 }
 
-// ReportWrongType notes that a value is of the wrong type.
+// ReportWrongType records that v has the wrong type.
 func (s *Section) ReportWrongType(key string, v *Value, want string) {
 	s.Errorf(v.line(), "%s is %s: use %s", s.FullKey(key), v.typeName(), want)
 }
 
-// Section returns the table behind a key; it has no keys if there is none.
+// Section returns the subtable at key, which has no keys if it is absent.
 func (s *Section) Section(key string) *Section {
 	out := &Section{Diagnostics: s.Diagnostics, name: s.FullKey(key)}
 	switch v := s.Get(key); {
@@ -125,7 +128,7 @@ func (s *Section) Section(key string) *Section {
 	return out
 }
 
-// Sections returns the tables behind a key that may be there any number of times.
+// Sections returns the array of tables at key.
 func (s *Section) Sections(key string) []*Section {
 	v := s.Get(key)
 	if v == nil {
@@ -151,7 +154,7 @@ func (s *Section) Sections(key string) []*Section {
 	return out
 }
 
-// ReportUnknownKeys reports the keys that nobody asked for.
+// ReportUnknownKeys records an error for each key that was never looked up.
 func (s *Section) ReportUnknownKeys() {
 	if s.table == nil {
 		return
@@ -185,7 +188,6 @@ func (s *Section) ReportUnknownKeys() {
 	}
 }
 
-// quoteKeyIfNeeded returns a key as it is, or in quotes if it needs them to be read.
 func quoteKeyIfNeeded(key string) string {
 	if q := strconv.Quote(key); q[1:len(q)-1] != key || strings.ContainsAny(key, " ") || key == "" {
 		return q

@@ -9,13 +9,12 @@ import (
 	"strings"
 )
 
-// sizeUnit is one of those that sizes are written in.
 type sizeUnit struct {
 	name  string
 	bytes int64
 }
 
-// sizeUnits returns all of them. In messages a size has the first one that divides it.
+// sizeUnits returns all units. Messages use the first one that divides the size.
 func sizeUnits() []sizeUnit {
 	return []sizeUnit{
 		{"PiB", 1 << 50},
@@ -32,8 +31,8 @@ func sizeUnits() []sizeUnit {
 	}
 }
 
-// Size returns a number of bytes from low to high, or def if there is none: a whole number, or a text with a unit, such
-// as "10MiB". KiB are 1024 bytes, and so is k, as in nginx; kB are 1000; case does not count.
+// Size returns a byte count between low and high, or def. The value is an integer or a string such
+// as "10MiB". Units are case-insensitive: KiB and k (as in nginx) are 1024 bytes, and kB is 1000.
 func (s *Section) Size(key string, def, low, high int64) int64 {
 	if def > 0 {
 		s.SetDefault(key, formatSize(def))
@@ -67,13 +66,11 @@ func (s *Section) Size(key string, def, low, high int64) int64 {
 	return n
 }
 
-// sizePattern is a number and its unit. Three figures behind a point may be thousands, and are not taken.
+// sizePattern matches a number and a unit. It rejects three decimals, which may mean thousands.
 var sizePattern = regexp.MustCompile(`^(\d{1,19}(?:\.\d\d?)?)[\s\pZ]*(\pL*)$`)
 
-// unitAbbreviator shortens those that are written out.
 var unitAbbreviator = strings.NewReplacer("bytes", "b", "byte", "b", "kilo", "k", "mega", "m", "giga", "g", "kibi", "ki", "mebi", "mi", "gibi", "gi")
 
-// parseSize reads a size with its unit.
 func parseSize(text string) (int64, error) {
 	m := sizePattern.FindStringSubmatch(strings.ToLower(trimInvisible(text)))
 	if m == nil {
@@ -84,7 +81,7 @@ func parseSize(text string) (int64, error) {
 		if name := strings.ToLower(u.name); input == "" || !strings.HasPrefix(name, input) {
 			continue
 		}
-		r, _ := new(big.Rat).SetString(m[1]) // it is a number
+		r, _ := new(big.Rat).SetString(m[1]) // validated by sizePattern
 		n := new(big.Int).Mul(r.Num(), big.NewInt(u.bytes))
 		if n.Quo(n, r.Denom()); !n.IsInt64() {
 			return 0, errors.New("the size is too large")
@@ -95,7 +92,6 @@ func parseSize(text string) (int64, error) {
 		`such as "%sMiB"`, m[1])
 }
 
-// formatSize writes a size as a person would.
 func formatSize(n int64) string {
 	for _, u := range sizeUnits() {
 		if n >= u.bytes && n%u.bytes == 0 {

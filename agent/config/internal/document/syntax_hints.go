@@ -11,28 +11,29 @@ import (
 	"unicode/utf8"
 )
 
-// The library says what its parser expected, and stops there. People want to know what to write. So the line is written anew as if it
-// had one of the usual slips; if the library then gets further, that was it, the new line is the advice, and the rest of the file is read.
-// It stays a mistake: nothing runs on a guess.
+// The TOML library stops at the first syntax error and reports only what it expected. To suggest a
+// fix, this file rewrites the line assuming one of the common mistakes. If the library then gets
+// further, the new line becomes the suggestion and the rest of the file is checked. The error is
+// still reported, so a guessed configuration never runs.
 
-// maxRepairs is how many are looked for in a file, each of which has all of it read again.
+// maxRepairs limits the syntax repairs per file, because each one parses the whole file again.
 const maxRepairs = 32
 
-// syntaxFix is a way in which people write what is no TOML.
+// syntaxFix corrects one common kind of TOML syntax error.
 type syntaxFix struct {
 	rule  string
 	apply func(line string) string
 }
 
-// regexpFix returns a way to mend a line by a regular expression.
+// regexpFix returns a function that replaces the matches of pattern in a line.
 func regexpFix(pattern, to string) func(string) string {
 	re := regexp.MustCompile(pattern)
 	return func(line string) string { return re.ReplaceAllString(line, to) }
 }
 
-// syntaxFixes are tried in this order, each on top of those before.
+// syntaxFixes are applied in order, each to the result of the previous ones.
 var syntaxFixes = sync.OnceValue(func() []syntaxFix {
-	const whole = `(?:[^"']|"[^"]*"|'[^']*')` // no piece of a string
+	const whole = `(?:[^"']|"[^"]*"|'[^']*')` // never ends inside a string
 	return []syntaxFix{
 		{"Markdown fences are not allowed", regexpFix("^(```\\w*|---)$", "# $1")},
 		{"quotes must be straight, not typographic", regexpFix("[“”„‟«»″‘’‚´`]", `"`)},
@@ -59,10 +60,10 @@ var syntaxFixes = sync.OnceValue(func() []syntaxFix {
 	}
 })
 
-// insertCommas puts one behind each string that is followed by another element.
+// insertCommas adds a comma after each string that is followed by another element.
 func insertCommas(line string) string {
 	var out []byte
-	end := -1 // of the string before, while only blanks and ; have followed it
+	end := -1 // end of the previous string, if only spaces and semicolons have followed it
 	for _, piece := range tokenize(line) {
 		isString := piece[0] == '"' || piece[0] == '\''
 		if end >= 0 && end < len(out) && (isString || unicode.IsLetter(rune(piece[0]))) {
@@ -77,7 +78,7 @@ func insertCommas(line string) string {
 	return string(out)
 }
 
-// quoteBareValues puts a bare value, or the elements of a list of such, in quotes.
+// quoteBareValues quotes an unquoted value or the elements of a list of unquoted values.
 func quoteBareValues(line string) string {
 	key, value, _ := strings.Cut(line, "=")
 	value = strings.TrimSpace(value)
@@ -99,7 +100,8 @@ func quoteBareValues(line string) string {
 	return key + "= [" + strings.Join(elements, ", ") + "]"
 }
 
-// repairSyntax notes the slips of a text that was tidied, and returns it without them. Lines keep their numbers.
+// repairSyntax records the syntax errors in normalized text and returns the text with fixes
+// applied. Line numbers do not change.
 func (f *Diagnostics) repairSyntax(text string) string {
 	lines := strings.Split(text+"\n", "\n")
 	for i, line := range lines {
@@ -117,21 +119,21 @@ func (f *Diagnostics) repairSyntax(text string) string {
 	return strings.Join(lines, "\n")
 }
 
-// firstErrorLine returns the index of the line at which the library stops; len(lines) if it reads all.
+// firstErrorLine returns the index of the line with the first syntax error, or len(lines).
 func firstErrorLine(lines []string) int {
 	text := strings.Join(lines, "\n")
 	if n := firstTooDeepLine(text); n > 0 {
-		return 0 // what was a string is none now
+		return 0 // a fix has turned string content into syntax
 	}
 	e := firstSyntaxError(text)
 	if e == nil {
 		return len(lines)
 	}
-	// The library's own line is one too far where it has met a line's end.
+	// Use the offset, because the library's line number is one too high for an error at a newline.
 	return strings.Count(text[:min(max(e.Position.Start, 0), len(text))], "\n")
 }
 
-// tryReplaceLine writes a line anew if the library then gets past the one at which it stopped.
+// tryReplaceLine replaces lines[i] if that moves the first syntax error past errorLine.
 func tryReplaceLine(lines []string, i int, line string, errorLine int) bool {
 	original := lines[i]
 	if lines[i] = normalizeSource(line); firstErrorLine(lines) > errorLine {
@@ -141,7 +143,7 @@ func tryReplaceLine(lines []string, i int, line string, errorLine int) bool {
 	return false
 }
 
-// repairLine looks for slips in the line at which the library stopped.
+// repairLine tries syntaxFixes on the line with the error.
 func (f *Diagnostics) repairLine(lines []string, at int) bool {
 	line := strings.TrimSpace(lines[at])
 	var rules []string
@@ -159,7 +161,7 @@ func (f *Diagnostics) repairLine(lines []string, at int) bool {
 	return false
 }
 
-// repairList looks for a bracket or a comma that is missing above: the library notices that only at what comes next.
+// repairList adds a missing bracket or comma, which the library notices only at the next token.
 func (f *Diagnostics) repairList(lines []string, at int) bool {
 	for _, last := range []int{at - 1, at} {
 		for last >= 0 && strings.TrimSpace(lines[last]) == "" {
@@ -169,7 +171,7 @@ func (f *Diagnostics) repairList(lines []string, at int) bool {
 		if closers == "" || strings.HasPrefix(strings.TrimSpace(lines[opened-1]), "[") {
 			continue
 		}
-		_, atEnd := unclosedBrackets(strings.Join(lines, "\n")) // else it is closed further down
+		_, atEnd := unclosedBrackets(strings.Join(lines, "\n")) // empty if closed later
 		line := strings.TrimRight(lines[last], ", ")
 		for _, end := range []string{closers, closers[:1] + ","} {
 			if atEnd != "" && tryReplaceLine(lines, last, line+end, at) {
@@ -187,7 +189,8 @@ func (f *Diagnostics) repairList(lines []string, at int) bool {
 	return false
 }
 
-// unclosedBrackets returns what would close the brackets that are open at the end of a text, and the line of the innermost.
+// unclosedBrackets returns the line of the innermost bracket still open at the end of text, and the
+// characters that would close all open brackets.
 func unclosedBrackets(text string) (line int, closers string) {
 	lines := []int{0}
 	for n, piece := range tokenize(text) {
@@ -205,7 +208,7 @@ func unclosedBrackets(text string) (line int, closers string) {
 
 var secretValue = regexp.MustCompile(`(?i)((?:keys?|key_file|token\w*|secret|pass\w*|users|authorization)"? *= *)"?[^/" ].*`)
 
-// redactLine returns a line as a message may show it: not too long, and without what may be a secret.
+// redactLine truncates a line and removes possible secrets, for use in a message.
 func redactLine(line string) string {
 	return fmt.Sprintf("%.200s", secretValue.ReplaceAllString(strings.TrimSpace(line), `$1"..."`))
 }

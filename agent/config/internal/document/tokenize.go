@@ -7,12 +7,12 @@ import (
 	"unicode/utf8"
 )
 
-// maxDepth is how many tables and lists may stand within one another, and how many names a dotted key may have. No file
-// needs three; the TOML library takes time and memory by the square of it.
+// maxDepth limits the nesting of tables and lists and the parts of a dotted key. Real files need
+// fewer than three levels, and the TOML library's time and memory are quadratic in the depth.
 const maxDepth = 16
 
-// tokenize cuts a text into strings with their quotes, comments, and the single characters between them, each with its line. It is no
-// parser, and takes any text.
+// tokenize splits any text, valid or not, into quoted strings, comments and single characters, and
+// yields each with its line number.
 func tokenize(text string) iter.Seq2[int, string] {
 	return func(yield func(int, string) bool) {
 		for line, rest := 1, text; rest != ""; {
@@ -32,7 +32,7 @@ func tokenize(text string) iter.Seq2[int, string] {
 	}
 }
 
-// firstTooDeepLine returns the line in which a text goes deeper than maxDepth, or 0.
+// firstTooDeepLine returns the first line on which nesting exceeds maxDepth, or 0.
 func firstTooDeepLine(text string) int {
 	depth, dots := 0, 0
 	for line, piece := range tokenize(text) {
@@ -54,8 +54,8 @@ func firstTooDeepLine(text string) int {
 	return 0
 }
 
-// normalizeSource takes away what the library refuses and has no meaning: comments, which may be in any encoding, and the odd blanks that come
-// with text from a web page. Strings and lines stay as they are.
+// normalizeSource removes insignificant input that the library rejects: comments, which may have
+// any encoding, and unusual spaces pasted from web pages. It preserves strings and line numbers.
 func normalizeSource(text string) string {
 	var b strings.Builder
 	for _, piece := range tokenize(text) {
@@ -70,13 +70,13 @@ func normalizeSource(text string) string {
 	return b.String()
 }
 
-// trimInvisible drops the blanks around a value, and characters without width.
+// trimInvisible removes leading and trailing spaces and zero-width characters.
 func trimInvisible(s string) string {
 	return strings.TrimFunc(s, func(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) })
 }
 
-// stringLiteralLen returns how long the string is that a text begins with: one of four kinds. One that is not closed goes to the
-// end of its line, or of the text.
+// stringLiteralLen returns the length of the TOML string, of any of the four kinds, at the start of
+// s. An unterminated string extends to the end of the line or, if multi-line, of s.
 func stringLiteralLen(s string) int {
 	quote, end := s[:1], "\n"
 	if long := strings.Repeat(quote, 3); strings.HasPrefix(s, long) {
@@ -87,7 +87,7 @@ func stringLiteralLen(s string) int {
 		case s[i] == '\\' && quote[0] == '"':
 			i++
 		case strings.HasPrefix(s[i:], quote):
-			for len(quote) > 1 && strings.HasPrefix(s[i+1:], quote) { // a long one may end in quotes of its own
+			for len(quote) > 1 && strings.HasPrefix(s[i+1:], quote) { // content may end in quotes
 				i++
 			}
 			return i + len(quote)

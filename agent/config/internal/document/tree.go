@@ -13,42 +13,42 @@ import (
 	"github.com/BurntSushi/toml"
 )
 
-// The TOML library tells where a key stands by the key's name alone, so that in a file with several [[route]] all that
-// it says is about the last of them. Hence the text is cut into blocks, one for each table header, and each is decoded by
-// itself: there a name is of one key. The result is one tree, every part of which knows its line.
+// The TOML library tracks positions by key name, so with several [[route]] tables it reports only
+// the last one's. The text is therefore split into one block per table header, in which key names
+// are unique. The blocks are decoded separately and merged into one tree with line numbers.
 
-// table is a TOML table, of whichever spelling.
+// table is a TOML table in any syntax: header, inline or dotted keys.
 type table struct {
-	line func() int // line of its header, or of its first key
+	line func() int // line of the header, or of the first key
 	keys map[string]*Value
 }
 
-// Value is what stands behind a key, or an element of a list.
+// Value is the value of a key or an element of a list.
 type Value struct {
 	line   func() int
 	Raw    any    // string, int64, float64, bool or time.Time; nil for a table or list
-	table  *table // nil if it is none
+	table  *table // nil unless the value is a table
 	List   []*Value
 	IsList bool
 
-	visited      bool // variables have been put in
-	hasVariables bool // it had some
-	unresolved   bool // one could not be put in, which was noted
+	visited      bool // expandVariables has run
+	hasVariables bool // the string contained variables
+	unresolved   bool // a variable could not be expanded; the error is recorded
 }
 
-// Line returns where it stands.
+// Line returns the value's line number.
 func (v *Value) Line() int { return v.line() }
 
-// fixedLine returns a function for table.at and value.at.
+// fixedLine returns a constant function for table.line and Value.line.
 func fixedLine(n int) func() int { return func() int { return n } }
 
-// Bounds of the search for blocks, which tries again and again.
+// Limits for splitBlocks, which parses repeatedly.
 const (
-	maxInvalidBlocks = 16  // blocks with bad syntax
-	maxBoundaryTries = 200 // lines in one block that start with "[" and begin no other
+	maxInvalidBlocks = 16  // blocks with syntax errors
+	maxBoundaryTries = 200 // lines per block that start with "[" but are not headers
 )
 
-// parseTree returns the tree of all that can be read of the text, and the first mistake of syntax, or nil.
+// parseTree returns the tree of the parsable parts of text and the first syntax error, if any.
 func parseTree(text string) (*table, *toml.ParseError) {
 	root := &table{line: fixedLine(1), keys: map[string]*Value{}}
 	if n := firstTooDeepLine(text); n > 0 {
@@ -79,7 +79,6 @@ func parseTree(text string) (*table, *toml.ParseError) {
 	return root, syntaxErr
 }
 
-// firstSyntaxError returns the first mistake of syntax, or nil.
 func firstSyntaxError(text string) *toml.ParseError {
 	_, err := toml.Decode(text, &map[string]any{})
 	if err == nil {
@@ -93,19 +92,19 @@ func firstSyntaxError(text string) *toml.ParseError {
 	return &e
 }
 
-// block is a piece of the file that is whole: what stands before the first table header, or one with what belongs to it.
+// block is a separately parsable part of the file: the top-level keys, or a header and its keys.
 type block struct {
 	hasHeader bool
-	firstLine int // line in the file
+	firstLine int
 	lines     []string
 	root      map[string]toml.Primitive
 	md        toml.MetaData
 }
 
-// boundary is a place where a block may begin.
+// boundary is a position at which a block may begin.
 type boundary struct{ offset, line int }
 
-// blockBoundaries returns the lines that start with "[", and the end of the text.
+// blockBoundaries returns the lines that start with "[", followed by the end of text.
 func blockBoundaries(text string) []boundary {
 	var out []boundary
 	offset, n := 0, 1
@@ -119,9 +118,9 @@ func blockBoundaries(text string) []boundary {
 	return append(out, boundary{len(text), n})
 }
 
-// splitBlocks cuts the text before each table header. A line that starts with "[" is one if what stands before it, from the
-// last header on, is whole; inside of a list or a long string it is not. Where the syntax is bad, we go on at the next
-// line that starts with "["; skipped is where the first piece begins that is left out so, or 0.
+// splitBlocks splits text before each table header. A line that starts with "[" is a header if the
+// text since the previous header parses, which it does not inside a list or multi-line string. An
+// invalid block is skipped up to the next such line; skipped is the line of the first one, or 0.
 func splitBlocks(text string) (out []*block, skipped int) {
 	at := boundary{0, 1}
 	for next, broken := blockBoundaries(text), 0; at.offset < len(text) && broken < maxInvalidBlocks; {
@@ -146,10 +145,9 @@ func splitBlocks(text string) (out []*block, skipped int) {
 	return out, skipped
 }
 
-// limitBoundaries returns the places where a block is tried to end.
 func limitBoundaries(next []boundary) []boundary { return next[:min(len(next), maxBoundaryTries)] }
 
-// newBlock returns nil if the text is not whole.
+// newBlock returns nil if text does not parse.
 func newBlock(text string, first int, header bool) *block {
 	b := &block{hasHeader: header, firstLine: first, root: map[string]toml.Primitive{}}
 	var err error
@@ -160,13 +158,13 @@ func newBlock(text string, first int, header bool) *block {
 	return b
 }
 
-// headerTable returns the table that the block's header begins, and whether the header has two brackets.
+// headerTable returns the table that the header opens and whether the header has double brackets.
 func (b *block) headerTable(header toml.Key) (t *table, isList bool) {
 	m := b.root
 	for _, name := range header {
 		p := m[name]
 		var raw any
-		_ = b.md.PrimitiveDecode(p, &raw) // anything fits
+		_ = b.md.PrimitiveDecode(p, &raw) // cannot fail for any
 		_, isTable := raw.(map[string]any)
 		isList = !isTable
 		if isList {
@@ -177,16 +175,16 @@ func (b *block) headerTable(header toml.Key) (t *table, isList bool) {
 			p = list[0]
 		}
 		m = nil
-		_ = b.md.PrimitiveDecode(p, &m) // it is a table: a header makes no other
+		_ = b.md.PrimitiveDecode(p, &m) // a header always yields a table
 	}
 	t = b.buildTable(m, nil)
 	t.line = fixedLine(b.firstLine)
 	return t, isList
 }
 
-// buildTable returns the tree of a buildTable. Inside of a list, the library does not know where keys stand: there at is the place
-// of the list's element; elsewhere it is nil. Places are looked up only when they are asked for, since each costs a look at
-// the whole block.
+// buildTable returns the tree for a table. Inside a list the library has no key positions, so at
+// gives the line of the list element; elsewhere it is nil. Lines are computed lazily, because each
+// lookup scans the whole block.
 func (b *block) buildTable(m map[string]toml.Primitive, at func() int) *table {
 	t := &table{line: at, keys: map[string]*Value{}}
 	for name, p := range m {
@@ -198,7 +196,6 @@ func (b *block) buildTable(m map[string]toml.Primitive, at func() int) *table {
 	return t
 }
 
-// firstKeyLine returns the line of the key that comes first.
 func (t *table) firstKeyLine() int {
 	first := math.MaxInt
 	for _, v := range t.keys {
@@ -213,11 +210,11 @@ func (b *block) buildValue(p toml.Primitive, at func() int) *Value {
 		v.line = sync.OnceValue(func() int { return b.lineOf(p, v) })
 	}
 	var raw any
-	_ = b.md.PrimitiveDecode(p, &raw) // anything fits
+	_ = b.md.PrimitiveDecode(p, &raw) // cannot fail for any
 	switch raw.(type) {
 	case map[string]any:
 		var m map[string]toml.Primitive
-		_ = b.md.PrimitiveDecode(p, &m) // it is one
+		_ = b.md.PrimitiveDecode(p, &m) // known to be a table
 		if v.table = b.buildTable(m, at); len(m) == 0 {
 			v.table.line = v.line
 		}
@@ -232,7 +229,7 @@ func (b *block) buildValue(p toml.Primitive, at func() int) *Value {
 func (b *block) buildList(v *Value, p toml.Primitive, at func() int) {
 	v.IsList = true
 	var elements []toml.Primitive
-	_ = b.md.PrimitiveDecode(p, &elements) // it is a list
+	_ = b.md.PrimitiveDecode(p, &elements) // known to be a list
 	lines := sync.OnceValue(func() []int { return b.elementLines(v.line(), len(elements)) })
 	for i, e := range elements {
 		where := at
@@ -243,7 +240,7 @@ func (b *block) buildList(v *Value, p toml.Primitive, at func() int) {
 	}
 }
 
-// addSubtable puts a table in its place. What does not fit there is a mistake of syntax, which was noted.
+// addSubtable inserts sub at header. It ignores conflicts, which are reported as syntax errors.
 func (t *table) addSubtable(header toml.Key, isList bool, sub *table) {
 	for _, name := range header[:len(header)-1] {
 		v := t.keys[name]

@@ -19,7 +19,7 @@ type Item struct {
 	Line int
 }
 
-// String returns a string without the blanks around it, and false if there is none that could be used.
+// String returns the trimmed string at key, and false if it is absent or invalid.
 func (s *Section) String(key, example string) (string, bool) {
 	v := s.Get(key)
 	if v == nil {
@@ -32,8 +32,8 @@ func (s *Section) String(key, example string) (string, bool) {
 	return trimInvisible(t), ok
 }
 
-// ExactString returns a string of which every character counts, as it is compared with what other hosts or earlier runs have. Blanks or
-// quotes around it stay, with a warning.
+// ExactString is like String but keeps surrounding spaces or quotes and warns about them. It is for
+// values that are compared with those of other hosts or earlier runs.
 func (s *Section) ExactString(key, example string) (string, bool) {
 	bare, ok := s.String(key, example)
 	if !ok {
@@ -52,7 +52,7 @@ func (s *Section) ExactString(key, example string) (string, bool) {
 	return t, true
 }
 
-// StringOr returns a string, or def and false if there is none that could be used.
+// StringOr returns the string at key, or def and false if it is absent or invalid.
 func (s *Section) StringOr(key, def string) (string, bool) {
 	s.SetDefault(key, def)
 	if t, ok := s.String(key, strconv.Quote(def)); ok {
@@ -61,11 +61,12 @@ func (s *Section) StringOr(key, def string) (string, bool) {
 	return def, false
 }
 
-// Enum returns which of some fixed words stands there, in any case and joined by -, _ or a blank, or def if none does.
+// Enum returns the element of words that the value matches, or def. Matching ignores case, hyphens,
+// underscores and spaces.
 func (s *Section) Enum(key, def string, words ...string) string {
 	s.SetDefault(key, def)
 	if v := s.Get(key); v != nil && slices.Contains(words, fmt.Sprint(v.Raw)) {
-		return fmt.Sprint(v.Raw) // 503 is "503"
+		return fmt.Sprint(v.Raw) // accept 503 for "503"
 	}
 	last := len(words) - 1
 	t, ok := s.String(key, strconv.Quote(words[last]))
@@ -83,13 +84,13 @@ func (s *Section) Enum(key, def string, words ...string) string {
 	return def
 }
 
-// equalIgnoringSeparators reports whether two texts differ only in case and in how their words are joined.
+// equalIgnoringSeparators compares a and b, ignoring case, hyphens, underscores and spaces.
 func equalIgnoringSeparators(a, b string) bool {
 	joined := strings.NewReplacer("-", "", "_", "", " ", "").Replace
 	return strings.EqualFold(joined(a), joined(b))
 }
 
-// Strings returns the elements of a list of strings, or the one string that stands in its place.
+// Strings returns the list of strings at key. A single string counts as a list of one.
 func (s *Section) Strings(key, example string) []Item {
 	v := s.Get(key)
 	if v == nil {
@@ -117,8 +118,8 @@ func (s *Section) Strings(key, example string) []Item {
 	return out
 }
 
-// SplitStrings is Texts for hosts and networks, in which neither commas nor blanks can stand: so these part several in one string. A template
-// stays whole.
+// SplitStrings is like Strings but also applies [Item.Split]. It is for hosts and networks, which
+// cannot contain commas or spaces.
 func (s *Section) SplitStrings(key, example string) (out []Item) {
 	for _, it := range s.Strings(key, example) {
 		out = append(out, it.Split()...)
@@ -126,8 +127,7 @@ func (s *Section) SplitStrings(key, example string) (out []Item) {
 	return out
 }
 
-// Split returns the names in an item, which commas, semicolons or spaces separate. A template stays
-// whole.
+// Split splits an item at commas, semicolons and spaces, unless it contains a template.
 func (it Item) Split() (out []Item) {
 	names := strings.FieldsFunc(it.Text, func(r rune) bool { return r == ',' || r == ';' || unicode.IsSpace(r) })
 	if len(names) == 0 || strings.Contains(it.Text, "{{") {
@@ -139,7 +139,7 @@ func (it Item) Split() (out []Item) {
 	return out
 }
 
-// Elements returns those of a list, or the one value that stands in its place.
+// Elements returns the elements of a list, or v alone if it is not a list.
 func (v *Value) Elements() []*Value {
 	if v.IsList {
 		return v.List
@@ -147,10 +147,10 @@ func (v *Value) Elements() []*Value {
 	return []*Value{v}
 }
 
-// Bool returns a boolean; false if there is none.
+// Bool returns the boolean at key, or false.
 func (s *Section) Bool(key string) bool { return s.BoolOr(key, false) }
 
-// BoolOr returns a boolean, or def if there is none.
+// BoolOr returns the boolean at key, or def.
 func (s *Section) BoolOr(key string, def bool) bool {
 	s.SetDefault(key, def)
 	v := s.Get(key)
@@ -165,7 +165,7 @@ func (s *Section) BoolOr(key string, def bool) bool {
 	return b
 }
 
-// Integer returns a whole number from low to high, or def if there is none.
+// Integer returns the integer at key if it is between low and high, or def.
 func (s *Section) Integer(key string, def, low, high int) int {
 	s.SetDefault(key, def)
 	v := s.Get(key)
@@ -184,8 +184,8 @@ func (s *Section) Integer(key string, def, low, high int) int {
 	return def
 }
 
-// StatusCodes returns the elements of a list of numbers, each of which must be right, and there once, or def if there is no
-// list. want says which are right.
+// StatusCodes returns the list of HTTP status codes at key, or def. Each must be unique and satisfy
+// isValid; want describes the valid codes in messages.
 func (s *Section) StatusCodes(key string, def []int, want string, isValid func(int64) bool) []int {
 	s.SetDefault(key, def)
 	v := s.Get(key)
@@ -213,7 +213,7 @@ func (s *Section) StatusCodes(key string, def []int, want string, isValid func(i
 	return out
 }
 
-// PositiveFloat returns a finite number above 0 and up to high, or def if there is none.
+// PositiveFloat returns the number at key if it is finite and in (0, high], or def.
 func (s *Section) PositiveFloat(key string, def, high float64) float64 {
 	s.SetDefault(key, def)
 	v := s.Get(key)
@@ -237,7 +237,7 @@ func (s *Section) PositiveFloat(key string, def, high float64) float64 {
 	return f
 }
 
-// Duration returns a length of time from low to high, or def if there is none. A number without a unit is a mistake.
+// Duration returns the duration at key if it is between low and high, or def. A unit is required.
 func (s *Section) Duration(key string, def, low, high time.Duration) time.Duration {
 	if def > 0 {
 		s.SetDefault(key, FormatDuration(def))
@@ -276,7 +276,8 @@ func (s *Section) Duration(key string, def, low, high time.Duration) time.Durati
 	return def
 }
 
-// reportMissingUnit notes a duration that is a mere number. What it is told to be must be right: many a 500 is meant as milliseconds.
+// reportMissingUnit records an error for a duration without a unit. It suggests seconds only if the
+// result is in range, because a value such as 500 often means milliseconds.
 func (s *Section) reportMissingUnit(key string, v *Value, number string, low, high time.Duration) {
 	shown := number
 	if _, isString := v.Raw.(string); isString {
@@ -290,7 +291,7 @@ func (s *Section) reportMissingUnit(key string, v *Value, number string, low, hi
 	s.Errorf(v.line(), `%s is %s without a unit: use "%ss" for seconds`, s.FullKey(key), shown, number)
 }
 
-// FormatDuration writes a duration as a person would: "1m", not "1m0s".
+// FormatDuration formats d without trailing zero units: "1m", not "1m0s".
 func FormatDuration(d time.Duration) string {
 	if d > time.Minute && d%time.Minute != 0 && d%time.Second == 0 {
 		return fmt.Sprintf("%ds", d/time.Second)
@@ -305,7 +306,7 @@ func FormatDuration(d time.Duration) string {
 	return t
 }
 
-// typeName returns what a value is, in words.
+// typeName describes the type of v for messages.
 func (v *Value) typeName() string {
 	switch v.Raw.(type) {
 	case string:
@@ -323,7 +324,7 @@ func (v *Value) typeName() string {
 	return "a table"
 }
 
-// Describe returns a value of a list as a message has it.
+// Describe formats a list element for messages.
 func (v *Value) Describe() string {
 	switch r := v.Raw.(type) {
 	case string:

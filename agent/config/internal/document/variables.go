@@ -13,28 +13,28 @@ import (
 	"unicode/utf8"
 )
 
-// Variables are those of the environment that a file has used, each as often as it did.
+// Variables lists the environment variable references in a file, one entry per use.
 type Variables []Variable
 
 // Variable is one ${NAME} in a string.
 type Variable struct {
-	Key                string // in full
+	Key                string // full key of the setting
 	Name, value        string
-	original, expanded string // the whole string
+	original, expanded string // the whole string, before and after expansion
 	line               int
 }
 
-// maxExpandedBytes is the most bytes that all variables of a file may bring into it.
+// maxExpandedBytes limits the total size of the variable values expanded in one file.
 const maxExpandedBytes = 1 << 20
 
-// variableRef is $${, or ${ with perhaps NAME} or NAME:-default} behind it.
+// variableRef matches $${, ${NAME}, ${NAME:-default} or a malformed ${.
 var variableRef = regexp.MustCompile(`\$\$\{|\$\{(?:([A-Za-z_]\w*)(:-[^{}]*)?\})?`)
 
-// unbracedVariable is a variable as the shell also takes it. A dollar within a word is rather a piece of a password.
+// unbracedVariable matches $NAME, except inside a word, where it is probably part of a password.
 var unbracedVariable = regexp.MustCompile(`(?:^|[\s'"=:/])\$([A-Z][A-Z\d_]+)\b`)
 
-// expandVariables puts variables into a value, once, when it is first asked for: who reads one key needs only the variables of that. As the
-// file has been parsed by then, a variable cannot add keys.
+// expandVariables expands v on first access, so that reading one key requires only that key's
+// variables. The file is already parsed, so a variable cannot inject keys.
 func (s *Section) expandVariables(key string, v *Value) {
 	if v == nil || v.visited {
 		return
@@ -64,7 +64,7 @@ func (s *Section) expandVariables(key string, v *Value) {
 	for i := first; i < len(s.Variables); i++ {
 		u := &s.Variables[i]
 		u.Key, u.original, u.expanded, u.line = s.FullKey(key), trimInvisible(original), trimInvisible(text), v.line()
-		if InQuotes(u.value) { // as docker's --env-file leaves them
+		if InQuotes(u.value) { // docker's --env-file keeps quotes
 			s.Warnf(u.line, "%s: the value of %s includes its surrounding quotes: set it without them",
 				u.Key, u.Name)
 		}
@@ -72,7 +72,8 @@ func (s *Section) expandVariables(key string, v *Value) {
 	v.Raw, v.hasVariables = text, true
 }
 
-// resolveVariable returns what a reference stands for. An empty variable is as one that is not set: "${HOST}:80" must not become all addresses.
+// resolveVariable returns the value of a reference. An empty variable counts as unset, so that
+// "${HOST}:80" cannot turn into all addresses.
 func (f *Diagnostics) resolveVariable(ref string) (string, error) {
 	m := variableRef.FindStringSubmatch(ref)
 	name, def := m[1], m[2]
@@ -107,13 +108,14 @@ func (f *Diagnostics) resolveVariable(ref string) (string, error) {
 	return value, nil
 }
 
-// InQuotes reports whether a text begins and ends with quotes of any kind, which were most likely not meant to be part of it.
+// InQuotes reports whether s begins and ends with any kind of quote, which is usually unintended.
 func InQuotes(s string) bool {
 	const quotes = "\"'`“”„‘’«»"
 	return len(s) > 2 && strings.TrimLeft(s, quotes) != s && strings.TrimRight(s, quotes) != s
 }
 
-// coerced returns what a value is. Variables stand only in strings, so one that has some is the number or the switch that it spells.
+// coerced returns v.Raw. Variables can appear only in strings, so a string with variables is
+// converted to a number or boolean if it parses as one.
 func (v *Value) coerced() any {
 	text, _ := v.Raw.(string)
 	if text = strings.ToLower(trimInvisible(text)); !v.hasVariables {
@@ -131,14 +133,15 @@ func (v *Value) coerced() any {
 	return v.Raw
 }
 
-// Lengths of values. One of fewer than shortValueLen bytes is too often there by chance to be hidden but in its own string, or in messages
-// about its line; one of longValueLen or more is hidden also within a word.
+// Values shorter than shortValueLen occur too often by chance, so they are redacted only within
+// their own string or in messages about their line. From longValueLen on, even inside a word.
 const shortValueLen, longValueLen = 4, 8
 
-// Redactor returns a function that writes ${NAME} for each value in a text, be it in quotes, in a URL or in lower case.
+// Redactor returns a function that replaces variable values in a text with ${NAME}, including their
+// quoted, URL-escaped and lowercase forms.
 func (all Variables) Redactor() func(string) string { return all.redactorForLine(0) }
 
-// redactorForLine is for messages about a line, which may quote any word of the values there.
+// redactorForLine is like Redactor, but also redacts single words of the values on that line.
 func (all Variables) redactorForLine(line int) func(string) string {
 	names := map[string]string{}
 	for _, v := range all {
@@ -148,7 +151,8 @@ func (all Variables) redactorForLine(line int) func(string) string {
 		}
 		var forms []string
 		if len(v.value) >= shortValueLen || v.line == line {
-			forms = []string{v.value, fmt.Sprintf("%.64s", v.value), fmt.Sprintf("%.200s", v.value)} // as messages cut it
+			// Include the truncated forms that messages use.
+			forms = []string{v.value, fmt.Sprintf("%.64s", v.value), fmt.Sprintf("%.200s", v.value)}
 		}
 		for word := range strings.FieldsFuncSeq(v.value, isWordSeparator) {
 			common := slices.Contains([]string{"http", "https", "localhost", "127.0.0.1", "backhand"}, word)
@@ -166,7 +170,7 @@ func (all Variables) redactorForLine(line int) func(string) string {
 			}
 		}
 	}
-	var byFirst [256][]string // the longest first
+	var byFirst [256][]string // indexed by first byte, longest first
 	for _, form := range slices.SortedFunc(maps.Keys(names), func(a, b string) int { return len(b) - len(a) }) {
 		byFirst[form[0]] = append(byFirst[form[0]], form)
 	}
@@ -186,10 +190,11 @@ func (all Variables) redactorForLine(line int) func(string) string {
 	}
 }
 
-// identifierPattern is what a message about an expression may quote of it.
+// identifierPattern matches the parts of an expression that a message may quote.
 var identifierPattern = regexp.MustCompile(`\w{3,}`)
 
-// urlParts returns what is shown of a URL or a path once it has been taken apart: its address, and its path without the last slash.
+// urlParts returns the parts of a URL or path that messages show separately: host:port, and the
+// path without trailing slashes.
 func urlParts(value string) (pieces []string) {
 	u, err := url.Parse(value)
 	if err != nil {
@@ -204,7 +209,8 @@ func urlParts(value string) (pieces []string) {
 	return pieces
 }
 
-// matchesWholeValueAt reports whether a value stands at an index of a text, and is no mere piece of another word, number or address.
+// matchesWholeValueAt reports whether value occurs at text[i] and is not merely part of a longer
+// word, number or address.
 func matchesWholeValueAt(text string, i int, value string) bool {
 	if !strings.HasPrefix(text[i:], value) {
 		return false
