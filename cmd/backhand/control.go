@@ -1,9 +1,11 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -64,7 +66,27 @@ func reloadCommand() *cli.Command {
 				return err
 			}
 			fmt.Fprintln(c.App.Writer, "reloaded")
+			printWarnings(c.Context, c.App.ErrWriter, agent)
 			return nil
 		}),
+	}
+}
+
+// printWarnings prints the agent's configuration warnings in the format of the check command. The
+// agent reports those about access rules as findings. If it does not respond, nothing is printed.
+func printWarnings(ctx context.Context, w io.Writer, a *agent.Client) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	view, err := a.View(ctx)
+	if err != nil {
+		return
+	}
+	for _, f := range view.Findings {
+		if f.Kind == "access" {
+			view.Warnings = append(view.Warnings, f.Text)
+		}
+	}
+	for _, text := range view.Warnings {
+		fmt.Fprintf(w, "warning: %s\n", text)
 	}
 }
