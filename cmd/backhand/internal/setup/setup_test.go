@@ -1,7 +1,9 @@
 package setup
 
 import (
+	"net"
 	"net/netip"
+	"os"
 	"strings"
 	"testing"
 )
@@ -74,5 +76,22 @@ func TestTheMapIsNotOpenedToAPublicNetwork(t *testing.T) {
 	w := Wish{Accept: []netip.Prefix{netip.MustParsePrefix("203.0.113.0/24"), netip.MustParsePrefix("10.58.4.0/24")}}
 	if text := w.Text(); !strings.HasSuffix(text, `allow = ["127.0.0.0/8", "::1/128", "10.58.4.0/24"]`+"\n") {
 		t.Error(text)
+	}
+}
+
+// Holder parses the text of doctor.TCPHolders, so this test fails if that format changes.
+func TestHolderReturnsProgramNameWithoutPID(t *testing.T) {
+	comm, err := os.ReadFile("/proc/self/comm")
+	if err != nil {
+		t.Skip(err)
+	}
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	got := Holder(netip.MustParseAddrPort(ln.Addr().String()))
+	if want := strings.TrimSpace(string(comm)); got != want {
+		t.Errorf("Holder = %q, want %q", got, want)
 	}
 }
