@@ -4,15 +4,10 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
 	"fmt"
 	"io"
 	"log"
-	"math/big"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -191,18 +186,14 @@ func paints(t *testing.T) string {
 	return ln.Addr().String()
 }
 
-// named is a server over TLS whose certificate has that name.
+// named starts a TLS server with httptest's certificate, in which name replaces example.com. Both
+// must have the same length. The signature becomes invalid, but clients check the name first.
 func named(t *testing.T, name string) string {
 	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), DNSNames: []string{name}, NotAfter: time.Now().Add(time.Hour)}
-	cert, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	original := httptest.NewTLSServer(http.NotFoundHandler())
+	original.Close()
+	cert := bytes.ReplaceAll(original.Certificate().Raw, []byte("example.com"), []byte(name))
+	key := original.TLS.Certificates[0].PrivateKey
 	s := httptest.NewUnstartedServer(http.NotFoundHandler())
 	s.Config.ErrorLog = log.New(io.Discard, "", 0) // of clients that do not trust it
 	s.TLS = &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{cert}, PrivateKey: key}}}
@@ -215,7 +206,7 @@ func TestNothingThatAnswersPaintsTheTerminal(t *testing.T) {
 	_, file := startEngine(t, "[[farm]]\nname = \"jobs\"\nmember = [ { name = \"app01\", url = \"http://127.0.0.1:1\" } ]\n")
 	for _, tt := range []struct{ name, at, says string }{
 		{"a head that is none", "http://" + paints(t), "malformed MIME header"},
-		{"a certificate of another name", named(t, "x\x1b[2J"), "certificate"},
+		{"a certificate of another name", named(t, "evil\x1b[2J.io"), "certificate is valid for evil"},
 	} {
 		for _, command := range []string{"balance jobs --engine " + tt.at, "mirror --config " + file + " " + tt.at + "/athena"} {
 			t.Run(tt.name+" to "+command[:7], func(t *testing.T) {
