@@ -6,7 +6,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"backhand/agent"
 	"backhand/agent/config"
 	"backhand/gossip/node"
 )
@@ -92,15 +91,4 @@ func verifyCookie(c *cli.Context) error {
 // instruction says what a cookie says.
 func instruction(do, target string, expires time.Time) string {
 	return do + " " + node.Printable(target) + ", until " + expires.UTC().Format("2006-01-02 15:04:05 UTC")
-}
-
-// orders writes what an application says by cookies of where the request goes, and what becomes of that.
-func (p *explainPrinter) orders(e agent.Explanation) {
-	for _, o := range e.Orders {
-		what := "routing cookie"
-		if o.Do != "" {
-			what += " (" + instruction(o.Do, o.Target, o.Expires) + ")"
-		}
-		fmt.Fprintf(p.w, "%s: %s\n", what, o.Why)
-	}
 }

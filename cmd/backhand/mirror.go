@@ -84,11 +84,3 @@ func printMirrored(w io.Writer, done []agent.Mirrored) {
 		}
 	}
 }
-
-// counted returns "1 farm" or "2 farms".
-func counted(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
-}

@@ -3,10 +3,8 @@ package main
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -38,25 +36,6 @@ func statusCommand() *cli.Command {
 				return onScreen(w).run(c, true)
 			}
 			return viewing{show: func(v status.View) error { return v.WriteWatch(w, terminalWidth(w), 0) }}.run(c, true)
-		}),
-	}
-}
-
-func eventsCommand() *cli.Command {
-	return &cli.Command{
-		Name: "events", Usage: "list member outages and recoveries, request errors and operator actions",
-		Description: "The agent keeps the last 200 events since it started, in the order in " +
-			"which it learned of them.",
-		Flags: controlFlags(
-			jsonFlag(),
-			&cli.BoolFlag{
-				Name: "watch", Aliases: []string{"w"},
-				Usage: "print a line whenever an event begins, changes or ends, until Ctrl-C",
-			},
-		),
-		Action: noArgs(func(c *cli.Context) error {
-			p := &eventPrinter{w: c.App.Writer, asJSON: c.Bool("json"), watch: c.Bool("watch")}
-			return viewing{show: p.show}.run(c, p.watch)
 		}),
 	}
 }
@@ -136,44 +115,4 @@ func onScreen(w io.Writer) viewing {
 				"%v\n", wipe, since.Format(time.TimeOnly), why)
 		},
 	}
-}
-
-// eventPrinter prints the events of views that it has not printed as they are.
-type eventPrinter struct {
-	w             io.Writer
-	asJSON, watch bool
-	printed       map[printedEvent]bool
-}
-
-type printedEvent struct {
-	started int64 // of the agent: the next one counts anew
-	id      uint64
-	state   string
-	lasts   bool
-}
-
-func (p *eventPrinter) show(v status.View) (err error) {
-	if v.Events == nil {
-		return fmt.Errorf(
-			"the running agent (version %q) does not record events: restart it with this binary",
-			v.Agent.Version)
-	}
-	slices.Reverse(v.Events)
-	if p.asJSON && !p.watch {
-		return printJSON(p.w, v.Events)
-	}
-	before := p.printed
-	p.printed = map[printedEvent]bool{}
-	for _, e := range v.Events {
-		key := printedEvent{v.Agent.Started.UnixNano(), e.ID, e.State, e.Until.IsZero()}
-		p.printed[key] = true
-		switch {
-		case err != nil, before[key]:
-		case p.asJSON:
-			err = json.NewEncoder(p.w).Encode(e)
-		default:
-			_, err = fmt.Fprintln(p.w, e.Line(v.Now))
-		}
-	}
-	return err
 }

@@ -112,14 +112,6 @@ func convertHAProxy(c *converter, top *directive) {
 	}
 }
 
-// after returns the argument behind a word.
-func (d *directive) after(word string) string {
-	if i := slices.Index(d.from(0), word); i >= 0 {
-		return d.arg(i + 1)
-	}
-	return ""
-}
-
 // file returns a path that may be below a base of the global section.
 func (h haproxy) file(base, name string) string {
 	if !path.IsAbs(name) {

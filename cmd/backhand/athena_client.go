@@ -18,7 +18,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"backhand/agent/config"
-	"backhand/gossip/node"
 	"backhand/status/athena"
 )
 
@@ -194,12 +193,4 @@ func (e *engine) decode(r athena.Reply, into any) error {
 			shown(err.Error()))
 	}
 	return nil
-}
-
-// shown is what somebody else said, as one line for a terminal, shortened.
-func shown(s string) string {
-	if len(s) > maxEngineError {
-		s = strings.ToValidUTF8(s[:maxEngineError], "") + "..."
-	}
-	return node.Printable(s)
 }

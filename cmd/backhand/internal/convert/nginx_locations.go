@@ -422,16 +422,6 @@ func addresses(list []*directive, r *rule) []*rule {
 	return []*rule{some}
 }
 
-// option returns what stands behind "name=" in the arguments.
-func (d *directive) option(name string) string {
-	for _, a := range d.from(0) {
-		if key, value, _ := strings.Cut(a, "="); strings.EqualFold(key, name) {
-			return value
-		}
-	}
-	return ""
-}
-
 func (n nginx) rate(r *rule, d *directive) {
 	for _, zone := range n.http.all("limit_req_zone/$remote_addr limit_req_zone/$binary_remote_addr") {
 		if strings.HasPrefix(zone.option("zone"), d.option("zone")+":") && r.get("rate") == "" {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -14,171 +13,155 @@ import (
 	"backhand/gossip/node"
 )
 
-// MaxSize is the most bytes that a file may have.
-const MaxSize = 4 << 20
-
-const (
-	maxFiles  = 2000
-	maxRounds = 200 // of withdrawing settings that an agent rejects
-	maxDepth  = 32  // of blocks, and of files that include others
-)
-
-// directive is one statement of the source. Its methods take nil for one that is not there.
-type directive struct {
-	name  string // in lower case; that of a section of Apache begins with <
-	args  []string
-	block []*directive
-	file  string
-	line  int
-	text  string // as it is shown
-
-	notes []note
-	spare note // what is said of it if nothing else is
-	frame bool // it only holds others
-
-	parent    *directive
-	order     int    // position in the configuration, with includes expanded
-	only      match  // a condition that holds for all requests to which it applies
-	hasRules  bool   // it is a block in the scope of some rule
-	converted bool   // a rule or a table was made from it
-	failed    bool   // see fail
-	checked   bool   // the final pass has dealt with it
-	closed    string // the scope that answers 403 on its account
-}
-
-// link sets the parent and the order of all directives inside d.
-func (d *directive) link(count *int) {
-	for _, e := range d.block {
-		*count++
-		e.parent, e.order = d, *count
-		e.link(count)
-	}
-}
-
-// inside reports whether d, or a block around it, matches one of the patterns.
-func (d *directive) inside(patterns string) bool {
-	return d != nil && (d.is(patterns) || d.parent.inside(patterns))
-}
-
-// lostReason returns the first recorded reason why d is not converted, or "".
-func (d *directive) lostReason() string {
-	if i := slices.IndexFunc(d.notes, func(n note) bool { return n.kind == Lost }); i >= 0 {
-		return d.notes[i].why
-	}
-	return ""
-}
-
-type note struct {
-	kind Kind
-	why  string
-}
-
-var password = regexp.MustCompile(`(^stats auth|password) +\S.*`)
-
-func newDirective(file string, line int, text string, words []string) *directive {
-	text = password.ReplaceAllString(strings.Join(strings.Fields(text), " "), "$1 ...") // the result may be read by all
-	return &directive{name: strings.ToLower(words[0]), args: words[1:], file: node.Printable(file), line: line, text: node.Printable(text)}
-}
-
-func (d *directive) note(kind Kind, why string) {
-	if n := (note{kind, node.Printable(why)}); d != nil && !slices.Contains(d.notes, n) {
-		d.notes = append(d.notes, n)
-	}
-}
-
-// otherwise says what holds of it, and of all in it, unless they stand in the result or have a note.
-func (d *directive) otherwise(kind Kind, why string) {
-	d.has(func(d *directive) bool { d.spare = note{kind, why}; return false })
-}
-
-// arg returns an argument, or "".
-func (d *directive) arg(i int) string {
-	if rest := d.from(i); len(rest) > 0 {
-		return rest[0]
-	}
-	return ""
-}
-
-// from returns the arguments from the i-th on.
-func (d *directive) from(i int) []string {
-	if d == nil || i < 0 || i > len(d.args) {
-		return nil
-	}
-	return d.args[i:]
-}
-
-// is reports whether it is one of those, by blanks: patterns of a name, or of "name/first argument".
-func (d *directive) is(patterns string) bool {
-	for p := range strings.FieldsSeq(patterns) {
-		if d == nil {
-			break
-		}
-		name := d.name
-		if strings.Contains(p, "/") {
-			name += "/" + strings.ToLower(d.arg(0))
-		}
-		if ok, _ := path.Match(p, name); ok {
-			return true
-		}
-	}
-	return false
-}
-
-// all returns those of its block that are one of the patterns.
-func (d *directive) all(patterns string) (out []*directive) {
-	if d != nil {
-		for _, e := range d.block {
-			if e.is(patterns) {
-				out = append(out, e)
+// word reads the one that text begins with. It ends at a blank or at one of ends, outside of quotes. A backslash stays, as
+// patterns need it, unless it stands before one of escaped.
+func word(text, ends, escaped string) (w, rest string, closed bool) {
+	var b strings.Builder
+	var quote byte
+	for i := 0; i < len(text); i++ {
+		switch ch := text[i]; {
+		case ch == '\\' && i+1 < len(text):
+			if i++; strings.IndexByte(escaped, text[i]) < 0 {
+				b.WriteByte(ch)
 			}
+			b.WriteByte(text[i])
+		case i == 0 && (ch == '"' || ch == '\''):
+			quote = ch
+		case quote != 0 && ch == quote:
+			return b.String(), text[i+1:], true
+		case quote == 0 && i > 0 && strings.IndexByte(" \t\n"+ends, ch) >= 0 && text[i-1:i+1] != "${":
+			return b.String(), text[i:], true
+		default:
+			b.WriteByte(ch)
 		}
 	}
-	return out
+	return b.String(), "", quote == 0
 }
 
-// has reports whether something holds of it, or of any within it.
-func (d *directive) has(holds func(*directive) bool) bool {
-	return d != nil && (holds(d) || slices.ContainsFunc(d.block, func(e *directive) bool { return e.has(holds) }))
-}
-
-func (d *directive) holds(patterns string) bool {
-	return d.has(func(e *directive) bool { return e.is(patterns) })
-}
-
-// scope is the blocks that count for something, the outermost first.
-type scope []*directive
-
-func (s scope) with(d ...*directive) scope { return slices.Concat(s, d) }
-
-// all returns those of all blocks.
-func (s scope) all(patterns string) (out []*directive) {
-	for _, d := range s {
-		out = append(out, d.all(patterns)...)
-	}
-	return out
-}
-
-const overruled = "another directive overrides it"
-
-// inner returns those of the innermost block that has any.
-func (s scope) inner(patterns string) (out []*directive) {
-	for _, d := range s {
-		if found := d.all(patterns); found != nil {
-			for _, old := range out {
-				old.otherwise(Needless, overruled)
-			}
-			out = found
+// wordsOf returns those of a line, and the line without its comment.
+func wordsOf(line, ends, escaped string) (words []string, _ string) {
+	for rest := line; ; {
+		if rest = strings.TrimLeft(rest, " \t\n"); rest == "" || rest[0] == '#' {
+			return words, line[:len(line)-len(rest)]
 		}
+		var w string
+		w, rest, _ = word(rest, ends, escaped)
+		words = append(words, w)
 	}
-	return out
 }
 
-// last returns the one that counts, or nil.
-func (s scope) last(patterns string) *directive {
-	if all := s.inner(patterns); all != nil {
-		return all[len(all)-1]
+// tree is the blocks that are open.
+type tree []*directive
+
+func (t *tree) add(d *directive, opens bool) error {
+	in := (*t)[len(*t)-1]
+	if in.block = append(in.block, d); opens {
+		*t = append(*t, d)
+	}
+	if len(*t) > maxDepth {
+		return fmt.Errorf("%s:%d: blocks are nested more than %d deep: close some",
+			d.file, d.line, maxDepth)
 	}
 	return nil
+}
+
+func (t tree) end() ([]*directive, error) {
+	if d := t[len(t)-1]; len(t) > 1 {
+		return nil, fmt.Errorf("%s:%d: %s is never closed: add the closing tag or brace",
+			d.file, d.line, d.text)
+	}
+	return t[0].block, nil
+}
+
+func parseApache(file, text string) ([]*directive, error) {
+	open, lines := tree{{}}, strings.Split(text, "\n")
+	for i := 0; i < len(lines); i++ {
+		first := i
+		for strings.HasSuffix(lines[i], `\`) && i+1 < len(lines) {
+			lines[i] = strings.TrimSuffix(lines[i], `\`)
+			i++
+		}
+		line := strings.TrimSpace(strings.Join(lines[first:i+1], ""))
+		bare, opens := line, strings.HasPrefix(line, "<")
+		if end := strings.LastIndexByte(line, '>'); opens && end > 0 {
+			bare = line[:end]
+		}
+		words, _ := wordsOf(bare, "", `"'`)
+		if words == nil {
+			continue
+		}
+		words[0] = strings.NewReplacer("!", "", "?", "").Replace(words[0]) // what a wiki makes of such names
+		d := newDirective(file, first+1, line, words)
+		if name, closes := strings.CutPrefix(d.name, "</"); closes {
+			if open[len(open)-1].name != "<"+name {
+				return nil, fmt.Errorf("%s:%d: %s does not close the last section that was opened: correct one of them", d.file, d.line, d.text)
+			}
+			open = open[:len(open)-1]
+		} else if err := open.add(d, opens); err != nil {
+			return nil, err
+		}
+	}
+	return open.end()
+}
+
+func parseNginx(file, text string) ([]*directive, error) {
+	open, line, first := tree{{}}, 1, 0
+	var words, shown []string
+	for text != "" {
+		rest := text[1:]
+		switch ch := text[0]; {
+		case ch == ' ' || ch == '\t' || ch == '\n':
+		case ch == '#':
+			_, rest, _ = strings.Cut(text, "\n")
+		case ch == '}' && words != nil:
+			return nil, fmt.Errorf("%s:%d: missing ; at the end of %.40q", file, first, words[0])
+		case ch == '}' && len(open) > 1:
+			open = open[:len(open)-1]
+		case words == nil && (ch == '}' || ch == ';' || ch == '{'):
+			return nil, fmt.Errorf("%s:%d: unexpected %c: remove it", file, line, ch)
+		case ch == ';' || ch == '{':
+			d := newDirective(file, first, strings.Join(shown, " "), words)
+			foreign := ch == '{' && d.is("types *_by_lua_block") // what is in them are no directives
+			for depth := 1; foreign && depth > 0 && rest != ""; rest = rest[1:] {
+				depth += strings.Count(rest[:1], "{") - strings.Count(rest[:1], "}")
+			}
+			if err := open.add(d, ch == '{' && !foreign); err != nil {
+				return nil, err
+			}
+			words, shown = nil, nil
+		default:
+			w, after, closed := word(text, ";{", `"'\`)
+			if !closed {
+				return nil, fmt.Errorf("%s:%d: a quote is never closed: add the closing quote", file, line)
+			}
+			if words == nil {
+				first = line
+			}
+			words, shown, rest = append(words, w), append(shown, text[:len(text)-len(after)]), after
+		}
+		line, text = line+strings.Count(text[:len(text)-len(rest)], "\n"), rest
+	}
+	if words != nil {
+		return nil, fmt.Errorf("%s:%d: missing ; at the end of %.40q", file, first, words[0])
+	}
+	return open.end()
+}
+
+var haproxySections = strings.Fields("global defaults frontend backend listen userlist peers resolvers mailers cache program ring http-errors fcgi-app log-forward crt-store")
+
+func parseHAProxy(file, text string) (all []*directive, _ error) {
+	for i, line := range strings.Split(text, "\n") {
+		words, line := wordsOf(line, "#", `"'\ #`)
+		if words == nil {
+			continue
+		}
+		if d := newDirective(file, i+1, line, words); all == nil || slices.Contains(haproxySections, d.name) {
+			all = append(all, d)
+		} else {
+			all[len(all)-1].block = append(all[len(all)-1].block, d)
+		}
+	}
+	return all, nil
 }
 
 var looks = []struct {

@@ -62,3 +62,12 @@ func (q *logQueue) end() {
 	case <-time.After(logEndsWithin):
 	}
 }
+
+// newLog returns a log for people, or for programs.
+func newLog(w io.Writer, asJSON bool, level slog.Leveler) *slog.Logger {
+	opts := &slog.HandlerOptions{Level: level}
+	if asJSON {
+		return slog.New(slog.NewJSONHandler(w, opts))
+	}
+	return slog.New(slog.NewTextHandler(w, opts))
+}
