@@ -29,7 +29,7 @@ require (
 	github.com/vishvananda/netlink v1.3.1 // shared addresses: adding and removing them
 	github.com/xrash/smetrics v0.0.0-20240521201337-686a1a2994c1 // which command or flag was meant
 	go4.org/netipx v0.0.0-20260823151212-3075585bcbeb // binary search in the networks of allow and deny
-	golang.org/x/crypto v0.58.0 // XChaCha20-Poly1305, with which beats are sealed
+	golang.org/x/crypto v0.58.0 // XChaCha20-Poly1305 to encrypt beats; cryptobyte to parse farm notes
 	golang.org/x/net v0.62.0 // ipv4: groups, interfaces and TTL of multicast
 	golang.org/x/sys v0.49.0 // socket options, namespaces in tests, the width of a terminal
 	google.golang.org/grpc v1.85.0 // tests: calls of gRPC through the proxy

@@ -1,10 +1,13 @@
 package farm
 
 import (
+	"cmp"
 	"encoding/binary"
 	"math"
 	"slices"
 	"time"
+
+	"golang.org/x/crypto/cryptobyte"
 
 	"backhand/gossip/node"
 )
@@ -130,98 +133,126 @@ type malformedError string
 // Error implements the error interface.
 func (m malformedError) Error() string { return "malformed note: " + string(m) }
 
+var errTruncated error = malformedError("truncated")
+
 // parseNote decodes a note received at now, without retaining b. It returns all well-formed records
 // together with the first error.
 func parseNote(b []byte, now time.Time) (n note, err error) {
 	if len(b) == 0 || len(b) > MaxNote {
 		return note{}, malformedError("size")
 	}
-	r := reader{b: b}
-	if r.u8() != noteVersion {
+	if b[0] != noteVersion {
 		return note{}, malformedError("version")
 	}
-	for len(r.b) > 0 {
-		kind := r.u8()
-		record := r.record()
-		switch {
-		case !record.ok():
-		case kind == stateRecordType:
-			if v := record.state(now); record.ok() {
-				n.states = append(n.states, v)
-			}
-		case kind == statsRecordType:
-			if v, ok := record.stats(now); ok {
-				n.stats = append(n.stats, v)
-			}
+	for s := cryptobyte.String(b[1:]); !s.Empty(); {
+		var recordType uint8
+		var record cryptobyte.String
+		if !s.ReadUint8(&recordType) || !s.ReadUint16LengthPrefixed(&record) {
+			return n, cmp.Or(err, errTruncated)
 		}
-		if !record.ok() && err == nil {
-			err = record.what
+		switch recordType {
+		case stateRecordType:
+			err = cmp.Or(err, n.parseStateRecord(record, now))
+		case statsRecordType:
+			err = cmp.Or(err, n.parseStatsRecord(record, now))
 		}
 	}
 	return n, err
 }
 
-func (r *reader) state(now time.Time) (v stateRecord) {
-	flags := r.u8() & knownFlags
+// parseStateRecord adds the state in s to n, unless it is malformed.
+func (n *note) parseStateRecord(s cryptobyte.String, now time.Time) error {
+	var v stateRecord
+	var flags uint8
+	var age uint64
+	if !s.ReadUint8(&flags) || !s.ReadUint64(&v.version.counter) ||
+		!s.CopyBytes(v.version.node[:]) || !s.ReadUint64(&age) {
+		return errTruncated
+	}
+	flags &= knownFlags
 	v.isFarm, v.disabled, v.drain = flags&farmFlag != 0, flags&disabledFlag != 0, flags&drainFlag != 0
 	if flags&upDownFlag != 0 {
 		v.axis = upDown
 	}
-	v.version.counter = r.u64()
-	copy(v.version.node[:], r.take(len(v.version.node)))
-	age := r.u64()
-	v.name, v.reason, v.author = r.text(node.MaxFarm), r.text(node.MaxWhy), r.text(MaxBy)
+	err := cmp.Or(readString(&s, &v.name, node.MaxFarm), readString(&s, &v.reason, node.MaxWhy),
+		readString(&s, &v.author, MaxBy))
 	switch {
-	case !r.ok():
+	case err != nil:
+		return err
 	case v.drain && flags != drainFlag:
-		r.fail("flags")
+		return malformedError("flags")
 	case !isPlausibleCounter(v.version.counter, now):
-		r.fail("counter")
+		return malformedError("counter")
 	case v.version.node.IsZero():
-		r.fail("node id")
+		return malformedError("node id")
 	case age > maxStateAgeMillis:
-		r.fail("age")
+		return malformedError("age")
 	case v.name == "":
-		r.fail("name")
+		return malformedError("name")
 	case !isSanitized(v.reason) || !isSanitized(v.author):
-		r.fail("text")
-	default:
-		v.since = now.Add(-time.Duration(age) * time.Millisecond)
+		return malformedError("text")
 	}
-	return v
+	v.since = now.Add(-time.Duration(age) * time.Millisecond)
+	n.states = append(n.states, v)
+	return nil
 }
 
-// stats decodes a statistics record, skipping malformed statistics. ok reports a valid header.
-func (r *reader) stats(now time.Time) (v statsRecord, ok bool) {
-	v.lastUpdate = now.Add(-time.Duration(r.u32()) * time.Millisecond)
-	v.name = r.text(node.MaxFarm)
-	count := int(r.u8())
-	switch {
-	case !r.ok():
-		return v, false
-	case v.name == "":
-		r.fail("name")
-		return v, false
+// parseStatsRecord adds the statistics in s to n, skipping malformed ones. It adds nothing if the
+// fields before the first statistic are malformed.
+func (n *note) parseStatsRecord(s cryptobyte.String, now time.Time) (err error) {
+	var v statsRecord
+	var count uint8
+	if !readAge(&s, &v.lastUpdate, now) {
+		return errTruncated
 	}
-	problem := malformedError("")
+	switch err := readString(&s, &v.name, node.MaxFarm); {
+	case err != nil:
+		return err
+	case !s.ReadUint8(&count):
+		return errTruncated
+	case v.name == "":
+		return malformedError("name")
+	}
 	for range count {
-		s := node.Stat{Name: r.text(math.MaxUint8), Value: math.Float64frombits(r.u64())}
-		s.At = now.Add(-time.Duration(r.u32()) * time.Millisecond)
-		switch {
-		case !r.ok():
-			return v, true
+		var st node.Stat
+		var bits uint64
+		if readString(&s, &st.Name, math.MaxUint8) != nil || !s.ReadUint64(&bits) ||
+			!readAge(&s, &st.At, now) {
+			err = errTruncated
+			break
+		}
+		switch st.Value = math.Float64frombits(bits); {
 		case len(v.stats) == node.MaxStats:
-			problem = "number of statistics"
-		case validateStat(&s) != nil || math.Signbit(s.Value):
-			problem = "statistic"
-		case slices.ContainsFunc(v.stats, func(o node.Stat) bool { return o.Name == s.Name }):
-			problem = "duplicate statistic"
+			err = malformedError("number of statistics")
+		case validateStat(&st) != nil || math.Signbit(st.Value):
+			err = malformedError("statistic")
+		case slices.ContainsFunc(v.stats, func(o node.Stat) bool { return o.Name == st.Name }):
+			err = malformedError("duplicate statistic")
 		default:
-			v.stats = append(v.stats, s)
+			v.stats = append(v.stats, st)
 		}
 	}
-	if problem != "" {
-		r.fail(problem)
+	n.stats = append(n.stats, v)
+	return err
+}
+
+// readString reads a length-prefixed string of at most limit bytes.
+func readString(s *cryptobyte.String, out *string, limit int) error {
+	var b cryptobyte.String
+	if !s.ReadUint8LengthPrefixed(&b) {
+		return errTruncated
 	}
-	return v, true
+	if len(b) > limit {
+		return malformedError("string too long")
+	}
+	*out = string(b)
+	return nil
+}
+
+// readAge reads a four-byte age in milliseconds and stores the time that long before now.
+func readAge(s *cryptobyte.String, out *time.Time, now time.Time) bool {
+	var age uint32
+	ok := s.ReadUint32(&age)
+	*out = now.Add(-time.Duration(age) * time.Millisecond)
+	return ok
 }
