@@ -20,7 +20,7 @@ import (
 	"backhand/status"
 )
 
-func TestRequestsThatAreCutOffHaveTheirLine(t *testing.T) {
+func TestAbortedRequestsAreLogged(t *testing.T) {
 	t.Parallel()
 	entered, hang := make(chan struct{}), make(chan struct{})
 	o := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
@@ -73,7 +73,7 @@ func TestReloadChangesTheFormatOfTheAccessLog(t *testing.T) {
 	}
 }
 
-func TestARequestThatHasEndedAllocatesNothing(t *testing.T) {
+func TestRecordOutcomeDoesNotAllocate(t *testing.T) {
 	plain := proxy.Outcome{
 		Start: time.Now(), Client: netip.MustParseAddr("192.0.2.7"), Method: "GET", Target: "/a?b=1", Proto: "HTTP/1.1", Host: "www.example.org",
 		Status: 200, Bytes: 512, UserAgent: "curl/7.88.1", Route: "/a", Farm: "web", Member: &node.Member{Name: "www2"}, Attempts: 1,
@@ -94,9 +94,9 @@ func TestARequestThatHasEndedAllocatesNothing(t *testing.T) {
 		"with a line of JSON":          {config.Log{Access: os.DevNull, Format: config.LogJSON}, &plain, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a := &Agent{metrics: status.NewMetrics(nil), access: accesslog.New(quiet)}
-			componenttest.Run(t, &config.Config{Log: row.log}, a.access)
-			if n := componenttest.Allocates(func() { a.done(row.o) }); n > row.allows {
+			a := &Agent{metrics: status.NewMetrics(nil), accessLog: accesslog.New(quiet)}
+			componenttest.Run(t, &config.Config{Log: row.log}, a.accessLog)
+			if n := componenttest.AllocsPerRun(func() { a.recordOutcome(row.o) }); n > row.allows {
 				t.Errorf("%v allocations", n)
 			}
 			if got := a.metrics.Total().Requests; got < 2000 {

@@ -61,100 +61,100 @@ type Options struct {
 
 // Agent is the running program.
 type Agent struct {
-	opt     Options
-	log     *slog.Logger
-	state   *state
-	started time.Time
-	speed   float64
+	opt      Options
+	log      *slog.Logger
+	state    *persistentState
+	started  time.Time
+	cpuSpeed float64
 
 	// What the parts share; parts.go makes it.
-	gossip    *gossip.Gossiper
-	names     *dnscache.Book // of members, web servers and engines
-	store     *farm.Store
-	heartbeat *heartbeat.Monitor
-	engine    *athenaapi.Engine
-	handler   *proxy.Handler
-	metrics   *status.Metrics
-	channel   *channel.Channel
-	commands  commands
-	keeper    *keeper
-	notices   component.Notices
-	files     fileWatch
+	gossip      *gossip.Gossiper
+	dnsCache    *dnscache.Cache // of members, web servers and engines
+	farmStore   *farm.Store
+	heartbeat   *heartbeat.Monitor
+	athenaAPI   *athenaapi.Engine
+	handler     *proxy.Handler
+	metrics     *status.Metrics
+	channel     *channel.Channel
+	commands    commandState
+	liveness    *livenessTracker
+	problems    component.Problems
+	configDrift driftDetector
 
-	// All parts, and those of them that others need.
-	parts      *component.List
-	access     *accesslog.Log
-	origins    *origins
-	farms      *farms
-	keys       *keys
-	transports *transports
-	checks     *farmChecks
-	ports      *listeners.Ports
-	certs      *certificates
-	sharing    *sharing
-	mirrors    *mirror.Set
-	check      *interop.AgentCheck
+	// All components, and those of them that others need.
+	components   *component.List
+	accessLog    *accesslog.Log
+	origins      *originMonitor
+	farms        *farmRegistry
+	keys         *keyManager
+	transports   *transportManager
+	healthChecks *healthChecker
+	ports        *listeners.Ports
+	certs        *acmeComponent
+	sharedAddrs  *sharedAddresses
+	mirrors      *mirror.Set
+	agentCheck   *interop.AgentCheck
 
-	config   atomic.Pointer[config.Config]
-	snapshot atomic.Pointer[node.Snapshot]
-	self     atomic.Pointer[node.Node]
-	member   atomic.Uint32      // node.State of the member role
-	kick     chan struct{}      // self has changed: merge at once
-	mergeNow chan chan struct{} // merge at once, and close what was sent
-	merged   chan struct{}      // closed when the last snapshot was made
+	config        atomic.Pointer[config.Config]
+	snapshot      atomic.Pointer[node.Snapshot]
+	self          atomic.Pointer[node.Node]
+	memberState   atomic.Uint32      // node.State of the member role
+	mergeWanted   chan struct{}      // self has changed: merge at once
+	mergeRequests chan chan struct{} // merge at once, and close what was sent
+	mergeStopped  chan struct{}      // closed when the last snapshot was made
 
-	live *node.LiveSet // only merge uses it, and mark
-	mark node.HighWater
+	live      *node.LiveSet // only merge uses it, and mark
+	highWater node.HighWater
 
-	describing sync.Mutex
-	sampled    time.Time   // when all figures of the host could be read last
-	described  uint64      // how often; only with describing held
-	stale      atomic.Bool // self is not as we are any more
-	dispatch   dispatchRate
-	trouble    component.Trouble
+	describeMu    sync.Mutex
+	lastSample    time.Time   // when all figures of the host could be read last
+	describeCount uint64      // how often; only with describing held
+	selfStale     atomic.Bool // self is not as we are any more
+	dispatch      dispatchRate
+	sampleErrLog  component.ErrorLog
 
-	succession
+	upgradeState
 
-	reloading sync.Mutex      // held while parts are started, replaced or mended
-	start     func()          // commits what New has prepared
-	asked     context.Context // of Run: ends when the agent is asked to stop; nil before
-	running   bool            // it has started, and is not about to stop
+	reloadMu    sync.Mutex      // held while parts are started, replaced or mended
+	commitStart func()          // commits what New has prepared
+	runCtx      context.Context // of Run: ends when the agent is asked to stop; nil before
+	running     bool            // it has started, and is not about to stop
 }
 
 // New makes an agent of a configuration that was found right. It takes the state directory and opens listeners and
 // gossip sockets, so that what cannot work is said before anything runs. After an error nothing stays open.
 func New(cfg *config.Config, opt Options) (_ *Agent, err error) {
 	a := &Agent{
-		opt: opt, kick: make(chan struct{}, 1), mergeNow: make(chan chan struct{}), merged: make(chan struct{}),
-		live: node.NewLiveSet(), started: time.Now(), keeper: newKeeper(),
+		opt: opt, mergeWanted: make(chan struct{}, 1), mergeRequests: make(chan chan struct{}), mergeStopped: make(chan struct{}),
+		live: node.NewLiveSet(), started: time.Now(), liveness: newLivenessTracker(),
 	}
-	a.defaults()
-	a.upgrades = make(chan chan upgradeResult)
+	a.applyDefaults()
+	a.upgradeRequests = make(chan chan upgradeResult)
 	a.config.Store(cfg)
 	a.applyLogLevel(cfg)
-	if err := a.takeState(cfg); err != nil {
+	if err := a.acquireState(cfg); err != nil {
 		closeAll(opt.Inherited)
 		return nil, err
 	}
-	a.names = dnscache.New(nil, a.log)
-	a.member.Store(uint32(a.state.member(a.log)))
-	a.measureSpeed()
-	if a.parts, err = a.newParts(cfg); err == nil {
-		if a.estate != nil {
-			a.parts.TakeOver(a.estate)
+	a.dnsCache = dnscache.New(nil, a.log)
+	a.memberState.Store(uint32(a.state.loadMemberState(a.log)))
+	a.initCPUSpeed()
+	if a.components, err = a.newComponents(cfg); err == nil {
+		if a.handover != nil {
+			a.components.TakeOver(a.handover)
 		}
-		a.start, err = a.parts.Prepare(nil, cfg)
+		a.commitStart, err = a.components.Prepare(nil, cfg)
 	}
 	if err != nil {
 		closeAll(opt.Inherited)
-		a.names.Close()
+		a.dnsCache.Close()
 		a.state.close()
-		return nil, hiddenError(cfg, err)
+		return nil, redactError(cfg, err)
 	}
 	return a, nil
 }
 
-func (a *Agent) defaults() {
+func (a *Agent) applyDefaults() {
 	if a.opt.Registry == nil {
 		a.opt.Registry = candidacy.Builtin()
 	}
@@ -162,7 +162,7 @@ func (a *Agent) defaults() {
 	if a.log == nil {
 		a.log = slog.Default()
 	}
-	a.log = slog.New(hidingLog{a.log.Handler(), a.config.Load})
+	a.log = slog.New(redactingHandler{a.log.Handler(), a.config.Load})
 }
 
 func (a *Agent) applyLogLevel(cfg *config.Config) {
@@ -171,47 +171,49 @@ func (a *Agent) applyLogLevel(cfg *config.Config) {
 	}
 }
 
-// dialFrom is the address that hops leave from: peers believe a hop only from the address that its sender announces.
-func (a *Agent) dialFrom() netip.Addr { return a.config.Load().Node.Address.Addr() }
+// hopSourceAddr is the address that hops leave from: peers believe a hop only from the address that its sender announces.
+func (a *Agent) hopSourceAddr() netip.Addr { return a.config.Load().Node.Address.Addr() }
 
-func (a *Agent) raise(heard uint64) uint64 { return a.state.raise(heard, time.Now()) }
+func (a *Agent) raiseBootNumber(cloneBoot uint64) uint64 {
+	return a.state.raiseBootNumber(cloneBoot, time.Now())
+}
 
-// accepts reports whether beats and hops of that address may be believed.
-func (a *Agent) accepts(addr netip.Addr) bool {
+// isTrustedAddr reports whether beats and hops of that address may be believed.
+func (a *Agent) isTrustedAddr(addr netip.Addr) bool {
 	addr = addr.Unmap()
 	return slices.ContainsFunc(a.config.Load().Gossip.Accept, func(p netip.Prefix) bool { return p.Contains(addr) })
 }
 
-// mendEvery is how often is tried again what an agent can do without for a while.
-const mendEvery = 2 * time.Second
+// repairInterval is how often is tried again what an agent can do without for a while.
+const repairInterval = 2 * time.Second
 
 // Run runs the agent until the context ends and everything that it started has ended: nil if it went in good order. It
 // also returns when an upgrade has replaced the agent, and its last request has ended. It may be called once.
 func (a *Agent) Run(ctx context.Context) error {
-	if err := a.come(ctx); err != nil {
+	if err := a.startComponents(ctx); err != nil {
 		return err
 	}
-	if replaced := a.attend(ctx); !replaced {
-		a.leave(context.WithoutCancel(ctx)) // a leaving agent still has to say so, and to finish its requests
+	if replaced := a.supervise(ctx); !replaced {
+		a.shutdown(context.WithoutCancel(ctx)) // a leaving agent still has to say so, and to finish its requests
 	}
-	a.parts.End()
+	a.components.Stop()
 	a.state.close()
 	return nil
 }
 
-// attend mends until the context ends, or a successor has taken over and nothing is left to do here.
-func (a *Agent) attend(ctx context.Context) (replaced bool) {
-	mend := time.NewTicker(mendEvery)
-	defer mend.Stop()
+// supervise mends until the context ends, or a successor has taken over and nothing is left to do here.
+func (a *Agent) supervise(ctx context.Context) (replaced bool) {
+	repair := time.NewTicker(repairInterval)
+	defer repair.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return false
-		case <-mend.C:
-			a.reloading.Lock()
-			a.parts.Mend()
-			a.reloading.Unlock()
-		case result := <-a.upgrades:
+		case <-repair.C:
+			a.reloadMu.Lock()
+			a.components.Repair()
+			a.reloadMu.Unlock()
+		case result := <-a.upgradeRequests:
 			if a.upgrade(ctx, result) {
 				return true
 			}
@@ -219,43 +221,43 @@ func (a *Agent) attend(ctx context.Context) (replaced bool) {
 	}
 }
 
-// come starts the parts.
-func (a *Agent) come(ctx context.Context) error {
-	a.reloading.Lock()
-	defer a.reloading.Unlock()
-	if a.asked != nil {
+// startComponents starts the parts.
+func (a *Agent) startComponents(ctx context.Context) error {
+	a.reloadMu.Lock()
+	defer a.reloadMu.Unlock()
+	if a.runCtx != nil {
 		return errors.New("an agent can be run only once")
 	}
-	a.asked = ctx
-	a.start()
-	a.running, a.start = true, nil
-	a.announceStart()
-	if a.estate != nil {
-		a.relieve()
+	a.runCtx = ctx
+	a.commitStart()
+	a.running, a.commitStart = true, nil
+	a.logStartup()
+	if a.handover != nil {
+		a.completeTakeover()
 	} else {
-		a.notify(nowReady)
+		a.notify(notifyReady)
 	}
 	return nil
 }
 
-// leave tells the others, waits until they must have heard, and finishes the requests under way.
-func (a *Agent) leave(ctx context.Context) {
-	a.reloading.Lock()
+// shutdown tells the others, waits until they must have heard, and finishes the requests under way.
+func (a *Agent) shutdown(ctx context.Context) {
+	a.reloadMu.Lock()
 	a.running = false
-	a.reloading.Unlock()
-	a.notify(nowStopping)
+	a.reloadMu.Unlock()
+	a.notify(notifyStopping)
 	a.log.Info("shutting down", "requests", a.handler.InFlight())
 	_ = a.setState(node.Leaving) // nothing forbids leaving
 	// Until they have heard they send requests, however little time proxy.drain leaves to those under way.
-	component.Sleep(ctx, min(a.parts.Leave(ctx), longestFarewell))
+	component.Sleep(ctx, min(a.components.Leave(ctx), maxLeaveDelay))
 	ctx, cancel := context.WithTimeout(ctx, a.config.Load().Proxy.Drain)
 	defer cancel()
-	a.finish(ctx)
+	a.drainRequests(ctx)
 }
 
-// finish waits for the requests under way, or until the context ends.
-func (a *Agent) finish(ctx context.Context) {
-	a.parts.Drain(ctx)
+// drainRequests waits for the requests under way, or until the context ends.
+func (a *Agent) drainRequests(ctx context.Context) {
+	a.components.Drain(ctx)
 	if err := a.handler.Drain(ctx); err != nil {
 		a.log.Warn("aborted requests that were still in flight after proxy.drain",
 			"requests", a.handler.InFlight(), "drain", a.config.Load().Proxy.Drain)
@@ -264,40 +266,40 @@ func (a *Agent) finish(ctx context.Context) {
 	a.log.Info("shutdown complete; no requests were aborted")
 }
 
-// longestFarewell is for who beats or asks seldom: whoever stops an agent does not wait for ever.
-const longestFarewell = 11 * time.Second
+// maxLeaveDelay is for who beats or asks seldom: whoever stops an agent does not wait for ever.
+const maxLeaveDelay = 11 * time.Second
 
 // State returns what the agent announces of itself as a member.
-func (a *Agent) State() node.State { return node.State(a.member.Load()) }
+func (a *Agent) State() node.State { return node.State(a.memberState.Load()) }
 
 var errStopping = errors.New("the agent is shutting down")
 
 // setState changes it and lets the cluster know at once. A leaving agent stays one.
 func (a *Agent) setState(s node.State) error {
 	for {
-		old := a.member.Load()
+		old := a.memberState.Load()
 		if node.State(old) == node.Leaving && s != node.Leaving {
 			return errStopping
 		}
-		if a.member.CompareAndSwap(old, uint32(s)) {
-			a.changed()
+		if a.memberState.CompareAndSwap(old, uint32(s)) {
+			a.announceChange()
 			return nil
 		}
 	}
 }
 
-// changed tells the cluster and ourselves at once that what we announce has changed.
-func (a *Agent) changed() {
-	a.stale.Store(true)
+// announceChange tells the cluster and ourselves at once that what we announce has announceChange.
+func (a *Agent) announceChange() {
+	a.selfStale.Store(true)
 	a.gossip.Beat()
-	a.mergeSoon()
+	a.requestSnapshot()
 }
 
 // Snapshot returns the cluster as it is known now.
 func (a *Agent) Snapshot() *node.Snapshot { return a.snapshot.Load() }
 
-// announceStart says what the operator will want to see first.
-func (a *Agent) announceStart() {
+// logStartup says what the operator will want to see first.
+func (a *Agent) logStartup() {
 	cfg := a.config.Load()
 	for _, w := range cfg.Warnings {
 		a.log.Warn(w)

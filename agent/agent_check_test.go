@@ -76,7 +76,7 @@ func TestAgentCheck(t *testing.T) {
 	f.hears(addr, "down #origin down: connect: ")
 }
 
-func TestAgentCheckTellsTheLoad(t *testing.T) {
+func TestAgentCheckReportsLoad(t *testing.T) {
 	t.Parallel()
 	entered, release := make(chan struct{}, 8), make(chan struct{})
 	slow := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
@@ -94,10 +94,10 @@ func TestAgentCheckTellsTheLoad(t *testing.T) {
 	for range 4 {
 		<-entered
 	}
-	f.answersLater("1") // below 200; how slowly is the business of TestWeightsDoNotSwing
+	f.answersLater("1") // below 200; how slowly is the business of TestWeightsDoNotOscillate
 }
 
-func TestAgentCheckOverReloads(t *testing.T) {
+func TestAgentCheckAcrossReloads(t *testing.T) {
 	t.Parallel()
 	o, first, second := origin(t, "o1"), freePort(t), freePort(t)
 	f := start(t, fmt.Sprintf(checked, o.URL, first, "127.0.0.1"), Options{})
@@ -156,10 +156,10 @@ func (f *fixture) answersLater(want string) {
 	f.t.Helper()
 	// Who asks twice is waited for at the end.
 	somebody := func() netip.Addr { return netip.AddrFrom16(node.NewID()) }
-	f.check.Answer(time.Now(), somebody())
+	f.agentCheck.Reply(time.Now(), somebody())
 	later := time.Now().Add(2 * time.Minute)
 	f.eventually(func() error {
-		if got := f.check.Answer(later, somebody()); !strings.HasPrefix(got, want) || strings.HasSuffix(got, "ready") {
+		if got := f.agentCheck.Reply(later, somebody()); !strings.HasPrefix(got, want) || strings.HasSuffix(got, "ready") {
 			return fmt.Errorf("it says %q, want %q", got, want)
 		}
 		return nil

@@ -31,7 +31,7 @@ func TestLoneAgentServesItsOrigin(t *testing.T) {
 	}
 }
 
-func TestStatusPageThatCannotBeReadIsSaidOnce(t *testing.T) {
+func TestUnreadableStatusPageIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	o := origin(t, "o1") // answers, but not with a status page
 	f := prepare(t, "{head}\n[[serve]]\nfarm = \"web\"\norigin = \""+o.URL+"\"\nstatus_url = \""+o.URL+"/server-status?auto\"\n"+
@@ -48,7 +48,7 @@ func TestStatusPageThatCannotBeReadIsSaidOnce(t *testing.T) {
 		return nil
 	})
 	for range 5 {
-		f.waitForMerge()
+		f.waitForSnapshot()
 	}
 	if n := said(); n != 1 {
 		t.Errorf("said %d times", n)
@@ -155,8 +155,8 @@ func TestReload(t *testing.T) {
 		if err := reload(fmt.Sprintf(serve, o.URL)); err != nil {
 			t.Fatal(err)
 		}
-		if len(f.ports.Of(listeners.Listen)) != 1 {
-			t.Errorf("listeners: %v", f.ports.Of(listeners.Listen))
+		if len(f.ports.ForTable(listeners.Listen)) != 1 {
+			t.Errorf("listeners: %v", f.ports.ForTable(listeners.Listen))
 		}
 		if _, body := f.get("/"); !strings.HasPrefix(body, "old ") {
 			t.Errorf("served by %q", body)
@@ -164,7 +164,7 @@ func TestReload(t *testing.T) {
 	})
 }
 
-func TestRequestUnderWayKeepsItsRouteOverAReload(t *testing.T) {
+func TestInFlightRequestKeepsRouteAcrossReload(t *testing.T) {
 	t.Parallel()
 	entered, release := make(chan struct{}), make(chan struct{})
 	var once sync.Once
@@ -225,7 +225,7 @@ func TestTwoAgentsOfOneHost(t *testing.T) {
 	})
 }
 
-func TestStopFinishesTheRequestsUnderWay(t *testing.T) {
+func TestShutdownFinishesInFlightRequests(t *testing.T) {
 	entered, release := make(chan struct{}), make(chan struct{})
 	slow := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/slow" {
@@ -272,7 +272,7 @@ func TestStopFinishesTheRequestsUnderWay(t *testing.T) {
 
 // An upgraded connection may live on for ever; a stopping agent waits for it no longer than for any request, and leaves no
 // goroutine of it behind.
-func TestStopCutsOffUpgradedConnections(t *testing.T) {
+func TestShutdownClosesUpgradedConnections(t *testing.T) {
 	t.Parallel()
 	echo := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c, rw, err := http.NewResponseController(w).Hijack()
@@ -306,7 +306,7 @@ func TestStopCutsOffUpgradedConnections(t *testing.T) {
 	}
 }
 
-func TestOfTwoReloadsTheLaterOneWins(t *testing.T) {
+func TestLaterReloadWins(t *testing.T) {
 	t.Parallel()
 	f := prepare(t, "{head}\n[[farm]]\nname = \"web\"\nmember = [ { name = \"a\", url = \"http://127.0.0.1:1\" } ]\n")
 	if err := f.open(Options{}); err != nil {
@@ -381,7 +381,7 @@ func TestControlSocket(t *testing.T) {
 }
 
 // Two agents over real multicast on lo, with TTL 0: nothing leaves the machine.
-func TestTwoAgentsHearEachOther(t *testing.T) {
+func TestTwoAgentsDiscoverEachOther(t *testing.T) {
 	t.Parallel()
 	cluster := "test-" + node.NewID().Short()
 	dirs := map[string]string{"www1": filepath.Join(t.TempDir(), "1"), "www2": filepath.Join(t.TempDir(), "2")}

@@ -51,7 +51,7 @@ func beatsOf(t *testing.T, to string) <-chan node.Node {
 }
 
 // With an interval of a minute whatever comes within seconds of a change comes because of it.
-func TestEachChangeIsAnnouncedAtOnce(t *testing.T) {
+func TestEachChangeIsAnnouncedImmediately(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "hello") }))

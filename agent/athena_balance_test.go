@@ -13,7 +13,7 @@ func (f *fixture) query(n int, farm string) map[string]int {
 	f.t.Helper()
 	by := map[string]int{}
 	for range n {
-		c, err := f.Agent.engine.Balance(athena.Question{Farm: farm, Members: 1})
+		c, err := f.Agent.athenaAPI.Balance(athena.Question{Farm: farm, Members: 1})
 		if err != nil || len(c.Members) != 1 {
 			f.t.Fatalf("chose %+v, %v", c, err)
 		}
@@ -22,12 +22,12 @@ func (f *fixture) query(n int, farm string) map[string]int {
 	return by
 }
 
-func TestAthenaThousandQueriesInASecondDoNotGetOneMember(t *testing.T) {
+func TestAthenaQueryBurstIsSpread(t *testing.T) {
 	for _, chain := range []string{"", `chain = ["byStat stat.load1"]`, `chain = ["byBusyChildren"]`, `chain = ["byAge"]`, `chain = ["byCapacity"]`} {
 		t.Run(chain, func(t *testing.T) {
 			f := startAsked(t, physes("jobs", chain, "app01", "app02", "app03"))
 			f.good("/athena/update/phys?h=app01,load1=2;h=app02,load1=2;h=app03,load1=2")
-			f.waitForMerge()
+			f.waitForSnapshot()
 			by := f.query(1000, "jobs")
 			if len(by) != 3 || by["app01"] < 250 || by["app02"] < 250 || by["app03"] < 250 {
 				t.Errorf("chose %v, want equals to get alike", by)
@@ -57,7 +57,7 @@ func TestAthenaThousandQueriesBetweenTwoPushes(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			f := startAsked(t, physes("jobs", "chain = ["+row.chain+"]", "app01", "app02", "app03"))
 			f.good("/athena/update/phys?h=app01,load1=1;h=app02,load1=3;h=app03,load1=7")
-			f.waitForMerge()
+			f.waitForSnapshot()
 			by := f.query(1000, "jobs")
 			if len(by) != len(row.least) {
 				t.Errorf("chose %v, want at least %v", by, row.least)
@@ -82,11 +82,11 @@ member = [ { name = "small", url = "http://127.0.0.1:1" }, { name = "large", url
 	}
 }
 
-func TestAthenaSeveralMembersAreDifferentOnes(t *testing.T) {
+func TestAthenaReturnsDistinctMembers(t *testing.T) {
 	t.Parallel()
 	f := startAsked(t, physes("jobs", "", "app01", "app02", "app03"))
 	for n, want := range map[int]int{0: 1, 1: 1, 2: 2, 3: 3, 64: 3} {
-		c, err := f.Agent.engine.Balance(athena.Question{Farm: "jobs", Members: n})
+		c, err := f.Agent.athenaAPI.Balance(athena.Question{Farm: "jobs", Members: n})
 		if err != nil || len(c.Members) != want {
 			t.Errorf("of %d wanted there are %v, %v", n, c.Members, err)
 		}
@@ -103,7 +103,7 @@ func TestAthenaSeveralMembersAreDifferentOnes(t *testing.T) {
 func TestAthenaDoneEndsAnAssignment(t *testing.T) {
 	t.Parallel()
 	f := startAsked(t, physes("jobs", "", "app01"))
-	e, live := f.Agent.engine, f.Snapshot().Farm("jobs").Members[0].Live
+	e, live := f.Agent.athenaAPI, f.Snapshot().Farm("jobs").Members[0].Live
 	f.query(3, "jobs")
 	if n := live.Outstanding(); n != 3 {
 		t.Errorf("%d are under way, want 3", n)
@@ -125,12 +125,12 @@ func TestAthenaDoneEndsAnAssignment(t *testing.T) {
 	})
 }
 
-func TestAthenaExplainTellsHowAndCountsNothing(t *testing.T) {
+func TestAthenaExplainIsADryRun(t *testing.T) {
 	t.Parallel()
 	f := startAsked(t, physes("jobs", `chain = ["byStat stat.load1 <4", "byBusyChildren"]`, "app01", "app02"))
 	f.good("/athena/update/phys?h=app01,load1=5;h=app02,load1=1")
-	f.waitForMerge()
-	c, err := f.Agent.engine.Balance(athena.Question{Farm: "jobs", Members: 1, Explain: true})
+	f.waitForSnapshot()
+	c, err := f.Agent.athenaAPI.Balance(athena.Question{Farm: "jobs", Members: 1, Explain: true})
 	text := strings.Join(c.Explain, "\n")
 	if err != nil || len(c.Members) != 1 || c.Members[0].Name != "app02" || len(c.Explain) != 3 ||
 		!strings.Contains(text, "byStat stat.load1 <4: app02 (") || !strings.Contains(text, "dropped app01 (") {

@@ -68,7 +68,7 @@ chain = ["bySession sid", "byRandom", "addSession sid"]
 	return a, cookie, sorry
 }
 
-func TestAthenaOneThatDrainsIsNotChosenAndKeepsItsSessions(t *testing.T) {
+func TestAthenaDrainingMemberKeepsOnlyItsSessions(t *testing.T) {
 	t.Parallel()
 	a, cookie, sorry := draining(t)
 	for range 20 {
@@ -102,7 +102,7 @@ func TestAthenaOneThatDrainsIsNotChosenAndKeepsItsSessions(t *testing.T) {
 	}
 }
 
-func TestAthenaThatOneDrainsIsShownAndKept(t *testing.T) {
+func TestAthenaDrainIsShownAndPersisted(t *testing.T) {
 	t.Parallel()
 	a, _, _ := draining(t)
 	const format = `h=app01,f="%o %u %i %x %r"`

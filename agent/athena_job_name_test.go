@@ -17,7 +17,7 @@ import (
 )
 
 // A node's name is what it says of itself, and job.sh makes an argument of ssh of it.
-func TestAthenaAJobIsRunAtNothingButAHost(t *testing.T) {
+func TestAthenaJobRunsOnlyOnValidHostName(t *testing.T) {
 	lab.Need(t, "curl")
 	dir := t.TempDir()
 	const ssh = "#!/bin/sh\nprintf '<%s>' \"$@\"\n"

@@ -18,7 +18,7 @@ type jobs struct {
 	runner  string    // in place of ssh
 }
 
-func TestAthenaModelThreeJobsRunWhereTheEngineSays(t *testing.T) {
+func TestAthenaModelThreeJobsRunOnChosenServer(t *testing.T) {
 	m := &jobs{model: newModel(t, 5)}
 	m.starter = m.Host(5)
 	p := m.run(m.Host(1), "model3.toml")

@@ -93,7 +93,7 @@ func TestAthenaMirrorNamesDifferencesAndAppliesTheRest(t *testing.T) {
 }
 
 // A reload ends mirrors that the file has not got any more, and begins others.
-func TestMirrorsFollowTheFile(t *testing.T) {
+func TestMirrorsFollowReloads(t *testing.T) {
 	t.Parallel()
 	farms := physes("jobs", "", "app01")
 	one, two := startAsked(t, "mirror = true\n"+farms), startAsked(t, "mirror = true\n"+farms)
@@ -107,7 +107,7 @@ func TestMirrorsFollowTheFile(t *testing.T) {
 		t.Errorf("the one before was told %q", got)
 	}
 	main.rewrite(farms)
-	if n := len(main.mirrors.Sentences(time.Now())); n != 0 {
+	if n := len(main.mirrors.Summaries(time.Now())); n != 0 {
 		t.Errorf("%d are left", n)
 	}
 	main.good("/athena/update/phys?h=app01,load1=3")
@@ -119,7 +119,7 @@ func TestMirrorsFollowTheFile(t *testing.T) {
 		t.Errorf("by hand it was told %q", got)
 	}
 	for what, urls := range map[string][]string{
-		"no [[mirror]]": nil, "neither http:// nor": {"ftp://x/"}, "too many": make([]string, maxMirrorNow+1),
+		"no [[mirror]]": nil, "neither http:// nor": {"ftp://x/"}, "too many": make([]string, maxManualMirrors+1),
 	} {
 		if _, err := main.client().MirrorNow(t.Context(), urls...); err == nil || !strings.Contains(err.Error(), what) {
 			t.Errorf("%s: %v", what, err)
@@ -184,7 +184,7 @@ func TestMirrorWithoutAthena(t *testing.T) {
 	standby := startAsked(t, "mirror = true\n"+farms)
 	main := start(t, "{head}\n"+farms+mirrorTo(standby), Options{})
 	u := node.Update{Name: "app01", Off: new(true), Why: "disks"}
-	if err := main.store.Update(time.Now(), "test", []node.Update{u}); err != nil {
+	if err := main.farmStore.Update(time.Now(), "test", []node.Update{u}); err != nil {
 		t.Fatal(err)
 	}
 	standby.says(phys(`f="%h %o %r"`), "app01 off disks\n")

@@ -41,7 +41,7 @@ type behind struct {
 	balancer, outer, visitor *lab.Host
 }
 
-func TestAthenaModelTwoOriginSeesTheTrueClientAndNoLies(t *testing.T) {
+func TestAthenaModelTwoOriginSeesUnspoofedClient(t *testing.T) {
 	m := &behind{model: newModel(t, 5, "apache2", "php", "nginx", "haproxy")}
 	m.balancer, m.outer, m.visitor = m.Host(1), m.Host(2), m.Host(5)
 	m.run(m.balancer, "model2.toml")

@@ -67,7 +67,7 @@ func TestAthena03NothingUnderThePathIsProxied(t *testing.T) {
 }
 
 // What the test above relies on: that the front does hand on what it is asked for, and that path, too, which is nothing of its own.
-func TestAthenaPathIsNobodysAtOtherListeners(t *testing.T) {
+func TestAthenaPathIsNotReservedOnOtherListeners(t *testing.T) {
 	t.Parallel()
 	o := origin(t, "o1")
 	a := startAsked(t, fmt.Sprintf(allToOne, o.URL))
@@ -88,7 +88,7 @@ func TestAthena01RoutesLeadToFarmsWithoutIt(t *testing.T) {
 	app := moved(t, "app")
 	f := start(t, fmt.Sprintf("{head}\n[[farm]]\nname = \"farm_one\"\nmember = [ { name = \"app01\", url = %q } ]\n"+
 		"[[route]]\npath = \"/reports/\"\nto = \"http://farm_one/app/\"\n", app.URL), Options{})
-	if len(f.ports.Of(listeners.Athena)) != 0 || f.config.Load().Athena.On() {
+	if len(f.ports.ForTable(listeners.Athena)) != 0 || f.config.Load().Athena.On() {
 		t.Error("something answers programs")
 	}
 	if status, body := f.get("/reports/next"); status != http.StatusOK || body != "app /app/next" {

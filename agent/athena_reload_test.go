@@ -86,7 +86,7 @@ func TestAthenaReload(t *testing.T) {
 }
 
 // Updates that come while the file is replaced again and again are taken, and nobody is chosen who is off.
-func TestAthenaReloadWhileUpdatesCome(t *testing.T) {
+func TestAthenaReloadDuringUpdates(t *testing.T) {
 	lab.Long(t)
 	both := []string{physes("jobs", "", "app01", "app02", "here"), physes("jobs", "", "app02", "gone", "here") + physes("more", "", "app02")}
 	a := startAsked(t, both[0])

@@ -103,10 +103,10 @@ func phys(args string) string { return "/athena/status/phys?E" + url.PathEscape(
 // farmsSay is one after farms.
 func farmsSay(args string) string { return "/athena/status/farm?E" + url.PathEscape(args) }
 
-func TestAthena01IsOffUnlessTheFileHasIt(t *testing.T) {
+func TestAthena01IsOffUnlessConfigured(t *testing.T) {
 	o := origin(t, "o1")
 	f := start(t, serving(o, ""), Options{})
-	if len(f.ports.Of(listeners.Athena)) != 0 || f.config.Load().Athena.On() {
+	if len(f.ports.ForTable(listeners.Athena)) != 0 || f.config.Load().Athena.On() {
 		t.Error("something answers programs")
 	}
 	for _, path := range []string{"/athena/balance?web", "/athena/update/farm?h=web,o=off", "/athena/status/farm"} {
@@ -144,7 +144,7 @@ func TestAthena08BalanceReturnsExactlyOneServerName(t *testing.T) {
 	}
 }
 
-func TestAthena09NeverChoosesWhoIsOffDownOrOut(t *testing.T) {
+func TestAthena09NeverChoosesOffDownOrOutMembers(t *testing.T) {
 	t.Parallel()
 	a := startAsked(t, `[[farm]]
 name = "jobs"
@@ -324,7 +324,7 @@ func TestAthenaFollowsForwards(t *testing.T) {
 	}
 }
 
-func TestAthenaUnknownFarmAndPhysicalNameWhatThereIs(t *testing.T) {
+func TestAthenaUnknownNameErrorListsKnownNames(t *testing.T) {
 	a := startAsked(t, physes("jobs", "", "app01"))
 	for path, want := range map[string]string{
 		"/athena/balance?reports":             `error: unknown farm "reports"; known: jobs` + "\n",
@@ -338,7 +338,7 @@ func TestAthenaUnknownFarmAndPhysicalNameWhatThereIs(t *testing.T) {
 }
 
 // A file that serves a farm, and the name of another node.
-func TestAthenaLeavesNodesToTheirAgents(t *testing.T) {
+func TestAthenaRejectsUpdatesToNodes(t *testing.T) {
 	t.Parallel()
 	a := startAsked(t, "[[serve]]\nfarm = \"web\"\norigin = \""+origin(t, "o1").URL+"\"\n"+physes("jobs", "", "app01"))
 	for _, path := range []string{"/athena/update/phys?h=www1,o=off", "/athena/update/phys?h=app01,o=off;h=www1,u=down,load1=1"} {
@@ -361,7 +361,7 @@ func TestAthenaLeavesNodesToTheirAgents(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.snapshot.Store(node.NewSnapshot(node.Parts{Taken: time.Now(), Self: f.state.id, Nodes: []*node.Node{peer}, Live: node.NewLiveSet()}))
-	err := f.Agent.engine.Update("test", []node.Update{{Name: "www2", Stats: []node.Stat{{Name: "load1", Value: 1}}}})
+	err := f.Agent.athenaAPI.Update("test", []node.Update{{Name: "www2", Stats: []node.Stat{{Name: "load1", Value: 1}}}})
 	if err == nil || !strings.Contains(err.Error(), `"www2" is a node and reports its own state: push statistics to the agent on its host`) {
 		t.Errorf("of another node: %v", err)
 	}
@@ -423,7 +423,7 @@ func TestAthenaRestartKeepsStates(t *testing.T) {
 	}
 }
 
-func TestAthenaStateFileThatIsBrokenIsSetAside(t *testing.T) {
+func TestAthenaCorruptStateFileIsRenamed(t *testing.T) {
 	t.Parallel()
 	a := startAsked(t, physes("jobs", "", "app01"))
 	a.good("/athena/update/phys?h=app01,o=off")

@@ -27,7 +27,7 @@ func (a *asked) sends(path, token string) int {
 	return res.StatusCode
 }
 
-func TestTokensCountFromTheReloadOn(t *testing.T) {
+func TestTokensApplyAfterReload(t *testing.T) {
 	t.Parallel()
 	const first, second = "first-0123456789abcdef", "second-0123456789abcdef"
 	file := filepath.Join(t.TempDir(), "tokens")

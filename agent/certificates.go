@@ -18,27 +18,27 @@ import (
 	"backhand/status"
 )
 
-// certificates is the part that gets them from an authority, and shares them with the other fronts.
-type certificates struct {
-	component.Plain
+// acmeComponent is the part that gets them from an authority, and shares them with the other fronts.
+type acmeComponent struct {
+	component.Base
 	agent   *Agent
 	manager *acme.Manager
 }
 
-func (a *Agent) newCertificates() *certificates {
+func (a *Agent) newCertificates() *acmeComponent {
 	const message = "certificates"
-	c := &certificates{agent: a}
+	c := &acmeComponent{agent: a}
 	cfg := acme.Config{
 		Self: a.state.id, Log: a.log,
-		Fronts: func() []*node.Node {
-			if !a.channel.InForce() {
+		Peers: func() []*node.Node {
+			if !a.channel.Enabled() {
 				return nil
 			}
-			return c.fronts()
+			return c.acmePeers()
 		},
-		Ask: func(ctx context.Context, to *node.Node, sealed []byte) (answer []byte, err error) {
-			err = a.channel.Ask(ctx, to, message, sealed, &answer)
-			return answer, err
+		Send: func(ctx context.Context, to *node.Node, sealed []byte) (response []byte, err error) {
+			err = a.channel.Call(ctx, to, message, sealed, &response)
+			return response, err
 		},
 	}
 	if a.state.dir != "" {
@@ -46,123 +46,123 @@ func (a *Agent) newCertificates() *certificates {
 	}
 	c.manager = acme.New(cfg)
 	channel.Handle(a.channel, message, func(*node.Node) error {
-		if !c.manager.Shares() {
+		if !c.manager.SharingEnabled() {
 			return acme.ErrNotShared
 		}
 		return nil
-	}, c.manager.Answer)
+	}, c.manager.HandleSync)
 	return c
 }
 
-// orders reports whether this agent asks an authority.
-func (a *Agent) orders(cfg *config.Config) bool {
+// ordersCertificates reports whether this agent asks an authority.
+func (a *Agent) ordersCertificates(cfg *config.Config) bool {
 	return len(cfg.ACME.Names) > 0 && !cfg.ACME.Idle && !a.opt.Announce
 }
 
-// fronts returns the others that do.
-func (c *certificates) fronts() []*node.Node {
+// acmePeers returns the others that do.
+func (c *acmeComponent) acmePeers() []*node.Node {
 	s, now := c.agent.snapshot.Load(), time.Now()
-	return c.agent.gossip.Matching(func(n *node.Node) bool { return n.ACME && isThere(s, n, now) })
+	return c.agent.gossip.Matching(func(n *node.Node) bool { return n.ACME && isAlive(s, n, now) })
 }
 
-func (c *certificates) Prepare(_, cfg *config.Config) (component.Change, error) {
+func (c *acmeComponent) Prepare(_, cfg *config.Config) (component.Change, error) {
 	x := cfg.ACME
 	return component.Change{Commit: func(*component.Group) {
-		c.manager.Set(acme.Settings{
-			Names: x.Names, Directory: x.Directory, Email: x.Email, Roots: x.Roots, Secret: x.Secret, Idle: !c.agent.orders(cfg),
-			Node: cfg.Node.Name, Settle: max(3*time.Second, 3*cfg.Gossip.Interval),
+		c.manager.Configure(acme.Settings{
+			Names: x.Names, Directory: x.Directory, Email: x.Email, Roots: x.Roots, Secret: x.Secret, ServeOnly: !c.agent.ordersCertificates(cfg),
+			Node: cfg.Node.Name, DiscoveryDelay: max(3*time.Second, 3*cfg.Gossip.Interval),
 		})
 	}}, nil
 }
 
-func (c *certificates) Run(ctx context.Context) { c.manager.Run(ctx) }
+func (c *acmeComponent) Run(ctx context.Context) { c.manager.Run(ctx) }
 
-func (c *certificates) Mend(*component.Group) { c.manager.Mend() }
+func (c *acmeComponent) Repair(*component.Group) { c.manager.FlushUnsaved() }
 
-// failuresShown is of how many names there is a finding: where the authority is away, all fail.
-const failuresShown = 5
+// maxOrderFindings is of how many names there is a finding: where the authority is away, all fail.
+const maxOrderFindings = 5
 
-func (c *certificates) Show(info *status.Info, now time.Time) {
+func (c *acmeComponent) AddStatus(info *status.Info, now time.Time) {
 	cfg := c.agent.config.Load()
-	states, wrong := c.manager.Report()
+	states, problems := c.manager.Report()
 	authority, failing := "", 0
 	if u, err := url.Parse(cfg.ACME.Directory); err == nil {
 		authority = u.Host
 	}
 	for _, s := range states {
 		info.Certificates = append(info.Certificates, status.Certificate{
-			Names: []string{s.Name}, Until: s.Until, Renew: s.Next, Source: authority, OrderedBy: s.OrderedBy, Error: s.Trouble,
+			Names: []string{s.Name}, Until: s.NotAfter, Renew: s.NextOrder, Source: authority, OrderedBy: s.OrderedBy, Error: s.LastError,
 		})
-		if s.Trouble != "" && failing < failuresShown {
-			wrong, failing = append(wrong, failureOf(s, now)), failing+1
+		if s.LastError != "" && failing < maxOrderFindings {
+			problems, failing = append(problems, orderFailureFinding(s, now)), failing+1
 		}
 	}
 	switch {
-	case !c.agent.orders(cfg) || c.manager.Shares() && c.agent.channel.InForce() || len(c.fronts()) == 0:
+	case !c.agent.ordersCertificates(cfg) || c.manager.SharingEnabled() && c.agent.channel.Enabled() || len(c.acmePeers()) == 0:
 	case cfg.ACME.Secret == nil:
-		wrong = append(wrong, newFinding(findingCertificate, "other load balancers also order "+
+		problems = append(problems, newFinding(findingCertificate, "other load balancers also order "+
 			"certificates, and an order fails if the CA's challenge reaches one of them",
 			"give all load balancers the same acme.secret"))
 	default:
-		wrong = append(wrong, newFinding(findingCertificate, "each load balancer orders its own "+
+		problems = append(problems, newFinding(findingCertificate, "each load balancer orders its own "+
 			"certificates, which Let's Encrypt allows for at most 5",
 			`set gossip.keys with key_mode = "enforce", so that they can share certificates`))
 	}
-	for _, f := range wrong {
+	for _, f := range problems {
 		f.Text, f.Remedy = node.Printable(f.Text), node.Printable(f.Remedy)
 		info.Findings = append(info.Findings, f)
 	}
 }
 
-func failureOf(s acme.State, now time.Time) status.Finding {
+func orderFailureFinding(s acme.State, now time.Time) status.Finding {
 	const minute = "2006-01-02 15:04 UTC"
-	how := "there is no certificate for " + s.Name
-	if s.Until.After(now) {
-		how = fmt.Sprintf("the certificate for %s expires at %s and has not been renewed", s.Name, s.Until.UTC().Format(minute))
+	problem := "there is no certificate for " + s.Name
+	if s.NotAfter.After(now) {
+		problem = fmt.Sprintf("the certificate for %s expires at %s and has not been renewed", s.Name, s.NotAfter.UTC().Format(minute))
 	}
-	if s.Next.After(now) {
-		how += " (next attempt: " + s.Next.UTC().Format(minute) + ")"
+	if s.NextOrder.After(now) {
+		problem += " (next attempt: " + s.NextOrder.UTC().Format(minute) + ")"
 	}
 	cause, remedy := s.Failure()
-	return newFinding(findingCertificate, how+": "+cause, cmp.Or(remedy, "see the agent's log"))
+	return newFinding(findingCertificate, problem+": "+cause, cmp.Or(remedy, "see the agent's log"))
 }
 
-// renewAgain is after how many looks files that could not be used are tried again though they are the same: their time may have come.
-const renewAgain = 15
+// certRetryPolls is after how many looks files that could not be used are tried again though they are the same: their time may have come.
+const certRetryPolls = 15
 
-// followCertificates takes over certificates whose files change, until the context ends. As a key file, they are read once they have
+// watchCertificateFiles takes over certificates whose files change, until the context ends. As a key file, they are read once they have
 // stayed the same from one look to the next: a certificate and its key are not written at once.
-func (a *Agent) followCertificates(ctx context.Context) {
-	var seen, read []stamp
-	var said component.Trouble
+func (a *Agent) watchCertificateFiles(ctx context.Context) {
+	var seen, read []fileStamp
+	var errLog component.ErrorLog
 	var err error
-	for look := 1; ; look++ {
-		if component.Sleep(ctx, cmp.Or(a.keys.look, keyLook)); ctx.Err() != nil {
+	for poll := 1; ; poll++ {
+		if component.Sleep(ctx, cmp.Or(a.keys.pollInterval, keyPollInterval)); ctx.Err() != nil {
 			return
 		}
 		before := seen
 		seen = nil
 		for _, file := range a.config.Load().CertificateFiles() {
-			seen = append(seen, stampOf(file))
+			seen = append(seen, statFile(file))
 		}
-		if !slices.Equal(seen, before) || slices.Equal(seen, read) && (err == nil || look%renewAgain != 0) {
+		if !slices.Equal(seen, before) || slices.Equal(seen, read) && (err == nil || poll%certRetryPolls != 0) {
 			continue
 		}
-		read, err = seen, a.renewCertificates()
-		const what = "a certificate file changed and is unusable, so the previous certificate stays in use"
-		if said.Note(a.log, what, err); err == nil {
-			a.notices.Over(findingCertificate, "files")
+		read, err = seen, a.reloadCertificates()
+		const msg = "a certificate file changed and is unusable, so the previous certificate stays in use"
+		if errLog.Record(a.log, msg, err); err == nil {
+			a.problems.Resolve(findingCertificate, "files")
 			continue
 		}
-		problem := fmt.Sprintf("%s: %.1000s", what, strings.ReplaceAll(err.Error(), "\n", "; "))
-		a.notices.Say(findingCertificate, "files", problem, "install a valid certificate and key", time.Now())
+		problem := fmt.Sprintf("%s: %.1000s", msg, strings.ReplaceAll(err.Error(), "\n", "; "))
+		a.problems.Report(findingCertificate, "files", problem, "install a valid certificate and key", time.Now())
 	}
 }
 
-// renewCertificates goes on with those that are in their files now. The file that names them is not read: its edits wait for a reload.
-func (a *Agent) renewCertificates() error {
-	a.reloading.Lock()
-	defer a.reloading.Unlock()
+// reloadCertificates goes on with those that are in their files now. The file that names them is not read: its edits wait for a reload.
+func (a *Agent) reloadCertificates() error {
+	a.reloadMu.Lock()
+	defer a.reloadMu.Unlock()
 	cfg, changed, err := a.config.Load().Renewed(time.Now())
 	switch {
 	case len(changed) == 0:
@@ -170,7 +170,7 @@ func (a *Agent) renewCertificates() error {
 	case !a.running:
 		return errors.New("the agent is starting or shutting down")
 	}
-	if failed := a.replace(cfg); failed != nil {
+	if failed := a.applyConfig(cfg); failed != nil {
 		return errors.Join(failed, err)
 	}
 	a.log.Info("reloaded changed certificates", "files", strings.Join(changed, " "))

@@ -16,7 +16,7 @@ import (
 	"backhand/agent/internal/component/componenttest"
 )
 
-func TestAFrontAnswersChallengesAndServesWhileItsAuthorityIsAway(t *testing.T) {
+func TestServesChallengesAndRequestsWhileCAIsDown(t *testing.T) {
 	t.Parallel()
 	closed := freePort(t)
 	f := start(t, fmt.Sprintf(`{head}redirect = "https"
@@ -67,16 +67,16 @@ answer = 403
 	})
 }
 
-func TestCertificateFilesAreReadAgain(t *testing.T) {
+func TestCertificateFilesAreReloaded(t *testing.T) {
 	t.Parallel()
-	a, dir, addr := componenttest.NewAuthority(t), t.TempDir(), freePort(t)
+	a, dir, addr := componenttest.NewCA(t), t.TempDir(), freePort(t)
 	a.Write(t, dir, "www", 1, "www.test")
 	a.Write(t, dir, "clients", 1, "ca.test")
 	f := prepare(t, serving(origin(t, "o1"), secured(addr, dir, "www")+fmt.Sprintf("\nclient_ca = '%s/clients.pem'\n", dir)))
 	if err := f.open(Options{}); err != nil {
 		t.Fatal(err)
 	}
-	f.keys.look = 10 * time.Millisecond
+	f.keys.pollInterval = 10 * time.Millisecond
 	f.run()
 	f.write("half an edit, which waits for its reload")
 	put := func(cert, key []byte) {

@@ -15,63 +15,63 @@ import (
 	"backhand/status"
 )
 
-// findingFile is the kind of finding that a host runs by another file than most of those that serve the same.
-const findingFile = "file"
+// findingConfigDrift is the kind of finding that a host runs by another file than most of those that serve the same.
+const findingConfigDrift = "file"
 
 const (
-	// fileQuiet is for how long no host may have changed its file before they are compared: a change goes from host to host.
-	fileQuiet = 5 * time.Minute
-	// fileHosts is how many hosts there must be that serve the same, so that most of them mean something.
-	fileHosts = 4
+	// driftSettleDelay is for how long no host may have changed its file before they are compared: a change goes from host to host.
+	driftSettleDelay = 5 * time.Minute
+	// minDriftHosts is how many hosts there must be that serve the same, so that most of them mean something.
+	minDriftHosts = 4
 )
 
-// fileWatch knows when a host last had another file than before.
-type fileWatch struct {
-	mu    sync.Mutex
-	files map[node.ID]uint64
-	quiet time.Time // since then
+// driftDetector knows when a host last had another file than before.
+type driftDetector struct {
+	mu         sync.Mutex
+	hashes     map[node.ID]uint64
+	lastChange time.Time // since then
 }
 
-// look takes note of the files that the nodes run by now.
-func (w *fileWatch) look(s *node.Snapshot, now time.Time) {
+// observe takes note of the files that the nodes run by now.
+func (w *driftDetector) observe(s *node.Snapshot, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.files == nil {
-		w.files = map[node.ID]uint64{}
-		w.quiet = now
+	if w.hashes == nil {
+		w.hashes = map[node.ID]uint64{}
+		w.lastChange = now
 	}
 	for _, n := range s.Nodes {
-		if before, known := w.files[n.ID]; !known || before != n.ConfigHash {
-			w.files[n.ID], w.quiet = n.ConfigHash, now
+		if before, known := w.hashes[n.ID]; !known || before != n.ConfigHash {
+			w.hashes[n.ID], w.lastChange = n.ConfigHash, now
 		}
 	}
-	if len(w.files) > 2*len(s.Nodes)+fileHosts { // most of them are gone for good
-		w.files = nil
+	if len(w.hashes) > 2*len(s.Nodes)+minDriftHosts { // most of them are gone for good
+		w.hashes = nil
 	}
 }
 
 // findings tells of hosts that run by another file than most, once that has lasted.
-func (w *fileWatch) findings(s *node.Snapshot, now time.Time) []status.Finding {
+func (w *driftDetector) findings(s *node.Snapshot, now time.Time) []status.Finding {
 	w.mu.Lock()
-	quiet := w.quiet
+	lastChange := w.lastChange
 	w.mu.Unlock()
-	if quiet.IsZero() || now.Sub(quiet) < fileQuiet {
+	if lastChange.IsZero() || now.Sub(lastChange) < driftSettleDelay {
 		return nil
 	}
-	return otherFiles(s, s.Clock(now), quiet)
+	return configDriftFindings(s, s.Clock(now), lastChange)
 }
 
-// otherFiles compares the files of nodes that serve the same farms: a balancer has another one than a member on purpose. Where no file
+// configDriftFindings compares the files of nodes that serve the same farms: a balancer has another one than a member on purpose. Where no file
 // is that of most of them, each host has its own, and nothing is wrong with that.
-func otherFiles(s *node.Snapshot, now, since time.Time) (out []status.Finding) {
-	alike := map[string][]*node.Node{}
+func configDriftFindings(s *node.Snapshot, now, since time.Time) (out []status.Finding) {
+	byRole := map[string][]*node.Node{}
 	for _, n := range s.Nodes {
-		if isThere(s, n, now) && n.ConfigHash != 0 && !n.Untrusted {
-			role := roleOf(n)
-			alike[role] = append(alike[role], n)
+		if isAlive(s, n, now) && n.ConfigHash != 0 && !n.Untrusted {
+			role := describeRole(n)
+			byRole[role] = append(byRole[role], n)
 		}
 	}
-	for role, nodes := range alike {
+	for role, nodes := range byRole {
 		count := map[uint64]int{}
 		for _, n := range nodes {
 			count[n.ConfigHash]++
@@ -82,21 +82,21 @@ func otherFiles(s *node.Snapshot, now, since time.Time) (out []status.Finding) {
 				others = append(others, fmt.Sprintf("%s (%v)", n.Name, n.Addr))
 			}
 		}
-		if len(nodes) < fileHosts || len(others) == 0 || 2*len(others) >= len(nodes) {
+		if len(nodes) < minDriftHosts || len(others) == 0 || 2*len(others) >= len(nodes) {
 			continue
 		}
 		slices.Sort(others)
 		problem := fmt.Sprintf("%d of %d hosts that %s use a different configuration file than the rest: %s",
 			len(others), len(nodes), role, strings.Join(others[:min(len(others), 8)], ", "))
 		const remedy = "if this is not intended, copy the file to them and reload"
-		out = append(out, component.NewFinding(findingFile, problem, remedy, since))
+		out = append(out, component.NewFinding(findingConfigDrift, problem, remedy, since))
 	}
 	slices.SortFunc(out, func(a, b status.Finding) int { return strings.Compare(a.Text, b.Text) })
 	return out
 }
 
-// roleOf says what a node does, in words.
-func roleOf(n *node.Node) string {
+// describeRole says what a node does, in words.
+func describeRole(n *node.Node) string {
 	var farms []string
 	for i := range n.Services {
 		farms = append(farms, n.Services[i].Farm)
@@ -115,22 +115,22 @@ func roleOf(n *node.Node) string {
 // findingVersion is the kind of finding that a host runs another version of the program than most.
 const findingVersion = "version"
 
-// otherVersions names the hosts that an upgrade has left out, or has begun with.
-func otherVersions(s *node.Snapshot, now time.Time) []status.Finding {
-	hosts, most := map[string][]string{}, ""
+// versionDriftFindings names the hosts that an upgrade has left out, or has begun with.
+func versionDriftFindings(s *node.Snapshot, now time.Time) []status.Finding {
+	hosts, commonest := map[string][]string{}, ""
 	for _, n := range s.Nodes {
-		if !isThere(s, n, now) || n.Untrusted {
+		if !isAlive(s, n, now) || n.Untrusted {
 			continue
 		}
 		v := cmp.Or(n.Release, "an unknown version")
-		if hosts[v] = append(hosts[v], n.Name); len(hosts[v]) > len(hosts[most]) {
-			most = v
+		if hosts[v] = append(hosts[v], n.Name); len(hosts[v]) > len(hosts[commonest]) {
+			commonest = v
 		}
 	}
 	var others []string
 	for v, names := range hosts {
 		for _, name := range names {
-			if v != most {
+			if v != commonest {
 				others = append(others, name+" runs "+v)
 			}
 		}
@@ -139,7 +139,7 @@ func otherVersions(s *node.Snapshot, now time.Time) []status.Finding {
 		return nil
 	}
 	problem := fmt.Sprintf("hosts run different but compatible versions of backhand (%s; the rest %s)",
-		shortList(others), most)
+		joinTruncated(others), commonest)
 	return []status.Finding{newFinding(findingVersion, problem, "finish the upgrade before using new settings")}
 }
 
@@ -175,16 +175,16 @@ func accessDigests(cfg *config.Config) (list []node.AccessDigest) {
 	return list[:min(len(list), node.MaxAccessDigests)]
 }
 
-// accessDifferences reports, for each farm, the agents that accept clients under other access rules
+// accessDriftFindings reports, for each farm, the agents that accept clients under other access rules
 // than this one. Agents of older releases announce no rules and are not compared.
-func accessDifferences(cfg *config.Config, s *node.Snapshot, now time.Time) (found []status.Finding) {
+func accessDriftFindings(cfg *config.Config, s *node.Snapshot, now time.Time) (found []status.Finding) {
 	farms := map[uint32]string{}
 	for farm := range cfg.Access.Digests {
 		farms[node.FarmHash(farm)] = farm
 	}
 	others := map[string][]string{}
 	for _, n := range s.Nodes {
-		if n.ID == s.Self || n.Untrusted || !isThere(s, n, now) {
+		if n.ID == s.Self || n.Untrusted || !isAlive(s, n, now) {
 			continue
 		}
 		for _, d := range n.Access {

@@ -10,7 +10,7 @@ import (
 	"backhand/gossip/node"
 )
 
-func TestHostThatRunsAnotherFile(t *testing.T) {
+func TestConfigDriftFinding(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	// nodes makes one of each hash; those that begin with f are balancers.
 	nodes := func(hashes string) (all []*node.Node) {
@@ -43,7 +43,7 @@ func TestHostThatRunsAnotherFile(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			s := node.NewSnapshot(node.Parts{Nodes: nodes(row.hashes), Taken: now, Live: node.NewLiveSet()})
-			got := strings.Join(texts(otherFiles(s, now, now)), "\n")
+			got := strings.Join(texts(configDriftFindings(s, now, now)), "\n")
 			if row.want == "" && got != "" || !strings.HasPrefix(got, row.want) {
 				t.Errorf("got  %s\nwant %s", got, row.want)
 			}
@@ -51,11 +51,11 @@ func TestHostThatRunsAnotherFile(t *testing.T) {
 	}
 
 	// A change goes from host to host, four minutes each, and forgets the last one.
-	var w fileWatch
+	var w driftDetector
 	for i, hashes := range []string{"1 1 1 1 1", "2 1 1 1 1", "2 2 1 1 1", "2 2 2 1 1", "2 2 2 2 1", "2 2 2 2 1", "2 2 2 2 1"} {
 		then := now.Add(time.Duration(i) * 4 * time.Minute)
 		s := node.NewSnapshot(node.Parts{Nodes: nodes(hashes), Taken: now, Live: node.NewLiveSet()})
-		w.look(s, then)
+		w.observe(s, then)
 		want := 0
 		if i == 6 {
 			want = 1

@@ -64,8 +64,8 @@ func (c *Client) Explain(ctx context.Context, q Question) (e Explanation, err er
 }
 
 // Do runs one of "drain", "undrain" and "reload".
-func (c *Client) Do(ctx context.Context, what string) error {
-	return c.call(ctx, http.MethodPost, "/"+what, nil, nil)
+func (c *Client) Do(ctx context.Context, command string) error {
+	return c.call(ctx, http.MethodPost, "/"+command, nil, nil)
 }
 
 // Reload makes the agent read its file again. Anyway says that it shall take over keys, too, by which it and others would not hear
@@ -77,8 +77,8 @@ func (c *Client) Reload(ctx context.Context, anyway bool) error {
 	return c.Do(ctx, "reload")
 }
 
-// keysQuestion asks what would come of other keys. Their secrets are not in it.
-type keysQuestion struct {
+// keyCheckRequest asks what would come of other keys. Their secrets are not in it.
+type keyCheckRequest struct {
 	Cluster string
 	Keys    *status.Keys // nil: none
 }
@@ -89,7 +89,7 @@ func (c *Client) CutOff(ctx context.Context, cfg *config.Config) (text string, e
 	if err != nil {
 		return "", err
 	}
-	return text, c.call(ctx, http.MethodPost, "/keys", keysQuestion{cfg.Cluster, keysOf(ring)}, &text)
+	return text, c.call(ctx, http.MethodPost, "/keys", keyCheckRequest{cfg.Cluster, keyringStatus(ring)}, &text)
 }
 
 func (c *Client) call(ctx context.Context, method, path string, in, out any) error {
@@ -105,7 +105,7 @@ func (c *Client) call(ctx context.Context, method, path string, in, out any) err
 	}
 	res, err := c.http.Do(req)
 	if err != nil {
-		return c.explain(path, err)
+		return c.wrapDialError(path, err)
 	}
 	defer res.Body.Close()
 	if res.StatusCode == http.StatusNotFound {
@@ -126,8 +126,8 @@ func (c *Client) call(ctx context.Context, method, path string, in, out any) err
 	return json.NewDecoder(res.Body).Decode(out)
 }
 
-// explain says what to do about an agent that does not answer.
-func (c *Client) explain(path string, err error) error {
+// wrapDialError says what to do about an agent that does not answer.
+func (c *Client) wrapDialError(path string, err error) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED):
 		otherwise := ""

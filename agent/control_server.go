@@ -21,21 +21,21 @@ import (
 // may do all that commands do; it never listens on TCP.
 const ControlSocket = "control.sock"
 
-// control is the part that commands reach.
-type control struct {
-	component.Plain
+// controlServer is the part that commands reach.
+type controlServer struct {
+	component.Base
 	agent *Agent
 	ln    net.Listener // nil: it is not open
 }
 
-func (c *control) Prepare(_, _ *config.Config) (component.Change, error) {
-	return component.Change{Commit: c.Mend}, nil
+func (c *controlServer) Prepare(_, _ *config.Config) (component.Change, error) {
+	return component.Change{Commit: c.Repair}, nil
 }
 
-// Mend opens the control socket, unless it is there: at the start, and again if somebody has removed it. The lock on the
+// Repair opens the control socket, unless it is there: at the start, and again if somebody has removed it. The lock on the
 // directory makes sure that a socket found at the start is a dead agent's. Without one the agent serves all the same; only
 // commands do not reach it.
-func (c *control) Mend(g *component.Group) {
+func (c *controlServer) Repair(g *component.Group) {
 	a := c.agent
 	path := a.state.controlSocket()
 	if path == "" {
@@ -43,22 +43,22 @@ func (c *control) Mend(g *component.Group) {
 		c.ln = nil
 		return
 	}
-	if c.ln != nil && !listeners.IsGone(path) {
+	if c.ln != nil && !listeners.IsMissing(path) {
 		return
 	}
 	c.Retire(g.Context()) // one that was removed must not take the new file with it
-	ln, err := a.estate.Listener("control"), error(nil)
+	ln, err := a.handover.TakeListener("control"), error(nil)
 	if ln == nil {
 		ln, err = listenControl(path)
 	}
 	listeners.RemoveOnClose(ln, true)
 	if c.ln = ln; err != nil {
-		a.notices.Say(noticeControl, "", "cannot open the control socket in state_dir, so commands such "+
+		a.problems.Report(findingControl, "", "cannot open the control socket in state_dir, so commands such "+
 			"as status and drain cannot reach this agent: "+err.Error(),
 			"let the agent write to state_dir, and reload with SIGHUP in the meantime", time.Now())
 		return
 	}
-	a.notices.Over(noticeControl, "")
+	a.problems.Resolve(findingControl, "")
 	server := &http.Server{Handler: a.controlHandler(), ReadHeaderTimeout: time.Second}
 	g.Go(func(ctx context.Context) {
 		<-ctx.Done()
@@ -75,7 +75,7 @@ func (c *control) Mend(g *component.Group) {
 	})
 }
 
-func (c *control) HandOver(e *upgrade.Estate) (resume func()) {
+func (c *controlServer) HandOver(e *upgrade.Handover) (resume func()) {
 	if ln, open := c.ln.(syscall.Conn); open {
 		e.PutFile("control", ln)
 	}
@@ -83,7 +83,7 @@ func (c *control) HandOver(e *upgrade.Estate) (resume func()) {
 }
 
 // Retire closes the socket and leaves its file.
-func (c *control) Retire(context.Context) (stays bool) {
+func (c *controlServer) Retire(context.Context) (keepRunning bool) {
 	if c.ln != nil {
 		listeners.RemoveOnClose(c.ln, false)
 		_ = c.ln.Close()
@@ -115,27 +115,27 @@ func (a *Agent) controlHandler() http.Handler {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
-		writeJSON(w, hidden(a.config.Load(), a.handler.Explain(q)))
+		writeJSON(w, redact(a.config.Load(), a.handler.Explain(q)))
 	})
 	mux.HandleFunc("POST /mirror", a.serveMirror)
 	mux.HandleFunc("POST /try", func(w http.ResponseWriter, r *http.Request) {
-		writeJSON(w, hidden(a.config.Load(), a.try(r.Context())))
+		writeJSON(w, redact(a.config.Load(), a.runDiagnostics(r.Context())))
 	})
 	mux.HandleFunc("POST /command", a.serveCommand)
 	mux.HandleFunc("POST /upgrade", a.serveUpgrade)
 	mux.HandleFunc("GET /beat", func(w http.ResponseWriter, _ *http.Request) {
 		boot, sequence := a.gossip.Latest()
-		writeJSON(w, lastBeat{boot, sequence})
+		writeJSON(w, beatPosition{boot, sequence})
 	})
-	mux.HandleFunc("GET /addresses", a.sharing.serveList)
-	mux.HandleFunc("POST /addresses", a.sharing.serveReport)
+	mux.HandleFunc("GET /addresses", a.sharedAddrs.serveList)
+	mux.HandleFunc("POST /addresses", a.sharedAddrs.serveReport)
 	mux.HandleFunc("POST /keys", a.serveKeys)
 	reload := func(r *http.Request) error { return a.reload(r.URL.Query().Has("yes")) }
 	just := func(do func() error) func(*http.Request) error { return func(*http.Request) error { return do() } }
 	for name, do := range map[string]func(*http.Request) error{"drain": just(a.Drain), "undrain": just(a.Undrain), "reload": reload} {
 		mux.HandleFunc("POST /"+name, func(w http.ResponseWriter, r *http.Request) {
 			if err := do(r); err != nil {
-				writeRefusal(w, err)
+				writeCommandError(w, err)
 			}
 		})
 	}
@@ -144,14 +144,14 @@ func (a *Agent) controlHandler() http.Handler {
 
 // serveKeys says whom keys would cut off that the agent has not got yet; nothing if nobody.
 func (a *Agent) serveKeys(w http.ResponseWriter, r *http.Request) {
-	var q keysQuestion
+	var q keyCheckRequest
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 64<<10)).Decode(&q); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
 	text := ""
 	if q.Cluster == a.config.Load().Cluster {
-		if err := a.keys.cutOffBy(q.Keys); err != nil {
+		if err := a.keys.checkKeysCompatible(q.Keys); err != nil {
 			text = err.Error()
 		}
 	}
@@ -163,15 +163,15 @@ func writeJSON(w http.ResponseWriter, v any) {
 	_ = json.NewEncoder(w).Encode(v) // an error means that the client has gone
 }
 
-// writeRefusal says why a command was not done.
-func writeRefusal(w http.ResponseWriter, err error) {
+// writeCommandError says why a command was not done.
+func writeCommandError(w http.ResponseWriter, err error) {
 	code := http.StatusConflict
-	if isMistakes(err) {
+	if isConfigError(err) {
 		code = http.StatusUnprocessableEntity
 	}
 	http.Error(w, err.Error(), code)
 }
 
-func isMistakes(err error) bool {
+func isConfigError(err error) bool {
 	return errors.As(err, new(*config.Errors)) || errors.As(err, new(*MistakesError))
 }

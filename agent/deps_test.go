@@ -21,7 +21,7 @@ import (
 const module = "backhand"
 
 // arrows says which packages of ours each package may import, tests left aside. A package that is not here fails
-// TestArrows: whoever adds one decides where it stands. The reasons: a decision never touches a socket, proxy and gossip
+// TestAllowedImports: whoever adds one decides where it stands. The reasons: a decision never touches a socket, proxy and gossip
 // do not know each other, and only the command line knows the agent.
 var arrows = map[string]string{
 	"gossip/node":       "",
@@ -144,7 +144,7 @@ func packages(t *testing.T) []listed {
 	}
 }
 
-func TestArrows(t *testing.T) {
+func TestAllowedImports(t *testing.T) {
 	for _, p := range packages(t) {
 		for _, complaint := range wrongArrows(p) {
 			t.Error(complaint)
@@ -220,7 +220,7 @@ var barred = []struct {
 	},
 }
 
-func TestImportsFromOutside(t *testing.T) {
+func TestExternalImports(t *testing.T) {
 	for _, p := range packages(t) {
 		for _, complaint := range wrongImports(p) {
 			t.Error(complaint)
@@ -287,7 +287,7 @@ func f() { net.Dial("tcp", net.JoinHostPort("::1", "80")) }`))
 }
 
 // The first two checks would be worth nothing if they let everything pass.
-func TestArrowsAreHeld(t *testing.T) {
+func TestImportRulesRejectViolations(t *testing.T) {
 	for _, c := range []struct{ name, from, to, want string }{
 		{"gossip does not know proxy", "gossip", "backhand/proxy", "gossip imports proxy"},
 		{"proxy does not know gossip", "proxy", "backhand/gossip", "proxy imports gossip"},

@@ -32,8 +32,8 @@ func (c *Client) Try(ctx context.Context) (all []Trial, err error) {
 
 // Bounds of trying all members: the command waits for 30 s.
 const (
-	trialsAtOnce = 64
-	trialsFor    = 20 * time.Second
+	maxConcurrentTrials = 64
+	trialsTimeout       = 20 * time.Second
 )
 
 // newProber returns the part that tries a few nodes a minute, of those that routes lead to.
@@ -43,53 +43,53 @@ func (a *Agent) newProber() *probes.Prober {
 		Interval: func() time.Duration { return a.config.Load().Gossip.Interval },
 		Members: func() []*node.Member {
 			s := a.snapshot.Load()
-			return probes.Nodes(s, time.Now(), a.routedTo(s))
+			return probes.Nodes(s, time.Now(), a.routedFarmFilter(s))
 		},
 	}
 }
 
-// routedTo returns what says whether requests of this host may go to a farm.
-func (a *Agent) routedTo(s *node.Snapshot) func(farm string) bool {
+// routedFarmFilter returns what says whether requests of this host may go to a farm.
+func (a *Agent) routedFarmFilter(s *node.Snapshot) func(farm string) bool {
 	routed := map[string]bool{}
 	for _, r := range a.config.Load().Route {
-		for _, name := range leadsTo(s, r.Farm) {
+		for _, name := range reachableFarms(s, r.Farm) {
 			routed[name] = !a.opt.Announce
 		}
 	}
 	return func(farm string) bool { return routed[farm] }
 }
 
-// try returns what is known to make requests fail here, and then how it went with each member.
-func (a *Agent) try(ctx context.Context) (all []Trial) {
-	s, info := a.source()
+// runDiagnostics returns what is known to make requests fail here, and then how it went with each member.
+func (a *Agent) runDiagnostics(ctx context.Context) (all []Trial) {
+	s, info := a.statusInfo()
 	now := time.Now()
 	for _, f := range info.Findings {
-		if f.Kind == listeners.Finding {
+		if f.Kind == listeners.FindingKind {
 			all = append(all, Trial{What: "a listener", Problem: f.Text})
 		}
 	}
 	cfg := a.config.Load()
-	idle := idleFarms(cfg, s, s.Clock(now))
+	idle := unavailableFarmFindings(cfg, s, s.Clock(now))
 	for _, f := range idle {
 		all = append(all, Trial{What: "a route", Problem: f.Text})
 	}
 	if len(idle) == 0 {
-		all = append(all, a.tryChains(cfg)...)
+		all = append(all, a.diagnoseChains(cfg)...)
 	}
-	all = append(all, tryCertificates(cfg, now)...)
+	all = append(all, diagnoseCertificates(cfg, now)...)
 	for _, o := range a.origins.list() {
 		t := Trial{What: fmt.Sprintf("this host's web server for farm %q", o.cfg.Farm)}
-		if ready, why := o.origin.Ready(); !ready {
-			t.Problem, t.Remedy = fmt.Sprintf("%s is down (%s)", t.What, why), "start it, or fix "+
+		if ready, reason := o.origin.Ready(); !ready {
+			t.Problem, t.Remedy = fmt.Sprintf("%s is down (%s)", t.What, reason), "start it, or fix "+
 				"serve.origin or serve.check"
 		}
 		all = append(all, t)
 	}
-	return append(all, a.tryMembers(ctx, s, now)...)
+	return append(all, a.diagnoseMembers(ctx, s, now)...)
 }
 
-// tryChains returns the routes whose chain leaves nobody for a plain GET, though their farm has members.
-func (a *Agent) tryChains(cfg *config.Config) (all []Trial) {
+// diagnoseChains returns the routes whose chain leaves nobody for a plain GET, though their farm has members.
+func (a *Agent) diagnoseChains(cfg *config.Config) (all []Trial) {
 	if a.opt.Announce {
 		return nil
 	}
@@ -114,8 +114,8 @@ func (a *Agent) tryChains(cfg *config.Config) (all []Trial) {
 	return all
 }
 
-// tryCertificates returns those that clients refuse at that time.
-func tryCertificates(cfg *config.Config, now time.Time) (all []Trial) {
+// diagnoseCertificates returns those that clients refuse at that time.
+func diagnoseCertificates(cfg *config.Config, now time.Time) (all []Trial) {
 	for _, l := range cfg.Listen {
 		for _, c := range l.Certificates {
 			if text := c.Expiry(l.Certificates, now); text != "" && (now.After(c.Pair.Leaf.NotAfter) || now.Before(c.Pair.Leaf.NotBefore)) {
@@ -126,8 +126,8 @@ func tryCertificates(cfg *config.Config, now time.Time) (all []Trial) {
 	return all
 }
 
-func (a *Agent) tryMembers(ctx context.Context, s *node.Snapshot, now time.Time) []Trial {
-	routed := a.routedTo(s)
+func (a *Agent) diagnoseMembers(ctx context.Context, s *node.Snapshot, now time.Time) []Trial {
+	routed := a.routedFarmFilter(s)
 	members := probes.Nodes(s, now, func(string) bool { return true })
 	for _, f := range s.Farms {
 		for _, m := range f.Candidates {
@@ -137,15 +137,15 @@ func (a *Agent) tryMembers(ctx context.Context, s *node.Snapshot, now time.Time)
 		}
 	}
 	all := make([]Trial, len(members))
-	slots := make(chan struct{}, trialsAtOnce)
+	slots := make(chan struct{}, maxConcurrentTrials)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for i, m := range members {
-		if slots <- struct{}{}; time.Since(now) > trialsFor {
+		if slots <- struct{}{}; time.Since(now) > trialsTimeout {
 			return all[:i] // hundreds have failed by then
 		}
 		wg.Go(func() {
-			all[i] = a.tryMember(ctx, m)
+			all[i] = a.diagnoseMember(ctx, m)
 			all[i].Harmless = m.Node != nil && !slices.ContainsFunc(m.Node.Services, func(s node.Service) bool { return routed(s.Farm) })
 			<-slots
 		})
@@ -153,8 +153,8 @@ func (a *Agent) tryMembers(ctx context.Context, s *node.Snapshot, now time.Time)
 	return all
 }
 
-func (a *Agent) tryMember(ctx context.Context, m *node.Member) Trial {
-	ctx, cancel := context.WithTimeout(ctx, probes.Within)
+func (a *Agent) diagnoseMember(ctx context.Context, m *node.Member) Trial {
+	ctx, cancel := context.WithTimeout(ctx, probes.Timeout)
 	defer cancel()
 	t := Trial{What: fmt.Sprintf("%s (%s)", m.Name, m.HostPort())}
 	switch err := a.handler.Probe(ctx, m); {

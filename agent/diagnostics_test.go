@@ -17,7 +17,7 @@ import (
 	"backhand/gossip/wire"
 )
 
-func TestTrialsFindWhyRequestsWouldFail(t *testing.T) {
+func TestDiagnosticsFindWhyRequestsWouldFail(t *testing.T) {
 	t.Parallel()
 	web := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("the web server got %s %s", r.Method, r.URL) }))
 	t.Cleanup(web.Close)
@@ -62,7 +62,7 @@ func TestTrialsFindWhyRequestsWouldFail(t *testing.T) {
 	}
 }
 
-func TestTrialsFindAChainThatLeavesNobody(t *testing.T) {
+func TestDiagnosticsFindChainWithoutCandidates(t *testing.T) {
 	t.Parallel()
 	f := start(t, fmt.Sprintf(`{head}
 [[farm]]
@@ -77,24 +77,24 @@ path = "/render"
 farm = "web"
 chain = ["byLabel gpu", "auto"]
 `, origin(t, "a").URL), Options{})
-	if all := f.try(t.Context()); len(all) != 2 || !strings.Contains(all[0].Problem, `"byLabel gpu" drops every member`) {
+	if all := f.runDiagnostics(t.Context()); len(all) != 2 || !strings.Contains(all[0].Problem, `"byLabel gpu" drops every member`) {
 		t.Errorf("%+v", all)
 	}
 }
 
-func TestTrialsFindACertificateThatHasEnded(t *testing.T) {
+func TestDiagnosticsFindExpiredCertificate(t *testing.T) {
 	end := time.Now()
 	pair := tls.Certificate{Leaf: &x509.Certificate{NotBefore: end.AddDate(0, -3, 0), NotAfter: end}}
 	cfg := &config.Config{Listen: []config.Listen{{Certificates: []config.Certificate{{Pair: pair}}}}}
-	if before, after := tryCertificates(cfg, end.Add(-time.Hour)), tryCertificates(cfg, end.Add(time.Hour)); len(before) != 0 || len(after) != 1 {
+	if before, after := diagnoseCertificates(cfg, end.Add(-time.Hour)), diagnoseCertificates(cfg, end.Add(time.Hour)); len(before) != 0 || len(after) != 1 {
 		t.Errorf("before its end %+v, after it %+v", before, after)
 	}
 }
 
-func TestHostsOfAnotherVersionOrWithOldFiguresAreNamed(t *testing.T) {
+func TestVersionDriftAndStaleMetricsFindings(t *testing.T) {
 	s, now := candidacytest.Snapshot("self a\nb\nc\ngone age=1m"), candidacytest.Now()
 	said := func() string {
-		return strings.Join(texts(append(otherVersions(s, now), staleFigures(s, now)...)), "\n")
+		return strings.Join(texts(append(versionDriftFindings(s, now), staleMetricsFindings(s, now)...)), "\n")
 	}
 	for _, n := range s.Nodes[:3] {
 		n.Release = "v2"
@@ -108,7 +108,7 @@ func TestHostsOfAnotherVersionOrWithOldFiguresAreNamed(t *testing.T) {
 	}
 }
 
-func TestNobodyEverHeardIsAFinding(t *testing.T) {
+func TestNoPeersFinding(t *testing.T) {
 	t.Parallel()
 	f := start(t, fmt.Sprintf("{head}[gossip]\nlisten = %q\npeers = [%q]\naccept = [\"127.0.0.0/8\"]\ninterval = \"100ms\"\n", freePort(t), freePort(t)), Options{})
 	for after, want := range map[time.Duration]bool{time.Second: false, time.Minute: true} {
@@ -118,7 +118,7 @@ func TestNobodyEverHeardIsAFinding(t *testing.T) {
 	}
 }
 
-func TestWhatFalsifiesFiguresIsAFinding(t *testing.T) {
+func TestDistortedHostMetricsFinding(t *testing.T) {
 	var a Agent
 	for _, c := range []struct {
 		d    sampler.Distortion
@@ -130,8 +130,8 @@ func TestWhatFalsifiesFiguresIsAFinding(t *testing.T) {
 		{sampler.Distortion{Stolen: 0.15}, "15%"},
 		{sampler.Distortion{}, ""},
 	} {
-		a.noteDistortion(c.d, time.Now())
-		if got := strings.Join(texts(a.notices.List(time.Now())), "\n"); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+		a.reportDistortion(c.d, time.Now())
+		if got := strings.Join(texts(a.problems.List(time.Now())), "\n"); !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%+v: %q, want %q", c.d, got, c.want)
 		}
 	}

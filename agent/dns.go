@@ -12,20 +12,20 @@ import (
 	"backhand/status"
 )
 
-// hostNames is the part that looks up the names of members, web servers and engines.
-type hostNames struct {
-	component.Plain
-	book *dnscache.Book
+// dnsRefresher is the part that looks up the names of members, web servers and engines.
+type dnsRefresher struct {
+	component.Base
+	cache *dnscache.Cache
 }
 
-func (n hostNames) Prepare(_, cfg *config.Config) (component.Change, error) {
-	return component.Change{Commit: func(*component.Group) { n.book.Keep(hostsOf(cfg)) }}, nil
+func (n dnsRefresher) Prepare(_, cfg *config.Config) (component.Change, error) {
+	return component.Change{Commit: func(*component.Group) { n.cache.Pin(configuredHosts(cfg)) }}, nil
 }
 
-func (n hostNames) Run(ctx context.Context) { n.book.Run(ctx) }
+func (n dnsRefresher) Run(ctx context.Context) { n.cache.Run(ctx) }
 
-// hostsOf returns the hosts in the URLs of a file, be they names or addresses.
-func hostsOf(cfg *config.Config) (hosts []string) {
+// configuredHosts returns the hosts in the URLs of a file, be they names or addresses.
+func configuredHosts(cfg *config.Config) (hosts []string) {
 	add := func(u *url.URL) {
 		if u != nil && u.Opaque == "" { // else it is a Unix socket
 			hosts = append(hosts, u.Hostname())
@@ -49,9 +49,9 @@ func hostsOf(cfg *config.Config) (hosts []string) {
 // findingLookup is the kind of a finding: names are used for which no name server answers.
 const findingLookup = "lookup"
 
-// unansweredNames tells of names that cannot be looked up.
-func unansweredNames(book *dnscache.Book) []status.Finding {
-	all := book.Troubles()
+// dnsFindings tells of names that cannot be looked up.
+func dnsFindings(cache *dnscache.Cache) []status.Finding {
+	all := cache.Failures()
 	if len(all) == 0 {
 		return nil
 	}
@@ -77,7 +77,7 @@ func unansweredNames(book *dnscache.Book) []status.Finding {
 		more = fmt.Sprintf(" and %d more", len(all)-len(list))
 	}
 	problem := fmt.Sprintf("DNS lookups fail for %s%s, so the last known addresses stay in use: %s",
-		strings.Join(list, ", "), more, inShort(all[0].Err))
+		strings.Join(list, ", "), more, summarizeError(all[0].Err))
 	const remedy = "check the name servers in /etc/resolv.conf, or configure IP addresses instead of names"
 	return []status.Finding{component.NewFinding(findingLookup, problem, remedy, since)}
 }

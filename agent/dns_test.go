@@ -32,7 +32,7 @@ func serveAt(t *testing.T, addr, word string) *httptest.Server {
 }
 
 // The file has names for a member and for this host's own web server. Their name server ends; then it comes back, and they have moved.
-func TestNamesOutliveTheirNameServer(t *testing.T) {
+func TestCachedAddressesSurviveDNSOutage(t *testing.T) {
 	lab.Need(t) // it takes some seconds
 	server := agenttest.StartNameServer(t)
 	first := serveAt(t, "127.0.0.1:0", "first")

@@ -40,108 +40,108 @@ type Standing struct {
 	LastOf   []string `json:"last_of"`  // the farms in which nobody else took requests when it was drained
 }
 
-// commanded are the states that commands lead to. Each is a type of message, and a word in node.obey.
-var commanded = map[string]node.State{"drain": node.Draining, "undrain": node.Up}
+// stateByCommand are the states that commands lead to. Each is a type of message, and a word in node.obey.
+var stateByCommand = map[string]node.State{"drain": node.Draining, "undrain": node.Up}
 
-// commands is what an agent needs to give and to obey commands.
-type commands struct {
-	giving  sync.Mutex // one at a time, so that two do not each take the last member but one
-	setting sync.Mutex
-	said    atomic.Pointer[said]
+// commandState is what an agent needs to give and to obey commandState.
+type commandState struct {
+	dispatchMu sync.Mutex // one at a time, so that two do not each take the last member but one
+	stateMu    sync.Mutex
+	lastChange atomic.Pointer[stateChange]
 }
 
-// said is who has set this node's state, and why.
-type said struct {
-	By  string `json:"by"`
-	Why string `json:"why"`
+// stateChange is who has set this node's state, and why.
+type stateChange struct {
+	By     string `json:"by"`
+	Reason string `json:"why"`
 }
 
-// saidFile is in the state directory, beside that of the state itself, which older agents read.
-const saidFile = "member_said"
+// stateChangeFile is in the state directory, beside that of the state itself, which older agents read.
+const stateChangeFile = "member_said"
 
-// openCommands reads why this node drains, and has the commands of others obeyed as far as the file allows.
-func (a *Agent) openCommands() {
-	var last said
+// initCommands reads why this node drains, and has the commands of others obeyed as far as the file allows.
+func (a *Agent) initCommands() {
+	var last stateChange
 	if a.State() == node.Draining {
 		a.state.mu.Lock()
-		readState(a.state, saidFile, func(text string) (any, error) { return nil, json.Unmarshal([]byte(text), &last) }, a.log)
+		readState(a.state, stateChangeFile, func(text string) (any, error) { return nil, json.Unmarshal([]byte(text), &last) }, a.log)
 		a.state.mu.Unlock()
 	}
-	a.commands.said.Store(&last)
-	for do := range commanded {
-		channel.Handle(a.channel, do, func(from *node.Node) error {
-			if slices.Contains(a.config.Load().Node.Obey, do) {
+	a.commands.lastChange.Store(&last)
+	for verb := range stateByCommand {
+		channel.Handle(a.channel, verb, func(from *node.Node) error {
+			if slices.Contains(a.config.Load().Node.Obey, verb) {
 				return nil
 			}
 			a.log.Warn("rejected a command from another node because node.obey does not list it",
-				"command", do, "from", from.Name)
+				"command", verb, "from", from.Name)
 			return errors.New(`the node does not allow this command: set node.obey = ["drain", ` +
 				`"undrain"] there, or run the command on that host`)
 		}, func(from *node.Node, c Command) ([]string, error) {
-			c.Do = do
-			return a.obey(c, from.Name)
+			c.Do = verb
+			return a.executeCommand(c, from.Name)
 		})
 	}
 }
 
 // Drain makes the others send no new requests here; those that arrive are served. It holds over restarts, until Undrain ends it. Both
 // come back once it is announced.
-func (a *Agent) Drain() error { return a.stay(node.Draining, said{}) }
+func (a *Agent) Drain() error { return a.setPersistentState(node.Draining, stateChange{}) }
 
 // Undrain makes a draining agent a member again.
-func (a *Agent) Undrain() error { return a.stay(node.Up, said{}) }
+func (a *Agent) Undrain() error { return a.setPersistentState(node.Up, stateChange{}) }
 
-// stay changes the state, and remembers it.
-func (a *Agent) stay(s node.State, why said) error {
-	if !a.upgrading.TryRLock() {
+// setPersistentState changes the state, and remembers it.
+func (a *Agent) setPersistentState(s node.State, change stateChange) error {
+	if !a.upgradeMu.TryRLock() {
 		return errUpgrading // the successor would not know
 	}
-	defer a.upgrading.RUnlock()
-	a.commands.setting.Lock()
-	defer a.commands.setting.Unlock()
-	a.commands.said.Store(&why) // first: no beat has the state without it
+	defer a.upgradeMu.RUnlock()
+	a.commands.stateMu.Lock()
+	defer a.commands.stateMu.Unlock()
+	a.commands.lastChange.Store(&change) // first: no beat has the state without it
 	if err := a.setState(s); err != nil {
 		return err
 	}
-	text, _ := json.Marshal(why) // of two strings
-	a.state.keepMember(s)
-	a.state.keep(saidFile, string(text))
+	text, _ := json.Marshal(change) // of two strings
+	a.state.saveMemberState(s)
+	a.state.save(stateChangeFile, string(text))
 	return nil
 }
 
-// obey does a command that was given on that host to this node. It returns the farms that are left without a member.
-func (a *Agent) obey(c Command, host string) ([]string, error) {
-	a.waitForMerge()
-	last, err := deserted(a.snapshot.Load(), a.state.id, c)
+// executeCommand does a command that was given on that host to this node. It returns the farms that are left without a member.
+func (a *Agent) executeCommand(c Command, host string) ([]string, error) {
+	a.waitForSnapshot()
+	last, err := checkLastMember(a.snapshot.Load(), a.state.id, c)
 	if err != nil {
 		return nil, err
 	}
-	why := said{By: who(c.User, host), Why: shorten(c.Reason, node.MaxWhy)}
-	if err := a.stay(commanded[c.Do], why); err != nil {
+	change := stateChange{By: formatActor(c.User, host), Reason: truncatePrintable(c.Reason, node.MaxWhy)}
+	if err := a.setPersistentState(stateByCommand[c.Do], change); err != nil {
 		return nil, err
 	}
-	a.log.Info("executed a command", "command", c.Do, "by", why.By, "reason", why.Why,
+	a.log.Info("executed a command", "command", c.Do, "by", change.By, "reason", change.Reason,
 		"last_member_of", last)
 	return last, nil
 }
 
-// who keeps room for the host, which is proved; the user is what that says.
-func who(user, host string) string {
-	return shorten(shorten(cmp.Or(user, "somebody"), node.MaxWhy/2)+"@"+host, node.MaxWhy)
+// formatActor keeps room for the host, which is proved; the user is what that says.
+func formatActor(user, host string) string {
+	return truncatePrintable(truncatePrintable(cmp.Or(user, "somebody"), node.MaxWhy/2)+"@"+host, node.MaxWhy)
 }
 
-func shorten(text string, most int) string {
+func truncatePrintable(text string, limit int) string {
 	text = node.Printable(text)
-	return strings.ToValidUTF8(text[:min(len(text), most)], "")
+	return strings.ToValidUTF8(text[:min(len(text), limit)], "")
 }
 
-// deserted returns the farms that a command would leave without a member that takes requests; unless it is forced, as an error.
-func deserted(s *node.Snapshot, id node.ID, c Command) (farms []string, err error) {
-	if commanded[c.Do] != node.Draining {
+// checkLastMember returns the farms that a command would leave without a member that takes requests; unless it is forced, as an error.
+func checkLastMember(s *node.Snapshot, id node.ID, c Command) (farms []string, err error) {
+	if stateByCommand[c.Do] != node.Draining {
 		return nil, nil
 	}
 	for _, f := range s.Farms {
-		serving := slices.DeleteFunc(slices.Clone(f.Members), func(m *node.Member) bool { return whyOut(f, m, s.Taken) != "" })
+		serving := slices.DeleteFunc(slices.Clone(f.Members), func(m *node.Member) bool { return unavailableReason(f, m, s.Taken) != "" })
 		if f.Others.Candidates == 0 && len(serving) == 1 && serving[0].Node != nil && serving[0].Node.ID == id {
 			farms = append(farms, node.Printable(f.Name))
 		}
@@ -153,19 +153,19 @@ func deserted(s *node.Snapshot, id node.ID, c Command) (farms []string, err erro
 	return farms, nil
 }
 
-// command has it done, here or over the channel.
-func (a *Agent) command(ctx context.Context, c Command) (Standing, error) {
-	n, err := a.nodeNamed(c.Node)
+// handleCommand has it done, here or over the channel.
+func (a *Agent) handleCommand(ctx context.Context, c Command) (Standing, error) {
+	n, err := a.resolveNode(c.Node)
 	if err != nil {
 		return Standing{}, err
 	}
 	var last []string
 	if c.Do != "" {
-		if last, err = a.give(ctx, n, c); err != nil {
+		if last, err = a.dispatchCommand(ctx, n, c); err != nil {
 			return Standing{}, fmt.Errorf("%s %s: %w", c.Do, n.Name, err)
 		}
 	}
-	n = cmp.Or(a.node(n.ID), n)
+	n = cmp.Or(a.nodeByID(n.ID), n)
 	s := Standing{ID: n.ID.String(), Name: node.Printable(n.Name), State: n.State.String(), Beat: n.Sequence, Direct: n.Direct, LastOf: last}
 	if n.ID != a.state.id && n.Age(time.Now()) > n.Beats(node.SilentBeats) {
 		s.State = "silent"
@@ -176,20 +176,20 @@ func (a *Agent) command(ctx context.Context, c Command) (Standing, error) {
 	return s, nil
 }
 
-func (a *Agent) give(ctx context.Context, n *node.Node, c Command) (last []string, err error) {
-	want, known := commanded[c.Do]
+func (a *Agent) dispatchCommand(ctx context.Context, n *node.Node, c Command) (last []string, err error) {
+	want, known := stateByCommand[c.Do]
 	if !known {
 		return nil, errors.New("unknown command")
 	}
-	a.commands.giving.Lock()
-	defer a.commands.giving.Unlock()
-	here := a.config.Load().Node.Name
+	a.commands.dispatchMu.Lock()
+	defer a.commands.dispatchMu.Unlock()
+	localName := a.config.Load().Node.Name
 	if n.ID == a.state.id {
-		last, err = a.obey(c, here)
-	} else if _, err = deserted(a.snapshot.Load(), n.ID, c); err == nil { // we may know of a drain that it has not heard of yet
-		if err = a.channel.Ask(ctx, n, c.Do, c, &last); err == nil {
+		last, err = a.executeCommand(c, localName)
+	} else if _, err = checkLastMember(a.snapshot.Load(), n.ID, c); err == nil { // we may know of a drain that it has not heard of yet
+		if err = a.channel.Call(ctx, n, c.Do, c, &last); err == nil {
 			a.log.Info("executed a command on another node", "command", c.Do, "node", n.Name,
-				"by", who(c.User, here), "reason", c.Reason)
+				"by", formatActor(c.User, localName), "reason", c.Reason)
 		}
 	}
 	if err != nil {
@@ -198,29 +198,29 @@ func (a *Agent) give(ctx context.Context, n *node.Node, c Command) (last []strin
 	// The next command, and the next look at the map, shall know of this one.
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	for cmp.Or(a.node(n.ID), n).State != want && component.Sleep(ctx, 10*time.Millisecond) {
+	for cmp.Or(a.nodeByID(n.ID), n).State != want && component.Sleep(ctx, 10*time.Millisecond) {
 	}
 	return last, nil
 }
 
-// nodeNamed returns the one node that has a name, an address or an id. Those that are there go before those that were.
-func (a *Agent) nodeNamed(name string) (*node.Node, error) {
+// resolveNode returns the one node that has a name, an address or an id. Those that are there go before those that were.
+func (a *Agent) resolveNode(name string) (*node.Node, error) {
 	cfg, s, now := a.config.Load(), a.snapshot.Load(), time.Now()
 	self := &node.Node{ID: a.state.id, Name: cfg.Node.Name, Addr: cfg.Node.Address, State: a.State(), Heard: now}
 	if name == "" {
 		return self, nil
 	}
 	var names []string
-	meant := func(n *node.Node) bool {
+	matches := func(n *node.Node) bool {
 		names = append(names, n.Name)
 		return strings.EqualFold(name, n.Name) || slices.Contains([]string{n.Addr.String(), n.Addr.Addr().String(), n.ID.String(), n.ID.Short()}, name)
 	}
-	all := a.gossip.Matching(meant)
-	if meant(self) {
+	all := a.gossip.Matching(matches)
+	if matches(self) {
 		all = append(all, self)
 	}
-	if slices.ContainsFunc(all, func(n *node.Node) bool { return isThere(s, n, now) }) {
-		all = slices.DeleteFunc(all, func(n *node.Node) bool { return !isThere(s, n, now) })
+	if slices.ContainsFunc(all, func(n *node.Node) bool { return isAlive(s, n, now) }) {
+		all = slices.DeleteFunc(all, func(n *node.Node) bool { return !isAlive(s, n, now) })
 	}
 	switch {
 	case len(all) == 1:
@@ -235,8 +235,8 @@ func (a *Agent) nodeNamed(name string) (*node.Node, error) {
 				"undrain it with 'backhand set %[1]s on'", name)
 		}
 	}
-	if like := spelling.Nearest(name, names); like != "" {
-		return nil, fmt.Errorf("unknown node %q (did you mean %s?)", name, like)
+	if suggestion := spelling.Nearest(name, names); suggestion != "" {
+		return nil, fmt.Errorf("unknown node %q (did you mean %s?)", name, suggestion)
 	}
 	return nil, fmt.Errorf("unknown node %q: run 'backhand status' to list the nodes", name)
 }
@@ -247,7 +247,7 @@ func (a *Agent) serveCommand(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	s, err := a.command(r.Context(), c)
+	s, err := a.handleCommand(r.Context(), c)
 	if err != nil {
 		http.Error(w, node.Printable(err.Error()), http.StatusConflict)
 		return

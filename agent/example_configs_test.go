@@ -99,7 +99,7 @@ var wishes = map[string][]string{
 	},
 }
 
-func TestExamplesOfFronts(t *testing.T) {
+func TestExampleLoadBalancerConfigs(t *testing.T) {
 	t.Parallel()
 	files, _ := filepath.Glob("../contrib/examples/fronts/*.toml")
 	if len(files) != len(wishes) {
@@ -127,7 +127,7 @@ func TestExamplesOfFronts(t *testing.T) {
 	}
 }
 
-func TestReloadOfGuards(t *testing.T) {
+func TestReloadOfAccessRules(t *testing.T) {
 	e := startExample(t, "club")
 	const ask = "GET https://cloud.example.org/ | Certificate: member"
 	e.write(strings.Replace(e.text, "client_cert = true", `users = "/no/such/users"`, 1))
@@ -135,7 +135,7 @@ func TestReloadOfGuards(t *testing.T) {
 		t.Errorf("a reload that would lock everybody out: %v", err)
 	}
 	other := t.TempDir()
-	componenttest.NewAuthority(t).Write(t, other, "other", 1)
+	componenttest.NewCA(t).Write(t, other, "other", 1)
 	e.write(regexp.MustCompile(`client_ca = .*`).ReplaceAllString(e.text, fmt.Sprintf("client_ca = %q", other+"/ca.pem")))
 	if err := e.Reload(); err != nil || !strings.Contains(e.ask(2, ask), "403 Forbidden") {
 		t.Errorf("an authority that was taken away counts on an open connection: %v", err)
@@ -152,7 +152,7 @@ type frontExample struct {
 }
 
 func startExample(t *testing.T, name string) *frontExample {
-	dir, ca := t.TempDir(), componenttest.NewAuthority(t)
+	dir, ca := t.TempDir(), componenttest.NewCA(t)
 	ca.Write(t, dir, "front", 1, "example.com")
 	file, err := os.ReadFile("../contrib/examples/fronts/" + name + ".toml")
 	if err == nil {
@@ -162,7 +162,7 @@ func startExample(t *testing.T, name string) *frontExample {
 		t.Fatal(err)
 	}
 	e := &frontExample{ports: map[string]string{}, clients: map[string]*http.Transport{}, certs: map[string]tls.Certificate{
-		"member": ca.Pair(t, "ecdsa", 2, "joe").Pair, "stranger": componenttest.NewAuthority(t).Pair(t, "ecdsa", 3, "joe").Pair,
+		"member": ca.Pair(t, "ecdsa", 2, "joe").Pair, "stranger": componenttest.NewCA(t).Pair(t, "ecdsa", 3, "joe").Pair,
 	}}
 	e.text = strings.ReplaceAll(string(file), `["auto"]`, `[{ cert = "/etc/backhand/front.pem", key = "/etc/backhand/front.key" }]`)
 	e.text = strings.NewReplacer("/etc/backhand/clients.pem", dir+"/ca.pem", "/etc/backhand", dir, `allow = ["10.`, `allow = ["127.`).Replace(e.text)

@@ -15,62 +15,62 @@ import (
 	"backhand/gossip/node"
 )
 
-// farms is the part by which another file is the one in use, together with the farms and physicals that it lists, and that keeps
+// farmRegistry is the part by which another file is the one in use, together with the farmRegistry and physicals that it lists, and that keeps
 // what is said of them.
-type farms struct {
-	component.Plain
-	config *atomic.Pointer[config.Config]
-	store  *farm.Store
-	layout sync.Mutex // held while config and what store has of it are read, or replaced, together
+type farmRegistry struct {
+	component.Base
+	config   *atomic.Pointer[config.Config]
+	store    *farm.Store
+	layoutMu sync.Mutex // held while config and what store has of it are read, or replaced, together
 }
 
-func (f *farms) Prepare(old, cfg *config.Config) (component.Change, error) {
+func (f *farmRegistry) Prepare(old, cfg *config.Config) (component.Change, error) {
 	if old == nil {
 		return component.Change{}, nil // both were made with it
 	}
 	return component.Change{Commit: func(*component.Group) {
-		f.layout.Lock()
-		defer f.layout.Unlock()
-		f.store.SetLayout(layoutOf(cfg), time.Now())
+		f.layoutMu.Lock()
+		defer f.layoutMu.Unlock()
+		f.store.SetLayout(farmLayout(cfg), time.Now())
 		f.config.Store(cfg)
 	}}, nil
 }
 
-func (f *farms) HandOver(e *upgrade.Estate) (resume func()) {
+func (f *farmRegistry) HandOver(e *upgrade.Handover) (resume func()) {
 	text, resume, err := f.store.HandOver(time.Now())
-	e.PutText("farms", text, err)
+	e.PutRaw("farms", text, err)
 	return resume
 }
 
-func (f *farms) TakeOver(e *upgrade.Estate) {
+func (f *farmRegistry) TakeOver(e *upgrade.Handover) {
 	var checked []string
 	for _, c := range f.config.Load().Farm {
 		if c.Check.On() {
 			checked = append(checked, c.Name)
 		}
 	}
-	f.take(e, checked)
+	f.restoreState(e, checked)
 }
 
-func (f *farms) take(e *upgrade.Estate, checked []string) {
-	e.GetText("farms", func(text []byte) error { return f.store.TakeOver(text, checked, time.Now()) })
+func (f *farmRegistry) restoreState(e *upgrade.Handover, checked []string) {
+	e.GetRaw("farms", func(text []byte) error { return f.store.TakeOver(text, checked, time.Now()) })
 }
 
-func (f *farms) Run(ctx context.Context) { f.store.Run(ctx) }
+func (f *farmRegistry) Run(ctx context.Context) { f.store.Run(ctx) }
 
-// now returns the configuration, and what it lists as it stands now. Both are of the same file, also while a reload
+// current returns the configuration, and what it lists as it stands current. Both are of the same file, also while a reload
 // replaces it.
-func (f *farms) now(now time.Time) (*config.Config, []node.Physical, []node.FarmInfo) {
-	f.layout.Lock()
-	defer f.layout.Unlock()
+func (f *farmRegistry) current(now time.Time) (*config.Config, []node.Physical, []node.FarmInfo) {
+	f.layoutMu.Lock()
+	defer f.layoutMu.Unlock()
 	cfg := f.config.Load()
-	listed := physicals(cfg)
+	listed := configuredPhysicals(cfg)
 	f.store.Fill(listed, now)
 	return cfg, listed, f.store.Farms(now)
 }
 
-// layoutOf returns of which farms and physicals something may be said: those that the file names.
-func layoutOf(cfg *config.Config) (l farm.Layout) {
+// farmLayout returns of which farms and physicals something may be said: those that the file names.
+func farmLayout(cfg *config.Config) (l farm.Layout) {
 	for _, f := range cfg.Farm {
 		e := farm.FarmEntry{Name: f.Name, Forwards: f.Forwards}
 		for _, m := range f.Member {
@@ -93,8 +93,8 @@ func layoutOf(cfg *config.Config) (l farm.Layout) {
 	return l
 }
 
-// physicals returns the servers without an agent that the file lists, without what is said of them.
-func physicals(cfg *config.Config) []node.Physical {
+// configuredPhysicals returns the servers without an agent that the file lists, without what is said of them.
+func configuredPhysicals(cfg *config.Config) []node.Physical {
 	var out []node.Physical
 	for _, f := range cfg.Farm {
 		for _, m := range f.Member {
@@ -107,44 +107,44 @@ func physicals(cfg *config.Config) []node.Physical {
 }
 
 const (
-	// tellLeast is the least time between two looks at what the other agents are to hear.
-	tellLeast = 5 * time.Millisecond
-	// tellAlone is how often an agent looks whether there is somebody to tell.
-	tellAlone = time.Second
+	// minBroadcastInterval is the least time between two looks at what the other agents are to hear.
+	minBroadcastInterval = 5 * time.Millisecond
+	// standalonePollInterval is how often an agent looks whether there is somebody to tell.
+	standalonePollInterval = time.Second
 )
 
-// tellLoop tells the other agents what was said of farms and physicals, and ourselves that something was, until the context
+// broadcastFarmUpdates tells the other agents what was said of farms and physicals, and ourselves that something was, until the context
 // ends.
-func (a *Agent) tellLoop(ctx context.Context) {
-	var said component.Trouble
+func (a *Agent) broadcastFarmUpdates(ctx context.Context) {
+	var errLog component.ErrorLog
 	look := time.NewTimer(0)
 	defer look.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-a.store.Changed():
-			a.mergeSoon()
+		case <-a.farmStore.Changed():
+			a.requestSnapshot()
 		case <-look.C:
 		}
-		look.Reset(a.tell(time.Now(), &said))
+		look.Reset(a.sendFarmUpdates(time.Now(), &errLog))
 	}
 }
 
-// tell sends what is due, and returns in which time to look again at the latest.
-func (a *Agent) tell(now time.Time, said *component.Trouble) time.Duration {
+// sendFarmUpdates sends what is due, and returns in which time to look again at the latest.
+func (a *Agent) sendFarmUpdates(now time.Time, errLog *component.ErrorLog) time.Duration {
 	if a.config.Load().Gossip.Alone() {
-		return tellAlone
+		return standalonePollInterval
 	}
 	nodes, datagrams := a.gossip.Audience()
-	a.store.SetAudience(farm.Audience{Agents: nodes, Copies: datagrams})
-	notes, again := a.store.Notes(now)
+	a.farmStore.SetAudience(farm.Audience{Agents: nodes, Copies: datagrams})
+	notes, again := a.farmStore.Notes(now)
 	var err error
 	for _, n := range notes {
 		err = cmp.Or(err, a.gossip.Tell(n))
 	}
 	if notes != nil {
-		said.Note(a.log, "cannot send farm and physical updates to the other agents; retrying", err)
+		errLog.Record(a.log, "cannot send farm and physical updates to the other agents; retrying", err)
 	}
-	return max(again, tellLeast)
+	return max(again, minBroadcastInterval)
 }

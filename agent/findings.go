@@ -23,18 +23,18 @@ func (a *Agent) findings(now time.Time) []status.Finding {
 	for _, f := range a.gossip.Findings(now) {
 		out = append(out, status.Finding{Kind: f.Kind, Text: f.Text, Remedy: f.Remedy, Since: f.Since})
 	}
-	out = slices.Concat(out, a.notices.List(now), absences(a.config.Load(), now), unansweredNames(a.names),
-		bypassFindings(a.config.Load()), statisticsAlike(a.config.Load(), a.snapshot.Load(), now))
+	out = slices.Concat(out, a.problems.List(now), missingResourceFindings(a.config.Load(), now), dnsFindings(a.dnsCache),
+		bypassFindings(a.config.Load()), statisticCaseFindings(a.config.Load(), a.snapshot.Load(), now))
 	s := a.snapshot.Load()
 	if s != nil {
-		out = append(out, accessDifferences(a.config.Load(), s, s.Clock(now))...)
+		out = append(out, accessDriftFindings(a.config.Load(), s, s.Clock(now))...)
 	}
-	if now.Sub(a.started) < clusterAfter {
+	if now.Sub(a.started) < clusterFindingsDelay {
 		return out
 	}
 	cfg, clock := a.config.Load(), s.Clock(now)
-	return slices.Concat(out, nobodyHeard(cfg, s, now.Sub(a.started)), a.files.findings(s, now), idleFarms(cfg, s, clock), sameNames(s, clock),
-		otherVersions(s, clock), staleFigures(s, clock))
+	return slices.Concat(out, noPeersFindings(cfg, s, now.Sub(a.started)), a.configDrift.findings(s, now), unavailableFarmFindings(cfg, s, clock), duplicateNameFindings(s, clock),
+		versionDriftFindings(s, clock), staleMetricsFindings(s, clock))
 }
 
 // newFinding returns a finding whose start time is unknown.
@@ -42,13 +42,13 @@ func newFinding(kind, problem, remedy string) status.Finding {
 	return component.NewFinding(kind, problem, remedy, time.Time{})
 }
 
-// isThere reports whether a node is neither silent nor leaving.
-func isThere(s *node.Snapshot, n *node.Node, now time.Time) bool {
+// isAlive reports whether a node is neither silent nor leaving.
+func isAlive(s *node.Snapshot, n *node.Node, now time.Time) bool {
 	return n.ID == s.Self || n.Age(now) <= n.Beats(node.SilentBeats) && n.State != node.Leaving
 }
 
-// nobodyHeard tells of an agent that looks for others, and knows of none.
-func nobodyHeard(cfg *config.Config, s *node.Snapshot, running time.Duration) []status.Finding {
+// noPeersFindings tells of an agent that looks for others, and knows of none.
+func noPeersFindings(cfg *config.Config, s *node.Snapshot, running time.Duration) []status.Finding {
 	g := &cfg.Gossip
 	if g.Alone() || running < node.Beats(g.Interval, 3) || s.Others != nil || slices.ContainsFunc(s.Nodes, func(n *node.Node) bool { return n.ID != s.Self }) {
 		return nil
@@ -57,22 +57,22 @@ func nobodyHeard(cfg *config.Config, s *node.Snapshot, running time.Duration) []
 	if g.Memberlist != nil {
 		where = "join of [gossip.memberlist], " + where
 	}
-	return []status.Finding{newFinding(findingNobody, "no beats from other agents are received",
+	return []status.Finding{newFinding(findingNoPeers, "no beats from other agents are received",
 		"if one is running, compare "+where+" on both hosts, and run backhand doctor")}
 }
 
 // The kinds of findings about the cluster.
 const (
-	findingFarm   = "farm"   // nobody takes the requests of a route
-	findingName   = "name"   // two nodes have one name
-	findingNobody = "nobody" // no other agent is heard
+	findingFarm          = "farm"   // nobody takes the requests of a route
+	findingDuplicateName = "name"   // two nodes have one name
+	findingNoPeers       = "nobody" // no other agent is heard
 )
 
-// clusterAfter is how long after its start an agent knows its cluster well enough to find fault with it.
-const clusterAfter = 10 * time.Second
+// clusterFindingsDelay is how long after its start an agent knows its cluster well enough to find fault with it.
+const clusterFindingsDelay = 10 * time.Second
 
-// idleFarms tells of farms to which routes lead, and of which nobody takes requests.
-func idleFarms(cfg *config.Config, s *node.Snapshot, now time.Time) (out []status.Finding) {
+// unavailableFarmFindings tells of farms to which routes lead, and of which nobody takes requests.
+func unavailableFarmFindings(cfg *config.Config, s *node.Snapshot, now time.Time) (out []status.Finding) {
 	var seen []string
 	for r := range farmRoutes(cfg) {
 		if slices.Contains(seen, r.Farm) {
@@ -84,10 +84,10 @@ func idleFarms(cfg *config.Config, s *node.Snapshot, now time.Time) (out []statu
 			out = append(out, emptyFarmFinding(r, s))
 		} else if down := f.LastResort(now); len(down) > 0 && r.WhenEmpty == "" && f.Forwards.Down.IsZero() {
 			problem := fmt.Sprintf("all members of farm %q fail their health check without a response "+
-				"(%s), so requests are sent to them as a last resort", f.Name, whyIdle(f, now))
+				"(%s), so requests are sent to them as a last resort", f.Name, farmUnavailableReason(f, now))
 			out = append(out, newFinding(findingFarm, problem, "if the members are healthy, fix the health check"))
-		} else if why := whyIdle(f, now); why != "" {
-			problem := fmt.Sprintf("no member of farm %q is available: %s", f.Name, why)
+		} else if reason := farmUnavailableReason(f, now); reason != "" {
+			problem := fmt.Sprintf("no member of farm %q is available: %s", f.Name, reason)
 			out = append(out, newFinding(findingFarm, problem, "start, enable or undrain a member"))
 		}
 	}
@@ -103,8 +103,8 @@ func emptyFarmFinding(r config.Route, s *node.Snapshot) status.Finding {
 	}
 	problem := fmt.Sprintf("farm %q of route %s has no members", r.Farm, proxyRoute(r).Label())
 	remedy := "use one of the existing farms: " + strings.Join(names[:min(len(names), 8)], ", ")
-	if like := spelling.Nearest(r.Farm, names); like != "" {
-		remedy = fmt.Sprintf("did you mean %q?", like)
+	if suggestion := spelling.Nearest(r.Farm, names); suggestion != "" {
+		remedy = fmt.Sprintf("did you mean %q?", suggestion)
 	} else if len(names) == 0 {
 		remedy = "check that the web servers have a [[serve]] table for it, and run backhand doctor " +
 			"to see whether their beats arrive"
@@ -112,37 +112,37 @@ func emptyFarmFinding(r config.Route, s *node.Snapshot) status.Finding {
 	return newFinding(findingFarm, problem, remedy)
 }
 
-// whyIdle returns why no member of a farm takes requests, each reason with how many there are; "" if some member does.
-func whyIdle(f *node.Farm, now time.Time) string {
-	if why := f.Standing.Reason(); why != "" {
-		return "the farm is " + why
+// farmUnavailableReason returns why no member of a farm takes requests, each reason with how many there are; "" if some member does.
+func farmUnavailableReason(f *node.Farm, now time.Time) string {
+	if reason := f.Standing.Reason(); reason != "" {
+		return "the farm is " + reason
 	}
 	count := map[string]int{}
 	for _, m := range f.Members {
-		why := m.Unfit()
+		reason := m.Unfit()
 		switch {
-		case why == "" && m.Node != nil && !m.Self && m.Age(now) > m.Node.Beats(node.SilentBeats):
-			why = "silent"
-		case why == "":
+		case reason == "" && m.Node != nil && !m.Self && m.Age(now) > m.Node.Beats(node.SilentBeats):
+			reason = "silent"
+		case reason == "":
 			return ""
-		case why == node.Draining.String():
-			why = "draining (until backhand undrain)"
+		case reason == node.Draining.String():
+			reason = "draining (until backhand undrain)"
 		}
-		count[why]++
+		count[reason]++
 	}
 	var all []string
-	for why, n := range count {
-		all = append(all, fmt.Sprintf("%d %s", n, why))
+	for reason, n := range count {
+		all = append(all, fmt.Sprintf("%d %s", n, reason))
 	}
 	slices.Sort(all)
 	return strings.Join(all[:min(len(all), 4)], ", ")
 }
 
-// sameNames tells of nodes that are there and have one name: whoever names one of them means both.
-func sameNames(s *node.Snapshot, now time.Time) (out []status.Finding) {
+// duplicateNameFindings tells of nodes that are there and have one name: whoever names one of them means both.
+func duplicateNameFindings(s *node.Snapshot, now time.Time) (out []status.Finding) {
 	byName := map[string][]string{}
 	for _, n := range s.Nodes {
-		if isThere(s, n, now) {
+		if isAlive(s, n, now) {
 			byName[n.Name] = append(byName[n.Name], n.Addr.String())
 		}
 	}
@@ -151,7 +151,7 @@ func sameNames(s *node.Snapshot, now time.Time) (out []status.Finding) {
 			slices.Sort(at)
 			problem := fmt.Sprintf("%d nodes have the name %q (%s), so cookies, logs and commands cannot "+
 				"tell them apart", len(at), name, strings.Join(at[:min(len(at), 8)], ", "))
-			out = append(out, newFinding(findingName, problem, "give each a unique node.name or host name"))
+			out = append(out, newFinding(findingDuplicateName, problem, "give each a unique node.name or host name"))
 		}
 	}
 	slices.SortFunc(out, func(a, b status.Finding) int { return strings.Compare(a.Text, b.Text) })
@@ -160,20 +160,20 @@ func sameNames(s *node.Snapshot, now time.Time) (out []status.Finding) {
 
 // The kinds of what the agent itself finds to be wrong. They are words for alerts, and do not change.
 const (
-	noticeControl = "control" // commands do not reach the agent
-	noticeKeys    = "keys"    // the key file has changed, and cannot be used
-	noticePaused  = "paused"  // this host, or the agent alone, stood still for a while
-	noticeReload  = "reload"  // the file has changed, and could not be taken over
-	noticeState   = "state"   // state_dir cannot be written
+	findingControl = "control" // commands do not reach the agent
+	findingKeys    = "keys"    // the key file has changed, and cannot be used
+	findingPaused  = "paused"  // this host, or the agent alone, stood still for a while
+	findingReload  = "reload"  // the file has changed, and could not be taken over
+	findingState   = "state"   // state_dir cannot be written
 )
 
 const (
 	findingDemoted  = "demoted"
 	findingOverload = "overload"
-	// reportDemotionAfter hides the moment in which a farm-wide error has reached only one member.
-	reportDemotionAfter = 2 * time.Second
-	// reportDemotionFrom is a share that three bad results by chance do not reach.
-	reportDemotionFrom = 0.1
+	// demotionReportDelay hides the moment in which a farm-wide error has reached only one member.
+	demotionReportDelay = 2 * time.Second
+	// minDemotionErrorRate is a share that three bad results by chance do not reach.
+	minDemotionErrorRate = 0.1
 )
 
 // loadFindings reports the demoted and the overloaded members, in one finding per farm and kind.
@@ -182,8 +182,8 @@ func loadFindings(snap *node.Snapshot) (found []status.Finding) {
 		var demoted, overloaded []string
 		for _, m := range f.Candidates {
 			mix := m.StatusMix()
-			if !m.Demoted.IsZero() && mix.Failed+mix.Rejected > reportDemotionFrom &&
-				snap.Taken.Sub(m.Demoted) >= reportDemotionAfter {
+			if !m.Demoted.IsZero() && mix.Failed+mix.Rejected > minDemotionErrorRate &&
+				snap.Taken.Sub(m.Demoted) >= demotionReportDelay {
 				demoted = append(demoted, m.Name)
 			}
 			if _, _, queued := m.Counts(); queued > 0 {
@@ -225,44 +225,44 @@ func sessionWarnings(cfg *config.Config) (all []string) {
 // findingStatistic is the kind of a finding: names of pushed statistics differ in their case alone.
 const findingStatistic = "statistic"
 
-// statisticRests is after how long one that is not pushed again counts as corrected.
-const statisticRests = 10 * time.Minute
+// maxStatisticAge is after how long one that is not pushed again counts as corrected.
+const maxStatisticAge = 10 * time.Minute
 
-// statisticInStep is how byStat and byExpr name one.
-var statisticInStep = regexp.MustCompile(`\bstat(?:\.|\(\s*["'])([\w.-]+)`)
+// statisticRefPattern is how byStat and byExpr name one.
+var statisticRefPattern = regexp.MustCompile(`\bstat(?:\.|\(\s*["'])([\w.-]+)`)
 
-// statisticsAlike tells of the first in each farm that is pushed as Load1 while others push, or a chain reads, load1.
-func statisticsAlike(cfg *config.Config, s *node.Snapshot, now time.Time) (out []status.Finding) {
+// statisticCaseFindings tells of the first in each farm that is pushed as Load1 while others push, or a chain reads, load1.
+func statisticCaseFindings(cfg *config.Config, s *node.Snapshot, now time.Time) (out []status.Finding) {
 farms:
 	for _, f := range s.Farms {
-		var spelt map[string]string // by its lower case
+		var spellings map[string]string // by its lower case
 		for _, m := range f.Members {
 			if m.Physical == nil || len(m.Physical.Stats) == 0 {
 				continue
 			}
-			if spelt == nil {
-				spelt = statisticsRead(cfg, f.Name)
+			if spellings == nil {
+				spellings = statisticsUsedByChains(cfg, f.Name)
 			}
 			for _, v := range m.Physical.Stats {
-				if now.Sub(v.At) > statisticRests {
+				if now.Sub(v.At) > maxStatisticAge {
 					continue
 				}
 				lower := strings.ToLower(v.Name)
-				if other := spelt[lower]; other != "" && other != v.Name {
+				if other := spellings[lower]; other != "" && other != v.Name {
 					problem := fmt.Sprintf("%s in farm %s has the statistic %s, but %s is also pushed or used by "+
 						"a chain, and names are case-sensitive", m.Name, f.Name, v.Name, other)
 					out = append(out, newFinding(findingStatistic, problem, "use one spelling"))
 					continue farms
 				}
-				spelt[lower] = v.Name
+				spellings[lower] = v.Name
 			}
 		}
 	}
 	return out
 }
 
-// statisticsRead returns those that the chains of a farm name, by their lower case.
-func statisticsRead(cfg *config.Config, farm string) map[string]string {
+// statisticsUsedByChains returns those that the chains of a farm name, by their lower case.
+func statisticsUsedByChains(cfg *config.Config, farm string) map[string]string {
 	var steps []string
 	for r := range farmRoutes(cfg) {
 		if r.Farm == farm && r.Chain != nil {
@@ -274,46 +274,46 @@ func statisticsRead(cfg *config.Config, farm string) map[string]string {
 			steps = append(steps, f.Chain.Text()...)
 		}
 	}
-	spelt := map[string]string{}
-	for _, m := range statisticInStep.FindAllStringSubmatch(strings.Join(steps, " "), -1) {
-		spelt[strings.ToLower(m[1])] = m[1]
+	spellings := map[string]string{}
+	for _, m := range statisticRefPattern.FindAllStringSubmatch(strings.Join(steps, " "), -1) {
+		spellings[strings.ToLower(m[1])] = m[1]
 	}
-	return spelt
+	return spellings
 }
 
-// findingsEvery is how often the log is compared with the map.
-const findingsEvery = 5 * time.Second
+// findingLogInterval is how often the log is compared with the map.
+const findingLogInterval = 5 * time.Second
 
 // logFindings writes into the log what the map says is wrong, whichever part has found it, until the context ends.
 func (a *Agent) logFindings(ctx context.Context) {
-	told := findingLog{}
-	for component.Sleep(ctx, findingsEvery) {
-		_, info := a.source()
-		told.note(a.log, info.Findings)
+	logged := findingLog{}
+	for component.Sleep(ctx, findingLogInterval) {
+		_, info := a.statusInfo()
+		logged.logChanges(a.log, info.Findings)
 	}
 }
 
 // findingLog is how many findings of each kind the log knows of. Their texts are no help in that: they have figures that change.
 type findingLog map[string]int
 
-// note logs the findings of a kind when they have become more, and when the last is over. Package gossip logs its own.
-func (told findingLog) note(log *slog.Logger, all []status.Finding) {
+// logChanges logs the findings of a kind when they have become more, and when the last is over. Package gossip logs its own.
+func (logged findingLog) logChanges(log *slog.Logger, all []status.Finding) {
 	now := map[string][]string{}
 	for _, f := range all {
 		if !slices.Contains(gossip.FindingKinds(), f.Kind) {
 			now[f.Kind] = append(now[f.Kind], node.Printable(f.Text))
 		}
 	}
-	for kind := range told {
+	for kind := range logged {
 		if now[kind] == nil {
 			log.Info("finding resolved", "finding", kind)
-			delete(told, kind)
+			delete(logged, kind)
 		}
 	}
 	for kind, texts := range now {
-		if len(texts) > told[kind] {
-			log.Warn(shortList(texts), "finding", kind)
+		if len(texts) > logged[kind] {
+			log.Warn(joinTruncated(texts), "finding", kind)
 		}
-		told[kind] = len(texts)
+		logged[kind] = len(texts)
 	}
 }

@@ -88,7 +88,7 @@ func TestFindingsAboutTheCluster(t *testing.T) {
 			c.parts.Taken, c.parts.Live = now, node.NewLiveSet()
 			s := node.NewSnapshot(c.parts)
 			cfg := &config.Config{Route: []config.Route{{Path: "/", Farm: "web"}, {Path: "/x", Farm: "web"}}}
-			if d := cmp.Diff(c.want, append(texts(idleFarms(cfg, s, now)), texts(sameNames(s, now))...)); d != "" {
+			if d := cmp.Diff(c.want, append(texts(unavailableFarmFindings(cfg, s, now)), texts(duplicateNameFindings(s, now))...)); d != "" {
 				t.Errorf("(-want +got):\n%s", d)
 			}
 		})
@@ -108,7 +108,7 @@ func TestFindingsAreLoggedWhenTheyBeginAndEnd(t *testing.T) {
 		{nil, ""},
 	} {
 		var out strings.Builder
-		told.note(slog.New(slog.NewTextHandler(&out, nil)), c.all)
+		told.logChanges(slog.New(slog.NewTextHandler(&out, nil)), c.all)
 		if !strings.Contains(out.String(), c.want) || c.want == "" && out.Len() > 0 {
 			t.Errorf("of %v the log has %q, want %q", c.all, &out, c.want)
 		}
@@ -133,7 +133,7 @@ func TestLoadFindingsNameTheMembers(t *testing.T) {
 }
 
 // PHP as it comes names no member in its cookie, and a bySession alone leads nobody back. The page says so.
-func TestThePageWarnsOfSessionsThatLeadNobodyBack(t *testing.T) {
+func TestStatusPageWarnsOfNonStickySessions(t *testing.T) {
 	t.Parallel()
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !hasCookie(r, "PHPSESSID") {
@@ -166,7 +166,7 @@ func TestStatisticsThatDifferInCaseAreAFinding(t *testing.T) {
 			farm.Members = append(farm.Members, &node.Member{Physical: &node.Physical{Stats: []node.Stat{{Name: name, At: now}}}})
 		}
 		s := &node.Snapshot{Farms: []*node.Farm{farm}}
-		if got, later := statisticsAlike(cfg, s, now), statisticsAlike(cfg, s, now.Add(time.Hour)); len(got) != want || later != nil {
+		if got, later := statisticCaseFindings(cfg, s, now), statisticCaseFindings(cfg, s, now.Add(time.Hour)); len(got) != want || later != nil {
 			t.Errorf("%s: %v, and an hour later %v", pushed, got, later)
 		}
 	}

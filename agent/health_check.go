@@ -20,24 +20,24 @@ import (
 	"backhand/gossip/sampler"
 )
 
-// farmChecks is the part that checks members without an agent: check in [[farm]].
-type farmChecks struct {
-	component.Plain
+// healthChecker is the part that checks members without an agent: check in [[farm]].
+type healthChecker struct {
+	component.Base
 	store    *farm.Store
-	names    *dnscache.Book
+	dnsCache *dnscache.Cache
 	snapshot func() *node.Snapshot
-	all      []*farmCheck
+	checks   []*healthCheck
 }
 
-func (cs *farmChecks) Prepare(_, cfg *config.Config) (component.Change, error) {
-	next, err := newFarmChecks(cfg, cs.all, cs.names)
+func (cs *healthChecker) Prepare(_, cfg *config.Config) (component.Change, error) {
+	next, err := newHealthChecks(cfg, cs.checks, cs.dnsCache)
 	return component.Change{Commit: func(g *component.Group) {
-		for _, c := range cs.all {
-			if sameCheck(next, c) != c {
+		for _, c := range cs.checks {
+			if findEqualCheck(next, c) != c {
 				c.stop(cs.store)
 			}
 		}
-		cs.all = next
+		cs.checks = next
 		for _, c := range next {
 			if c.cancel == nil {
 				c.cancel = g.Go(func(ctx context.Context) { c.run(ctx, cs.store, cs.allDown) })
@@ -46,21 +46,21 @@ func (cs *farmChecks) Prepare(_, cfg *config.Config) (component.Change, error) {
 	}}, err
 }
 
-// farmCheck asks one member of a farm, which runs no agent, whether it is well. What it finds counts here alone.
-type farmCheck struct {
-	what   checkKey
+// healthCheck asks one member of a farm, which runs no agent, whether it is well. What it finds counts here alone.
+type healthCheck struct {
+	key    healthCheckKey
 	roots  *x509.CertPool
 	origin *sampler.Origin
 	cancel context.CancelFunc // nil while it does not run
 
-	mu      sync.Mutex
-	stopped bool
-	said    bool // something was found
-	why     string
+	mu         sync.Mutex
+	stopped    bool
+	reported   bool // something was found
+	failReason string
 }
 
-// checkKey says of whom a check is, and how it is made. While that stays the same, so does the check.
-type checkKey struct {
+// healthCheckKey says of whom a check is, and how it is made. While that stays the same, so does the check.
+type healthCheckKey struct {
 	farm, name, url, serverName string
 	check                       config.Check
 	sendProxy                   int
@@ -68,28 +68,28 @@ type checkKey struct {
 
 // The bounds of how long one check may take: as long as there is from one to the next.
 const (
-	shortestCheck = time.Second
-	longestCheck  = 10 * time.Second
+	minCheckTimeout = time.Second
+	maxCheckTimeout = 10 * time.Second
 )
 
-// newFarmChecks makes the checks that the file asks for. Those of old that are the same are taken over with what they found.
-func newFarmChecks(cfg *config.Config, old []*farmCheck, book *dnscache.Book) (all []*farmCheck, err error) {
+// newHealthChecks makes the checks that the file asks for. Those of old that are the same are taken over with what they found.
+func newHealthChecks(cfg *config.Config, old []*healthCheck, cache *dnscache.Cache) (all []*healthCheck, err error) {
 	for _, f := range cfg.Farm {
 		for _, m := range f.Member {
 			if !f.Check.On() {
 				continue
 			}
-			c := &farmCheck{roots: f.Reach.Identity.Roots, what: checkKey{
+			c := &healthCheck{roots: f.Reach.Identity.Roots, key: healthCheckKey{
 				farm: f.Name, name: m.Name, url: m.URL.String(), serverName: f.Reach.Identity.ServerName, check: f.Check,
 				sendProxy: f.Reach.SendProxy,
 			}}
-			if before := sameCheck(old, c); before != nil {
+			if before := findEqualCheck(old, c); before != nil {
 				all = append(all, before)
 				continue
 			}
 			c.origin, err = sampler.NewOrigin(sampler.OriginConfig{
-				Farm: f.Name, URL: m.URL, Check: f.Check.Path, TLS: checkTLS(f.Reach.Identity, m.URL), Dial: dialCheck(f.Reach, m.URL, book),
-				Timeout: min(max(f.Check.Interval, shortestCheck), longestCheck), Fall: f.Check.Fall, Rise: f.Check.Rise,
+				Farm: f.Name, URL: m.URL, Check: f.Check.Path, TLS: healthCheckTLSConfig(f.Reach.Identity, m.URL), Dial: healthCheckDialer(f.Reach, m.URL, cache),
+				Timeout: min(max(f.Check.Interval, minCheckTimeout), maxCheckTimeout), Fall: f.Check.Fall, Rise: f.Check.Rise,
 				Good: f.Check.Status.Has, Host: f.Check.Host, Hide: cfg.Hide,
 			})
 			if err != nil {
@@ -101,10 +101,10 @@ func newFarmChecks(cfg *config.Config, old []*farmCheck, book *dnscache.Book) (a
 	return all, nil
 }
 
-// sameCheck returns the one of the list that is the same, or nil.
-func sameCheck(list []*farmCheck, c *farmCheck) *farmCheck {
+// findEqualCheck returns the one of the list that is the same, or nil.
+func findEqualCheck(list []*healthCheck, c *healthCheck) *healthCheck {
 	for _, o := range list {
-		if o.what == c.what && o.roots.Equal(c.roots) {
+		if o.key == c.key && o.roots.Equal(c.roots) {
 			return o
 		}
 	}
@@ -112,24 +112,24 @@ func sameCheck(list []*farmCheck, c *farmCheck) *farmCheck {
 }
 
 // allDown reports whether nobody of a farm is there but members whose checks get no answer.
-func (cs *farmChecks) allDown(farm string) bool {
+func (cs *healthChecker) allDown(farm string) bool {
 	f := cs.snapshot().Farm(farm)
 	return f != nil && len(f.LastResort(time.Now())) > 0
 }
 
 // run checks until the context ends. Where many members are checked, each has its own moment. While all of the farm are down, it
 // does so more often.
-func (c *farmCheck) run(ctx context.Context, store *farm.Store, allDown func(farm string) bool) {
-	component.Sleep(ctx, rand.N(min(c.what.check.Interval, time.Second)))
-	tick := time.NewTicker(c.what.check.Interval)
+func (c *healthCheck) run(ctx context.Context, store *farm.Store, allDown func(farm string) bool) {
+	component.Sleep(ctx, rand.N(min(c.key.check.Interval, time.Second)))
+	tick := time.NewTicker(c.key.check.Interval)
 	defer tick.Stop()
 	for ctx.Err() == nil {
 		c.origin.Probe(ctx)
 		if ctx.Err() == nil {
-			c.tell(store)
+			c.reportResult(store)
 		}
 		var soon <-chan time.Time
-		if allDown(c.what.farm) {
+		if allDown(c.key.farm) {
 			soon = time.After(sampler.SoonAgain)
 		}
 		select {
@@ -140,39 +140,39 @@ func (c *farmCheck) run(ctx context.Context, store *farm.Store, allDown func(far
 	}
 }
 
-// tell passes on what was found, if that is news.
-func (c *farmCheck) tell(store *farm.Store) {
-	_, why := c.origin.Ready() // "" if it is
+// reportResult passes on what was found, if that is news.
+func (c *healthCheck) reportResult(store *farm.Store) {
+	_, reason := c.origin.Ready() // "" if it is
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.stopped || why == sampler.NotChecked || c.said && why == c.why {
+	if c.stopped || reason == sampler.NotChecked || c.reported && reason == c.failReason {
 		return
 	}
-	c.said, c.why = true, why
+	c.reported, c.failReason = true, reason
 	var err error
-	if why != "" {
-		err = errors.New(why)
+	if reason != "" {
+		err = errors.New(reason)
 	}
-	store.Check(c.what.farm, c.what.name, err, time.Now())
+	store.Check(c.key.farm, c.key.name, err, time.Now())
 }
 
 // stop ends the check, and takes back what it found: nobody looks any more.
-func (c *farmCheck) stop(store *farm.Store) {
+func (c *healthCheck) stop(store *farm.Store) {
 	if c.cancel != nil {
 		c.cancel()
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.stopped = true
-	if c.why != "" {
-		store.Check(c.what.farm, c.what.name, nil, time.Now())
+	if c.failReason != "" {
+		store.Check(c.key.farm, c.key.name, nil, time.Now())
 	}
 }
 
-// checkTLS returns how the health of a web server is asked for by TLS. One of which only the address is known may have several
+// healthCheckTLSConfig returns how the health of a web server is asked for by TLS. One of which only the address is known may have several
 // sites, none of which is named like that, and requests ask for theirs; so it is well if somebody trusted has signed its
 // certificate. One that is told a password must be who it says, though.
-func checkTLS(id config.Identity, server *url.URL) *tls.Config {
+func healthCheckTLSConfig(id config.Identity, server *url.URL) *tls.Config {
 	cfg := newClientTLS(id)
 	if _, err := netip.ParseAddr(server.Hostname()); err != nil || id.ServerName != "" || server.User != nil {
 		return cfg

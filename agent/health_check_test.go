@@ -71,10 +71,10 @@ func TestChecksOfMembersWithoutAnAgent(t *testing.T) {
 	a.says(phys(`h=app01,f="%u"`), "up\n")
 
 	// The same check goes on over a reload; another one begins anew; and without one nothing is held against anybody.
-	before := a.checks.all[0]
-	gone := a.checks.all[1]
+	before := a.healthChecks.checks[0]
+	gone := a.healthChecks.checks[1]
 	a.rewrite(text(path)) // gone is at another port
-	if a.checks.all[0] != before || a.checks.all[1] == gone {
+	if a.healthChecks.checks[0] != before || a.healthChecks.checks[1] == gone {
 		t.Error("the checks that go on are not those that stay the same")
 	}
 	ill.Store(true)
@@ -97,7 +97,7 @@ func TestChecksOfMembersWithoutAnAgent(t *testing.T) {
 }
 
 // What of a file is handed to the part that keeps what is said of farms and physicals.
-func TestLayoutOfAFile(t *testing.T) {
+func TestFarmLayout(t *testing.T) {
 	t.Parallel()
 	f := prepare(t, `{head}
 [[farm]]
@@ -121,7 +121,7 @@ to = "http://other/y"
 	jobs := farm.FarmEntry{Name: "jobs", Members: []farm.MemberEntry{{Name: "a", ExpectUpdate: 10 * time.Second}, {Name: "b"}}}
 	jobs.Forwards.Off.Farm, jobs.Members[1].Forwards.Down.Farm = "web", "web"
 	want := farm.Layout{Farms: []farm.FarmEntry{jobs, {Name: "web"}, {Name: "other"}}}
-	if d := cmp.Diff(want, layoutOf(f.config.Load()), cmpopts.EquateEmpty()); d != "" {
+	if d := cmp.Diff(want, farmLayout(f.config.Load()), cmpopts.EquateEmpty()); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
 	if r := proxyRoute(f.config.Load().Route[1]); r.To != "/y" || r.Farm != "other" {
@@ -219,7 +219,7 @@ func TestChecksOfServersWithSeveralSites(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		o, err := sampler.NewOrigin(sampler.OriginConfig{URL: u, TLS: checkTLS(row.id, u), Timeout: 10 * time.Second})
+		o, err := sampler.NewOrigin(sampler.OriginConfig{URL: u, TLS: healthCheckTLSConfig(row.id, u), Timeout: 10 * time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}

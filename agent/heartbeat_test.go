@@ -220,7 +220,7 @@ listen = %q
 send = %q
 `
 
-func TestApacheHearsThisHost(t *testing.T) {
+func TestApacheReceivesHeartbeats(t *testing.T) {
 	t.Parallel()
 	a, o := newApache(t), origin(t, "o1")
 	f := start(t, fmt.Sprintf(announcing, o.URL, "", a.group, a.group), Options{})
@@ -245,7 +245,7 @@ func TestApacheHearsThisHost(t *testing.T) {
 	a.announced(f, "v=1&ready=0&busy=0")
 }
 
-func TestLastWordToApache(t *testing.T) {
+func TestFinalHeartbeatToApache(t *testing.T) {
 	t.Parallel()
 	a, o := newApache(t), origin(t, "o1")
 	f := start(t, fmt.Sprintf(announcing, o.URL, "", a.group, a.group), Options{})
@@ -291,7 +291,7 @@ func TestNodeIsNotShadowedByItsOwnHeartbeat(t *testing.T) {
 		}
 		return nil
 	})
-	f.waitForMerge()
+	f.waitForSnapshot()
 	var trusted, untrusted []string
 	for _, n := range f.Snapshot().Nodes {
 		list := &trusted
@@ -309,7 +309,7 @@ func TestNodeIsNotShadowedByItsOwnHeartbeat(t *testing.T) {
 }
 
 // An agent that only announces sees no requests, and knows of them by the status page.
-func TestAnnounceToNeighbours(t *testing.T) {
+func TestAnnounceModeReportsToApacheAndHAProxy(t *testing.T) {
 	t.Parallel()
 	a, addr := newApache(t), freePort(t)
 	o := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -337,7 +337,7 @@ send = %q
 }
 
 // A front that knows of members by heartbeats alone takes no request before it has heard them.
-func TestStartingFrontHearsApacheFirst(t *testing.T) {
+func TestStartupWaitsForApacheHeartbeats(t *testing.T) {
 	t.Parallel()
 	a, o := newApache(t), origin(t, "o1")
 	a.beat(t, "v=1&ready=5&busy=2")

@@ -48,7 +48,7 @@ func startKeyCluster(t *testing.T) *keyCluster {
 		if err := f.open(Options{}); err != nil {
 			t.Fatal(err)
 		}
-		f.keys.look = 10 * time.Millisecond
+		f.keys.pollInterval = 10 * time.Millisecond
 		f.run()
 	}
 	c.eventually(c.together)

@@ -36,11 +36,11 @@ func replaceFile(t *testing.T, file, text string) {
 	}
 }
 
-func TestWhenAKeyFileIsRead(t *testing.T) {
-	a, b, gone := stamp{inode: 1}, stamp{inode: 2}, stamp{fault: "no such file"}
+func TestKeyFileWatcher(t *testing.T) {
+	a, b, gone := fileStamp{inode: 1}, fileStamp{inode: 2}, fileStamp{statErr: "no such file"}
 	type look struct {
 		file string
-		now  stamp
+		now  fileStamp
 		want bool
 	}
 	for _, row := range []struct {
@@ -58,9 +58,9 @@ func TestWhenAKeyFileIsRead(t *testing.T) {
 		{"not if there is none", []look{{"", gone, false}, {"", gone, false}, {"", gone, false}}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			var w keyWatch
+			var w keyFileWatcher
 			for i, l := range row.looks {
-				if got := w.rests(l.file, l.now); got != l.want {
+				if got := w.shouldRead(l.file, l.now); got != l.want {
 					t.Errorf("look %d: got %v", i+1, got)
 				}
 			}
@@ -92,19 +92,19 @@ func TestUnauthenticated(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := unauthenticated(cfg, ring); got != row.want {
+			if got := acceptsUnauthenticated(cfg, ring); got != row.want {
 				t.Errorf("got %v", got)
 			}
 		})
 	}
 }
 
-func TestStampOfAFile(t *testing.T) {
+func TestStatFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "keys")
-	if s := stampOf(file); s.fault == "" {
+	if s := statFile(file); s.statErr == "" {
 		t.Errorf("a file that is not there has the stamp %+v", s)
 	}
-	last := stampOf(file)
+	last := statFile(file)
 	for _, change := range []struct {
 		name string
 		do   func() error
@@ -116,8 +116,8 @@ func TestStampOfAFile(t *testing.T) {
 		if err := change.do(); err != nil {
 			t.Fatal(err)
 		}
-		now := stampOf(file)
-		if now == last || now != stampOf(file) {
+		now := statFile(file)
+		if now == last || now != statFile(file) {
 			t.Errorf("%s: the stamp is %+v, it was %+v", change.name, now, last)
 		}
 		last = now
@@ -135,7 +135,7 @@ func TestKeyFileOfARunningAgent(t *testing.T) {
 	if err := f.open(Options{}); err != nil {
 		t.Fatal(err)
 	}
-	f.keys.look = 10 * time.Millisecond
+	f.keys.pollInterval = 10 * time.Millisecond
 	f.run()
 	holds := func(want string) {
 		t.Helper()
@@ -152,7 +152,7 @@ func TestKeyFileOfARunningAgent(t *testing.T) {
 		})
 	}
 	ofKeys := func() []status.Finding { // a reload that fails for them is told of besides
-		return slices.DeleteFunc(f.findings(time.Now()), func(v status.Finding) bool { return v.Kind != noticeKeys })
+		return slices.DeleteFunc(f.findings(time.Now()), func(v status.Finding) bool { return v.Kind != findingKeys })
 	}
 	found := func(want int) {
 		t.Helper()
@@ -242,7 +242,7 @@ func TestKeyFileOfARunningAgent(t *testing.T) {
 
 // Keys that come to one host alone, as the first ones or by another file of keys, take nothing from the site: they wait until the
 // others have them, or until somebody who has read whom it concerns says so.
-func TestKeysOfOneHostCutNobodyOff(t *testing.T) {
+func TestKeyChangeCannotPartitionCluster(t *testing.T) {
 	t.Parallel()
 	c := startKeyCluster(t)
 	all, one, two := []int{0, 1, 2}, wire.NewKey(1), wire.NewKey(2)
@@ -276,7 +276,7 @@ func TestKeysOfOneHostCutNobodyOff(t *testing.T) {
 				c.t.Errorf("a reload by %s says %v", name, err)
 			}
 		}
-		finds(noticeReload, lost)
+		finds(findingReload, lost)
 		c.says("nobody has keys", all...)
 	})
 	c.step("step by step, as it says", func() {
@@ -293,7 +293,7 @@ func TestKeysOfOneHostCutNobodyOff(t *testing.T) {
 	})
 	c.step("a key file that seals with what the others lack, until they have it", func() {
 		replaceFile(c.t, c.keyFile(1), keyText(one, two))
-		finds(noticeKeys, lost)
+		finds(findingKeys, lost)
 		c.says("all 3 nodes encrypt with key 1", all...)
 		coming := two
 		coming.ReceiveOnly = true

@@ -75,7 +75,7 @@ func secured(addr, dir string, names ...string) string {
 
 func TestTLSListener(t *testing.T) {
 	t.Parallel()
-	a, dir, addr := componenttest.NewAuthority(t), t.TempDir(), freePort(t)
+	a, dir, addr := componenttest.NewCA(t), t.TempDir(), freePort(t)
 	a.Write(t, dir, "www", 1, "www.test", "127.0.0.1")
 	a.Write(t, dir, "shop", 2, "*.shop.test")
 	o := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -257,7 +257,7 @@ func TestNoHopsWhereThereAreNoPeers(t *testing.T) {
 	}
 }
 
-func TestListenersThatCoverOneAnother(t *testing.T) {
+func TestOverlappingListeners(t *testing.T) {
 	t.Parallel()
 	o := origin(t, "o1")
 	p := portIn(freePort(t))
@@ -302,8 +302,8 @@ func TestListenersThatCoverOneAnother(t *testing.T) {
 		answers("127.0.0.2", true)
 		answers("127.0.0.3", step.wide)
 	}
-	if len(f.ports.Of(listeners.Listen)) != 2 {
-		t.Errorf("listeners: %v", f.ports.Of(listeners.Listen))
+	if len(f.ports.ForTable(listeners.Listen)) != 2 {
+		t.Errorf("listeners: %v", f.ports.ForTable(listeners.Listen))
 	}
 }
 

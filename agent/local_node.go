@@ -15,50 +15,50 @@ import (
 	"backhand/status"
 )
 
-// describe says how this node is now. Gossip calls it for every beat; what it returned last is also what we ourselves
+// describeSelf says how this node is now. Gossip calls it for every beat; what it returned last is also what we ourselves
 // take this node for.
-func (a *Agent) describe(now time.Time) node.Node {
-	a.describing.Lock() // a reload may change who calls
-	defer a.describing.Unlock()
+func (a *Agent) describeSelf(now time.Time) node.Node {
+	a.describeMu.Lock() // a reload may change who calls
+	defer a.describeMu.Unlock()
 	cfg, ring := a.config.Load(), a.keys.ring.Load()
-	stats := a.sample(cfg, now)
-	stats.Speed = cmp.Or(cfg.Node.Speed, a.speed)
+	stats := a.sampleHost(cfg, now)
+	stats.Speed = cmp.Or(cfg.Node.Speed, a.cpuSpeed)
 	stats.Dispatched = a.dispatch.rate(now)
-	a.described++ // as a sequence, which ends what was predicted of this node, as that of its beats does for others
+	a.describeCount++ // as a sequence, which ends what was predicted of this node, as that of its beats does for others
 	n := node.Node{
-		ID: a.state.id, Boot: a.state.bootNumber(), Sequence: a.described, Name: cfg.Node.Name, Zone: cfg.Node.Zone,
+		ID: a.state.id, Boot: a.state.bootNumber(), Sequence: a.describeCount, Name: cfg.Node.Name, Zone: cfg.Node.Zone,
 		Labels: cfg.Node.Labels, Addr: cfg.Node.Address, TLS: cfg.Node.TLS, Direct: a.opt.Announce, State: a.State(),
 		ConfigHash: cfg.Hash, Interval: cfg.Gossip.Interval, Stats: stats, Heard: now,
-		Key: ring.Sealing(), Keys: ring.Held(), ACME: a.orders(cfg), Release: cmp.Or(a.opt.Version, "(devel)"),
+		Key: ring.Sealing(), Keys: ring.Held(), ACME: a.ordersCertificates(cfg), Release: cmp.Or(a.opt.Version, "(devel)"),
 	}
-	if last := a.commands.said.Load(); n.State != node.Leaving {
-		n.By, n.Why = last.By, last.Why
+	if last := a.commands.lastChange.Load(); n.State != node.Leaving {
+		n.By, n.Why = last.By, last.Reason
 	}
 	n.Counts, n.Traffic = true, a.metrics.Traffic(now)
 	if !a.opt.Announce {
 		n.Access = accessDigests(cfg)
 	}
-	pushed := a.engine.Pushed(now)
+	pushed := a.athenaAPI.PushedStats(now)
 	for _, s := range a.origins.list() {
 		svc := s.service(now, a.snapshot.Load(), a.log)
 		svc.Pushed = pushed
 		n.Services = append(n.Services, svc)
 	}
-	a.check.Note(&n, now)
+	a.agentCheck.RecordLoad(&n, now)
 	a.self.Store(&n)
-	a.mergeSoon()
+	a.requestSnapshot()
 	return n
 }
 
-func (a *Agent) mergeSoon() {
+func (a *Agent) requestSnapshot() {
 	select {
-	case a.kick <- struct{}{}:
+	case a.mergeWanted <- struct{}{}:
 	default: // it is due anyway
 	}
 }
 
-// openSampler sets the sampler that was not given.
-func (a *Agent) openSampler() error {
+// initSampler sets the sampler that was not given.
+func (a *Agent) initSampler() error {
 	if a.opt.Sampler != nil {
 		return nil
 	}
@@ -70,29 +70,29 @@ func (a *Agent) openSampler() error {
 	return nil
 }
 
-// speedTime is how long the first start takes to measure the speed of a CPU: mod_backhand's took seconds, and blocked the start.
-const speedTime = 50 * time.Millisecond
+// cpuBenchmarkDuration is how long the first start takes to measure the speed of a CPU: mod_backhand's took seconds, and blocked the start.
+const cpuBenchmarkDuration = 50 * time.Millisecond
 
-// speedByCPU is the file of the state directory that says that the speed was measured by the CPU's time. Before, it was measured by
+// cpuTimeMarkerFile is the file of the state directory that says that the speed was measured by the CPU's time. Before, it was measured by
 // the clock, and of a host that was busy then it may be a hundredth.
-const speedByCPU = "speed_by_cpu"
+const cpuTimeMarkerFile = "speed_by_cpu"
 
 // hostSpeed is measured once for all agents of a process.
-var hostSpeed = sync.OnceValue(func() float64 { return sampler.Speed(speedTime) })
+var hostSpeed = sync.OnceValue(func() float64 { return sampler.Speed(cpuBenchmarkDuration) })
 
-// measureSpeed takes the speed from the state directory or, at the first start, measures it.
-func (a *Agent) measureSpeed() {
-	before, ok := a.state.speed(a.log)
-	if ok && a.state.done(speedByCPU, a.log) {
-		a.speed = before
+// initCPUSpeed takes the speed from the state directory or, at the first start, measures it.
+func (a *Agent) initCPUSpeed() {
+	before, ok := a.state.loadSpeed(a.log)
+	if ok && a.state.hasMarker(cpuTimeMarkerFile, a.log) {
+		a.cpuSpeed = before
 		return
 	}
-	a.speed = hostSpeed()
-	if ok && a.speed < 2*before {
-		a.speed = before // it was right
+	a.cpuSpeed = hostSpeed()
+	if ok && a.cpuSpeed < 2*before {
+		a.cpuSpeed = before // it was right
 	}
-	a.state.keepSpeed(a.speed)
-	a.state.keep(speedByCPU, "yes")
+	a.state.saveSpeed(a.cpuSpeed)
+	a.state.save(cpuTimeMarkerFile, "yes")
 }
 
 // dispatchRate counts the requests for which this node chose a member.
@@ -100,88 +100,88 @@ type dispatchRate struct {
 	count atomic.Uint64
 
 	// Only describe uses these.
-	last uint64
-	at   time.Time
+	lastCount uint64
+	lastTime  time.Time
 }
 
 // rate returns the requests a second since the call before; 0 at the first.
 func (d *dispatchRate) rate(now time.Time) float64 {
-	count, since := d.count.Load(), now.Sub(d.at).Seconds()
-	if d.at.IsZero() || since <= 0 {
-		d.last, d.at = count, now
+	count, since := d.count.Load(), now.Sub(d.lastTime).Seconds()
+	if d.lastTime.IsZero() || since <= 0 {
+		d.lastCount, d.lastTime = count, now
 		return 0
 	}
-	r := float64(count-d.last) / since
-	d.last, d.at = count, now
+	r := float64(count-d.lastCount) / since
+	d.lastCount, d.lastTime = count, now
 	return r
 }
 
-// noticeFigures is the kind of finding that figures of a host cannot be read, or do not say what its web server can do.
-const noticeFigures = "figures"
+// findingHostMetrics is the kind of finding that figures of a host cannot be read, or do not say what its web server can do.
+const findingHostMetrics = "figures"
 
-// muchStolen is the share of the CPUs' time from which on it is said that other guests get it; it is over at half of that.
-const muchStolen = 0.2
+// highStealFraction is the share of the CPUs' time from which on it is said that other guests get it; it is over at half of that.
+const highStealFraction = 0.2
 
-// sample measures this host, and says what is wrong with the figures for as long as it holds. Only describe calls it.
-func (a *Agent) sample(cfg *config.Config, now time.Time) node.Stats {
+// sampleHost measures this host, and says what is wrong with the figures for as long as it holds. Only describe calls it.
+func (a *Agent) sampleHost(cfg *config.Config, now time.Time) node.Stats {
 	stats, err := a.opt.Sampler.Sample(now)
-	a.noteFigures(err, now)
+	a.reportSampleError(err, now)
 	if err == nil {
-		a.sampled = now
-	} else if !a.sampled.IsZero() {
-		stats.Stale = now.Sub(a.sampled)
+		a.lastSample = now
+	} else if !a.lastSample.IsZero() {
+		stats.Stale = now.Sub(a.lastSample)
 	}
 	var d sampler.Distortion
 	if host, ok := a.opt.Sampler.(interface{ Distortion() sampler.Distortion }); ok && len(cfg.Serve) > 0 {
 		d = host.Distortion()
 	}
-	a.noteDistortion(d, now)
+	a.reportDistortion(d, now)
 	return stats
 }
 
-func (a *Agent) noteFigures(err error, now time.Time) {
-	const what = "cannot read some of this host's load metrics, so chains use the last values or the load average"
-	a.trouble.Note(a.log, what, err)
+func (a *Agent) reportSampleError(err error, now time.Time) {
+	const msg = "cannot read some of this host's load metrics, so chains use the last values or the load average"
+	a.sampleErrLog.Record(a.log, msg, err)
 	if err == nil {
-		a.notices.Over(noticeFigures, "")
+		a.problems.Resolve(findingHostMetrics, "")
 		return
 	}
 	remedy := "check that /proc and the cgroup files are readable"
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
 		remedy = "give the agent access to all of /proc (ProcSubset=all in its systemd unit)"
 	}
-	a.notices.Say(noticeFigures, "", what+": "+err.Error(), remedy, now)
+	a.problems.Report(findingHostMetrics, "", msg+": "+err.Error(), remedy, now)
 }
 
-func (a *Agent) noteDistortion(d sampler.Distortion, now time.Time) {
-	note := func(about string, holds bool, remedy, format string, args ...any) {
-		if holds {
-			a.notices.Say(noticeFigures, about, fmt.Sprintf(format, args...), remedy, now)
+func (a *Agent) reportDistortion(d sampler.Distortion, now time.Time) {
+	report := func(subject string, active bool, remedy, format string, args ...any) {
+		if active {
+			a.problems.Report(findingHostMetrics, subject, fmt.Sprintf(format, args...), remedy, now)
 		} else {
-			a.notices.Over(noticeFigures, about)
+			a.problems.Resolve(findingHostMetrics, subject)
 		}
 	}
 	const own = "which is the cgroup limit of the agent's own unit %s, not of the web server"
-	note("cpus", d.CPUs > 0, "remove CPUQuota from the unit, or set serve.capacity",
+	report("cpus", d.CPUs > 0, "remove CPUQuota from the unit, or set serve.capacity",
 		"this host announces %.3g CPUs, "+own, d.CPUs, d.Unit)
-	note("memory", d.Memory > 0, "remove MemoryMax from the unit if a chain uses memory",
+	report("memory", d.Memory > 0, "remove MemoryMax from the unit if a chain uses memory",
 		"this host announces %d MiB of memory, "+own, d.Memory>>20, d.Unit)
-	note("steal", d.Stolen >= muchStolen || d.Stolen >= muchStolen/2 && a.notices.Has(noticeFigures, "steal"),
+	report("steal", d.Stolen >= highStealFraction || d.Stolen >= highStealFraction/2 && a.problems.Has(findingHostMetrics, "steal"),
 		"move the virtual machine, or lower serve.capacity",
 		"the hypervisor steals %.0f%% of this host's CPU time, so the host is slower than it announces", 100*d.Stolen)
 }
 
-// staleFigures tells of peers that announce old figures of their hosts.
-func staleFigures(s *node.Snapshot, now time.Time) []status.Finding {
+// staleMetricsFindings tells of peers that announce old figures of their hosts.
+func staleMetricsFindings(s *node.Snapshot, now time.Time) []status.Finding {
 	var names []string
 	for _, n := range s.Nodes {
-		if n.ID != s.Self && isThere(s, n, now) && n.Stats.Stale > n.Beats(node.SilentBeats) {
+		if n.ID != s.Self && isAlive(s, n, now) && n.Stats.Stale > n.Beats(node.SilentBeats) {
 			names = append(names, fmt.Sprintf("%s for %v", n.Name, n.Stats.Stale.Round(time.Second)))
 		}
 	}
 	if names == nil {
 		return nil
 	}
-	problem := fmt.Sprintf("some hosts announce stale load metrics (%s)", shortList(names))
-	return []status.Finding{newFinding(noticeFigures, problem, "run backhand status on them to see why")}
+	problem := fmt.Sprintf("some hosts announce stale load metrics (%s)", joinTruncated(names))
+	return []status.Finding{newFinding(findingHostMetrics, problem, "run backhand status on them to see why")}
 }

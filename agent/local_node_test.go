@@ -40,7 +40,7 @@ farm = "nobody"
 when_empty = "503"
 `
 
-func TestFileReachesTheBeat(t *testing.T) {
+func TestConfigReachesTheBeat(t *testing.T) {
 	t.Parallel()
 	f := prepare(t, "")
 	f.write(fmt.Sprintf(described, f.dir, "zone = \"north\"\nlabels = { rack = \"r1\", gpu = \"\" }\nspeed = 123.5"))
@@ -60,17 +60,17 @@ func TestFileReachesTheBeat(t *testing.T) {
 	}
 	f.eventually(func() error {
 		n := f.Snapshot().Node(f.state.id)
-		if len(n.Labels) > 0 || n.Stats.Speed != f.speed || n.Zone != "" {
+		if len(n.Labels) > 0 || n.Stats.Speed != f.cpuSpeed || n.Zone != "" {
 			return fmt.Errorf("after a reload without them: %q %v, speed %v", n.Zone, n.Labels, n.Stats.Speed)
 		}
 		return nil
 	})
-	if f.speed <= 0 || f.speed == 123.5 {
-		t.Errorf("the measured speed is %v", f.speed)
+	if f.cpuSpeed <= 0 || f.cpuSpeed == 123.5 {
+		t.Errorf("the measured speed is %v", f.cpuSpeed)
 	}
 }
 
-func TestFileReachesTheSnapshot(t *testing.T) {
+func TestConfigReachesTheSnapshot(t *testing.T) {
 	t.Parallel()
 	f := prepare(t, "")
 	f.write(fmt.Sprintf(described, f.dir, ""))
@@ -91,14 +91,14 @@ func TestFileReachesTheSnapshot(t *testing.T) {
 	}
 }
 
-func TestMuOfTheFarmIsThePriorOfOurs(t *testing.T) {
+func TestFarmServiceRateIsLocalPrior(t *testing.T) {
 	t.Parallel()
 	f := prepare(t, "{head}\n[[serve]]\nfarm = \"web\"\norigin = \""+origin(t, "o1").URL+"\"\n")
 	if err := f.open(Options{}); err != nil {
 		t.Fatal(err)
 	}
 	now := time.Now()
-	if n := f.describe(now); n.Services[0].Mu != 0 {
+	if n := f.describeSelf(now); n.Services[0].Mu != 0 {
 		t.Errorf("Mu is %v while nobody has served anything", n.Services[0].Mu)
 	}
 	peer := &node.Node{
@@ -108,14 +108,14 @@ func TestMuOfTheFarmIsThePriorOfOurs(t *testing.T) {
 	f.snapshot.Store(node.NewSnapshot(node.Parts{
 		Taken: now, Self: f.state.id, Nodes: []*node.Node{peer, f.self.Load()}, Live: node.NewLiveSet(),
 	}))
-	if n := f.describe(now); n.Services[0].Mu != 20 {
+	if n := f.describeSelf(now); n.Services[0].Mu != 20 {
 		t.Errorf("Mu is %v, want that of the others until something is known", n.Services[0].Mu)
 	}
 	f.run() // and ends
 }
 
 // A speed that was measured by the clock of a busy host is measured anew, once; one that was right stays.
-func TestSpeedOfABusyStartIsMeasuredAnew(t *testing.T) {
+func TestSpeedFromBusyStartIsRemeasured(t *testing.T) {
 	dir := t.TempDir()
 	start := func() float64 {
 		t.Helper()
@@ -125,8 +125,8 @@ func TestSpeedOfABusyStartIsMeasuredAnew(t *testing.T) {
 		}
 		defer s.close()
 		a := &Agent{log: quiet, state: s}
-		a.measureSpeed()
-		return a.speed
+		a.initCPUSpeed()
+		return a.cpuSpeed
 	}
 	right := start()
 	for _, row := range []struct {
@@ -142,7 +142,7 @@ func TestSpeedOfABusyStartIsMeasuredAnew(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !row.byCPU {
-			if err := os.Remove(filepath.Join(dir, speedByCPU)); err != nil {
+			if err := os.Remove(filepath.Join(dir, cpuTimeMarkerFile)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -153,15 +153,15 @@ func TestSpeedOfABusyStartIsMeasuredAnew(t *testing.T) {
 	}
 }
 
-func TestFiguresThatCannotBeReadAreAFinding(t *testing.T) {
+func TestUnreadableHostMetricsFinding(t *testing.T) {
 	a := &Agent{log: quiet}
-	a.noteFigures(fmt.Errorf("memory of this host: %w", fs.ErrNotExist), time.Now())
-	if list := a.notices.List(time.Now()); len(list) != 1 ||
+	a.reportSampleError(fmt.Errorf("memory of this host: %w", fs.ErrNotExist), time.Now())
+	if list := a.problems.List(time.Now()); len(list) != 1 ||
 		!strings.Contains(list[0].Text, "memory of this host") || !strings.Contains(list[0].Remedy, "ProcSubset=all") {
 		t.Errorf("findings %+v", list)
 	}
-	a.noteFigures(nil, time.Now())
-	if list := a.notices.List(time.Now()); len(list) != 0 {
+	a.reportSampleError(nil, time.Now())
+	if list := a.problems.List(time.Now()); len(list) != 0 {
 		t.Errorf("well again, and findings %+v", list)
 	}
 }

@@ -11,78 +11,78 @@ import (
 	"backhand/gossip/node"
 )
 
-// comings tells in the log which members go out of their farms and come back, with the reason and since when. It has one line a second
+// availabilityLog tells in the log which members go out of their farms and come back, with the reason and since when. It has one line a second
 // for all of them: where a switch dies, hundreds go at once.
-type comings struct {
-	looked time.Time
-	known  map[string]coming // by the member's key
+type availabilityLog struct {
+	lastCheck time.Time
+	members   map[string]availability // by the member's key
 }
 
-// coming is how a member stood at the last look.
-type coming struct {
-	why   string // it takes no requests; "": it does
-	since time.Time
-	round time.Time // when it was there last
+// availability is how a member stood at the last look.
+type availability struct {
+	reason   string // it takes no requests; "": it does
+	since    time.Time
+	lastSeen time.Time // when it was there last
 }
 
 const (
-	comingsEvery = time.Second
-	comingsMost  = 8 // members that a line names
+	availabilityLogInterval = time.Second
+	maxListedItems          = 8 // members that a line names
 )
 
-// note looks at a snapshot, if it is time. Only the goroutine that merges calls it.
-func (c *comings) note(log *slog.Logger, s *node.Snapshot) {
+// logChanges looks at a snapshot, if it is time. Only the goroutine that merges calls it.
+func (c *availabilityLog) logChanges(log *slog.Logger, s *node.Snapshot) {
 	now := s.Taken
-	if now.Sub(c.looked) < comingsEvery {
+	if now.Sub(c.lastCheck) < availabilityLogInterval {
 		return
 	}
-	c.looked = now
-	if c.known == nil {
-		c.known = map[string]coming{}
+	c.lastCheck = now
+	if c.members == nil {
+		c.members = map[string]availability{}
 	}
 	var out, back []string
 	level := slog.LevelInfo // of what somebody wanted so
 	for _, f := range s.Farms {
 		for _, m := range f.Members {
-			why := whyOut(f, m, now)
-			before, seen := c.known[m.Key]
-			next := coming{why: why, since: before.since, round: now}
+			reason := unavailableReason(f, m, now)
+			before, seen := c.members[m.Key]
+			next := availability{reason: reason, since: before.since, lastSeen: now}
 			name := f.Name + "/" + node.Printable(m.Name)
 			switch {
 			case !seen:
 				next.since = now
-			case before.why == "" && why != "":
+			case before.reason == "" && reason != "":
 				next.since = now
-				out = append(out, fmt.Sprintf("%s: %s", name, node.Printable(why)))
-				if !onPurpose(f, m) {
+				out = append(out, fmt.Sprintf("%s: %s", name, node.Printable(reason)))
+				if !isDeliberatelyOut(f, m) {
 					level = slog.LevelWarn
 				}
-			case before.why != "" && why == "":
+			case before.reason != "" && reason == "":
 				next.since = now
-				back = append(back, fmt.Sprintf("%s after %v: %s", name, now.Sub(before.since).Round(time.Second), node.Printable(before.why)))
+				back = append(back, fmt.Sprintf("%s after %v: %s", name, now.Sub(before.since).Round(time.Second), node.Printable(before.reason)))
 			}
-			c.known[m.Key] = next
+			c.members[m.Key] = next
 		}
 	}
-	for key, k := range c.known {
-		if k.round != now {
-			delete(c.known, key)
+	for key, k := range c.members {
+		if k.lastSeen != now {
+			delete(c.members, key)
 		}
 	}
 	switch {
 	case out != nil && back != nil:
 		log.Log(context.Background(), level, "some members became unavailable and others are "+
-			"available again", "out", shortList(out), "back", shortList(back))
+			"available again", "out", joinTruncated(out), "back", joinTruncated(back))
 	case out != nil:
-		log.Log(context.Background(), level, "members became unavailable", "out", shortList(out))
+		log.Log(context.Background(), level, "members became unavailable", "out", joinTruncated(out))
 	case back != nil:
-		log.Info("members are available again", "back", shortList(back))
+		log.Info("members are available again", "back", joinTruncated(back))
 	}
 }
 
-// onPurpose reports whether an unavailable member was taken out of service deliberately. As in
+// isDeliberatelyOut reports whether an unavailable member was taken out of service deliberately. As in
 // whyOut, the farm's state takes precedence over the member's.
-func onPurpose(f *node.Farm, m *node.Member) bool {
+func isDeliberatelyOut(f *node.Farm, m *node.Member) bool {
 	switch {
 	case f.Standing.Reason() != "":
 		return f.Standing.Off || f.Standing.Drain
@@ -92,13 +92,13 @@ func onPurpose(f *node.Farm, m *node.Member) bool {
 	return m.Physical != nil && (m.Physical.Standing.Off || m.Physical.Standing.Drain)
 }
 
-// whyOut returns why a member takes no requests; "": it does.
-func whyOut(f *node.Farm, m *node.Member, now time.Time) string {
-	if why := f.Standing.Reason(); why != "" {
-		return "the farm is " + why
+// unavailableReason returns why a member takes no requests; "": it does.
+func unavailableReason(f *node.Farm, m *node.Member, now time.Time) string {
+	if reason := f.Standing.Reason(); reason != "" {
+		return "the farm is " + reason
 	}
-	if why := m.Unfit(); why != "" {
-		return why
+	if reason := m.Unfit(); reason != "" {
+		return reason
 	}
 	if !m.Self && m.Node != nil && m.Age(now) > m.Node.Beats(node.SilentBeats) {
 		return "silent"
@@ -106,11 +106,11 @@ func whyOut(f *node.Farm, m *node.Member, now time.Time) string {
 	return ""
 }
 
-// shortList puts the first of a list into one text, and says how many more there are.
-func shortList(all []string) string {
+// joinTruncated puts the first of a list into one text, and says how many more there are.
+func joinTruncated(all []string) string {
 	slices.Sort(all)
-	text := strings.Join(all[:min(len(all), comingsMost)], "; ")
-	if more := len(all) - comingsMost; more > 0 {
+	text := strings.Join(all[:min(len(all), maxListedItems)], "; ")
+	if more := len(all) - maxListedItems; more > 0 {
 		text += fmt.Sprintf("; and %d more", more)
 	}
 	return text

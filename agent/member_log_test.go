@@ -12,11 +12,11 @@ import (
 	"backhand/gossip/node"
 )
 
-func TestComingsAndGoingsAreLogged(t *testing.T) {
+func TestAvailabilityChangesAreLogged(t *testing.T) {
 	var out strings.Builder
 	log := slog.New(slog.NewTextHandler(&out, nil))
 	start := time.Unix(1e9, 0)
-	var c comings
+	var c availabilityLog
 	states := make([]node.State, 100)
 	for i := range states {
 		states[i] = node.Up
@@ -35,7 +35,7 @@ func TestComingsAndGoingsAreLogged(t *testing.T) {
 				Addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 58, 4, byte(i)}), 80), Services: []node.Service{{Farm: "web", Ready: true}},
 			})
 		}
-		c.note(log, node.NewSnapshot(p))
+		c.logChanges(log, node.NewSnapshot(p))
 		return regexp.MustCompile(`(?m)^time=\S+ |\n$`).ReplaceAllString(out.String(), "")
 	}
 	check := func(after time.Duration, want string) {

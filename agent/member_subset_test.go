@@ -41,7 +41,7 @@ func aheadPhysical(farm, name string, to node.Forwards) node.Physical {
 
 func toFarm(name string) node.Forward { return node.Forward{Farm: name} }
 
-func TestChainsAreMadeReadyForTheFarmsWhereRequestsGo(t *testing.T) {
+func TestChainsArePrecomputedForFallbackFarms(t *testing.T) {
 	now := time.Now()
 	for _, row := range []struct {
 		what  string
@@ -89,7 +89,7 @@ func TestChainsAreMadeReadyForTheFarmsWhereRequestsGo(t *testing.T) {
 			Nodes: []*node.Node{aheadNode(1, now, row.web, "web"), aheadNode(2, now, 0, "spare", "other")},
 		})
 		chain := chainOf(t, "auto")
-		prepareWay(s, chain, "web", now)
+		precomputeChain(s, chain, "web", now)
 		var got []string
 		for _, f := range s.Farms {
 			if f.Prepared[chain] != nil {
@@ -103,7 +103,7 @@ func TestChainsAreMadeReadyForTheFarmsWhereRequestsGo(t *testing.T) {
 }
 
 // In a large cluster a farm whose nodes are not in focus has no member to choose.
-func TestFocusIsOnAllFarmsThatMayBeChosenFrom(t *testing.T) {
+func TestFocusCoversAllSelectableFarms(t *testing.T) {
 	now := time.Now()
 	subset, all := chainOf(t, "auto"), chainOf(t, "byStat stat.jobs")
 	s := node.NewSnapshot(node.Parts{
@@ -140,7 +140,7 @@ func TestFocusIsOnAllFarmsThatMayBeChosenFrom(t *testing.T) {
 		{"a farm of nodes whose chain may look at all of them", config.Config{Athena: athena, Farm: []config.Farm{{Name: "last", Chain: all}}}, nil},
 		{"farms that nobody can ask for", config.Config{Farm: []config.Farm{{Name: "last", Chain: all}}}, []string{}},
 	} {
-		f := focus(&row.cfg, s, node.ID{9})
+		f := gossipFocus(&row.cfg, s, node.ID{9})
 		if f.All != (row.want == nil) {
 			t.Errorf("%s: all nodes are in focus: %v", row.what, f.All)
 			continue

@@ -14,11 +14,11 @@ import (
 	"backhand/gossip/node"
 )
 
-// mirrorAllWithin is how long it may take by hand to tell all engines.
-const mirrorAllWithin = 25 * time.Second
+// manualMirrorTimeout is how long it may take by hand to tell all engines.
+const manualMirrorTimeout = 25 * time.Second
 
-// maxMirrorNow is how many engines can be told by hand at once.
-const maxMirrorNow = 16
+// maxManualMirrors is how many engines can be told by hand at once.
+const maxManualMirrors = 16
 
 // Mirrored is what became of telling an engine everything.
 type Mirrored struct {
@@ -32,56 +32,56 @@ type Mirrored struct {
 
 // MirrorNow has the agent tell engines everything that is said to it: those of its [[mirror]], or those URLs.
 func (c *Client) MirrorNow(ctx context.Context, urls ...string) (done []Mirrored, err error) {
-	return done, c.call(ctx, http.MethodPost, "/mirror", mirrorOrder{urls}, &done)
+	return done, c.call(ctx, http.MethodPost, "/mirror", mirrorRequest{urls}, &done)
 }
 
-type mirrorOrder struct {
+type mirrorRequest struct {
 	To []string `json:"to"`
 }
 
 // serveMirror does what MirrorNow asks for.
 func (a *Agent) serveMirror(w http.ResponseWriter, r *http.Request) {
-	var order mirrorOrder
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 64<<10)).Decode(&order); err != nil {
+	var req mirrorRequest
+	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 64<<10)).Decode(&req); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	targets, err := mirrorTargets(a.config.Load().Mirror, order.To)
+	targets, err := mirrorTargets(a.config.Load().Mirror, req.To)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), mirrorAllWithin)
+	ctx, cancel := context.WithTimeout(r.Context(), manualMirrorTimeout)
 	defer cancel()
-	said, _ := a.store.Said(0)
+	updates, _ := a.farmStore.Said(0)
 	done := make([]Mirrored, len(targets))
 	var wg sync.WaitGroup
 	for i, conf := range targets {
-		wg.Go(func() { done[i] = mirrorNow(ctx, conf, a.mirrors, said) })
+		wg.Go(func() { done[i] = syncMirror(ctx, conf, a.mirrors, updates) })
 	}
 	wg.Wait()
 	writeJSON(w, done)
 }
 
 // mirrorTargets returns the engines of those URLs, by the file where it has them; without any those of the file.
-func mirrorTargets(inFile []config.Mirror, urls []string) (all []config.Mirror, err error) {
+func mirrorTargets(configured []config.Mirror, urls []string) (all []config.Mirror, err error) {
 	switch {
-	case len(urls) == 0 && len(inFile) == 0:
+	case len(urls) == 0 && len(configured) == 0:
 		return nil, errNoMirror
 	case len(urls) == 0:
-		return inFile, nil
-	case len(urls) > maxMirrorNow:
+		return configured, nil
+	case len(urls) > maxManualMirrors:
 		return nil, fmt.Errorf("too many mirror targets (%d): specify at most %d",
-			len(urls), maxMirrorNow)
+			len(urls), maxManualMirrors)
 	}
 	for _, text := range urls {
 		conf := config.Mirror{}
 		if conf.To, err = config.ParseMirror(text); err != nil {
 			return nil, err
 		}
-		for i := range inFile {
-			if inFile[i].To.String() == conf.To.String() {
-				conf = inFile[i]
+		for i := range configured {
+			if configured[i].To.String() == conf.To.String() {
+				conf = configured[i]
 			}
 		}
 		all = append(all, conf)
@@ -89,18 +89,18 @@ func mirrorTargets(inFile []config.Mirror, urls []string) (all []config.Mirror, 
 	return all, nil
 }
 
-func mirrorNow(ctx context.Context, conf config.Mirror, set *mirror.Set, said []node.Said) Mirrored {
+func syncMirror(ctx context.Context, conf config.Mirror, set *mirror.Set, updates []node.Said) Mirrored {
 	m := Mirrored{To: conf.To.String(), Differences: []string{}}
-	for i := range said {
-		if said[i].Farm {
+	for i := range updates {
+		if updates[i].Farm {
 			m.Farms++
 		} else {
 			m.Physicals++
 		}
 	}
-	told, err := set.Tell(ctx, conf, said)
-	m.Listed = told.Listed
-	m.Differences = append(m.Differences, told.Differences...)
+	result, err := set.SendOnce(ctx, conf, updates)
+	m.Listed = result.Listed
+	m.Differences = append(m.Differences, result.Differences...)
 	if err != nil {
 		m.Error = err.Error()
 	}

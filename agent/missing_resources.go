@@ -16,8 +16,8 @@ const (
 	findingClosed      = "closed"      // a part whose secrets or authorities cannot be read
 )
 
-// absences tells of what the file names and this host does not have, and of certificates that end soon.
-func absences(cfg *config.Config, now time.Time) (out []status.Finding) {
+// missingResourceFindings tells of what the file names and this host does not have, and of certificates that end soon.
+func missingResourceFindings(cfg *config.Config, now time.Time) (out []status.Finding) {
 	for _, x := range cfg.Absent {
 		switch {
 		case x.Closes != "":
@@ -41,12 +41,12 @@ func absences(cfg *config.Config, now time.Time) (out []status.Finding) {
 	return out
 }
 
-// loses returns what is wrong if an agent that runs would lose something by a file: an address that this host does not have, a secret,
+// checkMissingResources returns what is wrong if an agent that runs would lose something by a file: an address that this host does not have, a secret,
 // an authority, or all certificates of a listener. A start does without them.
-func (a *Agent) loses(old, cfg *config.Config) error {
+func (a *Agent) checkMissingResources(old, cfg *config.Config) error {
 	var errs []error
 	for _, x := range cfg.Absent {
-		if !isAbsent(old, x) && !a.keeps(cfg, x) {
+		if !isAbsent(old, x) && !a.listenerSurvives(cfg, x) {
 			errs = append(errs, errors.New(x.String()))
 		}
 	}
@@ -57,17 +57,17 @@ func isAbsent(cfg *config.Config, x config.Absent) bool {
 	return slices.ContainsFunc(cfg.Absent, func(o config.Absent) bool { return o.What == x.What && o.Listen == x.Listen })
 }
 
-// keeps reports whether a listener goes on without what is absent: with other certificates, or at an address that another host has for
+// listenerSurvives reports whether a listener goes on without what is absent: with other certificates, or at an address that another host has for
 // a while.
-func (a *Agent) keeps(cfg *config.Config, x config.Absent) bool {
+func (a *Agent) listenerSurvives(cfg *config.Config, x config.Absent) bool {
 	if x.Certificate {
 		return slices.ContainsFunc(cfg.Listen, func(l config.Listen) bool { return l.Address == x.Listen })
 	}
 	return a.ports.Has(x.Listen)
 }
 
-// keepCertificates lets listeners of which a new certificate cannot be used go on with the old ones for the names that no other is for.
-func keepCertificates(old, cfg *config.Config) {
+// retainOldCertificates lets listeners of which a new certificate cannot be used go on with the old ones for the names that no other is for.
+func retainOldCertificates(old, cfg *config.Config) {
 	for i := range cfg.Listen {
 		l := &cfg.Listen[i]
 		broken := slices.ContainsFunc(cfg.Absent, func(x config.Absent) bool { return x.Certificate && x.Listen == l.Address })

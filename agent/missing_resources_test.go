@@ -16,9 +16,9 @@ import (
 	"backhand/status"
 )
 
-func TestBrokenCertificateAmongGoodOnes(t *testing.T) {
+func TestInvalidCertificateAmongValidOnes(t *testing.T) {
 	t.Parallel()
-	a, dir, addr, alone := componenttest.NewAuthority(t), t.TempDir(), freePort(t), freePort(t)
+	a, dir, addr, alone := componenttest.NewCA(t), t.TempDir(), freePort(t), freePort(t)
 	a.Write(t, dir, "www", 1, "www.test")
 	a.Write(t, dir, "shop", 2, "shop.test")
 	a.Write(t, dir, "alone", 3, "alone.test")
@@ -71,8 +71,8 @@ func TestBrokenCertificateAmongGoodOnes(t *testing.T) {
 	}
 }
 
-func TestCertificateThatEndsIsAFinding(t *testing.T) {
-	a, now := componenttest.NewAuthority(t), time.Now()
+func TestExpiringCertificateFinding(t *testing.T) {
+	a, now := componenttest.NewCA(t), time.Now()
 	cert := func(until time.Duration, name string) config.Certificate {
 		c := a.PairFor(t, "ecdsa", 1, -1000*time.Hour, until, name)
 		c.Cert = name + ".pem"
@@ -84,7 +84,7 @@ func TestCertificateThatEndsIsAFinding(t *testing.T) {
 		{Certificates: []config.Certificate{soon, cert(720*time.Hour, "soon")}}, // renewed
 	}}
 	var got []string
-	for _, f := range absences(cfg, now) {
+	for _, f := range missingResourceFindings(cfg, now) {
 		got = append(got, f.Kind+strings.SplitAfter(f.Text, ".pem")[0]+strings.Fields(f.Text)[2])
 	}
 	want := []string{"certificatelisten.certificates soon.pemexpires", "certificatelisten.certificates over.pemexpired"}
@@ -100,7 +100,7 @@ func found(right bool, all []status.Finding) error {
 	return fmt.Errorf("it finds %+v", all)
 }
 
-func TestReloadGivesNoAddressUpForOneThatIsNotThere(t *testing.T) {
+func TestReloadRejectsMissingAddress(t *testing.T) {
 	t.Parallel()
 	f := start(t, serving(origin(t, "o1"), ""), Options{})
 	addr := strings.TrimPrefix(f.url, "http://")

@@ -9,7 +9,7 @@ import (
 )
 
 // A reload that fails is on the map as long as the file in use is not the one that stands there.
-func TestFailedReloadIsANotice(t *testing.T) {
+func TestFailedReloadFinding(t *testing.T) {
 	t.Parallel()
 	f := start(t, "{head}", Options{})
 	f.write("{head}\nnonsense = 1")
@@ -17,7 +17,7 @@ func TestFailedReloadIsANotice(t *testing.T) {
 		t.Fatal("a file with a mistake was taken over")
 	}
 	found := f.View().Findings
-	if len(found) != 1 || found[0].Kind != noticeReload || !strings.Contains(found[0].Text, "nonsense") {
+	if len(found) != 1 || found[0].Kind != findingReload || !strings.Contains(found[0].Text, "nonsense") {
 		t.Errorf("findings: %+v", found)
 	}
 	if _, page := f.get("/backhand/metrics"); !strings.Contains(page, `backhand_finding{kind="reload"} 1`) {
@@ -33,7 +33,7 @@ func TestFailedReloadIsANotice(t *testing.T) {
 }
 
 // While what has waited is read, no snapshot is made: in it everybody would look silent.
-func TestStandingStillIsSaidAndCaughtUpWith(t *testing.T) {
+func TestPauseIsReportedAndRecoveredFrom(t *testing.T) {
 	t.Parallel()
 	f := prepare(t, "{head}")
 	if err := f.open(Options{}); err != nil {
@@ -42,14 +42,14 @@ func TestStandingStillIsSaidAndCaughtUpWith(t *testing.T) {
 	f.run()
 	synctest.Test(t, func(t *testing.T) {
 		begun := time.Now()
-		f.stoodStill(context.Background(), 8*time.Second)
-		if took := time.Since(begun); took != catchUp {
+		f.recoverFromPause(context.Background(), 8*time.Second)
+		if took := time.Since(begun); took != pauseCatchUpDelay {
 			t.Errorf("it took %v", took)
 		}
-		if texts := f.notices.List(time.Now()); len(texts) != 1 || !strings.Contains(texts[0].Text, "was paused for 8s") {
+		if texts := f.problems.List(time.Now()); len(texts) != 1 || !strings.Contains(texts[0].Text, "was paused for 8s") {
 			t.Errorf("said: %v", texts)
 		}
-		if texts := f.notices.List(time.Now().Add(pauseShown)); texts != nil {
+		if texts := f.problems.List(time.Now().Add(pauseFindingTTL)); texts != nil {
 			t.Errorf("still said: %v", texts)
 		}
 	})

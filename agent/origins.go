@@ -22,92 +22,92 @@ import (
 	"backhand/gossip/sampler"
 )
 
-// origins is the part that watches the web servers of this host: [[serve]] in the file.
-type origins struct {
-	component.Plain
-	names   *dnscache.Book
-	changed func() // one went down, or is back
+// originMonitor is the part that watches the web servers of this host: [[serve]] in the file.
+type originMonitor struct {
+	component.Base
+	dnsCache       *dnscache.Cache
+	onHealthChange func() // one went down, or is back
 
-	serves   atomic.Pointer[[]*serve]
-	prepared []*serve // last, for the routes
+	active   atomic.Pointer[[]*localOrigin]
+	prepared []*localOrigin // last, for the routes
 }
 
-func (o *origins) Prepare(old, cfg *config.Config) (component.Change, error) {
+func (o *originMonitor) Prepare(old, cfg *config.Config) (component.Change, error) {
 	before := o.list()
-	next, err := newServes(cfg, before, o.names)
+	next, err := newLocalOrigins(cfg, before, o.dnsCache)
 	if err != nil {
 		return component.Change{}, err
 	}
 	o.prepared = next
 	if old == nil {
-		o.serves.Store(&next) // the first snapshot has them
+		o.active.Store(&next) // the first snapshot has them
 	}
 	return component.Change{Commit: func(g *component.Group) {
-		probe(g.Context(), next)
-		o.serves.Store(&next)
-		kept := next
+		probeNewOrigins(g.Context(), next)
+		o.active.Store(&next)
+		retained := next
 		if old != nil && old.Gossip.Interval != cfg.Gossip.Interval {
-			kept = nil // their checks keep step with the beats
+			retained = nil // their checks keep step with the beats
 		}
-		stopProbes(before, kept)
+		stopProbes(before, retained)
 		for _, s := range next {
 			s.meter.Configure(node.MeterOptions{
 				Slots: s.cfg.Capacity, Learn: s.cfg.LearnCapacity,
 				Protect: s.cfg.OverloadProtection, Connections: s.cfg.Reach.Connections,
 			}, time.Now())
-			if s.stop == nil {
-				s.stop = g.Go(func(ctx context.Context) { s.origin.Run(ctx, cfg.Gossip.Interval, o.changed) })
+			if s.stopChecks == nil {
+				s.stopChecks = g.Go(func(ctx context.Context) { s.origin.Run(ctx, cfg.Gossip.Interval, o.onHealthChange) })
 			}
 		}
-		o.changed()
+		o.onHealthChange()
 	}}, nil
 }
 
 // list returns those that are in use.
-func (o *origins) list() []*serve {
-	if all := o.serves.Load(); all != nil {
+func (o *originMonitor) list() []*localOrigin {
+	if all := o.active.Load(); all != nil {
 		return *all
 	}
 	return nil
 }
 
-// forNeighbours returns that of a farm, or nil.
-func (o *origins) forNeighbours(farm string) *interop.Origin {
-	s := serveOf(o.list(), farm)
+// interopOrigin returns that of a farm, or nil.
+func (o *originMonitor) interopOrigin(farm string) *interop.Origin {
+	s := originForFarm(o.list(), farm)
 	if s == nil {
 		return nil
 	}
 	return &interop.Origin{Health: s.origin, Meter: s.meter, Workers: s.cfg.Workers}
 }
 
-// serve is a farm that this host serves: its origin's health, and the count of its requests.
-type serve struct {
-	cfg    config.Serve
-	origin *sampler.Origin
-	meter  *node.Meter
-	said   component.Trouble  // about the origin's status page
-	down   component.Trouble  // with the origin itself
-	stop   context.CancelFunc // ends the probes; nil while none run
+// localOrigin is a farm that this host serves: its origin's health, and the count of its requests.
+type localOrigin struct {
+	cfg          config.Serve
+	origin       *sampler.Origin
+	meter        *node.Meter
+	statusErrLog component.ErrorLog // about the origin's status page
+	healthErrLog component.ErrorLog // with the origin itself
+	stopChecks   context.CancelFunc // ends the probes; nil while none run
 }
 
-// newServes makes one of each [[serve]]. One that stands in old unchanged is taken over with its health, and one whose
+// newLocalOrigins makes one of each [[serve]]. One that stands in old unchanged is taken over with its health, and one whose
 // farm stands there with its counts.
-func newServes(cfg *config.Config, old []*serve, book *dnscache.Book) ([]*serve, error) {
-	out := make([]*serve, 0, len(cfg.Serve))
+func newLocalOrigins(cfg *config.Config, old []*localOrigin, cache *dnscache.Cache) ([]*localOrigin, error) {
+	out := make([]*localOrigin, 0, len(cfg.Serve))
 	for _, c := range cfg.Serve {
-		before := serveOf(old, c.Farm)
-		if before != nil && sameServe(before.cfg, c) {
+		before := originForFarm(old, c.Farm)
+		if before != nil && equalServeConfig(before.cfg, c) {
 			out = append(out, before)
 			continue
 		}
 		origin, err := sampler.NewOrigin(sampler.OriginConfig{
 			Farm: c.Farm, URL: c.Origin, Check: c.Check, Host: c.CheckHost, Hide: cfg.Hide, StatusURL: c.StatusURL,
-			TLS: checkTLS(c.Reach.Identity, c.Origin), Dial: dialCheck(c.Reach, c.Origin, book),
+			TLS: healthCheckTLSConfig(c.Reach.Identity, c.Origin), Dial: healthCheckDialer(c.Reach, c.Origin, cache),
 		})
 		if err != nil {
 			return nil, fmt.Errorf("origin of farm %q: %w", c.Farm, err)
 		}
-		s := &serve{cfg: c, origin: origin}
+		s := &localOrigin{cfg: c, origin: origin}
 		if before != nil {
 			s.meter = before.meter
 		} else {
@@ -118,17 +118,17 @@ func newServes(cfg *config.Config, old []*serve, book *dnscache.Book) ([]*serve,
 	return out, nil
 }
 
-// sameServe reports whether two say the same, certificates included.
-func sameServe(a, b config.Serve) bool {
+// equalServeConfig reports whether two say the same, certificates included.
+func equalServeConfig(a, b config.Serve) bool {
 	sameRoots := a.Reach.Identity.Roots.Equal(b.Reach.Identity.Roots)
 	a.Reach.Identity.Roots, b.Reach.Identity.Roots = nil, nil
 	return sameRoots && reflect.DeepEqual(a, b)
 }
 
-// dialCheck returns how the health of a web server is asked for: of one that expects the PROXY protocol with a header that
+// healthCheckDialer returns how the health of a web server is asked for: of one that expects the PROXY protocol with a header that
 // says that nobody is proxied. Version 1 has only UNKNOWN for that, which Apache refuses; there we are the client ourselves.
-func dialCheck(r config.Reach, server *url.URL, book *dnscache.Book) dnscache.NetDial {
-	dial := book.By(new(net.Dialer))
+func healthCheckDialer(r config.Reach, server *url.URL, cache *dnscache.Cache) dnscache.NetDial {
+	dial := cache.WrapDialer(new(net.Dialer))
 	if r.SendProxy == 0 {
 		return dial
 	}
@@ -154,7 +154,7 @@ func dialCheck(r config.Reach, server *url.URL, book *dnscache.Book) dnscache.Ne
 	}
 }
 
-func serveOf(serves []*serve, farm string) *serve {
+func originForFarm(serves []*localOrigin, farm string) *localOrigin {
 	for _, s := range serves {
 		if s.cfg.Farm == farm {
 			return s
@@ -164,14 +164,14 @@ func serveOf(serves []*serve, farm string) *serve {
 }
 
 // service returns the announcement for the farm. snap is the last snapshot, or nil.
-func (s *serve) service(now time.Time, snap *node.Snapshot, log *slog.Logger) node.Service {
+func (s *localOrigin) service(now time.Time, snap *node.Snapshot, log *slog.Logger) node.Service {
 	svc := node.Service{Farm: s.cfg.Farm, Workers: s.cfg.Workers, Weight: s.cfg.Weight}
 	if snap != nil && snap.Farm(s.cfg.Farm) != nil {
 		s.meter.SetFarm(snap.Farm(s.cfg.Farm))
 	}
 	s.meter.Read(&svc, now)
 	svc.Ready, svc.Why = s.origin.Ready()
-	s.tell(&svc, log)
+	s.logHealth(&svc, log)
 	if busy, workers, ok := s.origin.Busy(); ok {
 		svc.Busy = busy
 		if svc.Workers == 0 {
@@ -181,25 +181,25 @@ func (s *serve) service(now time.Time, snap *node.Snapshot, log *slog.Logger) no
 	return svc
 }
 
-// tell logs when the origin, or its status page, goes down or is back.
-func (s *serve) tell(svc *node.Service, log *slog.Logger) {
+// logHealth logs when the origin, or its status page, goes down or is back.
+func (s *localOrigin) logHealth(svc *node.Service, log *slog.Logger) {
 	log = log.With("farm", s.cfg.Farm)
 	const down = "the origin is down"
 	switch {
 	case svc.Ready:
-		s.down.Note(log, down, nil)
-		s.said.Note(log, "cannot read status_url; the number of busy workers is unknown",
+		s.healthErrLog.Record(log, down, nil)
+		s.statusErrLog.Record(log, "cannot read status_url; the number of busy workers is unknown",
 			s.origin.StatusError())
 	case svc.Why != sampler.NotChecked: // and nobody asks for its page
-		s.down.Note(log, down, errors.New(svc.Why))
+		s.healthErrLog.Record(log, down, errors.New(svc.Why))
 	}
 }
 
-// probe asks every new origin once and waits for the answers, so that the first beat and the first request know them.
-func probe(ctx context.Context, serves []*serve) {
+// probeNewOrigins asks every new origin once and waits for the answers, so that the first beat and the first request know them.
+func probeNewOrigins(ctx context.Context, serves []*localOrigin) {
 	var wg sync.WaitGroup
 	for _, s := range serves {
-		if s.stop == nil {
+		if s.stopChecks == nil {
 			wg.Go(func() { s.origin.Probe(ctx) })
 		}
 	}
@@ -207,11 +207,11 @@ func probe(ctx context.Context, serves []*serve) {
 }
 
 // stopProbes ends the probes of those in old that are not in kept.
-func stopProbes(old, kept []*serve) {
+func stopProbes(old, retained []*localOrigin) {
 	for _, s := range old {
-		if s.stop != nil && serveOf(kept, s.cfg.Farm) != s {
-			s.stop()
-			s.stop = nil
+		if s.stopChecks != nil && originForFarm(retained, s.cfg.Farm) != s {
+			s.stopChecks()
+			s.stopChecks = nil
 		}
 	}
 }

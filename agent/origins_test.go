@@ -32,7 +32,7 @@ func TestCheckOfAnOriginBehindTheProxyProtocol(t *testing.T) {
 		if row.atOrigin {
 			ln = origin
 		}
-		conn, err := dialCheck(serve.Reach, serve.Origin, noNames)(t.Context(), "tcp", ln.Addr().String())
+		conn, err := healthCheckDialer(serve.Reach, serve.Origin, noNames)(t.Context(), "tcp", ln.Addr().String())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -51,7 +51,7 @@ func TestCheckOfAnOriginBehindTheProxyProtocol(t *testing.T) {
 
 func TestAnOriginThatGoesDownIsLoggedOnce(t *testing.T) {
 	ln := listenOn(t, "tcp", "127.0.0.1:0")
-	serves, err := newServes(&config.Config{Serve: []config.Serve{{
+	serves, err := newLocalOrigins(&config.Config{Serve: []config.Serve{{
 		Farm: "web", Capacity: 1, Origin: &url.URL{Scheme: "http", Host: ln.Addr().String()},
 	}}}, nil, noNames)
 	if err != nil {

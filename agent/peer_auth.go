@@ -14,30 +14,30 @@ import (
 	"backhand/proxy"
 )
 
-// proofGap is by how many beats a proof may be older than the last beat of its sender that was heard: the sender counts a beat only when
+// maxSignatureBeatLag is by how many beats a proof may be older than the last beat of its sender that was heard: the sender counts a beat only when
 // it is out. One that is newer is so whatever beats were lost, as between hosts whose network was parted.
-const proofGap = 10
+const maxSignatureBeatLag = 10
 
-// proof signs what we say over hops, and checks what other agents say. It implements [proxy.Proof].
-type proof struct {
-	ring   *atomic.Pointer[wire.Keyring]
-	latest func() (boot, sequence uint64) // of our beats
-	node   func(node.ID) *node.Node       // as it was heard last; nil if it is not known
+// hopAuthenticator signs what we say over hops, and checks what other agents say. It implements [proxy.Proof].
+type hopAuthenticator struct {
+	ring       *atomic.Pointer[wire.Keyring]
+	latestBeat func() (boot, sequence uint64) // of our beats
+	nodeByID   func(node.ID) *node.Node       // as it was heard last; nil if it is not known
 }
 
 // Append implements [proxy.Proof].
-func (p *proof) Append(dst []byte, c *proxy.Claim) []byte {
+func (p *hopAuthenticator) Append(dst []byte, c *proxy.Claim) []byte {
 	ring := p.ring.Load()
 	if ring.Sealing() == 0 {
 		return dst
 	}
 	w := wireClaim(c)
-	w.Boot, w.Sequence = p.latest()
+	w.Boot, w.Sequence = p.latestBeat()
 	return ring.AppendProof(dst, &w)
 }
 
 // Check implements [proxy.Proof]. A proof of an agent with keys is nothing to us as long as we have none.
-func (p *proof) Check(line string, c *proxy.Claim) error {
+func (p *hopAuthenticator) Check(line string, c *proxy.Claim) error {
 	ring := p.ring.Load()
 	if ring == nil || line == "" && ring.Mode() != wire.Enforce {
 		return nil
@@ -47,26 +47,26 @@ func (p *proof) Check(line string, c *proxy.Claim) error {
 	if err != nil {
 		return err
 	}
-	n := p.node(c.Sender)
+	n := p.nodeByID(c.Sender)
 	switch {
 	case n == nil:
 		return errors.New("the signature is from an unknown node")
-	case boot > n.Boot && sequence <= proofGap:
+	case boot > n.Boot && sequence <= maxSignatureBeatLag:
 		return nil // it has just started anew, and its first beats are on their way
 	case n.Boot != boot:
 		return errors.New("the signature and the sender's last beat are from different runs " +
 			"of its agent")
-	case sequence+proofGap < n.Sequence:
+	case sequence+maxSignatureBeatLag < n.Sequence:
 		return fmt.Errorf("the signature refers to beat %d, but the sender's latest beat is %d: "+
 			"it may be at most %d beats older",
-			sequence, n.Sequence, proofGap)
+			sequence, n.Sequence, maxSignatureBeatLag)
 	}
 	return nil
 }
 
 // Newer implements [proxy.Newer].
-func (p *proof) Newer(line string, c *proxy.Claim) bool {
-	ring, n := p.ring.Load(), p.node(c.Sender)
+func (p *hopAuthenticator) Newer(line string, c *proxy.Claim) bool {
+	ring, n := p.ring.Load(), p.nodeByID(c.Sender)
 	if ring == nil || n == nil {
 		return false
 	}
@@ -84,13 +84,13 @@ func wireClaim(c *proxy.Claim) wire.Claim {
 
 func (a *Agent) newChannel() *channel.Channel {
 	return channel.New(channel.Config{
-		Self: a.state.id, Keys: func() channel.Keys { return a.keys.ring.Load() }, Node: a.node, Dial: a.dialAgent,
+		Self: a.state.id, Keys: func() channel.Keys { return a.keys.ring.Load() }, Node: a.nodeByID, Dial: a.dialAgent,
 	})
 }
 
 // dialAgent connects to another agent as hops do.
 func (a *Agent) dialAgent(ctx context.Context, to *node.Node) (net.Conn, error) {
-	plain := &net.Dialer{LocalAddr: &net.TCPAddr{IP: a.dialFrom().AsSlice()}}
+	plain := &net.Dialer{LocalAddr: &net.TCPAddr{IP: a.hopSourceAddr().AsSlice()}}
 	if !to.TLS {
 		return plain.DialContext(ctx, "tcp", to.Addr.String())
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // prover returns the proof of an agent with those keys, or none, that knows one node.
-func prover(t testing.TB, mode wire.Mode, known *node.Node, keys ...wire.Key) *proof {
+func prover(t testing.TB, mode wire.Mode, known *node.Node, keys ...wire.Key) *hopAuthenticator {
 	t.Helper()
 	var ring atomic.Pointer[wire.Keyring]
 	if keys != nil {
@@ -24,8 +24,8 @@ func prover(t testing.TB, mode wire.Mode, known *node.Node, keys ...wire.Key) *p
 		ring.Store(r)
 	}
 	s := node.NewSnapshot(node.Parts{Taken: time.Now(), Self: node.ID{9}, Nodes: []*node.Node{known}, Live: node.NewLiveSet()})
-	return &proof{
-		ring: &ring, latest: func() (uint64, uint64) { return known.Boot, known.Sequence }, node: s.Node,
+	return &hopAuthenticator{
+		ring: &ring, latestBeat: func() (uint64, uint64) { return known.Boot, known.Sequence }, nodeByID: s.Node,
 	}
 }
 
@@ -35,7 +35,7 @@ func aClaim() *proxy.Claim {
 	}
 }
 
-func TestProofBetweenAgents(t *testing.T) {
+func TestHopSignatureBetweenAgents(t *testing.T) {
 	key, other := wire.NewKey(1), wire.NewKey(2)
 	at := func(boot, sequence uint64) *node.Node {
 		return &node.Node{ID: node.ID{1}, Boot: boot, Sequence: sequence}
@@ -44,7 +44,7 @@ func TestProofBetweenAgents(t *testing.T) {
 	late.ReceiveOnly = true
 	for _, row := range []struct {
 		name     string
-		from, to *proof
+		from, to *hopAuthenticator
 		change   func(c *proxy.Claim)
 		want     string // in the error; "" if there is none
 	}{
@@ -92,7 +92,7 @@ func TestProofBetweenAgents(t *testing.T) {
 }
 
 // Who was silent for long is there if it proves something that is newer than its last beat; without keys nobody does.
-func TestProofThatASilentNodeIsThere(t *testing.T) {
+func TestHopSignatureShowsSilentNodeIsAlive(t *testing.T) {
 	key := wire.NewKey(1)
 	heard := &node.Node{ID: node.ID{1}, Boot: 7, Sequence: 100}
 	for _, row := range []struct {
@@ -118,13 +118,13 @@ func TestProofThatASilentNodeIsThere(t *testing.T) {
 	}
 }
 
-func TestProofAllocatesNothing(t *testing.T) {
+func TestHopSignatureDoesNotAllocate(t *testing.T) {
 	n := &node.Node{ID: node.ID{1}, Boot: 1_795_000_000_000, Sequence: 100}
 	p := prover(t, wire.Enforce, n, wire.NewKey(1))
 	c, buf := aClaim(), make([]byte, 0, 128)
 	line := string(p.Append(nil, c))
 	var iface proxy.Proof = p // as the proxy calls it
-	allocs := componenttest.Allocates(func() {
+	allocs := componenttest.AllocsPerRun(func() {
 		buf = iface.Append(buf[:0], c)
 		if err := iface.Check(line, c); err != nil {
 			t.Fatal(err)
@@ -135,7 +135,7 @@ func TestProofAllocatesNothing(t *testing.T) {
 	}
 }
 
-func BenchmarkProof(b *testing.B) {
+func BenchmarkHopSignature(b *testing.B) {
 	p := prover(b, wire.Enforce, &node.Node{ID: node.ID{1}, Boot: 1_795_000_000_000, Sequence: 100}, wire.NewKey(1))
 	c, buf := aClaim(), make([]byte, 0, 128)
 	line := string(p.Append(nil, c))

@@ -16,125 +16,127 @@ import (
 // Where all peers fall silent at once this host is cut off from beats rather than that all of them are gone. Then each is
 // asked by a TCP connection whether it is there, once an interval; who accepts it is kept.
 const (
-	askMost   = 64          // connects at a time
-	askWithin = time.Second // for one
+	maxLivenessProbes    = 64          // connects at a time
+	livenessProbeTimeout = time.Second // for one
 )
 
-// keeper knows which of the silent nodes still accept connections.
-type keeper struct {
-	ask chan struct{} // there are nodes to ask
+// livenessTracker knows which of the silent nodes still accept connections.
+type livenessTracker struct {
+	probeWanted chan struct{} // there are nodes to ask
 
-	mu      sync.Mutex
-	listed  map[node.ID]bool       // that are silent, and of use here
-	reached map[node.ID]bool       // the last connect was accepted
-	kept    map[node.ID]*node.Node // as they are published
+	mu        sync.Mutex
+	silent    map[node.ID]bool       // that are silent, and of use here
+	reachable map[node.ID]bool       // the last connect was accepted
+	kept      map[node.ID]*node.Node // as they are published
 }
 
-func newKeeper() *keeper { return &keeper{ask: make(chan struct{}, 1)} }
+func newLivenessTracker() *livenessTracker {
+	return &livenessTracker{probeWanted: make(chan struct{}, 1)}
+}
 
-// keep marks those nodes as kept that are suspected to be silent for our own sake, and that TCP reaches. While one is, it
+// keepReachablePeers marks those nodes as kept that are suspected to be silent for our own sake, and that TCP reaches. While one is, it
 // stays even when gossip lists it no more.
-func (a *Agent) keep(nodes []*node.Node, now time.Time) []*node.Node {
-	k, suspects := a.keeper, a.gossip.Suspects(now)
+func (a *Agent) keepReachablePeers(nodes []*node.Node, now time.Time) []*node.Node {
+	k, suspects := a.liveness, a.gossip.Suspects(now)
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if len(suspects) == 0 {
-		k.listed, k.reached, k.kept = nil, nil, nil
+		k.silent, k.reachable, k.kept = nil, nil, nil
 		return nodes
 	}
 	select {
-	case k.ask <- struct{}{}:
+	case k.probeWanted <- struct{}{}:
 	default:
 	}
-	return k.replace(nodes, suspects)
+	return k.markReachable(nodes, suspects)
 }
 
-// replace is called with mu held.
-func (k *keeper) replace(nodes []*node.Node, suspects map[node.ID]netip.AddrPort) []*node.Node {
+// markReachable is called with mu held.
+func (k *livenessTracker) markReachable(nodes []*node.Node, suspects map[node.ID]netip.AddrPort) []*node.Node {
 	before := k.kept
-	k.listed, k.kept = map[node.ID]bool{}, map[node.ID]*node.Node{}
+	k.silent, k.kept = map[node.ID]bool{}, map[node.ID]*node.Node{}
 	seen := make(map[node.ID]bool, len(nodes))
 	for i, n := range nodes {
 		seen[n.ID] = true
 		if _, silent := suspects[n.ID]; !silent {
 			continue
 		}
-		k.listed[n.ID] = true
-		if !k.reached[n.ID] {
+		k.silent[n.ID] = true
+		if !k.reachable[n.ID] {
 			continue
 		}
 		c := before[n.ID]
 		if c == nil || c.Boot != n.Boot || c.Sequence != n.Sequence {
-			again := *n
-			again.Kept = true
-			c = &again
+			marked := *n
+			marked.Kept = true
+			c = &marked
 		}
 		nodes[i], k.kept[n.ID] = c, c
 	}
 	for id, c := range before {
-		if _, silent := suspects[id]; silent && !seen[id] && k.reached[id] {
-			k.listed[id], k.kept[id] = true, c
+		if _, silent := suspects[id]; silent && !seen[id] && k.reachable[id] {
+			k.silent[id], k.kept[id] = true, c
 			nodes = append(nodes, c)
 		}
 	}
 	return nodes
 }
 
-// keepLoop asks silent nodes whether they are there, until the context ends.
-func (a *Agent) keepLoop(ctx context.Context) {
+// probeSilentPeers asks silent nodes whether they are there, until the context ends.
+func (a *Agent) probeSilentPeers(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-a.keeper.ask:
+		case <-a.liveness.probeWanted:
 		}
 		began := time.Now()
-		a.askAll(ctx, a.keeper.toAsk(a.gossip.Suspects(began)))
+		a.probePeers(ctx, a.liveness.probeTargets(a.gossip.Suspects(began)))
 		component.Sleep(ctx, a.config.Load().Gossip.Interval-time.Since(began))
 	}
 }
 
-// toAsk returns the addresses of those of the silent nodes that are of use here.
-func (k *keeper) toAsk(suspects map[node.ID]netip.AddrPort) map[node.ID]netip.AddrPort {
+// probeTargets returns the addresses of those of the silent nodes that are of use here.
+func (k *livenessTracker) probeTargets(suspects map[node.ID]netip.AddrPort) map[node.ID]netip.AddrPort {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	ask := make(map[node.ID]netip.AddrPort, len(k.listed))
-	for id := range k.listed {
+	targets := make(map[node.ID]netip.AddrPort, len(k.silent))
+	for id := range k.silent {
 		if addr, ok := suspects[id]; ok {
-			ask[id] = addr
+			targets[id] = addr
 		}
 	}
-	return ask
+	return targets
 }
 
-// askAll connects to each of the nodes and notes who accepts.
-func (a *Agent) askAll(ctx context.Context, nodes map[node.ID]netip.AddrPort) {
+// probePeers connects to each of the nodes and notes who accepts.
+func (a *Agent) probePeers(ctx context.Context, nodes map[node.ID]netip.AddrPort) {
 	cfg := a.config.Load()
-	within := min(askWithin, cmp.Or(cfg.Proxy.Connect, askWithin))
-	slots := make(chan struct{}, askMost)
+	timeout := min(livenessProbeTimeout, cmp.Or(cfg.Proxy.Connect, livenessProbeTimeout))
+	slots := make(chan struct{}, maxLivenessProbes)
 	var wg sync.WaitGroup
 	for id, addr := range nodes {
 		slots <- struct{}{}
 		wg.Go(func() {
-			accepted := accepts(ctx, cfg.Node.Address.Addr(), addr, within)
+			accepted := acceptsConnection(ctx, cfg.Node.Address.Addr(), addr, timeout)
 			<-slots
-			if a.keeper.note(id, accepted) {
-				a.mergeSoon()
+			if a.liveness.recordProbe(id, accepted) {
+				a.requestSnapshot()
 			}
 		})
 	}
 	wg.Wait()
 }
 
-// accepts reports whether the node accepts a connection from the address that hops leave from. It is asked twice, since what was
+// acceptsConnection reports whether the node acceptsConnection a connection from the address that hops leave from. It is asked twice, since what was
 // lost on the way is sent again by TCP only after a second.
-func accepts(ctx context.Context, from netip.Addr, addr netip.AddrPort, within time.Duration) bool {
-	d := net.Dialer{Timeout: within / 2, KeepAlive: -1}
+func acceptsConnection(ctx context.Context, from netip.Addr, addr netip.AddrPort, timeout time.Duration) bool {
+	d := net.Dialer{Timeout: timeout / 2, KeepAlive: -1}
 	if from.IsValid() && from.Is4() == addr.Addr().Is4() {
 		d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(from, 0))
 	}
 	conn, err := d.DialContext(ctx, "tcp", addr.String())
-	if late, ok := errors.AsType[net.Error](err); ok && late.Timeout() {
+	if netErr, ok := errors.AsType[net.Error](err); ok && netErr.Timeout() {
 		conn, err = d.DialContext(ctx, "tcp", addr.String())
 	}
 	if err != nil {
@@ -144,17 +146,17 @@ func accepts(ctx context.Context, from netip.Addr, addr netip.AddrPort, within t
 	return true
 }
 
-// note notes whether a node has accepted a connection, and reports whether that is news.
-func (k *keeper) note(id node.ID, accepted bool) (news bool) {
+// recordProbe notes whether a node has accepted a connection, and reports whether that is news.
+func (k *livenessTracker) recordProbe(id node.ID, accepted bool) (changed bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if !k.listed[id] {
+	if !k.silent[id] {
 		return false // it was heard meanwhile
 	}
-	if k.reached == nil {
-		k.reached = map[node.ID]bool{}
+	if k.reachable == nil {
+		k.reachable = map[node.ID]bool{}
 	}
-	news = k.reached[id] != accepted
-	k.reached[id] = accepted
-	return news
+	changed = k.reachable[id] != accepted
+	k.reachable[id] = accepted
+	return changed
 }

@@ -43,8 +43,8 @@ func suspectsOf(numbers ...byte) map[node.ID]netip.AddrPort {
 	return all
 }
 
-func TestKeeper(t *testing.T) {
-	k := newKeeper()
+func TestLivenessTracker(t *testing.T) {
+	k := newLivenessTracker()
 	steps := []struct {
 		name     string
 		nodes    []byte
@@ -69,13 +69,13 @@ func TestKeeper(t *testing.T) {
 	}
 	for _, s := range steps {
 		k.mu.Lock()
-		got := k.replace(numbered(s.nodes...), suspectsOf(s.suspects...))
+		got := k.markReachable(numbered(s.nodes...), suspectsOf(s.suspects...))
 		k.mu.Unlock()
 		if show(got) != s.want {
 			t.Errorf("%s: %s, want %s", s.name, show(got), s.want)
 		}
 		var asked []string
-		for id, addr := range k.toAsk(suspectsOf(s.suspects...)) {
+		for id, addr := range k.probeTargets(suspectsOf(s.suspects...)) {
 			asked = append(asked, fmt.Sprint(id[15]))
 			if addr.Addr().As4()[3] != id[15] {
 				t.Errorf("%v is asked at %v", id, addr)
@@ -86,21 +86,21 @@ func TestKeeper(t *testing.T) {
 			t.Errorf("%s: %s are asked, want %s", s.name, got, s.asked)
 		}
 		for n, accepted := range s.answers {
-			k.note(node.ID{15: n}, accepted)
+			k.recordProbe(node.ID{15: n}, accepted)
 		}
 	}
 }
 
 // What is published of a kept node is the same as long as nothing else is known of it.
-func TestKeptIsMadeOnce(t *testing.T) {
-	k := newKeeper()
+func TestKeptNodeIsCopiedOnce(t *testing.T) {
+	k := newLivenessTracker()
 	again := func(nodes []*node.Node) *node.Node {
 		k.mu.Lock()
 		defer k.mu.Unlock()
-		return k.replace(nodes, suspectsOf(1))[0]
+		return k.markReachable(nodes, suspectsOf(1))[0]
 	}
 	again(numbered(1))
-	k.note(node.ID{15: 1}, true)
+	k.recordProbe(node.ID{15: 1}, true)
 	source := numbered(1)
 	first := again(slices.Clone(source))
 	if second := again(slices.Clone(source)); first != second || source[0].Kept || !first.Kept {
@@ -113,7 +113,7 @@ func TestKeptIsMadeOnce(t *testing.T) {
 	}
 }
 
-func TestAskAll(t *testing.T) {
+func TestProbePeers(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -121,7 +121,7 @@ func TestAskAll(t *testing.T) {
 	defer ln.Close()
 	here := netip.MustParseAddrPort(ln.Addr().String())
 	closed := netip.MustParseAddrPort(freePort(t))
-	a := &Agent{keeper: newKeeper(), kick: make(chan struct{}, 1)}
+	a := &Agent{liveness: newLivenessTracker(), mergeWanted: make(chan struct{}, 1)}
 	cfg := &config.Config{}
 	cfg.Node.Address = netip.MustParseAddrPort("127.0.0.1:80")
 	a.config.Store(cfg)
@@ -134,10 +134,10 @@ func TestAskAll(t *testing.T) {
 		}
 		nodes = append(nodes, &node.Node{ID: id})
 	}
-	a.keeper.replace(nodes, suspects)
-	a.askAll(t.Context(), suspects)
+	a.liveness.markReachable(nodes, suspects)
+	a.probePeers(t.Context(), suspects)
 	kept := 0
-	for _, n := range a.keeper.replace(nodes, suspects) {
+	for _, n := range a.liveness.markReachable(nodes, suspects) {
 		if n.Kept {
 			kept++
 		}
@@ -146,7 +146,7 @@ func TestAskAll(t *testing.T) {
 		}
 	}
 	select {
-	case <-a.kick:
+	case <-a.mergeWanted:
 	default:
 		t.Error("nobody was told that somebody answered")
 	}
@@ -163,15 +163,15 @@ func TestAskAll(t *testing.T) {
 	}
 }
 
-func TestAskAllEndsWithItsContext(t *testing.T) {
-	a := &Agent{keeper: newKeeper(), kick: make(chan struct{}, 1)}
+func TestProbePeersStopsOnCancel(t *testing.T) {
+	a := &Agent{liveness: newLivenessTracker(), mergeWanted: make(chan struct{}, 1)}
 	cfg := &config.Config{}
 	cfg.Node.Address = netip.MustParseAddrPort("127.0.0.1:80")
 	a.config.Store(cfg)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	began := time.Now()
-	a.askAll(ctx, suspectsOf(1, 2, 3))
+	a.probePeers(ctx, suspectsOf(1, 2, 3))
 	if took := time.Since(began); took > time.Second/2 {
 		t.Errorf("it took %v", took)
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // A port may move from any part of the file to any other one with a reload.
-func TestPortsMoveBetweenParts(t *testing.T) {
+func TestPortsMoveBetweenComponents(t *testing.T) {
 	t.Parallel()
 	o := origin(t, "o1")
 	addr := freePort(t)
@@ -38,7 +38,7 @@ func TestPortsMoveBetweenParts(t *testing.T) {
 }
 
 // If the file has a mistake elsewhere, what was closed for it is open again.
-func TestPortsComeBackAfterAReloadThatFails(t *testing.T) {
+func TestPortsAreRestoredAfterFailedReload(t *testing.T) {
 	t.Parallel()
 	o := origin(t, "o1")
 	addr, taken := freePort(t), origin(t, "o2")

@@ -30,7 +30,7 @@ import (
 )
 
 // A cleaner of temporary files removes what is old, sockets in use among them.
-func TestRemovedSocketsComeBack(t *testing.T) {
+func TestRemovedSocketsAreRecreated(t *testing.T) {
 	t.Parallel()
 	o := origin(t, "o1")
 	path := filepath.Join(t.TempDir(), "http.sock")
@@ -83,7 +83,7 @@ func TestListenerThatOpensLater(t *testing.T) {
 	if status, body := f.get("/"); status != 200 {
 		t.Errorf("at the other address: %d %q", status, body)
 	}
-	if found := f.View().Findings; len(found) != 1 || found[0].Kind != listeners.Finding || !strings.Contains(found[0].Text, addr) {
+	if found := f.View().Findings; len(found) != 1 || found[0].Kind != listeners.FindingKind || !strings.Contains(found[0].Text, addr) {
 		t.Errorf("findings: %+v", found)
 	}
 	other.Close()
@@ -130,18 +130,18 @@ func TestDrainOutlivesARestart(t *testing.T) {
 }
 
 // What the system does to one port ends neither the requests of the others nor the agent.
-func TestBrokenPortIsOpenedAnew(t *testing.T) {
+func TestBrokenPortIsReopened(t *testing.T) {
 	t.Parallel()
 	o := origin(t, "o1")
 	listen, engine := freePort(t), freePort(t)
 	f := start(t, serving(o, fmt.Sprintf("[[listen]]\naddress = %q\n[athena]\nlisten = %q\n", listen, engine)), Options{})
-	f.reloading.Lock()
-	for _, p := range append(f.ports.Of(listeners.Listen), f.ports.Of(listeners.Athena)...) {
+	f.reloadMu.Lock()
+	for _, p := range append(f.ports.ForTable(listeners.Listen), f.ports.ForTable(listeners.Athena)...) {
 		if p.Address() != strings.TrimPrefix(f.url, "http://") {
 			_ = p.Socket().Close() // behind the back of all who know it
 		}
 	}
-	f.reloading.Unlock()
+	f.reloadMu.Unlock()
 	for _, url := range []string{"http://" + listen + "/", "http://" + engine + "/athena/status/engine"} {
 		f.eventually(func() error {
 			status, body, err := get(url)
@@ -156,7 +156,7 @@ func TestBrokenPortIsOpenedAnew(t *testing.T) {
 	}
 }
 
-func TestPartsStayClosedUntilTheirFilesCome(t *testing.T) {
+func TestFeaturesStayDisabledUntilTheirFilesExist(t *testing.T) {
 	t.Parallel()
 	const secret = "0123456789abcdef0123456789abcdef"
 	var told atomic.Bool
@@ -228,7 +228,7 @@ farm = "secure"
 			"shared addresses": f.client().call(t.Context(), http.MethodPost, "/addresses", struct{}{}, nil) == nil,
 			"cookie":           strings.Contains(string(body), signed), "engine": refused == nil, "mirror": told.Load(),
 			"TLS": code == http.StatusOK, "roots": !x509.NewCertPool().Equal(cfg.Serve[1].Reach.Identity.Roots),
-			"by the findings": len(absences(cfg, time.Now())) == 0,
+			"by the findings": len(missingResourceFindings(cfg, time.Now())) == 0,
 		} {
 			if is != open {
 				err = errors.Join(err, fmt.Errorf("%s: open is %v", what, is))
@@ -247,7 +247,7 @@ farm = "secure"
 		t.Error(err)
 	}
 	closed := f.config.Load()
-	for _, x := range absences(closed, time.Now()) {
+	for _, x := range missingResourceFindings(closed, time.Now()) {
 		if x.Kind != findingClosed || !strings.Contains(x.Text, "correct the path") {
 			t.Errorf("it finds %+v", x)
 		}
@@ -266,7 +266,7 @@ farm = "secure"
 	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)
 	}
-	upgrade := f.judge(&offer{Cluster: closed.Cluster, StateDir: f.dir, Absent: closed.Absent})
+	upgrade := f.validateOffer(&upgradeOffer{Cluster: closed.Cluster, StateDir: f.dir, Absent: closed.Absent})
 	for what, err := range map[string]error{"reload": f.ReloadAnyway(), "upgrade": upgrade} {
 		if strings.Count(fmt.Sprint(err), "cannot be read") != len(files) {
 			t.Errorf("%s without the files gives %v", what, err)
@@ -275,7 +275,7 @@ farm = "secure"
 	f.eventually(func() error { return allAre(true) })
 }
 
-func TestRemovedStateDirIsMadeAgain(t *testing.T) {
+func TestRemovedStateDirIsRecreated(t *testing.T) {
 	t.Parallel()
 	f, log := start(t, serving(origin(t, "o1"), ""), Options{}), slog.New(slog.DiscardHandler)
 	if err := errors.Join(f.Drain(), os.Rename(f.dir, f.dir+".gone"), os.RemoveAll(f.dir+".gone")); err != nil {
@@ -292,7 +292,7 @@ func TestRemovedStateDirIsMadeAgain(t *testing.T) {
 	}
 }
 
-func TestRemovedStateDirIsLeftToAnAgentThatWasQuicker(t *testing.T) {
+func TestRemovedStateDirIsNotTakenFromAnotherAgent(t *testing.T) {
 	dir, log := filepath.Join(t.TempDir(), "state"), slog.New(slog.DiscardHandler)
 	first, err := openState(dir, time.Now(), log)
 	if err := errors.Join(err, os.RemoveAll(dir)); err != nil {
@@ -304,9 +304,9 @@ func TestRemovedStateDirIsLeftToAnAgentThatWasQuicker(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer second.close()
-	_, err = first.regain()
-	first.keepMember(node.Draining)
-	if err == nil || first.controlSocket() != "" || second.member(log) != node.Up {
+	_, err = first.recreateDir()
+	first.saveMemberState(node.Draining)
+	if err == nil || first.controlSocket() != "" || second.loadMemberState(log) != node.Up {
 		t.Errorf("the first one uses the directory of the second: %v", err)
 	}
 }
@@ -318,7 +318,7 @@ func TestReloadWithoutASocketNamesTheSignal(t *testing.T) {
 }
 
 // The port for beats is another program's when the agent starts.
-func TestBeatsWhosePortIsTaken(t *testing.T) {
+func TestGossipPortInUseAtStartup(t *testing.T) {
 	t.Parallel()
 	hearer, listen := newEar(t), freeUDP(t)
 	other, err := net.ListenUDP("udp4", net.UDPAddrFromAddrPort(listen))
@@ -335,7 +335,7 @@ func TestBeatsWhosePortIsTaken(t *testing.T) {
 		fmt.Sprintf("[heartbeat]\nlisten = \"239.255.221.%d:%d\"\n", 1+rand.IntN(254), apache.LocalAddr().(*net.UDPAddr).Port)
 	f := start(t, text, Options{})
 	finds := func() error {
-		if !f.outage() || !f.notices.Has(interop.FindingHeartbeat, "") {
+		if !f.hasGossipOutage() || !f.problems.Has(interop.FindingHeartbeat, "") {
 			return fmt.Errorf("it finds %+v", f.findings(time.Now()))
 		}
 		return nil
@@ -350,7 +350,7 @@ func TestBeatsWhosePortIsTaken(t *testing.T) {
 	apache.Close()
 	hearer.hears(listen)
 	lab.Eventually(t, 10*time.Second, func() error {
-		if f.outage() || f.notices.Has(interop.FindingHeartbeat, "") {
+		if f.hasGossipOutage() || f.problems.Has(interop.FindingHeartbeat, "") {
 			return errors.New("it still finds them closed")
 		}
 		return nil

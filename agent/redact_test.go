@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-func TestVariablesWorkAndAreShownNowhere(t *testing.T) {
+func TestEnvironmentValuesAreRedacted(t *testing.T) {
 	const secret = "s3cr3t-of-the-site"
 	o := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/health" {

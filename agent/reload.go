@@ -27,30 +27,30 @@ func (a *Agent) reload(anyway bool) error {
 	if a.opt.Load == nil {
 		return errNoReload
 	}
-	a.reloading.Lock() // before the file is read: of two reloads the later one wins
-	defer a.reloading.Unlock()
+	a.reloadMu.Lock() // before the file is read: of two reloads the later one wins
+	defer a.reloadMu.Unlock()
 	cfg, err := a.opt.Load()
 	if err != nil {
-		a.notReloaded(err)
+		a.reportReloadFailure(err)
 		return err
 	}
 	switch {
-	case a.asked == nil:
+	case a.runCtx == nil:
 		return ErrStarting
 	case !a.running:
 		return errStopping
 	}
-	if err := a.keys.cutOff(cfg); err != nil && !anyway {
-		a.notReloaded(err)
+	if err := a.keys.checkConfigKeys(cfg); err != nil && !anyway {
+		a.reportReloadFailure(err)
 		return err
 	}
-	a.notify(nowReloading())
-	defer a.notify(nowReady) // as it was, if not as the file says
-	if err := a.replace(cfg); err != nil {
-		a.notReloaded(err)
+	a.notify(notifyReloading())
+	defer a.notify(notifyReady) // as it was, if not as the file says
+	if err := a.applyConfig(cfg); err != nil {
+		a.reportReloadFailure(err)
 		return err
 	}
-	a.notices.Over(noticeReload, "")
+	a.problems.Resolve(findingReload, "")
 	for _, w := range cfg.Warnings {
 		a.log.Warn(w)
 	}
@@ -58,48 +58,48 @@ func (a *Agent) reload(anyway bool) error {
 	return nil
 }
 
-// notReloaded says on the map that the file as it stands is not the one in use, until one can be taken over.
-func (a *Agent) notReloaded(err error) {
-	a.notices.Say(noticeReload, "", "reload failed, so the previous configuration stays in use: "+
-		inShort(err), "correct the configuration file and reload", time.Now())
+// reportReloadFailure says on the map that the file as it stands is not the one in use, until one can be taken over.
+func (a *Agent) reportReloadFailure(err error) {
+	a.problems.Report(findingReload, "", "reload failed, so the previous configuration stays in use: "+
+		summarizeError(err), "correct the configuration file and reload", time.Now())
 }
 
-// replace opens what is new, and once nothing can fail any more, swaps.
-func (a *Agent) replace(cfg *config.Config) error {
+// applyConfig opens what is new, and once nothing can fail any more, swaps.
+func (a *Agent) applyConfig(cfg *config.Config) error {
 	old := a.config.Load()
-	if err := needsRestart(old, cfg); err != nil {
+	if err := checkReloadable(old, cfg); err != nil {
 		return err
 	}
-	if err := a.loses(old, cfg); err != nil {
+	if err := a.checkMissingResources(old, cfg); err != nil {
 		return err
 	}
-	keepCertificates(old, cfg)
-	commit, err := a.parts.Prepare(old, cfg)
+	retainOldCertificates(old, cfg)
+	commit, err := a.components.Prepare(old, cfg)
 	if err != nil {
-		return hiddenError(cfg, err)
+		return redactError(cfg, err)
 	}
 	a.handler.KeepFarms()
 	commit()
 	a.applyLogLevel(cfg)
-	a.changed()
-	a.waitForMerge() // who reloaded may rely on the farms that the file lists
+	a.announceChange()
+	a.waitForSnapshot() // who reloaded may rely on the farms that the file lists
 	return nil
 }
 
-// needsRestart names what a reload cannot change.
-func needsRestart(old, cfg *config.Config) error {
-	var what []string
+// checkReloadable names what a reload cannot change.
+func checkReloadable(old, cfg *config.Config) error {
+	var settings []string
 	if old.Cluster != cfg.Cluster {
-		what = append(what, "cluster")
+		settings = append(settings, "cluster")
 	}
 	if old.Node.StateDir != cfg.Node.StateDir {
-		what = append(what, "node.state_dir")
+		settings = append(settings, "node.state_dir")
 	}
-	if what == nil {
+	if settings == nil {
 		return nil
 	}
 	return fmt.Errorf("changing %s requires a restart; nothing was reloaded",
-		strings.Join(what, " and "))
+		strings.Join(settings, " and "))
 }
 
 // ErrStarting is what a reload returns before Run was called.
@@ -107,33 +107,33 @@ var ErrStarting = errors.New("the agent is starting")
 
 var errNoReload = errors.New("nothing to reload: this agent was started without a configuration file")
 
-// addressEvery is how often the file is asked for another address, while beats do not leave from the one that it had.
-const addressEvery = 2 * time.Second
+// addressPollInterval is how often the file is asked for another address, while beats do not leave from the one that it had.
+const addressPollInterval = 2 * time.Second
 
-// followAddress takes the file over anew when the host was readdressed, until the context ends: a template such as
+// watchHostAddress takes the file over anew when the host was readdressed, until the context ends: a template such as
 // {{ GetInterfaceIP "eth0" }} gives another address then. It also does when something has come that the host did not have. A file that
 // has been edited waits for its reload as ever.
-func (a *Agent) followAddress(ctx context.Context) {
+func (a *Agent) watchHostAddress(ctx context.Context) {
 	if a.opt.Load == nil {
 		return
 	}
-	var said, reading component.Trouble
+	var applyErrLog, loadErrLog component.ErrorLog
 	for {
-		component.Sleep(ctx, addressEvery)
+		component.Sleep(ctx, addressPollInterval)
 		if ctx.Err() != nil {
 			return
 		}
-		a.files.look(a.snapshot.Load(), time.Now())
+		a.configDrift.observe(a.snapshot.Load(), time.Now())
 		old := a.config.Load()
-		if len(old.Absent) == 0 && !a.outage() {
+		if len(old.Absent) == 0 && !a.hasGossipOutage() {
 			continue
 		}
 		cfg, err := a.opt.Load()
 		if len(old.Absent) > 0 {
-			reading.Note(a.log, "the configuration file now has an error, "+
+			loadErrLog.Record(a.log, "the configuration file now has an error, "+
 				"so addresses and files that were missing cannot be picked up; retrying", err)
 		}
-		if err != nil || cfg.Hash != old.Hash || sameSource(old, cfg) && !hasCome(old, cfg) {
+		if err != nil || cfg.Hash != old.Hash || sameGossipSource(old, cfg) && !missingResourceAppeared(old, cfg) {
 			continue
 		}
 		if slices.ContainsFunc(cfg.Absent, func(x config.Absent) bool { return !isAbsent(old, x) }) {
@@ -141,17 +141,17 @@ func (a *Agent) followAddress(ctx context.Context) {
 		}
 		a.log.Info("this host's addresses or files changed; reloading the configuration",
 			"address", cfg.Node.Address.String())
-		said.Note(a.log, "cannot apply the new address; retrying", a.Reload())
+		applyErrLog.Record(a.log, "cannot apply the new address; retrying", a.Reload())
 	}
 }
 
-// hasCome reports whether the host has something that it did not have. Ports open by themselves.
-func hasCome(old, cfg *config.Config) bool {
+// missingResourceAppeared reports whether the host has something that it did not have. Ports open by themselves.
+func missingResourceAppeared(old, cfg *config.Config) bool {
 	return slices.ContainsFunc(old.Absent, func(x config.Absent) bool { return (x.Certificate || x.Listen == "") && !isAbsent(cfg, x) })
 }
 
-// outage reports whether beats do not leave.
-func (a *Agent) outage() bool {
+// hasGossipOutage reports whether beats do not leave.
+func (a *Agent) hasGossipOutage() bool {
 	for _, f := range a.gossip.Findings(time.Now()) {
 		if f.Kind == gossip.FindingOutage {
 			return true
@@ -160,7 +160,7 @@ func (a *Agent) outage() bool {
 	return false
 }
 
-// sameSource reports whether beats leave from the same address by both.
-func sameSource(a, b *config.Config) bool {
+// sameGossipSource reports whether beats leave from the same address by both.
+func sameGossipSource(a, b *config.Config) bool {
 	return a.Node.Address == b.Node.Address && a.Gossip.Source == b.Gossip.Source && a.Gossip.Listen == b.Gossip.Listen
 }

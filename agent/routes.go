@@ -21,40 +21,40 @@ import (
 	"backhand/status"
 )
 
-// routes is the part that tells the proxy what the file says.
-type routes struct {
-	component.Plain
-	agent   *Agent
-	clients []*tls.Config // by which members are dialled, see clientTLS
+// proxyConfigurer is the part that tells the proxy what the file says.
+type proxyConfigurer struct {
+	component.Base
+	agent      *Agent
+	tlsConfigs []*tls.Config // by which members are dialled, see clientTLS
 }
 
-func (rs *routes) Prepare(old, cfg *config.Config) (component.Change, error) {
+func (rs *proxyConfigurer) Prepare(old, cfg *config.Config) (component.Change, error) {
 	a := rs.agent
-	site, err := rs.site(cfg, a.origins.prepared)
+	site, err := rs.buildSite(cfg, a.origins.prepared)
 	if err != nil {
 		return component.Change{}, err
 	}
 	if old == nil {
-		a.merge()
+		a.publishSnapshot()
 		a.handler = proxy.New(proxy.Config{
-			Self: a.state.id, Snapshot: a.snapshot.Load, Node: a.node, Accept: a.keys.acceptsHop, LocalAddr: a.dialFrom,
-			Proof: &proof{ring: &a.keys.ring, latest: a.latestBeat, node: a.node}, Done: a.done, Log: a.log,
-			Names: a.names, Channel: a.channel, Challenge: a.certs.manager.Challenge,
+			Self: a.state.id, Snapshot: a.snapshot.Load, Node: a.nodeByID, Accept: a.keys.acceptsHop, LocalAddr: a.hopSourceAddr,
+			Proof: &hopAuthenticator{ring: &a.keys.ring, latestBeat: a.latestBeat, nodeByID: a.nodeByID}, Done: a.recordOutcome, Log: a.log,
+			Names: a.dnsCache, Channel: a.channel, Challenge: a.certs.manager.Challenge,
 		}, site)
 		return component.Change{}, nil
 	}
-	if err := locksOut(old, cfg); err != nil {
+	if err := checkUserFiles(old, cfg); err != nil {
 		return component.Change{}, err
 	}
 	return component.Change{Commit: func(*component.Group) {
-		a.changed()
-		a.waitForMerge() // the new routes lead to farms that the snapshot knows
+		a.announceChange()
+		a.waitForSnapshot() // the new routes lead to farms that the snapshot knows
 		a.handler.SetSite(site)
 	}}, nil
 }
 
 // Run waits, at the end, for the requests that the listeners have cut off. They end at once, unless something holds them that should not.
-func (rs *routes) Run(ctx context.Context) {
+func (rs *proxyConfigurer) Run(ctx context.Context) {
 	<-ctx.Done()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
@@ -63,29 +63,29 @@ func (rs *routes) Run(ctx context.Context) {
 	}
 }
 
-// site makes what the proxy needs of a configuration.
-func (rs *routes) site(cfg *config.Config, serves []*serve) (*proxy.Site, error) {
-	site, err := frontSite(cfg)
+// buildSite makes what the proxy needs of a configuration.
+func (rs *proxyConfigurer) buildSite(cfg *config.Config, serves []*localOrigin) (*proxy.Site, error) {
+	site, err := baseSite(cfg)
 	if err != nil {
 		return nil, err
 	}
 	site.Agents, site.Physicals = proxy.Reach{TLS: rs.clientTLS(cfg.Node.Identity)}, map[string]proxy.Reach{}
 	for _, f := range cfg.Farm {
-		site.Physicals[f.Name] = rs.reach(f.Reach)
+		site.Physicals[f.Name] = rs.upstreamOptions(f.Reach)
 	}
 	site.Status = status.NewHandler(status.Config{
-		Prefix: cfg.Status.Path, Source: rs.agent.source, Metrics: rs.agent.metrics.Handler(), Explain: rs.agent.explainOnMap,
-		Allow: func(addr netip.Addr) bool { return component.Allows(cfg.Status.Allow, addr) },
+		Prefix: cfg.Status.Path, Source: rs.agent.statusInfo, Metrics: rs.agent.metrics.Handler(), Explain: rs.agent.explainForStatusPage,
+		Allow: func(addr netip.Addr) bool { return component.ContainsAddr(cfg.Status.Allow, addr) },
 	})
 	for _, s := range serves {
-		site.Origins = append(site.Origins, rs.originOf(s))
+		site.Origins = append(site.Origins, rs.proxyOrigin(s))
 	}
-	rs.forgetClients(site)
+	rs.pruneTLSConfigs(site)
 	return site, nil
 }
 
-// reach returns how members are reached, as the proxy has it.
-func (rs *routes) reach(r config.Reach) proxy.Reach {
+// upstreamOptions returns how members are reached, as the proxy has it.
+func (rs *proxyConfigurer) upstreamOptions(r config.Reach) proxy.Reach {
 	return proxy.Reach{
 		TLS: rs.clientTLS(r.Identity), ProxyProtocol: r.SendProxy, Conns: r.Connections, Queue: r.Queue, Idle: r.Idle,
 	}
@@ -93,17 +93,17 @@ func (rs *routes) reach(r config.Reach) proxy.Reach {
 
 // clientTLS returns how servers of that identity are dialled; nil is the default. While there is one of the same identity,
 // that is returned: the proxy keeps connections as long as theirs stays.
-func (rs *routes) clientTLS(id config.Identity) *tls.Config {
+func (rs *proxyConfigurer) clientTLS(id config.Identity) *tls.Config {
 	fresh := newClientTLS(id)
 	if fresh == nil {
 		return nil
 	}
-	for _, c := range rs.clients {
+	for _, c := range rs.tlsConfigs {
 		if c.ServerName == fresh.ServerName && c.RootCAs.Equal(fresh.RootCAs) {
 			return c
 		}
 	}
-	rs.clients = append(rs.clients, fresh)
+	rs.tlsConfigs = append(rs.tlsConfigs, fresh)
 	return fresh
 }
 
@@ -114,8 +114,8 @@ func newClientTLS(id config.Identity) *tls.Config {
 	return &tls.Config{RootCAs: id.Roots, ServerName: id.ServerName, MinVersion: tls.VersionTLS12}
 }
 
-// forgetClients drops those that a site does not use.
-func (rs *routes) forgetClients(site *proxy.Site) {
+// pruneTLSConfigs drops those that a site does not use.
+func (rs *proxyConfigurer) pruneTLSConfigs(site *proxy.Site) {
 	used := []*tls.Config{site.Agents.TLS}
 	for _, r := range site.Physicals {
 		used = append(used, r.TLS)
@@ -123,7 +123,7 @@ func (rs *routes) forgetClients(site *proxy.Site) {
 	for _, o := range site.Origins {
 		used = append(used, o.Reach.TLS)
 	}
-	rs.clients = slices.DeleteFunc(rs.clients, func(c *tls.Config) bool { return !slices.Contains(used, c) })
+	rs.tlsConfigs = slices.DeleteFunc(rs.tlsConfigs, func(c *tls.Config) bool { return !slices.Contains(used, c) })
 }
 
 func proxyRoute(r config.Route) proxy.Route {
@@ -143,17 +143,17 @@ func closeAll[C io.Closer](all []C) {
 	}
 }
 
-// originOf returns the origin as the proxy sees it.
-func (rs *routes) originOf(s *serve) *proxy.Origin {
+// proxyOrigin returns the origin as the proxy sees it.
+func (rs *proxyConfigurer) proxyOrigin(s *localOrigin) *proxy.Origin {
 	return &proxy.Origin{
-		Reach: rs.reach(s.cfg.Reach),
+		Reach: rs.upstreamOptions(s.cfg.Reach),
 		Farm:  s.cfg.Farm, URL: s.cfg.Origin, Meter: s.meter, Default: s.cfg.Default,
 		Ready: s.origin.Ready, ConnectFailed: s.origin.NoteConnectFailure,
 	}
 }
 
-// frontSite returns the part of a site that follows from the file alone: all that decides before a member is chosen.
-func frontSite(cfg *config.Config) (*proxy.Site, error) {
+// baseSite returns the part of a site that follows from the file alone: all that decides before a member is chosen.
+func baseSite(cfg *config.Config) (*proxy.Site, error) {
 	list := make([]proxy.Route, 0, len(cfg.Route))
 	for _, r := range cfg.Route {
 		list = append(list, proxyRoute(r))
@@ -177,7 +177,7 @@ func frontSite(cfg *config.Config) (*proxy.Site, error) {
 
 // ExplainFile tells which route, chain, fields and limits a request would meet at an agent with that file. None needs to run.
 func ExplainFile(cfg *config.Config, q Question) (Explanation, error) {
-	site, err := frontSite(cfg)
+	site, err := baseSite(cfg)
 	if err != nil {
 		return Explanation{}, err
 	}
@@ -189,12 +189,12 @@ func ExplainFile(cfg *config.Config, q Question) (Explanation, error) {
 	for _, s := range cfg.Serve {
 		site.Origins = append(site.Origins, &proxy.Origin{Farm: s.Farm, URL: s.Origin, Default: s.Default})
 	}
-	nobody := node.NewSnapshot(node.Parts{Live: node.NewLiveSet()})
+	empty := node.NewSnapshot(node.Parts{Live: node.NewLiveSet()})
 	if q.Scheme == "" && slices.ContainsFunc(cfg.Listen, config.Listen.TLS) {
 		q.Scheme = "https" // a path alone is asked for as most clients would
 	}
 	q.Scheme, q.RouteOnly = cmp.Or(q.Scheme, "http"), true
-	return hidden(cfg, proxy.New(proxy.Config{Snapshot: func() *node.Snapshot { return nobody }}, site).Explain(q)), nil
+	return redact(cfg, proxy.New(proxy.Config{Snapshot: func() *node.Snapshot { return empty }}, site).Explain(q)), nil
 }
 
 // farmRoutes returns the routes that name a farm, and a route that only sets a chain once for each
@@ -214,8 +214,8 @@ func farmRoutes(cfg *config.Config) iter.Seq[config.Route] {
 	}
 }
 
-// inPlaceOfChain says what a route without a farm does.
-func inPlaceOfChain(r config.Route) string {
+// describeFarmlessRoute says what a route without a farm does.
+func describeFarmlessRoute(r config.Route) string {
 	switch {
 	case r.Redirect != "":
 		return fmt.Sprintf("redirect %d %s", cmp.Or(r.Answer, http.StatusPermanentRedirect), r.Redirect)
@@ -225,8 +225,8 @@ func inPlaceOfChain(r config.Route) string {
 	return "same as the route that would otherwise match"
 }
 
-// locksOut returns why a file of users that a reload brings cannot be used. A start does without one; here there is something to lose.
-func locksOut(old, cfg *config.Config) error {
+// checkUserFiles returns why a file of users that a reload brings cannot be used. A start does without one; here there is something to lose.
+func checkUserFiles(old, cfg *config.Config) error {
 	files := func(c *config.Config) []string {
 		all := []string{"", c.Status.Users}
 		for _, r := range c.Route {
@@ -244,8 +244,8 @@ func locksOut(old, cfg *config.Config) error {
 	return nil
 }
 
-// Show adds what keeps the rules of routes from doing what they are meant to.
-func (rs *routes) Show(info *status.Info, _ time.Time) {
+// AddStatus adds what keeps the rules of routes from doing what they are meant to.
+func (rs *proxyConfigurer) AddStatus(info *status.Info, _ time.Time) {
 	for _, f := range rs.agent.handler.Findings() {
 		info.Findings = append(info.Findings, status.Finding{Kind: f.Kind, Text: f.Text, Remedy: f.Remedy, Since: f.Since})
 	}

@@ -19,9 +19,9 @@ import (
 	"backhand/proxy/h1"
 )
 
-func TestFileReachesTheProxy(t *testing.T) {
+func TestConfigReachesTheProxy(t *testing.T) {
 	t.Parallel()
-	a, dir := componenttest.NewAuthority(t), t.TempDir()
+	a, dir := componenttest.NewCA(t), t.TempDir()
 	a.Write(t, dir, "www", 1, "www.test")
 	text := fmt.Sprintf(`{head}
 peers = false
@@ -73,8 +73,8 @@ max_line = "1200B"
 		t.Fatal(err)
 	}
 	cfg := f.config.Load()
-	rs := &routes{agent: f.Agent}
-	site, err := rs.site(cfg, f.origins.list())
+	rs := &proxyConfigurer{agent: f.Agent}
+	site, err := rs.buildSite(cfg, f.origins.list())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +98,7 @@ max_line = "1200B"
 	if x == nil || x.ServerName != "x.test" || x.RootCAs == nil || x != y {
 		t.Errorf("the farms are reached by %+v and %+v, want one identity", x, y)
 	}
-	again, err := rs.site(cfg, f.origins.list())
+	again, err := rs.buildSite(cfg, f.origins.list())
 	if err != nil || again.Physicals["x"].TLS != x {
 		t.Errorf("the same file gives another identity, %v", err)
 	}
@@ -107,14 +107,14 @@ max_line = "1200B"
 	}
 	next := *cfg
 	next.Farm = nil
-	if _, err := rs.site(&next, nil); err != nil || len(rs.clients) != 0 {
-		t.Errorf("%d identities are kept that nobody has, %v", len(rs.clients), err)
+	if _, err := rs.buildSite(&next, nil); err != nil || len(rs.tlsConfigs) != 0 {
+		t.Errorf("%d identities are kept that nobody has, %v", len(rs.tlsConfigs), err)
 	}
 	f.run() // and ends
 }
 
 // What a client says of itself in that field is not believed, whatever the file has.
-func TestClientIPIsToldWhereTheFileWantsIt(t *testing.T) {
+func TestClientIPIsSentAsConfigured(t *testing.T) {
 	t.Parallel()
 	o := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, "%q", r.Header["Client-Ip"])

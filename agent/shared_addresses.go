@@ -16,48 +16,48 @@ import (
 	"backhand/gossip/node"
 )
 
-// noticeShared is the kind of finding that a shared address has no holder, no second host, or cannot be held here.
-const noticeShared = "shared"
+// findingSharedAddress is the kind of finding that a shared address has no holder, no second host, or cannot be held here.
+const findingSharedAddress = "shared"
 
-// sharing is the part that speaks for 'backhand addresses' with the other nodes. See package share.
-type sharing struct {
-	component.Plain
-	agent *Agent
-	board sharedip.Board
+// sharedAddresses is the part that speaks for 'backhand addresses' with the other nodes. See package share.
+type sharedAddresses struct {
+	component.Base
+	agent  *Agent
+	claims sharedip.ClaimTable
 }
 
-// hearing returns who takes the notes of other nodes: claims are ours, the rest is for next.
-func (s *sharing) hearing(next func(node.ID, []byte, time.Time) error) func(node.ID, []byte, time.Time) error {
+// interceptClaims returns who takes the notes of other nodes: claims are ours, the rest is for next.
+func (s *sharedAddresses) interceptClaims(next func(node.ID, []byte, time.Time) error) func(node.ID, []byte, time.Time) error {
 	return func(from node.ID, note []byte, now time.Time) error {
 		if sharedip.IsNote(note) {
-			return s.board.Hear(from, note, now)
+			return s.claims.Receive(from, note, now)
 		}
 		return next(from, note, now)
 	}
 }
 
-// Mend keeps the findings up to date.
-func (s *sharing) Mend(*component.Group) {
+// Repair keeps the findings up to date.
+func (s *sharedAddresses) Repair(*component.Group) {
 	a, now := s.agent, time.Now()
-	wrong := map[string]bool{}
+	problems := map[string]bool{}
 	for _, addr := range a.config.Load().Addresses.Shared {
-		if st := s.board.Standing(addr, now); st.Lasting {
-			wrong[addr.String()] = true
-			a.notices.Say(noticeShared, addr.String(), st.Problem, st.Remedy, now)
+		if st := s.claims.Status(addr, now); st.Persistent {
+			problems[addr.String()] = true
+			a.problems.Report(findingSharedAddress, addr.String(), st.Problem, st.Remedy, now)
 		}
 	}
-	a.notices.Keep(noticeShared, func(addr string) bool { return wrong[addr] })
+	a.problems.Retain(findingSharedAddress, func(addr string) bool { return problems[addr] })
 }
 
 // Leave keeps the ports open until the keeper has seen that the agent leaves, and has handed its addresses over.
-func (s *sharing) Leave(context.Context) time.Duration {
-	if s.board.Owes(time.Now()) {
-		return 3 * sharedip.Round
+func (s *sharedAddresses) Leave(context.Context) time.Duration {
+	if s.claims.HandoverPending(time.Now()) {
+		return 3 * sharedip.RoundInterval
 	}
 	return 0
 }
 
-func (s *sharing) serveReport(w http.ResponseWriter, r *http.Request) {
+func (s *sharedAddresses) serveReport(w http.ResponseWriter, r *http.Request) {
 	var report sharedip.Report
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 64<<10)).Decode(&report); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
@@ -69,37 +69,37 @@ func (s *sharing) serveReport(w http.ResponseWriter, r *http.Request) {
 			"shared addresses require 'backhand run'", http.StatusConflict)
 		return
 	}
-	if a.keys.lacking.Load() {
+	if a.keys.keysMissing.Load() {
 		http.Error(w, "the agent cannot read gossip.keys, so it cannot learn which node holds an "+
 			"address: see backhand status", http.StatusConflict)
 		return
 	}
 	cfg := a.config.Load()
-	news, note := s.board.Post(report, a.state.id, s.will(now), heardNodes(a.snapshot.Load(), now), now)
+	view, note := s.claims.Update(report, a.state.id, s.readiness(now), countLivePeers(a.snapshot.Load(), now), now)
 	if note != nil {
 		_ = a.gossip.Tell(note) // what keeps notes from leaving is a finding of gossip's
 	}
-	news.Shared, news.File = cfg.Addresses.Shared, cfg.Hash
-	writeJSON(w, news)
+	view.Shared, view.File = cfg.Addresses.Shared, cfg.Hash
+	writeJSON(w, view)
 }
 
-func (s *sharing) will(now time.Time) sharedip.Will {
+func (s *sharedAddresses) readiness(now time.Time) sharedip.Readiness {
 	switch s.agent.State() {
 	case node.Leaving:
 		return sharedip.Leaving
 	case node.Draining:
-		return sharedip.Reluctant
+		return sharedip.Standby
 	}
-	for _, f := range s.agent.notices.List(now) {
-		if f.Kind == listeners.Finding {
-			return sharedip.Reluctant
+	for _, f := range s.agent.problems.List(now) {
+		if f.Kind == listeners.FindingKind {
+			return sharedip.Standby
 		}
 	}
 	return sharedip.Ready
 }
 
-// heardNodes counts the peers that are not silent.
-func heardNodes(s *node.Snapshot, now time.Time) (n int) {
+// countLivePeers counts the peers that are not silent.
+func countLivePeers(s *node.Snapshot, now time.Time) (n int) {
 	for _, peer := range s.Nodes {
 		if peer.ID != s.Self && peer.Age(s.Clock(now)) <= peer.Beats(node.SilentBeats) {
 			n++
@@ -116,7 +116,7 @@ type SharedAddress struct {
 	Finding string     `json:"finding,omitempty"`
 }
 
-func (s *sharing) serveList(w http.ResponseWriter, _ *http.Request) {
+func (s *sharedAddresses) serveList(w http.ResponseWriter, _ *http.Request) {
 	nodes := s.agent.snapshot.Load().Nodes
 	names := func(ids []node.ID) []string {
 		all := make([]string, len(ids))
@@ -131,7 +131,7 @@ func (s *sharing) serveList(w http.ResponseWriter, _ *http.Request) {
 	}
 	list := []SharedAddress{}
 	for _, addr := range s.agent.config.Load().Addresses.Shared {
-		st := s.board.Standing(addr, time.Now())
+		st := s.claims.Status(addr, time.Now())
 		list = append(list, SharedAddress{addr, names(st.Holders), names(st.Spares), st.Fault()})
 	}
 	writeJSON(w, list)
@@ -151,15 +151,15 @@ func (c *Client) KeepAddresses(ctx context.Context, file string, log *slog.Logge
 		return err
 	}
 	defer host.Close()
-	k := sharedip.Keeper{
-		Wire: host, Log: log,
-		Read: func() (sharedip.Settings, error) {
+	k := sharedip.Manager{
+		Network: host, Log: log,
+		LoadSettings: func() (sharedip.Settings, error) {
 			a, err := config.AddressesOf(file)
 			return sharedip.Settings(a), err
 		},
-		Agent: func(ctx context.Context, r sharedip.Report) (news sharedip.News, err error) {
-			err = c.call(ctx, http.MethodPost, "/addresses", r, &news)
-			return news, err
+		SendReport: func(ctx context.Context, r sharedip.Report) (view sharedip.ClusterView, err error) {
+			err = c.call(ctx, http.MethodPost, "/addresses", r, &view)
+			return view, err
 		},
 	}
 	return k.Run(ctx)

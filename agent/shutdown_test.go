@@ -6,7 +6,7 @@ import (
 )
 
 // proxy.drain is for requests under way. That others hear of it takes as long as it takes: until then they send new ones.
-func TestFarewellHasItsOwnTime(t *testing.T) {
+func TestLeaveDelayIsIndependentOfDrainTimeout(t *testing.T) {
 	t.Parallel()
 	f := start(t, "{head}\n[proxy]\ndrain = \"0s\"\n[gossip]\nsend = [\"239.255.221.20:4445,0\"]\naccept = [\"127.0.0.0/8\"]\ninterval = \"500ms\"\n", Options{})
 	begun := time.Now()

@@ -13,89 +13,89 @@ import (
 // How often a snapshot is made: at most, while beats come in, and at least, so that the page's ages and the nodes that
 // have been silent for an hour stay right.
 const (
-	mergeMost  = 50 * time.Millisecond
-	mergeLeast = 100 * time.Millisecond
-	// sweepEvery is how often what we know of members that are gone is forgotten.
-	sweepEvery = time.Minute
-	// mergeRest is how many times as long as a merge takes none is made: thousands of nodes, which beat every few seconds, cost
+	minSnapshotInterval = 50 * time.Millisecond
+	maxSnapshotInterval = 100 * time.Millisecond
+	// sweepInterval is how often what we know of members that are gone is forgotten.
+	sweepInterval = time.Minute
+	// snapshotDelayFactor is how many times as long as a merge takes none is made: thousands of nodes, which beat every few seconds, cost
 	// a fiftieth of a core. But what a merge takes is also the time for which others had the processor, or the whole host stood
 	// still: so the rest ends after restMost in any case.
-	mergeRest = 50
-	restMost  = 500 * time.Millisecond
+	snapshotDelayFactor = 50
+	maxSnapshotDelay    = 500 * time.Millisecond
 )
 
-// mergeLoop publishes snapshots until the context ends.
-func (a *Agent) mergeLoop(ctx context.Context) {
-	defer close(a.merged)
-	least := time.NewTicker(mergeLeast)
-	defer least.Stop()
+// snapshotLoop publishes snapshots until the context ends.
+func (a *Agent) snapshotLoop(ctx context.Context) {
+	defer close(a.mergeStopped)
+	ticker := time.NewTicker(maxSnapshotInterval)
+	defer ticker.Stop()
 	swept := time.Now()
 	due := swept // when the next merge is made, at the latest
-	var said comings
+	var memberLog availabilityLog
 	var waiting []chan struct{} // of those who want to know that it was done
 	for {
 		for more := true; more; {
 			select {
-			case w := <-a.mergeNow:
+			case w := <-a.mergeRequests:
 				waiting = append(waiting, w)
 			default:
 				more = false
 			}
 		}
-		if stood := time.Since(due); stood > stoodLeast {
-			a.stoodStill(ctx, stood)
+		if paused := time.Since(due); paused > minPauseDuration {
+			a.recoverFromPause(ctx, paused)
 		}
-		now := a.merge()
-		said.note(a.log, a.snapshot.Load())
+		now := a.publishSnapshot()
+		memberLog.logChanges(a.log, a.snapshot.Load())
 		for _, w := range waiting {
 			close(w)
 		}
 		waiting = nil
-		if now.Sub(swept) > sweepEvery {
+		if now.Sub(swept) > sweepInterval {
 			a.live.Sweep()
 			swept = now
 		}
-		rest := min(max(mergeMost, mergeRest*time.Since(now)), restMost)
-		due = time.Now().Add(rest + mergeLeast)
-		component.Sleep(ctx, rest)
+		delay := min(max(minSnapshotInterval, snapshotDelayFactor*time.Since(now)), maxSnapshotDelay)
+		due = time.Now().Add(delay + maxSnapshotInterval)
+		component.Sleep(ctx, delay)
 		select {
 		case <-ctx.Done():
 			return
 		case <-a.gossip.Changed():
-		case <-a.kick:
-		case w := <-a.mergeNow:
+		case <-a.mergeWanted:
+		case w := <-a.mergeRequests:
 			waiting = append(waiting, w)
-		case <-least.C:
+		case <-ticker.C:
 		}
 	}
 }
 
-// merge makes one snapshot of what gossip heard, of ourselves, and of the farms and physicals in the file with what is said of
+// publishSnapshot makes one snapshot of what gossip heard, of ourselves, and of the farms and physicals in the file with what is said of
 // them. Only New and then mergeLoop call it.
-func (a *Agent) merge() time.Time {
+func (a *Agent) publishSnapshot() time.Time {
 	now := time.Now()
-	a.describeAlone(now)
-	a.engine.Expire(now)
-	heard := a.deafness.lastHeard(now)
-	cfg, listed, farms := a.farms.now(heard)
-	known := focus(cfg, a.snapshot.Load(), a.state.id)
+	a.describeIfStandalone(now)
+	a.athenaAPI.ExpireAssignments(now)
+	lastHeard := a.gossipGap.lastHeard(now)
+	cfg, listed, farms := a.farms.current(lastHeard)
+	known := gossipFocus(cfg, a.snapshot.Load(), a.state.id)
 	known.Addrs = a.heartbeat.Addrs() // a node wins over the heartbeat that comes from its address
 	nodes, others := a.gossip.Survey(now, known)
-	nodes = a.keep(nodes, now)
+	nodes = a.keepReachablePeers(nodes, now)
 	if self := a.self.Load(); self != nil {
 		nodes = append(nodes, self)
 	}
-	nodes = a.heartbeat.AppendNodes(nodes, now, physicals(cfg))
-	if heard.Before(now) {
-		keepLiving(nodes, heard)
+	nodes = a.heartbeat.AppendNodes(nodes, now, configuredPhysicals(cfg))
+	if lastHeard.Before(now) {
+		markLiveNodesKept(nodes, lastHeard)
 	}
 	s := node.NewSnapshot(node.Parts{
 		Taken: now, Self: a.state.id, Nodes: nodes, Others: others, Physicals: listed, Farms: farms,
-		HighWater: a.mark.Update(nodes, others, now), Live: a.live,
+		HighWater: a.highWater.Update(nodes, others, now), Live: a.live,
 	})
 	// A site of the configuration before has other chains; until it goes, they begin with all candidates.
 	for r := range farmRoutes(cfg) {
-		prepareWay(s, r.Chain, r.Farm, now)
+		precomputeChain(s, r.Chain, r.Farm, now)
 	}
 	if cfg.Athena.On() {
 		for _, f := range s.Farms {
@@ -106,25 +106,25 @@ func (a *Agent) merge() time.Time {
 	return now
 }
 
-// waitForMerge returns when there is a snapshot that was made after the call, or none is made any more.
-func (a *Agent) waitForMerge() {
+// waitForSnapshot returns when there is a snapshot that was made after the call, or none is made any more.
+func (a *Agent) waitForSnapshot() {
 	done := make(chan struct{})
 	select {
-	case a.mergeNow <- done:
+	case a.mergeRequests <- done:
 		<-done
-	case <-a.merged:
+	case <-a.mergeStopped:
 	}
 }
 
-// describeAlone does what gossip does for a node that beats: it takes the figures once an interval, and at once after a
+// describeIfStandalone does what gossip does for a node that beats: it takes the figures once an interval, and at once after a
 // change.
-func (a *Agent) describeAlone(now time.Time) {
+func (a *Agent) describeIfStandalone(now time.Time) {
 	cfg := a.config.Load()
 	if !cfg.Gossip.Alone() {
 		return
 	}
-	if self := a.self.Load(); a.stale.Swap(false) || self == nil || self.Age(now) >= cfg.Gossip.Interval {
-		a.describe(now)
+	if self := a.self.Load(); a.selfStale.Swap(false) || self == nil || self.Age(now) >= cfg.Gossip.Interval {
+		a.describeSelf(now)
 	}
 }
 
@@ -132,18 +132,18 @@ func (a *Agent) describeAlone(now time.Time) {
 // suspend, or since it gets no CPU at all. When it goes on, its clock has moved and nobody seems to have said anything for all that
 // time. But what they said waits in the sockets. So it is read first, and nobody is judged by a time in which we heard nothing.
 const (
-	stoodLeast = time.Second            // from then on it counts as standing still
-	catchUp    = 100 * time.Millisecond // in which what has waited is read
-	pauseShown = 10 * time.Minute       // for which people are told
+	minPauseDuration  = time.Second            // from then on it counts as standing still
+	pauseCatchUpDelay = 100 * time.Millisecond // in which what has waited is read
+	pauseFindingTTL   = 10 * time.Minute       // for which people are told
 )
 
-// stoodStill is called when the agent notices that it stood still, before it makes another snapshot.
-func (a *Agent) stoodStill(ctx context.Context, d time.Duration) {
+// recoverFromPause is called when the agent notices that it stood still, before it makes another snapshot.
+func (a *Agent) recoverFromPause(ctx context.Context, d time.Duration) {
 	now := time.Now()
-	a.store.StoodStill(d, now)
+	a.farmStore.StoodStill(d, now)
 	problem := fmt.Sprintf("this agent was paused for %v and served no requests", d.Round(100*time.Millisecond))
 	const remedy = "check for a migrated or suspended virtual machine, SIGSTOP, or CPU starvation"
-	a.notices.SayUntil(now.Add(pauseShown), noticePaused, problem, remedy, now.Add(-d))
+	a.problems.ReportUntil(now.Add(pauseFindingTTL), findingPaused, problem, remedy, now.Add(-d))
 	a.log.Warn(problem + "; " + remedy)
-	component.Sleep(ctx, catchUp)
+	component.Sleep(ctx, pauseCatchUpDelay)
 }

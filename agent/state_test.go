@@ -13,7 +13,7 @@ import (
 
 var quiet = slog.New(slog.DiscardHandler)
 
-func openForTest(t *testing.T, dir string, now time.Time) *state {
+func openForTest(t *testing.T, dir string, now time.Time) *persistentState {
 	t.Helper()
 	s, err := openState(dir, now, quiet)
 	if err != nil {
@@ -39,7 +39,7 @@ func TestStateKeepsTheIDAndRaisesTheBootNumber(t *testing.T) {
 	}
 }
 
-func TestStateIsHeldByOneAgent(t *testing.T) {
+func TestStateDirIsLockedByOneAgent(t *testing.T) {
 	dir := t.TempDir()
 	openForTest(t, dir, time.Now())
 	_, err := openState(dir, time.Now(), quiet)
@@ -48,7 +48,7 @@ func TestStateIsHeldByOneAgent(t *testing.T) {
 	}
 }
 
-func TestStateSetsBrokenFilesAside(t *testing.T) {
+func TestStateRenamesCorruptFiles(t *testing.T) {
 	for _, name := range []string{"id", "boot", "speed"} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -59,7 +59,7 @@ func TestStateSetsBrokenFilesAside(t *testing.T) {
 			if s.id == (node.ID{}) || s.boot == 0 {
 				t.Errorf("id %v, boot %d: want fresh ones", s.id, s.boot)
 			}
-			if _, ok := s.speed(quiet); ok {
+			if _, ok := s.loadSpeed(quiet); ok {
 				t.Error("a broken or absent speed counts as measured")
 			}
 			kept, err := os.ReadFile(filepath.Join(dir, name+".broken"))
@@ -70,7 +70,7 @@ func TestStateSetsBrokenFilesAside(t *testing.T) {
 	}
 }
 
-func TestStateWithoutDirectoryRemembersNothing(t *testing.T) {
+func TestStateWithoutDirectoryIsNotPersisted(t *testing.T) {
 	a, b := openForTest(t, "", time.Now()), openForTest(t, "", time.Now())
 	if a.id == b.id || a.id.IsZero() {
 		t.Errorf("ids %v and %v: want two fresh ones", a.id, b.id)
@@ -83,8 +83,8 @@ func TestStateWithoutDirectoryRemembersNothing(t *testing.T) {
 func TestStateKeepsTheSpeed(t *testing.T) {
 	dir := t.TempDir()
 	s := openForTest(t, dir, time.Now())
-	s.keepSpeed(1234.5)
-	if v, ok := s.speed(quiet); !ok || v != 1234.5 {
+	s.saveSpeed(1234.5)
+	if v, ok := s.loadSpeed(quiet); !ok || v != 1234.5 {
 		t.Errorf("speed %v, %v: want 1234.5", v, ok)
 	}
 }
@@ -101,22 +101,22 @@ func TestStateThatCannotBeWrittenIsWrittenLater(t *testing.T) {
 		}
 	}
 	s := openForTest(t, dir, time.Now())
-	s.keepMember(node.Draining)
-	if s.id != first.id || s.retry() == nil {
-		t.Errorf("id %v, want %v; fault %v", s.id, first.id, s.retry())
+	s.saveMemberState(node.Draining)
+	if s.id != first.id || s.flushUnsaved() == nil {
+		t.Errorf("id %v, want %v; fault %v", s.id, first.id, s.flushUnsaved())
 	}
 	for _, name := range []string{"boot", "member"} {
 		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := s.retry(); err != nil {
+	if err := s.flushUnsaved(); err != nil {
 		t.Fatal(err)
 	}
 	s.close()
 	again := openForTest(t, dir, time.UnixMilli(1))
-	if again.member(quiet) != node.Draining || again.boot <= s.boot {
-		t.Errorf("after a restart: %v, boot %d, before %d", again.member(quiet), again.boot, s.boot)
+	if again.loadMemberState(quiet) != node.Draining || again.boot <= s.boot {
+		t.Errorf("after a restart: %v, boot %d, before %d", again.loadMemberState(quiet), again.boot, s.boot)
 	}
 }
 
@@ -126,7 +126,7 @@ func TestStateDirThatCannotBeMade(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := openForTest(t, filepath.Join(file, "below"), time.Now())
-	if s.id.IsZero() || s.controlSocket() != "" || s.retry() == nil {
-		t.Errorf("id %v, control socket %q, fault %v", s.id, s.controlSocket(), s.retry())
+	if s.id.IsZero() || s.controlSocket() != "" || s.flushUnsaved() == nil {
+		t.Errorf("id %v, control socket %q, fault %v", s.id, s.controlSocket(), s.flushUnsaved())
 	}
 }

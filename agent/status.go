@@ -19,29 +19,29 @@ import (
 
 // View returns what the page shows.
 func (a *Agent) View() status.View {
-	s, info := a.source()
+	s, info := a.statusInfo()
 	return status.NewView(s, info, time.Now())
 }
 
-// source gives the page and the metrics the snapshot that requests are balanced by, and what else there is to show.
-func (a *Agent) source() (*node.Snapshot, status.Info) {
+// statusInfo gives the page and the metrics the snapshot that requests are balanced by, and what else there is to show.
+func (a *Agent) statusInfo() (*node.Snapshot, status.Info) {
 	cfg := a.config.Load()
 	info := status.Info{
 		Cluster: cfg.Cluster, Name: cfg.Node.Name, ID: a.state.id, State: a.State(), Version: a.opt.Version,
 		Started: a.started, ConfigPath: cfg.Path, ConfigHash: cfg.Hash, Warnings: a.warnings(cfg), Note: a.opt.Note,
-		Unauthenticated: unauthenticated(cfg, a.keys.ring.Load()),
-		Keys:            a.keys.shown(),
+		Unauthenticated: acceptsUnauthenticated(cfg, a.keys.ring.Load()),
+		Keys:            a.keys.statusKeys(),
 		Findings:        a.findings(time.Now()),
 		Faults:          a.metrics.Faults(),
 		Requests:        a.metrics.Total().Requests,
-		Beats:           beats(a.gossip.Counters()),
+		Beats:           beatCounts(a.gossip.Counters()),
 	}
-	info.Hide = func(v status.View) status.View { return hiddenView(cfg, v) }
+	info.Hide = func(v status.View) status.View { return redactView(cfg, v) }
 	snap := a.snapshot.Load()
 	if snap != nil {
 		info.Findings = append(info.Findings, loadFindings(snap)...)
 	}
-	a.parts.Show(&info, time.Now())
+	a.components.AddStatus(&info, time.Now())
 	for _, r := range cfg.Route {
 		name := proxyRoute(r).Label()
 		totals := a.metrics.Route(name)
@@ -49,11 +49,11 @@ func (a *Agent) source() (*node.Snapshot, status.Info) {
 			r.Farm = r.InheritedFarms[0]
 		}
 		if r.Farm == "" {
-			info.Routes = append(info.Routes, status.Route{Name: name, Chain: []string{inPlaceOfChain(r)}, Requests: totals.Requests})
+			info.Routes = append(info.Routes, status.Route{Name: name, Chain: []string{describeFarmlessRoute(r)}, Requests: totals.Requests})
 			continue
 		}
 		info.Routes = append(info.Routes, status.Route{
-			Name: name, Farm: r.Farm, Chain: r.Chain.Text(), Sorts: r.Chain.Sorts(), WhenEmpty: a.whenEmpty(r),
+			Name: name, Farm: r.Farm, Chain: r.Chain.Text(), Sorts: r.Chain.Sorts(), WhenEmpty: a.emptyChainAction(r),
 			Requests: totals.Requests, Empty: totals.Empty,
 			Dropped: r.Chain.Dropped(),
 		})
@@ -74,18 +74,18 @@ func (a *Agent) warnings(cfg *config.Config) []string {
 	return append(all, sessionWarnings(cfg)...)
 }
 
-// whenEmpty returns what happens where the chain leaves nobody, the default filled in.
-func (a *Agent) whenEmpty(r config.Route) string {
+// emptyChainAction returns what happens where the chain leaves nobody, the default filled in.
+func (a *Agent) emptyChainAction(r config.Route) string {
 	switch {
 	case r.WhenEmpty != "":
 		return r.WhenEmpty
-	case serveOf(a.origins.list(), r.Farm) != nil:
+	case originForFarm(a.origins.list(), r.Farm) != nil:
 		return "self"
 	}
 	return "503"
 }
 
-func beats(c gossip.Counters) status.Beats {
+func beatCounts(c gossip.Counters) status.Beats {
 	b := status.Beats{Sent: c.Sent, Received: c.Received}
 	for r := range gossip.Reasons {
 		b.Rejected = append(b.Rejected, status.Count{Name: r.String(), N: c.Dropped[r]})
@@ -94,15 +94,15 @@ func beats(c gossip.Counters) status.Beats {
 	return b
 }
 
-// done is told of every request that has ended.
-func (a *Agent) done(o *proxy.Outcome) {
+// recordOutcome is told of every request that has ended.
+func (a *Agent) recordOutcome(o *proxy.Outcome) {
 	if o.IsProbe() {
 		return
 	}
 	if o.Attempts > 0 && !o.Hop {
 		a.dispatch.count.Add(1)
 	}
-	a.access.Add(o)
+	a.accessLog.Add(o)
 	ob := status.Observation{
 		Route: o.Route, Farm: o.Farm, Empty: o.Empty, Reason: o.Reason, Status: o.Status, Attempts: o.Attempts, Refusals: o.Refusals,
 		Unproved: o.Unproved, Hedge: o.Hedge, Cookies: o.Cookies, Wait: o.Wait, Took: o.Took, Hop: o.Hop,
@@ -122,16 +122,16 @@ func (a *Agent) done(o *proxy.Outcome) {
 }
 
 // ReopenLogs goes on in a fresh access log: the old one has been moved.
-func (a *Agent) ReopenLogs() { a.access.Reopen() }
+func (a *Agent) ReopenLogs() { a.accessLog.Reopen() }
 
-// mapPart keeps the history of the map, which outlives reloads, and notes them in it.
-type mapPart struct {
-	component.Plain
+// statusHistory keeps the history of the map, which outlives reloads, and notes them in it.
+type statusHistory struct {
+	component.Base
 	history *status.History
 	config  func() *config.Config
 }
 
-func (m *mapPart) Prepare(old, cfg *config.Config) (component.Change, error) {
+func (m *statusHistory) Prepare(old, cfg *config.Config) (component.Change, error) {
 	e := status.Event{Member: cfg.Node.Name, State: "started"}
 	if old != nil {
 		if e.State = "reloaded"; old.Hash != cfg.Hash {
@@ -141,9 +141,9 @@ func (m *mapPart) Prepare(old, cfg *config.Config) (component.Change, error) {
 	return component.Change{Commit: func(*component.Group) { m.history.Add(e) }}, nil
 }
 
-func (m *mapPart) Run(ctx context.Context) { m.history.Run(ctx) }
+func (m *statusHistory) Run(ctx context.Context) { m.history.Run(ctx) }
 
-func (m *mapPart) Show(info *status.Info, _ time.Time) {
+func (m *statusHistory) AddStatus(info *status.Info, _ time.Time) {
 	info.History = m.history
 	cfg := m.config()
 	beyond := func(p netip.Prefix) bool {
@@ -157,17 +157,17 @@ func (m *mapPart) Show(info *status.Info, _ time.Time) {
 		"add the operators' network to status.allow"))
 }
 
-// noteSaid makes an event of the state that somebody has given to a physical or a farm.
-func (a *Agent) noteSaid(isFarm bool, name, state, why, by string) {
-	e := status.Event{Member: name, State: "set " + state, Why: why, Who: by}
+// recordStateChange makes an event of the state that somebody has given to a physical or a farm.
+func (a *Agent) recordStateChange(isFarm bool, name, state, reason, by string) {
+	e := status.Event{Member: name, State: "set " + state, Why: reason, Who: by}
 	if isFarm {
 		e.Member, e.Farm = "", name
 	}
 	a.metrics.History().Add(e)
 }
 
-// explainOnMap is explain for whoever may see the map: without the cookie that the client would get, which is for nobody else.
-func (a *Agent) explainOnMap(host, target string, client netip.Addr) status.Explanation {
+// explainForStatusPage is explain for whoever may see the map: without the cookie that the client would get, which is for nobody else.
+func (a *Agent) explainForStatusPage(host, target string, client netip.Addr) status.Explanation {
 	e := a.handler.Explain(proxy.Question{Host: host, Target: target, Client: client})
 	out := status.Explanation{Route: e.Route, Farm: e.Farm}
 	if e.Chosen != nil {
@@ -188,12 +188,12 @@ func (a *Agent) explainOnMap(host, target string, client netip.Addr) status.Expl
 		e.Steps = slices.Insert(e.Steps, 0, proxy.Stage{Step: "candidates", Kept: e.Candidates, Dropped: e.Unfit})
 	}
 	for _, s := range e.Steps {
-		out.Stages = append(out.Stages, status.Stage{Step: s.Step, Kept: remarks(s.Kept), Dropped: remarks(s.Dropped)})
+		out.Stages = append(out.Stages, status.Stage{Step: s.Step, Kept: toStatusRemarks(s.Kept), Dropped: toStatusRemarks(s.Dropped)})
 	}
 	return out
 }
 
-func remarks(marks []proxy.Mark) (out []status.Remark) {
+func toStatusRemarks(marks []proxy.Mark) (out []status.Remark) {
 	for _, m := range marks {
 		out = append(out, status.Remark{Name: m.Name, Note: m.Note})
 	}

@@ -10,7 +10,7 @@ import (
 	"backhand/status"
 )
 
-func TestAMapThatOnlyItsHostMaySeeIsAFinding(t *testing.T) {
+func TestLocalOnlyStatusPageFinding(t *testing.T) {
 	for _, tt := range []struct {
 		name, address, allow string
 		alone, want          bool
@@ -27,7 +27,7 @@ func TestAMapThatOnlyItsHostMaySeeIsAFinding(t *testing.T) {
 			cfg.Gossip.Send = make([]gossip.Destination, 1)
 		}
 		var info status.Info
-		(&mapPart{config: func() *config.Config { return cfg }}).Show(&info, time.Now())
+		(&statusHistory{config: func() *config.Config { return cfg }}).AddStatus(&info, time.Now())
 		if (len(info.Findings) == 1) != tt.want {
 			t.Errorf("%s: %v", tt.name, info.Findings)
 		}

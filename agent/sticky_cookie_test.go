@@ -200,7 +200,7 @@ func reload(t *testing.T, f *fixture) {
 func TestCookieMayNameAnyNode(t *testing.T) {
 	s := node.NewSnapshot(node.Parts{Live: node.NewLiveSet()})
 	for _, cookie := range []*config.Cookie{nil, new(config.Cookie)} {
-		if got := focus(&config.Config{Cookie: cookie}, s, node.ID{}).All; got != (cookie != nil) {
+		if got := gossipFocus(&config.Config{Cookie: cookie}, s, node.ID{}).All; got != (cookie != nil) {
 			t.Errorf("with the cookie %p, all nodes are known one by one: %v", cookie, got)
 		}
 	}

@@ -33,7 +33,7 @@ func recipe(t *testing.T, with string) string {
 }
 
 // Each protocol that the manual lists is switched to, by POST and with a body, as those who use it ask.
-func TestUpgradesOfTheManual(t *testing.T) {
+func TestManualProtocolUpgradeExamples(t *testing.T) {
 	t.Parallel()
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)

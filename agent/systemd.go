@@ -48,12 +48,12 @@ func Notify(state string) error {
 
 // What the service manager is told.
 const (
-	nowReady    = daemon.SdNotifyReady
-	nowStopping = daemon.SdNotifyStopping
+	notifyReady    = daemon.SdNotifyReady
+	notifyStopping = daemon.SdNotifyStopping
 )
 
-// nowReloading comes with the time, which services of Type=notify-reload must give.
-func nowReloading() string {
+// notifyReloading comes with the time, which services of Type=notify-reload must give.
+func notifyReloading() string {
 	var now unix.Timespec
 	if unix.ClockGettime(unix.CLOCK_MONOTONIC, &now) != nil {
 		return daemon.SdNotifyReloading

@@ -42,7 +42,7 @@ func (n *notes) is(t *testing.T, want ...string) {
 	}
 }
 
-func TestAgentWithPassedSockets(t *testing.T) {
+func TestAgentWithInheritedSockets(t *testing.T) {
 	t.Parallel()
 	o := origin(t, "o1")
 	tcp, path := listenOn(t, "tcp", "127.0.0.1:0"), filepath.Join(t.TempDir(), "s")
@@ -89,7 +89,7 @@ func TestAgentWithPassedSockets(t *testing.T) {
 	told.is(t, "READY=1", "RELOADING=1", "READY=1", "RELOADING=1", "READY=1", "STOPPING=1")
 }
 
-func TestPassedSocketThatNobodyNames(t *testing.T) {
+func TestInheritedSocketWithoutListenTable(t *testing.T) {
 	t.Parallel()
 	f := prepare(t, serving(origin(t, "o1"), ""))
 	ln := listenOn(t, "tcp", "127.0.0.1:0")

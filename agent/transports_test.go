@@ -81,19 +81,19 @@ func TestReloadOfPeers(t *testing.T) {
 		}
 	}
 	first.hears(listen)
-	socket := f.transports.carriers[0].Transport
+	socket := f.transports.active[0].Transport
 
 	good(gossipText(listen, "", first, second))
 	second.hears(listen)
-	if f.transports.carriers[0].Transport != socket {
+	if f.transports.active[0].Transport != socket {
 		t.Error("the socket was opened anew, though only the peers have changed")
 	}
 
 	// A group comes along, and the peers do not notice.
 	group := fmt.Sprintf("239.255.%d.%d:%d", rand.IntN(256), 1+rand.IntN(254), freeUDP(t).Port())
 	good(gossipText(listen, fmt.Sprintf("send = [%q]\n", group+",0"), second))
-	if len(f.transports.carriers) != 2 || f.transports.carriers[1].Transport != socket {
-		t.Errorf("the transports are %v, want the same socket for peers", f.transports.carriers)
+	if len(f.transports.active) != 2 || f.transports.active[1].Transport != socket {
+		t.Errorf("the transports are %v, want the same socket for peers", f.transports.active)
 	}
 	d, err := gossip.ParseDestination(group + ",0")
 	if err != nil {
@@ -115,8 +115,8 @@ func TestReloadOfPeers(t *testing.T) {
 		t.Errorf("a port that is taken gives %v", err)
 	}
 	second.hears(listen)
-	if len(f.transports.carriers) != 2 {
-		t.Errorf("the transports are %v", f.transports.carriers)
+	if len(f.transports.active) != 2 {
+		t.Errorf("the transports are %v", f.transports.active)
 	}
 
 	// Another port: the one before is free again.
@@ -132,8 +132,8 @@ func TestReloadOfPeers(t *testing.T) {
 
 	// And none at all: the agent is alone.
 	good("{head}\n")
-	if len(f.transports.carriers) != 0 || !f.config.Load().Gossip.Alone() {
-		t.Errorf("the transports are %v", f.transports.carriers)
+	if len(f.transports.active) != 0 || !f.config.Load().Gossip.Alone() {
+		t.Errorf("the transports are %v", f.transports.active)
 	}
 	if n := f.gossip.Counters().SendErrors; n != 0 {
 		t.Errorf("%d datagrams could not be sent", n)
@@ -141,7 +141,7 @@ func TestReloadOfPeers(t *testing.T) {
 }
 
 // Two agents that know each other by unicast alone see each other on the page.
-func TestAgentsMeetByPeers(t *testing.T) {
+func TestDiscoveryThroughUnicastPeers(t *testing.T) {
 	t.Parallel()
 	one, two := freeUDP(t), freeUDP(t)
 	text := func(listen netip.AddrPort) string {

@@ -21,7 +21,7 @@ func StartApache(t testing.TB, h *lab.Host, s Site) *Origin {
 	o, dir := newOrigin(t, h, s, "apache", apacheConf)
 	// With PHP_INI_SCAN_DIR empty PHP reads nothing below /etc.
 	o.command = []string{"env", "PHP_INI_SCAN_DIR=", "apache2", "-D", "FOREGROUND", "-f", filepath.Join(dir, "apache.conf")}
-	o.finish = syscall.SIGWINCH
+	o.gracefulSignal = syscall.SIGWINCH
 	o.Start(t)
 	return o
 }

@@ -15,7 +15,7 @@ import (
 // file stays in the user's cache directory, where the next test finds it and only builds what has changed.
 func BuildAgent(t testing.TB) string {
 	t.Helper()
-	path, err := kept()
+	path, err := cachedBuild()
 	if path == "" && err == nil {
 		path, err = build(t.TempDir())
 	}
@@ -25,9 +25,9 @@ func BuildAgent(t testing.TB) string {
 	return path
 }
 
-// kept builds the program in the user's cache directory, once in a process: even to find that nothing has changed takes a
+// cachedBuild builds the program in the user's cache directory, once in a process: even to find that nothing has changed takes a
 // while. The path is empty if there is no such directory, as for services without a home; then it is built for every test.
-var kept = sync.OnceValues(func() (path string, err error) {
+var cachedBuild = sync.OnceValues(func() (path string, err error) {
 	dir, err := buildDir()
 	if err != nil {
 		return "", nil

@@ -15,9 +15,9 @@ import (
 type NameServer struct {
 	conn *net.UDPConn
 
-	mu    sync.Mutex
-	addrs map[string][]netip.Addr
-	fails []dnsmessage.Type
+	mu           sync.Mutex
+	addrs        map[string][]netip.Addr
+	failingTypes []dnsmessage.Type
 }
 
 // StartNameServer runs one until the test ends. Tests that use it cannot run in parallel.
@@ -56,7 +56,7 @@ func (s *NameServer) Set(name string, addrs ...string) {
 func (s *NameServer) Fail(types ...dnsmessage.Type) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.fails = types
+	s.failingTypes = types
 }
 
 func (s *NameServer) serve() {
@@ -66,13 +66,13 @@ func (s *NameServer) serve() {
 		if err != nil {
 			return
 		}
-		if answer := s.answer(b[:n]); answer != nil {
-			_, _ = s.conn.WriteToUDPAddrPort(answer, from)
+		if response := s.respond(b[:n]); response != nil {
+			_, _ = s.conn.WriteToUDPAddrPort(response, from)
 		}
 	}
 }
 
-func (s *NameServer) answer(question []byte) []byte {
+func (s *NameServer) respond(question []byte) []byte {
 	var m dnsmessage.Message
 	if m.Unpack(question) != nil || len(m.Questions) != 1 {
 		return nil
@@ -83,7 +83,7 @@ func (s *NameServer) answer(question []byte) []byte {
 	addrs, known := s.addrs[q.Name.String()]
 	m.Response, m.RecursionAvailable, m.Additionals = true, true, nil
 	switch {
-	case slices.Contains(s.fails, q.Type):
+	case slices.Contains(s.failingTypes, q.Type):
 		m.RCode, addrs = dnsmessage.RCodeServerFailure, nil
 	case !known:
 		m.RCode = dnsmessage.RCodeNameError

@@ -20,7 +20,7 @@ func StartNginx(t testing.TB, h *lab.Host, s Site) *Origin {
 	lab.Need(t, "nginx")
 	o, dir := newOrigin(t, h, s, "nginx", nginxConf)
 	o.command = []string{"nginx", "-e", "stderr", "-p", dir, "-c", filepath.Join(dir, "nginx.conf")}
-	o.finish = syscall.SIGQUIT
+	o.gracefulSignal = syscall.SIGQUIT
 	o.Start(t)
 	return o
 }

@@ -34,11 +34,11 @@ type Site struct {
 
 // Origin is a web server at a host of a lab. It ends with the test.
 type Origin struct {
-	host    *lab.Host
-	addr    netip.AddrPort
-	command []string
-	finish  os.Signal // ends it once its requests are done
-	process *lab.Process
+	host           *lab.Host
+	addr           netip.AddrPort
+	command        []string
+	gracefulSignal os.Signal // ends it once its requests are done
+	process        *lab.Process
 }
 
 // newOrigin writes the pages and the configuration, which conf makes of the site and the directory.
@@ -91,7 +91,7 @@ func (o *Origin) Start(t testing.TB) {
 		case <-ctx.Done():
 		}
 	}()
-	if err := lab.Until(ctx, o.answers); err != nil {
+	if err := lab.Until(ctx, o.checkReady); err != nil {
 		t.Fatalf("%s does not answer: %v; it said:\n%s", o.command[0], err, p.Output())
 	}
 }
@@ -106,7 +106,7 @@ func (o *Origin) Stop(t testing.TB) {
 // the requests under way are finished. It returns when the process has ended.
 func (o *Origin) Finish(t testing.TB) {
 	t.Helper()
-	if err := o.process.Signal(o.finish); err != nil {
+	if err := o.process.Signal(o.gracefulSignal); err != nil {
 		t.Fatalf("stop %s: %v", o.command[0], err)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
@@ -119,8 +119,8 @@ func (o *Origin) Finish(t testing.TB) {
 // Output returns what it has logged since it was started: errors, and of Apache the requests too.
 func (o *Origin) Output() string { return o.process.Output() }
 
-// answers asks the origin, at its host, who it is.
-func (o *Origin) answers() error {
+// checkReady asks the origin, at its host, who it is.
+func (o *Origin) checkReady() error {
 	client := &http.Client{
 		Transport: &http.Transport{DialContext: o.host.Dial, DisableKeepAlives: true},
 		Timeout:   5 * time.Second,

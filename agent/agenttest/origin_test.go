@@ -130,7 +130,7 @@ func TestParseAnswer(t *testing.T) {
 }
 
 // Both servers write the same lines, so that a test need not know which one answered.
-func TestAnswersAreAlike(t *testing.T) {
+func TestWhoamiFormatsMatch(t *testing.T) {
 	keys := func(text, start, end string) (found []string) {
 		for line := range strings.Lines(text) {
 			line = strings.TrimSpace(line)

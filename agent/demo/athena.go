@@ -19,16 +19,16 @@ import (
 const (
 	reportsFarm = "reports"
 	reportsPath = "/reports/"
-	// reportsWork is short enough for the slots that a chore leaves of one server, at the highest rate.
-	reportsWork = 8 * time.Millisecond
-	pushEvery   = 250 * time.Millisecond
-	// pushLimit bounds what is read of an answer. That to a good update is empty.
-	pushLimit = 1 << 10
+	// reportsServiceTime is short enough for the slots that a chore leaves of one server, at the highest rate.
+	reportsServiceTime = 8 * time.Millisecond
+	pushInterval       = 250 * time.Millisecond
+	// maxPushResponseBytes bounds what is read of an answer. That to a good update is empty.
+	maxPushResponseBytes = 1 << 10
 
-	choreSlots = toySlots - 1
-	choreEvery = 20 * time.Second // from one to the next
-	choreAfter = 13 * time.Second // the first; the mortal origin is back by then
-	choreFor   = 5 * time.Second
+	jobSlots      = originSlots - 1
+	jobInterval   = 20 * time.Second // from one to the next
+	firstJobDelay = 13 * time.Second // the first; the mortal origin is back by then
+	jobDuration   = 5 * time.Second
 )
 
 // serverNames are the members of the farm. The first has chores to do.
@@ -49,7 +49,7 @@ chain = ["byRandom", '` + reportsChain + `']
 // addServers makes the toys that run no agent.
 func (c *cluster) addServers() error {
 	for i, name := range serverNames() {
-		t, err := newToy(name, reportsWork, ip(len(cast)+i))
+		t, err := newFakeOrigin(name, reportsServiceTime, nodeIP(len(demoNodes)+i))
 		if err != nil {
 			return fmt.Errorf("simulated server %s: %w", name, err)
 		}
@@ -58,8 +58,8 @@ func (c *cluster) addServers() error {
 	return nil
 }
 
-// reportsText is what each node's file says of the farm: the same on all, so that all can be asked and told.
-func (c *cluster) reportsText(i int) string {
+// reportsConfig is what each node's file says of the farm: the same on all, so that all can be asked and told.
+func (c *cluster) reportsConfig(i int) string {
 	var members []string
 	for _, t := range c.servers {
 		members = append(members, fmt.Sprintf("{ name = %q, url = \"http://%s\" }", t.name, t.addr))
@@ -73,30 +73,32 @@ name   = %q
 chain  = ['%s'] # for API queries; proxied requests use the route's chain
 expect_update = "3s"          # a member that pushes nothing for this long is marked out
 member = [ %s ]
-`, ip(i), c.tell, reportsFarm, reportsChain, strings.Join(members, ", "))
+`, nodeIP(i), c.athenaPort, reportsFarm, reportsChain, strings.Join(members, ", "))
 }
 
-// engine returns the URL under which programs ask and tell an agent.
-func (c *cluster) engine(i int) string { return "http://" + ip(i) + ":" + c.tell + "/athena" }
+// athenaURL returns the URL under which programs ask and tell an agent.
+func (c *cluster) athenaURL(i int) string {
+	return "http://" + nodeIP(i) + ":" + c.athenaPort + "/athena"
+}
 
-// push tells an agent every now and then how busy a server is, until the context ends. A shell script with curl would do.
-func (c *cluster) push(ctx context.Context, t *toy, engine string) {
+// pushStats tells an agent every now and then how busy a server is, until the context ends. A shell script with curl would do.
+func (c *cluster) pushStats(ctx context.Context, t *fakeOrigin, apiURL string) {
 	failed := false
 	for {
-		jobs, load := t.figures(time.Now())
-		err := pushOnce(ctx, engine, fmt.Sprintf("update/phys?h=%s,jobs=%d,load1=%.2f", t.name, jobs, load))
+		jobs, load := t.stats(time.Now())
+		err := pushOnce(ctx, apiURL, fmt.Sprintf("update/phys?h=%s,jobs=%d,load1=%.2f", t.name, jobs, load))
 		if ctx.Err() == nil && (err != nil) != failed {
 			failed = err != nil
-			c.say("%s pushing its load to %s: %s", t.name, engine, outcome(err))
+			c.printf("%s pushing its load to %s: %s", t.name, apiURL, describePushResult(err))
 		}
-		if !pause(ctx, pushEvery) {
+		if !sleep(ctx, pushInterval) {
 			return
 		}
 	}
 }
 
-// outcome says how a push went that went otherwise than the one before.
-func outcome(err error) string {
+// describePushResult says how a push went that went otherwise than the one before.
+func describePushResult(err error) string {
 	if err == nil {
 		return "working again"
 	}
@@ -104,31 +106,31 @@ func outcome(err error) string {
 }
 
 // pushOnce makes one update.
-func pushOnce(ctx context.Context, engine, update string) error {
-	at, err := url.Parse(engine)
+func pushOnce(ctx context.Context, apiURL, update string) error {
+	at, err := url.Parse(apiURL)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	r, err := (&athena.Target{URL: at}).Ask(ctx, update, nil, pushLimit)
+	r, err := (&athena.Target{URL: at}).Ask(ctx, update, nil, maxPushResponseBytes)
 	if err == nil && r.Status != http.StatusOK {
 		err = errors.New(cmp.Or(r.Refusal, strings.TrimSpace(string(r.Body))))
 	}
 	return err
 }
 
-// chores gives the first server a job of its own, again and again.
-func (c *cluster) chores(ctx context.Context) {
+// runBackgroundJobs gives the first server a job of its own, again and again.
+func (c *cluster) runBackgroundJobs(ctx context.Context) {
 	busy := c.servers[0]
-	for wait := choreAfter; pause(ctx, wait); wait = choreEvery - choreFor {
-		c.say("%s reports a background job, so requests for %s go to the other server",
+	for wait := firstJobDelay; sleep(ctx, wait); wait = jobInterval - jobDuration {
+		c.printf("%s reports a background job, so requests for %s go to the other server",
 			busy.name, reportsPath)
-		job, end := context.WithTimeout(ctx, choreFor)
-		busy.chore(job, choreSlots)
+		job, end := context.WithTimeout(ctx, jobDuration)
+		busy.occupySlots(job, jobSlots)
 		end()
 		if ctx.Err() == nil {
-			c.say("the background job on %s has finished", busy.name)
+			c.printf("the background job on %s has finished", busy.name)
 		}
 	}
 }

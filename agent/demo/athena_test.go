@@ -18,7 +18,7 @@ import (
 // running is a demo that sends no requests of its own, until the test ends.
 func running(t *testing.T) *cluster {
 	c := &cluster{opt: Options{Out: io.Discard, Log: slog.New(slog.DiscardHandler), Version: "test"}, dir: t.TempDir()}
-	t.Cleanup(c.bury)
+	t.Cleanup(c.stopOrigins)
 	if err := c.build(); err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +52,7 @@ func fetch(url string) (string, error) {
 // chosen returns who serves ten requests, and whom the last agent names ten times to those who ask, sorted by who it is.
 func (c *cluster) chosen() (servers, asked map[string]int, err error) {
 	servers, asked = map[string]int{}, map[string]int{}
-	balance := c.engine(len(cast)-1) + "/balance?" + reportsFarm
+	balance := c.athenaURL(len(demoNodes)-1) + "/balance?" + reportsFarm
 	for range 10 {
 		body, err := fetch(c.url(reportsPath + "today"))
 		if err != nil {
@@ -92,7 +92,7 @@ func (c *cluster) goesTo(t *testing.T, want ...string) {
 	})
 }
 
-func TestDemoFollowsWhatServersPushAndWhatIsSaidOfThem(t *testing.T) {
+func TestDemoFollowsPushedStatisticsAndStates(t *testing.T) {
 	c := running(t)
 	c.goesTo(t, "app01", "app02")
 
@@ -100,14 +100,14 @@ func TestDemoFollowsWhatServersPushAndWhatIsSaidOfThem(t *testing.T) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		c.servers[0].chore(job, choreSlots)
+		c.servers[0].occupySlots(job, jobSlots)
 	}()
 	c.goesTo(t, "app02")
 	end()
 	<-ended
 	c.goesTo(t, "app01", "app02")
 
-	if _, err := fetch(c.engine(2) + "/update/phys?h=app02,state=off"); err != nil {
+	if _, err := fetch(c.athenaURL(2) + "/update/phys?h=app02,state=off"); err != nil {
 		t.Fatal(err)
 	}
 	c.goesTo(t, "app01")
@@ -121,7 +121,7 @@ func TestDemoSpreadsABurstOfQueries(t *testing.T) {
 	lab.Eventually(t, 20*time.Second, func() error {
 		asked := map[string]int{}
 		for range 20 {
-			body, err := fetch(c.engine(1) + "/balance?" + reportsFarm)
+			body, err := fetch(c.athenaURL(1) + "/balance?" + reportsFarm)
 			if err != nil {
 				return err
 			}
@@ -134,7 +134,7 @@ func TestDemoSpreadsABurstOfQueries(t *testing.T) {
 	})
 }
 
-func TestDemoSaysOnceThatItCannotPush(t *testing.T) {
+func TestDemoReportsPushFailureOnce(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	var asked []string
 	engine := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -149,7 +149,7 @@ func TestDemoSaysOnceThatItCannotPush(t *testing.T) {
 	defer engine.Close()
 	var out bytes.Buffer
 	c := &cluster{opt: Options{Out: &out}}
-	c.push(ctx, &toy{name: "app01", inFlight: 3, at: time.Now()}, engine.URL)
+	c.pushStats(ctx, &fakeOrigin{name: "app01", inFlight: 3, updatedAt: time.Now()}, engine.URL)
 	if len(asked) != 4 || !strings.HasPrefix(asked[0], "/update/phys?h=app01,jobs=3,load1=0.") {
 		t.Errorf("it has pushed %q", asked)
 	}

@@ -30,8 +30,8 @@ type Options struct {
 	Version string
 }
 
-// The cast: the first is the front that clients talk to. Speeds differ as those of real fleets do.
-var cast = []struct {
+// The demoNodes: the first is the front that clients talk to. Speeds differ as those of real fleets do.
+var demoNodes = []struct {
 	name string
 	work time.Duration
 }{
@@ -43,30 +43,30 @@ var cast = []struct {
 }
 
 const (
-	mortal    = "www3"           // dies and comes back
-	diesEvery = 20 * time.Second // from one death to the next
-	diesAfter = 6 * time.Second  // the first
-	deadFor   = 6 * time.Second
-	showEvery = 2 * time.Second
-	firstPort = 8080 // where clients ask
-	firstTell = 4446 // where programs ask, and tell
-	ports     = 50   // how many are tried
-	needed    = 3    // nodes that must have served, or the demo has not shown what it should
-	enough    = 50   // requests after which that can be said
+	crashingNode     = "www3"           // dies and comes back
+	crashInterval    = 20 * time.Second // from one death to the next
+	firstCrashDelay  = 6 * time.Second  // the first
+	crashDuration    = 6 * time.Second
+	progressInterval = 2 * time.Second
+	firstPort        = 8080 // where clients ask
+	firstAthenaPort  = 4446 // where programs ask, and tell
+	maxPortAttempts  = 50   // how many are tried
+	minServingNodes  = 3    // nodes that must have served, or the demo has not shown what it should
+	minRequests      = 50   // requests after which that can be said
 )
 
 // cluster is the running demo.
 type cluster struct {
-	opt     Options
-	dir     string
-	port    string // where each agent takes requests
-	tell    string // where programs ask each agent, and tell it
-	toys    []*toy
-	servers []*toy // without agents
-	agents  []*agent.Agent
-	load    *load
+	opt        Options
+	dir        string
+	port       string // where each agent takes requests
+	athenaPort string // where programs ask each agent, and tell it
+	origins    []*fakeOrigin
+	servers    []*fakeOrigin // without agents
+	agents     []*agent.Agent
+	load       *loadGenerator
 
-	saying sync.Mutex // held while a line is written to opt.Out
+	outputMu sync.Mutex // held while a line is written to opt.Out
 }
 
 // Run runs the demo until the context or its time ends. It returns an error if the cluster did not do what the demo is there to
@@ -82,7 +82,7 @@ func Run(ctx context.Context, opt Options) (err error) {
 		return err
 	}
 	defer os.RemoveAll(c.dir)
-	defer c.bury()
+	defer c.stopOrigins()
 	if err := c.build(); err != nil {
 		return err
 	}
@@ -94,32 +94,32 @@ func (c *cluster) build() (err error) {
 	if c.port, err = c.pickPort(firstPort); err != nil {
 		return err
 	}
-	if c.tell, err = c.pickPort(firstTell); err != nil {
+	if c.athenaPort, err = c.pickPort(firstAthenaPort); err != nil {
 		return err
 	}
 	if err := c.addServers(); err != nil {
 		return err
 	}
 	name := "demo-" + node.NewID().Short() // two demos on one machine do not meet
-	for i := range cast {
+	for i := range demoNodes {
 		if err := c.addAgent(name, i); err != nil {
 			return err
 		}
 	}
-	c.load = newLoad(max(1, c.opt.Rate), c.url("/"), c.url("/auto/"), c.url(reportsPath))
+	c.load = newLoadGenerator(max(1, c.opt.Rate), c.url("/"), c.url("/auto/"), c.url(reportsPath))
 	return nil
 }
 
 // addAgent makes one agent, with its toy origin and its file.
 func (c *cluster) addAgent(cluster string, i int) error {
-	who, registry := cast[i], candidacy.Builtin()
-	t, err := newToy(who.name, who.work, ip(i))
+	spec, registry := demoNodes[i], candidacy.Builtin()
+	t, err := newFakeOrigin(spec.name, spec.work, nodeIP(i))
 	if err != nil {
-		return fmt.Errorf("simulated origin of %s: %w", who.name, err)
+		return fmt.Errorf("simulated origin of %s: %w", spec.name, err)
 	}
-	c.toys = append(c.toys, t)
-	file := c.file(who.name)
-	if err := os.WriteFile(file, []byte(c.text(cluster, i)), 0o600); err != nil {
+	c.origins = append(c.origins, t)
+	file := c.configPath(spec.name)
+	if err := os.WriteFile(file, []byte(c.nodeConfig(cluster, i)), 0o600); err != nil {
 		return err
 	}
 	load := func() (*config.Config, error) {
@@ -134,7 +134,7 @@ func (c *cluster) addAgent(cluster string, i int) error {
 		return err
 	}
 	a, err := agent.New(cfg, agent.Options{
-		Load: load, Registry: registry, Sampler: t, Log: c.opt.Log.With("node", who.name), Version: c.opt.Version,
+		Load: load, Registry: registry, Sampler: t, Log: c.opt.Log.With("node", spec.name), Version: c.opt.Version,
 		Note: "Single-machine demo: each node reports the load of its simulated origin, " +
 			"not of this host.",
 	})
@@ -145,8 +145,8 @@ func (c *cluster) addAgent(cluster string, i int) error {
 	return nil
 }
 
-// text is the file of one node: the very one that a host of its own would have.
-func (c *cluster) text(cluster string, i int) string {
+// nodeConfig is the file of one node: the very one that a host of its own would have.
+func (c *cluster) nodeConfig(cluster string, i int) string {
 	text := fmt.Sprintf(`# Demo node %[1]s. To apply changes while the demo runs: backhand reload --config FILE
 cluster = %[2]q
 
@@ -167,7 +167,7 @@ capacity = %[7]d
 
 [[listen]]
 address = "%[3]s:%[4]s"
-%[8]s`, cast[i].name, cluster, ip(i), c.port, filepath.Join(c.dir, cast[i].name), c.toys[i].addr, toySlots, c.reportsText(i))
+%[8]s`, demoNodes[i].name, cluster, nodeIP(i), c.port, filepath.Join(c.dir, demoNodes[i].name), c.origins[i].addr, originSlots, c.reportsConfig(i))
 	if i == 0 {
 		text += `
 [[route]]
@@ -184,73 +184,73 @@ farm  = "web"
 }
 
 func (c *cluster) run(ctx context.Context) error {
-	life, cancel := context.WithCancel(ctx)
+	runCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var wg sync.WaitGroup
-	broke := make(chan error, len(c.agents))
+	runErrs := make(chan error, len(c.agents))
 	for _, a := range c.agents {
 		wg.Go(func() {
-			if err := a.Run(life); err != nil {
-				broke <- err
+			if err := a.Run(runCtx); err != nil {
+				runErrs <- err
 				cancel()
 			}
 		})
 	}
-	c.intro()
-	c.meet(life)
-	loading, stopLoad := context.WithCancel(life)
+	c.printIntro()
+	c.waitForDiscovery(runCtx)
+	loading, stopLoad := context.WithCancel(runCtx)
 	var loads sync.WaitGroup
 	if c.opt.Rate > 0 {
 		loads.Go(func() { c.load.run(loading) })
 	}
-	wg.Go(func() { c.drama(life) })
-	wg.Go(func() { c.chores(life) })
+	wg.Go(func() { c.simulateCrashes(runCtx) })
+	wg.Go(func() { c.runBackgroundJobs(runCtx) })
 	for i, t := range c.servers {
-		wg.Go(func() { c.push(life, t, c.engine(i)) })
+		wg.Go(func() { c.pushStats(runCtx, t, c.athenaURL(i)) })
 	}
-	c.show(life)
+	c.printProgress(runCtx)
 	// The requests end before the agents go, for which they would wait otherwise.
 	stopLoad()
 	loads.Wait()
 	wg.Wait()
 	select {
-	case err := <-broke:
+	case err := <-runErrs:
 		return err
 	default:
-		return c.verdict()
+		return c.checkResult()
 	}
 }
 
-// bury ends the toys.
-func (c *cluster) bury() {
-	for _, t := range slices.Concat(c.toys, c.servers) {
-		t.die()
+// stopOrigins ends the toys.
+func (c *cluster) stopOrigins() {
+	for _, t := range slices.Concat(c.origins, c.servers) {
+		t.crash()
 	}
 }
 
 // pickPort finds a port that is free on all five addresses, for agents as for people it is simpler to have one.
 func (c *cluster) pickPort(first int) (string, error) {
-	for p := first; p < first+ports; p++ {
-		if err := free(p); err != nil {
+	for p := first; p < first+maxPortAttempts; p++ {
+		if err := checkPortFree(p); err != nil {
 			if errors.Is(err, errAddress) {
 				return "", err
 			}
 			continue
 		}
 		if p != first {
-			c.say("port %d is in use; using port %d instead", first, p)
+			c.printf("port %d is in use; using port %d instead", first, p)
 		}
 		return strconv.Itoa(p), nil
 	}
 	return "", fmt.Errorf("no free port between %d and %d on 127.0.0.1 to 127.0.0.%d",
-		first, first+ports-1, len(cast))
+		first, first+maxPortAttempts-1, len(demoNodes))
 }
 
 var errAddress = errors.New("127.0.0.2 is not available on this system; the demo requires Linux")
 
-func free(port int) error {
-	for i := range cast {
-		ln, err := net.Listen("tcp", net.JoinHostPort(ip(i), strconv.Itoa(port)))
+func checkPortFree(port int) error {
+	for i := range demoNodes {
+		ln, err := net.Listen("tcp", net.JoinHostPort(nodeIP(i), strconv.Itoa(port)))
 		if err != nil {
 			if i > 0 && !isInUse(err) {
 				return fmt.Errorf("%w (%w)", errAddress, err)
@@ -264,21 +264,21 @@ func free(port int) error {
 
 func isInUse(err error) bool { return errors.Is(err, syscall.EADDRINUSE) }
 
-func ip(i int) string { return "127.0.0." + strconv.Itoa(i+1) }
+func nodeIP(i int) string { return "127.0.0." + strconv.Itoa(i+1) }
 
-func (c *cluster) url(path string) string { return "http://" + ip(0) + ":" + c.port + path }
+func (c *cluster) url(path string) string { return "http://" + nodeIP(0) + ":" + c.port + path }
 
-func (c *cluster) file(name string) string { return filepath.Join(c.dir, name+".toml") }
+func (c *cluster) configPath(name string) string { return filepath.Join(c.dir, name+".toml") }
 
-func total(m map[string]int) (n int) {
+func sumCounts(m map[string]int) (n int) {
 	for _, v := range m {
 		n += v
 	}
 	return n
 }
 
-// pause waits, and reports false if the context ended first.
-func pause(ctx context.Context, d time.Duration) bool {
+// sleep waits, and reports false if the context ended first.
+func sleep(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {

@@ -44,32 +44,32 @@ func TestDemo(t *testing.T) {
 	}
 }
 
-func TestVerdictWantsThreeNodesAndBothServers(t *testing.T) {
+func TestCheckResultNeedsThreeNodesAndBothServers(t *testing.T) {
 	for _, row := range []struct {
 		served   []string
 		requests int
 		bad      bool
 	}{
-		{[]string{"www1", "www2"}, enough, true},
+		{[]string{"www1", "www2"}, minRequests, true},
 		{nil, 0, false}, // stopped at once: nothing can be said
-		{[]string{"www1", "www2"}, enough - 1, false},
-		{[]string{"www1", "www2", "www3"}, enough, false},
-		{nil, enough, true},                                        // all failed
-		{[]string{"www1", "www2", "app01", "app02"}, enough, true}, // who runs no agent is no node
-		{[]string{"www1", "www2", "www3", "app02"}, 4 * enough, true},
-		{[]string{"www1", "www2", "www3", "app02"}, 4*enough - 4, false}, // it may be chance
-		{[]string{"www1", "www2", "www3", "app01", "app02"}, 9 * enough, false},
+		{[]string{"www1", "www2"}, minRequests - 1, false},
+		{[]string{"www1", "www2", "www3"}, minRequests, false},
+		{nil, minRequests, true},                                        // all failed
+		{[]string{"www1", "www2", "app01", "app02"}, minRequests, true}, // who runs no agent is no node
+		{[]string{"www1", "www2", "www3", "app02"}, 4 * minRequests, true},
+		{[]string{"www1", "www2", "www3", "app02"}, 4*minRequests - 4, false}, // it may be chance
+		{[]string{"www1", "www2", "www3", "app01", "app02"}, 9 * minRequests, false},
 	} {
 		var out bytes.Buffer
-		c := &cluster{opt: Options{Rate: 1, Out: &out}, load: newLoad(1)}
+		c := &cluster{opt: Options{Rate: 1, Out: &out}, load: newLoadGenerator(1)}
 		for i := range row.requests {
 			if len(row.served) == 0 {
-				c.load.note(c.load.failed, "503")
+				c.load.increment(c.load.failed, "503")
 				continue
 			}
-			c.load.note(c.load.served, row.served[i%len(row.served)])
+			c.load.increment(c.load.served, row.served[i%len(row.served)])
 		}
-		if err := c.verdict(); (err != nil) != row.bad {
+		if err := c.checkResult(); (err != nil) != row.bad {
 			t.Errorf("%d requests served by %v: %v", row.requests, row.served, err)
 		}
 	}
@@ -82,16 +82,16 @@ func TestDemoTakesAnotherPort(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	toy, err := newToy("squatter", 0, ip(2))
+	toy, err := newFakeOrigin("squatter", 0, nodeIP(2))
 	if err != nil {
 		t.Fatal(err)
 	}
-	toy.die()
-	toy.addr = ip(2) + ":" + first
-	if err := toy.live(); err != nil {
+	toy.crash()
+	toy.addr = nodeIP(2) + ":" + first
+	if err := toy.start(); err != nil {
 		t.Skipf("somebody else took port %s meanwhile: %v", first, err)
 	}
-	defer toy.die()
+	defer toy.crash()
 	second, err := c.pickPort(firstPort)
 	if err != nil {
 		t.Fatal(err)

@@ -11,11 +11,11 @@ import (
 	"time"
 )
 
-// mostWaiting bounds the requests under way at once: a demo whose cluster stands still must not pile them up.
-const mostWaiting = 256
+// maxInFlight bounds the requests under way at once: a demo whose cluster stands still must not pile them up.
+const maxInFlight = 256
 
-// load sends requests at a steady rate, whatever becomes of those before, and counts who served them.
-type load struct {
+// loadGenerator sends requests at a steady rate, whatever becomes of those before, and counts who served them.
+type loadGenerator struct {
 	urls []string
 	rate int
 	http http.Client
@@ -25,19 +25,19 @@ type load struct {
 	failed map[string]int // by reason
 }
 
-func newLoad(rate int, urls ...string) *load {
-	return &load{
+func newLoadGenerator(rate int, urls ...string) *loadGenerator {
+	return &loadGenerator{
 		urls: urls, rate: rate, served: map[string]int{}, failed: map[string]int{},
-		http: http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: mostWaiting}},
+		http: http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: maxInFlight}},
 	}
 }
 
 // run sends until the context ends, and returns when every request has ended.
-func (l *load) run(ctx context.Context) {
+func (l *loadGenerator) run(ctx context.Context) {
 	defer l.http.CloseIdleConnections()
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	slots := make(chan struct{}, mostWaiting)
+	slots := make(chan struct{}, maxInFlight)
 	tick := time.NewTicker(time.Second / time.Duration(l.rate))
 	defer tick.Stop()
 	for i := 0; ; i++ {
@@ -49,48 +49,48 @@ func (l *load) run(ctx context.Context) {
 		select {
 		case slots <- struct{}{}:
 		default:
-			l.note(l.failed, "not sent: too many requests in flight")
+			l.increment(l.failed, "not sent: too many requests in flight")
 			continue
 		}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			l.one(ctx, l.urls[i%len(l.urls)])
+			l.sendRequest(ctx, l.urls[i%len(l.urls)])
 		})
 	}
 }
 
-// one sends a request. Those under way at the end are finished: cut off they would look like failures.
-func (l *load) one(ctx context.Context, url string) {
+// sendRequest sends a request. Those under way at the end are finished: cut off they would look like failures.
+func (l *loadGenerator) sendRequest(ctx context.Context, url string) {
 	req, err := http.NewRequestWithContext(context.WithoutCancel(ctx), http.MethodGet, url, nil)
 	if err != nil {
-		l.note(l.failed, err.Error())
+		l.increment(l.failed, err.Error())
 		return
 	}
 	res, err := l.http.Do(req)
 	if err != nil {
-		l.note(l.failed, err.Error())
+		l.increment(l.failed, err.Error())
 		return
 	}
 	defer res.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(res.Body, 64<<10))
 	switch {
 	case err != nil:
-		l.note(l.failed, err.Error())
+		l.increment(l.failed, err.Error())
 	case res.StatusCode != http.StatusOK:
-		l.note(l.failed, fmt.Sprintf("%d %s", res.StatusCode, strings.TrimSpace(string(body))))
+		l.increment(l.failed, fmt.Sprintf("%d %s", res.StatusCode, strings.TrimSpace(string(body))))
 	default:
-		l.note(l.served, res.Header.Get("X-Served-By"))
+		l.increment(l.served, res.Header.Get("X-Served-By"))
 	}
 }
 
-func (l *load) note(where map[string]int, what string) {
+func (l *loadGenerator) increment(counts map[string]int, key string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	where[what]++
+	counts[key]++
 }
 
 // counts returns copies of what was counted.
-func (l *load) counts() (served, failed map[string]int) {
+func (l *loadGenerator) counts() (served, failed map[string]int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	served, failed = map[string]int{}, map[string]int{}

@@ -12,10 +12,10 @@ import (
 	"backhand/agent"
 )
 
-// intro tells a person what there is to see.
-func (c *cluster) intro() {
-	c.saying.Lock()
-	defer c.saying.Unlock()
+// printIntro tells a person what there is to see.
+func (c *cluster) printIntro() {
+	c.outputMu.Lock()
+	defer c.outputMu.Unlock()
 	fmt.Fprintf(c.opt.Out, `Running %d nodes on loopback, each with an agent and a simulated origin (web server).
 %s is the load balancer.
 
@@ -37,13 +37,13 @@ Every agent serves the Athena API and shares updates with the others:
   curl '%[12]s/status/phys?g=%[14]s'             # show pushed statistics
   curl '%[13]s/update/phys?h=%[15]s,state=off'     # disable a server (state=on enables it)
 
-`, len(cast), cast[0].name, c.url("/backhand/"), c.url("/"), c.url("/auto/"), c.url("/backhand/view.json"),
-		c.file(cast[0].name), c.file(cast[1].name), program(),
-		c.url(reportsPath), strings.Join(serverNames(), " and "), c.engine(0), c.engine(1), reportsFarm, serverNames()[0])
+`, len(demoNodes), demoNodes[0].name, c.url("/backhand/"), c.url("/"), c.url("/auto/"), c.url("/backhand/view.json"),
+		c.configPath(demoNodes[0].name), c.configPath(demoNodes[1].name), commandName(),
+		c.url(reportsPath), strings.Join(serverNames(), " and "), c.athenaURL(0), c.athenaURL(1), reportsFarm, serverNames()[0])
 }
 
-// program returns how a person would start this program again.
-func program() string {
+// commandName returns how a person would start this commandName again.
+func commandName() string {
 	self, err := os.Executable()
 	if err != nil || strings.Contains(self, "go-build") {
 		return "go run ./cmd/backhand" // whose program is gone when it ends
@@ -51,22 +51,22 @@ func program() string {
 	return self
 }
 
-// say prints a line.
-func (c *cluster) say(format string, args ...any) {
-	c.saying.Lock()
-	defer c.saying.Unlock()
+// printf prints a line.
+func (c *cluster) printf(format string, args ...any) {
+	c.outputMu.Lock()
+	defer c.outputMu.Unlock()
 	fmt.Fprintf(c.opt.Out, format+"\n", args...)
 }
 
-// meet waits until everybody has heard everybody, so that no request finds a front without members, or a member that has
+// waitForDiscovery waits until everybody has heard everybody, so that no request finds a front without members, or a member that has
 // not heard of the front. It does not wait for ever: the verdict says what is missing.
-func (c *cluster) meet(ctx context.Context) {
+func (c *cluster) waitForDiscovery(ctx context.Context) {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for end := time.Now().Add(3 * time.Second); time.Now().Before(end); {
 		if !slices.ContainsFunc(c.agents, func(a *agent.Agent) bool {
 			f := a.Snapshot().Farm("web")
-			return f == nil || len(f.Candidates) != len(cast)
+			return f == nil || len(f.Candidates) != len(demoNodes)
 		}) {
 			return
 		}
@@ -78,65 +78,65 @@ func (c *cluster) meet(ctx context.Context) {
 	}
 }
 
-// drama kills the mortal origin and brings it back, again and again.
-func (c *cluster) drama(ctx context.Context) {
-	i := slices.IndexFunc(c.toys, func(t *toy) bool { return t.name == mortal })
-	wait := diesAfter
+// simulateCrashes kills the mortal origin and brings it back, again and again.
+func (c *cluster) simulateCrashes(ctx context.Context) {
+	i := slices.IndexFunc(c.origins, func(t *fakeOrigin) bool { return t.name == crashingNode })
+	wait := firstCrashDelay
 	for {
-		if !pause(ctx, wait) {
+		if !sleep(ctx, wait) {
 			return
 		}
-		c.say("stopping the origin of %s; its agent detects this and requests go to other members",
-			mortal)
-		c.toys[i].die()
-		if !pause(ctx, deadFor) {
+		c.printf("stopping the origin of %s; its agent detects this and requests go to other members",
+			crashingNode)
+		c.origins[i].crash()
+		if !sleep(ctx, crashDuration) {
 			return
 		}
-		if err := c.toys[i].live(); err != nil {
-			c.say("cannot restart the origin of %s: %v", mortal, err)
+		if err := c.origins[i].start(); err != nil {
+			c.printf("cannot restart the origin of %s: %v", crashingNode, err)
 			return
 		}
-		c.say("restarted the origin of %s", mortal)
-		wait = diesEvery - deadFor
+		c.printf("restarted the origin of %s", crashingNode)
+		wait = crashInterval - crashDuration
 	}
 }
 
-// show prints who served how many, until the context ends.
-func (c *cluster) show(ctx context.Context) {
+// printProgress prints who served how many, until the context ends.
+func (c *cluster) printProgress(ctx context.Context) {
 	if c.opt.Rate <= 0 {
 		<-ctx.Done()
 		return
 	}
 	before := map[string]int{}
-	for pause(ctx, showEvery) {
+	for sleep(ctx, progressInterval) {
 		served, failed := c.load.counts()
 		line := ""
-		for _, name := range append(castNames(), serverNames()...) {
+		for _, name := range append(nodeNames(), serverNames()...) {
 			line += fmt.Sprintf("  %s %3d", name, served[name]-before[name])
 		}
-		c.say("served in %v: %s   failed so far: %d", showEvery, line, total(failed))
+		c.printf("served in %v: %s   failed so far: %d", progressInterval, line, sumCounts(failed))
 		before = served
 	}
 }
 
-// verdict says in the end how it went.
-func (c *cluster) verdict() error {
+// checkResult says in the end how it went.
+func (c *cluster) checkResult() error {
 	if c.opt.Rate <= 0 {
 		return nil
 	}
 	served, failed := c.load.counts()
-	c.say("total: %d requests served by %d members, %d failed",
-		total(served), len(served), total(failed))
-	for why, n := range failed {
-		c.say("  failed %d times: %q", n, why)
+	c.printf("total: %d requests served by %d members, %d failed",
+		sumCounts(served), len(served), sumCounts(failed))
+	for reason, n := range failed {
+		c.printf("  failed %d times: %q", n, reason)
 	}
-	nodes, servers := servedBy(served, castNames()), servedBy(served, serverNames())
-	switch all, reports := total(served)+total(failed), total(servers); {
-	case len(nodes) < needed && all >= enough:
+	nodes, servers := servedBy(served, nodeNames()), servedBy(served, serverNames())
+	switch all, reports := sumCounts(served)+sumCounts(failed), sumCounts(servers); {
+	case len(nodes) < minServingNodes && all >= minRequests:
 		return fmt.Errorf("only %v served requests, want at least %d nodes: "+
 			"check that beats reach the load balancer (multicast on lo)",
-			slices.Sorted(maps.Keys(nodes)), needed)
-	case len(servers) < len(serverNames()) && reports >= enough:
+			slices.Sorted(maps.Keys(nodes)), minServingNodes)
+	case len(servers) < len(serverNames()) && reports >= minRequests:
 		return fmt.Errorf("in farm %s only %v served requests, want %v: "+
 			"check that their statistics are pushed", reportsFarm,
 			slices.Sorted(maps.Keys(servers)), serverNames())
@@ -155,10 +155,10 @@ func servedBy(served map[string]int, names []string) map[string]int {
 	return out
 }
 
-// castNames returns the names of the nodes.
-func castNames() (names []string) {
-	for _, who := range cast {
-		names = append(names, who.name)
+// nodeNames returns the names of the nodes.
+func nodeNames() (names []string) {
+	for _, spec := range demoNodes {
+		names = append(names, spec.name)
 	}
 	return names
 }

@@ -16,7 +16,7 @@ import (
 
 // Log is the access log that the file names, if any.
 type Log struct {
-	component.Plain
+	component.Base
 	log    *slog.Logger
 	writer atomic.Pointer[writer] // nil: there is none
 }
@@ -54,12 +54,12 @@ func (l *Log) Add(o *proxy.Outcome) { l.writer.Load().Log(o) }
 func (l *Log) Reopen() { l.writer.Load().Reopen() }
 
 // Show tells of lines that were lost, and why they still are.
-func (l *Log) Show(info *status.Info, _ time.Time) {
+func (l *Log) AddStatus(info *status.Info, _ time.Time) {
 	w := l.writer.Load()
 	if w == nil {
 		return
 	}
-	if f := w.broken.Load(); f != nil {
+	if f := w.failure.Load(); f != nil {
 		info.Findings = append(info.Findings, *f)
 	}
 	if info.LogLost = w.Lost(); info.LogLost > 0 {

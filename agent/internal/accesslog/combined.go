@@ -8,7 +8,7 @@ import (
 	"backhand/proxy"
 )
 
-// combinedLine renders lines in Apache's combined format with six fields behind it: the member, the attempts, the
+// combinedFormatter renders lines in Apache's combined format with six fields behind it: the member, the attempts, the
 // milliseconds until the last byte had been passed on and until the head of the response was there (0.000 if none came),
 // the farm, and in quotes the route:
 //
@@ -20,17 +20,17 @@ import (
 // fields will stand at the end.
 //
 // The line is in a buffer that the next one is written to.
-type combinedLine struct {
+type combinedFormatter struct {
 	line []byte
 
 	// The time of the last line as it is written: it changes once a second, and takes longer than all the rest.
-	second int64
-	zone   *time.Location
-	stamp  []byte
+	second    int64
+	zone      *time.Location
+	timestamp []byte
 }
 
 // render returns the line of one request. It holds until the next call.
-func (c *combinedLine) render(o *proxy.Outcome) []byte {
+func (c *combinedFormatter) render(o *proxy.Outcome) []byte {
 	b := c.line[:0]
 	if hasAddress(o) {
 		b = o.Client.AppendTo(b)
@@ -39,7 +39,7 @@ func (c *combinedLine) render(o *proxy.Outcome) []byte {
 	}
 	b = appendWord(append(b, " - "...), o.User)
 	b = append(b, " ["...)
-	b = append(b, c.time(o.Start)...)
+	b = append(b, c.formatTime(o.Start)...)
 	b = append(b, "] \""...)
 	b = appendRequest(b, o)
 	b = append(b, "\" "...)
@@ -69,13 +69,13 @@ func (c *combinedLine) render(o *proxy.Outcome) []byte {
 // hasAddress reports whether the client has one. Those of a Unix socket are 0.0.0.0 to the rest of the agent.
 func hasAddress(o *proxy.Outcome) bool { return o.Client.IsValid() && !o.Client.IsUnspecified() }
 
-// time returns a time as the format has it.
-func (c *combinedLine) time(t time.Time) []byte {
-	if s := t.Unix(); s != c.second || t.Location() != c.zone || len(c.stamp) == 0 {
+// formatTime returns a formatTime as the format has it.
+func (c *combinedFormatter) formatTime(t time.Time) []byte {
+	if s := t.Unix(); s != c.second || t.Location() != c.zone || len(c.timestamp) == 0 {
 		c.second, c.zone = s, t.Location()
-		c.stamp = t.AppendFormat(c.stamp[:0], "02/Jan/2006:15:04:05 -0700")
+		c.timestamp = t.AppendFormat(c.timestamp[:0], "02/Jan/2006:15:04:05 -0700")
 	}
-	return c.stamp
+	return c.timestamp
 }
 
 // appendRequest appends the request line; "-" if the request was too broken to have one.
@@ -113,8 +113,8 @@ func appendField(b []byte, s string) []byte {
 	switch {
 	case s == "":
 		return append(b, '-')
-	case len(s) > fieldMost:
-		return append(appendEscaped(b, s[:fieldMost]), "..."...)
+	case len(s) > maxFieldBytes:
+		return append(appendEscaped(b, s[:maxFieldBytes]), "..."...)
 	}
 	return appendEscaped(b, s)
 }
@@ -144,7 +144,7 @@ func appendWord(b []byte, s string) []byte {
 	if s == "" {
 		return append(b, '-')
 	}
-	for _, r := range s[:min(len(s), fieldMost)] {
+	for _, r := range s[:min(len(s), maxFieldBytes)] {
 		if r <= ' ' || r >= 0x7f || strings.ContainsRune(`"\[]`, r) {
 			r = '_' // it would be read as two words, or as the beginning of what ends elsewhere
 		}

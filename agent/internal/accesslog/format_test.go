@@ -92,7 +92,7 @@ func TestCombinedLine(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			o := outcome()
 			c.change(o)
-			if got := string(new(combinedLine).render(o)); got != c.want+"\n" {
+			if got := string(new(combinedFormatter).render(o)); got != c.want+"\n" {
 				t.Errorf("got  %swant %s", got, c.want)
 			}
 		})
@@ -100,7 +100,7 @@ func TestCombinedLine(t *testing.T) {
 }
 
 func TestEachLineHasItsOwnTime(t *testing.T) {
-	start, c := outcome().Start, new(combinedLine)
+	start, c := outcome().Start, new(combinedFormatter)
 	for _, at := range []time.Time{
 		start, start.Add(999 * time.Millisecond), start.Add(time.Second), start, start.In(time.FixedZone("", 3600)),
 		time.Unix(0, 0),
@@ -118,7 +118,7 @@ func TestEachLineHasItsOwnTime(t *testing.T) {
 func jsonLine(t *testing.T, o *proxy.Outcome) string {
 	t.Helper()
 	var got []string
-	newJSONLines(func(line []byte) { got = append(got, string(line)) }).log(o)
+	newJSONFormatter(func(line []byte) { got = append(got, string(line)) }).log(o)
 	if len(got) != 1 || strings.Count(got[0], "\n") != 1 || !strings.HasSuffix(got[0], "}\n") {
 		t.Fatalf("got %q, want one line", got)
 	}
@@ -145,7 +145,7 @@ func TestJSONLine(t *testing.T) {
 	}
 }
 
-func TestJSONLineHoldsWhatTheClientWrote(t *testing.T) {
+func TestJSONLinePreservesClientInput(t *testing.T) {
 	for name, row := range map[string]struct{ wrote, reads string }{
 		"quotes":                     {`a"b\c`, `a"b\c`},
 		"line breaks":                {"a\r\n{}\n", "a\r\n{}\n"},
@@ -174,7 +174,7 @@ func TestJSONLineHoldsWhatTheClientWrote(t *testing.T) {
 					t.Errorf("%s is %q, want %q", key, got[key], row.reads)
 				}
 			}
-			if len(got) != jsonAttrs+1 || got["status"] != 200.0 {
+			if len(got) != numJSONAttrs+1 || got["status"] != 200.0 {
 				t.Errorf("%d keys, status %v", len(got), got["status"])
 			}
 		})
@@ -191,7 +191,7 @@ func FuzzAccessLogLines(f *testing.F) {
 		o := outcome()
 		o.Method, o.Target, o.Proto, o.UserAgent, o.Referer = method, target, proto, agent, agent
 		o.Route, o.Farm, o.Member = route, name, &node.Member{Name: name}
-		for format, line := range map[string]string{"combined": string(new(combinedLine).render(o)), "json": jsonLine(t, o)} {
+		for format, line := range map[string]string{"combined": string(new(combinedFormatter).render(o)), "json": jsonLine(t, o)} {
 			body, ends := strings.CutSuffix(line, "\n")
 			if !ends || strings.ContainsFunc(body, func(r rune) bool { return r < ' ' || r >= 0x7f }) {
 				t.Errorf("%s: %q is no line of printable ASCII", format, line)
@@ -238,21 +238,21 @@ func fieldsOf(line string) (fields []string, problem string) {
 
 // logOf is a log whose lines go nowhere.
 func logOf(t testing.TB, format string) *writer {
-	return openLog(t, config.Log{Access: "/dev/null", Format: format}, componenttest.Quiet)
+	return openLog(t, config.Log{Access: "/dev/null", Format: format}, componenttest.DiscardLogger)
 }
 
 func TestACombinedLineAllocatesNothing(t *testing.T) {
 	l, o := logOf(t, config.LogCombined), outcome()
 	log := func() {
 		l.Log(o)
-		if l.queue.filled() > 0 {
-			l.write(1)
+		if l.queue.fullChunks() > 0 {
+			l.writeChunks(1)
 		}
 	}
-	for range 2 * lineQueueChunk / 100 { // until both chunks are there
+	for range 2 * chunkSize / 100 { // until both chunks are there
 		log()
 	}
-	if n := componenttest.Allocates(log); n != 0 {
+	if n := componenttest.AllocsPerRun(log); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
 	if l.Lost() != 0 {
@@ -298,8 +298,8 @@ func TestFieldsOf(t *testing.T) {
 
 func TestLinesNameUserAndID(t *testing.T) {
 	o := &proxy.Outcome{User: "joe", ID: "0a1b"}
-	got := string(new(combinedLine).render(o))
-	newJSONLines(func(line []byte) { got += string(line) }).log(o)
+	got := string(new(combinedFormatter).render(o))
+	newJSONFormatter(func(line []byte) { got += string(line) }).log(o)
 	if !strings.HasPrefix(got, "- - joe [") || !strings.Contains(got, `"user":"joe","id":"0a1b"`) {
 		t.Error(got)
 	}

@@ -12,23 +12,23 @@ import (
 	"backhand/proxy"
 )
 
-// jsonLines renders one JSON object a line, as contrib/docs/logging.md describes it. New keys go to the end.
-type jsonLines struct {
+// jsonFormatter renders one JSON object a line, as contrib/docs/logging.md describes it. New keys go to the end.
+type jsonFormatter struct {
 	handler slog.Handler
 	attrs   sync.Pool // of *[jsonAttrs]slog.Attr
 }
 
-const jsonAttrs = 23 // besides the time
+const numJSONAttrs = 23 // besides the time
 
-// newJSONLines returns one that passes its lines to add, which must neither wait nor keep them.
-func newJSONLines(add func(line []byte)) *jsonLines {
-	j := &jsonLines{handler: slog.NewJSONHandler(&asciiWriter{add: add}, &slog.HandlerOptions{ReplaceAttr: leaveAway})}
-	j.attrs.New = func() any { return new([jsonAttrs]slog.Attr) }
+// newJSONFormatter returns one that passes its lines to add, which must neither wait nor keep them.
+func newJSONFormatter(add func(line []byte)) *jsonFormatter {
+	j := &jsonFormatter{handler: slog.NewJSONHandler(&asciiWriter{emit: add}, &slog.HandlerOptions{ReplaceAttr: dropLevelAndMessage})}
+	j.attrs.New = func() any { return new([numJSONAttrs]slog.Attr) }
 	return j
 }
 
-// leaveAway drops what log/slog adds to every record: a line about a request has neither a level nor a message.
-func leaveAway(_ []string, a slog.Attr) slog.Attr {
+// dropLevelAndMessage drops what log/slog adds to every record: a line about a request has neither a level nor a message.
+func dropLevelAndMessage(_ []string, a slog.Attr) slog.Attr {
 	if a.Key == slog.LevelKey || a.Key == slog.MessageKey {
 		return slog.Attr{}
 	}
@@ -36,9 +36,9 @@ func leaveAway(_ []string, a slog.Attr) slog.Attr {
 }
 
 // log renders the line of one request.
-func (j *jsonLines) log(o *proxy.Outcome) {
-	attrs := j.attrs.Get().(*[jsonAttrs]slog.Attr)
-	*attrs = attrsOf(o)
+func (j *jsonFormatter) log(o *proxy.Outcome) {
+	attrs := j.attrs.Get().(*[numJSONAttrs]slog.Attr)
+	*attrs = outcomeAttrs(o)
 	r := slog.NewRecord(o.Start, slog.LevelInfo, "", 0)
 	r.AddAttrs(slog.Attr{Value: slog.GroupValue(attrs[:]...)}) // a group without a name shows as what is in it
 	_ = j.handler.Handle(context.Background(), r)              // an asciiWriter makes no errors
@@ -46,7 +46,7 @@ func (j *jsonLines) log(o *proxy.Outcome) {
 	j.attrs.Put(attrs)
 }
 
-func attrsOf(o *proxy.Outcome) [jsonAttrs]slog.Attr {
+func outcomeAttrs(o *proxy.Outcome) [numJSONAttrs]slog.Attr {
 	var client, member, problem string
 	if hasAddress(o) {
 		client = o.Client.String()
@@ -57,37 +57,37 @@ func attrsOf(o *proxy.Outcome) [jsonAttrs]slog.Attr {
 	if o.Err != nil {
 		problem = o.Err.Error()
 	}
-	return [jsonAttrs]slog.Attr{
+	return [numJSONAttrs]slog.Attr{
 		slog.String("client", client),
-		slog.String("method", cut(o.Method)),
-		slog.String("target", cut(o.Target)),
-		slog.String("proto", cut(o.Proto)),
-		slog.String("host", cut(o.Host)),
+		slog.String("method", truncate(o.Method)),
+		slog.String("target", truncate(o.Target)),
+		slog.String("proto", truncate(o.Proto)),
+		slog.String("host", truncate(o.Host)),
 		slog.Int("status", o.Status),
 		slog.Int64("bytes", o.Bytes),
-		slog.String("referer", cut(o.Referer)),
-		slog.String("user_agent", cut(o.UserAgent)),
-		slog.String("route", cut(o.Route)),
-		slog.String("farm", cut(o.Farm)),
-		slog.String("member", cut(member)),
+		slog.String("referer", truncate(o.Referer)),
+		slog.String("user_agent", truncate(o.UserAgent)),
+		slog.String("route", truncate(o.Route)),
+		slog.String("farm", truncate(o.Farm)),
+		slog.String("member", truncate(member)),
 		slog.Bool("self", o.Self),
 		slog.Bool("hop", o.Hop),
 		slog.Int("attempts", o.Attempts),
 		slog.Int("refusals", o.Refusals),
 		slog.Float64("wait_ms", millis(o.Wait)),
 		slog.Float64("took_ms", millis(o.Took)),
-		slog.String("reason", cut(o.Reason)),
-		slog.String("error", cut(problem)),
-		slog.String("forward", cut(o.Forward)),
-		slog.String("user", cut(o.User)),
+		slog.String("reason", truncate(o.Reason)),
+		slog.String("error", truncate(problem)),
+		slog.String("forward", truncate(o.Forward)),
+		slog.String("user", truncate(o.User)),
 		slog.String("id", o.ID),
 	}
 }
 
-// cut bounds a text.
-func cut(s string) string {
-	if len(s) > fieldMost {
-		return s[:fieldMost] + "..."
+// truncate bounds a text.
+func truncate(s string) string {
+	if len(s) > maxFieldBytes {
+		return s[:maxFieldBytes] + "..."
 	}
 	return s
 }
@@ -98,14 +98,14 @@ func millis(d time.Duration) float64 { return float64(max(0, d.Microseconds())) 
 // asciiWriter passes lines of JSON on in ASCII. JSON lets marks of writing direction and the control characters above
 // U+007F through, and a terminal obeys them.
 type asciiWriter struct {
-	add  func(line []byte)
+	emit func(line []byte)
 	line []byte // log/slog calls Write with a lock held
 }
 
 // Write takes one line.
 func (w *asciiWriter) Write(line []byte) (int, error) {
 	w.line = appendASCII(w.line[:0], line)
-	w.add(w.line)
+	w.emit(w.line)
 	return len(line), nil
 }
 

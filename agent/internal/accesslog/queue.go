@@ -13,14 +13,14 @@ type lineQueue struct {
 	mu     sync.Mutex
 	chunks [][]byte // that wait, in order; the last one is being filled
 	spare  [][]byte // written and empty
-	held   int      // bytes that wait or are being written
+	size   int      // bytes that wait or are being written
 	closed bool
 }
 
 const (
-	lineQueueBytes = 8 << 20  // that are held at most
-	lineQueueChunk = 64 << 10 // that are written at once
-	lineQueueSpare = 2
+	maxQueueBytes  = 8 << 20  // that are held at most
+	chunkSize      = 64 << 10 // that are written at once
+	maxSpareChunks = 2
 )
 
 func newLineQueue() lineQueue { return lineQueue{full: make(chan struct{}, 1)} }
@@ -29,30 +29,30 @@ func newLineQueue() lineQueue { return lineQueue{full: make(chan struct{}, 1)} }
 func (q *lineQueue) add(line []byte) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.closed || q.held+len(line) > lineQueueBytes {
+	if q.closed || q.size+len(line) > maxQueueBytes {
 		return false
 	}
 	last := len(q.chunks) - 1
 	if last < 0 || len(q.chunks[last])+len(line) > cap(q.chunks[last]) {
-		q.chunks = append(q.chunks, q.chunk(len(line)))
+		q.chunks = append(q.chunks, q.newChunk(len(line)))
 		last++
 		if last > 0 {
 			q.wake()
 		}
 	}
 	q.chunks[last] = append(q.chunks[last], line...)
-	q.held += len(line)
+	q.size += len(line)
 	return true
 }
 
-// chunk returns an empty chunk that has room for a line of that length.
-func (q *lineQueue) chunk(line int) []byte {
-	if last := len(q.spare) - 1; last >= 0 && line <= lineQueueChunk {
+// newChunk returns an empty newChunk that has room for a line of that length.
+func (q *lineQueue) newChunk(line int) []byte {
+	if last := len(q.spare) - 1; last >= 0 && line <= chunkSize {
 		c := q.spare[last]
 		q.spare = q.spare[:last]
 		return c
 	}
-	return make([]byte, 0, max(line, lineQueueChunk))
+	return make([]byte, 0, max(line, chunkSize))
 }
 
 func (q *lineQueue) wake() {
@@ -62,18 +62,18 @@ func (q *lineQueue) wake() {
 	}
 }
 
-// filled returns how many chunks wait that are full.
-func (q *lineQueue) filled() int { return max(0, q.waiting()-1) }
+// fullChunks returns how many chunks wait that are full.
+func (q *lineQueue) fullChunks() int { return max(0, q.pendingChunks()-1) }
 
-// waiting returns how many chunks wait.
-func (q *lineQueue) waiting() int {
+// pendingChunks returns how many chunks wait.
+func (q *lineQueue) pendingChunks() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return len(q.chunks)
 }
 
-// take returns the oldest of the chunks that wait; there must be one. It is handed back by done.
-func (q *lineQueue) take() []byte {
+// pop returns the oldest of the chunks that wait; there must be one. It is handed back by done.
+func (q *lineQueue) pop() []byte {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	c := q.chunks[0]
@@ -81,12 +81,12 @@ func (q *lineQueue) take() []byte {
 	return c
 }
 
-// done takes back a chunk that nobody needs any more.
-func (q *lineQueue) done(c []byte) {
+// release takes back a chunk that nobody needs any more.
+func (q *lineQueue) release(c []byte) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.held -= len(c)
-	if cap(c) == lineQueueChunk && len(q.spare) < lineQueueSpare {
+	q.size -= len(c)
+	if cap(c) == chunkSize && len(q.spare) < maxSpareChunks {
 		q.spare = append(q.spare, c[:0])
 	}
 }

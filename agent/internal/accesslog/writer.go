@@ -26,24 +26,24 @@ import (
 // requests delayed. A line is written whole or lost, so that several agents and logrotate's copies may share a file.
 type writer struct {
 	path     string
-	json     *jsonLines // nil: combined
-	combined sync.Pool  // of *combinedLine
+	json     *jsonFormatter // nil: combined
+	combined sync.Pool      // of *combinedLine
 	queue    lineQueue
 	reopen   chan struct{}
 	quit     chan struct{}
 	lost     atomic.Uint64
 	log      *slog.Logger
-	broken   atomic.Pointer[status.Finding] // nil: all is well
+	failure  atomic.Pointer[status.Finding] // nil: all is well
 
 	// Only run uses these.
-	out  io.WriteCloser
-	torn bool // the last line in out has no end, since the disk was full
+	out         io.WriteCloser
+	partialLine bool // the last line in out has no end, since the disk was full
 }
 
 const (
-	fieldMost  = 4096 // bytes of a text that a line has at most, before it is escaped
-	flushEvery = time.Second
-	retryEvery = 10 * time.Second // a file that could not be opened is tried again
+	maxFieldBytes  = 4096 // bytes of a text that a line has at most, before it is escaped
+	flushInterval  = time.Second
+	reopenInterval = 10 * time.Second // a file that could not be opened is tried again
 )
 
 // openWriter opens the file, or standard output for "-". For "" it returns nil, whose methods do nothing. A file that cannot be
@@ -55,42 +55,42 @@ func openWriter(cfg config.Log, log *slog.Logger) *writer {
 	l := &writer{
 		path: cfg.Access, queue: newLineQueue(), reopen: make(chan struct{}, 1), quit: make(chan struct{}), log: log,
 	}
-	l.combined.New = func() any { return new(combinedLine) }
+	l.combined.New = func() any { return new(combinedFormatter) }
 	if cfg.Format == config.LogJSON {
-		l.json = newJSONLines(l.add)
+		l.json = newJSONFormatter(l.add)
 	}
 	out, err := l.open()
 	if err != nil {
-		out = unopened{err}
-		l.note(err)
+		out = unopenedFile{err}
+		l.recordResult(err)
 	}
 	l.out = out
 	return l
 }
 
-// finding is the kind of the finding that lines are being lost.
-const finding = "log"
+// findingKind is the kind of the findingKind that lines are being lost.
+const findingKind = "log"
 
-// note takes in how opening or writing went.
-func (l *writer) note(err error) {
+// recordResult takes in how opening or writing went.
+func (l *writer) recordResult(err error) {
 	switch {
 	case err == nil:
-		l.broken.Store(nil)
-	case l.broken.Load() == nil:
+		l.failure.Store(nil)
+	case l.failure.Load() == nil:
 		problem := fmt.Sprintf("cannot write the access log, so lines are being lost: %v", err)
-		l.broken.Store(new(component.NewFinding(finding, problem, "check that the disk is not full or "+
+		l.failure.Store(new(component.NewFinding(findingKind, problem, "check that the disk is not full or "+
 			"read-only, that the agent's user can write the file, and that a pipe has a reader", time.Now())))
 	}
 }
 
-// unopened stands for a file until it can be opened.
-type unopened struct{ error }
+// unopenedFile stands for a file until it can be opened.
+type unopenedFile struct{ error }
 
 // Write says why it cannot be.
-func (u unopened) Write([]byte) (int, error) { return 0, u.error }
+func (u unopenedFile) Write([]byte) (int, error) { return 0, u.error }
 
 // Close has nothing to close.
-func (unopened) Close() error { return nil }
+func (unopenedFile) Close() error { return nil }
 
 func (l *writer) open() (io.WriteCloser, error) {
 	if l.path == "-" {
@@ -125,7 +125,7 @@ func (l *writer) Log(o *proxy.Outcome) {
 	case l.json != nil:
 		l.json.log(o)
 	default:
-		c := l.combined.Get().(*combinedLine)
+		c := l.combined.Get().(*combinedFormatter)
 		l.add(c.render(o))
 		l.combined.Put(c)
 	}
@@ -151,26 +151,26 @@ func (l *writer) run(context.Context) {
 	if l == nil {
 		return
 	}
-	flush := time.NewTicker(flushEvery)
+	flush := time.NewTicker(flushInterval)
 	defer flush.Stop()
-	retry := time.NewTicker(retryEvery)
+	retry := time.NewTicker(reopenInterval)
 	defer retry.Stop()
 	for {
 		select {
 		case <-l.queue.full:
-			l.write(l.queue.filled())
+			l.writeChunks(l.queue.fullChunks())
 		case <-flush.C:
-			l.write(l.queue.waiting())
+			l.writeChunks(l.queue.pendingChunks())
 		case <-l.reopen:
-			l.write(l.queue.waiting())
-			l.swap()
+			l.writeChunks(l.queue.pendingChunks())
+			l.reopenFile()
 		case <-retry.C:
-			if _, not := l.out.(unopened); not {
-				l.swap()
+			if _, isUnopened := l.out.(unopenedFile); isUnopened {
+				l.reopenFile()
 			}
 		case <-l.quit:
 			l.queue.close()
-			l.write(l.queue.waiting())
+			l.writeChunks(l.queue.pendingChunks())
 			_ = l.out.Close()
 			return
 		}
@@ -191,21 +191,21 @@ func (l *writer) stop() {
 	}
 }
 
-// write writes that many chunks; those that are added meanwhile must not keep it for ever.
-func (l *writer) write(chunks int) {
+// writeChunks writes that many chunks; those that are added meanwhile must not keep it for ever.
+func (l *writer) writeChunks(chunks int) {
 	for range chunks {
-		c := l.queue.take()
+		c := l.queue.pop()
 		l.writeLines(c)
-		l.queue.done(c)
+		l.queue.release(c)
 	}
 }
 
 // writeLines writes what it can. The lines that did not get out whole are lost.
 func (l *writer) writeLines(lines []byte) {
 	written, err := 0, error(nil)
-	if l.torn {
+	if l.partialLine {
 		if _, err = l.out.Write([]byte("\n")); err == nil {
-			l.torn = false
+			l.partialLine = false
 		}
 	}
 	if err == nil {
@@ -213,21 +213,21 @@ func (l *writer) writeLines(lines []byte) {
 	}
 	if err != nil {
 		l.lost.Add(uint64(bytes.Count(lines[written:], []byte("\n"))))
-		l.torn = l.torn || written > 0 && lines[written-1] != '\n'
+		l.partialLine = l.partialLine || written > 0 && lines[written-1] != '\n'
 	}
-	l.note(err)
+	l.recordResult(err)
 }
 
-// swap goes on in a fresh file. If there can be none, the old one is better than nothing.
-func (l *writer) swap() {
+// reopenFile goes on in a fresh file. If there can be none, the old one is better than nothing.
+func (l *writer) reopenFile() {
 	out, err := l.open()
 	if err != nil {
-		if _, not := l.out.(unopened); !not {
+		if _, isUnopened := l.out.(unopenedFile); !isUnopened {
 			l.log.Error("cannot reopen the access log; still writing to the old file", "err", err)
 		}
 		return
 	}
 	_ = l.out.Close()
-	l.out, l.torn = out, false
-	l.note(nil)
+	l.out, l.partialLine = out, false
+	l.recordResult(nil)
 }

@@ -47,9 +47,9 @@ func aFile(t testing.TB) config.Log {
 	return config.Log{Access: filepath.Join(t.TempDir(), "access.log")}
 }
 
-func TestAccessLogGoesOnInAFreshFile(t *testing.T) {
+func TestAccessLogReopensAfterRotation(t *testing.T) {
 	cfg := aFile(t)
-	path, l := cfg.Access, openLog(t, cfg, componenttest.Quiet)
+	path, l := cfg.Access, openLog(t, cfg, componenttest.DiscardLogger)
 	var wg sync.WaitGroup
 	wg.Go(func() { l.run(context.Background()) })
 	l.Log(outcome())
@@ -80,7 +80,7 @@ func TestAccessLogGoesOnInAFreshFile(t *testing.T) {
 
 func TestAccessLogIsWrittenWithinASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, out := openLog(t, aFile(t), componenttest.Quiet), new(slowWriter)
+		l, out := openLog(t, aFile(t), componenttest.DiscardLogger), new(slowWriter)
 		l.out = out
 		go l.run(t.Context())
 		l.Log(outcome())
@@ -88,13 +88,13 @@ func TestAccessLogIsWrittenWithinASecond(t *testing.T) {
 		if n := len(out.writes()); n != 0 {
 			t.Errorf("%d writes at once, want none: lines are gathered", n)
 		}
-		time.Sleep(flushEvery)
+		time.Sleep(flushInterval)
 		synctest.Wait()
 		if n := len(out.writes()); n != 1 {
 			t.Errorf("%d writes after a second, want 1", n)
 		}
-		line := len(new(combinedLine).render(outcome()))
-		for range lineQueueChunk/line + 1 { // one more than a chunk holds
+		line := len(new(combinedFormatter).render(outcome()))
+		for range chunkSize/line + 1 { // one more than a chunk holds
 			l.Log(outcome())
 		}
 		synctest.Wait()
@@ -106,12 +106,12 @@ func TestAccessLogIsWrittenWithinASecond(t *testing.T) {
 }
 
 func TestAccessLogNeverWaits(t *testing.T) {
-	l, out := openLog(t, aFile(t), componenttest.Quiet), &slowWriter{gate: make(chan struct{})}
+	l, out := openLog(t, aFile(t), componenttest.DiscardLogger), &slowWriter{gate: make(chan struct{})}
 	l.out = out
 	var wg sync.WaitGroup
 	wg.Go(func() { l.run(context.Background()) }) // hangs in its first write
-	line := len(new(combinedLine).render(outcome()))
-	fit := lineQueueBytes / line
+	line := len(new(combinedFormatter).render(outcome()))
+	fit := maxQueueBytes / line
 	for range fit + 3 {
 		l.Log(outcome())
 	}
@@ -163,7 +163,7 @@ func TestAccessLogThatCannotBeWrittenIsAFindingAndCounted(t *testing.T) {
 	if _, err := os.Stat("/dev/full"); err != nil {
 		t.Skip(err)
 	}
-	l := openLog(t, config.Log{Access: "/dev/full"}, componenttest.Quiet)
+	l := openLog(t, config.Log{Access: "/dev/full"}, componenttest.DiscardLogger)
 	for range 2000 { // more than a chunk holds
 		l.Log(outcome())
 	}
@@ -172,7 +172,7 @@ func TestAccessLogThatCannotBeWrittenIsAFindingAndCounted(t *testing.T) {
 	if l.Lost() != 2000 {
 		t.Errorf("%d lines counted as lost, want 2000", l.Lost())
 	}
-	if f := l.broken.Load(); f == nil || !strings.Contains(f.Text, "no space left") {
+	if f := l.failure.Load(); f == nil || !strings.Contains(f.Text, "no space left") {
 		t.Errorf("the finding is %+v", f)
 	}
 }
@@ -195,15 +195,15 @@ func (d *fullDisk) Write(p []byte) (int, error) {
 
 func (d *fullDisk) Close() error { return nil }
 
-func TestALineThatTheDiskTookHalfOfSpoilsNoOther(t *testing.T) {
-	l, line := openLog(t, aFile(t), componenttest.Quiet), string(new(combinedLine).render(outcome()))
+func TestPartialWriteCorruptsNoOtherLine(t *testing.T) {
+	l, line := openLog(t, aFile(t), componenttest.DiscardLogger), string(new(combinedFormatter).render(outcome()))
 	disk := &fullDisk{room: len(line) + 20}
 	l.out = disk
 	three := func() {
 		for range 3 {
 			l.Log(outcome())
 		}
-		l.write(l.queue.waiting())
+		l.writeChunks(l.queue.pendingChunks())
 	}
 	three() // one gets out, one in parts
 	three() // no room even for the end of that line
@@ -217,7 +217,7 @@ func TestALineThatTheDiskTookHalfOfSpoilsNoOther(t *testing.T) {
 	}
 }
 
-func TestAccessLogBoundsWhatClientsCanMakeItHold(t *testing.T) {
+func TestAccessLogBoundsMemory(t *testing.T) {
 	o := outcome()
 	o.Target, o.UserAgent, o.Referer = strings.Repeat("\xff", 60_000), strings.Repeat("a", 60_000), strings.Repeat("\n", 60_000)
 	o.Host, o.Err = strings.Repeat("\x00", 60_000), errors.New(strings.Repeat("é", 60_000))
@@ -225,9 +225,9 @@ func TestAccessLogBoundsWhatClientsCanMakeItHold(t *testing.T) {
 		t.Run(format, func(t *testing.T) {
 			cfg := aFile(t)
 			cfg.Format = format
-			l := openLog(t, cfg, componenttest.Quiet)
+			l := openLog(t, cfg, componenttest.DiscardLogger)
 			l.Log(o)
-			if n := len(l.queue.chunks[0]); n > 25*fieldMost {
+			if n := len(l.queue.chunks[0]); n > 25*maxFieldBytes {
 				t.Errorf("a line of %d bytes", n)
 			}
 			for i := 0; i < 1000 && l.Lost() < 10; i++ { // nobody writes
@@ -238,7 +238,7 @@ func TestAccessLogBoundsWhatClientsCanMakeItHold(t *testing.T) {
 				held += cap(c)
 			}
 			// What a chunk has no room for any more is less than a line.
-			if held > 2*lineQueueBytes || l.Lost() == 0 {
+			if held > 2*maxQueueBytes || l.Lost() == 0 {
 				t.Errorf("%d bytes wait, %d lines were lost", held, l.Lost())
 			}
 		})
@@ -251,7 +251,7 @@ func TestEveryRequestHasItsLine(t *testing.T) {
 			const workers, each = 8, 500
 			cfg := aFile(t)
 			cfg.Format = format
-			l := openLog(t, cfg, componenttest.Quiet)
+			l := openLog(t, cfg, componenttest.DiscardLogger)
 			var clients, writer sync.WaitGroup
 			writer.Go(func() { l.run(context.Background()) })
 			for w := range workers {
@@ -293,7 +293,7 @@ func TestEveryRequestHasItsLine(t *testing.T) {
 }
 
 func TestNoAccessLog(t *testing.T) {
-	l := openWriter(config.Log{}, componenttest.Quiet)
+	l := openWriter(config.Log{}, componenttest.DiscardLogger)
 	if l != nil {
 		t.Fatalf("got %v", l)
 	}
@@ -332,20 +332,20 @@ func TestAccessLogThatOpensLater(t *testing.T) {
 		t.Fatal(err)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		l := openLog(t, config.Log{Access: filepath.Join(inTheWay, "access.log")}, componenttest.Quiet)
+		l := openLog(t, config.Log{Access: filepath.Join(inTheWay, "access.log")}, componenttest.DiscardLogger)
 		go l.run(t.Context())
 		defer l.stop()
 		l.Log(outcome())
-		time.Sleep(flushEvery + time.Millisecond)
+		time.Sleep(flushInterval + time.Millisecond)
 		if l.Lost() != 1 {
 			t.Errorf("%d lines were lost", l.Lost())
 		}
 		if err := os.Remove(inTheWay); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(retryEvery)
+		time.Sleep(reopenInterval)
 		l.Log(outcome())
-		time.Sleep(flushEvery)
+		time.Sleep(flushInterval)
 		if n := lines(t, l.path); n != 1 || l.Lost() != 1 {
 			t.Errorf("then %d lines are there, and %d lost", n, l.Lost())
 		}
@@ -357,18 +357,18 @@ func TestPipeWithoutAReaderIsAFinding(t *testing.T) {
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	w, l := openWriter(config.Log{Access: pipe}, componenttest.Quiet), New(componenttest.Quiet)
+	w, l := openWriter(config.Log{Access: pipe}, componenttest.DiscardLogger), New(componenttest.DiscardLogger)
 	defer w.close()
 	l.writer.Store(w)
 	var without, with status.Info
-	l.Show(&without, time.Now())
+	l.AddStatus(&without, time.Now())
 	reader, err := os.OpenFile(pipe, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer reader.Close()
-	w.swap()
-	l.Show(&with, time.Now())
+	w.reopenFile()
+	l.AddStatus(&with, time.Now())
 	if len(without.Findings) != 1 || len(with.Findings) != 0 {
 		t.Errorf("without a reader %+v, with one %+v", without.Findings, with.Findings)
 	}

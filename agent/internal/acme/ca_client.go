@@ -18,33 +18,33 @@ import (
 	protocol "github.com/mholt/acmez/v3/acme"
 )
 
-// authority is who gives certificates.
-type authority interface {
+// certAuthority is who gives certificates.
+type certAuthority interface {
 	// order returns a new key and its chain in PEM.
-	order(ctx context.Context, name string, replaces *x509.Certificate) (string, *failure)
-	advise(ctx context.Context, leaf *x509.Certificate) (advice, error)
+	order(ctx context.Context, name string, replaces *x509.Certificate) (string, *orderFailure)
+	renewalInfo(ctx context.Context, leaf *x509.Certificate) (renewalWindow, error)
 }
 
-// failure is why there is no certificate.
-type failure struct {
-	what, remedy string
-	ordered      bool          // it came to an order, which counts against the authority's limits
-	wait         time.Duration // that the authority asks for
+// orderFailure is why there is no certificate.
+type orderFailure struct {
+	cause, remedy string
+	ordered       bool          // it came to an order, which counts against the authority's limits
+	retryAfter    time.Duration // that the authority asks for
 }
 
-// client is the authority of the file.
-type client struct{ s *settings }
+// caClient is the authority of the file.
+type caClient struct{ s *activeSettings }
 
-func newClient(s *settings) authority { return client{s} }
+func newClient(s *activeSettings) certAuthority { return caClient{s} }
 
-// visit is the requests of one order, or of one question.
-type visit struct {
+// caTransport is the requests of one order, or of one question.
+type caTransport struct {
 	*http.Transport
-	wait time.Duration // that the last refusal asked for
+	retryAfter time.Duration // that the last refusal asked for
 }
 
-func (c client) visit() (*visit, *protocol.Client) {
-	v := &visit{Transport: &http.Transport{
+func (c caClient) newSession() (*caTransport, *protocol.Client) {
+	v := &caTransport{Transport: &http.Transport{
 		Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: c.s.Roots}, MaxResponseHeaderBytes: 64 << 10,
 		TLSHandshakeTimeout: 30 * time.Second,
 	}}
@@ -52,7 +52,7 @@ func (c client) visit() (*visit, *protocol.Client) {
 }
 
 // RoundTrip bounds answers and notes Retry-After, neither of which the library does.
-func (v *visit) RoundTrip(req *http.Request) (*http.Response, error) {
+func (v *caTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	res, err := v.Transport.RoundTrip(req)
 	if err != nil {
 		return nil, err
@@ -61,22 +61,25 @@ func (v *visit) RoundTrip(req *http.Request) (*http.Response, error) {
 	if res.StatusCode == http.StatusTooManyRequests || res.StatusCode == http.StatusServiceUnavailable {
 		after := res.Header.Get("Retry-After")
 		if seconds, err := strconv.ParseUint(after, 10, 32); err == nil {
-			v.wait = time.Duration(seconds) * time.Second
+			v.retryAfter = time.Duration(seconds) * time.Second
 		} else if at, err := http.ParseTime(after); err == nil {
-			v.wait = time.Until(at)
+			v.retryAfter = time.Until(at)
 		}
 	}
 	return res, nil
 }
 
-// answered is a challenge for which nothing has to be done, see Manager.Challenge.
-type answered struct{ asked bool }
+// noopSolver is a challenge for which nothing has to be done, see Manager.Challenge.
+type noopSolver struct{ presented bool }
 
-func (a *answered) Present(context.Context, protocol.Challenge) error { a.asked = true; return nil }
-func (*answered) CleanUp(context.Context, protocol.Challenge) error   { return nil }
+func (a *noopSolver) Present(context.Context, protocol.Challenge) error {
+	a.presented = true
+	return nil
+}
+func (*noopSolver) CleanUp(context.Context, protocol.Challenge) error { return nil }
 
-func (c client) order(ctx context.Context, name string, replaces *x509.Certificate) (string, *failure) {
-	v, api := c.visit()
+func (c caClient) order(ctx context.Context, name string, replaces *x509.Certificate) (string, *orderFailure) {
+	v, api := c.newSession()
 	defer v.CloseIdleConnections()
 	account := protocol.Account{TermsOfServiceAgreed: true, PrivateKey: c.s.keys.account}
 	if c.s.Email != "" {
@@ -84,24 +87,24 @@ func (c client) order(ctx context.Context, name string, replaces *x509.Certifica
 	}
 	account, err := api.NewAccount(ctx, account) // or the one that this key has
 	if err != nil {
-		return "", explain(err, failure{wait: v.wait})
+		return "", describeFailure(err, orderFailure{retryAfter: v.retryAfter})
 	}
 	if d, err := api.GetDirectory(ctx); err != nil || d.RenewalInfo == "" {
 		replaces = nil
 	}
-	var challenge answered
-	text, err := obtain(ctx, api, account, &challenge, name, replaces)
-	if p, refused := errors.AsType[protocol.Problem](err); refused && replaces != nil && !challenge.asked && p.Type != protocol.ProblemTypeRateLimited {
+	var challenge noopSolver
+	text, err := obtainCertificate(ctx, api, account, &challenge, name, replaces)
+	if p, refused := errors.AsType[protocol.Problem](err); refused && replaces != nil && !challenge.presented && p.Type != protocol.ProblemTypeRateLimited {
 		// The old one may be another account's: the secret was changed.
-		text, err = obtain(ctx, api, account, &challenge, name, nil)
+		text, err = obtainCertificate(ctx, api, account, &challenge, name, nil)
 	}
 	if err != nil {
-		return "", explain(err, failure{ordered: true, wait: v.wait})
+		return "", describeFailure(err, orderFailure{ordered: true, retryAfter: v.retryAfter})
 	}
 	return text, nil
 }
 
-func obtain(ctx context.Context, api *protocol.Client, account protocol.Account, challenge *answered, name string, replaces *x509.Certificate) (string, error) {
+func obtainCertificate(ctx context.Context, api *protocol.Client, account protocol.Account, challenge *noopSolver, name string, replaces *x509.Certificate) (string, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return "", err
@@ -142,12 +145,12 @@ var remedies = map[string]string{
 	protocol.ProblemTypeExternalAccountRequired: "set acme.directory to a CA that does not require external account binding",
 }
 
-// explain puts an error of the library into words for the operator.
-func explain(err error, f failure) *failure {
-	f.what, f.remedy = err.Error(), "if this persists, check that acme.directory is correct and "+
+// describeFailure puts an error of the library into words for the operator.
+func describeFailure(err error, f orderFailure) *orderFailure {
+	f.cause, f.remedy = err.Error(), "if this persists, check that acme.directory is correct and "+
 		"reachable from this host"
 	if p, ok := errors.AsType[protocol.Problem](err); ok {
-		f.what = "the CA returned " +
+		f.cause = "the CA returned " +
 			strings.TrimPrefix(p.Type, protocol.ProblemTypeNamespace) + ": " + p.Detail
 		if remedy := remedies[p.Type]; remedy != "" {
 			f.remedy = remedy
@@ -156,17 +159,17 @@ func explain(err error, f failure) *failure {
 		f.remedy = "set acme.ca to the root certificate of the ACME server, " +
 			"or install the ca-certificates package"
 	}
-	f.what = strings.ReplaceAll(f.what, ";", ",") // which stands before the remedy
+	f.cause = strings.ReplaceAll(f.cause, ";", ",") // which stands before the remedy
 	return &f
 }
 
-func (c client) advise(ctx context.Context, leaf *x509.Certificate) (advice, error) {
-	v, api := c.visit()
+func (c caClient) renewalInfo(ctx context.Context, leaf *x509.Certificate) (renewalWindow, error) {
+	v, api := c.newSession()
 	defer v.CloseIdleConnections()
 	info, err := api.GetRenewalInfo(ctx, leaf)
-	a := advice{from: info.SuggestedWindow.Start, until: info.SuggestedWindow.End}
+	a := renewalWindow{from: info.SuggestedWindow.Start, until: info.SuggestedWindow.End}
 	if info.RetryAfter != nil {
-		a.again = time.Until(*info.RetryAfter)
+		a.retryAfter = time.Until(*info.RetryAfter)
 	}
 	return a, err
 }

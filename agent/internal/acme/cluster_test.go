@@ -173,7 +173,7 @@ func (f *fronts) wantOrders(after string, want int) {
 	f.t.Log(time.Now().Format("05.0"), after)
 }
 
-func TestFrontsShareACertificateOfPebble(t *testing.T) {
+func TestNodesShareCertificateFromPebble(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft")
 	t.Parallel()
 	f := &fronts{t: t, program: agenttest.BuildAgent(t), dir: t.TempDir(), lab: lab.New(t, 5), agents: map[int]*lab.Process{}, roots: x509.NewCertPool()}

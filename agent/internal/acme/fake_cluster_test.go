@@ -33,11 +33,11 @@ type world struct {
 	mu       sync.Mutex
 	running  map[int]*Manager
 	boots    map[int]uint64
-	apart    int                   // the front that hears no other
-	fault    func(by int) *failure // of the authority
-	takes    time.Duration         // for an order
-	backdate time.Duration         // by which the authority's clock is behind
-	revoked  time.Time             // certificates from before are to be renewed
+	apart    int                        // the front that hears no other
+	fault    func(by int) *orderFailure // of the authority
+	takes    time.Duration              // for an order
+	backdate time.Duration              // by which the authority's clock is behind
+	revoked  time.Time                  // certificates from before are to be renewed
 	tries    []try
 	messages [][]byte
 }
@@ -53,7 +53,7 @@ func inWorld(t *testing.T, story func(w *world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{
 			t: t, dirs: map[int]string{}, stops: map[int]func(){}, running: map[int]*Manager{}, boots: map[int]uint64{}, takes: 2 * time.Second,
-			settings: Settings{Names: []string{site}, Directory: "https://ca.test/dir", Secret: []byte("what only the fronts know"), Settle: 3 * time.Second},
+			settings: Settings{Names: []string{site}, Directory: "https://ca.test/dir", Secret: []byte("what only the fronts know"), DiscoveryDelay: 3 * time.Second},
 		}
 		defer w.stop(1, 2, 3, 4)
 		story(w)
@@ -77,8 +77,8 @@ func (w *world) start(fronts ...int) {
 			w.dirs[i] = w.t.TempDir() + "/acme"
 		}
 		me := inhabitant{w, i}
-		m := New(Config{Self: node.ID{byte(i)}, Dir: w.dirs[i], Log: slog.New(slog.DiscardHandler), Fronts: me.fronts, Ask: me.ask})
-		m.tick, m.connect = 10*time.Second, func(*settings) authority { return me }
+		m := New(Config{Self: node.ID{byte(i)}, Dir: w.dirs[i], Log: slog.New(slog.DiscardHandler), Peers: me.fronts, Send: me.ask})
+		m.pollInterval, m.newCA = 10*time.Second, func(*activeSettings) certAuthority { return me }
 		w.with(func() { w.running[i] = m; w.boots[i]++ })
 		w.reload(i)
 		ctx, cancel := context.WithCancel(w.t.Context())
@@ -92,7 +92,7 @@ func (w *world) reload(fronts ...int) {
 	for _, i := range fronts {
 		s := w.settings
 		s.Node = fmt.Sprint("front", i)
-		w.running[i].Set(s)
+		w.running[i].Configure(s)
 	}
 }
 
@@ -139,7 +139,7 @@ func (w *world) wantShared() {
 	for i, m := range w.running {
 		states, wrong := m.Report()
 		for _, st := range states {
-			if time.Until(st.Until) < 80*day || st.Trouble != "" || wrong != nil {
+			if time.Until(st.NotAfter) < 80*day || st.LastError != "" || wrong != nil {
 				w.t.Fatalf("front %d at %v: %+v, %v", i, time.Now(), st, wrong)
 			}
 			for j, other := range w.running {
@@ -173,12 +173,12 @@ func (w inhabitant) ask(_ context.Context, to *node.Node, message []byte) ([]byt
 	if w.with(func() { m = w.running[int(to.ID[0])] }); m == nil {
 		return nil, errors.New("it does not answer")
 	}
-	answer, err := m.Answer(&node.Node{ID: node.ID{byte(w.i)}}, message)
+	answer, err := m.HandleSync(&node.Node{ID: node.ID{byte(w.i)}}, message)
 	w.with(func() { w.messages = append(w.messages, message, answer) })
 	return answer, err
 }
 
-func (w inhabitant) order(ctx context.Context, name string, replaces *x509.Certificate) (_ string, f *failure) {
+func (w inhabitant) order(ctx context.Context, name string, replaces *x509.Certificate) (_ string, f *orderFailure) {
 	w.with(func() {
 		if w.tries = append(w.tries, try{w.i, time.Now(), replaces != nil}); w.fault != nil {
 			f = w.fault(w.i)
@@ -186,15 +186,15 @@ func (w inhabitant) order(ctx context.Context, name string, replaces *x509.Certi
 	})
 	select {
 	case <-ctx.Done():
-		return "", &failure{what: "broken off", ordered: true}
+		return "", &orderFailure{cause: "broken off", ordered: true}
 	case <-time.After(w.takes):
 	}
 	return issue(name, time.Now().Add(-w.backdate)), f
 }
 
-func (w inhabitant) advise(_ context.Context, leaf *x509.Certificate) (a advice, err error) {
+func (w inhabitant) renewalInfo(_ context.Context, leaf *x509.Certificate) (a renewalWindow, err error) {
 	w.with(func() {
-		if a = (advice{from: w.revoked, until: w.revoked.Add(time.Minute)}); !leaf.NotBefore.Before(w.revoked) {
+		if a = (renewalWindow{from: w.revoked, until: w.revoked.Add(time.Minute)}); !leaf.NotBefore.Before(w.revoked) {
 			err = errors.New("no advice")
 		}
 	})

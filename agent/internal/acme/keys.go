@@ -9,16 +9,16 @@ import (
 	"fmt"
 )
 
-// keys are what is derived from the secret for one authority, by HKDF-SHA256 with the URL of its directory as salt.
-type keys struct {
-	account    *ecdsa.PrivateKey
-	thumbprint string // of the account's key, RFC 7638
-	seal       []byte
+// derivedKeys are what is derived from the secret for one authority, by HKDF-SHA256 with the URL of its directory as salt.
+type derivedKeys struct {
+	account       *ecdsa.PrivateKey
+	thumbprint    string // of the account's key, RFC 7638
+	encryptionKey []byte
 }
 
-func derive(secret []byte, directory string) (_ *keys, err error) {
-	var k keys
-	if k.seal, err = hkdf.Key(sha256.New, secret, []byte(directory), "backhand v1 acme seal", 32); err != nil {
+func deriveKeys(secret []byte, directory string) (_ *derivedKeys, err error) {
+	var k derivedKeys
+	if k.encryptionKey, err = hkdf.Key(sha256.New, secret, []byte(directory), "backhand v1 acme seal", 32); err != nil {
 		return nil, err
 	}
 	for i := 0; k.account == nil; i++ {

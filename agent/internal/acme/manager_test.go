@@ -11,9 +11,11 @@ import (
 	"time"
 )
 
-func refuse(int) *failure { return &failure{what: "no such name", remedy: "mend DNS", ordered: true} }
+func refuse(int) *orderFailure {
+	return &orderFailure{cause: "no such name", remedy: "mend DNS", ordered: true}
+}
 
-func TestOneOrderServesAllFrontsOverRestartsAndThoseThatJoin(t *testing.T) {
+func TestOneOrderServesRestartedAndNewNodes(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.start(2, 3, 4)
 		w.pass(time.Minute)
@@ -37,7 +39,7 @@ func TestOneOrderServesAllFrontsOverRestartsAndThoseThatJoin(t *testing.T) {
 	})
 }
 
-func TestTheNextRenewsForADeadFrontWhichComesBackWithoutAnOrder(t *testing.T) {
+func TestNextNodeRenewsForDeadNode(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.beforeRenewal()
 		w.stop(1)
@@ -52,7 +54,7 @@ func TestTheNextRenewsForADeadFrontWhichComesBackWithoutAnOrder(t *testing.T) {
 	})
 }
 
-func TestWhoTakesOverInTheMiddleOfAnOrderWaits(t *testing.T) {
+func TestTakeoverDuringOrderBacksOff(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.takes = time.Minute
 		w.start(1, 2)
@@ -66,7 +68,7 @@ func TestWhoTakesOverInTheMiddleOfAnOrderWaits(t *testing.T) {
 	})
 }
 
-func TestAPartitionCostsOneOrderASide(t *testing.T) {
+func TestPartitionCostsOneOrderPerSide(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.beforeRenewal()
 		w.with(func() { w.apart = 1 })
@@ -79,14 +81,14 @@ func TestAPartitionCostsOneOrderASide(t *testing.T) {
 	})
 }
 
-func TestTheAuthorityIsAwayForADay(t *testing.T) {
+func TestCAOutageOfOneDay(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.beforeRenewal()
 		w.stop(3)
-		w.with(func() { w.fault = func(int) *failure { return &failure{what: "connection refused"} } })
+		w.with(func() { w.fault = func(int) *orderFailure { return &orderFailure{cause: "connection refused"} } })
 		w.pass(day)
 		for i, m := range w.running {
-			if states, _ := m.Report(); m.Certificate(site) == nil || !strings.Contains(states[0].Trouble, "connection refused") {
+			if states, _ := m.Report(); m.Certificate(site) == nil || !strings.Contains(states[0].LastError, "connection refused") {
 				w.t.Errorf("front %d does not serve on, and say why there is no new one: %+v", i, states)
 			}
 		}
@@ -94,12 +96,12 @@ func TestTheAuthorityIsAwayForADay(t *testing.T) {
 			w.t.Errorf("%d tries", n)
 		}
 		w.with(func() { w.fault = nil })
-		w.pass(awayWait + time.Minute)
+		w.pass(maxUnreachableBackoff + time.Minute)
 		w.wantShared()
 	})
 }
 
-func TestTheLimitOfOrdersIsKept(t *testing.T) {
+func TestOrderRateLimit(t *testing.T) {
 	for when, meanwhile := range map[string]func(*world){
 		"while nothing is done": func(*world) {},
 		"through reloads":       func(w *world) { w.reload(1, 2, 3) },
@@ -119,12 +121,12 @@ func TestTheLimitOfOrdersIsKept(t *testing.T) {
 					meanwhile(w)
 				}
 				all := w.allTries()
-				if len(all) <= ordersAnHour {
+				if len(all) <= maxOrdersPerHour {
 					w.t.Fatalf("it was given up: %v", all)
 				}
-				for i, o := range all[ordersAnHour:] {
+				for i, o := range all[maxOrdersPerHour:] {
 					if o.at.Sub(all[i].at) < time.Hour {
-						w.t.Fatalf("more than %d in an hour: %v", ordersAnHour, all)
+						w.t.Fatalf("more than %d in an hour: %v", maxOrdersPerHour, all)
 					}
 				}
 			})
@@ -132,13 +134,15 @@ func TestTheLimitOfOrdersIsKept(t *testing.T) {
 	}
 }
 
-func TestAReloadTriesAgainUnlessTheAuthoritySaysWait(t *testing.T) {
+func TestReloadRetriesUnlessCASetsRetryAfter(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.fault = refuse
 		w.start(1)
 		w.pass(2 * time.Minute)
 		w.wantOrders(1, 1)
-		w.with(func() { w.fault = func(int) *failure { return &failure{ordered: true, wait: 3 * time.Hour} } })
+		w.with(func() {
+			w.fault = func(int) *orderFailure { return &orderFailure{ordered: true, retryAfter: 3 * time.Hour} }
+		})
 		w.reload(1)
 		w.pass(time.Minute)
 		w.with(func() { w.fault = nil })
@@ -150,9 +154,9 @@ func TestAReloadTriesAgainUnlessTheAuthoritySaysWait(t *testing.T) {
 	})
 }
 
-func TestAfterAFailureAnotherFrontTries(t *testing.T) {
+func TestAnotherNodeRetriesAfterFailure(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.fault = func(by int) *failure { return map[int]*failure{1: {what: "no route to host"}}[by] }
+		w.fault = func(by int) *orderFailure { return map[int]*orderFailure{1: {cause: "no route to host"}}[by] }
 		w.start(1, 2, 3)
 		w.pass(3 * time.Minute)
 		w.wantOrders(1, 2)
@@ -160,7 +164,7 @@ func TestAfterAFailureAnotherFrontTries(t *testing.T) {
 	})
 }
 
-func TestAWrongClockMakesNoLoopOfOrders(t *testing.T) {
+func TestWrongClockCausesNoOrderLoop(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.backdate = 365 * day
 		w.start(1)
@@ -169,7 +173,7 @@ func TestAWrongClockMakesNoLoopOfOrders(t *testing.T) {
 	})
 }
 
-func TestWhatTheAuthorityWantsRenewedIsRenewedEarly(t *testing.T) {
+func TestRenewalInfoTriggersEarlyRenewal(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.start(1, 2)
 		w.pass(time.Hour)
@@ -180,7 +184,7 @@ func TestWhatTheAuthorityWantsRenewedIsRenewedEarly(t *testing.T) {
 	})
 }
 
-func TestWithAnotherAuthorityTheOldCertificateServesUntilTheNewOneIsThere(t *testing.T) {
+func TestOldCertificateServesDuringCAChange(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.start(1)
 		w.pass(time.Minute)
@@ -196,7 +200,7 @@ func TestWithAnotherAuthorityTheOldCertificateServesUntilTheNewOneIsThere(t *tes
 	})
 }
 
-func TestAFrontWithAnotherSecretGetsNothingAndOrdersItsOwn(t *testing.T) {
+func TestNodeWithDifferentSecretOrdersItsOwn(t *testing.T) {
 	for secret, want := range map[string]string{"a guess": "acme.secret or acme.directory differs", "": "the node has no acme.secret"} {
 		t.Run(want, func(t *testing.T) {
 			inWorld(t, func(w *world) {
@@ -214,7 +218,7 @@ func TestAFrontWithAnotherSecretGetsNothingAndOrdersItsOwn(t *testing.T) {
 	}
 }
 
-func TestANameIsOrderedByAndGivenToOnlyThoseThatHaveIt(t *testing.T) {
+func TestOnlyNodesWithTheNameOrderAndReceiveIt(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.start(1)
 		w.settings.Names = []string{site, "shop.example.test"}
@@ -228,21 +232,21 @@ func TestANameIsOrderedByAndGivenToOnlyThoseThatHaveIt(t *testing.T) {
 	})
 }
 
-func TestWhatAnotherFrontHasIsWaitedForButNotForEver(t *testing.T) {
+func TestWaitForPeerCertificateIsBounded(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.start(1)
 		m := w.running[1]
 		m.mu.Lock()
-		m.merge(list{site: {Version: version{Directory: w.settings.Directory}}})
+		m.mergeRecords(syncList{site: {Version: certVersion{Directory: w.settings.Directory}}})
 		m.mu.Unlock()
-		w.pass(stagger)
+		w.pass(staggerDelay)
 		w.wantOrders()
-		w.pass(stagger)
+		w.pass(staggerDelay)
 		w.wantOrders(1)
 	})
 }
 
-func TestADiskThatFailsCostsNoCertificate(t *testing.T) {
+func TestDiskFailureLosesNoCertificate(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.dirs[1] = w.t.TempDir() + "/file"
 		os.WriteFile(w.dirs[1], nil, 0o600)
@@ -252,7 +256,7 @@ func TestADiskThatFailsCostsNoCertificate(t *testing.T) {
 			w.t.Errorf("nothing is served, or the findings are %v", wrong)
 		}
 		os.Remove(w.dirs[1])
-		w.running[1].Mend()
+		w.running[1].FlushUnsaved()
 		w.stop(1, 2)
 		os.WriteFile(w.dirs[2]+"/"+site+".json", []byte(`{"certificate": {"pem": "-----BEG`), 0o600)
 		w.start(1, 2)
@@ -267,7 +271,7 @@ func TestChallengesAreAnsweredOnlyForOurNamesAndRealTokens(t *testing.T) {
 	dir := t.TempDir()
 	answer := func(host, token string) string {
 		m := New(Config{Dir: dir})
-		m.Set(Settings{Names: []string{site}})
+		m.Configure(Settings{Names: []string{site}})
 		return m.Challenge(host, token)
 	}
 	if first := answer(site, token); !strings.HasPrefix(first, token+".") || answer(site, token) != first {
@@ -282,23 +286,23 @@ func TestChallengesAreAnsweredOnlyForOurNamesAndRealTokens(t *testing.T) {
 
 // FuzzRecord reads a text as a file of ours, and as what another front says.
 func FuzzRecord(f *testing.F) {
-	b := bundle{PEM: issue(site, time.Now())}
+	b := pemBundle{PEM: issue(site, time.Now())}
 	c, _ := b.parse(site)
-	for _, seed := range []any{kept{Certificate: &b, Tries: tries{Fails: -1}}, list{site: {c.version, tries{Next: time.Now()}, &b}}} {
+	for _, seed := range []any{storedRecord{Certificate: &b, Attempts: orderAttempts{Failures: -1}}, syncList{site: {c.version, orderAttempts{Next: time.Now()}, &b}}} {
 		text, _ := json.Marshal(seed)
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
 		m := New(Config{Log: slog.New(slog.DiscardHandler)})
-		r, err := parseKept(text, site, "")
+		r, err := parseStoredRecord(text, site, "")
 		if err != nil {
 			r = &record{}
 		}
 		m.records[site] = r
-		var l list
+		var l syncList
 		_ = json.Unmarshal(text, &l)
-		m.merge(l)
-		if time.Until(r.tries.Next) > longestWait || r.wait() <= 0 || m.place(site, r) != 0 || r.cert != nil && r.cert.pair.Leaf.VerifyHostname(site) != nil {
+		m.mergeRecords(l)
+		if time.Until(r.attempts.Next) > maxBackoff || r.backoff() <= 0 || m.queuePosition(site, r) != 0 || r.cert != nil && r.cert.pair.Leaf.VerifyHostname(site) != nil {
 			t.Errorf("record %+v", r)
 		}
 	})

@@ -89,20 +89,20 @@ func TestOrdersAtPebble(t *testing.T) {
 	server.StartTLS()
 	defer server.Close()
 	roots := x509.NewCertPool()
-	with := func(m *Manager, secret string) authority {
-		m.Set(Settings{Names: []string{site}, Directory: server.URL + "/dir", Email: "ops@example.test", Roots: roots, Secret: []byte(secret)})
-		return m.now.Load().authority
+	with := func(m *Manager, secret string) certAuthority {
+		m.Configure(Settings{Names: []string{site}, Directory: server.URL + "/dir", Email: "ops@example.test", Roots: roots, Secret: []byte(secret)})
+		return m.settings.Load().authority
 	}
-	order := func(what string, a authority, old *x509.Certificate, wantOrders int32, remedy string) (*x509.Certificate, *failure) {
+	order := func(what string, a certAuthority, old *x509.Certificate, wantOrders int32, remedy string) (*x509.Certificate, *orderFailure) {
 		t.Helper()
 		text, f := a.order(t.Context(), site, old)
-		if n := orders.Swap(0); n != wantOrders || (f == nil) != (remedy == "") || !strings.Contains(cmp.Or(f, &failure{}).remedy, remedy) {
+		if n := orders.Swap(0); n != wantOrders || (f == nil) != (remedy == "") || !strings.Contains(cmp.Or(f, &orderFailure{}).remedy, remedy) {
 			t.Fatalf("%s: %d orders, %+v; want %d, %q", what, n, f, wantOrders, remedy)
 		}
 		if f != nil {
 			return nil, f
 		}
-		c, err := bundle{PEM: text}.parse(site)
+		c, err := pemBundle{PEM: text}.parse(site)
 		if err != nil {
 			t.Fatalf("%s: %v", what, err)
 		}
@@ -116,12 +116,12 @@ func TestOrdersAtPebble(t *testing.T) {
 	roots.AddCert(server.Certificate())
 	order("while a front with another secret is asked", with(New(Config{}), "two"), nil, 1, "the same acme.secret")
 	leaf, _ := order("while another front is asked", with(New(Config{}), "one"), nil, 1, "")
-	if a, err := with(front, "one").advise(t.Context(), leaf); err != nil || !a.until.After(a.from) || a.again < time.Hour {
+	if a, err := with(front, "one").renewalInfo(t.Context(), leaf); err != nil || !a.until.After(a.from) || a.retryAfter < time.Hour {
 		t.Errorf("advice %+v, %v", a, err)
 	}
 	order("a renewal after the secret was changed", with(front, "two"), leaf, 2, "")
 	limited.Store(true)
-	if _, f := order("over the limit", with(front, "two"), leaf, 1, "wait"); f.wait != 2*time.Hour || !f.ordered {
+	if _, f := order("over the limit", with(front, "two"), leaf, 1, "wait"); f.retryAfter != 2*time.Hour || !f.ordered {
 		t.Errorf("over the limit: %+v", f)
 	}
 }

@@ -12,12 +12,12 @@ import (
 	"github.com/google/renameio/v2"
 )
 
-// kept is a record on the disk: one file, so that key and chain always belong together.
-type kept struct {
-	Directory   string    `json:"directory"` // at which the tries were made
-	Written     time.Time `json:"written"`
-	Tries       tries     `json:"tries"`
-	Certificate *bundle   `json:"certificate,omitempty"`
+// storedRecord is a record on the disk: one file, so that key and chain always belong together.
+type storedRecord struct {
+	Directory   string        `json:"directory"` // at which the tries were made
+	Written     time.Time     `json:"written"`
+	Attempts    orderAttempts `json:"tries"`
+	Certificate *pemBundle    `json:"certificate,omitempty"`
 }
 
 // load returns the record of a name. What cannot be read counts as absent: another front, or the authority, has it.
@@ -25,7 +25,7 @@ func (m *Manager) load(name, directory string) *record {
 	text, err := m.read(name + ".json")
 	if err == nil {
 		var r *record
-		if r, err = parseKept(text, name, directory); err == nil {
+		if r, err = parseStoredRecord(text, name, directory); err == nil {
 			return r
 		}
 	}
@@ -35,14 +35,14 @@ func (m *Manager) load(name, directory string) *record {
 	return &record{}
 }
 
-func parseKept(text []byte, name, directory string) (_ *record, err error) {
-	var k kept
+func parseStoredRecord(text []byte, name, directory string) (_ *record, err error) {
+	var k storedRecord
 	if err := json.Unmarshal(text, &k); err != nil {
 		return nil, err
 	}
 	var r record
 	if now := time.Now(); k.Directory == directory {
-		r.tries = k.Tries.moved(later(now, k.Written), now) // a clock that was set back makes no wait longer
+		r.attempts = k.Attempts.rebase(later(now, k.Written), now) // a clock that was set back makes no wait longer
 	}
 	if k.Certificate != nil {
 		r.cert, err = k.Certificate.parse(name)
@@ -50,53 +50,53 @@ func parseKept(text []byte, name, directory string) (_ *record, err error) {
 	return &r, err
 }
 
-// keep writes a record. Called with mu held.
-func (m *Manager) keep(name string, r *record) {
-	k := kept{Directory: m.now.Load().Directory, Written: time.Now(), Tries: r.tries}
+// save writes a record. Called with mu held.
+func (m *Manager) save(name string, r *record) {
+	k := storedRecord{Directory: m.settings.Load().Directory, Written: time.Now(), Attempts: r.attempts}
 	if r.cert != nil {
-		k.Certificate = &r.cert.bundle
+		k.Certificate = &r.cert.pemBundle
 	}
 	text, err := json.MarshalIndent(k, "", "\t")
 	if err == nil {
 		err = m.write(name+".json", text)
 	}
-	r.unkept = err
+	r.saveErr = err
 }
 
-// Mend writes what could not be written before.
-func (m *Manager) Mend() {
+// FlushUnsaved writes what could not be written before.
+func (m *Manager) FlushUnsaved() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for name, r := range m.records {
-		if r.unkept != nil {
-			if m.keep(name, r); r.unkept != nil {
+		if r.saveErr != nil {
+			if m.save(name, r); r.saveErr != nil {
 				return
 			}
 		}
 	}
 }
 
-// FilesLost writes all again, after the directory was removed.
-func (m *Manager) FilesLost() {
+// SaveAll writes all again, after the directory was removed.
+func (m *Manager) SaveAll() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.own != nil {
-		_ = m.write("secret", m.own) // that the disk fails, the records say
+	if m.localSecret != nil {
+		_ = m.write("secret", m.localSecret) // that the disk fails, the records say
 	}
 	for name, r := range m.records {
-		m.keep(name, r)
+		m.save(name, r)
 	}
 }
 
-// ownSecret returns the secret of a front whose file names none. Called with mu held.
-func (m *Manager) ownSecret() []byte {
-	if m.own == nil {
-		if m.own, _ = m.read("secret"); len(m.own) < 32 {
-			m.own = []byte(rand.Text() + rand.Text())
-			_ = m.write("secret", m.own) // then the next start has another account; that the disk fails, the records say
+// loadLocalSecret returns the secret of a front whose file names none. Called with mu held.
+func (m *Manager) loadLocalSecret() []byte {
+	if m.localSecret == nil {
+		if m.localSecret, _ = m.read("secret"); len(m.localSecret) < 32 {
+			m.localSecret = []byte(rand.Text() + rand.Text())
+			_ = m.write("secret", m.localSecret) // then the next start has another account; that the disk fails, the records say
 		}
 	}
-	return m.own
+	return m.localSecret
 }
 
 func (m *Manager) read(file string) ([]byte, error) {

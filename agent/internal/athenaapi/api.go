@@ -31,45 +31,45 @@ type Agent struct {
 	Snapshot func() *node.Snapshot
 	// Farms returns the file, and what that same file lists as it stands now.
 	Farms func(now time.Time) (*config.Config, []node.Physical, []node.FarmInfo)
-	// Merged returns when there is a snapshot that was made after the call.
-	Merged func()
-	// Mirrors says of each other engine that is told how that goes.
-	Mirrors func(now time.Time) []string
+	// WaitForSnapshot returns when there is a snapshot that was made after the call.
+	WaitForSnapshot func()
+	// MirrorSummaries says of each other engine that is told how that goes.
+	MirrorSummaries func(now time.Time) []string
 }
 
 // Engine implements [athena.Engine]. There is one for an agent, whichever of its addresses is asked.
 type Engine struct {
-	agent     *Agent
-	assigned  *assignments
-	pushed    ownStats
-	scratches sync.Pool // of *queryScratch
+	agent       *Agent
+	assigned    *assignments
+	pushed      localStats
+	scratchPool sync.Pool // of *queryScratch
 }
 
 // New returns the engine of an agent.
 func New(a *Agent) *Engine {
-	return &Engine{agent: a, assigned: newAssignments(a.Started), scratches: sync.Pool{New: newQueryScratch}}
+	return &Engine{agent: a, assigned: newAssignments(a.Started), scratchPool: sync.Pool{New: newQueryScratch}}
 }
 
-// Expire ends the assignments that have lasted long enough. It is called before each snapshot.
-func (e *Engine) Expire(now time.Time) { e.assigned.expire(now) }
+// ExpireAssignments ends the assignments that have lasted long enough. It is called before each snapshot.
+func (e *Engine) ExpireAssignments(now time.Time) { e.assigned.expire(now) }
 
-// Pushed returns the statistics of this node that are to be announced. They are never changed.
-func (e *Engine) Pushed(now time.Time) []node.Stat { return e.pushed.list(now) }
+// PushedStats returns the statistics of this node that are to be announced. They are never changed.
+func (e *Engine) PushedStats(now time.Time) []node.Stat { return e.pushed.list(now) }
 
 // Done ends of each member the assignment that would end first by itself. To say so of one that has ended already changes nothing.
 // The farm is the one that was asked for, be the member one of those to which its forwards lead.
 func (e *Engine) Done(ended []athena.Ended) error {
 	snap, now := e.agent.Snapshot(), time.Now()
-	meant := make([][]*node.Member, len(ended))
+	members := make([][]*node.Member, len(ended))
 	for i := range ended {
 		var err error
-		if meant[i], err = e.meant(snap, &ended[i]); err != nil {
+		if members[i], err = e.membersByName(snap, &ended[i]); err != nil {
 			return err
 		}
 	}
-	for _, all := range meant {
+	for _, all := range members {
 		for _, m := range all {
-			if e.assigned.done(m.Live, now) {
+			if e.assigned.finishOldest(m.Live, now) {
 				break
 			}
 		}
@@ -77,13 +77,13 @@ func (e *Engine) Done(ended []athena.Ended) error {
 	return nil
 }
 
-// meant returns the members of a name: of nodes, several may have one.
-func (e *Engine) meant(snap *node.Snapshot, ended *athena.Ended) (all []*node.Member, err error) {
+// membersByName returns the members of a name: of nodes, several may have one.
+func (e *Engine) membersByName(snap *node.Snapshot, ended *athena.Ended) (all []*node.Member, err error) {
 	if snap.Farm(ended.Farm) == nil {
 		return nil, e.unknownFarm(ended.Farm)
 	}
 	var known []string
-	for _, m := range reachable(snap, ended.Farm) {
+	for _, m := range reachableMembers(snap, ended.Farm) {
 		known = append(known, m.Name)
 		if m.Name == ended.Member {
 			all = append(all, m)
@@ -96,8 +96,8 @@ func (e *Engine) meant(snap *node.Snapshot, ended *athena.Ended) (all []*node.Me
 	return nil, &athena.UnknownError{What: "member of farm " + ended.Farm, Name: ended.Member, Known: slices.Compact(known)}
 }
 
-// reachable returns the members of a farm, and of those to which its forwards lead.
-func reachable(snap *node.Snapshot, farmName string) (members []*node.Member) {
+// reachableMembers returns the members of a farm, and of those to which its forwards lead.
+func reachableMembers(snap *node.Snapshot, farmName string) (members []*node.Member) {
 	farms := []string{farmName}
 	for i := 0; i < len(farms) && i <= MaxForwards; i++ {
 		f := snap.Farm(farms[i])

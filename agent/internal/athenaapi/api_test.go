@@ -38,11 +38,11 @@ func TestAthenaQueriesForNodesAreCountedUntilTheirNextBeat(t *testing.T) {
 	snap := node.NewSnapshot(node.Parts{Taken: now, Nodes: nodes, Live: node.NewLiveSet()})
 	e := New(&Agent{Started: now})
 	cfg := &config.Config{Farm: []config.Farm{{Name: "web", Chain: chain}}}
-	s := e.scratch(&athena.Question{Farm: "web"}, now)
+	s := e.getScratch(&athena.Question{Farm: "web"}, now)
 	by := map[string]int{}
 	for range 305 {
 		var c athena.Choice
-		e.choose(cfg, snap.Farm("web"), &athena.Question{Farm: "web", Members: 1}, s, &c)
+		e.chooseMembers(cfg, snap.Farm("web"), &athena.Question{Farm: "web", Members: 1}, s, &c)
 		by[c.Members[0].Name]++
 	}
 	if by["www1"] < 103 || by["www2"] < 103 || by["www3"] < 98 { // ten for the others until their load is 6, too
@@ -70,10 +70,10 @@ func TestAssignments(t *testing.T) {
 			case "add":
 				lasts := time.Duration(rapid.IntRange(0, 12000).Draw(t, "ms")) * time.Millisecond
 				a.add(lives[i], lasts, start.Add(at))
-				least := at + min(max(lasts, assignShortest), assignLongest)
-				ends[i] = append(ends[i], least.Truncate(assignStep)+assignStep)
+				least := at + min(max(lasts, minAssignmentTTL), maxAssignmentTTL)
+				ends[i] = append(ends[i], least.Truncate(bucketWidth)+bucketWidth)
 			case "done":
-				if did := a.done(lives[i], start.Add(at)); did != (len(ends[i]) > 0) {
+				if did := a.finishOldest(lives[i], start.Add(at)); did != (len(ends[i]) > 0) {
 					t.Fatalf("of %d it ended one: %v", len(ends[i]), did)
 				}
 				slices.Sort(ends[i])
@@ -94,18 +94,18 @@ func TestAssignments(t *testing.T) {
 	})
 }
 
-func TestAssignmentsKeepNothingOfMembersThatHaveNone(t *testing.T) {
+func TestAssignmentsDropIdleMembers(t *testing.T) {
 	now := time.Unix(1000, 0)
 	a := newAssignments(now)
 	for range 1000 {
 		a.add(&node.Live{}, time.Second, now)
 	}
-	if a.expire(now.Add(time.Hour)); len(a.of) != 0 {
-		t.Errorf("%d members are kept", len(a.of))
+	if a.expire(now.Add(time.Hour)); len(a.byMember) != 0 {
+		t.Errorf("%d members are kept", len(a.byMember))
 	}
 }
 
-func TestWorkTime(t *testing.T) {
+func TestExpectedServiceTime(t *testing.T) {
 	answered := func(d time.Duration) *node.Live {
 		l := &node.Live{}
 		l.Answered(d)
@@ -121,15 +121,15 @@ func TestWorkTime(t *testing.T) {
 		{"a node that says nonsense", node.Member{Live: &node.Live{}, Service: &node.Service{Mu: 1e-300}}, 10 * time.Second},
 		{"as requests took", node.Member{Live: answered(300 * time.Millisecond)}, 300 * time.Millisecond},
 	} {
-		if got := workTime(&row.of); got != row.want {
+		if got := expectedServiceTime(&row.of); got != row.want {
 			t.Errorf("%s: %v, want %v", row.name, got, row.want)
 		}
 	}
 }
 
-func TestOwnStatistics(t *testing.T) {
+func TestLocalStatistics(t *testing.T) {
 	now := time.Unix(1000, 0)
-	var o ownStats
+	var o localStats
 	push := func(at time.Time, stats ...node.Stat) error { return o.update(stats, at, nil) }
 	if err := push(now, node.Stat{Name: "queue", Value: 3}, node.Stat{Name: "db", Value: 1, At: now.Add(-time.Minute)}); err != nil {
 		t.Fatal(err)
@@ -153,10 +153,10 @@ func TestOwnStatistics(t *testing.T) {
 	if d := cmp.Diff(want, o.list(now)); d != "" {
 		t.Errorf("what was not taken changed something (-want +got):\n%s", d)
 	}
-	if got := o.list(now.Add(ownStatFor - time.Minute)); len(got) != 1 || got[0].Name != "queue" {
+	if got := o.list(now.Add(localStatTTL - time.Minute)); len(got) != 1 || got[0].Name != "queue" {
 		t.Errorf("later there are %v", got)
 	}
-	if got := o.list(now.Add(ownStatFor)); len(got) != 0 || len(first) != 2 || first[0].Name != "db" {
+	if got := o.list(now.Add(localStatTTL)); len(got) != 0 || len(first) != 2 || first[0].Name != "db" {
 		t.Errorf("in the end there are %v, and who has the first list has %v", got, first)
 	}
 }
@@ -193,19 +193,19 @@ func BenchmarkAthenaBalance(b *testing.B) {
 // Who asks too much at once is refused, and the others are not.
 func TestAthenaBoundsConnections(t *testing.T) {
 	s := &server{}
-	conns := make([]*closedConn, athenaConns+2)
+	conns := make([]*closedConn, maxConnsPerListener+2)
 	for i := range conns {
 		conns[i] = &closedConn{}
-		s.count(conns[i], http.StateNew)
+		s.trackConn(conns[i], http.StateNew)
 	}
-	if conns[athenaConns-1].closed || !conns[athenaConns].closed || !conns[athenaConns+1].closed {
+	if conns[maxConnsPerListener-1].closed || !conns[maxConnsPerListener].closed || !conns[maxConnsPerListener+1].closed {
 		t.Error("want those closed that are more than may be")
 	}
 	for range 3 {
-		s.count(nil, http.StateClosed)
+		s.trackConn(nil, http.StateClosed)
 	}
 	next := &closedConn{}
-	if s.count(next, http.StateNew); next.closed {
+	if s.trackConn(next, http.StateNew); next.closed {
 		t.Error("there is room again, and it was closed")
 	}
 }

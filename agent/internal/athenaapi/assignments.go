@@ -10,14 +10,14 @@ import (
 // How long the work is taken to last for which a member was given to a program, if that does not say when it is done: as long
 // as a request takes there or, where nobody knows, a second.
 const (
-	assignShortest = 100 * time.Millisecond
-	assignUsual    = time.Second
-	assignLongest  = 10 * time.Second
+	minAssignmentTTL     = 100 * time.Millisecond
+	defaultAssignmentTTL = time.Second
+	maxAssignmentTTL     = 10 * time.Second
 )
 
 const (
-	assignStep  = 100 * time.Millisecond
-	assignSteps = 128 // more than assignLongest, and a power of two
+	bucketWidth = 100 * time.Millisecond
+	numBuckets  = 128 // more than assignLongest, and a power of two
 )
 
 // assignments counts members that were given to programs as requests under way there. What is known of a member, by its beats or
@@ -26,54 +26,54 @@ const (
 type assignments struct {
 	start time.Time // steps are counted from there, by the monotonic clock
 
-	mu   sync.Mutex
-	last int64 // step whose assignments have ended
-	of   map[*node.Live]*assigned
+	mu          sync.Mutex
+	lastExpired int64 // step whose assignments have ended
+	byMember    map[*node.Live]*memberAssignments
 }
 
-// assigned are the assignments of one member that last.
-type assigned struct {
-	open int
-	ends [assignSteps]uint32 // how many end in each step
+// memberAssignments are the assignments of one member that last.
+type memberAssignments struct {
+	open     int
+	expiring [numBuckets]uint32 // how many end in each step
 }
 
 func newAssignments(start time.Time) *assignments {
-	return &assignments{start: start, of: map[*node.Live]*assigned{}}
+	return &assignments{start: start, byMember: map[*node.Live]*memberAssignments{}}
 }
 
 // add counts one that lasts for that long.
-func (a *assignments) add(l *node.Live, lasts time.Duration, now time.Time) {
-	lasts = min(max(lasts, assignShortest), assignLongest)
+func (a *assignments) add(l *node.Live, ttl time.Duration, now time.Time) {
+	ttl = min(max(ttl, minAssignmentTTL), maxAssignmentTTL)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.end(now)
-	v := a.of[l]
+	a.expireLocked(now)
+	v := a.byMember[l]
 	if v == nil {
-		v = &assigned{}
-		a.of[l] = v
+		v = &memberAssignments{}
+		a.byMember[l] = v
 	}
 	v.open++
-	ends := int64((now.Sub(a.start)+lasts)/assignStep) + 1
-	v.ends[max(ends, a.last+1)%assignSteps]++ // callers' clocks may be a moment apart
+	ends := int64((now.Sub(a.start)+ttl)/bucketWidth) + 1
+	v.expiring[max(ends, a.lastExpired+1)%numBuckets]++ // callers' clocks may be a moment apart
 	l.Start()
 }
 
-// done ends the one of the member that would end first. It reports whether there was one.
-func (a *assignments) done(l *node.Live, now time.Time) bool {
+// finishOldest ends the one of the member that would end first. It reports whether there was one.
+func (a *assignments) finishOldest(l *node.Live, now time.Time) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.end(now)
-	v := a.of[l]
+	a.expireLocked(now)
+	v := a.byMember[l]
 	if v == nil {
 		return false
 	}
-	for i := range int64(assignSteps) {
-		if n := &v.ends[(a.last+1+i)%assignSteps]; *n > 0 {
+	for i := range int64(numBuckets) {
+		if n := &v.expiring[(a.lastExpired+1+i)%numBuckets]; *n > 0 {
 			*n--
 			break
 		}
 	}
-	a.less(l, v, 1)
+	a.release(l, v, 1)
 	return true
 }
 
@@ -81,44 +81,44 @@ func (a *assignments) done(l *node.Live, now time.Time) bool {
 func (a *assignments) expire(now time.Time) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.end(now)
+	a.expireLocked(now)
 }
 
-// end does so with mu held.
-func (a *assignments) end(now time.Time) {
-	step := int64(now.Sub(a.start) / assignStep)
-	if step <= a.last {
+// expireLocked does so with mu held.
+func (a *assignments) expireLocked(now time.Time) {
+	step := int64(now.Sub(a.start) / bucketWidth)
+	if step <= a.lastExpired {
 		return
 	}
-	for l, v := range a.of {
-		var over uint32
-		for i := a.last + 1; i <= min(step, a.last+assignSteps); i++ {
-			n := &v.ends[i%assignSteps]
-			over += *n
+	for l, v := range a.byMember {
+		var expired uint32
+		for i := a.lastExpired + 1; i <= min(step, a.lastExpired+numBuckets); i++ {
+			n := &v.expiring[i%numBuckets]
+			expired += *n
 			*n = 0
 		}
-		a.less(l, v, int(over))
+		a.release(l, v, int(expired))
 	}
-	a.last = step
+	a.lastExpired = step
 }
 
-// less takes n from what is open.
-func (a *assignments) less(l *node.Live, v *assigned, n int) {
+// release takes n from what is open.
+func (a *assignments) release(l *node.Live, v *memberAssignments, n int) {
 	for range n {
 		l.End()
 	}
 	if v.open -= n; v.open == 0 {
-		delete(a.of, l) // the member may be gone
+		delete(a.byMember, l) // the member may be gone
 	}
 }
 
-// workTime returns how long a request takes at a member, as far as anybody knows.
-func workTime(m *node.Member) time.Duration {
+// expectedServiceTime returns how long a request takes at a member, as far as anybody knows.
+func expectedServiceTime(m *node.Member) time.Duration {
 	if mu := m.Mu(); mu > 0 {
-		return time.Duration(min(1/mu, assignLongest.Seconds()) * float64(time.Second))
+		return time.Duration(min(1/mu, maxAssignmentTTL.Seconds()) * float64(time.Second))
 	}
 	if took := m.Live.Latency(); took > 0 {
 		return took
 	}
-	return assignUsual
+	return defaultAssignmentTTL
 }

@@ -27,15 +27,15 @@ type queryScratch struct {
 	pcg   rand.PCG
 	list  []*node.Member
 	tried []*node.Member
-	order []placed
+	order []rankedMember
 }
 
-// placed is a candidate, and what its place in the list goes by.
-type placed struct {
-	member *node.Member
-	late   bool    // no connection to it could be made a moment ago
-	under  float64 // requests of ours under way there, assignments included, for each slot
-	chance uint64
+// rankedMember is a candidate, and what its place in the list goes by.
+type rankedMember struct {
+	member          *node.Member
+	unreachable     bool    // no connection to it could be made a moment ago
+	inFlightPerSlot float64 // requests of ours under way there, assignments included, for each slot
+	tieBreak        uint64
 }
 
 func newQueryScratch() any {
@@ -44,8 +44,8 @@ func newQueryScratch() any {
 	return s
 }
 
-func (e *Engine) scratch(q *athena.Question, now time.Time) *queryScratch {
-	s := e.scratches.Get().(*queryScratch)
+func (e *Engine) getScratch(q *athena.Question, now time.Time) *queryScratch {
+	s := e.scratchPool.Get().(*queryScratch)
 	s.pcg.Seed(rand.Uint64(), rand.Uint64())
 	s.req.Method, s.req.Client, s.req.Now = "GET", q.Client, now
 	if !q.Client.IsValid() {
@@ -54,13 +54,13 @@ func (e *Engine) scratch(q *athena.Question, now time.Time) *queryScratch {
 	return s
 }
 
-func (e *Engine) release(s *queryScratch) {
+func (e *Engine) putScratch(s *queryScratch) {
 	clear(s.list[:cap(s.list)]) // members of a snapshot that is gone
 	clear(s.tried[:cap(s.tried)])
 	clear(s.order[:cap(s.order)])
 	s.list, s.tried, s.order = s.list[:0], s.tried[:0], s.order[:0]
 	s.req.Reset()
-	e.scratches.Put(s)
+	e.scratchPool.Put(s)
 }
 
 // Balance chooses members of a farm by its chain. Where the farm takes no requests it follows its forwards, to other farms or to
@@ -72,20 +72,20 @@ func (e *Engine) Balance(q athena.Question) (c athena.Choice, err error) {
 	if f == nil {
 		return c, e.unknownFarm(q.Farm)
 	}
-	s := e.scratch(&q, snap.Clock(now))
-	defer e.release(s)
+	s := e.getScratch(&q, snap.Clock(now))
+	defer e.putScratch(s)
 	for range MaxForwards + 1 {
-		e.choose(cfg, f, &q, s, &c)
+		e.chooseMembers(cfg, f, &q, s, &c)
 		if len(c.Members) > 0 {
 			return c, nil
 		}
-		to, why := f.Forward()
+		to, reason := f.Forward()
 		if c.Why == "" { // of the farm that was asked for
-			c.Why = why + unfitMembers(&s.req)
+			c.Why = reason + describeIneligible(&s.req)
 		}
 		if q.Explain {
 			c.Explain = append(c.Explain, fmt.Sprintf("farm %s: %s; falls back to %s",
-				f.Name, node.Printable(why), goal(to)))
+				f.Name, node.Printable(reason), formatFallback(to)))
 		}
 		if to.URL != nil {
 			c.Forward = to.URL.String()
@@ -98,8 +98,8 @@ func (e *Engine) Balance(q athena.Question) (c athena.Choice, err error) {
 	return c, nil
 }
 
-// choose appends the members that the farm's chain picks, each another one, as many as are wanted and to be had.
-func (e *Engine) choose(cfg *config.Config, f *node.Farm, q *athena.Question, s *queryScratch, c *athena.Choice) {
+// chooseMembers appends the members that the farm's chain picks, each another one, as many as are wanted and to be had.
+func (e *Engine) chooseMembers(cfg *config.Config, f *node.Farm, q *athena.Question, s *queryScratch, c *athena.Choice) {
 	chain := ChainFor(cfg, f.Name)
 	s.req.Farm, s.tried = f, s.tried[:0]
 	for range min(max(q.Members, 1), len(f.Candidates)+1) { // a step may add one
@@ -126,7 +126,7 @@ func (e *Engine) choose(cfg *config.Config, f *node.Farm, q *athena.Question, s 
 
 // assign counts a member as given away: among our requests under way there, and among what its beats say (see addPrediction).
 func (e *Engine) assign(m *node.Member, now time.Time) {
-	e.assigned.add(m.Live, workTime(m), now)
+	e.assigned.add(m.Live, expectedServiceTime(m), now)
 	if m.Node != nil {
 		m.Live.Predict(m.Node.Sequence)
 	}
@@ -139,20 +139,20 @@ func (s *queryScratch) sort() {
 	salt := s.req.Rand.Uint64()
 	s.order = s.order[:0]
 	for _, m := range s.list {
-		under := float64(m.Live.Outstanding()) / m.Slots()
-		s.order = append(s.order, placed{m, m.Live.Unreachable(s.req.Now), under, node.Mix(salt ^ m.Hash)})
+		perSlot := float64(m.Live.Outstanding()) / m.Slots()
+		s.order = append(s.order, rankedMember{m, m.Live.Unreachable(s.req.Now), perSlot, node.Mix(salt ^ m.Hash)})
 	}
-	slices.SortFunc(s.order, func(a, b placed) int {
-		if a.late != b.late {
-			if a.late {
+	slices.SortFunc(s.order, func(a, b rankedMember) int {
+		if a.unreachable != b.unreachable {
+			if a.unreachable {
 				return 1
 			}
 			return -1
 		}
-		if c := cmp.Compare(a.under, b.under); c != 0 {
+		if c := cmp.Compare(a.inFlightPerSlot, b.inFlightPerSlot); c != 0 {
 			return c
 		}
-		return cmp.Compare(a.chance, b.chance)
+		return cmp.Compare(a.tieBreak, b.tieBreak)
 	})
 	for i := range s.order {
 		s.list[i] = s.order[i].member
@@ -164,8 +164,8 @@ func (s *queryScratch) explain(chain *candidacy.Chain, f *node.Farm, c *athena.C
 	s.list = candidacy.AppendCandidates(s.list[:0], &s.req, s.tried) // none is left out ahead
 	s.sort()
 	left = slices.Clone(s.list)
-	c.Explain = append(c.Explain, fmt.Sprintf("farm %s: candidates %s", f.Name, names(left)))
-	if text := unfitMembers(&s.req); text != "" && len(s.tried) == 0 {
+	c.Explain = append(c.Explain, fmt.Sprintf("farm %s: candidates %s", f.Name, formatNames(left)))
+	if text := describeIneligible(&s.req); text != "" && len(s.tried) == 0 {
 		c.Explain = append(c.Explain, "no candidates"+text)
 	}
 	for _, st := range chain.Explain(&s.req, s.list) {
@@ -173,17 +173,17 @@ func (s *queryScratch) explain(chain *candidacy.Chain, f *node.Farm, c *athena.C
 		for _, m := range st.Kept {
 			left = append(left, m.Member)
 		}
-		line := st.Step + ": " + marks(st.Kept)
+		line := st.Step + ": " + formatMarks(st.Kept)
 		if len(st.Dropped) > 0 {
-			line += "; dropped " + marks(st.Dropped)
+			line += "; dropped " + formatMarks(st.Dropped)
 		}
 		c.Explain = append(c.Explain, line)
 	}
 	return left
 }
 
-// names returns the members for people.
-func names(members []*node.Member) string {
+// formatNames returns the members for people.
+func formatNames(members []*node.Member) string {
 	all := make([]string, len(members))
 	for i, m := range members {
 		all[i] = node.Printable(m.Name)
@@ -191,8 +191,8 @@ func names(members []*node.Member) string {
 	return cmp.Or(strings.Join(all, ", "), "none")
 }
 
-// marks returns the members with what a step says of each.
-func marks(list []candidacy.Mark) string {
+// formatMarks returns the members with what a step says of each.
+func formatMarks(list []candidacy.Mark) string {
 	all := make([]string, len(list))
 	for i, m := range list {
 		all[i] = node.Printable(m.Member.Name)
@@ -203,21 +203,21 @@ func marks(list []candidacy.Mark) string {
 	return cmp.Or(strings.Join(all, ", "), "none")
 }
 
-// goal returns where a forward leads, for people.
-func goal(to node.Forward) string {
+// formatFallback returns where a forward leads, for people.
+func formatFallback(to node.Forward) string {
 	if to.URL != nil {
 		return to.URL.Redacted()
 	}
 	return cmp.Or(to.Farm, "nowhere")
 }
 
-// unfitMembers tells of the first members that may not be chosen, and why.
-func unfitMembers(req *candidacy.Request) string {
+// describeIneligible tells of the first members that may not be chosen, and why.
+func describeIneligible(req *candidacy.Request) string {
 	all := candidacy.Unfit(req)
 	if len(all) == 0 {
 		return ""
 	}
-	text := ": " + marks(all[:min(len(all), maxReasons)])
+	text := ": " + formatMarks(all[:min(len(all), maxReasons)])
 	if more := len(all) - maxReasons; more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
 	}

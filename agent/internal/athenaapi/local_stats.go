@@ -11,22 +11,22 @@ import (
 	"backhand/gossip/node"
 )
 
-// ownStatFor is for how long a statistic of this node is announced after it was pushed. Whoever hears it cannot tell how old it
+// localStatTTL is for how long a statistic of this node is announced after it was pushed. Whoever hears it cannot tell how old it
 // is: one that nobody pushes any more must not be announced for ever.
-const ownStatFor = 5 * time.Minute
+const localStatTTL = 5 * time.Minute
 
-// ownStats are the statistics of this node that programs on it have pushed. They travel in its beats, with each farm that it
+// localStats are the statistics of this node that programs on it have pushed. They travel in its beats, with each farm that it
 // serves.
-type ownStats struct {
-	mu  sync.Mutex
-	all []node.Stat // by name; never changed, but replaced
+type localStats struct {
+	mu    sync.Mutex
+	stats []node.Stat // by name; never changed, but replaced
 }
 
 // update takes the statistics in, if then succeeds: all or none. then may be nil.
-func (o *ownStats) update(stats []node.Stat, now time.Time, then func() error) error {
+func (o *localStats) update(stats []node.Stat, now time.Time, then func() error) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	next := slices.Clone(fresh(o.all, now))
+	next := slices.Clone(unexpiredStats(o.stats, now))
 	for _, s := range stats {
 		if err := checkStat(s); err != nil {
 			return err
@@ -62,21 +62,21 @@ func (o *ownStats) update(stats []node.Stat, now time.Time, then func() error) e
 			return err
 		}
 	}
-	o.all = next
+	o.stats = next
 	return nil
 }
 
 // list returns those that are to be announced. They are never changed.
-func (o *ownStats) list(now time.Time) []node.Stat {
+func (o *localStats) list(now time.Time) []node.Stat {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.all = fresh(o.all, now)
-	return o.all
+	o.stats = unexpiredStats(o.stats, now)
+	return o.stats
 }
 
-// fresh returns those that are not too old; the same ones, if all are not.
-func fresh(all []node.Stat, now time.Time) []node.Stat {
-	old := func(s node.Stat) bool { return now.Sub(s.At) >= ownStatFor }
+// unexpiredStats returns those that are not too old; the same ones, if all are not.
+func unexpiredStats(all []node.Stat, now time.Time) []node.Stat {
+	old := func(s node.Stat) bool { return now.Sub(s.At) >= localStatTTL }
 	if !slices.ContainsFunc(all, old) {
 		return all
 	}

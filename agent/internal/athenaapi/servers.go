@@ -21,25 +21,25 @@ import (
 
 // Bounds of those who ask at [athena]. Programs on the inside network, which send little.
 const (
-	athenaConns = 1024             // at each address at a time; more are closed at once
-	athenaHead  = 64 << 10         // bytes of a request's head: 16 updates in one query
-	athenaRead  = 10 * time.Second // for a request, its body included
-	athenaWrite = 30 * time.Second // from there to the answer's last byte
-	athenaIdle  = time.Minute      // for which a connection waits for the next request
-	athenaDrain = 5 * time.Second  // for which a listener that goes waits for requests under way
+	maxConnsPerListener = 1024             // at each address at a time; more are closed at once
+	maxHeaderBytes      = 64 << 10         // bytes of a request's head: 16 updates in one query
+	readTimeout         = 10 * time.Second // for a request, its body included
+	writeTimeout        = 30 * time.Second // from there to the answer's last byte
+	idleTimeout         = time.Minute      // for which a connection waits for the next request
+	shutdownTimeout     = 5 * time.Second  // for which a listener that goes waits for requests under way
 )
 
 // Servers is the part at whose ports programs ask the engine.
 type Servers struct {
-	component.Plain
+	component.Base
 	Engine *Engine
 	Ports  *listeners.Ports
 	Log    *slog.Logger
 
-	handler atomic.Pointer[http.Handler]
-	counts  athena.Counts // of all handlers
-	retired atomic.Bool
-	all     map[net.Listener]*server
+	handler    atomic.Pointer[http.Handler]
+	counts     athena.Counts // of all handlers
+	retired    atomic.Bool
+	byListener map[net.Listener]*server
 }
 
 // server is one of the listeners.
@@ -52,35 +52,35 @@ type server struct {
 // Prepare makes the handler of a file: its addresses and its tokens count from the same moment.
 func (ss *Servers) Prepare(_, cfg *config.Config) (component.Change, error) {
 	conf := athena.Config{
-		Path: cfg.Athena.Path, Engine: ss.Engine, Allow: mayAsk(&cfg.Athena), Log: ss.Log, Now: time.Now, Counts: &ss.counts,
-		Tokens: tokensOf(cfg),
+		Path: cfg.Athena.Path, Engine: ss.Engine, Allow: accessFilter(&cfg.Athena), Log: ss.Log, Now: time.Now, Counts: &ss.counts,
+		Tokens: apiTokens(cfg),
 	}
 	if cfg.Athena.Mirrored {
-		conf.Mirror = func(by string, said []node.Said) (int, []string, error) {
-			return ss.Engine.agent.Store.Mirror(by, said, time.Now())
+		conf.Mirror = func(by string, updates []node.Said) (int, []string, error) {
+			return ss.Engine.agent.Store.Mirror(by, updates, time.Now())
 		}
 	}
 	return component.Change{Commit: func(g *component.Group) {
 		h := athena.New(conf)
 		ss.handler.Store(&h) // first: a listener that begins shall not answer by the tokens of before
-		ss.follow(g)
+		ss.syncListeners(g)
 	}}, nil
 }
 
 // Mend answers at ports that were opened anew.
-func (ss *Servers) Mend(g *component.Group) { ss.follow(g) }
+func (ss *Servers) Repair(g *component.Group) { ss.syncListeners(g) }
 
 // Drain closes the ports, and waits a moment for the requests under way.
 func (ss *Servers) Drain(ctx context.Context) {
 	var wg sync.WaitGroup
-	for _, s := range ss.all {
+	for _, s := range ss.byListener {
 		wg.Go(func() { s.shutdown(ctx) })
 	}
 	wg.Wait()
 }
 
-// tokensOf returns the tokens of a file as the interface knows them.
-func tokensOf(cfg *config.Config) (tokens []athena.Token) {
+// apiTokens returns the tokens of a file as the interface knows them.
+func apiTokens(cfg *config.Config) (tokens []athena.Token) {
 	for _, t := range cfg.Athena.Tokens {
 		one := athena.Token{Name: t.Name, Hash: t.Hash}
 		for p := athena.PartBalance; p <= athena.PartMirror; p++ {
@@ -93,8 +93,8 @@ func tokensOf(cfg *config.Config) (tokens []athena.Token) {
 	return tokens
 }
 
-// mayAsk says who may use which part of the interface.
-func mayAsk(c *config.Athena) func(athena.Part, netip.Addr) bool {
+// accessFilter says who may use which part of the interface.
+func accessFilter(c *config.Athena) func(athena.Part, netip.Addr) bool {
 	return func(p athena.Part, addr netip.Addr) bool {
 		allow := c.Balance
 		switch p {
@@ -105,7 +105,7 @@ func mayAsk(c *config.Athena) func(athena.Part, netip.Addr) bool {
 		case athena.PartMirror:
 			allow = c.Mirror
 		}
-		return component.Allows(allow, addr.WithZone(""))
+		return component.ContainsAddr(allow, addr.WithZone(""))
 	}
 }
 
@@ -118,17 +118,17 @@ func (ss *Servers) newServer(p *listeners.Port) *server {
 			}
 			(*ss.handler.Load()).ServeHTTP(w, r)
 		}),
-		ReadHeaderTimeout: athenaRead, ReadTimeout: athenaRead, WriteTimeout: athenaWrite, IdleTimeout: athenaIdle,
-		MaxHeaderBytes: athenaHead, ConnState: s.count, ErrorLog: slog.NewLogLogger(ss.Log.Handler(), slog.LevelDebug),
+		ReadHeaderTimeout: readTimeout, ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout,
+		MaxHeaderBytes: maxHeaderBytes, ConnState: s.trackConn, ErrorLog: slog.NewLogLogger(ss.Log.Handler(), slog.LevelDebug),
 	}
 	return s
 }
 
-// count bounds the connections.
-func (s *server) count(conn net.Conn, state http.ConnState) {
+// trackConn bounds the connections.
+func (s *server) trackConn(conn net.Conn, state http.ConnState) {
 	switch state {
 	case http.StateNew:
-		if s.conns.Add(1) > athenaConns {
+		if s.conns.Add(1) > maxConnsPerListener {
 			_ = conn.Close() // its goroutine finds out
 		}
 	case http.StateClosed, http.StateHijacked:
@@ -136,24 +136,24 @@ func (s *server) count(conn net.Conn, state http.ConnState) {
 	}
 }
 
-// follow goes on with the ports that there are now.
-func (ss *Servers) follow(g *component.Group) {
+// syncListeners goes on with the ports that there are now.
+func (ss *Servers) syncListeners(g *component.Group) {
 	next := map[net.Listener]*server{}
-	for _, p := range ss.Ports.Of(listeners.Athena) {
-		s := ss.all[p.Socket()]
+	for _, p := range ss.Ports.ForTable(listeners.Athena) {
+		s := ss.byListener[p.Socket()]
 		if s == nil {
 			s = ss.newServer(p)
 			ss.serve(g, s)
 		}
 		next[p.Socket()] = s
 	}
-	for sock, s := range ss.all {
+	for sock, s := range ss.byListener {
 		if next[sock] == nil {
 			ss.Log.Info("stopped serving the Athena API", "address", s.port.Address())
 			g.Go(s.shutdown)
 		}
 	}
-	ss.all = next
+	ss.byListener = next
 }
 
 // serve starts a listener.
@@ -164,14 +164,14 @@ func (ss *Servers) serve(g *component.Group, s *server) {
 		stop := context.AfterFunc(ctx, func() { _ = s.http.Close() })
 		defer stop()
 		if err := s.http.Serve(s.port.Socket()); !errors.Is(err, http.ErrServerClosed) {
-			ss.Ports.Ended(s.port, err)
+			ss.Ports.ServeEnded(s.port, err)
 		}
 	})
 }
 
 // shutdown ends a listener, and waits a moment for the requests under way.
 func (s *server) shutdown(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, athenaDrain)
+	ctx, cancel := context.WithTimeout(ctx, shutdownTimeout)
 	defer cancel()
 	if s.http.Shutdown(ctx) != nil {
 		_ = s.http.Close()

@@ -16,14 +16,14 @@ func (e *Engine) Farms(now time.Time) []athena.Farm {
 	a := e.agent
 	cfg, _, infos := a.Farms(now)
 	snap := a.Snapshot()
-	said := map[string]node.FarmInfo{}
+	infoByName := map[string]node.FarmInfo{}
 	for _, i := range infos {
-		said[i.Name] = i
+		infoByName[i.Name] = i
 	}
 	var out []athena.Farm
 	for _, name := range farmNames(cfg, snap) {
 		f := athena.Farm{FarmInfo: node.FarmInfo{Name: name}, Chain: ChainFor(cfg, name).Text()}
-		if info, ok := said[name]; ok {
+		if info, ok := infoByName[name]; ok {
 			f.FarmInfo = info
 		}
 		if in := snap.Farm(name); in != nil {
@@ -80,17 +80,17 @@ func (e *Engine) Physes(now time.Time) []athena.Phys {
 		}
 		for ; next < len(listed) && listed[next].Farm == name; next++ {
 			p := &listed[next]
-			out = append(out, physOf(p, lives[p.Name], expect[next], !unfit[name]))
+			out = append(out, physicalStatus(p, lives[p.Name], expect[next], !unfit[name]))
 		}
-		for _, m := range byName(members) {
-			out = append(out, physOfNode(m, !unfit[name], now))
+		for _, m := range nodesSortedByName(members) {
+			out = append(out, nodeStatus(m, !unfit[name], now))
 		}
 	}
 	return out
 }
 
-// byName returns the nodes among the members, by name.
-func byName(members []*node.Member) (nodes []*node.Member) {
+// nodesSortedByName returns the nodes among the members, by name.
+func nodesSortedByName(members []*node.Member) (nodes []*node.Member) {
 	for _, m := range members {
 		if m.Node != nil {
 			nodes = append(nodes, m)
@@ -100,12 +100,12 @@ func byName(members []*node.Member) (nodes []*node.Member) {
 	return nodes
 }
 
-// physOf returns a physical as it stands now. live knows what requests have made of it; nil: it is in no snapshot yet.
-func physOf(p *node.Physical, live *node.Live, expect time.Duration, farmFit bool) athena.Phys {
+// physicalStatus returns a physical as it stands now. live knows what requests have made of it; nil: it is in no snapshot yet.
+func physicalStatus(p *node.Physical, live *node.Live, expect time.Duration, farmFit bool) athena.Phys {
 	out := athena.Phys{
 		Name: p.Name, Farm: p.Farm, URL: p.URL.String(), Standing: p.Standing, Capacity: p.Capacity, Weight: cmp.Or(p.Weight, 1),
 		Labels: p.Labels, Stats: p.Stats, Updated: p.Updated, Expect: expect,
-		Fit: farmFit && p.Standing.Fit(), Why: whyUnfit(p.Standing.Reason(), farmFit),
+		Fit: farmFit && p.Standing.Fit(), Why: ineligibleReason(p.Standing.Reason(), farmFit),
 	}
 	if live != nil {
 		out.Chosen, out.Under = live.Chosen(), live.Outstanding()
@@ -113,17 +113,17 @@ func physOf(p *node.Physical, live *node.Live, expect time.Duration, farmFit boo
 	return out
 }
 
-// whyUnfit returns why a member may not be chosen: its own reason, or else its farm's.
-func whyUnfit(own string, farmFit bool) string {
+// ineligibleReason returns why a member may not be chosen: its own reason, or else its farm's.
+func ineligibleReason(own string, farmFit bool) string {
 	if own == "" && !farmFit {
 		return "its farm takes no requests" // fixed: programs read this value from the Athena API
 	}
 	return own
 }
 
-// physOfNode returns a node in the words for physicals: one that leaves is off, one whose origin does not answer is down, and
+// nodeStatus returns a node in the words for physicals: one that leaves is off, one whose origin does not answer is down, and
 // one that is silent is out.
-func physOfNode(m *node.Member, farmFit bool, now time.Time) athena.Phys {
+func nodeStatus(m *node.Member, farmFit bool, now time.Time) athena.Phys {
 	n, s := m.Node, m.Service
 	silent := !m.Self && m.Age(now) > n.Beats(node.SilentBeats)
 	out := athena.Phys{
@@ -140,7 +140,7 @@ func physOfNode(m *node.Member, farmFit bool, now time.Time) athena.Phys {
 		out.Standing.Why = cmp.Or(s.Why, "origin down")
 	}
 	out.Fit = farmFit && m.Unfit() == "" && !silent
-	out.Why = whyUnfit(cmp.Or(m.Unfit(), out.Standing.Reason()), farmFit)
+	out.Why = ineligibleReason(cmp.Or(m.Unfit(), out.Standing.Reason()), farmFit)
 	return out
 }
 
@@ -167,6 +167,6 @@ func (e *Engine) Self(now time.Time) athena.Self {
 	}
 	return athena.Self{
 		Name: cfg.Node.Name, ID: a.ID.String(), Version: a.Version, Started: a.Started,
-		Farms: len(farmNames(cfg, snap)), Physicals: len(names), Nodes: len(snap.Nodes), Mirrors: a.Mirrors(now),
+		Farms: len(farmNames(cfg, snap)), Physicals: len(names), Nodes: len(snap.Nodes), Mirrors: a.MirrorSummaries(now),
 	}
 }

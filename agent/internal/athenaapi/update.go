@@ -15,7 +15,7 @@ import (
 // Update takes over what is said of farms, of physicals, and of this very node.
 func (e *Engine) Update(by string, updates []node.Update) error {
 	a, now := e.agent, time.Now()
-	own, rest, err := a.sortUpdates(updates)
+	own, rest, err := a.splitUpdates(updates)
 	if err == nil {
 		err = e.pushed.update(own, now, func() error {
 			if len(rest) == 0 {
@@ -25,20 +25,20 @@ func (e *Engine) Update(by string, updates []node.Update) error {
 		})
 	}
 	if err != nil {
-		return a.explainUpdate(err)
+		return a.toAPIError(err)
 	}
 	if slices.ContainsFunc(rest, func(u node.Update) bool { return u.SaysState() }) {
 		_ = a.Store.Keep() // what was agreed to outlives a crash; if it cannot, that is a finding
 	}
-	if turns(a.Snapshot(), rest) {
+	if changesEligibility(a.Snapshot(), rest) {
 		// Who has said that a server is off relies on that nobody is sent there any more.
-		a.Merged()
+		a.WaitForSnapshot()
 	}
 	return nil
 }
 
-// sortUpdates tells what is said of this very node from the rest. Of other nodes nothing can be said.
-func (a *Agent) sortUpdates(updates []node.Update) (own []node.Stat, rest []node.Update, err error) {
+// splitUpdates tells what is said of this very node from the rest. Of other nodes nothing can be said.
+func (a *Agent) splitUpdates(updates []node.Update) (own []node.Stat, rest []node.Update, err error) {
 	cfg, snap := a.Config(), a.Snapshot()
 	for _, u := range updates {
 		switch {
@@ -76,8 +76,8 @@ func isNode(snap *node.Snapshot, name string) bool {
 	return slices.ContainsFunc(snap.Nodes, func(n *node.Node) bool { return n.Name == name })
 }
 
-// explainUpdate returns an error of the store as the interface knows it.
-func (a *Agent) explainUpdate(err error) error {
+// toAPIError returns an error of the store as the interface knows it.
+func (a *Agent) toAPIError(err error) error {
 	if unknown, ok := errors.AsType[*farm.UnknownError](err); ok {
 		known := unknown.Known
 		if cfg := a.Config(); unknown.What == "physical" && len(cfg.Serve) > 0 {
@@ -90,8 +90,8 @@ func (a *Agent) explainUpdate(err error) error {
 	return err
 }
 
-// turns reports whether updates change who may be chosen, as the snapshot has it.
-func turns(snap *node.Snapshot, updates []node.Update) bool {
+// changesEligibility reports whether updates change who may be chosen, as the snapshot has it.
+func changesEligibility(snap *node.Snapshot, updates []node.Update) bool {
 	for i := range updates {
 		u := &updates[i]
 		if !u.SaysState() {
@@ -99,13 +99,13 @@ func turns(snap *node.Snapshot, updates []node.Update) bool {
 		}
 		for _, f := range snap.Farms {
 			if u.Farm {
-				if f.Name == u.Name && differs(u, &f.Standing) {
+				if f.Name == u.Name && changesState(u, &f.Standing) {
 					return true
 				}
 				continue
 			}
 			for _, m := range f.Members {
-				if m.Physical != nil && m.Name == u.Name && differs(u, &m.Physical.Standing) {
+				if m.Physical != nil && m.Name == u.Name && changesState(u, &m.Physical.Standing) {
 					return true
 				}
 			}
@@ -114,7 +114,7 @@ func turns(snap *node.Snapshot, updates []node.Update) bool {
 	return false
 }
 
-func differs(u *node.Update, s *node.Standing) bool {
-	off, drain, said := u.OnOff()
-	return said && (off != s.Off || drain != s.Drain) || u.Down != nil && *u.Down != s.Down
+func changesState(u *node.Update, s *node.Standing) bool {
+	off, drain, isSet := u.OnOff()
+	return isSet && (off != s.Off || drain != s.Drain) || u.Down != nil && *u.Down != s.Down
 }

@@ -10,15 +10,15 @@ import (
 )
 
 const (
-	challengeSize = signedSize + 16
-	signedSize    = 8 + 16 // when it was made, since the start; random bytes
-	challengeLife = 30 * time.Second
-	maxUsed       = 1 << 16
+	challengeSize     = signedSize + 16
+	signedSize        = 8 + 16 // when it was made, since the start; random bytes
+	challengeTTL      = 30 * time.Second
+	maxUsedChallenges = 1 << 16
 )
 
-// challenges makes them and takes each once. One that is handed out takes no memory, so that strangers cannot use any up:
+// challengeIssuer makes them and takes each once. One that is handed out takes no memory, so that strangers cannot use any up:
 // only those are remembered that came back with a sealed message.
-type challenges struct {
+type challengeIssuer struct {
 	secret string
 	start  time.Time
 
@@ -27,39 +27,39 @@ type challenges struct {
 	queue []string // the same, the oldest first
 }
 
-func newChallenges() *challenges {
-	return &challenges{secret: rand.Text(), start: time.Now(), used: map[string]time.Time{}}
+func newChallengeIssuer() *challengeIssuer {
+	return &challengeIssuer{secret: rand.Text(), start: time.Now(), used: map[string]time.Time{}}
 }
 
-func (c *challenges) next() []byte {
+func (c *challengeIssuer) issue() []byte {
 	b := make([]byte, signedSize, challengeSize)
 	binary.BigEndian.PutUint64(b, uint64(time.Since(c.start)))
 	_, _ = rand.Read(b[8:])
 	return append(b, c.sign(b)...)
 }
 
-func (c *challenges) sign(b []byte) []byte {
+func (c *challengeIssuer) sign(b []byte) []byte {
 	mac := hmac.New(sha256.New, []byte(c.secret))
 	mac.Write(b)
 	return mac.Sum(nil)[:challengeSize-signedSize]
 }
 
-// fresh reports whether it is one of ours, and not too old.
-func (c *challenges) fresh(b []byte) bool {
+// isValid reports whether it is one of ours, and not too old.
+func (c *challengeIssuer) isValid(b []byte) bool {
 	return hmac.Equal(b[signedSize:], c.sign(b[:signedSize])) &&
-		time.Since(c.start)-time.Duration(binary.BigEndian.Uint64(b)) < challengeLife
+		time.Since(c.start)-time.Duration(binary.BigEndian.Uint64(b)) < challengeTTL
 }
 
-// use reports whether it is fresh and comes for the first time.
-func (c *challenges) use(b []byte) bool {
+// redeem reports whether it is fresh and comes for the first time.
+func (c *challengeIssuer) redeem(b []byte) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for len(c.queue) > 0 && time.Since(c.used[c.queue[0]]) > challengeLife {
+	for len(c.queue) > 0 && time.Since(c.used[c.queue[0]]) > challengeTTL {
 		delete(c.used, c.queue[0])
 		c.queue = c.queue[1:]
 	}
 	key := string(b)
-	if _, again := c.used[key]; again || !c.fresh(b) || len(c.queue) >= maxUsed {
+	if _, again := c.used[key]; again || !c.isValid(b) || len(c.queue) >= maxUsedChallenges {
 		return false
 	}
 	c.used[key], c.queue = time.Now(), append(c.queue, key)

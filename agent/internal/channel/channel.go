@@ -30,17 +30,17 @@ import (
 )
 
 const (
-	maxMessage = 4 << 20          // bytes of a message, and of an answer
-	maxAtOnce  = 32               // messages that are being read and answered
-	patience   = 10 * time.Second // for an exchange
-	headSize   = 1 + challengeSize
-	nonceSize  = chacha20poly1305.NonceSizeX
+	maxMessageBytes       = 4 << 20          // bytes of a message, and of an answer
+	maxConcurrentMessages = 32               // messages that are being read and answered
+	exchangeTimeout       = 10 * time.Second // for an exchange
+	headerSize            = 1 + challengeSize
+	nonceSize             = chacha20poly1305.NonceSizeX
 )
 
 // What an answer begins with.
 const (
-	done byte = iota
-	refused
+	resultOK byte = iota
+	resultRejected
 )
 
 // ErrNoKeys is why an agent has no channel.
@@ -65,23 +65,23 @@ type Config struct {
 // Channel is one agent's end. It starts no goroutine that outlives a call.
 type Channel struct {
 	cfg        Config
-	challenges *challenges
-	busy       chan struct{}
-	types      map[string]func(from *node.Node, body []byte) (any, error)
+	challenges *challengeIssuer
+	slots      chan struct{}
+	handlers   map[string]func(from *node.Node, body []byte) (any, error)
 }
 
 // New returns a channel that knows no type of message yet.
 func New(cfg Config) *Channel {
 	return &Channel{
-		cfg: cfg, challenges: newChallenges(), busy: make(chan struct{}, maxAtOnce),
-		types: map[string]func(*node.Node, []byte) (any, error){},
+		cfg: cfg, challenges: newChallengeIssuer(), slots: make(chan struct{}, maxConcurrentMessages),
+		handlers: map[string]func(*node.Node, []byte) (any, error){},
 	}
 }
 
 // Handle has messages of a type answered, whenever allow returns nil for them. The errors of both functions are told to who
 // asks. It is called before the channel is served.
-func Handle[In, Out any](c *Channel, kind string, allow func(from *node.Node) error, answer func(from *node.Node, in In) (Out, error)) {
-	c.types[kind] = func(from *node.Node, body []byte) (any, error) {
+func Handle[In, Out any](c *Channel, kind string, allow func(from *node.Node) error, response func(from *node.Node, in In) (Out, error)) {
+	c.handlers[kind] = func(from *node.Node, body []byte) (any, error) {
 		if err := allow(from); err != nil {
 			return nil, err
 		}
@@ -89,12 +89,12 @@ func Handle[In, Out any](c *Channel, kind string, allow func(from *node.Node) er
 		if err := json.Unmarshal(body, &in); err != nil {
 			return nil, errors.New("the remote agent cannot parse the message")
 		}
-		return answer(from, in)
+		return response(from, in)
 	}
 }
 
-// InForce reports whether there are keys with which the channel works.
-func (c *Channel) InForce() bool {
+// Enabled reports whether there are keys with which the channel works.
+func (c *Channel) Enabled() bool {
 	keys := c.cfg.Keys()
 	return keys.ChannelKey(keys.Sealing()) != nil
 }
@@ -120,7 +120,7 @@ func Open(key, sealed []byte, context string) (text []byte, ok bool) {
 	return text, err == nil
 }
 
-// AnswerTo returns the context that binds an answer to what Seal has made, or Open has taken.
-func AnswerTo(sealed []byte) string { return "answer" + string(sealed[:nonceSize]) }
+// ResponseContext returns the context that binds an answer to what Seal has made, or Open has taken.
+func ResponseContext(sealed []byte) string { return "answer" + string(sealed[:nonceSize]) }
 
-func askOf(to node.ID, head []byte) string { return "ask" + string(to[:]) + string(head) }
+func requestContext(to node.ID, header []byte) string { return "ask" + string(to[:]) + string(header) }

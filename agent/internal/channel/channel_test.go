@@ -88,10 +88,10 @@ func (p *pair) post(message []byte) *httptest.ResponseRecorder {
 }
 
 func (p *pair) ask(t testing.TB) (out string, err error) {
-	return out, p.asker.Ask(t.Context(), p.to, p.kind, p.text, &out)
+	return out, p.asker.Call(t.Context(), p.to, p.kind, p.text, &out)
 }
 
-func TestAMessageIsSealedAndCountsOnce(t *testing.T) {
+func TestMessageIsEncryptedAndCannotBeReplayed(t *testing.T) {
 	p := newPair(t)
 	p.theirs = ring{{2, 'b'}, {1, 'a'}} // in the middle of a change of keys
 	if got, err := p.ask(t); err != nil || got != "www1: confidential" {
@@ -103,7 +103,7 @@ func TestAMessageIsSealedAndCountsOnce(t *testing.T) {
 	if got := p.post(p.messages[0]).Code; got != http.StatusGone || p.did != 1 {
 		t.Errorf("sent again: status %d, done %d times", got, p.did)
 	}
-	p.asked.challenges = newChallenges()
+	p.asked.challenges = newChallengeIssuer()
 	if got := p.post(p.messages[0]).Code; got != http.StatusGone || p.did != 1 {
 		t.Errorf("sent again after a restart: status %d, done %d times", got, p.did)
 	}
@@ -113,7 +113,7 @@ func TestAMessageIsSealedAndCountsOnce(t *testing.T) {
 	}
 }
 
-func TestNothingIsDone(t *testing.T) {
+func TestRejectedCallsAreNotExecuted(t *testing.T) {
 	for _, c := range []struct {
 		when   string
 		change func(*pair)
@@ -130,9 +130,9 @@ func TestNothingIsDone(t *testing.T) {
 		{"of a type that is not allowed", func(p *pair) { p.kind = "other" }, "its file does not allow it"},
 		{"of a type that is not known", func(p *pair) { p.kind = "later" }, `does not support message type "later"`},
 		{"at a web server", func(p *pair) { p.to.Direct = true }, "only announces"},
-		{"if it is too long", func(p *pair) { p.onTheWay = func([]byte) []byte { return make([]byte, maxMessage+1) } }, "too large"},
+		{"if it is too long", func(p *pair) { p.onTheWay = func([]byte) []byte { return make([]byte, maxMessageBytes+1) } }, "too large"},
 		{"if a bit has changed", func(p *pair) { p.onTheWay = func(b []byte) []byte { b[9] ^= 1; return b } }, "different keys"},
-		{"while too many are", func(p *pair) { p.asked.busy = nil }, "too many messages"},
+		{"while too many are", func(p *pair) { p.asked.slots = nil }, "too many messages"},
 	} {
 		t.Run(c.when, func(t *testing.T) {
 			p := newPair(t)
@@ -144,16 +144,16 @@ func TestNothingIsDone(t *testing.T) {
 	}
 }
 
-func TestChallengesEndAndAreForgotten(t *testing.T) {
+func TestChallengesExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newChallenges()
-		used, late := c.next(), c.next()
-		time.Sleep(challengeLife - time.Second)
-		if !c.use(used) || c.use(used) {
+		c := newChallengeIssuer()
+		used, late := c.issue(), c.issue()
+		time.Sleep(challengeTTL - time.Second)
+		if !c.redeem(used) || c.redeem(used) {
 			t.Error("want a challenge taken once")
 		}
-		time.Sleep(challengeLife + time.Second)
-		if c.use(late) || c.use(used) || len(c.used) > 0 {
+		time.Sleep(challengeTTL + time.Second)
+		if c.redeem(late) || c.redeem(used) || len(c.used) > 0 {
 			t.Errorf("an old challenge was taken, or is among the %d that are kept", len(c.used))
 		}
 	})
@@ -167,7 +167,7 @@ func FuzzMessage(f *testing.F) {
 		if got := p.post(b).Code; got == http.StatusOK && len(b) > 0 {
 			t.Error("what is not sealed was answered")
 		}
-		if out, err := p.asked.answer(b, p.from.Addr.Addr()); err == nil && !bytes.HasPrefix(out, []byte(`"www1: `)) {
+		if out, err := p.asked.dispatch(b, p.from.Addr.Addr()); err == nil && !bytes.HasPrefix(out, []byte(`"www1: `)) {
 			t.Errorf("answer %q", out)
 		}
 	})

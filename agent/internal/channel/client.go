@@ -15,15 +15,15 @@ import (
 	"backhand/gossip/node"
 )
 
-// Refusal is why a node did not do what it was asked for, in its own words: not trusted, at most 1 KiB.
-type Refusal string
+// RemoteError is why a node did not do what it was asked for, in its own words: not trusted, at most 1 KiB.
+type RemoteError string
 
 // Error returns the words.
-func (r Refusal) Error() string { return string(r) }
+func (r RemoteError) Error() string { return string(r) }
 
-// Ask sends a message of a type, and reads the answer into out unless that is nil. Errors speak of the node as "it". After one
-// that is no [Refusal], the node may have done it all the same.
-func (c *Channel) Ask(ctx context.Context, to *node.Node, kind string, in, out any) error {
+// Call sends a message of a type, and reads the answer into out unless that is nil. Errors speak of the node as "it". After one
+// that is no [RemoteError], the node may have done it all the same.
+func (c *Channel) Call(ctx context.Context, to *node.Node, kind string, in, out any) error {
 	keys := c.cfg.Keys()
 	key := keys.ChannelKey(keys.Sealing())
 	switch {
@@ -36,43 +36,43 @@ func (c *Channel) Ask(ctx context.Context, to *node.Node, kind string, in, out a
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
 	defer cancel()
-	way := &http.Transport{
+	transport := &http.Transport{
 		DialContext:        func(context.Context, string, string) (net.Conn, error) { return c.cfg.Dial(ctx, to) },
 		DisableCompression: true, MaxResponseHeaderBytes: 64 << 10,
 	}
-	defer way.CloseIdleConnections()
+	defer transport.CloseIdleConnections()
 
-	challenge, err := post(ctx, way, to, nil)
+	challenge, err := post(ctx, transport, to, nil)
 	if err != nil {
 		return err
 	}
 	if len(challenge) != challengeSize {
 		return fmt.Errorf("the server at %v is not an agent", to.Addr)
 	}
-	head := append([]byte{keys.Sealing()}, challenge...)
-	sealed, err := Seal(key, slices.Concat(c.cfg.Self[:], []byte{byte(len(kind))}, []byte(kind), body), askOf(to.ID, head))
+	header := append([]byte{keys.Sealing()}, challenge...)
+	sealed, err := Seal(key, slices.Concat(c.cfg.Self[:], []byte{byte(len(kind))}, []byte(kind), body), requestContext(to.ID, header))
 	if err != nil {
 		return err
 	}
-	answer, err := post(ctx, way, to, append(head, sealed...))
+	response, err := post(ctx, transport, to, append(header, sealed...))
 	if err != nil {
 		return err
 	}
-	switch text, ok := Open(key, answer, AnswerTo(sealed)); {
+	switch text, ok := Open(key, response, ResponseContext(sealed)); {
 	case !ok || len(text) == 0:
 		return fmt.Errorf("the response from %v failed authentication", to.Addr)
-	case text[0] != done:
-		return Refusal(text[1:min(len(text), 1<<10)])
+	case text[0] != resultOK:
+		return RemoteError(text[1:min(len(text), 1<<10)])
 	case out != nil:
 		return json.Unmarshal(text[1:], out)
 	}
 	return nil
 }
 
-// statuses says what those mean that are not sealed. Anybody may have sent the body of one, so that is not shown.
-var statuses = map[int]string{
+// statusMessages says what those mean that are not sealed. Anybody may have sent the body of one, so that is not shown.
+var statusMessages = map[int]string{
 	http.StatusMisdirectedRequest: "the remote agent is too old for this, " +
 		"or its gossip.accept or listen.peers excludes this host",
 	http.StatusPreconditionFailed: `the remote agent does not enforce keys: ` +
@@ -85,21 +85,21 @@ var statuses = map[int]string{
 	http.StatusRequestEntityTooLarge: "the message is too large for the remote agent",
 }
 
-func post(ctx context.Context, way *http.Transport, to *node.Node, body []byte) ([]byte, error) {
+func post(ctx context.Context, transport *http.Transport, to *node.Node, body []byte) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+to.Addr.String()+"/", bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
 	req.Header.Set("Backhand-Hop", "channel")
 	req.Header.Set("User-Agent", "backhand-channel")
-	res, err := way.RoundTrip(req)
+	res, err := transport.RoundTrip(req)
 	if err != nil {
 		return nil, fmt.Errorf("no response from %v: %w", to.Addr, err)
 	}
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusOK {
-		return nil, errors.New(cmp.Or(statuses[res.StatusCode],
+		return nil, errors.New(cmp.Or(statusMessages[res.StatusCode],
 			fmt.Sprintf("%v responded with status %d", to.Addr, res.StatusCode)))
 	}
-	return io.ReadAll(io.LimitReader(res.Body, maxMessage))
+	return io.ReadAll(io.LimitReader(res.Body, maxMessageBytes))
 }

@@ -27,47 +27,47 @@ func (c *Channel) respond(w http.ResponseWriter, r *http.Request) (body []byte, 
 	switch {
 	case r.Method != http.MethodPost || r.ContentLength < 0:
 		return nil, http.StatusBadRequest
-	case !c.InForce():
+	case !c.Enabled():
 		return nil, http.StatusPreconditionFailed
-	case r.ContentLength > maxMessage:
+	case r.ContentLength > maxMessageBytes:
 		return nil, http.StatusRequestEntityTooLarge
 	case r.ContentLength == 0:
-		return c.challenges.next(), http.StatusOK
+		return c.challenges.issue(), http.StatusOK
 	}
 	select {
-	case c.busy <- struct{}{}:
-		defer func() { <-c.busy }()
+	case c.slots <- struct{}{}:
+		defer func() { <-c.slots }()
 	default:
 		return nil, http.StatusServiceUnavailable
 	}
-	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(patience)) // else the listener's own holds
-	message, err := io.ReadAll(io.LimitReader(r.Body, maxMessage))
-	if err != nil || len(message) < headSize {
+	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(exchangeTimeout)) // else the listener's own holds
+	message, err := io.ReadAll(io.LimitReader(r.Body, maxMessageBytes))
+	if err != nil || len(message) < headerSize {
 		return nil, http.StatusBadRequest
 	}
-	head, sealed := message[:headSize], message[headSize:]
-	key := c.cfg.Keys().ChannelKey(head[0])
-	text, ok := Open(key, sealed, askOf(c.cfg.Self, head))
+	header, sealed := message[:headerSize], message[headerSize:]
+	key := c.cfg.Keys().ChannelKey(header[0])
+	text, ok := Open(key, sealed, requestContext(c.cfg.Self, header))
 	if !ok {
 		return nil, http.StatusForbidden
 	}
-	if !c.challenges.use(head[1:]) {
+	if !c.challenges.redeem(header[1:]) {
 		return nil, http.StatusGone
 	}
 	from, _ := netip.ParseAddrPort(r.RemoteAddr) // none is no node's
-	result := done
-	answer, err := c.answer(text, from.Addr().Unmap())
+	result := resultOK
+	response, err := c.dispatch(text, from.Addr().Unmap())
 	if err != nil {
-		result, answer = refused, []byte(err.Error())
+		result, response = resultRejected, []byte(err.Error())
 	}
-	if body, err = Seal(key, append([]byte{result}, answer...), AnswerTo(sealed)); err != nil {
+	if body, err = Seal(key, append([]byte{result}, response...), ResponseContext(sealed)); err != nil {
 		return nil, http.StatusInternalServerError
 	}
 	return body, http.StatusOK
 }
 
-// answer does what a message that was opened asks for.
-func (c *Channel) answer(text []byte, source netip.Addr) ([]byte, error) {
+// dispatch does what a message that was opened asks for.
+func (c *Channel) dispatch(text []byte, source netip.Addr) ([]byte, error) {
 	const kindAt = len(node.ID{}) + 1
 	if len(text) < kindAt || len(text) < kindAt+int(text[kindAt-1]) {
 		return nil, errors.New("the remote agent cannot parse the message")
@@ -81,10 +81,10 @@ func (c *Channel) answer(text []byte, source netip.Addr) ([]byte, error) {
 	case from.Addr.Addr().Unmap() != source:
 		return nil, fmt.Errorf("the message came from %v but this node announces %v: "+
 			"NAT between agents is not supported", source, from.Addr.Addr())
-	case c.types[kind] == nil:
+	case c.handlers[kind] == nil:
 		return nil, fmt.Errorf("the remote agent does not support message type %q: upgrade it", kind)
 	}
-	out, err := c.types[kind](from, text[bodyAt:])
+	out, err := c.handlers[kind](from, text[bodyAt:])
 	if err != nil {
 		return nil, err
 	}

@@ -13,29 +13,29 @@ import (
 	"backhand/status"
 )
 
-// Part is one subject of an agent. It embeds [Plain], and has only those methods of its own that it needs.
+// Component is one subject of an agent. It embeds [Base], and has only those methods of its own that it needs.
 //
 // All methods but Run and Show, and Commit and Undo, are called one at a time, so what only they touch needs no lock.
-type Part interface {
+type Component interface {
 	// Prepare makes and opens all that the file asks for and that can fail. old is the file in use, or nil at the start, when a part
 	// should rather do without something, and mend it later, than fail. After an error nothing stays open.
 	Prepare(old, cfg *config.Config) (Change, error)
 	// Run is started after the first Commit. It may go on until the context ends.
 	Run(ctx context.Context)
-	// Mend is called every few seconds, to make up for what could not be done when it was due.
-	Mend(g *Group)
+	// Repair is called every few seconds, to make up for what could not be done when it was due.
+	Repair(g *Group)
 	// Leave tells others that the agent is about to stop, and returns for how long it must go on until they have heard it.
 	Leave(ctx context.Context) time.Duration
 	// Drain takes no new work, and waits for what is under way, or until the context ends. All parts drain at the same time.
 	Drain(ctx context.Context)
-	// Show adds to what the map and the metrics tell. It is called at any time.
-	Show(info *status.Info, now time.Time)
+	// AddStatus adds to what the map and the metrics tell. It is called at any time.
+	AddStatus(info *status.Info, now time.Time)
 
 	// HandOver leaves to the process that an upgrade has started what the part has and knows, and lets go of what only one can
 	// have. If that process fails, resume is called; it may be nil.
-	HandOver(e *upgrade.Estate) (resume func())
+	HandOver(e *upgrade.Handover) (resume func())
 	// TakeOver is called in that process, before the first Prepare. The estate is empty once all parts have started.
-	TakeOver(e *upgrade.Estate)
+	TakeOver(e *upgrade.Handover)
 	// Retire is called in place of Leave when that process serves, for all parts at the same time. It reports whether the part has
 	// something to finish; else it is ended now.
 	Retire(ctx context.Context) (stays bool)
@@ -49,41 +49,41 @@ type Change struct {
 	Undo func()
 }
 
-// Plain is a part that does nothing.
-type Plain struct{}
+// Base is a part that does nothing.
+type Base struct{}
 
-// Prepare implements [Part].
-func (Plain) Prepare(_, _ *config.Config) (Change, error) { return Change{}, nil }
+// Prepare implements [Component].
+func (Base) Prepare(_, _ *config.Config) (Change, error) { return Change{}, nil }
 
-// Run implements [Part].
-func (Plain) Run(context.Context) {}
+// Run implements [Component].
+func (Base) Run(context.Context) {}
 
-// Mend implements [Part].
-func (Plain) Mend(*Group) {}
+// Repair implements [Component].
+func (Base) Repair(*Group) {}
 
-// Leave implements [Part].
-func (Plain) Leave(context.Context) time.Duration { return 0 }
+// Leave implements [Component].
+func (Base) Leave(context.Context) time.Duration { return 0 }
 
-// Drain implements [Part].
-func (Plain) Drain(context.Context) {}
+// Drain implements [Component].
+func (Base) Drain(context.Context) {}
 
-// Show implements [Part].
-func (Plain) Show(*status.Info, time.Time) {}
+// AddStatus implements [Component].
+func (Base) AddStatus(*status.Info, time.Time) {}
 
-// HandOver implements [Part].
-func (Plain) HandOver(*upgrade.Estate) (resume func()) { return nil }
+// HandOver implements [Component].
+func (Base) HandOver(*upgrade.Handover) (resume func()) { return nil }
 
-// TakeOver implements [Part].
-func (Plain) TakeOver(*upgrade.Estate) {}
+// TakeOver implements [Component].
+func (Base) TakeOver(*upgrade.Handover) {}
 
-// Retire implements [Part].
-func (Plain) Retire(context.Context) (stays bool) { return false }
+// Retire implements [Component].
+func (Base) Retire(context.Context) (keepRunning bool) { return false }
 
 // Loop returns a part that only runs.
-func Loop(run func(context.Context)) Part { return &loop{run: run} }
+func Loop(run func(context.Context)) Component { return &loop{run: run} }
 
 type loop struct {
-	Plain
+	Base
 	run func(context.Context)
 }
 

@@ -32,7 +32,7 @@ func (g *Group) Go(f func(context.Context)) (stop func()) {
 	return cancel
 }
 
-func (g *Group) end() {
+func (g *Group) stop() {
 	g.cancel()
 	g.wg.Wait()
 }

@@ -12,7 +12,7 @@ import (
 
 // teller says what is done with it.
 type teller struct {
-	Plain
+	Base
 	name  string
 	said  *[]string
 	fails error
@@ -33,7 +33,7 @@ func (p *teller) Run(ctx context.Context) {
 
 func (p *teller) Leave(context.Context) time.Duration { return p.heard }
 
-func TestPartsComeInOrderAndGoTheOtherWay(t *testing.T) {
+func TestComponentsStartInOrderAndStopInReverse(t *testing.T) {
 	var said []string
 	a, b, c := &teller{name: "a", said: &said}, &teller{name: "b", said: &said, heard: time.Second}, &teller{name: "c", said: &said}
 	list := NewList(a, b, c)
@@ -60,6 +60,6 @@ func TestPartsComeInOrderAndGoTheOtherWay(t *testing.T) {
 	if got := list.Leave(t.Context()); got != b.heard {
 		t.Errorf("everybody has heard after %v, want the time of the slowest", got)
 	}
-	list.End()
+	list.Stop()
 	did("the end, of each once", "end c, end b, end a")
 }

@@ -9,17 +9,17 @@ import (
 	"backhand/status"
 )
 
-// Notices are what has gone wrong since the start and still holds: each is on the map and a metric until it is over. Its methods
+// Problems are what has gone wrong since the start and still holds: each is on the map and a metric until it is over. Its methods
 // may be called by any number of goroutines.
-type Notices struct {
-	mu  sync.Mutex
-	all []notice // the oldest first
+type Problems struct {
+	mu     sync.Mutex
+	active []activeProblem // the oldest first
 }
 
-type notice struct {
+type activeProblem struct {
 	status.Finding
-	about string    // of several of one kind: which one, such as a file; "": there is but one
-	until time.Time // when it is over by itself; zero: never
+	subject string    // of several of one kind: which one, such as a file; "": there is but one
+	expires time.Time // when it is over by itself; zero: never
 }
 
 // NewFinding returns a finding whose text is the problem followed by the remedy. A zero since
@@ -28,79 +28,79 @@ func NewFinding(kind, problem, remedy string, since time.Time) status.Finding {
 	return status.Finding{Kind: kind, Text: problem + "; " + remedy, Remedy: remedy, Since: since}
 }
 
-// Say records a problem and its remedy, replacing any earlier one with the same kind and subject.
-func (n *Notices) Say(kind, about, problem, remedy string, now time.Time) {
-	n.put(notice{Finding: NewFinding(kind, problem, remedy, now), about: about})
+// Report records a problem and its remedy, replacing any earlier one with the same kind and subject.
+func (n *Problems) Report(kind, subject, problem, remedy string, now time.Time) {
+	n.put(activeProblem{Finding: NewFinding(kind, problem, remedy, now), subject: subject})
 }
 
-// SayUntil records a problem that has already ended but stays visible until the given time.
-func (n *Notices) SayUntil(until time.Time, kind, problem, remedy string, since time.Time) {
-	n.put(notice{Finding: NewFinding(kind, problem, remedy, since), until: until})
+// ReportUntil records a problem that has already ended but stays visible until the given time.
+func (n *Problems) ReportUntil(until time.Time, kind, problem, remedy string, since time.Time) {
+	n.put(activeProblem{Finding: NewFinding(kind, problem, remedy, since), expires: until})
 }
 
-func (n *Notices) put(v notice) {
+func (n *Problems) put(v activeProblem) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if i := n.find(v.Kind, v.about); i >= 0 {
-		if v.until.IsZero() {
-			v.Since = n.all[i].Since
+	if i := n.find(v.Kind, v.subject); i >= 0 {
+		if v.expires.IsZero() {
+			v.Since = n.active[i].Since
 		}
-		n.all[i] = v
+		n.active[i] = v
 		return
 	}
-	n.all = append(n.all, v)
+	n.active = append(n.active, v)
 }
 
-// Over notes that all is well again, and reports whether it was not.
-func (n *Notices) Over(kind, about string) bool {
+// Resolve notes that all is well again, and reports whether it was not.
+func (n *Problems) Resolve(kind, subject string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	i := n.find(kind, about)
+	i := n.find(kind, subject)
 	if i < 0 {
 		return false
 	}
-	n.all = slices.Delete(n.all, i, i+1)
+	n.active = slices.Delete(n.active, i, i+1)
 	return true
 }
 
 // Has reports whether something is wrong with it.
-func (n *Notices) Has(kind, about string) bool {
+func (n *Problems) Has(kind, subject string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.find(kind, about) >= 0
+	return n.find(kind, subject) >= 0
 }
 
-// Keep forgets what is about others than those that are still there.
-func (n *Notices) Keep(kind string, there func(about string) bool) {
+// Retain forgets what is about others than those that are still there.
+func (n *Problems) Retain(kind string, keep func(subject string) bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.all = slices.DeleteFunc(n.all, func(o notice) bool { return o.Kind == kind && !there(o.about) })
+	n.active = slices.DeleteFunc(n.active, func(o activeProblem) bool { return o.Kind == kind && !keep(o.subject) })
 }
 
 // find is called with mu held.
-func (n *Notices) find(kind, about string) int {
-	return slices.IndexFunc(n.all, func(o notice) bool { return o.Kind == kind && o.about == about })
+func (n *Problems) find(kind, subject string) int {
+	return slices.IndexFunc(n.active, func(o activeProblem) bool { return o.Kind == kind && o.subject == subject })
 }
 
 // List returns what holds at that time.
-func (n *Notices) List(now time.Time) (all []status.Finding) {
+func (n *Problems) List(now time.Time) (all []status.Finding) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.all = slices.DeleteFunc(n.all, func(o notice) bool { return !o.until.IsZero() && !now.Before(o.until) })
-	for _, o := range n.all {
+	n.active = slices.DeleteFunc(n.active, func(o activeProblem) bool { return !o.expires.IsZero() && !now.Before(o.expires) })
+	for _, o := range n.active {
 		all = append(all, o.Finding)
 	}
 	return all
 }
 
-// Trouble logs when something starts to go wrong, and when it is over, instead of once a second.
-type Trouble struct {
-	mu   sync.Mutex
-	last string
+// ErrorLog logs when something starts to go wrong, and when it is over, instead of once a second.
+type ErrorLog struct {
+	mu      sync.Mutex
+	lastErr string
 }
 
-// Note takes in how it is now.
-func (t *Trouble) Note(log *slog.Logger, what string, err error) {
+// Record takes in how it is now.
+func (t *ErrorLog) Record(log *slog.Logger, msg string, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	text := ""
@@ -108,10 +108,10 @@ func (t *Trouble) Note(log *slog.Logger, what string, err error) {
 		text = err.Error()
 	}
 	switch {
-	case text != "" && t.last == "":
-		log.Warn(what, "err", err)
-	case text == "" && t.last != "":
-		log.Info("recovered", "after", what)
+	case text != "" && t.lastErr == "":
+		log.Warn(msg, "err", err)
+	case text == "" && t.lastErr != "":
+		log.Info("recovered", "after", msg)
 	}
-	t.last = text
+	t.lastErr = text
 }

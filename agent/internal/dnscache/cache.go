@@ -20,278 +20,278 @@ type Resolver interface {
 }
 
 const (
-	// fresh is how old an answer may be before the name is asked for again, while connections are made. A busy one is asked for
+	// refreshInterval is how old an answer may be before the name is asked for again, while connections are made. A busy one is asked for
 	// behind them, and one that has not been for twice as long before the next, which waits for the answer for soon at most.
-	fresh = 5 * time.Second
-	soon  = 250 * time.Millisecond
-	// again is the pause after an answer that did not help.
-	again = time.Second
-	// lookupTime is how long a lookup may take. A resolver waits for 5 s for each name server, as a rule.
-	lookupTime = 20 * time.Second
-	// keptEvery is how often the names of Keep are asked for while nobody connects, keptMost how many of them at a time.
-	keptEvery = 30 * time.Second
-	keptMost  = 16
-	// follow is for how long connections go on to be used after their address was last among those of the name. Some name servers
+	refreshInterval = 5 * time.Second
+	fallbackDelay   = 250 * time.Millisecond
+	// retryDelay is the pause after an answer that did not help.
+	retryDelay = time.Second
+	// lookupTimeout is how long a lookup may take. A resolver waits for 5 s for each name server, as a rule.
+	lookupTimeout = 20 * time.Second
+	// pinnedRefreshInterval is how often the names of Keep are asked for while nobody connects, keptMost how many of them at a time.
+	pinnedRefreshInterval = 30 * time.Second
+	maxPinnedLookups      = 16
+	// staleAddrGrace is for how long connections go on to be used after their address was last among those of the name. Some name servers
 	// tell ever other ones of many.
-	follow = 2 * fresh
-	// avoid is for how long an address is tried after the others because it did not answer.
-	avoid = 10 * time.Second
-	// gone is for how long a name server must say that a name does not exist. One that has just started may say so of all.
-	gone = 3 * time.Second
+	staleAddrGrace = 2 * refreshInterval
+	// failedAddrPenalty is for how long an address is tried after the others because it did not answer.
+	failedAddrPenalty = 10 * time.Second
+	// notFoundGrace is for how long a name server must say that a name does not exist. One that has just started may say so of all.
+	notFoundGrace = 3 * time.Second
 
-	mostNames     = 4096 // those that were not used for longest are forgotten
-	mostAddresses = 256  // of a name
+	maxNames        = 4096 // those that were not used for longest are forgotten
+	maxAddrsPerName = 256  // of a name
 )
 
-// Book knows the addresses of names. Its methods may be called by any number of goroutines.
-type Book struct {
+// Cache knows the addresses of names. Its methods may be called by any number of goroutines.
+type Cache struct {
 	resolver Resolver
 	log      *slog.Logger
 	ctx      context.Context // of lookups
-	end      context.CancelFunc
+	cancel   context.CancelFunc
 	lookups  sync.WaitGroup
 
-	mu       sync.Mutex
-	names    map[string]*name
-	behind   int      // lookups that are under way because of Keep
-	troubled bool     // some name cannot be looked up, which was said
-	unsaid   []func() // lines for the log, which are written without mu: it may hold us up
-	closed   bool
+	mu            sync.Mutex
+	entries       map[string]*entry
+	pinnedLookups int      // lookups that are under way because of Keep
+	failing       bool     // some name cannot be looked up, which was said
+	pendingLogs   []func() // lines for the log, which are written without mu: it may hold us up
+	closed        bool
 }
 
-// name is what is known of one. Only with mu held it is read or changed.
-type name struct {
-	host string
-	kept bool // see Keep
-	used time.Time
+// entry is what is known of one. Only with mu held it is read or changed.
+type entry struct {
+	host     string
+	pinned   bool // see Keep
+	lastUsed time.Time
 
-	addrs  []netip.Addr // as they were last told
-	places map[netip.Addr]place
-	turn   int // how often addresses were asked for
+	addrs      []netip.Addr // as they were last told
+	addrStates map[netip.Addr]addrState
+	rotation   int // how often addresses were asked for
 
-	asking   chan struct{} // closed when the answer is there; nil: none is awaited
-	begun    time.Time     // when it was asked for
-	asked    time.Time     // when the last lookup ended
-	answered time.Time     // when it last told addresses
-	err      error         // of the last lookup
-	since    time.Time     // when its result was first like the last one's
+	lookupDone  chan struct{} // closed when the answer is there; nil: none is awaited
+	lookupStart time.Time     // when it was asked for
+	lastLookup  time.Time     // when the last lookup ended
+	lastSuccess time.Time     // when it last told addresses
+	err         error         // of the last lookup
+	resultSince time.Time     // when its result was first like the last one's
 }
 
-// place is what is known of an address.
-type place struct {
-	told   time.Time // when it was last among those of the name
-	failed time.Time // when it last did not answer
+// addrState is what is known of an address.
+type addrState struct {
+	lastSeen   time.Time // when it was last among those of the name
+	lastFailed time.Time // when it last did not answer
 }
 
 // New returns a book that asks a resolver; nil is that of this host.
-func New(r Resolver, log *slog.Logger) *Book {
+func New(r Resolver, log *slog.Logger) *Cache {
 	if r == nil {
-		r = system{}
+		r = systemResolver{}
 	}
-	b := &Book{resolver: r, log: log, names: map[string]*name{}}
-	b.ctx, b.end = context.WithCancel(context.Background())
-	return b
+	c := &Cache{resolver: r, log: log, entries: map[string]*entry{}}
+	c.ctx, c.cancel = context.WithCancel(context.Background())
+	return c
 }
 
-// Keep says which hosts are always to be known, whether anybody connects to them or not. Addresses among them do not count.
-func (b *Book) Keep(hosts []string) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, n := range b.names {
-		n.kept = false
+// Pin says which hosts are always to be known, whether anybody connects to them or not. Addresses among them do not count.
+func (c *Cache) Pin(hosts []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, n := range c.entries {
+		n.pinned = false
 	}
 	for _, host := range hosts {
 		if _, err := netip.ParseAddr(host); err != nil && host != "" {
-			b.name(host).kept = true
+			c.entryFor(host).pinned = true
 		}
 	}
 }
 
 // Run asks for the names of Keep again and again, until the context ends. Then it waits until no lookup is under way any more; none
 // begins after it.
-func (b *Book) Run(ctx context.Context) {
+func (c *Cache) Run(ctx context.Context) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for ctx.Err() == nil {
-		b.askKept()
+		c.refreshPinned()
 		select {
 		case <-ctx.Done():
 		case <-tick.C:
 		}
 	}
-	b.Close()
+	c.Close()
 }
 
 // Close ends all lookups, and returns when they have ended.
-func (b *Book) Close() {
-	b.mu.Lock()
-	b.closed = true
-	b.mu.Unlock()
-	b.end()
-	b.lookups.Wait()
+func (c *Cache) Close() {
+	c.mu.Lock()
+	c.closed = true
+	c.mu.Unlock()
+	c.cancel()
+	c.lookups.Wait()
 }
 
-func (b *Book) askKept() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (c *Cache) refreshPinned() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	now := time.Now()
-	for _, n := range b.names {
-		if b.behind >= keptMost {
+	for _, n := range c.entries {
+		if c.pinnedLookups >= maxPinnedLookups {
 			return
 		}
-		if n.kept && n.asking == nil && now.Sub(n.asked) >= keptEvery {
-			b.behind++
-			b.ask(n, func() { b.behind-- })
+		if n.pinned && n.lookupDone == nil && now.Sub(n.lastLookup) >= pinnedRefreshInterval {
+			c.pinnedLookups++
+			c.startLookup(n, func() { c.pinnedLookups-- })
 		}
 	}
 }
 
-// name returns what is known of a host. mu is held.
-func (b *Book) name(host string) *name {
-	n := b.names[host]
+// entryFor returns what is known of a host. mu is held.
+func (c *Cache) entryFor(host string) *entry {
+	n := c.entries[host]
 	if n == nil {
-		if len(b.names) >= mostNames {
-			b.forget()
+		if len(c.entries) >= maxNames {
+			c.evictOldest()
 		}
-		n = &name{host: host, places: map[netip.Addr]place{}}
-		b.names[host] = n
+		n = &entry{host: host, addrStates: map[netip.Addr]addrState{}}
+		c.entries[host] = n
 	}
-	n.used = time.Now()
+	n.lastUsed = time.Now()
 	return n
 }
 
-// forget drops the name that was not used for longest, but none of Keep.
-func (b *Book) forget() {
-	var oldest *name
-	for _, n := range b.names {
-		if !n.kept && (oldest == nil || n.used.Before(oldest.used)) {
+// evictOldest drops the name that was not used for longest, but none of Keep.
+func (c *Cache) evictOldest() {
+	var oldest *entry
+	for _, n := range c.entries {
+		if !n.pinned && (oldest == nil || n.lastUsed.Before(oldest.lastUsed)) {
 			oldest = n
 		}
 	}
 	if oldest != nil {
-		delete(b.names, oldest.host)
+		delete(c.entries, oldest.host)
 	}
 }
 
-// ask looks a name up in the background, unless that is under way; done is called at its end with mu held, as now.
-func (b *Book) ask(n *name, done func()) {
-	if n.asking != nil || b.closed {
+// startLookup looks a name up in the background, unless that is under way; done is called at its end with mu held, as now.
+func (c *Cache) startLookup(n *entry, done func()) {
+	if n.lookupDone != nil || c.closed {
 		return
 	}
-	n.asking, n.begun = make(chan struct{}), time.Now()
-	b.lookups.Go(func() {
-		ctx, cancel := context.WithTimeout(b.ctx, lookupTime)
+	n.lookupDone, n.lookupStart = make(chan struct{}), time.Now()
+	c.lookups.Go(func() {
+		ctx, cancel := context.WithTimeout(c.ctx, lookupTimeout)
 		defer cancel()
-		addrs, err := b.resolver.LookupNetIP(ctx, "ip", n.host)
-		b.mu.Lock()
-		if b.ctx.Err() == nil {
-			b.learn(n, addrs, err, time.Now())
+		addrs, err := c.resolver.LookupNetIP(ctx, "ip", n.host)
+		c.mu.Lock()
+		if c.ctx.Err() == nil {
+			c.recordLookup(n, addrs, err, time.Now())
 		}
-		close(n.asking)
-		n.asking = nil
+		close(n.lookupDone)
+		n.lookupDone = nil
 		if done != nil {
 			done()
 		}
-		lines := b.unsaid
-		b.unsaid = nil
-		b.mu.Unlock()
+		lines := c.pendingLogs
+		c.pendingLogs = nil
+		c.mu.Unlock()
 		for _, line := range lines {
 			line()
 		}
 	})
 }
 
-// learn notes the answer to a lookup.
-func (b *Book) learn(n *name, addrs []netip.Addr, err error, now time.Time) {
+// recordLookup notes the answer to a lookup.
+func (c *Cache) recordLookup(n *entry, addrs []netip.Addr, err error, now time.Time) {
 	if err == nil && len(addrs) == 0 {
 		err = &net.DNSError{Err: "no address", Name: n.host, IsNotFound: true}
 	}
-	n.asked = now
-	if err == nil || n.err == nil || notFound(err) != notFound(n.err) {
-		n.since = now
+	n.lastLookup = now
+	if err == nil || n.err == nil || isNotFound(err) != isNotFound(n.err) {
+		n.resultSince = now
 	}
 	n.err = err
-	b.sayTrouble(n)
+	c.logFailureChange(n)
 	if err == nil {
-		n.answered = now
-		n.tell(addrs, now)
+		n.lastSuccess = now
+		n.setAddrs(addrs, now)
 		return
 	}
-	if notFound(err) && now.Sub(n.since) >= gone && len(n.addrs) > 0 {
-		b.say(b.log.Warn, "host name no longer exists; no longer using its last known addresses",
+	if isNotFound(err) && now.Sub(n.resultSince) >= notFoundGrace && len(n.addrs) > 0 {
+		c.queueLog(c.log.Warn, "host name no longer exists; no longer using its last known addresses",
 			"name", n.host, "addresses", n.addrs)
 		n.addrs = nil
-		clear(n.places)
+		clear(n.addrStates)
 	}
 }
 
-func (b *Book) say(log func(string, ...any), text string, args ...any) {
-	b.unsaid = append(b.unsaid, func() { log(text, args...) })
+func (c *Cache) queueLog(log func(string, ...any), text string, args ...any) {
+	c.pendingLogs = append(c.pendingLogs, func() { log(text, args...) })
 }
 
-// sayTrouble logs it when the first name cannot be looked up any more, and when all can be again.
-func (b *Book) sayTrouble(n *name) {
-	troubled := false
-	for _, o := range b.names {
-		troubled = troubled || o.troubled()
+// logFailureChange logs it when the first name cannot be looked up any more, and when all can be again.
+func (c *Cache) logFailureChange(n *entry) {
+	failing := false
+	for _, o := range c.entries {
+		failing = failing || o.isFailing()
 	}
-	if troubled == b.troubled {
+	if failing == c.failing {
 		return
 	}
-	b.troubled = troubled
-	if troubled {
-		b.say(b.log.Warn, "DNS lookup failed; using the last known addresses for every name that fails",
+	c.failing = failing
+	if failing {
+		c.queueLog(c.log.Warn, "DNS lookup failed; using the last known addresses for every name that fails",
 			"name", n.host,
 			"addresses", n.addrs, "err", n.err)
 	} else {
-		b.say(b.log.Info, "DNS lookups work again")
+		c.queueLog(c.log.Info, "DNS lookups work again")
 	}
 }
 
-// troubled reports whether no name server answers for the name.
-func (n *name) troubled() bool { return n.err != nil && !notFound(n.err) }
+// isFailing reports whether no name server answers for the name.
+func (n *entry) isFailing() bool { return n.err != nil && !isNotFound(n.err) }
 
-// tell takes over the addresses of an answer.
-func (n *name) tell(addrs []netip.Addr, now time.Time) {
-	n.addrs = make([]netip.Addr, 0, min(len(addrs), mostAddresses))
+// setAddrs takes over the addresses of an answer.
+func (n *entry) setAddrs(addrs []netip.Addr, now time.Time) {
+	n.addrs = make([]netip.Addr, 0, min(len(addrs), maxAddrsPerName))
 	for _, a := range addrs {
-		if a = a.Unmap(); !slices.Contains(n.addrs, a) && len(n.addrs) < mostAddresses {
+		if a = a.Unmap(); !slices.Contains(n.addrs, a) && len(n.addrs) < maxAddrsPerName {
 			n.addrs = append(n.addrs, a)
-			n.places[a] = place{told: now, failed: n.places[a].failed}
+			n.addrStates[a] = addrState{lastSeen: now, lastFailed: n.addrStates[a].lastFailed}
 		}
 	}
-	for a, p := range n.places {
-		if now.Sub(p.told) >= follow {
-			delete(n.places, a)
+	for a, p := range n.addrStates {
+		if now.Sub(p.lastSeen) >= staleAddrGrace {
+			delete(n.addrStates, a)
 		}
 	}
 }
 
-// notFound reports whether a name server has said that there is no such name.
-func notFound(err error) bool {
+// isNotFound reports whether a name server has said that there is no such name.
+func isNotFound(err error) bool {
 	e, ok := errors.AsType[*net.DNSError](err)
 	return ok && e.IsNotFound
 }
 
-// find returns the addresses of a host in the order in which they are to be tried, at least one. It waits for the name server only if
+// resolve returns the addresses of a host in the order in which they are to be tried, at least one. It waits for the name server only if
 // none are known, or they are old.
-func (b *Book) find(ctx context.Context, host string) ([]netip.Addr, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	n, now := b.name(host), time.Now()
+func (c *Cache) resolve(ctx context.Context, host string) ([]netip.Addr, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	n, now := c.entryFor(host), time.Now()
 	known := len(n.addrs) > 0
-	if age := now.Sub(n.asked); n.err != nil && age < again || n.err == nil && known && age < fresh {
-		return n.order(now)
+	if age := now.Sub(n.lastLookup); n.err != nil && age < retryDelay || n.err == nil && known && age < refreshInterval {
+		return n.dialOrder(now)
 	}
-	b.ask(n, nil)
+	c.startLookup(n, nil)
 	switch {
-	case n.asking == nil: // the book is closed
+	case n.lookupDone == nil: // the book is closed
 	case !known:
-		b.await(ctx, n)
-	case n.err == nil && now.Sub(n.answered) >= 2*fresh:
-		limited, cancel := context.WithDeadline(ctx, n.begun.Add(soon)) // of a server that is slow, nobody waits again
+		c.waitForLookup(ctx, n)
+	case n.err == nil && now.Sub(n.lastSuccess) >= 2*refreshInterval:
+		limited, cancel := context.WithDeadline(ctx, n.lookupStart.Add(fallbackDelay)) // of a server that is slow, nobody waits again
 		defer cancel()
-		b.await(limited, n)
+		c.waitForLookup(limited, n)
 	}
 	if len(n.addrs) == 0 && n.err == nil {
 		return nil, &net.DNSError{
@@ -299,23 +299,23 @@ func (b *Book) find(ctx context.Context, host string) ([]netip.Addr, error) {
 			Name: host, IsTimeout: true,
 		}
 	}
-	return n.order(now)
+	return n.dialOrder(now)
 }
 
-// await waits for the answer that is awaited, with mu free in between.
-func (b *Book) await(ctx context.Context, n *name) {
-	asking := n.asking
-	b.mu.Unlock()
-	defer b.mu.Lock()
+// waitForLookup waits for the answer that is awaited, with mu free in between.
+func (c *Cache) waitForLookup(ctx context.Context, n *entry) {
+	done := n.lookupDone
+	c.mu.Unlock()
+	defer c.mu.Lock()
 	select {
-	case <-asking:
+	case <-done:
 	case <-ctx.Done():
 	}
 }
 
-// order returns the addresses as they are to be tried, or why there are none. Each of those of the preferred family has its turn to be
+// dialOrder returns the addresses as they are to be tried, or why there are none. Each of those of the preferred family has its turn to be
 // the first, the first of the other family comes second, and those that did not answer lately are the last.
-func (n *name) order(now time.Time) ([]netip.Addr, error) {
+func (n *entry) dialOrder(now time.Time) ([]netip.Addr, error) {
 	if len(n.addrs) == 0 {
 		return nil, n.err
 	}
@@ -323,70 +323,70 @@ func (n *name) order(now time.Time) ([]netip.Addr, error) {
 	if lead < 0 {
 		lead = len(n.addrs)
 	}
-	first := n.turn % lead
-	n.turn++
+	first := n.rotation % lead
+	n.rotation++
 	out := slices.Concat(n.addrs[first:lead], n.addrs[:first], n.addrs[lead:])
 	if lead > 1 && lead < len(out) {
 		other := out[lead]
 		out = slices.Insert(slices.Delete(out, lead, lead+1), 1, other)
 	}
 	failed := func(a netip.Addr) int {
-		if p := n.places[a]; !p.failed.IsZero() && now.Sub(p.failed) < avoid {
+		if p := n.addrStates[a]; !p.lastFailed.IsZero() && now.Sub(p.lastFailed) < failedAddrPenalty {
 			return 1
 		}
 		return 0
 	}
-	slices.SortStableFunc(out, func(a, b netip.Addr) int { return failed(a) - failed(b) })
+	slices.SortStableFunc(out, func(a, c netip.Addr) int { return failed(a) - failed(c) })
 	return out, nil
 }
 
 // Leads reports whether an address is still one of host:port, so that a connection to it may go on to be used. It does not wait.
-func (b *Book) Leads(addr string, to netip.Addr) bool {
+func (c *Cache) Leads(addr string, to netip.Addr) bool {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
 		return true
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	n, now := b.name(host), time.Now()
-	if now.Sub(n.asked) >= fresh {
-		b.ask(n, nil)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	n, now := c.entryFor(host), time.Now()
+	if now.Sub(n.lastLookup) >= refreshInterval {
+		c.startLookup(n, nil)
 	}
-	_, known := n.places[to.Unmap()]
-	return known || n.answered.IsZero()
+	_, known := n.addrStates[to.Unmap()]
+	return known || n.lastSuccess.IsZero()
 }
 
-// Trouble is a name that cannot be looked up.
-type Trouble struct {
+// Failure is a name that cannot be looked up.
+type Failure struct {
 	Host  string
 	Addrs []netip.Addr // that are used all the same
 	Err   error        // of the last lookup
 	Since time.Time
 }
 
-// Troubles returns the names in use for which no name server answers, by name.
-func (b *Book) Troubles() (out []Trouble) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+// Failures returns the names in use for which no name server answers, by name.
+func (c *Cache) Failures() (out []Failure) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	now := time.Now()
-	for _, n := range b.names {
-		if n.troubled() && (n.kept || now.Sub(n.used) < 2*keptEvery) {
-			out = append(out, Trouble{Host: n.host, Addrs: slices.Clone(n.addrs), Err: n.err, Since: n.since})
+	for _, n := range c.entries {
+		if n.isFailing() && (n.pinned || now.Sub(n.lastUsed) < 2*pinnedRefreshInterval) {
+			out = append(out, Failure{Host: n.host, Addrs: slices.Clone(n.addrs), Err: n.err, Since: n.resultSince})
 		}
 	}
-	slices.SortFunc(out, func(a, b Trouble) int { return strings.Compare(a.Host, b.Host) })
+	slices.SortFunc(out, func(a, c Failure) int { return strings.Compare(a.Host, c.Host) })
 	return out
 }
 
-// system is the resolver of this host.
-type system struct{}
+// systemResolver is the resolver of this host.
+type systemResolver struct{}
 
 // LookupNetIP asks again before it says that a name does not exist: one lookup is several questions, for both families and in each
 // search domain, and Go says so even if some of them got no answer.
-func (system) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
+func (systemResolver) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
 	r := net.DefaultResolver
 	addrs, err := r.LookupNetIP(ctx, network, host)
-	if notFound(err) {
+	if isNotFound(err) {
 		strict := &net.Resolver{PreferGo: r.PreferGo, Dial: r.Dial, StrictErrors: true}
 		return strict.LookupNetIP(ctx, network, host)
 	}

@@ -26,7 +26,7 @@ var (
 type world struct {
 	t   *testing.T
 	log bytes.Buffer
-	*Book
+	*Cache
 
 	mu      sync.Mutex
 	addrs   []string
@@ -43,13 +43,13 @@ type world struct {
 // newWorld must be called in a bubble.
 func newWorld(t *testing.T, addrs ...string) *world {
 	w := &world{t: t, addrs: addrs}
-	w.Book = New(w, slog.New(slog.NewTextHandler(w, nil)))
+	w.Cache = New(w, slog.New(slog.NewTextHandler(w, nil)))
 	return w
 }
 
 // Write takes a line of the log, which may take a while, so that the book must be of use in the meantime.
 func (w *world) Write(line []byte) (int, error) {
-	w.Troubles()
+	w.Failures()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.log.Write(line)
@@ -172,9 +172,9 @@ func TestNameKeepsItsAddressesWhileNoServerAnswers(t *testing.T) {
 		w.change(func() { w.err = errSilent })
 		for range 100 {
 			time.Sleep(7 * time.Second)
-			w.want("10.0.0.1", soon)
+			w.want("10.0.0.1", fallbackDelay)
 		}
-		troubles := w.Troubles()
+		troubles := w.Failures()
 		if len(troubles) != 1 || troubles[0].Host != "app.test" || len(troubles[0].Addrs) != 1 || !errors.Is(troubles[0].Err, errSilent) {
 			t.Errorf("troubles %+v", troubles)
 		}
@@ -182,11 +182,11 @@ func TestNameKeepsItsAddressesWhileNoServerAnswers(t *testing.T) {
 			t.Error("connections to the last address are given up")
 		}
 		w.change(func() { w.err, w.addrs = nil, []string{"10.0.0.2"} })
-		time.Sleep(again)
+		time.Sleep(retryDelay)
 		w.want("10.0.0.1", 0) // and asks behind it
 		synctest.Wait()
 		w.want("10.0.0.2", 0)
-		if troubles := w.Troubles(); troubles != nil {
+		if troubles := w.Failures(); troubles != nil {
 			t.Errorf("still troubles: %+v", troubles)
 		}
 		if n := strings.Count(w.log.String(), "\n"); n != 2 {
@@ -201,13 +201,13 @@ func TestSlowNameServerTakesNoTimeFromConnections(t *testing.T) {
 		w.change(func() { w.slow = 20 * time.Second })
 		for range 50 {
 			time.Sleep(11 * time.Second)
-			w.want("10.0.0.1", soon)
+			w.want("10.0.0.1", fallbackDelay)
 			w.want("10.0.0.1", 0)
 		}
 	}, "10.0.0.1")
 }
 
-func TestNameThatIsGoneIsGone(t *testing.T) {
+func TestNonexistentNameLosesItsAddresses(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.want("10.0.0.1", 0)
 		time.Sleep(time.Minute)
@@ -219,7 +219,7 @@ func TestNameThatIsGoneIsGone(t *testing.T) {
 		time.Sleep(time.Minute)
 		w.change(func() { w.err = errNoName })
 		w.want("10.0.0.1", 0)
-		time.Sleep(gone)
+		time.Sleep(notFoundGrace)
 		w.want("10.0.0.1", 0)
 		synctest.Wait()
 		w.want("no such host", 0)
@@ -234,12 +234,12 @@ func TestNameThatIsGoneIsGone(t *testing.T) {
 			t.Errorf("the name server was asked %d times more at once", w.times()-asked)
 		}
 		w.change(func() { w.err = nil })
-		time.Sleep(again)
+		time.Sleep(retryDelay)
 		w.want("10.0.0.1", 0)
 	}, "10.0.0.1")
 }
 
-func TestBusyNameIsAskedForSeldom(t *testing.T) {
+func TestBusyNameIsRarelyLookedUp(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		for range 6_000 {
 			w.want("10.0.0.1", 0)
@@ -260,7 +260,7 @@ func TestMovedNameIsFollowed(t *testing.T) {
 	}{
 		{"long ago, and the old server is still there", time.Minute, func(*world) {}, 0},
 		{"just now, and the old server refuses", 2 * time.Second, func(w *world) { w.refuse = []string{"10.0.0.1"} }, 0},
-		{"just now, and the old host is gone", 2 * time.Second, func(w *world) { w.silent = []string{"10.0.0.1"} }, soon},
+		{"just now, and the old host is gone", 2 * time.Second, func(w *world) { w.silent = []string{"10.0.0.1"} }, fallbackDelay},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
@@ -277,7 +277,7 @@ func TestMovedNameIsFollowed(t *testing.T) {
 	}
 }
 
-func TestConnectionsAreGivenUpWhenTheirNameHasMoved(t *testing.T) {
+func TestConnectionsAreNotReusedAfterNameMoves(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.want("10.0.0.1", 0)
 		old := netip.MustParseAddr("::ffff:10.0.0.1")
@@ -299,15 +299,15 @@ func TestConnectionsAreGivenUpWhenTheirNameHasMoved(t *testing.T) {
 	}, "10.0.0.1")
 }
 
-func TestSomeAddressesThatDoNotAnswerHoldUpNobody(t *testing.T) {
+func TestUnresponsiveAddressesDoNotBlockDial(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.change(func() { w.refuse, w.silent = []string{"10.0.0.1"}, []string{"10.0.0.2"} })
-		w.want("10.0.0.3", soon)
+		w.want("10.0.0.3", fallbackDelay)
 		for range 20 {
 			w.want("10.0.0.3", 0) // it is known who answers
 		}
 		w.change(func() { w.refuse, w.silent = nil, nil })
-		time.Sleep(avoid)
+		time.Sleep(failedAddrPenalty)
 		w.change(func() { w.dialled = nil })
 		for range 30 {
 			w.dial()
@@ -323,8 +323,8 @@ func TestSomeAddressesThatDoNotAnswerHoldUpNobody(t *testing.T) {
 func TestBothFamiliesAreTriedSoon(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.change(func() { w.silent = []string{"[fd00::1]", "[fd00::2]", "[fd00::3]", "[fd00::4]"} })
-		w.want("10.0.0.1", soon)
-		w.want("10.0.0.1", soon)
+		w.want("10.0.0.1", fallbackDelay)
+		w.want("10.0.0.1", fallbackDelay)
 	}, "fd00::1", "fd00::2", "fd00::3", "fd00::4", "10.0.0.1")
 }
 
@@ -334,7 +334,7 @@ func TestErrorsOfConnections(t *testing.T) {
 		w.want(errRefused.Error(), 0)
 		w.change(func() { w.err = errSilent })
 		time.Sleep(time.Minute)
-		w.want(errRefused.Error(), soon)
+		w.want(errRefused.Error(), fallbackDelay)
 		w.want(errRefused.Error(), 0)
 		w.change(func() { w.refuse, w.silent = nil, w.refuse })
 		w.want(context.DeadlineExceeded.Error(), time.Second)
@@ -353,17 +353,17 @@ func TestErrorsOfConnections(t *testing.T) {
 func TestAddressesAreDialledAsTheyAre(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		conn, err := w.Dial(t.Context(), "10.0.0.9:80", w.connect)
-		if err != nil || conn.Close() != nil || w.times() != 0 || len(w.names) != 0 {
+		if err != nil || conn.Close() != nil || w.times() != 0 || len(w.entries) != 0 {
 			t.Errorf("%v; the name server was asked %d times", err, w.times())
 		}
 	})
 }
 
 // Names of the file are known before somebody needs them.
-func TestKeptNamesAreKnown(t *testing.T) {
+func TestPinnedNamesStayResolved(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		ctx, cancel := context.WithCancel(t.Context())
-		w.Keep([]string{"app.test", "10.0.0.7", ""})
+		w.Pin([]string{"app.test", "10.0.0.7", ""})
 		done := make(chan struct{})
 		go func() { w.Run(ctx); close(done) }()
 		time.Sleep(time.Hour)
@@ -372,13 +372,13 @@ func TestKeptNamesAreKnown(t *testing.T) {
 		}
 		w.change(func() { w.err = errSilent })
 		time.Sleep(time.Hour)
-		if len(w.Troubles()) != 1 {
+		if len(w.Failures()) != 1 {
 			t.Error("nothing is said of a name that nobody uses now")
 		}
 		w.want("10.0.0.1", 0)
-		w.Keep(nil)
+		w.Pin(nil)
 		time.Sleep(time.Hour)
-		if len(w.Troubles()) != 0 {
+		if len(w.Failures()) != 0 {
 			t.Error("something is said of a name that is not in the file any more")
 		}
 		cancel()
@@ -389,22 +389,22 @@ func TestKeptNamesAreKnown(t *testing.T) {
 
 func TestNamesAreBounded(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		w.Keep([]string{"app.test"})
+		w.Pin([]string{"app.test"})
 		for i := range 300 {
 			w.addrs = append(w.addrs, fmt.Sprintf("10.0.%d.%d", 1+i/256, i%256))
 		}
-		for i := range mostNames + 100 {
+		for i := range maxNames + 100 {
 			w.Leads(fmt.Sprintf("h%d.test:80", i), netip.Addr{})
 			time.Sleep(time.Microsecond)
 		}
 		w.mu.Lock()
-		if _, kept := w.names["app.test"]; !kept || len(w.names) > mostNames {
-			t.Errorf("%d names; that of the file is kept: %v", len(w.names), kept)
+		if _, kept := w.entries["app.test"]; !kept || len(w.entries) > maxNames {
+			t.Errorf("%d names; that of the file is kept: %v", len(w.entries), kept)
 		}
 		w.mu.Unlock()
 		synctest.Wait()
-		if w.want("10.0", 0); len(w.names["app.test"].addrs) != mostAddresses {
-			t.Errorf("%d addresses", len(w.names["app.test"].addrs))
+		if w.want("10.0", 0); len(w.entries["app.test"].addrs) != maxAddrsPerName {
+			t.Errorf("%d addresses", len(w.entries["app.test"].addrs))
 		}
 	}, "10.0.0.1")
 }

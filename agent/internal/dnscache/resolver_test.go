@@ -16,7 +16,7 @@ import (
 )
 
 // Go's resolver says that a name does not exist also if only one of its questions had that answer, and another had none.
-func TestSystemDoesNotTakeSilenceForAnAnswer(t *testing.T) {
+func TestSystemResolverDistinguishesFailureFromNotFound(t *testing.T) {
 	server := agenttest.StartNameServer(t)
 	server.Set("app.test", "::1")
 	b := dnscache.New(nil, slog.New(slog.DiscardHandler))

@@ -10,7 +10,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// Answer returns the line for who asks from that address, without its end.
+// Reply returns the line for who asks from that address, without its end.
 //
 //	250% up                   the farm takes requests, and is idle; 100%: it is full, see freeShare
 //	0% up                     this agent drains
@@ -21,26 +21,26 @@ import (
 // taken back for its own checks alone. So nothing is said that would keep a healthy server out once nobody answers any more:
 // drained is who has no weight, which the next percentage ends, and not who is told "drain", which takes a "ready"; and an
 // agent that leaves a web server behind which HAProxy reaches without it takes back what it said.
-func (c *AgentCheck) Answer(now time.Time, from netip.Addr) string {
-	throughUs := c.askers.ask(from, now)
+func (c *AgentCheck) Reply(now time.Time, from netip.Addr) string {
+	proxied := c.pollers.recordPoll(from, now)
 	s, state := c.agent.Origin(c.agent.Config().AgentCheck.Farm), c.agent.State()
 	switch {
-	case state == node.Leaving && throughUs && !c.agent.Announce:
+	case state == node.Leaving && proxied && !c.agent.Announce:
 		return "100% stopped #this agent is about to stop"
 	case state == node.Leaving:
-		return strconv.Itoa(c.said.last()) + "% up"
+		return strconv.Itoa(c.replies.finalWeight()) + "% up"
 	case s == nil:
 		return "up" // a reload is under way
 	}
-	if ready, why := s.Health.Ready(); !ready {
-		return "down #origin down: " + asciiLine(why)
+	if ready, reason := s.Health.Ready(); !ready {
+		return "down #origin down: " + asciiLine(reason)
 	}
 	if state == node.Draining {
-		c.said.drain(now, c.askers.slowest(now))
+		c.replies.recordDrain(now, c.pollers.longestInterval(now))
 		return "0% up"
 	}
-	line := strconv.Itoa(c.said.weight(now, c.free.percent())) + "% up"
-	if c.said.ready(now, c.memory) {
+	line := strconv.Itoa(c.replies.weight(now, c.spare.percent())) + "% up"
+	if c.replies.shouldSendReady(now, c.markers) {
 		line += " ready"
 	}
 	return line
@@ -50,32 +50,32 @@ func (c *AgentCheck) Answer(now time.Time, from netip.Addr) string {
 func asciiLine(s string) string {
 	s = strconv.QuoteToASCII(s)
 	s = strings.ReplaceAll(s[1:len(s)-1], `\"`, `"`)
-	return s[:min(len(s), checkWhy)]
+	return s[:min(len(s), maxReasonBytes)]
 }
 
 const (
-	// ownFor is for how long a server has its own weight, 100 %, at first and after a drain. Backends with a static algorithm,
+	// baseWeightPeriod is for how long a server has its own weight, 100 %, at first and after a drain. Backends with a static algorithm,
 	// such as "balance source", know only that and 0 %, and would keep the 0 % for ever; the others do not flood who was away.
-	ownFor    = 10 * time.Second // or this many questions of who asks least often
-	ownAsking = 3
+	baseWeightPeriod = 10 * time.Second // or this many questions of who asks least often
+	baseWeightPolls  = 3
 
-	// readyFor is for how long "ready" is said, once: agents of before said "drain", which holds until then. Later it would take
+	// readyPeriod is for how long "ready" is said, once: agents of before said "drain", which holds until then. Later it would take
 	// back what people have set at HAProxy by hand.
-	readyFor  = time.Minute
-	readyDone = "agent_check" // the file in the state directory that says that it was said
+	readyPeriod     = time.Minute
+	readyMarkerFile = "agent_check" // the file in the state directory that says that it was said
 )
 
-// wording is what HAProxy has been told, as far as that matters for what it is told next.
-type wording struct {
-	mu      sync.Mutex
-	drained bool      // by people
-	own     time.Time // until when a server has its own weight; zero before the first question
-	since   time.Time // when "ready" was said first; zero: not yet
-	done    bool      // it need not be said any more
+// replyState is what HAProxy has been told, as far as that matters for what it is told next.
+type replyState struct {
+	mu              sync.Mutex
+	drained         bool      // by people
+	baseWeightUntil time.Time // until when a server has its own weight; zero before the first question
+	readySince      time.Time // when "ready" was said first; zero: not yet
+	readySent       bool      // it need not be said any more
 }
 
-// note takes in how the agent is, as long as it is not about to stop.
-func (w *wording) note(s node.State) {
+// recordState takes in how the agent is, as long as it is not about to stop.
+func (w *replyState) recordState(s node.State) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if s != node.Leaving {
@@ -83,28 +83,28 @@ func (w *wording) note(s node.State) {
 	}
 }
 
-// drain notes that the server is told to have no weight, and how long who asks least often takes from one question to the next.
-func (w *wording) drain(now time.Time, slowest time.Duration) {
+// recordDrain notes that the server is told to have no weight, and how long who asks least often takes from one question to the next.
+func (w *replyState) recordDrain(now time.Time, slowest time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.own = now.Add(max(ownFor, ownAsking*slowest))
+	w.baseWeightUntil = now.Add(max(baseWeightPeriod, baseWeightPolls*slowest))
 }
 
 // weight returns the percentage for a server of which so much is free.
-func (w *wording) weight(now time.Time, free int) int {
+func (w *replyState) weight(now time.Time, free int) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.own.IsZero() {
-		w.own = now.Add(ownFor)
+	if w.baseWeightUntil.IsZero() {
+		w.baseWeightUntil = now.Add(baseWeightPeriod)
 	}
-	if now.Before(w.own) {
+	if now.Before(w.baseWeightUntil) {
 		return fullPercent
 	}
 	return free
 }
 
-// last returns the percentage that holds when nobody answers any more: a server that people have drained stays so.
-func (w *wording) last() int {
+// finalWeight returns the percentage that holds when nobody answers any more: a server that people have drained stays so.
+func (w *replyState) finalWeight() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.drained {
@@ -113,22 +113,22 @@ func (w *wording) last() int {
 	return fullPercent
 }
 
-// ready reports whether "ready" is to be said.
-func (w *wording) ready(now time.Time, memory Memory) bool {
+// shouldSendReady reports whether "shouldSendReady" is to be said.
+func (w *replyState) shouldSendReady(now time.Time, markers MarkerStore) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.done {
+	if w.readySent {
 		return false
 	}
-	if w.since.IsZero() {
-		w.since = now
-		w.done = memory.Done(readyDone)
-		return !w.done
+	if w.readySince.IsZero() {
+		w.readySince = now
+		w.readySent = markers.Has(readyMarkerFile)
+		return !w.readySent
 	}
-	if now.Sub(w.since) < readyFor {
+	if now.Sub(w.readySince) < readyPeriod {
 		return true
 	}
-	w.done = true
-	memory.Keep(readyDone, "drains by weight")
+	w.readySent = true
+	markers.Save(readyMarkerFile, "drains by weight")
 	return false
 }

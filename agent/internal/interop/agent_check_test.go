@@ -33,19 +33,19 @@ func TestASCIILine(t *testing.T) {
 }
 
 // Who asks, and also connects here again and again, has us between itself and the web server.
-func TestAskers(t *testing.T) {
-	k := askers{all: map[netip.Addr]*asker{}}
+func TestPollerSet(t *testing.T) {
+	k := pollerSet{byAddr: map[netip.Addr]*poller{}}
 	a, b, start := netip.MustParseAddr("10.58.4.9"), netip.MustParseAddr("10.58.4.8"), time.Unix(1, 0)
 	at := func(seconds int) time.Time { return start.Add(time.Duration(seconds) * time.Second) }
 	asks := func(what string, from netip.Addr, seconds int, want bool) {
 		t.Helper()
-		if got := k.ask(from, at(seconds)); got != want {
+		if got := k.recordPoll(from, at(seconds)); got != want {
 			t.Errorf("%s: through us: %v", what, got)
 		}
 	}
 	visits := func(from string, seconds ...int) {
 		for _, s := range seconds {
-			k.visit(net.TCPAddrFromAddrPort(netip.MustParseAddrPort(from)), at(s))
+			k.recordConn(net.TCPAddrFromAddrPort(netip.MustParseAddrPort(from)), at(s))
 		}
 	}
 	visits("10.58.4.9:40000", 0, 0, 0)
@@ -53,27 +53,27 @@ func TestAskers(t *testing.T) {
 	visits("10.58.4.9:40000", 2)
 	asks("one connection may be somebody's who looks", a, 3, false)
 	visits("[::ffff:10.58.4.9]:40001", 4)
-	k.visit(&net.UnixAddr{}, at(4))
+	k.recordConn(&net.UnixAddr{}, at(4))
 	asks("the second one within a while", a, 5, true)
 	asks("another one that does not connect", b, 5, false)
 	asks("a while later", a, 33, false)
-	if got := k.slowest(at(34)); got != 28*time.Second {
+	if got := k.longestInterval(at(34)); got != 28*time.Second {
 		t.Errorf("the slowest asks every %v", got)
 	}
-	if got := k.slowest(at(1000)); got != 0 {
+	if got := k.longestInterval(at(1000)); got != 0 {
 		t.Errorf("nobody asks any more, and the slowest every %v", got)
 	}
-	for i := range 3 * maxAskers {
-		k.ask(netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)}), start)
+	for i := range 3 * maxPollers {
+		k.recordPoll(netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)}), start)
 	}
-	if len(k.all) > maxAskers {
-		t.Errorf("it remembers %d", len(k.all))
+	if len(k.byAddr) > maxPollers {
+		t.Errorf("it remembers %d", len(k.byAddr))
 	}
 }
 
 // A server has its own weight at first and after a drain, since some of HAProxy's algorithms take nothing else back.
-func TestOwnWeightAfterADrain(t *testing.T) {
-	var w wording
+func TestBaseWeightAfterDrain(t *testing.T) {
+	var w replyState
 	start := time.Unix(1, 0)
 	for _, row := range []struct {
 		what  string
@@ -82,17 +82,17 @@ func TestOwnWeightAfterADrain(t *testing.T) {
 		want  int
 	}{
 		{"at first", 0, 0, 100},
-		{"still", ownFor - 1, 0, 100},
-		{"then by what is free", ownFor, 0, 180},
+		{"still", baseWeightPeriod - 1, 0, 100},
+		{"then by what is free", baseWeightPeriod, 0, 180},
 		{"drained", time.Hour, time.Second, 100},
-		{"a while after it", time.Hour + ownFor, 0, 180},
+		{"a while after it", time.Hour + baseWeightPeriod, 0, 180},
 		{"drained, and somebody asks every minute", 2 * time.Hour, time.Minute, 100},
 		{"who has then asked again", 2*time.Hour + 2*time.Minute, 0, 100},
 		{"three times", 2*time.Hour + 3*time.Minute, 0, 180},
 	} {
 		now := start.Add(row.at)
 		if row.drain > 0 {
-			w.drain(now, row.drain)
+			w.recordDrain(now, row.drain)
 		}
 		if got := w.weight(now, 180); got != row.want {
 			t.Errorf("%s: %d%%, want %d%%", row.what, got, row.want)
@@ -110,14 +110,14 @@ func TestReadyOnce(t *testing.T) {
 		want []bool
 	}{
 		{"the first start, cut short", dir, []time.Duration{0, time.Second}, []bool{true, true}},
-		{"the next one", dir, []time.Duration{0, readyFor - 1, readyFor, time.Hour}, []bool{true, true, false, false}},
+		{"the next one", dir, []time.Duration{0, readyPeriod - 1, readyPeriod, time.Hour}, []bool{true, true, false, false}},
 		{"all others", dir, []time.Duration{0, time.Hour}, []bool{false, false}},
-		{"an agent that remembers nothing", map[string]bool{}, []time.Duration{0, readyFor}, []bool{true, false}},
+		{"an agent that remembers nothing", map[string]bool{}, []time.Duration{0, readyPeriod}, []bool{true, false}},
 	} {
-		memory := Memory{Done: func(name string) bool { return row.dir[name] }, Keep: func(name, _ string) { row.dir[name] = true }}
-		var w wording
+		memory := MarkerStore{Has: func(name string) bool { return row.dir[name] }, Save: func(name, _ string) { row.dir[name] = true }}
+		var w replyState
 		for i, at := range row.at {
-			if got := w.ready(start.Add(at), memory); got != row.want[i] {
+			if got := w.shouldSendReady(start.Add(at), memory); got != row.want[i] {
 				t.Errorf("%s, after %v: %v", row.what, at, got)
 			}
 		}
@@ -139,8 +139,8 @@ func idleCheck() *AgentCheck {
 	}}
 	return NewAgentCheck(&Agent{
 		Config: func() *config.Config { return cfg }, State: func() node.State { return node.Up },
-		Origin: func(string) *Origin { return nil }, Log: componenttest.Quiet,
-	}, &listeners.Ports{Log: componenttest.Quiet, Notices: new(component.Notices)}, Memory{})
+		Origin: func(string) *Origin { return nil }, Log: componenttest.DiscardLogger,
+	}, &listeners.Ports{Log: componenttest.DiscardLogger, Problems: new(component.Problems)}, MarkerStore{})
 }
 
 // ask has the check talk to a client in memory, of which f makes something, and returns for how long.
@@ -150,7 +150,7 @@ func ask(t *testing.T, c *AgentCheck, from string, f func(client net.Conn)) time
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		c.talk(pipe{server, net.TCPAddrFromAddrPort(netip.MustParseAddrPort(from + ":40000"))})
+		c.serveConn(pipe{server, net.TCPAddrFromAddrPort(netip.MustParseAddrPort(from + ":40000"))})
 	}()
 	f(client)
 	<-done
@@ -158,7 +158,7 @@ func ask(t *testing.T, c *AgentCheck, from string, f func(client net.Conn)) time
 	return time.Since(start)
 }
 
-func TestWhoMayAsk(t *testing.T) {
+func TestAgentCheckAllowlist(t *testing.T) {
 	c := idleCheck()
 	for from, want := range map[string]string{
 		"10.58.4.9": "up\n", "[::ffff:10.58.4.9]": "up\n",
@@ -172,10 +172,10 @@ func TestWhoMayAsk(t *testing.T) {
 	}
 }
 
-func TestWhoAsksAndDoesNotListenIsCutOff(t *testing.T) {
+func TestStalledPollerIsDisconnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		took := ask(t, idleCheck(), "10.58.4.9", func(net.Conn) {})
-		if took != checkTime {
+		if took != checkTimeout {
 			t.Errorf("it took %v", took)
 		}
 	})
@@ -183,7 +183,7 @@ func TestWhoAsksAndDoesNotListenIsCutOff(t *testing.T) {
 
 // What is heard last holds for ever, if nobody comes back. An agent that was between HAProxy and the web server takes itself out;
 // one that leaves a web server behind leaves that in, unless people have drained it.
-func TestLastWordToHAProxy(t *testing.T) {
+func TestFinalReplyToHAProxy(t *testing.T) {
 	now := time.Now()
 	from := netip.MustParseAddr("10.58.4.9")
 	for _, row := range []struct {
@@ -199,31 +199,31 @@ func TestLastWordToHAProxy(t *testing.T) {
 	} {
 		c := idleCheck()
 		c.agent.Announce = row.announce
-		c.Answer(now, from)
+		c.Reply(now, from)
 		for range 2 {
 			if row.visited {
-				c.askers.visit(net.TCPAddrFromAddrPort(netip.AddrPortFrom(from, 1)), now)
+				c.pollers.recordConn(net.TCPAddrFromAddrPort(netip.AddrPortFrom(from, 1)), now)
 			}
 		}
 		if row.drained {
-			c.said.note(node.Draining)
+			c.replies.recordState(node.Draining)
 		}
-		c.said.note(node.Leaving)
+		c.replies.recordState(node.Leaving)
 		c.agent.State = func() node.State { return node.Leaving }
-		if got := c.Answer(now, from); got != row.want {
+		if got := c.Reply(now, from); got != row.want {
 			t.Errorf("%s: %q, want %q", row.what, got, row.want)
 		}
 	}
 }
 
-func TestWhoIsOneTooManyWaits(t *testing.T) {
+func TestExcessPollerWaits(t *testing.T) {
 	c := idleCheck()
 	componenttest.Run(t, c.agent.Config(), c.ports, c)
-	for range checkConns {
-		c.conns <- struct{}{}
+	for range maxCheckConns {
+		c.connSlots <- struct{}{}
 	}
 	conn, err := net.Dial("tcp", c.sock.Addr().String())
-	<-c.conns
+	<-c.connSlots
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -239,12 +239,12 @@ func TestALeavingAgentWaitsForHAProxy(t *testing.T) {
 		every, want time.Duration
 	}{
 		{"it has asked but once", 0, 0},
-		{"it asks for several backends", 300 * time.Millisecond, askEvery},
+		{"it asks for several backends", 300 * time.Millisecond, defaultPollInterval},
 		{"it asks seldom", 5 * time.Second, 5500 * time.Millisecond},
 	} {
 		c, now := idleCheck(), time.Now()
-		c.Answer(now.Add(-row.every), netip.IPv6Loopback())
-		c.Answer(now, netip.IPv6Loopback())
+		c.Reply(now.Add(-row.every), netip.IPv6Loopback())
+		c.Reply(now, netip.IPv6Loopback())
 		if got := c.Leave(t.Context()); got != row.want {
 			t.Errorf("%s: %v, want %v", row.what, got, row.want)
 		}

@@ -21,53 +21,53 @@ const FindingHeartbeat = "heartbeat"
 
 // Heartbeat is the part that speaks with hosts that run Apache's cluster modules. Without [heartbeat] in the file it does nothing.
 type Heartbeat struct {
-	component.Plain
-	Monitor *heartbeat.Monitor // knows who was heard
-	agent   *Agent
-	notices *component.Notices
-	estate  *upgrade.Estate // of a predecessor
+	component.Base
+	Monitor  *heartbeat.Monitor // knows who was heard
+	agent    *Agent
+	notices  *component.Problems
+	handover *upgrade.Handover // of a predecessor
 }
 
 // NewHeartbeat returns one that believes the addresses that accept does, and calls changed when it has heard news.
-func NewHeartbeat(a *Agent, notices *component.Notices, accept func(netip.Addr) bool, changed func()) (_ *Heartbeat, err error) {
+func NewHeartbeat(a *Agent, notices *component.Problems, accept func(netip.Addr) bool, changed func()) (_ *Heartbeat, err error) {
 	h := &Heartbeat{agent: a, notices: notices}
-	h.Monitor, err = heartbeat.New(heartbeat.Config{Accept: accept, Self: a.heartbeatOf, Changed: changed, Log: a.Log})
+	h.Monitor, err = heartbeat.New(heartbeat.Config{Accept: accept, Self: a.heartbeatMessage, Changed: changed, Log: a.Log})
 	return h, err
 }
 
 // Prepare opens the sockets, if they are to be others.
 func (h *Heartbeat) Prepare(old, cfg *config.Config) (component.Change, error) {
-	if old != nil && !newLinks(old, cfg) {
-		return component.Change{Commit: func(*component.Group) { h.Monitor.Set(serviceOf(cfg.Heartbeat), h.Monitor.Links()) }}, nil
+	if old != nil && !linksChanged(old, cfg) {
+		return component.Change{Commit: func(*component.Group) { h.Monitor.Set(heartbeatService(cfg.Heartbeat), h.Monitor.Links()) }}, nil
 	}
 	links, err := openLinks(cfg)
 	if err != nil && old != nil {
 		return component.Change{}, err
 	}
-	return component.Change{Undo: links.Close, Commit: func(*component.Group) { h.opened(cfg, links, err) }}, nil
+	return component.Change{Undo: links.Close, Commit: func(*component.Group) { h.applyLinks(cfg, links, err) }}, nil
 }
 
-// opened goes on with the sockets or, if they could not be opened, without.
-func (h *Heartbeat) opened(cfg *config.Config, links heartbeat.Links, err error) {
+// applyLinks goes on with the sockets or, if they could not be applyLinks, without.
+func (h *Heartbeat) applyLinks(cfg *config.Config, links heartbeat.Links, err error) {
 	if err != nil {
-		h.notices.Say(FindingHeartbeat, "", "cannot send or receive Apache heartbeats (retrying): "+
+		h.notices.Report(FindingHeartbeat, "", "cannot send or receive Apache heartbeats (retrying): "+
 			err.Error(), "check the addresses in [heartbeat] and the network interface", time.Now())
 		return
 	}
-	h.Monitor.Set(serviceOf(cfg.Heartbeat), links)
-	h.estate.GetText("heartbeat", h.Monitor.TakeOver)
-	h.notices.Over(FindingHeartbeat, "")
+	h.Monitor.Set(heartbeatService(cfg.Heartbeat), links)
+	h.handover.GetRaw("heartbeat", h.Monitor.TakeOver)
+	h.notices.Resolve(FindingHeartbeat, "")
 }
 
 // Run hears and announces.
 func (h *Heartbeat) Run(ctx context.Context) { _ = h.Monitor.Run(ctx) } // which fails only a second time
 
-// Mend opens the sockets if that could not be done at the start.
-func (h *Heartbeat) Mend(*component.Group) {
+// Repair opens the sockets if that could not be done at the start.
+func (h *Heartbeat) Repair(*component.Group) {
 	if h.notices.Has(FindingHeartbeat, "") {
 		cfg := h.agent.Config()
 		links, err := openLinks(cfg)
-		h.opened(cfg, links, err)
+		h.applyLinks(cfg, links, err)
 	}
 }
 
@@ -80,20 +80,20 @@ func (h *Heartbeat) Leave(context.Context) time.Duration {
 }
 
 // HandOver leaves who was heard. The sockets are of a kind that two processes can have.
-func (h *Heartbeat) HandOver(e *upgrade.Estate) (resume func()) {
+func (h *Heartbeat) HandOver(e *upgrade.Handover) (resume func()) {
 	text, err := h.Monitor.HandOver()
-	e.PutText("heartbeat", text, err)
+	e.PutRaw("heartbeat", text, err)
 	return nil
 }
 
-// TakeOver implements [component.Part].
-func (h *Heartbeat) TakeOver(e *upgrade.Estate) { h.estate = e }
+// TakeOver implements [component.Component].
+func (h *Heartbeat) TakeOver(e *upgrade.Handover) { h.handover = e }
 
 // openLinks opens the sockets that [heartbeat] names: one, if what is sent goes to where is listened.
 func openLinks(cfg *config.Config) (l heartbeat.Links, err error) {
-	h, way := cfg.Heartbeat, gossip.SocketConfig{Interface: cfg.Gossip.Interface, Source: cfg.Gossip.Source}
+	h, sockCfg := cfg.Heartbeat, gossip.SocketConfig{Interface: cfg.Gossip.Interface, Source: cfg.Gossip.Source}
 	open := func(d gossip.Destination, key string) (gossip.Transport, error) {
-		t, err := gossip.Open(d, way)
+		t, err := gossip.Open(d, sockCfg)
 		if err != nil {
 			return nil, fmt.Errorf("heartbeat.%s: %w", key, err)
 		}
@@ -118,30 +118,30 @@ func openLinks(cfg *config.Config) (l heartbeat.Links, err error) {
 	return l, nil
 }
 
-// newLinks reports whether the sockets of [heartbeat] are to be others.
-func newLinks(old, cfg *config.Config) bool {
+// linksChanged reports whether the sockets of [heartbeat] are to be others.
+func linksChanged(old, cfg *config.Config) bool {
 	return old.Heartbeat.Listen != cfg.Heartbeat.Listen || old.Heartbeat.Send != cfg.Heartbeat.Send ||
 		old.Gossip.Interface != cfg.Gossip.Interface || old.Gossip.Source != cfg.Gossip.Source
 }
 
-// serviceOf returns what the hosts that are heard are taken to serve.
-func serviceOf(h config.Heartbeat) heartbeat.Service {
+// heartbeatService returns what the hosts that are heard are taken to serve.
+func heartbeatService(h config.Heartbeat) heartbeat.Service {
 	return heartbeat.Service{Farm: h.Farm, Port: h.Port, Capacity: h.Capacity}
 }
 
-// HeartbeatsCome returns within which time every host that sends heartbeats has sent one; 0 if nobody listens.
-func HeartbeatsCome(cfg *config.Config) time.Duration {
+// HeartbeatWait returns within which time every host that sends heartbeats has sent one; 0 if nobody listens.
+func HeartbeatWait(cfg *config.Config) time.Duration {
 	if !cfg.Heartbeat.Listens() {
 		return 0
 	}
 	return heartbeat.Interval * 11 / 10
 }
 
-// heartbeatOf says how busy this host is as mod_heartbeat would: by workers, where the file or the origin's status page tells
+// heartbeatMessage says how busy this host is as mod_heartbeat would: by workers, where the file or the origin's status page tells
 // how many there may be, since Apache's hosts count theirs and its chooser compares the two; else by slots, which is what a host
 // can do at least. (Apache itself counts the workers that it has started, not those that it may start yet.) A host that is to
 // get nothing has none of either.
-func (a *Agent) heartbeatOf(now time.Time) heartbeat.Message {
+func (a *Agent) heartbeatMessage(now time.Time) heartbeat.Message {
 	cfg := a.Config()
 	var m heartbeat.Message
 	if s := a.Origin(cfg.Heartbeat.Farm); s != nil && a.State() == node.Up {
@@ -173,8 +173,8 @@ func (s *Origin) workers(now time.Time) (total, busy int) {
 	return total, busy
 }
 
-// Show counts the datagrams that were no heartbeats to take; none where nobody listens.
-func (h *Heartbeat) Show(info *status.Info, _ time.Time) {
+// AddStatus counts the datagrams that were no heartbeats to take; none where nobody listens.
+func (h *Heartbeat) AddStatus(info *status.Info, _ time.Time) {
 	if !h.agent.Config().Heartbeat.Listens() {
 		return
 	}

@@ -7,23 +7,23 @@ import (
 	"backhand/gossip/node"
 )
 
-// free returns which part of what the web server can do at once is free, from 0 to 1: of its slots, on average since the beat
+// spareFraction returns which part of what the web server can do at once is spareFraction, from 0 to 1: of its slots, on average since the beat
 // before. An agent that only announces sees no requests, and knows of them only by the status page.
-func (s *Origin) free(svc *node.Service, direct bool) (free float64, known bool) {
+func (s *Origin) spareFraction(svc *node.Service, direct bool) (free float64, known bool) {
 	if !direct {
-		return freeOf(svc.Average, svc.Slots)
+		return spareFractionOf(svc.Average, svc.Slots)
 	}
 	busy, _, ok := s.Health.Busy()
 	switch {
 	case !ok:
 		return 0, false
 	case svc.Workers > 0:
-		return freeOf(float64(busy), float64(svc.Workers))
+		return spareFractionOf(float64(busy), float64(svc.Workers))
 	}
-	return freeOf(float64(busy-1), svc.Slots) // without the one that made the page, which counts among so few
+	return spareFractionOf(float64(busy-1), svc.Slots) // without the one that made the page, which counts among so few
 }
 
-func freeOf(busy, of float64) (free float64, known bool) {
+func spareFractionOf(busy, of float64) (free float64, known bool) {
 	if of <= 0 {
 		return 0, false
 	}
@@ -42,37 +42,37 @@ const (
 	idlePercent = 250
 	fullPercent = 100
 
-	freeTime    = 10 * time.Second // in which the average goes 63 % of the way
-	freeMostWay = 0.2              // of the way at one beat, where beats are rare
+	smoothingTime    = 10 * time.Second // in which the average goes 63 % of the way
+	maxSmoothingStep = 0.2              // of the way at one beat, where beats are rare
 )
 
-// freeShare is which part of a farm is free, smoothed.
-type freeShare struct {
-	mu    sync.Mutex
-	farm  string
-	at    time.Time // of the last beat; zero: there was none
-	share float64
+// spareCapacity is which part of a farm is free, smoothed.
+type spareCapacity struct {
+	mu        sync.Mutex
+	farm      string
+	updatedAt time.Time // of the last beat; zero: there was none
+	fraction  float64
 }
 
-// note takes in what was free since the beat before.
-func (f *freeShare) note(farm string, free float64, now time.Time) {
+// record takes in what was free since the beat before.
+func (f *spareCapacity) record(farm string, free float64, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.at.IsZero() || f.farm != farm {
-		f.share = free
+	if f.updatedAt.IsZero() || f.farm != farm {
+		f.fraction = free
 	} else {
-		way := min(now.Sub(f.at).Seconds()/freeTime.Seconds(), freeMostWay)
-		f.share += max(0, way) * (free - f.share)
+		step := min(now.Sub(f.updatedAt).Seconds()/smoothingTime.Seconds(), maxSmoothingStep)
+		f.fraction += max(0, step) * (free - f.fraction)
 	}
-	f.farm, f.at = farm, now
+	f.farm, f.updatedAt = farm, now
 }
 
 // percent returns it as HAProxy is told; fullPercent, which is the server's own weight, as long as nothing is known.
-func (f *freeShare) percent() int {
+func (f *spareCapacity) percent() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.at.IsZero() {
+	if f.updatedAt.IsZero() {
 		return fullPercent
 	}
-	return max(fullPercent, int(idlePercent*f.share+0.5))
+	return max(fullPercent, int(idlePercent*f.fraction+0.5))
 }

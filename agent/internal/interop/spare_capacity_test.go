@@ -15,7 +15,7 @@ import (
 	"backhand/gossip/sampler"
 )
 
-func TestFreeShare(t *testing.T) {
+func TestSpareCapacity(t *testing.T) {
 	for _, row := range []struct {
 		what     string
 		busy, of float64
@@ -30,12 +30,12 @@ func TestFreeShare(t *testing.T) {
 		{"less than nothing: a page that does not count its own request", -1, 4, 250},
 		{"slots that are not known", 3, 0, 100},
 	} {
-		var f freeShare
+		var f spareCapacity
 		if got := f.percent(); got != 100 {
 			t.Errorf("before the first beat: %d%%", got)
 		}
-		if free, known := freeOf(row.busy, row.of); known {
-			f.note("web", free, time.Unix(1, 0))
+		if free, known := spareFractionOf(row.busy, row.of); known {
+			f.record("web", free, time.Unix(1, 0))
 		}
 		if got := f.percent(); got != row.want {
 			t.Errorf("%s: %d%%, want %d%%", row.what, got, row.want)
@@ -44,7 +44,7 @@ func TestFreeShare(t *testing.T) {
 }
 
 // What an agent that only announces knows of the requests is the status page; nothing is made up where that says nothing.
-func TestFreeShareByTheStatusPage(t *testing.T) {
+func TestSpareCapacityFromStatusPage(t *testing.T) {
 	for _, row := range []struct {
 		what, page string
 		workers    int // as announced
@@ -67,39 +67,39 @@ func TestFreeShareByTheStatusPage(t *testing.T) {
 		}
 		health.Probe(t.Context())
 		origin := &Origin{Health: health}
-		free, known := origin.free(&node.Service{Slots: 4, Workers: row.workers}, true)
+		free, known := origin.spareFraction(&node.Service{Slots: 4, Workers: row.workers}, true)
 		if math.Abs(free-row.free) > 1e-9 || known != row.known {
 			t.Errorf("%s: %v, %v; want %v, %v", row.what, free, known, row.free, row.known)
 		}
-		if free, _ := origin.free(&node.Service{Slots: 4, Average: 1, Workers: row.workers}, false); free != 0.75 {
+		if free, _ := origin.spareFraction(&node.Service{Slots: 4, Average: 1, Workers: row.workers}, false); free != 0.75 {
 			t.Errorf("%s: an agent that sees the requests goes by them, and has %v", row.what, free)
 		}
 		o.Close()
 	}
 }
 
-func TestFreeShareIsSlow(t *testing.T) {
+func TestSpareCapacityIsSmoothed(t *testing.T) {
 	now := time.Unix(1, 0)
-	var f freeShare
-	f.note("web", 1, now)
+	var f spareCapacity
+	f.record("web", 1, now)
 	var got []int
 	for range 40 {
 		now = now.Add(time.Second)
-		f.note("web", 0.5, now)
+		f.record("web", 0.5, now)
 		got = append(got, f.percent())
 	}
 	if got[0] != 238 || got[9] < 160 || got[9] > 180 || got[39] != 127 {
 		t.Errorf("half of it is busy from now on: %v", got)
 	}
-	f.note("web", 1, now.Add(time.Hour))
+	f.record("web", 1, now.Add(time.Hour))
 	if got := f.percent(); got != 151 {
 		t.Errorf("one beat after an hour moved it from 127%% to %d%%", got)
 	}
-	f.note("web", 0, now) // a clock that was set back
+	f.record("web", 0, now) // a clock that was set back
 	if got := f.percent(); got != 151 {
 		t.Errorf("a beat of the past moved it to %d%%", got)
 	}
-	f.note("shop", 1, now)
+	f.record("shop", 1, now)
 	if got := f.percent(); got != 250 {
 		t.Errorf("of another farm it says %d%%", got)
 	}
@@ -114,7 +114,7 @@ type haproxy struct {
 	line       int       // the weight of their server lines; 0: 100
 	raw        bool      // without the slow average
 
-	free   []freeShare
+	free   []spareCapacity
 	weight []float64
 	worked []float64 // requests under way, summed up since the last beat
 }
@@ -123,7 +123,7 @@ type haproxy struct {
 func (h *haproxy) run(minutes int) (swing, end []float64) {
 	const step = 100 * time.Millisecond
 	n := len(h.slots)
-	h.free, h.weight, h.worked = make([]freeShare, n), make([]float64, n), make([]float64, n)
+	h.free, h.weight, h.worked = make([]spareCapacity, n), make([]float64, n), make([]float64, n)
 	least, most := make([]float64, n), make([]float64, n)
 	for i := range h.weight {
 		h.weight[i], least[i] = 250, math.Inf(1)
@@ -154,10 +154,10 @@ func (h *haproxy) step(now time.Time, at, step time.Duration) {
 		// Neither beats nor questions come all at the same moment.
 		if (at+time.Duration(i)*300*time.Millisecond)%h.beat == 0 {
 			if h.raw {
-				h.free[i] = freeShare{}
+				h.free[i] = spareCapacity{}
 			}
-			free, _ := freeOf(h.worked[i]/h.beat.Seconds(), slots)
-			h.free[i].note("web", free, now)
+			free, _ := spareFractionOf(h.worked[i]/h.beat.Seconds(), slots)
+			h.free[i].record("web", free, now)
 			h.worked[i] = 0
 		}
 		if (at+time.Duration(i)*700*time.Millisecond)%h.poll == 0 {
@@ -167,7 +167,7 @@ func (h *haproxy) step(now time.Time, at, step time.Duration) {
 }
 
 // With what the agent says, HAProxy settles: whatever the load, for members that are alike and for such that are not.
-func TestWeightsDoNotSwing(t *testing.T) {
+func TestWeightsDoNotOscillate(t *testing.T) {
 	alike, unlike := []float64{4, 4, 4, 4}, []float64{8, 4, 4, 2}
 	for _, slots := range [][]float64{alike, unlike} {
 		for _, use := range []float64{0.1, 0.5, 0.7, 0.8, 0.9, 1, 1.3} {

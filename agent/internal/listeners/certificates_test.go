@@ -48,8 +48,8 @@ func shake(t testing.TB, server, client *tls.Config) (serial int64, resumed bool
 }
 
 func TestCertificateIsChosenByName(t *testing.T) {
-	a := componenttest.NewAuthority(t)
-	c := newCertificates(nil, []config.Certificate{
+	a := componenttest.NewCA(t)
+	c := newCertSelector(nil, []config.Certificate{
 		a.Pair(t, "ecdsa", 1, "www.example.com"), a.Pair(t, "ecdsa", 2, "*.example.com", "Example.org"),
 		a.Pair(t, "ecdsa", 3, "both.test"), a.Pair(t, "rsa", 4, "both.test"), a.Pair(t, "rsa", 5, "rsa.test"),
 	})
@@ -90,8 +90,8 @@ func TestCertificateIsChosenByName(t *testing.T) {
 }
 
 func TestSessionsOutliveARenewal(t *testing.T) {
-	a := componenttest.NewAuthority(t)
-	c := newCertificates(nil, []config.Certificate{a.Pair(t, "ecdsa", 1, "www.test")})
+	a := componenttest.NewCA(t)
+	c := newCertSelector(nil, []config.Certificate{a.Pair(t, "ecdsa", 1, "www.test")})
 	client := &tls.Config{ServerName: "www.test", RootCAs: a.Pool(), ClientSessionCache: tls.NewLRUClientSessionCache(4)}
 	if got, resumed, err := shake(t, c.tls, client); got != 1 || resumed || err != nil {
 		t.Fatalf("certificate %d, resumed %v, %v", got, resumed, err)
@@ -107,8 +107,8 @@ func TestSessionsOutliveARenewal(t *testing.T) {
 }
 
 // Who says no name, and whoever meets several certificates, gets one that is of use.
-func TestCertificateThatIsOfUse(t *testing.T) {
-	a := componenttest.NewAuthority(t)
+func TestUsableCertificateIsPreferred(t *testing.T) {
+	a := componenttest.NewCA(t)
 	const day, month = 24 * time.Hour, 30 * 24 * time.Hour
 	rsaOnly := []uint16{tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256}
 	pair := func(kind string, serial int64, from, to time.Duration, names ...string) config.Certificate {
@@ -146,20 +146,20 @@ func TestCertificateThatIsOfUse(t *testing.T) {
 		if row.suites != nil {
 			client.MaxVersion, client.CipherSuites = tls.VersionTLS12, row.suites
 		}
-		if got, _, err := shake(t, newCertificates(nil, row.list).tls, client); err != nil || got != row.want {
+		if got, _, err := shake(t, newCertSelector(nil, row.list).tls, client); err != nil || got != row.want {
 			t.Errorf("%s: certificate %d, %v; want %d", row.name, got, err, row.want)
 		}
 	}
 }
 
-func TestFilesGoBeforeAutomaticCertificates(t *testing.T) {
-	a := componenttest.NewAuthority(t)
+func TestCertificateFilesTakePrecedenceOverACME(t *testing.T) {
+	a := componenttest.NewCA(t)
 	files, ordered := []config.Certificate{a.Pair(t, "ecdsa", 1, "file.test")}, a.Pair(t, "ecdsa", 2, "auto.test").Pair
 	auto := func(name string) *tls.Certificate {
 		return map[string]*tls.Certificate{"": &ordered, "auto.test": &ordered, "file.test": &ordered}[name]
 	}
 	for _, c := range []struct {
-		auto  Auto
+		auto  AutoCertFunc
 		files []config.Certificate
 		name  string
 		want  int64 // 0: the handshake fails
@@ -170,7 +170,7 @@ func TestFilesGoBeforeAutomaticCertificates(t *testing.T) {
 		{auto, nil, "other.test", 2},
 		{func(string) *tls.Certificate { return nil }, nil, "auto.test", 0},
 	} {
-		if got, _, err := shake(t, newCertificates(c.auto, c.files).tls, &tls.Config{ServerName: c.name, InsecureSkipVerify: true}); got != c.want {
+		if got, _, err := shake(t, newCertSelector(c.auto, c.files).tls, &tls.Config{ServerName: c.name, InsecureSkipVerify: true}); got != c.want {
 			t.Errorf("%q, beside %d files: certificate %d, %v; want %d", c.name, len(c.files), got, err, c.want)
 		}
 	}

@@ -21,11 +21,11 @@ import (
 // Port is a listening socket that the file wants, and for which of its tables. All parts open theirs here: so one may take over what another
 // one gives up, as when a port moves from [athena] to a [[listen]].
 type Port struct {
-	table  string // "listen", "athena" or "agent_check"
-	conf   config.Listen
-	sock   *socket
-	passed bool         // by the service manager, which keeps the socket open
-	broken *atomic.Bool // nobody accepts from the socket any more; goes with it over reloads
+	table     string // "listen", "athena" or "agent_check"
+	conf      config.Listen
+	sock      *pausableListener
+	inherited bool         // by the service manager, which keeps the socket open
+	broken    *atomic.Bool // nobody accepts from the socket any more; goes with it over reloads
 }
 
 // The tables of the file that have ports.
@@ -44,45 +44,45 @@ func (p *Port) Address() string { return p.conf.Address }
 // Socket returns what to accept from: the same one as long as the port stays, be it open or not. Whoever accepts closes it.
 func (p *Port) Socket() net.Listener { return p.sock }
 
-// Finding is the kind of finding that a port is not open.
-const Finding = "listen"
+// FindingKind is the kind of finding that a port is not open.
+const FindingKind = "listen"
 
 // Ports is the part that opens the ports of all others.
 type Ports struct {
-	component.Plain
-	Log      *slog.Logger
-	Notices  *component.Notices
-	Announce bool           // the ports of [[listen]] are the web server's
-	Passed   []net.Listener // by the service manager; the start takes them
+	component.Base
+	Log       *slog.Logger
+	Problems  *component.Problems
+	Announce  bool           // the ports of [[listen]] are the web server's
+	Inherited []net.Listener // by the service manager; the start takes them
 
-	all map[string]*Port // by their keys; nil before the start
+	byKey map[string]*Port // by their keys; nil before the start
 }
 
 // Prepare opens those that are new.
 func (ps *Ports) Prepare(old, cfg *config.Config) (component.Change, error) {
-	o, err := ps.openPorts(cfg, ps.Passed)
+	o, err := ps.openPorts(cfg, ps.Inherited)
 	if err != nil {
 		return component.Change{}, err
 	}
-	return component.Change{Undo: func() { ps.takeBack(o) }, Commit: func(*component.Group) {
+	return component.Change{Undo: func() { ps.rollBack(o) }, Commit: func(*component.Group) {
 		if old == nil {
-			ps.own(o.next)
+			ps.adopt(o.next)
 		}
-		ps.all, ps.Passed = o.next, nil
+		ps.byKey, ps.Inherited = o.next, nil
 		ps.openPending() // says what is not open yet
 	}}, nil
 }
 
-// Mend opens those that are not open.
-func (ps *Ports) Mend(*component.Group) {
-	ps.renewBroken()
+// Repair opens those that are not open.
+func (ps *Ports) Repair(*component.Group) {
+	ps.resetBroken()
 	ps.openPending()
 }
 
-// Of returns the ports of a table of the file. It is for Commit and Mend of the parts that come later.
-func (ps *Ports) Of(table string) (ports []*Port) {
-	for _, key := range slices.Sorted(maps.Keys(ps.all)) {
-		if p := ps.all[key]; p.table == table {
+// ForTable returns the ports of a table of the file. It is for Commit and Mend of the parts that come later.
+func (ps *Ports) ForTable(table string) (ports []*Port) {
+	for _, key := range slices.Sorted(maps.Keys(ps.byKey)) {
+		if p := ps.byKey[key]; p.table == table {
 			ports = append(ports, p)
 		}
 	}
@@ -91,7 +91,7 @@ func (ps *Ports) Of(table string) (ports []*Port) {
 
 // Has reports whether the file in use has a port of that address.
 func (ps *Ports) Has(address string) bool {
-	for _, p := range ps.all {
+	for _, p := range ps.byKey {
 		if p.conf.Address == address {
 			return true
 		}
@@ -99,8 +99,8 @@ func (ps *Ports) Has(address string) bool {
 	return false
 }
 
-// wanted returns the ports that a file wants.
-func (ps *Ports) wanted(cfg *config.Config) (all []*Port) {
+// configuredPorts returns the ports that a file wants.
+func (ps *Ports) configuredPorts(cfg *config.Config) (all []*Port) {
 	if !ps.Announce { // else the web server has them
 		for _, l := range cfg.Listen {
 			all = append(all, &Port{table: Listen, conf: l})
@@ -115,10 +115,10 @@ func (ps *Ports) wanted(cfg *config.Config) (all []*Port) {
 	return all
 }
 
-// portSwap is what openPorts has done. Until it is taken over it can be undone.
-type portSwap struct {
+// portChange is what openPorts has done. Until it is taken over it can be undone.
+type portChange struct {
 	next   map[string]*Port // all that the file wants, by key
-	fresh  []*Port          // of them, those that were opened for it
+	opened []*Port          // of them, those that were opened for it
 	paused []*Port          // of before, whose sockets are closed, since fresh ones need their place
 }
 
@@ -126,19 +126,19 @@ type portSwap struct {
 //
 // At the start, a port that cannot be opened keeps the others from nothing: it is opened as soon as it can be. Only if none is
 // left by which clients come is that an error. A reload is all or nothing, but for an address that this host may get yet.
-func (ps *Ports) openPorts(cfg *config.Config, passed []net.Listener) (*portSwap, error) {
-	o := &portSwap{next: map[string]*Port{}}
-	wanted := ps.wanted(cfg)
-	mine, err := assign(passed, listensOf(wanted))
+func (ps *Ports) openPorts(cfg *config.Config, inherited []net.Listener) (*portChange, error) {
+	o := &portChange{next: map[string]*Port{}}
+	wanted := ps.configuredPorts(cfg)
+	matched, err := matchInherited(inherited, listenConfigs(wanted))
 	if err == nil {
-		err = ps.keepsPassed(wanted)
+		err = ps.checkInheritedKept(wanted)
 	}
 	if err != nil {
 		return nil, err
 	}
 	for _, p := range wanted { // first those that stay, so that it is known who goes
-		if old := ps.all[p.key()]; old != nil {
-			p.sock, p.passed, p.broken = old.sock, old.passed, old.broken
+		if old := ps.byKey[p.key()]; old != nil {
+			p.sock, p.inherited, p.broken = old.sock, old.inherited, old.broken
 		}
 		o.next[p.key()] = p
 	}
@@ -146,7 +146,7 @@ func (ps *Ports) openPorts(cfg *config.Config, passed []net.Listener) (*portSwap
 	var errs []error
 	for _, p := range wanted {
 		if p.sock == nil {
-			if err := ps.openPort(p, mine, o); err != nil {
+			if err := ps.openPort(p, matched, o); err != nil {
 				errs = append(errs, err)
 			}
 		}
@@ -158,14 +158,14 @@ func (ps *Ports) openPorts(cfg *config.Config, passed []net.Listener) (*portSwap
 		}
 	}
 	failed := slices.ContainsFunc(errs, func(err error) bool { return !errors.Is(err, syscall.EADDRNOTAVAIL) })
-	if failed && (ps.all != nil || clients > 0 && open == 0) {
-		ps.takeBack(o)
+	if failed && (ps.byKey != nil || clients > 0 && open == 0) {
+		ps.rollBack(o)
 		return nil, errors.Join(errs...)
 	}
 	return o, nil
 }
 
-func listensOf(ports []*Port) (all []config.Listen) {
+func listenConfigs(ports []*Port) (all []config.Listen) {
 	for _, p := range ports {
 		if p.table == Listen {
 			all = append(all, p.conf)
@@ -175,28 +175,28 @@ func listensOf(ports []*Port) (all []config.Listen) {
 }
 
 // openPort opens one, or leaves its socket to be opened later and says why.
-func (ps *Ports) openPort(p *Port, passed map[string]net.Listener, o *portSwap) error {
-	o.fresh = append(o.fresh, p)
+func (ps *Ports) openPort(p *Port, inherited map[string]net.Listener, o *portChange) error {
+	o.opened = append(o.opened, p)
 	p.broken = new(atomic.Bool)
-	if ln := passed[p.conf.Key()]; ln != nil && p.table == Listen {
-		p.sock, p.passed = newSocket(ln), true
+	if ln := inherited[p.conf.Key()]; ln != nil && p.table == Listen {
+		p.sock, p.inherited = newPausableListener(ln), true
 		return nil
 	}
 	ln, err := listen(p.conf)
-	if errors.Is(err, syscall.EADDRINUSE) && ps.makeWay(p, o) {
+	if errors.Is(err, syscall.EADDRINUSE) && ps.pauseConflicting(p, o) {
 		ln, err = listen(p.conf)
 	}
 	if err == nil {
-		p.sock = newSocket(ln)
+		p.sock = newPausableListener(ln)
 		return nil
 	}
-	p.sock = newPausedSocket(pendingAddr(p.conf))
-	return p.error(err)
+	p.sock = newPausedListener(pendingAddr(p.conf))
+	return p.wrapError(err)
 }
 
-// makeWay closes what is to go and has the port, such as ":80" where "10.58.4.1:80" is to be: the kernel takes only one of them.
-func (ps *Ports) makeWay(p *Port, o *portSwap) (made bool) {
-	for key, old := range ps.all {
+// pauseConflicting closes what is to go and has the port, such as ":80" where "10.58.4.1:80" is to be: the kernel takes only one of them.
+func (ps *Ports) pauseConflicting(p *Port, o *portChange) (made bool) {
+	for key, old := range ps.byKey {
 		if o.next[key] == nil && !slices.Contains(o.paused, old) && samePort(old.conf, p.conf) {
 			_ = old.sock.pause() // it was open, or will not be opened again
 			o.paused = append(o.paused, old)
@@ -222,9 +222,9 @@ func listen(l config.Listen) (net.Listener, error) {
 	return listenTCP(l.Address)
 }
 
-// takeBack closes what was opened, and opens again what was closed.
-func (ps *Ports) takeBack(o *portSwap) {
-	for _, p := range o.fresh {
+// rollBack closes what was opened, and opens again what was closed.
+func (ps *Ports) rollBack(o *portChange) {
+	for _, p := range o.opened {
 		_ = p.sock.Close()
 	}
 	for _, p := range o.paused {
@@ -239,9 +239,9 @@ func (ps *Ports) takeBack(o *portSwap) {
 	}
 }
 
-// Ended notes that nobody accepts from a port any more: after an error of the system, since nobody else ends it so. The other parts, and the
+// ServeEnded notes that nobody accepts from a port any more: after an error of the system, since nobody else ends it so. The other parts, and the
 // requests under way, go on.
-func (ps *Ports) Ended(p *Port, err error) {
+func (ps *Ports) ServeEnded(p *Port, err error) {
 	if err == nil {
 		return
 	}
@@ -250,11 +250,11 @@ func (ps *Ports) Ended(p *Port, err error) {
 	p.broken.Store(true)
 }
 
-// renewBroken gives ports that are broken another socket, which is still to be opened.
-func (ps *Ports) renewBroken() {
-	for key, p := range ps.all {
+// resetBroken gives ports that are broken another socket, which is still to be opened.
+func (ps *Ports) resetBroken() {
+	for key, p := range ps.byKey {
 		if p.broken.Load() {
-			ps.all[key] = &Port{table: p.table, conf: p.conf, sock: newPausedSocket(pendingAddr(p.conf)), broken: new(atomic.Bool)}
+			ps.byKey[key] = &Port{table: p.table, conf: p.conf, sock: newPausedListener(pendingAddr(p.conf)), broken: new(atomic.Bool)}
 		}
 	}
 }
@@ -262,25 +262,25 @@ func (ps *Ports) renewBroken() {
 // openPending opens ports whose address has come meanwhile, or that somebody else has left, and Unix sockets anew that somebody has
 // removed.
 func (ps *Ports) openPending() {
-	ps.Notices.Keep(Finding, func(key string) bool { return ps.all[key] != nil })
-	for key, p := range ps.all {
+	ps.Problems.Retain(FindingKind, func(key string) bool { return ps.byKey[key] != nil })
+	for key, p := range ps.byKey {
 		path, isUnix := p.conf.UnixPath()
-		removed := isUnix && !p.passed && !p.sock.paused() && IsGone(path)
+		removed := isUnix && !p.inherited && !p.sock.paused() && IsMissing(path)
 		if !removed && !p.sock.paused() {
-			ps.Notices.Over(Finding, key)
+			ps.Problems.Resolve(FindingKind, key)
 			continue
 		}
 		ln, err := listen(p.conf)
 		if err == nil {
-			err = p.sock.renew(ln)
+			err = p.sock.replaceUnlinked(ln)
 		}
 		if err != nil {
-			ps.Notices.Say(Finding, key, "not listening on "+p.conf.Address+" (retrying): "+
-				p.error(err).Error(), "make the address available, or change listen.address", time.Now())
+			ps.Problems.Report(FindingKind, key, "not listening on "+p.conf.Address+" (retrying): "+
+				p.wrapError(err).Error(), "make the address available, or change listen.address", time.Now())
 			continue
 		}
-		ps.sayListening(p)
-		ps.Notices.Over(Finding, key)
+		ps.logListening(p)
+		ps.Problems.Resolve(FindingKind, key)
 	}
 }
 
@@ -296,8 +296,8 @@ func pendingAddr(l config.Listen) net.Addr {
 	return addr
 }
 
-// error adds what to do about the usual reasons.
-func (p *Port) error(err error) error {
+// wrapError adds what to do about the usual reasons.
+func (p *Port) wrapError(err error) error {
 	addr := "listen " + p.conf.Address
 	if p.table != Listen {
 		addr = p.table + ": " + addr
@@ -319,13 +319,13 @@ func (p *Port) error(err error) error {
 	return fmt.Errorf("%s: %w", addr, err)
 }
 
-// sayListening logs that clients may come, unless the port is not open yet.
-func (ps *Ports) sayListening(p *Port) {
+// logListening logs that clients may come, unless the port is not open yet.
+func (ps *Ports) logListening(p *Port) {
 	from := "opened"
 	switch {
 	case p.sock.paused():
 		return
-	case p.passed:
+	case p.inherited:
 		from = "passed by systemd"
 	}
 	ps.Log.Info("listening", "address", p.conf.String(), "socket", from)
@@ -333,7 +333,7 @@ func (ps *Ports) sayListening(p *Port) {
 
 // setMode gives a Unix socket of ours that is open the mode that the file says.
 func (ps *Ports) setMode(p *Port) {
-	if path, isUnix := p.conf.UnixPath(); isUnix && !p.passed && !p.sock.paused() {
+	if path, isUnix := p.conf.UnixPath(); isUnix && !p.inherited && !p.sock.paused() {
 		if err := os.Chmod(path, p.conf.Mode); err != nil {
 			ps.Log.Warn("cannot change the mode of a Unix socket", "address", p.conf.Address,
 				"err", err)

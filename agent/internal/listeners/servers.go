@@ -19,28 +19,28 @@ import (
 
 // Servers is the part that serves at the ports of [[listen]].
 type Servers struct {
-	component.Plain
-	Ports *Ports
-	New   func(proxy.ServerConfig) *proxy.Server
-	Met   func(from net.Addr) // is told of each connection
-	Log   *slog.Logger
-	Auto  Auto
+	component.Base
+	Ports    *Ports
+	New      func(proxy.ServerConfig) *proxy.Server
+	OnAccept func(from net.Addr) // is told of each connection
+	Log      *slog.Logger
+	Auto     AutoCertFunc
 
-	all   map[*socket]*server
-	shown atomic.Pointer[[]shownServer]
+	bySocket  map[*pausableListener]*server
+	published atomic.Pointer[[]publishedServer]
 }
 
 // Prepare has nothing to open: Ports has.
 func (ss *Servers) Prepare(_, _ *config.Config) (component.Change, error) {
-	return component.Change{Commit: ss.follow}, nil
+	return component.Change{Commit: ss.syncListeners}, nil
 }
 
-// Mend serves at ports that were opened anew.
-func (ss *Servers) Mend(g *component.Group) { ss.follow(g) }
+// Repair serves at ports that were opened anew.
+func (ss *Servers) Repair(g *component.Group) { ss.syncListeners(g) }
 
 // Leave asks clients to close their connections.
 func (ss *Servers) Leave(context.Context) time.Duration {
-	for _, s := range ss.all {
+	for _, s := range ss.bySocket {
 		s.proxy.SetLeaving(true)
 	}
 	return 0
@@ -49,7 +49,7 @@ func (ss *Servers) Leave(context.Context) time.Duration {
 // Drain closes the ports, and waits for the connections.
 func (ss *Servers) Drain(ctx context.Context) {
 	var wg sync.WaitGroup
-	for _, s := range ss.all {
+	for _, s := range ss.bySocket {
 		wg.Go(func() { _ = s.proxy.Shutdown(ctx) }) // the agent counts what is left then
 	}
 	wg.Wait()
@@ -58,8 +58,8 @@ func (ss *Servers) Drain(ctx context.Context) {
 // server is one listener and those who came in by it.
 type server struct {
 	port  *Port
-	auto  Auto
-	certs *certificates // nil: never had any
+	auto  AutoCertFunc
+	certs *certSelector // nil: never had any
 	proxy *proxy.Server
 }
 
@@ -67,21 +67,21 @@ type server struct {
 func (s *server) configure(l config.Listen) proxy.ServerConfig {
 	cfg := proxy.ServerConfig{NoHops: !l.Peers, MaxConns: l.Connections, MaxConnsPerAddr: l.ConnectionsPerAddress}
 	cfg.Name, cfg.MinTLS, cfg.AskFor = l.Key(), l.MinTLS, l.ClientCAs
-	var auto Auto
+	var auto AutoCertFunc
 	if l.Auto {
 		auto = s.auto
 	}
 	switch {
 	case !l.TLS():
 	case s.certs == nil:
-		s.certs = newCertificates(auto, l.Certificates)
+		s.certs = newCertSelector(auto, l.Certificates)
 		cfg.TLS = s.certs.tls
 	default:
 		s.certs.replace(auto, l.Certificates)
 		cfg.TLS = s.certs.tls
 	}
 	if _, isUnix := l.UnixPath(); len(l.ProxyProtocol) > 0 {
-		cfg.ProxyFrom = func(addr netip.Addr) bool { return isUnix || component.Allows(l.ProxyProtocol, addr) }
+		cfg.ProxyFrom = func(addr netip.Addr) bool { return isUnix || component.ContainsAddr(l.ProxyProtocol, addr) }
 	}
 	return cfg
 }
@@ -98,23 +98,23 @@ func (ss *Servers) reconfigure(s *server, p *Port) {
 // serve starts a server. What is connected to it is cut off when the agent ends, whether it still listens or not.
 func (ss *Servers) serve(g *component.Group, p *Port) *server {
 	s := &server{port: p, auto: ss.Auto}
-	p.sock.met = ss.Met
+	p.sock.onAccept = ss.OnAccept
 	s.proxy = ss.New(s.configure(p.conf))
-	g.Go(func(context.Context) { ss.Ports.Ended(p, s.proxy.Serve(p.sock)) })
+	g.Go(func(context.Context) { ss.Ports.ServeEnded(p, s.proxy.Serve(p.sock)) })
 	g.Go(func(ctx context.Context) {
 		<-ctx.Done()
 		_ = s.proxy.Close()
 	})
-	ss.Ports.sayListening(p)
+	ss.Ports.logListening(p)
 	return s
 }
 
-// follow starts the new listeners, gives the others their options, and lets the ones that are gone finish their
+// syncListeners starts the new listeners, gives the others their options, and lets the ones that are gone finish their
 // requests, however long they take: a reload cuts nothing off.
-func (ss *Servers) follow(g *component.Group) {
-	next := map[*socket]*server{}
-	for _, p := range ss.Ports.Of(Listen) {
-		s := ss.all[p.sock]
+func (ss *Servers) syncListeners(g *component.Group) {
+	next := map[*pausableListener]*server{}
+	for _, p := range ss.Ports.ForTable(Listen) {
+		s := ss.bySocket[p.sock]
 		if s == nil {
 			s = ss.serve(g, p)
 		} else if s.port != p {
@@ -122,7 +122,7 @@ func (ss *Servers) follow(g *component.Group) {
 		}
 		next[p.sock] = s
 	}
-	for sock, s := range ss.all {
+	for sock, s := range ss.bySocket {
 		if next[sock] != nil {
 			continue
 		}
@@ -135,25 +135,25 @@ func (ss *Servers) follow(g *component.Group) {
 }
 
 // setServers replaces the listeners, and with them those of which the metrics tell.
-func (ss *Servers) setServers(servers map[*socket]*server) {
-	ss.all = servers
-	shown := make([]shownServer, 0, len(servers))
+func (ss *Servers) setServers(servers map[*pausableListener]*server) {
+	ss.bySocket = servers
+	shown := make([]publishedServer, 0, len(servers))
 	for _, s := range servers {
-		shown = append(shown, shownServer{s.port.Address(), s.proxy})
+		shown = append(shown, publishedServer{s.port.Address(), s.proxy})
 	}
-	slices.SortFunc(shown, func(a, b shownServer) int { return strings.Compare(a.name, b.name) })
-	ss.shown.Store(&shown)
+	slices.SortFunc(shown, func(a, b publishedServer) int { return strings.Compare(a.name, b.name) })
+	ss.published.Store(&shown)
 }
 
-// shownServer is a listener as the metrics, which wait for no reload, may use it.
-type shownServer struct {
+// publishedServer is a listener as the metrics, which wait for no reload, may use it.
+type publishedServer struct {
 	name  string
 	proxy *proxy.Server
 }
 
-// Show tells what became of the connections of each.
-func (ss *Servers) Show(info *status.Info, _ time.Time) {
-	shown := ss.shown.Load()
+// AddStatus tells what became of the connections of each.
+func (ss *Servers) AddStatus(info *status.Info, _ time.Time) {
+	shown := ss.published.Load()
 	if shown == nil {
 		return
 	}

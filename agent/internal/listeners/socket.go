@@ -12,83 +12,83 @@ import (
 	"time"
 )
 
-// socket is a listener whose socket can be closed for a while and opened anew, which the server that accepts from it does
+// pausableListener is a listener whose pausableListener can be closed for a while and opened anew, which the server that accepts from it does
 // not notice.
-type socket struct {
-	addr  net.Addr
-	met   func(from net.Addr) // is told of each connection; nil: nobody is. Set before the first Accept
-	state atomic.Pointer[socketState]
-	mu    sync.Mutex // one change at a time
+type pausableListener struct {
+	addr     net.Addr
+	onAccept func(from net.Addr) // is told of each connection; nil: nobody is. Set before the first Accept
+	state    atomic.Pointer[listenerState]
+	mu       sync.Mutex // one change at a time
 }
 
-// socketState does not change; another one takes its place.
-type socketState struct {
-	ln     net.Listener  // nil: paused or closed
-	over   chan struct{} // closed when another state is there
-	closed bool          // for ever
+// listenerState does not change; another one takes its place.
+type listenerState struct {
+	ln       net.Listener  // nil: paused or closed
+	replaced chan struct{} // closed when another state is there
+	closed   bool          // for ever
 }
 
-func newSocket(ln net.Listener) *socket {
-	s := &socket{addr: ln.Addr()}
-	s.state.Store(&socketState{ln: ln, over: make(chan struct{})})
+func newPausableListener(ln net.Listener) *pausableListener {
+	s := &pausableListener{addr: ln.Addr()}
+	s.state.Store(&listenerState{ln: ln, replaced: make(chan struct{})})
 	return s
 }
 
-// newPausedSocket returns one that is not open yet.
-func newPausedSocket(addr net.Addr) *socket {
-	s := &socket{addr: addr}
-	s.state.Store(&socketState{over: make(chan struct{})})
+// newPausedListener returns one that is not open yet.
+func newPausedListener(addr net.Addr) *pausableListener {
+	s := &pausableListener{addr: addr}
+	s.state.Store(&listenerState{replaced: make(chan struct{})})
 	return s
 }
 
 // paused reports whether it is to be opened yet.
-func (s *socket) paused() bool {
+func (s *pausableListener) paused() bool {
 	st := s.state.Load()
 	return st.ln == nil && !st.closed
 }
 
-// renew goes on with another listener at a Unix socket whose file was removed. The old one must not take the new file with it.
-func (s *socket) renew(ln net.Listener) error {
+// replaceUnlinked goes on with another listener at a Unix socket whose file was removed. The old one must not take the new file with it.
+func (s *pausableListener) replaceUnlinked(ln net.Listener) error {
 	RemoveOnClose(s.state.Load().ln, false)
 	return s.resume(ln)
 }
 
 // Addr returns the address, while it is paused as well.
-func (s *socket) Addr() net.Addr { return s.addr }
+func (s *pausableListener) Addr() net.Addr { return s.addr }
 
 // Accept waits for a connection, and through pauses.
-func (s *socket) Accept() (net.Conn, error) {
+func (s *pausableListener) Accept() (net.Conn, error) {
 	for {
 		st := s.state.Load()
 		switch {
 		case st.closed:
 			return nil, net.ErrClosed
 		case st.ln == nil:
-			<-st.over
+			<-st.replaced
 			continue
 		}
 		conn, err := st.ln.Accept()
 		if err != nil && s.state.Load() != st {
 			continue
 		}
-		if err == nil && s.met != nil {
-			s.met(conn.RemoteAddr())
+		if err == nil && s.onAccept != nil {
+			s.onAccept(conn.RemoteAddr())
 		}
 		return conn, err
 	}
 }
 
-// change replaces the state, unless the socket is closed, and closes the listener that was there.
-func (s *socket) change(next *socketState) error {
+// setState replaces the state, unless the socket is closed, and closes the listener that was there.
+func (s *pausableListener) setState(next *listenerState) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	old := s.state.Load()
 	if old.closed {
 		return net.ErrClosed
 	}
-	next.over = make(chan struct{})
+	next.replaced = make(chan struct{})
 	s.state.Store(next)
-	close(old.over)
+	close(old.replaced)
 	if old.ln == nil {
 		return nil
 	}
@@ -96,11 +96,11 @@ func (s *socket) change(next *socketState) error {
 }
 
 // pause closes the listener. When it returns, the address is free.
-func (s *socket) pause() error { return s.change(&socketState{}) }
+func (s *pausableListener) pause() error { return s.setState(&listenerState{}) }
 
 // resume goes on with another listener.
-func (s *socket) resume(ln net.Listener) error {
-	err := s.change(&socketState{ln: ln})
+func (s *pausableListener) resume(ln net.Listener) error {
+	err := s.setState(&listenerState{ln: ln})
 	if err != nil {
 		_ = ln.Close()
 	}
@@ -108,11 +108,11 @@ func (s *socket) resume(ln net.Listener) error {
 }
 
 // Close closes it for ever.
-func (s *socket) Close() error { return s.change(&socketState{closed: true}) }
+func (s *pausableListener) Close() error { return s.setState(&listenerState{closed: true}) }
 
 // listenUnix opens a Unix socket. A socket that a dead process left there is replaced.
 func listenUnix(path string, mode fs.FileMode) (net.Listener, error) {
-	if err := removeDead(path); err != nil {
+	if err := removeStaleSocket(path); err != nil {
 		return nil, err
 	}
 	ln, err := net.Listen("unix", path)
@@ -126,8 +126,8 @@ func listenUnix(path string, mode fs.FileMode) (net.Listener, error) {
 	return ln, nil
 }
 
-// removeDead removes a Unix socket on which nobody listens.
-func removeDead(path string) error {
+// removeStaleSocket removes a Unix socket on which nobody listens.
+func removeStaleSocket(path string) error {
 	st, err := os.Lstat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -148,8 +148,8 @@ func removeDead(path string) error {
 	return fmt.Errorf("cannot determine whether the socket is in use: %w", err)
 }
 
-// IsGone reports whether there is no such file.
-func IsGone(path string) bool {
+// IsMissing reports whether there is no such file.
+func IsMissing(path string) bool {
 	_, err := os.Lstat(path)
 	return errors.Is(err, fs.ErrNotExist)
 }

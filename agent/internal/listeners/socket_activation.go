@@ -12,11 +12,11 @@ import (
 	"backhand/agent/config"
 )
 
-// assign finds the [[listen]] of each socket that was passed. The result is by config.Listen.Key.
-func assign(passed []net.Listener, listens []config.Listen) (map[string]net.Listener, error) {
+// matchInherited finds the [[listen]] of each socket that was passed. The result is by config.Listen.Key.
+func matchInherited(inherited []net.Listener, listens []config.Listen) (map[string]net.Listener, error) {
 	out := map[string]net.Listener{}
 	var errs []error
-	for _, ln := range passed {
+	for _, ln := range inherited {
 		key, named := "", false
 		for _, l := range listens {
 			if sameAddress(l, ln.Addr()) {
@@ -55,11 +55,11 @@ func sameAddress(l config.Listen, addr net.Addr) bool {
 	return false
 }
 
-// keepsPassed says what is wrong if the file has given a listener up that the service manager holds: clients would wait
+// checkInheritedKept says what is wrong if the file has given a listener up that the service manager holds: clients would wait
 // there for ever.
-func (ps *Ports) keepsPassed(wanted []*Port) error {
-	for key, p := range ps.all {
-		if p.passed && !slices.ContainsFunc(wanted, func(w *Port) bool { return w.key() == key }) {
+func (ps *Ports) checkInheritedKept(wanted []*Port) error {
+	for key, p := range ps.byKey {
+		if p.inherited && !slices.ContainsFunc(wanted, func(w *Port) bool { return w.key() == key }) {
 			return fmt.Errorf("listen %s: the service manager holds this socket: "+
 				"also remove it from the socket unit, then restart",
 				p.conf.Address)

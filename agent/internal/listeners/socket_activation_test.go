@@ -16,7 +16,7 @@ type at struct {
 
 func (a at) Addr() net.Addr { return a.addr }
 
-func TestPassedSocketsFindTheirListener(t *testing.T) {
+func TestInheritedSocketsMatchListenTables(t *testing.T) {
 	tcp := func(ip string) net.Listener {
 		return at{addr: &net.TCPAddr{IP: net.ParseIP(ip), Port: 80}}
 	}
@@ -45,7 +45,7 @@ func TestPassedSocketsFindTheirListener(t *testing.T) {
 		for addr := range strings.FieldsSeq(row.listens) {
 			listens = append(listens, config.Listen{Address: addr})
 		}
-		got, err := assign(row.passed, listens)
+		got, err := matchInherited(row.passed, listens)
 		switch {
 		case row.want != "" && (err == nil || !strings.Contains(err.Error(), row.want)):
 			t.Errorf("%s: %v, want %q", row.name, err, row.want)

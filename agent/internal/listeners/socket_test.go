@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestSocketThatPauses(t *testing.T) {
+func TestPausableListener(t *testing.T) {
 	open := func(addr string) net.Listener {
 		t.Helper()
 		ln, err := net.Listen("tcp", addr)
@@ -19,7 +19,7 @@ func TestSocketThatPauses(t *testing.T) {
 		}
 		return ln
 	}
-	s := newSocket(open("127.0.0.1:0"))
+	s := newPausableListener(open("127.0.0.1:0"))
 	accepted := make(chan error)
 	go func() { // as a server does
 		for {

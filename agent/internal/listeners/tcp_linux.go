@@ -14,13 +14,13 @@ import (
 func listenTCP(addr string) (net.Listener, error) {
 	lc := net.ListenConfig{KeepAlive: -1, Control: func(_, _ string, c syscall.RawConn) error {
 		var err error
-		ctlErr := c.Control(func(fd uintptr) { err = keepAlive(int(fd)) })
+		ctlErr := c.Control(func(fd uintptr) { err = enableKeepAlive(int(fd)) })
 		return errors.Join(ctlErr, err)
 	}}
 	return lc.Listen(context.Background(), "tcp", addr)
 }
 
-func keepAlive(fd int) error {
+func enableKeepAlive(fd int) error {
 	return errors.Join(
 		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_KEEPALIVE, 1),
 		unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_KEEPIDLE, 15), // seconds

@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestConnectionsTakeKeepAliveOverFromTheListener(t *testing.T) {
+func TestConnectionsInheritKeepAlive(t *testing.T) {
 	ln, err := listenTCP("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -70,7 +70,7 @@ func startMirror(t *testing.T) (*mirror, *hearer, *componenttest.Buffer) {
 	}
 	h := &hearer{reply: athena.Told{Engine: "first"}}
 	m := &mirror{
-		conf: config.Mirror{To: &url.URL{Scheme: "http", Host: "standby"}, Every: 2 * time.Second}, target: h, close: func() {},
+		conf: config.Mirror{To: &url.URL{Scheme: "http", Host: "standby"}, Every: 2 * time.Second}, target: h, closeIdleConns: func() {},
 		store: store, log: slog.New(slog.NewTextHandler(log, nil)),
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -103,7 +103,7 @@ func (m *mirror) push(t *testing.T, name string) {
 
 const everything = "jobs app01 app02"
 
-func TestMirrorTellsEverythingFirstAndThenWhatIsNew(t *testing.T) {
+func TestMirrorSendsFullStateThenChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, h, _ := startMirror(t)
 		if got := h.heard(); got != everything {
@@ -126,7 +126,7 @@ func TestMirrorTellsEverythingFirstAndThenWhatIsNew(t *testing.T) {
 		if got := h.heard(); got != everything {
 			t.Errorf("after five minutes it tells %q", got)
 		}
-		m.wholeSoon() // as a reload does
+		m.requestFullSync() // as a reload does
 		time.Sleep(2 * time.Second)
 		if got := h.heard(); got != everything {
 			t.Errorf("after a reload it tells %q", got)
@@ -134,7 +134,7 @@ func TestMirrorTellsEverythingFirstAndThenWhatIsNew(t *testing.T) {
 	})
 }
 
-func TestMirrorBearsThatTheEngineIsAway(t *testing.T) {
+func TestMirrorToleratesTargetOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, h, log := startMirror(t)
 		_ = h.heard()
@@ -168,7 +168,7 @@ func TestMirrorBearsThatTheEngineIsAway(t *testing.T) {
 	})
 }
 
-func TestMirrorTellsAnEngineThatWasStartedAnewEverything(t *testing.T) {
+func TestMirrorResyncsRestartedTarget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, h, _ := startMirror(t)
 		_ = h.heard()
@@ -185,19 +185,19 @@ func TestMirrorTellsAnEngineThatWasStartedAnewEverything(t *testing.T) {
 	})
 }
 
-func TestMirrorLooksAtAnEngineThatThereIsNothingToTell(t *testing.T) {
+func TestMirrorPollsTargetWhileIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, h, _ := startMirror(t)
 		_ = h.heard()
 		h.answers(athena.Told{Engine: "second"}, nil)
-		time.Sleep(mirrorLook + 4*time.Second)
+		time.Sleep(idlePollInterval + 4*time.Second)
 		if got := h.heard(); got != everything || h.looks != 1 {
-			t.Errorf("started anew, it is told %q within %v, after %d looks", got, mirrorLook, h.looks)
+			t.Errorf("started anew, it is told %q within %v, after %d looks", got, idlePollInterval, h.looks)
 		}
 		h.answers(athena.Told{}, errors.New("connection refused"))
-		time.Sleep(mirrorLook + 2*time.Second)
+		time.Sleep(idlePollInterval + 2*time.Second)
 		if m.state().err == nil {
-			t.Errorf("that it is gone is not seen after %v", mirrorLook)
+			t.Errorf("that it is gone is not seen after %v", idlePollInterval)
 		}
 	})
 }

@@ -28,36 +28,36 @@ import (
 
 // Set is the engines that are told.
 type Set struct {
-	component.Plain
-	Store *farm.Store
-	Names *dnscache.Book
-	TLS   func(config.Identity) *tls.Config // how a server of that identity is dialled
-	Log   *slog.Logger
+	component.Base
+	Store    *farm.Store
+	DNSCache *dnscache.Cache
+	TLS      func(config.Identity) *tls.Config // how a server of that identity is dialled
+	Log      *slog.Logger
 
 	mirrors atomic.Pointer[[]*mirror]
 }
 
 // Prepare has nothing to open: an engine that is away is tried again.
 func (set *Set) Prepare(_, cfg *config.Config) (component.Change, error) {
-	return component.Change{Commit: func(g *component.Group) { set.follow(g, cfg.Mirror) }}, nil
+	return component.Change{Commit: func(g *component.Group) { set.applyConfig(g, cfg.Mirror) }}, nil
 }
 
-// follow goes on with these engines. Those that stay are told everything again: the file lists other things perhaps.
-func (set *Set) follow(g *component.Group, confs []config.Mirror) {
+// applyConfig goes on with these engines. Those that stay are told everything again: the file lists other things perhaps.
+func (set *Set) applyConfig(g *component.Group, confs []config.Mirror) {
 	old := set.list()
 	all := make([]*mirror, 0, len(confs))
 	for _, conf := range confs {
 		if conf.Closed {
 			continue
 		}
-		if k := slices.IndexFunc(old, func(m *mirror) bool { return m.same(&conf) }); k >= 0 {
-			old[k].wholeSoon()
+		if k := slices.IndexFunc(old, func(m *mirror) bool { return m.hasConfig(&conf) }); k >= 0 {
+			old[k].requestFullSync()
 			all = append(all, old[k])
 			continue
 		}
-		target := set.target(conf)
+		target := set.newTarget(conf)
 		m := &mirror{
-			conf: conf, target: target, close: target.Client.CloseIdleConnections, store: set.Store,
+			conf: conf, target: target, closeIdleConns: target.Client.CloseIdleConnections, store: set.Store,
 			log: set.Log.With("engine", conf.To.String()),
 		}
 		m.cancel = g.Go(m.run)
@@ -71,25 +71,25 @@ func (set *Set) follow(g *component.Group, confs []config.Mirror) {
 	set.mirrors.Store(&all)
 }
 
-// Tell tells an engine once, be it one of the set or not.
-func (set *Set) Tell(ctx context.Context, conf config.Mirror, said []node.Said) (athena.Told, error) {
+// SendOnce tells an engine once, be it one of the set or not.
+func (set *Set) SendOnce(ctx context.Context, conf config.Mirror, updates []node.Said) (athena.Told, error) {
 	if conf.Closed {
 		return athena.Told{}, errors.New("cannot read the mirror's token_file: correct the path, " +
 			"or make the file readable by the agent's user")
 	}
-	target := set.target(conf)
+	target := set.newTarget(conf)
 	defer target.Client.CloseIdleConnections()
-	return target.Tell(ctx, said)
+	return target.Tell(ctx, updates)
 }
 
-func (set *Set) target(conf config.Mirror) *athena.Target {
+func (set *Set) newTarget(conf config.Mirror) *athena.Target {
 	return &athena.Target{URL: conf.To, Token: conf.Token, Client: &http.Client{
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{ // no proxy: it is on the inside network
-			DialContext:         set.Names.By(&net.Dialer{Timeout: mirrorConnect}),
+			DialContext:         set.DNSCache.WrapDialer(&net.Dialer{Timeout: connectTimeout}),
 			TLSClientConfig:     set.TLS(conf.Identity),
-			TLSHandshakeTimeout: mirrorConnect, MaxIdleConns: 1, IdleConnTimeout: mirrorIdle,
-			MaxResponseHeaderBytes: mirrorHead, DisableCompression: true,
+			TLSHandshakeTimeout: connectTimeout, MaxIdleConns: 1, IdleConnTimeout: idleConnTimeout,
+			MaxResponseHeaderBytes: maxResponseHeaderBytes, DisableCompression: true,
 		},
 	}}
 }
@@ -102,14 +102,14 @@ func (set *Set) list() []*mirror {
 	return nil
 }
 
-// Sentences says of each engine that is told how that goes.
-func (set *Set) Sentences(now time.Time) (all []string) {
+// Summaries says of each engine that is told how that goes.
+func (set *Set) Summaries(now time.Time) (all []string) {
 	for _, m := range set.list() {
 		s := m.state()
 		text := m.conf.To.String() + " was never updated"
-		if !s.told.IsZero() {
+		if !s.lastSuccess.IsZero() {
 			text = fmt.Sprintf("%s was updated %.1f s ago",
-				m.conf.To, max(0, now.Sub(s.told)).Seconds())
+				m.conf.To, max(0, now.Sub(s.lastSuccess)).Seconds())
 		}
 		text += fmt.Sprintf(" with %d differences and %d failures", len(s.differences), s.failures)
 		if s.err != nil {
@@ -120,12 +120,12 @@ func (set *Set) Sentences(now time.Time) (all []string) {
 	return all
 }
 
-// Show tells the map and the metrics how it goes.
-func (set *Set) Show(info *status.Info, _ time.Time) {
+// AddStatus tells the map and the metrics how it goes.
+func (set *Set) AddStatus(info *status.Info, _ time.Time) {
 	for _, m := range set.list() {
 		s := m.state()
 		info.Mirrors = append(info.Mirrors, status.Mirror{
-			To: m.conf.To.String(), Told: s.told, Failures: s.failures, Differences: len(s.differences), Failing: s.err != nil,
+			To: m.conf.To.String(), Told: s.lastSuccess, Failures: s.failures, Differences: len(s.differences), Failing: s.err != nil,
 		})
 		if s.err != nil {
 			info.Warnings = append(info.Warnings,

@@ -19,21 +19,21 @@ import (
 	"backhand/status"
 )
 
-// Finding is the kind of what is found here.
-const Finding = "hop"
+// FindingKind is the kind of what is found here.
+const FindingKind = "hop"
 
 const (
-	every   = 10 * time.Second // one node is tried, however many there are
-	confirm = 3                // beats of ours after which a failure is tried again: a node that has just started knows nobody
-	most    = 4                // findings
+	probeInterval = 10 * time.Second // one node is tried, however many there are
+	confirmBeats  = 3                // beats of ours after which a failure is tried again: a node that has just started knows nobody
+	maxFindings   = 4                // findings
 
-	// Within is how long one probe may take: a SYN or two may be lost.
-	Within = 4 * time.Second
+	// Timeout is how long one probe may take: a SYN or two may be lost.
+	Timeout = 4 * time.Second
 )
 
 // Prober is the part that tries the nodes to which this host may send requests, one after the other.
 type Prober struct {
-	component.Plain
+	component.Base
 	Members  func() []*node.Member // see [Nodes]
 	Probe    func(context.Context, *node.Member) error
 	Interval func() time.Duration // of our beats
@@ -52,7 +52,7 @@ func Nodes(s *node.Snapshot, now time.Time, of func(farm string) bool) (all []*n
 		}
 		for _, m := range f.Candidates {
 			n := m.Node
-			if n != nil && !seen[n.ID] && n.Age(s.Clock(now)) <= n.Beats(confirm) && (n.Key != 0 || n.From.Unmap() == n.Addr.Addr()) {
+			if n != nil && !seen[n.ID] && n.Age(s.Clock(now)) <= n.Beats(confirmBeats) && (n.Key != 0 || n.From.Unmap() == n.Addr.Addr()) {
 				seen[n.ID], all = true, append(all, m)
 			}
 		}
@@ -60,21 +60,21 @@ func Nodes(s *node.Snapshot, now time.Time, of func(farm string) bool) (all []*n
 	return all
 }
 
-// Run implements [component.Part].
+// Run implements [component.Component].
 func (p *Prober) Run(ctx context.Context) {
-	for round, turn := 0, 0; component.Sleep(ctx, every); round++ {
+	for round, turn := 0, 0; component.Sleep(ctx, probeInterval); round++ {
 		members := p.Members()
 		suspects := p.suspects(members)
 		switch {
 		case len(suspects) > 0 && round%2 == 0:
 			// What has mended one has often mended all.
 			for i := range suspects {
-				if m := suspects[(round/2+i)%len(suspects)]; !p.try(ctx, m) {
+				if m := suspects[(round/2+i)%len(suspects)]; !p.checkNode(ctx, m) {
 					break
 				}
 			}
 		case len(members) > 0:
-			p.try(ctx, members[turn%len(members)])
+			p.checkNode(ctx, members[turn%len(members)])
 			turn++
 		}
 	}
@@ -98,45 +98,45 @@ func (p *Prober) suspects(members []*node.Member) (all []*node.Member) {
 	return all
 }
 
-// try probes a node, and reports whether that has ended a finding.
-func (p *Prober) try(ctx context.Context, m *node.Member) (mended bool) {
+// checkNode probes a node, and reports whether that has ended a finding.
+func (p *Prober) checkNode(ctx context.Context, m *node.Member) (recovered bool) {
 	id, since, err := m.Node.ID, time.Now(), p.probe(ctx, m)
 	p.mu.Lock()
 	before, failed := p.failed[id]
 	p.mu.Unlock()
 	if failed {
 		since = before.Since
-	} else if err != nil && component.Sleep(ctx, node.Beats(p.Interval(), confirm)) {
+	} else if err != nil && component.Sleep(ctx, node.Beats(p.Interval(), confirmBeats)) {
 		err = p.probe(ctx, m)
 	}
-	there := err != nil && slices.ContainsFunc(p.Members(), func(o *node.Member) bool { return o.Node.ID == id })
+	present := err != nil && slices.ContainsFunc(p.Members(), func(o *node.Member) bool { return o.Node.ID == id })
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.failed, id)
-	if there && ctx.Err() == nil { // else it has died, which the map says
+	if present && ctx.Err() == nil { // else it has died, which the map says
 		problem, remedy := Explain(m, err)
-		p.failed[id] = component.NewFinding(Finding, problem, remedy, since)
+		p.failed[id] = component.NewFinding(FindingKind, problem, remedy, since)
 	}
 	return failed && err == nil
 }
 
 func (p *Prober) probe(ctx context.Context, m *node.Member) error {
-	ctx, cancel := context.WithTimeout(ctx, Within)
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	return p.Probe(ctx, m)
 }
 
-// Show implements [component.Part].
-func (p *Prober) Show(info *status.Info, _ time.Time) {
+// AddStatus implements [component.Component].
+func (p *Prober) AddStatus(info *status.Info, _ time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	all := slices.SortedFunc(maps.Values(p.failed), func(a, b status.Finding) int { return a.Since.Compare(b.Since) })
-	info.Findings = append(info.Findings, all[:min(len(all), most)]...)
+	info.Findings = append(info.Findings, all[:min(len(all), maxFindings)]...)
 }
 
 // Explain says what it means that the probe of a node has failed, and what to do.
 func Explain(m *node.Member, err error) (problem, remedy string) {
-	why, remedy := err.Error(), "check that the node's node.address points to its agent (with "+
+	reason, remedy := err.Error(), "check that the node's node.address points to its agent (with "+
 		"https:// if it uses TLS) and that node.ca on this host trusts its certificate"
 	timeout, _ := errors.AsType[net.Error](err)
 	switch {
@@ -146,11 +146,11 @@ func Explain(m *node.Member, err error) (problem, remedy string) {
 	case errors.Is(err, proxy.ErrHopUnproved):
 		remedy = "give both nodes the same gossip.keys"
 	case errors.Is(err, syscall.ECONNREFUSED):
-		why, remedy = "connection refused", "check that the node has a [[listen]] on the port of "+
+		reason, remedy = "connection refused", "check that the node has a [[listen]] on the port of "+
 			"its node.address and that no firewall rejects it"
 	case timeout != nil && timeout.Timeout(), errors.Is(err, syscall.EHOSTUNREACH):
-		why, remedy = "no response", "allow TCP to that port in the firewalls between the two hosts"
+		reason, remedy = "no response", "allow TCP to that port in the firewalls between the two hosts"
 	}
 	return fmt.Sprintf("beats from %s arrive, but requests to %s fail (%s)",
-		m.Name, m.HostPort(), why), remedy
+		m.Name, m.HostPort(), reason), remedy
 }

@@ -37,7 +37,7 @@ func TestFilteredNodeIsFoundByAFewProbesAMinute(t *testing.T) {
 		after := func(d time.Duration) []status.Finding {
 			time.Sleep(d)
 			var info status.Info
-			p.Show(&info, time.Now())
+			p.AddStatus(&info, time.Now())
 			return info.Findings
 		}
 		if got := after(25 * time.Second); len(got) != 0 {
@@ -56,7 +56,7 @@ func TestFilteredNodeIsFoundByAFewProbesAMinute(t *testing.T) {
 	})
 }
 
-func TestWhoIsProbed(t *testing.T) {
+func TestProbeTargets(t *testing.T) {
 	s := candidacytest.Snapshot("self me\nplain farm=web,api\nforged\nsealed\nsilent age=9s\nother farm=mail\nphysical p")
 	for _, name := range []string{"forged", "sealed"} {
 		candidacytest.Member(s.Farm("web"), name).Node.From = netip.MustParseAddr("10.9.9.9")

@@ -17,9 +17,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// neighbours speaks about one address with the hosts on a wire: by ARP (RFC 5227), or by neighbour discovery (RFC 4861, 4862).
+// neighborConn speaks about one address with the hosts on a wire: by ARP (RFC 5227), or by neighbour discovery (RFC 4861, 4862).
 // Of what comes in, nothing is parsed here: a filter in the kernel lets only that pass which speaks for the address.
-type neighbours struct {
+type neighborConn struct {
 	ifi    *net.Interface
 	addr   netip.Addr
 	conn   *packet.Conn
@@ -32,12 +32,12 @@ const (
 	arpReply   = 2
 )
 
-func openNeighbours(ifi *net.Interface, a netip.Addr) (*neighbours, error) {
+func openNeighborConn(ifi *net.Interface, a netip.Addr) (*neighborConn, error) {
 	protocol := unix.ETH_P_IPV6
 	if a.Is4() {
 		protocol = unix.ETH_P_ARP
 	}
-	filter, err := bpf.Assemble(speaksFor(a))
+	filter, err := bpf.Assemble(addressFilter(a))
 	if err != nil {
 		return nil, err
 	}
@@ -45,11 +45,11 @@ func openNeighbours(ifi *net.Interface, a netip.Addr) (*neighbours, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &neighbours{ifi: ifi, addr: a, conn: conn}, nil
+	return &neighborConn{ifi: ifi, addr: a, conn: conn}, nil
 }
 
-// speaksFor returns a filter for ARP whose sender is the address, or for advertisements from this wire whose target it is.
-func speaksFor(a netip.Addr) (filter []bpf.Instruction) {
+// addressFilter returns a filter for ARP whose sender is the address, or for advertisements from this wire whose target it is.
+func addressFilter(a netip.Addr) (filter []bpf.Instruction) {
 	want := func(at, size int, value uint32) {
 		filter = append(filter, bpf.LoadAbsolute{Off: uint32(at), Size: size}, bpf.JumpIf{Val: value, SkipTrue: 1}, bpf.RetConstant{})
 	}
@@ -66,9 +66,9 @@ func speaksFor(a netip.Addr) (filter []bpf.Instruction) {
 	return append(filter, bpf.RetConstant{Val: 1})
 }
 
-// other returns who else has spoken for the address since the last call. It reads the socket itself, so that on a busy host no answer
+// readConflict returns who else has spoken for the address since the last call. It reads the socket itself, so that on a busy host no answer
 // is overlooked that has arrived.
-func (n *neighbours) other() (who string) {
+func (n *neighborConn) readConflict() (mac string) {
 	raw, err := n.conn.SyscallConn()
 	if err == nil {
 		_ = raw.Control(func(fd uintptr) {
@@ -76,59 +76,59 @@ func (n *neighbours) other() (who string) {
 				var from unix.Sockaddr
 				_, from, err = unix.Recvfrom(int(fd), make([]byte, 1), unix.MSG_DONTWAIT)
 				if l, ok := from.(*unix.SockaddrLinklayer); ok && !bytes.Equal(l.Addr[:macSize], n.ifi.HardwareAddr) {
-					who = net.HardwareAddr(l.Addr[:macSize]).String()
+					mac = net.HardwareAddr(l.Addr[:macSize]).String()
 				}
 			}
 		})
 	}
 	n.broken = n.broken || err != nil && !errors.Is(err, unix.EAGAIN)
-	return who
+	return mac
 }
 
-// serves reports whether it still listens, and at that interface.
-func (n *neighbours) serves(ifi *net.Interface) bool {
+// isBoundTo reports whether it still listens, and at that interface.
+func (n *neighborConn) isBoundTo(ifi *net.Interface) bool {
 	return !n.broken && n.ifi.Index == ifi.Index && bytes.Equal(n.ifi.HardwareAddr, ifi.HardwareAddr)
 }
 
-func (n *neighbours) close() { _ = n.conn.Close() }
+func (n *neighborConn) close() { _ = n.conn.Close() }
 
-// ask names no sender, so that nobody's cache changes.
-func (n *neighbours) ask() error {
+// probe names no sender, so that nobody's cache changes.
+func (n *neighborConn) probe() error {
 	if n.broken {
 		return fmt.Errorf("%s was down, so replies to an address probe would be missed", n.ifi.Name)
 	}
 	if n.addr.Is4() {
-		return n.arp(arpRequest, netip.IPv4Unspecified(), make([]byte, macSize))
+		return n.sendARP(arpRequest, netip.IPv4Unspecified(), make([]byte, macSize))
 	}
 	a := n.addr.As16()
 	solicited := netip.AddrFrom16([16]byte{0xff, 2, 11: 1, 0xff, a[13], a[14], a[15]})
-	return n.icmp(ipv6.ICMPTypeNeighborSolicitation, netip.IPv6Unspecified(), solicited, slices.Concat(make([]byte, 4), a[:]))
+	return n.sendICMP(ipv6.ICMPTypeNeighborSolicitation, netip.IPv6Unspecified(), solicited, slices.Concat(make([]byte, 4), a[:]))
 }
 
-func (n *neighbours) announce() error {
+func (n *neighborConn) announce() error {
 	if n.addr.Is4() { // some neighbours take only the one form, some only the other
-		return errors.Join(n.arp(arpRequest, n.addr, make([]byte, macSize)), n.arp(arpReply, n.addr, n.ifi.HardwareAddr))
+		return errors.Join(n.sendARP(arpRequest, n.addr, make([]byte, macSize)), n.sendARP(arpReply, n.addr, n.ifi.HardwareAddr))
 	}
 	const override, targetHardware = 0x20, 2
 	body := slices.Concat([]byte{override, 0, 0, 0}, n.addr.AsSlice(), []byte{targetHardware, 1}, []byte(n.ifi.HardwareAddr))
-	return n.icmp(ipv6.ICMPTypeNeighborAdvertisement, n.addr, netip.IPv6LinkLocalAllNodes(), body)
+	return n.sendICMP(ipv6.ICMPTypeNeighborAdvertisement, n.addr, netip.IPv6LinkLocalAllNodes(), body)
 }
 
-func (n *neighbours) arp(operation byte, sender netip.Addr, targetHardware []byte) error {
-	head := []byte{0, 1, 8, 0, macSize, 4, 0, operation} // Ethernet, IPv4
-	return n.send(bytes.Repeat([]byte{0xff}, macSize), head, n.ifi.HardwareAddr, sender.AsSlice(), targetHardware, n.addr.AsSlice())
+func (n *neighborConn) sendARP(operation byte, sender netip.Addr, targetHardware []byte) error {
+	header := []byte{0, 1, 8, 0, macSize, 4, 0, operation} // Ethernet, IPv4
+	return n.send(bytes.Repeat([]byte{0xff}, macSize), header, n.ifi.HardwareAddr, sender.AsSlice(), targetHardware, n.addr.AsSlice())
 }
 
-func (n *neighbours) icmp(kind ipv6.ICMPType, from, group netip.Addr, body []byte) error {
+func (n *neighborConn) sendICMP(kind ipv6.ICMPType, from, group netip.Addr, body []byte) error {
 	message, err := (&icmp.Message{Type: kind, Body: &icmp.RawBody{Data: body}}).Marshal(icmp.IPv6PseudoHeader(from.AsSlice(), group.AsSlice()))
 	if err != nil {
 		return err
 	}
-	head := []byte{6 << 4, 0, 0, 0, 0, byte(len(message)), unix.IPPROTO_ICMPV6, 255}
-	return n.send(append([]byte{0x33, 0x33}, group.AsSlice()[12:]...), head, from.AsSlice(), group.AsSlice(), message)
+	header := []byte{6 << 4, 0, 0, 0, 0, byte(len(message)), unix.IPPROTO_ICMPV6, 255}
+	return n.send(append([]byte{0x33, 0x33}, group.AsSlice()[12:]...), header, from.AsSlice(), group.AsSlice(), message)
 }
 
-func (n *neighbours) send(to net.HardwareAddr, parts ...[]byte) error {
+func (n *neighborConn) send(to net.HardwareAddr, parts ...[]byte) error {
 	_ = n.conn.SetWriteDeadline(time.Now().Add(time.Second))
 	_, err := n.conn.WriteTo(slices.Concat(parts...), &packet.Addr{HardwareAddr: to})
 	return err

@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	tellEvery = 190 * time.Millisecond // a claim that has not changed: every second round
-	claimFor  = 700 * time.Millisecond // short, since the wire is asked before anything moves
-	maxClaims = 256
-	// faultAfter is for how long something must be wrong to be a finding; a move takes less.
-	faultAfter = 5 * time.Second
+	claimResendInterval = 190 * time.Millisecond // a claim that has not changed: every second round
+	claimTTL            = 700 * time.Millisecond // short, since the wire is asked before anything moves
+	maxClaims           = 256
+	// findingDelay is for how long something must be wrong to be a finding; a move takes less.
+	findingDelay = 5 * time.Second
 )
 
 // Report is what a keeper tells its agent. Keeper and agent may be of different versions: Report and News only grow.
@@ -27,85 +27,85 @@ type Report struct {
 	Troubles    map[netip.Addr]string
 }
 
-// News is the agent's answer.
-type News struct {
+// ClusterView is the agent's answer.
+type ClusterView struct {
 	Shared []netip.Addr // by the file that the agent runs by
 	File   uint64       // its hash
 	Self   Claim
 	Peers  []Claim // in the order of their ids
 }
 
-// Board has the claims that an agent knows. The zero value is ready, and any number of goroutines may use it.
-type Board struct {
-	mu       sync.Mutex
-	claims   map[node.ID]heardClaim // with our own
-	self     node.ID
-	troubles map[netip.Addr]string
-	told     []byte
-	toldAt   time.Time
-	hears    [3]uint16 // by the second, the newest first: when a partition has healed, the last is from before
-	hearsAt  time.Time
-	wrong    map[netip.Addr]time.Time // since when
+// ClaimTable has the claims that an agent knows. The zero value is ready, and any number of goroutines may use it.
+type ClaimTable struct {
+	mu           sync.Mutex
+	claims       map[node.ID]receivedClaim // with our own
+	self         node.ID
+	localErrors  map[netip.Addr]string
+	lastNote     []byte
+	lastNoteAt   time.Time
+	peerCounts   [3]uint16 // by the second, the newest first: when a partition has healed, the last is from before
+	peerCountsAt time.Time
+	faultySince  map[netip.Addr]time.Time // since when
 }
 
-type heardClaim struct {
+type receivedClaim struct {
 	Claim
 	at time.Time
 }
 
-// Hear takes in a peer's note.
-func (b *Board) Hear(from node.ID, note []byte, now time.Time) error {
+// Receive takes in a peer's note.
+func (b *ClaimTable) Receive(from node.ID, note []byte, now time.Time) error {
 	c, err := parseNote(from, note)
 	if err != nil {
 		return err
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.forget(now)
+	b.expire(now)
 	if _, known := b.claims[from]; known || len(b.claims) < maxClaims {
-		b.claims[from] = heardClaim{c, now}
+		b.claims[from] = receivedClaim{c, now}
 	}
 	return nil
 }
 
-func (b *Board) forget(now time.Time) {
+func (b *ClaimTable) expire(now time.Time) {
 	if b.claims == nil {
-		b.claims = map[node.ID]heardClaim{}
+		b.claims = map[node.ID]receivedClaim{}
 	}
-	maps.DeleteFunc(b.claims, func(_ node.ID, c heardClaim) bool { return now.Sub(c.at) > claimFor })
+	maps.DeleteFunc(b.claims, func(_ node.ID, c receivedClaim) bool { return now.Sub(c.at) > claimTTL })
 }
 
-// Post takes in the keeper's report, with how the agent stands. It returns the claims, and a note if one is due.
-func (b *Board) Post(r Report, id node.ID, will Will, hears int, now time.Time) (n News, note []byte) {
+// Update takes in the keeper's report, with how the agent stands. It returns the claims, and a note if one is due.
+func (b *ClaimTable) Update(r Report, id node.ID, readiness Readiness, peers int, now time.Time) (n ClusterView, note []byte) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if now.Sub(b.hearsAt) >= time.Second {
-		b.hears, b.hearsAt = [3]uint16{uint16(min(hears, math.MaxUint16)), b.hears[0], b.hears[1]}, now
+	if now.Sub(b.peerCountsAt) >= time.Second {
+		b.peerCounts, b.peerCountsAt = [3]uint16{uint16(min(peers, math.MaxUint16)), b.peerCounts[0], b.peerCounts[1]}, now
 	}
-	b.forget(now)
-	n.Self = Claim{ID: id, Will: will, Hears: b.hears[2], Able: r.Able, Holds: r.Holds}
-	b.self, b.claims[id], b.troubles = id, heardClaim{n.Self, now}, r.Troubles
+	b.expire(now)
+	n.Self = Claim{ID: id, Will: readiness, Hears: b.peerCounts[2], Able: r.Able, Holds: r.Holds}
+	b.self, b.claims[id], b.localErrors = id, receivedClaim{n.Self, now}, r.Troubles
 	for _, c := range b.claims {
 		if c.ID != id {
 			n.Peers = append(n.Peers, c.Claim)
 		}
 	}
 	slices.SortFunc(n.Peers, byID)
-	note = n.Self.note()
-	if bytes.Equal(note, b.told) && (now.Sub(b.toldAt) < tellEvery || len(r.Able) == 0) {
+	note = n.Self.marshal()
+	if bytes.Equal(note, b.lastNote) && (now.Sub(b.lastNoteAt) < claimResendInterval || len(r.Able) == 0) {
 		return n, nil
 	}
-	b.told, b.toldAt = note, now
+	b.lastNote, b.lastNoteAt = note, now
 	return n, note
 }
 
 func byID(a, b Claim) int { return bytes.Compare(a.ID[:], b.ID[:]) }
 
-// Owes reports whether this host holds an address that another one would take.
-func (b *Board) Owes(now time.Time) bool {
+// HandoverPending reports whether this host holds an address that another one would take.
+func (b *ClaimTable) HandoverPending(now time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.forget(now)
+	b.expire(now)
 	for _, c := range b.claims {
 		if c.ID != b.self && slices.ContainsFunc(b.claims[b.self].Holds, c.wants) {
 			return true
@@ -114,26 +114,26 @@ func (b *Board) Owes(now time.Time) bool {
 	return false
 }
 
-// Standing is how it stands with an address.
-type Standing struct {
+// AddressStatus is how it stands with an address.
+type AddressStatus struct {
 	Holders, Spares []node.ID
 	Problem, Remedy string // empty if nothing is wrong
-	Lasting         bool   // the fault is no move under way
+	Persistent      bool   // the fault is no move under way
 }
 
 // Fault returns the problem followed by its remedy, or "" if nothing is wrong.
-func (s Standing) Fault() string {
+func (s AddressStatus) Fault() string {
 	if s.Problem == "" {
 		return ""
 	}
 	return s.Problem + "; " + s.Remedy
 }
 
-// Standing looks at an address.
-func (b *Board) Standing(a netip.Addr, now time.Time) (s Standing) {
+// Status looks at an address.
+func (b *ClaimTable) Status(a netip.Addr, now time.Time) (s AddressStatus) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.forget(now)
+	b.expire(now)
 	for id, c := range b.claims {
 		if c.holds(a) {
 			s.Holders = append(s.Holders, id)
@@ -143,9 +143,9 @@ func (b *Board) Standing(a netip.Addr, now time.Time) (s Standing) {
 	}
 	s.Remedy = "start 'backhand addresses' (backhand-addresses.service) on each load balancer, or run " +
 		"'backhand doctor' if it is already running"
-	switch _, keeps := b.claims[b.self]; {
-	case keeps && b.troubles[a] != "":
-		s.Problem = fmt.Sprintf("shared address %v: %s", a, b.troubles[a])
+	switch _, hasManager := b.claims[b.self]; {
+	case hasManager && b.localErrors[a] != "":
+		s.Problem = fmt.Sprintf("shared address %v: %s", a, b.localErrors[a])
 		s.Remedy = "see the log of backhand-addresses.service"
 	case len(s.Holders) == 0:
 		s.Problem = fmt.Sprintf("no node holds the shared address %v", a)
@@ -153,15 +153,15 @@ func (b *Board) Standing(a netip.Addr, now time.Time) (s Standing) {
 		s.Problem = fmt.Sprintf("no second node could take over the shared address %v", a)
 	default:
 		s.Remedy = ""
-		delete(b.wrong, a)
+		delete(b.faultySince, a)
 		return s
 	}
-	if b.wrong == nil {
-		b.wrong = map[netip.Addr]time.Time{}
+	if b.faultySince == nil {
+		b.faultySince = map[netip.Addr]time.Time{}
 	}
-	if b.wrong[a].IsZero() {
-		b.wrong[a] = now
+	if b.faultySince[a].IsZero() {
+		b.faultySince[a] = now
 	}
-	s.Lasting = now.Sub(b.wrong[a]) >= faultAfter
+	s.Persistent = now.Sub(b.faultySince[a]) >= findingDelay
 	return s
 }

@@ -1,8 +1,8 @@
 // Package sharedip keeps shared addresses on hosts whose agents are ready, as Wackamole did.
 //
-// Two processes on each host take part. The [Keeper] may change addresses and speak ARP; it has no keys and opens no port. The agent
-// has no such rights; its [Board] tells the keeper's [Claim] to the other agents in notes, and collects theirs. Ten times a second
-// the keeper hands in a [Report], gets [News], and decides alone (decide.go):
+// Two processes on each host take part. The [Manager] may change addresses and speak ARP; it has no keys and opens no port. The agent
+// has no such rights; its [ClaimTable] tells the keeper's [Claim] to the other agents in notes, and collects theirs. Ten times a second
+// the keeper hands in a [Report], gets [ClusterView], and decides alone (decide.go):
 //
 //   - A free address is for the host that holds the fewest. Each other host waits half a second longer than the one before it, so
 //     that hosts need not agree.

@@ -8,18 +8,18 @@ import (
 	"backhand/gossip/node"
 )
 
-// all returns every claim, our own first.
-func (n *News) all() []Claim { return append([]Claim{n.Self}, n.Peers...) }
+// allClaims returns every claim, our own first.
+func (n *ClusterView) allClaims() []Claim { return append([]Claim{n.Self}, n.Peers...) }
 
-func (n *News) peerHolds(a netip.Addr) bool {
+func (n *ClusterView) peerHolds(a netip.Addr) bool {
 	return slices.ContainsFunc(n.Peers, func(c Claim) bool { return c.holds(a) })
 }
 
-// places returns, for each free address that this host wants, how many hosts go before it.
-func (n *News) places() map[netip.Addr]int {
-	places, due := map[netip.Addr]int{}, map[node.ID]int{}
+// queuePositions returns, for each free address that this host wants, how many hosts go before it.
+func (n *ClusterView) queuePositions() map[netip.Addr]int {
+	positions, due := map[netip.Addr]int{}, map[node.ID]int{}
 	for _, a := range slices.SortedFunc(slices.Values(n.Shared), netip.Addr.Compare) {
-		queue := slices.DeleteFunc(n.all(), func(c Claim) bool { return !c.wants(a) })
+		queue := slices.DeleteFunc(n.allClaims(), func(c Claim) bool { return !c.wants(a) })
 		if len(queue) == 0 || n.Self.holds(a) || n.peerHolds(a) {
 			continue
 		}
@@ -28,26 +28,26 @@ func (n *News) places() map[netip.Addr]int {
 		})
 		due[queue[0].ID]++
 		if i := slices.IndexFunc(queue, func(c Claim) bool { return c.ID == n.Self.ID }); i >= 0 {
-			places[a] = i
+			positions[a] = i
 		}
 	}
-	return places
+	return positions
 }
 
 // outranked reports whether a peer holds the address too, and is the one to keep it.
-func (n *News) outranked(a netip.Addr) bool {
+func (n *ClusterView) outranked(a netip.Addr) bool {
 	return slices.ContainsFunc(n.Peers, func(p Claim) bool {
 		return p.holds(a) && cmp.Or(cmp.Compare(p.Will, n.Self.Will), cmp.Compare(n.Self.Hears, p.Hears), byID(p, n.Self)) < 0
 	})
 }
 
-// readier reports whether a peer wants the address more than this host.
-func (n *News) readier(a netip.Addr) bool {
+// hasReadierPeer reports whether a peer wants the address more than this host.
+func (n *ClusterView) hasReadierPeer(a netip.Addr) bool {
 	return slices.ContainsFunc(n.Peers, func(p Claim) bool { return p.wants(a) && p.Will < n.Self.Will })
 }
 
-// uneven reports whether a peer wants the address that holds at least two fewer than this host.
-func (n *News) uneven(a netip.Addr) bool {
+// isUnbalanced reports whether a peer wants the address that holds at least two fewer than this host.
+func (n *ClusterView) isUnbalanced(a netip.Addr) bool {
 	return slices.ContainsFunc(n.Peers, func(p Claim) bool {
 		return p.wants(a) && p.Will == n.Self.Will && len(p.Holds)+2 <= len(n.Self.Holds)
 	})

@@ -12,11 +12,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lifetime is for how long the kernel keeps an address that is not renewed.
-const lifetime = 3 * time.Second
+// addrLifetime is for how long the kernel keeps an address that is not renewed.
+const addrLifetime = 3 * time.Second
 
-// Host is the [Wire] of the host that we run on.
-type Host struct{ ways map[netip.Addr]*neighbours }
+// Host is the [Network] of the host that we run on.
+type Host struct{ conns map[netip.Addr]*neighborConn }
 
 // OpenHost returns it, if this process has the rights.
 func OpenHost() (*Host, error) {
@@ -26,36 +26,36 @@ func OpenHost() (*Host, error) {
 		return nil, errors.New("holding shared addresses requires CAP_NET_ADMIN and CAP_NET_RAW: " +
 			"start backhand-addresses.service or run as root, or use --list to only show them")
 	}
-	return &Host{ways: map[netip.Addr]*neighbours{}}, nil
+	return &Host{conns: map[netip.Addr]*neighborConn{}}, nil
 }
 
 // Close closes all sockets.
 func (h *Host) Close() {
-	for _, n := range h.ways {
+	for _, n := range h.conns {
 		n.close()
 	}
 }
 
-// Prepare implements [Wire].
+// Prepare implements [Network].
 func (h *Host) Prepare(a netip.Addr, device string) error {
-	old := h.ways[a]
+	old := h.conns[a]
 	ifi, err := interfaceFor(a, device)
 	switch {
 	case errors.Is(err, netlink.ErrDumpInterrupted) && old != nil:
 		return nil // some address has changed just now
 	case err != nil:
 		return err
-	case old != nil && old.serves(ifi):
+	case old != nil && old.isBoundTo(ifi):
 		return nil
 	}
-	n, err := openNeighbours(ifi, a)
+	n, err := openNeighborConn(ifi, a)
 	if err != nil {
 		return fmt.Errorf("listen for ARP or neighbor discovery on %s: %w", ifi.Name, err)
 	}
 	if old != nil {
 		old.close()
 	}
-	h.ways[a] = n
+	h.conns[a] = n
 	return nil
 }
 
@@ -69,7 +69,7 @@ func interfaceFor(a netip.Addr, device string) (*net.Interface, error) {
 	for _, have := range all {
 		bits, _ := have.Mask.Size()
 		switch same := have.IP.Equal(a.AsSlice()); {
-		case same && time.Duration(have.ValidLft)*time.Second > lifetime:
+		case same && time.Duration(have.ValidLft)*time.Second > addrLifetime:
 			return nil, errors.New("the address is already configured on this host, " +
 				"so it cannot move: remove it from the network configuration, or stop keepalived")
 		case !same && bits > longest && have.Contains(a.AsSlice()):
@@ -100,46 +100,46 @@ func interfaceFor(a netip.Addr, device string) (*net.Interface, error) {
 	return &net.Interface{Index: l.Index, Name: l.Name, HardwareAddr: l.HardwareAddr}, nil
 }
 
-// entry is the address as the kernel has it: a network by itself, and in IPv6 deprecated, so that no connection of this host
+// netlinkAddr is the address as the kernel has it: a network by itself, and in IPv6 deprecated, so that no connection of this host
 // leaves from it.
-func (h *Host) entry(a netip.Addr) (netlink.Link, *netlink.Addr) {
-	e := &netlink.Addr{IPNet: netlink.NewIPNet(a.AsSlice()), ValidLft: int(lifetime / time.Second)}
+func (h *Host) netlinkAddr(a netip.Addr) (netlink.Link, *netlink.Addr) {
+	e := &netlink.Addr{IPNet: netlink.NewIPNet(a.AsSlice()), ValidLft: int(addrLifetime / time.Second)}
 	if a.Is4() {
 		e.PreferedLft = e.ValidLft
 	} else {
 		e.Flags = unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE // the keeper has asked
 	}
-	return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: h.ways[a].ifi.Index}}, e
+	return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: h.conns[a].ifi.Index}}, e
 }
 
-// Hold implements [Wire].
+// Hold implements [Network].
 func (h *Host) Hold(a netip.Addr) error {
-	if err := netlink.AddrReplace(h.entry(a)); err != nil {
-		return fmt.Errorf("add the address to %s: %w", h.ways[a].ifi.Name, err)
+	if err := netlink.AddrReplace(h.netlinkAddr(a)); err != nil {
+		return fmt.Errorf("add the address to %s: %w", h.conns[a].ifi.Name, err)
 	}
 	return nil
 }
 
-// Drop implements [Wire].
+// Drop implements [Network].
 func (h *Host) Drop(a netip.Addr) error {
-	if err := netlink.AddrDel(h.entry(a)); !errors.Is(err, unix.EADDRNOTAVAIL) && !errors.Is(err, unix.ENODEV) {
+	if err := netlink.AddrDel(h.netlinkAddr(a)); !errors.Is(err, unix.EADDRNOTAVAIL) && !errors.Is(err, unix.ENODEV) {
 		return err
 	}
 	return nil
 }
 
-// Ask implements [Wire].
-func (h *Host) Ask(a netip.Addr) error { return h.ways[a].ask() }
+// Probe implements [Network].
+func (h *Host) Probe(a netip.Addr) error { return h.conns[a].probe() }
 
-// Announce implements [Wire].
-func (h *Host) Announce(a netip.Addr) error { return h.ways[a].announce() }
+// Announce implements [Network].
+func (h *Host) Announce(a netip.Addr) error { return h.conns[a].announce() }
 
-// Other implements [Wire].
-func (h *Host) Other(a netip.Addr) (who string, lower bool) {
-	n := h.ways[a]
+// Conflict implements [Network].
+func (h *Host) Conflict(a netip.Addr) (mac string, lower bool) {
+	n := h.conns[a]
 	if n == nil {
 		return "", false
 	}
-	who = n.other()
-	return who, who < n.ifi.HardwareAddr.String()
+	mac = n.readConflict()
+	return mac, mac < n.ifi.HardwareAddr.String()
 }

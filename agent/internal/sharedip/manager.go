@@ -9,17 +9,17 @@ import (
 	"time"
 )
 
-// Round is the time from one decision of a keeper to the next.
-const Round = 100 * time.Millisecond
+// RoundInterval is the time from one decision of a keeper to the next.
+const RoundInterval = 100 * time.Millisecond
 
 // Waits are counted in rounds: a keeper that stood still has asked nobody meanwhile, and must not take that for silence.
 const (
-	second        = int(time.Second / Round)
-	questions     = 2 // unanswered, before the first in the queue takes an address
-	questionsEach = 5 // more for each host before us, and after somebody has answered
-	announcements = 3 // in a row, after a change
-	announceEvery = 5 * second
-	agentGone     = second // without news; the agent's upgrade takes less
+	roundsPerSecond    = int(time.Second / RoundInterval)
+	baseProbes         = 2 // unanswered, before the first in the queue takes an address
+	probesPerPosition  = 5 // more for each host before us, and after somebody has answered
+	announceBurst      = 3 // in a row, after a change
+	announceRounds     = 5 * roundsPerSecond
+	agentTimeoutRounds = roundsPerSecond // without news; the agent's upgrade takes less
 )
 
 // Settings are what the file says.
@@ -29,178 +29,178 @@ type Settings struct {
 	Spread    time.Duration // for which addresses may be held unevenly; 0: for ever
 }
 
-// Wire is the network of a host, for one goroutine.
-type Wire interface {
+// Network is the network of a host, for one goroutine.
+type Network interface {
 	// Prepare finds the way for an address, or says why this host cannot hold it now. The other methods use the way last found.
 	Prepare(a netip.Addr, device string) error
 	// Hold gives the host the address for the next few seconds.
 	Hold(a netip.Addr) error
 	Drop(a netip.Addr) error
-	// Ask asks the neighbours who has the address; Announce tells them that this host does.
-	Ask(a netip.Addr) error
+	// Probe asks the neighbours who has the address; Announce tells them that this host does.
+	Probe(a netip.Addr) error
 	Announce(a netip.Addr) error
-	// Other returns the hardware address of another host that has spoken for the address since the last call, or "", and whether
+	// Conflict returns the hardware address of another host that has spoken for the address since the last call, or "", and whether
 	// that is lower than ours.
-	Other(a netip.Addr) (who string, lower bool)
+	Conflict(a netip.Addr) (who string, lower bool)
 }
 
-// Keeper takes and drops the shared addresses of one host.
-type Keeper struct {
-	Read  func() (Settings, error)                    // the file
-	Agent func(context.Context, Report) (News, error) // of this host
-	Wire  Wire
-	Log   *slog.Logger
+// Manager takes and drops the shared addresses of one host.
+type Manager struct {
+	LoadSettings func() (Settings, error)                           // the file
+	SendReport   func(context.Context, Report) (ClusterView, error) // of this host
+	Network      Network
+	Log          *slog.Logger
 
-	settings  Settings
-	addresses []*address
-	news      News
-	round     int
-	missed    int // rounds without news
-	uneven    int // rounds for which this host has held too many
+	settings         Settings
+	addresses        []*addressState
+	view             ClusterView
+	round            int
+	missedRounds     int // rounds without news
+	unbalancedRounds int // rounds for which this host has held too many
 }
 
-// address is what a keeper knows of one.
-type address struct {
+// addressState is what a keeper knows of one.
+type addressState struct {
 	netip.Addr
-	held     bool
-	unable   error // why it cannot be held
-	renewed  time.Time
-	asked    int // questions in a row that nobody has answered
-	announce int // how often it is still to be
-	offered  int // the round in which it was last dropped for a readier host; 0: a peer has had it since
+	held             bool
+	err              error // why it cannot be held
+	renewed          time.Time
+	unansweredProbes int // questions in a row that nobody has answered
+	announcesLeft    int // how often it is still to be
+	offeredRound     int // the round in which it was last dropped for a readier host; 0: a peer has had it since
 
 	// Who speaks for it on the wire without a claim, in which rounds first and last.
-	stranger    string
-	first, last int
+	conflictMAC                           string
+	firstConflictRound, lastConflictRound int
 }
 
 // Run keeps addresses until the context ends, and then drops them.
-func (k *Keeper) Run(ctx context.Context) error {
-	if err := k.read(); err != nil {
+func (m *Manager) Run(ctx context.Context) error {
+	if err := m.reloadSettings(); err != nil {
 		return err
 	}
-	k.Log.Info("running", "shared", k.settings.Shared)
-	tick := time.NewTicker(Round)
+	m.Log.Info("running", "shared", m.settings.Shared)
+	tick := time.NewTicker(RoundInterval)
 	defer tick.Stop()
 	for ctx.Err() == nil {
-		k.step(ctx)
+		m.step(ctx)
 		select {
 		case <-ctx.Done():
 		case <-tick.C:
 		}
 	}
-	k.dropAll("shutting down")
-	_, _ = k.post(context.WithoutCancel(ctx), Report{}) // else the peers notice the silence
+	m.dropAll("shutting down")
+	_, _ = m.sendReport(context.WithoutCancel(ctx), Report{}) // else the peers notice the silence
 	return nil
 }
 
-// read takes the file over.
-func (k *Keeper) read() error {
-	s, err := k.Read()
+// reloadSettings takes the file over.
+func (m *Manager) reloadSettings() error {
+	s, err := m.LoadSettings()
 	if err != nil {
 		return err
 	}
-	k.settings = s
-	k.addresses = slices.DeleteFunc(k.addresses, func(a *address) bool {
+	m.settings = s
+	m.addresses = slices.DeleteFunc(m.addresses, func(a *addressState) bool {
 		gone := !slices.Contains(s.Shared, a.Addr)
 		if gone {
-			k.drop(a, "removed from the configuration file")
+			m.drop(a, "removed from the configuration file")
 		}
 		return gone
 	})
 	for _, addr := range s.Shared {
-		if !slices.ContainsFunc(k.addresses, func(a *address) bool { return a.Addr == addr }) {
-			a := &address{Addr: addr}
-			k.addresses = append(k.addresses, a)
-			k.prepare(a)
+		if !slices.ContainsFunc(m.addresses, func(a *addressState) bool { return a.Addr == addr }) {
+			a := &addressState{Addr: addr}
+			m.addresses = append(m.addresses, a)
+			m.prepare(a)
 		}
 	}
 	return nil
 }
 
-func (k *Keeper) step(ctx context.Context) {
-	k.round++
-	for _, a := range k.addresses {
-		if a.held && time.Since(a.renewed) > lifetime {
-			k.drop(a, "this process was paused, so another host may hold the address")
+func (m *Manager) step(ctx context.Context) {
+	m.round++
+	for _, a := range m.addresses {
+		if a.held && time.Since(a.renewed) > addrLifetime {
+			m.drop(a, "this process was paused, so another host may hold the address")
 		}
-		if k.round%second == 0 {
-			k.prepare(a)
+		if m.round%roundsPerSecond == 0 {
+			m.prepare(a)
 		}
-		if a.held && time.Since(a.renewed) >= lifetime/4 {
-			k.hold(a)
+		if a.held && time.Since(a.renewed) >= addrLifetime/4 {
+			m.hold(a)
 		}
 	}
-	if !k.hear(ctx) {
+	if !m.refreshView(ctx) {
 		return
 	}
-	places := k.news.places()
-	for _, a := range k.addresses {
-		place, free := places[a.Addr]
-		switch lower := k.listen(a); {
+	positions := m.view.queuePositions()
+	for _, a := range m.addresses {
+		position, free := positions[a.Addr]
+		switch lower := m.detectConflict(a); {
 		case a.held:
-			k.defend(a, lower)
-		case free && a.unable == nil:
-			k.seek(a, place)
+			m.defend(a, lower)
+		case free && a.err == nil:
+			m.tryAcquire(a, position)
 		default:
-			a.asked, a.offered = 0, 0
+			a.unansweredProbes, a.offeredRound = 0, 0
 		}
 	}
-	k.spread()
-	if r := k.report(); !slices.Equal(r.Holds, k.news.Self.Holds) {
-		_, _ = k.post(ctx, r) // at once; the next round says it again
+	m.rebalance()
+	if r := m.report(); !slices.Equal(r.Holds, m.view.Self.Holds) {
+		_, _ = m.sendReport(ctx, r) // at once; the next round says it again
 	}
 }
 
-// hear gets the news, and reports whether there are any.
-func (k *Keeper) hear(ctx context.Context) bool {
-	news, err := k.post(ctx, k.report())
+// refreshView gets the news, and reports whether there are any.
+func (m *Manager) refreshView(ctx context.Context) bool {
+	view, err := m.sendReport(ctx, m.report())
 	if err != nil {
-		if k.missed++; k.missed == agentGone {
-			k.Log.Warn("releasing all shared addresses until the agent responds", "err", err)
-			k.dropAll("the agent is not responding")
+		if m.missedRounds++; m.missedRounds == agentTimeoutRounds {
+			m.Log.Warn("releasing all shared addresses until the agent responds", "err", err)
+			m.dropAll("the agent is not responding")
 		}
 		return false
 	}
-	if news.File != k.news.File {
-		if err := k.read(); err != nil {
-			k.Log.Error("cannot reload the configuration file; fix it and reload the agent", "err", err)
+	if view.File != m.view.File {
+		if err := m.reloadSettings(); err != nil {
+			m.Log.Error("cannot reload the configuration file; fix it and reload the agent", "err", err)
 		}
 	}
 	// A peer that is new may come from the other side of a partition, where clients have learnt its hardware address.
-	if !slices.EqualFunc(news.Peers, k.news.Peers, func(a, b Claim) bool { return a.ID == b.ID }) {
-		for _, a := range k.addresses {
-			a.announce = announcements
+	if !slices.EqualFunc(view.Peers, m.view.Peers, func(a, b Claim) bool { return a.ID == b.ID }) {
+		for _, a := range m.addresses {
+			a.announcesLeft = announceBurst
 		}
 	}
-	if news.Self.Will != k.news.Self.Will {
-		for _, a := range k.addresses {
-			a.offered = 0
+	if view.Self.Will != m.view.Self.Will {
+		for _, a := range m.addresses {
+			a.offeredRound = 0
 		}
 	}
-	k.news, k.missed = news, 0
+	m.view, m.missedRounds = view, 0
 	return true
 }
 
-func (k *Keeper) post(ctx context.Context, r Report) (News, error) {
-	ctx, cancel := context.WithTimeout(ctx, 3*Round) // so an agent that is slow has three times as long as one that is gone
+func (m *Manager) sendReport(ctx context.Context, r Report) (ClusterView, error) {
+	ctx, cancel := context.WithTimeout(ctx, 3*RoundInterval) // so an agent that is slow has three times as long as one that is gone
 	defer cancel()
-	return k.Agent(ctx, r)
+	return m.SendReport(ctx, r)
 }
 
-func (k *Keeper) report() Report {
+func (m *Manager) report() Report {
 	r := Report{Troubles: map[netip.Addr]string{}}
-	for _, a := range k.addresses {
+	for _, a := range m.addresses {
 		switch {
-		case a.unable != nil:
-			r.Troubles[a.Addr] = a.unable.Error()
+		case a.err != nil:
+			r.Troubles[a.Addr] = a.err.Error()
 			continue
-		case !slices.Contains(k.news.Shared, a.Addr):
+		case !slices.Contains(m.view.Shared, a.Addr):
 			continue // the agent has not been reloaded yet
-		case a.stranger != "":
+		case a.conflictMAC != "":
 			r.Troubles[a.Addr] = fmt.Sprintf("in use by %s, which is not a known node: "+
 				"remove the address from that host or, if it is a load balancer, run 'backhand doctor'",
-				a.stranger)
+				a.conflictMAC)
 		}
 		r.Able = append(r.Able, a.Addr)
 		if a.held {
@@ -210,115 +210,115 @@ func (k *Keeper) report() Report {
 	return r
 }
 
-// listen notes who speaks for the address without a claim, and reports whether one has just now whose hardware address is lower.
-func (k *Keeper) listen(a *address) bool {
-	who, lower := k.Wire.Other(a.Addr)
+// detectConflict notes who speaks for the address without a claim, and reports whether one has just now whose hardware address is lower.
+func (m *Manager) detectConflict(a *addressState) bool {
+	mac, lower := m.Network.Conflict(a.Addr)
 	switch {
-	case k.news.peerHolds(a.Addr), who == "" && k.round-a.last > 2*announceEvery:
-		a.stranger = ""
-	case who != "":
-		if a.stranger == "" {
-			a.first = k.round
+	case m.view.peerHolds(a.Addr), mac == "" && m.round-a.lastConflictRound > 2*announceRounds:
+		a.conflictMAC = ""
+	case mac != "":
+		if a.conflictMAC == "" {
+			a.firstConflictRound = m.round
 		}
-		a.stranger, a.last, a.asked = who, k.round, 0
+		a.conflictMAC, a.lastConflictRound, a.unansweredProbes = mac, m.round, 0
 		return lower
 	}
 	return false
 }
 
-// seek asks for an address that no peer claims, and takes it when nobody has answered for long enough.
-func (k *Keeper) seek(a *address, place int) {
-	if a.stranger != "" {
-		if k.round-a.last < second/2 {
+// tryAcquire asks for an address that no peer claims, and takes it when nobody has answered for long enough.
+func (m *Manager) tryAcquire(a *addressState, position int) {
+	if a.conflictMAC != "" {
+		if m.round-a.lastConflictRound < roundsPerSecond/2 {
 			return // everybody on the wire hears each question
 		}
-		place++
+		position++
 	}
-	if a.asked < questions+place*questionsEach {
-		a.asked++
-		k.failed(a, k.Wire.Ask(a.Addr))
+	if a.unansweredProbes < baseProbes+position*probesPerPosition {
+		a.unansweredProbes++
+		m.handleError(a, m.Network.Probe(a.Addr))
 		return
 	}
-	if k.hold(a); a.held {
-		k.Log.Info("acquired shared address", "address", a.Addr)
-		a.stranger, a.announce = "", announcements
-		k.announce(a)
+	if m.hold(a); a.held {
+		m.Log.Info("acquired shared address", "address", a.Addr)
+		a.conflictMAC, a.announcesLeft = "", announceBurst
+		m.announce(a)
 	}
 }
 
 // defend keeps an address that is held, unless there is a reason not to.
-func (k *Keeper) defend(a *address, lowerStranger bool) {
+func (m *Manager) defend(a *addressState, lowerConflict bool) {
 	switch {
-	case k.news.outranked(a.Addr):
-		k.drop(a, "another node also holds the address")
-	case lowerStranger && k.round-a.first > 2*second: // time enough for its claim to arrive, if it has one
-		k.drop(a, a.stranger+" also holds the address")
-	case k.news.readier(a.Addr) && (a.offered == 0 || k.round-a.offered > 60*second): // not again and again to one that does not take it
-		k.drop(a, "this agent is not ready and another one is")
-		a.offered = k.round
-	case k.news.peerHolds(a.Addr):
-		a.announce = announcements // after it has gone, so that ours is the last word
-	case a.announce > 0 || k.round%announceEvery == 0:
-		k.announce(a)
+	case m.view.outranked(a.Addr):
+		m.drop(a, "another node also holds the address")
+	case lowerConflict && m.round-a.firstConflictRound > 2*roundsPerSecond: // time enough for its claim to arrive, if it has one
+		m.drop(a, a.conflictMAC+" also holds the address")
+	case m.view.hasReadierPeer(a.Addr) && (a.offeredRound == 0 || m.round-a.offeredRound > 60*roundsPerSecond): // not again and again to one that does not take it
+		m.drop(a, "this agent is not ready and another one is")
+		a.offeredRound = m.round
+	case m.view.peerHolds(a.Addr):
+		a.announcesLeft = announceBurst // after it has gone, so that ours is the last word
+	case a.announcesLeft > 0 || m.round%announceRounds == 0:
+		m.announce(a)
 	}
 }
 
-// spread drops one address when this host has held too many for long enough.
-func (k *Keeper) spread() {
-	i := slices.IndexFunc(k.addresses, func(a *address) bool { return a.held && k.news.uneven(a.Addr) })
-	if i < 0 || k.settings.Spread == 0 {
-		k.uneven = 0
-	} else if k.uneven++; time.Duration(k.uneven)*Round >= k.settings.Spread {
-		k.drop(k.addresses[i], "another node holds fewer addresses")
-		k.uneven = 0
+// rebalance drops one address when this host has held too many for long enough.
+func (m *Manager) rebalance() {
+	i := slices.IndexFunc(m.addresses, func(a *addressState) bool { return a.held && m.view.isUnbalanced(a.Addr) })
+	if i < 0 || m.settings.Spread == 0 {
+		m.unbalancedRounds = 0
+	} else if m.unbalancedRounds++; time.Duration(m.unbalancedRounds)*RoundInterval >= m.settings.Spread {
+		m.drop(m.addresses[i], "another node holds fewer addresses")
+		m.unbalancedRounds = 0
 	}
 }
 
-func (k *Keeper) prepare(a *address) {
-	if !k.failed(a, k.Wire.Prepare(a.Addr, k.settings.Interface)) {
-		a.unable = nil
+func (m *Manager) prepare(a *addressState) {
+	if !m.handleError(a, m.Network.Prepare(a.Addr, m.settings.Interface)) {
+		a.err = nil
 	}
 }
 
-func (k *Keeper) hold(a *address) {
-	if !k.failed(a, k.Wire.Hold(a.Addr)) {
+func (m *Manager) hold(a *addressState) {
+	if !m.handleError(a, m.Network.Hold(a.Addr)) {
 		a.held, a.renewed = true, time.Now()
 	}
 }
 
-func (k *Keeper) announce(a *address) {
-	if k.Wire.Announce(a.Addr) == nil { // a full queue is no reason to give it up; Prepare finds what is
-		a.announce = max(a.announce-1, 0)
+func (m *Manager) announce(a *addressState) {
+	if m.Network.Announce(a.Addr) == nil { // a full queue is no reason to give it up; Prepare finds what is
+		a.announcesLeft = max(a.announcesLeft-1, 0)
 	}
 }
 
-// failed reports whether there is an error, and gives the address up until it is prepared again.
-func (k *Keeper) failed(a *address, err error) bool {
+// handleError reports whether there is an error, and gives the address up until it is prepared again.
+func (m *Manager) handleError(a *addressState, err error) bool {
 	if err == nil {
 		return false
 	}
-	if a.unable == nil || a.unable.Error() != err.Error() {
-		k.Log.Warn("cannot hold the shared address; retrying", "address", a.Addr, "err", err)
+	if a.err == nil || a.err.Error() != err.Error() {
+		m.Log.Warn("cannot hold the shared address; retrying", "address", a.Addr, "err", err)
 	}
-	a.unable = err
-	k.drop(a, err.Error())
+	a.err = err
+	m.drop(a, err.Error())
 	return true
 }
 
-func (k *Keeper) drop(a *address, why string) {
-	if a.asked = 0; !a.held {
+func (m *Manager) drop(a *addressState, reason string) {
+	if a.unansweredProbes = 0; !a.held {
 		return
 	}
 	a.held = false
-	k.Log.Info("released shared address", "address", a.Addr, "why", why)
-	if err := k.Wire.Drop(a.Addr); err != nil {
-		k.Log.Warn("cannot remove the shared address; it will expire in a few seconds",
+	m.Log.Info("released shared address", "address", a.Addr, "why", reason)
+	if err := m.Network.Drop(a.Addr); err != nil {
+		m.Log.Warn("cannot remove the shared address; it will expire in a few seconds",
 			"address", a.Addr, "err", err)
 	}
 }
 
-func (k *Keeper) dropAll(why string) {
-	for _, a := range k.addresses {
-		k.drop(a, why)
+func (m *Manager) dropAll(reason string) {
+	for _, a := range m.addresses {
+		m.drop(a, reason)
 	}
 }

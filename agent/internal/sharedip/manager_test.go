@@ -28,9 +28,9 @@ type world struct {
 type host struct {
 	*world
 	name          string
-	keeper        Keeper
-	board         Board
-	will          Will
+	keeper        Manager
+	board         ClaimTable
+	will          Readiness
 	side          int // of a partition
 	frozen, alone bool
 	cable         error
@@ -45,7 +45,7 @@ func newWorld(t *testing.T, addresses int) *world {
 	}
 	for _, name := range []string{"a", "b", "c"} {
 		h := &host{world: w, name: name, until: map[netip.Addr]time.Time{}, other: map[netip.Addr]string{}}
-		h.keeper = Keeper{Read: func() (Settings, error) { return w.settings, nil }, Agent: h.agent, Wire: h, Log: slog.New(slog.DiscardHandler)}
+		h.keeper = Manager{LoadSettings: func() (Settings, error) { return w.settings, nil }, SendReport: h.agent, Network: h, Log: slog.New(slog.DiscardHandler)}
 		w.hosts = append(w.hosts, h)
 	}
 	w.pass(5 * time.Second)
@@ -62,14 +62,14 @@ func (h *host) near() (all []*host) {
 	return all
 }
 
-func (h *host) agent(_ context.Context, r Report) (News, error) {
+func (h *host) agent(_ context.Context, r Report) (ClusterView, error) {
 	if h.alone {
-		return News{}, errors.New("no agent")
+		return ClusterView{}, errors.New("no agent")
 	}
-	news, note := h.board.Post(r, node.ID{h.name[0]}, h.will, len(h.near()), time.Now())
+	news, note := h.board.Update(r, node.ID{h.name[0]}, h.will, len(h.near()), time.Now())
 	for _, o := range h.near() {
 		if note != nil && !h.noNotes {
-			if err := o.board.Hear(news.Self.ID, note, time.Now()); err != nil {
+			if err := o.board.Receive(news.Self.ID, note, time.Now()); err != nil {
 				h.t.Fatal(err)
 			}
 		}
@@ -86,11 +86,11 @@ func (h *host) Hold(a netip.Addr) error {
 	if !h.has(a) {
 		h.takes++
 	}
-	h.until[a] = time.Now().Add(lifetime)
+	h.until[a] = time.Now().Add(addrLifetime)
 	return nil
 }
 
-func (h *host) Ask(a netip.Addr) error {
+func (h *host) Probe(a netip.Addr) error {
 	for _, o := range h.near() {
 		if o.has(a) {
 			h.other[a] = o.name
@@ -106,14 +106,14 @@ func (h *host) Announce(a netip.Addr) error {
 	return nil
 }
 
-func (h *host) Other(a netip.Addr) (string, bool) {
+func (h *host) Conflict(a netip.Addr) (string, bool) {
 	defer delete(h.other, a)
 	return h.other[a], h.other[a] < h.name
 }
 
 func (w *world) pass(d time.Duration) {
-	for range d / Round {
-		time.Sleep(Round)
+	for range d / RoundInterval {
+		time.Sleep(RoundInterval)
 		for _, h := range w.hosts {
 			if !h.frozen {
 				h.keeper.step(w.t.Context())
@@ -145,12 +145,12 @@ func (w *world) after(seconds float64, want string) {
 
 func (h *host) finds(want string) {
 	h.t.Helper()
-	if got := h.board.Standing(h.settings.Shared[0], time.Now()).Fault(); !strings.Contains(got, want) || want == "" && got != "" {
+	if got := h.board.Status(h.settings.Shared[0], time.Now()).Fault(); !strings.Contains(got, want) || want == "" && got != "" {
 		h.t.Errorf("%s finds %q, want %q", h.name, got, want)
 	}
 }
 
-func TestWhoHoldsTwoAddresses(t *testing.T) {
+func TestAssignmentOfTwoAddresses(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		takes int
@@ -161,7 +161,7 @@ func TestWhoHoldsTwoAddresses(t *testing.T) {
 			a.finds("")
 		}},
 		{"who drains hands over, and gets nothing back", 1, func(w *world, a, _, _ *host) {
-			a.will = Reluctant
+			a.will = Standby
 			w.after(0.4, "c b")
 			a.will = Ready
 			w.after(60, "c b")
@@ -169,7 +169,7 @@ func TestWhoHoldsTwoAddresses(t *testing.T) {
 		{"the last one keeps them while it leaves", 1, func(w *world, a, b, c *host) {
 			b.alone, c.alone = true, true
 			w.after(2.5, "a a")
-			a.will = Reluctant
+			a.will = Standby
 			w.after(10, "a a")
 			a.finds("no second node")
 			a.will = Leaving
@@ -233,14 +233,14 @@ func TestWhoHoldsTwoAddresses(t *testing.T) {
 	}
 }
 
-func TestAfterAnyTroubleEachAddressHasOneHolder(t *testing.T) {
+func TestEachAddressHasOneHolderAfterAnyFault(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for seed := range uint64(60) {
 			w, r := newWorld(t, 4), rand.New(rand.NewPCG(seed, 0))
 			for range 10 {
 				h := w.hosts[r.IntN(3)]
-				h.side, h.will, h.frozen, h.alone, w.noNotes = r.IntN(2), Will(r.IntN(3)), r.IntN(4) == 0, r.IntN(4) == 0, r.IntN(4) == 0
-				w.pass(time.Duration(r.IntN(40)) * Round)
+				h.side, h.will, h.frozen, h.alone, w.noNotes = r.IntN(2), Readiness(r.IntN(3)), r.IntN(4) == 0, r.IntN(4) == 0, r.IntN(4) == 0
+				w.pass(time.Duration(r.IntN(40)) * RoundInterval)
 			}
 			for _, h := range w.hosts {
 				h.side, h.will, h.frozen, h.alone, w.noNotes = 0, Ready, false, false, false
@@ -257,7 +257,7 @@ func TestAfterAnyTroubleEachAddressHasOneHolder(t *testing.T) {
 
 func FuzzClaim(f *testing.F) {
 	both := []netip.Addr{netip.MustParseAddr("10.58.4.100"), netip.MustParseAddr("fd00::1")}
-	note := Claim{Will: Reluctant, Hears: 3, Able: both, Holds: both[:1]}.note()
+	note := Claim{Will: Standby, Hears: 3, Able: both, Holds: both[:1]}.marshal()
 	const golden = "0110002601000302" + "0100000000000000000000ffff0a3a0464" + "00fd000000000000000000000000000001"
 	if got := fmt.Sprintf("%x", note); got != golden {
 		f.Errorf("the format has changed: %s", got)
@@ -269,7 +269,7 @@ func FuzzClaim(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if again, err := parseNote(c.ID, c.note()); err != nil || !reflect.DeepEqual(again.note(), c.note()) {
+		if again, err := parseNote(c.ID, c.marshal()); err != nil || !reflect.DeepEqual(again.marshal(), c.marshal()) {
 			t.Errorf("%+v comes back as %+v, %v", c, again, err)
 		}
 	})

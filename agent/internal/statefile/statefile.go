@@ -20,36 +20,36 @@ const (
 	reserveSize = 256 << 10
 )
 
-var spending sync.Mutex // held while a reserve is away
+var reserveMu sync.Mutex // held while a reserve is away
 
 // Write replaces a file, and returns when that is on the disk. If there is no room, that of the reserve is used.
 func Write(path string, text []byte) error {
-	err := replace(path, text)
+	err := writeAtomic(path, text)
 	if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
 		return err
 	}
-	spending.Lock()
-	defer spending.Unlock()
+	reserveMu.Lock()
+	defer reserveMu.Unlock()
 	dir := filepath.Dir(path)
 	if os.Remove(filepath.Join(dir, reserveName)) != nil {
 		return err
 	}
-	defer reserve(dir) // what is left, before whoever has filled the disk takes it
-	return replace(path, text)
+	defer fillReserve(dir) // what is left, before whoever has filled the disk takes it
+	return writeAtomic(path, text)
 }
 
-func replace(path string, text []byte) error {
+func writeAtomic(path string, text []byte) error {
 	return renameio.WriteFile(path, text, 0o640, renameio.WithTempDir(filepath.Dir(path)))
 }
 
 // Reserve makes the reserve of a directory whole, as far as there is room.
 func Reserve(dir string) {
-	spending.Lock()
-	defer spending.Unlock()
-	reserve(dir)
+	reserveMu.Lock()
+	defer reserveMu.Unlock()
+	fillReserve(dir)
 }
 
-func reserve(dir string) {
+func fillReserve(dir string) {
 	path, lacks := filepath.Join(dir, reserveName), int64(reserveSize)
 	if st, err := os.Stat(path); err == nil {
 		lacks -= st.Size()
@@ -63,14 +63,14 @@ func reserve(dir string) {
 	}
 }
 
-// unfinished matches the names that files have while they are written.
-var unfinished = regexp.MustCompile(`^\.[a-z_.]+[0-9]{12,}$`)
+// tempFilePattern matches the names that files have while they are written.
+var tempFilePattern = regexp.MustCompile(`^\.[a-z_.]+[0-9]{12,}$`)
 
-// Sweep removes what an agent has left that was killed while it wrote. Nobody may be writing.
-func Sweep(dir string) {
+// RemoveTempFiles removes what an agent has left that was killed while it wrote. Nobody may be writing.
+func RemoveTempFiles(dir string) {
 	all, _ := os.ReadDir(dir) // what stays does no harm
 	for _, f := range all {
-		if unfinished.MatchString(f.Name()) {
+		if tempFilePattern.MatchString(f.Name()) {
 			_ = os.Remove(filepath.Join(dir, f.Name()))
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/google/renameio/v2"
 )
 
-func TestSweepTakesOnlyWhatIsUnfinished(t *testing.T) {
+func TestRemoveTempFilesKeepsOtherFiles(t *testing.T) {
 	dir := t.TempDir()
 	killed, err := renameio.NewPendingFile(filepath.Join(dir, "states.json"), renameio.WithTempDir(dir))
 	if err != nil {
@@ -21,7 +21,7 @@ func TestSweepTakesOnlyWhatIsUnfinished(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	Sweep(dir)
+	RemoveTempFiles(dir)
 	if got, _ := filepath.Glob(filepath.Join(dir, "*")); !slices.Equal(got, want) {
 		t.Errorf("there are %v", got)
 	}

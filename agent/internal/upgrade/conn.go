@@ -18,26 +18,26 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Patience is how long either waits for a message of the other.
-const Patience = 10 * time.Second
+// MessageTimeout is how long either waits for a message of the other.
+const MessageTimeout = 10 * time.Second
 
-// ErrEnded says that the other process has closed the line.
-var ErrEnded = errors.New("the other process exited")
+// ErrPeerExited says that the other process has closed the line.
+var ErrPeerExited = errors.New("the other process exited")
 
-// maxMessage is many times what the largest cluster needs.
-const maxMessage = 1 << 30
+// maxMessageBytes is many times what the largest cluster needs.
+const maxMessageBytes = 1 << 30
 
-// Line is one end of the socket between the two. A message is its length in four bytes, that much JSON, and one byte for each file,
+// Conn is one end of the socket between the two. A message is its length in four bytes, that much JSON, and one byte for each file,
 // with which that comes.
-type Line struct{ conn *net.UnixConn }
+type Conn struct{ conn *net.UnixConn }
 
 type message struct {
 	Values map[string]json.RawMessage
 	Files  []string
 }
 
-// newLine takes the descriptor, if it is a Unix socket.
-func newLine(fd int) (*Line, error) {
+// newConn takes the descriptor, if it is a Unix socket.
+func newConn(fd int) (*Conn, error) {
 	if domain, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DOMAIN); err != nil || domain != unix.AF_UNIX {
 		return nil, fmt.Errorf("file descriptor %d is not a Unix socket", fd)
 	}
@@ -47,48 +47,48 @@ func newLine(fd int) (*Line, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Line{conn.(*net.UnixConn)}, nil
+	return &Conn{conn.(*net.UnixConn)}, nil
 }
 
 // Close closes it, which ends Send and Receive at both ends.
-func (l *Line) Close() { _ = l.conn.Close() }
+func (c *Conn) Close() { _ = c.conn.Close() }
 
 // Send sends an estate, unless something went wrong with it, and closes that.
-func (l *Line) Send(e *Estate) error {
-	defer e.Close()
-	m := message{e.values, slices.Sorted(maps.Keys(e.files))}
+func (c *Conn) Send(h *Handover) error {
+	defer h.Close()
+	m := message{h.values, slices.Sorted(maps.Keys(h.files))}
 	text, err := json.Marshal(m)
-	if err := cmp.Or(e.err, err); err != nil {
+	if err := cmp.Or(h.err, err); err != nil {
 		return err
 	}
-	_ = l.conn.SetWriteDeadline(time.Now().Add(Patience)) // if it is closed, Write says so
-	_, err = l.conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(text))), text...))
+	_ = c.conn.SetWriteDeadline(time.Now().Add(MessageTimeout)) // if it is closed, Write says so
+	_, err = c.conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(text))), text...))
 	for _, name := range m.Files {
 		if err == nil {
-			_, _, err = l.conn.WriteMsgUnix([]byte{0}, unix.UnixRights(int(e.files[name].Fd())), nil)
+			_, _, err = c.conn.WriteMsgUnix([]byte{0}, unix.UnixRights(int(h.files[name].Fd())), nil)
 		}
 	}
-	return plainly(err)
+	return translateConnError(err)
 }
 
 // Receive waits for the next estate.
-func (l *Line) Receive() (*Estate, error) {
-	_ = l.conn.SetReadDeadline(time.Now().Add(Patience)) // if it is closed, Read says so
-	m, err := readMessage(l.conn)
+func (c *Conn) Receive() (*Handover, error) {
+	_ = c.conn.SetReadDeadline(time.Now().Add(MessageTimeout)) // if it is closed, Read says so
+	m, err := readMessage(c.conn)
 	if err != nil {
-		return nil, plainly(err)
+		return nil, translateConnError(err)
 	}
-	e := NewEstate()
-	maps.Copy(e.values, m.Values)
+	h := NewHandover()
+	maps.Copy(h.values, m.Values)
 	for _, name := range m.Files {
-		f, err := l.receiveFile(name)
+		f, err := c.receiveFile(name)
 		if err != nil {
-			e.Close()
-			return nil, plainly(err)
+			h.Close()
+			return nil, translateConnError(err)
 		}
-		e.files[name] = f
+		h.files[name] = f
 	}
-	return e, nil
+	return h, nil
 }
 
 // readMessage reads no byte behind it.
@@ -97,7 +97,7 @@ func readMessage(r io.Reader) (m message, err error) {
 	if err := binary.Read(r, binary.BigEndian, &size); err != nil {
 		return m, err
 	}
-	if size > maxMessage {
+	if size > maxMessageBytes {
 		return m, errors.New("the other process sent an invalid handover message")
 	}
 	var text bytes.Buffer
@@ -108,9 +108,9 @@ func readMessage(r io.Reader) (m message, err error) {
 	return m, err
 }
 
-func (l *Line) receiveFile(name string) (*os.File, error) {
+func (c *Conn) receiveFile(name string) (*os.File, error) {
 	oob := make([]byte, unix.CmsgSpace(4))
-	_, n, _, _, err := l.conn.ReadMsgUnix(make([]byte, 1), oob)
+	_, n, _, _, err := c.conn.ReadMsgUnix(make([]byte, 1), oob)
 	if err != nil {
 		return nil, err
 	}
@@ -123,13 +123,13 @@ func (l *Line) receiveFile(name string) (*os.File, error) {
 		name)
 }
 
-// plainly says what an error of the line means of the other process.
-func plainly(err error) error {
+// translateConnError says what an error of the line means of the other process.
+func translateConnError(err error) error {
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return fmt.Errorf("the other process did not respond within %v", Patience)
+		return fmt.Errorf("the other process did not respond within %v", MessageTimeout)
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.EPIPE), errors.Is(err, syscall.ECONNRESET):
-		return ErrEnded
+		return ErrPeerExited
 	}
 	return err
 }

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestAnEstateGoesOverTheLine(t *testing.T) {
+func TestHandoverRoundTrip(t *testing.T) {
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -21,9 +21,9 @@ func TestAnEstateGoesOverTheLine(t *testing.T) {
 	}
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM, 0)
 	must(err)
-	from, err := newLine(fds[0])
+	from, err := newConn(fds[0])
 	must(err)
-	to, err := newLine(fds[1])
+	to, err := newConn(fds[1])
 	must(err)
 	defer to.Close()
 	ln, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
@@ -31,7 +31,7 @@ func TestAnEstateGoesOverTheLine(t *testing.T) {
 	defer ln.Close()
 
 	long := strings.Repeat("x", 1<<20)
-	left := NewEstate().Put("long", long)
+	left := NewHandover().Put("long", long)
 	for i := range 300 { // more than the kernel passes at once
 		left.PutFile(fmt.Sprint("port ", i), ln)
 	}
@@ -41,20 +41,20 @@ func TestAnEstateGoesOverTheLine(t *testing.T) {
 	must(errors.Join(err, <-sent))
 	defer got.Close()
 	var text string
-	if !got.Get("long", &text) || text != long || got.Get("other", &text) || got.Listener("other") != nil {
+	if !got.Get("long", &text) || text != long || got.Get("other", &text) || got.TakeListener("other") != nil {
 		t.Errorf("%d bytes came", len(text))
 	}
 	if flags, err := unix.FcntlInt(got.files["port 0"].Fd(), unix.F_GETFL, 0); err != nil || flags&unix.O_NONBLOCK == 0 {
 		t.Errorf("the socket blocks now, so that nobody can stop accepting from it; %v", err)
 	}
-	same := got.Listener("port 299")
+	same := got.TakeListener("port 299")
 	must(got.Err())
 	defer same.Close()
 	if same.Addr().String() != ln.Addr().String() {
 		t.Errorf("the socket is at %v", same.Addr())
 	}
 	from.Close()
-	if _, err := to.Receive(); !errors.Is(err, ErrEnded) {
+	if _, err := to.Receive(); !errors.Is(err, ErrPeerExited) {
 		t.Errorf("in the end: %v", err)
 	}
 }

@@ -8,7 +8,7 @@
 //	accepts no more               ───►   gets what programs have told the predecessor meanwhile
 //
 // Until it has heard that the successor serves, the predecessor can kill it and go on. Both accept from the same sockets for a
-// moment, so no client waits. Each message is an [Estate]. The two are of different versions: what is said here may get more
+// moment, so no client waits. Each message is an [Handover]. The two are of different versions: what is said here may get more
 // names, and those that it has keep their meaning.
 package upgrade
 
@@ -26,15 +26,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lineVariable is in the environment of a successor, which has the line to its predecessor as lineFD.
+// upgradeEnvVar is in the environment of a successor, which has the line to its predecessor as connFD.
 const (
-	lineVariable = "BACKHAND_UPGRADE"
-	lineFD       = 3
+	upgradeEnvVar = "BACKHAND_UPGRADE"
+	connFD        = 3
 )
 
-// OwnPath returns the path by which this program was started, with links left as they are: an installation may turn one. It is to
+// ExecutablePath returns the path by which this program was started, with links left as they are: an installation may turn one. It is to
 // be called before the file can have been replaced.
-func OwnPath() (string, error) {
+func ExecutablePath() (string, error) {
 	running, err := os.Executable()
 	if err != nil {
 		return "", err
@@ -52,25 +52,25 @@ func sameFile(a, b string) bool {
 }
 
 // Predecessor returns the line to the agent that has started this process, or nil if none has. It may be called once.
-func Predecessor() (*Line, error) {
-	if os.Getenv(lineVariable) == "" {
+func Predecessor() (*Conn, error) {
+	if os.Getenv(upgradeEnvVar) == "" {
 		return nil, nil
 	}
-	_ = os.Unsetenv(lineVariable)
-	line, err := newLine(lineFD)
+	_ = os.Unsetenv(upgradeEnvVar)
+	conn, err := newConn(connFD)
 	if err != nil {
 		return nil, fmt.Errorf("%s is set, but this process was not started by an agent: unset it (%w)",
-			lineVariable, err)
+			upgradeEnvVar, err)
 	}
-	return line, nil
+	return conn, nil
 }
 
 // Successor is a process that is to take over.
 type Successor struct {
-	*Line
-	process *os.Process
-	ended   chan struct{} // closed when it has, or if it is not ours to wait for
-	how     string        // it has ended, if that is known
+	*Conn
+	process    *os.Process
+	exited     chan struct{} // closed when it has, or if it is not ours to wait for
+	exitStatus string        // it has ended, if that is known
 }
 
 // Start starts the program with the arguments, the environment and the output of this process.
@@ -90,11 +90,11 @@ func Start(path string) (*Successor, error) {
 	}
 	theirs := os.NewFile(uintptr(fds[1]), "line")
 	defer theirs.Close()
-	s := &Successor{ended: make(chan struct{})}
-	if s.Line, err = newLine(fds[0]); err != nil {
+	s := &Successor{exited: make(chan struct{})}
+	if s.Conn, err = newConn(fds[0]); err != nil {
 		return nil, err
 	}
-	attr := &os.ProcAttr{Env: append(os.Environ(), lineVariable+"=1"), Files: []*os.File{os.Stdin, os.Stdout, os.Stderr, lineFD: theirs}}
+	attr := &os.ProcAttr{Env: append(os.Environ(), upgradeEnvVar+"=1"), Files: []*os.File{os.Stdin, os.Stdout, os.Stderr, connFD: theirs}}
 	if notifies {
 		// systemd notices the end of its own children only, and this process may be there for hours yet.
 		attr.Sys = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_PARENT}
@@ -104,12 +104,12 @@ func Start(path string) (*Successor, error) {
 		return nil, fmt.Errorf("cannot start %s: %w", path, cmp.Or(errors.Unwrap(err), err))
 	}
 	go func() { // ends with either process
-		defer close(s.ended)
+		defer close(s.exited)
 		if notifies {
 			return
 		}
 		if state, err := s.process.Wait(); err == nil {
-			s.how = state.String()
+			s.exitStatus = state.String()
 		}
 	}()
 	return s, nil
@@ -118,22 +118,22 @@ func Start(path string) (*Successor, error) {
 // PID returns the id of its process.
 func (s *Successor) PID() int { return s.process.Pid }
 
-// killWait is how long the end of a process that was killed is waited for.
-const killWait = 2 * time.Second
+// killTimeout is how long the end of a process that was killed is waited for.
+const killTimeout = 2 * time.Second
 
 // Kill ends it, waits until it has closed its sockets, and returns how it has ended if that is known.
-func (s *Successor) Kill() (how string) {
+func (s *Successor) Kill() (exitStatus string) {
 	_ = s.process.Kill() // it may have ended by itself
 	_ = s.process.WithHandle(func(pidfd uintptr) {
 		for err := error(unix.EINTR); errors.Is(err, unix.EINTR); {
-			_, err = unix.Poll([]unix.PollFd{{Fd: int32(pidfd), Events: unix.POLLIN}}, int(killWait.Milliseconds()))
+			_, err = unix.Poll([]unix.PollFd{{Fd: int32(pidfd), Events: unix.POLLIN}}, int(killTimeout.Milliseconds()))
 		}
 	})
 	s.Close()
 	select {
-	case <-s.ended:
-		return s.how
-	case <-time.After(killWait):
+	case <-s.exited:
+		return s.exitStatus
+	case <-time.After(killTimeout):
 		return ""
 	}
 }

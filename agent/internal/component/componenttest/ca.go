@@ -19,16 +19,16 @@ import (
 	"backhand/agent/config"
 )
 
-// Authority signs certificates for tests.
-type Authority struct {
+// CA signs certificates for tests.
+type CA struct {
 	cert *x509.Certificate
 	key  crypto.Signer
 }
 
-// NewAuthority returns one that nobody else knows.
-func NewAuthority(t testing.TB) *Authority {
+// NewCA returns one that nobody else knows.
+func NewCA(t testing.TB) *CA {
 	t.Helper()
-	a := &Authority{key: newKey(t, "ecdsa")}
+	a := &CA{key: newKey(t, "ecdsa")}
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(1, 0, 0),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
@@ -57,20 +57,20 @@ func newKey(t testing.TB, kind string) crypto.Signer {
 }
 
 // Pool is for those who believe the authority.
-func (a *Authority) Pool() *x509.CertPool {
+func (a *CA) Pool() *x509.CertPool {
 	p := x509.NewCertPool()
 	p.AddCert(a.cert)
 	return p
 }
 
 // Sign returns a certificate for names, which may be addresses, and its key, both in PEM.
-func (a *Authority) Sign(t testing.TB, kind string, serial int64, names ...string) (cert, key []byte) {
+func (a *CA) Sign(t testing.TB, kind string, serial int64, names ...string) (cert, key []byte) {
 	t.Helper()
 	return a.SignFor(t, kind, serial, -time.Hour, 180*24*time.Hour, names...)
 }
 
 // SignFor is sign with the times, from now, at which the certificate begins and ends.
-func (a *Authority) SignFor(t testing.TB, kind string, serial int64, from, to time.Duration, names ...string) (cert, key []byte) {
+func (a *CA) SignFor(t testing.TB, kind string, serial int64, from, to time.Duration, names ...string) (cert, key []byte) {
 	t.Helper()
 	now := time.Now()
 	template := &x509.Certificate{SerialNumber: big.NewInt(serial), NotBefore: now.Add(from), NotAfter: now.Add(to)}
@@ -95,7 +95,7 @@ func (a *Authority) SignFor(t testing.TB, kind string, serial int64, from, to ti
 }
 
 // Write puts a certificate and its key into dir, as name.pem and name.key.
-func (a *Authority) Write(t testing.TB, dir, name string, serial int64, names ...string) {
+func (a *CA) Write(t testing.TB, dir, name string, serial int64, names ...string) {
 	t.Helper()
 	cert, key := a.Sign(t, "ecdsa", serial, names...)
 	for file, text := range map[string][]byte{name + ".pem": cert, name + ".key": key, "ca.pem": pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.cert.Raw})} {
@@ -106,13 +106,13 @@ func (a *Authority) Write(t testing.TB, dir, name string, serial int64, names ..
 }
 
 // Pair is Sign, as the file has it.
-func (a *Authority) Pair(t testing.TB, kind string, serial int64, names ...string) config.Certificate {
+func (a *CA) Pair(t testing.TB, kind string, serial int64, names ...string) config.Certificate {
 	t.Helper()
 	return a.PairFor(t, kind, serial, -time.Hour, 180*24*time.Hour, names...)
 }
 
 // PairFor is SignFor, as the file has it.
-func (a *Authority) PairFor(t testing.TB, kind string, serial int64, from, to time.Duration, names ...string) config.Certificate {
+func (a *CA) PairFor(t testing.TB, kind string, serial int64, from, to time.Duration, names ...string) config.Certificate {
 	t.Helper()
 	pair, err := tls.X509KeyPair(a.SignFor(t, kind, serial, from, to, names...))
 	if err != nil {

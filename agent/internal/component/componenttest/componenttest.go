@@ -13,8 +13,8 @@ import (
 	"backhand/agent/internal/component"
 )
 
-// Quiet is a log that nobody reads.
-var Quiet = slog.New(slog.DiscardHandler)
+// DiscardLogger is a log that nobody reads.
+var DiscardLogger = slog.New(slog.DiscardHandler)
 
 // Buffer collects what several goroutines write.
 type Buffer struct {
@@ -37,20 +37,20 @@ func (b *Buffer) String() string {
 }
 
 // Run runs parts by that file until the test ends.
-func Run(t testing.TB, cfg *config.Config, parts ...component.Part) *component.List {
+func Run(t testing.TB, cfg *config.Config, components ...component.Component) *component.List {
 	t.Helper()
-	list := component.NewList(parts...)
+	list := component.NewList(components...)
 	commit, err := list.Prepare(nil, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	commit()
-	t.Cleanup(list.End)
+	t.Cleanup(list.Stop)
 	return list
 }
 
-// Allocates returns how often f allocates. It cannot be told with -race, where a sync.Pool loses things at random.
-func Allocates(f func()) float64 {
+// AllocsPerRun returns how often f allocates. It cannot be told with -race, where a sync.Pool loses things at random.
+func AllocsPerRun(f func()) float64 {
 	info, _ := debug.ReadBuildInfo()
 	race := slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 	if n := testing.AllocsPerRun(2000, f); !race {
