@@ -31,35 +31,37 @@ import (
 	"backhand/status"
 )
 
-// Options are what an agent needs besides its file. The zero value of each field has a default.
+// Options holds the settings of an agent that do not come from the configuration file. The zero
+// value of each field selects a default.
 type Options struct {
-	// Load reads the file again, for Reload. Without it there is no reload.
+	// Load rereads the configuration for Reload. If nil, reloading is not supported.
 	Load func() (*config.Config, error)
-	// Registry knows the candidacy functions. Default: candidacy.Builtin().
+	// Registry holds the candidacy functions. Default: candidacy.Builtin().
 	Registry *candidacy.Registry
-	// Sampler measures the host. Default: this host, by /proc.
+	// Sampler measures the host's load. Default: read it from /proc.
 	Sampler sampler.Sampler
-	// Log gets what the operator should know. Default: slog.Default().
+	// Log receives messages for the operator. Default: slog.Default().
 	Log *slog.Logger
 	// LogLevel, if not nil, is set to log.level at startup and by each successful reload.
 	LogLevel *slog.LevelVar
-	// Version is shown on the page.
+	// Version is shown on the status page.
 	Version string
-	// Note is shown at the top of the page, for a cluster whose figures are not what they seem.
+	// Note is a banner for the status page, for example to say that the load is simulated.
 	Note string
-	// Announce makes an agent that only measures and announces: the web server keeps its port, and peers go to it
-	// directly.
+	// Announce selects announce-only mode: the agent reports load but proxies nothing. The web
+	// server keeps its port, and peers connect to it directly.
 	Announce bool
-	// Inherited are listening sockets that are used instead of opening those of the same addresses; see the function of
-	// that name. Each must be that of a [[listen]]. They are the agent's from then on.
+	// Inherited holds listeners to use instead of binding their addresses; see [Inherited]. Each
+	// must match a [[listen]] table. The agent takes ownership of them.
 	Inherited []net.Listener
-	// Notify tells the service manager how the agent is; see the function of that name. Default: nobody is told.
+	// Notify, if not nil, reports state changes to the service manager; see [Notify].
 	Notify func(state string) error
-	// Process lets 'backhand upgrade' replace this process, and the agent take over if that has started it. Default: neither.
+	// Process, if not nil, enables live upgrades: 'backhand upgrade' can replace this process, and
+	// the agent takes over from the old process if an upgrade started this one.
 	Process *Process
 }
 
-// Agent is the running program.
+// Agent is a running backhand daemon.
 type Agent struct {
 	opt      Options
 	log      *slog.Logger
@@ -67,9 +69,9 @@ type Agent struct {
 	started  time.Time
 	cpuSpeed float64
 
-	// What the parts share; parts.go makes it.
+	// Services shared by the components, mostly created in components.go.
 	gossip      *gossip.Gossiper
-	dnsCache    *dnscache.Cache // of members, web servers and engines
+	dnsCache    *dnscache.Cache // for members, origins and mirror targets
 	farmStore   *farm.Store
 	heartbeat   *heartbeat.Monitor
 	athenaAPI   *athenaapi.Engine
@@ -81,7 +83,7 @@ type Agent struct {
 	problems    component.Problems
 	configDrift driftDetector
 
-	// All components, and those of them that others need.
+	// All components, and those that other components refer to.
 	components   *component.List
 	accessLog    *accesslog.Log
 	origins      *originMonitor
@@ -98,31 +100,32 @@ type Agent struct {
 	config        atomic.Pointer[config.Config]
 	snapshot      atomic.Pointer[node.Snapshot]
 	self          atomic.Pointer[node.Node]
-	memberState   atomic.Uint32      // node.State of the member role
-	mergeWanted   chan struct{}      // self has changed: merge at once
-	mergeRequests chan chan struct{} // merge at once, and close what was sent
-	mergeStopped  chan struct{}      // closed when the last snapshot was made
+	memberState   atomic.Uint32      // this node's node.State
+	mergeWanted   chan struct{}      // requests a new snapshot
+	mergeRequests chan chan struct{} // same, and closes the sent channel when done
+	mergeStopped  chan struct{}      // closed when snapshotLoop exits
 
-	live      *node.LiveSet // only merge uses it, and mark
+	live      *node.LiveSet // like highWater, used only while building snapshots
 	highWater node.HighWater
 
 	describeMu    sync.Mutex
-	lastSample    time.Time   // when all figures of the host could be read last
-	describeCount uint64      // how often; only with describing held
-	selfStale     atomic.Bool // self is not as we are any more
+	lastSample    time.Time   // last successful host sample
+	describeCount uint64      // guarded by describeMu
+	selfStale     atomic.Bool // self is out of date
 	dispatch      dispatchRate
 	sampleErrLog  component.ErrorLog
 
 	upgradeState
 
-	reloadMu    sync.Mutex      // held while parts are started, replaced or mended
-	commitStart func()          // commits what New has prepared
-	runCtx      context.Context // of Run: ends when the agent is asked to stop; nil before
-	running     bool            // it has started, and is not about to stop
+	reloadMu    sync.Mutex      // held while components start, reload or repair
+	commitStart func()          // commits what New prepared
+	runCtx      context.Context // the context passed to Run; nil before Run
+	running     bool            // started and not yet shutting down
 }
 
-// New makes an agent of a configuration that was found right. It takes the state directory and opens listeners and
-// gossip sockets, so that what cannot work is said before anything runs. After an error nothing stays open.
+// New creates an agent from a validated configuration. It locks the state directory and opens the
+// listeners and gossip sockets, so that failures are reported before anything runs. On error
+// nothing is left open.
 func New(cfg *config.Config, opt Options) (_ *Agent, err error) {
 	a := &Agent{
 		opt: opt, mergeWanted: make(chan struct{}, 1), mergeRequests: make(chan chan struct{}), mergeStopped: make(chan struct{}),
@@ -171,37 +174,40 @@ func (a *Agent) applyLogLevel(cfg *config.Config) {
 	}
 }
 
-// hopSourceAddr is the address that hops leave from: peers believe a hop only from the address that its sender announces.
+// hopSourceAddr returns the local address for connections to other agents. Peers trust a hop only
+// if it comes from the address that its sender announces.
 func (a *Agent) hopSourceAddr() netip.Addr { return a.config.Load().Node.Address.Addr() }
 
 func (a *Agent) raiseBootNumber(cloneBoot uint64) uint64 {
 	return a.state.raiseBootNumber(cloneBoot, time.Now())
 }
 
-// isTrustedAddr reports whether beats and hops of that address may be believed.
+// isTrustedAddr reports whether gossip.accept allows beats and hops from addr.
 func (a *Agent) isTrustedAddr(addr netip.Addr) bool {
 	addr = addr.Unmap()
 	return slices.ContainsFunc(a.config.Load().Gossip.Accept, func(p netip.Prefix) bool { return p.Contains(addr) })
 }
 
-// repairInterval is how often is tried again what an agent can do without for a while.
+// repairInterval is how often components retry non-essential work that has failed.
 const repairInterval = 2 * time.Second
 
-// Run runs the agent until the context ends and everything that it started has ended: nil if it went in good order. It
-// also returns when an upgrade has replaced the agent, and its last request has ended. It may be called once.
+// Run runs the agent until ctx is done and all its goroutines have exited, and returns nil after a
+// graceful shutdown. It also returns once an upgrade has replaced the agent and its last request
+// has finished. Run may be called only once.
 func (a *Agent) Run(ctx context.Context) error {
 	if err := a.startComponents(ctx); err != nil {
 		return err
 	}
 	if replaced := a.supervise(ctx); !replaced {
-		a.shutdown(context.WithoutCancel(ctx)) // a leaving agent still has to say so, and to finish its requests
+		a.shutdown(context.WithoutCancel(ctx)) // the graceful shutdown outlives ctx
 	}
 	a.components.Stop()
 	a.state.close()
 	return nil
 }
 
-// supervise mends until the context ends, or a successor has taken over and nothing is left to do here.
+// supervise runs periodic repairs and requested upgrades. It returns when ctx is done, or when a
+// new process has taken over and this one has drained.
 func (a *Agent) supervise(ctx context.Context) (replaced bool) {
 	repair := time.NewTicker(repairInterval)
 	defer repair.Stop()
@@ -221,7 +227,6 @@ func (a *Agent) supervise(ctx context.Context) (replaced bool) {
 	}
 }
 
-// startComponents starts the parts.
 func (a *Agent) startComponents(ctx context.Context) error {
 	a.reloadMu.Lock()
 	defer a.reloadMu.Unlock()
@@ -240,22 +245,22 @@ func (a *Agent) startComponents(ctx context.Context) error {
 	return nil
 }
 
-// shutdown tells the others, waits until they must have heard, and finishes the requests under way.
+// shutdown announces that the node is leaving, waits for peers to notice, and drains requests.
 func (a *Agent) shutdown(ctx context.Context) {
 	a.reloadMu.Lock()
 	a.running = false
 	a.reloadMu.Unlock()
 	a.notify(notifyStopping)
 	a.log.Info("shutting down", "requests", a.handler.InFlight())
-	_ = a.setState(node.Leaving) // nothing forbids leaving
-	// Until they have heard they send requests, however little time proxy.drain leaves to those under way.
+	_ = a.setState(node.Leaving) // this transition cannot fail
+	// Peers send requests until they notice, so this wait is not limited by proxy.drain.
 	component.Sleep(ctx, min(a.components.Leave(ctx), maxLeaveDelay))
 	ctx, cancel := context.WithTimeout(ctx, a.config.Load().Proxy.Drain)
 	defer cancel()
 	a.drainRequests(ctx)
 }
 
-// drainRequests waits for the requests under way, or until the context ends.
+// drainRequests waits until no requests are in flight or ctx is done.
 func (a *Agent) drainRequests(ctx context.Context) {
 	a.components.Drain(ctx)
 	if err := a.handler.Drain(ctx); err != nil {
@@ -266,15 +271,15 @@ func (a *Agent) drainRequests(ctx context.Context) {
 	a.log.Info("shutdown complete; no requests were aborted")
 }
 
-// maxLeaveDelay is for who beats or asks seldom: whoever stops an agent does not wait for ever.
+// maxLeaveDelay caps the shutdown delay when the beat or agent-check interval is long.
 const maxLeaveDelay = 11 * time.Second
 
-// State returns what the agent announces of itself as a member.
+// State returns the member state that the agent announces.
 func (a *Agent) State() node.State { return node.State(a.memberState.Load()) }
 
 var errStopping = errors.New("the agent is shutting down")
 
-// setState changes it and lets the cluster know at once. A leaving agent stays one.
+// setState changes the member state and announces it immediately. Leaving is final.
 func (a *Agent) setState(s node.State) error {
 	for {
 		old := a.memberState.Load()
@@ -288,17 +293,17 @@ func (a *Agent) setState(s node.State) error {
 	}
 }
 
-// announceChange tells the cluster and ourselves at once that what we announce has announceChange.
+// announceChange sends a beat and rebuilds the snapshot after this node's description changed.
 func (a *Agent) announceChange() {
 	a.selfStale.Store(true)
 	a.gossip.Beat()
 	a.requestSnapshot()
 }
 
-// Snapshot returns the cluster as it is known now.
+// Snapshot returns the current view of the cluster.
 func (a *Agent) Snapshot() *node.Snapshot { return a.snapshot.Load() }
 
-// logStartup says what the operator will want to see first.
+// logStartup logs the configuration warnings and the agent's identity.
 func (a *Agent) logStartup() {
 	cfg := a.config.Load()
 	for _, w := range cfg.Warnings {

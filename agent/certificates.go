@@ -18,7 +18,7 @@ import (
 	"backhand/status"
 )
 
-// acmeComponent is the part that gets them from an authority, and shares them with the other fronts.
+// acmeComponent obtains certificates from a CA and shares them with the other load balancers.
 type acmeComponent struct {
 	component.Base
 	agent   *Agent
@@ -54,12 +54,12 @@ func (a *Agent) newCertificates() *acmeComponent {
 	return c
 }
 
-// ordersCertificates reports whether this agent asks an authority.
+// ordersCertificates reports whether this agent orders certificates through ACME.
 func (a *Agent) ordersCertificates(cfg *config.Config) bool {
 	return len(cfg.ACME.Names) > 0 && !cfg.ACME.Idle && !a.opt.Announce
 }
 
-// acmePeers returns the others that do.
+// acmePeers returns the other live nodes that order certificates.
 func (c *acmeComponent) acmePeers() []*node.Node {
 	s, now := c.agent.snapshot.Load(), time.Now()
 	return c.agent.gossip.Matching(func(n *node.Node) bool { return n.ACME && isAlive(s, n, now) })
@@ -79,7 +79,7 @@ func (c *acmeComponent) Run(ctx context.Context) { c.manager.Run(ctx) }
 
 func (c *acmeComponent) Repair(*component.Group) { c.manager.FlushUnsaved() }
 
-// maxOrderFindings is of how many names there is a finding: where the authority is away, all fail.
+// maxOrderFindings limits the findings about failed orders: if the CA is down, every name fails.
 const maxOrderFindings = 5
 
 func (c *acmeComponent) AddStatus(info *status.Info, now time.Time) {
@@ -127,11 +127,13 @@ func orderFailureFinding(s acme.State, now time.Time) status.Finding {
 	return newFinding(findingCertificate, problem+": "+cause, cmp.Or(remedy, "see the agent's log"))
 }
 
-// certRetryPolls is after how many looks files that could not be used are tried again though they are the same: their time may have come.
+// certRetryPolls is the number of polls after which unusable certificate files are retried even if
+// unchanged, since they may have become valid.
 const certRetryPolls = 15
 
-// watchCertificateFiles takes over certificates whose files change, until the context ends. As a key file, they are read once they have
-// stayed the same from one look to the next: a certificate and its key are not written at once.
+// watchCertificateFiles reloads certificates when their files change, until ctx is done. A
+// certificate and its key are not written atomically, so the files are read only once they are
+// unchanged between two polls.
 func (a *Agent) watchCertificateFiles(ctx context.Context) {
 	var seen, read []fileStamp
 	var errLog component.ErrorLog
@@ -159,7 +161,8 @@ func (a *Agent) watchCertificateFiles(ctx context.Context) {
 	}
 }
 
-// reloadCertificates goes on with those that are in their files now. The file that names them is not read: its edits wait for a reload.
+// reloadCertificates rereads the certificate files. It does not reread the configuration file,
+// whose edits wait for a reload.
 func (a *Agent) reloadCertificates() error {
 	a.reloadMu.Lock()
 	defer a.reloadMu.Unlock()

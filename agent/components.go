@@ -14,8 +14,8 @@ import (
 	"backhand/status"
 )
 
-// newComponents makes the parts, and returns the one list of them. A start and a reload go down it, and the end goes up: so a part may
-// rely on all above it. See [component.Component] for what is asked of each.
+// newComponents creates the components in dependency order. Startup and reload go down the list and
+// shutdown goes up, so each component may rely on those above it. See [component.Component].
 func (a *Agent) newComponents(cfg *config.Config) (*component.List, error) {
 	if err := a.initShared(cfg); err != nil {
 		return nil, err
@@ -45,16 +45,16 @@ func (a *Agent) newComponents(cfg *config.Config) (*component.List, error) {
 	newServer := func(c proxy.ServerConfig) *proxy.Server { return a.handler.NewServer(c) }
 
 	return component.NewList(
-		// What a request needs.
-		a.accessLog, // ends last, so that requests which were cut off have their lines
+		// Components that requests need.
+		a.accessLog, // stops last, so that aborted requests are logged
 		dnsRefresher{cache: a.dnsCache},
 		a.origins,
-		a.farms, // from here on the new file is the one in use
+		a.farms, // its commit makes the new configuration current
 		component.Loop(a.snapshotLoop),
 		&proxyConfigurer{agent: a},
-		a.ports, // up to here all stays after an upgrade, for the requests under way
+		a.ports, // components up to here keep running after an upgrade, for in-flight requests
 
-		// What hears of others, and tells them.
+		// Components that communicate with other nodes.
 		stateSaver{state: a.state, store: a.farmStore, certs: a.certs, notices: &a.problems},
 		a.keys,
 		a.transports,
@@ -67,7 +67,7 @@ func (a *Agent) newComponents(cfg *config.Config) (*component.List, error) {
 		&controlServer{agent: a},
 		a.newConnLimiter(),
 
-		// What answers, once the cluster is known.
+		// Components that start once the cluster is known.
 		startupGate{agent: a},
 		a.certs,
 		&listeners.Servers{Ports: a.ports, New: newServer, OnAccept: a.agentCheck.RecordConn, Auto: a.certs.manager.Certificate, Log: a.log},
@@ -81,7 +81,7 @@ func (a *Agent) newComponents(cfg *config.Config) (*component.List, error) {
 	), nil
 }
 
-// initShared makes what several parts use. It opens nothing.
+// initShared creates the services that several components use. It opens nothing.
 func (a *Agent) initShared(cfg *config.Config) (err error) {
 	if err := a.initSampler(); err != nil {
 		return err

@@ -15,24 +15,25 @@ import (
 	"backhand/status"
 )
 
-// findingConfigDrift is the kind of finding that a host runs by another file than most of those that serve the same.
+// findingConfigDrift reports hosts whose configuration differs from most with the same role.
 const findingConfigDrift = "file"
 
 const (
-	// driftSettleDelay is for how long no host may have changed its file before they are compared: a change goes from host to host.
+	// driftSettleDelay is how long all configurations must be unchanged before they are compared,
+	// so that a rollout is not reported.
 	driftSettleDelay = 5 * time.Minute
-	// minDriftHosts is how many hosts there must be that serve the same, so that most of them mean something.
+	// minDriftHosts is the smallest group of hosts in which a majority is meaningful.
 	minDriftHosts = 4
 )
 
-// driftDetector knows when a host last had another file than before.
+// driftDetector tracks when any host last changed its configuration.
 type driftDetector struct {
 	mu         sync.Mutex
 	hashes     map[node.ID]uint64
-	lastChange time.Time // since then
+	lastChange time.Time
 }
 
-// observe takes note of the files that the nodes run by now.
+// observe records the configuration hash of each node.
 func (w *driftDetector) observe(s *node.Snapshot, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -45,12 +46,12 @@ func (w *driftDetector) observe(s *node.Snapshot, now time.Time) {
 			w.hashes[n.ID], w.lastChange = n.ConfigHash, now
 		}
 	}
-	if len(w.hashes) > 2*len(s.Nodes)+minDriftHosts { // most of them are gone for good
+	if len(w.hashes) > 2*len(s.Nodes)+minDriftHosts { // most entries are for departed nodes
 		w.hashes = nil
 	}
 }
 
-// findings tells of hosts that run by another file than most, once that has lasted.
+// findings reports configuration drift once it has lasted for driftSettleDelay.
 func (w *driftDetector) findings(s *node.Snapshot, now time.Time) []status.Finding {
 	w.mu.Lock()
 	lastChange := w.lastChange
@@ -61,8 +62,9 @@ func (w *driftDetector) findings(s *node.Snapshot, now time.Time) []status.Findi
 	return configDriftFindings(s, s.Clock(now), lastChange)
 }
 
-// configDriftFindings compares the files of nodes that serve the same farms: a balancer has another one than a member on purpose. Where no file
-// is that of most of them, each host has its own, and nothing is wrong with that.
+// configDriftFindings compares configurations among nodes with the same role, since a load
+// balancer's differs from a member's by design. If no configuration has a majority, hosts are
+// assumed to be configured individually and nothing is reported.
 func configDriftFindings(s *node.Snapshot, now, since time.Time) (out []status.Finding) {
 	byRole := map[string][]*node.Node{}
 	for _, n := range s.Nodes {
@@ -95,7 +97,7 @@ func configDriftFindings(s *node.Snapshot, now, since time.Time) (out []status.F
 	return out
 }
 
-// describeRole says what a node does, in words.
+// describeRole returns a phrase such as "serve api and web".
 func describeRole(n *node.Node) string {
 	var farms []string
 	for i := range n.Services {
@@ -112,10 +114,10 @@ func describeRole(n *node.Node) string {
 	return role
 }
 
-// findingVersion is the kind of finding that a host runs another version of the program than most.
+// findingVersion reports hosts that run a different version than most.
 const findingVersion = "version"
 
-// versionDriftFindings names the hosts that an upgrade has left out, or has begun with.
+// versionDriftFindings lists the hosts that do not run the most common version.
 func versionDriftFindings(s *node.Snapshot, now time.Time) []status.Finding {
 	hosts, commonest := map[string][]string{}, ""
 	for _, n := range s.Nodes {
@@ -175,8 +177,8 @@ func accessDigests(cfg *config.Config) (list []node.AccessDigest) {
 	return list[:min(len(list), node.MaxAccessDigests)]
 }
 
-// accessDriftFindings reports, for each farm, the agents that accept clients under other access rules
-// than this one. Agents of older releases announce no rules and are not compared.
+// accessDriftFindings reports, for each farm, the agents that accept clients under other access
+// rules than this one. Agents of older releases announce no rules and are not compared.
 func accessDriftFindings(cfg *config.Config, s *node.Snapshot, now time.Time) (found []status.Finding) {
 	farms := map[uint32]string{}
 	for farm := range cfg.Access.Digests {

@@ -17,30 +17,31 @@ import (
 	"backhand/proxy"
 )
 
-// findingConnLimit is the kind of finding that clients wait, or are refused, for want of files or memory.
+// findingConnLimit reports clients delayed or rejected for lack of file descriptors or memory.
 const findingConnLimit = "room"
 
 const (
 	connLimitInterval   = 250 * time.Millisecond
 	connLimitFindingTTL = 10 * time.Minute
-	memoryPerConn       = 128 << 10 // that a new connection is taken to need: buffers on both sides, TLS, stacks, and the kernel's share
-	minConnLimit        = 64        // that are let in however little memory is left
+	memoryPerConn       = 128 << 10 // estimate: buffers on both sides, TLS, stacks, kernel
+	minConnLimit        = 64        // allowed regardless of free memory
 )
 
-// connLimiter is the part that keeps the agent within the files and the memory of its process: see [proxy.Room].
+// connLimiter derives the proxy's connection limit from the process's file descriptor and memory
+// limits. See [proxy.Room].
 type connLimiter struct {
 	component.Base
 	agent *Agent
 
-	memoryLimit   uint64 // of memory, as the collector was told
+	memoryLimit   uint64 // in bytes
 	delayedConns  int64
-	lastForcedGC  time.Time // when the collector was last asked for a cycle
-	gcCycle       uint64    // of the collector, at the last look
-	connsAtLastGC int       // connections whose memory that cycle has seen
-	prevConns     int       // connections at the last look
+	lastForcedGC  time.Time
+	gcCycle       uint64 // GC cycle count at the last update
+	connsAtLastGC int    // connections included in that cycle's heap size
+	prevConns     int    // open connections at the last update
 }
 
-// newConnLimiter returns it. An agent that shares its process cannot know how much of that is its own.
+// newConnLimiter returns a no-op if the agent is embedded, since its share of resources is unknown.
 func (a *Agent) newConnLimiter() component.Component {
 	if a.opt.Process == nil {
 		return component.Base{}
@@ -50,7 +51,7 @@ func (a *Agent) newConnLimiter() component.Component {
 
 func (r *connLimiter) Prepare(old, _ *config.Config) (c component.Change, _ error) {
 	if old == nil {
-		c.Commit = func(*component.Group) { r.updateLimits(time.Now()) } // a crowd may be waiting already
+		c.Commit = func(*component.Group) { r.updateLimits(time.Now()) } // clients may be queued
 	}
 	return c, nil
 }
@@ -86,7 +87,8 @@ func (r *connLimiter) updateLimits(now time.Time) {
 		"raise "+setting+", or set connections_per_address if a few clients hold most connections", now)
 }
 
-// setMemoryLimit has the collector work harder before the kernel ends the process, which also counts sockets and the program itself.
+// setMemoryLimit sets the runtime's soft limit well below the kernel's hard limit, which also
+// counts sockets and the binary.
 func (r *connLimiter) setMemoryLimit(limit uint64) {
 	if limit != r.memoryLimit && os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(int64(limit / 8 * 5))
@@ -94,8 +96,9 @@ func (r *connLimiter) setMemoryLimit(limit uint64) {
 	r.memoryLimit = limit
 }
 
-// maxConns returns for how many connections there is memory. Half of the limit may be in use. What those need that are open is measured,
-// so that thousands of idle ones fit where hundreds of busy ones do; but only the collector knows, as of its last cycle.
+// maxConns returns how many connections fit into half of the memory limit. It uses the measured
+// memory of the open connections, so thousands of idle ones fit where only hundreds of busy ones
+// would. That measurement is only as recent as the last GC cycle.
 func (r *connLimiter) maxConns(open int) int {
 	all := []metrics.Sample{{Name: "/gc/cycles/total:gc-cycles"}, {Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
 	metrics.Read(all)
@@ -109,5 +112,5 @@ func (r *connLimiter) maxConns(open int) int {
 	}
 	r.gcCycle, r.prevConns = cycle, open
 	clients := max(r.connsAtLastGC+more, minConnLimit)
-	return clients + clients/7 // with the eighth for peers
+	return clients + clients/7 // one eighth of the total is reserved for peers
 }

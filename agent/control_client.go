@@ -20,7 +20,7 @@ import (
 	"backhand/status"
 )
 
-// What Explain takes and gives, for those who know the agent only.
+// Aliases for the argument and result types of Explain, so that callers need not import proxy.
 type (
 	Question    = proxy.Question
 	Explanation = proxy.Explanation
@@ -28,13 +28,13 @@ type (
 	Place       = proxy.Place
 )
 
-// Client talks to the agent that runs on this host, over its control socket.
+// Client sends commands to the local agent over its control socket.
 type Client struct {
 	socket string
 	http   http.Client
 }
 
-// NewClient returns a client of the agent whose state_dir that is.
+// NewClient returns a client for the agent that uses stateDir.
 func NewClient(stateDir string) *Client {
 	c := &Client{socket: filepath.Join(stateDir, ControlSocket)}
 	c.http.Timeout = 30 * time.Second
@@ -47,29 +47,29 @@ func NewClient(stateDir string) *Client {
 	return c
 }
 
-// MistakesError is what an agent says of a file that it does not take over: a line for each mistake.
+// MistakesError reports that the agent rejected a configuration. Lines holds one error per line.
 type MistakesError struct{ Lines string }
 
 // Error returns the lines.
 func (e *MistakesError) Error() string { return e.Lines }
 
-// View returns what the agent's page shows.
+// View returns the data of the agent's status page.
 func (c *Client) View(ctx context.Context) (v status.View, err error) {
 	return v, c.call(ctx, http.MethodGet, "/view", nil, &v)
 }
 
-// Explain asks how the agent would choose for a request, and why.
+// Explain returns how the agent would route a request, and why.
 func (c *Client) Explain(ctx context.Context, q Question) (e Explanation, err error) {
 	return e, c.call(ctx, http.MethodPost, "/explain", q, &e)
 }
 
-// Do runs one of "drain", "undrain" and "reload".
+// Do runs the command "drain", "undrain" or "reload".
 func (c *Client) Do(ctx context.Context, command string) error {
 	return c.call(ctx, http.MethodPost, "/"+command, nil, nil)
 }
 
-// Reload makes the agent read its file again. Anyway says that it shall take over keys, too, by which it and others would not hear
-// one another any more.
+// Reload makes the agent reload its configuration file. If anyway is true, the agent also applies
+// gossip keys that would cut it off from other agents.
 func (c *Client) Reload(ctx context.Context, anyway bool) error {
 	if anyway {
 		return c.Do(ctx, "reload?yes")
@@ -77,13 +77,14 @@ func (c *Client) Reload(ctx context.Context, anyway bool) error {
 	return c.Do(ctx, "reload")
 }
 
-// keyCheckRequest asks what would come of other keys. Their secrets are not in it.
+// keyCheckRequest asks whether new keys would partition the cluster. It contains no secrets.
 type keyCheckRequest struct {
 	Cluster string
-	Keys    *status.Keys // nil: none
+	Keys    *status.Keys // nil for no keys
 }
 
-// CutOff says which nodes and the agent would not hear one another any more by the keys of a file; "" if there are none.
+// CutOff describes the nodes that the agent would lose contact with if it used the keys in cfg. It
+// returns "" if there are none.
 func (c *Client) CutOff(ctx context.Context, cfg *config.Config) (text string, err error) {
 	ring, err := cfg.Keyring()
 	if err != nil {
@@ -126,7 +127,7 @@ func (c *Client) call(ctx context.Context, method, path string, in, out any) err
 	return json.NewDecoder(res.Body).Decode(out)
 }
 
-// wrapDialError says what to do about an agent that does not answer.
+// wrapDialError adds advice to an error from reaching the control socket.
 func (c *Client) wrapDialError(path string, err error) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED):

@@ -17,36 +17,36 @@ import (
 	"backhand/proxy"
 )
 
-// ControlSocket is the name, within state_dir, of the socket that commands reach a running agent by. Who may write to it
-// may do all that commands do; it never listens on TCP.
+// ControlSocket is the name of the Unix socket in state_dir on which the agent accepts commands.
+// Write permission on it grants access to all commands. They are never served over TCP.
 const ControlSocket = "control.sock"
 
-// controlServer is the part that commands reach.
+// controlServer serves the control socket.
 type controlServer struct {
 	component.Base
 	agent *Agent
-	ln    net.Listener // nil: it is not open
+	ln    net.Listener // nil if not open
 }
 
 func (c *controlServer) Prepare(_, _ *config.Config) (component.Change, error) {
 	return component.Change{Commit: c.Repair}, nil
 }
 
-// Repair opens the control socket, unless it is there: at the start, and again if somebody has removed it. The lock on the
-// directory makes sure that a socket found at the start is a dead agent's. Without one the agent serves all the same; only
-// commands do not reach it.
+// Repair opens the control socket at startup, and again if its file was removed. The directory lock
+// guarantees that a socket found at startup is stale. Without the socket the agent still serves
+// requests, but not commands.
 func (c *controlServer) Repair(g *component.Group) {
 	a := c.agent
 	path := a.state.controlSocket()
 	if path == "" {
-		c.Retire(g.Context()) // what has its name now may be another agent's
+		c.Retire(g.Context()) // the path may now belong to another agent
 		c.ln = nil
 		return
 	}
 	if c.ln != nil && !listeners.IsMissing(path) {
 		return
 	}
-	c.Retire(g.Context()) // one that was removed must not take the new file with it
+	c.Retire(g.Context()) // the old listener must not unlink the new file
 	ln, err := a.handover.TakeListener("control"), error(nil)
 	if ln == nil {
 		ln, err = listenControl(path)
@@ -64,7 +64,7 @@ func (c *controlServer) Repair(g *component.Group) {
 		<-ctx.Done()
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		_ = server.Shutdown(ctx) // who has asked for an upgrade gets the answer
+		_ = server.Shutdown(ctx) // lets a pending upgrade command get its response
 		_ = server.Close()
 	})
 	g.Go(func(context.Context) {
@@ -82,7 +82,7 @@ func (c *controlServer) HandOver(e *upgrade.Handover) (resume func()) {
 	return nil
 }
 
-// Retire closes the socket and leaves its file.
+// Retire closes the socket without unlinking its file.
 func (c *controlServer) Retire(context.Context) (keepRunning bool) {
 	if c.ln != nil {
 		listeners.RemoveOnClose(c.ln, false)
@@ -142,7 +142,7 @@ func (a *Agent) controlHandler() http.Handler {
 	return mux
 }
 
-// serveKeys says whom keys would cut off that the agent has not got yet; nothing if nobody.
+// serveKeys describes the nodes that the proposed keys would cut off, or responds with "".
 func (a *Agent) serveKeys(w http.ResponseWriter, r *http.Request) {
 	var q keyCheckRequest
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 64<<10)).Decode(&q); err != nil {
@@ -160,10 +160,10 @@ func (a *Agent) serveKeys(w http.ResponseWriter, r *http.Request) {
 
 func writeJSON(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(v) // an error means that the client has gone
+	_ = json.NewEncoder(w).Encode(v) // fails only if the client has gone
 }
 
-// writeCommandError says why a command was not done.
+// writeCommandError responds with 422 for configuration errors and 409 otherwise.
 func writeCommandError(w http.ResponseWriter, err error) {
 	code := http.StatusConflict
 	if isConfigError(err) {

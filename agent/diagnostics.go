@@ -17,26 +17,26 @@ import (
 	"backhand/proxy"
 )
 
-// Trial is something on the way of requests that an agent has tried for the doctor.
+// Trial is the result of one diagnostic check that the agent ran for 'backhand doctor'.
 type Trial struct {
-	What     string // "www2 (10.58.4.2:80)"
-	Problem  string // a whole sentence; "": it works
+	What     string // subject, such as "www2 (10.58.4.2:80)"
+	Problem  string // a full sentence; empty if the check passed
 	Remedy   string
-	Harmless bool // no route of this host leads there
+	Harmless bool // no route on this host uses the subject
 }
 
-// Try has the agent try the ways that its requests would take.
+// Try makes the agent check its listeners, routes, certificates, origins and members.
 func (c *Client) Try(ctx context.Context) (all []Trial, err error) {
 	return all, c.call(ctx, http.MethodPost, "/try", nil, &all)
 }
 
-// Bounds of trying all members: the command waits for 30 s.
+// Limits for probing all members. The control client times out after 30 s.
 const (
 	maxConcurrentTrials = 64
 	trialsTimeout       = 20 * time.Second
 )
 
-// newProber returns the part that tries a few nodes a minute, of those that routes lead to.
+// newProber returns the component that probes a few routable nodes per minute.
 func (a *Agent) newProber() *probes.Prober {
 	return &probes.Prober{
 		Probe:    func(ctx context.Context, m *node.Member) error { return a.handler.Probe(ctx, m) },
@@ -48,7 +48,7 @@ func (a *Agent) newProber() *probes.Prober {
 	}
 }
 
-// routedFarmFilter returns what says whether requests of this host may go to a farm.
+// routedFarmFilter returns a function that reports whether this host routes requests to a farm.
 func (a *Agent) routedFarmFilter(s *node.Snapshot) func(farm string) bool {
 	routed := map[string]bool{}
 	for _, r := range a.config.Load().Route {
@@ -59,7 +59,7 @@ func (a *Agent) routedFarmFilter(s *node.Snapshot) func(farm string) bool {
 	return func(farm string) bool { return routed[farm] }
 }
 
-// runDiagnostics returns what is known to make requests fail here, and then how it went with each member.
+// runDiagnostics returns the known local problems, followed by a probe result for each member.
 func (a *Agent) runDiagnostics(ctx context.Context) (all []Trial) {
 	s, info := a.statusInfo()
 	now := time.Now()
@@ -88,7 +88,7 @@ func (a *Agent) runDiagnostics(ctx context.Context) (all []Trial) {
 	return append(all, a.diagnoseMembers(ctx, s, now)...)
 }
 
-// diagnoseChains returns the routes whose chain leaves nobody for a plain GET, though their farm has members.
+// diagnoseChains reports routes whose chain drops every member of a nonempty farm for a plain GET.
 func (a *Agent) diagnoseChains(cfg *config.Config) (all []Trial) {
 	if a.opt.Announce {
 		return nil
@@ -114,7 +114,7 @@ func (a *Agent) diagnoseChains(cfg *config.Config) (all []Trial) {
 	return all
 }
 
-// diagnoseCertificates returns those that clients refuse at that time.
+// diagnoseCertificates reports certificates that are expired or not yet valid.
 func diagnoseCertificates(cfg *config.Config, now time.Time) (all []Trial) {
 	for _, l := range cfg.Listen {
 		for _, c := range l.Certificates {
@@ -142,7 +142,7 @@ func (a *Agent) diagnoseMembers(ctx context.Context, s *node.Snapshot, now time.
 	defer wg.Wait()
 	for i, m := range members {
 		if slots <- struct{}{}; time.Since(now) > trialsTimeout {
-			return all[:i] // hundreds have failed by then
+			return all[:i] // hundreds of probes have failed by now
 		}
 		wg.Go(func() {
 			all[i] = a.diagnoseMember(ctx, m)

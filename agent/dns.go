@@ -12,7 +12,7 @@ import (
 	"backhand/status"
 )
 
-// dnsRefresher is the part that looks up the names of members, web servers and engines.
+// dnsRefresher keeps the host names of members, origins and mirror targets resolved.
 type dnsRefresher struct {
 	component.Base
 	cache *dnscache.Cache
@@ -24,10 +24,10 @@ func (n dnsRefresher) Prepare(_, cfg *config.Config) (component.Change, error) {
 
 func (n dnsRefresher) Run(ctx context.Context) { n.cache.Run(ctx) }
 
-// configuredHosts returns the hosts in the URLs of a file, be they names or addresses.
+// configuredHosts returns the host names and IP addresses of the URLs in cfg.
 func configuredHosts(cfg *config.Config) (hosts []string) {
 	add := func(u *url.URL) {
-		if u != nil && u.Opaque == "" { // else it is a Unix socket
+		if u != nil && u.Opaque == "" { // skip Unix sockets
 			hosts = append(hosts, u.Hostname())
 		}
 	}
@@ -46,10 +46,10 @@ func configuredHosts(cfg *config.Config) (hosts []string) {
 	return hosts
 }
 
-// findingLookup is the kind of a finding: names are used for which no name server answers.
+// findingLookup reports host names for which no DNS server responds.
 const findingLookup = "lookup"
 
-// dnsFindings tells of names that cannot be looked up.
+// dnsFindings reports host names whose lookups fail.
 func dnsFindings(cache *dnscache.Cache) []status.Finding {
 	all := cache.Failures()
 	if len(all) == 0 {

@@ -19,47 +19,50 @@ import (
 	"backhand/gossip/node"
 )
 
-// Command drains a node, or ends that.
+// Command is a request to drain or undrain a node.
 type Command struct {
-	Node   string `json:"node"`   // its name, address or id; "": that of the agent which is asked
-	Do     string `json:"do"`     // "drain" or "undrain"; "": nothing, to learn how it stands
+	Node   string `json:"node"`   // name, address or ID; empty for the local node
+	Do     string `json:"do"`     // "drain", "undrain", or empty to query the state
 	Reason string `json:"reason"` // at most node.MaxWhy bytes
-	User   string `json:"user"`   // who wants it
-	Force  bool   `json:"force"`  // also if it is the last member of a farm
+	User   string `json:"user"`   // user who issued the command
+	Force  bool   `json:"force"`  // drain even the last member of a farm
 }
 
-// Standing is how a node stands, by its last beat.
+// Standing is a node's status according to its last beat.
 type Standing struct {
 	ID       string   `json:"id"`
 	Name     string   `json:"name"`
 	State    string   `json:"state"`  // up, draining, leaving or silent
-	Beat     uint64   `json:"beat"`   // changes with each
-	Direct   bool     `json:"direct"` // it only announces: its agent sees no request
+	Beat     uint64   `json:"beat"`   // beat sequence number
+	Direct   bool     `json:"direct"` // announce-only: its agent sees no requests
 	Requests int      `json:"requests"`
-	Arrivals float64  `json:"arrivals"` // requests a second
-	LastOf   []string `json:"last_of"`  // the farms in which nobody else took requests when it was drained
+	Arrivals float64  `json:"arrivals"` // requests per second
+	LastOf   []string `json:"last_of"`  // farms that the drain left without a member
 }
 
-// stateByCommand are the states that commands lead to. Each is a type of message, and a word in node.obey.
+// stateByCommand maps each command to its resulting state. The keys are also the channel message
+// types and the values of node.obey.
 var stateByCommand = map[string]node.State{"drain": node.Draining, "undrain": node.Up}
 
-// commandState is what an agent needs to give and to obey commandState.
+// commandState holds the state for sending and executing drain commands.
 type commandState struct {
-	dispatchMu sync.Mutex // one at a time, so that two do not each take the last member but one
+	dispatchMu sync.Mutex // keeps concurrent drains from emptying a farm
 	stateMu    sync.Mutex
 	lastChange atomic.Pointer[stateChange]
 }
 
-// stateChange is who has set this node's state, and why.
+// stateChange records who last set this node's state, and why.
 type stateChange struct {
 	By     string `json:"by"`
 	Reason string `json:"why"`
 }
 
-// stateChangeFile is in the state directory, beside that of the state itself, which older agents read.
+// stateChangeFile stores the stateChange in state_dir. It is separate from the file with the state
+// itself, which older agents must be able to read.
 const stateChangeFile = "member_said"
 
-// initCommands reads why this node drains, and has the commands of others obeyed as far as the file allows.
+// initCommands loads the reason for a persisted drain and registers the handlers for commands from
+// other nodes, subject to node.obey.
 func (a *Agent) initCommands() {
 	var last stateChange
 	if a.State() == node.Draining {
@@ -84,32 +87,32 @@ func (a *Agent) initCommands() {
 	}
 }
 
-// Drain makes the others send no new requests here; those that arrive are served. It holds over restarts, until Undrain ends it. Both
-// come back once it is announced.
+// Drain tells other agents to send no new requests to this node; requests that still arrive are
+// served. The state persists across restarts until Undrain. Both return once it is announced.
 func (a *Agent) Drain() error { return a.setPersistentState(node.Draining, stateChange{}) }
 
-// Undrain makes a draining agent a member again.
+// Undrain returns a draining node to service.
 func (a *Agent) Undrain() error { return a.setPersistentState(node.Up, stateChange{}) }
 
-// setPersistentState changes the state, and remembers it.
+// setPersistentState changes the member state and saves it in state_dir.
 func (a *Agent) setPersistentState(s node.State, change stateChange) error {
 	if !a.upgradeMu.TryRLock() {
-		return errUpgrading // the successor would not know
+		return errUpgrading // the new process would miss the change
 	}
 	defer a.upgradeMu.RUnlock()
 	a.commands.stateMu.Lock()
 	defer a.commands.stateMu.Unlock()
-	a.commands.lastChange.Store(&change) // first: no beat has the state without it
+	a.commands.lastChange.Store(&change) // first, so no beat has the state without it
 	if err := a.setState(s); err != nil {
 		return err
 	}
-	text, _ := json.Marshal(change) // of two strings
+	text, _ := json.Marshal(change) // two strings cannot fail
 	a.state.saveMemberState(s)
 	a.state.save(stateChangeFile, string(text))
 	return nil
 }
 
-// executeCommand does a command that was given on that host to this node. It returns the farms that are left without a member.
+// executeCommand applies a command issued on host and returns the farms left without a member.
 func (a *Agent) executeCommand(c Command, host string) ([]string, error) {
 	a.waitForSnapshot()
 	last, err := checkLastMember(a.snapshot.Load(), a.state.id, c)
@@ -125,7 +128,8 @@ func (a *Agent) executeCommand(c Command, host string) ([]string, error) {
 	return last, nil
 }
 
-// formatActor keeps room for the host, which is proved; the user is what that says.
+// formatActor returns "user@host". The user name is only the host's claim, so it is truncated first
+// to leave space for the authenticated host name.
 func formatActor(user, host string) string {
 	return truncatePrintable(truncatePrintable(cmp.Or(user, "somebody"), node.MaxWhy/2)+"@"+host, node.MaxWhy)
 }
@@ -135,7 +139,8 @@ func truncatePrintable(text string, limit int) string {
 	return strings.ToValidUTF8(text[:min(len(text), limit)], "")
 }
 
-// checkLastMember returns the farms that a command would leave without a member that takes requests; unless it is forced, as an error.
+// checkLastMember returns the farms that c would leave without an available member. Unless c.Force
+// is set, it reports them as an error.
 func checkLastMember(s *node.Snapshot, id node.ID, c Command) (farms []string, err error) {
 	if stateByCommand[c.Do] != node.Draining {
 		return nil, nil
@@ -153,7 +158,7 @@ func checkLastMember(s *node.Snapshot, id node.ID, c Command) (farms []string, e
 	return farms, nil
 }
 
-// handleCommand has it done, here or over the channel.
+// handleCommand runs c on the local or a remote node and returns that node's status.
 func (a *Agent) handleCommand(ctx context.Context, c Command) (Standing, error) {
 	n, err := a.resolveNode(c.Node)
 	if err != nil {
@@ -186,7 +191,8 @@ func (a *Agent) dispatchCommand(ctx context.Context, n *node.Node, c Command) (l
 	localName := a.config.Load().Node.Name
 	if n.ID == a.state.id {
 		last, err = a.executeCommand(c, localName)
-	} else if _, err = checkLastMember(a.snapshot.Load(), n.ID, c); err == nil { // we may know of a drain that it has not heard of yet
+		// The target may not yet know of a drain that this agent has seen.
+	} else if _, err = checkLastMember(a.snapshot.Load(), n.ID, c); err == nil {
 		if err = a.channel.Call(ctx, n, c.Do, c, &last); err == nil {
 			a.log.Info("executed a command on another node", "command", c.Do, "node", n.Name,
 				"by", formatActor(c.User, localName), "reason", c.Reason)
@@ -195,7 +201,7 @@ func (a *Agent) dispatchCommand(ctx context.Context, n *node.Node, c Command) (l
 	if err != nil {
 		return nil, err
 	}
-	// The next command, and the next look at the map, shall know of this one.
+	// Wait for the new state, so that the next command and the status page see it.
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	for cmp.Or(a.nodeByID(n.ID), n).State != want && component.Sleep(ctx, 10*time.Millisecond) {
@@ -203,7 +209,7 @@ func (a *Agent) dispatchCommand(ctx context.Context, n *node.Node, c Command) (l
 	return last, nil
 }
 
-// resolveNode returns the one node that has a name, an address or an id. Those that are there go before those that were.
+// resolveNode finds the single node with the given name, address or ID, preferring live nodes.
 func (a *Agent) resolveNode(name string) (*node.Node, error) {
 	cfg, s, now := a.config.Load(), a.snapshot.Load(), time.Now()
 	self := &node.Node{ID: a.state.id, Name: cfg.Node.Name, Addr: cfg.Node.Address, State: a.State(), Heard: now}
@@ -255,8 +261,8 @@ func (a *Agent) serveCommand(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, s)
 }
 
-// Command has the agent drain a node, or end that, and returns how the node stands. Of an agent that is too old for it the error
-// is [errors.ErrUnsupported].
+// Command drains or undrains a node and returns its status. If the agent is too old to support
+// this, the error wraps [errors.ErrUnsupported].
 func (c *Client) Command(ctx context.Context, cmd Command) (s Standing, err error) {
 	err = c.call(ctx, http.MethodPost, "/command", cmd, &s)
 	return s, err

@@ -15,18 +15,18 @@ import (
 	"backhand/gossip/node"
 )
 
-// farmRegistry is the part by which another file is the one in use, together with the farmRegistry and physicals that it lists, and that keeps
-// what is said of them.
+// farmRegistry is the component that makes a new configuration current together with its farm
+// layout, and runs the store of pushed farm and physical state.
 type farmRegistry struct {
 	component.Base
 	config   *atomic.Pointer[config.Config]
 	store    *farm.Store
-	layoutMu sync.Mutex // held while config and what store has of it are read, or replaced, together
+	layoutMu sync.Mutex // keeps config and the store's layout consistent
 }
 
 func (f *farmRegistry) Prepare(old, cfg *config.Config) (component.Change, error) {
 	if old == nil {
-		return component.Change{}, nil // both were made with it
+		return component.Change{}, nil // New has already applied cfg
 	}
 	return component.Change{Commit: func(*component.Group) {
 		f.layoutMu.Lock()
@@ -58,8 +58,8 @@ func (f *farmRegistry) restoreState(e *upgrade.Handover, checked []string) {
 
 func (f *farmRegistry) Run(ctx context.Context) { f.store.Run(ctx) }
 
-// current returns the configuration, and what it lists as it stands current. Both are of the same file, also while a reload
-// replaces it.
+// current returns the configuration and the state of its physicals and farms. All results belong to
+// the same configuration, even during a reload.
 func (f *farmRegistry) current(now time.Time) (*config.Config, []node.Physical, []node.FarmInfo) {
 	f.layoutMu.Lock()
 	defer f.layoutMu.Unlock()
@@ -69,12 +69,12 @@ func (f *farmRegistry) current(now time.Time) (*config.Config, []node.Physical, 
 	return cfg, listed, f.store.Farms(now)
 }
 
-// farmLayout returns of which farms and physicals something may be said: those that the file names.
+// farmLayout returns the farms and physicals in cfg, which are the ones that accept updates.
 func farmLayout(cfg *config.Config) (l farm.Layout) {
 	for _, f := range cfg.Farm {
 		e := farm.FarmEntry{Name: f.Name, Forwards: f.Forwards}
 		for _, m := range f.Member {
-			// A member may be one of whom nothing is expected in a farm of which something is, so the farm itself expects nothing.
+			// ExpectUpdate is set per member, not per farm, because a member may opt out of it.
 			e.Members = append(e.Members, farm.MemberEntry{Name: m.Name, ExpectUpdate: m.ExpectUpdate, Forwards: m.Forwards})
 		}
 		l.Farms = append(l.Farms, e)
@@ -93,7 +93,7 @@ func farmLayout(cfg *config.Config) (l farm.Layout) {
 	return l
 }
 
-// configuredPhysicals returns the servers without an agent that the file lists, without what is said of them.
+// configuredPhysicals returns the static servers in cfg, without their pushed state.
 func configuredPhysicals(cfg *config.Config) []node.Physical {
 	var out []node.Physical
 	for _, f := range cfg.Farm {
@@ -107,14 +107,14 @@ func configuredPhysicals(cfg *config.Config) []node.Physical {
 }
 
 const (
-	// minBroadcastInterval is the least time between two looks at what the other agents are to hear.
+	// minBroadcastInterval is the minimum time between two checks for updates to send.
 	minBroadcastInterval = 5 * time.Millisecond
-	// standalonePollInterval is how often an agent looks whether there is somebody to tell.
+	// standalonePollInterval is how often an agent without gossip checks whether that has changed.
 	standalonePollInterval = time.Second
 )
 
-// broadcastFarmUpdates tells the other agents what was said of farms and physicals, and ourselves that something was, until the context
-// ends.
+// broadcastFarmUpdates sends changes of farm and physical state to the other agents and triggers
+// local snapshots, until ctx is done.
 func (a *Agent) broadcastFarmUpdates(ctx context.Context) {
 	var errLog component.ErrorLog
 	look := time.NewTimer(0)
@@ -131,7 +131,7 @@ func (a *Agent) broadcastFarmUpdates(ctx context.Context) {
 	}
 }
 
-// sendFarmUpdates sends what is due, and returns in which time to look again at the latest.
+// sendFarmUpdates sends the updates that are due and returns the maximum delay until the next call.
 func (a *Agent) sendFarmUpdates(now time.Time, errLog *component.ErrorLog) time.Duration {
 	if a.config.Load().Gossip.Alone() {
 		return standalonePollInterval

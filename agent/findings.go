@@ -17,7 +17,7 @@ import (
 	"backhand/status"
 )
 
-// findings are what has turned out to be wrong: with the network, with this agent, and with the cluster as it is known here.
+// findings returns the current problems with the network, this agent and the cluster.
 func (a *Agent) findings(now time.Time) []status.Finding {
 	var out []status.Finding
 	for _, f := range a.gossip.Findings(now) {
@@ -42,12 +42,12 @@ func newFinding(kind, problem, remedy string) status.Finding {
 	return component.NewFinding(kind, problem, remedy, time.Time{})
 }
 
-// isAlive reports whether a node is neither silent nor leaving.
+// isAlive reports whether n is the local node or is neither silent nor leaving.
 func isAlive(s *node.Snapshot, n *node.Node, now time.Time) bool {
 	return n.ID == s.Self || n.Age(now) <= n.Beats(node.SilentBeats) && n.State != node.Leaving
 }
 
-// noPeersFindings tells of an agent that looks for others, and knows of none.
+// noPeersFindings reports that gossip is configured but no other agent is known.
 func noPeersFindings(cfg *config.Config, s *node.Snapshot, running time.Duration) []status.Finding {
 	g := &cfg.Gossip
 	if g.Alone() || running < node.Beats(g.Interval, 3) || s.Others != nil || slices.ContainsFunc(s.Nodes, func(n *node.Node) bool { return n.ID != s.Self }) {
@@ -61,17 +61,17 @@ func noPeersFindings(cfg *config.Config, s *node.Snapshot, running time.Duration
 		"if one is running, compare "+where+" on both hosts, and run backhand doctor")}
 }
 
-// The kinds of findings about the cluster.
+// Kinds of findings about the cluster.
 const (
-	findingFarm          = "farm"   // nobody takes the requests of a route
-	findingDuplicateName = "name"   // two nodes have one name
-	findingNoPeers       = "nobody" // no other agent is heard
+	findingFarm          = "farm"   // a route's farm has no available member
+	findingDuplicateName = "name"   // two nodes have the same name
+	findingNoPeers       = "nobody" // no beats from other agents
 )
 
-// clusterFindingsDelay is how long after its start an agent knows its cluster well enough to find fault with it.
+// clusterFindingsDelay suppresses cluster findings after startup, while peers are still unknown.
 const clusterFindingsDelay = 10 * time.Second
 
-// unavailableFarmFindings tells of farms to which routes lead, and of which nobody takes requests.
+// unavailableFarmFindings reports routed farms that have no available member.
 func unavailableFarmFindings(cfg *config.Config, s *node.Snapshot, now time.Time) (out []status.Finding) {
 	var seen []string
 	for r := range farmRoutes(cfg) {
@@ -112,7 +112,7 @@ func emptyFarmFinding(r config.Route, s *node.Snapshot) status.Finding {
 	return newFinding(findingFarm, problem, remedy)
 }
 
-// farmUnavailableReason returns why no member of a farm takes requests, each reason with how many there are; "" if some member does.
+// farmUnavailableReason summarizes why no member of f is available, or returns "" if one is.
 func farmUnavailableReason(f *node.Farm, now time.Time) string {
 	if reason := f.Standing.Reason(); reason != "" {
 		return "the farm is " + reason
@@ -138,7 +138,7 @@ func farmUnavailableReason(f *node.Farm, now time.Time) string {
 	return strings.Join(all[:min(len(all), 4)], ", ")
 }
 
-// duplicateNameFindings tells of nodes that are there and have one name: whoever names one of them means both.
+// duplicateNameFindings reports live nodes that share a name, which makes the name ambiguous.
 func duplicateNameFindings(s *node.Snapshot, now time.Time) (out []status.Finding) {
 	byName := map[string][]string{}
 	for _, n := range s.Nodes {
@@ -158,21 +158,21 @@ func duplicateNameFindings(s *node.Snapshot, now time.Time) (out []status.Findin
 	return out
 }
 
-// The kinds of what the agent itself finds to be wrong. They are words for alerts, and do not change.
+// Kinds of findings about the agent itself. Alerts match these values, so they must not change.
 const (
-	findingControl = "control" // commands do not reach the agent
-	findingKeys    = "keys"    // the key file has changed, and cannot be used
-	findingPaused  = "paused"  // this host, or the agent alone, stood still for a while
-	findingReload  = "reload"  // the file has changed, and could not be taken over
-	findingState   = "state"   // state_dir cannot be written
+	findingControl = "control" // the control socket is unavailable
+	findingKeys    = "keys"    // the changed key file is unusable
+	findingPaused  = "paused"  // the host or process was paused
+	findingReload  = "reload"  // the last reload failed
+	findingState   = "state"   // state_dir is not writable
 )
 
 const (
 	findingDemoted  = "demoted"
 	findingOverload = "overload"
-	// demotionReportDelay hides the moment in which a farm-wide error has reached only one member.
+	// demotionReportDelay hides the moment when a farm-wide error has reached only one member.
 	demotionReportDelay = 2 * time.Second
-	// minDemotionErrorRate is a share that three bad results by chance do not reach.
+	// minDemotionErrorRate is high enough that three chance failures do not reach it.
 	minDemotionErrorRate = 0.1
 )
 
@@ -208,7 +208,7 @@ func loadFindings(snap *node.Snapshot) (found []status.Finding) {
 	return found
 }
 
-// sessionWarnings is about routes that are to lead clients back to their member, and never do.
+// sessionWarnings reports sticky-session routes whose cookies never identify a member.
 func sessionWarnings(cfg *config.Config) (all []string) {
 	for _, r := range cfg.Route {
 		for _, step := range r.Chain.FindsNobody() {
@@ -222,20 +222,21 @@ func sessionWarnings(cfg *config.Config) (all []string) {
 	return all
 }
 
-// findingStatistic is the kind of a finding: names of pushed statistics differ in their case alone.
+// findingStatistic reports pushed statistics whose names differ only in case.
 const findingStatistic = "statistic"
 
-// maxStatisticAge is after how long one that is not pushed again counts as corrected.
+// maxStatisticAge is the age at which a statistic that is no longer pushed counts as corrected.
 const maxStatisticAge = 10 * time.Minute
 
-// statisticRefPattern is how byStat and byExpr name one.
+// statisticRefPattern matches a reference to a statistic in a byStat or byExpr step.
 var statisticRefPattern = regexp.MustCompile(`\bstat(?:\.|\(\s*["'])([\w.-]+)`)
 
-// statisticCaseFindings tells of the first in each farm that is pushed as Load1 while others push, or a chain reads, load1.
+// statisticCaseFindings reports, for each farm, the first statistic that is pushed as, say, Load1
+// while another member pushes or a chain reads load1.
 func statisticCaseFindings(cfg *config.Config, s *node.Snapshot, now time.Time) (out []status.Finding) {
 farms:
 	for _, f := range s.Farms {
-		var spellings map[string]string // by its lower case
+		var spellings map[string]string // keyed by lowercase name
 		for _, m := range f.Members {
 			if m.Physical == nil || len(m.Physical.Stats) == 0 {
 				continue
@@ -261,7 +262,7 @@ farms:
 	return out
 }
 
-// statisticsUsedByChains returns those that the chains of a farm name, by their lower case.
+// statisticsUsedByChains returns the statistics that a farm's chains read, keyed by lowercase name.
 func statisticsUsedByChains(cfg *config.Config, farm string) map[string]string {
 	var steps []string
 	for r := range farmRoutes(cfg) {
@@ -281,10 +282,9 @@ func statisticsUsedByChains(cfg *config.Config, farm string) map[string]string {
 	return spellings
 }
 
-// findingLogInterval is how often the log is compared with the map.
 const findingLogInterval = 5 * time.Second
 
-// logFindings writes into the log what the map says is wrong, whichever part has found it, until the context ends.
+// logFindings periodically logs changes to the findings of all components until ctx is done.
 func (a *Agent) logFindings(ctx context.Context) {
 	logged := findingLog{}
 	for component.Sleep(ctx, findingLogInterval) {
@@ -293,10 +293,12 @@ func (a *Agent) logFindings(ctx context.Context) {
 	}
 }
 
-// findingLog is how many findings of each kind the log knows of. Their texts are no help in that: they have figures that change.
+// findingLog counts the logged findings by kind. Their texts cannot serve as keys because they
+// contain changing numbers.
 type findingLog map[string]int
 
-// logChanges logs the findings of a kind when they have become more, and when the last is over. Package gossip logs its own.
+// logChanges logs the findings of a kind when their number grows and when the last one is resolved.
+// Package gossip logs its own findings.
 func (logged findingLog) logChanges(log *slog.Logger, all []status.Finding) {
 	now := map[string][]string{}
 	for _, f := range all {

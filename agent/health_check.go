@@ -20,7 +20,7 @@ import (
 	"backhand/gossip/sampler"
 )
 
-// healthChecker is the part that checks members without an agent: check in [[farm]].
+// healthChecker runs the active health checks of physicals (check in [[farm]]).
 type healthChecker struct {
 	component.Base
 	store    *farm.Store
@@ -46,33 +46,33 @@ func (cs *healthChecker) Prepare(_, cfg *config.Config) (component.Change, error
 	}}, err
 }
 
-// healthCheck asks one member of a farm, which runs no agent, whether it is well. What it finds counts here alone.
+// healthCheck periodically checks one physical. Its results are not shared with other agents.
 type healthCheck struct {
 	key    healthCheckKey
 	roots  *x509.CertPool
 	origin *sampler.Origin
-	cancel context.CancelFunc // nil while it does not run
+	cancel context.CancelFunc // nil until started
 
 	mu         sync.Mutex
 	stopped    bool
-	reported   bool // something was found
+	reported   bool // at least one result was stored
 	failReason string
 }
 
-// healthCheckKey says of whom a check is, and how it is made. While that stays the same, so does the check.
+// healthCheckKey holds a check's target and settings. A reload keeps checks with unchanged keys.
 type healthCheckKey struct {
 	farm, name, url, serverName string
 	check                       config.Check
 	sendProxy                   int
 }
 
-// The bounds of how long one check may take: as long as there is from one to the next.
+// The timeout of a check is its interval, clamped to this range.
 const (
 	minCheckTimeout = time.Second
 	maxCheckTimeout = 10 * time.Second
 )
 
-// newHealthChecks makes the checks that the file asks for. Those of old that are the same are taken over with what they found.
+// newHealthChecks creates the checks for cfg. Unchanged checks in old are reused with their state.
 func newHealthChecks(cfg *config.Config, old []*healthCheck, cache *dnscache.Cache) (all []*healthCheck, err error) {
 	for _, f := range cfg.Farm {
 		for _, m := range f.Member {
@@ -101,7 +101,7 @@ func newHealthChecks(cfg *config.Config, old []*healthCheck, cache *dnscache.Cac
 	return all, nil
 }
 
-// findEqualCheck returns the one of the list that is the same, or nil.
+// findEqualCheck returns the check in list that is configured like c, or nil.
 func findEqualCheck(list []*healthCheck, c *healthCheck) *healthCheck {
 	for _, o := range list {
 		if o.key == c.key && o.roots.Equal(c.roots) {
@@ -111,14 +111,14 @@ func findEqualCheck(list []*healthCheck, c *healthCheck) *healthCheck {
 	return nil
 }
 
-// allDown reports whether nobody of a farm is there but members whose checks get no answer.
+// allDown reports whether a farm has only last-resort members, whose checks get no response.
 func (cs *healthChecker) allDown(farm string) bool {
 	f := cs.snapshot().Farm(farm)
 	return f != nil && len(f.LastResort(time.Now())) > 0
 }
 
-// run checks until the context ends. Where many members are checked, each has its own moment. While all of the farm are down, it
-// does so more often.
+// run checks the member until ctx is done. A random initial delay spreads the checks of many
+// members. It checks more often while the whole farm is down.
 func (c *healthCheck) run(ctx context.Context, store *farm.Store, allDown func(farm string) bool) {
 	component.Sleep(ctx, rand.N(min(c.key.check.Interval, time.Second)))
 	tick := time.NewTicker(c.key.check.Interval)
@@ -140,9 +140,9 @@ func (c *healthCheck) run(ctx context.Context, store *farm.Store, allDown func(f
 	}
 }
 
-// reportResult passes on what was found, if that is news.
+// reportResult passes the latest result to the store if it has changed.
 func (c *healthCheck) reportResult(store *farm.Store) {
-	_, reason := c.origin.Ready() // "" if it is
+	_, reason := c.origin.Ready() // empty if healthy
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.stopped || reason == sampler.NotChecked || c.reported && reason == c.failReason {
@@ -156,7 +156,7 @@ func (c *healthCheck) reportResult(store *farm.Store) {
 	store.Check(c.key.farm, c.key.name, err, time.Now())
 }
 
-// stop ends the check, and takes back what it found: nobody looks any more.
+// stop ends the check and clears its failure, which nothing would update any more.
 func (c *healthCheck) stop(store *farm.Store) {
 	if c.cancel != nil {
 		c.cancel()
@@ -169,9 +169,9 @@ func (c *healthCheck) stop(store *farm.Store) {
 	}
 }
 
-// healthCheckTLSConfig returns how the health of a web server is asked for by TLS. One of which only the address is known may have several
-// sites, none of which is named like that, and requests ask for theirs; so it is well if somebody trusted has signed its
-// certificate. One that is told a password must be who it says, though.
+// healthCheckTLSConfig returns the TLS configuration for health checks. A server configured by IP
+// address may host several sites, none named after the address, so any certificate from a trusted
+// CA is accepted. The name is still verified if the URL contains credentials.
 func healthCheckTLSConfig(id config.Identity, server *url.URL) *tls.Config {
 	cfg := newClientTLS(id)
 	if _, err := netip.ParseAddr(server.Hostname()); err != nil || id.ServerName != "" || server.User != nil {

@@ -18,17 +18,17 @@ import (
 	"backhand/status"
 )
 
-// keyPollInterval is how often the key file is looked at. One that has changed is read once it has stayed the same from one look to
-// the next: before, somebody may be writing it.
+// keyPollInterval is how often the key file is polled. A changed file is read only once it is
+// unchanged between two polls, since it may still be being written.
 const keyPollInterval = 2 * time.Second
 
-// keyManager is the part that has the keyManager of the agent, and follows their file.
+// keyManager is the component that holds the gossip keys and watches the key file.
 type keyManager struct {
 	component.Base
 	agent        *Agent
-	pollInterval time.Duration                // as keyLook; 0 is that
-	ring         atomic.Pointer[wire.Keyring] // nil: none
-	keysMissing  atomic.Bool                  // the file names some, and they are not in ring yet
+	pollInterval time.Duration                // 0 means keyPollInterval
+	ring         atomic.Pointer[wire.Keyring] // nil without keys
+	keysMissing  atomic.Bool                  // keys are configured but not loaded yet
 }
 
 func (k *keyManager) Prepare(old, cfg *config.Config) (component.Change, error) {
@@ -38,19 +38,18 @@ func (k *keyManager) Prepare(old, cfg *config.Config) (component.Change, error) 
 		k.keysMissing.Store(cfg.LacksKeys())
 	}
 	if old == nil {
-		commit(nil) // there are none to go back to
+		commit(nil) // at startup there is nothing to roll back to
 		return component.Change{}, err
 	}
 	return component.Change{Commit: commit}, err
 }
 
-// acceptsHop reports whether hops of that address may be believed: none while the keys are missing that would prove them.
+// acceptsHop reports whether hops from addr are trusted. None are while keys are missing.
 func (k *keyManager) acceptsHop(addr netip.Addr) bool {
 	return !k.keysMissing.Load() && k.agent.isTrustedAddr(addr)
 }
 
-// applyKeyring goes on with the keys of a file that was just read, in beats and in what is said over hops. Called with reloading
-// held.
+// applyKeyring starts using ring for beats and hops. reloadMu must be held.
 func (k *keyManager) applyKeyring(ring *wire.Keyring) {
 	k.ring.Store(ring)
 	k.agent.problems.Resolve(findingKeys, "")
@@ -59,7 +58,7 @@ func (k *keyManager) applyKeyring(ring *wire.Keyring) {
 	k.agent.transports.setMemberlistKeys(ring)
 }
 
-// Run takes over key files that change, until the context ends.
+// Run reloads the key file when it changes, until ctx is done.
 func (k *keyManager) Run(ctx context.Context) {
 	tick := time.NewTicker(cmp.Or(k.pollInterval, keyPollInterval))
 	defer tick.Stop()
@@ -75,21 +74,21 @@ func (k *keyManager) Run(ctx context.Context) {
 		if w.shouldRead(file, statFile(file)) {
 			err := k.reloadKeyFile(file)
 			if err != nil {
-				w.lastRead = fileStamp{} // the others may have the keys at the next look
+				w.lastRead = fileStamp{} // retry: peers may have the keys by the next poll
 			}
 			errLog.Record(k.agent.log, "the key file changed but has not been applied yet", err)
 		}
 	}
 }
 
-// reloadKeyFile takes over what stands in the key file now. What cannot be used changes nothing. The error is that it must wait,
-// since others would be cut off.
+// reloadKeyFile applies the key file; an invalid one changes nothing. It returns an error only if
+// the keys must wait because they would cut off other nodes.
 func (k *keyManager) reloadKeyFile(file string) error {
 	k.agent.reloadMu.Lock()
 	defer k.agent.reloadMu.Unlock()
 	old := k.agent.config.Load()
 	if old.Gossip.KeyFile != file {
-		return nil // it was reloaded meanwhile
+		return nil // a reload has changed the path
 	}
 	cfg := *old
 	var ring *wire.Keyring
@@ -99,7 +98,7 @@ func (k *keyManager) reloadKeyFile(file string) error {
 	}
 	if err == nil && k.agent.opt.Load != nil {
 		if now, err := k.agent.opt.Load(); err == nil && now.Hash == old.Hash {
-			k.agent.problems.Resolve(findingReload, "") // it was for the keys that the file was not taken over
+			k.agent.problems.Resolve(findingReload, "") // it failed only because of the keys
 		}
 	}
 	switch {
@@ -122,15 +121,16 @@ func (k *keyManager) reloadKeyFile(file string) error {
 	return nil
 }
 
-// checkConfigKeys returns an error that names the nodes that this agent, with the keys of a file, would not hear any more, or that
-// would not hear it. Who changes keys on one host, as the map may have advised, must not take the site down by that. A signal
-// and a key file that has changed have nobody to ask: then all stays as it is, and the map says why, since a cluster that goes on
-// with the keys of before serves, and one that falls apart does not. Somebody must say that it shall be done; a stranger who sends
-// unsealed beats holds up no more than that. A start asks nobody: there is no state before that would be better.
+// checkConfigKeys returns an error naming the nodes that would lose contact with this agent, in
+// either direction, under the keys in cfg. Changing keys on one host must not take the site down. A
+// signal or a changed key file cannot ask for confirmation, so the old keys stay and the status
+// page says why until an operator forces the reload. An attacker who sends unauthenticated beats
+// can at most make that confirmation necessary. Startup skips the check, since there are no
+// previous keys to keep.
 func (k *keyManager) checkConfigKeys(cfg *config.Config) error {
 	ring, err := cfg.Keyring()
 	if err != nil || cfg.Cluster != k.agent.config.Load().Cluster {
-		return nil // which is said elsewhere
+		return nil // reported elsewhere
 	}
 	return k.checkKeysCompatible(keyringStatus(ring))
 }
@@ -144,7 +144,7 @@ func (k *keyManager) checkKeysCompatible(keys *status.Keys) error {
 		"use 'backhand reload --yes' to apply them anyway", lost, wire.Steps)
 }
 
-// reportInvalidFile says, in the log and on the page, that a key file which has changed cannot be used.
+// reportInvalidFile logs and records a finding that the changed key file is unusable.
 func (k *keyManager) reportInvalidFile(file string, err error, now time.Time) {
 	k.agent.problems.Report(findingKeys, "", "the key file "+file+" changed and is invalid, so the previous "+
 		"keys stay in use: "+summarizeError(err), "correct the key file", now)
@@ -152,7 +152,8 @@ func (k *keyManager) reportInvalidFile(file string, err error, now time.Time) {
 		"file", file, "err", summarizeError(err))
 }
 
-// summarizeError returns the first mistake of a file, and how many more there are; of any other error its text.
+// summarizeError returns the first of several configuration errors and the number of others. For
+// any other error it returns the text.
 func summarizeError(err error) string {
 	all, ok := errors.AsType[*config.Errors](err)
 	if !ok || len(*all) == 0 {
@@ -165,12 +166,12 @@ func summarizeError(err error) string {
 	return text
 }
 
-// acceptsUnauthenticated reports whether beats without proof of origin are taken from beyond this host.
+// acceptsUnauthenticated reports whether unauthenticated beats from other hosts are accepted.
 func acceptsUnauthenticated(cfg *config.Config, ring *wire.Keyring) bool {
 	return cfg.Exposed() && ring.Mode() != wire.Enforce
 }
 
-// statusKeys is what the page tells of our keys; nil if there are none.
+// statusKeys describes the keys for the status page, or returns nil if there are none.
 func (k *keyManager) statusKeys() *status.Keys { return keyringStatus(k.ring.Load()) }
 
 func keyringStatus(ring *wire.Keyring) *status.Keys {
@@ -180,22 +181,22 @@ func keyringStatus(ring *wire.Keyring) *status.Keys {
 	return &status.Keys{Mode: ring.Mode().String(), Sealing: ring.Sealing(), Held: ring.Held()}
 }
 
-// keyFileWatcher tells when a file is to be read.
+// keyFileWatcher decides when to reread the key file.
 type keyFileWatcher struct {
 	file     string
-	lastSeen fileStamp // at the last look
-	lastRead fileStamp // as it was when it was last told to read it
+	lastSeen fileStamp // at the last poll
+	lastRead fileStamp // when shouldRead last returned true
 }
 
-// fileStamp changes with the content of a file, its permissions, and the file that has its name.
+// fileStamp changes when a file's content or permissions change or the file is replaced.
 type fileStamp struct {
 	device, inode uint64
 	size          int64
-	sec, nsec     int64  // of the last change of content or permissions
-	statErr       string // why there is nothing of all that
+	sec, nsec     int64  // ctime
+	statErr       string // set instead of the other fields if stat failed
 }
 
-// statFile returns the stamp of the file as it is now.
+// statFile returns the current stamp of file.
 func statFile(file string) fileStamp {
 	var st unix.Stat_t
 	if err := unix.Stat(file, &st); err != nil {
@@ -204,8 +205,8 @@ func statFile(file string) fileStamp {
 	return fileStamp{device: uint64(st.Dev), inode: st.Ino, size: st.Size, sec: int64(st.Ctim.Sec), nsec: int64(st.Ctim.Nsec)}
 }
 
-// shouldRead reports whether the file is not as it was when it was last read, but as it was at the last look. The first time
-// it is read, whatever it is like.
+// shouldRead reports whether the file has changed since the last read but not since the last poll.
+// A newly watched file counts as changed.
 func (w *keyFileWatcher) shouldRead(file string, now fileStamp) bool {
 	if file != w.file {
 		*w = keyFileWatcher{file: file, lastSeen: now}

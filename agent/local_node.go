@@ -15,16 +15,16 @@ import (
 	"backhand/status"
 )
 
-// describeSelf says how this node is now. Gossip calls it for every beat; what it returned last is also what we ourselves
-// take this node for.
+// describeSelf builds this node's announcement. Gossip calls it for every beat, and the latest
+// result also represents this node in its own snapshots.
 func (a *Agent) describeSelf(now time.Time) node.Node {
-	a.describeMu.Lock() // a reload may change who calls
+	a.describeMu.Lock() // a reload can change the calling goroutine
 	defer a.describeMu.Unlock()
 	cfg, ring := a.config.Load(), a.keys.ring.Load()
 	stats := a.sampleHost(cfg, now)
 	stats.Speed = cmp.Or(cfg.Node.Speed, a.cpuSpeed)
 	stats.Dispatched = a.dispatch.rate(now)
-	a.describeCount++ // as a sequence, which ends what was predicted of this node, as that of its beats does for others
+	a.describeCount++ // like a beat's sequence number, resets the load predicted for this node
 	n := node.Node{
 		ID: a.state.id, Boot: a.state.bootNumber(), Sequence: a.describeCount, Name: cfg.Node.Name, Zone: cfg.Node.Zone,
 		Labels: cfg.Node.Labels, Addr: cfg.Node.Address, TLS: cfg.Node.TLS, Direct: a.opt.Announce, State: a.State(),
@@ -53,11 +53,11 @@ func (a *Agent) describeSelf(now time.Time) node.Node {
 func (a *Agent) requestSnapshot() {
 	select {
 	case a.mergeWanted <- struct{}{}:
-	default: // it is due anyway
+	default: // already requested
 	}
 }
 
-// initSampler sets the sampler that was not given.
+// initSampler installs the default sampler if Options has none.
 func (a *Agent) initSampler() error {
 	if a.opt.Sampler != nil {
 		return nil
@@ -66,21 +66,21 @@ func (a *Agent) initSampler() error {
 	if host == nil {
 		return err
 	}
-	a.opt.Sampler = host // what it cannot read, the first beat says
+	a.opt.Sampler = host // the first beat reports any partial failure
 	return nil
 }
 
-// cpuBenchmarkDuration is how long the first start takes to measure the speed of a CPU: mod_backhand's took seconds, and blocked the start.
+// cpuBenchmarkDuration is the length of the CPU benchmark, which blocks the first start.
 const cpuBenchmarkDuration = 50 * time.Millisecond
 
-// cpuTimeMarkerFile is the file of the state directory that says that the speed was measured by the CPU's time. Before, it was measured by
-// the clock, and of a host that was busy then it may be a hundredth.
+// cpuTimeMarkerFile marks in state_dir that the saved speed was measured in CPU time. Older
+// versions used wall time, which on a busy host could give a hundredth of the true speed.
 const cpuTimeMarkerFile = "speed_by_cpu"
 
 // hostSpeed is measured once for all agents of a process.
 var hostSpeed = sync.OnceValue(func() float64 { return sampler.Speed(cpuBenchmarkDuration) })
 
-// initCPUSpeed takes the speed from the state directory or, at the first start, measures it.
+// initCPUSpeed loads the CPU speed from state_dir, or measures it on the first start.
 func (a *Agent) initCPUSpeed() {
 	before, ok := a.state.loadSpeed(a.log)
 	if ok && a.state.hasMarker(cpuTimeMarkerFile, a.log) {
@@ -89,22 +89,22 @@ func (a *Agent) initCPUSpeed() {
 	}
 	a.cpuSpeed = hostSpeed()
 	if ok && a.cpuSpeed < 2*before {
-		a.cpuSpeed = before // it was right
+		a.cpuSpeed = before // the old measurement was plausible
 	}
 	a.state.saveSpeed(a.cpuSpeed)
 	a.state.save(cpuTimeMarkerFile, "yes")
 }
 
-// dispatchRate counts the requests for which this node chose a member.
+// dispatchRate measures the rate of requests for which this node chose a member.
 type dispatchRate struct {
 	count atomic.Uint64
 
-	// Only describe uses these.
+	// Used only by describeSelf.
 	lastCount uint64
 	lastTime  time.Time
 }
 
-// rate returns the requests a second since the call before; 0 at the first.
+// rate returns the requests per second since the previous call, or 0 on the first.
 func (d *dispatchRate) rate(now time.Time) float64 {
 	count, since := d.count.Load(), now.Sub(d.lastTime).Seconds()
 	if d.lastTime.IsZero() || since <= 0 {
@@ -116,13 +116,13 @@ func (d *dispatchRate) rate(now time.Time) float64 {
 	return r
 }
 
-// findingHostMetrics is the kind of finding that figures of a host cannot be read, or do not say what its web server can do.
+// findingHostMetrics reports host metrics that are unreadable or misrepresent the web server.
 const findingHostMetrics = "figures"
 
-// highStealFraction is the share of the CPUs' time from which on it is said that other guests get it; it is over at half of that.
+// highStealFraction is the CPU steal time that raises a finding. It clears at half this value.
 const highStealFraction = 0.2
 
-// sampleHost measures this host, and says what is wrong with the figures for as long as it holds. Only describe calls it.
+// sampleHost measures this host and updates the related findings. Only describeSelf calls it.
 func (a *Agent) sampleHost(cfg *config.Config, now time.Time) node.Stats {
 	stats, err := a.opt.Sampler.Sample(now)
 	a.reportSampleError(err, now)
@@ -171,7 +171,7 @@ func (a *Agent) reportDistortion(d sampler.Distortion, now time.Time) {
 		"the hypervisor steals %.0f%% of this host's CPU time, so the host is slower than it announces", 100*d.Stolen)
 }
 
-// staleMetricsFindings tells of peers that announce old figures of their hosts.
+// staleMetricsFindings reports peers that announce outdated host metrics.
 func staleMetricsFindings(s *node.Snapshot, now time.Time) []status.Finding {
 	var names []string
 	for _, n := range s.Nodes {

@@ -11,26 +11,26 @@ import (
 	"backhand/gossip/node"
 )
 
-// availabilityLog tells in the log which members go out of their farms and come back, with the reason and since when. It has one line a second
-// for all of them: where a switch dies, hundreds go at once.
+// availabilityLog logs members that become unavailable or recover, with reason and duration. It
+// writes at most one line per second, because a failed switch can take out hundreds at once.
 type availabilityLog struct {
 	lastCheck time.Time
-	members   map[string]availability // by the member's key
+	members   map[string]availability // by Member.Key
 }
 
-// availability is how a member stood at the last look.
+// availability is a member's state at the last check.
 type availability struct {
-	reason   string // it takes no requests; "": it does
+	reason   string // why it is unavailable; empty if available
 	since    time.Time
-	lastSeen time.Time // when it was there last
+	lastSeen time.Time // last check that included the member
 }
 
 const (
 	availabilityLogInterval = time.Second
-	maxListedItems          = 8 // members that a line names
+	maxListedItems          = 8 // per log line or finding
 )
 
-// logChanges looks at a snapshot, if it is time. Only the goroutine that merges calls it.
+// logChanges compares s with the last check, if one is due. Only snapshotLoop calls it.
 func (c *availabilityLog) logChanges(log *slog.Logger, s *node.Snapshot) {
 	now := s.Taken
 	if now.Sub(c.lastCheck) < availabilityLogInterval {
@@ -41,7 +41,7 @@ func (c *availabilityLog) logChanges(log *slog.Logger, s *node.Snapshot) {
 		c.members = map[string]availability{}
 	}
 	var out, back []string
-	level := slog.LevelInfo // of what somebody wanted so
+	level := slog.LevelInfo // unless a change was unintended
 	for _, f := range s.Farms {
 		for _, m := range f.Members {
 			reason := unavailableReason(f, m, now)
@@ -80,8 +80,8 @@ func (c *availabilityLog) logChanges(log *slog.Logger, s *node.Snapshot) {
 	}
 }
 
-// isDeliberatelyOut reports whether an unavailable member was taken out of service deliberately. As in
-// whyOut, the farm's state takes precedence over the member's.
+// isDeliberatelyOut reports whether an unavailable member was taken out of service on purpose. As
+// in unavailableReason, the farm's state takes precedence over the member's.
 func isDeliberatelyOut(f *node.Farm, m *node.Member) bool {
 	switch {
 	case f.Standing.Reason() != "":
@@ -92,7 +92,7 @@ func isDeliberatelyOut(f *node.Farm, m *node.Member) bool {
 	return m.Physical != nil && (m.Physical.Standing.Off || m.Physical.Standing.Drain)
 }
 
-// unavailableReason returns why a member takes no requests; "": it does.
+// unavailableReason returns why m takes no requests, or "" if it does.
 func unavailableReason(f *node.Farm, m *node.Member, now time.Time) string {
 	if reason := f.Standing.Reason(); reason != "" {
 		return "the farm is " + reason
@@ -106,7 +106,7 @@ func unavailableReason(f *node.Farm, m *node.Member, now time.Time) string {
 	return ""
 }
 
-// joinTruncated puts the first of a list into one text, and says how many more there are.
+// joinTruncated sorts all, joins the first maxListedItems, and appends the number of others.
 func joinTruncated(all []string) string {
 	slices.Sort(all)
 	text := strings.Join(all[:min(len(all), maxListedItems)], "; ")

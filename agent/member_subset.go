@@ -11,12 +11,12 @@ import (
 	"backhand/gossip/node"
 )
 
-// subsetSpareFactor is how many times as many members as the chains of a farm look at are known one by one, so that there are
-// others at hand when some fail.
+// subsetSpareFactor is how many times more members are tracked individually than a farm's chains
+// consider, so that replacements are known when some fail.
 const subsetSpareFactor = 2
 
-// gossipFocus says which nodes are to be known one by one, by the chains that choose: all, if there is one that may look at any of
-// them, or if a cookie may name any.
+// gossipFocus selects the nodes that gossip tracks individually. That is all of them if any chain
+// considers every member or if a session cookie can name any node.
 func gossipFocus(cfg *config.Config, s *node.Snapshot, self node.ID) gossip.Focus {
 	f := gossip.Focus{Front: node.FrontOf(self), Farms: map[string]int{}}
 	if s == nil || cfg.Cookie != nil {
@@ -26,7 +26,7 @@ func gossipFocus(cfg *config.Config, s *node.Snapshot, self node.ID) gossip.Focu
 	for _, c := range farmChains(cfg, s) {
 		farm := s.Farm(c.farm)
 		if farm == nil || !hasNodes(farm) {
-			f.Farms[c.farm] = max(f.Farms[c.farm], 1) // until a node serves it
+			f.Farms[c.farm] = max(f.Farms[c.farm], 1) // no node serves it yet
 			continue
 		}
 		k := c.chain.Subset(farm.Share, len(farm.Members)+farm.Others.Members)
@@ -39,29 +39,29 @@ func gossipFocus(cfg *config.Config, s *node.Snapshot, self node.ID) gossip.Focu
 	return f
 }
 
-// hasNodes reports whether a member of the farm is a node.
+// hasNodes reports whether any member of f is a node.
 func hasNodes(f *node.Farm) bool {
 	return f.Others.Members > 0 || slices.ContainsFunc(f.Members, func(m *node.Member) bool { return m.Node != nil })
 }
 
-// nodeByID returns the nodeByID with that id, whether it is known one by one or not; nil if we do not know it.
+// nodeByID returns the node with the given ID, even if it is outside the snapshot's subset, or nil.
 func (a *Agent) nodeByID(id node.ID) *node.Node {
 	s := a.snapshot.Load()
 	n := s.Node(id)
 	if n != nil && time.Since(s.Taken) <= maxSnapshotDelay+maxSnapshotInterval {
 		return n
 	}
-	// After this host stood still, gossip has read what waited before there is a new snapshot.
+	// After a pause, gossip may have newer beats than the snapshot.
 	if newer := a.gossip.Find(id, time.Now()); n == nil || newer != nil && newer.Heard.After(n.Heard) {
 		return newer
 	}
 	return n
 }
 
-// precomputeChain has the chain of a route find out ahead of the requests what it can about its farm and, while it leaves nobody there,
-// about those to which all requests go on then. Other farms are decided about without: those to which forwards lead only where
-// a member failed that was chosen, or where a request belongs to one that is unfit, and those to which cookies move a request. To
-// prepare the chains of all routes for all such farms, twenty times a second, costs more than the few requests do.
+// precomputeChain prepares a route's chain for its farm and, while that leaves no candidates, for
+// the farm's fallbacks. Other farms are evaluated per request: those reached only after a chosen
+// member fails, from a session bound to an ineligible member, or through a cookie. Preparing every
+// chain for all of them twenty times per second would cost more than those few requests do.
 func precomputeChain(s *node.Snapshot, chain *candidacy.Chain, name string, now time.Time) {
 	for range athenaapi.MaxForwards + 1 {
 		f := s.Farm(name)
@@ -73,7 +73,7 @@ func precomputeChain(s *node.Snapshot, chain *candidacy.Chain, name string, now 
 	}
 }
 
-// reachableFarms returns the names of a farm and of those to which forwards may lead from there: its own, and those of its physicals.
+// reachableFarms returns name and all farms reachable through the fallbacks of farms and physicals.
 func reachableFarms(s *node.Snapshot, name string) []string {
 	all := []string{name}
 	add := func(to node.Forward) {
@@ -81,7 +81,7 @@ func reachableFarms(s *node.Snapshot, name string) []string {
 			all = append(all, to.Farm)
 		}
 	}
-	for i := 0; i < len(all); i++ { // each is there once
+	for i := 0; i < len(all); i++ { // all grows, without duplicates
 		f := s.Farm(all[i])
 		if f == nil {
 			continue
@@ -98,14 +98,14 @@ func reachableFarms(s *node.Snapshot, name string) []string {
 	return all
 }
 
-// farmChain is a farm that may be chosen from, and the chain that does.
+// farmChain pairs a farm with a chain that chooses from it.
 type farmChain struct {
 	chain *candidacy.Chain
 	farm  string
 }
 
-// farmChains returns what the file has chosen from: the farms of routes, with those to which forwards lead, and, if programs may ask,
-// all that it names. What other nodes serve and nothing in the file speaks of is not among them.
+// farmChains returns the farms that this agent chooses from: those of its routes, all configured
+// farms if the Athena API is enabled, and their fallbacks. Farms known only from peers are omitted.
 func farmChains(cfg *config.Config, s *node.Snapshot) (all []farmChain) {
 	for r := range farmRoutes(cfg) {
 		for _, name := range reachableFarms(s, r.Farm) {
@@ -122,7 +122,7 @@ func farmChains(cfg *config.Config, s *node.Snapshot) (all []farmChain) {
 	return all
 }
 
-// configuredFarms returns the farms that the file names, each once.
+// configuredFarms returns the distinct farm names in cfg.
 func configuredFarms(cfg *config.Config) (names []string) {
 	add := func(name string) {
 		if !slices.Contains(names, name) {

@@ -14,23 +14,24 @@ import (
 	"backhand/gossip/node"
 )
 
-// manualMirrorTimeout is how long it may take by hand to tell all engines.
+// manualMirrorTimeout limits a MirrorNow call across all its targets.
 const manualMirrorTimeout = 25 * time.Second
 
-// maxManualMirrors is how many engines can be told by hand at once.
+// maxManualMirrors limits the number of URLs in a MirrorNow call.
 const maxManualMirrors = 16
 
-// Mirrored is what became of telling an engine everything.
+// Mirrored is the result of a full sync to one mirror target.
 type Mirrored struct {
 	To          string   `json:"to"`
-	Farms       int      `json:"farms"`     // that it was told of
-	Physicals   int      `json:"physicals"` // that it was told of
-	Listed      int      `json:"listed"`    // how many of both its file lists
+	Farms       int      `json:"farms"`     // number sent
+	Physicals   int      `json:"physicals"` // number sent
+	Listed      int      `json:"listed"`    // how many of both the target has configured
 	Differences []string `json:"differences"`
-	Error       string   `json:"error,omitempty"` // why it was not told, or perhaps not all of it; "" if it was
+	Error       string   `json:"error,omitempty"` // set if the sync failed or may be incomplete
 }
 
-// MirrorNow has the agent tell engines everything that is said to it: those of its [[mirror]], or those URLs.
+// MirrorNow makes the agent send its full pushed state to the given Athena API URLs or, without
+// any, to its [[mirror]] targets.
 func (c *Client) MirrorNow(ctx context.Context, urls ...string) (done []Mirrored, err error) {
 	return done, c.call(ctx, http.MethodPost, "/mirror", mirrorRequest{urls}, &done)
 }
@@ -39,7 +40,7 @@ type mirrorRequest struct {
 	To []string `json:"to"`
 }
 
-// serveMirror does what MirrorNow asks for.
+// serveMirror handles [Client.MirrorNow].
 func (a *Agent) serveMirror(w http.ResponseWriter, r *http.Request) {
 	var req mirrorRequest
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 64<<10)).Decode(&req); err != nil {
@@ -63,7 +64,8 @@ func (a *Agent) serveMirror(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, done)
 }
 
-// mirrorTargets returns the engines of those URLs, by the file where it has them; without any those of the file.
+// mirrorTargets returns the targets for urls, with their configured settings where they have any.
+// Without URLs it returns all configured targets.
 func mirrorTargets(configured []config.Mirror, urls []string) (all []config.Mirror, err error) {
 	switch {
 	case len(urls) == 0 && len(configured) == 0:

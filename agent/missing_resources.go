@@ -9,14 +9,14 @@ import (
 	"backhand/status"
 )
 
-// The kinds of findings about what the file names and this host does not have.
+// Kinds of findings about configured resources that this host lacks.
 const (
-	findingAddress     = "address"     // an address that no interface has yet
-	findingCertificate = "certificate" // one that cannot be used, or not for long
-	findingClosed      = "closed"      // a part whose secrets or authorities cannot be read
+	findingAddress     = "address"     // no interface has the address yet
+	findingCertificate = "certificate" // unusable or about to expire
+	findingClosed      = "closed"      // a feature's secret or CA file is unreadable
 )
 
-// missingResourceFindings tells of what the file names and this host does not have, and of certificates that end soon.
+// missingResourceFindings reports configured resources that are missing, and expiring certificates.
 func missingResourceFindings(cfg *config.Config, now time.Time) (out []status.Finding) {
 	for _, x := range cfg.Absent {
 		switch {
@@ -26,7 +26,7 @@ func missingResourceFindings(cfg *config.Config, now time.Time) (out []status.Fi
 		case x.Certificate:
 			out = append(out, newFinding(findingCertificate, x.Message+"; other certificates are not affected",
 				"fix the certificate's files, which the agent keeps retrying"))
-		case x.Listen == "": // otherwise the listener reports that its port is not open
+		case x.Listen == "": // otherwise the listener reports it
 			out = append(out, newFinding(findingAddress, x.Message+"; the agent runs without the address "+
 				"until it appears", "add the address to an interface, or correct the setting"))
 		}
@@ -41,8 +41,8 @@ func missingResourceFindings(cfg *config.Config, now time.Time) (out []status.Fi
 	return out
 }
 
-// checkMissingResources returns what is wrong if an agent that runs would lose something by a file: an address that this host does not have, a secret,
-// an authority, or all certificates of a listener. A start does without them.
+// checkMissingResources returns an error if reloading to cfg would lose an address, a secret, a CA
+// or all certificates of a listener. Startup tolerates these.
 func (a *Agent) checkMissingResources(old, cfg *config.Config) error {
 	var errs []error
 	for _, x := range cfg.Absent {
@@ -57,8 +57,8 @@ func isAbsent(cfg *config.Config, x config.Absent) bool {
 	return slices.ContainsFunc(cfg.Absent, func(o config.Absent) bool { return o.What == x.What && o.Listen == x.Listen })
 }
 
-// listenerSurvives reports whether a listener goes on without what is absent: with other certificates, or at an address that another host has for
-// a while.
+// listenerSurvives reports whether a listener can continue without x: it has other certificates, or
+// it already exists and another host holds its address for now.
 func (a *Agent) listenerSurvives(cfg *config.Config, x config.Absent) bool {
 	if x.Certificate {
 		return slices.ContainsFunc(cfg.Listen, func(l config.Listen) bool { return l.Address == x.Listen })
@@ -66,7 +66,8 @@ func (a *Agent) listenerSurvives(cfg *config.Config, x config.Absent) bool {
 	return a.ports.Has(x.Listen)
 }
 
-// retainOldCertificates lets listeners of which a new certificate cannot be used go on with the old ones for the names that no other is for.
+// retainOldCertificates lets a listener with an unusable new certificate keep its old certificates
+// for the names that the usable ones do not cover.
 func retainOldCertificates(old, cfg *config.Config) {
 	for i := range cfg.Listen {
 		l := &cfg.Listen[i]

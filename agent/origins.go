@@ -22,14 +22,14 @@ import (
 	"backhand/gossip/sampler"
 )
 
-// originMonitor is the part that watches the web servers of this host: [[serve]] in the file.
+// originMonitor is the component that checks the health of the local web servers ([[serve]]).
 type originMonitor struct {
 	component.Base
 	dnsCache       *dnscache.Cache
-	onHealthChange func() // one went down, or is back
+	onHealthChange func()
 
 	active   atomic.Pointer[[]*localOrigin]
-	prepared []*localOrigin // last, for the routes
+	prepared []*localOrigin // from the last Prepare, for proxyConfigurer
 }
 
 func (o *originMonitor) Prepare(old, cfg *config.Config) (component.Change, error) {
@@ -40,14 +40,14 @@ func (o *originMonitor) Prepare(old, cfg *config.Config) (component.Change, erro
 	}
 	o.prepared = next
 	if old == nil {
-		o.active.Store(&next) // the first snapshot has them
+		o.active.Store(&next) // the first snapshot needs them
 	}
 	return component.Change{Commit: func(g *component.Group) {
 		probeNewOrigins(g.Context(), next)
 		o.active.Store(&next)
 		retained := next
 		if old != nil && old.Gossip.Interval != cfg.Gossip.Interval {
-			retained = nil // their checks keep step with the beats
+			retained = nil // restart all checks, which run at the beat interval
 		}
 		stopProbes(before, retained)
 		for _, s := range next {
@@ -63,7 +63,7 @@ func (o *originMonitor) Prepare(old, cfg *config.Config) (component.Change, erro
 	}}, nil
 }
 
-// list returns those that are in use.
+// list returns the active origins.
 func (o *originMonitor) list() []*localOrigin {
 	if all := o.active.Load(); all != nil {
 		return *all
@@ -71,7 +71,7 @@ func (o *originMonitor) list() []*localOrigin {
 	return nil
 }
 
-// interopOrigin returns that of a farm, or nil.
+// interopOrigin returns the origin of a farm for package interop, or nil.
 func (o *originMonitor) interopOrigin(farm string) *interop.Origin {
 	s := originForFarm(o.list(), farm)
 	if s == nil {
@@ -80,18 +80,18 @@ func (o *originMonitor) interopOrigin(farm string) *interop.Origin {
 	return &interop.Origin{Health: s.origin, Meter: s.meter, Workers: s.cfg.Workers}
 }
 
-// localOrigin is a farm that this host serves: its origin's health, and the count of its requests.
+// localOrigin is this host's web server for one farm, with its health and request meter.
 type localOrigin struct {
 	cfg          config.Serve
 	origin       *sampler.Origin
 	meter        *node.Meter
-	statusErrLog component.ErrorLog // about the origin's status page
-	healthErrLog component.ErrorLog // with the origin itself
-	stopChecks   context.CancelFunc // ends the probes; nil while none run
+	statusErrLog component.ErrorLog // for the origin's status page
+	healthErrLog component.ErrorLog
+	stopChecks   context.CancelFunc // nil while no checks run
 }
 
-// newLocalOrigins makes one of each [[serve]]. One that stands in old unchanged is taken over with its health, and one whose
-// farm stands there with its counts.
+// newLocalOrigins creates an origin for each [[serve]]. An unchanged one in old is reused with its
+// health state, and a changed one keeps its meter.
 func newLocalOrigins(cfg *config.Config, old []*localOrigin, cache *dnscache.Cache) ([]*localOrigin, error) {
 	out := make([]*localOrigin, 0, len(cfg.Serve))
 	for _, c := range cfg.Serve {
@@ -118,15 +118,16 @@ func newLocalOrigins(cfg *config.Config, old []*localOrigin, cache *dnscache.Cac
 	return out, nil
 }
 
-// equalServeConfig reports whether two say the same, certificates included.
+// equalServeConfig reports whether a and b are equal, including their CA certificates.
 func equalServeConfig(a, b config.Serve) bool {
 	sameRoots := a.Reach.Identity.Roots.Equal(b.Reach.Identity.Roots)
 	a.Reach.Identity.Roots, b.Reach.Identity.Roots = nil, nil
 	return sameRoots && reflect.DeepEqual(a, b)
 }
 
-// healthCheckDialer returns how the health of a web server is asked for: of one that expects the PROXY protocol with a header that
-// says that nobody is proxied. Version 1 has only UNKNOWN for that, which Apache refuses; there we are the client ourselves.
+// healthCheckDialer returns the dial function for health checks. If the server expects the PROXY
+// protocol, it sends a version 2 LOCAL header. Version 1 has only UNKNOWN for this, which Apache
+// rejects, so there the header names the agent as the client.
 func healthCheckDialer(r config.Reach, server *url.URL, cache *dnscache.Cache) dnscache.NetDial {
 	dial := cache.WrapDialer(new(net.Dialer))
 	if r.SendProxy == 0 {
@@ -134,13 +135,14 @@ func healthCheckDialer(r config.Reach, server *url.URL, cache *dnscache.Cache) d
 	}
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := dial(ctx, network, addr)
-		if file, isSocket := node.SocketPath(node.HostPort(server)); err != nil || addr != node.HostPort(server) && (!isSocket || addr != file) { // the status page may be elsewhere
+		// The status page may be on another server.
+		if file, isSocket := node.SocketPath(node.HostPort(server)); err != nil || addr != node.HostPort(server) && (!isSocket || addr != file) {
 			return conn, err
 		}
 		header := &proxyproto.Header{Version: 2, Command: proxyproto.LOCAL, TransportProtocol: proxyproto.UNSPEC}
 		if r.SendProxy == 1 {
 			from, to := conn.LocalAddr(), conn.RemoteAddr()
-			if network == "unix" { // for which that version has no form
+			if network == "unix" { // version 1 cannot express Unix sockets
 				here := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 80}
 				from, to = here, here
 			}
@@ -181,7 +183,7 @@ func (s *localOrigin) service(now time.Time, snap *node.Snapshot, log *slog.Logg
 	return svc
 }
 
-// logHealth logs when the origin, or its status page, goes down or is back.
+// logHealth logs when the origin or its status page fails or recovers.
 func (s *localOrigin) logHealth(svc *node.Service, log *slog.Logger) {
 	log = log.With("farm", s.cfg.Farm)
 	const down = "the origin is down"
@@ -190,12 +192,13 @@ func (s *localOrigin) logHealth(svc *node.Service, log *slog.Logger) {
 		s.healthErrLog.Record(log, down, nil)
 		s.statusErrLog.Record(log, "cannot read status_url; the number of busy workers is unknown",
 			s.origin.StatusError())
-	case svc.Why != sampler.NotChecked: // and nobody asks for its page
+	case svc.Why != sampler.NotChecked: // the status page is not read while it is down
 		s.healthErrLog.Record(log, down, errors.New(svc.Why))
 	}
 }
 
-// probeNewOrigins asks every new origin once and waits for the answers, so that the first beat and the first request know them.
+// probeNewOrigins checks each new origin once and waits, so that the first beat and the first
+// request see its health.
 func probeNewOrigins(ctx context.Context, serves []*localOrigin) {
 	var wg sync.WaitGroup
 	for _, s := range serves {
@@ -206,7 +209,7 @@ func probeNewOrigins(ctx context.Context, serves []*localOrigin) {
 	wg.Wait()
 }
 
-// stopProbes ends the probes of those in old that are not in kept.
+// stopProbes stops the health checks of the origins in old that are not in kept.
 func stopProbes(old, retained []*localOrigin) {
 	for _, s := range old {
 		if s.stopChecks != nil && originForFarm(retained, s.cfg.Farm) != s {

@@ -14,15 +14,16 @@ import (
 	"backhand/proxy"
 )
 
-// maxSignatureBeatLag is by how many beats a proof may be older than the last beat of its sender that was heard: the sender counts a beat only when
-// it is out. One that is newer is so whatever beats were lost, as between hosts whose network was parted.
+// maxSignatureBeatLag is how many beats a hop signature may lag behind its sender's last received
+// beat, since the sender counts a beat only after sending it. A signature may be ahead by any
+// number, because beats can be lost in a partition.
 const maxSignatureBeatLag = 10
 
-// hopAuthenticator signs what we say over hops, and checks what other agents say. It implements [proxy.Proof].
+// hopAuthenticator signs and verifies the headers of hops. It implements [proxy.Proof].
 type hopAuthenticator struct {
 	ring       *atomic.Pointer[wire.Keyring]
-	latestBeat func() (boot, sequence uint64) // of our beats
-	nodeByID   func(node.ID) *node.Node       // as it was heard last; nil if it is not known
+	latestBeat func() (boot, sequence uint64) // of this node
+	nodeByID   func(node.ID) *node.Node       // returns nil for an unknown node
 }
 
 // Append implements [proxy.Proof].
@@ -36,7 +37,7 @@ func (p *hopAuthenticator) Append(dst []byte, c *proxy.Claim) []byte {
 	return ring.AppendProof(dst, &w)
 }
 
-// Check implements [proxy.Proof]. A proof of an agent with keys is nothing to us as long as we have none.
+// Check implements [proxy.Proof]. An agent without keys ignores signatures.
 func (p *hopAuthenticator) Check(line string, c *proxy.Claim) error {
 	ring := p.ring.Load()
 	if ring == nil || line == "" && ring.Mode() != wire.Enforce {
@@ -52,7 +53,7 @@ func (p *hopAuthenticator) Check(line string, c *proxy.Claim) error {
 	case n == nil:
 		return errors.New("the signature is from an unknown node")
 	case boot > n.Boot && sequence <= maxSignatureBeatLag:
-		return nil // it has just started anew, and its first beats are on their way
+		return nil // the sender has just restarted, and its first beats are in transit
 	case n.Boot != boot:
 		return errors.New("the signature and the sender's last beat are from different runs " +
 			"of its agent")
@@ -88,7 +89,7 @@ func (a *Agent) newChannel() *channel.Channel {
 	})
 }
 
-// dialAgent connects to another agent as hops do.
+// dialAgent connects to another agent with the same source address and TLS settings as a hop.
 func (a *Agent) dialAgent(ctx context.Context, to *node.Node) (net.Conn, error) {
 	plain := &net.Dialer{LocalAddr: &net.TCPAddr{IP: a.hopSourceAddr().AsSlice()}}
 	if !to.TLS {

@@ -13,29 +13,29 @@ import (
 	"backhand/gossip/node"
 )
 
-// Where all peers fall silent at once this host is cut off from beats rather than that all of them are gone. Then each is
-// asked by a TCP connection whether it is there, once an interval; who accepts it is kept.
+// If all peers fall silent at once, this host has more likely lost their beats than they have all
+// failed. Each is then probed by TCP once per beat interval, and kept if it accepts.
 const (
-	maxLivenessProbes    = 64          // connects at a time
-	livenessProbeTimeout = time.Second // for one
+	maxLivenessProbes    = 64 // concurrent
+	livenessProbeTimeout = time.Second
 )
 
-// livenessTracker knows which of the silent nodes still accept connections.
+// livenessTracker tracks which silent nodes still accept connections.
 type livenessTracker struct {
-	probeWanted chan struct{} // there are nodes to ask
+	probeWanted chan struct{} // signals that there are nodes to probe
 
 	mu        sync.Mutex
-	silent    map[node.ID]bool       // that are silent, and of use here
-	reachable map[node.ID]bool       // the last connect was accepted
-	kept      map[node.ID]*node.Node // as they are published
+	silent    map[node.ID]bool       // silent nodes that this agent uses
+	reachable map[node.ID]bool       // the last probe succeeded
+	kept      map[node.ID]*node.Node // the copies published in snapshots
 }
 
 func newLivenessTracker() *livenessTracker {
 	return &livenessTracker{probeWanted: make(chan struct{}, 1)}
 }
 
-// keepReachablePeers marks those nodes as kept that are suspected to be silent for our own sake, and that TCP reaches. While one is, it
-// stays even when gossip lists it no more.
+// keepReachablePeers sets Kept on nodes that seem silent only because of a local fault and that TCP
+// still reaches. Such a node stays in the result even after gossip has dropped it.
 func (a *Agent) keepReachablePeers(nodes []*node.Node, now time.Time) []*node.Node {
 	k, suspects := a.liveness, a.gossip.Suspects(now)
 	k.mu.Lock()
@@ -51,7 +51,7 @@ func (a *Agent) keepReachablePeers(nodes []*node.Node, now time.Time) []*node.No
 	return k.markReachable(nodes, suspects)
 }
 
-// markReachable is called with mu held.
+// markReachable implements keepReachablePeers. k.mu must be held.
 func (k *livenessTracker) markReachable(nodes []*node.Node, suspects map[node.ID]netip.AddrPort) []*node.Node {
 	before := k.kept
 	k.silent, k.kept = map[node.ID]bool{}, map[node.ID]*node.Node{}
@@ -82,7 +82,7 @@ func (k *livenessTracker) markReachable(nodes []*node.Node, suspects map[node.ID
 	return nodes
 }
 
-// probeSilentPeers asks silent nodes whether they are there, until the context ends.
+// probeSilentPeers probes silent nodes on demand until ctx is done.
 func (a *Agent) probeSilentPeers(ctx context.Context) {
 	for {
 		select {
@@ -96,7 +96,7 @@ func (a *Agent) probeSilentPeers(ctx context.Context) {
 	}
 }
 
-// probeTargets returns the addresses of those of the silent nodes that are of use here.
+// probeTargets returns the addresses of the suspects that this agent uses.
 func (k *livenessTracker) probeTargets(suspects map[node.ID]netip.AddrPort) map[node.ID]netip.AddrPort {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -109,7 +109,7 @@ func (k *livenessTracker) probeTargets(suspects map[node.ID]netip.AddrPort) map[
 	return targets
 }
 
-// probePeers connects to each of the nodes and notes who accepts.
+// probePeers connects to each node and records the results.
 func (a *Agent) probePeers(ctx context.Context, nodes map[node.ID]netip.AddrPort) {
 	cfg := a.config.Load()
 	timeout := min(livenessProbeTimeout, cmp.Or(cfg.Proxy.Connect, livenessProbeTimeout))
@@ -128,8 +128,8 @@ func (a *Agent) probePeers(ctx context.Context, nodes map[node.ID]netip.AddrPort
 	wg.Wait()
 }
 
-// acceptsConnection reports whether the node acceptsConnection a connection from the address that hops leave from. It is asked twice, since what was
-// lost on the way is sent again by TCP only after a second.
+// acceptsConnection reports whether addr accepts a TCP connection from the hop source address. It
+// tries twice, because TCP retransmits a lost SYN only after a second.
 func acceptsConnection(ctx context.Context, from netip.Addr, addr netip.AddrPort, timeout time.Duration) bool {
 	d := net.Dialer{Timeout: timeout / 2, KeepAlive: -1}
 	if from.IsValid() && from.Is4() == addr.Addr().Is4() {
@@ -142,16 +142,16 @@ func acceptsConnection(ctx context.Context, from netip.Addr, addr netip.AddrPort
 	if err != nil {
 		return false
 	}
-	_ = conn.Close() // that it was accepted is all there is to know
+	_ = conn.Close()
 	return true
 }
 
-// recordProbe notes whether a node has accepted a connection, and reports whether that is news.
+// recordProbe records a probe result and reports whether it has changed.
 func (k *livenessTracker) recordProbe(id node.ID, accepted bool) (changed bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if !k.silent[id] {
-		return false // it was heard meanwhile
+		return false // a beat has arrived meanwhile
 	}
 	if k.reachable == nil {
 		k.reachable = map[node.ID]bool{}

@@ -12,10 +12,10 @@ import (
 	"backhand/status"
 )
 
-// Values that the file takes from the environment may be secrets. They are hidden where text leaves the agent for people, so that
-// nobody who writes a finding or a line of the log need think of it.
+// Configuration values from environment variables may be secrets. They are redacted centrally,
+// where text leaves the agent, so that code that creates findings or logs need not handle them.
 
-// redact returns a tree of plain data with ${NAME} for such values in all its texts. The original stays as it is.
+// redact returns a copy of tree in whose strings such values are replaced by ${NAME}.
 func redact[T any](cfg *config.Config, tree T) T {
 	if cfg.Hides() {
 		redactValue(reflect.ValueOf(&tree).Elem(), cfg.Hide)
@@ -23,7 +23,8 @@ func redact[T any](cfg *config.Config, tree T) T {
 	return tree
 }
 
-// redactView leaves the addresses of nodes as they are: beats have brought them, and 'backhand doctor' goes there.
+// redactView is like redact but keeps node addresses, which come from beats and which 'backhand
+// doctor' connects to.
 func redactView(cfg *config.Config, v status.View) status.View {
 	out := redact(cfg, v)
 	for i := range v.Rows {
@@ -34,7 +35,7 @@ func redactView(cfg *config.Config, v status.View) status.View {
 	return out
 }
 
-// redactValue changes v, and copies what it points to before it changes that.
+// redactValue redacts v in place, copying the data that it points to first.
 func redactValue(v reflect.Value, replace func(string) string) {
 	if !v.CanSet() || v.IsZero() {
 		return
@@ -61,12 +62,13 @@ func redactValue(v reflect.Value, replace func(string) string) {
 	}
 }
 
-// isIdentifierField reports whether a field is a word that programs go by, which must stay if a variable happens to be spelt alike.
+// isIdentifierField reports whether a field holds an identifier that programs depend on, which must
+// stay even if a variable happens to have the same value.
 func isIdentifierField(field, text string) bool {
 	return slices.Contains([]string{"Cluster", "ConfigHash", "Farm", "ID", "Kind", "Name", "State"}, field) && !strings.ContainsAny(text, ":/ ")
 }
 
-// redactError returns err itself, unless it shows such a value.
+// redactError returns err unchanged unless its text needs redacting.
 func redactError(cfg *config.Config, err error) error {
 	if text := cfg.Hide(err.Error()); text != err.Error() {
 		return errors.New(text)
@@ -74,10 +76,10 @@ func redactError(cfg *config.Config, err error) error {
 	return err
 }
 
-// redactingHandler hides them in the log.
+// redactingHandler is a slog.Handler that redacts messages and attributes.
 type redactingHandler struct {
 	slog.Handler
-	config func() *config.Config // nil before the first file
+	config func() *config.Config // returns nil before the first is loaded
 }
 
 func (h redactingHandler) Handle(ctx context.Context, r slog.Record) error {

@@ -13,21 +13,21 @@ import (
 	"backhand/gossip"
 )
 
-// Reload reads the file again and takes it over: all of it, or on an error nothing. Requests under way keep the routes
-// they came in by, the node keeps its id, its boot and its counters.
+// Reload rereads the configuration and applies all of it or, on error, none of it. In-flight
+// requests keep their routes, and the node keeps its ID, boot number and counters.
 //
-// It refuses keys by which this agent and others would not hear one another any more: a mistake with the keys of one host shall
-// not take the site down. ReloadAnyway is for who has read whom it concerns.
+// Reload rejects gossip keys that would cut this agent off from others, so that a key error on one
+// host cannot take the site down. [Agent.ReloadAnyway] overrides that check.
 func (a *Agent) Reload() error { return a.reload(false) }
 
-// ReloadAnyway is Reload, whoever does not hear this agent any more by the keys of the file, or it them.
+// ReloadAnyway is like Reload but applies the keys even if they cut this agent off from others.
 func (a *Agent) ReloadAnyway() error { return a.reload(true) }
 
 func (a *Agent) reload(anyway bool) error {
 	if a.opt.Load == nil {
 		return errNoReload
 	}
-	a.reloadMu.Lock() // before the file is read: of two reloads the later one wins
+	a.reloadMu.Lock() // before reading the file, so that the later of two reloads wins
 	defer a.reloadMu.Unlock()
 	cfg, err := a.opt.Load()
 	if err != nil {
@@ -45,7 +45,7 @@ func (a *Agent) reload(anyway bool) error {
 		return err
 	}
 	a.notify(notifyReloading())
-	defer a.notify(notifyReady) // as it was, if not as the file says
+	defer a.notify(notifyReady) // also after a failure
 	if err := a.applyConfig(cfg); err != nil {
 		a.reportReloadFailure(err)
 		return err
@@ -58,13 +58,13 @@ func (a *Agent) reload(anyway bool) error {
 	return nil
 }
 
-// reportReloadFailure says on the map that the file as it stands is not the one in use, until one can be taken over.
+// reportReloadFailure records a finding that lasts until a reload succeeds.
 func (a *Agent) reportReloadFailure(err error) {
 	a.problems.Report(findingReload, "", "reload failed, so the previous configuration stays in use: "+
 		summarizeError(err), "correct the configuration file and reload", time.Now())
 }
 
-// applyConfig opens what is new, and once nothing can fail any more, swaps.
+// applyConfig prepares all components for cfg and, if none fails, commits them.
 func (a *Agent) applyConfig(cfg *config.Config) error {
 	old := a.config.Load()
 	if err := checkReloadable(old, cfg); err != nil {
@@ -82,11 +82,11 @@ func (a *Agent) applyConfig(cfg *config.Config) error {
 	commit()
 	a.applyLogLevel(cfg)
 	a.announceChange()
-	a.waitForSnapshot() // who reloaded may rely on the farms that the file lists
+	a.waitForSnapshot() // callers may rely on the new farms
 	return nil
 }
 
-// checkReloadable names what a reload cannot change.
+// checkReloadable returns an error if cfg changes a setting that requires a restart.
 func checkReloadable(old, cfg *config.Config) error {
 	var settings []string
 	if old.Cluster != cfg.Cluster {
@@ -102,17 +102,18 @@ func checkReloadable(old, cfg *config.Config) error {
 		strings.Join(settings, " and "))
 }
 
-// ErrStarting is what a reload returns before Run was called.
+// ErrStarting is returned by a reload before Run has been called.
 var ErrStarting = errors.New("the agent is starting")
 
 var errNoReload = errors.New("nothing to reload: this agent was started without a configuration file")
 
-// addressPollInterval is how often the file is asked for another address, while beats do not leave from the one that it had.
+// addressPollInterval is how often the configuration is re-evaluated during a gossip outage or
+// while a resource is missing.
 const addressPollInterval = 2 * time.Second
 
-// watchHostAddress takes the file over anew when the host was readdressed, until the context ends: a template such as
-// {{ GetInterfaceIP "eth0" }} gives another address then. It also does when something has come that the host did not have. A file that
-// has been edited waits for its reload as ever.
+// watchHostAddress reloads the configuration when a template such as {{ GetInterfaceIP "eth0" }}
+// yields a new address, or a missing resource appears, until ctx is done. An edited file still
+// waits for an explicit reload.
 func (a *Agent) watchHostAddress(ctx context.Context) {
 	if a.opt.Load == nil {
 		return
@@ -137,7 +138,7 @@ func (a *Agent) watchHostAddress(ctx context.Context) {
 			continue
 		}
 		if slices.ContainsFunc(cfg.Absent, func(x config.Absent) bool { return !isAbsent(old, x) }) {
-			continue // it has lost its address, and has no other yet
+			continue // the old address is gone and there is no new one yet
 		}
 		a.log.Info("this host's addresses or files changed; reloading the configuration",
 			"address", cfg.Node.Address.String())
@@ -145,12 +146,13 @@ func (a *Agent) watchHostAddress(ctx context.Context) {
 	}
 }
 
-// missingResourceAppeared reports whether the host has something that it did not have. Ports open by themselves.
+// missingResourceAppeared reports whether a resource missing in old is present in cfg. It ignores
+// ports, which are retried separately.
 func missingResourceAppeared(old, cfg *config.Config) bool {
 	return slices.ContainsFunc(old.Absent, func(x config.Absent) bool { return (x.Certificate || x.Listen == "") && !isAbsent(cfg, x) })
 }
 
-// hasGossipOutage reports whether beats do not leave.
+// hasGossipOutage reports whether beats cannot be sent.
 func (a *Agent) hasGossipOutage() bool {
 	for _, f := range a.gossip.Findings(time.Now()) {
 		if f.Kind == gossip.FindingOutage {
@@ -160,7 +162,7 @@ func (a *Agent) hasGossipOutage() bool {
 	return false
 }
 
-// sameGossipSource reports whether beats leave from the same address by both.
+// sameGossipSource reports whether a and b send beats from the same address.
 func sameGossipSource(a, b *config.Config) bool {
 	return a.Node.Address == b.Node.Address && a.Gossip.Source == b.Gossip.Source && a.Gossip.Listen == b.Gossip.Listen
 }

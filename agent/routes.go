@@ -21,11 +21,11 @@ import (
 	"backhand/status"
 )
 
-// proxyConfigurer is the part that tells the proxy what the file says.
+// proxyConfigurer is the component that translates the configuration into a [proxy.Site].
 type proxyConfigurer struct {
 	component.Base
 	agent      *Agent
-	tlsConfigs []*tls.Config // by which members are dialled, see clientTLS
+	tlsConfigs []*tls.Config // see clientTLS
 }
 
 func (rs *proxyConfigurer) Prepare(old, cfg *config.Config) (component.Change, error) {
@@ -48,12 +48,13 @@ func (rs *proxyConfigurer) Prepare(old, cfg *config.Config) (component.Change, e
 	}
 	return component.Change{Commit: func(*component.Group) {
 		a.announceChange()
-		a.waitForSnapshot() // the new routes lead to farms that the snapshot knows
+		a.waitForSnapshot() // the snapshot must have the farms of the new routes
 		a.handler.SetSite(site)
 	}}, nil
 }
 
-// Run waits, at the end, for the requests that the listeners have cut off. They end at once, unless something holds them that should not.
+// Run waits at shutdown for the requests that the listeners have aborted. They end immediately
+// unless a bug blocks them.
 func (rs *proxyConfigurer) Run(ctx context.Context) {
 	<-ctx.Done()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
@@ -63,7 +64,7 @@ func (rs *proxyConfigurer) Run(ctx context.Context) {
 	}
 }
 
-// buildSite makes what the proxy needs of a configuration.
+// buildSite returns the proxy's settings for cfg.
 func (rs *proxyConfigurer) buildSite(cfg *config.Config, serves []*localOrigin) (*proxy.Site, error) {
 	site, err := baseSite(cfg)
 	if err != nil {
@@ -84,15 +85,16 @@ func (rs *proxyConfigurer) buildSite(cfg *config.Config, serves []*localOrigin) 
 	return site, nil
 }
 
-// upstreamOptions returns how members are reached, as the proxy has it.
+// upstreamOptions converts the connection settings of a farm or origin.
 func (rs *proxyConfigurer) upstreamOptions(r config.Reach) proxy.Reach {
 	return proxy.Reach{
 		TLS: rs.clientTLS(r.Identity), ProxyProtocol: r.SendProxy, Conns: r.Connections, Queue: r.Queue, Idle: r.Idle,
 	}
 }
 
-// clientTLS returns how servers of that identity are dialled; nil is the default. While there is one of the same identity,
-// that is returned: the proxy keeps connections as long as theirs stays.
+// clientTLS returns the TLS configuration for servers with the given identity, or nil for the
+// default. It reuses an equal configuration, because the proxy keeps pooled connections only while
+// the pointer stays the same.
 func (rs *proxyConfigurer) clientTLS(id config.Identity) *tls.Config {
 	fresh := newClientTLS(id)
 	if fresh == nil {
@@ -114,7 +116,7 @@ func newClientTLS(id config.Identity) *tls.Config {
 	return &tls.Config{RootCAs: id.Roots, ServerName: id.ServerName, MinVersion: tls.VersionTLS12}
 }
 
-// pruneTLSConfigs drops those that a site does not use.
+// pruneTLSConfigs drops the cached TLS configurations that site does not use.
 func (rs *proxyConfigurer) pruneTLSConfigs(site *proxy.Site) {
 	used := []*tls.Config{site.Agents.TLS}
 	for _, r := range site.Physicals {
@@ -143,7 +145,7 @@ func closeAll[C io.Closer](all []C) {
 	}
 }
 
-// proxyOrigin returns the origin as the proxy sees it.
+// proxyOrigin converts s for the proxy.
 func (rs *proxyConfigurer) proxyOrigin(s *localOrigin) *proxy.Origin {
 	return &proxy.Origin{
 		Reach: rs.upstreamOptions(s.cfg.Reach),
@@ -152,7 +154,7 @@ func (rs *proxyConfigurer) proxyOrigin(s *localOrigin) *proxy.Origin {
 	}
 }
 
-// baseSite returns the part of a site that follows from the file alone: all that decides before a member is chosen.
+// baseSite returns the site settings that depend only on cfg and apply before a member is chosen.
 func baseSite(cfg *config.Config) (*proxy.Site, error) {
 	list := make([]proxy.Route, 0, len(cfg.Route))
 	for _, r := range cfg.Route {
@@ -175,7 +177,8 @@ func baseSite(cfg *config.Config) (*proxy.Site, error) {
 	return site, nil
 }
 
-// ExplainFile tells which route, chain, fields and limits a request would meet at an agent with that file. None needs to run.
+// ExplainFile reports the route, chain, headers and limits that cfg would apply to a request. It
+// needs no running agent.
 func ExplainFile(cfg *config.Config, q Question) (Explanation, error) {
 	site, err := baseSite(cfg)
 	if err != nil {
@@ -185,13 +188,13 @@ func ExplainFile(cfg *config.Config, q Question) (Explanation, error) {
 		return Explanation{}, fmt.Errorf("no [[listen]] uses port %s: "+
 			"specify the port on which the agent receives the request", port)
 	}
-	site.Status = http.NotFoundHandler() // it is not asked
+	site.Status = http.NotFoundHandler() // never called
 	for _, s := range cfg.Serve {
 		site.Origins = append(site.Origins, &proxy.Origin{Farm: s.Farm, URL: s.Origin, Default: s.Default})
 	}
 	empty := node.NewSnapshot(node.Parts{Live: node.NewLiveSet()})
 	if q.Scheme == "" && slices.ContainsFunc(cfg.Listen, config.Listen.TLS) {
-		q.Scheme = "https" // a path alone is asked for as most clients would
+		q.Scheme = "https" // assume HTTPS, as most clients would
 	}
 	q.Scheme, q.RouteOnly = cmp.Or(q.Scheme, "http"), true
 	return redact(cfg, proxy.New(proxy.Config{Snapshot: func() *node.Snapshot { return empty }}, site).Explain(q)), nil
@@ -214,7 +217,7 @@ func farmRoutes(cfg *config.Config) iter.Seq[config.Route] {
 	}
 }
 
-// describeFarmlessRoute says what a route without a farm does.
+// describeFarmlessRoute describes the action of a route that has no farm.
 func describeFarmlessRoute(r config.Route) string {
 	switch {
 	case r.Redirect != "":
@@ -225,7 +228,8 @@ func describeFarmlessRoute(r config.Route) string {
 	return "same as the route that would otherwise match"
 }
 
-// checkUserFiles returns why a file of users that a reload brings cannot be used. A start does without one; here there is something to lose.
+// checkUserFiles rejects a reload that adds a missing htpasswd file, which would lock users out.
+// Startup tolerates one, having no working configuration to keep.
 func checkUserFiles(old, cfg *config.Config) error {
 	files := func(c *config.Config) []string {
 		all := []string{"", c.Status.Users}
@@ -244,7 +248,7 @@ func checkUserFiles(old, cfg *config.Config) error {
 	return nil
 }
 
-// AddStatus adds what keeps the rules of routes from doing what they are meant to.
+// AddStatus adds the proxy's findings about route rules.
 func (rs *proxyConfigurer) AddStatus(info *status.Info, _ time.Time) {
 	for _, f := range rs.agent.handler.Findings() {
 		info.Findings = append(info.Findings, status.Finding{Kind: f.Kind, Text: f.Text, Remedy: f.Remedy, Since: f.Since})

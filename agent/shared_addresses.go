@@ -16,17 +16,18 @@ import (
 	"backhand/gossip/node"
 )
 
-// findingSharedAddress is the kind of finding that a shared address has no holder, no second host, or cannot be held here.
+// findingSharedAddress reports a shared address that has no holder or spare, or cannot be held.
 const findingSharedAddress = "shared"
 
-// sharedAddresses is the part that speaks for 'backhand addresses' with the other nodes. See package share.
+// sharedAddresses is the component that relays claims between the local 'backhand addresses'
+// process and the other nodes. See package sharedip.
 type sharedAddresses struct {
 	component.Base
 	agent  *Agent
 	claims sharedip.ClaimTable
 }
 
-// interceptClaims returns who takes the notes of other nodes: claims are ours, the rest is for next.
+// interceptClaims returns a gossip note handler that consumes claims and passes the rest to next.
 func (s *sharedAddresses) interceptClaims(next func(node.ID, []byte, time.Time) error) func(node.ID, []byte, time.Time) error {
 	return func(from node.ID, note []byte, now time.Time) error {
 		if sharedip.IsNote(note) {
@@ -36,7 +37,7 @@ func (s *sharedAddresses) interceptClaims(next func(node.ID, []byte, time.Time) 
 	}
 }
 
-// Repair keeps the findings up to date.
+// Repair updates the findings.
 func (s *sharedAddresses) Repair(*component.Group) {
 	a, now := s.agent, time.Now()
 	problems := map[string]bool{}
@@ -49,7 +50,7 @@ func (s *sharedAddresses) Repair(*component.Group) {
 	a.problems.Retain(findingSharedAddress, func(addr string) bool { return problems[addr] })
 }
 
-// Leave keeps the ports open until the keeper has seen that the agent leaves, and has handed its addresses over.
+// Leave delays the shutdown until the address manager has noticed it and released its addresses.
 func (s *sharedAddresses) Leave(context.Context) time.Duration {
 	if s.claims.HandoverPending(time.Now()) {
 		return 3 * sharedip.RoundInterval
@@ -77,7 +78,7 @@ func (s *sharedAddresses) serveReport(w http.ResponseWriter, r *http.Request) {
 	cfg := a.config.Load()
 	view, note := s.claims.Update(report, a.state.id, s.readiness(now), countLivePeers(a.snapshot.Load(), now), now)
 	if note != nil {
-		_ = a.gossip.Tell(note) // what keeps notes from leaving is a finding of gossip's
+		_ = a.gossip.Tell(note) // gossip reports send errors as a finding
 	}
 	view.Shared, view.File = cfg.Addresses.Shared, cfg.Hash
 	writeJSON(w, view)
@@ -108,11 +109,11 @@ func countLivePeers(s *node.Snapshot, now time.Time) (n int) {
 	return n
 }
 
-// SharedAddress is how it stands with one of [config.Addresses].
+// SharedAddress is the status of one of the virtual IP addresses in [config.Addresses].
 type SharedAddress struct {
 	Address netip.Addr `json:"address"`
-	Holders []string   `json:"holders"` // names of nodes; one, if all is well
-	Spares  []string   `json:"spares"`  // who could take over
+	Holders []string   `json:"holders"` // node names; normally exactly one
+	Spares  []string   `json:"spares"`  // nodes that could take over
 	Finding string     `json:"finding,omitempty"`
 }
 
@@ -137,14 +138,15 @@ func (s *sharedAddresses) serveList(w http.ResponseWriter, _ *http.Request) {
 	writeJSON(w, list)
 }
 
-// Addresses returns who holds the shared addresses, as far as the agent has heard.
+// Addresses returns the status of the shared addresses as the agent knows it.
 func (c *Client) Addresses(ctx context.Context) (list []SharedAddress, err error) {
 	err = c.call(ctx, http.MethodGet, "/addresses", nil, &list)
 	return list, err
 }
 
-// KeepAddresses takes and drops the shared addresses of the file for the agent, until the context ends. It needs CAP_NET_ADMIN and
-// CAP_NET_RAW, which the agent should not have: so it belongs in a process of its own.
+// KeepAddresses acquires and releases the shared addresses configured in file on behalf of the
+// agent, until ctx is done. It needs CAP_NET_ADMIN and CAP_NET_RAW, which the agent should not
+// have, so it belongs in a separate process.
 func (c *Client) KeepAddresses(ctx context.Context, file string, log *slog.Logger) error {
 	host, err := sharedip.OpenHost()
 	if err != nil {

@@ -10,29 +10,29 @@ import (
 	"backhand/gossip/node"
 )
 
-// How often a snapshot is made: at most, while beats come in, and at least, so that the page's ages and the nodes that
-// have been silent for an hour stay right.
+// Snapshots are rate-limited while beats arrive, and also built without beats, so that ages on the
+// status page and the expiry of silent nodes stay current.
 const (
 	minSnapshotInterval = 50 * time.Millisecond
 	maxSnapshotInterval = 100 * time.Millisecond
-	// sweepInterval is how often what we know of members that are gone is forgotten.
+	// sweepInterval is how often the counters of departed members are dropped.
 	sweepInterval = time.Minute
-	// snapshotDelayFactor is how many times as long as a merge takes none is made: thousands of nodes, which beat every few seconds, cost
-	// a fiftieth of a core. But what a merge takes is also the time for which others had the processor, or the whole host stood
-	// still: so the rest ends after restMost in any case.
+	// snapshotDelayFactor is the ratio of idle time to build time, which limits a cluster of
+	// thousands to a fiftieth of a core. The measured build time includes scheduling delays and
+	// pauses, so the delay is capped at maxSnapshotDelay.
 	snapshotDelayFactor = 50
 	maxSnapshotDelay    = 500 * time.Millisecond
 )
 
-// snapshotLoop publishes snapshots until the context ends.
+// snapshotLoop publishes snapshots until ctx is done.
 func (a *Agent) snapshotLoop(ctx context.Context) {
 	defer close(a.mergeStopped)
 	ticker := time.NewTicker(maxSnapshotInterval)
 	defer ticker.Stop()
 	swept := time.Now()
-	due := swept // when the next merge is made, at the latest
+	due := swept // deadline for the next snapshot
 	var memberLog availabilityLog
-	var waiting []chan struct{} // of those who want to know that it was done
+	var waiting []chan struct{} // closed after the next snapshot
 	for {
 		for more := true; more; {
 			select {
@@ -70,8 +70,8 @@ func (a *Agent) snapshotLoop(ctx context.Context) {
 	}
 }
 
-// publishSnapshot makes one snapshot of what gossip heard, of ourselves, and of the farms and physicals in the file with what is said of
-// them. Only New and then mergeLoop call it.
+// publishSnapshot merges the peers, the local node, and the configured farms and physicals with
+// their pushed state into a new snapshot. It is called only by New and then by snapshotLoop.
 func (a *Agent) publishSnapshot() time.Time {
 	now := time.Now()
 	a.describeIfStandalone(now)
@@ -79,7 +79,7 @@ func (a *Agent) publishSnapshot() time.Time {
 	lastHeard := a.gossipGap.lastHeard(now)
 	cfg, listed, farms := a.farms.current(lastHeard)
 	known := gossipFocus(cfg, a.snapshot.Load(), a.state.id)
-	known.Addrs = a.heartbeat.Addrs() // a node wins over the heartbeat that comes from its address
+	known.Addrs = a.heartbeat.Addrs() // a node overrides an Apache heartbeat from its address
 	nodes, others := a.gossip.Survey(now, known)
 	nodes = a.keepReachablePeers(nodes, now)
 	if self := a.self.Load(); self != nil {
@@ -93,7 +93,7 @@ func (a *Agent) publishSnapshot() time.Time {
 		Taken: now, Self: a.state.id, Nodes: nodes, Others: others, Physicals: listed, Farms: farms,
 		HighWater: a.highWater.Update(nodes, others, now), Live: a.live,
 	})
-	// A site of the configuration before has other chains; until it goes, they begin with all candidates.
+	// Chains of the previous configuration are not prepared, and start from all candidates.
 	for r := range farmRoutes(cfg) {
 		precomputeChain(s, r.Chain, r.Farm, now)
 	}
@@ -106,7 +106,7 @@ func (a *Agent) publishSnapshot() time.Time {
 	return now
 }
 
-// waitForSnapshot returns when there is a snapshot that was made after the call, or none is made any more.
+// waitForSnapshot blocks until a snapshot built after the call is published or snapshotLoop exits.
 func (a *Agent) waitForSnapshot() {
 	done := make(chan struct{})
 	select {
@@ -116,8 +116,8 @@ func (a *Agent) waitForSnapshot() {
 	}
 }
 
-// describeIfStandalone does what gossip does for a node that beats: it takes the figures once an interval, and at once after a
-// change.
+// describeIfStandalone refreshes the local node once per interval and after a change, as gossip
+// would if it were enabled.
 func (a *Agent) describeIfStandalone(now time.Time) {
 	cfg := a.config.Load()
 	if !cfg.Gossip.Alone() {
@@ -128,16 +128,16 @@ func (a *Agent) describeIfStandalone(now time.Time) {
 	}
 }
 
-// A process may stand still: stopped by a signal, with its virtual machine while that is moved or saved, with the whole host in
-// suspend, or since it gets no CPU at all. When it goes on, its clock has moved and nobody seems to have said anything for all that
-// time. But what they said waits in the sockets. So it is read first, and nobody is judged by a time in which we heard nothing.
+// The process can be paused by a signal, a VM migration or snapshot, a suspend, or CPU starvation.
+// Afterwards all peers appear silent, although their beats are queued in the sockets. These are
+// read before the next snapshot, so that the pause is not held against any peer.
 const (
-	minPauseDuration  = time.Second            // from then on it counts as standing still
-	pauseCatchUpDelay = 100 * time.Millisecond // in which what has waited is read
-	pauseFindingTTL   = 10 * time.Minute       // for which people are told
+	minPauseDuration  = time.Second            // shorter delays are ignored
+	pauseCatchUpDelay = 100 * time.Millisecond // time to read the queued beats
+	pauseFindingTTL   = 10 * time.Minute
 )
 
-// recoverFromPause is called when the agent notices that it stood still, before it makes another snapshot.
+// recoverFromPause reports a pause of length d and waits for queued beats to be read.
 func (a *Agent) recoverFromPause(ctx context.Context, d time.Duration) {
 	now := time.Now()
 	a.farmStore.StoodStill(d, now)

@@ -10,15 +10,15 @@ import (
 	"backhand/gossip/node"
 )
 
-// How long a starting agent listens to the cluster before it takes requests: until it has heard somebody and nobody new for
-// a while, but no longer than an interval and what it may be late, nor than the most.
+// A starting agent serves requests once it knows a peer and has found no new one for a quiet
+// period. It waits at most one beat interval plus jitter, and never more than maxDiscoveryWait.
 const (
 	discoveryQuietPeriod  = 300 * time.Millisecond
 	maxDiscoveryWait      = 2 * time.Second
 	discoveryPollInterval = 20 * time.Millisecond
 )
 
-// startupGate is the part that holds the start up, and so all parts behind it, until the cluster is known.
+// startupGate is the component that delays all later components until the cluster is known.
 type startupGate struct {
 	component.Base
 	agent *Agent
@@ -31,12 +31,12 @@ func (s startupGate) Prepare(old, _ *config.Config) (c component.Change, _ error
 	return c, nil
 }
 
-// waitForPeers waits until this node knows its peers. Without that a front would answer its first requests with 503, and a
-// member would not believe the hops of fronts that it has not heard yet. Its ports are open meanwhile, so that clients wait a
-// moment instead of being refused.
+// waitForPeers waits for peer discovery. Without it a load balancer would answer its first requests
+// with 503, and a member would reject hops from unknown peers. The ports are already open, so
+// clients wait briefly instead of being refused.
 func (s startupGate) waitForPeers(ctx context.Context) {
 	a := s.agent
-	if a.handover != nil { // it knows what its predecessor knew
+	if a.handover != nil { // the old process handed over its peers
 		a.describeSelf(time.Now())
 		a.waitForSnapshot()
 		return
@@ -54,14 +54,14 @@ func (s startupGate) waitForPeers(ctx context.Context) {
 			known, since = n, now
 		}
 		if now.Sub(start) >= limit || known > 0 && now.Sub(since) >= discoveryQuietPeriod {
-			a.waitForSnapshot() // on a busy host the snapshot may not have them yet
+			a.waitForSnapshot() // on a busy host the snapshot may lag
 			return
 		}
 		component.Sleep(ctx, discoveryPollInterval)
 	}
 }
 
-// countHeartbeatHosts returns how many hosts are known from Apache's heartbeats, without ourselves.
+// countHeartbeatHosts returns the number of other hosts known from Apache heartbeats.
 func (s startupGate) countHeartbeatHosts(now time.Time) int {
 	a := s.agent
 	var nodes []*node.Node

@@ -24,26 +24,26 @@ import (
 	"backhand/gossip/node"
 )
 
-// persistentState is what an agent remembers from one start to the next. Without a directory it remembers nothing: the id is then
-// a new one at every start.
+// persistentState is the data that an agent keeps in state_dir across restarts. Without a directory
+// nothing is saved, and each start gets a new ID.
 //
-// A balancer needs no disk. So what cannot be read counts as absent, and what cannot be written is tried again, while the agent
-// runs: only a directory that another agent holds is an error.
+// A load balancer must work without a disk, so unreadable files count as missing and failed writes
+// are retried. The only fatal error is a directory that another agent has locked.
 type persistentState struct {
-	dir   string     // "": there is none, or it cannot be used
-	locks []*os.File // hold the directory against a second agent
+	dir   string     // empty if unset or unusable
+	locks []*os.File // exclude other agents
 	id    node.ID
 
 	mu           sync.Mutex
 	boot         uint64
-	contents     map[string]string // all files that were read or are to be written, by name
-	reacquireErr error             // why the directory, which was removed, is not ours again; nothing is written then
-	unsaved      map[string]string // files that could not be written, by name
-	lastErr      error             // why; or why nothing is remembered at all
+	contents     map[string]string // every file read or written, by name
+	reacquireErr error             // the removed directory cannot be recreated; blocks writes
+	unsaved      map[string]string // files whose write failed, by name
+	lastErr      error             // why files cannot be read or saved
 }
 
-// openState takes the directory for this agent alone, and reads or makes what is kept in it. The new boot number is on
-// the disk before it returns, if it can be, so that no two starts ever announce the same one.
+// openState locks dir and loads or initializes its files. If possible, the new boot number is on
+// disk before it returns, so that no two starts announce the same one.
 func openState(dir string, now time.Time, log *slog.Logger) (*persistentState, error) {
 	s := &persistentState{dir: dir, boot: uint64(now.UnixMilli()), unsaved: map[string]string{}, contents: map[string]string{}}
 	if dir == "" {
@@ -63,7 +63,7 @@ func openState(dir string, now time.Time, log *slog.Logger) (*persistentState, e
 	return s, nil
 }
 
-// raiseBootNumber remembers and returns a boot number that is greater than one heard of a clone.
+// raiseBootNumber saves and returns a boot number above one received from a clone of this node.
 func (s *persistentState) raiseBootNumber(cloneBoot uint64, now time.Time) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -72,15 +72,16 @@ func (s *persistentState) raiseBootNumber(cloneBoot uint64, now time.Time) uint6
 	return s.boot
 }
 
-// bootNumber returns the one that this start, or a clone, has made.
+// bootNumber returns the current boot number.
 func (s *persistentState) bootNumber() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.boot
 }
 
-// lockDir holds the directory. The locks are the kernel's: they end with the process, however that ends. There are two, since a full
-// disk has no room for a file to lock, and older agents know only that.
+// lockDir locks the directory with flock, so the locks end with the process. It locks both the
+// directory, because a full disk has no space for a lock file, and the lock file, because older
+// agents check only that.
 func (s *persistentState) lockDir() error {
 	for _, open := range []struct {
 		name string
@@ -105,7 +106,8 @@ func (s *persistentState) lockDir() error {
 	return nil
 }
 
-// recreateDir makes the directory again if somebody has removed or emptied it, and reports whether it did. Its files are left to retry.
+// recreateDir recreates and relocks the directory if it was removed or emptied, and reports whether
+// it did. flushUnsaved then rewrites its files.
 func (s *persistentState) recreateDir() (recreated bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -120,11 +122,12 @@ func (s *persistentState) recreateDir() (recreated bool, err error) {
 		return false, s.reacquireErr
 	}
 	maps.Copy(s.unsaved, s.contents)
-	s.unsaved["id"], s.unsaved["boot"] = s.id.String(), strconv.FormatUint(s.boot, 10) // which a successor has not read
+	// After an upgrade these two are not in contents.
+	s.unsaved["id"], s.unsaved["boot"] = s.id.String(), strconv.FormatUint(s.boot, 10)
 	return true, nil
 }
 
-// isLockStale reports whether a lock is on something that another agent would not find any more.
+// isLockStale reports whether the locked file has been removed or replaced.
 func (s *persistentState) isLockStale(lock *os.File) bool {
 	held, err := lock.Stat()
 	if err != nil {
@@ -138,17 +141,17 @@ func (s *persistentState) isLockStale(lock *os.File) bool {
 	return errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(held, current)
 }
 
-// writePID writes down which process holds the directory.
+// writePID writes the process ID to the lock file.
 func (s *persistentState) writePID() {
 	for _, f := range s.locks {
 		pid := fmt.Appendln(nil, os.Getpid())
-		if _, err := f.WriteAt(pid, 0); err == nil { // else it is the directory itself, or the disk is full
+		if _, err := f.WriteAt(pid, 0); err == nil { // fails for the directory, or on a full disk
 			_ = f.Truncate(int64(len(pid)))
 		}
 	}
 }
 
-// holderPID returns the process that holds the directory, as far as it could write that down.
+// holderPID returns the process ID in the lock file, or "unknown".
 func (s *persistentState) holderPID() string {
 	pid, _ := os.ReadFile(s.path("lock"))
 	if text := strings.TrimSpace(string(pid[:min(len(pid), 16)])); text != "" {
@@ -157,7 +160,7 @@ func (s *persistentState) holderPID() string {
 	return "unknown"
 }
 
-// load reads the id and the boot number, and writes the next one.
+// load reads the ID and the boot number, and writes the next boot number.
 func (s *persistentState) load(log *slog.Logger) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -168,14 +171,14 @@ func (s *persistentState) load(log *slog.Logger) {
 	}
 	s.id = id
 	last, _ := readState(s, "boot", parseBoot, log)
-	// A clock that was set back must not make this start look older than the one before.
+	// A clock that was set back must not make this start look older than the previous one.
 	s.boot = max(s.boot, last+1)
 	s.write("boot", strconv.FormatUint(s.boot, 10))
 }
 
 func parseBoot(text string) (uint64, error) { return strconv.ParseUint(text, 10, 48) }
 
-// loadSpeed returns the loadSpeed of one CPU that was measured at an earlier start.
+// loadSpeed returns the CPU speed saved by an earlier start.
 func (s *persistentState) loadSpeed(log *slog.Logger) (float64, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -183,10 +186,10 @@ func (s *persistentState) loadSpeed(log *slog.Logger) (float64, bool) {
 	return v, ok && v > 0
 }
 
-// saveSpeed keeps it for the next start. Without a directory it is measured anew each time.
+// saveSpeed saves the CPU speed for the next start.
 func (s *persistentState) saveSpeed(v float64) { s.save("speed", strconv.FormatFloat(v, 'f', 1, 64)) }
 
-// loadMemberState returns in which state this node was when its agent ended: a host that was drained for maintenance stays so over a restart.
+// loadMemberState returns the saved member state, so that a drain survives a restart.
 func (s *persistentState) loadMemberState(log *slog.Logger) node.State {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -208,8 +211,8 @@ func parseMemberState(text string) (node.State, error) {
 
 func (s *persistentState) saveMemberState(v node.State) { s.save("member", v.String()) }
 
-// readState reads one small file. One that cannot be understood is set aside, so that a person can look at it, and counts
-// as absent; so does one that cannot be read. It is called with mu held.
+// readState reads and parses one file. An unreadable file counts as missing, and so does a corrupt
+// one, which is renamed for inspection. s.mu must be held.
 func readState[T any](s *persistentState, name string, parse func(string) (T, error), log *slog.Logger) (v T, ok bool) {
 	if s.dir == "" {
 		return v, false
@@ -240,7 +243,7 @@ func readState[T any](s *persistentState, name string, parse func(string) (T, er
 	return none, false
 }
 
-// hasMarker reports whether something that is hasMarker once has been: whether a file of that name was kept.
+// hasMarker reports whether the marker file of a one-time action exists.
 func (s *persistentState) hasMarker(name string, log *slog.Logger) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -248,14 +251,14 @@ func (s *persistentState) hasMarker(name string, log *slog.Logger) bool {
 	return ok
 }
 
-// save writes a file, now or as soon as it can be.
+// save writes a file now or, failing that, in a later flushUnsaved.
 func (s *persistentState) save(name, text string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.write(name, text)
 }
 
-// write replaces one small file whole, or not at all. It is called with mu held.
+// write replaces a file atomically. s.mu must be held.
 func (s *persistentState) write(name, text string) {
 	if s.dir == "" {
 		return
@@ -273,7 +276,7 @@ func (s *persistentState) write(name, text string) {
 	}
 }
 
-// flushUnsaved writes what could not be written before, and returns why it still cannot be, or nil.
+// flushUnsaved retries failed writes and returns the remaining error, if any.
 func (s *persistentState) flushUnsaved() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -283,7 +286,7 @@ func (s *persistentState) flushUnsaved() error {
 	return s.lastErr
 }
 
-// controlSocket returns the path of the socket that commands use, or "" if there is no directory for it.
+// controlSocket returns the path of the control socket, or "" if the directory is unavailable.
 func (s *persistentState) controlSocket() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -295,7 +298,7 @@ func (s *persistentState) controlSocket() string {
 
 func (s *persistentState) path(name string) string { return filepath.Join(s.dir, name) }
 
-// close lets another agent have the directory.
+// close releases the directory locks.
 func (s *persistentState) close() {
 	for _, f := range s.locks {
 		f.Close()
@@ -303,7 +306,7 @@ func (s *persistentState) close() {
 	s.locks = nil
 }
 
-// stateSaver is the part that sees to it that what is to be remembered is written in the end.
+// stateSaver is the component that retries failed writes to state_dir.
 type stateSaver struct {
 	component.Base
 	state   *persistentState
@@ -312,7 +315,7 @@ type stateSaver struct {
 	notices *component.Problems
 }
 
-// Repair tries to write what state_dir lacks, and says what a restart would forget.
+// Repair retries failed writes, and reports a finding if a restart would lose state.
 func (d stateSaver) Repair(*component.Group) {
 	recreated, err := d.state.recreateDir()
 	if err != nil {
@@ -340,14 +343,15 @@ func (d stateSaver) Repair(*component.Group) {
 		"state and the states of physicals: "+err.Error(), remedy, time.Now())
 }
 
-// Drain tries a last time.
+// Drain makes a last attempt to write the state.
 func (d stateSaver) Drain(context.Context) {
-	if d.state.locks != nil { // else the directory is a successor's
-		_ = d.state.flushUnsaved() // it was said why not
+	if d.state.locks != nil { // otherwise the new process owns the directory
+		_ = d.state.flushUnsaved() // already reported
 	}
 }
 
-// stateHandover is the state as it is left to a successor, which so needs no disk. The boot stays: to the others nothing has happened.
+// stateHandover passes the state to the new process without using the disk. The boot number stays,
+// so peers see no restart. The field names are part of the protocol.
 type stateHandover struct {
 	ID     string
 	Boot   uint64
@@ -355,7 +359,7 @@ type stateHandover struct {
 	Unkept map[string]string
 }
 
-// HandOver shares the locks, so that the directory is never free.
+// HandOver shares the locks, so that the directory is never unlocked.
 func (d stateSaver) HandOver(e *upgrade.Handover) (resume func()) {
 	s := d.state
 	s.mu.Lock()
@@ -367,13 +371,13 @@ func (d stateSaver) HandOver(e *upgrade.Handover) (resume func()) {
 	return s.writePID
 }
 
-// Retire lets go of the locks: the successor may be restarted while this process is still there.
+// Retire releases the locks, since the new process may be restarted while this one still runs.
 func (d stateSaver) Retire(context.Context) (keepRunning bool) {
 	d.state.close()
 	return false
 }
 
-// inheritState is openState for a successor.
+// inheritState replaces openState in the new process of an upgrade.
 func inheritState(dir string, e *upgrade.Handover) (*persistentState, error) {
 	var saved stateHandover
 	e.Get("state", &saved)

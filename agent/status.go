@@ -17,13 +17,13 @@ import (
 	"backhand/status"
 )
 
-// View returns what the page shows.
+// View returns the data of the status page.
 func (a *Agent) View() status.View {
 	s, info := a.statusInfo()
 	return status.NewView(s, info, time.Now())
 }
 
-// statusInfo gives the page and the metrics the snapshot that requests are balanced by, and what else there is to show.
+// statusInfo returns the current snapshot and the other data for the status page and metrics.
 func (a *Agent) statusInfo() (*node.Snapshot, status.Info) {
 	cfg := a.config.Load()
 	info := status.Info{
@@ -61,7 +61,7 @@ func (a *Agent) statusInfo() (*node.Snapshot, status.Info) {
 	return snap, info
 }
 
-// warnings are those of the file, and what has turned out since.
+// warnings returns the configuration warnings and those detected at run time.
 func (a *Agent) warnings(cfg *config.Config) []string {
 	isFinding := func(w string) bool {
 		return slices.ContainsFunc(cfg.Access.Warnings, func(a config.AccessWarning) bool { return a.Text == w })
@@ -74,7 +74,7 @@ func (a *Agent) warnings(cfg *config.Config) []string {
 	return append(all, sessionWarnings(cfg)...)
 }
 
-// emptyChainAction returns what happens where the chain leaves nobody, the default filled in.
+// emptyChainAction returns the route's when_empty setting, or its default.
 func (a *Agent) emptyChainAction(r config.Route) string {
 	switch {
 	case r.WhenEmpty != "":
@@ -94,7 +94,7 @@ func beatCounts(c gossip.Counters) status.Beats {
 	return b
 }
 
-// recordOutcome is told of every request that has ended.
+// recordOutcome logs and counts a finished request.
 func (a *Agent) recordOutcome(o *proxy.Outcome) {
 	if o.IsProbe() {
 		return
@@ -111,7 +111,7 @@ func (a *Agent) recordOutcome(o *proxy.Outcome) {
 		ob.Member = o.Member.Name
 	}
 	for _, f := range o.Faults {
-		name := a.config.Load().Node.Name // of our own origin, while we are no member
+		name := a.config.Load().Node.Name // for the local origin when it is not a member
 		if f.Member != nil {
 			name = f.Member.Name
 		}
@@ -121,10 +121,10 @@ func (a *Agent) recordOutcome(o *proxy.Outcome) {
 	a.metrics.Observe(ob)
 }
 
-// ReopenLogs goes on in a fresh access log: the old one has been moved.
+// ReopenLogs reopens the access log after it has been rotated.
 func (a *Agent) ReopenLogs() { a.accessLog.Reopen() }
 
-// statusHistory keeps the history of the map, which outlives reloads, and notes them in it.
+// statusHistory is the component that runs the status page's history and adds reloads to it.
 type statusHistory struct {
 	component.Base
 	history *status.History
@@ -157,7 +157,7 @@ func (m *statusHistory) AddStatus(info *status.Info, _ time.Time) {
 		"add the operators' network to status.allow"))
 }
 
-// recordStateChange makes an event of the state that somebody has given to a physical or a farm.
+// recordStateChange adds a pushed state change of a physical or farm to the history.
 func (a *Agent) recordStateChange(isFarm bool, name, state, reason, by string) {
 	e := status.Event{Member: name, State: "set " + state, Why: reason, Who: by}
 	if isFarm {
@@ -166,7 +166,8 @@ func (a *Agent) recordStateChange(isFarm bool, name, state, reason, by string) {
 	a.metrics.History().Add(e)
 }
 
-// explainForStatusPage is explain for whoever may see the map: without the cookie that the client would get, which is for nobody else.
+// explainForStatusPage explains a request for viewers of the status page. It omits the session
+// cookie, which only the client may see.
 func (a *Agent) explainForStatusPage(host, target string, client netip.Addr) status.Explanation {
 	e := a.handler.Explain(proxy.Question{Host: host, Target: target, Client: client})
 	out := status.Explanation{Route: e.Route, Farm: e.Farm}

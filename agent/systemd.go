@@ -10,9 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Inherited returns the listening sockets that this process was started with, by the protocol of systemd's socket
-// activation (sd_listen_fds(3)); none without such a service manager. It removes what it was told by from the environment,
-// so that it may be called once.
+// Inherited returns the listeners passed by systemd socket activation (see sd_listen_fds(3)), if
+// any. It unsets the activation environment variables, so only the first call returns them.
 func Inherited() ([]net.Listener, error) {
 	var out []net.Listener
 	var errs []error
@@ -26,7 +25,7 @@ func Inherited() ([]net.Listener, error) {
 		if err == nil {
 			ln, err = net.FileListener(f)
 		}
-		_ = f.Close() // ln has a copy
+		_ = f.Close() // ln has its own descriptor
 		if err != nil {
 			errs = append(errs, fmt.Errorf("socket %d from the service manager: %w", i+1, err))
 			continue
@@ -40,19 +39,19 @@ func Inherited() ([]net.Listener, error) {
 	return out, nil
 }
 
-// Notify tells the service manager how the agent is, by sd_notify(3). Without one, nothing happens.
+// Notify sends state to the service manager with sd_notify(3). Without one it does nothing.
 func Notify(state string) error {
 	_, err := daemon.SdNotify(false, state)
 	return err
 }
 
-// What the service manager is told.
+// States for the service manager.
 const (
 	notifyReady    = daemon.SdNotifyReady
 	notifyStopping = daemon.SdNotifyStopping
 )
 
-// notifyReloading comes with the time, which services of Type=notify-reload must give.
+// notifyReloading returns the reloading state with the timestamp that Type=notify-reload requires.
 func notifyReloading() string {
 	var now unix.Timespec
 	if unix.ClockGettime(unix.CLOCK_MONOTONIC, &now) != nil {
@@ -61,7 +60,7 @@ func notifyReloading() string {
 	return fmt.Sprintf("%s\nMONOTONIC_USEC=%d", daemon.SdNotifyReloading, now.Nano()/1000)
 }
 
-// notify tells the service manager, if there is one.
+// notify calls Options.Notify if it is set.
 func (a *Agent) notify(state string) {
 	if a.opt.Notify == nil {
 		return

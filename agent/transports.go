@@ -18,14 +18,14 @@ import (
 	"backhand/gossip/wire"
 )
 
-// transportManager is the part that gossips, over what the file names.
+// transportManager is the component that runs gossip over the configured transports.
 type transportManager struct {
 	component.Base
 	gossip   *gossip.Gossiper
 	config   func() *config.Config
 	log      *slog.Logger
 	active   []activeTransport
-	handover *upgrade.Handover // of a predecessor
+	handover *upgrade.Handover // from the old process, if any
 }
 
 func (ts *transportManager) Prepare(old, cfg *config.Config) (component.Change, error) {
@@ -34,16 +34,17 @@ func (ts *transportManager) Prepare(old, cfg *config.Config) (component.Change, 
 	all, fresh, err := ts.open(cfg, old == nil && !saved.AllOpen)
 	return component.Change{Undo: func() { closeAll(fresh) }, Commit: func(*component.Group) {
 		ts.gossip.SetAccept(cfg.Gossip.Accept)
-		_ = ts.gossip.SetInterval(cfg.Gossip.Interval) // which was checked
+		_ = ts.gossip.SetInterval(cfg.Gossip.Interval) // already validated
 		ts.handover.GetRaw("gossip", ts.gossip.TakeOver)
 		ts.setActive(cfg, all)
 		ts.rejoinMemberlist(saved.Members)
 	}}, err
 }
 
-func (ts *transportManager) Run(ctx context.Context) { _ = ts.gossip.Run(ctx) } // which fails only a second time
+// Run runs the gossiper, which fails only if it is run twice.
+func (ts *transportManager) Run(ctx context.Context) { _ = ts.gossip.Run(ctx) }
 
-// Repair opens sockets that could not be opened at the start.
+// Repair retries transports that could not be opened at startup.
 func (ts *transportManager) Repair(*component.Group) {
 	if ts.allOpen() {
 		return
@@ -54,7 +55,7 @@ func (ts *transportManager) Repair(*component.Group) {
 	}
 }
 
-// Leave sends the three leaving beats. A peer that has lost them all hears the next one.
+// Leave sends three leaving beats, and allows one more interval for peers that lost them all.
 func (ts *transportManager) Leave(ctx context.Context) time.Duration {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -69,13 +70,13 @@ func (ts *transportManager) allOpen() bool {
 	return !slices.ContainsFunc(ts.active, func(c activeTransport) bool { _, is := c.key.(failedTransportKey); return is })
 }
 
-// transportHandover is what a successor is told of them.
+// transportHandover is the state for the new process. Its field names are part of the protocol.
 type transportHandover struct {
-	AllOpen bool                      // so it may not do without one either
-	Members map[string]netip.AddrPort // of memberlist
+	AllOpen bool                      // if so, the new process must open all, too
+	Members map[string]netip.AddrPort // known to memberlist
 }
 
-// HandOver falls silent: a node has one voice, and some of the ports can be had by one process only.
+// HandOver stops gossip: only one process may send a node's beats, and some ports are exclusive.
 func (ts *transportManager) HandOver(e *upgrade.Handover) (resume func()) {
 	saved := transportHandover{AllOpen: ts.allOpen()}
 	if t := ts.memberlist(); t != nil {
@@ -87,7 +88,7 @@ func (ts *transportManager) HandOver(e *upgrade.Handover) (resume func()) {
 	return func() {
 		resumeGossip()
 		cfg := ts.config()
-		all, _, _ := ts.open(cfg, true) // which does without what it cannot open
+		all, _, _ := ts.open(cfg, true) // tolerates failures
 		ts.setActive(cfg, all)
 		ts.rejoinMemberlist(saved.Members)
 		ts.gossip.Beat()
@@ -96,20 +97,21 @@ func (ts *transportManager) HandOver(e *upgrade.Handover) (resume func()) {
 
 func (ts *transportManager) TakeOver(e *upgrade.Handover) { ts.handover = e }
 
-// transportSpec is a transport that the file asks for.
+// transportSpec describes a configured transport.
 type transportSpec struct {
-	key  any    // what the file says, as far as another transport is needed if it changes; comparable
-	name string // for messages
+	key  any    // comparable; the settings whose change requires reopening
+	name string // for error messages
 	open func() (gossip.Transport, error)
 }
 
-// activeTransport is a transport that is open. One whose key is still in the file outlives a reload.
+// activeTransport is an open transport. It survives a reload that leaves its key unchanged.
 type activeTransport struct {
 	gossip.Transport
 	key any
 }
 
-// configuredTransports returns what beats are to go over: a socket for each destination, and one for all peers.
+// configuredTransports returns a transport for each gossip.send destination, one for all
+// gossip.peers, and one for memberlist.
 func (ts *transportManager) configuredTransports(cfg *config.Config) []transportSpec {
 	g := &cfg.Gossip
 	var all []transportSpec
@@ -133,11 +135,12 @@ func (ts *transportManager) configuredTransports(cfg *config.Config) []transport
 	return all
 }
 
-// peersKey is the key of the one transport that is for peers: they may change while it stays.
+// peersKey is the key of the unicast transport, whose peer list can change without reopening.
 type peersKey struct{ listen netip.AddrPort }
 
-// open opens what the file asks for and is not open yet. fresh are those of them that it opened: none on an error. At the
-// start, one that cannot be opened keeps the others from nothing, and is tried again: its port may be another program's for a while.
+// open returns the transports for cfg, opening those that are not active. fresh lists the newly
+// opened ones, and is empty on error. If start is set, a transport that fails gets a placeholder
+// and is retried later, since its port may be in use only temporarily.
 func (ts *transportManager) open(cfg *config.Config, start bool) (all []activeTransport, fresh []gossip.Transport, err error) {
 	for _, w := range ts.configuredTransports(cfg) {
 		if i := slices.IndexFunc(ts.active, func(c activeTransport) bool { return c.key == w.key }); i >= 0 {
@@ -164,10 +167,10 @@ func (ts *transportManager) open(cfg *config.Config, start bool) (all []activeTr
 	return all, fresh, nil
 }
 
-// failedTransportKey is the key of what stands in for a transport of that name which could not be opened.
+// failedTransportKey is the key of a failedTransport: the name of the transport that it replaces.
 type failedTransportKey string
 
-// failedTransport is what stands in for it: beats do not leave by it, which gossip says.
+// failedTransport is a placeholder whose Send returns the open error, which gossip then reports.
 type failedTransport struct {
 	name   string
 	err    error
@@ -189,7 +192,7 @@ func (t *failedTransport) Close() error {
 
 func (t *failedTransport) String() string { return t.name }
 
-// setActive goes on with these transports; those that are not among them are closed.
+// setActive switches gossip to the given transports and closes the others.
 func (ts *transportManager) setActive(cfg *config.Config, all []activeTransport) {
 	ts.active = all
 	list := make([]gossip.Transport, len(all))
@@ -203,14 +206,14 @@ func (ts *transportManager) setActive(cfg *config.Config, all []activeTransport)
 	ts.gossip.SetTransports(list)
 }
 
-// memberlistKey is the key of the transport to the members that memberlist finds: what else the file says of it may change
-// while it stays.
+// memberlistKey is the key of the memberlist transport. Its other settings change in place.
 type memberlistKey struct {
 	bind, advertise netip.AddrPort
 	beatPort        uint16
 }
 
-// memberlistSpec is that transport. If there is one already, the sockets that both want go over to the new one.
+// memberlistSpec describes the memberlist transport. A new one takes over the sockets that it has
+// in common with the current one.
 func (ts *transportManager) memberlistSpec(cfg *config.Config) transportSpec {
 	g, m := &cfg.Gossip, cfg.Gossip.Memberlist
 	return transportSpec{
@@ -228,7 +231,8 @@ func (ts *transportManager) memberlistSpec(cfg *config.Config) transportSpec {
 	}
 }
 
-// memberlist returns the transport that is open, or nil. It is called before Run or with reloading held.
+// memberlist returns the active memberlist transport, or nil. It must be called before Run or with
+// reloadMu held.
 func (ts *transportManager) memberlist() *memberlist.Transport {
 	for _, c := range ts.active {
 		if t, ok := c.Transport.(*memberlist.Transport); ok {
@@ -238,7 +242,7 @@ func (ts *transportManager) memberlist() *memberlist.Transport {
 	return nil
 }
 
-// reconfigureMemberlist tells the transport, if it is the one to members, what the file says of it now.
+// reconfigureMemberlist applies cfg to t if t is the memberlist transport.
 func reconfigureMemberlist(t gossip.Transport, cfg *config.Config) {
 	if t, ok := t.(*memberlist.Transport); ok {
 		t.SetAccept(cfg.Gossip.Accept)
@@ -246,14 +250,14 @@ func reconfigureMemberlist(t gossip.Transport, cfg *config.Config) {
 	}
 }
 
-// setMemberlistKeys goes on with these keys there as well.
+// setMemberlistKeys applies ring to the memberlist transport, if there is one.
 func (ts *transportManager) setMemberlistKeys(ring *wire.Keyring) {
 	if t := ts.memberlist(); t != nil {
 		t.SetKeys(ring)
 	}
 }
 
-// rejoinMemberlist goes on with the members that there were before an upgrade.
+// rejoinMemberlist restores the members known before an upgrade.
 func (ts *transportManager) rejoinMemberlist(members map[string]netip.AddrPort) {
 	if t := ts.memberlist(); t != nil && len(members) > 0 {
 		if err := t.TakeOver(members); err != nil {

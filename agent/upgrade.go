@@ -18,33 +18,34 @@ import (
 	"backhand/status"
 )
 
-// Upgraded is what an upgrade has done.
+// Upgraded is the result of a live upgrade.
 type Upgraded struct {
-	From     string `json:"from"` // version
+	From     string `json:"from"` // old version
 	To       string `json:"to"`
-	PID      int    `json:"pid"` // of the process that is the agent now
+	PID      int    `json:"pid"` // of the new process
 	OldPID   int    `json:"old_pid"`
-	Requests int    `json:"requests"` // that the old one has yet to finish
+	Requests int    `json:"requests"` // still in flight in the old process
 }
 
-// Upgrade has the agent start its own program anew, which takes over. After an error the agent goes on as it was.
+// Upgrade makes the agent start its binary again and hand over to the new process. On error the old
+// process continues unchanged.
 func (c *Client) Upgrade(ctx context.Context) (done Upgraded, err error) {
 	err = c.call(ctx, http.MethodPost, "/upgrade", nil, &done)
 	return done, err
 }
 
-// findingUpgrade is the kind of finding that the last upgrade has failed.
+// findingUpgrade reports that the last upgrade failed.
 const findingUpgrade = "upgrade"
 
 var errUpgrading = errors.New("an upgrade is in progress: try again in a moment")
 
-// upgradeState is what an agent has for upgrades. Package internal/upgrade has the order of things; successor.go the other side.
+// upgradeState holds the state for live upgrades. See package internal/upgrade for the protocol.
 type upgradeState struct {
-	handover        *upgrade.Handover       // of the predecessor; nil: there was none
-	upgradeRequests chan chan upgradeResult // that are asked for
-	upgradeMu       sync.RWMutex            // held from the beginning of one until it has failed
+	handover        *upgrade.Handover       // from the old process, if any
+	upgradeRequests chan chan upgradeResult // received by supervise
+	upgradeMu       sync.RWMutex            // locked by an upgrade; unlocked if it fails
 	gossipGap       receiveGap
-	successorBeat   atomic.Pointer[beatPosition] // by the successor
+	successorBeat   atomic.Pointer[beatPosition] // last beat sent by the new process
 }
 
 type upgradeResult struct {
@@ -52,7 +53,7 @@ type upgradeResult struct {
 	err error
 }
 
-// serveUpgrade reads nothing of the request: which program is started is not for anybody to say.
+// serveUpgrade ignores the request's content, so that no client can choose the binary to run.
 func (a *Agent) serveUpgrade(w http.ResponseWriter, r *http.Request) {
 	if a.opt.Process == nil {
 		writeCommandError(w, errors.New("this agent is embedded in a program that does not support "+
@@ -80,7 +81,7 @@ func (a *Agent) serveUpgrade(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, done.Upgraded)
 }
 
-// upgrade tries to, and sends the result. If a successor has taken over, it returns when the last request here has ended.
+// upgrade attempts an upgrade and sends the result. On success it then drains this process.
 func (a *Agent) upgrade(ctx context.Context, result chan<- upgradeResult) (replaced bool) {
 	next, version, err := a.handOver(ctx)
 	if err != nil {
@@ -100,7 +101,7 @@ func (a *Agent) upgrade(ctx context.Context, result chan<- upgradeResult) (repla
 	drainCtx, abort := context.WithCancel(context.WithoutCancel(ctx))
 	defer abort()
 	wg.Go(func() { a.followSuccessor(drainCtx) })
-	wg.Go(func() { // requests have all the time they need, until somebody stops this process
+	wg.Go(func() { // requests have no deadline until this process is told to stop
 		select {
 		case <-ctx.Done():
 			component.Sleep(drainCtx, a.config.Load().Proxy.Drain)
@@ -118,7 +119,8 @@ func (a *Agent) upgrade(ctx context.Context, result chan<- upgradeResult) (repla
 	return true
 }
 
-// handOver starts a successor, and returns when that serves. After an error there is none, and all is as it was.
+// handOver starts the new process and waits until it is serving. On error it kills that process and
+// restores the previous state.
 func (a *Agent) handOver(ctx context.Context) (_ *upgrade.Successor, version string, err error) {
 	a.reloadMu.Lock()
 	defer a.reloadMu.Unlock()
@@ -160,14 +162,15 @@ func (a *Agent) handOver(ctx context.Context) (_ *upgrade.Successor, version str
 	if err != nil {
 		err = fail(err)
 		resume()
-		a.gossipGap.end(time.Now().Add(node.Beats(max(a.config.Load().Gossip.Interval, time.Second), 2))) // by then all were heard again
+		// Allow two beats for every peer to be received again.
+		a.gossipGap.end(time.Now().Add(node.Beats(max(a.config.Load().Gossip.Interval, time.Second), 2)))
 		return nil, "", err
 	}
 	a.running = false
 	return next, o.Version, nil
 }
 
-// receiveFromSuccessor reads what the successor is to say next.
+// receiveFromSuccessor decodes the named value from the next message, or returns its failure.
 func receiveFromSuccessor(next *upgrade.Successor, name string, v any) error {
 	msg, err := next.Receive()
 	if err != nil {
@@ -187,7 +190,8 @@ func receiveFromSuccessor(next *upgrade.Successor, name string, v any) error {
 	return msg.Err()
 }
 
-// validateOffer refuses what a reload would. So it does if a certificate cannot be read, since this process may still have a good one.
+// validateOffer rejects what a reload would reject. It also rejects unreadable certificates, since
+// this process may still hold good ones.
 func (a *Agent) validateOffer(o *upgradeOffer) error {
 	old := a.config.Load()
 	errs := []error{checkReloadable(old, &config.Config{Cluster: o.Cluster, Node: config.Node{StateDir: o.StateDir}}), a.keys.checkKeysCompatible(o.Keys)}
@@ -199,30 +203,30 @@ func (a *Agent) validateOffer(o *upgradeOffer) error {
 	return errors.Join(errs...)
 }
 
-// retire ends all that requests under way do not need. What programs have told this agent since it has handed over goes to the
-// successor: at once, and when their last connections are closed.
+// retire stops everything that in-flight requests do not need. It forwards API updates received
+// since the handover twice: immediately, and after the last API connection has closed.
 func (a *Agent) retire(ctx context.Context, next *upgrade.Successor) {
 	defer next.Close()
 	sendUpdates := func(last bool) {
 		late := upgrade.NewHandover().Put("last", last)
 		a.farms.HandOver(late)
 		a.athenaAPI.HandOver(late)
-		_ = next.Send(late) // the successor says what it lacks
+		_ = next.Send(late) // the new process logs missing state
 	}
 	sendUpdates(false)
 	a.components.Retire(ctx, a.ports)
 	sendUpdates(true)
-	_, _ = next.Receive() // it hangs up when it has taken all in
+	_, _ = next.Receive() // returns when the new process is done and disconnects
 }
 
-// beatPosition is the last that a node has sent.
+// beatPosition identifies one of a node's beats.
 type beatPosition struct{ Boot, Sequence uint64 }
 
-// successorPollInterval is a few beats of the quickest node: see proofGap.
+// successorPollInterval spans only a few beats at the shortest interval; see maxSignatureBeatLag.
 const successorPollInterval = 250 * time.Millisecond
 
-// followSuccessor keeps up, until the context ends, with whoever is the agent by now. That one gets the signals of logrotate, and
-// sends the beats that our proofs must name.
+// followSuccessor keeps the old process in step with the new one until ctx is done. Only the new
+// one gets logrotate's signals and sends the beats that hop signatures must refer to.
 func (a *Agent) followSuccessor(ctx context.Context) {
 	agent := NewClient(a.state.dir)
 	for component.Sleep(ctx, successorPollInterval) {
@@ -234,7 +238,7 @@ func (a *Agent) followSuccessor(ctx context.Context) {
 	}
 }
 
-// latestBeat returns the last one of this node, whichever process has sent it.
+// latestBeat returns this node's last beat, whichever process sent it.
 func (a *Agent) latestBeat() (boot, sequence uint64) {
 	if b := a.successorBeat.Load(); b != nil {
 		return b.Boot, b.Sequence
@@ -242,10 +246,11 @@ func (a *Agent) latestBeat() (boot, sequence uint64) {
 	return a.gossip.Latest()
 }
 
-// receiveGap is a time in which beats and updates go to a successor. Nobody is taken for silent on account of it.
+// receiveGap is a period in which beats and updates go to the new process. Peers are not considered
+// silent because of it.
 type receiveGap struct {
 	mu           sync.Mutex
-	since, until time.Time // zero: there was none; it goes on
+	since, until time.Time // since is zero without a gap; until is zero during one
 }
 
 func (d *receiveGap) begin(now time.Time) {
@@ -261,7 +266,7 @@ func (d *receiveGap) end(at time.Time) {
 	d.until = at
 }
 
-// lastHeard returns up to when this agent has heard everything.
+// lastHeard returns the start of the gap during one, and otherwise now.
 func (d *receiveGap) lastHeard(now time.Time) time.Time {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -271,7 +276,7 @@ func (d *receiveGap) lastHeard(now time.Time) time.Time {
 	return d.since
 }
 
-// markLiveNodesKept lets the nodes that lived at that time count as just heard.
+// markLiveNodesKept sets Kept on the nodes that were live at the given time.
 func markLiveNodesKept(nodes []*node.Node, then time.Time) {
 	for i, n := range nodes {
 		if n.Age(then) <= n.Beats(node.SilentBeats) {
@@ -282,15 +287,15 @@ func markLiveNodesKept(nodes []*node.Node, then time.Time) {
 	}
 }
 
-// Process is this process as upgrades need it.
+// Process describes the current process for live upgrades.
 type Process struct {
-	path        string // by which it was started
+	path        string // of the binary, as it was started
 	pathErr     error
-	predecessor *upgrade.Conn // nil: no upgrade has started it
+	predecessor *upgrade.Conn // nil unless an upgrade started this process
 }
 
-// ThisProcess is to be called once, at the start of a program that runs one agent and ends with it. An upgrade starts that program
-// anew, by the same path and with the same arguments.
+// ThisProcess returns the current process. Call it once, at the start of a program that runs one
+// agent and exits with it. An upgrade reruns the program with the same path and arguments.
 func ThisProcess() (p *Process, err error) {
 	p = &Process{}
 	p.path, p.pathErr = upgrade.ExecutablePath()
@@ -298,20 +303,22 @@ func ThisProcess() (p *Process, err error) {
 	return p, err
 }
 
-// Failed tells whoever has asked for an upgrade, if that has started this process, why it has no agent.
+// Failed reports a startup error to the old process, if an upgrade started this one.
 func (p *Process) Failed(err error) {
 	if p.predecessor != nil {
-		_ = p.predecessor.Send(upgrade.NewHandover().Put("failed", upgradeFailure{err.Error(), isConfigError(err)})) // else it sees us end
+		// If this fails, the old process still sees this one exit.
+		_ = p.predecessor.Send(upgrade.NewHandover().Put("failed", upgradeFailure{err.Error(), isConfigError(err)}))
 	}
 }
 
-// upgradeFailure is why a successor does not take over.
+// upgradeFailure is the new process's startup error. Its field names are part of the protocol.
 type upgradeFailure struct {
 	Text     string
-	Mistakes bool // of the file
+	Mistakes bool // a configuration error
 }
 
-// upgradeOffer is what a successor has read. Its predecessor need not understand the file any more.
+// upgradeOffer summarizes the configuration that the new process has read, which the old one may be
+// unable to parse. Its field names are part of the protocol.
 type upgradeOffer struct {
 	Version           string
 	Cluster, StateDir string
@@ -319,7 +326,7 @@ type upgradeOffer struct {
 	Absent            []config.Absent
 }
 
-// acquireState takes the state directory: from the predecessor if there is one, with all else that it leaves.
+// acquireState opens state_dir or, in an upgrade, receives it with the rest of the handover.
 func (a *Agent) acquireState(cfg *config.Config) (err error) {
 	if a.opt.Process == nil || a.opt.Process.predecessor == nil {
 		a.state, err = openState(cfg.Node.StateDir, a.started, a.log)
@@ -341,8 +348,8 @@ func (a *Agent) acquireState(cfg *config.Config) (err error) {
 	return err
 }
 
-// completeTakeover tells the predecessor that this agent serves, and takes in what programs have told that one meanwhile. If it is gone,
-// there is all the more reason to go on.
+// completeTakeover tells the old process that this one is serving, and merges the API updates that
+// it received meanwhile. Errors are only logged: if the old process has died, this one must serve.
 func (a *Agent) completeTakeover() {
 	conn := a.opt.Process.predecessor
 	defer conn.Close()

@@ -13,13 +13,13 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// StartApache starts Debian's Apache with mpm_prefork, mod_php, mod_remoteip and mod_status (at /server-status, for
-// clients on its own host), and returns when it answers.
+// StartApache starts Debian's Apache with mpm_prefork, mod_php, mod_remoteip and mod_status (at
+// /server-status, for local clients), and waits until it responds.
 func StartApache(t testing.TB, h *lab.Host, s Site) *Origin {
 	t.Helper()
 	lab.Need(t, "apache2", "php")
 	o, dir := newOrigin(t, h, s, "apache", apacheConf)
-	// With PHP_INI_SCAN_DIR empty PHP reads nothing below /etc.
+	// An empty PHP_INI_SCAN_DIR stops PHP from reading files in /etc.
 	o.command = []string{"env", "PHP_INI_SCAN_DIR=", "apache2", "-D", "FOREGROUND", "-f", filepath.Join(dir, "apache.conf")}
 	o.gracefulSignal = syscall.SIGWINCH
 	o.Start(t)
@@ -27,7 +27,7 @@ func StartApache(t testing.TB, h *lab.Host, s Site) *Origin {
 }
 
 func apacheConf(s Site, dir string) string {
-	php, _ := filepath.Glob("/usr/lib/apache2/modules/libphp*.so") // Need saw that there is one
+	php, _ := filepath.Glob("/usr/lib/apache2/modules/libphp*.so") // checked by lab.Need
 	listen := "Listen " + s.Addr.String()
 	if strings.Contains("\n"+s.Config, "\nListen ") {
 		listen = ""

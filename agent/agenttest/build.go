@@ -11,8 +11,9 @@ import (
 	"testing"
 )
 
-// BuildAgent returns the path of the program backhand, built from the tree that is tested, without the race detector. The
-// file stays in the user's cache directory, where the next test finds it and only builds what has changed.
+// BuildAgent builds the backhand binary from the tree under test, without the race detector, and
+// returns its path. The binary stays in the user's cache directory, so later builds are
+// incremental.
 func BuildAgent(t testing.TB) string {
 	t.Helper()
 	path, err := cachedBuild()
@@ -25,8 +26,9 @@ func BuildAgent(t testing.TB) string {
 	return path
 }
 
-// cachedBuild builds the program in the user's cache directory, once in a process: even to find that nothing has changed takes a
-// while. The path is empty if there is no such directory, as for services without a home; then it is built for every test.
+// cachedBuild builds the binary in the user's cache directory once per process, because even a
+// no-op build is slow. The path is empty if there is no cache directory, as for services without a
+// home; each test then builds its own binary.
 var cachedBuild = sync.OnceValues(func() (path string, err error) {
 	dir, err := buildDir()
 	if err != nil {
@@ -35,7 +37,7 @@ var cachedBuild = sync.OnceValues(func() (path string, err error) {
 	return build(dir)
 })
 
-// build builds the program in that directory.
+// build builds the binary in dir.
 func build(dir string) (path string, err error) {
 	path = filepath.Join(dir, "backhand")
 	cmd := exec.Command("go", "build", "-buildvcs=false", "-o", path, "./cmd/backhand")
@@ -49,7 +51,7 @@ func build(dir string) (path string, err error) {
 	return path, nil
 }
 
-// moduleRoot returns the directory of go.mod, above the directory of the package that is tested.
+// moduleRoot returns the directory that contains go.mod.
 func moduleRoot() (string, error) {
 	out, err := exec.Command("go", "env", "GOMOD").Output()
 	gomod := strings.TrimSpace(string(out))
@@ -59,7 +61,7 @@ func moduleRoot() (string, error) {
 	return filepath.Dir(gomod), err
 }
 
-// buildDir returns a directory that is this user's and this tree's.
+// buildDir returns a cache directory specific to this user and source tree.
 func buildDir() (string, error) {
 	root, err := moduleRoot()
 	if err != nil {
@@ -75,10 +77,11 @@ func buildDir() (string, error) {
 	return dir, os.MkdirAll(dir, 0o700)
 }
 
-// Released is the commit whose agents later ones must go with, in one cluster.
+// Released is the commit of the release that newer agents must interoperate with in one cluster.
 const Released = "c1fec99"
 
-// BuildReleased returns the path of the program as it was released. It stays beside that of [BuildAgent], and is built once.
+// BuildReleased returns the path of the binary built from [Released]. It is built once and cached
+// next to the binary of [BuildAgent].
 func BuildReleased(t testing.TB) string {
 	t.Helper()
 	path, err := buildReleased(t.TempDir())
@@ -102,7 +105,7 @@ func buildReleased(tree string) (path string, err error) {
 		return path, nil
 	}
 	archive := filepath.Join(tree, "released.tar")
-	made := path + ".new" // so that what is there is whole
+	made := path + ".new" // renamed when complete
 	for _, cmd := range []*exec.Cmd{
 		exec.Command("git", "-C", root, "-c", "safe.directory=*", "archive", "-o", archive, Released),
 		exec.Command("tar", "-x", "-C", tree, "-f", archive),

@@ -1,7 +1,8 @@
-// Package agenttest brings real parts to the tests of the whole agent: Debian's Apache with PHP, Debian's nginx, each
-// with a small configuration of its own at a host of a lab, a name server, and the program backhand itself.
+// Package agenttest provides real programs for end-to-end tests: Debian's Apache with PHP and
+// Debian's nginx, each with a minimal configuration on a host of a lab network, a DNS server, and
+// the backhand binary.
 //
-// All that a web server reads and writes is in a temporary directory; of the machine it uses the program and its modules,
-// nothing below /etc and /var. Every server answers at /whoami.php, whatever the method, with what it saw of the request
-// ([Answer]), so that a test can tell who served it and what about the client came through.
+// The web servers read and write only in a temporary directory. They use the system's binaries and
+// modules but nothing in /etc or /var. Each echoes any request to /whoami.php (see [Answer]), so a
+// test can tell which server handled it and which client details arrived.
 package agenttest

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 )
 
-// NameServer is a name server on loopback that the resolver of this process asks, and nobody else.
+// NameServer is a DNS server on loopback that backs this process's default resolver.
 type NameServer struct {
 	conn *net.UDPConn
 
@@ -20,7 +20,8 @@ type NameServer struct {
 	failingTypes []dnsmessage.Type
 }
 
-// StartNameServer runs one until the test ends. Tests that use it cannot run in parallel.
+// StartNameServer runs a NameServer until the test ends. It replaces net.DefaultResolver, so tests
+// that use it cannot run in parallel.
 func StartNameServer(t *testing.T) *NameServer {
 	t.Helper()
 	conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
@@ -42,7 +43,7 @@ func StartNameServer(t *testing.T) *NameServer {
 	return s
 }
 
-// Set says which addresses a name has, such as "app.test"; none: there is no such name.
+// Set sets the addresses of a name such as "app.test". With none, the name gets NXDOMAIN.
 func (s *NameServer) Set(name string, addrs ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -52,7 +53,7 @@ func (s *NameServer) Set(name string, addrs ...string) {
 	}
 }
 
-// Fail says for which types of addresses it has no answer for anybody, from now on.
+// Fail makes all later queries for the given record types return SERVFAIL.
 func (s *NameServer) Fail(types ...dnsmessage.Type) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// StartNginx starts Debian's nginx with files, stub_status (at /stub_status, for clients on its own host) and the realip
-// module, and returns when it answers.
+// StartNginx starts Debian's nginx with static files, stub_status (at /stub_status, for local
+// clients) and the realip module, and waits until it responds.
 func StartNginx(t testing.TB, h *lab.Host, s Site) *Origin {
 	t.Helper()
 	lab.Need(t, "nginx")

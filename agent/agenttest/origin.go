@@ -17,31 +17,31 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// Site is what an origin serves. The zero value is a server at 127.0.0.1:8080 that answers /whoami.php.
+// Site configures an [Origin]. The zero value serves /whoami.php on 127.0.0.1:8080.
 type Site struct {
-	// Addr is where it listens. Default: 127.0.0.1:8080 of its host, where only the agent on it can ask.
+	// Addr is the listen address. Default: 127.0.0.1:8080, which only the local agent can reach.
 	Addr netip.AddrPort
-	// Label is what it calls itself in its answers. Default: the name of the host in the lab.
+	// Label identifies the server in its responses. Default: the name of the lab host.
 	Label string
-	// Pages are files by their path, such as "index.html" or "slow/page.php". Only Apache runs PHP.
+	// Pages maps paths such as "slow/page.php" to file contents. Only Apache runs PHP.
 	Pages map[string]string
-	// Config is added to the server's configuration as it stands: Apache's at the top level, nginx's inside server { }. Where
-	// Apache's has a line Listen, that is the only one.
+	// Config is added verbatim to the server's configuration: at the top level for Apache, inside
+	// server { } for nginx. An Apache Listen line replaces the default one.
 	Config string
-	// Workers is how many processes Apache runs at most, and how many connections nginx holds. Default: 32 and 512.
+	// Workers limits Apache's processes (default 32) or nginx's connections (default 512).
 	Workers int
 }
 
-// Origin is a web server at a host of a lab. It ends with the test.
+// Origin is a web server on a lab host. It is stopped when the test ends.
 type Origin struct {
 	host           *lab.Host
 	addr           netip.AddrPort
 	command        []string
-	gracefulSignal os.Signal // ends it once its requests are done
+	gracefulSignal os.Signal // stops the server gracefully
 	process        *lab.Process
 }
 
-// newOrigin writes the pages and the configuration, which conf makes of the site and the directory.
+// newOrigin writes the pages, and the configuration that conf renders for the site and directory.
 func newOrigin(t testing.TB, h *lab.Host, s Site, name string, conf func(Site, string) string) (o *Origin, dir string) {
 	t.Helper()
 	if !s.Addr.IsValid() {
@@ -50,7 +50,7 @@ func newOrigin(t testing.TB, h *lab.Host, s Site, name string, conf func(Site, s
 	if s.Label == "" {
 		s.Label = h.Name
 	}
-	// Not t.TempDir: its parent is closed to the user that the workers run as.
+	// The workers' user cannot enter the parent of t.TempDir.
 	dir, err := os.MkdirTemp("", "backhand-"+name+"-")
 	if err != nil {
 		t.Fatal(err)
@@ -72,10 +72,10 @@ func newOrigin(t testing.TB, h *lab.Host, s Site, name string, conf func(Site, s
 	return &Origin{host: h, addr: s.Addr}, dir
 }
 
-// URL returns where it is, without a slash at the end, as seen from its own host.
+// URL returns the base URL as seen from the origin's own host, without a trailing slash.
 func (o *Origin) URL() string { return "http://" + o.addr.String() }
 
-// Start starts it again after Stop, and returns when it answers.
+// Start restarts the server after Stop and waits until it responds.
 func (o *Origin) Start(t testing.TB) {
 	t.Helper()
 	p := o.host.Start(t, o.command[0], o.command[1:]...)
@@ -96,14 +96,14 @@ func (o *Origin) Start(t testing.TB) {
 	}
 }
 
-// Stop ends it, with the requests that it has under way, and returns when its port is closed.
+// Stop stops the server, aborting in-flight requests, and waits until its port is closed.
 func (o *Origin) Stop(t testing.TB) {
 	t.Helper()
 	o.process.Stop(t)
 }
 
-// Finish ends it as its service would be stopped (apachectl graceful-stop, nginx -s quit): the port is closed at once, and
-// the requests under way are finished. It returns when the process has ended.
+// Finish stops the server gracefully, like apachectl graceful-stop or nginx -s quit: the port
+// closes immediately and in-flight requests complete. It waits for the process to exit.
 func (o *Origin) Finish(t testing.TB) {
 	t.Helper()
 	if err := o.process.Signal(o.gracefulSignal); err != nil {
@@ -116,10 +116,10 @@ func (o *Origin) Finish(t testing.TB) {
 	}
 }
 
-// Output returns what it has logged since it was started: errors, and of Apache the requests too.
+// Output returns the error log since the last start and, for Apache, the access log.
 func (o *Origin) Output() string { return o.process.Output() }
 
-// checkReady asks the origin, at its host, who it is.
+// checkReady requests /whoami.php from the origin's own host.
 func (o *Origin) checkReady() error {
 	client := &http.Client{
 		Transport: &http.Transport{DialContext: o.host.Dial, DisableKeepAlives: true},

@@ -9,21 +9,22 @@ import (
 	"strings"
 )
 
-// Answer is what an origin says at /whoami.php about the request and about itself.
+// Answer is a parsed response from /whoami.php. It describes the request and the server.
 type Answer struct {
-	Label        string // of the site that answered
+	Label        string // Site.Label of the server
 	Software     string // Apache/… or nginx/…
 	Method       string
-	URI          string // path and query as they came
-	Host         string // the Host field
-	RemoteAddr   string // the client's address as the server sees it: REMOTE_ADDR
+	URI          string // path and query as received
+	Host         string // Host header
+	RemoteAddr   string // client address as the server sees it
 	ForwardedFor string // X-Forwarded-For
 	Proto        string // X-Forwarded-Proto
 	Via          string
-	BodyBytes    int // of the request; nginx only says what Content-Length promised
+	BodyBytes    int // request body size; nginx reports Content-Length
 }
 
-// ReadAnswer reads a response to /whoami.php and closes its body. Any other response is an error that shows it.
+// ReadAnswer parses a response from /whoami.php and closes its body. For any other response it
+// returns an error that includes the body.
 func ReadAnswer(resp *http.Response) (Answer, error) {
 	defer resp.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
@@ -46,7 +47,7 @@ func parseAnswer(text string) (Answer, error) {
 		key, value, ok := strings.Cut(strings.TrimSuffix(line, "\n"), ": ")
 		switch {
 		case ok && key == "body_bytes":
-			a.BodyBytes, _ = strconv.Atoi(value) // "" is no body
+			a.BodyBytes, _ = strconv.Atoi(value) // empty without a body
 		case ok && fields[key] != nil:
 			*fields[key] = value
 		default:
@@ -59,7 +60,7 @@ func parseAnswer(text string) (Answer, error) {
 	return a, nil
 }
 
-// whoamiPHP and whoamiNginx write the same lines.
+// whoamiPHP and whoamiNginx produce the same format.
 const whoamiPHP = `<?php
 header("Content-Type: text/plain");
 foreach ([

@@ -13,32 +13,32 @@ import (
 	"backhand/status/athena"
 )
 
-// The farm of mod_athena's kind: servers without an agent, which say over HTTP how busy they are. Each tells another agent; all
-// come to know.
+// The reports farm works as in mod_athena: its servers run no agent and push their load over HTTP.
+// Each pushes to a different agent, and gossip spreads the values.
 
 const (
 	reportsFarm = "reports"
 	reportsPath = "/reports/"
-	// reportsServiceTime is short enough for the slots that a chore leaves of one server, at the highest rate.
+	// reportsServiceTime lets the one slot that a background job leaves handle the peak rate.
 	reportsServiceTime = 8 * time.Millisecond
 	pushInterval       = 250 * time.Millisecond
-	// maxPushResponseBytes bounds what is read of an answer. That to a good update is empty.
+	// maxPushResponseBytes limits error responses; a successful update has no body.
 	maxPushResponseBytes = 1 << 10
 
 	jobSlots      = originSlots - 1
-	jobInterval   = 20 * time.Second // from one to the next
-	firstJobDelay = 13 * time.Second // the first; the mortal origin is back by then
+	jobInterval   = 20 * time.Second
+	firstJobDelay = 13 * time.Second // after the crashed origin has restarted
 	jobDuration   = 5 * time.Second
 )
 
-// serverNames are the members of the farm. The first has chores to do.
+// serverNames returns the members of the reports farm. The first runs the background jobs.
 func serverNames() []string { return []string{"app01", "app02"} }
 
-// reportsChain is by what the servers said of their jobs, and by what they were given since: between two pushes the one that was the
-// idlest would get all.
+// reportsChain adds the requests assigned since the last push to the pushed job count. Otherwise
+// the idlest server would get every request between two pushes.
 const reportsChain = `byExpr stat("jobs") + outstanding`
 
-// reportsRoute is the route of the front. No balancer can know of a server's chores but by what it says.
+// reportsRoute is the load balancer's route. Only pushed statistics reveal background jobs.
 const reportsRoute = `
 [[route]]
 path  = "` + reportsPath + `" # like ProxyPass: the host in "to" is a farm, and members receive /app/...
@@ -46,7 +46,7 @@ to    = "http://` + reportsFarm + `/app/"
 chain = ["byRandom", '` + reportsChain + `']
 `
 
-// addServers makes the toys that run no agent.
+// addServers creates the simulated servers that run no agent.
 func (c *cluster) addServers() error {
 	for i, name := range serverNames() {
 		t, err := newFakeOrigin(name, reportsServiceTime, nodeIP(len(demoNodes)+i))
@@ -58,7 +58,8 @@ func (c *cluster) addServers() error {
 	return nil
 }
 
-// reportsConfig is what each node's file says of the farm: the same on all, so that all can be asked and told.
+// reportsConfig returns node i's configuration for the reports farm. All nodes list the same farm,
+// so that each can accept queries and updates.
 func (c *cluster) reportsConfig(i int) string {
 	var members []string
 	for _, t := range c.servers {
@@ -76,12 +77,12 @@ member = [ %s ]
 `, nodeIP(i), c.athenaPort, reportsFarm, reportsChain, strings.Join(members, ", "))
 }
 
-// athenaURL returns the URL under which programs ask and tell an agent.
+// athenaURL returns the base URL of node i's Athena API.
 func (c *cluster) athenaURL(i int) string {
 	return "http://" + nodeIP(i) + ":" + c.athenaPort + "/athena"
 }
 
-// pushStats tells an agent every now and then how busy a server is, until the context ends. A shell script with curl would do.
+// pushStats periodically pushes a server's load to an agent until ctx is done.
 func (c *cluster) pushStats(ctx context.Context, t *fakeOrigin, apiURL string) {
 	failed := false
 	for {
@@ -97,7 +98,7 @@ func (c *cluster) pushStats(ctx context.Context, t *fakeOrigin, apiURL string) {
 	}
 }
 
-// describePushResult says how a push went that went otherwise than the one before.
+// describePushResult describes a push whose outcome differs from the previous one.
 func describePushResult(err error) string {
 	if err == nil {
 		return "working again"
@@ -105,7 +106,7 @@ func describePushResult(err error) string {
 	return err.Error()
 }
 
-// pushOnce makes one update.
+// pushOnce sends one update.
 func pushOnce(ctx context.Context, apiURL, update string) error {
 	at, err := url.Parse(apiURL)
 	if err != nil {
@@ -120,7 +121,7 @@ func pushOnce(ctx context.Context, apiURL, update string) error {
 	return err
 }
 
-// runBackgroundJobs gives the first server a job of its own, again and again.
+// runBackgroundJobs periodically occupies the first server with a job.
 func (c *cluster) runBackgroundJobs(ctx context.Context) {
 	busy := c.servers[0]
 	for wait := firstJobDelay; sleep(ctx, wait); wait = jobInterval - jobDuration {

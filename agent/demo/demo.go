@@ -21,16 +21,16 @@ import (
 	"backhand/gossip/node"
 )
 
-// Options of a demo.
+// Options configures the demo.
 type Options struct {
-	For     time.Duration // how long it runs; 0: until the context ends
-	Rate    int           // requests a second that it sends itself; 0: none
-	Out     io.Writer     // what a person reads
-	Log     *slog.Logger  // what the agents log
+	For     time.Duration // run time; 0 runs until the context is done
+	Rate    int           // generated requests per second; 0 for none
+	Out     io.Writer     // receives the narration
+	Log     *slog.Logger  // receives the agents' logs
 	Version string
 }
 
-// The demoNodes: the first is the front that clients talk to. Speeds differ as those of real fleets do.
+// demoNodes lists the nodes. The first is the load balancer. Speeds vary, as in a real fleet.
 var demoNodes = []struct {
 	name string
 	work time.Duration
@@ -43,34 +43,34 @@ var demoNodes = []struct {
 }
 
 const (
-	crashingNode     = "www3"           // dies and comes back
-	crashInterval    = 20 * time.Second // from one death to the next
-	firstCrashDelay  = 6 * time.Second  // the first
+	crashingNode     = "www3"
+	crashInterval    = 20 * time.Second
+	firstCrashDelay  = 6 * time.Second
 	crashDuration    = 6 * time.Second
 	progressInterval = 2 * time.Second
-	firstPort        = 8080 // where clients ask
-	firstAthenaPort  = 4446 // where programs ask, and tell
-	maxPortAttempts  = 50   // how many are tried
-	minServingNodes  = 3    // nodes that must have served, or the demo has not shown what it should
-	minRequests      = 50   // requests after which that can be said
+	firstPort        = 8080 // first proxy port to try
+	firstAthenaPort  = 4446 // first Athena API port to try
+	maxPortAttempts  = 50
+	minServingNodes  = 3  // the demo fails if fewer nodes served requests
+	minRequests      = 50 // needed before that check applies
 )
 
 // cluster is the running demo.
 type cluster struct {
 	opt        Options
 	dir        string
-	port       string // where each agent takes requests
-	athenaPort string // where programs ask each agent, and tell it
+	port       string // proxy port of every agent
+	athenaPort string // Athena API port of every agent
 	origins    []*fakeOrigin
-	servers    []*fakeOrigin // without agents
+	servers    []*fakeOrigin // servers without an agent
 	agents     []*agent.Agent
 	load       *loadGenerator
 
-	outputMu sync.Mutex // held while a line is written to opt.Out
+	outputMu sync.Mutex // serializes writes to opt.Out
 }
 
-// Run runs the demo until the context or its time ends. It returns an error if the cluster did not do what the demo is there to
-// show: requests went to at least three members.
+// Run runs the demo until ctx is done or opt.For has elapsed. It returns an error unless requests
+// were spread over at least three members.
 func Run(ctx context.Context, opt Options) (err error) {
 	if opt.For > 0 {
 		var cancel context.CancelFunc
@@ -89,7 +89,7 @@ func Run(ctx context.Context, opt Options) (err error) {
 	return c.run(ctx)
 }
 
-// build makes everything that can fail, and starts nothing but the toys.
+// build performs all setup that can fail. It starts only the simulated servers.
 func (c *cluster) build() (err error) {
 	if c.port, err = c.pickPort(firstPort); err != nil {
 		return err
@@ -100,7 +100,7 @@ func (c *cluster) build() (err error) {
 	if err := c.addServers(); err != nil {
 		return err
 	}
-	name := "demo-" + node.NewID().Short() // two demos on one machine do not meet
+	name := "demo-" + node.NewID().Short() // keeps concurrent demos apart
 	for i := range demoNodes {
 		if err := c.addAgent(name, i); err != nil {
 			return err
@@ -110,7 +110,7 @@ func (c *cluster) build() (err error) {
 	return nil
 }
 
-// addAgent makes one agent, with its toy origin and its file.
+// addAgent creates node i's simulated origin, configuration file and agent.
 func (c *cluster) addAgent(cluster string, i int) error {
 	spec, registry := demoNodes[i], candidacy.Builtin()
 	t, err := newFakeOrigin(spec.name, spec.work, nodeIP(i))
@@ -125,7 +125,7 @@ func (c *cluster) addAgent(cluster string, i int) error {
 	load := func() (*config.Config, error) {
 		cfg, err := config.Load(file, registry, config.ForRun())
 		if err == nil {
-			cfg.Warnings = nil // that loopback is accepted is the point of a demo
+			cfg.Warnings = nil // trusting loopback is intended here
 		}
 		return cfg, err
 	}
@@ -145,7 +145,7 @@ func (c *cluster) addAgent(cluster string, i int) error {
 	return nil
 }
 
-// nodeConfig is the file of one node: the very one that a host of its own would have.
+// nodeConfig returns node i's configuration file, as it would be on a real host.
 func (c *cluster) nodeConfig(cluster string, i int) string {
 	text := fmt.Sprintf(`# Demo node %[1]s. To apply changes while the demo runs: backhand reload --config FILE
 cluster = %[2]q
@@ -209,7 +209,7 @@ func (c *cluster) run(ctx context.Context) error {
 		wg.Go(func() { c.pushStats(runCtx, t, c.athenaURL(i)) })
 	}
 	c.printProgress(runCtx)
-	// The requests end before the agents go, for which they would wait otherwise.
+	// Stop the load first, or the agents would wait for its requests.
 	stopLoad()
 	loads.Wait()
 	wg.Wait()
@@ -221,14 +221,14 @@ func (c *cluster) run(ctx context.Context) error {
 	}
 }
 
-// stopOrigins ends the toys.
+// stopOrigins stops all simulated servers.
 func (c *cluster) stopOrigins() {
 	for _, t := range slices.Concat(c.origins, c.servers) {
 		t.crash()
 	}
 }
 
-// pickPort finds a port that is free on all five addresses, for agents as for people it is simpler to have one.
+// pickPort finds a port that is free on every node's address, which keeps the URLs simple.
 func (c *cluster) pickPort(first int) (string, error) {
 	for p := first; p < first+maxPortAttempts; p++ {
 		if err := checkPortFree(p); err != nil {
@@ -277,7 +277,7 @@ func sumCounts(m map[string]int) (n int) {
 	return n
 }
 
-// sleep waits, and reports false if the context ended first.
+// sleep waits for d and reports false if ctx is done first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()

@@ -1,11 +1,13 @@
-// Package demo is a whole cluster on one machine, over loopback alone: five agents as they would run on five hosts, on
-// 127.0.0.1 to 127.0.0.5, with real multicast on lo (TTL 0, so that nothing leaves the machine), real files, and toy origins of
-// different speed, one of which dies and comes back. It needs neither root nor a file.
+// Package demo runs a whole cluster on one machine over loopback. Five agents listen on 127.0.0.1
+// to 127.0.0.5 and use real configuration files and real multicast on lo (with TTL 0, so nothing
+// leaves the machine). Their simulated origins differ in speed, and one periodically crashes and
+// restarts. The demo needs no root privileges or configuration.
 //
-// Two more toys, on 127.0.0.6 and 127.0.0.7, run no agent: a farm of mod_athena's kind. They push over HTTP how many jobs they
-// have under way, each to another agent, and the front's route goes by that, and by what it has handed to each since: while one
-// has a job of its own to do, the other gets the requests. Each agent answers programs that ask which server to use.
+// Two more servers, on 127.0.0.6 and 127.0.0.7, run no agent and form a mod_athena-style farm. Each
+// pushes its job count over HTTP to a different agent. The load balancer routes by that count plus
+// the requests it has sent since, so while one server runs a background job the other gets the
+// traffic. Every agent also answers Athena API queries.
 //
-// Five agents on one kernel would all announce the same load average. So each toy origin stands in for the figures of its
-// host, and the page says so.
+// Agents that share a kernel would all announce the same load average, so each simulated origin
+// supplies its node's host metrics. The status page says so.
 package demo

@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// maxInFlight bounds the requests under way at once: a demo whose cluster stands still must not pile them up.
+// maxInFlight keeps requests from piling up if the cluster stalls.
 const maxInFlight = 256
 
-// loadGenerator sends requests at a steady rate, whatever becomes of those before, and counts who served them.
+// loadGenerator sends requests at a fixed rate (open loop) and counts the results.
 type loadGenerator struct {
 	urls []string
 	rate int
@@ -32,7 +32,7 @@ func newLoadGenerator(rate int, urls ...string) *loadGenerator {
 	}
 }
 
-// run sends until the context ends, and returns when every request has ended.
+// run sends requests until ctx is done, and then waits for them to finish.
 func (l *loadGenerator) run(ctx context.Context) {
 	defer l.http.CloseIdleConnections()
 	var wg sync.WaitGroup
@@ -59,7 +59,7 @@ func (l *loadGenerator) run(ctx context.Context) {
 	}
 }
 
-// sendRequest sends a request. Those under way at the end are finished: cut off they would look like failures.
+// sendRequest ignores the cancellation of ctx, since aborted requests would count as failures.
 func (l *loadGenerator) sendRequest(ctx context.Context, url string) {
 	req, err := http.NewRequestWithContext(context.WithoutCancel(ctx), http.MethodGet, url, nil)
 	if err != nil {
@@ -89,7 +89,7 @@ func (l *loadGenerator) increment(counts map[string]int, key string) {
 	counts[key]++
 }
 
-// counts returns copies of what was counted.
+// counts returns copies of the counters.
 func (l *loadGenerator) counts() (served, failed map[string]int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

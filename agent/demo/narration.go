@@ -12,7 +12,7 @@ import (
 	"backhand/agent"
 )
 
-// printIntro tells a person what there is to see.
+// printIntro prints the URLs and commands to try.
 func (c *cluster) printIntro() {
 	c.outputMu.Lock()
 	defer c.outputMu.Unlock()
@@ -42,24 +42,25 @@ Every agent serves the Athena API and shares updates with the others:
 		c.url(reportsPath), strings.Join(serverNames(), " and "), c.athenaURL(0), c.athenaURL(1), reportsFarm, serverNames()[0])
 }
 
-// commandName returns how a person would start this commandName again.
+// commandName returns the command with which the user can run this binary.
 func commandName() string {
 	self, err := os.Executable()
 	if err != nil || strings.Contains(self, "go-build") {
-		return "go run ./cmd/backhand" // whose program is gone when it ends
+		return "go run ./cmd/backhand" // go run deletes its binary on exit
 	}
 	return self
 }
 
-// printf prints a line.
+// printf prints one line of narration.
 func (c *cluster) printf(format string, args ...any) {
 	c.outputMu.Lock()
 	defer c.outputMu.Unlock()
 	fmt.Fprintf(c.opt.Out, format+"\n", args...)
 }
 
-// waitForDiscovery waits until everybody has heard everybody, so that no request finds a front without members, or a member that has
-// not heard of the front. It does not wait for ever: the verdict says what is missing.
+// waitForDiscovery waits until all agents know each other, so that no request meets an empty farm
+// or a member that does not yet trust the load balancer. It gives up after a timeout and leaves the
+// diagnosis to checkResult.
 func (c *cluster) waitForDiscovery(ctx context.Context) {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
@@ -78,7 +79,7 @@ func (c *cluster) waitForDiscovery(ctx context.Context) {
 	}
 }
 
-// simulateCrashes kills the mortal origin and brings it back, again and again.
+// simulateCrashes periodically stops and restarts the origin of crashingNode.
 func (c *cluster) simulateCrashes(ctx context.Context) {
 	i := slices.IndexFunc(c.origins, func(t *fakeOrigin) bool { return t.name == crashingNode })
 	wait := firstCrashDelay
@@ -101,7 +102,7 @@ func (c *cluster) simulateCrashes(ctx context.Context) {
 	}
 }
 
-// printProgress prints who served how many, until the context ends.
+// printProgress periodically prints the requests served per member until ctx is done.
 func (c *cluster) printProgress(ctx context.Context) {
 	if c.opt.Rate <= 0 {
 		<-ctx.Done()
@@ -119,7 +120,7 @@ func (c *cluster) printProgress(ctx context.Context) {
 	}
 }
 
-// checkResult says in the end how it went.
+// checkResult prints the totals and returns an error if too few members served requests.
 func (c *cluster) checkResult() error {
 	if c.opt.Rate <= 0 {
 		return nil
@@ -144,7 +145,7 @@ func (c *cluster) checkResult() error {
 	return nil
 }
 
-// servedBy returns what was served by those of these names who served anything.
+// servedBy returns the nonzero counts for the given names.
 func servedBy(served map[string]int, names []string) map[string]int {
 	out := map[string]int{}
 	for _, name := range names {
@@ -155,7 +156,6 @@ func servedBy(served map[string]int, names []string) map[string]int {
 	return out
 }
 
-// nodeNames returns the names of the nodes.
 func nodeNames() (names []string) {
 	for _, spec := range demoNodes {
 		names = append(names, spec.name)

@@ -12,29 +12,29 @@ import (
 	"backhand/gossip/node"
 )
 
-// fakeOrigin is a web server that takes a given time for each request, a few at once, and can be killed. It also stands in for
-// the load figures of the host that it would run on.
+// fakeOrigin is a simulated web server with a fixed service time and a few worker slots. It also
+// supplies the load metrics of its simulated host.
 type fakeOrigin struct {
 	name        string
-	serviceTime time.Duration // for one request on a free slot
-	addr        string        // where it listens; the same each time it comes back
+	serviceTime time.Duration // per request, once it has a slot
+	addr        string        // listen address, kept across restarts
 	slots       chan struct{}
 
 	mu        sync.Mutex
-	server    *http.Server  // nil while it is dead
-	stopped   chan struct{} // closed when it no longer serves
-	inFlight  int           // requests, and slots of chores
-	busy      float64       // slots that are busy, averaged over the last second or so
-	load      float64       // requests in flight, averaged over a few seconds: the toy's load average
+	server    *http.Server  // nil while crashed
+	stopped   chan struct{} // closed when Serve returns
+	inFlight  int           // requests plus slots used by background jobs
+	busy      float64       // busy slots, averaged over busyWindow
+	load      float64       // inFlight, averaged over loadWindow
 	updatedAt time.Time
 }
 
 const (
 	originSlots      = 4
 	originMemory     = 2 << 30
-	memoryPerRequest = 24 << 20 // what a request takes of it
+	memoryPerRequest = 24 << 20
 	busyWindow       = time.Second
-	loadWindow       = 5 * time.Second // a real load average looks back over a minute; a demo is short
+	loadWindow       = 5 * time.Second // shorter than a real load average, to suit a demo
 )
 
 func newFakeOrigin(name string, work time.Duration, ip string) (*fakeOrigin, error) {
@@ -42,7 +42,7 @@ func newFakeOrigin(name string, work time.Duration, ip string) (*fakeOrigin, err
 	return t, t.start()
 }
 
-// start makes the toy answer.
+// start starts the HTTP server.
 func (t *fakeOrigin) start() error {
 	ln, err := net.Listen("tcp", t.addr)
 	if err != nil {
@@ -54,12 +54,12 @@ func (t *fakeOrigin) start() error {
 	t.server, t.stopped = &http.Server{Handler: t, ReadHeaderTimeout: 5 * time.Second}, make(chan struct{})
 	go func(s *http.Server, ended chan struct{}) {
 		defer close(ended)
-		_ = s.Serve(ln) // until die closes it
+		_ = s.Serve(ln) // until crash closes it
 	}(t.server, t.stopped)
 	return nil
 }
 
-// crash closes the port and breaks off what is under way, as a crash would.
+// crash closes the listener and aborts in-flight requests.
 func (t *fakeOrigin) crash() {
 	t.mu.Lock()
 	s, ended := t.server, t.stopped
@@ -71,7 +71,7 @@ func (t *fakeOrigin) crash() {
 	}
 }
 
-// ServeHTTP waits for a slot, works, and says who it was.
+// ServeHTTP waits for a slot and for the service time, then responds with the server's name.
 func (t *fakeOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	t.addInFlight(+1)
 	defer t.addInFlight(-1)
@@ -93,7 +93,7 @@ func (t *fakeOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, "%s served %s for %s\n", t.name, r.URL.Path, r.Header.Get("X-Forwarded-For"))
 }
 
-// occupySlots keeps that many slots busy until the context ends, as a job of the server's own would.
+// occupySlots simulates a background job that uses the given number of slots until ctx is done.
 func (t *fakeOrigin) occupySlots(ctx context.Context, slots int) {
 	t.addInFlight(+slots)
 	defer t.addInFlight(-slots)
@@ -108,7 +108,7 @@ func (t *fakeOrigin) occupySlots(ctx context.Context, slots int) {
 	<-ctx.Done()
 }
 
-// stats returns what the toy would tell of itself: the requests and jobs that it has under way, and its load average.
+// stats returns the number of requests and jobs in flight, and the load average.
 func (t *fakeOrigin) stats(now time.Time) (jobs int, load float64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -123,7 +123,7 @@ func (t *fakeOrigin) addInFlight(by int) {
 	t.inFlight += by
 }
 
-// updateAverages brings the averages up to now.
+// updateAverages advances the moving averages to now.
 func (t *fakeOrigin) updateAverages(now time.Time) {
 	dt := now.Sub(t.updatedAt)
 	t.updatedAt = now
@@ -135,7 +135,7 @@ func (t *fakeOrigin) updateAverages(now time.Time) {
 	t.load = mix(t.load, float64(t.inFlight), loadWindow)
 }
 
-// Sample stands in for the host's figures.
+// Sample returns simulated host metrics.
 func (t *fakeOrigin) Sample(now time.Time) (node.Stats, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

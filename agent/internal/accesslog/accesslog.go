@@ -1,4 +1,4 @@
-// Package accesslog is the part of an agent that writes a line for each request: [log] in the file.
+// Package accesslog implements the agent's access log, configured in [log].
 package accesslog
 
 import (
@@ -14,20 +14,20 @@ import (
 	"backhand/status"
 )
 
-// Log is the access log that the file names, if any.
+// Log is the component that writes the access log, if one is configured.
 type Log struct {
 	component.Base
 	log    *slog.Logger
-	writer atomic.Pointer[writer] // nil: there is none
+	writer atomic.Pointer[writer] // nil if disabled
 }
 
-// New returns one that says to log what goes wrong with it.
+// New returns a Log that reports its own errors to log.
 func New(log *slog.Logger) *Log { return &Log{log: log} }
 
-// Prepare opens another file if that is asked for.
+// Prepare opens a new log file if the settings have changed.
 func (l *Log) Prepare(old, cfg *config.Config) (component.Change, error) {
 	if old != nil && old.Log == cfg.Log {
-		// Whoever has moved the file may tell by a reload, as other servers are told.
+		// As in other servers, a reload reopens a rotated file.
 		return component.Change{Commit: func(*component.Group) { l.Reopen() }}, nil
 	}
 	next := openWriter(cfg.Log, l.log)
@@ -35,25 +35,25 @@ func (l *Log) Prepare(old, cfg *config.Config) (component.Change, error) {
 		before := l.writer.Swap(next)
 		g.Go(next.run)
 		g.Go(func(ctx context.Context) {
-			component.Sleep(ctx, time.Second) // requests that end just now may have it in hand
+			component.Sleep(ctx, time.Second) // finishing requests may still use the old writer
 			before.stop()
 		})
 	}}, nil
 }
 
-// Run has what is queued written at the end.
+// Run waits until ctx is done and then flushes and stops the writer.
 func (l *Log) Run(ctx context.Context) {
 	<-ctx.Done()
 	l.writer.Load().stop()
 }
 
-// Add queues the line of a request that has ended. It keeps nothing of o.
+// Add queues the log line for a finished request. It does not retain o.
 func (l *Log) Add(o *proxy.Outcome) { l.writer.Load().Log(o) }
 
-// Reopen goes on in a new file of the same name: logrotate has moved the old one.
+// Reopen reopens the log file after it has been rotated.
 func (l *Log) Reopen() { l.writer.Load().Reopen() }
 
-// Show tells of lines that were lost, and why they still are.
+// AddStatus reports the number of lost lines and the current write error.
 func (l *Log) AddStatus(info *status.Info, _ time.Time) {
 	w := l.writer.Load()
 	if w == nil {

@@ -8,28 +8,28 @@ import (
 	"backhand/proxy"
 )
 
-// combinedFormatter renders lines in Apache's combined format with six fields behind it: the member, the attempts, the
-// milliseconds until the last byte had been passed on and until the head of the response was there (0.000 if none came),
-// the farm, and in quotes the route:
+// combinedFormatter renders Apache's combined log format followed by six fields: member, attempts,
+// milliseconds to the last byte, milliseconds to the response headers (0.000 if none arrived),
+// farm, and the quoted route. For example, on one line:
 //
-//	192.0.2.7 - - [21/Nov/2026:21:33:45 +0000] "GET /a?b=1 HTTP/1.1" 200 512 "-" "curl/7.88.1" www2 1 12.345 11.200 web "/a"
+//	192.0.2.7 - - [21/Nov/2026:21:33:45 +0000] "GET /a?b=1 HTTP/1.1" 200 512 "-" "curl/7.88.1"
+//	www2 1 12.345 11.200 web "/a"
 //
-// Where a forward was followed, the farm is the one at which it ended, and a complete URL stands for the member. The client is
-// "-" on a Unix socket. The member is "-" if the request was answered here, "self" if by our own origin while that is no member. What is empty
-// is "-". In quotes, what is not printable ASCII is \xHH, and quotes and backslashes have a backslash before them. New
-// fields will stand at the end.
-//
-// The line is in a buffer that the next one is written to.
+// After a fallback, the farm is the final one, and a fallback URL replaces the member. The member
+// is "-" if the agent itself responded, and "self" if the local origin did without being a member.
+// Empty fields, and the client on a Unix socket, are "-". Within quotes, bytes other than printable
+// ASCII are written as \xHH, and quotes and backslashes are escaped with a backslash. New fields
+// must be added at the end.
 type combinedFormatter struct {
 	line []byte
 
-	// The time of the last line as it is written: it changes once a second, and takes longer than all the rest.
+	// The timestamp is cached per second, because formatting it costs more than the rest.
 	second    int64
 	zone      *time.Location
 	timestamp []byte
 }
 
-// render returns the line of one request. It holds until the next call.
+// render returns the line for one request. The result is valid until the next call.
 func (c *combinedFormatter) render(o *proxy.Outcome) []byte {
 	b := c.line[:0]
 	if hasAddress(o) {
@@ -66,10 +66,10 @@ func (c *combinedFormatter) render(o *proxy.Outcome) []byte {
 	return c.line
 }
 
-// hasAddress reports whether the client has one. Those of a Unix socket are 0.0.0.0 to the rest of the agent.
+// hasAddress reports whether the client has an IP address. Unix socket clients appear as 0.0.0.0.
 func hasAddress(o *proxy.Outcome) bool { return o.Client.IsValid() && !o.Client.IsUnspecified() }
 
-// formatTime returns a formatTime as the format has it.
+// formatTime formats t in Apache's log format.
 func (c *combinedFormatter) formatTime(t time.Time) []byte {
 	if s := t.Unix(); s != c.second || t.Location() != c.zone || len(c.timestamp) == 0 {
 		c.second, c.zone = s, t.Location()
@@ -78,7 +78,7 @@ func (c *combinedFormatter) formatTime(t time.Time) []byte {
 	return c.timestamp
 }
 
-// appendRequest appends the request line; "-" if the request was too broken to have one.
+// appendRequest appends the request line, or "-" if it could not be parsed.
 func appendRequest(b []byte, o *proxy.Outcome) []byte {
 	if o.Method == "" {
 		return append(b, '-')
@@ -108,7 +108,8 @@ func appendMillis(b []byte, d time.Duration) []byte {
 	return append(b, '.', byte('0'+us/100), byte('0'+us/10%10), byte('0'+us%10))
 }
 
-// appendField appends what stands in quotes. It is cut, since clients must not make lines of any length.
+// appendField appends the contents of a quoted field, truncated so that clients cannot create
+// arbitrarily long lines.
 func appendField(b []byte, s string) []byte {
 	switch {
 	case s == "":
@@ -119,7 +120,7 @@ func appendField(b []byte, s string) []byte {
 	return appendEscaped(b, s)
 }
 
-// appendEscaped escapes what would end the field or the line, and what is not printable ASCII, as Apache does.
+// appendEscaped escapes quotes, backslashes and anything but printable ASCII, as Apache does.
 func appendEscaped(b []byte, s string) []byte {
 	const hex = "0123456789abcdef"
 	from := 0
@@ -139,14 +140,14 @@ func appendEscaped(b []byte, s string) []byte {
 	return append(b, s[from:]...)
 }
 
-// appendWord appends a name, which may have come in a beat, as one word.
+// appendWord appends an untrusted name, such as one from a beat, as a single unquoted field.
 func appendWord(b []byte, s string) []byte {
 	if s == "" {
 		return append(b, '-')
 	}
 	for _, r := range s[:min(len(s), maxFieldBytes)] {
 		if r <= ' ' || r >= 0x7f || strings.ContainsRune(`"\[]`, r) {
-			r = '_' // it would be read as two words, or as the beginning of what ends elsewhere
+			r = '_' // would split the field or open a quoted one
 		}
 		b = append(b, byte(r))
 	}

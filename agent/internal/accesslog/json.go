@@ -12,22 +12,23 @@ import (
 	"backhand/proxy"
 )
 
-// jsonFormatter renders one JSON object a line, as contrib/docs/logging.md describes it. New keys go to the end.
+// jsonFormatter renders one JSON object per line, as described in contrib/docs/logging.md. New keys
+// must be added at the end.
 type jsonFormatter struct {
 	handler slog.Handler
-	attrs   sync.Pool // of *[jsonAttrs]slog.Attr
+	attrs   sync.Pool // of *[numJSONAttrs]slog.Attr
 }
 
-const numJSONAttrs = 23 // besides the time
+const numJSONAttrs = 23 // excluding the time
 
-// newJSONFormatter returns one that passes its lines to add, which must neither wait nor keep them.
+// newJSONFormatter returns a formatter that passes lines to add. It must not block or retain them.
 func newJSONFormatter(add func(line []byte)) *jsonFormatter {
 	j := &jsonFormatter{handler: slog.NewJSONHandler(&asciiWriter{emit: add}, &slog.HandlerOptions{ReplaceAttr: dropLevelAndMessage})}
 	j.attrs.New = func() any { return new([numJSONAttrs]slog.Attr) }
 	return j
 }
 
-// dropLevelAndMessage drops what log/slog adds to every record: a line about a request has neither a level nor a message.
+// dropLevelAndMessage removes the attributes that log/slog adds to every record.
 func dropLevelAndMessage(_ []string, a slog.Attr) slog.Attr {
 	if a.Key == slog.LevelKey || a.Key == slog.MessageKey {
 		return slog.Attr{}
@@ -35,14 +36,14 @@ func dropLevelAndMessage(_ []string, a slog.Attr) slog.Attr {
 	return a
 }
 
-// log renders the line of one request.
+// log renders and emits the line for one request.
 func (j *jsonFormatter) log(o *proxy.Outcome) {
 	attrs := j.attrs.Get().(*[numJSONAttrs]slog.Attr)
 	*attrs = outcomeAttrs(o)
 	r := slog.NewRecord(o.Start, slog.LevelInfo, "", 0)
-	r.AddAttrs(slog.Attr{Value: slog.GroupValue(attrs[:]...)}) // a group without a name shows as what is in it
-	_ = j.handler.Handle(context.Background(), r)              // an asciiWriter makes no errors
-	clear(attrs[:])                                            // the texts are those of the request's buffers
+	r.AddAttrs(slog.Attr{Value: slog.GroupValue(attrs[:]...)}) // an unnamed group is inlined
+	_ = j.handler.Handle(context.Background(), r)              // asciiWriter never fails
+	clear(attrs[:])                                            // the strings alias request buffers
 	j.attrs.Put(attrs)
 }
 
@@ -84,7 +85,7 @@ func outcomeAttrs(o *proxy.Outcome) [numJSONAttrs]slog.Attr {
 	}
 }
 
-// truncate bounds a text.
+// truncate shortens s to maxFieldBytes plus an ellipsis.
 func truncate(s string) string {
 	if len(s) > maxFieldBytes {
 		return s[:maxFieldBytes] + "..."
@@ -95,21 +96,21 @@ func truncate(s string) string {
 // millis returns a duration in milliseconds with three decimals.
 func millis(d time.Duration) float64 { return float64(max(0, d.Microseconds())) / 1000 }
 
-// asciiWriter passes lines of JSON on in ASCII. JSON lets marks of writing direction and the control characters above
-// U+007F through, and a terminal obeys them.
+// asciiWriter escapes non-ASCII characters in JSON lines. JSON allows bidirectional marks and
+// control characters from U+007F up, which a terminal would interpret.
 type asciiWriter struct {
 	emit func(line []byte)
-	line []byte // log/slog calls Write with a lock held
+	line []byte // scratch buffer; log/slog serializes calls to Write
 }
 
-// Write takes one line.
+// Write emits one line.
 func (w *asciiWriter) Write(line []byte) (int, error) {
 	w.line = appendASCII(w.line[:0], line)
 	w.emit(w.line)
 	return len(line), nil
 }
 
-// appendASCII appends JSON with whatever is not ASCII as \uXXXX. It can only stand in strings.
+// appendASCII appends json with non-ASCII characters, which occur only in strings, as \uXXXX.
 func appendASCII(b, json []byte) []byte {
 	from := 0
 	for i := 0; i < len(json); {

@@ -5,27 +5,28 @@ import (
 	"sync"
 )
 
-// lineQueue holds lines until they are written. The lock is held for the copy of a line, never for a write. In the long
-// run the same two chunks go round and nothing is allocated; only while the disk is slow there are more.
+// lineQueue buffers lines until they are written. The lock is held only to copy a line, never
+// during I/O. In steady state two chunks are recycled without allocation; more are allocated only
+// while the disk is slow.
 type lineQueue struct {
-	full chan struct{} // gets a value when a chunk is full
+	full chan struct{} // signaled when a chunk is full
 
 	mu     sync.Mutex
-	chunks [][]byte // that wait, in order; the last one is being filled
-	spare  [][]byte // written and empty
-	size   int      // bytes that wait or are being written
+	chunks [][]byte // pending, oldest first; the last is being filled
+	spare  [][]byte // empty, for reuse
+	size   int      // bytes pending or being written
 	closed bool
 }
 
 const (
-	maxQueueBytes  = 8 << 20  // that are held at most
-	chunkSize      = 64 << 10 // that are written at once
+	maxQueueBytes  = 8 << 20
+	chunkSize      = 64 << 10 // bytes per write
 	maxSpareChunks = 2
 )
 
 func newLineQueue() lineQueue { return lineQueue{full: make(chan struct{}, 1)} }
 
-// add queues a copy of the line. It returns false if there is no room for it, or the queue is closed.
+// add queues a copy of line. It returns false if the queue is full or closed.
 func (q *lineQueue) add(line []byte) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -45,7 +46,7 @@ func (q *lineQueue) add(line []byte) bool {
 	return true
 }
 
-// newChunk returns an empty newChunk that has room for a line of that length.
+// newChunk returns an empty chunk that can hold a line of the given length.
 func (q *lineQueue) newChunk(line int) []byte {
 	if last := len(q.spare) - 1; last >= 0 && line <= chunkSize {
 		c := q.spare[last]
@@ -58,21 +59,20 @@ func (q *lineQueue) newChunk(line int) []byte {
 func (q *lineQueue) wake() {
 	select {
 	case q.full <- struct{}{}:
-	default: // the writer has not come to it yet
+	default: // already signaled
 	}
 }
 
-// fullChunks returns how many chunks wait that are full.
+// fullChunks returns the number of pending chunks, excluding the one being filled.
 func (q *lineQueue) fullChunks() int { return max(0, q.pendingChunks()-1) }
 
-// pendingChunks returns how many chunks wait.
 func (q *lineQueue) pendingChunks() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return len(q.chunks)
 }
 
-// pop returns the oldest of the chunks that wait; there must be one. It is handed back by done.
+// pop removes and returns the oldest chunk, which must exist. The caller must release it.
 func (q *lineQueue) pop() []byte {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -81,7 +81,7 @@ func (q *lineQueue) pop() []byte {
 	return c
 }
 
-// release takes back a chunk that nobody needs any more.
+// release recycles a chunk that has been written.
 func (q *lineQueue) release(c []byte) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -91,7 +91,7 @@ func (q *lineQueue) release(c []byte) {
 	}
 }
 
-// close makes add take nothing more.
+// close makes add reject further lines.
 func (q *lineQueue) close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -19,35 +19,37 @@ import (
 	"backhand/status"
 )
 
-// writer writes a line for each request that has ended, never two: see combinedLine and jsonLines for what is in it.
+// writer writes exactly one line per finished request; see combinedFormatter and jsonFormatter.
 //
-// The line is made and queued while the request ends, and written by a goroutine of its own, some hundred lines at a time
-// and at least once a second. Nobody waits for the disk: if it is too slow or full, lines are lost and counted, not
-// requests delayed. A line is written whole or lost, so that several agents and logrotate's copies may share a file.
+// Lines are formatted and queued by the request's goroutine, and written in batches by run at least
+// once per second. Requests never wait for the disk: if it is slow or full, lines are dropped and
+// counted. Writes contain only whole lines, so several agents and logrotate's copies can share a
+// file.
 type writer struct {
 	path     string
-	json     *jsonFormatter // nil: combined
-	combined sync.Pool      // of *combinedLine
+	json     *jsonFormatter // nil for the combined format
+	combined sync.Pool      // of *combinedFormatter
 	queue    lineQueue
 	reopen   chan struct{}
 	quit     chan struct{}
 	lost     atomic.Uint64
 	log      *slog.Logger
-	failure  atomic.Pointer[status.Finding] // nil: all is well
+	failure  atomic.Pointer[status.Finding] // nil while writing works
 
-	// Only run uses these.
+	// Used only by run.
 	out         io.WriteCloser
-	partialLine bool // the last line in out has no end, since the disk was full
+	partialLine bool // a short write left the last line unterminated
 }
 
 const (
-	maxFieldBytes  = 4096 // bytes of a text that a line has at most, before it is escaped
+	maxFieldBytes  = 4096 // before escaping
 	flushInterval  = time.Second
-	reopenInterval = 10 * time.Second // a file that could not be opened is tried again
+	reopenInterval = 10 * time.Second // retry interval after a failed open
 )
 
-// openWriter opens the file, or standard output for "-". For "" it returns nil, whose methods do nothing. A file that cannot be
-// opened now is tried again: requests need none.
+// openWriter opens the log file, or standard output for "-". For "" it returns a nil writer, whose
+// methods do nothing. A failed open is retried later rather than reported, since requests can be
+// served without a log.
 func openWriter(cfg config.Log, log *slog.Logger) *writer {
 	if cfg.Access == "" {
 		return nil
@@ -68,10 +70,10 @@ func openWriter(cfg config.Log, log *slog.Logger) *writer {
 	return l
 }
 
-// findingKind is the kind of the findingKind that lines are being lost.
+// findingKind is the kind of the finding about lost log lines.
 const findingKind = "log"
 
-// recordResult takes in how opening or writing went.
+// recordResult sets or clears the finding after an open or write.
 func (l *writer) recordResult(err error) {
 	switch {
 	case err == nil:
@@ -83,13 +85,13 @@ func (l *writer) recordResult(err error) {
 	}
 }
 
-// unopenedFile stands for a file until it can be opened.
+// unopenedFile is a placeholder for a file that could not be opened.
 type unopenedFile struct{ error }
 
-// Write says why it cannot be.
+// Write returns the error from opening the file.
 func (u unopenedFile) Write([]byte) (int, error) { return 0, u.error }
 
-// Close has nothing to close.
+// Close does nothing.
 func (unopenedFile) Close() error { return nil }
 
 func (l *writer) open() (io.WriteCloser, error) {
@@ -99,7 +101,7 @@ func (l *writer) open() (io.WriteCloser, error) {
 	if err := os.MkdirAll(filepath.Dir(l.path), 0o750); err != nil {
 		return nil, err
 	}
-	// Without O_NONBLOCK, a named pipe that nobody reads would hold up the start.
+	// Without O_NONBLOCK, a named pipe without a reader would block startup.
 	return os.OpenFile(l.path, os.O_WRONLY|os.O_CREATE|os.O_APPEND|syscall.O_NONBLOCK, 0o640)
 }
 
@@ -107,18 +109,18 @@ type nopCloser struct{ io.Writer }
 
 func (nopCloser) Close() error { return nil }
 
-// Reopen makes the writer go on in a new file of the same name: logrotate has moved the old one.
+// Reopen asks run to reopen the file after it has been rotated.
 func (l *writer) Reopen() {
 	if l == nil {
 		return
 	}
 	select {
 	case l.reopen <- struct{}{}:
-	default: // one is under way
+	default: // already requested
 	}
 }
 
-// Log queues the line of a request that has ended. It keeps nothing of o.
+// Log queues the line for a finished request. It does not retain o.
 func (l *writer) Log(o *proxy.Outcome) {
 	switch {
 	case l == nil:
@@ -131,14 +133,14 @@ func (l *writer) Log(o *proxy.Outcome) {
 	}
 }
 
-// add queues a copy of a line.
+// add queues a copy of line, or counts it as lost.
 func (l *writer) add(line []byte) {
 	if !l.queue.add(line) {
 		l.lost.Add(1)
 	}
 }
 
-// Lost returns how many lines were not written.
+// Lost returns the number of dropped lines.
 func (l *writer) Lost() uint64 {
 	if l == nil {
 		return 0
@@ -146,7 +148,7 @@ func (l *writer) Lost() uint64 {
 	return l.lost.Load()
 }
 
-// run writes until stop is called, and then what is still queued.
+// run writes queued lines until stop is called, and then flushes the queue.
 func (l *writer) run(context.Context) {
 	if l == nil {
 		return
@@ -177,21 +179,21 @@ func (l *writer) run(context.Context) {
 	}
 }
 
-// close closes the file of a log that never ran.
+// close closes the file of a writer that was never run.
 func (l *writer) close() {
 	if l != nil {
 		_ = l.out.Close()
 	}
 }
 
-// stop makes run write what is queued and end. What is logged later is lost. It may be called once.
+// stop makes run flush and return. Later lines are lost. It may be called only once.
 func (l *writer) stop() {
 	if l != nil {
 		close(l.quit)
 	}
 }
 
-// writeChunks writes that many chunks; those that are added meanwhile must not keep it for ever.
+// writeChunks writes a fixed number of chunks, so that new lines cannot keep it busy forever.
 func (l *writer) writeChunks(chunks int) {
 	for range chunks {
 		c := l.queue.pop()
@@ -200,7 +202,7 @@ func (l *writer) writeChunks(chunks int) {
 	}
 }
 
-// writeLines writes what it can. The lines that did not get out whole are lost.
+// writeLines writes lines and counts those not written completely as lost.
 func (l *writer) writeLines(lines []byte) {
 	written, err := 0, error(nil)
 	if l.partialLine {
@@ -218,7 +220,7 @@ func (l *writer) writeLines(lines []byte) {
 	l.recordResult(err)
 }
 
-// reopenFile goes on in a fresh file. If there can be none, the old one is better than nothing.
+// reopenFile switches to a newly opened file, or keeps the old one if that fails.
 func (l *writer) reopenFile() {
 	out, err := l.open()
 	if err != nil {

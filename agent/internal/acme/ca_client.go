@@ -18,29 +18,29 @@ import (
 	protocol "github.com/mholt/acmez/v3/acme"
 )
 
-// certAuthority is who gives certificates.
+// certAuthority is the interface to a CA.
 type certAuthority interface {
-	// order returns a new key and its chain in PEM.
+	// order returns a new private key and its certificate chain in PEM.
 	order(ctx context.Context, name string, replaces *x509.Certificate) (string, *orderFailure)
 	renewalInfo(ctx context.Context, leaf *x509.Certificate) (renewalWindow, error)
 }
 
-// orderFailure is why there is no certificate.
+// orderFailure describes a failed attempt to obtain a certificate.
 type orderFailure struct {
 	cause, remedy string
-	ordered       bool          // it came to an order, which counts against the authority's limits
-	retryAfter    time.Duration // that the authority asks for
+	ordered       bool          // an order was placed and counts against rate limits
+	retryAfter    time.Duration // delay requested by the CA
 }
 
-// caClient is the authority of the file.
+// caClient implements certAuthority with the configured ACME server.
 type caClient struct{ s *activeSettings }
 
 func newClient(s *activeSettings) certAuthority { return caClient{s} }
 
-// caTransport is the requests of one order, or of one question.
+// caTransport is the HTTP transport for one order or renewal info query.
 type caTransport struct {
 	*http.Transport
-	retryAfter time.Duration // that the last refusal asked for
+	retryAfter time.Duration // from the last 429 or 503 response
 }
 
 func (c caClient) newSession() (*caTransport, *protocol.Client) {
@@ -51,7 +51,7 @@ func (c caClient) newSession() (*caTransport, *protocol.Client) {
 	return v, &protocol.Client{Directory: c.s.Directory, UserAgent: "backhand", HTTPClient: &http.Client{Transport: v, Timeout: 30 * time.Second}}
 }
 
-// RoundTrip bounds answers and notes Retry-After, neither of which the library does.
+// RoundTrip limits the response size and records Retry-After; the ACME library does neither.
 func (v *caTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	res, err := v.Transport.RoundTrip(req)
 	if err != nil {
@@ -69,7 +69,7 @@ func (v *caTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	return res, nil
 }
 
-// noopSolver is a challenge for which nothing has to be done, see Manager.Challenge.
+// noopSolver is an http-01 solver that needs no setup, because Manager.Challenge is stateless.
 type noopSolver struct{ presented bool }
 
 func (a *noopSolver) Present(context.Context, protocol.Challenge) error {
@@ -85,7 +85,7 @@ func (c caClient) order(ctx context.Context, name string, replaces *x509.Certifi
 	if c.s.Email != "" {
 		account.Contact = []string{"mailto:" + c.s.Email}
 	}
-	account, err := api.NewAccount(ctx, account) // or the one that this key has
+	account, err := api.NewAccount(ctx, account) // returns the existing account for a known key
 	if err != nil {
 		return "", describeFailure(err, orderFailure{retryAfter: v.retryAfter})
 	}
@@ -95,7 +95,7 @@ func (c caClient) order(ctx context.Context, name string, replaces *x509.Certifi
 	var challenge noopSolver
 	text, err := obtainCertificate(ctx, api, account, &challenge, name, replaces)
 	if p, refused := errors.AsType[protocol.Problem](err); refused && replaces != nil && !challenge.presented && p.Type != protocol.ProblemTypeRateLimited {
-		// The old one may be another account's: the secret was changed.
+		// If the secret was changed, the old certificate belongs to another account.
 		text, err = obtainCertificate(ctx, api, account, &challenge, name, nil)
 	}
 	if err != nil {
@@ -133,7 +133,7 @@ func obtainCertificate(ctx context.Context, api *protocol.Client, account protoc
 	return string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})) + string(chains[0].ChainPEM), nil
 }
 
-// remedies are by the types of RFC 8555, section 6.7.
+// remedies maps the error types of RFC 8555, section 6.7, to advice for the operator.
 var remedies = map[string]string{
 	protocol.ProblemTypeDNS:                     "point the name at the load balancers in public DNS, then reload",
 	protocol.ProblemTypeConnection:              "open port 80 on every address of the name, remove dead load balancers from DNS, then reload",
@@ -145,7 +145,7 @@ var remedies = map[string]string{
 	protocol.ProblemTypeExternalAccountRequired: "set acme.directory to a CA that does not require external account binding",
 }
 
-// describeFailure puts an error of the library into words for the operator.
+// describeFailure fills in the cause and remedy of f from an error of the ACME library.
 func describeFailure(err error, f orderFailure) *orderFailure {
 	f.cause, f.remedy = err.Error(), "if this persists, check that acme.directory is correct and "+
 		"reachable from this host"
@@ -159,7 +159,7 @@ func describeFailure(err error, f orderFailure) *orderFailure {
 		f.remedy = "set acme.ca to the root certificate of the ACME server, " +
 			"or install the ca-certificates package"
 	}
-	f.cause = strings.ReplaceAll(f.cause, ";", ",") // which stands before the remedy
+	f.cause = strings.ReplaceAll(f.cause, ";", ",") // ";" separates cause and remedy
 	return &f
 }
 

@@ -1,21 +1,27 @@
-// Package acme gets certificates from an authority (RFC 8555), renews them, and shares them among the fronts of a cluster.
-// There is no central part, and a front that is alone runs the same code with nobody to ask.
+// Package acme obtains and renews certificates from a CA (RFC 8555) and shares them among the load
+// balancers of a cluster. There is no coordinator; a single load balancer runs the same code
+// without peers.
 //
-//	manager.go    what the agent sees: settings in; certificates, answers to challenges and reports out
-//	secret.go     the account's key and the key that seals, both derived from one secret
-//	record.go     what is known of one name, and which of two such records wins; store.go: the same on the disk
-//	order.go      whose turn it is, and how long is waited after a failure; advice.go: when the authority wants a renewal
-//	share.go      the exchange of records with other fronts
-//	authority.go  the protocol, by a library
+//	manager.go       the API for the agent: settings, certificates, challenges and reports
+//	keys.go          the account key and the encryption key, both derived from one secret
+//	record.go        the state of one name, and which of two records wins
+//	store.go         records on disk
+//	order.go         which node orders, and backoff after failures
+//	renewal_info.go  the CA's suggested renewal time
+//	replication.go   exchange of records with peers
+//	ca_client.go     the ACME protocol, through a library
 //
-// # Decisions
+// # Design
 //
-//   - The account is derived, not stored: fronts that have never met have the same one. So each answers a challenge
-//     (http-01) by itself, and no token travels. With tokens that are passed round, orders fail during a partition.
-//   - One certificate a name, so that a name that does not lead here any more costs only itself.
-//   - Of two certificates the one wins that begins later, whoever ordered it.
-//   - The front with the lowest id orders. After a failure it is the next one's turn, since the fault may be the host's. Each
-//     other front would order half a minute later than the one before it, so that none depends on another.
-//   - The time of the next try is written and told before an order: a loop of crashes waits, and so does who takes over.
-//   - Between fronts spans of time travel, never readings of a clock.
+//   - The account key is derived, not stored, so all load balancers have the same one without
+//     communicating. Each can answer an http-01 challenge by itself. Distributing tokens instead
+//     would make orders fail during a partition.
+//   - Each name has its own certificate, so a name that points elsewhere does not affect others.
+//   - Of two certificates, the one with the later NotBefore wins, whichever node ordered it.
+//   - The node with the lowest ID orders. After a failure the next node does, since the fault may
+//     be local. Each further node waits 30 s longer than the previous one before ordering, so no
+//     node depends on another.
+//   - The time of the next attempt is saved and replicated before ordering, so that a crash loop,
+//     or a node that takes over, still backs off.
+//   - Nodes exchange durations, never clock readings.
 package acme

@@ -9,10 +9,11 @@ import (
 	"fmt"
 )
 
-// derivedKeys are what is derived from the secret for one authority, by HKDF-SHA256 with the URL of its directory as salt.
+// derivedKeys holds the keys for one CA, derived from the secret by HKDF-SHA256 with the directory
+// URL as salt.
 type derivedKeys struct {
 	account       *ecdsa.PrivateKey
-	thumbprint    string // of the account's key, RFC 7638
+	thumbprint    string // of the account key (RFC 7638)
 	encryptionKey []byte
 }
 
@@ -26,7 +27,7 @@ func deriveKeys(secret []byte, directory string) (_ *derivedKeys, err error) {
 		if err != nil {
 			return nil, err
 		}
-		k.account, _ = ecdsa.ParseRawPrivateKey(elliptic.P256(), raw) // one number in 2^32 is no key
+		k.account, _ = ecdsa.ParseRawPrivateKey(elliptic.P256(), raw) // invalid once in 2^32
 	}
 	point, err := k.account.PublicKey.Bytes()
 	if err != nil {

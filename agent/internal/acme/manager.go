@@ -18,56 +18,56 @@ import (
 	"backhand/status"
 )
 
-// Config is what a manager keeps for life.
+// Config holds the settings that are fixed for a Manager's lifetime.
 type Config struct {
 	Self node.ID
-	Dir  string // in which records are kept; "": nowhere
+	Dir  string // directory for records; empty disables storage
 	Log  *slog.Logger
-	// Peers returns the other nodes that are there and get certificates; none while there is no channel.
+	// Peers returns the other live nodes that order certificates, or nil without a channel.
 	Peers func() []*node.Node
-	// Send takes a message to Manager.Answer of another front, and returns its answer.
+	// Send delivers a message to a peer's Manager.HandleSync and returns the response.
 	Send func(ctx context.Context, to *node.Node, message []byte) ([]byte, error)
 }
 
-// Settings are what the file says. With the zero value nothing is done.
+// Settings holds the reloadable settings. The zero value disables the Manager.
 type Settings struct {
-	Names          []string // host names in lower case
+	Names          []string // lowercase host names
 	Directory      string
 	Email          string
-	Roots          *x509.CertPool // that sign the authority's own certificate; nil: the system's
-	Secret         []byte         // nil: this front has one of its own, and shares nothing
-	ServeOnly      bool           // what is there is served, and no more is done
+	Roots          *x509.CertPool // roots for the CA's own TLS; nil for the system's
+	Secret         []byte         // nil: use a local secret and share nothing
+	ServeOnly      bool           // serve stored certificates but order none
 	Node           string         // this node's name
-	DiscoveryDelay time.Duration  // in which all other fronts are heard
+	DiscoveryDelay time.Duration  // time needed to discover all peers
 }
 
-// activeSettings are those in force. They do not change.
+// activeSettings is an immutable copy of the current Settings with derived values.
 type activeSettings struct {
 	Settings
-	keys      *derivedKeys // nil: nothing is ordered
+	keys      *derivedKeys // nil if ordering is disabled
 	authority certAuthority
 	wanted    map[string]bool
 }
 
 func (s *activeSettings) sharingEnabled() bool { return s.keys != nil && s.Secret != nil }
 
-// Manager has the automatic certificates of one front. Any number of goroutines may use it.
+// Manager manages the ACME certificates of one load balancer. It is safe for concurrent use.
 type Manager struct {
 	cfg          Config
 	newCA        func(*activeSettings) certAuthority
 	pollInterval time.Duration
 	settings     atomic.Pointer[activeSettings]
-	served       sync.Map      // *tls.Certificate by name: handshakes do not wait for the disk
-	syncWanted   chan struct{} // an exchange is due
-	syncSlots    chan struct{} // one for each exchange under way
+	served       sync.Map      // name to *tls.Certificate; lets handshakes avoid mu
+	syncWanted   chan struct{} // signals that a sync is due
+	syncSlots    chan struct{} // semaphore for concurrent syncs
 
 	mu          sync.Mutex
 	records     map[string]*record
 	peers       map[node.ID]*peer
-	localSecret []byte // see ownSecret
+	localSecret []byte // see loadLocalSecret
 }
 
-// New returns a manager that has no names yet.
+// New returns a Manager without names.
 func New(cfg Config) *Manager {
 	m := &Manager{
 		cfg: cfg, newCA: newClient, pollInterval: time.Second / 2, syncWanted: make(chan struct{}, 1), syncSlots: make(chan struct{}, maxConcurrentSyncs),
@@ -77,8 +77,8 @@ func New(cfg Config) *Manager {
 	return m
 }
 
-// Configure takes over what the file says. What is on the disk is served when it returns. Orders that have failed are tried again as
-// soon as the limits allow: somebody may have mended the cause.
+// Configure applies new settings. When it returns, stored certificates are being served. Failed
+// orders are retried as soon as rate limits allow, since the cause may have been fixed.
 func (m *Manager) Configure(to Settings) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -111,7 +111,7 @@ func (m *Manager) Configure(to Settings) {
 	}
 	for name := range m.records {
 		if !s.wanted[name] {
-			delete(m.records, name) // its file stays: a name that comes back needs no order
+			delete(m.records, name) // its file stays, in case the name returns
 			m.served.Delete(name)
 		}
 	}
@@ -119,7 +119,7 @@ func (m *Manager) Configure(to Settings) {
 	m.scheduleSyncAll()
 }
 
-// Run orders, renews and shares until the context ends.
+// Run orders, renews and shares certificates until ctx is done.
 func (m *Manager) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	every := func(also <-chan struct{}, do func(context.Context)) {
@@ -141,7 +141,8 @@ func (m *Manager) Run(ctx context.Context) {
 	wg.Wait()
 }
 
-// Certificate returns the one for a name in lower case, or nil. For "" it is that of the first name that has one.
+// Certificate returns the certificate for a lowercase name, or nil. For "" it returns that of the
+// first name that has one.
 func (m *Manager) Certificate(name string) *tls.Certificate {
 	names := []string{name}
 	if name == "" {
@@ -155,10 +156,11 @@ func (m *Manager) Certificate(name string) *tls.Certificate {
 	return nil
 }
 
-// tokenPattern is base64url of at least 128 bits (RFC 8555, section 8.3). Nothing else is sent back to who asks.
+// tokenPattern matches base64url of at least 128 bits (RFC 8555, section 8.3). Only such tokens are
+// echoed to clients.
 var tokenPattern = regexp.MustCompile(`^[A-Za-z0-9_-]{22,256}$`)
 
-// Challenge returns the answer to the authority's question for a host; "" if that is not ours to give.
+// Challenge returns the http-01 key authorization, or "" for an unmanaged host or invalid token.
 func (m *Manager) Challenge(host, token string) string {
 	if s := m.settings.Load(); s.keys != nil && s.wanted[host] && tokenPattern.MatchString(token) {
 		return token + "." + s.keys.thumbprint
@@ -166,19 +168,19 @@ func (m *Manager) Challenge(host, token string) string {
 	return ""
 }
 
-// SharingEnabled reports whether this front exchanges certificates with others.
+// SharingEnabled reports whether this node exchanges certificates with peers.
 func (m *Manager) SharingEnabled() bool { return m.settings.Load().sharingEnabled() }
 
-// State is how it stands with one name. OrderedBy and Trouble are not trusted.
+// State is the certificate status of one name. OrderedBy and LastError are untrusted.
 type State struct {
 	Name      string
-	NotAfter  time.Time // zero: there is no certificate
-	NextOrder time.Time // of the next order
+	NotAfter  time.Time // zero if there is no certificate
+	NextOrder time.Time
 	OrderedBy string
-	LastError string // why the last order failed, and what to do
+	LastError string // cause and remedy of the last failed order
 }
 
-// Failure splits Trouble into the cause and the remedy. Stored records and other agents carry the
+// Failure splits LastError into the cause and the remedy. Stored records and other agents carry the
 // two in one string, separated by the first "; ".
 func (s State) Failure() (cause, remedy string) {
 	cause, remedy, _ = strings.Cut(s.LastError, "; ")
@@ -188,7 +190,7 @@ func (s State) Failure() (cause, remedy string) {
 // FindingKind is the kind of findings about certificates.
 const FindingKind = "certificate"
 
-// Report returns how it stands with each name, and what else is wrong: sentences with their remedy, not trusted.
+// Report returns each name's state, and findings about storage and sharing. Texts are untrusted.
 func (m *Manager) Report() (states []State, problems []status.Finding) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -218,7 +220,7 @@ func (m *Manager) Report() (states []State, problems []status.Finding) {
 	return states, problems
 }
 
-// installCertificate serves another certificate from now on. Called with mu held.
+// installCertificate stores c and starts serving it. m.mu must be held.
 func (m *Manager) installCertificate(name string, r *record, c *certificate, t orderAttempts) {
 	*r = record{cert: c, attempts: t}
 	m.save(name, r)

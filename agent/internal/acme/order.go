@@ -10,21 +10,23 @@ import (
 	"time"
 )
 
-// Let's Encrypt allows 5 failed validations a name and hour, and 5 certificates for the same names in 7 days.
+// Let's Encrypt allows 5 failed validations per name and hour, and 5 certificates for the same
+// names in 7 days.
 const (
 	maxOrdersPerHour      = 4
-	duplicateCertInterval = 36 * time.Hour // and a little
+	duplicateCertInterval = 36 * time.Hour // just over a fifth of a week
 
-	orderTimeout          = 2 * time.Minute  // for one order
-	staggerDelay          = 30 * time.Second // by which a front waits longer than the one before it
-	maxUnreachableBackoff = 15 * time.Minute // at most, after a try in which it did not come to an order
+	orderTimeout          = 2 * time.Minute
+	staggerDelay          = 30 * time.Second // extra wait per position in the queue
+	maxUnreachableBackoff = 15 * time.Minute // after an attempt that placed no order
 	maxBackoff            = 7 * 24 * time.Hour
 )
 
-// backoffSchedule are those after the first failure, the second, and so on.
+// backoffSchedule holds the delays after the first failure, the second, and so on.
 var backoffSchedule = [...]time.Duration{time.Minute, 4 * time.Minute, 15 * time.Minute, 45 * time.Minute, 2 * time.Hour, 6 * time.Hour}
 
-// backoff returns how long it is until the next try. A certificate that lives for days gets eight in the last third of its life.
+// backoff returns the delay until the next attempt. It is capped so that a short-lived certificate
+// gets eight attempts in the last third of its lifetime.
 func (r *record) backoff() time.Duration {
 	d := backoffSchedule[min(max(r.attempts.Failures, 1), len(backoffSchedule))-1]
 	if r.cert != nil {
@@ -33,7 +35,7 @@ func (r *record) backoff() time.Duration {
 	return d
 }
 
-// nextOrderTime returns from when on an order is wanted and allowed.
+// nextOrderTime returns the earliest time at which an order is both needed and allowed.
 func (r *record) nextOrderTime(directory string) time.Time {
 	at := r.renewalTime(directory)
 	if !r.retryNow || r.attempts.MustWait {
@@ -45,7 +47,7 @@ func (r *record) nextOrderTime(directory string) time.Time {
 	return at
 }
 
-// orderAll orders, one after the other, what is due and ours to order.
+// orderAll sequentially places the orders that are due and this node's turn.
 func (m *Manager) orderAll(ctx context.Context) {
 	for _, name := range m.settings.Load().Names {
 		if ctx.Err() != nil {
@@ -57,7 +59,7 @@ func (m *Manager) orderAll(ctx context.Context) {
 	}
 }
 
-// orderClaim is an order that this front has taken upon itself.
+// orderClaim is an order that this node has committed to placing.
 type orderClaim struct {
 	name         string
 	settings     *activeSettings
@@ -67,7 +69,8 @@ type orderClaim struct {
 	attempts     orderAttempts
 }
 
-// claimOrder counts an order as failed before it is made, if it is due and our turn. Else it returns nil.
+// claimOrder returns a claim if an order is due and it is this node's turn, or else nil. It records
+// the attempt as failed in advance.
 func (m *Manager) claimOrder(name string) *orderClaim {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -81,7 +84,7 @@ func (m *Manager) claimOrder(name string) *orderClaim {
 	}
 	if r.dueSince.IsZero() {
 		r.dueSince = now
-		m.scheduleSyncAll() // somebody may have it already
+		m.scheduleSyncAll() // a peer may already have the certificate
 	}
 	if s.sharingEnabled() && now.Sub(r.dueSince) < s.DiscoveryDelay+staggerDelay*time.Duration(m.queuePosition(name, r)) {
 		return nil
@@ -96,13 +99,13 @@ func (m *Manager) claimOrder(name string) *orderClaim {
 	return c
 }
 
-// queuePosition returns how many fronts go before this one. Called with mu held.
+// queuePosition returns how many nodes get to order before this one. m.mu must be held.
 func (m *Manager) queuePosition(name string, r *record) int {
 	all, lower, unknownPeer := 1, 0, 0
 	for id, f := range m.peers {
 		switch {
 		case f.err != nil || f.wantedNames == nil:
-			unknownPeer = 1 // it may have what we are about to order
+			unknownPeer = 1 // this peer may already have the certificate
 		case f.wantedNames[name]:
 			all++
 			if bytes.Compare(id[:], m.cfg.Self[:]) < 0 {
@@ -111,12 +114,12 @@ func (m *Manager) queuePosition(name string, r *record) int {
 		}
 	}
 	if r.retryNow {
-		return 0 // somebody is looking at this host
+		return 0 // an operator has just reloaded this node
 	}
 	return (lower+all-r.attempts.Failures%all)%all + unknownPeer
 }
 
-// publishAttempts makes tries the newest ones, on the disk and soon for all. Called with mu held.
+// publishAttempts makes t the newest version, and saves and replicates it. m.mu must be held.
 func (m *Manager) publishAttempts(name string, r *record, t orderAttempts) {
 	t.Count, t.By = r.attempts.Count+1, m.cfg.Self.String()
 	r.attempts, r.dueSince, r.retryNow = t, time.Time{}, false
@@ -124,7 +127,7 @@ func (m *Manager) publishAttempts(name string, r *record, t orderAttempts) {
 	m.scheduleSyncAll()
 }
 
-// claimIsCurrent reports whether nobody else has claimed the order, or made it needless. Called with mu held.
+// claimIsCurrent reports whether no peer has since claimed or filled the order. m.mu must be held.
 func (m *Manager) claimIsCurrent(c *orderClaim) bool {
 	return m.records[c.name] == c.record && c.record.cert == c.oldCert && c.record.attempts.compare(c.attempts) == 0
 }
@@ -165,10 +168,10 @@ func (m *Manager) order(ctx context.Context, c *orderClaim) {
 	}
 }
 
-// recordSuccess takes a certificate that we have ordered. Called with mu held.
+// recordSuccess installs a certificate that this node ordered. m.mu must be held.
 func (m *Manager) recordSuccess(c *orderClaim, cert *certificate) {
 	if cert.version.compare(c.record.version(), m.settings.Load().Directory) <= 0 {
-		if m.claimIsCurrent(c) { // some authorities let all certificates of a day begin at midnight
+		if m.claimIsCurrent(c) { // some CAs backdate NotBefore to midnight
 			m.recordFailure(c, &orderFailure{
 				cause:  "the new certificate's start date is not later than the old one's",
 				remedy: "the agent will retry", ordered: true, retryAfter: min(cert.lifetime()/24, duplicateCertInterval),
@@ -176,7 +179,7 @@ func (m *Manager) recordSuccess(c *orderClaim, cert *certificate) {
 		}
 		return
 	}
-	// Whatever a clock or the authority says, no loop of orders comes of it.
+	// Enforce a delay, so that a wrong clock or CA cannot cause a loop of orders.
 	now := time.Now()
 	t := orderAttempts{Count: 1, By: m.cfg.Self.String(), Next: now.Add(cert.lifetime() / 1000), MustWait: true}
 	if now.After(cert.lastFractionStart(3)) {
@@ -188,7 +191,7 @@ func (m *Manager) recordSuccess(c *orderClaim, cert *certificate) {
 	m.scheduleSyncAll()
 }
 
-// recordFailure says when the next try is. Called with mu held.
+// recordFailure records f and schedules the next attempt. m.mu must be held.
 func (m *Manager) recordFailure(c *orderClaim, f *orderFailure) {
 	t, wait := c.attempts, c.record.backoff()
 	if !f.ordered {

@@ -12,45 +12,46 @@ import (
 )
 
 const (
-	maxPEM       = 32 << 10 // bytes of a key and its chain
-	maxTextBytes = 600      // bytes of what an authority, or another front, says
+	maxPEM       = 32 << 10 // bytes in a key and its chain
+	maxTextBytes = 600      // for text from a CA or peer
 )
 
-// record is what is known of one name.
+// record is the state of one name.
 type record struct {
-	cert     *certificate  // nil: none yet
-	attempts orderAttempts // to get the next one
+	cert     *certificate  // nil until one is obtained
+	attempts orderAttempts // for the next certificate
 
-	// What is this front's alone.
-	dueSince         time.Time // since when an order is due; zero: it is not
-	retryNow         bool      // the file was read again since the last failure
-	suggestedRenewal time.Time // when the authority wants it renewed; zero: not known
-	nextInfoQuery    time.Time // when it is asked for that again
-	saveErr          error     // why it is not on the disk
+	// Local state, not replicated.
+	dueSince         time.Time // zero if no order is due
+	retryNow         bool      // the configuration was reloaded since the last failure
+	suggestedRenewal time.Time // from the CA; zero if unknown
+	nextInfoQuery    time.Time // when to query the renewal info again
+	saveErr          error     // from the last save
 }
 
-// certificate does not change.
+// certificate is an immutable parsed certificate with its key.
 type certificate struct {
 	pemBundle
 	pair    tls.Certificate
 	version certVersion
 }
 
-// pemBundle is a certificate as it travels and is kept.
+// pemBundle is a certificate as it is stored and replicated.
 type pemBundle struct {
 	PEM       string `json:"pem"` // key and chain
 	OrderedBy string `json:"ordered_by"`
 	Directory string `json:"directory"`
 }
 
-// certVersion tells certificates apart. The zero value is that of none.
+// certVersion identifies and orders certificates. The zero value means no certificate.
 type certVersion struct {
 	Directory string `json:"directory"`
-	NotBefore int64  `json:"begins"` // as the certificate says
+	NotBefore int64  `json:"begins"` // Unix time
 	Hash      string `json:"hash"`
 }
 
-// compare is positive if v wins: one of the authority that the file names goes first, then the younger one.
+// compare returns a positive number if v wins over o. A certificate from the configured directory
+// wins, and then the newer one.
 func (v certVersion) compare(o certVersion, directory string) int {
 	named := func(v certVersion) int {
 		if v.Directory == directory {
@@ -84,7 +85,7 @@ func (c *certificate) lifetime() time.Duration {
 	return c.pair.Leaf.NotAfter.Sub(c.pair.Leaf.NotBefore)
 }
 
-// lastFractionStart returns when the last n-th of its life begins.
+// lastFractionStart returns when the last 1/n of the certificate's lifetime begins.
 func (c *certificate) lastFractionStart(n time.Duration) time.Time {
 	return c.pair.Leaf.NotAfter.Add(-c.lifetime() / n)
 }
@@ -96,27 +97,28 @@ func (r *record) version() certVersion {
 	return r.cert.version
 }
 
-// renewalTime returns from when on another certificate is wanted.
+// renewalTime returns when a new certificate is needed.
 func (r *record) renewalTime(directory string) time.Time {
 	switch {
 	case r.cert == nil || r.cert.Directory != directory:
 		return time.Time{}
 	case r.suggestedRenewal.IsZero():
 		return r.cert.lastFractionStart(3)
-	case r.suggestedRenewal.After(r.cert.lastFractionStart(6)): // there must be time to fail
+	case r.suggestedRenewal.After(r.cert.lastFractionStart(6)): // leave time for retries
 		return r.cert.lastFractionStart(6)
 	}
 	return r.suggestedRenewal
 }
 
-// orderAttempts is what was done to get the next certificate. Of two for the same certificate, that with the higher count wins.
+// orderAttempts tracks the attempts to obtain the next certificate. Of two values for the same
+// certificate, the higher Count wins.
 type orderAttempts struct {
 	Count     uint64      `json:"count"`
-	By        string      `json:"by"` // id of who has counted last
+	By        string      `json:"by"` // ID of the node that last raised Count
 	Failures  int         `json:"fails"`
-	Orders    []time.Time `json:"orders"` // the last ones that the authority may have counted against us, the oldest first
+	Orders    []time.Time `json:"orders"` // recent rate-limited orders, oldest first
 	Next      time.Time   `json:"next"`
-	MustWait  bool        `json:"firm"` // no reload shortens the wait
+	MustWait  bool        `json:"firm"` // a reload does not shorten the backoff
 	LastError string      `json:"trouble"`
 }
 
@@ -124,10 +126,11 @@ func (t orderAttempts) compare(o orderAttempts) int {
 	return cmp.Or(cmp.Compare(t.Count, o.Count), cmp.Compare(o.By, t.By))
 }
 
-// wireEpoch is what stands for now in times that travel: so they are spans.
+// wireEpoch stands for the current time in messages, which turns their times into durations.
 var wireEpoch = time.Unix(0, 0).UTC()
 
-// rebase returns them as they are by a clock that reads to when theirs reads from, and within bounds.
+// rebase translates the times in t from a clock that reads from to one that reads to, and clamps
+// all fields to valid ranges.
 func (t orderAttempts) rebase(from, to time.Time) orderAttempts {
 	t.Next = to.Add(min(max(t.Next.Sub(from), 0), maxBackoff))
 	t.Orders = slices.Clone(t.Orders[max(len(t.Orders)-maxOrdersPerHour, 0):])

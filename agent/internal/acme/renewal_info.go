@@ -7,13 +7,14 @@ import (
 	"time"
 )
 
-// renewalWindow is when an authority wants a certificate renewed (RFC 9773): early, if it is about to revoke it.
+// renewalWindow is the CA's suggested renewal period (RFC 9773). It moves earlier if the CA is
+// about to revoke the certificate.
 type renewalWindow struct {
 	from, until time.Time
-	retryAfter  time.Duration // after which it is to be asked again; 0: it does not say
+	retryAfter  time.Duration // until the next query; 0 if unspecified
 }
 
-// refreshRenewalInfo asks for those certificates for which it is time. Without an answer the last one holds.
+// refreshRenewalInfo queries the renewal windows that are due. On error the previous one is kept.
 func (m *Manager) refreshRenewalInfo(ctx context.Context) {
 	s := m.settings.Load()
 	for _, name := range s.Names {
@@ -32,7 +33,8 @@ func (m *Manager) refreshRenewalInfo(ctx context.Context) {
 		if r.cert == cert {
 			again := cmp.Or(a.retryAfter, min(6*time.Hour, cert.lifetime()/24))
 			r.nextInfoQuery = time.Now().Add(min(max(again, min(time.Minute, cert.lifetime()/1000)), 24*time.Hour))
-			if err == nil { // any time within the window, but the same one at all fronts
+			// Pick a point in the window that is the same on all nodes.
+			if err == nil {
 				r.suggestedRenewal = a.from.Add(a.until.Sub(a.from) / 1024 * time.Duration(crc32.ChecksumIEEE(cert.pair.Leaf.Raw)%1024))
 			}
 		}

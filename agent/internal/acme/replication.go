@@ -12,33 +12,33 @@ import (
 )
 
 const (
-	syncInterval       = 10 * time.Minute // with a front for which there is no news
-	maxConcurrentSyncs = 16               // fronts
-	maxSyncCertBytes   = 1 << 20          // of certificates in one answer; the others come with the next
+	syncInterval       = 10 * time.Minute // when nothing has changed
+	maxConcurrentSyncs = 16
+	maxSyncCertBytes   = 1 << 20 // per response; the rest follow in the next
 )
 
-// peer is another one that is there.
+// peer is another live load balancer.
 type peer struct {
 	node         *node.Node
-	wantedNames  map[string]bool // names, as of its last answer; nil: there was none yet
-	nextSync     time.Time       // of the next exchange
-	err          error           // of the last one
-	failingSince time.Time       // since when
-	syncing      bool            // share has an exchange under way
-	ctx          context.Context // ends when it is gone: nobody waits for it then
+	wantedNames  map[string]bool // as of its last response; nil before the first
+	nextSync     time.Time
+	err          error // from the last sync
+	failingSince time.Time
+	syncing      bool            // set by startDueSyncs
+	ctx          context.Context // canceled when the peer leaves
 	cancel       context.CancelFunc
 }
 
-// syncList is what one front tells another: an entry for each name that it wants.
+// syncList is the sync message. It has an entry for each name that the sender manages.
 type syncList map[string]syncEntry
 
 type syncEntry struct {
 	Version     certVersion   `json:"version"`
 	Attempts    orderAttempts `json:"tries"`
-	Certificate *pemBundle    `json:"certificate,omitempty"` // in an answer to who has an older one
+	Certificate *pemBundle    `json:"certificate,omitempty"` // in responses, if newer
 }
 
-// scheduleSyncAll has records exchanged soon with all fronts that answer. Called with mu held.
+// scheduleSyncAll schedules a sync with every responsive peer. m.mu must be held.
 func (m *Manager) scheduleSyncAll() {
 	for _, f := range m.peers {
 		if f.err == nil {
@@ -51,12 +51,12 @@ func (m *Manager) scheduleSync(f *peer) {
 	f.nextSync = time.Time{}
 	select {
 	case m.syncWanted <- struct{}{}:
-	default: // it is due anyway
+	default: // already signaled
 	}
 }
 
-// startDueSyncs looks who is there, and begins an exchange with the fronts that have come, that there is news for or from, or whose
-// time it is. One that does not answer holds up no other.
+// startDueSyncs refreshes the peer list and starts a sync with each peer that is new, has changes
+// pending, or is due. Syncs run concurrently, so an unresponsive peer blocks no other.
 func (m *Manager) startDueSyncs(ctx context.Context, wg *sync.WaitGroup) {
 	var nodes []*node.Node
 	if m.SharingEnabled() {
@@ -92,7 +92,7 @@ func (m *Manager) startDueSyncs(ctx context.Context, wg *sync.WaitGroup) {
 	m.peers = live
 }
 
-// syncAll returns when the fronts that answer know what we know, and we what they know.
+// syncAll syncs with every responsive peer and waits for completion.
 func (m *Manager) syncAll() {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -105,7 +105,8 @@ func (m *Manager) syncAll() {
 	}
 }
 
-// syncPeer tells a front what we have, and takes what it has that is newer. For what is newer here it asks in its turn.
+// syncPeer sends the local versions to a peer and merges its newer records. The peer fetches newer
+// local certificates in a sync of its own.
 func (m *Manager) syncPeer(f *peer) {
 	m.syncSlots <- struct{}{}
 	defer func() { <-m.syncSlots }()
@@ -150,10 +151,10 @@ func (m *Manager) sendRecords(ctx context.Context, s *activeSettings, to *node.N
 	return s.keys.openList(response, channel.ResponseContext(message))
 }
 
-// ErrNotShared is the answer of a front that has nothing to share.
+// ErrNotShared is returned by a node on which sharing is disabled.
 var ErrNotShared = errors.New("the node has no acme.secret: give all load balancers the same secret")
 
-// HandleSync answers what another front has sent by Config.Ask.
+// HandleSync responds to a message that a peer sent through Config.Send.
 func (m *Manager) HandleSync(from *node.Node, message []byte) ([]byte, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -172,7 +173,8 @@ func (m *Manager) HandleSync(from *node.Node, message []byte) ([]byte, error) {
 	return s.keys.sealList(m.exportRecords(theirs), channel.ResponseContext(message))
 }
 
-// exportRecords returns ours, with the certificates that are newer than theirs. Called with mu held.
+// exportRecords lists the local records, including the certificates that are newer than those in
+// theirs. m.mu must be held.
 func (m *Manager) exportRecords(theirs syncList) syncList {
 	ours, budget, now := syncList{}, maxSyncCertBytes, time.Now()
 	for name, r := range m.records {
@@ -186,8 +188,9 @@ func (m *Manager) exportRecords(theirs syncList) syncList {
 	return ours
 }
 
-// mergeRecords takes what is newer of the names that our own file has. It reports whether a certificate was among it, and whether they
-// have one that we still lack. Called with mu held.
+// mergeRecords adopts newer records for the locally configured names. It reports whether it
+// installed a certificate, and whether the peer has a newer one that it did not send. m.mu must be
+// held.
 func (m *Manager) mergeRecords(theirs syncList) (installed, behind bool) {
 	for name, e := range theirs {
 		r := m.records[name]
@@ -200,7 +203,8 @@ func (m *Manager) mergeRecords(theirs syncList) (installed, behind bool) {
 			r.attempts, r.retryNow, r.dueSince = t, false, time.Time{}
 			m.save(name, r)
 		case newer > 0 && e.Certificate == nil:
-			behind, r.dueSince = true, time.Now().Add(staggerDelay) // it comes with a later answer: no order meanwhile
+			// The certificate comes in a later response; do not order until then.
+			behind, r.dueSince = true, time.Now().Add(staggerDelay)
 		case newer > 0:
 			c, err := e.Certificate.parse(name)
 			if err != nil || c.version != e.Version {

@@ -12,15 +12,16 @@ import (
 	"github.com/google/renameio/v2"
 )
 
-// storedRecord is a record on the disk: one file, so that key and chain always belong together.
+// storedRecord is a record on disk. It is a single file, so that key and chain always match.
 type storedRecord struct {
-	Directory   string        `json:"directory"` // at which the tries were made
+	Directory   string        `json:"directory"` // CA that the attempts refer to
 	Written     time.Time     `json:"written"`
 	Attempts    orderAttempts `json:"tries"`
 	Certificate *pemBundle    `json:"certificate,omitempty"`
 }
 
-// load returns the record of a name. What cannot be read counts as absent: another front, or the authority, has it.
+// load reads the record for name. An unreadable record counts as missing, since a peer or the CA
+// can replace it.
 func (m *Manager) load(name, directory string) *record {
 	text, err := m.read(name + ".json")
 	if err == nil {
@@ -42,7 +43,8 @@ func parseStoredRecord(text []byte, name, directory string) (_ *record, err erro
 	}
 	var r record
 	if now := time.Now(); k.Directory == directory {
-		r.attempts = k.Attempts.rebase(later(now, k.Written), now) // a clock that was set back makes no wait longer
+		// A clock that was set back must not extend the backoff.
+		r.attempts = k.Attempts.rebase(later(now, k.Written), now)
 	}
 	if k.Certificate != nil {
 		r.cert, err = k.Certificate.parse(name)
@@ -50,7 +52,7 @@ func parseStoredRecord(text []byte, name, directory string) (_ *record, err erro
 	return &r, err
 }
 
-// save writes a record. Called with mu held.
+// save writes a record to disk. m.mu must be held.
 func (m *Manager) save(name string, r *record) {
 	k := storedRecord{Directory: m.settings.Load().Directory, Written: time.Now(), Attempts: r.attempts}
 	if r.cert != nil {
@@ -63,7 +65,7 @@ func (m *Manager) save(name string, r *record) {
 	r.saveErr = err
 }
 
-// FlushUnsaved writes what could not be written before.
+// FlushUnsaved retries failed saves.
 func (m *Manager) FlushUnsaved() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -76,24 +78,25 @@ func (m *Manager) FlushUnsaved() {
 	}
 }
 
-// SaveAll writes all again, after the directory was removed.
+// SaveAll rewrites all files after the directory was removed.
 func (m *Manager) SaveAll() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.localSecret != nil {
-		_ = m.write("secret", m.localSecret) // that the disk fails, the records say
+		_ = m.write("secret", m.localSecret) // saving the records reports disk errors
 	}
 	for name, r := range m.records {
 		m.save(name, r)
 	}
 }
 
-// loadLocalSecret returns the secret of a front whose file names none. Called with mu held.
+// loadLocalSecret loads or creates the secret to use if none is configured. m.mu must be held.
 func (m *Manager) loadLocalSecret() []byte {
 	if m.localSecret == nil {
 		if m.localSecret, _ = m.read("secret"); len(m.localSecret) < 32 {
 			m.localSecret = []byte(rand.Text() + rand.Text())
-			_ = m.write("secret", m.localSecret) // then the next start has another account; that the disk fails, the records say
+			// On error the next start uses a new account. Saving records reports disk errors.
+			_ = m.write("secret", m.localSecret)
 		}
 	}
 	return m.localSecret

@@ -1,12 +1,16 @@
-// Package athenaapi is what programs ask over HTTP, and tell: mod_athena's engine, [athena] in the file. Package status/athena
-// has the grammar, [Engine] the answers, and [Servers] is the part of the agent that listens.
+// Package athenaapi implements the Athena API ([athena]), through which programs ask which server
+// to use and push server state. Package status/athena parses the requests, [Engine] answers them,
+// and [Servers] runs the listeners.
 //
-// Programs that ask which members to use are answered from the snapshot that requests go by, by the farm's own chain. What they are given
-// counts among our requests under way there: until they say that they are done or, as most do not, for as long as a request
-// takes there, a second if that is not known; and to the steps that sort by beats, until the next beat. Where members are
-// equal to a chain, the one goes first that has the fewest requests under way for each slot. So a thousand queries in a second
-// are spread, be what is known of the members a second old. Not by a chain that ends in a pushed figure alone, though: the idlest
-// is no equal, and gets all of them until the next push. byExpr adds what was given to it since: stat("queue") + outstanding.
+// Queries use the same snapshot as proxied requests, and the farm's own chain. Each member returned
+// counts as an in-flight request until the caller reports it done or, since most callers do not,
+// for the member's typical service time (one second if unknown). Steps that sort by beats count it
+// until the next beat. Ties go to the member with the fewest in-flight requests per slot. A burst
+// of queries is therefore spread even if the load data is a second old.
+//
+// The exception is a chain that ends by sorting on a pushed statistic alone: there is no tie, so
+// the idlest member gets every query until the next push. To avoid that, use byExpr with
+// stat("queue") + outstanding.
 package athenaapi
 
 import (
@@ -21,7 +25,7 @@ import (
 	"backhand/status/athena"
 )
 
-// Agent is what an engine needs of its agent.
+// Agent holds the parts of the agent that an [Engine] needs.
 type Agent struct {
 	ID       node.ID
 	Version  string
@@ -29,15 +33,15 @@ type Agent struct {
 	Store    *farm.Store
 	Config   func() *config.Config
 	Snapshot func() *node.Snapshot
-	// Farms returns the file, and what that same file lists as it stands now.
+	// Farms returns the configuration together with the state of its physicals and farms.
 	Farms func(now time.Time) (*config.Config, []node.Physical, []node.FarmInfo)
-	// WaitForSnapshot returns when there is a snapshot that was made after the call.
+	// WaitForSnapshot blocks until a snapshot built after the call is published.
 	WaitForSnapshot func()
-	// MirrorSummaries says of each other engine that is told how that goes.
+	// MirrorSummaries returns a status line for each mirror target.
 	MirrorSummaries func(now time.Time) []string
 }
 
-// Engine implements [athena.Engine]. There is one for an agent, whichever of its addresses is asked.
+// Engine implements [athena.Engine]. All of an agent's API listeners share one.
 type Engine struct {
 	agent       *Agent
 	assigned    *assignments
@@ -45,19 +49,19 @@ type Engine struct {
 	scratchPool sync.Pool // of *queryScratch
 }
 
-// New returns the engine of an agent.
+// New returns the Engine for a.
 func New(a *Agent) *Engine {
 	return &Engine{agent: a, assigned: newAssignments(a.Started), scratchPool: sync.Pool{New: newQueryScratch}}
 }
 
-// ExpireAssignments ends the assignments that have lasted long enough. It is called before each snapshot.
+// ExpireAssignments ends the assignments that have timed out. It is called before each snapshot.
 func (e *Engine) ExpireAssignments(now time.Time) { e.assigned.expire(now) }
 
-// PushedStats returns the statistics of this node that are to be announced. They are never changed.
+// PushedStats returns the statistics to announce for this node. The result is immutable.
 func (e *Engine) PushedStats(now time.Time) []node.Stat { return e.pushed.list(now) }
 
-// Done ends of each member the assignment that would end first by itself. To say so of one that has ended already changes nothing.
-// The farm is the one that was asked for, be the member one of those to which its forwards lead.
+// Done ends each named member's earliest-expiring assignment, if it has one. The farm is the one
+// that was queried, even if the member came from one of its fallback farms.
 func (e *Engine) Done(ended []athena.Ended) error {
 	snap, now := e.agent.Snapshot(), time.Now()
 	members := make([][]*node.Member, len(ended))
@@ -77,7 +81,7 @@ func (e *Engine) Done(ended []athena.Ended) error {
 	return nil
 }
 
-// membersByName returns the members of a name: of nodes, several may have one.
+// membersByName returns the members that ended names. Several nodes may share a name.
 func (e *Engine) membersByName(snap *node.Snapshot, ended *athena.Ended) (all []*node.Member, err error) {
 	if snap.Farm(ended.Farm) == nil {
 		return nil, e.unknownFarm(ended.Farm)
@@ -96,7 +100,7 @@ func (e *Engine) membersByName(snap *node.Snapshot, ended *athena.Ended) (all []
 	return nil, &athena.UnknownError{What: "member of farm " + ended.Farm, Name: ended.Member, Known: slices.Compact(known)}
 }
 
-// reachableMembers returns the members of a farm, and of those to which its forwards lead.
+// reachableMembers returns the members of a farm and of its fallback farms.
 func reachableMembers(snap *node.Snapshot, farmName string) (members []*node.Member) {
 	farms := []string{farmName}
 	for i := 0; i < len(farms) && i <= MaxForwards; i++ {
@@ -114,7 +118,7 @@ func reachableMembers(snap *node.Snapshot, farmName string) (members []*node.Mem
 	return members
 }
 
-// unknownFarm says that nobody serves a farm of that name and the file does not name it.
+// unknownFarm returns the error for a farm that is neither configured nor served by any node.
 func (e *Engine) unknownFarm(name string) error {
 	var known []string
 	for _, f := range e.agent.Snapshot().Farms {
@@ -123,7 +127,7 @@ func (e *Engine) unknownFarm(name string) error {
 	return &athena.UnknownError{What: "farm", Name: name, Known: known}
 }
 
-// ChainFor returns the chain by which the members of a farm are chosen for those who ask.
+// ChainFor returns the chain that answers API queries for a farm.
 func ChainFor(cfg *config.Config, farmName string) *candidacy.Chain {
 	for i := range cfg.Farm {
 		if cfg.Farm[i].Name == farmName {

@@ -7,8 +7,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// How long the work is taken to last for which a member was given to a program, if that does not say when it is done: as long
-// as a request takes there or, where nobody knows, a second.
+// Unless the caller reports it done, an assignment lasts for the member's service time within these
+// bounds, or for the default if that is unknown.
 const (
 	minAssignmentTTL     = 100 * time.Millisecond
 	defaultAssignmentTTL = time.Second
@@ -17,31 +17,32 @@ const (
 
 const (
 	bucketWidth = 100 * time.Millisecond
-	numBuckets  = 128 // more than assignLongest, and a power of two
+	numBuckets  = 128 // a power of two that spans more than maxAssignmentTTL
 )
 
-// assignments counts members that were given to programs as requests under way there. What is known of a member, by its beats or
-// by what is pushed, is of a moment ago: without that, all programs that ask until the next comes would be given the same one.
-// A time of its own for each costs too much at tens of thousands a second, so they are counted by tenths of a second.
+// assignments counts members returned by API queries as in-flight requests. Beats and pushed
+// statistics lag, so without this all queries between two updates would get the same member. A
+// timer per assignment would be too costly at tens of thousands per second, so expiry uses a timing
+// wheel.
 type assignments struct {
-	start time.Time // steps are counted from there, by the monotonic clock
+	start time.Time // monotonic origin of the bucket numbers
 
 	mu          sync.Mutex
-	lastExpired int64 // step whose assignments have ended
+	lastExpired int64 // bucket number
 	byMember    map[*node.Live]*memberAssignments
 }
 
-// memberAssignments are the assignments of one member that last.
+// memberAssignments holds the active assignments of one member.
 type memberAssignments struct {
 	open     int
-	expiring [numBuckets]uint32 // how many end in each step
+	expiring [numBuckets]uint32 // count per bucket
 }
 
 func newAssignments(start time.Time) *assignments {
 	return &assignments{start: start, byMember: map[*node.Live]*memberAssignments{}}
 }
 
-// add counts one that lasts for that long.
+// add records an assignment with the given lifetime.
 func (a *assignments) add(l *node.Live, ttl time.Duration, now time.Time) {
 	ttl = min(max(ttl, minAssignmentTTL), maxAssignmentTTL)
 	a.mu.Lock()
@@ -54,11 +55,11 @@ func (a *assignments) add(l *node.Live, ttl time.Duration, now time.Time) {
 	}
 	v.open++
 	ends := int64((now.Sub(a.start)+ttl)/bucketWidth) + 1
-	v.expiring[max(ends, a.lastExpired+1)%numBuckets]++ // callers' clocks may be a moment apart
+	v.expiring[max(ends, a.lastExpired+1)%numBuckets]++ // callers' times may differ slightly
 	l.Start()
 }
 
-// finishOldest ends the one of the member that would end first. It reports whether there was one.
+// finishOldest ends the member's earliest-expiring assignment and reports whether there was one.
 func (a *assignments) finishOldest(l *node.Live, now time.Time) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -77,14 +78,14 @@ func (a *assignments) finishOldest(l *node.Live, now time.Time) bool {
 	return true
 }
 
-// expire ends those that have lasted long enough.
+// expire ends the assignments that have timed out.
 func (a *assignments) expire(now time.Time) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.expireLocked(now)
 }
 
-// expireLocked does so with mu held.
+// expireLocked is expire with a.mu held.
 func (a *assignments) expireLocked(now time.Time) {
 	step := int64(now.Sub(a.start) / bucketWidth)
 	if step <= a.lastExpired {
@@ -102,17 +103,17 @@ func (a *assignments) expireLocked(now time.Time) {
 	a.lastExpired = step
 }
 
-// release takes n from what is open.
+// release ends n of a member's assignments.
 func (a *assignments) release(l *node.Live, v *memberAssignments, n int) {
 	for range n {
 		l.End()
 	}
 	if v.open -= n; v.open == 0 {
-		delete(a.byMember, l) // the member may be gone
+		delete(a.byMember, l) // the member may have left
 	}
 }
 
-// expectedServiceTime returns how long a request takes at a member, as far as anybody knows.
+// expectedServiceTime estimates how long a request takes on m.
 func expectedServiceTime(m *node.Member) time.Duration {
 	if mu := m.Mu(); mu > 0 {
 		return time.Duration(min(1/mu, maxAssignmentTTL.Seconds()) * float64(time.Second))

@@ -15,13 +15,13 @@ import (
 	"backhand/status/athena"
 )
 
-// MaxForwards is how many forwards from farm to farm one query follows.
+// MaxForwards is the maximum number of farm-to-farm fallbacks that a query follows.
 const MaxForwards = 8
 
-// maxReasons is how many members an answer without one tells the reasons of.
+// maxReasons limits how many ineligible members an empty result explains.
 const maxReasons = 8
 
-// queryScratch is what a query needs for a moment, kept from one to the next.
+// queryScratch holds the reusable buffers of one query.
 type queryScratch struct {
 	req   candidacy.Request
 	pcg   rand.PCG
@@ -30,11 +30,11 @@ type queryScratch struct {
 	order []rankedMember
 }
 
-// rankedMember is a candidate, and what its place in the list goes by.
+// rankedMember is a candidate with its sort keys.
 type rankedMember struct {
 	member          *node.Member
-	unreachable     bool    // no connection to it could be made a moment ago
-	inFlightPerSlot float64 // requests of ours under way there, assignments included, for each slot
+	unreachable     bool    // a recent connection attempt failed
+	inFlightPerSlot float64 // including assignments
 	tieBreak        uint64
 }
 
@@ -55,7 +55,7 @@ func (e *Engine) getScratch(q *athena.Question, now time.Time) *queryScratch {
 }
 
 func (e *Engine) putScratch(s *queryScratch) {
-	clear(s.list[:cap(s.list)]) // members of a snapshot that is gone
+	clear(s.list[:cap(s.list)]) // do not retain old snapshots
 	clear(s.tried[:cap(s.tried)])
 	clear(s.order[:cap(s.order)])
 	s.list, s.tried, s.order = s.list[:0], s.tried[:0], s.order[:0]
@@ -63,8 +63,8 @@ func (e *Engine) putScratch(s *queryScratch) {
 	e.scratchPool.Put(s)
 }
 
-// Balance chooses members of a farm by its chain. Where the farm takes no requests it follows its forwards, to other farms or to
-// a URL. A query that wants to be explained is not counted: who asks how the choice is made need not mean it.
+// Balance chooses members of a farm with its chain. If the farm is unavailable, it follows the
+// fallbacks to other farms or a URL. An explain query is a dry run and creates no assignment.
 func (e *Engine) Balance(q athena.Question) (c athena.Choice, err error) {
 	a, now := e.agent, time.Now()
 	cfg, snap := a.Config(), a.Snapshot()
@@ -80,7 +80,7 @@ func (e *Engine) Balance(q athena.Question) (c athena.Choice, err error) {
 			return c, nil
 		}
 		to, reason := f.Forward()
-		if c.Why == "" { // of the farm that was asked for
+		if c.Why == "" { // keep the reason for the queried farm
 			c.Why = reason + describeIneligible(&s.req)
 		}
 		if q.Explain {
@@ -98,11 +98,11 @@ func (e *Engine) Balance(q athena.Question) (c athena.Choice, err error) {
 	return c, nil
 }
 
-// chooseMembers appends the members that the farm's chain picks, each another one, as many as are wanted and to be had.
+// chooseMembers appends up to q.Members distinct members, chosen by the farm's chain, to c.
 func (e *Engine) chooseMembers(cfg *config.Config, f *node.Farm, q *athena.Question, s *queryScratch, c *athena.Choice) {
 	chain := ChainFor(cfg, f.Name)
 	s.req.Farm, s.tried = f, s.tried[:0]
-	for range min(max(q.Members, 1), len(f.Candidates)+1) { // a step may add one
+	for range min(max(q.Members, 1), len(f.Candidates)+1) { // a step may add a candidate
 		var left []*node.Member
 		if q.Explain {
 			left = s.explain(chain, f, c)
@@ -111,7 +111,8 @@ func (e *Engine) chooseMembers(cfg *config.Config, f *node.Farm, q *athena.Quest
 			s.sort()
 			left = chain.Select(&s.req, s.list)
 		}
-		left = slices.DeleteFunc(left, func(m *node.Member) bool { return slices.Contains(s.tried, m) }) // a step may bring one back
+		// A step may reintroduce a member that was already chosen.
+		left = slices.DeleteFunc(left, func(m *node.Member) bool { return slices.Contains(s.tried, m) })
 		if len(left) == 0 {
 			return
 		}
@@ -124,7 +125,8 @@ func (e *Engine) chooseMembers(cfg *config.Config, f *node.Farm, q *athena.Quest
 	}
 }
 
-// assign counts a member as given away: among our requests under way there, and among what its beats say (see addPrediction).
+// assign counts m as having one more in-flight request, both locally and in the prediction that is
+// added to its last beat.
 func (e *Engine) assign(m *node.Member, now time.Time) {
 	e.assigned.add(m.Live, expectedServiceTime(m), now)
 	if m.Node != nil {
@@ -132,9 +134,9 @@ func (e *Engine) assign(m *node.Member, now time.Time) {
 	}
 }
 
-// sort brings the candidates in the order in which equals are to be chosen: the fewest of our requests under way for each slot
-// first, and by chance where that is the same. Steps that sort keep the order of what is equal to them, as all members are whose
-// statistics have not been pushed yet, and a chain that does not sort begins with the first.
+// sort puts the candidates in tie-break order: reachable first, then by fewest in-flight requests
+// per slot, then randomly. Sorting steps are stable, so this decides among equals, such as members
+// without pushed statistics, and for chains that do not sort.
 func (s *queryScratch) sort() {
 	salt := s.req.Rand.Uint64()
 	s.order = s.order[:0]
@@ -159,9 +161,9 @@ func (s *queryScratch) sort() {
 	}
 }
 
-// explain selects as the chain does, and tells how.
+// explain runs the chain and appends a description of each step to c.
 func (s *queryScratch) explain(chain *candidacy.Chain, f *node.Farm, c *athena.Choice) (left []*node.Member) {
-	s.list = candidacy.AppendCandidates(s.list[:0], &s.req, s.tried) // none is left out ahead
+	s.list = candidacy.AppendCandidates(s.list[:0], &s.req, s.tried) // without prefiltering
 	s.sort()
 	left = slices.Clone(s.list)
 	c.Explain = append(c.Explain, fmt.Sprintf("farm %s: candidates %s", f.Name, formatNames(left)))
@@ -182,7 +184,7 @@ func (s *queryScratch) explain(chain *candidacy.Chain, f *node.Farm, c *athena.C
 	return left
 }
 
-// formatNames returns the members for people.
+// formatNames returns a printable list of member names.
 func formatNames(members []*node.Member) string {
 	all := make([]string, len(members))
 	for i, m := range members {
@@ -191,7 +193,7 @@ func formatNames(members []*node.Member) string {
 	return cmp.Or(strings.Join(all, ", "), "none")
 }
 
-// formatMarks returns the members with what a step says of each.
+// formatMarks returns a printable list of members with a step's note on each.
 func formatMarks(list []candidacy.Mark) string {
 	all := make([]string, len(list))
 	for i, m := range list {
@@ -203,7 +205,7 @@ func formatMarks(list []candidacy.Mark) string {
 	return cmp.Or(strings.Join(all, ", "), "none")
 }
 
-// formatFallback returns where a forward leads, for people.
+// formatFallback returns the printable target of a fallback.
 func formatFallback(to node.Forward) string {
 	if to.URL != nil {
 		return to.URL.Redacted()
@@ -211,7 +213,7 @@ func formatFallback(to node.Forward) string {
 	return cmp.Or(to.Farm, "nowhere")
 }
 
-// describeIneligible tells of the first members that may not be chosen, and why.
+// describeIneligible lists the first few ineligible members with their reasons.
 func describeIneligible(req *candidacy.Request) string {
 	all := candidacy.Unfit(req)
 	if len(all) == 0 {

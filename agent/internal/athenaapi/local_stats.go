@@ -11,18 +11,18 @@ import (
 	"backhand/gossip/node"
 )
 
-// localStatTTL is for how long a statistic of this node is announced after it was pushed. Whoever hears it cannot tell how old it
-// is: one that nobody pushes any more must not be announced for ever.
+// localStatTTL is how long a pushed statistic of this node is announced. Peers cannot tell its age,
+// so it must expire here once it is no longer pushed.
 const localStatTTL = 5 * time.Minute
 
-// localStats are the statistics of this node that programs on it have pushed. They travel in its beats, with each farm that it
-// serves.
+// localStats holds the statistics that local programs pushed about this node. Its beats carry them
+// for each farm that it serves.
 type localStats struct {
 	mu    sync.Mutex
-	stats []node.Stat // by name; never changed, but replaced
+	stats []node.Stat // sorted by name; copy-on-write
 }
 
-// update takes the statistics in, if then succeeds: all or none. then may be nil.
+// update validates stats, calls then if it is not nil, and stores all of them if that succeeds.
 func (o *localStats) update(stats []node.Stat, now time.Time, then func() error) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -34,7 +34,7 @@ func (o *localStats) update(stats []node.Stat, now time.Time, then func() error)
 		if s.At.IsZero() || s.At.After(now) {
 			s.At = now
 		}
-		s.Name = strings.Clone(s.Name) // it may be part of a request
+		s.Name = strings.Clone(s.Name) // may alias a request buffer
 		byName := func(o node.Stat, name string) int { return strings.Compare(o.Name, name) }
 		i, found := slices.BinarySearchFunc(next, s.Name, byName)
 		switch {
@@ -66,7 +66,7 @@ func (o *localStats) update(stats []node.Stat, now time.Time, then func() error)
 	return nil
 }
 
-// list returns those that are to be announced. They are never changed.
+// list returns the unexpired statistics. The result is immutable.
 func (o *localStats) list(now time.Time) []node.Stat {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -74,7 +74,7 @@ func (o *localStats) list(now time.Time) []node.Stat {
 	return o.stats
 }
 
-// unexpiredStats returns those that are not too old; the same ones, if all are not.
+// unexpiredStats filters out expired statistics. It copies all only if some have expired.
 func unexpiredStats(all []node.Stat, now time.Time) []node.Stat {
 	old := func(s node.Stat) bool { return now.Sub(s.At) >= localStatTTL }
 	if !slices.ContainsFunc(all, old) {

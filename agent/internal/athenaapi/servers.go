@@ -19,17 +19,17 @@ import (
 	"backhand/status/athena"
 )
 
-// Bounds of those who ask at [athena]. Programs on the inside network, which send little.
+// Limits for API clients, which are internal programs that send small requests.
 const (
-	maxConnsPerListener = 1024             // at each address at a time; more are closed at once
-	maxHeaderBytes      = 64 << 10         // bytes of a request's head: 16 updates in one query
-	readTimeout         = 10 * time.Second // for a request, its body included
-	writeTimeout        = 30 * time.Second // from there to the answer's last byte
-	idleTimeout         = time.Minute      // for which a connection waits for the next request
-	shutdownTimeout     = 5 * time.Second  // for which a listener that goes waits for requests under way
+	maxConnsPerListener = 1024     // further connections are closed immediately
+	maxHeaderBytes      = 64 << 10 // fits 16 updates in one query
+	readTimeout         = 10 * time.Second
+	writeTimeout        = 30 * time.Second
+	idleTimeout         = time.Minute
+	shutdownTimeout     = 5 * time.Second
 )
 
-// Servers is the part at whose ports programs ask the engine.
+// Servers is the component that serves the API on the configured ports.
 type Servers struct {
 	component.Base
 	Engine *Engine
@@ -37,19 +37,19 @@ type Servers struct {
 	Log    *slog.Logger
 
 	handler    atomic.Pointer[http.Handler]
-	counts     athena.Counts // of all handlers
+	counts     athena.Counts // shared across reloads
 	retired    atomic.Bool
 	byListener map[net.Listener]*server
 }
 
-// server is one of the listeners.
+// server serves one port.
 type server struct {
 	port  *listeners.Port
 	http  *http.Server
 	conns atomic.Int64
 }
 
-// Prepare makes the handler of a file: its addresses and its tokens count from the same moment.
+// Prepare builds the handler for cfg, so that its allowlists and tokens take effect together.
 func (ss *Servers) Prepare(_, cfg *config.Config) (component.Change, error) {
 	conf := athena.Config{
 		Path: cfg.Athena.Path, Engine: ss.Engine, Allow: accessFilter(&cfg.Athena), Log: ss.Log, Now: time.Now, Counts: &ss.counts,
@@ -62,15 +62,15 @@ func (ss *Servers) Prepare(_, cfg *config.Config) (component.Change, error) {
 	}
 	return component.Change{Commit: func(g *component.Group) {
 		h := athena.New(conf)
-		ss.handler.Store(&h) // first: a listener that begins shall not answer by the tokens of before
+		ss.handler.Store(&h) // first, so that a new listener never uses the old tokens
 		ss.syncListeners(g)
 	}}, nil
 }
 
-// Mend answers at ports that were opened anew.
+// Repair starts serving on reopened ports.
 func (ss *Servers) Repair(g *component.Group) { ss.syncListeners(g) }
 
-// Drain closes the ports, and waits a moment for the requests under way.
+// Drain closes the ports and waits briefly for in-flight requests.
 func (ss *Servers) Drain(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, s := range ss.byListener {
@@ -79,7 +79,7 @@ func (ss *Servers) Drain(ctx context.Context) {
 	wg.Wait()
 }
 
-// apiTokens returns the tokens of a file as the interface knows them.
+// apiTokens converts the configured tokens.
 func apiTokens(cfg *config.Config) (tokens []athena.Token) {
 	for _, t := range cfg.Athena.Tokens {
 		one := athena.Token{Name: t.Name, Hash: t.Hash}
@@ -93,7 +93,7 @@ func apiTokens(cfg *config.Config) (tokens []athena.Token) {
 	return tokens
 }
 
-// accessFilter says who may use which part of the interface.
+// accessFilter returns a function that reports whether an address may use a part of the API.
 func accessFilter(c *config.Athena) func(athena.Part, netip.Addr) bool {
 	return func(p athena.Part, addr netip.Addr) bool {
 		allow := c.Balance
@@ -124,19 +124,19 @@ func (ss *Servers) newServer(p *listeners.Port) *server {
 	return s
 }
 
-// trackConn bounds the connections.
+// trackConn enforces maxConnsPerListener.
 func (s *server) trackConn(conn net.Conn, state http.ConnState) {
 	switch state {
 	case http.StateNew:
 		if s.conns.Add(1) > maxConnsPerListener {
-			_ = conn.Close() // its goroutine finds out
+			_ = conn.Close() // its goroutine then exits
 		}
 	case http.StateClosed, http.StateHijacked:
 		s.conns.Add(-1)
 	}
 }
 
-// syncListeners goes on with the ports that there are now.
+// syncListeners starts and stops servers to match the current ports.
 func (ss *Servers) syncListeners(g *component.Group) {
 	next := map[net.Listener]*server{}
 	for _, p := range ss.Ports.ForTable(listeners.Athena) {
@@ -156,7 +156,7 @@ func (ss *Servers) syncListeners(g *component.Group) {
 	ss.byListener = next
 }
 
-// serve starts a listener.
+// serve runs s in g.
 func (ss *Servers) serve(g *component.Group, s *server) {
 	ss.Log.Info("serving the Athena API", "address", s.port.Address(),
 		"path", ss.Engine.agent.Config().Athena.Path)
@@ -169,7 +169,7 @@ func (ss *Servers) serve(g *component.Group, s *server) {
 	})
 }
 
-// shutdown ends a listener, and waits a moment for the requests under way.
+// shutdown closes the listener and waits up to shutdownTimeout for in-flight requests.
 func (s *server) shutdown(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, shutdownTimeout)
 	defer cancel()

@@ -11,7 +11,7 @@ import (
 	"backhand/status/athena"
 )
 
-// Farms returns those of the file, in its order, then the others by name.
+// Farms returns the status of all farms, in the order of farmNames.
 func (e *Engine) Farms(now time.Time) []athena.Farm {
 	a := e.agent
 	cfg, _, infos := a.Farms(now)
@@ -38,12 +38,12 @@ func (e *Engine) Farms(now time.Time) []athena.Farm {
 	return out
 }
 
-// farmNames returns the names of all farms: those to which the file gives a [[farm]] in its order, then the others by name.
+// farmNames returns the [[farm]] names in configuration order, then the other farms by name.
 func farmNames(cfg *config.Config, snap *node.Snapshot) (names []string) {
 	for _, f := range cfg.Farm {
 		names = append(names, f.Name)
 	}
-	for _, f := range snap.Farms { // by name
+	for _, f := range snap.Farms { // sorted by name
 		if !slices.Contains(names[:len(cfg.Farm)], f.Name) {
 			names = append(names, f.Name)
 		}
@@ -51,7 +51,8 @@ func farmNames(cfg *config.Config, snap *node.Snapshot) (names []string) {
 	return names
 }
 
-// Physes returns the members of all farms: of each first those of the file, in its order, then the nodes by name.
+// Physes returns the members of all farms: for each, the physicals in configuration order and then
+// the nodes by name.
 func (e *Engine) Physes(now time.Time) []athena.Phys {
 	a := e.agent
 	cfg, listed, infos := a.Farms(now)
@@ -60,14 +61,14 @@ func (e *Engine) Physes(now time.Time) []athena.Phys {
 	for _, i := range infos {
 		unfit[i.Name] = !i.Standing.Fit()
 	}
-	expect := make([]time.Duration, 0, len(listed)) // in the same order
+	expect := make([]time.Duration, 0, len(listed)) // parallel to listed
 	for _, f := range cfg.Farm {
 		for _, m := range f.Member {
 			expect = append(expect, m.ExpectUpdate)
 		}
 	}
 	out, next := make([]athena.Phys, 0, len(listed)), 0
-	for _, name := range farmNames(cfg, snap) { // those of the file first
+	for _, name := range farmNames(cfg, snap) { // configured farms come first
 		var members []*node.Member
 		if f := snap.Farm(name); f != nil {
 			members = f.Members
@@ -89,7 +90,7 @@ func (e *Engine) Physes(now time.Time) []athena.Phys {
 	return out
 }
 
-// nodesSortedByName returns the nodes among the members, by name.
+// nodesSortedByName returns the members that are nodes, sorted by name.
 func nodesSortedByName(members []*node.Member) (nodes []*node.Member) {
 	for _, m := range members {
 		if m.Node != nil {
@@ -100,7 +101,7 @@ func nodesSortedByName(members []*node.Member) (nodes []*node.Member) {
 	return nodes
 }
 
-// physicalStatus returns a physical as it stands now. live knows what requests have made of it; nil: it is in no snapshot yet.
+// physicalStatus returns the API status of p. live is nil if p is not in a snapshot yet.
 func physicalStatus(p *node.Physical, live *node.Live, expect time.Duration, farmFit bool) athena.Phys {
 	out := athena.Phys{
 		Name: p.Name, Farm: p.Farm, URL: p.URL.String(), Standing: p.Standing, Capacity: p.Capacity, Weight: cmp.Or(p.Weight, 1),
@@ -113,16 +114,16 @@ func physicalStatus(p *node.Physical, live *node.Live, expect time.Duration, far
 	return out
 }
 
-// ineligibleReason returns why a member may not be chosen: its own reason, or else its farm's.
+// ineligibleReason returns the member's own reason for being ineligible, or else its farm's.
 func ineligibleReason(own string, farmFit bool) string {
 	if own == "" && !farmFit {
-		return "its farm takes no requests" // fixed: programs read this value from the Athena API
+		return "its farm takes no requests" // API clients depend on this text
 	}
 	return own
 }
 
-// nodeStatus returns a node in the words for physicals: one that leaves is off, one whose origin does not answer is down, and
-// one that is silent is out.
+// nodeStatus maps a node onto the states of a physical: a leaving node is off, one with a failed
+// origin is down, and a silent one is out.
 func nodeStatus(m *node.Member, farmFit bool, now time.Time) athena.Phys {
 	n, s := m.Node, m.Service
 	silent := !m.Self && m.Age(now) > n.Beats(node.SilentBeats)
@@ -144,7 +145,7 @@ func nodeStatus(m *node.Member, farmFit bool, now time.Time) athena.Phys {
 	return out
 }
 
-// memberURL returns where the member is reached, for programs.
+// memberURL returns the URL at which API clients reach m.
 func memberURL(m *node.Member) string {
 	switch {
 	case m.Node == nil:
@@ -155,7 +156,7 @@ func memberURL(m *node.Member) string {
 	return "http://" + m.HostPort()
 }
 
-// Self returns what the agent knows of itself. What was asked and told, the interface counts.
+// Self returns the agent's own status. Package athena adds the request counters.
 func (e *Engine) Self(now time.Time) athena.Self {
 	a := e.agent
 	cfg, snap := a.Config(), a.Snapshot()

@@ -12,7 +12,7 @@ import (
 	"backhand/status/athena"
 )
 
-// Update takes over what is said of farms, of physicals, and of this very node.
+// Update applies updates to farms, physicals and the local node.
 func (e *Engine) Update(by string, updates []node.Update) error {
 	a, now := e.agent, time.Now()
 	own, rest, err := a.splitUpdates(updates)
@@ -28,16 +28,16 @@ func (e *Engine) Update(by string, updates []node.Update) error {
 		return a.toAPIError(err)
 	}
 	if slices.ContainsFunc(rest, func(u node.Update) bool { return u.SaysState() }) {
-		_ = a.Store.Keep() // what was agreed to outlives a crash; if it cannot, that is a finding
+		_ = a.Store.Keep() // persist before responding; errors become a finding
 	}
 	if changesEligibility(a.Snapshot(), rest) {
-		// Who has said that a server is off relies on that nobody is sent there any more.
+		// A caller that disables a server relies on it getting no traffic after the response.
 		a.WaitForSnapshot()
 	}
 	return nil
 }
 
-// splitUpdates tells what is said of this very node from the rest. Of other nodes nothing can be said.
+// splitUpdates separates this node's statistics from store updates, rejecting those to other nodes.
 func (a *Agent) splitUpdates(updates []node.Update) (own []node.Stat, rest []node.Update, err error) {
 	cfg, snap := a.Config(), a.Snapshot()
 	for _, u := range updates {
@@ -45,7 +45,7 @@ func (a *Agent) splitUpdates(updates []node.Update) (own []node.Stat, rest []nod
 		case u.Farm || isPhysical(cfg, u.Name):
 			rest = append(rest, u)
 		case u.Name != cfg.Node.Name && !isNode(snap, u.Name), u.Name == cfg.Node.Name && len(cfg.Serve) == 0:
-			rest = append(rest, u) // it is not known, or of no interest to anybody
+			rest = append(rest, u) // unknown or serving no farm; the store reports it
 		case u.Name != cfg.Node.Name:
 			return nil, nil, &athena.RefusedError{Why: fmt.Sprintf("%q is a node and reports its "+
 				"own state: push statistics to the agent on its host, "+
@@ -76,12 +76,12 @@ func isNode(snap *node.Snapshot, name string) bool {
 	return slices.ContainsFunc(snap.Nodes, func(n *node.Node) bool { return n.Name == name })
 }
 
-// toAPIError returns an error of the store as the interface knows it.
+// toAPIError converts an error from the store to its package athena equivalent.
 func (a *Agent) toAPIError(err error) error {
 	if unknown, ok := errors.AsType[*farm.UnknownError](err); ok {
 		known := unknown.Known
 		if cfg := a.Config(); unknown.What == "physical" && len(cfg.Serve) > 0 {
-			known = append(slices.Clone(known), cfg.Node.Name) // of which something may be said, too
+			known = append(slices.Clone(known), cfg.Node.Name) // also a valid target
 			slices.Sort(known)
 			known = slices.Compact(known)
 		}
@@ -90,7 +90,7 @@ func (a *Agent) toAPIError(err error) error {
 	return err
 }
 
-// changesEligibility reports whether updates change who may be chosen, as the snapshot has it.
+// changesEligibility reports whether updates change which members in snap can be chosen.
 func changesEligibility(snap *node.Snapshot, updates []node.Update) bool {
 	for i := range updates {
 		u := &updates[i]

@@ -9,26 +9,26 @@ import (
 	"backhand/gossip/node"
 )
 
-// HandOver leaves to a successor what was pushed of this node.
+// HandOver passes this node's pushed statistics to the new process.
 func (e *Engine) HandOver(h *upgrade.Handover) { h.Put("pushed", e.PushedStats(time.Now())) }
 
-// TakeOver takes that in, as far as nothing newer is known.
+// TakeOver merges the statistics from the old process, keeping newer local values.
 func (e *Engine) TakeOver(h *upgrade.Handover) {
 	var stats []node.Stat
 	h.Get("pushed", &stats)
 	h.RecordError("pushed", e.pushed.update(stats, time.Now(), nil))
 }
 
-// HandOver implements [part.Part].
+// HandOver implements [component.Component].
 func (ss *Servers) HandOver(e *upgrade.Handover) (resume func()) {
 	ss.Engine.HandOver(e)
 	return nil
 }
 
-// TakeOver implements [part.Part].
+// TakeOver implements [component.Component].
 func (ss *Servers) TakeOver(e *upgrade.Handover) { ss.Engine.TakeOver(e) }
 
-// Retire accepts no more, and returns when no program can tell this process anything any more.
+// Retire stops accepting and returns once this process can receive no more updates.
 func (ss *Servers) Retire(ctx context.Context) (keepRunning bool) {
 	for _, s := range ss.byListener {
 		s.port.StopAccepting()

@@ -11,20 +11,20 @@ import (
 
 const (
 	challengeSize     = signedSize + 16
-	signedSize        = 8 + 16 // when it was made, since the start; random bytes
+	signedSize        = 8 + 16 // issue time relative to start, and random bytes
 	challengeTTL      = 30 * time.Second
 	maxUsedChallenges = 1 << 16
 )
 
-// challengeIssuer makes them and takes each once. One that is handed out takes no memory, so that strangers cannot use any up:
-// only those are remembered that came back with a sealed message.
+// challengeIssuer issues single-use challenges. Issuing is stateless, so unauthenticated clients
+// cannot exhaust memory; only challenges returned in an authenticated message are stored.
 type challengeIssuer struct {
 	secret string
 	start  time.Time
 
 	mu    sync.Mutex
 	used  map[string]time.Time
-	queue []string // the same, the oldest first
+	queue []string // keys of used, oldest first
 }
 
 func newChallengeIssuer() *challengeIssuer {
@@ -44,13 +44,13 @@ func (c *challengeIssuer) sign(b []byte) []byte {
 	return mac.Sum(nil)[:challengeSize-signedSize]
 }
 
-// isValid reports whether it is one of ours, and not too old.
+// isValid reports whether b was issued by c and has not expired.
 func (c *challengeIssuer) isValid(b []byte) bool {
 	return hmac.Equal(b[signedSize:], c.sign(b[:signedSize])) &&
 		time.Since(c.start)-time.Duration(binary.BigEndian.Uint64(b)) < challengeTTL
 }
 
-// redeem reports whether it is fresh and comes for the first time.
+// redeem marks b as used and reports whether it was valid and unused.
 func (c *challengeIssuer) redeem(b []byte) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

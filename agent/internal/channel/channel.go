@@ -1,19 +1,22 @@
-// Package channel lets one agent ask another for something, sealed. It is the only way by which agents do so: what all shall
-// hear goes by beats and notes.
+// Package channel implements encrypted, authenticated calls from one agent to another. It is the
+// only request-response protocol between agents; broadcasts use beats and notes.
 //
-// An exchange is two POST requests to the address that a node announces. Both have the field "Backhand-Hop: channel", which is no
-// hop: so no path is taken from the site, and an agent that has no channel answers 421 and passes nothing on.
+// An exchange is two POST requests to a node's announced address. Both carry the header
+// "Backhand-Hop: channel", which is not a valid hop. The protocol therefore reserves no URL path,
+// and an agent without channel support responds with 421 instead of forwarding the request.
 //
-//  1. The first has no body. Its answer is a challenge, which counts once, for half a minute, at that process.
-//  2. The second has the number of a key (1 byte), the challenge (40) and the sealed message: the id of who asks (16), the
-//     length of its type (1), the type, and JSON. Its answer is sealed, too: 0 and JSON, or 1 and why it was not done.
+//  1. The first request has no body. The response is a single-use challenge that is valid for 30
+//     seconds at that process.
+//  2. The second holds the key ID (1 byte), the challenge (40) and the encrypted message: sender ID
+//     (16), length of the type (1), type, and JSON. The response is also encrypted: 0 followed by
+//     JSON, or 1 followed by an error text.
 //
-// Sealing is XChaCha20-Poly1305 with a random nonce in front. The associated data of a message are "ask", the id of the node
-// that is meant, and the 41 bytes before it; those of an answer are "answer" and the nonce of its message. So nothing counts
-// twice, or at another node, and no two clocks are compared. A message must come from the address of the node in whose name it
-// speaks, and each type must be allowed by itself.
+// Encryption is XChaCha20-Poly1305 with a random nonce as prefix. The associated data of a request
+// is "ask", the recipient's ID and the 41 preceding bytes; that of a response is "answer" and the
+// request's nonce. This prevents replay, also to another node, without comparing clocks. A message
+// must come from its sender's announced address, and each type is authorized separately.
 //
-// The keys are those of the cluster, which every node has. What not every node may know is sealed once more by who sends it.
+// Every node has the cluster keys, so senders must encrypt again what only some nodes may read.
 package channel
 
 import (
@@ -30,39 +33,39 @@ import (
 )
 
 const (
-	maxMessageBytes       = 4 << 20          // bytes of a message, and of an answer
-	maxConcurrentMessages = 32               // messages that are being read and answered
-	exchangeTimeout       = 10 * time.Second // for an exchange
+	maxMessageBytes       = 4 << 20 // applies to requests and responses
+	maxConcurrentMessages = 32
+	exchangeTimeout       = 10 * time.Second
 	headerSize            = 1 + challengeSize
 	nonceSize             = chacha20poly1305.NonceSizeX
 )
 
-// What an answer begins with.
+// Values of the first byte of a response.
 const (
 	resultOK byte = iota
 	resultRejected
 )
 
-// ErrNoKeys is why an agent has no channel.
+// ErrNoKeys is returned when the channel is disabled because keys are not enforced.
 var ErrNoKeys = errors.New(`messages between agents require enforced keys: ` +
 	`set gossip.keys and key_mode = "enforce"`)
 
-// Keys are those of the cluster, see wire.Keyring.
+// Keys provides the cluster keys; see wire.Keyring.
 type Keys interface {
 	Sealing() uint8
 	ChannelKey(id uint8) []byte
 }
 
-// Config is what a channel needs of its agent. The functions are called for each exchange, by any goroutine.
+// Config configures a [Channel]. Its functions are called concurrently, for each exchange.
 type Config struct {
 	Self node.ID
 	Keys func() Keys
-	Node func(node.ID) *node.Node // nil if it is not known
-	// Dial connects from the address that we announce, with TLS if the node speaks it.
+	Node func(node.ID) *node.Node // returns nil for an unknown node
+	// Dial connects from this node's announced address, using TLS if the peer does.
 	Dial func(ctx context.Context, to *node.Node) (net.Conn, error)
 }
 
-// Channel is one agent's end. It starts no goroutine that outlives a call.
+// Channel is one agent's endpoint. It starts no goroutine that outlives a call.
 type Channel struct {
 	cfg        Config
 	challenges *challengeIssuer
@@ -70,7 +73,7 @@ type Channel struct {
 	handlers   map[string]func(from *node.Node, body []byte) (any, error)
 }
 
-// New returns a channel that knows no type of message yet.
+// New returns a Channel without handlers.
 func New(cfg Config) *Channel {
 	return &Channel{
 		cfg: cfg, challenges: newChallengeIssuer(), slots: make(chan struct{}, maxConcurrentMessages),
@@ -78,8 +81,8 @@ func New(cfg Config) *Channel {
 	}
 }
 
-// Handle has messages of a type answered, whenever allow returns nil for them. The errors of both functions are told to who
-// asks. It is called before the channel is served.
+// Handle registers the handler for a message type. It runs only if allow returns nil. Errors from
+// both functions are sent to the caller. Handle must be called before the channel is served.
 func Handle[In, Out any](c *Channel, kind string, allow func(from *node.Node) error, response func(from *node.Node, in In) (Out, error)) {
 	c.handlers[kind] = func(from *node.Node, body []byte) (any, error) {
 		if err := allow(from); err != nil {
@@ -93,24 +96,25 @@ func Handle[In, Out any](c *Channel, kind string, allow func(from *node.Node) er
 	}
 }
 
-// Enabled reports whether there are keys with which the channel works.
+// Enabled reports whether the channel has usable keys.
 func (c *Channel) Enabled() bool {
 	keys := c.cfg.Keys()
 	return keys.ChannelKey(keys.Sealing()) != nil
 }
 
-// Seal returns a random nonce and behind it the text, encrypted under a key of 32 bytes and bound to a context.
+// Seal encrypts text with a 32-byte key, using context as associated data. It returns a random
+// nonce followed by the ciphertext.
 func Seal(key, text []byte, context string) ([]byte, error) {
 	aead, err := chacha20poly1305.NewX(key)
 	if err != nil {
 		return nil, err
 	}
 	nonce := make([]byte, nonceSize, nonceSize+len(text)+aead.Overhead())
-	_, _ = rand.Read(nonce) // it ends the program rather than fail
+	_, _ = rand.Read(nonce) // crashes the program instead of failing
 	return aead.Seal(nonce, nonce, text, []byte(context)), nil
 }
 
-// Open returns the text that Seal was given with the same key and context.
+// Open decrypts the result of [Seal], given the same key and context.
 func Open(key, sealed []byte, context string) (text []byte, ok bool) {
 	aead, err := chacha20poly1305.NewX(key)
 	if err != nil || len(sealed) < nonceSize {
@@ -120,7 +124,8 @@ func Open(key, sealed []byte, context string) (text []byte, ok bool) {
 	return text, err == nil
 }
 
-// ResponseContext returns the context that binds an answer to what Seal has made, or Open has taken.
+// ResponseContext returns the associated data that binds a response to the request sealed, which
+// must come from Seal or have passed Open.
 func ResponseContext(sealed []byte) string { return "answer" + string(sealed[:nonceSize]) }
 
 func requestContext(to node.ID, header []byte) string { return "ask" + string(to[:]) + string(header) }

@@ -15,14 +15,14 @@ import (
 	"backhand/gossip/node"
 )
 
-// RemoteError is why a node did not do what it was asked for, in its own words: not trusted, at most 1 KiB.
+// RemoteError is the error text of a node that rejected a call. It is untrusted and at most 1 KiB.
 type RemoteError string
 
-// Error returns the words.
+// Error returns the text.
 func (r RemoteError) Error() string { return string(r) }
 
-// Call sends a message of a type, and reads the answer into out unless that is nil. Errors speak of the node as "it". After one
-// that is no [RemoteError], the node may have done it all the same.
+// Call sends a message of the given type and decodes the response into out, unless out is nil.
+// After an error other than a [RemoteError], the node may still have executed the call.
 func (c *Channel) Call(ctx context.Context, to *node.Node, kind string, in, out any) error {
 	keys := c.cfg.Keys()
 	key := keys.ChannelKey(keys.Sealing())
@@ -71,7 +71,7 @@ func (c *Channel) Call(ctx context.Context, to *node.Node, kind string, in, out 
 	return nil
 }
 
-// statusMessages says what those mean that are not sealed. Anybody may have sent the body of one, so that is not shown.
+// statusMessages explains unencrypted error responses, whose untrusted bodies are not shown.
 var statusMessages = map[int]string{
 	http.StatusMisdirectedRequest: "the remote agent is too old for this, " +
 		"or its gossip.accept or listen.peers excludes this host",

@@ -12,15 +12,16 @@ import (
 	"backhand/gossip/node"
 )
 
-// ServeHTTP answers both requests of an exchange. Who has no key gets nothing but a challenge, or a status.
+// ServeHTTP handles both requests of an exchange. A client without a key gets only a challenge or a
+// status code.
 func (c *Channel) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, status := c.respond(w, r)
 	w.Header().Set("Content-Type", "application/octet-stream")
 	if status != http.StatusOK {
-		w.Header().Set("Connection", "close") // the rest of the message is not waited for
+		w.Header().Set("Connection", "close") // do not wait for the rest of the body
 	}
 	w.WriteHeader(status)
-	_, _ = w.Write(body) // an error means that who asks has gone
+	_, _ = w.Write(body) // fails only if the client has gone
 }
 
 func (c *Channel) respond(w http.ResponseWriter, r *http.Request) (body []byte, status int) {
@@ -40,7 +41,8 @@ func (c *Channel) respond(w http.ResponseWriter, r *http.Request) (body []byte, 
 	default:
 		return nil, http.StatusServiceUnavailable
 	}
-	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(exchangeTimeout)) // else the listener's own holds
+	// If this fails, the listener's own timeout applies.
+	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(exchangeTimeout))
 	message, err := io.ReadAll(io.LimitReader(r.Body, maxMessageBytes))
 	if err != nil || len(message) < headerSize {
 		return nil, http.StatusBadRequest
@@ -54,7 +56,7 @@ func (c *Channel) respond(w http.ResponseWriter, r *http.Request) (body []byte, 
 	if !c.challenges.redeem(header[1:]) {
 		return nil, http.StatusGone
 	}
-	from, _ := netip.ParseAddrPort(r.RemoteAddr) // none is no node's
+	from, _ := netip.ParseAddrPort(r.RemoteAddr) // the zero value matches no node
 	result := resultOK
 	response, err := c.dispatch(text, from.Addr().Unmap())
 	if err != nil {
@@ -66,7 +68,7 @@ func (c *Channel) respond(w http.ResponseWriter, r *http.Request) (body []byte, 
 	return body, http.StatusOK
 }
 
-// dispatch does what a message that was opened asks for.
+// dispatch checks the sender of a decrypted message and calls its handler.
 func (c *Channel) dispatch(text []byte, source netip.Addr) ([]byte, error) {
 	const kindAt = len(node.ID{}) + 1
 	if len(text) < kindAt || len(text) < kindAt+int(text[kindAt-1]) {

@@ -4,7 +4,7 @@ import (
 	"net/netip"
 )
 
-// ContainsAddr reports whether the address is in one of the networks.
+// ContainsAddr reports whether any of the prefixes contains addr.
 func ContainsAddr(prefixes []netip.Prefix, addr netip.Addr) bool {
 	for _, p := range prefixes {
 		if p.Contains(addr.Unmap()) {

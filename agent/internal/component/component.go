@@ -1,7 +1,8 @@
-// Package component is the shape that all parts of an agent have, and what they share.
+// Package component defines the lifecycle of an agent's components, and helpers that they share.
 //
-// A part is made once, and lives as long as its agent. A start and a reload do the same with it: all parts are prepared for the file,
-// and then either all are committed or, if one of them has failed, all are undone.
+// A component is created once and lives as long as its agent. Startup and reload use the same two
+// phases: every component is prepared for the configuration, and then all are committed or, if one
+// failed, all are undone.
 package component
 
 import (
@@ -13,43 +14,48 @@ import (
 	"backhand/status"
 )
 
-// Component is one subject of an agent. It embeds [Base], and has only those methods of its own that it needs.
+// Component is one subsystem of an agent. Implementations embed [Base] and override the methods
+// that they need.
 //
-// All methods but Run and Show, and Commit and Undo, are called one at a time, so what only they touch needs no lock.
+// Calls to all methods except Run and AddStatus, and to Commit and Undo, are serialized, so state
+// that only they use needs no lock.
 type Component interface {
-	// Prepare makes and opens all that the file asks for and that can fail. old is the file in use, or nil at the start, when a part
-	// should rather do without something, and mend it later, than fail. After an error nothing stays open.
+	// Prepare does the work for cfg that can fail. old is the current configuration, or nil at
+	// startup, when a component should prefer running degraded and repairing later to failing. On
+	// error nothing is left open.
 	Prepare(old, cfg *config.Config) (Change, error)
-	// Run is started after the first Commit. It may go on until the context ends.
+	// Run is started after the first Commit and may run until ctx is done.
 	Run(ctx context.Context)
-	// Repair is called every few seconds, to make up for what could not be done when it was due.
+	// Repair is called every few seconds to retry work that has failed.
 	Repair(g *Group)
-	// Leave tells others that the agent is about to stop, and returns for how long it must go on until they have heard it.
+	// Leave announces the shutdown and returns how long to keep serving until others notice.
 	Leave(ctx context.Context) time.Duration
-	// Drain takes no new work, and waits for what is under way, or until the context ends. All parts drain at the same time.
+	// Drain stops accepting work and waits until current work finishes or ctx is done. All
+	// components drain concurrently.
 	Drain(ctx context.Context)
-	// AddStatus adds to what the map and the metrics tell. It is called at any time.
+	// AddStatus adds to the data for the status page and metrics. It may be called at any time.
 	AddStatus(info *status.Info, now time.Time)
 
-	// HandOver leaves to the process that an upgrade has started what the part has and knows, and lets go of what only one can
-	// have. If that process fails, resume is called; it may be nil.
+	// HandOver adds the component's state and sockets to e for the new process of an upgrade, and
+	// releases exclusive resources. If that process fails, resume is called unless it is nil.
 	HandOver(e *upgrade.Handover) (resume func())
-	// TakeOver is called in that process, before the first Prepare. The estate is empty once all parts have started.
+	// TakeOver is called in the new process before the first Prepare. e is cleared once all
+	// components have started.
 	TakeOver(e *upgrade.Handover)
-	// Retire is called in place of Leave when that process serves, for all parts at the same time. It reports whether the part has
-	// something to finish; else it is ended now.
+	// Retire replaces Leave once the new process is serving, and is called concurrently for all
+	// components. It reports whether the component has work to finish; if not, it is stopped.
 	Retire(ctx context.Context) (stays bool)
 }
 
-// Change is what was prepared. One of the two is called; either may be nil.
+// Change is the result of Prepare. Exactly one of its functions is called; either may be nil.
 type Change struct {
-	// Commit goes on by the new file, and cannot fail. What it starts in the group is ended with the part.
+	// Commit applies the configuration and cannot fail. Goroutines in g stop with the component.
 	Commit func(g *Group)
-	// Undo closes what Prepare has opened.
+	// Undo closes what Prepare opened.
 	Undo func()
 }
 
-// Base is a part that does nothing.
+// Base is a [Component] whose methods do nothing.
 type Base struct{}
 
 // Prepare implements [Component].
@@ -79,7 +85,7 @@ func (Base) TakeOver(*upgrade.Handover) {}
 // Retire implements [Component].
 func (Base) Retire(context.Context) (keepRunning bool) { return false }
 
-// Loop returns a part that only runs.
+// Loop returns a component that only calls run.
 func Loop(run func(context.Context)) Component { return &loop{run: run} }
 
 type loop struct {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Group is the goroutines of one part.
+// Group tracks the goroutines of one component.
 type Group struct {
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -19,10 +19,11 @@ func newGroup() *Group {
 	return g
 }
 
-// Context ends with the part.
+// Context returns a context that is canceled when the component stops.
 func (g *Group) Context() context.Context { return g.ctx }
 
-// Go starts f. Its context ends with the part, which waits for it, or sooner by stop, which does not.
+// Go runs f in a goroutine. Stopping the component cancels f's context and waits for f. Calling
+// stop cancels it earlier, without waiting.
 func (g *Group) Go(f func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(g.ctx)
 	g.wg.Go(func() {
@@ -37,7 +38,7 @@ func (g *Group) stop() {
 	g.wg.Wait()
 }
 
-// Sleep waits that long, or until the context ends. It reports whether the context goes on.
+// Sleep waits for d or until ctx is done. It reports whether ctx is still active.
 func Sleep(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()

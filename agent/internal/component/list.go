@@ -11,18 +11,18 @@ import (
 	"backhand/status"
 )
 
-// List is the parts of an agent, in the order in which they come. They go in the opposite one. Show may be called at any time,
-// the other methods one at a time.
+// List holds an agent's components in start order; they stop in reverse. AddStatus may be called at
+// any time; calls to the other methods must be serialized.
 type List struct {
 	components []Component
-	groups     []*Group // of those that were started
+	groups     []*Group // one per started component
 }
 
-// NewList returns a list of parts that do not run yet.
+// NewList returns a List of components that have not been started.
 func NewList(components ...Component) *List { return &List{components: components} }
 
-// Prepare prepares all parts for a file. If one fails, those before it are undone. Else commit must be called: the first one starts
-// each part before the next is committed.
+// Prepare prepares every component for cfg. If one fails, the earlier ones are undone. Otherwise
+// the caller must call commit. The first commit starts each component before committing the next.
 func (l *List) Prepare(old, cfg *config.Config) (commit func(), err error) {
 	var changes []Change
 	for _, p := range l.components {
@@ -59,14 +59,14 @@ func (l *List) commit(changes []Change) {
 	}
 }
 
-// Repair mends all.
+// Repair calls Repair on every started component.
 func (l *List) Repair() {
 	for i, g := range l.groups {
 		l.components[i].Repair(g)
 	}
 }
 
-// Leave has all say that the agent is about to stop, and returns after which time everybody must have heard it.
+// Leave calls Leave on every component and returns the longest delay.
 func (l *List) Leave(ctx context.Context) (delay time.Duration) {
 	for _, p := range slices.Backward(l.components) {
 		delay = max(delay, p.Leave(ctx))
@@ -74,7 +74,7 @@ func (l *List) Leave(ctx context.Context) (delay time.Duration) {
 	return delay
 }
 
-// Drain returns when all have drained.
+// Drain drains all components concurrently and waits for them.
 func (l *List) Drain(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, p := range l.components {
@@ -83,21 +83,21 @@ func (l *List) Drain(ctx context.Context) {
 	wg.Wait()
 }
 
-// Stop ends one part after the other, and waits for each.
+// Stop stops the components in reverse order, waiting for each.
 func (l *List) Stop() {
 	for _, g := range slices.Backward(l.groups) {
 		g.stop()
 	}
 }
 
-// AddStatus adds what all have to tell.
+// AddStatus calls AddStatus on every component.
 func (l *List) AddStatus(info *status.Info, now time.Time) {
 	for _, p := range l.components {
 		p.AddStatus(info, now)
 	}
 }
 
-// HandOver has all hand over. Resume takes that back.
+// HandOver calls HandOver on every component. Calling resume reverts it.
 func (l *List) HandOver(e *upgrade.Handover) (resume func()) {
 	var changes []Change
 	for _, p := range slices.Backward(l.components) {
@@ -106,14 +106,14 @@ func (l *List) HandOver(e *upgrade.Handover) (resume func()) {
 	return func() { undo(changes) }
 }
 
-// TakeOver has all take over.
+// TakeOver calls TakeOver on every component.
 func (l *List) TakeOver(e *upgrade.Handover) {
 	for _, p := range l.components {
 		p.TakeOver(e)
 	}
 }
 
-// Retire retires the parts that come after last, and ends those of them that do not stay.
+// Retire retires the components after last, and stops those with no work to finish.
 func (l *List) Retire(ctx context.Context, last Component) {
 	var wg sync.WaitGroup
 	for i := slices.Index(l.components, last) + 1; i < len(l.components); i++ {

@@ -9,17 +9,17 @@ import (
 	"backhand/status"
 )
 
-// Problems are what has gone wrong since the start and still holds: each is on the map and a metric until it is over. Its methods
-// may be called by any number of goroutines.
+// Problems is the set of an agent's unresolved runtime problems. Each appears as a finding on the
+// status page and in the metrics. It is safe for concurrent use.
 type Problems struct {
 	mu     sync.Mutex
-	active []activeProblem // the oldest first
+	active []activeProblem // oldest first
 }
 
 type activeProblem struct {
 	status.Finding
-	subject string    // of several of one kind: which one, such as a file; "": there is but one
-	expires time.Time // when it is over by itself; zero: never
+	subject string    // distinguishes problems of one kind, such as by file name
+	expires time.Time // zero for never
 }
 
 // NewFinding returns a finding whose text is the problem followed by the remedy. A zero since
@@ -28,7 +28,7 @@ func NewFinding(kind, problem, remedy string, since time.Time) status.Finding {
 	return status.Finding{Kind: kind, Text: problem + "; " + remedy, Remedy: remedy, Since: since}
 }
 
-// Report records a problem and its remedy, replacing any earlier one with the same kind and subject.
+// Report records a problem and its remedy, replacing any earlier one of the same kind and subject.
 func (n *Problems) Report(kind, subject, problem, remedy string, now time.Time) {
 	n.put(activeProblem{Finding: NewFinding(kind, problem, remedy, now), subject: subject})
 }
@@ -51,7 +51,7 @@ func (n *Problems) put(v activeProblem) {
 	n.active = append(n.active, v)
 }
 
-// Resolve notes that all is well again, and reports whether it was not.
+// Resolve removes a problem and reports whether it existed.
 func (n *Problems) Resolve(kind, subject string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -63,26 +63,26 @@ func (n *Problems) Resolve(kind, subject string) bool {
 	return true
 }
 
-// Has reports whether something is wrong with it.
+// Has reports whether the problem is recorded.
 func (n *Problems) Has(kind, subject string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.find(kind, subject) >= 0
 }
 
-// Retain forgets what is about others than those that are still there.
+// Retain removes the problems of the given kind whose subject keep rejects.
 func (n *Problems) Retain(kind string, keep func(subject string) bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.active = slices.DeleteFunc(n.active, func(o activeProblem) bool { return o.Kind == kind && !keep(o.subject) })
 }
 
-// find is called with mu held.
+// find returns the index of a problem, or -1. n.mu must be held.
 func (n *Problems) find(kind, subject string) int {
 	return slices.IndexFunc(n.active, func(o activeProblem) bool { return o.Kind == kind && o.subject == subject })
 }
 
-// List returns what holds at that time.
+// List returns the problems that have not expired.
 func (n *Problems) List(now time.Time) (all []status.Finding) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -93,13 +93,13 @@ func (n *Problems) List(now time.Time) (all []status.Finding) {
 	return all
 }
 
-// ErrorLog logs when something starts to go wrong, and when it is over, instead of once a second.
+// ErrorLog logs a recurring error only when it starts and when it ends.
 type ErrorLog struct {
 	mu      sync.Mutex
 	lastErr string
 }
 
-// Record takes in how it is now.
+// Record records the latest result; a nil err means success.
 func (t *ErrorLog) Record(log *slog.Logger, msg string, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -1,5 +1,5 @@
-// Package dnscache remembers where the servers are whose address is a name, and connects to them. A name keeps its last addresses as long
-// as no name server answers; one that is gone is gone.
+// Package dnscache caches the addresses of upstream host names and dials them. A name keeps its
+// last addresses while no DNS server responds, and loses them when it no longer exists.
 package dnscache
 
 import (
@@ -14,76 +14,78 @@ import (
 	"time"
 )
 
-// Resolver looks names up, as a [*net.Resolver] does. A name that does not exist is a [*net.DNSError] that says so.
+// Resolver looks up host names like [*net.Resolver]. It reports a nonexistent name as a
+// [*net.DNSError] with IsNotFound set.
 type Resolver interface {
 	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
 }
 
 const (
-	// refreshInterval is how old an answer may be before the name is asked for again, while connections are made. A busy one is asked for
-	// behind them, and one that has not been for twice as long before the next, which waits for the answer for soon at most.
+	// refreshInterval is the age at which a dial refreshes an entry in the background. At twice
+	// that age, the dial first waits up to fallbackDelay for the result.
 	refreshInterval = 5 * time.Second
 	fallbackDelay   = 250 * time.Millisecond
-	// retryDelay is the pause after an answer that did not help.
+	// retryDelay is the minimum time between lookups after one that did not help.
 	retryDelay = time.Second
-	// lookupTimeout is how long a lookup may take. A resolver waits for 5 s for each name server, as a rule.
+	// lookupTimeout allows for several name servers at the usual 5 s each.
 	lookupTimeout = 20 * time.Second
-	// pinnedRefreshInterval is how often the names of Keep are asked for while nobody connects, keptMost how many of them at a time.
+	// pinnedRefreshInterval is how often unused pinned names are refreshed.
 	pinnedRefreshInterval = 30 * time.Second
 	maxPinnedLookups      = 16
-	// staleAddrGrace is for how long connections go on to be used after their address was last among those of the name. Some name servers
-	// tell ever other ones of many.
+	// staleAddrGrace is how long connections to an address are reused after it last appeared in a
+	// response. Some DNS servers return a rotating subset of the addresses.
 	staleAddrGrace = 2 * refreshInterval
-	// failedAddrPenalty is for how long an address is tried after the others because it did not answer.
+	// failedAddrPenalty is how long an address is tried last after a failed dial.
 	failedAddrPenalty = 10 * time.Second
-	// notFoundGrace is for how long a name server must say that a name does not exist. One that has just started may say so of all.
+	// notFoundGrace is how long NXDOMAIN must persist to be trusted. A DNS server that has just
+	// started may return it for every name.
 	notFoundGrace = 3 * time.Second
 
-	maxNames        = 4096 // those that were not used for longest are forgotten
-	maxAddrsPerName = 256  // of a name
+	maxNames        = 4096 // the least recently used name is evicted
+	maxAddrsPerName = 256
 )
 
-// Cache knows the addresses of names. Its methods may be called by any number of goroutines.
+// Cache maps host names to addresses. It is safe for concurrent use.
 type Cache struct {
 	resolver Resolver
 	log      *slog.Logger
-	ctx      context.Context // of lookups
+	ctx      context.Context // parent of all lookups
 	cancel   context.CancelFunc
 	lookups  sync.WaitGroup
 
 	mu            sync.Mutex
 	entries       map[string]*entry
-	pinnedLookups int      // lookups that are under way because of Keep
-	failing       bool     // some name cannot be looked up, which was said
-	pendingLogs   []func() // lines for the log, which are written without mu: it may hold us up
+	pinnedLookups int      // running lookups started by refreshPinned
+	failing       bool     // a lookup failure has been logged
+	pendingLogs   []func() // run after releasing mu, since logging may block
 	closed        bool
 }
 
-// entry is what is known of one. Only with mu held it is read or changed.
+// entry is the state of one host name. It is guarded by Cache.mu.
 type entry struct {
 	host     string
-	pinned   bool // see Keep
+	pinned   bool // see Pin
 	lastUsed time.Time
 
-	addrs      []netip.Addr // as they were last told
+	addrs      []netip.Addr // from the last successful lookup
 	addrStates map[netip.Addr]addrState
-	rotation   int // how often addresses were asked for
+	rotation   int // round-robin counter
 
-	lookupDone  chan struct{} // closed when the answer is there; nil: none is awaited
-	lookupStart time.Time     // when it was asked for
-	lastLookup  time.Time     // when the last lookup ended
-	lastSuccess time.Time     // when it last told addresses
-	err         error         // of the last lookup
-	resultSince time.Time     // when its result was first like the last one's
+	lookupDone  chan struct{} // closed when the running lookup ends; nil if none
+	lookupStart time.Time
+	lastLookup  time.Time // when the last lookup ended
+	lastSuccess time.Time
+	err         error     // from the last lookup
+	resultSince time.Time // when lookups began to give this kind of result
 }
 
-// addrState is what is known of an address.
+// addrState is the state of one address of a name.
 type addrState struct {
-	lastSeen   time.Time // when it was last among those of the name
-	lastFailed time.Time // when it last did not answer
+	lastSeen   time.Time // in a DNS response
+	lastFailed time.Time // last failed dial
 }
 
-// New returns a book that asks a resolver; nil is that of this host.
+// New returns a Cache that uses r, or the system resolver if r is nil.
 func New(r Resolver, log *slog.Logger) *Cache {
 	if r == nil {
 		r = systemResolver{}
@@ -93,7 +95,7 @@ func New(r Resolver, log *slog.Logger) *Cache {
 	return c
 }
 
-// Pin says which hosts are always to be known, whether anybody connects to them or not. Addresses among them do not count.
+// Pin sets the hosts that stay resolved even when unused. IP addresses are ignored.
 func (c *Cache) Pin(hosts []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -107,8 +109,7 @@ func (c *Cache) Pin(hosts []string) {
 	}
 }
 
-// Run asks for the names of Keep again and again, until the context ends. Then it waits until no lookup is under way any more; none
-// begins after it.
+// Run refreshes the pinned names until ctx is done, and then closes the cache.
 func (c *Cache) Run(ctx context.Context) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
@@ -122,7 +123,7 @@ func (c *Cache) Run(ctx context.Context) {
 	c.Close()
 }
 
-// Close ends all lookups, and returns when they have ended.
+// Close cancels all lookups and waits for them. No new ones start afterwards.
 func (c *Cache) Close() {
 	c.mu.Lock()
 	c.closed = true
@@ -146,7 +147,7 @@ func (c *Cache) refreshPinned() {
 	}
 }
 
-// entryFor returns what is known of a host. mu is held.
+// entryFor returns the entry for host, creating it if needed. The cache's mutex must be held.
 func (c *Cache) entryFor(host string) *entry {
 	n := c.entries[host]
 	if n == nil {
@@ -160,7 +161,7 @@ func (c *Cache) entryFor(host string) *entry {
 	return n
 }
 
-// evictOldest drops the name that was not used for longest, but none of Keep.
+// evictOldest removes the least recently used entry that is not pinned.
 func (c *Cache) evictOldest() {
 	var oldest *entry
 	for _, n := range c.entries {
@@ -173,7 +174,8 @@ func (c *Cache) evictOldest() {
 	}
 }
 
-// startLookup looks a name up in the background, unless that is under way; done is called at its end with mu held, as now.
+// startLookup resolves n in the background unless a lookup is running. The cache's mutex must be
+// held, and is also held when done is called.
 func (c *Cache) startLookup(n *entry, done func()) {
 	if n.lookupDone != nil || c.closed {
 		return
@@ -201,7 +203,7 @@ func (c *Cache) startLookup(n *entry, done func()) {
 	})
 }
 
-// recordLookup notes the answer to a lookup.
+// recordLookup applies the result of a lookup to n.
 func (c *Cache) recordLookup(n *entry, addrs []netip.Addr, err error, now time.Time) {
 	if err == nil && len(addrs) == 0 {
 		err = &net.DNSError{Err: "no address", Name: n.host, IsNotFound: true}
@@ -229,7 +231,7 @@ func (c *Cache) queueLog(log func(string, ...any), text string, args ...any) {
 	c.pendingLogs = append(c.pendingLogs, func() { log(text, args...) })
 }
 
-// logFailureChange logs it when the first name cannot be looked up any more, and when all can be again.
+// logFailureChange logs when the first name starts failing and when the last one recovers.
 func (c *Cache) logFailureChange(n *entry) {
 	failing := false
 	for _, o := range c.entries {
@@ -248,10 +250,10 @@ func (c *Cache) logFailureChange(n *entry) {
 	}
 }
 
-// isFailing reports whether no name server answers for the name.
+// isFailing reports whether the last lookup failed for a reason other than NXDOMAIN.
 func (n *entry) isFailing() bool { return n.err != nil && !isNotFound(n.err) }
 
-// setAddrs takes over the addresses of an answer.
+// setAddrs stores the addresses from a DNS response.
 func (n *entry) setAddrs(addrs []netip.Addr, now time.Time) {
 	n.addrs = make([]netip.Addr, 0, min(len(addrs), maxAddrsPerName))
 	for _, a := range addrs {
@@ -267,14 +269,14 @@ func (n *entry) setAddrs(addrs []netip.Addr, now time.Time) {
 	}
 }
 
-// isNotFound reports whether a name server has said that there is no such name.
+// isNotFound reports whether err means that the name does not exist.
 func isNotFound(err error) bool {
 	e, ok := errors.AsType[*net.DNSError](err)
 	return ok && e.IsNotFound
 }
 
-// resolve returns the addresses of a host in the order in which they are to be tried, at least one. It waits for the name server only if
-// none are known, or they are old.
+// resolve returns at least one address for host, in dial order, or an error. It waits for a lookup
+// only if the cached addresses are missing or old.
 func (c *Cache) resolve(ctx context.Context, host string) ([]netip.Addr, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -285,11 +287,12 @@ func (c *Cache) resolve(ctx context.Context, host string) ([]netip.Addr, error) 
 	}
 	c.startLookup(n, nil)
 	switch {
-	case n.lookupDone == nil: // the book is closed
+	case n.lookupDone == nil: // the cache is closed
 	case !known:
 		c.waitForLookup(ctx, n)
 	case n.err == nil && now.Sub(n.lastSuccess) >= 2*refreshInterval:
-		limited, cancel := context.WithDeadline(ctx, n.lookupStart.Add(fallbackDelay)) // of a server that is slow, nobody waits again
+		// The deadline is per lookup, so later dials do not wait again for a slow server.
+		limited, cancel := context.WithDeadline(ctx, n.lookupStart.Add(fallbackDelay))
 		defer cancel()
 		c.waitForLookup(limited, n)
 	}
@@ -302,7 +305,7 @@ func (c *Cache) resolve(ctx context.Context, host string) ([]netip.Addr, error) 
 	return n.dialOrder(now)
 }
 
-// waitForLookup waits for the answer that is awaited, with mu free in between.
+// waitForLookup waits for n's running lookup, releasing the cache's mutex meanwhile.
 func (c *Cache) waitForLookup(ctx context.Context, n *entry) {
 	done := n.lookupDone
 	c.mu.Unlock()
@@ -313,8 +316,9 @@ func (c *Cache) waitForLookup(ctx context.Context, n *entry) {
 	}
 }
 
-// dialOrder returns the addresses as they are to be tried, or why there are none. Each of those of the preferred family has its turn to be
-// the first, the first of the other family comes second, and those that did not answer lately are the last.
+// dialOrder returns the addresses in the order to try, or the lookup error if there are none. The
+// preferred family rotates through first place, the first address of the other family comes second,
+// and addresses that failed recently come last.
 func (n *entry) dialOrder(now time.Time) ([]netip.Addr, error) {
 	if len(n.addrs) == 0 {
 		return nil, n.err
@@ -340,7 +344,8 @@ func (n *entry) dialOrder(now time.Time) ([]netip.Addr, error) {
 	return out, nil
 }
 
-// Leads reports whether an address is still one of host:port, so that a connection to it may go on to be used. It does not wait.
+// Leads reports whether the host in addr (host:port) still resolves to the given address, so that a
+// connection to it may be reused. It does not block.
 func (c *Cache) Leads(addr string, to netip.Addr) bool {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -356,15 +361,15 @@ func (c *Cache) Leads(addr string, to netip.Addr) bool {
 	return known || n.lastSuccess.IsZero()
 }
 
-// Failure is a name that cannot be looked up.
+// Failure describes a name whose lookups fail.
 type Failure struct {
 	Host  string
-	Addrs []netip.Addr // that are used all the same
-	Err   error        // of the last lookup
+	Addrs []netip.Addr // last known addresses, still in use
+	Err   error        // from the last lookup
 	Since time.Time
 }
 
-// Failures returns the names in use for which no name server answers, by name.
+// Failures returns the names in use whose lookups fail, sorted by name.
 func (c *Cache) Failures() (out []Failure) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -378,11 +383,11 @@ func (c *Cache) Failures() (out []Failure) {
 	return out
 }
 
-// systemResolver is the resolver of this host.
+// systemResolver wraps net.DefaultResolver.
 type systemResolver struct{}
 
-// LookupNetIP asks again before it says that a name does not exist: one lookup is several questions, for both families and in each
-// search domain, and Go says so even if some of them got no answer.
+// LookupNetIP confirms a not-found result with StrictErrors. One lookup makes queries for both
+// families in each search domain, and Go reports not found even if some got no response.
 func (systemResolver) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
 	r := net.DefaultResolver
 	addrs, err := r.LookupNetIP(ctx, network, host)

@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// DialFunc makes a connection to host:port, where the host is an address.
+// DialFunc connects to host:port, where host is an IP address.
 type DialFunc = func(ctx context.Context, addr string) (net.Conn, error)
 
-// Dial connects to host:port. An address that does not answer soon, or refuses, does not hold up the others; if none of those that are
-// known lets us in, the name is asked for again, since it may have moved.
+// Dial connects to host:port in the style of Happy Eyeballs: a slow or failing address does not
+// delay the others. If all cached addresses fail, the name is resolved again in case it has moved.
 func (c *Cache) Dial(ctx context.Context, addr string, dial DialFunc) (net.Conn, error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -28,22 +28,22 @@ func (c *Cache) Dial(ctx context.Context, addr string, dial DialFunc) (net.Conn,
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // those that were too slow
+	defer cancel() // abort the slower attempts
 	r := &dialRace{cache: c, host: host, port: port, dial: dial, untried: addrs, results: make(chan dialResult), done: make(chan struct{})}
 	defer close(r.done)
 	return r.run(ctx)
 }
 
-// dialRace connects to the addresses of a name, one a moment after the other, until one answers.
+// dialRace makes staggered connection attempts to a name's addresses until one succeeds.
 type dialRace struct {
 	cache      *Cache
 	host, port string
 	dial       DialFunc
-	untried    []netip.Addr // that were not tried yet
+	untried    []netip.Addr
 	tried      []netip.Addr
-	pending    []netip.Addr // to which a connection is being made; who began first is the first
+	pending    []netip.Addr // attempts in progress, oldest first
 	results    chan dialResult
-	done       chan struct{} // closed when nobody waits for a result any more
+	done       chan struct{} // closed when the race is over
 }
 
 type dialResult struct {
@@ -54,8 +54,8 @@ type dialResult struct {
 
 func (r *dialRace) run(ctx context.Context) (net.Conn, error) {
 	var (
-		first          error           // that was met
-		refreshed      <-chan struct{} // closed when the name was asked for again
+		first          error
+		refreshed      <-chan struct{} // closed when the new lookup ends
 		refreshStarted bool
 		ctxDone        = ctx.Done()
 		next           = time.NewTimer(fallbackDelay)
@@ -85,16 +85,16 @@ func (r *dialRace) run(ctx context.Context) (net.Conn, error) {
 			r.untried, refreshed, begin = r.cache.untriedAddrs(r.host, r.tried), nil, true
 		case <-next.C:
 			if refreshStarted {
-				refreshed = nil // who asks next has the answer
+				refreshed = nil // stop waiting; the next dial uses the result
 			}
 			begin = true
-		case <-ctxDone: // those that are under way end by themselves, and say on what
+		case <-ctxDone: // pending attempts now fail with their own errors
 			r.untried, refreshed, refreshStarted, ctxDone = nil, nil, true, nil
 		}
 	}
 }
 
-// dialNext tries the next address.
+// dialNext starts an attempt on the next untried address.
 func (r *dialRace) dialNext(ctx context.Context) {
 	a := r.untried[0]
 	r.untried, r.tried, r.pending = r.untried[1:], append(r.tried, a), append(r.pending, a)
@@ -110,12 +110,12 @@ func (r *dialRace) dialNext(ctx context.Context) {
 	}()
 }
 
-// recordSuccess notes that an address answered, before those that were tried earlier.
+// recordSuccess marks a as working, and the attempts that it overtook as failed.
 func (r *dialRace) recordSuccess(a netip.Addr) {
 	r.cache.recordDial(r.host, r.pending[:slices.Index(r.pending, a)], a)
 }
 
-// recordFailure notes that an address did not let us in, unless nobody waited for it any more.
+// recordFailure marks a as failed, unless the dial was canceled.
 func (r *dialRace) recordFailure(ctx context.Context, a netip.Addr) {
 	i := slices.Index(r.pending, a)
 	r.pending = slices.Delete(r.pending, i, i+1)
@@ -124,7 +124,7 @@ func (r *dialRace) recordFailure(ctx context.Context, a netip.Addr) {
 	}
 }
 
-// recordDial notes which addresses did not answer, and one that did, if it is valid.
+// recordDial records the addresses that failed and, if valid, one that worked.
 func (c *Cache) recordDial(host string, failed []netip.Addr, working netip.Addr) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -145,8 +145,8 @@ func (c *Cache) recordDial(host string, failed []netip.Addr, working netip.Addr)
 	set(working, time.Time{})
 }
 
-// refresh has a name looked up whose addresses do not help. It returns what is closed when there is an answer; nil if it is not worth
-// while to wait for one.
+// refresh starts a lookup for a host whose addresses do not work. It returns a channel that is
+// closed when the lookup ends, or nil if waiting is pointless.
 func (c *Cache) refresh(host string) <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -161,7 +161,7 @@ func (c *Cache) refresh(host string) <-chan struct{} {
 	return n.lookupDone
 }
 
-// untriedAddrs returns the addresses of a host without those that were tried.
+// untriedAddrs returns the addresses of host that are not in tried.
 func (c *Cache) untriedAddrs(host string, tried []netip.Addr) []netip.Addr {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -169,10 +169,10 @@ func (c *Cache) untriedAddrs(host string, tried []netip.Addr) []netip.Addr {
 	return slices.DeleteFunc(all, func(a netip.Addr) bool { return slices.Contains(tried, a) })
 }
 
-// NetDial makes a connection as [net.Dialer.DialContext] does.
+// NetDial has the signature of [net.Dialer.DialContext].
 type NetDial = func(ctx context.Context, network, addr string) (net.Conn, error)
 
-// WrapDialer returns a function that connects by d, within its Timeout as a whole.
+// WrapDialer returns a dial function that uses the cache and d. d.Timeout covers the whole dial.
 func (c *Cache) WrapDialer(d *net.Dialer) NetDial {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if d.Timeout > 0 {

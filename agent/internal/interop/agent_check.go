@@ -17,53 +17,53 @@ import (
 	"backhand/gossip/node"
 )
 
-// Bounds of those who ask how this host is. HAProxy asks every two seconds, and takes the first line.
+// Limits for agent-check connections. HAProxy polls every two seconds and reads one line.
 const (
-	maxCheckConns     = 64                    // at a time; more wait
-	checkTimeout      = 2 * time.Second       // that one of them may take
-	maxCheckReadBytes = 1 << 10               // bytes that are read of what it says (agent-send)
-	maxReasonBytes    = 100                   // bytes of a reason
-	acceptRetryDelay  = 50 * time.Millisecond // after a connection could not be accepted
+	maxCheckConns     = 64              // further connections wait
+	checkTimeout      = 2 * time.Second // per connection
+	maxCheckReadBytes = 1 << 10         // of HAProxy's agent-send string
+	maxReasonBytes    = 100
+	acceptRetryDelay  = 50 * time.Millisecond
 )
 
-// AgentCheck is the part that answers HAProxy's agent-check (its manual, section 5.2): a line for each connection, and the end of
-// it. See [AgentCheck.Reply].
+// AgentCheck is the component that serves HAProxy's agent-check protocol (HAProxy manual, section
+// 5.2): it writes one line to each connection and closes it. See [AgentCheck.Reply].
 type AgentCheck struct {
 	component.Base
 	agent     *Agent
 	ports     *listeners.Ports
 	markers   MarkerStore
-	sock      net.Listener  // nil: nobody can ask
-	connSlots chan struct{} // holds one for each connection
+	sock      net.Listener  // nil if not configured
+	connSlots chan struct{} // semaphore
 	spare     spareCapacity
 	replies   replyState
 	pollers   pollerSet
-	rejectLog component.ErrorLog // addresses that may not ask
+	rejectLog component.ErrorLog // for addresses outside agent_check.allow
 }
 
-// MarkerStore is where is kept, from one start to the next, what has to be done only once.
+// MarkerStore persists markers for one-time actions across restarts.
 type MarkerStore struct {
 	Has  func(name string) bool
 	Save func(name, text string)
 }
 
-// NewAgentCheck returns one that answers at the port of [agent_check], if there is one.
+// NewAgentCheck returns an AgentCheck that serves the [agent_check] port, if one is configured.
 func NewAgentCheck(a *Agent, ports *listeners.Ports, markers MarkerStore) *AgentCheck {
 	return &AgentCheck{
 		agent: a, ports: ports, markers: markers, connSlots: make(chan struct{}, maxCheckConns), pollers: pollerSet{byAddr: map[netip.Addr]*poller{}},
 	}
 }
 
-// Prepare has nothing to open: the ports have.
+// Prepare opens nothing; [listeners.Ports] owns the socket.
 func (c *AgentCheck) Prepare(_, _ *config.Config) (component.Change, error) {
 	return component.Change{Commit: c.syncListener}, nil
 }
 
-// defaultPollInterval is how often HAProxy asks by default (agent-inter, 2 s), and a tenth. Several backends ask from one address, each for
-// itself, so that what is measured may be less than the time between two questions of one of them.
+// defaultPollInterval is HAProxy's default agent-inter of 2 s plus 10%. It is a lower bound because
+// several backends may poll from one address, which makes the measured interval too short.
 const defaultPollInterval = 2200 * time.Millisecond
 
-// Leave waits for those who have asked lately to do so once more.
+// Leave returns the time that active pollers need to poll once more.
 func (c *AgentCheck) Leave(context.Context) time.Duration {
 	every := c.pollers.longestInterval(time.Now())
 	if every == 0 {
@@ -72,10 +72,10 @@ func (c *AgentCheck) Leave(context.Context) time.Duration {
 	return max(defaultPollInterval, every*11/10)
 }
 
-// RecordConn notes a connection to a [[listen]].
+// RecordConn records a connection to a [[listen]] port.
 func (c *AgentCheck) RecordConn(from net.Addr) { c.pollers.recordConn(from, time.Now()) }
 
-// syncListener goes on with the port that there is now, or with none. Who is connected by the one before gets an answer.
+// syncListener switches to the current port, if any. Connections to the old one are still served.
 func (c *AgentCheck) syncListener(g *component.Group) {
 	var next net.Listener
 	for _, p := range c.ports.ForTable(listeners.AgentCheck) {
@@ -85,7 +85,7 @@ func (c *AgentCheck) syncListener(g *component.Group) {
 		return
 	}
 	if c.sock != nil {
-		_ = c.sock.Close() // once
+		_ = c.sock.Close() // may already be closed
 	}
 	c.sock = next
 	if next != nil {
@@ -93,7 +93,7 @@ func (c *AgentCheck) syncListener(g *component.Group) {
 	}
 }
 
-// serve answers until the listener is closed or the context ends, and everybody who came in by it has gone.
+// serve accepts until s is closed or ctx is done, and then waits for its connections.
 func (c *AgentCheck) serve(ctx context.Context, s net.Listener) {
 	stop := context.AfterFunc(ctx, func() { _ = s.Close() })
 	defer stop()
@@ -108,7 +108,7 @@ func (c *AgentCheck) serve(ctx context.Context, s net.Listener) {
 			component.Sleep(ctx, acceptRetryDelay)
 			continue
 		}
-		c.connSlots <- struct{}{} // nobody keeps a place for long
+		c.connSlots <- struct{}{} // checkTimeout bounds the wait
 		wg.Go(func() {
 			c.serveConn(conn)
 			<-c.connSlots
@@ -116,8 +116,8 @@ func (c *AgentCheck) serve(ctx context.Context, s net.Listener) {
 	}
 }
 
-// serveConn answers one connection. What it says is read, though it changes nothing: to close with bytes unread would cut the answer
-// off.
+// serveConn replies on one connection. It reads and discards the input, because closing with unread
+// data would reset the connection and lose the reply.
 func (c *AgentCheck) serveConn(conn net.Conn) {
 	defer conn.Close()
 	now := time.Now()
@@ -128,16 +128,16 @@ func (c *AgentCheck) serveConn(conn net.Conn) {
 			fmt.Errorf("connection from %v", from))
 		return
 	}
-	_ = conn.SetDeadline(now.Add(checkTimeout)) // it is open
+	_ = conn.SetDeadline(now.Add(checkTimeout)) // cannot fail on an open connection
 	if _, err := io.WriteString(conn, c.Reply(now, from)+"\n"); err != nil {
 		return
 	}
 	if half, ok := conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
-		_, _ = io.CopyN(io.Discard, conn, maxCheckReadBytes) // until it closes, too
+		_, _ = io.CopyN(io.Discard, conn, maxCheckReadBytes) // wait for the peer to close
 	}
 }
 
-// RecordLoad takes in how this host was since the beat before.
+// RecordLoad records this node's state and load since the previous beat.
 func (c *AgentCheck) RecordLoad(n *node.Node, now time.Time) {
 	c.replies.recordState(n.State)
 	farm := c.agent.Config().AgentCheck.Farm
@@ -145,7 +145,7 @@ func (c *AgentCheck) RecordLoad(n *node.Node, now time.Time) {
 	for i := range n.Services {
 		svc := &n.Services[i]
 		if s == nil || svc.Farm != farm || !svc.Ready {
-			continue // what a web server does that is down says nothing
+			continue // the load of a failed origin is meaningless
 		}
 		if free, known := s.spareFraction(svc, n.Direct); known {
 			c.spare.record(farm, free, now)
@@ -155,31 +155,33 @@ func (c *AgentCheck) RecordLoad(n *node.Node, now time.Time) {
 
 const (
 	maxPollers    = 1024
-	pollerTTL     = time.Minute      // since its last question
-	proxiedWindow = 30 * time.Second // in which who has us between itself and the web server connects at least twice
+	pollerTTL     = time.Minute      // since the last poll
+	proxiedWindow = 30 * time.Second // a poller that uses this proxy connects twice within it
 )
 
-// pollerSet are those who ask how this host is: how often, and whether they have us between themselves and the web server.
+// pollerSet tracks the agent-check clients: how often each polls, and whether it reaches the web
+// server through this agent.
 type pollerSet struct {
-	nonEmpty atomic.Bool // there are any; so that a connection of somebody else costs nothing where nobody asks
+	nonEmpty atomic.Bool // lets recordConn skip the lock if there are no pollers
 	mu       sync.Mutex
 	byAddr   map[netip.Addr]*poller
 }
 
 type poller struct {
-	lastPoll  time.Time     // last
-	interval  time.Duration // from the question before to that one
-	lastConns [2]time.Time  // its last two connections to a [[listen]], the older one first
+	lastPoll  time.Time
+	interval  time.Duration // between the last two polls
+	lastConns [2]time.Time  // to a [[listen]] port, older first
 }
 
-// recordPoll notes a question, and reports whether requests and checks from there come to this agent, too.
+// recordPoll records a poll and reports whether that address also sends requests or health checks
+// through this agent.
 func (ps *pollerSet) recordPoll(from netip.Addr, now time.Time) (proxied bool) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	a := ps.byAddr[from]
 	if a == nil {
 		if len(ps.byAddr) >= maxPollers {
-			clear(ps.byAddr) // the next questions make them known again
+			clear(ps.byAddr) // the next polls refill it
 		}
 		a = &poller{}
 		ps.byAddr[from] = a
@@ -191,7 +193,7 @@ func (ps *pollerSet) recordPoll(from netip.Addr, now time.Time) (proxied bool) {
 	return !a.lastConns[0].IsZero() && now.Sub(a.lastConns[0]) < proxiedWindow
 }
 
-// recordConn notes a connection to a [[listen]].
+// recordConn records a connection to a [[listen]] port.
 func (ps *pollerSet) recordConn(from net.Addr, now time.Time) {
 	if !ps.nonEmpty.Load() {
 		return
@@ -207,7 +209,7 @@ func (ps *pollerSet) recordConn(from net.Addr, now time.Time) {
 	}
 }
 
-// longestInterval returns the longest time between two questions of one who still asks; 0 if nobody does.
+// longestInterval returns the longest interval of any active poller, or 0 if there is none.
 func (ps *pollerSet) longestInterval(now time.Time) (d time.Duration) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()

@@ -10,17 +10,17 @@ import (
 	"backhand/gossip/node"
 )
 
-// Reply returns the line for who asks from that address, without its end.
+// Reply returns the agent-check line for a poller, without the newline:
 //
-//	250% up                   the farm takes requests, and is idle; 100%: it is full, see freeShare
-//	0% up                     this agent drains
-//	down #origin down: why    the web server does not answer
-//	100% stopped #this ...    the agent, through which HAProxy reaches the web server, is about to stop
+//	250% up                    available and idle; 100% when full (see spareCapacity)
+//	0% up                      the agent is draining
+//	down #origin down: reason  the web server is not responding
+//	100% stopped #this ...     the agent, which proxies HAProxy's requests, is shutting down
 //
-// HAProxy holds on to all that it hears until it hears the opposite, and only from here: a server that was "stopped" is not
-// taken back for its own checks alone. So nothing is said that would keep a healthy server out once nobody answers any more:
-// drained is who has no weight, which the next percentage ends, and not who is told "drain", which takes a "ready"; and an
-// agent that leaves a web server behind which HAProxy reaches without it takes back what it said.
+// HAProxy keeps each state until the agent check reverses it; its own health checks do not revive a
+// "stopped" server. No reply may therefore keep a healthy server out after the agent has exited.
+// Draining uses weight 0, which the next percentage ends, rather than "drain", which needs "ready".
+// An exiting agent resets the weight if HAProxy reaches the web server directly.
 func (c *AgentCheck) Reply(now time.Time, from netip.Addr) string {
 	proxied := c.pollers.recordPoll(from, now)
 	s, state := c.agent.Origin(c.agent.Config().AgentCheck.Farm), c.agent.State()
@@ -30,7 +30,7 @@ func (c *AgentCheck) Reply(now time.Time, from netip.Addr) string {
 	case state == node.Leaving:
 		return strconv.Itoa(c.replies.finalWeight()) + "% up"
 	case s == nil:
-		return "up" // a reload is under way
+		return "up" // a reload is in progress
 	}
 	if ready, reason := s.Health.Ready(); !ready {
 		return "down #origin down: " + asciiLine(reason)
@@ -46,7 +46,7 @@ func (c *AgentCheck) Reply(now time.Time, from netip.Addr) string {
 	return line
 }
 
-// asciiLine writes a text such that it is a short line of ASCII.
+// asciiLine escapes and truncates s to a short line of ASCII.
 func asciiLine(s string) string {
 	s = strconv.QuoteToASCII(s)
 	s = strings.ReplaceAll(s[1:len(s)-1], `\"`, `"`)
@@ -54,27 +54,28 @@ func asciiLine(s string) string {
 }
 
 const (
-	// baseWeightPeriod is for how long a server has its own weight, 100 %, at first and after a drain. Backends with a static algorithm,
-	// such as "balance source", know only that and 0 %, and would keep the 0 % for ever; the others do not flood who was away.
-	baseWeightPeriod = 10 * time.Second // or this many questions of who asks least often
+	// baseWeightPeriod is how long 100% is reported at startup and after a drain. Static algorithms
+	// such as "balance source" accept only 0% and 100% and would otherwise stay at 0%. With other
+	// algorithms it avoids flooding a returning server.
+	baseWeightPeriod = 10 * time.Second // or baseWeightPolls of the slowest poller, if longer
 	baseWeightPolls  = 3
 
-	// readyPeriod is for how long "ready" is said, once: agents of before said "drain", which holds until then. Later it would take
-	// back what people have set at HAProxy by hand.
+	// readyPeriod is how long "ready" is sent, once per installation, to clear the "drain" that
+	// older agents sent. Sending it later would undo changes that operators made in HAProxy.
 	readyPeriod     = time.Minute
-	readyMarkerFile = "agent_check" // the file in the state directory that says that it was said
+	readyMarkerFile = "agent_check" // file in state_dir: "ready" has been sent
 )
 
-// replyState is what HAProxy has been told, as far as that matters for what it is told next.
+// replyState holds the history of replies that affects the next one.
 type replyState struct {
 	mu              sync.Mutex
-	drained         bool      // by people
-	baseWeightUntil time.Time // until when a server has its own weight; zero before the first question
-	readySince      time.Time // when "ready" was said first; zero: not yet
-	readySent       bool      // it need not be said any more
+	drained         bool      // by an operator
+	baseWeightUntil time.Time // zero before the first poll
+	readySince      time.Time // zero until "ready" is first sent
+	readySent       bool      // no more "ready" is needed
 }
 
-// recordState takes in how the agent is, as long as it is not about to stop.
+// recordState records whether the node is draining. It ignores Leaving.
 func (w *replyState) recordState(s node.State) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -83,14 +84,14 @@ func (w *replyState) recordState(s node.State) {
 	}
 }
 
-// recordDrain notes that the server is told to have no weight, and how long who asks least often takes from one question to the next.
+// recordDrain records a 0% reply. slowest is the longest interval of any poller.
 func (w *replyState) recordDrain(now time.Time, slowest time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.baseWeightUntil = now.Add(max(baseWeightPeriod, baseWeightPolls*slowest))
 }
 
-// weight returns the percentage for a server of which so much is free.
+// weight returns the percentage to report, given the one derived from spare capacity.
 func (w *replyState) weight(now time.Time, free int) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -103,7 +104,7 @@ func (w *replyState) weight(now time.Time, free int) int {
 	return free
 }
 
-// finalWeight returns the percentage that holds when nobody answers any more: a server that people have drained stays so.
+// finalWeight returns the percentage to leave behind at shutdown. A drained server stays drained.
 func (w *replyState) finalWeight() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -113,7 +114,7 @@ func (w *replyState) finalWeight() int {
 	return fullPercent
 }
 
-// shouldSendReady reports whether "shouldSendReady" is to be said.
+// shouldSendReady reports whether the reply should include "ready".
 func (w *replyState) shouldSendReady(now time.Time, markers MarkerStore) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -16,26 +16,28 @@ import (
 	"backhand/status"
 )
 
-// FindingHeartbeat is the kind of finding that the sockets of [heartbeat] are not open.
+// FindingHeartbeat is the kind of the finding that the [heartbeat] sockets cannot be opened.
 const FindingHeartbeat = "heartbeat"
 
-// Heartbeat is the part that speaks with hosts that run Apache's cluster modules. Without [heartbeat] in the file it does nothing.
+// Heartbeat is the component that exchanges heartbeats with Apache's mod_heartbeat and
+// mod_heartmonitor. It does nothing unless [heartbeat] is configured.
 type Heartbeat struct {
 	component.Base
-	Monitor  *heartbeat.Monitor // knows who was heard
+	Monitor  *heartbeat.Monitor // tracks the sending hosts
 	agent    *Agent
 	notices  *component.Problems
-	handover *upgrade.Handover // of a predecessor
+	handover *upgrade.Handover // from the old process, if any
 }
 
-// NewHeartbeat returns one that believes the addresses that accept does, and calls changed when it has heard news.
+// NewHeartbeat returns a Heartbeat that trusts the addresses that accept allows, and calls changed
+// when it receives new information.
 func NewHeartbeat(a *Agent, notices *component.Problems, accept func(netip.Addr) bool, changed func()) (_ *Heartbeat, err error) {
 	h := &Heartbeat{agent: a, notices: notices}
 	h.Monitor, err = heartbeat.New(heartbeat.Config{Accept: accept, Self: a.heartbeatMessage, Changed: changed, Log: a.Log})
 	return h, err
 }
 
-// Prepare opens the sockets, if they are to be others.
+// Prepare opens new sockets if their settings have changed.
 func (h *Heartbeat) Prepare(old, cfg *config.Config) (component.Change, error) {
 	if old != nil && !linksChanged(old, cfg) {
 		return component.Change{Commit: func(*component.Group) { h.Monitor.Set(heartbeatService(cfg.Heartbeat), h.Monitor.Links()) }}, nil
@@ -47,7 +49,7 @@ func (h *Heartbeat) Prepare(old, cfg *config.Config) (component.Change, error) {
 	return component.Change{Undo: links.Close, Commit: func(*component.Group) { h.applyLinks(cfg, links, err) }}, nil
 }
 
-// applyLinks goes on with the sockets or, if they could not be applyLinks, without.
+// applyLinks starts using the sockets, or reports the error from opening them.
 func (h *Heartbeat) applyLinks(cfg *config.Config, links heartbeat.Links, err error) {
 	if err != nil {
 		h.notices.Report(FindingHeartbeat, "", "cannot send or receive Apache heartbeats (retrying): "+
@@ -59,10 +61,10 @@ func (h *Heartbeat) applyLinks(cfg *config.Config, links heartbeat.Links, err er
 	h.notices.Resolve(FindingHeartbeat, "")
 }
 
-// Run hears and announces.
-func (h *Heartbeat) Run(ctx context.Context) { _ = h.Monitor.Run(ctx) } // which fails only a second time
+// Run sends and receives heartbeats. Monitor.Run fails only if called twice.
+func (h *Heartbeat) Run(ctx context.Context) { _ = h.Monitor.Run(ctx) }
 
-// Repair opens the sockets if that could not be done at the start.
+// Repair retries sockets that could not be opened at startup.
 func (h *Heartbeat) Repair(*component.Group) {
 	if h.notices.Has(FindingHeartbeat, "") {
 		cfg := h.agent.Config()
@@ -71,7 +73,8 @@ func (h *Heartbeat) Repair(*component.Group) {
 	}
 }
 
-// Leave waits for the next heartbeat, which tells Apache. Its chooser learns it up to 5 s later all the same.
+// Leave returns the time until the next heartbeat has informed Apache. Its balancer may still take
+// up to 5 s longer to react.
 func (h *Heartbeat) Leave(context.Context) time.Duration {
 	if !h.agent.Config().Heartbeat.Sends() {
 		return 0
@@ -79,7 +82,7 @@ func (h *Heartbeat) Leave(context.Context) time.Duration {
 	return heartbeat.Interval * 11 / 10
 }
 
-// HandOver leaves who was heard. The sockets are of a kind that two processes can have.
+// HandOver passes on the known hosts. The new process can bind the same addresses concurrently.
 func (h *Heartbeat) HandOver(e *upgrade.Handover) (resume func()) {
 	text, err := h.Monitor.HandOver()
 	e.PutRaw("heartbeat", text, err)
@@ -89,7 +92,7 @@ func (h *Heartbeat) HandOver(e *upgrade.Handover) (resume func()) {
 // TakeOver implements [component.Component].
 func (h *Heartbeat) TakeOver(e *upgrade.Handover) { h.handover = e }
 
-// openLinks opens the sockets that [heartbeat] names: one, if what is sent goes to where is listened.
+// openLinks opens the [heartbeat] sockets, sharing one if the send and listen addresses are equal.
 func openLinks(cfg *config.Config) (l heartbeat.Links, err error) {
 	h, sockCfg := cfg.Heartbeat, gossip.SocketConfig{Interface: cfg.Gossip.Interface, Source: cfg.Gossip.Source}
 	open := func(d gossip.Destination, key string) (gossip.Transport, error) {
@@ -118,18 +121,19 @@ func openLinks(cfg *config.Config) (l heartbeat.Links, err error) {
 	return l, nil
 }
 
-// linksChanged reports whether the sockets of [heartbeat] are to be others.
+// linksChanged reports whether the [heartbeat] sockets must be reopened.
 func linksChanged(old, cfg *config.Config) bool {
 	return old.Heartbeat.Listen != cfg.Heartbeat.Listen || old.Heartbeat.Send != cfg.Heartbeat.Send ||
 		old.Gossip.Interface != cfg.Gossip.Interface || old.Gossip.Source != cfg.Gossip.Source
 }
 
-// heartbeatService returns what the hosts that are heard are taken to serve.
+// heartbeatService returns the service that hosts which send heartbeats are assumed to provide.
 func heartbeatService(h config.Heartbeat) heartbeat.Service {
 	return heartbeat.Service{Farm: h.Farm, Port: h.Port, Capacity: h.Capacity}
 }
 
-// HeartbeatWait returns within which time every host that sends heartbeats has sent one; 0 if nobody listens.
+// HeartbeatWait returns the time within which every host sends a heartbeat, or 0 if this agent does
+// not listen for them.
 func HeartbeatWait(cfg *config.Config) time.Duration {
 	if !cfg.Heartbeat.Listens() {
 		return 0
@@ -137,10 +141,11 @@ func HeartbeatWait(cfg *config.Config) time.Duration {
 	return heartbeat.Interval * 11 / 10
 }
 
-// heartbeatMessage says how busy this host is as mod_heartbeat would: by workers, where the file or the origin's status page tells
-// how many there may be, since Apache's hosts count theirs and its chooser compares the two; else by slots, which is what a host
-// can do at least. (Apache itself counts the workers that it has started, not those that it may start yet.) A host that is to
-// get nothing has none of either.
+// heartbeatMessage reports this host's load as mod_heartbeat would. It counts workers if the
+// configuration or the origin's status page gives their limit, because Apache's balancer compares
+// the result with other hosts' worker counts. (Apache counts only the workers that it has started.)
+// Otherwise it counts slots, a lower bound of the capacity. A host that should get no requests
+// reports zero.
 func (a *Agent) heartbeatMessage(now time.Time) heartbeat.Message {
 	cfg := a.Config()
 	var m heartbeat.Message
@@ -155,8 +160,8 @@ func (a *Agent) heartbeatMessage(now time.Time) heartbeat.Message {
 	return m
 }
 
-// workers returns how many workers the origin may have, and how many are busy; slots and requests under way, where that limit is
-// not known. Who only announces knows of the requests by the status page alone.
+// workers returns the origin's worker limit and busy workers or, if the limit is unknown, its slots
+// and in-flight requests. An announce-only agent sees load only on the status page.
 func (s *Origin) workers(now time.Time) (total, busy int) {
 	load := s.Meter.Load(now)
 	total, busy = s.Workers, int(load.InFlight)
@@ -166,14 +171,14 @@ func (s *Origin) workers(now time.Time) (total, busy int) {
 	}
 	switch {
 	case total == 0:
-		return int(math.Ceil(load.Slots)), max(busy, pageBusy-1) // without the one that made the page
+		return int(math.Ceil(load.Slots)), max(busy, pageBusy-1) // minus the status request
 	case ok:
 		return total, pageBusy
 	}
 	return total, busy
 }
 
-// AddStatus counts the datagrams that were no heartbeats to take; none where nobody listens.
+// AddStatus adds the counts of rejected datagrams, if this agent listens for heartbeats.
 func (h *Heartbeat) AddStatus(info *status.Info, _ time.Time) {
 	if !h.agent.Config().Heartbeat.Listens() {
 		return

@@ -1,5 +1,5 @@
-// Package interop has the parts of an agent that speak with programs that are no agents: [Heartbeat] with Apache's cluster
-// modules, and [AgentCheck] with HAProxy.
+// Package interop exchanges load information with other load balancers: [Heartbeat] with Apache's
+// cluster modules, and [AgentCheck] with HAProxy.
 package interop
 
 import (
@@ -10,18 +10,18 @@ import (
 	"backhand/gossip/sampler"
 )
 
-// Agent is what both need of their agent.
+// Agent holds the parts of the agent that both components need.
 type Agent struct {
 	Config   func() *config.Config
 	State    func() node.State
-	Origin   func(farm string) *Origin // nil if this host does not serve it
-	Announce bool                      // it sees no requests
+	Origin   func(farm string) *Origin // nil if this host does not serve the farm
+	Announce bool                      // announce-only mode
 	Log      *slog.Logger
 }
 
-// Origin is the web server of which they tell.
+// Origin is the local web server whose load is reported.
 type Origin struct {
 	Health  *sampler.Origin
 	Meter   *node.Meter
-	Workers int // as the file has it
+	Workers int // configured limit; 0 if unset
 }

@@ -7,8 +7,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// spareFraction returns which part of what the web server can do at once is spareFraction, from 0 to 1: of its slots, on average since the beat
-// before. An agent that only announces sees no requests, and knows of them only by the status page.
+// spareFraction returns the fraction of the origin's slots that were free on average since the last
+// beat. An announce-only agent sees no requests and uses the status page instead.
 func (s *Origin) spareFraction(svc *node.Service, direct bool) (free float64, known bool) {
 	if !direct {
 		return spareFractionOf(svc.Average, svc.Slots)
@@ -20,7 +20,7 @@ func (s *Origin) spareFraction(svc *node.Service, direct bool) (free float64, kn
 	case svc.Workers > 0:
 		return spareFractionOf(float64(busy), float64(svc.Workers))
 	}
-	return spareFractionOf(float64(busy-1), svc.Slots) // without the one that made the page, which counts among so few
+	return spareFractionOf(float64(busy-1), svc.Slots) // minus the status request
 }
 
 func spareFractionOf(busy, of float64) (free float64, known bool) {
@@ -30,31 +30,32 @@ func spareFractionOf(busy, of float64) (free float64, known bool) {
 	return min(1, max(0, 1-busy/of)), true
 }
 
-// How the free share becomes a percentage of the server's weight. It is never below 100: HAProxy rounds down, so that of a weight
-// of 1, which a server line without one has, 99 % are none, and the server would get nothing. And weights end at 256.
+// Spare capacity maps to a percentage of the server's weight. It is never below 100: HAProxy rounds
+// down, so 99% of the default weight of 1 would be 0. HAProxy's weights end at 256.
 //
-// HAProxy sends requests in proportion to weights, so that these are a control loop: who says that it is free gets more, and is
-// less free when it is asked next. With equal members that are busy to the part u, each of which takes over what another one
-// loses, a weight that is 10 % too high comes back u/(1-u) times that too low. Hence both: the least weight keeps that gain low,
-// and the average is slow. Where HAProxy asks every two seconds, weights swing for ever without it, and begin to do so with 2 s
-// (see TestWeightsDoNotSwing); the rest is for the chance in requests, of which a second sees few.
+// HAProxy sends requests in proportion to the weights, which forms a feedback loop: a server that
+// reports spare capacity gets more requests and reports less next time. With equal members at
+// utilization u, a weight that is 10% too high comes back u/(1-u) times 10% too low. The minimum
+// weight limits that gain, and smoothing damps it. With polls every 2 s, weights oscillate without
+// smoothing and begin to with a time constant of 2 s (see TestWeightsDoNotOscillate). The larger
+// constant also absorbs the noise of small samples.
 const (
 	idlePercent = 250
 	fullPercent = 100
 
-	smoothingTime    = 10 * time.Second // in which the average goes 63 % of the way
-	maxSmoothingStep = 0.2              // of the way at one beat, where beats are rare
+	smoothingTime    = 10 * time.Second // time constant of the moving average
+	maxSmoothingStep = 0.2              // per beat, for long beat intervals
 )
 
-// spareCapacity is which part of a farm is free, smoothed.
+// spareCapacity is a moving average of the origin's spare fraction.
 type spareCapacity struct {
 	mu        sync.Mutex
 	farm      string
-	updatedAt time.Time // of the last beat; zero: there was none
+	updatedAt time.Time // zero before the first beat
 	fraction  float64
 }
 
-// record takes in what was free since the beat before.
+// record adds the spare fraction measured since the last beat.
 func (f *spareCapacity) record(farm string, free float64, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -67,7 +68,7 @@ func (f *spareCapacity) record(farm string, free float64, now time.Time) {
 	f.farm, f.updatedAt = farm, now
 }
 
-// percent returns it as HAProxy is told; fullPercent, which is the server's own weight, as long as nothing is known.
+// percent returns the weight for HAProxy, or fullPercent (the configured weight) without data.
 func (f *spareCapacity) percent() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()

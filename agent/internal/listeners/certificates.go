@@ -13,23 +13,24 @@ import (
 	"backhand/agent/config"
 )
 
-// certSelector are those of a listener. A reload replaces them; connections that are there keep theirs.
+// certSelector chooses among a listener's certificates. A reload replaces them without affecting
+// established connections.
 type certSelector struct {
 	set atomic.Pointer[certificateSet]
-	// tls is kept over reloads: its tickets are, so that clients can resume their sessions.
+	// tls survives reloads, so that its session tickets stay valid.
 	tls *tls.Config
 }
 
-// AutoCertFunc returns the automatic certificate for a name, or nil; for "" any of them.
+// AutoCertFunc returns the ACME certificate for a name, or nil. For "" it returns any of them.
 type AutoCertFunc func(name string) *tls.Certificate
 
-// certificateSet does not change. Each list is in the order of the file.
+// certificateSet is an immutable index of certificates. Each list is in configuration order.
 type certificateSet struct {
-	auto     AutoCertFunc // nil: the listener has none
+	auto     AutoCertFunc // nil without ACME
 	all      []*tls.Certificate
-	byName   map[string][]*tls.Certificate // by lower-case name, or pattern such as *.example.com
+	byName   map[string][]*tls.Certificate // lowercase name or *.example.com
 	byAddr   map[netip.Addr][]*tls.Certificate
-	defaults []*tls.Certificate // for whom none is meant: those for a name, or an address, of the first one
+	defaults []*tls.Certificate // those sharing a name or address with the first
 }
 
 func newCertSelector(auto AutoCertFunc, list []config.Certificate) *certSelector {
@@ -39,7 +40,7 @@ func newCertSelector(auto AutoCertFunc, list []config.Certificate) *certSelector
 	return c
 }
 
-// replace takes others.
+// replace installs a new set of certificates.
 func (c *certSelector) replace(auto AutoCertFunc, list []config.Certificate) {
 	set := &certificateSet{auto: auto, byName: map[string][]*tls.Certificate{}, byAddr: map[netip.Addr][]*tls.Certificate{}}
 	for i := range list {
@@ -63,21 +64,20 @@ func (c *certSelector) replace(auto AutoCertFunc, list []config.Certificate) {
 	c.set.Store(set)
 }
 
-// shareSubject reports whether both are for some name or address.
+// shareSubject reports whether a and b have a DNS name or IP address in common.
 func shareSubject(a, b *x509.Certificate) bool {
 	return slices.ContainsFunc(a.DNSNames, func(name string) bool {
 		return slices.ContainsFunc(b.DNSNames, func(other string) bool { return strings.EqualFold(name, other) })
 	}) || slices.ContainsFunc(a.IPAddresses, func(ip net.IP) bool { return slices.ContainsFunc(b.IPAddresses, ip.Equal) })
 }
 
-// getCertificate chooses by the name that the client asks for: those for the whole name go before those for a pattern, and
-// files before automatic ones. Old clients, and
-// all who ask for an address, say no name: they getCertificate one for the address to which they have connected, else one that the first in
-// the file stands for, else any that they can use.
+// getCertificate selects by SNI: exact names before wildcards, and files before ACME. Without a
+// match, as for old clients and those that connect by IP address, it tries certificates for the
+// local address, then the defaults, then any that the client supports.
 func (c *certSelector) getCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	set := c.set.Load()
 	client := *hello
-	client.ServerName = "" // the name is seen to here
+	client.ServerName = "" // keep SupportsCertificate from matching the name
 	name := strings.TrimSuffix(strings.ToLower(hello.ServerName), ".")
 	_, domain, _ := strings.Cut(name, ".")
 	exact, pattern := set.byName[name], set.byName["*."+domain]
@@ -89,13 +89,13 @@ func (c *certSelector) getCertificate(hello *tls.ClientHelloInfo) (*tls.Certific
 			return pair, nil
 		}
 		if len(set.all) == 0 {
-			return set.auto(""), nil // before the first has come, the handshake fails
+			return set.auto(""), nil // nil until the first is issued, failing the handshake
 		}
 	}
 	return bestCertificate(&client, set.byAddr[requestedAddr(hello)], set.defaults, set.all), nil
 }
 
-// requestedAddr returns the address that the client asks for. Some say it in place of a name.
+// requestedAddr returns the IP address that the client sent as SNI, or else the local address.
 func requestedAddr(hello *tls.ClientHelloInfo) netip.Addr {
 	if a, err := netip.ParseAddr(hello.ServerName); err == nil {
 		return a.Unmap()
@@ -106,9 +106,10 @@ func requestedAddr(hello *tls.ClientHelloInfo) netip.Addr {
 	return netip.Addr{}
 }
 
-// bestCertificate returns the first certificate that is valid now and that the client can use; if there is none, one that it can use, since
-// some clients do not look at the time; else the first of all, with which the handshake says what is wrong. A list is looked at if
-// those before have no good one. Of certificates for the same kind of key the one is taken that ends last.
+// bestCertificate returns the first currently valid certificate that the client supports. Failing
+// that, it returns a supported one, since some clients ignore the dates, and then the first, so
+// that the handshake reports the problem. A list is used only if earlier ones have no valid
+// certificate. Among certificates with the same key type, the latest expiry wins.
 func bestCertificate(client *tls.ClientHelloInfo, lists ...[]*tls.Certificate) *tls.Certificate {
 	var chosen *tls.Certificate
 	grade := -1
@@ -132,7 +133,7 @@ func expiresLater(a, b *x509.Certificate) bool {
 	return a.PublicKeyAlgorithm == b.PublicKeyAlgorithm && a.NotAfter.After(b.NotAfter)
 }
 
-// How gradeValid a certificate is for a client.
+// Grades of a certificate for a client, from worst to best.
 const (
 	gradeUnsupported = iota
 	gradeExpired

@@ -1,5 +1,5 @@
-// Package listeners has two parts of an agent: [Ports] opens the listening sockets of all tables of the file, and [Servers] serves
-// clients and peers at those of [[listen]], with their certificates.
+// Package listeners provides two components: [Ports] opens all of the agent's configured listening
+// sockets, and [Servers] serves clients and peers on the [[listen]] sockets.
 package listeners
 
 import (
@@ -18,47 +18,48 @@ import (
 	"backhand/agent/internal/component"
 )
 
-// Port is a listening socket that the file wants, and for which of its tables. All parts open theirs here: so one may take over what another
-// one gives up, as when a port moves from [athena] to a [[listen]].
+// Port is a configured listening socket. All components get their sockets from [Ports], so that a
+// reload can move an address between them, for example from [athena] to [[listen]].
 type Port struct {
 	table     string // "listen", "athena" or "agent_check"
 	conf      config.Listen
 	sock      *pausableListener
-	inherited bool         // by the service manager, which keeps the socket open
-	broken    *atomic.Bool // nobody accepts from the socket any more; goes with it over reloads
+	inherited bool         // from the service manager, which keeps it open
+	broken    *atomic.Bool // the accept loop has failed; shared across reloads
 }
 
-// The tables of the file that have ports.
+// Configuration tables that define ports.
 const (
 	Listen     = "listen"
 	Athena     = "athena"
 	AgentCheck = "agent_check"
 )
 
-// key is what of a port stays the same over a reload: then it keeps its socket.
+// key identifies a port across reloads. A port with an unchanged key keeps its socket.
 func (p *Port) key() string { return p.table + " " + p.conf.Key() }
 
-// Address returns it as the file has it.
+// Address returns the address as configured.
 func (p *Port) Address() string { return p.conf.Address }
 
-// Socket returns what to accept from: the same one as long as the port stays, be it open or not. Whoever accepts closes it.
+// Socket returns the port's listener, which stays the same while the port is configured, whether or
+// not it is bound. The component that accepts from it must close it.
 func (p *Port) Socket() net.Listener { return p.sock }
 
-// FindingKind is the kind of finding that a port is not open.
+// FindingKind is the kind of the finding that a port is not open.
 const FindingKind = "listen"
 
-// Ports is the part that opens the ports of all others.
+// Ports is the component that opens the listening sockets for all others.
 type Ports struct {
 	component.Base
 	Log       *slog.Logger
 	Problems  *component.Problems
-	Announce  bool           // the ports of [[listen]] are the web server's
-	Inherited []net.Listener // by the service manager; the start takes them
+	Announce  bool           // announce-only: skip the [[listen]] ports
+	Inherited []net.Listener // from the service manager; consumed at startup
 
-	byKey map[string]*Port // by their keys; nil before the start
+	byKey map[string]*Port // nil before startup
 }
 
-// Prepare opens those that are new.
+// Prepare opens the ports that are new in cfg.
 func (ps *Ports) Prepare(old, cfg *config.Config) (component.Change, error) {
 	o, err := ps.openPorts(cfg, ps.Inherited)
 	if err != nil {
@@ -69,17 +70,17 @@ func (ps *Ports) Prepare(old, cfg *config.Config) (component.Change, error) {
 			ps.adopt(o.next)
 		}
 		ps.byKey, ps.Inherited = o.next, nil
-		ps.openPending() // says what is not open yet
+		ps.openPending() // reports the ports that are not open yet
 	}}, nil
 }
 
-// Repair opens those that are not open.
+// Repair reopens the ports that are closed or broken.
 func (ps *Ports) Repair(*component.Group) {
 	ps.resetBroken()
 	ps.openPending()
 }
 
-// ForTable returns the ports of a table of the file. It is for Commit and Mend of the parts that come later.
+// ForTable returns a configuration table's ports. Later components call it in Commit and Repair.
 func (ps *Ports) ForTable(table string) (ports []*Port) {
 	for _, key := range slices.Sorted(maps.Keys(ps.byKey)) {
 		if p := ps.byKey[key]; p.table == table {
@@ -89,7 +90,7 @@ func (ps *Ports) ForTable(table string) (ports []*Port) {
 	return ports
 }
 
-// Has reports whether the file in use has a port of that address.
+// Has reports whether the current configuration has a port with the given address.
 func (ps *Ports) Has(address string) bool {
 	for _, p := range ps.byKey {
 		if p.conf.Address == address {
@@ -99,9 +100,9 @@ func (ps *Ports) Has(address string) bool {
 	return false
 }
 
-// configuredPorts returns the ports that a file wants.
+// configuredPorts returns an unopened Port for each address in cfg.
 func (ps *Ports) configuredPorts(cfg *config.Config) (all []*Port) {
-	if !ps.Announce { // else the web server has them
+	if !ps.Announce { // otherwise the web server owns these ports
 		for _, l := range cfg.Listen {
 			all = append(all, &Port{table: Listen, conf: l})
 		}
@@ -115,17 +116,18 @@ func (ps *Ports) configuredPorts(cfg *config.Config) (all []*Port) {
 	return all
 }
 
-// portChange is what openPorts has done. Until it is taken over it can be undone.
+// portChange records what openPorts did, so that it can be committed or rolled back.
 type portChange struct {
-	next   map[string]*Port // all that the file wants, by key
-	opened []*Port          // of them, those that were opened for it
-	paused []*Port          // of before, whose sockets are closed, since fresh ones need their place
+	next   map[string]*Port // all ports of the new configuration, by key
+	opened []*Port          // the new ones among them
+	paused []*Port          // old ports closed to free their address
 }
 
-// openPorts opens the ports of cfg that are not open yet, with the sockets that were passed if there are any for them.
+// openPorts opens the ports in cfg that are not open yet, using inherited sockets where they match.
 //
-// At the start, a port that cannot be opened keeps the others from nothing: it is opened as soon as it can be. Only if none is
-// left by which clients come is that an error. A reload is all or nothing, but for an address that this host may get yet.
+// At startup, a port that fails is retried later, and openPorts fails only if no [[listen]] port is
+// open. On a reload any failure is an error, except for an address that this host does not have
+// yet.
 func (ps *Ports) openPorts(cfg *config.Config, inherited []net.Listener) (*portChange, error) {
 	o := &portChange{next: map[string]*Port{}}
 	wanted := ps.configuredPorts(cfg)
@@ -136,13 +138,13 @@ func (ps *Ports) openPorts(cfg *config.Config, inherited []net.Listener) (*portC
 	if err != nil {
 		return nil, err
 	}
-	for _, p := range wanted { // first those that stay, so that it is known who goes
+	for _, p := range wanted { // collect retained ports first, to know which are removed
 		if old := ps.byKey[p.key()]; old != nil {
 			p.sock, p.inherited, p.broken = old.sock, old.inherited, old.broken
 		}
 		o.next[p.key()] = p
 	}
-	clients, open := 0, 0 // [[listen]]
+	clients, open := 0, 0 // counts of [[listen]] ports
 	var errs []error
 	for _, p := range wanted {
 		if p.sock == nil {
@@ -174,7 +176,7 @@ func listenConfigs(ports []*Port) (all []config.Listen) {
 	return all
 }
 
-// openPort opens one, or leaves its socket to be opened later and says why.
+// openPort opens p. On error it leaves p with a paused listener, to be opened later.
 func (ps *Ports) openPort(p *Port, inherited map[string]net.Listener, o *portChange) error {
 	o.opened = append(o.opened, p)
 	p.broken = new(atomic.Bool)
@@ -194,11 +196,12 @@ func (ps *Ports) openPort(p *Port, inherited map[string]net.Listener, o *portCha
 	return p.wrapError(err)
 }
 
-// pauseConflicting closes what is to go and has the port, such as ":80" where "10.58.4.1:80" is to be: the kernel takes only one of them.
+// pauseConflicting closes removed ports that have p's port number. The kernel does not allow
+// binding both ":80" and "10.58.4.1:80", for example.
 func (ps *Ports) pauseConflicting(p *Port, o *portChange) (made bool) {
 	for key, old := range ps.byKey {
 		if o.next[key] == nil && !slices.Contains(o.paused, old) && samePort(old.conf, p.conf) {
-			_ = old.sock.pause() // it was open, or will not be opened again
+			_ = old.sock.pause() // fails only if closed for good
 			o.paused = append(o.paused, old)
 			made = true
 		}
@@ -208,7 +211,7 @@ func (ps *Ports) pauseConflicting(p *Port, o *portChange) (made bool) {
 
 func samePort(a, b config.Listen) bool {
 	if a.Key() == b.Key() {
-		return true // of a Unix socket, too
+		return true // also covers Unix sockets
 	}
 	_, x, errX := net.SplitHostPort(a.Key())
 	_, y, errY := net.SplitHostPort(b.Key())
@@ -222,7 +225,7 @@ func listen(l config.Listen) (net.Listener, error) {
 	return listenTCP(l.Address)
 }
 
-// rollBack closes what was opened, and opens again what was closed.
+// rollBack closes the newly opened ports and reopens the paused ones.
 func (ps *Ports) rollBack(o *portChange) {
 	for _, p := range o.opened {
 		_ = p.sock.Close()
@@ -239,8 +242,8 @@ func (ps *Ports) rollBack(o *portChange) {
 	}
 }
 
-// ServeEnded notes that nobody accepts from a port any more: after an error of the system, since nobody else ends it so. The other parts, and the
-// requests under way, go on.
+// ServeEnded reports that the accept loop of p has returned. A non-nil err is a system error and
+// marks p for reopening. Other components and in-flight requests are not affected.
 func (ps *Ports) ServeEnded(p *Port, err error) {
 	if err == nil {
 		return
@@ -250,7 +253,7 @@ func (ps *Ports) ServeEnded(p *Port, err error) {
 	p.broken.Store(true)
 }
 
-// resetBroken gives ports that are broken another socket, which is still to be opened.
+// resetBroken replaces each broken port with a paused one for openPending to open.
 func (ps *Ports) resetBroken() {
 	for key, p := range ps.byKey {
 		if p.broken.Load() {
@@ -259,8 +262,8 @@ func (ps *Ports) resetBroken() {
 	}
 }
 
-// openPending opens ports whose address has come meanwhile, or that somebody else has left, and Unix sockets anew that somebody has
-// removed.
+// openPending opens ports whose address has become available, and recreates Unix sockets whose file
+// was removed.
 func (ps *Ports) openPending() {
 	ps.Problems.Retain(FindingKind, func(key string) bool { return ps.byKey[key] != nil })
 	for key, p := range ps.byKey {
@@ -284,19 +287,19 @@ func (ps *Ports) openPending() {
 	}
 }
 
-// pendingAddr is that of a port which is not open yet.
+// pendingAddr returns the address to report for a port that is not open yet.
 func pendingAddr(l config.Listen) net.Addr {
 	if path, isUnix := l.UnixPath(); isUnix {
 		return &net.UnixAddr{Name: path, Net: "unix"}
 	}
 	addr, err := net.ResolveTCPAddr("tcp", l.Address)
 	if err != nil {
-		return &net.TCPAddr{} // cannot be: it was checked
+		return &net.TCPAddr{} // unreachable: the address was validated
 	}
 	return addr
 }
 
-// wrapError adds what to do about the usual reasons.
+// wrapError adds the address, and advice for common causes, to a listen error.
 func (p *Port) wrapError(err error) error {
 	addr := "listen " + p.conf.Address
 	if p.table != Listen {
@@ -319,7 +322,7 @@ func (p *Port) wrapError(err error) error {
 	return fmt.Errorf("%s: %w", addr, err)
 }
 
-// logListening logs that clients may come, unless the port is not open yet.
+// logListening logs the port's address if it is open.
 func (ps *Ports) logListening(p *Port) {
 	from := "opened"
 	switch {
@@ -331,7 +334,7 @@ func (ps *Ports) logListening(p *Port) {
 	ps.Log.Info("listening", "address", p.conf.String(), "socket", from)
 }
 
-// setMode gives a Unix socket of ours that is open the mode that the file says.
+// setMode applies the configured mode to an open Unix socket that was not inherited.
 func (ps *Ports) setMode(p *Port) {
 	if path, isUnix := p.conf.UnixPath(); isUnix && !p.inherited && !p.sock.paused() {
 		if err := os.Chmod(path, p.conf.Mode); err != nil {

@@ -17,12 +17,12 @@ import (
 	"backhand/status"
 )
 
-// Servers is the part that serves at the ports of [[listen]].
+// Servers is the component that runs a proxy server on each [[listen]] port.
 type Servers struct {
 	component.Base
 	Ports    *Ports
 	New      func(proxy.ServerConfig) *proxy.Server
-	OnAccept func(from net.Addr) // is told of each connection
+	OnAccept func(from net.Addr) // called for each connection
 	Log      *slog.Logger
 	Auto     AutoCertFunc
 
@@ -30,12 +30,12 @@ type Servers struct {
 	published atomic.Pointer[[]publishedServer]
 }
 
-// Prepare has nothing to open: Ports has.
+// Prepare opens nothing; [Ports] owns the sockets.
 func (ss *Servers) Prepare(_, _ *config.Config) (component.Change, error) {
 	return component.Change{Commit: ss.syncListeners}, nil
 }
 
-// Repair serves at ports that were opened anew.
+// Repair starts serving on reopened ports.
 func (ss *Servers) Repair(g *component.Group) { ss.syncListeners(g) }
 
 // Leave asks clients to close their connections.
@@ -46,24 +46,24 @@ func (ss *Servers) Leave(context.Context) time.Duration {
 	return 0
 }
 
-// Drain closes the ports, and waits for the connections.
+// Drain closes the ports and waits for their connections.
 func (ss *Servers) Drain(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, s := range ss.bySocket {
-		wg.Go(func() { _ = s.proxy.Shutdown(ctx) }) // the agent counts what is left then
+		wg.Go(func() { _ = s.proxy.Shutdown(ctx) }) // the agent reports what remains
 	}
 	wg.Wait()
 }
 
-// server is one listener and those who came in by it.
+// server is the proxy server of one port.
 type server struct {
 	port  *Port
 	auto  AutoCertFunc
-	certs *certSelector // nil: never had any
+	certs *certSelector // nil if the port has never used TLS
 	proxy *proxy.Server
 }
 
-// configure takes the certificates over, and returns what the proxy needs of the options.
+// configure installs l's certificates and returns the corresponding proxy settings.
 func (s *server) configure(l config.Listen) proxy.ServerConfig {
 	cfg := proxy.ServerConfig{NoHops: !l.Peers, MaxConns: l.Connections, MaxConnsPerAddr: l.ConnectionsPerAddress}
 	cfg.Name, cfg.MinTLS, cfg.AskFor = l.Key(), l.MinTLS, l.ClientCAs
@@ -86,7 +86,7 @@ func (s *server) configure(l config.Listen) proxy.ServerConfig {
 	return cfg
 }
 
-// reconfigure gives a server that runs the options of another file.
+// reconfigure applies reloaded settings to a running server.
 func (ss *Servers) reconfigure(s *server, p *Port) {
 	if p.conf.Mode != s.port.conf.Mode {
 		ss.Ports.setMode(p)
@@ -95,7 +95,8 @@ func (ss *Servers) reconfigure(s *server, p *Port) {
 	s.proxy.SetConfig(s.configure(p.conf))
 }
 
-// serve starts a server. What is connected to it is cut off when the agent ends, whether it still listens or not.
+// serve starts a server. Its connections are closed when the agent stops, even if its port was
+// removed earlier.
 func (ss *Servers) serve(g *component.Group, p *Port) *server {
 	s := &server{port: p, auto: ss.Auto}
 	p.sock.onAccept = ss.OnAccept
@@ -109,8 +110,8 @@ func (ss *Servers) serve(g *component.Group, p *Port) *server {
 	return s
 }
 
-// syncListeners starts the new listeners, gives the others their options, and lets the ones that are gone finish their
-// requests, however long they take: a reload cuts nothing off.
+// syncListeners starts servers for new ports and reconfigures the others. Servers of removed ports
+// finish their requests without a deadline, so a reload aborts nothing.
 func (ss *Servers) syncListeners(g *component.Group) {
 	next := map[*pausableListener]*server{}
 	for _, p := range ss.Ports.ForTable(Listen) {
@@ -134,7 +135,7 @@ func (ss *Servers) syncListeners(g *component.Group) {
 	ss.setServers(next)
 }
 
-// setServers replaces the listeners, and with them those of which the metrics tell.
+// setServers replaces the set of servers and publishes it for the metrics.
 func (ss *Servers) setServers(servers map[*pausableListener]*server) {
 	ss.bySocket = servers
 	shown := make([]publishedServer, 0, len(servers))
@@ -145,13 +146,13 @@ func (ss *Servers) setServers(servers map[*pausableListener]*server) {
 	ss.published.Store(&shown)
 }
 
-// publishedServer is a listener as the metrics, which wait for no reload, may use it.
+// publishedServer is the part of a server that AddStatus can read during a reload.
 type publishedServer struct {
 	name  string
 	proxy *proxy.Server
 }
 
-// AddStatus tells what became of the connections of each.
+// AddStatus adds each listener's connection counters.
 func (ss *Servers) AddStatus(info *status.Info, _ time.Time) {
 	shown := ss.published.Load()
 	if shown == nil {

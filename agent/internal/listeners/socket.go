@@ -12,20 +12,19 @@ import (
 	"time"
 )
 
-// pausableListener is a listener whose pausableListener can be closed for a while and opened anew, which the server that accepts from it does
-// not notice.
+// pausableListener is a net.Listener whose socket can be reopened without Accept failing.
 type pausableListener struct {
 	addr     net.Addr
-	onAccept func(from net.Addr) // is told of each connection; nil: nobody is. Set before the first Accept
+	onAccept func(from net.Addr) // optional; set before the first Accept
 	state    atomic.Pointer[listenerState]
-	mu       sync.Mutex // one change at a time
+	mu       sync.Mutex // serializes state changes
 }
 
-// listenerState does not change; another one takes its place.
+// listenerState is an immutable state of a pausableListener.
 type listenerState struct {
-	ln       net.Listener  // nil: paused or closed
-	replaced chan struct{} // closed when another state is there
-	closed   bool          // for ever
+	ln       net.Listener  // nil if paused or closed
+	replaced chan struct{} // closed when this state is superseded
+	closed   bool          // permanently
 }
 
 func newPausableListener(ln net.Listener) *pausableListener {
@@ -34,29 +33,29 @@ func newPausableListener(ln net.Listener) *pausableListener {
 	return s
 }
 
-// newPausedListener returns one that is not open yet.
+// newPausedListener returns a listener that has no socket yet.
 func newPausedListener(addr net.Addr) *pausableListener {
 	s := &pausableListener{addr: addr}
 	s.state.Store(&listenerState{replaced: make(chan struct{})})
 	return s
 }
 
-// paused reports whether it is to be opened yet.
+// paused reports whether the listener is waiting for a socket.
 func (s *pausableListener) paused() bool {
 	st := s.state.Load()
 	return st.ln == nil && !st.closed
 }
 
-// replaceUnlinked goes on with another listener at a Unix socket whose file was removed. The old one must not take the new file with it.
+// replaceUnlinked switches to ln without letting the old Unix listener unlink the new file.
 func (s *pausableListener) replaceUnlinked(ln net.Listener) error {
 	RemoveOnClose(s.state.Load().ln, false)
 	return s.resume(ln)
 }
 
-// Addr returns the address, while it is paused as well.
+// Addr returns the address, even while paused.
 func (s *pausableListener) Addr() net.Addr { return s.addr }
 
-// Accept waits for a connection, and through pauses.
+// Accept waits for a connection. It keeps waiting while the listener is paused.
 func (s *pausableListener) Accept() (net.Conn, error) {
 	for {
 		st := s.state.Load()
@@ -78,7 +77,7 @@ func (s *pausableListener) Accept() (net.Conn, error) {
 	}
 }
 
-// setState replaces the state, unless the socket is closed, and closes the listener that was there.
+// setState installs next and closes the previous socket. It fails after Close.
 func (s *pausableListener) setState(next *listenerState) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -95,10 +94,10 @@ func (s *pausableListener) setState(next *listenerState) error {
 	return old.ln.Close()
 }
 
-// pause closes the listener. When it returns, the address is free.
+// pause closes the socket. The address is free when it returns.
 func (s *pausableListener) pause() error { return s.setState(&listenerState{}) }
 
-// resume goes on with another listener.
+// resume continues accepting from ln.
 func (s *pausableListener) resume(ln net.Listener) error {
 	err := s.setState(&listenerState{ln: ln})
 	if err != nil {
@@ -107,10 +106,10 @@ func (s *pausableListener) resume(ln net.Listener) error {
 	return err
 }
 
-// Close closes it for ever.
+// Close closes the listener permanently.
 func (s *pausableListener) Close() error { return s.setState(&listenerState{closed: true}) }
 
-// listenUnix opens a Unix socket. A socket that a dead process left there is replaced.
+// listenUnix opens a Unix socket, replacing a stale socket file.
 func listenUnix(path string, mode fs.FileMode) (net.Listener, error) {
 	if err := removeStaleSocket(path); err != nil {
 		return nil, err
@@ -126,7 +125,7 @@ func listenUnix(path string, mode fs.FileMode) (net.Listener, error) {
 	return ln, nil
 }
 
-// removeStaleSocket removes a Unix socket on which nobody listens.
+// removeStaleSocket removes the Unix socket at path if no process is listening on it.
 func removeStaleSocket(path string) error {
 	st, err := os.Lstat(path)
 	switch {
@@ -148,7 +147,7 @@ func removeStaleSocket(path string) error {
 	return fmt.Errorf("cannot determine whether the socket is in use: %w", err)
 }
 
-// IsMissing reports whether there is no such file.
+// IsMissing reports whether path does not exist.
 func IsMissing(path string) bool {
 	_, err := os.Lstat(path)
 	return errors.Is(err, fs.ErrNotExist)

@@ -12,7 +12,7 @@ import (
 	"backhand/agent/config"
 )
 
-// matchInherited finds the [[listen]] of each socket that was passed. The result is by config.Listen.Key.
+// matchInherited matches each inherited socket to a [[listen]], keyed by config.Listen.Key.
 func matchInherited(inherited []net.Listener, listens []config.Listen) (map[string]net.Listener, error) {
 	out := map[string]net.Listener{}
 	var errs []error
@@ -38,7 +38,7 @@ func matchInherited(inherited []net.Listener, listens []config.Listen) (map[stri
 	return out, errors.Join(errs...)
 }
 
-// sameAddress reports whether a socket is the one that a [[listen]] would open. ":80" is [::]:80, and 0.0.0.0:80 as well.
+// sameAddress reports whether l would bind addr. ":80" matches both [::]:80 and 0.0.0.0:80.
 func sameAddress(l config.Listen, addr net.Addr) bool {
 	switch a := addr.(type) {
 	case *net.UnixAddr:
@@ -55,8 +55,8 @@ func sameAddress(l config.Listen, addr net.Addr) bool {
 	return false
 }
 
-// checkInheritedKept says what is wrong if the file has given a listener up that the service manager holds: clients would wait
-// there for ever.
+// checkInheritedKept returns an error if wanted drops an inherited port. The service manager keeps
+// that socket open, so its clients would hang.
 func (ps *Ports) checkInheritedKept(wanted []*Port) error {
 	for key, p := range ps.byKey {
 		if p.inherited && !slices.ContainsFunc(wanted, func(w *Port) bool { return w.key() == key }) {

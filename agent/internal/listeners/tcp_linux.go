@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// listenTCP opens a listener whose connections have keep-alive probes, as package net's have. On Linux they take that over
-// from the listener, which saves four system calls for each.
+// listenTCP opens a listener with package net's default TCP keep-alive settings. On Linux, accepted
+// connections inherit them, which saves four system calls each.
 func listenTCP(addr string) (net.Listener, error) {
 	lc := net.ListenConfig{KeepAlive: -1, Control: func(_, _ string, c syscall.RawConn) error {
 		var err error

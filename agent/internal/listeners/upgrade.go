@@ -13,7 +13,7 @@ import (
 	"backhand/agent/internal/upgrade"
 )
 
-// portHandover is a port as it is left to the next process.
+// portHandover describes a port to the new process. Its field names are part of the protocol.
 type portHandover struct {
 	Table, Address string
 	Passed         bool
@@ -21,7 +21,7 @@ type portHandover struct {
 
 func (p portHandover) name() string { return "port " + p.Table + " " + p.Address }
 
-// HandOver shares the sockets.
+// HandOver passes copies of the sockets to the new process.
 func (ps *Ports) HandOver(e *upgrade.Handover) (resume func()) {
 	var all []portHandover
 	for _, p := range ps.byKey {
@@ -35,7 +35,7 @@ func (ps *Ports) HandOver(e *upgrade.Handover) (resume func()) {
 	return nil
 }
 
-// TakeOver begins with the ports of the predecessor. So the start is all or nothing, as a reload is.
+// TakeOver starts from the old process's ports, which makes startup atomic like a reload.
 func (ps *Ports) TakeOver(e *upgrade.Handover) {
 	var all []portHandover
 	e.Get("ports", &all)
@@ -51,7 +51,7 @@ func (ps *Ports) TakeOver(e *upgrade.Handover) {
 	}
 }
 
-// adopt treats the sockets that were taken over as if they had been opened here, and closes those that the file does not want.
+// adopt takes ownership of the handed-over sockets, and closes those that are not in wanted.
 func (ps *Ports) adopt(wanted map[string]*Port) {
 	for key, p := range ps.byKey {
 		RemoveOnClose(p.sock.state.Load().ln, !p.inherited)
@@ -63,18 +63,19 @@ func (ps *Ports) adopt(wanted map[string]*Port) {
 	}
 }
 
-// RemoveOnClose says whether the file of a listener, if it has one, goes with it.
+// RemoveOnClose sets whether closing ln unlinks its file, if it is a Unix listener.
 func RemoveOnClose(ln net.Listener, remove bool) {
 	if u, ok := ln.(*net.UnixListener); ok {
 		u.SetUnlinkOnClose(remove)
 	}
 }
 
-// lingerTimeout is for how long connections stay that are idle when a successor has taken over. One that is closed just when its client
-// sends loses that request. Who sends within this time is answered, and told to close it.
+// lingerTimeout is how long idle connections stay open after an upgrade. Closing one just as its
+// client sends would lose the request, so requests within this time are served with "Connection:
+// close".
 const lingerTimeout = 2 * time.Second
 
-// Linger gives connections that time to end by themselves, as long as some are open.
+// Linger waits up to lingerTimeout for open to report false.
 func Linger(ctx context.Context, open func() bool) {
 	ctx, cancel := context.WithTimeout(ctx, lingerTimeout)
 	defer cancel()
@@ -82,13 +83,13 @@ func Linger(ctx context.Context, open func() bool) {
 	}
 }
 
-// StopAccepting leaves new connections to the successor.
+// StopAccepting leaves new connections to the new process.
 func (p *Port) StopAccepting() {
 	RemoveOnClose(p.sock.state.Load().ln, false)
-	_ = p.sock.pause() // or it was closed
+	_ = p.sock.pause() // fails only if already closed
 }
 
-// Retire accepts no more, and asks clients to close their connections.
+// Retire stops accepting and asks clients to close their connections.
 func (ss *Servers) Retire(ctx context.Context) (keepRunning bool) {
 	var wg sync.WaitGroup
 	for _, s := range ss.bySocket {

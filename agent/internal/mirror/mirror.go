@@ -14,67 +14,67 @@ import (
 	"backhand/status/athena"
 )
 
-// How another engine is told.
+// Timing and limits for mirroring.
 const (
-	fullSyncInterval     = 5 * time.Minute  // from one time that it is told everything to the next
-	mismatchSyncInterval = 30 * time.Second // the same while its file and ours differ: somebody may be about to mend that
-	restartSyncDelay     = time.Second      // until it is told everything, if it was started anew
-	idlePollInterval     = 10 * time.Second // after which one that there is nothing to tell is looked at: is it there, was it started anew?
-	errorLogInterval     = time.Minute      // between two lines of the log that say for which other reason one cannot be told
-	maxRetryDelay        = 5 * time.Second  // between attempts at one that does not answer at most, unless [[mirror]] says more
+	fullSyncInterval     = 5 * time.Minute
+	mismatchSyncInterval = 30 * time.Second // full sync interval while configurations differ
+	restartSyncDelay     = time.Second      // until a full sync after the target restarted
+	idlePollInterval     = 10 * time.Second // detects failures and restarts while idle
+	errorLogInterval     = time.Minute      // minimum time between logging different errors
+	maxRetryDelay        = 5 * time.Second  // unless mirror.every is longer
 
 	connectTimeout         = 2 * time.Second
-	idleConnTimeout        = 50 * time.Second // for which a connection is kept: less than the other engine does
-	maxResponseHeaderBytes = 64 << 10         // bytes of a reply's head
+	idleConnTimeout        = 50 * time.Second // shorter than the target's idle timeout
+	maxResponseHeaderBytes = 64 << 10
 
-	maxLoggedDifferences   = 5    // differences that a line of the log names
-	maxReportedDifferences = 1000 // that another engine names: with so many it cannot be said which are new
+	maxLoggedDifferences   = 5
+	maxReportedDifferences = 1000 // the target truncates its list here
 )
 
-// updateSender tells another engine: an athena.Target.
+// updateSender sends state to a mirror target. It is implemented by athena.Target.
 type updateSender interface {
 	Tell(ctx context.Context, said []node.Said) (athena.Told, error)
 }
 
-// mirror tells one other engine what is said here: all of it at first, and then what is new.
+// mirror replicates pushed state to one target: first all of it, then the changes.
 type mirror struct {
 	conf           config.Mirror
 	target         updateSender
-	closeIdleConns func() // its connections
+	closeIdleConns func()
 	store          *farm.Store
 	log            *slog.Logger
-	cancel         context.CancelFunc // nil while it does not run
+	cancel         context.CancelFunc // nil until started
 
-	// Only run uses these.
-	sentUpTo            farm.Mark // up to where it was told
-	lastSuccess         time.Time // when it took something last
-	loggedErr           string    // why it cannot be told, as the log has it; "": it can
-	nextErrorLog        time.Time // when the log may say another reason
-	lastFullSync        time.Time // when it was told everything
-	targetInstance      string    // which start of it that was
-	consecutiveFailures int       // in a row
+	// Used only by run.
+	sentUpTo            farm.Mark // 0 forces a full sync
+	lastSuccess         time.Time
+	loggedErr           string    // empty while mirroring works
+	nextErrorLog        time.Time // earliest time to log a different error
+	lastFullSync        time.Time
+	targetInstance      string // identifies the target's process at that sync
+	consecutiveFailures int
 
 	mu             sync.Mutex
-	fullSyncWanted bool // it is to be told everything
+	fullSyncWanted bool
 	status         mirrorState
 }
 
-// mirrorState is how it goes, for people.
+// mirrorState is the status of a mirror, for display.
 type mirrorState struct {
-	lastSuccess time.Time // when it took something last; zero: never
+	lastSuccess time.Time // zero if never
 	failures    uint64
-	err         error    // of the last attempt
-	differences []string // of the two files
+	err         error    // from the last attempt
+	differences []string // between the two configurations
 }
 
-// hasConfig reports whether another [[mirror]] is the hasConfig.
+// hasConfig reports whether conf is equivalent to the mirror's settings.
 func (m *mirror) hasConfig(conf *config.Mirror) bool {
 	a, b := m.conf, *conf
 	return a.To.String() == b.To.String() && a.Every == b.Every && a.Token == b.Token &&
 		a.Identity.ServerName == b.Identity.ServerName && a.Identity.Roots.Equal(b.Identity.Roots)
 }
 
-// run tells the engine until the context ends.
+// run syncs the target until ctx is done.
 func (m *mirror) run(ctx context.Context) {
 	m.log.Info("mirroring to another Athena API server", "every", m.conf.Every)
 	defer m.closeIdleConns()
@@ -88,17 +88,17 @@ func (m *mirror) run(ctx context.Context) {
 		}
 		delay := m.syncOnce(ctx)
 		if ctx.Err() != nil {
-			return // what went wrong then, did so for that
+			return // any error was due to the cancellation
 		}
 		next.Reset(delay)
 	}
 }
 
-// syncOnce tells the engine what is new, and returns after how long to do so again.
+// syncOnce sends the pending changes and returns the delay until the next call.
 func (m *mirror) syncOnce(ctx context.Context) (delay time.Duration) {
 	if m.fullSyncDue(time.Now()) {
 		m.sentUpTo = 0
-		m.closeIdleConns() // so that an engine whose name has moved is followed
+		m.closeIdleConns() // redial, in case the target's address has changed
 	}
 	updates, next := m.store.Said(m.sentUpTo)
 	if len(updates) == 0 && time.Since(m.lastSuccess) < idlePollInterval {
@@ -130,7 +130,7 @@ func (m *mirror) syncOnce(ctx context.Context) (delay time.Duration) {
 	return min(delay, m.conf.Every)
 }
 
-// logResult logs when the engine begins not to take what it is told, when the reason is another, and when it takes it again.
+// logResult logs when sending starts to fail, fails differently, or recovers.
 func (m *mirror) logResult(err error, now time.Time) {
 	switch {
 	case err == nil && m.loggedErr == "":
@@ -143,7 +143,7 @@ func (m *mirror) logResult(err error, now time.Time) {
 	}
 }
 
-// fullSyncDue reports whether the engine is to be told everything.
+// fullSyncDue reports whether to send the full state, and clears any request to do so.
 func (m *mirror) fullSyncDue(now time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -156,14 +156,14 @@ func (m *mirror) fullSyncDue(now time.Time) bool {
 	return due
 }
 
-// requestFullSync has the engine told everything, at its next turn.
+// requestFullSync makes the next sync send the full state.
 func (m *mirror) requestFullSync() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.fullSyncWanted = true
 }
 
-// recordFailure notes that the engine was not told, or nobody knows whether it was.
+// recordFailure records a failed sync. The target's state is unknown, so the next sync is full.
 func (m *mirror) recordFailure(err error) {
 	m.sentUpTo = 0
 	m.consecutiveFailures++
@@ -173,7 +173,8 @@ func (m *mirror) recordFailure(err error) {
 	m.status.err = err
 }
 
-// recordSuccess notes what the engine said. All differences are known only when it was told everything: one that is new has it told so.
+// recordSuccess records the target's response. Only a full sync reveals all configuration
+// differences, so a new difference triggers one.
 func (m *mirror) recordSuccess(result *athena.Told, full bool, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -200,7 +201,7 @@ func (m *mirror) recordSuccess(result *athena.Told, full bool, now time.Time) {
 	}
 }
 
-// state returns how it goes.
+// state returns the current status.
 func (m *mirror) state() mirrorState {
 	m.mu.Lock()
 	defer m.mu.Unlock()

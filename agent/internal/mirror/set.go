@@ -1,8 +1,9 @@
-// Package mirror is the part of an agent that tells engines which hear no notes what is said here: [[mirror]] in the file.
+// Package mirror replicates pushed farm and physical state to Athena API servers outside the gossip
+// cluster, such as a standby at another site. It is configured in [[mirror]].
 //
-// Such an engine, the spare of another site perhaps, is told over HTTP: everything at first, after each failure and every five
-// minutes, and what is new every few seconds. States go whoever said them, statistics only from the agent that they were pushed to,
-// so [[mirror]] belongs into the file of every agent to which programs push.
+// It sends the full state over HTTP at startup, after each failure and every five minutes, and
+// changes every few seconds. Any agent mirrors states, but only the agent that received a statistic
+// mirrors it, so every agent that receives pushes needs the [[mirror]] table.
 package mirror
 
 import (
@@ -26,23 +27,24 @@ import (
 	"backhand/status/athena"
 )
 
-// Set is the engines that are told.
+// Set is the component that runs a mirror for each target.
 type Set struct {
 	component.Base
 	Store    *farm.Store
 	DNSCache *dnscache.Cache
-	TLS      func(config.Identity) *tls.Config // how a server of that identity is dialled
+	TLS      func(config.Identity) *tls.Config // builds the client TLS configuration
 	Log      *slog.Logger
 
 	mirrors atomic.Pointer[[]*mirror]
 }
 
-// Prepare has nothing to open: an engine that is away is tried again.
+// Prepare cannot fail, since unreachable targets are retried.
 func (set *Set) Prepare(_, cfg *config.Config) (component.Change, error) {
 	return component.Change{Commit: func(g *component.Group) { set.applyConfig(g, cfg.Mirror) }}, nil
 }
 
-// applyConfig goes on with these engines. Those that stay are told everything again: the file lists other things perhaps.
+// applyConfig starts and stops mirrors to match confs. Retained targets get a full sync, because
+// the configured farms may have changed.
 func (set *Set) applyConfig(g *component.Group, confs []config.Mirror) {
 	old := set.list()
 	all := make([]*mirror, 0, len(confs))
@@ -71,7 +73,7 @@ func (set *Set) applyConfig(g *component.Group, confs []config.Mirror) {
 	set.mirrors.Store(&all)
 }
 
-// SendOnce tells an engine once, be it one of the set or not.
+// SendOnce sends state to a target, which need not be in the set.
 func (set *Set) SendOnce(ctx context.Context, conf config.Mirror, updates []node.Said) (athena.Told, error) {
 	if conf.Closed {
 		return athena.Told{}, errors.New("cannot read the mirror's token_file: correct the path, " +
@@ -85,7 +87,7 @@ func (set *Set) SendOnce(ctx context.Context, conf config.Mirror, updates []node
 func (set *Set) newTarget(conf config.Mirror) *athena.Target {
 	return &athena.Target{URL: conf.To, Token: conf.Token, Client: &http.Client{
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		Transport: &http.Transport{ // no proxy: it is on the inside network
+		Transport: &http.Transport{ // no HTTP proxy: the target is internal
 			DialContext:         set.DNSCache.WrapDialer(&net.Dialer{Timeout: connectTimeout}),
 			TLSClientConfig:     set.TLS(conf.Identity),
 			TLSHandshakeTimeout: connectTimeout, MaxIdleConns: 1, IdleConnTimeout: idleConnTimeout,
@@ -94,7 +96,7 @@ func (set *Set) newTarget(conf config.Mirror) *athena.Target {
 	}}
 }
 
-// list returns those that run.
+// list returns the running mirrors.
 func (set *Set) list() []*mirror {
 	if all := set.mirrors.Load(); all != nil {
 		return *all
@@ -102,7 +104,7 @@ func (set *Set) list() []*mirror {
 	return nil
 }
 
-// Summaries says of each engine that is told how that goes.
+// Summaries returns a status line for each target.
 func (set *Set) Summaries(now time.Time) (all []string) {
 	for _, m := range set.list() {
 		s := m.state()
@@ -120,7 +122,7 @@ func (set *Set) Summaries(now time.Time) (all []string) {
 	return all
 }
 
-// AddStatus tells the map and the metrics how it goes.
+// AddStatus adds the status and warnings of each target.
 func (set *Set) AddStatus(info *status.Info, _ time.Time) {
 	for _, m := range set.list() {
 		s := m.state()

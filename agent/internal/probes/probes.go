@@ -1,5 +1,6 @@
-// Package probes finds nodes whose beats are heard and to which no request gets through: a firewall that lets only UDP pass, a wrong
-// node.address, a gossip.accept that lacks this host. As long as others take the requests, no client shows it.
+// Package probes detects nodes whose beats arrive but which requests cannot reach, for example
+// because a firewall passes only UDP, node.address is wrong, or gossip.accept excludes this host.
+// Clients do not notice this while other members take the requests.
 package probes
 
 import (
@@ -19,31 +20,31 @@ import (
 	"backhand/status"
 )
 
-// FindingKind is the kind of what is found here.
+// FindingKind is the kind of the findings about unreachable nodes.
 const FindingKind = "hop"
 
 const (
-	probeInterval = 10 * time.Second // one node is tried, however many there are
-	confirmBeats  = 3                // beats of ours after which a failure is tried again: a node that has just started knows nobody
-	maxFindings   = 4                // findings
+	probeInterval = 10 * time.Second // per probe, regardless of cluster size
+	confirmBeats  = 3                // before a retry; a new node does not know its peers yet
+	maxFindings   = 4
 
-	// Timeout is how long one probe may take: a SYN or two may be lost.
+	// Timeout limits one probe. It allows for one or two lost SYNs.
 	Timeout = 4 * time.Second
 )
 
-// Prober is the part that tries the nodes to which this host may send requests, one after the other.
+// Prober is the component that probes, in turn, the nodes that this host may send requests to.
 type Prober struct {
 	component.Base
 	Members  func() []*node.Member // see [Nodes]
 	Probe    func(context.Context, *node.Member) error
-	Interval func() time.Duration // of our beats
+	Interval func() time.Duration // this node's beat interval
 
 	mu     sync.Mutex
 	failed map[node.ID]status.Finding
 }
 
-// Nodes returns a member for each peer of these farms that is there and may be probed. A beat that is not sealed can name anybody's
-// address: then only that from which it came is tried.
+// Nodes returns one member for each live peer in the selected farms that is safe to probe. An
+// unauthenticated beat can claim any address, so it counts only if it came from that address.
 func Nodes(s *node.Snapshot, now time.Time, of func(farm string) bool) (all []*node.Member) {
 	seen := map[node.ID]bool{s.Self: true}
 	for _, f := range s.Farms {
@@ -67,7 +68,7 @@ func (p *Prober) Run(ctx context.Context) {
 		suspects := p.suspects(members)
 		switch {
 		case len(suspects) > 0 && round%2 == 0:
-			// What has mended one has often mended all.
+			// One fix often repairs all nodes, so continue while they recover.
 			for i := range suspects {
 				if m := suspects[(round/2+i)%len(suspects)]; !p.checkNode(ctx, m) {
 					break
@@ -80,7 +81,8 @@ func (p *Prober) Run(ctx context.Context) {
 	}
 }
 
-// suspects returns those that have failed a probe, or a request just now. It forgets who is not there any more.
+// suspects returns the members that failed a probe or a recent connection. It forgets failures of
+// nodes that are no longer members.
 func (p *Prober) suspects(members []*node.Member) (all []*node.Member) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -98,7 +100,7 @@ func (p *Prober) suspects(members []*node.Member) (all []*node.Member) {
 	return all
 }
 
-// checkNode probes a node, and reports whether that has ended a finding.
+// checkNode probes a node, updates its finding, and reports whether the node has recovered.
 func (p *Prober) checkNode(ctx context.Context, m *node.Member) (recovered bool) {
 	id, since, err := m.Node.ID, time.Now(), p.probe(ctx, m)
 	p.mu.Lock()
@@ -113,7 +115,7 @@ func (p *Prober) checkNode(ctx context.Context, m *node.Member) (recovered bool)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.failed, id)
-	if present && ctx.Err() == nil { // else it has died, which the map says
+	if present && ctx.Err() == nil { // a dead node is reported elsewhere
 		problem, remedy := Explain(m, err)
 		p.failed[id] = component.NewFinding(FindingKind, problem, remedy, since)
 	}
@@ -134,7 +136,7 @@ func (p *Prober) AddStatus(info *status.Info, _ time.Time) {
 	info.Findings = append(info.Findings, all[:min(len(all), maxFindings)]...)
 }
 
-// Explain says what it means that the probe of a node has failed, and what to do.
+// Explain describes a failed probe and how to fix it.
 func Explain(m *node.Member, err error) (problem, remedy string) {
 	reason, remedy := err.Error(), "check that the node's node.address points to its agent (with "+
 		"https:// if it uses TLS) and that node.ca on this host trusts its certificate"

@@ -17,13 +17,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// neighborConn speaks about one address with the hosts on a wire: by ARP (RFC 5227), or by neighbour discovery (RFC 4861, 4862).
-// Of what comes in, nothing is parsed here: a filter in the kernel lets only that pass which speaks for the address.
+// neighborConn probes for and announces one address on a link, using ARP (RFC 5227) or neighbor
+// discovery (RFC 4861, 4862). Incoming packets are not parsed: a BPF filter passes only those that
+// claim the address.
 type neighborConn struct {
 	ifi    *net.Interface
 	addr   netip.Addr
 	conn   *packet.Conn
-	broken bool // its interface has gone down
+	broken bool // the interface went down
 }
 
 const (
@@ -48,7 +49,8 @@ func openNeighborConn(ifi *net.Interface, a netip.Addr) (*neighborConn, error) {
 	return &neighborConn{ifi: ifi, addr: a, conn: conn}, nil
 }
 
-// addressFilter returns a filter for ARP whose sender is the address, or for advertisements from this wire whose target it is.
+// addressFilter returns a BPF filter for ARP packets with sender a, or for on-link neighbor
+// advertisements with target a.
 func addressFilter(a netip.Addr) (filter []bpf.Instruction) {
 	want := func(at, size int, value uint32) {
 		filter = append(filter, bpf.LoadAbsolute{Off: uint32(at), Size: size}, bpf.JumpIf{Val: value, SkipTrue: 1}, bpf.RetConstant{})
@@ -66,8 +68,8 @@ func addressFilter(a netip.Addr) (filter []bpf.Instruction) {
 	return append(filter, bpf.RetConstant{Val: 1})
 }
 
-// readConflict returns who else has spoken for the address since the last call. It reads the socket itself, so that on a busy host no answer
-// is overlooked that has arrived.
+// readConflict returns the MAC address of another host that has claimed the address since the last
+// call, or "". It polls the socket directly, so that a busy host misses no queued reply.
 func (n *neighborConn) readConflict() (mac string) {
 	raw, err := n.conn.SyscallConn()
 	if err == nil {
@@ -85,14 +87,14 @@ func (n *neighborConn) readConflict() (mac string) {
 	return mac
 }
 
-// isBoundTo reports whether it still listens, and at that interface.
+// isBoundTo reports whether the socket still works and is bound to ifi.
 func (n *neighborConn) isBoundTo(ifi *net.Interface) bool {
 	return !n.broken && n.ifi.Index == ifi.Index && bytes.Equal(n.ifi.HardwareAddr, ifi.HardwareAddr)
 }
 
 func (n *neighborConn) close() { _ = n.conn.Close() }
 
-// probe names no sender, so that nobody's cache changes.
+// probe asks who has the address. It sends no source address, so no neighbor cache changes.
 func (n *neighborConn) probe() error {
 	if n.broken {
 		return fmt.Errorf("%s was down, so replies to an address probe would be missed", n.ifi.Name)
@@ -106,7 +108,7 @@ func (n *neighborConn) probe() error {
 }
 
 func (n *neighborConn) announce() error {
-	if n.addr.Is4() { // some neighbours take only the one form, some only the other
+	if n.addr.Is4() { // some hosts accept only gratuitous requests, others only replies
 		return errors.Join(n.sendARP(arpRequest, n.addr, make([]byte, macSize)), n.sendARP(arpReply, n.addr, n.ifi.HardwareAddr))
 	}
 	const override, targetHardware = 0x20, 2

@@ -10,34 +10,37 @@ import (
 	"backhand/gossip/node"
 )
 
-// Readiness says how much a host's agent wants clients. Less is more.
+// Readiness ranks how willing a host is to hold addresses. Lower values are preferred.
 type Readiness uint8
 
-// The wills.
+// Readiness levels.
 const (
 	Ready   Readiness = iota
-	Standby           // only if nobody is ready: it drains, or one of its ports is not open
-	Leaving           // it takes nothing, and keeps what nobody else wants, for the requests under way
+	Standby           // only if no host is ready: draining, or a port is not open
+	Leaving           // acquires nothing; keeps unwanted addresses for in-flight requests
 )
 
-// Claim is what a host says about shared addresses.
+// Claim is a host's announcement about the shared addresses. Its field names are part of the
+// protocol; see [Report].
 type Claim struct {
 	ID    node.ID
 	Will  Readiness
-	Hears uint16       // how many nodes it heard a moment ago
-	Able  []netip.Addr // what it could hold
-	Holds []netip.Addr // of those
+	Hears uint16       // number of live peers a moment ago
+	Able  []netip.Addr // addresses that the host could hold
+	Holds []netip.Addr // the subset that it holds
 }
 
 func (c Claim) holds(a netip.Addr) bool { return slices.Contains(c.Holds, a) }
 
 func (c Claim) wants(a netip.Addr) bool { return c.Will < Leaving && slices.Contains(c.Able, a) }
 
-// A claim travels as a note of package farm's version 1 with one record, of a kind that this passes over, as released agents do:
+// A claim is encoded as a version 1 note of package farm with a single record, of a kind that
+// package farm and released agents skip:
 //
-//	1, 16, length of the rest (2), will, hears (2), number of addresses, and of each: 1 if it is held, address (16)
+//	1, 16, remaining length (2), readiness, peer count (2), number of addresses,
+//	and for each address: 1 if held or else 0, address (16)
 //
-// A reader skips what follows.
+// Readers ignore trailing bytes.
 var noteHeader = []byte{1, 16}
 
 const (
@@ -45,7 +48,7 @@ const (
 	addressSize = 17
 )
 
-// IsNote reports whether a note is for a [ClaimTable].
+// IsNote reports whether a gossip note holds a claim.
 func IsNote(b []byte) bool { return bytes.HasPrefix(b, noteHeader) }
 
 func (c Claim) marshal() []byte {

@@ -14,38 +14,39 @@ import (
 )
 
 const (
-	claimResendInterval = 190 * time.Millisecond // a claim that has not changed: every second round
-	claimTTL            = 700 * time.Millisecond // short, since the wire is asked before anything moves
+	claimResendInterval = 190 * time.Millisecond // every second round, if unchanged
+	claimTTL            = 700 * time.Millisecond // can be short: the link is probed before a move
 	maxClaims           = 256
-	// findingDelay is for how long something must be wrong to be a finding; a move takes less.
+	// findingDelay is how long a problem must last to become a finding. A failover takes less.
 	findingDelay = 5 * time.Second
 )
 
-// Report is what a keeper tells its agent. Keeper and agent may be of different versions: Report and News only grow.
+// Report is the message from a [Manager] to its agent. The two may be different versions, so fields
+// of Report and [ClusterView] may be added but not renamed or removed.
 type Report struct {
 	Able, Holds []netip.Addr
 	Troubles    map[netip.Addr]string
 }
 
-// ClusterView is the agent's answer.
+// ClusterView is the agent's response to a [Report].
 type ClusterView struct {
-	Shared []netip.Addr // by the file that the agent runs by
-	File   uint64       // its hash
+	Shared []netip.Addr // addresses in the agent's current configuration
+	File   uint64       // hash of that configuration
 	Self   Claim
-	Peers  []Claim // in the order of their ids
+	Peers  []Claim // sorted by ID
 }
 
-// ClaimTable has the claims that an agent knows. The zero value is ready, and any number of goroutines may use it.
+// ClaimTable holds the known claims. The zero value is ready and safe for concurrent use.
 type ClaimTable struct {
 	mu           sync.Mutex
-	claims       map[node.ID]receivedClaim // with our own
+	claims       map[node.ID]receivedClaim // including this node's
 	self         node.ID
 	localErrors  map[netip.Addr]string
 	lastNote     []byte
 	lastNoteAt   time.Time
-	peerCounts   [3]uint16 // by the second, the newest first: when a partition has healed, the last is from before
+	peerCounts   [3]uint16 // one per second, newest first; the last predates a healed partition
 	peerCountsAt time.Time
-	faultySince  map[netip.Addr]time.Time // since when
+	faultySince  map[netip.Addr]time.Time
 }
 
 type receivedClaim struct {
@@ -53,7 +54,7 @@ type receivedClaim struct {
 	at time.Time
 }
 
-// Receive takes in a peer's note.
+// Receive records the claim in a peer's note.
 func (b *ClaimTable) Receive(from node.ID, note []byte, now time.Time) error {
 	c, err := parseNote(from, note)
 	if err != nil {
@@ -75,7 +76,8 @@ func (b *ClaimTable) expire(now time.Time) {
 	maps.DeleteFunc(b.claims, func(_ node.ID, c receivedClaim) bool { return now.Sub(c.at) > claimTTL })
 }
 
-// Update takes in the keeper's report, with how the agent stands. It returns the claims, and a note if one is due.
+// Update records the manager's report and the agent's readiness and peer count. It returns all
+// claims, and a note to broadcast if one is due.
 func (b *ClaimTable) Update(r Report, id node.ID, readiness Readiness, peers int, now time.Time) (n ClusterView, note []byte) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -101,7 +103,7 @@ func (b *ClaimTable) Update(r Report, id node.ID, readiness Readiness, peers int
 
 func byID(a, b Claim) int { return bytes.Compare(a.ID[:], b.ID[:]) }
 
-// HandoverPending reports whether this host holds an address that another one would take.
+// HandoverPending reports whether this host holds an address that another host would take.
 func (b *ClaimTable) HandoverPending(now time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -114,11 +116,11 @@ func (b *ClaimTable) HandoverPending(now time.Time) bool {
 	return false
 }
 
-// AddressStatus is how it stands with an address.
+// AddressStatus is the status of one shared address.
 type AddressStatus struct {
 	Holders, Spares []node.ID
 	Problem, Remedy string // empty if nothing is wrong
-	Persistent      bool   // the fault is no move under way
+	Persistent      bool   // the problem has outlasted a normal failover
 }
 
 // Fault returns the problem followed by its remedy, or "" if nothing is wrong.
@@ -129,7 +131,7 @@ func (s AddressStatus) Fault() string {
 	return s.Problem + "; " + s.Remedy
 }
 
-// Status looks at an address.
+// Status returns the status of address a.
 func (b *ClaimTable) Status(a netip.Addr, now time.Time) (s AddressStatus) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

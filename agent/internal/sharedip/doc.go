@@ -1,17 +1,22 @@
-// Package sharedip keeps shared addresses on hosts whose agents are ready, as Wackamole did.
+// Package sharedip keeps shared (virtual) IP addresses on hosts whose agents are ready, like
+// Wackamole.
 //
-// Two processes on each host take part. The [Manager] may change addresses and speak ARP; it has no keys and opens no port. The agent
-// has no such rights; its [ClaimTable] tells the keeper's [Claim] to the other agents in notes, and collects theirs. Ten times a second
-// the keeper hands in a [Report], gets [ClusterView], and decides alone (decide.go):
+// Each host runs two processes. The privileged [Manager] changes addresses and sends ARP, but has
+// no keys and opens no port. The unprivileged agent's [ClaimTable] broadcasts the manager's [Claim]
+// in gossip notes and collects those of peers. Ten times per second the manager sends a [Report],
+// receives a [ClusterView], and decides on its own (election.go):
 //
-//   - A free address is for the host that holds the fewest. Each other host waits half a second longer than the one before it, so
-//     that hosts need not agree.
-//   - The wire has the last word. Nobody takes an address for which somebody answers ARP or neighbour discovery: lost notes move
-//     nothing.
-//   - The kernel forgets an address that is not renewed: a keeper that is killed or frozen leaves nothing behind.
-//   - Of two holders, the one stays that heard more nodes a moment ago, and announces it again.
-//   - A move cuts connections, so a holder lets go only for a reason: its agent drains, leaves or is gone, or it has two more than
-//     another host.
+//   - A free address goes to the host that holds the fewest. Each further host waits half a second
+//     longer than the previous one, so hosts need not agree.
+//   - No host takes an address that still answers ARP or neighbor discovery, so lost notes cause no
+//     failover.
+//   - The kernel expires an address that is not renewed, so a killed or frozen manager leaves
+//     nothing behind.
+//   - Of two holders, the one that recently saw more peers keeps the address and announces it
+//     again.
+//   - Moving an address breaks connections, so a holder releases it only if its agent is draining,
+//     leaving or gone, or if it holds two more than another host.
 //
-// The keeper reads the addresses from the file itself: an agent that was broken into cannot have it take the router's.
+// The manager reads the addresses from the configuration file itself, so a compromised agent cannot
+// make it take, say, the router's address.
 package sharedip

@@ -8,14 +8,14 @@ import (
 	"backhand/gossip/node"
 )
 
-// allClaims returns every claim, our own first.
+// allClaims returns every claim, this host's first.
 func (n *ClusterView) allClaims() []Claim { return append([]Claim{n.Self}, n.Peers...) }
 
 func (n *ClusterView) peerHolds(a netip.Addr) bool {
 	return slices.ContainsFunc(n.Peers, func(c Claim) bool { return c.holds(a) })
 }
 
-// queuePositions returns, for each free address that this host wants, how many hosts go before it.
+// queuePositions returns, for each free address that this host wants, how many hosts precede it.
 func (n *ClusterView) queuePositions() map[netip.Addr]int {
 	positions, due := map[netip.Addr]int{}, map[node.ID]int{}
 	for _, a := range slices.SortedFunc(slices.Values(n.Shared), netip.Addr.Compare) {
@@ -34,19 +34,20 @@ func (n *ClusterView) queuePositions() map[netip.Addr]int {
 	return positions
 }
 
-// outranked reports whether a peer holds the address too, and is the one to keep it.
+// outranked reports whether a peer also holds a and has priority.
 func (n *ClusterView) outranked(a netip.Addr) bool {
 	return slices.ContainsFunc(n.Peers, func(p Claim) bool {
 		return p.holds(a) && cmp.Or(cmp.Compare(p.Will, n.Self.Will), cmp.Compare(n.Self.Hears, p.Hears), byID(p, n.Self)) < 0
 	})
 }
 
-// hasReadierPeer reports whether a peer wants the address more than this host.
+// hasReadierPeer reports whether a peer with better readiness wants a.
 func (n *ClusterView) hasReadierPeer(a netip.Addr) bool {
 	return slices.ContainsFunc(n.Peers, func(p Claim) bool { return p.wants(a) && p.Will < n.Self.Will })
 }
 
-// isUnbalanced reports whether a peer wants the address that holds at least two fewer than this host.
+// isUnbalanced reports whether an equally ready peer wants a and holds at least two addresses fewer
+// than this host.
 func (n *ClusterView) isUnbalanced(a netip.Addr) bool {
 	return slices.ContainsFunc(n.Peers, func(p Claim) bool {
 		return p.wants(a) && p.Will == n.Self.Will && len(p.Holds)+2 <= len(n.Self.Holds)

@@ -12,13 +12,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// addrLifetime is for how long the kernel keeps an address that is not renewed.
+// addrLifetime is how long the kernel keeps an address that is not renewed.
 const addrLifetime = 3 * time.Second
 
-// Host is the [Network] of the host that we run on.
+// Host implements [Network] for the local host.
 type Host struct{ conns map[netip.Addr]*neighborConn }
 
-// OpenHost returns it, if this process has the rights.
+// OpenHost returns a Host, or an error if the process lacks the required capabilities.
 func OpenHost() (*Host, error) {
 	const wanted = 1<<unix.CAP_NET_ADMIN | 1<<unix.CAP_NET_RAW
 	var has [2]unix.CapUserData
@@ -42,7 +42,7 @@ func (h *Host) Prepare(a netip.Addr, device string) error {
 	ifi, err := interfaceFor(a, device)
 	switch {
 	case errors.Is(err, netlink.ErrDumpInterrupted) && old != nil:
-		return nil // some address has changed just now
+		return nil // the address list changed during the dump
 	case err != nil:
 		return err
 	case old != nil && old.isBoundTo(ifi):
@@ -59,7 +59,7 @@ func (h *Host) Prepare(a netip.Addr, device string) error {
 	return nil
 }
 
-// interfaceFor returns the interface at which the address belongs, if that is fit for it.
+// interfaceFor returns the interface for a, or an error if there is no usable one.
 func interfaceFor(a netip.Addr, device string) (*net.Interface, error) {
 	all, err := netlink.AddrList(nil, netlink.FAMILY_ALL)
 	if err != nil {
@@ -100,14 +100,14 @@ func interfaceFor(a netip.Addr, device string) (*net.Interface, error) {
 	return &net.Interface{Index: l.Index, Name: l.Name, HardwareAddr: l.HardwareAddr}, nil
 }
 
-// netlinkAddr is the address as the kernel has it: a network by itself, and in IPv6 deprecated, so that no connection of this host
-// leaves from it.
+// netlinkAddr returns a as a single-address prefix, deprecated for IPv6, so that the kernel does
+// not use it as the source of outgoing connections.
 func (h *Host) netlinkAddr(a netip.Addr) (netlink.Link, *netlink.Addr) {
 	e := &netlink.Addr{IPNet: netlink.NewIPNet(a.AsSlice()), ValidLft: int(addrLifetime / time.Second)}
 	if a.Is4() {
 		e.PreferedLft = e.ValidLft
 	} else {
-		e.Flags = unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE // the keeper has asked
+		e.Flags = unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE // the manager has already probed
 	}
 	return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: h.conns[a].ifi.Index}}, e
 }

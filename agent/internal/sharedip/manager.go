@@ -9,45 +9,47 @@ import (
 	"time"
 )
 
-// RoundInterval is the time from one decision of a keeper to the next.
+// RoundInterval is the time between two decisions of a [Manager].
 const RoundInterval = 100 * time.Millisecond
 
-// Waits are counted in rounds: a keeper that stood still has asked nobody meanwhile, and must not take that for silence.
+// Delays are counted in rounds rather than time: a paused manager has sent no probes, and must not
+// mistake the pause for silence.
 const (
 	roundsPerSecond    = int(time.Second / RoundInterval)
-	baseProbes         = 2 // unanswered, before the first in the queue takes an address
-	probesPerPosition  = 5 // more for each host before us, and after somebody has answered
-	announceBurst      = 3 // in a row, after a change
+	baseProbes         = 2 // unanswered probes before the first in the queue acquires
+	probesPerPosition  = 5 // added per preceding host, and after a conflict
+	announceBurst      = 3 // announcements after a change
 	announceRounds     = 5 * roundsPerSecond
-	agentTimeoutRounds = roundsPerSecond // without news; the agent's upgrade takes less
+	agentTimeoutRounds = roundsPerSecond // longer than an upgrade of the agent
 )
 
-// Settings are what the file says.
+// Settings holds the [addresses] configuration.
 type Settings struct {
 	Shared    []netip.Addr
-	Interface string        // "": the one whose network has the address
-	Spread    time.Duration // for which addresses may be held unevenly; 0: for ever
+	Interface string        // empty selects the interface by subnet
+	Spread    time.Duration // delay before rebalancing; 0 disables it
 }
 
-// Network is the network of a host, for one goroutine.
+// Network controls a host's addresses. It is used by a single goroutine.
 type Network interface {
-	// Prepare finds the way for an address, or says why this host cannot hold it now. The other methods use the way last found.
+	// Prepare selects the interface for a, or returns why the host cannot hold it now. The other
+	// methods use the interface last selected.
 	Prepare(a netip.Addr, device string) error
-	// Hold gives the host the address for the next few seconds.
+	// Hold assigns a to the host for the next few seconds.
 	Hold(a netip.Addr) error
 	Drop(a netip.Addr) error
-	// Probe asks the neighbours who has the address; Announce tells them that this host does.
+	// Probe asks the link who has a. Announce tells it that this host does.
 	Probe(a netip.Addr) error
 	Announce(a netip.Addr) error
-	// Conflict returns the hardware address of another host that has spoken for the address since the last call, or "", and whether
-	// that is lower than ours.
+	// Conflict returns the MAC address of another host that has claimed a since the last call, or
+	// "", and whether it is lower than this host's.
 	Conflict(a netip.Addr) (who string, lower bool)
 }
 
-// Manager takes and drops the shared addresses of one host.
+// Manager acquires and releases the shared addresses of one host.
 type Manager struct {
-	LoadSettings func() (Settings, error)                           // the file
-	SendReport   func(context.Context, Report) (ClusterView, error) // of this host
+	LoadSettings func() (Settings, error)                           // reads the configuration file
+	SendReport   func(context.Context, Report) (ClusterView, error) // calls the local agent
 	Network      Network
 	Log          *slog.Logger
 
@@ -55,26 +57,26 @@ type Manager struct {
 	addresses        []*addressState
 	view             ClusterView
 	round            int
-	missedRounds     int // rounds without news
-	unbalancedRounds int // rounds for which this host has held too many
+	missedRounds     int // without a response from the agent
+	unbalancedRounds int // for which this host has held too many addresses
 }
 
-// addressState is what a keeper knows of one.
+// addressState is the manager's state for one address.
 type addressState struct {
 	netip.Addr
 	held             bool
 	err              error // why it cannot be held
 	renewed          time.Time
-	unansweredProbes int // questions in a row that nobody has answered
-	announcesLeft    int // how often it is still to be
-	offeredRound     int // the round in which it was last dropped for a readier host; 0: a peer has had it since
+	unansweredProbes int // consecutive
+	announcesLeft    int
+	offeredRound     int // when last released to a readier host; 0 once a peer held it
 
-	// Who speaks for it on the wire without a claim, in which rounds first and last.
+	// A host that uses the address on the link without a claim, and when it was seen.
 	conflictMAC                           string
 	firstConflictRound, lastConflictRound int
 }
 
-// Run keeps addresses until the context ends, and then drops them.
+// Run manages the addresses until ctx is done, and then releases them.
 func (m *Manager) Run(ctx context.Context) error {
 	if err := m.reloadSettings(); err != nil {
 		return err
@@ -90,11 +92,11 @@ func (m *Manager) Run(ctx context.Context) error {
 		}
 	}
 	m.dropAll("shutting down")
-	_, _ = m.sendReport(context.WithoutCancel(ctx), Report{}) // else the peers notice the silence
+	_, _ = m.sendReport(context.WithoutCancel(ctx), Report{}) // on error the claim just expires
 	return nil
 }
 
-// reloadSettings takes the file over.
+// reloadSettings rereads and applies the configuration.
 func (m *Manager) reloadSettings() error {
 	s, err := m.LoadSettings()
 	if err != nil {
@@ -148,11 +150,11 @@ func (m *Manager) step(ctx context.Context) {
 	}
 	m.rebalance()
 	if r := m.report(); !slices.Equal(r.Holds, m.view.Self.Holds) {
-		_, _ = m.sendReport(ctx, r) // at once; the next round says it again
+		_, _ = m.sendReport(ctx, r) // best effort; the next round repeats it
 	}
 }
 
-// refreshView gets the news, and reports whether there are any.
+// refreshView exchanges a report for the cluster view and reports whether that succeeded.
 func (m *Manager) refreshView(ctx context.Context) bool {
 	view, err := m.sendReport(ctx, m.report())
 	if err != nil {
@@ -167,7 +169,7 @@ func (m *Manager) refreshView(ctx context.Context) bool {
 			m.Log.Error("cannot reload the configuration file; fix it and reload the agent", "err", err)
 		}
 	}
-	// A peer that is new may come from the other side of a partition, where clients have learnt its hardware address.
+	// A new peer may come from across a partition, where clients have cached its MAC address.
 	if !slices.EqualFunc(view.Peers, m.view.Peers, func(a, b Claim) bool { return a.ID == b.ID }) {
 		for _, a := range m.addresses {
 			a.announcesLeft = announceBurst
@@ -183,7 +185,8 @@ func (m *Manager) refreshView(ctx context.Context) bool {
 }
 
 func (m *Manager) sendReport(ctx context.Context, r Report) (ClusterView, error) {
-	ctx, cancel := context.WithTimeout(ctx, 3*RoundInterval) // so an agent that is slow has three times as long as one that is gone
+	// A slow agent thus gets three times as long as one that has exited.
+	ctx, cancel := context.WithTimeout(ctx, 3*RoundInterval)
 	defer cancel()
 	return m.SendReport(ctx, r)
 }
@@ -196,7 +199,7 @@ func (m *Manager) report() Report {
 			r.Troubles[a.Addr] = a.err.Error()
 			continue
 		case !slices.Contains(m.view.Shared, a.Addr):
-			continue // the agent has not been reloaded yet
+			continue // the agent has not reloaded yet
 		case a.conflictMAC != "":
 			r.Troubles[a.Addr] = fmt.Sprintf("in use by %s, which is not a known node: "+
 				"remove the address from that host or, if it is a load balancer, run 'backhand doctor'",
@@ -210,7 +213,8 @@ func (m *Manager) report() Report {
 	return r
 }
 
-// detectConflict notes who speaks for the address without a claim, and reports whether one has just now whose hardware address is lower.
+// detectConflict tracks hosts that use a without a claim. It reports whether one with a lower MAC
+// address has just done so.
 func (m *Manager) detectConflict(a *addressState) bool {
 	mac, lower := m.Network.Conflict(a.Addr)
 	switch {
@@ -226,11 +230,11 @@ func (m *Manager) detectConflict(a *addressState) bool {
 	return false
 }
 
-// tryAcquire asks for an address that no peer claims, and takes it when nobody has answered for long enough.
+// tryAcquire probes an unclaimed address and takes it after enough unanswered probes.
 func (m *Manager) tryAcquire(a *addressState, position int) {
 	if a.conflictMAC != "" {
 		if m.round-a.lastConflictRound < roundsPerSecond/2 {
-			return // everybody on the wire hears each question
+			return // probes are broadcast, so limit their rate
 		}
 		position++
 	}
@@ -246,24 +250,26 @@ func (m *Manager) tryAcquire(a *addressState, position int) {
 	}
 }
 
-// defend keeps an address that is held, unless there is a reason not to.
+// defend keeps announcing a held address, or releases it if another host should have it.
 func (m *Manager) defend(a *addressState, lowerConflict bool) {
 	switch {
 	case m.view.outranked(a.Addr):
 		m.drop(a, "another node also holds the address")
-	case lowerConflict && m.round-a.firstConflictRound > 2*roundsPerSecond: // time enough for its claim to arrive, if it has one
+	// Its claim, if it had one, would have arrived by now.
+	case lowerConflict && m.round-a.firstConflictRound > 2*roundsPerSecond:
 		m.drop(a, a.conflictMAC+" also holds the address")
-	case m.view.hasReadierPeer(a.Addr) && (a.offeredRound == 0 || m.round-a.offeredRound > 60*roundsPerSecond): // not again and again to one that does not take it
+	// Do not keep releasing the address to a host that does not take it.
+	case m.view.hasReadierPeer(a.Addr) && (a.offeredRound == 0 || m.round-a.offeredRound > 60*roundsPerSecond):
 		m.drop(a, "this agent is not ready and another one is")
 		a.offeredRound = m.round
 	case m.view.peerHolds(a.Addr):
-		a.announcesLeft = announceBurst // after it has gone, so that ours is the last word
+		a.announcesLeft = announceBurst // sent once the peer has released it
 	case a.announcesLeft > 0 || m.round%announceRounds == 0:
 		m.announce(a)
 	}
 }
 
-// rebalance drops one address when this host has held too many for long enough.
+// rebalance releases one address if this host has held too many for long enough.
 func (m *Manager) rebalance() {
 	i := slices.IndexFunc(m.addresses, func(a *addressState) bool { return a.held && m.view.isUnbalanced(a.Addr) })
 	if i < 0 || m.settings.Spread == 0 {
@@ -287,12 +293,13 @@ func (m *Manager) hold(a *addressState) {
 }
 
 func (m *Manager) announce(a *addressState) {
-	if m.Network.Announce(a.Addr) == nil { // a full queue is no reason to give it up; Prepare finds what is
+	// A full send queue is no reason to release the address; Prepare detects real faults.
+	if m.Network.Announce(a.Addr) == nil {
 		a.announcesLeft = max(a.announcesLeft-1, 0)
 	}
 }
 
-// handleError reports whether there is an error, and gives the address up until it is prepared again.
+// handleError reports whether err is non-nil. If so, it releases a until Prepare next succeeds.
 func (m *Manager) handleError(a *addressState, err error) bool {
 	if err == nil {
 		return false

@@ -1,4 +1,4 @@
-// Package statefile writes the small files of state_dir: whole or not at all, and on a full disk, too.
+// Package statefile writes the small files in state_dir atomically, even when the disk is full.
 package statefile
 
 import (
@@ -14,15 +14,15 @@ import (
 	"github.com/google/renameio/v2"
 )
 
-// The reserve is a file that keeps room for the others. The states of several hundred physicals fit into it.
+// The reserve file holds disk space for the other files: enough for several hundred physicals.
 const (
 	reserveName = "reserve"
 	reserveSize = 256 << 10
 )
 
-var reserveMu sync.Mutex // held while a reserve is away
+var reserveMu sync.Mutex // held while the reserve is spent or refilled
 
-// Write replaces a file, and returns when that is on the disk. If there is no room, that of the reserve is used.
+// Write atomically replaces a file and syncs it. If the disk is full, it frees the reserve.
 func Write(path string, text []byte) error {
 	err := writeAtomic(path, text)
 	if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
@@ -34,7 +34,7 @@ func Write(path string, text []byte) error {
 	if os.Remove(filepath.Join(dir, reserveName)) != nil {
 		return err
 	}
-	defer fillReserve(dir) // what is left, before whoever has filled the disk takes it
+	defer fillReserve(dir) // reclaim the rest before another process does
 	return writeAtomic(path, text)
 }
 
@@ -42,7 +42,7 @@ func writeAtomic(path string, text []byte) error {
 	return renameio.WriteFile(path, text, 0o640, renameio.WithTempDir(filepath.Dir(path)))
 }
 
-// Reserve makes the reserve of a directory whole, as far as there is room.
+// Reserve creates or refills the reserve file in dir, as far as space allows.
 func Reserve(dir string) {
 	reserveMu.Lock()
 	defer reserveMu.Unlock()
@@ -58,17 +58,17 @@ func fillReserve(dir string) {
 		return
 	}
 	if f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o640); err == nil {
-		_, _ = io.CopyN(f, rand.Reader, lacks) // which no file system can compress
+		_, _ = io.CopyN(f, rand.Reader, lacks) // random data defeats compression
 		_ = f.Close()
 	}
 }
 
-// tempFilePattern matches the names that files have while they are written.
+// tempFilePattern matches the names of the temporary files that Write creates.
 var tempFilePattern = regexp.MustCompile(`^\.[a-z_.]+[0-9]{12,}$`)
 
-// RemoveTempFiles removes what an agent has left that was killed while it wrote. Nobody may be writing.
+// RemoveTempFiles removes files left by an interrupted Write. No Write may be in progress.
 func RemoveTempFiles(dir string) {
-	all, _ := os.ReadDir(dir) // what stays does no harm
+	all, _ := os.ReadDir(dir) // leftovers are harmless
 	for _, f := range all {
 		if tempFilePattern.MatchString(f.Name()) {
 			_ = os.Remove(filepath.Join(dir, f.Name()))

@@ -18,17 +18,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// MessageTimeout is how long either waits for a message of the other.
+// MessageTimeout limits sending or receiving one message.
 const MessageTimeout = 10 * time.Second
 
-// ErrPeerExited says that the other process has closed the line.
+// ErrPeerExited means that the other process has closed the connection.
 var ErrPeerExited = errors.New("the other process exited")
 
-// maxMessageBytes is many times what the largest cluster needs.
+// maxMessageBytes is far more than the largest cluster needs.
 const maxMessageBytes = 1 << 30
 
-// Conn is one end of the socket between the two. A message is its length in four bytes, that much JSON, and one byte for each file,
-// with which that comes.
+// Conn is one end of the socket between the old and the new process. A message is a four-byte
+// length, that many bytes of JSON, and one byte per file, which carries its descriptor.
 type Conn struct{ conn *net.UnixConn }
 
 type message struct {
@@ -36,7 +36,7 @@ type message struct {
 	Files  []string
 }
 
-// newConn takes the descriptor, if it is a Unix socket.
+// newConn takes ownership of fd if it is a Unix socket.
 func newConn(fd int) (*Conn, error) {
 	if domain, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DOMAIN); err != nil || domain != unix.AF_UNIX {
 		return nil, fmt.Errorf("file descriptor %d is not a Unix socket", fd)
@@ -50,10 +50,10 @@ func newConn(fd int) (*Conn, error) {
 	return &Conn{conn.(*net.UnixConn)}, nil
 }
 
-// Close closes it, which ends Send and Receive at both ends.
+// Close closes the connection, which interrupts Send and Receive at both ends.
 func (c *Conn) Close() { _ = c.conn.Close() }
 
-// Send sends an estate, unless something went wrong with it, and closes that.
+// Send sends e, unless it has recorded an error, and closes it.
 func (c *Conn) Send(h *Handover) error {
 	defer h.Close()
 	m := message{h.values, slices.Sorted(maps.Keys(h.files))}
@@ -61,7 +61,7 @@ func (c *Conn) Send(h *Handover) error {
 	if err := cmp.Or(h.err, err); err != nil {
 		return err
 	}
-	_ = c.conn.SetWriteDeadline(time.Now().Add(MessageTimeout)) // if it is closed, Write says so
+	_ = c.conn.SetWriteDeadline(time.Now().Add(MessageTimeout)) // Write reports a closed socket
 	_, err = c.conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(text))), text...))
 	for _, name := range m.Files {
 		if err == nil {
@@ -71,9 +71,9 @@ func (c *Conn) Send(h *Handover) error {
 	return translateConnError(err)
 }
 
-// Receive waits for the next estate.
+// Receive waits for the next message.
 func (c *Conn) Receive() (*Handover, error) {
-	_ = c.conn.SetReadDeadline(time.Now().Add(MessageTimeout)) // if it is closed, Read says so
+	_ = c.conn.SetReadDeadline(time.Now().Add(MessageTimeout)) // Read reports a closed socket
 	m, err := readMessage(c.conn)
 	if err != nil {
 		return nil, translateConnError(err)
@@ -91,7 +91,7 @@ func (c *Conn) Receive() (*Handover, error) {
 	return h, nil
 }
 
-// readMessage reads no byte behind it.
+// readMessage reads exactly one length-prefixed message from r.
 func readMessage(r io.Reader) (m message, err error) {
 	var size uint32
 	if err := binary.Read(r, binary.BigEndian, &size); err != nil {
@@ -123,7 +123,7 @@ func (c *Conn) receiveFile(name string) (*os.File, error) {
 		name)
 }
 
-// translateConnError says what an error of the line means of the other process.
+// translateConnError turns timeouts and disconnects into errors about the other process.
 func translateConnError(err error) error {
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):

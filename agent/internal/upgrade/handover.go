@@ -11,37 +11,38 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Handover is values and open files by name. A nil one has none. What goes wrong with any of them is kept for Err.
+// Handover is a set of named values and open files for another process. A nil Handover is empty.
+// Errors are accumulated and returned by Err.
 type Handover struct {
 	values map[string]json.RawMessage
 	files  map[string]*os.File
 	err    error
 }
 
-// NewHandover returns an empty one.
+// NewHandover returns an empty Handover.
 func NewHandover() *Handover {
 	return &Handover{values: map[string]json.RawMessage{}, files: map[string]*os.File{}}
 }
 
-// Put adds a value, as JSON, and returns e.
+// Put adds v encoded as JSON and returns e.
 func (h *Handover) Put(name string, v any) *Handover {
 	text, err := json.Marshal(v)
 	h.PutRaw(name, text, err)
 	return h
 }
 
-// PutRaw adds a value that is JSON already, or why there is none.
+// PutRaw adds a value that is already JSON, and records err if it is not nil.
 func (h *Handover) PutRaw(name string, text []byte, err error) {
 	h.values[name] = text
 	h.RecordError(name, err)
 }
 
-// Get reads a value, and reports whether there is one.
+// Get decodes the named value into v and reports whether it exists.
 func (h *Handover) Get(name string, v any) bool {
 	return h.GetRaw(name, func(text []byte) error { return json.Unmarshal(text, v) })
 }
 
-// GetRaw calls take with a value, if there is one, and reports whether there is.
+// GetRaw passes the named value to decode, if it exists, and reports whether it does.
 func (h *Handover) GetRaw(name string, decode func([]byte) error) bool {
 	if h == nil || h.values[name] == nil {
 		return false
@@ -50,9 +51,9 @@ func (h *Handover) GetRaw(name string, decode func([]byte) error) bool {
 	return true
 }
 
-// PutFile adds a copy of a file or socket.
+// PutFile adds a duplicate of a file or socket descriptor.
 func (h *Handover) PutFile(name string, c syscall.Conn) {
-	// Not by the File method of package net: the socket would become a blocking one, for all who have it.
+	// The File methods of package net would put the shared socket into blocking mode.
 	raw, err := c.SyscallConn()
 	if err == nil {
 		err = raw.Control(func(fd uintptr) {
@@ -65,7 +66,7 @@ func (h *Handover) PutFile(name string, c syscall.Conn) {
 	h.RecordError(name, err)
 }
 
-// TakeFile takes a file out; nil if there is none.
+// TakeFile removes and returns the named file, or nil.
 func (h *Handover) TakeFile(name string) *os.File {
 	if h == nil {
 		return nil
@@ -74,7 +75,7 @@ func (h *Handover) TakeFile(name string) *os.File {
 	return h.files[name]
 }
 
-// TakeListener takes a listening socket out; nil if there is none.
+// TakeListener removes and returns the named listener, or nil.
 func (h *Handover) TakeListener(name string) net.Listener {
 	f := h.TakeFile(name)
 	if f == nil {
@@ -86,14 +87,14 @@ func (h *Handover) TakeListener(name string) net.Listener {
 	return ln
 }
 
-// RecordError keeps an error, if there is one.
+// RecordError records err for Err, unless it is nil.
 func (h *Handover) RecordError(name string, err error) {
 	if err != nil {
 		h.err = errors.Join(h.err, fmt.Errorf("%s: %w", name, err))
 	}
 }
 
-// Err returns all that went wrong.
+// Err returns all recorded errors.
 func (h *Handover) Err() error {
 	if h == nil {
 		return nil
@@ -101,7 +102,7 @@ func (h *Handover) Err() error {
 	return h.err
 }
 
-// Close forgets the values, and closes the files that nobody has taken out.
+// Close discards the values and closes the files that were not taken.
 func (h *Handover) Close() {
 	if h == nil {
 		return

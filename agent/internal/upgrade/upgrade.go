@@ -1,15 +1,15 @@
-// Package upgrade lets the process of an agent start its successor, and the two talk.
+// Package upgrade starts the new process of a live upgrade and connects the old one to it.
 //
-//	predecessor                          successor
-//	starts its own path anew      ───►   reads the file
-//	judges                        ◄───   says what it has read, or why it cannot
-//	falls silent, serves on       ───►   gets sockets and state, and starts
-//	tells the service manager     ◄───   says that it serves
-//	accepts no more               ───►   gets what programs have told the predecessor meanwhile
+//	old process (predecessor)            new process (successor)
+//	executes its own path         ───►   reads the configuration
+//	validates the offer           ◄───   sends a summary of it, or an error
+//	stops gossip, keeps serving   ───►   receives sockets and state, and starts
+//	notifies the service manager  ◄───   reports that it is serving
+//	stops accepting               ───►   receives the API updates made meanwhile
 //
-// Until it has heard that the successor serves, the predecessor can kill it and go on. Both accept from the same sockets for a
-// moment, so no client waits. Each message is an [Handover]. The two are of different versions: what is said here may get more
-// names, and those that it has keep their meaning.
+// Until the new process reports that it is serving, the old one can kill it and resume. Both
+// briefly accept from the same sockets, so no client waits. Each message is a [Handover]. The
+// processes run different versions, so names may be added to messages but must keep their meaning.
 package upgrade
 
 import (
@@ -26,14 +26,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// upgradeEnvVar is in the environment of a successor, which has the line to its predecessor as connFD.
+// upgradeEnvVar is set for the new process, which inherits the connection as connFD.
 const (
 	upgradeEnvVar = "BACKHAND_UPGRADE"
 	connFD        = 3
 )
 
-// ExecutablePath returns the path by which this program was started, with links left as they are: an installation may turn one. It is to
-// be called before the file can have been replaced.
+// ExecutablePath returns the path by which this binary was started. Symbolic links are not
+// resolved, since an installer may retarget one. Call it before the binary can have been replaced.
 func ExecutablePath() (string, error) {
 	running, err := os.Executable()
 	if err != nil {
@@ -51,7 +51,8 @@ func sameFile(a, b string) bool {
 	return errX == nil && errY == nil && os.SameFile(x, y)
 }
 
-// Predecessor returns the line to the agent that has started this process, or nil if none has. It may be called once.
+// Predecessor returns the connection to the old process, or nil if no upgrade started this one. It
+// may be called only once.
 func Predecessor() (*Conn, error) {
 	if os.Getenv(upgradeEnvVar) == "" {
 		return nil, nil
@@ -65,15 +66,15 @@ func Predecessor() (*Conn, error) {
 	return conn, nil
 }
 
-// Successor is a process that is to take over.
+// Successor is the new process of an upgrade.
 type Successor struct {
 	*Conn
 	process    *os.Process
-	exited     chan struct{} // closed when it has, or if it is not ours to wait for
-	exitStatus string        // it has ended, if that is known
+	exited     chan struct{} // closed on exit, or at once if it is not our child
+	exitStatus string        // empty if unknown
 }
 
-// Start starts the program with the arguments, the environment and the output of this process.
+// Start runs the binary at path with this process's arguments, environment and standard files.
 func Start(path string) (*Successor, error) {
 	notifies := os.Getenv("NOTIFY_SOCKET") != ""
 	switch {
@@ -96,14 +97,14 @@ func Start(path string) (*Successor, error) {
 	}
 	attr := &os.ProcAttr{Env: append(os.Environ(), upgradeEnvVar+"=1"), Files: []*os.File{os.Stdin, os.Stdout, os.Stderr, connFD: theirs}}
 	if notifies {
-		// systemd notices the end of its own children only, and this process may be there for hours yet.
+		// systemd sees only its own children exit, and this process may stay for hours.
 		attr.Sys = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_PARENT}
 	}
 	if s.process, err = os.StartProcess(path, append([]string{path}, os.Args[1:]...), attr); err != nil {
 		s.Close()
 		return nil, fmt.Errorf("cannot start %s: %w", path, cmp.Or(errors.Unwrap(err), err))
 	}
-	go func() { // ends with either process
+	go func() { // runs until either process exits
 		defer close(s.exited)
 		if notifies {
 			return
@@ -115,15 +116,15 @@ func Start(path string) (*Successor, error) {
 	return s, nil
 }
 
-// PID returns the id of its process.
+// PID returns the process ID.
 func (s *Successor) PID() int { return s.process.Pid }
 
-// killTimeout is how long the end of a process that was killed is waited for.
+// killTimeout limits the wait for a killed process to exit.
 const killTimeout = 2 * time.Second
 
-// Kill ends it, waits until it has closed its sockets, and returns how it has ended if that is known.
+// Kill kills the process, waits until its sockets are closed, and returns its exit status if known.
 func (s *Successor) Kill() (exitStatus string) {
-	_ = s.process.Kill() // it may have ended by itself
+	_ = s.process.Kill() // it may have exited already
 	_ = s.process.WithHandle(func(pidfd uintptr) {
 		for err := error(unix.EINTR); errors.Is(err, unix.EINTR); {
 			_, err = unix.Poll([]unix.PollFd{{Fd: int32(pidfd), Events: unix.POLLIN}}, int(killTimeout.Milliseconds()))

@@ -19,13 +19,13 @@ import (
 	"backhand/agent/config"
 )
 
-// CA signs certificates for tests.
+// CA is a certificate authority for tests.
 type CA struct {
 	cert *x509.Certificate
 	key  crypto.Signer
 }
 
-// NewCA returns one that nobody else knows.
+// NewCA returns a CA with a new self-signed root.
 func NewCA(t testing.TB) *CA {
 	t.Helper()
 	a := &CA{key: newKey(t, "ecdsa")}
@@ -56,20 +56,20 @@ func newKey(t testing.TB, kind string) crypto.Signer {
 	return key
 }
 
-// Pool is for those who believe the authority.
+// Pool returns a pool that contains the CA's root.
 func (a *CA) Pool() *x509.CertPool {
 	p := x509.NewCertPool()
 	p.AddCert(a.cert)
 	return p
 }
 
-// Sign returns a certificate for names, which may be addresses, and its key, both in PEM.
+// Sign returns a PEM certificate and key for the given host names or IP addresses.
 func (a *CA) Sign(t testing.TB, kind string, serial int64, names ...string) (cert, key []byte) {
 	t.Helper()
 	return a.SignFor(t, kind, serial, -time.Hour, 180*24*time.Hour, names...)
 }
 
-// SignFor is sign with the times, from now, at which the certificate begins and ends.
+// SignFor is like Sign, with a validity period relative to now.
 func (a *CA) SignFor(t testing.TB, kind string, serial int64, from, to time.Duration, names ...string) (cert, key []byte) {
 	t.Helper()
 	now := time.Now()
@@ -94,7 +94,7 @@ func (a *CA) SignFor(t testing.TB, kind string, serial int64, from, to time.Dura
 		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret})
 }
 
-// Write puts a certificate and its key into dir, as name.pem and name.key.
+// Write writes name.pem, name.key and ca.pem to dir.
 func (a *CA) Write(t testing.TB, dir, name string, serial int64, names ...string) {
 	t.Helper()
 	cert, key := a.Sign(t, "ecdsa", serial, names...)
@@ -105,13 +105,13 @@ func (a *CA) Write(t testing.TB, dir, name string, serial int64, names ...string
 	}
 }
 
-// Pair is Sign, as the file has it.
+// Pair is like Sign but returns a [config.Certificate].
 func (a *CA) Pair(t testing.TB, kind string, serial int64, names ...string) config.Certificate {
 	t.Helper()
 	return a.PairFor(t, kind, serial, -time.Hour, 180*24*time.Hour, names...)
 }
 
-// PairFor is SignFor, as the file has it.
+// PairFor is like SignFor but returns a [config.Certificate].
 func (a *CA) PairFor(t testing.TB, kind string, serial int64, from, to time.Duration, names ...string) config.Certificate {
 	t.Helper()
 	pair, err := tls.X509KeyPair(a.SignFor(t, kind, serial, from, to, names...))

@@ -1,4 +1,4 @@
-// Package componenttest has what the tests of several parts need.
+// Package componenttest provides helpers for testing components.
 package componenttest
 
 import (
@@ -13,10 +13,10 @@ import (
 	"backhand/agent/internal/component"
 )
 
-// DiscardLogger is a log that nobody reads.
+// DiscardLogger discards all records.
 var DiscardLogger = slog.New(slog.DiscardHandler)
 
-// Buffer collects what several goroutines write.
+// Buffer is a byte buffer that is safe for concurrent use.
 type Buffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -29,14 +29,14 @@ func (b *Buffer) Write(p []byte) (int, error) {
 	return b.b.Write(p)
 }
 
-// String returns what was written until now.
+// String returns the contents written so far.
 func (b *Buffer) String() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.b.String()
 }
 
-// Run runs parts by that file until the test ends.
+// Run runs the components with cfg until the test ends.
 func Run(t testing.TB, cfg *config.Config, components ...component.Component) *component.List {
 	t.Helper()
 	list := component.NewList(components...)
@@ -49,7 +49,8 @@ func Run(t testing.TB, cfg *config.Config, components ...component.Component) *c
 	return list
 }
 
-// AllocsPerRun returns how often f allocates. It cannot be told with -race, where a sync.Pool loses things at random.
+// AllocsPerRun returns the average number of allocations of f. It returns 0 under -race, where
+// sync.Pool drops items at random.
 func AllocsPerRun(f func()) float64 {
 	info, _ := debug.ReadBuildInfo()
 	race := slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
