@@ -6,8 +6,7 @@
 //	keys.go          the account key and the encryption key, both derived from one secret
 //	record.go        the state of one name, and which of two records wins
 //	store.go         records on disk
-//	order.go         which node orders, and backoff after failures
-//	renewal_info.go  the CA's suggested renewal time
+//	order.go         which node orders and when: renewal windows and backoff
 //	replication.go   exchange of records with peers
 //	ca_client.go     the ACME protocol, through a library
 //
