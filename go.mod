@@ -27,7 +27,7 @@ require (
 	github.com/tg123/go-htpasswd v1.2.5 // the hashes that htpasswd writes, for users
 	github.com/urfave/cli/v2 v2.27.7 // the command line
 	github.com/vishvananda/netlink v1.3.1 // shared addresses: adding and removing them
-	github.com/xrash/smetrics v0.0.0-20240521201337-686a1a2994c1 // which command or flag was meant
+	github.com/xrash/smetrics v0.0.0-20240521201337-686a1a2994c1 // string similarity, to suggest a mistyped command, flag, setting, node or farm
 	go4.org/netipx v0.0.0-20260823151212-3075585bcbeb // binary search in the networks of allow and deny
 	golang.org/x/crypto v0.58.0 // XChaCha20-Poly1305 to encrypt beats; cryptobyte to parse farm notes
 	golang.org/x/net v0.62.0 // ipv4: groups, interfaces and TTL of multicast

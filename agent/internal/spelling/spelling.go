@@ -1,7 +1,14 @@
-// Package spelling guesses what somebody meant who has mistyped a name.
+// Package spelling suggests corrections for mistyped names.
 package spelling
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/xrash/smetrics"
+)
+
+// maxEdits is the largest edit distance at which a name is suggested.
+const maxEdits = 2
 
 // Nearest returns the name that the user most likely meant, or "".
 func Nearest(typed string, names []string) string {
@@ -9,38 +16,28 @@ func Nearest(typed string, names []string) string {
 	if len(typed) > 32 {
 		return ""
 	}
-	best, bestAt := "", 3
+	best, bestDist := "", maxEdits+1
 	for _, n := range names {
-		// Of a short name, two wrong letters are too many.
-		if d := distance(typed, strings.ToLower(n)); d < bestAt && d*2 < max(len(n), 2) {
-			best, bestAt = n, d
+		// Short names allow fewer edits.
+		d := distance(typed, strings.ToLower(n), maxEdits)
+		if d < bestDist && d*2 < max(len(n), 2) {
+			best, bestDist = n, d
 		}
 	}
 	return best
 }
 
-// distance returns how many letters must be put in, left out, replaced or swapped with their neighbour to make b of a
-// (optimal string alignment).
-func distance(a, b string) int {
-	var before []int
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := 1; i <= len(a); i++ {
-		next := make([]int, len(b)+1)
-		next[0] = i
-		for j := 1; j <= len(b); j++ {
-			cost := 1
-			if a[i-1] == b[j-1] {
-				cost = 0
-			}
-			next[j] = min(row[j]+1, next[j-1]+1, row[j-1]+cost)
-			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
-				next[j] = min(next[j], before[j-2]+1)
+// distance returns the edit distance of a and b if it is at most limit, or else a larger number.
+// Swapping adjacent letters is one edit. smetrics counts two, so each possible swap is tried here.
+func distance(a, b string, limit int) int {
+	d := smetrics.WagnerFischer(a, b, 1, 1, 1)
+	for i := range len(a) - 1 {
+		for j := max(i-limit+1, 0); j < min(i+limit, len(b)-1); j++ {
+			if a[i] == b[j+1] && a[i+1] == b[j] {
+				edits := smetrics.WagnerFischer(a[:i], b[:j], 1, 1, 1) + 1
+				d = min(d, edits+distance(a[i+2:], b[j+2:], limit-edits))
 			}
 		}
-		before, row = row, next
 	}
-	return row[len(b)]
+	return d
 }
