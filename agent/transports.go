@@ -231,8 +231,7 @@ func (ts *transportManager) memberlistSpec(cfg *config.Config) transportSpec {
 	}
 }
 
-// memberlist returns the active memberlist transport, or nil. It must be called before Run or with
-// reloadMu held.
+// memberlist returns the memberlist transport, or nil. Call it before Run or with reloadMu held.
 func (ts *transportManager) memberlist() *memberlist.Transport {
 	for _, c := range ts.active {
 		if t, ok := c.Transport.(*memberlist.Transport); ok {

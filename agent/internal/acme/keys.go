@@ -9,8 +9,7 @@ import (
 	"fmt"
 )
 
-// derivedKeys holds the keys for one CA, derived from the secret by HKDF-SHA256 with the directory
-// URL as salt.
+// derivedKeys holds the keys for one CA: HKDF-SHA256 of the secret, salted with the directory URL.
 type derivedKeys struct {
 	account       *ecdsa.PrivateKey
 	thumbprint    string // of the account key (RFC 7638)

@@ -12,8 +12,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// ServeHTTP handles both requests of an exchange. A client without a key gets only a challenge or a
-// status code.
+// ServeHTTP handles both requests of an exchange. Keyless clients get only a challenge or a status.
 func (c *Channel) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, status := c.respond(w, r)
 	w.Header().Set("Content-Type", "application/octet-stream")

@@ -95,8 +95,7 @@ func (ss *Servers) reconfigure(s *server, p *Port) {
 	s.proxy.SetConfig(s.configure(p.conf))
 }
 
-// serve starts a server. Its connections are closed when the agent stops, even if its port was
-// removed earlier.
+// serve starts a server. Its connections are closed at shutdown, even if its port was removed.
 func (ss *Servers) serve(g *component.Group, p *Port) *server {
 	s := &server{port: p, auto: ss.Auto}
 	p.sock.onAccept = ss.OnAccept
