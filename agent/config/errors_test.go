@@ -227,7 +227,7 @@ gossip.send = [
 ]`,
 		[]string{
 			`5: gossip.send: destination "239.255.221.20": want address:port[,ttl], such as 239.255.221.20:4445,1 or [ff05::db8:4445]:4445,1`,
-			`6: gossip.send: destination "239.255.221.20:4445,300": the TTL is "300", want a number of hops from 0 to 255`,
+			`6: gossip.send: destination "239.255.221.20:4445,300": invalid TTL "300": want a number from 0 to 255`,
 			"7: gossip.send has 239.255.221.20:4445 twice: remove one",
 		},
 	},

@@ -63,7 +63,7 @@ func TestGossipKeyErrors(t *testing.T) {
 		{"a key that is only received, as long as nothing else is asked of it", "keys = '/k/early'\nkey_mode = 'receive-only'", nil},
 		{
 			"a key that is only received, where one has to seal", "keys = '/k/early'",
-			[]string{"f:3: gossip.keys: keyring: all keys are receive-only, but in mode enforce one has to seal: take the word off that which all nodes hold"},
+			[]string{"f:3: gossip.keys: keyring: all keys are receive-only, but mode enforce needs a key to send with: remove receive-only from a key that all nodes have"},
 		},
 		{
 			"a mode that there is not", "keys = '/k/good'\nkey_mode = 'enforced'",
@@ -106,19 +106,19 @@ func TestGossipKeyErrors(t *testing.T) {
 			"keys = '/k/bad'\ninterval = 5",
 			[]string{
 				`f:4: gossip.interval is 5 without a unit: use "5s" for seconds`,
-				"/k/bad:2: key 1 is there twice: give the newer one a number of its own",
-				"/k/bad:4: want the number of the key first, from 1 to 255",
-				"/k/bad:5: the secret of key 3 is not 32 bytes in base64: copy the whole of it, or take a new one from backhand keygen",
-				"/k/bad:6: behind the secret of key 4 nothing may stand but receive-only",
+				"/k/bad:2: duplicate key 1: give the newer key a different number",
+				"/k/bad:4: the line must start with a key number from 1 to 255",
+				"/k/bad:5: the secret of key 3 is not 32 bytes in base64: copy the whole secret, or create a new one with backhand keygen",
+				"/k/bad:6: unexpected text after the secret of key 4: only receive-only is allowed",
 			},
 		},
 		{
 			"a key file that is both open and wrong", "keys = '/k/both'", []string{
 				"f:3: gossip.keys: /k/both has mode 0604, " + fmt.Sprintf(open, "/k/both"),
-				"/k/both:1: want the number of the key first, from 1 to 255",
+				"/k/both:1: the line must start with a key number from 1 to 255",
 			},
 		},
-		{"a key file without a key", "keys = '/k/empty'", []string{"f:3: gossip.keys: /k/empty: there is no key; backhand keygen makes one"}},
+		{"a key file without a key", "keys = '/k/empty'", []string{"f:3: gossip.keys: /k/empty: no key found; create one with backhand keygen"}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			_, err := Parse("f", []byte("cluster = 'web'\n[gossip]\n"+row.text), withKeys(host("10.58.4.1/24")), candidacy.Builtin())
@@ -220,7 +220,7 @@ func TestKeyFilesOnRealFileSystem(t *testing.T) {
 	}
 	for file, want := range map[string]string{
 		pipe: "is not a regular file", dir: "is not a regular file", filepath.Join(dir, "lost"): "no such file",
-		write("large", 0o600, strings.Repeat("#\n", wire.MaxKeyFile)): "want a key file of at most 65536 bytes",
+		write("large", 0o600, strings.Repeat("#\n", wire.MaxKeyFile)): "the key file is larger than 65536 bytes",
 	} {
 		if _, err := ReadKeys(file); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s gives %v, want %q", file, err, want)

@@ -83,10 +83,10 @@ func TestPeerErrors(t *testing.T) {
 listen = '10.9.9.9:4445'`,
 			[]string{
 				`6: gossip.peers: peer "10.58.4.9": want a port, such as 10.58.4.9:4445`,
-				`7: gossip.peers: peer "10.58.4.9:0": the port is "0", want one from 1 to 65535`,
+				`7: gossip.peers: peer "10.58.4.9:0": invalid port "0": want 1 to 65535`,
 				`8: gossip.peers: peer "web.example.com": want a port, such as web.example.com:4445`,
-				`9: gossip.peers: peer "_backhand._udp.example.com:4445": SRV records tell the port, leave ":4445" away`,
-				`10: gossip.peers: peer "239.255.221.20:4445": 239.255.221.20 is a group: it belongs in gossip.send`,
+				`9: gossip.peers: peer "_backhand._udp.example.com:4445": SRV records include the port; remove ":4445"`,
+				`10: gossip.peers: peer "239.255.221.20:4445": 239.255.221.20 is a multicast group: put it in gossip.send`,
 				"11: gossip.peers has 10.58.4.8:4445 twice: remove one",
 				`12: gossip.peers: element 8 is a number: use a string, such as "10.58.4.9:4445"`,
 				"15: gossip.listen 10.9.9.9 is not an address of this host: use one of " + allOfDual,

@@ -97,7 +97,7 @@ func TestMemberlistErrors(t *testing.T) {
 		},
 		{
 			"a seed that is none", "[gossip.memberlist]\njoin = ['http://10.58.4.9:4446']",
-			[]string{`7: gossip.memberlist.join: peer "http://10.58.4.9:4446": want address:port, name:port, or the name of SRV records, ` +
+			[]string{`7: gossip.memberlist.join: peer "http://10.58.4.9:4446": want address:port, name:port or an SRV name, ` +
 				`such as 10.58.4.9:4445, web.example.com:4445 or _backhand._udp.example.com`},
 		},
 		{

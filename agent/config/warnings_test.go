@@ -16,8 +16,8 @@ gossip.accept = ["10.58.4.0/24"]
 `
 	trust := "3: beats are not authenticated: any host that can send from an address in " +
 		"gossip.accept can attract requests; restrict access to that network, or run 'backhand " +
-		"keygen /etc/backhand/keys' on one host and follow its instructions: keys take three " +
-		"steps, each on all hosts before the next one begins: " +
+		"keygen /etc/backhand/keys' on one host and follow its instructions: enable keys in three " +
+		"steps, finishing each on all hosts before the next: " +
 		`key_mode = "receive-only", then "permissive", then "enforce"`
 	const serve = `cluster = "web"
 node.address = "127.0.0.1:80"
