@@ -38,7 +38,7 @@ func makeByAge(a *Args) Step {
 			case m.Self:
 				return "this host"
 			case m.Node == nil:
-				return "no beat"
+				return "static server"
 			}
 			return "age " + m.Age(req.Now).Round(100*time.Millisecond).String()
 		},

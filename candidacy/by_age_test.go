@@ -44,6 +44,6 @@ func Example_byAge() {
 	// byAge 6
 	//   www1 (this host)
 	//   www2 (age 1.2s)
-	//   app1 (no beat)
+	//   app1 (static server)
 	//   dropped www3 (older than 6s: age 8.2s)
 }

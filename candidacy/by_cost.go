@@ -17,8 +17,8 @@ func byCost() Spec {
 			"- `memory` is the fraction of memory in use, or 1 if the node does not report it.\n" +
 			"- `load` is the 1-minute load average, scaled to the CPU speed of the fastest " +
 			"host.\n" +
-			"- `mark` is the highest such load in the cluster, rounded up to a power of two. It " +
-			"halves in ten minutes.\n\n" +
+			"- `mark` is the highest such load in the cluster, rounded up to a power of two. " +
+			"After a peak, it decays with a half-life of ten minutes.\n\n" +
 			"Physicals have no cost. They come last and keep their order.",
 		Source: sourceWhitePaper + "; Amir, Awerbuch, Borgstrom: A Cost-Benefit Framework, 1998", Example: "byCost",
 		Make: makeByCost,

@@ -23,7 +23,7 @@ func bySubset() Spec {
 			"is 64. With K or fewer candidates, all are kept.\n\n" +
 			"In a large farm, a load balancer that used every member would get too few responses " +
 			"from each to know its load. A load balancer with a large share of the traffic keeps " +
-			"more than K: 20 times that share of the members.",
+			"more than K: with 2% of the traffic it keeps 40% of the members, and from 5% all.",
 		Source: sourceBackhand + "; rendezvous hashing: Thaler and Ravishankar, 1998", Example: "bySubset 64",
 		Make: makeBySubset,
 	}

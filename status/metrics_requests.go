@@ -116,8 +116,8 @@ func newRequestMetrics() *requestMetrics {
 				"forward, self, any, down, 503 or none.", "route", "action"),
 		localResponses: counter("backhand_answered_total",
 			"Requests that the agent responded to itself or that ended in an error, by reason. "+
-				"Examples are client errors, rejected hops and unreachable members. The reason "+
-				"status counts the status page.", "reason"),
+				"Examples are client errors, rejected hops and unreachable members. Requests "+
+				"for the status page have reason=status.", "reason"),
 		attempts: counter("backhand_attempts_total",
 			"Attempts to send a request to a member, including retries.", "route"),
 		refusals: counter("backhand_refusals_total",

@@ -374,7 +374,7 @@ func TestSeedExampleIsTheSeed(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := good(t, string(text), host("10.58.4.1/24"))
-	want := `cluster "web": node www1 at 10.58.4.1:80 serves no farm; 1 route; ` +
+	want := `cluster "web": node www1 at 10.58.4.1:80, without a local web server; 1 route; ` +
 		"beats go to 239.255.221.20:4445,1; listens on :80"
 	if got := c.Summary(); got != want {
 		t.Errorf("Summary() = %s\nwant        %s", got, want)

@@ -213,7 +213,7 @@ send = "239.0.1.2:27998,4"
 [agent_check]
 listen = ":4447"
 `, host("10.58.4.1/24"))
-	want := `cluster "web": node www1 at 10.58.4.1:80 serves web; 0 routes; no beats are sent; ` +
+	want := `cluster "web": node www1 at 10.58.4.1:80 serves web; 0 routes; standalone, without gossip; ` +
 		"receives Apache heartbeats on 239.0.1.1:27999; " +
 		"sends Apache heartbeats to 239.0.1.2:27998; HAProxy agent check on :4447"
 	if got := c.Summary(); got != want {

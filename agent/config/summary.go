@@ -15,7 +15,7 @@ func (c *Config) summary() string {
 		s += " at " + c.Node.Address.String()
 	}
 	if len(c.Serve) == 0 {
-		s += " serves no farm"
+		s += ", without a local web server"
 	}
 	for i, v := range c.Serve {
 		s += []string{" serves ", ", "}[min(i, 1)] + v.Farm
@@ -25,7 +25,7 @@ func (c *Config) summary() string {
 		s += "s"
 	}
 	if c.Gossip.Alone() {
-		return s + "; no beats are sent" + c.listenerSummary() + c.integrationSummary()
+		return s + "; standalone, without gossip" + c.listenerSummary() + c.integrationSummary()
 	}
 	var to []string
 	for _, d := range c.Gossip.Send {
