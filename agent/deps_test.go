@@ -104,7 +104,8 @@ var testArrows = map[string]string{
 	"gossip/gossiptest":                      "gossip gossip/node gossip/wire",
 	"gossip/gossiptest/lab":                  "",
 	"candidacy/candidacytest":                "candidacy gossip/node",
-	"agent/internal/component/componenttest": "agent/config agent/internal/component",
+	"agent/internal/certtest":                "",
+	"agent/internal/component/componenttest": "agent/config agent/internal/certtest agent/internal/component",
 	"agent/agenttest":                        "gossip/gossiptest/lab",
 }
 

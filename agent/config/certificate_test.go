@@ -1,12 +1,8 @@
 package config
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"encoding/pem"
 	"fmt"
 	"io/fs"
 	"math/big"
@@ -18,6 +14,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"backhand/agent/internal/certtest"
 )
 
 // today is when the files of these tests are read.
@@ -26,10 +24,6 @@ func today() time.Time { return time.Date(2026, 11, 21, 12, 0, 0, 0, time.UTC) }
 // newPair returns a certificate of its own for a name, valid from a day ago for that many days from now, and its key.
 func newPair(t testing.TB, name string, days int) (cert, key []byte) {
 	t.Helper()
-	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, DNSNames: []string{name},
 		NotBefore: today().AddDate(0, 0, -1), NotAfter: today().AddDate(0, 0, days),
@@ -37,16 +31,8 @@ func newPair(t testing.TB, name string, days int) (cert, key []byte) {
 	if days < 0 {
 		template.NotBefore = today().AddDate(-1, 0, 0)
 	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
-	if err != nil {
-		t.Fatal(err)
-	}
-	secret, err := x509.MarshalPKCS8PrivateKey(private)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}),
-		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret})
+	pair := certtest.Issue(template, nil, nil)
+	return pair.CertPEM, pair.KeyPEM
 }
 
 // withFiles gives a host files with certificates.

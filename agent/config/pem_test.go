@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"crypto/ed25519"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -14,32 +13,24 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"backhand/agent/internal/certtest"
 )
 
 // chainOfThree returns a server's certificate, its issuer and the root, and the server's key, in PEM.
-func chainOfThree(t *testing.T) (leaf, issuer, root, key string) {
-	var parent *x509.Certificate
-	var signer ed25519.PrivateKey
+func chainOfThree() (leaf, issuer, root, key string) {
+	var last *certtest.Pair
 	next := func(name string) string {
-		public, private, _ := ed25519.GenerateKey(nil)
-		c := &x509.Certificate{Subject: pkix.Name{CommonName: name}}
-		if parent == nil {
-			parent, signer = c, private
-		}
-		der, err := x509.CreateCertificate(rand.Reader, c, parent, public, signer)
-		if err != nil {
-			t.Fatal(err)
-		}
-		parent, signer = c, private
-		return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
+		_, private, _ := ed25519.GenerateKey(nil)
+		last = certtest.Issue(&x509.Certificate{Subject: pkix.Name{CommonName: name}}, private, last)
+		return string(last.CertPEM)
 	}
 	root, issuer, leaf = next("root"), next("issuer"), next("leaf")
-	der, _ := x509.MarshalPKCS8PrivateKey(signer)
-	return leaf, issuer, root, string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))
+	return leaf, issuer, root, string(last.KeyPEM)
 }
 
 func TestCertificateFileVariants(t *testing.T) {
-	leaf, issuer, root, key := chainOfThree(t)
+	leaf, issuer, root, key := chainOfThree()
 	all := leaf + issuer + root + key
 	for _, row := range []struct {
 		name, text, sent string

@@ -2,13 +2,9 @@ package acme
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"net"
@@ -27,6 +23,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/status"
+
+	"backhand/agent/internal/certtest"
 )
 
 // runAuthority is the program of host 5: pebble, which puts its challenges to host 4. It says each order, and wants those
@@ -36,12 +34,10 @@ func runAuthority(dir string) error {
 	if err != nil {
 		return err
 	}
-	key, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	own := &x509.Certificate{IPAddresses: []net.IP{{10, 58, 4, 5}}, NotBefore: time.Now(), NotAfter: time.Now().Add(365 * day)}
-	der, _ := x509.CreateCertificate(rand.Reader, own, own, key.Public(), key)
-	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
-	ln, err := tls.Listen("tcp", "10.58.4.5:443", &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}})
-	if err := errors.Join(err, os.WriteFile(dir+"/ca.pem", ca, 0o600), os.WriteFile(dir+"/root.pem", root, 0o600)); err != nil {
+	pair := certtest.Issue(own, nil, nil)
+	ln, err := tls.Listen("tcp", "10.58.4.5:443", &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{pair.Leaf.Raw}, PrivateKey: pair.Key}}})
+	if err := errors.Join(err, os.WriteFile(dir+"/ca.pem", pair.CertPEM, 0o600), os.WriteFile(dir+"/root.pem", root, 0o600)); err != nil {
 		return err
 	}
 	fmt.Println("ready")

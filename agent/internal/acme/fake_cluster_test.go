@@ -2,10 +2,7 @@ package acme
 
 import (
 	"context"
-	"crypto/ed25519"
-	"crypto/rand"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -16,6 +13,8 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+
+	"backhand/agent/internal/certtest"
 )
 
 const (
@@ -202,9 +201,6 @@ func (w inhabitant) renewalInfo(_ context.Context, leaf *x509.Certificate) (a re
 }
 
 func issue(name string, from time.Time) string {
-	public, key, _ := ed25519.GenerateKey(nil)
-	c := &x509.Certificate{DNSNames: []string{name}, NotBefore: from, NotAfter: from.Add(90 * day)}
-	cert, _ := x509.CreateCertificate(rand.Reader, c, c, public, key)
-	der, _ := x509.MarshalPKCS8PrivateKey(key)
-	return string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})) + string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}))
+	pair := certtest.Issue(&x509.Certificate{DNSNames: []string{name}, NotBefore: from, NotAfter: from.Add(90 * day)}, nil, nil)
+	return string(pair.KeyPEM) + string(pair.CertPEM)
 }

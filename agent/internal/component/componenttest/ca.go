@@ -17,30 +17,21 @@ import (
 	"time"
 
 	"backhand/agent/config"
+
+	"backhand/agent/internal/certtest"
 )
 
 // CA is a certificate authority for tests.
-type CA struct {
-	cert *x509.Certificate
-	key  crypto.Signer
-}
+type CA struct{ root *certtest.Pair }
 
 // NewCA returns a CA with a new self-signed root.
 func NewCA(t testing.TB) *CA {
 	t.Helper()
-	a := &CA{key: newKey(t, "ecdsa")}
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(1, 0, 0),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, a.key.Public(), a.key)
-	if err == nil {
-		a.cert, err = x509.ParseCertificate(der)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return a
+	return &CA{certtest.Issue(template, nil, nil)}
 }
 
 func newKey(t testing.TB, kind string) crypto.Signer {
@@ -59,7 +50,7 @@ func newKey(t testing.TB, kind string) crypto.Signer {
 // Pool returns a pool that contains the CA's root.
 func (a *CA) Pool() *x509.CertPool {
 	p := x509.NewCertPool()
-	p.AddCert(a.cert)
+	p.AddCert(a.root.Leaf)
 	return p
 }
 
@@ -81,24 +72,15 @@ func (a *CA) SignFor(t testing.TB, kind string, serial int64, from, to time.Dura
 			template.DNSNames = append(template.DNSNames, n)
 		}
 	}
-	private := newKey(t, kind)
-	der, err := x509.CreateCertificate(rand.Reader, template, a.cert, private.Public(), a.key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	secret, err := x509.MarshalPKCS8PrivateKey(private)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}),
-		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret})
+	pair := certtest.Issue(template, newKey(t, kind), a.root)
+	return pair.CertPEM, pair.KeyPEM
 }
 
 // Write writes name.pem, name.key and ca.pem to dir.
 func (a *CA) Write(t testing.TB, dir, name string, serial int64, names ...string) {
 	t.Helper()
 	cert, key := a.Sign(t, "ecdsa", serial, names...)
-	for file, text := range map[string][]byte{name + ".pem": cert, name + ".key": key, "ca.pem": pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.cert.Raw})} {
+	for file, text := range map[string][]byte{name + ".pem": cert, name + ".key": key, "ca.pem": pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.root.Leaf.Raw})} {
 		if err := os.WriteFile(filepath.Join(dir, file), text, 0o600); err != nil {
 			t.Fatal(err)
 		}
