@@ -13,18 +13,18 @@ import (
 	"strings"
 )
 
-// ours is the name of what is measured.
-const ours = "backhand"
+// backhandName is the name of what is measured.
+const backhandName = "backhand"
 
-// clone returns the root of the clone that the working directory is in.
-func clone() (string, error) {
+// findRepoRoot returns the root of the findRepoRoot that the working directory is in.
+func findRepoRoot() (string, error) {
 	dir, err := os.Getwd()
 	if err != nil {
 		return "", err
 	}
 	for {
 		text, err := os.ReadFile(filepath.Join(dir, "go.mod"))
-		if err == nil && strings.HasPrefix(string(text), "module "+ours+"\n") {
+		if err == nil && strings.HasPrefix(string(text), "module "+backhandName+"\n") {
 			return dir, nil
 		}
 		if dir == filepath.Dir(dir) {
@@ -34,10 +34,10 @@ func clone() (string, error) {
 	}
 }
 
-// build makes the program from the clone, and says of which commit it is.
-func build(ctx context.Context, root, to string, say io.Writer) (commit string, err error) {
+// buildBackhand makes the program from the clone, and says of which commit it is.
+func buildBackhand(ctx context.Context, root, to string, progress io.Writer) (commit string, err error) {
 	c := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-o", to, "./cmd/backhand")
-	c.Dir, c.Stdout, c.Stderr = root, say, say
+	c.Dir, c.Stdout, c.Stderr = root, progress, progress
 	c.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if err := c.Run(); err != nil {
 		return "", fmt.Errorf("go build ./cmd/backhand in %s: %w", root, err)
@@ -49,25 +49,25 @@ func build(ctx context.Context, root, to string, say io.Writer) (commit string, 
 	return strings.TrimSpace(string(out)), nil
 }
 
-// ourSubject prepares backhand.
-func (b *bench) ourSubject(r row) (subject, error) {
-	v, addr, err := b.fill(r, ours)
+// backhandSubject prepares backhand.
+func (b *bench) backhandSubject(r row) (subject, error) {
+	v, addr, err := b.baseTemplateData(r, backhandName)
 	if err != nil {
 		return subject{}, err
 	}
-	s := subject{name: ours, addr: addr, tls: r.tls}
+	s := subject{name: backhandName, addr: addr, tls: r.tls}
 	names := []string{"backhand.toml"}
-	if r.hop {
-		if err := b.twoHops(&v); err != nil {
+	if r.twoHops {
+		if err := b.configureTwoHops(&v); err != nil {
 			return subject{}, err
 		}
 		names = []string{"hop-member.toml", "hop-front.toml"}
 	}
-	if r.log {
-		s.countIn(v.LogFile)
+	if r.accessLog {
+		s.useLogFile(v.LogFile)
 	}
 	for _, name := range names {
-		file, err := render(name, v)
+		file, err := renderConfig(name, v)
 		if err != nil {
 			return subject{}, err
 		}
@@ -76,13 +76,13 @@ func (b *bench) ourSubject(r row) (subject, error) {
 	return s, nil
 }
 
-// twoHops fills in what two agents need to hear one another and nobody else.
-func (b *bench) twoHops(v *values) error {
-	beats, err := b.ports.free()
+// configureTwoHops fills in what two agents need to hear one another and nobody else.
+func (b *bench) configureTwoHops(v *templateData) error {
+	beats, err := b.ports.allocate()
 	if err != nil {
 		return err
 	}
-	port, err := b.ports.free()
+	port, err := b.ports.allocate()
 	if err != nil {
 		return err
 	}

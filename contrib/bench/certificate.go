@@ -19,14 +19,14 @@ func writeCertificate(dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	form := &x509.Certificate{
+	template := &x509.Certificate{
 		Subject: pkix.Name{CommonName: "www.example.com"}, DNSNames: []string{"www.example.com"},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(0, 3, 0),
 	}
-	cert, certErr := x509.CreateCertificate(rand.Reader, form, form, key.Public(), key)
-	secret, keyErr := x509.MarshalPKCS8PrivateKey(key)
+	cert, certErr := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	keyDER, keyErr := x509.MarshalPKCS8PrivateKey(key)
 	path := filepath.Join(dir, "www.pem")
 	return path, errors.Join(certErr, keyErr,
 		os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}), 0o644),
-		os.WriteFile(path+".key", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret}), 0o600))
+		os.WriteFile(path+".key", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), 0o600))
 }

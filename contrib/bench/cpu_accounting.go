@@ -13,12 +13,12 @@ import (
 	"time"
 )
 
-// usage is CPU time in seconds.
-type usage struct{ total, user, system float64 }
+// cpuUsage is CPU time in seconds.
+type cpuUsage struct{ total, user, system float64 }
 
 // since returns what was used since an earlier reading. User time is a share of the total: where the kernel only samples
 // who is running, the total is the exact one.
-func (u usage) since(before usage) (total, user float64) {
+func (u cpuUsage) since(before cpuUsage) (total, user float64) {
 	total = u.total - before.total
 	du, ds := u.user-before.user, u.system-before.system
 	if du+ds > 0 {
@@ -27,16 +27,16 @@ func (u usage) since(before usage) (total, user float64) {
 	return total, user
 }
 
-// account knows the processes of a server and the CPU time that they use, those that have ended included.
-type account interface {
-	usage() (usage, error)
+// cpuAccount knows the processes of a server and the CPU time that they use, those that have ended included.
+type cpuAccount interface {
+	usage() (cpuUsage, error)
 	pids() ([]int, error)
 	cgroup() string // for the launcher to join; "" if there is none
 	close()
 }
 
-// cpuacctFolder returns the folder of the cgroup v1 controller cpuacct in which groups can be made, or "".
-func cpuacctFolder() string {
+// findCpuacctDir returns the folder of the cgroup v1 controller cpuacct in which groups can be made, or "".
+func findCpuacctDir() string {
 	mounts, err := os.ReadFile("/proc/mounts")
 	if err != nil {
 		return ""
@@ -64,7 +64,7 @@ func parseCpuacct(mounts, own string) (dirs []string) {
 	root := ""
 	for line := range strings.Lines(mounts) {
 		f := strings.Fields(line)
-		if len(f) > 3 && f[2] == "cgroup" && has(f[3], "cpuacct") {
+		if len(f) > 3 && f[2] == "cgroup" && listContains(f[3], "cpuacct") {
 			root = f[1]
 		}
 	}
@@ -73,7 +73,7 @@ func parseCpuacct(mounts, own string) (dirs []string) {
 	}
 	for line := range strings.Lines(own) {
 		f := strings.SplitN(strings.TrimSpace(line), ":", 3)
-		if len(f) == 3 && has(f[1], "cpuacct") {
+		if len(f) == 3 && listContains(f[1], "cpuacct") {
 			dirs = append(dirs, filepath.Join(root, f[2]))
 		}
 	}
@@ -83,7 +83,7 @@ func parseCpuacct(mounts, own string) (dirs []string) {
 	return dirs
 }
 
-func has(list, word string) bool {
+func listContains(list, word string) bool {
 	for w := range strings.SplitSeq(list, ",") {
 		if w == word {
 			return true
@@ -95,23 +95,23 @@ func has(list, word string) bool {
 // cgroupAccount is a group of the controller cpuacct, by its folder.
 type cgroupAccount string
 
-func newCgroupAccount(parent, name string) (account, error) {
+func newCgroupAccount(parent, name string) (cpuAccount, error) {
 	dir := filepath.Join(parent, fmt.Sprintf("backhand-bench-%d-%s", os.Getpid(), name))
 	return cgroupAccount(dir), os.Mkdir(dir, 0o755)
 }
 
-func (c cgroupAccount) usage() (u usage, err error) {
+func (c cgroupAccount) usage() (u cpuUsage, err error) {
 	for _, f := range []struct {
 		name string
 		to   *float64
 	}{{"cpuacct.usage", &u.total}, {"cpuacct.usage_user", &u.user}, {"cpuacct.usage_sys", &u.system}} {
 		text, err := os.ReadFile(filepath.Join(string(c), f.name))
 		if err != nil {
-			return usage{}, err
+			return cpuUsage{}, err
 		}
 		ns, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64)
 		if err != nil {
-			return usage{}, fmt.Errorf("%s: %w", f.name, err)
+			return cpuUsage{}, fmt.Errorf("%s: %w", f.name, err)
 		}
 		*f.to = float64(ns) / 1e9
 	}
@@ -141,9 +141,9 @@ func (c cgroupAccount) close() {
 }
 
 // procAccount reads /proc for the processes whose sessions these are, by the pids of their leaders.
-type procAccount struct{ leaders *[]int }
+type procAccount struct{ sessionLeaders *[]int }
 
-func (p procAccount) usage() (u usage, err error) {
+func (p procAccount) usage() (u cpuUsage, err error) {
 	all, err := p.stats()
 	for _, s := range all {
 		u.user += s.user
@@ -183,8 +183,8 @@ func (p procAccount) stats() (map[int]procStat, error) {
 		grown = false
 		for pid, s := range all {
 			_, known := ours[pid]
-			_, child := ours[s.parent]
-			if !known && (child || p.leads(s.session)) {
+			_, child := ours[s.ppid]
+			if !known && (child || p.hasSession(s.session)) {
 				ours[pid], grown = s, true
 			}
 		}
@@ -192,16 +192,16 @@ func (p procAccount) stats() (map[int]procStat, error) {
 	return ours, nil
 }
 
-func (p procAccount) leads(session int) bool {
-	return slices.Contains(*p.leaders, session)
+func (p procAccount) hasSession(session int) bool {
+	return slices.Contains(*p.sessionLeaders, session)
 }
 
 // procStat is what matters of /proc/PID/stat.
 type procStat struct {
-	state           byte // Z: it has ended, and nobody asked how
-	parent, session int
-	user, system    float64 // seconds, children that were waited for included
-	started         uint64  // ticks since the machine came up: with the pid, who it is
+	state         byte // Z: it has ended, and nobody asked how
+	ppid, session int
+	user, system  float64 // seconds, children that were waited for included
+	startTicks    uint64  // ticks since the machine came up: with the pid, who it is
 }
 
 func readStat(pid int) (procStat, error) {
@@ -224,13 +224,13 @@ func parseStat(text []byte) (s procStat, err error) {
 		}
 	}
 	return procStat{
-		state: f[0][0], parent: int(n[1]), session: int(n[3]), started: n[19],
+		state: f[0][0], ppid: int(n[1]), session: int(n[3]), startTicks: n[19],
 		user: float64(n[11]+n[13]) / ticksPerSecond, system: float64(n[12]+n[14]) / ticksPerSecond,
 	}, nil
 }
 
-// memory returns how much memory the processes have, in KiB: resident, and with what they share counted once (PSS).
-func memory(pids []int) (rss, pss int) {
+// readMemory returns how much readMemory the processes have, in KiB: resident, and with what they share counted once (PSS).
+func readMemory(pids []int) (rss, pss int) {
 	for _, pid := range pids {
 		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps_rollup", pid))
 		if err != nil {

@@ -10,20 +10,20 @@ import (
 	"syscall"
 )
 
-// launcher is the command by which this program starts another one in its place: bound to a core, in a cgroup, and so
+// launchCommand is the command by which this program starts another one in its place: bound to a core, in a cgroup, and so
 // that it ends when the benchmark does. What follows is CORE, CGROUP or "", and the command.
-const launcher = "launch"
+const launchCommand = "launch"
 
 func launch(args []string) error {
 	if len(args) < 3 {
-		return fmt.Errorf("%s: want a core, a cgroup and a command", launcher)
+		return fmt.Errorf("%s: want a core, a cgroup and a command", launchCommand)
 	}
 	runtime.LockOSThread() // this one becomes the program's
 	core, err := strconv.Atoi(args[0])
 	if err != nil {
 		return err
 	}
-	if err := pin(0, core); err != nil {
+	if err := pinThread(0, core); err != nil {
 		return err
 	}
 	if group := args[1]; group != "" {
@@ -35,7 +35,7 @@ func launch(args []string) error {
 	if _, _, e := syscall.RawSyscall(syscall.SYS_PRCTL, prSetPdeathsig, uintptr(syscall.SIGTERM), 0); e != 0 {
 		return fmt.Errorf("prctl: %w", e)
 	}
-	allowFiles(openFiles)
+	raiseFileLimit(maxOpenFiles)
 	path, err := exec.LookPath(args[2])
 	if err != nil {
 		return err

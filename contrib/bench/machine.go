@@ -18,12 +18,12 @@ const ticksPerSecond = 100 // of the times in /proc: USER_HZ, on all architectur
 
 type cpuSet [16]uint64 // 1,024 cores
 
-func (s *cpuSet) bytes() uintptr { return unsafe.Sizeof(*s) }
+func (s *cpuSet) size() uintptr { return unsafe.Sizeof(*s) }
 
-// cores returns the cores that this thread may use.
-func cores() (list []int, err error) {
+// allowedCores returns the allowedCores that this thread may use.
+func allowedCores() (list []int, err error) {
 	var set cpuSet
-	_, _, e := syscall.RawSyscall(syscall.SYS_SCHED_GETAFFINITY, 0, set.bytes(), uintptr(unsafe.Pointer(&set)))
+	_, _, e := syscall.RawSyscall(syscall.SYS_SCHED_GETAFFINITY, 0, set.size(), uintptr(unsafe.Pointer(&set)))
 	if e != 0 {
 		return nil, fmt.Errorf("sched_getaffinity: %w", e)
 	}
@@ -35,21 +35,21 @@ func cores() (list []int, err error) {
 	return list, nil
 }
 
-// pin binds a thread to cores; 0 is the calling one.
-func pin(tid int, list ...int) error {
+// pinThread binds a thread to cores; 0 is the calling one.
+func pinThread(tid int, list ...int) error {
 	var set cpuSet
 	for _, core := range list {
 		set[core/64] |= 1 << (core % 64)
 	}
-	_, _, e := syscall.RawSyscall(syscall.SYS_SCHED_SETAFFINITY, uintptr(tid), set.bytes(), uintptr(unsafe.Pointer(&set)))
+	_, _, e := syscall.RawSyscall(syscall.SYS_SCHED_SETAFFINITY, uintptr(tid), set.size(), uintptr(unsafe.Pointer(&set)))
 	if e != 0 {
 		return fmt.Errorf("cores %v: sched_setaffinity: %w", list, e)
 	}
 	return nil
 }
 
-// pinAll binds all threads of this program to cores; those that come later inherit it.
-func pinAll(list ...int) error {
+// pinProcess binds all threads of this program to cores; those that come later inherit it.
+func pinProcess(list ...int) error {
 	tasks, err := os.ReadDir("/proc/self/task")
 	if err != nil {
 		return err
@@ -59,16 +59,16 @@ func pinAll(list ...int) error {
 		if err != nil {
 			continue
 		}
-		if err := pin(tid, list...); err != nil && !errors.Is(err, syscall.ESRCH) {
+		if err := pinThread(tid, list...); err != nil && !errors.Is(err, syscall.ESRCH) {
 			return err
 		}
 	}
 	return nil
 }
 
-// busy is how much work the machine has done since it came up, in seconds of one core. Time stolen from a virtual
+// readBusySeconds is how much work the machine has done since it came up, in seconds of one core. Time stolen from a virtual
 // machine counts: it is work of others, too.
-func busy() (seconds float64, err error) {
+func readBusySeconds() (seconds float64, err error) {
 	text, err := os.ReadFile("/proc/stat")
 	if err != nil {
 		return 0, err
@@ -94,8 +94,8 @@ func parseBusy(stat string) (seconds float64, err error) {
 	return seconds, nil
 }
 
-// machine describes where the figures come from.
-func machine() string {
+// describeMachine describes where the figures come from.
+func describeMachine() string {
 	model := "unknown CPU"
 	if text, err := os.ReadFile("/proc/cpuinfo"); err == nil {
 		for line := range strings.Lines(string(text)) {
@@ -109,8 +109,8 @@ func machine() string {
 	return fmt.Sprintf("%d × %s, %s, Linux %s", runtime.NumCPU(), model, runtime.GOARCH, strings.TrimSpace(string(kernel)))
 }
 
-// allowFiles raises the limit of open files, which children inherit, and returns it.
-func allowFiles(want uint64) uint64 {
+// raiseFileLimit raises the limit of open files, which children inherit, and returns it.
+func raiseFileLimit(want uint64) uint64 {
 	limit := syscall.Rlimit{Cur: want, Max: want}
 	if syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit) == nil {
 		return want
@@ -123,12 +123,12 @@ func allowFiles(want uint64) uint64 {
 	return limit.Cur
 }
 
-// ports hands out TCP ports that are free on all of 127/8, below those that the kernel gives to connections.
-type ports struct{ next int }
+// portAllocator hands out TCP portAllocator that are free on all of 127/8, below those that the kernel gives to connections.
+type portAllocator struct{ next int }
 
 const firstPort, lastPort = 18101, 28100
 
-func (p *ports) free() (int, error) {
+func (p *portAllocator) allocate() (int, error) {
 	p.next = max(p.next, firstPort)
 	for ; p.next < lastPort; p.next++ {
 		ln, err := net.Listen("tcp4", fmt.Sprintf("0.0.0.0:%d", p.next)) // taken if any address is
@@ -142,8 +142,8 @@ func (p *ports) free() (int, error) {
 	return 0, fmt.Errorf("no port from %d to %d is free", firstPort, lastPort)
 }
 
-// logFolder makes a folder for access logs, in memory where that can be had, so that no disk is measured.
-func logFolder(tmp string) (dir, where string, err error) {
+// makeLogDir makes a folder for access logs, in memory where that can be had, so that no disk is measured.
+func makeLogDir(tmp string) (dir, location string, err error) {
 	const tmpfs = 0x01021994
 	var fs syscall.Statfs_t
 	if syscall.Statfs("/dev/shm", &fs) == nil && fs.Type == tmpfs {
@@ -155,8 +155,8 @@ func logFolder(tmp string) (dir, where string, err error) {
 	return dir, "a file in " + tmp, errors.Join(os.Mkdir(dir, 0o700), os.Chmod(dir, 0o777|os.ModeSticky))
 }
 
-// napFor waits, and reports false if stop came first.
-func napFor(d time.Duration, stop <-chan struct{}) bool {
+// sleepOrStop waits, and reports false if stop came first.
+func sleepOrStop(d time.Duration, stop <-chan struct{}) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {

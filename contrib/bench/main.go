@@ -24,37 +24,37 @@ func main() {
 	os.Exit(code)
 }
 
-// errBad is what the run found out, not a failure of it.
-var errBad = errors.New("backhand gave bad answers")
+// errBadResponses is what the run found out, not a failure of it.
+var errBadResponses = errors.New("backhand gave bad answers")
 
 // run returns the exit code: 1 if backhand gave a bad answer, 2 if the run could not be done.
-func run(ctx context.Context, args []string, out, say io.Writer) int {
-	err := dispatch(ctx, args, out, say)
+func run(ctx context.Context, args []string, out, progress io.Writer) int {
+	err := dispatch(ctx, args, out, progress)
 	switch {
 	case err == nil || errors.Is(err, flag.ErrHelp):
 		return 0
-	case errors.Is(err, errBad):
-		fmt.Fprintln(say, "bench:", err)
+	case errors.Is(err, errBadResponses):
+		fmt.Fprintln(progress, "bench:", err)
 		return 1
 	}
-	fmt.Fprintln(say, "bench:", err)
+	fmt.Fprintln(progress, "bench:", err)
 	return 2
 }
 
-func dispatch(ctx context.Context, args []string, out, say io.Writer) error {
+func dispatch(ctx context.Context, args []string, out, progress io.Writer) error {
 	if len(args) > 0 {
 		switch args[0] {
-		case launcher:
+		case launchCommand:
 			return launch(args[1:])
-		case generator:
-			return generate(args[1:])
+		case generatorCommand:
+			return runGenerator(args[1:])
 		}
 	}
-	opt, file, err := parseFlags(args, say)
+	opt, file, err := parseFlags(args, progress)
 	if err != nil {
 		return err
 	}
-	b, err := newBench(opt, say)
+	b, err := newBench(opt, progress)
 	if err != nil {
 		return err
 	}
@@ -65,23 +65,23 @@ func dispatch(ctx context.Context, args []string, out, say io.Writer) error {
 // finish shows what there is, even if the run was cut off.
 func (b *bench) finish(failed error, file string, out io.Writer, args []string) error {
 	if len(b.samples) > 0 {
-		b.report(out, args)
+		b.writeReport(out, args)
 		if file != "" {
-			failed = errors.Join(failed, b.save(file))
+			failed = errors.Join(failed, b.saveJSON(file))
 		}
 	}
-	if failed == nil && len(b.complaints) > 0 {
-		return errBad
+	if failed == nil && len(b.failures) > 0 {
+		return errBadResponses
 	}
 	return failed
 }
 
-func parseFlags(args []string, say io.Writer) (opt options, file string, err error) {
+func parseFlags(args []string, progress io.Writer) (opt options, file string, err error) {
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
-	f.SetOutput(say)
-	rows := f.String("rows", names(allRows()), "farms")
-	tests := f.String("tests", names(allTests()), "loads")
-	against := f.String("against", "haproxy", "proxies to measure beside, of "+names(allPeers())+"; empty: none")
+	f.SetOutput(progress)
+	rows := f.String("rows", joinNames(allRows()), "farms")
+	tests := f.String("tests", joinNames(allTests()), "loads")
+	against := f.String("against", "haproxy", "proxies to measure beside, of "+joinNames(allOtherProxies())+"; empty: none")
 	secs := f.Float64("secs", 1.8, "seconds of each measurement, 0.1 to 60")
 	cpu := f.String("cpu", "auto", "where CPU time is read: auto (cgroup v1 where there is one), or proc (/proc/PID/stat)")
 	f.IntVar(&opt.reps, "reps", 9, "repetitions, 1 to 100")
@@ -91,9 +91,9 @@ func parseFlags(args []string, say io.Writer) (opt options, file string, err err
 		return opt, "", err
 	}
 	var errs [3]error
-	opt.rows, errs[0] = pick("-rows", *rows, allRows())
-	opt.tests, errs[1] = pick("-tests", *tests, allTests())
-	opt.against, errs[2] = pick("-against", *against, allPeers())
+	opt.rows, errs[0] = selectByName("-rows", *rows, allRows())
+	opt.tests, errs[1] = selectByName("-tests", *tests, allTests())
+	opt.against, errs[2] = selectByName("-against", *against, allOtherProxies())
 	err = errors.Join(errs[:]...)
 	if len(opt.rows) == 0 || len(opt.tests) == 0 {
 		err = errors.Join(err, errors.New("-rows and -tests: want at least one each"))
@@ -107,16 +107,16 @@ func parseFlags(args []string, say io.Writer) (opt options, file string, err err
 		}
 	}
 	is := func(key string) func(row) bool { return func(r row) bool { return r.key == key } }
-	if slices.ContainsFunc(opt.rows, is("hop")) && !slices.ContainsFunc(opt.rows, is(oneHop)) {
-		err = errors.Join(err, fmt.Errorf("-rows: hop is compared with %s: want that, too", oneHop))
+	if slices.ContainsFunc(opt.rows, is("hop")) && !slices.ContainsFunc(opt.rows, is(oneHopRow)) {
+		err = errors.Join(err, fmt.Errorf("-rows: hop is compared with %s: want that, too", oneHopRow))
 	}
 	if opt.reps < 1 || opt.reps > 100 {
 		err = errors.Join(err, fmt.Errorf("-reps is %d: want 1 to 100", opt.reps))
 	}
-	if opt.secs = time.Duration(*secs * float64(time.Second)); *secs < .1 || *secs > 60 {
+	if opt.duration = time.Duration(*secs * float64(time.Second)); *secs < .1 || *secs > 60 {
 		err = errors.Join(err, fmt.Errorf("-secs is %v: want 0.1 to 60", *secs))
 	}
-	if opt.proc = *cpu == "proc"; !opt.proc && *cpu != "auto" {
+	if opt.useProcStat = *cpu == "proc"; !opt.useProcStat && *cpu != "auto" {
 		err = errors.Join(err, fmt.Errorf("-cpu is %q: want auto or proc", *cpu))
 	}
 	if f.NArg() > 0 {
@@ -128,7 +128,7 @@ func parseFlags(args []string, say io.Writer) (opt options, file string, err err
 // named is a row, a test or a peer.
 type named interface{ name() string }
 
-func names[T named](all []T) string {
+func joinNames[T named](all []T) string {
 	var s []string
 	for _, v := range all {
 		s = append(s, v.name())
@@ -136,8 +136,8 @@ func names[T named](all []T) string {
 	return strings.Join(s, ",")
 }
 
-// pick returns those that a list names, each once.
-func pick[T named](flag, list string, all []T) (chosen []T, err error) {
+// selectByName returns those that a list names, each once.
+func selectByName[T named](flag, list string, all []T) (chosen []T, err error) {
 	var known []string
 	for w := range strings.SplitSeq(list, ",") {
 		if w == "" || slices.Contains(known, w) {
@@ -146,7 +146,7 @@ func pick[T named](flag, list string, all []T) (chosen []T, err error) {
 		known = append(known, w)
 		i := slices.IndexFunc(all, func(v T) bool { return v.name() == w })
 		if i < 0 {
-			err = errors.Join(err, fmt.Errorf("%s: there is no %q, only %s", flag, w, names(all)))
+			err = errors.Join(err, fmt.Errorf("%s: there is no %q, only %s", flag, w, joinNames(all)))
 			continue
 		}
 		chosen = append(chosen, all[i])

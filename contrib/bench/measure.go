@@ -16,13 +16,13 @@ import (
 
 // sample is one measurement.
 type sample struct {
-	Row   string  `json:"row"`
-	Test  string  `json:"test"`
-	Proxy string  `json:"proxy"`
-	Rep   int     `json:"rep"`
-	Bad   int     `json:"bad"`
-	Why   string  `json:"why,omitempty"`
-	Other float64 `json:"other"` // cores that were busy with something else
+	Row        string  `json:"row"`
+	Test       string  `json:"test"`
+	Proxy      string  `json:"proxy"`
+	Rep        int     `json:"rep"`
+	Bad        int     `json:"bad"`
+	Reason     string  `json:"why,omitempty"`
+	OtherCores float64 `json:"other"` // cores that were busy with something else
 	// Values by the names of the metrics: CPU times in microseconds a request, latencies in microseconds, memory in KiB,
 	// log lines and system calls a request.
 	Values map[string]float64 `json:"values"`
@@ -30,52 +30,52 @@ type sample struct {
 	Calls  map[string]float64 `json:"calls,omitempty"` // system calls a request, by name
 }
 
-func (s *sample) blame(n int, why string) {
+func (s *sample) recordFailures(n int, reason string) {
 	s.Bad += n
-	if s.Why != "" {
-		s.Why += "; "
+	if s.Reason != "" {
+		s.Reason += "; "
 	}
-	s.Why += why
+	s.Reason += reason
 }
 
-// warmUp is for how long there is load before each measurement.
-const warmUp = 500 * time.Millisecond
+// defaultWarmup is for how long there is load before each measurement.
+const defaultWarmup = 500 * time.Millisecond
 
 // measure starts the proxy afresh and does one test. An error ends the run; what is wrong with the proxy is in the
 // sample.
 func (b *bench) measure(ctx context.Context, r row, t test, sub subject) (s sample, err error) {
 	s = sample{Row: r.key, Test: t.key, Proxy: sub.name, Values: map[string]float64{}}
-	if err := b.origin.fallen(); err != nil {
+	if err := b.origin.checkRunning(); err != nil {
 		return s, err
 	}
 	srv, err := b.startSubject(ctx, sub)
 	if err != nil {
-		s.blame(1, err.Error())
+		s.recordFailures(1, err.Error())
 		return s, ctx.Err()
 	}
-	asked := 0
+	requests := 0
 	if err := b.probe(srv, t.spec.Path); err != nil {
-		s.blame(1, err.Error())
+		s.recordFailures(1, err.Error())
 	}
 	switch t.kind {
-	case byLoad:
-		asked, err = b.byLoad(ctx, srv, t, &s)
-	case byIdle:
-		err = b.byIdle(ctx, srv, t, &s)
-	case byCalls:
-		err = b.byCalls(ctx, srv, t, &s)
+	case kindLoad:
+		requests, err = b.measureLoad(ctx, srv, t, &s)
+	case kindIdleMemory:
+		err = b.measureIdleMemory(ctx, srv, t, &s)
+	case kindSyscalls:
+		err = b.measureSyscalls(ctx, srv, t, &s)
 	}
-	if err == nil && s.Load.Bytes == 0 && t.kind != byCalls {
-		s.blame(1, "no answer at all")
+	if err == nil && s.Load.Bytes == 0 && t.kind != kindSyscalls {
+		s.recordFailures(1, "no answer at all")
 	}
-	if fallen := srv.fallen(); fallen != nil {
-		s.blame(1, fallen.Error())
+	if exitErr := srv.checkRunning(); exitErr != nil {
+		s.recordFailures(1, exitErr.Error())
 	}
 	if srv != b.origin && !srv.stop() {
-		b.note(fmt.Sprintf("%s did not end within %v of SIGTERM and was killed", srv.name, stopTime))
+		b.addNote(fmt.Sprintf("%s did not end within %v of SIGTERM and was killed", srv.name, stopTimeout))
 	}
-	if sub.lines != nil && asked > 0 {
-		s.Values["logged"] = float64(sub.lines()) / float64(asked)
+	if sub.countLogLines != nil && requests > 0 {
+		s.Values["logged"] = float64(sub.countLogLines()) / float64(requests)
 	}
 	return s, err
 }
@@ -85,19 +85,19 @@ func (b *bench) startSubject(ctx context.Context, sub subject) (*server, error) 
 	if sub.commands == nil {
 		return b.origin, nil
 	}
-	if sub.clear != nil {
-		sub.clear()
+	if sub.clearLog != nil {
+		sub.clearLog()
 	}
-	return b.startServer(ctx, sub, b.core0)
+	return b.startServer(ctx, sub, b.proxyCore)
 }
 
-// byLoad measures CPU time, throughput and latency. It returns how many requests were made in all.
-func (b *bench) byLoad(ctx context.Context, srv *server, t test, s *sample) (asked int, err error) {
-	warm, err := b.load(ctx, srv, t.spec, b.warm, s)
+// measureLoad measures CPU time, throughput and latency. It returns how many requests were made in all.
+func (b *bench) measureLoad(ctx context.Context, srv *server, t test, s *sample) (requests int, err error) {
+	warm, err := b.runLoad(ctx, srv, t.spec, b.warmup, s)
 	if err != nil {
 		return 0, err
 	}
-	before, after, err := b.charged(ctx, srv, t, s)
+	before, after, err := b.runMeteredLoad(ctx, srv, t, s)
 	if err != nil || s.Load.Requests == 0 {
 		return 0, err
 	}
@@ -112,39 +112,41 @@ func (b *bench) byLoad(ctx context.Context, srv *server, t test, s *sample) (ask
 	}
 	s.Values["rate"] = n / s.Load.Secs
 	s.Values["p50"], s.Values["p99"] = s.Load.P50, s.Load.P99
-	s.Other = max(0, after.other()-before.other()) / after.at.Sub(before.at).Seconds()
+	s.OtherCores = max(0, after.otherSeconds()-before.otherSeconds()) / after.at.Sub(before.at).Seconds()
 	return warm.Requests + s.Load.Requests + 1, nil
 }
 
-// charged makes the load between two readings. If not a byte came, and nothing broke, it is made again: on a machine that
+// runMeteredLoad makes the load between two readings. If not a byte came, and nothing broke, it is made again: on a machine that
 // is busy enough that is nobody's fault. A proxy that hangs does so each time.
-func (b *bench) charged(ctx context.Context, srv *server, t test, s *sample) (before, after readings, err error) {
-	const chances = 3
-	for range chances {
-		if before, err = b.readings(srv); err != nil {
+func (b *bench) runMeteredLoad(ctx context.Context, srv *server, t test, s *sample) (before, after cpuSnapshot, err error) {
+	const maxAttempts = 3
+	for range maxAttempts {
+		if before, err = b.snapshotCPU(srv); err != nil {
 			return before, after, err
 		}
-		if s.Load, err = b.load(ctx, srv, t.spec, b.opt.secs, s); err != nil {
+		if s.Load, err = b.runLoad(ctx, srv, t.spec, b.opt.duration, s); err != nil {
 			return before, after, err
 		}
-		if after, err = b.readings(srv); err != nil || s.Load.Bytes > 0 || s.Load.Bad() > 0 {
+		if after, err = b.snapshotCPU(srv); err != nil || s.Load.Bytes > 0 || s.Load.Bad() > 0 {
 			return before, after, err
 		}
 	}
 	return before, after, nil
 }
 
-// readings are the clocks that are read before and after a load.
-type readings struct {
+// cpuSnapshot are the clocks that are read before and after a load.
+type cpuSnapshot struct {
 	at            time.Time
 	machine, own  float64 // seconds of CPU: all, and those of this program and its generator
-	proxy, origin usage
+	proxy, origin cpuUsage
 }
 
-// other is what the machine did beside us.
-func (r readings) other() float64 { return r.machine - r.own - r.proxy.total - r.origin.total }
+// otherSeconds is what the machine did beside us.
+func (r cpuSnapshot) otherSeconds() float64 {
+	return r.machine - r.own - r.proxy.total - r.origin.total
+}
 
-func (b *bench) readings(srv *server) (r readings, err error) {
+func (b *bench) snapshotCPU(srv *server) (r cpuSnapshot, err error) {
 	r.at = time.Now()
 	if r.proxy, err = srv.account.usage(); err != nil {
 		return r, err
@@ -154,58 +156,58 @@ func (b *bench) readings(srv *server) (r readings, err error) {
 			return r, err
 		}
 	}
-	for _, whose := range []int{syscall.RUSAGE_SELF, syscall.RUSAGE_CHILDREN} {
+	for _, scope := range []int{syscall.RUSAGE_SELF, syscall.RUSAGE_CHILDREN} {
 		var u syscall.Rusage
-		if err := syscall.Getrusage(whose, &u); err != nil {
+		if err := syscall.Getrusage(scope, &u); err != nil {
 			return r, err
 		}
 		r.own += time.Duration(u.Utime.Nano() + u.Stime.Nano()).Seconds()
 	}
-	r.machine, err = busy()
+	r.machine, err = readBusySeconds()
 	return r, err
 }
 
-// byIdle measures the memory that idle connections take.
-func (b *bench) byIdle(ctx context.Context, srv *server, t test, s *sample) error {
-	if !napFor(700*time.Millisecond, ctx.Done()) {
+// measureIdleMemory measures the memory that idle connections take.
+func (b *bench) measureIdleMemory(ctx context.Context, srv *server, t test, s *sample) error {
+	if !sleepOrStop(700*time.Millisecond, ctx.Done()) {
 		return ctx.Err()
 	}
 	pids, err := srv.account.pids()
 	if err != nil {
 		return err
 	}
-	_, before := memory(pids)
-	looked := make(chan [2]int, 1)
-	timer := time.AfterFunc(idleAfter, func() {
+	_, before := readMemory(pids)
+	measured := make(chan [2]int, 1)
+	timer := time.AfterFunc(idleMemoryDelay, func() {
 		pids, _ := srv.account.pids() // of processes that have ended the memory is 0, as it should be
-		rss, pss := memory(pids)
-		looked <- [2]int{rss, pss}
+		rss, pss := readMemory(pids)
+		measured <- [2]int{rss, pss}
 	})
 	defer timer.Stop()
-	s.Load, err = b.load(ctx, srv, t.spec, idleTime, s)
+	s.Load, err = b.runLoad(ctx, srv, t.spec, idleDuration, s)
 	if err != nil {
 		return err
 	}
 	if lost := t.spec.Conns - s.Load.Open; lost > 0 {
-		s.blame(lost, fmt.Sprintf("%d idle connections lost", lost))
+		s.recordFailures(lost, fmt.Sprintf("%d idle connections lost", lost))
 	}
-	now := <-looked
+	now := <-measured
 	rss, pss := now[0], now[1]
 	s.Values["rss"], s.Values["pss"] = float64(rss), float64(pss)
 	s.Values["memory"] = float64(max(0, pss-before)) / float64(t.spec.Conns)
 	return nil
 }
 
-// load runs the generator in a process of its own on core 1. What it complains of goes into the sample.
-func (b *bench) load(ctx context.Context, srv *server, spec load.Spec, secs time.Duration, s *sample) (r load.Result, err error) {
-	spec.Addr, spec.For = srv.addr, secs
+// runLoad runs the generator in a process of its own on core 1. What it complains of goes into the sample.
+func (b *bench) runLoad(ctx context.Context, srv *server, spec load.Spec, secs time.Duration, s *sample) (r load.Result, err error) {
+	spec.Addr, spec.Duration = srv.addr, secs
 	text, err := json.Marshal(spec)
 	if err != nil {
 		return r, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, secs+30*time.Second)
 	defer cancel()
-	c := exec.CommandContext(ctx, b.self, launcher, fmt.Sprint(b.core1), "", b.self, generator, string(text))
+	c := exec.CommandContext(ctx, b.executable, launchCommand, fmt.Sprint(b.loadCore), "", b.executable, generatorCommand, string(text))
 	c.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=off", "GODEBUG=asyncpreemptoff=1")
 	if spec.TLS {
 		c.Env = append(c.Env, "GOGC=400") // crypto/tls leaves garbage
@@ -224,17 +226,17 @@ func (b *bench) load(ctx context.Context, srv *server, spec load.Spec, secs time
 		return r, fmt.Errorf("the load generator said %q: %w", out, err)
 	}
 	if r.Bad() > 0 {
-		s.blame(r.Bad(), r.Complaint())
+		s.recordFailures(r.Bad(), r.FailureSummary())
 	}
 	return r, nil
 }
 
-// generator is the command by which this program runs as one. What follows is the Spec as JSON.
-const generator = "load"
+// generatorCommand is the command by which this program runs as one. What follows is the Spec as JSON.
+const generatorCommand = "load"
 
-func generate(args []string) error {
+func runGenerator(args []string) error {
 	if len(args) != 1 {
-		return fmt.Errorf("%s: want a load", generator)
+		return fmt.Errorf("%s: want a load", generatorCommand)
 	}
 	var spec load.Spec
 	if err := json.Unmarshal([]byte(args[0]), &spec); err != nil {

@@ -13,22 +13,22 @@ import (
 	"slices"
 )
 
-const many = 100 // members of the large farm
+const largeFarmSize = 100 // members of the large farm
 
 // prepareOrigin decides where the origin listens and what it answers: four ports on 127.0.0.1, and one port on a hundred
 // addresses.
 func (b *bench) prepareOrigin() error {
 	for i := range 5 {
-		port, err := b.ports.free()
+		port, err := b.ports.allocate()
 		if err != nil {
 			return err
 		}
 		if i < 4 {
-			b.four = append(b.four, netip.AddrPortFrom(loopback(0, 1), uint16(port)).String())
+			b.smallFarm = append(b.smallFarm, netip.AddrPortFrom(loopback(0, 1), uint16(port)).String())
 			continue
 		}
-		for d := range many {
-			b.hundred = append(b.hundred, netip.AddrPortFrom(loopback(2, byte(d+1)), uint16(port)).String())
+		for d := range largeFarmSize {
+			b.largeFarm = append(b.largeFarm, netip.AddrPortFrom(loopback(2, byte(d+1)), uint16(port)).String())
 		}
 	}
 	rnd := rand.NewChaCha8([32]byte{1})
@@ -51,11 +51,11 @@ func nginxOrigin(b *bench) (command, error) {
 	if _, err := exec.LookPath("nginx"); err != nil {
 		return command{}, errors.New("nginx is not installed, and it is the origin too: Debian package nginx-light")
 	}
-	run, err := b.folder("origin")
+	run, err := b.makeDir("origin")
 	if err != nil {
 		return command{}, err
 	}
-	root, err := b.folder("root")
+	root, err := b.makeDir("root")
 	if err != nil {
 		return command{}, err
 	}
@@ -64,8 +64,8 @@ func nginxOrigin(b *bench) (command, error) {
 			return command{}, err
 		}
 	}
-	conf, err := render("origin.conf", values{
-		Run: run, Root: root, Body: string(b.bodies["/1k"]), Addrs: slices.Concat(b.four, b.hundred),
+	conf, err := renderConfig("origin.conf", templateData{
+		Run: run, Root: root, Body: string(b.bodies["/1k"]), Addrs: slices.Concat(b.smallFarm, b.largeFarm),
 	})
 	return command{argv: []string{"nginx", "-e", run + "/error.log", "-c", conf}}, err
 }
@@ -75,11 +75,11 @@ func (b *bench) startOrigin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	addr, err := netip.ParseAddrPort(b.four[0])
+	addr, err := netip.ParseAddrPort(b.smallFarm[0])
 	if err != nil {
 		return err
 	}
-	if b.origin, err = b.startServer(ctx, subject{name: "origin", addr: addr, commands: []command{c}}, b.core1); err != nil {
+	if b.origin, err = b.startServer(ctx, subject{name: "origin", addr: addr, commands: []command{c}}, b.loadCore); err != nil {
 		return fmt.Errorf("the origin: %w", err)
 	}
 	return nil

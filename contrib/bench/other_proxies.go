@@ -14,23 +14,23 @@ import (
 //go:embed conf
 var confFiles embed.FS
 
-// peer is a proxy that backhand is measured beside.
-type peer struct {
-	key     string
-	program string
-	pkg     string // Debian's
-	conf    string // in conf/
-	args    []string
-	version []string // arguments that make it say its version
-	syslog  bool     // its log goes to a datagram socket, not to a file
+// otherProxy is a proxy that backhand is measured beside.
+type otherProxy struct {
+	key           string
+	program       string
+	debianPackage string // Debian's
+	conf          string // in conf/
+	args          []string
+	versionArgs   []string // arguments that make it say its version
+	usesSyslog    bool     // its log goes to a datagram socket, not to a file
 }
 
 // {conf} is the rendered file, {run} its folder.
-func allPeers() []peer {
-	haproxy := peer{"haproxy", "haproxy", "haproxy", "haproxy.cfg", []string{"-db", "-f", "{conf}"}, []string{"-v"}, true}
+func allOtherProxies() []otherProxy {
+	haproxy := otherProxy{"haproxy", "haproxy", "haproxy", "haproxy.cfg", []string{"-db", "-f", "{conf}"}, []string{"-v"}, true}
 	splice := haproxy
 	splice.key = "haproxy-splice" // the fair opponent where long bodies are spliced
-	return []peer{
+	return []otherProxy{
 		haproxy, splice,
 		{"nginx", "nginx", "nginx-light", "nginx.conf", []string{"-e", "{run}/error.log", "-c", "{conf}"}, []string{"-v"}, false},
 		{"apache", "apache2", "apache2", "apache.conf", []string{"-DFOREGROUND", "-f", "{conf}"}, []string{"-v"}, false},
@@ -38,28 +38,28 @@ func allPeers() []peer {
 	}
 }
 
-func (p peer) name() string { return p.key }
+func (p otherProxy) name() string { return p.key }
 
-// overTLS reports whether it is measured over TLS, too.
-func (p peer) overTLS() bool { return p.key != "apache" && p.key != "haproxy-splice" }
+// supportsTLS reports whether it is measured over TLS, too.
+func (p otherProxy) supportsTLS() bool { return p.key != "apache" && p.key != "haproxy-splice" }
 
-// find returns an error that says which package has the program, if it is not installed.
-func (p peer) find() error {
+// checkInstalled returns an error that says which package has the program, if it is not installed.
+func (p otherProxy) checkInstalled() error {
 	if _, err := exec.LookPath(p.program); err != nil {
-		return fmt.Errorf("%s is not installed: Debian package %s", p.program, p.pkg)
+		return fmt.Errorf("%s is not installed: Debian package %s", p.program, p.debianPackage)
 	}
 	return nil
 }
 
-// says returns the first line of what the program says its version is.
-func (p peer) says() string {
-	out, _ := exec.Command(p.program, p.version...).CombinedOutput()
+// readVersion returns the first line of what the program readVersion its version is.
+func (p otherProxy) readVersion() string {
+	out, _ := exec.Command(p.program, p.versionArgs...).CombinedOutput()
 	line, _, _ := strings.Cut(strings.TrimSpace(string(out)), "\n")
 	return strings.TrimSuffix(line, " - https://haproxy.org/")
 }
 
-// values are what the files in conf/ are filled in with.
-type values struct {
+// templateData are what the files in conf/ are filled in with.
+type templateData struct {
 	Run     string // a folder of its own
 	Addr    string // where to listen
 	Members []string
@@ -77,8 +77,8 @@ type values struct {
 	Cluster, Group, MemberAddr string // two hops
 }
 
-// render writes a file of conf/ with the values to a folder, and returns its path.
-func render(name string, v values) (string, error) {
+// renderConfig writes a file of conf/ with the values to a folder, and returns its path.
+func renderConfig(name string, v templateData) (string, error) {
 	t, err := template.ParseFS(confFiles, "conf/"+name)
 	if err != nil {
 		return "", err
@@ -93,16 +93,16 @@ func render(name string, v values) (string, error) {
 
 // subject is a proxy in one row: what is started, and how its log lines are counted.
 type subject struct {
-	name     string
-	addr     netip.AddrPort
-	tls      bool
-	commands []command
-	lines    func() int // log lines so far; nil without a log
-	clear    func()     // forgets them
+	name          string
+	addr          netip.AddrPort
+	tls           bool
+	commands      []command
+	countLogLines func() int // log lines so far; nil without a log
+	clearLog      func()     // forgets them
 }
 
-// folder makes a folder that servers which drop root can enter.
-func (b *bench) folder(name string) (string, error) {
+// makeDir makes a makeDir that servers which drop root can enter.
+func (b *bench) makeDir(name string) (string, error) {
 	dir := filepath.Join(b.dir, name)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", err
@@ -110,21 +110,21 @@ func (b *bench) folder(name string) (string, error) {
 	return dir, os.Chmod(dir, 0o755)
 }
 
-// fill returns what is the same for all proxies of a row.
-func (b *bench) fill(r row, name string) (v values, addr netip.AddrPort, err error) {
-	if v.Run, err = b.folder(r.key + "-" + name); err != nil {
+// baseTemplateData returns what is the same for all proxies of a row.
+func (b *bench) baseTemplateData(r row, name string) (v templateData, addr netip.AddrPort, err error) {
+	if v.Run, err = b.makeDir(r.key + "-" + name); err != nil {
 		return v, addr, err
 	}
-	port, err := b.ports.free()
+	port, err := b.ports.allocate()
 	if err != nil {
 		return v, addr, err
 	}
 	addr = netip.AddrPortFrom(loopback(0, 1), uint16(port))
-	v.Addr, v.Members, v.Chain, v.Log, v.AsRoot = addr.String(), b.four, r.chain, r.log, os.Getuid() == 0
-	if r.many {
-		v.Members = b.hundred
+	v.Addr, v.Members, v.Chain, v.Log, v.AsRoot = addr.String(), b.smallFarm, r.chain, r.accessLog, os.Getuid() == 0
+	if r.useLargeFarm {
+		v.Members = b.largeFarm
 	}
-	v.LogFile = filepath.Join(b.logs, r.key+"-"+name+".log")
+	v.LogFile = filepath.Join(b.logDir, r.key+"-"+name+".log")
 	v.Syslog = b.syslog.path
 	if r.tls {
 		v.Cert, err = writeCertificate(v.Run)
@@ -134,14 +134,14 @@ func (b *bench) fill(r row, name string) (v values, addr netip.AddrPort, err err
 
 func loopback(c, d byte) netip.Addr { return netip.AddrFrom4([4]byte{127, 0, c, d}) }
 
-// peerSubject prepares another proxy.
-func (b *bench) peerSubject(r row, p peer) (subject, error) {
-	v, addr, err := b.fill(r, p.key)
+// otherProxySubject prepares another proxy.
+func (b *bench) otherProxySubject(r row, p otherProxy) (subject, error) {
+	v, addr, err := b.baseTemplateData(r, p.key)
 	if err != nil {
 		return subject{}, err
 	}
 	v.Splice = p.key == "haproxy-splice"
-	conf, err := render(p.conf, v)
+	conf, err := renderConfig(p.conf, v)
 	if err != nil {
 		return subject{}, err
 	}
@@ -153,17 +153,17 @@ func (b *bench) peerSubject(r row, p peer) (subject, error) {
 		c.env = append(c.env, home+"="+v.Run)
 	}
 	s := subject{name: p.key, addr: addr, tls: r.tls, commands: []command{c}}
-	if r.log {
-		s.countIn(v.LogFile)
-		if p.syslog {
-			s.lines, s.clear = func() int { return int(b.syslog.lines.Load()) }, func() { b.syslog.lines.Store(0) }
+	if r.accessLog {
+		s.useLogFile(v.LogFile)
+		if p.usesSyslog {
+			s.countLogLines, s.clearLog = func() int { return int(b.syslog.lines.Load()) }, func() { b.syslog.lines.Store(0) }
 		}
 	}
 	return s, nil
 }
 
-// countIn makes the subject's log a file.
-func (s *subject) countIn(file string) {
-	s.lines = func() int { return countLines(file) }
-	s.clear = func() { os.Remove(file) }
+// useLogFile makes the subject's log a file.
+func (s *subject) useLogFile(file string) {
+	s.countLogLines = func() int { return countLines(file) }
+	s.clearLog = func() { os.Remove(file) }
 }

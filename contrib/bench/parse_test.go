@@ -10,7 +10,7 @@ import (
 func TestParseStat(t *testing.T) {
 	const text = "42 (a (b) c) S 7 40 39 0 -1 4194304 100 0 0 0 150 50 25 5 20 0 3 0 987654 1000 200\n"
 	got, err := parseStat([]byte(text))
-	want := procStat{state: 'S', parent: 7, session: 39, user: 1.75, system: .55, started: 987654}
+	want := procStat{state: 'S', ppid: 7, session: 39, user: 1.75, system: .55, startTicks: 987654}
 	if err != nil || got != want {
 		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
@@ -76,7 +76,7 @@ func TestParseCalls(t *testing.T) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 	short, long := map[string]int{"read": 500, "accept4": 64}, map[string]int{"read": 1500, "accept4": 64, "brk": 5}
-	if got, want := perRequest(short, long, 500), map[string]float64{"read": 2, "brk": .01}; !maps.Equal(got, want) {
+	if got, want := syscallsPerRequest(short, long, 500), map[string]float64{"read": 2, "brk": .01}; !maps.Equal(got, want) {
 		t.Errorf("a request takes %v, want %v: connections do not count", got, want)
 	}
 	if got := parseCalls("strace: attach: ptrace(PTRACE_SEIZE, 1): Operation not permitted\n"); len(got) > 0 {

@@ -10,16 +10,16 @@ import (
 	"backhand/contrib/bench/load"
 )
 
-// answer is one, read whole.
-type answer struct {
+// response is one, read whole.
+type response struct {
 	status int
 	length int64 // that it said; -1: none
 	body   []byte
 }
 
-// ask sends a request on a connection of its own.
-func (s *server) ask(path string, patience time.Duration) (answer, error) {
-	client := http.Client{Timeout: patience, Transport: &http.Transport{
+// fetch sends a request on a connection of its own.
+func (s *server) fetch(path string, timeout time.Duration) (response, error) {
+	client := http.Client{Timeout: timeout, Transport: &http.Transport{
 		DisableKeepAlives: true, DisableCompression: true, TLSClientConfig: load.ClientTLS("h2"), ForceAttemptHTTP2: true,
 	}}
 	url := "http://" + s.addr.String() + path
@@ -34,17 +34,17 @@ func (s *server) ask(path string, patience time.Duration) (answer, error) {
 		res, err = client.Get(url)
 	}
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	defer res.Body.Close()
 	body, err := io.ReadAll(res.Body)
-	return answer{res.StatusCode, res.ContentLength, body}, err
+	return response{res.StatusCode, res.ContentLength, body}, err
 }
 
 // probe compares one answer with the origin's, to the byte.
 func (b *bench) probe(s *server, path string) error {
 	want := b.bodies[path]
-	a, err := s.ask(path, readyTime)
+	a, err := s.fetch(path, readyTimeout)
 	switch {
 	case err != nil:
 		return err

@@ -10,48 +10,48 @@ import (
 	"strings"
 )
 
-// report writes the tables: ratios, and what needs none.
-func (b *bench) report(w io.Writer, args []string) {
-	fmt.Fprintf(w, "Machine: %s. backhand: %s. ", machine(), b.commit)
+// writeReport writes the tables: ratios, and what needs none.
+func (b *bench) writeReport(w io.Writer, args []string) {
+	fmt.Fprintf(w, "Machine: %s. backhand: %s. ", describeMachine(), b.commit)
 	for _, name := range slices.Sorted(maps.Keys(b.versions)) {
 		fmt.Fprintf(w, "%s: %s. ", name, b.versions[name])
 	}
-	fmt.Fprintf(w, "CPU time from %s.\n\n    %s\n", b.source(), strings.Join(slices.Concat([]string{"go run -C contrib/bench ."}, args), " "))
+	fmt.Fprintf(w, "CPU time from %s.\n\n    %s\n", b.cpuTimeSource(), strings.Join(slices.Concat([]string{"go run -C contrib/bench ."}, args), " "))
 	for _, p := range b.opt.against {
-		b.ratioTable(w, "backhand / "+p.key, func(r row, t test) (a, b series) {
-			return series{r.key, t.key, ours}, series{r.key, t.key, p.key}
+		b.writeRatioTable(w, "backhand / "+p.key, func(r row, t test) (a, b series) {
+			return series{r.key, t.key, backhandName}, series{r.key, t.key, p.key}
 		})
 	}
-	if slices.ContainsFunc(b.opt.rows, func(r row) bool { return r.hop }) {
-		b.ratioTable(w, "backhand, two hops / backhand, one hop to 4 members", func(r row, t test) (a, b series) {
-			if !r.hop {
+	if slices.ContainsFunc(b.opt.rows, func(r row) bool { return r.twoHops }) {
+		b.writeRatioTable(w, "backhand, two hops / backhand, one hop to 4 members", func(r row, t test) (a, b series) {
+			if !r.twoHops {
 				return a, b
 			}
-			return series{r.key, t.key, ours}, series{oneHop, t.key, ours}
+			return series{r.key, t.key, backhandName}, series{oneHopRow, t.key, backhandName}
 		})
 	}
-	b.countTable(w)
+	b.writeCountTable(w)
 	for _, n := range b.notes {
 		fmt.Fprintf(w, "\nnote: %s\n", n)
 	}
-	for _, c := range b.complaints {
+	for _, c := range b.failures {
 		fmt.Fprintf(w, "\nBAD ANSWERS of backhand: %s\n", c)
 	}
 }
 
-// ratioTable writes the ratios of the pairs of series, one line a row and test, or nothing if there is none.
-func (b *bench) ratioTable(w io.Writer, title string, pair func(row, test) (a, b series)) {
+// writeRatioTable writes the ratios of the pairs of series, one line a row and test, or nothing if there is none.
+func (b *bench) writeRatioTable(w io.Writer, title string, pair func(row, test) (a, b series)) {
 	var lines []string
 	for _, r := range b.opt.rows {
 		for _, t := range b.opt.tests {
 			mine, theirs := pair(r, t)
-			line, some := fmt.Sprintf("| %s | %s |", r.about, t.about), false
-			for _, m := range compared() {
+			line, hasData := fmt.Sprintf("| %s | %s |", r.description, t.description), false
+			for _, m := range comparedMetrics() {
 				q := ratio(b.samples, mine, theirs, m.key)
-				some = some || q.N > 0
+				hasData = hasData || q.N > 0
 				line += " " + q.String() + " |"
 			}
-			if some {
+			if hasData {
 				lines = append(lines, line)
 			}
 		}
@@ -60,28 +60,28 @@ func (b *bench) ratioTable(w io.Writer, title string, pair func(row, test) (a, b
 		return
 	}
 	fmt.Fprintf(w, "\n**%s**, median of %d repetitions [min-max]:\n\n| farm | load |", title, b.opt.reps)
-	for _, m := range compared() {
+	for _, m := range comparedMetrics() {
 		fmt.Fprintf(w, " %s |", m.heading)
 	}
-	fmt.Fprintf(w, "\n%s\n%s\n", "|---|---|"+strings.Repeat("---|", len(compared())), strings.Join(lines, "\n"))
+	fmt.Fprintf(w, "\n%s\n%s\n", "|---|---|"+strings.Repeat("---|", len(comparedMetrics())), strings.Join(lines, "\n"))
 }
 
-// countTable writes memory and system calls, which are no times.
-func (b *bench) countTable(w io.Writer) {
+// writeCountTable writes memory and system calls, which are no times.
+func (b *bench) writeCountTable(w io.Writer) {
 	var lines []string
 	for _, r := range b.opt.rows {
-		names := []string{ours}
+		names := []string{backhandName}
 		for _, p := range b.opt.against {
 			names = append(names, p.key)
 		}
 		for _, name := range names {
-			mem := figures(b.samples, series{r.key, "idle", name}, "memory")
+			mem := metricSpread(b.samples, series{r.key, "idle", name}, "memory")
 			if r.tls {
-				mem = figures(b.samples, series{r.key, "h2-idle", name}, "memory")
+				mem = metricSpread(b.samples, series{r.key, "h2-idle", name}, "memory")
 			}
-			calls := figures(b.samples, series{r.key, "sys", name}, "calls")
+			calls := metricSpread(b.samples, series{r.key, "sys", name}, "calls")
 			if mem.N+calls.N > 0 {
-				lines = append(lines, fmt.Sprintf("| %s | %s | %v | %v |", r.about, name, mem, calls))
+				lines = append(lines, fmt.Sprintf("| %s | %s | %v | %v |", r.description, name, mem, calls))
 			}
 		}
 	}
@@ -91,8 +91,8 @@ func (b *bench) countTable(w io.Writer) {
 	}
 }
 
-// saved is the JSON file.
-type saved struct {
+// jsonReport is the JSON file.
+type jsonReport struct {
 	Machine  string            `json:"machine"`
 	Commit   string            `json:"commit"`
 	Versions map[string]string `json:"versions"`
@@ -101,11 +101,11 @@ type saved struct {
 	Secs     float64           `json:"secs"`
 	Notes    []string          `json:"notes"`
 	Bad      []string          `json:"bad"`
-	Ratios   []savedRatio      `json:"ratios"`
+	Ratios   []jsonRatio       `json:"ratios"`
 	Samples  []sample          `json:"samples"`
 }
 
-type savedRatio struct {
+type jsonRatio struct {
 	Row    string `json:"row"`
 	Test   string `json:"test"`
 	Peer   string `json:"peer"`
@@ -113,22 +113,22 @@ type savedRatio struct {
 	spread
 }
 
-// save writes every sample and all the ratios to a file.
-func (b *bench) save(path string) error {
-	s := saved{
-		Machine: machine(), Commit: b.commit, Versions: b.versions, CPU: b.source(), Reps: b.opt.reps, Secs: b.opt.secs.Seconds(),
-		Notes: b.notes, Bad: b.complaints, Samples: b.samples,
+// saveJSON writes every sample and all the ratios to a file.
+func (b *bench) saveJSON(path string) error {
+	s := jsonReport{
+		Machine: describeMachine(), Commit: b.commit, Versions: b.versions, CPU: b.cpuTimeSource(), Reps: b.opt.reps, Secs: b.opt.duration.Seconds(),
+		Notes: b.notes, Bad: b.failures, Samples: b.samples,
 	}
 	keys := []string{"memory", "calls"}
-	for _, m := range compared() {
+	for _, m := range comparedMetrics() {
 		keys = append(keys, m.key)
 	}
 	for _, r := range b.opt.rows {
 		for _, t := range b.opt.tests {
 			for _, p := range b.opt.against {
 				for _, k := range keys {
-					if q := ratio(b.samples, series{r.key, t.key, ours}, series{r.key, t.key, p.key}, k); q.N > 0 {
-						s.Ratios = append(s.Ratios, savedRatio{r.key, t.key, p.key, k, q})
+					if q := ratio(b.samples, series{r.key, t.key, backhandName}, series{r.key, t.key, p.key}, k); q.N > 0 {
+						s.Ratios = append(s.Ratios, jsonRatio{r.key, t.key, p.key, k, q})
 					}
 				}
 			}

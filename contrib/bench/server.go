@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	stopTime  = 5 * time.Second // from SIGTERM to SIGKILL
-	readyTime = 10 * time.Second
-	openFiles = 65536
+	stopTimeout  = 5 * time.Second // from SIGTERM to SIGKILL
+	readyTimeout = 10 * time.Second
+	maxOpenFiles = 65536
 )
 
 // command is a program to start.
@@ -30,38 +30,38 @@ type command struct {
 
 // server is one or more programs on one core that together answer on addr, with their CPU time accounted.
 type server struct {
-	name     string
-	addr     netip.AddrPort
-	tls      bool
-	out      string // file of what they say
-	account  account
-	children []*child
-	leaders  []int
+	name           string
+	addr           netip.AddrPort
+	tls            bool
+	outputPath     string // file of what they say
+	account        cpuAccount
+	children       []*child
+	sessionLeaders []int
 }
 
 type child struct {
-	cmd   *exec.Cmd
-	ended chan struct{} // closed when it has
+	cmd    *exec.Cmd
+	exited chan struct{} // closed when it has
 }
 
 // startServer starts the commands, the first first, and returns when /1k is answered.
 func (b *bench) startServer(ctx context.Context, sub subject, core int) (*server, error) {
 	name := sub.name
-	s := &server{name: name, addr: sub.addr, tls: sub.tls, out: filepath.Join(b.dir, name+".out")}
-	s.account = procAccount{&s.leaders}
-	if b.cpuacct != "" {
+	s := &server{name: name, addr: sub.addr, tls: sub.tls, outputPath: filepath.Join(b.dir, name+".out")}
+	s.account = procAccount{&s.sessionLeaders}
+	if b.cpuacctDir != "" {
 		var err error
-		if s.account, err = newCgroupAccount(b.cpuacct, name); err != nil {
+		if s.account, err = newCgroupAccount(b.cpuacctDir, name); err != nil {
 			return nil, err
 		}
 	}
 	for _, c := range sub.commands {
-		if err := s.start(b.self, core, c); err != nil {
+		if err := s.start(b.executable, core, c); err != nil {
 			s.stop()
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 	}
-	if err := s.ready(ctx); err != nil {
+	if err := s.waitReady(ctx); err != nil {
 		s.stop()
 		return nil, err
 	}
@@ -69,12 +69,12 @@ func (b *bench) startServer(ctx context.Context, sub subject, core int) (*server
 }
 
 func (s *server) start(self string, core int, c command) error {
-	out, err := os.OpenFile(s.out, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	out, err := os.OpenFile(s.outputPath, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
 	}
 	defer out.Close()
-	args := append([]string{launcher, strconv.Itoa(core), s.account.cgroup()}, c.argv...)
+	args := append([]string{launchCommand, strconv.Itoa(core), s.account.cgroup()}, c.argv...)
 	cmd := exec.Command(self, args...)
 	cmd.Env = append(os.Environ(), append([]string{"GOMAXPROCS=1"}, c.env...)...)
 	cmd.Stdout, cmd.Stderr = out, out
@@ -82,94 +82,94 @@ func (s *server) start(self string, core int, c command) error {
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	ch := &child{cmd: cmd, ended: make(chan struct{})}
+	ch := &child{cmd: cmd, exited: make(chan struct{})}
 	go func() {
 		_ = cmd.Wait()
-		close(ch.ended)
+		close(ch.exited)
 	}()
 	s.children = append(s.children, ch)
-	s.leaders = append(s.leaders, cmd.Process.Pid)
+	s.sessionLeaders = append(s.sessionLeaders, cmd.Process.Pid)
 	return nil
 }
 
-// fallen returns an error if a program has ended.
-func (s *server) fallen() error {
+// checkRunning returns an error if a program has ended.
+func (s *server) checkRunning() error {
 	for _, c := range s.children {
 		select {
-		case <-c.ended:
-			return fmt.Errorf("%s ended: %v: %s", s.name, c.cmd.ProcessState, s.tail())
+		case <-c.exited:
+			return fmt.Errorf("%s ended: %v: %s", s.name, c.cmd.ProcessState, s.outputTail())
 		default:
 		}
 	}
 	return nil
 }
 
-func (s *server) ready(ctx context.Context) error {
-	why := errors.New("not asked")
-	for end := time.Now().Add(readyTime); time.Now().Before(end); {
-		if err := s.fallen(); err != nil {
+func (s *server) waitReady(ctx context.Context) error {
+	lastErr := errors.New("not asked")
+	for end := time.Now().Add(readyTimeout); time.Now().Before(end); {
+		if err := s.checkRunning(); err != nil {
 			return err
 		}
-		var a answer
-		if a, why = s.ask("/1k", 2*time.Second); why == nil && a.status == http.StatusOK {
+		var a response
+		if a, lastErr = s.fetch("/1k", 2*time.Second); lastErr == nil && a.status == http.StatusOK {
 			return nil
 		}
-		if why == nil {
-			why = fmt.Errorf("status %d", a.status)
+		if lastErr == nil {
+			lastErr = fmt.Errorf("status %d", a.status)
 		}
-		if !napFor(20*time.Millisecond, ctx.Done()) {
+		if !sleepOrStop(20*time.Millisecond, ctx.Done()) {
 			return ctx.Err()
 		}
 	}
-	return fmt.Errorf("%s did not answer /1k at %v within %v: %w: %s", s.name, s.addr, readyTime, why, s.tail())
+	return fmt.Errorf("%s did not answer /1k at %v within %v: %w: %s", s.name, s.addr, readyTimeout, lastErr, s.outputTail())
 }
 
-// tail returns the end of what the programs said.
-func (s *server) tail() string {
-	text, _ := os.ReadFile(s.out)
+// outputTail returns the end of what the programs said.
+func (s *server) outputTail() string {
+	text, _ := os.ReadFile(s.outputPath)
 	return strings.TrimSpace(string(text[max(0, len(text)-1500):]))
 }
 
-// who is a process: pids come again.
-type who struct {
-	pid     int
-	started uint64
+// processID is a process: pids come again.
+type processID struct {
+	pid        int
+	startTicks uint64
 }
 
 // stop ends the programs: SIGTERM, and SIGKILL for what is left then. It reports false if it had to kill.
-func (s *server) stop() (gentle bool) {
+func (s *server) stop() (graceful bool) {
 	defer s.account.close()
-	known := map[who]bool{}
-	s.left(known)
-	for _, pid := range s.leaders {
+	known := map[processID]bool{}
+	s.liveProcesses(known)
+	for _, pid := range s.sessionLeaders {
 		_ = syscall.Kill(-pid, syscall.SIGTERM)
 	}
-	for end := time.Now().Add(stopTime); time.Now().Before(end); {
-		if len(s.left(known)) == 0 {
-			gentle = true
+	for end := time.Now().Add(stopTimeout); time.Now().Before(end); {
+		if len(s.liveProcesses(known)) == 0 {
+			graceful = true
 			break
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	for _, w := range s.left(known) {
+	for _, w := range s.liveProcesses(known) {
 		_ = syscall.Kill(w.pid, syscall.SIGKILL)
 	}
 	for _, c := range s.children {
-		<-c.ended
+		<-c.exited
 	}
-	return gentle
+	return graceful
 }
 
-// left adds the processes that are there to those known, and returns which of these still are.
-func (s *server) left(known map[who]bool) (list []who) {
+// liveProcesses adds the processes that are there to those known, and returns which of these still are.
+func (s *server) liveProcesses(known map[processID]bool) (list []processID) {
 	pids, _ := s.account.pids()
-	for _, pid := range slices.Concat(pids, s.leaders) {
+	for _, pid := range slices.Concat(pids, s.sessionLeaders) {
 		if st, err := readStat(pid); err == nil && (slices.Contains(pids, pid) || st.session == pid) {
-			known[who{pid, st.started}] = true
+			known[processID{pid, st.startTicks}] = true
 		}
 	}
 	for w := range known {
-		if st, err := readStat(w.pid); err == nil && st.started == w.started && st.state != 'Z' {
+		if st, err := readStat(w.pid); err == nil && st.startTicks == w.startTicks && st.state != 'Z' {
 			list = append(list, w)
 		}
 	}

@@ -18,7 +18,7 @@ import (
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 {
 		switch os.Args[1] {
-		case launcher, generator:
+		case launchCommand, generatorCommand:
 			os.Exit(run(context.Background(), os.Args[1:], os.Stdout, os.Stderr))
 		case "origin":
 			fmt.Fprintln(os.Stderr, origin(os.Args[2], os.Args[3:]))
@@ -61,13 +61,13 @@ func newTestBench(t *testing.T, args ...string) *bench {
 		t.Fatal(err)
 	}
 	t.Cleanup(b.close)
-	b.warm = 50 * time.Millisecond
+	b.warmup = 50 * time.Millisecond
 	b.opt.tests[0].spec.Conns = 8
 	b.opt.tests[1].spec.Conns, b.opt.tests[1].spec.Streams = 2, 4
 	delete(b.bodies, "/100k")
 	delete(b.bodies, "/10m")
 	b.originCommand = func(b *bench) (command, error) {
-		return command{argv: slices.Concat([]string{b.self, "origin", string(b.bodies["/1k"])}, b.four, b.hundred)}, nil
+		return command{argv: slices.Concat([]string{b.executable, "origin", string(b.bodies["/1k"])}, b.smallFarm, b.largeFarm)}, nil
 	}
 	return b
 }
@@ -97,27 +97,27 @@ func TestEveryRow(t *testing.T) {
 	if err := b.run(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if len(b.complaints) > 0 {
-		t.Errorf("bad answers: %q", b.complaints)
+	if len(b.failures) > 0 {
+		t.Errorf("bad answers: %q", b.failures)
 	}
 	for _, r := range allRows() {
-		of := series{r.key, b.testFor(r).key, ours}
+		of := series{r.key, b.testFor(r).key, backhandName}
 		for _, key := range []string{"rate", "p50", "p99"} {
-			if got := figures(b.samples, of, key); got.N != 1 {
+			if got := metricSpread(b.samples, of, key); got.N != 1 {
 				t.Errorf("row %s: %s is missing", r.key, key)
 			}
 		}
-		if lines := figures(b.samples, of, "logged"); r.log != (lines.Median > .99) {
+		if lines := metricSpread(b.samples, of, "logged"); r.accessLog != (lines.Median > .99) {
 			t.Errorf("row %s: %v log lines a request", r.key, lines)
 		}
 	}
 	var out strings.Builder
-	b.report(&out, nil)
+	b.writeReport(&out, nil)
 	if !strings.Contains(out.String(), "two hops / backhand, one hop") {
 		t.Errorf("no two hops in:\n%s", &out)
 	}
 	saved := t.TempDir() + "/saved.json"
-	if err := b.save(saved); err != nil {
+	if err := b.saveJSON(saved); err != nil {
 		t.Error(err)
 	}
 	if text, err := os.ReadFile(saved); err != nil || !strings.Contains(string(text), `"proxy": "backhand"`) {
@@ -126,13 +126,13 @@ func TestEveryRow(t *testing.T) {
 }
 
 // The other proxies take the files that we write for them, with four members and with a hundred, and log every request.
-func TestPeers(t *testing.T) {
+func TestOtherProxies(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a test with real parts, left out by -short")
 	}
-	for _, p := range allPeers() {
+	for _, p := range allOtherProxies() {
 		t.Run(p.key, func(t *testing.T) {
-			if err := p.find(); err != nil {
+			if err := p.checkInstalled(); err != nil {
 				if os.Getenv("BACKHAND_TEST") == "all" && p.key != "caddy" { // which is large, and rarely asked for
 					t.Fatal(err)
 				}
@@ -143,10 +143,10 @@ func TestPeers(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, r := range allRows() {
-				if r.key != oneHop && r.key != "hundred-log" && !(r.tls && p.overTLS()) {
+				if r.key != oneHopRow && r.key != "hundred-log" && !(r.tls && p.supportsTLS()) {
 					continue
 				}
-				sub, err := b.peerSubject(r, p)
+				sub, err := b.otherProxySubject(r, p)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -154,7 +154,7 @@ func TestPeers(t *testing.T) {
 				if err != nil || s.Bad > 0 || s.Values["rate"] <= 0 {
 					t.Errorf("row %s: %v, %+v", r.key, err, s)
 				}
-				if lines, some := s.Values["logged"]; some != r.log || some && lines < .1 {
+				if lines, some := s.Values["logged"]; some != r.accessLog || some && lines < .1 {
 					t.Errorf("row %s: %v log lines a request", r.key, lines)
 				}
 			}
@@ -169,7 +169,7 @@ func TestBadProxies(t *testing.T) {
 		t.Fatal(err)
 	}
 	r, k64 := allRows()[0], b.opt.tests[0]
-	_, addr, err := b.fill(r, "x")
+	_, addr, err := b.baseTemplateData(r, "x")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -179,8 +179,8 @@ func TestBadProxies(t *testing.T) {
 		argv []string
 		want string
 	}{
-		{"another body of the same length", []string{b.self, "origin", other, addr.String()}, "not those of the origin"},
-		{"a short body", []string{b.self, "origin", "x", addr.String()}, "wrong lengths"},
+		{"another body of the same length", []string{b.executable, "origin", other, addr.String()}, "not those of the origin"},
+		{"a short body", []string{b.executable, "origin", "x", addr.String()}, "wrong lengths"},
 		{"ends at once", []string{"false"}, "ended: exit status 1"},
 		{"does not exist", []string{"/nowhere"}, "/nowhere: no such file"},
 	} {
@@ -191,10 +191,10 @@ func TestBadProxies(t *testing.T) {
 				t.Fatal(err)
 			}
 			s.Rep = 0
-			if s.Bad == 0 || !strings.Contains(s.Why, row.want) {
-				t.Errorf("%d bad: %q, want %q", s.Bad, s.Why, row.want)
+			if s.Bad == 0 || !strings.Contains(s.Reason, row.want) {
+				t.Errorf("%d bad: %q, want %q", s.Bad, s.Reason, row.want)
 			}
-			if got := figures([]sample{s}, series{r.key, "k64", "x"}, "cpu"); got.N > 0 {
+			if got := metricSpread([]sample{s}, series{r.key, "k64", "x"}, "cpu"); got.N > 0 {
 				t.Errorf("its figures count: %+v", got)
 			}
 		})
@@ -209,15 +209,15 @@ func TestCPUTimeIsAccounted(t *testing.T) {
 			if err := b.startOrigin(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			t.Log(b.source())
+			t.Log(b.cpuTimeSource())
 			before, err := b.origin.account.usage()
 			if err != nil {
 				t.Fatal(err)
 			}
 			for {
 				var s sample
-				if _, err := b.load(t.Context(), b.origin, b.opt.tests[0].spec, b.opt.secs, &s); err != nil || s.Bad > 0 {
-					t.Fatal(err, s.Why)
+				if _, err := b.runLoad(t.Context(), b.origin, b.opt.tests[0].spec, b.opt.duration, &s); err != nil || s.Bad > 0 {
+					t.Fatal(err, s.Reason)
 				}
 				now, err := b.origin.account.usage()
 				if err != nil {
@@ -236,7 +236,7 @@ func TestServersAreStopped(t *testing.T) {
 	if err := b.startOrigin(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	leader := b.origin.leaders[0]
+	leader := b.origin.sessionLeaders[0]
 	if pids, err := b.origin.account.pids(); err != nil || !slices.Contains(pids, leader) {
 		t.Errorf("processes %v, %v; want %d among them", pids, err, leader)
 	}
@@ -249,7 +249,7 @@ func TestServersAreStopped(t *testing.T) {
 	b.origin = nil
 }
 
-func TestAnInterruptEndsTheRun(t *testing.T) {
+func TestInterruptEndsRun(t *testing.T) {
 	b := newTestBench(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	if err := b.startOrigin(ctx); err != nil {

@@ -10,8 +10,8 @@ import (
 // metric is a figure of a sample that is compared.
 type metric struct{ key, heading string }
 
-// compared are those that the table shows, as ratios.
-func compared() []metric {
+// comparedMetrics are those that the table shows, as ratios.
+func comparedMetrics() []metric {
 	return []metric{{"cpu", "CPU"}, {"user", "user CPU"}, {"rate", "requests/s"}, {"p50", "p50"}, {"p99", "p99"}}
 }
 
@@ -23,11 +23,11 @@ type spread struct {
 	N      int     `json:"n"` // how many figures; 0: none, and the rest means nothing
 }
 
-func spreadOf(figures []float64) spread {
-	if len(figures) == 0 {
+func spreadOf(values []float64) spread {
+	if len(values) == 0 {
 		return spread{}
 	}
-	s := slices.Sorted(slices.Values(figures))
+	s := slices.Sorted(slices.Values(values))
 	m := s[len(s)/2]
 	if len(s)%2 == 0 {
 		m = (s[len(s)/2-1] + m) / 2
@@ -39,11 +39,11 @@ func (s spread) String() string {
 	if s.N == 0 {
 		return "-"
 	}
-	return fmt.Sprintf("%s [%s-%s]", digits(s.Median), digits(s.Min), digits(s.Max))
+	return fmt.Sprintf("%s [%s-%s]", formatNumber(s.Median), formatNumber(s.Min), formatNumber(s.Max))
 }
 
-// digits writes a figure with two digits that say something.
-func digits(v float64) string {
+// formatNumber writes a figure with two formatNumber that say something.
+func formatNumber(v float64) string {
 	switch {
 	case v >= 100:
 		return fmt.Sprintf("%.0f", v)
@@ -56,8 +56,8 @@ func digits(v float64) string {
 // series names a sequence of measurements.
 type series struct{ row, test, proxy string }
 
-// byRep returns the good figures of a metric, by repetition. One with a bad answer does not count.
-func byRep(samples []sample, of series, key string) map[int]float64 {
+// valuesByRep returns the good figures of a metric, by repetition. One with a bad answer does not count.
+func valuesByRep(samples []sample, of series, key string) map[int]float64 {
 	found := map[int]float64{}
 	for _, s := range samples {
 		if s.Row == of.row && s.Test == of.test && s.Proxy == of.proxy && s.Bad == 0 && s.Values[key] > 0 {
@@ -69,7 +69,7 @@ func byRep(samples []sample, of series, key string) map[int]float64 {
 
 // ratio returns a's figure by b's, of each repetition in which both are good.
 func ratio(samples []sample, a, b series, key string) spread {
-	mine, theirs := byRep(samples, a, key), byRep(samples, b, key)
+	mine, theirs := valuesByRep(samples, a, key), valuesByRep(samples, b, key)
 	var q []float64
 	for rep, v := range mine {
 		if w := theirs[rep]; w > 0 {
@@ -79,10 +79,10 @@ func ratio(samples []sample, a, b series, key string) spread {
 	return spreadOf(q)
 }
 
-// figures returns the figures themselves.
-func figures(samples []sample, of series, key string) spread {
+// metricSpread returns the metricSpread themselves.
+func metricSpread(samples []sample, of series, key string) spread {
 	var all []float64
-	for _, v := range byRep(samples, of, key) {
+	for _, v := range valuesByRep(samples, of, key) {
 		all = append(all, v)
 	}
 	return spreadOf(all)

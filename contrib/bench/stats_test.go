@@ -35,9 +35,9 @@ func figured(row, test, proxy, key string, figures ...float64) (all []sample) {
 }
 
 func TestRatiosArePairedByRepetition(t *testing.T) {
-	a, b := series{"four", "k64", ours}, series{"four", "k64", "haproxy"}
+	a, b := series{"four", "k64", backhandName}, series{"four", "k64", "haproxy"}
 	// The machine is twice, then four times as slow: the ratio does not mind.
-	mine := figured("four", "k64", ours, "cpu", 10, 22, 36, 40)
+	mine := figured("four", "k64", backhandName, "cpu", 10, 22, 36, 40)
 	theirs := figured("four", "k64", "haproxy", "cpu", 10, 20, 40, 0)
 	others := figured("four", "k512", "haproxy", "cpu", 1, 1, 1, 1)
 	all := append(append(mine, theirs...), others...)
@@ -55,8 +55,8 @@ func TestRatiosArePairedByRepetition(t *testing.T) {
 }
 
 func TestUserTimeIsAShareOfTheTotal(t *testing.T) {
-	before := usage{total: 10, user: 100, system: 100}
-	total, user := usage{total: 11, user: 103, system: 101}.since(before)
+	before := cpuUsage{total: 10, user: 100, system: 100}
+	total, user := cpuUsage{total: 11, user: 103, system: 101}.since(before)
 	if total != 1 || user != .75 {
 		t.Errorf("total %v, user %v; want 1 and .75", total, user)
 	}
@@ -71,14 +71,14 @@ func TestReport(t *testing.T) {
 		t.Fatal(err)
 	}
 	b := &bench{opt: opt, commit: "abc1234", versions: map[string]string{"haproxy": "HAProxy 2.6"}}
-	b.samples = append(b.samples, figured("four", "k64", ours, "cpu", 9)...)
+	b.samples = append(b.samples, figured("four", "k64", backhandName, "cpu", 9)...)
 	b.samples = append(b.samples, figured("four", "k64", "haproxy", "cpu", 10)...)
-	b.samples = append(b.samples, figured("hop", "k64", ours, "cpu", 18)...)
-	b.samples = append(b.samples, figured("four", "idle", ours, "memory", 5)...)
-	b.samples = append(b.samples, figured("four", "sys", ours, "calls", 5.25)...)
+	b.samples = append(b.samples, figured("hop", "k64", backhandName, "cpu", 18)...)
+	b.samples = append(b.samples, figured("four", "idle", backhandName, "memory", 5)...)
+	b.samples = append(b.samples, figured("four", "sys", backhandName, "calls", 5.25)...)
 	b.notes = []string{"it was loud"}
 	var out strings.Builder
-	b.report(&out, []string{"-reps", "1"})
+	b.writeReport(&out, []string{"-reps", "1"})
 	for _, want := range []string{
 		"backhand: abc1234. haproxy: HAProxy 2.6.", "    go run -C contrib/bench . -reps 1\n",
 		"**backhand / haproxy**, median of 1 repetitions [min-max]:\n\n| farm | load | CPU | user CPU | requests/s | p50 | p99 |\n|---|---|---|",
@@ -93,14 +93,14 @@ func TestReport(t *testing.T) {
 	}
 }
 
-func TestEachRepetitionBeginsWithAnother(t *testing.T) {
-	b := &bench{opt: options{reps: 3, secs: time.Second, rows: allRows()[:1], tests: allTests()}}
-	field := map[string][]subject{oneHop: {{name: ours}, {name: "haproxy"}, {name: direct}}}
-	if got, want := b.count(field), 3*(7*3+2*slowReps); got != want {
+func TestRepetitionsRotateProxyOrder(t *testing.T) {
+	b := &bench{opt: options{reps: 3, duration: time.Second, rows: allRows()[:1], tests: allTests()}}
+	field := map[string][]subject{oneHopRow: {{name: backhandName}, {name: "haproxy"}, {name: direct}}}
+	if got, want := b.countMeasurements(field), 3*(7*3+2*maxDeterministicReps); got != want {
 		t.Errorf("%d measurements, want %d", got, want)
 	}
-	for rep, first := range []string{ours, "haproxy", direct, ours} {
-		if got := rotated(field[oneHop], rep)[0].name; got != first {
+	for rep, first := range []string{backhandName, "haproxy", direct, backhandName} {
+		if got := rotated(field[oneHopRow], rep)[0].name; got != first {
 			t.Errorf("repetition %d begins with %s, want %s", rep, got, first)
 		}
 	}

@@ -33,7 +33,7 @@ func TestAutoIsNearTheIdeal(t *testing.T) {
 }
 
 func TestAutoBeatsLeastConn(t *testing.T) {
-	compareAuto(t, keyLeast, func(auto, least sample) error {
+	compareAuto(t, keyLeastConn, func(auto, least sample) error {
 		if auto.Mean >= least.Mean || auto.P99 >= 1.1*least.P99 {
 			return fmt.Errorf("mean and p99 are %.1f and %.0f ms with auto, %.1f and %.0f ms with leastconn",
 				auto.Mean, auto.P99, least.Mean, least.P99)
@@ -43,9 +43,9 @@ func TestAutoBeatsLeastConn(t *testing.T) {
 }
 
 // Every policy takes what we write for it, hands every request on, to all members, and is known to the simulator.
-func TestOurs(t *testing.T) { eachServes(t, keyIdeal, keyAuto, keySeed, keySeedBusy) }
+func TestBackhandPolicies(t *testing.T) { eachServes(t, keyIdeal, keyAuto, keySeed, keySeedBusy) }
 
-func TestRivals(t *testing.T) { eachServes(t, keyLeast, keyRandom2, keyNginx, keyApache) }
+func TestRivals(t *testing.T) { eachServes(t, keyLeastConn, keyRandom2, keyNginx, keyApache) }
 
 func eachServes(t *testing.T, policies ...string) {
 	t.Helper()
@@ -54,10 +54,10 @@ func eachServes(t *testing.T, policies ...string) {
 	for _, p := range policies {
 		s := r.at(t, p)
 		if s.Failed > 0 || s.Requests < 50 || s.Mean < s.WorkMean {
-			t.Errorf("%s: %s", p, s.line())
+			t.Errorf("%s: %s", p, s.summary())
 		}
 		if sim := r.Simulated.of(p); sim.Requests == 0 || sim.Mean < s.WorkMean {
-			t.Errorf("%s, simulated: %s", p, sim.line())
+			t.Errorf("%s, simulated: %s", p, sim.summary())
 		}
 		for m, share := range s.Shares {
 			if share == 0 && p != keyIdeal { // who knows that one is slow may do without it
@@ -68,7 +68,7 @@ func eachServes(t *testing.T, policies ...string) {
 }
 
 // A member that fails is seen to: by all with byRandom, by few with auto.
-func TestAMemberThatAnswers500IsSeen(t *testing.T) {
+func TestFailingMemberIsDetected(t *testing.T) {
 	r := command(t, "-scenarios", keyError, "-members", "4", "-slow", "0", "-load", ".3", "-secs", "3", "-warm", "1", "-policies", keyRandom+","+keyAuto)
 	random, auto := r.at(t, keyRandom), r.at(t, keyAuto)
 	if random.Failed < .15 || random.Failed > .35 {
@@ -90,7 +90,7 @@ func compareAuto(t *testing.T, policy string, check func(auto, other sample) err
 		auto, other := r.at(t, keyAuto), r.at(t, policy)
 		for _, s := range []sample{auto, other} {
 			if s.Failed > 0 {
-				t.Errorf("%s: %.2f %% failed: %s", s.Policy, 100*s.Failed, s.Why)
+				t.Errorf("%s: %.2f %% failed: %s", s.Policy, 100*s.Failed, s.FirstError)
 			}
 		}
 		if err = check(auto, other); err == nil {
@@ -99,7 +99,7 @@ func compareAuto(t *testing.T, policy string, check func(auto, other sample) err
 		if !auto.Void && !other.Void {
 			t.Fatal(err)
 		}
-		t.Logf("%v\n%s\n%s", err, auto.line(), other.line())
+		t.Logf("%v\n%s\n%s", err, auto.summary(), other.summary())
 	}
 	missing(t, fmt.Errorf("the machine is too busy to judge: %w", err))
 }
@@ -136,7 +136,7 @@ func command(t *testing.T, args ...string) (r results) {
 		t.Skip("a test with real parts, left out by -short")
 	}
 	opt := flags(t, args...)
-	if err := needs(programs(opt)); err != nil {
+	if err := checkRequirements(requiredPrograms(opt)); err != nil {
 		missing(t, err)
 	}
 	self, agent := built(t)
@@ -181,7 +181,7 @@ func built(t *testing.T) (self, agent string) {
 			return
 		}
 		var root string
-		if root, b.err = clone(); b.err != nil {
+		if root, b.err = findRepoRoot(); b.err != nil {
 			return
 		}
 		for _, c := range [][]string{{root, "backhand", "./cmd/backhand"}, {".", "testbed", "."}} {

@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// program returns the path of backhand, and of which commit it is. It is built, unless one is named.
-func program(ctx context.Context, named, dir string, say io.Writer) (path, commit string, err error) {
+// ensureBinary returns the path of backhand, and of which commit it is. It is built, unless one is named.
+func ensureBinary(ctx context.Context, named, dir string, progress io.Writer) (path, commit string, err error) {
 	if named != "" {
 		path, err = filepath.Abs(named)
 		if err == nil {
@@ -20,14 +20,14 @@ func program(ctx context.Context, named, dir string, say io.Writer) (path, commi
 		}
 		return path, "as given", err
 	}
-	root, err := clone()
+	root, err := findRepoRoot()
 	if err != nil {
 		return "", "", err
 	}
 	path = filepath.Join(dir, "backhand")
-	fmt.Fprintln(say, "building ./cmd/backhand of", root)
+	fmt.Fprintln(progress, "building ./cmd/backhand of", root)
 	c := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-o", path, "./cmd/backhand")
-	c.Dir, c.Stdout, c.Stderr = root, say, say
+	c.Dir, c.Stdout, c.Stderr = root, progress, progress
 	c.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if err := c.Run(); err != nil {
 		return "", "", fmt.Errorf("go build ./cmd/backhand in %s: %w", root, err)
@@ -39,8 +39,8 @@ func program(ctx context.Context, named, dir string, say io.Writer) (path, commi
 	return path, strings.TrimSpace(string(out)), nil
 }
 
-// clone returns the root of the clone that the working directory is in.
-func clone() (string, error) {
+// findRepoRoot returns the root of the findRepoRoot that the working directory is in.
+func findRepoRoot() (string, error) {
 	dir, err := os.Getwd()
 	if err != nil {
 		return "", err

@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// lock waits until no other measurement, and no test with real parts, runs on this machine: package lab, in the module of
+// acquireMachineLock waits until no other measurement, and no test with real parts, runs on this machine: package lab, in the module of
 // backhand, takes the same one. Closing it, or the end of the process, gives it up.
-func lock(ctx context.Context, say io.Writer) (io.Closer, error) {
+func acquireMachineLock(ctx context.Context, progress io.Writer) (io.Closer, error) {
 	path := filepath.Join(os.TempDir(), "backhand-test.lock")
 	// For reading, which is enough: many kernels refuse O_CREATE on somebody else's file in a sticky directory.
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NOFOLLOW, 0)
@@ -29,10 +29,10 @@ func lock(ctx context.Context, say io.Writer) (io.Closer, error) {
 			return f, nil
 		}
 		if errors.Is(err, syscall.EWOULDBLOCK) && !waits {
-			fmt.Fprintln(say, "another measurement, or a test with real parts, is running: waiting for", path)
+			fmt.Fprintln(progress, "another measurement, or a test with real parts, is running: waiting for", path)
 		}
 		select {
-		case <-time.After(lockEvery):
+		case <-time.After(lockRetryInterval):
 		case <-ctx.Done():
 			err = ctx.Err()
 		}
@@ -43,4 +43,4 @@ func lock(ctx context.Context, say io.Writer) (io.Closer, error) {
 	}
 }
 
-const lockEvery = 200 * time.Millisecond
+const lockRetryInterval = 200 * time.Millisecond

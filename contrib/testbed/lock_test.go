@@ -11,19 +11,19 @@ import (
 func TestLock(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	var said strings.Builder
-	first, err := lock(t.Context(), &said)
+	first, err := acquireMachineLock(t.Context(), &said)
 	if err != nil || said.Len() > 0 {
 		t.Fatalf("%v, %q", err, &said)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
-	if _, err := lock(ctx, &said); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(said.String(), "is running") {
+	if _, err := acquireMachineLock(ctx, &said); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(said.String(), "is running") {
 		t.Errorf("while it is held: %v, %q", err, &said)
 	}
 	if err := first.Close(); err != nil {
 		t.Fatal(err)
 	}
-	second, err := lock(t.Context(), &said)
+	second, err := acquireMachineLock(t.Context(), &said)
 	if err != nil {
 		t.Fatal(err)
 	}

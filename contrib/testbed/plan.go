@@ -10,24 +10,24 @@ import (
 
 // options say what is measured.
 type options struct {
-	scenarios []scenario
-	policies  []policy
-	fronts    []int // of the scenario main
-	members   int
-	slow      int
-	reps      int
-	warm      time.Duration
-	secs      time.Duration // of a measurement
-	lossFor   time.Duration // of the scenario loss
-	mean      time.Duration // of the works
-	load      float64
-	seed      uint64
-	void      float64 // share of the machine's CPU time above which a row is void
-	binary    string  // backhand, if it is not to be built
-	jsonFile  string
-	untuned   bool // members have no capacity setting
-	keep      bool // the folder
-	simulate  bool
+	scenarios    []scenario
+	policies     []policy
+	fronts       []int // of the scenario main
+	members      int
+	slowMembers  int
+	reps         int
+	warmup       time.Duration
+	duration     time.Duration // of a measurement
+	lossDuration time.Duration // of the scenario loss
+	meanWork     time.Duration // of the works
+	load         float64
+	seed         uint64
+	maxCPUShare  float64 // share of the machine's CPU time above which a row is void
+	binary       string  // backhand, if it is not to be built
+	jsonFile     string
+	untuned      bool // members have no capacity setting
+	keepFiles    bool // the folder
+	simulate     bool
 }
 
 // group is a number of measurements of one trace, which differ in the policy.
@@ -48,10 +48,10 @@ func (g group) title() string {
 
 // scenario is a kind of measurement.
 type scenario struct {
-	key    string
-	about  string
-	wants  func(policy) bool
-	groups func(options) []group
+	key         string
+	description string
+	includes    func(policy) bool
+	groups      func(options) []group
 }
 
 const (
@@ -64,36 +64,36 @@ const (
 )
 
 const (
-	usualFronts = 4 // where their number is not what it is about
-	usualGossip = time.Second
-	usualSecs   = 100
-	lightLoad   = .2
-	fallFor     = 10 * time.Second
-	fallEvery   = 25 * time.Second
-	after       = 2 * time.Second // for which requests are due after those that count
+	defaultFronts       = 4 // where their number is not what it is about
+	defaultBeatInterval = time.Second
+	defaultSeconds      = 100
+	lightLoad           = .2
+	slowdownDuration    = 10 * time.Second
+	slowdownInterval    = 25 * time.Second
+	cooldownDuration    = 2 * time.Second // for which requests are due after those that count
 )
 
 func allScenarios() []scenario {
 	of := func(keys ...string) func(policy) bool {
-		return func(p policy) bool { return p.own || slices.Contains(keys, p.key) }
+		return func(p policy) bool { return p.isCustom || slices.Contains(keys, p.key) }
 	}
 	return []scenario{
 		// byRandom alone cannot carry this load: the slow members get more than they can do.
 		{keyMain, "by number of fronts", func(p policy) bool { return p.key != keyRandom }, mainGroups},
 		{keyGossip, "by the time between beats", of(keyIdeal, keyAuto), gossipGroups},
-		{keyError, "a member answers 500 in a millisecond", of(keyAuto, keyLeast, keyNginx, keyRandom), errorGroups},
+		{keyError, "a member answers 500 in a millisecond", of(keyAuto, keyLeastConn, keyNginx, keyRandom), errorGroups},
 		{
 			keySlow, "members fall to a tenth of their speed, one every 25 s, for 10 s",
-			of(keyIdeal, keyAuto, keyLeast, keyNginx), slowGroups,
+			of(keyIdeal, keyAuto, keyLeastConn, keyNginx), slowGroups,
 		},
-		{keyLight, "20 % load, all members alike: what the testbed itself adds", of(keyIdeal, keyAuto, keyLeast), lightGroups},
+		{keyLight, "20 % load, all members alike: what the testbed itself adds", of(keyIdeal, keyAuto, keyLeastConn), lightGroups},
 		{keyLoss, "hosts lose beats: false alarms, and requests that fail", of(), func(options) []group { return nil }},
 	}
 }
 
-// choiceScenarios are those that are about the choice, and measured where no others are named: loss takes ten minutes more,
+// defaultScenarios are those that are about the choice, and measured where no others are named: loss takes ten minutes more,
 // and says nothing of it.
-func choiceScenarios() []scenario {
+func defaultScenarios() []scenario {
 	return slices.DeleteFunc(allScenarios(), func(s scenario) bool { return s.key == keyLoss })
 }
 
@@ -101,17 +101,17 @@ func (s scenario) name() string { return s.key }
 
 func (p policy) name() string { return p.key }
 
-// usual is the group that the others differ from.
-func (o options) usual(scenario string) group {
-	return group{scenario, usualFronts, usualGossip, trace.Spec{
-		Members: o.members, Slots: 4, Slow: o.slow, SlowBy: 3, Antagonist: true,
-		Mean: o.mean, Variation: 2.3, Load: o.load, For: o.warm + o.secs + after,
+// defaultGroup is the group that the others differ from.
+func (o options) defaultGroup(scenario string) group {
+	return group{scenario, defaultFronts, defaultBeatInterval, trace.Spec{
+		Members: o.members, Slots: 4, Slow: o.slowMembers, SlowBy: 3, Antagonist: true,
+		MeanWork: o.meanWork, Variation: 2.3, Load: o.load, Duration: o.warmup + o.duration + cooldownDuration,
 	}}
 }
 
 func mainGroups(o options) (list []group) {
 	for _, f := range o.fronts {
-		g := o.usual(keyMain)
+		g := o.defaultGroup(keyMain)
 		g.Fronts = f
 		list = append(list, g)
 	}
@@ -120,7 +120,7 @@ func mainGroups(o options) (list []group) {
 
 func gossipGroups(o options) (list []group) {
 	for _, t := range []time.Duration{time.Second / 2, time.Second, 5 * time.Second} {
-		g := o.usual(keyGossip)
+		g := o.defaultGroup(keyGossip)
 		g.Gossip = t
 		list = append(list, g)
 	}
@@ -128,58 +128,58 @@ func gossipGroups(o options) (list []group) {
 }
 
 func errorGroups(o options) []group {
-	g := o.usual(keyError)
-	g.trace.Failing = o.warm
+	g := o.defaultGroup(keyError)
+	g.trace.FailAt = o.warmup
 	return []group{g}
 }
 
 func slowGroups(o options) []group {
-	g := o.usual(keySlow)
-	g.trace.Falls, g.trace.FallsFor = o.falls(), fallFor
+	g := o.defaultGroup(keySlow)
+	g.trace.Slowdowns, g.trace.SlowdownDuration = o.slowdownTimes(), slowdownDuration
 	return []group{g}
 }
 
-// falls returns when members fall: each time with as long a time before it that is measured, too.
-func (o options) falls() (list []time.Duration) {
-	for at := o.warm + fallFor; at+fallFor <= o.warm+o.secs && len(list) < o.members; at += fallEvery {
+// slowdownTimes returns when members fall: each time with as long a time before it that is measured, too.
+func (o options) slowdownTimes() (list []time.Duration) {
+	for at := o.warmup + slowdownDuration; at+slowdownDuration <= o.warmup+o.duration && len(list) < o.members; at += slowdownInterval {
 		list = append(list, at)
 	}
 	return list
 }
 
 func lightGroups(o options) []group {
-	g := o.usual(keyLight)
+	g := o.defaultGroup(keyLight)
 	g.trace.Slow, g.trace.Antagonist, g.trace.Load = 0, false, lightLoad
 	return []group{g}
 }
 
-// turn is one measurement: a policy on a group's trace.
-type turn struct {
+// measurement is one measurement: a policy on a group's trace.
+type measurement struct {
 	group
 	policy policy
 	Rep    int // from 0
 }
 
 // name is that of its folder, and of the progress.
-func (t turn) name() string {
+func (t measurement) name() string {
 	return fmt.Sprintf("%d-%s-f%d-%v-%s", t.Rep+1, t.Scenario, t.Fronts, t.Gossip, t.policy.key)
 }
 
-// plan returns all the measurements in their order. Each repetition has traces of its own, which are the same for all
+// planMeasurements returns all the measurements in their order. Each repetition has traces of its own, which are the same for all
 // its policies, and begins with another policy.
-func plan(o options) (list []turn) {
+func planMeasurements(o options) (list []measurement) {
 	for rep := range o.reps {
 		for _, s := range o.scenarios {
 			var wanted []policy
 			for _, p := range o.policies {
-				if s.wants(p) {
+				if s.includes(p) {
 					wanted = append(wanted, p)
 				}
 			}
 			for _, g := range s.groups(o) {
 				g.trace.Seed, g.trace.Fronts = o.seed+uint64(rep), g.Fronts
 				for i := range wanted {
-					list = append(list, turn{g, wanted[(i+rep)%len(wanted)], rep})
+					list = append(list, measurement{g, wanted[(i+rep)%len(wanted)], rep})
 				}
 			}
 		}
@@ -187,50 +187,50 @@ func plan(o options) (list []turn) {
 	return list
 }
 
-// mostFronts returns how many hosts there must be for them.
-func mostFronts(turns []turn) (n int) {
-	for _, t := range turns {
+// maxFronts returns how many hosts there must be for them.
+func maxFronts(measurements []measurement) (n int) {
+	for _, t := range measurements {
 		n = max(n, t.Fronts)
 	}
 	return n
 }
 
-// loses reports whether the scenario loss is among those that are wanted.
-func (o options) loses() bool {
+// includesLoss reports whether the scenario loss is among those that are wanted.
+func (o options) includesLoss() bool {
 	return slices.ContainsFunc(o.scenarios, func(s scenario) bool { return s.key == keyLoss })
 }
 
-// wanted returns the policies that some scenario is about.
-func (o options) wanted() []policy {
+// activePolicies returns the policies that some scenario is about.
+func (o options) activePolicies() []policy {
 	return slices.DeleteFunc(slices.Clone(o.policies), func(p policy) bool {
-		return !slices.ContainsFunc(o.scenarios, func(s scenario) bool { return s.wants(p) })
+		return !slices.ContainsFunc(o.scenarios, func(s scenario) bool { return s.includes(p) })
 	})
 }
 
-func (o options) measurements(turns []turn) int {
-	if o.loses() {
-		return len(turns) + 1 // all its beds at once
+func (o options) countMeasurements(measurements []measurement) int {
+	if o.includesLoss() {
+		return len(measurements) + 1 // all its beds at once
 	}
-	return len(turns)
+	return len(measurements)
 }
 
-// takes returns how long they take, with the time to start everything and to wait for the last answers.
-func (o options) takes(turns []turn) time.Duration {
-	const around = 6 * time.Second
-	all := time.Duration(len(turns)) * (o.warm + o.secs + after + around)
-	if o.loses() {
-		all += o.warm + o.lossFor + around
+// estimateDuration returns how long they take, with the time to start everything and to wait for the last answers.
+func (o options) estimateDuration(measurements []measurement) time.Duration {
+	const overhead = 6 * time.Second
+	all := time.Duration(len(measurements)) * (o.warmup + o.duration + cooldownDuration + overhead)
+	if o.includesLoss() {
+		all += o.warmup + o.lossDuration + overhead
 	}
 	return all
 }
 
-// programs returns those that must be installed.
-func programs(o options) []string {
+// requiredPrograms returns those that must be installed.
+func requiredPrograms(o options) []string {
 	list := []string{"ip"}
-	if o.loses() {
+	if o.includesLoss() {
 		list = append(list, "nft")
 	}
-	for _, p := range o.wanted() {
+	for _, p := range o.activePolicies() {
 		if p.program != "" {
 			list = append(list, p.program)
 		}

@@ -13,27 +13,27 @@ import (
 	"time"
 )
 
-const stopTime = 8 * time.Second // from SIGTERM to SIGKILL
+const stopTimeout = 8 * time.Second // from SIGTERM to SIGKILL
 
 // process is a program of a row. It leads a process group of its own.
 type process struct {
-	name  string
-	role  string // of whom its CPU time is counted
-	cmd   *exec.Cmd
-	out   string // file of what it says
-	ended chan struct{}
+	name       string
+	role       string // of whom its CPU time is counted
+	cmd        *exec.Cmd
+	outputPath string // file of what it says
+	exited     chan struct{}
 }
 
-// processes are those of a row.
-type processes struct {
+// processSet are those of a row.
+type processSet struct {
 	dir string
 	all []*process
 }
 
 // start starts one more, and returns it.
-func (p *processes) start(name, role string, cmd *exec.Cmd) (*process, error) {
-	x := &process{name: name, role: role, cmd: cmd, out: filepath.Join(p.dir, name+".out"), ended: make(chan struct{})}
-	out, err := os.Create(x.out)
+func (p *processSet) start(name, role string, cmd *exec.Cmd) (*process, error) {
+	x := &process{name: name, role: role, cmd: cmd, outputPath: filepath.Join(p.dir, name+".out"), exited: make(chan struct{})}
+	out, err := os.Create(x.outputPath)
 	if err != nil {
 		return nil, err
 	}
@@ -49,20 +49,20 @@ func (p *processes) start(name, role string, cmd *exec.Cmd) (*process, error) {
 	}
 	go func() {
 		_ = cmd.Wait()
-		close(x.ended)
+		close(x.exited)
 	}()
 	p.all = append(p.all, x)
 	return x, nil
 }
 
-// fallen returns an error if one other than this one has ended.
-func (p *processes) fallen(but *process) error {
+// checkRunning returns an error if one other than this one has ended.
+func (p *processSet) checkRunning(except *process) error {
 	var errs []error
 	for _, x := range p.all {
 		select {
-		case <-x.ended:
-			if x != but {
-				errs = append(errs, fmt.Errorf("%s ended (%v): %s", x.name, x.cmd.ProcessState, x.tail()))
+		case <-x.exited:
+			if x != except {
+				errs = append(errs, fmt.Errorf("%s ended (%v): %s", x.name, x.cmd.ProcessState, x.outputTail()))
 			}
 		default:
 		}
@@ -70,14 +70,14 @@ func (p *processes) fallen(but *process) error {
 	return errors.Join(errs...)
 }
 
-// tail returns the end of what it said.
-func (x *process) tail() string {
-	text, _ := os.ReadFile(x.out)
+// outputTail returns the end of what it said.
+func (x *process) outputTail() string {
+	text, _ := os.ReadFile(x.outputPath)
 	return strings.TrimSpace(string(text[max(0, len(text)-1000):]))
 }
 
 // stop ends them all, the fronts first, so that nobody loses what it is waiting for.
-func (p *processes) stop() {
+func (p *processSet) stop() {
 	for _, role := range []string{roleLoad, roleFronts, roleAgents, roleOrigins} {
 		var wait sync.WaitGroup
 		for _, x := range p.all {
@@ -92,14 +92,14 @@ func (p *processes) stop() {
 
 func (x *process) stop() {
 	_ = x.cmd.Process.Signal(syscall.SIGTERM) // it may have ended
-	t := time.NewTimer(stopTime)
+	t := time.NewTimer(stopTimeout)
 	defer t.Stop()
 	select {
-	case <-x.ended:
+	case <-x.exited:
 	case <-t.C:
 	}
 	_ = syscall.Kill(-x.cmd.Process.Pid, syscall.SIGKILL) // what is left of its group
-	<-x.ended
+	<-x.exited
 }
 
 const (
@@ -110,12 +110,12 @@ const (
 )
 
 // cpuTimes returns the CPU seconds of each role, from /proc.
-func (p *processes) cpuTimes() map[string]float64 {
+func (p *processSet) cpuTimes() map[string]float64 {
 	role, used := map[int]string{}, map[string]float64{}
 	for _, x := range p.all {
 		role[x.cmd.Process.Pid] = x.role
 		select {
-		case <-x.ended:
+		case <-x.exited:
 			used[x.role] += (x.cmd.ProcessState.UserTime() + x.cmd.ProcessState.SystemTime()).Seconds()
 		default:
 		}

@@ -26,17 +26,17 @@ type report struct {
 
 func newReport(opt options, args []string, commit string) *report {
 	return &report{
-		opt: opt, Machine: machine(), Command: strings.Join(append([]string{"go run -C contrib/testbed ."}, args...), " "),
-		Commit: commit, Versions: versions(opt.wanted()),
+		opt: opt, Machine: describeMachine(), Command: strings.Join(append([]string{"go run -C contrib/testbed ."}, args...), " "),
+		Commit: commit, Versions: rivalVersions(opt.activePolicies()),
 	}
 }
 
-// machine says what this one is.
-func machine() string {
+// describeMachine says what this one is.
+func describeMachine() string {
 	model := "unknown processor"
 	if text, err := os.ReadFile("/proc/cpuinfo"); err == nil {
 		for line := range strings.Lines(string(text)) {
-			if key, value, some := strings.Cut(line, ":"); some && strings.TrimSpace(key) == "model name" {
+			if key, value, ok := strings.Cut(line, ":"); ok && strings.TrimSpace(key) == "model name" {
 				model = strings.TrimSpace(value)
 			}
 		}
@@ -45,8 +45,8 @@ func machine() string {
 	return fmt.Sprintf("%d × %s, Linux %s", runtime.NumCPU(), model, strings.TrimSpace(string(release)))
 }
 
-// versions returns what the rivals say of themselves.
-func versions(all []policy) (list []string) {
+// rivalVersions returns what the rivals say of themselves.
+func rivalVersions(all []policy) (list []string) {
 	known := map[string]bool{}
 	for _, p := range all {
 		if p.program != "" && !known[p.program] {
@@ -63,24 +63,24 @@ func (r *report) write(w io.Writer) {
 	about := append([]string{"Machine: " + r.Machine, "backhand: " + r.Commit}, r.Versions...)
 	fmt.Fprintf(w, "%s.\n\n    %s\n", strings.Join(about, ". "), r.Command)
 	for _, s := range r.opt.scenarios {
-		r.table(w, s)
+		r.writeTable(w, s)
 	}
-	writeLoss(w, r.Loss)
+	writeLossTable(w, r.Loss)
 	if len(r.Targets) == 0 {
 		return
 	}
 	fmt.Fprintf(w, "\n| target | want | got | |\n|---|---|---|---|\n")
 	for _, t := range r.Targets {
-		fmt.Fprintf(w, "| %s | %s | %s | %s |\n", t.What, t.Want, t.Got, t.verdict())
+		fmt.Fprintf(w, "| %s | %s | %s | %s |\n", t.Description, t.Want, t.Got, t.verdict())
 	}
 }
 
-// table writes the figures of a scenario: medians of the repetitions [min-max], or nothing if there are none.
-func (r *report) table(w io.Writer, s scenario) {
+// writeTable writes the figures of a scenario: medians of the repetitions [min-max], or nothing if there are none.
+func (r *report) writeTable(w io.Writer, s scenario) {
 	var lines []string
 	for _, g := range s.groups(r.opt) {
 		for _, p := range r.opt.policies {
-			if line := r.line(g, p); line != "" {
+			if line := r.tableRow(g, p); line != "" {
 				lines = append(lines, line)
 			}
 		}
@@ -98,18 +98,18 @@ func (r *report) table(w io.Writer, s scenario) {
 		extra = " p50 - the works' |"
 	}
 	fmt.Fprintf(w, "\n**%s: %s**\n\n| | policy | mean | p50 | p99 | p99.9 | mean / ideal | p99 / ideal | failed | refusals | CPU |%s\n",
-		s.key, s.about, extra)
+		s.key, s.description, extra)
 	fmt.Fprintf(w, "|%s\n", strings.Repeat("---|", 11+strings.Count(extra, "|")))
 	fmt.Fprintln(w, strings.Join(lines, "\n"))
 }
 
-// line is that of a policy in a group, or "". If all its measurements are void it shows the last one, and says so.
-func (r *report) line(g group, p policy) string {
-	at := place{g.Scenario, g.Fronts, g.Gossip.Seconds(), p.key}
+// tableRow is that of a policy in a group, or "". If all its measurements are void it shows the last one, and says so.
+func (r *report) tableRow(g group, p policy) string {
+	at := seriesKey{g.Scenario, g.Fronts, g.Gossip.Seconds(), p.key}
 	all, void := r.Samples, 0
 	var last sample
 	for _, s := range all {
-		if s.place() != at {
+		if s.seriesKey() != at {
 			continue
 		}
 		last = s
@@ -121,7 +121,7 @@ func (r *report) line(g group, p policy) string {
 		return ""
 	}
 	note := ""
-	if n := all.figures(at, meanOf).N; void > 0 && n > 0 {
+	if n := all.metricSpread(at, meanOf).N; void > 0 && n > 0 {
 		note = fmt.Sprintf(", %d of %d void", void, void+n)
 	} else if void > 0 {
 		last.Void = false
@@ -129,33 +129,35 @@ func (r *report) line(g group, p policy) string {
 	}
 	ideal := at
 	ideal.Policy = keyIdeal
-	show := func(verb string, figure func(sample) float64) string { return all.figures(at, figure).text(verb) }
+	show := func(verb string, metric func(sample) float64) string {
+		return all.metricSpread(at, metric).format(verb)
+	}
 	cells := []string{
 		g.title(), p.key, show("%.1f", meanOf), show("%.1f", func(s sample) float64 { return s.P50 }), show("%.0f", p99Of),
-		show("%.0f", func(s sample) float64 { return s.P999 }), r.Samples.ratio(at, ideal, meanOf).text("%.3f"),
-		r.Samples.ratio(at, ideal, p99Of).text("%.3f"), show("%.2f %%", failed),
+		show("%.0f", func(s sample) float64 { return s.P999 }), r.Samples.ratio(at, ideal, meanOf).format("%.3f"),
+		r.Samples.ratio(at, ideal, p99Of).format("%.3f"), show("%.2f %%", failedPercent),
 		show("%.3f", func(s sample) float64 { return s.Refusals }), show("%.0f %%", func(s sample) float64 { return 100 * s.CPU }) + note,
 	}
 	switch g.Scenario {
 	case keyMain, keyGossip:
-		cells = append(cells, r.Simulated.figures(at, meanOf).text("%.1f"), r.Simulated.figures(at, p99Of).text("%.0f"))
+		cells = append(cells, r.Simulated.metricSpread(at, meanOf).format("%.1f"), r.Simulated.metricSpread(at, p99Of).format("%.0f"))
 	case keySlow:
-		cells = append(cells, show("%.2f", afterByBefore))
+		cells = append(cells, show("%.2f", slowdownP99Ratio))
 	case keyLight:
 		cells = append(cells, show("%.2f", func(s sample) float64 { return s.P50 - s.WorkP50 }))
 	}
 	return "| " + strings.Join(cells, " | ") + " |"
 }
 
-func afterByBefore(s sample) float64 {
-	if s.Before == 0 {
+func slowdownP99Ratio(s sample) float64 {
+	if s.P99Before == 0 {
 		return 0
 	}
-	return s.After / s.Before
+	return s.P99After / s.P99Before
 }
 
-// save writes all to a file.
-func (r *report) save(path string) error {
+// saveJSON writes all to a file.
+func (r *report) saveJSON(path string) error {
 	if path == "" {
 		return nil
 	}

@@ -51,15 +51,15 @@ func TestParseFlags(t *testing.T) {
 func TestPlan(t *testing.T) {
 	o := flags(t, "-policies", "ideal,auto,seed,nginx", "-reps", "2", "-secs", "60")
 	var got []string
-	for _, turn := range plan(o) {
+	for _, turn := range planMeasurements(o) {
 		got = append(got, turn.name())
 		if turn.trace.Seed != uint64(1+turn.Rep) || turn.trace.Fronts != turn.Fronts {
 			t.Errorf("%s has the seed %d and %d fronts", turn.name(), turn.trace.Seed, turn.trace.Fronts)
 		}
-		if err := turn.trace.Check(); err != nil {
+		if err := turn.trace.Validate(); err != nil {
 			t.Errorf("%s: %v", turn.name(), err)
 		}
-		if falls := len(turn.trace.Falls); turn.Scenario == keySlow && falls != 2 {
+		if falls := len(turn.trace.Slowdowns); turn.Scenario == keySlow && falls != 2 {
 			t.Errorf("%s has %d falls, want 2 in 60 s", turn.name(), falls)
 		}
 	}
@@ -68,10 +68,10 @@ func TestPlan(t *testing.T) {
 	if s := strings.Join(got, " "); !strings.HasPrefix(s, first) || !strings.HasSuffix(s, last) || len(got) != 2*(4*4+3*2+2+3+2) {
 		t.Errorf("%d measurements: %s", len(got), s)
 	}
-	if s := strings.Join(programs(o), " "); s != "ip nginx" {
+	if s := strings.Join(requiredPrograms(o), " "); s != "ip nginx" {
 		t.Errorf("needs %s", s)
 	}
-	if n := mostFronts(plan(o)); n != 24 {
+	if n := maxFronts(planMeasurements(o)); n != 24 {
 		t.Errorf("%d fronts", n)
 	}
 }
@@ -80,11 +80,11 @@ func TestPlan(t *testing.T) {
 func made(scenario, policy string, fronts, rep int, mean float64) sample {
 	return sample{
 		Scenario: scenario, Policy: policy, Fronts: fronts, Gossip: 1, Rep: rep, Requests: 1000, Mean: mean, P99: 10 * mean, CPU: .3,
-		Before: 400, After: 500, P50: 29, WorkP50: 28,
+		P99Before: 400, P99After: 500, P50: 29, WorkP50: 28,
 	}
 }
 
-func TestFiguresOfVoidSamplesDoNotCount(t *testing.T) {
+func TestVoidSamplesAreIgnored(t *testing.T) {
 	void := made(keyMain, keyAuto, 4, 1, 900)
 	void.Void = true
 	all := samples{
@@ -92,14 +92,14 @@ func TestFiguresOfVoidSamplesDoNotCount(t *testing.T) {
 		made(keyMain, keyIdeal, 4, 1, 50), void,
 		made(keyMain, keyIdeal, 4, 2, 40), made(keyMain, keyAuto, 4, 2, 50), made(keyMain, keyAuto, 24, 2, 1),
 	}
-	auto, ideal := place{keyMain, 4, 1, keyAuto}, place{keyMain, 4, 1, keyIdeal}
-	if got := all.figures(auto, meanOf); got != (spread{55, 50, 60, 2}) {
+	auto, ideal := seriesKey{keyMain, 4, 1, keyAuto}, seriesKey{keyMain, 4, 1, keyIdeal}
+	if got := all.metricSpread(auto, meanOf); got != (spread{55, 50, 60, 2}) {
 		t.Errorf("figures %+v", got)
 	}
-	if got := all.ratio(auto, ideal, meanOf).text("%.3f"); got != "1.225 [1.200-1.250]" {
+	if got := all.ratio(auto, ideal, meanOf).format("%.3f"); got != "1.225 [1.200-1.250]" {
 		t.Errorf("ratio %s", got)
 	}
-	if got := all.figures(place{}, meanOf).text("%.3f"); got != "-" {
+	if got := all.metricSpread(seriesKey{}, meanOf).format("%.3f"); got != "-" {
 		t.Errorf("of none: %s", got)
 	}
 }
@@ -111,11 +111,11 @@ func TestReport(t *testing.T) {
 	void := made(keyMain, "nginx", 4, 0, 100)
 	void.Void, void.CPU = true, .7
 	r := &report{opt: o, Commit: "abc", Samples: samples{
-		made(keyMain, keyIdeal, 4, 0, 50), made(keyMain, keyAuto, 4, 0, 54), made(keyMain, keyLeast, 4, 0, 60), void,
-		made(keyMain, keyIdeal, 24, 0, 50), made(keyMain, keyAuto, 24, 0, 62), made(keyMain, keyLeast, 24, 0, 120), failing,
+		made(keyMain, keyIdeal, 4, 0, 50), made(keyMain, keyAuto, 4, 0, 54), made(keyMain, keyLeastConn, 4, 0, 60), void,
+		made(keyMain, keyIdeal, 24, 0, 50), made(keyMain, keyAuto, 24, 0, 62), made(keyMain, keyLeastConn, 24, 0, 120), failing,
 		made(keySlow, keyAuto, 4, 0, 60), made(keyLight, keyAuto, 4, 0, 51),
 	}, Simulated: samples{made(keyMain, keyAuto, 4, 0, 55)}}
-	r.Targets = judge(o, r.Samples)
+	r.Targets = balancingTargets(o, r.Samples)
 	var out strings.Builder
 	r.write(&out)
 	for _, want := range []string{
@@ -141,20 +141,20 @@ func TestReport(t *testing.T) {
 }
 
 func TestSample(t *testing.T) {
-	b := &bed{opt: flags(t)}
+	b := &testbed{opt: flags(t)}
 	record := func(at time.Duration, took time.Duration, status, member int) load.Record {
-		return load.Record{Request: trace.Request{At: at, Work: took / 2}, Took: took, Status: status, Member: member}
+		return load.Record{Request: trace.Request{At: at, Work: took / 2}, Latency: took, Status: status, Member: member}
 	}
-	turn := turn{group: group{Scenario: keySlow, Fronts: 4, Gossip: time.Second}, policy: policy{key: keyAuto}, Rep: 2}
-	turn.trace = trace.Spec{Members: 2, Falls: []time.Duration{30 * time.Second}, FallsFor: 10 * time.Second}
-	r := load.Result{CPU: .5, Refusals: 2, Late: time.Millisecond, Records: []load.Record{
+	turn := measurement{group: group{Scenario: keySlow, Fronts: 4, Gossip: time.Second}, policy: policy{key: keyAuto}, Rep: 2}
+	turn.trace = trace.Spec{Members: 2, Slowdowns: []time.Duration{30 * time.Second}, SlowdownDuration: 10 * time.Second}
+	r := load.Result{CPU: .5, Refusals: 2, SendDelayP99: time.Millisecond, Records: []load.Record{
 		record(19*time.Second, 10*time.Millisecond, 200, 0),
 		record(20*time.Second, 20*time.Millisecond, 200, 0),
 		record(30*time.Second, 60*time.Millisecond, 200, 1),
 		record(31*time.Second, 500*time.Millisecond, 502, -1),
 	}}
-	s := b.sample(turn, r, nil)
-	if s.Mean != 30 || s.Failed != .25 || s.Refusals != .5 || s.Before != 20 || s.After != 60 || s.Rep != 2 || s.Void ||
+	s := b.newSample(turn, r, nil)
+	if s.Mean != 30 || s.Failed != .25 || s.Refusals != .5 || s.P99Before != 20 || s.P99After != 60 || s.Rep != 2 || s.Void ||
 		s.WorkMean != 73.75 || s.Shares[0] != .5 || s.Shares[1] != .25 || s.P99 != 60 {
 		t.Errorf("%+v", s)
 	}
@@ -163,8 +163,8 @@ func TestSample(t *testing.T) {
 		cpu  float64
 		late time.Duration
 	}{{"too much CPU time", .61, 0}, {"sent late", .1, 4 * time.Millisecond}} {
-		r.CPU, r.Late = row.cpu, row.late
-		if !b.sample(turn, r, nil).Void {
+		r.CPU, r.SendDelayP99 = row.cpu, row.late
+		if !b.newSample(turn, r, nil).Void {
 			t.Errorf("%s, and it counts", row.name)
 		}
 	}

@@ -15,28 +15,28 @@ import (
 	"backhand/contrib/testbed/trace"
 )
 
-// simulated returns what the simulator makes of the traces that were measured: its omniscient balancer where the ideal
+// runSimulator returns what the simulator makes of the traces that were measured: its omniscient balancer where the ideal
 // front stood, and the same chains and rivals. The requests are those of the trace, and so are the times at which members
 // become slower; which members these are is drawn anew, so that each trace is played a few times.
-func (b *bed) simulated(ctx context.Context, turns []turn) (samples, error) {
+func (b *testbed) runSimulator(ctx context.Context, measurements []measurement) (samples, error) {
 	var all samples
-	for _, group := range together(turns) {
+	for _, group := range groupByTrace(measurements) {
 		g := group[0]
 		if g.Scenario != keyMain && g.Scenario != keyGossip {
 			continue
 		}
-		fmt.Fprintf(b.say, "simulating %s, %s, repetition %d\n", g.Scenario, g.title(), g.Rep+1)
+		fmt.Fprintf(b.progress, "simulating %s, %s, repetition %d\n", g.Scenario, g.title(), g.Rep+1)
 		file, err := b.writeScenario(group)
 		if err != nil {
 			return all, err
 		}
 		cmd := exec.CommandContext(ctx, b.binary, "simulate", "--json", file)
-		cmd.Stderr = b.say
+		cmd.Stderr = b.progress
 		out, err := cmd.Output()
 		if err != nil {
 			return all, fmt.Errorf("backhand simulate %s: %w", file, err)
 		}
-		rows, err := readSimulation(out)
+		rows, err := parseSimulation(out)
 		if err != nil {
 			return all, err
 		}
@@ -50,9 +50,9 @@ func (b *bed) simulated(ctx context.Context, turns []turn) (samples, error) {
 	return all, nil
 }
 
-// together returns the measurements of each trace.
-func together(turns []turn) (groups [][]turn) {
-	for i, t := range turns {
+// groupByTrace returns the measurements of each trace.
+func groupByTrace(measurements []measurement) (groups [][]measurement) {
+	for i, t := range measurements {
 		last := len(groups) - 1
 		if i == 0 || t.Rep != groups[last][0].Rep || t.Scenario != groups[last][0].Scenario || t.title() != groups[last][0].title() {
 			groups = append(groups, nil)
@@ -75,7 +75,7 @@ type simulatedRow struct {
 	Errors   float64 `json:"errors"`
 }
 
-func readSimulation(text []byte) ([]simulatedRow, error) {
+func parseSimulation(text []byte) ([]simulatedRow, error) {
 	var report struct{ Rows []simulatedRow }
 	if err := json.Unmarshal(text, &report); err != nil {
 		return nil, fmt.Errorf("what backhand simulate said: %w", err)
@@ -83,9 +83,9 @@ func readSimulation(text []byte) ([]simulatedRow, error) {
 	return report.Rows, nil
 }
 
-// toSimulate is what the scenario is filled in with.
-type toSimulate struct {
-	turn
+// scenarioData is what the scenario is filled in with.
+type scenarioData struct {
+	measurement
 	Warm, Measured time.Duration
 	Trace          trace.Spec
 	Workers        int
@@ -93,9 +93,9 @@ type toSimulate struct {
 	Policies       []policy
 }
 
-func (b *bed) writeScenario(group []turn) (string, error) {
+func (b *testbed) writeScenario(group []measurement) (string, error) {
 	g := group[0]
-	drawn, err := g.trace.Draw()
+	drawn, err := g.trace.Generate()
 	if err != nil {
 		return "", err
 	}
@@ -103,22 +103,22 @@ func (b *bed) writeScenario(group []turn) (string, error) {
 	for _, q := range drawn.Requests {
 		fmt.Fprintf(&requests, "%.6f %.6f\n", q.At.Seconds(), ms(q.Work))
 	}
-	v := toSimulate{turn: g, Warm: b.opt.warm, Measured: b.opt.secs, Trace: g.trace, Workers: apacheWorkers, Spans: g.trace.Visits()}
+	v := scenarioData{measurement: g, Warm: b.opt.warmup, Measured: b.opt.duration, Trace: g.trace, Workers: apacheWorkers, Spans: g.trace.AntagonistSpans()}
 	for _, t := range group {
 		v.Policies = append(v.Policies, t.policy)
 	}
-	dir, err := b.folder("simulated-" + strings.ReplaceAll(g.name(), "/", "-"))
+	dir, err := b.makeDir("simulated-" + strings.ReplaceAll(g.name(), "/", "-"))
 	if err != nil {
 		return "", err
 	}
 	if err := os.WriteFile(filepath.Join(dir, "requests"), requests.Bytes(), 0o644); err != nil {
 		return "", err
 	}
-	return fill("scenario.toml", dir, v)
+	return renderConfig("scenario.toml", dir, v)
 }
 
-// fill writes a file of conf/ to a folder, and returns its path.
-func fill(name, dir string, v any) (string, error) {
+// renderConfig writes a file of conf/ to a folder, and returns its path.
+func renderConfig(name, dir string, v any) (string, error) {
 	t, err := template.ParseFS(confFiles, "conf/"+name)
 	if err != nil {
 		return "", err

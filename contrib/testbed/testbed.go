@@ -14,61 +14,61 @@ import (
 	"backhand/contrib/testbed/load"
 )
 
-// bed is what the measurements of a run have in common.
-type bed struct {
-	opt    options
-	say    io.Writer // progress
-	self   string    // this program
-	dir    string    // all that is written
-	binary string
-	commit string
-	net    *network
+// testbed is what the measurements of a run have in common.
+type testbed struct {
+	opt        options
+	progress   io.Writer // progress
+	executable string    // this program
+	dir        string    // all that is written
+	binary     string
+	commit     string
+	net        *network
 }
 
-func newBed(ctx context.Context, opt options, turns []turn, say io.Writer) (b *bed, err error) {
-	b = &bed{opt: opt, say: say}
-	if b.self, err = os.Executable(); err != nil {
+func newTestbed(ctx context.Context, opt options, measurements []measurement, progress io.Writer) (b *testbed, err error) {
+	b = &testbed{opt: opt, progress: progress}
+	if b.executable, err = os.Executable(); err != nil {
 		return nil, err
 	}
 	if b.dir, err = os.MkdirTemp("", "backhand-testbed-"); err != nil {
 		return nil, err
 	}
-	if err := b.prepare(ctx, turns); err != nil {
+	if err := b.prepare(ctx, measurements); err != nil {
 		return nil, errors.Join(err, b.close())
 	}
 	return b, nil
 }
 
-func (b *bed) prepare(ctx context.Context, turns []turn) (err error) {
+func (b *testbed) prepare(ctx context.Context, measurements []measurement) (err error) {
 	if err := os.Chmod(b.dir, 0o755); err != nil { // for servers that drop root
 		return err
 	}
-	if b.binary, b.commit, err = program(ctx, b.opt.binary, b.dir, b.say); err != nil {
+	if b.binary, b.commit, err = ensureBinary(ctx, b.opt.binary, b.dir, b.progress); err != nil {
 		return err
 	}
-	if len(turns) > 0 {
-		b.net, err = newNetwork(b.opt.members, mostFronts(turns))
+	if len(measurements) > 0 {
+		b.net, err = newNetwork(b.opt.members, maxFronts(measurements))
 	}
 	return err
 }
 
-func (b *bed) close() error {
+func (b *testbed) close() error {
 	var err error
 	if b.net != nil {
 		err = b.net.close()
 	}
-	if b.opt.keep {
-		fmt.Fprintln(b.say, "kept:", b.dir)
+	if b.opt.keepFiles {
+		fmt.Fprintln(b.progress, "kept:", b.dir)
 		return err
 	}
 	return errors.Join(err, os.RemoveAll(b.dir))
 }
 
 // measure does one measurement: everything is started for it, and ended after it.
-func (b *bed) measure(ctx context.Context, t turn) (sample, error) {
-	p := &processes{dir: b.dir}
+func (b *testbed) measure(ctx context.Context, t measurement) (sample, error) {
+	p := &processSet{dir: b.dir}
 	defer p.stop()
-	spec := load.Spec{Trace: t.trace, Members: b.origins(), Warm: b.opt.warm, For: b.opt.secs}
+	spec := load.Spec{Trace: t.trace, Members: b.originAddrs(), Warmup: b.opt.warmup, Duration: b.opt.duration}
 	if err := b.startOrigins(p, t); err != nil {
 		return sample{}, err
 	}
@@ -80,10 +80,10 @@ func (b *bed) measure(ctx context.Context, t turn) (sample, error) {
 	var err error
 	switch t.policy.kind {
 	case kindIdeal:
-		spec.Ideal = address(frontHost(0)) + controlPort
+		spec.IdealControl = address(frontHost(0)) + controlPort
 		spec.Fronts, err = b.startIdeal(p, t)
 	case kindAgent:
-		spec.Agents = b.opt.members
+		spec.ExpectedMembers = b.opt.members
 		spec.Fronts, err = b.startFronts(p, t)
 	case kindRival:
 		spec.Fronts, err = b.startRivals(p, t)
@@ -92,19 +92,19 @@ func (b *bed) measure(ctx context.Context, t turn) (sample, error) {
 		return sample{}, err
 	}
 	var result load.Result
-	if err := b.ask(ctx, p, loadCommand, spec, &result); err != nil {
+	if err := b.runOnClient(ctx, p, loadCommand, spec, &result); err != nil {
 		return sample{}, fmt.Errorf("%s: %w", t.name(), err)
 	}
-	return b.sample(t, result, p.cpuTimes()), nil
+	return b.newSample(t, result, p.cpuTimes()), nil
 }
 
-// ask runs a command of this program at the client's host, and reads its result.
-func (b *bed) ask(ctx context.Context, p *processes, command string, spec, result any) error {
+// runOnClient runs a command of this program at the client's host, and reads its result.
+func (b *testbed) runOnClient(ctx context.Context, p *processSet, command string, spec, result any) error {
 	text, err := json.Marshal(spec)
 	if err != nil {
 		return err
 	}
-	cmd := b.net.command(clientHost, b.self, command, string(text))
+	cmd := b.net.command(clientHost, b.executable, command, string(text))
 	out, err := os.Create(filepath.Join(b.dir, "result"))
 	if err != nil {
 		return err
@@ -115,11 +115,11 @@ func (b *bed) ask(ctx context.Context, p *processes, command string, spec, resul
 	if err != nil {
 		return err
 	}
-	if err := b.await(ctx, p, x); err != nil {
+	if err := b.waitForExit(ctx, p, x); err != nil {
 		return err
 	}
 	if !x.cmd.ProcessState.Success() {
-		return fmt.Errorf("%s", x.tail())
+		return fmt.Errorf("%s", x.outputTail())
 	}
 	if _, err := out.Seek(0, io.SeekStart); err != nil {
 		return err
@@ -127,19 +127,19 @@ func (b *bed) ask(ctx context.Context, p *processes, command string, spec, resul
 	return gob.NewDecoder(out).Decode(result)
 }
 
-// await waits until the command has ended, or something else has.
-func (b *bed) await(ctx context.Context, p *processes, x *process) error {
+// waitForExit waits until the command has ended, or something else has.
+func (b *testbed) waitForExit(ctx context.Context, p *processSet, x *process) error {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {
 		select {
-		case <-x.ended:
+		case <-x.exited:
 			return nil
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-tick.C:
 		}
-		if err := p.fallen(x); err != nil {
+		if err := p.checkRunning(x); err != nil {
 			return err
 		}
 	}

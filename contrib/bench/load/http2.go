@@ -15,7 +15,7 @@ const (
 
 	ack, endStream, endHeaders = 1, 1, 4
 
-	window = 1 << 30
+	windowSize = 1 << 30
 )
 
 func appendFrame(b []byte, kind, flags byte, id uint32, payload []byte) []byte {
@@ -23,40 +23,40 @@ func appendFrame(b []byte, kind, flags byte, id uint32, payload []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(append(b, flags), id), payload...)
 }
 
-// heads returns that of a connection's first request, and that of the others, in which all but the path is from HPACK's table. No text
+// headerBlocks returns that of a connection's first request, and that of the others, in which all but the path is from HPACK's table. No text
 // has more than 126 bytes.
-func (s Spec) heads() (first, later []byte) {
+func (s Spec) headerBlocks() (first, later []byte) {
 	text := func(s string) string { return string(rune(len(s))) + s }
 	line := "\x82\x87\x04" + text(s.Path)
-	fields := s.fields()
-	first, later = []byte(line+"\x41"+text(host)), append([]byte(line), 0x80|byte(62+len(fields)))
-	for i, f := range fields {
-		first, later = append(first, "\x40"+text(f[0])+text(f[1])...), append(later, 0x80|byte(61+len(fields)-i))
+	headers := s.requestHeaders()
+	first, later = []byte(line+"\x41"+text(host)), append([]byte(line), 0x80|byte(62+len(headers)))
+	for i, f := range headers {
+		first, later = append(first, "\x40"+text(f[0])+text(f[1])...), append(later, 0x80|byte(61+len(headers)-i))
 	}
 	return first, later
 }
 
 // stream is a request under way.
 type stream struct {
-	asked  time.Time
+	sentAt time.Time
 	is200  bool
 	length int64
 }
 
-var errRefused = errors.New("a stream was reset, or the connection ended")
+var errStreamReset = errors.New("a stream was reset, or the connection ended")
 
-func (l *tlsLoad) http2(c net.Conn, asked time.Time) error {
+func (l *tlsLoad) runHTTP2(c net.Conn, sentAt time.Time) error {
 	out := []byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
-	out = appendFrame(out, settingsFrame, 0, 0, binary.BigEndian.AppendUint32([]byte{0, 4}, window))
-	head, later := l.spec.heads()
+	out = appendFrame(out, settingsFrame, 0, 0, binary.BigEndian.AppendUint32([]byte{0, 4}, windowSize))
+	head, later := l.spec.headerBlocks()
 	in, streams := bufio.NewReaderSize(c, 17<<10), map[uint32]*stream{}
-	for next, owed := uint32(1), window; ; {
+	for next, windowCredit := uint32(1), windowSize; ; {
 		for ; len(streams) < l.spec.Streams; next += 2 {
 			out, head = appendFrame(out, headersFrame, endStream|endHeaders, next, head), later
-			streams[next] = &stream{asked: asked}
+			streams[next] = &stream{sentAt: sentAt}
 		}
-		if owed > window/2 {
-			out, owed = appendFrame(out, windowFrame, 0, 0, binary.BigEndian.AppendUint32(nil, uint32(owed))), 0
+		if windowCredit > windowSize/2 {
+			out, windowCredit = appendFrame(out, windowFrame, 0, 0, binary.BigEndian.AppendUint32(nil, uint32(windowCredit))), 0
 		}
 		if len(out) > 0 && in.Buffered() == 0 {
 			if _, err := c.Write(out); err != nil {
@@ -72,21 +72,21 @@ func (l *tlsLoad) http2(c net.Conn, asked time.Time) error {
 		s := streams[id]
 		switch {
 		case kind == resetFrame, kind == goAwayFrame:
-			return errRefused
+			return errStreamReset
 		case kind == settingsFrame && flags&ack == 0:
 			out = appendFrame(out, settingsFrame, ack, 0, nil)
 		case kind == headersFrame && s != nil:
 			s.is200 = len(payload) > 0 && payload[0] == 0x88
 		case kind == dataFrame && s != nil:
-			s.length, owed = s.length+int64(len(payload)), owed+len(payload)
+			s.length, windowCredit = s.length+int64(len(payload)), windowCredit+len(payload)
 		}
 		if s != nil && flags&endStream != 0 {
-			if l.answered(s.asked, s.is200, s.length); l.spec.once() {
+			if l.recordResponse(s.sentAt, s.is200, s.length); l.spec.oneRequestPerConn() {
 				_, err := c.Write(out)
 				return err
 			}
 			delete(streams, id)
-			asked = time.Now()
+			sentAt = time.Now()
 		}
 	}
 }

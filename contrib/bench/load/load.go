@@ -20,15 +20,15 @@ import (
 
 // Spec says what load to make.
 type Spec struct {
-	Addr   netip.AddrPort // IPv4
-	Path   string
-	Length int64         // bytes that the body of every answer must have
-	Conns  int           // connections, 1 to 50,000
-	For    time.Duration // how long; at most 10 minutes
-	Close  bool          // a new connection for each request
-	Post   int           // bytes of the body to send; 0: GET
-	Rate   float64       // requests a second, open loop; 0: closed loop
-	Idle   bool          // one request on each connection, opened 16 every 5 ms, then silence
+	Addr      netip.AddrPort // IPv4
+	Path      string
+	Length    int64         // bytes that the body of every answer must have
+	Conns     int           // connections, 1 to 50,000
+	Duration  time.Duration // how long; at most 10 minutes
+	Close     bool          // a new connection for each request
+	PostBytes int           // bytes of the body to send; 0: GET
+	Rate      float64       // requests a second, open loop; 0: closed loop
+	Idle      bool          // one request on each connection, opened 16 every 5 ms, then silence
 
 	TLS     bool
 	Streams int  // at once on a connection, in HTTP/2; 0: HTTP/1.1. Only with TLS
@@ -46,41 +46,41 @@ type Result struct {
 	P999     float64 `json:"p999"`
 	Max      float64 `json:"max"`
 
-	Errors int `json:"errors"` // connections refused, reset, or closed before the answer ended
-	Status int `json:"status"` // answers with a status other than 200
-	Length int `json:"length"` // answers without a Content-Length, with another than Spec.Length, or longer than it says
-	Unsent int `json:"unsent"` // open loop: requests that were due and never sent
-	Open   int `json:"open"`   // connections that are open at the end
+	Errors    int `json:"errors"` // connections refused, reset, or closed before the answer ended
+	BadStatus int `json:"status"` // answers with a status other than 200
+	BadLength int `json:"length"` // answers without a Content-Length, with another than Spec.Length, or longer than it says
+	Unsent    int `json:"unsent"` // open loop: requests that were due and never sent
+	Open      int `json:"open"`   // connections that are open at the end
 }
 
 // Bad returns how many answers were not what they should be.
-func (r Result) Bad() int { return r.Errors + r.Status + r.Length }
+func (r Result) Bad() int { return r.Errors + r.BadStatus + r.BadLength }
 
-// Complaint says what was bad, in words; "" if nothing was.
-func (r Result) Complaint() string {
-	var said []string
+// FailureSummary says what was bad, in words; "" if nothing was.
+func (r Result) FailureSummary() string {
+	var parts []string
 	for _, c := range []struct {
-		n    int
-		what string
-	}{{r.Errors, "broken connections"}, {r.Status, "other statuses than 200"}, {r.Length, "wrong lengths"}} {
+		n     int
+		label string
+	}{{r.Errors, "broken connections"}, {r.BadStatus, "other statuses than 200"}, {r.BadLength, "wrong lengths"}} {
 		if c.n > 0 {
-			said = append(said, fmt.Sprintf("%d %s", c.n, c.what))
+			parts = append(parts, fmt.Sprintf("%d %s", c.n, c.label))
 		}
 	}
-	return strings.Join(said, ", ")
+	return strings.Join(parts, ", ")
 }
 
-func (s Spec) check() error {
+func (s Spec) validate() error {
 	switch {
 	case !s.Addr.Addr().Is4():
 		return fmt.Errorf("address %v: want an IPv4 address and a port", s.Addr)
 	case s.Conns < 1 || s.Conns > 50_000:
 		return fmt.Errorf("%d connections: want 1 to 50000", s.Conns)
-	case s.For <= 0 || s.For > 10*time.Minute:
-		return fmt.Errorf("%v of load: want more than 0 and at most 10m", s.For)
-	case s.Rate < 0 || s.Rate*s.For.Seconds() > 1<<20:
+	case s.Duration <= 0 || s.Duration > 10*time.Minute:
+		return fmt.Errorf("%v of load: want more than 0 and at most 10m", s.Duration)
+	case s.Rate < 0 || s.Rate*s.Duration.Seconds() > 1<<20:
 		return errors.New("more than a million requests by the clock")
-	case s.TLS && (s.Rate > 0 || s.Post > 0):
+	case s.TLS && (s.Rate > 0 || s.PostBytes > 0):
 		return errors.New("over TLS there is neither a rate nor POST")
 	case s.Rate > 0 && s.Idle:
 		return errors.New("a rate and idle connections exclude each other")
@@ -90,24 +90,24 @@ func (s Spec) check() error {
 
 // request returns the request as bytes: what a browser sends, more or less.
 func (s Spec) request() []byte {
-	method, fields := "GET", ""
-	if s.Post > 0 {
+	method, headers := "GET", ""
+	if s.PostBytes > 0 {
 		method = "POST"
-		fields = fmt.Sprintf("Content-Type: application/octet-stream\r\nContent-Length: %d\r\n", s.Post)
+		headers = fmt.Sprintf("Content-Type: application/octet-stream\r\nContent-Length: %d\r\n", s.PostBytes)
 	}
 	if s.Close {
-		fields += "Connection: close\r\n"
+		headers += "Connection: close\r\n"
 	}
 	return fmt.Appendf(nil, "%s %s HTTP/1.1\r\nHost: www.example.com\r\nUser-Agent: Mozilla/5.0 (X11; Linux x86_64) bench/1\r\n"+
 		"Accept: text/html,application/xhtml+xml,*/*;q=0.8\r\nAccept-Language: en-US,en;q=0.5\r\n"+
 		"Cookie: visitor=0123456789abcdef0123456789abcdef; theme=dark\r\n%s\r\n%s",
-		method, s.Path, fields, strings.Repeat("x", s.Post))
+		method, s.Path, headers, strings.Repeat("x", s.PostBytes))
 }
 
 // Run makes the load and returns when its time is over. It takes a thread for itself, and works best in a process of
 // its own that collects no garbage (GOGC=off).
 func Run(s Spec) (Result, error) {
-	if err := s.check(); err != nil {
+	if err := s.validate(); err != nil {
 		return Result{}, err
 	}
 	if s.TLS {
@@ -121,29 +121,29 @@ func Run(s Spec) (Result, error) {
 	if err := g.run(); err != nil {
 		return Result{}, err
 	}
-	return g.sum(), nil
+	return g.finalResult(), nil
 }
 
-// sum turns what was counted into the result.
-func (g *generator) sum() Result {
+// finalResult turns what was counted into the result.
+func (g *generator) finalResult() Result {
 	r := g.result
 	r.Secs = float64(g.now()) / 1e9
 	if g.spec.Rate > 0 {
-		r.Secs = g.spec.For.Seconds() // what was due then and came later counts, too
+		r.Secs = g.spec.Duration.Seconds() // what was due then and came later counts, too
 	}
 	for i := range g.conns {
 		if g.conns[i].state > connecting {
 			r.Open++
 		}
 	}
-	return r.over(r.Secs, g.took)
+	return r.withLatencies(r.Secs, g.latencies)
 }
 
-// over returns the result with what follows from the latencies of all answers in that time.
-func (r Result) over(secs float64, took []uint32) Result {
-	r.Requests, r.Secs, r.Rate = len(took), secs, float64(len(took))/secs
-	slices.Sort(took)
-	r.P50, r.P99, r.P999, r.Max = quantile(took, .5), quantile(took, .99), quantile(took, .999), quantile(took, 1)
+// withLatencies returns the result with what follows from the latencies of all answers in that time.
+func (r Result) withLatencies(secs float64, latencies []uint32) Result {
+	r.Requests, r.Secs, r.Rate = len(latencies), secs, float64(len(latencies))/secs
+	slices.Sort(latencies)
+	r.P50, r.P99, r.P999, r.Max = quantile(latencies, .5), quantile(latencies, .99), quantile(latencies, .999), quantile(latencies, 1)
 	return r
 }
 
@@ -153,5 +153,5 @@ func quantile(sorted []uint32, q float64) float64 {
 		return 0
 	}
 	i := min(len(sorted)-1, int(q*float64(len(sorted))))
-	return float64(sorted[i]) * float64(tick) / float64(time.Microsecond)
+	return float64(sorted[i]) * float64(latencyUnit) / float64(time.Microsecond)
 }

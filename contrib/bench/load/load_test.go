@@ -60,8 +60,8 @@ const moment = 100 * time.Millisecond
 
 func run(t *testing.T, s Spec) Result {
 	t.Helper()
-	if s.For == 0 {
-		s.For = moment
+	if s.Duration == 0 {
+		s.Duration = moment
 	}
 	r, err := Run(s)
 	if err != nil {
@@ -70,7 +70,7 @@ func run(t *testing.T, s Spec) Result {
 	return r
 }
 
-func TestGoodAnswers(t *testing.T) {
+func TestGoodResponses(t *testing.T) {
 	var posted, closing atomic.Int64
 	addr := serve(t, func(r *http.Request, _ int) string {
 		posted.Add(r.ContentLength)
@@ -101,21 +101,21 @@ func TestGoodAnswers(t *testing.T) {
 	})
 	t.Run("post", func(t *testing.T) {
 		s := spec
-		s.Post = 300_000
+		s.PostBytes = 300_000
 		if r := run(t, s); r.Requests == 0 || r.Bad() > 0 || posted.Load() < int64(r.Requests)*300_000 {
 			t.Errorf("%+v, %d bytes came", r, posted.Load())
 		}
 	})
 	t.Run("idle", func(t *testing.T) {
 		small := serve(t, func(*http.Request, int) string { return good(2) })
-		s := Spec{Addr: small, Path: "/", Length: 2, Conns: 20, Idle: true, For: 3 * moment}
+		s := Spec{Addr: small, Path: "/", Length: 2, Conns: 20, Idle: true, Duration: 3 * moment}
 		if r := run(t, s); r.Requests != 20 || r.Open != 20 || r.Bad() > 0 {
 			t.Errorf("%+v", r)
 		}
 	})
 }
 
-func TestBadAnswersAreCounted(t *testing.T) {
+func TestBadResponsesAreCounted(t *testing.T) {
 	none := func(Result) int { return 0 }
 	for _, row := range []struct {
 		name   string
@@ -124,17 +124,17 @@ func TestBadAnswersAreCounted(t *testing.T) {
 		others func(Result) int
 	}{
 		{
-			"another status", "HTTP/1.1 502 Bad Gateway\r\nContent-Length: 2\r\n\r\nno", func(r Result) int { return r.Status },
-			func(r Result) int { return r.Errors + r.Length },
+			"another status", "HTTP/1.1 502 Bad Gateway\r\nContent-Length: 2\r\n\r\nno", func(r Result) int { return r.BadStatus },
+			func(r Result) int { return r.Errors + r.BadLength },
 		},
-		{"too short", good(1), func(r Result) int { return r.Length }, func(r Result) int { return r.Errors + r.Status }},
-		{"longer than it says", good(2) + "x", func(r Result) int { return r.Length }, func(r Result) int { return r.Status }},
+		{"too short", good(1), func(r Result) int { return r.BadLength }, func(r Result) int { return r.Errors + r.BadStatus }},
+		{"longer than it says", good(2) + "x", func(r Result) int { return r.BadLength }, func(r Result) int { return r.BadStatus }},
 		{
 			"chunked", "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n",
-			func(r Result) int { return r.Length }, none,
+			func(r Result) int { return r.BadLength }, none,
 		},
-		{"cut off", "", func(r Result) int { return r.Errors }, func(r Result) int { return r.Length + r.Status }},
-		{"a head without end", "HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", headSize), func(r Result) int { return r.Length }, none},
+		{"cut off", "", func(r Result) int { return r.Errors }, func(r Result) int { return r.BadLength + r.BadStatus }},
+		{"a head without end", "HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", maxHeaderSize), func(r Result) int { return r.BadLength }, none},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			addr := serve(t, func(*http.Request, int) string { return row.answer })
@@ -145,14 +145,14 @@ func TestBadAnswersAreCounted(t *testing.T) {
 			if n := row.others(r); n > 0 {
 				t.Errorf("%d counted as something else: %+v", n, r)
 			}
-			if r.Complaint() == "" {
+			if r.FailureSummary() == "" {
 				t.Error("no complaint")
 			}
 		})
 	}
 }
 
-func TestOneBadAnswerAmongMany(t *testing.T) {
+func TestOneBadResponseAmongMany(t *testing.T) {
 	addr := serve(t, func(_ *http.Request, nth int) string {
 		if nth == 10 {
 			return "HTTP/1.1 500 No\r\nContent-Length: 2\r\n\r\nno"
@@ -164,7 +164,7 @@ func TestOneBadAnswerAmongMany(t *testing.T) {
 	}
 }
 
-func TestNobodyListens(t *testing.T) {
+func TestConnectionRefused(t *testing.T) {
 	ln, err := net.Listen("tcp4", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -178,7 +178,7 @@ func TestNobodyListens(t *testing.T) {
 
 // A server that stands still for a while makes those wait, too, that would have come meanwhile: a latency counts from
 // when a request was due.
-func TestOpenLoopCountsFromWhenARequestWasDue(t *testing.T) {
+func TestOpenLoopLatencyCountsFromScheduledTime(t *testing.T) {
 	const pause = 100 * time.Millisecond
 	addr := serve(t, func(_ *http.Request, nth int) string {
 		if nth == 1 {
@@ -186,7 +186,7 @@ func TestOpenLoopCountsFromWhenARequestWasDue(t *testing.T) {
 		}
 		return good(2)
 	})
-	r := run(t, Spec{Addr: addr, Path: "/", Length: 2, Conns: 1, Rate: 1000, For: 2 * pause})
+	r := run(t, Spec{Addr: addr, Path: "/", Length: 2, Conns: 1, Rate: 1000, Duration: 2 * pause})
 	if r.Bad() > 0 || r.Unsent > 0 {
 		t.Fatalf("%+v", r)
 	}
@@ -198,7 +198,7 @@ func TestOpenLoopCountsFromWhenARequestWasDue(t *testing.T) {
 
 func TestScheduleIsPoisson(t *testing.T) {
 	s := newSchedule(2000, int64(10*time.Second))
-	due := s.until(int64(time.Minute), nil)
+	due := s.appendDue(int64(time.Minute), nil)
 	if n := float64(len(due)); math.Abs(n-20_000) > 5*math.Sqrt(20_000) {
 		t.Errorf("%v requests in 10 s at 2000 a second", n)
 	}
@@ -237,20 +237,20 @@ func TestQuantile(t *testing.T) {
 }
 
 func TestSpecIsChecked(t *testing.T) {
-	fine := Spec{Addr: netip.MustParseAddrPort("127.0.0.1:80"), Conns: 1, For: time.Second}
-	if err := fine.check(); err != nil {
+	fine := Spec{Addr: netip.MustParseAddrPort("127.0.0.1:80"), Conns: 1, Duration: time.Second}
+	if err := fine.validate(); err != nil {
 		t.Error(err)
 	}
 	for name, change := range map[string]func(*Spec){
 		"IPv6":               func(s *Spec) { s.Addr = netip.MustParseAddrPort("[::1]:80") },
 		"no connection":      func(s *Spec) { s.Conns = 0 },
-		"no time":            func(s *Spec) { s.For = 0 },
+		"no time":            func(s *Spec) { s.Duration = 0 },
 		"too many requests":  func(s *Spec) { s.Rate = 1e7 },
 		"a rate and silence": func(s *Spec) { s.Rate, s.Idle = 1, true },
 	} {
 		s := fine
 		change(&s)
-		if s.check() == nil {
+		if s.validate() == nil {
 			t.Errorf("%s: no complaint", name)
 		}
 	}

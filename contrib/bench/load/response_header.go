@@ -5,12 +5,12 @@ import (
 	"errors"
 )
 
-// head is what matters of the head of an answer.
-type head struct {
-	size   int   // bytes of the head, the empty line included
-	ok     bool  // HTTP/1.1 with status 200
-	closes bool  // the connection ends with this answer
-	length int64 // of the body
+// responseHeader is what matters of the responseHeader of an answer.
+type responseHeader struct {
+	size               int   // bytes of the head, the empty line included
+	ok                 bool  // HTTP/1.1 with status 200
+	closeAfterResponse bool  // the connection ends with this answer
+	contentLength      int64 // of the body
 }
 
 var (
@@ -18,15 +18,15 @@ var (
 	errNoLength = errors.New("no usable Content-Length")
 )
 
-// parseHead reads the head at the beginning of b. Without a Content-Length that says how long the body is, the error is
+// parseHeader reads the head at the beginning of b. Without a Content-Length that says how long the body is, the error is
 // errNoLength, and ok is still right.
-func parseHead(b []byte) (h head, err error) {
+func parseHeader(b []byte) (h responseHeader, err error) {
 	end := bytes.Index(b, []byte("\r\n\r\n"))
 	if end < 0 {
-		return head{}, errPartial
+		return responseHeader{}, errPartial
 	}
 	h.size = end + 4
-	h.length = -1
+	h.contentLength = -1
 	line, rest := cutLine(b[:end])
 	h.ok = len(line) >= 12 && string(line[:12]) == "HTTP/1.1 200" && (len(line) == 12 || line[12] == ' ')
 	for len(rest) > 0 {
@@ -34,19 +34,19 @@ func parseHead(b []byte) (h head, err error) {
 		if len(line) == 0 || line[0]|0x20 != 'c' && line[0]|0x20 != 't' {
 			continue
 		}
-		if v, is := field(line, "content-length"); is {
-			n, fine := number(v)
-			if !fine || h.length >= 0 && h.length != n {
+		if v, found := headerValue(line, "content-length"); found {
+			n, valid := parseLength(v)
+			if !valid || h.contentLength >= 0 && h.contentLength != n {
 				return h, errNoLength
 			}
-			h.length = n
-		} else if v, is := field(line, "connection"); is {
-			h.closes = h.closes || bytes.EqualFold(v, []byte("close"))
-		} else if _, is := field(line, "transfer-encoding"); is {
+			h.contentLength = n
+		} else if v, found := headerValue(line, "connection"); found {
+			h.closeAfterResponse = h.closeAfterResponse || bytes.EqualFold(v, []byte("close"))
+		} else if _, found := headerValue(line, "transfer-encoding"); found {
 			return h, errNoLength // chunked, most likely: the origin does not, so a proxy need not
 		}
 	}
-	if h.length < 0 {
+	if h.contentLength < 0 {
 		return h, errNoLength
 	}
 	return h, nil
@@ -57,16 +57,16 @@ func cutLine(b []byte) (line, rest []byte) {
 	return line, rest
 }
 
-// field returns the value if the line is the field of that name, which is given in lower case.
-func field(line []byte, name string) (value []byte, is bool) {
+// headerValue returns the value if the line is the headerValue of that name, which is given in lower case.
+func headerValue(line []byte, name string) (value []byte, found bool) {
 	if len(line) <= len(name) || line[len(name)] != ':' || !bytes.EqualFold(line[:len(name)], []byte(name)) {
 		return nil, false
 	}
 	return bytes.Trim(line[len(name)+1:], " \t"), true
 }
 
-// number reads a length of at most 18 digits.
-func number(b []byte) (n int64, ok bool) {
+// parseLength reads a length of at most 18 digits.
+func parseLength(b []byte) (n int64, ok bool) {
 	if len(b) == 0 || len(b) > 18 {
 		return 0, false
 	}

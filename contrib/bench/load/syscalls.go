@@ -15,7 +15,7 @@ const (
 	bindAddressNoPort = 24  // IP_BIND_ADDRESS_NO_PORT
 	msgTrunc          = syscall.MSG_TRUNC
 	epollET           = 1 << 31
-	sources           = 16 // connections come from 127.0.1.1 to 127.0.1.16, so that ports do not run out
+	numSourceAddrs    = 16 // connections come from 127.0.1.1 to 127.0.1.16, so that ports do not run out
 )
 
 func send(fd int, b []byte) (int, syscall.Errno) {
@@ -30,9 +30,9 @@ func recv(fd int, b []byte, flags int) (int, syscall.Errno) {
 	return int(n), e
 }
 
-// wait waits for events. Its time is exact to microseconds, which that of epoll_wait is not.
-func wait(ep int, events []syscall.EpollEvent, most time.Duration) (int, syscall.Errno) {
-	t := syscall.NsecToTimespec(int64(most))
+// epollWait waits for events. Its time is exact to microseconds, which that of epoll_wait is not.
+func epollWait(ep int, events []syscall.EpollEvent, timeout time.Duration) (int, syscall.Errno) {
+	t := syscall.NsecToTimespec(int64(timeout))
 	n, _, e := syscall.RawSyscall6(sysEpollPwait2, uintptr(ep), uintptr(unsafe.Pointer(unsafe.SliceData(events))), uintptr(len(events)),
 		uintptr(unsafe.Pointer(&t)), 0, 0)
 	return int(n), e
@@ -46,7 +46,7 @@ func dial(to netip.AddrPort, nth int) (fd int, err error) {
 	}
 	_ = syscall.SetsockoptInt(fd, syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1)
 	_ = syscall.SetsockoptInt(fd, syscall.IPPROTO_IP, bindAddressNoPort, 1)
-	err = syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 1, byte(1 + nth%sources)}})
+	err = syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 1, byte(1 + nth%numSourceAddrs)}})
 	if err == nil {
 		err = syscall.Connect(fd, &syscall.SockaddrInet4{Port: int(to.Port()), Addr: to.Addr().As4()})
 	}

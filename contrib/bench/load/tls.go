@@ -23,8 +23,8 @@ func ClientTLS(protocol string) *tls.Config {
 
 const host = "www.example.com"
 
-// fields returns those of a request over TLS, but for Host: one, or the twelve of a browser.
-func (s Spec) fields() [][2]string {
+// requestHeaders returns those of a request over TLS, but for Host: one, or the twelve of a browser.
+func (s Spec) requestHeaders() [][2]string {
 	if !s.Browser {
 		return [][2]string{{"user-agent", "bench/1"}}
 	}
@@ -46,101 +46,101 @@ func (s Spec) fields() [][2]string {
 
 // tlsLoad is one run.
 type tlsLoad struct {
-	spec    Spec
-	end     time.Time
-	opening chan struct{} // a token for each handshake under way
+	spec           Spec
+	end            time.Time
+	handshakeSlots chan struct{} // a token for each handshake under way
 
-	mu     sync.Mutex
-	result Result
-	took   []uint32
+	mu        sync.Mutex
+	result    Result
+	latencies []uint32
 }
 
 func runTLS(s Spec) Result {
-	l := &tlsLoad{spec: s, end: time.Now().Add(s.For), opening: make(chan struct{}, 64)}
+	l := &tlsLoad{spec: s, end: time.Now().Add(s.Duration), handshakeSlots: make(chan struct{}, 64)}
 	var wg sync.WaitGroup
 	for range s.Conns {
 		wg.Go(func() {
 			var err error
 			for err == nil {
-				err = l.connection()
+				err = l.runConnection()
 			}
 			if time.Now().Before(l.end) {
-				l.count(func(r *Result) { r.Errors++ })
+				l.updateResult(func(r *Result) { r.Errors++ })
 			}
 		})
 	}
 	wg.Wait()
-	return l.result.over(s.For.Seconds(), l.took)
+	return l.result.withLatencies(s.Duration.Seconds(), l.latencies)
 }
 
-func (l *tlsLoad) count(f func(*Result)) {
+func (l *tlsLoad) updateResult(f func(*Result)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f(&l.result)
 }
 
-// answered counts an answer that is complete.
-func (l *tlsLoad) answered(asked time.Time, is200 bool, length int64) {
-	l.count(func(r *Result) {
-		l.took = append(l.took, uint32(time.Since(asked)/tick))
+// recordResponse counts an answer that is complete.
+func (l *tlsLoad) recordResponse(sentAt time.Time, is200 bool, length int64) {
+	l.updateResult(func(r *Result) {
+		l.latencies = append(l.latencies, uint32(time.Since(sentAt)/latencyUnit))
 		if !is200 {
-			r.Status++
+			r.BadStatus++
 		} else if length != l.spec.Length {
-			r.Length++
+			r.BadLength++
 		}
 	})
 }
 
-// counted counts what is read.
-type counted struct {
+// countingConn counts what is read.
+type countingConn struct {
 	net.Conn
 	l *tlsLoad
 }
 
-func (c counted) Read(p []byte) (int, error) {
+func (c countingConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	c.l.count(func(r *Result) { r.Bytes += int64(n) })
+	c.l.updateResult(func(r *Result) { r.Bytes += int64(n) })
 	return n, err
 }
 
-// connection returns nil if another one is to follow.
-func (l *tlsLoad) connection() error {
-	protocol, talk := "http/1.1", l.http1
+// runConnection returns nil if another one is to follow.
+func (l *tlsLoad) runConnection() error {
+	protocol, runProtocol := "http/1.1", l.runHTTP1
 	if l.spec.Streams > 0 {
-		protocol, talk = "h2", l.http2
+		protocol, runProtocol = "h2", l.runHTTP2
 	}
-	asked := time.Now()
-	l.opening <- struct{}{}
+	sentAt := time.Now()
+	l.handshakeSlots <- struct{}{}
 	c, err := tls.DialWithDialer(&net.Dialer{Deadline: l.end, KeepAlive: -1}, "tcp4", l.spec.Addr.String(), ClientTLS(protocol))
-	<-l.opening
+	<-l.handshakeSlots
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	if !l.spec.Close {
-		asked = time.Now()
+		sentAt = time.Now()
 	}
 	_ = c.SetDeadline(l.end)
-	if err := talk(counted{c, l}, asked); err != nil || l.spec.Close {
+	if err := runProtocol(countingConn{c, l}, sentAt); err != nil || l.spec.Close {
 		return err
 	}
 	_, _ = io.Copy(io.Discard, c)
 	if !time.Now().Before(l.end) {
-		l.count(func(r *Result) { r.Open++ })
+		l.updateResult(func(r *Result) { r.Open++ })
 	}
 	return io.EOF
 }
 
-// once reports whether a connection is for one request.
-func (s Spec) once() bool { return s.Close || s.Idle }
+// oneRequestPerConn reports whether a connection is for one request.
+func (s Spec) oneRequestPerConn() bool { return s.Close || s.Idle }
 
-func (l *tlsLoad) http1(c net.Conn, asked time.Time) error {
+func (l *tlsLoad) runHTTP1(c net.Conn, sentAt time.Time) error {
 	lines := []string{"GET " + l.spec.Path + " HTTP/1.1", "Host: " + host}
-	for _, f := range l.spec.fields() {
+	for _, f := range l.spec.requestHeaders() {
 		lines = append(lines, f[0]+": "+f[1])
 	}
 	request, in := []byte(strings.Join(lines, "\r\n")+"\r\n\r\n"), bufio.NewReader(c)
-	for ; ; asked = time.Now() {
+	for ; ; sentAt = time.Now() {
 		if _, err := c.Write(request); err != nil {
 			return err
 		}
@@ -152,7 +152,7 @@ func (l *tlsLoad) http1(c net.Conn, asked time.Time) error {
 		if err != nil {
 			return err
 		}
-		if l.answered(asked, res.StatusCode == http.StatusOK, n); l.spec.once() {
+		if l.recordResponse(sentAt, res.StatusCode == http.StatusOK, n); l.spec.oneRequestPerConn() {
 			return nil
 		}
 	}

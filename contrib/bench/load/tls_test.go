@@ -36,10 +36,10 @@ func TestOverTLS(t *testing.T) {
 		spec.Addr, spec.TLS, spec.Browser, spec.Conns = netip.MustParseAddrPort(s.Listener.Addr().String()), true, true, 2
 		var r Result
 		enough := func() bool { return r.Requests > 6 || spec.Idle && r.Open == 2 }
-		for spec.For = 50 * time.Millisecond; !enough() && spec.For < time.Minute; spec.For *= 3 { // the machine may be busy
+		for spec.Duration = 50 * time.Millisecond; !enough() && spec.Duration < time.Minute; spec.Duration *= 3 { // the machine may be busy
 			r, _ = Run(spec)
 		}
-		if !enough() || spec.Idle && r.Requests != 2 || r.Errors > 0 || r.Status != tc.status*r.Requests || r.Length != tc.length*r.Requests {
+		if !enough() || spec.Idle && r.Requests != 2 || r.Errors > 0 || r.BadStatus != tc.status*r.Requests || r.BadLength != tc.length*r.Requests {
 			t.Errorf("%+v: %+v", spec, r)
 		}
 	}

@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	maxHead = 16 << 10
-	maxBody = 1 << 20
-	dialFor = 3 * time.Second
+	maxHeaderSize = 16 << 10
+	maxBodySize   = 1 << 20
+	dialTimeout   = 3 * time.Second
 )
 
-// ReadHead appends a head, with the empty line at its end.
-func ReadHead(r *bufio.Reader, to []byte) ([]byte, error) {
+// ReadHeader appends a head, with the empty line at its end.
+func ReadHeader(r *bufio.Reader, to []byte) ([]byte, error) {
 	for begin := len(to); ; {
 		line, err := r.ReadSlice('\n')
 		to = append(to, line...)
@@ -30,17 +30,17 @@ func ReadHead(r *bufio.Reader, to []byte) ([]byte, error) {
 			return to, err
 		case len(line) <= 2 && len(to)-begin > len(line):
 			return to, nil
-		case len(to)-begin > maxHead:
+		case len(to)-begin > maxHeaderSize:
 			return to, errors.New("a head of more than 16 KiB")
 		}
 	}
 }
 
-// Field returns a field of a head, or "".
-func Field(head []byte, name string) string {
-	for line := range bytes.Lines(head) {
-		key, value, some := bytes.Cut(line, []byte{':'})
-		if some && bytes.EqualFold(key, []byte(name)) {
+// HeaderValue returns a field of a head, or "".
+func HeaderValue(header []byte, name string) string {
+	for line := range bytes.Lines(header) {
+		key, value, ok := bytes.Cut(line, []byte{':'})
+		if ok && bytes.EqualFold(key, []byte(name)) {
 			return string(bytes.TrimSpace(value))
 		}
 	}
@@ -49,27 +49,27 @@ func Field(head []byte, name string) string {
 
 // Response is a response as it came.
 type Response struct {
-	Head []byte
-	Body []byte
+	Header []byte
+	Body   []byte
 }
 
 // Status returns the status, or 0.
 func (r Response) Status() int {
-	if len(r.Head) < 12 {
+	if len(r.Header) < 12 {
 		return 0
 	}
-	n, _ := strconv.Atoi(string(r.Head[9:12]))
+	n, _ := strconv.Atoi(string(r.Header[9:12]))
 	return n
 }
 
 func readResponse(r *bufio.Reader) (a Response, err error) {
-	if a.Head, err = ReadHead(r, nil); err != nil {
+	if a.Header, err = ReadHeader(r, nil); err != nil {
 		return a, err
 	}
-	length := Field(a.Head, "Content-Length")
+	length := HeaderValue(a.Header, "Content-Length")
 	n, err := strconv.Atoi(length)
-	if err != nil || n < 0 || n > maxBody {
-		return a, fmt.Errorf("Content-Length is %q, after %.40q", length, a.Head)
+	if err != nil || n < 0 || n > maxBodySize {
+		return a, fmt.Errorf("Content-Length is %q, after %.40q", length, a.Header)
 	}
 	a.Body = make([]byte, n)
 	_, err = io.ReadFull(r, a.Body)
@@ -91,30 +91,30 @@ type conn struct {
 
 // Do sends a request, which must have no body, and reads the response, within the time. On a connection that was closed
 // while it was idle it is sent once more, as clients do.
-func (p *Pool) Do(request []byte, within time.Duration) (Response, error) {
-	end := time.Now().Add(within)
-	if c := p.take(); c != nil {
-		a, err := p.over(c, request, end)
-		var late net.Error
-		if err == nil || len(a.Head) > 0 || errors.As(err, &late) && late.Timeout() {
+func (p *Pool) Do(request []byte, timeout time.Duration) (Response, error) {
+	end := time.Now().Add(timeout)
+	if c := p.popIdle(); c != nil {
+		a, err := p.roundTrip(c, request, end)
+		var netErr net.Error
+		if err == nil || len(a.Header) > 0 || errors.As(err, &netErr) && netErr.Timeout() {
 			return a, err
 		}
 	}
-	c, err := net.DialTimeout("tcp", p.Addr, dialFor)
+	c, err := net.DialTimeout("tcp", p.Addr, dialTimeout)
 	if err != nil {
 		return Response{}, err
 	}
-	return p.over(&conn{c, bufio.NewReaderSize(c, 2048)}, request, end)
+	return p.roundTrip(&conn{c, bufio.NewReaderSize(c, 2048)}, request, end)
 }
 
-func (p *Pool) over(c *conn, request []byte, end time.Time) (a Response, err error) {
+func (p *Pool) roundTrip(c *conn, request []byte, end time.Time) (a Response, err error) {
 	if err = c.SetDeadline(end); err == nil {
 		_, err = c.Write(request)
 	}
 	if err == nil {
 		a, err = readResponse(c.r)
 	}
-	if err != nil || Field(a.Head, "Connection") == "close" {
+	if err != nil || HeaderValue(a.Header, "Connection") == "close" {
 		c.Close()
 		return a, err
 	}
@@ -124,7 +124,7 @@ func (p *Pool) over(c *conn, request []byte, end time.Time) (a Response, err err
 	return a, nil
 }
 
-func (p *Pool) take() *conn {
+func (p *Pool) popIdle() *conn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.idle) == 0 {
@@ -137,7 +137,7 @@ func (p *Pool) take() *conn {
 
 // Close closes the connections that are idle.
 func (p *Pool) Close() {
-	for c := p.take(); c != nil; c = p.take() {
+	for c := p.popIdle(); c != nil; c = p.popIdle() {
 		c.Close()
 	}
 }

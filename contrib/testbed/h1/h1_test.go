@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-func TestReadHead(t *testing.T) {
+func TestReadHeader(t *testing.T) {
 	for _, row := range []struct{ name, in, want, err string }{
 		{"a head", "GET / HTTP/1.1\r\nHost: x\r\n\r\nrest", "GET / HTTP/1.1\r\nHost: x\r\n\r\n", ""},
 		{"line feeds alone", "GET / HTTP/1.1\nHost: x\n\n", "GET / HTTP/1.1\nHost: x\n\n", ""},
@@ -21,7 +21,7 @@ func TestReadHead(t *testing.T) {
 		{"too many lines", strings.Repeat("a: b\r\n", 5000) + "\r\n", "", "more than 16 KiB"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			got, err := ReadHead(bufio.NewReader(strings.NewReader(row.in)), nil)
+			got, err := ReadHeader(bufio.NewReader(strings.NewReader(row.in)), nil)
 			if row.err == "" && err != nil || row.err != "" && (err == nil || !strings.Contains(err.Error(), row.err)) {
 				t.Errorf("error %v, want %q", err, row.err)
 			}
@@ -50,7 +50,7 @@ func server(t *testing.T, answers ...string) *Pool {
 				defer c.Close()
 				r := bufio.NewReader(c)
 				for _, a := range answers {
-					if _, err := ReadHead(r, nil); err != nil {
+					if _, err := ReadHeader(r, nil); err != nil {
 						return
 					}
 					_, _ = io.WriteString(c, a)
@@ -89,7 +89,7 @@ func TestPool(t *testing.T) {
 					got = append(got, "error")
 					continue
 				}
-				got = append(got, strings.TrimSpace(string(a.Head[9:12]))+" "+string(a.Body))
+				got = append(got, strings.TrimSpace(string(a.Header[9:12]))+" "+string(a.Body))
 			}
 			if s := strings.Join(got, ", "); s != row.want {
 				t.Errorf("%s, want %s", s, row.want)
@@ -98,7 +98,7 @@ func TestPool(t *testing.T) {
 	}
 }
 
-func TestPatienceEnds(t *testing.T) {
+func TestTimeout(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -106,6 +106,6 @@ func TestPatienceEnds(t *testing.T) {
 	defer ln.Close()
 	p := &Pool{Addr: ln.Addr().String()}
 	if a, err := p.Do(request, 20*time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("%q, %v; want that the time is over", a.Head, err)
+		t.Errorf("%q, %v; want that the time is over", a.Header, err)
 	}
 }

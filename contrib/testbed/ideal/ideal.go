@@ -25,23 +25,23 @@ type Spec struct {
 	Slots   int      // of each
 }
 
-const patience = 10 * time.Minute
+const responseTimeout = 10 * time.Minute
 
 type member struct {
 	pool     h1.Pool
-	n        int // requests under way
+	inFlight int // requests under way
 	slowness float64
-	fails    bool
+	failing  bool
 }
 
-type front struct {
+type balancer struct {
 	mu      sync.Mutex
 	members []*member
 	slots   float64
 }
 
-func newFront(s Spec) *front {
-	f := &front{slots: float64(s.Slots)}
+func newBalancer(s Spec) *balancer {
+	f := &balancer{slots: float64(s.Slots)}
 	for _, addr := range s.Members {
 		f.members = append(f.members, &member{pool: h1.Pool{Addr: addr}, slowness: 1})
 	}
@@ -50,12 +50,12 @@ func newFront(s Spec) *front {
 
 // Run serves until ctx is done.
 func Run(ctx context.Context, s Spec) error {
-	f := newFront(s)
+	f := newBalancer(s)
 	control, err := net.Listen("tcp", s.Control)
 	if err != nil {
 		return err
 	}
-	srv := &http.Server{Handler: http.HandlerFunc(f.control)}
+	srv := &http.Server{Handler: http.HandlerFunc(f.handleControl)}
 	go srv.Serve(control)
 	defer srv.Close()
 	ln, err := net.Listen("tcp", s.Listen)
@@ -71,11 +71,11 @@ func Run(ctx context.Context, s Spec) error {
 		if err != nil {
 			return err
 		}
-		go f.serve(c)
+		go f.serveConn(c)
 	}
 }
 
-func (f *front) control(w http.ResponseWriter, r *http.Request) {
+func (f *balancer) handleControl(w http.ResponseWriter, r *http.Request) {
 	i, err := strconv.Atoi(r.FormValue("member"))
 	by, err2 := strconv.ParseFloat(r.FormValue("slowness"), 64)
 	if err != nil || err2 != nil || i < 0 || i >= len(f.members) {
@@ -84,43 +84,43 @@ func (f *front) control(w http.ResponseWriter, r *http.Request) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.members[i].slowness, f.members[i].fails = by, r.FormValue("fails") == "true"
+	f.members[i].slowness, f.members[i].failing = by, r.FormValue("fails") == "true"
 }
 
-func (f *front) serve(c net.Conn) {
+func (f *balancer) serveConn(c net.Conn) {
 	defer c.Close()
 	r := bufio.NewReaderSize(c, 2048)
 	var head []byte
 	for {
 		var err error
-		if head, err = h1.ReadHead(r, head[:0]); err != nil {
+		if head, err = h1.ReadHeader(r, head[:0]); err != nil {
 			return
 		}
 		m := f.choose()
-		a, err := m.pool.Do(head, patience)
+		a, err := m.pool.Do(head, responseTimeout)
 		f.mu.Lock()
-		m.n--
+		m.inFlight--
 		f.mu.Unlock()
 		if err != nil {
-			a = h1.Response{Head: []byte("HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\n\r\n")}
+			a = h1.Response{Header: []byte("HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\n\r\n")}
 		}
-		if _, err := c.Write(append(a.Head, a.Body...)); err != nil {
+		if _, err := c.Write(append(a.Header, a.Body...)); err != nil {
 			return
 		}
 	}
 }
 
 // choose returns the best member, any of several that are equally good, and counts the request.
-func (f *front) choose() *member {
+func (f *balancer) choose() *member {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var best *member
 	var least float64
 	equal := 0
 	for _, m := range f.members {
-		score := knee(float64(m.n+1)/f.slots) * m.slowness
+		score := knee(float64(m.inFlight+1)/f.slots) * m.slowness
 		switch {
-		case m.fails:
+		case m.failing:
 			continue
 		case best == nil || score < least:
 			best, least, equal = m, score, 1
@@ -133,7 +133,7 @@ func (f *front) choose() *member {
 	if best == nil {
 		best = f.members[0]
 	}
-	best.n++
+	best.inFlight++
 	return best
 }
 

@@ -25,17 +25,17 @@ func TestChoose(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			chosen := map[int]bool{}
 			for range 100 {
-				f := newFront(Spec{Members: make([]string, len(row.n)), Slots: 4})
+				f := newBalancer(Spec{Members: make([]string, len(row.n)), Slots: 4})
 				for i, m := range f.members {
-					m.n, m.slowness = row.n[i], row.slowness[i]
-					m.fails = row.fails != nil && row.fails[i]
+					m.inFlight, m.slowness = row.n[i], row.slowness[i]
+					m.failing = row.fails != nil && row.fails[i]
 				}
 				best := f.choose()
 				for i, m := range f.members {
 					if m == best {
 						chosen[i] = true
-						if m.n != row.n[i]+1 {
-							t.Fatalf("it has %d under way, want %d", m.n, row.n[i]+1)
+						if m.inFlight != row.n[i]+1 {
+							t.Fatalf("it has %d under way, want %d", m.inFlight, row.n[i]+1)
 						}
 					}
 				}
@@ -52,8 +52,8 @@ func TestChoose(t *testing.T) {
 	}
 }
 
-func TestItIsTold(t *testing.T) {
-	f := newFront(Spec{Members: []string{"a", "b"}, Slots: 4})
+func TestControlUpdatesMember(t *testing.T) {
+	f := newBalancer(Spec{Members: []string{"a", "b"}, Slots: 4})
 	for _, row := range []struct {
 		query  string
 		status int
@@ -64,12 +64,12 @@ func TestItIsTold(t *testing.T) {
 		{"member=0", http.StatusBadRequest},
 	} {
 		w := httptest.NewRecorder()
-		f.control(w, httptest.NewRequest(http.MethodPut, "/control?"+row.query, nil))
+		f.handleControl(w, httptest.NewRequest(http.MethodPut, "/control?"+row.query, nil))
 		if w.Code != row.status {
 			t.Errorf("%s: %d, want %d", row.query, w.Code, row.status)
 		}
 	}
-	if m := f.members[1]; m.slowness != 6 || !m.fails || f.members[0].slowness != 1 {
+	if m := f.members[1]; m.slowness != 6 || !m.failing || f.members[0].slowness != 1 {
 		t.Errorf("members: %+v, %+v", f.members[0], m)
 	}
 }

@@ -9,20 +9,20 @@ import (
 	"time"
 )
 
-// cpu is what all processors did since the machine started, in clock ticks.
-type cpu struct{ busy, all float64 }
+// cpuTicks is what all processors did since the machine started, in clock ticks.
+type cpuTicks struct{ busy, total float64 }
 
 // readCPU reads it from /proc/stat.
-func readCPU() (cpu, error) {
+func readCPU() (cpuTicks, error) {
 	text, err := os.ReadFile("/proc/stat")
 	if err != nil {
-		return cpu{}, err
+		return cpuTicks{}, err
 	}
 	return parseCPU(string(text))
 }
 
 // parseCPU reads the first line. What others on the host took (steal) counts as busy: it was not there for us.
-func parseCPU(stat string) (c cpu, err error) {
+func parseCPU(stat string) (c cpuTicks, err error) {
 	line, _, _ := strings.Cut(stat, "\n")
 	words := strings.Fields(line)
 	if len(words) < 9 || words[0] != "cpu" {
@@ -33,7 +33,7 @@ func parseCPU(stat string) (c cpu, err error) {
 		if err != nil {
 			return c, fmt.Errorf("/proc/stat: %w", err)
 		}
-		c.all += v
+		c.total += v
 		if idle := i == 3 || i == 4; !idle {
 			c.busy += v
 		}
@@ -41,20 +41,20 @@ func parseCPU(stat string) (c cpu, err error) {
 	return c, nil
 }
 
-// since returns the share that was busy since an earlier reading: all, if nobody came to read it in between.
-func (c cpu) since(before cpu) float64 {
-	if c.all <= before.all {
+// busyShareSince returns the share that was busy busyShareSince an earlier reading: all, if nobody came to read it in between.
+func (c cpuTicks) busyShareSince(before cpuTicks) float64 {
+	if c.total <= before.total {
 		return 1
 	}
-	return (c.busy - before.busy) / (c.all - before.all)
+	return (c.busy - before.busy) / (c.total - before.total)
 }
 
-// watch reads, while it is measured, what it takes.
-func (r *run) watch(ctx context.Context) error {
-	if err := nap(ctx, time.Until(r.began.Add(r.spec.Warm))); err != nil {
+// monitorCPU reads, while it is measured, what it takes.
+func (r *runner) monitorCPU(ctx context.Context) error {
+	if err := sleep(ctx, time.Until(r.startTime.Add(r.spec.Warmup))); err != nil {
 		return err
 	}
-	refused, err := r.refusals(ctx)
+	refused, err := r.countRefusals(ctx)
 	if err != nil {
 		return err
 	}
@@ -63,29 +63,29 @@ func (r *run) watch(ctx context.Context) error {
 		return err
 	}
 	last := first
-	for left := r.spec.For; left > 0; left -= time.Second {
-		if err := nap(ctx, time.Until(r.began.Add(r.spec.Warm+r.spec.For-left+min(left, time.Second)))); err != nil {
+	for left := r.spec.Duration; left > 0; left -= time.Second {
+		if err := sleep(ctx, time.Until(r.startTime.Add(r.spec.Warmup+r.spec.Duration-left+min(left, time.Second)))); err != nil {
 			return err
 		}
 		now, err := readCPU()
 		if err != nil {
 			return err
 		}
-		r.result.CPUMost = max(r.result.CPUMost, now.since(last))
-		r.result.CPU = now.since(first)
+		r.result.CPUPeak = max(r.result.CPUPeak, now.busyShareSince(last))
+		r.result.CPU = now.busyShareSince(first)
 		last = now
 	}
-	after, err := r.refusals(ctx)
+	after, err := r.countRefusals(ctx)
 	r.result.Refusals = after - refused
 	return err
 }
 
-func (r *run) refusals(ctx context.Context) (total float64, err error) {
-	if r.spec.Agents == 0 {
+func (r *runner) countRefusals(ctx context.Context) (total float64, err error) {
+	if r.spec.ExpectedMembers == 0 {
 		return 0, nil
 	}
 	for _, addr := range r.spec.Fronts {
-		n, err := r.sum(ctx, addr, "backhand_refusals_total{")
+		n, err := r.fetchMetricSum(ctx, addr, "backhand_refusals_total{")
 		if err != nil {
 			return 0, err
 		}

@@ -53,11 +53,11 @@ func addr(m *member) string { return m.Listener.Addr().String() }
 func spec(m ...*member) Spec {
 	return Spec{
 		Trace: trace.Spec{
-			Seed: 1, Fronts: 1, Members: 2, Slots: 1, Slow: 1, SlowBy: 3, Mean: 5 * time.Millisecond, Variation: 1, Load: .5,
-			For: 1200 * time.Millisecond, Failing: 300 * time.Millisecond,
+			Seed: 1, Fronts: 1, Members: 2, Slots: 1, Slow: 1, SlowBy: 3, MeanWork: 5 * time.Millisecond, Variation: 1, Load: .5,
+			Duration: 1200 * time.Millisecond, FailAt: 300 * time.Millisecond,
 		},
-		Fronts: []string{addr(m[0])}, Members: []string{addr(m[1]), addr(m[2])}, Ideal: addr(m[3]),
-		Agents: 2, Warm: 200 * time.Millisecond, For: time.Second,
+		Fronts: []string{addr(m[0])}, Members: []string{addr(m[1]), addr(m[2])}, IdealControl: addr(m[3]),
+		ExpectedMembers: 2, Warmup: 200 * time.Millisecond, Duration: time.Second,
 	}
 }
 
@@ -68,13 +68,13 @@ func TestRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	drawn, err := s.Trace.Draw()
+	drawn, err := s.Trace.Generate()
 	if err != nil {
 		t.Fatal(err)
 	}
 	want, failed := 0, 0
 	for _, q := range drawn.Requests {
-		if q.At >= s.Warm && q.At < s.Warm+s.For {
+		if q.At >= s.Warmup && q.At < s.Warmup+s.Duration {
 			want++
 		}
 	}
@@ -82,19 +82,19 @@ func TestRun(t *testing.T) {
 		if q.Status != 200 {
 			failed++
 		}
-		if q.Member != 1 || q.Took <= 0 {
-			t.Errorf("member %d after %v", q.Member, q.Took)
+		if q.Member != 1 || q.Latency <= 0 {
+			t.Errorf("member %d after %v", q.Member, q.Latency)
 		}
 	}
 	if len(r.Records) != want || front.works != len(drawn.Requests) {
 		t.Errorf("%d records of %d requests that were measured, %d of %d sent", len(r.Records), want, front.works, len(drawn.Requests))
 	}
-	if failed < want/10-1 || failed > want/10+1 || !strings.Contains(r.Why, "503") {
-		t.Errorf("%d of %d failed, since %q; want a tenth, and 503", failed, want, r.Why)
+	if failed < want/10-1 || failed > want/10+1 || !strings.Contains(r.FirstError, "503") {
+		t.Errorf("%d of %d failed, since %q; want a tenth, and 503", failed, want, r.FirstError)
 	}
 	// Each request counts as refused in the metrics of this front.
-	if r.Refusals < float64(want)/2 || r.Refusals > float64(len(drawn.Requests)) || r.CPU <= 0 || r.CPU > 1 || r.CPUMost < r.CPU {
-		t.Errorf("refusals %v of %d, CPU %v, at most %v", r.Refusals, want, r.CPU, r.CPUMost)
+	if r.Refusals < float64(want)/2 || r.Refusals > float64(len(drawn.Requests)) || r.CPU <= 0 || r.CPU > 1 || r.CPUPeak < r.CPU {
+		t.Errorf("refusals %v of %d, CPU %v, at most %v", r.Refusals, want, r.CPU, r.CPUPeak)
 	}
 	told := append(append([]string(nil), a.told...), b.told...)
 	if len(told) != 3 || len(ideal.told) != 3 {
@@ -102,10 +102,10 @@ func TestRun(t *testing.T) {
 	}
 }
 
-func TestAFrontThatIsNotReady(t *testing.T) {
+func TestFrontNotReady(t *testing.T) {
 	front, a, b, ideal := newMember(t), newMember(t), newMember(t), newMember(t)
 	s := spec(front, a, b, ideal)
-	s.Agents = 3
+	s.ExpectedMembers = 3
 	ctx, cancel := context.WithTimeout(t.Context(), 700*time.Millisecond)
 	defer cancel()
 	if _, err := Run(ctx, s); err == nil || !strings.Contains(err.Error(), "2 members of 3") {
@@ -113,7 +113,7 @@ func TestAFrontThatIsNotReady(t *testing.T) {
 	}
 }
 
-func TestAMemberThatCannotBeTold(t *testing.T) {
+func TestMemberControlFailure(t *testing.T) {
 	front, a, b, ideal := newMember(t), newMember(t), newMember(t), newMember(t)
 	s := spec(front, a, b, ideal)
 	ideal.Close()
@@ -122,10 +122,10 @@ func TestAMemberThatCannotBeTold(t *testing.T) {
 	}
 }
 
-func TestAnInterrupt(t *testing.T) {
+func TestInterrupt(t *testing.T) {
 	front, a, b, ideal := newMember(t), newMember(t), newMember(t), newMember(t)
 	s := spec(front, a, b, ideal)
-	s.Trace.For, s.For = time.Minute, 50*time.Second
+	s.Trace.Duration, s.Duration = time.Minute, 50*time.Second
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
 	began := time.Now()
@@ -134,8 +134,8 @@ func TestAnInterrupt(t *testing.T) {
 	}
 }
 
-func TestClock(t *testing.T) {
-	c, err := newClock()
+func TestPreciseTimer(t *testing.T) {
+	c, err := newPreciseTimer()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -150,14 +150,14 @@ func TestClock(t *testing.T) {
 
 func TestParseCPU(t *testing.T) {
 	before, err := parseCPU("cpu  100 0 100 700 50 0 20 30 9 9\ncpu0 1 2 3\n")
-	if err != nil || before != (cpu{250, 1000}) {
+	if err != nil || before != (cpuTicks{250, 1000}) {
 		t.Errorf("%+v, %v", before, err)
 	}
 	after, err := parseCPU("cpu  150 0 150 800 50 0 20 30 9 9\n")
-	if got := after.since(before); err != nil || got != .5 {
+	if got := after.busyShareSince(before); err != nil || got != .5 {
 		t.Errorf("%v busy, %v", got, err)
 	}
-	if got := before.since(before); got != 1 {
+	if got := before.busyShareSince(before); got != 1 {
 		t.Errorf("%v busy where nobody had the time to look", got)
 	}
 	for _, text := range []string{"", "cpu 1 2 3", "intr 1 2 3 4 5 6 7 8", "cpu a b c d e f g h"} {

@@ -9,24 +9,24 @@ import (
 	"unsafe"
 )
 
-// clock sleeps more exactly than time.Sleep, which wakes up to a millisecond late.
-type clock struct {
+// preciseTimer sleeps more exactly than time.Sleep, which wakes up to a millisecond late.
+type preciseTimer struct {
 	file *os.File
 	fd   uintptr
 }
 
-func newClock() (*clock, error) {
+func newPreciseTimer() (*preciseTimer, error) {
 	const clockMonotonic = 1
 	fd, _, e := syscall.RawSyscall(syscall.SYS_TIMERFD_CREATE, clockMonotonic, syscall.O_NONBLOCK|syscall.O_CLOEXEC, 0)
 	if e != 0 {
 		return nil, fmt.Errorf("make a timer: %w", e)
 	}
-	return &clock{os.NewFile(fd, "timer"), fd}, nil // the runtime polls it, since it does not block
+	return &preciseTimer{os.NewFile(fd, "timer"), fd}, nil // the runtime polls it, since it does not block
 }
 
-func (c *clock) close() { c.file.Close() }
+func (c *preciseTimer) close() { c.file.Close() }
 
-func (c *clock) sleep(d time.Duration) error {
+func (c *preciseTimer) sleep(d time.Duration) error {
 	if d <= 0 {
 		return nil
 	}

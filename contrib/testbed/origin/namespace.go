@@ -7,15 +7,15 @@ import (
 	"syscall"
 )
 
-// inside runs f in a network namespace, or as it is where none is named. A socket that f makes belongs there for good.
-func inside(namespace string, f func() error) error {
+// runInNamespace runs f in a network namespace, or as it is where none is named. A socket that f makes belongs there for good.
+func runInNamespace(namespace string, f func() error) error {
 	if namespace == "" {
 		return f()
 	}
 	done := make(chan error)
 	go func() {
 		runtime.LockOSThread() // for good: the thread ends with the goroutine
-		err := enter(namespace)
+		err := enterNamespace(namespace)
 		if err == nil {
 			err = f()
 		}
@@ -24,7 +24,7 @@ func inside(namespace string, f func() error) error {
 	return <-done
 }
 
-func enter(namespace string) error {
+func enterNamespace(namespace string) error {
 	// Package syscall was closed before there was a setns.
 	number, known := map[string]uintptr{"amd64": 308, "arm64": 268}[runtime.GOARCH]
 	if !known {

@@ -13,8 +13,8 @@ import (
 	"backhand/contrib/testbed/h1"
 )
 
-func TestAnswers(t *testing.T) {
-	o := &server{station: NewStation(1), member: 7}
+func TestResponses(t *testing.T) {
+	o := &server{queue: NewWorkQueue(1), member: 7}
 	ctx, cancel := context.WithCancel(t.Context())
 	if err := o.open(ctx, Spec{}, Member{Listen: "127.0.0.1:0"}); err != nil {
 		t.Fatal(err)
@@ -47,8 +47,8 @@ func TestAnswers(t *testing.T) {
 		began := time.Now()
 		a, err := p.Do([]byte(row.first+"\r\nHost: x\r\n\r\n"), 10*time.Second)
 		took := time.Since(began)
-		if err != nil || a.Status() != row.status || took < row.least || h1.Field(a.Head, "X-Member") != "7" {
-			t.Errorf("%s: %q after %v (%v), want %d after at least %v", row.name, a.Head, took, err, row.status, row.least)
+		if err != nil || a.Status() != row.status || took < row.least || h1.HeaderValue(a.Header, "X-Member") != "7" {
+			t.Errorf("%s: %q after %v (%v), want %d after at least %v", row.name, a.Header, took, err, row.status, row.least)
 		}
 	}
 	cancel()
@@ -66,7 +66,7 @@ func TestRun(t *testing.T) {
 	}{
 		{"an address that is not here", "192.0.2.1:80", Member{Listen: "192.0.2.1:80"}},
 		{"a namespace that there is not", "/run/netns/nowhere: no such file", Member{Namespace: "nowhere", Listen: "127.0.0.1:0"}},
-		{"a load average without a file", "nowhere: no such file", Member{Load: t.TempDir() + "/nowhere", Listen: "127.0.0.1:0"}},
+		{"a load average without a file", "nowhere: no such file", Member{LoadAvgPath: t.TempDir() + "/nowhere", Listen: "127.0.0.1:0"}},
 	} {
 		if err := Run(t.Context(), Spec{Members: []Member{free, row.member}, Slots: 1}); err == nil || !strings.Contains(err.Error(), row.want) {
 			t.Errorf("%s: %v, want %q", row.name, err, row.want)
@@ -82,11 +82,11 @@ func TestRun(t *testing.T) {
 // The average is the kernel's.
 func TestLoadAverage(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "loadavg")
-	if err := os.WriteFile(path, LoadAverage(0), 0o600); err != nil {
+	if err := os.WriteFile(path, FormatLoadAverage(0), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		st := NewStation(4)
+		st := NewWorkQueue(4)
 		l, err := newLoadAverage(path, st)
 		if err != nil {
 			t.Fatal(err)
@@ -101,7 +101,7 @@ func TestLoadAverage(t *testing.T) {
 		time.Sleep(61 * time.Second)
 		text, err := os.ReadFile(path)
 		// It looked at 12 four times, at 8 four times, and at 4 four times, and forgets a twelfth each time.
-		if want := "0000004.51"; err != nil || !strings.HasPrefix(string(text), want) || len(text) != len(LoadAverage(0)) {
+		if want := "0000004.51"; err != nil || !strings.HasPrefix(string(text), want) || len(text) != len(FormatLoadAverage(0)) {
 			t.Errorf("%q, %v; want %s and so on", text, err, want)
 		}
 		time.Sleep(time.Minute)

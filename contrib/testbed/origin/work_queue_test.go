@@ -13,7 +13,7 @@ type arrival struct{ at, work, end time.Duration }
 
 const s = time.Second
 
-func TestStation(t *testing.T) {
+func TestWorkQueue(t *testing.T) {
 	for _, row := range []struct {
 		name  string
 		slots int
@@ -32,7 +32,7 @@ func TestStation(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				st, began := NewStation(row.slots), time.Now()
+				st, began := NewWorkQueue(row.slots), time.Now()
 				got := make([]time.Duration, len(row.works))
 				var wait sync.WaitGroup
 				for at, by := range row.by {
@@ -63,14 +63,14 @@ func TestStation(t *testing.T) {
 }
 
 // A timer that fires late does not take capacity away: the next work began when it could.
-func TestLateTimersTakeNoCapacity(t *testing.T) {
+func TestLateTimersDoNotReduceCapacity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		st, now := NewStation(1), time.Now()
+		st, now := NewWorkQueue(1), time.Now()
 		st.running = []*job{{1, now, make(chan struct{})}}
 		st.waiting = []*job{{2, time.Time{}, make(chan struct{})}, {4, time.Time{}, make(chan struct{})}}
 		jobs := slices.Concat(st.running, st.waiting)
 		st.advance(now.Add(3500 * time.Millisecond)) // the timers of the first two have not fired
-		if len(st.running) != 1 || st.running[0] != jobs[2] || !jobs[2].from.Equal(now.Add(3*s)) {
+		if len(st.running) != 1 || st.running[0] != jobs[2] || !jobs[2].runningSince.Equal(now.Add(3*s)) {
 			t.Errorf("running: %+v, want the third, from 3 s on", st.running)
 		}
 		for i, j := range jobs[:2] {

@@ -25,14 +25,14 @@ type Spec struct {
 	// always about as many.
 	Antagonist bool
 
-	Mean      time.Duration // of a request's work
+	MeanWork  time.Duration // of a request's work
 	Variation float64       // its standard deviation by its mean; bounded Pareto with the exponent 1.5
 	Load      float64       // requests a second, as a share of what all members can do
-	For       time.Duration // how long requests are due
+	Duration  time.Duration // how long requests are due
 
-	Failing  time.Duration   // when a member begins to answer 500 in a millisecond; 0: none does
-	Falls    []time.Duration // when a member falls to a tenth of its speed, each another one
-	FallsFor time.Duration   // after which it is back
+	FailAt           time.Duration   // when a member begins to answer 500 in a millisecond; 0: none does
+	Slowdowns        []time.Duration // when a member falls to a tenth of its speed, each another one
+	SlowdownDuration time.Duration   // after which it is back
 }
 
 // Request is one request of a trace.
@@ -57,26 +57,26 @@ type Trace struct {
 }
 
 const (
-	exponent         = 1.5
-	antagonistBy     = 2
-	antagonistFor    = 30 * time.Second
-	antagonistPeriod = 10 * antagonistFor
-	fallBy           = 10
+	exponent           = 1.5
+	antagonistFactor   = 2
+	antagonistDuration = 30 * time.Second
+	antagonistPeriod   = 10 * antagonistDuration
+	slowdownFactor     = 10
 )
 
-// Check returns what is wrong with the spec.
-func (s Spec) Check() error {
+// Validate returns what is wrong with the spec.
+func (s Spec) Validate() error {
 	switch {
 	case s.Fronts < 1 || s.Fronts > 99, s.Members < 1 || s.Members > 99:
 		return fmt.Errorf("%d fronts, %d members: want 1 to 99", s.Fronts, s.Members)
 	case s.Slots < 1, s.Slow < 0 || s.Slow > s.Members, s.Slow > 0 && s.SlowBy < 1:
 		return fmt.Errorf("%d slots, %d of %d members slower by %v: want that they can be", s.Slots, s.Slow, s.Members, s.SlowBy)
-	case s.Mean <= 0, s.Variation < .1 || s.Variation > 10:
-		return fmt.Errorf("works of %v, variation %v: want more than 0, and 0.1 to 10", s.Mean, s.Variation)
-	case s.Load <= 0 || s.Load > 2, s.For <= 0, s.Rate()*s.For.Seconds() > 5e6:
-		return fmt.Errorf("a load of %v for %v: want more than 0, at most 2, and at most five million requests", s.Load, s.For)
-	case len(s.Falls) > s.Members:
-		return fmt.Errorf("%d falls of %d members: want another one each time", len(s.Falls), s.Members)
+	case s.MeanWork <= 0, s.Variation < .1 || s.Variation > 10:
+		return fmt.Errorf("works of %v, variation %v: want more than 0, and 0.1 to 10", s.MeanWork, s.Variation)
+	case s.Load <= 0 || s.Load > 2, s.Duration <= 0, s.Rate()*s.Duration.Seconds() > 5e6:
+		return fmt.Errorf("a load of %v for %v: want more than 0, at most 2, and at most five million requests", s.Load, s.Duration)
+	case len(s.Slowdowns) > s.Members:
+		return fmt.Errorf("%d falls of %d members: want another one each time", len(s.Slowdowns), s.Members)
 	}
 	return nil
 }
@@ -84,45 +84,45 @@ func (s Spec) Check() error {
 // Rate returns the requests a second: the load's share of what all members do together, those that are slow and the
 // antagonist's time taken off. Falls and failures are not.
 func (s Spec) Rate() float64 {
-	one := float64(s.Slots) / s.Mean.Seconds()
+	one := float64(s.Slots) / s.MeanWork.Seconds()
 	all := one * float64(s.Members-s.Slow)
 	if s.Slow > 0 {
 		all += one * float64(s.Slow) / s.SlowBy
 	}
 	if s.Antagonist {
-		share := antagonistFor.Seconds() / antagonistPeriod.Seconds()
-		all *= 1 - share*(1-1./antagonistBy)
+		share := antagonistDuration.Seconds() / antagonistPeriod.Seconds()
+		all *= 1 - share*(1-1./antagonistFactor)
 	}
 	return s.Load * all
 }
 
-// source returns the numbers of one purpose, which do not depend on those of another.
-func (s Spec) source(purpose uint64) *rand.Rand { return rand.New(rand.NewPCG(s.Seed, purpose)) }
+// newRand returns the numbers of one purpose, which do not depend on those of another.
+func (s Spec) newRand(purpose uint64) *rand.Rand { return rand.New(rand.NewPCG(s.Seed, purpose)) }
 
 const (
-	forArrivals = iota + 1
-	forWorks
-	forFronts
-	forSlow
-	forAntagonist
-	forTrouble
+	streamArrivals = iota + 1
+	streamWork
+	streamFronts
+	streamSlow
+	streamAntagonist
+	streamFaults
 )
 
-// Draw draws the trace.
-func (s Spec) Draw() (Trace, error) {
-	if err := s.Check(); err != nil {
+// Generate draws the trace.
+func (s Spec) Generate() (Trace, error) {
+	if err := s.Validate(); err != nil {
 		return Trace{}, err
 	}
 	return Trace{Requests: s.requests(), Events: s.events()}, nil
 }
 
 func (s Spec) requests() []Request {
-	arrivals, works, fronts := s.source(forArrivals), s.source(forWorks), s.source(forFronts)
-	dist := newPareto(exponent, s.Mean.Seconds(), s.Variation)
+	arrivals, works, fronts := s.newRand(streamArrivals), s.newRand(streamWork), s.newRand(streamFronts)
+	dist := newPareto(exponent, s.MeanWork.Seconds(), s.Variation)
 	gap := 1 / s.Rate()
 	var list []Request
-	for at := arrivals.ExpFloat64() * gap; at < s.For.Seconds(); at += arrivals.ExpFloat64() * gap {
-		list = append(list, Request{seconds(at), seconds(dist.at(works.Float64())), fronts.IntN(s.Fronts)})
+	for at := arrivals.ExpFloat64() * gap; at < s.Duration.Seconds(); at += arrivals.ExpFloat64() * gap {
+		list = append(list, Request{seconds(at), seconds(dist.quantile(works.Float64())), fronts.IntN(s.Fronts)})
 	}
 	return list
 }
@@ -135,26 +135,26 @@ type Span struct {
 	By        float64 // how many times
 }
 
-// Visits returns when the antagonist is at a member, by itself at each.
-func (s Spec) Visits() (list []Span) {
-	for _, v := range s.antagonist() {
-		from, to := max(v.from, 0), min(v.to, s.For)
-		list = append(list, Span{from, to - from, v.by})
+// AntagonistSpans returns when the antagonist is at a member, by itself at each.
+func (s Spec) AntagonistSpans() (list []Span) {
+	for _, v := range s.antagonistMemberSpans() {
+		from, to := max(v.from, 0), min(v.to, s.Duration)
+		list = append(list, Span{from, to - from, v.factor})
 	}
 	return list
 }
 
-// span is a time during which a member is slower, or fails.
-type span struct {
+// memberSpan is a time during which a member is slower, or fails.
+type memberSpan struct {
 	member   int
 	from, to time.Duration
-	by       float64
+	factor   float64
 	fails    bool
 }
 
 // events turns spans into changes.
 func (s Spec) events() (list []Event) {
-	spans := slices.Concat(s.slow(), s.antagonist(), s.trouble())
+	spans := slices.Concat(s.slowSpans(), s.antagonistMemberSpans(), s.faultSpans())
 	for m := range s.Members {
 		var times []time.Duration
 		for _, p := range spans {
@@ -168,11 +168,11 @@ func (s Spec) events() (list []Event) {
 			e := Event{At: at, Member: m, Slowness: 1}
 			for _, p := range spans {
 				if p.member == m && p.from <= at && at < p.to {
-					e.Slowness *= p.by
+					e.Slowness *= p.factor
 					e.Fails = e.Fails || p.fails
 				}
 			}
-			if at < s.For && (at == 0 || e.Slowness != last.Slowness || e.Fails != last.Fails) {
+			if at < s.Duration && (at == 0 || e.Slowness != last.Slowness || e.Fails != last.Fails) {
 				list = append(list, e)
 				last = e
 			}
@@ -182,39 +182,39 @@ func (s Spec) events() (list []Event) {
 	return list
 }
 
-// slow spreads the slow members among the others.
-func (s Spec) slow() (list []span) {
-	for _, m := range s.source(forSlow).Perm(s.Members)[:s.Slow] {
-		list = append(list, span{member: m, to: s.For, by: s.SlowBy})
+// slowSpans spreads the slowSpans members among the others.
+func (s Spec) slowSpans() (list []memberSpan) {
+	for _, m := range s.newRand(streamSlow).Perm(s.Members)[:s.Slow] {
+		list = append(list, memberSpan{member: m, to: s.Duration, factor: s.SlowBy})
 	}
 	return list
 }
 
-// antagonist visits the members in an order of its own, each once in a period.
-func (s Spec) antagonist() (list []span) {
+// antagonistMemberSpans visits the members in an order of its own, each once in a period.
+func (s Spec) antagonistMemberSpans() (list []memberSpan) {
 	if !s.Antagonist {
 		return nil
 	}
-	r := s.source(forAntagonist)
+	r := s.newRand(streamAntagonist)
 	order, shift := r.Perm(s.Members), time.Duration(r.Int64N(int64(antagonistPeriod)))
 	for i, m := range order {
 		first := shift + antagonistPeriod*time.Duration(i)/time.Duration(s.Members) - 2*antagonistPeriod
-		for at := first; at < s.For; at += antagonistPeriod {
-			if at+antagonistFor > 0 {
-				list = append(list, span{member: m, from: at, to: at + antagonistFor, by: antagonistBy})
+		for at := first; at < s.Duration; at += antagonistPeriod {
+			if at+antagonistDuration > 0 {
+				list = append(list, memberSpan{member: m, from: at, to: at + antagonistDuration, factor: antagonistFactor})
 			}
 		}
 	}
 	return list
 }
 
-// trouble befalls members that are not slow.
-func (s Spec) trouble() (list []span) {
+// faultSpans befalls members that are not slow.
+func (s Spec) faultSpans() (list []memberSpan) {
 	var slow []int
-	for _, p := range s.slow() {
+	for _, p := range s.slowSpans() {
 		slow = append(slow, p.member)
 	}
-	order := s.source(forTrouble).Perm(s.Members)
+	order := s.newRand(streamFaults).Perm(s.Members)
 	slices.SortStableFunc(order, func(a, b int) int {
 		switch x, y := slices.Contains(slow, a), slices.Contains(slow, b); {
 		case x == y:
@@ -224,11 +224,11 @@ func (s Spec) trouble() (list []span) {
 		}
 		return -1
 	})
-	for i, at := range s.Falls {
-		list = append(list, span{member: order[i], from: at, to: at + s.FallsFor, by: fallBy})
+	for i, at := range s.Slowdowns {
+		list = append(list, memberSpan{member: order[i], from: at, to: at + s.SlowdownDuration, factor: slowdownFactor})
 	}
-	if s.Failing > 0 {
-		list = append(list, span{member: order[0], from: s.Failing, to: s.For, by: 1, fails: true})
+	if s.FailAt > 0 {
+		list = append(list, memberSpan{member: order[0], from: s.FailAt, to: s.Duration, factor: 1, fails: true})
 	}
 	return list
 }

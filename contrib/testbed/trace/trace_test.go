@@ -11,13 +11,13 @@ import (
 func usual() Spec {
 	return Spec{
 		Seed: 7, Fronts: 4, Members: 24, Slots: 4, Slow: 5, SlowBy: 3, Antagonist: true,
-		Mean: 50 * time.Millisecond, Variation: 2.3, Load: .85, For: 300 * time.Second,
+		MeanWork: 50 * time.Millisecond, Variation: 2.3, Load: .85, Duration: 300 * time.Second,
 	}
 }
 
 func draw(t *testing.T, s Spec) Trace {
 	t.Helper()
-	tr, err := s.Draw()
+	tr, err := s.Generate()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,35 +31,35 @@ func near(t *testing.T, what string, got, want, tolerance float64) {
 	}
 }
 
-func TestTheParetoHasItsMeanAndVariation(t *testing.T) {
+func TestParetoMeanAndVariation(t *testing.T) {
 	for _, variation := range []float64{.5, 1, 2.3, 5} {
 		p := newPareto(exponent, .05, variation)
 		near(t, "the mean", p.moment(1), .05, 1e-6)
 		near(t, "the variation", math.Sqrt(p.moment(2)/(.05*.05)-1), variation, 1e-6)
-		near(t, "the least", p.at(0), p.least, 1e-9)
-		near(t, "the most", p.at(math.Nextafter(1, 0)), p.most, 1e-6)
+		near(t, "the least", p.quantile(0), p.low, 1e-9)
+		near(t, "the most", p.quantile(math.Nextafter(1, 0)), p.high, 1e-6)
 	}
 	// Sums over equal steps of the share are the mean, too: at() and moment() are of the same distribution.
 	p, sum := newPareto(exponent, .05, 2.3), 0.
 	const steps = 1_000_000
 	for i := range steps {
-		sum += p.at((float64(i) + .5) / steps)
+		sum += p.quantile((float64(i) + .5) / steps)
 	}
 	near(t, "the mean of the values", sum/steps, .05, 1e-3)
-	near(t, "the least work", p.least, .01766, 1e-3)
+	near(t, "the least work", p.low, .01766, 1e-3)
 }
 
 // The rate that balancing.md gives for its 24 members.
 func TestRate(t *testing.T) { near(t, "the rate", usual().Rate(), 1335, .001) }
 
-func TestATraceIsAsItWasAskedFor(t *testing.T) {
+func TestTraceMatchesSpec(t *testing.T) {
 	s := usual()
 	tr := draw(t, s)
-	near(t, "the number of requests", float64(len(tr.Requests)), s.Rate()*s.For.Seconds(), .01)
+	near(t, "the number of requests", float64(len(tr.Requests)), s.Rate()*s.Duration.Seconds(), .01)
 	var works, squares float64
 	fronts := make([]int, s.Fronts)
 	for i, q := range tr.Requests {
-		if i > 0 && q.At < tr.Requests[i-1].At || q.At >= s.For {
+		if i > 0 && q.At < tr.Requests[i-1].At || q.At >= s.Duration {
 			t.Fatalf("request %d is due at %v", i, q.At)
 		}
 		w := q.Work.Seconds()
@@ -74,10 +74,10 @@ func TestATraceIsAsItWasAskedFor(t *testing.T) {
 	}
 }
 
-func TestWhatDoesNotConcernADrawDoesNotChangeIt(t *testing.T) {
+func TestRandomStreamsAreIndependent(t *testing.T) {
 	same := func(a, b Request) bool { return a.At == b.At && a.Work == b.Work }
 	s := usual()
-	s.For = 20 * time.Second
+	s.Duration = 20 * time.Second
 	first := draw(t, s)
 	if again := draw(t, s); !slices.Equal(first.Requests, again.Requests) || !slices.Equal(first.Events, again.Events) {
 		t.Error("the same spec gave another trace")
@@ -109,14 +109,14 @@ func states(events []Event, members int, at time.Duration) (by []float64, failin
 	return by, failing
 }
 
-func TestMembersAreSlowAsLongAsTheySaid(t *testing.T) {
+func TestSlowdownDurations(t *testing.T) {
 	s := usual()
 	tr := draw(t, s)
 	if !slices.IsSortedFunc(tr.Events, func(a, b Event) int { return int(a.At - b.At) }) {
 		t.Error("the events are not in the order of their times")
 	}
 	visited, steps := 0, 0
-	for at := time.Duration(0); at < s.For; at += time.Second {
+	for at := time.Duration(0); at < s.Duration; at += time.Second {
 		by, _ := states(tr.Events, s.Members, at)
 		slow, now := 0, 0
 		for _, v := range by {
@@ -140,10 +140,10 @@ func TestMembersAreSlowAsLongAsTheySaid(t *testing.T) {
 	near(t, "the antagonist's share", float64(visited)/float64(steps)/24, .1, .01)
 }
 
-func TestTroubleBefallsOtherMembersThanTheSlowOnes(t *testing.T) {
+func TestFaultsSpareSlowMembers(t *testing.T) {
 	s := usual()
-	s.Antagonist, s.Failing = false, 5*time.Second
-	s.Falls, s.FallsFor = []time.Duration{20 * time.Second, 45 * time.Second}, 10*time.Second
+	s.Antagonist, s.FailAt = false, 5*time.Second
+	s.Slowdowns, s.SlowdownDuration = []time.Duration{20 * time.Second, 45 * time.Second}, 10*time.Second
 	tr := draw(t, s)
 	for _, row := range []struct {
 		at      time.Duration
@@ -163,7 +163,7 @@ func TestTroubleBefallsOtherMembersThanTheSlowOnes(t *testing.T) {
 	}
 }
 
-func TestCheck(t *testing.T) {
+func TestValidate(t *testing.T) {
 	for _, row := range []struct {
 		name string
 		edit func(*Spec)
@@ -172,15 +172,15 @@ func TestCheck(t *testing.T) {
 		{"no front", func(s *Spec) { s.Fronts = 0 }, "0 fronts"},
 		{"no slot", func(s *Spec) { s.Slots = 0 }, "0 slots"},
 		{"more slow members than members", func(s *Spec) { s.Slow = 25 }, "25 of 24"},
-		{"no work", func(s *Spec) { s.Mean = 0 }, "works of 0s"},
+		{"no work", func(s *Spec) { s.MeanWork = 0 }, "works of 0s"},
 		{"no load", func(s *Spec) { s.Load = 0 }, "a load of 0"},
-		{"for too long", func(s *Spec) { s.For = 100 * time.Hour }, "five million"},
-		{"more falls than members", func(s *Spec) { s.Falls = make([]time.Duration, 25) }, "25 falls"},
+		{"for too long", func(s *Spec) { s.Duration = 100 * time.Hour }, "five million"},
+		{"more falls than members", func(s *Spec) { s.Slowdowns = make([]time.Duration, 25) }, "25 falls"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			s := usual()
 			row.edit(&s)
-			if _, err := s.Draw(); err == nil || !strings.Contains(err.Error(), row.want) {
+			if _, err := s.Generate(); err == nil || !strings.Contains(err.Error(), row.want) {
 				t.Errorf("%v, want %q", err, row.want)
 			}
 		})

@@ -13,13 +13,13 @@ import (
 
 // view is what is read of an agent's view.json.
 type view struct {
-	Now   time.Time `json:"now"`
-	Beats beats     `json:"beats"`
-	Rows  []row     `json:"rows"`
+	Now   time.Time    `json:"now"`
+	Beats beatCounters `json:"beats"`
+	Rows  []viewRow    `json:"rows"`
 }
 
-// beats are what an agent has counted since it was started.
-type beats struct {
+// beatCounters are what an agent has counted since it was started.
+type beatCounters struct {
 	Sent     int `json:"sent"`
 	Received int `json:"received"` // datagrams of all kinds, its own among them, which come back to it
 	Rejected []struct {
@@ -27,8 +27,8 @@ type beats struct {
 	} `json:"rejected"`
 }
 
-// heard returns how many were of others, and taken.
-func (b beats) heard() int {
+// acceptedFromPeers returns how many were of others, and taken.
+func (b beatCounters) acceptedFromPeers() int {
 	n := b.Received - b.Sent
 	for _, r := range b.Rejected {
 		n -= r.N
@@ -36,8 +36,8 @@ func (b beats) heard() int {
 	return n
 }
 
-// row is a node, which serves one farm.
-type row struct {
+// viewRow is a node, which serves one farm.
+type viewRow struct {
 	ID        string `json:"id"`
 	Self      bool   `json:"self"`
 	Candidate bool   `json:"candidate"`
@@ -50,43 +50,43 @@ type row struct {
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 
-// ear is what an agent hears of all the others.
-type ear struct {
+// observer is what an agent hears of all the others.
+type observer struct {
 	addr   string
 	client *http.Client
 	nodes  int // that there are, itself among them
-	others map[string]*silence
+	peers  map[string]*silenceTracker
 
-	counts bool  // what is noticed
-	before beats // up to then
-	shown  int   // beats that looks have shown since
-	seen   Result
+	measuring     bool         // what is noticed
+	baseline      beatCounters // up to then
+	observedBeats int          // beats that looks have shown since
+	result        Result
 }
 
-// listen looks again and again, and counts what it notices in that time.
-func (e *ear) listen(ctx context.Context, from, to time.Time, every time.Duration) error {
+// pollLoop looks again and again, and counts what it notices in that time.
+func (e *observer) pollLoop(ctx context.Context, from, to time.Time, every time.Duration) error {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	for {
-		v, err := e.look(ctx)
+		v, err := e.fetchView(ctx)
 		now := time.Now() // of a look that got no answer, too
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case err != nil:
-			e.seen.Blind++
+			e.result.FailedPolls++
 		default:
-			if err := e.note(v); err != nil {
+			if err := e.recordView(v); err != nil {
 				return err
 			}
-			if !e.counts && !now.Before(from) {
-				if err := e.begin(ctx, v); err != nil {
+			if !e.measuring && !now.Before(from) {
+				if err := e.startMeasuring(ctx, v); err != nil {
 					return err
 				}
 			}
 		}
 		if now.After(to) {
-			return e.end(ctx)
+			return e.finishMeasuring(ctx)
 		}
 		select {
 		case <-tick.C:
@@ -96,74 +96,74 @@ func (e *ear) listen(ctx context.Context, from, to time.Time, every time.Duratio
 	}
 }
 
-// note takes in what the agent says.
-func (e *ear) note(v view) error {
-	heard := 0
+// recordView takes in what the agent says.
+func (e *observer) recordView(v view) error {
+	listed := 0
 	for _, r := range v.Rows {
 		if r.Self {
 			continue // of its own beats it tells how late they were in the beats alone
 		}
-		heard++
-		s := e.others[r.ID]
+		listed++
+		s := e.peers[r.ID]
 		if s == nil {
-			s = &silence{}
-			e.others[r.ID] = s
+			s = &silenceTracker{}
+			e.peers[r.ID] = s
 		}
-		n := s.look(v.Now, seconds(r.Host.Age), seconds(r.Host.Interval))
-		if e.counts {
-			e.seen.Late = max(e.seen.Late, seconds(r.Host.SendLate))
-			e.shown += number(n.beat)
-			e.seen.Alarms += number(n.alarm)
-			e.seen.Unsure += number(n.unsure)
+		n := s.observe(v.Now, seconds(r.Host.Age), seconds(r.Host.Interval))
+		if e.measuring {
+			e.result.MaxSendDelay = max(e.result.MaxSendDelay, seconds(r.Host.SendLate))
+			e.observedBeats += boolToInt(n.newBeat)
+			e.result.Alarms += boolToInt(n.alarm)
+			e.result.UncertainAlarms += boolToInt(n.uncertain)
 		}
 	}
-	if e.counts {
-		e.seen.Sent, e.seen.Heard = v.Beats.Sent-e.before.Sent, v.Beats.heard()-e.before.heard()
+	if e.measuring {
+		e.result.BeatsDue, e.result.BeatsReceived = v.Beats.Sent-e.baseline.Sent, v.Beats.acceptedFromPeers()-e.baseline.acceptedFromPeers()
 	}
-	if heard != e.nodes-1 || len(e.others) != heard {
-		return fmt.Errorf("%s lists %d other nodes, and has listed %d: want %d", e.addr, heard, len(e.others), e.nodes-1)
+	if listed != e.nodes-1 || len(e.peers) != listed {
+		return fmt.Errorf("%s lists %d other nodes, and has listed %d: want %d", e.addr, listed, len(e.peers), e.nodes-1)
 	}
 	return nil
 }
 
-func number(b bool) int {
+func boolToInt(b bool) int {
 	if b {
 		return 1
 	}
 	return 0
 }
 
-// begin has all that is noticed from now on counted.
-func (e *ear) begin(ctx context.Context, v view) error {
-	dropped, err := e.dropped(ctx)
-	e.counts, e.before = true, v.Beats
-	e.seen = Result{Dropped: -dropped}
+// startMeasuring has all that is noticed from now on counted.
+func (e *observer) startMeasuring(ctx context.Context, v view) error {
+	dropped, err := e.fetchDroppedCount(ctx)
+	e.measuring, e.baseline = true, v.Beats
+	e.result = Result{Dropped: -dropped}
 	return err
 }
 
-func (e *ear) end(ctx context.Context) error {
-	dropped, err := e.dropped(ctx)
-	if err == nil && !e.counts {
+func (e *observer) finishMeasuring(ctx context.Context) error {
+	dropped, err := e.fetchDroppedCount(ctx)
+	if err == nil && !e.measuring {
 		err = fmt.Errorf("%s has answered no look in all that time", e.addr)
 	}
-	e.seen.Dropped += dropped
-	e.seen.Pairs = e.nodes - 1
-	e.seen.Sent *= e.nodes - 1 // each is for all the others
-	e.seen.Overlooked = max(0, e.seen.Heard-e.shown)
+	e.result.Dropped += dropped
+	e.result.Pairs = e.nodes - 1
+	e.result.BeatsDue *= e.nodes - 1 // each is for all the others
+	e.result.UnobservedBeats = max(0, e.result.BeatsReceived-e.observedBeats)
 	return err
 }
 
-// dropped returns how often byAge has dropped a candidate of a request.
-func (e *ear) dropped(ctx context.Context) (int, error) {
+// fetchDroppedCount returns how often byAge has fetchDroppedCount a candidate of a request.
+func (e *observer) fetchDroppedCount(ctx context.Context) (int, error) {
 	body, err := e.get(ctx, "/backhand/metrics")
 	if err != nil {
 		return 0, err
 	}
-	n, err := load.Sum(string(body), `backhand_chain_dropped_total{route="/",step="1 `)
+	n, err := load.SumMetrics(string(body), `backhand_chain_dropped_total{route="/",step="1 `)
 	return int(n), err
 }
 
-func (e *ear) look(ctx context.Context) (v view, err error) {
+func (e *observer) fetchView(ctx context.Context) (v view, err error) {
 	body, err := e.get(ctx, "/backhand/view.json")
 	if err == nil {
 		err = json.Unmarshal(body, &v)
@@ -172,7 +172,7 @@ func (e *ear) look(ctx context.Context) (v view, err error) {
 }
 
 // get returns the body of a 200.
-func (e *ear) get(ctx context.Context, target string) ([]byte, error) {
+func (e *observer) get(ctx context.Context, target string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+e.addr+target, nil)
 	if err != nil {
 		return nil, err
@@ -189,13 +189,13 @@ func (e *ear) get(ctx context.Context, target string) ([]byte, error) {
 	return body, err
 }
 
-// ready waits until the agent has heard of all the others, and serves.
-func (e *ear) ready(ctx context.Context) error {
+// waitReady waits until the agent has heard of all the others, and serves.
+func (e *observer) waitReady(ctx context.Context) error {
 	for {
-		v, err := e.look(ctx)
+		v, err := e.fetchView(ctx)
 		serve := 0
 		for _, r := range v.Rows {
-			serve += number(r.Candidate)
+			serve += boolToInt(r.Candidate)
 		}
 		if err == nil && serve == e.nodes {
 			if _, err = e.get(ctx, "/ready"); err == nil {
@@ -203,7 +203,7 @@ func (e *ear) ready(ctx context.Context) error {
 			}
 		}
 		select {
-		case <-time.After(readyEvery):
+		case <-time.After(readyPollInterval):
 		case <-ctx.Done():
 			return fmt.Errorf("%s is not ready: it knows %d nodes that serve, want %d (%v)", e.addr, serve, e.nodes, err)
 		}

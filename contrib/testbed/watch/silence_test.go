@@ -25,13 +25,13 @@ func TestSilence(t *testing.T) {
 		{"it had been seen, whatever came afterwards", [][2]float64{{10, 6.7}, {13.5, .2}}, seen{1, 1, 0}},
 		{"two at once, of which the first may be none", [][2]float64{{10, 1}, {30, 7}}, seen{1, 1, 1}},
 	} {
-		var s silence
+		var s silenceTracker
 		var got seen
 		for _, l := range row.looks {
-			n := s.look(time.Unix(0, 0).Add(seconds(l[0])), seconds(l[1]), time.Second)
-			got.beats += number(n.beat)
-			got.alarms += number(n.alarm)
-			got.unsure += number(n.unsure)
+			n := s.observe(time.Unix(0, 0).Add(seconds(l[0])), seconds(l[1]), time.Second)
+			got.beats += boolToInt(n.newBeat)
+			got.alarms += boolToInt(n.alarm)
+			got.unsure += boolToInt(n.uncertain)
 		}
 		if got != row.want {
 			t.Errorf("%s: %+v, want %+v", row.name, got, row.want)
@@ -53,28 +53,28 @@ func beatsOf(r *rand.Rand, loss float64, lasts time.Duration) (came []time.Durat
 
 // Looks twice a second find every beat and every silence that is too long, though an agent takes a while to show a beat;
 // and there are as many of them as Chance says.
-func TestLooksFindAll(t *testing.T) {
+func TestPollingFindsAllAlarms(t *testing.T) {
 	const loss, lasts = .3, 100 * time.Hour
 	r := rand.New(rand.NewPCG(1, 2))
 	came, sent := beatsOf(r, loss, lasts)
 	silences := 0
 	for i := 1; i < len(came); i++ {
-		if came[i]-came[i-1] > allowed(time.Second) {
+		if came[i]-came[i-1] > maxAge(time.Second) {
 			silences++
 		}
 	}
-	var s silence
+	var s silenceTracker
 	beats, alarms, next := 0, 0, 1
 	shown := 50 * time.Millisecond // after the beat came
-	for at := shown; at < came[len(came)-1]; at += time.Second/looks + time.Duration(r.IntN(50))*time.Millisecond {
+	for at := shown; at < came[len(came)-1]; at += time.Second/pollsPerBeat + time.Duration(r.IntN(50))*time.Millisecond {
 		for next < len(came) && came[next]+shown <= at {
 			next++
 			shown = time.Duration(r.IntN(100)) * time.Millisecond
 		}
-		n := s.look(time.Unix(0, 0).Add(at), at-came[next-1], time.Second)
-		beats += number(n.beat)
-		alarms += number(n.alarm)
-		if n.unsure {
+		n := s.observe(time.Unix(0, 0).Add(at), at-came[next-1], time.Second)
+		beats += boolToInt(n.newBeat)
+		alarms += boolToInt(n.alarm)
+		if n.uncertain {
 			t.Errorf("at %v it is not sure what has happened", at)
 		}
 	}
@@ -85,20 +85,20 @@ func TestLooksFindAll(t *testing.T) {
 	if beats < len(came)-3 || beats >= len(came) {
 		t.Errorf("%d beats seen of %d", beats, len(came)-1)
 	}
-	want := Chance(sent, loss)
+	want := ExpectedAlarms(sent, loss)
 	if off := math.Abs(float64(alarms) - want); off > 4*math.Sqrt(want) {
 		t.Errorf("%d alarms, by chance %.0f", alarms, want)
 	}
 }
 
-func TestChance(t *testing.T) {
+func TestExpectedAlarms(t *testing.T) {
 	for _, row := range []struct {
 		beats      int
 		loss, want float64
 	}{
 		{12 * 600, .1, .00648}, {240 * 600, .3, 73.48}, {1000, 0, 0}, {1000, 1, 0}, {0, .3, 0},
 	} {
-		if got := Chance(row.beats, row.loss); math.Abs(got-row.want) > 1e-3*row.want {
+		if got := ExpectedAlarms(row.beats, row.loss); math.Abs(got-row.want) > 1e-3*row.want {
 			t.Errorf("of %d beats, %v lost: %v, want %v", row.beats, row.loss, got, row.want)
 		}
 	}

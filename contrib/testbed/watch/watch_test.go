@@ -68,7 +68,7 @@ func (a *agent) view(now time.Time) (v view) {
 		N int `json:"n"`
 	}{7})
 	for i := range 1 + a.rows {
-		r := row{ID: fmt.Sprint(i), Self: i == 0, Candidate: true}
+		r := viewRow{ID: fmt.Sprint(i), Self: i == 0, Candidate: true}
 		r.Host.Interval, r.Host.SendLate = beatEvery.Seconds(), .003
 		if i > 0 {
 			r.Host.Age = (since - heard).Seconds()
@@ -79,7 +79,7 @@ func (a *agent) view(now time.Time) (v view) {
 }
 
 func spec(all ...*agent) Spec {
-	s := Spec{Interval: beatEvery, Every: 20 * time.Millisecond, Warm: 300 * time.Millisecond, For: 1700 * time.Millisecond}
+	s := Spec{BeatInterval: beatEvery, RequestInterval: 20 * time.Millisecond, Warmup: 300 * time.Millisecond, Duration: 1700 * time.Millisecond}
 	for _, a := range all {
 		s.Nodes = append(s.Nodes, a.Listener.Addr().String())
 	}
@@ -91,21 +91,21 @@ func TestRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r.Pairs != 2 || r.Alarms+r.Unsure != 1 || r.Dropped != 6 || r.Late != 3*time.Millisecond || r.Blind != 0 {
+	if r.Pairs != 2 || r.Alarms+r.UncertainAlarms != 1 || r.Dropped != 6 || r.MaxSendDelay != 3*time.Millisecond || r.FailedPolls != 0 {
 		t.Errorf("%+v: want 2 pairs, 1 alarm, 6 that were dropped, and beats 3 ms late", r)
 	}
-	if r.Sent < 30 || r.Sent > 40 || r.Heard < r.Sent-11 || r.Heard > r.Sent-7 || r.Overlooked > r.Heard/2 {
-		t.Errorf("%d beats heard of %d, %d overlooked: want 34 that were sent, and ten that one did not hear", r.Heard, r.Sent, r.Overlooked)
+	if r.BeatsDue < 30 || r.BeatsDue > 40 || r.BeatsReceived < r.BeatsDue-11 || r.BeatsReceived > r.BeatsDue-7 || r.UnobservedBeats > r.BeatsReceived/2 {
+		t.Errorf("%d beats heard of %d, %d overlooked: want 34 that were sent, and ten that one did not hear", r.BeatsReceived, r.BeatsDue, r.UnobservedBeats)
 	}
-	if r.Requests < 100 || r.Failed < r.Requests/10-3 || r.Failed > r.Requests/10+3 || !strings.Contains(r.Why, "503") {
-		t.Errorf("%d of %d requests failed, since %q: want a tenth, and 503", r.Failed, r.Requests, r.Why)
+	if r.Requests < 100 || r.Failed < r.Requests/10-3 || r.Failed > r.Requests/10+3 || !strings.Contains(r.FirstError, "503") {
+		t.Errorf("%d of %d requests failed, since %q: want a tenth, and 503", r.Failed, r.Requests, r.FirstError)
 	}
-	if r.Slowest <= 0 || r.Slowest > patience {
+	if r.Slowest <= 0 || r.Slowest > responseTimeout {
 		t.Errorf("the slowest took %v", r.Slowest)
 	}
 }
 
-func TestNodesThatAreNotAllThere(t *testing.T) {
+func TestIncompleteCluster(t *testing.T) {
 	a, b := newAgent(t, 0, 0), newAgent(t, 0, 0)
 	b.rows = 0
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
@@ -115,7 +115,7 @@ func TestNodesThatAreNotAllThere(t *testing.T) {
 	}
 }
 
-func TestANodeThatIsForgotten(t *testing.T) {
+func TestNodeDisappearsFromView(t *testing.T) {
 	a, b := newAgent(t, 0, 0), newAgent(t, 0, 0)
 	time.AfterFunc(500*time.Millisecond, func() {
 		b.mu.Lock()
@@ -127,9 +127,9 @@ func TestANodeThatIsForgotten(t *testing.T) {
 	}
 }
 
-func TestAnInterrupt(t *testing.T) {
+func TestInterrupt(t *testing.T) {
 	s := spec(newAgent(t, 0, 0), newAgent(t, 0, 0))
-	s.For = time.Minute
+	s.Duration = time.Minute
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
 	began := time.Now()
