@@ -13,10 +13,10 @@ import (
 	"strings"
 )
 
-// backhandName is the name of what is measured.
+// backhandName identifies backhand in samples and reports.
 const backhandName = "backhand"
 
-// findRepoRoot returns the root of the findRepoRoot that the working directory is in.
+// findRepoRoot returns the root of the backhand repository that contains the working directory.
 func findRepoRoot() (string, error) {
 	dir, err := os.Getwd()
 	if err != nil {
@@ -34,7 +34,7 @@ func findRepoRoot() (string, error) {
 	}
 }
 
-// buildBackhand makes the program from the clone, and says of which commit it is.
+// buildBackhand builds the binary from the repository at root and returns its commit.
 func buildBackhand(ctx context.Context, root, to string, progress io.Writer) (commit string, err error) {
 	c := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-o", to, "./cmd/backhand")
 	c.Dir, c.Stdout, c.Stderr = root, progress, progress
@@ -44,12 +44,12 @@ func buildBackhand(ctx context.Context, root, to string, progress io.Writer) (co
 	}
 	out, err := exec.CommandContext(ctx, "git", "-C", root, "describe", "--always", "--dirty").Output()
 	if err != nil {
-		return "unknown commit", nil // no git, or no clone
+		return "unknown commit", nil // git is missing, or root is not a repository
 	}
 	return strings.TrimSpace(string(out)), nil
 }
 
-// backhandSubject prepares backhand.
+// backhandSubject writes backhand's configuration for a row.
 func (b *bench) backhandSubject(r row) (subject, error) {
 	v, addr, err := b.baseTemplateData(r, backhandName)
 	if err != nil {
@@ -76,7 +76,7 @@ func (b *bench) backhandSubject(r row) (subject, error) {
 	return s, nil
 }
 
-// configureTwoHops fills in what two agents need to hear one another and nobody else.
+// configureTwoHops sets a unique cluster name and group, so that two agents find only each other.
 func (b *bench) configureTwoHops(v *templateData) error {
 	beats, err := b.ports.allocate()
 	if err != nil {

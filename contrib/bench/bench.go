@@ -13,34 +13,36 @@ import (
 	"time"
 )
 
-// options say what is measured.
+// options holds the command-line settings.
 type options struct {
 	rows        []row
 	tests       []test
 	against     []otherProxy
 	reps        int
-	duration    time.Duration // of a measurement
-	binary      string        // backhand, if it is not to be built
-	useProcStat bool          // CPU time from /proc even where there is a cgroup
+	duration    time.Duration // length of one measurement
+	binary      string        // path of backhand; "" builds it
+	useProcStat bool          // read CPU time from /proc even if a cgroup is available
 }
 
-// direct is the origin without a proxy: what core 1 can carry, and the latency of the generator itself.
+// direct names the origin without a proxy. It shows the load core's maximum throughput and the
+// generator's own latency.
 const direct = "direct"
 
-const busyCoresThreshold = 0.1 // cores that others may use before it is said
+const busyCoresThreshold = 0.1 // warn if other processes use more cores than this
 
-// bench is one run.
+// bench holds the state of one run.
 type bench struct {
 	opt        options
-	progress   io.Writer // progress
-	executable string    // this program
-	dir        string    // all that is written
-	logDir     string    // access logs
+	progress   io.Writer
+	executable string // path of this program
+	dir        string // temporary directory for generated files
+	logDir     string // directory for access logs
 
-	binary               string
-	commit               string
-	cores                []int // that we may use
-	proxyCore, loadCore  int   // for the proxy; for the generator, the origin and ourselves
+	binary string
+	commit string
+	cores  []int // cores that this process may use
+	// loadCore runs the generator, the origin and this program.
+	proxyCore, loadCore  int
 	cpuacctDir           string
 	warmup               time.Duration
 	ports                portAllocator
@@ -53,10 +55,10 @@ type bench struct {
 	samples  []sample
 	versions map[string]string
 	notes    []string
-	failures []string // of backhand
+	failures []string // bad responses from backhand
 }
 
-// newBench prepares what does not need other programs.
+// newBench does the setup that needs no external programs.
 func newBench(opt options, progress io.Writer) (b *bench, err error) {
 	b = &bench{opt: opt, progress: progress, originCommand: nginxOrigin, warmup: defaultWarmup, versions: map[string]string{}}
 	if b.executable, err = os.Executable(); err != nil {
@@ -102,7 +104,7 @@ func (b *bench) prepare() (err error) {
 	return b.prepareOrigin()
 }
 
-// close ends what runs and removes what was written.
+// close stops the servers and removes the temporary files.
 func (b *bench) close() {
 	if b.origin != nil {
 		b.origin.stop()
@@ -110,7 +112,7 @@ func (b *bench) close() {
 	if b.syslog != nil {
 		b.syslog.close()
 	}
-	_ = pinProcess(b.cores...) // tests go on
+	_ = pinProcess(b.cores...) // restore the affinity for later tests
 	os.RemoveAll(b.dir)
 	if b.logDir != "" {
 		os.RemoveAll(b.logDir)
@@ -131,7 +133,7 @@ func (b *bench) cpuTimeSource() string {
 	return "/proc/PID/stat"
 }
 
-// run does all the measurements.
+// run performs all measurements.
 func (b *bench) run(ctx context.Context) error {
 	if err := b.ensureBinary(ctx); err != nil {
 		return err
@@ -168,7 +170,7 @@ func (b *bench) run(ctx context.Context) error {
 	return nil
 }
 
-// ensureBinary builds backhand, if none was named.
+// ensureBinary builds backhand unless -backhand was given.
 func (b *bench) ensureBinary(ctx context.Context) error {
 	if b.opt.binary != "" {
 		b.binary, b.commit = b.opt.binary, "as given"
@@ -201,7 +203,7 @@ func (b *bench) warnIfBusy(ctx context.Context) error {
 	return err
 }
 
-// dropMissingProxies leaves out those that are not installed.
+// dropMissingProxies skips the proxies that are not installed.
 func (b *bench) dropMissingProxies() {
 	b.opt.against = slices.DeleteFunc(b.opt.against, func(p otherProxy) bool {
 		err := p.checkInstalled()
@@ -214,8 +216,8 @@ func (b *bench) dropMissingProxies() {
 	})
 }
 
-// prepareSubjects prepares the proxies of each row and asks each one for every path, before any time is spent. A peer that does
-// not work is left out; if backhand does not, that is the result.
+// prepareSubjects configures each row's proxies and probes every path before measuring starts.
+// Another proxy that fails is skipped; a failure of backhand ends the run.
 func (b *bench) prepareSubjects(ctx context.Context) (map[string][]subject, error) {
 	subjects := map[string][]subject{}
 	for _, r := range b.opt.rows {
@@ -263,13 +265,13 @@ func (b *bench) verifySubject(ctx context.Context, sub subject) error {
 	return all
 }
 
-// rotated returns the proxies in the order of a repetition: in each another one is the first.
+// rotated returns the proxies in an order that starts with a different one in each repetition.
 func rotated(subjects []subject, rep int) []subject {
 	k := rep % len(subjects)
 	return slices.Concat(subjects[k:], subjects[:k])
 }
 
-// measureRound measures all the proxies of a row once.
+// measureRound measures every proxy of a row once.
 func (b *bench) measureRound(ctx context.Context, rep int, r row, t test, subjects []subject) error {
 	for _, sub := range rotated(subjects, rep) {
 		s, err := b.measure(ctx, r, t, sub)
@@ -289,7 +291,7 @@ func (b *bench) measureRound(ctx context.Context, rep int, r row, t test, subjec
 	return nil
 }
 
-// summary is a sample for the eye.
+// summary formats the sample for the progress output.
 func (s sample) summary() string {
 	var words []string
 	for _, k := range slices.Sorted(maps.Keys(s.Values)) {
@@ -304,7 +306,7 @@ func (s sample) summary() string {
 	return strings.Join(words, " ")
 }
 
-// addSummaryNotes adds the notes that only the whole can give.
+// addSummaryNotes adds warnings that depend on all samples.
 func (b *bench) addSummaryNotes() {
 	var other []float64
 	logged := map[string][]float64{}
@@ -326,7 +328,7 @@ func (b *bench) addSummaryNotes() {
 	}
 }
 
-// forEachMeasurement calls f for forEachMeasurement measurement that is to be done.
+// forEachMeasurement calls f for each planned measurement.
 func (b *bench) forEachMeasurement(subjects map[string][]subject, f func(t test)) {
 	for _, r := range b.opt.rows {
 		for _, t := range b.opt.tests {
@@ -344,7 +346,7 @@ func (b *bench) countMeasurements(subjects map[string][]subject) (n int) {
 
 func (b *bench) estimateDuration(subjects map[string][]subject) (d time.Duration) {
 	b.forEachMeasurement(subjects, func(t test) {
-		switch d += 700 * time.Millisecond; t.kind { // starting and stopping
+		switch d += 700 * time.Millisecond; t.kind { // startup and shutdown
 		case kindIdleMemory:
 			d += idleDuration + time.Second
 		case kindSyscalls:

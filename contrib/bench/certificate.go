@@ -13,7 +13,8 @@ import (
 	"time"
 )
 
-// writeCertificate writes one for ECDSA with P-256 to a folder, and returns its path. That of the key ends in .key beyond it.
+// writeCertificate writes a self-signed ECDSA P-256 certificate to dir and returns its path. The
+// key is at that path plus ".key".
 func writeCertificate(dir string) (string, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

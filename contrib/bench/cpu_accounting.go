@@ -16,8 +16,8 @@ import (
 // cpuUsage is CPU time in seconds.
 type cpuUsage struct{ total, user, system float64 }
 
-// since returns what was used since an earlier reading. User time is a share of the total: where the kernel only samples
-// who is running, the total is the exact one.
+// since returns the CPU time used since an earlier reading. User time is computed as a share of the
+// total, because the total is exact while the kernel may only sample the split.
 func (u cpuUsage) since(before cpuUsage) (total, user float64) {
 	total = u.total - before.total
 	du, ds := u.user-before.user, u.system-before.system
@@ -27,15 +27,15 @@ func (u cpuUsage) since(before cpuUsage) (total, user float64) {
 	return total, user
 }
 
-// cpuAccount knows the processes of a server and the CPU time that they use, those that have ended included.
+// cpuAccount tracks a server's processes and their CPU time, including that of exited processes.
 type cpuAccount interface {
 	usage() (cpuUsage, error)
 	pids() ([]int, error)
-	cgroup() string // for the launcher to join; "" if there is none
+	cgroup() string // cgroup for the launcher to join, or ""
 	close()
 }
 
-// findCpuacctDir returns the folder of the cgroup v1 controller cpuacct in which groups can be made, or "".
+// findCpuacctDir returns a writable directory of the cgroup v1 cpuacct controller, or "".
 func findCpuacctDir() string {
 	mounts, err := os.ReadFile("/proc/mounts")
 	if err != nil {
@@ -59,7 +59,7 @@ func findCpuacctDir() string {
 	return ""
 }
 
-// parseCpuacct returns the candidates: this process's own group, and the root.
+// parseCpuacct returns the directories to try: this process's own group, then the root.
 func parseCpuacct(mounts, own string) (dirs []string) {
 	root := ""
 	for line := range strings.Lines(mounts) {
@@ -92,7 +92,7 @@ func listContains(list, word string) bool {
 	return false
 }
 
-// cgroupAccount is a group of the controller cpuacct, by its folder.
+// cgroupAccount is the directory of a cpuacct group.
 type cgroupAccount string
 
 func newCgroupAccount(parent, name string) (cpuAccount, error) {
@@ -130,7 +130,7 @@ func (c cgroupAccount) pids() (list []int, err error) {
 
 func (c cgroupAccount) cgroup() string { return string(c) }
 
-// close removes the group, as soon as the kernel has forgotten the processes.
+// close removes the group, retrying until the kernel has released its processes.
 func (c cgroupAccount) close() {
 	for range 40 {
 		if err := os.Remove(string(c)); err == nil || errors.Is(err, fs.ErrNotExist) {
@@ -140,7 +140,7 @@ func (c cgroupAccount) close() {
 	}
 }
 
-// procAccount reads /proc for the processes whose sessions these are, by the pids of their leaders.
+// procAccount reads CPU time from /proc for all processes of the given sessions.
 type procAccount struct{ sessionLeaders *[]int }
 
 func (p procAccount) usage() (u cpuUsage, err error) {
@@ -165,7 +165,7 @@ func (p procAccount) cgroup() string { return "" }
 
 func (p procAccount) close() {}
 
-// stats returns the processes of the sessions, and whatever they have started, by pid.
+// stats returns the sessions' processes and their descendants, by PID.
 func (p procAccount) stats() (map[int]procStat, error) {
 	dir, err := os.ReadDir("/proc")
 	if err != nil {
@@ -196,12 +196,12 @@ func (p procAccount) hasSession(session int) bool {
 	return slices.Contains(*p.sessionLeaders, session)
 }
 
-// procStat is what matters of /proc/PID/stat.
+// procStat holds the fields of /proc/PID/stat that bench uses.
 type procStat struct {
-	state         byte // Z: it has ended, and nobody asked how
+	state         byte // 'Z' for a zombie
 	ppid, session int
-	user, system  float64 // seconds, children that were waited for included
-	startTicks    uint64  // ticks since the machine came up: with the pid, who it is
+	user, system  float64 // seconds, including reaped children
+	startTicks    uint64  // start time in ticks since boot; detects PID reuse
 }
 
 func readStat(pid int) (procStat, error) {
@@ -213,7 +213,8 @@ func readStat(pid int) (procStat, error) {
 }
 
 func parseStat(text []byte) (s procStat, err error) {
-	f := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:])) // the name before may hold anything
+	// The command name in parentheses may contain any character.
+	f := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
 	if len(f) < 20 {
 		return procStat{}, fmt.Errorf("a stat of %d fields: want more", len(f))
 	}
@@ -229,12 +230,12 @@ func parseStat(text []byte) (s procStat, err error) {
 	}, nil
 }
 
-// readMemory returns how much readMemory the processes have, in KiB: resident, and with what they share counted once (PSS).
+// readMemory returns the total RSS and PSS (shared pages counted once) of the processes, in KiB.
 func readMemory(pids []int) (rss, pss int) {
 	for _, pid := range pids {
 		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps_rollup", pid))
 		if err != nil {
-			continue // it has ended
+			continue // the process has exited
 		}
 		r, p := parseRollup(string(text))
 		rss, pss = rss+r, pss+p

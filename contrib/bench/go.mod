@@ -1,4 +1,4 @@
-// Measures backhand beside other proxies; see README.md. The standard library is enough for that.
+// Compares backhand's CPU cost with other proxies; see README.md. Standard library only.
 module backhand/contrib/bench
 
 go 1.26.0

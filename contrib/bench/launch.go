@@ -10,15 +10,15 @@ import (
 	"syscall"
 )
 
-// launchCommand is the command by which this program starts another one in its place: bound to a core, in a cgroup, and so
-// that it ends when the benchmark does. What follows is CORE, CGROUP or "", and the command.
+// launchCommand is the subcommand that execs a program pinned to a core, in a cgroup, and set to
+// exit with the benchmark. Its arguments are CORE, CGROUP (or "") and the command.
 const launchCommand = "launch"
 
 func launch(args []string) error {
 	if len(args) < 3 {
 		return fmt.Errorf("%s: want a core, a cgroup and a command", launchCommand)
 	}
-	runtime.LockOSThread() // this one becomes the program's
+	runtime.LockOSThread() // the exec'd program inherits this thread's settings
 	core, err := strconv.Atoi(args[0])
 	if err != nil {
 		return err

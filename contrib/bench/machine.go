@@ -14,13 +14,13 @@ import (
 	"unsafe"
 )
 
-const ticksPerSecond = 100 // of the times in /proc: USER_HZ, on all architectures that Go knows
+const ticksPerSecond = 100 // USER_HZ, the unit of /proc times on all Go architectures
 
 type cpuSet [16]uint64 // 1,024 cores
 
 func (s *cpuSet) size() uintptr { return unsafe.Sizeof(*s) }
 
-// allowedCores returns the allowedCores that this thread may use.
+// allowedCores returns the calling thread's CPU affinity.
 func allowedCores() (list []int, err error) {
 	var set cpuSet
 	_, _, e := syscall.RawSyscall(syscall.SYS_SCHED_GETAFFINITY, 0, set.size(), uintptr(unsafe.Pointer(&set)))
@@ -35,7 +35,7 @@ func allowedCores() (list []int, err error) {
 	return list, nil
 }
 
-// pinThread binds a thread to cores; 0 is the calling one.
+// pinThread sets the CPU affinity of a thread; tid 0 is the calling thread.
 func pinThread(tid int, list ...int) error {
 	var set cpuSet
 	for _, core := range list {
@@ -48,7 +48,7 @@ func pinThread(tid int, list ...int) error {
 	return nil
 }
 
-// pinProcess binds all threads of this program to cores; those that come later inherit it.
+// pinProcess sets the CPU affinity of all threads of this process. New threads inherit it.
 func pinProcess(list ...int) error {
 	tasks, err := os.ReadDir("/proc/self/task")
 	if err != nil {
@@ -66,8 +66,8 @@ func pinProcess(list ...int) error {
 	return nil
 }
 
-// readBusySeconds is how much work the machine has done since it came up, in seconds of one core. Time stolen from a virtual
-// machine counts: it is work of others, too.
+// readBusySeconds returns the machine's busy CPU time since boot, summed over all cores. Steal time
+// counts as busy, because it is also interference.
 func readBusySeconds() (seconds float64, err error) {
 	text, err := os.ReadFile("/proc/stat")
 	if err != nil {
@@ -87,14 +87,14 @@ func parseBusy(stat string) (seconds float64, err error) {
 		if err != nil {
 			return 0, fmt.Errorf("/proc/stat: %w", err)
 		}
-		if i != 3 && i != 4 { // idle, and waiting for a disk
+		if i != 3 && i != 4 { // idle and iowait
 			seconds += float64(n) / ticksPerSecond
 		}
 	}
 	return seconds, nil
 }
 
-// describeMachine describes where the figures come from.
+// describeMachine returns the CPU model and kernel version for the report.
 func describeMachine() string {
 	model := "unknown CPU"
 	if text, err := os.ReadFile("/proc/cpuinfo"); err == nil {
@@ -109,7 +109,7 @@ func describeMachine() string {
 	return fmt.Sprintf("%d × %s, %s, Linux %s", runtime.NumCPU(), model, runtime.GOARCH, strings.TrimSpace(string(kernel)))
 }
 
-// raiseFileLimit raises the limit of open files, which children inherit, and returns it.
+// raiseFileLimit raises the open file limit, which children inherit, and returns the new limit.
 func raiseFileLimit(want uint64) uint64 {
 	limit := syscall.Rlimit{Cur: want, Max: want}
 	if syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit) == nil {
@@ -123,7 +123,7 @@ func raiseFileLimit(want uint64) uint64 {
 	return limit.Cur
 }
 
-// portAllocator hands out TCP portAllocator that are free on all of 127/8, below those that the kernel gives to connections.
+// portAllocator hands out TCP ports below the ephemeral range that are free on all of 127/8.
 type portAllocator struct{ next int }
 
 const firstPort, lastPort = 18101, 28100
@@ -131,7 +131,8 @@ const firstPort, lastPort = 18101, 28100
 func (p *portAllocator) allocate() (int, error) {
 	p.next = max(p.next, firstPort)
 	for ; p.next < lastPort; p.next++ {
-		ln, err := net.Listen("tcp4", fmt.Sprintf("0.0.0.0:%d", p.next)) // taken if any address is
+		// Listening on the wildcard address fails if the port is in use on any address.
+		ln, err := net.Listen("tcp4", fmt.Sprintf("0.0.0.0:%d", p.next))
 		if err != nil {
 			continue
 		}
@@ -142,7 +143,7 @@ func (p *portAllocator) allocate() (int, error) {
 	return 0, fmt.Errorf("no port from %d to %d is free", firstPort, lastPort)
 }
 
-// makeLogDir makes a folder for access logs, in memory where that can be had, so that no disk is measured.
+// makeLogDir creates the access log directory, on tmpfs if possible to avoid measuring the disk.
 func makeLogDir(tmp string) (dir, location string, err error) {
 	const tmpfs = 0x01021994
 	var fs syscall.Statfs_t
@@ -155,7 +156,7 @@ func makeLogDir(tmp string) (dir, location string, err error) {
 	return dir, "a file in " + tmp, errors.Join(os.Mkdir(dir, 0o700), os.Chmod(dir, 0o777|os.ModeSticky))
 }
 
-// sleepOrStop waits, and reports false if stop came first.
+// sleepOrStop sleeps for d, and reports false if stop is closed first.
 func sleepOrStop(d time.Duration, stop <-chan struct{}) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()

@@ -1,5 +1,5 @@
-// Command bench measures backhand side by side with HAProxy, and if asked with nginx, Apache and Caddy: what a request
-// costs each of them on the same machine, in the same minutes, under the same load. See README.md.
+// Command bench compares backhand's cost per request with that of HAProxy and, optionally, nginx,
+// Apache and Caddy, on the same machine and under the same load. See README.md.
 package main
 
 import (
@@ -17,17 +17,17 @@ import (
 )
 
 func main() {
-	// SIGPIPE, too: whoever reads the progress may have seen enough, and what runs must be stopped all the same.
+	// Catch SIGPIPE too, so that the servers are stopped if the reader of the output exits.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
 	code := run(ctx, os.Args[1:], os.Stdout, os.Stderr)
 	stop()
 	os.Exit(code)
 }
 
-// errBadResponses is what the run found out, not a failure of it.
+// errBadResponses means that the benchmark itself worked, but backhand misbehaved.
 var errBadResponses = errors.New("backhand gave bad answers")
 
-// run returns the exit code: 1 if backhand gave a bad answer, 2 if the run could not be done.
+// run returns the exit code: 1 if backhand returned a bad response, 2 if the run failed.
 func run(ctx context.Context, args []string, out, progress io.Writer) int {
 	err := dispatch(ctx, args, out, progress)
 	switch {
@@ -62,7 +62,7 @@ func dispatch(ctx context.Context, args []string, out, progress io.Writer) error
 	return b.finish(b.run(ctx), file, out, args)
 }
 
-// finish shows what there is, even if the run was cut off.
+// finish reports the samples collected so far, even if the run was interrupted.
 func (b *bench) finish(failed error, file string, out io.Writer, args []string) error {
 	if len(b.samples) > 0 {
 		b.writeReport(out, args)
@@ -125,7 +125,7 @@ func parseFlags(args []string, progress io.Writer) (opt options, file string, er
 	return opt, file, err
 }
 
-// named is a row, a test or a peer.
+// named is a row, a test or another proxy.
 type named interface{ name() string }
 
 func joinNames[T named](all []T) string {
@@ -136,7 +136,7 @@ func joinNames[T named](all []T) string {
 	return strings.Join(s, ",")
 }
 
-// selectByName returns those that a list names, each once.
+// selectByName returns the items named in a comma-separated list, without duplicates.
 func selectByName[T named](flag, list string, all []T) (chosen []T, err error) {
 	var known []string
 	for w := range strings.SplitSeq(list, ",") {

@@ -22,12 +22,12 @@ type sample struct {
 	Rep        int     `json:"rep"`
 	Bad        int     `json:"bad"`
 	Reason     string  `json:"why,omitempty"`
-	OtherCores float64 `json:"other"` // cores that were busy with something else
-	// Values by the names of the metrics: CPU times in microseconds a request, latencies in microseconds, memory in KiB,
-	// log lines and system calls a request.
+	OtherCores float64 `json:"other"` // cores used by unrelated processes
+	// Values holds the metrics by name: CPU time in microseconds per request, latencies in
+	// microseconds, memory in KiB, and log lines and system calls per request.
 	Values map[string]float64 `json:"values"`
 	Load   load.Result        `json:"load"`
-	Calls  map[string]float64 `json:"calls,omitempty"` // system calls a request, by name
+	Calls  map[string]float64 `json:"calls,omitempty"` // system calls per request, by name
 }
 
 func (s *sample) recordFailures(n int, reason string) {
@@ -38,11 +38,11 @@ func (s *sample) recordFailures(n int, reason string) {
 	s.Reason += reason
 }
 
-// defaultWarmup is for how long there is load before each measurement.
+// defaultWarmup is how long the load runs before each measurement.
 const defaultWarmup = 500 * time.Millisecond
 
-// measure starts the proxy afresh and does one test. An error ends the run; what is wrong with the proxy is in the
-// sample.
+// measure starts the proxy and runs one test. An error ends the run; failures of the proxy are
+// recorded in the sample instead.
 func (b *bench) measure(ctx context.Context, r row, t test, sub subject) (s sample, err error) {
 	s = sample{Row: r.key, Test: t.key, Proxy: sub.name, Values: map[string]float64{}}
 	if err := b.origin.checkRunning(); err != nil {
@@ -80,7 +80,7 @@ func (b *bench) measure(ctx context.Context, r row, t test, sub subject) (s samp
 	return s, err
 }
 
-// startSubject starts a proxy with an empty log. For direct it is the origin, which runs.
+// startSubject starts a proxy with an empty log. For direct, it returns the running origin.
 func (b *bench) startSubject(ctx context.Context, sub subject) (*server, error) {
 	if sub.commands == nil {
 		return b.origin, nil
@@ -91,7 +91,7 @@ func (b *bench) startSubject(ctx context.Context, sub subject) (*server, error) 
 	return b.startServer(ctx, sub, b.proxyCore)
 }
 
-// measureLoad measures CPU time, throughput and latency. It returns how many requests were made in all.
+// measureLoad measures CPU time, throughput and latency. It returns the total request count.
 func (b *bench) measureLoad(ctx context.Context, srv *server, t test, s *sample) (requests int, err error) {
 	warm, err := b.runLoad(ctx, srv, t.spec, b.warmup, s)
 	if err != nil {
@@ -102,12 +102,13 @@ func (b *bench) measureLoad(ctx context.Context, srv *server, t test, s *sample)
 		return 0, err
 	}
 	n := float64(s.Load.Requests)
-	if t.spec.Length > 64<<10 { // few and long: those under way at the end count by the bytes of them that came
+	// There are few large responses, so count partial ones by the bytes received.
+	if t.spec.Length > 64<<10 {
 		n = float64(s.Load.Bytes) / float64(t.spec.Length)
 	}
 	total, user := after.proxy.since(before.proxy)
 	s.Values["cpu"] = total / n * 1e6
-	if t.spec.Rate == 0 { // it is sampled, and an idle core has too few samples
+	if t.spec.Rate == 0 { // user time is sampled; a mostly idle core has too few samples
 		s.Values["user"] = user / n * 1e6
 	}
 	s.Values["rate"] = n / s.Load.Secs
@@ -116,8 +117,8 @@ func (b *bench) measureLoad(ctx context.Context, srv *server, t test, s *sample)
 	return warm.Requests + s.Load.Requests + 1, nil
 }
 
-// runMeteredLoad makes the load between two readings. If not a byte came, and nothing broke, it is made again: on a machine that
-// is busy enough that is nobody's fault. A proxy that hangs does so each time.
+// runMeteredLoad runs the load between two CPU snapshots. It retries if there was neither data nor
+// an error, which can happen on a very busy machine. A hung proxy fails every attempt.
 func (b *bench) runMeteredLoad(ctx context.Context, srv *server, t test, s *sample) (before, after cpuSnapshot, err error) {
 	const maxAttempts = 3
 	for range maxAttempts {
@@ -134,14 +135,14 @@ func (b *bench) runMeteredLoad(ctx context.Context, srv *server, t test, s *samp
 	return before, after, nil
 }
 
-// cpuSnapshot are the clocks that are read before and after a load.
+// cpuSnapshot holds the CPU counters that are read before and after a load.
 type cpuSnapshot struct {
 	at            time.Time
-	machine, own  float64 // seconds of CPU: all, and those of this program and its generator
+	machine, own  float64 // CPU seconds of the machine, and of bench with its generator
 	proxy, origin cpuUsage
 }
 
-// otherSeconds is what the machine did beside us.
+// otherSeconds returns the CPU time used by unrelated processes.
 func (r cpuSnapshot) otherSeconds() float64 {
 	return r.machine - r.own - r.proxy.total - r.origin.total
 }
@@ -167,7 +168,7 @@ func (b *bench) snapshotCPU(srv *server) (r cpuSnapshot, err error) {
 	return r, err
 }
 
-// measureIdleMemory measures the memory that idle connections take.
+// measureIdleMemory measures the memory used per idle connection.
 func (b *bench) measureIdleMemory(ctx context.Context, srv *server, t test, s *sample) error {
 	if !sleepOrStop(700*time.Millisecond, ctx.Done()) {
 		return ctx.Err()
@@ -179,7 +180,7 @@ func (b *bench) measureIdleMemory(ctx context.Context, srv *server, t test, s *s
 	_, before := readMemory(pids)
 	measured := make(chan [2]int, 1)
 	timer := time.AfterFunc(idleMemoryDelay, func() {
-		pids, _ := srv.account.pids() // of processes that have ended the memory is 0, as it should be
+		pids, _ := srv.account.pids() // exited processes correctly count as 0
 		rss, pss := readMemory(pids)
 		measured <- [2]int{rss, pss}
 	})
@@ -198,7 +199,7 @@ func (b *bench) measureIdleMemory(ctx context.Context, srv *server, t test, s *s
 	return nil
 }
 
-// runLoad runs the generator in a process of its own on core 1. What it complains of goes into the sample.
+// runLoad runs the generator as a subprocess on the load core, and records its failures in s.
 func (b *bench) runLoad(ctx context.Context, srv *server, spec load.Spec, secs time.Duration, s *sample) (r load.Result, err error) {
 	spec.Addr, spec.Duration = srv.addr, secs
 	text, err := json.Marshal(spec)
@@ -210,7 +211,7 @@ func (b *bench) runLoad(ctx context.Context, srv *server, spec load.Spec, secs t
 	c := exec.CommandContext(ctx, b.executable, launchCommand, fmt.Sprint(b.loadCore), "", b.executable, generatorCommand, string(text))
 	c.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=off", "GODEBUG=asyncpreemptoff=1")
 	if spec.TLS {
-		c.Env = append(c.Env, "GOGC=400") // crypto/tls leaves garbage
+		c.Env = append(c.Env, "GOGC=400") // crypto/tls allocates
 	}
 	out, err := c.Output()
 	if err := context.Cause(ctx); errors.Is(err, context.Canceled) {
@@ -231,7 +232,7 @@ func (b *bench) runLoad(ctx context.Context, srv *server, spec load.Spec, secs t
 	return r, nil
 }
 
-// generatorCommand is the command by which this program runs as one. What follows is the Spec as JSON.
+// generatorCommand is the subcommand that runs the generator. Its argument is a JSON load.Spec.
 const generatorCommand = "load"
 
 func runGenerator(args []string) error {

@@ -13,10 +13,10 @@ import (
 	"slices"
 )
 
-const largeFarmSize = 100 // members of the large farm
+const largeFarmSize = 100
 
-// prepareOrigin decides where the origin listens and what it answers: four ports on 127.0.0.1, and one port on a hundred
-// addresses.
+// prepareOrigin chooses the origin's response bodies and its addresses: four ports on 127.0.0.1,
+// and one port on 100 addresses.
 func (b *bench) prepareOrigin() error {
 	for i := range 5 {
 		port, err := b.ports.allocate()
@@ -34,7 +34,7 @@ func (b *bench) prepareOrigin() error {
 	rnd := rand.NewChaCha8([32]byte{1})
 	random := func(n int) []byte {
 		p := make([]byte, n)
-		_, _ = rnd.Read(p) // it has no end
+		_, _ = rnd.Read(p) // never fails
 		return p
 	}
 	b.bodies = map[string][]byte{

@@ -14,22 +14,22 @@ import (
 //go:embed conf
 var confFiles embed.FS
 
-// otherProxy is a proxy that backhand is measured beside.
+// otherProxy is a proxy that backhand is compared with.
 type otherProxy struct {
 	key           string
 	program       string
-	debianPackage string // Debian's
-	conf          string // in conf/
+	debianPackage string
+	conf          string // template in conf/
 	args          []string
-	versionArgs   []string // arguments that make it say its version
-	usesSyslog    bool     // its log goes to a datagram socket, not to a file
+	versionArgs   []string // arguments that print the version
+	usesSyslog    bool     // logs to a datagram socket instead of a file
 }
 
-// {conf} is the rendered file, {run} its folder.
+// In the arguments, {conf} stands for the rendered configuration file and {run} for its directory.
 func allOtherProxies() []otherProxy {
 	haproxy := otherProxy{"haproxy", "haproxy", "haproxy", "haproxy.cfg", []string{"-db", "-f", "{conf}"}, []string{"-v"}, true}
 	splice := haproxy
-	splice.key = "haproxy-splice" // the fair opponent where long bodies are spliced
+	splice.key = "haproxy-splice" // a fair comparison for large bodies, which backhand splices
 	return []otherProxy{
 		haproxy, splice,
 		{"nginx", "nginx", "nginx-light", "nginx.conf", []string{"-e", "{run}/error.log", "-c", "{conf}"}, []string{"-v"}, false},
@@ -40,10 +40,10 @@ func allOtherProxies() []otherProxy {
 
 func (p otherProxy) name() string { return p.key }
 
-// supportsTLS reports whether it is measured over TLS, too.
+// supportsTLS reports whether the proxy is also measured in the TLS row.
 func (p otherProxy) supportsTLS() bool { return p.key != "apache" && p.key != "haproxy-splice" }
 
-// checkInstalled returns an error that says which package has the program, if it is not installed.
+// checkInstalled returns an error that names the Debian package if the program is missing.
 func (p otherProxy) checkInstalled() error {
 	if _, err := exec.LookPath(p.program); err != nil {
 		return fmt.Errorf("%s is not installed: Debian package %s", p.program, p.debianPackage)
@@ -51,17 +51,17 @@ func (p otherProxy) checkInstalled() error {
 	return nil
 }
 
-// readVersion returns the first line of what the program readVersion its version is.
+// readVersion returns the first line of the program's version output.
 func (p otherProxy) readVersion() string {
 	out, _ := exec.Command(p.program, p.versionArgs...).CombinedOutput()
 	line, _, _ := strings.Cut(strings.TrimSpace(string(out)), "\n")
 	return strings.TrimSuffix(line, " - https://haproxy.org/")
 }
 
-// templateData are what the files in conf/ are filled in with.
+// templateData is the input to the templates in conf/.
 type templateData struct {
-	Run     string // a folder of its own
-	Addr    string // where to listen
+	Run     string // the server's own directory
+	Addr    string // listen address
 	Members []string
 	Chain   []string
 	Log     bool
@@ -69,15 +69,15 @@ type templateData struct {
 	Syslog  string
 	AsRoot  bool
 	Splice  bool
-	Cert    string // see writeCertificate; "": no TLS
+	Cert    string // see writeCertificate; "" disables TLS
 
-	Root, Body string   // origin
-	Addrs      []string // origin
+	Root, Body string   // origin only
+	Addrs      []string // origin only
 
-	Cluster, Group, MemberAddr string // two hops
+	Cluster, Group, MemberAddr string // two-hop row only
 }
 
-// renderConfig writes a file of conf/ with the values to a folder, and returns its path.
+// renderConfig writes the named template of conf/ to v.Run and returns the file's path.
 func renderConfig(name string, v templateData) (string, error) {
 	t, err := template.ParseFS(confFiles, "conf/"+name)
 	if err != nil {
@@ -91,17 +91,17 @@ func renderConfig(name string, v templateData) (string, error) {
 	return path, os.WriteFile(path, []byte(text.String()), 0o644)
 }
 
-// subject is a proxy in one row: what is started, and how its log lines are counted.
+// subject is a proxy under test, configured for one row.
 type subject struct {
 	name          string
 	addr          netip.AddrPort
 	tls           bool
 	commands      []command
-	countLogLines func() int // log lines so far; nil without a log
-	clearLog      func()     // forgets them
+	countLogLines func() int // nil without an access log
+	clearLog      func()
 }
 
-// makeDir makes a makeDir that servers which drop root can enter.
+// makeDir creates a directory that servers can still enter after dropping root.
 func (b *bench) makeDir(name string) (string, error) {
 	dir := filepath.Join(b.dir, name)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -110,7 +110,7 @@ func (b *bench) makeDir(name string) (string, error) {
 	return dir, os.Chmod(dir, 0o755)
 }
 
-// baseTemplateData returns what is the same for all proxies of a row.
+// baseTemplateData returns the template data that all proxies of a row need.
 func (b *bench) baseTemplateData(r row, name string) (v templateData, addr netip.AddrPort, err error) {
 	if v.Run, err = b.makeDir(r.key + "-" + name); err != nil {
 		return v, addr, err
@@ -134,7 +134,7 @@ func (b *bench) baseTemplateData(r row, name string) (v templateData, addr netip
 
 func loopback(c, d byte) netip.Addr { return netip.AddrFrom4([4]byte{127, 0, c, d}) }
 
-// otherProxySubject prepares another proxy.
+// otherProxySubject writes the configuration of p for a row.
 func (b *bench) otherProxySubject(r row, p otherProxy) (subject, error) {
 	v, addr, err := b.baseTemplateData(r, p.key)
 	if err != nil {
@@ -162,7 +162,7 @@ func (b *bench) otherProxySubject(r row, p otherProxy) (subject, error) {
 	return s, nil
 }
 
-// useLogFile makes the subject's log a file.
+// useLogFile makes the subject count and clear the access log in file.
 func (s *subject) useLogFile(file string) {
 	s.countLogLines = func() int { return countLines(file) }
 	s.clearLog = func() { os.Remove(file) }

@@ -10,14 +10,14 @@ import (
 	"backhand/contrib/bench/load"
 )
 
-// response is one, read whole.
+// response is a fully read HTTP response.
 type response struct {
 	status int
-	length int64 // that it said; -1: none
+	length int64 // Content-Length, or -1
 	body   []byte
 }
 
-// fetch sends a request on a connection of its own.
+// fetch sends a request on a new connection.
 func (s *server) fetch(path string, timeout time.Duration) (response, error) {
 	client := http.Client{Timeout: timeout, Transport: &http.Transport{
 		DisableKeepAlives: true, DisableCompression: true, TLSClientConfig: load.ClientTLS("h2"), ForceAttemptHTTP2: true,
@@ -41,7 +41,7 @@ func (s *server) fetch(path string, timeout time.Duration) (response, error) {
 	return response{res.StatusCode, res.ContentLength, body}, err
 }
 
-// probe compares one answer with the origin's, to the byte.
+// probe compares one response with the origin's, byte for byte.
 func (b *bench) probe(s *server, path string) error {
 	want := b.bodies[path]
 	a, err := s.fetch(path, readyTimeout)

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// writeReport writes the tables: ratios, and what needs none.
+// writeReport writes the results as Markdown tables.
 func (b *bench) writeReport(w io.Writer, args []string) {
 	fmt.Fprintf(w, "Machine: %s. backhand: %s. ", describeMachine(), b.commit)
 	for _, name := range slices.Sorted(maps.Keys(b.versions)) {
@@ -39,7 +39,7 @@ func (b *bench) writeReport(w io.Writer, args []string) {
 	}
 }
 
-// writeRatioTable writes the ratios of the pairs of series, one line a row and test, or nothing if there is none.
+// writeRatioTable writes a line of ratios for each row and test, or nothing if there are none.
 func (b *bench) writeRatioTable(w io.Writer, title string, pair func(row, test) (a, b series)) {
 	var lines []string
 	for _, r := range b.opt.rows {
@@ -66,7 +66,7 @@ func (b *bench) writeRatioTable(w io.Writer, title string, pair func(row, test) 
 	fmt.Fprintf(w, "\n%s\n%s\n", "|---|---|"+strings.Repeat("---|", len(comparedMetrics())), strings.Join(lines, "\n"))
 }
 
-// writeCountTable writes memory and system calls, which are no times.
+// writeCountTable writes memory use and system call counts as absolute values.
 func (b *bench) writeCountTable(w io.Writer) {
 	var lines []string
 	for _, r := range b.opt.rows {
@@ -91,7 +91,7 @@ func (b *bench) writeCountTable(w io.Writer) {
 	}
 }
 
-// jsonReport is the JSON file.
+// jsonReport is the format of the -json file.
 type jsonReport struct {
 	Machine  string            `json:"machine"`
 	Commit   string            `json:"commit"`
@@ -113,7 +113,7 @@ type jsonRatio struct {
 	spread
 }
 
-// saveJSON writes every sample and all the ratios to a file.
+// saveJSON writes all samples and ratios to a file.
 func (b *bench) saveJSON(path string) error {
 	s := jsonReport{
 		Machine: describeMachine(), Commit: b.commit, Versions: b.versions, CPU: b.cpuTimeSource(), Reps: b.opt.reps, Secs: b.opt.duration.Seconds(),

@@ -25,15 +25,15 @@ const (
 // command is a program to start.
 type command struct {
 	argv []string
-	env  []string // beside our own
+	env  []string // added to the inherited environment
 }
 
-// server is one or more programs on one core that together answer on addr, with their CPU time accounted.
+// server is one or more processes on one core that together serve addr, with CPU accounting.
 type server struct {
 	name           string
 	addr           netip.AddrPort
 	tls            bool
-	outputPath     string // file of what they say
+	outputPath     string // file for stdout and stderr
 	account        cpuAccount
 	children       []*child
 	sessionLeaders []int
@@ -41,10 +41,10 @@ type server struct {
 
 type child struct {
 	cmd    *exec.Cmd
-	exited chan struct{} // closed when it has
+	exited chan struct{} // closed when the process exits
 }
 
-// startServer starts the commands, the first first, and returns when /1k is answered.
+// startServer starts the commands in order and returns once /1k responds.
 func (b *bench) startServer(ctx context.Context, sub subject, core int) (*server, error) {
 	name := sub.name
 	s := &server{name: name, addr: sub.addr, tls: sub.tls, outputPath: filepath.Join(b.dir, name+".out")}
@@ -92,7 +92,7 @@ func (s *server) start(self string, core int, c command) error {
 	return nil
 }
 
-// checkRunning returns an error if a program has ended.
+// checkRunning returns an error if one of the server's commands has exited.
 func (s *server) checkRunning() error {
 	for _, c := range s.children {
 		select {
@@ -124,19 +124,19 @@ func (s *server) waitReady(ctx context.Context) error {
 	return fmt.Errorf("%s did not answer /1k at %v within %v: %w: %s", s.name, s.addr, readyTimeout, lastErr, s.outputTail())
 }
 
-// outputTail returns the end of what the programs said.
+// outputTail returns the end of the server's output.
 func (s *server) outputTail() string {
 	text, _ := os.ReadFile(s.outputPath)
 	return strings.TrimSpace(string(text[max(0, len(text)-1500):]))
 }
 
-// processID is a process: pids come again.
+// processID identifies a process even if its PID is reused.
 type processID struct {
 	pid        int
 	startTicks uint64
 }
 
-// stop ends the programs: SIGTERM, and SIGKILL for what is left then. It reports false if it had to kill.
+// stop sends SIGTERM, then SIGKILL after stopTimeout. It reports false if it had to kill.
 func (s *server) stop() (graceful bool) {
 	defer s.account.close()
 	known := map[processID]bool{}
@@ -160,7 +160,7 @@ func (s *server) stop() (graceful bool) {
 	return graceful
 }
 
-// liveProcesses adds the processes that are there to those known, and returns which of these still are.
+// liveProcesses adds the server's current processes to known and returns those still running.
 func (s *server) liveProcesses(known map[processID]bool) (list []processID) {
 	pids, _ := s.account.pids()
 	for _, pid := range slices.Concat(pids, s.sessionLeaders) {

@@ -7,20 +7,20 @@ import (
 	"slices"
 )
 
-// metric is a figure of a sample that is compared.
+// metric is a key of sample.Values and its column heading.
 type metric struct{ key, heading string }
 
-// comparedMetrics are those that the table shows, as ratios.
+// comparedMetrics returns the metrics that the report shows as ratios.
 func comparedMetrics() []metric {
 	return []metric{{"cpu", "CPU"}, {"user", "user CPU"}, {"rate", "requests/s"}, {"p50", "p50"}, {"p99", "p99"}}
 }
 
-// spread is a median, with the least and the greatest of the figures.
+// spread is the median, minimum and maximum of some values.
 type spread struct {
 	Median float64 `json:"median"`
 	Min    float64 `json:"min"`
 	Max    float64 `json:"max"`
-	N      int     `json:"n"` // how many figures; 0: none, and the rest means nothing
+	N      int     `json:"n"` // number of values; if 0, the other fields are meaningless
 }
 
 func spreadOf(values []float64) spread {
@@ -42,7 +42,7 @@ func (s spread) String() string {
 	return fmt.Sprintf("%s [%s-%s]", formatNumber(s.Median), formatNumber(s.Min), formatNumber(s.Max))
 }
 
-// formatNumber writes a figure with two formatNumber that say something.
+// formatNumber formats v with fewer decimals as it grows.
 func formatNumber(v float64) string {
 	switch {
 	case v >= 100:
@@ -56,7 +56,7 @@ func formatNumber(v float64) string {
 // series names a sequence of measurements.
 type series struct{ row, test, proxy string }
 
-// valuesByRep returns the good figures of a metric, by repetition. One with a bad answer does not count.
+// valuesByRep returns a metric's values by repetition, skipping samples with bad responses.
 func valuesByRep(samples []sample, of series, key string) map[int]float64 {
 	found := map[int]float64{}
 	for _, s := range samples {
@@ -67,7 +67,7 @@ func valuesByRep(samples []sample, of series, key string) map[int]float64 {
 	return found
 }
 
-// ratio returns a's figure by b's, of each repetition in which both are good.
+// ratio returns the spread of a/b over the repetitions in which both samples are valid.
 func ratio(samples []sample, a, b series, key string) spread {
 	mine, theirs := valuesByRep(samples, a, key), valuesByRep(samples, b, key)
 	var q []float64
@@ -79,7 +79,7 @@ func ratio(samples []sample, a, b series, key string) spread {
 	return spreadOf(q)
 }
 
-// metricSpread returns the metricSpread themselves.
+// metricSpread returns the spread of a metric's absolute values.
 func metricSpread(samples []sample, of series, key string) spread {
 	var all []float64
 	for _, v := range valuesByRep(samples, of, key) {
@@ -88,7 +88,7 @@ func metricSpread(samples []sample, of series, key string) spread {
 	return spreadOf(all)
 }
 
-// countLines returns how many lines a file has; 0 if there is none.
+// countLines returns the number of lines in a file, or 0 if it cannot be opened.
 func countLines(path string) (n int) {
 	f, err := os.Open(path)
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// measureSyscalls counts the system calls of a load, by strace. That slows the proxy down a lot; but what it does for a request
-// hardly changes. Two loads, a short one and a long one, are compared, so that what connections cost does not count.
+// measureSyscalls counts system calls with strace, which slows the proxy but barely changes its
+// calls per request. A short run is subtracted from a long one to exclude connection setup.
 func (b *bench) measureSyscalls(ctx context.Context, srv *server, t test, s *sample) error {
 	if _, err := exec.LookPath("strace"); err != nil {
 		b.addNote("no system calls are counted: strace is not installed: Debian package strace")
@@ -42,7 +42,7 @@ func (b *bench) measureSyscalls(ctx context.Context, srv *server, t test, s *sam
 	return nil
 }
 
-// syscallsPerRequest returns by how much the calls of the long load are more, by name, for each of the requests that it has more.
+// syscallsPerRequest returns, by name, the long run's extra calls divided by its extra requests.
 func syscallsPerRequest(short, long map[string]int, requests int) map[string]float64 {
 	calls := map[string]float64{}
 	for name, n := range long {
@@ -53,7 +53,8 @@ func syscallsPerRequest(short, long map[string]int, requests int) map[string]flo
 	return calls
 }
 
-// runTracedLoad makes a load under strace, and returns the calls and the requests. Without leave to trace there are no calls.
+// runTracedLoad runs a load under strace and returns the system call and request counts. It returns
+// no counts if tracing is not permitted.
 func (b *bench) runTracedLoad(ctx context.Context, srv *server, t test, secs time.Duration, s *sample) (map[string]int, int, error) {
 	pids, err := srv.account.pids()
 	if err != nil {
@@ -69,14 +70,14 @@ func (b *bench) runTracedLoad(ctx context.Context, srv *server, t test, secs tim
 	return parseCalls(text), s.Load.Requests, errors.Join(err, detached)
 }
 
-// tracer is a strace that counts.
+// tracer is a running strace -c.
 type tracer struct {
 	cmd        *exec.Cmd
 	outputPath string
-	exited     chan error // its end
+	exited     chan error // receives the last line of stderr when strace exits
 }
 
-// attachStrace makes strace count the calls of the processes and all their threads, from when it returns.
+// attachStrace starts counting the system calls of all threads of pids, and returns once attached.
 func attachStrace(ctx context.Context, pids []int, out string) (*tracer, error) {
 	args := []string{"-f", "-c", "-o", out}
 	for _, pid := range pids {
@@ -103,7 +104,7 @@ func attachStrace(ctx context.Context, pids []int, out string) (*tracer, error) 
 				}
 			}
 		}
-		_ = cmd.Wait() // SIGINT is how it ends
+		_ = cmd.Wait() // strace normally exits by SIGINT
 		t.exited <- errors.New(last)
 	}()
 	select {
@@ -117,7 +118,7 @@ func attachStrace(ctx context.Context, pids []int, out string) (*tracer, error) 
 	}
 }
 
-// detach ends the tracer and returns its table.
+// detach stops strace and returns its summary table.
 func (t *tracer) detach() (string, error) {
 	if err := t.cmd.Process.Signal(syscall.SIGINT); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return "", err
@@ -127,7 +128,7 @@ func (t *tracer) detach() (string, error) {
 	return string(text), err
 }
 
-// parseCalls reads the table of strace -c: share, seconds, microseconds a call, calls, errors if there were any, name.
+// parseCalls parses strace -c output: % time, seconds, usecs/call, calls, optional errors, name.
 func parseCalls(table string) map[string]int {
 	calls := map[string]int{}
 	for line := range strings.Lines(table) {

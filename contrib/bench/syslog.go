@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 )
 
-// syslog is a datagram socket as /dev/log is one. What comes is counted and dropped.
+// syslog is a datagram socket like /dev/log that counts and discards messages.
 type syslog struct {
 	path  string
 	conn  *net.UnixConn

@@ -7,18 +7,18 @@ import (
 	"backhand/contrib/bench/load"
 )
 
-// row is a farm, and how it is balanced.
+// row is a farm layout and its balancing policy.
 type row struct {
 	key          string
 	description  string
-	useLargeFarm bool     // a hundred members instead of four
-	chain        []string // of backhand; the others balance round robin
-	accessLog    bool     // with an access log
-	twoHops      bool     // front, member agent, origin; without a peer
-	tls          bool     // clients come by TLS
+	useLargeFarm bool     // 100 members instead of 4
+	chain        []string // backhand's chain; other proxies use round robin
+	accessLog    bool
+	twoHops      bool // front, member agent, origin; backhand only
+	tls          bool // clients connect over TLS
 }
 
-// oneHopRow is the row that two hops are compared with.
+// oneHopRow is the baseline for the two-hop row.
 const oneHopRow = "four"
 
 func allRows() []row {
@@ -36,16 +36,16 @@ func allRows() []row {
 
 func (r row) name() string { return r.key }
 
-// testKind says how a test is done.
+// testKind selects what a test measures.
 type testKind int
 
 const (
-	kindLoad       testKind = iota
-	kindIdleMemory          // memory of idle connections
-	kindSyscalls            // system calls
+	kindLoad testKind = iota
+	kindIdleMemory
+	kindSyscalls
 )
 
-// test is a load, and what is looked at meanwhile.
+// test is a load and the kind of measurement taken under it.
 type test struct {
 	key         string
 	description string
@@ -57,7 +57,7 @@ const (
 	idleConns            = 10_000
 	idleDuration         = 9 * time.Second
 	idleMemoryDelay      = 8 * time.Second // when memory is read
-	maxDeterministicReps = 2               // tests that are no matter of luck are done in so many repetitions only
+	maxDeterministicReps = 2               // memory and system call tests vary little
 )
 
 func allTests() []test {
@@ -93,7 +93,7 @@ func allTests() []test {
 
 func (t test) name() string { return t.key }
 
-// reps returns in how many of the repetitions the test is done in that row.
+// reps returns how many of the repetitions run this test in row r.
 func (t test) reps(r row, all int) int {
 	if t.spec.TLS != r.tls {
 		return 0

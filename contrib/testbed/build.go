@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// ensureBinary returns the path of backhand, and of which commit it is. It is built, unless one is named.
+// ensureBinary returns the path and commit of backhand, building it unless named is set.
 func ensureBinary(ctx context.Context, named, dir string, progress io.Writer) (path, commit string, err error) {
 	if named != "" {
 		path, err = filepath.Abs(named)
@@ -34,12 +34,12 @@ func ensureBinary(ctx context.Context, named, dir string, progress io.Writer) (p
 	}
 	out, err := exec.CommandContext(ctx, "git", "-C", root, "describe", "--always", "--dirty").Output()
 	if err != nil {
-		return path, "unknown commit", nil // no git, or no clone
+		return path, "unknown commit", nil // git is missing, or root is not a repository
 	}
 	return path, strings.TrimSpace(string(out)), nil
 }
 
-// findRepoRoot returns the root of the findRepoRoot that the working directory is in.
+// findRepoRoot returns the root of the backhand repository that contains the working directory.
 func findRepoRoot() (string, error) {
 	dir, err := os.Getwd()
 	if err != nil {

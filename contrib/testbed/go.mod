@@ -1,4 +1,4 @@
-// Measures how well backhand chooses, on real agents; see README.md. The standard library is enough for that.
+// Measures the quality of balancing with real agents; see README.md. Standard library only.
 module backhand/contrib/testbed
 
 go 1.26.0

@@ -11,11 +11,12 @@ import (
 	"time"
 )
 
-// acquireMachineLock waits until no other measurement, and no test with real parts, runs on this machine: package lab, in the module of
-// backhand, takes the same one. Closing it, or the end of the process, gives it up.
+// acquireMachineLock waits until no other measurement or integration test is running; backhand's
+// package lab takes the same lock. Closing the result, or exiting, releases it.
 func acquireMachineLock(ctx context.Context, progress io.Writer) (io.Closer, error) {
 	path := filepath.Join(os.TempDir(), "backhand-test.lock")
-	// For reading, which is enough: many kernels refuse O_CREATE on somebody else's file in a sticky directory.
+	// Try without O_CREAT first: many kernels reject it for another user's file in a sticky
+	// directory. Read access is enough for flock.
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NOFOLLOW, 0)
 	if errors.Is(err, os.ErrNotExist) {
 		f, err = os.OpenFile(path, os.O_RDONLY|os.O_CREATE|syscall.O_NOFOLLOW, 0o444)

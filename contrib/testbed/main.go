@@ -1,6 +1,6 @@
-// Command testbed measures how well backhand chooses: real agents in network namespaces, each before an origin that
-// sleeps, under a load that every balancer gets alike, beside HAProxy, nginx, Apache and a front that knows everything.
-// See README.md.
+// Command testbed measures the quality of backhand's balancing. It runs real agents in network
+// namespaces, in front of origins that simulate work by sleeping, and compares them with HAProxy,
+// nginx, Apache and an ideal balancer under the same load. See README.md.
 package main
 
 import (
@@ -26,7 +26,7 @@ import (
 )
 
 func main() {
-	// SIGPIPE, too: whoever reads the progress may have seen enough, and what runs must be stopped all the same.
+	// Catch SIGPIPE too, so that the servers are stopped if the reader of the output exits.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
 	err := dispatch(ctx, os.Args[1:], os.Stdout, os.Stderr)
 	stop()
@@ -36,7 +36,7 @@ func main() {
 	}
 }
 
-// The commands by which this program starts itself at the hosts, each with a spec in JSON.
+// Subcommands with which this program re-executes itself on a host. Each takes a JSON spec.
 const (
 	originCommand = "origin"
 	idealCommand  = "ideal"
@@ -72,7 +72,7 @@ func dispatch(ctx context.Context, args []string, out, progress io.Writer) error
 	return run(ctx, opt, args, out, progress)
 }
 
-// runSubcommand runs what the spec says, and writes what comes of it for the one who started this.
+// runSubcommand decodes the JSON spec, calls do, and writes the result as gob for the parent.
 func runSubcommand[S, R any](ctx context.Context, spec []byte, out io.Writer, do func(context.Context, S) (R, error)) error {
 	var s S
 	if err := json.Unmarshal(spec, &s); err != nil {
@@ -85,13 +85,13 @@ func runSubcommand[S, R any](ctx context.Context, spec []byte, out io.Writer, do
 	return gob.NewEncoder(out).Encode(r)
 }
 
-// run does the measurements. It shows what there is, even if it was cut off.
+// run performs the measurements and reports the results so far, even if it was interrupted.
 func run(ctx context.Context, opt options, args []string, out, progress io.Writer) error {
 	if err := checkRequirements(requiredPrograms(opt)); err != nil {
 		return err
 	}
 	measurements := planMeasurements(opt)
-	if len(measurements) > 0 { // loss is about seconds, and takes little: it need not have the machine for itself
+	if len(measurements) > 0 { // the loss scenario is light and coarse, so it needs no lock
 		held, err := acquireMachineLock(ctx, progress)
 		if err != nil {
 			return err
@@ -179,7 +179,7 @@ func parseFlags(args []string, progress io.Writer) (o options, err error) {
 	return o, errors.Join(errs[0], errs[1], errs[2], err, o.validate(*secs, *warm))
 }
 
-// isFlagSet reports whether the flag was given.
+// isFlagSet reports whether the flag was given on the command line.
 func isFlagSet(f *flag.FlagSet, name string) (given bool) {
 	f.Visit(func(one *flag.Flag) { given = given || one.Name == name })
 	return given
@@ -221,7 +221,7 @@ func joinNames[T named](all []T) string {
 	return strings.Join(s, ",")
 }
 
-// selectByName returns those that a list names, each once.
+// selectByName returns the items named in a comma-separated list, without duplicates.
 func selectByName[T named](flag, list string, all []T) (chosen []T, err error) {
 	var known []string
 	for w := range strings.SplitSeq(list, ",") {

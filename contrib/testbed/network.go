@@ -14,20 +14,20 @@ import (
 	"syscall"
 )
 
-// network is a number of hosts on one bridge, each a network namespace; the bridge lives in one, too. Nothing of the
-// machine's own network is touched.
+// network is a set of hosts on one bridge. Each host, and the bridge, has its own network
+// namespace, so the machine's network is not affected.
 type network struct {
-	prefix       string // of the names of the namespaces, and of nobody else's
+	prefix       string // unique prefix of the namespace names
 	janitorStdin io.Closer
 	janitor      *exec.Cmd
 }
 
-// The hosts are in 10.58.4.0/24: members from 1 on, fronts from 101 on.
+// Hosts are in 10.58.4.0/24. Members start at .1 and fronts at .101.
 const (
 	subnet     = "10.58.4."
 	firstFront = 101
 	clientHost = 250
-	maxHosts   = 99 // members, and fronts
+	maxHosts   = 99 // limit for members and for fronts
 )
 
 func memberHost(i int) int { return 1 + i }
@@ -36,8 +36,8 @@ func frontHost(i int) int { return firstFront + i }
 
 func address(host int) string { return subnet + strconv.Itoa(host) }
 
-// janitorScript removes the namespaces of the prefix $1, and ends what runs in them, when its standard input ends: also when
-// this process is gone, for whatever reason.
+// janitorScript deletes the namespaces with prefix $1 and kills their processes when its standard
+// input closes, which also happens if this process dies.
 const janitorScript = `
 read -r _
 for ns in $(ip netns list | cut -d' ' -f1); do
@@ -46,13 +46,14 @@ for ns in $(ip netns list | cut -d' ' -f1); do
 	ip netns delete "$ns"
 done`
 
-// newNetwork makes the hosts of so many members and fronts, and one of the client.
+// newNetwork creates hosts for the members, the fronts and the client.
 func newNetwork(members, fronts int) (*network, error) {
 	var random [3]byte
 	_, _ = rand.Read(random[:])
 	n := &network{prefix: "bt" + hex.EncodeToString(random[:])}
 	n.janitor = exec.Command("sh", "-c", janitorScript, "testbed-janitor", n.prefix)
-	n.janitor.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // so that Ctrl-C at a terminal does not reach it
+	// Use a new session, so that Ctrl-C does not reach the janitor.
+	n.janitor.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	alive, err := n.janitor.StdinPipe()
 	if err != nil {
 		return nil, err
@@ -72,7 +73,7 @@ func (n *network) createHosts(members, fronts int) error {
 	if err := ip("netns", "add", bridge); err != nil {
 		return err
 	}
-	// Without snooping the bridge floods multicast as a simple switch does, and nothing ages out in a long run.
+	// Without snooping, the bridge floods multicast and memberships cannot expire in a long run.
 	if err := ip("-n", bridge, "link", "add", "br0", "up", "type", "bridge", "mcast_snooping", "0"); err != nil {
 		return err
 	}
@@ -96,11 +97,10 @@ func (n *network) createHosts(members, fronts int) error {
 	return nil
 }
 
-// macAddress returns the MAC address of a host.
 func macAddress(host int) string { return fmt.Sprintf("02:00:0a:3a:04:%02x", host) }
 
-// addStaticNeighbors tells a host where the others are. The kernel has but one table of neighbours for all namespaces, which
-// holds 1,024 of those that it found out by itself, and answers nobody when it is full.
+// addStaticNeighbors gives host permanent ARP entries for the others. All namespaces share one
+// neighbor table, which holds only 1,024 dynamic entries; resolution fails when it is full.
 func (n *network) addStaticNeighbors(host int, others []int) error {
 	var lines strings.Builder
 	for _, o := range others {
@@ -113,7 +113,8 @@ func (n *network) addStaticNeighbors(host int, others []int) error {
 	return runCommand(cmd)
 }
 
-// addHost plugs a host into the bridge. The route is for those who do not choose the interface for multicast themselves.
+// addHost attaches a new host to the bridge. The multicast route is for programs that do not choose
+// an interface.
 func (n *network) addHost(bridge string, host int) error {
 	name, port := n.namespace(host), fmt.Sprintf("p%d", host)
 	if err := ip("netns", "add", name); err != nil {
@@ -132,7 +133,7 @@ func (n *network) addHost(bridge string, host int) error {
 	return runCommand(cmd)
 }
 
-// setPacketLoss makes a host setPacketLoss that many of a hundred of the datagrams that come to it from others, each by chance.
+// setPacketLoss makes host drop a random percentage of the UDP datagrams from other hosts.
 func (n *network) setPacketLoss(host, percent int) error {
 	return runCommand(n.command(host, "nft", fmt.Sprintf(`
 		add table inet testbed
@@ -142,7 +143,7 @@ func (n *network) setPacketLoss(host, percent int) error {
 
 func (n *network) namespace(i int) string { return fmt.Sprintf("%s-%d", n.prefix, i) }
 
-// command returns a command that runs at a host.
+// command returns a command that runs in the host's namespace.
 func (n *network) command(host int, argv ...string) *exec.Cmd {
 	return exec.Command("ip", append([]string{"netns", "exec", n.namespace(host)}, argv...)...)
 }
@@ -157,7 +158,7 @@ func (n *network) close() error {
 
 func ip(args ...string) error { return runCommand(exec.Command("ip", args...)) }
 
-// runCommand runs a command and returns what it runCommand, if it did not go well.
+// runCommand runs cmd. If it fails, the error includes its output.
 func runCommand(cmd *exec.Cmd) error {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w: %s", strings.Join(cmd.Args, " "), err, strings.TrimSpace(string(out)))
@@ -165,7 +166,7 @@ func runCommand(cmd *exec.Cmd) error {
 	return nil
 }
 
-// checkRequirements returns what the machine lacks.
+// checkRequirements returns an error if the user is not root or a program is missing.
 func checkRequirements(programs []string) error {
 	var errs []error
 	if uid := os.Geteuid(); uid != 0 {

@@ -16,21 +16,22 @@ import (
 
 const (
 	defaultLossDuration = 10 * time.Minute
-	lossRequestInterval = 50 * time.Millisecond // each node is asked for a page
+	lossRequestInterval = 50 * time.Millisecond // per node
 )
 
-// lossChain lets only byAge keep anybody away, so that a member that counts as gone is missed and no other one is.
+// lossChain filters only by age, so a member is skipped exactly when it is considered gone.
 func lossChain() []string { return []string{"byAge 6b", "byRandom"} }
 
-// lossyCluster is a cluster whose hosts lose beats.
+// lossyCluster is a cluster whose hosts drop incoming beats.
 type lossyCluster struct {
 	*testbed
 	nodes       int
-	lossPercent int // of the beats that come to each host
+	lossPercent int
 }
 
-// measurePacketLoss watches clusters whose hosts measurePacketLoss beats, all at once: few that measurePacketLoss some, where there should be no false alarm, and
-// many that measurePacketLoss much, where there are enough of them to be compared with what chance makes.
+// measurePacketLoss runs two clusters at once: a small one with low loss, which should have no
+// false alarms, and a large one with high loss, which has enough to compare with the expected
+// count.
 func (b *testbed) measurePacketLoss(ctx context.Context) (rows []lossRow, err error) {
 	all := []*lossyCluster{{nodes: 4, lossPercent: 10}, {nodes: 16, lossPercent: 30}}
 	for _, l := range all {
@@ -59,7 +60,7 @@ func (b *testbed) measurePacketLoss(ctx context.Context) (rows []lossRow, err er
 	return done, context.Cause(ctx)
 }
 
-// newLossTestbed returns a bed with hosts of its own.
+// newLossTestbed returns a copy of b with its own network and directory.
 func (b *testbed) newLossTestbed(nodes int) (*testbed, error) {
 	one := *b
 	one.opt.members = nodes
@@ -72,11 +73,11 @@ func (b *testbed) newLossTestbed(nodes int) (*testbed, error) {
 	return &one, err
 }
 
-// measure starts everything, watches it, and ends it.
+// measure starts the cluster, observes it and stops it.
 func (l *lossyCluster) measure(ctx context.Context) (r watch.Result, err error) {
 	p := &processSet{dir: l.dir}
 	defer p.stop()
-	// From the beginning: who comes new to a network that loses beats must find the others, too.
+	// Drop packets from the start, because discovery must also work on a lossy network.
 	for i := range l.nodes {
 		if err := l.net.setPacketLoss(memberHost(i), l.lossPercent); err != nil {
 			return r, err
@@ -90,7 +91,7 @@ func (l *lossyCluster) measure(ctx context.Context) (r watch.Result, err error) 
 	return r, err
 }
 
-// start starts the nodes, each an agent that serves, and hands requests on to all, with its origin.
+// start starts the nodes. Each is both a member with an origin and a front for all members.
 func (l *lossyCluster) start(p *processSet) (addrs []string, err error) {
 	t := measurement{group: l.opt.defaultGroup(keyLoss)}
 	if err := l.startOrigins(p, t); err != nil {

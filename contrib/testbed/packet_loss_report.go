@@ -9,28 +9,28 @@ import (
 	"backhand/contrib/testbed/watch"
 )
 
-// lossRow is what was seen of a cluster whose hosts lose beats. Times are in milliseconds, if they are not in seconds.
+// lossRow is the result for one lossy cluster. Times other than Seconds are in milliseconds.
 type lossRow struct {
 	Nodes   int     `json:"nodes"`
-	Loss    float64 `json:"loss"` // share of the beats that each host was made to lose
+	Loss    float64 `json:"loss"` // configured fraction of beats dropped
 	Seconds float64 `json:"seconds"`
 
-	Pairs         int     `json:"pairs"`     // of a node that hears, and one that is heard
-	BeatsDue      int     `json:"beats_due"` // beats that were sent, each as often as there are others to hear it
+	Pairs         int     `json:"pairs"`     // ordered sender-receiver pairs
+	BeatsDue      int     `json:"beats_due"` // beats sent, times receivers
 	BeatsReceived int     `json:"beats_heard"`
 	MeasuredLoss  float64 `json:"measured_loss"`
 
 	Alarms          int     `json:"false_alarms"`
-	ExpectedAlarms  float64 `json:"by_chance"`  // false alarms that this loss makes by itself
-	UncertainAlarms int     `json:"unsure"`     // that may have been alarms: nobody looked at the time
-	FailedPolls     int     `json:"blind"`      // looks that got no answer
-	UnobservedBeats int     `json:"overlooked"` // beats that came and went between two looks
+	ExpectedAlarms  float64 `json:"by_chance"` // expected from independent losses
+	UncertainAlarms int     `json:"unsure"`    // possible alarms during polling gaps
+	FailedPolls     int     `json:"blind"`
+	UnobservedBeats int     `json:"overlooked"` // superseded between two polls
 
 	Requests     int     `json:"requests"`
 	Failed       int     `json:"failed"`
-	TooOld       int     `json:"too_old"` // how often a request found a candidate too old
-	Slowest      float64 `json:"slowest"` // request
-	MaxSendDelay float64 `json:"late"`    // how much later than planned a beat was sent, at most
+	TooOld       int     `json:"too_old"` // candidates dropped by byAge
+	Slowest      float64 `json:"slowest"` // highest request latency
+	MaxSendDelay float64 `json:"late"`    // longest delay in sending a beat
 	FirstError   string  `json:"why,omitempty"`
 }
 
@@ -51,7 +51,7 @@ func (r lossRow) title() string {
 	return fmt.Sprintf("%d nodes that lose %.0f %%", r.Nodes, 100*r.Loss)
 }
 
-// summary is a row for the eye.
+// summary formats the row for the progress output.
 func (r lossRow) summary() string {
 	text := fmt.Sprintf("loss, %s: %d false alarms, by chance %.3g, unsure %d; %.2f %% of %d beats lost, sent late by %.0f ms; "+
 		"%d of %d requests failed, %d found a candidate too old, the slowest took %.0f ms",
@@ -65,7 +65,7 @@ func (r lossRow) summary() string {
 	return text
 }
 
-// writeLossTable writes a table of them, or nothing of none.
+// writeLossTable writes the rows as a Markdown table, or nothing if there are none.
 func writeLossTable(w io.Writer, rows []lossRow) {
 	if len(rows) == 0 {
 		return
@@ -81,14 +81,15 @@ func writeLossTable(w io.Writer, rows []lossRow) {
 	}
 }
 
-// Of so many alarms their number says something: it is off by 2 in one of a thousand runs. Of so few there should be none.
+// With minAlarmsToCompare expected alarms, the count is off by a factor of 2 in one run in a
+// thousand. With fewer than negligibleAlarms expected, there should be none.
 const (
 	minAlarmsToCompare = 20
 	negligibleAlarms   = .1
 )
 
-// lossTargets returns the targets of the rows: no alarm where hardly any is to be expected; as many as chance makes, or half or
-// twice that, where there are many; and no request that fails.
+// lossTargets returns the targets for each row: no failed requests, no alarms if hardly any are
+// expected, and between half and twice the expected count if many are.
 func lossTargets(rows []lossRow) (list []target) {
 	add := func(description string, limit, value float64) {
 		list = append(list, newTarget(description, limit, spreadOf([]float64{value})))

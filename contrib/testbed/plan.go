@@ -8,29 +8,29 @@ import (
 	"backhand/contrib/testbed/trace"
 )
 
-// options say what is measured.
+// options holds the command-line settings.
 type options struct {
 	scenarios    []scenario
 	policies     []policy
-	fronts       []int // of the scenario main
+	fronts       []int // front counts for the main scenario
 	members      int
 	slowMembers  int
 	reps         int
 	warmup       time.Duration
-	duration     time.Duration // of a measurement
-	lossDuration time.Duration // of the scenario loss
-	meanWork     time.Duration // of the works
+	duration     time.Duration // length of one measurement
+	lossDuration time.Duration // length of the loss scenario
+	meanWork     time.Duration // per request
 	load         float64
 	seed         uint64
-	maxCPUShare  float64 // share of the machine's CPU time above which a row is void
-	binary       string  // backhand, if it is not to be built
+	maxCPUShare  float64 // a measurement that uses more of the machine's CPU is void
+	binary       string  // path of backhand; "" builds it
 	jsonFile     string
 	untuned      bool // members have no capacity setting
-	keepFiles    bool // the folder
+	keepFiles    bool // keep the temporary directory
 	simulate     bool
 }
 
-// group is a number of measurements of one trace, which differ in the policy.
+// group is a set of measurements that share a trace and differ only in policy.
 type group struct {
 	Scenario string
 	Fronts   int
@@ -46,7 +46,7 @@ func (g group) title() string {
 	return fmt.Sprintf("F = %d", g.Fronts)
 }
 
-// scenario is a kind of measurement.
+// scenario is an experiment that -scenarios can select.
 type scenario struct {
 	key         string
 	description string
@@ -64,13 +64,13 @@ const (
 )
 
 const (
-	defaultFronts       = 4 // where their number is not what it is about
+	defaultFronts       = 4 // in scenarios that do not vary it
 	defaultBeatInterval = time.Second
 	defaultSeconds      = 100
 	lightLoad           = .2
 	slowdownDuration    = 10 * time.Second
 	slowdownInterval    = 25 * time.Second
-	cooldownDuration    = 2 * time.Second // for which requests are due after those that count
+	cooldownDuration    = 2 * time.Second // the load continues this long after the measured period
 )
 
 func allScenarios() []scenario {
@@ -78,7 +78,7 @@ func allScenarios() []scenario {
 		return func(p policy) bool { return p.isCustom || slices.Contains(keys, p.key) }
 	}
 	return []scenario{
-		// byRandom alone cannot carry this load: the slow members get more than they can do.
+		// byRandom alone cannot carry this load, because it overloads the slow members.
 		{keyMain, "by number of fronts", func(p policy) bool { return p.key != keyRandom }, mainGroups},
 		{keyGossip, "by the time between beats", of(keyIdeal, keyAuto), gossipGroups},
 		{keyError, "a member answers 500 in a millisecond", of(keyAuto, keyLeastConn, keyNginx, keyRandom), errorGroups},
@@ -91,8 +91,7 @@ func allScenarios() []scenario {
 	}
 }
 
-// defaultScenarios are those that are about the choice, and measured where no others are named: loss takes ten minutes more,
-// and says nothing of it.
+// defaultScenarios omits the loss scenario, which takes ten minutes and does not test balancing.
 func defaultScenarios() []scenario {
 	return slices.DeleteFunc(allScenarios(), func(s scenario) bool { return s.key == keyLoss })
 }
@@ -101,7 +100,7 @@ func (s scenario) name() string { return s.key }
 
 func (p policy) name() string { return p.key }
 
-// defaultGroup is the group that the others differ from.
+// defaultGroup returns the baseline that each scenario modifies.
 func (o options) defaultGroup(scenario string) group {
 	return group{scenario, defaultFronts, defaultBeatInterval, trace.Spec{
 		Members: o.members, Slots: 4, Slow: o.slowMembers, SlowBy: 3, Antagonist: true,
@@ -139,7 +138,7 @@ func slowGroups(o options) []group {
 	return []group{g}
 }
 
-// slowdownTimes returns when members fall: each time with as long a time before it that is measured, too.
+// slowdownTimes returns when members slow down. An equally long measured period precedes each.
 func (o options) slowdownTimes() (list []time.Duration) {
 	for at := o.warmup + slowdownDuration; at+slowdownDuration <= o.warmup+o.duration && len(list) < o.members; at += slowdownInterval {
 		list = append(list, at)
@@ -153,20 +152,20 @@ func lightGroups(o options) []group {
 	return []group{g}
 }
 
-// measurement is one measurement: a policy on a group's trace.
+// measurement is one run of a policy on a group's trace.
 type measurement struct {
 	group
 	policy policy
-	Rep    int // from 0
+	Rep    int // zero-based repetition
 }
 
-// name is that of its folder, and of the progress.
+// name identifies the measurement in directory names and messages.
 func (t measurement) name() string {
 	return fmt.Sprintf("%d-%s-f%d-%v-%s", t.Rep+1, t.Scenario, t.Fronts, t.Gossip, t.policy.key)
 }
 
-// planMeasurements returns all the measurements in their order. Each repetition has traces of its own, which are the same for all
-// its policies, and begins with another policy.
+// planMeasurements returns all measurements in order. Each repetition has its own traces, shared by
+// all policies, and starts with a different policy.
 func planMeasurements(o options) (list []measurement) {
 	for rep := range o.reps {
 		for _, s := range o.scenarios {
@@ -187,7 +186,7 @@ func planMeasurements(o options) (list []measurement) {
 	return list
 }
 
-// maxFronts returns how many hosts there must be for them.
+// maxFronts returns the number of front hosts that the measurements need.
 func maxFronts(measurements []measurement) (n int) {
 	for _, t := range measurements {
 		n = max(n, t.Fronts)
@@ -195,12 +194,12 @@ func maxFronts(measurements []measurement) (n int) {
 	return n
 }
 
-// includesLoss reports whether the scenario loss is among those that are wanted.
+// includesLoss reports whether the loss scenario is selected.
 func (o options) includesLoss() bool {
 	return slices.ContainsFunc(o.scenarios, func(s scenario) bool { return s.key == keyLoss })
 }
 
-// activePolicies returns the policies that some scenario is about.
+// activePolicies returns the selected policies that at least one selected scenario runs.
 func (o options) activePolicies() []policy {
 	return slices.DeleteFunc(slices.Clone(o.policies), func(p policy) bool {
 		return !slices.ContainsFunc(o.scenarios, func(s scenario) bool { return s.includes(p) })
@@ -209,12 +208,12 @@ func (o options) activePolicies() []policy {
 
 func (o options) countMeasurements(measurements []measurement) int {
 	if o.includesLoss() {
-		return len(measurements) + 1 // all its beds at once
+		return len(measurements) + 1 // the lossy clusters run concurrently
 	}
 	return len(measurements)
 }
 
-// estimateDuration returns how long they take, with the time to start everything and to wait for the last answers.
+// estimateDuration returns the expected run time, including startup and draining.
 func (o options) estimateDuration(measurements []measurement) time.Duration {
 	const overhead = 6 * time.Second
 	all := time.Duration(len(measurements)) * (o.warmup + o.duration + cooldownDuration + overhead)
@@ -224,7 +223,7 @@ func (o options) estimateDuration(measurements []measurement) time.Duration {
 	return all
 }
 
-// requiredPrograms returns those that must be installed.
+// requiredPrograms returns the programs that must be installed.
 func requiredPrograms(o options) []string {
 	list := []string{"ip"}
 	if o.includesLoss() {

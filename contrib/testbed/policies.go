@@ -5,35 +5,35 @@ import (
 	"strings"
 )
 
-// policyKind says what stands at the fronts.
+// policyKind selects the program that runs on the front hosts.
 type policyKind int
 
 const (
-	kindIdeal policyKind = iota // package ideal, at one front, before the members' agents
-	kindAgent                   // our agents
-	kindRival                   // another proxy, before the origins
+	kindIdeal policyKind = iota // package ideal on a single front, forwarding to member agents
+	kindAgent                   // backhand agents
+	kindRival                   // another proxy, forwarding directly to the origins
 )
 
-// policy is a way to choose.
+// policy is a load balancer and its balancing algorithm.
 type policy struct {
 	key         string
 	description string
 	kind        policyKind
-	chain       []string // of our agents; nil: their default
-	isCustom    bool     // by -chain
+	chain       []string // for agents; nil selects the default chain
+	isCustom    bool     // defined by -chain
 
-	program string // of a rival
-	conf    string // in conf/
+	program string // executable of another proxy
+	conf    string // template in conf/
 	args    []string
-	balance string // HAProxy's
+	balance string // argument of HAProxy's balance directive
 
-	simulatorRival string // of the simulator, which is the same; "": it plays the chain
+	simulatorRival string // equivalent model in the simulator; "" simulates the chain
 }
 
-// Key, Rival and Steps are for the simulator's scenario.
+// Key returns the policy's name. Key, Rival and Steps are used by conf/scenario.toml.
 func (p policy) Key() string { return p.key }
 
-// Rival returns which balancer of the simulator it is, or "".
+// Rival returns the name of the equivalent balancer in the simulator, or "".
 func (p policy) Rival() string { return p.simulatorRival }
 
 // Steps returns the chain.
@@ -44,8 +44,8 @@ func (p policy) Steps() []string {
 	return p.chain
 }
 
-// The seed chain as it stands in the documents that the project starts from, and the same with requests under way, which
-// are known at once, for the load average of a minute.
+// seedChain returns mod_backhand's example chain. seedBusyChain replaces its one-minute load
+// average with the in-flight request count, which does not lag.
 func seedChain() []string {
 	return []string{"removeSelf", "byAge 6", "byRandom", "byLogWindow", "byLoad"}
 }
@@ -54,7 +54,7 @@ func seedBusyChain() []string {
 	return []string{"removeSelf", "byAge 6", "byRandom", "byLogWindow", "byBusyChildren"}
 }
 
-// The policies that are named elsewhere.
+// Names of the built-in policies.
 const (
 	keyIdeal     = "ideal"
 	keyAuto      = "auto"
@@ -66,7 +66,7 @@ const (
 	keyNginx     = "nginx"
 	keyApache    = "apache"
 
-	twoChoices = "two-choices" // of the simulator
+	twoChoices = "two-choices" // a simulator model
 )
 
 func builtinPolicies() []policy {
@@ -95,7 +95,7 @@ func builtinPolicies() []policy {
 	}
 }
 
-// parseCustomChain makes a policy of -chain NAME=STEP;STEP.
+// parseCustomChain parses the value of -chain, NAME=STEP;STEP.
 func parseCustomChain(text string) (policy, error) {
 	name, steps, ok := strings.Cut(text, "=")
 	p := policy{key: name, kind: kindAgent, isCustom: true}

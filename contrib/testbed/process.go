@@ -15,22 +15,22 @@ import (
 
 const stopTimeout = 8 * time.Second // from SIGTERM to SIGKILL
 
-// process is a program of a row. It leads a process group of its own.
+// process is a program started for a measurement, in its own process group.
 type process struct {
 	name       string
-	role       string // of whom its CPU time is counted
+	role       string // category for CPU accounting and shutdown order
 	cmd        *exec.Cmd
-	outputPath string // file of what it says
+	outputPath string // file for stdout and stderr
 	exited     chan struct{}
 }
 
-// processSet are those of a row.
+// processSet holds the processes of one measurement.
 type processSet struct {
 	dir string
 	all []*process
 }
 
-// start starts one more, and returns it.
+// start starts cmd and adds it to the set.
 func (p *processSet) start(name, role string, cmd *exec.Cmd) (*process, error) {
 	x := &process{name: name, role: role, cmd: cmd, outputPath: filepath.Join(p.dir, name+".out"), exited: make(chan struct{})}
 	out, err := os.Create(x.outputPath)
@@ -42,7 +42,7 @@ func (p *processSet) start(name, role string, cmd *exec.Cmd) (*process, error) {
 	if cmd.Stdout == nil {
 		cmd.Stdout = out
 	}
-	// Apache ends its whole group. Whatever becomes of this process, none is left over.
+	// Setpgid, because Apache signals its whole group; Pdeathsig, so that no child is orphaned.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start %s: %w", name, err)
@@ -55,7 +55,7 @@ func (p *processSet) start(name, role string, cmd *exec.Cmd) (*process, error) {
 	return x, nil
 }
 
-// checkRunning returns an error if one other than this one has ended.
+// checkRunning returns an error if any process other than except has exited.
 func (p *processSet) checkRunning(except *process) error {
 	var errs []error
 	for _, x := range p.all {
@@ -70,13 +70,13 @@ func (p *processSet) checkRunning(except *process) error {
 	return errors.Join(errs...)
 }
 
-// outputTail returns the end of what it said.
+// outputTail returns the end of the process's output.
 func (x *process) outputTail() string {
 	text, _ := os.ReadFile(x.outputPath)
 	return strings.TrimSpace(string(text[max(0, len(text)-1000):]))
 }
 
-// stop ends them all, the fronts first, so that nobody loses what it is waiting for.
+// stop stops all processes, from the client to the origins, so that no upstream vanishes in use.
 func (p *processSet) stop() {
 	for _, role := range []string{roleLoad, roleFronts, roleAgents, roleOrigins} {
 		var wait sync.WaitGroup
@@ -91,20 +91,20 @@ func (p *processSet) stop() {
 }
 
 func (x *process) stop() {
-	_ = x.cmd.Process.Signal(syscall.SIGTERM) // it may have ended
+	_ = x.cmd.Process.Signal(syscall.SIGTERM) // it may already have exited
 	t := time.NewTimer(stopTimeout)
 	defer t.Stop()
 	select {
 	case <-x.exited:
 	case <-t.C:
 	}
-	_ = syscall.Kill(-x.cmd.Process.Pid, syscall.SIGKILL) // what is left of its group
+	_ = syscall.Kill(-x.cmd.Process.Pid, syscall.SIGKILL) // the rest of its process group
 	<-x.exited
 }
 
 const (
 	roleFronts  = "fronts"
-	roleAgents  = "agents" // of the members
+	roleAgents  = "agents" // member agents
 	roleOrigins = "origins"
 	roleLoad    = "load"
 )
@@ -124,7 +124,7 @@ func (p *processSet) cpuTimes() map[string]float64 {
 	for _, path := range stats {
 		text, err := os.ReadFile(path)
 		if err != nil {
-			continue // it has just ended
+			continue // the process has just exited
 		}
 		if group, secs, err := parseStat(string(text)); err == nil && role[group] != "" {
 			used[role[group]] += secs
@@ -133,13 +133,14 @@ func (p *processSet) cpuTimes() map[string]float64 {
 	return used
 }
 
-// parseStat returns a process's group and CPU seconds of /proc/PID/stat. Its name may hold anything but its end.
+// parseStat returns the process group and CPU seconds from /proc/PID/stat. The command name may
+// contain any character, so parsing starts after the last ')'.
 func parseStat(text string) (group int, secs float64, err error) {
 	f := strings.Fields(text[strings.LastIndexByte(text, ')')+1:])
 	if len(f) < 15 {
 		return 0, 0, fmt.Errorf("%q has too few fields", text)
 	}
-	const ticks = 100 // USER_HZ, on all architectures that Go knows
+	const ticks = 100 // USER_HZ on all Go architectures
 	for _, word := range f[11:15] {
 		v, err := strconv.ParseFloat(word, 64)
 		if err != nil {

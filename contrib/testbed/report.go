@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// report is all that a run gave.
+// report holds all results of a run.
 type report struct {
 	opt      options
 	Machine  string    `json:"machine"`
@@ -20,7 +20,7 @@ type report struct {
 	Samples  samples   `json:"samples"`
 	Targets  []target  `json:"targets"`
 	Loss     []lossRow `json:"loss,omitempty"`
-	// Simulated is what the simulator makes of the same traces.
+	// Simulated holds the simulator's results for the same traces.
 	Simulated samples `json:"simulated"`
 }
 
@@ -31,7 +31,7 @@ func newReport(opt options, args []string, commit string) *report {
 	}
 }
 
-// describeMachine says what this one is.
+// describeMachine returns the CPU model and kernel version.
 func describeMachine() string {
 	model := "unknown processor"
 	if text, err := os.ReadFile("/proc/cpuinfo"); err == nil {
@@ -45,7 +45,7 @@ func describeMachine() string {
 	return fmt.Sprintf("%d × %s, Linux %s", runtime.NumCPU(), model, strings.TrimSpace(string(release)))
 }
 
-// rivalVersions returns what the rivals say of themselves.
+// rivalVersions returns the version strings of the other proxies.
 func rivalVersions(all []policy) (list []string) {
 	known := map[string]bool{}
 	for _, p := range all {
@@ -75,7 +75,7 @@ func (r *report) write(w io.Writer) {
 	}
 }
 
-// writeTable writes the figures of a scenario: medians of the repetitions [min-max], or nothing if there are none.
+// writeTable writes a scenario's results, if any, as medians [min-max] over the repetitions.
 func (r *report) writeTable(w io.Writer, s scenario) {
 	var lines []string
 	for _, g := range s.groups(r.opt) {
@@ -103,7 +103,8 @@ func (r *report) writeTable(w io.Writer, s scenario) {
 	fmt.Fprintln(w, strings.Join(lines, "\n"))
 }
 
-// tableRow is that of a policy in a group, or "". If all its measurements are void it shows the last one, and says so.
+// tableRow formats a policy's results in a group, or returns "" if there are none. If all samples
+// are void, it shows the last one and marks it.
 func (r *report) tableRow(g group, p policy) string {
 	at := seriesKey{g.Scenario, g.Fronts, g.Gossip.Seconds(), p.key}
 	all, void := r.Samples, 0
@@ -156,7 +157,7 @@ func slowdownP99Ratio(s sample) float64 {
 	return s.P99After / s.P99Before
 }
 
-// saveJSON writes all to a file.
+// saveJSON writes the report to path, unless path is empty.
 func (r *report) saveJSON(path string) error {
 	if path == "" {
 		return nil

@@ -8,7 +8,7 @@ import (
 	"backhand/contrib/testbed/load"
 )
 
-// sample is what one measurement gave. Times are in milliseconds, and of requests that did not fail.
+// sample is the result of one measurement. Latencies are in milliseconds and exclude failures.
 type sample struct {
 	Scenario string  `json:"scenario"`
 	Policy   string  `json:"policy"`
@@ -21,27 +21,27 @@ type sample struct {
 	P50        float64 `json:"p50"`
 	P99        float64 `json:"p99"`
 	P999       float64 `json:"p999"`
-	Failed     float64 `json:"failed"`   // share of all requests
-	Refusals   float64 `json:"refusals"` // a request
+	Failed     float64 `json:"failed"`   // fraction of all requests
+	Refusals   float64 `json:"refusals"` // per request
 	FirstError string  `json:"why,omitempty"`
 
-	WorkMean float64 `json:"work_mean"` // of the works themselves
+	WorkMean float64 `json:"work_mean"` // requested work, without queueing
 	WorkP50  float64 `json:"work_p50"`
 
-	// P99Before and After are the p99 of the ten seconds before members fell to a tenth of their speed, and of the ten after.
+	// P99Before and P99After cover the ten seconds before and after each tenfold slowdown.
 	P99Before float64 `json:"before,omitempty"`
 	P99After  float64 `json:"after,omitempty"`
 
-	CPU          float64            `json:"cpu"`      // share of the machine's
-	CPUPeak      float64            `json:"cpu_most"` // in the worst second
-	CPUSeconds   map[string]float64 `json:"cores"`    // seconds of CPU time that our processes used in all, by role
-	SendDelayP99 float64            `json:"late"`     // p99 of how late requests were sent
+	CPU          float64            `json:"cpu"`      // fraction of the machine's CPU time
+	CPUPeak      float64            `json:"cpu_most"` // the same for the busiest second
+	CPUSeconds   map[string]float64 `json:"cores"`    // used by the testbed's processes, by role
+	SendDelayP99 float64            `json:"late"`     // how late requests were sent
 	Void         bool               `json:"void"`
 
-	Shares []float64 `json:"shares"` // of the requests, by member
+	Shares []float64 `json:"shares"` // fraction of requests per member
 }
 
-// maxSendDelayMillis is how late, in milliseconds, one in a hundred requests may be sent; beyond, something held the machine up.
+// maxSendDelayMillis limits the p99 send delay. Above it, the machine stalled and a sample is void.
 const maxSendDelayMillis = 3
 
 func (b *testbed) newSample(t measurement, r load.Result, used map[string]float64) sample {
@@ -89,7 +89,7 @@ func mean(list []float64) (m float64) {
 	return m
 }
 
-// quantile returns what a share q is below; 0 of none. It sorts the list.
+// quantile sorts list and returns its q-quantile, or 0 if it is empty.
 func quantile(list []float64, q float64) float64 {
 	if len(list) == 0 {
 		return 0
@@ -98,7 +98,7 @@ func quantile(list []float64, q float64) float64 {
 	return list[min(len(list)-1, int(q*float64(len(list))))]
 }
 
-// summary is a sample for the eye.
+// summary formats the sample for the progress output.
 func (s sample) summary() string {
 	text := fmt.Sprintf("%s F=%d beats=%vs %s: mean %.1f p50 %.1f p99 %.0f p99.9 %.0f, failed %.2f %%, refusals %.3f, "+
 		"CPU %.0f %% (most %.0f %%), sent late by %.2f", s.Scenario, s.Fronts, s.Gossip, s.Policy, s.Mean, s.P50, s.P99, s.P999,

@@ -15,9 +15,9 @@ import (
 	"backhand/contrib/testbed/trace"
 )
 
-// runSimulator returns what the simulator makes of the traces that were measured: its omniscient balancer where the ideal
-// front stood, and the same chains and rivals. The requests are those of the trace, and so are the times at which members
-// become slower; which members these are is drawn anew, so that each trace is played a few times.
+// runSimulator replays the measured traces in the simulator with the same policies, using its
+// omniscient balancer for the ideal. Requests and slowdown times come from the trace, but the
+// slowed members are drawn again, so each trace is played several times.
 func (b *testbed) runSimulator(ctx context.Context, measurements []measurement) (samples, error) {
 	var all samples
 	for _, group := range groupByTrace(measurements) {
@@ -50,7 +50,7 @@ func (b *testbed) runSimulator(ctx context.Context, measurements []measurement) 
 	return all, nil
 }
 
-// groupByTrace returns the measurements of each trace.
+// groupByTrace groups consecutive measurements that share a trace.
 func groupByTrace(measurements []measurement) (groups [][]measurement) {
 	for i, t := range measurements {
 		last := len(groups) - 1
@@ -63,7 +63,7 @@ func groupByTrace(measurements []measurement) (groups [][]measurement) {
 	return groups
 }
 
-// simulatedRow is a line of what backhand simulate says.
+// simulatedRow is a row of the output of backhand simulate --json.
 type simulatedRow struct {
 	Policy   string  `json:"policy"`
 	Requests int     `json:"requests"`
@@ -83,7 +83,7 @@ func parseSimulation(text []byte) ([]simulatedRow, error) {
 	return report.Rows, nil
 }
 
-// scenarioData is what the scenario is filled in with.
+// scenarioData is the input to conf/scenario.toml.
 type scenarioData struct {
 	measurement
 	Warm, Measured time.Duration
@@ -117,7 +117,7 @@ func (b *testbed) writeScenario(group []measurement) (string, error) {
 	return renderConfig("scenario.toml", dir, v)
 }
 
-// renderConfig writes a file of conf/ to a folder, and returns its path.
+// renderConfig writes the named template of conf/ to dir and returns the file's path.
 func renderConfig(name, dir string, v any) (string, error) {
 	t, err := template.ParseFS(confFiles, "conf/"+name)
 	if err != nil {

@@ -19,29 +19,29 @@ var confFiles embed.FS
 
 const (
 	originPort          = ":8080"
-	controlPort         = ":8081" // of the ideal front
+	controlPort         = ":8081" // of the ideal balancer
 	apacheHeartbeatAddr = "239.255.221.21:27999"
-	// What the members tell Apache that they have: more than run at once, as web servers are set up.
+	// Workers announced to Apache. As on real web servers, there are more than can run at once.
 	apacheWorkers = 64
 )
 
-// templateData are what the files in conf/ are filled in with.
+// templateData is the input to the server templates in conf/.
 type templateData struct {
 	Run, Addr, Name string
-	Members         []string // origins
-	// of HAProxy and Apache
+	Members         []string // origin addresses
+	// For HAProxy and Apache.
 	Balance, Beats string
-	// of agents
+	// For agents.
 	Cluster  string
 	Interval time.Duration
 	Member   bool
 	Slots    int
 	Chain    []string
-	Keys     string // file
+	Keys     string // path of the key file
 }
 
-// makeDir returns the makeDir of a host, which is the same in all rows: an agent keeps there what it found out about its
-// host.
+// makeDir creates a directory if needed and returns its path. A host keeps its directory across
+// measurements, because its agent caches host information there.
 func (b *testbed) makeDir(name string) (string, error) {
 	dir := filepath.Join(b.dir, name)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -67,7 +67,7 @@ func (b *testbed) startOrigins(p *processSet, t measurement) error {
 		if err != nil {
 			return err
 		}
-		// Its agent reads it as /proc/loadavg.
+		// The member's agent sees this file as /proc/loadavg.
 		avg := filepath.Join(dir, "loadavg")
 		if err := os.WriteFile(avg, origin.FormatLoadAverage(0), 0o644); err != nil {
 			return err
@@ -85,7 +85,7 @@ func (b *testbed) startOrigins(p *processSet, t measurement) error {
 	return err
 }
 
-// startSelf starts this program as another one, at a host. What it shall do is in its arguments.
+// startSelf runs a subcommand of this program on a host, with spec as its JSON argument.
 func (b *testbed) startSelf(p *processSet, host int, name, role, command string, spec any) error {
 	text, err := json.Marshal(spec)
 	if err != nil {
@@ -97,7 +97,7 @@ func (b *testbed) startSelf(p *processSet, host int, name, role, command string,
 	return err
 }
 
-// singleThreadEnv is what all that we have written gets: so many hosts share the machine.
+// singleThreadEnv is set for agents and the ideal balancer, because many hosts share the machine.
 const singleThreadEnv = "GOMAXPROCS=1"
 
 func (b *testbed) startAgents(p *processSet, t measurement) error {
@@ -113,7 +113,7 @@ func (b *testbed) startAgents(p *processSet, t measurement) error {
 	return nil
 }
 
-// startAgent starts the agent of a host. One of a member sees the load average of its own origin, not the machine's.
+// startAgent starts a host's agent. A member sees its origin's load average, not the machine's.
 func (b *testbed) startAgent(p *processSet, t measurement, host int, role string, v templateData) (err error) {
 	if v.Run, err = b.makeDir(v.Name); err != nil {
 		return err

@@ -5,12 +5,12 @@ import (
 	"slices"
 )
 
-// spread is a median, with the least and the greatest of the figures.
+// spread is the median, minimum and maximum of some values.
 type spread struct {
 	Median float64 `json:"median"`
 	Min    float64 `json:"min"`
 	Max    float64 `json:"max"`
-	N      int     `json:"n"` // how many figures; 0: none, and the rest means nothing
+	N      int     `json:"n"` // number of values; if 0, the other fields are meaningless
 }
 
 func spreadOf(values []float64) spread {
@@ -25,7 +25,7 @@ func spreadOf(values []float64) spread {
 	return spread{m, s[0], s[len(s)-1], len(s)}
 }
 
-// format writes it with a verb for its figures.
+// format formats the spread, using the fmt verb for each number.
 func (s spread) format(verb string) string {
 	switch s.N {
 	case 0:
@@ -36,7 +36,7 @@ func (s spread) format(verb string) string {
 	return fmt.Sprintf(verb+" ["+verb+"-"+verb+"]", s.Median, s.Min, s.Max)
 }
 
-// seriesKey is where a series of samples belongs: one a repetition.
+// seriesKey identifies a series of samples, one per repetition.
 type seriesKey struct {
 	Scenario string
 	Fronts   int
@@ -46,17 +46,17 @@ type seriesKey struct {
 
 func (s sample) seriesKey() seriesKey { return seriesKey{s.Scenario, s.Fronts, s.Gossip, s.Policy} }
 
-// The figures of a sample that are compared.
+// Metric accessors for metricSpread and ratio.
 func meanOf(s sample) float64 { return s.Mean }
 
 func p99Of(s sample) float64 { return s.P99 }
 
 func failedPercent(s sample) float64 { return 100 * s.Failed }
 
-// samples are those of a run.
+// samples holds all samples of a run.
 type samples []sample
 
-// metricSpread returns a figure of the samples of a place. Void ones do not count.
+// metricSpread returns the spread of a metric in a series, ignoring void samples.
 func (all samples) metricSpread(at seriesKey, metric func(sample) float64) spread {
 	var list []float64
 	for _, s := range all {
@@ -67,7 +67,7 @@ func (all samples) metricSpread(at seriesKey, metric func(sample) float64) sprea
 	return spreadOf(list)
 }
 
-// ratio returns a figure at one place by that at another one, within each repetition in which neither is void.
+// ratio returns the spread of a/b for a metric, over the repetitions in which neither is void.
 func (all samples) ratio(a, b seriesKey, metric func(sample) float64) spread {
 	var list []float64
 	for _, s := range all {

@@ -2,11 +2,11 @@ package main
 
 import "fmt"
 
-// target is what auto shall reach, and what it did.
+// target is a performance goal for backhand and the measured result.
 type target struct {
 	Description string  `json:"what"`
 	Want        string  `json:"want"`
-	Got         string  `json:"got"` // "-": not measured, or void
+	Got         string  `json:"got"` // "-" if not measured or void
 	Limit       float64 `json:"most"`
 	Measured    spread  `json:"is"`
 }
@@ -25,7 +25,7 @@ func newTarget(description string, limit float64, measured spread) target {
 	return target{description, fmt.Sprintf("at most %v", limit), measured.format("%.3f"), limit, measured}
 }
 
-// balancingTargets returns the targets of what was measured: those of the medians of the repetitions.
+// balancingTargets returns the targets for auto, evaluated on the medians of the repetitions.
 func balancingTargets(o options, all samples) (list []target) {
 	for _, s := range o.scenarios {
 		for _, g := range s.groups(o) {
@@ -51,7 +51,7 @@ func balancingTargets(o options, all samples) (list []target) {
 	return list
 }
 
-// maxRatioToIdeal are the most that auto's mean may be by that of the ideal, by number of fronts.
+// maxRatioToIdeal returns the limit on auto's mean latency relative to the ideal's.
 func maxRatioToIdeal(fronts int) (limit float64, ok bool) {
 	limit, ok = map[int]float64{1: 1.05, 4: 1.10, 12: 1.15, 24: 1.20}[fronts]
 	return limit, ok

@@ -14,12 +14,12 @@ import (
 	"backhand/contrib/testbed/load"
 )
 
-// testbed is what the measurements of a run have in common.
+// testbed holds the state shared by all measurements of a run.
 type testbed struct {
 	opt        options
-	progress   io.Writer // progress
-	executable string    // this program
-	dir        string    // all that is written
+	progress   io.Writer
+	executable string // path of this program
+	dir        string // temporary directory for generated files
 	binary     string
 	commit     string
 	net        *network
@@ -64,7 +64,7 @@ func (b *testbed) close() error {
 	return errors.Join(err, os.RemoveAll(b.dir))
 }
 
-// measure does one measurement: everything is started for it, and ended after it.
+// measure starts all processes, runs one measurement and stops them again.
 func (b *testbed) measure(ctx context.Context, t measurement) (sample, error) {
 	p := &processSet{dir: b.dir}
 	defer p.stop()
@@ -98,7 +98,7 @@ func (b *testbed) measure(ctx context.Context, t measurement) (sample, error) {
 	return b.newSample(t, result, p.cpuTimes()), nil
 }
 
-// runOnClient runs a command of this program at the client's host, and reads its result.
+// runOnClient runs a subcommand of this program on the client host and decodes its result.
 func (b *testbed) runOnClient(ctx context.Context, p *processSet, command string, spec, result any) error {
 	text, err := json.Marshal(spec)
 	if err != nil {
@@ -127,7 +127,7 @@ func (b *testbed) runOnClient(ctx context.Context, p *processSet, command string
 	return gob.NewDecoder(out).Decode(result)
 }
 
-// waitForExit waits until the command has ended, or something else has.
+// waitForExit waits for x to exit. It fails if another process exits first.
 func (b *testbed) waitForExit(ctx context.Context, p *processSet, x *process) error {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()

@@ -10,25 +10,25 @@ type connState uint8
 const (
 	closed connState = iota
 	connecting
-	idle          // nothing asked
-	writing       // the request is not sent whole
-	readingHeader // of the answer
+	idle    // no request in flight
+	writing // request partly sent
+	readingHeader
 	readingBody
 )
 
-// conn is a connection and the request on it.
+// conn is a connection and its current request.
 type conn struct {
 	fd                 int
 	state              connState
-	closeAfterResponse bool  // the answer ends it
-	start              int64 // when the request was sent or, in the open loop, due
-	sent               int   // bytes of the request
-	bodyRemaining      int64 // bytes of the answer's body to come
+	closeAfterResponse bool
+	start              int64 // when the request was sent or, in an open loop, due
+	sent               int   // request bytes sent
+	bodyRemaining      int64 // response body bytes still expected
 	headerBuf          []byte
-	index              int32 // its place among the connections
+	index              int32 // in generator.conns
 }
 
-// startRequest sends a request on c, over a new connection if there is none. Its latency counts from start.
+// startRequest sends a request on c, dialing first if c is closed. Latency counts from start.
 func (g *generator) startRequest(c *conn, start int64) {
 	c.start, c.sent, c.closeAfterResponse = start, 0, false
 	if c.state != closed {
@@ -51,20 +51,19 @@ func (g *generator) startRequest(c *conn, start int64) {
 	c.fd, c.state, c.headerBuf = fd, connecting, c.headerBuf[:0]
 }
 
-// closeConn closes the connection.
 func (g *generator) closeConn(c *conn) {
 	syscall.Close(c.fd)
 	c.state = closed
 }
 
-// failRequest ends a request that will have no answer.
+// failRequest abandons the request on c and increments counter.
 func (g *generator) failRequest(c *conn, counter *int) {
 	*counter++
 	g.closeConn(c)
 	g.pacer.onFailure(c)
 }
 
-// handleEvent acts on what epoll says of c.
+// handleEvent handles the epoll events reported for c.
 func (g *generator) handleEvent(c *conn, events uint32) {
 	if c.state == closed {
 		return
@@ -99,7 +98,7 @@ func (g *generator) write(c *conn) {
 	c.state, c.headerBuf = readingHeader, c.headerBuf[:0]
 }
 
-// read takes what has come, until there is no more or the answer is complete.
+// read reads until the socket would block or the response is complete.
 func (g *generator) read(c *conn) {
 	for {
 		var n int
@@ -133,7 +132,8 @@ func (g *generator) read(c *conn) {
 	}
 }
 
-// readHeader looks at a head of which n more bytes have come. It reports false if the answer is of no use.
+// readHeader parses the response header after n more bytes have arrived. It reports false if the
+// response is unusable.
 func (g *generator) readHeader(c *conn, n int) bool {
 	c.headerBuf = c.headerBuf[:len(c.headerBuf)+n]
 	h, err := parseHeader(c.headerBuf)
@@ -159,12 +159,13 @@ func (g *generator) readHeader(c *conn, n int) bool {
 	return true
 }
 
-// checkIdleConn looks at a connection on which no answer is due: whether the other side has closed it, or says what nobody asked.
+// checkIdleConn detects a close or unsolicited data on a connection that expects no response yet.
 func (g *generator) checkIdleConn(c *conn) {
 	var b [1]byte
 	n, e := recv(c.fd, b[:], syscall.MSG_PEEK)
 	switch {
-	case e == syscall.EAGAIN, n > 0 && c.state == writing: // an early answer is read when the request is sent
+	// An early response is read once the request has been sent.
+	case e == syscall.EAGAIN, n > 0 && c.state == writing:
 	case c.state == writing:
 		g.failRequest(c, &g.result.Errors)
 	default:
@@ -175,7 +176,7 @@ func (g *generator) checkIdleConn(c *conn) {
 	}
 }
 
-// finishRequest ends a request whose answer is complete.
+// finishRequest records a complete response.
 func (g *generator) finishRequest(c *conn) {
 	t := g.now()
 	g.latencies = append(g.latencies, uint32(min((t-c.start)/int64(latencyUnit), 1<<32-1)))

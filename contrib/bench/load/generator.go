@@ -8,13 +8,13 @@ import (
 )
 
 const (
-	latencyUnit    = 100 * time.Nanosecond // of the latencies kept
-	maxHeaderSize  = 4 << 10               // longest head of an answer
-	discardBufSize = 256 << 10             // of a body taken at once
+	latencyUnit    = 100 * time.Nanosecond // resolution of recorded latencies
+	maxHeaderSize  = 4 << 10               // of a response
+	discardBufSize = 256 << 10             // body bytes discarded per read
 	maxPollTimeout = 100 * time.Millisecond
 )
 
-// generator is one run. Times are nanoseconds since it began.
+// generator holds the state of one plaintext run. Times are nanoseconds since startTime.
 type generator struct {
 	spec       Spec
 	request    []byte
@@ -25,16 +25,16 @@ type generator struct {
 	conns      []conn
 	discardBuf []byte
 	dialCount  int
-	latencies  []uint32 // latencies in ticks
+	latencies  []uint32 // in latencyUnit
 	result     Result
 }
 
 // pacer decides when requests are sent.
 type pacer interface {
-	// sendDue sends what is to be sent now. It returns how long it may be waited for events, or false at the end.
+	// sendDue sends the requests that are due. It returns the poll timeout, or false when done.
 	sendDue(now int64) (wait time.Duration, more bool)
-	onResponse(c *conn, now int64) // the answer on c is complete
-	onFailure(c *conn)             // there will be none, and c is closed
+	onResponse(c *conn, now int64) // the response on c is complete
+	onFailure(c *conn)             // the request failed and c is closed
 }
 
 func newGenerator(s Spec) (*generator, error) {

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// As much of HTTP/2 as it takes to ask: windows are never in the way, and of a response's head only the status is read.
+// This is a minimal HTTP/2 client. Its flow-control windows are large enough never to block, and it
+// decodes only the status of a response.
 
 const (
 	dataFrame, headersFrame, resetFrame, settingsFrame, goAwayFrame, windowFrame = 0, 1, 3, 4, 7, 8
@@ -23,8 +24,8 @@ func appendFrame(b []byte, kind, flags byte, id uint32, payload []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(append(b, flags), id), payload...)
 }
 
-// headerBlocks returns that of a connection's first request, and that of the others, in which all but the path is from HPACK's table. No text
-// has more than 126 bytes.
+// headerBlocks returns the HPACK blocks for a connection's first request and for later ones, which
+// take all but the path from the table. No string may exceed 126 bytes.
 func (s Spec) headerBlocks() (first, later []byte) {
 	text := func(s string) string { return string(rune(len(s))) + s }
 	line := "\x82\x87\x04" + text(s.Path)
@@ -36,7 +37,7 @@ func (s Spec) headerBlocks() (first, later []byte) {
 	return first, later
 }
 
-// stream is a request under way.
+// stream is a request in flight.
 type stream struct {
 	sentAt time.Time
 	is200  bool
@@ -91,7 +92,7 @@ func (l *tlsLoad) runHTTP2(c net.Conn, sentAt time.Time) error {
 	}
 }
 
-// readFrame returns the next one with its header. It holds until more is read.
+// readFrame returns the next frame with its header. The slice is valid until the next read.
 func readFrame(in *bufio.Reader) ([]byte, error) {
 	f, err := in.Peek(9)
 	if err == nil {

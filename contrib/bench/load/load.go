@@ -1,12 +1,12 @@
-// Package load is an HTTP/1.1 load generator for loopback: one thread, one epoll, keep-alive connections, and as little CPU
-// time for a request as can be had, since it shares its core with the origin.
+// Package load is an HTTP load generator for loopback on Linux. It shares a core with the origin,
+// so it minimizes CPU time per request: one thread, one epoll instance, keep-alive connections.
 //
-// It is a closed loop (each connection sends its next request when the answer to its last one is complete), or an open
-// one (requests are due by a Poisson process, whatever becomes of those before), or it opens connections and holds them.
-// In the open loop a latency counts from when the request was due, not from when a connection was free to send it.
+// It runs a closed loop (each connection sends its next request after the previous response), runs
+// an open loop (Poisson arrivals, independent of responses), or holds idle connections. In an open
+// loop, latency counts from when a request was due, not from when a connection became free.
 //
-// Status and length of every answer are checked. Bodies are discarded inside the kernel (MSG_TRUNC), so their bytes are
-// not. Linux only. Loads over TLS, and with that HTTP/2, are made in a plainer way: tls.go.
+// The status and length of every response are checked. Body content is not, because the kernel
+// discards it (MSG_TRUNC). TLS and HTTP/2 use a simpler implementation in tls.go.
 package load
 
 import (
@@ -18,45 +18,45 @@ import (
 	"time"
 )
 
-// Spec says what load to make.
+// Spec describes the load to generate.
 type Spec struct {
 	Addr      netip.AddrPort // IPv4
 	Path      string
-	Length    int64         // bytes that the body of every answer must have
+	Length    int64         // expected length of each response body
 	Conns     int           // connections, 1 to 50,000
-	Duration  time.Duration // how long; at most 10 minutes
-	Close     bool          // a new connection for each request
-	PostBytes int           // bytes of the body to send; 0: GET
-	Rate      float64       // requests a second, open loop; 0: closed loop
-	Idle      bool          // one request on each connection, opened 16 every 5 ms, then silence
+	Duration  time.Duration // at most 10 minutes
+	Close     bool          // use a new connection for each request
+	PostBytes int           // request body size; 0 sends GET
+	Rate      float64       // requests per second in an open loop; 0 runs a closed loop
+	Idle      bool          // send one request per connection, 16 every 5 ms, then stay idle
 
 	TLS     bool
-	Streams int  // at once on a connection, in HTTP/2; 0: HTTP/1.1. Only with TLS
-	Browser bool // twelve fields, not one. Only with TLS
+	Streams int  // HTTP/2 streams per connection; 0 uses HTTP/1.1 (TLS only)
+	Browser bool // send twelve headers instead of one (TLS only)
 }
 
-// Result says what came of it. Latencies are in microseconds.
+// Result is the outcome of a run. Latencies are in microseconds.
 type Result struct {
-	Requests int     `json:"requests"` // answers that are complete
+	Requests int     `json:"requests"` // complete responses
 	Secs     float64 `json:"secs"`
-	Rate     float64 `json:"rate"`  // requests a second
-	Bytes    int64   `json:"bytes"` // received, heads included
+	Rate     float64 `json:"rate"`  // requests per second
+	Bytes    int64   `json:"bytes"` // received, including headers
 	P50      float64 `json:"p50"`
 	P99      float64 `json:"p99"`
 	P999     float64 `json:"p999"`
 	Max      float64 `json:"max"`
 
-	Errors    int `json:"errors"` // connections refused, reset, or closed before the answer ended
-	BadStatus int `json:"status"` // answers with a status other than 200
-	BadLength int `json:"length"` // answers without a Content-Length, with another than Spec.Length, or longer than it says
-	Unsent    int `json:"unsent"` // open loop: requests that were due and never sent
-	Open      int `json:"open"`   // connections that are open at the end
+	Errors    int `json:"errors"` // connections refused, reset or closed early
+	BadStatus int `json:"status"` // responses with a status other than 200
+	BadLength int `json:"length"` // Content-Length missing, unexpected or exceeded
+	Unsent    int `json:"unsent"` // open loop: requests due but never sent
+	Open      int `json:"open"`   // connections open at the end
 }
 
-// Bad returns how many answers were not what they should be.
+// Bad returns the number of failed requests and incorrect responses.
 func (r Result) Bad() int { return r.Errors + r.BadStatus + r.BadLength }
 
-// FailureSummary says what was bad, in words; "" if nothing was.
+// FailureSummary describes the failures, or returns "" if there were none.
 func (r Result) FailureSummary() string {
 	var parts []string
 	for _, c := range []struct {
@@ -88,7 +88,7 @@ func (s Spec) validate() error {
 	return nil
 }
 
-// request returns the request as bytes: what a browser sends, more or less.
+// request returns a browser-like HTTP/1.1 request.
 func (s Spec) request() []byte {
 	method, headers := "GET", ""
 	if s.PostBytes > 0 {
@@ -104,8 +104,8 @@ func (s Spec) request() []byte {
 		method, s.Path, headers, strings.Repeat("x", s.PostBytes))
 }
 
-// Run makes the load and returns when its time is over. It takes a thread for itself, and works best in a process of
-// its own that collects no garbage (GOGC=off).
+// Run generates the load for s.Duration. It locks an OS thread, and works best in its own process
+// with garbage collection disabled (GOGC=off).
 func Run(s Spec) (Result, error) {
 	if err := s.validate(); err != nil {
 		return Result{}, err
@@ -124,12 +124,12 @@ func Run(s Spec) (Result, error) {
 	return g.finalResult(), nil
 }
 
-// finalResult turns what was counted into the result.
+// finalResult computes the result from the counters.
 func (g *generator) finalResult() Result {
 	r := g.result
 	r.Secs = float64(g.now()) / 1e9
 	if g.spec.Rate > 0 {
-		r.Secs = g.spec.Duration.Seconds() // what was due then and came later counts, too
+		r.Secs = g.spec.Duration.Seconds() // late responses count toward the scheduled period
 	}
 	for i := range g.conns {
 		if g.conns[i].state > connecting {
@@ -139,7 +139,7 @@ func (g *generator) finalResult() Result {
 	return r.withLatencies(r.Secs, g.latencies)
 }
 
-// withLatencies returns the result with what follows from the latencies of all answers in that time.
+// withLatencies returns r with the rate and quantiles of the responses received in secs seconds.
 func (r Result) withLatencies(secs float64, latencies []uint32) Result {
 	r.Requests, r.Secs, r.Rate = len(latencies), secs, float64(len(latencies))/secs
 	slices.Sort(latencies)
@@ -147,7 +147,7 @@ func (r Result) withLatencies(secs float64, latencies []uint32) Result {
 	return r
 }
 
-// quantile returns the latency below which a share q of them is, in microseconds. They are sorted, and in ticks.
+// quantile returns the q-quantile in microseconds of sorted latencies given in latencyUnit.
 func quantile(sorted []uint32, q float64) float64 {
 	if len(sorted) == 0 {
 		return 0

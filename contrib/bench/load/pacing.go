@@ -5,13 +5,13 @@ import (
 	"time"
 )
 
-// closedLoop: each connection sends its next request when the answer to its last one is complete.
+// closedLoop sends each connection's next request as soon as its previous response is complete.
 type closedLoop struct {
 	g       *generator
-	pending []*conn // what failed begins anew in the next turn
+	pending []*conn // new or failed connections to start in the next sendDue
 }
 
-const maxErrors = 10_000 // after which a closed loop does not try again
+const maxErrors = 10_000 // a closed loop stops retrying after this many
 
 func newClosedLoop(g *generator) *closedLoop {
 	l := &closedLoop{g: g}
@@ -46,15 +46,15 @@ func (l *closedLoop) onResponse(c *conn, now int64) {
 
 func (l *closedLoop) onFailure(c *conn) { l.pending = append(l.pending, c) }
 
-// openLoop: requests are due when the schedule says so, and wait if no connection is free.
+// openLoop sends requests on a schedule, and queues them while no connection is free.
 type openLoop struct {
 	g         *generator
 	schedule  schedule
-	due       []int64 // when those that wait were due; the first first
-	freeConns []*conn // connections that are free; the one that is so for longest first
+	due       []int64 // due times of queued requests, oldest first
+	freeConns []*conn // longest idle first
 }
 
-// drainTimeout is how long the open loop waits for answers after its end.
+// drainTimeout is how long an open loop waits for outstanding responses after its end.
 const drainTimeout = 2 * time.Second
 
 func newOpenLoop(g *generator) *openLoop {
@@ -86,10 +86,10 @@ func (l *openLoop) onResponse(c *conn, _ int64) { l.freeConns = append(l.freeCon
 
 func (l *openLoop) onFailure(c *conn) { l.freeConns = append(l.freeConns, c) }
 
-// schedule is a Poisson process: always the same one for the same rate, so that all proxies get the same load.
+// schedule is a Poisson process with a fixed seed, so that all proxies get the same load.
 type schedule struct {
-	meanInterval float64 // nanoseconds from one request to the next
-	nextDue      float64 // when the next one is due
+	meanInterval float64 // nanoseconds
+	nextDue      float64
 	end          float64
 	rnd          *rand.Rand
 }
@@ -98,7 +98,7 @@ func newSchedule(rate float64, end int64) schedule {
 	return schedule{meanInterval: float64(time.Second) / rate, end: float64(end), rnd: rand.New(rand.NewPCG(42, 42))}
 }
 
-// appendDue appends the times up to now to those of the requests that are due.
+// appendDue appends the due times up to now.
 func (s *schedule) appendDue(now int64, due []int64) []int64 {
 	for s.nextDue <= float64(now) && s.nextDue < s.end {
 		due = append(due, int64(s.nextDue))
@@ -110,11 +110,11 @@ func (s *schedule) appendDue(now int64, due []int64) []int64 {
 // next returns when the next request is due, or false if there is none.
 func (s *schedule) next() (int64, bool) { return int64(s.nextDue), s.nextDue < s.end }
 
-// idlePacer: connections are opened little by little, with one request on each, and held.
+// idlePacer opens connections in batches, sends one request on each and keeps them open.
 type idlePacer struct {
 	g           *generator
 	opened      int
-	lastBatchAt int64 // when some were opened
+	lastBatchAt int64
 }
 
 const (

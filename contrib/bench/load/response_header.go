@@ -5,12 +5,12 @@ import (
 	"errors"
 )
 
-// responseHeader is what matters of the responseHeader of an answer.
+// responseHeader holds the parts of a response header that the generator checks.
 type responseHeader struct {
-	size               int   // bytes of the head, the empty line included
-	ok                 bool  // HTTP/1.1 with status 200
-	closeAfterResponse bool  // the connection ends with this answer
-	contentLength      int64 // of the body
+	size               int  // bytes, including the final empty line
+	ok                 bool // HTTP/1.1 with status 200
+	closeAfterResponse bool // Connection: close
+	contentLength      int64
 }
 
 var (
@@ -18,8 +18,8 @@ var (
 	errNoLength = errors.New("no usable Content-Length")
 )
 
-// parseHeader reads the head at the beginning of b. Without a Content-Length that says how long the body is, the error is
-// errNoLength, and ok is still right.
+// parseHeader parses the response header at the start of b. Without a usable Content-Length it
+// returns errNoLength, and ok is still valid.
 func parseHeader(b []byte) (h responseHeader, err error) {
 	end := bytes.Index(b, []byte("\r\n\r\n"))
 	if end < 0 {
@@ -43,7 +43,7 @@ func parseHeader(b []byte) (h responseHeader, err error) {
 		} else if v, found := headerValue(line, "connection"); found {
 			h.closeAfterResponse = h.closeAfterResponse || bytes.EqualFold(v, []byte("close"))
 		} else if _, found := headerValue(line, "transfer-encoding"); found {
-			return h, errNoLength // chunked, most likely: the origin does not, so a proxy need not
+			return h, errNoLength // the origin never chunks, so a proxy need not
 		}
 	}
 	if h.contentLength < 0 {
@@ -57,7 +57,7 @@ func cutLine(b []byte) (line, rest []byte) {
 	return line, rest
 }
 
-// headerValue returns the value if the line is the headerValue of that name, which is given in lower case.
+// headerValue returns the value if line is the header called name, which must be lower case.
 func headerValue(line []byte, name string) (value []byte, found bool) {
 	if len(line) <= len(name) || line[len(name)] != ':' || !bytes.EqualFold(line[:len(name)], []byte(name)) {
 		return nil, false
@@ -65,7 +65,7 @@ func headerValue(line []byte, name string) (value []byte, found bool) {
 	return bytes.Trim(line[len(name)+1:], " \t"), true
 }
 
-// parseLength reads a length of at most 18 digits.
+// parseLength parses a decimal number of at most 18 digits.
 func parseLength(b []byte) (n int64, ok bool) {
 	if len(b) == 0 || len(b) > 18 {
 		return 0, false

@@ -7,15 +7,16 @@ import (
 	"unsafe"
 )
 
-// The system calls of the hot path are raw: the scheduler need not know of them, as this thread has nothing else to do,
-// and the runtime's monitor would wake up every 20 us to look after a thread that is in a call it knows of.
+// The hot path uses raw system calls. This thread has nothing else to run, and the runtime's sysmon
+// would wake every 20 us to check on a thread in an ordinary system call.
 
 const (
 	sysEpollPwait2    = 441 // Linux 5.11; the same number on all architectures
 	bindAddressNoPort = 24  // IP_BIND_ADDRESS_NO_PORT
 	msgTrunc          = syscall.MSG_TRUNC
 	epollET           = 1 << 31
-	numSourceAddrs    = 16 // connections come from 127.0.1.1 to 127.0.1.16, so that ports do not run out
+	// Connections come from 127.0.1.1 to 127.0.1.16, so that ports do not run out.
+	numSourceAddrs = 16
 )
 
 func send(fd int, b []byte) (int, syscall.Errno) {
@@ -30,7 +31,7 @@ func recv(fd int, b []byte, flags int) (int, syscall.Errno) {
 	return int(n), e
 }
 
-// epollWait waits for events. Its time is exact to microseconds, which that of epoll_wait is not.
+// epollWait waits for events using epoll_pwait2, whose timeout has sub-millisecond resolution.
 func epollWait(ep int, events []syscall.EpollEvent, timeout time.Duration) (int, syscall.Errno) {
 	t := syscall.NsecToTimespec(int64(timeout))
 	n, _, e := syscall.RawSyscall6(sysEpollPwait2, uintptr(ep), uintptr(unsafe.Pointer(unsafe.SliceData(events))), uintptr(len(events)),
@@ -38,7 +39,7 @@ func epollWait(ep int, events []syscall.EpollEvent, timeout time.Duration) (int,
 	return int(n), e
 }
 
-// dial begins a connection from one of our sources; nth says from which.
+// dial starts a non-blocking connect from the source address selected by nth.
 func dial(to netip.AddrPort, nth int) (fd int, err error) {
 	fd, err = syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {

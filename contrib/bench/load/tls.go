@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// Over TLS each connection has a goroutine, since crypto/tls wants one. The loop is closed, and all requests are GET.
+// TLS loads use a goroutine per connection, as crypto/tls requires, and only closed-loop GETs.
 
-// ClientTLS is how the generator shakes hands: in full each time, with what all proxies know.
+// ClientTLS returns a configuration for full handshakes with parameters that all proxies support.
 func ClientTLS(protocol string) *tls.Config {
 	return &tls.Config{
 		InsecureSkipVerify: true, ServerName: host, NextProtos: []string{protocol},
@@ -23,7 +23,7 @@ func ClientTLS(protocol string) *tls.Config {
 
 const host = "www.example.com"
 
-// requestHeaders returns those of a request over TLS, but for Host: one, or the twelve of a browser.
+// requestHeaders returns the headers of a TLS request other than Host: one, or a browser's twelve.
 func (s Spec) requestHeaders() [][2]string {
 	if !s.Browser {
 		return [][2]string{{"user-agent", "bench/1"}}
@@ -44,11 +44,11 @@ func (s Spec) requestHeaders() [][2]string {
 	}
 }
 
-// tlsLoad is one run.
+// tlsLoad holds the state of one TLS run.
 type tlsLoad struct {
 	spec           Spec
 	end            time.Time
-	handshakeSlots chan struct{} // a token for each handshake under way
+	handshakeSlots chan struct{} // limits concurrent handshakes
 
 	mu        sync.Mutex
 	result    Result
@@ -79,7 +79,7 @@ func (l *tlsLoad) updateResult(f func(*Result)) {
 	f(&l.result)
 }
 
-// recordResponse counts an answer that is complete.
+// recordResponse records a complete response.
 func (l *tlsLoad) recordResponse(sentAt time.Time, is200 bool, length int64) {
 	l.updateResult(func(r *Result) {
 		l.latencies = append(l.latencies, uint32(time.Since(sentAt)/latencyUnit))
@@ -91,7 +91,7 @@ func (l *tlsLoad) recordResponse(sentAt time.Time, is200 bool, length int64) {
 	})
 }
 
-// countingConn counts what is read.
+// countingConn adds the bytes read to the result.
 type countingConn struct {
 	net.Conn
 	l *tlsLoad
@@ -103,7 +103,7 @@ func (c countingConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// runConnection returns nil if another one is to follow.
+// runConnection dials and uses one connection. It returns nil if another should follow.
 func (l *tlsLoad) runConnection() error {
 	protocol, runProtocol := "http/1.1", l.runHTTP1
 	if l.spec.Streams > 0 {
@@ -131,7 +131,6 @@ func (l *tlsLoad) runConnection() error {
 	return io.EOF
 }
 
-// oneRequestPerConn reports whether a connection is for one request.
 func (s Spec) oneRequestPerConn() bool { return s.Close || s.Idle }
 
 func (l *tlsLoad) runHTTP1(c net.Conn, sentAt time.Time) error {

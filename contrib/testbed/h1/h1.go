@@ -1,5 +1,5 @@
-// Package h1 is the little of HTTP/1.1 that the load generator and the ideal front speak: requests and responses
-// with bodies of a known length, over connections that are kept.
+// Package h1 implements the minimal HTTP/1.1 that the load generator and the ideal balancer need:
+// keep-alive connections and bodies of known length.
 package h1
 
 import (
@@ -20,7 +20,7 @@ const (
 	dialTimeout   = 3 * time.Second
 )
 
-// ReadHeader appends a head, with the empty line at its end.
+// ReadHeader appends the start line and headers, including the final empty line, to the buffer.
 func ReadHeader(r *bufio.Reader, to []byte) ([]byte, error) {
 	for begin := len(to); ; {
 		line, err := r.ReadSlice('\n')
@@ -36,7 +36,7 @@ func ReadHeader(r *bufio.Reader, to []byte) ([]byte, error) {
 	}
 }
 
-// HeaderValue returns a field of a head, or "".
+// HeaderValue returns the value of the named header, or "".
 func HeaderValue(header []byte, name string) string {
 	for line := range bytes.Lines(header) {
 		key, value, ok := bytes.Cut(line, []byte{':'})
@@ -47,13 +47,13 @@ func HeaderValue(header []byte, name string) string {
 	return ""
 }
 
-// Response is a response as it came.
+// Response is a raw HTTP response.
 type Response struct {
 	Header []byte
 	Body   []byte
 }
 
-// Status returns the status, or 0.
+// Status returns the status code, or 0 if it is malformed.
 func (r Response) Status() int {
 	if len(r.Header) < 12 {
 		return 0
@@ -76,12 +76,12 @@ func readResponse(r *bufio.Reader) (a Response, err error) {
 	return a, err
 }
 
-// Pool keeps connections to an address. Nothing limits how many there are.
+// Pool is an unbounded pool of keep-alive connections to one address.
 type Pool struct {
 	Addr string
 
 	mu   sync.Mutex
-	idle []*conn // the one that was used last is the last
+	idle []*conn // most recently used last
 }
 
 type conn struct {
@@ -89,8 +89,8 @@ type conn struct {
 	r *bufio.Reader
 }
 
-// Do sends a request, which must have no body, and reads the response, within the time. On a connection that was closed
-// while it was idle it is sent once more, as clients do.
+// Do sends a request without a body and reads the response within the timeout. Like other clients,
+// it retries once if the server had closed the idle connection.
 func (p *Pool) Do(request []byte, timeout time.Duration) (Response, error) {
 	end := time.Now().Add(timeout)
 	if c := p.popIdle(); c != nil {
@@ -135,7 +135,7 @@ func (p *Pool) popIdle() *conn {
 	return c
 }
 
-// Close closes the connections that are idle.
+// Close closes the idle connections.
 func (p *Pool) Close() {
 	for c := p.popIdle(); c != nil; c = p.popIdle() {
 		c.Close()

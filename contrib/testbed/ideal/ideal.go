@@ -1,7 +1,7 @@
-// Package ideal is a front that knows what no real one can: how many requests each member has, since all go through it,
-// and how fast each is at this moment, since it is told. It chooses as balancing.md's omniscient balancer does: the least
-// knee(x)/mu with x = (n+1)/c, where knee is nearly flat while a slot is free and cubic beyond. It does not know how
-// long the works are.
+// Package ideal is a load balancer with perfect information. It knows each member's in-flight count
+// n, because all requests pass through it, and its current speed, because the load generator
+// reports it. It does not know how much work a request is. It picks the member with the lowest
+// knee((n+1)/slots)/speed, where knee is nearly flat while a slot is free and cubic beyond.
 package ideal
 
 import (
@@ -17,19 +17,19 @@ import (
 	"backhand/contrib/testbed/h1"
 )
 
-// Spec says where to listen, and to whom requests are handed.
+// Spec configures the balancer's listeners and members.
 type Spec struct {
 	Listen  string
 	Control string   // address for PUT /control?member=3&slowness=6&fails=false
 	Members []string // addresses
-	Slots   int      // of each
+	Slots   int      // per member
 }
 
 const responseTimeout = 10 * time.Minute
 
 type member struct {
 	pool     h1.Pool
-	inFlight int // requests under way
+	inFlight int
 	slowness float64
 	failing  bool
 }
@@ -110,7 +110,7 @@ func (f *balancer) serveConn(c net.Conn) {
 	}
 }
 
-// choose returns the best member, any of several that are equally good, and counts the request.
+// choose returns the best member, breaking ties at random, and increments its in-flight count.
 func (f *balancer) choose() *member {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -137,7 +137,7 @@ func (f *balancer) choose() *member {
 	return best
 }
 
-// knee is how long a request takes where x requests a slot are, as a multiple of its work.
+// knee returns the relative cost of a request at x requests per slot.
 func knee(x float64) float64 {
 	const a = .75
 	if x <= 1 {

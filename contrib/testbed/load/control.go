@@ -13,7 +13,7 @@ import (
 	"backhand/contrib/testbed/trace"
 )
 
-// playEvents carries out the events at their times.
+// playEvents applies each event at its scheduled time.
 func (r *runner) playEvents(ctx context.Context, events []trace.Event) error {
 	for _, e := range events {
 		if err := sleep(ctx, time.Until(r.startTime.Add(e.At))); err != nil {
@@ -26,7 +26,7 @@ func (r *runner) playEvents(ctx context.Context, events []trace.Event) error {
 	return nil
 }
 
-// applyEvent changes a member. The ideal front hears it, too.
+// applyEvent sends an event to the member's origin and to the ideal balancer, if any.
 func (r *runner) applyEvent(ctx context.Context, e trace.Event) error {
 	to := []string{r.spec.Members[e.Member]}
 	if r.spec.IdealControl != "" {
@@ -43,7 +43,7 @@ func (r *runner) applyEvent(ctx context.Context, e trace.Event) error {
 	return nil
 }
 
-// fetch returns the body of a 200.
+// fetch returns the response body. A status other than 200 is an error.
 func (r *runner) fetch(ctx context.Context, method, addr, target string) (string, error) {
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+addr+target, nil)
 	if err != nil {
@@ -72,7 +72,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// waitReady waits until every front hands a request on, and, if it is an agent, sees all the members.
+// waitReady waits until every front forwards requests and, if it is an agent, sees all members.
 func (r *runner) waitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
@@ -104,7 +104,7 @@ func (r *runner) waitReady(ctx context.Context) error {
 	return nil
 }
 
-// fetchMetricSum adds up the metrics of an agent whose lines begin so.
+// fetchMetricSum fetches an agent's metrics and sums the lines that start with prefix.
 func (r *runner) fetchMetricSum(ctx context.Context, addr, prefix string) (total float64, err error) {
 	text, err := r.fetch(ctx, http.MethodGet, addr, "/backhand/metrics")
 	if err != nil {
@@ -113,7 +113,7 @@ func (r *runner) fetchMetricSum(ctx context.Context, addr, prefix string) (total
 	return SumMetrics(text, prefix)
 }
 
-// SumMetrics adds up the metrics whose lines begin so.
+// SumMetrics sums the values of the Prometheus metric lines that start with prefix.
 func SumMetrics(text, prefix string) (total float64, err error) {
 	for line := range strings.Lines(text) {
 		if strings.HasPrefix(line, prefix) {

@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// cpuTicks is what all processors did since the machine started, in clock ticks.
+// cpuTicks is the CPU time of all processors since boot, in clock ticks.
 type cpuTicks struct{ busy, total float64 }
 
-// readCPU reads it from /proc/stat.
+// readCPU reads /proc/stat.
 func readCPU() (cpuTicks, error) {
 	text, err := os.ReadFile("/proc/stat")
 	if err != nil {
@@ -21,7 +21,7 @@ func readCPU() (cpuTicks, error) {
 	return parseCPU(string(text))
 }
 
-// parseCPU reads the first line. What others on the host took (steal) counts as busy: it was not there for us.
+// parseCPU parses the first line of /proc/stat. Steal time counts as busy, as it was unavailable.
 func parseCPU(stat string) (c cpuTicks, err error) {
 	line, _, _ := strings.Cut(stat, "\n")
 	words := strings.Fields(line)
@@ -41,7 +41,7 @@ func parseCPU(stat string) (c cpuTicks, err error) {
 	return c, nil
 }
 
-// busyShareSince returns the share that was busy busyShareSince an earlier reading: all, if nobody came to read it in between.
+// busyShareSince returns the busy fraction since an earlier reading, or 1 if no tick has passed.
 func (c cpuTicks) busyShareSince(before cpuTicks) float64 {
 	if c.total <= before.total {
 		return 1
@@ -49,7 +49,7 @@ func (c cpuTicks) busyShareSince(before cpuTicks) float64 {
 	return (c.busy - before.busy) / (c.total - before.total)
 }
 
-// monitorCPU reads, while it is measured, what it takes.
+// monitorCPU records CPU use and the fronts' refusals during the measured period.
 func (r *runner) monitorCPU(ctx context.Context) error {
 	if err := sleep(ctx, time.Until(r.startTime.Add(r.spec.Warmup))); err != nil {
 		return err

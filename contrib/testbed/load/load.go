@@ -1,6 +1,6 @@
-// Package load sends the requests of a trace at the times at which they are due, whatever becomes of those before, and
-// changes the members as the trace says. A latency counts from when a request was due. Connections to the fronts are
-// kept; a request for which none is free makes one.
+// Package load plays a trace in an open loop: it sends each request when it is due, regardless of
+// earlier responses, and applies the trace's events to the members. Latency counts from the due
+// time. Connections to the fronts are reused, and a request dials a new one if none is idle.
 package load
 
 import (
@@ -16,60 +16,60 @@ import (
 	"backhand/contrib/testbed/trace"
 )
 
-// Spec says what to send where.
+// Spec describes the trace and its targets.
 type Spec struct {
 	Trace           trace.Spec
-	Fronts          []string // addresses; if there is but one, it gets the requests of all
+	Fronts          []string // addresses; a single front gets all requests
 	Members         []string // addresses of the origins
-	IdealControl    string   // address at which the ideal front is told what the members are told; "": there is none
-	ExpectedMembers int      // the fronts are ready when each of them, an agent, sees so many members; 0: when they answer
+	IdealControl    string   // control address of the ideal balancer, or ""
+	ExpectedMembers int      // members that each front must see; 0 if fronts are not agents
 	Warmup          time.Duration
-	Duration        time.Duration // how long is measured, from Warm on
+	Duration        time.Duration // measured period, after Warmup
 }
 
-// Result says what came of it.
+// Result is the outcome of the measured period.
 type Result struct {
-	Records      []Record      // of the requests that were due while it was measured
-	CPU          float64       // share of the machine's CPU time that was used meanwhile
-	CPUPeak      float64       // in the worst second of it
-	Refusals     float64       // that the fronts, agents, counted meanwhile
-	SendDelayP99 time.Duration // how late the worst one in a hundred was sent
-	FirstError   string        // of one that failed
+	Records      []Record      // requests that were due in the period
+	CPU          float64       // fraction of the machine's CPU time used
+	CPUPeak      float64       // the same for the busiest second
+	Refusals     float64       // refusals counted by the fronts, if they are agents
+	SendDelayP99 time.Duration // 99th percentile of how late requests were sent
+	FirstError   string
 }
 
-// Record is what became of a request.
+// Record is the outcome of one request.
 type Record struct {
 	trace.Request
-	Latency time.Duration // from when it was due to the end of the answer
-	Status  int           // 0: none
-	Member  int           // from 0; -1: not known
+	Latency time.Duration // from the due time to the end of the response
+	Status  int           // 0 if there was no response
+	Member  int           // index, or -1 if unknown
 }
 
-// DrainTimeout is how long answers are waited for after the last request was sent.
+// DrainTimeout is how long to wait for responses after the last request was sent.
 const DrainTimeout = 90 * time.Second
 
 const (
 	readyTimeout           = 20 * time.Second
 	controlTimeout         = 5 * time.Second
-	maxInFlight            = 15_000 // connections; the process may have few more
+	maxInFlight            = 15_000 // keeps connections below the file descriptor limit
 	tooManyInFlightMessage = "15,000 requests are under way: it was not sent"
 )
 
 type runner struct {
 	spec      Spec
 	fronts    []*h1.Pool
-	client    *http.Client // for what is no work
+	client    *http.Client // for control, readiness and metrics requests
 	startTime time.Time
 
 	requests      sync.WaitGroup
-	inFlightSlots chan struct{} // places of requests that may be under way
+	inFlightSlots chan struct{} // semaphore of size maxInFlight
 
 	mu         sync.Mutex
 	result     Result
 	sendDelays []time.Duration
 }
 
-// Run makes the load.
+// Run plays the trace.
 func Run(ctx context.Context, s Spec) (Result, error) {
 	t, err := s.Trace.Generate()
 	if err != nil {
@@ -87,7 +87,7 @@ func Run(ctx context.Context, s Spec) (Result, error) {
 }
 
 func (r *runner) playTrace(ctx context.Context, t trace.Trace) (Result, error) {
-	// What holds at the beginning is said before it.
+	// Apply the initial state before the clock starts.
 	for len(t.Events) > 0 && t.Events[0].At == 0 {
 		if err := r.applyEvent(ctx, t.Events[0]); err != nil {
 			return Result{}, err

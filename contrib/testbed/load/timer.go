@@ -9,7 +9,7 @@ import (
 	"unsafe"
 )
 
-// preciseTimer sleeps more exactly than time.Sleep, which wakes up to a millisecond late.
+// preciseTimer sleeps on a timerfd, because time.Sleep wakes up to a millisecond late.
 type preciseTimer struct {
 	file *os.File
 	fd   uintptr
@@ -21,7 +21,8 @@ func newPreciseTimer() (*preciseTimer, error) {
 	if e != 0 {
 		return nil, fmt.Errorf("make a timer: %w", e)
 	}
-	return &preciseTimer{os.NewFile(fd, "timer"), fd}, nil // the runtime polls it, since it does not block
+	// The descriptor is non-blocking, so the runtime polls it.
+	return &preciseTimer{os.NewFile(fd, "timer"), fd}, nil
 }
 
 func (c *preciseTimer) close() { c.file.Close() }
@@ -39,7 +40,7 @@ func (c *preciseTimer) sleep(d time.Duration) error {
 	return err
 }
 
-// quantile returns what a share q is below. It sorts the list.
+// quantile sorts list and returns its q-quantile.
 func quantile(list []time.Duration, q float64) time.Duration {
 	if len(list) == 0 {
 		return 0

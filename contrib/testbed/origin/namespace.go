@@ -7,14 +7,15 @@ import (
 	"syscall"
 )
 
-// runInNamespace runs f in a network namespace, or as it is where none is named. A socket that f makes belongs there for good.
+// runInNamespace runs f in the named network namespace, or directly if the name is empty. Sockets
+// that f creates stay in that namespace.
 func runInNamespace(namespace string, f func() error) error {
 	if namespace == "" {
 		return f()
 	}
 	done := make(chan error)
 	go func() {
-		runtime.LockOSThread() // for good: the thread ends with the goroutine
+		runtime.LockOSThread() // never unlocked, so the thread exits with the goroutine
 		err := enterNamespace(namespace)
 		if err == nil {
 			err = f()
@@ -25,7 +26,7 @@ func runInNamespace(namespace string, f func() error) error {
 }
 
 func enterNamespace(namespace string) error {
-	// Package syscall was closed before there was a setns.
+	// Package syscall was frozen before setns was added.
 	number, known := map[string]uintptr{"amd64": 308, "arm64": 268}[runtime.GOARCH]
 	if !known {
 		return fmt.Errorf("enter a network namespace: not known how on %s", runtime.GOARCH)

@@ -1,9 +1,9 @@
-// Package origin is the web server of a member of the testbed: it sleeps for as long as the request says, in so many
-// slots, and can be made slower, or made to fail.
+// Package origin is the web server of a testbed member. It simulates work by sleeping in a limited
+// number of slots, and can be slowed down or made to fail.
 //
-//	GET /work with X-Work: MICROSECONDS  -> 200, X-Member: the member's number
-//	GET /ready                           -> 200 at once
-//	PUT /control?slowness=6&fails=true   -> 200; from now on works take six times as long, or are answered 500 after 1 ms
+//	GET /work, X-Work: MICROSECONDS     200 with the member's index in X-Member
+//	GET /ready                          200 immediately
+//	PUT /control?slowness=6&fails=true  200; work now takes 6 times as long, or gets 500 in 1 ms
 package origin
 
 import (
@@ -25,20 +25,20 @@ import (
 	"backhand/contrib/testbed/h1"
 )
 
-// Spec says what to serve. One process is the origins of all members: woken up more often, it takes much less CPU time
-// than one for each.
+// Spec configures the origins of all members. They share one process, which uses much less CPU time
+// than a process for each.
 type Spec struct {
 	Members       []Member
-	Slots         int    // of each
-	HeartbeatAddr string // multicast address to which Apache's heartbeats are sent; "": nowhere
-	Workers       int    // of which the heartbeats tell how many are free
+	Slots         int    // per member
+	HeartbeatAddr string // multicast address for Apache heartbeats; "" disables them
+	Workers       int    // total workers that the heartbeats announce
 }
 
-// Member is where an origin is.
+// Member configures one origin.
 type Member struct {
-	Namespace   string // of its network, as ip netns knows it; "": that of the process
+	Namespace   string // name as in ip netns; "" is the process's own
 	Listen      string // address
-	LoadAvgPath string // file that is there, for the load average, as /proc/loadavg; "": none
+	LoadAvgPath string // existing file to update in /proc/loadavg format, or ""
 }
 
 const failureDelay = time.Millisecond
@@ -68,7 +68,7 @@ func Run(ctx context.Context, s Spec) error {
 	return nil
 }
 
-// open opens the sockets and files of an origin, and starts what tells of its load.
+// open opens an origin's sockets and files and starts reporting its load.
 func (o *server) open(ctx context.Context, s Spec, m Member) error {
 	if m.LoadAvgPath != "" {
 		l, err := newLoadAverage(m.LoadAvgPath, o.queue)
@@ -90,7 +90,7 @@ func (o *server) open(ctx context.Context, s Spec, m Member) error {
 	})
 }
 
-// server is as little of a web server as will do: so many of them share the machine.
+// server is a minimal HTTP server, because many of them share the machine.
 type server struct {
 	queue   *WorkQueue
 	member  int
@@ -105,7 +105,7 @@ func (o *server) serve(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		if errors.Is(err, syscall.EMFILE) { // a herd of thousands waits; so will this one
+		if errors.Is(err, syscall.EMFILE) { // thousands of requests are queued; retry later
 			time.Sleep(10 * time.Millisecond)
 			continue
 		}
@@ -164,14 +164,15 @@ func (o *server) handleRequest(head []byte) (status int, body string) {
 	return http.StatusOK, "done\n"
 }
 
-// sendHeartbeats tells once a second what mod_heartbeat would.
+// sendHeartbeats emulates Apache's mod_heartbeat, once per second.
 func sendHeartbeats(ctx context.Context, conn net.Conn, queue *WorkQueue, workers int) {
 	defer conn.Close()
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {
 		busy := min(queue.Load(), workers)
-		_, _ = fmt.Fprintf(conn, "v=1&ready=%d&busy=%d", workers-busy, busy) // nobody may listen
+		// Ignore errors: there may be no listener.
+		_, _ = fmt.Fprintf(conn, "v=1&ready=%d&busy=%d", workers-busy, busy)
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -180,8 +181,8 @@ func sendHeartbeats(ctx context.Context, conn net.Conn, queue *WorkQueue, worker
 	}
 }
 
-// loadAverage is what the kernel of this member would say, if it were a host of its own: requests under way, on average
-// over a minute, looked at every five seconds.
+// loadAverage emulates the kernel's one-minute load average for one member, by sampling its
+// in-flight requests every five seconds.
 type loadAverage struct {
 	file  *os.File
 	queue *WorkQueue
@@ -189,7 +190,7 @@ type loadAverage struct {
 }
 
 func newLoadAverage(path string, queue *WorkQueue) (*loadAverage, error) {
-	// The file that is there is written to: it is mounted where the agent reads it.
+	// Write to the existing file, because it is bind-mounted over the agent's /proc/loadavg.
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		return nil, err
@@ -220,13 +221,13 @@ func (l *loadAverage) run(ctx context.Context) {
 	}
 }
 
-// write keeps the length, so that a reader never sees a half of it.
+// write overwrites the file without truncating it, so that readers never see partial content.
 func (l *loadAverage) write() error {
 	_, err := l.file.WriteAt(FormatLoadAverage(l.value), 0)
 	return err
 }
 
-// FormatLoadAverage returns the text of /proc/loadavg: always as long.
+// FormatLoadAverage returns v in /proc/loadavg format, with a fixed length.
 func FormatLoadAverage(v float64) []byte {
 	return fmt.Appendf(nil, "%010.2f %010.2f %010.2f 1/100 1000\n", v, v, v)
 }

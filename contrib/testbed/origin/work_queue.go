@@ -6,33 +6,33 @@ import (
 	"time"
 )
 
-// WorkQueue runs works in a number of slots, first come, first served, by sleeping. It keeps its own account of when each
-// work began and ends, so that a timer that fires late delays an answer and not the works behind it: its capacity is
-// exact on a machine that is not.
+// WorkQueue simulates jobs by sleeping in a fixed number of slots, in FIFO order. It computes start
+// and end times itself, so a late timer delays one response but not the jobs queued behind it, and
+// capacity stays exact on a noisy machine.
 type WorkQueue struct {
 	mu       sync.Mutex
 	slots    int
 	slowness float64
-	running  []*job // at most as many as there are slots
+	running  []*job // at most one per slot
 	waiting  []*job
 	timer    *time.Timer
 }
 
-// job is one work.
+// job is the work of one request.
 type job struct {
 	remaining    float64       // seconds at full speed
-	runningSince time.Time     // since when it runs with what is left
-	done         chan struct{} // closed at its end
+	runningSince time.Time     // when remaining was last valid
+	done         chan struct{} // closed when the job finishes
 }
 
-// NewWorkQueue returns one at full speed.
+// NewWorkQueue returns a queue that runs at full speed.
 func NewWorkQueue(slots int) *WorkQueue {
 	s := &WorkQueue{slots: slots, slowness: 1}
 	s.timer = time.AfterFunc(time.Hour, s.tick)
 	return s
 }
 
-// Do runs a work, and returns when it has ended.
+// Do queues a job and blocks until it finishes.
 func (s *WorkQueue) Do(work time.Duration) {
 	j := &job{remaining: work.Seconds(), done: make(chan struct{})}
 	s.mu.Lock()
@@ -49,7 +49,7 @@ func (s *WorkQueue) Do(work time.Duration) {
 	<-j.done
 }
 
-// SetSlowness sets by what a work is multiplied from now on: what is left of those that run, too.
+// SetSlowness sets the factor by which work is stretched, including the rest of running jobs.
 func (s *WorkQueue) SetSlowness(by float64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -63,7 +63,7 @@ func (s *WorkQueue) SetSlowness(by float64) {
 	s.resetTimer(now)
 }
 
-// Load returns how many works run and wait.
+// Load returns the number of running and waiting jobs.
 func (s *WorkQueue) Load() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -78,7 +78,7 @@ func (s *WorkQueue) tick() {
 	s.resetTimer(now)
 }
 
-// advance ends what has ended by now, and begins what waited for it at that very time.
+// advance completes the jobs due by now. A waiting job starts at its predecessor's exact end time.
 func (s *WorkQueue) advance(now time.Time) {
 	for {
 		i, at := s.nextToFinish()
@@ -96,7 +96,7 @@ func (s *WorkQueue) advance(now time.Time) {
 	}
 }
 
-// nextToFinish returns the running job that ends first, and when; -1 if none runs.
+// nextToFinish returns the index and end time of the running job that ends first, or -1.
 func (s *WorkQueue) nextToFinish() (first int, at time.Time) {
 	first = -1
 	for i, j := range s.running {

@@ -2,13 +2,13 @@ package trace
 
 import "math"
 
-// pareto is a bounded Pareto distribution: many short works, and a few that are hundreds of times as long.
+// pareto is a bounded Pareto distribution: many short jobs, and a few hundreds of times longer.
 type pareto struct{ alpha, low, high float64 }
 
-// newPareto returns the one with this exponent, mean and coefficient of variation. There is one for every variation up
-// to that of the exponent's unbounded tail; 1.5 has none.
+// newPareto returns the distribution with the given exponent, mean and coefficient of variation.
+// The variation must be below that of the unbounded distribution, which is infinite for alpha 1.5.
 func newPareto(alpha, mean, variation float64) pareto {
-	// The variation depends only on how far the bounds are apart, and grows with that: halve the interval.
+	// The variation depends only on the ratio of the bounds and grows with it, so bisect.
 	low, high := math.Log(1.0001), math.Log(1e12)
 	for range 200 {
 		mid := (low + high) / 2
@@ -25,7 +25,7 @@ func newPareto(alpha, mean, variation float64) pareto {
 	return p
 }
 
-// moment returns the mean of the k-th power.
+// moment returns the k-th raw moment.
 func (p pareto) moment(k float64) float64 {
 	share := 1 - math.Pow(p.low/p.high, p.alpha)
 	c := p.alpha * math.Pow(p.low, p.alpha) / share
@@ -35,7 +35,7 @@ func (p pareto) moment(k float64) float64 {
 	return c / (k - p.alpha) * (math.Pow(p.high, k-p.alpha) - math.Pow(p.low, k-p.alpha))
 }
 
-// quantile returns the value below which a share u of all is, u in [0,1).
+// quantile is the inverse CDF, for u in [0,1).
 func (p pareto) quantile(u float64) float64 {
 	share := 1 - math.Pow(p.low/p.high, p.alpha)
 	return p.low * math.Pow(1-u*share, -1/p.alpha)

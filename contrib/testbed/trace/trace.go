@@ -1,6 +1,6 @@
-// Package trace draws what a row of the testbed is about: which request is due when at which front and how much work it
-// is, and when which member is slower or fails. The same [Spec] is always the same trace, and what does not concern a
-// draw does not change it: with another number of fronts the same works come at the same times.
+// Package trace generates the workload of a measurement: each request's due time, front and work,
+// and when members slow down or fail. A [Spec] always yields the same trace. Its random streams are
+// independent, so changing the number of fronts, for example, changes neither arrivals nor work.
 package trace
 
 import (
@@ -11,49 +11,49 @@ import (
 	"time"
 )
 
-// Spec says what to draw.
+// Spec describes the trace to generate.
 type Spec struct {
 	Seed    uint64
 	Fronts  int // 1 to 99
 	Members int // 1 to 99
-	Slots   int // of each member: requests that it runs at once
+	Slots   int // concurrent requests per member
 
-	Slow   int     // members that are slower than the others
-	SlowBy float64 // how many times
+	Slow   int     // number of permanently slow members
+	SlowBy float64 // their slowdown factor
 
-	// Antagonist makes each member twice as slow for 30 s of every five minutes, one after the other, so that there are
-	// always about as many.
+	// Antagonist emulates a noisy neighbor, which halves each member's speed for 30 s of every five
+	// minutes. The periods are staggered, so about the same number of members is always affected.
 	Antagonist bool
 
-	MeanWork  time.Duration // of a request's work
-	Variation float64       // its standard deviation by its mean; bounded Pareto with the exponent 1.5
-	Load      float64       // requests a second, as a share of what all members can do
-	Duration  time.Duration // how long requests are due
+	MeanWork  time.Duration // per request
+	Variation float64       // coefficient of variation of the work (bounded Pareto, alpha 1.5)
+	Load      float64       // request rate as a fraction of total capacity
+	Duration  time.Duration // length of the trace
 
-	FailAt           time.Duration   // when a member begins to answer 500 in a millisecond; 0: none does
-	Slowdowns        []time.Duration // when a member falls to a tenth of its speed, each another one
-	SlowdownDuration time.Duration   // after which it is back
+	FailAt           time.Duration   // when one member starts returning 500; 0 for never
+	Slowdowns        []time.Duration // times when another member drops to a tenth of its speed
+	SlowdownDuration time.Duration
 }
 
 // Request is one request of a trace.
 type Request struct {
-	At    time.Duration // when it is due
-	Work  time.Duration // how long it takes a member at full speed
-	Front int           // from 0
+	At    time.Duration // due time
+	Work  time.Duration // service time at full speed
+	Front int           // zero-based index
 }
 
-// Event changes a member.
+// Event sets a member's speed and failure state.
 type Event struct {
 	At       time.Duration
-	Member   int     // from 0
-	Slowness float64 // by which a work is multiplied from now on
-	Fails    bool    // it answers 500 in a millisecond
+	Member   int     // zero-based index
+	Slowness float64 // factor applied to work from now on
+	Fails    bool    // the member returns 500 after a millisecond
 }
 
-// Trace is what was drawn.
+// Trace is a generated workload.
 type Trace struct {
-	Requests []Request // by time
-	Events   []Event   // by time; those of time 0 are the first
+	Requests []Request // sorted by time
+	Events   []Event   // sorted by time; those at time 0 set the initial state
 }
 
 const (
@@ -64,7 +64,7 @@ const (
 	slowdownFactor     = 10
 )
 
-// Validate returns what is wrong with the spec.
+// Validate returns an error if the spec is invalid.
 func (s Spec) Validate() error {
 	switch {
 	case s.Fronts < 1 || s.Fronts > 99, s.Members < 1 || s.Members > 99:
@@ -81,8 +81,8 @@ func (s Spec) Validate() error {
 	return nil
 }
 
-// Rate returns the requests a second: the load's share of what all members do together, those that are slow and the
-// antagonist's time taken off. Falls and failures are not.
+// Rate returns the requests per second: Load times the total capacity. The capacity allows for slow
+// members and the antagonist, but not for Slowdowns or failures.
 func (s Spec) Rate() float64 {
 	one := float64(s.Slots) / s.MeanWork.Seconds()
 	all := one * float64(s.Members-s.Slow)
@@ -96,7 +96,7 @@ func (s Spec) Rate() float64 {
 	return s.Load * all
 }
 
-// newRand returns the numbers of one purpose, which do not depend on those of another.
+// newRand returns an independent random stream for one purpose.
 func (s Spec) newRand(purpose uint64) *rand.Rand { return rand.New(rand.NewPCG(s.Seed, purpose)) }
 
 const (
@@ -108,7 +108,7 @@ const (
 	streamFaults
 )
 
-// Generate draws the trace.
+// Generate generates the trace.
 func (s Spec) Generate() (Trace, error) {
 	if err := s.Validate(); err != nil {
 		return Trace{}, err
@@ -129,13 +129,13 @@ func (s Spec) requests() []Request {
 
 func seconds(s float64) time.Duration { return time.Duration(math.Round(s * 1e9)) }
 
-// Span is a time during which a member is slower.
+// Span is a period during which a member is slowed down.
 type Span struct {
 	From, For time.Duration
-	By        float64 // how many times
+	By        float64 // slowdown factor
 }
 
-// AntagonistSpans returns when the antagonist is at a member, by itself at each.
+// AntagonistSpans returns the antagonist's periods for all members, clipped to the trace.
 func (s Spec) AntagonistSpans() (list []Span) {
 	for _, v := range s.antagonistMemberSpans() {
 		from, to := max(v.from, 0), min(v.to, s.Duration)
@@ -144,7 +144,7 @@ func (s Spec) AntagonistSpans() (list []Span) {
 	return list
 }
 
-// memberSpan is a time during which a member is slower, or fails.
+// memberSpan is a period during which a given member is slow or failing.
 type memberSpan struct {
 	member   int
 	from, to time.Duration
@@ -152,7 +152,7 @@ type memberSpan struct {
 	fails    bool
 }
 
-// events turns spans into changes.
+// events converts the spans to state changes.
 func (s Spec) events() (list []Event) {
 	spans := slices.Concat(s.slowSpans(), s.antagonistMemberSpans(), s.faultSpans())
 	for m := range s.Members {
@@ -182,7 +182,7 @@ func (s Spec) events() (list []Event) {
 	return list
 }
 
-// slowSpans spreads the slowSpans members among the others.
+// slowSpans picks the permanently slow members at random.
 func (s Spec) slowSpans() (list []memberSpan) {
 	for _, m := range s.newRand(streamSlow).Perm(s.Members)[:s.Slow] {
 		list = append(list, memberSpan{member: m, to: s.Duration, factor: s.SlowBy})
@@ -190,7 +190,7 @@ func (s Spec) slowSpans() (list []memberSpan) {
 	return list
 }
 
-// antagonistMemberSpans visits the members in an order of its own, each once in a period.
+// antagonistMemberSpans slows each member once per period, in random order.
 func (s Spec) antagonistMemberSpans() (list []memberSpan) {
 	if !s.Antagonist {
 		return nil
@@ -208,7 +208,7 @@ func (s Spec) antagonistMemberSpans() (list []memberSpan) {
 	return list
 }
 
-// faultSpans befalls members that are not slow.
+// faultSpans assigns the slowdowns and the failure, preferring members that are not already slow.
 func (s Spec) faultSpans() (list []memberSpan) {
 	var slow []int
 	for _, p := range s.slowSpans() {

@@ -11,23 +11,23 @@ import (
 	"backhand/contrib/testbed/load"
 )
 
-// view is what is read of an agent's view.json.
+// view holds the parts of an agent's view.json that are used here.
 type view struct {
 	Now   time.Time    `json:"now"`
 	Beats beatCounters `json:"beats"`
 	Rows  []viewRow    `json:"rows"`
 }
 
-// beatCounters are what an agent has counted since it was started.
+// beatCounters holds an agent's counters since it started.
 type beatCounters struct {
 	Sent     int `json:"sent"`
-	Received int `json:"received"` // datagrams of all kinds, its own among them, which come back to it
+	Received int `json:"received"` // all datagrams, including the agent's own looped-back beats
 	Rejected []struct {
 		N int `json:"n"`
 	} `json:"rejected"`
 }
 
-// acceptedFromPeers returns how many were of others, and taken.
+// acceptedFromPeers returns the number of beats accepted from other nodes.
 func (b beatCounters) acceptedFromPeers() int {
 	n := b.Received - b.Sent
 	for _, r := range b.Rejected {
@@ -36,7 +36,7 @@ func (b beatCounters) acceptedFromPeers() int {
 	return n
 }
 
-// viewRow is a node, which serves one farm.
+// viewRow describes one node, since each node serves exactly one farm.
 type viewRow struct {
 	ID        string `json:"id"`
 	Self      bool   `json:"self"`
@@ -50,26 +50,26 @@ type viewRow struct {
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 
-// observer is what an agent hears of all the others.
+// observer polls one agent to reconstruct which beats it receives from the other nodes.
 type observer struct {
 	addr   string
 	client *http.Client
-	nodes  int // that there are, itself among them
+	nodes  int // cluster size, including this agent
 	peers  map[string]*silenceTracker
 
-	measuring     bool         // what is noticed
-	baseline      beatCounters // up to then
-	observedBeats int          // beats that looks have shown since
+	measuring     bool         // warm-up is over
+	baseline      beatCounters // counters when measuring started
+	observedBeats int          // beats seen by polling since then
 	result        Result
 }
 
-// pollLoop looks again and again, and counts what it notices in that time.
+// pollLoop polls the agent periodically and counts the events between from and to.
 func (e *observer) pollLoop(ctx context.Context, from, to time.Time, every time.Duration) error {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	for {
 		v, err := e.fetchView(ctx)
-		now := time.Now() // of a look that got no answer, too
+		now := time.Now() // also for a failed poll
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
@@ -96,12 +96,12 @@ func (e *observer) pollLoop(ctx context.Context, from, to time.Time, every time.
 	}
 }
 
-// recordView takes in what the agent says.
+// recordView updates the counts from one poll.
 func (e *observer) recordView(v view) error {
 	listed := 0
 	for _, r := range v.Rows {
 		if r.Self {
-			continue // of its own beats it tells how late they were in the beats alone
+			continue // an agent reports its own send delay only in its beats
 		}
 		listed++
 		s := e.peers[r.ID]
@@ -133,7 +133,7 @@ func boolToInt(b bool) int {
 	return 0
 }
 
-// startMeasuring has all that is noticed from now on counted.
+// startMeasuring ends the warm-up and records the baseline counters.
 func (e *observer) startMeasuring(ctx context.Context, v view) error {
 	dropped, err := e.fetchDroppedCount(ctx)
 	e.measuring, e.baseline = true, v.Beats
@@ -148,12 +148,12 @@ func (e *observer) finishMeasuring(ctx context.Context) error {
 	}
 	e.result.Dropped += dropped
 	e.result.Pairs = e.nodes - 1
-	e.result.BeatsDue *= e.nodes - 1 // each is for all the others
+	e.result.BeatsDue *= e.nodes - 1 // every other node should receive each beat
 	e.result.UnobservedBeats = max(0, e.result.BeatsReceived-e.observedBeats)
 	return err
 }
 
-// fetchDroppedCount returns how often byAge has fetchDroppedCount a candidate of a request.
+// fetchDroppedCount returns how often byAge has dropped a candidate.
 func (e *observer) fetchDroppedCount(ctx context.Context) (int, error) {
 	body, err := e.get(ctx, "/backhand/metrics")
 	if err != nil {
@@ -171,7 +171,7 @@ func (e *observer) fetchView(ctx context.Context) (v view, err error) {
 	return v, err
 }
 
-// get returns the body of a 200.
+// get returns the response body. A status other than 200 is an error.
 func (e *observer) get(ctx context.Context, target string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+e.addr+target, nil)
 	if err != nil {
@@ -189,7 +189,7 @@ func (e *observer) get(ctx context.Context, target string) ([]byte, error) {
 	return body, err
 }
 
-// waitReady waits until the agent has heard of all the others, and serves.
+// waitReady waits until the agent sees all nodes as candidates and serves requests.
 func (e *observer) waitReady(ctx context.Context) error {
 	for {
 		v, err := e.fetchView(ctx)

@@ -9,7 +9,7 @@ import (
 	"backhand/contrib/testbed/h1"
 )
 
-// requester asks one agent for pages, whatever becomes of those before.
+// requester sends requests to one agent in an open loop.
 type requester struct {
 	pool   *h1.Pool
 	mu     sync.Mutex
@@ -21,7 +21,7 @@ const (
 	responseTimeout = 20 * time.Second
 )
 
-// sendRequests asks for a page every so often until then, and counts those that it asks for from from on.
+// sendRequests sends requests periodically until to, and records those sent at or after from.
 func (v *requester) sendRequests(ctx context.Context, from, to time.Time, every time.Duration) {
 	request := fmt.Appendf(nil, "GET /work HTTP/1.1\r\nHost: www.example.com\r\nX-Work: %d\r\n\r\n", requestWork.Microseconds())
 	var wait sync.WaitGroup

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// What byAge 6b allows, as the agents reckon it: a node counts as gone once it is older than six of its intervals, each a
-// tenth longer, since it sends a beat up to a tenth of its interval early or late.
+// These mirror byAge 6b in the agents: a node is considered gone after six beat intervals, each
+// extended by 10% because beats are sent with that much jitter.
 const (
 	MissedBeatLimit = 6
 	jitter          = .1
@@ -16,41 +16,41 @@ func maxAge(interval time.Duration) time.Duration {
 	return time.Duration(MissedBeatLimit * (1 + jitter) * float64(interval))
 }
 
-// ExpectedAlarms returns how many false alarms are to be expected among so many beats, each of which gets lost with the same
-// probability, whatever becomes of the others.
+// ExpectedAlarms returns the expected number of false alarms if each beat is lost independently
+// with probability loss.
 //
-// An alarm is Missed losses in a row, or more: it begins with a beat that came, 1 - loss of all, behind which Missed get
-// lost, loss^Missed. However many more get lost then, it is still one alarm. With six lost the next beat comes seven
-// intervals after the last one, 7 ± 0.15 of them, and byAge 6b allows 6.6, so that 3 such gaps of 1,000 are no alarm; with
-// five lost it comes after six, which are never longer than that.
+// An alarm is a received beat (probability 1 - loss) followed by at least MissedBeatLimit lost ones
+// (loss^MissedBeatLimit); further losses belong to the same alarm. After six losses the gap is 7 ±
+// 0.15 intervals and byAge 6b allows 6.6, so only 3 in 1,000 such gaps raise no alarm. After five
+// losses the gap is six intervals, which never exceeds the limit.
 func ExpectedAlarms(beats int, loss float64) float64 {
 	return float64(beats) * (1 - loss) * math.Pow(loss, MissedBeatLimit)
 }
 
-// silenceTracker is what one node hears of another one.
+// silenceTracker detects gaps in the beats that one node receives from another.
 type silenceTracker struct {
-	lastBeat     time.Time // when the last one came
-	lastPoll     time.Time // when we looked last
-	alarmCounted bool      // this silence has been counted
+	lastBeat     time.Time
+	lastPoll     time.Time
+	alarmCounted bool // the current silence has already been counted
 }
 
-// observation is what a look has shown that was not known before.
+// observation is the new information from one poll.
 type observation struct {
-	newBeat   bool // another beat has come
-	alarm     bool // the node was silent for too long: true once in each such silence
-	uncertain bool // perhaps it was, but a beat may have come and have been overlooked
+	newBeat   bool
+	alarm     bool // the node was silent too long; set once per silence
+	uncertain bool // possibly an alarm, but polling may have missed a beat
 }
 
-// observe takes what an agent says at the time now: how long ago the last beat of the other one came. What has gone on between
-// two looks is found out, too: that most of the silences that are too long last less than half a second from there on.
+// observe records the age of the peer's last beat as reported at time now. It also infers alarms
+// between two polls, because most excessive silences end within half a second of the limit.
 func (s *silenceTracker) observe(now time.Time, age, interval time.Duration) (n observation) {
 	beat, limit := now.Add(-age), maxAge(interval)
 	first := s.lastBeat.IsZero()
-	// The times of the same beat differ a little from look to look: two clocks are in them.
+	// The computed time of one beat varies slightly between polls, as it involves two clocks.
 	if gap := beat.Sub(s.lastBeat); !first && gap > interval/10 {
 		n.newBeat = true
 		if gap > limit && !s.alarmCounted {
-			// Two beats are nine tenths of an interval apart, or more, and the agent takes up to a tenth to show one.
+			// Beats are at least 0.9 intervals apart, and take up to 0.1 to appear in the view.
 			n.uncertain = beat.Sub(s.lastPoll) >= interval*8/10
 			n.alarm = !n.uncertain
 		}

@@ -1,5 +1,5 @@
-// Package watch looks at the agents of a network that loses beats: what each hears of the others, and what becomes of
-// requests to it. It counts false alarms, which are nodes that count as gone although they live, and requests that fail.
+// Package watch monitors agents on a network that loses beats. It counts false alarms (live nodes
+// that are considered gone) and failed requests.
 package watch
 
 import (
@@ -11,43 +11,43 @@ import (
 	"backhand/contrib/testbed/h1"
 )
 
-// Spec says what to look at.
+// Spec describes the cluster to monitor.
 type Spec struct {
-	Nodes           []string      // addresses of the agents; each serves the farm, and hands requests on to all
-	BeatInterval    time.Duration // between two beats of a node
-	RequestInterval time.Duration // between two requests to each node
-	Warmup          time.Duration // for which there are requests before anything counts
-	Duration        time.Duration // for which it counts
+	Nodes           []string // agent addresses; each is both a member and a front
+	BeatInterval    time.Duration
+	RequestInterval time.Duration // per node
+	Warmup          time.Duration // load before the measured period
+	Duration        time.Duration // measured period
 }
 
-// Result says what was seen.
+// Result is the outcome of the measured period.
 type Result struct {
-	Pairs           int // of a node that hears, and one that is heard
-	BeatsDue        int // beats, each as often as there are others to hear it
-	BeatsReceived   int // of these
-	Alarms          int // false ones
-	UncertainAlarms int // that may have been some: nobody looked for so long that a beat may have been overlooked
-	FailedPolls     int // looks that got no answer
-	// UnobservedBeats is how many beats came and went between two looks.
+	Pairs           int // ordered sender-receiver pairs
+	BeatsDue        int // beats sent, times receivers
+	BeatsReceived   int
+	Alarms          int // false alarms
+	UncertainAlarms int // possible alarms during polling gaps that could hide a beat
+	FailedPolls     int
+	// UnobservedBeats counts beats that were superseded between two polls.
 	UnobservedBeats int
-	Dropped         int           // how often a request found a candidate too old
-	MaxSendDelay    time.Duration // how much later than planned a beat was sent, at most
+	Dropped         int           // candidates dropped by byAge
+	MaxSendDelay    time.Duration // longest delay in sending a beat
 
 	Requests   int
 	Failed     int
-	Slowest    time.Duration // of the requests that did not fail
-	FirstError string        // of one that did
+	Slowest    time.Duration // highest latency of a successful request
+	FirstError string
 }
 
 const (
 	pollTimeout       = 5 * time.Second
 	readyTimeout      = 30 * time.Second
 	readyPollInterval = 200 * time.Millisecond
-	// pollsPerBeat are how many there are in an interval: of two beats, which are at least 0.9 of it apart, each is seen.
+	// pollsPerBeat is enough to see every beat, as beats are at least 0.9 intervals apart.
 	pollsPerBeat = 2
 )
 
-// Run looks at the agents, once all have heard of all.
+// Run waits until all agents see each other, then monitors them.
 func Run(ctx context.Context, s Spec) (Result, error) {
 	client := &http.Client{Transport: &http.Transport{}, Timeout: pollTimeout}
 	defer client.CloseIdleConnections()
