@@ -1,5 +1,5 @@
-# Makes readable what go test -json says: a line for each package, the whole output of tests that failed, which were
-# skipped and why, and the slowest. Any awk will do.
+# Formats go test -json output: a line per package, the full output of failed tests, skipped tests
+# with their reasons, and the slowest tests. Works with any awk.
 
 # value returns the JSON string of a key, still escaped, or "".
 function value(key,   at, rest) {
@@ -10,7 +10,7 @@ function value(key,   at, rest) {
 	return substr(rest, 1, RLENGTH)
 }
 
-function plain(s) {
+function unescape(s) {
 	gsub(/\\\\/, "\001", s)
 	gsub(/\\n/, "\n", s)
 	gsub(/\\r/, "", s)
@@ -29,13 +29,13 @@ function elapsed(   at) {
 	return at ? substr($0, at + 10) + 0 : 0
 }
 
-# show prints what a test has said, and forgets it.
+# show prints and discards a test's buffered output.
 function show(package, test) {
-	printf "%s", said[package, test]
-	delete said[package, test]
+	printf "%s", buffered[package, test]
+	delete buffered[package, test]
 }
 
-function line(action, package, test, output) {
+function handle_event(action, package, test, output) {
 	if (action == "build-output" || package == "") {
 		printf "%s", output
 	} else if (action == "output" && test == "") {
@@ -43,30 +43,30 @@ function line(action, package, test, output) {
 		else if (output != "PASS\n") printf "%s", output
 	} else if (action == "output") {
 		if (output ~ /^=== /) return
-		if (!((package, test) in said)) order[package, ++tests[package]] = test
-		said[package, test] = said[package, test] output
+		if (!((package, test) in buffered)) order[package, ++tests[package]] = test
+		buffered[package, test] = buffered[package, test] output
 	} else if (action == "fail" && test == "") {
-		# What is left was said by tests that did not come to an end.
+		# Any remaining output belongs to tests that never finished.
 		for (i = 1; i <= tests[package]; i++)
-			if ((package, order[package, i]) in said) show(package, order[package, i])
+			if ((package, order[package, i]) in buffered) show(package, order[package, i])
 		printf "%s", seed[package]
 	} else if (action == "fail") {
 		# Logs of child processes can bury the assertion, so repeat the first lines at the end.
-		n = split(said[package, test], first, "\n")
+		n = split(buffered[package, test], first, "\n")
 		failures = failures "failed: " package " " test "\n"
 		for (i = 1; i < n && i <= 10; i++) failures = failures "failed: " substr(first[i], 1, 400) "\n"
 		show(package, test)
 	} else if (action == "skip" && test != "") {
-		skipped[++skips] = package " " said[package, test]
-		delete said[package, test]
+		skipped[++skips] = package " " buffered[package, test]
+		delete buffered[package, test]
 	} else if (action == "pass" && test != "") {
 		if (test !~ /\//) slow[++passes] = sprintf("%8.2f s  %s %s", elapsed(), package, test)
-		delete said[package, test]
+		delete buffered[package, test]
 	}
 	fflush()
 }
 
-/^\{/ { line(value("Action"), value("Package"), value("Test"), plain(value("Output"))); next }
+/^\{/ { handle_event(value("Action"), value("Package"), value("Test"), unescape(value("Output"))); next }
 { print }
 
 END {
