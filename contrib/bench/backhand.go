@@ -28,7 +28,7 @@ func findRepoRoot() (string, error) {
 			return dir, nil
 		}
 		if dir == filepath.Dir(dir) {
-			return "", errors.New("not in a clone of backhand: run this there, or name a binary with -backhand")
+			return "", errors.New("not in a clone of backhand: run this inside one, or pass a binary with -backhand")
 		}
 		dir = filepath.Dir(dir)
 	}

@@ -69,7 +69,7 @@ func newBench(opt options, progress io.Writer) (b *bench, err error) {
 	}
 	b.proxyCore, b.loadCore = b.cores[0], b.cores[min(1, len(b.cores)-1)]
 	if b.proxyCore == b.loadCore {
-		b.addNote("only one core: proxy, generator and origin share it; throughput and latency mean little")
+		b.addNote("only one core: proxy, generator and origin share it; throughput and latency are unreliable")
 	}
 	if n := raiseFileLimit(maxOpenFiles); n < 2*idleConns {
 		b.addNote(fmt.Sprintf("only %d open files are allowed: idle connections may be lost", n))
@@ -96,7 +96,7 @@ func (b *bench) prepare() (err error) {
 		return err
 	}
 	if slices.ContainsFunc(b.opt.rows, func(r row) bool { return r.accessLog }) {
-		b.addNote("access logs: HAProxy's to a datagram socket that is drained, all others to " + location)
+		b.addNote("access logs: HAProxy logs to a datagram socket, all others to " + location)
 	}
 	if b.syslog, err = openSyslog(b.dir); err != nil {
 		return err
@@ -182,7 +182,7 @@ func (b *bench) ensureBinary(ctx context.Context) error {
 		return err
 	}
 	b.binary = filepath.Join(b.dir, backhandName)
-	fmt.Fprintln(b.progress, "building ./cmd/backhand of", root)
+	fmt.Fprintln(b.progress, "building ./cmd/backhand in", root)
 	b.commit, err = buildBackhand(ctx, root, b.binary, b.progress)
 	return err
 }
@@ -198,7 +198,7 @@ func (b *bench) warnIfBusy(ctx context.Context) error {
 	}
 	after, err := readBusySeconds()
 	if used := (after - before) / window.Seconds(); used > busyCoresThreshold {
-		b.addNote(fmt.Sprintf("%.2f of the cores were busy before the start: something else runs here, expect noise", used))
+		b.addNote(fmt.Sprintf("%.2f cores were busy before the run: expect noisy results", used))
 	}
 	return err
 }
@@ -208,7 +208,7 @@ func (b *bench) dropMissingProxies() {
 	b.opt.against = slices.DeleteFunc(b.opt.against, func(p otherProxy) bool {
 		err := p.checkInstalled()
 		if err != nil {
-			b.addNote(fmt.Sprintf("%s is left out: %v", p.key, err))
+			b.addNote(fmt.Sprintf("skipping %s: %v", p.key, err))
 			return true
 		}
 		b.versions[p.key] = p.readVersion()
@@ -240,7 +240,7 @@ func (b *bench) prepareSubjects(ctx context.Context) (map[string][]subject, erro
 			if err := b.verifySubject(ctx, s); ctx.Err() != nil {
 				return nil, ctx.Err()
 			} else if err != nil {
-				b.addNote(fmt.Sprintf("%s is left out of row %s: %v", p.key, r.key, err))
+				b.addNote(fmt.Sprintf("skipping %s in row %s: %v", p.key, r.key, err))
 				continue
 			}
 			subjects[r.key] = append(subjects[r.key], s)
@@ -285,7 +285,7 @@ func (b *bench) measureRound(ctx context.Context, rep int, r row, t test, subjec
 		case s.Bad > 0 && sub.name == backhandName:
 			b.failures = append(b.failures, fmt.Sprintf("%s, %s, repetition %d: %d bad: %s", r.key, t.key, rep+1, s.Bad, s.Reason))
 		case s.Bad > 0:
-			b.addNote(fmt.Sprintf("%s gave bad answers in %s, %s; those measurements do not count: %s", sub.name, r.key, t.key, s.Reason))
+			b.addNote(fmt.Sprintf("%s returned bad responses in %s, %s; those measurements are discarded: %s", sub.name, r.key, t.key, s.Reason))
 		}
 	}
 	return nil
@@ -319,7 +319,7 @@ func (b *bench) addSummaryNotes() {
 		}
 	}
 	if o := spreadOf(other); o.Median > busyCoresThreshold {
-		b.addNote(fmt.Sprintf("something else ran on this machine: %.2f of the cores (median; at most %.2f)", o.Median, o.Max))
+		b.addNote(fmt.Sprintf("other processes used %.2f cores (median; maximum %.2f)", o.Median, o.Max))
 	}
 	for _, name := range slices.Sorted(maps.Keys(logged)) {
 		if l := spreadOf(logged[name]); l.Min < .99 {

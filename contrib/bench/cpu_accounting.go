@@ -216,12 +216,12 @@ func parseStat(text []byte) (s procStat, err error) {
 	// The command name in parentheses may contain any character.
 	f := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
 	if len(f) < 20 {
-		return procStat{}, fmt.Errorf("a stat of %d fields: want more", len(f))
+		return procStat{}, fmt.Errorf("/proc/PID/stat has only %d fields", len(f))
 	}
 	var n [20]uint64
 	for _, i := range []int{1, 3, 11, 12, 13, 14, 19} {
 		if n[i], err = strconv.ParseUint(f[i], 10, 64); err != nil {
-			return procStat{}, fmt.Errorf("field %d of a stat: %w", i+3, err)
+			return procStat{}, fmt.Errorf("field %d of /proc/PID/stat: %w", i+3, err)
 		}
 	}
 	return procStat{

@@ -25,7 +25,7 @@ func main() {
 }
 
 // errBadResponses means that the benchmark itself worked, but backhand misbehaved.
-var errBadResponses = errors.New("backhand gave bad answers")
+var errBadResponses = errors.New("backhand returned bad responses")
 
 // run returns the exit code: 1 if backhand returned a bad response, 2 if the run failed.
 func run(ctx context.Context, args []string, out, progress io.Writer) int {
@@ -79,14 +79,14 @@ func (b *bench) finish(failed error, file string, out io.Writer, args []string) 
 func parseFlags(args []string, progress io.Writer) (opt options, file string, err error) {
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
 	f.SetOutput(progress)
-	rows := f.String("rows", joinNames(allRows()), "farms")
-	tests := f.String("tests", joinNames(allTests()), "loads")
-	against := f.String("against", "haproxy", "proxies to measure beside, of "+joinNames(allOtherProxies())+"; empty: none")
-	secs := f.Float64("secs", 1.8, "seconds of each measurement, 0.1 to 60")
-	cpu := f.String("cpu", "auto", "where CPU time is read: auto (cgroup v1 where there is one), or proc (/proc/PID/stat)")
+	rows := f.String("rows", joinNames(allRows()), "farm layouts to measure")
+	tests := f.String("tests", joinNames(allTests()), "loads to run")
+	against := f.String("against", "haproxy", "proxies to compare with, from "+joinNames(allOtherProxies())+"; empty for none")
+	secs := f.Float64("secs", 1.8, "seconds per measurement, 0.1 to 60")
+	cpu := f.String("cpu", "auto", "source of CPU time: auto (cgroup v1 if available) or proc (/proc/PID/stat)")
 	f.IntVar(&opt.reps, "reps", 9, "repetitions, 1 to 100")
 	f.StringVar(&opt.binary, "backhand", "", "a binary to measure, instead of one built from this clone")
-	f.StringVar(&file, "json", "", "file for every sample")
+	f.StringVar(&file, "json", "", "write every sample to this file")
 	if err := f.Parse(args); err != nil {
 		return opt, "", err
 	}
@@ -103,12 +103,12 @@ func parseFlags(args []string, progress io.Writer) (opt options, file string, er
 			return !slices.ContainsFunc(opt.tests, func(t test) bool { return t.spec.TLS == r.tls })
 		})
 		if len(opt.rows) == 0 {
-			err = errors.New("-tests: none is for these -rows; the row tls has loads of its own")
+			err = errors.New("-tests: no test applies to these -rows; the tls row has its own tests")
 		}
 	}
 	is := func(key string) func(row) bool { return func(r row) bool { return r.key == key } }
 	if slices.ContainsFunc(opt.rows, is("hop")) && !slices.ContainsFunc(opt.rows, is(oneHopRow)) {
-		err = errors.Join(err, fmt.Errorf("-rows: hop is compared with %s: want that, too", oneHopRow))
+		err = errors.Join(err, fmt.Errorf("-rows: hop is compared with %s: select both", oneHopRow))
 	}
 	if opt.reps < 1 || opt.reps > 100 {
 		err = errors.Join(err, fmt.Errorf("-reps is %d: want 1 to 100", opt.reps))
@@ -120,7 +120,7 @@ func parseFlags(args []string, progress io.Writer) (opt options, file string, er
 		err = errors.Join(err, fmt.Errorf("-cpu is %q: want auto or proc", *cpu))
 	}
 	if f.NArg() > 0 {
-		err = errors.Join(err, fmt.Errorf("%q: there are only flags", f.Args()))
+		err = errors.Join(err, fmt.Errorf("unexpected arguments %q", f.Args()))
 	}
 	return opt, file, err
 }
@@ -146,7 +146,7 @@ func selectByName[T named](flag, list string, all []T) (chosen []T, err error) {
 		known = append(known, w)
 		i := slices.IndexFunc(all, func(v T) bool { return v.name() == w })
 		if i < 0 {
-			err = errors.Join(err, fmt.Errorf("%s: there is no %q, only %s", flag, w, joinNames(all)))
+			err = errors.Join(err, fmt.Errorf("%s: unknown name %q, want one of %s", flag, w, joinNames(all)))
 			continue
 		}
 		chosen = append(chosen, all[i])

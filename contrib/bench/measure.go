@@ -66,13 +66,13 @@ func (b *bench) measure(ctx context.Context, r row, t test, sub subject) (s samp
 		err = b.measureSyscalls(ctx, srv, t, &s)
 	}
 	if err == nil && s.Load.Bytes == 0 && t.kind != kindSyscalls {
-		s.recordFailures(1, "no answer at all")
+		s.recordFailures(1, "no response")
 	}
 	if exitErr := srv.checkRunning(); exitErr != nil {
 		s.recordFailures(1, exitErr.Error())
 	}
 	if srv != b.origin && !srv.stop() {
-		b.addNote(fmt.Sprintf("%s did not end within %v of SIGTERM and was killed", srv.name, stopTimeout))
+		b.addNote(fmt.Sprintf("%s did not exit within %v of SIGTERM and was killed", srv.name, stopTimeout))
 	}
 	if sub.countLogLines != nil && requests > 0 {
 		s.Values["logged"] = float64(sub.countLogLines()) / float64(requests)
@@ -224,7 +224,7 @@ func (b *bench) runLoad(ctx context.Context, srv *server, spec load.Spec, secs t
 		return r, fmt.Errorf("the load generator: %w", err)
 	}
 	if err := json.Unmarshal(out, &r); err != nil {
-		return r, fmt.Errorf("the load generator said %q: %w", out, err)
+		return r, fmt.Errorf("invalid load generator output %q: %w", out, err)
 	}
 	if r.Bad() > 0 {
 		s.recordFailures(r.Bad(), r.FailureSummary())
@@ -237,7 +237,7 @@ const generatorCommand = "load"
 
 func runGenerator(args []string) error {
 	if len(args) != 1 {
-		return fmt.Errorf("%s: want a load", generatorCommand)
+		return fmt.Errorf("%s: want a load spec in JSON", generatorCommand)
 	}
 	var spec load.Spec
 	if err := json.Unmarshal([]byte(args[0]), &spec); err != nil {

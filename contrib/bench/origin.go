@@ -49,7 +49,7 @@ func (b *bench) prepareOrigin() error {
 // nginxOrigin returns the command that starts the origin.
 func nginxOrigin(b *bench) (command, error) {
 	if _, err := exec.LookPath("nginx"); err != nil {
-		return command{}, errors.New("nginx is not installed, and it is the origin too: Debian package nginx-light")
+		return command{}, errors.New("nginx is needed as the origin: install the Debian package nginx-light")
 	}
 	run, err := b.makeDir("origin")
 	if err != nil {

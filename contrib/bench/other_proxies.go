@@ -46,7 +46,7 @@ func (p otherProxy) supportsTLS() bool { return p.key != "apache" && p.key != "h
 // checkInstalled returns an error that names the Debian package if the program is missing.
 func (p otherProxy) checkInstalled() error {
 	if _, err := exec.LookPath(p.program); err != nil {
-		return fmt.Errorf("%s is not installed: Debian package %s", p.program, p.debianPackage)
+		return fmt.Errorf("%s is not installed: install the Debian package %s", p.program, p.debianPackage)
 	}
 	return nil
 }

@@ -99,14 +99,14 @@ func TestFlags(t *testing.T) {
 		{"", ""},
 		{"-against nginx,haproxy,nginx -tests k64,lat -rows hundred -reps 3 -secs 1", ""},
 		{"-against=", ""},
-		{"-tests k65", `-tests: there is no "k65", only k64,`},
-		{"-rows many -against iis", `-against: there is no "iis"`},
+		{"-tests k65", `-tests: unknown name "k65", want one of k64,`},
+		{"-rows many -against iis", `-against: unknown name "iis"`},
 		{"-tests=", "want at least one"},
 		{"-rows hop", "hop is compared with four"},
 		{"-reps 0", "-reps is 0: want 1 to 100"},
 		{"-secs 0.01", "-secs is 0.01"},
 		{"-cpu guess", `-cpu is "guess"`},
-		{"k64", "there are only flags"},
+		{"k64", "unexpected arguments"},
 	} {
 		var said strings.Builder
 		_, _, err := parseFlags(strings.Fields(row.args), &said)

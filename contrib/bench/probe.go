@@ -53,7 +53,7 @@ func (b *bench) probe(s *server, path string) error {
 	case a.length != int64(len(want)):
 		return fmt.Errorf("%s: Content-Length %d, want %d", path, a.length, len(want))
 	case !bytes.Equal(a.body, want):
-		return fmt.Errorf("%s: %d bytes, not those of the origin", path, len(a.body))
+		return fmt.Errorf("%s: body of %d bytes differs from the origin's", path, len(a.body))
 	}
 	return nil
 }

@@ -35,7 +35,7 @@ func (b *bench) writeReport(w io.Writer, args []string) {
 		fmt.Fprintf(w, "\nnote: %s\n", n)
 	}
 	for _, c := range b.failures {
-		fmt.Fprintf(w, "\nBAD ANSWERS of backhand: %s\n", c)
+		fmt.Fprintf(w, "\nBAD RESPONSES from backhand: %s\n", c)
 	}
 }
 
@@ -86,7 +86,7 @@ func (b *bench) writeCountTable(w io.Writer) {
 		}
 	}
 	if len(lines) > 0 {
-		fmt.Fprintf(w, "\n| farm | proxy | KiB an idle connection | system calls a request |\n|---|---|---|---|\n%s\n",
+		fmt.Fprintf(w, "\n| farm | proxy | KiB per idle connection | system calls per request |\n|---|---|---|---|\n%s\n",
 			strings.Join(lines, "\n"))
 	}
 }

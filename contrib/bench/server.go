@@ -97,7 +97,7 @@ func (s *server) checkRunning() error {
 	for _, c := range s.children {
 		select {
 		case <-c.exited:
-			return fmt.Errorf("%s ended: %v: %s", s.name, c.cmd.ProcessState, s.outputTail())
+			return fmt.Errorf("%s exited: %v: %s", s.name, c.cmd.ProcessState, s.outputTail())
 		default:
 		}
 	}
@@ -105,7 +105,7 @@ func (s *server) checkRunning() error {
 }
 
 func (s *server) waitReady(ctx context.Context) error {
-	lastErr := errors.New("not asked")
+	lastErr := errors.New("no request sent")
 	for end := time.Now().Add(readyTimeout); time.Now().Before(end); {
 		if err := s.checkRunning(); err != nil {
 			return err
@@ -121,7 +121,7 @@ func (s *server) waitReady(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
-	return fmt.Errorf("%s did not answer /1k at %v within %v: %w: %s", s.name, s.addr, readyTimeout, lastErr, s.outputTail())
+	return fmt.Errorf("%s did not serve /1k at %v within %v: %w: %s", s.name, s.addr, readyTimeout, lastErr, s.outputTail())
 }
 
 // outputTail returns the end of the server's output.

@@ -128,7 +128,7 @@ func TestEveryRow(t *testing.T) {
 // The other proxies take the files that we write for them, with four members and with a hundred, and log every request.
 func TestOtherProxies(t *testing.T) {
 	if testing.Short() {
-		t.Skip("a test with real parts, left out by -short")
+		t.Skip("integration test, skipped by -short")
 	}
 	for _, p := range allOtherProxies() {
 		t.Run(p.key, func(t *testing.T) {
@@ -179,9 +179,9 @@ func TestBadProxies(t *testing.T) {
 		argv []string
 		want string
 	}{
-		{"another body of the same length", []string{b.executable, "origin", other, addr.String()}, "not those of the origin"},
+		{"another body of the same length", []string{b.executable, "origin", other, addr.String()}, "differs from the origin's"},
 		{"a short body", []string{b.executable, "origin", "x", addr.String()}, "wrong lengths"},
-		{"ends at once", []string{"false"}, "ended: exit status 1"},
+		{"ends at once", []string{"false"}, "exited: exit status 1"},
 		{"does not exist", []string{"/nowhere"}, "/nowhere: no such file"},
 	} {
 		t.Run(row.name, func(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 // calls per request. A short run is subtracted from a long one to exclude connection setup.
 func (b *bench) measureSyscalls(ctx context.Context, srv *server, t test, s *sample) error {
 	if _, err := exec.LookPath("strace"); err != nil {
-		b.addNote("no system calls are counted: strace is not installed: Debian package strace")
+		b.addNote("not counting system calls: strace is not installed: install the Debian package strace")
 		return nil
 	}
 	if _, err := b.runLoad(ctx, srv, t.spec, b.warmup, s); err != nil {
@@ -62,7 +62,7 @@ func (b *bench) runTracedLoad(ctx context.Context, srv *server, t test, secs tim
 	}
 	tr, err := attachStrace(ctx, pids, filepath.Join(b.dir, "strace"))
 	if err != nil {
-		b.addNote(fmt.Sprintf("no system calls are counted: %v", err))
+		b.addNote(fmt.Sprintf("not counting system calls: %v", err))
 		return nil, 0, nil
 	}
 	s.Load, err = b.runLoad(ctx, srv, t.spec, secs, s)
@@ -114,7 +114,7 @@ func attachStrace(ctx context.Context, pids []int, out string) (*tracer, error) 
 		return nil, err
 	case <-time.After(readyTimeout):
 		_ = cmd.Process.Kill()
-		return nil, errors.Join(errors.New("strace does not attach"), <-t.exited)
+		return nil, errors.Join(errors.New("strace did not attach"), <-t.exited)
 	}
 }
 

@@ -74,7 +74,7 @@ func allTests() []test {
 	return []test{
 		{"k64", "1 KiB, 64 connections", kindLoad, get(64)},
 		{"k512", "1 KiB, 512 connections", kindLoad, get(512)},
-		{"nk64", "1 KiB, a new connection each", kindLoad, fresh},
+		{"nk64", "1 KiB, a new connection per request", kindLoad, fresh},
 		{"b100k", "100 KiB, 64 connections", kindLoad, load.Spec{Path: "/100k", Length: 100 << 10, Conns: 64}},
 		{"b10m", "10 MiB, 8 connections", kindLoad, load.Spec{Path: "/10m", Length: 10 << 20, Conns: 8}},
 		{"post64k", "POST 64 KiB, 64 connections", kindLoad, load.Spec{Path: "/post", Length: 2, Conns: 64, PostBytes: 64 << 10}},
@@ -85,8 +85,8 @@ func allTests() []test {
 		{"64x1", "HTTP/2, 1 KiB, 64 connections of 1 stream", kindLoad, h2(64, 1)},
 		{"16x16", "HTTP/2, 1 KiB, 16 connections of 16 streams", kindLoad, h2(16, 16)},
 		{"h2-100k", "HTTP/2, 100 KiB, 16 connections of 4 streams", kindLoad, long},
-		{"browser", "HTTP/2, 1 KiB, 16 of 16, twelve fields", kindLoad, browser},
-		{"shakes", "HTTP/2, 1 KiB, a full handshake each", kindLoad, shakes},
+		{"browser", "HTTP/2, 1 KiB, 16 connections of 16 streams, 12 headers", kindLoad, browser},
+		{"shakes", "HTTP/2, 1 KiB, a full handshake per request", kindLoad, shakes},
 		{"h2-idle", fmt.Sprintf("HTTP/2, %d idle connections", idleTLS.Conns), kindIdleMemory, idleTLS},
 	}
 }

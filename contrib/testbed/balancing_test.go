@@ -133,7 +133,7 @@ func (r results) at(t *testing.T, policy string) sample {
 func command(t *testing.T, args ...string) (r results) {
 	t.Helper()
 	if testing.Short() && !wantAll() {
-		t.Skip("a test with real parts, left out by -short")
+		t.Skip("integration test, skipped by -short")
 	}
 	opt := flags(t, args...)
 	if err := checkRequirements(requiredPrograms(opt)); err != nil {

@@ -25,7 +25,7 @@ func ensureBinary(ctx context.Context, named, dir string, progress io.Writer) (p
 		return "", "", err
 	}
 	path = filepath.Join(dir, "backhand")
-	fmt.Fprintln(progress, "building ./cmd/backhand of", root)
+	fmt.Fprintln(progress, "building ./cmd/backhand in", root)
 	c := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-o", path, "./cmd/backhand")
 	c.Dir, c.Stdout, c.Stderr = root, progress, progress
 	c.Env = append(os.Environ(), "CGO_ENABLED=0")
@@ -51,7 +51,7 @@ func findRepoRoot() (string, error) {
 			return dir, nil
 		}
 		if dir == filepath.Dir(dir) {
-			return "", errors.New("not in a clone of backhand: run this there, or name a binary with -backhand")
+			return "", errors.New("not in a clone of backhand: run this inside one, or pass a binary with -backhand")
 		}
 		dir = filepath.Dir(dir)
 	}

@@ -22,7 +22,7 @@ func acquireMachineLock(ctx context.Context, progress io.Writer) (io.Closer, err
 		f, err = os.OpenFile(path, os.O_RDONLY|os.O_CREATE|syscall.O_NOFOLLOW, 0o444)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("take the lock for measurements: %w", err)
+		return nil, fmt.Errorf("acquire the measurement lock: %w", err)
 	}
 	for waits := false; ; waits = true {
 		err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
@@ -30,7 +30,7 @@ func acquireMachineLock(ctx context.Context, progress io.Writer) (io.Closer, err
 			return f, nil
 		}
 		if errors.Is(err, syscall.EWOULDBLOCK) && !waits {
-			fmt.Fprintln(progress, "another measurement, or a test with real parts, is running: waiting for", path)
+			fmt.Fprintln(progress, "another measurement or integration test is running: waiting for", path)
 		}
 		select {
 		case <-time.After(lockRetryInterval):

@@ -132,25 +132,25 @@ func run(ctx context.Context, opt options, args []string, out, progress io.Write
 func parseFlags(args []string, progress io.Writer) (o options, err error) {
 	f := flag.NewFlagSet("testbed", flag.ContinueOnError)
 	f.SetOutput(progress)
-	scenarios := f.String("scenarios", joinNames(defaultScenarios()), "what is measured, of "+joinNames(allScenarios()))
-	policies := f.String("policies", "", "who chooses, of "+joinNames(builtinPolicies())+" (default: all)")
-	fronts := f.String("fronts", "1,4,12,24", "numbers of fronts in the scenario main")
-	secs := f.Float64("secs", 0, "seconds of each measurement, 1 to 600 (default 100, and 600 of loss)")
-	warm := f.Float64("warm", 15, "seconds of load before each, 0.5 to 120")
-	mean := f.Duration("mean", 50*time.Millisecond, "of the works, 5ms to 1s; half as many requests come if it is twice as long")
-	seed := f.Uint("seed", 1, "of the traces; each repetition has the next one")
+	scenarios := f.String("scenarios", joinNames(defaultScenarios()), "scenarios to run, from "+joinNames(allScenarios()))
+	policies := f.String("policies", "", "policies to compare, from "+joinNames(builtinPolicies())+" (default: all)")
+	fronts := f.String("fronts", "1,4,12,24", "numbers of load balancers in the main scenario")
+	secs := f.Float64("secs", 0, "seconds per measurement, 1 to 600 (default 100, or 600 for loss)")
+	warm := f.Float64("warm", 15, "seconds of warm-up before each measurement, 0.5 to 120")
+	mean := f.Duration("mean", 50*time.Millisecond, "mean work per request, 5ms to 1s; doubling it halves the request rate")
+	seed := f.Uint("seed", 1, "random seed of the traces, incremented for each repetition")
 	f.IntVar(&o.reps, "reps", 1, "repetitions, 1 to 100")
-	f.Float64Var(&o.load, "load", .85, "share of the capacity that is asked for, 0.01 to 1.5")
+	f.Float64Var(&o.load, "load", .85, "request rate as a fraction of capacity, 0.01 to 1.5")
 	f.IntVar(&o.members, "members", 24, "members, 2 to 99")
-	f.IntVar(&o.slowMembers, "slow", 5, "of which so many are three times slower")
+	f.IntVar(&o.slowMembers, "slow", 5, "number of members that are three times slower")
 	f.Float64Var(&o.maxCPUShare, "void", .6, "share of the machine's CPU time above which a measurement is void")
 	f.StringVar(&o.binary, "backhand", "", "a binary to measure, instead of one built from this clone")
 	f.BoolVar(&o.untuned, "untuned", false, "leave the members' capacity and connections unset")
-	f.BoolVar(&o.keepFiles, "keep", false, "leave the folder with what was started, and what it said")
-	f.BoolVar(&o.simulate, "simulate", true, "play the traces of main and gossip in the simulator, too")
-	f.StringVar(&o.jsonFile, "json", "", "file for every measurement")
+	f.BoolVar(&o.keepFiles, "keep", false, "keep the generated files and the programs' output")
+	f.BoolVar(&o.simulate, "simulate", true, "also replay the main and gossip traces in the simulator")
+	f.StringVar(&o.jsonFile, "json", "", "write every measurement to this file")
 	var own []policy
-	f.Func("chain", "NAME=STEP;STEP: measure this chain, too", func(text string) error {
+	f.Func("chain", "NAME=STEP;STEP: also measure this chain", func(text string) error {
 		p, err := parseCustomChain(text)
 		own = append(own, p)
 		return err
@@ -174,7 +174,7 @@ func parseFlags(args []string, progress io.Writer) (o options, err error) {
 	o.policies = append(o.policies, own...)
 	o.fronts, errs[2] = parseHostCounts("-fronts", *fronts)
 	if f.NArg() > 0 {
-		err = fmt.Errorf("%q: there are only flags", f.Args())
+		err = fmt.Errorf("unexpected arguments %q", f.Args())
 	}
 	return o, errors.Join(errs[0], errs[1], errs[2], err, o.validate(*secs, *warm))
 }
@@ -203,7 +203,7 @@ func (o options) validate(secs, warm float64) error {
 	known := map[string]bool{}
 	for _, p := range o.policies {
 		if known[p.key] {
-			errs = append(errs, fmt.Errorf("there are two policies %q", p.key))
+			errs = append(errs, fmt.Errorf("duplicate policy %q", p.key))
 		}
 		known[p.key] = true
 	}
@@ -231,7 +231,7 @@ func selectByName[T named](flag, list string, all []T) (chosen []T, err error) {
 		known = append(known, w)
 		i := slices.IndexFunc(all, func(v T) bool { return v.name() == w })
 		if i < 0 {
-			err = errors.Join(err, fmt.Errorf("%s: there is no %q, only %s", flag, w, joinNames(all)))
+			err = errors.Join(err, fmt.Errorf("%s: unknown name %q, want one of %s", flag, w, joinNames(all)))
 			continue
 		}
 		chosen = append(chosen, all[i])
@@ -243,7 +243,7 @@ func parseHostCounts(flag, list string) (chosen []int, err error) {
 	for w := range strings.SplitSeq(list, ",") {
 		n, e := strconv.Atoi(w)
 		if e != nil || n < 1 || n > maxHosts {
-			err = errors.Join(err, fmt.Errorf("%s: %q is no number from 1 to %d", flag, w, maxHosts))
+			err = errors.Join(err, fmt.Errorf("%s: %q is not a number from 1 to %d", flag, w, maxHosts))
 		}
 		if !slices.Contains(chosen, n) {
 			chosen = append(chosen, n)

@@ -151,7 +151,7 @@ func (n *network) command(host int, argv ...string) *exec.Cmd {
 func (n *network) close() error {
 	err := errors.Join(n.janitorStdin.Close(), n.janitor.Wait())
 	if left, _ := filepath.Glob("/run/netns/" + n.prefix + "-*"); len(left) > 0 {
-		err = errors.Join(err, fmt.Errorf("still there: %s", strings.Join(left, " ")))
+		err = errors.Join(err, fmt.Errorf("namespaces not removed: %s", strings.Join(left, " ")))
 	}
 	return err
 }
@@ -174,7 +174,7 @@ func checkRequirements(programs []string) error {
 	}
 	for _, p := range programs {
 		if _, err := exec.LookPath(p); err != nil {
-			errs = append(errs, fmt.Errorf("%s is not installed: Debian package %s", p, debianPackage(p)))
+			errs = append(errs, fmt.Errorf("%s is not installed: install the Debian package %s", p, debianPackage(p)))
 		}
 	}
 	return errors.Join(errs...)

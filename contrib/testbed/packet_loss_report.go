@@ -48,7 +48,7 @@ func newLossRow(nodes, percent int, duration time.Duration, r watch.Result) loss
 }
 
 func (r lossRow) title() string {
-	return fmt.Sprintf("%d nodes that lose %.0f %%", r.Nodes, 100*r.Loss)
+	return fmt.Sprintf("%d nodes, %.0f %% loss", r.Nodes, 100*r.Loss)
 }
 
 // summary formats the row for the progress output.
@@ -57,10 +57,10 @@ func (r lossRow) summary() string {
 		"%d of %d requests failed, %d found a candidate too old, the slowest took %.0f ms",
 		r.title(), r.Alarms, r.ExpectedAlarms, r.UncertainAlarms, 100*r.MeasuredLoss, r.BeatsDue, r.MaxSendDelay, r.Failed, r.Requests, r.TooOld, r.Slowest)
 	if r.FailedPolls > 0 || r.UnobservedBeats > 0 {
-		text += fmt.Sprintf("; %d looks got no answer, %d beats were overlooked", r.FailedPolls, r.UnobservedBeats)
+		text += fmt.Sprintf("; %d polls failed, %d beats were missed between polls", r.FailedPolls, r.UnobservedBeats)
 	}
 	if r.FirstError != "" {
-		text += "; one failed: " + r.FirstError
+		text += "; first error: " + r.FirstError
 	}
 	return text
 }
@@ -70,8 +70,8 @@ func writeLossTable(w io.Writer, rows []lossRow) {
 	if len(rows) == 0 {
 		return
 	}
-	fmt.Fprintf(w, "\n**loss: hosts lose beats, each by chance; beats every %v, `%s`**\n\n", defaultBeatInterval, strings.Join(lossChain(), "`, `"))
-	fmt.Fprintln(w, "| nodes | loss | seconds | pairs | beats due | heard | loss, measured | false alarms | by chance | unsure | "+
+	fmt.Fprintf(w, "\n**loss: hosts drop beats at random; beats every %v, `%s`**\n\n", defaultBeatInterval, strings.Join(lossChain(), "`, `"))
+	fmt.Fprintln(w, "| nodes | loss | seconds | pairs | beats due | received | loss, measured | false alarms | by chance | unsure | "+
 		"requests | failed | too old | late, ms |")
 	fmt.Fprintf(w, "|%s\n", strings.Repeat("---|", 14))
 	for _, r := range rows {
@@ -103,7 +103,7 @@ func lossTargets(rows []lossRow) (list []target) {
 		case r.ExpectedAlarms < negligibleAlarms:
 			add(r.title()+": false alarms", 0, float64(worst))
 		case r.ExpectedAlarms >= minAlarmsToCompare:
-			add(r.title()+": false alarms by those of chance, or the inverse", 2, max(deviation(r.Alarms), deviation(worst)))
+			add(r.title()+": false alarms / expected, or the inverse", 2, max(deviation(r.Alarms), deviation(worst)))
 		}
 		add(r.title()+": failed requests", 0, float64(r.Failed))
 	}

@@ -45,10 +45,10 @@ func TestLossReport(t *testing.T) {
 		"beats every 1s, `byAge 6b`, `byRandom`",
 		"| 4 | 10 % | 600 | 12 | 7200 | 6480 | 10.00 % | 0 | 0.00648 | 0 | 48000 | 0 | 0 | 3 |\n",
 		"| 16 | 30 % | 600 | 240 | 144000 | 100080 | 30.50 % | 70 | 73.5 | 1 | 192000 | 2 | 1200 | 21 |\n",
-		"| 4 nodes that lose 10 %: false alarms | at most 0 | 0.000 | kept |\n",
-		"| 4 nodes that lose 10 %: failed requests | at most 0 | 0.000 | kept |\n",
-		"| 16 nodes that lose 30 %: false alarms by those of chance, or the inverse | at most 2 | 1.050 | kept |\n",
-		"| 16 nodes that lose 30 %: failed requests | at most 0 | 2.000 | **missed** |\n",
+		"| 4 nodes, 10 % loss: false alarms | at most 0 | 0.000 | met |\n",
+		"| 4 nodes, 10 % loss: failed requests | at most 0 | 0.000 | met |\n",
+		"| 16 nodes, 30 % loss: false alarms / expected, or the inverse | at most 2 | 1.050 | met |\n",
+		"| 16 nodes, 30 % loss: failed requests | at most 0 | 2.000 | **missed** |\n",
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("missing: %s", want)
@@ -58,7 +58,7 @@ func TestLossReport(t *testing.T) {
 		t.Log(out.String())
 	}
 	for _, want := range []string{
-		"70 false alarms, by chance 73.5", "5 looks got no answer, 0 beats were overlooked; one failed: a timeout",
+		"70 false alarms, by chance 73.5", "5 polls failed, 0 beats were missed between polls; first error: a timeout",
 	} {
 		if s := many.summary(); !strings.Contains(s, want) {
 			t.Errorf("%s: want %s", s, want)
@@ -72,13 +72,13 @@ func TestLossTargets(t *testing.T) {
 		row     lossRow
 		verdict string // of the false alarms; "none": they are not judged
 	}{
-		{"none where none is expected", lossRow{ExpectedAlarms: .01}, "kept"},
+		{"none where none is expected", lossRow{ExpectedAlarms: .01}, "met"},
 		{"one where none is expected", lossRow{ExpectedAlarms: .01, Alarms: 1}, "**missed**"},
 		{"perhaps one where none is expected", lossRow{ExpectedAlarms: .01, UncertainAlarms: 1}, "**missed**"},
 		{"too few are expected", lossRow{ExpectedAlarms: 2, Alarms: 9}, "none"},
-		{"half of them", lossRow{ExpectedAlarms: 80, Alarms: 40}, "kept"},
+		{"half of them", lossRow{ExpectedAlarms: 80, Alarms: 40}, "met"},
 		{"less than half", lossRow{ExpectedAlarms: 80, Alarms: 39}, "**missed**"},
-		{"twice as many", lossRow{ExpectedAlarms: 80, Alarms: 160}, "kept"},
+		{"twice as many", lossRow{ExpectedAlarms: 80, Alarms: 160}, "met"},
 		{"perhaps more than twice", lossRow{ExpectedAlarms: 80, Alarms: 160, UncertainAlarms: 1}, "**missed**"},
 		{"none where there should be many", lossRow{ExpectedAlarms: 80}, "**missed**"},
 	} {

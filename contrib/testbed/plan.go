@@ -80,14 +80,14 @@ func allScenarios() []scenario {
 	return []scenario{
 		// byRandom alone cannot carry this load, because it overloads the slow members.
 		{keyMain, "by number of fronts", func(p policy) bool { return p.key != keyRandom }, mainGroups},
-		{keyGossip, "by the time between beats", of(keyIdeal, keyAuto), gossipGroups},
-		{keyError, "a member answers 500 in a millisecond", of(keyAuto, keyLeastConn, keyNginx, keyRandom), errorGroups},
+		{keyGossip, "by beat interval", of(keyIdeal, keyAuto), gossipGroups},
+		{keyError, "a member returns 500 in a millisecond", of(keyAuto, keyLeastConn, keyNginx, keyRandom), errorGroups},
 		{
-			keySlow, "members fall to a tenth of their speed, one every 25 s, for 10 s",
+			keySlow, "members drop to a tenth of their speed, one every 25 s, for 10 s",
 			of(keyIdeal, keyAuto, keyLeastConn, keyNginx), slowGroups,
 		},
-		{keyLight, "20 % load, all members alike: what the testbed itself adds", of(keyIdeal, keyAuto, keyLeastConn), lightGroups},
-		{keyLoss, "hosts lose beats: false alarms, and requests that fail", of(), func(options) []group { return nil }},
+		{keyLight, "20 % load, equal members: the testbed's own overhead", of(keyIdeal, keyAuto, keyLeastConn), lightGroups},
+		{keyLoss, "packet loss: false alarms and failed requests", of(), func(options) []group { return nil }},
 	}
 }
 

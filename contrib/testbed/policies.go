@@ -78,7 +78,7 @@ func builtinPolicies() []policy {
 	}
 	return []policy{
 		{key: keyIdeal, description: "one front, all queues and true speeds", kind: kindIdeal, simulatorRival: "omniscient"},
-		{key: keyAuto, description: "backhand, no chain in the file", kind: kindAgent},
+		{key: keyAuto, description: "backhand, default chain", kind: kindAgent},
 		haproxy(keyLeastConn, "leastconn", "leastconn"),
 		haproxy(keyRandom2, "random(2)", twoChoices),
 		{
@@ -91,7 +91,7 @@ func builtinPolicies() []policy {
 		},
 		{key: keyRandom, description: "backhand, byRandom", kind: kindAgent, chain: []string{"byRandom"}},
 		{key: keySeed, description: "backhand, the seed chain", kind: kindAgent, chain: seedChain()},
-		{key: keySeedBusy, description: "backhand, the seed chain by requests under way", kind: kindAgent, chain: seedBusyChain()},
+		{key: keySeedBusy, description: "backhand, the seed chain with byBusyChildren", kind: kindAgent, chain: seedBusyChain()},
 	}
 }
 

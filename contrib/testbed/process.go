@@ -62,7 +62,7 @@ func (p *processSet) checkRunning(except *process) error {
 		select {
 		case <-x.exited:
 			if x != except {
-				errs = append(errs, fmt.Errorf("%s ended (%v): %s", x.name, x.cmd.ProcessState, x.outputTail()))
+				errs = append(errs, fmt.Errorf("%s exited (%v): %s", x.name, x.cmd.ProcessState, x.outputTail()))
 			}
 		default:
 		}

@@ -95,7 +95,7 @@ func (r *report) writeTable(w io.Writer, s scenario) {
 	case keySlow:
 		extra = " p99 after / before |"
 	case keyLight:
-		extra = " p50 - the works' |"
+		extra = " p50 - work p50 |"
 	}
 	fmt.Fprintf(w, "\n**%s: %s**\n\n| | policy | mean | p50 | p99 | p99.9 | mean / ideal | p99 / ideal | failed | refusals | CPU |%s\n",
 		s.key, s.description, extra)

@@ -22,10 +22,10 @@ func flags(t *testing.T, args ...string) options {
 
 func TestParseFlags(t *testing.T) {
 	for _, row := range []struct{ args, want string }{
-		{"-scenarios dark", `there is no "dark"`},
-		{"-policies ideal,luck", `there is no "luck"`},
-		{"-fronts 0", `"0" is no number from 1 to 99`},
-		{"-fronts 4,x", `"x" is no number`},
+		{"-scenarios dark", `unknown name "dark"`},
+		{"-policies ideal,luck", `unknown name "luck"`},
+		{"-fronts 0", `"0" is not a number from 1 to 99`},
+		{"-fronts 4,x", `"x" is not a number`},
 		{"-secs 0", "-secs is 0: want 1 to 600"},
 		{"-warm 500", "-warm is 500"},
 		{"-reps 0", "-reps is 0"},
@@ -35,8 +35,8 @@ func TestParseFlags(t *testing.T) {
 		{"-slow 24", "-slow is 24"},
 		{"-chain x", "want NAME=STEP;STEP"},
 		{"-chain x=;", "want NAME=STEP;STEP"},
-		{"-chain auto=byRandom", `two policies "auto"`},
-		{"now", `there are only flags`},
+		{"-chain auto=byRandom", `duplicate policy "auto"`},
+		{"now", `unexpected arguments`},
 	} {
 		if _, err := parseFlags(strings.Fields(row.args), io.Discard); err == nil || !strings.Contains(err.Error(), row.want) {
 			t.Errorf("%s: %v, want %q", row.args, err, row.want)
@@ -123,13 +123,13 @@ func TestReport(t *testing.T) {
 		"| F = 4 | nginx | 100.0 | 29.0 | 1000 | 0 | - | - | 0.00 % | 0.000 | 70 % **VOID** | - | - |\n",
 		"| F = 4 | auto | 60.0 | 29.0 | 600 | 0 | - | - | 0.00 % | 0.000 | 30 % | 1.25 |\n", // slow
 		"| F = 4 | auto | 51.0 | 29.0 | 510 | 0 | - | - | 0.00 % | 0.000 | 30 % | 1.00 |\n", // light
-		"| F = 4: mean / ideal | at most 1.1 | 1.080 | kept |\n",
-		"| F = 4: mean / haproxy-leastconn | at most 1 | 0.900 | kept |\n",
+		"| F = 4: mean / ideal | at most 1.1 | 1.080 | met |\n",
+		"| F = 4: mean / haproxy-leastconn | at most 1 | 0.900 | met |\n",
 		"| F = 4: mean / nginx | at most 1 | - |  |\n",
 		"| F = 24: mean / ideal | at most 1.2 | 1.240 | **missed** |\n",
 		"| F = 24: p99 / haproxy-leastconn | at most 0.5 | 0.517 | **missed** |\n",
-		"| a member answers 500: failed requests, % of all | at most 0.3 | 0.400 | **missed** |\n",
-		"| p99 of the ten seconds after members fell to a tenth / before | at most 1.3 | 1.250 | kept |\n",
+		"| a member returns 500: failed requests, % of all | at most 0.3 | 0.400 | **missed** |\n",
+		"| p99 in the 10 s after a slowdown / before | at most 1.3 | 1.250 | met |\n",
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("missing: %s", want)

@@ -101,7 +101,7 @@ func quantile(list []float64, q float64) float64 {
 // summary formats the sample for the progress output.
 func (s sample) summary() string {
 	text := fmt.Sprintf("%s F=%d beats=%vs %s: mean %.1f p50 %.1f p99 %.0f p99.9 %.0f, failed %.2f %%, refusals %.3f, "+
-		"CPU %.0f %% (most %.0f %%), sent late by %.2f", s.Scenario, s.Fronts, s.Gossip, s.Policy, s.Mean, s.P50, s.P99, s.P999,
+		"CPU %.0f %% (peak %.0f %%), sent late by %.2f", s.Scenario, s.Fronts, s.Gossip, s.Policy, s.Mean, s.P50, s.P99, s.P999,
 		100*s.Failed, s.Refusals, 100*s.CPU, 100*s.CPUPeak, s.SendDelayP99)
 	if s.P99Before > 0 {
 		text += fmt.Sprintf(", p99 %.0f before and %.0f after", s.P99Before, s.P99After)
@@ -110,7 +110,7 @@ func (s sample) summary() string {
 		text += " VOID"
 	}
 	if s.FirstError != "" {
-		text += "; one failed: " + s.FirstError
+		text += "; first error: " + s.FirstError
 	}
 	return text
 }

@@ -78,7 +78,7 @@ type simulatedRow struct {
 func parseSimulation(text []byte) ([]simulatedRow, error) {
 	var report struct{ Rows []simulatedRow }
 	if err := json.Unmarshal(text, &report); err != nil {
-		return nil, fmt.Errorf("what backhand simulate said: %w", err)
+		return nil, fmt.Errorf("parse the output of backhand simulate: %w", err)
 	}
 	return report.Rows, nil
 }

@@ -16,7 +16,7 @@ func (t target) verdict() string {
 	case t.Measured.N == 0:
 		return ""
 	case t.Measured.Median <= t.Limit:
-		return "kept"
+		return "met"
 	}
 	return "**missed**"
 }
@@ -41,9 +41,9 @@ func balancingTargets(o options, all samples) (list []target) {
 					list = append(list, newTarget(fmt.Sprintf("mean with beats every %v / every %v", g.Gossip, defaultBeatInterval), 1.05, off))
 				}
 			case keyError:
-				list = append(list, newTarget("a member answers 500: failed requests, % of all", .3, all.metricSpread(at, failedPercent)))
+				list = append(list, newTarget("a member returns 500: failed requests, % of all", .3, all.metricSpread(at, failedPercent)))
 			case keySlow:
-				list = append(list, newTarget("p99 of the ten seconds after members fell to a tenth / before", 1.3,
+				list = append(list, newTarget("p99 in the 10 s after a slowdown / before", 1.3,
 					all.metricSpread(at, slowdownP99Ratio)))
 			}
 		}

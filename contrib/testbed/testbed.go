@@ -58,7 +58,7 @@ func (b *testbed) close() error {
 		err = b.net.close()
 	}
 	if b.opt.keepFiles {
-		fmt.Fprintln(b.progress, "kept:", b.dir)
+		fmt.Fprintln(b.progress, "files kept in", b.dir)
 		return err
 	}
 	return errors.Join(err, os.RemoveAll(b.dir))

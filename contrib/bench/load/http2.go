@@ -44,7 +44,7 @@ type stream struct {
 	length int64
 }
 
-var errStreamReset = errors.New("a stream was reset, or the connection ended")
+var errStreamReset = errors.New("a stream was reset, or the connection was closed")
 
 func (l *tlsLoad) runHTTP2(c net.Conn, sentAt time.Time) error {
 	out := []byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")

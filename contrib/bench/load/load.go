@@ -62,7 +62,7 @@ func (r Result) FailureSummary() string {
 	for _, c := range []struct {
 		n     int
 		label string
-	}{{r.Errors, "broken connections"}, {r.BadStatus, "other statuses than 200"}, {r.BadLength, "wrong lengths"}} {
+	}{{r.Errors, "broken connections"}, {r.BadStatus, "non-200 responses"}, {r.BadLength, "wrong lengths"}} {
 		if c.n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", c.n, c.label))
 		}
@@ -79,11 +79,11 @@ func (s Spec) validate() error {
 	case s.Duration <= 0 || s.Duration > 10*time.Minute:
 		return fmt.Errorf("%v of load: want more than 0 and at most 10m", s.Duration)
 	case s.Rate < 0 || s.Rate*s.Duration.Seconds() > 1<<20:
-		return errors.New("more than a million requests by the clock")
+		return errors.New("rate and duration give more than a million requests")
 	case s.TLS && (s.Rate > 0 || s.PostBytes > 0):
-		return errors.New("over TLS there is neither a rate nor POST")
+		return errors.New("a rate and POST are not supported over TLS")
 	case s.Rate > 0 && s.Idle:
-		return errors.New("a rate and idle connections exclude each other")
+		return errors.New("a rate and idle connections are mutually exclusive")
 	}
 	return nil
 }

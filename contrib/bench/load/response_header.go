@@ -14,7 +14,7 @@ type responseHeader struct {
 }
 
 var (
-	errPartial  = errors.New("the head is not complete")
+	errPartial  = errors.New("incomplete response header")
 	errNoLength = errors.New("no usable Content-Length")
 )
 

@@ -31,7 +31,7 @@ func ReadHeader(r *bufio.Reader, to []byte) ([]byte, error) {
 		case len(line) <= 2 && len(to)-begin > len(line):
 			return to, nil
 		case len(to)-begin > maxHeaderSize:
-			return to, errors.New("a head of more than 16 KiB")
+			return to, errors.New("header section of more than 16 KiB")
 		}
 	}
 }

@@ -52,7 +52,7 @@ const (
 	readyTimeout           = 20 * time.Second
 	controlTimeout         = 5 * time.Second
 	maxInFlight            = 15_000 // keeps connections below the file descriptor limit
-	tooManyInFlightMessage = "15,000 requests are under way: it was not sent"
+	tooManyInFlightMessage = "15,000 requests in flight: request not sent"
 )
 
 type runner struct {
@@ -180,6 +180,6 @@ func (r *runner) recordResult(q Record, late time.Duration, err error) {
 	r.result.Records = append(r.result.Records, q)
 	r.sendDelays = append(r.sendDelays, late)
 	if err != nil && r.result.FirstError == "" {
-		r.result.FirstError = fmt.Sprintf("%v after the beginning: %v", q.At.Round(time.Millisecond), err)
+		r.result.FirstError = fmt.Sprintf("%v after the start: %v", q.At.Round(time.Millisecond), err)
 	}
 }

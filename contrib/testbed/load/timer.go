@@ -19,7 +19,7 @@ func newPreciseTimer() (*preciseTimer, error) {
 	const clockMonotonic = 1
 	fd, _, e := syscall.RawSyscall(syscall.SYS_TIMERFD_CREATE, clockMonotonic, syscall.O_NONBLOCK|syscall.O_CLOEXEC, 0)
 	if e != 0 {
-		return nil, fmt.Errorf("make a timer: %w", e)
+		return nil, fmt.Errorf("create a timer: %w", e)
 	}
 	// The descriptor is non-blocking, so the runtime polls it.
 	return &preciseTimer{os.NewFile(fd, "timer"), fd}, nil

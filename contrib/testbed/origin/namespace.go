@@ -29,7 +29,7 @@ func enterNamespace(namespace string) error {
 	// Package syscall was frozen before setns was added.
 	number, known := map[string]uintptr{"amd64": 308, "arm64": 268}[runtime.GOARCH]
 	if !known {
-		return fmt.Errorf("enter a network namespace: not known how on %s", runtime.GOARCH)
+		return fmt.Errorf("enter a network namespace: not supported on %s", runtime.GOARCH)
 	}
 	ns, err := os.Open("/run/netns/" + namespace)
 	if err != nil {

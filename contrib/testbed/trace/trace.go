@@ -70,13 +70,13 @@ func (s Spec) Validate() error {
 	case s.Fronts < 1 || s.Fronts > 99, s.Members < 1 || s.Members > 99:
 		return fmt.Errorf("%d fronts, %d members: want 1 to 99", s.Fronts, s.Members)
 	case s.Slots < 1, s.Slow < 0 || s.Slow > s.Members, s.Slow > 0 && s.SlowBy < 1:
-		return fmt.Errorf("%d slots, %d of %d members slower by %v: want that they can be", s.Slots, s.Slow, s.Members, s.SlowBy)
+		return fmt.Errorf("%d slots, %d of %d members slower by %v: want a slot, a valid member count and a factor of at least 1", s.Slots, s.Slow, s.Members, s.SlowBy)
 	case s.MeanWork <= 0, s.Variation < .1 || s.Variation > 10:
-		return fmt.Errorf("works of %v, variation %v: want more than 0, and 0.1 to 10", s.MeanWork, s.Variation)
+		return fmt.Errorf("mean work %v, variation %v: want more than 0, and 0.1 to 10", s.MeanWork, s.Variation)
 	case s.Load <= 0 || s.Load > 2, s.Duration <= 0, s.Rate()*s.Duration.Seconds() > 5e6:
 		return fmt.Errorf("a load of %v for %v: want more than 0, at most 2, and at most five million requests", s.Load, s.Duration)
 	case len(s.Slowdowns) > s.Members:
-		return fmt.Errorf("%d falls of %d members: want another one each time", len(s.Slowdowns), s.Members)
+		return fmt.Errorf("%d slowdowns for %d members: want at most one per member", len(s.Slowdowns), s.Members)
 	}
 	return nil
 }

@@ -172,10 +172,10 @@ func TestValidate(t *testing.T) {
 		{"no front", func(s *Spec) { s.Fronts = 0 }, "0 fronts"},
 		{"no slot", func(s *Spec) { s.Slots = 0 }, "0 slots"},
 		{"more slow members than members", func(s *Spec) { s.Slow = 25 }, "25 of 24"},
-		{"no work", func(s *Spec) { s.MeanWork = 0 }, "works of 0s"},
+		{"no work", func(s *Spec) { s.MeanWork = 0 }, "mean work 0s"},
 		{"no load", func(s *Spec) { s.Load = 0 }, "a load of 0"},
 		{"for too long", func(s *Spec) { s.Duration = 100 * time.Hour }, "five million"},
-		{"more falls than members", func(s *Spec) { s.Slowdowns = make([]time.Duration, 25) }, "25 falls"},
+		{"more falls than members", func(s *Spec) { s.Slowdowns = make([]time.Duration, 25) }, "25 slowdowns"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			s := usual()

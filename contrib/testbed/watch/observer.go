@@ -121,7 +121,7 @@ func (e *observer) recordView(v view) error {
 		e.result.BeatsDue, e.result.BeatsReceived = v.Beats.Sent-e.baseline.Sent, v.Beats.acceptedFromPeers()-e.baseline.acceptedFromPeers()
 	}
 	if listed != e.nodes-1 || len(e.peers) != listed {
-		return fmt.Errorf("%s lists %d other nodes, and has listed %d: want %d", e.addr, listed, len(e.peers), e.nodes-1)
+		return fmt.Errorf("%s lists %d other nodes, and %d over the whole run: want %d", e.addr, listed, len(e.peers), e.nodes-1)
 	}
 	return nil
 }
@@ -144,7 +144,7 @@ func (e *observer) startMeasuring(ctx context.Context, v view) error {
 func (e *observer) finishMeasuring(ctx context.Context) error {
 	dropped, err := e.fetchDroppedCount(ctx)
 	if err == nil && !e.measuring {
-		err = fmt.Errorf("%s has answered no look in all that time", e.addr)
+		err = fmt.Errorf("%s responded to no poll during the measurement", e.addr)
 	}
 	e.result.Dropped += dropped
 	e.result.Pairs = e.nodes - 1
@@ -205,7 +205,7 @@ func (e *observer) waitReady(ctx context.Context) error {
 		select {
 		case <-time.After(readyPollInterval):
 		case <-ctx.Done():
-			return fmt.Errorf("%s is not ready: it knows %d nodes that serve, want %d (%v)", e.addr, serve, e.nodes, err)
+			return fmt.Errorf("%s is not ready: it sees %d serving nodes, want %d (%v)", e.addr, serve, e.nodes, err)
 		}
 	}
 }

@@ -59,6 +59,6 @@ func (v *requester) recordResult(latency, at time.Duration, err error) {
 	}
 	v.result.Failed++
 	if v.result.FirstError == "" {
-		v.result.FirstError = fmt.Sprintf("%s, %v after the beginning: %v", v.pool.Addr, at.Round(time.Millisecond), err)
+		v.result.FirstError = fmt.Sprintf("%s, %v after the start: %v", v.pool.Addr, at.Round(time.Millisecond), err)
 	}
 }

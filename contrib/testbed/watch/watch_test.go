@@ -110,7 +110,7 @@ func TestIncompleteCluster(t *testing.T) {
 	b.rows = 0
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
-	if _, err := Run(ctx, spec(a, b)); err == nil || !strings.Contains(err.Error(), "knows 1 nodes that serve, want 2") {
+	if _, err := Run(ctx, spec(a, b)); err == nil || !strings.Contains(err.Error(), "sees 1 serving nodes, want 2") {
 		t.Errorf("%v, want that it knows but itself", err)
 	}
 }
