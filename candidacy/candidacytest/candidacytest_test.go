@@ -209,25 +209,25 @@ func TestCheckDetectsContractViolations(t *testing.T) {
 		name, want string
 		run        candidacy.Func
 	}{
-		{"a member that was no candidate", "was no candidate", func(req *candidacy.Request, in []*node.Member) []*node.Member {
+		{"a member that was no candidate", "was not a candidate", func(req *candidacy.Request, in []*node.Member) []*node.Member {
 			if req.Farm == nil {
 				return in
 			}
 			return req.Farm.Members
 		}},
-		{"a member twice", "is twice in the result", func(_ *candidacy.Request, in []*node.Member) []*node.Member {
+		{"a member twice", "appears twice in the result", func(_ *candidacy.Request, in []*node.Member) []*node.Member {
 			return append(in, in...)
 		}},
-		{"a member that is nil", "a nil in the result", func(_ *candidacy.Request, in []*node.Member) []*node.Member {
+		{"a member that is nil", "nil member in the result", func(_ *candidacy.Request, in []*node.Member) []*node.Member {
 			return append(in, nil)
 		}},
-		{"a figure that was changed", "changed what it was shown", func(_ *candidacy.Request, in []*node.Member) []*node.Member {
+		{"a figure that was changed", "modified its read-only input", func(_ *candidacy.Request, in []*node.Member) []*node.Member {
 			for _, m := range in {
 				m.Live.Start()
 			}
 			return in
 		}},
-		{"a service that was changed", "changed what it was shown", func(_ *candidacy.Request, in []*node.Member) []*node.Member {
+		{"a service that was changed", "modified its read-only input", func(_ *candidacy.Request, in []*node.Member) []*node.Member {
 			for _, m := range in {
 				if m.Service != nil {
 					m.Service.Busy++
@@ -235,7 +235,7 @@ func TestCheckDetectsContractViolations(t *testing.T) {
 			}
 			return in
 		}},
-		{"a statistic that was changed", "changed what it was shown", func(_ *candidacy.Request, in []*node.Member) []*node.Member {
+		{"a statistic that was changed", "modified its read-only input", func(_ *candidacy.Request, in []*node.Member) []*node.Member {
 			for _, m := range in {
 				if m.Physical != nil && len(m.Physical.Stats) > 0 {
 					m.Physical.Stats[0].Value++
@@ -243,7 +243,7 @@ func TestCheckDetectsContractViolations(t *testing.T) {
 			}
 			return in
 		}},
-		{"a physical that was put back in service", "changed what it was shown", func(req *candidacy.Request, in []*node.Member) []*node.Member {
+		{"a physical that was put back in service", "modified its read-only input", func(req *candidacy.Request, in []*node.Member) []*node.Member {
 			if req.Farm == nil {
 				return in
 			}
@@ -254,13 +254,13 @@ func TestCheckDetectsContractViolations(t *testing.T) {
 			}
 			return in
 		}},
-		{"the farm's own list that was sorted", "changed what it was shown", func(req *candidacy.Request, in []*node.Member) []*node.Member {
+		{"the farm's own list that was sorted", "modified its read-only input", func(req *candidacy.Request, in []*node.Member) []*node.Member {
 			if req.Farm != nil {
 				slices.Reverse(req.Farm.Candidates)
 			}
 			return in
 		}},
-		{"chance from elsewhere", "same seed, other answer", func(_ *candidacy.Request, in []*node.Member) []*node.Member {
+		{"chance from elsewhere", "same seed, different result", func(_ *candidacy.Request, in []*node.Member) []*node.Member {
 			runs++
 			return in[:min(len(in), runs%2)]
 		}},

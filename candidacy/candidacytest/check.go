@@ -41,7 +41,7 @@ func Check(t *testing.T, step candidacy.Step, opts ...Option) {
 			t.Fatal(err)
 		}
 	})
-	t.Run("many requests at once", func(t *testing.T) {
+	t.Run("concurrent requests", func(t *testing.T) {
 		f := Cluster("self www1 load=1\nwww2 load=2\nwww3 age=8s stat.queue=2\nwww4 state=draining\n" +
 			"physical app1 stat.queue=1 label=gpu\nphysical app2 off forward_off=reports")
 		for range 4 {
@@ -71,7 +71,7 @@ func (c testCase) check(step candidacy.Step, p contract) error {
 	before, in := copyFarm(f), c.candidates(f)
 	first, req := c.run(step, f)
 	if !requestUnchanged(req, c.request(f)) {
-		return fmt.Errorf("the step changed the request in more than Redirect")
+		return fmt.Errorf("the step changed the request in a field other than Redirect")
 	}
 	if step.Note != nil {
 		for _, m := range f.Members {
@@ -81,17 +81,17 @@ func (c testCase) check(step candidacy.Step, p contract) error {
 		}
 	}
 	if d := cmp.Diff(before, copyFarm(f), farmCopyCmpOption()); d != "" {
-		return fmt.Errorf("the step changed what it was shown (-before +after):\n%s", d)
+		return fmt.Errorf("the step modified its read-only input (-before +after):\n%s", d)
 	}
 	if err := p.checkResult(f, in, first); err != nil {
 		return fmt.Errorf("%w\ncandidates: %s\nresult: %s\ncluster:\n%s", err, Names(in), Names(first), c.cluster)
 	}
 	second, again := c.run(step, f)
 	if !slices.Equal(first, second) {
-		return fmt.Errorf("same seed, other answer: %s, then %s\ncluster:\n%s", Names(first), Names(second), c.cluster)
+		return fmt.Errorf("same seed, different result: %s, then %s\ncluster:\n%s", Names(first), Names(second), c.cluster)
 	}
 	if a, b := redirectTargets(req, f), redirectTargets(again, f); a != b {
-		return fmt.Errorf("same seed, other redirect: %s, then %s", a, b)
+		return fmt.Errorf("same seed, different redirect: %s, then %s", a, b)
 	}
 	return c.checkShortcuts(step, f, first)
 }
@@ -102,18 +102,18 @@ func (c testCase) checkShortcuts(step candidacy.Step, f *node.Farm, result []*no
 	if step.First != nil {
 		first := step.First(c.request(f), slices.Clone(in))
 		if len(first) != len(result) || len(first) > 0 && first[0] != result[0] {
-			return fmt.Errorf("what First returns is %s, and Run %s\ncluster:\n%s", Names(first), Names(result), c.cluster)
+			return fmt.Errorf("First returned %s, but Run returned %s\ncluster:\n%s", Names(first), Names(result), c.cluster)
 		}
 	}
 	if step.Ahead != candidacy.Never {
 		again := step.Run(c.request(f), slices.Clone(result))
 		left := slices.DeleteFunc(in, func(m *node.Member) bool { return !slices.Contains(result, m) })
 		if !slices.Equal(again, result) || !slices.Equal(left, result) {
-			return fmt.Errorf("it may run ahead, but does not only drop candidates: %s, then %s", Names(result), Names(again))
+			return fmt.Errorf("Ahead is set, but the step is not an idempotent, order-preserving filter: %s, then %s", Names(result), Names(again))
 		}
 	}
 	if step.OnlyFirst && !slices.Equal(result, c.candidates(f)) {
-		return fmt.Errorf("it looks at the first candidate only, and leaves %s of %s", Names(result), Names(c.candidates(f)))
+		return fmt.Errorf("OnlyFirst is set, but Run returned %s for candidates %s", Names(result), Names(c.candidates(f)))
 	}
 	return nil
 }
@@ -152,14 +152,14 @@ func (p contract) checkResult(f *node.Farm, in, out []*node.Member) error {
 	for i, m := range out {
 		switch {
 		case m == nil:
-			return fmt.Errorf("there is a nil in the result")
+			return fmt.Errorf("nil member in the result")
 		case slices.Contains(out[:i], m):
-			return fmt.Errorf("%s is twice in the result", m.Name)
+			return fmt.Errorf("%s appears twice in the result", m.Name)
 		case slices.Contains(in, m):
 		case p.mayAddSelf && m == f.Self && m.Unfit() == "" && f.Standing.Fit():
 		case p.mayAddDraining && slices.Contains(f.Draining, m):
 		default:
-			return fmt.Errorf("%s is in the result and was no candidate", m.Name)
+			return fmt.Errorf("%s is in the result but was not a candidate", m.Name)
 		}
 	}
 	return nil
@@ -194,7 +194,7 @@ func copyFarm(f *node.Farm) farmCopy {
 	for _, m := range f.Members {
 		p.Members = append(p.Members, *m)
 		l := m.Live
-		p.Live = append(p.Live, fmt.Sprintf("%d under way, %d chosen, %d failed, %d refused, unreachable: %v",
+		p.Live = append(p.Live, fmt.Sprintf("%d in flight, %d chosen, %d failed, %d refused, unreachable: %v",
 			l.Outstanding(), l.Chosen(), l.Failed(), l.Refused(), l.Unreachable(Now())))
 		if m.Node == nil {
 			app := *m.Physical

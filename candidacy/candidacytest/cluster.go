@@ -262,7 +262,7 @@ func (r *clusterLine) setNumber(key, value string) (err error) {
 	case floats[key] != nil:
 		*floats[key], err = strconv.ParseFloat(value, 64)
 	default:
-		err = fmt.Errorf("nothing is called so, see the doc comment of Snapshot")
+		err = fmt.Errorf("unknown attribute, see the doc comment of Snapshot")
 	}
 	return err
 }
@@ -458,9 +458,9 @@ func (s *adminState) addStat(name, value string) error {
 	case err != nil:
 		return err
 	case !node.ValidStatName(name) || math.IsNaN(v) || math.IsInf(v, 0) || v < 0:
-		return fmt.Errorf("want a name as node.ValidStatName has them, and a number from 0")
+		return fmt.Errorf("want a name accepted by node.ValidStatName and a non-negative number")
 	case duplicate:
-		return fmt.Errorf("it is there twice")
+		return fmt.Errorf("duplicate statistic")
 	}
 	s.stats = slices.Insert(s.stats, i, node.Stat{Name: name, Value: v, At: Now()})
 	return nil

@@ -20,23 +20,23 @@ const receiveTimeout = 10 * time.Second
 // TestTransport tests the [gossip.Transport] contract. Each call to open must return a new
 // transport with source address want that can reach the other open ones.
 func TestTransport(t *testing.T, want netip.Addr, open func(t *testing.T) gossip.Transport) {
-	t.Run("what one sends the other hears, from its address", func(t *testing.T) {
+	t.Run("peer receives datagram with source address", func(t *testing.T) {
 		a, b := openWithCleanup(t, open), openWithCleanup(t, open)
 		testDelivery(t, want, a, b)
 	})
-	t.Run("both ways", func(t *testing.T) { testBothDirections(t, open) })
-	t.Run("what is longer than the buffer is cut", func(t *testing.T) { testTruncation(t, open) })
+	t.Run("both directions", func(t *testing.T) { testBothDirections(t, open) })
+	t.Run("oversized datagram is truncated", func(t *testing.T) { testTruncation(t, open) })
 	t.Run("Send keeps no reference", func(t *testing.T) { testSendCopiesBuffer(t, open) })
 	t.Run("Close wakes Receive", func(t *testing.T) { testCloseUnblocksReceive(t, open) })
 	t.Run("after Close", func(t *testing.T) { testUseAfterClose(t, open) })
-	t.Run("several send and close at the same time", func(t *testing.T) { testConcurrentSendAndClose(t, open) })
+	t.Run("concurrent Send and Close", func(t *testing.T) { testConcurrentSendAndClose(t, open) })
 }
 
 // TestGroup is like [TestTransport] for a transport that, like multicast, also delivers to the
 // sender: all open transports, on one host or several, receive the same datagrams.
 func TestGroup(t *testing.T, want netip.Addr, open func(t *testing.T) gossip.Transport) {
 	TestTransport(t, want, open)
-	t.Run("what one sends both hear, from its address", func(t *testing.T) {
+	t.Run("sender and peer both receive datagram", func(t *testing.T) {
 		a, b := openWithCleanup(t, open), openWithCleanup(t, open)
 		testDelivery(t, want, a, a, b)
 	})
@@ -112,7 +112,7 @@ func testCloseUnblocksReceive(t *testing.T, open func(*testing.T) gossip.Transpo
 			t.Errorf("Receive: %v, want net.ErrClosed", err)
 		}
 	case <-time.After(receiveTimeout):
-		t.Error("Receive still waits")
+		t.Error("Receive is still blocked after Close")
 	}
 }
 
@@ -130,7 +130,7 @@ func testUseAfterClose(t *testing.T, open func(*testing.T) gossip.Transport) {
 		t.Errorf("Receive: %v, want net.ErrClosed", err)
 	}
 	if a.String() == "" {
-		t.Error("it has no name")
+		t.Error("String returned an empty name")
 	}
 }
 
@@ -190,7 +190,7 @@ func awaitDatagram(t *testing.T, tr gossip.Transport, want, buf []byte) (int, ne
 		}
 		return r.n, r.from
 	case <-time.After(receiveTimeout):
-		t.Fatalf("a datagram of %d bytes did not come", len(want))
+		t.Fatalf("a datagram of %d bytes did not arrive", len(want))
 	}
 	panic("not reached")
 }

@@ -40,7 +40,7 @@ func New(t testing.TB, hosts int) *Lab {
 func NewOn(t testing.TB, subnet netip.Prefix, hosts int) *Lab {
 	t.Helper()
 	if !subnet.Addr().Is4() || subnet.Bits() != 24 || hosts < 1 || hosts > 99 {
-		t.Fatalf("a lab of %d hosts in %v: want 1 to 99 hosts in an IPv4 network of 24 bits", hosts, subnet)
+		t.Fatalf("a lab of %d hosts in %v: want 1 to 99 hosts in an IPv4 /24 network", hosts, subnet)
 	}
 	Need(t, "root", "ip", "nft")
 	Lock(t)
@@ -134,7 +134,7 @@ func (l *Lab) addRoutes(h *Host) {
 func (l *Lab) Host(i int) *Host {
 	l.t.Helper()
 	if i < 1 || i > len(l.hosts) {
-		l.t.Fatalf("host %d of a lab of %d", i, len(l.hosts))
+		l.t.Fatalf("no host %d in a lab of %d hosts", i, len(l.hosts))
 	}
 	return l.hosts[i-1]
 }
@@ -202,7 +202,7 @@ func (l *Lab) startCleanupProcess() {
 func (l *Lab) close(stdin io.Closer, janitor *exec.Cmd) error {
 	err := errors.Join(stdin.Close(), janitor.Wait())
 	if left, _ := filepath.Glob("/run/netns/" + l.namespacePrefix + "-*"); len(left) > 0 {
-		err = errors.Join(err, fmt.Errorf("still there: %s", strings.Join(left, " ")))
+		err = errors.Join(err, fmt.Errorf("namespaces not removed: %s", strings.Join(left, " ")))
 	}
 	return err
 }

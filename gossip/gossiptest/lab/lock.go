@@ -47,7 +47,7 @@ func Lock(t testing.TB) {
 	if h.refCount == 0 {
 		f, err := lockFile(filepath.Join(os.TempDir(), "backhand-test.lock"), t.Logf)
 		if err != nil {
-			t.Fatalf("take the lock for tests with real parts: %v", err)
+			t.Fatalf("acquire the integration test lock: %v", err)
 		}
 		h.file = f
 	}
@@ -71,7 +71,7 @@ func lockFile(path string, logf func(string, ...any)) (*os.File, error) {
 	}
 	err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {
-		logf("another test with real parts is running: waiting for %s", path)
+		logf("another integration test is running: waiting for %s", path)
 		err = unix.Flock(int(f.Fd()), unix.LOCK_EX)
 	}
 	for errors.Is(err, unix.EINTR) {

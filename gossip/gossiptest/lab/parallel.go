@@ -14,7 +14,7 @@ import (
 func Long(t testing.TB) {
 	t.Helper()
 	if !allTestsEnabled() {
-		t.Skip("takes long: set BACKHAND_TEST=all")
+		t.Skip("slow test: set BACKHAND_TEST=all")
 	}
 }
 

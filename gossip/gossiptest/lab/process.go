@@ -86,7 +86,7 @@ func (p *Process) Stop(t testing.TB) {
 	select {
 	case <-p.done:
 	case <-timer.C:
-		t.Errorf("%s did not end within %v of SIGTERM; killed", p, stopTimeout)
+		t.Errorf("%s did not exit within %v of SIGTERM; killed", p, stopTimeout)
 		_ = syscall.Kill(-p.Pid(), syscall.SIGKILL)
 		<-p.done
 	}
@@ -101,7 +101,7 @@ func (p *Process) Wait(ctx context.Context) error {
 	case <-p.done:
 		return p.err
 	case <-ctx.Done():
-		return fmt.Errorf("%s still runs: %w", p, context.Cause(ctx))
+		return fmt.Errorf("%s is still running: %w", p, context.Cause(ctx))
 	}
 }
 
@@ -135,13 +135,13 @@ func (p *Process) WaitFor(ctx context.Context, substring string) error {
 			return nil
 		}
 		if ended {
-			return fmt.Errorf("%s ended (%v) without saying %q; it said:\n%s", p, p.err, substring, tail(text, maxLoggedOutput))
+			return fmt.Errorf("%s exited (%v) without printing %q; output:\n%s", p, p.err, substring, tail(text, maxLoggedOutput))
 		}
 		select {
 		case <-written:
 		case <-p.done:
 		case <-ctx.Done():
-			return fmt.Errorf("%s has not said %q: %w; it said:\n%s", p, substring, context.Cause(ctx), tail(text, maxLoggedOutput))
+			return fmt.Errorf("%s has not printed %q: %w; output:\n%s", p, substring, context.Cause(ctx), tail(text, maxLoggedOutput))
 		}
 	}
 }
@@ -171,5 +171,5 @@ func tail(s string, limit int) string {
 	if len(s) <= limit {
 		return s
 	}
-	return fmt.Sprintf("[%d bytes before]", len(s)-limit) + s[len(s)-limit:]
+	return fmt.Sprintf("[%d bytes omitted]", len(s)-limit) + s[len(s)-limit:]
 }

@@ -76,14 +76,14 @@ func checkRequirement(known []requirement, name string) error {
 		}
 		return err
 	}
-	return fmt.Errorf("needs %q, which package lab does not know how to look for", name)
+	return fmt.Errorf("needs %q, which is not a requirement known to package lab", name)
 }
 
 func allTestsEnabled() bool { return os.Getenv("BACKHAND_TEST") == "all" }
 
 func checkRoot() error {
 	if uid := os.Geteuid(); uid != 0 {
-		return fmt.Errorf("needs root, runs as user %d", uid)
+		return fmt.Errorf("needs root, but is running as user %d", uid)
 	}
 	return nil
 }

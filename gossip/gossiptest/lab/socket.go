@@ -39,7 +39,7 @@ func (h *Host) runInNamespace(f func() error) error {
 	}
 	defer ns.Close()
 	if err := unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET); err != nil {
-		return fmt.Errorf("enter the network of %s: %w", h.Name, err)
+		return fmt.Errorf("enter the network namespace of %s: %w", h.Name, err)
 	}
 	err = f()
 	if unix.Setns(int(originalNS.Fd()), unix.CLONE_NEWNET) == nil {

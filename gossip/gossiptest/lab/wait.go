@@ -32,6 +32,6 @@ func Eventually(t testing.TB, within time.Duration, cond func() error) {
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
 	if err := Until(ctx, cond); err != nil {
-		t.Fatalf("not within %v: %v", within, err)
+		t.Fatalf("condition not met within %v: %v", within, err)
 	}
 }
