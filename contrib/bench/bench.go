@@ -13,7 +13,6 @@ import (
 	"time"
 )
 
-// options holds the command-line settings.
 type options struct {
 	rows        []row
 	tests       []test
@@ -133,7 +132,6 @@ func (b *bench) cpuTimeSource() string {
 	return "/proc/PID/stat"
 }
 
-// run performs all measurements.
 func (b *bench) run(ctx context.Context) error {
 	if err := b.ensureBinary(ctx); err != nil {
 		return err
@@ -328,7 +326,6 @@ func (b *bench) addSummaryNotes() {
 	}
 }
 
-// forEachMeasurement calls f for each planned measurement.
 func (b *bench) forEachMeasurement(subjects map[string][]subject, f func(t test)) {
 	for _, r := range b.opt.rows {
 		for _, t := range b.opt.tests {

@@ -94,7 +94,6 @@ func parseBusy(stat string) (seconds float64, err error) {
 	return seconds, nil
 }
 
-// describeMachine returns the CPU model and kernel version for the report.
 func describeMachine() string {
 	model := "unknown CPU"
 	if text, err := os.ReadFile("/proc/cpuinfo"); err == nil {

@@ -168,7 +168,6 @@ func (b *bench) snapshotCPU(srv *server) (r cpuSnapshot, err error) {
 	return r, err
 }
 
-// measureIdleMemory measures the memory used per idle connection.
 func (b *bench) measureIdleMemory(ctx context.Context, srv *server, t test, s *sample) error {
 	if !sleepOrStop(700*time.Millisecond, ctx.Done()) {
 		return ctx.Err()

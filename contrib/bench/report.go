@@ -113,7 +113,6 @@ type jsonRatio struct {
 	spread
 }
 
-// saveJSON writes all samples and ratios to a file.
 func (b *bench) saveJSON(path string) error {
 	s := jsonReport{
 		Machine: describeMachine(), Commit: b.commit, Versions: b.versions, CPU: b.cpuTimeSource(), Reps: b.opt.reps, Secs: b.opt.duration.Seconds(),

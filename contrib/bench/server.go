@@ -124,7 +124,6 @@ func (s *server) waitReady(ctx context.Context) error {
 	return fmt.Errorf("%s did not serve /1k at %v within %v: %w: %s", s.name, s.addr, readyTimeout, lastErr, s.outputTail())
 }
 
-// outputTail returns the end of the server's output.
 func (s *server) outputTail() string {
 	text, _ := os.ReadFile(s.outputPath)
 	return strings.TrimSpace(string(text[max(0, len(text)-1500):]))

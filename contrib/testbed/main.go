@@ -179,7 +179,6 @@ func parseFlags(args []string, progress io.Writer) (o options, err error) {
 	return o, errors.Join(errs[0], errs[1], errs[2], err, o.validate(*secs, *warm))
 }
 
-// isFlagSet reports whether the flag was given on the command line.
 func isFlagSet(f *flag.FlagSet, name string) (given bool) {
 	f.Visit(func(one *flag.Flag) { given = given || one.Name == name })
 	return given

@@ -8,7 +8,6 @@ import (
 	"backhand/contrib/testbed/trace"
 )
 
-// options holds the command-line settings.
 type options struct {
 	scenarios    []scenario
 	policies     []policy
@@ -194,7 +193,6 @@ func maxFronts(measurements []measurement) (n int) {
 	return n
 }
 
-// includesLoss reports whether the loss scenario is selected.
 func (o options) includesLoss() bool {
 	return slices.ContainsFunc(o.scenarios, func(s scenario) bool { return s.key == keyLoss })
 }
@@ -223,7 +221,6 @@ func (o options) estimateDuration(measurements []measurement) time.Duration {
 	return all
 }
 
-// requiredPrograms returns the programs that must be installed.
 func requiredPrograms(o options) []string {
 	list := []string{"ip"}
 	if o.includesLoss() {

@@ -30,7 +30,6 @@ type processSet struct {
 	all []*process
 }
 
-// start starts cmd and adds it to the set.
 func (p *processSet) start(name, role string, cmd *exec.Cmd) (*process, error) {
 	x := &process{name: name, role: role, cmd: cmd, outputPath: filepath.Join(p.dir, name+".out"), exited: make(chan struct{})}
 	out, err := os.Create(x.outputPath)
@@ -70,7 +69,6 @@ func (p *processSet) checkRunning(except *process) error {
 	return errors.Join(errs...)
 }
 
-// outputTail returns the end of the process's output.
 func (x *process) outputTail() string {
 	text, _ := os.ReadFile(x.outputPath)
 	return strings.TrimSpace(string(text[max(0, len(text)-1000):]))

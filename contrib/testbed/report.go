@@ -31,7 +31,6 @@ func newReport(opt options, args []string, commit string) *report {
 	}
 }
 
-// describeMachine returns the CPU model and kernel version.
 func describeMachine() string {
 	model := "unknown processor"
 	if text, err := os.ReadFile("/proc/cpuinfo"); err == nil {
@@ -45,7 +44,6 @@ func describeMachine() string {
 	return fmt.Sprintf("%d × %s, Linux %s", runtime.NumCPU(), model, strings.TrimSpace(string(release)))
 }
 
-// rivalVersions returns the version strings of the other proxies.
 func rivalVersions(all []policy) (list []string) {
 	known := map[string]bool{}
 	for _, p := range all {

@@ -53,7 +53,6 @@ func p99Of(s sample) float64 { return s.P99 }
 
 func failedPercent(s sample) float64 { return 100 * s.Failed }
 
-// samples holds all samples of a run.
 type samples []sample
 
 // metricSpread returns the spread of a metric in a series, ignoring void samples.

@@ -63,7 +63,6 @@ func (g *generator) failRequest(c *conn, counter *int) {
 	g.pacer.onFailure(c)
 }
 
-// handleEvent handles the epoll events reported for c.
 func (g *generator) handleEvent(c *conn, events uint32) {
 	if c.state == closed {
 		return
@@ -176,7 +175,6 @@ func (g *generator) checkIdleConn(c *conn) {
 	}
 }
 
-// finishRequest records a complete response.
 func (g *generator) finishRequest(c *conn) {
 	t := g.now()
 	g.latencies = append(g.latencies, uint32(min((t-c.start)/int64(latencyUnit), 1<<32-1)))

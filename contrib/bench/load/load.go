@@ -124,7 +124,6 @@ func Run(s Spec) (Result, error) {
 	return g.finalResult(), nil
 }
 
-// finalResult computes the result from the counters.
 func (g *generator) finalResult() Result {
 	r := g.result
 	r.Secs = float64(g.now()) / 1e9

@@ -79,7 +79,6 @@ func (l *tlsLoad) updateResult(f func(*Result)) {
 	f(&l.result)
 }
 
-// recordResponse records a complete response.
 func (l *tlsLoad) recordResponse(sentAt time.Time, is200 bool, length int64) {
 	l.updateResult(func(r *Result) {
 		l.latencies = append(l.latencies, uint32(time.Since(sentAt)/latencyUnit))

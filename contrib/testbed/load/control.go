@@ -13,7 +13,6 @@ import (
 	"backhand/contrib/testbed/trace"
 )
 
-// playEvents applies each event at its scheduled time.
 func (r *runner) playEvents(ctx context.Context, events []trace.Event) error {
 	for _, e := range events {
 		if err := sleep(ctx, time.Until(r.startTime.Add(e.At))); err != nil {

@@ -12,7 +12,6 @@ import (
 // cpuTicks is the CPU time of all processors since boot, in clock ticks.
 type cpuTicks struct{ busy, total float64 }
 
-// readCPU reads /proc/stat.
 func readCPU() (cpuTicks, error) {
 	text, err := os.ReadFile("/proc/stat")
 	if err != nil {

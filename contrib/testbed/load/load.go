@@ -131,7 +131,6 @@ func (r *runner) playTrace(ctx context.Context, t trace.Trace) (Result, error) {
 	return r.result, nil
 }
 
-// send starts a request.
 func (r *runner) send(q trace.Request) {
 	late := time.Since(r.startTime.Add(q.At))
 	if !r.isMeasured(q.At) {
