@@ -33,8 +33,8 @@ type Bypass struct {
 }
 
 const (
-	maxBypasses = 10 // reported per route
-	maxProbes   = 32 // requests tried for one rule, route, port and host
+	maxBypasses       = 10 // reported per route
+	maxSolverAttempts = 32 // requests tried for one rule, route, port and host
 	// maxSolvedNetworks is the longest allow list for which the example's client is chosen from
 	// outside the list.
 	maxSolvedNetworks = 64
@@ -48,21 +48,21 @@ const (
 // matches both, and the router decides whether the rule applies. If a third route interferes, the
 // search continues without the requests of that route.
 func (s *Site) Bypasses() (all []Bypass) {
-	a := audit{site: newSite(s), conditions: map[*route]*when.Condition{}}
+	a := accessAudit{site: newSite(s), conditions: map[*route]*when.Condition{}}
 	for _, p := range s.Routes.list() {
 		kinds := slices.DeleteFunc(slices.Clone(ruleKinds), func(k ruleKind) bool {
-			return !k.in(p) || deniesAccess(p) && k.setting != "answer" // other rules make no difference
+			return !k.isSet(p) || deniesAccess(p) && k.setting != "answer" // other rules make no difference
 		})
 		if len(kinds) == 0 {
 			continue
 		}
 		a.found = nil
 		for _, o := range s.Routes.list() {
-			if o != p && (o.Farm != "" || !o.decides) && overlap(p, o) {
-				a.checkOvertaking(p, o, kinds)
+			if o != p && (o.Farm != "" || !o.isTerminal) && routesOverlap(p, o) {
+				a.checkShadowing(p, o, kinds)
 			}
 		}
-		a.checkOtherEntrances(p, kinds)
+		a.checkOtherHostsAndPorts(p, kinds)
 		all = append(all, a.found...)
 	}
 	return all
@@ -71,7 +71,7 @@ func (s *Site) Bypasses() (all []Bypass) {
 // ruleKind is a kind of rule that a route can have.
 type ruleKind struct {
 	setting     string // "" for all settings that are not access rules
-	in          func(*route) bool
+	isSet       func(*route) bool
 	preserves   func(r, p *route) bool // r has the rule of p, or a deliberate replacement
 	replaceable bool                   // see layers.holding
 	inheritable bool
@@ -82,21 +82,21 @@ var ruleKinds = []ruleKind{
 	{"allow", hasAllow, func(r, p *route) bool {
 		return hasAllow(r) && (withinPaths(r, p) || r.allowed.Equal(p.allowed))
 	}, true, true},
-	{"client_cert", wantsCert, func(r, _ *route) bool { return wantsCert(r) }, false, true},
+	{"client_cert", requiresClientCert, func(r, _ *route) bool { return requiresClientCert(r) }, false, true},
 	{"rate", hasRate, func(r, p *route) bool {
 		return hasRate(r) && (withinPaths(r, p) || r.Rate == p.Rate)
 	}, true, true},
 	{"users", hasUsers, func(r, p *route) bool {
 		return hasUsers(r) && (withinPaths(r, p) || r.Users == p.Users)
 	}, true, true},
-	{"answer", deniesAccess, repeats, false, true},
-	{"", hasOtherRules, repeats, false, false},
+	{"answer", deniesAccess, replacesRoute, false, true},
+	{"", hasOtherRules, replacesRoute, false, false},
 }
 
 // hasOtherRules reports whether a route without a farm does something other than access control.
 // A response for all remaining requests does not count: other routes are meant to precede it.
 func hasOtherRules(r *route) bool {
-	if r.decides {
+	if r.isTerminal {
 		return r.Farm == "" && !r.matchesAllPaths()
 	}
 	other := r.Rules
@@ -105,64 +105,64 @@ func hasOtherRules(r *route) bool {
 	return r.Redirect != "" || !other.IsZero()
 }
 
-// repeats reports whether r takes the place of p, a route without a farm, for some hosts or ports.
-func repeats(r, p *route) bool {
-	restricts := hasAllow(r) || hasUsers(r) || wantsCert(r)
-	return samePaths(r, p) && (restricts || r.Farm == "" && r.decides == p.decides)
+// replacesRoute reports whether r takes the place of p, a route without a farm, for some hosts or ports.
+func replacesRoute(r, p *route) bool {
+	restricts := hasAllow(r) || hasUsers(r) || requiresClientCert(r)
+	return samePaths(r, p) && (restricts || r.Farm == "" && r.isTerminal == p.isTerminal)
 }
 
-// keeps reports whether a request that meets the route r is still subject to this rule of p, or to
+// stillApplies reports whether a request that meets the route r is still subject to this rule of p, or to
 // a deliberate replacement.
-func (k ruleKind) keeps(r, p *route) bool {
+func (k ruleKind) stillApplies(r, p *route) bool {
 	return r == p || r.Inherit == InheritNothing || k.preserves(r, p)
 }
 
-// audit is the state of one call of Bypasses.
-type audit struct {
+// accessAudit is the state of one call of Bypasses.
+type accessAudit struct {
 	site       *site
 	solver     when.Solver
 	conditions map[*route]*when.Condition // see matchCondition
 	found      []Bypass                   // for the current route
 }
 
-// probe asks whether requests that meet a condition reach the route by without a rule of p.
-type probe struct {
-	kind      ruleKind
-	p, by     *route // by is nil for the local origin
-	listener  Listener
-	host      string // a host name, a wildcard or "" for any host
-	condition *when.Condition
-	elsewhere bool // see Bypass
+// bypassQuery asks whether requests that meet a condition reach the route by without a rule of p.
+type bypassQuery struct {
+	kind                ruleKind
+	protected, servedBy *route // by is nil for the local origin
+	listener            Listener
+	host                string // a host name, a wildcard or "" for any host
+	condition           *when.Condition
+	otherHostOrPort     bool // see Bypass
 }
 
-// checkOvertaking looks for requests of p that match o first and so lose a rule.
-func (a *audit) checkOvertaking(p, o *route, kinds []ruleKind) {
+// checkShadowing looks for requests of p that match o first and so lose a rule.
+func (a *accessAudit) checkShadowing(p, o *route, kinds []ruleKind) {
 	for _, k := range kinds {
-		replaces := k.replaceable && k.in(o) && narrower(o, p) > 0
-		if o.Farm == "" && !replaces || k.keeps(o, p) || k.inheritable && o.Inherit == InheritAccess {
+		replaces := k.replaceable && k.isSet(o) && compareNarrowness(o, p) > 0
+		if o.Farm == "" && !replaces || k.stillApplies(o, p) || k.inheritable && o.Inherit == InheritAccess {
 			continue
 		}
 		for _, l := range a.listenersOf(p, o) {
 			for _, host := range commonHosts(p, o) {
 				// A narrower route is a deliberate exception to a response or a header. It may be one
 				// to an access rule too, but that has to be declared.
-				overtakes := listRank(o, host) > listRank(p, host) && (narrower(o, p) <= 0 || p.fence)
-				if k.inheritable && precedes(o, p, host) || overtakes || isException(o, p, host) {
+				overtakes := hostRank(o, host) > hostRank(p, host) && (compareNarrowness(o, p) <= 0 || p.isDenyRule)
+				if k.inheritable && routePrecedes(o, p, host) || overtakes || isExceptionTo(o, p, host) {
 					both := when.All(a.matchCondition(p), a.matchCondition(o))
-					a.run(probe{k, p, o, l, host, both, false})
+					a.runQuery(bypassQuery{k, p, o, l, host, both, false})
 				}
 			}
 		}
 	}
 }
 
-// checkOtherEntrances looks for requests that differ from those of p only in their host or port and
+// checkOtherHostsAndPorts looks for requests that differ from those of p only in their host or port and
 // reach the same farm. Routes for entirely different hosts are other sites, and do not count.
-func (a *audit) checkOtherEntrances(p *route, kinds []ruleKind) {
+func (a *accessAudit) checkOtherHostsAndPorts(p *route, kinds []ruleKind) {
 	if len(p.Host)+len(p.Listen) == 0 {
 		return
 	}
-	farms, fallback := a.site.Routes.farmsOf(p), a.site.fallback
+	farms, fallback := a.site.Routes.farmsOf(p), a.site.defaultOrigin
 	var others []*route
 	for _, o := range a.site.Routes.list() {
 		if o != p && slices.Contains(farms, o.Farm) && overlapOnAnyPort(p, o) {
@@ -182,12 +182,12 @@ func (a *audit) checkOtherEntrances(p *route, kinds []ruleKind) {
 				continue
 			}
 			if fallback != nil && (slices.Contains(farms, fallback.Farm) || p.Farm == "" && farms == nil) {
-				a.run(probe{k, p, nil, l, "", outside, true})
+				a.runQuery(bypassQuery{k, p, nil, l, "", outside, true})
 			}
 			for _, o := range others {
 				for _, host := range o.hosts() {
-					if o.listensOn(l.Port) && !k.keeps(o, p) && !(p.listensOn(l.Port) && p.matchesHost(host)) {
-						a.run(probe{k, p, o, l, host, when.All(outside, a.matchCondition(o)), true})
+					if o.listensOn(l.Port) && !k.stillApplies(o, p) && !(p.listensOn(l.Port) && p.matchesHost(host)) {
+						a.runQuery(bypassQuery{k, p, o, l, host, when.All(outside, a.matchCondition(o)), true})
 					}
 				}
 			}
@@ -196,10 +196,12 @@ func (a *audit) checkOtherEntrances(p *route, kinds []ruleKind) {
 }
 
 // mayBeHTTPS reports whether requests on a listener can escape a redirect to HTTPS.
-func (a *audit) mayBeHTTPS(l Listener) bool { return l.TLS || l.BehindTLS || len(a.site.Trusted) > 0 }
+func (a *accessAudit) mayBeHTTPS(l Listener) bool {
+	return l.TLS || l.BehindTLS || len(a.site.Trusted) > 0
+}
 
 // listenersOf returns the listeners on which clients can reach all the given routes.
-func (a *audit) listenersOf(routes ...*route) []Listener {
+func (a *accessAudit) listenersOf(routes ...*route) []Listener {
 	all := slices.Clone(a.site.Listeners)
 	if len(all) == 0 {
 		all = []Listener{{Port: 80}}
@@ -209,13 +211,13 @@ func (a *audit) listenersOf(routes ...*route) []Listener {
 	})
 }
 
-// run records a bypass if it finds a request for the probe.
-func (a *audit) run(pr probe) {
-	b := Bypass{Route: pr.p.index, By: -1, Elsewhere: pr.elsewhere, Inheritable: pr.kind.inheritable}
-	if pr.by != nil {
-		b.By = pr.by.index
+// runQuery records a bypass if it finds a request for the probe.
+func (a *accessAudit) runQuery(pr bypassQuery) {
+	b := Bypass{Route: pr.protected.index, By: -1, Elsewhere: pr.otherHostOrPort, Inheritable: pr.kind.inheritable}
+	if pr.servedBy != nil {
+		b.By = pr.servedBy.index
 	}
-	settings := settingsOf(pr.kind, pr.p)
+	settings := settingsOf(pr.kind, pr.protected)
 	known := slices.IndexFunc(a.found, func(o Bypass) bool {
 		return o.By == b.By && o.Elsewhere == b.Elsewhere && o.Inheritable == b.Inheritable
 	})
@@ -230,7 +232,7 @@ func (a *audit) run(pr probe) {
 	case known >= 0:
 		a.found[known].Settings = append(a.found[known].Settings, settings...)
 	default:
-		b.Settings, b.Example, b.Unproven = settings, describe(req, pr.listener), verdict == when.Unknown
+		b.Settings, b.Example, b.Unproven = settings, describeRequest(req, pr.listener), verdict == when.Unknown
 		a.found = append(a.found, b)
 	}
 }
@@ -240,7 +242,7 @@ func settingsOf(k ruleKind, r *route) (names []string) {
 	for name, isSet := range map[string]bool{
 		"redirect": r.Redirect != "", "answer": r.Answer != 0 && r.Redirect == "",
 		"max_body": hasMaxBody(r), "response_head": hasResponseHead(r), "buffer": hasBuffer(r),
-		"request_headers": len(r.request) > 0, "response_headers": len(r.response) > 0,
+		"request_headers": len(r.requestRules) > 0, "response_headers": len(r.responseRules) > 0,
 	} {
 		if isSet {
 			names = append(names, name)
@@ -252,18 +254,18 @@ func settingsOf(k ruleKind, r *route) (names []string) {
 	return names
 }
 
-func (a *audit) findRequest(pr probe) (req *when.Request, verdict when.Verdict) {
+func (a *accessAudit) findRequest(pr bypassQuery) (req *when.Request, verdict when.Verdict) {
 	goals, hints := a.initialGoals(pr)
-	for range maxProbes {
+	for range maxSolverAttempts {
 		if req, verdict = a.solver.Solve(when.All(goals...), hints); verdict != when.Found {
 			return req, verdict
 		}
 		path := req.Path
-		ls := a.site.Routes.find(nil, search{port: pr.listener.Port, host: req.Host, req: req}, path, 0)
+		ls := a.site.Routes.find(nil, routeSearch{port: pr.listener.Port, host: req.Host, req: req}, path, 0)
 		req.Path = path
 		obstacle := a.findObstacle(pr, ls)
 		if obstacle == nil {
-			if pr.by != nil && !slices.Contains(ls, pr.by) {
+			if pr.servedBy != nil && !slices.Contains(ls, pr.servedBy) {
 				break // a route with path parameters, which matchCondition only approximates
 			}
 			return req, when.Found
@@ -275,23 +277,23 @@ func (a *audit) findRequest(pr probe) (req *when.Request, verdict when.Verdict) 
 
 // blockedBy returns the condition that an obstacle prevents the bypass. A redirect or response does
 // so only if no inheriting route serves the request first.
-func (a *audit) blockedBy(obstacle *route, pr probe, host string) *when.Condition {
+func (a *accessAudit) blockedBy(obstacle *route, pr bypassQuery, host string) *when.Condition {
 	all := []*when.Condition{a.matchCondition(obstacle)}
-	if pr.by != nil && pr.by.decides && isException(pr.by, obstacle, host) {
+	if pr.servedBy != nil && pr.servedBy.isTerminal && isExceptionTo(pr.servedBy, obstacle, host) {
 		// The exception has failed because another route of the same list matches before it.
 		var earlier []*when.Condition
 		for _, r := range a.site.Routes.list() {
-			if r.decides && !r.fence && r.listensOn(pr.listener.Port) &&
-				listRank(r, host) == listRank(obstacle, host) && precedes(r, pr.by, host) {
+			if r.isTerminal && !r.isDenyRule && r.listensOn(pr.listener.Port) &&
+				hostRank(r, host) == hostRank(obstacle, host) && routePrecedes(r, pr.servedBy, host) {
 				earlier = append(earlier, a.matchCondition(r))
 			}
 		}
 		return when.All(all[0], when.Any(earlier...))
 	}
-	if !obstacle.decides || obstacle.Farm != "" || deniesAccess(obstacle) || !pr.kind.inheritable || pr.by == nil {
+	if !obstacle.isTerminal || obstacle.Farm != "" || deniesAccess(obstacle) || !pr.kind.inheritable || pr.servedBy == nil {
 		return all[0]
 	}
-	if pr.kind.keeps(obstacle, pr.p) && pr.by.Farm != "" {
+	if pr.kind.stillApplies(obstacle, pr.protected) && pr.servedBy.Farm != "" {
 		return all[0] // an inheriting route would get the rule from it
 	}
 	for _, r := range a.site.Routes.list() {
@@ -299,7 +301,7 @@ func (a *audit) blockedBy(obstacle *route, pr probe, host string) *when.Conditio
 			continue
 		}
 		for _, host := range commonHosts(r, obstacle) {
-			if precedes(r, obstacle, host) {
+			if routePrecedes(r, obstacle, host) {
 				all = append(all, when.Not(when.All(hostCondition(host), a.matchCondition(r))))
 			}
 		}
@@ -308,28 +310,28 @@ func (a *audit) blockedBy(obstacle *route, pr probe, host string) *when.Conditio
 }
 
 // findObstacle returns the first of a request's routes that prevents the bypass, or nil.
-func (a *audit) findObstacle(pr probe, ls layers) *route {
+func (a *accessAudit) findObstacle(pr bypassQuery, ls matchedRoutes) *route {
 	served, reached := false, false
 	for _, r := range ls {
-		inherits := r.Inherit == InheritAccess && r.Farm != "" && pr.kind.inheritable && pr.by != nil
+		inherits := r.Inherit == InheritAccess && r.Farm != "" && pr.kind.inheritable && pr.servedBy != nil
 		switch {
-		case pr.elsewhere && r.Redirect == RedirectHTTPS && !a.mayBeHTTPS(pr.listener):
+		case pr.otherHostOrPort && r.Redirect == RedirectHTTPS && !a.mayBeHTTPS(pr.listener):
 			return r
-		case r.decides && r.Farm == "" && (!served || deniesAccess(r)):
+		case r.isTerminal && r.Farm == "" && (!served || deniesAccess(r)):
 			return r
-		case pr.kind.keeps(r, pr.p) && (!reached || pr.elsewhere):
+		case pr.kind.stillApplies(r, pr.protected) && (!reached || pr.otherHostOrPort):
 			return r
-		case r == pr.by && r.Farm != "" && !inherits:
+		case r == pr.servedBy && r.Farm != "" && !inherits:
 			return nil
 		case r.Farm != "" && !inherits && !reached:
 			return r
 		}
-		served, reached = served || r.decides, reached || r == pr.by
+		served, reached = served || r.isTerminal, reached || r == pr.servedBy
 	}
 	// The rule survives its replacement by pr.by if an inheriting route has replaced that in turn.
-	if slices.Contains(slices.Collect(ls.holding(pr.kind.in)), pr.p) {
-		inheritor := ls.first(func(r *route) bool { return pr.kind.in(r) && r.keepsUnrelatedRules() })
-		return cmp.Or(inheritor, pr.p)
+	if slices.Contains(slices.Collect(ls.inEffect(pr.kind.isSet)), pr.protected) {
+		inheritor := ls.first(func(r *route) bool { return pr.kind.isSet(r) && r.keepsUnrelatedRules() })
+		return cmp.Or(inheritor, pr.protected)
 	}
 	return nil
 }
@@ -344,50 +346,50 @@ var (
 )
 
 // initialGoals returns the conditions for a probe's request, and values that make a readable one.
-func (a *audit) initialGoals(pr probe) (goals []*when.Condition, hints map[string][]string) {
+func (a *accessAudit) initialGoals(pr bypassQuery) (goals []*when.Condition, hints map[string][]string) {
 	goals = []*when.Condition{validMethod, validHost, validPath, overAny, pr.condition}
 	hints = map[string][]string{"method": {"GET", "POST"}, "scheme": {"http", "https"}}
-	if l := pr.listener; l.TLS || l.BehindTLS || l.ToHTTPS && pr.elsewhere {
+	if l := pr.listener; l.TLS || l.BehindTLS || l.ToHTTPS && pr.otherHostOrPort {
 		goals = append(goals, overHTTPS)
 	}
 	if a.site.StatusPath != "" {
 		goals = append(goals, when.Not(prefixCondition(urlpath.Normal(a.site.StatusPath))))
 	}
-	if pr.kind.setting == "allow" && len(pr.p.Allow) > 0 && len(pr.p.Allow) <= maxSolvedNetworks {
-		goals = append(goals, when.Not(when.ClientIn(pr.p.Allow)))
+	if pr.kind.setting == "allow" && len(pr.protected.Allow) > 0 && len(pr.protected.Allow) <= maxSolvedNetworks {
+		goals = append(goals, when.Not(when.ClientIn(pr.protected.Allow)))
 	}
-	by := cmp.Or(pr.by, pr.p)
+	by := cmp.Or(pr.servedBy, pr.protected)
 	if pr.host != "" {
 		goals = append(goals, hostCondition(pr.host))
 	}
-	for _, h := range slices.Concat(pr.p.hosts(), by.hosts()) { // each of these has its own probe
-		if !pr.elsewhere && h != pr.host && hostCovers(pr.host, h) {
+	for _, h := range slices.Concat(pr.protected.hosts(), by.hosts()) { // each of these has its own probe
+		if !pr.otherHostOrPort && h != pr.host && hostCovers(pr.host, h) {
 			goals = append(goals, when.Not(hostCondition(h)))
 		}
 	}
 	hints["host"] = []string{strings.Replace(cmp.Or(pr.host, "example.com"), "*", "www", 1), "192.0.2.1"}
-	if pr.elsewhere && pr.host == "" && len(pr.p.Host) > 0 || pr.by == nil {
+	if pr.otherHostOrPort && pr.host == "" && len(pr.protected.Host) > 0 || pr.servedBy == nil {
 		hints["host"] = []string{"192.0.2.1"}
 	}
-	prefix := max(pr.p.prefix, by.prefix) // one begins with the other
+	prefix := max(pr.protected.prefix, by.prefix) // one begins with the other
 	hints["path"] = []string{cmp.Or(prefix, "/"), prefix + "/x"}
 	sample := strings.NewReplacer("*", "x", "?", "x")
-	for _, f := range slices.Concat(pr.p.files, by.files) {
+	for _, f := range slices.Concat(pr.protected.files, by.files) {
 		hints["path"] = append(hints["path"], urlpath.Normal(prefix+"/"+sample.Replace(f)))
 	}
 	return goals, hints
 }
 
 // matchCondition returns the condition that a request matches the route, apart from its port.
-func (a *audit) matchCondition(r *route) *when.Condition {
+func (a *accessAudit) matchCondition(r *route) *when.Condition {
 	if a.conditions[r] == nil {
 		a.conditions[r] = when.All(hostsCondition(r), pathCondition(r))
 	}
 	return a.conditions[r]
 }
 
-// describe formats a request for a message.
-func describe(r *when.Request, l Listener) string {
+// describeRequest formats a request for a message.
+func describeRequest(r *when.Request, l Listener) string {
 	host := r.Host
 	if strings.Contains(host, ":") {
 		host = "[" + host + "]"
@@ -418,9 +420,9 @@ func (s *Site) AccessDigests() map[string]uint16 {
 		return nil
 	}
 	rules := map[string][]string{}
-	fallback := newSite(s).fallback
+	fallback := newSite(s).defaultOrigin
 	everything := &route{hostNames: []string{""}}
-	if slices.ContainsFunc(s.Routes.list(), func(r *route) bool { return r.decides && covers(r, everything) }) {
+	if slices.ContainsFunc(s.Routes.list(), func(r *route) bool { return r.isTerminal && routeCovers(r, everything) }) {
 		fallback = nil
 	}
 	if fallback != nil {
@@ -456,7 +458,7 @@ func (s *Site) AccessDigests() map[string]uint16 {
 // that restricts access and with - for one that only opens. It is "" for all other routes.
 func (r *route) accessOutline() string {
 	b := []byte("+")
-	if !deniesAccess(r) && !hasAllow(r) && !hasDeny(r) && !wantsCert(r) && !hasRate(r) && !hasUsers(r) {
+	if !deniesAccess(r) && !hasAllow(r) && !hasDeny(r) && !requiresClientCert(r) && !hasRate(r) && !hasUsers(r) {
 		if r.Inherit != InheritNothing {
 			return ""
 		}

@@ -18,34 +18,34 @@ import (
 // these rules.
 
 const (
-	lingerAfter = 2 * time.Second // of silence
-	// pollCrowd is how many requests of a class must linger at a member to count as streams.
-	pollCrowd = 8
+	lingerThreshold = 2 * time.Second // of silence
+	// minLongPolls is how many requests of a class must linger at a member to count as streams.
+	minLongPolls = 8
 	// A response flows after flowReads reads with pauses between minFlowGap and maxFlowGap.
-	flowReads  = 3
-	minFlowGap = 5 * time.Millisecond
-	maxFlowGap = 400 * time.Millisecond
+	minFlowReads = 3
+	minFlowGap   = 5 * time.Millisecond
+	maxFlowGap   = 400 * time.Millisecond
 )
 
 // activityState is an attempt's part of that bookkeeping.
 type activityState struct {
-	activity      node.Activity // as reported to Live and Metered
-	isStream      bool
-	pinned        bool // the request could not have gone to another member
-	byError       bool // the chain judges the member's health by itself
-	clientBlocked bool // the client does not take the response
-	uploading     bool // the client is slow to send the request
-	unusual       bool // it has lingered for much longer than is usual on its route
-	reads         uint8
-	lastRead      time.Time
-	lingersIn     *requestClass // counts the attempt as lingering; may be nil
+	activity        node.Activity // as reported to Live and Metered
+	isStream        bool
+	pinned          bool // the request could not have gone to another member
+	chainHasByError bool // the chain judges the member's health by itself
+	clientBlocked   bool // the client does not take the response
+	uploading       bool // the client is slow to send the request
+	lingersTooLong  bool // it has lingered for much longer than is usual on its route
+	flowReads       uint8
+	lastRead        time.Time
+	lingeringClass  *requestClass // counts the attempt as lingering; may be nil
 }
 
 var eventStream = []byte("text/event-stream")
 
 // expectsStream reports whether the request will probably stay open and mostly wait.
 func (x *exchange) expectsStream() bool {
-	if x.upgrade() != "" {
+	if x.requestedUpgrade() != "" {
 		return true
 	}
 	if c := x.class(); c.streamUntil.Load() != 0 && c.isStream(x.uptime()) {
@@ -59,7 +59,7 @@ func (x *exchange) expectsStream() bool {
 func (at *attempt) classify(d *decision) {
 	x := at.x
 	if x.route != nil {
-		at.isStream, at.pinned, at.byError = x.isStream, d.bound || !d.others, d.byError
+		at.isStream, at.pinned, at.chainHasByError = x.isStream, d.pinned || !d.hasAlternatives, d.chainHasByError
 		return
 	}
 	at.isStream, at.pinned = x.expectsStream(), x.hop == nil
@@ -68,12 +68,12 @@ func (at *attempt) classify(d *decision) {
 		at.pinned = bytes.Contains(kind, []byte("pinned"))
 		if !at.isStream && bytes.Contains(kind, []byte("stream")) {
 			at.isStream = true
-			update(&x.class().streamUntil, x.uptime()+classMemory)
+			storeIfChanged(&x.class().streamUntil, x.uptime()+classTTLSeconds)
 		}
 	}
 }
 
-func (at *attempt) appendKind(b []byte) []byte {
+func (at *attempt) appendKindHeader(b []byte) []byte {
 	switch {
 	case at.isStream && at.pinned:
 		return h1.AppendField(b, hop.HeaderKind, "stream pinned")
@@ -81,7 +81,7 @@ func (at *attempt) appendKind(b []byte) []byte {
 		return h1.AppendField(b, hop.HeaderKind, "stream")
 	case at.pinned:
 		return h1.AppendField(b, hop.HeaderKind, "pinned")
-	case at.byError:
+	case at.chainHasByError:
 		return h1.AppendField(b, hop.HeaderKind, "work")
 	}
 	return b
@@ -92,7 +92,7 @@ func (at *attempt) classifyResponse() {
 	x := at.x
 	if x.res.Framing != h1.FramingLength && !at.isStream && x.req.MethodID == h1.MethodGet &&
 		bytes.HasPrefix(x.res.Value(h1.ContentType), eventStream) {
-		update(&x.class().streamUntil, x.uptime()+classMemory)
+		storeIfChanged(&x.class().streamUntil, x.uptime()+classTTLSeconds)
 		at.markStream()
 		at.reportActivity()
 	}
@@ -106,7 +106,7 @@ func (at *attempt) markStream() {
 // WaitedFor is called while the client does not take the response, and again when it does.
 func (x *exchange) WaitedFor(yes bool) {
 	if at := &x.at; at.x != nil && !at.ended {
-		x.tick()
+		x.updateNow()
 		at.clientBlocked = yes
 		at.reportActivity()
 	}
@@ -116,13 +116,13 @@ func (x *exchange) WaitedFor(yes bool) {
 func (at *attempt) recordRead(now time.Time) {
 	switch gap := now.Sub(at.lastRead); {
 	case gap > maxFlowGap:
-		at.reads = 0
+		at.flowReads = 0
 	case gap < minFlowGap:
 		return
-	case at.reads < flowReads:
-		if at.reads++; at.reads == flowReads {
+	case at.flowReads < minFlowReads:
+		if at.flowReads++; at.flowReads == minFlowReads {
 			at.stopLingering()
-			at.x.wait.lookBy(now.Add(2 * maxFlowGap))
+			at.x.timeouts.scheduleCheck(now.Add(2 * maxFlowGap))
 		}
 	}
 	at.lastRead = now
@@ -136,41 +136,41 @@ func (at *attempt) checkActivity(now time.Time) {
 		return
 	}
 	if now.Sub(at.lastRead) > maxFlowGap {
-		at.reads = 0
+		at.flowReads = 0
 	}
-	at.uploading = x.body.streaming() && at.waiting && !x.isGRPC() && x.body.pump.reading.Load()
-	age, flows := now.Sub(at.asked), at.reads == flowReads
+	at.uploading = x.body.isStreaming() && at.awaitingHeaders && !x.isGRPC() && x.body.pump.readingClient.Load()
+	age, flows := now.Sub(at.sentAt), at.flowReads == minFlowReads
 	if !flows && !at.uploading {
 		class := x.class()
-		if age >= lingerAfter && at.lingersIn == nil && class != &x.spareClass {
-			at.lingersIn = class
-			if int(class.lingering.Add(1)) >= x.pollCrowd() {
-				update(&class.streamUntil, x.uptime()+classMemory)
+		if age >= lingerThreshold && at.lingeringClass == nil && class != &x.spareClass {
+			at.lingeringClass = class
+			if int(class.lingering.Add(1)) >= x.longPollThreshold() {
+				storeIfChanged(&class.streamUntil, x.uptime()+classTTLSeconds)
 			}
 		}
 		if !at.isStream && class.isStream(x.uptime()) {
 			at.markStream()
 		}
-		if at.lingersIn != nil && x.route != nil && age > 8*time.Duration(x.route.pace.Median.Load()) {
-			at.unusual = true
+		if at.lingeringClass != nil && x.route != nil && age > 8*time.Duration(x.route.latency.Median.Load()) {
+			at.lingersTooLong = true
 		}
 	}
-	if at.reportActivity(); !at.isStream || flows || age < lingerAfter {
-		x.wait.lookBy(now.Add(min(max(age/4, 500*time.Millisecond), 5*time.Second)))
+	if at.reportActivity(); !at.isStream || flows || age < lingerThreshold {
+		x.timeouts.scheduleCheck(now.Add(min(max(age/4, 500*time.Millisecond), 5*time.Second)))
 	}
 }
 
-// pollCrowd returns the threshold for this agent. A front sees its share of all members' requests,
+// longPollThreshold returns the threshold for this agent. A front sees its share of all members' requests,
 // and decides at half of a member's threshold, so that the members learn it from the front together.
 // Requests that fit in a configured capacity may be slow jobs, and are no crowd.
-func (x *exchange) pollCrowd() int {
+func (x *exchange) longPollThreshold() int {
 	threshold := func(m *node.Member) float64 {
 		if m == nil || m.Service != nil && (m.Service.Learned || !m.Service.Detailed) {
-			return pollCrowd
+			return minLongPolls
 		}
-		return max(pollCrowd, 3*m.Slots())
+		return max(minLongPolls, 3*m.Slots())
 	}
-	farm := x.site.farmOf(x.h.cfg.Snapshot(), x.out.Farm)
+	farm := x.site.farmOf(x.h.cfg.Snapshot(), x.outcome.Farm)
 	if x.route == nil {
 		return int(threshold(farm.Self))
 	}
@@ -178,13 +178,13 @@ func (x *exchange) pollCrowd() int {
 	for _, m := range farm.Candidates {
 		sum += threshold(m)
 	}
-	return int(max(sum/2*farm.Share, pollCrowd))
+	return int(max(sum/2*farm.Share, minLongPolls))
 }
 
 func (at *attempt) stopLingering() {
-	if at.lingersIn != nil {
-		at.lingersIn.lingering.Add(-1)
-		at.lingersIn, at.unusual = nil, false
+	if at.lingeringClass != nil {
+		at.lingeringClass.lingering.Add(-1)
+		at.lingeringClass, at.lingersTooLong = nil, false
 	}
 }
 
@@ -192,9 +192,9 @@ func (at *attempt) stopLingering() {
 func (at *attempt) reportActivity() {
 	next := node.Working
 	switch {
-	case at.clientBlocked, at.uploading, at.isStream && at.reads < flowReads:
+	case at.clientBlocked, at.uploading, at.isStream && at.flowReads < minFlowReads:
 		next = node.Waiting
-	case at.unusual:
+	case at.lingersTooLong:
 		next = node.Lingering
 	}
 	if next == at.activity {
@@ -217,8 +217,8 @@ func (at *attempt) endActivity(result node.Result) {
 	if at.live != nil && at.activity != node.Working {
 		at.live.ChangeActivity(at.activity, node.Working)
 	}
-	if result == node.Completed && at.upgrade == "" {
-		x.class().recordEnd(x.uptime(), x.now.Sub(at.asked), at.reads == flowReads)
+	if result == node.Completed && at.upgradeProto == "" {
+		x.class().recordEnd(x.uptime(), x.now.Sub(at.sentAt), at.flowReads == minFlowReads)
 	}
 }
 
@@ -235,10 +235,10 @@ func (at *attempt) countTunnel(n int) {
 // requestClass is the history of requests that probably behave alike, see classKey. Concurrent
 // updates may be lost, which does no harm. Fast requests rarely write to it.
 type requestClass struct {
-	key       atomic.Uint32
-	worst     atomic.Int32 // recent longest wait for response headers, in ms; 0: unknown
-	mean      atomic.Int32 // duration of the whole request, in units of meanUnit; 0: unknown
-	lingering atomic.Int32 // open requests that have been silent for lingerAfter
+	key             atomic.Uint32
+	worstWaitMillis atomic.Int32 // recent longest wait for response headers, in ms; 0: unknown
+	meanDuration    atomic.Int32 // duration of the whole request, in units of meanUnit; 0: unknown
+	lingering       atomic.Int32 // open requests that have been silent for lingerAfter
 
 	// In seconds since the handler was created:
 	workUntil   atomic.Int32 // until then the class is known to be work
@@ -251,11 +251,11 @@ type requestClasses [4096]requestClass
 // classKey identifies requests with the same farm, method and path. Path segments that contain a
 // digit are taken for IDs and all count as equal.
 func (x *exchange) classKey() uint64 {
-	if x.key != 0 {
-		return x.key
+	if x.cachedClassKey != 0 {
+		return x.cachedClassKey
 	}
 	const prime = 1099511628211 // FNV-1a
-	key, farm := uint64(x.req.MethodID), x.out.Farm
+	key, farm := uint64(x.req.MethodID), x.outcome.Farm
 	if x.route != nil {
 		farm = x.route.Farm
 	}
@@ -273,8 +273,8 @@ func (x *exchange) classKey() uint64 {
 			segment = (segment ^ uint64(c)) * prime
 		}
 	}
-	x.key = node.Mix(key ^ segment)
-	return x.key
+	x.cachedClassKey = node.Mix(key ^ segment)
+	return x.cachedClassKey
 }
 
 // class returns the request's class. It replaces another class in the cache, unless that one has
@@ -289,53 +289,53 @@ func (x *exchange) class() *requestClass {
 		c = &x.spareClass
 	}
 	c.key.Store(uint32(key >> 32))
-	for _, field := range [...]*atomic.Int32{&c.worst, &c.mean, &c.workUntil, &c.streamUntil} {
+	for _, field := range [...]*atomic.Int32{&c.worstWaitMillis, &c.meanDuration, &c.workUntil, &c.streamUntil} {
 		field.Store(0)
 	}
 	return c
 }
 
 // uptime returns the clock of workUntil and streamUntil.
-func (x *exchange) uptime() int32 { return int32(x.now.Sub(x.h.hedging.since) / time.Second) }
+func (x *exchange) uptime() int32 { return int32(x.now.Sub(x.h.hedging.epoch) / time.Second) }
 
-// update stores v only if it differs, so that the cache line stays shared between processors.
-func update(field *atomic.Int32, v int32) {
+// storeIfChanged stores v only if it differs, so that the cache line stays shared between processors.
+func storeIfChanged(field *atomic.Int32, v int32) {
 	if field.Load() != v {
 		field.Store(v)
 	}
 }
 
 func (c *requestClass) worstWait() time.Duration {
-	return time.Duration(c.worst.Load()) * time.Millisecond
+	return time.Duration(c.worstWaitMillis.Load()) * time.Millisecond
 }
 
 // recordWait adds a wait for response headers. worstWait rises at once and falls slowly, so that a
 // long poll that sometimes returns immediately is still known to be slow.
 func (c *requestClass) recordWait(took time.Duration) {
-	update(&c.worst, int32(max(min(took, time.Hour), c.worstWait()/32*31, hedging.MinLatency).Milliseconds()))
+	storeIfChanged(&c.worstWaitMillis, int32(max(min(took, time.Hour), c.worstWait()/32*31, hedging.MinLatency).Milliseconds()))
 }
 
 const (
 	meanUnit = 100 * time.Millisecond
 	// maxWorkMean is the mean duration up to which a class counts as work, however many requests
 	// of it are open. That keeps the pages on a hung or overloaded member from passing as polls.
-	maxWorkMean = 5 * time.Second
-	classMemory = 30 // seconds for which a classification holds
+	maxWorkMean     = 5 * time.Second
+	classTTLSeconds = 30 // seconds for which a classification holds
 )
 
 // recordEnd adds a successful request. A response that flowed until its end was work.
 func (c *requestClass) recordEnd(now int32, took time.Duration, flowed bool) {
 	mean := int32(min(took, time.Hour)/meanUnit) + 1
-	old := c.mean.Load()
+	old := c.meanDuration.Load()
 	if old == 0 && c.isStream(now) { // the first of a crowd to end are not typical of it
 		old = int32(4 * maxWorkMean / meanUnit)
 	}
 	if old != 0 {
 		mean = (15*old + mean) / 16
 	}
-	update(&c.mean, mean)
+	storeIfChanged(&c.meanDuration, mean)
 	if flowed || mean <= int32(maxWorkMean/meanUnit) {
-		update(&c.workUntil, now+classMemory)
+		storeIfChanged(&c.workUntil, now+classTTLSeconds)
 	}
 }
 

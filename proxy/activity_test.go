@@ -43,7 +43,7 @@ func readSlowly(t *testing.T, body io.Reader, size int) {
 }
 
 // A tenth of a second's work is ten requests a second, and stays so if the client takes longer to read the answer.
-func TestSlowReadersMakeNoSlowOrigins(t *testing.T) {
+func TestSlowClientsDoNotCountAsOriginLoad(t *testing.T) {
 	const size = 3 << 20
 	check := func(t *testing.T, what string, m *node.Meter) {
 		t.Helper()
@@ -79,7 +79,7 @@ func TestSlowReadersMakeNoSlowOrigins(t *testing.T) {
 }
 
 // An origin that takes its time over the body is at work.
-func TestSlowOriginsAreSlow(t *testing.T) {
+func TestSlowOriginsCountAsLoad(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.serve(ownAddr, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			for range 10 {
@@ -167,7 +167,7 @@ func serveLoopback(t *testing.T, h *Handler) net.Listener {
 	srv := h.NewServer(ServerConfig{})
 	done := make(chan struct{})
 	go func() { defer close(done); _ = srv.Serve(ln) }()
-	t.Cleanup(func() { _ = srv.Close(); <-done; h.members.CloseIdle() })
+	t.Cleanup(func() { _ = srv.Close(); <-done; h.pools.CloseIdle() })
 	return ln
 }
 

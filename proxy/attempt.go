@@ -20,41 +20,41 @@ import (
 
 // attempt is one request at one member, from before the connection until the last byte was passed on.
 type attempt struct {
-	perAttempt
+	attemptState
 	body bodyReader // of the response
 }
 
-// perAttempt is what is forgotten with an attempt.
-type perAttempt struct {
-	x        *exchange
-	m        *pool.Conn
-	member   *node.Member // may be nil for our own origin
-	live     *node.Live   // to be charged; nil: nobody
-	origin   *Origin      // our own; nil: another member
-	start    time.Time
-	answered time.Time // when the head of the response was there
-	toAgent  bool      // which understands a hop
-	ended    bool
-	waiting  bool // for the head
-	overdue  bool // it was counted against the member, see checkOverdue
-	unserved bool // the request never reached the member
-	believed bool // what the response says of load and refusal counts, see checkSaid
+// attemptState is what is forgotten with an attempt.
+type attemptState struct {
+	x                 *exchange
+	conn              *pool.Conn
+	member            *node.Member // may be nil for our own origin
+	live              *node.Live   // to be charged; nil: nobody
+	origin            *Origin      // our own; nil: another member
+	start             time.Time
+	respondedAt       time.Time // when the head of the response was there
+	toAgent           bool      // which understands a hop
+	ended             bool
+	awaitingHeaders   bool // for the head
+	overdue           bool // it was counted against the member, see checkOverdue
+	undelivered       bool // the request never reached the member
+	hopHeadersTrusted bool // what the response says of load and refusal counts, see checkSaid
 	activityState
 
-	cookie  candidacy.MemberCookie
-	metered node.Metered // at our own origin
-	upgrade string       // the protocol that was asked for
-	limit   float64      // that was given to an agent, see giveLimit; 0: none
+	cookie       candidacy.MemberCookie
+	metered      node.Metered // at our own origin
+	upgradeProto string       // the protocol that was asked for
+	loadLimit    float64      // that was given to an agent, see giveLimit; 0: none
 
-	instead *url.URL // that takes the place of the request's; nil: none does
-	dest    pool.Destination
-	reach   *Reach
-	asked   time.Time // when there was a connection
+	fallbackURL *url.URL // that takes the place of the request's; nil: none does
+	dest        pool.Destination
+	reach       *Reach
+	sentAt      time.Time // when there was a connection
 }
 
 func (x *exchange) newAttempt(d *decision) *attempt {
 	at := &x.at
-	at.forget()
+	at.reset()
 	if x.res != nil {
 		x.res.Reset() // the one before may have sent a part of a head, in a buffer that is used again
 	}
@@ -73,79 +73,79 @@ func (x *exchange) newAttempt(d *decision) *attempt {
 		at.dest = pool.Destination{Kind: pool.ToAgent, Addr: d.member.HostPort(), TLS: d.member.Node.TLS}
 		at.reach = &x.site.Agents
 		at.toAgent = !d.member.Node.Direct
-		at.giveLimit(d)
-	case d.complete != nil:
-		at.instead = d.complete
+		at.setLoadLimit(d)
+	case d.fallbackURL != nil:
+		at.fallbackURL = d.fallbackURL
 		at.dest = pool.Destination{Kind: pool.ToPhysical, Addr: d.member.HostPort()}
-		at.dest.Speaks(d.complete.Scheme)
-		at.reach = &x.site.other
+		at.dest.Speaks(d.fallbackURL.Scheme)
+		at.reach = &x.site.defaultReach
 	default:
 		at.dest = pool.Destination{Kind: pool.ToPhysical, Addr: d.member.HostPort(), Farm: d.member.Farm}
 		at.dest.Speaks(d.member.URL.Scheme)
-		at.reach = x.site.physicals(d.member.Farm)
+		at.reach = x.site.physicalsReach(d.member.Farm)
 	}
 	at.classify(d)
 	return at
 }
 
-// forget makes ready for another attempt.
-func (at *attempt) forget() {
-	at.perAttempt = perAttempt{}
+// reset makes ready for another attempt.
+func (at *attempt) reset() {
+	at.attemptState = attemptState{}
 	at.body.reset()
 }
 
-// try makes one attempt: it returns when the head of the response is there, in x.res, or it failed.
-func (x *exchange) try(d *decision) error {
+// runAttempt makes one attempt: it returns when the head of the response is there, in x.res, or it failed.
+func (x *exchange) runAttempt(d *decision) error {
 	at := x.newAttempt(d)
-	d.letGo()
-	x.out.Member, x.out.Self = d.member, d.origin != nil
+	d.releaseSnapshot()
+	x.outcome.Member, x.outcome.Self = d.member, d.origin != nil
 	if err := at.begin(); err != nil {
 		return err
 	}
-	x.out.Attempts++
-	d.added()
-	if err := at.converse(); err != nil {
-		x.body.stop()
-		x.tick()
-		at.drop()
+	x.outcome.Attempts++
+	d.predictLoad()
+	if err := at.roundTrip(); err != nil {
+		x.body.stopPump()
+		x.updateNow()
+		at.closeConn()
 		if x.hedge.won() {
 			at.end(node.Failed) // else it would look idle now, and get the next request
-			return errOvertaken
+			return errHedgeWon
 		}
-		err = x.judge(err)
-		at.misread(err)
+		err = x.classifyError(err)
+		at.endIfAmbiguous(err)
 		if failure.ReasonOf(err) == failure.MembersRefused {
-			at.refused() // in HTTP/2
+			at.recordRefusal() // in HTTP/2
 		} else {
 			at.fail(failure.ReasonOf(err))
 		}
 		return err
 	}
-	if x.res.Has(h1.WWWAuthenticate) || at.m.Tie != nil {
-		at.tie(x.res)
+	if x.res.Has(h1.WWWAuthenticate) || at.conn.Tie != nil {
+		at.pinConn(x.res)
 	}
-	at.checkSaid()
-	if r := at.refusal(); r != failure.None {
-		return at.sentBack(r)
+	at.verifyHopResponse()
+	if r := at.refusalReason(); r != failure.None {
+		return at.handleRefusal(r)
 	}
-	if at.believed {
-		x.h.doubts.Clear(at.member.Node.ID)
+	if at.hopHeadersTrusted {
+		x.h.rejectedBy.Clear(at.member.Node.ID)
 	}
-	at.answered = x.tick()
+	at.respondedAt = x.updateNow()
 	at.classifyResponse()
 	if x.res.Status != 101 {
-		at.hear()
+		at.recordLoad()
 	}
-	x.out.Wait = at.answered.Sub(x.out.Start)
+	x.outcome.Wait = at.respondedAt.Sub(x.outcome.Start)
 	if at.live != nil {
-		at.live.Answered(at.answered.Sub(at.start))
+		at.live.Answered(at.respondedAt.Sub(at.start))
 	}
 	return nil
 }
 
-// converse sends the request and reads the head of the response. A connection that was used before may be closed by the
+// roundTrip sends the request and reads the head of the response. A connection that was used before may be closed by the
 // member at the very moment at which it is used again: then a request that may run twice takes another one.
-func (at *attempt) converse() error {
+func (at *attempt) roundTrip() error {
 	x := at.x
 	if at.metered.Queued() {
 		if err := at.awaitAdmission(); err != nil {
@@ -158,30 +158,30 @@ func (at *attempt) converse() error {
 		if err != nil {
 			return err
 		}
-		if err = at.talk(); err == nil {
-			at.m.RecordResponse(at.asked, headers.ApplyKeepAlive(x.res))
+		if err = at.sendAndReadHead(); err == nil {
+			at.conn.RecordResponse(at.sentAt, headers.ApplyKeepAlive(x.res))
 			return nil
 		}
 		if err == socket.ErrNotQuiet {
-			at.m.RecordClose(at.asked)
-			at.drop()
-			at.waiting, at.asked = false, time.Time{}
+			at.conn.RecordClose(at.sentAt)
+			at.closeConn()
+			at.awaitingHeaders, at.sentAt = false, time.Time{}
 			tries--
 			continue
 		}
-		at.waiting = at.waiting && !x.body.streaming() // for the member, and not for the client
-		x.body.stop()
-		if _, ours := errors.AsType[*failure.Error](err); !ours && failure.IsConnLost(err) && !at.m.Buffered() {
-			at.m.RecordClose(at.asked)
+		at.awaitingHeaders = at.awaitingHeaders && !x.body.isStreaming() // for the member, and not for the client
+		x.body.stopPump()
+		if _, ours := errors.AsType[*failure.Error](err); !ours && failure.IsConnLost(err) && !at.conn.Buffered() {
+			at.conn.RecordClose(at.sentAt)
 		}
 		if at.dest.H2C && socket.TimedOut(err) {
-			at.stream().RetireConn() // it is not sure that there is anybody
+			at.h2cStream().RetireConn() // it is not sure that there is anybody
 		}
-		if !at.mayTalkAgain(err, tries) {
+		if !at.canRetrySameMember(err, tries) {
 			return err
 		}
-		at.drop()
-		at.waiting = false
+		at.closeConn()
+		at.awaitingHeaders = false
 	}
 }
 
@@ -191,74 +191,74 @@ func (at *attempt) converse() error {
 //go:noinline
 func (at *attempt) pool() *pool.Pool {
 	x := at.x
-	return x.h.members.At(at.dest, (*pool.Reach)(at.reach), x.site.Connect)
+	return x.h.pools.At(at.dest, (*pool.Reach)(at.reach), x.site.Connect)
 }
 
-// mayTalkAgain reports whether the same member may be asked once more, after so many tries.
-func (at *attempt) mayTalkAgain(err error, tries int) bool {
+// canRetrySameMember reports whether the same member may be asked once more, after so many tries.
+func (at *attempt) canRetrySameMember(err error, tries int) bool {
 	if at.x.hedge != nil {
 		return false // another one has it already
 	}
-	if at.dest.H2C && at.mayTakeAnotherStream(err, tries) {
+	if at.dest.H2C && at.canRetryStream(err, tries) {
 		return true
 	}
-	return at.m.WasIdle() && !at.m.Buffered() && failure.IsConnLost(err) && at.x.mayRepeat()
+	return at.conn.WasIdle() && !at.conn.Buffered() && failure.IsConnLost(err) && at.x.canResend()
 }
 
 // connect takes an idle connection, or makes one.
 func (at *attempt) connect(p *pool.Pool, tries int) error {
 	x, name, fresh := at.x, at.serverName(p), tries > 1
-	ts := x.ties()
+	ts := x.pinnedConns()
 	var busy <-chan struct{}
 	if ts != nil && !fresh {
-		at.m, busy = ts.Take(p, at.owner(), name)
-		if at.m != nil {
-			at.asked = x.now
+		at.conn, busy = ts.Take(p, at.connOwner(), name)
+		if at.conn != nil {
+			at.sentAt = x.now
 			return nil
 		}
 	}
 	var idle *pool.Conn
 	if at.reach.ProxyProtocol == 0 && !fresh && busy == nil {
-		if idle = p.Take(x.now, name); idle != nil && (x.mayRepeat() || idle.SafeWithoutRetry(x.now)) {
-			at.m, at.asked = idle, x.now
+		if idle = p.Take(x.now, name); idle != nil && (x.canResend() || idle.SafeWithoutRetry(x.now)) {
+			at.conn, at.sentAt = idle, x.now
 			return nil
 		}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	if !x.wait.total.IsZero() {
-		ctx, cancel = context.WithDeadline(ctx, x.wait.total)
+	if !x.timeouts.totalDeadline.IsZero() {
+		ctx, cancel = context.WithDeadline(ctx, x.timeouts.totalDeadline)
 		defer cancel()
 	}
-	x.wait.alarm.expect(nil, cancel)
+	x.timeouts.waker.setTarget(nil, cancel)
 	x.watchClient()
-	w := pool.Want{Header: at.proxyHeader(tries), Name: strings.Clone(name), Upload: !x.body.whole() && !x.isGRPC()}
-	w.NoRetry, w.Taken = !x.mayRepeat(), idle
+	w := pool.Want{Header: at.proxyHeader(tries), Name: strings.Clone(name), Upload: !x.body.isComplete() && !x.isGRPC()}
+	w.NoRetry, w.Taken = !x.canResend(), idle
 	var m *pool.Conn
 	var err error
 	if busy != nil {
-		m = ts.Wait(ctx, p, at.owner(), name)
+		m = ts.Wait(ctx, p, at.connOwner(), name)
 	}
 	if m == nil {
-		m, err = p.Open(ctx, w, at.dialled)
+		m, err = p.Open(ctx, w, at.recordDial)
 	}
-	if at.waitsOn(err) {
-		w.Patience, w.Taken = x.responseHead(), nil
-		m, err = p.Open(ctx, w, at.dialled)
+	if at.shouldKeepDialing(err) {
+		w.Patience, w.Taken = x.responseHeaderTimeout(), nil
+		m, err = p.Open(ctx, w, at.recordDial)
 	}
-	x.wait.alarm.expect(nil, nil)
+	x.timeouts.waker.setTarget(nil, nil)
 	x.stopWatching()
-	if x.wait.gone.Load() {
+	if x.timeouts.clientGone.Load() {
 		if m != nil {
-			x.tick()
-			x.unused(m)
+			x.updateNow()
+			x.returnUnusedConn(m)
 		}
 		return failure.New(failure.ClientGone, err)
 	}
 	if err != nil {
 		return err
 	}
-	at.m, at.asked = m, x.tick()
+	at.conn, at.sentAt = m, x.updateNow()
 	return nil
 }
 
@@ -267,44 +267,44 @@ func (at *attempt) connect(p *pool.Pool, tries int) error {
 // after a few requests might leave the same one behind in the crowd again and again.
 func (at *attempt) proxyHeader(tries int) []byte {
 	if at.reach.ProxyProtocol == 0 {
-		if at.dest.H2C && (tries >= h2cTries || at.x.logsIn()) {
+		if at.dest.H2C && (tries >= maxH2CTries || at.x.hasConnAuth()) {
 			return []byte{}
 		}
 		return nil
 	}
-	return proxyprotocol.AppendHeader(nil, at.reach.ProxyProtocol, netip.AddrPortFrom(at.x.client.Client, at.x.a.port), at.x.a.local)
+	return proxyprotocol.AppendHeader(nil, at.reach.ProxyProtocol, netip.AddrPortFrom(at.x.client.Client, at.x.connInfo.peerPort), at.x.connInfo.local)
 }
 
-// drop closes the connection.
-func (at *attempt) drop() {
-	if m := at.m; m != nil {
-		at.m = nil
+// closeConn closes the connection.
+func (at *attempt) closeConn() {
+	if m := at.conn; m != nil {
+		at.conn = nil
 		m.Discard()
 		m.Drop()
-		if ts := at.x.ties(); m.Tie != nil && ts != nil {
+		if ts := at.x.pinnedConns(); m.Tie != nil && ts != nil {
 			ts.Lost()
 		}
 	}
 }
 
-// release gives the connection back, if all of both messages went over it and nothing else.
+// releaseConn gives the connection back, if all of both messages went over it and nothing else.
 //
 // A refusal, and any response, is acted on while the client pauses in its body. A connection on which the response came before the
 // end of the request's body is closed afterwards, unless the rest came meanwhile.
-func (at *attempt) release() {
-	m := at.m
+func (at *attempt) releaseConn() {
+	m := at.conn
 	if m.Tie != nil {
-		at.awaitBody()
+		at.awaitRequestBody()
 	}
-	sent := at.x.body.stop()
+	sent := at.x.body.stopPump()
 	m.LetGo()
 	if at.dest.H2C || !sent || !at.body.done() || m.Buffered() || !at.x.res.Persistent() || !m.Lasts() {
-		at.drop()
+		at.closeConn()
 		return
 	}
-	at.m = nil
+	at.conn = nil
 	if m.Tie != nil {
-		at.x.keep(m)
+		at.x.keepPinned(m)
 		return
 	}
 	m.Give(at.x.now)
@@ -314,8 +314,8 @@ func (at *attempt) release() {
 // it: then nothing was counted.
 func (at *attempt) begin() error {
 	if at.origin != nil {
-		taken := at.beginAtOrigin()
-		if !taken {
+		admitted := at.admitAtOrigin()
+		if !admitted {
 			at.ended = true
 			return failure.New(failure.OriginBusy, nil)
 		}
@@ -328,8 +328,8 @@ func (at *attempt) begin() error {
 	return nil
 }
 
-// added says that the request goes to the member, if the chain wants that to be added to what is known of it.
-func (d *decision) added() {
+// predictLoad says that the request goes to the member, if the chain wants that to be added to what is known of it.
+func (d *decision) predictLoad() {
 	if d.predict && d.member.Node != nil {
 		d.member.Live.Predict(d.member.Node.Sequence)
 	}
@@ -356,7 +356,7 @@ func (at *attempt) end(result node.Result) {
 		at.live.End()
 	}
 	if at.origin != nil {
-		forPeer := at.x.hop != nil && !at.unserved
+		forPeer := at.x.hop != nil && !at.undelivered
 		at.metered.End(now, result, now.Sub(at.start), forPeer)
 	}
 }
@@ -368,29 +368,29 @@ func (at *attempt) fail(r failure.Reason) {
 	case failure.ClientGone, failure.ClientTimeout, failure.BadBody, failure.BodyTooLarge, failure.BufferFailed, failure.RefusedTooLate:
 		result = node.GaveUp
 	case failure.NoResources, failure.QueueFull, failure.Overloaded, failure.UnknownServerName:
-		at.unserved = true
+		at.undelivered = true
 		result = node.GaveUp
 	case failure.TotalTimeout:
-		at.unserved = at.asked.IsZero()
-		if !at.waiting { // the time may have passed with the client
+		at.undelivered = at.sentAt.IsZero()
+		if !at.awaitingHeaders { // the time may have passed with the client
 			result = node.GaveUp
 		}
 	case failure.ConnectFailed, failure.ConnectTimeout:
-		at.unserved = true
+		at.undelivered = true
 	case failure.MemberUnreachable:
-		at.dialled(pool.ErrHostGone)
+		at.recordDial(pool.ErrHostGone)
 		at.pool().CloseIdle() // the connections that there are lead nowhere, either
 	}
 	at.end(result)
 }
 
-// dialled is told of each connection that was made, or could not be made, for this request.
-func (at *attempt) dialled(err error) {
+// recordDial is told of each connection that was made, or could not be made, for this request.
+func (at *attempt) recordDial(err error) {
 	switch {
 	case err == nil && at.live != nil:
 		at.live.Connected()
 	case err != nil && at.live != nil:
-		at.live.ConnectFailed(at.x.tick())
+		at.live.ConnectFailed(at.x.updateNow())
 	}
 	if err != nil && at.origin != nil && at.origin.ConnectFailed != nil {
 		at.origin.ConnectFailed()
@@ -400,10 +400,10 @@ func (at *attempt) dialled(err error) {
 // serverName returns the name that TLS is begun with, where that is up to the client: a server of which only the address is
 // known may have several sites, and chooses by the name. "": it is the same for all clients.
 func (at *attempt) serverName(p *pool.Pool) string {
-	if !p.TakesAnyName() || at.toAgent || at.instead != nil {
+	if !p.TakesAnyName() || at.toAgent || at.fallbackURL != nil {
 		return ""
 	}
-	name := headers.HostName(at.x.toldHost())
+	name := headers.HostName(at.x.upstreamHost())
 	if !headers.ValidServerName(name) {
 		return ""
 	}

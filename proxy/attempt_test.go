@@ -130,7 +130,7 @@ func TestExpectContinue(t *testing.T) {
 	})
 }
 
-func TestOwnOriginDown(t *testing.T) {
+func TestLocalOriginDown(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web")
 		l.addPhysical("web", "p", "http://127.0.0.1:8081")
@@ -173,7 +173,7 @@ func TestOwnOriginDown(t *testing.T) {
 }
 
 // A member that comes back is asked in its turn again at once, and the connection of a refusal is used again.
-func TestConnectionsAreRemembered(t *testing.T) {
+func TestDialResultsAreRecorded(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		l.addNode("www1", "10.0.0.2:80", "web")
@@ -207,7 +207,7 @@ func TestConnectionsAreRemembered(t *testing.T) {
 		s := l.toWeb()
 		s.Connect = 5 * time.Second
 		h.SetSite(s)
-		h.members.CloseIdle()
+		h.pools.CloseIdle()
 		l.net.mu.Lock()
 		l.net.dark["10.0.0.2:80"] = true
 		l.net.mu.Unlock()
@@ -219,7 +219,7 @@ func TestConnectionsAreRemembered(t *testing.T) {
 
 // A request that came over a hop and never reached our origin, since the only idle connection was closed and no other came about
 // in time, is not counted as served.
-func TestAConnectionThatWasClosedServesNobody(t *testing.T) {
+func TestClosedConnectionIsNotReused(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "own")
 		l.addNode("one", "10.0.0.2:80", "own")
@@ -228,7 +228,7 @@ func TestAConnectionThatWasClosedServesNobody(t *testing.T) {
 		near, far := net.Pipe()
 		defer near.Close()
 		dials := 0
-		h.members.Config.Dial = func(ctx context.Context, _ netip.Addr, _ string) (net.Conn, error) {
+		h.pools.Config.Dial = func(ctx context.Context, _ netip.Addr, _ string) (net.Conn, error) {
 			if dials++; dials == 1 {
 				return near, nil
 			}
@@ -274,7 +274,7 @@ func (l *lab) rawMember(addr string, f func(n int, c net.Conn, r *bufio.Reader))
 }
 
 // What may run twice, and what must not, when a connection that was used before turns out to be closed.
-func TestRunsTwiceOnlyIfThatDoesNoHarm(t *testing.T) {
+func TestOnlyIdempotentRequestsAreResent(t *testing.T) {
 	for _, tc := range []struct {
 		request string
 		times   int32
@@ -324,7 +324,7 @@ func TestRunsTwiceOnlyIfThatDoesNoHarm(t *testing.T) {
 	}
 }
 
-func TestAnswersThatFail(t *testing.T) {
+func TestFailedResponses(t *testing.T) {
 	for _, tc := range []struct {
 		what, method string
 		answer       string // what the member sends; then it closes, or waits if it is ""
@@ -368,7 +368,7 @@ func TestAnswersThatFail(t *testing.T) {
 	}
 }
 
-func TestFaultsOfTheClient(t *testing.T) {
+func TestClientFaults(t *testing.T) {
 	for _, tc := range []struct {
 		what, request string
 		thenCloses    bool
@@ -463,7 +463,7 @@ func TestDeadMemberThenLiveOne(t *testing.T) {
 	})
 }
 
-func TestConnectionsThatCannotBeMade(t *testing.T) {
+func TestFailedDials(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		for i, name := range []string{"d1", "d2", "d3", "d4"} {
 			l.addNode(name, fmt.Sprintf("10.0.0.%d:80", 60+i), "web")
@@ -526,7 +526,7 @@ func TestManyDeadMembers(t *testing.T) {
 
 // After the network was parted, nodes take no requests from a front that they have not heard again. One that has heard it gets them,
 // and for a second nobody else is asked in vain.
-func TestNodesThatHaveNotHeardOfUs(t *testing.T) {
+func TestNodesThatDoNotKnowTheFront(t *testing.T) {
 	const unsure = 20
 	inLab(t, func(t *testing.T, l *lab) {
 		asked := 0
@@ -558,7 +558,7 @@ func TestNodesThatHaveNotHeardOfUs(t *testing.T) {
 }
 
 // Those that say nothing take a second each: together they may take as long as the tries would.
-func TestManyDarkMembers(t *testing.T) {
+func TestManyMembersThatDropPackets(t *testing.T) {
 	for _, tc := range []struct {
 		dark, status int
 		took         time.Duration
@@ -586,7 +586,7 @@ func TestManyDarkMembers(t *testing.T) {
 }
 
 // That this host has nothing left to dial with says nothing of the members, nor of our own origin.
-func TestConnectionsForWhichThereIsNothingLeft(t *testing.T) {
+func TestDialWithoutLocalResources(t *testing.T) {
 	for _, lack := range []error{syscall.EMFILE, syscall.ENFILE, syscall.EADDRNOTAVAIL, syscall.ENOBUFS, syscall.ENOMEM} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.addNode("front", frontAddr, "own")
@@ -603,7 +603,7 @@ func TestConnectionsForWhichThereIsNothingLeft(t *testing.T) {
 			if lack == syscall.EMFILE {
 				each = 2 // once more after idle connections were closed
 			}
-			h.members.Config.Dial = func(context.Context, netip.Addr, string) (net.Conn, error) {
+			h.pools.Config.Dial = func(context.Context, netip.Addr, string) (net.Conn, error) {
 				dials++
 				return nil, &net.OpError{Op: "dial", Err: lack}
 			}
@@ -638,12 +638,12 @@ func TestConnectionsForWhichThereIsNothingLeft(t *testing.T) {
 }
 
 // A client that goes while a connection is made leaves it to the next one, as unused as it is.
-func TestClientThatGoesDuringADial(t *testing.T) {
+func TestDisconnectDuringDial(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
 		l.rawMember("127.0.0.1:8080", says(200, "p"))
 		h := l.agent("front", frontAddr, l.toWeb("order p"))
-		h.members.Config.Dial = func(_ context.Context, from netip.Addr, addr string) (net.Conn, error) {
+		h.pools.Config.Dial = func(_ context.Context, from netip.Addr, addr string) (net.Conn, error) {
 			time.Sleep(3 * time.Second)
 			return l.net.dial(t.Context(), from, addr)
 		}
@@ -652,7 +652,7 @@ func TestClientThatGoesDuringADial(t *testing.T) {
 		_ = c.Close()
 		time.Sleep(3500 * time.Millisecond)
 		l.outcomes()
-		if s := h.members.Stats(); len(s) != 1 || s[0].Idle != 1 {
+		if s := h.pools.Stats(); len(s) != 1 || s[0].Idle != 1 {
 			t.Fatalf("%+v, want one idle connection", s)
 		}
 		if got := l.get("/"); got.body != "p" || l.net.dialled("127.0.0.1:8080") != 1 {

@@ -121,7 +121,7 @@ func TestForwards(t *testing.T) {
 }
 
 // Eight forwards are followed, and not one more.
-func TestForwardsInARow(t *testing.T) {
+func TestChainedForwards(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		withForwards(l)
 		row := func(n int) []node.FarmInfo { // of n forwards, the last to the farm spare
@@ -246,14 +246,14 @@ func TestForwardToACompleteURL(t *testing.T) {
 		if n := l.net.dialled(sorryAddr); n != 1 {
 			t.Errorf("two requests took %d connections, want 1", n)
 		}
-		if st := h.members.Stats(); len(st) != 1 || st[0].Destination != (pool.Destination{Addr: sorryAddr, Kind: pool.ToPhysical}) {
+		if st := h.pools.Stats(); len(st) != 1 || st[0].Destination != (pool.Destination{Addr: sorryAddr, Kind: pool.ToPhysical}) {
 			t.Errorf("the connections are %+v", st)
 		}
 	})
 }
 
 // What a URL answers is between it and the client.
-func TestAnswerOfACompleteURLPassesAsItIs(t *testing.T) {
+func TestForwardURLResponseIsNotRewritten(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		l.serve(sorryAddr, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -450,7 +450,7 @@ func TestExplainForwards(t *testing.T) {
 }
 
 // A client that sends its body slowly, and one that asks before it sends it, find the URL as they would find a member.
-func TestForwardOfABody(t *testing.T) {
+func TestForwardWithRequestBody(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		l.serve(sorryAddr, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -70,7 +70,7 @@ func TestWhenEmpty(t *testing.T) {
 }
 
 // "any" spreads over those that can be reached.
-func TestAnySpreads(t *testing.T) {
+func TestWhenEmptyAnySpreadsRequests(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		for i := range 4 {
 			l.addPhysical("web", fmt.Sprint("p", i), fmt.Sprintf("http://127.0.0.1:%d", 8081+i))
@@ -88,7 +88,7 @@ func TestAnySpreads(t *testing.T) {
 	})
 }
 
-func TestExplainIsTheChoice(t *testing.T) {
+func TestExplainMatchesRealDecision(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web")
 		l.addNode("drains", "10.0.0.9:80", "web").State = node.Draining
@@ -154,7 +154,7 @@ func TestExplainIsTheChoice(t *testing.T) {
 	})
 }
 
-func TestExplainWhatNoChainDecides(t *testing.T) {
+func TestExplainLocalResponses(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8081")
 		own := origin("api", "127.0.0.1:8080")
@@ -189,17 +189,17 @@ func TestChoosingAllocatesNothing(t *testing.T) {
 		rs := l.routes(Route{Farm: "web", Chain: l.chain("shuffle")})
 		h := l.agent("front", frontAddr, &Site{Routes: rs})
 		snap, st, now := l.snapshot("front"), h.site.Load(), time.Now()
-		sc := h.scratch()
-		sc.ask("GET", "example.com", "/", netip.IPv4Unspecified())
+		sc := h.getScratch()
+		sc.setRequest("GET", "example.com", "/", netip.IPv4Unspecified())
 		d := new(decision)
 		if n := testing.AllocsPerRun(100, func() {
-			if st.choose(d, rs.all[0], snap, now, sc, runQuickly); d.nobody() {
+			if st.choose(d, rs.all[0], snap, now, sc, runChainCached); d.isEmpty() {
 				t.Error("nobody was chosen")
 			}
 		}); n != 0 {
 			t.Errorf("a decision allocates %v times", n)
 		}
-		h.release(sc)
+		h.putScratch(sc)
 	})
 }
 
@@ -207,7 +207,7 @@ const checkFailed = "connect: no answer within 1s"
 
 // When all members are down since their checks get no answer, requests go to them rather than to nobody: the check may be wrong.
 // If it is right, the answer is what it would be without that.
-func TestMembersThatAreDownByACheckAlone(t *testing.T) {
+func TestLastResortMembers(t *testing.T) {
 	down := node.Standing{Down: true, NoAnswer: true, Why: checkFailed}
 	withdrawn := node.Standing{Down: true, Why: "GET /health: 503"}
 	for _, tc := range []struct {
@@ -248,7 +248,7 @@ func TestMembersThatAreDownByACheckAlone(t *testing.T) {
 }
 
 // One that could not be connected to is tried by one request at a time, and has them all as soon as that gets through.
-func TestOneAtATimeWhileAllAreDown(t *testing.T) {
+func TestOneRequestAtATimeWhileAllMembersAreDown(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
 		l.agent("front", frontAddr, l.toWeb())

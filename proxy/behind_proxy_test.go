@@ -82,7 +82,7 @@ func TestDisconnectCancelsLastRequest(t *testing.T) {
 				_ = c.Close()
 				select {
 				case <-cancelled:
-				case <-time.After(3 * halfClosed):
+				case <-time.After(3 * halfCloseGrace):
 					t.Errorf("%s %q is still running", path, version)
 				}
 			})
@@ -102,7 +102,7 @@ func TestHalfClosedClientReceivesFlowingResponse(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.serve(ownAddr, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			for range 10 {
-				time.Sleep(halfClosed / 2)
+				time.Sleep(halfCloseGrace / 2)
 				_, _ = io.WriteString(w, "x")
 				w.(http.Flusher).Flush()
 			}

@@ -57,7 +57,7 @@ func newPlainHop(tb testing.TB, proof Proof) *plain {
 		srv := h.NewServer(ServerConfig{})
 		var wg sync.WaitGroup
 		wg.Go(func() { _ = srv.Serve(ln) })
-		tb.Cleanup(func() { _ = srv.Close(); wg.Wait(); h.members.CloseIdle() })
+		tb.Cleanup(func() { _ = srv.Close(); wg.Wait(); h.pools.CloseIdle() })
 	}
 	start("front", frontLn, &Site{Routes: routes})
 	own := &Origin{Farm: "web", URL: mustURL("http://" + server.Addr().String()), Meter: node.NewMeter(4, now)}

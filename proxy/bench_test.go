@@ -62,7 +62,7 @@ func newRuled(tb testing.TB, done func(*Outcome), rules Rules) *plain {
 	srv := h.NewServer(ServerConfig{})
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = srv.Serve(ln) })
-	tb.Cleanup(func() { _ = srv.Close(); wg.Wait(); h.members.CloseIdle() })
+	tb.Cleanup(func() { _ = srv.Close(); wg.Wait(); h.pools.CloseIdle() })
 	return newPlainClient(tb, ln.Addr().String())
 }
 

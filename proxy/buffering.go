@@ -32,17 +32,17 @@ const (
 
 func hasBuffer(r *route) bool { return r.Buffer != "" }
 
-// buffers reports whether the route buffers the given direction of this request.
-func (x *exchange) buffers(direction Buffering) bool {
-	if !x.ruled {
+// shouldBuffer reports whether the route buffers the given direction of this request.
+func (x *exchange) shouldBuffer(direction Buffering) bool {
+	if !x.hasRules {
 		return false
 	}
-	r := x.layers.narrowest(hasBuffer)
+	r := x.routes.narrowest(hasBuffer)
 	return r != nil && (r.Buffer == BufferBoth || r.Buffer == direction) && !x.isDuplex()
 }
 
 // isDuplex reports whether the client may wait for the response before it completes the request.
-func (x *exchange) isDuplex() bool { return x.isGRPC() || x.upgrade() != "" }
+func (x *exchange) isDuplex() bool { return x.isGRPC() || x.requestedUpgrade() != "" }
 
 // mustStream reports whether the message asks not to be buffered, or has a type that may never end.
 func mustStream(s *h1.Section) bool {
@@ -63,22 +63,22 @@ func (s *site) spoolConfig() spool.Config {
 // length is rejected instead, because WSGI servers would take it for an empty one.
 func (b *requestBody) readAll() error {
 	x := b.x
-	if !b.asked {
-		b.asked, b.continued, x.req.ExpectContinue = true, true, false
-		if err := x.f.inform(&h1.Response{Status: 100}); err != nil {
+	if !b.clientSending {
+		b.clientSending, b.sentContinue, x.req.ExpectContinue = true, true, false
+		if err := x.downstream.writeInterim(&h1.Response{Status: 100}); err != nil {
 			return failure.WrapClientError(err)
 		}
 	}
 	for {
-		if b.readIntoMemory(keepBody); b.err != nil {
-			return b.fault()
+		if b.readIntoMemory(maxReplayBytes); b.err != nil {
+			return b.clientErr()
 		}
 		if b.spooled == nil {
 			b.spooled = x.h.spool.NewFile(x.site.spoolConfig())
 		}
-		switch err := b.spooled.Append(b.kept.Data()); {
+		switch err := b.spooled.Append(b.buf.Data()); {
 		case err == nil:
-			b.kept.Reset()
+			b.buf.Reset()
 		case x.req.Framing == h1.FramingLength:
 			return nil
 		case errors.Is(err, spool.ErrBodyLimit):
@@ -90,15 +90,15 @@ func (b *requestBody) readAll() error {
 }
 
 // sendSpooled sends the part of the request body that is in a file.
-func (p *pump) sendSpooled() error {
+func (p *bodyPump) sendSpooled() error {
 	b := &p.x.body
 	if b.spooled == nil {
 		return nil
 	}
-	block := socket.NewBuffer(bulk)
+	block := socket.NewBuffer(bulkReadSize)
 	defer block.Release()
-	for offset := int64(0); offset < b.spooled.Size(); offset += bulk {
-		part := block.Space()[:min(bulk, b.spooled.Size()-offset)]
+	for offset := int64(0); offset < b.spooled.Size(); offset += bulkReadSize {
+		part := block.Space()[:min(bulkReadSize, b.spooled.Size()-offset)]
 		if _, err := b.spooled.ReadAt(part, offset); err != nil {
 			b.err = failure.New(failure.BufferFailed, err)
 			return err
@@ -110,19 +110,19 @@ func (p *pump) sendSpooled() error {
 	return nil
 }
 
-// buffersResponse reports whether the response body goes through relayBuffered. That is pointless
+// shouldBufferResponse reports whether the response body goes through relayBuffered. That is pointless
 // if all of it has been read already.
-func (x *exchange) buffersResponse() bool {
+func (x *exchange) shouldBufferResponse() bool {
 	b := &x.at.body
-	return x.buffers(BufferResponse) && !b.done() && !mustStream(&x.res.Section) &&
-		(b.framing != h1.FramingLength || b.left > int64(len(x.at.m.Data())))
+	return x.shouldBuffer(BufferResponse) && !b.done() && !mustStream(&x.res.Section) &&
+		(b.framing != h1.FramingLength || b.remaining > int64(len(x.at.conn.Data())))
 }
 
 // relayBuffered reads the response body at the member's speed while another goroutine sends it at
 // the client's speed. The attempt ends as soon as the member has sent everything.
 func (x *exchange) relayBuffered() {
-	x.f.tellWaits(nil) // the member does not wait for the client
-	x.wait.mayRing = true
+	x.downstream.observeWrites(nil) // the member does not wait for the client
+	x.timeouts.wakeable = true
 	pipe, sent := x.h.spool.NewPipe(x.site.spoolConfig()), make(chan error, 1)
 	defer pipe.CloseWrite() // after a panic
 	go func() { sent <- x.sendFromPipe(pipe) }()
@@ -130,25 +130,25 @@ func (x *exchange) relayBuffered() {
 	readErr := x.readIntoPipe(pipe)
 	pipe.CloseWrite()
 	x.stopWatching()
-	x.wait.alarm.expect(nil, nil)
+	x.timeouts.waker.setTarget(nil, nil)
 	trailers := x.responseTrailers()
 	readErr = x.endAttempt(readErr)
-	x.body.stop()
-	x.at.drop()
+	x.body.stopPump()
+	x.at.closeConn()
 
 	err := cmp.Or(<-sent, readErr)
 	if err == nil {
-		err = x.f.finish(trailers)
+		err = x.downstream.finish(trailers)
 	}
-	if x.tick(); err != nil {
+	if x.updateNow(); err != nil {
 		x.abortResponse(failure.WrapClientError(err))
 	}
 }
 
 func (x *exchange) readIntoPipe(pipe *spool.Pipe) error {
-	body, m := &x.at.body, x.at.m
+	body, m := &x.at.body, x.at.conn
 	for !body.done() {
-		p, err := body.next(&m.Stream, bulk)
+		p, err := body.next(&m.Stream, bulkReadSize)
 		if err != nil {
 			return failure.New(failure.IncompleteResponse, err)
 		}
@@ -160,9 +160,9 @@ func (x *exchange) readIntoPipe(pipe *spool.Pipe) error {
 		}
 		filled := m.Full()
 		if m.LetGo(); filled && !m.Buffered() {
-			m.Reserve(bulk)
+			m.Reserve(bulkReadSize)
 		}
-		if err := x.moreBody(); err != nil {
+		if err := x.readMoreBody(); err != nil {
 			return err
 		}
 	}
@@ -178,12 +178,12 @@ func (x *exchange) sendFromPipe(pipe *spool.Pipe) (err error) {
 				"panic", r, "stack", string(debug.Stack()))
 		}
 		if pipe.CloseRead(); err != nil {
-			x.wait.gone.Store(true)
-			x.wait.alarm.ring()
+			x.timeouts.clientGone.Store(true)
+			x.timeouts.waker.wake()
 		}
 	}()
 	for {
-		if err := x.f.flush(); err != nil {
+		if err := x.downstream.flush(); err != nil {
 			return err
 		}
 		block, err := pipe.Next()
@@ -192,8 +192,8 @@ func (x *exchange) sendFromPipe(pipe *spool.Pipe) (err error) {
 		} else if err != nil {
 			return failure.New(failure.BufferFailed, err)
 		}
-		x.sent += int64(block.Len())
-		err = x.f.write(block.Data())
+		x.bytesSent += int64(block.Len())
+		err = x.downstream.write(block.Data())
 		if block.Release(); err != nil {
 			return err
 		}

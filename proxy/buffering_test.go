@@ -204,9 +204,9 @@ func TestBufferedResponseIsNotDelayedAndCanBeCancelled(t *testing.T) {
 
 func TestBufferedRequestIsRetriedWhole(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		body := randomBody(5 * keepBody)
+		body := randomBody(5 * maxReplayBytes)
 		l.serve(originAt(0), http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-			_, _ = io.CopyN(io.Discard, r.Body, 2*keepBody)
+			_, _ = io.CopyN(io.Discard, r.Body, 2*maxReplayBytes)
 			panic(http.ErrAbortHandler)
 		}))
 		l.serveH2C(h2cAddr, http.HandlerFunc(echo))

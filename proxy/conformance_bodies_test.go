@@ -140,9 +140,9 @@ func checkDigest(client *http.Client, req *http.Request, what, trailer string, w
 	return nil
 }
 
-// TestConformanceEarlyAnswers has an origin in Go refuse long bodies: the client reads why, and its next request is
+// TestConformanceEarlyResponses has an origin in Go refuse long bodies: the client reads why, and its next request is
 // answered.
-func TestConformanceEarlyAnswers(t *testing.T) {
+func TestConformanceEarlyResponses(t *testing.T) {
 	_, _, front := frontOf(t, http.HandlerFunc(digestOrigin))
 	client := &http.Client{Transport: &http.Transport{DisableCompression: true}}
 	t.Cleanup(client.CloseIdleConnections)

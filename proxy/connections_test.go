@@ -36,19 +36,19 @@ func fullRoom(l *lab, sent string) (*Handler, []net.Conn) {
 
 const wholeGET = "GET / HTTP/1.1\r\nHost: a\r\n\r\n"
 
-func TestWhoIsIdleMakesRoom(t *testing.T) {
-	for sent, want := range map[string]time.Duration{wholeGET: roomIdle, "": roomSilent} {
+func TestIdleConnectionsAreEvicted(t *testing.T) {
+	for sent, want := range map[string]time.Duration{wholeGET: evictIdleTimeout, "": evictNewTimeout} {
 		inLab(t, func(t *testing.T, l *lab) {
 			fullRoom(l, sent)
 			began := time.Now()
-			if r, took := l.get("/"), time.Since(began); r.StatusCode != 200 || took < want || took > want+2*roomSweep {
+			if r, took := l.get("/"), time.Since(began); r.StatusCode != 200 || took < want || took > want+2*evictInterval {
 				t.Errorf("behind those who have sent %q: %s after %v, want %v", sent, r.Status, took, want)
 			}
 		})
 	}
 }
 
-func TestClientsTakeTurnsInAFullRoom(t *testing.T) {
+func TestClientsTakeTurnsAtConnectionLimit(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		_, inside := fullRoom(l, wholeGET)
 		next := l.conn(clientAddr, frontAddr)
@@ -60,16 +60,16 @@ func TestClientsTakeTurnsInAFullRoom(t *testing.T) {
 		inside[0].Close()
 		began := time.Now()
 		_, _ = io.WriteString(next, wholeGET)
-		if r := l.read(next, "GET"); r.Close || time.Since(began) >= roomSweep {
+		if r := l.read(next, "GET"); r.Close || time.Since(began) >= evictInterval {
 			t.Errorf("the one that has waited is answered after %v, and told to close: %v", time.Since(began), r.Close)
 		}
 	})
 }
 
-func TestARoomThatNobodyLeavesRefusesAllButPeers(t *testing.T) {
+func TestStuckConnectionLimitRejectsAllButAgents(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		h, inside := fullRoom(l, "GET /")
-		for _, want := range []time.Duration{roomPatience, 0} {
+		for _, want := range []time.Duration{slotWaitTimeout, 0} {
 			began := time.Now()
 			if got, _ := io.ReadAll(l.conn(clientAddr, frontAddr)); len(got) > 0 || time.Since(began) != want {
 				t.Errorf("%q after %v, want the end after %v", got, time.Since(began), want)
@@ -88,7 +88,7 @@ func TestARoomThatNobodyLeavesRefusesAllButPeers(t *testing.T) {
 	})
 }
 
-func TestHowManyThereIsRoomFor(t *testing.T) {
+func TestConnectionLimitFromResources(t *testing.T) {
 	for _, row := range []struct {
 		what           string
 		room           Room

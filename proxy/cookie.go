@@ -83,7 +83,7 @@ func (c *Cookie) Sign(in Instruction, now time.Time) (string, error) {
 	}
 	target := strings.ReplaceAll(url.QueryEscape(in.Target), "+", "%20")
 	text := "v1." + in.Do + "." + strconv.FormatInt(in.Expires.Unix(), 10) + "." + target
-	mac := macOf(c.keys[0], text)
+	mac := computeMAC(c.keys[0], text)
 	text += "." + base64.RawURLEncoding.EncodeToString(mac[:])
 	if len(text) > MaxCookie {
 		return "", fmt.Errorf("the cookie value has %d bytes, more than %d: "+
@@ -111,7 +111,7 @@ func (c *Cookie) verify(value string, now time.Time) (Instruction, cookieResult)
 	}
 	signed := false
 	for _, key := range c.keys {
-		own := macOf(key, text)
+		own := computeMAC(key, text)
 		signed = hmac.Equal(own[:], mac[:]) || signed
 	}
 	switch {
@@ -120,12 +120,12 @@ func (c *Cookie) verify(value string, now time.Time) (Instruction, cookieResult)
 	case !now.Before(in.Expires):
 		return in, expiredCookie
 	case in.Expires.Sub(now) > MaxCookieTime:
-		return in, farCookie
+		return in, tooFarCookie
 	}
 	return in, ""
 }
 
-func macOf(key []byte, text string) (sum [sha256.Size]byte) {
+func computeMAC(key []byte, text string) (sum [sha256.Size]byte) {
 	h := hmac.New(sha256.New, key)
 	_, _ = h.Write([]byte(text))
 	h.Sum(sum[:0])
@@ -189,27 +189,27 @@ func parseMAC(s string, mac *[sha256.Size]byte) bool {
 	return err == nil && n == len(mac)
 }
 
-// mostCookies is how many cookies of that name are looked at in a request. Each costs as many MACs as there are keys, and anybody
+// maxRoutingCookies is how many cookies of that name are looked at in a request. Each costs as many MACs as there are keys, and anybody
 // can send as many as a head has room for.
-const mostCookies = 8
+const maxRoutingCookies = 8
 
 // cookieResult is what became of a cookie with an instruction: a word for metrics, of which the sentence is the error.
 type cookieResult string
 
 // The results. The first three are the instructions themselves, which were followed.
 const (
-	stickCookie     cookieResult = Stick
-	stayCookie      cookieResult = Stay
-	moveCookie      cookieResult = Move
-	movedCookie     cookieResult = "moved"
-	noFarmCookie    cookieResult = "no_farm"
-	noMemberCookie  cookieResult = "no_member"
-	repeatedCookie  cookieResult = "repeated"
-	malformedCookie cookieResult = "malformed"
-	unsignedCookie  cookieResult = "unsigned"
-	expiredCookie   cookieResult = "expired"
-	farCookie       cookieResult = "too_far"
-	manyCookie      cookieResult = "too_many"
+	stickCookie      cookieResult = Stick
+	stayCookie       cookieResult = Stay
+	farmCookie       cookieResult = Move
+	rebalancedCookie cookieResult = "moved"
+	noFarmCookie     cookieResult = "no_farm"
+	noMemberCookie   cookieResult = "no_member"
+	repeatedCookie   cookieResult = "repeated"
+	malformedCookie  cookieResult = "malformed"
+	unsignedCookie   cookieResult = "unsigned"
+	expiredCookie    cookieResult = "expired"
+	tooFarCookie     cookieResult = "too_far"
+	tooManyCookies   cookieResult = "too_many"
 )
 
 // Error says what became of it.
@@ -219,9 +219,9 @@ func (r cookieResult) Error() string {
 		return "the request goes to this member regardless of its state"
 	case stayCookie:
 		return "the request stays with this member because it is eligible"
-	case moveCookie:
+	case farmCookie:
 		return "the request goes to this farm"
-	case movedCookie:
+	case rebalancedCookie:
 		return "the member or its farm is unavailable, so the request is balanced as if it " +
 			"had no cookie"
 	case noFarmCookie:
@@ -236,48 +236,48 @@ func (r cookieResult) Error() string {
 		return "ignored: not signed with any configured key"
 	case expiredCookie:
 		return "ignored: expired"
-	case farCookie:
+	case tooFarCookie:
 		return "ignored: expires in more than 400 days"
-	case manyCookie:
+	case tooManyCookies:
 		return "ignored, along with any later ones: too many cookies"
 	}
 	return "the cookie had no effect"
 }
 
-// order is a cookie with an instruction, as it stands in a request.
-type order struct {
+// routingCookie is a cookie with an instruction, as it stands in a request.
+type routingCookie struct {
 	Instruction
 	value  string // as it stands there; it holds as long as the head does
 	valid  bool   // we have signed it, and it counts now
 	result cookieResult
 }
 
-// orders are those of one request, in their order. A request without any has none: nil.
-type orders struct {
-	list []order
+// routingCookies are those of one request, in their order. A request without any has none: nil.
+type routingCookies struct {
+	list []routingCookie
 
 	// What the last decision made of them.
-	bound   bool // the member was chosen without a chain, or is waited for in vain
-	refused bool // the member takes nothing, and nobody else may
+	pinned            bool // the member was chosen without a chain, or is waited for in vain
+	pinnedUnavailable bool // the member takes nothing, and nobody else may
 }
 
-// read returns the orders in the Cookie fields of a request; nil if there is no cookie of that name.
+// parseRequest returns the orders in the Cookie fields of a request; nil if there is no cookie of that name.
 //
 // A signed cookie (Site.Cookie) counts on all routes. Of several, the first that is valid counts that names a farm, and the first
 // that names a member; the farm goes first, and the member is looked for in it. At most eight are looked at.
-func (c *Cookie) read(s *h1.Section, now time.Time) *orders {
-	var o *orders
+func (c *Cookie) parseRequest(s *h1.Section, now time.Time) *routingCookies {
+	var o *routingCookies
 	for i := range s.Fields {
 		if s.Fields[i].ID != h1.Cookie {
 			continue
 		}
-		for piece := range strings.SplitSeq(headers.UnsafeString(s.Fields[i].Value), ";") {
-			value, is := c.in(piece)
-			if !is {
+		for pair := range strings.SplitSeq(headers.UnsafeString(s.Fields[i].Value), ";") {
+			value, ok := c.matchPair(pair)
+			if !ok {
 				continue
 			}
 			if o == nil {
-				o = new(orders)
+				o = new(routingCookies)
 			}
 			o.add(c, value, now)
 		}
@@ -285,30 +285,30 @@ func (c *Cookie) read(s *h1.Section, now time.Time) *orders {
 	return o
 }
 
-// in returns the value of the cookie that a piece of a Cookie field is, and whether that is this one.
-func (c *Cookie) in(piece string) (value string, is bool) {
-	name, value, _ := strings.Cut(piece, "=")
+// matchPair returns the value of the cookie that a piece of a Cookie field is, and whether that is this one.
+func (c *Cookie) matchPair(pair string) (value string, ok bool) {
+	name, value, _ := strings.Cut(pair, "=")
 	return strings.Trim(value, " \t\""), strings.Trim(name, " \t") == c.name
 }
 
-func (o *orders) add(c *Cookie, value string, now time.Time) {
+func (o *routingCookies) add(c *Cookie, value string, now time.Time) {
 	switch n := len(o.list); {
-	case n > mostCookies:
+	case n > maxRoutingCookies:
 		return
-	case n == mostCookies:
-		o.list = append(o.list, order{result: manyCookie})
+	case n == maxRoutingCookies:
+		o.list = append(o.list, routingCookie{result: tooManyCookies})
 		return
 	}
 	in, result := c.verify(value, now)
-	a := order{Instruction: in, value: value, valid: result == "", result: result}
-	if a.valid && o.first(in.Do == Move) != nil {
+	a := routingCookie{Instruction: in, value: value, valid: result == "", result: result}
+	if a.valid && o.firstValid(in.Do == Move) != nil {
 		a.result = repeatedCookie
 	}
 	o.list = append(o.list, a)
 }
 
 // clone returns a copy.
-func (o *orders) clone() *orders {
+func (o *routingCookies) clone() *routingCookies {
 	if o == nil {
 		return nil
 	}
@@ -317,8 +317,8 @@ func (o *orders) clone() *orders {
 	return &c
 }
 
-// first returns the order that counts: of those about a farm, or about a member, the first that is valid; nil if there is none.
-func (o *orders) first(move bool) *order {
+// firstValid returns the order that counts: of those about a farm, or about a member, the first that is valid; nil if there is none.
+func (o *routingCookies) firstValid(move bool) *routingCookie {
 	for i := range o.list {
 		if a := &o.list[i]; a.valid && (a.Do == Move) == move {
 			return a
@@ -330,7 +330,7 @@ func (o *orders) first(move bool) *order {
 // results returns what became of each of them, in a word.
 //
 //go:noinline
-func (o *orders) results() []string {
+func (o *routingCookies) results() []string {
 	words := make([]string, 0, len(o.list))
 	for i := range o.list {
 		if r := o.list[i].result; r != "" {
@@ -349,8 +349,8 @@ type Ordered struct {
 	Why     string    `json:"why"`    // a sentence
 }
 
-// told returns what is to be told of them, and whether a member was bound by one so that no chain chose.
-func (o *orders) told() (all []Ordered, bound bool) {
+// explain returns what is to be told of them, and whether a member was bound by one so that no chain chose.
+func (o *routingCookies) explain() (all []Ordered, bound bool) {
 	if o == nil {
 		return nil, false
 	}
@@ -360,43 +360,43 @@ func (o *orders) told() (all []Ordered, bound bool) {
 			Do: a.Do, Target: node.Printable(a.Target), Expires: a.Expires, Result: string(a.result), Why: a.result.Error(),
 		})
 	}
-	return all, o.bound
+	return all, o.pinned
 }
 
-// nobody returns for which reason there is nobody to hand a request to.
-func (o *orders) nobody() failure.Reason {
-	if o != nil && o.refused {
+// noMemberReason returns for which reason there is nobody to hand a request to.
+func (o *routingCookies) noMemberReason() failure.Reason {
+	if o != nil && o.pinnedUnavailable {
 		return failure.PinnedMemberDown
 	}
 	return failure.NoMember
 }
 
-// obey makes the decision for a request with orders: those about a farm go first, then those about one of its members; then the
+// chooseByCookie makes the decision for a request with orders: those about a farm go first, then those about one of its members; then the
 // chain chooses, as for any request. It has a frame of its own, since few requests have orders.
 //
 //go:noinline
-func (s *site) obey(d *decision, rt *route, snap *node.Snapshot, sc *scratch, run runChain) {
-	o := sc.orders
-	o.bound, o.refused = false, false
-	farm := s.orderedFarm(o, rt, snap)
-	if a := o.first(false); a != nil {
-		if s.bind(d, a, farm, rt, snap, sc, run) {
+func (s *site) chooseByCookie(d *decision, rt *route, snap *node.Snapshot, sc *decisionScratch, run chainRunner) {
+	o := sc.routingCookies
+	o.pinned, o.pinnedUnavailable = false, false
+	farm := s.cookieFarm(o, rt, snap)
+	if a := o.firstValid(false); a != nil {
+		if s.pinToCookieMember(d, a, farm, rt, snap, sc, run) {
 			return
 		}
 	}
-	s.chooseOf(d, farm, rt, sc, run)
-	if d.nobody() || !sc.req.Forward.IsZero() {
-		s.elsewhere(d, rt, snap, sc, run)
+	s.chooseInFarm(d, farm, rt, sc, run)
+	if d.isEmpty() || !sc.req.Forward.IsZero() {
+		s.chooseFallback(d, rt, snap, sc, run)
 	}
 }
 
-// orderedFarm returns the farm for which the request is: that of an order, if anybody knows it, or that of the route.
+// cookieFarm returns the farm for which the request is: that of an order, if anybody knows it, or that of the route.
 //
 // Of a farm that a cookie names the route's own chain chooses, and forwards and when_empty are as if the route named it.
-func (s *site) orderedFarm(o *orders, rt *route, snap *node.Snapshot) *node.Farm {
-	if a := o.first(true); a != nil {
-		if snap.Farm(a.Target) != nil || s.origin(a.Target) != nil || s.reach[a.Target] != nil {
-			a.result = moveCookie
+func (s *site) cookieFarm(o *routingCookies, rt *route, snap *node.Snapshot) *node.Farm {
+	if a := o.firstValid(true); a != nil {
+		if snap.Farm(a.Target) != nil || s.origin(a.Target) != nil || s.reachByFarm[a.Target] != nil {
+			a.result = farmCookie
 			return s.farmOf(snap, a.Target)
 		}
 		a.result = noFarmCookie
@@ -404,7 +404,7 @@ func (s *site) orderedFarm(o *orders, rt *route, snap *node.Snapshot) *node.Farm
 	return s.farmOf(snap, rt.Farm)
 }
 
-// bind makes the decision by an order about a member. It returns false if the chain is to choose. A farm that is off or down takes
+// pinToCookieMember makes the decision by an order about a member. It returns false if the chain is to choose. A farm that is off or down takes
 // nothing, whoever is named.
 //
 // Where a cookie binds a request to a member, no chain runs: so there is no redirect, no cookie of addSession and no limit (orElse).
@@ -413,30 +413,30 @@ func (s *site) orderedFarm(o *orders, rt *route, snap *node.Snapshot) *node.Farm
 //
 // "stay" binds likewise, as long as the member is fit, or draining, and could be connected to a moment ago; else the request goes
 // where it would without the cookie. It does so, too, when the member fails the request and it may be sent again.
-func (s *site) bind(
-	d *decision, a *order, farm *node.Farm, rt *route, snap *node.Snapshot, sc *scratch, run runChain,
+func (s *site) pinToCookieMember(
+	d *decision, cookie *routingCookie, farm *node.Farm, rt *route, snap *node.Snapshot, sc *decisionScratch, run chainRunner,
 ) bool {
-	m, takes := s.named(a.Target, farm, sc)
+	m, accepts := s.memberByName(cookie.Target, farm, sc)
 	if m == nil {
-		a.result = noMemberCookie
+		cookie.result = noMemberCookie
 		return false
 	}
-	a.result = movedCookie
-	asked := sc.wasTried(m)
-	if !farm.Standing.Fit() || a.Do == Stay && (!takes || asked || !reachable(m, sc)) {
+	cookie.result = rebalancedCookie
+	tried := sc.wasTried(m)
+	if !farm.Standing.Fit() || cookie.Do == Stay && (!accepts || tried || !isReachable(m, sc)) {
 		return false
 	}
-	a.result = cookieResult(a.Do)
+	cookie.result = cookieResult(cookie.Do)
 	switch {
-	case !takes:
-		s.insteadOf(d, m, farm, rt, snap, sc, run)
+	case !accepts:
+		s.forwardFromPinned(d, m, farm, rt, snap, sc, run)
 		return true
-	case asked:
-		sc.orders.bound = true
+	case tried:
+		sc.routingCookies.pinned = true
 		*d = decision{farm: farm}
 		return true
 	}
-	sc.orders.bound = true
+	sc.routingCookies.pinned = true
 	sc.req.Farm = farm
 	*d = decision{farm: farm, member: m}
 	if m.Self {
@@ -445,53 +445,53 @@ func (s *site) bind(
 	return true
 }
 
-// named returns the member of that name, and whether it takes requests; nil if there is none. Nodes may have one name, such as a
+// memberByName returns the member of that name, and whether it takes requests; nil if there is none. Nodes may have one name, such as a
 // host that was set up anew and what is still known of the one before: then the first that takes requests and can be reached,
 // or that takes them, or else the first.
 //
 // A member that this front does not know does not bind: a node that has been silent for an hour, or was not heard yet since the
 // front was started.
-func (s *site) named(name string, farm *node.Farm, sc *scratch) (best *node.Member, takes bool) {
+func (s *site) memberByName(name string, farm *node.Farm, sc *decisionScratch) (best *node.Member, accepts bool) {
 	rank := -1
 	for _, m := range farm.Members {
 		if m.Name != name {
 			continue
 		}
-		t, r := s.takes(m, farm), 0
+		t, r := s.acceptsPinned(m, farm), 0
 		if t {
 			r = 1
-			if reachable(m, sc) {
+			if isReachable(m, sc) {
 				r = 2
 			}
 		}
 		if r > rank {
-			best, takes, rank = m, t, r
+			best, accepts, rank = m, t, r
 		}
 	}
-	return best, takes
+	return best, accepts
 }
 
-// takes reports whether the member takes the requests that are bound to it: it is fit, but for draining.
-func (s *site) takes(m *node.Member, farm *node.Farm) bool {
+// acceptsPinned reports whether the member takes the requests that are bound to it: it is fit, but for draining.
+func (s *site) acceptsPinned(m *node.Member, farm *node.Farm) bool {
 	if m.Self {
-		if own := s.origin(farm.Name); own == nil || own.ready() != "" {
+		if own := s.origin(farm.Name); own == nil || own.downReason() != "" {
 			return false
 		}
 	}
 	return slices.Contains(farm.Candidates, m) || slices.Contains(farm.Draining, m)
 }
 
-// reachable reports whether nothing speaks against asking the member: no connection that failed a moment ago, and no beats that
+// isReachable reports whether nothing speaks against asking the member: no connection that failed a moment ago, and no beats that
 // did not come.
-func reachable(m *node.Member, sc *scratch) bool {
+func isReachable(m *node.Member, sc *decisionScratch) bool {
 	silent := m.Node != nil && m.Age(sc.req.Now) > m.Node.Beats(node.SilentBeats)
 	return !silent && !m.Live.Unreachable(sc.req.Now)
 }
 
-// insteadOf decides for a request that is bound to a member which takes nothing: by the member's forward, and without one that
+// forwardFromPinned decides for a request that is bound to a member which takes nothing: by the member's forward, and without one that
 // leads on, nobody has it.
-func (s *site) insteadOf(
-	d *decision, m *node.Member, farm *node.Farm, rt *route, snap *node.Snapshot, sc *scratch, run runChain,
+func (s *site) forwardFromPinned(
+	d *decision, m *node.Member, farm *node.Farm, rt *route, snap *node.Snapshot, sc *decisionScratch, run chainRunner,
 ) {
 	*d = decision{farm: farm}
 	sc.req.Farm, sc.req.Forward = farm, node.Forward{}
@@ -501,11 +501,11 @@ func (s *site) insteadOf(
 			sc.req.Forward = m.Physical.Forwards.Off
 		}
 	}
-	if l := (leg{from: farm, to: sc.req.Forward}); !sc.mayFollow(&l, nil) {
-		sc.orders.bound, sc.orders.refused = true, true
+	if l := (forwardStep{from: farm, to: sc.req.Forward}); !sc.canFollow(&l, nil) {
+		sc.routingCookies.pinned, sc.routingCookies.pinnedUnavailable = true, true
 		return
 	}
-	s.elsewhere(d, rt, snap, sc, run)
+	s.chooseFallback(d, rt, snap, sc, run)
 }
 
 // appendCookies appends a Cookie field for a member. A cookie with an instruction goes to nobody but the member that it names, or
@@ -522,56 +522,56 @@ func (x *exchange) appendCookies(b []byte, f *h1.Field, at *attempt) []byte {
 	if x.hop != nil || c != nil && !strings.Contains(headers.UnsafeString(f.Value), c.name) {
 		c = nil // the agent that has chosen us has removed it
 	}
-	if c == nil && len(x.site.hidden) == 0 {
+	if c == nil && len(x.site.hiddenCookies) == 0 {
 		return f.Append(b)
 	}
-	from, kept := len(b), 0
+	from, count := len(b), 0
 	b = append(append(b, f.Name...), ": "...)
-	for piece := range strings.SplitSeq(headers.UnsafeString(f.Value), ";") {
-		if c != nil && c.withholds(piece, x.orders, at) || x.site.isHidden(piece) {
+	for pair := range strings.SplitSeq(headers.UnsafeString(f.Value), ";") {
+		if c != nil && c.shouldWithhold(pair, x.routingCookies, at) || x.site.isHiddenCookie(pair) {
 			continue
 		}
-		if kept == 0 {
-			piece = strings.TrimLeft(piece, " \t")
+		if count == 0 {
+			pair = strings.TrimLeft(pair, " \t")
 		} else {
 			b = append(b, ';')
 		}
-		b = append(b, piece...)
-		kept++
+		b = append(b, pair...)
+		count++
 	}
-	if kept == 0 {
+	if count == 0 {
 		return b[:from]
 	}
 	return append(b, "\r\n"...)
 }
 
-// withholds reports whether a piece of a Cookie field is not for whom the request is handed to.
-func (c *Cookie) withholds(piece string, o *orders, at *attempt) bool {
-	value, is := c.in(piece)
-	return is && !o.passes(value, at) || !is && c.hides(piece)
+// shouldWithhold reports whether a piece of a Cookie field is not for whom the request is handed to.
+func (c *Cookie) shouldWithhold(pair string, o *routingCookies, at *attempt) bool {
+	value, ok := c.matchPair(pair)
+	return ok && !o.shouldPass(value, at) || !ok && c.isDisguisedIn(pair)
 }
 
-// hides reports whether a piece that is another cookie is this one for some application: Python ends a cookie at a blank or a comma,
+// isDisguisedIn reports whether a piece that is another cookie is this one for some application: Python ends a cookie at a blank or a comma,
 // and PHP reads a dot, a blank and a bracket in a name as an underscore, and what is in brackets as an array.
-func (c *Cookie) hides(piece string) bool {
-	name, _, _ := strings.Cut(piece, "=")
-	if name, _, _ = strings.Cut(strings.Trim(name, " \t"), "["); sameToPHP(name, c.name) {
+func (c *Cookie) isDisguisedIn(pair string) bool {
+	name, _, _ := strings.Cut(pair, "=")
+	if name, _, _ = strings.Cut(strings.Trim(name, " \t"), "["); equalAsPHPNames(name, c.name) {
 		return true
 	}
-	for rest := piece; ; {
+	for rest := pair; ; {
 		i := strings.Index(rest, c.name)
 		if i < 0 {
 			return false
 		}
-		behind := strings.TrimLeft(rest[i+len(c.name):], " \t")
-		if i > 0 && strings.IndexByte(" \t,", rest[i-1]) >= 0 && strings.HasPrefix(behind, "=") {
+		after := strings.TrimLeft(rest[i+len(c.name):], " \t")
+		if i > 0 && strings.IndexByte(" \t,", rest[i-1]) >= 0 && strings.HasPrefix(after, "=") {
 			return true
 		}
 		rest = rest[i+1:]
 	}
 }
 
-func sameToPHP(a, b string) bool {
+func equalAsPHPNames(a, b string) bool {
 	if len(a) != len(b) {
 		return false
 	}
@@ -585,23 +585,23 @@ func sameToPHP(a, b string) bool {
 
 func isUnderscoreToPHP(c byte) bool { return c == '_' || c == '.' || c == ' ' }
 
-// passes reports whether a cookie with that value is for whom the request is handed to.
-func (o *orders) passes(value string, at *attempt) bool {
+// shouldPass reports whether a cookie with that value is for whom the request is handed to.
+func (o *routingCookies) shouldPass(value string, at *attempt) bool {
 	if o == nil {
 		return false
 	}
 	for i := range o.list {
-		if a := &o.list[i]; a.valid && a.value == value && a.names(at) {
+		if a := &o.list[i]; a.valid && a.value == value && a.targetsAttempt(at) {
 			return true
 		}
 	}
 	return false
 }
 
-// names reports whether an order is about whom the request is handed to.
-func (a *order) names(at *attempt) bool {
+// targetsAttempt reports whether an order is about whom the request is handed to.
+func (a *routingCookie) targetsAttempt(at *attempt) bool {
 	switch {
-	case at.instead != nil:
+	case at.fallbackURL != nil:
 		return false
 	case a.Do != Move:
 		return at.member != nil && at.member.Name == a.Target
@@ -611,8 +611,8 @@ func (a *order) names(at *attempt) bool {
 	return at.origin != nil && at.origin.Farm == a.Target
 }
 
-// addCookie adds the one that leads the client back to the member that answers, if the chain wants it.
-func (x *exchange) addCookie() {
+// addSessionCookie adds the one that leads the client back to the member that answers, if the chain wants it.
+func (x *exchange) addSessionCookie() {
 	c := &x.at.cookie
 	name := c.Name()
 	if name == "" {
@@ -629,8 +629,8 @@ func setsCookie(s *h1.Section, name string) bool {
 		return false
 	}
 	return slices.ContainsFunc(s.Fields, func(f h1.Field) bool {
-		is, _, _ := strings.Cut(headers.UnsafeString(f.Value), "=")
-		return f.ID == h1.SetCookie && strings.Trim(is, " \t") == name
+		cookieName, _, _ := strings.Cut(headers.UnsafeString(f.Value), "=")
+		return f.ID == h1.SetCookie && strings.Trim(cookieName, " \t") == name
 	})
 }
 
@@ -648,8 +648,8 @@ func hiddenCookies(r *Routes) (names []string) {
 	return slices.Compact(names)
 }
 
-// isHidden reports whether a piece of a Cookie field is such a cookie.
-func (s *site) isHidden(piece string) bool {
-	name, value, _ := strings.Cut(piece, "=")
-	return candidacy.IsMark(strings.Trim(value, " \t\"")) && slices.Contains(s.hidden, strings.Trim(name, " \t"))
+// isHiddenCookie reports whether a piece of a Cookie field is such a cookie.
+func (s *site) isHiddenCookie(pair string) bool {
+	name, value, _ := strings.Cut(pair, "=")
+	return candidacy.IsMark(strings.Trim(value, " \t\"")) && slices.Contains(s.hiddenCookies, strings.Trim(name, " \t"))
 }

@@ -37,7 +37,7 @@ func documented(t *testing.T, language string) string {
 }
 
 // Programs make the cookie as the example tells them, and it is what we take.
-func TestCookiesOfApplications(t *testing.T) {
+func TestDocumentedCookieExamples(t *testing.T) {
 	for _, tc := range []struct {
 		language string
 		needs    []string
@@ -70,7 +70,7 @@ func TestCookiesOfApplications(t *testing.T) {
 }
 
 // The line for Go is this one.
-func TestCookieOfAnApplicationInGo(t *testing.T) {
+func TestDocumentedCookieExampleInGo(t *testing.T) {
 	own, err := os.ReadFile("cookie_examples_test.go")
 	if err != nil {
 		t.Fatal(err)

@@ -35,7 +35,7 @@ func withEchoes(l *lab) *Handler {
 }
 
 // A member sees the cookie that names it, or its farm, and no other one; what stands beside it stays as it is.
-func TestWhoSeesTheCookie(t *testing.T) {
+func TestRoutingCookieReachesOnlyItsTarget(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		withEchoes(l)
 		app1, stay1, app2, web := wants(Stick, "app1"), wants(Stay, "app1"), wants(Stay, "app2"), wants(Move, "web")
@@ -80,7 +80,7 @@ func TestWhoSeesTheCookie(t *testing.T) {
 }
 
 // What is removed leaves no trace of where it was.
-func TestFieldWithoutTheCookie(t *testing.T) {
+func TestRoutingCookieIsRemovedFromHeader(t *testing.T) {
 	x := &exchange{}
 	x.site = newSite(&Site{Cookie: testCookie()})
 	for value, want := range map[string]string{
@@ -100,7 +100,7 @@ func TestFieldWithoutTheCookie(t *testing.T) {
 }
 
 // An address outside sees none.
-func TestCompleteURLSeesNoCookie(t *testing.T) {
+func TestForwardURLSeesNoCookie(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		withEchoes(l)
 		for i := range l.phys {
@@ -238,7 +238,7 @@ func TestCookieOfAnUpgrade(t *testing.T) {
 }
 
 // Requests with cookies of others only cost nothing more, where one is looked for.
-func TestCookiesOfOthersAllocateNothing(t *testing.T) {
+func TestUnrelatedCookiesAllocateNothing(t *testing.T) {
 	answer := []byte("HTTP/1.1 200 OK\r\nDate: Sat, 01 Jan 2000 00:00:00 GMT\r\nContent-Length: 1024\r\n\r\n" + strings.Repeat("x", 1024))
 	member := listenLoopback(t, func(c net.Conn) {
 		buf := make([]byte, 8<<10)
@@ -266,7 +266,7 @@ func TestCookiesOfOthersAllocateNothing(t *testing.T) {
 	srv := h.NewServer(ServerConfig{})
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = srv.Serve(ln) })
-	t.Cleanup(func() { _ = srv.Close(); wg.Wait(); h.members.CloseIdle() })
+	t.Cleanup(func() { _ = srv.Close(); wg.Wait(); h.pools.CloseIdle() })
 	p := newPlainClient(t, ln.Addr().String())
 	p.request = []byte(strings.Replace(plainGET, "\r\n\r\n", "\r\nCookie: PHPSESSID=0a000002; theme=athena; x\r\n\r\n", 1))
 	info, _ := debug.ReadBuildInfo() // with -race a sync.Pool forgets things at random

@@ -232,7 +232,7 @@ func repeat(s string, n int) (list []string) {
 }
 
 // Without [cookie], and over a hop, nobody looks at it.
-func TestCookiesOfSitesWithoutOne(t *testing.T) {
+func TestRoutingCookieIsIgnoredIfNotConfigured(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		withFarms(l, func(s *Site) { s.Cookie = nil })
 		(&cookieCase{what: "no cookie is configured", field: carries(wants(Stick, "app1")), body: "app3"}).check(t, l)
@@ -403,7 +403,7 @@ func TestExplainCookies(t *testing.T) {
 }
 
 // A host that was set up anew under its old name, at another address, is another node, and the one before is still listed.
-func TestCookiesNameWhoIsThereOfSeveral(t *testing.T) {
+func TestCookiePrefersAvailableMemberOfSameName(t *testing.T) {
 	for _, tc := range []struct {
 		what  string
 		left  string // which of the two has left, by its id: the first of the page, or the second

@@ -134,7 +134,7 @@ func TestSessionCookieOverAHop(t *testing.T) {
 
 // Browsers neither send a Secure cookie over http nor let a response over http replace it. So it is the same cookie for both, unless
 // the file says otherwise.
-func TestSessionCookieCountsByHTTPAndHTTPS(t *testing.T) {
+func TestSessionCookieWorksOverHTTPAndHTTPS(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.reg = candidacy.Builtin()
 		l.addPhysical("web", "p1", "http://127.0.0.1:8081")
@@ -240,7 +240,7 @@ func (v *visitor) get(path string) (host, session string) {
 
 // Each visitor has a session of his own, and stays where it is, whatever name the file gives our cookie, and whichever of an
 // application's responses is the first.
-func TestNobodySharesASession(t *testing.T) {
+func TestClientsDoNotShareASession(t *testing.T) {
 	for _, row := range []struct{ cookie, chain string }{
 		{"PHPSESSID", "bySession PHPSESSID, byRandom, addSession PHPSESSID"},
 		{"PHPSESSID", "addSession PHPSESSID, bySession PHPSESSID, byRandom"},
@@ -347,7 +347,7 @@ func TestMembersDoNotSeeOurCookieUnderTheirName(t *testing.T) {
 			x.site = newSite(&Site{Routes: routes, Cookie: testCookie()})
 			want := row.want
 			if hopped {
-				x.hop, want = &x.hopSeen, row.overHop
+				x.hop, want = &x.parsedHop, row.overHop
 			}
 			if want != "" {
 				want = "Cookie: " + want + "\r\n"

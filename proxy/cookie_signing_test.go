@@ -53,7 +53,7 @@ func signedText(key, text string) string {
 	return text + "." + base64.RawURLEncoding.EncodeToString(mac.Sum(nil))
 }
 
-func TestCookiesThatDoNotCount(t *testing.T) {
+func TestInvalidCookies(t *testing.T) {
 	good := signedText(cookieKey, "v1.stick.1790003600.app1")
 	mac := good[strings.LastIndexByte(good, '.')+1:]
 	sign := func(text string) string { return signedText(cookieKey, text) }
@@ -71,8 +71,8 @@ func TestCookiesThatDoNotCount(t *testing.T) {
 		{"a second later", sign("v1.stick.1790000000.app1"), expiredCookie},
 		{"1970", sign("v1.stick.1.app1"), expiredCookie},
 		{"400 days ahead", sign(fmt.Sprint("v1.stick.", 1_790_000_000+400*86400, ".app1")), ""},
-		{"a second more", sign(fmt.Sprint("v1.stick.", 1_790_000_001+400*86400, ".app1")), farCookie},
-		{"the end of time", sign("v1.stick.999999999999.app1"), farCookie},
+		{"a second more", sign(fmt.Sprint("v1.stick.", 1_790_000_001+400*86400, ".app1")), tooFarCookie},
+		{"the end of time", sign("v1.stick.999999999999.app1"), tooFarCookie},
 		{"a forgery that has expired as well", "v1.stick.1." + "app1." + mac, unsignedCookie},
 
 		{"encoded, where it need not be", sign("v1.stick.1790003600.%61pp%2e1"), ""},
@@ -109,7 +109,7 @@ func TestCookiesThatDoNotCount(t *testing.T) {
 }
 
 // An expired one tells what it said; nobody else's says anything.
-func TestCookieThatHasExpiredIsTold(t *testing.T) {
+func TestExpiredCookieReturnsItsInstruction(t *testing.T) {
 	in, err := testCookie().Verify(signedText(cookieKey, "v1.farm.1789999999.gold"), cookieTime)
 	if in != (Instruction{Move, "gold", time.Unix(1_789_999_999, 0)}) || err == nil || err.Error() != "ignored: expired" {
 		t.Errorf("%+v, %v", in, err)
@@ -119,7 +119,7 @@ func TestCookieThatHasExpiredIsTold(t *testing.T) {
 	}
 }
 
-func TestSignRefuses(t *testing.T) {
+func TestSignRejectsInvalidInstructions(t *testing.T) {
 	for _, tc := range []struct {
 		in   Instruction
 		want string
@@ -149,7 +149,7 @@ func TestCookieKeepsItsKeysOutOfLogs(t *testing.T) {
 }
 
 // Whatever is signed is read as it was meant, by either key, and by no other.
-func TestSignedCookiesAreReadAsTheyWereMeant(t *testing.T) {
+func TestSignedCookiesRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		in := Instruction{
 			Do:      rapid.SampledFrom([]string{Stick, Stay, Move}).Draw(t, "do"),

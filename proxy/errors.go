@@ -16,9 +16,9 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// answer sends what belongs to the reason.
-func (x *exchange) answer(err error) {
-	status, text := failure.Response(x.reason, err, x.out.Farm)
+// writeLocalResponse sends what belongs to the reason.
+func (x *exchange) writeLocalResponse(err error) {
+	status, text := failure.Response(x.reason, err, x.outcome.Farm)
 	if text != "" {
 		text += "\n"
 	}
@@ -29,7 +29,7 @@ func (x *exchange) answer(err error) {
 	res.Reset()
 	res.Status, res.Minor, res.Framing, res.Length = status, 1, h1.FramingLength, int64(len(text))
 	x.h.date.AddIfMissing(res, x.h.cfg.Now())
-	for name, value := range x.answerFields() {
+	for name, value := range x.localResponseHeaders() {
 		headers.Add(res, name, value)
 	}
 	if text != "" {
@@ -37,23 +37,23 @@ func (x *exchange) answer(err error) {
 		headers.Add(res, "X-Content-Type-Options", "nosniff")
 		headers.Add(res, "Cache-Control", "no-store")
 	}
-	x.tellAgent(x.refusedAs())
+	x.prepareHopHeaders(x.refusalValue())
 	x.status = status
-	sent := x.respond(nil)
-	if sent == nil && text != "" && x.req.MethodID != h1.MethodHead {
-		x.sent = int64(len(text))
-		sent = x.f.write([]byte(text))
+	writeErr := x.writeResponseHeader(nil)
+	if writeErr == nil && text != "" && x.req.MethodID != h1.MethodHead {
+		x.bytesSent = int64(len(text))
+		writeErr = x.downstream.write([]byte(text))
 	}
-	if sent == nil {
-		sent = x.f.finish(nil)
+	if writeErr == nil {
+		writeErr = x.downstream.finish(nil)
 	}
-	if sent = failure.WrapClientError(sent); sent != nil && x.out.Err == nil {
-		x.reason, x.out.Err = failure.ReasonOf(sent), sent
+	if writeErr = failure.WrapClientError(writeErr); writeErr != nil && x.outcome.Err == nil {
+		x.reason, x.outcome.Err = failure.ReasonOf(writeErr), writeErr
 	}
 }
 
-// refusedAs returns how the request is sent back to the agent that handed it on, or "" if it is not.
-func (x *exchange) refusedAs() string {
+// refusalValue returns how the request is sent back to the agent that handed it on, or "" if it is not.
+func (x *exchange) refusalValue() string {
 	switch {
 	case x.reason == failure.HopUntrusted, x.reason == failure.HopUnsigned:
 		return hop.RefusedHop
@@ -64,33 +64,33 @@ func (x *exchange) refusedAs() string {
 	case x.reason == failure.OriginBusy, x.reason == failure.NoResources:
 		return hop.RefusedBusy
 	case x.reason == failure.InvalidResponse:
-		if e := failure.AmbiguousResponse(x.out.Err); e != nil {
+		if e := failure.AmbiguousResponse(x.outcome.Err); e != nil {
 			return hop.RefusedAmbiguous + " " + e.Reason
 		}
 	}
 	return ""
 }
 
-// answerFields yields the fields that belong to the reason.
-func (x *exchange) answerFields() iter.Seq2[string, string] {
+// localResponseHeaders yields the fields that belong to the reason.
+func (x *exchange) localResponseHeaders() iter.Seq2[string, string] {
 	return func(yield func(string, string) bool) {
 		switch x.reason {
 		case failure.HopUntrusted, failure.HopUnsigned:
-			yield(hop.HeaderRefused, x.refusedAs())
+			yield(hop.HeaderRefused, x.refusalValue())
 		case failure.OriginDown, failure.OriginBusy, failure.NoResources:
-			why, cause := x.refusedAs(), hop.FormatCause(x.out.Err)
-			_ = (why == "" || yield(hop.HeaderRefused, why)) && (cause == "" || yield(hop.HeaderCause, cause)) && yield("Retry-After", "1")
+			refusal, cause := x.refusalValue(), hop.FormatCause(x.outcome.Err)
+			_ = (refusal == "" || yield(hop.HeaderRefused, refusal)) && (cause == "" || yield(hop.HeaderCause, cause)) && yield("Retry-After", "1")
 		case failure.InvalidResponse:
-			if why := x.refusedAs(); why != "" {
-				yield(hop.HeaderRefused, why)
+			if refusal := x.refusalValue(); refusal != "" {
+				yield(hop.HeaderRefused, refusal)
 			}
 		case failure.NoMember, failure.PinnedMemberDown, failure.MembersRefused, failure.RefusedTooLate, failure.QueueFull, failure.PasswordChecksBusy, failure.BufferFailed, failure.Overloaded:
 			yield("Retry-After", "1")
 		case failure.BadMethod, failure.ServerOptions:
 			yield("Allow", "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS")
 		case failure.RateLimited:
-			in, _ := errors.AsType[failure.RetryAfter](x.out.Err)
-			yield("Retry-After", strconv.Itoa(in.Seconds()))
+			delay, _ := errors.AsType[failure.RetryAfter](x.outcome.Err)
+			yield("Retry-After", strconv.Itoa(delay.Seconds()))
 		case failure.NoPassword, failure.WrongPassword:
 			yield("WWW-Authenticate", `Basic realm="Restricted", charset="UTF-8"`)
 		case failure.RedirectToMember, failure.RouteRedirect:
@@ -108,21 +108,21 @@ func (x *exchange) answerFields() iter.Seq2[string, string] {
 	}
 }
 
-// judge finds out whose fault it is that there was no answer.
+// classifyError finds out whose fault it is that there was no answer.
 //
 // If this host lacks what a connection needs (file descriptors, ports, memory), the answer is 503 with Retry-After, and on a hop a
 // refusal (busy). No other member is tried, and none is blamed: it would fail just so.
 //
 // If nobody is left since connections failed, the answer is 502 (504 if the last timed out, 421 if the member has no site for the
 // host); since members refused, or since the chain left nobody, 503 with Retry-After.
-func (x *exchange) judge(err error) error {
-	if fault := x.body.fault(); fault != nil {
+func (x *exchange) classifyError(err error) error {
+	if fault := x.body.clientErr(); fault != nil {
 		return fault
 	}
-	if x.wait.gone.Load() {
+	if x.timeouts.clientGone.Load() {
 		return failure.New(failure.ClientGone, err)
 	}
-	if x.callOver() {
+	if x.grpcDeadlinePassed() {
 		x.at.end(node.GaveUp) // it is nobody's
 		return failure.New(failure.GRPCDeadline, err)
 	}
@@ -157,32 +157,32 @@ func (x *exchange) judge(err error) error {
 	return failure.New(failure.InvalidResponse, err)
 }
 
-// note notes what was wrong with the member's answer and mended. An agent passes on only what is clean, but for a status without a
+// recordFaults notes what was wrong with the member's answer and mended. An agent passes on only what is clean, but for a status without a
 // meaning, which it has noted itself: it is not to blame.
-func (at *attempt) note(mended h1.Faults) {
-	for e := range mended.All {
-		at.noteFault(e, false)
+func (at *attempt) recordFaults(faults h1.Faults) {
+	for e := range faults.All {
+		at.recordFault(e, false)
 	}
 }
 
-func (at *attempt) noteFault(e *h1.Error, refused bool) {
+func (at *attempt) recordFault(e *h1.Error, refused bool) {
 	x := at.x
 	x.h.logLimited(slog.LevelDebug, "malformed response from a member",
-		"address", at.dest.Addr, "farm", x.out.Farm, "method", x.out.Method,
+		"address", at.dest.Addr, "farm", x.outcome.Farm, "method", x.outcome.Method,
 		"path", x.path.Raw, "fault", e.Reason, "refused", refused)
 	if !at.toAgent {
-		x.out.Faults = append(x.out.Faults, Fault{Member: at.member, Farm: x.out.Farm, Kind: e.Reason, Text: e.Text, Refused: refused})
+		x.outcome.Faults = append(x.outcome.Faults, Fault{Member: at.member, Farm: x.outcome.Farm, Kind: e.Reason, Text: e.Text, Refused: refused})
 	}
 }
 
-// misread ends an attempt whose answer was unclear: it is no failure of the member, or a single page would put it out wherever it
+// endIfAmbiguous ends an attempt whose answer was unclear: it is no failure of the member, or a single page would put it out wherever it
 // is asked for. Of any other error it does nothing.
-func (at *attempt) misread(err error) {
+func (at *attempt) endIfAmbiguous(err error) {
 	e := failure.AmbiguousResponse(err)
 	if e == nil {
 		return
 	}
-	at.x.out.Unclear++
-	at.noteFault(e, true)
+	at.x.outcome.Unclear++
+	at.recordFault(e, true)
 	at.end(node.GaveUp)
 }

@@ -203,7 +203,7 @@ func TestErrorOnIsChecked(t *testing.T) {
 }
 
 // Of a head that comes only in part, behind the body of the request before, the log has what came of it.
-func TestSlowHeadBehindABodyIsLoggedAsItCame(t *testing.T) {
+func TestSlowHeadersAfterABodyAreLoggedIntact(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
@@ -259,7 +259,7 @@ const (
 
 // An answer that can be read in two ways is asked of one other member, and of no third; the client hears what was wrong, and no
 // member has failed, so that a single page does not put them all out.
-func TestUnclearAnswers(t *testing.T) {
+func TestAmbiguousResponses(t *testing.T) {
 	for _, tc := range []struct {
 		what           string
 		request        string
@@ -316,7 +316,7 @@ func TestUnclearAnswers(t *testing.T) {
 
 // Behind other agents it is the same: the front hears what was wrong, and neither blames the agent nor takes its node for one that
 // refuses.
-func TestUnclearAnswersBehindAgents(t *testing.T) {
+func TestAmbiguousResponsesBehindAgents(t *testing.T) {
 	for _, tc := range []struct {
 		answer string
 		status int

@@ -26,27 +26,27 @@ import (
 )
 
 // An exchange is used again for another client's request, which must not see anything of the one before.
-func TestExchangeForgets(t *testing.T) {
+func TestExchangeReset(t *testing.T) {
 	h := &Handler{}
 	x := new(exchange)
 	if _, err := h1.ParseRequest([]byte("GET /secret?a HTTP/1.1\r\nHost: x\r\nCookie: a=b\r\n\r\n"), nil, &x.req); err != nil {
 		t.Fatal(err)
 	}
-	x.h, x.site, x.over, x.counted, x.again = h, &site{}, true, true, true
-	x.path.Raw, x.query, x.path.Normal, x.host, x.to = "/secret", "a", "/secret", "x", []byte("/other")
-	x.status, x.sent, x.reason, x.location, x.hop = 200, 7, failure.RedirectToMember, "https://y/", &x.hopSeen
-	x.client.Proto, x.client.ForwardedFor, x.orders = "https", []string{"192.0.2.1"}, &orders{}
-	x.chosen.member, x.tried, x.bounces, x.limited, x.insists = &node.Member{}, []*node.Member{nil}, []*node.Member{nil}, true, true
-	x.body.kept, x.body.err, x.resOptions = &socket.Buffer{}, errors.New("x"), []byte("close")
-	x.wait.gone.Store(true)
-	x.wait.mayRing, x.wait.alarm.rung, x.out.Err = true, true, errors.New("x")
-	x.at.member, x.at.origin, x.at.answered, x.at.cookie = &node.Member{}, &Origin{}, time.Unix(1, 0), someCookie()
-	x.forget()
-	if x.at.perAttempt != (perAttempt{}) {
-		t.Errorf("it still knows the attempt %+v", &x.at.perAttempt)
+	x.h, x.site, x.finished, x.countedInFlight, x.holdsRetryBudget = h, &site{}, true, true, true
+	x.path.Raw, x.query, x.path.Normal, x.host, x.rewrittenPath = "/secret", "a", "/secret", "x", []byte("/other")
+	x.status, x.bytesSent, x.reason, x.location, x.hop = 200, 7, failure.RedirectToMember, "https://y/", &x.parsedHop
+	x.client.Proto, x.client.ForwardedFor, x.routingCookies = "https", []string{"192.0.2.1"}, &routingCookies{}
+	x.chosen.member, x.tried, x.busyMembers, x.sentLoadLimit, x.ignoreLoadLimits = &node.Member{}, []*node.Member{nil}, []*node.Member{nil}, true, true
+	x.body.buf, x.body.err, x.resConnOptions = &socket.Buffer{}, errors.New("x"), []byte("close")
+	x.timeouts.clientGone.Store(true)
+	x.timeouts.wakeable, x.timeouts.waker.woken, x.outcome.Err = true, true, errors.New("x")
+	x.at.member, x.at.origin, x.at.respondedAt, x.at.cookie = &node.Member{}, &Origin{}, time.Unix(1, 0), someCookie()
+	x.reset()
+	if x.at.attemptState != (attemptState{}) {
+		t.Errorf("it still knows the attempt %+v", &x.at.attemptState)
 	}
-	if !reflect.ValueOf(&x.perRequest).Elem().IsZero() || !reflect.ValueOf(&x.wait).Elem().IsZero() {
-		t.Errorf("it still knows %+v", &x.perRequest)
+	if !reflect.ValueOf(&x.requestState).Elem().IsZero() || !reflect.ValueOf(&x.timeouts).Elem().IsZero() {
+		t.Errorf("it still knows %+v", &x.requestState)
 	}
 	fields := x.req.Fields
 	x.req.Fields = nil
@@ -63,7 +63,7 @@ func someCookie() candidacy.MemberCookie {
 // What members, clients and mistakes of our own must not bring about.
 
 // The part of a head that a member sent before it broke off is not taken for the beginning of another member's.
-func TestHeadThatBreaksOffLeavesNothingBehind(t *testing.T) {
+func TestTruncatedHeadersLeaveNoState(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "half", "http://127.0.0.1:8080")
 		l.addPhysical("web", "whole", "http://127.0.0.1:8081")
@@ -86,7 +86,7 @@ func TestHeadThatBreaksOffLeavesNothingBehind(t *testing.T) {
 }
 
 // A member that switches protocols unasked, while the request's body is still on its way, ends that.
-func TestSwitchUnaskedEndsTheBody(t *testing.T) {
+func TestUnrequested101StopsTheRequestBody(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
 		l.rawMember("127.0.0.1:8080", func(_ int, c net.Conn, r *bufio.Reader) {
@@ -111,7 +111,7 @@ func TestSwitchUnaskedEndsTheBody(t *testing.T) {
 }
 
 // A mistake of ours in the middle of a request leaves nothing counted as under way, and no connection open.
-func TestMistakeInARequestLeavesNothingCounted(t *testing.T) {
+func TestPanicReleasesCounters(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
 		l.serve("127.0.0.1:8080", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -150,7 +150,7 @@ func TestMistakeInARequestLeavesNothingCounted(t *testing.T) {
 			},
 		}, &Site{Origins: []*Origin{o}, Routes: l.routes(Route{Path: "/", Farm: "web", Chain: chain})})
 		l.listen(frontAddr, h, ServerConfig{})
-		t.Cleanup(h.members.CloseIdle)
+		t.Cleanup(h.pools.CloseIdle)
 		for _, at = range []string{"choose", "done", "now", "pump"} {
 			reads.Store(0)
 			c := l.conn(clientAddr, frontAddr)
@@ -162,12 +162,12 @@ func TestMistakeInARequestLeavesNothingCounted(t *testing.T) {
 			_, _ = io.Copy(io.Discard, c)
 			synctest.Wait()
 			live := l.liveOf("web", "p")
-			if h.InFlight() != 0 || h.again.Load() != 0 || live.Outstanding() != 0 {
-				t.Errorf("after a mistake in %s: %d under way, %d again, %d outstanding", at, h.InFlight(), h.again.Load(), live.Outstanding())
+			if h.InFlight() != 0 || h.retriesInFlight.Load() != 0 || live.Outstanding() != 0 {
+				t.Errorf("after a mistake in %s: %d under way, %d again, %d outstanding", at, h.InFlight(), h.retriesInFlight.Load(), live.Outstanding())
 			}
 		}
-		h.members.CloseIdle()
-		for _, st := range h.members.Stats() {
+		h.pools.CloseIdle()
+		for _, st := range h.pools.Stats() {
 			if st.Open != 0 {
 				t.Errorf("%d connections to %s are counted as open", st.Open, st.Addr)
 			}
@@ -198,12 +198,12 @@ func loopbackFront(t *testing.T, cfg ServerConfig, site *Site, members ...net.Ad
 	srv := h.NewServer(cfg)
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = srv.Serve(ln) })
-	t.Cleanup(func() { _ = srv.Close(); wg.Wait(); h.members.CloseIdle() })
+	t.Cleanup(func() { _ = srv.Close(); wg.Wait(); h.pools.CloseIdle() })
 	return h, ln.Addr().String()
 }
 
 // A response that ends with its connection, and is broken off, does not look complete over TLS either.
-func TestBrokenOffOverTLSIsNoEnd(t *testing.T) {
+func TestAbortedResponseOverTLSLooksIncomplete(t *testing.T) {
 	server, client := keyPair(t)
 	member := listenLoopback(t, func(c net.Conn) {
 		_, _ = http.ReadRequest(bufio.NewReader(c))
@@ -222,7 +222,7 @@ func TestBrokenOffOverTLSIsNoEnd(t *testing.T) {
 }
 
 // The time that one request has as a whole is not counted for the next one on the connection.
-func TestTotalOfARequestIsNotThatOfTheNext(t *testing.T) {
+func TestTotalTimeoutDoesNotAffectNextRequest(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
 		l.serve("127.0.0.1:8080", named("p"))
@@ -245,7 +245,7 @@ func TestTotalOfARequestIsNotThatOfTheNext(t *testing.T) {
 }
 
 // A client of HTTP/2 that goes away is to blame for that itself, however far the response has come.
-func TestHTTP2ClientThatGoesIsToBlame(t *testing.T) {
+func TestHTTP2DisconnectIsAClientFault(t *testing.T) {
 	for _, way := range []string{"103", "body"} {
 		t.Run(way, func(t *testing.T) {
 			inHTTP2(t, nil, func(t *testing.T, l *lab, tr *http.Transport) {
@@ -286,7 +286,7 @@ func TestHTTP2ClientThatGoesIsToBlame(t *testing.T) {
 }
 
 // What a request waits for a connection is not taken from the time that the member has to answer.
-func TestTimeToAnswerCountsFromTheRequest(t *testing.T) {
+func TestResponseTimeoutStartsAfterTheRequest(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
 		l.serve("127.0.0.1:8080", http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(700 * time.Millisecond) }))
@@ -324,9 +324,9 @@ func (c *slowDeadline) SetReadDeadline(time.Time) error {
 // would be taken for one that came too slowly.
 func TestShutdownDoesNotInterruptARequest(t *testing.T) {
 	c := &slowDeadline{begun: make(chan struct{}), release: make(chan struct{})}
-	conn := &tracked{socket: c}
-	conn.idle.Store(isIdle)
-	go conn.endIdle()
+	conn := &trackedConn{socket: c}
+	conn.state.Store(stateIdle)
+	go conn.closeIfIdle()
 	<-c.begun
 	go func() {
 		for range 100 {
@@ -334,8 +334,8 @@ func TestShutdownDoesNotInterruptARequest(t *testing.T) {
 		}
 		close(c.release)
 	}()
-	if conn.busy(); !c.set.Load() {
+	if conn.markBusy(); !c.set.Load() {
 		t.Error("a request began while Shutdown was about to interrupt the connection")
 	}
-	conn.endIdle() // begun would be closed again
+	conn.closeIfIdle() // begun would be closed again
 }

@@ -96,51 +96,51 @@ type Mark struct {
 func (h *Handler) Explain(q Question) Explanation {
 	x := h.newExchange()
 	defer x.release()
-	err := q.ask(x)
+	err := q.loadInto(x)
 	e := Explanation{Host: headers.HostName(x.host)}
 	if err == nil {
 		err = x.admit()
 		e.Path = x.path.Normal
 	}
 	if rt := x.route; rt != nil {
-		e.Farm, e.Chain, e.WhenEmpty, e.To = rt.Farm, rt.Chain.Text(), rt.WhenEmpty, string(x.to)
+		e.Farm, e.Chain, e.WhenEmpty, e.To = rt.Farm, rt.Chain.Text(), rt.WhenEmpty, string(x.rewrittenPath)
 	}
-	e.Route, e.Rules, e.Redirect = x.out.Route, x.met(err == nil && (x.ruled || q.RouteOnly)), x.location
-	if rt := x.layers.last(); rt != nil && len(x.layers) > 1 {
+	e.Route, e.Rules, e.Redirect = x.outcome.Route, x.explainRules(err == nil && (x.hasRules || q.RouteOnly)), x.location
+	if rt := x.routes.terminal(); rt != nil && len(x.routes) > 1 {
 		e.FarmOf = rt.label
 	}
 	switch {
 	case err != nil:
-		return e.refused(err)
-	case x.isStatus:
-		return e.refused(failure.New(failure.StatusPage, nil))
+		return e.recordLocalResponse(err)
+	case x.isLocal:
+		return e.recordLocalResponse(failure.New(failure.StatusPage, nil))
 	case x.route == nil:
-		o := x.site.fallback
+		o := x.site.defaultOrigin
 		e.Farm = o.Farm
-		e.Chosen = &Mark{Name: "own origin", Address: node.HostPort(o.URL), Self: true, Note: o.ready()}
+		e.Chosen = &Mark{Name: "own origin", Address: node.HostPort(o.URL), Self: true, Note: o.downReason()}
 		return e
 	case q.RouteOnly:
 		return e
 	}
-	sc := h.scratch()
-	defer h.release(sc)
-	sc.ask(headers.UnsafeString(x.req.Method), x.host, x.path.Normal, x.client.Client)
-	sc.fields, sc.orders = headers.RequestValues{Section: &x.req.Section, RawQuery: x.query}, x.orders
+	sc := h.getScratch()
+	defer h.putScratch(sc)
+	sc.setRequest(headers.UnsafeString(x.req.Method), x.host, x.path.Normal, x.client.Client)
+	sc.values, sc.routingCookies = headers.RequestValues{Section: &x.req.Section, RawQuery: x.query}, x.routingCookies
 	if q.Seed != nil {
 		sc.pcg.Seed(*q.Seed, *q.Seed)
 	}
 	d := e.decide(x.site, x.route, h.cfg.Snapshot(), x.now, sc, q.Node)
-	e.Orders, e.Bound = sc.orders.told()
-	return e.decided(x, &d, sc.orders.nobody())
+	e.Orders, e.Bound = sc.routingCookies.explain()
+	return e.recordDecision(x, &d, sc.routingCookies.noMemberReason())
 }
 
-// ask has the exchange read the question as a request that came from its client.
-func (q *Question) ask(x *exchange) error {
-	x.a = &arrival{peer: cmp.Or(q.Client, netip.IPv4Unspecified()), noHops: true, tls: q.Scheme == "https"}
-	x.listener, x.supposed = x.site.listener(x.site.listenerOf(q).Name), true
-	x.client.Client = x.a.peer
-	x.tick()
-	head, err := q.head()
+// loadInto has the exchange read the question as a request that came from its client.
+func (q *Question) loadInto(x *exchange) error {
+	x.connInfo = &connInfo{peer: cmp.Or(q.Client, netip.IPv4Unspecified()), noHops: true, tls: q.Scheme == "https"}
+	x.listener, x.isExplain = x.site.listener(x.site.listenerForQuestion(q).Name), true
+	x.client.Client = x.connInfo.peer
+	x.updateNow()
+	head, err := q.rawRequest()
 	if err == nil {
 		_, err = h1.ParseRequest(head, x.site.Limits, &x.req)
 	}
@@ -148,8 +148,8 @@ func (q *Question) ask(x *exchange) error {
 	return err
 }
 
-// head returns the request as a client would write it. What no request may have is left away, and what frames its body.
-func (q *Question) head() ([]byte, error) {
+// rawRequest returns the request as a client would write it. What no request may have is left away, and what frames its body.
+func (q *Question) rawRequest() ([]byte, error) {
 	method := cmp.Or(q.Method, http.MethodGet)
 	switch {
 	case !h1.ValidToken([]byte(method)):
@@ -179,89 +179,89 @@ func (q *Question) head() ([]byte, error) {
 	return h1.AppendEnd(head), nil
 }
 
-// stages are what a chain has made of one farm.
-type stages struct {
+// chainRun are what a chain has made of one farm.
+type chainRun struct {
 	candidates []Mark
 	steps      []Stage
 }
 
 // decide decides, and notes how. Who is called as named is followed.
-func (e *Explanation) decide(s *site, rt *route, snap *node.Snapshot, now time.Time, sc *scratch, named string) (d decision) {
-	var all traces
-	runs := map[*node.Farm]stages{}
+func (e *Explanation) decide(s *site, rt *route, snap *node.Snapshot, now time.Time, sc *decisionScratch, named string) (d decision) {
+	var all memberTraces
+	runs := map[*node.Farm]chainRun{}
 	s.choose(&d, rt, snap, now, sc, func(c *candidacy.Chain, r *candidacy.Request, list, tried []*node.Member) []*node.Member {
-		ts := follow(named, r, s.origin(r.Farm.Name))
+		ts := startTraces(named, r, s.origin(r.Farm.Name))
 		all = append(all, ts...)
 		e.Candidates, e.Steps = nil, nil
-		left := e.takeNotes(c, r, list, tried, ts)
-		runs[r.Farm] = stages{e.Candidates, e.Steps}
+		left := e.recordChain(c, r, list, tried, ts)
+		runs[r.Farm] = chainRun{e.Candidates, e.Steps}
 		return left
 	})
-	run, is := runs[d.farm]
+	run, ok := runs[d.farm]
 	e.Candidates, e.Steps = run.candidates, run.steps
 	sc.req.Farm = d.farm
-	if !is { // a farm that is off or down, or a cookie that names the member
-		all = append(all, follow(named, &sc.req, s.origin(d.farm.Name))...)
+	if !ok { // a farm that is off or down, or a cookie that names the member
+		all = append(all, startTraces(named, &sc.req, s.origin(d.farm.Name))...)
 	}
-	e.describe(&sc.req, s.origin(d.farm.Name))
-	for i := range d.way {
-		l := &d.way[i]
-		e.Forwards = append(e.Forwards, Forward{Farm: l.from.Name, Why: node.Printable(l.why), To: node.Printable(l.String())})
+	e.recordIneligible(&sc.req, s.origin(d.farm.Name))
+	for i := range d.forwards {
+		l := &d.forwards[i]
+		e.Forwards = append(e.Forwards, Forward{Farm: l.from.Name, Why: node.Printable(l.reason), To: node.Printable(l.String())})
 	}
-	e.Traces = all.ended(&d)
+	e.Traces = all.results(&d)
 	return d
 }
 
-// describe notes who of the request's farm is no candidate, and who stands last.
-func (e *Explanation) describe(req *candidacy.Request, own *Origin) {
-	why := unfit(req, own)
+// recordIneligible notes who of the request's farm is no candidate, and who stands last.
+func (e *Explanation) recordIneligible(req *candidacy.Request, own *Origin) {
+	reasons := ineligibleMembers(req, own)
 	for _, m := range req.Farm.Members {
-		if note, is := why[m]; is {
-			e.Unfit = append(e.Unfit, mark(m, note))
+		if note, ok := reasons[m]; ok {
+			e.Unfit = append(e.Unfit, newMark(m, note))
 		} else if m.Live.Unreachable(req.Now) {
-			e.PutLast = append(e.PutLast, mark(m, whyLast(m)))
+			e.PutLast = append(e.PutLast, newMark(m, deprioritizedReason(m)))
 		}
 	}
 }
 
-// whyLast returns why a member is put last.
-func whyLast(m *node.Member) string {
+// deprioritizedReason returns why a member is put last.
+func deprioritizedReason(m *node.Member) string {
 	if m.Live.Declines() {
 		return "recently rejected a request"
 	}
 	return "a recent connection attempt failed"
 }
 
-// unfit returns which members of the request's farm are no candidates of any chain here, and why. own is this host's origin of
+// ineligibleMembers returns which members of the request's farm are no candidates of any chain here, and why. own is this host's origin of
 // that farm, or nil.
-func unfit(req *candidacy.Request, own *Origin) map[*node.Member]string {
-	why := map[*node.Member]string{}
+func ineligibleMembers(req *candidacy.Request, own *Origin) map[*node.Member]string {
+	reasons := map[*node.Member]string{}
 	if self := req.Farm.Self; self != nil {
 		if own == nil {
-			why[self] = "this node has no origin for the farm"
-		} else if down := own.ready(); down != "" {
-			why[self] = down
+			reasons[self] = "this node has no origin for the farm"
+		} else if down := own.downReason(); down != "" {
+			reasons[self] = down
 		}
 	}
 	for _, k := range candidacy.Unfit(req) {
-		why[k.Member] = k.Note
+		reasons[k.Member] = k.Note
 	}
-	return why
+	return reasons
 }
 
-// takeNotes runs a chain, all of it: what was found out ahead of requests is found out once more.
-func (e *Explanation) takeNotes(
-	c *candidacy.Chain, req *candidacy.Request, list, tried []*node.Member, ts traces,
+// recordChain runs a chain, all of it: what was found out ahead of requests is found out once more.
+func (e *Explanation) recordChain(
+	c *candidacy.Chain, req *candidacy.Request, list, tried []*node.Member, ts memberTraces,
 ) []*node.Member {
 	in := candidacy.AppendCandidates(list, req, tried)
 	for _, m := range in {
-		e.Candidates = append(e.Candidates, mark(m, ""))
+		e.Candidates = append(e.Candidates, newMark(m, ""))
 	}
-	ts.start(in)
+	ts.recordStart(in)
 	left := slices.Clone(in)
 	for _, st := range c.Explain(req, in) {
-		e.Steps = append(e.Steps, Stage{Step: st.Step, Kept: marks(st.Kept), Dropped: marks(st.Dropped)})
-		ts.step(&st)
+		e.Steps = append(e.Steps, Stage{Step: st.Step, Kept: newMarks(st.Kept), Dropped: newMarks(st.Dropped)})
+		ts.recordStep(&st)
 		left = left[:0]
 		for _, k := range st.Kept {
 			left = append(left, k.Member)
@@ -270,32 +270,32 @@ func (e *Explanation) takeNotes(
 	return left
 }
 
-// decided notes the decision. nobody is why, if there is nobody.
-func (e *Explanation) decided(x *exchange, d *decision, nobody failure.Reason) Explanation {
-	e.Action, e.Cookie = string(d.action), node.Printable(d.cookie.Line(false))
-	path := x.below()
+// recordDecision notes the decision. nobody is why, if there is nobody.
+func (e *Explanation) recordDecision(x *exchange, d *decision, emptyReason failure.Reason) Explanation {
+	e.Action, e.Cookie = string(d.fallback), node.Printable(d.cookie.Line(false))
+	path := x.upstreamPath()
 	switch {
-	case d.nobody():
-		e.Status, e.Answer = failure.Response(nobody, nil, d.farm.Name)
-	case d.leadsAbove(path):
-		return e.refused(x.ledAbove(d))
+	case d.isEmpty():
+		e.Status, e.Answer = failure.Response(emptyReason, nil, d.farm.Name)
+	case d.escapesMemberPath(path):
+		return e.recordLocalResponse(x.memberPathError(d))
 	case d.member == nil:
 		e.Chosen = &Mark{Name: "own origin", Address: node.HostPort(d.origin.URL), Self: true}
 	default:
-		m := mark(d.member, "")
+		m := newMark(d.member, "")
 		e.Chosen = &m
 	}
 	if d.member != nil && d.member.Path() != "" {
-		e.To = string(x.pathAt(d.member))
+		e.To = string(x.pathForMember(d.member))
 	}
-	if d.redirect != "" {
-		e.Status, e.Redirect = http.StatusFound, x.redirect(d)
+	if d.redirectHost != "" {
+		e.Status, e.Redirect = http.StatusFound, x.memberRedirectURL(d)
 	}
 	return *e
 }
 
-// refused notes what the client would read.
-func (e *Explanation) refused(err error) Explanation {
+// recordLocalResponse notes what the client would read.
+func (e *Explanation) recordLocalResponse(err error) Explanation {
 	r := failure.ReasonOf(err)
 	e.Status, e.Answer = failure.Response(r, err, e.Farm)
 	switch r {
@@ -307,15 +307,15 @@ func (e *Explanation) refused(err error) Explanation {
 	return *e
 }
 
-func marks(in []candidacy.Mark) []Mark {
+func newMarks(in []candidacy.Mark) []Mark {
 	out := make([]Mark, 0, len(in))
 	for _, k := range in {
-		out = append(out, mark(k.Member, k.Note))
+		out = append(out, newMark(k.Member, k.Note))
 	}
 	return out
 }
 
-func mark(m *node.Member, note string) Mark {
+func newMark(m *node.Member, note string) Mark {
 	return Mark{Name: node.Printable(m.Name), Address: node.Printable(m.HostPort()), Self: m.Self, Note: node.Printable(note)}
 }
 
@@ -326,9 +326,9 @@ type Met struct {
 	From  string `json:"from"` // "route" and its label, "listen", "status", or "proxy" for what holds for all
 }
 
-// listenerOf returns the listener at which a question would come in: that of its port; if it names none, and there is none at the
+// listenerForQuestion returns the listener at which a question would come in: that of its port; if it names none, and there is none at the
 // usual one, the first that speaks its scheme.
-func (s *site) listenerOf(q *Question) (found Listener) {
+func (s *site) listenerForQuestion(q *Question) (found Listener) {
 	port, tls := headers.PortOrDefault(q.Host, q.Scheme), q.Scheme == "https"
 	for _, l := range s.Listeners {
 		if strconv.Itoa(int(l.Port)) == port && q.Scheme != "" {
@@ -341,9 +341,9 @@ func (s *site) listenerOf(q *Question) (found Listener) {
 	return found
 }
 
-// met returns the rules of the request in the order in which it meets them. forwarded adds those on the way to a member.
-func (x *exchange) met(forwarded bool) (all []Met) {
-	if x.isStatus {
+// explainRules returns the rules of the request in the order in which it meets them. forwarded adds those on the way to a member.
+func (x *exchange) explainRules(forwarded bool) (all []Met) {
+	if x.isLocal {
 		if x.site.StatusUsers != "" {
 			all = append(all, Met{"users", x.site.StatusUsers, "status"})
 		}
@@ -355,61 +355,61 @@ func (x *exchange) met(forwarded bool) (all []Met) {
 		}
 		return "route " + r.label
 	}
-	for _, r := range x.layers {
+	for _, r := range x.routes {
 		if r.When != "" {
 			all = append(all, Met{"when", strings.Join(strings.Fields(r.When), " "), from(r)})
 		}
 	}
-	for i, r := range x.access {
-		if i >= len(x.layers) && deniesAccess(r) {
+	for i, r := range x.accessRoutes {
+		if i >= len(x.routes) && deniesAccess(r) {
 			all = append(all, Met{"answer", strconv.Itoa(r.Answer), from(r)})
 		}
 		if hasDeny(r) {
 			all = append(all, Met{"deny", networksText(r.Deny), from(r)})
 		}
 	}
-	for r := range x.access.holding(hasAllow) {
+	for r := range x.accessRoutes.inEffect(hasAllow) {
 		all = append(all, Met{"allow", networksText(r.Allow), from(r)})
 	}
-	if r := x.access.first(wantsCert); r != nil {
+	if r := x.accessRoutes.first(requiresClientCert); r != nil {
 		all = append(all, Met{"client_cert", "demanded", from(r)})
 	}
-	for r := range x.access.holding(hasRate) {
+	for r := range x.accessRoutes.inEffect(hasRate) {
 		all = append(all, Met{"rate", r.Rate.String(), from(r)})
 	}
-	for r := range x.access.holding(hasUsers) {
+	for r := range x.accessRoutes.inEffect(hasUsers) {
 		all = append(all, Met{"users", r.Users, from(r)})
 	}
 	if forwarded {
 		all = append(all,
-			Met{"max_body", sizeText(x.maxBody()), from(x.layers.narrowest(hasMaxBody))},
-			Met{"response_head", x.responseHead().String(), from(x.layers.narrowest(hasResponseHead))})
-		if r := x.layers.narrowest(hasBuffer); r != nil {
+			Met{"max_body", sizeText(x.maxBody()), from(x.routes.narrowest(hasMaxBody))},
+			Met{"response_head", x.responseHeaderTimeout().String(), from(x.routes.narrowest(hasResponseHead))})
+		if r := x.routes.narrowest(hasBuffer); r != nil {
 			all = append(all, Met{"buffer", string(r.Buffer), from(r)})
 		}
-		for _, r := range slices.Backward(x.layers) {
-			all = x.metEdits(all, "request_headers", r.request, from(r))
+		for _, r := range slices.Backward(x.routes) {
+			all = x.explainHeaderRules(all, "request_headers", r.requestRules, from(r))
 		}
 	}
 	if x.listener != nil {
-		all = x.metEdits(all, "response_headers", x.listener.response, "listen")
+		all = x.explainHeaderRules(all, "response_headers", x.listener.responseRules, "listen")
 	}
-	for _, r := range slices.Backward(x.layers) {
-		all = x.metEdits(all, "response_headers", r.response, from(r))
+	for _, r := range slices.Backward(x.routes) {
+		all = x.explainHeaderRules(all, "response_headers", r.responseRules, from(r))
 	}
 	return all
 }
 
-// metEdits adds changes of fields, and takes out the earlier ones that they undo.
-func (x *exchange) metEdits(all []Met, key string, edits []edit, from string) []Met {
+// explainHeaderRules adds changes of fields, and takes out the earlier ones that they undo.
+func (x *exchange) explainHeaderRules(all []Met, key string, edits []headerRule, from string) []Met {
 	for _, e := range edits {
-		line := e.Name + ": " + cmp.Or(string(x.written(e.value, nil)), "(removed)")
+		line := e.Name + ": " + cmp.Or(string(x.expandValue(e.value, nil)), "(removed)")
 		if e.Add {
 			line = "+" + line
-		} else if !e.rewrites {
+		} else if !e.usesOldValue {
 			all = slices.DeleteFunc(all, func(m Met) bool {
 				name, _, _ := strings.Cut(strings.TrimPrefix(m.Value, "+"), ":")
-				return m.Key == key && headers.SameName([]byte(name), e.plain)
+				return m.Key == key && headers.SameName([]byte(name), e.lowerName)
 			})
 		}
 		all = append(all, Met{key, line, from})
@@ -456,57 +456,57 @@ type Place struct {
 	Back  bool   `json:"back,omitempty"` // the step brought it back
 }
 
-// traces are those that are being written.
-type traces []*trace
+// memberTraces are those that are being written.
+type memberTraces []*memberTrace
 
-type trace struct {
+type memberTrace struct {
 	Trace
-	member *node.Member
-	there  bool // among those whom the last step left
+	member      *node.Member
+	isCandidate bool // among those whom the last step left
 }
 
-// follow begins a trace for each member of the request's farm that is called so. own is this host's origin of that farm, or nil.
-func follow(name string, req *candidacy.Request, own *Origin) (ts traces) {
+// startTraces begins a trace for each member of the request's farm that is called so. own is this host's origin of that farm, or nil.
+func startTraces(name string, req *candidacy.Request, own *Origin) (ts memberTraces) {
 	if name == "" {
 		return nil
 	}
-	why := unfit(req, own)
+	reasons := ineligibleMembers(req, own)
 	for _, m := range req.Farm.Members {
-		if !isCalled(m, name) {
+		if !matchesMemberName(m, name) {
 			continue
 		}
-		note := why[m]
+		note := reasons[m]
 		if note == "" && m.Live.Unreachable(req.Now) {
-			note = whyLast(m)
+			note = deprioritizedReason(m)
 		}
-		ts = append(ts, &trace{member: m, Trace: Trace{Member: mark(m, note)}})
+		ts = append(ts, &memberTrace{member: m, Trace: Trace{Member: newMark(m, note)}})
 	}
 	return ts
 }
 
-func isCalled(m *node.Member, name string) bool {
+func matchesMemberName(m *node.Member, name string) bool {
 	return m.Name == name || node.Printable(m.Name) == name || m.HostPort() == name || m.Node != nil && m.Node.ID.String() == name
 }
 
-// start notes the candidates from which the chain starts.
-func (ts traces) start(in []*node.Member) {
+// recordStart notes the candidates from which the chain starts.
+func (ts memberTraces) recordStart(in []*node.Member) {
 	for _, t := range ts {
 		t.Start, t.Of = slices.Index(in, t.member)+1, len(in)
-		t.there = t.Start > 0
+		t.isCandidate = t.Start > 0
 	}
 }
 
-// step notes what a step did.
-func (ts traces) step(st *candidacy.Stage) {
+// recordStep notes what a step did.
+func (ts memberTraces) recordStep(st *candidacy.Stage) {
 	for _, t := range ts {
 		same := func(k candidacy.Mark) bool { return k.Member == t.member }
 		p := Place{Step: st.Step, Of: len(st.Kept)}
 		if i := slices.IndexFunc(st.Kept, same); i >= 0 {
-			p.Place, p.Note, p.Back = i+1, node.Printable(st.Kept[i].Note), !t.there
-			t.there = true
+			p.Place, p.Note, p.Back = i+1, node.Printable(st.Kept[i].Note), !t.isCandidate
+			t.isCandidate = true
 			t.Steps = append(t.Steps, p)
-		} else if t.there {
-			t.there = false
+		} else if t.isCandidate {
+			t.isCandidate = false
 			if i := slices.IndexFunc(st.Dropped, same); i >= 0 {
 				p.Note = node.Printable(st.Dropped[i].Note)
 			}
@@ -515,8 +515,8 @@ func (ts traces) step(st *candidacy.Stage) {
 	}
 }
 
-// ended returns the traces, once it is known who was chosen.
-func (ts traces) ended(d *decision) []Trace {
+// results returns the traces, once it is known who was chosen.
+func (ts memberTraces) results(d *decision) []Trace {
 	var all []Trace
 	for _, t := range ts {
 		t.Chosen = d.member != nil && d.member.Key == t.member.Key

@@ -92,7 +92,7 @@ func TestTraceOfNamesThatAreNotUnique(t *testing.T) {
 
 // A question and its answer are plain values, so that they can be kept and asked again. The answer tells of every member, also
 // where the chain has dropped some ahead of the requests.
-func TestExplainIsPlain(t *testing.T) {
+func TestExplanationIsPlainData(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		for i := range 100 {
 			l.addPhysical("web", fmt.Sprint("p", i), fmt.Sprintf("http://127.0.0.1:%d", 8000+i))

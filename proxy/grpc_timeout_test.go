@@ -8,7 +8,7 @@ import (
 
 // A member that breaks a call off when its time is over has not failed, and the client reads what gRPC has for that. One that
 // does so before has.
-func TestGRPCCallsThatAreBrokenOff(t *testing.T) {
+func TestAbortedGRPCCalls(t *testing.T) {
 	for _, tc := range []struct {
 		what   string
 		after  time.Duration

@@ -22,7 +22,7 @@ import (
 // What goes wrong with members that speak HTTP/2, and with their clients.
 
 // A member that cannot be connected to is passed over, whatever the method, and its record says so.
-func TestH2CNotConnected(t *testing.T) {
+func TestH2CFailedDial(t *testing.T) {
 	for _, dark := range []bool{false, true} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.serveH2C(h2cAddr, named("fine"))
@@ -51,7 +51,7 @@ func TestH2CNotConnected(t *testing.T) {
 }
 
 // One that speaks no HTTP/2 gets no request; so another member may, whatever the method.
-func TestH2CIsNotSpoken(t *testing.T) {
+func TestH2CMemberWithoutHTTP2(t *testing.T) {
 	for name, member := range map[string]func(c net.Conn, r *bufio.Reader){
 		"HTTP/1.1": func(c net.Conn, r *bufio.Reader) {
 			go r.WriteTo(io.Discard)
@@ -92,7 +92,7 @@ func TestH2CIsNotSpoken(t *testing.T) {
 	}
 }
 
-func TestH2CTimeOuts(t *testing.T) {
+func TestH2CTimeouts(t *testing.T) {
 	stuck := func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
 	half := func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, "half")
@@ -133,7 +133,7 @@ func TestH2CTimeOuts(t *testing.T) {
 }
 
 // A connection on which a response did not come in time is used no more.
-func TestH2CDeadConnectionIsLeft(t *testing.T) {
+func TestH2CDeadConnectionIsRetired(t *testing.T) {
 	var stuck atomic.Bool
 	member := func(w http.ResponseWriter, r *http.Request) {
 		if stuck.Load() {
@@ -153,7 +153,7 @@ func TestH2CDeadConnectionIsLeft(t *testing.T) {
 	})
 }
 
-func TestH2CClientThatGoes(t *testing.T) {
+func TestH2CClientDisconnect(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		body func(ctx context.Context) io.Reader
@@ -204,7 +204,7 @@ func TestH2CClientThatGoes(t *testing.T) {
 	}
 }
 
-func TestH2CClientThatReadsSlowlyHoldsNobodyUp(t *testing.T) {
+func TestH2CSlowClientDoesNotBlockOthers(t *testing.T) {
 	member := func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/big" {
 			b := make([]byte, 64<<10)
@@ -259,7 +259,7 @@ func TestH2CEarlyResponse(t *testing.T) {
 }
 
 // A client whose body is malformed, or breaks off, leaves the member with a reset, never with a body that seems whole.
-func TestH2CBodyThatBreaksOff(t *testing.T) {
+func TestH2CTruncatedBody(t *testing.T) {
 	for _, body := range []string{"5\r\nhello\r\n", "5\r\nhello\r\nxx\r\n"} {
 		ended := make(chan error, 1)
 		member := func(_ http.ResponseWriter, r *http.Request) {
@@ -333,7 +333,7 @@ func TestClosedH2CConnectionIsFreed(t *testing.T) {
 		l.serveH2C(h2cAddr, named("ok"))
 		l.addPhysical("web", "p", "h2c://"+h2cAddr)
 		var dialled weak.Pointer[memConn]
-		cfg := &l.agent("front", frontAddr, l.toWeb()).members.Config
+		cfg := &l.agent("front", frontAddr, l.toWeb()).pools.Config
 		cfg.Dial = func(ctx context.Context, from netip.Addr, addr string) (net.Conn, error) {
 			c, err := l.net.dial(ctx, from, addr)
 			dialled = weak.Make(c.(*memConn))

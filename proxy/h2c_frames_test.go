@@ -93,7 +93,7 @@ const postHi = "POST / HTTP/1.1\nHost: x\nContent-Length: 2\n\nhi"
 
 // What of HTTP/2 a response must not be (RFC 9113, section 8), and what ends a request, is neither passed on nor taken for
 // a whole response.
-func TestH2CResponsesThatAreNone(t *testing.T) {
+func TestH2CInvalidResponses(t *testing.T) {
 	reply := func(fields ...string) func(m *frameMember, _ int, stream uint32) {
 		return func(m *frameMember, _ int, stream uint32) {
 			m.head(stream, false, fields...)
@@ -195,7 +195,7 @@ func readFinal(t *testing.T, c net.Conn) finalReply {
 }
 
 // What a member says that it has not touched runs again, whatever the method: there first, and then elsewhere.
-func TestH2CUntouchedRequestsRunAgain(t *testing.T) {
+func TestH2CUnprocessedRequestsAreRetried(t *testing.T) {
 	refuse := func(m *frameMember, stream uint32) { _ = m.WriteRSTStream(stream, http2.ErrCodeRefusedStream) }
 	leave := func(m *frameMember, stream uint32) { _ = m.WriteGoAway(max(stream, 2)-2, http2.ErrCodeNo, nil) }
 	for _, tc := range []struct {
@@ -251,7 +251,7 @@ func TestH2CUntouchedRequestsRunAgain(t *testing.T) {
 
 // A connection that turns out to be closed when it is used again costs nothing that may run twice, and runs nothing twice
 // that must not.
-func TestH2CConnectionIsLostWhenUsedAgain(t *testing.T) {
+func TestH2CConnectionLostOnReuse(t *testing.T) {
 	for _, tc := range []struct {
 		method string
 		status int
@@ -297,7 +297,7 @@ func TestH2CRefusedTooLate(t *testing.T) {
 				}
 				got += len(d.Data())
 				_, _ = m.WriteWindowUpdate(0, uint32(len(d.Data()))), m.WriteWindowUpdate(d.StreamID, uint32(len(d.Data())))
-				if got > keepBody+1000 {
+				if got > maxReplayBytes+1000 {
 					_ = m.WriteRSTStream(d.StreamID, http2.ErrCodeRefusedStream)
 				}
 			}
@@ -312,7 +312,7 @@ func TestH2CRefusedTooLate(t *testing.T) {
 }
 
 // Frames that the member sends after its response was given up do no harm to the others on the connection.
-func TestH2CGivenUpStreamsHarmNobody(t *testing.T) {
+func TestH2CCancelledStreamsDoNotAffectOthers(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.serveFrames(h2cAddr, func(m *frameMember, _ int, stream uint32) {
 			if stream == 1 {
@@ -345,7 +345,7 @@ func TestH2CGivenUpStreamsHarmNobody(t *testing.T) {
 }
 
 // What a response in HTTP/2 says of connections, and lengths that are none, decide nothing there: the frames do.
-func TestH2CResponsesThatAreMended(t *testing.T) {
+func TestH2CNormalizedResponses(t *testing.T) {
 	for _, tc := range []struct {
 		fields []string
 		status int

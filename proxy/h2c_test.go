@@ -294,7 +294,7 @@ func TestH2CConnections(t *testing.T) {
 		if bad := many(100); bad > 0 || l.net.dialled(h2cAddr) > 6 || most.Load() > 35 || most.Load() < 30 {
 			t.Errorf("%d of 100 requests failed, on %d connections; %d ran at once", bad, l.net.dialled(h2cAddr), most.Load())
 		}
-		if n := len(front.members.Stats()); n != 1 {
+		if n := len(front.pools.Stats()); n != 1 {
 			t.Errorf("%d pools", n)
 		}
 		dialled := l.net.dialled(h2cAddr)
@@ -303,7 +303,7 @@ func TestH2CConnections(t *testing.T) {
 			t.Errorf("after a pause, %d failed, on %d new connections", bad, l.net.dialled(h2cAddr)-dialled)
 		}
 		time.Sleep(3 * pool.ForgetAfter)
-		if n := len(front.members.Stats()); n != 0 {
+		if n := len(front.pools.Stats()); n != 0 {
 			t.Errorf("%d pools are left", n)
 		}
 	})

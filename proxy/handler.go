@@ -61,26 +61,26 @@ type Config struct {
 
 // Handler carries requests, whichever Server they came in by. It starts no goroutine of its own.
 type Handler struct {
-	cfg       Config
-	site      atomic.Pointer[site]
-	scratches sync.Pool // of *scratch
-	exchanges sync.Pool // of *exchange
-	members   *pool.Set
-	inFlight  inFlight
-	room      room
-	again     atomic.Int64     // requests under way that were handed over again after a failure
-	doubts    hop.AuthFailures // nodes that do not believe us
-	unproved  hop.AuthFailures // nodes that do not prove what they say
-	brake     hop.Backoff
-	date      headers.DateCache
-	spool     spool.Store
-	logs      logLimiter
-	pseudonym string // in Via fields
-	via10     []byte // what we add to Via, by the version in which a message came
-	via11     []byte
-	via20     []byte
-	hedging   hedgeState
-	classes   requestClasses
+	cfg             Config
+	site            atomic.Pointer[site]
+	scratchPool     sync.Pool // of *scratch
+	exchangePool    sync.Pool // of *exchange
+	pools           *pool.Set
+	inFlight        inFlightCounter
+	connLimiter     connLimiter
+	retriesInFlight atomic.Int64     // requests under way that were handed over again after a failure
+	rejectedBy      hop.AuthFailures // nodes that do not believe us
+	unsignedFrom    hop.AuthFailures // nodes that do not prove what they say
+	limitBackoff    hop.Backoff
+	date            headers.DateCache
+	spool           spool.Store
+	logLimiter      logLimiter
+	pseudonym       string // in Via fields
+	via10           []byte // what we add to Via, by the version in which a message came
+	via11           []byte
+	via20           []byte
+	hedging         hedgeState
+	classes         requestClasses
 }
 
 // New returns a handler.
@@ -101,12 +101,12 @@ func New(cfg Config, s *Site) *Handler {
 	if cfg.Node == nil {
 		h.cfg.Node = func(id node.ID) *node.Node { return h.cfg.Snapshot().Node(id) }
 	}
-	h.brake.Epoch, h.hedging.since = cfg.Now(), cfg.Now()
+	h.limitBackoff.Epoch, h.hedging.epoch = cfg.Now(), cfg.Now()
 	h.inFlight.zero = make(chan struct{}, 1)
-	h.scratches.New = newScratch
-	h.exchanges.New = func() any { return new(exchange) }
+	h.scratchPool.New = newScratch
+	h.exchangePool.New = func() any { return new(exchange) }
 	h.via10, h.via11, h.via20 = []byte("1.0 "+h.pseudonym), []byte("1.1 "+h.pseudonym), []byte("2.0 "+h.pseudonym)
-	h.members = pool.NewSet(pool.Config{
+	h.pools = pool.NewSet(pool.Config{
 		Dial: cfg.Dial, Names: cfg.Names, LocalAddr: cfg.LocalAddr, Now: cfg.Now,
 		Streams: func(p *pool.Pool) pool.Streams { return h2c.NewClient(p, h.cfg.Now) },
 	})
@@ -118,25 +118,25 @@ func New(cfg Config, s *Site) *Handler {
 // made in the same way.
 func (h *Handler) SetSite(s *Site) {
 	next := newSite(s)
-	next.guards = newGuards(s, h.site.Load(), h.cfg.Now())
-	h.site.Swap(next).keepOnly(h.cfg.Snapshot())
+	next.access = newAccessState(s, h.site.Load(), h.cfg.Now())
+	h.site.Swap(next).pruneRetainedFarms(h.cfg.Snapshot())
 }
 
-// inFlight counts requests under way, and lets one wait until there are none. Counting takes no lock.
-type inFlight struct {
+// inFlightCounter counts requests under way, and lets one wait until there are none. Counting takes no lock.
+type inFlightCounter struct {
 	n    atomic.Int64
 	zero chan struct{} // holds a token if n may have come to 0 since somebody looked; capacity 1
 }
 
-func (f *inFlight) begin() { f.n.Add(1) }
+func (f *inFlightCounter) begin() { f.n.Add(1) }
 
-func (f *inFlight) end() {
+func (f *inFlightCounter) end() {
 	if f.n.Add(-1) == 0 {
 		f.signal()
 	}
 }
 
-func (f *inFlight) signal() {
+func (f *inFlightCounter) signal() {
 	select {
 	case f.zero <- struct{}{}:
 	default:
@@ -144,7 +144,7 @@ func (f *inFlight) signal() {
 }
 
 // wait returns when there was an instant with nothing under way.
-func (f *inFlight) wait(ctx context.Context) error {
+func (f *inFlightCounter) wait(ctx context.Context) error {
 	for f.n.Load() != 0 {
 		select {
 		case <-f.zero:
@@ -165,7 +165,7 @@ func (h *Handler) InFlight() int { return int(h.inFlight.n.Load()) }
 // The status page is not among the requests that Drain waits for: it may stay open for ever.
 func (h *Handler) Drain(ctx context.Context) error {
 	err := h.inFlight.wait(ctx)
-	h.members.CloseIdle()
+	h.pools.CloseIdle()
 	return err
 }
 
@@ -192,8 +192,8 @@ func FindingKinds() []string { return []string{findingRate, findingUsers, findin
 
 // Findings returns those that hold now.
 func (h *Handler) Findings() (out []Finding) {
-	g, now := &h.site.Load().guards, h.cfg.Now()
-	if addr, since, ok := g.funnel.Found(now); ok {
+	g, now := &h.site.Load().access, h.cfg.Now()
+	if addr, since, ok := g.proxyDetector.Found(now); ok {
 		problem := fmt.Sprintf("most rate-limited requests come from %v, which sends X-Forwarded-For, "+
 			"so all of its clients share one limit", addr)
 		const remedy = "if it is your proxy, add it to proxy.trusted_proxies"
@@ -247,7 +247,7 @@ func (h *Handler) logLimited(level slog.Level, msg string, args ...any) {
 	if !h.cfg.Log.Enabled(ctx, level) {
 		return
 	}
-	ok, suppressed := h.logs.allow(msg, h.cfg.Now())
+	ok, suppressed := h.logLimiter.allow(msg, h.cfg.Now())
 	if suppressed > 0 {
 		args = append(args, "suppressed", suppressed)
 	}

@@ -101,7 +101,7 @@ func TestTwoAgents(t *testing.T) {
 }
 
 // Every case goes over the real ReverseProxy to an own origin that echoes.
-func TestHeads(t *testing.T) {
+func TestForwardedRequestHeaders(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web")
 		l.serve("127.0.0.1:8080", http.HandlerFunc(echo))
@@ -190,7 +190,7 @@ func TestHeads(t *testing.T) {
 	})
 }
 
-func TestAnsweredHere(t *testing.T) {
+func TestLocalResponses(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		l.serve("127.0.0.1:8080", named("physical"))
@@ -272,7 +272,7 @@ func missingField(got reply) string {
 	return ""
 }
 
-func TestNoRouteGoesToTheOwnOrigin(t *testing.T) {
+func TestUnroutedRequestGoesToLocalOrigin(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web", "api")
 		l.serve("127.0.0.1:8080", named("web"))
@@ -366,7 +366,7 @@ func TestOneHopOnly(t *testing.T) {
 	})
 }
 
-func TestWhomItIsSentTo(t *testing.T) {
+func TestHopHeadersDependOnMemberKind(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web")
 		l.addNode("direct", "10.0.0.5:80", "web").Direct = true
@@ -416,7 +416,7 @@ func TestWhomItIsSentTo(t *testing.T) {
 	})
 }
 
-func TestResponsesPassAsTheyAre(t *testing.T) {
+func TestResponsesPassUnchanged(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
 		l.serve("127.0.0.1:8080", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -493,7 +493,7 @@ func TestRedirect(t *testing.T) {
 	})
 }
 
-func TestSetSiteLeavesRequestsUnderWay(t *testing.T) {
+func TestSetSiteDoesNotAffectRequestsInFlight(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		goOn := make(chan struct{})
 		l.addPhysical("old", "o", "http://127.0.0.1:8081")

@@ -23,12 +23,12 @@ import (
 // It runs in a goroutine and on a copy of the exchange, so that no attempt need know of another, and a request that has none pays
 // nothing. The copy shares the request's head, which neither changes, and ends before the exchange goes on.
 type hedge struct {
-	twin    exchange
-	cancel  context.CancelFunc
-	good    atomic.Bool   // it succeeded
-	usable  bool          // it has a response below 500; valid after done is closed
-	done    chan struct{} // closed when twin is not touched any more
-	mistake any           // of ours, with which it ended
+	copy       exchange
+	cancel     context.CancelFunc
+	succeeded  atomic.Bool   // it succeeded
+	usable     bool          // it has a response below 500; valid after done is closed
+	done       chan struct{} // closed when twin is not touched any more
+	panicValue any           // of ours, with which it ended
 }
 
 // What Outcome.Hedge says.
@@ -37,124 +37,124 @@ const (
 	hedgeLost = "lost"
 )
 
-// errOvertaken ends the attempt whose hedge has answered.
-var errOvertaken = errors.New("another member responded first")
+// errHedgeWon ends the attempt whose hedge has answered.
+var errHedgeWon = errors.New("another member responded first")
 
 // won reports whether there is a hedge, and it succeeded.
-func (h *hedge) won() bool { return h != nil && h.good.Load() }
+func (h *hedge) won() bool { return h != nil && h.succeeded.Load() }
 
-// onlyReads reports whether the request is a plain GET or HEAD.
-func (x *exchange) onlyReads() bool {
-	return (x.req.MethodID == h1.MethodGet || x.req.MethodID == h1.MethodHead) && x.body.none && len(x.req.Upgrade) == 0
+// isPlainRead reports whether the request is a plain GET or HEAD.
+func (x *exchange) isPlainRead() bool {
+	return (x.req.MethodID == h1.MethodGet || x.req.MethodID == h1.MethodHead) && x.body.isEmpty && len(x.req.Upgrade) == 0
 }
 
-// hedges reports whether the route enables hedging.
-func (r *route) hedges() bool { return r.Hedge && !r.NoHedge }
+// hedgingEnabled reports whether the route enables hedging.
+func (r *route) hedgingEnabled() bool { return r.Hedge && !r.NoHedge }
 
-// mayHedge reports whether another member could answer the request just as well.
-func (x *exchange) mayHedge() bool {
-	if !x.route.hedges() || x.out.Hedge != "" || !x.onlyReads() || x.askedEnough() {
+// canHedge reports whether another member could answer the request just as well.
+func (x *exchange) canHedge() bool {
+	if !x.route.hedgingEnabled() || x.outcome.Hedge != "" || !x.isPlainRead() || x.triesExhausted() {
 		return false
 	}
-	return !x.chosen.bound && (x.orders == nil || !x.orders.bound) && x.at.m.Tie == nil
+	return !x.chosen.pinned && (x.routingCookies == nil || !x.routingCookies.pinned) && x.at.conn.Tie == nil
 }
 
 // tryHedge sends a copy of an overdue request to another member, if route and budget allow it.
 func (x *exchange) tryHedge(now time.Time) {
 	h := &x.h.hedging
-	if !x.mayHedge() || h.budget.Balance(now.Sub(h.since)) < hedging.Cost {
+	if !x.canHedge() || h.budget.Balance(now.Sub(h.epoch)) < hedging.Cost {
 		return
 	}
-	if len(x.bounces) > 0 {
-		x.insist() // who only had much to do is better than who lags
+	if len(x.busyMembers) > 0 {
+		x.retryBusyMembers() // who only had much to do is better than who lags
 	}
-	other := x.otherwise()
-	if !x.standsIn(&other) {
+	other := x.peekNextChoice()
+	if !x.isHedgeTarget(&other) {
 		return
 	}
-	paid := h.budget.TrySpend(now.Sub(h.since))
+	paid := h.budget.TrySpend(now.Sub(h.epoch))
 	if paid {
 		x.startHedge(&other)
 	}
 }
 
-// standsIn reports whether the chain has chosen another member of the same farm: neither forwards nor when_empty are for a hedge.
-func (x *exchange) standsIn(d *decision) bool {
-	return d.member != nil && d.farm.Name == x.out.Farm && (d.action == chose || d.action == followed) && d.complete == nil &&
-		d.redirect == "" && !d.leadsAbove(x.below()) && !d.member.Live.Unreachable(x.now)
+// isHedgeTarget reports whether the chain has chosen another member of the same farm: neither forwards nor when_empty are for a hedge.
+func (x *exchange) isHedgeTarget(d *decision) bool {
+	return d.member != nil && d.farm.Name == x.outcome.Farm && (d.fallback == noFallback || d.fallback == fallbackForward) && d.fallbackURL == nil &&
+		d.redirectHost == "" && !d.escapesMemberPath(x.upstreamPath()) && !d.member.Live.Unreachable(x.now)
 }
 
 func (x *exchange) startHedge(d *decision) {
 	ctx, cancel := context.WithCancel(context.Background())
 	h := &hedge{cancel: cancel, done: make(chan struct{})}
-	t := &h.twin
-	t.perRequest, t.req, t.wait.total = x.perRequest, x.req, x.wait.total
-	t.f, t.res, t.body.x, t.chosen = hedgeFront{ctx: ctx}, nil, t, *d
-	t.out.Attempts, t.out.Refusals, t.out.Unclear, t.out.Unproved, t.out.Faults = 0, 0, 0, 0, nil
-	t.out.Hedge, t.isTwin = hedgeLost, true
-	t.insists = true // there is no other after it
-	x.hedge, x.out.Hedge, x.wait.mayRing = h, hedgeLost, true
-	go h.run(&x.wait.alarm)
+	t := &h.copy
+	t.requestState, t.req, t.timeouts.totalDeadline = x.requestState, x.req, x.timeouts.totalDeadline
+	t.downstream, t.res, t.body.x, t.chosen = hedgeDownstream{ctx: ctx}, nil, t, *d
+	t.outcome.Attempts, t.outcome.Refusals, t.outcome.Unclear, t.outcome.Unproved, t.outcome.Faults = 0, 0, 0, 0, nil
+	t.outcome.Hedge, t.isHedgeCopy = hedgeLost, true
+	t.ignoreLoadLimits = true // there is no other after it
+	x.hedge, x.outcome.Hedge, x.timeouts.wakeable = h, hedgeLost, true
+	go h.run(&x.timeouts.waker)
 }
 
-func (h *hedge) run(first *alarm) {
-	t := &h.twin
+func (h *hedge) run(first *waker) {
+	t := &h.copy
 	defer close(h.done)
 	defer func() {
 		if r := recover(); r != nil {
-			h.mistake = fmt.Sprintf("%v, in a hedged request: %s", r, debug.Stack())
+			h.panicValue = fmt.Sprintf("%v, in a hedged request: %s", r, debug.Stack())
 		}
 	}()
-	err := t.try(&t.chosen)
+	err := t.runAttempt(&t.chosen)
 	t.stopWatching()
 	switch {
 	case err != nil:
 	case t.res.Status >= 500, t.res.Status == 101: // nobody has asked for the latter
-		t.at.abandon()
+		t.at.discardLoser()
 	case t.res.Status >= 300 && t.res.Status != 304:
 		h.usable = true
 	default:
 		h.usable = true
-		h.good.Store(true)
-		first.ring()
+		h.succeeded.Store(true)
+		first.wake()
 	}
 }
 
-// settleHedge is called when the first attempt has its answer, or that failure. Afterwards x.at is the one that counts.
-func (x *exchange) settleHedge(firstErr error) error {
+// resolveHedge is called when the first attempt has its answer, or that failure. Afterwards x.at is the one that counts.
+func (x *exchange) resolveHedge(firstErr error) error {
 	h := x.hedge
-	t := &h.twin
+	t := &h.copy
 	decided := firstErr == nil && x.res.Status < 500
-	x.wait.alarm.expect(nil, h.cancel)
+	x.timeouts.waker.setTarget(nil, h.cancel)
 	x.watchClient()
-	if decided || x.wait.gone.Load() || firstErr != nil && failure.ReasonOf(firstErr) == failure.ClientGone {
+	if decided || x.timeouts.clientGone.Load() || firstErr != nil && failure.ReasonOf(firstErr) == failure.ClientGone {
 		h.cancel()
 	}
 	<-h.done
-	x.wait.alarm.expect(nil, nil)
-	if h.mistake != nil {
-		panic(h.mistake) // here it ends one connection, and not all
+	x.timeouts.waker.setTarget(nil, nil)
+	if h.panicValue != nil {
+		panic(h.panicValue) // here it ends one connection, and not all
 	}
 	defer x.endHedge()
-	x.tick()
-	x.out.count(&t.out)
-	if decided || !h.usable || x.wait.gone.Load() {
-		x.note(&t.chosen)
+	x.updateNow()
+	x.outcome.addHedgeCounts(&t.outcome)
+	if decided || !h.usable || x.timeouts.clientGone.Load() {
+		x.markTried(&t.chosen)
 		return firstErr
 	}
 	if firstErr == nil {
-		x.at.abandon()
+		x.at.discardLoser()
 	}
-	x.note(&x.chosen)
-	move(&x.at.perAttempt, &t.at.perAttempt)
+	x.markTried(&x.chosen)
+	moveValue(&x.at.attemptState, &t.at.attemptState)
 	x.res, t.res = t.res, x.res
 	x.at.x, x.chosen = x, t.chosen
-	x.out.Member, x.out.Self, x.out.Wait, x.out.Hedge = t.out.Member, t.out.Self, t.out.Wait, hedgeWon
+	x.outcome.Member, x.outcome.Self, x.outcome.Wait, x.outcome.Hedge = t.outcome.Member, t.outcome.Self, t.outcome.Wait, hedgeWon
 	return nil
 }
 
-// move hands over what must not be there twice, such as a node.Metered: the zero value stays behind.
-func move[T any](to, from *T) {
+// moveValue hands over what must not be there twice, such as a node.Metered: the zero value stays behind.
+func moveValue[T any](to, from *T) {
 	var zero T
 	*to, *from = *from, zero
 }
@@ -168,15 +168,15 @@ func (x *exchange) endHedge() {
 	x.hedge = nil
 	h.cancel()
 	<-h.done
-	if at := &h.twin.at; at.x != nil {
-		at.drop()
+	if at := &h.copy.at; at.x != nil {
+		at.closeConn()
 		at.end(node.GaveUp)
 	}
-	putResponse(h.twin.res)
+	putResponse(h.copy.res)
 }
 
-// count adds what has happened to a hedge.
-func (o *Outcome) count(hedge *Outcome) {
+// addHedgeCounts adds what has happened to a hedge.
+func (o *Outcome) addHedgeCounts(hedge *Outcome) {
 	o.Attempts += hedge.Attempts
 	o.Refusals += hedge.Refusals
 	o.Unclear += hedge.Unclear
@@ -184,25 +184,25 @@ func (o *Outcome) count(hedge *Outcome) {
 	o.Faults = append(o.Faults, hedge.Faults...)
 }
 
-// abandon gives up an answer that does not count.
-func (at *attempt) abandon() {
-	at.drop()
-	if at.x.route.failsWith(at.x.res.Status) {
+// discardLoser gives up an answer that does not count.
+func (at *attempt) discardLoser() {
+	at.closeConn()
+	if at.x.route.isErrorStatus(at.x.res.Status) {
 		at.end(node.Failed)
 	} else {
 		at.end(node.GaveUp)
 	}
 }
 
-// hedgeFront is the client as a hedge sees it: it hears nothing, and is gone when the hedge is cancelled.
-type hedgeFront struct {
-	front // nil: an attempt without a body needs no more of it
-	ctx   context.Context
+// hedgeDownstream is the client as a hedge sees it: it hears nothing, and is gone when the hedge is cancelled.
+type hedgeDownstream struct {
+	downstream // nil: an attempt without a body needs no more of it
+	ctx        context.Context
 }
 
-func (hedgeFront) inform(*h1.Response) error { return nil }
+func (hedgeDownstream) writeInterim(*h1.Response) error { return nil }
 
-func (f hedgeFront) watch(gone func()) (stop func()) {
+func (f hedgeDownstream) watchDisconnect(gone func()) (stop func()) {
 	done := make(chan struct{})
 	forget := context.AfterFunc(f.ctx, func() {
 		defer close(done)
@@ -222,7 +222,7 @@ func (f hedgeFront) watch(gone func()) (stop func()) {
 
 // hedgeState is the state that all routes share.
 type hedgeState struct {
-	since  time.Time // when the handler was created
+	epoch  time.Time // when the handler was created
 	budget hedging.Budget
 }
 
@@ -232,27 +232,27 @@ func (at *attempt) recordResponseTime() {
 	if x.route == nil || at.live == nil || x.res.Status >= 500 {
 		return
 	}
-	h, took := &x.h.hedging, at.answered.Sub(at.asked)
+	h, took := &x.h.hedging, at.respondedAt.Sub(at.sentAt)
 	if x.site.hasHedges {
-		h.budget.Add(x.now.Sub(h.since), 1)
+		h.budget.Add(x.now.Sub(h.epoch), 1)
 	}
 	inTime := took < hedging.FirstCheckDelay
 	switch {
-	case x.out.Hedge == hedgeWon:
+	case x.outcome.Hedge == hedgeWon:
 		// The copy may be fast only because the original did the work. The request takes at least
 		// as long as the client has waited.
-		x.class().recordWait(x.out.Wait)
+		x.class().recordWait(x.outcome.Wait)
 	case x.body.inMemory():
 		class := x.class()
-		if x.onlyReads() && !at.isStream {
-			inTime = x.route.pace.Record(took)
+		if x.isPlainRead() && !at.isStream {
+			inTime = x.route.latency.Record(took)
 		}
 		if x.res.Status < 400 || took > class.worstWait()+hedging.MinLatency { // a fast rejection did no work
 			class.recordWait(took)
 		}
 	}
 	if inTime {
-		at.live.AnsweredInTime(at.answered)
+		at.live.AnsweredInTime(at.respondedAt)
 	}
 }
 
@@ -260,36 +260,36 @@ func (at *attempt) recordResponseTime() {
 // to compare it with. A path without history may simply be slow, and its member otherwise idle. So
 // it can only be overdue at a member that has other overdue requests.
 func (x *exchange) overdueAfter() time.Duration {
-	path, pace := x.class().worstWait(), &x.route.pace
+	path, latency := x.class().worstWait(), &x.route.latency
 	if path == 0 && x.at.live.Overdue(x.now) == 0 {
 		return 0
 	}
-	return hedging.OverdueFactor * max(path, time.Duration(max(pace.Median.Load(), pace.P90.Load())))
+	return hedging.OverdueFactor * max(path, time.Duration(max(latency.Median.Load(), latency.P90.Load())))
 }
 
 // checkOverdue counts an overdue request against its member, hedges it if the route allows that,
 // and schedules the next check. paused reports that this process was not running for a while.
 func (x *exchange) checkOverdue(now time.Time, paused bool) {
 	at := &x.at
-	if !at.waiting || x.route == nil || at.live == nil || at.instead != nil || !x.body.inMemory() {
+	if !at.awaitingHeaders || x.route == nil || at.live == nil || at.fallbackURL != nil || !x.body.inMemory() {
 		return
 	}
 	if paused {
-		x.wait.lookBy(now.Add(hedging.FirstCheckDelay))
+		x.timeouts.scheduleCheck(now.Add(hedging.FirstCheckDelay))
 		return
 	}
-	waited, limit := now.Sub(at.asked), x.overdueAfter()
-	x.wait.lookBy(now.Add(min(max(hedging.FirstCheckDelay, waited)/2, 2*time.Second)))
+	waited, limit := now.Sub(at.sentAt), x.overdueAfter()
+	x.timeouts.scheduleCheck(now.Add(min(max(hedging.FirstCheckDelay, waited)/2, 2*time.Second)))
 	if waited < limit {
-		x.wait.lookBy(at.asked.Add(limit))
+		x.timeouts.scheduleCheck(at.sentAt.Add(limit))
 		return
 	}
-	if limit == 0 || at.m.Look() == socket.SeenData {
+	if limit == 0 || at.conn.Look() == socket.SeenData {
 		return
 	}
-	farm := x.site.farmOf(x.h.cfg.Snapshot(), x.out.Farm)
+	farm := x.site.farmOf(x.h.cfg.Snapshot(), x.outcome.Farm)
 	if hedging.BeatsShowHealthy(at.live, farm, now, waited) ||
-		!x.route.pace.IsOutlier(at.live, farm.Candidates, now, waited) {
+		!x.route.latency.IsOutlier(at.live, farm.Candidates, now, waited) {
 		return
 	}
 	if x.class().worstWait() > 0 { // an unknown path is no evidence

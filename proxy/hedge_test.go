@@ -208,7 +208,7 @@ func TestHedgeWinner(t *testing.T) {
 }
 
 // Whoever is first when both answer at one instant, the client gets one whole answer, and nothing stays counted.
-func TestHedgeAndFirstAttemptAnswerAtOnce(t *testing.T) {
+func TestHedgeAndFirstAttemptRespondTogether(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		m := l.pacedFarm(2, false, l.hedgedSite("order m0 m1"))
 		for range 10 {
@@ -223,7 +223,7 @@ func TestHedgeAndFirstAttemptAnswerAtOnce(t *testing.T) {
 	})
 }
 
-func TestClientThatGoesEndsBothAttempts(t *testing.T) {
+func TestDisconnectEndsBothAttempts(t *testing.T) {
 	for _, first := range []time.Duration{forEver, 200 * time.Millisecond} {
 		inLab(t, func(t *testing.T, l *lab) {
 			m := l.pacedFarm(2, false, l.hedgedSite("order m0 m1"))
@@ -242,7 +242,7 @@ func TestClientThatGoesEndsBothAttempts(t *testing.T) {
 	}
 }
 
-func TestWhatIsHedged(t *testing.T) {
+func TestWhichRequestsAreHedged(t *testing.T) {
 	for _, tc := range []struct {
 		name, step, request string
 		tries               int
@@ -296,7 +296,7 @@ func TestNoHedgeWhenTheWholeFarmIsSlow(t *testing.T) {
 	})
 }
 
-func TestASlowPageIsNoSlowMember(t *testing.T) {
+func TestSlowPageDoesNotMarkMemberSlow(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.pacedFarm(2, false, l.hedgedSite("order m0 m1"))
 		l.earn(4)
@@ -352,7 +352,7 @@ func TestLaggingMemberIsAvoidedUntilItRecovers(t *testing.T) {
 	}
 }
 
-func TestHedgesKeepToTheirBudget(t *testing.T) {
+func TestHedgesStayWithinBudget(t *testing.T) {
 	for pause, want := range map[time.Duration]int{0: 3, time.Minute: 0} {
 		inLab(t, func(t *testing.T, l *lab) {
 			m := l.pacedFarm(2, false, l.hedgedSite("order m0 m1"))
@@ -366,7 +366,7 @@ func TestHedgesKeepToTheirBudget(t *testing.T) {
 	}
 }
 
-func TestHedgeAtOurOwnOriginIsCountedOnce(t *testing.T) {
+func TestHedgeAtLocalOriginIsCountedOnce(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		var m pacedMember
 		m.is(usualTime, 200)
@@ -386,7 +386,7 @@ func TestHedgeAtOurOwnOriginIsCountedOnce(t *testing.T) {
 	})
 }
 
-func TestTheBusyAreBetterThanWhoLags(t *testing.T) {
+func TestHedgePrefersBusyMemberToStalledOne(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := newThreeAgents(l)
 		l.rawMember(deadAddr, swallows)

@@ -342,7 +342,7 @@ func (l *lab) agent(name, addr string, s *Site) *Handler {
 	}, s)
 	l.handler[name] = h
 	l.listen(addr, h, ServerConfig{})
-	l.t.Cleanup(h.members.CloseIdle)
+	l.t.Cleanup(h.pools.CloseIdle)
 	return h
 }
 

@@ -24,13 +24,13 @@ import (
 	"backhand/proxy/internal/pool"
 )
 
-// believedFor is how long a node's word counts after its last beat, or six of its intervals if that is longer. What
+// hopTrustTimeout is how long a node's word counts after its last beat, or six of its intervals if that is longer. What
 // makes a hop believed is the address that TCP vouches for; the beat only says whose it is, and may be lost while TCP
 // is well.
-const believedFor = time.Minute
+const hopTrustTimeout = time.Minute
 
-// believe returns why a hop that came from the address is not believed, or nil.
-func (h *Handler) believe(hp hop.Info, from netip.Addr, now time.Time) error {
+// checkHopSender returns why a hop that came from the address is not believed, or nil.
+func (h *Handler) checkHopSender(hp hop.Info, from netip.Addr, now time.Time) error {
 	if h.cfg.Accept == nil || !h.cfg.Accept(from) {
 		return fmt.Errorf("hop from %v, which is outside gossip.accept", from)
 	}
@@ -45,20 +45,20 @@ func (h *Handler) believe(hp hop.Info, from netip.Addr, now time.Time) error {
 	case from != headers.NormalizeAddr(n.Addr.Addr()) && from != headers.NormalizeAddr(n.From):
 		return fmt.Errorf("hop from %v as node %s, which has a different address", from,
 			hp.Sender.Short())
-	case n.Age(now) > max(believedFor, n.Beats(node.SilentBeats)):
-		return &silentSender{from, hp.Sender}
+	case n.Age(now) > max(hopTrustTimeout, n.Beats(node.SilentBeats)):
+		return &silentSenderError{from, hp.Sender}
 	}
 	return nil
 }
 
-// silentSender says that a hop is not believed only since no beat of its sender came for long.
-type silentSender struct {
+// silentSenderError says that a hop is not believed only since no beat of its sender came for long.
+type silentSenderError struct {
 	from netip.Addr
 	id   node.ID
 }
 
 // Error implements error.
-func (e *silentSender) Error() string {
+func (e *silentSenderError) Error() string {
 	return fmt.Sprintf("hop from %v as node %s, which is silent", e.from, e.id.Short())
 }
 
@@ -67,77 +67,77 @@ var errNoHops = errors.New("this listener does not accept hops")
 func (x *exchange) admitHop() error {
 	err := hop.ErrMalformed
 	if line, ok := headers.Single(&x.req.Section, h1.BackhandHop); ok {
-		x.hopSeen, err = hop.ParseInfo(headers.UnsafeString(line))
+		x.parsedHop, err = hop.ParseInfo(headers.UnsafeString(line))
 	}
-	if err == nil && x.a.noHops {
+	if err == nil && x.connInfo.noHops {
 		err = errNoHops
 	}
 	if err == nil {
-		err = x.h.believe(x.hopSeen, x.a.socket, x.out.Start)
+		err = x.h.checkHopSender(x.parsedHop, x.connInfo.socketPeer, x.outcome.Start)
 	}
-	if err != nil && !x.provesToBeThere(err) {
+	if err != nil && !x.provesSenderAlive(err) {
 		return failure.New(failure.HopUntrusted, err)
 	}
-	if err := x.checkHop(); err != nil {
-		return failure.Newf(failure.HopUnsigned, "hop from %v as node %s: %w", x.a.socket,
-			x.hopSeen.Sender.Short(), err)
+	if err := x.verifyHopProof(); err != nil {
+		return failure.Newf(failure.HopUnsigned, "hop from %v as node %s: %w", x.connInfo.socketPeer,
+			x.parsedHop.Sender.Short(), err)
 	}
-	x.hop, x.terms, x.listener = &x.hopSeen, x.hopTerms(), nil // the front has seen to the rest
+	x.hop, x.routeLimits, x.listener = &x.parsedHop, x.hopRouteLimits(), nil // the front has seen to the rest
 	if o := x.site.origin(x.hop.Farm); o != nil {
 		x.hop.Farm = o.Farm // the other one is gone with the head
 	} else {
 		x.hop.Farm = strings.Clone(x.hop.Farm)
 	}
 	x.client.Client, x.client.Proto = x.hop.Client, x.hop.Proto
-	x.out.Hop, x.out.Client, x.out.Farm = true, x.hop.Client, x.hop.Farm
-	return x.lastForwarder()
+	x.outcome.Hop, x.outcome.Client, x.outcome.Farm = true, x.hop.Client, x.hop.Farm
+	return x.checkMaxForwards()
 }
 
-// limits returns those for the head of the response.
-func (at *attempt) limits() *h1.Limits {
+// responseLimits returns those for the head of the response.
+func (at *attempt) responseLimits() *h1.Limits {
 	if at.toAgent {
-		return &at.x.site.ofAgents
+		return &at.x.site.agentLimits
 	}
 	return at.x.site.Limits
 }
 
 // mayBeAgent reports whether a connection is one on which a hop could be believed.
-func (h *Handler) mayBeAgent(a *arrival) bool {
-	if a.noHops || h.cfg.Accept == nil || !h.cfg.Accept(a.socket) {
+func (h *Handler) mayBeAgent(a *connInfo) bool {
+	if a.noHops || h.cfg.Accept == nil || !h.cfg.Accept(a.socketPeer) {
 		return false
 	}
 	return slices.ContainsFunc(h.cfg.Snapshot().Nodes, func(n *node.Node) bool {
-		return n.ID != h.cfg.Self && !n.Untrusted && (a.socket == headers.NormalizeAddr(n.Addr.Addr()) || a.socket == headers.NormalizeAddr(n.From))
+		return n.ID != h.cfg.Self && !n.Untrusted && (a.socketPeer == headers.NormalizeAddr(n.Addr.Addr()) || a.socketPeer == headers.NormalizeAddr(n.From))
 	})
 }
 
 // maxBody returns how many bytes the request's body may have; 0 or less: any number.
-func (x *exchange) maxBody() int64 { return cmp.Or(x.terms.MaxBody, x.site.MaxBody) }
+func (x *exchange) maxBody() int64 { return cmp.Or(x.routeLimits.MaxBody, x.site.MaxBody) }
 
-// responseHead returns how long a member may take to answer the request.
-func (x *exchange) responseHead() time.Duration {
-	return cmp.Or(x.terms.ResponseHeaderTimeout, x.site.ResponseHead)
+// responseHeaderTimeout returns how long a member may take to answer the request.
+func (x *exchange) responseHeaderTimeout() time.Duration {
+	return cmp.Or(x.routeLimits.ResponseHeaderTimeout, x.site.ResponseHead)
 }
 
-// appendTerms tells an agent the terms, if there are any. hop is the value of that field.
-func (x *exchange) appendTerms(b, hopValue []byte) []byte {
-	if x.terms == (hop.RouteLimits{}) {
+// appendRouteLimits tells an agent the terms, if there are any. hop is the value of that field.
+func (x *exchange) appendRouteLimits(b, hopValue []byte) []byte {
+	if x.routeLimits == (hop.RouteLimits{}) {
 		return b
 	}
 	b = append(b, hop.HeaderTerms+": "...)
 	from := len(b)
-	b = append(strconv.AppendInt(b, x.terms.MaxBody, 10), ',')
-	b = strconv.AppendInt(b, x.terms.ResponseHeaderTimeout.Milliseconds(), 10)
+	b = append(strconv.AppendInt(b, x.routeLimits.MaxBody, 10), ',')
+	b = strconv.AppendInt(b, x.routeLimits.ResponseHeaderTimeout.Milliseconds(), 10)
 	if x.h.cfg.Proof != nil {
-		c := x.claim(false, x.h.cfg.Self)
+		c := x.newClaim(false, x.h.cfg.Self)
 		c.Hop, c.Limit = hopValue, b[from:] // no limit has a comma: neither proof passes for the other
 		b = x.h.cfg.Proof.Append(append(b, ' '), c)
 	}
 	return append(b, "\r\n"...)
 }
 
-// hopTerms returns the terms that came over a believed hop. What is malformed, or not proved, is none.
-func (x *exchange) hopTerms() hop.RouteLimits {
+// hopRouteLimits returns the terms that came over a believed hop. What is malformed, or not proved, is none.
+func (x *exchange) hopRouteLimits() hop.RouteLimits {
 	if !x.req.Has(h1.BackhandOther) {
 		return hop.RouteLimits{}
 	}
@@ -145,11 +145,11 @@ func (x *exchange) hopTerms() hop.RouteLimits {
 	if !found {
 		return hop.RouteLimits{}
 	}
-	said, proof, _ := strings.Cut(headers.UnsafeString(line), " ")
-	t, ok := hop.ParseRouteLimits(said)
+	value, proof, _ := strings.Cut(headers.UnsafeString(line), " ")
+	t, ok := hop.ParseRouteLimits(value)
 	if ok && x.h.cfg.Proof != nil {
 		c, _ := x.hopClaim()
-		c.Limit = line[:len(said)]
+		c.Limit = line[:len(value)]
 		ok = len(proof) <= hop.MaxProofLen && x.h.cfg.Proof.Check(proof, c) == nil
 	}
 	if !ok {
@@ -158,24 +158,24 @@ func (x *exchange) hopTerms() hop.RouteLimits {
 	return t
 }
 
-// asksLengthAside reports whether the member is told that the length may come beside chunks.
-func (at *attempt) asksLengthAside() bool { return at.toAgent && at.x.a.proto != "" }
+// wantsLengthHeader reports whether the member is told that the length may come beside chunks.
+func (at *attempt) wantsLengthHeader() bool { return at.toAgent && at.x.connInfo.proto != "" }
 
-// putLengthAside has the response go back over the hop in chunks, if the front has asked for that.
-func (x *exchange) putLengthAside() {
+// moveLengthToHeader has the response go back over the hop in chunks, if the front has asked for that.
+func (x *exchange) moveLengthToHeader() {
 	if x.hop == nil || x.res.Framing != h1.FramingLength {
 		return
 	}
-	if _, asked := x.req.Lookup(hop.HeaderLength); asked {
+	if _, offered := x.req.Lookup(hop.HeaderLength); offered {
 		headers.Add(x.res, hop.HeaderLength, strconv.FormatInt(x.res.Length, 10))
 		x.res.Framing = h1.FramingClose
 	}
 }
 
-// takeLengthBack gives a response in chunks the length that stands beside them.
-func (x *exchange) takeLengthBack() {
-	if said, ok := x.res.Lookup(hop.HeaderLength); ok {
-		if n, err := strconv.ParseUint(headers.UnsafeString(said), 10, 63); err == nil {
+// restoreLength gives a response in chunks the length that stands beside them.
+func (x *exchange) restoreLength() {
+	if value, ok := x.res.Lookup(hop.HeaderLength); ok {
+		if n, err := strconv.ParseUint(headers.UnsafeString(value), 10, 63); err == nil {
 			x.res.Framing, x.res.Length = h1.FramingLength, int64(n)
 		}
 	}
@@ -188,12 +188,12 @@ var (
 	ErrNoAgent     = errors.New("the server at that address is not its agent")
 )
 
-// probeAgent is the User-Agent of probes.
-const probeAgent = "backhand-probe"
+// probeUserAgent is the User-Agent of probes.
+const probeUserAgent = "backhand-probe"
 
 // IsProbe reports whether it was no client's request, but another agent's [Handler.Probe].
 func (o *Outcome) IsProbe() bool {
-	return o.Hop && o.UserAgent == probeAgent && o.Reason == failure.ServerOptions.Label()
+	return o.Hop && o.UserAgent == probeUserAgent && o.Reason == failure.ServerOptions.Label()
 }
 
 // Probe finds out whether a request would get through to a member, on a connection of its own. To an agent it makes a
@@ -220,13 +220,13 @@ func (h *Handler) Probe(ctx context.Context, m *node.Member) error {
 	if !m.Answers() {
 		return nil
 	}
-	if err = h.probeOver(conn, m); err != nil && ctx.Err() != nil {
+	if err = h.probeAgent(conn, m); err != nil && ctx.Err() != nil {
 		return ctx.Err()
 	}
 	return err
 }
 
-func (h *Handler) probeOver(conn net.Conn, m *node.Member) error {
+func (h *Handler) probeAgent(conn net.Conn, m *node.Member) error {
 	if m.Node.TLS {
 		c := h.site.Load().Agents.TLS.Clone()
 		if c == nil {
@@ -240,7 +240,7 @@ func (h *Handler) probeOver(conn net.Conn, m *node.Member) error {
 	c := &Claim{Sender: h.cfg.Self, Method: []byte(http.MethodOptions), Target: []byte("/")}
 	c.Hop = hop.Info{Sender: h.cfg.Self, Farm: m.Farm, Client: netip.IPv4Unspecified(), Proto: "http"}.Append(nil)
 	head := fmt.Appendf(nil, "OPTIONS / HTTP/1.1\r\nHost: %s\r\nMax-Forwards: 0\r\nUser-Agent: %s\r\nConnection: close\r\n%s: %s\r\n",
-		m.HostPort(), probeAgent, hop.HeaderHop, c.Hop)
+		m.HostPort(), probeUserAgent, hop.HeaderHop, c.Hop)
 	if h.cfg.Proof != nil {
 		if proof := h.cfg.Proof.Append(nil, c); len(proof) > 0 {
 			head = fmt.Appendf(head, "%s: %s\r\n", hop.HeaderProof, proof)

@@ -147,7 +147,7 @@ func TestProofs(t *testing.T) {
 }
 
 // Somebody on the way changes what a front says.
-func TestProofsOfRequestsThatAreChanged(t *testing.T) {
+func TestProofsOfTamperedRequests(t *testing.T) {
 	signed, willing, silent := newKeyed("secret", enforce), newKeyed("secret", permissive), newKeyed("secret", receiveOnly)
 	for _, row := range []proofRow{
 		{what: "the proof is gone", onRequest: replaced(`Backhand-Proof: .*\r\n`, ""), want: disproved},
@@ -186,7 +186,7 @@ func TestProofsOfRequestsThatAreChanged(t *testing.T) {
 }
 
 // Somebody on the way changes what an agent answers.
-func TestProofsOfAnswersThatAreChanged(t *testing.T) {
+func TestProofsOfTamperedResponses(t *testing.T) {
 	signed := newKeyed("secret", enforce)
 	status := func(line string) func(string) string { return replaced(`^HTTP/1.1 200 OK\r\n`, line) }
 	for _, row := range []proofRow{
@@ -331,7 +331,7 @@ func TestProofsBelongToOneRequest(t *testing.T) {
 }
 
 // A front of which no beat came for long is believed if it proves that it is there, and not if it does not.
-func TestHopOfASilentFront(t *testing.T) {
+func TestHopFromFrontWithoutRecentBeats(t *testing.T) {
 	key := newKeyed("secret", permissive)
 	for _, tc := range []struct {
 		what        string
@@ -398,7 +398,7 @@ func TestProofOverHTTP2(t *testing.T) {
 }
 
 // One that goes on saying what it does not prove is worth a warning.
-func TestWarningOfWhatIsNotProved(t *testing.T) {
+func TestUnsignedResponsesAreLogged(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.proofs = map[string]Proof{"front": newKeyed("secret", enforce)}
 		front, _ := twoAgents(l)
@@ -418,7 +418,7 @@ func TestWarningOfWhatIsNotProved(t *testing.T) {
 }
 
 // A node that has just started knows nobody yet; one that goes on disbelieving us is worth a warning.
-func TestWarningOfDisbelief(t *testing.T) {
+func TestRejectedHopsAreLogged(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		l.addNode("young", "10.0.0.2:80", "web") // beats every second
@@ -483,7 +483,7 @@ func newFuzzed() *fuzzed {
 
 // request is an exchange of the request that begins with this head; nil if it is none.
 func (z *fuzzed) request(head string) *exchange {
-	x := &exchange{perRequest: perRequest{h: z.h}}
+	x := &exchange{requestState: requestState{h: z.h}}
 	if _, err := h1.ParseRequest([]byte(head), nil, &x.req); err != nil {
 		return nil
 	}
@@ -544,17 +544,17 @@ func FuzzHopProof(f *testing.F) {
 				return // there may be as many fields as it can have
 			}
 		}
-		x.hopSeen = seen
+		x.parsedHop = seen
 		proofs := linesOf(&x.req.Section, h1.BackhandProof)
 		holds := len(proofs) == 1 && string(proofs[0]) == want && len(limits) < 2
-		if err := x.checkHop(); (err == nil) != holds {
+		if err := x.verifyHopProof(); (err == nil) != holds {
 			t.Errorf("%q: %v, want it to be believed: %v", head, err, holds)
 		}
 	})
 }
 
 // Whatever an agent answers, its load and its refusal count only with the one proof that belongs to both and to the request.
-func FuzzSaidProof(f *testing.F) {
+func FuzzResponseProof(f *testing.F) {
 	z := newFuzzed()
 	f.Add(200, "Backhand-Load: n=1 c=4 mu=0\r\n", true)
 	f.Add(503, "Backhand-Load: n=1 c=4 mu=0\r\nBackhand-Refused: busy\r\n", true)
@@ -588,10 +588,10 @@ func FuzzSaidProof(f *testing.F) {
 		proofs := linesOf(&x.res.Section, h1.BackhandProof)
 		says := len(loads)+len(refusals) > 0
 		holds := len(proofs) == 1 && string(proofs[0]) == want && len(loads) < 2 && len(refusals) < 2
-		if at.checkSaid(); at.believed != (holds || !says) || (x.out.Unproved == 1) != (says && !holds) {
-			t.Errorf("%q is believed: %v, and counted %d times; want %v", head, at.believed, x.out.Unproved, holds)
+		if at.verifyHopResponse(); at.hopHeadersTrusted != (holds || !says) || (x.outcome.Unproved == 1) != (says && !holds) {
+			t.Errorf("%q is believed: %v, and counted %d times; want %v", head, at.hopHeadersTrusted, x.outcome.Unproved, holds)
 		}
-		if _, heard := at.heardLoad(); !holds && (heard || at.refusal() != failure.None) {
+		if _, heard := at.reportedLoad(); !holds && (heard || at.refusalReason() != failure.None) {
 			t.Errorf("%q counts, though it is not proved", head)
 		}
 	})

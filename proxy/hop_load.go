@@ -16,16 +16,16 @@ import (
 	"backhand/proxy/internal/hop"
 )
 
-// loadName is the name of the field that tellLoad adds.
-var loadName = []byte(hop.HeaderLoad)
+// loadHeaderName is the name of the field that tellLoad adds.
+var loadHeaderName = []byte(hop.HeaderLoad)
 
-// tellLoad adds to a response that goes back over a hop how busy our origin is now. The request counts itself, as long as
+// addLoadHeader adds to a response that goes back over a hop how busy our origin is now. The request counts itself, as long as
 // its last byte was not passed on.
 //
 // The load is said with whatever goes back over a believed hop, refusals and answers of our own included, but not with interim
 // responses. Chains of our own hear that of our own origin just so, with each of its responses.
-func (x *exchange) tellLoad() {
-	x.load = x.load[:0]
+func (x *exchange) addLoadHeader() {
+	x.loadBuf = x.loadBuf[:0]
 	if x.hop == nil {
 		return
 	}
@@ -33,16 +33,16 @@ func (x *exchange) tellLoad() {
 	if o == nil {
 		return
 	}
-	load := x.ownLoad(o)
+	load := x.originLoad(o)
 	if _, current := x.req.Lookup(hop.HeaderKind); !current {
 		load = o.Meter.Load(x.now) // the front does not judge health
 	}
-	x.load = hop.AppendLoad(x.load, load)
-	x.res.Fields = append(x.res.Fields, h1.Field{Name: loadName, Value: x.load}) // without ID, as all that we add ourselves
+	x.loadBuf = hop.AppendLoad(x.loadBuf, load)
+	x.res.Fields = append(x.res.Fields, h1.Field{Name: loadHeaderName, Value: x.loadBuf}) // without ID, as all that we add ourselves
 }
 
-// ownLoad returns how busy our own origin is now. Chains of our own hear it, as they hear what other members say.
-func (x *exchange) ownLoad(o *Origin) node.Load {
+// originLoad returns how busy our own origin is now. Chains of our own hear it, as they hear what other members say.
+func (x *exchange) originLoad(o *Origin) node.Load {
 	l := o.Meter.WorkLoad(x.now)
 	if m := x.at.member; m != nil && m.Self {
 		m.Live.Heard(l, x.now)
@@ -50,10 +50,10 @@ func (x *exchange) ownLoad(o *Origin) node.Load {
 	return l
 }
 
-// heardLoad returns what an agent says of its load with its response. What is malformed says nothing.
-func (at *attempt) heardLoad() (l node.Load, ok bool) {
+// reportedLoad returns what an agent says of its load with its response. What is malformed says nothing.
+func (at *attempt) reportedLoad() (l node.Load, ok bool) {
 	res := at.x.res
-	if !at.believed || !res.Has(h1.BackhandLoad) {
+	if !at.hopHeadersTrusted || !res.Has(h1.BackhandLoad) {
 		return node.Load{}, false
 	}
 	line, one := headers.Single(&res.Section, h1.BackhandLoad)
@@ -63,13 +63,13 @@ func (at *attempt) heardLoad() (l node.Load, ok bool) {
 	return hop.ParseLoad(headers.UnsafeString(line))
 }
 
-// hear notes what the member says of its load, while the request still counts as under way on both sides.
-func (at *attempt) hear() {
+// recordLoad notes what the member says of its load, while the request still counts as under way on both sides.
+func (at *attempt) recordLoad() {
 	if at.origin != nil && at.x.hop == nil {
-		at.x.ownLoad(at.origin)
+		at.x.originLoad(at.origin)
 		return
 	}
-	if l, ok := at.heardLoad(); ok {
+	if l, ok := at.reportedLoad(); ok {
 		at.live.Heard(l, at.x.now)
 	}
 }
@@ -77,54 +77,54 @@ func (at *attempt) hear() {
 // A chain may want a member that is busier than it looked from here to send the request back (orElse). The member is told
 // so by a limit, and asks nobody: so a refusal costs one round trip, and is news of the load at the same time.
 
-// giveLimit says above how many requests under way the member is to send this one back. The last one that would be asked
+// setLoadLimit says above how many requests under way the member is to send this one back. The last one that would be asked
 // gets no limit, nor does any if the body could not be sent once more.
-func (at *attempt) giveLimit(d *decision) {
+func (at *attempt) setLoadLimit(d *decision) {
 	x := at.x
-	if !at.toAgent || d.limit <= 0 || !d.others || x.insists || !x.body.inMemory() {
+	if !at.toAgent || d.loadLimit <= 0 || !d.hasAlternatives || x.ignoreLoadLimits || !x.body.inMemory() {
 		return
 	}
-	if x.out.Refusals >= min(d.hops, x.site.Tries-1) {
+	if x.outcome.Refusals >= min(d.maxRefusals, x.site.Tries-1) {
 		return
 	}
-	if !x.limited {
-		x.limited = true
-		x.h.brake.RecordRequest(x.now)
+	if !x.sentLoadLimit {
+		x.sentLoadLimit = true
+		x.h.limitBackoff.RecordRequest(x.now)
 	}
-	at.limit = d.limit * x.h.brake.Factor(x.now)
+	at.loadLimit = d.loadLimit * x.h.limitBackoff.Factor(x.now)
 }
 
-// appendLimit tells the agent. It returns the field's value, too; nil if there is none.
-func (at *attempt) appendLimit(b []byte) (head, value []byte) {
-	if at.limit <= 0 {
+// appendLoadLimit tells the agent. It returns the field's value, too; nil if there is none.
+func (at *attempt) appendLoadLimit(b []byte) (head, value []byte) {
+	if at.loadLimit <= 0 {
 		return b, nil
 	}
 	b = append(b, hop.HeaderLimit+": "...)
 	from := len(b)
-	b = hop.AppendNumber(b, at.limit)
+	b = hop.AppendNumber(b, at.loadLimit)
 	value = b[from:]
 	return append(b, "\r\n"...), value
 }
 
-// bounced notes that the member was too busy for the limit.
-func (at *attempt) bounced() {
-	at.x.h.brake.RecordRefusal(at.x.now)
-	at.x.bounces = append(at.x.bounces, at.member)
+// recordBusyRefusal notes that the member was too busy for the limit.
+func (at *attempt) recordBusyRefusal() {
+	at.x.h.limitBackoff.RecordRefusal(at.x.now)
+	at.x.busyMembers = append(at.x.busyMembers, at.member)
 }
 
-// insist makes those who sent the request back for its limit candidates again, and gives no limit from now on: they have
+// retryBusyMembers makes those who sent the request back for its limit candidates again, and gives no limit from now on: they have
 // much to do, but are better than nobody.
 //
 // That comes before when_empty, so that no client gets a 503 for the sake of balance.
-func (x *exchange) insist() {
-	x.tried = slices.DeleteFunc(x.tried, func(m *node.Member) bool { return slices.Contains(x.bounces, m) })
-	x.bounces, x.insists = nil, true
+func (x *exchange) retryBusyMembers() {
+	x.tried = slices.DeleteFunc(x.tried, func(m *node.Member) bool { return slices.Contains(x.busyMembers, m) })
+	x.busyMembers, x.ignoreLoadLimits = nil, true
 }
 
-// beginAtOrigin counts the request at our own origin, unless the agent that handed it on wants it back then.
-func (at *attempt) beginAtOrigin() bool {
+// admitAtOrigin counts the request at our own origin, unless the agent that handed it on wants it back then.
+func (at *attempt) admitAtOrigin() bool {
 	job := node.Job{Class: at.x.classKey(), Limit: math.Inf(1), Stream: at.isStream, Pinned: at.pinned}
-	if limit, ok := at.x.hopLimit(); ok {
+	if limit, ok := at.x.hopLoadLimit(); ok {
 		job.Limit = limit
 	}
 	return at.origin.Meter.Admit(&at.metered, at.start, job)
@@ -140,25 +140,25 @@ func (at *attempt) awaitAdmission() error {
 	}
 	admitted := make(chan struct{})
 	at.metered.OnAdmit(func() { close(admitted) })
-	x.wait.from(x.now, x.responseHead())
-	ctx, cancel := context.WithDeadline(context.Background(), x.wait.deadline())
+	x.timeouts.startPhase(x.now, x.responseHeaderTimeout())
+	ctx, cancel := context.WithDeadline(context.Background(), x.timeouts.deadline())
 	defer cancel()
-	x.wait.alarm.expect(nil, cancel)
+	x.timeouts.waker.setTarget(nil, cancel)
 	x.watchClient()
 	defer x.stopWatching()
-	defer x.wait.alarm.expect(nil, nil)
+	defer x.timeouts.waker.setTarget(nil, nil)
 	// The meter has no timer, and must notice a stalled origin even if no other request arrives.
 	poll := time.NewTicker(250 * time.Millisecond)
 	defer poll.Stop()
 	for {
 		select {
 		case <-poll.C:
-			at.origin.Meter.WorkLoad(x.tick())
+			at.origin.Meter.WorkLoad(x.updateNow())
 		case <-admitted:
-			x.tick()
+			x.updateNow()
 			return nil
 		case <-ctx.Done():
-			at.unserved = true
+			at.undelivered = true
 			return failure.New(failure.Overloaded, nil)
 		}
 	}
@@ -174,8 +174,8 @@ func (x *exchange) clientInCluster() bool {
 	})
 }
 
-// hopLimit returns the limit that came over a believed hop. What is malformed is none.
-func (x *exchange) hopLimit() (limit float64, ok bool) {
+// hopLoadLimit returns the limit that came over a believed hop. What is malformed is none.
+func (x *exchange) hopLoadLimit() (limit float64, ok bool) {
 	if x.hop == nil || !x.req.Has(h1.BackhandLimit) {
 		return 0, false
 	}
@@ -186,10 +186,10 @@ func (x *exchange) hopLimit() (limit float64, ok bool) {
 	return hop.ParseNumber(headers.UnsafeString(line), "")
 }
 
-// refusal returns as what an agent sent the request back; proxied if it did not.
-func (at *attempt) refusal() failure.Reason {
+// refusalReason returns as what an agent sent the request back; proxied if it did not.
+func (at *attempt) refusalReason() failure.Reason {
 	res := at.x.res
-	if !at.believed || !res.Has(h1.BackhandRefused) {
+	if !at.hopHeadersTrusted || !res.Has(h1.BackhandRefused) {
 		return failure.None
 	}
 	v, one := headers.Single(&res.Section, h1.BackhandRefused)
@@ -206,88 +206,88 @@ func (at *attempt) refusal() failure.Reason {
 	return failure.None
 }
 
-// refusalBody is how long the body of a refusal is waited for, and refusalMost how many bytes it may have, so that its
+// discardTimeout is how long the body of a refusal is waited for, and refusalMost how many bytes it may have, so that its
 // connection can be used again.
 const (
-	refusalBody = 100 * time.Millisecond
-	refusalMost = 4 << 10
+	discardTimeout       = 100 * time.Millisecond
+	maxDiscardedResponse = 4 << 10
 )
 
-// sentBack counts a refusal, which is no attempt and no error. That the origin there gave an unclear answer is both, as if it were
+// handleRefusal counts a refusal, which is no attempt and no error. That the origin there gave an unclear answer is both, as if it were
 // ours.
-func (at *attempt) sentBack(r failure.Reason) error {
+func (at *attempt) handleRefusal(r failure.Reason) error {
 	x := at.x
 	if r == failure.InvalidResponse {
-		_, word, _ := strings.Cut(string(x.res.Value(h1.BackhandRefused)), " ")
+		_, label, _ := strings.Cut(string(x.res.Value(h1.BackhandRefused)), " ")
 		at.discardBody()
-		err := failure.New(failure.InvalidResponse, failure.ResponseError(word))
-		at.misread(err)
+		err := failure.New(failure.InvalidResponse, failure.ResponseError(label))
+		at.endIfAmbiguous(err)
 		return err
 	}
 	err := failure.Newf(r, "%s rejected the request: %s", at.dest.Addr, x.res.Value(h1.BackhandRefused))
-	if word, ok := x.res.Lookup(hop.HeaderCause); ok {
-		x.missed.cause = hop.ParseCause(string(word), err)
+	if label, ok := x.res.Lookup(hop.HeaderCause); ok {
+		x.unreached.originErr = hop.ParseCause(string(label), err)
 	}
-	load, heard := at.heardLoad()
+	load, hasLoad := at.reportedLoad()
 	busy := r == failure.MembersRefused && string(x.res.Value(h1.BackhandRefused)) == hop.RefusedBusy
-	if busy && at.limit <= 0 {
+	if busy && at.loadLimit <= 0 {
 		err.Cause = fmt.Errorf("%w: %w", err.Cause, failure.ErrMemberFull)
 	}
 	at.discardBody()
-	x.tick()
-	at.refused()
-	if heard { // this request is not in it
+	x.updateNow()
+	at.recordRefusal()
+	if hasLoad { // this request is not in it
 		at.live.Heard(load, x.now)
 	}
-	if busy && at.limit > 0 {
-		at.bounced()
+	if busy && at.loadLimit > 0 {
+		at.recordBusyRefusal()
 	}
 	if r == failure.MembersDistrustUs {
 		at.live.Declined(x.now)
-		x.h.disbelieved(at.member)
+		x.h.logHopRejected(at.member)
 	}
-	if fault := x.body.fault(); fault != nil {
+	if fault := x.body.clientErr(); fault != nil {
 		return fault
 	}
-	if !x.body.replayable() {
+	if !x.body.isReplayable() {
 		return failure.New(failure.RefusedTooLate, err)
 	}
 	return err
 }
 
-func (at *attempt) refused() {
-	at.x.out.Attempts--
-	at.x.out.Refusals++
+func (at *attempt) recordRefusal() {
+	at.x.outcome.Attempts--
+	at.x.outcome.Refusals++
 	if at.live != nil {
 		at.live.Refuse()
 	}
 	at.end(node.GaveUp)
 }
 
-// discard gives up a response for another one. The route has named its status as one that is none to show to a client.
-func (at *attempt) discard() {
+// discardResponse gives up a response for another one. The route has named its status as one that is none to show to a client.
+func (at *attempt) discardResponse() {
 	at.discardBody()
-	at.x.tick()
+	at.x.updateNow()
 	at.end(node.Failed)
 }
 
 // discardBody reads the rest of a short response, so that the connection can be used again; if that does not come at
 // once, it is not worth the wait.
 func (at *attempt) discardBody() {
-	x, m := at.x, at.m
-	at.startBody()
-	x.wait.from(x.tick(), refusalBody)
-	for total := 0; total < refusalMost && !at.body.done(); {
-		p, err := at.body.next(&m.Stream, refusalMost)
+	x, m := at.x, at.conn
+	at.startResponseBody()
+	x.timeouts.startPhase(x.updateNow(), discardTimeout)
+	for total := 0; total < maxDiscardedResponse && !at.body.done(); {
+		p, err := at.body.next(&m.Stream, maxDiscardedResponse)
 		total += len(p)
 		m.LetGo()
 		if err == nil && len(p) == 0 && !at.body.done() {
-			err = x.more(m, x.tick())
+			err = x.readMember(m, x.updateNow())
 		}
 		if err != nil {
 			break
 		}
 	}
-	x.res.Close = x.res.Close || at.body.mended() != 0
-	at.release()
+	x.res.Close = x.res.Close || at.body.framingFaults() != 0
+	at.releaseConn()
 }

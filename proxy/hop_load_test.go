@@ -48,9 +48,9 @@ func originOf(_ int, c net.Conn, r *bufio.Reader) {
 }
 
 // With each response an agent says how busy it is, and the front believes it; nobody else learns of it.
-func TestLoadIsHeard(t *testing.T) { testLoadIsHeard(t, nil) }
+func TestLoadIsRecorded(t *testing.T) { testLoadIsHeard(t, nil) }
 
-func TestLoadIsHeardWithKeys(t *testing.T) {
+func TestLoadIsRecordedWithKeys(t *testing.T) {
 	key := newKeyed("secret", enforce)
 	testLoadIsHeard(t, map[string]Proof{"front": key, "www1": key})
 }
@@ -116,7 +116,7 @@ func testLoadIsHeard(t *testing.T, proofs map[string]Proof) {
 }
 
 // What is malformed is as if nobody had said it, and counts as nobody's fault.
-func TestLoadsThatAreNotBelieved(t *testing.T) {
+func TestUntrustedLoadsAreIgnored(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		l.addNode("www1", "10.0.0.2:80", "web")
@@ -198,7 +198,7 @@ func TestLoadOverHTTP2(t *testing.T) {
 }
 
 // Chains know how busy the own origin is as they know it of others: from its responses, those to other agents included.
-func TestOwnLoadIsHeard(t *testing.T) {
+func TestLocalLoadIsRecorded(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web")
 		l.addNode("other", "10.0.0.9:80")
@@ -327,7 +327,7 @@ func (a *threeAgents) busy(i, n int) {
 
 // A node that is busier than the limit sends the request back, and another one takes it. The one that would be the last is
 // not told of any limit.
-func TestLimit(t *testing.T) {
+func TestLoadLimit(t *testing.T) {
 	get, big := request("GET", "/"), strings.Repeat("x", 100<<10)
 	post := func(body string) string {
 		return fmt.Sprintf("POST / HTTP/1.1\nHost: x\nContent-Length: %d\n\n%s", len(body), body)
@@ -409,7 +409,7 @@ func TestLimit(t *testing.T) {
 
 // A refusal charges the origin with nothing, and is counted.
 // Where the last that may refuse has no origin, those who were only too busy are asked once more.
-func TestTheBusyAreBetterThanThoseWhoseOriginIsDown(t *testing.T) {
+func TestBusyMemberIsPreferredToDownOrigin(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := newThreeAgents(l)
 		a.busy(1, 2)
@@ -426,7 +426,7 @@ func TestTheBusyAreBetterThanThoseWhoseOriginIsDown(t *testing.T) {
 }
 
 // So they are where the last one says nothing: nobody waits long for him.
-func TestTheBusyAreBetterThanWhoSaysNothing(t *testing.T) {
+func TestBusyMemberIsPreferredToUnresponsiveOne(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := newThreeAgents(l)
 		a.busy(1, 2)
@@ -440,7 +440,7 @@ func TestTheBusyAreBetterThanWhoSaysNothing(t *testing.T) {
 	})
 }
 
-func TestLimitIsCheckedBeforeTheOriginIsAsked(t *testing.T) {
+func TestLoadLimitIsCheckedBeforeTheOrigin(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := newThreeAgents(l)
 		a.busy(1, 2)
@@ -459,7 +459,7 @@ func TestLimitIsCheckedBeforeTheOriginIsAsked(t *testing.T) {
 }
 
 // Only agents may say how busy an origin may be, and only in a way that agents write.
-func TestLimitsThatDoNotCount(t *testing.T) {
+func TestIgnoredLoadLimits(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := newThreeAgents(l)
 		a.busy(1, 2)
@@ -516,14 +516,14 @@ func TestFullQueueOnAHop(t *testing.T) {
 }
 
 // The brake sees what goes over the wire, and what it says goes there.
-func TestBrakeLoosensLimits(t *testing.T) {
+func TestBackoffRaisesLoadLimits(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := newThreeAgents(l)
 		a.busy(1, 3)
 		a.busy(2, 3)
 		a.busy(3, 1)
 		a.front.SetSite(l.toWeb("order www1 www2 www3", "limit 2 3"))
-		time.Sleep(time.Until(a.front.brake.Epoch.Add(10 * time.Second)))
+		time.Sleep(time.Until(a.front.limitBackoff.Epoch.Add(10 * time.Second)))
 		for i, want := range []string{"www3 0", "www1 0", "www3 0"} {
 			if got := l.get("/"); got.body != want {
 				t.Errorf("second %d: %q, want %q", i, got.body, want)

@@ -24,7 +24,7 @@ import (
 	"backhand/proxy/internal/pool"
 )
 
-func TestBelieve(t *testing.T) {
+func TestCheckHopSender(t *testing.T) {
 	now := time.Now()
 	n := func(name, addr, from string, heard time.Duration) *node.Node {
 		return &node.Node{
@@ -60,13 +60,13 @@ func TestBelieve(t *testing.T) {
 		{"silent for more than a minute", "old", "10.0.0.5", "silent"},
 		{"silent for less than six long intervals", "slow", "10.0.0.6", ""},
 	} {
-		err := h.believe(hop.Info{Sender: idOf(tc.name)}, netip.MustParseAddr(tc.from), now)
+		err := h.checkHopSender(hop.Info{Sender: idOf(tc.name)}, netip.MustParseAddr(tc.from), now)
 		if tc.want == "" && err != nil || tc.want != "" && (err == nil || !strings.Contains(err.Error(), tc.want)) {
 			t.Errorf("%s: %v, want %q", tc.what, err, tc.want)
 		}
 	}
 	h.cfg.Accept = nil
-	if h.believe(hop.Info{Sender: idOf("front")}, netip.MustParseAddr("10.0.0.2"), now) == nil {
+	if h.checkHopSender(hop.Info{Sender: idOf("front")}, netip.MustParseAddr("10.0.0.2"), now) == nil {
 		t.Error("without Accept a hop is believed")
 	}
 }
@@ -260,7 +260,7 @@ func (l *lab) overHop(url string) {
 	l.agent("front", frontAddr, l.toWeb())
 }
 
-func TestWhatAgentsAddDoesNotCount(t *testing.T) {
+func TestAgentHeadersDoNotCountAgainstLimits(t *testing.T) {
 	// Each fills a head that has one field up to the limit, and so much beyond.
 	for name, fill := range map[string]func(head string, beyond int) string{
 		"fields": func(head string, beyond int) string {
@@ -299,7 +299,7 @@ func TestWhatAgentsAddDoesNotCount(t *testing.T) {
 	}
 }
 
-func TestWhatAnOriginDidIsToldOverAHop(t *testing.T) {
+func TestOriginErrorIsReportedOverAHop(t *testing.T) {
 	for want, page := range map[string]http.HandlerFunc{
 		"closed the connection": func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
 		"too many headers": func(w http.ResponseWriter, _ *http.Request) {

@@ -11,24 +11,26 @@ import (
 
 // bodyReader follows the framing of a body as it is read from a stream: of a request's, or of a response's.
 type bodyReader struct {
-	framing h1.Framing
-	ended   bool  // all of it was read, trailers included
-	left    int64 // of a body with a length
-	err     error
-	kept    *socket.Buffer // in which the trailers stand
-	chunks  h1.Chunked
+	framing    h1.Framing
+	ended      bool  // all of it was read, trailers included
+	remaining  int64 // of a body with a length
+	err        error
+	trailerBuf *socket.Buffer // in which the trailers stand
+	chunks     h1.Chunked
 }
 
 func (b *bodyReader) reset() {
-	b.kept.Release()
-	b.framing, b.left, b.ended, b.err, b.kept = h1.FramingNone, 0, true, nil, nil
+	b.trailerBuf.Release()
+	b.framing, b.remaining, b.ended, b.err, b.trailerBuf = h1.FramingNone, 0, true, nil, nil
 }
 
-// start makes ready for a body.
-func (b *bodyReader) start(m *h1.Request, lim *h1.Limits) { b.startAs(&m.Head, lim, h1.InRequest) }
+// startRequest makes ready for a body.
+func (b *bodyReader) startRequest(m *h1.Request, lim *h1.Limits) {
+	b.startMessage(&m.Head, lim, h1.InRequest)
+}
 
-func (b *bodyReader) startAs(m *h1.Head, lim *h1.Limits, d h1.Direction) {
-	b.framing, b.left, b.err = m.Framing, m.Length, nil
+func (b *bodyReader) startMessage(m *h1.Head, lim *h1.Limits, d h1.Direction) {
+	b.framing, b.remaining, b.err = m.Framing, m.Length, nil
 	switch m.Framing {
 	case h1.FramingLength:
 		b.ended = m.Length == 0
@@ -44,18 +46,18 @@ func (b *bodyReader) done() bool { return b.ended }
 
 // next takes content from what the stream has read, without waiting: p is valid until the stream is read from again. nil
 // means that more must be read, unless the body has ended.
-func (b *bodyReader) next(s *socket.Stream, most int) (p []byte, err error) {
+func (b *bodyReader) next(s *socket.Stream, limit int) (p []byte, err error) {
 	for !b.ended && b.err == nil && len(s.Data()) > 0 {
 		switch b.framing {
 		case h1.FramingLength:
-			p = s.Take(int(min(b.left, int64(most))))
-			b.left -= int64(len(p))
-			b.ended = b.left == 0
+			p = s.Take(int(min(b.remaining, int64(limit))))
+			b.remaining -= int64(len(p))
+			b.ended = b.remaining == 0
 			return p, nil
 		case h1.FramingClose:
-			return s.Take(most), nil
+			return s.Take(limit), nil
 		}
-		n, part, err := b.chunks.Next(s.Data()[:min(most, len(s.Data()))])
+		n, part, err := b.chunks.Next(s.Data()[:min(limit, len(s.Data()))])
 		switch {
 		case err != nil:
 			b.err = err
@@ -79,9 +81,9 @@ func (b *bodyReader) next(s *socket.Stream, most int) (p []byte, err error) {
 func (b *bodyReader) readTrailers(s *socket.Stream) (more bool, err error) {
 	n, err := b.chunks.ReadTrailers(s.Data())
 	if errors.Is(err, h1.ErrIncomplete) {
-		s.Grow(trailersMost)
+		s.Grow(maxTrailerBytes)
 		if s.Full() {
-			return false, errTrailers
+			return false, errTrailersTooLarge
 		}
 		return true, nil
 	}
@@ -93,38 +95,38 @@ func (b *bodyReader) readTrailers(s *socket.Stream) (more bool, err error) {
 		s.Take(n)
 		return false, nil
 	}
-	b.kept = s.Detach(n)
+	b.trailerBuf = s.Detach(n)
 	return false, nil
 }
 
-// endsWith reports whether a chunked body is whole though the connection has ended behind its last chunk.
-func (b *bodyReader) endsWith(s *socket.Stream) bool {
+// completeAtEOF reports whether a chunked body is whole though the connection has ended behind its last chunk.
+func (b *bodyReader) completeAtEOF(s *socket.Stream) bool {
 	b.ended = b.framing == h1.FramingChunked && b.chunks.EndsWith(s.Data())
 	return b.ended
 }
 
-// mended returns what was wrong with the framing of a response's body, and taken all the same.
-func (b *bodyReader) mended() h1.Faults {
+// framingFaults returns what was wrong with the framing of a response's body, and taken all the same.
+func (b *bodyReader) framingFaults() h1.Faults {
 	if b.framing != h1.FramingChunked {
 		return 0
 	}
 	return b.chunks.Mended()
 }
 
-const trailersMost = 68 << 10
+const maxTrailerBytes = 68 << 10
 
-var errTrailers = errors.New("the trailers exceed the header size limit")
+var errTrailersTooLarge = errors.New("the trailers exceed the header size limit")
 
 // trailers returns those of a body that has ended.
 func (b *bodyReader) trailers() []h1.Field {
-	if b.framing != h1.FramingChunked || b.kept == nil {
+	if b.framing != h1.FramingChunked || b.trailerBuf == nil {
 		return nil
 	}
 	return b.chunks.Fields
 }
 
 // readBody reads the request's body. What came in several chunks is put together.
-func (f *h1Front) readBody(p []byte) (int, error) {
+func (f *h1Downstream) readBody(p []byte) (int, error) {
 	c, b := f.c, &f.body
 	for n := 0; ; {
 		got, err := b.next(&c.Stream, len(p)-n)
@@ -141,38 +143,38 @@ func (f *h1Front) readBody(p []byte) (int, error) {
 			return 0, err
 		}
 		if b.framing == h1.FramingLength && !c.Buffered() {
-			return f.readStraight(p)
+			return f.readUnbuffered(p)
 		}
 		if err := c.Fill(); err != nil {
-			return 0, unexpected(err)
+			return 0, noEOF(err)
 		}
 	}
 }
 
-// readStraight reads of a body with a length into p, past the buffer.
-func (f *h1Front) readStraight(p []byte) (int, error) {
+// readUnbuffered reads of a body with a length into p, past the buffer.
+func (f *h1Downstream) readUnbuffered(p []byte) (int, error) {
 	b := &f.body
-	n, err := f.c.Conn().Read(p[:min(int64(len(p)), b.left)])
-	b.left -= int64(n)
-	b.ended = b.left == 0
+	n, err := f.c.Conn().Read(p[:min(int64(len(p)), b.remaining)])
+	b.remaining -= int64(n)
+	b.ended = b.remaining == 0
 	if b.ended {
 		return n, io.EOF
 	}
 	if n > 0 {
 		return n, nil
 	}
-	return 0, unexpected(err)
+	return 0, noEOF(err)
 }
 
-func unexpected(err error) error {
+func noEOF(err error) error {
 	if err == io.EOF {
 		return io.ErrUnexpectedEOF
 	}
 	return err
 }
 
-func (f *h1Front) trailers() []h1.Field { return f.body.trailers() }
+func (f *h1Downstream) trailers() []h1.Field { return f.body.trailers() }
 
-func (f *h1Front) setBodyDeadline(t time.Time) {
+func (f *h1Downstream) setBodyDeadline(t time.Time) {
 	_ = f.c.Conn().SetReadDeadline(t)
 }

@@ -14,42 +14,42 @@ import (
 
 // What is written to the client goes to one buffer first, so that a head and a short body leave in one piece.
 
-// inform passes an interim response on, to a client that knows of such (RFC 9110, section 15.2).
-func (f *h1Front) inform(res *h1.Response) error {
+// writeInterim passes an interim response on, to a client that knows of such (RFC 9110, section 15.2).
+func (f *h1Downstream) writeInterim(res *h1.Response) error {
 	if f.x.req.Minor == 0 {
 		return nil
 	}
-	b := f.outgoing()
+	b := f.pendingOutput()
 	b = h1.AppendStatusLine(b, res.Status, res.Reason)
 	for i := range res.Fields {
-		if fd := &res.Fields[i]; headers.PassesInResponse(fd) {
-			b = fd.Append(b)
+		if field := &res.Fields[i]; headers.PassesInResponse(field) {
+			b = field.Append(b)
 		}
 	}
 	f.out.Keep(h1.AppendEnd(b))
 	return f.flush()
 }
 
-// outgoing returns what is kept to be sent, to be appended to.
-func (f *h1Front) outgoing() []byte {
+// pendingOutput returns what is kept to be sent, to be appended to.
+func (f *h1Downstream) pendingOutput() []byte {
 	if f.out == nil {
 		f.out = socket.NewBuffer(socket.Ordinary)
 	}
 	return f.out.Data()
 }
 
-// respond writes the head.
-func (f *h1Front) respond(res *h1.Response, via []byte) error {
-	f.answer.begun = true
+// writeHeader writes the head.
+func (f *h1Downstream) writeHeader(res *h1.Response, via []byte) error {
+	f.response.started = true
 	f.c.EndBy = time.Time{}
 	if f.x.reason == failure.None && res.Status != 101 {
-		f.c.EndBy = f.x.wait.total
+		f.c.EndBy = f.x.timeouts.totalDeadline
 	}
-	b := f.outgoing()
+	b := f.pendingOutput()
 	b = h1.AppendStatusLine(b, res.Status, res.Reason)
 	for i := range res.Fields {
-		if fd := &res.Fields[i]; headers.PassesInResponse(fd) {
-			b = fd.Append(b)
+		if field := &res.Fields[i]; headers.PassesInResponse(field) {
+			b = field.Append(b)
 		}
 	}
 	if len(via) > 0 {
@@ -62,8 +62,8 @@ func (f *h1Front) respond(res *h1.Response, via []byte) error {
 
 // appendFraming decides how the body ends for this client, and whether the connection lives on (RFC 9112, sections 6.3
 // and 9.3).
-func (f *h1Front) appendFraming(b []byte, res *h1.Response) []byte {
-	a, c, req := &f.answer, f.c, &f.x.req
+func (f *h1Downstream) appendFraming(b []byte, res *h1.Response) []byte {
+	a, c, req := &f.response, f.c, &f.x.req
 	a.noBody = req.MethodID == h1.MethodHead || res.Status < 200 || res.Status == 204 || res.Status == 304
 	switch {
 	case res.Status == 101:
@@ -80,11 +80,11 @@ func (f *h1Front) appendFraming(b []byte, res *h1.Response) []byte {
 		a.chunked = true
 		b = append(b, "Transfer-Encoding: chunked\r\n"...)
 	default:
-		a.cut = true
+		a.closeDelimited = true
 	}
-	c.last = c.last || a.cut || !req.Persistent() || c.s.leaving() || c.s.h.room.crowded()
+	c.isLastRequest = c.isLastRequest || a.closeDelimited || !req.Persistent() || c.s.isLeaving() || c.s.h.connLimiter.isFull()
 	switch {
-	case c.last:
+	case c.isLastRequest:
 		return append(b, "Connection: close\r\n"...)
 	case req.Minor == 0:
 		return append(b, "Connection: keep-alive\r\n"...)
@@ -93,58 +93,58 @@ func (f *h1Front) appendFraming(b []byte, res *h1.Response) []byte {
 }
 
 // write sends a part of the body, or keeps it if it is short.
-func (f *h1Front) write(p []byte) error {
-	if f.answer.noBody || len(p) == 0 {
+func (f *h1Downstream) write(p []byte) error {
+	if f.response.noBody || len(p) == 0 {
 		return nil
 	}
-	b := f.outgoing()
+	b := f.pendingOutput()
 	const frame = len("ffffffff\r\n\r\n")
 	if len(p)+frame+len(b) <= cap(b) {
-		if f.answer.chunked {
+		if f.response.chunked {
 			b = h1.AppendChunkHeader(b, int64(len(p)))
 		}
 		b = append(b, p...)
-		if f.answer.chunked {
+		if f.response.chunked {
 			b = h1.AppendEnd(b)
 		}
 		f.out.Keep(b)
 		return nil
 	}
 	var end []byte
-	if f.answer.chunked {
+	if f.response.chunked {
 		b, end = h1.AppendChunkHeader(b, int64(len(p))), crlf
 	}
 	f.out.Reset()
-	return f.sent(f.c.Write(f.x.site.ClientIdle, b, p, end))
+	return f.wrapWriteError(f.c.Write(f.x.site.ClientIdle, b, p, end))
 }
 
 var crlf = []byte("\r\n")
 
-// sent judges what became of bytes that were sent.
-func (f *h1Front) sent(err error) error {
+// wrapWriteError judges what became of bytes that were sent.
+func (f *h1Downstream) wrapWriteError(err error) error {
 	if err == nil {
 		return nil
 	}
-	f.answer.broken = true
-	if socket.TimedOut(err) && !f.c.EndBy.IsZero() && f.x.isOver(time.Now()) {
+	f.response.failed = true
+	if socket.TimedOut(err) && !f.c.EndBy.IsZero() && f.x.totalTimeoutPassed(time.Now()) {
 		return failure.New(failure.TotalTimeout, err)
 	}
 	return failure.FromClientError(err)
 }
 
-func (f *h1Front) flush() error {
+func (f *h1Downstream) flush() error {
 	if f.out == nil || f.out.Empty() {
 		return nil
 	}
 	b := f.out.Data()
 	f.out.Reset()
-	return f.sent(f.c.Write(f.x.site.ClientIdle, b))
+	return f.wrapWriteError(f.c.Write(f.x.site.ClientIdle, b))
 }
 
 // finish ends the body.
-func (f *h1Front) finish(trailers []h1.Field) error {
-	if f.answer.chunked {
-		b := h1.AppendLastChunk(f.outgoing())
+func (f *h1Downstream) finish(trailers []h1.Field) error {
+	if f.response.chunked {
+		b := h1.AppendLastChunk(f.pendingOutput())
 		for i := range trailers {
 			b = trailers[i].Append(b)
 		}
@@ -155,38 +155,38 @@ func (f *h1Front) finish(trailers []h1.Field) error {
 
 // abort closes the connection before the response's end. Where closing is the end, the client is sent a reset, and none
 // of TLS's own signs of an end.
-func (f *h1Front) abort() {
+func (f *h1Downstream) abort() {
 	_ = f.flush()
-	if f.answer.cut {
-		below := f.c.t.socket
+	if f.response.closeDelimited {
+		below := f.c.tracked.socket
 		if tcp, ok := below.(*net.TCPConn); ok {
 			_ = tcp.SetLinger(0)
 		}
 		_ = below.Close()
 	}
-	f.answer.broken = true
+	f.response.failed = true
 }
 
-func (f *h1Front) closeAfter() { f.c.last = true }
+func (f *h1Downstream) disableKeepAlive() { f.c.isLastRequest = true }
 
-// page makes it the connection's last request.
-func (f *h1Front) page() (*Server, *tracked) {
-	f.c.last = true
-	f.c.t.paging.Store(true)
-	return f.c.s, f.c.t
+// beginLocal makes it the connection's last request.
+func (f *h1Downstream) beginLocal() (*Server, *trackedConn) {
+	f.c.isLastRequest = true
+	f.c.tracked.servingLocal.Store(true)
+	return f.c.s, f.c.tracked
 }
 
-// watch reads from the connection while the request waits, to notice a disconnect. Any data is the
+// watchDisconnect reads from the connection while the request waits, to notice a disconnect. Any data is the
 // next request, and is kept up to the size of a buffer.
-func (f *h1Front) watch(gone func()) (stop func()) {
-	w := &watcher{c: f.c, x: f.x, stopped: make(chan struct{}), done: make(chan struct{})}
+func (f *h1Downstream) watchDisconnect(gone func()) (stop func()) {
+	w := &disconnectWatcher{c: f.c, x: f.x, stopped: make(chan struct{}), done: make(chan struct{})}
 	w.keepAlive = f.x.req.Persistent()
 	go w.run(gone)
 	return w.stop
 }
 
-type watcher struct {
-	c         *conn
+type disconnectWatcher struct {
+	c         *h1Conn
 	x         *exchange
 	keepAlive bool // further requests may follow
 
@@ -195,26 +195,26 @@ type watcher struct {
 	done    chan struct{}
 }
 
-// halfClosed is for how long a client that has closed its direction gets an answer all the same: most have closed both.
-const halfClosed = time.Second
+// halfCloseGrace is for how long a client that has closed its direction gets an answer all the same: most have closed both.
+const halfCloseGrace = time.Second
 
 // run calls gone when the client disconnects. TCP does not tell a close from a half-close, so both
 // count as a disconnect after halfClosed, unless the client has pipelined further requests.
-func (w *watcher) run(gone func()) {
+func (w *disconnectWatcher) run(gone func()) {
 	defer close(w.done)
 	c := w.c
-	for w.ready() {
+	for w.prepareRead() {
 		err := c.Fill()
 		if err == nil || socket.TimedOut(err) {
 			continue // there is more, or this was stopped, or an old deadline
 		}
-		c.ended = true
+		c.sawEOF = true
 		if err == io.EOF && w.keepAlive && c.Buffered() {
 			return // what was read are other requests
 		}
 		if err == io.EOF && w.x.hop == nil { // agents do not half-close
-			w.x.wait.clientEOF.Store(true)
-			w.wait()
+			w.x.timeouts.clientEOF.Store(true)
+			w.waitHalfClose()
 		}
 		if err != io.EOF || !w.isStopped() {
 			gone()
@@ -223,9 +223,9 @@ func (w *watcher) run(gone func()) {
 	}
 }
 
-// wait gives a client that has closed its direction a little more time.
-func (w *watcher) wait() {
-	t := time.NewTimer(halfClosed)
+// waitHalfClose gives a client that has closed its direction a little more time.
+func (w *disconnectWatcher) waitHalfClose() {
+	t := time.NewTimer(halfCloseGrace)
 	defer t.Stop()
 	select {
 	case <-t.C:
@@ -233,7 +233,7 @@ func (w *watcher) wait() {
 	}
 }
 
-func (w *watcher) isStopped() bool {
+func (w *disconnectWatcher) isStopped() bool {
 	select {
 	case <-w.stopped:
 		return true
@@ -242,8 +242,8 @@ func (w *watcher) isStopped() bool {
 	}
 }
 
-// ready makes ready for another read, unless there is no room for more, or no need.
-func (w *watcher) ready() bool {
+// prepareRead makes ready for another read, unless there is no room for more, or no need.
+func (w *disconnectWatcher) prepareRead() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.isStopped() || w.c.Full() {
@@ -254,7 +254,7 @@ func (w *watcher) ready() bool {
 	return true
 }
 
-func (w *watcher) stop() {
+func (w *disconnectWatcher) stop() {
 	w.mu.Lock()
 	close(w.stopped)
 	_ = w.c.Conn().SetReadDeadline(socket.LongAgo)

@@ -12,14 +12,14 @@ import (
 )
 
 // A client that waits is read from into little memory, and one that sends a body, or whose connection is a tunnel, into more.
-func TestABodyIsReadInLargerPartsThanAHead(t *testing.T) {
+func TestBodyUsesLargerBufferThanHeaders(t *testing.T) {
 	near, far := net.Pipe()
 	defer far.Close()
-	c := &conn{t: &tracked{}, s: &Server{}}
+	c := &h1Conn{tracked: &trackedConn{}, s: &Server{}}
 	c.Begin(near)
 	defer near.Close()
 	x := &exchange{}
-	x.site, x.body.none = &site{}, true // nobody wants the body
+	x.site, x.body.isEmpty = &site{}, true // nobody wants the body
 	f := &x.h1
 	f.begin(c, x)
 	head := "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n"
@@ -34,7 +34,7 @@ func TestABodyIsReadInLargerPartsThanAHead(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			f.takeHead(n)
+			f.detachHead(n)
 		}
 	}
 	f.end()
@@ -44,7 +44,7 @@ func TestABodyIsReadInLargerPartsThanAHead(t *testing.T) {
 }
 
 // What is refused by its head is told of once, with as much of its first line as was one.
-func TestOutcomesOfWhatIsNoRequest(t *testing.T) {
+func TestOutcomesOfMalformedRequests(t *testing.T) {
 	for _, tc := range []struct {
 		what, sent             string
 		status                 int

@@ -21,47 +21,47 @@ import (
 
 // h2Conn is a client's connection that speaks HTTP/2. Package h2 does that, and has each stream answered here.
 type h2Conn struct {
-	s      *Server
-	t      *tracked
-	engine *h2.Conn
+	s       *Server
+	tracked *trackedConn
+	engine  *h2.Conn
 }
 
-// toHTTP2 has the connection served in HTTP/2 once its goroutine is through with it: the handshake has left that a stack four times as
+// switchToHTTP2 has the connection served in HTTP/2 once its goroutine is through with it: the handshake has left that a stack four times as
 // large as waiting needs it. nc is TLS, or the socket below itself.
-func (s *Server) toHTTP2(t *tracked, nc net.Conn) {
-	t.a.proto = "HTTP/2.0"
-	c := &h2Conn{s: s, t: t}
+func (s *Server) switchToHTTP2(t *trackedConn, nc net.Conn) {
+	t.info.proto = "HTTP/2.0"
+	c := &h2Conn{s: s, tracked: t}
 	c.engine = s.http2.NewConn(socket.NewWire(nc), c)
 	t.http2.Store(c.engine)
-	t.next = c
+	t.handoff = c
 }
 
-func (c *h2Conn) carry() {
+func (c *h2Conn) serveConn() {
 	if err := c.engine.Serve(); err != nil {
 		c.s.h.logLimited(slog.LevelDebug, "HTTP/2 connection closed after a client error",
-			"client", c.t.client.String(), "err", err)
+			"client", c.tracked.client.String(), "err", err)
 	}
 }
 
 // Serve has the exchange answer a request, which passes the checks of our codec first.
 func (c *h2Conn) Serve(stream *h2.Stream) {
-	if c.s.leaving() {
+	if c.s.isLeaving() {
 		c.engine.GoAway()
 	}
 	x := c.s.h.newExchange()
 	defer x.release()
-	x.together = true
-	x.h2 = h2Front{c: c, x: x, stream: stream}
+	x.isHTTP2 = true
+	x.h2 = h2Downstream{c: c, x: x, stream: stream}
 	f := &x.h2
 	head, refused := stream.Head()
 	_, err := h1.ParseRequest(head, x.site.Limits, &x.req) // of one that is refused, the first line for the log
 	switch {
 	case refused != nil:
-		x.refuse(f, &c.t.a, refused)
+		x.rejectMalformed(f, &c.tracked.info, refused)
 	case err != nil:
-		x.refuse(f, &c.t.a, err)
+		x.rejectMalformed(f, &c.tracked.info, err)
 	default:
-		c.s.serveStream(x, f, &c.t.a)
+		c.s.serveStream(x, f, &c.tracked.info)
 		f.skipBody()
 	}
 }
@@ -70,10 +70,10 @@ func (c *h2Conn) Serve(stream *h2.Stream) {
 func (c *h2Conn) Limits() *h2.Limits { return &c.s.h.site.Load().http2 }
 
 // StreamRefused implements h2.Handler.
-func (c *h2Conn) StreamRefused() { c.s.logRejected(c.t, "proxy.max_streams") }
+func (c *h2Conn) StreamRefused() { c.s.logRejected(c.tracked, "proxy.max_streams") }
 
 // Panicked counts a mistake of ours.
-func (c *h2Conn) Panicked(r any) { c.s.panicked(c.t, "an HTTP/2 request", r) }
+func (c *h2Conn) Panicked(r any) { c.s.logPanic(c.tracked, "an HTTP/2 request", r) }
 
 func http2Limits(s *Site) h2.Limits {
 	return h2.Limits{
@@ -86,188 +86,188 @@ func http2Limits(s *Site) h2.Limits {
 // HTTP2Faults yields Stats.BadHTTP2 by reason: all that there are, in the same order each time.
 func (s *Server) HTTP2Faults() iter.Seq2[string, uint64] { return s.http2.Faults }
 
-// h2Front is the client's end of an exchange over HTTP/2: a stream.
-type h2Front struct {
-	c        *h2Conn
-	x        *exchange
-	stream   *h2.Stream
-	noBody   bool     // of the response
-	left     int64    // of its body, if that has a length
-	unwanted bool     // the rest of the request's body is
-	tunnel   bool     // the stream does not end with the response
-	digits   [20]byte // of its length
+// h2Downstream is the client's end of an exchange over HTTP/2: a stream.
+type h2Downstream struct {
+	c              *h2Conn
+	x              *exchange
+	stream         *h2.Stream
+	noBody         bool     // of the response
+	remaining      int64    // of its body, if that has a length
+	discardingBody bool     // the rest of the request's body is
+	isTunnel       bool     // the stream does not end with the response
+	lengthBuf      [20]byte // of its length
 }
 
-var viaName, lengthName = []byte("via"), []byte("content-length")
+var viaHeaderName, lengthHeaderName = []byte("via"), []byte("content-length")
 
 var _ interface {
-	front
-	choosy
-} = (*h2Front)(nil)
+	downstream
+	responseChecker
+} = (*h2Downstream)(nil)
 
-func (f *h2Front) readBody(p []byte) (int, error) {
+func (f *h2Downstream) readBody(p []byte) (int, error) {
 	if f.stream.WebSocket() {
 		return 0, io.EOF // what follows the head is for the tunnel
 	}
 	return f.stream.Read(p)
 }
 
-func (f *h2Front) trailers() []h1.Field        { return f.stream.Trailers() }
-func (f *h2Front) setBodyDeadline(t time.Time) { f.stream.SetReadDeadline(t) }
-func (f *h2Front) hasReadAhead() bool          { return f.stream.BodyBegun() }
-func (f *h2Front) tellWaits(r socket.Reader)   { f.stream.Observe(r) }
+func (f *h2Downstream) trailers() []h1.Field          { return f.stream.Trailers() }
+func (f *h2Downstream) setBodyDeadline(t time.Time)   { f.stream.SetReadDeadline(t) }
+func (f *h2Downstream) hasBufferedBody() bool         { return f.stream.BodyBegun() }
+func (f *h2Downstream) observeWrites(r socket.Reader) { f.stream.Observe(r) }
 
-func (f *h2Front) objects(res *h1.Response) error {
+func (f *h2Downstream) checkResponse(res *h1.Response) error {
 	switch {
-	case res.Status == 401 && f.x.a.tls && f.x.loginNeedsHTTP1(res): // in plain text the client knows of no other version
+	case res.Status == 401 && f.x.connInfo.tls && f.x.loginNeedsHTTP1(res): // in plain text the client knows of no other version
 		return failure.New(failure.HTTP1Required, nil)
-	case f.stream.WebSocket() && res.Status < 300 && !opensWebSocket(&f.x.req, res):
+	case f.stream.WebSocket() && res.Status < 300 && !isValidWebSocketAccept(&f.x.req, res):
 		return failure.Newf(failure.WebSocketRejected, "the response status is %d", res.Status)
 	}
 	return nil
 }
 
-func (f *h2Front) inform(res *h1.Response) error {
-	if err := f.stream.Respond(res.Status, appendPassing(nil, res)); err != nil {
+func (f *h2Downstream) writeInterim(res *h1.Response) error {
+	if err := f.stream.Respond(res.Status, appendResponseHeaders(nil, res)); err != nil {
 		return err
 	}
 	return f.flush()
 }
 
-func appendPassing(fields []h1.Field, res *h1.Response) []h1.Field {
+func appendResponseHeaders(fields []h1.Field, res *h1.Response) []h1.Field {
 	for i := range res.Fields {
-		if fd := &res.Fields[i]; headers.PassesInResponse(fd) && (res.Status != 101 || !headers.EqualFold(fd.Name, webSocketAccept)) {
-			fields = append(fields, *fd)
+		if field := &res.Fields[i]; headers.PassesInResponse(field) && (res.Status != 101 || !headers.EqualFold(field.Name, webSocketAccept)) {
+			fields = append(fields, *field)
 		}
 	}
 	return fields
 }
 
-func (f *h2Front) respond(res *h1.Response, via []byte) error {
+func (f *h2Downstream) writeHeader(res *h1.Response, via []byte) error {
 	x, status := f.x, res.Status
-	f.noBody = x.out.Method == "HEAD" || status == 204 || status == 304
+	f.noBody = x.outcome.Method == "HEAD" || status == 204 || status == 304
 	switch {
 	case x.reason == failure.HTTP1Required:
 		f.stream.Reset(h2.HTTP11Required)
 		return nil
 	case status == 101:
 		status = 200 // RFC 8441, section 5
-	case x.reason == failure.None && !x.wait.total.IsZero():
-		f.stream.SetWriteDeadline(x.wait.total)
+	case x.reason == failure.None && !x.timeouts.totalDeadline.IsZero():
+		f.stream.SetWriteDeadline(x.timeouts.totalDeadline)
 	}
 	if res.Framing == h1.FramingLength {
-		f.left = res.Length
+		f.remaining = res.Length
 	}
 	own := len(res.Fields) // those to be sent stand behind them, where memory is at hand
-	fields := appendPassing(res.Fields, res)
+	fields := appendResponseHeaders(res.Fields, res)
 	if len(via) > 0 {
-		fields = append(fields, h1.Field{Name: viaName, Value: via})
+		fields = append(fields, h1.Field{Name: viaHeaderName, Value: via})
 	}
-	if res.Length >= 0 && status != 204 && !f.tunnel && !f.hidesLength() {
-		fields = append(fields, h1.Field{Name: lengthName, Value: strconv.AppendInt(f.digits[:0], res.Length, 10)})
+	if res.Length >= 0 && status != 204 && !f.isTunnel && !f.omitsContentLength() {
+		fields = append(fields, h1.Field{Name: lengthHeaderName, Value: strconv.AppendInt(f.lengthBuf[:0], res.Length, 10)})
 	}
 	res.Fields = fields[:own]
-	return f.sent(f.stream.Respond(status, fields[own:]))
+	return f.wrapWriteError(f.stream.Respond(status, fields[own:]))
 }
 
-// hidesLength reports whether the response goes without its length. curl 7 reads no frame once it has so many bytes: with more to send
+// omitsContentLength reports whether the response goes without its length. curl 7 reads no frame once it has so many bytes: with more to send
 // than giveUpBody allows, it would never see the reset, and wait for ever.
-func (f *h2Front) hidesLength() bool {
-	return !f.x.body.none && f.x.status/100 == 2 && !f.noBody && f.stream.OpenEnded()
+func (f *h2Downstream) omitsContentLength() bool {
+	return !f.x.body.isEmpty && f.x.status/100 == 2 && !f.noBody && f.stream.OpenEnded()
 }
 
-// sent tells the end of the request's time from a client that is slow.
-func (f *h2Front) sent(err error) error {
-	if err != nil && socket.TimedOut(err) && f.x.reason == failure.None && f.x.isOver(time.Now()) {
+// wrapWriteError tells the end of the request's time from a client that is slow.
+func (f *h2Downstream) wrapWriteError(err error) error {
+	if err != nil && socket.TimedOut(err) && f.x.reason == failure.None && f.x.totalTimeoutPassed(time.Now()) {
 		return failure.New(failure.TotalTimeout, err)
 	}
 	return err
 }
 
-func (f *h2Front) write(p []byte) error {
+func (f *h2Downstream) write(p []byte) error {
 	if f.noBody {
 		return nil
 	}
-	if f.left -= int64(len(p)); f.left == 0 && len(p) > 0 {
-		f.giveUpBody()
+	if f.remaining -= int64(len(p)); f.remaining == 0 && len(p) > 0 {
+		f.discardRequestBody()
 	}
-	return f.sent(f.stream.Write(p))
+	return f.wrapWriteError(f.stream.Write(p))
 }
 
-func (f *h2Front) flush() error { return f.stream.Flush() }
+func (f *h2Downstream) flush() error { return f.stream.Flush() }
 
-func (f *h2Front) finish(trailers []h1.Field) error {
+func (f *h2Downstream) finish(trailers []h1.Field) error {
 	switch {
 	case f.x.reason == failure.HTTP1Required:
 		return nil
-	case f.tunnel:
+	case f.isTunnel:
 		return f.flush()
 	}
-	f.giveUpBody()
-	return f.sent(f.stream.Finish(trailers))
+	f.discardRequestBody()
+	return f.wrapWriteError(f.stream.Finish(trailers))
 }
 
 // discardWindow is the flow control window for the rest of an unwanted request body.
 const discardWindow = 1 << 30
 
-// giveUpBody is called before the end of the response is written. RFC 9113, section 8.1, allows a
+// discardRequestBody is called before the end of the response is written. RFC 9113, section 8.1, allows a
 // reset if the request body is incomplete then, but Java 17 and curl 7 hang unless they can send
 // all of it. curl reads no frame after the response, so the whole window is granted now.
-func (f *h2Front) giveUpBody() {
-	if x := f.x; !x.body.none && !f.unwanted && x.reason != failure.ClientTimeout && !x.isGRPC() {
-		f.unwanted = f.stream.Discard(discardWindow)
+func (f *h2Downstream) discardRequestBody() {
+	if x := f.x; !x.body.isEmpty && !f.discardingBody && x.reason != failure.ClientTimeout && !x.isGRPC() {
+		f.discardingBody = f.stream.Discard(discardWindow)
 	}
 }
 
 // skipBody waits for the end of an unwanted request body.
-func (f *h2Front) skipBody() {
+func (f *h2Downstream) skipBody() {
 	var timer lingerTimer
-	for more := f.unwanted; more; {
+	for more := f.discardingBody; more; {
 		more = f.stream.AwaitDiscarded(timer.deadline())
 	}
 }
 
-func (f *h2Front) abort() { f.stream.Reset(h2.InternalError) }
+func (f *h2Downstream) abort() { f.stream.Reset(h2.InternalError) }
 
-// closeAfter has nothing to do: the rest of a body is in nobody's way.
-func (f *h2Front) closeAfter() {}
+// disableKeepAlive has nothing to do: the rest of a body is in nobody's way.
+func (f *h2Downstream) disableKeepAlive() {}
 
-func (f *h2Front) watch(gone func()) (stop func()) {
+func (f *h2Downstream) watchDisconnect(gone func()) (stop func()) {
 	f.stream.Watch(gone)
 	return func() { f.stream.Watch(nil) }
 }
 
-func (f *h2Front) page() (*Server, *tracked) {
+func (f *h2Downstream) beginLocal() (*Server, *trackedConn) {
 	f.stream.Stay(f.x.site.ClientIdle)
-	return f.c.s, f.c.t
+	return f.c.s, f.c.tracked
 }
 
 // A WebSocket over HTTP/2 (RFC 8441) is an upgrade of HTTP/1.1 to the exchange, and to members: package h2 writes its head so.
 
 const webSocketAccept = "Sec-WebSocket-Accept"
 
-// opensWebSocket reports whether the response proves that its sender has understood the request (RFC 6455, section 4.1). The client
+// isValidWebSocketAccept reports whether the response proves that its sender has understood the request (RFC 6455, section 4.1). The client
 // cannot tell: the key is ours, and it takes any 2xx for a yes.
-func opensWebSocket(req *h1.Request, res *h1.Response) bool {
+func isValidWebSocketAccept(req *h1.Request, res *h1.Response) bool {
 	key, _ := req.Lookup("Sec-WebSocket-Key")
 	proof, _ := res.Lookup(webSocketAccept)
 	sum := sha1.Sum([]byte(string(key) + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"))
 	return res.Status == 101 && string(proof) == base64.StdEncoding.EncodeToString(sum[:])
 }
 
-func (f *h2Front) upgrade() *socket.Stream {
-	f.tunnel = true
+func (f *h2Downstream) upgrade() *socket.Stream {
+	f.isTunnel = true
 	f.stream.Observe(nil)
 	f.stream.Stay(f.x.site.TunnelIdle)
 	end := &socket.Stream{Least: socket.Ordinary}
-	end.Begin(streamConn{f.stream, f.c.t.nc})
+	end.Begin(streamConn{f.stream, f.c.tracked.nc})
 	return end
 }
 
 // streamConn is a stream as a net.Conn: END_STREAM stands for FIN, and RST_STREAM for RST.
 type streamConn struct {
-	stream *h2.Stream
-	on     net.Conn
+	stream     *h2.Stream
+	underlying net.Conn
 }
 
 func (c streamConn) Read(p []byte) (int, error) { return c.stream.Read(p) }
@@ -281,8 +281,8 @@ func (c streamConn) Write(p []byte) (int, error) {
 
 func (c streamConn) CloseWrite() error    { return c.stream.Finish(nil) }
 func (c streamConn) Close() error         { c.stream.Reset(h2.Cancel); return nil }
-func (c streamConn) LocalAddr() net.Addr  { return c.on.LocalAddr() }
-func (c streamConn) RemoteAddr() net.Addr { return c.on.RemoteAddr() }
+func (c streamConn) LocalAddr() net.Addr  { return c.underlying.LocalAddr() }
+func (c streamConn) RemoteAddr() net.Addr { return c.underlying.RemoteAddr() }
 
 func (c streamConn) SetReadDeadline(t time.Time) error  { c.stream.SetReadDeadline(t); return nil }
 func (c streamConn) SetWriteDeadline(t time.Time) error { c.stream.SetWriteDeadline(t); return nil }

@@ -36,9 +36,9 @@ func pipeBody(t *testing.T, st *stand, trailer http.Header) (*io.PipeWriter, cha
 	return w, answer
 }
 
-func TestDeadlineOfABodyInterruptsAndBreaksNothing(t *testing.T) {
+func TestBodyReadResumesAfterDeadline(t *testing.T) {
 	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-		st.asExchange(func(f front, _ *h1.Request) {
+		st.asExchange(func(f downstream, _ *h1.Request) {
 			p := make([]byte, 3)
 			read := func() string {
 				n, err := f.readBody(p)
@@ -82,9 +82,9 @@ func TestDeadlineOfABodyInterruptsAndBreaksNothing(t *testing.T) {
 	})
 }
 
-func TestBodyThatNobodyReadsOnIsGivenUp(t *testing.T) {
+func TestUnreadBodyIsAbandoned(t *testing.T) {
 	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-		st.asExchange(func(f front, _ *h1.Request) {
+		st.asExchange(func(f downstream, _ *h1.Request) {
 			f.setBodyDeadline(time.Now().Add(time.Second))
 			if _, err := f.readBody(make([]byte, 10)); !errors.Is(err, os.ErrDeadlineExceeded) {
 				t.Error(err)
@@ -99,10 +99,10 @@ func TestBodyThatNobodyReadsOnIsGivenUp(t *testing.T) {
 	}) // the bubble fails if a goroutine is left
 }
 
-func TestBodyOfAClientThatGoes(t *testing.T) {
+func TestBodyReadAfterDisconnect(t *testing.T) {
 	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
 		got := make(chan error, 1)
-		st.asExchange(func(f front, _ *h1.Request) {
+		st.asExchange(func(f downstream, _ *h1.Request) {
 			_, err := io.ReadAll(bodyOf(f.readBody))
 			got <- err
 		})
@@ -122,12 +122,12 @@ func (f bodyOf) Read(p []byte) (int, error) { return f(p) }
 
 func TestLargeBodyPassesUnchanged(t *testing.T) {
 	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-		st.asExchange(func(f front, _ *h1.Request) {
+		st.asExchange(func(f downstream, _ *h1.Request) {
 			b, err := io.ReadAll(bodyOf(f.readBody))
 			if err != nil {
 				t.Error(err)
 			}
-			_ = f.respond(response("HTTP/1.1 200 OK", "Transfer-Encoding: chunked"), nil)
+			_ = f.writeHeader(response("HTTP/1.1 200 OK", "Transfer-Encoding: chunked"), nil)
 			for p := range slices.Chunk(b, 64<<10) {
 				if err := f.write(p); err != nil {
 					t.Error(err)
@@ -147,7 +147,7 @@ func TestEarlySuccessOfAnOpenEndedUploadHasNoLength(t *testing.T) {
 	inH2C(t, hasty, func(t *testing.T, _ *lab, tr *http.Transport) {
 		for announced, want := range map[int64]int64{-1: -1, 1 << 20: 2} {
 			r, w := io.Pipe()
-			go func() { _, _ = w.Write(make([]byte, 2*keepBody)) }()
+			go func() { _, _ = w.Write(make([]byte, 2*maxReplayBytes)) }()
 			req := newRequest(t, "PUT", "/", r)
 			req.ContentLength = announced
 			if res, got := fetch(tr, req); got != "ok" || res.ContentLength != want {

@@ -43,8 +43,8 @@ func (st *stand) h2() *http.Transport {
 }
 
 // asExchange has requests over HTTP/2 answered by f, which stands in for the exchange.
-func (st *stand) asExchange(f func(f front, req *h1.Request)) {
-	st.s.serveStream = func(x *exchange, fr front, _ *arrival) { f(fr, &x.req) }
+func (st *stand) asExchange(f func(f downstream, req *h1.Request)) {
+	st.s.serveStream = func(x *exchange, fr downstream, _ *connInfo) { f(fr, &x.req) }
 }
 
 // asPage has all below /status/ answered by h.
@@ -64,8 +64,8 @@ func response(lines ...string) *h1.Response {
 }
 
 // say answers with a text.
-func say(f front, text string) {
-	_ = f.respond(response("HTTP/1.1 200 OK", fmt.Sprintf("Content-Length: %d", len(text))), nil)
+func say(f downstream, text string) {
+	_ = f.writeHeader(response("HTTP/1.1 200 OK", fmt.Sprintf("Content-Length: %d", len(text))), nil)
 	_ = f.write([]byte(text))
 	_ = f.finish(nil)
 }
@@ -96,10 +96,10 @@ func newRequest(t *testing.T, method, target string, body io.Reader) *http.Reque
 
 func TestHTTP2Response(t *testing.T) {
 	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-		st.asExchange(func(f front, _ *h1.Request) {
-			_ = f.inform(response("HTTP/1.1 100 Continue"))
-			_ = f.inform(response("HTTP/1.1 103 Early Hints", "Link: </a>", "Connection: X-Hop", "X-Hop: 1"))
-			_ = f.respond(response("HTTP/1.1 203 Odd", "Date: Mon, 01 Jan 2001 00:00:00 GMT", "X-A: 1", "x-a: 2", "Via: 1.1 member",
+		st.asExchange(func(f downstream, _ *h1.Request) {
+			_ = f.writeInterim(response("HTTP/1.1 100 Continue"))
+			_ = f.writeInterim(response("HTTP/1.1 103 Early Hints", "Link: </a>", "Connection: X-Hop", "X-Hop: 1"))
+			_ = f.writeHeader(response("HTTP/1.1 203 Odd", "Date: Mon, 01 Jan 2001 00:00:00 GMT", "X-A: 1", "x-a: 2", "Via: 1.1 member",
 				"Connection: X-Hop", "X-Hop: 1", "Keep-Alive: 5", "Backhand-Load: 1", "Transfer-Encoding: chunked", "Trailer: X-Sum"), []byte("1.1 us"))
 			_ = f.write([]byte("<html>"))
 			_ = f.flush()
@@ -134,7 +134,7 @@ func TestHTTP2Response(t *testing.T) {
 
 func TestHTTP2ResponseLengths(t *testing.T) {
 	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-		st.asExchange(func(f front, req *h1.Request) {
+		st.asExchange(func(f downstream, req *h1.Request) {
 			res := response("HTTP/1.1 200 OK", "Content-Length: 5")
 			if req.MethodID == h1.MethodHead {
 				res.Framing = h1.FramingNone
@@ -142,7 +142,7 @@ func TestHTTP2ResponseLengths(t *testing.T) {
 			if string(req.Path) == "/304" {
 				res = response("HTTP/1.1 304 Not Modified", "Content-Length: 5")
 			}
-			_ = f.respond(res, nil)
+			_ = f.writeHeader(res, nil)
 			if req.MethodID == h1.MethodGet && string(req.Path) != "/304" {
 				_ = f.write([]byte("hello"))
 			}
@@ -165,8 +165,8 @@ func TestHTTP2ResponseLengths(t *testing.T) {
 
 func TestAbortIsSeenByTheClient(t *testing.T) {
 	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-		st.asExchange(func(f front, _ *h1.Request) {
-			_ = f.respond(response("HTTP/1.1 200 OK", "Transfer-Encoding: chunked"), nil)
+		st.asExchange(func(f downstream, _ *h1.Request) {
+			_ = f.writeHeader(response("HTTP/1.1 200 OK", "Transfer-Encoding: chunked"), nil)
 			_ = f.write([]byte("half"))
 			_ = f.flush()
 			f.abort()
@@ -185,15 +185,15 @@ func TestAbortIsSeenByTheClient(t *testing.T) {
 	})
 }
 
-func TestWatchTellsThatTheClientWent(t *testing.T) {
+func TestWatchReportsDisconnect(t *testing.T) {
 	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
 		gone, over := make(chan struct{}), make(chan struct{})
-		st.asExchange(func(f front, _ *h1.Request) {
+		st.asExchange(func(f downstream, _ *h1.Request) {
 			defer close(over)
-			stop := f.watch(func() { t.Error("gone is called after stop") })
+			stop := f.watchDisconnect(func() { t.Error("gone is called after stop") })
 			stop()
 			stop()
-			stop = f.watch(func() { close(gone) })
+			stop = f.watchDisconnect(func() { close(gone) })
 			<-gone
 			stop()
 		})
@@ -222,8 +222,8 @@ func TestSlowReaderIsCutOff(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
 				got := make(chan error, 1)
-				st.asExchange(func(f front, _ *h1.Request) {
-					err := f.respond(response("HTTP/1.1 200 OK", "Transfer-Encoding: chunked"), nil)
+				st.asExchange(func(f downstream, _ *h1.Request) {
+					err := f.writeHeader(response("HTTP/1.1 200 OK", "Transfer-Encoding: chunked"), nil)
 					begun := time.Now()
 					for err == nil {
 						err = f.write(make([]byte, 64<<10))
@@ -246,7 +246,7 @@ func TestSlowReaderIsCutOff(t *testing.T) {
 
 func TestExchangeThatPanicsIsLogged(t *testing.T) {
 	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-		st.asExchange(func(front, *h1.Request) { panic("oops") })
+		st.asExchange(func(downstream, *h1.Request) { panic("oops") })
 		if res, err := st.h2().RoundTrip(newRequest(t, "GET", "/", nil)); err == nil {
 			_ = res.Body.Close()
 			t.Error("it was answered")
@@ -261,7 +261,7 @@ func TestExchangeThatPanicsIsLogged(t *testing.T) {
 func TestShutdownOfHTTP2(t *testing.T) {
 	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
 		begun, finish := make(chan struct{}), make(chan struct{})
-		st.asExchange(func(f front, _ *h1.Request) {
+		st.asExchange(func(f downstream, _ *h1.Request) {
 			close(begun)
 			<-finish
 			say(f, "done")
@@ -303,7 +303,7 @@ func TestShutdownOfHTTP2(t *testing.T) {
 
 func TestLeavingSendsGoAway(t *testing.T) {
 	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-		st.asExchange(func(f front, _ *h1.Request) { say(f, "hello") })
+		st.asExchange(func(f downstream, _ *h1.Request) { say(f, "hello") })
 		tr := st.h2()
 		get := func() {
 			t.Helper()
@@ -340,7 +340,7 @@ func TestLeavingSendsGoAway(t *testing.T) {
 
 func TestIdleHTTP2EndsAfterKeepAlive(t *testing.T) {
 	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-		st.asExchange(func(f front, _ *h1.Request) { say(f, "hello") })
+		st.asExchange(func(f downstream, _ *h1.Request) { say(f, "hello") })
 		st.do(st.h2(), newRequest(t, "GET", "/", nil))
 		time.Sleep(59 * time.Second)
 		if st.s.Stats().Open != 1 {
@@ -353,7 +353,7 @@ func TestIdleHTTP2EndsAfterKeepAlive(t *testing.T) {
 	})
 }
 
-func TestMistakesInHTTP2AreCounted(t *testing.T) {
+func TestHTTP2ProtocolErrorsAreCounted(t *testing.T) {
 	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
 		c := st.dial(clientAddr, "")
 		go func() { _, _ = io.Copy(io.Discard, c) }()
@@ -369,7 +369,7 @@ func TestRapidReset(t *testing.T) {
 	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
 		release := make(chan struct{})
 		var running, most atomic.Int64
-		st.asExchange(func(front, *h1.Request) {
+		st.asExchange(func(downstream, *h1.Request) {
 			most.Store(max(most.Load(), running.Add(1)))
 			<-release // whatever becomes of the stream
 			running.Add(-1)
@@ -395,9 +395,9 @@ func TestRapidReset(t *testing.T) {
 	})
 }
 
-func TestContinuationsWithoutEnd(t *testing.T) {
+func TestContinuationFlood(t *testing.T) {
 	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-		st.asExchange(func(front, *h1.Request) { t.Error("it counts as a request") })
+		st.asExchange(func(downstream, *h1.Request) { t.Error("it counts as a request") })
 		c := st.dial(clientAddr, "")
 		go func() { _, _ = io.Copy(io.Discard, c) }()
 		c.frames(http2Hello, frame(headersFrame, 0, 1, getHeaders))
@@ -454,7 +454,7 @@ func lastGoAway(r io.Reader) (code byte) {
 	}
 }
 
-func TestHTTP2RequestAsHead(t *testing.T) {
+func TestHTTP2RequestConvertsToHTTP1(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		req  func(t *testing.T) *http.Request
@@ -490,8 +490,8 @@ func TestHTTP2RequestAsHead(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
 				var got []string
-				st.asExchange(func(f front, _ *h1.Request) {
-					head, _ := f.(*h2Front).stream.Head()
+				st.asExchange(func(f downstream, _ *h1.Request) {
+					head, _ := f.(*h2Downstream).stream.Head()
 					got = strings.Split(strings.TrimSuffix(string(head), "\r\n\r\n"), "\r\n")
 					say(f, "")
 				})
@@ -515,7 +515,7 @@ func TestHTTP2Expect(t *testing.T) {
 	}{
 		{"the member asks for the body", "HTTP/1.1 100 Continue\r\n\r\n", 200, 0, 0},
 		{"it refuses, and none is sent", "HTTP/1.1 413 No\r\nContent-Length: 0\r\n\r\n", 413, 5, 0},
-		{"it says nothing, and we ask", "", 200, 0, waitForContinue},
+		{"it says nothing, and we ask", "", 200, 0, expectContinueTimeout},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.rawMember(ownAddr, func(_ int, c net.Conn, r *bufio.Reader) {
@@ -543,7 +543,7 @@ func TestHTTP2Expect(t *testing.T) {
 	}
 }
 
-func TestHTTP2ConnectionOutlivesAReloadAndGetsItsTimes(t *testing.T) {
+func TestHTTP2ConnectionGetsNewTimeoutsOnReload(t *testing.T) {
 	inHTTP2(t, named(strings.Repeat("x", 1<<20)), func(t *testing.T, l *lab, tr *http.Transport) {
 		tr.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10}
 		fetch(tr, newRequest(t, "GET", "/", nil))
@@ -584,8 +584,8 @@ func TestIdleHTTP2HasOneGoroutineAndEndsAtOnceOnShutdown(t *testing.T) {
 	})
 }
 
-func TestHTTP2BodyMayGoOnForAWhileAfterResponse(t *testing.T) {
-	for path, want := range map[string]time.Duration{"/status/": lingerIdle, "/no-route": lingerIdle} {
+func TestHTTP2BodyMayContinueAfterResponse(t *testing.T) {
+	for path, want := range map[string]time.Duration{"/status/": lingerIdleTimeout, "/no-route": lingerIdleTimeout} {
 		inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
 			st.asPage(func(http.ResponseWriter, *http.Request) {})
 			c, begun := st.dial(clientAddr, ""), time.Now()

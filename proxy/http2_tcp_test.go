@@ -154,7 +154,7 @@ func TestWebSocketOverHTTP2(t *testing.T) {
 	}
 }
 
-func TestLoginsOfAConnectionAreLedToHTTP1(t *testing.T) {
+func TestConnAuthFallsBackToHTTP1(t *testing.T) {
 	serverTLS, clientTLS := testTLS(t)
 	clientTLS.NextProtos = []string{"h2"}
 	c := dialSpec(t, oneAgent(t, serverAt(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -54,7 +54,7 @@ func fetch(tr http.RoundTripper, req *http.Request) (*http.Response, string) {
 	return res, string(b)
 }
 
-func TestHTTP2ThroughTheEngine(t *testing.T) {
+func TestHTTP2EndToEnd(t *testing.T) {
 	inHTTP2(t, echo, func(t *testing.T, l *lab, tr *http.Transport) {
 		req := newRequest(t, "POST", "/a%20b?x=1", io.NopCloser(strings.NewReader("hello")))
 		req.Header = http.Header{"Cookie": {"a=1", "b=2"}, "X-Forwarded-For": {"203.0.113.66"}, "Te": {"trailers"}}
@@ -135,7 +135,7 @@ func TestHTTP2Stream(t *testing.T) {
 	})
 }
 
-func TestHTTP2ResponseThatBreaksOffIsNotComplete(t *testing.T) {
+func TestHTTP2TruncatedResponseLooksIncomplete(t *testing.T) {
 	member := func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, "half")
 		_ = http.NewResponseController(w).Flush()
@@ -151,7 +151,7 @@ func TestHTTP2ResponseThatBreaksOffIsNotComplete(t *testing.T) {
 	})
 }
 
-func TestHTTP2ClientThatGoes(t *testing.T) {
+func TestHTTP2ClientDisconnect(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		body func() io.Reader
@@ -206,7 +206,7 @@ func TestHTTP2ClientThatSendsTooSlowly(t *testing.T) {
 	})
 }
 
-func TestHTTP2AndPages(t *testing.T) {
+func TestHTTP2LocalHandlers(t *testing.T) {
 	inHTTP2(t, echo, func(t *testing.T, l *lab, tr *http.Transport) {
 		res, got := fetch(tr, newRequest(t, "GET", "/status/", nil))
 		if o := l.outcome(); got != "status" || res.StatusCode != 200 || o.Reason != "status" || o.Bytes != 6 || o.Proto != "HTTP/2.0" {
@@ -221,7 +221,7 @@ func TestHTTP2AndPages(t *testing.T) {
 	})
 }
 
-func TestHTTP2RequestThatIsRefused(t *testing.T) {
+func TestHTTP2RejectedRequest(t *testing.T) {
 	inHTTP2(t, echo, func(t *testing.T, l *lab, tr *http.Transport) {
 		req := newRequest(t, "GET", "/", nil)
 		req.Header["X"] = []string{strings.Repeat("x", 66<<10)}

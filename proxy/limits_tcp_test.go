@@ -56,7 +56,7 @@ func newOnLoopback(t *testing.T, s *Site, member func(net.Conn)) *onLoopback {
 	o.srv, o.addr = o.h.NewServer(ServerConfig{}), ln.Addr().String()
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = o.srv.Serve(ln) })
-	t.Cleanup(func() { _ = o.srv.Close(); wg.Wait(); o.h.members.CloseIdle() })
+	t.Cleanup(func() { _ = o.srv.Close(); wg.Wait(); o.h.pools.CloseIdle() })
 	return o
 }
 
@@ -143,7 +143,7 @@ func TestClientThatReadsNothing(t *testing.T) {
 			if err := o.h.Drain(t.Context()); err != nil || o.live.Failed() != 0 || o.live.Outstanding() != 0 {
 				t.Errorf("%v; failed %d, %d outstanding", err, o.live.Failed(), o.live.Outstanding())
 			}
-			for _, p := range o.h.members.Stats() {
+			for _, p := range o.h.pools.Stats() {
 				if p.Open != 0 {
 					t.Errorf("%d connections to the member are open", p.Open)
 				}
@@ -191,7 +191,7 @@ func TestClientThatReadsSlowly(t *testing.T) {
 }
 
 // The total time-out holds for a client that reads slowly, too.
-func TestTotalTimeOutWhileTheClientReadsSlowly(t *testing.T) {
+func TestTotalTimeoutWhileTheClientReadsSlowly(t *testing.T) {
 	for what, chunked := range map[string]bool{"spliced": false, "copied": true} {
 		t.Run(what, func(t *testing.T) {
 			const total = 500 * time.Millisecond
@@ -324,7 +324,7 @@ func inUse() int64 {
 }
 
 // What ends badly gives its buffers back, too: else each such request would cost the next one a new buffer.
-func TestBuffersComeBack(t *testing.T) {
+func TestBuffersAreReleased(t *testing.T) {
 	info, _ := debug.ReadBuildInfo()
 	if slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
 		return // a sync.Pool forgets things at random

@@ -26,7 +26,7 @@ func drip(c net.Conn, text string) {
 }
 
 // Who sends a head byte by byte has ClientHead for it, from its first byte, and not a second more.
-func TestSlowHeads(t *testing.T) {
+func TestSlowRequestHeaders(t *testing.T) {
 	long := "GET /" + strings.Repeat("x", 1000) + " HTTP/1.1\r\nHost: x\r\n\r\n"
 	for _, tc := range []struct {
 		what, first, slow string
@@ -58,7 +58,7 @@ func TestSlowHeads(t *testing.T) {
 				t.Errorf("%s: %q after %v, want %q after %v", tc.what, got, time.Since(begun), tc.answer, tc.took)
 			}
 			_, _ = io.Copy(io.Discard, c.r)
-			if late := time.Since(begun) - tc.took; late > lingerIdle {
+			if late := time.Since(begun) - tc.took; late > lingerIdleTimeout {
 				t.Errorf("%s: closed %v after the answer, though it goes on", tc.what, late)
 			}
 			time.Sleep(2 * time.Second) // until drip sees it
@@ -70,7 +70,7 @@ func TestSlowHeads(t *testing.T) {
 }
 
 // What is too long is refused as soon as that is known, also if the rest never comes.
-func TestLimitsOfHeads(t *testing.T) {
+func TestHeaderLimits(t *testing.T) {
 	for _, tc := range []struct {
 		what, request string
 		status        string
@@ -141,7 +141,7 @@ func TestTricklingTrailers(t *testing.T) {
 		write(t, c, "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n")
 		go drip(c, "X: "+strings.Repeat("x", 1000))
 		got := l.read(c, "POST")
-		if o := l.outcome(); got.StatusCode != 408 || o.Took != time.Minute+shortBodyWait || l.liveOf("web", "p").Failed() != 0 {
+		if o := l.outcome(); got.StatusCode != 408 || o.Took != time.Minute+shortBodyTimeout || l.liveOf("web", "p").Failed() != 0 {
 			t.Errorf("%d, %q after %v", got.StatusCode, o.Reason, o.Took)
 		}
 	})
@@ -166,7 +166,7 @@ func TestTricklingTrailers(t *testing.T) {
 }
 
 // Members' heads are bounded like those of clients, and interim ones are counted.
-func TestMemberThatSendsHeadsWithoutEnd(t *testing.T) {
+func TestMemberThatSendsEndlessHeaders(t *testing.T) {
 	for what, flood := range map[string]string{
 		"interim responses":          "HTTP/1.1 103 Early Hints\r\nLink: </x>\r\n\r\n",
 		"interim responses, to HTTP": "HTTP/1.1 100 Continue\r\n\r\n",
@@ -223,7 +223,7 @@ func reads(r io.Reader) (n, times int, all []byte) {
 
 // A body in chunks of a byte each does not leave in pieces of a byte each, in neither direction: such pieces would cost
 // us a system call and a packet each, and the attacker nothing.
-func TestTinyChunksArePutTogether(t *testing.T) {
+func TestTinyChunksAreCoalesced(t *testing.T) {
 	const count = 200 << 10
 	tiny := strings.Repeat("1\r\nx\r\n", count) + "0\r\n\r\n"
 	inLab(t, func(t *testing.T, l *lab) {
@@ -278,7 +278,7 @@ func TestHTTP2ControlFrameFloods(t *testing.T) {
 		"WINDOW_UPDATE": frame(8, 0, 0, "\x00\x00\x00\x01"),
 	} {
 		inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-			st.asExchange(func(f front, _ *h1.Request) { say(f, "hello") })
+			st.asExchange(func(f downstream, _ *h1.Request) { say(f, "hello") })
 			c := st.dial(clientAddr, "") // which reads nothing
 			if !c.frames(http2Hello) {
 				t.Fatal("not taken")

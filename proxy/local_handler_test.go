@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func TestPageThatPanics(t *testing.T) {
+func TestLocalHandlerPanic(t *testing.T) {
 	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
 		late := false
 		st.asPage(func(w http.ResponseWriter, _ *http.Request) {
@@ -40,7 +40,7 @@ func TestPageThatPanics(t *testing.T) {
 	})
 }
 
-func TestShutdownDoesNotWaitForPages(t *testing.T) {
+func TestShutdownDoesNotWaitForLocalHandlers(t *testing.T) {
 	for _, proto := range []*http.Protocols{onlyHTTP1, onlyH2C} {
 		t.Run(proto.String(), func(t *testing.T) {
 			inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
@@ -96,7 +96,7 @@ func TestPageOverHTTP1ReadsItsBodyAndIsTheLastRequest(t *testing.T) {
 }
 
 // A handler makes the same response here, in both versions, as behind net/http's server.
-func TestPagesAnswerAsBehindNetHTTP(t *testing.T) {
+func TestLocalHandlersBehaveAsInNetHTTP(t *testing.T) {
 	for what, page := range map[string]http.HandlerFunc{
 		"nothing":    func(http.ResponseWriter, *http.Request) {},
 		"HTML":       named("<html>hello"),
@@ -153,7 +153,7 @@ func TestPagesAnswerAsBehindNetHTTP(t *testing.T) {
 	}
 }
 
-func TestPageMayHijackAConnectionOfHTTP1(t *testing.T) {
+func TestLocalHandlerMayHijackHTTP1(t *testing.T) {
 	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
 		st.asPage(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.RawQuery == "head" {

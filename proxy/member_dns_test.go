@@ -33,7 +33,7 @@ func (n *oneName) Leads(_ string, to netip.Addr) bool { return to == n.addr.Load
 const movedAddr = "10.0.0.21:8080"
 
 // A busy connection is not kept when its name has moved; what is under way on it ends well.
-func TestBusyConnectionsFollowTheirName(t *testing.T) {
+func TestBusyConnectionsFollowDNSChanges(t *testing.T) {
 	for _, scheme := range []string{"http", "h2c"} {
 		t.Run(scheme, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
@@ -57,7 +57,7 @@ func TestBusyConnectionsFollowTheirName(t *testing.T) {
 				front := l.agent("front", frontAddr, l.toWeb())
 				var name oneName
 				name.move(h2cAddr)
-				front.members.Config.Names = &name
+				front.pools.Config.Names = &name
 
 				long := l.conn(clientAddr, frontAddr)
 				_, _ = io.WriteString(long, "GET /long HTTP/1.1\r\nHost: a\r\n\r\n")
@@ -86,7 +86,7 @@ func TestBusyConnectionsFollowTheirName(t *testing.T) {
 					t.Errorf("what was under way: %q", got)
 				}
 				synctest.Wait()
-				if s := front.members.Stats(); s[0].Open > 1 {
+				if s := front.pools.Stats(); s[0].Open > 1 {
 					t.Errorf("%d connections are open", s[0].Open)
 				}
 			})

@@ -20,8 +20,8 @@ import (
 
 	hosts "backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
-	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/certtest"
+	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/pool"
 )
 
@@ -72,7 +72,7 @@ func frontOf(t *testing.T, url string, reach Reach) (addr string, live *node.Liv
 	}
 	srv := h.NewServer(ServerConfig{})
 	go func() { _ = srv.Serve(ln) }()
-	t.Cleanup(func() { _ = srv.Close(); h.members.CloseIdle() })
+	t.Cleanup(func() { _ = srv.Close(); h.pools.CloseIdle() })
 	return ln.Addr().String(), snap.Farm("web").Members[0].Live, h
 }
 
@@ -97,7 +97,7 @@ func askAs(t *testing.T, addr, host string) string {
 }
 
 // A server of which only the address is known chooses its site, and its certificate, by the name in the handshake.
-func TestTLSAsksForTheHostOfTheRequest(t *testing.T) {
+func TestSNIUsesTheRequestHost(t *testing.T) {
 	s := newSites(t, "shop.test", "blog.test")
 	for _, row := range []struct {
 		server string
@@ -146,7 +146,7 @@ func TestTLSAsksForTheHostOfTheRequest(t *testing.T) {
 			if live.Failed() > 0 || live.Unreachable(time.Now()) || live.Outstanding() > 0 {
 				t.Errorf("the member is charged: failed %d, unreachable %v, outstanding %d", live.Failed(), live.Unreachable(time.Now()), live.Outstanding())
 			}
-			if n := h.members.Stats(); len(n) != 1 || n[0].Open != 2 {
+			if n := h.pools.Stats(); len(n) != 1 || n[0].Open != 2 {
 				t.Errorf("connections: %+v, want one for each site", n)
 			}
 		})
@@ -154,7 +154,7 @@ func TestTLSAsksForTheHostOfTheRequest(t *testing.T) {
 }
 
 // Whoever gives a configuration that checks nothing, or more, has it so for all names.
-func TestTLSChecksAsItsConfigurationDoes(t *testing.T) {
+func TestTLSVerificationFollowsConfig(t *testing.T) {
 	s := newSites(t, "shop.test")
 	srv := httptest.NewUnstartedServer(named("shop"))
 	srv.Config.ErrorLog = log.New(io.Discard, "", 0)
@@ -180,7 +180,7 @@ func TestTLSChecksAsItsConfigurationDoes(t *testing.T) {
 }
 
 // What has a name of its own keeps it, whatever the client asks for.
-func TestTLSKeepsTheNameThatWasGiven(t *testing.T) {
+func TestTLSKeepsConfiguredServerName(t *testing.T) {
 	for _, row := range []struct {
 		addr, given, host string
 		want              string

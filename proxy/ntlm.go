@@ -10,8 +10,8 @@ import (
 	"backhand/proxy/internal/pool"
 )
 
-// logsIn reports whether the client logs in for a whole connection.
-func (x *exchange) logsIn() bool {
+// hasConnAuth reports whether the client logs in for a whole connection.
+func (x *exchange) hasConnAuth() bool {
 	return x.req.Has(h1.Authorization) && headers.HasConnAuth(&x.req.Section, h1.Authorization)
 }
 
@@ -19,7 +19,7 @@ func (x *exchange) logsIn() bool {
 // one, or is offered NTLM and no other kind. Negotiate alone is mostly Kerberos, which takes one request, and does in any version; and
 // not every client can change that.
 func (x *exchange) loginNeedsHTTP1(res *h1.Response) bool {
-	if x.logsIn() {
+	if x.hasConnAuth() {
 		return headers.HasConnAuth(&res.Section, h1.WWWAuthenticate)
 	}
 	ntlm := false
@@ -42,36 +42,36 @@ func (x *exchange) loginNeedsHTTP1(res *h1.Response) bool {
 // It takes one of the places of its member, as any connection does, and yields it to those who wait for one (package pool). Whoever
 // only claims to log in, at a server that has not asked for it, has the connection alone, but it is not kept.
 
-// ties returns those of the client's connection; nil: there never were any.
-func (x *exchange) ties() *pool.Ties {
-	if x.a.ties == nil {
+// pinnedConns returns those of the client's connection; nil: there never were any.
+func (x *exchange) pinnedConns() *pool.Ties {
+	if x.connInfo.pinnedConns == nil {
 		return nil
 	}
-	return x.a.ties.Load()
+	return x.connInfo.pinnedConns.Load()
 }
 
-// tie ties the connection to the client if either of them says that a login holds for all of it. It is called before the request is
+// pinConn ties the connection to the client if either of them says that a login holds for all of it. It is called before the request is
 // sent, without a response, and when the head of that is there.
 //
 //go:noinline
-func (at *attempt) tie(res *h1.Response) {
-	m, client := at.m, at.x.logsIn()
-	asked := res != nil && headers.ResponseHasConnAuth(res, client)
+func (at *attempt) pinConn(res *h1.Response) {
+	m, clientAuth := at.conn, at.x.hasConnAuth()
+	serverAuth := res != nil && headers.ResponseHasConnAuth(res, clientAuth)
 	if m.Tie == nil {
-		if !client && !asked {
+		if !clientAuth && !serverAuth {
 			return
 		}
-		m.Tie = &pool.Tie{Owner: at.owner()}
+		m.Tie = &pool.Tie{Owner: at.connOwner()}
 		if at.member != nil {
 			m.Tie.Member = at.member.Key
 		}
 	}
-	m.Tie.Asked, m.Tie.Tried = m.Tie.Asked || asked, m.Tie.Tried || client
-	m.Tie.Amid = client && asked && res.Status == 401
+	m.Tie.Asked, m.Tie.Tried = m.Tie.Asked || serverAuth, m.Tie.Tried || clientAuth
+	m.Tie.Amid = clientAuth && serverAuth && res.Status == 401
 }
 
-// owner returns to whom a connection would belong over which the request goes.
-func (at *attempt) owner() pool.Owner {
+// connOwner returns to whom a connection would belong over which the request goes.
+func (at *attempt) connOwner() pool.Owner {
 	o := pool.Owner{Client: at.x.client.Client, Past: headers.HashForwardedFor(&at.x.req.Section)}
 	if at.origin != nil {
 		o.Farm = at.origin.Farm
@@ -81,14 +81,14 @@ func (at *attempt) owner() pool.Owner {
 	return o
 }
 
-// awaitBody waits a moment for the end of the request's body, if the response was faster than who sends it: the connection would be
+// awaitRequestBody waits a moment for the end of the request's body, if the response was faster than who sends it: the connection would be
 // closed, and the login lost.
-func (at *attempt) awaitBody() {
+func (at *attempt) awaitRequestBody() {
 	p := at.x.body.pump
 	if p == nil || p.ended.Load() {
 		return
 	}
-	t := time.NewTimer(refusalBody)
+	t := time.NewTimer(discardTimeout)
 	defer t.Stop()
 	select {
 	case <-p.done:
@@ -96,31 +96,31 @@ func (at *attempt) awaitBody() {
 	}
 }
 
-// keep keeps a connection for the client to whom it belongs. What was sent and received over it is complete.
-func (x *exchange) keep(m *pool.Conn) {
-	ts := x.ties()
+// keepPinned keeps a connection for the client to whom it belongs. What was sent and received over it is complete.
+func (x *exchange) keepPinned(m *pool.Conn) {
+	ts := x.pinnedConns()
 	for ts == nil {
-		x.a.ties.CompareAndSwap(nil, new(pool.Ties)) // another request of the client's may have done so
-		ts = x.ties()
+		x.connInfo.pinnedConns.CompareAndSwap(nil, new(pool.Ties)) // another request of the client's may have done so
+		ts = x.pinnedConns()
 	}
 	ts.Keep(m, x.now)
 }
 
-// tied returns the farm's member with which the client has logged in, if it takes requests: one that drains does.
-func (s *site) tied(farm *node.Farm, sc *scratch) *node.Member {
-	key := sc.ties.Member(pool.Owner{Client: sc.req.Client, Past: headers.HashForwardedFor(sc.fields.Section), Farm: farm.Name})
+// pinnedMember returns the farm's member with which the client has logged in, if it takes requests: one that drains does.
+func (s *site) pinnedMember(farm *node.Farm, sc *decisionScratch) *node.Member {
+	key := sc.pinnedConns.Member(pool.Owner{Client: sc.req.Client, Past: headers.HashForwardedFor(sc.values.Section), Farm: farm.Name})
 	for _, m := range farm.Members {
-		if m.Key == key && !sc.wasTried(m) && s.takes(m, farm) {
+		if m.Key == key && !sc.wasTried(m) && s.acceptsPinned(m, farm) {
 			return m
 		}
 	}
 	return nil
 }
 
-// unused gives a connection back that the client has got, and not used.
-func (x *exchange) unused(m *pool.Conn) {
+// returnUnusedConn gives a connection back that the client has got, and not used.
+func (x *exchange) returnUnusedConn(m *pool.Conn) {
 	if m.Tie != nil {
-		x.keep(m)
+		x.keepPinned(m)
 	} else {
 		m.GiveUnused(x.now)
 	}

@@ -76,7 +76,7 @@ func (g *guest) answer(in *bufio.Reader) (asked string, err error) {
 }
 
 // With fewer connections than there are clients, those of logins are taken from one client and another all the time.
-func TestStressOfLogins(t *testing.T) {
+func TestConnAuthStress(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	var members []net.Addr

@@ -124,7 +124,7 @@ func (l *lab) withLogins(change ...func(*Site)) *Handler {
 }
 
 // A login works in all its steps, holds for the client's connection, whatever the chain does then, and for nobody else.
-func TestLoginOfAConnection(t *testing.T) {
+func TestConnAuthPinsTheConnection(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		h := l.withLogins()
 		alice, bob := l.caller(clientAddr), l.caller("192.0.2.8")
@@ -145,7 +145,7 @@ func TestLoginOfAConnection(t *testing.T) {
 		alice.expect("alice at p1", "after a pause")
 		_, _, _ = alice.c.Close(), bob.c.Close(), carol.c.Close()
 		time.Sleep(10 * time.Second)
-		for _, p := range h.members.Stats() {
+		for _, p := range h.pools.Stats() {
 			if p.Open != 0 {
 				t.Errorf("when all are gone, %d connections to %s are open", p.Open, p.Addr)
 			}
@@ -155,7 +155,7 @@ func TestLoginOfAConnection(t *testing.T) {
 }
 
 // Requests of all kinds go over the connection of a login.
-func TestLoginHoldsForAllRequests(t *testing.T) {
+func TestConnAuthAppliesToAllRequests(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.withLogins()
 		alice := l.caller(clientAddr)
@@ -178,7 +178,7 @@ func TestLoginHoldsForAllRequests(t *testing.T) {
 }
 
 // Over two agents, the second one knows each client by the connection that the first one keeps for it.
-func TestLoginOverTwoAgents(t *testing.T) {
+func TestConnAuthOverAHop(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		l.addNode("www1", "10.0.0.2:80", "web")
@@ -204,7 +204,7 @@ func TestLoginOverTwoAgents(t *testing.T) {
 		}
 		_, _ = alice.c.Close(), bob.c.Close()
 		time.Sleep(time.Second)
-		if s := l.handler["www1"].members.Stats()[0]; s.Open != 0 {
+		if s := l.handler["www1"].pools.Stats()[0]; s.Open != 0 {
 			t.Errorf("when their clients are gone, %d connections to the web server are open", s.Open)
 		}
 	})
@@ -214,7 +214,7 @@ func TestLoginOverTwoAgents(t *testing.T) {
 func siteBehind(agent string) string { return strings.Replace(agent, ":80", ":8080", 1) }
 
 // A proxy in front of us may carry several clients over one connection, whether it is trusted or not.
-func TestLoginsOfSeveralClientsOnOneConnection(t *testing.T) {
+func TestConnAuthOfSeveralClientsOnOneConnection(t *testing.T) {
 	for _, trusted := range [][]netip.Prefix{nil, {netip.MustParsePrefix(clientAddr + "/32")}} {
 		loginsOfSeveral(t, trusted)
 	}
@@ -238,7 +238,7 @@ func loginsOfSeveral(t *testing.T, trusted []netip.Prefix) {
 }
 
 // Who only says that he logs in has the connection alone, but does not keep it.
-func TestClaimedLoginsKeepNothing(t *testing.T) {
+func TestUnrequestedConnAuthPinsNothing(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
 		l.rawMember("127.0.0.1:8080", says(200, "p"))
@@ -246,14 +246,14 @@ func TestClaimedLoginsKeepNothing(t *testing.T) {
 		for range 10 {
 			l.caller(clientAddr).expect("p", "a claim", "Authorization: Negotiate YII=")
 		}
-		if s := h.members.Stats()[0]; s.Open != 0 {
+		if s := h.pools.Stats()[0]; s.Open != 0 {
 			t.Errorf("%d connections are open", s.Open)
 		}
 	})
 }
 
 // IIS says of a login that is complete with the client's first word only that it lasts.
-func TestLoginThatLasts(t *testing.T) {
+func TestPersistentAuth(t *testing.T) {
 	for lasts, conns := range map[string]int{"true": 1, "false": 3} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.addPhysical("web", "p", "http://127.0.0.1:8080")
@@ -278,7 +278,7 @@ func TestLoginThatLasts(t *testing.T) {
 }
 
 // An agent that sends the request back ends the login: it goes on to another member, as that of somebody who is not known there.
-func TestLoginAtAnAgentThatRefuses(t *testing.T) {
+func TestConnAuthAtAnAgentThatRefuses(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		var down atomic.Bool
@@ -309,7 +309,7 @@ func TestLoginAtAnAgentThatRefuses(t *testing.T) {
 }
 
 // Logins take no places that others need: who was idle longest has to log in again.
-func TestLoginsYield(t *testing.T) {
+func TestPinnedConnectionsYield(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.withLogins(func(s *Site) { s.Physicals = map[string]Reach{"web": {Conns: 2}} })
 		alice, bob := l.caller(clientAddr), l.caller("192.0.2.8")
@@ -330,7 +330,7 @@ func TestLoginsYield(t *testing.T) {
 }
 
 // Who has yet to answer a challenge can do so, though others wait; but not for ever.
-func TestLoginsYieldNotInTheirMidst(t *testing.T) {
+func TestPinnedConnectionsDoNotYieldDuringHandshake(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.withLogins(func(s *Site) { s.Physicals = map[string]Reach{"web": {Conns: 1}} })
 		alice, other := l.caller(clientAddr), l.caller("192.0.2.8")
@@ -359,7 +359,7 @@ func TestLoginsYieldNotInTheirMidst(t *testing.T) {
 }
 
 // A login goes on as long as its member takes requests, and the request still leads to that farm.
-func TestLoginFollowsItsMember(t *testing.T) {
+func TestConnAuthFollowsItsMember(t *testing.T) {
 	for _, tc := range []struct {
 		what     string
 		farms    []node.FarmInfo
@@ -385,7 +385,7 @@ func TestLoginFollowsItsMember(t *testing.T) {
 }
 
 // What has led to the member once may lead there again: forwards, cookies, complete URLs, no route at all.
-func TestLoginOnAllWays(t *testing.T) {
+func TestConnAuthInAllTopologies(t *testing.T) {
 	off := node.Standing{Off: true}
 	for _, tc := range []struct {
 		what  string
@@ -437,7 +437,7 @@ func TestLoginOnAllWays(t *testing.T) {
 }
 
 // Where the member has closed the connection meanwhile, the request goes to it anew, and the client logs in again.
-func TestLoginWhoseConnectionWasClosed(t *testing.T) {
+func TestConnAuthAfterConnectionClosed(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.withLogins(func(s *Site) { s.Routes = l.routes(Route{Path: "/", Farm: "web", Chain: l.chain("order q p")}) })
 		l.rawMember("127.0.0.1:8081", func(n int, c net.Conn, r *bufio.Reader) {
@@ -459,7 +459,7 @@ func TestLoginWhoseConnectionWasClosed(t *testing.T) {
 }
 
 // A connection of HTTP/2 has its logins, too. What comes at once goes one after the other over the connection of the login.
-func TestLoginOverHTTP2(t *testing.T) {
+func TestConnAuthOverHTTP2(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.withLogins()
 		client := func() func(fields ...string) string {
@@ -510,7 +510,7 @@ func TestLoginOverHTTP2(t *testing.T) {
 }
 
 // Whoever logs in over a connection is alone on it, from the first field on that says so, whoever says it.
-func TestLoginKeepsOthersAway(t *testing.T) {
+func TestPinnedConnectionIsNotShared(t *testing.T) {
 	for _, tc := range []struct {
 		what            string
 		request, answer string // fields

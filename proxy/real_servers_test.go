@@ -42,7 +42,7 @@ func frontAt(t *testing.T, h *lab.Host, origin string) string {
 
 // Web servers as they are installed compress for a client of ours as for one of their own, and send it to a folder's slash where it
 // has asked.
-func TestRealServersAnswerAsIfAskedThemselves(t *testing.T) {
+func TestRealServersRespondAsWithoutProxy(t *testing.T) {
 	lab.Need(t, "root", "nginx", "apache2", "php")
 	host := lab.New(t, 1).Host(1)
 	pages := map[string]string{"docs/index.html": "docs\n", "long.html": strings.Repeat("a long page\n", 1000)}

@@ -52,7 +52,7 @@ func TestRefusalWhileTheClientPauses(t *testing.T) {
 }
 
 // Nor does the client wait for ever for what its silence has nothing to do with.
-func TestAnswerWhileTheClientPauses(t *testing.T) {
+func TestResponseWhileTheClientPauses(t *testing.T) {
 	for _, tc := range []struct {
 		what   string
 		member http.HandlerFunc
@@ -115,7 +115,7 @@ func TestRefusalWithoutItsBody(t *testing.T) {
 		if got := l.read(c, "GET"); got.body != "two" {
 			t.Errorf("%d %q", got.StatusCode, got.body)
 		}
-		if o := l.outcome(); o.Took != refusalBody || o.Refusals != 1 || o.Err != nil {
+		if o := l.outcome(); o.Took != discardTimeout || o.Refusals != 1 || o.Err != nil {
 			t.Errorf("%d refusals, took %v, %v", o.Refusals, o.Took, o.Err)
 		}
 		if live := l.liveOf("web", "mute"); live.Refused() != 1 || live.Failed() != 0 || live.Outstanding() != 0 {
@@ -134,7 +134,7 @@ func TestSilentClients(t *testing.T) {
 	}{
 		{"in a small body", "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\r\n1234", 408, "slow", time.Minute, 0},
 		{"in a large body", "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 99999\r\n\r\n1234", 408, "slow", time.Minute, 1},
-		{"in a chunked body", pausingPost, 408, "slow", time.Minute + shortBodyWait, 1},
+		{"in a chunked body", pausingPost, 408, "slow", time.Minute + shortBodyTimeout, 1},
 		{"in a body that goes nowhere", "POST /else HTTP/1.1\r\nHost: none\r\nContent-Length: 5\r\n\r\n1234", 404, "route", 0, 0},
 		{"in a body that the status page gets", "POST /backhand/ HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\r\n1234", 200, "status", 0, 0},
 	} {
@@ -154,7 +154,7 @@ func TestSilentClients(t *testing.T) {
 				t.Fatalf("%s: %v after %v", tc.what, err, time.Since(start))
 			}
 			_, _ = io.Copy(io.Discard, res.Body)
-			if _, err := r.ReadByte(); err != io.EOF || time.Since(start) > tc.took+lingerIdle+time.Second {
+			if _, err := r.ReadByte(); err != io.EOF || time.Since(start) > tc.took+lingerIdleTimeout+time.Second {
 				t.Errorf("%s: the connection is closed with %v after %v", tc.what, err, time.Since(start))
 			}
 			o, live := l.outcome(), l.liveOf("web", "p")
@@ -254,7 +254,7 @@ func TestClientThatDoesNotRead(t *testing.T) {
 }
 
 // An upgraded connection may be silent for longer than others, but not for ever.
-func TestUpgradedConnectionsMayBeSilentForLong(t *testing.T) {
+func TestTunnelsMayIdleForLong(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
 		l.rawMember("127.0.0.1:8080", upper("websocket"))
@@ -283,7 +283,7 @@ func TestUpgradedConnectionsMayBeSilentForLong(t *testing.T) {
 
 // While the body of a request that may run twice is still on its way, it is looked whether the node is there that gets it: the
 // race detector sees that nothing is read then that is being written.
-func TestNodeIsWatchedWhileTheBodyIsOnItsWay(t *testing.T) {
+func TestNodeIsWatchedDuringUpload(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.serve(ownAddr, http.HandlerFunc(echo))
 		l.chainOf(2)
@@ -321,7 +321,7 @@ func TestUnwantedBody(t *testing.T) {
 		took  time.Duration
 		least int // bytes
 	}{
-		{"that pauses", func(c net.Conn) int { return 0 }, lingerIdle, 0},
+		{"that pauses", func(c net.Conn) int { return 0 }, lingerIdleTimeout, 0},
 		{"that trickles", func(c net.Conn) (sent int) {
 			for ; ; sent++ {
 				time.Sleep(time.Second / 2)
@@ -329,7 +329,7 @@ func TestUnwantedBody(t *testing.T) {
 					return sent
 				}
 			}
-		}, lingerTotal, 59},
+		}, lingerTotalTimeout, 59},
 		{"that does not end", func(c net.Conn) (sent int) {
 			chunk := "10000\r\n" + strings.Repeat("x", 1<<16) + "\r\n"
 			for ; ; sent += 1 << 16 {
@@ -338,7 +338,7 @@ func TestUnwantedBody(t *testing.T) {
 					return sent
 				}
 			}
-		}, lingerTotal, 2 * maxSkip},
+		}, lingerTotalTimeout, 2 * maxDiscardBytes},
 	} {
 		t.Run(tc.what, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {

@@ -117,12 +117,12 @@ func TestHTTP2WithoutABodyHasALength(t *testing.T) {
 }
 
 // A chain reads of a question what it would read of a request.
-func TestFieldsOfAQuestion(t *testing.T) {
+func TestQuestionHeaders(t *testing.T) {
 	q := Question{Target: "/a?b=3", Header: http.Header{
 		"Cookie": {"a=1", "a=2", "a=\n"}, "X-User": {"7"}, "no token": {"x"},
 		"Content-Length": {"x"}, "Transfer-Encoding": {"x"}, "Connection": {"X-User"}, "Host": {"a b"},
 	}}
-	head, err := q.head()
+	head, err := q.rawRequest()
 	var req h1.Request
 	if _, parse := h1.ParseRequest(head, nil, &req); err != nil || parse != nil {
 		t.Fatalf("%q: %v, %v", head, err, parse)
@@ -154,7 +154,7 @@ func TestMaxForwards(t *testing.T) {
 }
 
 // What counts only in a head does not come in by a trailer, announced or not, in either direction.
-func TestTrailersThatAreForHeads(t *testing.T) {
+func TestForbiddenTrailersAreDropped(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
 		all := []string{
@@ -208,7 +208,7 @@ func requestOf(lines ...string) *h1.Request {
 	return req
 }
 
-func TestStepsThatReadFieldsDoNotAllocate(t *testing.T) {
+func TestStepsThatReadHeadersDoNotAllocate(t *testing.T) {
 	f := candidacytest.Cluster("www1\nwww2\nwww3")
 	fields := &headers.RequestValues{
 		Section: sectionOf("Cookie: a=1; PHPSESSID=0a000002abc", "X-User: seven"), RawQuery: "id=3&PHPSESSID=0a000001",

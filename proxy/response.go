@@ -17,14 +17,14 @@ import (
 
 // relay passes the response on, of which the head is there.
 func (x *exchange) relay() {
-	x.afterOthers()
+	x.yieldForBatching()
 	at := &x.at
 	if f := x.res.Mended(); f != 0 {
-		at.note(f)
+		at.recordFaults(f)
 	}
-	if f, ok := x.f.(choosy); ok {
-		if err := f.objects(x.res); err != nil {
-			x.withhold(err)
+	if f, ok := x.downstream.(responseChecker); ok {
+		if err := f.checkResponse(x.res); err != nil {
+			x.replaceResponse(err)
 			return
 		}
 	}
@@ -33,24 +33,24 @@ func (x *exchange) relay() {
 		return
 	}
 	x.stopWatching() // what is written shows whether the client is there
-	x.wait.from(at.answered, x.site.ResponseIdle)
-	x.body.mayPause(at.answered)
-	x.h.date.AddIfMissing(x.res, at.answered)
-	x.wait.lookAt = at.start.Add(hedging.FirstCheckDelay)
-	at.startBody()
+	x.timeouts.startPhase(at.respondedAt, x.site.ResponseIdle)
+	x.body.startDuplex(at.respondedAt)
+	x.h.date.AddIfMissing(x.res, at.respondedAt)
+	x.timeouts.nextCheck = at.start.Add(hedging.FirstCheckDelay)
+	at.startResponseBody()
 	x.status = x.res.Status
 	if x.res.Framing == h1.FramingChunked {
-		x.resOptions = headers.ConnectionOptions(&x.res.Section) // the head will be gone when the trailers come
+		x.resConnOptions = headers.ConnectionOptions(&x.res.Section) // the head will be gone when the trailers come
 	}
 	headers.FilterTrailerNames(&x.res.Section)
 	if x.res.Reason == nil {
-		x.res.Reason = noReason
+		x.res.Reason = emptyReasonPhrase
 	}
-	buffered := x.buffersResponse() // before the route can remove X-Accel-Buffering
-	x.mapBack()
-	x.tellAgent("")
-	x.addCookie()
-	err := x.respond(x.via())
+	buffered := x.shouldBufferResponse() // before the route can remove X-Accel-Buffering
+	x.rewriteResponseURLs()
+	x.prepareHopHeaders("")
+	x.addSessionCookie()
+	err := x.writeResponseHeader(x.responseVia())
 	if err == nil && buffered {
 		x.relayBuffered()
 		return
@@ -59,53 +59,53 @@ func (x *exchange) relay() {
 		err = x.relayBody()
 	}
 	if err == nil {
-		err = x.f.finish(x.responseTrailers())
+		err = x.downstream.finish(x.responseTrailers())
 	}
 	if err = x.endAttempt(err); err != nil {
 		x.abortResponse(err)
 	}
 }
 
-// withhold answers in the place of a response that is of no use to this client. The member has done nothing wrong.
-func (x *exchange) withhold(why error) {
-	x.body.stop()
+// replaceResponse answers in the place of a response that is of no use to this client. The member has done nothing wrong.
+func (x *exchange) replaceResponse(err error) {
+	x.body.stopPump()
 	x.at.end(node.Completed)
-	x.at.drop()
-	x.fail(why)
+	x.at.closeConn()
+	x.fail(err)
 }
 
-// noReason makes the front write no reason phrase, where nil would make it write the usual one.
-var noReason = []byte{}
+// emptyReasonPhrase makes the front write no reason phrase, where nil would make it write the usual one.
+var emptyReasonPhrase = []byte{}
 
 // endAttempt records how the member's response ended, and returns err as a problem. After a
 // complete response it releases the connection.
 func (x *exchange) endAttempt(err error) error {
 	at := &x.at
-	x.tick()
+	x.updateNow()
 	err = failure.WrapClientError(err)
-	if err != nil && failure.ReasonOf(err) == failure.IncompleteResponse && x.callOver() {
+	if err != nil && failure.ReasonOf(err) == failure.IncompleteResponse && x.grpcDeadlinePassed() {
 		err = failure.New(failure.GRPCDeadline, err)
 	}
 	result := node.Completed
 	switch {
-	case x.route.failsWith(x.status), err != nil && failure.ReasonOf(err) == failure.IncompleteResponse && failure.AmbiguousResponse(err) == nil:
+	case x.route.isErrorStatus(x.status), err != nil && failure.ReasonOf(err) == failure.IncompleteResponse && failure.AmbiguousResponse(err) == nil:
 		result = node.Failed
 	case err != nil:
 		result = node.GaveUp
 	case x.status >= 300 && x.status < 500 && x.status != 304:
 		result = node.Rejected
 	}
-	if f := at.body.mended(); f != 0 {
+	if f := at.body.framingFaults(); f != 0 {
 		x.res.Close = true // the connection is not used again
-		at.note(f)
+		at.recordFaults(f)
 	}
 	if err == nil {
-		at.release()
+		at.releaseConn()
 		at.end(result)
 		return nil
 	}
 	if e := failure.AmbiguousResponse(err); e != nil {
-		at.noteFault(e, true)
+		at.recordFault(e, true)
 	}
 	at.end(result)
 	return err
@@ -113,16 +113,16 @@ func (x *exchange) endAttempt(err error) error {
 
 // abortResponse ends an incomplete response so that the client notices.
 func (x *exchange) abortResponse(err error) {
-	x.reason, x.out.Err = failure.ReasonOf(err), err
-	if !x.endCall() {
-		x.f.abort()
+	x.reason, x.outcome.Err = failure.ReasonOf(err), err
+	if !x.finishExpiredGRPC() {
+		x.downstream.abort()
 	}
-	x.body.stop()
-	x.at.drop()
+	x.body.stopPump()
+	x.at.closeConn()
 }
 
-// via returns what we add to the Via field of a response.
-func (x *exchange) via() []byte {
+// responseVia returns what we add to the Via field of a response.
+func (x *exchange) responseVia() []byte {
 	switch {
 	case x.at.dest.H2C:
 		return x.h.via20
@@ -132,43 +132,43 @@ func (x *exchange) via() []byte {
 	return x.h.via11
 }
 
-// bulk is how much is read at once of a long body, and spliceFrom from how many bytes on it is not read at all, but left
+// bulkReadSize is how much is read at once of a long body, and spliceFrom from how many bytes on it is not read at all, but left
 // to the kernel.
 const (
-	bulk       = 64 << 10
-	spliceFrom = 32 << 10
+	bulkReadSize    = 64 << 10
+	spliceThreshold = 32 << 10
 )
 
 // relayBody passes the body on. The error is a problem.
 func (x *exchange) relayBody() error {
 	at := &x.at
-	for much := false; ; {
-		m := at.m
-		p, err := at.body.next(&m.Stream, bulk)
+	for bulkMode := false; ; {
+		m := at.conn
+		p, err := at.body.next(&m.Stream, bulkReadSize)
 		switch {
 		case err != nil:
 			return failure.New(failure.IncompleteResponse, err)
 		case len(p) > 0:
-			x.sent += int64(len(p))
-			if err := x.f.write(p); err != nil {
+			x.bytesSent += int64(len(p))
+			if err := x.downstream.write(p); err != nil {
 				return err
 			}
 			if !m.Buffered() || len(m.Data()) > 0 {
 				continue
 			}
-			much = m.Full()
+			bulkMode = m.Full()
 			m.LetGo()
 		}
 		if at.body.done() {
 			return nil
 		}
 		// Frames are gathered while the member's next bytes are there already: fewer records, and fewer system calls.
-		if gathers := much && x.together && m.TCP() != nil && m.Look() == socket.SeenData; !gathers {
-			if err := x.f.flush(); err != nil {
+		if coalesce := bulkMode && x.isHTTP2 && m.TCP() != nil && m.Look() == socket.SeenData; !coalesce {
+			if err := x.downstream.flush(); err != nil {
 				return err
 			}
 		}
-		if out := x.spliceable(); out != nil {
+		if out := x.spliceTarget(); out != nil {
 			paused, err := x.splice(out)
 			if err != nil {
 				return err
@@ -178,47 +178,47 @@ func (x *exchange) relayBody() error {
 			}
 		}
 		m.LetGo() // what was left may have been framing, up to the buffer's very end
-		if much {
-			m.Reserve(bulk)
+		if bulkMode {
+			m.Reserve(bulkReadSize)
 		}
-		much = false
-		if err := x.moreBody(); err != nil {
+		bulkMode = false
+		if err := x.readMoreBody(); err != nil {
 			return err
 		}
 	}
 }
 
-// moreBody waits for more of the body.
-func (x *exchange) moreBody() error {
-	m := x.at.m
-	now := x.tick()
-	x.wait.from(now, x.site.ResponseIdle)
+// readMoreBody waits for more of the body.
+func (x *exchange) readMoreBody() error {
+	m := x.at.conn
+	now := x.updateNow()
+	x.timeouts.startPhase(now, x.site.ResponseIdle)
 	x.at.recordRead(now)
-	err := x.more(m, now)
+	err := x.readMember(m, now)
 	switch {
 	case err == nil:
 		return nil
 	case err == io.EOF && x.at.body.framing == h1.FramingClose:
 		x.at.body.ended = true
 		return nil
-	case err == io.EOF && x.at.body.endsWith(&m.Stream):
+	case err == io.EOF && x.at.body.completeAtEOF(&m.Stream):
 		return nil
 	}
 	if _, ok := errors.AsType[*failure.Error](err); ok {
 		return err
 	}
-	return failure.New(failure.IncompleteResponse, unexpected(err))
+	return failure.New(failure.IncompleteResponse, noEOF(err))
 }
 
 // responseTrailers returns those that may be passed on.
 func (x *exchange) responseTrailers() []h1.Field {
 	list := x.at.body.trailers()
 	if x.at.dest.H2C {
-		list = x.at.stream().Trailers()
+		list = x.at.h2cStream().Trailers()
 	}
 	n := 0
 	for i := range list {
-		if headers.PassesInTrailers(&list[i]) && !headers.ListContains(x.resOptions, list[i].Name) && !x.setsInResponse(list[i].Name) {
+		if headers.PassesInTrailers(&list[i]) && !headers.ListContains(x.resConnOptions, list[i].Name) && !x.overridesResponseHeader(list[i].Name) {
 			list[n] = list[i]
 			n++
 		}
@@ -226,14 +226,14 @@ func (x *exchange) responseTrailers() []h1.Field {
 	return list[:n]
 }
 
-// spliceable returns the client's connection if the rest of the body can go to it within the kernel.
-func (x *exchange) spliceable() *net.TCPConn {
+// spliceTarget returns the client's connection if the rest of the body can go to it within the kernel.
+func (x *exchange) spliceTarget() *net.TCPConn {
 	b := &x.at.body
-	if b.framing != h1.FramingLength || b.left < spliceFrom || x.at.m.TCP() == nil || x.at.m.Buffered() {
+	if b.framing != h1.FramingLength || b.remaining < spliceThreshold || x.at.conn.TCP() == nil || x.at.conn.Buffered() {
 		return nil
 	}
-	if f, ok := x.f.(splicer); ok && x.h.maySplice() {
-		return f.spliceTo()
+	if f, ok := x.downstream.(splicer); ok && x.h.canSplice() {
+		return f.spliceTarget()
 	}
 	return nil
 }
@@ -241,60 +241,60 @@ func (x *exchange) spliceable() *net.TCPConn {
 // The least and the most that is spliced at once, in bytes: the client has site.ClientIdle for each such part, and site.ResponseIdle
 // besides. Who is slow gets small parts.
 const (
-	spliceLeast = 64 << 10
-	spliceMost  = 4 << 20
+	minSpliceChunk = 64 << 10
+	maxSpliceChunk = 4 << 20
 )
 
-// spliceWait is for how long a member may pause before its body is read in the ordinary way, in which the client can be
+// splicePauseTimeout is for how long a member may pause before its body is read in the ordinary way, in which the client can be
 // watched.
-const spliceWait = 50 * time.Millisecond
+const splicePauseTimeout = 50 * time.Millisecond
 
 // splice passes the body on until its end, or until the member pauses; then paused is true.
 //
 // A time-out that comes from the client leaves bytes behind in the kernel's pipe, which are lost; one that comes from the
 // member does not. That they can be told apart, the client's comes later.
 func (x *exchange) splice(out *net.TCPConn) (paused bool, err error) {
-	b, m := &x.at.body, x.at.m
+	b, m := &x.at.body, x.at.conn
 	defer m.ForgetDeadline()
 	x.WaitedFor(true)
 	defer x.WaitedFor(false)
 	client := socket.NewPatience(out)
-	client.Begin(spliceWait+x.site.ClientIdle, x.wait.total)
+	client.Begin(splicePauseTimeout+x.site.ClientIdle, x.timeouts.totalDeadline)
 	defer client.End()
-	for part := int64(spliceLeast); b.left > 0; {
+	for part := int64(minSpliceChunk); b.remaining > 0; {
 		start := x.h.cfg.Now()
-		_, _ = m.Conn().SetReadDeadline(start.Add(spliceWait)), client.Renew(start)
-		n, err := out.ReadFrom(&io.LimitedReader{R: m.TCP(), N: min(part, b.left)})
-		b.left -= n
-		x.sent += n
-		b.ended = b.left == 0
+		_, _ = m.Conn().SetReadDeadline(start.Add(splicePauseTimeout)), client.Renew(start)
+		n, err := out.ReadFrom(&io.LimitedReader{R: m.TCP(), N: min(part, b.remaining)})
+		b.remaining -= n
+		x.bytesSent += n
+		b.ended = b.remaining == 0
 		now := x.h.cfg.Now()
 		switch {
 		case err == nil && n == 0:
 			return false, failure.New(failure.IncompleteResponse, io.ErrUnexpectedEOF)
-		case x.isOver(now):
+		case x.totalTimeoutPassed(now):
 			return false, failure.New(failure.TotalTimeout, err)
 		case socket.TimedOut(err) && now.Before(client.Deadline()):
 			return true, nil
 		case err != nil:
-			return false, x.spliceFailed(err)
+			return false, x.classifySpliceError(err)
 		}
 		if now.Sub(start) < time.Second {
-			part = min(2*part, spliceMost)
+			part = min(2*part, maxSpliceChunk)
 		} else {
-			part = max(part/2, spliceLeast)
+			part = max(part/2, minSpliceChunk)
 		}
 	}
 	return false, nil
 }
 
-func (x *exchange) isOver(now time.Time) bool {
-	return !x.wait.total.IsZero() && !now.Before(x.wait.total)
+func (x *exchange) totalTimeoutPassed(now time.Time) bool {
+	return !x.timeouts.totalDeadline.IsZero() && !now.Before(x.timeouts.totalDeadline)
 }
 
-// spliceFailed finds out who it was.
-func (x *exchange) spliceFailed(err error) error {
-	switch m := x.at.m; {
+// classifySpliceError finds out who it was.
+func (x *exchange) classifySpliceError(err error) error {
+	switch m := x.at.conn; {
 	case socket.TimedOut(err):
 		return failure.New(failure.ClientTimeout, err)
 	case errors.Is(err, syscall.EPIPE), m.Look() != socket.SeenEnd:

@@ -21,7 +21,7 @@ import (
 
 // What a web server says reaches clients of HTTP/1.1 and HTTP/2 alike, over one agent and over two: every field of the answer, its
 // length if it has said one, interim answers, and trailers. Date and Via are ours to add.
-func TestAnswersReachClientsWhole(t *testing.T) {
+func TestResponsesReachClientsComplete(t *testing.T) {
 	for _, tc := range []struct {
 		what, method string
 		answer       []string // lines of the head, and the body

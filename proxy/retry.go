@@ -12,24 +12,24 @@ import (
 	"backhand/proxy/internal/urlmap"
 )
 
-// attempts hands the request to one member after another until one answers.
+// tryMembers hands the request to one member after another until one answers.
 //
 // Another member may be asked, whatever the method, if nothing was done: after a connection that could not be made, and
 // after a refusal. After a byte was sent, only if the method is idempotent and the body can be sent once more, and only
 // as long as few requests are sent again: else, when all is slow, the members would get the more to do the less they get
 // done. What a member leaves behind that dies is not counted among them.
-func (x *exchange) attempts() error {
-	err := x.next(nil)
+func (x *exchange) tryMembers() error {
+	err := x.chooseNext(nil)
 	for err == nil {
-		tryErr := x.try(&x.chosen)
+		tryErr := x.runAttempt(&x.chosen)
 		if x.hedge != nil {
-			tryErr = x.settleHedge(tryErr)
+			tryErr = x.resolveHedge(tryErr)
 		}
 		switch {
 		case tryErr != nil:
-			err = x.nextForFailure(tryErr)
-		case x.worthAnother():
-			found := x.nextForStatus()
+			err = x.retryAfterError(tryErr)
+		case x.shouldRetryStatus():
+			found := x.retryAfterStatus()
 			if !found {
 				return nil
 			}
@@ -38,99 +38,99 @@ func (x *exchange) attempts() error {
 			return nil
 		}
 	}
-	if x.missed.cause != nil && failure.ReasonOf(err) == failure.MembersRefused {
-		return x.missed.cause // a page that crashes its server is no farm that takes no requests
+	if x.unreached.originErr != nil && failure.ReasonOf(err) == failure.MembersRefused {
+		return x.unreached.originErr // a page that crashes its server is no farm that takes no requests
 	}
 	return err
 }
 
-// nextForFailure finds out who is asked in place of the member that has failed, or returns the problem with which the request ends.
-func (x *exchange) nextForFailure(last error) error {
-	x.note(&x.chosen)
-	x.miss(failure.ReasonOf(last))
-	switch x.termsAfter(last) {
-	case notAgain:
+// retryAfterError finds out who is asked in place of the member that has failed, or returns the problem with which the request ends.
+func (x *exchange) retryAfterError(last error) error {
+	x.markTried(&x.chosen)
+	x.recordUnreached(failure.ReasonOf(last))
+	switch x.retryPolicyFor(last) {
+	case retryNever:
 		return last
-	case againIfDead:
-		x.noteDeath()
-		if x.orphan {
+	case retryIfCrashed:
+		x.detectMemberCrash()
+		if x.memberCrashed {
 			break
 		}
 		fallthrough
-	case againInBudget:
-		x.countAgain()
-		if !x.again {
+	case retryWithinBudget:
+		x.acquireRetryBudget()
+		if !x.holdsRetryBudget {
 			return last
 		}
 	}
-	err := x.next(last)
-	if err == last && x.missed.down { // as if it had not been tried
-		return failure.New(x.orders.nobody(), last)
+	err := x.chooseNext(last)
+	if err == last && x.unreached.lastWasDown { // as if it had not been tried
+		return failure.New(x.routingCookies.noMemberReason(), last)
 	}
 	return err
 }
 
-// nextForStatus finds out who is asked in place of the member that has answered, and throws its response away. It returns false
+// retryAfterStatus finds out who is asked in place of the member that has answered, and throws its response away. It returns false
 // if there is nobody: then the response stays.
 //
 //go:noinline
-func (x *exchange) nextForStatus() bool {
-	x.note(&x.chosen)
-	before, orders := x.out, x.orders.clone()
-	err := x.next(errRetryStatus)
+func (x *exchange) retryAfterStatus() bool {
+	x.markTried(&x.chosen)
+	before, orders := x.outcome, x.routingCookies.clone()
+	err := x.chooseNext(errRetryStatus)
 	if err == nil {
-		x.countAgain()
+		x.acquireRetryBudget()
 	}
-	if err != nil || !x.again {
-		x.out, x.orders = before, orders
-		x.chosen.letGo()
+	if err != nil || !x.holdsRetryBudget {
+		x.outcome, x.routingCookies = before, orders
+		x.chosen.releaseSnapshot()
 		return false
 	}
-	x.at.discard()
+	x.at.discardResponse()
 	return true
 }
 
-// note remembers who was asked.
-func (x *exchange) note(d *decision) {
+// markTried remembers who was asked.
+func (x *exchange) markTried(d *decision) {
 	if d.member != nil {
 		x.tried = append(x.tried, d.member)
 	}
 	if d.origin != nil {
-		x.ownTried = append(x.ownTried, d.origin)
+		x.triedOrigins = append(x.triedOrigins, d.origin)
 	}
 }
 
-// terms are those on which a request goes to another member.
-type terms uint8
+// retryPolicy are those on which a request goes to another member.
+type retryPolicy uint8
 
 const (
-	notAgain      terms = iota
-	againFreely         // nothing was done, or nobody is loaded by it who is slow
-	againIfDead         // freely if its member died, which holds once for a request; else in the budget
-	againInBudget       // as long as few are sent again
+	retryNever        retryPolicy = iota
+	retryAlways                   // nothing was done, or nobody is loaded by it who is slow
+	retryIfCrashed                // freely if its member died, which holds once for a request; else in the budget
+	retryWithinBudget             // as long as few are sent again
 )
 
-// termsAfter returns whether another member may be asked after that failure.
-func (x *exchange) termsAfter(last error) terms {
-	switch why := failure.ReasonOf(last); {
-	case why == failure.ConnectFailed, why == failure.ConnectTimeout, why == failure.QueueFull, why == failure.UnknownServerName:
-		return againFreely
-	case (why == failure.MembersRefused || why == failure.MembersDistrustUs) && x.body.replayable():
-		return againFreely
-	case !x.mayRepeat():
-		return notAgain
-	case why == failure.MemberUnreachable: // its host is gone, with all that was under way there: that comes over us once
-		return againFreely
-	case why == failure.MemberClosedEarly && !x.orphan:
-		return againIfDead
-	case why == failure.MemberClosedEarly:
-		return againInBudget
-	case why == failure.InvalidResponse && x.out.Unclear < 2: // another member most likely says the same: one more is asked, and no third
-		return againInBudget
-	case why == failure.ResponseHeaderTimeout && x.retriesOn(504): // it takes long, and would elsewhere: only such a route wants that
-		return againInBudget
+// retryPolicyFor returns whether another member may be asked after that failure.
+func (x *exchange) retryPolicyFor(last error) retryPolicy {
+	switch reason := failure.ReasonOf(last); {
+	case reason == failure.ConnectFailed, reason == failure.ConnectTimeout, reason == failure.QueueFull, reason == failure.UnknownServerName:
+		return retryAlways
+	case (reason == failure.MembersRefused || reason == failure.MembersDistrustUs) && x.body.isReplayable():
+		return retryAlways
+	case !x.canResend():
+		return retryNever
+	case reason == failure.MemberUnreachable: // its host is gone, with all that was under way there: that comes over us once
+		return retryAlways
+	case reason == failure.MemberClosedEarly && !x.memberCrashed:
+		return retryIfCrashed
+	case reason == failure.MemberClosedEarly:
+		return retryWithinBudget
+	case reason == failure.InvalidResponse && x.outcome.Unclear < 2: // another member most likely says the same: one more is asked, and no third
+		return retryWithinBudget
+	case reason == failure.ResponseHeaderTimeout && x.retriesOn(504): // it takes long, and would elsewhere: only such a route wants that
+		return retryWithinBudget
 	}
-	return notAgain
+	return retryNever
 }
 
 // retriesOn reports whether the route names the status in retry_on.
@@ -140,190 +140,190 @@ func (x *exchange) retriesOn(status int) bool {
 
 var errRetryStatus = errors.New("the status is listed in the route's retry_on")
 
-// worthAnother reports whether the response is one upon which another member is to be asked, and may be.
-func (x *exchange) worthAnother() bool {
-	return x.retriesOn(x.res.Status) && x.mayRepeat()
+// shouldRetryStatus reports whether the response is one upon which another member is to be asked, and may be.
+func (x *exchange) shouldRetryStatus() bool {
+	return x.retriesOn(x.res.Status) && x.canResend()
 }
 
-// mayRepeat reports whether the request may run once more (RFC 9110, section 9.2.2), and can.
-func (x *exchange) mayRepeat() bool { return x.req.MethodID.Idempotent() && x.body.whole() }
+// canResend reports whether the request may run once more (RFC 9110, section 9.2.2), and can.
+func (x *exchange) canResend() bool { return x.req.MethodID.Idempotent() && x.body.isComplete() }
 
-// noteDeath notes that the member's connection ended under the request. If the member died, the request is an orphan.
-func (x *exchange) noteDeath() {
-	if at := &x.at; at.member != nil && !at.asked.IsZero() {
-		x.orphan = at.member.Live.Died(at.asked, x.now)
+// detectMemberCrash notes that the member's connection ended under the request. If the member died, the request is an orphan.
+func (x *exchange) detectMemberCrash() {
+	if at := &x.at; at.member != nil && !at.sentAt.IsZero() {
+		x.memberCrashed = at.member.Live.Died(at.sentAt, x.now)
 	}
 }
 
-// budget is how many requests may be sent again at once: 3, or 20 % of those under way if that is more.
-func (h *Handler) budget() int64 { return max(3, h.inFlight.n.Load()/5) }
+// retryBudget is how many requests may be sent again at once: 3, or 20 % of those under way if that is more.
+func (h *Handler) retryBudget() int64 { return max(3, h.inFlight.n.Load()/5) }
 
-// countAgain counts the request among those that are sent again, if the budget allows it: then x.again is set.
-func (x *exchange) countAgain() {
-	if !x.again {
-		x.again = x.h.again.Add(1) <= x.h.budget()
-		if !x.again {
-			x.h.again.Add(-1)
+// acquireRetryBudget counts the request among those that are sent again, if the budget allows it: then x.again is set.
+func (x *exchange) acquireRetryBudget() {
+	if !x.holdsRetryBudget {
+		x.holdsRetryBudget = x.h.retriesInFlight.Add(1) <= x.h.retryBudget()
+		if !x.holdsRetryBudget {
+			x.h.retriesInFlight.Add(-1)
 		}
 	}
 }
 
-// next decides who is asked next, or returns the problem with which the request ends. last is why the one before did not
+// chooseNext decides who is asked next, or returns the problem with which the request ends. last is why the one before did not
 // take it.
-func (x *exchange) next(last error) error {
+func (x *exchange) chooseNext(last error) error {
 	switch {
 	case x.hop != nil:
-		return x.nextOnHop(last)
+		return x.chooseOriginForHop(last)
 	case x.route == nil && last == nil:
-		x.chosen = decision{member: x.selfMember(x.site.fallback.Farm), origin: x.site.fallback}
+		x.chosen = decision{member: x.selfMember(x.site.defaultOrigin.Farm), origin: x.site.defaultOrigin}
 		return nil
-	case x.route == nil, x.askedEnough():
+	case x.route == nil, x.triesExhausted():
 		return last
-	case x.out.Refusals-x.missed.hops >= x.site.Tries:
-		if len(x.bounces) == 0 {
+	case x.outcome.Refusals-x.unreached.rejectedHops >= x.site.Tries:
+		if len(x.busyMembers) == 0 {
 			return last
 		}
-		x.insist()
+		x.retryBusyMembers()
 	}
 	d := &x.chosen
 	x.decide(d)
-	if d.action != chose && len(x.bounces) > 0 {
-		x.insist()
+	if d.fallback != noFallback && len(x.busyMembers) > 0 {
+		x.retryBusyMembers()
 		x.decide(d)
 	}
-	if x.missedEnough(d) {
+	if x.isFutileToDial(d) {
 		return last
 	}
-	if d.action != chose {
-		x.out.Empty = string(d.action)
+	if d.fallback != noFallback {
+		x.outcome.Empty = string(d.fallback)
 	}
-	if d.nobody() && last != nil {
+	if d.isEmpty() && last != nil {
 		return last
 	}
-	x.out.Farm, x.out.Forward = d.farm.Name, d.forward()
+	x.outcome.Farm, x.outcome.Forward = d.farm.Name, d.lastForward()
 	switch {
-	case d.nobody():
-		return failure.New(x.orders.nobody(), nil)
-	case d.leadsAbove(x.below()):
-		return x.ledAbove(d)
-	case d.redirect != "":
-		x.out.Member = d.member
-		d.added()
-		x.location = x.redirect(d)
+	case d.isEmpty():
+		return failure.New(x.routingCookies.noMemberReason(), nil)
+	case d.escapesMemberPath(x.upstreamPath()):
+		return x.memberPathError(d)
+	case d.redirectHost != "":
+		x.outcome.Member = d.member
+		d.predictLoad()
+		x.location = x.memberRedirectURL(d)
 		return failure.New(failure.RedirectToMember, nil)
 	}
 	return nil
 }
 
-// missed counts the members that the request did not get through to. That does nothing, and mostly takes no time: so it leaves
+// unreachedMembers counts the members that the request did not get through to. That does nothing, and mostly takes no time: so it leaves
 // the tries to those who are there, and has bounds of its own.
-type missed struct {
-	conns int            // that could not be made
-	hops  int            // that were not believed
-	took  time.Duration  // all of them
-	down  bool           // a check had said so of the last one
-	cause *failure.Error // of one that was sent back though the origin got it, see fieldCause
+type unreachedMembers struct {
+	failedDials  int            // that could not be made
+	rejectedHops int            // that were not believed
+	elapsed      time.Duration  // all of them
+	lastWasDown  bool           // a check had said so of the last one
+	originErr    *failure.Error // of one that was sent back though the origin got it, see fieldCause
 }
 
-// miss notes that the request did not get through to the member that was asked.
-func (x *exchange) miss(why failure.Reason) {
-	x.missed.down = x.chosen.action == choseDown && (why == failure.ConnectFailed || why == failure.ConnectTimeout || why == failure.MembersRefused)
-	switch why {
+// recordUnreached notes that the request did not get through to the member that was asked.
+func (x *exchange) recordUnreached(reason failure.Reason) {
+	x.unreached.lastWasDown = x.chosen.fallback == fallbackLastResort && (reason == failure.ConnectFailed || reason == failure.ConnectTimeout || reason == failure.MembersRefused)
+	switch reason {
 	case failure.ConnectFailed, failure.ConnectTimeout:
-		x.missed.conns++
+		x.unreached.failedDials++
 	case failure.MembersDistrustUs:
-		x.missed.hops++
+		x.unreached.rejectedHops++
 	default:
 		return
 	}
-	x.missed.took += x.now.Sub(x.at.start)
+	x.unreached.elapsed += x.now.Sub(x.at.start)
 }
 
-// askedEnough reports whether the request was offered to as many members as it may be, or has looked for one for as long as so many
+// triesExhausted reports whether the request was offered to as many members as it may be, or has looked for one for as long as so many
 // connections may take.
-func (x *exchange) askedEnough() bool {
+func (x *exchange) triesExhausted() bool {
 	tries := x.site.Tries
-	return x.out.Attempts-x.missed.conns >= tries || x.missed.took >= time.Duration(tries)*x.site.Connect
+	return x.outcome.Attempts-x.unreached.failedDials >= tries || x.unreached.elapsed >= time.Duration(tries)*x.site.Connect
 }
 
-// missedEnough reports whether it is in vain to ask another one that is known not to be there: else each request would ask all members
+// isFutileToDial reports whether it is in vain to ask another one that is known not to be there: else each request would ask all members
 // while all are gone.
-func (x *exchange) missedEnough(d *decision) bool {
-	return x.missed.conns+x.missed.hops >= x.site.Tries && d.member != nil && d.member.Live.Unreachable(x.now)
+func (x *exchange) isFutileToDial(d *decision) bool {
+	return x.unreached.failedDials+x.unreached.rejectedHops >= x.site.Tries && d.member != nil && d.member.Live.Unreachable(x.now)
 }
 
 // decide chooses among those who were not asked yet.
 func (x *exchange) decide(d *decision) {
 	x.decideWithout(d, nil)
-	if x.missed.conns+x.missed.hops > 0 && d.member != nil && !d.bound && d.member.Live.Unreachable(x.now) {
-		x.passOverUnreachable(d)
+	if x.unreached.failedDials+x.unreached.rejectedHops > 0 && d.member != nil && !d.pinned && d.member.Live.Unreachable(x.now) {
+		x.skipUnreachable(d)
 	}
 }
 
-// passOverUnreachable chooses a member that is not known to be gone, if the chain takes one. That the others stand last is not enough:
+// skipUnreachable chooses a member that is not known to be gone, if the chain takes one. That the others stand last is not enough:
 // a step that shuffles or sorts brings them forward again, and the request would end with them while healthy ones wait.
 //
 //go:noinline
-func (x *exchange) passOverUnreachable(d *decision) {
+func (x *exchange) skipUnreachable(d *decision) {
 	gone := slices.DeleteFunc(slices.Clone(d.farm.Candidates), func(m *node.Member) bool { return !m.Live.Unreachable(x.now) })
 	if len(gone) == len(d.farm.Candidates) {
 		return
 	}
 	var other decision
-	orders := x.orders.clone()
+	orders := x.routingCookies.clone()
 	x.decideWithout(&other, gone)
-	if other.member != nil && other.action == d.action {
+	if other.member != nil && other.fallback == d.fallback {
 		*d = other
 	} else {
-		x.orders = orders
+		x.routingCookies = orders
 	}
 }
 
 // decideWithout makes one decision. What it needs for that is given back before anybody is waited for.
 func (x *exchange) decideWithout(d *decision, gone []*node.Member) {
-	sc := x.h.scratch()
-	defer x.h.release(sc)
-	sc.ask(x.out.Method, x.host, x.path.Normal, x.client.Client)
-	sc.fields.Section, sc.fields.RawQuery, sc.orders, sc.ties = &x.req.Section, x.query, x.orders, x.ties()
+	sc := x.h.getScratch()
+	defer x.h.putScratch(sc)
+	sc.setRequest(x.outcome.Method, x.host, x.path.Normal, x.client.Client)
+	sc.values.Section, sc.values.RawQuery, sc.routingCookies, sc.pinnedConns = &x.req.Section, x.query, x.routingCookies, x.pinnedConns()
 	x.isStream = x.expectsStream()
 	sc.req.Stream = x.isStream
-	sc.tried, sc.ownTried = append(append(sc.tried, x.tried...), gone...), append(sc.ownTried, x.ownTried...)
-	x.site.choose(d, x.route, x.h.cfg.Snapshot(), x.now, sc, runQuickly)
+	sc.tried, sc.triedOrigins = append(append(sc.tried, x.tried...), gone...), append(sc.triedOrigins, x.triedOrigins...)
+	x.site.choose(d, x.route, x.h.cfg.Snapshot(), x.now, sc, runChainCached)
 }
 
-// redirect returns where the client itself is to go: to the member, by its own scheme, which its port belongs to. A node rewrites
+// memberRedirectURL returns where the client itself is to go: to the member, by its own scheme, which its port belongs to. A node rewrites
 // the path as we would; a physical does not.
-func (x *exchange) redirect(d *decision) string {
+func (x *exchange) memberRedirectURL(d *decision) string {
 	path := x.path.Raw
 	if d.member.Node == nil {
-		path = headers.UnsafeString(x.pathAt(d.member))
+		path = headers.UnsafeString(x.pathForMember(d.member))
 	}
-	return urlmap.MemberScheme(d.member) + "://" + d.redirect + path + headers.UnsafeString(x.req.Query)
+	return urlmap.MemberScheme(d.member) + "://" + d.redirectHost + path + headers.UnsafeString(x.req.Query)
 }
 
-// nextOnHop returns our own origin: a request that came over a hop goes nowhere else. If the origin did not even get it, it
+// chooseOriginForHop returns our own origin: a request that came over a hop goes nowhere else. If the origin did not even get it, it
 // is sent back.
 //
 // A hop for which no connection to the origin becomes free in time is refused, too (busy): nothing was done.
 //
 // An agent to which a request came over a hop sends it back as refused if its origin did not get it; an unclear answer, as 502 with
 // Backhand-Refused: unclear and the word for what was wrong.
-func (x *exchange) nextOnHop(last error) error {
+func (x *exchange) chooseOriginForHop(last error) error {
 	o := x.site.origin(x.hop.Farm)
-	why := "this node does not serve the farm"
+	downReason := "this node does not serve the farm"
 	if o != nil {
-		if why = o.ready(); why != "" && x.isLastResort() {
-			why = ""
+		if downReason = o.downReason(); downReason != "" && x.isLastResort() {
+			downReason = ""
 		}
 	}
 	switch {
 	case failure.AmbiguousResponse(last) != nil:
 		return last // the front hears what was wrong, and decides
-	case last == nil && why == "":
+	case last == nil && downReason == "":
 		x.chosen = decision{member: x.selfMember(x.hop.Farm), origin: o}
 		return nil
 	case last == nil:
-		last = errors.New(why)
+		last = errors.New(downReason)
 	case failure.ReasonOf(last) == failure.UnknownServerName && pool.SaysUnknownName(last):
 		return last // so it is at the other nodes, too
 	case failure.ReasonOf(last) == failure.QueueFull:
@@ -346,40 +346,40 @@ func (x *exchange) selfMember(farm string) *node.Member {
 	return nil
 }
 
-// waitsOn reports whether a connection that was not there in time is to be waited for all the same: nobody else can be asked,
+// shouldKeepDialing reports whether a connection that was not there in time is to be waited for all the same: nobody else can be asked,
 // and what got lost on the way is sent again.
-func (at *attempt) waitsOn(err error) bool {
+func (at *attempt) shouldKeepDialing(err error) bool {
 	d, ok := errors.AsType[*pool.DialError](err)
-	return ok && d.Timeout() && !at.x.wait.gone.Load() && at.x.site.Connect < pool.PatientDial && at.x.alone()
+	return ok && d.Timeout() && !at.x.timeouts.clientGone.Load() && at.x.site.Connect < pool.PatientDial && at.x.hasNoAlternative()
 }
 
-// alone reports whether there is nobody to be asked in place of the member that was chosen. It decides as next would, and
+// hasNoAlternative reports whether there is nobody to be asked in place of the member that was chosen. It decides as next would, and
 // leaves no trace.
-func (x *exchange) alone() bool {
+func (x *exchange) hasNoAlternative() bool {
 	if x.hop != nil || x.route == nil {
 		return true
 	}
-	before := x.missed
-	defer func() { x.missed = before }()
-	x.tick()
-	x.miss(failure.ConnectTimeout)
+	before := x.unreached
+	defer func() { x.unreached = before }()
+	x.updateNow()
+	x.recordUnreached(failure.ConnectTimeout)
 	switch {
-	case x.askedEnough():
+	case x.triesExhausted():
 		return true
-	case len(x.bounces) > 0: // they only had much to do, and take it if we insist
+	case len(x.busyMembers) > 0: // they only had much to do, and take it if we insist
 		return false
 	}
-	other := x.otherwise()
-	return other.nobody() || x.missedEnough(&other)
+	other := x.peekNextChoice()
+	return other.isEmpty() || x.isFutileToDial(&other)
 }
 
-// otherwise returns who would be asked in place of the member that was chosen, and leaves no trace.
-func (x *exchange) otherwise() (other decision) {
-	tried, ownTried, orders := len(x.tried), len(x.ownTried), x.orders.clone()
-	x.note(&x.chosen)
+// peekNextChoice returns who would be asked in place of the member that was chosen, and leaves no trace.
+func (x *exchange) peekNextChoice() (other decision) {
+	tried, ownTried, orders := len(x.tried), len(x.triedOrigins), x.routingCookies.clone()
+	x.markTried(&x.chosen)
 	x.decide(&other)
 	clear(x.tried[tried:])
-	clear(x.ownTried[ownTried:])
-	x.tried, x.ownTried, x.orders = x.tried[:tried], x.ownTried[:ownTried], orders
+	clear(x.triedOrigins[ownTried:])
+	x.tried, x.triedOrigins, x.routingCookies = x.tried[:tried], x.triedOrigins[:ownTried], orders
 	return other
 }

@@ -104,7 +104,7 @@ func TestRetryOn(t *testing.T) {
 }
 
 // If nobody is left, the response passes with its body, and is no problem of ours.
-func TestRetryOnWithNobodyLeft(t *testing.T) {
+func TestRetryOnWithNoMemberLeft(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.twoPhysicals(says(503, "p is busy"), says(200, "q"), func(_ *Site, r *Route) {
 			r.RetryOn, r.Chain = []int{503}, l.chain("order p")
@@ -163,7 +163,7 @@ func TestRetryBudget(t *testing.T) {
 					tc.others, tc.failing, ok.Load(), failed.Load(), tc.again)
 			}
 			synctest.Wait()
-			if n := h.again.Load(); n != 0 {
+			if n := h.retriesInFlight.Load(); n != 0 {
 				t.Errorf("%d count as sent again after all", n)
 			}
 			// It is free again.
@@ -186,7 +186,7 @@ func (d *dies) serve(_ int, _ net.Conn, r *bufio.Reader) {
 
 // A browser asks for a page and all that belongs to it at once: when the member dies that has all of that, each request that may run
 // twice goes on elsewhere, be it the web server or the agent in front of it.
-func TestMemberDiesUnderAPage(t *testing.T) {
+func TestMemberCrashesDuringRequests(t *testing.T) {
 	for _, gets := range []int{16, 64} {
 		for _, behindAgent := range []bool{false, true} {
 			inLab(t, func(t *testing.T, l *lab) {
@@ -221,7 +221,7 @@ func TestMemberDiesUnderAPage(t *testing.T) {
 				close(p.dead)
 				wg.Wait()
 				synctest.Wait()
-				if n := h.again.Load(); n != 0 {
+				if n := h.retriesInFlight.Load(); n != 0 {
 					t.Errorf("%d count as sent again after all", n)
 				}
 			})
@@ -263,7 +263,7 @@ func hangsUpLater(_ int, _ net.Conn, r *bufio.Reader) {
 }
 
 // What was sent and not answered runs again only if that does no harm and all of the body is here.
-func TestSentAgainToAnotherMember(t *testing.T) {
+func TestRetryOnAnotherMember(t *testing.T) {
 	chunked := func(method string, n int) string {
 		return fmt.Sprintf("%s / HTTP/1.1\nHost: x\nTransfer-Encoding: chunked\n\n%x\n%s\n0\n\n", method, n, strings.Repeat("x", n))
 	}
@@ -362,7 +362,7 @@ func TestReusedConnectionEndsWhileABodyIsStreamed(t *testing.T) {
 }
 
 // A node of which three beats did not come is not waited for any longer; with what can go nowhere else, one that missed six.
-func TestSilentNodeIsGivenUp(t *testing.T) {
+func TestWaitEndsWhenBeatsStop(t *testing.T) {
 	for _, tc := range []struct {
 		what, request string
 		node          bool
@@ -399,7 +399,7 @@ func TestSilentNodeIsGivenUp(t *testing.T) {
 }
 
 // All that was under way at a node whose host is gone goes on elsewhere, be it more than a fifth: and it is put last.
-func TestAllThatASilentNodeHadGoesOn(t *testing.T) {
+func TestAllRequestsOfADeadNodeAreRetried(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		const nodeAddr = "10.0.0.2:80"
 		l.addNode("n", nodeAddr, "web")
@@ -424,7 +424,7 @@ func TestAllThatASilentNodeHadGoesOn(t *testing.T) {
 }
 
 // The total time-out holds in every phase, and is nobody's fault.
-func TestTotalTimeOut(t *testing.T) {
+func TestTotalTimeout(t *testing.T) {
 	const total = 10 * time.Second
 	drips := func(_ int, c net.Conn, r *bufio.Reader) {
 		if _, err := http.ReadRequest(r); err != nil {
@@ -485,7 +485,7 @@ func TestTotalTimeOut(t *testing.T) {
 }
 
 // What TCP loses on the way of a new connection it sends again after a second. That fails no request, and is no fault of the member.
-func TestOneLostSYN(t *testing.T) {
+func TestOnlyMemberSurvivesLostSYN(t *testing.T) {
 	for _, row := range []struct {
 		name    string
 		chain   string
@@ -509,8 +509,8 @@ func TestOneLostSYN(t *testing.T) {
 					}
 				}
 				h := l.agent("front", frontAddr, l.toWeb(row.chain))
-				dial := h.members.Config.Dial
-				h.members.Config.Dial = func(ctx context.Context, from netip.Addr, addr string) (net.Conn, error) {
+				dial := h.pools.Config.Dial
+				h.pools.Config.Dial = func(ctx context.Context, from netip.Addr, addr string) (net.Conn, error) {
 					if addr == "10.0.0.20:80" && row.lost > 0 {
 						row.lost--
 						<-ctx.Done()
@@ -559,7 +559,7 @@ func TestTLSWithABusyServer(t *testing.T) {
 	}
 }
 
-func TestChainThatReordersEndsWithNoDeadMember(t *testing.T) {
+func TestReorderingChainSkipsDeadMembers(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		for i := range 9 {
 			l.addPhysical("web", fmt.Sprint("dead", i), fmt.Sprintf("http://10.0.1.%d:80", i+1))

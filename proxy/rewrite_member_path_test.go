@@ -19,7 +19,7 @@ import (
 
 // The path in the URL of a physical stands before that of the request, whichever way it goes, and behind it what the route
 // makes of the path. Nodes have none.
-func TestPathOfAMembersURL(t *testing.T) {
+func TestMemberPathIsPrepended(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		l.addNode("www1", "10.0.0.2:80", "web")
@@ -82,7 +82,7 @@ func TestPathOfAMembersURL(t *testing.T) {
 }
 
 // A request that is repeated has the path of the member that it goes to then, not of the one before.
-func TestPathOfTheMemberThatIsAskedNext(t *testing.T) {
+func TestRetryUsesTheNextMembersPath(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		l.addPhysical("web", "gone", "http://127.0.0.1:8081/a/long/path")
@@ -101,7 +101,7 @@ func TestPathOfTheMemberThatIsAskedNext(t *testing.T) {
 	})
 }
 
-func TestWhatLeadsAboveTheMembersPathIsRefused(t *testing.T) {
+func TestPathEscapingMemberPathIsRejected(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		l.addPhysical("web", "app", "http://127.0.0.1:8081/app")
@@ -163,7 +163,7 @@ func TestRedirectToAMemberWithAPath(t *testing.T) {
 	})
 }
 
-func TestMappingBackOfAMembersPath(t *testing.T) {
+func TestMemberPathIsRemovedFromResponseURLs(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		l.addPhysical("web", "app", "http://127.0.0.1:8081/app")
@@ -248,7 +248,7 @@ func TestMembersPathAllocatesNothing(t *testing.T) {
 		srv := h.NewServer(ServerConfig{})
 		var wg sync.WaitGroup
 		wg.Go(func() { _ = srv.Serve(front) })
-		t.Cleanup(func() { _ = srv.Close(); wg.Wait(); h.members.CloseIdle() })
+		t.Cleanup(func() { _ = srv.Close(); wg.Wait(); h.pools.CloseIdle() })
 		p := newPlainClient(t, front.Addr().String())
 		info, _ := debug.ReadBuildInfo() // with -race a sync.Pool forgets things at random
 		race := slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})

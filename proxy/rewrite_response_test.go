@@ -11,7 +11,7 @@ import (
 )
 
 // All fields of all responses of the route are mapped, and of any other only where the member was asked.
-func TestMappingBack(t *testing.T) {
+func TestResponseURLsAreRewritten(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		l.addNode("www1", "10.0.0.2:80", "web")
@@ -62,7 +62,7 @@ func TestMappingBack(t *testing.T) {
 }
 
 // What a trusted proxy says is the client's host, and scheme.
-func TestMappingBackBehindAProxy(t *testing.T) {
+func TestResponseURLsAreRewrittenBehindAProxy(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		l.addPhysical("web", "app1", "http://127.0.0.1:8081")
@@ -85,7 +85,7 @@ func TestMappingBackBehindAProxy(t *testing.T) {
 }
 
 // Of two agents the one in front of the server knows both ends; without a route, and with one that rewrites, it is the same.
-func TestRedirectsLeadBack(t *testing.T) {
+func TestRedirectsPointToTheProxy(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "own")
 		l.addNode("www1", "10.0.0.2:80", "web")

@@ -77,7 +77,7 @@ func TestRewrittenPaths(t *testing.T) {
 			t.Errorf("%s: %s does not match %s", tc.what, tc.raw, tc.path)
 			continue
 		}
-		got, ok := rt.appendTo(nil, tc.raw)
+		got, ok := rt.appendRewrittenPath(nil, tc.raw)
 		if ok != (tc.want != "") || ok && string(got) != tc.want {
 			t.Errorf("%s: %s at %s to %s is %q, %v; want %q", tc.what, tc.raw, tc.path, tc.to, got, ok, tc.want)
 		}
@@ -170,7 +170,7 @@ func TestRewritingForAllMembers(t *testing.T) {
 	})
 }
 
-func TestWhatLeadsOutOfTheRouteIsRefused(t *testing.T) {
+func TestPathEscapingTheRouteIsRejected(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		l.addPhysical("web", "app1", "http://127.0.0.1:8081")
@@ -272,11 +272,11 @@ func FuzzRewrite(f *testing.F) {
 		for name, rs := range routes {
 			rt := rs.all[0]
 			at := urlpath.Read(raw)
-			found, err := rs.findRoute(nil, search{}, &at)
-			if err != nil || found.last() != rt {
+			found, err := rs.findRoute(nil, routeSearch{}, &at)
+			if err != nil || found.terminal() != rt {
 				continue
 			}
-			got, ok := rt.appendTo(nil, raw)
+			got, ok := rt.appendRewrittenPath(nil, raw)
 			if !ok {
 				continue
 			}

@@ -14,24 +14,24 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// talk sends the request and reads the head of the response.
-func (at *attempt) talk() error {
-	x, m := at.x, at.m
+// sendAndReadHead sends the request and reads the head of the response.
+func (at *attempt) sendAndReadHead() error {
+	x, m := at.x, at.conn
 	if x.req.Has(h1.Authorization) {
-		at.tie(nil)
+		at.pinConn(nil)
 	}
 	out := socket.NewBuffer(socket.Ordinary)
 	out.Keep(x.appendHead(out.Data(), at))
-	now := at.asked
-	x.wait.from(now, x.responseHead())
-	x.wait.lookAt = now.Add(hedging.FirstCheckDelay)
-	if x.isTwin {
-		x.wait.lookAt = now.Add(time.Millisecond) // the first attempt waits until it has ended
+	now := at.sentAt
+	x.timeouts.startPhase(now, x.responseHeaderTimeout())
+	x.timeouts.nextCheck = now.Add(hedging.FirstCheckDelay)
+	if x.isHedgeCopy {
+		x.timeouts.nextCheck = now.Add(time.Millisecond) // the first attempt waits until it has ended
 	}
-	at.waiting = true
-	err := at.ask(out, now)
+	at.awaitingHeaders = true
+	err := at.sendRequest(out, now)
 	if err != nil && x.body.pump != nil && !m.Buffered() {
-		err = at.lastWords(err)
+		err = at.preferClientError(err)
 	}
 	if err != nil {
 		return err
@@ -39,72 +39,72 @@ func (at *attempt) talk() error {
 	return at.readHead()
 }
 
-// ask sends the request, of which out, which it gives back, is the head, and waits for the first bytes of the response. It returns
+// sendRequest sends the request, of which out, which it gives back, is the head, and waits for the first bytes of the response. It returns
 // socket.ErrNotQuiet, and has sent nothing, if the connection is not fit to be used again.
 //
 // An idle connection to a member is looked at before each use (one system call for all that leave together): what a member sends unasked must not be the answer
 // to somebody else's request.
-func (at *attempt) ask(out *socket.Buffer, now time.Time) error {
-	x, m := at.x, at.m
-	short := at.addBody(out)
+func (at *attempt) sendRequest(out *socket.Buffer, now time.Time) error {
+	x, m := at.x, at.conn
+	short := at.inlineBody(out)
 	quiet := short && m.WasIdle() && m.AskLooks()
 	if m.WasIdle() && !quiet && m.ClosedByPeer() {
 		out.Release()
 		return socket.ErrNotQuiet
 	}
 	if !short {
-		return at.askAtLength(out, now)
+		return at.sendLongRequest(out, now)
 	}
 	for armed := false; !armed; { // an alarm from before is not about this request
-		armed = x.arm(m, now)
+		armed = x.armReadDeadline(m, now)
 	}
-	if err := m.Ask(out, quiet, x.responseHead()); err != nil {
-		return x.goOn(m, err)
+	if err := m.Ask(out, quiet, x.responseHeaderTimeout()); err != nil {
+		return x.resumeAfterTimeout(m, err)
 	}
 	return nil
 }
 
-// addBody appends the body to the head if both can go out in one piece, and says so.
+// inlineBody appends the body to the head if both can go out in one piece, and says so.
 //
 //go:noinline
-func (at *attempt) addBody(out *socket.Buffer) bool {
-	body := at.x.body.content()
-	short := !at.dest.H2C && at.x.body.atOnce() && len(body) <= len(out.Space())
+func (at *attempt) inlineBody(out *socket.Buffer) bool {
+	body := at.x.body.buffered()
+	short := !at.dest.H2C && at.x.body.canSendWithHeaders() && len(body) <= len(out.Space())
 	if short {
 		out.Add(copy(out.Space(), body))
 	}
 	return short
 }
 
-// askAtLength is ask for a request that does not go out in one piece.
+// sendLongRequest is ask for a request that does not go out in one piece.
 //
 //go:noinline
-func (at *attempt) askAtLength(out *socket.Buffer, now time.Time) (err error) {
-	x, m := at.x, at.m
+func (at *attempt) sendLongRequest(out *socket.Buffer, now time.Time) (err error) {
+	x, m := at.x, at.conn
 	defer out.Release()
 	switch {
 	case at.dest.H2C:
-		at.startStream(out.Data(), now)
-	case x.body.atOnce():
-		err = m.Write(x.responseHead(), out.Data(), x.body.content())
+		at.startH2CRequest(out.Data(), now)
+	case x.body.canSendWithHeaders():
+		err = m.Write(x.responseHeaderTimeout(), out.Data(), x.body.buffered())
 	default:
-		if err = m.Write(x.responseHead(), out.Data()); err == nil {
-			x.wait.from(now, 0)
+		if err = m.Write(x.responseHeaderTimeout(), out.Data()); err == nil {
+			x.timeouts.startPhase(now, 0)
 			x.startPump(m)
 		}
 	}
 	if err != nil {
 		return err
 	}
-	return x.more(m, now)
+	return x.readMember(m, now)
 }
 
-// lastWords returns the client's fault, if it is that which ended the connection.
-func (at *attempt) lastWords(err error) error {
+// preferClientError returns the client's fault, if it is that which ended the connection.
+func (at *attempt) preferClientError(err error) error {
 	p := at.x.body.pump
 	if p.ended.Load() {
-		if fault := at.x.body.fault(); fault != nil {
-			return fault
+		if bodyErr := at.x.body.clientErr(); bodyErr != nil {
+			return bodyErr
 		}
 	}
 	return err
@@ -116,19 +116,19 @@ const interimMost = 1000
 
 // readHead reads the head of the final response, of which a part has been read; interim ones are passed on.
 func (at *attempt) readHead() error {
-	x, m := at.x, at.m
+	x, m := at.x, at.conn
 	for interim := 0; ; {
 		if m.Buffered() {
 			if x.res == nil {
 				x.res = getResponse()
 			}
-			n, err := h1.ParseResponse(m.Data(), at.limits(), x.req.MethodID, x.res)
+			n, err := h1.ParseResponse(m.Data(), at.responseLimits(), x.req.MethodID, x.res)
 			if err == nil && x.res.Interim() {
 				interim++
 				if interim > interimMost {
 					return failure.ErrTooManyInterim
 				}
-				if err := at.inform(); err != nil {
+				if err := at.relayInterim(); err != nil {
 					return err
 				}
 				m.Take(n)
@@ -137,106 +137,106 @@ func (at *attempt) readHead() error {
 			}
 			if err == nil {
 				m.Take(n)
-				at.waiting = false
+				at.awaitingHeaders = false
 				return nil
 			}
 			if !errors.Is(err, h1.ErrIncomplete) {
 				return err
 			}
-			if err := at.room(); err != nil {
+			if err := at.growHeadBuffer(); err != nil {
 				return err
 			}
 		}
-		if err := x.more(m, x.tick()); err != nil {
-			return unexpected(err)
+		if err := x.readMember(m, x.updateNow()); err != nil {
+			return noEOF(err)
 		}
 	}
 }
 
-// room makes room for more of the head.
-func (at *attempt) room() error {
-	m := at.m
-	m.Grow(headRoom(at.limits()))
+// growHeadBuffer makes room for more of the head.
+func (at *attempt) growHeadBuffer() error {
+	m := at.conn
+	m.Grow(maxHeaderBuffer(at.responseLimits()))
 	if m.Full() {
-		return errHeadRoom // the codec refuses what is longer
+		return errHeadersTooLarge // the codec refuses what is longer
 	}
 	return nil
 }
 
-var errHeadRoom = errors.New("the response headers are too large")
+var errHeadersTooLarge = errors.New("the response headers are too large")
 
-// inform passes an interim response on.
-func (at *attempt) inform() error {
+// relayInterim passes an interim response on.
+func (at *attempt) relayInterim() error {
 	x := at.x
 	if x.res.Status == 100 {
-		if x.body.continued {
+		if x.body.sentContinue {
 			return nil
 		}
 		if p := x.body.pump; p != nil {
-			p.goOn()
+			p.releaseGate()
 		}
-		x.body.asked = true
+		x.body.clientSending = true
 	}
-	return failure.WrapClientError(x.f.inform(x.res))
+	return failure.WrapClientError(x.downstream.writeInterim(x.res))
 }
 
 // Heads of responses are kept apart from exchanges: an exchange that waits for its member has none, so that the few that are in
 // use at a time are used again at once.
-var responses = sync.Pool{New: func() any { return new(h1.Response) }}
+var responsePool = sync.Pool{New: func() any { return new(h1.Response) }}
 
 // getResponse returns one that is empty.
-func getResponse() *h1.Response { return responses.Get().(*h1.Response) }
+func getResponse() *h1.Response { return responsePool.Get().(*h1.Response) }
 
 // putResponse gives one back. nil is none.
 func putResponse(r *h1.Response) {
 	if r != nil {
 		r.Reset()
-		responses.Put(r)
+		responsePool.Put(r)
 	}
 }
 
-// stream returns what the connection is, if the member speaks HTTP/2.
-func (at *attempt) stream() *h2c.Stream { return at.m.Conn().(*h2c.Stream) }
+// h2cStream returns what the connection is, if the member speaks HTTP/2.
+func (at *attempt) h2cStream() *h2c.Stream { return at.conn.Conn().(*h2c.Stream) }
 
-// startStream sends the request, or begins to, if its body is not all here.
-func (at *attempt) startStream(head []byte, now time.Time) {
-	x, s := at.x, at.stream()
+// startH2CRequest sends the request, or begins to, if its body is not all here.
+func (at *attempt) startH2CRequest(head []byte, now time.Time) {
+	x, s := at.x, at.h2cStream()
 	req := h2c.NewRequest(head, &x.req)
 	switch {
-	case x.body.none:
+	case x.body.isEmpty:
 		s.Start(req, nil)
 	case x.body.inMemory():
-		s.Start(req, h2c.NewCompleteBody(x.body.content(), h2c.ToHTTPHeader(x.requestTrailers)))
+		s.Start(req, h2c.NewCompleteBody(x.body.buffered(), h2c.ToHTTPHeader(x.requestTrailers)))
 	default:
 		s.Start(req, h2c.NewStreamedBody())
-		x.wait.from(now, 0)
-		x.startPump(at.m)
+		x.timeouts.startPhase(now, 0)
+		x.startPump(at.conn)
 	}
 }
 
-// h2cTries is how often a member may say that it has not touched the request, before another one is asked: it does so if
+// maxH2CTries is how often a member may say that it has not touched the request, before another one is asked: it does so if
 // more streams come at once than it takes, and when it ends a connection.
-const h2cTries = 3
+const maxH2CTries = 3
 
-// mayTakeAnotherStream reports whether the request may be sent to the same member again, whatever the method: nothing was
+// canRetryStream reports whether the request may be sent to the same member again, whatever the method: nothing was
 // done of it.
-func (at *attempt) mayTakeAnotherStream(err error, tries int) bool {
+func (at *attempt) canRetryStream(err error, tries int) bool {
 	x := at.x
-	return failure.ReasonOf(err) == failure.MembersRefused && tries < h2cTries && x.body.fault() == nil && !x.wait.gone.Load() && x.body.replayable()
+	return failure.ReasonOf(err) == failure.MembersRefused && tries < maxH2CTries && x.body.clientErr() == nil && !x.timeouts.clientGone.Load() && x.body.isReplayable()
 }
 
-// startBody makes ready to read the body of the response.
-func (at *attempt) startBody() {
+// startResponseBody makes ready to read the body of the response.
+func (at *attempt) startResponseBody() {
 	x := at.x
-	at.body.startAs(&x.res.Head, x.site.Limits, h1.InResponse)
-	if x.res.Framing == h1.FramingChunked && at.asksLengthAside() {
-		x.takeLengthBack()
+	at.body.startMessage(&x.res.Head, x.site.Limits, h1.InResponse)
+	if x.res.Framing == h1.FramingChunked && at.wantsLengthHeader() {
+		x.restoreLength()
 	}
 	if !at.dest.H2C || at.body.done() {
 		return
 	}
 	at.body.framing = h1.FramingClose // net/http has taken the framing off
-	x.putLengthAside()
+	x.moveLengthToHeader()
 	// Trailers may come, which in HTTP/1.1 only a body in chunks can have. Not all who take them are sent any: Firefox says so
 	// with each request. Those that nobody has announced come behind short bodies, whose length the server has counted itself.
 	mayCome := x.res.Has(h1.Trailer) || x.req.TETrailers && x.res.Length <= 4<<10
@@ -260,8 +260,8 @@ func (x *exchange) isGRPC() bool {
 
 var grpcType, connectType = []byte("application/grpc"), []byte("application/connect+")
 
-// callOver reports whether the request is a call of gRPC whose deadline has passed.
-func (x *exchange) callOver() bool {
+// grpcDeadlinePassed reports whether the request is a call of gRPC whose deadline has passed.
+func (x *exchange) grpcDeadlinePassed() bool {
 	if !x.isGRPC() {
 		return false
 	}
@@ -269,14 +269,14 @@ func (x *exchange) callOver() bool {
 		if f := &x.req.Fields[i]; f.ID == h1.Unknown && headers.SameName(f.Name, "grpc-timeout") {
 			limit, ok := headers.ParseGRPCTimeout(f.Value)
 			// The member's time began after ours, but its clock may be faster.
-			return ok && x.now.Sub(x.out.Start) >= limit-limit/1000
+			return ok && x.now.Sub(x.outcome.Start) >= limit-limit/1000
 		}
 	}
 	return false
 }
 
-// endCall ends a response that the member has broken off, if that was at the call's deadline, such that the client reads so.
+// finishExpiredGRPC ends a response that the member has broken off, if that was at the call's deadline, such that the client reads so.
 // It returns false if it was not, or the client cannot be told.
-func (x *exchange) endCall() bool {
-	return x.reason == failure.GRPCDeadline && x.res.Length < 0 && x.f.finish(headers.GRPCDeadlineExceeded()) == nil
+func (x *exchange) finishExpiredGRPC() bool {
+	return x.reason == failure.GRPCDeadline && x.res.Length < 0 && x.downstream.finish(headers.GRPCDeadlineExceeded()) == nil
 }

@@ -62,8 +62,8 @@ var defaultErrorOn = []int{500, 502, 503, 504} // never written
 // DefaultErrorOn returns the statuses that count as errors of a member where a Route names none.
 func DefaultErrorOn() []int { return slices.Clone(defaultErrorOn) }
 
-// failsWith reports whether a member fails a request with that status. A nil route is one of which nothing is said.
-func (r *route) failsWith(status int) bool {
+// isErrorStatus reports whether a member fails a request with that status. A nil route is one of which nothing is said.
+func (r *route) isErrorStatus(status int) bool {
 	if r == nil || r.ErrorOn == nil {
 		return slices.Contains(defaultErrorOn, status)
 	}
@@ -73,24 +73,24 @@ func (r *route) failsWith(status int) bool {
 // route is a Route made ready.
 type route struct {
 	Route
-	pace   hedging.RouteLatency
-	label  string   // what metrics and logs call it; unique
-	prefix string   // as urlpath.Normal has it, without slash at the end
-	files  []string // likewise
-	to     string   // To, without slash at the end
-	whole  bool     // it speaks of parameters itself, so that those of requests count
+	latency           hedging.RouteLatency
+	label             string   // what metrics and logs call it; unique
+	prefix            string   // as urlpath.Normal has it, without slash at the end
+	files             []string // likewise
+	to                string   // To, without slash at the end
+	matchesPathParams bool     // it speaks of parameters itself, so that those of requests count
 
-	index             int             // in the list that it came in
-	decides           bool            // it says where its requests go
-	fence             bool            // it refuses by files or by a condition, and goes before longer paths
-	ruled             bool            // there is more to it than a farm
-	when              *when.Condition // nil: always
-	target            *target         // of Redirect; nil: none
-	request, response []edit
+	index                       int             // in the list that it came in
+	isTerminal                  bool            // it says where its requests go
+	isDenyRule                  bool            // it refuses by files or by a condition, and goes before longer paths
+	hasRules                    bool            // there is more to it than a farm
+	when                        *when.Condition // nil: always
+	redirectTarget              *redirectTarget // of Redirect; nil: none
+	requestRules, responseRules []headerRule
 
 	hostNames       []string    // see hosts
 	allowed, denied *netset.Set // of Allow and Deny
-	withFarm        sync.Map    // see applyChain
+	derivedRoutes   sync.Map    // see applyChain
 }
 
 // Label returns what metrics, logs and pages call the route: its name, or else its hosts, path, patterns and ports. A condition
@@ -109,8 +109,8 @@ func (r Route) Label() string {
 	return s
 }
 
-// check returns what is wrong with the route, and prepares its prefix.
-func (r *route) check() (errs []error) {
+// compile returns what is wrong with the route, and prepares its prefix.
+func (r *route) compile() (errs []error) {
 	bad := func(format string, args ...any) {
 		errs = append(errs, fmt.Errorf("route %s: %w", r.label, fmt.Errorf(format, args...)))
 	}
@@ -126,7 +126,7 @@ func (r *route) check() (errs []error) {
 	if len(r.Host) == 0 {
 		r.hostNames = []string{""}
 	}
-	r.whole = strings.Contains(p+strings.Join(r.Files, ""), ";")
+	r.matchesPathParams = strings.Contains(p+strings.Join(r.Files, ""), ";")
 	for _, f := range r.Files {
 		if _, err := path.Match(f, ""); err != nil || f == "" || strings.Contains(f, "/") {
 			bad("invalid file pattern %q: want a pattern without a slash, such as *.php", f)
@@ -138,12 +138,12 @@ func (r *route) check() (errs []error) {
 			"be percent-encoded and have no dot segments", r.To)
 	}
 	r.to = strings.TrimRight(r.To, "/")
-	for _, err := range r.checkRules() {
+	for _, err := range r.compileRules() {
 		if err != nil {
 			bad("%w", err)
 		}
 	}
-	needsFarm := r.Farm != "" || r.To != "" || !r.ruled
+	needsFarm := r.Farm != "" || r.To != "" || !r.hasRules
 	if needsFarm && !hop.ValidFarm(r.Farm) {
 		bad("invalid farm name %q: want 1 to %d visible ASCII characters", r.Farm, node.MaxFarm)
 	}
@@ -161,28 +161,28 @@ func (r *route) check() (errs []error) {
 	return errs
 }
 
-// checkRules prepares all that the route does beside naming a farm. Of the errors some may be nil.
-func (r *route) checkRules() []error {
+// compileRules prepares all that the route does beside naming a farm. Of the errors some may be nil.
+func (r *route) compileRules() []error {
 	var errWhen, errTarget, errAnswer error
 	if r.When != "" {
 		r.when, errWhen = when.Compile(r.When)
 	}
-	r.target, errTarget = newTarget(r.Redirect)
-	itself := r.Redirect != RedirectHTTPS && (r.Redirect != "" || r.Answer != 0)
-	if errAnswer = CheckAnswer(r.Answer, r.Redirect != ""); itself && r.Farm != "" {
+	r.redirectTarget, errTarget = parseRedirect(r.Redirect)
+	respondsItself := r.Redirect != RedirectHTTPS && (r.Redirect != "" || r.Answer != 0)
+	if errAnswer = CheckAnswer(r.Answer, r.Redirect != ""); respondsItself && r.Farm != "" {
 		errAnswer = fmt.Errorf("farm %q cannot be combined with answer or redirect", r.Farm)
 	}
-	r.decides = itself || r.Farm != ""
-	r.fence = r.Answer >= 400 && (r.When != "" || len(r.Files) > 0)
-	r.ruled = r.Redirect != "" || r.Answer != 0 || !r.Rules.IsZero() || !r.decides && r.Name != ""
+	r.isTerminal = respondsItself || r.Farm != ""
+	r.isDenyRule = r.Answer >= 400 && (r.When != "" || len(r.Files) > 0)
+	r.hasRules = r.Redirect != "" || r.Answer != 0 || !r.Rules.IsZero() || !r.isTerminal && r.Name != ""
 	var errsRequest, errsResponse []error
-	r.request, errsRequest = newEdits(r.RequestFields, false)
-	r.response, errsResponse = newEdits(r.ResponseFields, true)
+	r.requestRules, errsRequest = newHeaderRules(r.RequestFields, false)
+	r.responseRules, errsResponse = newHeaderRules(r.ResponseFields, true)
 	return slices.Concat([]error{errWhen, errTarget, errAnswer, r.Rate.Check()}, errsRequest, errsResponse)
 }
 
-// keys returns what must be unique: one for each port, host and pattern.
-func (r *route) keys() []string {
+// uniqueKeys returns what must be unique: one for each port, host and pattern.
+func (r *route) uniqueKeys() []string {
 	files := r.Files
 	if len(files) == 0 {
 		files = []string{""}
@@ -208,15 +208,17 @@ func (r *route) keys() []string {
 // hosts returns the host names of the route in the form in which they are compared; "" is any.
 func (r *route) hosts() []string { return r.hostNames }
 
-func hasOwnChain(r *route) bool { return !r.decides && r.Chain != nil && r.Inherit != InheritDefault }
+func hasOwnChain(r *route) bool {
+	return !r.isTerminal && r.Chain != nil && r.Inherit != InheritDefault
+}
 
 // applyChain returns a route like base, which has a farm, with the chain of r.
 func (r *route) applyChain(base *route) *route {
-	known, ok := r.withFarm.Load(base)
+	known, ok := r.derivedRoutes.Load(base)
 	if !ok {
 		derived := &route{Route: base.Route, label: base.label, prefix: base.prefix, to: base.to}
 		derived.Chain = r.Chain
-		known, _ = r.withFarm.LoadOrStore(base, derived)
+		known, _ = r.derivedRoutes.LoadOrStore(base, derived)
 	}
 	return known.(*route)
 }
@@ -227,22 +229,22 @@ func (r *route) applyChain(base *route) *route {
 // Parameters of a segment do not count ("/intern;a/x" is below /intern), unless the route speaks of some.
 //
 // The route's file patterns and byHash path go by the path that the client knows, since routes and chains do.
-func (r *route) matches(s *search) bool {
-	bare := s.bare
-	if r.whole {
-		bare = s.reading
+func (r *route) matches(s *routeSearch) bool {
+	reqPath := s.pathNoParams
+	if r.matchesPathParams {
+		reqPath = s.path
 	}
-	rest, ok := strings.CutPrefix(bare, s.ways.Prefix(r.prefix))
+	rest, ok := strings.CutPrefix(reqPath, s.pathVariant.Prefix(r.prefix))
 	if !ok || rest != "" && rest[0] != '/' {
 		return false
 	}
-	if len(r.Files) > 0 && !r.matchesFile(bare) {
+	if len(r.Files) > 0 && !r.matchesFile(reqPath) {
 		return false
 	}
 	if r.when == nil {
 		return true
 	}
-	s.req.Path = bare
+	s.req.Path = reqPath
 	return r.when.Holds(s.req)
 }
 

@@ -58,22 +58,22 @@ func commonHosts(a, b *route) (common []string) {
 	return common
 }
 
-// overlap reports whether the ports, hosts and paths of two routes allow a request to match both.
-func overlap(a, b *route) bool {
+// routesOverlap reports whether the ports, hosts and paths of two routes allow a request to match both.
+func routesOverlap(a, b *route) bool {
 	return (len(a.Listen) == 0 || slices.ContainsFunc(a.Listen, b.listensOn)) && overlapOnAnyPort(a, b)
 }
 
 func overlapOnAnyPort(a, b *route) bool {
 	x, y := a.prefix, b.prefix
-	if a.whole || b.whole {
+	if a.matchesPathParams || b.matchesPathParams {
 		x, y = urlpath.WithoutParameters(x), urlpath.WithoutParameters(y)
 	}
 	return (prefixCovers(x, y) || prefixCovers(y, x)) &&
 		(slices.ContainsFunc(a.hosts(), b.matchesHost) || slices.ContainsFunc(b.hosts(), a.matchesHost))
 }
 
-// listRank orders the lists in which [Routes.find] meets routes for a host: the highest first.
-func listRank(r *route, host string) (rank int) {
+// hostRank orders the lists in which [Routes.find] meets routes for a host: the highest first.
+func hostRank(r *route, host string) (rank int) {
 	for _, h := range r.hosts() {
 		switch {
 		case h == "" || !hostCovers(h, host):
@@ -89,24 +89,24 @@ func listRank(r *route, host string) (rank int) {
 	return rank
 }
 
-// precedes reports whether the router tries a before b for a host that both include.
-func precedes(a, b *route, host string) bool {
-	if x, y := listRank(a, host), listRank(b, host); x != y {
+// routePrecedes reports whether the router tries a before b for a host that both include.
+func routePrecedes(a, b *route, host string) bool {
+	if x, y := hostRank(a, host), hostRank(b, host); x != y {
 		return x > y
 	}
-	if order := moreSpecific(a, b); order != 0 {
+	if order := compareSpecificity(a, b); order != 0 {
 		return order < 0
 	}
 	return a.index < b.index
 }
 
-// isException reports whether r takes requests for a host away from a refusal in the same list.
-func isException(r, fence *route, host string) bool {
-	return overridesFence(r, fence) && listRank(r, host) == listRank(fence, host)
+// isExceptionTo reports whether r takes requests for a host away from a refusal in the same list.
+func isExceptionTo(r, denyRule *route, host string) bool {
+	return overridesDenyRule(r, denyRule) && hostRank(r, host) == hostRank(denyRule, host)
 }
 
-// covers reports whether outer matches every request that inner matches.
-func covers(outer, inner *route) bool {
+// routeCovers reports whether outer matches every request that inner matches.
+func routeCovers(outer, inner *route) bool {
 	missesPort := func(port uint16) bool { return !outer.listensOn(port) }
 	missesHost := func(host string) bool { return !outer.matchesHost(host) }
 	return len(outer.Files) == 0 && outer.When == "" && prefixCovers(outer.prefix, inner.prefix) &&
@@ -123,20 +123,20 @@ func (rs *Routes) farmsOf(r *route) (farms []string) {
 	}
 	var candidates, covering []*route
 	for _, o := range rs.all {
-		if o == r || o.Farm == "" || !overlap(r, o) {
+		if o == r || o.Farm == "" || !routesOverlap(r, o) {
 			continue
 		}
 		if r.Farm == "" || o.Inherit == InheritAccess {
 			candidates = append(candidates, o)
 		}
-		if covers(o, r) {
+		if routeCovers(o, r) {
 			covering = append(covering, o)
 		}
 	}
 	for _, o := range candidates {
 		hosts := commonHosts(r, o)
 		shadows := func(c *route) bool {
-			return c != o && !slices.ContainsFunc(hosts, func(h string) bool { return !precedes(c, o, h) })
+			return c != o && !slices.ContainsFunc(hosts, func(h string) bool { return !routePrecedes(c, o, h) })
 		}
 		if !slices.Contains(farms, o.Farm) && !slices.ContainsFunc(covering, shadows) {
 			farms = append(farms, o.Farm)
@@ -175,7 +175,7 @@ func quotePattern(s string) string { return regexp.QuoteMeta(strings.ToValidUTF8
 // parameters, and so holds for more requests than a route that names some.
 func pathCondition(r *route) *when.Condition {
 	all := []*when.Condition{prefixCondition(urlpath.WithoutParameters(r.prefix))}
-	if len(r.files) > 0 && !r.whole {
+	if len(r.files) > 0 && !r.matchesPathParams {
 		var patterns []string
 		for _, f := range r.files {
 			patterns = append(patterns, urlpath.PatternRegexp(f))

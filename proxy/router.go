@@ -18,17 +18,17 @@ import (
 
 // Routes finds the route of a request. It does not change.
 type Routes struct {
-	all     []*route
-	byPort  map[uint16]*hostRoutes
-	anyPort hostRoutes
-	asks    bool // some route has a condition
+	all           []*route
+	byPort        map[uint16]*hostRoutes
+	anyPort       hostRoutes
+	hasConditions bool // some route has a condition
 }
 
 // hostRoutes are routes by host, each list with the most specific first.
 type hostRoutes struct {
-	exact   map[string][]*route
-	below   map[string][]*route // by what stands behind "*."
-	anyHost []*route
+	exact    map[string][]*route
+	wildcard map[string][]*route // by what stands behind "*."
+	anyHost  []*route
 }
 
 // NewRoutes makes the routes ready, or returns all that is wrong with them.
@@ -44,19 +44,19 @@ func NewRoutes(list []Route) (*Routes, error) {
 	for i, r := range list {
 		rt := &route{Route: r, label: r.Label(), index: i}
 		rt.allowed, rt.denied = sets.Get(r.Allow), sets.Get(r.Deny)
-		errs = append(errs, rt.check()...)
-		for _, key := range rt.keys() {
+		errs = append(errs, rt.compile()...)
+		for _, key := range rt.uniqueKeys() {
 			if seen[key] {
 				errs = append(errs, fmt.Errorf("route %s: another route has the same %s", rt.label, key))
 			}
 			seen[key] = true
 		}
-		rs.all, rs.asks = append(rs.all, rt), rs.asks || r.When != ""
+		rs.all, rs.hasConditions = append(rs.all, rt), rs.hasConditions || r.When != ""
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
-	for _, rt := range slices.SortedStableFunc(slices.Values(rs.all), moreSpecific) {
+	for _, rt := range slices.SortedStableFunc(slices.Values(rs.all), compareSpecificity) {
 		if len(rt.Listen) == 0 {
 			rs.anyPort.add(rt)
 		}
@@ -78,60 +78,60 @@ func (rs *Routes) list() []*route {
 
 func (hs *hostRoutes) add(r *route) {
 	if hs.exact == nil {
-		hs.exact, hs.below = map[string][]*route{}, map[string][]*route{}
+		hs.exact, hs.wildcard = map[string][]*route{}, map[string][]*route{}
 	}
 	for _, h := range r.hosts() {
 		switch domain, isPattern := strings.CutPrefix(h, "*."); {
 		case h == "":
 			hs.anyHost = append(hs.anyHost, r)
 		case isPattern:
-			hs.below[domain] = append(hs.below[domain], r)
+			hs.wildcard[domain] = append(hs.wildcard[domain], r)
 		default:
 			hs.exact[h] = append(hs.exact[h], r)
 		}
 	}
 }
 
-func moreSpecific(a, b *route) int {
+func compareSpecificity(a, b *route) int {
 	switch {
-	case a.fence == b.fence:
-		return narrower(b, a)
-	case a.fence:
+	case a.isDenyRule == b.isDenyRule:
+		return compareNarrowness(b, a)
+	case a.isDenyRule:
 		return -1
 	}
 	return 1
 }
 
-// narrower is above 0 if a is for a narrower part of the paths than b, and below 0 if for a wider one.
-func narrower(a, b *route) int {
+// compareNarrowness is above 0 if a is for a narrower part of the paths than b, and below 0 if for a wider one.
+func compareNarrowness(a, b *route) int {
 	return cmp.Or(len(a.prefix)-len(b.prefix), min(1, len(a.Files))-min(1, len(b.Files)), min(1, len(a.When))-min(1, len(b.When)))
 }
 
-// search is what routes are found by.
-type search struct {
+// routeSearch is what routes are found by.
+type routeSearch struct {
 	port uint16 // of the listener
 	host string
 	req  *when.Request // but for its path; nil if no route has a condition
 
-	reading string // the path as some read it
-	bare    string // without the parameters of its segments, which count only for routes that speak of some
-	ways    urlpath.Ways
+	path         string // the path as some read it
+	pathNoParams string // without the parameters of its segments, which count only for routes that speak of some
+	pathVariant  urlpath.Ways
 
 	inheriting bool // the deciding route was found, and the search continues for access rules
 	done       bool
 }
 
-// layers are the routes that a request meets: the one that matches and, as long as that does not say where it goes, the one that
+// matchedRoutes are the routes that a request meets: the one that matches and, as long as that does not say where it goes, the one that
 // would have matched without it. If the deciding route inherits, the routes that it inherits from
 // follow; see split.
-type layers []*route
+type matchedRoutes []*route
 
 // split returns the routes that determine the request's farm and settings, and the routes whose
 // access rules apply.
-func (ls layers) split() (routing, access layers) {
+func (ls matchedRoutes) split() (routing, access matchedRoutes) {
 	routing, access = ls, ls
 	for i, r := range slices.Backward(ls) {
-		if r.decides {
+		if r.isTerminal {
 			routing = ls[:i+1]
 		}
 		if r.Inherit == InheritNothing {
@@ -141,31 +141,31 @@ func (ls layers) split() (routing, access layers) {
 	return routing, access
 }
 
-// last returns the route that says where the request goes; nil if none does.
-func (ls layers) last() *route {
-	if n := len(ls); n > 0 && ls[n-1].decides {
+// terminal returns the route that says where the request goes; nil if none does.
+func (ls matchedRoutes) terminal() *route {
+	if n := len(ls); n > 0 && ls[n-1].isTerminal {
 		return ls[n-1]
 	}
 	return nil
 }
 
 // first returns the first route that has something, or nil.
-func (ls layers) first(has func(*route) bool) *route {
+func (ls matchedRoutes) first(has func(*route) bool) *route {
 	if i := slices.IndexFunc(ls, has); i >= 0 {
 		return ls[i]
 	}
 	return nil
 }
 
-// holding yields the routes whose guard of some kind holds. One is replaced only by a route for a narrower part of the paths: what is
+// inEffect yields the routes whose guard of some kind holds. One is replaced only by a route for a narrower part of the paths: what is
 // said of a whole port or host must not open what is closed below it. A route that inherits
 // explicitly, or whose response is passed over, replaces only the rules of routes that include all
 // of its paths.
-func (ls layers) holding(has func(*route) bool) iter.Seq[*route] {
+func (ls matchedRoutes) inEffect(has func(*route) bool) iter.Seq[*route] {
 	return func(yield func(*route) bool) {
 		var before *route
 		for _, r := range ls {
-			if !has(r) || before != nil && narrower(before, r) > 0 &&
+			if !has(r) || before != nil && compareNarrowness(before, r) > 0 &&
 				(!before.keepsUnrelatedRules() || withinPaths(before, r)) {
 				continue
 			}
@@ -178,13 +178,13 @@ func (ls layers) holding(has func(*route) bool) iter.Seq[*route] {
 }
 
 func (r *route) keepsUnrelatedRules() bool {
-	return r.Inherit == InheritAccess || r.decides && r.Farm == ""
+	return r.Inherit == InheritAccess || r.isTerminal && r.Farm == ""
 }
 
 // narrowest returns, of the routes that have something, the first for the narrowest part of the paths, or nil.
-func (ls layers) narrowest(has func(*route) bool) (found *route) {
+func (ls matchedRoutes) narrowest(has func(*route) bool) (found *route) {
 	for _, r := range ls {
-		if has(r) && (found == nil || narrower(r, found) > 0) {
+		if has(r) && (found == nil || compareNarrowness(r, found) > 0) {
 			found = r
 		}
 	}
@@ -192,41 +192,41 @@ func (ls layers) narrowest(has func(*route) bool) (found *route) {
 }
 
 // find returns the layers of a request whose path is read so, in the memory of ls.
-func (rs *Routes) find(ls layers, s search, reading string, w urlpath.Ways) layers {
+func (rs *Routes) find(ls matchedRoutes, s routeSearch, reading string, w urlpath.Ways) matchedRoutes {
 	ls = ls[:0]
 	if rs == nil {
 		return ls
 	}
-	s.reading, s.bare, s.ways = reading, urlpath.WithoutParameters(reading), w
+	s.path, s.pathNoParams, s.pathVariant = reading, urlpath.WithoutParameters(reading), w
 	if len(rs.byPort) > 0 && rs.byPort[s.port] != nil {
 		ls = rs.byPort[s.port].find(ls, &s)
 	}
 	return rs.anyPort.find(ls, &s)
 }
 
-func (hs *hostRoutes) find(ls layers, s *search) layers {
+func (hs *hostRoutes) find(ls matchedRoutes, s *routeSearch) matchedRoutes {
 	if list := hs.exact[s.host]; list != nil {
-		ls = s.among(ls, list)
+		ls = s.appendMatches(ls, list)
 	}
-	for domain := s.host; len(hs.below) > 0 && domain != ""; {
+	for domain := s.host; len(hs.wildcard) > 0 && domain != ""; {
 		_, domain, _ = strings.Cut(domain, ".")
-		ls = s.among(ls, hs.below[domain])
+		ls = s.appendMatches(ls, hs.wildcard[domain])
 	}
-	return s.among(ls, hs.anyHost)
+	return s.appendMatches(ls, hs.anyHost)
 }
 
-// among adds those of a list that match, until one says where the request goes and does not
+// appendMatches adds those of a list that match, until one says where the request goes and does not
 // inherit. Inheritance passes through routes that respond themselves.
-func (s *search) among(ls layers, list []*route) layers {
+func (s *routeSearch) appendMatches(ls matchedRoutes, list []*route) matchedRoutes {
 	if s.done {
 		return ls
 	}
 	for _, r := range list {
-		if !r.matches(s) || slices.Contains(ls, r) || r.fence && s.excepted(r, list) {
+		if !r.matches(s) || slices.Contains(ls, r) || r.isDenyRule && s.hasException(r, list) {
 			continue
 		}
 		ls = append(ls, r)
-		if r.decides {
+		if r.isTerminal {
 			s.inheriting = r.Inherit == InheritAccess || s.inheriting && r.Farm == ""
 			if s.done = !s.inheriting; s.done {
 				break
@@ -236,27 +236,27 @@ func (s *search) among(ls layers, list []*route) layers {
 	return ls
 }
 
-// excepted reports whether a fence yields: among the conditions of one path the order of the file holds for it, too.
-func (s *search) excepted(fence *route, list []*route) bool {
-	r := layers(list).first(func(r *route) bool { return r.decides && !r.fence && r.matches(s) })
+// hasException reports whether a fence yields: among the conditions of one path the order of the file holds for it, too.
+func (s *routeSearch) hasException(denyRule *route, list []*route) bool {
+	r := matchedRoutes(list).first(func(r *route) bool { return r.isTerminal && !r.isDenyRule && r.matches(s) })
 	// An inheriting route passes over responses, so they cannot exempt it.
-	return r != nil && overridesFence(r, fence) && !(s.inheriting && r.Farm == "")
+	return r != nil && overridesDenyRule(r, denyRule) && !(s.inheriting && r.Farm == "")
 }
 
-// overridesFence reports whether r is a conditional route that precedes a refusal of the same path.
-func overridesFence(r, fence *route) bool {
-	return fence.fence && r.When != "" && r.prefix == fence.prefix && r.index < fence.index &&
-		(len(r.Files) > 0 || len(fence.Files) == 0) && r.Inherit != InheritAccess
+// overridesDenyRule reports whether r is a conditional route that precedes a refusal of the same path.
+func overridesDenyRule(r, denyRule *route) bool {
+	return denyRule.isDenyRule && r.When != "" && r.prefix == denyRule.prefix && r.index < denyRule.index &&
+		(len(r.Files) > 0 || len(denyRule.Files) == 0) && r.Inherit != InheritAccess
 }
 
 // findRoute returns the layers of a request. Its path must lead to them in all its readings: whoever serves it may have any.
 //
 // Else it is refused (400), and the answer names the part that is read in two ways. What is encoded goes on as it came.
-func (rs *Routes) findRoute(ls layers, s search, path *urlpath.Path) (layers, error) {
+func (rs *Routes) findRoute(ls matchedRoutes, s routeSearch, path *urlpath.Path) (matchedRoutes, error) {
 	ls = rs.find(ls, s, path.Normal, 0)
 	other := path.Find(func(reading string, w urlpath.Ways) bool {
-		var room [4]*route
-		return !slices.Equal(rs.find(room[:], s, reading, w), ls)
+		var buf [4]*route
+		return !slices.Equal(rs.find(buf[:], s, reading, w), ls)
 	})
 	if other != 0 {
 		return ls[:0],
@@ -268,52 +268,52 @@ func (rs *Routes) findRoute(ls layers, s search, path *urlpath.Path) (layers, er
 
 // findRoute finds out where the request of a client goes, and under which rules.
 func (x *exchange) findRoute() error {
-	s := search{host: headers.HostName(x.host)}
+	s := routeSearch{host: headers.HostName(x.host)}
 	if x.listener != nil {
 		s.port = x.listener.Port
 	}
-	if rs := x.site.Routes; rs != nil && rs.asks {
-		s.req = x.conditions(s.host)
+	if rs := x.site.Routes; rs != nil && rs.hasConditions {
+		s.req = x.conditionRequest(s.host)
 	}
-	found, err := x.site.Routes.findRoute(x.room[:], s, &x.path)
+	found, err := x.site.Routes.findRoute(x.routesBuf[:], s, &x.path)
 	if err != nil {
 		return err
 	}
-	x.layers, x.access = found.split()
-	if len(x.layers) > 0 {
-		x.out.Route, x.ruled = x.layers[0].label, x.layers[0].ruled
+	x.routes, x.accessRoutes = found.split()
+	if len(x.routes) > 0 {
+		x.outcome.Route, x.hasRules = x.routes[0].label, x.routes[0].hasRules
 	}
-	switch rt := x.layers.last(); {
+	switch rt := x.routes.terminal(); {
 	case rt != nil && rt.Farm != "":
-		x.route, x.out.Farm = rt, rt.Farm
-		if own := x.layers.narrowest(hasOwnChain); own != nil {
+		x.route, x.outcome.Farm = rt, rt.Farm
+		if own := x.routes.narrowest(hasOwnChain); own != nil {
 			x.route = own.applyChain(rt)
 		}
-	case rt == nil && x.site.fallback != nil:
-		x.out.Farm = x.site.fallback.Farm
+	case rt == nil && x.site.defaultOrigin != nil:
+		x.outcome.Farm = x.site.defaultOrigin.Farm
 	}
-	if x.ruled || x.listener != nil {
-		if err := x.followRules(); err != nil {
+	if x.hasRules || x.listener != nil {
+		if err := x.applyRules(); err != nil {
 			return err
 		}
 	}
-	if x.route == nil && x.site.fallback == nil {
+	if x.route == nil && x.site.defaultOrigin == nil {
 		return failure.Newf(failure.NoRoute, "host %q, path %q", s.host, x.path.Normal)
 	}
-	if err := x.lastForwarder(); err != nil || x.route == nil {
+	if err := x.checkMaxForwards(); err != nil || x.route == nil {
 		return err
 	}
-	return x.rewrite()
+	return x.rewritePath()
 }
 
-// asked is the request as conditions see it.
-type asked struct {
+// conditionRequest is the request as conditions see it.
+type conditionRequest struct {
 	when.Request
 	headers.RequestValues
 }
 
 // AppendHeader gives those fields, too, that Connection names: Upgrade is one, and a client could hide any other so.
-func (a *asked) AppendHeader(dst []string, name string) []string {
+func (a *conditionRequest) AppendHeader(dst []string, name string) []string {
 	for i := range a.Section.Fields {
 		if f := &a.Section.Fields[i]; headers.EqualFold(f.Name, name) {
 			dst = append(dst, headers.UnsafeString(f.Value))
@@ -323,10 +323,10 @@ func (a *asked) AppendHeader(dst []string, name string) []string {
 }
 
 // AppendQuery gives an argument as those read it to whom a semicolon is a part of it, and as those to whom it begins the next.
-func (a *asked) AppendQuery(dst []string, name string) []string {
+func (a *conditionRequest) AppendQuery(dst []string, name string) []string {
 	add := func(arg string) {
-		if n, value, _ := strings.Cut(arg, "="); decodedAnyhow(n) == name {
-			dst = append(dst, decodedAnyhow(value))
+		if n, value, _ := strings.Cut(arg, "="); unescapeLenient(n) == name {
+			dst = append(dst, unescapeLenient(value))
 		}
 	}
 	for arg := range strings.SplitSeq(a.RawQuery, "&") {
@@ -340,8 +340,8 @@ func (a *asked) AppendQuery(dst []string, name string) []string {
 	return dst
 }
 
-// decodedAnyhow decodes as PHP and browsers do: a percent sign that begins nothing stays, and does not keep the rest encoded.
-func decodedAnyhow(s string) string {
+// unescapeLenient decodes as PHP and browsers do: a percent sign that begins nothing stays, and does not keep the rest encoded.
+func unescapeLenient(s string) string {
 	if !strings.ContainsAny(s, "%+") {
 		return s
 	}
@@ -360,11 +360,11 @@ func decodedAnyhow(s string) string {
 	return headers.UnsafeString(b)
 }
 
-func (x *exchange) conditions(host string) *when.Request {
-	if x.asked == nil {
-		x.asked = &asked{}
+func (x *exchange) conditionRequest(host string) *when.Request {
+	if x.conditionReq == nil {
+		x.conditionReq = &conditionRequest{}
 	}
-	a := x.asked
+	a := x.conditionReq
 	a.RequestValues = headers.RequestValues{Section: &x.req.Section, RawQuery: x.query}
 	a.Method, a.Scheme, a.Host = strings.ToUpper(headers.UnsafeString(x.req.Method)), x.client.Proto, host // some servers take "post" for POST
 	a.Query, a.Client, a.Fields = x.query, x.client.Client, a

@@ -39,7 +39,7 @@ func testRoutes(t testing.TB, farms map[string]Route) *Routes {
 }
 
 func routeOf(rs *Routes, host, path string) *route {
-	return rs.find(make(layers, 4), search{host: headers.HostName(host)}, urlpath.Normal(path), 0).last()
+	return rs.find(make(matchedRoutes, 4), routeSearch{host: headers.HostName(host)}, urlpath.Normal(path), 0).terminal()
 }
 
 func TestFindRoute(t *testing.T) {
@@ -104,7 +104,7 @@ func TestFindNoRoute(t *testing.T) {
 	}
 }
 
-func TestNewRoutesReportsEveryMistake(t *testing.T) {
+func TestNewRoutesReportsEveryError(t *testing.T) {
 	c := anyChain(t)
 	for _, tc := range []struct {
 		what string
@@ -148,7 +148,7 @@ func TestFindAllocatesNothing(t *testing.T) {
 }
 
 // What is fenced off must stay so behind a server that reads a path in several steps, and behind two that read it one after the other.
-func TestPathsThatAreReadInSteps(t *testing.T) {
+func TestPathsAmbiguousAfterSeveralDecodingSteps(t *testing.T) {
 	s := newSite(&Site{Routes: testRoutes(t, map[string]Route{"root": {Path: "/"}, "intern": {Path: "/intern"}})})
 	for path, want := range map[string]string{
 		"/x/..%2Fintern;a%2F..":        "..%2Fintern;a%2F..", // Tomcat: parameters, then slashes, then dots
@@ -160,7 +160,7 @@ func TestPathsThatAreReadInSteps(t *testing.T) {
 		"/x/..%2Fy;a%2F../z%5C;intern": "",
 	} {
 		at := urlpath.Read(path)
-		_, err := s.Routes.findRoute(nil, search{}, &at)
+		_, err := s.Routes.findRoute(nil, routeSearch{}, &at)
 		part := ""
 		if e, ok := errors.AsType[*failure.AmbiguousPathError](err); ok {
 			part = e.Part
@@ -181,8 +181,8 @@ func BenchmarkPath(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				at := urlpath.Read(path)
-				_, _ = s.findStatus(&at)
-				_, _ = s.Routes.findRoute(make(layers, 4), search{host: "example.com"}, &at)
+				_, _ = s.matchStatusPath(&at)
+				_, _ = s.Routes.findRoute(make(matchedRoutes, 4), routeSearch{host: "example.com"}, &at)
 			}
 		})
 	}

@@ -67,17 +67,17 @@ func (r Rate) String() string {
 	return fmt.Sprintf("%d/%s, burst %d", r.Requests, cmp.Or(unit, r.Per.String()), r.burst())
 }
 
-func (r Rate) burst() int           { return cmp.Or(r.Burst, r.Requests) }
-func (r Rate) every() time.Duration { return r.Per / time.Duration(r.Requests) }
+func (r Rate) burst() int              { return cmp.Or(r.Burst, r.Requests) }
+func (r Rate) interval() time.Duration { return r.Per / time.Duration(r.Requests) }
 
 // Check returns why the rate cannot be kept.
 func (r Rate) Check() error {
 	const year = 365 * 24 * time.Hour
 	switch {
 	case r == Rate{}:
-	case r.Requests < 1 || r.Burst < 0 || r.every() < time.Microsecond:
+	case r.Requests < 1 || r.Burst < 0 || r.interval() < time.Microsecond:
 		return errors.New("the rate must be above zero and at most a million requests per second")
-	case time.Duration(r.burst()) > year/r.every():
+	case time.Duration(r.burst()) > year/r.interval():
 		return errors.New("the burst would take more than a year to refill: use a smaller burst")
 	}
 	return nil
@@ -110,13 +110,13 @@ type Listener struct {
 // listener is a Listener made ready.
 type listener struct {
 	Listener
-	response []edit
+	responseRules []headerRule
 }
 
 // newListeners returns those that make a difference to a request: most sites have none.
 func newListeners(s *Site) (list []listener) {
 	for _, l := range s.Listeners {
-		response, _ := newEdits(l.ResponseFields, true)
+		response, _ := newHeaderRules(l.ResponseFields, true)
 		if l.NoClients || l.ToHTTPS || l.BehindTLS || l.ClientCAs != nil || len(response) > 0 || s.Routes != nil && s.Routes.byPort[l.Port] != nil {
 			list = append(list, listener{l, response})
 		}
@@ -137,26 +137,26 @@ func (s *site) listener(name string) *listener {
 func hasMaxBody(r *route) bool      { return r.MaxBody != 0 }
 func hasResponseHead(r *route) bool { return r.ResponseHead != 0 }
 
-// followRules returns why the request goes to no member, by what its listener and its routes say.
-func (x *exchange) followRules() error {
-	if err := x.toHTTPS(); err != nil || !x.ruled {
+// applyRules returns why the request goes to no member, by what its listener and its routes say.
+func (x *exchange) applyRules() error {
+	if err := x.redirectToHTTPS(); err != nil || !x.hasRules {
 		return err
 	}
-	if r := x.layers.narrowest(hasMaxBody); r != nil {
-		x.terms.MaxBody = r.MaxBody
+	if r := x.routes.narrowest(hasMaxBody); r != nil {
+		x.routeLimits.MaxBody = r.MaxBody
 	}
-	if r := x.layers.narrowest(hasResponseHead); r != nil {
-		x.terms.ResponseHeaderTimeout = r.ResponseHead
+	if r := x.routes.narrowest(hasResponseHead); r != nil {
+		x.routeLimits.ResponseHeaderTimeout = r.ResponseHead
 	}
-	if err := x.guard(); err != nil {
+	if err := x.checkAccess(); err != nil {
 		return err
 	}
-	switch r := x.layers.last(); {
+	switch r := x.routes.terminal(); {
 	case r == nil || r.Farm != "":
-		x.settleRequest()
+		x.prepareRequestRules()
 		return nil
-	case r.target != nil:
-		return x.move(r)
+	case r.redirectTarget != nil:
+		return x.redirectByRoute(r)
 	default:
 		return failure.New(failure.RouteResponse, failure.RouteStatus(r.Answer))
 	}
@@ -179,21 +179,21 @@ func CheckAnswer(status int, redirects bool) error {
 // RedirectHTTPS is the Redirect of a route that sends to https who came by http, and lets the others pass.
 const RedirectHTTPS = "https"
 
-// target is where a route redirects to.
-type target struct {
-	url   template.Template
-	whole bool // nothing of the request is put behind it
-	local bool // it is a path alone
+// redirectTarget is where a route redirects to.
+type redirectTarget struct {
+	url        template.Template
+	isComplete bool // nothing of the request is put behind it
+	isPathOnly bool // it is a path alone
 }
 
 // CheckRedirect returns what is wrong with the Redirect of a route.
 func CheckRedirect(redirect string) error {
-	_, err := newTarget(redirect)
+	_, err := parseRedirect(redirect)
 	return err
 }
 
-// newTarget reads a Redirect. It returns nil for one that is no URL of its own.
-func newTarget(redirect string) (*target, error) {
+// parseRedirect reads a Redirect. It returns nil for one that is no URL of its own.
+func parseRedirect(redirect string) (*redirectTarget, error) {
 	if redirect == "" || redirect == RedirectHTTPS {
 		return nil, nil
 	}
@@ -201,8 +201,8 @@ func newTarget(redirect string) (*target, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &target{url: url, whole: strings.ContainsAny(redirect, "?#") || url.Has(template.Path, template.URI)}
-	t.local = redirect[0] == '/' && !strings.HasPrefix(redirect, "//") || len(url) > 0 && url[:1].Has(template.Path, template.URI)
+	t := &redirectTarget{url: url, isComplete: strings.ContainsAny(redirect, "?#") || url.Has(template.Path, template.URI)}
+	t.isPathOnly = redirect[0] == '/' && !strings.HasPrefix(redirect, "//") || len(url) > 0 && url[:1].Has(template.Path, template.URI)
 	scheme, rest, _ := strings.Cut(strings.ToLower(redirect), "://")
 	switch {
 	case !headers.IsVisible(redirect) || strings.Contains(redirect, `\`):
@@ -213,26 +213,26 @@ func newTarget(redirect string) (*target, error) {
 	case strings.Contains(redirect, "$1"):
 		return nil, errors.New("remove $1: the rest of the path after the route's prefix is " +
 			"appended automatically")
-	case !t.local && (!slices.Contains([]string{"http", "https", "{scheme}"}, scheme) || rest == "" || strings.ContainsAny(rest[:1], "/?#:")):
+	case !t.isPathOnly && (!slices.Contains([]string{"http", "https", "{scheme}"}, scheme) || rest == "" || strings.ContainsAny(rest[:1], "/?#:")):
 		return nil, errors.New(`use a URL such as "https://example.com", a path such as "/new", ` +
 			`or "https"`)
 	}
 	return t, nil
 }
 
-// move redirects as the route says.
-func (x *exchange) move(r *route) error {
-	t := r.target
+// redirectByRoute redirects as the route says.
+func (x *exchange) redirectByRoute(r *route) error {
+	t := r.redirectTarget
 	if x.host == "" && t.url.Has(template.Host, template.HostPort) {
 		return failure.New(failure.NoHost, nil)
 	}
 	url := string(x.expand(nil, t.url, nil))
-	if !t.whole {
+	if !t.isComplete {
 		rest := urlpath.Behind(x.path.Raw, strings.Count(r.prefix, "/"))
 		if urlpath.Climbs(rest) {
 			return failure.NewAmbiguousPath(urlpath.PartAbove(x.path.Raw), "it escapes the redirect target")
 		}
-		if !t.local && strings.Count(url, "/") == 2 {
+		if !t.isPathOnly && strings.Count(url, "/") == 2 {
 			url += "/" // so that nothing of the client's becomes a part of the host
 		}
 		switch {
@@ -245,28 +245,28 @@ func (x *exchange) move(r *route) error {
 		url += headers.UnsafeString(x.req.Query)
 	}
 	// Browsers take a backslash for a slash, drop tabs, and read a host behind two slashes.
-	url = unambiguous.Replace(url)
-	if t.local {
+	url = redirectEscaper.Replace(url)
+	if t.isPathOnly {
 		url = "/" + strings.TrimLeft(url, "/")
 	}
 	x.location = url
 	return failure.New(failure.RouteRedirect, failure.RouteStatus(cmp.Or(r.Answer, http.StatusPermanentRedirect)))
 }
 
-var unambiguous = strings.NewReplacer(`\`, "%5C", "\t", "%09", " ", "%20")
+var redirectEscaper = strings.NewReplacer(`\`, "%5C", "\t", "%09", " ", "%20")
 
-// toHTTPS sends the client to the same URL by https, if its listener or its route wants that.
-func (x *exchange) toHTTPS() error {
+// redirectToHTTPS sends the client to the same URL by https, if its listener or its route wants that.
+func (x *exchange) redirectToHTTPS() error {
 	if x.client.Proto == "https" {
 		return nil
 	}
 	status := http.StatusPermanentRedirect
-	if r := x.layers.first(func(r *route) bool { return r.Redirect == RedirectHTTPS }); r != nil {
+	if r := x.routes.first(func(r *route) bool { return r.Redirect == RedirectHTTPS }); r != nil {
 		status = cmp.Or(r.Answer, status)
-	} else if x.listener == nil || !x.listener.ToHTTPS || len(x.layers) > 0 && len(x.layers[0].Listen) > 0 {
+	} else if x.listener == nil || !x.listener.ToHTTPS || len(x.routes) > 0 && len(x.routes[0].Listen) > 0 {
 		return nil
 	}
-	if asksForToken(x.path.Raw) {
+	if isACMEChallenge(x.path.Raw) {
 		return nil
 	}
 	host := x.client.Host
@@ -283,9 +283,9 @@ func (x *exchange) toHTTPS() error {
 	return failure.New(failure.RouteRedirect, failure.RouteStatus(status))
 }
 
-// asksForToken reports whether the path is that of a challenge of ACME (RFC 8555, section 8.3), which a web server behind us may
+// isACMEChallenge reports whether the path is that of a challenge of ACME (RFC 8555, section 8.3), which a web server behind us may
 // have to answer before there is any certificate.
-func asksForToken(path string) bool {
-	token, ok := strings.CutPrefix(path, challengePath)
+func isACMEChallenge(path string) bool {
+	token, ok := strings.CutPrefix(path, acmeChallengePath)
 	return ok && token != "" && token[0] != '.' && !strings.ContainsAny(token, `/\%;`)
 }

@@ -112,7 +112,7 @@ func TestOrderOfRoutes(t *testing.T) {
 	}
 }
 
-func TestWhereRedirectsLead(t *testing.T) {
+func TestRedirectTargets(t *testing.T) {
 	for _, tc := range []struct{ path, redirect, target, want string }{
 		{"/", "https://b.example", "/", "https://b.example/"},
 		{"/", "https://b.example/", "/a%2Fb%0D?c=%0A", "https://b.example/a%2Fb%0D?c=%0A"},
@@ -178,7 +178,7 @@ func TestListenerSendsToHTTPS(t *testing.T) {
 	})
 }
 
-func TestFieldsAreChangedOnce(t *testing.T) {
+func TestHeaderRulesApplyOnce(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		s := l.ruledSite(Route{Farm: "web", Rules: Rules{
 			RequestFields: []Field{
@@ -234,7 +234,7 @@ func TestFieldsAreChangedOnce(t *testing.T) {
 	})
 }
 
-func TestARouteWithoutAFarmAddsToTheOneBelow(t *testing.T) {
+func TestRouteWithoutFarmAddsItsRules(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.withHop(l.ruledSite(
 			Route{Listen: []uint16{80}, Rules: Rules{Allow: networks("192.0.0.0/8")}},
@@ -266,7 +266,7 @@ func (p noTermsProof) Append(dst []byte, c *Claim) []byte {
 	return p.Proof.Append(dst, c)
 }
 
-func TestLimitsOfARouteHoldOverTheHop(t *testing.T) {
+func TestRouteLimitsApplyBehindAHop(t *testing.T) {
 	keyed := newKeyed("secret", enforce)
 	for _, tc := range []struct {
 		what   string
@@ -304,7 +304,7 @@ func TestLimitsOfARouteHoldOverTheHop(t *testing.T) {
 	}
 }
 
-func FuzzTermsAndCredentials(f *testing.F) {
+func FuzzRouteLimitsAndCredentials(f *testing.F) {
 	f.Add("-1,60000,later")
 	f.Add("basic YTpiOmM=")
 	f.Fuzz(func(t *testing.T, s string) {
@@ -312,13 +312,13 @@ func FuzzTermsAndCredentials(f *testing.F) {
 			t.Errorf("%q is %v", s, got)
 		}
 		name, password, ok := (&http.Request{Header: http.Header{"Authorization": {s}}}).BasicAuth()
-		if n, p, _ := parseBasic(s); ok && !strings.ContainsAny(s, "\r\n") && (n != name || p != password) {
+		if n, p, _ := parseBasicAuth(s); ok && !strings.ContainsAny(s, "\r\n") && (n != name || p != password) {
 			t.Errorf("%q is %q and %q, and to net/http %q and %q", s, n, p, name, password)
 		}
 	})
 }
 
-func TestRateOfARoute(t *testing.T) {
+func TestRouteRateLimit(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		site := func() *Site {
 			return l.ruledSite(Route{Farm: "web"}, Route{Path: "/login", Rules: Rules{Rate: Rate{Requests: 6, Per: time.Minute, Burst: 2}}})
@@ -348,7 +348,7 @@ func TestRateOfARoute(t *testing.T) {
 	})
 }
 
-func TestUsersOfARouteAndOfTheMap(t *testing.T) {
+func TestBasicAuthForRoutesAndStatusPage(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		inside := networks("10.0.0.0/8")
 		s := l.ruledSite(Route{Farm: "web", Rules: Rules{Users: usersFile, Allow: inside, RequestFields: []Field{{Name: "X-User", Value: "{user}"}}}},

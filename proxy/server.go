@@ -65,27 +65,27 @@ type Stats struct {
 // Server serves the connections of one listener.
 type Server struct {
 	h     *Handler
-	cfg   atomic.Pointer[serving]
+	cfg   atomic.Pointer[serverConfig]
 	http2 h2.Server
 	conns connSet
 
 	// serveStream answers a request that has come over HTTP/2. Tests replace it.
-	serveStream func(x *exchange, f front, a *arrival)
+	serveStream func(x *exchange, f downstream, a *connInfo)
 
-	away    atomic.Bool // SetLeaving
-	closing atomic.Bool // Shutdown or Close was called
-	stop    chan struct{}
+	markedLeaving atomic.Bool // SetLeaving
+	closing       atomic.Bool // Shutdown or Close was called
+	stop          chan struct{}
 
-	mu      sync.Mutex
-	ln      net.Listener   // nil before Serve
-	accepts sync.WaitGroup // Serve
-	stopped bool           // stop is closed
+	mu         sync.Mutex
+	ln         net.Listener   // nil before Serve
+	acceptLoop sync.WaitGroup // Serve
+	stopped    bool           // stop is closed
 
-	accepted, noRoom, badProxy, badTLS, acceptErrors, panics atomic.Uint64
+	accepted, refusedByLimiter, badProxy, badTLS, acceptErrors, panics atomic.Uint64
 }
 
-// serving is a ServerConfig made ready.
-type serving struct {
+// serverConfig is a ServerConfig made ready.
+type serverConfig struct {
 	ServerConfig
 	tls *tls.Config
 }
@@ -93,8 +93,8 @@ type serving struct {
 // NewServer returns a server that answers as h does.
 func (h *Handler) NewServer(cfg ServerConfig) *Server {
 	s := &Server{h: h, stop: make(chan struct{})}
-	s.conns.all, s.conns.perAddr = map[*tracked]struct{}{}, map[netip.Addr]int{}
-	s.conns.left = make(chan struct{}, 1)
+	s.conns.all, s.conns.perAddr = map[*trackedConn]struct{}{}, map[netip.Addr]int{}
+	s.conns.wakeShutdown = make(chan struct{}, 1)
 	s.serveStream = (*exchange).serve
 	s.SetConfig(cfg)
 	return s
@@ -103,7 +103,7 @@ func (h *Handler) NewServer(cfg ServerConfig) *Server {
 // SetConfig replaces the configuration. Connections that are there keep theirs, also if they are more than the new
 // limits let in.
 func (s *Server) SetConfig(cfg ServerConfig) {
-	next := &serving{ServerConfig: cfg}
+	next := &serverConfig{ServerConfig: cfg}
 	old := s.cfg.Load()
 	switch {
 	case cfg.TLS == nil:
@@ -123,7 +123,7 @@ func (s *Server) SetConfig(cfg ServerConfig) {
 // SetLeaving says that this host is about to go, or that it stays after all. While it leaves, connections are still
 // accepted, and served, but clients are told to make no further use of them: Connection: close, or GOAWAY.
 func (s *Server) SetLeaving(leaving bool) {
-	s.away.Store(leaving)
+	s.markedLeaving.Store(leaving)
 	if leaving {
 		for _, t := range s.conns.list() {
 			t.goAway()
@@ -131,8 +131,8 @@ func (s *Server) SetLeaving(leaving bool) {
 	}
 }
 
-// leaving reports whether clients are to make no further use of their connections.
-func (s *Server) leaving() bool { return s.away.Load() || s.closing.Load() }
+// isLeaving reports whether clients are to make no further use of their connections.
+func (s *Server) isLeaving() bool { return s.markedLeaving.Load() || s.closing.Load() }
 
 // Stats returns what became of the connections so far.
 func (s *Server) Stats() Stats {
@@ -144,7 +144,7 @@ func (s *Server) Stats() Stats {
 		st.BadHTTP2 += n
 	}
 	s.conns.stats(&st)
-	st.RefusedConns += s.noRoom.Load()
+	st.RefusedConns += s.refusedByLimiter.Load()
 	return st
 }
 
@@ -152,13 +152,13 @@ func (s *Server) Stats() Stats {
 // closes ln in any case. It does not wait for its connections: Shutdown and Close do.
 func (s *Server) Serve(ln net.Listener) error {
 	defer ln.Close()
-	if !s.opened(ln) {
+	if !s.setListener(ln) {
 		return nil
 	}
-	defer s.accepts.Done()
-	s.h.room.servers.Store(s, nil)
-	defer s.h.room.servers.Delete(s)
-	wait := pause{log: func(err error, times int) {
+	defer s.acceptLoop.Done()
+	s.h.connLimiter.servers.Store(s, nil)
+	defer s.h.connLimiter.servers.Delete(s)
+	wait := acceptBackoff{log: func(err error, times int) {
 		s.h.cfg.Log.Warn("cannot accept connections; retrying", "listen", ln.Addr().String(), "err",
 			err,
 			"times", times)
@@ -167,35 +167,35 @@ func (s *Server) Serve(ln net.Listener) error {
 		nc, err := ln.Accept()
 		switch {
 		case err == nil:
-			wait.over()
-			s.take(nc)
+			wait.reset()
+			s.handleConn(nc)
 		case s.closing.Load():
 			return nil
-		case !passes(err):
+		case !isTemporaryAcceptError(err):
 			return fmt.Errorf("accepting connections on %s: %w", ln.Addr(), err)
 		default:
 			s.acceptErrors.Add(1)
-			s.h.members.FreeFiles(err)
-			if !wait.until(s.stop, err) {
+			s.h.pools.FreeFiles(err)
+			if !wait.wait(s.stop, err) {
 				return nil
 			}
 		}
 	}
 }
 
-// opened notes the listener. It returns false if it is not wanted any more.
-func (s *Server) opened(ln net.Listener) bool {
+// setListener notes the listener. It returns false if it is not wanted any more.
+func (s *Server) setListener(ln net.Listener) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.ln = ln
 	if !s.stopped {
-		s.accepts.Add(1)
+		s.acceptLoop.Add(1)
 	}
 	return !s.stopped
 }
 
-// passes reports whether accepting may go well after an error: accept(2).
-func passes(err error) bool {
+// isTemporaryAcceptError reports whether accepting may go well after an error: accept(2).
+func isTemporaryAcceptError(err error) bool {
 	for _, e := range [...]syscall.Errno{
 		syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, // we, or this host, have too much open
 		syscall.ECONNABORTED, syscall.ECONNRESET, syscall.EINTR, syscall.EAGAIN, syscall.EPERM, // the last by a firewall
@@ -211,30 +211,30 @@ func passes(err error) bool {
 
 // The waits between attempts to accept, and how often they are logged.
 const (
-	firstPause = 5 * time.Millisecond
-	mostPause  = time.Second
-	logEvery   = time.Minute
+	minAcceptDelay    = 5 * time.Millisecond
+	maxAcceptDelay    = time.Second
+	acceptLogInterval = time.Minute
 )
 
-// pause is the waiting while nothing can be accepted.
-type pause struct {
-	log    func(err error, times int)
-	next   time.Duration // 0: the last attempt went well
-	times  int           // since it was logged
-	logged time.Time
+// acceptBackoff is the waiting while nothing can be accepted.
+type acceptBackoff struct {
+	log        func(err error, times int)
+	delay      time.Duration // 0: the last attempt went well
+	failures   int           // since it was logged
+	lastLogged time.Time
 }
 
-func (p *pause) over() { p.next = 0 }
+func (p *acceptBackoff) reset() { p.delay = 0 }
 
-// until waits. It returns false if stop was closed.
-func (p *pause) until(stop <-chan struct{}, err error) bool {
-	p.times++
-	if now := time.Now(); p.logged.IsZero() || now.Sub(p.logged) >= logEvery {
-		p.log(err, p.times)
-		p.logged, p.times = now, 0
+// wait waits. It returns false if stop was closed.
+func (p *acceptBackoff) wait(stop <-chan struct{}, err error) bool {
+	p.failures++
+	if now := time.Now(); p.lastLogged.IsZero() || now.Sub(p.lastLogged) >= acceptLogInterval {
+		p.log(err, p.failures)
+		p.lastLogged, p.failures = now, 0
 	}
-	p.next = min(max(2*p.next, firstPause), mostPause)
-	t := time.NewTimer(p.next)
+	p.delay = min(max(2*p.delay, minAcceptDelay), maxAcceptDelay)
+	t := time.NewTimer(p.delay)
 	defer t.Stop()
 	select {
 	case <-t.C:
@@ -268,51 +268,51 @@ func (s *Server) closeListener() error {
 // ever.
 func (s *Server) Shutdown(ctx context.Context) error {
 	err := s.closeListener()
-	s.accepts.Wait() // one that was accepted just now is to be waited for, too
+	s.acceptLoop.Wait() // one that was accepted just now is to be waited for, too
 	// A connection may be between two states when it is told, so it is told again.
-	again := time.NewTimer(0)
-	defer again.Stop()
-	for every := 20 * time.Millisecond; ; {
-		if !s.conns.waitedFor() {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for interval := 20 * time.Millisecond; ; {
+		if !s.conns.blocksShutdown() {
 			return err
 		}
 		select {
-		case <-again.C:
+		case <-timer.C:
 			for _, t := range s.conns.list() {
-				t.endIdle()
+				t.closeIfIdle()
 			}
-			every = min(2*every, time.Second)
-			again.Reset(every)
-		case <-s.conns.left:
+			interval = min(2*interval, time.Second)
+			timer.Reset(interval)
+		case <-s.conns.wakeShutdown:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
 }
 
-// closeWait is how long Close waits for those who serve connections that it has cut off. Such an end is noticed at once
+// closeTimeout is how long Close waits for those who serve connections that it has cut off. Such an end is noticed at once
 // but for a mistake of ours, which must not keep the program from ending.
-const closeWait = 5 * time.Second
+const closeTimeout = 5 * time.Second
 
 // Close cuts off all connections, and returns when nobody serves them any more, or with an error after 5 s.
 func (s *Server) Close() error {
 	err := s.closeListener()
-	for _, t := range s.conns.shut() {
+	for _, t := range s.conns.stopAdding() {
 		_ = t.socket.Close()
 	}
-	late := time.NewTimer(closeWait)
-	defer late.Stop()
-	again := time.NewTicker(20 * time.Millisecond) // Shutdown may take the token
-	defer again.Stop()
+	timeout := time.NewTimer(closeTimeout)
+	defer timeout.Stop()
+	ticker := time.NewTicker(20 * time.Millisecond) // Shutdown may take the token
+	defer ticker.Stop()
 	for {
 		open := len(s.conns.list())
 		if open == 0 {
 			return err
 		}
 		select {
-		case <-s.conns.left:
-		case <-again.C:
-		case <-late.C:
+		case <-s.conns.wakeShutdown:
+		case <-ticker.C:
+		case <-timeout.C:
 			return errors.Join(err,
 				fmt.Errorf("%d connections are still being served after they were closed", open))
 		}
@@ -322,13 +322,13 @@ func (s *Server) Close() error {
 // protoHTTP2 is the name of HTTP/2 in ALPN (RFC 9113, section 3.2).
 const protoHTTP2 = "h2"
 
-// take serves a connection that was accepted, or closes it.
-func (s *Server) take(nc net.Conn) {
+// handleConn serves a connection that was accepted, or closes it.
+func (s *Server) handleConn(nc net.Conn) {
 	s.accepted.Add(1)
 	cfg := s.cfg.Load()
-	t := &tracked{nc: nc, socket: nc, client: headers.AddrPort(nc.RemoteAddr()), local: headers.AddrPort(nc.LocalAddr())}
-	if !s.h.room.await(s, t) {
-		s.noRoom.Add(1)
+	t := &trackedConn{nc: nc, socket: nc, client: headers.AddrPort(nc.RemoteAddr()), local: headers.AddrPort(nc.LocalAddr())}
+	if !s.h.connLimiter.acquire(s, t) {
+		s.refusedByLimiter.Add(1)
 		_ = nc.Close()
 		return
 	}
@@ -336,14 +336,14 @@ func (s *Server) take(nc net.Conn) {
 		if !s.closing.Load() {
 			s.logRejected(t, "listen.connections")
 		}
-		s.h.room.leave()
+		s.h.connLimiter.release()
 		_ = nc.Close()
 		return
 	}
 	header := cfg.ProxyFrom != nil && cfg.ProxyFrom(t.client.Addr())
 	if !header && !s.admitAddress(t, cfg) {
 		_ = nc.Close()
-		s.h.room.leave()
+		s.h.connLimiter.release()
 		s.conns.remove(t)
 		return
 	}
@@ -351,8 +351,8 @@ func (s *Server) take(nc net.Conn) {
 }
 
 // admitAddress counts the connection against its client's limit and reports whether it fits.
-func (s *Server) admitAddress(t *tracked, cfg *serving) bool {
-	ok := s.conns.count(t, cfg.MaxConnsPerAddr)
+func (s *Server) admitAddress(t *trackedConn, cfg *serverConfig) bool {
+	ok := s.conns.addForAddr(t, cfg.MaxConnsPerAddr)
 	if !ok {
 		s.logRejected(t, "listen.connections_per_address")
 	}
@@ -360,86 +360,86 @@ func (s *Server) admitAddress(t *tracked, cfg *serving) bool {
 }
 
 // logRejected names the setting behind a rejection for which there is no HTTP response.
-func (s *Server) logRejected(t *tracked, setting string) {
+func (s *Server) logRejected(t *trackedConn, setting string) {
 	s.h.logLimited(slog.LevelWarn, "client rejected by a limit",
 		"client", t.client.String(), "setting", setting)
 }
 
 // serve serves a connection to its end.
-func (s *Server) serve(t *tracked, cfg *serving, header bool) {
-	defer s.leave(t)
-	defer s.recovered(t)
-	early, ok := s.begin(t, cfg, header)
+func (s *Server) serve(t *trackedConn, cfg *serverConfig, header bool) {
+	defer s.finishConn(t)
+	defer s.recoverConn(t)
+	early, ok := s.setUpConn(t, cfg, header)
 	if !ok {
 		_ = t.socket.Close()
 		return
 	}
-	if isHTTP2(t.nc) {
-		s.toHTTP2(t, t.nc)
+	if negotiatedHTTP2(t.nc) {
+		s.switchToHTTP2(t, t.nc)
 		return
 	}
-	s.newConn(t, early).carry()
+	s.newConn(t, early).serveConn()
 }
 
-// carrier is the side of a connection that speaks one version of HTTP.
-type carrier interface{ carry() }
+// protocolConn is the side of a connection that speaks one version of HTTP.
+type protocolConn interface{ serveConn() }
 
-// resume serves a connection on, with a fresh stack.
-func (s *Server) resume(t *tracked, c carrier) {
-	defer s.leave(t)
-	defer s.recovered(t)
-	c.carry()
+// resumeConn serves a connection on, with a fresh stack.
+func (s *Server) resumeConn(t *trackedConn, c protocolConn) {
+	defer s.finishConn(t)
+	defer s.recoverConn(t)
+	c.serveConn()
 }
 
-// leave is the end of a goroutine that served a connection: of the connection too, unless another one is to go on.
-func (s *Server) leave(t *tracked) {
-	if c := t.next; c != nil {
-		t.next = nil
-		go s.resume(t, c)
+// finishConn is the end of a goroutine that served a connection: of the connection too, unless another one is to go on.
+func (s *Server) finishConn(t *trackedConn) {
+	if c := t.handoff; c != nil {
+		t.handoff = nil
+		go s.resumeConn(t, c)
 		return
 	}
-	s.h.room.leave()
+	s.h.connLimiter.release()
 	s.conns.remove(t)
 }
 
-// recovered keeps a mistake of ours from ending everybody's connections.
-func (s *Server) recovered(t *tracked) {
+// recoverConn keeps a mistake of ours from ending everybody's connections.
+func (s *Server) recoverConn(t *trackedConn) {
 	if r := recover(); r != nil {
-		s.panicked(t, "a connection", r)
+		s.logPanic(t, "a connection", r)
 		_ = t.socket.Close()
 	}
 }
 
-// panicked counts and logs a mistake of ours, on the stack on which it was made.
-func (s *Server) panicked(t *tracked, what string, r any) {
+// logPanic counts and logs a mistake of ours, on the stack on which it was made.
+func (s *Server) logPanic(t *trackedConn, subject string, r any) {
 	s.panics.Add(1)
-	s.h.cfg.Log.Error(what+" was aborted by a panic; please report this bug",
+	s.h.cfg.Log.Error(subject+" was aborted by a panic; please report this bug",
 		"client", t.client.String(), "panic", r, "stack", string(debug.Stack()))
 }
 
-// isHTTP2 reports whether both sides agreed on HTTP/2 in the TLS handshake. It is no part of serve, since what it asks for
+// negotiatedHTTP2 reports whether both sides agreed on HTTP/2 in the TLS handshake. It is no part of serve, since what it asks for
 // is large, and each idle connection would keep room for it on its stack.
 //
 //go:noinline
-func isHTTP2(nc net.Conn) bool {
-	c, is := nc.(*tls.Conn)
-	return is && c.ConnectionState().NegotiatedProtocol == protoHTTP2
+func negotiatedHTTP2(nc net.Conn) bool {
+	c, ok := nc.(*tls.Conn)
+	return ok && c.ConnectionState().NegotiatedProtocol == protoHTTP2
 }
 
-// begin reads what comes before HTTP: the header of the PROXY protocol, and the TLS handshake. Both together may take as
+// setUpConn reads what comes before HTTP: the header of the PROXY protocol, and the TLS handshake. Both together may take as
 // long as a request's head. What was read beyond them is early.
-func (s *Server) begin(t *tracked, cfg *serving, header bool) (early []byte, ok bool) {
-	a := &t.a
-	*a = arrival{socket: t.client.Addr(), tls: cfg.tls != nil, noHops: cfg.NoHops, ties: &t.ties, listener: cfg.Name}
+func (s *Server) setUpConn(t *trackedConn, cfg *serverConfig, header bool) (early []byte, ok bool) {
+	a := &t.info
+	*a = connInfo{socketPeer: t.client.Addr(), tls: cfg.tls != nil, noHops: cfg.NoHops, pinnedConns: &t.pinnedConns, listener: cfg.Name}
 	if header || cfg.tls != nil {
 		_ = t.socket.SetDeadline(time.Now().Add(s.h.site.Load().ClientHead))
 	}
 	if header {
-		if early, ok = s.beginProxied(t, cfg); !ok {
+		if early, ok = s.readProxyHeader(t, cfg); !ok {
 			return nil, false
 		}
 	}
-	a.peer, a.port, a.local = t.client.Addr(), t.client.Port(), t.local
+	a.peer, a.peerPort, a.local = t.client.Addr(), t.client.Port(), t.local
 	if cfg.tls != nil {
 		if !s.handshake(t, cfg.tls, early) {
 			return nil, false
@@ -452,8 +452,8 @@ func (s *Server) begin(t *tracked, cfg *serving, header bool) (early []byte, ok 
 	return early, true
 }
 
-// beginProxied reads the header of the PROXY protocol, and counts the connection for the client that it names.
-func (s *Server) beginProxied(t *tracked, cfg *serving) (early []byte, ok bool) {
+// readProxyHeader reads the header of the PROXY protocol, and counts the connection for the client that it names.
+func (s *Server) readProxyHeader(t *trackedConn, cfg *serverConfig) (early []byte, ok bool) {
 	h, early, err := proxyprotocol.ReadHeader(t.socket)
 	if err != nil {
 		if !errors.Is(err, proxyprotocol.ErrNothingSent) {
@@ -462,7 +462,7 @@ func (s *Server) beginProxied(t *tracked, cfg *serving) (early []byte, ok bool) 
 		}
 		return nil, false
 	}
-	t.a.proxiedTLS = h.TLS
+	t.info.proxiedTLS = h.TLS
 	if !h.Client.IsValid() {
 		return early, true
 	}
@@ -471,11 +471,11 @@ func (s *Server) beginProxied(t *tracked, cfg *serving) (early []byte, ok bool) 
 }
 
 // handshake makes t.nc a connection of TLS.
-func (s *Server) handshake(t *tracked, cfg *tls.Config, early []byte) bool {
+func (s *Server) handshake(t *trackedConn, cfg *tls.Config, early []byte) bool {
 	tc := tls.Server(socket.NewBelow(t.socket, early, t.client, t.local), cfg)
 	err := tc.Handshake()
 	if err == nil {
-		t.nc, t.a.cert = tc, clientCertOf(tc)
+		t.nc, t.info.cert = tc, clientCertOf(tc)
 		return true
 	}
 	state := tc.ConnectionState()
@@ -486,7 +486,7 @@ func (s *Server) handshake(t *tracked, cfg *tls.Config, early []byte) bool {
 	s.h.logLimited(slog.LevelDebug, "TLS handshake failed",
 		"client", t.client.String(), "server_name", state.ServerName, "err", err)
 	if bad, ok := errors.AsType[tls.RecordHeaderError](err); ok && bad.Conn != nil && looksLikeHTTP(bad.RecordHeader[:]) {
-		tellPlain(bad.Conn)
+		writeHTTPSRequired(bad.Conn)
 	}
 	return false
 }
@@ -504,8 +504,8 @@ func looksLikeHTTP(b []byte) bool {
 	return true
 }
 
-// tellPlain tells a person who forgot the s of https.
-func tellPlain(nc net.Conn) {
+// writeHTTPSRequired tells a person who forgot the s of https.
+func writeHTTPSRequired(nc net.Conn) {
 	const text = "This port requires HTTPS: use an https:// URL.\n"
 	_, _ = io.WriteString(nc, "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Type: text/plain; charset=utf-8\r\n"+
 		"Content-Length: "+strconv.Itoa(len(text))+"\r\n\r\n"+text)

@@ -47,7 +47,9 @@ func overTCP(t *testing.T, cfg ServerConfig) (st *stand, addr string) {
 // sayHow has requests over HTTP/2, and those for pages, answered by what is known of them.
 func (st *stand) sayHow() {
 	const how = "%s %s tls=%v from %s"
-	st.s.serveStream = func(x *exchange, f front, a *arrival) { say(f, fmt.Sprintf(how, a.proto, x.req.Path, a.tls, a.peer)) }
+	st.s.serveStream = func(x *exchange, f downstream, a *connInfo) {
+		say(f, fmt.Sprintf(how, a.proto, x.req.Path, a.tls, a.peer))
+	}
 	st.asPage(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, how, r.Proto, r.URL.Path, r.TLS != nil, netip.MustParseAddrPort(r.RemoteAddr).Addr())
 	})
@@ -111,7 +113,7 @@ func TestProtocolsOverTCP(t *testing.T) {
 	}
 }
 
-func TestPlainTextAtATLSPortIsTold(t *testing.T) {
+func TestPlainHTTPOnTLSPortGetsAnError(t *testing.T) {
 	serverTLS, _ := keyPair(t)
 	st, addr := overTCP(t, ServerConfig{TLS: serverTLS})
 	res, err := http.Get("http://" + addr + "/")
@@ -150,7 +152,7 @@ func TestPROXYHeaderBeforeTLS(t *testing.T) {
 	}
 }
 
-func TestSilentConnectionsEndInTime(t *testing.T) {
+func TestSilentConnectionsTimeOut(t *testing.T) {
 	serverTLS, _ := keyPair(t)
 	for _, c := range []struct {
 		name  string
@@ -179,7 +181,7 @@ func TestSilentConnectionsEndInTime(t *testing.T) {
 	}
 }
 
-func TestSetConfigKeepsTheKeysOfTickets(t *testing.T) {
+func TestSetConfigKeepsSessionTicketKeys(t *testing.T) {
 	serverTLS, clientTLS := keyPair(t)
 	st, addr := overTCP(t, ServerConfig{TLS: serverTLS})
 	clientTLS.ClientSessionCache = tls.NewLRUClientSessionCache(1)
@@ -201,7 +203,7 @@ func TestSetConfigKeepsTheKeysOfTickets(t *testing.T) {
 }
 
 // Clients that know only HTTP/1.0 say so, and are served, pages too; who wants another protocol is refused, as by nginx.
-func TestProtocolsThatClientsOffer(t *testing.T) {
+func TestALPN(t *testing.T) {
 	serverTLS, clientTLS := keyPair(t)
 	_, addr := loopbackFront(t, ServerConfig{TLS: serverTLS}, &Site{Status: named("status"), StatusPath: "/backhand/"})
 	for _, tc := range []struct {

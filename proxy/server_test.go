@@ -159,7 +159,7 @@ func TestConnectionServesRequestAfterRequest(t *testing.T) {
 	})
 }
 
-func TestLimitsOfConnections(t *testing.T) {
+func TestConnectionLimits(t *testing.T) {
 	inStand(t, ServerConfig{MaxConns: 3, MaxConnsPerAddr: 2}, func(t *testing.T, st *stand) {
 		a1, a2 := st.dial("192.0.2.1", ""), st.dial("192.0.2.1", "")
 		if a3 := st.dial("192.0.2.1", ""); !a3.isClosed() {
@@ -257,7 +257,7 @@ func TestPROXYHeaderOfAConnection(t *testing.T) {
 	}
 }
 
-func TestHealthCheckByConnectingIsNoMistake(t *testing.T) {
+func TestTCPHealthCheckIsNotAnError(t *testing.T) {
 	inStand(t, ServerConfig{ProxyFrom: func(netip.Addr) bool { return true }}, func(t *testing.T, st *stand) {
 		_ = st.dial(clientAddr, "").Close()
 		synctest.Wait()
@@ -270,8 +270,8 @@ func TestHealthCheckByConnectingIsNoMistake(t *testing.T) {
 func TestPageKnowsTheClientOfAPROXYHeader(t *testing.T) {
 	inStand(t, ServerConfig{ProxyFrom: func(netip.Addr) bool { return true }}, func(t *testing.T, st *stand) {
 		st.asPage(func(w http.ResponseWriter, r *http.Request) {
-			a := st.s.conns.list()[0].a
-			fmt.Fprintf(w, "status of %s, peer %s, socket %s", r.RemoteAddr, a.peer, a.socket)
+			a := st.s.conns.list()[0].info
+			fmt.Fprintf(w, "status of %s, peer %s, socket %s", r.RemoteAddr, a.peer, a.socketPeer)
 		})
 		c := st.dial(clientAddr, "PROXY TCP4 198.51.100.1 10.0.0.1 5 80\n")
 		got := c.ask("GET /status/ HTTP/1.1\nHost: x\n\n")
@@ -339,7 +339,7 @@ func TestShutdownEndsWithItsContext(t *testing.T) {
 	})
 }
 
-func TestServeAfterCloseServesNobody(t *testing.T) {
+func TestServeAfterCloseAcceptsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStand(t, ServerConfig{})
 		if err := st.s.Close(); err != nil {
@@ -393,7 +393,7 @@ func (l *poorListener) Accept() (net.Conn, error) {
 	return l.Listener.Accept()
 }
 
-func TestAcceptErrorsAreWaitedOut(t *testing.T) {
+func TestAcceptErrorsAreRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStand(t, ServerConfig{})
 		ln := &poorListener{Listener: st.net.listen(frontAddr)}
@@ -422,7 +422,7 @@ func TestAcceptErrorsAreWaitedOut(t *testing.T) {
 	})
 }
 
-func TestCloseEndsThePauseOfAccepting(t *testing.T) {
+func TestCloseInterruptsAcceptBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStand(t, ServerConfig{})
 		ln := &poorListener{Listener: st.net.listen(frontAddr)}
@@ -451,11 +451,11 @@ func TestListenerThatIsBrokenEndsServe(t *testing.T) {
 	})
 }
 
-func TestMistakeOfOursEndsOneConnection(t *testing.T) {
+func TestPanicEndsOneConnection(t *testing.T) {
 	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
 		near, far := net.Pipe()
 		func() {
-			defer st.s.recovered(&tracked{socket: near})
+			defer st.s.recoverConn(&trackedConn{socket: near})
 			panic("oops")
 		}()
 		if _, err := far.Read(make([]byte, 1)); err == nil {

@@ -87,22 +87,22 @@ type Site struct {
 // site is a Site made ready.
 type site struct {
 	Site
-	fallback *Origin // serves requests without route; may be nil
-	status   string  // StatusPath as urlpath.Normal has it; "": there is no such page
-	http2    h2.Limits
-	ofAgents h1.Limits         // of heads that come from them
-	reach    map[string]*Reach // of physicals, by farm
-	other    Reach             // of those of which nothing is said
+	defaultOrigin    *Origin // serves requests without route; may be nil
+	normalStatusPath string  // StatusPath as urlpath.Normal has it; "": there is no such page
+	http2            h2.Limits
+	agentLimits      h1.Limits         // of heads that come from them
+	reachByFarm      map[string]*Reach // of physicals, by farm
+	defaultReach     Reach             // of those of which nothing is said
 
-	kept atomic.Pointer[map[string]*node.Farm] // see KeepFarms
+	retainedFarms atomic.Pointer[map[string]*node.Farm] // see KeepFarms
 
 	listeners []listener
-	guards    guards
+	access    accessState
 
 	hasHedges bool // some route enables hedging
 
-	hidden       []string // see hiddenCookies
-	siftsCookies bool     // not every cookie of a client goes to every member
+	hiddenCookies  []string // see hiddenCookies
+	filtersCookies bool     // not every cookie of a client goes to every member
 }
 
 // The defaults of a Site.
@@ -142,20 +142,20 @@ func newSite(s *Site) *site {
 		st.Protocols = DefaultProtocols()
 	}
 	if s.Status != nil && s.StatusPath != "" {
-		st.status = urlpath.Normal(s.StatusPath)
+		st.normalStatusPath = urlpath.Normal(s.StatusPath)
 	}
 	st.http2 = http2Limits(&st.Site)
-	st.ofAgents = hop.HeaderLimits(s.Limits)
-	st.reach = map[string]*Reach{}
+	st.agentLimits = hop.HeaderLimits(s.Limits)
+	st.reachByFarm = map[string]*Reach{}
 	for farm, r := range s.Physicals {
-		st.reach[farm] = &r
+		st.reachByFarm[farm] = &r
 	}
-	st.hasHedges = slices.ContainsFunc(s.Routes.list(), (*route).hedges)
-	st.hidden = hiddenCookies(s.Routes)
-	st.siftsCookies = s.Cookie != nil || len(st.hidden) > 0
+	st.hasHedges = slices.ContainsFunc(s.Routes.list(), (*route).hedgingEnabled)
+	st.hiddenCookies = hiddenCookies(s.Routes)
+	st.filtersCookies = s.Cookie != nil || len(st.hiddenCookies) > 0
 	for _, o := range s.Origins {
 		if o.Default || len(s.Origins) == 1 {
-			st.fallback = o
+			st.defaultOrigin = o
 		}
 	}
 	return st
@@ -171,43 +171,43 @@ func (s *site) origin(farm string) *Origin {
 	return nil
 }
 
-// physicals returns how those of a farm are reached.
-func (s *site) physicals(farm string) *Reach {
-	if r := s.reach[farm]; r != nil {
+// physicalsReach returns how those of a farm are reached.
+func (s *site) physicalsReach(farm string) *Reach {
+	if r := s.reachByFarm[farm]; r != nil {
 		return r
 	}
-	return &s.other
+	return &s.defaultReach
 }
 
-// findStatus reports whether the path belongs to the status page, in all its readings.
+// matchStatusPath reports whether the path belongs to the status page, in all its readings.
 //
 // The status path counts as a route where the readings of a path are compared. It is handed to the status page without its last
 // slash too: who may see the page is asked before anybody is redirected to it.
-func (s *site) findStatus(path *urlpath.Path) (bool, error) {
-	is := s.isStatus(path.Normal)
-	if other := path.Find(func(reading string, _ urlpath.Ways) bool { return s.isStatus(reading) != is }); other != 0 {
+func (s *site) matchStatusPath(path *urlpath.Path) (bool, error) {
+	matches := s.isStatusPath(path.Normal)
+	if other := path.Find(func(reading string, _ urlpath.Ways) bool { return s.isStatusPath(reading) != matches }); other != 0 {
 		return false,
 			failure.NewAmbiguousPath(other.Part(path.Raw), "only some interpretations "+
 				"match the status page")
 	}
-	return is, nil
+	return matches, nil
 }
 
-// isStatus reports whether the path belongs to the status page, with or without the slash at its end.
-func (s *site) isStatus(path string) bool {
-	if s.status == "" {
+// isStatusPath reports whether the path belongs to the status page, with or without the slash at its end.
+func (s *site) isStatusPath(path string) bool {
+	if s.normalStatusPath == "" {
 		return false
 	}
 	path = urlpath.WithoutParameters(path)
-	return strings.HasPrefix(path, s.status) || len(path)+1 == len(s.status) && strings.HasPrefix(s.status, path)
+	return strings.HasPrefix(path, s.normalStatusPath) || len(path)+1 == len(s.normalStatusPath) && strings.HasPrefix(s.normalStatusPath, path)
 }
 
-// servePage has the status page answer. That knows its path as the file has it, and gets it so, however it is spelt.
-func (s *site) servePage(w http.ResponseWriter, r *http.Request) {
+// serveStatusPage has the status page answer. That knows its path as the file has it, and gets it so, however it is spelt.
+func (s *site) serveStatusPage(w http.ResponseWriter, r *http.Request) {
 	path := urlpath.WithoutParameters(urlpath.Normal(r.URL.EscapedPath()))
-	if below, is := strings.CutPrefix(path, s.status); is {
-		below, _ = url.PathUnescape(below) // which goes well: what is read was encoded anew
-		path = s.StatusPath + below
+	if rest, ok := strings.CutPrefix(path, s.normalStatusPath); ok {
+		rest, _ = url.PathUnescape(rest) // which goes well: what is read was encoded anew
+		path = s.StatusPath + rest
 	}
 	if path != r.URL.Path {
 		u := *r.URL
@@ -222,25 +222,25 @@ func (s *site) servePage(w http.ResponseWriter, r *http.Request) {
 // lacks them. It is called before a reload takes farms away: so the snapshot may know those of the next site before SetSite, and no
 // request meets routes and farms that do not belong together.
 func (h *Handler) KeepFarms() {
-	kept := map[string]*node.Farm{}
+	retained := map[string]*node.Farm{}
 	for _, f := range h.cfg.Snapshot().Farms {
-		kept[f.Name] = f
+		retained[f.Name] = f
 	}
-	h.site.Load().kept.Store(&kept)
+	h.site.Load().retainedFarms.Store(&retained)
 }
 
-// keepOnly forgets the farms that the snapshot has: requests may stay for hours, and hold on to the site.
-func (s *site) keepOnly(snap *node.Snapshot) {
-	if s == nil || s.kept.Load() == nil {
+// pruneRetainedFarms forgets the farms that the snapshot has: requests may stay for hours, and hold on to the site.
+func (s *site) pruneRetainedFarms(snap *node.Snapshot) {
+	if s == nil || s.retainedFarms.Load() == nil {
 		return
 	}
-	kept := map[string]*node.Farm{}
-	for name, f := range *s.kept.Load() {
+	retained := map[string]*node.Farm{}
+	for name, f := range *s.retainedFarms.Load() {
 		if snap.Farm(name) == nil {
-			kept[name] = f
+			retained[name] = f
 		}
 	}
-	s.kept.Store(&kept)
+	s.retainedFarms.Store(&retained)
 }
 
 // Origin is a web server that this agent stands in front of, for one farm.
@@ -281,16 +281,16 @@ const (
 	DefaultIdle  = pool.DefaultIdle
 )
 
-// ready returns "" or why the origin is down.
-func (o *Origin) ready() string {
+// downReason returns "" or why the origin is down.
+func (o *Origin) downReason() string {
 	if o.Ready == nil {
 		return ""
 	}
-	ok, why := o.Ready()
+	ok, reason := o.Ready()
 	if ok {
 		return ""
 	}
-	return "origin down: " + cmp.Or(why, "no reason given")
+	return "origin down: " + cmp.Or(reason, "no reason given")
 }
 
 // Names knows where members are whose address is a name. Its methods may be called by any number of goroutines.

@@ -285,7 +285,7 @@ func TestStress(t *testing.T) {
 
 // stressLeft checks that nothing is left of all that.
 func stressLeft(t *testing.T, h *Handler) {
-	if n := h.again.Load(); n != 0 {
+	if n := h.retriesInFlight.Load(); n != 0 {
 		t.Errorf("%d requests are counted as sent again", n)
 	}
 	for _, m := range h.cfg.Snapshot().Farm("web").Members {
@@ -295,7 +295,7 @@ func stressLeft(t *testing.T, h *Handler) {
 	}
 	// Drain waits for requests, not for a client's connection that is closing those of its logins.
 	hosts.Eventually(t, 10*time.Second, func() error {
-		for _, st := range h.members.Stats() {
+		for _, st := range h.pools.Stats() {
 			if st.Open != 0 || st.Waiting != 0 {
 				return fmt.Errorf("%d connections to %s are counted as open, %d requests wait", st.Open, st.Addr, st.Waiting)
 			}

@@ -19,11 +19,11 @@ import (
 // the rest of the body first.
 func (x *exchange) switchProtocols() {
 	at := &x.at
-	if at.upgrade == "" || !headers.EqualFold(x.res.Upgrade, at.upgrade) {
+	if at.upgradeProto == "" || !headers.EqualFold(x.res.Upgrade, at.upgradeProto) {
 		err := failure.Newf(failure.InvalidResponse, "%s switched to protocol %q, but %q was requested", at.dest.Addr,
-			x.res.Upgrade, at.upgrade)
-		x.body.stop() // it may be a request with a body
-		at.drop()
+			x.res.Upgrade, at.upgradeProto)
+		x.body.stopPump() // it may be a request with a body
+		at.closeConn()
 		at.fail(failure.InvalidResponse)
 		x.fail(err)
 		return
@@ -31,29 +31,29 @@ func (x *exchange) switchProtocols() {
 	at.end(node.Completed) // what comes now is no request
 	at.countTunnel(1)
 	defer at.countTunnel(-1)
-	at.hear()
+	at.recordLoad()
 	x.stopWatching()
 	x.status = 101
-	client := x.f.upgrade()
-	at.m.LookOut() // what is sent to a host that is gone would keep the tunnel for a quarter of an hour
-	x.mapBack()
-	x.tellAgent("")
-	err := x.respond(x.via())
+	client := x.downstream.upgrade()
+	at.conn.LookOut() // what is sent to a host that is gone would keep the tunnel for a quarter of an hour
+	x.rewriteResponseURLs()
+	x.prepareHopHeaders("")
+	err := x.writeResponseHeader(x.responseVia())
 	if err == nil {
-		err = x.f.finish(nil)
+		err = x.downstream.finish(nil)
 	}
 	if err != nil {
-		x.reason, x.out.Err = failure.ReasonOf(err), err
+		x.reason, x.outcome.Err = failure.ReasonOf(err), err
 	} else {
-		t := &tunnel{idle: x.site.TunnelIdle, h: x.h, upload: x.body.pump}
-		x.body.goOn()
-		t.run(client, &at.m.Stream)
-		x.sent = t.toClient.Load()
+		t := &tunnel{idleTimeout: x.site.TunnelIdle, h: x.h, upload: x.body.pump}
+		x.body.continueDuplex()
+		t.run(client, &at.conn.Stream)
+		x.bytesSent = t.toClient.Load()
 	}
-	x.f.abort()
-	x.body.stop()
-	at.drop()
-	x.tick()
+	x.downstream.abort()
+	x.body.stopPump()
+	at.closeConn()
+	x.updateNow()
 }
 
 // tunnel passes bytes on in both directions until both have ended, one has failed, or both were silent for too long.
@@ -62,34 +62,34 @@ func (x *exchange) switchProtocols() {
 // the member may talk already: the client does not speak the new protocol before it has ended its request (RFC 9110, section
 // 7.8).
 type tunnel struct {
-	h        *Handler
-	idle     time.Duration
-	upload   *pump        // of the request's body; nil: all of it is there
-	toClient atomic.Int64 // bytes
-	moved    atomic.Int64 // bytes in both directions
+	h           *Handler
+	idleTimeout time.Duration
+	upload      *bodyPump    // of the request's body; nil: all of it is there
+	toClient    atomic.Int64 // bytes
+	totalBytes  atomic.Int64 // bytes in both directions
 }
 
 func (t *tunnel) run(client, member *socket.Stream) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { t.pass(member, client, &t.toClient) })
-	if t.upload != nil && !t.upload.ends() {
+	wg.Go(func() { t.copyStream(member, client, &t.toClient) })
+	if t.upload != nil && !t.upload.waitSent() {
 		_ = client.Conn().Close()
 		_ = member.Conn().Close()
 		return
 	}
 	client.ForgetDeadline() // whoever has read the body has changed it
-	t.pass(client, member, nil)
+	t.copyStream(client, member, nil)
 }
 
-// pass hands on what comes from one end to the other. If that ends well, the other is told so, and may go on talking;
+// copyStream hands on what comes from one end to the other. If that ends well, the other is told so, and may go on talking;
 // else both are cut off.
-func (t *tunnel) pass(from, to *socket.Stream, count *atomic.Int64) {
+func (t *tunnel) copyStream(from, to *socket.Stream, count *atomic.Int64) {
 	for {
 		if from.Buffered() {
 			p := from.Take(len(from.Data()))
-			err := to.Write(t.idle, p)
-			t.moved.Add(int64(len(p)))
+			err := to.Write(t.idleTimeout, p)
+			t.totalBytes.Add(int64(len(p)))
 			if count != nil {
 				count.Add(int64(len(p)))
 			}
@@ -98,7 +98,7 @@ func (t *tunnel) pass(from, to *socket.Stream, count *atomic.Int64) {
 				break
 			}
 		}
-		err := t.wait(from)
+		err := t.readMore(from)
 		if err == io.EOF && socket.HalfClose(to.Conn()) == nil {
 			return
 		}
@@ -110,23 +110,23 @@ func (t *tunnel) pass(from, to *socket.Stream, count *atomic.Int64) {
 	_ = to.Conn().Close()
 }
 
-var errSilent = errors.New("the tunnel was idle for too long")
+var errTunnelIdle = errors.New("the tunnel was idle for too long")
 
-// wait reads more, unless nothing moved in either direction for too long.
-func (t *tunnel) wait(s *socket.Stream) error {
-	seen := t.moved.Load()
+// readMore reads more, unless nothing moved in either direction for too long.
+func (t *tunnel) readMore(s *socket.Stream) error {
+	seen := t.totalBytes.Load()
 	since := t.h.cfg.Now()
 	for now := since; ; now = t.h.cfg.Now() {
-		if m := t.moved.Load(); m != seen {
+		if m := t.totalBytes.Load(); m != seen {
 			seen, since = m, now
 		}
-		if t.upload != nil && t.upload.last().After(since) {
-			since = t.upload.last()
+		if t.upload != nil && t.upload.lastProgress().After(since) {
+			since = t.upload.lastProgress()
 		}
-		if now.Sub(since) >= t.idle {
-			return errSilent
+		if now.Sub(since) >= t.idleTimeout {
+			return errTunnelIdle
 		}
-		s.ReadBy(now, since.Add(t.idle))
+		s.ReadBy(now, since.Add(t.idleTimeout))
 		err := s.Fill()
 		if err == nil || !socket.TimedOut(err) {
 			return err

@@ -104,7 +104,7 @@ func TestUpgrade(t *testing.T) {
 	})
 }
 
-func TestUpgradesThatAreNotLet(t *testing.T) {
+func TestDisallowedUpgrades(t *testing.T) {
 	for _, tc := range []struct {
 		what, request, protocol string
 		status                  int

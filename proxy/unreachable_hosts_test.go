@@ -73,7 +73,7 @@ func newRemote(t *testing.T, members ...http.HandlerFunc) *remote {
 	srv := h.NewServer(ServerConfig{})
 	go func() { _ = srv.Serve(ln) }()
 	r.front = &httptest.Server{URL: "http://" + ln.Addr().String()}
-	t.Cleanup(func() { _ = srv.Close(); h.members.CloseIdle() })
+	t.Cleanup(func() { _ = srv.Close(); h.pools.CloseIdle() })
 	return r
 }
 
@@ -115,7 +115,7 @@ func (r *remote) upgrade(t *testing.T, farm string) net.Conn {
 }
 
 // A server that is busy is waited for, and one whose host is gone is left within seconds, whatever is under way.
-func TestHostsThatAreGoneAndServersThatAreBusy(t *testing.T) {
+func TestUnreachableHostsAndBusyServers(t *testing.T) {
 	const upload = 8 << 20
 	begun := make(chan string, 9)
 	busy := func(w http.ResponseWriter, req *http.Request) {

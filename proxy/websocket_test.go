@@ -338,7 +338,7 @@ func frame(opcode byte, last bool, payload string) string {
 }
 
 // Frames in one piece with the 101, fragments with a ping in between, and frames that come byte by byte arrive.
-func TestWebSocketFramesBehind101(t *testing.T) {
+func TestWebSocketFramesAfter101(t *testing.T) {
 	const text, more, ping = 1, 0, 9
 	long := strings.Repeat("long ", 200)
 	frames := frame(text, true, "hello") + frame(text, false, "a ") + frame(ping, true, "still there?") + frame(more, false, "message ") +

@@ -57,7 +57,7 @@ var secureClients = map[string]func(t *testing.T, front string, cfg *tls.Config)
 }
 
 // Over one agent and over two, in plain text and over TLS, messages in fragments come back, and the goodbye passes.
-func TestWebSocketWays(t *testing.T) {
+func TestWebSocketTopologies(t *testing.T) {
 	for way, start := range ways {
 		for server, handler := range servers {
 			t.Run(way+", "+server, func(t *testing.T) {
@@ -95,7 +95,7 @@ func talkAndLeave(t *testing.T, c talker) {
 
 // Both ends may talk in one piece with the handshake: the client behind its request, before it knows the answer, the
 // server behind its 101. What one has said before it closes its direction arrives.
-func TestBytesBehindTheHandshake(t *testing.T) {
+func TestBytesAfterTheHandshake(t *testing.T) {
 	for way, start := range ways {
 		for _, secure := range []bool{false, true} {
 			name := way

@@ -24,9 +24,9 @@ func (p *Error) Error() string {
 		return same.Error() // once is enough
 	}
 	if p.Cause != nil {
-		return answers[p.Reason].name + ": " + p.Cause.Error()
+		return responses[p.Reason].name + ": " + p.Cause.Error()
 	}
-	return answers[p.Reason].name
+	return responses[p.Reason].name
 }
 
 // Unwrap returns the cause.
@@ -110,9 +110,9 @@ func AmbiguousResponse(err error) *h1.Error {
 }
 
 // ResponseError returns the fault that another agent names by its word. Of one that is newer than we are, only that is known.
-func ResponseError(word string) *h1.Error {
+func ResponseError(label string) *h1.Error {
 	for e := range h1.InResponse.Reasons {
-		if e.Reason == word {
+		if e.Reason == label {
 			return e
 		}
 	}
@@ -131,12 +131,14 @@ func NewAmbiguousPath(part, detail string) *Error {
 
 // AmbiguousPathError is why a path is refused that can be read in several ways.
 type AmbiguousPathError struct {
-	Part string // of the path, that not all read alike, as an answer can cite it
-	why  string // for the log
+	Part   string // of the path, that not all read alike, as an answer can cite it
+	detail string // for the log
 }
 
 // Error is for the log.
-func (a *AmbiguousPathError) Error() string { return "ambiguous " + a.Part + " in the path: " + a.why }
+func (a *AmbiguousPathError) Error() string {
+	return "ambiguous " + a.Part + " in the path: " + a.detail
+}
 
 // RouteStatus is the status with which a route answers. It is the cause of the reasons answered and moved.
 type RouteStatus int

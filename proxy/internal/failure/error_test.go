@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestProblemsNameEachReasonOnce(t *testing.T) {
+func TestErrorNamesEachReasonOnce(t *testing.T) {
 	reset := errors.New("reset by peer")
 	for _, row := range []struct {
 		name string

@@ -68,7 +68,7 @@ const (
 	Overloaded
 	ClientDenied
 	ListenerForAgentsOnly
-	reasons // how many there are
+	numReasons // how many there are
 )
 
 // IsIntended reports whether nothing has gone wrong with a request that we answer for that reason.
@@ -77,14 +77,14 @@ func (r Reason) IsIntended() bool {
 }
 
 // Label returns the reason's name in metrics and logs.
-func (r Reason) Label() string { return answers[r].name }
+func (r Reason) Label() string { return responses[r].name }
 
 // StatusClientGone is nginx's log status for a client that disconnected.
 const StatusClientGone = 499
 
-// answers says, for each reason, its name in metrics and logs, the status, and the sentence that the client reads.
+// responses says, for each reason, its name in metrics and logs, the status, and the sentence that the client reads.
 // {farm} is the farm's name in quotes, and {part} a part of the path; addresses of members are nobody's business outside.
-var answers = [reasons]struct {
+var responses = [numReasons]struct {
 	name   string
 	status int
 	text   string
@@ -191,12 +191,12 @@ func MalformedLabel(err error) string {
 	if e, ok := errors.AsType[*h1.Error](err); ok {
 		return e.Reason
 	}
-	return answers[MalformedHead].name
+	return responses[MalformedHead].name
 }
 
 // Response returns the status and the sentence with which a problem is answered. Its reason is what reasonOf says.
 func Response(r Reason, err error, farm string) (status int, text string) {
-	a := answers[r]
+	a := responses[r]
 	switch r {
 	case MalformedHead:
 		if e, ok := errors.AsType[*h1.Error](err); ok {

@@ -13,9 +13,9 @@ import (
 // RequestBody is the body of a request as net/http reads it, in a goroutine of its own: all of it at once, or part by part
 // as the pump brings it. When it was closed, nothing of what belongs to the exchange is touched any more.
 type RequestBody struct {
-	req  *http.Request // whose Trailer is filled at the end
-	pipe net.Conn      // from which parts are read; nil: all is in rest
-	feed net.Conn      // its other end
+	req    *http.Request // whose Trailer is filled at the end
+	reader net.Conn      // from which parts are read; nil: all is in rest
+	writer net.Conn      // its other end
 
 	mu       sync.Mutex
 	rest     []byte
@@ -27,7 +27,7 @@ type RequestBody struct {
 // NewStreamedBody returns a body that is written part by part.
 func NewStreamedBody() *RequestBody {
 	u := new(RequestBody)
-	u.pipe, u.feed = net.Pipe()
+	u.reader, u.writer = net.Pipe()
 	return u
 }
 
@@ -38,12 +38,12 @@ func NewCompleteBody(content []byte, trailers http.Header) *RequestBody {
 
 // Read is net/http's. A body that does not end as it should is an error, which resets the stream.
 func (u *RequestBody) Read(p []byte) (int, error) {
-	if u.pipe == nil {
+	if u.reader == nil {
 		return u.readRest(p)
 	}
-	n, err := u.pipe.Read(p)
+	n, err := u.reader.Read(p)
 	if err == io.EOF {
-		err = u.end()
+		err = u.readEnd()
 	}
 	return n, err
 }
@@ -57,11 +57,11 @@ func (u *RequestBody) readRest(p []byte) (int, error) {
 	if more {
 		return n, nil
 	}
-	return n, u.end()
+	return n, u.readEnd()
 }
 
-// end returns io.EOF if all of the body was there. net/http looks for trailers then.
-func (u *RequestBody) end() error {
+// readEnd returns io.EOF if all of the body was there. net/http looks for trailers then.
+func (u *RequestBody) readEnd() error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if !u.ended || u.closed {
@@ -78,8 +78,8 @@ func (u *RequestBody) Close() error {
 	u.mu.Lock()
 	u.closed, u.rest = true, nil
 	u.mu.Unlock()
-	if u.pipe != nil {
-		_ = u.pipe.Close()
+	if u.reader != nil {
+		_ = u.reader.Close()
 	}
 	return nil
 }
@@ -89,8 +89,8 @@ func (u *RequestBody) finish(trailers http.Header) {
 	u.mu.Lock()
 	u.ended, u.trailers = true, trailers
 	u.mu.Unlock()
-	if u.feed != nil {
-		_ = u.feed.Close()
+	if u.writer != nil {
+		_ = u.writer.Close()
 	}
 }
 
@@ -105,10 +105,10 @@ func ToHTTPHeader(fields func(yield func(*h1.Field) bool)) http.Header {
 
 // Write brings a part of the request's body, and returns when net/http has taken it.
 func (s *Stream) Write(p []byte) (int, error) {
-	if s.upload == nil || s.upload.feed == nil {
+	if s.upload == nil || s.upload.writer == nil {
 		return 0, net.ErrClosed
 	}
-	return s.upload.feed.Write(p)
+	return s.upload.writer.Write(p)
 }
 
 // FinishRequest ends a streamed request body with the given trailers.
@@ -116,14 +116,14 @@ func (s *Stream) FinishRequest(trailers http.Header) { s.upload.finish(trailers)
 
 // SetWriteDeadline is for Write.
 func (s *Stream) SetWriteDeadline(t time.Time) error {
-	if s.upload == nil || s.upload.feed == nil {
+	if s.upload == nil || s.upload.writer == nil {
 		return net.ErrClosed
 	}
-	return s.upload.feed.SetWriteDeadline(t)
+	return s.upload.writer.SetWriteDeadline(t)
 }
 
-// fieldsOf returns a header of net/http's as our codec has it. Names and values are valid: net/http has checked them.
-func fieldsOf(h http.Header) []h1.Field {
+// fromHTTPHeader returns a header of net/http's as our codec has it. Names and values are valid: net/http has checked them.
+func fromHTTPHeader(h http.Header) []h1.Field {
 	out := make([]h1.Field, 0, len(h))
 	for name, values := range h {
 		for _, v := range values {

@@ -15,16 +15,16 @@ type pausableBody struct {
 	body     io.Reader
 	deadline bodyDeadline
 
-	buf   *socket.Buffer // the goroutine's from ask to got
-	err   error          // with which reading ended; as buf
-	asked bool           // the goroutine reads
-	ask   chan struct{}
-	got   chan struct{} // capacity 1
-	ended chan struct{} // closed when the goroutine has ended; nil: it was never started
+	buf         *socket.Buffer // the goroutine's from ask to got
+	err         error          // with which reading ended; as buf
+	readPending bool           // the goroutine reads
+	readRequest chan struct{}
+	readDone    chan struct{} // capacity 1
+	exited      chan struct{} // closed when the goroutine has ended; nil: it was never started
 }
 
-// bodyBuffer is how much of a body is read at once, in bytes: a frame of HTTP/2.
-const bodyBuffer = 16 << 10
+// bodyBufferSize is how much of a body is read at once, in bytes: a frame of HTTP/2.
+const bodyBufferSize = 16 << 10
 
 // Read is called by one goroutine at a time. With an empty p it returns when there is something to be read, or nothing
 // more.
@@ -36,23 +36,23 @@ func (b *pausableBody) Read(p []byte) (int, error) {
 			return 0, os.ErrDeadlineExceeded
 		default:
 		}
-		if !b.asked {
-			if n, err := b.take(p); n > 0 || err != nil || b.buf != nil && !b.buf.Empty() {
+		if !b.readPending {
+			if n, err := b.readBuffered(p); n > 0 || err != nil || b.buf != nil && !b.buf.Empty() {
 				return n, err
 			}
-			b.start()
+			b.startRead()
 		}
 		select {
-		case <-b.got:
-			b.asked = false
+		case <-b.readDone:
+			b.readPending = false
 		case <-passed:
 			return 0, os.ErrDeadlineExceeded
 		}
 	}
 }
 
-// take returns what was read.
-func (b *pausableBody) take(p []byte) (int, error) {
+// readBuffered returns what was read.
+func (b *pausableBody) readBuffered(p []byte) (int, error) {
 	if b.buf == nil {
 		return 0, b.err
 	}
@@ -63,63 +63,63 @@ func (b *pausableBody) take(p []byte) (int, error) {
 	return n, nil
 }
 
-// start has the goroutine read on.
-func (b *pausableBody) start() {
-	if b.ended == nil {
-		b.buf = socket.NewBuffer(bodyBuffer)
-		b.ask, b.got, b.ended = make(chan struct{}), make(chan struct{}, 1), make(chan struct{})
+// startRead has the goroutine read on.
+func (b *pausableBody) startRead() {
+	if b.exited == nil {
+		b.buf = socket.NewBuffer(bodyBufferSize)
+		b.readRequest, b.readDone, b.exited = make(chan struct{}), make(chan struct{}, 1), make(chan struct{})
 		go b.run()
 	}
-	b.asked = true
-	b.ask <- struct{}{}
+	b.readPending = true
+	b.readRequest <- struct{}{}
 }
 
 func (b *pausableBody) run() {
-	defer close(b.ended)
-	for range b.ask {
+	defer close(b.exited)
+	for range b.readRequest {
 		b.buf.Reset()
 		n, err := b.body.Read(b.buf.Space())
 		b.buf.Add(n)
 		b.err = err
-		b.got <- struct{}{}
+		b.readDone <- struct{}{}
 	}
 }
 
 // stop ends reading. interrupt must make a read of the body return. Nobody may be in Read.
 func (b *pausableBody) stop(interrupt func()) {
 	b.deadline.set(time.Time{})
-	if b.ended == nil {
+	if b.exited == nil {
 		return
 	}
-	if b.asked {
+	if b.readPending {
 		interrupt()
 	}
-	close(b.ask)
-	<-b.ended
+	close(b.readRequest)
+	<-b.exited
 	b.buf.Release()
 	b.buf = nil
 }
 
 // done reports whether the body was read to its end. Nobody may be in Read.
-func (b *pausableBody) done() bool { return !b.asked && b.err == io.EOF }
+func (b *pausableBody) done() bool { return !b.readPending && b.err == io.EOF }
 
 // bodyDeadline is a time that can be waited for, and moved meanwhile.
 type bodyDeadline struct {
-	mu     sync.Mutex
-	at     time.Time     // zero: none
-	passed chan struct{} // closed when at has passed
-	closed bool          // passed is
-	timer  *time.Timer
+	mu      sync.Mutex
+	at      time.Time     // zero: none
+	expired chan struct{} // closed when at has passed
+	closed  bool          // passed is
+	timer   *time.Timer
 }
 
 // wait returns a channel that is closed when the deadline has passed.
 func (d *bodyDeadline) wait() <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.passed == nil {
-		d.passed = make(chan struct{})
+	if d.expired == nil {
+		d.expired = make(chan struct{})
 	}
-	return d.passed
+	return d.expired
 }
 
 // set moves the deadline.
@@ -127,8 +127,8 @@ func (d *bodyDeadline) set(t time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.at = t
-	if d.closed || d.passed == nil {
-		d.passed, d.closed = make(chan struct{}), false
+	if d.closed || d.expired == nil {
+		d.expired, d.closed = make(chan struct{}), false
 	}
 	left := time.Until(t)
 	switch {
@@ -137,7 +137,7 @@ func (d *bodyDeadline) set(t time.Time) {
 			d.timer.Stop()
 		}
 	case left <= 0:
-		d.pass()
+		d.expire()
 	case d.timer == nil:
 		d.timer = time.AfterFunc(left, d.fire)
 	default:
@@ -150,13 +150,13 @@ func (d *bodyDeadline) fire() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !d.at.IsZero() && !time.Now().Before(d.at) {
-		d.pass()
+		d.expire()
 	}
 }
 
-func (d *bodyDeadline) pass() {
+func (d *bodyDeadline) expire() {
 	if !d.closed {
-		close(d.passed)
+		close(d.expired)
 		d.closed = true
 	}
 }

@@ -24,65 +24,65 @@ import (
 // ones before it; then the content of the body, without framing, to io.EOF if it is complete. What is written to it is
 // the body of the request.
 type Stream struct {
-	conn    *h2cConn
-	earlier int // streams on the same connection before
+	conn         *clientConn
+	priorStreams int // streams on the same connection before
 
 	cancel context.CancelFunc // ends the request; nil: none was sent
 	upload *RequestBody       // nil: the request has no body
 	isHead bool
 	body   pausableBody // of the response. Its deadline holds for all that is read
 
-	mu     sync.Mutex
-	heads  [][]byte       // that were not read yet
-	res    *http.Response // once its head is there
-	err    error          // why there is none, as a problem
-	closed bool
-	news   chan struct{} // capacity 1; there is something new among these
+	mu          sync.Mutex
+	unreadHeads [][]byte       // that were not read yet
+	res         *http.Response // once its head is there
+	err         error          // why there is none, as a problem
+	closed      bool
+	changed     chan struct{} // capacity 1; there is something new among these
 }
 
 // Start sends a request. Its body was not written yet, unless it is all in upload.
 func (s *Stream) Start(req *http.Request, upload *RequestBody) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel, s.upload, s.isHead = cancel, upload, req.Method == http.MethodHead
-	req = req.WithContext(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{Got1xxResponse: s.inform}))
+	req = req.WithContext(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{Got1xxResponse: s.queueInterim}))
 	if upload != nil {
 		upload.req, req.Body = req, upload
 	}
 	go func() {
 		res, err := s.conn.RoundTrip(req)
-		s.arrived(res, err)
+		s.recordResponse(res, err)
 	}()
 }
 
-// inform notes an interim response. It is called by who reads the whole connection, and must not wait.
-func (s *Stream) inform(status int, h textproto.MIMEHeader) error {
+// queueInterim notes an interim response. It is called by who reads the whole connection, and must not wait.
+func (s *Stream) queueInterim(status int, h textproto.MIMEHeader) error {
 	if status == http.StatusSwitchingProtocols {
-		return errH2CSwitch // RFC 9113, section 8.6
+		return errSwitchingProtocols // RFC 9113, section 8.6
 	}
-	head, err := h2cHeadOf(&http.Response{StatusCode: status, Header: http.Header(h), ContentLength: -1}, true)
+	head, err := formatResponseHead(&http.Response{StatusCode: status, Header: http.Header(h), ContentLength: -1}, true)
 	if err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	const maxUnread = 32
-	if len(s.heads) > maxUnread {
+	if len(s.unreadHeads) > maxUnread {
 		return failure.ErrTooManyInterim
 	}
-	s.heads = append(s.heads, head)
-	s.tell()
+	s.unreadHeads = append(s.unreadHeads, head)
+	s.notify()
 	return nil
 }
 
-// arrived notes the response, or why there is none.
-func (s *Stream) arrived(res *http.Response, err error) {
+// recordResponse notes the response, or why there is none.
+func (s *Stream) recordResponse(res *http.Response, err error) {
 	var head []byte
 	if err != nil {
-		if err.Error() == h2cLeftBehind {
-			s.conn.of.leftBehind()
+		if err.Error() == goAwayErrorText {
+			s.conn.client.recordGoAway()
 		}
-		err = h2cProblem(err)
-	} else if head, err = h2cHeadOf(res, s.isHead); err != nil {
+		err = classifyError(err)
+	} else if head, err = formatResponseHead(res, s.isHead); err != nil {
 		err = failure.New(failure.InvalidResponse, err)
 	}
 	s.mu.Lock()
@@ -91,18 +91,18 @@ func (s *Stream) arrived(res *http.Response, err error) {
 	case err != nil:
 		s.err = err
 	case !unwanted:
-		s.heads, s.res, s.body.body = append(s.heads, head), res, res.Body
+		s.unreadHeads, s.res, s.body.body = append(s.unreadHeads, head), res, res.Body
 	}
-	s.tell()
+	s.notify()
 	s.mu.Unlock()
 	if unwanted {
 		_ = res.Body.Close()
 	}
 }
 
-func (s *Stream) tell() {
+func (s *Stream) notify() {
 	select {
-	case s.news <- struct{}{}:
+	case s.changed <- struct{}{}:
 	default:
 	}
 }
@@ -118,7 +118,7 @@ func (s *Stream) Read(p []byte) (int, error) {
 		}
 		s.mu.Lock()
 		res, err := s.res, s.err
-		if len(s.heads) > 0 {
+		if len(s.unreadHeads) > 0 {
 			defer s.mu.Unlock()
 			return s.readHead(p), nil
 		}
@@ -130,16 +130,16 @@ func (s *Stream) Read(p []byte) (int, error) {
 			return s.readBody(p)
 		}
 		select {
-		case <-s.news:
+		case <-s.changed:
 		case <-passed:
 		}
 	}
 }
 
 func (s *Stream) readHead(p []byte) int {
-	n := copy(p, s.heads[0])
-	if s.heads[0] = s.heads[0][n:]; len(s.heads[0]) == 0 {
-		s.heads = s.heads[1:]
+	n := copy(p, s.unreadHeads[0])
+	if s.unreadHeads[0] = s.unreadHeads[0][n:]; len(s.unreadHeads[0]) == 0 {
+		s.unreadHeads = s.unreadHeads[1:]
 	}
 	return n
 }
@@ -158,14 +158,14 @@ func (s *Stream) Trailers() []h1.Field {
 	if s.res == nil || !s.body.done() {
 		return nil
 	}
-	return fieldsOf(s.res.Trailer)
+	return fromHTTPHeader(s.res.Trailer)
 }
 
 // Close ends the request, wherever it is. What belongs to the exchange is not touched any more when it returns.
 func (s *Stream) Close() error {
 	if s.cancel == nil {
 		s.conn.Release()
-		s.conn.ended()
+		s.conn.streamEnded()
 		return nil
 	}
 	if s.upload != nil {
@@ -173,16 +173,16 @@ func (s *Stream) Close() error {
 	}
 	s.mu.Lock()
 	res := s.res
-	s.closed, s.heads = true, nil
+	s.closed, s.unreadHeads = true, nil
 	s.mu.Unlock()
-	s.cancel()       // a request that is complete does not notice
-	go s.finish(res) // the connection may be stuck
+	s.cancel()        // a request that is complete does not notice
+	go s.cleanUp(res) // the connection may be stuck
 	return nil
 }
 
-// finish ends what the stream has started.
-func (s *Stream) finish(res *http.Response) {
-	defer s.conn.ended()
+// cleanUp ends what the stream has started.
+func (s *Stream) cleanUp(res *http.Response) {
+	defer s.conn.streamEnded()
 	s.body.stop(func() { _ = res.Body.Close() })
 	if res != nil {
 		_ = res.Body.Close()
@@ -193,10 +193,10 @@ func (s *Stream) finish(res *http.Response) {
 func (s *Stream) RetireConn() { s.conn.retire() }
 
 // Earlier is for pool.Stream.
-func (s *Stream) Earlier() int { return s.earlier }
+func (s *Stream) Earlier() int { return s.priorStreams }
 
 // HostGone is for pool.Stream.
-func (s *Stream) HostGone() bool { return s.conn.gone.Load() }
+func (s *Stream) HostGone() bool { return s.conn.hostGone.Load() }
 
 // LocalAddr is there for net.Conn; nobody asks.
 func (s *Stream) LocalAddr() net.Addr { return &net.TCPAddr{} }
@@ -213,18 +213,18 @@ func (s *Stream) SetDeadline(t time.Time) error {
 }
 
 var (
-	errH2CSwitch = errors.New("the member sent 101 Switching Protocols, which HTTP/2 does not allow")
-	errH2CField  = errors.New("the member sent a header that HTTP/2 does not allow (RFC 9113, " +
+	errSwitchingProtocols = errors.New("the member sent 101 Switching Protocols, which HTTP/2 does not allow")
+	errInvalidHeader      = errors.New("the member sent a header that HTTP/2 does not allow (RFC 9113, " +
 		"section 8.2.2)")
-	errH2CStatus = errors.New("the member sent an invalid status")
+	errInvalidStatus = errors.New("the member sent an invalid status")
 )
 
-// h2cHeadOf writes a head as HTTP/1.1 would have it, so that it passes the codec. bodiless says that it has no body,
+// formatResponseHead writes a head as HTTP/1.1 would have it, so that it passes the codec. bodiless says that it has no body,
 // whatever it says of one. Fields that say something of a connection are left out, and so are lengths that are none or several:
 // what they would say is in the frames (RFC 9113, section 8.2.2, has us call such a response malformed).
-func h2cHeadOf(res *http.Response, bodiless bool) ([]byte, error) {
+func formatResponseHead(res *http.Response, bodiless bool) ([]byte, error) {
 	if res.StatusCode < 100 || res.StatusCode > 999 {
-		return nil, errH2CStatus
+		return nil, errInvalidStatus
 	}
 	b := h1.AppendStatusLine(nil, res.StatusCode, nil)
 	for name, values := range res.Header {
@@ -238,7 +238,7 @@ func h2cHeadOf(res *http.Response, bodiless bool) ([]byte, error) {
 		}
 		for _, v := range values {
 			if !h1.ValidToken([]byte(name)) || !h1.ValidValue([]byte(v)) {
-				return nil, errH2CField
+				return nil, errInvalidHeader
 			}
 			b = h1.AppendField(b, name, v)
 		}
@@ -287,47 +287,47 @@ func NewRequest(head []byte, m *h1.Request) *http.Request {
 	return req
 }
 
-// h2cReset is an error of a stream as net/http has it, which lets itself be read as a struct of that form.
-type h2cReset struct {
+// streamError is an error of a stream as net/http has it, which lets itself be read as a struct of that form.
+type streamError struct {
 	StreamID uint32
 	Code     uint32
 	Cause    error
 }
 
-func (e h2cReset) Error() string { return fmt.Sprintf("stream reset with code %d", e.Code) }
+func (e streamError) Error() string { return fmt.Sprintf("stream reset with code %d", e.Code) }
 
-// refusedStream says that nothing was done of the request (RFC 9113, section 8.7).
-const refusedStream = 7
+// codeRefusedStream says that nothing was done of the request (RFC 9113, section 8.7).
+const codeRefusedStream = 7
 
-// h2cUntouched are the errors of net/http's with which it says that nothing was done, since the member would take no
+// unprocessedErrors are the errors of net/http's with which it says that nothing was done, since the member would take no
 // stream any more when it came. They have no names there; if they are called something else one day, a request is not
 // repeated that could be.
-var h2cUntouched = [...]string{
-	h2cLeftBehind,
+var unprocessedErrors = [...]string{
+	goAwayErrorText,
 	"http2: client conn not usable",
 	"http2: client conn could not be established",
 }
 
-const h2cLeftBehind = "http2: Transport received Server's graceful shutdown GOAWAY"
+const goAwayErrorText = "http2: Transport received Server's graceful shutdown GOAWAY"
 
-// h2cProblem finds out what it means that there was no response.
+// classifyError finds out what it means that there was no response.
 //
 // What a member resets with REFUSED_STREAM, or leaves behind with GOAWAY, it has not touched: the request goes to it again, whatever
 // the method, three times in all; then it counts as a refusal. Any other reset is judged like a connection that was closed, unless
 // the deadline of a gRPC call has passed: then the client reads status 4, and the member has not failed.
-func h2cProblem(err error) error {
-	if reset, ok := errors.AsType[h2cReset](err); ok {
+func classifyError(err error) error {
+	if reset, ok := errors.AsType[streamError](err); ok {
 		switch {
 		case reset.Cause == nil || reset.Cause.Error() != "received from peer":
 			return failure.New(failure.InvalidResponse, err)
-		case reset.Code == refusedStream:
+		case reset.Code == codeRefusedStream:
 			return failure.New(failure.MembersRefused, err)
 		}
 		return failure.New(failure.MemberClosedEarly, err)
 	}
 	text := err.Error()
-	for _, untouched := range h2cUntouched {
-		if text == untouched {
+	for _, unprocessed := range unprocessedErrors {
+		if text == unprocessed {
 			return failure.New(failure.MembersRefused, err)
 		}
 	}

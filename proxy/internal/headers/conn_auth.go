@@ -9,7 +9,7 @@ import (
 // Some logins belong to a connection, and not to a request: whatever comes over it later comes from whoever has logged in. What
 // is known to do so, in lower case: NTLM (MS-NTHT), Negotiate (RFC 4559), which may stand for it, and their kin: Nego2 (MS-N2HT),
 // and what Windows Remote Management offers besides.
-var connectionLogins = [...]string{"ntlm", "negotiate", "nego2", "kerberos", "credssp"}
+var connAuthSchemes = [...]string{"ntlm", "negotiate", "nego2", "kerberos", "credssp"}
 
 // ResponseHasConnAuth reports whether a response speaks of a login that holds for the connection. IIS says only that it lasts if nothing is
 // left to be proved to the client.
@@ -17,8 +17,8 @@ func ResponseHasConnAuth(res *h1.Response, client bool) bool {
 	if res.Has(h1.WWWAuthenticate) && HasConnAuth(&res.Section, h1.WWWAuthenticate) {
 		return true
 	}
-	lasts, _ := res.Lookup("Persistent-Auth")
-	return client && EqualFold(lasts, "true")
+	persistent, _ := res.Lookup("Persistent-Auth")
+	return client && EqualFold(persistent, "true")
 }
 
 // HasConnAuth reports whether a field of that ID names a login that belongs to the connection.
@@ -38,7 +38,7 @@ func HasConnAuth(s *h1.Section, id h1.ID) bool {
 func ListsConnAuth(list []byte) bool {
 	for quotes := true; len(list) > 0; {
 		list = bytes.TrimLeft(list, " \t,")
-		for _, name := range connectionLogins {
+		for _, name := range connAuthSchemes {
 			if n := len(name); len(list) >= n && EqualFold(list[:n], name) && endsScheme(list[n:]) {
 				return true
 			}
@@ -64,7 +64,7 @@ func nextChallenge(list []byte, quotes bool) (rest []byte, still bool) {
 		case list[i] == ',':
 			return list[i+1:], quotes
 		case list[i] == '"' && quotes:
-			if n := quotedString(list[i:]); n > 0 {
+			if n := quotedStringLen(list[i:]); n > 0 {
 				i += n - 1
 			} else {
 				quotes = false
@@ -74,8 +74,8 @@ func nextChallenge(list []byte, quotes bool) (rest []byte, still bool) {
 	return nil, quotes
 }
 
-// quotedString returns how long the quoted string is with which b begins (RFC 9110, section 5.6.4); 0: it has no end.
-func quotedString(b []byte) int {
+// quotedStringLen returns how long the quoted string is with which b begins (RFC 9110, section 5.6.4); 0: it has no end.
+func quotedStringLen(b []byte) int {
 	for i := 1; i < len(b); i++ {
 		switch b[i] {
 		case '\\':

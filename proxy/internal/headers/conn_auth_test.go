@@ -6,7 +6,7 @@ import (
 )
 
 // Which credentials and challenges stand for a login that belongs to the connection.
-func TestListsLogin(t *testing.T) {
+func TestListsConnAuth(t *testing.T) {
 	for value, want := range map[string]bool{
 		"NTLM":                     true,
 		"ntlm TlRMTVNTUAAB":        true,
@@ -42,7 +42,7 @@ func TestListsLogin(t *testing.T) {
 }
 
 // Whatever stands before it, a challenge of its own is found; and letters mean the same in both cases.
-func FuzzListsLogin(f *testing.F) {
+func FuzzListsConnAuth(f *testing.F) {
 	for _, s := range []string{"", `Basic realm="x"`, `a="\`, `"a" "`, "NTLM", "ntlm=,"} {
 		f.Add(s)
 	}

@@ -9,9 +9,9 @@ import (
 )
 
 // DateCache keeps the Date field of the present second.
-type DateCache struct{ now atomic.Pointer[dateOf] }
+type DateCache struct{ current atomic.Pointer[cachedDate] }
 
-type dateOf struct {
+type cachedDate struct {
 	second int64 // since 1970
 	field  h1.Field
 }
@@ -24,12 +24,12 @@ func (d *DateCache) AddIfMissing(res *h1.Response, now time.Time) {
 			return
 		}
 	}
-	of := d.now.Load()
+	of := d.current.Load()
 	if s := now.Unix(); of == nil || of.second != s {
-		of = &dateOf{second: s, field: h1.Field{
+		of = &cachedDate{second: s, field: h1.Field{
 			Name: []byte("Date"), Value: now.UTC().AppendFormat(nil, http.TimeFormat), ID: h1.Date,
 		}}
-		d.now.Store(of)
+		d.current.Store(of)
 	}
 	res.Fields = append(res.Fields, of.field)
 }

@@ -30,20 +30,20 @@ func (f *Forwarding) Init(
 	*f = Forwarding{Client: peer, peer: peer, Proto: scheme, Host: UnsafeString(req.Host)}
 	f.PeerTrusted = ContainsAddr(trusted, peer)
 	if f.PeerTrusted {
-		f.inherit(&req.Section, trusted, clientHeader)
+		f.adoptTrusted(&req.Section, trusted, clientHeader)
 	}
 }
 
-// inherit takes over what a trusted proxy says: clientHeader first, then X-Forwarded-*, then
+// adoptTrusted takes over what a trusted proxy says: clientHeader first, then X-Forwarded-*, then
 // Forwarded.
 //
 // From a proxy in trusted_proxies that sends both X-Forwarded-For and Forwarded, which name different clients, the former is
 // believed and the latter made anew: an origin must see one client address, whichever field it reads.
-func (f *Forwarding) inherit(s *h1.Section, trusted []netip.Prefix, clientHeader string) {
-	past, _ := rfc7239.Parse(Values(s, h1.Forwarded))
-	var pastFor []string
-	for _, e := range past {
-		pastFor = append(pastFor, e.For)
+func (f *Forwarding) adoptTrusted(s *h1.Section, trusted []netip.Prefix, clientHeader string) {
+	forwarded, _ := rfc7239.Parse(Values(s, h1.Forwarded))
+	var forwardedFor []string
+	for _, e := range forwarded {
+		forwardedFor = append(forwardedFor, e.For)
 	}
 	if clientHeader != "" {
 		f.ForwardedFor = splitList((&RequestValues{Section: s}).AppendHeader(nil, clientHeader))
@@ -52,28 +52,28 @@ func (f *Forwarding) inherit(s *h1.Section, trusted []netip.Prefix, clientHeader
 		f.ForwardedFor = splitList(Values(s, h1.XForwardedFor))
 	}
 	if len(f.ForwardedFor) == 0 {
-		f.ForwardedFor = withoutHidden(pastFor)
+		f.ForwardedFor = withoutObfuscated(forwardedFor)
 	}
-	f.Client = rightmost(f.ForwardedFor, f.peer, trusted)
-	if len(past) > 0 && rightmost(pastFor, f.peer, trusted) == f.Client {
+	f.Client = rightmostUntrusted(f.ForwardedFor, f.peer, trusted)
+	if len(forwarded) > 0 && rightmostUntrusted(forwardedFor, f.peer, trusted) == f.Client {
 		f.elements = rfc7239.Split(strings.Join(Values(s, h1.Forwarded), ","))
 	} else {
-		past = nil // it tells another story than X-Forwarded-For
+		forwarded = nil // it tells another story than X-Forwarded-For
 		for _, a := range f.ForwardedFor {
 			if ip, ok := rfc7239.ParseNode(a); ok {
 				f.elements = append(f.elements, string(rfc7239.AppendElement(nil, ip, "", "")))
 			}
 		}
 	}
-	f.Proto, f.Host = inherited(Values(s, h1.XForwardedProto), past, f.Proto, f.Host, Values(s, h1.XForwardedHost))
+	f.Proto, f.Host = forwardedProtoHost(Values(s, h1.XForwardedProto), forwarded, f.Proto, f.Host, Values(s, h1.XForwardedHost))
 }
 
 // PassesThrough reports whether a field in which a trusted proxy says more of its past passes as it is. Those that append writes
 // do not, nor what is written with underscores.
-func (f *Forwarding) PassesThrough(fd *h1.Field) bool {
-	switch fd.ID {
+func (f *Forwarding) PassesThrough(field *h1.Field) bool {
+	switch field.ID {
 	case h1.Unknown, h1.XForwardedOther:
-		return f.PeerTrusted && bytes.IndexByte(fd.Name, '_') < 0
+		return f.PeerTrusted && bytes.IndexByte(field.Name, '_') < 0
 	}
 	return false
 }
@@ -100,13 +100,13 @@ func (f *Forwarding) Append(b []byte, by string) []byte {
 	return append(b, "\r\n"...)
 }
 
-// inherited returns proto and host as X-Forwarded-* have them, else as the first element of Forwarded does, else as
+// forwardedProtoHost returns proto and host as X-Forwarded-* have them, else as the first element of Forwarded does, else as
 // given.
-func inherited(xProto []string, past []rfc7239.Element, proto, host string, xHost []string) (string, string) {
-	if len(past) > 0 {
-		proto = knownProto(past[0].Proto, proto)
-		if past[0].Host != "" {
-			host = past[0].Host
+func forwardedProtoHost(xProto []string, forwarded []rfc7239.Element, proto, host string, xHost []string) (string, string) {
+	if len(forwarded) > 0 {
+		proto = knownProto(forwarded[0].Proto, proto)
+		if forwarded[0].Host != "" {
+			host = forwarded[0].Host
 		}
 	}
 	if l := splitList(xProto); len(l) > 0 {
@@ -128,9 +128,9 @@ func knownProto(s, otherwise string) string {
 	return otherwise
 }
 
-// rightmost returns the first address from the right that no trusted proxy has. It stops at an entry that is no
+// rightmostUntrusted returns the first address from the right that no trusted proxy has. It stops at an entry that is no
 // address: what stands left of it was vouched for by nobody.
-func rightmost(list []string, peer netip.Addr, trusted []netip.Prefix) netip.Addr {
+func rightmostUntrusted(list []string, peer netip.Addr, trusted []netip.Prefix) netip.Addr {
 	client := peer
 	for _, s := range slices.Backward(list) {
 		if !ContainsAddr(trusted, client) {
@@ -145,9 +145,9 @@ func rightmost(list []string, peer netip.Addr, trusted []netip.Prefix) netip.Add
 	return client
 }
 
-// withoutHidden leaves away the names of Forwarded that are no addresses ("unknown", "_gate"), which X-Forwarded-For
+// withoutObfuscated leaves away the names of Forwarded that are no addresses ("unknown", "_gate"), which X-Forwarded-For
 // has not.
-func withoutHidden(names []string) []string {
+func withoutObfuscated(names []string) []string {
 	var out []string
 	for _, s := range names {
 		if a, ok := rfc7239.ParseNode(s); ok {
@@ -157,13 +157,13 @@ func withoutHidden(names []string) []string {
 	return out
 }
 
-var pastSeed = maphash.MakeSeed()
+var forwardedSeed = maphash.MakeSeed()
 
 // HashForwardedFor returns a hash of what proxies in front of us say of who asks. Even if they are not trusted, it keeps those apart who come over
 // one of them. Whoever invents it only has to log in again.
 func HashForwardedFor(s *h1.Section) uint64 {
 	var h maphash.Hash
-	h.SetSeed(pastSeed)
+	h.SetSeed(forwardedSeed)
 	for i := range s.Fields {
 		if f := &s.Fields[i]; f.ID == h1.XForwardedFor || f.ID == h1.Forwarded {
 			_, _ = h.Write(f.Value)

@@ -57,13 +57,13 @@ func Add(res *h1.Response, name, value string) {
 
 // RemoveLines removes the lines of a field from b[from:], also those that only CGI takes for it: X_User for X-User.
 func RemoveLines(b []byte, from int, name string) []byte {
-	kept := b[:from]
+	out := b[:from]
 	for line := range bytes.Lines(b[from:]) {
 		if n := len(name); len(line) <= n || line[n] != ':' || !SameName(line[:n], name) {
-			kept = append(kept, line...)
+			out = append(out, line...)
 		}
 	}
-	return kept
+	return out
 }
 
 // SameName compares a name with one that is given in lower case.
@@ -72,7 +72,7 @@ func SameName(name []byte, with string) bool {
 		return false
 	}
 	for i := range name {
-		c := lower(name[i])
+		c := toLower(name[i])
 		if c == '_' {
 			c = '-'
 		}
@@ -88,14 +88,14 @@ func EqualFold(b []byte, s string) bool {
 		return false
 	}
 	for i := range b {
-		if lower(b[i]) != lower(s[i]) {
+		if toLower(b[i]) != toLower(s[i]) {
 			return false
 		}
 	}
 	return true
 }
 
-func lower(c byte) byte {
+func toLower(c byte) byte {
 	if 'A' <= c && c <= 'Z' {
 		return c | 0x20
 	}
@@ -153,8 +153,8 @@ func (f *RequestValues) AppendCookies(dst []string, name string) []string {
 // AppendQuery appends the values of all arguments of that name, which may be parted by & or ;.
 func (f *RequestValues) AppendQuery(dst []string, name string) []string {
 	for arg := range strings.FieldsFuncSeq(f.RawQuery, func(r rune) bool { return r == '&' || r == ';' }) {
-		if n, v, _ := strings.Cut(arg, "="); decoded(n) == name {
-			dst = append(dst, decoded(v))
+		if n, v, _ := strings.Cut(arg, "="); unescapeOrKeep(n) == name {
+			dst = append(dst, unescapeOrKeep(v))
 		}
 	}
 	return dst
@@ -174,8 +174,8 @@ func (f *RequestValues) AppendHeader(dst []string, name string) []string {
 	return dst
 }
 
-// decoded returns s without encoding, or as it is if that is malformed.
-func decoded(s string) string {
+// unescapeOrKeep returns s without encoding, or as it is if that is malformed.
+func unescapeOrKeep(s string) string {
 	if d, err := url.QueryUnescape(s); err == nil {
 		return d
 	}

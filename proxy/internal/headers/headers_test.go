@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestRequestFields(t *testing.T) {
+func TestRequestValues(t *testing.T) {
 	f := &RequestValues{
 		Section:  sectionOf("Cookie: a=1; b=\"2\";c", "Cookie: a=3=4 ;A=5"),
 		RawQuery: "a=1&b=2;a=x%20y&c&a=%zz&&",
@@ -39,7 +39,7 @@ func TestRequestFields(t *testing.T) {
 	}
 }
 
-func TestClientPort(t *testing.T) {
+func TestPortOrDefault(t *testing.T) {
 	for in, want := range map[string]string{
 		"http a.example": "80", "https a.example": "443", "http a.example:8443": "8443", "https [2001:db8::1]": "443", "http [::1]:81": "81",
 		"https a.example:": "443", "http ": "80", "http a:b": "80",

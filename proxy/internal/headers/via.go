@@ -28,15 +28,15 @@ func HasLoop(s *h1.Section, name string) bool {
 	for i := range s.Fields {
 		switch f := &s.Fields[i]; f.ID {
 		case h1.CDNLoop: // counts even if Connection names it: nobody may take it off (RFC 8586, section 2)
-			if loopNames(UnsafeString(f.Value), name) {
+			if cdnLoopContains(UnsafeString(f.Value), name) {
 				return true
 			}
 		case h1.Via: // if Connection names it, it was not meant for us; see fieldLines
-			if !f.Named && viaNames(UnsafeString(f.Value), name) {
+			if !f.Named && viaContains(UnsafeString(f.Value), name) {
 				return true
 			}
 		case h1.Forwarded:
-			if !f.Named && byNames(UnsafeString(f.Value), name) {
+			if !f.Named && forwardedByContains(UnsafeString(f.Value), name) {
 				return true
 			}
 		}
@@ -44,8 +44,8 @@ func HasLoop(s *h1.Section, name string) bool {
 	return false
 }
 
-// loopNames reports whether a line of CDN-Loop has an element of that name. Parameters may follow it.
-func loopNames(line, name string) bool {
+// cdnLoopContains reports whether a line of CDN-Loop has an element of that name. Parameters may follow it.
+func cdnLoopContains(line, name string) bool {
 	for e := range strings.SplitSeq(line, ",") {
 		id, _, _ := strings.Cut(e, ";")
 		if strings.EqualFold(strings.Trim(id, " \t"), name) {
@@ -55,8 +55,8 @@ func loopNames(line, name string) bool {
 	return false
 }
 
-// byNames reports whether a line of Forwarded says that a request came in at that name.
-func byNames(line, name string) bool {
+// forwardedByContains reports whether a line of Forwarded says that a request came in at that name.
+func forwardedByContains(line, name string) bool {
 	for {
 		i := strings.Index(line, "by=")
 		if i < 0 {
@@ -70,8 +70,8 @@ func byNames(line, name string) bool {
 	}
 }
 
-// viaNames reports whether a line of Via has an element of that name.
-func viaNames(line, name string) bool {
+// viaContains reports whether a line of Via has an element of that name.
+func viaContains(line, name string) bool {
 	for e := range viaElements(line) {
 		if strings.EqualFold(receivedBy(e), name) {
 			return true
@@ -111,9 +111,9 @@ func viaElements(line string) func(yield func(string) bool) {
 // receivedBy returns the name in an element of Via, which stands behind the protocol.
 func receivedBy(element string) string {
 	n := 0
-	for word := range strings.FieldsSeq(element) {
+	for label := range strings.FieldsSeq(element) {
 		if n++; n == 2 {
-			return word
+			return label
 		}
 	}
 	return ""

@@ -7,7 +7,7 @@ import (
 	"backhand/proxy/h1"
 )
 
-func TestCameBack(t *testing.T) {
+func TestHasLoop(t *testing.T) {
 	for _, tc := range []struct {
 		what  string
 		want  bool
@@ -64,7 +64,7 @@ func FuzzVia(f *testing.F) {
 		}
 		once := AppendViaWithoutAgents(nil, &h1.Field{Name: []byte("Via"), Value: []byte(s)})
 		value, _ := strings.CutPrefix(strings.TrimSuffix(string(once), "\r\n"), "Via: ")
-		if !h1.ValidValue([]byte(value)) || viaNames(value, "backhand-01234567") {
+		if !h1.ValidValue([]byte(value)) || viaContains(value, "backhand-01234567") {
 			t.Errorf("%q becomes %q", s, value)
 		}
 		if value == "" {
@@ -73,7 +73,7 @@ func FuzzVia(f *testing.F) {
 		if twice := AppendViaWithoutAgents(nil, &h1.Field{Name: []byte("Via"), Value: []byte(value)}); string(twice) != string(once) {
 			t.Errorf("%q becomes %q, and then %q", s, once, twice)
 		}
-		_ = loopNames(s, "x")
-		_ = byNames(s, "x")
+		_ = cdnLoopContains(s, "x")
+		_ = forwardedByContains(s, "x")
 	})
 }

@@ -7,16 +7,16 @@ import (
 
 // Each request that was answered within the last minute earns a fiftieth of a hedge.
 const (
-	Cost       = 50
-	budgetSpan = 10 * time.Second
+	Cost           = 50
+	bucketDuration = 10 * time.Second
 )
 
 // Budget is what was earned and spent in each of the last spans. What is counted while one begins may be lost.
-type Budget [time.Minute / budgetSpan]struct{ span, balance atomic.Int64 }
+type Budget [time.Minute / bucketDuration]struct{ span, balance atomic.Int64 }
 
 // Add adds to the balance, at that age of the handler.
 func (b *Budget) Add(age time.Duration, n int64) {
-	span := int64(max(0, age) / budgetSpan)
+	span := int64(max(0, age) / bucketDuration)
 	part := &b[span%int64(len(b))]
 	if old := part.span.Load(); old < span && part.span.CompareAndSwap(old, span) {
 		part.balance.Store(0)
@@ -26,7 +26,7 @@ func (b *Budget) Add(age time.Duration, n int64) {
 
 func (b *Budget) Balance(age time.Duration) (sum int64) {
 	for i := range b {
-		if int64(age/budgetSpan)-b[i].span.Load() < int64(len(b)) {
+		if int64(age/bucketDuration)-b[i].span.Load() < int64(len(b)) {
 			sum += b[i].balance.Load()
 		}
 	}

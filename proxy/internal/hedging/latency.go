@@ -25,42 +25,42 @@ const (
 
 // RouteLatency is how long members take over the GETs of a route. Answers at the same time may get lost in it, which does no harm.
 type RouteLatency struct {
-	Median atomic.Int64 // ns, quick at least; 0: nothing was answered yet
-	P90    atomic.Int64 // ns within which nine of ten are answered, but no more than overdueTimes the usual
-	late   atomic.Int64 // how long the last answer took, in ns, if it was overdue; else 0
+	Median      atomic.Int64 // ns, quick at least; 0: nothing was answered yet
+	P90         atomic.Int64 // ns within which nine of ten are answered, but no more than overdueTimes the usual
+	lastOverdue atomic.Int64 // how long the last answer took, in ns, if it was overdue; else 0
 }
 
 // Record notes an answer, and reports whether it came in time. Each moves what is usual by a step, however far off it is: that finds the
 // median, which a few long polls and reports leave alone.
 func (p *RouteLatency) Record(took time.Duration) (inTime bool) {
-	t, usual := int64(max(took, MinLatency)), p.Median.Load()
+	t, median := int64(max(took, MinLatency)), p.Median.Load()
 	switch {
-	case usual == 0:
+	case median == 0:
 		p.Median.Store(t)
 		return true
-	case t > usual:
-		p.Median.Store(min(t, usual+usual/8))
-	case t < usual:
-		p.Median.Store(max(t, usual-usual/9))
+	case t > median:
+		p.Median.Store(min(t, median+median/8))
+	case t < median:
+		p.Median.Store(max(t, median-median/9))
 	}
-	p.noteLong(t, usual)
-	inTime = t < OverdueFactor*usual
+	p.updateP90(t, median)
+	inTime = t < OverdueFactor*median
 	switch {
 	case !inTime:
-		p.late.Store(t)
-	case p.late.Load() != 0:
-		p.late.Store(0)
+		p.lastOverdue.Store(t)
+	case p.lastOverdue.Load() != 0:
+		p.lastOverdue.Store(0)
 	}
 	return inTime
 }
 
-// noteLong moves up nine times as far as down. Where requests differ much, by their work or by queues, many take several times the
+// updateP90 moves up nine times as far as down. Where requests differ much, by their work or by queues, many take several times the
 // median at members that are well: to run just those twice would cost a busy farm far more than their number says.
-func (p *RouteLatency) noteLong(t, usual int64) {
+func (p *RouteLatency) updateP90(t, median int64) {
 	before := p.P90.Load()
-	long := max(before, usual)
-	if long = min(max(t, long-long/72), long+long/8, OverdueFactor*usual); long != before {
-		p.P90.Store(long)
+	p90 := max(before, median)
+	if p90 = min(max(t, p90-p90/72), p90+p90/8, OverdueFactor*median); p90 != before {
+		p.P90.Store(p90)
 	}
 }
 
@@ -75,8 +75,8 @@ func BeatsShowHealthy(member *node.Live, farm *node.Farm, now time.Time, waited 
 	return waited >= m.Node.Interval/4 && m.Age(now) <= m.Node.Beats(1.5) && m.Service.Completions > 0 && 2*OverdueFactor*m.Mu() >= farm.Mu
 }
 
-// witnesses is with how many of a farm's members one is compared.
-const witnesses = 64
+// maxComparedMembers is with how many of a farm's members one is compared.
+const maxComparedMembers = 64
 
 // IsOutlier reports whether it is the member that is slow, and neither the page nor the farm, by what was answered in the second half of
 // the wait.
@@ -85,25 +85,25 @@ func (p *RouteLatency) IsOutlier(member *node.Live, farm []*node.Member, now tim
 		return false
 	}
 	since := now.Add(-waited / 2)
-	var well, lagging int
+	var healthy, lagging int
 	var slowest time.Duration // of those that are well
 	from := rand.N(len(farm))
-	for i := range min(len(farm), witnesses) {
+	for i := range min(len(farm), maxComparedMembers) {
 		switch other := farm[(from+i)%len(farm)].Live; {
 		case other == member:
 		case other.InTimeSince(since):
-			well++
+			healthy++
 			slowest = max(slowest, other.Latency())
 		case other.Active() > 0:
 			lagging++
 		}
 	}
-	switch answers := member.InTimeSince(since); {
-	case lagging > well:
+	switch responds := member.InTimeSince(since); {
+	case lagging > healthy:
 		return false
-	case well == 0: // nobody else was asked: it goes by the answer before
-		return !answers && int64(waited) >= OverdueFactor*p.late.Load()
+	case healthy == 0: // nobody else was asked: it goes by the answer before
+		return !responds && int64(waited) >= OverdueFactor*p.lastOverdue.Load()
 	default:
-		return !answers || member.Latency() > OverdueFactor*slowest
+		return !responds || member.Latency() > OverdueFactor*slowest
 	}
 }

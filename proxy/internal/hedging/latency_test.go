@@ -31,7 +31,7 @@ func TestALongTailIsNotOverdue(t *testing.T) {
 	}
 }
 
-func TestNoHedgeWhereBeatsSayThatOthersAreAnswered(t *testing.T) {
+func TestBeatsShowHealthy(t *testing.T) {
 	for name, c := range map[string]struct {
 		member      string
 		completions float64
@@ -54,7 +54,7 @@ func TestNoHedgeWhereBeatsSayThatOthersAreAnswered(t *testing.T) {
 }
 
 // A member that still has its static files at hand is slow by its average.
-func TestMemberThatAnswersSomeInTime(t *testing.T) {
+func TestIsOutlierWithSomeTimelyResponses(t *testing.T) {
 	now := time.Now()
 	for latency, want := range map[time.Duration]bool{3 * usualTime: false, 5 * usualTime: true} {
 		var farm []*node.Member

@@ -8,15 +8,15 @@ import (
 	"backhand/gossip/node"
 )
 
-// maxDoubts is of how many nodes is remembered that there are doubts.
-const maxDoubts = 64
+// maxTrackedNodes is of how many nodes is remembered that there are doubts.
+const maxTrackedNodes = 64
 
 // AuthFailures remembers between which nodes and us there is no trust, in one direction, and since when.
 type AuthFailures struct {
-	n      atomic.Int32 // as len(since), to be read without the lock
-	mu     sync.Mutex
-	since  map[node.ID]time.Time // the first time since all was well
-	warned time.Time
+	n            atomic.Int32 // as len(since), to be read without the lock
+	mu           sync.Mutex
+	firstFailure map[node.ID]time.Time // the first time since all was well
+	lastWarning  time.Time
 }
 
 // Record notes a message that was not believed. It reports whether to warn of it: if none was for more than two of the node's
@@ -25,25 +25,25 @@ type AuthFailures struct {
 func (d *AuthFailures) Record(n *node.Node, now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	since, known := d.since[n.ID]
+	since, known := d.firstFailure[n.ID]
 	if !known {
-		if d.since == nil {
-			d.since = map[node.ID]time.Time{}
+		if d.firstFailure == nil {
+			d.firstFailure = map[node.ID]time.Time{}
 		}
-		for id := range d.since {
-			if len(d.since) < maxDoubts {
+		for id := range d.firstFailure {
+			if len(d.firstFailure) < maxTrackedNodes {
 				break
 			}
-			delete(d.since, id) // any: it may be gone for long
+			delete(d.firstFailure, id) // any: it may be gone for long
 		}
-		d.since[n.ID] = now
-		d.n.Store(int32(len(d.since)))
+		d.firstFailure[n.ID] = now
+		d.n.Store(int32(len(d.firstFailure)))
 		return false
 	}
-	if now.Sub(since) <= 2*n.Interval || !d.warned.IsZero() && now.Sub(d.warned) < time.Minute {
+	if now.Sub(since) <= 2*n.Interval || !d.lastWarning.IsZero() && now.Sub(d.lastWarning) < time.Minute {
 		return false
 	}
-	d.warned = now
+	d.lastWarning = now
 	return true
 }
 
@@ -54,6 +54,6 @@ func (d *AuthFailures) Clear(id node.ID) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	delete(d.since, id)
-	d.n.Store(int32(len(d.since)))
+	delete(d.firstFailure, id)
+	d.n.Store(int32(len(d.firstFailure)))
 }

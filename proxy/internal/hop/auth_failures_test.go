@@ -8,21 +8,21 @@ import (
 	"backhand/gossip/node"
 )
 
-func TestDoubtsAreFew(t *testing.T) {
+func TestAuthFailuresAreBounded(t *testing.T) {
 	var d AuthFailures
 	now := time.Now()
 	add := func(i int, at time.Time) bool {
 		return d.Record(&node.Node{ID: idOf(fmt.Sprint("node", i)), Interval: time.Second}, at)
 	}
-	for i := range 10 * maxDoubts {
+	for i := range 10 * maxTrackedNodes {
 		add(i, now)
 	}
-	if len(d.since) != maxDoubts {
-		t.Errorf("%d nodes are remembered, want %d", len(d.since), maxDoubts)
+	if len(d.firstFailure) != maxTrackedNodes {
+		t.Errorf("%d nodes are remembered, want %d", len(d.firstFailure), maxTrackedNodes)
 	}
-	d.Clear(idOf(fmt.Sprint("node", 10*maxDoubts-1)))
-	if n := int(d.n.Load()); n != maxDoubts-1 || add(10*maxDoubts-1, now.Add(time.Hour)) {
-		t.Errorf("%d nodes are remembered after one believed us, want %d", n, maxDoubts-1)
+	d.Clear(idOf(fmt.Sprint("node", 10*maxTrackedNodes-1)))
+	if n := int(d.n.Load()); n != maxTrackedNodes-1 || add(10*maxTrackedNodes-1, now.Add(time.Hour)) {
+		t.Errorf("%d nodes are remembered after one believed us, want %d", n, maxTrackedNodes-1)
 	}
 }
 

@@ -109,8 +109,8 @@ func ParseInfo(line string) (Info, error) {
 	case h.Client != headers.NormalizeAddr(h.Client):
 		return Info{}, fmt.Errorf("client %v has a zone or is an IPv4-mapped IPv6 address", h.Client)
 	}
-	var again [256 + 64]byte
-	if string(h.Append(again[:0])) != line {
+	var canonical [256 + 64]byte
+	if string(h.Append(canonical[:0])) != line {
 		return Info{}, ErrMalformed // upper-case digits, an address written at length
 	}
 	return h, nil
@@ -145,9 +145,9 @@ func FormatCause(err error) string {
 }
 
 // ParseCause returns the problem that another agent has had with its origin.
-func ParseCause(word string, refusal error) *failure.Error {
-	if word == failure.MemberClosedEarly.Label() {
+func ParseCause(label string, refusal error) *failure.Error {
+	if label == failure.MemberClosedEarly.Label() {
 		return failure.New(failure.MemberClosedEarly, refusal)
 	}
-	return failure.New(failure.InvalidResponse, failure.ResponseError(word))
+	return failure.New(failure.InvalidResponse, failure.ResponseError(label))
 }

@@ -10,7 +10,7 @@ import (
 
 const someID = "00112233445566778899aabbccddeeff"
 
-func TestParseHop(t *testing.T) {
+func TestParseInfo(t *testing.T) {
 	good := "v1 " + someID + " web 192.0.2.7 https"
 	h, err := ParseInfo(good)
 	id, _ := node.ParseID(someID)

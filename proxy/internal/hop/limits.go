@@ -21,8 +21,8 @@ type RouteLimits struct {
 }
 
 // ParseRouteLimits reads two numbers. What a later version adds behind another comma is skipped.
-func ParseRouteLimits(said string) (RouteLimits, bool) {
-	body, rest, _ := strings.Cut(said, ",")
+func ParseRouteLimits(value string) (RouteLimits, bool) {
+	body, rest, _ := strings.Cut(value, ",")
 	head, _, _ := strings.Cut(rest, ",")
 	bytes, errBody := strconv.ParseInt(body, 10, 64)
 	ms, errHead := strconv.ParseUint(head, 10, 40)
@@ -31,7 +31,7 @@ func ParseRouteLimits(said string) (RouteLimits, bool) {
 
 // The room for what an agent adds to a head that has passed its limits: its own fields, and those of listener and route.
 const (
-	addedFields      = 64
+	extraHeaderCount = 64
 	ExtraHeaderBytes = 16 << 10
 )
 
@@ -39,6 +39,6 @@ const (
 func HeaderLimits(others *h1.Limits) h1.Limits {
 	lim := *cmp.Or(others, &h1.Limits{})
 	lim.Head = cmp.Or(max(lim.Head, 0), h1.DefaultHead) + ExtraHeaderBytes
-	lim.Fields = cmp.Or(max(lim.Fields, 0), h1.DefaultFields) + addedFields
+	lim.Fields = cmp.Or(max(lim.Fields, 0), h1.DefaultFields) + extraHeaderCount
 	return lim
 }

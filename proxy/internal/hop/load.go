@@ -18,9 +18,9 @@ const (
 )
 
 const (
-	mostNumber = 1e9 // that is believed
-	mostDigits = 24  // of a number, its point included
-	mostLoad   = 3*mostDigits + len("n= c= mu=")
+	maxNumber  = 1e9 // that is believed
+	maxDigits  = 24  // of a number, its point included
+	maxLoadLen = 3*maxDigits + len("n= c= mu=")
 )
 
 // AppendLoad writes the value of Backhand-Load.
@@ -32,16 +32,16 @@ func AppendLoad(b []byte, l node.Load) []byte {
 
 // AppendNumber writes a number, brought within the bounds of those that are read.
 func AppendNumber(b []byte, v float64) []byte {
-	if !(v >= 1/mostNumber) { // nor if it is none
+	if !(v >= 1/maxNumber) { // nor if it is none
 		return append(b, '0')
 	}
-	return strconv.AppendFloat(b, min(v, mostNumber), 'f', -1, 32)
+	return strconv.AppendFloat(b, min(v, maxNumber), 'f', -1, 32)
 }
 
 // ParseLoad reads the value of Backhand-Load. Only what appendLoad writes is taken, and no member without slots: one
 // divides by them.
 func ParseLoad(line string) (l node.Load, ok bool) {
-	if len(line) > mostLoad {
+	if len(line) > maxLoadLen {
 		return node.Load{}, false
 	}
 	n, rest, _ := strings.Cut(line, " ")
@@ -59,19 +59,19 @@ func ParseLoad(line string) (l node.Load, ok bool) {
 // ParseNumber reads a number from 0 to mostNumber behind its name: digits, and perhaps more of them behind a point.
 func ParseNumber(s, name string) (float64, bool) {
 	s, ok := strings.CutPrefix(s, name)
-	if !ok || len(s) > mostDigits {
+	if !ok || len(s) > maxDigits {
 		return 0, false
 	}
 	whole, fraction, point := strings.Cut(s, ".")
-	if !digits(whole) || point && !digits(fraction) {
+	if !isDigits(whole) || point && !isDigits(fraction) {
 		return 0, false
 	}
 	v, err := strconv.ParseFloat(s, 64)
-	return v, err == nil && v <= mostNumber
+	return v, err == nil && v <= maxNumber
 }
 
-// digits reports whether there are digits and nothing else.
-func digits(s string) bool {
+// isDigits reports whether there are digits and nothing else.
+func isDigits(s string) bool {
 	for i := range len(s) {
 		if s[i] < '0' || s[i] > '9' {
 			return false
@@ -87,34 +87,34 @@ type Backoff struct {
 	second   atomic.Int64 // that is going on
 	requests atomic.Int64 // that got a limit
 	refusals atomic.Int64 // for it
-	on       atomic.Bool  // the second before had too many
+	active   atomic.Bool  // the second before had too many
 }
 
 func (b *Backoff) RecordRequest(now time.Time) {
-	b.turn(now)
+	b.rollWindow(now)
 	b.requests.Add(1)
 }
 
 func (b *Backoff) RecordRefusal(now time.Time) {
-	b.turn(now)
+	b.rollWindow(now)
 	b.refusals.Add(1)
 }
 
 // Factor returns by what limits are to be multiplied.
 func (b *Backoff) Factor(now time.Time) float64 {
-	b.turn(now)
-	if b.on.Load() {
+	b.rollWindow(now)
+	if b.active.Load() {
 		return 2
 	}
 	return 1
 }
 
-// turn begins the next second, if it is time. What is counted while it does may go to either.
-func (b *Backoff) turn(now time.Time) {
+// rollWindow begins the next second, if it is time. What is counted while it does may go to either.
+func (b *Backoff) rollWindow(now time.Time) {
 	s, old := int64(now.Sub(b.Epoch)/time.Second), b.second.Load()
 	if s <= old || !b.second.CompareAndSwap(old, s) {
 		return
 	}
 	requests, refusals := b.requests.Swap(0), b.refusals.Swap(0)
-	b.on.Store(s == old+1 && refusals > requests)
+	b.active.Store(s == old+1 && refusals > requests)
 }

@@ -77,16 +77,16 @@ func TestAppendLoad(t *testing.T) {
 }
 
 // Whatever a meter may say can be written and read, and comes out as it was to six digits.
-func TestLoadsSurviveTheWire(t *testing.T) {
+func TestLoadRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		want := node.Load{
-			InFlight: rapid.Float64Range(0, mostNumber).Draw(t, "n"),
-			Slots:    rapid.Float64Range(1/mostNumber, mostNumber).Draw(t, "c"),
-			Mu:       rapid.Float64Range(0, mostNumber).Draw(t, "mu"),
+			InFlight: rapid.Float64Range(0, maxNumber).Draw(t, "n"),
+			Slots:    rapid.Float64Range(1/maxNumber, maxNumber).Draw(t, "c"),
+			Mu:       rapid.Float64Range(0, maxNumber).Draw(t, "mu"),
 		}
 		line := string(AppendLoad(nil, want))
 		got, ok := ParseLoad(line)
-		near := func(a, b float64) bool { return math.Abs(a-b) <= 2e-7*a+1/mostNumber }
+		near := func(a, b float64) bool { return math.Abs(a-b) <= 2e-7*a+1/maxNumber }
 		if !ok || !near(want.InFlight, got.InFlight) || !near(want.Slots, got.Slots) || !near(want.Mu, got.Mu) {
 			t.Errorf("%+v is written as %q and read as %+v, %v", want, line, got, ok)
 		}
@@ -108,18 +108,18 @@ func FuzzLoad(f *testing.F) {
 			return
 		}
 		for _, v := range []float64{l.InFlight, l.Slots, l.Mu} {
-			if !(v >= 0 && v <= mostNumber) {
+			if !(v >= 0 && v <= maxNumber) {
 				t.Errorf("%q is taken for %+v", s, l)
 			}
 		}
-		if again, ok := ParseLoad(string(AppendLoad(nil, l))); l.Slots >= 1/mostNumber && !ok {
+		if again, ok := ParseLoad(string(AppendLoad(nil, l))); l.Slots >= 1/maxNumber && !ok {
 			t.Errorf("%q is taken for %+v, which is written as %+v", s, l, again)
 		}
 	})
 }
 
-func TestSayingTheLoadAllocatesNothing(t *testing.T) {
-	buf := make([]byte, 0, mostLoad)
+func TestLoadHeaderAllocatesNothing(t *testing.T) {
+	buf := make([]byte, 0, maxLoadLen)
 	l := node.Load{InFlight: 123456789, Slots: 0.123456789, Mu: 1234.5678}
 	if n := testing.AllocsPerRun(100, func() {
 		buf = AppendLoad(buf[:0], l)
@@ -131,7 +131,7 @@ func TestSayingTheLoadAllocatesNothing(t *testing.T) {
 	}
 }
 
-func TestBrake(t *testing.T) {
+func TestBackoff(t *testing.T) {
 	start := time.Date(2000, 1, 1, 0, 0, 0, 900_000_000, time.UTC)
 	at := func(ms int) time.Time { return start.Add(time.Duration(ms) * time.Millisecond) }
 	count := func(b *Backoff, ms, requests, refusals int) {

@@ -20,10 +20,10 @@ import (
 
 // The sizes of a PROXY header (https://www.haproxy.org/download/3.2/doc/proxy-protocol.txt).
 const (
-	mostProxyV1   = 107      // bytes of a line of version 1, its end included
-	proxyV2Fixed  = 16       // bytes of version 2 before what the length counts
-	mostProxyV2   = 4 << 10  // that may follow: addresses, at most 216, and TLVs
-	readProxySize = 16 << 10 // that are read at once, so that a request behind the header mostly comes with it
+	maxV1Len        = 107      // bytes of a line of version 1, its end included
+	v2PrefixLen     = 16       // bytes of version 2 before what the length counts
+	maxV2PayloadLen = 4 << 10  // that may follow: addresses, at most 216, and TLVs
+	readBufferSize  = 16 << 10 // that are read at once, so that a request behind the header mostly comes with it
 )
 
 // ErrNothingSent says that a connection was closed before a byte came, as health checks do.
@@ -39,17 +39,17 @@ type Header struct {
 // ReadHeader reads a header of version 1 or 2 from the beginning of a connection, in as many pieces as it comes. It
 // holds on to no more than 16 KiB and sets no deadline. What was read beyond the header is early.
 func ReadHeader(nc io.Reader) (h Header, early []byte, err error) {
-	buf := socket.NewBuffer(readProxySize)
+	buf := socket.NewBuffer(readBufferSize)
 	defer func() { buf.Release() }()
 	for {
 		n, err := nc.Read(buf.Space())
 		buf.Add(n)
-		size, sizeErr := proxyHeaderSize(buf.Data())
+		size, sizeErr := headerSize(buf.Data())
 		switch {
 		case sizeErr != nil:
 			return h, nil, sizeErr
 		case size > 0 && size <= buf.Len():
-			h, err := parseProxyHeader(buf.Take(size))
+			h, err := parseHeader(buf.Take(size))
 			return h, bytes.Clone(buf.Data()), err
 		case err == io.EOF && buf.Empty():
 			return h, nil, ErrNothingSent
@@ -59,45 +59,45 @@ func ReadHeader(nc io.Reader) (h Header, early []byte, err error) {
 	}
 }
 
-// proxyHeaderSize returns how long the header is with which b begins, or 0 if more bytes are needed to tell.
-func proxyHeaderSize(b []byte) (int, error) {
+// headerSize returns how long the header is with which b begins, or 0 if more bytes are needed to tell.
+func headerSize(b []byte) (int, error) {
 	switch {
-	case begins(b, proxyproto.SIGV2):
-		if len(b) < proxyV2Fixed {
+	case matchesPrefix(b, proxyproto.SIGV2):
+		if len(b) < v2PrefixLen {
 			return 0, nil
 		}
-		n := int(binary.BigEndian.Uint16(b[proxyV2Fixed-2:]))
-		if n > mostProxyV2 {
-			return 0, fmt.Errorf("a PROXY header announces %d bytes, more than %d", n, mostProxyV2)
+		n := int(binary.BigEndian.Uint16(b[v2PrefixLen-2:]))
+		if n > maxV2PayloadLen {
+			return 0, fmt.Errorf("a PROXY header announces %d bytes, more than %d", n, maxV2PayloadLen)
 		}
-		return proxyV2Fixed + n, nil
-	case begins(b, proxyproto.SIGV1):
-		if i := bytes.IndexByte(b[:min(len(b), mostProxyV1)], '\n'); i >= 0 {
+		return v2PrefixLen + n, nil
+	case matchesPrefix(b, proxyproto.SIGV1):
+		if i := bytes.IndexByte(b[:min(len(b), maxV1Len)], '\n'); i >= 0 {
 			return i + 1, nil
 		}
-		if len(b) >= mostProxyV1 {
-			return 0, fmt.Errorf("the PROXY header is longer than %d bytes", mostProxyV1)
+		if len(b) >= maxV1Len {
+			return 0, fmt.Errorf("the PROXY header is longer than %d bytes", maxV1Len)
 		}
 		return 0, nil
 	}
 	return 0, proxyproto.ErrNoProxyProtocol
 }
 
-// begins reports whether b begins with sig, as far as it goes.
-func begins(b, sig []byte) bool {
+// matchesPrefix reports whether b begins with sig, as far as it goes.
+func matchesPrefix(b, sig []byte) bool {
 	n := min(len(b), len(sig))
 	return bytes.Equal(b[:n], sig[:n])
 }
 
-// parseProxyHeader reads a header that is there in full.
-func parseProxyHeader(b []byte) (Header, error) {
+// parseHeader reads a header that is there in full.
+func parseHeader(b []byte) (Header, error) {
 	const command, family, proxy, unspec = 12, 13, 0x21, 0x00
 	if b[0] == proxyproto.SIGV2[0] && b[command] == proxy && b[family] == unspec {
 		return Header{}, nil // lawful, but refused by the library
 	}
 	h, err := proxyproto.Read(bufio.NewReaderSize(bytes.NewReader(b), len(b)))
 	if err != nil {
-		return Header{}, fmt.Errorf("PROXY header %q: %w", b[:min(len(b), mostProxyV1)], err)
+		return Header{}, fmt.Errorf("PROXY header %q: %w", b[:min(len(b), maxV1Len)], err)
 	}
 	client, local := headers.AddrPort(h.SourceAddr), headers.AddrPort(h.DestinationAddr)
 	if h.Command != proxyproto.PROXY || client.Addr().IsUnspecified() {

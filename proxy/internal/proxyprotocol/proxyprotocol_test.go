@@ -73,7 +73,7 @@ var proxyHeaderCases = []struct {
 	{name: "nothing", in: "", bad: "before sending any data"},
 }
 
-func TestPROXYHeaderIn(t *testing.T) {
+func TestReadHeader(t *testing.T) {
 	const request = "GET / HTTP/1.1\r\n"
 	for _, c := range proxyHeaderCases {
 		t.Run(c.name, func(t *testing.T) {
@@ -107,7 +107,7 @@ func addrText(a netip.AddrPort) string {
 	return a.String()
 }
 
-func TestPROXYHeaderOut(t *testing.T) {
+func TestAppendHeader(t *testing.T) {
 	for _, c := range []struct{ name, client, local, want string }{
 		{"IPv4", "192.0.2.7:40000", "10.0.0.1:80", "192.0.2.7:40000 10.0.0.1:80"},
 		{"IPv6", "[2001:db8::7]:40000", "[2001:db8::1]:80", "[2001:db8::7]:40000 [2001:db8::1]:80"},
@@ -152,7 +152,7 @@ func FuzzPROXYHeader(f *testing.F) {
 		if err != nil {
 			return
 		}
-		used := in[:len(in)-len(early)-max(0, len(in)-readProxySize)]
+		used := in[:len(in)-len(early)-max(0, len(in)-readBufferSize)]
 		lib, err := proxyproto.Read(bufio.NewReader(bytes.NewReader(in)))
 		if err != nil {
 			if !bytes.HasPrefix(in, []byte(string(proxyproto.SIGV2)+"\x21\x00")) {
@@ -181,7 +181,7 @@ func (p *pieces) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-func TestNothingSentIsToldFromABadHeader(t *testing.T) {
+func TestEmptyConnectionIsNotABadHeader(t *testing.T) {
 	if _, _, err := ReadHeader(strings.NewReader("")); !errors.Is(err, ErrNothingSent) {
 		t.Errorf("nothing: %v", err)
 	}

@@ -20,13 +20,13 @@ type Upstream struct {
 	Names  [2]string // hosts of the member: that at which it was dialled, and its name
 }
 
-// asTold reports whether an authority is the Host that the member was told.
-func (a *Upstream) asTold(authority string) bool {
-	return strings.EqualFold(bare(a.Scheme, authority), bare(a.Scheme, a.Host))
+// isSentHost reports whether an authority is the Host that the member was told.
+func (a *Upstream) isSentHost(authority string) bool {
+	return strings.EqualFold(stripDefaultPort(a.Scheme, authority), stripDefaultPort(a.Scheme, a.Host))
 }
 
-// isOwn reports whether an authority has the member's port, behind the host that it was told, or one of its own.
-func (a *Upstream) isOwn(authority string) (own, told bool) {
+// isOwnAuthority reports whether an authority has the member's port, behind the host that it was told, or one of its own.
+func (a *Upstream) isOwnAuthority(authority string) (own, sent bool) {
 	if headers.PortOrDefault(authority, a.Scheme) != a.Port {
 		return false, false
 	}
@@ -43,25 +43,25 @@ func isLoopback(host string) bool {
 	return host == "localhost" || err == nil && addr.IsLoopback()
 }
 
-// leadBack reports whether a URL is one at which the member was asked, and returns the place at which the client has come to it:
+// publicOrigin reports whether a URL is one at which the member was asked, and returns the place at which the client has come to it:
 // scheme, host and port. That is "" if the URL is to stay, since it leads clients to the other scheme of the host that they know:
 // from http to https; or from https to http, to what the client has just asked for. Back from there it would be a circle.
-func (m *Mapper) leadBack(scheme, authority, path string) (place string, asked bool) {
-	asTold := m.Upstream.asTold(authority)
-	own, told := m.Upstream.isOwn(authority)
-	if !asTold && !own || scheme != "" && scheme != m.Upstream.Scheme || m.ClientHost == "" {
+func (m *Mapper) publicOrigin(scheme, authority, path string) (origin string, isUpstream bool) {
+	isSent := m.Upstream.isSentHost(authority)
+	own, sentName := m.Upstream.isOwnAuthority(authority)
+	if !isSent && !own || scheme != "" && scheme != m.Upstream.Scheme || m.ClientHost == "" {
 		return "", false
 	}
 	bothSchemes := headers.Port(m.ClientHost) == "" // may be at their ports there
 	switch {
-	case scheme == "" && asTold:
+	case scheme == "" && isSent:
 		return "", true
-	case m.Upstream.Scheme == "https" && m.ClientScheme == "http" && (asTold || told):
+	case m.Upstream.Scheme == "https" && m.ClientScheme == "http" && (isSent || sentName):
 		if !bothSchemes {
 			return "", true
 		}
 		return "https://" + m.ClientHost, true
-	case m.Upstream.Scheme == "http" && m.ClientScheme == "https" && asTold && bothSchemes && path == m.RequestURI:
+	case m.Upstream.Scheme == "http" && m.ClientScheme == "https" && isSent && bothSchemes && path == m.RequestURI:
 		return "", true
 	}
 	return m.ClientScheme + "://" + m.ClientHost, true

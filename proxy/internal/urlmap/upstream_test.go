@@ -10,7 +10,7 @@ import (
 )
 
 // A redirect is changed only if it leads where the member itself was asked, and then to where the client has come from.
-func TestLeadingBack(t *testing.T) {
+func TestUpstreamURLsMapToPublicOrigin(t *testing.T) {
 	const loopback = "http://127.0.0.1:8080"
 	for _, tc := range []struct {
 		what, client, member, told, says, want string
@@ -66,7 +66,7 @@ func TestLeadingBack(t *testing.T) {
 		if strings.HasSuffix(tc.says, "/asked") {
 			m.RequestURI = "/asked"
 		}
-		got, ok := m.url(tc.says)
+		got, ok := m.mapURL(tc.says)
 		if !ok || got == tc.says {
 			got = ""
 		}
@@ -77,14 +77,14 @@ func TestLeadingBack(t *testing.T) {
 }
 
 // Whatever a server says, what it is changed to is at the client's host, with the same path.
-func FuzzLeadBack(f *testing.F) {
+func FuzzPublicOrigin(f *testing.F) {
 	f.Add("http://shop.example:8080/docs/", "https", "http")
 	f.Fuzz(func(t *testing.T, s, client, member string) {
 		if !h1.ValidValue([]byte(s)) || client != "http" && client != "https" || member != "http" && member != "https" {
 			return
 		}
 		m := &Mapper{ClientScheme: client, ClientHost: "shop.example", Upstream: Upstream{Scheme: member, Host: "shop.example", Port: "8080", Names: [2]string{"127.0.0.1", "www1"}}}
-		got, ok := m.url(s)
+		got, ok := m.mapURL(s)
 		if !ok {
 			return
 		}

@@ -48,17 +48,17 @@ type Mapper struct {
 func ForHeader(id h1.ID) func(m *Mapper, value string) (mapped string, ok bool) {
 	switch id {
 	case h1.Location, h1.ContentLocation:
-		return (*Mapper).url
+		return (*Mapper).mapURL
 	case h1.Refresh:
-		return (*Mapper).refresh
+		return (*Mapper).mapRefresh
 	case h1.SetCookie:
-		return (*Mapper).cookie
+		return (*Mapper).mapCookie
 	}
 	return nil
 }
 
-// url maps a URL, or a path alone. ok is false if it stays as it is.
-func (m *Mapper) url(s string) (mapped string, ok bool) {
+// mapURL maps a URL, or a path alone. ok is false if it stays as it is.
+func (m *Mapper) mapURL(s string) (mapped string, ok bool) {
 	if !headers.IsVisible(s) || strings.IndexByte(s, '\\') >= 0 {
 		return "", false // browsers drop white space, and turn backslashes: what we read is not what they do
 	}
@@ -68,44 +68,44 @@ func (m *Mapper) url(s string) (mapped string, ok bool) {
 	case !ok, scheme != "" && !hasHost, hasHost && !h1.ValidHost([]byte(authority)):
 		return "", false
 	case !hasHost:
-		return m.pathAlone(rest)
+		return m.mapPathOnly(rest)
 	}
-	place, asked := m.leadBack(scheme, authority, more)
+	origin, isUpstream := m.publicOrigin(scheme, authority, more)
 	switch {
 	case !m.RewritesPaths:
-		return place + more, place != ""
-	case asked && place == "", !asked && m.isClients(scheme, authority):
-		place = s[:len(s)-len(rest)] + "//" + authority
-		more, ok = m.path(more)
+		return origin + more, origin != ""
+	case isUpstream && origin == "", !isUpstream && m.isClientHost(scheme, authority):
+		origin = s[:len(s)-len(rest)] + "//" + authority
+		more, ok = m.mapPath(more)
 	default:
-		place = cmp.Or(place, m.ClientScheme+"://"+m.ClientHost)
-		more, ok = m.ours(asked, scheme, authority, more)
+		origin = cmp.Or(origin, m.ClientScheme+"://"+m.ClientHost)
+		more, ok = m.mapMemberPath(isUpstream, scheme, authority, more)
 	}
-	return place + more, ok && m.ClientHost != ""
+	return origin + more, ok && m.ClientHost != ""
 }
 
-// isClients reports whether that is the host that the client asked for, or that the member was told, whatever the scheme.
-func (m *Mapper) isClients(scheme, authority string) bool {
-	name := bare(scheme, authority)
-	return strings.EqualFold(name, bare(m.ClientScheme, m.ClientHost)) || strings.EqualFold(name, bare(m.ClientScheme, m.Upstream.Host))
+// isClientHost reports whether that is the host that the client asked for, or that the member was told, whatever the scheme.
+func (m *Mapper) isClientHost(scheme, authority string) bool {
+	name := stripDefaultPort(scheme, authority)
+	return strings.EqualFold(name, stripDefaultPort(m.ClientScheme, m.ClientHost)) || strings.EqualFold(name, stripDefaultPort(m.ClientScheme, m.Upstream.Host))
 }
 
-// ours maps a path at a host, if that is one of ours; known says that it is. If it is not below the path of the member that answers,
+// mapMemberPath maps a path at a host, if that is one of ours; known says that it is. If it is not below the path of the member that answers,
 // it may be below that of another one there.
 //
 // What a member with such a path says is mapped back on all routes: from its own path, or, behind the host of another member of the
 // farm, from that one's.
-func (m *Mapper) ours(known bool, scheme, authority, path string) (mapped string, ok bool) {
-	authority = bare(scheme, authority)
-	if !known && !m.isOurs(scheme, authority) {
+func (m *Mapper) mapMemberPath(known bool, scheme, authority, path string) (mapped string, ok bool) {
+	authority = stripDefaultPort(scheme, authority)
+	if !known && !m.isInternalHost(scheme, authority) {
 		return "", false
 	}
-	if mapped, ok = m.path(path); ok {
+	if mapped, ok = m.mapPath(path); ok {
 		return mapped, true
 	}
 	for _, member := range m.Members {
-		if member.Path() != m.MemberPrefix && strings.EqualFold(authority, bare(MemberScheme(member), member.HostPort())) {
-			if mapped, ok = m.pathBelow(member.Path(), path); ok {
+		if member.Path() != m.MemberPrefix && strings.EqualFold(authority, stripDefaultPort(MemberScheme(member), member.HostPort())) {
+			if mapped, ok = m.mapPathUnder(member.Path(), path); ok {
 				return mapped, true
 			}
 		}
@@ -113,28 +113,28 @@ func (m *Mapper) ours(known bool, scheme, authority, path string) (mapped string
 	return "", false
 }
 
-// pathAlone maps a path. One that would then read as a host gets the client's before it.
-func (m *Mapper) pathAlone(s string) (mapped string, ok bool) {
+// mapPathOnly maps a path. One that would then read as a host gets the client's before it.
+func (m *Mapper) mapPathOnly(s string) (mapped string, ok bool) {
 	if !m.RewritesPaths || !strings.HasPrefix(s, "/") {
 		return "", false // relative to a path that the client knows by another name, but as deep
 	}
-	mapped, ok = m.path(s)
+	mapped, ok = m.mapPath(s)
 	if ok && strings.HasPrefix(mapped, "//") {
 		return m.ClientScheme + "://" + m.ClientHost + mapped, m.ClientHost != ""
 	}
 	return mapped, ok
 }
 
-// path maps a path with what stands behind it. ok is false if it is not what the member has in place of public, or below.
-func (m *Mapper) path(s string) (mapped string, ok bool) { return m.pathBelow(m.MemberPrefix, s) }
+// mapPath maps a path with what stands behind it. ok is false if it is not what the member has in place of public, or below.
+func (m *Mapper) mapPath(s string) (mapped string, ok bool) { return m.mapPathUnder(m.MemberPrefix, s) }
 
-// pathBelow maps a path at a member whose URL has another path.
-func (m *Mapper) pathBelow(base, s string) (mapped string, ok bool) {
+// mapPathUnder maps a path at a member whose URL has another path.
+func (m *Mapper) mapPathUnder(base, s string) (mapped string, ok bool) {
 	n := strings.IndexAny(s, "?#")
 	if n < 0 {
 		n = len(s)
 	}
-	rest, ok := m.behind(base, s[:n])
+	rest, ok := m.cutPrefixes(base, s[:n])
 	if !ok || urlpath.Climbs(rest) {
 		return "", false
 	}
@@ -145,16 +145,16 @@ func (m *Mapper) pathBelow(base, s string) (mapped string, ok bool) {
 	return mapped + s[n:], true
 }
 
-// behind returns what of a path stands behind base and To; ok is false if they are not its first segments.
-func (m *Mapper) behind(base, path string) (rest string, ok bool) {
+// cutPrefixes returns what of a path stands behind base and To; ok is false if they are not its first segments.
+func (m *Mapper) cutPrefixes(base, path string) (rest string, ok bool) {
 	if rest, ok = strings.CutPrefix(path, base); ok {
 		rest, ok = strings.CutPrefix(rest, m.TargetPrefix)
 	}
 	return rest, ok && (rest == "" || rest[0] == '/')
 }
 
-// refresh maps the URL in a value such as 5; url=/app/x, with or without quotes.
-func (m *Mapper) refresh(s string) (mapped string, ok bool) {
+// mapRefresh maps the URL in a value such as 5; url=/app/x, with or without quotes.
+func (m *Mapper) mapRefresh(s string) (mapped string, ok bool) {
 	at := strings.IndexAny(s, "; ,\t")
 	if at < 0 {
 		return "", false
@@ -173,18 +173,18 @@ func (m *Mapper) refresh(s string) (mapped string, ok bool) {
 		quote := u[0]
 		u = u[1:]
 		if end := strings.IndexByte(u, quote); end >= 0 {
-			to, ok := m.url(u[:end])
+			to, ok := m.mapURL(u[:end])
 			return s[:len(s)-len(u)] + to + u[end:], ok
 		}
 	}
-	to, ok := m.url(u)
+	to, ok := m.mapURL(u)
 	return s[:len(s)-len(u)] + to, ok
 }
 
-// cookie maps a cookie's Path, and drops a Domain that only members have.
+// mapCookie maps a cookie's Path, and drops a Domain that only members have.
 //
 // A cookie named __Host- keeps its path, since browsers take it only so.
-func (m *Mapper) cookie(s string) (mapped string, ok bool) {
+func (m *Mapper) mapCookie(s string) (mapped string, ok bool) {
 	first, rest, more := strings.Cut(s, ";")
 	if !more {
 		return "", false
@@ -196,12 +196,12 @@ func (m *Mapper) cookie(s string) (mapped string, ok bool) {
 		name, value, _ := strings.Cut(attribute, "=")
 		switch value = strings.TrimSpace(value); strings.ToLower(strings.TrimSpace(name)) {
 		case "domain":
-			if m.isOurName(strings.TrimPrefix(value, ".")) {
+			if m.isInternalDomain(strings.TrimPrefix(value, ".")) {
 				ok = true
 				continue
 			}
 		case "path":
-			if p, is := m.cookiePath(value); is && !keepPath {
+			if p, is := m.mapCookiePath(value); is && !keepPath {
 				attribute, ok = name+"="+p, true
 			}
 		}
@@ -211,16 +211,16 @@ func (m *Mapper) cookie(s string) (mapped string, ok bool) {
 	return b.String(), ok
 }
 
-// cookiePath maps the path of a cookie. That for all that members have is for all that the client knows of them, with and
+// mapCookiePath maps the path of a cookie. That for all that members have is for all that the client knows of them, with and
 // without a slash at the end.
-func (m *Mapper) cookiePath(s string) (mapped string, ok bool) {
+func (m *Mapper) mapCookiePath(s string) (mapped string, ok bool) {
 	if s == "" || s[0] != '/' || strings.IndexByte(m.PublicPrefix, ';') >= 0 {
 		return "", false
 	}
 	if s == "/" && m.MemberPrefix+m.TargetPrefix == "" && m.PublicPrefix != "" {
 		return m.PublicPrefix, true
 	}
-	rest, ok := m.behind(m.MemberPrefix, s)
+	rest, ok := m.cutPrefixes(m.MemberPrefix, s)
 	if !ok {
 		return "", false
 	}
@@ -230,23 +230,23 @@ func (m *Mapper) cookiePath(s string) (mapped string, ok bool) {
 	return m.PublicPrefix + rest, true
 }
 
-// isOurs reports whether that is a member, at its own scheme, or the farm itself.
-func (m *Mapper) isOurs(scheme, authority string) bool {
+// isInternalHost reports whether that is a member, at its own scheme, or the farm itself.
+func (m *Mapper) isInternalHost(scheme, authority string) bool {
 	for _, name := range m.FarmNames {
 		if strings.EqualFold(authority, name) {
 			return true
 		}
 	}
 	for _, member := range m.Members {
-		if by := MemberScheme(member); strings.EqualFold(authority, bare(by, member.HostPort())) && (scheme == "" || scheme == by) {
+		if by := MemberScheme(member); strings.EqualFold(authority, stripDefaultPort(by, member.HostPort())) && (scheme == "" || scheme == by) {
 			return true
 		}
 	}
-	return m.OriginURL != nil && strings.EqualFold(authority, bare(m.OriginURL.Scheme, m.OriginURL.Host))
+	return m.OriginURL != nil && strings.EqualFold(authority, stripDefaultPort(m.OriginURL.Scheme, m.OriginURL.Host))
 }
 
-// isOurName reports whether a cookie's domain is the host of a member, or the farm itself, and not that of the client.
-func (m *Mapper) isOurName(domain string) bool {
+// isInternalDomain reports whether a cookie's domain is the host of a member, or the farm itself, and not that of the client.
+func (m *Mapper) isInternalDomain(domain string) bool {
 	if domain == "" || strings.EqualFold(domain, headers.HostName(m.ClientHost)) {
 		return false
 	}
@@ -297,8 +297,8 @@ func cutAuthority(s string) (authority, path string, ok bool) {
 	return s[:n], s[n:], true
 }
 
-// bare returns an authority without the port that the scheme implies.
-func bare(scheme, authority string) string {
+// stripDefaultPort returns an authority without the port that the scheme implies.
+func stripDefaultPort(scheme, authority string) string {
 	implied := ":80"
 	if scheme == "https" {
 		implied = ":443"

@@ -121,7 +121,7 @@ func TestMappingURLs(t *testing.T) {
 		{"and where none is known", "/app//evil.example/x", "", rootOfNobody},
 		{"letters that are no ASCII", "/app/caf\u00e9", "/public/caf\u00e9", nil},
 	} {
-		tc.check(t, (*Mapper).url)
+		tc.check(t, (*Mapper).mapURL)
 	}
 }
 
@@ -141,7 +141,7 @@ func TestMappingRefresh(t *testing.T) {
 		{"an empty one", "5; url=", "", nil},
 		{"nothing but separators", "5; \t", "", nil},
 	} {
-		tc.check(t, (*Mapper).refresh)
+		tc.check(t, (*Mapper).mapRefresh)
 	}
 }
 
@@ -173,7 +173,7 @@ func TestMappingCookies(t *testing.T) {
 		{"nor a domain", "__Host-a=b; Domain=reports; Path=/", "__Host-a=b; Path=/", toRoot},
 		{"a public path that no cookie can have", "a=b; Path=/app", "", func(m *Mapper) { m.PublicPrefix = "/a;b" }},
 	} {
-		tc.check(t, (*Mapper).cookie)
+		tc.check(t, (*Mapper).mapCookie)
 	}
 }
 
@@ -210,7 +210,7 @@ func TestMappingOfAMembersPath(t *testing.T) {
 		{"what would read as a host", "/v1//evil.example/x", "https://www.example.com//evil.example/x", plain},
 		{"the member itself", "http://app01.intern:8080/v1/", "https://www.example.com/", plain},
 	} {
-		tc.check(t, (*Mapper).url)
+		tc.check(t, (*Mapper).mapURL)
 	}
 }
 
@@ -246,7 +246,7 @@ func FuzzMapURL(f *testing.F) {
 			return
 		}
 		for _, m := range all {
-			got, ok := m.url(s)
+			got, ok := m.mapURL(s)
 			if !ok {
 				continue
 			}
@@ -259,8 +259,8 @@ func FuzzMapURL(f *testing.F) {
 			}
 			base := &url.URL{Scheme: m.ClientScheme, Host: m.ClientHost, Path: m.PublicPrefix + "/a/b"}
 			u = base.ResolveReference(u)
-			if u.User != nil || u.Scheme != "http" && u.Scheme != "https" || !strings.EqualFold(bare(u.Scheme, u.Host), bare(m.ClientScheme, m.ClientHost)) &&
-				!strings.EqualFold(bare(u.Scheme, u.Host), bare(m.ClientScheme, m.Upstream.Host)) {
+			if u.User != nil || u.Scheme != "http" && u.Scheme != "https" || !strings.EqualFold(stripDefaultPort(u.Scheme, u.Host), stripDefaultPort(m.ClientScheme, m.ClientHost)) &&
+				!strings.EqualFold(stripDefaultPort(u.Scheme, u.Host), stripDefaultPort(m.ClientScheme, m.Upstream.Host)) {
 				t.Errorf("%q is mapped to %q, at %q", s, got, u.Host)
 			}
 			if rest, is := strings.CutPrefix(u.EscapedPath(), m.PublicPrefix); !is || rest != "" && rest[0] != '/' {
@@ -279,7 +279,7 @@ func FuzzMapRefresh(f *testing.F) {
 			return
 		}
 		for _, m := range all {
-			got, ok := m.refresh(s)
+			got, ok := m.mapRefresh(s)
 			if !ok {
 				continue
 			}
@@ -306,7 +306,7 @@ func FuzzMapCookie(f *testing.F) {
 			return
 		}
 		for _, m := range all {
-			got, ok := m.cookie(s)
+			got, ok := m.mapCookie(s)
 			if !ok {
 				continue
 			}
