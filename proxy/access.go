@@ -19,16 +19,16 @@ import (
 	"backhand/proxy/internal/rfc7239"
 )
 
-// accessState is what a site remembers in order to say who may come in. A reload hands it on: it forgives no client its requests, and
-// has no password hashed again.
+// accessState holds a site's rate limiters and password files. It survives a reload, which
+// therefore neither resets rate limits nor rehashes passwords.
 type accessState struct {
-	limiters      []*rate.Limiter           // by index of the route; nil: it has no rate
-	proxyDetector *rate.Funnel              // of the requests that they count
+	limiters      []*rate.Limiter           // by route index; nil for a route without a rate
+	proxyDetector *rate.Funnel              // finds an undeclared proxy among limited clients
 	users         map[string]*htpasswd.File // by path
 	hashSlots     *htpasswd.Turns
 }
 
-// newAccessState returns those of a site. old is the site before it, or nil.
+// newAccessState returns the state for s. old is the previous site, or nil.
 func newAccessState(s *Site, old *site, now time.Time) accessState {
 	if old == nil {
 		old = &site{access: accessState{hashSlots: htpasswd.NewTurns(max(1, runtime.GOMAXPROCS(0)/2))}}
@@ -72,8 +72,8 @@ func deniesAccess(r *route) bool {
 	return (r.Answer == 401 || r.Answer == 403) && !r.matchesAllPaths() || r.isDenyRule && r.Answer < 500
 }
 
-// checkAccess returns why the client is not let in. The rate goes before the password, so that it bounds guessing. A request that is only
-// asked about is not counted, and is taken to bring what it needs.
+// checkAccess applies the access rules. The rate limit precedes the password check, to bound
+// guessing. Explain's requests are not counted, and are assumed to have valid credentials.
 func (x *exchange) checkAccess() error {
 	client := x.client.Client
 	for i := len(x.routes); i < len(x.accessRoutes); i++ {
@@ -122,7 +122,7 @@ func (x *exchange) verifyClientCert() error {
 	return x.connInfo.cert.verify(x.listener.ClientCAs, x.now)
 }
 
-// clientIsProxy reports whether the address that we take for the client has named a client of its own.
+// clientIsProxy reports whether the presumed client itself names a client in X-Forwarded-For.
 func (x *exchange) clientIsProxy() bool {
 	if len(x.client.ForwardedFor) == 0 {
 		return !x.client.PeerTrusted && x.req.Has(h1.XForwardedFor)
@@ -131,9 +131,10 @@ func (x *exchange) clientIsProxy() bool {
 	return ok && first != x.client.Client
 }
 
-// checkStatusAccess asks for the password of the status page. Who may not see it in any case gets no chance to guess.
+// checkStatusAccess guards the status page. Clients outside StatusAllow cannot guess passwords.
 func (x *exchange) checkStatusAccess() error {
-	if x.site.StatusUsers == "" && x.site.ClientHeader == "" { // the page checks X-Forwarded-For itself
+	// The page checks X-Forwarded-For itself.
+	if x.site.StatusUsers == "" && x.site.ClientHeader == "" {
 		return nil
 	}
 	x.identifyClient()
@@ -146,7 +147,7 @@ func (x *exchange) checkStatusAccess() error {
 	return x.checkPassword(x.site.StatusUsers)
 }
 
-// checkPassword holds the request against a file of users (RFC 7617). Over plain http no browser is made to ask for a password.
+// checkPassword checks basic authentication (RFC 7617) against an htpasswd file. It needs HTTPS.
 func (x *exchange) checkPassword(file string) error {
 	if x.client.Proto != "https" {
 		return failure.New(failure.PasswordNeedsHTTPS, nil)
@@ -167,10 +168,10 @@ func (x *exchange) checkPassword(file string) error {
 	case err != nil:
 		return failure.New(failure.WrongPassword, err)
 	}
-	x.outcome.User = strings.Clone(name) // not with the password behind it
+	x.outcome.User = strings.Clone(name) // do not retain the password, which shares its memory
 	for i := range x.req.Fields {
 		if f := &x.req.Fields[i]; f.ID == h1.Authorization {
-			f.Named = true // it was for us
+			f.Named = true // not forwarded
 		}
 	}
 	return nil
@@ -186,25 +187,26 @@ func parseBasicAuth(line string) (name, password string, ok bool) {
 	return name, password, ok && err == nil
 }
 
-// CheckUsers returns what is wrong with the content of an htpasswd file.
+// CheckUsers validates the content of an htpasswd file.
 func CheckUsers(content []byte) []error { return htpasswd.Mistakes(content) }
 
-// clientCert is the certificate of which a client has proved, in the handshake, to have the key. Who has issued it is looked at
-// when a route asks: so one that is of no use here keeps nobody from open routes, and one whose time ends, or whose authority a
-// reload takes away, stops counting on connections that are open.
+// clientCert is the certificate that a client presented in the TLS handshake. It is verified only
+// when a route requires it. So an unknown certificate does not block public routes, and expiry or
+// the removal of a CA also affects open connections.
 type clientCert struct {
-	chain []*x509.Certificate // its own first
+	chain []*x509.Certificate // leaf first
 
 	mu          sync.Mutex
-	roots       *x509.CertPool // by which it was judged last
-	cacheExpiry time.Time      // that verdict holds
+	roots       *x509.CertPool // used for the cached result
+	cacheExpiry time.Time
 	err         error
 }
 
-// certCacheTTL is for how long a connection is spared the checking of signatures.
+// certCacheTTL is how long a connection reuses a verification result.
 const certCacheTTL = time.Minute
 
-// clientCertOf returns what the client has shown, or nil. The state is large, and is to take no room on the caller's stack.
+// clientCertOf returns the client's certificate, or nil. It is not inlined, because the connection
+// state would enlarge the caller's stack.
 //
 //go:noinline
 func clientCertOf(c *tls.Conn) *clientCert {
@@ -216,7 +218,7 @@ func clientCertOf(c *tls.Conn) *clientCert {
 
 var errNoClientCert = errors.New("the client sent no certificate, or the listener does not request one")
 
-// verify returns why the certificate is none that these authorities have issued to a client. Both may be nil.
+// verify checks that one of the roots issued the certificate to a client. c and roots may be nil.
 func (c *clientCert) verify(roots *x509.CertPool, now time.Time) error {
 	if c == nil || roots == nil {
 		return errNoClientCert

@@ -33,10 +33,10 @@ type Bypass struct {
 }
 
 const (
-	maxBypasses       = 10 // reported per route
-	maxSolverAttempts = 32 // requests tried for one rule, route, port and host
-	// maxSolvedNetworks is the longest allow list for which the example's client is chosen from
-	// outside the list.
+	maxBypasses       = 10
+	maxSolverAttempts = 32 // for one rule, route, port and host
+	// maxSolvedNetworks is the longest allow list for which the example's client is chosen outside
+	// it.
 	maxSolvedNetworks = 64
 )
 
@@ -51,7 +51,8 @@ func (s *Site) Bypasses() (all []Bypass) {
 	a := accessAudit{site: newSite(s), conditions: map[*route]*when.Condition{}}
 	for _, p := range s.Routes.list() {
 		kinds := slices.DeleteFunc(slices.Clone(ruleKinds), func(k ruleKind) bool {
-			return !k.isSet(p) || deniesAccess(p) && k.setting != "answer" // other rules make no difference
+			// Other rules are irrelevant.
+			return !k.isSet(p) || deniesAccess(p) && k.setting != "answer"
 		})
 		if len(kinds) == 0 {
 			continue
@@ -72,8 +73,8 @@ func (s *Site) Bypasses() (all []Bypass) {
 type ruleKind struct {
 	setting     string // "" for all settings that are not access rules
 	isSet       func(*route) bool
-	preserves   func(r, p *route) bool // r has the rule of p, or a deliberate replacement
-	replaceable bool                   // see layers.holding
+	preserves   func(r, p *route) bool // r has or deliberately replaces the rule of p
+	replaceable bool                   // see matchedRoutes.inEffect
 	inheritable bool
 }
 
@@ -105,14 +106,13 @@ func hasOtherRules(r *route) bool {
 	return r.Redirect != "" || !other.IsZero()
 }
 
-// replacesRoute reports whether r takes the place of p, a route without a farm, for some hosts or ports.
+// replacesRoute reports whether r replaces p, a route without a farm, for some hosts or ports.
 func replacesRoute(r, p *route) bool {
 	restricts := hasAllow(r) || hasUsers(r) || requiresClientCert(r)
 	return samePaths(r, p) && (restricts || r.Farm == "" && r.isTerminal == p.isTerminal)
 }
 
-// stillApplies reports whether a request that meets the route r is still subject to this rule of p, or to
-// a deliberate replacement.
+// stillApplies reports whether requests matching r still get p's rule or a deliberate replacement.
 func (k ruleKind) stillApplies(r, p *route) bool {
 	return r == p || r.Inherit == InheritNothing || k.preserves(r, p)
 }
@@ -125,14 +125,15 @@ type accessAudit struct {
 	found      []Bypass                   // for the current route
 }
 
-// bypassQuery asks whether requests that meet a condition reach the route by without a rule of p.
+// bypassQuery asks whether requests that meet a condition reach servedBy without a rule of
+// protected.
 type bypassQuery struct {
 	kind                ruleKind
-	protected, servedBy *route // by is nil for the local origin
+	protected, servedBy *route // servedBy is nil for the local origin
 	listener            Listener
 	host                string // a host name, a wildcard or "" for any host
 	condition           *when.Condition
-	otherHostOrPort     bool // see Bypass
+	otherHostOrPort     bool // see Bypass.Elsewhere
 }
 
 // checkShadowing looks for requests of p that match o first and so lose a rule.
@@ -144,8 +145,8 @@ func (a *accessAudit) checkShadowing(p, o *route, kinds []ruleKind) {
 		}
 		for _, l := range a.listenersOf(p, o) {
 			for _, host := range commonHosts(p, o) {
-				// A narrower route is a deliberate exception to a response or a header. It may be one
-				// to an access rule too, but that has to be declared.
+				// A narrower route is a deliberate exception to a response or a header. It may be
+				// one to an access rule too, but that has to be declared.
 				overtakes := hostRank(o, host) > hostRank(p, host) && (compareNarrowness(o, p) <= 0 || p.isDenyRule)
 				if k.inheritable && routePrecedes(o, p, host) || overtakes || isExceptionTo(o, p, host) {
 					both := when.All(a.matchCondition(p), a.matchCondition(o))
@@ -156,7 +157,7 @@ func (a *accessAudit) checkShadowing(p, o *route, kinds []ruleKind) {
 	}
 }
 
-// checkOtherHostsAndPorts looks for requests that differ from those of p only in their host or port and
+// checkOtherHostsAndPorts looks for requests that differ from those of p only in host or port and
 // reach the same farm. Routes for entirely different hosts are other sites, and do not count.
 func (a *accessAudit) checkOtherHostsAndPorts(p *route, kinds []ruleKind) {
 	if len(p.Host)+len(p.Listen) == 0 {
@@ -211,7 +212,7 @@ func (a *accessAudit) listenersOf(routes ...*route) []Listener {
 	})
 }
 
-// runQuery records a bypass if it finds a request for the probe.
+// runQuery records a bypass if it finds a request that satisfies the query.
 func (a *accessAudit) runQuery(pr bypassQuery) {
 	b := Bypass{Route: pr.protected.index, By: -1, Elsewhere: pr.otherHostOrPort, Inheritable: pr.kind.inheritable}
 	if pr.servedBy != nil {
@@ -328,7 +329,7 @@ func (a *accessAudit) findObstacle(pr bypassQuery, ls matchedRoutes) *route {
 		}
 		served, reached = served || r.isTerminal, reached || r == pr.servedBy
 	}
-	// The rule survives its replacement by pr.by if an inheriting route has replaced that in turn.
+	// The rule survives its replacement if an inheriting route has replaced that in turn.
 	if slices.Contains(slices.Collect(ls.inEffect(pr.kind.isSet)), pr.protected) {
 		inheritor := ls.first(func(r *route) bool { return pr.kind.isSet(r) && r.keepsUnrelatedRules() })
 		return cmp.Or(inheritor, pr.protected)
@@ -345,7 +346,7 @@ var (
 	overAny     = when.Matches("scheme", `^https?$`)
 )
 
-// initialGoals returns the conditions for a probe's request, and values that make a readable one.
+// initialGoals returns the conditions for a query's request, and values that make it readable.
 func (a *accessAudit) initialGoals(pr bypassQuery) (goals []*when.Condition, hints map[string][]string) {
 	goals = []*when.Condition{validMethod, validHost, validPath, overAny, pr.condition}
 	hints = map[string][]string{"method": {"GET", "POST"}, "scheme": {"http", "https"}}
@@ -362,7 +363,7 @@ func (a *accessAudit) initialGoals(pr bypassQuery) (goals []*when.Condition, hin
 	if pr.host != "" {
 		goals = append(goals, hostCondition(pr.host))
 	}
-	for _, h := range slices.Concat(pr.protected.hosts(), by.hosts()) { // each of these has its own probe
+	for _, h := range slices.Concat(pr.protected.hosts(), by.hosts()) { // each has its own query
 		if !pr.otherHostOrPort && h != pr.host && hostCovers(pr.host, h) {
 			goals = append(goals, when.Not(hostCondition(h)))
 		}

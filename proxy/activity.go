@@ -21,21 +21,21 @@ const (
 	lingerThreshold = 2 * time.Second // of silence
 	// minLongPolls is how many requests of a class must linger at a member to count as streams.
 	minLongPolls = 8
-	// A response flows after flowReads reads with pauses between minFlowGap and maxFlowGap.
+	// A response flows after minFlowReads reads with pauses between minFlowGap and maxFlowGap.
 	minFlowReads = 3
 	minFlowGap   = 5 * time.Millisecond
 	maxFlowGap   = 400 * time.Millisecond
 )
 
-// activityState is an attempt's part of that bookkeeping.
+// activityState tracks whether an attempt is working or waiting.
 type activityState struct {
 	activity        node.Activity // as reported to Live and Metered
 	isStream        bool
 	pinned          bool // the request could not have gone to another member
 	chainHasByError bool // the chain judges the member's health by itself
-	clientBlocked   bool // the client does not take the response
+	clientBlocked   bool // the client is not reading the response
 	uploading       bool // the client is slow to send the request
-	lingersTooLong  bool // it has lingered for much longer than is usual on its route
+	lingersTooLong  bool // much longer than is usual on its route
 	flowReads       uint8
 	lastRead        time.Time
 	lingeringClass  *requestClass // counts the attempt as lingering; may be nil
@@ -103,7 +103,7 @@ func (at *attempt) markStream() {
 	at.metered.MarkStream(at.x.now)
 }
 
-// WaitedFor is called while the client does not take the response, and again when it does.
+// WaitedFor is called when a write to the client blocks, and again when it resumes.
 func (x *exchange) WaitedFor(yes bool) {
 	if at := &x.at; at.x != nil && !at.ended {
 		x.updateNow()
@@ -129,7 +129,7 @@ func (at *attempt) recordRead(now time.Time) {
 	at.reportActivity()
 }
 
-// checkActivity reclassifies a request that has been open for a while, and schedules the next check.
+// checkActivity reclassifies a long-running request and schedules the next check.
 func (at *attempt) checkActivity(now time.Time) {
 	x := at.x
 	if at.ended {
@@ -160,9 +160,10 @@ func (at *attempt) checkActivity(now time.Time) {
 	}
 }
 
-// longPollThreshold returns the threshold for this agent. A front sees its share of all members' requests,
-// and decides at half of a member's threshold, so that the members learn it from the front together.
-// Requests that fit in a configured capacity may be slow jobs, and are no crowd.
+// longPollThreshold returns how many lingering requests mark a class as long polls. A front sees
+// its share of all members' requests, and decides at half of a member's threshold, so that all
+// members learn it from the front together. Requests within a configured capacity may just be slow
+// jobs.
 func (x *exchange) longPollThreshold() int {
 	threshold := func(m *node.Member) float64 {
 		if m == nil || m.Service != nil && (m.Service.Learned || !m.Service.Detailed) {
@@ -236,9 +237,9 @@ func (at *attempt) countTunnel(n int) {
 // updates may be lost, which does no harm. Fast requests rarely write to it.
 type requestClass struct {
 	key             atomic.Uint32
-	worstWaitMillis atomic.Int32 // recent longest wait for response headers, in ms; 0: unknown
-	meanDuration    atomic.Int32 // duration of the whole request, in units of meanUnit; 0: unknown
-	lingering       atomic.Int32 // open requests that have been silent for lingerAfter
+	worstWaitMillis atomic.Int32 // recent longest wait for response headers; 0: unknown
+	meanDuration    atomic.Int32 // of the whole request, in units of meanUnit; 0: unknown
+	lingering       atomic.Int32 // open requests that have been silent for lingerThreshold
 
 	// In seconds since the handler was created:
 	workUntil   atomic.Int32 // until then the class is known to be work
@@ -298,7 +299,7 @@ func (x *exchange) class() *requestClass {
 // uptime returns the clock of workUntil and streamUntil.
 func (x *exchange) uptime() int32 { return int32(x.now.Sub(x.h.hedging.epoch) / time.Second) }
 
-// storeIfChanged stores v only if it differs, so that the cache line stays shared between processors.
+// storeIfChanged avoids needless writes, so that the cache line stays shared between processors.
 func storeIfChanged(field *atomic.Int32, v int32) {
 	if field.Load() != v {
 		field.Store(v)
@@ -320,7 +321,7 @@ const (
 	// maxWorkMean is the mean duration up to which a class counts as work, however many requests
 	// of it are open. That keeps the pages on a hung or overloaded member from passing as polls.
 	maxWorkMean     = 5 * time.Second
-	classTTLSeconds = 30 // seconds for which a classification holds
+	classTTLSeconds = 30 // how long a classification holds
 )
 
 // recordEnd adds a successful request. A response that flowed until its end was work.

@@ -18,48 +18,48 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// attempt is one request at one member, from before the connection until the last byte was passed on.
+// attempt is one request to one member, from dialing until the last response byte is relayed.
 type attempt struct {
 	attemptState
 	body bodyReader // of the response
 }
 
-// attemptState is what is forgotten with an attempt.
+// attemptState is the part of an attempt that is zeroed between attempts.
 type attemptState struct {
 	x                 *exchange
 	conn              *pool.Conn
-	member            *node.Member // may be nil for our own origin
-	live              *node.Live   // to be charged; nil: nobody
-	origin            *Origin      // our own; nil: another member
+	member            *node.Member // may be nil for the local origin
+	live              *node.Live   // the member's counters; nil if the attempt is not counted
+	origin            *Origin      // set if the member is the local origin
 	start             time.Time
-	respondedAt       time.Time // when the head of the response was there
-	toAgent           bool      // which understands a hop
+	respondedAt       time.Time // when the response headers arrived
+	toAgent           bool      // the member understands hop headers
 	ended             bool
-	awaitingHeaders   bool // for the head
-	overdue           bool // it was counted against the member, see checkOverdue
+	awaitingHeaders   bool
+	overdue           bool // counted against the member, see checkOverdue
 	undelivered       bool // the request never reached the member
-	hopHeadersTrusted bool // what the response says of load and refusal counts, see checkSaid
+	hopHeadersTrusted bool // see verifyHopResponse
 	activityState
 
 	cookie       candidacy.MemberCookie
-	metered      node.Metered // at our own origin
-	upgradeProto string       // the protocol that was asked for
-	loadLimit    float64      // that was given to an agent, see giveLimit; 0: none
+	metered      node.Metered // the request's entry in the local origin's meter
+	upgradeProto string       // the requested Upgrade protocol
+	loadLimit    float64      // see setLoadLimit; 0: none
 
-	fallbackURL *url.URL // that takes the place of the request's; nil: none does
+	fallbackURL *url.URL // replaces the request's URL if not nil
 	dest        pool.Destination
 	reach       *Reach
-	sentAt      time.Time // when there was a connection
+	sentAt      time.Time // when a connection was obtained
 }
 
 func (x *exchange) newAttempt(d *decision) *attempt {
 	at := &x.at
 	at.reset()
 	if x.res != nil {
-		x.res.Reset() // the one before may have sent a part of a head, in a buffer that is used again
+		x.res.Reset() // may hold partial headers that point into a recycled buffer
 	}
 	at.x, at.member, at.origin, at.start, at.cookie = x, d.member, d.origin, x.now, d.cookie
-	// What came over a hop was counted by the agent that chose us.
+	// A request that came over a hop was counted by the agent that sent it.
 	if d.member != nil && x.hop == nil {
 		at.live = d.member.Live
 	}
@@ -88,13 +88,12 @@ func (x *exchange) newAttempt(d *decision) *attempt {
 	return at
 }
 
-// reset makes ready for another attempt.
 func (at *attempt) reset() {
 	at.attemptState = attemptState{}
 	at.body.reset()
 }
 
-// runAttempt makes one attempt: it returns when the head of the response is there, in x.res, or it failed.
+// runAttempt sends the request to the chosen member and reads the response headers into x.res.
 func (x *exchange) runAttempt(d *decision) error {
 	at := x.newAttempt(d)
 	d.releaseSnapshot()
@@ -109,13 +108,13 @@ func (x *exchange) runAttempt(d *decision) error {
 		x.updateNow()
 		at.closeConn()
 		if x.hedge.won() {
-			at.end(node.Failed) // else it would look idle now, and get the next request
+			at.end(node.Failed) // or it would look idle and get the next request
 			return errHedgeWon
 		}
 		err = x.classifyError(err)
 		at.endIfAmbiguous(err)
 		if failure.ReasonOf(err) == failure.MembersRefused {
-			at.recordRefusal() // in HTTP/2
+			at.recordRefusal() // an HTTP/2 stream was refused
 		} else {
 			at.fail(failure.ReasonOf(err))
 		}
@@ -143,8 +142,8 @@ func (x *exchange) runAttempt(d *decision) error {
 	return nil
 }
 
-// roundTrip sends the request and reads the head of the response. A connection that was used before may be closed by the
-// member at the very moment at which it is used again: then a request that may run twice takes another one.
+// roundTrip sends the request and reads the response headers. A member may close an idle connection
+// just as it is reused; an idempotent request is then retried on a new one.
 func (at *attempt) roundTrip() error {
 	x := at.x
 	if at.metered.Queued() {
@@ -169,13 +168,14 @@ func (at *attempt) roundTrip() error {
 			tries--
 			continue
 		}
-		at.awaitingHeaders = at.awaitingHeaders && !x.body.isStreaming() // for the member, and not for the client
+		// Otherwise it waits for the client.
+		at.awaitingHeaders = at.awaitingHeaders && !x.body.isStreaming()
 		x.body.stopPump()
 		if _, ours := errors.AsType[*failure.Error](err); !ours && failure.IsConnLost(err) && !at.conn.Buffered() {
 			at.conn.RecordClose(at.sentAt)
 		}
 		if at.dest.H2C && socket.TimedOut(err) {
-			at.h2cStream().RetireConn() // it is not sure that there is anybody
+			at.h2cStream().RetireConn() // the peer may be dead
 		}
 		if !at.canRetrySameMember(err, tries) {
 			return err
@@ -185,8 +185,8 @@ func (at *attempt) roundTrip() error {
 	}
 }
 
-// pool returns the one with the connections to the member. It is no part of converse, since what is on the stack while a request
-// waits is cold when its turn comes.
+// pool returns the member's connection pool. It is not inlined, to keep roundTrip's frame small:
+// the stack of a waiting request drops out of the CPU cache.
 //
 //go:noinline
 func (at *attempt) pool() *pool.Pool {
@@ -194,10 +194,10 @@ func (at *attempt) pool() *pool.Pool {
 	return x.h.pools.At(at.dest, (*pool.Reach)(at.reach), x.site.Connect)
 }
 
-// canRetrySameMember reports whether the same member may be asked once more, after so many tries.
+// canRetrySameMember reports whether to resend the request to the same member after err.
 func (at *attempt) canRetrySameMember(err error, tries int) bool {
 	if at.x.hedge != nil {
-		return false // another one has it already
+		return false // another member already has it
 	}
 	if at.dest.H2C && at.canRetryStream(err, tries) {
 		return true
@@ -205,7 +205,7 @@ func (at *attempt) canRetrySameMember(err error, tries int) bool {
 	return at.conn.WasIdle() && !at.conn.Buffered() && failure.IsConnLost(err) && at.x.canResend()
 }
 
-// connect takes an idle connection, or makes one.
+// connect takes an idle connection or dials a new one.
 func (at *attempt) connect(p *pool.Pool, tries int) error {
 	x, name, fresh := at.x, at.serverName(p), tries > 1
 	ts := x.pinnedConns()
@@ -262,9 +262,9 @@ func (at *attempt) connect(p *pool.Pool, tries int) error {
 	return nil
 }
 
-// proxyHeader returns what a connection to the member begins with, if it wants to be told so who the client is. An empty one is
-// for a connection in HTTP/2 that nobody else uses: for a login, and for the last try, since a member that ends each connection
-// after a few requests might leave the same one behind in the crowd again and again.
+// proxyHeader returns the PROXY protocol header for a new connection, or nil. An empty, non-nil
+// header requests an unshared HTTP/2 connection: for connection-based authentication, and for the
+// last try, because a member that sends GOAWAY every few requests could starve this one.
 func (at *attempt) proxyHeader(tries int) []byte {
 	if at.reach.ProxyProtocol == 0 {
 		if at.dest.H2C && (tries >= maxH2CTries || at.x.hasConnAuth()) {
@@ -275,7 +275,6 @@ func (at *attempt) proxyHeader(tries int) []byte {
 	return proxyprotocol.AppendHeader(nil, at.reach.ProxyProtocol, netip.AddrPortFrom(at.x.client.Client, at.x.connInfo.peerPort), at.x.connInfo.local)
 }
 
-// closeConn closes the connection.
 func (at *attempt) closeConn() {
 	if m := at.conn; m != nil {
 		at.conn = nil
@@ -287,10 +286,9 @@ func (at *attempt) closeConn() {
 	}
 }
 
-// releaseConn gives the connection back, if all of both messages went over it and nothing else.
-//
-// A refusal, and any response, is acted on while the client pauses in its body. A connection on which the response came before the
-// end of the request's body is closed afterwards, unless the rest came meanwhile.
+// releaseConn returns the connection to its pool if exactly one complete request and response went
+// over it, and closes it otherwise. A response is handled even while the client pauses in its body;
+// the connection is then reusable only if the rest has arrived in the meantime.
 func (at *attempt) releaseConn() {
 	m := at.conn
 	if m.Tie != nil {
@@ -310,8 +308,7 @@ func (at *attempt) releaseConn() {
 	m.Give(at.x.now)
 }
 
-// begin counts the request, as long as its last byte was not passed on. It fails if our own origin is too busy for
-// it: then nothing was counted.
+// begin counts the attempt as in flight. It fails, counting nothing, if the local origin is busy.
 func (at *attempt) begin() error {
 	if at.origin != nil {
 		admitted := at.admitAtOrigin()
@@ -328,19 +325,19 @@ func (at *attempt) begin() error {
 	return nil
 }
 
-// predictLoad says that the request goes to the member, if the chain wants that to be added to what is known of it.
+// predictLoad adds the request to the member's estimated load, if the chain asks for that.
 func (d *decision) predictLoad() {
 	if d.predict && d.member.Node != nil {
 		d.member.Live.Predict(d.member.Node.Sequence)
 	}
 }
 
-// end counts the end of the request at the member, once. If it failed, the member is to blame.
+// end records the attempt's result, once. node.Failed counts against the member.
 //
-// A member fails a request by what cost the client, or would have: no connection, no answer in time, one that is no HTTP, is longer
-// than allowed, or breaks off, the statuses in error_on, and one for which retry_on sent the request elsewhere. If the whole
-// request's time is over, it is the member's failure only while nothing but its head is waited for. A refusal is none for the front;
-// but that its own origin could not be connected to is one for the agent, and counts in what it says of its load.
+// A member fails a request with anything that hurt the client or would have: a failed dial, a
+// timeout, an invalid, oversized or truncated response, a status in error_on, or one that retry_on
+// retried. The total timeout counts only while waiting for response headers. A refusal is not a
+// failure for the front, but the refusing agent counts a failed dial to its origin in its load.
 func (at *attempt) end(result node.Result) {
 	if at.ended {
 		return
@@ -361,7 +358,7 @@ func (at *attempt) end(result node.Result) {
 	}
 }
 
-// fail counts a request to which there was no answer. What is the client's fault, or ours, is not the member's.
+// fail ends an attempt without a response. Client and local faults do not count against the member.
 func (at *attempt) fail(r failure.Reason) {
 	result := node.Failed
 	switch r {
@@ -372,19 +369,19 @@ func (at *attempt) fail(r failure.Reason) {
 		result = node.GaveUp
 	case failure.TotalTimeout:
 		at.undelivered = at.sentAt.IsZero()
-		if !at.awaitingHeaders { // the time may have passed with the client
+		if !at.awaitingHeaders { // the client may have used up the time
 			result = node.GaveUp
 		}
 	case failure.ConnectFailed, failure.ConnectTimeout:
 		at.undelivered = true
 	case failure.MemberUnreachable:
 		at.recordDial(pool.ErrHostGone)
-		at.pool().CloseIdle() // the connections that there are lead nowhere, either
+		at.pool().CloseIdle() // its idle connections are dead too
 	}
 	at.end(result)
 }
 
-// recordDial is told of each connection that was made, or could not be made, for this request.
+// recordDial records the result of a dial made for this request.
 func (at *attempt) recordDial(err error) {
 	switch {
 	case err == nil && at.live != nil:
@@ -397,8 +394,8 @@ func (at *attempt) recordDial(err error) {
 	}
 }
 
-// serverName returns the name that TLS is begun with, where that is up to the client: a server of which only the address is
-// known may have several sites, and chooses by the name. "": it is the same for all clients.
+// serverName returns the request's host for TLS SNI, because a member known only by its address may
+// have several virtual hosts. It returns "" if the name does not depend on the request.
 func (at *attempt) serverName(p *pool.Pool) string {
 	if !p.TakesAnyName() || at.toAgent || at.fallbackURL != nil {
 		return ""

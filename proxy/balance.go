@@ -16,19 +16,19 @@ import (
 	"backhand/proxy/internal/urlpath"
 )
 
-// decisionScratch is what a decision needs for a moment, kept from one request to the next so that deciding allocates nothing.
+// decisionScratch is the pooled working memory that lets a decision run without allocating.
 type decisionScratch struct {
 	req            candidacy.Request
 	values         headers.RequestValues
 	pcg            rand.PCG
-	candidates     []*node.Member  // what the chain works on
-	tried          []*node.Member  // who is not to be asked again, or not at all
-	triedOrigins   []*Origin       // of our own, those that were asked
-	routingCookies *routingCookies // of the request's cookies; nil: none
-	pinnedConns    *pool.Ties      // of the client's connection; nil: none
+	candidates     []*node.Member // the list that the chain works on
+	tried          []*node.Member // excluded members
+	triedOrigins   []*Origin
+	routingCookies *routingCookies // may be nil
+	pinnedConns    *pool.Ties      // of the client's connection; may be nil
 }
 
-// getScratch returns one, with chance seeded anew. It goes back by release.
+// getScratch returns a freshly seeded scratch. Return it with putScratch.
 func (h *Handler) getScratch() *decisionScratch {
 	s := h.scratchPool.Get().(*decisionScratch)
 	s.pcg.Seed(h.cfg.Seed(), h.cfg.Seed())
@@ -36,7 +36,7 @@ func (h *Handler) getScratch() *decisionScratch {
 	return s
 }
 
-// setRequest says what the decision is about. The host is as it came, the path as normalReading has it.
+// setRequest describes the request to the chain. host is raw, and path is normalized.
 func (s *decisionScratch) setRequest(method, host, path string, client netip.Addr) {
 	s.req.Method, s.req.Host, s.req.Path, s.req.Client = method, headers.HostName(host), path, client
 }
@@ -48,7 +48,7 @@ func newScratch() any {
 }
 
 func (h *Handler) putScratch(s *decisionScratch) {
-	clear(s.candidates[:cap(s.candidates)]) // members of a snapshot that is gone
+	clear(s.candidates[:cap(s.candidates)]) // do not retain old snapshots
 	clear(s.tried[:cap(s.tried)])
 	clear(s.triedOrigins[:cap(s.triedOrigins)])
 	s.candidates, s.tried, s.triedOrigins = s.candidates[:0], s.tried[:0], s.triedOrigins[:0]
@@ -57,55 +57,54 @@ func (h *Handler) putScratch(s *decisionScratch) {
 	h.scratchPool.Put(s)
 }
 
-// emptyAction is what was done when a chain left nobody.
+// emptyAction is the fallback that was used because the chain left no member.
 type emptyAction string
 
-// The actions. A chain that left somebody needs none.
 const (
 	noFallback           emptyAction = ""
 	fallbackSelf         emptyAction = "self"
 	fallbackAny          emptyAction = "any"
-	fallbackLastResort   emptyAction = "down" // a check says so, and may be wrong
+	fallbackLastResort   emptyAction = "down" // a member whose failed health check may be wrong
 	fallback503          emptyAction = "503"
-	fallbackNoCandidates emptyAction = "none" // "any", and there was nobody before the chain either
+	fallbackNoCandidates emptyAction = "none" // "any", but there was no candidate
 	fallbackForward      emptyAction = "forward"
 )
 
-// decision is to whom a request goes.
+// decision is the destination chosen for a request.
 type decision struct {
-	farm         *node.Farm   // of which it was chosen; that of the route, or another one that forwards led to
-	member       *node.Member // nil: our own origin without a member, or nobody
-	origin       *Origin      // our own, if it is that
-	fallbackURL  *url.URL     // that takes the place of the request's; nil: none does
-	redirectHost string       // host to send the client to, instead of handing the request on
+	farm         *node.Farm   // the route's farm, or the one that forwards led to
+	member       *node.Member // nil for no member, or for a local origin that is not one
+	origin       *Origin      // set if the local origin was chosen
+	fallbackURL  *url.URL     // replaces the request's URL if not nil
+	redirectHost string       // if set, the client is redirected there instead
 	fallback     emptyAction
-	forwards     []forwardStep // the forwards that were followed
+	forwards     []forwardStep // that were followed
 
-	// What the chain wants of the member, see candidacy.Request.
+	// Results of the chain, see candidacy.Request.
 	loadLimit       float64
 	maxRefusals     int
-	hasAlternatives bool // it has left others, too
+	hasAlternatives bool // the chain left other members too
 	pinned          bool
 	predict         bool
-	chainHasByError bool // the chain has that step
+	chainHasByError bool
 	cookie          candidacy.MemberCookie
 }
 
-// releaseSnapshot forgets what holds a whole snapshot, for what follows may take hours.
+// releaseSnapshot drops the references that keep a snapshot alive: a request may last for hours.
 func (d *decision) releaseSnapshot() { d.farm, d.forwards = nil, nil }
 
-// isEmpty reports that there is none to hand the request to.
+// isEmpty reports whether there is no destination.
 func (d *decision) isEmpty() bool { return d.member == nil && d.origin == nil }
 
-// chainRunner is runQuickly, or something that comes to the same and takes notes. It appends to list.
+// chainRunner runs a chain, appending to list. It is runChainCached except in Explain.
 type chainRunner func(c *candidacy.Chain, req *candidacy.Request, list, tried []*node.Member) []*node.Member
 
-// runChainCached leaves out what was found out ahead of the request.
+// runChainCached runs a chain, skipping the steps whose results were computed in advance.
 func runChainCached(c *candidacy.Chain, req *candidacy.Request, list, tried []*node.Member) []*node.Member {
 	return c.Select(req, c.AppendCandidates(list, req, tried))
 }
 
-// choose makes one decision. It counts nothing and logs nothing, so that explain can use it too.
+// choose makes one decision. It neither counts nor logs, so that Explain can use it too.
 func (s *site) choose(d *decision, rt *route, snap *node.Snapshot, now time.Time, sc *decisionScratch, run chainRunner) {
 	sc.req.Now = snap.Clock(now)
 	if sc.routingCookies != nil {
@@ -118,7 +117,7 @@ func (s *site) choose(d *decision, rt *route, snap *node.Snapshot, now time.Time
 	}
 }
 
-// farmOf returns the farm of that name, or one without members.
+// farmOf returns the named farm, or an empty one.
 func (s *site) farmOf(snap *node.Snapshot, name string) *node.Farm {
 	if f := snap.Farm(name); f != nil {
 		return f
@@ -129,8 +128,8 @@ func (s *site) farmOf(snap *node.Snapshot, name string) *node.Farm {
 	return &node.Farm{FarmInfo: node.FarmInfo{Name: name}}
 }
 
-// chooseInFarm has the chain choose one of a farm's members, unless the client has logged in with one of them for as long as its
-// connection lasts. A farm that is off or down has none to choose from, whoever a step would bring back.
+// chooseInFarm runs the chain on a farm, unless the client's connection is pinned to a member. A
+// farm that is off or down yields no member, even if a step would add one.
 func (s *site) chooseInFarm(d *decision, farm *node.Farm, rt *route, sc *decisionScratch, run chainRunner) {
 	*d = decision{farm: farm}
 	sc.req.Farm, sc.req.Redirect, sc.req.Session, sc.req.Forward = farm, candidacy.Redirect{}, candidacy.SetCookie{}, node.Forward{}
@@ -152,7 +151,7 @@ func (s *site) chooseInFarm(d *decision, farm *node.Farm, rt *route, sc *decisio
 	}
 	sc.candidates = run(rt.Chain, &sc.req, sc.candidates[:0], sc.tried)
 	left := sc.candidates
-	if len(sc.tried) > 0 { // a step may bring back who was not in the list (addSelf, bySession)
+	if len(sc.tried) > 0 { // a step such as addSelf or bySession may add tried members
 		left = slices.DeleteFunc(left, sc.wasTried)
 	}
 	if len(left) == 0 {
@@ -166,18 +165,17 @@ func (s *site) chooseInFarm(d *decision, farm *node.Farm, rt *route, sc *decisio
 	} else {
 		d.redirectHost = redirectHost(&sc.req, d.member)
 	}
-	if d.redirectHost == "" { // who is sent elsewhere is nobody's of ours
+	if d.redirectHost == "" { // a redirected client gets no session cookie
 		d.cookie = sc.req.Session.For(&sc.req, d.member)
 	}
 }
 
-// whenEmpty decides where the chain left nobody of a farm, and no forward leads on.
+// whenEmpty applies when_empty after the chain left no member and no forward applies.
 //
-// when_empty "any" takes one of the reachable candidates at random: the first would always be the same. "self" tries the own origin
-// even if its check says that it is down; the default does so only if it is up. Else it has a member tried that is down only since
-// its check got no connection or no answer, if nobody else of the farm is there (node.Farm.LastResort); over a hop, the agent there
-// tries its own origin likewise. One that could not be connected to gets one request at a time. If it was down after all, the answer
-// is 503.
+// "any" picks a random reachable candidate. "self" tries the local origin even if its health check
+// fails; the default does so only if it is up. Otherwise the default tries a member that is down
+// only because its check got no response (node.Farm.LastResort), as does the agent behind a hop. If
+// that member really is down, the response is 503.
 func (s *site) whenEmpty(farm *node.Farm, rt *route, sc *decisionScratch) decision {
 	own := s.origin(farm.Name)
 	canSelf := own != nil && !sc.wasOriginTried(own) && farm.Standing.Fit()
@@ -207,15 +205,15 @@ func (s *site) whenEmpty(farm *node.Farm, rt *route, sc *decisionScratch) decisi
 	return decision{farm: farm, fallback: fallback503}
 }
 
-// lastResort returns a member that is down only since a check got no answer, if there are no others; else nil. One to which no
-// connection could be made a moment ago is tried by one request at a time.
+// lastResort returns a member that is down only because a health check got no response, or nil if
+// the farm has others. A member with a recent failed dial gets one request at a time.
 func (s *site) lastResort(farm *node.Farm, own *Origin, sc *decisionScratch) *node.Member {
 	sc.candidates = sc.candidates[:0]
 	var unreachable []*node.Member
 	for _, m := range farm.LastResort(sc.req.Now) {
 		tried := sc.wasTried(m)
 		if m.Self {
-			tried = own == nil || sc.wasOriginTried(own) // else it counts as tried since it is down
+			tried = own == nil || sc.wasOriginTried(own) // wasTried is true just because it is down
 		}
 		switch {
 		case tried:
@@ -229,12 +227,11 @@ func (s *site) lastResort(farm *node.Farm, own *Origin, sc *decisionScratch) *no
 	return pickAny(sc)
 }
 
-// pickAny returns one of the list at random; one that cannot be reached only if there is no other. nil: the list is
-// empty.
+// pickAny returns a random candidate, preferring reachable ones, or nil if there is none.
 func pickAny(sc *decisionScratch) *node.Member {
 	n := len(sc.candidates)
 	for n > 0 && sc.candidates[n-1].Live.Unreachable(sc.req.Now) {
-		n-- // they stand last
+		n-- // unreachable members are last
 	}
 	if n == 0 {
 		n = len(sc.candidates)
@@ -245,18 +242,17 @@ func pickAny(sc *decisionScratch) *node.Member {
 	return sc.candidates[sc.req.Rand.IntN(n)]
 }
 
-// wasTried compares by key, since a new snapshot with new Members may have come.
+// wasTried compares keys, because a new snapshot has new Member values.
 func (sc *decisionScratch) wasTried(m *node.Member) bool {
 	return slices.ContainsFunc(sc.tried, func(t *node.Member) bool { return t.Key == m.Key })
 }
 
-// wasOriginTried reports whether an origin of ours was asked.
 func (sc *decisionScratch) wasOriginTried(own *Origin) bool {
 	return slices.Contains(sc.triedOrigins, own)
 }
 
-// redirectHost returns to which host the chain wants the client itself to go, or "" for a hop. The name may come from a
-// beat, so that anything may stand in it: what is no host is not passed on.
+// redirectHost returns the host to which the chain redirects the client, or "" to proxy the
+// request. The name may come from a beat, so it is validated.
 func redirectHost(req *candidacy.Request, m *node.Member) string {
 	if !req.Redirect.On || req.Redirect.Host == nil {
 		return ""
@@ -275,10 +271,9 @@ func redirectHost(req *candidacy.Request, m *node.Member) string {
 	return host
 }
 
-// A farm of which nobody was chosen may name where its requests go instead: another farm, or a complete URL (see
-// node.Forwards). So may a physical, for the requests that belong to it and to nobody else.
+// A forward is a fallback: another farm or a complete URL (see node.Forwards). A farm's forward
+// applies when none of its members is chosen, and a physical's to the requests pinned to it.
 
-// maxForwards is how many forwards a request follows.
 const maxForwards = 8
 
 // forwardStep is one forward that was followed.
@@ -288,12 +283,9 @@ type forwardStep struct {
 	to     node.Forward
 }
 
-// chooseFallback decides where d chose nobody, or one whom the request does not belong to: by forwards, and where they end by
-// when_empty. Of another farm, the same chain chooses.
-//
-// A forward is followed where when_empty would apply, and before it: the farm is off or down, nobody of it is fit, the chain left
-// nobody, or all that it left were asked in vain (see node.Farm.Forward for which of the two it is). when_empty is what happens at
-// the farm at which forwards end; but a farm that is off or down does not take anything itself either (self).
+// chooseFallback follows forwards when d is empty or the request's own member is unavailable. The
+// same chain chooses in each farm; see node.Farm.Forward for which forward applies. when_empty
+// applies to the farm at which the forwards end, but "self" not if that farm is off or down.
 //
 //go:noinline
 func (s *site) chooseFallback(d *decision, rt *route, snap *node.Snapshot, sc *decisionScratch, run chainRunner) {
@@ -309,7 +301,7 @@ func (s *site) chooseFallback(d *decision, rt *route, snap *node.Snapshot, sc *d
 				d.fallback, d.forwards = fallbackForward, forwards
 			}
 			return
-		case !first.isEmpty(): // others of its farm are better than nobody
+		case !first.isEmpty(): // another member of its farm is better than none
 			*d = first
 			return
 		default:
@@ -325,11 +317,8 @@ func (s *site) chooseFallback(d *decision, rt *route, snap *node.Snapshot, sc *d
 	}
 }
 
-// nextForward returns the forward that leads on from a decision, and whether there is one: that of the member to which the request
-// belongs, or, if nobody was chosen, that of the farm.
-//
-// What belongs to a member that is unfit (bySession) follows that member's forward. Where that leads to nobody, the others of its
-// farm are asked, as without it.
+// nextForward returns the forward of the request's ineligible member (bySession) or, if d is empty,
+// that of the farm. If a member's forward leads nowhere, the rest of its farm is used.
 func (sc *decisionScratch) nextForward(d *decision, forwards []forwardStep) (forwardStep, bool) {
 	l := forwardStep{from: d.farm, reason: "the request's assigned member is not eligible", to: sc.req.Forward}
 	if sc.canFollow(&l, forwards) {
@@ -342,7 +331,7 @@ func (sc *decisionScratch) nextForward(d *decision, forwards []forwardStep) (for
 	return l, sc.canFollow(&l, forwards)
 }
 
-// canFollow reports whether a forward leads on: to a farm at which the request was not yet, or to a URL that was not yet asked.
+// canFollow reports whether a forward leads to a farm or URL that has not been tried.
 func (sc *decisionScratch) canFollow(l *forwardStep, forwards []forwardStep) bool {
 	switch to := l.to; {
 	case to.IsZero(), len(forwards) == maxForwards:
@@ -354,20 +343,19 @@ func (sc *decisionScratch) canFollow(l *forwardStep, forwards []forwardStep) boo
 	}
 }
 
-// isForwardableURL reports whether requests can be sent to the URL.
 func isForwardableURL(u *url.URL) bool {
 	return (u.Scheme == "http" || u.Scheme == "https") && u.Opaque == "" && h1.ValidHost([]byte(u.Host))
 }
 
-// memberForURL returns the only member that there is behind a URL. Nothing is known of it, and nothing remembered.
+// memberForURL returns a temporary member without history for a forward's URL.
 func memberForURL(u *url.URL, farm string) *node.Member {
 	return &node.Member{Key: urlKey(u), Name: u.Redacted(), Farm: farm, URL: u, Live: new(node.Live)}
 }
 
-// urlKey is the key of memberAt. Those of other members have no space in them.
+// urlKey returns the member key for a URL. Other keys contain no space.
 func urlKey(u *url.URL) string { return "url " + u.String() }
 
-// String returns the name of the farm, or the URL, to which a leg leads.
+// String returns the target farm or URL.
 func (l *forwardStep) String() string {
 	if l.to.URL != nil {
 		return l.to.URL.Redacted()
@@ -375,7 +363,7 @@ func (l *forwardStep) String() string {
 	return l.to.Farm
 }
 
-// lastForward returns where the last forward led that was followed; "" if none was.
+// lastForward returns the target of the last forward, or "".
 func (d *decision) lastForward() string {
 	if len(d.forwards) == 0 {
 		return ""
@@ -383,10 +371,8 @@ func (d *decision) lastForward() string {
 	return d.forwards[len(d.forwards)-1].String()
 }
 
-// appendFallbackTarget appends the request line and Host for a URL that takes the place of the request's own.
-//
-// A complete URL takes the place of the request's path and query, and its host is in Host; method, fields and body stay. Its answer
-// passes as it is: neither is it mapped back, nor does it get a cookie of addSession.
+// appendFallbackTarget appends the request line and Host for a forward's URL, which replaces the
+// path, query and host. The response gets neither URL rewriting nor a session cookie.
 func appendFallbackTarget(b, method []byte, u *url.URL) []byte {
 	query := ""
 	if u.RawQuery != "" {

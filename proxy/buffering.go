@@ -57,7 +57,7 @@ func (s *site) spoolConfig() spool.Config {
 	return spool.Config{Dir: s.BufferDir, MaxBody: s.BufferMax, MaxTotal: s.BufferTotal}
 }
 
-// readAll reads the whole request body: the end into b.kept, and anything before it into b.spooled.
+// readAll reads the whole request body: the end into b.buf, and anything before it into b.spooled.
 //
 // If space runs out, the rest of a body of known length is left to the pump. A body of unknown
 // length is rejected instead, because WSGI servers would take it for an empty one.
@@ -110,8 +110,8 @@ func (p *bodyPump) sendSpooled() error {
 	return nil
 }
 
-// shouldBufferResponse reports whether the response body goes through relayBuffered. That is pointless
-// if all of it has been read already.
+// shouldBufferResponse reports whether to use relayBuffered, which is pointless for a body that has
+// been read completely.
 func (x *exchange) shouldBufferResponse() bool {
 	b := &x.at.body
 	return x.shouldBuffer(BufferResponse) && !b.done() && !mustStream(&x.res.Section) &&

@@ -15,42 +15,42 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// trackedConn is a connection of a server, from when it is accepted until nobody serves it any more. But for the atomic
-// fields and the socket it belongs to the goroutine that serves it.
+// trackedConn is a client connection from accept until it is no longer served. Except for the
+// atomic fields and the socket, it belongs to the goroutine that serves it.
 type trackedConn struct {
-	state        atomic.Int32            // isBusy, or whether Shutdown may interrupt its reading
-	upgraded     atomic.Bool             // it is a tunnel: Shutdown does not wait for it
-	servingLocal atomic.Bool             // a page of ours answers its last request: nor for that
-	http2        atomic.Pointer[h2.Conn] // nil: it speaks HTTP/1
+	state        atomic.Int32            // stateBusy, stateIdle or stateInterrupted
+	upgraded     atomic.Bool             // a tunnel; Shutdown does not wait for it
+	servingLocal atomic.Bool             // a local handler has its last request; likewise
+	http2        atomic.Pointer[h2.Conn] // nil for HTTP/1
 
-	http1       h1Conn                    // that serves it in HTTP/1, and is touched as often
-	info        connInfo                  // of its requests
-	pinnedConns atomic.Pointer[pool.Ties] // connections to members that belong to its clients; nil: there never were any
+	http1       h1Conn // embedded for cache locality
+	info        connInfo
+	pinnedConns atomic.Pointer[pool.Ties] // see ntlm.go; usually nil
 
-	nc     net.Conn       // on which HTTP is spoken: the socket itself, or TLS on it
-	socket net.Conn       // as it was accepted
-	client netip.AddrPort // who is at the other end, or who the PROXY header says that is; 0.0.0.0 of a Unix socket
-	local  netip.AddrPort // to which the client connected, by the PROXY header where there is one
+	nc     net.Conn       // carries HTTP: the socket, or TLS over it
+	socket net.Conn       // as accepted
+	client netip.AddrPort // the peer, or from the PROXY header; 0.0.0.0 for a Unix socket
+	local  netip.AddrPort // the address that the client dialed, or from the PROXY header
 
-	handoff     protocolConn // that another goroutine is to serve on; nil: none
-	countedAddr netip.Addr   // for which it is counted; belongs to connSet
+	handoff     protocolConn // to be served by a new goroutine; may be nil
+	countedAddr netip.Addr   // key in connSet.perAddr; owned by connSet
 }
 
-// goAway tells the client to make no further use of the connection. In HTTP/1 that is said with a response.
+// goAway sends GOAWAY on an HTTP/2 connection. HTTP/1 says so in its next response.
 func (t *trackedConn) goAway() {
 	if c := t.http2.Load(); c != nil {
 		c.GoAway()
 	}
 }
 
-// The values of tracked.idle.
+// Values of trackedConn.state.
 const (
 	stateBusy        = iota
-	stateIdle        // it waits for a request of which nothing has come
-	stateInterrupted // the same, and its reading is being interrupted right now
+	stateIdle        // waiting for the first byte of a request
+	stateInterrupted // idle, and closeIfIdle is interrupting the read
 )
 
-// closeIfIdle ends the connection if nobody asks for anything on it, and tells the client otherwise.
+// closeIfIdle interrupts an idle HTTP/1 connection, and sends GOAWAY on an HTTP/2 one.
 func (t *trackedConn) closeIfIdle() {
 	if t.state.CompareAndSwap(stateIdle, stateInterrupted) {
 		_ = t.socket.SetReadDeadline(socket.LongAgo)
@@ -59,32 +59,32 @@ func (t *trackedConn) closeIfIdle() {
 	t.goAway()
 }
 
-// markBusy says that a request has begun: from when it returns on, endIdle does not touch the socket.
+// markBusy marks the start of a request. After it returns, closeIfIdle leaves the socket alone.
 func (t *trackedConn) markBusy() {
 	for !t.state.CompareAndSwap(stateIdle, stateBusy) {
-		runtime.Gosched() // it is interrupted; that takes an instant
+		runtime.Gosched() // the interruption is brief
 	}
 }
 
-// isLongLived reports whether Shutdown need not wait for it.
+// isLongLived reports whether Shutdown need not wait for the connection.
 func (t *trackedConn) isLongLived() bool {
 	c := t.http2.Load()
 	return t.upgraded.Load() || t.servingLocal.Load() || c != nil && c.Stays()
 }
 
-// connSet is the open connections of a server. It is locked when one comes or goes.
+// connSet holds the open connections of a server.
 type connSet struct {
 	mu      sync.Mutex
 	all     map[*trackedConn]struct{}
 	perAddr map[netip.Addr]int
-	closed  bool // no more are let in
+	closed  bool // no more are accepted
 
 	refusedConns, refusedPerAddr uint64
 
-	wakeShutdown chan struct{} // gets a token when Shutdown may have one less to wait for; capacity 1
+	wakeShutdown chan struct{} // capacity 1; signals that a connection ended or became long-lived
 }
 
-// add lets a connection in, or returns false.
+// add registers a connection. It returns false if the set is closed or full.
 func (cs *connSet) add(t *trackedConn, limit int) bool {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
@@ -99,7 +99,7 @@ func (cs *connSet) add(t *trackedConn, limit int) bool {
 	return true
 }
 
-// addForAddr counts a connection that is in for its client, or returns false.
+// addForAddr counts a connection against its client's address. It returns false at the limit.
 func (cs *connSet) addForAddr(t *trackedConn, limit int) bool {
 	a := t.client.Addr()
 	if limit <= 0 || a.IsUnspecified() {
@@ -116,7 +116,7 @@ func (cs *connSet) addForAddr(t *trackedConn, limit int) bool {
 	return true
 }
 
-// remove says that nobody serves the connection any more.
+// remove unregisters a connection that is no longer served.
 func (cs *connSet) remove(t *trackedConn) {
 	if ts := t.pinnedConns.Load(); ts != nil {
 		ts.End()
@@ -132,7 +132,6 @@ func (cs *connSet) remove(t *trackedConn) {
 	cs.notifyShutdown()
 }
 
-// notifyShutdown has Shutdown look again for whom it waits.
 func (cs *connSet) notifyShutdown() {
 	select {
 	case cs.wakeShutdown <- struct{}{}:
@@ -146,7 +145,7 @@ func (cs *connSet) list() []*trackedConn {
 	return cs.listLocked()
 }
 
-// sample returns at most so many, by chance.
+// sample returns up to limit arbitrary connections.
 func (cs *connSet) sample(limit int) (out []*trackedConn) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
@@ -166,7 +165,7 @@ func (cs *connSet) listLocked() []*trackedConn {
 	return out
 }
 
-// stopAdding lets nobody in any more, and returns who is.
+// stopAdding closes the set and returns its connections.
 func (cs *connSet) stopAdding() []*trackedConn {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
@@ -174,7 +173,7 @@ func (cs *connSet) stopAdding() []*trackedConn {
 	return cs.listLocked()
 }
 
-// blocksShutdown reports whether there is a connection that Shutdown waits for.
+// blocksShutdown reports whether Shutdown must wait for any connection.
 func (cs *connSet) blocksShutdown() bool {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
@@ -192,27 +191,27 @@ func (cs *connSet) stats(st *Stats) {
 	st.Open, st.RefusedConns, st.RefusedPerAddr = len(cs.all), cs.refusedConns, cs.refusedPerAddr
 }
 
-// A process has only so many files and so much memory. If clients had all of them, nothing would be left to serve any with. So
-// all listeners of a handler share a room. When it is full, new clients wait in the kernel's queue, and those inside take turns:
-// responses close their connections, and idle ones are closed.
+// All listeners of a handler share one connection limit, so that clients cannot use up the file
+// descriptors and memory needed to serve them. At the limit, new clients wait in the kernel's
+// queue, responses close their connections, and idle connections are evicted.
 const (
-	evictInterval    = 100 * time.Millisecond // between two looks for idle connections, while somebody waits
-	maxEvictBatch    = 1024                   // connections of a listener at one look
-	evictIdleTimeout = time.Second            // from then on a connection is in the way
-	evictNewTimeout  = 3 * time.Second        // the same before its first request, which its client would not send again
-	slotWaitTimeout  = 5 * time.Second        // if no connection ends for so long, clients are refused until one does
-	reservedFiles    = 128                    // files, for requests that are about to begin
+	evictInterval    = 100 * time.Millisecond // while a listener waits for a slot
+	maxEvictBatch    = 1024                   // connections per listener and sweep
+	evictIdleTimeout = time.Second
+	evictNewTimeout  = 3 * time.Second // before the first request, which a client would not retry
+	slotWaitTimeout  = 5 * time.Second // then clients are rejected until a connection ends
+	reservedFiles    = 128             // for a burst of new requests
 )
 
-// Room is what all connections of clients together may use.
+// Room is the resource limit for all client connections together.
 type Room struct {
-	Files int // that the process may have open; 0: any number
-	Conns int // for which there is memory; 0: any number
+	Files int // the file descriptor limit of the process; 0: none
+	Conns int // connections that fit in memory; 0: no limit
 }
 
-// Most returns for how many connections there is room while so many requests are under way. A sixteenth of the files is for splicing,
-// and some are the agent's own. Of the rest each connection has one, and one more to a member; but where there are enough for a
-// sudden crowd, too, idle connections do without the second.
+// Most returns the connection limit with the given number of requests in flight. A sixteenth of the
+// descriptors is reserved for splicing, and some for the agent. Each connection needs one more for
+// its member, but idle ones do not if enough remain for a burst.
 func (r Room) Most(requests int) int {
 	limit := cmp.Or(r.Conns, math.MaxInt32)
 	if r.Files > 0 {
@@ -222,30 +221,30 @@ func (r Room) Most(requests int) int {
 	return limit
 }
 
-// connLimiter counts the connections. The zero value has no limit.
+// connLimiter enforces a Room. The zero value has no limit.
 type connLimiter struct {
 	limits     atomic.Pointer[Room]
 	open       atomic.Int64
 	waiting    atomic.Int32 // listeners
-	stuck      atomic.Bool  // patience has run out, and no connection has ended since
-	totalWaits atomic.Int64 // how often there was none
-	servers    sync.Map     // *Server, that accept
+	stuck      atomic.Bool  // slotWaitTimeout passed, and no connection has ended since
+	totalWaits atomic.Int64
+	servers    sync.Map // the set of accepting *Server
 
 	mu        sync.Mutex
-	freed     chan struct{} // closed when a connection has ended; nil: nobody waits
+	freed     chan struct{} // closed when a connection ends; nil without waiters
 	lastSweep time.Time
 }
 
-// SetRoom limits the connections of all servers together, from now on. Without it only each server's own limits hold.
+// SetRoom sets the connection limit that all servers share. By default there is none.
 func (h *Handler) SetRoom(r Room) { h.connLimiter.limits.Store(&r) }
 
-// Crowd returns how many connections all servers have, and how many found no room at once since the start.
+// Crowd returns the open connections of all servers, and how many ever had to wait for a slot.
 func (h *Handler) Crowd() (open int, waited int64) {
 	return int(h.connLimiter.open.Load()), h.connLimiter.totalWaits.Load()
 }
 
-// tryAcquire takes a place, if there is one. The last eighth is for other agents: two that are full of clients who wait for each
-// other would never go on.
+// tryAcquire takes a slot if one is free. The last eighth is reserved for other agents, or two full
+// agents that forward to each other would deadlock.
 func (r *connLimiter) tryAcquire(s *Server, t *trackedConn) bool {
 	open, size := int(r.open.Add(1)), r.limits.Load()
 	if size == nil {
@@ -258,7 +257,6 @@ func (r *connLimiter) tryAcquire(s *Server, t *trackedConn) bool {
 	return false
 }
 
-// release gives a place back.
 func (r *connLimiter) release() {
 	r.open.Add(-1)
 	r.stuck.Store(false)
@@ -273,10 +271,10 @@ func (r *connLimiter) release() {
 	}
 }
 
-// isFull reports whether somebody waits for a place.
+// isFull reports whether connections are waiting for a slot or being rejected.
 func (r *connLimiter) isFull() bool { return r.waiting.Load() > 0 || r.stuck.Load() }
 
-// acquire takes a place as soon as there is one. It returns false if there is no hope.
+// acquire waits for a slot. It returns false if no connection ends within slotWaitTimeout.
 func (r *connLimiter) acquire(s *Server, t *trackedConn) bool {
 	if r.tryAcquire(s, t) {
 		return true
@@ -298,13 +296,13 @@ func (r *connLimiter) acquire(s *Server, t *trackedConn) bool {
 			since = time.Now()
 		case <-time.After(evictInterval):
 		case <-s.stop:
-			r.open.Add(1) // it is the last one
+			r.open.Add(1) // the listener's last connection may exceed the limit
 			return true
 		}
 	}
 }
 
-// evictIdle has some connections look whether they are in the way, and returns what is closed when one has ended.
+// evictIdle prompts some idle connections to close, and returns the channel for a freed slot.
 func (r *connLimiter) evictIdle() <-chan struct{} {
 	r.mu.Lock()
 	if r.freed == nil {
@@ -325,18 +323,18 @@ func (r *connLimiter) evictIdle() <-chan struct{} {
 	return freed
 }
 
-// canSplice reports whether there are two files for a pipe, if every request under way wanted one.
+// canSplice reports whether every request in flight could have the two descriptors of a pipe.
 func (h *Handler) canSplice() bool {
 	size := h.connLimiter.limits.Load()
 	return size == nil || size.Files == 0 || h.InFlight() <= size.Files/32
 }
 
-// mayBeAgent reports whether the connection may be another agent's.
+// mayBeAgent reports whether the connection comes from an address in Config.Accept.
 func (s *Server) mayBeAgent(t *trackedConn) bool {
 	return s.h.cfg.Accept != nil && s.h.cfg.Accept(t.client.Addr())
 }
 
-// shouldEvict reports whether a connection that waits for a request for so long is to make room.
+// shouldEvict reports whether an idle connection should close to free its slot.
 func (c *h1Conn) shouldEvict(idle time.Duration) bool {
 	return c.s.h.connLimiter.isFull() && idle >= evictIdleTimeout && (!c.isFirstRequest || idle >= evictNewTimeout) && c.Look() != socket.SeenData
 }

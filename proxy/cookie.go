@@ -19,59 +19,56 @@ import (
 	"backhand/proxy/internal/urlpath"
 )
 
-// An application may say, by a cookie, where its client's next requests are to go: mod_athena 2 had that, keyed by a secret. The
-// cookie is that of the application alone. It sets it in a response, which passes as it is, and the client sends it with what
-// comes then. Nobody else can make one, as nobody else has the key; a client can keep one, until it expires, and give it away.
-//
-// The value is
+// An application can route its client's later requests with a signed routing cookie, as in
+// mod_athena 2. It sets the cookie itself, and the proxy relays that unchanged. Only holders of the
+// key can create one, but a client can keep or share it until it expires. The value is
 //
 //	v1.DO.EXPIRES.TARGET.MAC
 //
-// of at most 512 bytes. DO is stick, stay or farm; EXPIRES is when it ends to count, in seconds since 1970, in decimal digits, at
-// most 400 days ahead. TARGET is the name of a member, or of a farm, in which all bytes are encoded as %XX but for letters,
-// digits, and "-", "_", "." and "~" (rawurlencode of PHP does just that). MAC is HMAC-SHA256 by the key over all that stands
-// before the last dot, in base64 of URLs without padding. The clocks of all hosts must be right, within what the times bear: this
-// is the one place where it counts whether they agree.
+// of at most 512 bytes. DO is stick, stay or farm. EXPIRES is a decimal Unix time at most 400 days
+// ahead. TARGET is a member or farm name, percent-encoded except for letters, digits and "-_.~",
+// like PHP's rawurlencode. MAC is the HMAC-SHA256 of everything before the last dot, in unpadded
+// base64url. This is the only feature that needs the hosts' clocks to agree.
 
 const (
-	// MaxCookie is the most bytes that the value of such a cookie may have.
+	// MaxCookie is the maximum size of a routing cookie's value, in bytes.
 	MaxCookie = 512
-	// MaxCookieTarget is the most bytes that the name of its member, or farm, may have.
+	// MaxCookieTarget is the maximum size of its member or farm name, in bytes.
 	MaxCookieTarget = 255
-	// MaxCookieTime is the longest time for which it may count. Browsers keep no cookie for longer (RFC 6265bis).
+	// MaxCookieTime is its maximum lifetime, which is also the limit in browsers (RFC 6265bis).
 	MaxCookieTime = 400 * 24 * time.Hour
 )
 
-// What an instruction says.
+// The instructions that a routing cookie can carry.
 const (
-	Stick = "stick" // its member takes the request, whatever befalls it (mod_athena: sticky)
-	Stay  = "stay"  // its member takes the request while it is fit and can be reached (mod_athena: sticky, safely)
-	Move  = "farm"  // the request is one for that farm (mod_athena: another farm, by business rules)
+	Stick = "stick" // use the member regardless of its state (mod_athena: sticky)
+	Stay  = "stay"  // use the member while it is eligible and reachable (sticky, safely)
+	Move  = "farm"  // use another farm
 )
 
-// Instruction is what such a cookie says.
+// Instruction is the content of a routing cookie.
 type Instruction struct {
 	Do      string    // Stick, Stay or Move
-	Target  string    // name of a member or, for Move, of a farm; at most MaxCookieTarget bytes
-	Expires time.Time // in whole seconds; from then on it does not count
+	Target  string    // a member name or, for Move, a farm name; at most MaxCookieTarget bytes
+	Expires time.Time // in whole seconds
 }
 
-// Cookie is the cookie by which applications say where requests go. It does not change.
+// Cookie signs and verifies the routing cookie. It is immutable.
 type Cookie struct {
 	name string
 	keys [][]byte
 }
 
-// NewCookie returns the cookie of that name. Whoever knows one of the keys may write it; the first signs. There must be one.
+// NewCookie returns a routing cookie. It needs at least one key; the first signs, and all verify.
 func NewCookie(name string, keys ...[]byte) *Cookie { return &Cookie{name: name, keys: keys} }
 
-// Format keeps the keys out of logs, whatever the verb is.
+// Format keeps the keys out of logs, for every verb.
 func (c *Cookie) Format(f fmt.State, _ rune) {
 	_, _ = fmt.Fprintf(f, "cookie %s, %d keys", c.name, len(c.keys))
 }
 
-// Sign returns the value that says so. Errors are about the instruction: none of the three, no target or one that is too long,
-// over by now, or for too long.
+// Sign returns the cookie value for an instruction. It fails if the instruction is unknown, the
+// target is empty or too long, or the expiry is in the past or too far ahead.
 func (c *Cookie) Sign(in Instruction, now time.Time) (string, error) {
 	switch left := in.Expires.Sub(now); {
 	case !isInstruction(in.Do):
@@ -92,8 +89,8 @@ func (c *Cookie) Sign(in Instruction, now time.Time) (string, error) {
 	return text, nil
 }
 
-// Verify returns what a value says. An error is why it does not count; of one that we have signed, and that has expired, it
-// returns the instruction as well.
+// Verify returns the instruction in a cookie value, or an error if the value is invalid. For a
+// correctly signed value that has expired, it returns both.
 func (c *Cookie) Verify(value string, now time.Time) (Instruction, error) {
 	in, result := c.verify(value, now)
 	if result != "" {
@@ -102,8 +99,7 @@ func (c *Cookie) Verify(value string, now time.Time) (Instruction, error) {
 	return in, nil
 }
 
-// verify is Verify with a result in place of the error; "" is none. What the clock says comes last, so that nobody's forgery is
-// counted as a cookie of ours that has expired.
+// verify implements Verify. It checks the expiry last, so that a forgery never counts as expired.
 func (c *Cookie) verify(value string, now time.Time) (Instruction, cookieResult) {
 	in, text, mac, ok := parseInstruction(value)
 	if !ok {
@@ -134,8 +130,7 @@ func computeMAC(key []byte, text string) (sum [sha256.Size]byte) {
 
 func isInstruction(do string) bool { return do == Stick || do == Stay || do == Move }
 
-// parseInstruction takes a value apart, without trusting it. text is what mac must be of. Dots in the target are its own, as
-// there are none behind it but the last.
+// parseInstruction splits an untrusted value. text is the signed part. The target may contain dots.
 func parseInstruction(value string) (in Instruction, text string, mac [sha256.Size]byte, ok bool) {
 	last := strings.LastIndexByte(value, '.')
 	if last < 0 || len(value) > MaxCookie {
@@ -153,7 +148,7 @@ func parseInstruction(value string) (in Instruction, text string, mac [sha256.Si
 	return Instruction{Do: do, Target: name, Expires: time.Unix(seconds, 0)}, text, mac, true
 }
 
-// maxSecondsDigits is enough for some thirty thousand years, and no sum with it overflows.
+// maxSecondsDigits allows for thirty thousand years and rules out overflow.
 const maxSecondsDigits = 12
 
 func parseSeconds(s string) (int64, bool) {
@@ -170,7 +165,7 @@ func parseSeconds(s string) (int64, bool) {
 	return n, true
 }
 
-// parseTarget returns a name without encoding. What need not be encoded may be.
+// parseTarget decodes a name. It accepts unnecessary percent-encoding.
 func parseTarget(s string) (string, bool) {
 	for i := range len(s) {
 		if !urlpath.IsUnreserved(s[i]) && s[i] != '%' {
@@ -189,14 +184,13 @@ func parseMAC(s string, mac *[sha256.Size]byte) bool {
 	return err == nil && n == len(mac)
 }
 
-// maxRoutingCookies is how many cookies of that name are looked at in a request. Each costs as many MACs as there are keys, and anybody
-// can send as many as a head has room for.
+// maxRoutingCookies limits the cookies verified per request. Each costs one MAC per key.
 const maxRoutingCookies = 8
 
-// cookieResult is what became of a cookie with an instruction: a word for metrics, of which the sentence is the error.
+// cookieResult is the effect of a routing cookie: a metric label, with a description in Error.
 type cookieResult string
 
-// The results. The first three are the instructions themselves, which were followed.
+// The first three results mean that the instruction was followed.
 const (
 	stickCookie      cookieResult = Stick
 	stayCookie       cookieResult = Stay
@@ -212,7 +206,7 @@ const (
 	tooManyCookies   cookieResult = "too_many"
 )
 
-// Error says what became of it.
+// Error describes the result.
 func (r cookieResult) Error() string {
 	switch r {
 	case stickCookie:
@@ -244,27 +238,25 @@ func (r cookieResult) Error() string {
 	return "the cookie had no effect"
 }
 
-// routingCookie is a cookie with an instruction, as it stands in a request.
+// routingCookie is one occurrence of the routing cookie in a request.
 type routingCookie struct {
 	Instruction
-	value  string // as it stands there; it holds as long as the head does
-	valid  bool   // we have signed it, and it counts now
+	value  string // points into the request headers
+	valid  bool   // correctly signed and not expired
 	result cookieResult
 }
 
-// routingCookies are those of one request, in their order. A request without any has none: nil.
+// routingCookies holds a request's routing cookies in order. It is nil if there are none.
 type routingCookies struct {
 	list []routingCookie
 
-	// What the last decision made of them.
-	pinned            bool // the member was chosen without a chain, or is waited for in vain
-	pinnedUnavailable bool // the member takes nothing, and nobody else may
+	// Results of the last decision:
+	pinned            bool // a cookie bypassed the chain
+	pinnedUnavailable bool // the member is unavailable, and no other is allowed
 }
 
-// parseRequest returns the orders in the Cookie fields of a request; nil if there is no cookie of that name.
-//
-// A signed cookie (Site.Cookie) counts on all routes. Of several, the first that is valid counts that names a farm, and the first
-// that names a member; the farm goes first, and the member is looked for in it. At most eight are looked at.
+// parseRequest returns the routing cookies of a request, or nil. They apply on all routes. The
+// first valid farm cookie selects the farm, and the first valid member cookie a member in it.
 func (c *Cookie) parseRequest(s *h1.Section, now time.Time) *routingCookies {
 	var o *routingCookies
 	for i := range s.Fields {
@@ -285,7 +277,7 @@ func (c *Cookie) parseRequest(s *h1.Section, now time.Time) *routingCookies {
 	return o
 }
 
-// matchPair returns the value of the cookie that a piece of a Cookie field is, and whether that is this one.
+// matchPair returns the value of a name=value pair, and whether the name is this cookie's.
 func (c *Cookie) matchPair(pair string) (value string, ok bool) {
 	name, value, _ := strings.Cut(pair, "=")
 	return strings.Trim(value, " \t\""), strings.Trim(name, " \t") == c.name
@@ -307,7 +299,6 @@ func (o *routingCookies) add(c *Cookie, value string, now time.Time) {
 	o.list = append(o.list, a)
 }
 
-// clone returns a copy.
 func (o *routingCookies) clone() *routingCookies {
 	if o == nil {
 		return nil
@@ -317,7 +308,7 @@ func (o *routingCookies) clone() *routingCookies {
 	return &c
 }
 
-// firstValid returns the order that counts: of those about a farm, or about a member, the first that is valid; nil if there is none.
+// firstValid returns the first valid farm cookie (if move is set) or member cookie, or nil.
 func (o *routingCookies) firstValid(move bool) *routingCookie {
 	for i := range o.list {
 		if a := &o.list[i]; a.valid && (a.Do == Move) == move {
@@ -327,7 +318,7 @@ func (o *routingCookies) firstValid(move bool) *routingCookie {
 	return nil
 }
 
-// results returns what became of each of them, in a word.
+// results returns the labels for Outcome.Cookies.
 //
 //go:noinline
 func (o *routingCookies) results() []string {
@@ -340,16 +331,16 @@ func (o *routingCookies) results() []string {
 	return words
 }
 
-// Ordered is a cookie with an instruction, and what becomes of it.
+// Ordered describes a routing cookie and its effect in an Explanation.
 type Ordered struct {
-	Do      string    `json:"do,omitempty"`     // Stick, Stay or Move; "" if it cannot be read, or was not signed
-	Target  string    `json:"target,omitempty"` // what does not print is replaced by U+FFFD
+	Do      string    `json:"do,omitempty"`     // Stick, Stay or Move; "" if malformed or unsigned
+	Target  string    `json:"target,omitempty"` // unprintable characters become U+FFFD
 	Expires time.Time `json:"expires,omitzero"`
-	Result  string    `json:"result"` // a word, as Outcome.Cookies has it
-	Why     string    `json:"why"`    // a sentence
+	Result  string    `json:"result"` // a label, as in Outcome.Cookies
+	Why     string    `json:"why"`    // a description
 }
 
-// explain returns what is to be told of them, and whether a member was bound by one so that no chain chose.
+// explain describes the cookies, and reports whether one bypassed the chain.
 func (o *routingCookies) explain() (all []Ordered, bound bool) {
 	if o == nil {
 		return nil, false
@@ -363,7 +354,7 @@ func (o *routingCookies) explain() (all []Ordered, bound bool) {
 	return all, o.pinned
 }
 
-// noMemberReason returns for which reason there is nobody to hand a request to.
+// noMemberReason returns the failure reason for an empty decision.
 func (o *routingCookies) noMemberReason() failure.Reason {
 	if o != nil && o.pinnedUnavailable {
 		return failure.PinnedMemberDown
@@ -371,8 +362,8 @@ func (o *routingCookies) noMemberReason() failure.Reason {
 	return failure.NoMember
 }
 
-// chooseByCookie makes the decision for a request with orders: those about a farm go first, then those about one of its members; then the
-// chain chooses, as for any request. It has a frame of its own, since few requests have orders.
+// chooseByCookie decides for a request with routing cookies: a farm cookie applies first, then a
+// member cookie, then the chain. It is not inlined, because few requests need its stack frame.
 //
 //go:noinline
 func (s *site) chooseByCookie(d *decision, rt *route, snap *node.Snapshot, sc *decisionScratch, run chainRunner) {
@@ -390,9 +381,8 @@ func (s *site) chooseByCookie(d *decision, rt *route, snap *node.Snapshot, sc *d
 	}
 }
 
-// cookieFarm returns the farm for which the request is: that of an order, if anybody knows it, or that of the route.
-//
-// Of a farm that a cookie names the route's own chain chooses, and forwards and when_empty are as if the route named it.
+// cookieFarm returns the known farm that a cookie names, or else the route's. The route's chain,
+// forwards and when_empty apply as if the route had named that farm.
 func (s *site) cookieFarm(o *routingCookies, rt *route, snap *node.Snapshot) *node.Farm {
 	if a := o.firstValid(true); a != nil {
 		if snap.Farm(a.Target) != nil || s.origin(a.Target) != nil || s.reachByFarm[a.Target] != nil {
@@ -404,15 +394,15 @@ func (s *site) cookieFarm(o *routingCookies, rt *route, snap *node.Snapshot) *no
 	return s.farmOf(snap, rt.Farm)
 }
 
-// pinToCookieMember makes the decision by an order about a member. It returns false if the chain is to choose. A farm that is off or down takes
-// nothing, whoever is named.
+// pinToCookieMember applies a member cookie. It returns false if the chain should choose, as it
+// does for a farm that is off or down.
 //
-// Where a cookie binds a request to a member, no chain runs: so there is no redirect, no cookie of addSession and no limit (orElse).
-// Draining or silent, and after a connection that failed, the member is asked. If it is off, down or out, or its origin is down, its
-// forward is followed, and without one the answer is 503. Nobody else of the farm is asked, ever.
+// A pinned request skips the chain, including redirects, addSession and orElse. With "stick", the
+// member is tried even if it is draining, silent or recently unreachable. If it or its origin is
+// out of service, its forward is followed, or else the response is 503. No other member is tried.
 //
-// "stay" binds likewise, as long as the member is fit, or draining, and could be connected to a moment ago; else the request goes
-// where it would without the cookie. It does so, too, when the member fails the request and it may be sent again.
+// "stay" pins only while the member is eligible or draining, and reachable. Otherwise, and on a
+// retry, the request is balanced as if it had no cookie.
 func (s *site) pinToCookieMember(
 	d *decision, cookie *routingCookie, farm *node.Farm, rt *route, snap *node.Snapshot, sc *decisionScratch, run chainRunner,
 ) bool {
@@ -445,12 +435,9 @@ func (s *site) pinToCookieMember(
 	return true
 }
 
-// memberByName returns the member of that name, and whether it takes requests; nil if there is none. Nodes may have one name, such as a
-// host that was set up anew and what is still known of the one before: then the first that takes requests and can be reached,
-// or that takes them, or else the first.
-//
-// A member that this front does not know does not bind: a node that has been silent for an hour, or was not heard yet since the
-// front was started.
+// memberByName returns the named member and whether it accepts pinned requests. It returns nil for
+// one that this front does not know (yet). If several share the name, such as a reinstalled host
+// and its old entry, it prefers the first that accepts requests and is reachable.
 func (s *site) memberByName(name string, farm *node.Farm, sc *decisionScratch) (best *node.Member, accepts bool) {
 	rank := -1
 	for _, m := range farm.Members {
@@ -471,7 +458,7 @@ func (s *site) memberByName(name string, farm *node.Farm, sc *decisionScratch) (
 	return best, accepts
 }
 
-// acceptsPinned reports whether the member takes the requests that are bound to it: it is fit, but for draining.
+// acceptsPinned reports whether the member is eligible or draining.
 func (s *site) acceptsPinned(m *node.Member, farm *node.Farm) bool {
 	if m.Self {
 		if own := s.origin(farm.Name); own == nil || own.downReason() != "" {
@@ -481,15 +468,13 @@ func (s *site) acceptsPinned(m *node.Member, farm *node.Farm) bool {
 	return slices.Contains(farm.Candidates, m) || slices.Contains(farm.Draining, m)
 }
 
-// isReachable reports whether nothing speaks against asking the member: no connection that failed a moment ago, and no beats that
-// did not come.
+// isReachable reports whether the member has neither a recent failed dial nor missing beats.
 func isReachable(m *node.Member, sc *decisionScratch) bool {
 	silent := m.Node != nil && m.Age(sc.req.Now) > m.Node.Beats(node.SilentBeats)
 	return !silent && !m.Live.Unreachable(sc.req.Now)
 }
 
-// forwardFromPinned decides for a request that is bound to a member which takes nothing: by the member's forward, and without one that
-// leads on, nobody has it.
+// forwardFromPinned follows the forward of an unavailable pinned member. Without one, d is empty.
 func (s *site) forwardFromPinned(
 	d *decision, m *node.Member, farm *node.Farm, rt *route, snap *node.Snapshot, sc *decisionScratch, run chainRunner,
 ) {
@@ -508,19 +493,16 @@ func (s *site) forwardFromPinned(
 	s.chooseFallback(d, rt, snap, sc, run)
 }
 
-// appendCookies appends a Cookie field for a member. A cookie with an instruction goes to nobody but the member that it names, or
-// the members of the farm that it names; from what all others get it is removed, whether it counts or not. A cookie by which we
-// lead a client back to its member goes to none, if an application could take it for its own. What stands beside them stays as
-// it is, byte for byte.
-//
-// So it is without a route, too, though there it decides nothing. Over a hop, the agent of the front has seen to that; all agents
-// need the same [cookie].
+// appendCookies appends a filtered Cookie header. A routing cookie goes only to the member or farm
+// that it names. A session cookie of ours is removed if an application could mistake it for its
+// own. Other cookies are copied byte for byte. This also applies without a route. Behind a hop the
+// front has filtered routing cookies already, so all agents need the same [cookie] settings.
 //
 //go:noinline
 func (x *exchange) appendCookies(b []byte, f *h1.Field, at *attempt) []byte {
 	c := x.site.Cookie
 	if x.hop != nil || c != nil && !strings.Contains(headers.UnsafeString(f.Value), c.name) {
-		c = nil // the agent that has chosen us has removed it
+		c = nil // absent, or already filtered by the front
 	}
 	if c == nil && len(x.site.hiddenCookies) == 0 {
 		return f.Append(b)
@@ -545,14 +527,15 @@ func (x *exchange) appendCookies(b []byte, f *h1.Field, at *attempt) []byte {
 	return append(b, "\r\n"...)
 }
 
-// shouldWithhold reports whether a piece of a Cookie field is not for whom the request is handed to.
+// shouldWithhold reports whether a cookie pair must be hidden from the attempt's member.
 func (c *Cookie) shouldWithhold(pair string, o *routingCookies, at *attempt) bool {
 	value, ok := c.matchPair(pair)
 	return ok && !o.shouldPass(value, at) || !ok && c.isDisguisedIn(pair)
 }
 
-// isDisguisedIn reports whether a piece that is another cookie is this one for some application: Python ends a cookie at a blank or a comma,
-// and PHP reads a dot, a blank and a bracket in a name as an underscore, and what is in brackets as an array.
+// isDisguisedIn reports whether some application would read another cookie as this one. Python ends
+// a cookie at a space or comma. PHP reads a dot, space or bracket in a name as an underscore, and
+// brackets as an array index.
 func (c *Cookie) isDisguisedIn(pair string) bool {
 	name, _, _ := strings.Cut(pair, "=")
 	if name, _, _ = strings.Cut(strings.Trim(name, " \t"), "["); equalAsPHPNames(name, c.name) {
@@ -585,7 +568,7 @@ func equalAsPHPNames(a, b string) bool {
 
 func isUnderscoreToPHP(c byte) bool { return c == '_' || c == '.' || c == ' ' }
 
-// shouldPass reports whether a cookie with that value is for whom the request is handed to.
+// shouldPass reports whether the cookie with this value is valid and names the attempt's member.
 func (o *routingCookies) shouldPass(value string, at *attempt) bool {
 	if o == nil {
 		return false
@@ -598,7 +581,7 @@ func (o *routingCookies) shouldPass(value string, at *attempt) bool {
 	return false
 }
 
-// targetsAttempt reports whether an order is about whom the request is handed to.
+// targetsAttempt reports whether the cookie names the attempt's member or its farm.
 func (a *routingCookie) targetsAttempt(at *attempt) bool {
 	switch {
 	case at.fallbackURL != nil:
@@ -611,7 +594,7 @@ func (a *routingCookie) targetsAttempt(at *attempt) bool {
 	return at.origin != nil && at.origin.Farm == a.Target
 }
 
-// addSessionCookie adds the one that leads the client back to the member that answers, if the chain wants it.
+// addSessionCookie sets the sticky session cookie for the responding member, if the chain has one.
 func (x *exchange) addSessionCookie() {
 	c := &x.at.cookie
 	name := c.Name()
@@ -623,7 +606,7 @@ func (x *exchange) addSessionCookie() {
 	}
 }
 
-// setsCookie reports whether a response sets a cookie of that name.
+// setsCookie reports whether a response sets the named cookie.
 func setsCookie(s *h1.Section, name string) bool {
 	if !s.Has(h1.SetCookie) {
 		return false
@@ -634,7 +617,7 @@ func setsCookie(s *h1.Section, name string) bool {
 	})
 }
 
-// hiddenCookies returns the names of the cookies that no member may see if they are ours.
+// hiddenCookies returns the names of the session cookies that members must not see.
 func hiddenCookies(r *Routes) (names []string) {
 	if r == nil {
 		return nil
@@ -648,7 +631,7 @@ func hiddenCookies(r *Routes) (names []string) {
 	return slices.Compact(names)
 }
 
-// isHiddenCookie reports whether a piece of a Cookie field is such a cookie.
+// isHiddenCookie reports whether a cookie pair has a hidden name and a value that an agent set.
 func (s *site) isHiddenCookie(pair string) bool {
 	name, value, _ := strings.Cut(pair, "=")
 	return candidacy.IsMark(strings.Trim(value, " \t\"")) && slices.Contains(s.hiddenCookies, strings.Trim(name, " \t"))

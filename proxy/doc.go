@@ -1,38 +1,36 @@
-// Package proxy takes a request, finds its route, lets the route's chain choose a member, and hands the request to it.
+// Package proxy is the HTTP reverse proxy. It accepts a request, finds its route, lets the route's
+// chain (balancing policy) choose a member (backend server), and relays the response.
 //
-// # The way of a request
+// # Request flow
 //
-// A client's connection is a front (front.go), which hands each request to an exchange. One goroutine carries that through these
-// stations. What was decided, and why, stands beside the code of each.
+// A downstream, which is an HTTP/1 connection or an HTTP/2 stream, hands each request to an
+// exchange. One goroutine takes the exchange through these stages:
 //
-//	accept   server.go, conns.go, room.go   connections, their limits, Shutdown
-//	open     incoming.go, proxyproto.go     the PROXY protocol, TLS
-//	read     conn*.go, http2*.go            the head as bytes, of HTTP/1 or HTTP/2
-//	admit    exchange.go                    what is refused, what is a page of ours, what came over a hop
-//	route    routes.go, route.go            host, path and conditions lead to rules, farm and chain
-//	guard    rules.go, guard.go, moved.go   who may come in, who is redirected
-//	body     body.go, pump.go               kept if it is short, else sent as it comes
-//	choose   choose.go, elsewhere.go        the chain; where it leaves nobody, forwards and when_empty
-//	try      attempts.go, attempt.go        one member after another, and what each attempt counts as
-//	ask      talk.go, head.go, rewrite.go   the request as the member gets it, and the head of the response
-//	wait     wait.go, overdue.go, hedge.go  time-outs, a client that goes, a second member beside a slow one
-//	relay    relay.go, tunnel.go            the response's body, or what follows a 101
-//	end      outcome.go, errors.go          what became of it, told once; the sentences that clients read
+//	accept    server.go, connections.go    connection limits, PROXY protocol, TLS, shutdown
+//	parse     http1*.go, http2.go          the two downstreams
+//	dispatch  exchange.go                  local page, hop or route
+//	route     router.go, route.go          host, path and conditions select farm and rules
+//	rules     rules.go, access.go          redirects and access control
+//	body      request_body.go              read first if short, otherwise streamed
+//	balance   balance.go                   the chain, forwards and when_empty
+//	try       retry.go, attempt.go         one member after another
+//	send      roundtrip.go                 the request (request_headers.go) and response headers
+//	wait      timeouts.go, hedge.go        timeouts, disconnects, hedged requests
+//	relay     response.go, tunnel.go       the response body, or the tunnel after a 101
+//	finish    errors.go, outcome.go        local responses and the request's record
 //
-// A second goroutine runs while a long body is sent, while a client is watched that waits for long, for a hedge, and in tunnels.
+// Extra goroutines stream long bodies, watch waiting clients, and run hedges and tunnels.
 //
-// # Beside the way
+// # Other files
 //
-//	the whole, and a reload   proxy.go, site.go, origin.go, drain.go
-//	between agents            hop.go, proof.go, terms.go, load.go, limit.go, refusal.go, doubts.go, probe.go
-//	what binds a client       cookie*.go, login.go, ties.go
-//	fields                    forwarded.go, via.go, fields.go, edits.go, placeholders.go
-//	URLs in responses         leadback.go, mapback.go
-//	slow clients              buffering.go
-//	members in HTTP/2         h2c*.go, grpc.go
-//	pages of our own          ownpages.go, page*.go
-//	where a request would go  explain*.go, trace.go
+//	handler.go, site.go                configuration and reload
+//	hop*.go                            requests between agents: trust, signatures, load
+//	cookie.go, ntlm.go                 sticky routing and pinned connections
+//	header_rules.go, rewrite.go        changes to headers and paths
+//	buffering.go, activity.go          slow clients, long polls and streams
+//	local_handler.go                   the status page and other local handlers
+//	explain.go                         where a hypothetical request would go
+//	access_audit.go, route_overlap.go  static analysis of access rules
 //
-// What needs no exchange is a package: h1 and internal/h2 are the protocols, internal/socket reads and writes, internal/pool keeps
-// connections to members, internal/urlpath reads paths. The other folders of internal each read one format, or keep one count.
+// Code that needs no exchange is in h1 (the HTTP/1 codec) and the packages under internal.
 package proxy

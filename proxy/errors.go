@@ -16,7 +16,7 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// writeLocalResponse sends what belongs to the reason.
+// writeLocalResponse sends the proxy's own response for x.reason.
 func (x *exchange) writeLocalResponse(err error) {
 	status, text := failure.Response(x.reason, err, x.outcome.Farm)
 	if text != "" {
@@ -52,7 +52,7 @@ func (x *exchange) writeLocalResponse(err error) {
 	}
 }
 
-// refusalValue returns how the request is sent back to the agent that handed it on, or "" if it is not.
+// refusalValue returns the Backhand-Refused value that returns the request to the front, or "".
 func (x *exchange) refusalValue() string {
 	switch {
 	case x.reason == failure.HopUntrusted, x.reason == failure.HopUnsigned:
@@ -71,7 +71,7 @@ func (x *exchange) refusalValue() string {
 	return ""
 }
 
-// localResponseHeaders yields the fields that belong to the reason.
+// localResponseHeaders yields the extra headers for x.reason.
 func (x *exchange) localResponseHeaders() iter.Seq2[string, string] {
 	return func(yield func(string, string) bool) {
 		switch x.reason {
@@ -108,13 +108,10 @@ func (x *exchange) localResponseHeaders() iter.Seq2[string, string] {
 	}
 }
 
-// classifyError finds out whose fault it is that there was no answer.
+// classifyError returns the *failure.Error for an attempt that got no response.
 //
-// If this host lacks what a connection needs (file descriptors, ports, memory), the answer is 503 with Retry-After, and on a hop a
-// refusal (busy). No other member is tried, and none is blamed: it would fail just so.
-//
-// If nobody is left since connections failed, the answer is 502 (504 if the last timed out, 421 if the member has no site for the
-// host); since members refused, or since the chain left nobody, 503 with Retry-After.
+// If this host lacks file descriptors, ports or memory, the result is 503 (on a hop, a "busy"
+// refusal). No member is blamed, and no other is tried, because it would fail alike.
 func (x *exchange) classifyError(err error) error {
 	if fault := x.body.clientErr(); fault != nil {
 		return fault
@@ -123,7 +120,7 @@ func (x *exchange) classifyError(err error) error {
 		return failure.New(failure.ClientGone, err)
 	}
 	if x.grpcDeadlinePassed() {
-		x.at.end(node.GaveUp) // it is nobody's
+		x.at.end(node.GaveUp) // not the member's fault
 		return failure.New(failure.GRPCDeadline, err)
 	}
 	if _, ok := errors.AsType[*failure.Error](err); ok {
@@ -157,8 +154,8 @@ func (x *exchange) classifyError(err error) error {
 	return failure.New(failure.InvalidResponse, err)
 }
 
-// recordFaults notes what was wrong with the member's answer and mended. An agent passes on only what is clean, but for a status without a
-// meaning, which it has noted itself: it is not to blame.
+// recordFaults records the violations that were normalized in the response. Agents are not blamed:
+// they relay only clean responses, except for unknown statuses, which they record themselves.
 func (at *attempt) recordFaults(faults h1.Faults) {
 	for e := range faults.All {
 		at.recordFault(e, false)
@@ -175,8 +172,8 @@ func (at *attempt) recordFault(e *h1.Error, refused bool) {
 	}
 }
 
-// endIfAmbiguous ends an attempt whose answer was unclear: it is no failure of the member, or a single page would put it out wherever it
-// is asked for. Of any other error it does nothing.
+// endIfAmbiguous ends the attempt if err is an ambiguous response. That does not count as a
+// failure, or one bad page could take every member out of service.
 func (at *attempt) endIfAmbiguous(err error) {
 	e := failure.AmbiguousResponse(err)
 	if e == nil {

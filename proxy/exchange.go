@@ -17,96 +17,97 @@ import (
 	"backhand/proxy/internal/urlpath"
 )
 
-// exchange is one request and what becomes of it. It is used again for another one.
+// exchange is the pooled state of one request.
 //
-// Of hundreds that wait for their members each is cold when its turn comes: no processor keeps them all at hand. So what is
-// needed after the wait stands together, here and in what it consists of, and what few requests need stands last.
+// With hundreds of requests waiting, an exchange has left the CPU cache when its response arrives.
+// So the fields needed after the wait are adjacent, here and in the embedded structs, and rarely
+// used fields come last.
 type exchange struct {
-	h1       h1Downstream // the front, if the request came over HTTP/1
-	at       attempt      // the present one
+	h1       h1Downstream // the downstream for HTTP/1
+	at       attempt      // the current attempt
 	timeouts timeoutState
 	requestState
-	req h1.Request   // the request's head
-	h2  h2Downstream // the front, if it came over HTTP/2
+	req h1.Request   // the request line and headers
+	h2  h2Downstream // the downstream for HTTP/2
 
-	loadBuf       []byte // what tellLoad has written
-	proofBuf      []byte // what tellAgent has written
-	hopTargetBuf  []byte // see targetBetween
-	rewriteBuf    []byte // see rewrite
-	memberPathBuf []byte // see pathAt
-	expandBuf     []byte // see written
+	loadBuf       []byte // see addLoadHeader
+	proofBuf      []byte // see prepareHopHeaders
+	hopTargetBuf  []byte // see hopTarget
+	rewriteBuf    []byte // see rewritePath
+	memberPathBuf []byte // see pathForMember
+	expandBuf     []byte // see expandValue
 
-	routesBuf    [4]*route         // for layers
+	routesBuf    [4]*route         // backs routes
 	idBuf        [32]byte          // see requestID
-	conditionReq *conditionRequest // see conditions; nil until a route has one
+	conditionReq *conditionRequest // nil until a route needs it
 
 	spareClass requestClass // see class
 
-	parsedHop hop.Info // over which the request came, if it is believed; written before it is read, as the next one
-	claimBuf  Claim    // that is being signed, or checked
+	parsedHop hop.Info // backs hop; not reset, because it is written before it is read
+	claimBuf  Claim    // see newClaim; likewise
 }
 
-// requestState is what is forgotten with a request. The rest of an exchange keeps memory for the next one. A hedge runs on a
-// copy of it: an attempt changes nothing that it points to.
+// requestState is the part of an exchange that is zeroed between requests. A hedge runs on a
+// shallow copy, so an attempt must not change anything that it points to.
 type requestState struct {
 	h          *Handler
 	site       *site
 	downstream downstream
 
-	now time.Time // when the clock was last read: reading it is not free, and little time passes without a wait
+	now time.Time // cached by updateNow, because reading the clock is not free
 
-	finished         bool // it has come to its end
+	finished         bool
 	isLocal          bool
-	isHTTP2          bool // with others of its connection: it is a stream of HTTP/2
-	hasRules         bool // its layers have rules
-	countedInFlight  bool // as under way
-	holdsRetryBudget bool // counted as handed over again
-	memberCrashed    bool // its member died, see noteDeath
-	isHedgeCopy      bool // it is the copy on which a hedge runs
+	isHTTP2          bool
+	hasRules         bool // the matched routes have rules
+	countedInFlight  bool
+	holdsRetryBudget bool
+	memberCrashed    bool // see detectMemberCrash
+	isHedgeCopy      bool // a hedge runs on this exchange
 	isStream         bool // see expectsStream
 	reason           failure.Reason
 	cachedClassKey   uint64          // see classKey; 0: not computed yet
-	status           int             // that was sent; 0: none
-	bytesSent        int64           // bytes of the response's body
-	res              *h1.Response    // the head of the response; nil: nothing of it has come
-	hop              *hop.Info       // over which the request came: hopSeen; nil: from a client
-	route            *route          // that has the farm; nil: none
-	listener         *listener       // at which a client came in, if that makes a difference
-	routingCookies   *routingCookies // of its cookies; nil: none
-	hedge            *hedge          // beside the present attempt; nil: none
+	status           int             // sent to the client; 0: none yet
+	bytesSent        int64           // of the response body
+	res              *h1.Response    // the response headers; nil until some arrive
+	hop              *hop.Info       // nil unless the request came over a trusted hop
+	route            *route          // the route that supplies the farm; may be nil
+	listener         *listener       // nil unless the listener affects requests
+	routingCookies   *routingCookies // may be nil
+	hedge            *hedge          // runs beside the current attempt; may be nil
 	body             requestBody
 
 	outcome Outcome
 
-	// What is not needed any more when the response is there.
+	// The fields below are not needed once the response has arrived.
 
 	connInfo      *connInfo
 	path          urlpath.Path
-	query         string // without question mark
-	host          string // as it came
-	rewrittenPath []byte // path as members get it, below that of their own URL; nil: as it came
+	query         string // without the question mark
+	host          string // as received
+	rewrittenPath []byte // excludes the path of the member's URL; nil: not rewritten
 	client        headers.Forwarding
 
 	routes       matchedRoutes
 	accessRoutes matchedRoutes // the routes whose access rules apply
 	routeLimits  hop.RouteLimits
-	hostOverride string // that members are told; "": the client's
-	isExplain    bool   // nobody has sent it, see Explain
+	hostOverride string // the Host for members; "": the client's
+	isExplain    bool   // a hypothetical request, see Explain
 
-	chosen           decision         // to whom it goes; here, since it is hot, and the stack of one connection among many is not
-	tried            []*node.Member   // who was asked
-	triedOrigins     []*Origin        // of our own, those that were asked
-	sentLoadLimit    bool             // some member got a limit
-	unreached        unreachedMembers // of tried, those that it did not get through to
-	busyMembers      []*node.Member   // of tried, those that refused for their limit
-	ignoreLoadLimits bool             // no member gets a limit any more
+	chosen           decision // here, because the stack is less likely to be cached
+	tried            []*node.Member
+	triedOrigins     []*Origin
+	sentLoadLimit    bool
+	unreached        unreachedMembers
+	busyMembers      []*node.Member // tried members that refused because of a load limit
+	ignoreLoadLimits bool
 
-	localHandler   http.Handler // see ownPage
-	resConnOptions []byte       // what the response's Connection field says, if trailers may come
-	location       string       // where a redirect leads
+	localHandler   http.Handler // see findLocalHandler
+	resConnOptions []byte       // the response's Connection header, if trailers may follow
+	location       string       // the target of a redirect
 }
 
-// newExchange returns an exchange for a request that is about to be read into req. It goes back by release.
+// newExchange returns an empty exchange. The caller parses the request into req and calls release.
 func (h *Handler) newExchange() *exchange {
 	x := h.exchangePool.Get().(*exchange)
 	x.reset()
@@ -114,7 +115,7 @@ func (h *Handler) newExchange() *exchange {
 	return x
 }
 
-// reset forgets the request before. That is done when the next one begins and not when that ended, when most of it was cold.
+// reset clears the previous request. It runs on reuse, when the memory is needed in cache anyway.
 func (x *exchange) reset() {
 	x.requestState, x.timeouts = requestState{}, timeoutState{}
 	x.at.attemptState = attemptState{}
@@ -122,7 +123,7 @@ func (x *exchange) reset() {
 	x.req.Reset()
 }
 
-// release gives back what the request has used. It is called after a mistake of ours, too.
+// release returns the exchange and its buffers to their pools. It also runs after a panic.
 func (x *exchange) release() {
 	if x.downstream != nil && !x.finished {
 		x.cleanUpAfterPanic()
@@ -140,8 +141,8 @@ func (x *exchange) release() {
 	x.h.exchangePool.Put(x)
 }
 
-// cleanUpAfterPanic ends an exchange that a mistake of ours has broken off, so that nothing stays counted and no connection open. It
-// is not used again: nobody knows who still holds what of it.
+// cleanUpAfterPanic releases the counters and connections of an unfinished exchange. The exchange
+// is not reused, because other goroutines may still refer to it.
 func (x *exchange) cleanUpAfterPanic() {
 	defer x.releaseCounters()
 	x.endHedge()
@@ -154,7 +155,7 @@ func (x *exchange) cleanUpAfterPanic() {
 	}
 }
 
-// serve carries the request in req from the client's end to its end.
+// serve handles the request in x.req from start to finish.
 func (x *exchange) serve(f downstream, a *connInfo) {
 	x.begin(f, a)
 	err := x.admit()
@@ -171,21 +172,22 @@ func (x *exchange) serve(f downstream, a *connInfo) {
 	x.end()
 }
 
-// rejectMalformed answers what is no request.
+// rejectMalformed responds to input that could not be parsed as a request.
 func (x *exchange) rejectMalformed(f downstream, a *connInfo, err error) {
-	method, target := x.req.Method, x.req.Target // as far as there were any
+	method, target := x.req.Method, x.req.Target // as far as they were parsed
 	x.req.Reset()
 	x.req.Minor = 1
 	x.begin(f, a)
 	if len(method) > 0 && len(target) > 0 {
-		x.outcome.Method, x.outcome.Target = headers.UnsafeString(method), headers.UnsafeString(target) // for the log, which escapes them
+		// For the log, which escapes them.
+		x.outcome.Method, x.outcome.Target = headers.UnsafeString(method), headers.UnsafeString(target)
 	}
 	x.downstream.disableKeepAlive()
 	x.fail(err)
 	x.end()
 }
 
-// updateNow reads the clock. Whoever has waited calls it.
+// updateNow refreshes x.now. Call it after anything that may block.
 func (x *exchange) updateNow() time.Time {
 	x.now = x.h.cfg.Now()
 	return x.now
@@ -197,7 +199,7 @@ func (x *exchange) begin(f downstream, a *connInfo) {
 	x.client.Client = a.peer
 	x.host = headers.UnsafeString(x.req.Host)
 	x.body.begin(x)
-	o := &x.outcome // one by one: a literal would be made on the stack, and copied
+	o := &x.outcome // set field by field, because a literal would be built on the stack and copied
 	o.Start, o.Client, o.Method, o.Target = x.updateNow(), a.peer, headers.UnsafeString(x.req.Method), headers.UnsafeString(x.req.Target)
 	o.Proto, o.Host, o.Referer, o.UserAgent = a.proto, x.host, headers.UnsafeString(x.req.Value(h1.Referer)), headers.UnsafeString(x.req.Value(h1.UserAgent))
 	switch {
@@ -210,7 +212,7 @@ func (x *exchange) begin(f downstream, a *connInfo) {
 	x.timeouts.begin(o.Start, x.site.Total)
 }
 
-// admit finds out what the request is, and refuses what goes nowhere.
+// admit routes the request and checks its announced body size.
 func (x *exchange) admit() error {
 	x.localHandler = x.findLocalHandler()
 	if x.localHandler != nil {
@@ -224,12 +226,12 @@ func (x *exchange) admit() error {
 	return err
 }
 
-// dispatch finds out whether the request is for a page of ours, came over a hop, or takes a route.
+// dispatch determines whether the request is for the status page, a hop or a route.
 func (x *exchange) dispatch() error {
 	switch {
 	case x.req.MethodID == h1.MethodConnect:
 		return failure.New(failure.BadMethod, nil)
-	case string(x.req.Path) == "*": // also OPTIONS for all of a host in absolute form: RFC 9112, section 3.2.4
+	case string(x.req.Path) == "*": // includes OPTIONS in absolute form (RFC 9112, section 3.2.4)
 		return failure.New(failure.ServerOptions, nil)
 	}
 	x.query = headers.UnsafeString(x.req.Query)
@@ -262,18 +264,18 @@ func (x *exchange) dispatch() error {
 	return x.findRoute()
 }
 
-// checkMaxForwards refuses to pass on what may not go further (RFC 9110, section 7.6.2).
+// checkMaxForwards stops a request with Max-Forwards: 0 (RFC 9110, section 7.6.2).
 func (x *exchange) checkMaxForwards() error {
 	switch {
 	case x.req.MaxForwards != 0:
 		return nil
 	case x.req.MethodID == h1.MethodTrace:
-		return failure.New(failure.BadMethod, nil) // it is for us, and we do not echo what may hold cookies
+		return failure.New(failure.BadMethod, nil) // an echo could reveal cookies
 	}
 	return failure.New(failure.ServerOptions, nil)
 }
 
-// forward hands the request to a member and the response back.
+// forward proxies the request to a member and relays the response.
 func (x *exchange) forward() {
 	err := x.body.prefetch()
 	if err == nil {
@@ -287,7 +289,7 @@ func (x *exchange) forward() {
 	x.relay()
 }
 
-// fail answers a request that no member answers. A client that is gone gets nothing.
+// fail responds to the request locally, unless the client is gone.
 func (x *exchange) fail(err error) {
 	defer x.updateNow()
 	x.reason = failure.ReasonOf(err)
@@ -309,7 +311,7 @@ func (x *exchange) fail(err error) {
 	x.writeLocalResponse(err)
 }
 
-// end tells the outcome. What was sent last has read the clock.
+// end reports the outcome. The last write has updated x.now.
 func (x *exchange) end() {
 	x.timeouts.stopWatch()
 	o := &x.outcome
@@ -332,7 +334,7 @@ func (x *exchange) end() {
 	x.releaseCounters()
 }
 
-// releaseCounters counts the request as under way no more.
+// releaseCounters removes the request from the retry budget and the in-flight count.
 func (x *exchange) releaseCounters() {
 	if x.holdsRetryBudget {
 		x.holdsRetryBudget = false
@@ -344,79 +346,77 @@ func (x *exchange) releaseCounters() {
 	}
 }
 
-// downstream is the client's end of an exchange: a connection that speaks HTTP/1 (conn.go), or a stream of HTTP/2 (http2_front.go).
+// downstream is the client side of an exchange: an HTTP/1 connection or an HTTP/2 stream.
 //
-// All methods are called by the goroutine of the exchange, one after the other, except for readBody, which may run in
-// another one meanwhile, and setBodyDeadline, which may be called while it does. An error of a method that sends means
-// that the client is gone, or does not read: os.ErrDeadlineExceeded.
+// Only the exchange's goroutine calls its methods, except that readBody and setBodyDeadline may run
+// concurrently. A write error means that the client is gone or, with os.ErrDeadlineExceeded, not
+// reading.
 type downstream interface {
-	// readBody reads the content of the request's body, without framing. At the end it returns io.EOF, perhaps with the
-	// last bytes, and trailers holds. Malformed framing is an *h1.Error.
+	// readBody reads the request body without framing. At the end it returns io.EOF, possibly with
+	// data. Malformed framing is an *h1.Error.
 	readBody(p []byte) (int, error)
-	// trailers returns those of the request's body, once readBody has returned io.EOF. They are as they came: which of
-	// them may pass is the exchange's business.
+	// trailers returns the unfiltered request trailers after readBody has returned io.EOF.
 	trailers() []h1.Field
-	// setBodyDeadline makes a readBody that waits, and later ones, return os.ErrDeadlineExceeded at that time. It does not
-	// break anything: with a later deadline, or with the zero time for none, reading goes on where it was.
+	// setBodyDeadline makes pending and later reads fail with os.ErrDeadlineExceeded at t. Reading
+	// can resume after a later deadline, or the zero time, is set.
 	setBodyDeadline(t time.Time)
-	// hasBufferedBody reports whether something has come behind the head already, so that the client need not be asked for its body.
+	// hasBufferedBody reports whether body bytes have arrived, so that no 100 Continue is needed.
 	hasBufferedBody() bool
 
-	// writeInterim passes an interim response on: 1xx, but not 101.
+	// writeInterim forwards a 1xx response other than 101.
 	writeInterim(res *h1.Response) error
-	// writeHeader begins the response. Of its fields those pass for which passesBack holds; via, if not empty, is the value
-	// of a Via field to be added. How the body ends for the client is the front's business: res.Framing says how it came,
-	// and res.Length how long it is if that is known. Nothing need be sent before flush.
+	// writeHeader starts the response with the headers that pass headers.PassesInResponse, plus a
+	// Via header if via is not empty. It chooses the framing for the client; res.Framing and
+	// res.Length describe how the body arrives. Output may be buffered until flush.
 	writeHeader(res *h1.Response, via []byte) error
-	// write sends a part of the body's content, or keeps it until flush. It does not hold on to p.
+	// write sends or buffers a part of the body. It does not retain p.
 	write(p []byte) error
-	// flush sends what was kept.
 	flush() error
-	// finish ends the body, with these trailers, and flushes. It is called for responses without a body, too.
+	// finish ends the body with the trailers, and flushes. It is also called if there is no body.
 	finish(trailers []h1.Field) error
-	// abort breaks the response off such that the client cannot take it for complete.
+	// abort ends the response so that the client cannot mistake it for a complete one.
 	abort()
-	// disableKeepAlive says that no further request is to be read from this connection.
 	disableKeepAlive()
 
-	// watchDisconnect calls gone, once, if the client goes away while it waits for its response. The request's body has been read
-	// by then. stop ends that and returns when gone is not running any more.
+	// watchDisconnect calls gone once if the client disconnects. The request body must have been
+	// read. stop ends the watch and waits for gone to return.
 	watchDisconnect(gone func()) (stop func())
 
-	// observeWrites has r told, by write and flush, while the client keeps them waiting.
+	// observeWrites makes write and flush notify r while they block on the client.
 	observeWrites(r socket.Reader)
 
-	// upgrade is called before respond with a 101. It returns the client's end of the tunnel, to be used after finish.
+	// upgrade precedes writeHeader for a 101. It returns the client's tunnel end, for use after
+	// finish.
 	upgrade() *socket.Stream
-	// beginLocal is called before a page of ours answers, for which Shutdown does not wait. It returns where the request came in.
+	// beginLocal precedes a local handler, for which Shutdown does not wait.
 	beginLocal() (*Server, *trackedConn)
 }
 
-// What only some fronts can do. The exchange asks for these methods, never for which front it has.
+// Optional interfaces of a downstream. The exchange never tests for a concrete type.
 type (
 	splicer interface {
-		// spliceTarget returns the socket to which the kernel may pass the rest of a body of known length, after flush; nil if there is none.
+		// spliceTarget returns the socket for splicing a body of known length after flush, or nil.
 		spliceTarget() *net.TCPConn
 	}
 	responseChecker interface {
-		// checkResponse returns why a member's response is not to be passed on to this client, as a problem; or nil.
+		// checkResponse returns a *failure.Error if this client cannot use the member's response.
 		checkResponse(res *h1.Response) error
 	}
 )
 
-// connInfo is how a request came to us.
+// connInfo describes the connection on which a request arrived.
 type connInfo struct {
-	peer        netip.Addr     // at the other end of the connection, or who the PROXY header says that is
-	peerPort    uint16         // and its port
-	socketPeer  netip.Addr     // at the other end of the connection, whatever a PROXY header says
-	local       netip.AddrPort // at our end
+	peer        netip.Addr // the remote address, or the one in the PROXY header
+	peerPort    uint16
+	socketPeer  netip.Addr // the remote address, ignoring any PROXY header
+	local       netip.AddrPort
 	tls         bool
-	noHops      bool                       // no hop is believed here
-	proto       string                     // "HTTP/1.1"; "" for the version of the request's head
-	pinnedConns *atomic.Pointer[pool.Ties] // of the connection; nil: there can be none
+	noHops      bool                       // the listener rejects hops
+	proto       string                     // "HTTP/2.0", or "" to use the request line's version
+	pinnedConns *atomic.Pointer[pool.Ties] // nil if pinning is impossible
 
-	proxiedTLS bool // the PROXY header reports that the client used TLS
+	proxiedTLS bool // the PROXY header reports TLS
 
 	listener string      // its name
-	cert     *clientCert // that the client has shown; nil: none
+	cert     *clientCert // may be nil
 }

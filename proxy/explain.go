@@ -17,82 +17,82 @@ import (
 	"backhand/proxy/internal/headers"
 )
 
-// Question is a request that nobody sends: where would it go?
+// Question describes a hypothetical request for [Handler.Explain].
 type Question struct {
 	Method string      `json:"method,omitempty"` // "" is GET
-	Host   string      `json:"host"`             // as in the Host field
-	Target string      `json:"target"`           // path and query, as in a request
+	Host   string      `json:"host"`             // as in the Host header
+	Target string      `json:"target"`           // path and query
 	Client netip.Addr  `json:"client"`           // invalid: 0.0.0.0
-	Header http.Header `json:"header,omitempty"` // all that chains may read, cookies too
-	Seed   *uint64     `json:"seed,omitempty"`   // of the decision's chance, so that it can be repeated; nil: chance
-	Node   string      `json:"node,omitempty"`   // name, address or id of a member whose way is to be told; "": nobody's
+	Header http.Header `json:"header,omitempty"` // including cookies
+	Seed   *uint64     `json:"seed,omitempty"`   // makes random choices repeatable; nil: random
+	Node   string      `json:"node,omitempty"`   // name, address or ID of a member to trace
 
-	// Scheme is "http" or "https". With the port in Host it says at which listener the request comes in; "": at none.
+	// Scheme is "http" or "https". With the port in Host, it selects the listener. "": none.
 	Scheme string `json:"scheme,omitempty"`
 	// RouteOnly ends the explanation before the chain runs.
 	RouteOnly bool `json:"route_only,omitempty"`
 }
 
-// Explanation is what would become of a request, and why.
+// Explanation describes how a request would be handled, and why.
 type Explanation struct {
-	Host string `json:"host"` // as it is compared
-	Path string `json:"path"` // as it is compared
+	Host string `json:"host"` // normalized
+	Path string `json:"path"` // normalized
 
-	// Status and Answer are what the client would read if no member were asked; else 0 and "".
+	// Status and Answer are the status and body of a response by the agent itself, if any.
 	Status int    `json:"status,omitempty"`
 	Answer string `json:"answer,omitempty"`
 
 	Route     string   `json:"route,omitempty"` // its label; "" if none applies
-	Farm      string   `json:"farm,omitempty"`  // of the route
+	Farm      string   `json:"farm,omitempty"`  // the route's farm
 	Chain     []string `json:"chain,omitempty"`
-	WhenEmpty string   `json:"when_empty,omitempty"` // as the route has it
-	To        string   `json:"to,omitempty"`         // path as the chosen member gets it; "" if it stays as it is
+	WhenEmpty string   `json:"when_empty,omitempty"` // the route's setting
+	To        string   `json:"to,omitempty"`         // the rewritten path, if any
 
-	FarmOf string `json:"farm_of,omitempty"` // the route that says where the request goes, if Route does not
-	Rules  []Met  `json:"rules,omitempty"`   // limits are among them if the route has rules, or the question is RouteOnly
+	FarmOf string `json:"farm_of,omitempty"` // the route that decides the destination, if not Route
+	Rules  []Met  `json:"rules,omitempty"`   // with limits if it has rules, or for RouteOnly
 
-	Forwards []Forward `json:"forwards,omitempty"` // those that were followed; what stands below is of the farm at which they ended
+	Forwards []Forward `json:"forwards,omitempty"` // followed; the rest describes the final farm
 
-	Unfit      []Mark  `json:"unfit,omitempty"`      // members that are no candidates of any chain, and why
-	PutLast    []Mark  `json:"put_last,omitempty"`   // candidates to which a connection failed a moment ago
-	Candidates []Mark  `json:"candidates,omitempty"` // from which the chain starts
+	Unfit      []Mark  `json:"unfit,omitempty"`      // ineligible members
+	PutLast    []Mark  `json:"put_last,omitempty"`   // candidates with a recent failed dial
+	Candidates []Mark  `json:"candidates,omitempty"` // the chain's input
 	Steps      []Stage `json:"steps,omitempty"`
 
-	Action   string `json:"action,omitempty"`   // what was done if the chain left nobody, see Outcome.Empty
-	Chosen   *Mark  `json:"chosen,omitempty"`   // nil: nobody
-	Redirect string `json:"redirect,omitempty"` // where the client itself would be sent
-	Cookie   string `json:"cookie,omitempty"`   // what the client would be given with the response, for its session
+	Action   string `json:"action,omitempty"`   // see Outcome.Empty
+	Chosen   *Mark  `json:"chosen,omitempty"`   // nil: none
+	Redirect string `json:"redirect,omitempty"` // where the client would be redirected
+	Cookie   string `json:"cookie,omitempty"`   // the session cookie that would be set
 
-	Orders []Ordered `json:"orders,omitempty"` // the cookies by which an application says where the request goes
-	Bound  bool      `json:"bound,omitempty"`  // one of them names a member, and no chain chose
+	Orders []Ordered `json:"orders,omitempty"` // the request's routing cookies
+	Bound  bool      `json:"bound,omitempty"`  // a routing cookie bypassed the chain
 
-	// Traces are of the members that Question.Node names; none if nobody is named so.
+	// Traces follow the members that Question.Node names.
 	Traces []Trace `json:"traces,omitempty"`
 }
 
-// Forward is one that was followed, since nobody of the farm was chosen.
+// Forward is a fallback that was followed because no member of the farm was chosen.
 type Forward struct {
 	Farm string `json:"farm"`
-	Why  string `json:"why"` // a part of it may be what anybody gave as a reason, but what does not print is replaced by U+FFFD
-	To   string `json:"to"`  // the name of a farm, or a complete URL
+	Why  string `json:"why"` // may contain user input; unprintable characters become U+FFFD
+	To   string `json:"to"`  // a farm name or a URL
 }
 
-// Stage is what a step made of the candidates, see [candidacy.Stage].
+// Stage is the result of one step of a chain, see [candidacy.Stage].
 type Stage struct {
 	Step    string `json:"step"`
 	Kept    []Mark `json:"kept"`
 	Dropped []Mark `json:"dropped"`
 }
 
-// Mark is a member, and what is to be said of it.
+// Mark is a member with a note about it.
 type Mark struct {
-	Name    string `json:"name"`    // from a node it is not trusted, but what does not print is replaced by U+FFFD
+	Name    string `json:"name"`    // untrusted; unprintable characters become U+FFFD
 	Address string `json:"address"` // host:port
 	Self    bool   `json:"self,omitempty"`
 	Note    string `json:"note,omitempty"`
 }
 
-// Explain decides as for a request, by the same code, and tells how.
+// Explain routes and balances a hypothetical request with the real code, and reports each step.
 func (h *Handler) Explain(q Question) Explanation {
 	x := h.newExchange()
 	defer x.release()
@@ -134,7 +134,7 @@ func (h *Handler) Explain(q Question) Explanation {
 	return e.recordDecision(x, &d, sc.routingCookies.noMemberReason())
 }
 
-// loadInto has the exchange read the question as a request that came from its client.
+// loadInto parses the question into x as if its client had sent it.
 func (q *Question) loadInto(x *exchange) error {
 	x.connInfo = &connInfo{peer: cmp.Or(q.Client, netip.IPv4Unspecified()), noHops: true, tls: q.Scheme == "https"}
 	x.listener, x.isExplain = x.site.listener(x.site.listenerForQuestion(q).Name), true
@@ -148,7 +148,7 @@ func (q *Question) loadInto(x *exchange) error {
 	return err
 }
 
-// rawRequest returns the request as a client would write it. What no request may have is left away, and what frames its body.
+// rawRequest formats the question as a request, omitting invalid and framing headers.
 func (q *Question) rawRequest() ([]byte, error) {
 	method := cmp.Or(q.Method, http.MethodGet)
 	switch {
@@ -161,7 +161,7 @@ func (q *Question) rawRequest() ([]byte, error) {
 	}
 	head := h1.AppendRequestLine(nil, method, q.Target, "")
 	if q.Host == "" {
-		head[len(head)-len("1\r\n")] = '0' // which needs none
+		head[len(head)-len("1\r\n")] = '0' // HTTP/1.0 needs no Host
 	} else {
 		head = h1.AppendField(head, "Host", q.Host)
 	}
@@ -179,13 +179,13 @@ func (q *Question) rawRequest() ([]byte, error) {
 	return h1.AppendEnd(head), nil
 }
 
-// chainRun are what a chain has made of one farm.
+// chainRun is the record of a chain's run on one farm.
 type chainRun struct {
 	candidates []Mark
 	steps      []Stage
 }
 
-// decide decides, and notes how. Who is called as named is followed.
+// decide makes and records a decision, tracing the named member.
 func (e *Explanation) decide(s *site, rt *route, snap *node.Snapshot, now time.Time, sc *decisionScratch, named string) (d decision) {
 	var all memberTraces
 	runs := map[*node.Farm]chainRun{}
@@ -200,7 +200,7 @@ func (e *Explanation) decide(s *site, rt *route, snap *node.Snapshot, now time.T
 	run, ok := runs[d.farm]
 	e.Candidates, e.Steps = run.candidates, run.steps
 	sc.req.Farm = d.farm
-	if !ok { // a farm that is off or down, or a cookie that names the member
+	if !ok { // the farm is off or down, or a cookie pinned the member
 		all = append(all, startTraces(named, &sc.req, s.origin(d.farm.Name))...)
 	}
 	e.recordIneligible(&sc.req, s.origin(d.farm.Name))
@@ -212,7 +212,7 @@ func (e *Explanation) decide(s *site, rt *route, snap *node.Snapshot, now time.T
 	return d
 }
 
-// recordIneligible notes who of the request's farm is no candidate, and who stands last.
+// recordIneligible records the farm's ineligible and deprioritized members.
 func (e *Explanation) recordIneligible(req *candidacy.Request, own *Origin) {
 	reasons := ineligibleMembers(req, own)
 	for _, m := range req.Farm.Members {
@@ -224,7 +224,7 @@ func (e *Explanation) recordIneligible(req *candidacy.Request, own *Origin) {
 	}
 }
 
-// deprioritizedReason returns why a member is put last.
+// deprioritizedReason returns why a member is ordered last.
 func deprioritizedReason(m *node.Member) string {
 	if m.Live.Declines() {
 		return "recently rejected a request"
@@ -232,8 +232,8 @@ func deprioritizedReason(m *node.Member) string {
 	return "a recent connection attempt failed"
 }
 
-// ineligibleMembers returns which members of the request's farm are no candidates of any chain here, and why. own is this host's origin of
-// that farm, or nil.
+// ineligibleMembers maps the members that no chain may choose to the reason. own is the farm's
+// local origin, or nil.
 func ineligibleMembers(req *candidacy.Request, own *Origin) map[*node.Member]string {
 	reasons := map[*node.Member]string{}
 	if self := req.Farm.Self; self != nil {
@@ -249,7 +249,7 @@ func ineligibleMembers(req *candidacy.Request, own *Origin) map[*node.Member]str
 	return reasons
 }
 
-// recordChain runs a chain, all of it: what was found out ahead of requests is found out once more.
+// recordChain runs and records every step of a chain, including those normally precomputed.
 func (e *Explanation) recordChain(
 	c *candidacy.Chain, req *candidacy.Request, list, tried []*node.Member, ts memberTraces,
 ) []*node.Member {
@@ -270,7 +270,7 @@ func (e *Explanation) recordChain(
 	return left
 }
 
-// recordDecision notes the decision. nobody is why, if there is nobody.
+// recordDecision records d. emptyReason applies if d is empty.
 func (e *Explanation) recordDecision(x *exchange, d *decision, emptyReason failure.Reason) Explanation {
 	e.Action, e.Cookie = string(d.fallback), node.Printable(d.cookie.Line(false))
 	path := x.upstreamPath()
@@ -294,7 +294,7 @@ func (e *Explanation) recordDecision(x *exchange, d *decision, emptyReason failu
 	return *e
 }
 
-// recordLocalResponse notes what the client would read.
+// recordLocalResponse records the agent's own response.
 func (e *Explanation) recordLocalResponse(err error) Explanation {
 	r := failure.ReasonOf(err)
 	e.Status, e.Answer = failure.Response(r, err, e.Farm)
@@ -319,15 +319,15 @@ func newMark(m *node.Member, note string) Mark {
 	return Mark{Name: node.Printable(m.Name), Address: node.Printable(m.HostPort()), Self: m.Self, Note: node.Printable(note)}
 }
 
-// Met is a rule or a limit that a request would meet.
+// Met is a rule or limit that would apply to a request.
 type Met struct {
-	Key   string `json:"key"` // as in the file
+	Key   string `json:"key"` // the setting's name in the configuration file
 	Value string `json:"value"`
-	From  string `json:"from"` // "route" and its label, "listen", "status", or "proxy" for what holds for all
+	From  string `json:"from"` // "route" and its label, "listen", "status", or "proxy" if global
 }
 
-// listenerForQuestion returns the listener at which a question would come in: that of its port; if it names none, and there is none at the
-// usual one, the first that speaks its scheme.
+// listenerForQuestion returns the listener on the question's port. If the question has no explicit
+// port and none is on the default one, it returns the first listener with the scheme.
 func (s *site) listenerForQuestion(q *Question) (found Listener) {
 	port, tls := headers.PortOrDefault(q.Host, q.Scheme), q.Scheme == "https"
 	for _, l := range s.Listeners {
@@ -341,7 +341,7 @@ func (s *site) listenerForQuestion(q *Question) (found Listener) {
 	return found
 }
 
-// explainRules returns the rules of the request in the order in which it meets them. forwarded adds those on the way to a member.
+// explainRules lists the request's rules in order. forwarded adds those that apply when proxying.
 func (x *exchange) explainRules(forwarded bool) (all []Met) {
 	if x.isLocal {
 		if x.site.StatusUsers != "" {
@@ -400,7 +400,7 @@ func (x *exchange) explainRules(forwarded bool) (all []Met) {
 	return all
 }
 
-// explainHeaderRules adds changes of fields, and takes out the earlier ones that they undo.
+// explainHeaderRules appends header rules, and removes the earlier ones that they override.
 func (x *exchange) explainHeaderRules(all []Met, key string, edits []headerRule, from string) []Met {
 	for _, e := range edits {
 		line := e.Name + ": " + cmp.Or(string(x.expandValue(e.value, nil)), "(removed)")
@@ -438,34 +438,33 @@ func sizeText(n int64) string {
 	return strconv.FormatInt(n, 10) + units[0]
 }
 
-// Trace is what became of one member in a decision.
+// Trace follows one member through a decision.
 type Trace struct {
-	Member Mark    `json:"member"`          // noted: why it is no candidate of any chain, or is put last
-	Start  int     `json:"start"`           // place among the candidates from which the chain starts, from 1; 0: it is none
-	Of     int     `json:"of"`              // how many those are
-	Steps  []Place `json:"steps,omitempty"` // as long as it was there
+	Member Mark    `json:"member"`          // Note says why it is ineligible or ordered last
+	Start  int     `json:"start"`           // 1-based position in the chain's input; 0: absent
+	Of     int     `json:"of"`              // size of the chain's input
+	Steps  []Place `json:"steps,omitempty"` // while it was a candidate
 	Chosen bool    `json:"chosen"`          // the request goes to it
 }
 
-// Place is where a step left a member.
+// Place is a member's position after a step.
 type Place struct {
 	Step  string `json:"step"`
-	Place int    `json:"place"`          // from 1; 0: it was dropped
-	Of    int    `json:"of"`             // how many the step left
-	Note  string `json:"note,omitempty"` // by what it was ordered, or why it was dropped
-	Back  bool   `json:"back,omitempty"` // the step brought it back
+	Place int    `json:"place"`          // 1-based; 0: dropped
+	Of    int    `json:"of"`             // how many members the step left
+	Note  string `json:"note,omitempty"` // its sort key, or why it was dropped
+	Back  bool   `json:"back,omitempty"` // the step added it back
 }
 
-// memberTraces are those that are being written.
 type memberTraces []*memberTrace
 
 type memberTrace struct {
 	Trace
 	member      *node.Member
-	isCandidate bool // among those whom the last step left
+	isCandidate bool // after the last step
 }
 
-// startTraces begins a trace for each member of the request's farm that is called so. own is this host's origin of that farm, or nil.
+// startTraces starts a trace for each member with the name. own is the farm's local origin, or nil.
 func startTraces(name string, req *candidacy.Request, own *Origin) (ts memberTraces) {
 	if name == "" {
 		return nil
@@ -488,7 +487,7 @@ func matchesMemberName(m *node.Member, name string) bool {
 	return m.Name == name || node.Printable(m.Name) == name || m.HostPort() == name || m.Node != nil && m.Node.ID.String() == name
 }
 
-// recordStart notes the candidates from which the chain starts.
+// recordStart records the chain's input.
 func (ts memberTraces) recordStart(in []*node.Member) {
 	for _, t := range ts {
 		t.Start, t.Of = slices.Index(in, t.member)+1, len(in)
@@ -496,7 +495,6 @@ func (ts memberTraces) recordStart(in []*node.Member) {
 	}
 }
 
-// recordStep notes what a step did.
 func (ts memberTraces) recordStep(st *candidacy.Stage) {
 	for _, t := range ts {
 		same := func(k candidacy.Mark) bool { return k.Member == t.member }
@@ -515,7 +513,7 @@ func (ts memberTraces) recordStep(st *candidacy.Stage) {
 	}
 }
 
-// results returns the traces, once it is known who was chosen.
+// results returns the finished traces.
 func (ts memberTraces) results(d *decision) []Trace {
 	var all []Trace
 	for _, t := range ts {

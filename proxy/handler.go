@@ -22,61 +22,61 @@ import (
 	"backhand/proxy/internal/spool"
 )
 
-// Config is what a handler keeps for life.
+// Config holds the settings of a Handler that a reload does not change.
 type Config struct {
 	Self     node.ID
-	Snapshot func() *node.Snapshot // the cluster as it is known now; never nil, nor what it returns
+	Snapshot func() *node.Snapshot // returns the current cluster state, never nil; required
 
-	// Node returns the node with that id, also where the snapshot does not list all; nil if it is not known. A nil Node asks
-	// the snapshot.
+	// Node returns the node with an ID, even if the snapshot omits it, or nil if it is unknown. If
+	// Node is nil, the snapshot is used.
 	Node func(node.ID) *node.Node
 
-	// Accept says from which addresses a hop may be believed. It must also come from the address of the node in whose
-	// name it speaks. nil: from none.
+	// Accept reports whether hops are allowed from an address, which must also be the sending
+	// node's. If it is nil, no hops are accepted.
 	Accept func(netip.Addr) bool
-	// Proof signs what we say to other agents in fields, and checks what they say: hops, limits, loads, refusals. nil: there
-	// are no keys, and the addresses are all that is gone by.
+	// Proof signs and verifies hop headers. If it is nil, agents are trusted by address alone.
 	Proof Proof
-	// LocalAddr returns the address from which other agents are dialled, so that they believe us. Invalid: any. It may
-	// change with the site. nil: any.
+	// LocalAddr returns the source address for dialing other agents, so that they trust the hop. It
+	// may change on reload. nil or an invalid address means any.
 	LocalAddr func() netip.Addr
-	// Dial makes a TCP connection from an address (if it is valid) to host:port. nil: on the network of this host.
+	// Dial opens a TCP connection to host:port, from the given address if valid. It may be nil.
 	Dial func(ctx context.Context, from netip.Addr, addr string) (net.Conn, error)
-	// Names knows where members are whose address is a name. nil: Dial does, and a busy connection is used for as long as it lasts.
+	// Names resolves members' host names. If it is nil, Dial does, and a busy connection stays in
+	// use when the name changes.
 	Names Names
 
-	// Channel answers the requests with "Backhand-Hop: channel" that come from where a hop might. nil: they are hops that are
-	// not believed.
+	// Channel handles requests with "Backhand-Hop: channel" from addresses that Accept allows. If
+	// it is nil, they are rejected as untrusted hops.
 	Channel http.Handler
-	// Challenge returns the answer to a challenge of ACME (http-01), which goes before all routes; "" if the request is one like
-	// any other. It may be nil.
+	// Challenge returns the response to an ACME http-01 challenge, which precedes all routes, or ""
+	// to route the request normally. It may be nil.
 	Challenge func(host, token string) string
 
-	// Done is called once for each request, when its last byte was passed on or it failed. It may be nil.
+	// Done is called once per request, after its last byte or its failure. It may be nil.
 	Done func(*Outcome)
 	Log  *slog.Logger     // nil: nothing is logged
 	Now  func() time.Time // nil: time.Now
-	Seed func() uint64    // of each decision's chance; nil: math/rand/v2.Uint64
+	Seed func() uint64    // seeds each decision; nil: math/rand/v2.Uint64
 }
 
-// Handler carries requests, whichever Server they came in by. It starts no goroutine of its own.
+// Handler proxies the requests of any number of Servers. It starts no background goroutine.
 type Handler struct {
 	cfg             Config
 	site            atomic.Pointer[site]
-	scratchPool     sync.Pool // of *scratch
+	scratchPool     sync.Pool // of *decisionScratch
 	exchangePool    sync.Pool // of *exchange
 	pools           *pool.Set
 	inFlight        inFlightCounter
 	connLimiter     connLimiter
-	retriesInFlight atomic.Int64     // requests under way that were handed over again after a failure
-	rejectedBy      hop.AuthFailures // nodes that do not believe us
-	unsignedFrom    hop.AuthFailures // nodes that do not prove what they say
+	retriesInFlight atomic.Int64
+	rejectedBy      hop.AuthFailures // nodes that reject our hops
+	unsignedFrom    hop.AuthFailures // nodes whose responses fail authentication
 	limitBackoff    hop.Backoff
 	date            headers.DateCache
 	spool           spool.Store
 	logLimiter      logLimiter
-	pseudonym       string // in Via fields
-	via10           []byte // what we add to Via, by the version in which a message came
+	pseudonym       string // this node's name in Via headers
+	via10           []byte // Via values, by the HTTP version of the message
 	via11           []byte
 	via20           []byte
 	hedging         hedgeState
@@ -114,18 +114,18 @@ func New(cfg Config, s *Site) *Handler {
 	return h
 }
 
-// SetSite replaces the site. Requests under way keep theirs, and connections to members are kept as far as they are
-// made in the same way.
+// SetSite applies a new configuration. Requests in flight keep the old one. Connections to members
+// are kept if their settings are unchanged.
 func (h *Handler) SetSite(s *Site) {
 	next := newSite(s)
 	next.access = newAccessState(s, h.site.Load(), h.cfg.Now())
 	h.site.Swap(next).pruneRetainedFarms(h.cfg.Snapshot())
 }
 
-// inFlightCounter counts requests under way, and lets one wait until there are none. Counting takes no lock.
+// inFlightCounter counts requests without locking, and supports waiting for zero.
 type inFlightCounter struct {
 	n    atomic.Int64
-	zero chan struct{} // holds a token if n may have come to 0 since somebody looked; capacity 1
+	zero chan struct{} // capacity 1; signals that n may have reached 0
 }
 
 func (f *inFlightCounter) begin() { f.n.Add(1) }
@@ -143,7 +143,7 @@ func (f *inFlightCounter) signal() {
 	}
 }
 
-// wait returns when there was an instant with nothing under way.
+// wait returns once the count has been zero.
 func (f *inFlightCounter) wait(ctx context.Context) error {
 	for f.n.Load() != 0 {
 		select {
@@ -156,13 +156,12 @@ func (f *inFlightCounter) wait(ctx context.Context) error {
 	return nil
 }
 
-// InFlight returns how many requests are under way, upgraded connections included, the status page not.
+// InFlight returns the number of requests in flight, including tunnels but not the status page.
 func (h *Handler) InFlight() int { return int(h.inFlight.n.Load()) }
 
-// Drain waits until no request is under way, upgraded connections included, or until ctx ends; then the error says how
-// many there still are. The caller sees to it that no new ones come. Idle connections to members are closed.
-//
-// The status page is not among the requests that Drain waits for: it may stay open for ever.
+// Drain waits until InFlight is zero or ctx ends, and then closes idle connections to members. The
+// error says how many requests remain. The caller must stop new requests. Drain does not wait for
+// the status page, which may stay open indefinitely.
 func (h *Handler) Drain(ctx context.Context) error {
 	err := h.inFlight.wait(ctx)
 	h.pools.CloseIdle()
@@ -190,7 +189,7 @@ const (
 // FindingKinds returns the kinds that findings have.
 func FindingKinds() []string { return []string{findingRate, findingUsers, findingBuffer} }
 
-// Findings returns those that hold now.
+// Findings returns the current findings.
 func (h *Handler) Findings() (out []Finding) {
 	g, now := &h.site.Load().access, h.cfg.Now()
 	if addr, since, ok := g.proxyDetector.Found(now); ok {

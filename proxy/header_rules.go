@@ -17,28 +17,29 @@ import (
 	"backhand/proxy/internal/template"
 )
 
-// Field is a change of a field of requests, or of responses.
+// Field is a rule that sets, adds or removes a request or response header.
 type Field struct {
 	Name string
-	// Value takes the place of all that the field had; if it is empty, or comes out so, the field is removed. Placeholders such as
-	// {client} stand for parts of the request as they came. With {value}, each line that a response has is written anew.
+	// Value replaces all values of the header. If it expands to nothing, the header is removed.
+	// Placeholders such as {client} refer to the original request. With {value}, each line of a
+	// response header is rewritten separately.
 	Value string
-	Add   bool // it is another line, and what was there stays
+	Add   bool // add a line and keep the existing ones
 }
 
-// Check returns why the field of requests, or of responses, cannot be changed so.
+// Check validates the rule for requests or, if response is set, for responses.
 func (f Field) Check(response bool) error {
 	_, err := newHeaderRule(f, response)
 	return err
 }
 
-// headerRule is a Field made ready.
+// headerRule is a compiled Field.
 type headerRule struct {
 	Field
 	name         []byte
-	lowerName    string // as sameField wants the name
+	lowerName    string // in the form that headers.SameName expects
 	value        template.Template
-	usesOldValue bool // it has {value}
+	usesOldValue bool // the value contains {value}
 }
 
 func newHeaderRules(fields []Field, response bool) (edits []headerRule, errs []error) {
@@ -81,8 +82,8 @@ func newHeaderRule(f Field, response bool) (e headerRule, err error) {
 	return e, err
 }
 
-// prepareRequestRules finds out what is the same for all attempts: the id, and which Host members are told. What comes out as no host
-// leaves the client's.
+// prepareRequestRules computes what all attempts share: the request ID and the Host override. An
+// invalid override leaves the client's Host.
 func (x *exchange) prepareRequestRules() {
 	for _, r := range slices.Backward(x.routes) {
 		for i := range r.requestRules {
@@ -99,17 +100,17 @@ func (x *exchange) prepareRequestRules() {
 	}
 }
 
-// upstreamHost returns the Host that members get; "" if the client has named none.
+// upstreamHost returns the Host header for members, or "" if there is none.
 func (x *exchange) upstreamHost() string { return cmp.Or(x.hostOverride, x.host) }
 
-// expandValue returns what a template comes out as. It holds as long as the exchange does.
+// expandValue expands a template. The result is valid until the exchange is released.
 func (x *exchange) expandValue(t template.Template, old []byte) []byte {
 	from := len(x.expandBuf)
 	x.expandBuf = x.expand(x.expandBuf, t, old)
 	return bytes.Trim(x.expandBuf[from:], " \t")
 }
 
-// applyRequestRules changes the field lines that stand in b from an offset on: the client's, and those in which we tell of the client.
+// applyRequestRules edits the header lines in b[from:]: the client's and the forwarding headers.
 func (x *exchange) applyRequestRules(b []byte, from int) []byte {
 	for _, r := range slices.Backward(x.routes) {
 		for i := range r.requestRules {
@@ -128,7 +129,7 @@ func (x *exchange) applyRequestRules(b []byte, from int) []byte {
 	return b
 }
 
-// responseRules yields the changes of the response, the one that has the last word last.
+// responseRules yields the response header rules in order of increasing precedence.
 func (x *exchange) responseRules(yield func(*headerRule) bool) {
 	each := func(edits []headerRule) bool {
 		for i := range edits {
@@ -148,7 +149,7 @@ func (x *exchange) responseRules(yield func(*headerRule) bool) {
 	}
 }
 
-// writeResponseHeader begins the response, be it a member's or ours, with its fields as listener and routes want them.
+// writeResponseHeader applies the header rules and starts a member's or a local response.
 func (x *exchange) writeResponseHeader(via []byte) error {
 	if x.hasRules || x.listener != nil && !x.isLocal {
 		via = x.applyResponseRules(via)
@@ -156,7 +157,7 @@ func (x *exchange) writeResponseHeader(via []byte) error {
 	return x.downstream.writeHeader(x.res, via)
 }
 
-// applyResponseRules changes the fields, and returns what is still to be added to Via.
+// applyResponseRules edits the response headers and returns the Via value still to be added.
 func (x *exchange) applyResponseRules(via []byte) []byte {
 	res := x.res
 	for e := range x.responseRules {
@@ -169,7 +170,7 @@ func (x *exchange) applyResponseRules(via []byte) []byte {
 			case e.usesOldValue:
 				f.Value = x.expandValue(e.value, f.Value)
 			default:
-				f.Named = true // it is not passed on
+				f.Named = true // marks it as hop-by-hop, so it is dropped
 			}
 		}
 		if e.usesOldValue {
@@ -182,14 +183,15 @@ func (x *exchange) applyResponseRules(via []byte) []byte {
 	return via
 }
 
-// overridesRequestHeader reports whether a route sets or removes the field. It does not come in as a trailer then, either.
+// overridesRequestHeader reports whether a rule sets or removes the header. That bars the trailer
+// too.
 func (x *exchange) overridesRequestHeader(name []byte) bool {
 	return x.routes.first(func(r *route) bool {
 		return slices.ContainsFunc(r.requestRules, func(e headerRule) bool { return !e.Add && headers.SameName(name, e.lowerName) })
 	}) != nil
 }
 
-// overridesResponseHeader is the same of the response.
+// overridesResponseHeader is like overridesRequestHeader for the response.
 func (x *exchange) overridesResponseHeader(name []byte) bool {
 	for e := range x.responseRules {
 		if !e.Add && !e.usesOldValue && headers.SameName(name, e.lowerName) {
@@ -199,9 +201,8 @@ func (x *exchange) overridesResponseHeader(name []byte) bool {
 	return false
 }
 
-// expand appends a template with its placeholders filled in. old is what {value} stands for.
-//
-// Nothing is decoded. So all that comes from the request has passed the codec as a part of one line, and cannot begin another.
+// expand appends t with its placeholders filled in. old is the value of {value}. Nothing is
+// decoded, so request data cannot inject a line break: the parser has validated it.
 func (x *exchange) expand(b []byte, t template.Template, old []byte) []byte {
 	for _, p := range t {
 		switch {
@@ -218,7 +219,7 @@ func (x *exchange) expand(b []byte, t template.Template, old []byte) []byte {
 	return b
 }
 
-// isUnknownToExplain reports whether only a real request has that.
+// isUnknownToExplain reports whether only a real request has a value for the placeholder.
 func (x *exchange) isUnknownToExplain(n template.Name) bool {
 	switch n {
 	case template.ClientPort, template.ClientSubject, template.ID, template.User, template.Time, template.Member, template.Value:
@@ -281,12 +282,12 @@ func (x *exchange) appendPlaceholder(b []byte, p template.Part) []byte {
 	return b
 }
 
-// scheme returns by which the client came, also of a request that was refused before anybody looked.
+// scheme returns the client's scheme, even for a request rejected before identifyClient.
 func (x *exchange) scheme() string {
 	return cmp.Or(x.client.Proto, x.connectionScheme())
 }
 
-// requestID returns 128 random bits in hexadecimal, the same for all that ask of one request.
+// requestID returns the request's ID, 128 random bits in hex, generating it on first use.
 func (x *exchange) requestID() string {
 	if x.outcome.ID == "" {
 		var bits [16]byte
@@ -297,7 +298,7 @@ func (x *exchange) requestID() string {
 	return x.outcome.ID
 }
 
-// appendHeaderValues appends the values of a field of the request as one list.
+// appendHeaderValues appends all values of a request header as one list.
 func (x *exchange) appendHeaderValues(b []byte, name string) []byte {
 	sep := ""
 	for i := range x.req.Fields {
@@ -311,7 +312,7 @@ func (x *exchange) appendHeaderValues(b []byte, name string) []byte {
 	return b
 }
 
-// lookupPair returns the value of the first name=value of that name in a list.
+// lookupPair returns the first value for name in a list of name=value pairs.
 func lookupPair(list, sep, name string) (string, bool) {
 	for pair := range strings.SplitSeq(list, sep) {
 		if n, value, _ := strings.Cut(strings.TrimSpace(pair), "="); n == name {
@@ -321,7 +322,7 @@ func lookupPair(list, sep, name string) (string, bool) {
 	return "", false
 }
 
-// appendValid appends what has not passed the codec, if a field can hold it.
+// appendValid appends s to b only if s is a valid header value.
 func appendValid(b []byte, s string) []byte {
 	if !h1.ValidValue([]byte(s)) {
 		return b

@@ -15,29 +15,29 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// hedge is a second attempt beside an overdue one (overdue.go). A request has at most one.
+// hedge is a second attempt that runs beside an overdue one. A request has at most one.
 //
 // The copy wins, and the original is cancelled, only if the copy succeeds. Its redirect or 4xx may
 // be caused by the original ("link already used"), so it is used only if the original fails.
 //
-// It runs in a goroutine and on a copy of the exchange, so that no attempt need know of another, and a request that has none pays
-// nothing. The copy shares the request's head, which neither changes, and ends before the exchange goes on.
+// It runs in a goroutine on a copy of the exchange, so that attempts are independent and unhedged
+// requests pay nothing. Both share the read-only request headers. It ends before the exchange does.
 type hedge struct {
 	copy       exchange
 	cancel     context.CancelFunc
-	succeeded  atomic.Bool   // it succeeded
+	succeeded  atomic.Bool
 	usable     bool          // it has a response below 500; valid after done is closed
-	done       chan struct{} // closed when twin is not touched any more
-	panicValue any           // of ours, with which it ended
+	done       chan struct{} // closed when copy is no longer in use
+	panicValue any           // recovered in the goroutine
 }
 
-// What Outcome.Hedge says.
+// Values of Outcome.Hedge.
 const (
 	hedgeWon  = "won"
 	hedgeLost = "lost"
 )
 
-// errHedgeWon ends the attempt whose hedge has answered.
+// errHedgeWon ends an attempt whose hedge has succeeded.
 var errHedgeWon = errors.New("another member responded first")
 
 // won reports whether there is a hedge, and it succeeded.
@@ -48,7 +48,6 @@ func (x *exchange) isPlainRead() bool {
 	return (x.req.MethodID == h1.MethodGet || x.req.MethodID == h1.MethodHead) && x.body.isEmpty && len(x.req.Upgrade) == 0
 }
 
-// hedgingEnabled reports whether the route enables hedging.
 func (r *route) hedgingEnabled() bool { return r.Hedge && !r.NoHedge }
 
 // canHedge reports whether another member could answer the request just as well.
@@ -66,7 +65,7 @@ func (x *exchange) tryHedge(now time.Time) {
 		return
 	}
 	if len(x.busyMembers) > 0 {
-		x.retryBusyMembers() // who only had much to do is better than who lags
+		x.retryBusyMembers() // a busy member is better than a stalled one
 	}
 	other := x.peekNextChoice()
 	if !x.isHedgeTarget(&other) {
@@ -78,7 +77,7 @@ func (x *exchange) tryHedge(now time.Time) {
 	}
 }
 
-// isHedgeTarget reports whether the chain has chosen another member of the same farm: neither forwards nor when_empty are for a hedge.
+// isHedgeTarget reports whether d is a reachable member of the same farm, not a fallback.
 func (x *exchange) isHedgeTarget(d *decision) bool {
 	return d.member != nil && d.farm.Name == x.outcome.Farm && (d.fallback == noFallback || d.fallback == fallbackForward) && d.fallbackURL == nil &&
 		d.redirectHost == "" && !d.escapesMemberPath(x.upstreamPath()) && !d.member.Live.Unreachable(x.now)
@@ -92,7 +91,7 @@ func (x *exchange) startHedge(d *decision) {
 	t.downstream, t.res, t.body.x, t.chosen = hedgeDownstream{ctx: ctx}, nil, t, *d
 	t.outcome.Attempts, t.outcome.Refusals, t.outcome.Unclear, t.outcome.Unproved, t.outcome.Faults = 0, 0, 0, 0, nil
 	t.outcome.Hedge, t.isHedgeCopy = hedgeLost, true
-	t.ignoreLoadLimits = true // there is no other after it
+	t.ignoreLoadLimits = true // it has no further member to try
 	x.hedge, x.outcome.Hedge, x.timeouts.wakeable = h, hedgeLost, true
 	go h.run(&x.timeouts.waker)
 }
@@ -109,7 +108,7 @@ func (h *hedge) run(first *waker) {
 	t.stopWatching()
 	switch {
 	case err != nil:
-	case t.res.Status >= 500, t.res.Status == 101: // nobody has asked for the latter
+	case t.res.Status >= 500, t.res.Status == 101: // no upgrade was requested
 		t.at.discardLoser()
 	case t.res.Status >= 300 && t.res.Status != 304:
 		h.usable = true
@@ -120,7 +119,8 @@ func (h *hedge) run(first *waker) {
 	}
 }
 
-// resolveHedge is called when the first attempt has its answer, or that failure. Afterwards x.at is the one that counts.
+// resolveHedge is called when the first attempt has a response or firstErr. It leaves the winner in
+// x.at.
 func (x *exchange) resolveHedge(firstErr error) error {
 	h := x.hedge
 	t := &h.copy
@@ -133,7 +133,7 @@ func (x *exchange) resolveHedge(firstErr error) error {
 	<-h.done
 	x.timeouts.waker.setTarget(nil, nil)
 	if h.panicValue != nil {
-		panic(h.panicValue) // here it ends one connection, and not all
+		panic(h.panicValue) // here it ends only one connection
 	}
 	defer x.endHedge()
 	x.updateNow()
@@ -153,13 +153,13 @@ func (x *exchange) resolveHedge(firstErr error) error {
 	return nil
 }
 
-// moveValue hands over what must not be there twice, such as a node.Metered: the zero value stays behind.
+// moveValue moves a value that must not be duplicated, such as a node.Metered, and zeroes *from.
 func moveValue[T any](to, from *T) {
 	var zero T
 	*to, *from = *from, zero
 }
 
-// endHedge gives up what is left of the hedge, if there is one.
+// endHedge cancels and cleans up the hedge, if there is one.
 func (x *exchange) endHedge() {
 	h := x.hedge
 	if h == nil {
@@ -175,7 +175,6 @@ func (x *exchange) endHedge() {
 	putResponse(h.copy.res)
 }
 
-// addHedgeCounts adds what has happened to a hedge.
 func (o *Outcome) addHedgeCounts(hedge *Outcome) {
 	o.Attempts += hedge.Attempts
 	o.Refusals += hedge.Refusals
@@ -184,7 +183,7 @@ func (o *Outcome) addHedgeCounts(hedge *Outcome) {
 	o.Faults = append(o.Faults, hedge.Faults...)
 }
 
-// discardLoser gives up an answer that does not count.
+// discardLoser drops a response that is not used.
 func (at *attempt) discardLoser() {
 	at.closeConn()
 	if at.x.route.isErrorStatus(at.x.res.Status) {
@@ -194,9 +193,9 @@ func (at *attempt) discardLoser() {
 	}
 }
 
-// hedgeDownstream is the client as a hedge sees it: it hears nothing, and is gone when the hedge is cancelled.
+// hedgeDownstream is a hedge's client: it ignores output, and disconnects on cancellation.
 type hedgeDownstream struct {
-	downstream // nil: an attempt without a body needs no more of it
+	downstream // nil; an attempt without a body calls no other methods
 	ctx        context.Context
 }
 
@@ -220,7 +219,7 @@ func (f hedgeDownstream) watchDisconnect(gone func()) (stop func()) {
 // member is the likely cause. Overdue requests steer new requests away from that member (byError),
 // and start a hedge on routes that enable hedging.
 
-// hedgeState is the state that all routes share.
+// hedgeState is the hedging state that all routes share.
 type hedgeState struct {
 	epoch  time.Time // when the handler was created
 	budget hedging.Budget
@@ -247,7 +246,8 @@ func (at *attempt) recordResponseTime() {
 		if x.isPlainRead() && !at.isStream {
 			inTime = x.route.latency.Record(took)
 		}
-		if x.res.Status < 400 || took > class.worstWait()+hedging.MinLatency { // a fast rejection did no work
+		// A fast rejection did no work.
+		if x.res.Status < 400 || took > class.worstWait()+hedging.MinLatency {
 			class.recordWait(took)
 		}
 	}

@@ -24,12 +24,12 @@ import (
 	"backhand/proxy/internal/pool"
 )
 
-// hopTrustTimeout is how long a node's word counts after its last beat, or six of its intervals if that is longer. What
-// makes a hop believed is the address that TCP vouches for; the beat only says whose it is, and may be lost while TCP
-// is well.
+// hopTrustTimeout is how long after its last beat a node may send hops, or six beat intervals if
+// that is longer. Trust rests on the TCP source address; beats only say whose it is, and can be
+// lost.
 const hopTrustTimeout = time.Minute
 
-// checkHopSender returns why a hop that came from the address is not believed, or nil.
+// checkHopSender returns an error unless the hop comes from the address of a trusted, live node.
 func (h *Handler) checkHopSender(hp hop.Info, from netip.Addr, now time.Time) error {
 	if h.cfg.Accept == nil || !h.cfg.Accept(from) {
 		return fmt.Errorf("hop from %v, which is outside gossip.accept", from)
@@ -51,7 +51,7 @@ func (h *Handler) checkHopSender(hp hop.Info, from netip.Addr, now time.Time) er
 	return nil
 }
 
-// silentSenderError says that a hop is not believed only since no beat of its sender came for long.
+// silentSenderError reports a hop that is rejected only because its sender's beats have stopped.
 type silentSenderError struct {
 	from netip.Addr
 	id   node.ID
@@ -82,9 +82,10 @@ func (x *exchange) admitHop() error {
 		return failure.Newf(failure.HopUnsigned, "hop from %v as node %s: %w", x.connInfo.socketPeer,
 			x.parsedHop.Sender.Short(), err)
 	}
-	x.hop, x.routeLimits, x.listener = &x.parsedHop, x.hopRouteLimits(), nil // the front has seen to the rest
+	// The front applied the rules.
+	x.hop, x.routeLimits, x.listener = &x.parsedHop, x.hopRouteLimits(), nil
 	if o := x.site.origin(x.hop.Farm); o != nil {
-		x.hop.Farm = o.Farm // the other one is gone with the head
+		x.hop.Farm = o.Farm // the parsed name points into the request buffer
 	} else {
 		x.hop.Farm = strings.Clone(x.hop.Farm)
 	}
@@ -93,7 +94,6 @@ func (x *exchange) admitHop() error {
 	return x.checkMaxForwards()
 }
 
-// responseLimits returns those for the head of the response.
 func (at *attempt) responseLimits() *h1.Limits {
 	if at.toAgent {
 		return &at.x.site.agentLimits
@@ -101,7 +101,7 @@ func (at *attempt) responseLimits() *h1.Limits {
 	return at.x.site.Limits
 }
 
-// mayBeAgent reports whether a connection is one on which a hop could be believed.
+// mayBeAgent reports whether a hop on this connection could be trusted.
 func (h *Handler) mayBeAgent(a *connInfo) bool {
 	if a.noHops || h.cfg.Accept == nil || !h.cfg.Accept(a.socketPeer) {
 		return false
@@ -111,15 +111,15 @@ func (h *Handler) mayBeAgent(a *connInfo) bool {
 	})
 }
 
-// maxBody returns how many bytes the request's body may have; 0 or less: any number.
+// maxBody returns the request's body size limit. Zero or less means no limit.
 func (x *exchange) maxBody() int64 { return cmp.Or(x.routeLimits.MaxBody, x.site.MaxBody) }
 
-// responseHeaderTimeout returns how long a member may take to answer the request.
 func (x *exchange) responseHeaderTimeout() time.Duration {
 	return cmp.Or(x.routeLimits.ResponseHeaderTimeout, x.site.ResponseHead)
 }
 
-// appendRouteLimits tells an agent the terms, if there are any. hop is the value of that field.
+// appendRouteLimits appends hop.HeaderTerms if the route has limits. hopValue is that of
+// Backhand-Hop.
 func (x *exchange) appendRouteLimits(b, hopValue []byte) []byte {
 	if x.routeLimits == (hop.RouteLimits{}) {
 		return b
@@ -130,13 +130,13 @@ func (x *exchange) appendRouteLimits(b, hopValue []byte) []byte {
 	b = strconv.AppendInt(b, x.routeLimits.ResponseHeaderTimeout.Milliseconds(), 10)
 	if x.h.cfg.Proof != nil {
 		c := x.newClaim(false, x.h.cfg.Self)
-		c.Hop, c.Limit = hopValue, b[from:] // no limit has a comma: neither proof passes for the other
+		c.Hop, c.Limit = hopValue, b[from:] // a load limit has no comma, so signatures differ
 		b = x.h.cfg.Proof.Append(append(b, ' '), c)
 	}
 	return append(b, "\r\n"...)
 }
 
-// hopRouteLimits returns the terms that came over a believed hop. What is malformed, or not proved, is none.
+// hopRouteLimits returns the route limits of a trusted hop. Malformed or unsigned ones are ignored.
 func (x *exchange) hopRouteLimits() hop.RouteLimits {
 	if !x.req.Has(h1.BackhandOther) {
 		return hop.RouteLimits{}
@@ -158,10 +158,10 @@ func (x *exchange) hopRouteLimits() hop.RouteLimits {
 	return t
 }
 
-// wantsLengthHeader reports whether the member is told that the length may come beside chunks.
+// wantsLengthHeader reports whether the request offers hop.HeaderLength.
 func (at *attempt) wantsLengthHeader() bool { return at.toAgent && at.x.connInfo.proto != "" }
 
-// moveLengthToHeader has the response go back over the hop in chunks, if the front has asked for that.
+// moveLengthToHeader sends the response chunked, with hop.HeaderLength, if the front offered that.
 func (x *exchange) moveLengthToHeader() {
 	if x.hop == nil || x.res.Framing != h1.FramingLength {
 		return
@@ -172,7 +172,7 @@ func (x *exchange) moveLengthToHeader() {
 	}
 }
 
-// restoreLength gives a response in chunks the length that stands beside them.
+// restoreLength applies hop.HeaderLength to a chunked response.
 func (x *exchange) restoreLength() {
 	if value, ok := x.res.Lookup(hop.HeaderLength); ok {
 		if n, err := strconv.ParseUint(headers.UnsafeString(value), 10, 63); err == nil {
@@ -181,26 +181,25 @@ func (x *exchange) restoreLength() {
 	}
 }
 
-// What [Handler.Probe] finds, beside errors of the network.
+// Errors of [Handler.Probe], in addition to network errors.
 var (
 	ErrHopRefused  = errors.New("it does not trust this host as a node of its cluster")
 	ErrHopUnproved = errors.New("its responses are not signed with this host's keys")
 	ErrNoAgent     = errors.New("the server at that address is not its agent")
 )
 
-// probeUserAgent is the User-Agent of probes.
 const probeUserAgent = "backhand-probe"
 
-// IsProbe reports whether it was no client's request, but another agent's [Handler.Probe].
+// IsProbe reports whether the request was another agent's [Handler.Probe].
 func (o *Outcome) IsProbe() bool {
 	return o.Hop && o.UserAgent == probeUserAgent && o.Reason == failure.ServerOptions.Label()
 }
 
-// Probe finds out whether a request would get through to a member, on a connection of its own. To an agent it makes a
-// real hop, which no web server sees: agents of all versions answer OPTIONS with Max-Forwards 0 themselves, once they believe it. To any
-// other member it only connects.
+// Probe tests on a new connection whether a request would reach a member. To an agent it sends a
+// real hop, OPTIONS with Max-Forwards: 0, which agents of all versions answer themselves if they
+// trust it. To other members it only connects.
 func (h *Handler) Probe(ctx context.Context, m *node.Member) error {
-	if m.Answers() && !hop.ValidFarm(m.Farm) { // a beat may name any
+	if m.Answers() && !hop.ValidFarm(m.Farm) { // the name comes from a beat
 		return fmt.Errorf("cannot hop to %q: invalid farm name %q", m.Name, m.Farm)
 	}
 	dial := h.cfg.Dial

@@ -9,43 +9,43 @@ import (
 	"backhand/proxy/internal/hop"
 )
 
-// Proof signs what agents say to one another in fields, and checks it. Any number of goroutines use it at once, on the path
-// of each request: it should neither wait nor allocate. It keeps nothing of what it is given, and changes nothing of it.
+// Proof signs and verifies the headers that agents exchange. It is called concurrently for each
+// request, so it should neither block nor allocate. It must not retain or modify its arguments.
 type Proof interface {
-	// Append appends the proof of what we claim: the value of a field, of 1 to 128 visible ASCII characters with single
-	// spaces between them. If it appends nothing, we do not sign.
+	// Append appends the signature of c: 1 to 128 visible ASCII characters, optionally separated by
+	// single spaces. Appending nothing leaves the message unsigned.
 	Append(dst []byte, c *Claim) []byte
-	// Check returns why a line does not prove the claim, in words for the log, or nil. The line is "" if there was none,
-	// which is an error only where a proof is required. Else it came from the network, and has at most 128 bytes.
+	// Check verifies a signature, which is untrusted input of at most 128 bytes. line is "" if
+	// there was none, which is an error only if signatures are required.
 	Check(line string, c *Claim) error
 }
 
-// Newer is what a [Proof] may implement, too.
+// Newer is an optional interface of a [Proof].
 type Newer interface {
-	// Newer reports whether the line proves the claim, and that its sender made it after the last beat of it that was heard here.
-	// Then it is there, however long no beat has come.
+	// Newer reports whether line is a valid signature made after the sender's last received beat.
+	// That shows that the sender is alive even if its beats are lost.
 	Newer(line string, c *Claim) bool
 }
 
-// Claim is what is signed. Its slices hold for the one call only. Method and target are those of the request as it goes
-// from agent to agent, with a response, too: it belongs to that request.
+// Claim is the signed data. Its slices are valid only during the call. Method and Target are those
+// of the request between the agents, and also bind a response to its request.
 type Claim struct {
 	Response bool
-	Sender   node.ID // who says it: of a request, the node that hands it on; of a response, the one that was asked
+	Sender   node.ID // the node that sends this request or response
 
 	Method, Target []byte
 
-	// The values of the fields, empty if they are not there: the first two in requests, the others in responses.
+	// Header values, empty if absent: Hop and Limit in requests, Load and Refused in responses.
 	Hop, Limit, Load, Refused []byte
 }
 
-// newClaim begins a claim about the request, to which the values are added. It is the same one each time.
+// newClaim resets and returns the exchange's only Claim. The caller adds the header values.
 func (x *exchange) newClaim(response bool, sender node.ID) *Claim {
 	x.claimBuf = Claim{Response: response, Sender: sender, Method: x.req.Method, Target: x.hopTarget()}
 	return &x.claimBuf
 }
 
-// hopTarget returns the target as agents have it between them: as it came from one, or as it goes to one.
+// hopTarget returns the request target as it is sent between agents.
 func (x *exchange) hopTarget() []byte {
 	req := &x.req
 	path := req.Path
@@ -59,7 +59,7 @@ func (x *exchange) hopTarget() []byte {
 	return x.hopTargetBuf
 }
 
-// appendHopProof signs the fields with which a request is handed on, given their values.
+// appendHopProof appends the signature of the given Backhand-Hop and Backhand-Limit values.
 func (x *exchange) appendHopProof(b, hopValue, limit []byte) []byte {
 	if x.h.cfg.Proof == nil {
 		return b
@@ -75,13 +75,11 @@ func (x *exchange) appendHopProof(b, hopValue, limit []byte) []byte {
 	return append(b, "\r\n"...)
 }
 
-// proofHeaderName is the name of the field that tellAgent adds.
 var proofHeaderName = []byte(hop.HeaderProof)
 
-// prepareHopHeaders adds to a response that goes back over a hop how busy our origin is, and signs that and the value of
-// Backhand-Refused, if there is one. That a hop is not believed is signed, too: who handed it on must know it from us.
-//
-// The front would else take that refusal for an answer, and show it to the client, where another member can take the request.
+// prepareHopHeaders adds the load to a response over a hop, and signs it and any refusal. The
+// refusal of an untrusted hop is signed too, or the front would relay it instead of trying another
+// member.
 func (x *exchange) prepareHopHeaders(refused string) {
 	x.addLoadHeader()
 	if x.h.cfg.Proof == nil || x.hop == nil && refused == "" {
@@ -94,11 +92,12 @@ func (x *exchange) prepareHopHeaders(refused string) {
 	}
 	x.proofBuf = x.h.cfg.Proof.Append(x.proofBuf[:0], c)
 	if len(x.proofBuf) > 0 {
-		x.res.Fields = append(x.res.Fields, h1.Field{Name: proofHeaderName, Value: x.proofBuf}) // without ID, as all that we add ourselves
+		// No ID, so it passes.
+		x.res.Fields = append(x.res.Fields, h1.Field{Name: proofHeaderName, Value: x.proofBuf})
 	}
 }
 
-// provesSenderAlive reports whether a hop that was not believed is so only since its sender is silent, and that proves that it is there.
+// provesSenderAlive reports whether err is only about missing beats, and the signature is newer.
 func (x *exchange) provesSenderAlive(err error) bool {
 	newer, ok := x.h.cfg.Proof.(Newer)
 	if _, silent := errors.AsType[*silentSenderError](err); !ok || !silent {
@@ -109,12 +108,9 @@ func (x *exchange) provesSenderAlive(err error) bool {
 	return one && wellFormed && len(line) <= hop.MaxProofLen && newer.Newer(headers.UnsafeString(line), c)
 }
 
-// verifyHopProof returns why it is not proved that the hop and its limit come from the node in whose name they do, or nil.
-//
-// With keys, a hop and its limit count only together with the proof that the node has sent them, for that method and target; how old
-// a proof may be is the business of who checks it (ten beats). A hop that is not proved gets 421 as any that is not believed does,
-// and is counted by a reason of its own (proof). The host, the other fields and the body are not in the proof: it says who hands the
-// request on. TLS between agents keeps the rest from being changed.
+// verifyHopProof verifies the signature of the hop and its limit, if keys are configured. It covers
+// the method and target, and Config.Proof limits its age (ten beats). Host, other headers and the
+// body are not signed; TLS between agents protects those.
 func (x *exchange) verifyHopProof() error {
 	if x.h.cfg.Proof == nil {
 		return nil
@@ -126,7 +122,7 @@ func (x *exchange) verifyHopProof() error {
 	return x.h.checkProof(&x.req.Section, c)
 }
 
-// hopClaim returns what the hop and its limit claim; ok is false if there are several limits.
+// hopClaim returns the claim of the received hop. ok is false if it has several limits.
 func (x *exchange) hopClaim() (c *Claim, ok bool) {
 	s := &x.req.Section
 	c = x.newClaim(false, x.parsedHop.Sender)
@@ -135,12 +131,9 @@ func (x *exchange) hopClaim() (c *Claim, ok bool) {
 	return c, ok
 }
 
-// verifyHopResponse finds out whether what an agent says of its load, or that it refuses, may be believed.
-//
-// With keys, an agent's load and its refusal count only if they are proved to come from the node that was asked, in answer to that
-// request. Else the response is one like any other, whatever its status, and the outcome says so (Unproved).
-//
-// A field that agents send once, and that is there twice, is never proved.
+// verifyHopResponse decides whether to trust an agent's load and refusal headers. With keys, they
+// must be signed by that node for this request, and appear only once. Otherwise the response is
+// relayed like any other and counted in Outcome.Unproved.
 func (at *attempt) verifyHopResponse() {
 	x := at.x
 	s := &x.res.Section
@@ -178,12 +171,9 @@ func (h *Handler) checkProof(s *h1.Section, c *Claim) error {
 	return h.cfg.Proof.Check(headers.UnsafeString(line), c)
 }
 
-// logHopRejected logs that a node does not believe our hops, if it goes on like that: it is a mistake in its file or in
-// ours, which no outcome shows while other nodes take the requests.
-//
-// A node that does not believe our hop (421) is put last for a second, and uses up no try; nor does a connection that failed. It is
-// named in the log if it does so again after more than two of its intervals and took nothing from us meanwhile: one that has just
-// started knows nobody yet.
+// logHopRejected warns if a node keeps rejecting this node's hops (421). That is a configuration
+// error, but no outcome shows it: the node is ordered last for a second and uses up no try, so
+// other nodes take the requests.
 func (h *Handler) logHopRejected(m *node.Member) {
 	if !h.rejectedBy.Record(m.Node, h.cfg.Now()) {
 		return
@@ -195,7 +185,7 @@ func (h *Handler) logHopRejected(m *node.Member) {
 	)
 }
 
-// logUnsignedResponse logs that a node does not prove what it says of its load, if it goes on like that.
+// logUnsignedResponse warns if a node's load reports keep failing authentication.
 func (h *Handler) logUnsignedResponse(m *node.Member, err error) {
 	if !h.unsignedFrom.Record(m.Node, h.cfg.Now()) {
 		return

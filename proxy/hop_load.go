@@ -16,14 +16,10 @@ import (
 	"backhand/proxy/internal/hop"
 )
 
-// loadHeaderName is the name of the field that tellLoad adds.
 var loadHeaderName = []byte(hop.HeaderLoad)
 
-// addLoadHeader adds to a response that goes back over a hop how busy our origin is now. The request counts itself, as long as
-// its last byte was not passed on.
-//
-// The load is said with whatever goes back over a believed hop, refusals and answers of our own included, but not with interim
-// responses. Chains of our own hear that of our own origin just so, with each of its responses.
+// addLoadHeader reports the local origin's load, including this request, in every final response
+// over a trusted hop, even in refusals and local responses.
 func (x *exchange) addLoadHeader() {
 	x.loadBuf = x.loadBuf[:0]
 	if x.hop == nil {
@@ -38,10 +34,11 @@ func (x *exchange) addLoadHeader() {
 		load = o.Meter.Load(x.now) // the front does not judge health
 	}
 	x.loadBuf = hop.AppendLoad(x.loadBuf, load)
-	x.res.Fields = append(x.res.Fields, h1.Field{Name: loadHeaderName, Value: x.loadBuf}) // without ID, as all that we add ourselves
+	// No ID, so it passes.
+	x.res.Fields = append(x.res.Fields, h1.Field{Name: loadHeaderName, Value: x.loadBuf})
 }
 
-// originLoad returns how busy our own origin is now. Chains of our own hear it, as they hear what other members say.
+// originLoad returns the local origin's load, and records it for this agent's own chains.
 func (x *exchange) originLoad(o *Origin) node.Load {
 	l := o.Meter.WorkLoad(x.now)
 	if m := x.at.member; m != nil && m.Self {
@@ -50,7 +47,7 @@ func (x *exchange) originLoad(o *Origin) node.Load {
 	return l
 }
 
-// reportedLoad returns what an agent says of its load with its response. What is malformed says nothing.
+// reportedLoad returns the load in an agent's response. A malformed one is ignored.
 func (at *attempt) reportedLoad() (l node.Load, ok bool) {
 	res := at.x.res
 	if !at.hopHeadersTrusted || !res.Has(h1.BackhandLoad) {
@@ -63,7 +60,7 @@ func (at *attempt) reportedLoad() (l node.Load, ok bool) {
 	return hop.ParseLoad(headers.UnsafeString(line))
 }
 
-// recordLoad notes what the member says of its load, while the request still counts as under way on both sides.
+// recordLoad records the member's load while both sides still count the request as in flight.
 func (at *attempt) recordLoad() {
 	if at.origin != nil && at.x.hop == nil {
 		at.x.originLoad(at.origin)
@@ -74,11 +71,11 @@ func (at *attempt) recordLoad() {
 	}
 }
 
-// A chain may want a member that is busier than it looked from here to send the request back (orElse). The member is told
-// so by a limit, and asks nobody: so a refusal costs one round trip, and is news of the load at the same time.
+// A chain with orElse sends a load limit with the request. A member that is busier than that
+// refuses it, which costs one round trip and also updates the front's view of its load.
 
-// setLoadLimit says above how many requests under way the member is to send this one back. The last one that would be asked
-// gets no limit, nor does any if the body could not be sent once more.
+// setLoadLimit sets the number of requests in flight above which the member should refuse this one.
+// There is no limit for the last candidate, or if the body cannot be resent.
 func (at *attempt) setLoadLimit(d *decision) {
 	x := at.x
 	if !at.toAgent || d.loadLimit <= 0 || !d.hasAlternatives || x.ignoreLoadLimits || !x.body.inMemory() {
@@ -94,7 +91,7 @@ func (at *attempt) setLoadLimit(d *decision) {
 	at.loadLimit = d.loadLimit * x.h.limitBackoff.Factor(x.now)
 }
 
-// appendLoadLimit tells the agent. It returns the field's value, too; nil if there is none.
+// appendLoadLimit appends the limit header, if any, and also returns its value.
 func (at *attempt) appendLoadLimit(b []byte) (head, value []byte) {
 	if at.loadLimit <= 0 {
 		return b, nil
@@ -106,22 +103,20 @@ func (at *attempt) appendLoadLimit(b []byte) (head, value []byte) {
 	return append(b, "\r\n"...), value
 }
 
-// recordBusyRefusal notes that the member was too busy for the limit.
+// recordBusyRefusal records that the member exceeded the load limit.
 func (at *attempt) recordBusyRefusal() {
 	at.x.h.limitBackoff.RecordRefusal(at.x.now)
 	at.x.busyMembers = append(at.x.busyMembers, at.member)
 }
 
-// retryBusyMembers makes those who sent the request back for its limit candidates again, and gives no limit from now on: they have
-// much to do, but are better than nobody.
-//
-// That comes before when_empty, so that no client gets a 503 for the sake of balance.
+// retryBusyMembers makes members that refused for load eligible again, and stops sending limits. It
+// precedes when_empty, so that balancing never causes a 503.
 func (x *exchange) retryBusyMembers() {
 	x.tried = slices.DeleteFunc(x.tried, func(m *node.Member) bool { return slices.Contains(x.busyMembers, m) })
 	x.busyMembers, x.ignoreLoadLimits = nil, true
 }
 
-// admitAtOrigin counts the request at our own origin, unless the agent that handed it on wants it back then.
+// admitAtOrigin counts the request at the local origin, unless that exceeds the front's limit.
 func (at *attempt) admitAtOrigin() bool {
 	job := node.Job{Class: at.x.classKey(), Limit: math.Inf(1), Stream: at.isStream, Pinned: at.pinned}
 	if limit, ok := at.x.hopLoadLimit(); ok {
@@ -174,7 +169,7 @@ func (x *exchange) clientInCluster() bool {
 	})
 }
 
-// hopLoadLimit returns the limit that came over a believed hop. What is malformed is none.
+// hopLoadLimit returns the load limit of a trusted hop. A malformed one is ignored.
 func (x *exchange) hopLoadLimit() (limit float64, ok bool) {
 	if x.hop == nil || !x.req.Has(h1.BackhandLimit) {
 		return 0, false
@@ -186,7 +181,7 @@ func (x *exchange) hopLoadLimit() (limit float64, ok bool) {
 	return hop.ParseNumber(headers.UnsafeString(line), "")
 }
 
-// refusalReason returns as what an agent sent the request back; proxied if it did not.
+// refusalReason returns why an agent refused the request, or failure.None.
 func (at *attempt) refusalReason() failure.Reason {
 	res := at.x.res
 	if !at.hopHeadersTrusted || !res.Has(h1.BackhandRefused) {
@@ -206,15 +201,14 @@ func (at *attempt) refusalReason() failure.Reason {
 	return failure.None
 }
 
-// discardTimeout is how long the body of a refusal is waited for, and refusalMost how many bytes it may have, so that its
-// connection can be used again.
+// Limits on reading an unwanted response body in order to reuse its connection.
 const (
 	discardTimeout       = 100 * time.Millisecond
 	maxDiscardedResponse = 4 << 10
 )
 
-// handleRefusal counts a refusal, which is no attempt and no error. That the origin there gave an unclear answer is both, as if it were
-// ours.
+// handleRefusal records a refusal, which counts as neither an attempt nor a failure. An ambiguous
+// response from the agent's origin is treated as if the local origin had sent it.
 func (at *attempt) handleRefusal(r failure.Reason) error {
 	x := at.x
 	if r == failure.InvalidResponse {
@@ -236,7 +230,7 @@ func (at *attempt) handleRefusal(r failure.Reason) error {
 	at.discardBody()
 	x.updateNow()
 	at.recordRefusal()
-	if hasLoad { // this request is not in it
+	if hasLoad { // the load excludes this request
 		at.live.Heard(load, x.now)
 	}
 	if busy && at.loadLimit > 0 {
@@ -264,15 +258,14 @@ func (at *attempt) recordRefusal() {
 	at.end(node.GaveUp)
 }
 
-// discardResponse gives up a response for another one. The route has named its status as one that is none to show to a client.
+// discardResponse drops a response whose status is in retry_on, and counts it as a failure.
 func (at *attempt) discardResponse() {
 	at.discardBody()
 	at.x.updateNow()
 	at.end(node.Failed)
 }
 
-// discardBody reads the rest of a short response, so that the connection can be used again; if that does not come at
-// once, it is not worth the wait.
+// discardBody briefly drains a short response, so that the connection can be reused.
 func (at *attempt) discardBody() {
 	x, m := at.x, at.conn
 	at.startResponseBody()

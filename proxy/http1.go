@@ -14,29 +14,28 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// h1Conn is a client's connection that speaks HTTP/1. One goroutine reads its requests, one after the other, and carries
-// each to its end; there is a second one only while a request's body is passed on that is too long to be kept, while
-// there has been no response for watchAfter, or while the connection is a tunnel. A connection that waits for a request
-// holds no buffer.
+// h1Conn is an HTTP/1 client connection. One goroutine serves its requests in turn. A second one
+// runs only to stream a long request body, to watch for a disconnect, or for a tunnel. An idle
+// connection holds no buffer.
 type h1Conn struct {
 	s              *Server
 	tracked        *trackedConn
-	idleSince      time.Time // when the request before was over
-	isFirstRequest bool      // no request was read yet
-	isLastRequest  bool      // no other request is to be read
-	sawEOF         bool      // the client has closed its direction: there is no more than was read
-	parked         bool      // it waits for a request on a fresh stack, see restAfter
+	idleSince      time.Time
+	isFirstRequest bool
+	isLastRequest  bool
+	sawEOF         bool // the client has closed its sending side
+	parked         bool // it waits on a fresh stack, see parkDelay
 	socket.Stream
 }
 
-// parkDelay is for how long a connection may be idle before another goroutine takes over the waiting: a request makes the
-// stack four times as large as waiting needs it, and it would stay so until the next collection of garbage.
+// parkDelay is the idle time after which a new goroutine takes over waiting. A request grows the
+// stack to four times what waiting needs, and only a garbage collection would shrink it.
 const parkDelay = time.Second
 
-// http2Preface is what begins an HTTP/2 connection of a client that knows that we speak it (RFC 9113, section 3.4).
+// http2Preface starts an HTTP/2 connection with prior knowledge (RFC 9113, section 3.4).
 var http2Preface = []byte(h2.Preface)
 
-// newConn returns the HTTP/1 side of a connection. early is what was read of it already.
+// newConn initializes the HTTP/1 state of a connection. early is data that was already read.
 func (s *Server) newConn(t *trackedConn, early []byte) *h1Conn {
 	c := &t.http1
 	c.s, c.tracked, c.isFirstRequest = s, t, true
@@ -45,9 +44,9 @@ func (s *Server) newConn(t *trackedConn, early []byte) *h1Conn {
 	return c
 }
 
-// serveConn serves a connection until it is over, or turns out to speak HTTP/2, or rests.
+// serveConn serves requests until the connection ends, switches to HTTP/2 or is parked.
 func (c *h1Conn) serveConn() {
-	// An idle connection waits here, with little on its stack.
+	// An idle connection waits here, with a shallow stack.
 	for more := true; more; {
 		more = c.Buffered()
 		if !more && !c.sawEOF {
@@ -67,7 +66,7 @@ func (c *h1Conn) serveConn() {
 	}
 }
 
-// serveRequest serves one request, of which something has come. It returns whether there may be another.
+// serveRequest serves a request whose first bytes have arrived, and reports whether to continue.
 func (c *h1Conn) serveRequest() bool {
 	x := c.s.h.newExchange()
 	defer x.release()
@@ -92,7 +91,7 @@ func (c *h1Conn) serveRequest() bool {
 	return !c.isLastRequest
 }
 
-// switchToHTTP2 hands on a connection in plain text that has begun with the preface.
+// switchToHTTP2 hands over a cleartext connection that began with the HTTP/2 preface.
 //
 //go:noinline
 func (c *h1Conn) switchToHTTP2() {
@@ -106,11 +105,11 @@ var (
 	errNoRequest = errors.New("no further request")
 )
 
-// firstRequestGrace is for how long a server that shuts down waits for the first request of a connection.
+// firstRequestGrace is how long a shutdown waits for the first request of a new connection.
 const firstRequestGrace = time.Second
 
-// awaitRequest waits for the first bytes of a request, and reports whether they came. If nothing came for a while, it may want to
-// be called again by another goroutine, and says so in rests.
+// awaitRequest waits for the first bytes of a request and reports whether they arrived. After
+// parkDelay it sets c.parked and returns false, to be called again by a new goroutine.
 func (c *h1Conn) awaitRequest() bool {
 	c.tracked.state.Store(stateIdle)
 	defer c.tracked.markBusy()
@@ -124,11 +123,11 @@ func (c *h1Conn) awaitRequest() bool {
 	mayRest := !c.isFirstRequest && !c.parked
 	c.parked = false
 	for {
-		if c.s.closing.Load() { // Shutdown sets it before it looks who is idle
+		if c.s.closing.Load() { // Shutdown sets it before looking for idle connections
 			if !c.isFirstRequest {
 				return false
 			}
-			// The first request of a new connection is most likely on its way, and its client will not send it again.
+			// The first request is probably on its way, and its client would not retry it.
 			if last := now.Add(firstRequestGrace); last.Before(deadline) {
 				deadline = last
 			}
@@ -138,7 +137,7 @@ func (c *h1Conn) awaitRequest() bool {
 			latest = rest
 		}
 		c.ReadBy(now, latest)
-		runtime.Gosched() // others first: under load the next request is there then, and need not be looked for twice
+		runtime.Gosched() // under load, the next request arrives meanwhile, which saves a read
 		err := c.Fill()
 		if err == nil {
 			return true
@@ -148,47 +147,47 @@ func (c *h1Conn) awaitRequest() bool {
 			return false
 		}
 		if mayRest && now.Sub(c.idleSince) >= parkDelay {
-			c.ReadBy(now, deadline) // here, since setting it would double the fresh stack
+			c.ReadBy(now, deadline) // set here, where it cannot grow the fresh stack
 			c.parked = true
 			return false
 		}
 	}
 }
 
-// h1Downstream is the client's end of an exchange over HTTP/1: the request under way on a conn.
+// h1Downstream implements downstream for the current request of an h1Conn.
 type h1Downstream struct {
 	c *h1Conn
 	x *exchange
 
-	head     *socket.Buffer // in which the request's head stands as long as the exchange lasts
-	out      *socket.Buffer // of the response: what was not sent yet; nil: nothing
+	head     *socket.Buffer // holds the request headers until the exchange ends
+	out      *socket.Buffer // unsent response bytes; may be nil
 	response responseState
-	rejected bool // it was no request, so that nobody knows what is behind it
+	rejected bool // the request was malformed, so the framing of further input is unknown
 	body     bodyReader
 }
 
-// responseState is how far the response has come.
+// responseState is the progress and framing of an HTTP/1 response.
 type responseState struct {
 	started        bool
-	chunked        bool // for the client
+	chunked        bool
 	noBody         bool
 	failed         bool // the client did not get all of it
-	closeDelimited bool // its end is that of the connection
+	closeDelimited bool // closing the connection ends the body
 }
 
 func (f *h1Downstream) begin(c *h1Conn, x *exchange) {
 	f.c, f.x, f.response, f.rejected = c, x, responseState{}, false
 	f.body.reset()
-	c.EndBy = time.Time{} // of the request before
+	c.EndBy = time.Time{} // clear the previous request's deadline
 }
 
-// release forgets the request, for which there may have been no end.
+// release drops the request's state, even if end was not called.
 func (f *h1Downstream) release() {
 	f.body.reset()
 	f.c = nil
 }
 
-// readHead reads the request's head.
+// readHead reads the request line and headers.
 func (f *h1Downstream) readHead() error {
 	n, err := f.parseHead(f.x.site.Limits)
 	if err != nil {
@@ -200,12 +199,12 @@ func (f *h1Downstream) readHead() error {
 	return err
 }
 
-// parseHead reads until there is a head within these limits, and returns how many bytes it takes.
+// parseHead reads until the request headers are complete, and returns their size.
 func (f *h1Downstream) parseHead(lim *h1.Limits) (int, error) {
 	c := f.c
 	limit := maxHeaderBuffer(lim)
 	var deadline time.Time
-	c.Compact() // before it is read: what was found of a head that never ends is for the log
+	c.Compact() // before parsing, because the log refers to partially parsed headers
 	for {
 		if c.isFirstRequest && !c.tracked.info.tls && c.Buffered() {
 			if b := c.Data(); bytes.HasPrefix(b, http2Preface) {
@@ -230,7 +229,7 @@ func (f *h1Downstream) parseHead(lim *h1.Limits) (int, error) {
 	}
 }
 
-// maxHeaderBuffer returns how large a buffer may become for a head.
+// maxHeaderBuffer returns the size to which a buffer may grow while reading headers.
 func maxHeaderBuffer(lim *h1.Limits) int {
 	limit := h1.DefaultHead
 	if lim != nil && lim.Head > 0 {
@@ -239,7 +238,7 @@ func maxHeaderBuffer(lim *h1.Limits) int {
 	return limit + 16
 }
 
-// readMore reads on in the middle of a head. until is set at the first call.
+// readMore continues reading incomplete headers. The first call sets *until.
 func (f *h1Downstream) readMore(limit int, deadline *time.Time) error {
 	c := f.c
 	begun := f.x.req.Begun()
@@ -250,9 +249,9 @@ func (f *h1Downstream) readMore(limit int, deadline *time.Time) error {
 	if c.Full() {
 		c.Grow(limit)
 		if c.Full() {
-			return errNoRequest // the codec refuses what is longer
+			return errNoRequest // the parser rejects longer headers
 		}
-		f.x.req.Reset() // what was found points to the old place, which is somebody else's now
+		f.x.req.Reset() // its slices point into the old, recycled buffer
 	}
 	for {
 		c.ReadBy(now, *deadline)
@@ -268,25 +267,24 @@ func (f *h1Downstream) readMore(limit int, deadline *time.Time) error {
 		case socket.TimedOut(err) && begun && !now.Before(*deadline):
 			return failure.New(failure.ClientHeaderTimeout, err)
 		}
-		return errNoRequest // who breaks off in a head, or sends nothing but empty lines, waits for no answer
+		return errNoRequest // the client left or sent only empty lines, and expects no response
 	}
 }
 
-// detachHead keeps the buffer with the head, of n bytes, for the exchange. What was read behind it goes to another one.
+// detachHead keeps the buffer with the n header bytes, and moves later input to a new one.
 func (f *h1Downstream) detachHead(n int) {
 	c := f.c
-	c.Least = socket.Ordinary // of what comes now, a body or that of a tunnel, there may be much
+	c.Least = socket.Ordinary // a body or tunnel data may follow
 	f.head = c.Detach(n)
 	f.body.startRequest(&f.x.req, f.x.site.Limits)
 }
 
-// end ends the request on the connection. What the client has not sent of its body is read, if that is not too much, so
-// that the next request can be; and in any case so that the client can read the response before the connection is closed
-// under it.
+// end finishes the request. It discards a limited amount of unread body, so that the connection can
+// be reused, or at least so that the client can read the response before it is closed.
 func (f *h1Downstream) end() {
 	c := f.c
 	if !f.x.body.isEmpty {
-		c.ForgetDeadline() // setBodyDeadline has changed it
+		c.ForgetDeadline() // setBodyDeadline changed it
 	}
 	var timer lingerTimer
 	switch {
@@ -311,9 +309,9 @@ func (f *h1Downstream) end() {
 // After an early response, the rest of the request body is read and discarded, because many clients
 // read nothing until they have sent it all. The times are the defaults of nginx.
 const (
-	lingerIdleTimeout  = 5 * time.Second  // between two reads
-	lingerTotalTimeout = 30 * time.Second // in total
-	maxDiscardBytes    = 16 << 20         // bytes; after a longer rest, an HTTP/1 connection is not reused
+	lingerIdleTimeout  = 5 * time.Second // between two reads
+	lingerTotalTimeout = 30 * time.Second
+	maxDiscardBytes    = 16 << 20 // with more left, an HTTP/1 connection is not reused
 )
 
 // lingerTimer bounds the time spent on an unwanted request body. It starts on first use.
@@ -350,8 +348,8 @@ func (f *h1Downstream) skipBody(timer *lingerTimer) bool {
 	return false
 }
 
-// lingeringClose half-closes the connection and discards further input. Closing with unread data would
-// reset the connection, and the client might never see the response.
+// lingeringClose half-closes the connection and discards further input. Closing with unread data
+// would reset the connection, and the client might never see the response.
 func (f *h1Downstream) lingeringClose(timer *lingerTimer) {
 	c := f.c
 	c.Least = 16 << 10
@@ -383,8 +381,8 @@ func (f *h1Downstream) upgrade() *socket.Stream {
 	return &f.c.Stream
 }
 
-// rereadWithHopLimits reads a head once more that was refused, if that was for its size and it comes from the address of another node. Unless it
-// turns out to be a hop, which is then believed or not as any other, the refusal stands.
+// rereadWithHopLimits parses oversized headers again with the larger limits for agents, if they
+// come from a node's address. The original error stands unless the request is a hop.
 func (f *h1Downstream) rereadWithHopLimits(refused error) (int, error) {
 	e, ok := errors.AsType[*h1.Error](refused)
 	if !ok || e.Reason != "head_size" && e.Reason != "field_count" || !f.x.h.mayBeAgent(&f.c.tracked.info) {

@@ -9,13 +9,13 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// bodyReader follows the framing of a body as it is read from a stream: of a request's, or of a response's.
+// bodyReader decodes the HTTP/1 framing of a request or response body.
 type bodyReader struct {
 	framing    h1.Framing
-	ended      bool  // all of it was read, trailers included
-	remaining  int64 // of a body with a length
+	ended      bool  // including trailers
+	remaining  int64 // bytes, if the length is known
 	err        error
-	trailerBuf *socket.Buffer // in which the trailers stand
+	trailerBuf *socket.Buffer
 	chunks     h1.Chunked
 }
 
@@ -24,7 +24,6 @@ func (b *bodyReader) reset() {
 	b.framing, b.remaining, b.ended, b.err, b.trailerBuf = h1.FramingNone, 0, true, nil, nil
 }
 
-// startRequest makes ready for a body.
 func (b *bodyReader) startRequest(m *h1.Request, lim *h1.Limits) {
 	b.startMessage(&m.Head, lim, h1.InRequest)
 }
@@ -44,8 +43,8 @@ func (b *bodyReader) startMessage(m *h1.Head, lim *h1.Limits, d h1.Direction) {
 
 func (b *bodyReader) done() bool { return b.ended }
 
-// next takes content from what the stream has read, without waiting: p is valid until the stream is read from again. nil
-// means that more must be read, unless the body has ended.
+// next returns buffered content without blocking. p is valid until the stream is read again. It is
+// nil if the body has ended or more input is needed.
 func (b *bodyReader) next(s *socket.Stream, limit int) (p []byte, err error) {
 	for !b.ended && b.err == nil && len(s.Data()) > 0 {
 		switch b.framing {
@@ -77,7 +76,7 @@ func (b *bodyReader) next(s *socket.Stream, limit int) (p []byte, err error) {
 	return nil, b.err
 }
 
-// readTrailers reads the trailers if all of them are there; else more is true.
+// readTrailers parses the trailers, or sets more if they are incomplete.
 func (b *bodyReader) readTrailers(s *socket.Stream) (more bool, err error) {
 	n, err := b.chunks.ReadTrailers(s.Data())
 	if errors.Is(err, h1.ErrIncomplete) {
@@ -99,13 +98,13 @@ func (b *bodyReader) readTrailers(s *socket.Stream) (more bool, err error) {
 	return false, nil
 }
 
-// completeAtEOF reports whether a chunked body is whole though the connection has ended behind its last chunk.
+// completeAtEOF reports whether a chunked body is complete despite EOF after its last chunk.
 func (b *bodyReader) completeAtEOF(s *socket.Stream) bool {
 	b.ended = b.framing == h1.FramingChunked && b.chunks.EndsWith(s.Data())
 	return b.ended
 }
 
-// framingFaults returns what was wrong with the framing of a response's body, and taken all the same.
+// framingFaults returns the framing errors that were tolerated in a response body.
 func (b *bodyReader) framingFaults() h1.Faults {
 	if b.framing != h1.FramingChunked {
 		return 0
@@ -117,7 +116,7 @@ const maxTrailerBytes = 68 << 10
 
 var errTrailersTooLarge = errors.New("the trailers exceed the header size limit")
 
-// trailers returns those of a body that has ended.
+// trailers returns the trailers of a body that has ended.
 func (b *bodyReader) trailers() []h1.Field {
 	if b.framing != h1.FramingChunked || b.trailerBuf == nil {
 		return nil
@@ -125,7 +124,7 @@ func (b *bodyReader) trailers() []h1.Field {
 	return b.chunks.Fields
 }
 
-// readBody reads the request's body. What came in several chunks is put together.
+// readBody reads the request body, joining buffered chunks.
 func (f *h1Downstream) readBody(p []byte) (int, error) {
 	c, b := f.c, &f.body
 	for n := 0; ; {
@@ -138,7 +137,7 @@ func (f *h1Downstream) readBody(p []byte) (int, error) {
 		case b.ended:
 			return n, io.EOF
 		case n > 0:
-			return n, nil // an error comes again
+			return n, nil // the next call returns any error
 		case err != nil:
 			return 0, err
 		}
@@ -151,7 +150,7 @@ func (f *h1Downstream) readBody(p []byte) (int, error) {
 	}
 }
 
-// readUnbuffered reads of a body with a length into p, past the buffer.
+// readUnbuffered reads a body of known length directly into p.
 func (f *h1Downstream) readUnbuffered(p []byte) (int, error) {
 	b := &f.body
 	n, err := f.c.Conn().Read(p[:min(int64(len(p)), b.remaining)])

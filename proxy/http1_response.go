@@ -12,9 +12,9 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// What is written to the client goes to one buffer first, so that a head and a short body leave in one piece.
+// Output is buffered, so that the headers and a short body leave in one write.
 
-// writeInterim passes an interim response on, to a client that knows of such (RFC 9110, section 15.2).
+// writeInterim forwards a 1xx response, except to HTTP/1.0 clients (RFC 9110, section 15.2).
 func (f *h1Downstream) writeInterim(res *h1.Response) error {
 	if f.x.req.Minor == 0 {
 		return nil
@@ -30,7 +30,7 @@ func (f *h1Downstream) writeInterim(res *h1.Response) error {
 	return f.flush()
 }
 
-// pendingOutput returns what is kept to be sent, to be appended to.
+// pendingOutput returns the unsent output, for appending.
 func (f *h1Downstream) pendingOutput() []byte {
 	if f.out == nil {
 		f.out = socket.NewBuffer(socket.Ordinary)
@@ -38,7 +38,6 @@ func (f *h1Downstream) pendingOutput() []byte {
 	return f.out.Data()
 }
 
-// writeHeader writes the head.
 func (f *h1Downstream) writeHeader(res *h1.Response, via []byte) error {
 	f.response.started = true
 	f.c.EndBy = time.Time{}
@@ -60,8 +59,7 @@ func (f *h1Downstream) writeHeader(res *h1.Response, via []byte) error {
 	return nil
 }
 
-// appendFraming decides how the body ends for this client, and whether the connection lives on (RFC 9112, sections 6.3
-// and 9.3).
+// appendFraming chooses the body framing and connection persistence (RFC 9112, sections 6.3, 9.3).
 func (f *h1Downstream) appendFraming(b []byte, res *h1.Response) []byte {
 	a, c, req := &f.response, f.c, &f.x.req
 	a.noBody = req.MethodID == h1.MethodHead || res.Status < 200 || res.Status == 204 || res.Status == 304
@@ -92,7 +90,7 @@ func (f *h1Downstream) appendFraming(b []byte, res *h1.Response) []byte {
 	return b
 }
 
-// write sends a part of the body, or keeps it if it is short.
+// write sends a part of the body, or buffers it if it is short.
 func (f *h1Downstream) write(p []byte) error {
 	if f.response.noBody || len(p) == 0 {
 		return nil
@@ -120,7 +118,7 @@ func (f *h1Downstream) write(p []byte) error {
 
 var crlf = []byte("\r\n")
 
-// wrapWriteError judges what became of bytes that were sent.
+// wrapWriteError marks the response as failed and classifies err, unless it is nil.
 func (f *h1Downstream) wrapWriteError(err error) error {
 	if err == nil {
 		return nil
@@ -141,7 +139,6 @@ func (f *h1Downstream) flush() error {
 	return f.wrapWriteError(f.c.Write(f.x.site.ClientIdle, b))
 }
 
-// finish ends the body.
 func (f *h1Downstream) finish(trailers []h1.Field) error {
 	if f.response.chunked {
 		b := h1.AppendLastChunk(f.pendingOutput())
@@ -153,8 +150,8 @@ func (f *h1Downstream) finish(trailers []h1.Field) error {
 	return f.flush()
 }
 
-// abort closes the connection before the response's end. Where closing is the end, the client is sent a reset, and none
-// of TLS's own signs of an end.
+// abort ends an incomplete response. If closing would look like the end of the body, it resets the
+// connection, without a TLS close_notify.
 func (f *h1Downstream) abort() {
 	_ = f.flush()
 	if f.response.closeDelimited {
@@ -169,15 +166,15 @@ func (f *h1Downstream) abort() {
 
 func (f *h1Downstream) disableKeepAlive() { f.c.isLastRequest = true }
 
-// beginLocal makes it the connection's last request.
+// beginLocal makes this the connection's last request.
 func (f *h1Downstream) beginLocal() (*Server, *trackedConn) {
 	f.c.isLastRequest = true
 	f.c.tracked.servingLocal.Store(true)
 	return f.c.s, f.c.tracked
 }
 
-// watchDisconnect reads from the connection while the request waits, to notice a disconnect. Any data is the
-// next request, and is kept up to the size of a buffer.
+// watchDisconnect reads from the connection while the request waits. Any data is the next request,
+// and is kept up to the size of a buffer.
 func (f *h1Downstream) watchDisconnect(gone func()) (stop func()) {
 	w := &disconnectWatcher{c: f.c, x: f.x, stopped: make(chan struct{}), done: make(chan struct{})}
 	w.keepAlive = f.x.req.Persistent()
@@ -195,22 +192,22 @@ type disconnectWatcher struct {
 	done    chan struct{}
 }
 
-// halfCloseGrace is for how long a client that has closed its direction gets an answer all the same: most have closed both.
+// halfCloseGrace is how long a half-closed client is still served. Most have closed completely.
 const halfCloseGrace = time.Second
 
 // run calls gone when the client disconnects. TCP does not tell a close from a half-close, so both
-// count as a disconnect after halfClosed, unless the client has pipelined further requests.
+// count as a disconnect after halfCloseGrace, unless the client has pipelined further requests.
 func (w *disconnectWatcher) run(gone func()) {
 	defer close(w.done)
 	c := w.c
 	for w.prepareRead() {
 		err := c.Fill()
 		if err == nil || socket.TimedOut(err) {
-			continue // there is more, or this was stopped, or an old deadline
+			continue // more data, a call of stop, or a stale deadline
 		}
 		c.sawEOF = true
 		if err == io.EOF && w.keepAlive && c.Buffered() {
-			return // what was read are other requests
+			return // pipelined requests follow
 		}
 		if err == io.EOF && w.x.hop == nil { // agents do not half-close
 			w.x.timeouts.clientEOF.Store(true)
@@ -223,7 +220,6 @@ func (w *disconnectWatcher) run(gone func()) {
 	}
 }
 
-// waitHalfClose gives a client that has closed its direction a little more time.
 func (w *disconnectWatcher) waitHalfClose() {
 	t := time.NewTimer(halfCloseGrace)
 	defer t.Stop()
@@ -242,7 +238,7 @@ func (w *disconnectWatcher) isStopped() bool {
 	}
 }
 
-// prepareRead makes ready for another read, unless there is no room for more, or no need.
+// prepareRead clears the read deadline. It returns false if stopped or if the buffer is full.
 func (w *disconnectWatcher) prepareRead() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

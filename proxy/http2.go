@@ -19,15 +19,15 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// h2Conn is a client's connection that speaks HTTP/2. Package h2 does that, and has each stream answered here.
+// h2Conn is an HTTP/2 client connection. It implements h2.Handler.
 type h2Conn struct {
 	s       *Server
 	tracked *trackedConn
 	engine  *h2.Conn
 }
 
-// switchToHTTP2 has the connection served in HTTP/2 once its goroutine is through with it: the handshake has left that a stack four times as
-// large as waiting needs it. nc is TLS, or the socket below itself.
+// switchToHTTP2 hands the connection to a new goroutine, because the handshake has grown this one's
+// stack to four times what waiting needs. nc is the TLS connection or the socket.
 func (s *Server) switchToHTTP2(t *trackedConn, nc net.Conn) {
 	t.info.proto = "HTTP/2.0"
 	c := &h2Conn{s: s, tracked: t}
@@ -43,7 +43,7 @@ func (c *h2Conn) serveConn() {
 	}
 }
 
-// Serve has the exchange answer a request, which passes the checks of our codec first.
+// Serve handles one stream. Its headers pass through the HTTP/1 parser's checks.
 func (c *h2Conn) Serve(stream *h2.Stream) {
 	if c.s.isLeaving() {
 		c.engine.GoAway()
@@ -54,7 +54,7 @@ func (c *h2Conn) Serve(stream *h2.Stream) {
 	x.h2 = h2Downstream{c: c, x: x, stream: stream}
 	f := &x.h2
 	head, refused := stream.Head()
-	_, err := h1.ParseRequest(head, x.site.Limits, &x.req) // of one that is refused, the first line for the log
+	_, err := h1.ParseRequest(head, x.site.Limits, &x.req) // even if refused, for the log
 	switch {
 	case refused != nil:
 		x.rejectMalformed(f, &c.tracked.info, refused)
@@ -66,13 +66,13 @@ func (c *h2Conn) Serve(stream *h2.Stream) {
 	}
 }
 
-// Limits are those of the site as it is now: a reload changes them for connections that are open.
+// Limits returns the current site's limits, so a reload affects open connections.
 func (c *h2Conn) Limits() *h2.Limits { return &c.s.h.site.Load().http2 }
 
 // StreamRefused implements h2.Handler.
 func (c *h2Conn) StreamRefused() { c.s.logRejected(c.tracked, "proxy.max_streams") }
 
-// Panicked counts a mistake of ours.
+// Panicked implements h2.Handler.
 func (c *h2Conn) Panicked(r any) { c.s.logPanic(c.tracked, "an HTTP/2 request", r) }
 
 func http2Limits(s *Site) h2.Limits {
@@ -83,19 +83,19 @@ func http2Limits(s *Site) h2.Limits {
 	}
 }
 
-// HTTP2Faults yields Stats.BadHTTP2 by reason: all that there are, in the same order each time.
+// HTTP2Faults yields Stats.BadHTTP2 for every reason, in a fixed order.
 func (s *Server) HTTP2Faults() iter.Seq2[string, uint64] { return s.http2.Faults }
 
-// h2Downstream is the client's end of an exchange over HTTP/2: a stream.
+// h2Downstream implements downstream for an HTTP/2 stream.
 type h2Downstream struct {
 	c              *h2Conn
 	x              *exchange
 	stream         *h2.Stream
-	noBody         bool     // of the response
-	remaining      int64    // of its body, if that has a length
-	discardingBody bool     // the rest of the request's body is
-	isTunnel       bool     // the stream does not end with the response
-	lengthBuf      [20]byte // of its length
+	noBody         bool     // the response has no body
+	remaining      int64    // response bytes, if the length is known
+	discardingBody bool     // the rest of the request body is unwanted
+	isTunnel       bool     // the stream outlives the response
+	lengthBuf      [20]byte // backs the Content-Length value
 }
 
 var viaHeaderName, lengthHeaderName = []byte("via"), []byte("content-length")
@@ -107,7 +107,7 @@ var _ interface {
 
 func (f *h2Downstream) readBody(p []byte) (int, error) {
 	if f.stream.WebSocket() {
-		return 0, io.EOF // what follows the head is for the tunnel
+		return 0, io.EOF // the stream's data belongs to the tunnel
 	}
 	return f.stream.Read(p)
 }
@@ -119,7 +119,7 @@ func (f *h2Downstream) observeWrites(r socket.Reader) { f.stream.Observe(r) }
 
 func (f *h2Downstream) checkResponse(res *h1.Response) error {
 	switch {
-	case res.Status == 401 && f.x.connInfo.tls && f.x.loginNeedsHTTP1(res): // in plain text the client knows of no other version
+	case res.Status == 401 && f.x.connInfo.tls && f.x.loginNeedsHTTP1(res): // h2c cannot fall back
 		return failure.New(failure.HTTP1Required, nil)
 	case f.stream.WebSocket() && res.Status < 300 && !isValidWebSocketAccept(&f.x.req, res):
 		return failure.Newf(failure.WebSocketRejected, "the response status is %d", res.Status)
@@ -158,7 +158,7 @@ func (f *h2Downstream) writeHeader(res *h1.Response, via []byte) error {
 	if res.Framing == h1.FramingLength {
 		f.remaining = res.Length
 	}
-	own := len(res.Fields) // those to be sent stand behind them, where memory is at hand
+	own := len(res.Fields) // the outgoing headers are appended, to reuse spare capacity
 	fields := appendResponseHeaders(res.Fields, res)
 	if len(via) > 0 {
 		fields = append(fields, h1.Field{Name: viaHeaderName, Value: via})
@@ -170,13 +170,13 @@ func (f *h2Downstream) writeHeader(res *h1.Response, via []byte) error {
 	return f.wrapWriteError(f.stream.Respond(status, fields[own:]))
 }
 
-// omitsContentLength reports whether the response goes without its length. curl 7 reads no frame once it has so many bytes: with more to send
-// than giveUpBody allows, it would never see the reset, and wait for ever.
+// omitsContentLength reports whether to leave out the length. curl 7 stops reading frames once it
+// has that many bytes. With more to upload than discardWindow, it would miss the reset and hang.
 func (f *h2Downstream) omitsContentLength() bool {
 	return !f.x.body.isEmpty && f.x.status/100 == 2 && !f.noBody && f.stream.OpenEnded()
 }
 
-// wrapWriteError tells the end of the request's time from a client that is slow.
+// wrapWriteError distinguishes the total timeout from a slow client.
 func (f *h2Downstream) wrapWriteError(err error) error {
 	if err != nil && socket.TimedOut(err) && f.x.reason == failure.None && f.x.totalTimeoutPassed(time.Now()) {
 		return failure.New(failure.TotalTimeout, err)
@@ -210,8 +210,8 @@ func (f *h2Downstream) finish(trailers []h1.Field) error {
 // discardWindow is the flow control window for the rest of an unwanted request body.
 const discardWindow = 1 << 30
 
-// discardRequestBody is called before the end of the response is written. RFC 9113, section 8.1, allows a
-// reset if the request body is incomplete then, but Java 17 and curl 7 hang unless they can send
+// discardRequestBody runs before the end of the response is written. RFC 9113, section 8.1, allows
+// a reset if the request body is incomplete then, but Java 17 and curl 7 hang unless they can send
 // all of it. curl reads no frame after the response, so the whole window is granted now.
 func (f *h2Downstream) discardRequestBody() {
 	if x := f.x; !x.body.isEmpty && !f.discardingBody && x.reason != failure.ClientTimeout && !x.isGRPC() {
@@ -229,7 +229,7 @@ func (f *h2Downstream) skipBody() {
 
 func (f *h2Downstream) abort() { f.stream.Reset(h2.InternalError) }
 
-// disableKeepAlive has nothing to do: the rest of a body is in nobody's way.
+// disableKeepAlive does nothing, because an unread body does not affect other streams.
 func (f *h2Downstream) disableKeepAlive() {}
 
 func (f *h2Downstream) watchDisconnect(gone func()) (stop func()) {
@@ -242,12 +242,12 @@ func (f *h2Downstream) beginLocal() (*Server, *trackedConn) {
 	return f.c.s, f.c.tracked
 }
 
-// A WebSocket over HTTP/2 (RFC 8441) is an upgrade of HTTP/1.1 to the exchange, and to members: package h2 writes its head so.
+// Package h2 presents a WebSocket over HTTP/2 (RFC 8441) as an HTTP/1.1 upgrade request.
 
 const webSocketAccept = "Sec-WebSocket-Accept"
 
-// isValidWebSocketAccept reports whether the response proves that its sender has understood the request (RFC 6455, section 4.1). The client
-// cannot tell: the key is ours, and it takes any 2xx for a yes.
+// isValidWebSocketAccept verifies the member's handshake (RFC 6455, section 4.1). The client
+// cannot: the proxy chose the key, and the client accepts any 2xx.
 func isValidWebSocketAccept(req *h1.Request, res *h1.Response) bool {
 	key, _ := req.Lookup("Sec-WebSocket-Key")
 	proof, _ := res.Lookup(webSocketAccept)
@@ -264,7 +264,7 @@ func (f *h2Downstream) upgrade() *socket.Stream {
 	return end
 }
 
-// streamConn is a stream as a net.Conn: END_STREAM stands for FIN, and RST_STREAM for RST.
+// streamConn adapts a stream to net.Conn: END_STREAM acts as FIN, and RST_STREAM as RST.
 type streamConn struct {
 	stream     *h2.Stream
 	underlying net.Conn

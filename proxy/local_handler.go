@@ -26,11 +26,11 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// acmeChallengePath is where an authority asks whether a name is ours (RFC 8555, section 8.3).
+// acmeChallengePath is the prefix of ACME http-01 challenges (RFC 8555, section 8.3).
 const acmeChallengePath = "/.well-known/acme-challenge/"
 
-// findLocalHandler returns what answers a request that is for the agent itself, whatever routes and limits say: another agent's
-// message, or an authority's challenge. It is nil for all others.
+// findLocalHandler returns the handler for another agent's message or an ACME challenge, which
+// bypass routes and limits. It returns nil for other requests.
 func (x *exchange) findLocalHandler() http.Handler {
 	cfg := &x.h.cfg
 	if x.req.Has(h1.BackhandHop) {
@@ -45,19 +45,19 @@ func (x *exchange) findLocalHandler() http.Handler {
 	}
 	response := cfg.Challenge(strings.Clone(headers.HostName(x.host)), strings.Clone(token))
 	if response == "" {
-		return nil // a web server may have a client of its own
+		return nil // a member may run its own ACME client
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/plain")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
-		_, _ = io.WriteString(w, response) // an error means that the client has gone
+		_, _ = io.WriteString(w, response) // fails only if the client is gone
 	})
 }
 
-// Our own pages are handlers of net/http's, but its server does not run them: the request is made of the head that the codec has read,
-// and the response (page_writer.go) goes to the front as that of a member would. So it is the same in both versions.
+// The agent's own pages are http.Handlers, but no http.Server runs them. The request is built from
+// the parsed headers and the response is written to the downstream, in HTTP/1 and HTTP/2 alike.
 
-// serveLocal answers by the status page, or by another of our own. A mistake in it ends this request alone.
+// serveLocal runs the status page or another local handler. A panic ends only this request.
 func (x *exchange) serveLocal() {
 	target, err := url.ParseRequestURI(string(x.req.Target))
 	if err != nil {
@@ -103,7 +103,7 @@ func (x *exchange) serveLocal() {
 	}
 }
 
-// newLocalRequest returns the request as net/http's server would, without its body. It shares nothing with the head.
+// newLocalRequest builds an http.Request without a body. It shares no memory with x.req.
 func (x *exchange) newLocalRequest(t *trackedConn, target *url.URL) *http.Request {
 	r := &http.Request{
 		Method: string(x.req.Method), URL: target, RequestURI: string(x.req.Target), Host: strings.Clone(x.host), Proto: x.outcome.Proto,
@@ -128,16 +128,16 @@ func (x *exchange) newLocalRequest(t *trackedConn, target *url.URL) *http.Reques
 	return r
 }
 
-// localRequestBody is the body of a request for a page. All of it has ClientIdle, unless the page sets a deadline.
+// localRequestBody is a local handler's request body. Its default deadline is ClientIdle in total.
 type localRequestBody struct {
 	w       *localResponseWriter
-	mu      sync.Mutex // a page may leave a goroutine behind that reads, and the exchange is used again
+	mu      sync.Mutex // a handler's goroutine may still read after the exchange is reused
 	err     error
 	unwatch func()
 	stopped atomic.Bool
 }
 
-// Read asks a client for the body that waits for that.
+// Read sends 100 Continue first if the client is waiting for it.
 func (b *localRequestBody) Read(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -155,10 +155,10 @@ func (b *localRequestBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Close leaves the rest to the front.
+// Close leaves any unread data to the downstream.
 func (b *localRequestBody) Close() error { return nil }
 
-// recordEnd has the page told from now on if its client goes away.
+// recordEnd starts watching for a disconnect after io.EOF, and cancels the request on other errors.
 func (b *localRequestBody) recordEnd(err error) {
 	if b.err = err; err == io.EOF {
 		b.unwatch = b.w.x.downstream.watchDisconnect(b.w.cancel)
@@ -167,7 +167,7 @@ func (b *localRequestBody) recordEnd(err error) {
 	}
 }
 
-// stop returns when nobody reads from the client any more.
+// stop interrupts and waits for any read from the client.
 func (b *localRequestBody) stop() {
 	if b.stopped.Swap(true) {
 		return
@@ -181,35 +181,34 @@ func (b *localRequestBody) stop() {
 	b.w.x.downstream.setBodyDeadline(time.Time{})
 }
 
-// localResponseWriter is the http.ResponseWriter of a page. As that of net/http, it adds Date, guesses Content-Type, and gives a short body
-// its length.
+// localResponseWriter is the http.ResponseWriter for local handlers. Like net/http's, it adds Date,
+// sniffs Content-Type, and sets Content-Length for a short body.
 type localResponseWriter struct {
-	x      *exchange // whose status is 0 until the head was given to the front
+	x      *exchange // x.status is 0 until the headers are sent
 	header http.Header
-	cancel context.CancelFunc // of the request
+	cancel context.CancelFunc // cancels the request
 	body   localRequestBody
 	http1  bool
 
 	mu            sync.Mutex
-	res           h1.Response // its status is 0 before WriteHeader
-	sniff         bool        // the page has not said what the body is
-	buf           []byte      // of the body, before the head is sent
+	res           h1.Response // Status is 0 before WriteHeader
+	sniff         bool        // the handler set no Content-Type
+	buf           []byte      // the body, until the headers are sent
 	written       int64
-	writeDeadline time.Time // zero: no deadline
-	err           error     // after which x is not touched
+	writeDeadline time.Time // zero: none
+	err           error     // once set, x must not be used
 
-	hijacked *hijackedConn // nil: the connection is ours
+	hijacked *hijackedConn // may be nil
 }
 
-// localBufferSize is up to how many bytes a page gets a length without saying one.
+// localBufferSize is the largest body that gets an automatic Content-Length.
 const localBufferSize = 4 << 10
 
 var errResponseFinished = errors.New("the page response has ended")
 
-// Header is that of the response.
 func (w *localResponseWriter) Header() http.Header { return w.header }
 
-// WriteHeader fixes the head, or sends an interim one.
+// WriteHeader freezes the response headers, or sends an interim response.
 func (w *localResponseWriter) WriteHeader(status int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -246,7 +245,7 @@ func (w *localResponseWriter) freezeHeader(status int) {
 	w.sniff = !isSet && w.header.Get("Content-Encoding") == ""
 }
 
-// sendableHeaders returns those that can be sent, and that are not the front's business.
+// sendableHeaders converts h, dropping invalid, hop-by-hop and framing headers.
 func sendableHeaders(h http.Header) (fields []h1.Field) {
 	for _, name := range slices.Sorted(maps.Keys(h)) {
 		if id := h1.IDOf(name); !h1.ValidToken([]byte(name)) || id.HopByHop() || id == h1.ContentLength {
@@ -265,7 +264,6 @@ func (w *localResponseWriter) bodyAllowed() bool {
 	return w.res.Status >= 200 && w.res.Status != http.StatusNoContent && w.res.Status != http.StatusNotModified
 }
 
-// Write sends a part of the body.
 func (w *localResponseWriter) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -293,7 +291,7 @@ func (w *localResponseWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// sendHeader gives the head to the front, with what was kept, unless it has it.
+// sendHeader writes the headers and the buffered body to the downstream, once.
 func (w *localResponseWriter) sendHeader() {
 	res := &w.res
 	if w.freezeHeader(http.StatusOK); w.err != nil || w.x.status != 0 {
@@ -323,7 +321,7 @@ func (w *localResponseWriter) sendBody(p []byte) {
 	}
 }
 
-// recordError notes what has become of something that was sent.
+// recordError stores the first error and cancels the request.
 func (w *localResponseWriter) recordError(err error) {
 	if err != nil && w.err == nil {
 		w.err = err
@@ -331,10 +329,10 @@ func (w *localResponseWriter) recordError(err error) {
 	}
 }
 
-// Flush sends what was written.
+// Flush implements http.Flusher.
 func (w *localResponseWriter) Flush() { _ = w.FlushError() }
 
-// FlushError sends what was written.
+// FlushError is Flush for http.ResponseController.
 func (w *localResponseWriter) FlushError() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -344,7 +342,7 @@ func (w *localResponseWriter) FlushError() error {
 	return w.err
 }
 
-// SetReadDeadline says until when the request's body is waited for.
+// SetReadDeadline sets the deadline for reading the request body.
 func (w *localResponseWriter) SetReadDeadline(t time.Time) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -354,7 +352,7 @@ func (w *localResponseWriter) SetReadDeadline(t time.Time) error {
 	return w.err
 }
 
-// SetWriteDeadline says from when on nothing more is written. What is being written then has ClientIdle.
+// SetWriteDeadline fails writes that start after t. A write in progress is bounded by ClientIdle.
 func (w *localResponseWriter) SetWriteDeadline(t time.Time) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -362,10 +360,10 @@ func (w *localResponseWriter) SetWriteDeadline(t time.Time) error {
 	return w.err
 }
 
-// EnableFullDuplex has nothing to do: the body can be read at any time.
+// EnableFullDuplex does nothing, because the body can always be read.
 func (w *localResponseWriter) EnableFullDuplex() error { return nil }
 
-// finish ends the response, or breaks it off if it is not whole.
+// finish ends the response, or aborts it if it is incomplete.
 func (w *localResponseWriter) finish(complete bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -385,7 +383,7 @@ func (w *localResponseWriter) finish(complete bool) {
 	w.recordError(errResponseFinished)
 }
 
-// trailers returns those that were announced, and those that are marked as such.
+// trailers returns the headers announced in Trailer or marked with http.TrailerPrefix.
 func (w *localResponseWriter) trailers() []h1.Field {
 	announced, h := []byte(strings.Join(w.header["Trailer"], ",")), http.Header{}
 	for name, values := range w.header {
@@ -396,7 +394,7 @@ func (w *localResponseWriter) trailers() []h1.Field {
 	return sendableHeaders(h)
 }
 
-// Hijack leaves a connection of HTTP/1 to the page, behind what that has written. The request lasts until it is closed.
+// Hijack flushes and hands over an HTTP/1 connection. The request lasts until that is closed.
 func (w *localResponseWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	if !w.http1 {
 		return nil, nil, http.ErrNotSupported
@@ -420,10 +418,10 @@ func (w *localResponseWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	return c, bufio.NewReadWriter(bufio.NewReader(c), bufio.NewWriter(c)), nil
 }
 
-// hijackedConn is a connection that a page has taken.
+// hijackedConn is a connection that a local handler has taken over.
 type hijackedConn struct {
 	net.Conn
-	buffered []byte // was read behind the request
+	buffered []byte // read after the request
 	once     sync.Once
 	closed   chan struct{}
 }

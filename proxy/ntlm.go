@@ -10,14 +10,14 @@ import (
 	"backhand/proxy/internal/pool"
 )
 
-// hasConnAuth reports whether the client logs in for a whole connection.
+// hasConnAuth reports whether the request uses connection-based authentication.
 func (x *exchange) hasConnAuth() bool {
 	return x.req.Has(h1.Authorization) && headers.HasConnAuth(&x.req.Section, h1.Authorization)
 }
 
-// loginNeedsHTTP1 reports whether a 401 leaves the client nothing but a login that takes several requests on one connection: it is amid
-// one, or is offered NTLM and no other kind. Negotiate alone is mostly Kerberos, which takes one request, and does in any version; and
-// not every client can change that.
+// loginNeedsHTTP1 reports whether a 401 requires a handshake of several requests on one connection:
+// one is in progress, or NTLM is offered and no per-request scheme is. Negotiate alone is usually
+// Kerberos, which takes one request in any HTTP version, and not every client can fall back.
 func (x *exchange) loginNeedsHTTP1(res *h1.Response) bool {
 	if x.hasConnAuth() {
 		return headers.HasConnAuth(&res.Section, h1.WWWAuthenticate)
@@ -34,15 +34,15 @@ func (x *exchange) loginNeedsHTTP1(res *h1.Response) bool {
 	return ntlm
 }
 
-// A connection to a member over which somebody has logged in for good (login.go) belongs to that client: to one address on one
-// connection to us, since a proxy in front of us may carry several clients over one. It is kept until that connection ends, and
-// the client's requests for the same farm go over it, past the chain. So they do over two agents: to the second one, the
-// connection that the first one keeps is the client's.
+// NTLM and similar schemes authenticate a connection, so the member connection is pinned to the
+// client: to one address on one client connection, which a proxy may share among clients. Until
+// that connection ends, the client's requests for the farm use it and bypass the chain. Across a
+// hop, each agent pins its own connection.
 //
-// It takes one of the places of its member, as any connection does, and yields it to those who wait for one (package pool). Whoever
-// only claims to log in, at a server that has not asked for it, has the connection alone, but it is not kept.
+// A pinned connection counts against the member's limit, and yields to waiting requests (see
+// package pool). One on which the server never asked for authentication is unshared, but not kept.
 
-// pinnedConns returns those of the client's connection; nil: there never were any.
+// pinnedConns returns the member connections pinned to the client's connection, or nil.
 func (x *exchange) pinnedConns() *pool.Ties {
 	if x.connInfo.pinnedConns == nil {
 		return nil
@@ -50,8 +50,8 @@ func (x *exchange) pinnedConns() *pool.Ties {
 	return x.connInfo.pinnedConns.Load()
 }
 
-// pinConn ties the connection to the client if either of them says that a login holds for all of it. It is called before the request is
-// sent, without a response, and when the head of that is there.
+// pinConn pins the connection if either side uses connection-based authentication. It is called
+// before sending, with a nil res, and again with the response headers.
 //
 //go:noinline
 func (at *attempt) pinConn(res *h1.Response) {
@@ -70,7 +70,7 @@ func (at *attempt) pinConn(res *h1.Response) {
 	m.Tie.Amid = clientAuth && serverAuth && res.Status == 401
 }
 
-// connOwner returns to whom a connection would belong over which the request goes.
+// connOwner identifies the client that would own a pinned connection.
 func (at *attempt) connOwner() pool.Owner {
 	o := pool.Owner{Client: at.x.client.Client, Past: headers.HashForwardedFor(&at.x.req.Section)}
 	if at.origin != nil {
@@ -81,8 +81,8 @@ func (at *attempt) connOwner() pool.Owner {
 	return o
 }
 
-// awaitRequestBody waits a moment for the end of the request's body, if the response was faster than who sends it: the connection would be
-// closed, and the login lost.
+// awaitRequestBody waits briefly for the pump after an early response. Otherwise the connection
+// would be closed, and its authentication lost.
 func (at *attempt) awaitRequestBody() {
 	p := at.x.body.pump
 	if p == nil || p.ended.Load() {
@@ -96,17 +96,19 @@ func (at *attempt) awaitRequestBody() {
 	}
 }
 
-// keepPinned keeps a connection for the client to whom it belongs. What was sent and received over it is complete.
+// keepPinned stores a pinned connection, after a complete exchange, for the client's next request.
 func (x *exchange) keepPinned(m *pool.Conn) {
 	ts := x.pinnedConns()
 	for ts == nil {
-		x.connInfo.pinnedConns.CompareAndSwap(nil, new(pool.Ties)) // another request of the client's may have done so
+		// Another stream may have done so.
+		x.connInfo.pinnedConns.CompareAndSwap(nil, new(pool.Ties))
 		ts = x.pinnedConns()
 	}
 	ts.Keep(m, x.now)
 }
 
-// pinnedMember returns the farm's member with which the client has logged in, if it takes requests: one that drains does.
+// pinnedMember returns the member that the client authenticated with, if it is eligible or
+// draining.
 func (s *site) pinnedMember(farm *node.Farm, sc *decisionScratch) *node.Member {
 	key := sc.pinnedConns.Member(pool.Owner{Client: sc.req.Client, Past: headers.HashForwardedFor(sc.values.Section), Farm: farm.Name})
 	for _, m := range farm.Members {
@@ -117,7 +119,6 @@ func (s *site) pinnedMember(farm *node.Farm, sc *decisionScratch) *node.Member {
 	return nil
 }
 
-// returnUnusedConn gives a connection back that the client has got, and not used.
 func (x *exchange) returnUnusedConn(m *pool.Conn) {
 	if m.Tie != nil {
 		x.keepPinned(m)

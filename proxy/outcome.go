@@ -10,62 +10,60 @@ import (
 	"backhand/proxy/internal/failure"
 )
 
-// Outcome is what became of one request. It and its texts hold until Config.Done returns; see Clone.
+// Outcome is the record of one request. It is valid only until Config.Done returns; see Clone.
 type Outcome struct {
 	Start time.Time
-	Wait  time.Duration // until the head of the response was there; 0 if none came
-	Took  time.Duration // until the last byte was passed on, or it failed; of an upgraded connection, until it ended
+	Wait  time.Duration // until the response headers arrived; 0 if none did
+	Took  time.Duration // until the last byte, the failure or the end of the tunnel
 
-	// Status as the client saw it. It is StatusClientGone if the client went away before it saw any.
+	// Status is what the client received, or StatusClientGone if it disconnected before that.
 	Status   int
-	Bytes    int64 // of the response's body that were passed on; of an upgraded connection, those to the client
-	Attempts int   // members that were asked, those that refused not counted
+	Bytes    int64 // of the response body; for a tunnel, those sent to the client
+	Attempts int   // members tried, excluding those that refused
 	Refusals int   // members that refused
-	Unclear  int   // members whose answers could be read in two ways, and were not passed on
-	Unproved int   // responses of members of which the load, or the refusal, was not believed, since it was not proved
+	Unclear  int   // ambiguous responses that were rejected
+	Unproved int   // responses whose load or refusal failed authentication
 
-	// Hedge is "won" if a second member was asked beside one that was overdue, and its answer counted; "lost" if it did not; "" if none was.
+	// Hedge is "won" if the response of a hedged request was used, "lost" if not, and "" without
+	// one.
 	Hedge string
 
 	Route string // its label; "" if no route applied
-	Farm  string // that of the route or, if forwards led to another one, the one at which they ended
-	// Member is to whom the request was handed last; nil if it was answered here, or by our own origin while we are no
-	// member. Behind a complete URL it is one of that name.
+	Farm  string // the route's farm, or the one at which forwards ended
+	// Member is the last member tried. It is nil for a local response, or a local origin that is
+	// not a member. For a forward's URL, it is named after the URL.
 	Member *node.Member
-	Self   bool // it was handed to our own origin
-	Hop    bool // it came from another agent, over a hop that was believed
-	// Empty is what was done since the chain left nobody: "forward" if another farm's member was chosen, or a complete URL;
-	// "self", "any", "down" if it went to a member that is down by a check alone, "503", or "none" if it was to be any and there was none. "" if the chain left somebody.
+	Self   bool // the request went to the local origin
+	Hop    bool // the request came over a trusted hop
+	// Empty is the fallback used if the chain left no member: "forward", "self", "any", "down" (a
+	// member that only failed its health check), "503", or "none" ("any" without candidates).
 	Empty string
-	// Cookies says what became of each cookie with an instruction (see Site.Cookie), in a word: "stick", "stay" or "farm" if it
-	// was followed; "moved" if its member, or the farm, took nothing; and if it did not count "no_farm", "no_member", "repeated",
-	// "malformed", "unsigned", "expired", "too_far" or "too_many". None if there was none.
+	// Cookies has a label for each routing cookie (see Site.Cookie): "stick", "stay" or "farm" if
+	// it was followed; "moved" if its member or farm was unavailable; and "no_farm", "no_member",
+	// "repeated", "malformed", "unsigned", "expired", "too_far" or "too_many" if it was ignored.
 	Cookies []string
 
-	// Err is why the request did not go well; nil if it did. A status of 500 or more that a member gave is no such
-	// error.
+	// Err is why the request failed, or nil. A member's 5xx response is not an error.
 	Err error
-	// Reason is a word for it, for metrics and logs, or for what we answered instead of a member ("status",
-	// "redirect"); "" if a member answered.
+	// Reason labels Err or a local response ("status", "redirect"). It is "" if a member responded.
 	Reason string
 
 	Client    netip.Addr // as the origin sees it
 	Method    string
-	Target    string // as it came
+	Target    string // as received
 	Proto     string // "HTTP/1.1"
 	Host      string
 	Referer   string
 	UserAgent string
-	User      string // whose password was right, where a route asks for one
-	ID        string // what {id} stood for; "" if no field has it
-	// Forward is where the last of the forwards led that were followed (see node.Forwards): the name of a farm, or a complete
-	// URL. "" if none was.
+	User      string // authenticated by basic authentication
+	ID        string // the value of {id}; "" if no rule uses it
+	// Forward is the farm name or URL of the last forward followed (see node.Forwards), or "".
 	Forward string
-	// Faults are what was wrong with how members, which are no agents, have written their answers. None of a clean one.
+	// Faults are the protocol violations in responses from members other than agents.
 	Faults []Fault
 }
 
-// Clone returns a copy that may be kept.
+// Clone returns a copy that stays valid after Config.Done returns.
 func (o *Outcome) Clone() *Outcome {
 	c := *o
 	c.Faults = slices.Clone(o.Faults)
@@ -75,16 +73,15 @@ func (o *Outcome) Clone() *Outcome {
 	return &c
 }
 
-// StatusClientGone is the status of a request whose client went away before it was answered. It is never sent; nginx
-// introduced it for logs.
+// StatusClientGone (499, as in nginx) is the status logged for a client that disconnected before
+// the response. It is never sent.
 const StatusClientGone = failure.StatusClientGone
 
-// Fault is what was wrong with how a member has written an answer. It holds as long as the Outcome does, but for the texts, which
-// do not change.
+// Fault is a protocol violation in a member's response. Its strings outlive the Outcome.
 type Fault struct {
-	Member  *node.Member // nil: our own origin, while we are no member
+	Member  *node.Member // nil for a local origin that is not a member
 	Farm    string
-	Kind    string // a word, see h1.Error
-	Text    string // a sentence
-	Refused bool   // it could be read in two ways, so that it was not passed on; else it was mended
+	Kind    string // a label, see h1.Error
+	Text    string // a description
+	Refused bool   // the response was ambiguous and rejected; otherwise it was normalized
 }

@@ -18,26 +18,26 @@ import (
 	"backhand/proxy/internal/spool"
 )
 
-// maxReplayBytes is how much of a request's body is kept, in bytes, so that it can be sent once more.
+// maxReplayBytes is how much of a request body is buffered so that it can be resent.
 const maxReplayBytes = 64 << 10
 
-// initialBodyBuffer is for how much of a short body there is room at first, in bytes. More is made as it arrives: what a client
-// announces costs it nothing.
+// initialBodyBuffer is small and grows on demand, because announcing a length costs a client
+// nothing.
 const initialBodyBuffer = 4 << 10
 
-// requestBody is the body of a request, which may have to be sent to more than one member. One that is announced to be
-// short is read before anything is sent, so that a slow client keeps no member waiting and its own faults come to light
-// first. Of any other the beginning is kept as it passes; that is done by a pump (pump.go), in a goroutine of its own.
+// requestBody is a request body that may have to be sent to several members. A body with a short
+// Content-Length is read first, so that a slow or faulty client never occupies a member. Any other
+// is streamed by a bodyPump, which buffers its beginning.
 type requestBody struct {
 	x             *exchange
 	isEmpty       bool
-	clientSending bool           // the client was told to go on, or does not wait for that
+	clientSending bool           // the client got 100 Continue or does not wait for it
 	sentContinue  bool           // the agent itself sent 100 Continue
-	pump          *bodyPump      // what sends it to the member that is asked; nil: nobody does
-	buf           *socket.Buffer // the beginning, or what follows spooled; nil: nothing
+	pump          *bodyPump      // streams the body to the current member; may be nil
+	buf           *socket.Buffer // the beginning, or what follows spooled; may be nil
 	spooled       *spool.File    // the beginning of a buffered body; may be nil
-	bytesRead     int64          // what the client has sent of it
-	err           error          // with which it ended; io.EOF if well
+	bytesRead     int64          // from the client
+	err           error          // ended the reading; io.EOF on success
 }
 
 func (b *requestBody) begin(x *exchange) {
@@ -51,8 +51,7 @@ func (b *requestBody) release() {
 	b.spooled.Close()
 }
 
-// prefetch reads a body that is announced to be short. If the client wants to be asked for it (Expect: 100-continue), it is
-// asked when a member does.
+// prefetch reads a short body. With Expect: 100-continue, it leaves the decision to the member.
 func (b *requestBody) prefetch() error {
 	x := b.x
 	switch {
@@ -73,7 +72,7 @@ func (b *requestBody) prefetch() error {
 	return b.clientErr()
 }
 
-// readIntoMemory reads until b.kept holds want bytes or b.err is set.
+// readIntoMemory reads until b.buf holds want bytes or b.err is set.
 func (b *requestBody) readIntoMemory(want int) {
 	x := b.x
 	if b.buf == nil {
@@ -96,7 +95,7 @@ func (b *requestBody) readIntoMemory(want int) {
 	x.updateNow()
 }
 
-// bodyDeadline returns when the next part of a body must have come: the request's own end holds here, too.
+// bodyDeadline returns the deadline for the next read of the body, capped by the total timeout.
 func (x *exchange) bodyDeadline(now time.Time) time.Time {
 	by := now.Add(x.site.ClientIdle)
 	if !x.timeouts.totalDeadline.IsZero() && x.timeouts.totalDeadline.Before(by) {
@@ -145,7 +144,7 @@ func (b *requestBody) awaitShortBody() error {
 	return b.clientErr()
 }
 
-// recordRead notes what a read brought.
+// recordRead records the result of a read and enforces max_body.
 func (b *requestBody) recordRead(n int, err error) {
 	b.bytesRead += int64(n)
 	switch limit := b.x.maxBody(); {
@@ -156,7 +155,7 @@ func (b *requestBody) recordRead(n int, err error) {
 	}
 }
 
-// clientErr returns what is wrong with the body, as a problem, or nil.
+// clientErr returns the *failure.Error that ended the body, or nil.
 func (b *requestBody) clientErr() error {
 	if b.err == nil || b.err == io.EOF {
 		return nil
@@ -167,20 +166,20 @@ func (b *requestBody) clientErr() error {
 	return failure.FromClientError(b.err)
 }
 
-// isComplete reports whether all of the body is here, to be sent as often as is wanted. While a pump reads it, it is not.
+// isComplete reports whether the whole body is stored and no pump is still reading it.
 func (b *requestBody) isComplete() bool {
 	return b.isEmpty || (b.pump == nil || b.pump.ended.Load()) && b.err == io.EOF && b.isReplayable()
 }
 
-// inMemory reports whether content returns the whole body.
+// inMemory reports whether buffered returns the whole body.
 func (b *requestBody) inMemory() bool { return b.isComplete() && b.spooled == nil }
 
-// canSendWithHeaders reports whether the body can be sent as it is kept, behind the head.
+// canSendWithHeaders reports whether the buffer can follow the headers without further framing.
 func (b *requestBody) canSendWithHeaders() bool {
 	return b.inMemory() && b.x.req.Framing != h1.FramingChunked
 }
 
-// isReplayable reports whether the body can be sent from its beginning.
+// isReplayable reports whether everything read so far is stored.
 func (b *requestBody) isReplayable() bool {
 	return b.isEmpty || b.bytesRead == b.spooled.Size()+int64(b.bufferedLen())
 }
@@ -192,7 +191,6 @@ func (b *requestBody) bufferedLen() int {
 	return b.buf.Len()
 }
 
-// buffered returns what is kept.
 func (b *requestBody) buffered() []byte {
 	if b.buf == nil {
 		return nil
@@ -200,31 +198,31 @@ func (b *requestBody) buffered() []byte {
 	return b.buf.Data()
 }
 
-// bodyPump sends a request's body to a member while the exchange waits for the response. It is the only one that touches the
-// body until it has ended.
+// bodyPump streams a request body to a member in its own goroutine while the exchange waits for the
+// response. It has exclusive access to the body until it has ended.
 type bodyPump struct {
 	x            *exchange
 	conn         *pool.Conn
-	continueGate chan struct{} // closed when the member, or time, says to go on (Expect: 100-continue); nil: at once
+	continueGate chan struct{} // closed to start after Expect: 100-continue; nil: start at once
 	stopped      atomic.Bool
-	ended        atomic.Bool   // nothing of the body is touched any more
-	done         chan struct{} // closed at the very end
+	ended        atomic.Bool   // the pump no longer touches the body
+	done         chan struct{} // closed when the goroutine exits
 
-	start         time.Time    // from which moved counts
-	progressAt    atomic.Int64 // when the client has sent something last, or the member has taken it
-	readingClient atomic.Bool  // it waits for the client
-	isDuplex      atomic.Bool  // the client may pause: see mayPause
+	start         time.Time
+	progressAt    atomic.Int64 // time of the last progress, in ns after start
+	readingClient atomic.Bool  // blocked on the client
+	isDuplex      atomic.Bool  // the client may pause, see startDuplex
 
-	endObserved bool  // the exchange has noted its end
-	err         error // of sending to the member
-	panicValue  any   // of ours, with which it ended
+	endObserved bool  // by the exchange
+	err         error // from writing to the member
+	panicValue  any   // recovered in the goroutine
 }
 
-// expectContinueTimeout is how long a member may think about Expect: 100-continue. Then what the client sends is passed on all
-// the same: neither members nor clients need wait for a 100 (RFC 9110, section 10.1.1).
+// expectContinueTimeout is how long to wait for a member's 100 Continue before sending the body
+// anyway (RFC 9110, section 10.1.1).
 const expectContinueTimeout = time.Second
 
-// startPump begins to send the body, from its beginning.
+// startPump starts sending the body from its beginning.
 func (x *exchange) startPump(m *pool.Conn) {
 	b := &x.body
 	p := &bodyPump{x: x, conn: m, done: make(chan struct{}), start: x.now}
@@ -239,9 +237,8 @@ func (x *exchange) startPump(m *pool.Conn) {
 	go p.run(p.continueGate)
 }
 
-// startDuplex says that request and response go on side by side from now on: neither end is late then as long as anything
-// moves in either direction. So it is once the response has begun, and in gRPC from the beginning: there the head of the
-// response comes with its first message.
+// startDuplex lets progress in either direction hold off the timeouts of both. It applies once the
+// response has begun, and in gRPC from the start, because its headers come with the first message.
 func (b *requestBody) startDuplex(now time.Time) {
 	if b.isStreaming() {
 		b.pump.isDuplex.Store(true)
@@ -249,7 +246,7 @@ func (b *requestBody) startDuplex(now time.Time) {
 	}
 }
 
-// lastDuplexProgress returns when something of a body that may pause went on last; the zero time if there is none.
+// lastDuplexProgress returns when a duplex body last made progress, or the zero time.
 func (b *requestBody) lastDuplexProgress() time.Time {
 	if !b.isStreaming() || !b.pump.isDuplex.Load() {
 		return time.Time{}
@@ -259,17 +256,16 @@ func (b *requestBody) lastDuplexProgress() time.Time {
 
 func (p *bodyPump) lastProgress() time.Time { return p.start.Add(time.Duration(p.progressAt.Load())) }
 
-// recordProgress notes that something went on.
 func (p *bodyPump) recordProgress() time.Time {
 	now := p.x.h.cfg.Now()
 	p.progressAt.Store(int64(now.Sub(p.start)))
 	return now
 }
 
-// isStreaming reports whether a pump may still be at work.
+// isStreaming reports whether a pump may still be running.
 func (b *requestBody) isStreaming() bool { return b.pump != nil && !b.pump.endObserved }
 
-// pollPump notes whether the pump has ended, from when the response's time counts. It returns what is wrong with the body.
+// pollPump starts the response timeout once the pump has ended, and returns any body error.
 func (b *requestBody) pollPump(now time.Time) error {
 	p := b.pump
 	if p == nil || p.endObserved {
@@ -284,7 +280,7 @@ func (b *requestBody) pollPump(now time.Time) error {
 	p.endObserved = true
 	p.repanic()
 	if socket.TimedOut(p.err) && b.x.at.awaitingHeaders {
-		return p.err // the member has had its time
+		return p.err // the member stopped reading
 	}
 	if b.x.at.awaitingHeaders {
 		b.x.timeouts.startPhase(now, b.x.responseHeaderTimeout())
@@ -293,7 +289,7 @@ func (b *requestBody) pollPump(now time.Time) error {
 	return b.clientErr()
 }
 
-// stopPump ends the pump, if there is one, and reports whether the member got all of the body.
+// stopPump ends the pump, if any, and reports whether the member received the whole body.
 func (b *requestBody) stopPump() (sent bool) {
 	p := b.pump
 	if p == nil {
@@ -307,17 +303,17 @@ func (b *requestBody) stopPump() (sent bool) {
 	}
 	p.stopped.Store(true)
 	b.x.downstream.setBodyDeadline(socket.LongAgo)
-	p.conn.Drop() // it may be writing
+	p.conn.Drop() // unblock a write
 	p.releaseGate()
 	<-p.done
 	b.x.downstream.setBodyDeadline(time.Time{})
 	if socket.TimedOut(b.err) {
-		b.err = nil // that was us
+		b.err = nil // caused by the deadline above
 	}
 	return false
 }
 
-// continueDuplex has the rest of the body sent, however long that takes, beside what the member says now.
+// continueDuplex lets the pump send the rest of the body while the member responds.
 func (b *requestBody) continueDuplex() {
 	if p := b.pump; p != nil {
 		p.releaseGate()
@@ -325,13 +321,13 @@ func (b *requestBody) continueDuplex() {
 	}
 }
 
-// waitSent waits for the end of the body, and reports whether the member got all of it.
+// waitSent waits for the pump and reports whether the member received the whole body.
 func (p *bodyPump) waitSent() bool {
 	<-p.done
 	return p.err == nil && p.panicValue == nil && p.x.body.err == io.EOF
 }
 
-// releaseGate says that the client need not be waited for any more.
+// releaseGate ends the wait for 100 Continue.
 func (p *bodyPump) releaseGate() {
 	if p.continueGate != nil {
 		close(p.continueGate)
@@ -346,12 +342,12 @@ func (p *bodyPump) run(hold <-chan struct{}) {
 			p.panicValue = fmt.Sprintf("%v, while sending a body: %s", r, debug.Stack())
 		}
 		p.ended.Store(true)
-		p.x.timeouts.waker.wake() // the exchange waits without a time-out until then
+		p.x.timeouts.waker.wake() // the exchange waits without a timeout until now
 	}()
 	p.err = p.copyBody(hold)
 }
 
-// repanic lets a mistake of ours go on in the goroutine of the exchange, where it ends one connection and not all.
+// repanic resumes the pump's panic in the exchange's goroutine, where it ends only one connection.
 func (p *bodyPump) repanic() {
 	if m := p.panicValue; m != nil {
 		p.panicValue = nil
@@ -388,7 +384,7 @@ func (p *bodyPump) copyBody(hold <-chan struct{}) error {
 	return nil
 }
 
-// read returns the next part of the body. It is kept as long as there is room for all that was read.
+// read returns the next part of the body, and buffers it for replay while everything fits.
 func (p *bodyPump) read(space []byte) []byte {
 	b := &p.x.body
 	keep := b.isReplayable() && b.bufferedLen() < maxReplayBytes
@@ -411,16 +407,13 @@ func (p *bodyPump) read(space []byte) []byte {
 	return space[:n]
 }
 
-// readClient reads more from the client, which has a time for that unless it may pause.
-//
-// A client that sends nothing of its body for 60 s gets 408, and one that takes nothing of a response for 60 s is cut off; upgraded
-// connections may be silent for an hour. Once the response has begun, and in gRPC from the beginning, the client may pause for as
-// long as the response may: a stream is idle only when nothing moves in either direction.
+// readClient reads from the client within Site.ClientIdle. In duplex mode it keeps waiting, because
+// the stream is idle only if nothing moves in either direction.
 func (p *bodyPump) readClient(space []byte, now time.Time) (n int, err error) {
 	for {
 		p.x.downstream.setBodyDeadline(now.Add(p.x.site.ClientIdle))
 		if p.stopped.Load() {
-			p.x.downstream.setBodyDeadline(socket.LongAgo) // stop may have set it before we did
+			p.x.downstream.setBodyDeadline(socket.LongAgo) // stopPump may have set it just before
 		}
 		n, err = p.x.downstream.readBody(space)
 		if n > 0 {
@@ -433,7 +426,7 @@ func (p *bodyPump) readClient(space []byte, now time.Time) (n int, err error) {
 	}
 }
 
-// writeTimeout is how long the member may take for each 64 KiB: it may be busy for as long as it may think about a short request.
+// writeTimeout returns how long the member may take to read each 64 KiB: as long as for a response.
 func (p *bodyPump) writeTimeout() time.Duration {
 	if p.isDuplex.Load() {
 		return max(p.x.responseHeaderTimeout(), p.x.site.ResponseIdle)
@@ -441,7 +434,7 @@ func (p *bodyPump) writeTimeout() time.Duration {
 	return p.x.responseHeaderTimeout()
 }
 
-// send writes a part of the body to the member, framed.
+// send writes a part of the body to the member, with framing.
 func (p *bodyPump) send(part []byte) error {
 	if len(part) == 0 {
 		return nil
@@ -454,7 +447,7 @@ func (p *bodyPump) send(part []byte) error {
 	return m.Write(idle, h1.AppendChunkHeader(size[:0], int64(len(part))), part, crlf)
 }
 
-// sendEnd writes what follows the last part.
+// sendEnd writes the last chunk and the trailers, if the framing has them.
 func (p *bodyPump) sendEnd() error {
 	if s, ok := p.conn.Conn().(*h2c.Stream); ok {
 		s.FinishRequest(h2c.ToHTTPHeader(p.x.requestTrailers))
@@ -470,7 +463,7 @@ func (p *bodyPump) sendEnd() error {
 	return p.conn.Write(p.writeTimeout(), h1.AppendEnd(b))
 }
 
-// requestTrailers returns those of the request that may be passed on.
+// requestTrailers yields the request trailers that may be forwarded.
 func (x *exchange) requestTrailers(yield func(*h1.Field) bool) {
 	options := headers.ConnectionOptions(&x.req.Section)
 	list := x.downstream.trailers()

@@ -10,14 +10,14 @@ import (
 	"backhand/proxy/internal/hop"
 )
 
-// appendHead appends the head of the request as a member gets it.
+// appendHead appends the request line and headers for the attempt's member.
 func (x *exchange) appendHead(b []byte, at *attempt) []byte {
 	req := &x.req
 	b = x.appendTarget(b, at)
 	headerStart := len(b)
 	fromHop := x.hop != nil
 	trusted := !fromHop && x.client.PeerTrusted
-	hasPort := fromHop // by the front, unless its route takes that away
+	hasPort := fromHop // the front has set it, unless its route removed it
 	for i := range req.Fields {
 		f := &req.Fields[i]
 		if f.Named && f.ID != h1.CDNLoop || !headers.PassesInRequest(f) || f.ID == h1.MaxForwards && req.MaxForwards >= 0 {
@@ -60,8 +60,8 @@ func (x *exchange) appendHead(b []byte, at *attempt) []byte {
 	return x.appendFramingHeaders(b, at)
 }
 
-// appendTarget appends the request line, and Host. That is as the client sent it, so that the member knows for which of its
-// sites the request is; but a route may set another, and a complete URL brings its own.
+// appendTarget appends the request line and Host. Host is the client's, so that virtual hosts work,
+// unless a route or a forward's URL replaces it.
 func (x *exchange) appendTarget(b []byte, at *attempt) []byte {
 	req := &x.req
 	if at.fallbackURL != nil {
@@ -71,15 +71,15 @@ func (x *exchange) appendTarget(b []byte, at *attempt) []byte {
 	if host := x.upstreamHost(); host != "" {
 		return h1.AppendField(b, "Host", host)
 	}
-	return h1.AppendField(b, "Host", headers.Authority(at.dest.Addr)) // of HTTP/1.0
+	return h1.AppendField(b, "Host", headers.Authority(at.dest.Addr)) // HTTP/1.0 without Host
 }
 
-// passesForwardingHeader reports whether a field passes in which a trusted proxy says who the client is.
+// passesForwardingHeader reports whether a trusted proxy's header is copied unchanged.
 func (x *exchange) passesForwardingHeader(f *h1.Field) bool {
 	return x.client.PassesThrough(f) && !(x.site.ClientIP && headers.SameName(f.Name, "client-ip"))
 }
 
-// appendHopHeaders tells the agent that the request was balanced already.
+// appendHopHeaders tells the receiving agent that the request has already been balanced.
 func (x *exchange) appendHopHeaders(b []byte, at *attempt) []byte {
 	b = append(b, hop.HeaderHop+": "...)
 	from := len(b)
@@ -89,7 +89,7 @@ func (x *exchange) appendHopHeaders(b []byte, at *attempt) []byte {
 	return x.appendRouteLimits(x.appendHopProof(b, hopValue, limit), hopValue)
 }
 
-// appendFramingHeaders appends what is said about the connection and the body, and ends the head.
+// appendFramingHeaders appends the hop-by-hop and framing headers, and the final empty line.
 func (x *exchange) appendFramingHeaders(b []byte, at *attempt) []byte {
 	req := &x.req
 	x.setKnownLength()
@@ -101,7 +101,7 @@ func (x *exchange) appendFramingHeaders(b []byte, at *attempt) []byte {
 	if req.Has(h1.Expect) {
 		b = x.appendExpect(b)
 	}
-	if !at.dest.H2C { // in HTTP/2 there is no Upgrade (RFC 9113, section 8.6)
+	if !at.dest.H2C { // HTTP/2 has no Upgrade (RFC 9113, section 8.6)
 		at.upgradeProto = x.requestedUpgrade()
 	}
 	switch {
@@ -146,8 +146,8 @@ func signsExpect(req *h1.Request) bool {
 		func(list []byte) bool { return bytes.Contains(list, []byte("expect")) })
 }
 
-// setKnownLength turns a body in chunks that is all here into one of known length: WSGI, FastCGI and CGI know no others, and many
-// servers behind them refuse what has none. Only chunks can have trailers behind them.
+// setKnownLength sends a fully buffered chunked body with Content-Length, unless it has trailers.
+// WSGI, FastCGI and CGI need a length, and many servers reject requests without one.
 func (x *exchange) setKnownLength() {
 	req := &x.req
 	if req.Framing == h1.FramingChunked && x.body.isComplete() && !req.Has(h1.Trailer) && len(x.downstream.trailers()) == 0 {
@@ -156,14 +156,14 @@ func (x *exchange) setKnownLength() {
 	}
 }
 
-// needsContentLength reports whether a request of that method says so when it has no body (RFC 9110, section 8.6). HTTP/2 need not,
-// and in HTTP/1.1 not all clients do, but there are servers that answer 411.
+// needsContentLength reports whether the method needs a length even without a body (RFC 9110,
+// section 8.6). HTTP/2 and some HTTP/1.1 clients omit it, and some servers respond with 411.
 func needsContentLength(m h1.MethodID) bool {
 	return m == h1.MethodPost || m == h1.MethodPut || m == h1.MethodPatch
 }
 
-// requestedUpgrade returns the protocol that the client asks to switch to, if we let it, whatever the method. Of others nobody knows what
-// they carry past us (h2c, TLS).
+// requestedUpgrade returns the Upgrade protocol if the site allows it, or "". Others, such as h2c
+// or TLS, could tunnel requests past the proxy's rules.
 func (x *exchange) requestedUpgrade() string {
 	up := x.req.Upgrade
 	if len(up) == 0 {
@@ -177,8 +177,7 @@ func (x *exchange) requestedUpgrade() string {
 	return ""
 }
 
-// identifyClient determines the client's address, scheme and host for a request that did not come
-// over a hop.
+// identifyClient determines the client's address, scheme and host, unless there was a hop.
 func (x *exchange) identifyClient() {
 	x.client.Init(&x.req, x.connInfo.peer, x.connectionScheme(), x.site.Trusted, x.site.ClientHeader)
 	x.outcome.Client = x.client.Client
@@ -192,13 +191,13 @@ func (x *exchange) connectionScheme() string {
 	return "http"
 }
 
-// isClientIPHeader reports whether proxies use a header of that name for the client's address.
+// isClientIPHeader reports whether proxies use the named header for the client's address.
 func (s *site) isClientIPHeader(name []byte) bool {
 	return headers.CarriesClientIP(name) || headers.SameName(name, s.ClientHeader)
 }
 
-// requestedHost returns which host the client asked for, with the port if it named one; "" if it named none. Over a hop, the front has
-// said so.
+// requestedHost returns the host and port that the client requested, or "". Behind a hop, it comes
+// from the front's X-Forwarded-Host.
 func (x *exchange) requestedHost() string {
 	if x.hop == nil {
 		return x.client.Host
@@ -206,11 +205,10 @@ func (x *exchange) requestedHost() string {
 	return headers.UnsafeString(x.req.Value(h1.XForwardedHost))
 }
 
-// sendsVia reports whether agents stand in the field Via of a request. Those of a release that knows no other mark find their loops
-// by it.
+// sendsVia reports whether Via lists agents. Older releases need that to detect loops.
 func (x *exchange) sendsVia(at *attempt) bool { return at.toAgent || x.site.Via }
 
-// appendLoopHeaders appends the fields by which we know the request if it comes back. That in Forwarded is there already.
+// appendLoopHeaders appends CDN-Loop and Via. The Forwarded header has been written already.
 func (x *exchange) appendLoopHeaders(b []byte, at *attempt) []byte {
 	b = h1.AppendField(b, "CDN-Loop", x.h.pseudonym)
 	if !x.sendsVia(at) {

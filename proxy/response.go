@@ -15,7 +15,7 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// relay passes the response on, of which the head is there.
+// relay sends the member's response, whose headers are in x.res, to the client.
 func (x *exchange) relay() {
 	x.yieldForBatching()
 	at := &x.at
@@ -32,7 +32,7 @@ func (x *exchange) relay() {
 		x.switchProtocols()
 		return
 	}
-	x.stopWatching() // what is written shows whether the client is there
+	x.stopWatching() // writes now detect a disconnect
 	x.timeouts.startPhase(at.respondedAt, x.site.ResponseIdle)
 	x.body.startDuplex(at.respondedAt)
 	x.h.date.AddIfMissing(x.res, at.respondedAt)
@@ -40,7 +40,8 @@ func (x *exchange) relay() {
 	at.startResponseBody()
 	x.status = x.res.Status
 	if x.res.Framing == h1.FramingChunked {
-		x.resConnOptions = headers.ConnectionOptions(&x.res.Section) // the head will be gone when the trailers come
+		// Copied for filtering trailers.
+		x.resConnOptions = headers.ConnectionOptions(&x.res.Section)
 	}
 	headers.FilterTrailerNames(&x.res.Section)
 	if x.res.Reason == nil {
@@ -66,7 +67,7 @@ func (x *exchange) relay() {
 	}
 }
 
-// replaceResponse answers in the place of a response that is of no use to this client. The member has done nothing wrong.
+// replaceResponse responds locally instead of with a response that this client cannot use.
 func (x *exchange) replaceResponse(err error) {
 	x.body.stopPump()
 	x.at.end(node.Completed)
@@ -74,10 +75,10 @@ func (x *exchange) replaceResponse(err error) {
 	x.fail(err)
 }
 
-// emptyReasonPhrase makes the front write no reason phrase, where nil would make it write the usual one.
+// emptyReasonPhrase suppresses the default phrase that nil would produce.
 var emptyReasonPhrase = []byte{}
 
-// endAttempt records how the member's response ended, and returns err as a problem. After a
+// endAttempt records how the member's response ended, and returns err as a *failure.Error. After a
 // complete response it releases the connection.
 func (x *exchange) endAttempt(err error) error {
 	at := &x.at
@@ -96,7 +97,7 @@ func (x *exchange) endAttempt(err error) error {
 		result = node.Rejected
 	}
 	if f := at.body.framingFaults(); f != 0 {
-		x.res.Close = true // the connection is not used again
+		x.res.Close = true // do not reuse the connection
 		at.recordFaults(f)
 	}
 	if err == nil {
@@ -121,7 +122,7 @@ func (x *exchange) abortResponse(err error) {
 	x.at.closeConn()
 }
 
-// responseVia returns what we add to the Via field of a response.
+// responseVia returns the value to add to the response's Via header.
 func (x *exchange) responseVia() []byte {
 	switch {
 	case x.at.dest.H2C:
@@ -132,14 +133,13 @@ func (x *exchange) responseVia() []byte {
 	return x.h.via11
 }
 
-// bulkReadSize is how much is read at once of a long body, and spliceFrom from how many bytes on it is not read at all, but left
-// to the kernel.
+// Long bodies are read bulkReadSize bytes at a time, or spliced from spliceThreshold bytes up.
 const (
 	bulkReadSize    = 64 << 10
 	spliceThreshold = 32 << 10
 )
 
-// relayBody passes the body on. The error is a problem.
+// relayBody copies the response body to the client. The error is a *failure.Error.
 func (x *exchange) relayBody() error {
 	at := &x.at
 	for bulkMode := false; ; {
@@ -162,7 +162,7 @@ func (x *exchange) relayBody() error {
 		if at.body.done() {
 			return nil
 		}
-		// Frames are gathered while the member's next bytes are there already: fewer records, and fewer system calls.
+		// Coalesce HTTP/2 frames while more data is ready, to save TLS records and system calls.
 		if coalesce := bulkMode && x.isHTTP2 && m.TCP() != nil && m.Look() == socket.SeenData; !coalesce {
 			if err := x.downstream.flush(); err != nil {
 				return err
@@ -177,7 +177,7 @@ func (x *exchange) relayBody() error {
 				continue
 			}
 		}
-		m.LetGo() // what was left may have been framing, up to the buffer's very end
+		m.LetGo() // the buffer may have ended with framing
 		if bulkMode {
 			m.Reserve(bulkReadSize)
 		}
@@ -188,7 +188,6 @@ func (x *exchange) relayBody() error {
 	}
 }
 
-// readMoreBody waits for more of the body.
 func (x *exchange) readMoreBody() error {
 	m := x.at.conn
 	now := x.updateNow()
@@ -210,7 +209,7 @@ func (x *exchange) readMoreBody() error {
 	return failure.New(failure.IncompleteResponse, noEOF(err))
 }
 
-// responseTrailers returns those that may be passed on.
+// responseTrailers returns the response trailers that may be forwarded.
 func (x *exchange) responseTrailers() []h1.Field {
 	list := x.at.body.trailers()
 	if x.at.dest.H2C {
@@ -226,7 +225,7 @@ func (x *exchange) responseTrailers() []h1.Field {
 	return list[:n]
 }
 
-// spliceTarget returns the client's connection if the rest of the body can go to it within the kernel.
+// spliceTarget returns the client's socket if the rest of the body can be spliced to it, or nil.
 func (x *exchange) spliceTarget() *net.TCPConn {
 	b := &x.at.body
 	if b.framing != h1.FramingLength || b.remaining < spliceThreshold || x.at.conn.TCP() == nil || x.at.conn.Buffered() {
@@ -238,21 +237,19 @@ func (x *exchange) spliceTarget() *net.TCPConn {
 	return nil
 }
 
-// The least and the most that is spliced at once, in bytes: the client has site.ClientIdle for each such part, and site.ResponseIdle
-// besides. Who is slow gets small parts.
+// Bounds on the bytes spliced at once. Timeouts apply per chunk, so slow clients get small ones.
 const (
 	minSpliceChunk = 64 << 10
 	maxSpliceChunk = 4 << 20
 )
 
-// splicePauseTimeout is for how long a member may pause before its body is read in the ordinary way, in which the client can be
-// watched.
+// splicePauseTimeout is the member's pause after which normal reads resume, to watch the client.
 const splicePauseTimeout = 50 * time.Millisecond
 
-// splice passes the body on until its end, or until the member pauses; then paused is true.
+// splice copies the body in the kernel until it ends or the member pauses (paused is true).
 //
-// A time-out that comes from the client leaves bytes behind in the kernel's pipe, which are lost; one that comes from the
-// member does not. That they can be told apart, the client's comes later.
+// A client timeout loses the bytes in the kernel's pipe, but a member timeout does not. The
+// client's deadline is the later one, so that the two can be told apart.
 func (x *exchange) splice(out *net.TCPConn) (paused bool, err error) {
 	b, m := &x.at.body, x.at.conn
 	defer m.ForgetDeadline()
@@ -292,7 +289,7 @@ func (x *exchange) totalTimeoutPassed(now time.Time) bool {
 	return !x.timeouts.totalDeadline.IsZero() && !now.Before(x.timeouts.totalDeadline)
 }
 
-// classifySpliceError finds out who it was.
+// classifySpliceError determines whether the client or the member caused err.
 func (x *exchange) classifySpliceError(err error) error {
 	switch m := x.at.conn; {
 	case socket.TimedOut(err):

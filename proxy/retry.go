@@ -12,12 +12,11 @@ import (
 	"backhand/proxy/internal/urlmap"
 )
 
-// tryMembers hands the request to one member after another until one answers.
+// tryMembers sends the request to one member after another until one responds.
 //
-// Another member may be asked, whatever the method, if nothing was done: after a connection that could not be made, and
-// after a refusal. After a byte was sent, only if the method is idempotent and the body can be sent once more, and only
-// as long as few requests are sent again: else, when all is slow, the members would get the more to do the less they get
-// done. What a member leaves behind that dies is not counted among them.
+// Any request is retried if it was never processed: after a failed dial or a refusal. Once sent, it
+// is retried only if it is idempotent, its body can be replayed and the retry budget allows it, so
+// that retries cannot amplify an overload. Requests lost in a member's crash bypass the budget.
 func (x *exchange) tryMembers() error {
 	err := x.chooseNext(nil)
 	for err == nil {
@@ -39,12 +38,13 @@ func (x *exchange) tryMembers() error {
 		}
 	}
 	if x.unreached.originErr != nil && failure.ReasonOf(err) == failure.MembersRefused {
-		return x.unreached.originErr // a page that crashes its server is no farm that takes no requests
+		// Report a page that crashes its server, not an unavailable farm.
+		return x.unreached.originErr
 	}
 	return err
 }
 
-// retryAfterError finds out who is asked in place of the member that has failed, or returns the problem with which the request ends.
+// retryAfterError chooses another member after a failed attempt, or returns the final error.
 func (x *exchange) retryAfterError(last error) error {
 	x.markTried(&x.chosen)
 	x.recordUnreached(failure.ReasonOf(last))
@@ -70,8 +70,8 @@ func (x *exchange) retryAfterError(last error) error {
 	return err
 }
 
-// retryAfterStatus finds out who is asked in place of the member that has answered, and throws its response away. It returns false
-// if there is nobody: then the response stays.
+// retryAfterStatus chooses another member and discards the response. If there is none, it keeps the
+// response and returns false.
 //
 //go:noinline
 func (x *exchange) retryAfterStatus() bool {
@@ -90,7 +90,7 @@ func (x *exchange) retryAfterStatus() bool {
 	return true
 }
 
-// markTried remembers who was asked.
+// markTried excludes the chosen member from later decisions.
 func (x *exchange) markTried(d *decision) {
 	if d.member != nil {
 		x.tried = append(x.tried, d.member)
@@ -100,17 +100,16 @@ func (x *exchange) markTried(d *decision) {
 	}
 }
 
-// retryPolicy are those on which a request goes to another member.
+// retryPolicy says whether a failed request may go to another member.
 type retryPolicy uint8
 
 const (
-	retryNever        retryPolicy = iota
-	retryAlways                   // nothing was done, or nobody is loaded by it who is slow
-	retryIfCrashed                // freely if its member died, which holds once for a request; else in the budget
-	retryWithinBudget             // as long as few are sent again
+	retryNever     retryPolicy = iota
+	retryAlways                // never processed, or adds no load to a slow farm
+	retryIfCrashed             // freely once if the member crashed; else within budget
+	retryWithinBudget
 )
 
-// retryPolicyFor returns whether another member may be asked after that failure.
 func (x *exchange) retryPolicyFor(last error) retryPolicy {
 	switch reason := failure.ReasonOf(last); {
 	case reason == failure.ConnectFailed, reason == failure.ConnectTimeout, reason == failure.QueueFull, reason == failure.UnknownServerName:
@@ -119,46 +118,49 @@ func (x *exchange) retryPolicyFor(last error) retryPolicy {
 		return retryAlways
 	case !x.canResend():
 		return retryNever
-	case reason == failure.MemberUnreachable: // its host is gone, with all that was under way there: that comes over us once
+	// Its host is gone; that burst of retries happens only once.
+	case reason == failure.MemberUnreachable:
 		return retryAlways
 	case reason == failure.MemberClosedEarly && !x.memberCrashed:
 		return retryIfCrashed
 	case reason == failure.MemberClosedEarly:
 		return retryWithinBudget
-	case reason == failure.InvalidResponse && x.outcome.Unclear < 2: // another member most likely says the same: one more is asked, and no third
+	// The next member probably responds alike, so try only one more.
+	case reason == failure.InvalidResponse && x.outcome.Unclear < 2:
 		return retryWithinBudget
-	case reason == failure.ResponseHeaderTimeout && x.retriesOn(504): // it takes long, and would elsewhere: only such a route wants that
+	// A slow request would be slow elsewhere too, so the route must opt in.
+	case reason == failure.ResponseHeaderTimeout && x.retriesOn(504):
 		return retryWithinBudget
 	}
 	return retryNever
 }
 
-// retriesOn reports whether the route names the status in retry_on.
+// retriesOn reports whether the route lists the status in retry_on.
 func (x *exchange) retriesOn(status int) bool {
 	return x.route != nil && slices.Contains(x.route.RetryOn, status)
 }
 
 var errRetryStatus = errors.New("the status is listed in the route's retry_on")
 
-// shouldRetryStatus reports whether the response is one upon which another member is to be asked, and may be.
+// shouldRetryStatus reports whether the response's status calls for a retry that is allowed.
 func (x *exchange) shouldRetryStatus() bool {
 	return x.retriesOn(x.res.Status) && x.canResend()
 }
 
-// canResend reports whether the request may run once more (RFC 9110, section 9.2.2), and can.
+// canResend reports whether the request is idempotent (RFC 9110, section 9.2.2) and replayable.
 func (x *exchange) canResend() bool { return x.req.MethodID.Idempotent() && x.body.isComplete() }
 
-// detectMemberCrash notes that the member's connection ended under the request. If the member died, the request is an orphan.
+// detectMemberCrash records a connection lost mid-request, and sets x.memberCrashed.
 func (x *exchange) detectMemberCrash() {
 	if at := &x.at; at.member != nil && !at.sentAt.IsZero() {
 		x.memberCrashed = at.member.Live.Died(at.sentAt, x.now)
 	}
 }
 
-// retryBudget is how many requests may be sent again at once: 3, or 20 % of those under way if that is more.
+// retryBudget returns the limit on concurrent retries: 20% of requests in flight, at least 3.
 func (h *Handler) retryBudget() int64 { return max(3, h.inFlight.n.Load()/5) }
 
-// acquireRetryBudget counts the request among those that are sent again, if the budget allows it: then x.again is set.
+// acquireRetryBudget sets x.holdsRetryBudget if the budget allows another retry.
 func (x *exchange) acquireRetryBudget() {
 	if !x.holdsRetryBudget {
 		x.holdsRetryBudget = x.h.retriesInFlight.Add(1) <= x.h.retryBudget()
@@ -168,8 +170,7 @@ func (x *exchange) acquireRetryBudget() {
 	}
 }
 
-// chooseNext decides who is asked next, or returns the problem with which the request ends. last is why the one before did not
-// take it.
+// chooseNext sets x.chosen or returns the final error. last is the previous attempt's error.
 func (x *exchange) chooseNext(last error) error {
 	switch {
 	case x.hop != nil:
@@ -215,17 +216,17 @@ func (x *exchange) chooseNext(last error) error {
 	return nil
 }
 
-// unreachedMembers counts the members that the request did not get through to. That does nothing, and mostly takes no time: so it leaves
-// the tries to those who are there, and has bounds of its own.
+// unreachedMembers counts the members that a request could not reach. Such attempts have no effect
+// and are usually fast, so they do not use up Site.Tries but have their own limits.
 type unreachedMembers struct {
-	failedDials  int            // that could not be made
-	rejectedHops int            // that were not believed
-	elapsed      time.Duration  // all of them
-	lastWasDown  bool           // a check had said so of the last one
-	originErr    *failure.Error // of one that was sent back though the origin got it, see fieldCause
+	failedDials  int
+	rejectedHops int
+	elapsed      time.Duration  // in all of these attempts
+	lastWasDown  bool           // the last member had failed its health check
+	originErr    *failure.Error // see hop.HeaderCause
 }
 
-// recordUnreached notes that the request did not get through to the member that was asked.
+// recordUnreached updates x.unreached after a failed attempt.
 func (x *exchange) recordUnreached(reason failure.Reason) {
 	x.unreached.lastWasDown = x.chosen.fallback == fallbackLastResort && (reason == failure.ConnectFailed || reason == failure.ConnectTimeout || reason == failure.MembersRefused)
 	switch reason {
@@ -239,20 +240,19 @@ func (x *exchange) recordUnreached(reason failure.Reason) {
 	x.unreached.elapsed += x.now.Sub(x.at.start)
 }
 
-// triesExhausted reports whether the request was offered to as many members as it may be, or has looked for one for as long as so many
-// connections may take.
+// triesExhausted reports whether the request has used up its tries, or as many connect timeouts.
 func (x *exchange) triesExhausted() bool {
 	tries := x.site.Tries
 	return x.outcome.Attempts-x.unreached.failedDials >= tries || x.unreached.elapsed >= time.Duration(tries)*x.site.Connect
 }
 
-// isFutileToDial reports whether it is in vain to ask another one that is known not to be there: else each request would ask all members
-// while all are gone.
+// isFutileToDial reports whether to stop trying members that are known to be unreachable. Otherwise
+// every request would dial every member during a total outage.
 func (x *exchange) isFutileToDial(d *decision) bool {
 	return x.unreached.failedDials+x.unreached.rejectedHops >= x.site.Tries && d.member != nil && d.member.Live.Unreachable(x.now)
 }
 
-// decide chooses among those who were not asked yet.
+// decide chooses among the members that have not been tried.
 func (x *exchange) decide(d *decision) {
 	x.decideWithout(d, nil)
 	if x.unreached.failedDials+x.unreached.rejectedHops > 0 && d.member != nil && !d.pinned && d.member.Live.Unreachable(x.now) {
@@ -260,8 +260,8 @@ func (x *exchange) decide(d *decision) {
 	}
 }
 
-// skipUnreachable chooses a member that is not known to be gone, if the chain takes one. That the others stand last is not enough:
-// a step that shuffles or sorts brings them forward again, and the request would end with them while healthy ones wait.
+// skipUnreachable reruns the chain without unreachable members. Ordering them last is not enough: a
+// step that shuffles or sorts moves them forward, and they would use up the request's tries.
 //
 //go:noinline
 func (x *exchange) skipUnreachable(d *decision) {
@@ -279,7 +279,7 @@ func (x *exchange) skipUnreachable(d *decision) {
 	}
 }
 
-// decideWithout makes one decision. What it needs for that is given back before anybody is waited for.
+// decideWithout makes one decision that also excludes the members in gone.
 func (x *exchange) decideWithout(d *decision, gone []*node.Member) {
 	sc := x.h.getScratch()
 	defer x.h.putScratch(sc)
@@ -291,8 +291,8 @@ func (x *exchange) decideWithout(d *decision, gone []*node.Member) {
 	x.site.choose(d, x.route, x.h.cfg.Snapshot(), x.now, sc, runChainCached)
 }
 
-// memberRedirectURL returns where the client itself is to go: to the member, by its own scheme, which its port belongs to. A node rewrites
-// the path as we would; a physical does not.
+// memberRedirectURL returns the URL that sends the client directly to the member, with the member's
+// own scheme. The path is rewritten only for a physical, because an agent does that itself.
 func (x *exchange) memberRedirectURL(d *decision) string {
 	path := x.path.Raw
 	if d.member.Node == nil {
@@ -301,13 +301,9 @@ func (x *exchange) memberRedirectURL(d *decision) string {
 	return urlmap.MemberScheme(d.member) + "://" + d.redirectHost + path + headers.UnsafeString(x.req.Query)
 }
 
-// chooseOriginForHop returns our own origin: a request that came over a hop goes nowhere else. If the origin did not even get it, it
-// is sent back.
-//
-// A hop for which no connection to the origin becomes free in time is refused, too (busy): nothing was done.
-//
-// An agent to which a request came over a hop sends it back as refused if its origin did not get it; an unclear answer, as 502 with
-// Backhand-Refused: unclear and the word for what was wrong.
+// chooseOriginForHop chooses the local origin, because a request makes at most one hop. If the
+// origin is down or has no free connection in time, the request is refused so that the front can
+// retry it. An ambiguous response goes back as 502 with "Backhand-Refused: unclear" and the fault.
 func (x *exchange) chooseOriginForHop(last error) error {
 	o := x.site.origin(x.hop.Farm)
 	downReason := "this node does not serve the farm"
@@ -318,27 +314,27 @@ func (x *exchange) chooseOriginForHop(last error) error {
 	}
 	switch {
 	case failure.AmbiguousResponse(last) != nil:
-		return last // the front hears what was wrong, and decides
+		return last // the front is told the fault, and decides
 	case last == nil && downReason == "":
 		x.chosen = decision{member: x.selfMember(x.hop.Farm), origin: o}
 		return nil
 	case last == nil:
 		last = errors.New(downReason)
 	case failure.ReasonOf(last) == failure.UnknownServerName && pool.SaysUnknownName(last):
-		return last // so it is at the other nodes, too
+		return last // the other nodes would fail alike
 	case failure.ReasonOf(last) == failure.QueueFull:
 		return failure.New(failure.OriginBusy, last)
 	}
 	return failure.New(failure.OriginDown, last)
 }
 
-// isLastResort reports whether our own origin is to be tried though it is down, since nobody else of the farm is there.
+// isLastResort reports whether to try the local origin although it is down: no other is up.
 func (x *exchange) isLastResort() bool {
 	f := x.h.cfg.Snapshot().Farm(x.hop.Farm)
 	return f != nil && f.Self != nil && slices.Contains(f.LastResort(x.now), f.Self)
 }
 
-// selfMember returns ourselves as a member of the farm; nil if we are none (yet).
+// selfMember returns this node's member in the farm, or nil.
 func (x *exchange) selfMember(farm string) *node.Member {
 	if f := x.h.cfg.Snapshot().Farm(farm); f != nil {
 		return f.Self
@@ -346,15 +342,14 @@ func (x *exchange) selfMember(farm string) *node.Member {
 	return nil
 }
 
-// shouldKeepDialing reports whether a connection that was not there in time is to be waited for all the same: nobody else can be asked,
-// and what got lost on the way is sent again.
+// shouldKeepDialing reports whether to keep waiting after a connect timeout. With no other member
+// to try, it is worth waiting for TCP to retransmit.
 func (at *attempt) shouldKeepDialing(err error) bool {
 	d, ok := errors.AsType[*pool.DialError](err)
 	return ok && d.Timeout() && !at.x.timeouts.clientGone.Load() && at.x.site.Connect < pool.PatientDial && at.x.hasNoAlternative()
 }
 
-// hasNoAlternative reports whether there is nobody to be asked in place of the member that was chosen. It decides as next would, and
-// leaves no trace.
+// hasNoAlternative reports whether chooseNext would find no other member. It has no side effects.
 func (x *exchange) hasNoAlternative() bool {
 	if x.hop != nil || x.route == nil {
 		return true
@@ -366,14 +361,14 @@ func (x *exchange) hasNoAlternative() bool {
 	switch {
 	case x.triesExhausted():
 		return true
-	case len(x.busyMembers) > 0: // they only had much to do, and take it if we insist
+	case len(x.busyMembers) > 0: // they were only busy, and accept the request without a load limit
 		return false
 	}
 	other := x.peekNextChoice()
 	return other.isEmpty() || x.isFutileToDial(&other)
 }
 
-// peekNextChoice returns who would be asked in place of the member that was chosen, and leaves no trace.
+// peekNextChoice returns the decision that a retry would make. It has no side effects.
 func (x *exchange) peekNextChoice() (other decision) {
 	tried, ownTried, orders := len(x.tried), len(x.triedOrigins), x.routingCookies.clone()
 	x.markTried(&x.chosen)

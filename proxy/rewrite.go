@@ -12,12 +12,11 @@ import (
 	"backhand/proxy/internal/urlpath"
 )
 
-// A route may give its members other paths than its clients know: /reports/x is /app/x to them (ProxyPass /reports/
-// http://farm_one/app/). Only the prefix is replaced. All readings of the path take the same route, or the request is refused
-// (see package urlpath); so the names of the prefix stand in the path as it came, too, if with more slashes and otherwise encoded.
+// A route can replace its path prefix, like "ProxyPass /reports/ http://farm_one/app/". All
+// interpretations of an accepted path match the same route (see package urlpath), so the raw path
+// contains the prefix's segments, though perhaps with extra slashes or other encoding.
 
-// rewritePath finds out the path that members get, if the route has another one for them. A path that leads out behind the prefix
-// is refused: at the members it would lead above To.
+// rewritePath applies Route.To. It rejects a path that would escape To at the member.
 func (x *exchange) rewritePath() error {
 	if x.route.To == "" {
 		return nil
@@ -30,14 +29,12 @@ func (x *exchange) rewritePath() error {
 	return nil
 }
 
-// appendRewrittenPath appends the path that members get for one as it came. ok is false if it leads out behind the prefix.
+// appendRewrittenPath appends raw with the route's prefix replaced in whole segments, regardless of
+// trailing slashes in the configuration. From /reports to /app, "/reports" becomes "/app" and
+// "/reports/" becomes "/app/". With To "/", both become "/".
 //
-// A prefix is replaced in whole segments, whether it is written with a slash at its end or without (mod_proxy wants both alike, or
-// doubles and drops slashes): of /reports and /app, "/reports" is "/app", and "/reports/" is "/app/". With "/" in its place, both
-// are "/".
-//
-// A path that leads out behind the prefix that is replaced ("/reports/../reports/x") is refused (400): the member would read
-// something above To. So is one that does so only to those who decode %2F or cut parameters off ("..;").
+// ok is false if the rest of the path escapes the prefix ("/reports/../reports/x"), even if only
+// for servers that decode %2F or strip parameters ("..;").
 func (r *route) appendRewrittenPath(b []byte, raw string) (to []byte, ok bool) {
 	rest := urlpath.Behind(raw, strings.Count(r.prefix, "/"))
 	if urlpath.Climbs(rest) {
@@ -52,10 +49,7 @@ func (r *route) appendRewrittenPath(b []byte, raw string) (to []byte, ok bool) {
 	return append(append(b, r.to...), rest...), true
 }
 
-// A physical whose URL has a path gets it before that of each request, whether the route rewrites or not: of
-// http://app01:8080/app, a request for /x is one for /app/x.
-
-// upstreamPath returns the path that members get, below that of their own URL.
+// upstreamPath returns the path for members, without the path of their own URL.
 func (x *exchange) upstreamPath() string {
 	if x.rewrittenPath != nil {
 		return headers.UnsafeString(x.rewrittenPath)
@@ -63,12 +57,12 @@ func (x *exchange) upstreamPath() string {
 	return x.path.Raw
 }
 
-// pathForMember returns the path that the member gets. It holds until it is asked for again. member may be nil.
+// pathForMember returns the full path for a member, which may be nil. It is valid until the next
+// call.
 //
-// The path in a physical's URL stands before that of each request, behind which the route's To was put in: of http://app01:8080/app
-// and To /reports, members get /app/reports/x. It is encoded as the file has it, and a slash at its end counts for nothing. The
-// check of a farm is asked for as it is written, without that path. A client that is redirected to a physical finds it in its
-// Location.
+// The path of a physical's URL is prepended as configured, without a trailing slash: with
+// http://app01:8080/app and To /reports, the member gets /app/reports/x. Redirects to a physical
+// include that path, but health checks do not.
 func (x *exchange) pathForMember(member *node.Member) []byte {
 	path := x.rewrittenPath
 	if path == nil {
@@ -81,25 +75,22 @@ func (x *exchange) pathForMember(member *node.Member) []byte {
 	return x.memberPathBuf
 }
 
-// escapesMemberPath reports whether a path leads out of that of the chosen member's URL.
-//
-// Then it is refused (400), though another member might have no such path.
+// escapesMemberPath reports whether path climbs out of the path of the chosen member's URL. Such a
+// request gets 400, even though another member might have no such path.
 func (d *decision) escapesMemberPath(path string) bool {
 	return d.member != nil && d.member.Path() != "" && urlpath.Climbs(path)
 }
 
-// memberPathError is the problem with a path that does. It stands by itself, so that next needs no room for it.
+// memberPathError is not inlined, to keep the stack frame of chooseNext small.
 //
 //go:noinline
 func (x *exchange) memberPathError(d *decision) error {
 	return failure.NewAmbiguousPath(urlpath.PartAbove(x.path.Raw), "it escapes "+d.member.Path()+" of "+d.member.Name)
 }
 
-// rewriteResponseURLs maps the head of a response.
-//
-// Mapped back are Location, Content-Location, Refresh and Set-Cookie, in final responses and with a 101. Bodies, Link and interim
-// responses are not. A URL behind the host that the client asked for keeps its host and scheme, and has its path mapped; so one that
-// is meant for another route of this host is mapped, too, if it begins with To.
+// rewriteResponseURLs maps Location, Content-Location, Refresh and Set-Cookie in a final or 101
+// response, but not Link or the body. A URL with the client's host keeps its host and scheme. Its
+// path is mapped if it starts with Route.To, even if it was meant for another route.
 func (x *exchange) rewriteResponseURLs() {
 	res, rewrites := &x.res.Section, x.rewrittenPath != nil || x.at.memberPath() != ""
 	if !res.Has(h1.Location) && !res.Has(h1.ContentLocation) && !res.Has(h1.Refresh) && !rewrites || x.at.fallbackURL != nil {
@@ -121,7 +112,7 @@ func (x *exchange) rewriteResponseURLs() {
 	}
 }
 
-// memberPath returns the path in the member's URL.
+// memberPath returns the path of the member's URL.
 func (at *attempt) memberPath() string {
 	if at.member == nil {
 		return ""
@@ -169,11 +160,11 @@ func (x *exchange) upstreamAddr() urlmap.Upstream {
 	return a
 }
 
-// clientAuthority returns host and port under which the client knows us; "" if nobody has said. Some proxies take the port off Host,
-// and say it apart.
+// clientAuthority returns the host and port that the client used, or "". Some proxies move the port
+// from Host to X-Forwarded-Port.
 func (x *exchange) clientAuthority() string {
 	site := x.requestedHost()
-	if site != "" && !h1.ValidHost([]byte(site)) { // a proxy in front may have said anything
+	if site != "" && !h1.ValidHost([]byte(site)) { // X-Forwarded-Host is not validated
 		site = x.host
 	}
 	if site == "" || headers.Port(site) != "" || x.hop == nil && !x.client.PeerTrusted {
@@ -184,7 +175,7 @@ func (x *exchange) clientAuthority() string {
 		if f.ID != h1.XForwardedOther || f.Named || !headers.EqualFold(f.Name, "X-Forwarded-Port") {
 			continue
 		}
-		// Those of the two schemes need not be named; and behind a proxy for TLS, many say 80, which is their own way to us.
+		// Ignore default ports. Many TLS terminators send 80, the port on which they reach us.
 		if port := headers.Port(":" + headers.UnsafeString(f.Value)); port != "" && len(port) <= 5 && port != "80" && port != "443" {
 			return strings.TrimSuffix(site, ":") + ":" + port
 		}

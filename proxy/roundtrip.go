@@ -14,7 +14,7 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// sendAndReadHead sends the request and reads the head of the response.
+// sendAndReadHead sends the request on the current connection and reads the response headers.
 func (at *attempt) sendAndReadHead() error {
 	x, m := at.x, at.conn
 	if x.req.Has(h1.Authorization) {
@@ -26,7 +26,7 @@ func (at *attempt) sendAndReadHead() error {
 	x.timeouts.startPhase(now, x.responseHeaderTimeout())
 	x.timeouts.nextCheck = now.Add(hedging.FirstCheckDelay)
 	if x.isHedgeCopy {
-		x.timeouts.nextCheck = now.Add(time.Millisecond) // the first attempt waits until it has ended
+		x.timeouts.nextCheck = now.Add(time.Millisecond) // watch for cancellation early
 	}
 	at.awaitingHeaders = true
 	err := at.sendRequest(out, now)
@@ -39,11 +39,9 @@ func (at *attempt) sendAndReadHead() error {
 	return at.readHead()
 }
 
-// sendRequest sends the request, of which out, which it gives back, is the head, and waits for the first bytes of the response. It returns
-// socket.ErrNotQuiet, and has sent nothing, if the connection is not fit to be used again.
-//
-// An idle connection to a member is looked at before each use (one system call for all that leave together): what a member sends unasked must not be the answer
-// to somebody else's request.
+// sendRequest sends the headers in out, releases out, and waits for the first response bytes. It
+// first checks an idle connection (one system call per batch), so that unsolicited data cannot
+// become this request's response. If that fails, it sends nothing and returns socket.ErrNotQuiet.
 func (at *attempt) sendRequest(out *socket.Buffer, now time.Time) error {
 	x, m := at.x, at.conn
 	short := at.inlineBody(out)
@@ -55,7 +53,7 @@ func (at *attempt) sendRequest(out *socket.Buffer, now time.Time) error {
 	if !short {
 		return at.sendLongRequest(out, now)
 	}
-	for armed := false; !armed; { // an alarm from before is not about this request
+	for armed := false; !armed; { // an earlier wakeup is not for this request
 		armed = x.armReadDeadline(m, now)
 	}
 	if err := m.Ask(out, quiet, x.responseHeaderTimeout()); err != nil {
@@ -64,7 +62,7 @@ func (at *attempt) sendRequest(out *socket.Buffer, now time.Time) error {
 	return nil
 }
 
-// inlineBody appends the body to the head if both can go out in one piece, and says so.
+// inlineBody appends the body to the headers if both fit in one write, and reports whether it did.
 //
 //go:noinline
 func (at *attempt) inlineBody(out *socket.Buffer) bool {
@@ -76,7 +74,7 @@ func (at *attempt) inlineBody(out *socket.Buffer) bool {
 	return short
 }
 
-// sendLongRequest is ask for a request that does not go out in one piece.
+// sendLongRequest is sendRequest for a request that needs several writes.
 //
 //go:noinline
 func (at *attempt) sendLongRequest(out *socket.Buffer, now time.Time) (err error) {
@@ -99,7 +97,7 @@ func (at *attempt) sendLongRequest(out *socket.Buffer, now time.Time) (err error
 	return x.readMember(m, now)
 }
 
-// preferClientError returns the client's fault, if it is that which ended the connection.
+// preferClientError returns the request body's error if that ended the connection, or else err.
 func (at *attempt) preferClientError(err error) error {
 	p := at.x.body.pump
 	if p.ended.Load() {
@@ -110,11 +108,10 @@ func (at *attempt) preferClientError(err error) error {
 	return err
 }
 
-// interimMost is how many interim responses a member may send for one request.
-// It allows "102 Processing" once per second for a quarter of an hour.
+// interimMost allows "102 Processing" once per second for a quarter of an hour.
 const interimMost = 1000
 
-// readHead reads the head of the final response, of which a part has been read; interim ones are passed on.
+// readHead reads the final response headers and relays interim responses.
 func (at *attempt) readHead() error {
 	x, m := at.x, at.conn
 	for interim := 0; ; {
@@ -153,19 +150,18 @@ func (at *attempt) readHead() error {
 	}
 }
 
-// growHeadBuffer makes room for more of the head.
 func (at *attempt) growHeadBuffer() error {
 	m := at.conn
 	m.Grow(maxHeaderBuffer(at.responseLimits()))
 	if m.Full() {
-		return errHeadersTooLarge // the codec refuses what is longer
+		return errHeadersTooLarge // the parser rejects longer headers
 	}
 	return nil
 }
 
 var errHeadersTooLarge = errors.New("the response headers are too large")
 
-// relayInterim passes an interim response on.
+// relayInterim forwards a 1xx response to the client.
 func (at *attempt) relayInterim() error {
 	x := at.x
 	if x.res.Status == 100 {
@@ -180,14 +176,13 @@ func (at *attempt) relayInterim() error {
 	return failure.WrapClientError(x.downstream.writeInterim(x.res))
 }
 
-// Heads of responses are kept apart from exchanges: an exchange that waits for its member has none, so that the few that are in
-// use at a time are used again at once.
+// responsePool is separate from the exchanges, so that waiting requests hold no response and the
+// few in use stay in the CPU cache.
 var responsePool = sync.Pool{New: func() any { return new(h1.Response) }}
 
-// getResponse returns one that is empty.
 func getResponse() *h1.Response { return responsePool.Get().(*h1.Response) }
 
-// putResponse gives one back. nil is none.
+// putResponse returns r, which may be nil, to the pool.
 func putResponse(r *h1.Response) {
 	if r != nil {
 		r.Reset()
@@ -195,10 +190,10 @@ func putResponse(r *h1.Response) {
 	}
 }
 
-// h2cStream returns what the connection is, if the member speaks HTTP/2.
+// h2cStream returns the attempt's connection as a stream. The member must use h2c.
 func (at *attempt) h2cStream() *h2c.Stream { return at.conn.Conn().(*h2c.Stream) }
 
-// startH2CRequest sends the request, or begins to, if its body is not all here.
+// startH2CRequest sends the request, starting a pump if the body is incomplete.
 func (at *attempt) startH2CRequest(head []byte, now time.Time) {
 	x, s := at.x, at.h2cStream()
 	req := h2c.NewRequest(head, &x.req)
@@ -214,18 +209,16 @@ func (at *attempt) startH2CRequest(head []byte, now time.Time) {
 	}
 }
 
-// maxH2CTries is how often a member may say that it has not touched the request, before another one is asked: it does so if
-// more streams come at once than it takes, and when it ends a connection.
+// maxH2CTries limits the sends to a member that leaves the request unprocessed, as it does at its
+// stream limit and when it closes a connection.
 const maxH2CTries = 3
 
-// canRetryStream reports whether the request may be sent to the same member again, whatever the method: nothing was
-// done of it.
+// canRetryStream reports whether to resend an unprocessed request, of any method, to the member.
 func (at *attempt) canRetryStream(err error, tries int) bool {
 	x := at.x
 	return failure.ReasonOf(err) == failure.MembersRefused && tries < maxH2CTries && x.body.clientErr() == nil && !x.timeouts.clientGone.Load() && x.body.isReplayable()
 }
 
-// startResponseBody makes ready to read the body of the response.
 func (at *attempt) startResponseBody() {
 	x := at.x
 	at.body.startMessage(&x.res.Head, x.site.Limits, h1.InResponse)
@@ -235,21 +228,21 @@ func (at *attempt) startResponseBody() {
 	if !at.dest.H2C || at.body.done() {
 		return
 	}
-	at.body.framing = h1.FramingClose // net/http has taken the framing off
+	at.body.framing = h1.FramingClose // net/http has removed the framing
 	x.moveLengthToHeader()
-	// Trailers may come, which in HTTP/1.1 only a body in chunks can have. Not all who take them are sent any: Firefox says so
-	// with each request. Those that nobody has announced come behind short bodies, whose length the server has counted itself.
+	// In HTTP/1.1, trailers need chunked encoding. "TE: trailers" alone is no reason to drop the
+	// length, because Firefox always sends it. Unannounced trailers follow only short bodies.
 	mayCome := x.res.Has(h1.Trailer) || x.req.TETrailers && x.res.Length <= 4<<10
 	if x.res.Framing == h1.FramingLength && x.req.Minor > 0 && mayCome {
 		x.res.Framing = h1.FramingClose
 	}
 }
 
-// gRPC, as far as it is not like other HTTP: the head of a response comes with the first message, and the client says how
-// long the whole call may take. At that time client and member end it alike, and who is heard first is chance. So a member
-// that breaks a call off then has not failed, and the client is told what it finds out itself: that the deadline has passed.
+// In gRPC, response headers arrive with the first message, and the client sets a deadline at which
+// it and the member race to end the call. A member that aborts then has not failed, and the client
+// gets DEADLINE_EXCEEDED.
 
-// isGRPC reports whether the request is a call of gRPC or gRPC-Web, or a stream of Connect, which is alike.
+// isGRPC reports whether the request is gRPC, gRPC-Web or a Connect stream.
 func (x *exchange) isGRPC() bool {
 	if !x.req.Has(h1.ContentType) {
 		return false
@@ -260,7 +253,7 @@ func (x *exchange) isGRPC() bool {
 
 var grpcType, connectType = []byte("application/grpc"), []byte("application/connect+")
 
-// grpcDeadlinePassed reports whether the request is a call of gRPC whose deadline has passed.
+// grpcDeadlinePassed reports whether the request is a gRPC call past its deadline.
 func (x *exchange) grpcDeadlinePassed() bool {
 	if !x.isGRPC() {
 		return false
@@ -268,15 +261,15 @@ func (x *exchange) grpcDeadlinePassed() bool {
 	for i := range x.req.Fields {
 		if f := &x.req.Fields[i]; f.ID == h1.Unknown && headers.SameName(f.Name, "grpc-timeout") {
 			limit, ok := headers.ParseGRPCTimeout(f.Value)
-			// The member's time began after ours, but its clock may be faster.
+			// The member's timer started later, but its clock may run faster.
 			return ok && x.now.Sub(x.outcome.Start) >= limit-limit/1000
 		}
 	}
 	return false
 }
 
-// finishExpiredGRPC ends a response that the member has broken off, if that was at the call's deadline, such that the client reads so.
-// It returns false if it was not, or the client cannot be told.
+// finishExpiredGRPC ends a response that was cut off at its gRPC deadline with DEADLINE_EXCEEDED
+// trailers. It reports whether it did.
 func (x *exchange) finishExpiredGRPC() bool {
 	return x.reason == failure.GRPCDeadline && x.res.Length < 0 && x.downstream.finish(headers.GRPCDeadlineExceeded()) == nil
 }

@@ -18,51 +18,51 @@ import (
 	"backhand/proxy/internal/when"
 )
 
-// Route maps requests to a farm and to the chain that picks the member, or redirects or answers them. One that does none
-// of these has Rules alone: its requests go where they would have gone without it, and meet of the rules there what it leaves unsaid.
+// Route maps requests to a farm and a chain, a redirect, or a fixed response. A route with only
+// Rules adds them to the route that its requests would otherwise match.
 type Route struct {
-	Name   string   // what metrics, logs and pages call it; "": see Label
+	Name   string   // used in metrics, logs and pages; "": see Label
 	Listen []uint16 // ports of the Site's Listeners; none: all
-	Host   []string // host names, or "*." and a domain for all below it; none: all. Case, a port and a dot at the end do not count
+	Host   []string // names or "*.domain"; none: all. Case, port and trailing dot are ignored
 	Path   string   // prefix, in whole segments: "/app" is not "/apple"; "" is "/"
-	Files  []string // patterns, as path.Match reads them, of a segment of the path: "*.php"; none: all
-	When   string   // a condition over the request, in the language of byExpr; "": always
+	Files  []string // path.Match patterns for any path segment, such as "*.php"; none: all
+	When   string   // a condition in the language of byExpr; "": always
 
-	// Redirect is a URL, or a path, that takes the place of Path as To does, for the client. One with ?, #, {path} or {uri} is
-	// complete, and a ? at its end is left off. See [RedirectHTTPS], too.
+	// Redirect is a URL or path that replaces Path in a redirect. Nothing is appended if it
+	// contains ?, #, {path} or {uri}, and a trailing ? is removed. See also [RedirectHTTPS].
 	Redirect string
-	// Answer is the status of a Redirect, by default 308; without one, a status that is sent without a page.
+	// Answer is the status of a Redirect (default 308), or else of a fixed response without a body.
 	Answer int
 	Rules
 
 	Farm string
-	// To is what members get in place of Path, in whole segments, and with what comes behind it as it came: of Path "/reports"
-	// and To "/app", "/reports/a%2Fb?c" is "/app/a%2Fb?c". A slash at the end of either does not count. What members say of
-	// their URLs is mapped back (see mapback.go). "": the path stays as it is.
+	// To replaces Path for members, in whole segments: with Path "/reports" and To "/app",
+	// "/reports/a%2Fb?c" becomes "/app/a%2Fb?c". Trailing slashes are ignored. URLs in response
+	// headers are rewritten in reverse. "" leaves the path unchanged.
 	To string
-	// Chain chooses the member. On a route without a farm it counts only if Inherit is set, and then
-	// replaces the chain of the route that supplies the farm.
+	// Chain chooses the member. On a route without a farm it counts only if Inherit is set, and
+	// then replaces the chain of the route that supplies the farm.
 	Chain *candidacy.Chain
-	// WhenEmpty is what happens if the chain leaves nobody: "self", "any" or "503". "" is self if this host serves the
-	// farm and its origin is up; else, if all are down, a member whose check got no answer (see [node.Farm.LastResort]); else 503.
+	// WhenEmpty is the fallback if the chain leaves no member: "self", "any" or "503". "" tries a
+	// healthy local origin, then a member whose health check got no response (see
+	// [node.Farm.LastResort]), and then responds with 503.
 	WhenEmpty string
-	// RetryOn are statuses, of 500, 502, 503 and 504, upon which a request that may run twice is handed to another member.
+	// RetryOn lists the statuses (500, 502, 503 or 504) on which an idempotent request is retried.
 	RetryOn []int
-	// ErrorOn are statuses, from 500 to 599, with which a member fails a request, as far as it is judged by that (byError).
-	// nil: [DefaultErrorOn].
+	// ErrorOn lists the 5xx statuses that byError counts as failures. nil: [DefaultErrorOn].
 	ErrorOn []int
-	// Hedge sends a copy of an overdue GET or HEAD to a second member, so the request may run twice.
+	// Hedge also sends an overdue GET or HEAD to a second member, so the request may run twice.
 	Hedge bool
 	// NoHedge disables hedging even if Hedge is set.
 	NoHedge bool
 }
 
-var defaultErrorOn = []int{500, 502, 503, 504} // never written
+var defaultErrorOn = []int{500, 502, 503, 504} // read-only
 
-// DefaultErrorOn returns the statuses that count as errors of a member where a Route names none.
+// DefaultErrorOn returns the default of Route.ErrorOn.
 func DefaultErrorOn() []int { return slices.Clone(defaultErrorOn) }
 
-// isErrorStatus reports whether a member fails a request with that status. A nil route is one of which nothing is said.
+// isErrorStatus reports whether status counts as a member's failure. r may be nil.
 func (r *route) isErrorStatus(status int) bool {
 	if r == nil || r.ErrorOn == nil {
 		return slices.Contains(defaultErrorOn, status)
@@ -70,22 +70,22 @@ func (r *route) isErrorStatus(status int) bool {
 	return slices.Contains(r.ErrorOn, status)
 }
 
-// route is a Route made ready.
+// route is a compiled Route.
 type route struct {
 	Route
 	latency           hedging.RouteLatency
-	label             string   // what metrics and logs call it; unique
-	prefix            string   // as urlpath.Normal has it, without slash at the end
-	files             []string // likewise
-	to                string   // To, without slash at the end
-	matchesPathParams bool     // it speaks of parameters itself, so that those of requests count
+	label             string   // unique name for metrics and logs
+	prefix            string   // normalized by urlpath.Normal, without trailing slash
+	files             []string // normalized
+	to                string   // To without trailing slash
+	matchesPathParams bool     // Path or Files contain ";"
 
-	index                       int             // in the list that it came in
-	isTerminal                  bool            // it says where its requests go
-	isDenyRule                  bool            // it refuses by files or by a condition, and goes before longer paths
-	hasRules                    bool            // there is more to it than a farm
+	index                       int             // in the configured order
+	isTerminal                  bool            // it has a farm, a redirect or a fixed response
+	isDenyRule                  bool            // rejects by Files or When; precedes longer paths
+	hasRules                    bool            // it does more than name a farm
 	when                        *when.Condition // nil: always
-	redirectTarget              *redirectTarget // of Redirect; nil: none
+	redirectTarget              *redirectTarget // may be nil
 	requestRules, responseRules []headerRule
 
 	hostNames       []string    // see hosts
@@ -93,8 +93,8 @@ type route struct {
 	derivedRoutes   sync.Map    // see applyChain
 }
 
-// Label returns what metrics, logs and pages call the route: its name, or else its hosts, path, patterns and ports. A condition
-// is no part of it: it may hold a secret.
+// Label returns the route's name for metrics, logs and pages: Name, or else its hosts, path,
+// patterns and ports. It omits the condition, which may contain a secret.
 func (r Route) Label() string {
 	if r.Name != "" {
 		return r.Name
@@ -109,7 +109,7 @@ func (r Route) Label() string {
 	return s
 }
 
-// compile returns what is wrong with the route, and prepares its prefix.
+// compile validates the route and fills in its derived fields.
 func (r *route) compile() (errs []error) {
 	bad := func(format string, args ...any) {
 		errs = append(errs, fmt.Errorf("route %s: %w", r.label, fmt.Errorf(format, args...)))
@@ -161,7 +161,7 @@ func (r *route) compile() (errs []error) {
 	return errs
 }
 
-// compileRules prepares all that the route does beside naming a farm. Of the errors some may be nil.
+// compileRules compiles the condition, redirect and rules. The result may contain nil errors.
 func (r *route) compileRules() []error {
 	var errWhen, errTarget, errAnswer error
 	if r.When != "" {
@@ -181,7 +181,7 @@ func (r *route) compileRules() []error {
 	return slices.Concat([]error{errWhen, errTarget, errAnswer, r.Rate.Check()}, errsRequest, errsResponse)
 }
 
-// uniqueKeys returns what must be unique: one for each port, host and pattern.
+// uniqueKeys returns one key per port, host and file pattern, for detecting duplicate routes.
 func (r *route) uniqueKeys() []string {
 	files := r.Files
 	if len(files) == 0 {
@@ -205,7 +205,7 @@ func (r *route) uniqueKeys() []string {
 	return keys
 }
 
-// hosts returns the host names of the route in the form in which they are compared; "" is any.
+// hosts returns the route's normalized host names. "" matches any host.
 func (r *route) hosts() []string { return r.hostNames }
 
 func hasOwnChain(r *route) bool {
@@ -223,12 +223,10 @@ func (r *route) applyChain(base *route) *route {
 	return known.(*route)
 }
 
-// A route's path matches with and without a slash at its end: "/app/" is "/app". A file pattern may match any segment of the path,
-// so that "*.php" matches /index.php/news.
-//
-// Parameters of a segment do not count ("/intern;a/x" is below /intern), unless the route speaks of some.
-//
-// The route's file patterns and byHash path go by the path that the client knows, since routes and chains do.
+// matches reports whether the request matches the route's path, files and condition. A trailing
+// slash does not matter, and a file pattern may match any segment: "*.php" matches /index.php/news.
+// Path parameters are ignored ("/intern;a/x" is under /intern) unless the route has some. Matching
+// uses the client's path, before rewriting.
 func (r *route) matches(s *routeSearch) bool {
 	reqPath := s.pathNoParams
 	if r.matchesPathParams {
@@ -251,7 +249,7 @@ func (r *route) matches(s *routeSearch) bool {
 func (r *route) matchesFile(reading string) bool {
 	for segment := range strings.SplitSeq(reading, "/") {
 		for _, f := range r.files {
-			if ok, _ := path.Match(f, segment); ok { // the patterns were checked
+			if ok, _ := path.Match(f, segment); ok { // the patterns were validated
 				return true
 			}
 		}

@@ -58,7 +58,8 @@ func commonHosts(a, b *route) (common []string) {
 	return common
 }
 
-// routesOverlap reports whether the ports, hosts and paths of two routes allow a request to match both.
+// routesOverlap reports whether the ports, hosts and paths of two routes allow a request to match
+// both.
 func routesOverlap(a, b *route) bool {
 	return (len(a.Listen) == 0 || slices.ContainsFunc(a.Listen, b.listensOn)) && overlapOnAnyPort(a, b)
 }

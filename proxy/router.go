@@ -16,26 +16,26 @@ import (
 	"backhand/proxy/internal/when"
 )
 
-// Routes finds the route of a request. It does not change.
+// Routes is an immutable routing table.
 type Routes struct {
 	all           []*route
 	byPort        map[uint16]*hostRoutes
 	anyPort       hostRoutes
-	hasConditions bool // some route has a condition
+	hasConditions bool
 }
 
-// hostRoutes are routes by host, each list with the most specific first.
+// hostRoutes indexes routes by host. Each list has the most specific route first.
 type hostRoutes struct {
 	exact    map[string][]*route
-	wildcard map[string][]*route // by what stands behind "*."
+	wildcard map[string][]*route // by the domain after "*."
 	anyHost  []*route
 }
 
-// NewRoutes makes the routes ready, or returns all that is wrong with them.
+// NewRoutes compiles the routes, or returns all their errors.
 //
-// A route for the port goes before those for all; then one for the host before one with "*." (the longer first) before one for
-// all; then a longer path before a shorter one; then one with file patterns; then one with a condition; then the earlier. But an
-// Answer of 400 or more with patterns or a condition goes before longer paths.
+// Precedence is by port, then exact host, wildcard host (longest first), longest path, file
+// patterns, condition, and finally list order. As an exception, a route with an Answer of 400 or
+// more and patterns or a condition precedes longer paths.
 func NewRoutes(list []Route) (*Routes, error) {
 	rs := &Routes{byPort: map[uint16]*hostRoutes{}}
 	seen := map[string]bool{}
@@ -68,7 +68,7 @@ func NewRoutes(list []Route) (*Routes, error) {
 	return rs, nil
 }
 
-// list returns the routes in the order in which they were given. rs may be nil.
+// list returns the routes in their configured order. rs may be nil.
 func (rs *Routes) list() []*route {
 	if rs == nil {
 		return nil
@@ -102,28 +102,27 @@ func compareSpecificity(a, b *route) int {
 	return 1
 }
 
-// compareNarrowness is above 0 if a is for a narrower part of the paths than b, and below 0 if for a wider one.
+// compareNarrowness is positive if a covers fewer paths than b, and negative if it covers more.
 func compareNarrowness(a, b *route) int {
 	return cmp.Or(len(a.prefix)-len(b.prefix), min(1, len(a.Files))-min(1, len(b.Files)), min(1, len(a.When))-min(1, len(b.When)))
 }
 
-// routeSearch is what routes are found by.
+// routeSearch is the input and state of one route lookup.
 type routeSearch struct {
 	port uint16 // of the listener
 	host string
-	req  *when.Request // but for its path; nil if no route has a condition
+	req  *when.Request // matches sets its Path; nil if no route has a condition
 
-	path         string // the path as some read it
-	pathNoParams string // without the parameters of its segments, which count only for routes that speak of some
+	path         string // one interpretation of the request's path
+	pathNoParams string // the same without path parameters
 	pathVariant  urlpath.Ways
 
-	inheriting bool // the deciding route was found, and the search continues for access rules
+	inheriting bool // the terminal route was found, and the search continues for access rules
 	done       bool
 }
 
-// matchedRoutes are the routes that a request meets: the one that matches and, as long as that does not say where it goes, the one that
-// would have matched without it. If the deciding route inherits, the routes that it inherits from
-// follow; see split.
+// matchedRoutes are the routes that match a request, most specific first, up to the terminal one.
+// If that one inherits, the routes that it inherits from follow; see split.
 type matchedRoutes []*route
 
 // split returns the routes that determine the request's farm and settings, and the routes whose
@@ -141,7 +140,7 @@ func (ls matchedRoutes) split() (routing, access matchedRoutes) {
 	return routing, access
 }
 
-// terminal returns the route that says where the request goes; nil if none does.
+// terminal returns the route that decides the destination, or nil.
 func (ls matchedRoutes) terminal() *route {
 	if n := len(ls); n > 0 && ls[n-1].isTerminal {
 		return ls[n-1]
@@ -149,7 +148,7 @@ func (ls matchedRoutes) terminal() *route {
 	return nil
 }
 
-// first returns the first route that has something, or nil.
+// first returns the first route that satisfies has, or nil.
 func (ls matchedRoutes) first(has func(*route) bool) *route {
 	if i := slices.IndexFunc(ls, has); i >= 0 {
 		return ls[i]
@@ -157,10 +156,10 @@ func (ls matchedRoutes) first(has func(*route) bool) *route {
 	return nil
 }
 
-// inEffect yields the routes whose guard of some kind holds. One is replaced only by a route for a narrower part of the paths: what is
-// said of a whole port or host must not open what is closed below it. A route that inherits
-// explicitly, or whose response is passed over, replaces only the rules of routes that include all
-// of its paths.
+// inEffect yields the routes whose access rule of one kind applies. Only a route for narrower paths
+// replaces a rule, so that a rule for a whole port or host cannot open a protected path. A route
+// that inherits explicitly, or whose response is passed over, replaces only the rules of routes
+// that include all of its paths.
 func (ls matchedRoutes) inEffect(has func(*route) bool) iter.Seq[*route] {
 	return func(yield func(*route) bool) {
 		var before *route
@@ -181,7 +180,7 @@ func (r *route) keepsUnrelatedRules() bool {
 	return r.Inherit == InheritAccess || r.isTerminal && r.Farm == ""
 }
 
-// narrowest returns, of the routes that have something, the first for the narrowest part of the paths, or nil.
+// narrowest returns the first route with the narrowest paths that satisfies has, or nil.
 func (ls matchedRoutes) narrowest(has func(*route) bool) (found *route) {
 	for _, r := range ls {
 		if has(r) && (found == nil || compareNarrowness(r, found) > 0) {
@@ -191,7 +190,7 @@ func (ls matchedRoutes) narrowest(has func(*route) bool) (found *route) {
 	return found
 }
 
-// find returns the layers of a request whose path is read so, in the memory of ls.
+// find returns the routes for one interpretation of the path, reusing the memory of ls.
 func (rs *Routes) find(ls matchedRoutes, s routeSearch, reading string, w urlpath.Ways) matchedRoutes {
 	ls = ls[:0]
 	if rs == nil {
@@ -215,8 +214,8 @@ func (hs *hostRoutes) find(ls matchedRoutes, s *routeSearch) matchedRoutes {
 	return s.appendMatches(ls, hs.anyHost)
 }
 
-// appendMatches adds those of a list that match, until one says where the request goes and does not
-// inherit. Inheritance passes through routes that respond themselves.
+// appendMatches appends the matching routes in list, up to a terminal one that does not inherit.
+// Inheritance passes through routes that respond themselves.
 func (s *routeSearch) appendMatches(ls matchedRoutes, list []*route) matchedRoutes {
 	if s.done {
 		return ls
@@ -236,22 +235,23 @@ func (s *routeSearch) appendMatches(ls matchedRoutes, list []*route) matchedRout
 	return ls
 }
 
-// hasException reports whether a fence yields: among the conditions of one path the order of the file holds for it, too.
+// hasException reports whether an earlier conditional route for the same path overrides a deny
+// rule.
 func (s *routeSearch) hasException(denyRule *route, list []*route) bool {
 	r := matchedRoutes(list).first(func(r *route) bool { return r.isTerminal && !r.isDenyRule && r.matches(s) })
 	// An inheriting route passes over responses, so they cannot exempt it.
 	return r != nil && overridesDenyRule(r, denyRule) && !(s.inheriting && r.Farm == "")
 }
 
-// overridesDenyRule reports whether r is a conditional route that precedes a refusal of the same path.
+// overridesDenyRule reports whether r is a conditional route that precedes a refusal of the same
+// path.
 func overridesDenyRule(r, denyRule *route) bool {
 	return denyRule.isDenyRule && r.When != "" && r.prefix == denyRule.prefix && r.index < denyRule.index &&
 		(len(r.Files) > 0 || len(denyRule.Files) == 0) && r.Inherit != InheritAccess
 }
 
-// findRoute returns the layers of a request. Its path must lead to them in all its readings: whoever serves it may have any.
-//
-// Else it is refused (400), and the answer names the part that is read in two ways. What is encoded goes on as it came.
+// findRoute returns the routes of a request. If interpretations of its path match different routes,
+// it is rejected with 400, because the member receives the raw path and may use any of them.
 func (rs *Routes) findRoute(ls matchedRoutes, s routeSearch, path *urlpath.Path) (matchedRoutes, error) {
 	ls = rs.find(ls, s, path.Normal, 0)
 	other := path.Find(func(reading string, w urlpath.Ways) bool {
@@ -266,7 +266,7 @@ func (rs *Routes) findRoute(ls matchedRoutes, s routeSearch, path *urlpath.Path)
 	return ls, nil
 }
 
-// findRoute finds out where the request of a client goes, and under which rules.
+// findRoute routes a client's request and applies the rules.
 func (x *exchange) findRoute() error {
 	s := routeSearch{host: headers.HostName(x.host)}
 	if x.listener != nil {
@@ -306,13 +306,13 @@ func (x *exchange) findRoute() error {
 	return x.rewritePath()
 }
 
-// conditionRequest is the request as conditions see it.
+// conditionRequest is the request as route conditions see it.
 type conditionRequest struct {
 	when.Request
 	headers.RequestValues
 }
 
-// AppendHeader gives those fields, too, that Connection names: Upgrade is one, and a client could hide any other so.
+// AppendHeader includes headers listed in Connection, such as Upgrade, so clients cannot hide any.
 func (a *conditionRequest) AppendHeader(dst []string, name string) []string {
 	for i := range a.Section.Fields {
 		if f := &a.Section.Fields[i]; headers.EqualFold(f.Name, name) {
@@ -322,7 +322,7 @@ func (a *conditionRequest) AppendHeader(dst []string, name string) []string {
 	return dst
 }
 
-// AppendQuery gives an argument as those read it to whom a semicolon is a part of it, and as those to whom it begins the next.
+// AppendQuery appends a parameter's values both with and without ";" as a separator.
 func (a *conditionRequest) AppendQuery(dst []string, name string) []string {
 	add := func(arg string) {
 		if n, value, _ := strings.Cut(arg, "="); unescapeLenient(n) == name {
@@ -340,7 +340,7 @@ func (a *conditionRequest) AppendQuery(dst []string, name string) []string {
 	return dst
 }
 
-// unescapeLenient decodes as PHP and browsers do: a percent sign that begins nothing stays, and does not keep the rest encoded.
+// unescapeLenient decodes like PHP and browsers: it keeps an invalid escape and decodes the rest.
 func unescapeLenient(s string) string {
 	if !strings.ContainsAny(s, "%+") {
 		return s
@@ -366,12 +366,13 @@ func (x *exchange) conditionRequest(host string) *when.Request {
 	}
 	a := x.conditionReq
 	a.RequestValues = headers.RequestValues{Section: &x.req.Section, RawQuery: x.query}
-	a.Method, a.Scheme, a.Host = strings.ToUpper(headers.UnsafeString(x.req.Method)), x.client.Proto, host // some servers take "post" for POST
+	// Some servers accept "post" as POST.
+	a.Method, a.Scheme, a.Host = strings.ToUpper(headers.UnsafeString(x.req.Method)), x.client.Proto, host
 	a.Query, a.Client, a.Fields = x.query, x.client.Client, a
 	return &a.Request
 }
 
-// CheckWhen returns what is wrong with the condition of a route.
+// CheckWhen validates a Route.When value.
 func CheckWhen(condition string) error {
 	_, err := when.Compile(condition)
 	return err

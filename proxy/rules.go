@@ -20,24 +20,24 @@ import (
 	"backhand/proxy/internal/urlpath"
 )
 
-// Rules are what a route asks of its requests, and changes in them. They are followed once, by the agent at which the client comes
-// in, in the order in which they stand here. The zero value does nothing.
+// Rules are a route's access rules, limits and header changes. The agent that accepts the client
+// applies them once, in the order of the fields. The zero value does nothing.
 type Rules struct {
 	// Inherit says whether the access rules of the enclosing routes apply too. The access rules are
 	// Deny, Allow, ClientCert, Rate, Users, and an Answer that refuses access.
 	Inherit Inheritance
 	// Deny lists the networks whose clients get 403, even if Allow includes them.
 	Deny []netip.Prefix
-	// Allow is from where clients may come, as trusted proxies tell it; others get 403. nil: from anywhere. Empty: from nowhere.
+	// Allow lists the permitted client networks; others get 403. nil allows all, and empty none.
 	Allow []netip.Prefix
-	// ClientCert demands a certificate of the listener's ClientCAs; others get 403.
+	// ClientCert requires a certificate from the listener's ClientCAs; other clients get 403.
 	ClientCert bool
 	Rate       Rate
-	// Users is the path of an htpasswd file, of which clients must name a user and its password, over https. Members get neither.
+	// Users is an htpasswd file for basic authentication over https. Members get no credentials.
 	Users string
 
-	MaxBody      int64         // in place of the Site's, also behind a hop. 0: that; below 0: no limit
-	ResponseHead time.Duration // likewise. 0: that of the Site
+	MaxBody      int64         // overrides Site.MaxBody, also over a hop; 0: inherit; <0: none
+	ResponseHead time.Duration // overrides Site.ResponseHead likewise; 0: inherit
 	Buffer       Buffering
 
 	RequestFields, ResponseFields []Field
@@ -54,14 +54,14 @@ const (
 	InheritNothing                    // the route does not inherit, and that is intended
 )
 
-// Rate is how many requests one client may make at one agent: an address of IPv4, or a /64 of IPv6. Further ones get 429.
+// Rate is a rate limit per agent and client (IPv4 address or IPv6 /64). Excess requests get 429.
 type Rate struct {
 	Requests int // 0: no limit
 	Per      time.Duration
-	Burst    int // at once, after a pause. 0: Requests
+	Burst    int // 0: Requests
 }
 
-// String returns the rate as people read it.
+// String formats the rate, such as "10/s, burst 20".
 func (r Rate) String() string {
 	unit := map[time.Duration]string{time.Second: "s", time.Minute: "m", time.Hour: "h", 24 * time.Hour: "d"}[r.Per]
 	return fmt.Sprintf("%d/%s, burst %d", r.Requests, cmp.Or(unit, r.Per.String()), r.burst())
@@ -70,7 +70,7 @@ func (r Rate) String() string {
 func (r Rate) burst() int              { return cmp.Or(r.Burst, r.Requests) }
 func (r Rate) interval() time.Duration { return r.Per / time.Duration(r.Requests) }
 
-// Check returns why the rate cannot be kept.
+// Check validates the rate.
 func (r Rate) Check() error {
 	const year = 365 * 24 * time.Hour
 	switch {
@@ -90,30 +90,30 @@ func (r *Rules) IsZero() bool {
 		r.Buffer == "" && len(r.RequestFields)+len(r.ResponseFields) == 0
 }
 
-// Listener is what a site knows of one of its servers.
+// Listener holds the per-listener settings that affect routing and responses.
 type Listener struct {
-	Name string // as in its ServerConfig
-	Port uint16 // that routes name; 0: it has none
+	Name string // matches ServerConfig.Name
+	Port uint16 // for Route.Listen; 0: none
 	TLS  bool
 	// BehindTLS declares that TLS ends in front of the listener, so its requests count as https.
 	BehindTLS bool
 	// NoClients limits the listener to hops, messages from other agents and the status path.
 	NoClients bool
-	// ToHTTPS sends clients that came by http to https: but for our own pages, challenges of ACME, and routes that name the port.
+	// ToHTTPS redirects http to https, except for local pages, ACME and routes that name the port.
 	ToHTTPS bool
-	// ClientCAs are the authorities whose certificates count where a route demands one. nil: none do.
+	// ClientCAs verify client certificates for routes that require one. nil accepts none.
 	ClientCAs *x509.CertPool
-	// ResponseFields are changed before those of the route. One that [Field.Check] refuses is left out.
+	// ResponseFields are header rules that precede the route's. Invalid ones are skipped.
 	ResponseFields []Field
 }
 
-// listener is a Listener made ready.
+// listener is a compiled Listener.
 type listener struct {
 	Listener
 	responseRules []headerRule
 }
 
-// newListeners returns those that make a difference to a request: most sites have none.
+// newListeners compiles only the listeners that affect requests. Most sites have none.
 func newListeners(s *Site) (list []listener) {
 	for _, l := range s.Listeners {
 		response, _ := newHeaderRules(l.ResponseFields, true)
@@ -124,7 +124,7 @@ func newListeners(s *Site) (list []listener) {
 	return list
 }
 
-// listener returns that of a name, if it makes a difference; else nil.
+// listener returns the named listener, or nil if it does not affect requests.
 func (s *site) listener(name string) *listener {
 	for i := range s.listeners {
 		if s.listeners[i].Name == name {
@@ -137,7 +137,7 @@ func (s *site) listener(name string) *listener {
 func hasMaxBody(r *route) bool      { return r.MaxBody != 0 }
 func hasResponseHead(r *route) bool { return r.ResponseHead != 0 }
 
-// applyRules returns why the request goes to no member, by what its listener and its routes say.
+// applyRules applies the listener's and routes' rules. An error means a local response.
 func (x *exchange) applyRules() error {
 	if err := x.redirectToHTTPS(); err != nil || !x.hasRules {
 		return err
@@ -162,7 +162,7 @@ func (x *exchange) applyRules() error {
 	}
 }
 
-// CheckAnswer returns why a route cannot answer with that status, which is 0 if it names none.
+// CheckAnswer validates a Route.Answer value, where 0 means unset.
 func CheckAnswer(status int, redirects bool) error {
 	switch {
 	case status == 0:
@@ -176,23 +176,24 @@ func CheckAnswer(status int, redirects bool) error {
 	return nil
 }
 
-// RedirectHTTPS is the Redirect of a route that sends to https who came by http, and lets the others pass.
+// RedirectHTTPS is the Route.Redirect value that redirects http requests to https and passes
+// others.
 const RedirectHTTPS = "https"
 
-// redirectTarget is where a route redirects to.
+// redirectTarget is a compiled Route.Redirect.
 type redirectTarget struct {
 	url        template.Template
-	isComplete bool // nothing of the request is put behind it
-	isPathOnly bool // it is a path alone
+	isComplete bool // the request's path and query are not appended
+	isPathOnly bool
 }
 
-// CheckRedirect returns what is wrong with the Redirect of a route.
+// CheckRedirect validates a Route.Redirect value.
 func CheckRedirect(redirect string) error {
 	_, err := parseRedirect(redirect)
 	return err
 }
 
-// parseRedirect reads a Redirect. It returns nil for one that is no URL of its own.
+// parseRedirect compiles a Route.Redirect value. It returns nil for "" and RedirectHTTPS.
 func parseRedirect(redirect string) (*redirectTarget, error) {
 	if redirect == "" || redirect == RedirectHTTPS {
 		return nil, nil
@@ -220,7 +221,7 @@ func parseRedirect(redirect string) (*redirectTarget, error) {
 	return t, nil
 }
 
-// redirectByRoute redirects as the route says.
+// redirectByRoute sets x.location from the route's Redirect and returns the reason to respond with.
 func (x *exchange) redirectByRoute(r *route) error {
 	t := r.redirectTarget
 	if x.host == "" && t.url.Has(template.Host, template.HostPort) {
@@ -233,7 +234,7 @@ func (x *exchange) redirectByRoute(r *route) error {
 			return failure.NewAmbiguousPath(urlpath.PartAbove(x.path.Raw), "it escapes the redirect target")
 		}
 		if !t.isPathOnly && strings.Count(url, "/") == 2 {
-			url += "/" // so that nothing of the client's becomes a part of the host
+			url += "/" // so that client input cannot extend the host
 		}
 		switch {
 		case rest == "/" && r.prefix == "": // the route's own path
@@ -244,7 +245,7 @@ func (x *exchange) redirectByRoute(r *route) error {
 		}
 		url += headers.UnsafeString(x.req.Query)
 	}
-	// Browsers take a backslash for a slash, drop tabs, and read a host behind two slashes.
+	// Browsers treat a backslash as a slash, drop tabs, and read a host after two slashes.
 	url = redirectEscaper.Replace(url)
 	if t.isPathOnly {
 		url = "/" + strings.TrimLeft(url, "/")
@@ -255,7 +256,7 @@ func (x *exchange) redirectByRoute(r *route) error {
 
 var redirectEscaper = strings.NewReplacer(`\`, "%5C", "\t", "%09", " ", "%20")
 
-// redirectToHTTPS sends the client to the same URL by https, if its listener or its route wants that.
+// redirectToHTTPS redirects to the same URL with https if the listener or a route requires it.
 func (x *exchange) redirectToHTTPS() error {
 	if x.client.Proto == "https" {
 		return nil
@@ -270,7 +271,7 @@ func (x *exchange) redirectToHTTPS() error {
 		return nil
 	}
 	host := x.client.Host
-	if !h1.ValidHost([]byte(host)) { // a proxy in front may have said anything
+	if !h1.ValidHost([]byte(host)) { // X-Forwarded-Host is not validated
 		host = x.host
 	}
 	if host = headers.StripPort(host); host == "" {
@@ -283,8 +284,8 @@ func (x *exchange) redirectToHTTPS() error {
 	return failure.New(failure.RouteRedirect, failure.RouteStatus(status))
 }
 
-// isACMEChallenge reports whether the path is that of a challenge of ACME (RFC 8555, section 8.3), which a web server behind us may
-// have to answer before there is any certificate.
+// isACMEChallenge reports whether path is an ACME challenge (RFC 8555, section 8.3), which a member
+// may have to answer before a certificate exists.
 func isACMEChallenge(path string) bool {
 	token, ok := strings.CutPrefix(path, acmeChallengePath)
 	return ok && token != "" && token[0] != '.' && !strings.ContainsAny(token, `/\%;`)

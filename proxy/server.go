@@ -23,43 +23,43 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// ServerConfig says how the connections of one listener are served. A reload may replace it.
+// ServerConfig holds the connection settings of one listener. A reload may replace it.
 type ServerConfig struct {
-	// Name is that of the listener in the site, which says what becomes of its requests.
+	// Name selects the entry in Site.Listeners.
 	Name string
-	// NoHops is for a listener at which no hop is believed, whoever claims to send it.
+	// NoHops rejects all hops on this listener.
 	NoHops bool
-	// TLS makes the listener speak TLS. NextProtos is filled in. nil: plain text.
+	// TLS enables TLS if not nil. NextProtos is set automatically.
 	TLS *tls.Config
-	// MinTLS is the lowest version of TLS, where that is higher than the one in TLS.
+	// MinTLS raises the minimum TLS version above TLS.MinVersion.
 	MinTLS uint16
-	// AskFor has clients asked for a certificate of these authorities. The handshake goes well with any, or none: it is for
-	// routes to demand one. nil: nobody is asked.
+	// AskFor lists the CAs for which a client certificate is requested. The handshake succeeds with
+	// any certificate or none; routes enforce it. nil requests none.
 	AskFor *x509.CertPool
-	// ProxyFrom reports whose connections begin with a header of the PROXY protocol, version 1 or 2, which says who the
-	// client is. Of others such a header is no HTTP. The address of a Unix socket is 0.0.0.0. nil: nobody's.
+	// ProxyFrom reports whether connections from an address start with a PROXY protocol header
+	// (version 1 or 2). A Unix socket has the address 0.0.0.0. nil means none do.
 	ProxyFrom func(netip.Addr) bool
 
-	// MaxConns is the most connections at once. One more is accepted and closed at once, so that a health check sees it,
-	// and who waits in the kernel's queue is not kept waiting. 0: no limit.
+	// MaxConns limits concurrent connections. Excess ones are accepted and closed, so that health
+	// checks notice and clients do not wait in the kernel's queue. 0: no limit.
 	MaxConns int
-	// MaxConnsPerAddr is the most connections at once from one address: that of the client, where a PROXY header names
-	// it. It does not count connections of Unix sockets, nor those that a proxy opens for itself (LOCAL). 0: no limit.
+	// MaxConnsPerAddr limits concurrent connections per client address, as given by a PROXY header
+	// if there is one. Unix sockets and a proxy's LOCAL connections are exempt. 0: no limit.
 	MaxConnsPerAddr int
 }
 
-// Stats is what became of the connections of a server. All but Open only grow.
+// Stats holds a server's connection counters. All but Open are cumulative.
 type Stats struct {
-	Open     int    // now
-	Accepted uint64 // those that were refused included
+	Open     int
+	Accepted uint64 // including refused ones
 
-	RefusedConns   uint64 // closed at once: more than MaxConns, or than there is Room for
-	RefusedPerAddr uint64 // closed: more than MaxConnsPerAddr
-	BadProxy       uint64 // closed: no valid PROXY header came in time, where there was to be one
-	BadTLS         uint64 // closed: the TLS handshake went wrong, or took too long
-	BadHTTP2       uint64 // mistakes of clients in HTTP/2 that ended a stream or a connection
-	AcceptErrors   uint64 // no connection could be accepted: no file descriptor, no memory
-	Panics         uint64 // mistakes of ours that ended a request or a connection
+	RefusedConns   uint64 // over MaxConns or the Room
+	RefusedPerAddr uint64 // over MaxConnsPerAddr
+	BadProxy       uint64 // a required PROXY header was invalid or late
+	BadTLS         uint64 // the TLS handshake failed or timed out
+	BadHTTP2       uint64 // client protocol errors that ended a stream or connection
+	AcceptErrors   uint64 // failed accepts, such as for lack of file descriptors
+	Panics         uint64 // that ended a request or connection
 }
 
 // Server serves the connections of one listener.
@@ -69,28 +69,28 @@ type Server struct {
 	http2 h2.Server
 	conns connSet
 
-	// serveStream answers a request that has come over HTTP/2. Tests replace it.
+	// serveStream handles an HTTP/2 request. Tests replace it.
 	serveStream func(x *exchange, f downstream, a *connInfo)
 
-	markedLeaving atomic.Bool // SetLeaving
+	markedLeaving atomic.Bool // see SetLeaving
 	closing       atomic.Bool // Shutdown or Close was called
 	stop          chan struct{}
 
 	mu         sync.Mutex
 	ln         net.Listener   // nil before Serve
-	acceptLoop sync.WaitGroup // Serve
+	acceptLoop sync.WaitGroup // waits for Serve
 	stopped    bool           // stop is closed
 
 	accepted, refusedByLimiter, badProxy, badTLS, acceptErrors, panics atomic.Uint64
 }
 
-// serverConfig is a ServerConfig made ready.
+// serverConfig is a ServerConfig with its effective TLS configuration.
 type serverConfig struct {
 	ServerConfig
 	tls *tls.Config
 }
 
-// NewServer returns a server that answers as h does.
+// NewServer returns a server whose requests h handles.
 func (h *Handler) NewServer(cfg ServerConfig) *Server {
 	s := &Server{h: h, stop: make(chan struct{})}
 	s.conns.all, s.conns.perAddr = map[*trackedConn]struct{}{}, map[netip.Addr]int{}
@@ -100,18 +100,17 @@ func (h *Handler) NewServer(cfg ServerConfig) *Server {
 	return s
 }
 
-// SetConfig replaces the configuration. Connections that are there keep theirs, also if they are more than the new
-// limits let in.
+// SetConfig replaces the configuration for new connections. Open ones stay, even above new limits.
 func (s *Server) SetConfig(cfg ServerConfig) {
 	next := &serverConfig{ServerConfig: cfg}
 	old := s.cfg.Load()
 	switch {
 	case cfg.TLS == nil:
 	case old != nil && old.TLS == cfg.TLS && old.MinTLS == cfg.MinTLS && old.AskFor.Equal(cfg.AskFor):
-		next.tls = old.tls // with the keys of its session tickets
+		next.tls = old.tls // keeps the session ticket keys
 	default:
 		next.tls = cfg.TLS.Clone()
-		next.tls.NextProtos = []string{protoHTTP2, "http/1.1", "http/1.0"} // who offers nothing of these is refused (RFC 7301)
+		next.tls.NextProtos = []string{protoHTTP2, "http/1.1", "http/1.0"} // ALPN, RFC 7301
 		next.tls.MinVersion = max(next.tls.MinVersion, cfg.MinTLS)
 		if cfg.AskFor != nil {
 			next.tls.ClientAuth, next.tls.ClientCAs = tls.RequestClientCert, cfg.AskFor
@@ -120,8 +119,8 @@ func (s *Server) SetConfig(cfg ServerConfig) {
 	s.cfg.Store(next)
 }
 
-// SetLeaving says that this host is about to go, or that it stays after all. While it leaves, connections are still
-// accepted, and served, but clients are told to make no further use of them: Connection: close, or GOAWAY.
+// SetLeaving starts or cancels draining. A draining server still accepts and serves connections,
+// but tells clients not to reuse them, with "Connection: close" or GOAWAY.
 func (s *Server) SetLeaving(leaving bool) {
 	s.markedLeaving.Store(leaving)
 	if leaving {
@@ -131,10 +130,10 @@ func (s *Server) SetLeaving(leaving bool) {
 	}
 }
 
-// isLeaving reports whether clients are to make no further use of their connections.
+// isLeaving reports whether clients should stop reusing connections.
 func (s *Server) isLeaving() bool { return s.markedLeaving.Load() || s.closing.Load() }
 
-// Stats returns what became of the connections so far.
+// Stats returns the current counters.
 func (s *Server) Stats() Stats {
 	st := Stats{
 		Accepted: s.accepted.Load(), BadProxy: s.badProxy.Load(), BadTLS: s.badTLS.Load(),
@@ -148,8 +147,8 @@ func (s *Server) Stats() Stats {
 	return st
 }
 
-// Serve serves connections until ln is closed, by Shutdown or Close, which is no error. It may be called once, and
-// closes ln in any case. It does not wait for its connections: Shutdown and Close do.
+// Serve accepts connections until Shutdown or Close, and then returns nil. It may be called once,
+// and always closes ln. It does not wait for open connections.
 func (s *Server) Serve(ln net.Listener) error {
 	defer ln.Close()
 	if !s.setListener(ln) {
@@ -183,7 +182,7 @@ func (s *Server) Serve(ln net.Listener) error {
 	}
 }
 
-// setListener notes the listener. It returns false if it is not wanted any more.
+// setListener stores ln. It returns false if the server has already stopped.
 func (s *Server) setListener(ln net.Listener) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -194,13 +193,13 @@ func (s *Server) setListener(ln net.Listener) bool {
 	return !s.stopped
 }
 
-// isTemporaryAcceptError reports whether accepting may go well after an error: accept(2).
+// isTemporaryAcceptError reports whether accept(2) may succeed if retried.
 func isTemporaryAcceptError(err error) bool {
 	for _, e := range [...]syscall.Errno{
-		syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, // we, or this host, have too much open
-		syscall.ECONNABORTED, syscall.ECONNRESET, syscall.EINTR, syscall.EAGAIN, syscall.EPERM, // the last by a firewall
+		syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, // out of resources
+		syscall.ECONNABORTED, syscall.ECONNRESET, syscall.EINTR, syscall.EAGAIN, syscall.EPERM,
 		syscall.ENETDOWN, syscall.EPROTO, syscall.ENOPROTOOPT, syscall.EHOSTDOWN, syscall.EHOSTUNREACH,
-		syscall.EOPNOTSUPP, syscall.ENETUNREACH, syscall.ETIMEDOUT, // of the connection, not of the listener
+		syscall.EOPNOTSUPP, syscall.ENETUNREACH, syscall.ETIMEDOUT, // these concern one connection
 	} {
 		if errors.Is(err, e) {
 			return true
@@ -209,24 +208,23 @@ func isTemporaryAcceptError(err error) bool {
 	return false
 }
 
-// The waits between attempts to accept, and how often they are logged.
 const (
 	minAcceptDelay    = 5 * time.Millisecond
 	maxAcceptDelay    = time.Second
 	acceptLogInterval = time.Minute
 )
 
-// acceptBackoff is the waiting while nothing can be accepted.
+// acceptBackoff delays retries after accept errors and limits their logging.
 type acceptBackoff struct {
 	log        func(err error, times int)
-	delay      time.Duration // 0: the last attempt went well
-	failures   int           // since it was logged
+	delay      time.Duration // 0 after a success
+	failures   int           // since the last log message
 	lastLogged time.Time
 }
 
 func (p *acceptBackoff) reset() { p.delay = 0 }
 
-// wait waits. It returns false if stop was closed.
+// wait sleeps before the next retry. It returns false if stop was closed.
 func (p *acceptBackoff) wait(stop <-chan struct{}, err error) bool {
 	p.failures++
 	if now := time.Now(); p.lastLogged.IsZero() || now.Sub(p.lastLogged) >= acceptLogInterval {
@@ -244,7 +242,6 @@ func (p *acceptBackoff) wait(stop <-chan struct{}, err error) bool {
 	}
 }
 
-// closeListener closes the listener, for good.
 func (s *Server) closeListener() error {
 	s.closing.Store(true)
 	s.mu.Lock()
@@ -263,13 +260,12 @@ func (s *Server) closeListener() error {
 	return nil
 }
 
-// Shutdown closes the listener and idle connections, and returns when no other is left, or with ctx's error when that
-// ends. Upgraded connections are not waited for, nor those on which only our own pages are open: both may stay so for
-// ever.
+// Shutdown closes the listener and idle connections, and waits for the others or for ctx. It does
+// not wait for tunnels or the agent's own pages, which may stay open indefinitely.
 func (s *Server) Shutdown(ctx context.Context) error {
 	err := s.closeListener()
-	s.acceptLoop.Wait() // one that was accepted just now is to be waited for, too
-	// A connection may be between two states when it is told, so it is told again.
+	s.acceptLoop.Wait() // include a connection that was just accepted
+	// A connection may be between states when it is signalled, so the signal is repeated.
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for interval := 20 * time.Millisecond; ; {
@@ -290,11 +286,10 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	}
 }
 
-// closeTimeout is how long Close waits for those who serve connections that it has cut off. Such an end is noticed at once
-// but for a mistake of ours, which must not keep the program from ending.
+// closeTimeout bounds the wait in Close, so that a bug cannot keep the process from exiting.
 const closeTimeout = 5 * time.Second
 
-// Close cuts off all connections, and returns when nobody serves them any more, or with an error after 5 s.
+// Close closes all connections and waits for their goroutines. It returns an error after 5 s.
 func (s *Server) Close() error {
 	err := s.closeListener()
 	for _, t := range s.conns.stopAdding() {
@@ -302,7 +297,7 @@ func (s *Server) Close() error {
 	}
 	timeout := time.NewTimer(closeTimeout)
 	defer timeout.Stop()
-	ticker := time.NewTicker(20 * time.Millisecond) // Shutdown may take the token
+	ticker := time.NewTicker(20 * time.Millisecond) // Shutdown may consume the signal
 	defer ticker.Stop()
 	for {
 		open := len(s.conns.list())
@@ -319,10 +314,10 @@ func (s *Server) Close() error {
 	}
 }
 
-// protoHTTP2 is the name of HTTP/2 in ALPN (RFC 9113, section 3.2).
+// protoHTTP2 is the ALPN name of HTTP/2 (RFC 9113, section 3.2).
 const protoHTTP2 = "h2"
 
-// handleConn serves a connection that was accepted, or closes it.
+// handleConn starts serving an accepted connection, or closes it if a limit is reached.
 func (s *Server) handleConn(nc net.Conn) {
 	s.accepted.Add(1)
 	cfg := s.cfg.Load()
@@ -365,7 +360,7 @@ func (s *Server) logRejected(t *trackedConn, setting string) {
 		"client", t.client.String(), "setting", setting)
 }
 
-// serve serves a connection to its end.
+// serve is the first goroutine of a connection.
 func (s *Server) serve(t *trackedConn, cfg *serverConfig, header bool) {
 	defer s.finishConn(t)
 	defer s.recoverConn(t)
@@ -381,17 +376,18 @@ func (s *Server) serve(t *trackedConn, cfg *serverConfig, header bool) {
 	s.newConn(t, early).serveConn()
 }
 
-// protocolConn is the side of a connection that speaks one version of HTTP.
+// protocolConn serves a connection in one version of HTTP.
 type protocolConn interface{ serveConn() }
 
-// resumeConn serves a connection on, with a fresh stack.
+// resumeConn continues serving a connection on a fresh stack.
 func (s *Server) resumeConn(t *trackedConn, c protocolConn) {
 	defer s.finishConn(t)
 	defer s.recoverConn(t)
 	c.serveConn()
 }
 
-// finishConn is the end of a goroutine that served a connection: of the connection too, unless another one is to go on.
+// finishConn ends a connection's goroutine. It unregisters the connection unless there is a
+// handoff.
 func (s *Server) finishConn(t *trackedConn) {
 	if c := t.handoff; c != nil {
 		t.handoff = nil
@@ -402,7 +398,7 @@ func (s *Server) finishConn(t *trackedConn) {
 	s.conns.remove(t)
 }
 
-// recoverConn keeps a mistake of ours from ending everybody's connections.
+// recoverConn confines a panic to one connection.
 func (s *Server) recoverConn(t *trackedConn) {
 	if r := recover(); r != nil {
 		s.logPanic(t, "a connection", r)
@@ -410,15 +406,15 @@ func (s *Server) recoverConn(t *trackedConn) {
 	}
 }
 
-// logPanic counts and logs a mistake of ours, on the stack on which it was made.
+// logPanic counts and logs a panic. It must run on the panicking goroutine.
 func (s *Server) logPanic(t *trackedConn, subject string, r any) {
 	s.panics.Add(1)
 	s.h.cfg.Log.Error(subject+" was aborted by a panic; please report this bug",
 		"client", t.client.String(), "panic", r, "stack", string(debug.Stack()))
 }
 
-// negotiatedHTTP2 reports whether both sides agreed on HTTP/2 in the TLS handshake. It is no part of serve, since what it asks for
-// is large, and each idle connection would keep room for it on its stack.
+// negotiatedHTTP2 reports whether ALPN selected HTTP/2. It is not inlined, because the connection
+// state would enlarge the stack of every idle connection.
 //
 //go:noinline
 func negotiatedHTTP2(nc net.Conn) bool {
@@ -426,8 +422,8 @@ func negotiatedHTTP2(nc net.Conn) bool {
 	return ok && c.ConnectionState().NegotiatedProtocol == protoHTTP2
 }
 
-// setUpConn reads what comes before HTTP: the header of the PROXY protocol, and the TLS handshake. Both together may take as
-// long as a request's head. What was read beyond them is early.
+// setUpConn reads the PROXY header and performs the TLS handshake, together within Site.ClientHead.
+// early is the data read beyond them.
 func (s *Server) setUpConn(t *trackedConn, cfg *serverConfig, header bool) (early []byte, ok bool) {
 	a := &t.info
 	*a = connInfo{socketPeer: t.client.Addr(), tls: cfg.tls != nil, noHops: cfg.NoHops, pinnedConns: &t.pinnedConns, listener: cfg.Name}
@@ -452,7 +448,7 @@ func (s *Server) setUpConn(t *trackedConn, cfg *serverConfig, header bool) (earl
 	return early, true
 }
 
-// readProxyHeader reads the header of the PROXY protocol, and counts the connection for the client that it names.
+// readProxyHeader reads the PROXY header and applies the per-address limit to its client.
 func (s *Server) readProxyHeader(t *trackedConn, cfg *serverConfig) (early []byte, ok bool) {
 	h, early, err := proxyprotocol.ReadHeader(t.socket)
 	if err != nil {
@@ -470,7 +466,7 @@ func (s *Server) readProxyHeader(t *trackedConn, cfg *serverConfig) (early []byt
 	return early, s.admitAddress(t, cfg)
 }
 
-// handshake makes t.nc a connection of TLS.
+// handshake replaces t.nc with a TLS connection.
 func (s *Server) handshake(t *trackedConn, cfg *tls.Config, early []byte) bool {
 	tc := tls.Server(socket.NewBelow(t.socket, early, t.client, t.local), cfg)
 	err := tc.Handshake()
@@ -491,7 +487,7 @@ func (s *Server) handshake(t *trackedConn, cfg *tls.Config, early []byte) bool {
 	return false
 }
 
-// looksLikeHTTP reports whether a request in plain text begins so: with a method in upper case.
+// looksLikeHTTP reports whether b starts like an HTTP method.
 func looksLikeHTTP(b []byte) bool {
 	for i, c := range b {
 		if c == ' ' || c == '/' {
@@ -504,12 +500,12 @@ func looksLikeHTTP(b []byte) bool {
 	return true
 }
 
-// writeHTTPSRequired tells a person who forgot the s of https.
+// writeHTTPSRequired responds to a plain HTTP request on a TLS port.
 func writeHTTPSRequired(nc net.Conn) {
 	const text = "This port requires HTTPS: use an https:// URL.\n"
 	_, _ = io.WriteString(nc, "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Type: text/plain; charset=utf-8\r\n"+
 		"Content-Length: "+strconv.Itoa(len(text))+"\r\n\r\n"+text)
 	_ = socket.HalfClose(nc)
-	_ = nc.SetReadDeadline(time.Now().Add(time.Second)) // closed at once, the answer might be lost
+	_ = nc.SetReadDeadline(time.Now().Add(time.Second)) // closing at once could lose the response
 	_, _ = io.CopyN(io.Discard, nc, 64<<10)
 }

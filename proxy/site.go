@@ -22,77 +22,78 @@ import (
 	"backhand/proxy/internal/urlpath"
 )
 
-// Site is all that a reload replaces. It does not change. Tries and times that are 0 have their defaults: [DefaultTries] and its like.
+// Site is the immutable configuration that a reload replaces. Zero values of Tries and the timeouts
+// select defaults such as [DefaultTries].
 type Site struct {
 	Routes  *Routes   // nil: none
-	Origins []*Origin // this host's own, at most one a farm
+	Origins []*Origin // the local origins, at most one per farm
 
-	// StatusPath begins and ends with a slash. What is below it is answered by Status before any route is looked for,
-	// and never handed on; so is the path without the slash at its end. "" or a nil Status: nothing is.
+	// StatusPath begins and ends with a slash. Status handles it, with or without the trailing
+	// slash, and everything under it, before routing. "" or a nil Status disables the page.
 	StatusPath string
 	Status     http.Handler
-	// StatusUsers is an htpasswd file, as Users in [Rules], for what is below StatusPath. Only those in StatusAllow are asked for
-	// their password, if that is not nil; the others are refused.
+	// StatusUsers is an htpasswd file for the status page, like Rules.Users. If StatusAllow is not
+	// nil, clients outside it are rejected without a password prompt.
 	StatusUsers string
 	StatusAllow []netip.Prefix
 
-	Listeners []Listener // a server that is not among them has no port for routes, and changes nothing
-	HTTPSPort uint16     // at which clients are sent to https. 0: 443
+	Listeners []Listener // a server that is not listed has no port for routes, and no rules
+	HTTPSPort uint16     // the port in redirects to https; 0: 443
 
-	Trusted []netip.Prefix // proxies that are believed about their clients
+	Trusted []netip.Prefix // proxies whose forwarding headers are trusted
 	// ClientHeader names the header in which trusted proxies send the client's address, such as
 	// CF-Connecting-IP. If a request has it, it replaces X-Forwarded-For.
 	ClientHeader string
-	// ClientIP has members told in the field Client-IP, too, who the client is: the address that is the client's in chains and
-	// logs. What came in that field is replaced, also of a trusted proxy; over a hop it passes.
+	// ClientIP sends the client's address in the Client-IP header, as mod_athena did. It replaces
+	// any value from a client or trusted proxy, but not from a hop.
 	ClientIP bool
-	// Via has web servers, too, told in the field Via that the request came over us (RFC 9110, section 7.6.3). Many do not compress
-	// then.
+	// Via adds a Via header to requests to web servers too (RFC 9110, section 7.6.3). Many then
+	// stop compressing.
 	Via bool
-	// Cookie is that by which applications say where requests go. nil: they have no say in it, and no cookie is looked at.
+	// Cookie is the routing cookie with which applications direct requests. nil disables it.
 	Cookie *Cookie
 
-	Agents    Reach            // of other agents
-	Physicals map[string]Reach // of a farm's physicals, by farm
-	Protocols []string         // to which a connection may be upgraded. nil: [DefaultProtocols]
+	Agents    Reach            // for connections to other agents
+	Physicals map[string]Reach // by farm
+	Protocols []string         // allowed Upgrade protocols; nil: [DefaultProtocols]
 
-	// Tries is to how many members a request is sent at most, and how many may refuse it. Connections that fail do not
-	// count: they may take as long as so many at Connect.
+	// Tries limits the members that a request is sent to, and separately those that may refuse it.
+	// Failed dials do not count, but may take Tries times Connect in total.
 	Tries int
-	// Connect is for how long a request waits for a connection, TLS included, before another member is asked. If there is none,
-	// it waits for up to 4 s more; a server that is there, and busy, then has as long for TLS as for an answer.
+	// Connect is the connect timeout, including TLS. With no other member to try, the request waits
+	// up to 4 s more, and a busy server gets the response timeout for its TLS handshake.
 	Connect time.Duration
-	// ResponseHead is how long a member may take from the request's last byte to the response's head, and over each 64 KiB of
-	// the request that it does not read at once.
+	// ResponseHead is the timeout from the request's last byte to the response headers, and for the
+	// member to read each 64 KiB of the request.
 	ResponseHead time.Duration
-	ResponseIdle time.Duration // for which a member may pause in a response's body
-	Total        time.Duration // from a request's head to the response's last byte. Default: no limit
-	TunnelIdle   time.Duration // for which an upgraded connection may be silent in both directions
+	ResponseIdle time.Duration // idle timeout within a response body
+	Total        time.Duration // from request headers to the last response byte; 0: no limit
+	TunnelIdle   time.Duration // idle timeout of an upgraded connection, in both directions
 
-	ClientHead time.Duration // from a request's first byte to the end of its head
-	KeepAlive  time.Duration // for which a connection waits for the next request
-	// ClientIdle is how long a client may send nothing of a body that it announced, and how long it may take over each
-	// part of a response, of at most 64 KiB. Not of upgraded connections.
+	ClientHead time.Duration // timeout for the request headers, from their first byte
+	KeepAlive  time.Duration // idle timeout between requests
+	// ClientIdle is the timeout for each read of a request body, and for each write of up to 64 KiB
+	// of a response. It does not apply to upgraded connections.
 	ClientIdle time.Duration
 
 	MaxStreams int        // concurrent streams of an HTTP/2 connection. 0: DefaultMaxStreams
-	MaxBody    int64      // bytes of a request's body. 0: no limit
-	Limits     *h1.Limits // of heads, on both sides. nil: the defaults of package h1
+	MaxBody    int64      // maximum request body size in bytes; 0: no limit
+	Limits     *h1.Limits // for request and response headers; nil: the defaults of package h1
 
-	BufferDir   string // for the files of routes with [Rules.Buffer]. "": the system's temporary directory
+	BufferDir   string // for the files of [Rules.Buffer]; "": the temporary directory
 	BufferMax   int64  // bytes on disk per body. 0: DefaultBufferMax
 	BufferTotal int64  // bytes on disk in total. 0: DefaultBufferTotal
 }
 
-// site is a Site made ready.
+// site is a compiled Site.
 type site struct {
 	Site
-	defaultOrigin    *Origin // serves requests without route; may be nil
-	normalStatusPath string  // StatusPath as urlpath.Normal has it; "": there is no such page
+	defaultOrigin    *Origin // serves requests without a route; may be nil
+	normalStatusPath string  // StatusPath after urlpath.Normal; "": no status page
 	http2            h2.Limits
-	agentLimits      h1.Limits         // of heads that come from them
-	reachByFarm      map[string]*Reach // of physicals, by farm
-	defaultReach     Reach             // of those of which nothing is said
+	agentLimits      h1.Limits         // for headers from other agents
+	reachByFarm      map[string]*Reach // for physicals
+	defaultReach     Reach             // for physicals without settings
 
 	retainedFarms atomic.Pointer[map[string]*node.Farm] // see KeepFarms
 
@@ -101,11 +102,11 @@ type site struct {
 
 	hasHedges bool // some route enables hedging
 
-	hiddenCookies  []string // see hiddenCookies
-	filtersCookies bool     // not every cookie of a client goes to every member
+	hiddenCookies  []string // see the function hiddenCookies
+	filtersCookies bool     // some cookies are withheld from members
 }
 
-// The defaults of a Site.
+// Defaults for Site.
 const (
 	DefaultMaxStreams   = h2.DefaultStreams
 	DefaultBufferMax    = 1 << 30
@@ -116,13 +117,13 @@ const (
 	DefaultResponseIdle = 10 * time.Minute
 	DefaultTunnelIdle   = time.Hour
 	DefaultClientHead   = 10 * time.Second
-	// Longer than the 60 s for which nginx and the balancers of AWS keep theirs to us: none may be closed just as they send a
-	// request on it, which they answer by 502. Each second more is paid for with the idle connections of browsers.
+	// DefaultKeepAlive exceeds the 60 s of nginx and AWS load balancers, which respond with 502 if
+	// a connection closes as they reuse it. More would only keep idle browser connections open.
 	DefaultKeepAlive  = 75 * time.Second
 	DefaultClientIdle = time.Minute
 )
 
-// DefaultProtocols returns those to which a connection may be upgraded where a Site names none.
+// DefaultProtocols returns the default of Site.Protocols.
 func DefaultProtocols() []string { return []string{"websocket"} }
 
 func newSite(s *Site) *site {
@@ -161,7 +162,7 @@ func newSite(s *Site) *site {
 	return st
 }
 
-// origin returns our own origin for a farm, or nil.
+// origin returns the local origin for a farm, or nil.
 func (s *site) origin(farm string) *Origin {
 	for _, o := range s.Origins {
 		if o.Farm == farm {
@@ -171,7 +172,7 @@ func (s *site) origin(farm string) *Origin {
 	return nil
 }
 
-// physicalsReach returns how those of a farm are reached.
+// physicalsReach returns the connection settings for a farm's physicals.
 func (s *site) physicalsReach(farm string) *Reach {
 	if r := s.reachByFarm[farm]; r != nil {
 		return r
@@ -179,10 +180,9 @@ func (s *site) physicalsReach(farm string) *Reach {
 	return &s.defaultReach
 }
 
-// matchStatusPath reports whether the path belongs to the status page, in all its readings.
-//
-// The status path counts as a route where the readings of a path are compared. It is handed to the status page without its last
-// slash too: who may see the page is asked before anybody is redirected to it.
+// matchStatusPath reports whether path belongs to the status page. As with routes, all its
+// interpretations must agree. The path without the trailing slash matches too, so that access is
+// checked before the redirect.
 func (s *site) matchStatusPath(path *urlpath.Path) (bool, error) {
 	matches := s.isStatusPath(path.Normal)
 	if other := path.Find(func(reading string, _ urlpath.Ways) bool { return s.isStatusPath(reading) != matches }); other != 0 {
@@ -193,7 +193,7 @@ func (s *site) matchStatusPath(path *urlpath.Path) (bool, error) {
 	return matches, nil
 }
 
-// isStatusPath reports whether the path belongs to the status page, with or without the slash at its end.
+// isStatusPath reports whether path is under the status path, or equals it without the final slash.
 func (s *site) isStatusPath(path string) bool {
 	if s.normalStatusPath == "" {
 		return false
@@ -202,11 +202,11 @@ func (s *site) isStatusPath(path string) bool {
 	return strings.HasPrefix(path, s.normalStatusPath) || len(path)+1 == len(s.normalStatusPath) && strings.HasPrefix(s.normalStatusPath, path)
 }
 
-// serveStatusPage has the status page answer. That knows its path as the file has it, and gets it so, however it is spelt.
+// serveStatusPage calls Site.Status with the path prefix spelled as configured.
 func (s *site) serveStatusPage(w http.ResponseWriter, r *http.Request) {
 	path := urlpath.WithoutParameters(urlpath.Normal(r.URL.EscapedPath()))
 	if rest, ok := strings.CutPrefix(path, s.normalStatusPath); ok {
-		rest, _ = url.PathUnescape(rest) // which goes well: what is read was encoded anew
+		rest, _ = url.PathUnescape(rest) // cannot fail, because Normal re-encoded it
 		path = s.StatusPath + rest
 	}
 	if path != r.URL.Path {
@@ -218,9 +218,9 @@ func (s *site) serveStatusPage(w http.ResponseWriter, r *http.Request) {
 	s.Status.ServeHTTP(w, r)
 }
 
-// KeepFarms has all requests for which the present site decides, now and later, choose from the farms of now where a later snapshot
-// lacks them. It is called before a reload takes farms away: so the snapshot may know those of the next site before SetSite, and no
-// request meets routes and farms that do not belong together.
+// KeepFarms lets requests of the current site keep using the current farms after a snapshot drops
+// them. Call it before a reload removes farms, so that the snapshot can change before SetSite
+// without any request seeing routes and farms that do not match.
 func (h *Handler) KeepFarms() {
 	retained := map[string]*node.Farm{}
 	for _, f := range h.cfg.Snapshot().Farms {
@@ -229,7 +229,8 @@ func (h *Handler) KeepFarms() {
 	h.site.Load().retainedFarms.Store(&retained)
 }
 
-// pruneRetainedFarms forgets the farms that the snapshot has: requests may stay for hours, and hold on to the site.
+// pruneRetainedFarms drops the farms that snap still has, because requests may hold a site for
+// hours.
 func (s *site) pruneRetainedFarms(snap *node.Snapshot) {
 	if s == nil || s.retainedFarms.Load() == nil {
 		return
@@ -243,31 +244,30 @@ func (s *site) pruneRetainedFarms(snap *node.Snapshot) {
 	s.retainedFarms.Store(&retained)
 }
 
-// Origin is a web server that this agent stands in front of, for one farm.
+// Origin is a local web server behind this agent, for one farm.
 type Origin struct {
 	Farm    string
 	URL     *url.URL    // http://, https:// or h2c://host:port
 	Meter   *node.Meter // never nil
-	Default bool        // serves requests for which there is no route, where there are several origins
+	Default bool        // among several origins, serves the requests without a route
 
-	// Ready says whether the origin is up, and if not, why. nil: it always is.
+	// Ready reports whether the origin is up, and if not, why. nil means always up.
 	Ready func() (ok bool, why string)
-	// ConnectFailed is called when no connection to the origin could be made. It may be nil.
+	// ConnectFailed is called after a failed dial. It may be nil.
 	ConnectFailed func()
 
 	Reach Reach
 }
 
-// Reach says how connections to members of one kind are made and kept: to an origin, to the physicals of a farm, to
-// other agents.
+// Reach holds the connection settings for an origin, a farm's physicals, or other agents.
 type Reach struct {
-	TLS *tls.Config // of members whose scheme is https. nil: the system's roots, and the name in the member's address
-	// ProxyProtocol is the version of the header that a connection begins with, to tell the member who the client is: 1
-	// or 2; 0: none. Such a connection serves one client's connection only.
+	TLS *tls.Config // for https members; nil: system roots and the name in the address
+	// ProxyProtocol is the PROXY protocol version to send: 1, 2, or 0 for none. Such a connection
+	// serves only one client connection.
 	ProxyProtocol int
-	Conns         int           // connections to one member at once; over h2c, requests. 0: no limit
-	Queue         time.Duration // for which a request waits until one is free. 0: DefaultQueue
-	Idle          time.Duration // for which an unused connection is kept. 0: DefaultIdle, to other agents 30 s
+	Conns         int           // maximum connections (h2c: requests) per member; 0: no limit
+	Queue         time.Duration // maximum wait for a free connection; 0: DefaultQueue
+	Idle          time.Duration // idle timeout; 0: DefaultIdle, or 30 s to other agents
 }
 
 // DefaultConns was the default of [Reach.Conns].
@@ -275,13 +275,13 @@ type Reach struct {
 // Deprecated: Connections to members are not limited by default.
 const DefaultConns = 1024
 
-// The defaults of a Reach: 1 s and 4 s.
+// Defaults for Reach: 1 s and 4 s.
 const (
 	DefaultQueue = pool.DefaultQueue
 	DefaultIdle  = pool.DefaultIdle
 )
 
-// downReason returns "" or why the origin is down.
+// downReason returns why the origin is down, or "" if it is up.
 func (o *Origin) downReason() string {
 	if o.Ready == nil {
 		return ""
@@ -293,10 +293,10 @@ func (o *Origin) downReason() string {
 	return "origin down: " + cmp.Or(reason, "no reason given")
 }
 
-// Names knows where members are whose address is a name. Its methods may be called by any number of goroutines.
+// Names is a DNS resolver for members addressed by name. It must be safe for concurrent use.
 type Names interface {
-	// Dial connects to host:port. dial makes a connection to one of the addresses of the host.
+	// Dial connects to host:port by calling dial with the host's addresses.
 	Dial(ctx context.Context, addr string, dial func(ctx context.Context, addr string) (net.Conn, error)) (net.Conn, error)
-	// Leads reports whether an address is still one of host:port. It does not wait.
+	// Leads reports, without blocking, whether host:port still resolves to an address.
 	Leads(addr string, to netip.Addr) bool
 }

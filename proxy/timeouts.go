@@ -15,40 +15,37 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// yieldForBatching lets those go on first who are ready. Called before a response is sent, it makes all read who have something to
-// read, and then all send, as an event loop does: so those at the other ends find several messages when they wake, and need not
-// be woken for each. Requests leave in batches for the same reason (package socket).
-//
-// Streams of HTTP/2 are started together and flush together as it is: each further turn would only find them cold again.
+// yieldForBatching lets other runnable goroutines go first before a response is sent. As in an
+// event loop, all reads then precede all writes, and peers wake once for several messages. Package
+// socket batches requests for the same reason. HTTP/2 streams are already batched.
 func (x *exchange) yieldForBatching() {
 	if !x.isHTTP2 {
 		runtime.Gosched()
 	}
 }
 
-// timeoutState is how an exchange waits for its member: with time-outs, and such that it can be woken by those who find out
-// meanwhile that waiting is in vain.
+// timeoutState holds the deadlines for waiting on a member, and the means to interrupt the wait.
 type timeoutState struct {
-	unwatch    func() // ends the watch of the client; nil: there is none
-	wakeable   bool   // somebody else may ring the alarm
+	unwatch    func() // stops watching the client; nil if not watching
+	wakeable   bool   // another goroutine may call waker.wake
 	clientGone atomic.Bool
 	clientEOF  atomic.Bool // the client may only have half-closed, and still be reading
 
-	totalDeadline time.Time // when all must be over; zero: no limit
-	phaseStart    time.Time // from when the time-out of the present phase counts
+	totalDeadline time.Time // zero: none
+	phaseStart    time.Time
 	phaseTimeout  time.Duration
-	nextCheck     time.Time // when to look around next, at the latest; zero: there is nothing to look for
-	resumedAt     time.Time // when this host went on after it stood still; zero: it did not
+	nextCheck     time.Time // when to run the periodic checks; zero: never
+	resumedAt     time.Time // when this host resumed after a stall; zero: it had none
 
 	waker waker
 }
 
-// waker wakes an exchange that waits.
+// waker interrupts a waiting exchange from another goroutine.
 type waker struct {
 	mu     sync.Mutex
 	woken  bool
-	nc     net.Conn           // on which is waited; nil: on none
-	cancel context.CancelFunc // of what is waited for otherwise; nil: nothing
+	nc     net.Conn           // the read to interrupt; may be nil
+	cancel context.CancelFunc // the context to cancel; may be nil
 }
 
 func (a *waker) wake() {
@@ -63,7 +60,7 @@ func (a *waker) wake() {
 	}
 }
 
-// setTarget says what ring is to wake from now on.
+// setTarget sets what wake interrupts, and clears a pending wakeup.
 func (a *waker) setTarget(nc net.Conn, cancel context.CancelFunc) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -76,19 +73,19 @@ func (w *timeoutState) begin(now time.Time, total time.Duration) {
 	}
 }
 
-// startPhase starts a phase: what is waited for must come within limit from now on.
+// startPhase starts a wait that times out after limit.
 func (w *timeoutState) startPhase(now time.Time, limit time.Duration) {
 	w.phaseStart, w.phaseTimeout = now, limit
 }
 
-// scheduleCheck has the exchange look around at that time, or before.
+// scheduleCheck schedules the next check for t or earlier.
 func (w *timeoutState) scheduleCheck(t time.Time) {
 	if w.nextCheck.IsZero() || t.Before(w.nextCheck) {
 		w.nextCheck = t
 	}
 }
 
-// nextWakeup returns when waiting ends: a time-out, or a look around that is due before.
+// nextWakeup returns the earlier of the deadline and the next check.
 func (w *timeoutState) nextWakeup() time.Time {
 	t := w.deadline()
 	if !w.nextCheck.IsZero() && (t.IsZero() || w.nextCheck.Before(t)) {
@@ -97,7 +94,7 @@ func (w *timeoutState) nextWakeup() time.Time {
 	return t
 }
 
-// deadline returns when waiting is in vain; zero: never.
+// deadline returns when the wait times out, or the zero time.
 func (w *timeoutState) deadline() time.Time {
 	t := w.totalDeadline
 	if w.phaseTimeout > 0 {
@@ -115,7 +112,7 @@ func (w *timeoutState) stopWatch() {
 	}
 }
 
-// armReadDeadline sets the deadline of the next read, unless the alarm was rung already: then it returns false.
+// armReadDeadline sets the deadline for the next read. It returns false if a wakeup is pending.
 //
 //go:noinline
 func (x *exchange) armReadDeadline(m *pool.Conn, now time.Time) bool {
@@ -134,7 +131,7 @@ func (x *exchange) armReadDeadline(m *pool.Conn, now time.Time) bool {
 	return true
 }
 
-// readMember reads more from the member, into its buffer.
+// readMember reads more data into the member connection's buffer.
 func (x *exchange) readMember(m *pool.Conn, now time.Time) error {
 	for {
 		armed := x.armReadDeadline(m, now)
@@ -151,7 +148,7 @@ func (x *exchange) readMember(m *pool.Conn, now time.Time) error {
 	}
 }
 
-// resumeAfterTimeout waits on if the error is a time-out, and nothing speaks against it.
+// resumeAfterTimeout continues reading if err is only a wakeup or a scheduled check.
 func (x *exchange) resumeAfterTimeout(m *pool.Conn, err error) error {
 	if !socket.TimedOut(err) {
 		return m.Cause(err)
@@ -163,7 +160,7 @@ func (x *exchange) resumeAfterTimeout(m *pool.Conn, err error) error {
 	return x.readMember(m, now)
 }
 
-// handleWakeup finds out why waiting ended, and whether to go on.
+// handleWakeup runs the checks after an interrupted read. It returns nil if the wait should go on.
 func (x *exchange) handleWakeup(m *pool.Conn) (now time.Time, err error) {
 	if x.timeouts.wakeable {
 		x.timeouts.waker.mu.Lock()
@@ -201,7 +198,7 @@ func (x *exchange) handleWakeup(m *pool.Conn) (now time.Time, err error) {
 			return now, failure.New(failure.TotalTimeout, os.ErrDeadlineExceeded)
 		}
 		if now.Sub(t) > stallThreshold && m.Look() == socket.SeenData {
-			x.timeouts.startPhase(now, stallThreshold) // it came in time, for all we know
+			x.timeouts.startPhase(now, stallThreshold) // the data may have arrived in time
 			return now, nil
 		}
 		return now, os.ErrDeadlineExceeded
@@ -209,11 +206,12 @@ func (x *exchange) handleWakeup(m *pool.Conn) (now time.Time, err error) {
 	return now, nil
 }
 
-// stallThreshold is by how much we are late if this host stood still: it was suspended, moved to another machine, or had far too much
-// to do. What came meanwhile, answers and beats, was not read yet, so that nobody is to be judged at that moment.
+// stallThreshold is the timer delay that indicates that this host was suspended, migrated or
+// overloaded. Responses and beats may be unread then, so no member is blamed.
 const stallThreshold = 500 * time.Millisecond
 
-// checkPeersAlive watches the client from now on, and gives up a node that has gone silent.
+// checkPeersAlive starts watching the client, and fails the attempt if the member's beats have
+// stopped.
 func (x *exchange) checkPeersAlive(now time.Time) error {
 	stalled := now.Sub(x.timeouts.nextCheck) > stallThreshold
 	x.timeouts.nextCheck = time.Time{}
@@ -229,7 +227,7 @@ func (x *exchange) checkPeersAlive(now time.Time) error {
 			return nil
 		}
 		n := x.h.cfg.Node(m.Node.ID)
-		// Only silence counts that we were there to hear: nobody knows how long it takes to catch up.
+		// Count only the silence since this host resumed, because catching up takes time.
 		if n == nil || min(n.Age(now), now.Sub(x.timeouts.resumedAt)) > n.Beats(x.maxMissedBeats()) {
 			return failure.New(failure.MemberUnreachable, nil)
 		}
@@ -238,9 +236,9 @@ func (x *exchange) checkPeersAlive(now time.Time) error {
 	return nil
 }
 
-// maxMissedBeats is how many beats a node must have missed for an answer of it not to be waited for any longer. Where some get lost
-// by chance, three in a row do now and then. Who can be handed to another member takes no harm from that; the others are given
-// up when chains drop the node, too.
+// maxMissedBeats returns after how many missed beats to stop waiting for a node. Three in a row can
+// be lost by chance, which is harmless for a retryable request. Others wait until chains drop the
+// node.
 func (x *exchange) maxMissedBeats() float64 {
 	if x.canResend() {
 		return 3
@@ -248,7 +246,7 @@ func (x *exchange) maxMissedBeats() float64 {
 	return 6
 }
 
-// watchClient notes if the client goes away, from now on.
+// watchClient starts watching for the client's disconnect.
 func (x *exchange) watchClient() {
 	if x.timeouts.unwatch != nil {
 		return
@@ -260,5 +258,5 @@ func (x *exchange) watchClient() {
 	})
 }
 
-// stopWatching ends that. What the client may have sent meanwhile is kept by its front.
+// stopWatching undoes watchClient. The downstream keeps any data that was read meanwhile.
 func (x *exchange) stopWatching() { x.timeouts.stopWatch() }

@@ -13,29 +13,27 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// switchProtocols passes a 101 on, and then whatever both ends say (RFC 9110, section 7.8).
-//
-// An upgrade passes with any method and body. What follows the body is held back until the 101; a member that switches earlier gets
-// the rest of the body first.
+// switchProtocols relays a 101 and then runs the tunnel (RFC 9110, section 7.8). Any method and
+// body may be upgraded. Data after the body is held back until the 101.
 func (x *exchange) switchProtocols() {
 	at := &x.at
 	if at.upgradeProto == "" || !headers.EqualFold(x.res.Upgrade, at.upgradeProto) {
 		err := failure.Newf(failure.InvalidResponse, "%s switched to protocol %q, but %q was requested", at.dest.Addr,
 			x.res.Upgrade, at.upgradeProto)
-		x.body.stopPump() // it may be a request with a body
+		x.body.stopPump() // the request may have a body
 		at.closeConn()
 		at.fail(failure.InvalidResponse)
 		x.fail(err)
 		return
 	}
-	at.end(node.Completed) // what comes now is no request
+	at.end(node.Completed) // the tunnel does not count as a request
 	at.countTunnel(1)
 	defer at.countTunnel(-1)
 	at.recordLoad()
 	x.stopWatching()
 	x.status = 101
 	client := x.downstream.upgrade()
-	at.conn.LookOut() // what is sent to a host that is gone would keep the tunnel for a quarter of an hour
+	at.conn.LookOut() // or unacknowledged data to a dead host would hold the tunnel for 15 minutes
 	x.rewriteResponseURLs()
 	x.prepareHopHeaders("")
 	err := x.writeResponseHeader(x.responseVia())
@@ -56,17 +54,16 @@ func (x *exchange) switchProtocols() {
 	x.updateNow()
 }
 
-// tunnel passes bytes on in both directions until both have ended, one has failed, or both were silent for too long.
+// tunnel copies bytes in both directions until both end, one fails, or both are idle for too long.
 //
-// A member may switch before it has read all of the request. Then the rest of that goes to it first, as it would have, while
-// the member may talk already: the client does not speak the new protocol before it has ended its request (RFC 9110, section
-// 7.8).
+// If the member switches before it has read the whole request, it first gets the rest, while it may
+// already send. The client starts the new protocol only after its request (RFC 9110, section 7.8).
 type tunnel struct {
 	h           *Handler
 	idleTimeout time.Duration
-	upload      *bodyPump    // of the request's body; nil: all of it is there
+	upload      *bodyPump    // still sending the request body; may be nil
 	toClient    atomic.Int64 // bytes
-	totalBytes  atomic.Int64 // bytes in both directions
+	totalBytes  atomic.Int64 // in both directions
 }
 
 func (t *tunnel) run(client, member *socket.Stream) {
@@ -78,12 +75,11 @@ func (t *tunnel) run(client, member *socket.Stream) {
 		_ = member.Conn().Close()
 		return
 	}
-	client.ForgetDeadline() // whoever has read the body has changed it
+	client.ForgetDeadline() // reading the body changed it
 	t.copyStream(client, member, nil)
 }
 
-// copyStream hands on what comes from one end to the other. If that ends well, the other is told so, and may go on talking;
-// else both are cut off.
+// copyStream copies one direction. EOF is forwarded as a half-close, and an error closes both ends.
 func (t *tunnel) copyStream(from, to *socket.Stream, count *atomic.Int64) {
 	for {
 		if from.Buffered() {
@@ -112,7 +108,7 @@ func (t *tunnel) copyStream(from, to *socket.Stream, count *atomic.Int64) {
 
 var errTunnelIdle = errors.New("the tunnel was idle for too long")
 
-// readMore reads more, unless nothing moved in either direction for too long.
+// readMore reads from s, failing if both directions are idle for too long.
 func (t *tunnel) readMore(s *socket.Stream) error {
 	seen := t.totalBytes.Load()
 	since := t.h.cfg.Now()

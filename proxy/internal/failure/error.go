@@ -12,16 +12,16 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// Error is why a request was not answered by a member, and what led to that.
+// Error is a Reason and its cause.
 type Error struct {
 	Reason Reason
 	Cause  error // may be nil
 }
 
-// Error is for the log: it may name addresses.
+// Error returns text for logs. It may contain addresses.
 func (p *Error) Error() string {
 	if same, ok := p.Cause.(*Error); ok && same.Reason == p.Reason {
-		return same.Error() // once is enough
+		return same.Error() // do not repeat the label
 	}
 	if p.Cause != nil {
 		return responses[p.Reason].name + ": " + p.Cause.Error()
@@ -38,8 +38,7 @@ func Newf(r Reason, format string, args ...any) *Error {
 	return &Error{Reason: r, Cause: fmt.Errorf(format, args...)}
 }
 
-// ReasonOf returns the reason that an error carries. One that carries none came from the wire, as an answer that could
-// not be understood.
+// ReasonOf returns the reason of err. An unclassified error counts as an invalid response.
 func ReasonOf(err error) Reason {
 	if p, ok := errors.AsType[*Error](err); ok {
 		return p.Reason
@@ -50,7 +49,7 @@ func ReasonOf(err error) Reason {
 	return InvalidResponse
 }
 
-// WrapClientError returns the problem that an error is with which a front sent something to its client, or nil.
+// WrapClientError is like FromClientError, but returns nil and an *Error unchanged.
 func WrapClientError(err error) error {
 	if err == nil {
 		return nil
@@ -61,7 +60,7 @@ func WrapClientError(err error) error {
 	return FromClientError(err)
 }
 
-// FromClientError returns why a client could not be read from or written to.
+// FromClientError classifies an error from reading from or writing to a client.
 func FromClientError(err error) error {
 	switch {
 	case socket.TimedOut(err):
@@ -75,7 +74,7 @@ func FromClientError(err error) error {
 	return New(ClientGone, err)
 }
 
-// IsConnLost reports whether a connection ended where it should not.
+// IsConnLost reports whether err means that a connection ended unexpectedly.
 func IsConnLost(err error) bool {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed) ||
 		errors.Is(err, io.ErrClosedPipe) {
@@ -85,7 +84,7 @@ func IsConnLost(err error) bool {
 	return ok && !socket.TimedOut(err)
 }
 
-// MalformedRequest returns the error that our codec has for that reason.
+// MalformedRequest returns the request parser's error with the given label.
 func MalformedRequest(reason string) error {
 	for err := range h1.InRequest.Reasons {
 		if err.Reason == reason {
@@ -95,8 +94,8 @@ func MalformedRequest(reason string) error {
 	return &h1.Error{Status: http.StatusBadRequest, Reason: reason, Text: "The request is malformed."}
 }
 
-// AmbiguousResponse returns why an answer was refused that could be read in two ways; else nil. That is the fault of a page or a script, of which
-// the server has others that are well. It is not so with who speaks no HTTP, or writes without end.
+// AmbiguousResponse returns the parser's error if a response was rejected as ambiguous, or nil.
+// That is the fault of one page, unlike non-HTTP or oversized output, which is the server's.
 func AmbiguousResponse(err error) *h1.Error {
 	e, ok := errors.AsType[*h1.Error](err)
 	if !ok || ReasonOf(err) != InvalidResponse && ReasonOf(err) != IncompleteResponse {
@@ -109,7 +108,8 @@ func AmbiguousResponse(err error) *h1.Error {
 	return e
 }
 
-// ResponseError returns the fault that another agent names by its word. Of one that is newer than we are, only that is known.
+// ResponseError returns the response parser's error for a label from another, possibly newer,
+// agent.
 func ResponseError(label string) *h1.Error {
 	for e := range h1.InResponse.Reasons {
 		if e.Reason == label {
@@ -129,24 +129,24 @@ func NewAmbiguousPath(part, detail string) *Error {
 	return New(AmbiguousPath, &AmbiguousPathError{part, detail})
 }
 
-// AmbiguousPathError is why a path is refused that can be read in several ways.
+// AmbiguousPathError describes a path that servers may interpret in several ways.
 type AmbiguousPathError struct {
-	Part   string // of the path, that not all read alike, as an answer can cite it
+	Part   string // the ambiguous part, safe to quote in a response
 	detail string // for the log
 }
 
-// Error is for the log.
+// Error returns text for logs.
 func (a *AmbiguousPathError) Error() string {
 	return "ambiguous " + a.Part + " in the path: " + a.detail
 }
 
-// RouteStatus is the status with which a route answers. It is the cause of the reasons answered and moved.
+// RouteStatus is a route's configured status, and the cause of RouteResponse and RouteRedirect.
 type RouteStatus int
 
 // Error implements error.
 func (s RouteStatus) Error() string { return fmt.Sprintf("status %d", int(s)) }
 
-// RetryAfter is in how long a client may ask again.
+// RetryAfter is the cause of RateLimited: how long the client must wait.
 type RetryAfter time.Duration
 
 func (c RetryAfter) Seconds() int { return int((time.Duration(c) + time.Second - 1) / time.Second) }

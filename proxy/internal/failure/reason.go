@@ -11,11 +11,11 @@ import (
 	"backhand/proxy/h1"
 )
 
-// Reason is why a request was answered here instead of by a member.
+// Reason says why the proxy, and not a member, responded. The responses table describes each.
 type Reason uint8
 
 const (
-	None Reason = iota // it was not: a member answered
+	None Reason = iota // a member responded
 	StatusPage
 	RedirectToMember
 	ServerOptions
@@ -68,10 +68,10 @@ const (
 	Overloaded
 	ClientDenied
 	ListenerForAgentsOnly
-	numReasons // how many there are
+	numReasons
 )
 
-// IsIntended reports whether nothing has gone wrong with a request that we answer for that reason.
+// IsIntended reports whether the reason is a deliberate response rather than an error.
 func (r Reason) IsIntended() bool {
 	return r == RedirectToMember || r == ServerOptions || r == RouteRedirect || r == RouteResponse || r == HTTP1Required
 }
@@ -82,8 +82,8 @@ func (r Reason) Label() string { return responses[r].name }
 // StatusClientGone is nginx's log status for a client that disconnected.
 const StatusClientGone = 499
 
-// responses says, for each reason, its name in metrics and logs, the status, and the sentence that the client reads.
-// {farm} is the farm's name in quotes, and {part} a part of the path; addresses of members are nobody's business outside.
+// responses holds each reason's label, status and message. {farm} is the quoted farm name and
+// {part} a part of the path. Messages must not reveal the addresses of members.
 var responses = [numReasons]struct {
 	name   string
 	status int
@@ -95,7 +95,7 @@ var responses = [numReasons]struct {
 		"server; see the Location header."},
 	ServerOptions: {"options", http.StatusNoContent, ""},
 
-	RouteRedirect: {"redirect", 0, ""}, // these two have an ownStatus
+	RouteRedirect: {"redirect", 0, ""}, // these two carry a RouteStatus
 	RouteResponse: {"answer", 0, ""},
 	NoHost: {"host", http.StatusBadRequest, "The request cannot be redirected because it " +
 		"has no host."},
@@ -113,7 +113,7 @@ var responses = [numReasons]struct {
 	PasswordChecksBusy: {"users_busy", http.StatusServiceUnavailable, "Too many password checks are " +
 		"in progress."},
 
-	MalformedHead:       {"malformed_request", http.StatusBadRequest, ""}, // these are the h1.Error's own
+	MalformedHead:       {"malformed_request", http.StatusBadRequest, ""}, // see h1.Error
 	ClientHeaderTimeout: {"head_slow", http.StatusRequestTimeout, "The request headers did not arrive in time (proxy.client_head)."},
 
 	BadMethod: {"method", http.StatusMethodNotAllowed, "This server does not support the " +
@@ -168,7 +168,7 @@ var responses = [numReasons]struct {
 		"member of farm {farm}."},
 	UnknownServerName: {"name", http.StatusMisdirectedRequest, "The member of farm {farm} has no site " +
 		"or certificate for the requested host."},
-	HTTP1Required: {"http1_required", http.StatusUnauthorized, ""}, // the stream is reset instead
+	HTTP1Required: {"http1_required", http.StatusUnauthorized, ""}, // the stream is reset
 	WebSocketRejected: {"websocket", http.StatusBadGateway, "The member of farm {farm} did not accept " +
 		"the WebSocket upgrade."},
 	MemberClosedEarly: {"closed", http.StatusBadGateway, "The member of farm {farm} closed the " +
@@ -179,14 +179,14 @@ var responses = [numReasons]struct {
 		"respond in time (response_head)."},
 	MemberUnreachable: {"silent", http.StatusGatewayTimeout, "The member of farm {farm} became " +
 		"unreachable before responding."},
-	GRPCDeadline: {"deadline", http.StatusOK, ""}, // that is how gRPC has it
+	GRPCDeadline: {"deadline", http.StatusOK, ""}, // gRPC reports errors with 200
 	TotalTimeout: {"total", http.StatusGatewayTimeout, "The request did not complete in time " +
 		"(proxy.total)."},
 	IncompleteResponse: {"broken", http.StatusBadGateway, "The member of farm {farm} sent an " +
 		"incomplete response."},
 }
 
-// MalformedLabel returns the codec's word for what is wrong with a request.
+// MalformedLabel returns the parser's label for a malformed request.
 func MalformedLabel(err error) string {
 	if e, ok := errors.AsType[*h1.Error](err); ok {
 		return e.Reason
@@ -194,7 +194,7 @@ func MalformedLabel(err error) string {
 	return responses[MalformedHead].name
 }
 
-// Response returns the status and the sentence with which a problem is answered. Its reason is what reasonOf says.
+// Response returns the status and message for err, whose reason is r.
 func Response(r Reason, err error, farm string) (status int, text string) {
 	a := responses[r]
 	switch r {

@@ -18,49 +18,45 @@ import (
 	"backhand/proxy/internal/pool"
 )
 
-// A member whose address is h2c:// is spoken to in HTTP/2 with prior knowledge (RFC 9113, section 3.3). It is net/http
-// that speaks it, one http.ClientConn for each connection: that repeats no request on its own, as an http.Transport
-// does. To the rest of the engine a stream is a connection (h2cStream): it takes one of the member's places, of which
-// there are Reach.Conns, and is never idle.
+// Each connection is an http.ClientConn which, unlike an http.Transport, never retries a request.
+// The proxy treats a Stream as a connection: it counts against Reach.Conns and is never idle.
 
-// What bounds a member in HTTP/2. The window of a connection is left as wide as net/http makes it: a narrow one would let
-// clients that read slowly hold up the others.
+// The connection window keeps net/http's large default, so that slow clients cannot block others.
 const (
-	maxHeaderBytes = 1 << 20   // bytes of a head, as HTTP/2 counts them; the codec refuses what the site's limits do not allow
-	streamWindow   = 256 << 10 // bytes of a stream that nobody has read yet
+	maxHeaderBytes = 1 << 20   // as HTTP/2 counts them; the parser applies the site's limits
+	streamWindow   = 256 << 10 // unread bytes per stream
 )
 
 // Timeouts of a connection. It sends no PINGs: net/http never stops their timer, which keeps a
 // closed connection in memory. TCP detects a host that is gone (pool.Pool.Watch), and a request
 // that times out retires its connection.
 const (
-	// singleUseIdleTimeout is the idle timeout of a connection for one request. net/http keeps a closed
+	// singleUseIdleTimeout applies to a connection for one request. net/http keeps a closed
 	// connection in memory for that long.
 	singleUseIdleTimeout = 250 * time.Millisecond
 
-	writeTimeout    = 10 * time.Minute // for which a connection may take nothing of what we send; a request has less
-	settingsTimeout = time.Minute      // for which a new one may be busy with something else, while requests go elsewhere
+	writeTimeout    = 10 * time.Minute // for a connection that accepts no data
+	settingsTimeout = time.Minute      // requests give up on a new connection sooner
 )
 
-// Client are the connections to one member that speaks HTTP/2.
+// Client holds the HTTP/2 connections to one member. It implements pool.Streams.
 type Client struct {
 	pool *pool.Pool
 	now  func() time.Time
 
 	mu                  sync.Mutex
 	conns               []*clientConn
-	dialing             *pendingDial // nil: none is being made
-	isolateUploadsUntil time.Time    // until then, see leftBehind
+	dialing             *pendingDial // may be nil
+	isolateUploadsUntil time.Time    // see recordGoAway
 }
 
 // NewClient returns the client for the member behind p.
 func NewClient(p *pool.Pool, now func() time.Time) *Client { return &Client{pool: p, now: now} }
 
-// isolateUploadsPeriod is for how long it is remembered that a member has left a request behind.
 const isolateUploadsPeriod = 10 * time.Minute
 
-// recordGoAway notes that the member has ended a connection with requests on it that it had not begun. An upload would be lost so: for a
-// while each gets a connection of its own.
+// recordGoAway records that a GOAWAY left requests unprocessed. That would lose an upload, so for a
+// while each upload gets its own connection.
 func (h *Client) recordGoAway() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -73,29 +69,29 @@ func (h *Client) isolatesUploads() bool {
 	return h.now().Before(h.isolateUploadsUntil)
 }
 
-// clientConn is one of them.
+// clientConn is one HTTP/2 connection.
 type clientConn struct {
 	*http.ClientConn
 	client        *Client
-	totalStreams  atomic.Int64 // streams, since it was made
-	activeStreams atomic.Int64 // of them, those that have not ended
-	retired       atomic.Bool  // closed when there is no stream any more
-	hostGone      atomic.Bool  // see pool.Pool.Watch
-	resolvedAddr  pool.Lead    // with mu of its h2cConns held
+	totalStreams  atomic.Int64
+	activeStreams atomic.Int64
+	retired       atomic.Bool // close it when its last stream ends
+	hostGone      atomic.Bool // see pool.Pool.Watch
+	resolvedAddr  pool.Lead   // guarded by client.mu
 }
 
-// pendingDial is a connection that is being made, for all who wait for it. It goes on if they go away.
+// pendingDial is a dial that waiting requests share. It continues if they give up.
 type pendingDial struct {
 	started time.Time
 	cancel  context.CancelFunc
-	done    chan struct{} // closed when err holds
+	done    chan struct{} // closed once err is set
 	err     error
 }
 
-// Open returns a stream on one of the connections. If there is none with room, one is made; made says that this was
-// done for this request. Errors are ctx's own, pool.ErrQueueFull, or of the dial.
+// Open returns a stream, dialing if no connection has capacity. made reports that this call dialed.
+// The error is that of ctx or the dial, or pool.ErrQueueFull.
 func (h *Client) Open(ctx context.Context, s *pool.Settings, w *pool.Want) (_ pool.Stream, made bool, err error) {
-	if w.Header != nil || w.Upload && h.isolatesUploads() { // it is for this request only
+	if w.Header != nil || w.Upload && h.isolatesUploads() { // needs its own connection
 		c, err := h.dial(ctx, s, w, true)
 		if err != nil {
 			return nil, false, err
@@ -128,7 +124,7 @@ func (h *Client) Open(ctx context.Context, s *pool.Settings, w *pool.Want) (_ po
 	}
 }
 
-// streamOrDial returns a stream, or the connection that is being made; mine says that this has just begun.
+// streamOrDial returns a stream or else the pending dial. mine reports that this call started it.
 func (h *Client) streamOrDial(s *pool.Settings) (st *Stream, dialing *pendingDial, mine bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -139,7 +135,7 @@ func (h *Client) streamOrDial(s *pool.Settings) (st *Stream, dialing *pendingDia
 		}
 	}
 	h.prune()
-	for _, c := range h.conns { // the first ones are used, so that the last ones fall idle
+	for _, c := range h.conns { // prefer the first, so that the last ones become idle
 		if st := c.tryNewStream(); st != nil {
 			return st, nil, false
 		}
@@ -165,10 +161,9 @@ func (h *Client) dialShared(ctx context.Context, s *pool.Settings, d *pendingDia
 	close(d.done)
 }
 
-// dial makes a connection. A single-use one has its stream reserved, so it is never idle.
-//
-// To a member at h2c:// nothing is sent before its SETTINGS are there: until then it counts as one that could not be connected to,
-// so that one that hangs, or speaks another protocol, costs no request that must not run twice.
+// dial opens a connection. A single-use one has its stream reserved, so it is never idle. The dial
+// includes waiting for SETTINGS, so that a member that hangs or speaks another protocol never
+// receives a request that could not be retried.
 func (h *Client) dial(ctx context.Context, s *pool.Settings, w *pool.Want, singleUse bool) (*clientConn, error) {
 	limited, cancel := context.WithTimeout(ctx, max(s.Connect, w.Patience))
 	defer cancel()
@@ -179,7 +174,7 @@ func (h *Client) dial(ctx context.Context, s *pool.Settings, w *pool.Want, singl
 	settled := newSettingsConn(nc)
 	stop := context.AfterFunc(limited, func() { _ = nc.Close() })
 	defer stop()
-	// It is the Transport of this connection alone, since what it says of idle ones belongs to the pool.
+	// Each connection has its own Transport, because the idle timeout comes from the pool.
 	t := &http.Transport{
 		DialContext:            func(context.Context, string, string) (net.Conn, error) { return settled, nil },
 		DisableCompression:     true,
@@ -211,23 +206,22 @@ func (h *Client) dial(ctx context.Context, s *pool.Settings, w *pool.Want, singl
 	return nil, fmt.Errorf("HTTP/2 with %s: %w", h.pool.Addr, err)
 }
 
-// settingsConn is a connection that notes when the member's SETTINGS are known, with which it must begin (RFC 9113, section
-// 3.4). Until then nobody knows how many streams it takes, or whether it speaks HTTP/2 at all; so no request is sent
-// before.
+// settingsConn detects the server's initial SETTINGS frame (RFC 9113, section 3.4). Until then,
+// neither its stream limit nor its support for HTTP/2 is known.
 type settingsConn struct {
 	net.Conn
 	frameHeader [9]byte // of the first frame
-	bytesRead   int     // bytes that were read
+	bytesRead   int
 	gotSettings atomic.Bool
 	once        sync.Once
-	done        chan struct{} // closed when they are known, or never will be
+	done        chan struct{} // closed when SETTINGS have arrived or never will
 }
 
 func newSettingsConn(nc net.Conn) *settingsConn {
 	return &settingsConn{Conn: nc, done: make(chan struct{})}
 }
 
-// Read is called again when net/http has looked at all that it got before.
+// Read relies on net/http having processed all earlier data before it reads again.
 func (s *settingsConn) Read(p []byte) (int, error) {
 	if s.gotSettings.Load() {
 		return s.Conn.Read(p)
@@ -250,7 +244,6 @@ func (s *settingsConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Close closes the connection.
 func (s *settingsConn) Close() error {
 	s.signalDone()
 	return s.Conn.Close()
@@ -258,7 +251,7 @@ func (s *settingsConn) Close() error {
 
 func (s *settingsConn) signalDone() { s.once.Do(func() { close(s.done) }) }
 
-// wait returns when the SETTINGS are known, or why they are not.
+// wait blocks until the SETTINGS have been processed, or returns why they were not.
 func (s *settingsConn) wait(ctx context.Context) error {
 	select {
 	case <-s.done:
@@ -276,7 +269,7 @@ func (s *settingsConn) wait(ctx context.Context) error {
 var errNoHTTP2 = errors.New("the server did not start with a SETTINGS frame: " +
 	"use http:// in its address if it speaks HTTP/1.1")
 
-// tryNewStream returns a stream if there is room for another one, else nil.
+// tryNewStream returns a stream, or nil if the connection is at its limit.
 func (c *clientConn) tryNewStream() *Stream {
 	if c.Reserve() != nil {
 		return nil
@@ -291,15 +284,13 @@ func (c *clientConn) reservedStream() *Stream {
 	return st
 }
 
-// streamEnded counts the end of a stream.
 func (c *clientConn) streamEnded() {
 	if c.activeStreams.Add(-1) == 0 && c.retired.Load() {
 		_ = c.Close()
 	}
 }
 
-// retire lets no stream begin on the connection any more: it is not sure that there is anybody at its other end, or that this is the
-// member.
+// retire prevents new streams, because the peer may be dead or no longer be the member.
 func (c *clientConn) retire() {
 	c.retired.Store(true)
 	if c.activeStreams.Load() == 0 {
@@ -307,12 +298,12 @@ func (c *clientConn) retire() {
 	}
 }
 
-// prune forgets connections that are closed, or will be. h.mu is held.
+// prune forgets closed and retired connections. h.mu must be held.
 func (h *Client) prune() {
 	h.conns = slices.DeleteFunc(h.conns, func(c *clientConn) bool { return c.Err() != nil || c.retired.Load() })
 }
 
-// CloseIdle closes connections without streams, and gives up the one that is being made.
+// CloseIdle closes the connections without streams and cancels a pending dial.
 func (h *Client) CloseIdle() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -327,7 +318,7 @@ func (h *Client) CloseIdle() {
 	h.prune()
 }
 
-// Empty reports whether there is no connection, and none is being made.
+// Empty reports whether there is neither a connection nor a pending dial.
 func (h *Client) Empty() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

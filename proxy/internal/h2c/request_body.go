@@ -10,21 +10,21 @@ import (
 	"backhand/proxy/h1"
 )
 
-// RequestBody is the body of a request as net/http reads it, in a goroutine of its own: all of it at once, or part by part
-// as the pump brings it. When it was closed, nothing of what belongs to the exchange is touched any more.
+// RequestBody is a request body that net/http reads in its own goroutine, either from memory or
+// from a pipe. After Close, it no longer touches the caller's memory.
 type RequestBody struct {
-	req    *http.Request // whose Trailer is filled at the end
-	reader net.Conn      // from which parts are read; nil: all is in rest
-	writer net.Conn      // its other end
+	req    *http.Request // its Trailer is filled in at the end
+	reader net.Conn      // nil if the whole body is in rest
+	writer net.Conn      // the other end of reader
 
 	mu       sync.Mutex
 	rest     []byte
 	trailers http.Header
-	ended    bool // nothing comes behind what was written
+	ended    bool // the body is complete
 	closed   bool
 }
 
-// NewStreamedBody returns a body that is written part by part.
+// NewStreamedBody returns a body that is supplied through Stream.Write.
 func NewStreamedBody() *RequestBody {
 	u := new(RequestBody)
 	u.reader, u.writer = net.Pipe()
@@ -36,7 +36,7 @@ func NewCompleteBody(content []byte, trailers http.Header) *RequestBody {
 	return &RequestBody{rest: content, trailers: trailers, ended: true}
 }
 
-// Read is net/http's. A body that does not end as it should is an error, which resets the stream.
+// Read is called by net/http. A truncated body returns an error, which resets the stream.
 func (u *RequestBody) Read(p []byte) (int, error) {
 	if u.reader == nil {
 		return u.readRest(p)
@@ -60,7 +60,7 @@ func (u *RequestBody) readRest(p []byte) (int, error) {
 	return n, u.readEnd()
 }
 
-// readEnd returns io.EOF if all of the body was there. net/http looks for trailers then.
+// readEnd sets the trailers and returns io.EOF if the body is complete.
 func (u *RequestBody) readEnd() error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -73,7 +73,7 @@ func (u *RequestBody) readEnd() error {
 	return io.EOF
 }
 
-// Close is called by net/http when it wants no more, and by the stream when it ends.
+// Close is called by net/http when it stops reading, and by the stream when it ends.
 func (u *RequestBody) Close() error {
 	u.mu.Lock()
 	u.closed, u.rest = true, nil
@@ -84,7 +84,7 @@ func (u *RequestBody) Close() error {
 	return nil
 }
 
-// finish says that nothing comes behind what was written, but these trailers.
+// finish marks the body as complete.
 func (u *RequestBody) finish(trailers http.Header) {
 	u.mu.Lock()
 	u.ended, u.trailers = true, trailers
@@ -94,7 +94,7 @@ func (u *RequestBody) finish(trailers http.Header) {
 	}
 }
 
-// ToHTTPHeader returns fields as net/http has them.
+// ToHTTPHeader converts a sequence of headers.
 func ToHTTPHeader(fields func(yield func(*h1.Field) bool)) http.Header {
 	h := http.Header{}
 	for f := range fields {
@@ -103,7 +103,7 @@ func ToHTTPHeader(fields func(yield func(*h1.Field) bool)) http.Header {
 	return h
 }
 
-// Write brings a part of the request's body, and returns when net/http has taken it.
+// Write sends a part of the request body, blocking until net/http has read it.
 func (s *Stream) Write(p []byte) (int, error) {
 	if s.upload == nil || s.upload.writer == nil {
 		return 0, net.ErrClosed
@@ -114,7 +114,7 @@ func (s *Stream) Write(p []byte) (int, error) {
 // FinishRequest ends a streamed request body with the given trailers.
 func (s *Stream) FinishRequest(trailers http.Header) { s.upload.finish(trailers) }
 
-// SetWriteDeadline is for Write.
+// SetWriteDeadline sets the deadline for Write.
 func (s *Stream) SetWriteDeadline(t time.Time) error {
 	if s.upload == nil || s.upload.writer == nil {
 		return net.ErrClosed
@@ -122,7 +122,7 @@ func (s *Stream) SetWriteDeadline(t time.Time) error {
 	return s.upload.writer.SetWriteDeadline(t)
 }
 
-// fromHTTPHeader returns a header of net/http's as our codec has it. Names and values are valid: net/http has checked them.
+// fromHTTPHeader converts headers that net/http has already validated.
 func fromHTTPHeader(h http.Header) []h1.Field {
 	out := make([]h1.Field, 0, len(h))
 	for name, values := range h {

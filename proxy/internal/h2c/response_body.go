@@ -9,25 +9,24 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// pausableBody reads a body of net/http's such that a deadline interrupts a read and breaks nothing. The body itself is
-// read by a goroutine, never further ahead than one buffer, and only when somebody wants it.
+// pausableBody adds resumable read deadlines to a net/http body. A goroutine reads the body on
+// demand, at most one buffer ahead.
 type pausableBody struct {
 	body     io.Reader
 	deadline bodyDeadline
 
-	buf         *socket.Buffer // the goroutine's from ask to got
-	err         error          // with which reading ended; as buf
-	readPending bool           // the goroutine reads
+	buf         *socket.Buffer // owned by the goroutine while readPending
+	err         error          // ended the reading; owned like buf
+	readPending bool
 	readRequest chan struct{}
 	readDone    chan struct{} // capacity 1
-	exited      chan struct{} // closed when the goroutine has ended; nil: it was never started
+	exited      chan struct{} // closed when the goroutine ends; nil if it never started
 }
 
-// bodyBufferSize is how much of a body is read at once, in bytes: a frame of HTTP/2.
+// bodyBufferSize is the default size of an HTTP/2 frame.
 const bodyBufferSize = 16 << 10
 
-// Read is called by one goroutine at a time. With an empty p it returns when there is something to be read, or nothing
-// more.
+// Read must not be called concurrently. With an empty p, it waits for data or the end.
 func (b *pausableBody) Read(p []byte) (int, error) {
 	for {
 		passed := b.deadline.wait()
@@ -51,7 +50,6 @@ func (b *pausableBody) Read(p []byte) (int, error) {
 	}
 }
 
-// readBuffered returns what was read.
 func (b *pausableBody) readBuffered(p []byte) (int, error) {
 	if b.buf == nil {
 		return 0, b.err
@@ -63,7 +61,7 @@ func (b *pausableBody) readBuffered(p []byte) (int, error) {
 	return n, nil
 }
 
-// startRead has the goroutine read on.
+// startRead makes the goroutine read once more.
 func (b *pausableBody) startRead() {
 	if b.exited == nil {
 		b.buf = socket.NewBuffer(bodyBufferSize)
@@ -85,7 +83,7 @@ func (b *pausableBody) run() {
 	}
 }
 
-// stop ends reading. interrupt must make a read of the body return. Nobody may be in Read.
+// stop ends the goroutine. interrupt must unblock a pending read. Read must not be running.
 func (b *pausableBody) stop(interrupt func()) {
 	b.deadline.set(time.Time{})
 	if b.exited == nil {
@@ -100,15 +98,15 @@ func (b *pausableBody) stop(interrupt func()) {
 	b.buf = nil
 }
 
-// done reports whether the body was read to its end. Nobody may be in Read.
+// done reports whether the body was read to its end. Read must not be running.
 func (b *pausableBody) done() bool { return !b.readPending && b.err == io.EOF }
 
-// bodyDeadline is a time that can be waited for, and moved meanwhile.
+// bodyDeadline is a deadline that can be changed while goroutines wait for it.
 type bodyDeadline struct {
 	mu      sync.Mutex
 	at      time.Time     // zero: none
 	expired chan struct{} // closed when at has passed
-	closed  bool          // passed is
+	closed  bool          // expired is closed
 	timer   *time.Timer
 }
 
@@ -122,7 +120,6 @@ func (d *bodyDeadline) wait() <-chan struct{} {
 	return d.expired
 }
 
-// set moves the deadline.
 func (d *bodyDeadline) set(t time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -145,7 +142,7 @@ func (d *bodyDeadline) set(t time.Time) {
 	}
 }
 
-// fire is called by the timer, perhaps after the deadline was moved.
+// fire is called by the timer, possibly after the deadline has changed.
 func (d *bodyDeadline) fire() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

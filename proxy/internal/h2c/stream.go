@@ -19,28 +19,27 @@ import (
 	"backhand/proxy/internal/failure"
 )
 
-// Stream is one request to a member that speaks HTTP/2, and the response to it, in the shape of a connection. What is
-// read from it is the head of the response as HTTP/1.1 would have it, so that it passes the same checks, with interim
-// ones before it; then the content of the body, without framing, to io.EOF if it is complete. What is written to it is
-// the body of the request.
+// Stream presents one HTTP/2 request as a net.Conn. Read returns the interim and final response
+// headers in HTTP/1.1 syntax, so that they pass the same checks, and then the unframed body up to
+// io.EOF. Write sends the request body.
 type Stream struct {
 	conn         *clientConn
-	priorStreams int // streams on the same connection before
+	priorStreams int // on the same connection
 
-	cancel context.CancelFunc // ends the request; nil: none was sent
-	upload *RequestBody       // nil: the request has no body
+	cancel context.CancelFunc // nil until the request is sent
+	upload *RequestBody       // nil if the request has no body
 	isHead bool
-	body   pausableBody // of the response. Its deadline holds for all that is read
+	body   pausableBody // the response body; its deadline applies to all reads
 
 	mu          sync.Mutex
-	unreadHeads [][]byte       // that were not read yet
-	res         *http.Response // once its head is there
-	err         error          // why there is none, as a problem
+	unreadHeads [][]byte
+	res         *http.Response // set when the final headers arrive
+	err         error          // a *failure.Error, if there is no response
 	closed      bool
-	changed     chan struct{} // capacity 1; there is something new among these
+	changed     chan struct{} // capacity 1; signals a change of the fields above
 }
 
-// Start sends a request. Its body was not written yet, unless it is all in upload.
+// Start sends a request in the background. upload may be nil.
 func (s *Stream) Start(req *http.Request, upload *RequestBody) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel, s.upload, s.isHead = cancel, upload, req.Method == http.MethodHead
@@ -54,7 +53,7 @@ func (s *Stream) Start(req *http.Request, upload *RequestBody) {
 	}()
 }
 
-// queueInterim notes an interim response. It is called by who reads the whole connection, and must not wait.
+// queueInterim runs in the connection's read loop and must not block.
 func (s *Stream) queueInterim(status int, h textproto.MIMEHeader) error {
 	if status == http.StatusSwitchingProtocols {
 		return errSwitchingProtocols // RFC 9113, section 8.6
@@ -74,7 +73,7 @@ func (s *Stream) queueInterim(status int, h textproto.MIMEHeader) error {
 	return nil
 }
 
-// recordResponse notes the response, or why there is none.
+// recordResponse stores the result of RoundTrip.
 func (s *Stream) recordResponse(res *http.Response, err error) {
 	var head []byte
 	if err != nil {
@@ -107,7 +106,7 @@ func (s *Stream) notify() {
 	}
 }
 
-// Read returns a part of the response. Errors before its head are problems.
+// Read returns a part of the response. Errors before the headers are of type *failure.Error.
 func (s *Stream) Read(p []byte) (int, error) {
 	for {
 		passed := s.body.deadline.wait()
@@ -144,16 +143,16 @@ func (s *Stream) readHead(p []byte) int {
 	return n
 }
 
-// readBody has net/http check that the body is as long as was announced.
+// readBody relies on net/http to check the body's length.
 func (s *Stream) readBody(p []byte) (int, error) {
 	n, err := s.body.Read(p)
 	if err != nil && err != io.EOF && err != os.ErrDeadlineExceeded {
-		err = fmt.Errorf("HTTP/2: %v", err) // whatever is in it, it is no deadline of ours
+		err = fmt.Errorf("HTTP/2: %v", err) // %v, so that it cannot pass for one of our timeouts
 	}
 	return n, err
 }
 
-// Trailers returns those of the response, once its body has ended.
+// Trailers returns the response trailers once the body has ended.
 func (s *Stream) Trailers() []h1.Field {
 	if s.res == nil || !s.body.done() {
 		return nil
@@ -161,7 +160,7 @@ func (s *Stream) Trailers() []h1.Field {
 	return fromHTTPHeader(s.res.Trailer)
 }
 
-// Close ends the request, wherever it is. What belongs to the exchange is not touched any more when it returns.
+// Close cancels the request. After it returns, the caller's memory is no longer used.
 func (s *Stream) Close() error {
 	if s.cancel == nil {
 		s.conn.Release()
@@ -175,12 +174,11 @@ func (s *Stream) Close() error {
 	res := s.res
 	s.closed, s.unreadHeads = true, nil
 	s.mu.Unlock()
-	s.cancel()        // a request that is complete does not notice
-	go s.cleanUp(res) // the connection may be stuck
+	s.cancel()        // harmless if the request is complete
+	go s.cleanUp(res) // may block on a stuck connection
 	return nil
 }
 
-// cleanUp ends what the stream has started.
 func (s *Stream) cleanUp(res *http.Response) {
 	defer s.conn.streamEnded()
 	s.body.stop(func() { _ = res.Body.Close() })
@@ -192,22 +190,22 @@ func (s *Stream) cleanUp(res *http.Response) {
 // RetireConn prevents new streams on the stream's connection.
 func (s *Stream) RetireConn() { s.conn.retire() }
 
-// Earlier is for pool.Stream.
+// Earlier returns the number of earlier streams on the connection, for pool.Stream.
 func (s *Stream) Earlier() int { return s.priorStreams }
 
-// HostGone is for pool.Stream.
+// HostGone reports whether the member's host has become unreachable, for pool.Stream.
 func (s *Stream) HostGone() bool { return s.conn.hostGone.Load() }
 
-// LocalAddr is there for net.Conn; nobody asks.
+// LocalAddr returns a placeholder, for net.Conn.
 func (s *Stream) LocalAddr() net.Addr { return &net.TCPAddr{} }
 
-// RemoteAddr is there for net.Conn; nobody asks.
+// RemoteAddr returns a placeholder, for net.Conn.
 func (s *Stream) RemoteAddr() net.Addr { return &net.TCPAddr{} }
 
-// SetReadDeadline makes a Read that waits, and later ones, end at that time.
+// SetReadDeadline sets the deadline for pending and later calls of Read.
 func (s *Stream) SetReadDeadline(t time.Time) error { s.body.deadline.set(t); return nil }
 
-// SetDeadline sets both.
+// SetDeadline sets the read and write deadlines.
 func (s *Stream) SetDeadline(t time.Time) error {
 	return errors.Join(s.SetReadDeadline(t), s.SetWriteDeadline(t))
 }
@@ -219,9 +217,9 @@ var (
 	errInvalidStatus = errors.New("the member sent an invalid status")
 )
 
-// formatResponseHead writes a head as HTTP/1.1 would have it, so that it passes the codec. bodiless says that it has no body,
-// whatever it says of one. Fields that say something of a connection are left out, and so are lengths that are none or several:
-// what they would say is in the frames (RFC 9113, section 8.2.2, has us call such a response malformed).
+// formatResponseHead formats response headers as HTTP/1.1. bodiless means that no body follows,
+// whatever they say. Connection-specific headers and invalid lengths are dropped, although RFC
+// 9113, section 8.2.2, calls such a response malformed: the frames delimit the body.
 func formatResponseHead(res *http.Response, bodiless bool) ([]byte, error) {
 	if res.StatusCode < 100 || res.StatusCode > 999 {
 		return nil, errInvalidStatus
@@ -233,7 +231,7 @@ func formatResponseHead(res *http.Response, bodiless bool) ([]byte, error) {
 			continue
 		case h1.ContentLength:
 			if len(values) != 1 || res.ContentLength < 0 && !bodiless {
-				continue // else nobody would compare it with the body
+				continue // net/http would not check it against the body
 			}
 		}
 		for _, v := range values {
@@ -255,12 +253,12 @@ func formatResponseHead(res *http.Response, bodiless bool) ([]byte, error) {
 	return h1.AppendEnd(b), nil
 }
 
-// NewRequest turns a head that appendHead has made into a request of net/http's.
+// NewRequest converts the HTTP/1.1 request headers that the proxy has formatted.
 func NewRequest(head []byte, m *h1.Request) *http.Request {
 	line, rest, _ := strings.Cut(string(head), "\r\n")
 	method, target, _ := strings.Cut(strings.TrimSuffix(line, " HTTP/1.1"), " ")
 	req := &http.Request{
-		Method: method, Header: http.Header{"User-Agent": nil}, // nil: net/http adds none
+		Method: method, Header: http.Header{"User-Agent": nil}, // nil suppresses the default
 		Proto: "HTTP/2.0", ProtoMajor: 2,
 	}
 	for line, rest, _ = strings.Cut(rest, "\r\n"); line != ""; line, rest, _ = strings.Cut(rest, "\r\n") {
@@ -276,18 +274,18 @@ func NewRequest(head []byte, m *h1.Request) *http.Request {
 	}
 	req.URL = &url.URL{Scheme: "http", Host: req.Host, Opaque: target}
 	if strings.HasPrefix(target, "//") {
-		req.URL.Opaque = "//" + req.Host + target // net/http takes off what it would put before it
+		req.URL.Opaque = "//" + req.Host + target // net/http strips this prefix again
 	}
 	switch m.Framing {
 	case h1.FramingLength:
 		req.ContentLength = m.Length
 	case h1.FramingChunked:
-		req.ContentLength, req.Trailer = -1, http.Header{} // which net/http looks at again behind the body
+		req.ContentLength, req.Trailer = -1, http.Header{} // Trailer is read after the body
 	}
 	return req
 }
 
-// streamError is an error of a stream as net/http has it, which lets itself be read as a struct of that form.
+// streamError mirrors net/http's unexported stream error, which errors.As converts to this form.
 type streamError struct {
 	StreamID uint32
 	Code     uint32
@@ -296,12 +294,11 @@ type streamError struct {
 
 func (e streamError) Error() string { return fmt.Sprintf("stream reset with code %d", e.Code) }
 
-// codeRefusedStream says that nothing was done of the request (RFC 9113, section 8.7).
+// codeRefusedStream means that the request was not processed (RFC 9113, section 8.7).
 const codeRefusedStream = 7
 
-// unprocessedErrors are the errors of net/http's with which it says that nothing was done, since the member would take no
-// stream any more when it came. They have no names there; if they are called something else one day, a request is not
-// repeated that could be.
+// unprocessedErrors are the texts of net/http's unexported errors for a request that was never
+// processed. If they change, such requests are merely no longer retried.
 var unprocessedErrors = [...]string{
 	goAwayErrorText,
 	"http2: client conn not usable",
@@ -310,11 +307,8 @@ var unprocessedErrors = [...]string{
 
 const goAwayErrorText = "http2: Transport received Server's graceful shutdown GOAWAY"
 
-// classifyError finds out what it means that there was no response.
-//
-// What a member resets with REFUSED_STREAM, or leaves behind with GOAWAY, it has not touched: the request goes to it again, whatever
-// the method, three times in all; then it counts as a refusal. Any other reset is judged like a connection that was closed, unless
-// the deadline of a gRPC call has passed: then the client reads status 4, and the member has not failed.
+// classifyError converts an error of RoundTrip to a *failure.Error. REFUSED_STREAM and requests
+// left unprocessed by GOAWAY are refusals. Any other reset counts as a closed connection.
 func classifyError(err error) error {
 	if reset, ok := errors.AsType[streamError](err); ok {
 		switch {
@@ -335,5 +329,6 @@ func classifyError(err error) error {
 	if lost || failure.IsConnLost(err) {
 		return failure.New(failure.MemberClosedEarly, fmt.Errorf("%w: %s", io.ErrUnexpectedEOF, text))
 	}
-	return failure.New(failure.InvalidResponse, errors.New(text)) // whatever is in it, it is no deadline of ours
+	// Text only, so it is never a timeout.
+	return failure.New(failure.InvalidResponse, errors.New(text))
 }

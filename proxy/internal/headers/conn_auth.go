@@ -6,13 +6,13 @@ import (
 	"backhand/proxy/h1"
 )
 
-// Some logins belong to a connection, and not to a request: whatever comes over it later comes from whoever has logged in. What
-// is known to do so, in lower case: NTLM (MS-NTHT), Negotiate (RFC 4559), which may stand for it, and their kin: Nego2 (MS-N2HT),
-// and what Windows Remote Management offers besides.
+// connAuthSchemes authenticate a whole connection instead of a request: NTLM (MS-NTHT), Negotiate
+// (RFC 4559), which may wrap it, Nego2 (MS-N2HT), and the other schemes of Windows Remote
+// Management.
 var connAuthSchemes = [...]string{"ntlm", "negotiate", "nego2", "kerberos", "credssp"}
 
-// ResponseHasConnAuth reports whether a response speaks of a login that holds for the connection. IIS says only that it lasts if nothing is
-// left to be proved to the client.
+// ResponseHasConnAuth reports whether a response indicates connection-based authentication. IIS
+// sends only Persistent-Auth if it has no final token for the client.
 func ResponseHasConnAuth(res *h1.Response, client bool) bool {
 	if res.Has(h1.WWWAuthenticate) && HasConnAuth(&res.Section, h1.WWWAuthenticate) {
 		return true
@@ -21,7 +21,7 @@ func ResponseHasConnAuth(res *h1.Response, client bool) bool {
 	return client && EqualFold(persistent, "true")
 }
 
-// HasConnAuth reports whether a field of that ID names a login that belongs to the connection.
+// HasConnAuth reports whether the header names a connection-based authentication scheme.
 //
 //go:noinline
 func HasConnAuth(s *h1.Section, id h1.ID) bool {
@@ -33,8 +33,8 @@ func HasConnAuth(s *h1.Section, id h1.ID) bool {
 	return false
 }
 
-// ListsConnAuth reports whether such a login is among credentials, or challenges (RFC 9110, section 11.3): several may stand in one
-// field, between commas, of which quoted strings may hold some, too.
+// ListsConnAuth reports whether credentials or challenges (RFC 9110, section 11.3) include a
+// connection-based scheme. Commas separate them, except inside quoted strings.
 func ListsConnAuth(list []byte) bool {
 	for quotes := true; len(list) > 0; {
 		list = bytes.TrimLeft(list, " \t,")
@@ -48,16 +48,16 @@ func ListsConnAuth(list []byte) bool {
 	return false
 }
 
-// endsScheme reports whether what stands behind a name leaves it the name of a scheme: neither of a longer one, nor of a parameter.
+// endsScheme reports whether a token followed by rest is a whole scheme name, not a parameter.
 func endsScheme(rest []byte) bool {
 	return len(rest) == 0 || rest[0] != '=' && !h1.ValidToken(rest[:1])
 }
 
-// nextChallenge returns what stands behind the next comma outside quotes. Quotes that are never closed are none, from there on:
-// others may read them so.
+// nextChallenge returns what follows the next unquoted comma. After an unterminated quote it
+// ignores quotes, as other parsers may.
 func nextChallenge(list []byte, quotes bool) (rest []byte, still bool) {
 	if bytes.IndexByte(list, ',') < 0 {
-		return nil, quotes // most fields: a token may be long
+		return nil, quotes // the common case, which avoids scanning a long token
 	}
 	for i := 0; i < len(list); i++ {
 		switch {
@@ -74,7 +74,8 @@ func nextChallenge(list []byte, quotes bool) (rest []byte, still bool) {
 	return nil, quotes
 }
 
-// quotedStringLen returns how long the quoted string is with which b begins (RFC 9110, section 5.6.4); 0: it has no end.
+// quotedStringLen measures the quoted string that starts b (RFC 9110, section 5.6.4); 0 if
+// unclosed.
 func quotedStringLen(b []byte) int {
 	for i := 1; i < len(b); i++ {
 		switch b[i] {

@@ -8,16 +8,15 @@ import (
 	"backhand/proxy/h1"
 )
 
-// DateCache keeps the Date field of the present second.
+// DateCache caches the Date header for the current second. The zero value is ready to use.
 type DateCache struct{ current atomic.Pointer[cachedDate] }
 
 type cachedDate struct {
-	second int64 // since 1970
+	second int64 // Unix time
 	field  h1.Field
 }
 
-// AddIfMissing adds a Date to a head that has none: of our own answers, and of those that members send without (RFC 9110, section
-// 6.6.1).
+// AddIfMissing adds a Date header to a response that has none (RFC 9110, section 6.6.1).
 func (d *DateCache) AddIfMissing(res *h1.Response, now time.Time) {
 	for i := range res.Fields {
 		if f := &res.Fields[i]; f.ID == h1.Date && !f.Named {

@@ -7,31 +7,29 @@ import (
 	"backhand/proxy/h1"
 )
 
-// PassesInRequest reports whether a field of a client's head may be passed on to a member, whoever the client is: what is said
-// anew for each connection, and what frames the body, is not, nor what only agents may say, nor Proxy, of which CGI makes
-// HTTP_PROXY.
+// PassesInRequest reports whether a client's header may be forwarded. Hop-by-hop, framing and
+// Backhand-* headers may not, nor may Proxy, which CGI turns into HTTP_PROXY.
 func PassesInRequest(f *h1.Field) bool {
 	switch f.ID {
 	case h1.Unknown:
 		return true
 	case h1.Host, h1.ContentLength, h1.Proxy:
 		return false
-	case h1.Expect: // said anew
+	case h1.Expect: // 100-continue is written separately
 		return !EqualFold(f.Value, "100-continue")
 	}
 	return !f.ID.HopByHop() && !f.ID.Ours()
 }
 
-// PassesInResponse reports whether a field of a member's response is passed on to the client: what is for one connection only
-// is not, nor what frames the body, nor what is between agents.
+// PassesInResponse reports whether a member's header is forwarded to the client. Hop-by-hop,
+// framing and Backhand-* headers are not.
 func PassesInResponse(f *h1.Field) bool {
 	return !f.Named && !f.ID.HopByHop() && !f.ID.Ours() && f.ID != h1.ContentLength
 }
 
-// PassesInTrailers reports whether a trailer may be passed on. Those for framing, routing, authentication, request
-// modifiers and response controls count only in a head, if at all, as do such as say what a body is (RFC 9110, section
-// 6.5.1): who merges trailers into the head would else take them for what was checked there. Digests of the body are
-// meant to come behind it (RFC 9530).
+// PassesInTrailers reports whether a trailer may be forwarded. Fields for framing, routing,
+// authentication, controls and content metadata may not (RFC 9110, section 6.5.1): a recipient that
+// merges trailers into the headers would take them as checked. Digests may (RFC 9530).
 func PassesInTrailers(f *h1.Field) bool {
 	if f.Named || !f.ID.InTrailers() || CarriesClientIP(f.Name) {
 		return false
@@ -54,7 +52,7 @@ func PassesInTrailers(f *h1.Field) bool {
 	return h1.IDOf(plain).InTrailers()
 }
 
-// FilterTrailerNames leaves in Trailer fields only the names of those that pass.
+// FilterTrailerNames removes the names of trailers that are not forwarded from the Trailer header.
 func FilterTrailerNames(s *h1.Section) {
 	if !s.Has(h1.Trailer) {
 		return
@@ -72,19 +70,15 @@ func FilterTrailerNames(s *h1.Section) {
 			}
 		}
 		f.Value = bytes.Join(left, []byte(", "))
-		f.Named = f.Named || len(left) == 0 // it is not passed on
+		f.Named = f.Named || len(left) == 0 // drops the header
 	}
 }
 
-// CarriesClientIP reports whether proxies say in a field of that name, which is none of the known ones, who the client is. An
-// underscore counts as a hyphen: CGI makes the same variable of both.
-//
-// X-Real-IP, Client-IP and True-Client-IP are treated like X-Forwarded-For: of a client they are removed, of a proxy in
-// trusted_proxies and over a hop they pass. We send none ourselves, but Client-IP where Site.ClientIP wants it, as mod_athena did;
-// it named who connected last, which behind a proxy is nobody's client.
+// CarriesClientIP reports whether name is X-Real-IP, Client-IP or True-Client-IP, which are treated
+// like X-Forwarded-For: they pass only from a trusted proxy or over a hop.
 func CarriesClientIP(name []byte) bool {
 	switch len(name) {
-	case len("client-ip"): // as long as x-real-ip
+	case len("client-ip"): // same length as x-real-ip
 		return SameName(name, "client-ip") || SameName(name, "x-real-ip")
 	case len("true-client-ip"):
 		return SameName(name, "true-client-ip")
@@ -92,7 +86,7 @@ func CarriesClientIP(name []byte) bool {
 	return false
 }
 
-// ConnectionOptions returns a copy of what stands in the Connection field of a head.
+// ConnectionOptions returns a copy of the Connection header's values, separated by commas.
 func ConnectionOptions(s *h1.Section) (list []byte) {
 	if !s.Has(h1.Connection) {
 		return nil
@@ -105,8 +99,8 @@ func ConnectionOptions(s *h1.Section) (list []byte) {
 	return list
 }
 
-// ListContains reports whether a list of Connection options names a field. If it is a trailer, that is for the next hop only as
-// well (RFC 9110, section 7.6.1).
+// ListContains reports whether a comma-separated list contains a header name. Trailers listed in
+// Connection are hop-by-hop too (RFC 9110, section 7.6.1).
 func ListContains(options, field []byte) bool {
 	for o := range bytes.SplitSeq(options, []byte(",")) {
 		if bytes.EqualFold(bytes.TrimSpace(o), field) {

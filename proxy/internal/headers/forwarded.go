@@ -11,19 +11,20 @@ import (
 	"backhand/proxy/internal/rfc7239"
 )
 
-// Forwarding is what we know and say of the client.
+// Forwarding describes a request's client, for the X-Forwarded-* and Forwarded headers.
 type Forwarding struct {
-	Client netip.Addr // the first address from the right that is not a trusted proxy's
-	Proto  string     // with which the client came: http or https
-	Host   string     // that the client asked for
+	Client netip.Addr // the rightmost address that is not a trusted proxy
+	Proto  string     // the client's scheme: http or https
+	Host   string     // the host that the client requested
 
 	peer         netip.Addr
-	PeerTrusted  bool     // peer is a trusted proxy
-	ForwardedFor []string // X-Forwarded-For without peer, entry by entry
-	elements     []string // Forwarded without peer, element by element
+	PeerTrusted  bool     // the peer is a trusted proxy
+	ForwardedFor []string // the entries of X-Forwarded-For, without the peer
+	elements     []string // the elements of Forwarded, without the peer
 }
 
-// Init fills in f for a request from peer. Forwarding headers count only if peer is a trusted proxy.
+// Init fills in f for a request from peer. Forwarding headers count only if peer is a trusted
+// proxy.
 func (f *Forwarding) Init(
 	req *h1.Request, peer netip.Addr, scheme string, trusted []netip.Prefix, clientHeader string,
 ) {
@@ -34,11 +35,9 @@ func (f *Forwarding) Init(
 	}
 }
 
-// adoptTrusted takes over what a trusted proxy says: clientHeader first, then X-Forwarded-*, then
-// Forwarded.
-//
-// From a proxy in trusted_proxies that sends both X-Forwarded-For and Forwarded, which name different clients, the former is
-// believed and the latter made anew: an origin must see one client address, whichever field it reads.
+// adoptTrusted reads a trusted proxy's headers: clientHeader first, then X-Forwarded-*, then
+// Forwarded. If X-Forwarded-For and Forwarded disagree, the former wins and the latter is rebuilt,
+// so that an origin sees the same client in both.
 func (f *Forwarding) adoptTrusted(s *h1.Section, trusted []netip.Prefix, clientHeader string) {
 	forwarded, _ := rfc7239.Parse(Values(s, h1.Forwarded))
 	var forwardedFor []string
@@ -58,7 +57,7 @@ func (f *Forwarding) adoptTrusted(s *h1.Section, trusted []netip.Prefix, clientH
 	if len(forwarded) > 0 && rightmostUntrusted(forwardedFor, f.peer, trusted) == f.Client {
 		f.elements = rfc7239.Split(strings.Join(Values(s, h1.Forwarded), ","))
 	} else {
-		forwarded = nil // it tells another story than X-Forwarded-For
+		forwarded = nil // it contradicts X-Forwarded-For
 		for _, a := range f.ForwardedFor {
 			if ip, ok := rfc7239.ParseNode(a); ok {
 				f.elements = append(f.elements, string(rfc7239.AppendElement(nil, ip, "", "")))
@@ -68,8 +67,8 @@ func (f *Forwarding) adoptTrusted(s *h1.Section, trusted []netip.Prefix, clientH
 	f.Proto, f.Host = forwardedProtoHost(Values(s, h1.XForwardedProto), forwarded, f.Proto, f.Host, Values(s, h1.XForwardedHost))
 }
 
-// PassesThrough reports whether a field in which a trusted proxy says more of its past passes as it is. Those that append writes
-// do not, nor what is written with underscores.
+// PassesThrough reports whether a forwarding header is copied unchanged: it comes from a trusted
+// proxy, is not one that Append writes, and has no underscore in its name.
 func (f *Forwarding) PassesThrough(field *h1.Field) bool {
 	switch field.ID {
 	case h1.Unknown, h1.XForwardedOther:
@@ -78,7 +77,7 @@ func (f *Forwarding) PassesThrough(field *h1.Field) bool {
 	return false
 }
 
-// Append writes the fields, in place of all that there were. by is the name under which this node takes part.
+// Append appends the X-Forwarded-* and Forwarded headers. by is this node's pseudonym.
 func (f *Forwarding) Append(b []byte, by string) []byte {
 	b = append(b, "X-Forwarded-For: "...)
 	for _, a := range f.ForwardedFor {
@@ -100,8 +99,8 @@ func (f *Forwarding) Append(b []byte, by string) []byte {
 	return append(b, "\r\n"...)
 }
 
-// forwardedProtoHost returns proto and host as X-Forwarded-* have them, else as the first element of Forwarded does, else as
-// given.
+// forwardedProtoHost prefers X-Forwarded-*, then the first element of Forwarded, then proto and
+// host.
 func forwardedProtoHost(xProto []string, forwarded []rfc7239.Element, proto, host string, xHost []string) (string, string) {
 	if len(forwarded) > 0 {
 		proto = knownProto(forwarded[0].Proto, proto)
@@ -128,8 +127,8 @@ func knownProto(s, otherwise string) string {
 	return otherwise
 }
 
-// rightmostUntrusted returns the first address from the right that no trusted proxy has. It stops at an entry that is no
-// address: what stands left of it was vouched for by nobody.
+// rightmostUntrusted returns the rightmost address that is not a trusted proxy. It stops at an
+// entry that is not an address, because nothing vouches for the entries to its left.
 func rightmostUntrusted(list []string, peer netip.Addr, trusted []netip.Prefix) netip.Addr {
 	client := peer
 	for _, s := range slices.Backward(list) {
@@ -145,8 +144,7 @@ func rightmostUntrusted(list []string, peer netip.Addr, trusted []netip.Prefix) 
 	return client
 }
 
-// withoutObfuscated leaves away the names of Forwarded that are no addresses ("unknown", "_gate"), which X-Forwarded-For
-// has not.
+// withoutObfuscated drops the Forwarded nodes that are not addresses, such as "unknown" or "_gate".
 func withoutObfuscated(names []string) []string {
 	var out []string
 	for _, s := range names {
@@ -159,8 +157,8 @@ func withoutObfuscated(names []string) []string {
 
 var forwardedSeed = maphash.MakeSeed()
 
-// HashForwardedFor returns a hash of what proxies in front of us say of who asks. Even if they are not trusted, it keeps those apart who come over
-// one of them. Whoever invents it only has to log in again.
+// HashForwardedFor hashes X-Forwarded-For and Forwarded, to tell apart the clients of a proxy, even
+// an untrusted one. A client that forges them only has to authenticate again.
 func HashForwardedFor(s *h1.Section) uint64 {
 	var h maphash.Hash
 	h.SetSeed(forwardedSeed)

@@ -6,7 +6,7 @@ import (
 	"backhand/proxy/h1"
 )
 
-// ParseGRPCTimeout reads the value of Grpc-Timeout: at most eight digits and a unit.
+// ParseGRPCTimeout parses a Grpc-Timeout value: at most eight digits and a unit.
 func ParseGRPCTimeout(v []byte) (time.Duration, bool) {
 	if len(v) < 2 || len(v) > 9 {
 		return 0, false
@@ -31,8 +31,7 @@ var grpcUnits = map[byte]time.Duration{
 	'H': time.Hour, 'M': time.Minute, 'S': time.Second, 'm': time.Millisecond, 'u': time.Microsecond, 'n': time.Nanosecond,
 }
 
-// GRPCDeadlineExceeded say to a client of gRPC that the deadline of its call has passed: in the head if there is no body, else in
-// the trailers.
+// GRPCDeadlineExceeded returns the headers or trailers that report status DEADLINE_EXCEEDED.
 func GRPCDeadlineExceeded() []h1.Field {
 	return []h1.Field{
 		{Name: []byte("Grpc-Status"), Value: []byte("4")},

@@ -12,10 +12,10 @@ import (
 	"backhand/proxy/h1"
 )
 
-// UnsafeString returns bytes of a head as a string, without a copy. It holds as long as they do: until release.
+// UnsafeString returns b as a string without copying. It is valid only while b is unchanged.
 func UnsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
-// Single returns the value of the field of that ID, if there is exactly one line of it.
+// Single returns a header's value. ok is false unless it has exactly one line.
 func Single(s *h1.Section, id h1.ID) (value []byte, ok bool) {
 	n := 0
 	for i := range s.Fields {
@@ -27,7 +27,7 @@ func Single(s *h1.Section, id h1.ID) (value []byte, ok bool) {
 	return value, n == 1
 }
 
-// AtMostOne returns the value of the field of that ID, nil if there is none; ok is false if there are several lines of it.
+// AtMostOne returns a header's value, or nil if it is absent. ok is false if it is repeated.
 func AtMostOne(s *h1.Section, id h1.ID) (value []byte, ok bool) {
 	if !s.Has(id) {
 		return nil, true
@@ -35,8 +35,8 @@ func AtMostOne(s *h1.Section, id h1.ID) (value []byte, ok bool) {
 	return Single(s, id)
 }
 
-// Values returns the values of all lines of a field. Those that Connection names were not meant for us, but for the hop
-// before: a client may name any field, to have it removed behind those who look at it (CVE-2024-45410).
+// Values returns the values of a header, unless Connection lists it. Such a header was meant for
+// the previous hop, and clients can abuse that to have headers removed (CVE-2024-45410).
 func Values(s *h1.Section, id h1.ID) []string {
 	if !s.Has(id) {
 		return nil
@@ -50,12 +50,12 @@ func Values(s *h1.Section, id h1.ID) []string {
 	return out
 }
 
-// Add adds a field to a head of our own. It passes, whatever it is: those of members are recognised by their IDs.
+// Add appends a header without an ID, so that the filters for members' headers let it pass.
 func Add(res *h1.Response, name, value string) {
 	res.Fields = append(res.Fields, h1.Field{Name: []byte(name), Value: []byte(value)})
 }
 
-// RemoveLines removes the lines of a field from b[from:], also those that only CGI takes for it: X_User for X-User.
+// RemoveLines removes a header's lines from b[from:], including CGI aliases: X_User for X-User.
 func RemoveLines(b []byte, from int, name string) []byte {
 	out := b[:from]
 	for line := range bytes.Lines(b[from:]) {
@@ -66,7 +66,7 @@ func RemoveLines(b []byte, from int, name string) []byte {
 	return out
 }
 
-// SameName compares a name with one that is given in lower case.
+// SameName compares a header name with a lower-case one. As in CGI, an underscore equals a hyphen.
 func SameName(name []byte, with string) bool {
 	if len(name) != len(with) {
 		return false
@@ -102,7 +102,7 @@ func toLower(c byte) byte {
 	return c
 }
 
-// IsVisible reports whether the text has neither white space nor control characters.
+// IsVisible reports whether s has neither spaces nor control characters.
 func IsVisible(s string) bool {
 	for i := range len(s) {
 		if s[i] <= ' ' || s[i] == 0x7f {
@@ -112,7 +112,7 @@ func IsVisible(s string) bool {
 	return true
 }
 
-// splitList returns the entries of a field that is a list of words, of all its lines.
+// splitList returns the entries in all lines of a comma-separated header.
 func splitList(lines []string) []string {
 	var out []string
 	for _, l := range lines {
@@ -125,14 +125,14 @@ func splitList(lines []string) []string {
 	return out
 }
 
-// RequestValues lets steps of a chain read what few of them ask for.
+// RequestValues gives chain steps access to a request's headers, cookies and query. The strings
+// that it returns point into the request.
 type RequestValues struct {
-	Section  *h1.Section // nil: no fields
+	Section  *h1.Section // may be nil
 	RawQuery string
 }
 
-// AppendCookies appends the values of all cookies of that name, without quotes (RFC 6265, section 5.4, read leniently). They
-// hold as long as the head does, as those of the others do.
+// AppendCookies appends the unquoted values of a cookie, parsed leniently (RFC 6265, section 5.4).
 func (f *RequestValues) AppendCookies(dst []string, name string) []string {
 	if f.Section == nil || !f.Section.Has(h1.Cookie) {
 		return dst
@@ -150,7 +150,7 @@ func (f *RequestValues) AppendCookies(dst []string, name string) []string {
 	return dst
 }
 
-// AppendQuery appends the values of all arguments of that name, which may be parted by & or ;.
+// AppendQuery appends the values of a query parameter. Both & and ; separate parameters.
 func (f *RequestValues) AppendQuery(dst []string, name string) []string {
 	for arg := range strings.FieldsFuncSeq(f.RawQuery, func(r rune) bool { return r == '&' || r == ';' }) {
 		if n, v, _ := strings.Cut(arg, "="); unescapeOrKeep(n) == name {
@@ -160,7 +160,7 @@ func (f *RequestValues) AppendQuery(dst []string, name string) []string {
 	return dst
 }
 
-// AppendHeader appends the values of all fields of that name.
+// AppendHeader appends the values of a header.
 func (f *RequestValues) AppendHeader(dst []string, name string) []string {
 	if f.Section == nil {
 		return dst
@@ -174,7 +174,7 @@ func (f *RequestValues) AppendHeader(dst []string, name string) []string {
 	return dst
 }
 
-// unescapeOrKeep returns s without encoding, or as it is if that is malformed.
+// unescapeOrKeep decodes s, or returns it unchanged if it is malformed.
 func unescapeOrKeep(s string) string {
 	if d, err := url.QueryUnescape(s); err == nil {
 		return d

@@ -9,8 +9,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// HostName returns the name of a Host field in lower case, without port, brackets and a dot at its end. An address of IPv6 is in
-// its shortest form.
+// HostName normalizes a Host value: lower case, no port, brackets or trailing dot, and IPv6
+// addresses in their shortest form.
 func HostName(host string) string {
 	if strings.IndexByte(host, ':') >= 0 {
 		if h, _, err := net.SplitHostPort(host); err == nil {
@@ -18,7 +18,7 @@ func HostName(host string) string {
 		} else {
 			host = strings.TrimSuffix(strings.TrimPrefix(host, "["), "]")
 		}
-		if strings.IndexByte(host, ':') >= 0 { // only those of IPv6 can be written in several ways
+		if strings.IndexByte(host, ':') >= 0 { // only IPv6 addresses have several spellings
 			if a, err := netip.ParseAddr(host); err == nil {
 				return a.String()
 			}
@@ -27,7 +27,7 @@ func HostName(host string) string {
 	return strings.ToLower(strings.TrimSuffix(host, "."))
 }
 
-// Port returns the port that stands behind a host; "" if there is none.
+// Port returns the port in host, or "".
 func Port(host string) string {
 	i := strings.LastIndexByte(host, ':')
 	if i < 0 || i < strings.LastIndexByte(host, ']') {
@@ -42,7 +42,7 @@ func Port(host string) string {
 	return port
 }
 
-// PortOrDefault returns the port at which a client has asked for a host: that which it named, else that of the scheme.
+// PortOrDefault returns the port in host, or the default port of the scheme.
 func PortOrDefault(host, proto string) string {
 	if port := Port(host); port != "" {
 		return port
@@ -53,7 +53,7 @@ func PortOrDefault(host, proto string) string {
 	return "80"
 }
 
-// StripPort returns a host as it is written, up to its port.
+// StripPort removes the port from host and changes nothing else.
 func StripPort(host string) string {
 	if i := strings.LastIndexByte(host, ':'); i > strings.LastIndexByte(host, ']') {
 		return host[:i]
@@ -61,7 +61,7 @@ func StripPort(host string) string {
 	return host
 }
 
-// Authority returns the address of a member as it may stand in a URL, or in Host.
+// Authority returns a member's address in a form that is valid in a URL or a Host header.
 func Authority(addr string) string {
 	if _, isSocket := node.SocketPath(addr); isSocket {
 		return node.SocketHost + ":80"
@@ -69,7 +69,7 @@ func Authority(addr string) string {
 	return addr
 }
 
-// ValidServerName reports whether a name, in lower case, may stand in a handshake (RFC 6066, section 3).
+// ValidServerName reports whether a lower-case name is allowed in TLS SNI (RFC 6066, section 3).
 func ValidServerName(name string) bool {
 	if len(name) == 0 || len(name) > 253 {
 		return false
@@ -88,10 +88,10 @@ func ValidServerName(name string) bool {
 	return err != nil
 }
 
-// NormalizeAddr returns the address without zone, and as IPv4 if it is such an address in IPv6.
+// NormalizeAddr removes the zone and unmaps an IPv4-mapped address.
 func NormalizeAddr(a netip.Addr) netip.Addr { return a.Unmap().WithZone("") }
 
-// AddrPort returns an address of TCP; of anything else, such as a Unix socket, 0.0.0.0:0.
+// AddrPort converts a TCP address. For others, such as Unix sockets, it returns 0.0.0.0:0.
 func AddrPort(a net.Addr) netip.AddrPort {
 	if tcp, ok := a.(*net.TCPAddr); ok {
 		if ap := tcp.AddrPort(); ap.IsValid() {

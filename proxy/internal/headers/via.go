@@ -7,31 +7,31 @@ import (
 	"backhand/proxy/h1"
 )
 
-// A request that comes back to an agent that has handed it on would go round for ever. So each agent leaves its name in the
-// request, in fields that others pass on, since not all pass on the same:
+// To detect loops, each agent adds its pseudonym to several headers, since proxies differ in which
+// ones they forward:
 //
-//	CDN-Loop        made for this (RFC 8586)
-//	Forwarded: by=  written anew by the first agent; what is handed on over a hop is the front's
-//	Via             to other agents, and to everybody if Site.Via wants it
+//	CDN-Loop        always (RFC 8586)
+//	Forwarded: by=  by the first agent only
+//	Via             to other agents, and to web servers if Site.Via is set
 //
-// Via would be the field for it by RFC 9110, section 7.6.3. But nginx and IIS do not compress for whoever sends it, unless they
-// are told to: so the web servers behind us get only what proxies before us have written there.
+// RFC 9110, section 7.6.3, prescribes Via, but by default nginx and IIS do not compress responses
+// to requests that have it. So web servers get only the Via entries of other proxies.
 
-// Pseudonym is the name under which a node stands in these fields.
+// Pseudonym returns a node's name in the loop detection headers.
 func Pseudonym(id node.ID) string { return "backhand-" + id.Short() }
 
-// HasLoop reports whether a request went through that name before.
+// HasLoop reports whether the request has already passed the node with this pseudonym.
 func HasLoop(s *h1.Section, name string) bool {
 	if !s.Has(h1.CDNLoop) && !s.Has(h1.Via) && !s.Has(h1.Forwarded) {
 		return false
 	}
 	for i := range s.Fields {
 		switch f := &s.Fields[i]; f.ID {
-		case h1.CDNLoop: // counts even if Connection names it: nobody may take it off (RFC 8586, section 2)
+		case h1.CDNLoop: // even if Connection lists it (RFC 8586, section 2)
 			if cdnLoopContains(UnsafeString(f.Value), name) {
 				return true
 			}
-		case h1.Via: // if Connection names it, it was not meant for us; see fieldLines
+		case h1.Via: // ignored if Connection lists it, see Values
 			if !f.Named && viaContains(UnsafeString(f.Value), name) {
 				return true
 			}
@@ -44,7 +44,7 @@ func HasLoop(s *h1.Section, name string) bool {
 	return false
 }
 
-// cdnLoopContains reports whether a line of CDN-Loop has an element of that name. Parameters may follow it.
+// cdnLoopContains reports whether a CDN-Loop value has the name, with or without parameters.
 func cdnLoopContains(line, name string) bool {
 	for e := range strings.SplitSeq(line, ",") {
 		id, _, _ := strings.Cut(e, ";")
@@ -55,7 +55,7 @@ func cdnLoopContains(line, name string) bool {
 	return false
 }
 
-// forwardedByContains reports whether a line of Forwarded says that a request came in at that name.
+// forwardedByContains reports whether a Forwarded value has the name in a "by" parameter.
 func forwardedByContains(line, name string) bool {
 	for {
 		i := strings.Index(line, "by=")
@@ -70,7 +70,7 @@ func forwardedByContains(line, name string) bool {
 	}
 }
 
-// viaContains reports whether a line of Via has an element of that name.
+// viaContains reports whether a Via value has the name.
 func viaContains(line, name string) bool {
 	for e := range viaElements(line) {
 		if strings.EqualFold(receivedBy(e), name) {
@@ -80,7 +80,7 @@ func viaContains(line, name string) bool {
 	return false
 }
 
-// viaElements yields the elements of a line of Via: protocol, name, and perhaps a comment, in which commas part nothing.
+// viaElements splits a Via value at the commas outside comments.
 func viaElements(line string) func(yield func(string) bool) {
 	return func(yield func(string) bool) {
 		depth, start := 0, 0
@@ -108,7 +108,7 @@ func viaElements(line string) func(yield func(string) bool) {
 	}
 }
 
-// receivedBy returns the name in an element of Via, which stands behind the protocol.
+// receivedBy returns the name in a Via element, which follows the protocol.
 func receivedBy(element string) string {
 	n := 0
 	for label := range strings.FieldsSeq(element) {
@@ -119,7 +119,7 @@ func receivedBy(element string) string {
 	return ""
 }
 
-// isPseudonym reports whether that is the name of an agent, of whichever cluster.
+// isPseudonym reports whether name belongs to an agent of any cluster.
 func isPseudonym(name string) bool {
 	const prefix = "backhand-"
 	if len(name) != len(prefix)+8 || !strings.EqualFold(name[:len(prefix)], prefix) {
@@ -133,7 +133,7 @@ func isPseudonym(name string) bool {
 	return true
 }
 
-// AppendViaWithoutAgents appends a line of Via without the agents in it, if anybody is left.
+// AppendViaWithoutAgents appends a Via header without the agents' entries, unless none is left.
 func AppendViaWithoutAgents(b []byte, f *h1.Field) []byte {
 	from, left := len(b), 0
 	b = append(append(b, f.Name...), ": "...)

@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-// Each request that was answered within the last minute earns a fiftieth of a hedge.
+// Each response in the last minute earns one credit, and a hedge takes Cost credits.
 const (
 	Cost           = 50
 	bucketDuration = 10 * time.Second
 )
 
-// Budget is what was earned and spent in each of the last spans. What is counted while one begins may be lost.
+// Budget is a sliding window of credits. Updates during a bucket's rollover may be lost.
 type Budget [time.Minute / bucketDuration]struct{ span, balance atomic.Int64 }
 
-// Add adds to the balance, at that age of the handler.
+// Add adds n credits. age is the time since a fixed epoch.
 func (b *Budget) Add(age time.Duration, n int64) {
 	span := int64(max(0, age) / bucketDuration)
 	part := &b[span%int64(len(b))]
@@ -33,7 +33,7 @@ func (b *Budget) Balance(age time.Duration) (sum int64) {
 	return sum
 }
 
-// TrySpend pays for a hedge if it can, and says so.
+// TrySpend deducts the cost of a hedge if the balance allows it, and reports whether it did.
 func (b *Budget) TrySpend(age time.Duration) bool {
 	b.Add(age, -Cost)
 	if b.Balance(age) < 0 {

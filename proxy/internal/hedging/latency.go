@@ -11,27 +11,27 @@ import (
 	"backhand/gossip/node"
 )
 
-// FirstCheckDelay is how long a response may take before the client is watched, to see whether it goes away: most take less,
-// and watching costs a goroutine. With 20 ms, a front on which 512 clients wait all the time, so that each answer takes
-// longer, needed a tenth more CPU.
+// FirstCheckDelay is how long a request waits before it is first checked and its client is watched,
+// which costs a goroutine. At 20 ms, a front with 512 waiting clients used 10% more CPU.
 const FirstCheckDelay = 100 * time.Millisecond
 
 const (
-	// OverdueFactor is how many times longer than its like a request must have waited.
+	// OverdueFactor is how many times longer than similar requests an overdue one has waited.
 	OverdueFactor = 4
-	// MinLatency answers are all the same to us, since nobody looks before watchAfter. So most routes and pages write nothing down.
+	// MinLatency is the floor for samples, because no request is checked before FirstCheckDelay. As
+	// a result, fast routes rarely write to shared memory.
 	MinLatency = FirstCheckDelay / OverdueFactor
 )
 
-// RouteLatency is how long members take over the GETs of a route. Answers at the same time may get lost in it, which does no harm.
+// RouteLatency estimates the latency of a route's GETs. Concurrent samples may be lost, harmlessly.
 type RouteLatency struct {
-	Median      atomic.Int64 // ns, quick at least; 0: nothing was answered yet
-	P90         atomic.Int64 // ns within which nine of ten are answered, but no more than overdueTimes the usual
-	lastOverdue atomic.Int64 // how long the last answer took, in ns, if it was overdue; else 0
+	Median      atomic.Int64 // ns, at least MinLatency; 0: no sample yet
+	P90         atomic.Int64 // ns, at most OverdueFactor times Median
+	lastOverdue atomic.Int64 // the last sample in ns if it was overdue; otherwise 0
 }
 
-// Record notes an answer, and reports whether it came in time. Each moves what is usual by a step, however far off it is: that finds the
-// median, which a few long polls and reports leave alone.
+// Record adds a sample and reports whether it was in time. Each sample moves the estimate by a
+// fixed ratio, so it converges on the median and is robust against a few long polls.
 func (p *RouteLatency) Record(took time.Duration) (inTime bool) {
 	t, median := int64(max(took, MinLatency)), p.Median.Load()
 	switch {
@@ -54,8 +54,8 @@ func (p *RouteLatency) Record(took time.Duration) (inTime bool) {
 	return inTime
 }
 
-// updateP90 moves up nine times as far as down. Where requests differ much, by their work or by queues, many take several times the
-// median at members that are well: to run just those twice would cost a busy farm far more than their number says.
+// updateP90 moves up nine times as far as down. If latencies vary widely, healthy members often
+// exceed the median severalfold, and hedging those expensive requests would burden a busy farm.
 func (p *RouteLatency) updateP90(t, median int64) {
 	before := p.P90.Load()
 	p90 := max(before, median)
@@ -64,8 +64,9 @@ func (p *RouteLatency) updateP90(t, median int64) {
 	}
 }
 
-// BeatsShowHealthy reports whether the member's beats show that it answers others, and not many times slower than its farm. One front of
-// several sees too few of its answers to know. A wait that is short beside a beat is not judged by them.
+// BeatsShowHealthy reports whether the member's beats show it completing requests at a rate
+// comparable to its farm's. One of several fronts sees too few responses to tell. Beats are ignored
+// for waits much shorter than their interval.
 func BeatsShowHealthy(member *node.Live, farm *node.Farm, now time.Time, waited time.Duration) bool {
 	i := slices.IndexFunc(farm.Candidates, func(m *node.Member) bool { return m.Live == member })
 	if i < 0 || !farm.Candidates[i].Answers() {
@@ -75,18 +76,17 @@ func BeatsShowHealthy(member *node.Live, farm *node.Farm, now time.Time, waited 
 	return waited >= m.Node.Interval/4 && m.Age(now) <= m.Node.Beats(1.5) && m.Service.Completions > 0 && 2*OverdueFactor*m.Mu() >= farm.Mu
 }
 
-// maxComparedMembers is with how many of a farm's members one is compared.
 const maxComparedMembers = 64
 
-// IsOutlier reports whether it is the member that is slow, and neither the page nor the farm, by what was answered in the second half of
-// the wait.
+// IsOutlier reports whether the member is slow, rather than the page or the whole farm, judging by
+// the responses in the second half of the wait.
 func (p *RouteLatency) IsOutlier(member *node.Live, farm []*node.Member, now time.Time, waited time.Duration) bool {
 	if len(farm) == 0 {
 		return false
 	}
 	since := now.Add(-waited / 2)
 	var healthy, lagging int
-	var slowest time.Duration // of those that are well
+	var slowest time.Duration // among the healthy members
 	from := rand.N(len(farm))
 	for i := range min(len(farm), maxComparedMembers) {
 		switch other := farm[(from+i)%len(farm)].Live; {
@@ -101,7 +101,7 @@ func (p *RouteLatency) IsOutlier(member *node.Live, farm []*node.Member, now tim
 	switch responds := member.InTimeSince(since); {
 	case lagging > healthy:
 		return false
-	case healthy == 0: // nobody else was asked: it goes by the answer before
+	case healthy == 0: // no other member had requests, so compare with the previous response
 		return !responds && int64(waited) >= OverdueFactor*p.lastOverdue.Load()
 	default:
 		return !responds || member.Latency() > OverdueFactor*slowest

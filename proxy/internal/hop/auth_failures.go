@@ -8,20 +8,20 @@ import (
 	"backhand/gossip/node"
 )
 
-// maxTrackedNodes is of how many nodes is remembered that there are doubts.
+// maxTrackedNodes limits how many nodes with authentication failures are remembered.
 const maxTrackedNodes = 64
 
-// AuthFailures remembers between which nodes and us there is no trust, in one direction, and since when.
+// AuthFailures tracks the nodes with which authentication fails in one direction.
 type AuthFailures struct {
-	n            atomic.Int32 // as len(since), to be read without the lock
+	n            atomic.Int32 // len(firstFailure), readable without the lock
 	mu           sync.Mutex
-	firstFailure map[node.ID]time.Time // the first time since all was well
+	firstFailure map[node.ID]time.Time // since the last success
 	lastWarning  time.Time
 }
 
-// Record notes a message that was not believed. It reports whether to warn of it: if none was for more than two of the node's
-// intervals, and no warning was given for a minute. A node that has just started hears of us only by our next beat, and we
-// of it by its own, and two may be lost.
+// Record records a failure and reports whether to log a warning: at most once per minute, and only
+// after failures for more than two of the node's beat intervals. A node that has just started needs
+// a beat in each direction, and two may be lost.
 func (d *AuthFailures) Record(n *node.Node, now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -34,7 +34,7 @@ func (d *AuthFailures) Record(n *node.Node, now time.Time) bool {
 			if len(d.firstFailure) < maxTrackedNodes {
 				break
 			}
-			delete(d.firstFailure, id) // any: it may be gone for long
+			delete(d.firstFailure, id) // any entry; its node may be long gone
 		}
 		d.firstFailure[n.ID] = now
 		d.n.Store(int32(len(d.firstFailure)))
@@ -47,7 +47,7 @@ func (d *AuthFailures) Record(n *node.Node, now time.Time) bool {
 	return true
 }
 
-// Clear notes that a message was believed.
+// Clear forgets a node's failures after a success.
 func (d *AuthFailures) Clear(id node.ID) {
 	if d.n.Load() == 0 {
 		return

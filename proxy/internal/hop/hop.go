@@ -15,23 +15,23 @@ import (
 	"backhand/proxy/internal/headers"
 )
 
-// The fields that agents send one another, and nobody else.
+// Headers that only agents exchange.
 const (
-	HeaderHop     = "Backhand-Hop"     // request: who hands it on, for which farm, from which client
-	HeaderRefused = "Backhand-Refused" // response: the request was sent back, and nothing was done
+	HeaderHop     = "Backhand-Hop"     // request: the sender, farm and client
+	HeaderRefused = "Backhand-Refused" // response: the request was not processed
 
-	// HeaderCause stands beside a refusal for the origin that did get the request: "closed", or the word of h1.Error. It only chooses what
-	// the client reads if nobody else answers, so it is not signed.
+	// HeaderCause accompanies a refusal if the origin did receive the request: "closed", or the
+	// label of an h1.Error. It only selects the client's error message, so it is not signed.
 	HeaderCause = "Backhand-Cause"
 )
 
-// The values of Backhand-Refused.
+// Values of Backhand-Refused.
 const (
 	RefusedOrigin = "origin" // 503: the origin is down
-	RefusedBusy   = "busy"   // 503: there is too much to do
-	RefusedHop    = "hop"    // 421: the hop is not believed
+	RefusedBusy   = "busy"   // 503: the origin is too busy
+	RefusedHop    = "hop"    // 421: the sender is not trusted
 
-	// 502: the origin's answer could be read in two ways; a space and the word of h1.Error follow.
+	// 502: the origin's response was ambiguous. A space and the label of an h1.Error follow.
 	RefusedAmbiguous = "unclear"
 )
 
@@ -41,28 +41,29 @@ const (
 // chains with byError.
 const HeaderKind = "Backhand-Kind"
 
-// In HTTP/2 a response may have both a length and trailers, unannounced too; in HTTP/1.1, which agents speak, only one of them. So a front
-// whose client speaks HTTP/2 says "Backhand-Length: ?", and an agent whose origin does, too, answers in chunks with "Backhand-Length: <bytes>".
-// Agents that do not know the field drop it. It frames nothing on any connection, so it is not signed.
+// HeaderLength carries a body's length beside chunked encoding, because HTTP/2 allows both a length
+// and (unannounced) trailers, but hops use HTTP/1.1. A front with an HTTP/2 client sends "?", and
+// an agent with an HTTP/2 origin responds with the length. Older agents drop the header. It never
+// frames a message, so it is not signed.
 const HeaderLength = "Backhand-Length"
 
-// By address alone a hop is believed of whoever can send from a node's address, and a load of whoever answers there. With
-// keys, which only agents have, each signs what it says: the one that hands a request on its hop and limit, the one that
-// answers its load and refusal. What is not proved is as if it had not been said.
+// HeaderProof carries a signature. Without keys, agents trust anyone at a node's address. With
+// keys, the front signs its hop and limit, the member its load and refusal, and unsigned values are
+// ignored.
 const HeaderProof = "Backhand-Proof"
 
-// MaxProofLen is how long a proof may be, in bytes: twice as long as one is.
+// MaxProofLen is twice the length of a current signature, in bytes.
 const MaxProofLen = 128
 
-// Info is what the field Backhand-Hop says.
+// Info is the content of the Backhand-Hop header.
 type Info struct {
 	Sender node.ID
 	Farm   string
-	Client netip.Addr // whom the first agent took for the client; valid, no zone, IPv4 as such
-	Proto  string     // with which the client came: http or https
+	Client netip.Addr // as determined by the front; valid, without zone, IPv4 unmapped
+	Proto  string     // the client's scheme: http or https
 }
 
-// Append writes the field's value.
+// Append appends the header's value.
 func (h Info) Append(b []byte) []byte {
 	b = append(b, "v1 "...)
 	b = hex.AppendEncode(b, h.Sender[:])
@@ -74,7 +75,7 @@ func (h Info) Append(b []byte) []byte {
 // ErrMalformed reports a Backhand-Hop header with invalid syntax.
 var ErrMalformed = errors.New("want one line: v1 sender farm client proto")
 
-// ParseInfo reads the field's value. Only what append writes is taken: there is but one program that writes it.
+// ParseInfo parses a Backhand-Hop value. It accepts only the exact form that Append writes.
 func ParseInfo(line string) (Info, error) {
 	if len(line) > 256 {
 		return Info{}, ErrMalformed
@@ -111,12 +112,12 @@ func ParseInfo(line string) (Info, error) {
 	}
 	var canonical [256 + 64]byte
 	if string(h.Append(canonical[:0])) != line {
-		return Info{}, ErrMalformed // upper-case digits, an address written at length
+		return Info{}, ErrMalformed // not canonical, such as upper-case hex digits
 	}
 	return h, nil
 }
 
-// ValidFarm reports whether the name fits between the spaces of the hop field.
+// ValidFarm reports whether a farm name can appear in the Backhand-Hop header.
 func ValidFarm(name string) bool {
 	if name == "" || len(name) > node.MaxFarm {
 		return false
@@ -129,7 +130,7 @@ func ValidFarm(name string) bool {
 	return true
 }
 
-// FormatCause returns the value of fieldCause for a problem; "" if it has none.
+// FormatCause returns the HeaderCause value for err, or "".
 func FormatCause(err error) string {
 	p, ok := errors.AsType[*failure.Error](err)
 	if !ok || p.Reason != failure.OriginDown {
@@ -144,7 +145,7 @@ func FormatCause(err error) string {
 	return ""
 }
 
-// ParseCause returns the problem that another agent has had with its origin.
+// ParseCause converts a HeaderCause value to the error that the agent had with its origin.
 func ParseCause(label string, refusal error) *failure.Error {
 	if label == failure.MemberClosedEarly.Label() {
 		return failure.New(failure.MemberClosedEarly, refusal)

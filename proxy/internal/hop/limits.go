@@ -9,18 +9,18 @@ import (
 	"backhand/proxy/h1"
 )
 
-// No route applies behind a hop, so the agent there would cut off by its own limits what the route allows. It is told those of the
-// route: "Backhand-Terms: <bytes>,<milliseconds> <proof>". The field has a proof of its own, since agents that do not know it
-// check that of the hop without it; they drop it, as all of Backhand-*, and keep to their own limits.
+// HeaderTerms carries the route's limits as "<bytes>,<milliseconds> <signature>", because no route
+// applies behind a hop. It has its own signature, since older agents verify the hop without it.
+// They drop it, like all Backhand-* headers, and use their own limits.
 const HeaderTerms = "Backhand-Terms"
 
-// RouteLimits are the limits of a route, as in Rules.
+// RouteLimits are the limits that a route overrides. Zero values mean no override.
 type RouteLimits struct {
 	MaxBody               int64
 	ResponseHeaderTimeout time.Duration
 }
 
-// ParseRouteLimits reads two numbers. What a later version adds behind another comma is skipped.
+// ParseRouteLimits parses "<bytes>,<milliseconds>". It ignores further values from later versions.
 func ParseRouteLimits(value string) (RouteLimits, bool) {
 	body, rest, _ := strings.Cut(value, ",")
 	head, _, _ := strings.Cut(rest, ",")
@@ -29,13 +29,13 @@ func ParseRouteLimits(value string) (RouteLimits, bool) {
 	return RouteLimits{bytes, time.Duration(ms) * time.Millisecond}, errBody == nil && errHead == nil
 }
 
-// The room for what an agent adds to a head that has passed its limits: its own fields, and those of listener and route.
+// The allowance for the headers that an agent and its rules add to a message within the limits.
 const (
 	extraHeaderCount = 64
 	ExtraHeaderBytes = 16 << 10
 )
 
-// HeaderLimits returns the limits of heads that come from an agent, given those for everybody else.
+// HeaderLimits returns the header limits for messages from agents, given those for everyone else.
 func HeaderLimits(others *h1.Limits) h1.Limits {
 	lim := *cmp.Or(others, &h1.Limits{})
 	lim.Head = cmp.Or(max(lim.Head, 0), h1.DefaultHead) + ExtraHeaderBytes

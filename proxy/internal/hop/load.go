@@ -9,37 +9,35 @@ import (
 	"backhand/gossip/node"
 )
 
-// How busy a member is, agents tell one another in fields: the one that answers says it with each response (n=7 c=4
-// mu=18.3), also with one that it makes itself, and the one that asks may say from how many requests under way on the
-// other is to send this one back.
+// An agent reports its load ("n=7 c=4 mu=18.3") with every response over a hop. The front may send
+// a limit on requests in flight, above which the agent refuses the request.
 const (
-	HeaderLoad  = "Backhand-Load"  // response: requests under way, slots, service rate; see node.Load
-	HeaderLimit = "Backhand-Limit" // request: how many may be under way for it to be taken
+	HeaderLoad  = "Backhand-Load"  // response: in flight, slots, service rate; see node.Load
+	HeaderLimit = "Backhand-Limit" // request: refuse it above this many requests in flight
 )
 
 const (
-	maxNumber  = 1e9 // that is believed
-	maxDigits  = 24  // of a number, its point included
+	maxNumber  = 1e9
+	maxDigits  = 24 // including the decimal point
 	maxLoadLen = 3*maxDigits + len("n= c= mu=")
 )
 
-// AppendLoad writes the value of Backhand-Load.
+// AppendLoad appends the value of Backhand-Load.
 func AppendLoad(b []byte, l node.Load) []byte {
 	b = AppendNumber(append(b, "n="...), l.InFlight)
 	b = AppendNumber(append(b, " c="...), l.Slots)
 	return AppendNumber(append(b, " mu="...), l.Mu)
 }
 
-// AppendNumber writes a number, brought within the bounds of those that are read.
+// AppendNumber appends v, clamped to the range that ParseNumber accepts.
 func AppendNumber(b []byte, v float64) []byte {
-	if !(v >= 1/maxNumber) { // nor if it is none
+	if !(v >= 1/maxNumber) { // also true for NaN
 		return append(b, '0')
 	}
 	return strconv.AppendFloat(b, min(v, maxNumber), 'f', -1, 32)
 }
 
-// ParseLoad reads the value of Backhand-Load. Only what appendLoad writes is taken, and no member without slots: one
-// divides by them.
+// ParseLoad parses what AppendLoad writes. It rejects zero slots, because callers divide by them.
 func ParseLoad(line string) (l node.Load, ok bool) {
 	if len(line) > maxLoadLen {
 		return node.Load{}, false
@@ -56,7 +54,7 @@ func ParseLoad(line string) (l node.Load, ok bool) {
 	return l, true
 }
 
-// ParseNumber reads a number from 0 to mostNumber behind its name: digits, and perhaps more of them behind a point.
+// ParseNumber parses the prefix name followed by a plain decimal number from 0 to maxNumber.
 func ParseNumber(s, name string) (float64, bool) {
 	s, ok := strings.CutPrefix(s, name)
 	if !ok || len(s) > maxDigits {
@@ -70,7 +68,6 @@ func ParseNumber(s, name string) (float64, bool) {
 	return v, err == nil && v <= maxNumber
 }
 
-// isDigits reports whether there are digits and nothing else.
 func isDigits(s string) bool {
 	for i := range len(s) {
 		if s[i] < '0' || s[i] > '9' {
@@ -80,14 +77,14 @@ func isDigits(s string) bool {
 	return s != ""
 }
 
-// Backoff doubles the limits while requests are refused more than once each: then all members are busy, and asking around
-// only adds to that (reference: balancing, 3.4).
+// Backoff doubles load limits while requests are refused more than once on average. All members are
+// busy then, and further refusals would only add load.
 type Backoff struct {
-	Epoch    time.Time    // from when on seconds are counted
-	second   atomic.Int64 // that is going on
-	requests atomic.Int64 // that got a limit
-	refusals atomic.Int64 // for it
-	active   atomic.Bool  // the second before had too many
+	Epoch    time.Time    // from which seconds are counted
+	second   atomic.Int64 // the current window
+	requests atomic.Int64 // sent with a limit
+	refusals atomic.Int64 // because of a limit
+	active   atomic.Bool  // the previous second had more refusals than requests
 }
 
 func (b *Backoff) RecordRequest(now time.Time) {
@@ -100,7 +97,7 @@ func (b *Backoff) RecordRefusal(now time.Time) {
 	b.refusals.Add(1)
 }
 
-// Factor returns by what limits are to be multiplied.
+// Factor returns the current multiplier for load limits.
 func (b *Backoff) Factor(now time.Time) float64 {
 	b.rollWindow(now)
 	if b.active.Load() {
@@ -109,7 +106,7 @@ func (b *Backoff) Factor(now time.Time) float64 {
 	return 1
 }
 
-// rollWindow begins the next second, if it is time. What is counted while it does may go to either.
+// rollWindow starts a new second if one is due. Concurrent counts may land in either window.
 func (b *Backoff) rollWindow(now time.Time) {
 	s, old := int64(now.Sub(b.Epoch)/time.Second), b.second.Load()
 	if s <= old || !b.second.CompareAndSwap(old, s) {

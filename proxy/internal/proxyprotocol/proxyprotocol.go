@@ -18,26 +18,26 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// The sizes of a PROXY header (https://www.haproxy.org/download/3.2/doc/proxy-protocol.txt).
+// Sizes in bytes, from https://www.haproxy.org/download/3.2/doc/proxy-protocol.txt.
 const (
-	maxV1Len        = 107      // bytes of a line of version 1, its end included
-	v2PrefixLen     = 16       // bytes of version 2 before what the length counts
-	maxV2PayloadLen = 4 << 10  // that may follow: addresses, at most 216, and TLVs
-	readBufferSize  = 16 << 10 // that are read at once, so that a request behind the header mostly comes with it
+	maxV1Len        = 107      // including CRLF
+	v2PrefixLen     = 16       // up to and including the length field
+	maxV2PayloadLen = 4 << 10  // addresses (at most 216) and TLVs
+	readBufferSize  = 16 << 10 // usually includes the request that follows
 )
 
-// ErrNothingSent says that a connection was closed before a byte came, as health checks do.
+// ErrNothingSent reports a connection that was closed without data, as by a TCP health check.
 var ErrNothingSent = errors.New("closed before sending any data")
 
-// Header is what a PROXY header says. The addresses are invalid if the socket's own are to be used: the proxy
-// speaks for itself (LOCAL), or the client came neither by TCP over IPv4 nor over IPv6 (UNKNOWN, UNSPEC, Unix sockets).
+// Header is a parsed PROXY header. The addresses are invalid if the socket's own apply: for LOCAL,
+// UNKNOWN, UNSPEC and Unix sockets.
 type Header struct {
 	Client, Local netip.AddrPort
 	TLS           bool // the client connected to the proxy over TLS
 }
 
-// ReadHeader reads a header of version 1 or 2 from the beginning of a connection, in as many pieces as it comes. It
-// holds on to no more than 16 KiB and sets no deadline. What was read beyond the header is early.
+// ReadHeader reads a version 1 or 2 header from the start of a connection. It buffers at most 16
+// KiB and sets no deadline. early is the data read beyond the header.
 func ReadHeader(nc io.Reader) (h Header, early []byte, err error) {
 	buf := socket.NewBuffer(readBufferSize)
 	defer func() { buf.Release() }()
@@ -59,7 +59,7 @@ func ReadHeader(nc io.Reader) (h Header, early []byte, err error) {
 	}
 }
 
-// headerSize returns how long the header is with which b begins, or 0 if more bytes are needed to tell.
+// headerSize returns the size of the header that starts b, or 0 if more bytes are needed.
 func headerSize(b []byte) (int, error) {
 	switch {
 	case matchesPrefix(b, proxyproto.SIGV2):
@@ -83,17 +83,17 @@ func headerSize(b []byte) (int, error) {
 	return 0, proxyproto.ErrNoProxyProtocol
 }
 
-// matchesPrefix reports whether b begins with sig, as far as it goes.
+// matchesPrefix reports whether b and sig agree up to the length of the shorter.
 func matchesPrefix(b, sig []byte) bool {
 	n := min(len(b), len(sig))
 	return bytes.Equal(b[:n], sig[:n])
 }
 
-// parseHeader reads a header that is there in full.
+// parseHeader parses a complete header.
 func parseHeader(b []byte) (Header, error) {
 	const command, family, proxy, unspec = 12, 13, 0x21, 0x00
 	if b[0] == proxyproto.SIGV2[0] && b[command] == proxy && b[family] == unspec {
-		return Header{}, nil // lawful, but refused by the library
+		return Header{}, nil // valid, but the library rejects it
 	}
 	h, err := proxyproto.Read(bufio.NewReaderSize(bytes.NewReader(b), len(b)))
 	if err != nil {
@@ -115,15 +115,15 @@ func hasTLSFlag(h *proxyproto.Header) bool {
 	})
 }
 
-// AppendHeader appends the header of that version, 1 or 2, by which a member learns who the client is, and to which
-// of our addresses it connected. Of a client without an address, which came by a Unix socket, both are 0.0.0.0, as it is in
-// X-Forwarded-For: with UNKNOWN or LOCAL the member would take a stranger for this host itself, and Apache refuses UNKNOWN.
+// AppendHeader appends a version 1 or 2 header. For a client on a Unix socket, both addresses are
+// 0.0.0.0, as in X-Forwarded-For. With UNKNOWN or LOCAL, the member would mistake the client for
+// this host, and Apache rejects UNKNOWN.
 func AppendHeader(dst []byte, version int, client, local netip.AddrPort) []byte {
 	if !client.IsValid() || !local.IsValid() || client.Addr().IsUnspecified() || local.Addr().IsUnspecified() {
 		client = netip.AddrPortFrom(netip.IPv4Unspecified(), 0)
 		local = client
 	}
 	h := proxyproto.HeaderProxyFromAddrs(byte(version), net.TCPAddrFromAddrPort(client), net.TCPAddrFromAddrPort(local))
-	b, _ := h.Format() // it takes any two IP addresses
+	b, _ := h.Format() // cannot fail for two IP addresses
 	return append(dst, b...)
 }

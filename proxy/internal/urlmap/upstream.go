@@ -7,25 +7,25 @@ import (
 	"backhand/proxy/internal/headers"
 )
 
-// A web server that writes whole URLs knows only how it was asked itself: by http, where the client may have come by https; at its
-// own port, and perhaps by a name that nobody outside knows. In a redirect that leads clients past us, or nowhere. So a URL whose
-// scheme, host and port are those at which the member was asked leads back to where the client came from. Over a hop, the agent in
-// front of the server sees to that, which knows both.
+// A web server builds absolute URLs from how it was reached: its own scheme and port, and perhaps
+// an internal name. Such URLs would bypass the proxy or lead nowhere, so they are rewritten to the
+// client's scheme and host. Behind a hop, the origin's agent does that, because it knows both.
 
-// Upstream is where a member was asked, as it may write that itself.
+// Upstream is the address at which a member was reached, in the forms that it may use in URLs.
 type Upstream struct {
 	Scheme string
-	Host   string    // Host, with the port if there is one
-	Port   string    // of the member
-	Names  [2]string // hosts of the member: that at which it was dialled, and its name
+	Host   string    // the Host header that was sent
+	Port   string    // the member's port
+	Names  [2]string // the dialed host and the member's name
 }
 
-// isSentHost reports whether an authority is the Host that the member was told.
+// isSentHost reports whether authority is the Host that the member received.
 func (a *Upstream) isSentHost(authority string) bool {
 	return strings.EqualFold(stripDefaultPort(a.Scheme, authority), stripDefaultPort(a.Scheme, a.Host))
 }
 
-// isOwnAuthority reports whether an authority has the member's port, behind the host that it was told, or one of its own.
+// isOwnAuthority reports whether authority has the member's port, with the Host that was sent
+// (sent) or one of the member's own names.
 func (a *Upstream) isOwnAuthority(authority string) (own, sent bool) {
 	if headers.PortOrDefault(authority, a.Scheme) != a.Port {
 		return false, false
@@ -37,22 +37,21 @@ func (a *Upstream) isOwnAuthority(authority string) (own, sent bool) {
 	return host != "" && (host == a.Names[0] || host == a.Names[1] || isLoopback(host) && isLoopback(a.Names[0])), false
 }
 
-// isLoopback reports whether a host leads to the one who asks.
 func isLoopback(host string) bool {
 	addr, err := netip.ParseAddr(host)
 	return host == "localhost" || err == nil && addr.IsLoopback()
 }
 
-// publicOrigin reports whether a URL is one at which the member was asked, and returns the place at which the client has come to it:
-// scheme, host and port. That is "" if the URL is to stay, since it leads clients to the other scheme of the host that they know:
-// from http to https; or from https to http, to what the client has just asked for. Back from there it would be a circle.
+// publicOrigin reports whether a URL points at the upstream, and returns the client's scheme and
+// authority for it. That is "" if the URL must stay because it switches the client's scheme: from
+// http to https, or from https to http for the URL just requested, where rewriting would loop.
 func (m *Mapper) publicOrigin(scheme, authority, path string) (origin string, isUpstream bool) {
 	isSent := m.Upstream.isSentHost(authority)
 	own, sentName := m.Upstream.isOwnAuthority(authority)
 	if !isSent && !own || scheme != "" && scheme != m.Upstream.Scheme || m.ClientHost == "" {
 		return "", false
 	}
-	bothSchemes := headers.Port(m.ClientHost) == "" // may be at their ports there
+	bothSchemes := headers.Port(m.ClientHost) == "" // default ports, so both schemes may work
 	switch {
 	case scheme == "" && isSent:
 		return "", true

@@ -13,38 +13,33 @@ import (
 	"backhand/proxy/internal/urlpath"
 )
 
-// What members say of their own URLs may be of no use to clients. On all routes, and without one, the URLs in Location,
-// Content-Location and Refresh lead back to where the client came from, if they are those at which the member was asked (see
-// leadback.go). Members of a route that rewrites have other paths, too, and perhaps hosts that nobody outside knows. So more is
-// mapped back there, as ProxyPassReverse and its kind did:
+// On every route, URLs in Location, Content-Location and Refresh that point at the upstream are
+// rewritten (see upstream.go). If the route or the member's URL changes the path, also:
 //
-//	Location, Content-Location, Refresh   a URL whose host is that of any member, or the farm's name; also a path alone, and one
-//	                                      behind the host that the client asked for
-//	Set-Cookie                            Domain, if it is the host of a member or the farm's name, is dropped, so that the
-//	                                      cookie is for the host alone that the client asked for; Path is mapped
+//   - URLs with the host of any member, the farm's name, the client's host or no host are mapped.
+//   - In Set-Cookie, Path is mapped, and a Domain that names a member or the farm is dropped.
 //
-// A path is mapped if it is what members have in place of the route's, or below: that of the member's own URL, if it has one,
-// with To behind it. What else there is stays as it is, and so does what cannot be read without doubt:
-// anybody may have had a hand in a URL that an application sends.
+// A path is mapped if it starts with MemberPrefix and TargetPrefix. Anything else stays unchanged,
+// as does anything ambiguous, because a URL may contain untrusted input.
 
-// Mapper leads from what members say to what clients know.
+// Mapper translates a member's URLs to those that the client knows.
 type Mapper struct {
 	Upstream      Upstream
-	RewritesPaths bool   // paths are mapped, and more hosts than that at which the member was asked
-	RequestURI    string // path and query as the member got them, if the client would ask for them once more; else ""
+	RewritesPaths bool   // map paths, and hosts other than the upstream
+	RequestURI    string // the member's path and query for a GET or HEAD; otherwise ""
 
-	PublicPrefix string // path, without slash at the end
-	MemberPrefix string // what the member's URL has before all paths, likewise
-	TargetPrefix string // what members have in place of public, behind that, likewise
-	ClientScheme string // http or https, of the client
-	ClientHost   string // host, and port, that the client asked for; "": it did not say
+	PublicPrefix string // the route's path, without trailing slash
+	MemberPrefix string // the path of the member's URL, likewise
+	TargetPrefix string // replaces PublicPrefix after MemberPrefix, likewise
+	ClientScheme string // http or https
+	ClientHost   string // the host and port that the client requested; may be ""
 
-	FarmNames [2]string // names by which the farm may call itself
+	FarmNames [2]string // that members may use as a host
 	Members   []*node.Member
-	OriginURL *url.URL // of our own origin, if it is that which answers; else nil
+	OriginURL *url.URL // set if the local origin responded
 }
 
-// ForHeader returns what maps the value of a field; nil if it is not mapped.
+// ForHeader returns the function that maps a header's value, or nil.
 func ForHeader(id h1.ID) func(m *Mapper, value string) (mapped string, ok bool) {
 	switch id {
 	case h1.Location, h1.ContentLocation:
@@ -57,10 +52,10 @@ func ForHeader(id h1.ID) func(m *Mapper, value string) (mapped string, ok bool) 
 	return nil
 }
 
-// mapURL maps a URL, or a path alone. ok is false if it stays as it is.
+// mapURL maps a URL or a path. ok is false if it stays unchanged.
 func (m *Mapper) mapURL(s string) (mapped string, ok bool) {
 	if !headers.IsVisible(s) || strings.IndexByte(s, '\\') >= 0 {
-		return "", false // browsers drop white space, and turn backslashes: what we read is not what they do
+		return "", false // browsers drop white space and treat backslashes as slashes
 	}
 	scheme, rest, ok := cutScheme(s)
 	authority, more, hasHost := cutAuthority(rest)
@@ -84,17 +79,14 @@ func (m *Mapper) mapURL(s string) (mapped string, ok bool) {
 	return origin + more, ok && m.ClientHost != ""
 }
 
-// isClientHost reports whether that is the host that the client asked for, or that the member was told, whatever the scheme.
+// isClientHost reports whether authority is the client's host or the Host sent, with any scheme.
 func (m *Mapper) isClientHost(scheme, authority string) bool {
 	name := stripDefaultPort(scheme, authority)
 	return strings.EqualFold(name, stripDefaultPort(m.ClientScheme, m.ClientHost)) || strings.EqualFold(name, stripDefaultPort(m.ClientScheme, m.Upstream.Host))
 }
 
-// mapMemberPath maps a path at a host, if that is one of ours; known says that it is. If it is not below the path of the member that answers,
-// it may be below that of another one there.
-//
-// What a member with such a path says is mapped back on all routes: from its own path, or, behind the host of another member of the
-// farm, from that one's.
+// mapMemberPath maps a path on an internal host; known skips that check. A path outside the
+// responding member's prefix may be under that of another member on that host.
 func (m *Mapper) mapMemberPath(known bool, scheme, authority, path string) (mapped string, ok bool) {
 	authority = stripDefaultPort(scheme, authority)
 	if !known && !m.isInternalHost(scheme, authority) {
@@ -113,10 +105,10 @@ func (m *Mapper) mapMemberPath(known bool, scheme, authority, path string) (mapp
 	return "", false
 }
 
-// mapPathOnly maps a path. One that would then read as a host gets the client's before it.
+// mapPathOnly maps a URL without a host. It adds the client's if the result would start with "//".
 func (m *Mapper) mapPathOnly(s string) (mapped string, ok bool) {
 	if !m.RewritesPaths || !strings.HasPrefix(s, "/") {
-		return "", false // relative to a path that the client knows by another name, but as deep
+		return "", false // a relative path resolves correctly as it is
 	}
 	mapped, ok = m.mapPath(s)
 	if ok && strings.HasPrefix(mapped, "//") {
@@ -125,10 +117,10 @@ func (m *Mapper) mapPathOnly(s string) (mapped string, ok bool) {
 	return mapped, ok
 }
 
-// mapPath maps a path with what stands behind it. ok is false if it is not what the member has in place of public, or below.
+// mapPath maps a path with its query and fragment. ok is false if it lacks the member's prefixes.
 func (m *Mapper) mapPath(s string) (mapped string, ok bool) { return m.mapPathUnder(m.MemberPrefix, s) }
 
-// mapPathUnder maps a path at a member whose URL has another path.
+// mapPathUnder is like mapPath with base in place of MemberPrefix.
 func (m *Mapper) mapPathUnder(base, s string) (mapped string, ok bool) {
 	n := strings.IndexAny(s, "?#")
 	if n < 0 {
@@ -145,7 +137,7 @@ func (m *Mapper) mapPathUnder(base, s string) (mapped string, ok bool) {
 	return mapped + s[n:], true
 }
 
-// cutPrefixes returns what of a path stands behind base and To; ok is false if they are not its first segments.
+// cutPrefixes removes base and TargetPrefix, as whole segments, from the start of path.
 func (m *Mapper) cutPrefixes(base, path string) (rest string, ok bool) {
 	if rest, ok = strings.CutPrefix(path, base); ok {
 		rest, ok = strings.CutPrefix(rest, m.TargetPrefix)
@@ -153,7 +145,7 @@ func (m *Mapper) cutPrefixes(base, path string) (rest string, ok bool) {
 	return rest, ok && (rest == "" || rest[0] == '/')
 }
 
-// mapRefresh maps the URL in a value such as 5; url=/app/x, with or without quotes.
+// mapRefresh maps the URL, quoted or not, in a value such as "5; url=/app/x".
 func (m *Mapper) mapRefresh(s string) (mapped string, ok bool) {
 	at := strings.IndexAny(s, "; ,\t")
 	if at < 0 {
@@ -181,9 +173,8 @@ func (m *Mapper) mapRefresh(s string) (mapped string, ok bool) {
 	return s[:len(s)-len(u)] + to, ok
 }
 
-// mapCookie maps a cookie's Path, and drops a Domain that only members have.
-//
-// A cookie named __Host- keeps its path, since browsers take it only so.
+// mapCookie maps a cookie's Path and drops an internal Domain. A __Host- cookie keeps its path,
+// because browsers accept only "/".
 func (m *Mapper) mapCookie(s string) (mapped string, ok bool) {
 	first, rest, more := strings.Cut(s, ";")
 	if !more {
@@ -191,7 +182,7 @@ func (m *Mapper) mapCookie(s string) (mapped string, ok bool) {
 	}
 	var b strings.Builder
 	b.WriteString(first)
-	keepPath := strings.HasPrefix(strings.ToLower(strings.TrimSpace(first)), "__host-") // has none but the root
+	keepPath := strings.HasPrefix(strings.ToLower(strings.TrimSpace(first)), "__host-")
 	for attribute := range strings.SplitSeq(rest, ";") {
 		name, value, _ := strings.Cut(attribute, "=")
 		switch value = strings.TrimSpace(value); strings.ToLower(strings.TrimSpace(name)) {
@@ -211,8 +202,8 @@ func (m *Mapper) mapCookie(s string) (mapped string, ok bool) {
 	return b.String(), ok
 }
 
-// mapCookiePath maps the path of a cookie. That for all that members have is for all that the client knows of them, with and
-// without a slash at the end.
+// mapCookiePath maps a cookie's path. The member's root becomes the public prefix without a
+// trailing slash, so that it matches with and without one.
 func (m *Mapper) mapCookiePath(s string) (mapped string, ok bool) {
 	if s == "" || s[0] != '/' || strings.IndexByte(m.PublicPrefix, ';') >= 0 {
 		return "", false
@@ -230,7 +221,7 @@ func (m *Mapper) mapCookiePath(s string) (mapped string, ok bool) {
 	return m.PublicPrefix + rest, true
 }
 
-// isInternalHost reports whether that is a member, at its own scheme, or the farm itself.
+// isInternalHost reports whether authority is the farm's name, or a member's with its scheme.
 func (m *Mapper) isInternalHost(scheme, authority string) bool {
 	for _, name := range m.FarmNames {
 		if strings.EqualFold(authority, name) {
@@ -245,7 +236,7 @@ func (m *Mapper) isInternalHost(scheme, authority string) bool {
 	return m.OriginURL != nil && strings.EqualFold(authority, stripDefaultPort(m.OriginURL.Scheme, m.OriginURL.Host))
 }
 
-// isInternalDomain reports whether a cookie's domain is the host of a member, or the farm itself, and not that of the client.
+// isInternalDomain reports whether domain names a member or the farm, and not the client's host.
 func (m *Mapper) isInternalDomain(domain string) bool {
 	if domain == "" || strings.EqualFold(domain, headers.HostName(m.ClientHost)) {
 		return false
@@ -263,7 +254,7 @@ func (m *Mapper) isInternalDomain(domain string) bool {
 	return m.OriginURL != nil && strings.EqualFold(domain, m.OriginURL.Hostname())
 }
 
-// MemberScheme returns the scheme of the URLs at which a member can be asked.
+// MemberScheme returns the scheme with which a member is reached.
 func MemberScheme(m *node.Member) string {
 	if m.URL != nil && m.URL.Scheme == "https" || m.Node != nil && m.Node.TLS {
 		return "https"
@@ -271,7 +262,7 @@ func MemberScheme(m *node.Member) string {
 	return "http"
 }
 
-// cutScheme cuts the scheme off a URL, if it has one. ok is false if that is none of HTTP's.
+// cutScheme splits off a URL's scheme, if any. ok is false if it is neither http nor https.
 func cutScheme(s string) (scheme, rest string, ok bool) {
 	i := strings.IndexAny(s, ":/?#")
 	if i < 0 || s[i] != ':' {
@@ -281,7 +272,7 @@ func cutScheme(s string) (scheme, rest string, ok bool) {
 	return scheme, s[i+1:], scheme == "http" || scheme == "https"
 }
 
-// cutAuthority parts what stands between two slashes and the path. ok is false if there are no two slashes.
+// cutAuthority splits "//authority/path". ok is false if s does not start with two slashes.
 func cutAuthority(s string) (authority, path string, ok bool) {
 	s, ok = strings.CutPrefix(s, "//")
 	if !ok {
@@ -297,7 +288,6 @@ func cutAuthority(s string) (authority, path string, ok bool) {
 	return s[:n], s[n:], true
 }
 
-// stripDefaultPort returns an authority without the port that the scheme implies.
 func stripDefaultPort(scheme, authority string) string {
 	implied := ":80"
 	if scheme == "https" {
