@@ -92,7 +92,8 @@ func (x *exchange) checkAccess() error {
 			return failure.New(failure.ClientNotAllowed, nil)
 		}
 	}
-	if x.accessRoutes.first(requiresClientCert) != nil && !(x.isExplain && x.listener != nil && x.listener.ClientCAs != nil) {
+	if x.accessRoutes.first(requiresClientCert) != nil &&
+		!(x.isExplain && x.listener != nil && x.listener.ClientCAs != nil) {
 		if err := x.verifyClientCert(); err != nil {
 			return failure.New(failure.NoClientCert, err)
 		}
@@ -138,7 +139,8 @@ func (x *exchange) checkStatusAccess() error {
 		return nil
 	}
 	x.identifyClient()
-	if allow := x.site.StatusAllow; allow != nil && !x.isExplain && !(headers.ContainsAddr(allow, x.connInfo.peer) && headers.ContainsAddr(allow, x.client.Client)) {
+	if allow := x.site.StatusAllow; allow != nil && !x.isExplain &&
+		!(headers.ContainsAddr(allow, x.connInfo.peer) && headers.ContainsAddr(allow, x.client.Client)) {
 		return failure.New(failure.ClientNotAllowed, nil)
 	}
 	if x.site.StatusUsers == "" {
@@ -233,7 +235,8 @@ func (c *clientCert) verify(roots *x509.CertPool, now time.Time) error {
 		intermediates.AddCert(cert)
 	}
 	_, c.err = c.chain[0].Verify(x509.VerifyOptions{
-		Roots: roots, Intermediates: intermediates, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+		Roots: roots, Intermediates: intermediates, CurrentTime: now,
+		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	})
 	c.roots, c.cacheExpiry = roots, now.Add(certCacheTTL)
 	return c.err

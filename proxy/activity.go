@@ -313,7 +313,8 @@ func (c *requestClass) worstWait() time.Duration {
 // recordWait adds a wait for response headers. worstWait rises at once and falls slowly, so that a
 // long poll that sometimes returns immediately is still known to be slow.
 func (c *requestClass) recordWait(took time.Duration) {
-	storeIfChanged(&c.worstWaitMillis, int32(max(min(took, time.Hour), c.worstWait()/32*31, hedging.MinLatency).Milliseconds()))
+	storeIfChanged(&c.worstWaitMillis, int32(max(min(took, time.Hour), c.worstWait()/32*31,
+		hedging.MinLatency).Milliseconds()))
 }
 
 const (

@@ -272,7 +272,8 @@ func (at *attempt) proxyHeader(tries int) []byte {
 		}
 		return nil
 	}
-	return proxyprotocol.AppendHeader(nil, at.reach.ProxyProtocol, netip.AddrPortFrom(at.x.client.Client, at.x.connInfo.peerPort), at.x.connInfo.local)
+	return proxyprotocol.AppendHeader(nil, at.reach.ProxyProtocol,
+		netip.AddrPortFrom(at.x.client.Client, at.x.connInfo.peerPort), at.x.connInfo.local)
 }
 
 func (at *attempt) closeConn() {
@@ -362,7 +363,8 @@ func (at *attempt) end(result node.Result) {
 func (at *attempt) fail(r failure.Reason) {
 	result := node.Failed
 	switch r {
-	case failure.ClientGone, failure.ClientTimeout, failure.BadBody, failure.BodyTooLarge, failure.BufferFailed, failure.RefusedTooLate:
+	case failure.ClientGone, failure.ClientTimeout, failure.BadBody, failure.BodyTooLarge,
+		failure.BufferFailed, failure.RefusedTooLate:
 		result = node.GaveUp
 	case failure.NoResources, failure.QueueFull, failure.Overloaded, failure.UnknownServerName:
 		at.undelivered = true

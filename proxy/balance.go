@@ -132,7 +132,8 @@ func (s *site) farmOf(snap *node.Snapshot, name string) *node.Farm {
 // farm that is off or down yields no member, even if a step would add one.
 func (s *site) chooseInFarm(d *decision, farm *node.Farm, rt *route, sc *decisionScratch, run chainRunner) {
 	*d = decision{farm: farm}
-	sc.req.Farm, sc.req.Redirect, sc.req.Session, sc.req.Forward = farm, candidacy.Redirect{}, candidacy.SetCookie{}, node.Forward{}
+	sc.req.Farm, sc.req.Redirect, sc.req.Session, sc.req.Forward = farm, candidacy.Redirect{},
+		candidacy.SetCookie{}, node.Forward{}
 	if !farm.Standing.Fit() {
 		return
 	}
@@ -157,7 +158,8 @@ func (s *site) chooseInFarm(d *decision, farm *node.Farm, rt *route, sc *decisio
 	if len(left) == 0 {
 		return
 	}
-	d.member, d.loadLimit, d.maxRefusals, d.hasAlternatives, d.predict = left[0], sc.req.Limit, sc.req.Hops, len(left) > 1, sc.req.Predict
+	d.member, d.loadLimit, d.maxRefusals, d.hasAlternatives, d.predict = left[0], sc.req.Limit,
+		sc.req.Hops, len(left) > 1, sc.req.Predict
 	d.chainHasByError = sc.req.ErrorWindow > 0
 	d.pinned = sc.req.Bound
 	if d.member.Self {
@@ -310,7 +312,10 @@ func (s *site) chooseFallback(d *decision, rt *route, snap *node.Snapshot, sc *d
 			return
 		}
 		if u := l.to.URL; u != nil {
-			*d = decision{farm: d.farm, member: memberForURL(u, d.farm.Name), fallbackURL: u, fallback: fallbackForward, forwards: forwards}
+			*d = decision{
+				farm: d.farm, member: memberForURL(u, d.farm.Name), fallbackURL: u,
+				fallback: fallbackForward, forwards: forwards,
+			}
 			return
 		}
 		s.chooseInFarm(d, s.farmOf(snap, l.to.Farm), rt, sc, run)

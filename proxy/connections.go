@@ -336,5 +336,6 @@ func (s *Server) mayBeAgent(t *trackedConn) bool {
 
 // shouldEvict reports whether an idle connection should close to free its slot.
 func (c *h1Conn) shouldEvict(idle time.Duration) bool {
-	return c.s.h.connLimiter.isFull() && idle >= evictIdleTimeout && (!c.isFirstRequest || idle >= evictNewTimeout) && c.Look() != socket.SeenData
+	return c.s.h.connLimiter.isFull() && idle >= evictIdleTimeout &&
+		(!c.isFirstRequest || idle >= evictNewTimeout) && c.Look() != socket.SeenData
 }

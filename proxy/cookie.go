@@ -404,7 +404,8 @@ func (s *site) cookieFarm(o *routingCookies, rt *route, snap *node.Snapshot) *no
 // "stay" pins only while the member is eligible or draining, and reachable. Otherwise, and on a
 // retry, the request is balanced as if it had no cookie.
 func (s *site) pinToCookieMember(
-	d *decision, cookie *routingCookie, farm *node.Farm, rt *route, snap *node.Snapshot, sc *decisionScratch, run chainRunner,
+	d *decision, cookie *routingCookie, farm *node.Farm, rt *route, snap *node.Snapshot,
+	sc *decisionScratch, run chainRunner,
 ) bool {
 	m, accepts := s.memberByName(cookie.Target, farm, sc)
 	if m == nil {

@@ -79,12 +79,14 @@ func (x *exchange) localResponseHeaders() iter.Seq2[string, string] {
 			yield(hop.HeaderRefused, x.refusalValue())
 		case failure.OriginDown, failure.OriginBusy, failure.NoResources:
 			refusal, cause := x.refusalValue(), hop.FormatCause(x.outcome.Err)
-			_ = (refusal == "" || yield(hop.HeaderRefused, refusal)) && (cause == "" || yield(hop.HeaderCause, cause)) && yield("Retry-After", "1")
+			_ = (refusal == "" || yield(hop.HeaderRefused, refusal)) &&
+				(cause == "" || yield(hop.HeaderCause, cause)) && yield("Retry-After", "1")
 		case failure.InvalidResponse:
 			if refusal := x.refusalValue(); refusal != "" {
 				yield(hop.HeaderRefused, refusal)
 			}
-		case failure.NoMember, failure.PinnedMemberDown, failure.MembersRefused, failure.RefusedTooLate, failure.QueueFull, failure.PasswordChecksBusy, failure.BufferFailed, failure.Overloaded:
+		case failure.NoMember, failure.PinnedMemberDown, failure.MembersRefused, failure.RefusedTooLate,
+			failure.QueueFull, failure.PasswordChecksBusy, failure.BufferFailed, failure.Overloaded:
 			yield("Retry-After", "1")
 		case failure.BadMethod, failure.ServerOptions:
 			yield("Allow", "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS")
@@ -168,7 +170,8 @@ func (at *attempt) recordFault(e *h1.Error, refused bool) {
 		"address", at.dest.Addr, "farm", x.outcome.Farm, "method", x.outcome.Method,
 		"path", x.path.Raw, "fault", e.Reason, "refused", refused)
 	if !at.toAgent {
-		x.outcome.Faults = append(x.outcome.Faults, Fault{Member: at.member, Farm: x.outcome.Farm, Kind: e.Reason, Text: e.Text, Refused: refused})
+		x.outcome.Faults = append(x.outcome.Faults,
+			Fault{Member: at.member, Farm: x.outcome.Farm, Kind: e.Reason, Text: e.Text, Refused: refused})
 	}
 }
 

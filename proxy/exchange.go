@@ -200,8 +200,10 @@ func (x *exchange) begin(f downstream, a *connInfo) {
 	x.host = headers.UnsafeString(x.req.Host)
 	x.body.begin(x)
 	o := &x.outcome // set field by field, because a literal would be built on the stack and copied
-	o.Start, o.Client, o.Method, o.Target = x.updateNow(), a.peer, headers.UnsafeString(x.req.Method), headers.UnsafeString(x.req.Target)
-	o.Proto, o.Host, o.Referer, o.UserAgent = a.proto, x.host, headers.UnsafeString(x.req.Value(h1.Referer)), headers.UnsafeString(x.req.Value(h1.UserAgent))
+	o.Start, o.Client, o.Method, o.Target = x.updateNow(), a.peer, headers.UnsafeString(x.req.Method),
+		headers.UnsafeString(x.req.Target)
+	o.Proto, o.Host, o.Referer, o.UserAgent = a.proto, x.host,
+		headers.UnsafeString(x.req.Value(h1.Referer)), headers.UnsafeString(x.req.Value(h1.UserAgent))
 	switch {
 	case a.proto != "" || len(x.req.Method) == 0:
 	case x.req.Minor == 0:

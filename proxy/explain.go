@@ -206,7 +206,10 @@ func (e *Explanation) decide(s *site, rt *route, snap *node.Snapshot, now time.T
 	e.recordIneligible(&sc.req, s.origin(d.farm.Name))
 	for i := range d.forwards {
 		l := &d.forwards[i]
-		e.Forwards = append(e.Forwards, Forward{Farm: l.from.Name, Why: node.Printable(l.reason), To: node.Printable(l.String())})
+		e.Forwards = append(e.Forwards, Forward{
+			Farm: l.from.Name, Why: node.Printable(l.reason),
+			To: node.Printable(l.String()),
+		})
 	}
 	e.Traces = all.results(&d)
 	return d
@@ -316,7 +319,10 @@ func newMarks(in []candidacy.Mark) []Mark {
 }
 
 func newMark(m *node.Member, note string) Mark {
-	return Mark{Name: node.Printable(m.Name), Address: node.Printable(m.HostPort()), Self: m.Self, Note: node.Printable(note)}
+	return Mark{
+		Name: node.Printable(m.Name), Address: node.Printable(m.HostPort()), Self: m.Self,
+		Note: node.Printable(note),
+	}
 }
 
 // Met is a rule or limit that would apply to a request.
@@ -484,7 +490,8 @@ func startTraces(name string, req *candidacy.Request, own *Origin) (ts memberTra
 }
 
 func matchesMemberName(m *node.Member, name string) bool {
-	return m.Name == name || node.Printable(m.Name) == name || m.HostPort() == name || m.Node != nil && m.Node.ID.String() == name
+	return m.Name == name || node.Printable(m.Name) == name || m.HostPort() == name ||
+		m.Node != nil && m.Node.ID.String() == name
 }
 
 // recordStart records the chain's input.

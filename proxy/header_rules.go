@@ -75,7 +75,8 @@ func newHeaderRule(f Field, response bool) (e headerRule, err error) {
 	case response:
 	case e.usesOldValue:
 		err = fmt.Errorf("{value} works only in response headers: use {header.%s}", f.Name)
-	case id == h1.Host && (f.Add || f.Value == "" || e.value.Has(template.Member) || !strings.Contains(f.Value, "{") && !h1.ValidHost([]byte(f.Value))):
+	case id == h1.Host && (f.Add || f.Value == "" || e.value.Has(template.Member) ||
+		!strings.Contains(f.Value, "{") && !h1.ValidHost([]byte(f.Value))):
 		err = errors.New("a request needs exactly one valid Host: set it to a name such as " +
 			`"www.example.com"`)
 	}
@@ -187,7 +188,10 @@ func (x *exchange) applyResponseRules(via []byte) []byte {
 // too.
 func (x *exchange) overridesRequestHeader(name []byte) bool {
 	return x.routes.first(func(r *route) bool {
-		return slices.ContainsFunc(r.requestRules, func(e headerRule) bool { return !e.Add && headers.SameName(name, e.lowerName) })
+		return slices.ContainsFunc(r.requestRules, func(e headerRule) bool {
+			return !e.Add &&
+				headers.SameName(name, e.lowerName)
+		})
 	}) != nil
 }
 
@@ -222,7 +226,8 @@ func (x *exchange) expand(b []byte, t template.Template, old []byte) []byte {
 // isUnknownToExplain reports whether only a real request has a value for the placeholder.
 func (x *exchange) isUnknownToExplain(n template.Name) bool {
 	switch n {
-	case template.ClientPort, template.ClientSubject, template.ID, template.User, template.Time, template.Member, template.Value:
+	case template.ClientPort, template.ClientSubject, template.ID, template.User, template.Time,
+		template.Member, template.Value:
 		return true
 	}
 	return n == template.Client && x.client.Client.IsUnspecified()

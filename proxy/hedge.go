@@ -79,7 +79,8 @@ func (x *exchange) tryHedge(now time.Time) {
 
 // isHedgeTarget reports whether d is a reachable member of the same farm, not a fallback.
 func (x *exchange) isHedgeTarget(d *decision) bool {
-	return d.member != nil && d.farm.Name == x.outcome.Farm && (d.fallback == noFallback || d.fallback == fallbackForward) && d.fallbackURL == nil &&
+	return d.member != nil && d.farm.Name == x.outcome.Farm &&
+		(d.fallback == noFallback || d.fallback == fallbackForward) && d.fallbackURL == nil &&
 		d.redirectHost == "" && !d.escapesMemberPath(x.upstreamPath()) && !d.member.Live.Unreachable(x.now)
 }
 
@@ -149,7 +150,8 @@ func (x *exchange) resolveHedge(firstErr error) error {
 	moveValue(&x.at.attemptState, &t.at.attemptState)
 	x.res, t.res = t.res, x.res
 	x.at.x, x.chosen = x, t.chosen
-	x.outcome.Member, x.outcome.Self, x.outcome.Wait, x.outcome.Hedge = t.outcome.Member, t.outcome.Self, t.outcome.Wait, hedgeWon
+	x.outcome.Member, x.outcome.Self, x.outcome.Wait, x.outcome.Hedge = t.outcome.Member, t.outcome.Self,
+		t.outcome.Wait, hedgeWon
 	return nil
 }
 

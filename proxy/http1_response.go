@@ -80,7 +80,8 @@ func (f *h1Downstream) appendFraming(b []byte, res *h1.Response) []byte {
 	default:
 		a.closeDelimited = true
 	}
-	c.isLastRequest = c.isLastRequest || a.closeDelimited || !req.Persistent() || c.s.isLeaving() || c.s.h.connLimiter.isFull()
+	c.isLastRequest = c.isLastRequest || a.closeDelimited || !req.Persistent() || c.s.isLeaving() ||
+		c.s.h.connLimiter.isFull()
 	switch {
 	case c.isLastRequest:
 		return append(b, "Connection: close\r\n"...)

@@ -136,7 +136,8 @@ func (f *h2Downstream) writeInterim(res *h1.Response) error {
 
 func appendResponseHeaders(fields []h1.Field, res *h1.Response) []h1.Field {
 	for i := range res.Fields {
-		if field := &res.Fields[i]; headers.PassesInResponse(field) && (res.Status != 101 || !headers.EqualFold(field.Name, webSocketAccept)) {
+		if field := &res.Fields[i]; headers.PassesInResponse(field) &&
+			(res.Status != 101 || !headers.EqualFold(field.Name, webSocketAccept)) {
 			fields = append(fields, *field)
 		}
 	}

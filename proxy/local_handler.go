@@ -34,7 +34,8 @@ const acmeChallengePath = "/.well-known/acme-challenge/"
 func (x *exchange) findLocalHandler() http.Handler {
 	cfg := &x.h.cfg
 	if x.req.Has(h1.BackhandHop) {
-		if string(x.req.Value(h1.BackhandHop)) == "channel" && !x.connInfo.noHops && cfg.Accept != nil && cfg.Accept(x.connInfo.socketPeer) {
+		if string(x.req.Value(h1.BackhandHop)) == "channel" && !x.connInfo.noHops && cfg.Accept != nil &&
+			cfg.Accept(x.connInfo.socketPeer) {
 			return cfg.Channel
 		}
 		return nil
@@ -106,7 +107,8 @@ func (x *exchange) serveLocal() {
 // newLocalRequest builds an http.Request without a body. It shares no memory with x.req.
 func (x *exchange) newLocalRequest(t *trackedConn, target *url.URL) *http.Request {
 	r := &http.Request{
-		Method: string(x.req.Method), URL: target, RequestURI: string(x.req.Target), Host: strings.Clone(x.host), Proto: x.outcome.Proto,
+		Method: string(x.req.Method), URL: target, RequestURI: string(x.req.Target),
+		Host: strings.Clone(x.host), Proto: x.outcome.Proto,
 		Header: make(http.Header, len(x.req.Fields)), Body: http.NoBody, ContentLength: max(x.req.Length, 0),
 		RemoteAddr: net.TCPAddrFromAddrPort(t.client).String(),
 	}
@@ -387,7 +389,8 @@ func (w *localResponseWriter) finish(complete bool) {
 func (w *localResponseWriter) trailers() []h1.Field {
 	announced, h := []byte(strings.Join(w.header["Trailer"], ",")), http.Header{}
 	for name, values := range w.header {
-		if name, marked := strings.CutPrefix(name, http.TrailerPrefix); marked || headers.ListContains(announced, []byte(name)) {
+		if name, marked := strings.CutPrefix(name, http.TrailerPrefix); marked ||
+			headers.ListContains(announced, []byte(name)) {
 			h[name] = values
 		}
 	}

@@ -110,7 +110,10 @@ func (x *exchange) keepPinned(m *pool.Conn) {
 // pinnedMember returns the member that the client authenticated with, if it is eligible or
 // draining.
 func (s *site) pinnedMember(farm *node.Farm, sc *decisionScratch) *node.Member {
-	key := sc.pinnedConns.Member(pool.Owner{Client: sc.req.Client, Past: headers.HashForwardedFor(sc.values.Section), Farm: farm.Name})
+	key := sc.pinnedConns.Member(pool.Owner{
+		Client: sc.req.Client,
+		Past:   headers.HashForwardedFor(sc.values.Section), Farm: farm.Name,
+	})
 	for _, m := range farm.Members {
 		if m.Key == key && !sc.wasTried(m) && s.acceptsPinned(m, farm) {
 			return m

@@ -468,7 +468,8 @@ func (x *exchange) requestTrailers(yield func(*h1.Field) bool) {
 	options := headers.ConnectionOptions(&x.req.Section)
 	list := x.downstream.trailers()
 	for i := range list {
-		if f := &list[i]; headers.PassesInTrailers(f) && !headers.ListContains(options, f.Name) && !x.overridesRequestHeader(f.Name) &&
+		if f := &list[i]; headers.PassesInTrailers(f) && !headers.ListContains(options, f.Name) &&
+			!x.overridesRequestHeader(f.Name) &&
 			!x.site.isClientIPHeader(f.Name) && !yield(f) {
 			return
 		}

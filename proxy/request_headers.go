@@ -23,7 +23,8 @@ func (x *exchange) appendHead(b []byte, at *attempt) []byte {
 		if f.Named && f.ID != h1.CDNLoop || !headers.PassesInRequest(f) || f.ID == h1.MaxForwards && req.MaxForwards >= 0 {
 			continue
 		}
-		if !fromHop && (f.ID.Forwarder() || f.ID == h1.Unknown && x.site.isClientIPHeader(f.Name)) && !(trusted && x.passesForwardingHeader(f)) {
+		if !fromHop && (f.ID.Forwarder() || f.ID == h1.Unknown && x.site.isClientIPHeader(f.Name)) &&
+			!(trusted && x.passesForwardingHeader(f)) {
 			continue
 		}
 		switch {

@@ -89,7 +89,8 @@ func (x *exchange) endAttempt(err error) error {
 	}
 	result := node.Completed
 	switch {
-	case x.route.isErrorStatus(x.status), err != nil && failure.ReasonOf(err) == failure.IncompleteResponse && failure.AmbiguousResponse(err) == nil:
+	case x.route.isErrorStatus(x.status), err != nil &&
+		failure.ReasonOf(err) == failure.IncompleteResponse && failure.AmbiguousResponse(err) == nil:
 		result = node.Failed
 	case err != nil:
 		result = node.GaveUp
@@ -217,7 +218,8 @@ func (x *exchange) responseTrailers() []h1.Field {
 	}
 	n := 0
 	for i := range list {
-		if headers.PassesInTrailers(&list[i]) && !headers.ListContains(x.resConnOptions, list[i].Name) && !x.overridesResponseHeader(list[i].Name) {
+		if headers.PassesInTrailers(&list[i]) && !headers.ListContains(x.resConnOptions, list[i].Name) &&
+			!x.overridesResponseHeader(list[i].Name) {
 			list[n] = list[i]
 			n++
 		}

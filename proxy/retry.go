@@ -112,7 +112,8 @@ const (
 
 func (x *exchange) retryPolicyFor(last error) retryPolicy {
 	switch reason := failure.ReasonOf(last); {
-	case reason == failure.ConnectFailed, reason == failure.ConnectTimeout, reason == failure.QueueFull, reason == failure.UnknownServerName:
+	case reason == failure.ConnectFailed, reason == failure.ConnectTimeout, reason == failure.QueueFull,
+		reason == failure.UnknownServerName:
 		return retryAlways
 	case (reason == failure.MembersRefused || reason == failure.MembersDistrustUs) && x.body.isReplayable():
 		return retryAlways
@@ -228,7 +229,8 @@ type unreachedMembers struct {
 
 // recordUnreached updates x.unreached after a failed attempt.
 func (x *exchange) recordUnreached(reason failure.Reason) {
-	x.unreached.lastWasDown = x.chosen.fallback == fallbackLastResort && (reason == failure.ConnectFailed || reason == failure.ConnectTimeout || reason == failure.MembersRefused)
+	x.unreached.lastWasDown = x.chosen.fallback == fallbackLastResort &&
+		(reason == failure.ConnectFailed || reason == failure.ConnectTimeout || reason == failure.MembersRefused)
 	switch reason {
 	case failure.ConnectFailed, failure.ConnectTimeout:
 		x.unreached.failedDials++
@@ -249,13 +251,15 @@ func (x *exchange) triesExhausted() bool {
 // isFutileToDial reports whether to stop trying members that are known to be unreachable. Otherwise
 // every request would dial every member during a total outage.
 func (x *exchange) isFutileToDial(d *decision) bool {
-	return x.unreached.failedDials+x.unreached.rejectedHops >= x.site.Tries && d.member != nil && d.member.Live.Unreachable(x.now)
+	return x.unreached.failedDials+x.unreached.rejectedHops >= x.site.Tries && d.member != nil &&
+		d.member.Live.Unreachable(x.now)
 }
 
 // decide chooses among the members that have not been tried.
 func (x *exchange) decide(d *decision) {
 	x.decideWithout(d, nil)
-	if x.unreached.failedDials+x.unreached.rejectedHops > 0 && d.member != nil && !d.pinned && d.member.Live.Unreachable(x.now) {
+	if x.unreached.failedDials+x.unreached.rejectedHops > 0 && d.member != nil && !d.pinned &&
+		d.member.Live.Unreachable(x.now) {
 		x.skipUnreachable(d)
 	}
 }
@@ -284,7 +288,8 @@ func (x *exchange) decideWithout(d *decision, gone []*node.Member) {
 	sc := x.h.getScratch()
 	defer x.h.putScratch(sc)
 	sc.setRequest(x.outcome.Method, x.host, x.path.Normal, x.client.Client)
-	sc.values.Section, sc.values.RawQuery, sc.routingCookies, sc.pinnedConns = &x.req.Section, x.query, x.routingCookies, x.pinnedConns()
+	sc.values.Section, sc.values.RawQuery, sc.routingCookies, sc.pinnedConns = &x.req.Section, x.query,
+		x.routingCookies, x.pinnedConns()
 	x.isStream = x.expectsStream()
 	sc.req.Stream = x.isStream
 	sc.tried, sc.triedOrigins = append(append(sc.tried, x.tried...), gone...), append(sc.triedOrigins, x.triedOrigins...)
@@ -346,7 +351,8 @@ func (x *exchange) selfMember(farm string) *node.Member {
 // to try, it is worth waiting for TCP to retransmit.
 func (at *attempt) shouldKeepDialing(err error) bool {
 	d, ok := errors.AsType[*pool.DialError](err)
-	return ok && d.Timeout() && !at.x.timeouts.clientGone.Load() && at.x.site.Connect < pool.PatientDial && at.x.hasNoAlternative()
+	return ok && d.Timeout() && !at.x.timeouts.clientGone.Load() &&
+		at.x.site.Connect < pool.PatientDial && at.x.hasNoAlternative()
 }
 
 // hasNoAlternative reports whether chooseNext would find no other member. It has no side effects.

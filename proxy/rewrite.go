@@ -93,7 +93,8 @@ func (x *exchange) memberPathError(d *decision) error {
 // path is mapped if it starts with Route.To, even if it was meant for another route.
 func (x *exchange) rewriteResponseURLs() {
 	res, rewrites := &x.res.Section, x.rewrittenPath != nil || x.at.memberPath() != ""
-	if !res.Has(h1.Location) && !res.Has(h1.ContentLocation) && !res.Has(h1.Refresh) && !rewrites || x.at.fallbackURL != nil {
+	if !res.Has(h1.Location) && !res.Has(h1.ContentLocation) && !res.Has(h1.Refresh) && !rewrites ||
+		x.at.fallbackURL != nil {
 		return
 	}
 	var m *urlmap.Mapper
@@ -121,7 +122,10 @@ func (at *attempt) memberPath() string {
 }
 
 func (x *exchange) newURLMapper(rewrites bool) *urlmap.Mapper {
-	m := &urlmap.Mapper{Upstream: x.upstreamAddr(), RewritesPaths: rewrites, ClientScheme: x.client.Proto, ClientHost: x.clientAuthority()}
+	m := &urlmap.Mapper{
+		Upstream: x.upstreamAddr(), RewritesPaths: rewrites,
+		ClientScheme: x.client.Proto, ClientHost: x.clientAuthority(),
+	}
 	if x.req.MethodID == h1.MethodGet || x.req.MethodID == h1.MethodHead {
 		m.RequestURI = string(x.pathForMember(x.at.member)) + headers.UnsafeString(x.req.Query)
 	}
@@ -176,7 +180,8 @@ func (x *exchange) clientAuthority() string {
 			continue
 		}
 		// Ignore default ports. Many TLS terminators send 80, the port on which they reach us.
-		if port := headers.Port(":" + headers.UnsafeString(f.Value)); port != "" && len(port) <= 5 && port != "80" && port != "443" {
+		if port := headers.Port(":" + headers.UnsafeString(f.Value)); port != "" && len(port) <= 5 &&
+			port != "80" && port != "443" {
 			return strings.TrimSuffix(site, ":") + ":" + port
 		}
 	}

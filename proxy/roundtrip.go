@@ -216,7 +216,8 @@ const maxH2CTries = 3
 // canRetryStream reports whether to resend an unprocessed request, of any method, to the member.
 func (at *attempt) canRetryStream(err error, tries int) bool {
 	x := at.x
-	return failure.ReasonOf(err) == failure.MembersRefused && tries < maxH2CTries && x.body.clientErr() == nil && !x.timeouts.clientGone.Load() && x.body.isReplayable()
+	return failure.ReasonOf(err) == failure.MembersRefused && tries < maxH2CTries &&
+		x.body.clientErr() == nil && !x.timeouts.clientGone.Load() && x.body.isReplayable()
 }
 
 func (at *attempt) startResponseBody() {

@@ -104,7 +104,8 @@ func compareSpecificity(a, b *route) int {
 
 // compareNarrowness is positive if a covers fewer paths than b, and negative if it covers more.
 func compareNarrowness(a, b *route) int {
-	return cmp.Or(len(a.prefix)-len(b.prefix), min(1, len(a.Files))-min(1, len(b.Files)), min(1, len(a.When))-min(1, len(b.When)))
+	return cmp.Or(len(a.prefix)-len(b.prefix), min(1, len(a.Files))-min(1, len(b.Files)),
+		min(1, len(a.When))-min(1, len(b.When)))
 }
 
 // routeSearch is the input and state of one route lookup.

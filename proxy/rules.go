@@ -117,7 +117,8 @@ type listener struct {
 func newListeners(s *Site) (list []listener) {
 	for _, l := range s.Listeners {
 		response, _ := newHeaderRules(l.ResponseFields, true)
-		if l.NoClients || l.ToHTTPS || l.BehindTLS || l.ClientCAs != nil || len(response) > 0 || s.Routes != nil && s.Routes.byPort[l.Port] != nil {
+		if l.NoClients || l.ToHTTPS || l.BehindTLS || l.ClientCAs != nil || len(response) > 0 ||
+			s.Routes != nil && s.Routes.byPort[l.Port] != nil {
 			list = append(list, listener{l, response})
 		}
 	}
@@ -203,7 +204,8 @@ func parseRedirect(redirect string) (*redirectTarget, error) {
 		return nil, err
 	}
 	t := &redirectTarget{url: url, isComplete: strings.ContainsAny(redirect, "?#") || url.Has(template.Path, template.URI)}
-	t.isPathOnly = redirect[0] == '/' && !strings.HasPrefix(redirect, "//") || len(url) > 0 && url[:1].Has(template.Path, template.URI)
+	t.isPathOnly = redirect[0] == '/' && !strings.HasPrefix(redirect, "//") ||
+		len(url) > 0 && url[:1].Has(template.Path, template.URI)
 	scheme, rest, _ := strings.Cut(strings.ToLower(redirect), "://")
 	switch {
 	case !headers.IsVisible(redirect) || strings.Contains(redirect, `\`):
@@ -214,7 +216,8 @@ func parseRedirect(redirect string) (*redirectTarget, error) {
 	case strings.Contains(redirect, "$1"):
 		return nil, errors.New("remove $1: the rest of the path after the route's prefix is " +
 			"appended automatically")
-	case !t.isPathOnly && (!slices.Contains([]string{"http", "https", "{scheme}"}, scheme) || rest == "" || strings.ContainsAny(rest[:1], "/?#:")):
+	case !t.isPathOnly && (!slices.Contains([]string{"http", "https", "{scheme}"}, scheme) ||
+		rest == "" || strings.ContainsAny(rest[:1], "/?#:")):
 		return nil, errors.New(`use a URL such as "https://example.com", a path such as "/new", ` +
 			`or "https"`)
 	}

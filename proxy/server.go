@@ -426,7 +426,10 @@ func negotiatedHTTP2(nc net.Conn) bool {
 // early is the data read beyond them.
 func (s *Server) setUpConn(t *trackedConn, cfg *serverConfig, header bool) (early []byte, ok bool) {
 	a := &t.info
-	*a = connInfo{socketPeer: t.client.Addr(), tls: cfg.tls != nil, noHops: cfg.NoHops, pinnedConns: &t.pinnedConns, listener: cfg.Name}
+	*a = connInfo{
+		socketPeer: t.client.Addr(), tls: cfg.tls != nil, noHops: cfg.NoHops,
+		pinnedConns: &t.pinnedConns, listener: cfg.Name,
+	}
 	if header || cfg.tls != nil {
 		_ = t.socket.SetDeadline(time.Now().Add(s.h.site.Load().ClientHead))
 	}

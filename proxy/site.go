@@ -199,7 +199,8 @@ func (s *site) isStatusPath(path string) bool {
 		return false
 	}
 	path = urlpath.WithoutParameters(path)
-	return strings.HasPrefix(path, s.normalStatusPath) || len(path)+1 == len(s.normalStatusPath) && strings.HasPrefix(s.normalStatusPath, path)
+	return strings.HasPrefix(path, s.normalStatusPath) ||
+		len(path)+1 == len(s.normalStatusPath) && strings.HasPrefix(s.normalStatusPath, path)
 }
 
 // serveStatusPage calls Site.Status with the path prefix spelled as configured.

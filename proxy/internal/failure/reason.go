@@ -99,9 +99,12 @@ var responses = [numReasons]struct {
 	RouteResponse: {"answer", 0, ""},
 	NoHost: {"host", http.StatusBadRequest, "The request cannot be redirected because it " +
 		"has no host."},
-	ClientNotAllowed:      {"allow", http.StatusForbidden, "Access from this address is not allowed."},
-	ClientDenied:          {"deny", http.StatusForbidden, "Access from this address is denied."},
-	ListenerForAgentsOnly: {"clients", http.StatusForbidden, "This port accepts requests only from the load balancers (listen.clients)."},
+	ClientNotAllowed: {"allow", http.StatusForbidden, "Access from this address is not allowed."},
+	ClientDenied:     {"deny", http.StatusForbidden, "Access from this address is denied."},
+	ListenerForAgentsOnly: {
+		"clients", http.StatusForbidden,
+		"This port accepts requests only from the load balancers (listen.clients).",
+	},
 	NoClientCert: {"client_cert", http.StatusForbidden, "A valid client certificate from a " +
 		"trusted CA is required."},
 	RateLimited: {"rate", http.StatusTooManyRequests, "Too many requests from this address " +
@@ -113,8 +116,11 @@ var responses = [numReasons]struct {
 	PasswordChecksBusy: {"users_busy", http.StatusServiceUnavailable, "Too many password checks are " +
 		"in progress."},
 
-	MalformedHead:       {"malformed_request", http.StatusBadRequest, ""}, // see h1.Error
-	ClientHeaderTimeout: {"head_slow", http.StatusRequestTimeout, "The request headers did not arrive in time (proxy.client_head)."},
+	MalformedHead: {"malformed_request", http.StatusBadRequest, ""}, // see h1.Error
+	ClientHeaderTimeout: {
+		"head_slow", http.StatusRequestTimeout,
+		"The request headers did not arrive in time (proxy.client_head).",
+	},
 
 	BadMethod: {"method", http.StatusMethodNotAllowed, "This server does not support the " +
 		"request method."},

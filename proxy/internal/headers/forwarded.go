@@ -64,7 +64,8 @@ func (f *Forwarding) adoptTrusted(s *h1.Section, trusted []netip.Prefix, clientH
 			}
 		}
 	}
-	f.Proto, f.Host = forwardedProtoHost(Values(s, h1.XForwardedProto), forwarded, f.Proto, f.Host, Values(s, h1.XForwardedHost))
+	f.Proto, f.Host = forwardedProtoHost(Values(s, h1.XForwardedProto), forwarded, f.Proto, f.Host,
+		Values(s, h1.XForwardedHost))
 }
 
 // PassesThrough reports whether a forwarding header is copied unchanged: it comes from a trusted

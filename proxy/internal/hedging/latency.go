@@ -73,7 +73,8 @@ func BeatsShowHealthy(member *node.Live, farm *node.Farm, now time.Time, waited 
 		return false
 	}
 	m := farm.Candidates[i]
-	return waited >= m.Node.Interval/4 && m.Age(now) <= m.Node.Beats(1.5) && m.Service.Completions > 0 && 2*OverdueFactor*m.Mu() >= farm.Mu
+	return waited >= m.Node.Interval/4 && m.Age(now) <= m.Node.Beats(1.5) && m.Service.Completions > 0 &&
+		2*OverdueFactor*m.Mu() >= farm.Mu
 }
 
 const maxComparedMembers = 64

@@ -82,7 +82,8 @@ func (m *Mapper) mapURL(s string) (mapped string, ok bool) {
 // isClientHost reports whether authority is the client's host or the Host sent, with any scheme.
 func (m *Mapper) isClientHost(scheme, authority string) bool {
 	name := stripDefaultPort(scheme, authority)
-	return strings.EqualFold(name, stripDefaultPort(m.ClientScheme, m.ClientHost)) || strings.EqualFold(name, stripDefaultPort(m.ClientScheme, m.Upstream.Host))
+	return strings.EqualFold(name, stripDefaultPort(m.ClientScheme, m.ClientHost)) ||
+		strings.EqualFold(name, stripDefaultPort(m.ClientScheme, m.Upstream.Host))
 }
 
 // mapMemberPath maps a path on an internal host; known skips that check. A path outside the
@@ -96,7 +97,8 @@ func (m *Mapper) mapMemberPath(known bool, scheme, authority, path string) (mapp
 		return mapped, true
 	}
 	for _, member := range m.Members {
-		if member.Path() != m.MemberPrefix && strings.EqualFold(authority, stripDefaultPort(MemberScheme(member), member.HostPort())) {
+		if member.Path() != m.MemberPrefix &&
+			strings.EqualFold(authority, stripDefaultPort(MemberScheme(member), member.HostPort())) {
 			if mapped, ok = m.mapPathUnder(member.Path(), path); ok {
 				return mapped, true
 			}
@@ -229,7 +231,8 @@ func (m *Mapper) isInternalHost(scheme, authority string) bool {
 		}
 	}
 	for _, member := range m.Members {
-		if by := MemberScheme(member); strings.EqualFold(authority, stripDefaultPort(by, member.HostPort())) && (scheme == "" || scheme == by) {
+		if by := MemberScheme(member); strings.EqualFold(authority,
+			stripDefaultPort(by, member.HostPort())) && (scheme == "" || scheme == by) {
 			return true
 		}
 	}
