@@ -20,7 +20,7 @@ func addressesCommand() *cli.Command {
 			"that they stay on load balancers that are ready. It needs CAP_NET_ADMIN and " +
 			"CAP_NET_RAW. It reloads the configuration when the agent does. On SIGTERM or SIGINT " +
 			"it hands the addresses over and exits.",
-		Flags: controlFlags(
+		Flags: agentClientFlags(
 			&cli.BoolFlag{
 				Name: "list", Aliases: []string{"l"},
 				Usage: "only list the holder and the standby nodes of each address",
@@ -28,27 +28,27 @@ func addressesCommand() *cli.Command {
 			jsonFlag(), jsonLogFlag(),
 		),
 		Action: noArgs(func(c *cli.Context) error {
-			running, err := client(c)
+			client, err := agentClientFromFlags(c)
 			if err != nil {
 				return err
 			}
 			if c.Bool("list") || c.Bool("json") {
-				return listAddresses(c, running)
+				return listAddresses(c, client)
 			}
 			file := c.String("config")
 			if a, err := config.AddressesOf(file); err != nil || len(a.Shared) == 0 {
 				return cmp.Or(err, usagef(`addresses: %s has no shared addresses: add [addresses] shared = ["10.58.4.100"]`, file))
 			}
-			log := newLog(c.App.ErrWriter, c.Bool("json-log"), slog.LevelInfo)
-			ctx, stop := untilSignal(c.Context, log)
+			log := newLogger(c.App.ErrWriter, c.Bool("json-log"), slog.LevelInfo)
+			ctx, stop := shutdownContext(c.Context, log)
 			defer stop()
-			return running.KeepAddresses(ctx, file, log)
+			return client.KeepAddresses(ctx, file, log)
 		}),
 	}
 }
 
-func listAddresses(c *cli.Context, running *agent.Client) error {
-	list, err := running.Addresses(c.Context)
+func listAddresses(c *cli.Context, client *agent.Client) error {
+	list, err := client.Addresses(c.Context)
 	switch {
 	case err != nil:
 		return err
@@ -57,12 +57,12 @@ func listAddresses(c *cli.Context, running *agent.Client) error {
 	case len(list) == 0:
 		fmt.Fprintln(c.App.ErrWriter, "the agent's configuration has no [addresses]")
 	}
-	names := func(all []string) string { return shown(cmp.Or(strings.Join(all, ", "), "none")) }
+	names := func(all []string) string { return sanitizeRemoteText(cmp.Or(strings.Join(all, ", "), "none")) }
 	for _, a := range list {
 		fmt.Fprintf(c.App.Writer, "%v: holder: %s; standby: %s\n",
 			a.Address, names(a.Holders), names(a.Spares))
 		if a.Finding != "" {
-			fmt.Fprintf(c.App.Writer, "  %s\n", shown(a.Finding))
+			fmt.Fprintf(c.App.Writer, "  %s\n", sanitizeRemoteText(a.Finding))
 		}
 	}
 	return nil

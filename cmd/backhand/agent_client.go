@@ -7,8 +7,8 @@ import (
 	"backhand/agent/config"
 )
 
-// controlFlags say which agent of this host is meant.
-func controlFlags(more ...cli.Flag) []cli.Flag {
+// agentClientFlags say which agent of this host is meant.
+func agentClientFlags(more ...cli.Flag) []cli.Flag {
 	return append([]cli.Flag{
 		configFlag(),
 		&cli.StringFlag{
@@ -18,13 +18,13 @@ func controlFlags(more ...cli.Flag) []cli.Flag {
 	}, more...)
 }
 
-// client returns the client of the agent that is meant.
-func client(c *cli.Context) (*agent.Client, error) {
-	return clientOf(c.String("state-dir"), c.String("config"))
+// agentClientFromFlags returns the agentClientFromFlags of the agent that is meant.
+func agentClientFromFlags(c *cli.Context) (*agent.Client, error) {
+	return newAgentClient(c.String("state-dir"), c.String("config"))
 }
 
-// clientOf returns the client of the agent with that state_dir or, without one, with that file.
-func clientOf(dir, file string) (*agent.Client, error) {
+// newAgentClient returns the client of the agent with that state_dir or, without one, with that file.
+func newAgentClient(dir, file string) (*agent.Client, error) {
 	if dir == "" {
 		var err error
 		if dir, err = config.StateDir(file); err != nil {

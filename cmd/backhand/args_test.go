@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestWhatIsTypedIsSpelledOut(t *testing.T) {
+func TestNormalizeArgs(t *testing.T) {
 	for typed, want := range map[string]string{
 		"":                          "help",
 		"-h status":                 "help -- status",
@@ -32,7 +32,7 @@ func TestWhatIsTypedIsSpelledOut(t *testing.T) {
 		"doctor --for long":         `doctor: --for is "long", want a duration such as 500ms, 10s or 1h30m`,
 		"balance a --members=a-few": `balance: --members is "a-few", want an integer`,
 	} {
-		words, err := spellOut(strings.Fields(typed))
+		words, err := normalizeArgs(strings.Fields(typed))
 		got := strings.Join(words, " ")
 		if err != nil {
 			got, _, _ = strings.Cut(err.Error(), ";")
@@ -43,16 +43,16 @@ func TestWhatIsTypedIsSpelledOut(t *testing.T) {
 	}
 }
 
-func FuzzSpellOut(f *testing.F) {
+func FuzzNormalizeArgs(f *testing.F) {
 	for _, line := range []string{"status -wc f", "balance a -n3 -- -b", "set -= --", "-h -h"} {
 		f.Add(line)
 	}
 	f.Fuzz(func(t *testing.T, line string) {
-		once, err := spellOut(strings.Split(line, " "))
+		once, err := normalizeArgs(strings.Split(line, " "))
 		if err != nil || once[0] == "help" {
 			return
 		}
-		if twice, err := spellOut(once); err != nil || !slices.Equal(once, twice) {
+		if twice, err := normalizeArgs(once); err != nil || !slices.Equal(once, twice) {
 			t.Errorf("%q is read as %q, %v", once, twice, err)
 		}
 	})
@@ -68,7 +68,7 @@ func TestEveryCommandHasHelpAndAManPage(t *testing.T) {
 			t.Errorf("%s: %d %q %q %v", cmd.Name, code, help, errs, err)
 		}
 		for _, f := range cmd.Flags {
-			if name := flagSynopsis(f); !strings.Contains(help, name) || !strings.Contains(string(page), roff(name)) {
+			if name := flagSynopsis(f); !strings.Contains(help, name) || !strings.Contains(string(page), escapeRoff(name)) {
 				t.Errorf("%s: help or man page lacks %s", cmd.Name, name)
 			}
 		}
@@ -80,17 +80,17 @@ func TestEveryCommandHasHelpAndAManPage(t *testing.T) {
 	}
 }
 
-func TestWhatCouldComeNext(t *testing.T) {
+func TestShellCompletion(t *testing.T) {
 	for typed, want := range map[string]string{
 		"": "status", "-": "--version", "help": "status", "status -": "--watch", "status --wa": "--watch", "status": "--json",
 		"functions": "byLoad", "set -r why app1": "drain", "balance -f": "url", "completion": "fish", "check": "", "run -c": "",
 	} {
-		if got := complete(t.Context(), strings.Fields(typed)); !slices.Contains(got, want) && (want != "" || got != nil) {
+		if got := completeArgs(t.Context(), strings.Fields(typed)); !slices.Contains(got, want) && (want != "" || got != nil) {
 			t.Errorf("behind %q: %q, want %q", typed, got, want)
 		}
 	}
 	for _, name := range []string{"$(id)", "`id`", "a b", "-x", "a\n", "*", ""} {
-		if harmless.MatchString(name) {
+		if shellSafeName.MatchString(name) {
 			t.Errorf("a shell is offered %q", name)
 		}
 	}

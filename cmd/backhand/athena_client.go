@@ -23,25 +23,25 @@ import (
 
 // Bounds of what an engine answers, and of how long one waits for it.
 const (
-	maxEngineReply   = 17 << 20 // bytes; an engine writes at most about 16 MiB
-	maxEngineError   = 2000     // bytes that are shown of why it refused
-	leastEngineWait  = 100 * time.Millisecond
-	mostEngineWait   = 5 * time.Minute
-	defaultEngineURL = "http://127.0.0.1:4446/athena"
-	defaultAthena    = "/athena"
+	maxAthenaResponseBytes = 17 << 20 // bytes; an engine writes at most about 16 MiB
+	maxRemoteTextBytes     = 2000     // bytes that are shown of why it refused
+	minAthenaTimeout       = 100 * time.Millisecond
+	maxAthenaTimeout       = 5 * time.Minute
+	defaultAthenaURL       = "http://127.0.0.1:4446/athena"
+	defaultAthenaPath      = "/athena"
 )
 
-// engineFlags say which engine is meant, and how it is asked.
-func engineFlags(more ...cli.Flag) []cli.Flag { return engineFlagsWith(configFlag(), more...) }
+// athenaFlags say which engine is meant, and how it is asked.
+func athenaFlags(more ...cli.Flag) []cli.Flag { return athenaFlagsWithConfig(configFlag(), more...) }
 
-// engineFlagsWith are the same with another flag for the file.
-func engineFlagsWith(file cli.Flag, more ...cli.Flag) []cli.Flag {
+// athenaFlagsWithConfig are the same with another flag for the file.
+func athenaFlagsWithConfig(file cli.Flag, more ...cli.Flag) []cli.Flag {
 	return append([]cli.Flag{
 		&cli.StringFlag{
 			Name:        "engine",
 			Usage:       "the `URL` of the engine (an agent's Athena API)",
 			EnvVars:     []string{"BACKHAND_ENGINE"},
-			DefaultText: "the first [athena] address in the configuration file, else " + defaultEngineURL,
+			DefaultText: "the first [athena] address in the configuration file, else " + defaultAthenaURL,
 		},
 		file,
 		&cli.StringFlag{
@@ -55,21 +55,21 @@ func engineFlagsWith(file cli.Flag, more ...cli.Flag) []cli.Flag {
 	}, more...)
 }
 
-// engine is an engine that is asked over HTTP.
-type engine struct {
-	url    string // without slash at the end
-	target athena.Target
-	wait   time.Duration
+// athenaClient is an athenaClient that is asked over HTTP.
+type athenaClient struct {
+	baseURL string // without slash at the end
+	target  athena.Target
+	timeout time.Duration
 }
 
-// engineOf returns the engine that is meant.
-func engineOf(c *cli.Context) (*engine, error) {
-	wait := c.Duration("timeout")
-	if wait < leastEngineWait || wait > mostEngineWait {
+// athenaClientFromFlags returns the engine that is meant.
+func athenaClientFromFlags(c *cli.Context) (*athenaClient, error) {
+	timeout := c.Duration("timeout")
+	if timeout < minAthenaTimeout || timeout > maxAthenaTimeout {
 		return nil, usagef("%s: --timeout is %v, want a duration from 100ms to 5m",
-			c.Command.Name, shortTime(wait))
+			c.Command.Name, formatDuration(timeout))
 	}
-	at, err := engineURL(c)
+	baseURL, err := resolveAthenaURL(c)
 	if err != nil {
 		return nil, err
 	}
@@ -79,17 +79,17 @@ func engineOf(c *cli.Context) (*engine, error) {
 			return nil, err
 		}
 	}
-	return newEngine(at, token, wait), nil
+	return newAthenaClient(baseURL, token, timeout), nil
 }
 
-// engineURL returns where the engine is: as the command line says, or else as the file does.
-func engineURL(c *cli.Context) (string, error) {
+// resolveAthenaURL returns where the engine is: as the command line says, or else as the file does.
+func resolveAthenaURL(c *cli.Context) (string, error) {
 	if text := c.String("engine"); text != "" {
-		at, err := parseEngineURL(text)
+		baseURL, err := parseAthenaURL(text)
 		if err != nil {
 			return "", usagef("%s: --engine is %q, %v", c.Command.Name, text, err)
 		}
-		return at, nil
+		return baseURL, nil
 	}
 	file := c.String("config")
 	if c.IsSet("config") {
@@ -97,13 +97,13 @@ func engineURL(c *cli.Context) (string, error) {
 			return "", fmt.Errorf("find the engine: %w (--engine names it without a file)", err)
 		}
 	}
-	at, err := config.EngineURL(file)
-	return cmp.Or(at, defaultEngineURL), err
+	baseURL, err := config.EngineURL(file)
+	return cmp.Or(baseURL, defaultAthenaURL), err
 }
 
-// parseEngineURL reads http://host:port/path, where the path may be missing.
-func parseEngineURL(text string) (string, error) {
-	const want = "want a URL such as " + defaultEngineURL
+// parseAthenaURL reads http://host:port/path, where the path may be missing.
+func parseAthenaURL(text string) (string, error) {
+	const want = "want a URL such as " + defaultAthenaURL
 	text = strings.TrimSpace(text)
 	first, _, _ := strings.Cut(text, "/")
 	if _, port, err := net.SplitHostPort(first); err == nil && isPort(port) {
@@ -119,7 +119,7 @@ func parseEngineURL(text string) (string, error) {
 		return "", errors.New(want + ", without user, query or fragment (--token-file is for tokens)")
 	}
 	if u.Path = strings.TrimRight(u.Path, "/"); u.Path == "" {
-		u.Path = defaultAthena
+		u.Path = defaultAthenaPath
 	}
 	u.RawPath = ""
 	return u.String(), nil
@@ -130,67 +130,67 @@ func isPort(text string) bool {
 	return err == nil && n > 0
 }
 
-func newEngine(at, token string, wait time.Duration) *engine {
-	u, _ := url.Parse(at) // nil for an athena.path that is none: see do
-	return &engine{url: at, target: athena.Target{URL: u, Token: token}, wait: wait}
+func newAthenaClient(baseURL, token string, timeout time.Duration) *athenaClient {
+	u, _ := url.Parse(baseURL) // nil for an athena.path that is none: see do
+	return &athenaClient{baseURL: baseURL, target: athena.Target{URL: u, Token: token}, timeout: timeout}
 }
 
 // get asks, and wants JSON. What is refused is an error.
-func (e *engine) get(ctx context.Context, place string) (athena.Reply, error) {
-	return e.do(ctx, place, nil)
+func (e *athenaClient) get(ctx context.Context, endpoint string) (athena.Reply, error) {
+	return e.do(ctx, endpoint, nil)
 }
 
 // post sends arguments as JSON, and wants JSON.
-func (e *engine) post(ctx context.Context, place string, arguments any) (athena.Reply, error) {
+func (e *athenaClient) post(ctx context.Context, endpoint string, arguments any) (athena.Reply, error) {
 	body, err := json.Marshal(arguments)
 	if err != nil {
 		return athena.Reply{}, err
 	}
-	return e.do(ctx, place, body)
+	return e.do(ctx, endpoint, body)
 }
 
-func (e *engine) do(ctx context.Context, place string, body []byte) (athena.Reply, error) {
+func (e *athenaClient) do(ctx context.Context, endpoint string, body []byte) (athena.Reply, error) {
 	if e.target.URL == nil {
-		return athena.Reply{}, fmt.Errorf("%q is no URL: correct athena.path, or name the engine with --engine", e.url)
+		return athena.Reply{}, fmt.Errorf("%q is no URL: correct athena.path, or name the engine with --engine", e.baseURL)
 	}
-	ctx, cancel := context.WithTimeout(ctx, e.wait)
+	ctx, cancel := context.WithTimeout(ctx, e.timeout)
 	defer cancel()
-	r, err := e.target.Ask(ctx, place, body, maxEngineReply)
+	r, err := e.target.Ask(ctx, endpoint, body, maxAthenaResponseBytes)
 	switch {
 	case err != nil:
-		return r, e.explain(err)
+		return r, e.describeError(err)
 	case r.Refusal != "" && r.Status == http.StatusUnauthorized:
-		return r, fmt.Errorf("the engine at %s: %s (--token-file names the file with it)", e.url, shown(r.Refusal))
+		return r, fmt.Errorf("the engine at %s: %s (--token-file names the file with it)", e.baseURL, sanitizeRemoteText(r.Refusal))
 	case r.Refusal != "":
-		return r, fmt.Errorf("the engine at %s: %s", e.url, shown(r.Refusal))
+		return r, fmt.Errorf("the engine at %s: %s", e.baseURL, sanitizeRemoteText(r.Refusal))
 	case r.Status == http.StatusOK && (r.JSON || len(r.Body) == 0):
 		return r, nil
 	case r.Status == http.StatusServiceUnavailable && r.JSON: // an answer, too: nobody is eligible
 		return r, nil
 	}
-	return r, fmt.Errorf("what answers at %s is no engine: %d %s; --engine names another URL", e.url, r.Status, http.StatusText(r.Status))
+	return r, fmt.Errorf("what answers at %s is no engine: %d %s; --engine names another URL", e.baseURL, r.Status, http.StatusText(r.Status))
 }
 
-// explain says what to do about an engine that does not answer.
-func (e *engine) explain(err error) error {
-	var late net.Error
+// describeError says what to do about an engine that does not answer.
+func (e *athenaClient) describeError(err error) error {
+	var netErr net.Error
 	switch {
 	case errors.Is(err, context.Canceled):
 		return err
-	case errors.As(err, &late) && late.Timeout():
-		return fmt.Errorf("the engine at %s did not answer within %v: is a firewall in between? (--timeout waits longer)", e.url, e.wait)
+	case errors.As(err, &netErr) && netErr.Timeout():
+		return fmt.Errorf("the engine at %s did not answer within %v: is a firewall in between? (--timeout waits longer)", e.baseURL, e.timeout)
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return fmt.Errorf("no engine answers at %s: does an agent run there, with that address in [athena]? (--engine names another URL)",
-			e.url)
+			e.baseURL)
 	}
-	return fmt.Errorf("the engine at %s: %s", e.url, shown(err.Error())) // a certificate's names, say, are whatever it has
+	return fmt.Errorf("the engine at %s: %s", e.baseURL, sanitizeRemoteText(err.Error())) // a certificate's names, say, are whatever it has
 }
 
-// decode reads the JSON of a reply.
-func (e *engine) decode(r athena.Reply, into any) error {
+// decodeReply reads the JSON of a reply.
+func (e *athenaClient) decodeReply(r athena.Reply, into any) error {
 	if err := json.Unmarshal(r.Body, into); err != nil {
-		return fmt.Errorf("the engine at %s answers with other JSON than this program reads; is it of another version? %s", e.url,
-			shown(err.Error()))
+		return fmt.Errorf("the engine at %s answers with other JSON than this program reads; is it of another version? %s", e.baseURL,
+			sanitizeRemoteText(err.Error()))
 	}
 	return nil
 }

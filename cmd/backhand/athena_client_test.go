@@ -79,13 +79,13 @@ func startEngine(t *testing.T, more string) (at, file string) {
 	})
 	at = "http://" + address + "/athena"
 	lab.Eventually(t, 10*time.Second, func() error {
-		_, err := newEngine(at, "", time.Second).get(t.Context(), "balance?jobs,explain")
+		_, err := newAthenaClient(at, "", time.Second).get(t.Context(), "balance?jobs,explain")
 		return err
 	})
 	return at, file
 }
 
-func TestWhereAnEngineIs(t *testing.T) {
+func TestParseAthenaURL(t *testing.T) {
 	for text, want := range map[string]string{
 		"http://10.58.4.1:4446/athena":   "http://10.58.4.1:4446/athena",
 		"https://front.example/ath/":     "https://front.example/ath",
@@ -103,14 +103,14 @@ func TestWhereAnEngineIs(t *testing.T) {
 		"http://10.58.4.1:65536/athena":  "",
 		"http://10.58.4.1/athena\x1b[2J": "",
 	} {
-		got, err := parseEngineURL(text)
+		got, err := parseAthenaURL(text)
 		if got != want || (err == nil) != (want != "") {
 			t.Errorf("%q: %q, %v, want %q", text, got, err, want)
 		}
 	}
 }
 
-func TestTheEngineOfTheFileIsTaken(t *testing.T) {
+func TestAthenaURLComesFromConfig(t *testing.T) {
 	a := answers(t, 200, jsonKind, `[{"farm":"jobs","members":[{"name":"app01","url":"http://app01"}]}]`)
 	file := filepath.Join(t.TempDir(), "backhand.toml")
 	text := fmt.Sprintf("nonsense = 1\n[athena]\nlisten = %q\npath = \"/ath\"\n", strings.TrimPrefix(a.URL, "http://"))
@@ -130,7 +130,7 @@ func TestTheEngineOfTheFileIsTaken(t *testing.T) {
 	}
 }
 
-func TestWhatIsSaidOfAnEngineThatDoesNotAnswer(t *testing.T) {
+func TestAthenaClientErrorMessages(t *testing.T) {
 	nobodyThere := "http://127.0.0.1:" + freePort(t)
 	hangs := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body) // before, the server does not see that the client has gone
@@ -147,7 +147,7 @@ func TestWhatIsSaidOfAnEngineThatDoesNotAnswer(t *testing.T) {
 		{"one that wants a token", answers(t, 401, jsonKind, `{"error":"this needs a token"}`).URL, "this needs a token (--token-file names"},
 		{"one that paints the terminal", answers(t, 400, jsonKind, `{"error":"\u001b[31mred"}`).URL, "/athena: \ufffd[31mred"},
 		{"one that says very much", answers(t, 400, jsonKind, `{"error":"`+strings.Repeat("x", 3000)+`"}`).URL, strings.Repeat("x", 2000) + "..."},
-		{"one that never ends", answers(t, 200, jsonKind, strings.Repeat(" ", maxEngineReply+1)).URL, "the response is larger than 17825792 bytes"},
+		{"one that never ends", answers(t, 200, jsonKind, strings.Repeat(" ", maxAthenaResponseBytes+1)).URL, "the response is larger than 17825792 bytes"},
 		{"other JSON", answers(t, 200, jsonKind, `{"x":1}`).URL, "answers with other JSON than this program reads"},
 		{"fewer farms", answers(t, 200, jsonKind, `[]`).URL, "returned 0 farms, want 1"},
 	} {
@@ -202,7 +202,7 @@ func named(t *testing.T, name string) string {
 	return strings.Replace(s.URL, "127.0.0.1", "localhost", 1)
 }
 
-func TestNothingThatAnswersPaintsTheTerminal(t *testing.T) {
+func TestRemoteEscapeCodesAreSanitized(t *testing.T) {
 	_, file := startEngine(t, "[[farm]]\nname = \"jobs\"\nmember = [ { name = \"app01\", url = \"http://127.0.0.1:1\" } ]\n")
 	for _, tt := range []struct{ name, at, says string }{
 		{"a head that is none", "http://" + paints(t), "malformed MIME header"},
@@ -220,7 +220,7 @@ func TestNothingThatAnswersPaintsTheTerminal(t *testing.T) {
 	}
 }
 
-func TestTheTokenIsSentToTheEngineAlone(t *testing.T) {
+func TestTokenIsSentOnlyToAthenaURL(t *testing.T) {
 	const secret = "0123456789abcdef0123"
 	file := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(file, []byte(secret+"\n"), 0o600); err != nil {
@@ -245,7 +245,7 @@ func TestTheTokenIsSentToTheEngineAlone(t *testing.T) {
 	}
 }
 
-func TestMistakesInTheCommandsOfAnEngine(t *testing.T) {
+func TestAthenaCommandUsageErrors(t *testing.T) {
 	for _, tt := range []struct{ args, want string }{
 		{"balance", "balance: missing argument, want FARM...; see"},
 		{"balance jobs -n 0", "balance: -n is 0, want a number from 1 to 64"},
@@ -271,23 +271,23 @@ func TestMistakesInTheCommandsOfAnEngine(t *testing.T) {
 	}
 }
 
-// FuzzEngineURL: what is taken for the URL of an engine can be asked, holds no secret, is read again as it is written, and does
+// FuzzParseAthenaURL: what is taken for the URL of an engine can be asked, holds no secret, is read again as it is written, and does
 // nothing to a terminal.
-func FuzzEngineURL(f *testing.F) {
+func FuzzParseAthenaURL(f *testing.F) {
 	for _, text := range []string{
-		defaultEngineURL, "https://front.example/ath/", "http://[fd00::1]:4446", "http://u:p@h/", "10.58.4.1:4446", "http:x",
+		defaultAthenaURL, "https://front.example/ath/", "http://[fd00::1]:4446", "http://u:p@h/", "10.58.4.1:4446", "http:x",
 	} {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		got, err := parseEngineURL(text)
+		got, err := parseAthenaURL(text)
 		if err != nil {
-			if got != "" || !strings.Contains(err.Error(), defaultEngineURL) {
+			if got != "" || !strings.Contains(err.Error(), defaultAthenaURL) {
 				t.Errorf("%q: %q, %v", text, got, err)
 			}
 			return
 		}
-		if again, err := parseEngineURL(got); err != nil || again != got {
+		if again, err := parseAthenaURL(got); err != nil || again != got {
 			t.Errorf("%q is %q, and that %q, %v", text, got, again, err)
 		}
 		u, err := url.Parse(got + "/balance")

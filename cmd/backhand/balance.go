@@ -13,8 +13,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// maxWanted is how many members of a farm may be asked for at once.
-const maxWanted = 64
+// maxBalanceCount is how many members of a farm may be asked for at once.
+const maxBalanceCount = 64
 
 func balanceCommand() *cli.Command {
 	return &cli.Command{
@@ -30,7 +30,7 @@ func balanceCommand() *cli.Command {
 			"Exit codes: 0 every line has a member; 1 a farm has no eligible member (its line is " +
 			"empty, and the reason goes to standard error) or the engine does not respond; 2 " +
 			"usage error.",
-		Flags: engineFlags(
+		Flags: athenaFlags(
 			&cli.IntFlag{
 				Name: "members", Aliases: []string{"n"}, Value: 1,
 				Usage: "print up to `N` members per farm, from 1 to 64",
@@ -50,12 +50,12 @@ func balanceCommand() *cli.Command {
 				Usage: "report that the work on `MEMBER` has ended, instead of choosing; may be repeated",
 			},
 		),
-		Action: withArgs(1, maxWanted, balance),
+		Action: withArgs(1, maxBalanceCount, runBalance),
 	}
 }
 
-// wanted is what is asked of an engine, as its interface names it.
-type wanted struct {
+// balanceRequest is what is asked of an engine, as its interface names it.
+type balanceRequest struct {
 	Farms   []string `json:"farm"`
 	Members int      `json:"n,omitempty"`
 	Client  string   `json:"client,omitempty"`
@@ -63,53 +63,53 @@ type wanted struct {
 	Done    []string `json:"done,omitempty"`
 }
 
-// given is what an engine answers for a farm.
-type given struct {
-	Farm    string   `json:"farm"`
-	Members []chosen `json:"members"`
-	Forward string   `json:"forward,omitempty"`
-	Why     string   `json:"why,omitempty"`
-	Explain []string `json:"explain,omitempty"`
+// balanceResult is what an engine answers for a farm.
+type balanceResult struct {
+	Farm     string         `json:"farm"`
+	Members  []chosenMember `json:"members"`
+	Fallback string         `json:"forward,omitempty"`
+	Reason   string         `json:"why,omitempty"`
+	Explain  []string       `json:"explain,omitempty"`
 }
 
-type chosen struct {
+type chosenMember struct {
 	Name string `json:"name"`
 	URL  string `json:"url"`
 }
 
-func balance(c *cli.Context) error {
-	want, err := wantedOf(c)
+func runBalance(c *cli.Context) error {
+	req, err := parseBalanceRequest(c)
 	if err != nil {
 		return err
 	}
-	e, err := engineOf(c)
+	e, err := athenaClientFromFlags(c)
 	if err != nil {
 		return err
 	}
-	if len(want.Done) > 0 {
-		_, err := e.post(c.Context, "balance", want)
+	if len(req.Done) > 0 {
+		_, err := e.post(c.Context, "balance", req)
 		return err
 	}
-	all, err := e.balance(c.Context, want)
+	results, err := e.balance(c.Context, req)
 	if err != nil {
 		return err
 	}
 	if c.Bool("json") || c.String("format") == "json" {
-		err = printJSON(c.App.Writer, all)
+		err = printJSON(c.App.Writer, results)
 	} else {
-		printGiven(c.App.Writer, all, c.String("format") == "url")
+		printBalanceResults(c.App.Writer, results, c.String("format") == "url")
 	}
-	return errors.Join(err, nobody(all))
+	return errors.Join(err, noEligibleMemberError(results))
 }
 
-// wantedOf reads the command line.
-func wantedOf(c *cli.Context) (wanted, error) {
-	w := wanted{
+// parseBalanceRequest reads the command line.
+func parseBalanceRequest(c *cli.Context) (balanceRequest, error) {
+	w := balanceRequest{
 		Farms: c.Args().Slice(), Members: c.Int("members"), Client: c.String("client"), Explain: c.Bool("explain"),
 		Done: c.StringSlice("done"),
 	}
-	if w.Members < 1 || w.Members > maxWanted {
-		return w, usagef("balance: -n is %d, want a number from 1 to %d", w.Members, maxWanted)
+	if w.Members < 1 || w.Members > maxBalanceCount {
+		return w, usagef("balance: -n is %d, want a number from 1 to %d", w.Members, maxBalanceCount)
 	}
 	if f := c.String("format"); f != "name" && f != "url" && f != "json" {
 		return w, usagef("balance: --format is %q, want name, url or json", f)
@@ -135,33 +135,33 @@ func wantedOf(c *cli.Context) (wanted, error) {
 }
 
 // balance asks for members. Nothing of the answer does anything to a terminal.
-func (e *engine) balance(ctx context.Context, w wanted) (all []given, err error) {
+func (e *athenaClient) balance(ctx context.Context, w balanceRequest) (results []balanceResult, err error) {
 	r, err := e.post(ctx, "balance", w)
 	if err == nil {
-		err = e.decode(r, &all)
+		err = e.decodeReply(r, &results)
 	}
-	if err == nil && len(all) != len(w.Farms) {
-		err = fmt.Errorf("the engine at %s returned %d farms, want %d", e.url, len(all), len(w.Farms))
+	if err == nil && len(results) != len(w.Farms) {
+		err = fmt.Errorf("the engine at %s returned %d farms, want %d", e.baseURL, len(results), len(w.Farms))
 	}
 	if err != nil {
 		return nil, err
 	}
-	for i := range all {
-		g := &all[i]
-		g.Farm, g.Forward, g.Why = node.Printable(g.Farm), node.Printable(g.Forward), node.Printable(g.Why)
+	for i := range results {
+		g := &results[i]
+		g.Farm, g.Fallback, g.Reason = node.Printable(g.Farm), node.Printable(g.Fallback), node.Printable(g.Reason)
 		for j, m := range g.Members {
-			g.Members[j] = chosen{node.Printable(m.Name), node.Printable(m.URL)}
+			g.Members[j] = chosenMember{node.Printable(m.Name), node.Printable(m.URL)}
 		}
 		for j, line := range g.Explain {
 			g.Explain[j] = node.Printable(line)
 		}
 	}
-	return all, nil
+	return results, nil
 }
 
-// printGiven writes a line for each farm, and how it came about.
-func printGiven(w io.Writer, all []given, urls bool) {
-	for _, g := range all {
+// printBalanceResults writes a line for each farm, and how it came about.
+func printBalanceResults(w io.Writer, results []balanceResult, urls bool) {
+	for _, g := range results {
 		words := make([]string, 0, len(g.Members))
 		for _, m := range g.Members {
 			if urls {
@@ -177,19 +177,19 @@ func printGiven(w io.Writer, all []given, urls bool) {
 	}
 }
 
-// nobody returns an error that names the farms of which nobody is eligible, and nil if there are none.
-func nobody(all []given) error {
+// noEligibleMemberError returns an error that names the farms of which noEligibleMemberError is eligible, and nil if there are none.
+func noEligibleMemberError(results []balanceResult) error {
 	var lines []string
-	for _, g := range all {
+	for _, g := range results {
 		if len(g.Members) > 0 {
 			continue
 		}
 		line := fmt.Sprintf("farm %s has no eligible member", g.Farm)
-		if g.Why != "" {
-			line += ": " + g.Why
+		if g.Reason != "" {
+			line += ": " + g.Reason
 		}
-		if g.Forward != "" {
-			line += "; use " + g.Forward + " instead"
+		if g.Fallback != "" {
+			line += "; use " + g.Fallback + " instead"
 		}
 		lines = append(lines, line)
 	}

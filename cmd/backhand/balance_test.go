@@ -12,7 +12,7 @@ const (
 	andNobody = `,{"farm":"\u001b[2Jx","members":[],"forward":"http://sorry.example/","why":"all off"}]`
 )
 
-func TestBalanceAsksAndPrints(t *testing.T) {
+func TestBalanceRequestAndOutput(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		status int
@@ -73,7 +73,7 @@ func TestBalanceAsksAndPrints(t *testing.T) {
 	}
 }
 
-func TestSetTells(t *testing.T) {
+func TestSetSendsStateUpdate(t *testing.T) {
 	for _, tt := range []struct{ name, args, asked, body, out string }{
 		{"a physical off", "app01 off --reason disk", "POST /athena/update/phys", `{"h":"app01","state":"off","why":"disk"}`, "app01: off\n"},
 		{"one that drains", "app01 drain", "POST /athena/update/phys", `{"h":"app01","state":"drain"}`, "app01: drain\n"},

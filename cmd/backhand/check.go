@@ -25,57 +25,57 @@ func checkCommand() *cli.Command {
 			},
 			&cli.BoolFlag{Name: "strict", Usage: "also exit with 2 if there are warnings"}, jsonFlag(),
 		},
-		Action: withArgs(0, 1, checkFile),
+		Action: withArgs(0, 1, runCheck),
 	}
 }
 
-// checked is what is found of a file.
-type checked struct {
+// checkResult is what is found of a file.
+type checkResult struct {
 	File     string   `json:"file"`
-	Good     bool     `json:"good"`
+	Valid    bool     `json:"good"`
 	Summary  string   `json:"summary,omitempty"`
-	Mistakes []string `json:"mistakes"`
+	Errors   []string `json:"mistakes"`
 	Warnings []string `json:"warnings"`
 }
 
-func checkFile(c *cli.Context) error {
-	found := checked{File: c.String("config"), Mistakes: []string{}, Warnings: []string{}}
+func runCheck(c *cli.Context) error {
+	result := checkResult{File: c.String("config"), Errors: []string{}, Warnings: []string{}}
 	if c.Args().Present() {
-		found.File = c.Args().First()
+		result.File = c.Args().First()
 	}
 	purpose := config.ForRun()
 	if c.Bool("announce") {
 		purpose = config.ForAnnounce()
 	}
-	cfg, err := config.Load(found.File, candidacy.Builtin(), purpose, config.WithAdvice())
+	cfg, err := config.Load(result.File, candidacy.Builtin(), purpose, config.WithAdvice())
 	if list, ok := errors.AsType[*config.Errors](err); ok && c.Bool("json") {
 		for _, m := range *list {
-			found.Mistakes = append(found.Mistakes, m.String())
+			result.Errors = append(result.Errors, m.String())
 		}
-		return errors.Join(printJSON(c.App.Writer, found), exitCode(exitUsage))
+		return errors.Join(printJSON(c.App.Writer, result), exitCode(exitUsage))
 	}
 	if err != nil {
 		return err
 	}
-	found.Good, found.Summary, found.Warnings = true, cfg.Summary(), append(found.Warnings, cfg.Warnings...)
+	result.Valid, result.Summary, result.Warnings = true, cfg.Summary(), append(result.Warnings, cfg.Warnings...)
 	// Without an agent that answers, or with one that does not know the question, there is nobody to be cut off.
 	if text, err := agent.NewClient(cfg.Node.StateDir).CutOff(c.Context, cfg); err == nil && text != "" {
-		found.Warnings = append(found.Warnings, text)
+		result.Warnings = append(result.Warnings, text)
 	}
 	var failure error
-	if c.Bool("strict") && len(found.Warnings) > 0 {
-		found.Good, failure = false, exitCode(exitUsage)
+	if c.Bool("strict") && len(result.Warnings) > 0 {
+		result.Valid, failure = false, exitCode(exitUsage)
 	}
 	if c.Bool("json") {
-		return errors.Join(printJSON(c.App.Writer, found), failure)
+		return errors.Join(printJSON(c.App.Writer, result), failure)
 	}
-	for _, w := range found.Warnings {
+	for _, w := range result.Warnings {
 		fmt.Fprintf(c.App.Writer, "warning: %s\n", w)
 	}
 	if failure != nil {
-		fmt.Fprintf(c.App.Writer, "%s has warnings, which --strict does not allow\n", found.File)
+		fmt.Fprintf(c.App.Writer, "%s has warnings, which --strict does not allow\n", result.File)
 		return failure
 	}
-	fmt.Fprintf(c.App.Writer, "%s is good: %s\n", found.File, found.Summary)
+	fmt.Fprintf(c.App.Writer, "%s is good: %s\n", result.File, result.Summary)
 	return nil
 }

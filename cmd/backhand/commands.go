@@ -2,15 +2,15 @@ package main
 
 import "github.com/urfave/cli/v2"
 
-// A topic is a heading of the help, and the commands below it.
-type topic struct {
+// A commandGroup is a heading of the help, and the commands below it.
+type commandGroup struct {
 	title    string
 	commands []*cli.Command
 }
 
-// topics lists all commands. Help, man pages, completion and contrib/docs/commands.md are made from what a command says of itself.
-func topics() []topic {
-	return []topic{
+// commandGroups lists all commands. Help, man pages, completion and contrib/docs/commands.md are made from what a command says of itself.
+func commandGroups() []commandGroup {
+	return []commandGroup{
 		{"Getting started", []*cli.Command{
 			demoCommand(),
 			setupCommand(),
@@ -56,7 +56,7 @@ func topics() []topic {
 
 // commands returns all of them, in the order of the help.
 func commands() (all []*cli.Command) {
-	for _, t := range topics() {
+	for _, t := range commandGroups() {
 		all = append(all, t.commands...)
 	}
 	return all
@@ -69,12 +69,12 @@ func commandNames() (names []string) {
 	return names
 }
 
-// commandNamed returns the command, or the mistake that there is none.
-func commandNamed(name string) (*cli.Command, error) {
+// findCommand returns the command, or the mistake that there is none.
+func findCommand(name string) (*cli.Command, error) {
 	for _, cmd := range commands() {
 		if cmd.HasName(name) {
 			return cmd, nil
 		}
 	}
-	return nil, usagef("unknown command %q%s; see 'backhand help'", name, perhaps(name, commandNames()))
+	return nil, usagef("unknown command %q%s; see 'backhand help'", name, didYouMean(name, commandNames()))
 }

@@ -17,7 +17,7 @@ import (
 const completeFlag = "--generate-bash-completion"
 
 // The scripts ask the program itself, so that they never differ from it. Where it names nothing, the shell offers files.
-var completions = map[string]string{
+var completionScripts = map[string]string{
 	"bash": `_backhand() {
   local words now=${COMP_WORDS[COMP_CWORD]} before=${COMP_LINE:0:COMP_POINT}
   read -ra words <<<"${before% *}"
@@ -51,7 +51,7 @@ func completionCommand() *cli.Command {
 			"from the running agent. For bash:\n" +
 			"  source <(backhand completion bash)",
 		Action: withArgs(1, 1, func(c *cli.Context) error {
-			script, ok := completions[c.Args().First()]
+			script, ok := completionScripts[c.Args().First()]
 			if !ok {
 				return usagef("completion: unknown shell %q, want bash, zsh or fish", c.Args().First())
 			}
@@ -61,68 +61,68 @@ func completionCommand() *cli.Command {
 	}
 }
 
-// complete returns what could come behind the words.
-func complete(ctx context.Context, words []string) []string {
+// completeArgs returns what could come behind the words.
+func completeArgs(ctx context.Context, words []string) []string {
 	switch {
 	case len(words) == 0:
 		return commandNames()
 	case strings.HasPrefix(words[0], "-"):
 		return []string{"--help", "--version"}
 	}
-	cmd, err := commandNamed(words[0])
+	cmd, err := findCommand(words[0])
 	if err != nil {
 		return nil
 	}
-	l := readLine(cmd, words[1:])
+	l := parseCommandLine(cmd, words[1:])
 	last, wanted := words[len(words)-1], strings.Fields(cmd.ArgsUsage)
 	switch {
-	case l.open != nil:
-		return l.choices(ctx, placeholder(l.open))
-	case last == "-", last == "--", strings.HasPrefix(last, "-") && l.mistake != nil:
+	case l.pendingFlag != nil:
+		return l.completePlaceholder(ctx, flagPlaceholder(l.pendingFlag))
+	case last == "-", last == "--", strings.HasPrefix(last, "-") && l.err != nil:
 		return flagNames(cmd)
 	case len(l.arguments) < len(wanted):
-		return l.choices(ctx, wanted[len(l.arguments)])
+		return l.completePlaceholder(ctx, wanted[len(l.arguments)])
 	case strings.Contains(cmd.ArgsUsage, "..."):
-		return l.choices(ctx, wanted[len(wanted)-1])
+		return l.completePlaceholder(ctx, wanted[len(wanted)-1])
 	}
 	return flagNames(cmd)
 }
 
-// choices returns what a word of the help stands for.
-func (l *commandLine) choices(ctx context.Context, word string) []string {
+// completePlaceholder returns what a word of the help stands for.
+func (l *commandLine) completePlaceholder(ctx context.Context, word string) []string {
 	switch word = strings.Trim(word, "[]."); {
 	case strings.Contains(word, "|"):
 		return strings.Split(word, "|")
-	case word == "COMMAND" && l.open == nil:
+	case word == "COMMAND" && l.pendingFlag == nil:
 		return commandNames()
 	case word == "FUNCTION":
 		return functionNames()
 	case word == "FARM":
-		return l.names(ctx, true)
+		return l.fetchAgentNames(ctx, true)
 	case word == "MEMBER", word == "NAME", word == "NODE", word == "TARGET":
-		return l.names(ctx, l.value("farm") == "true" || slices.Contains(l.arguments, "farm"))
+		return l.fetchAgentNames(ctx, l.lastValue("farm") == "true" || slices.Contains(l.arguments, "farm"))
 	}
 	return nil
 }
 
-// harmless are names that mean nothing to a shell. A node's name is whatever its beats say, and bash expands what it is offered.
-var harmless = regexp.MustCompile(`^\w[\w.-]*$`)
+// shellSafeName are names that mean nothing to a shell. A node's name is whatever its beats say, and bash expands what it is offered.
+var shellSafeName = regexp.MustCompile(`^\w[\w.-]*$`)
 
-// names returns the members or the farms that the agent of this host knows, if it answers at once.
-func (l *commandLine) names(ctx context.Context, farms bool) (names []string) {
-	running, err := clientOf(l.value("state-dir"), cmp.Or(l.value("config"), os.Getenv(configVariable), defaultConfig))
+// fetchAgentNames returns the members or the farms that the agent of this host knows, if it answers at once.
+func (l *commandLine) fetchAgentNames(ctx context.Context, farms bool) (names []string) {
+	client, err := newAgentClient(l.lastValue("state-dir"), cmp.Or(l.lastValue("config"), os.Getenv(configEnvVar), defaultConfigPath))
 	if err != nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	view, _ := running.View(ctx) // empty, if it does not
+	view, _ := client.View(ctx) // empty, if it does not
 	for _, row := range view.Rows {
 		name := row.Name
 		if farms {
 			name = row.Farm
 		}
-		if harmless.MatchString(name) {
+		if shellSafeName.MatchString(name) {
 			names = append(names, name)
 		}
 	}

@@ -28,14 +28,14 @@ func convertCommand() *cli.Command {
 			&cli.StringFlag{Name: "origin", Usage: "the `URL` to which this host's web server will move", DefaultText: "http://127.0.0.1:8080, or the next free port"},
 			jsonFlag(),
 		},
-		Action: withArgs(1, 1, convertFile),
+		Action: withArgs(1, 1, runConvert),
 	}
 }
 
-func convertFile(c *cli.Context) error {
-	opt := convert.Options{From: c.String("from"), Origin: c.String("origin")}
-	if !slices.Contains([]string{"", "apache", "nginx", "haproxy"}, opt.From) {
-		return usagef("convert: --from is %q, want apache, nginx or haproxy", opt.From)
+func runConvert(c *cli.Context) error {
+	opt := convert.Options{Format: c.String("from"), Origin: c.String("origin")}
+	if !slices.Contains([]string{"", "apache", "nginx", "haproxy"}, opt.Format) {
+		return usagef("convert: --from is %q, want apache, nginx or haproxy", opt.Format)
 	}
 	if u, err := url.Parse(opt.Origin); opt.Origin != "" && (err != nil || u.Host == "" && u.Scheme != "unix") {
 		return usagef("convert: --origin is %q, want a URL such as http://127.0.0.1:8080", opt.Origin)
@@ -49,7 +49,7 @@ func convertFile(c *cli.Context) error {
 		defer f.Close()
 		name, in = file, f
 	}
-	text, err := io.ReadAll(io.LimitReader(in, convert.MaxSize+1))
+	text, err := io.ReadAll(io.LimitReader(in, convert.MaxFileSize+1))
 	if err != nil {
 		return fmt.Errorf("convert: %w", err)
 	}
@@ -64,7 +64,7 @@ func convertFile(c *cli.Context) error {
 		return fmt.Errorf("convert: %w", err)
 	}
 	for _, r := range result.Remarks {
-		if r.Kind == convert.Lost || r.Kind == convert.Differs {
+		if r.Kind == convert.NotConverted || r.Kind == convert.Approximated {
 			fmt.Fprintf(c.App.ErrWriter, "%s: %v\n", r.Heading(), r)
 		}
 	}

@@ -48,8 +48,8 @@ func cookieCommand() *cli.Command {
 	}
 }
 
-// cookieOf returns the cookie with the keys that are meant.
-func cookieOf(c *cli.Context) (*config.Cookie, error) {
+// loadCookieConfig returns the cookie with the keys that are meant.
+func loadCookieConfig(c *cli.Context) (*config.Cookie, error) {
 	if file := c.String("key-file"); file != "" {
 		return config.ReadCookie(file)
 	}
@@ -57,7 +57,7 @@ func cookieOf(c *cli.Context) (*config.Cookie, error) {
 }
 
 func signCookie(c *cli.Context) error {
-	cookie, err := cookieOf(c)
+	cookie, err := loadCookieConfig(c)
 	if err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func signCookie(c *cli.Context) error {
 }
 
 func verifyCookie(c *cli.Context) error {
-	cookie, err := cookieOf(c)
+	cookie, err := loadCookieConfig(c)
 	if err != nil {
 		return err
 	}
@@ -82,13 +82,13 @@ func verifyCookie(c *cli.Context) error {
 	case err != nil && in.Do == "":
 		return fmt.Errorf("cookie: %w", err)
 	case err != nil:
-		return fmt.Errorf("cookie: %s: %w", instruction(in.Do, in.Target, in.Expires), err)
+		return fmt.Errorf("cookie: %s: %w", formatCookieInstruction(in.Do, in.Target, in.Expires), err)
 	}
-	fmt.Fprintln(c.App.Writer, instruction(in.Do, in.Target, in.Expires))
+	fmt.Fprintln(c.App.Writer, formatCookieInstruction(in.Do, in.Target, in.Expires))
 	return nil
 }
 
-// instruction says what a cookie says.
-func instruction(do, target string, expires time.Time) string {
+// formatCookieInstruction says what a cookie says.
+func formatCookieInstruction(do, target string, expires time.Time) string {
 	return do + " " + node.Printable(target) + ", until " + expires.UTC().Format("2006-01-02 15:04:05 UTC")
 }

@@ -32,9 +32,9 @@ func demoCommand() *cli.Command {
 			}
 			log := slog.New(slog.DiscardHandler)
 			if c.Bool("verbose") {
-				log = newLog(c.App.ErrWriter, false, slog.LevelInfo)
+				log = newLogger(c.App.ErrWriter, false, slog.LevelInfo)
 			}
-			ctx, stop := untilSignal(c.Context, log)
+			ctx, stop := shutdownContext(c.Context, log)
 			defer stop()
 			return demo.Run(ctx, demo.Options{
 				For: c.Duration("for"), Rate: c.Int("rate"), Out: c.App.Writer, Log: log, Version: version(),

@@ -19,10 +19,10 @@ import (
 
 // How long the doctor listens: by default long enough for three beats.
 const (
-	listenDefault = 5 * time.Second
-	listenLeast   = 500 * time.Millisecond
-	listenMost    = 10 * time.Minute
-	listenBeats   = 3
+	defaultListenDuration = 5 * time.Second
+	minListenDuration     = 500 * time.Millisecond
+	maxListenDuration     = 10 * time.Minute
+	defaultListenBeats    = 3
 )
 
 func doctorCommand() *cli.Command {
@@ -34,7 +34,7 @@ func doctorCommand() *cli.Command {
 			"agent is running. As root it also shows which process holds a port and which " +
 			"packets a firewall drops.\n\n" +
 			"Exit codes: 0 no check failed; 1 a check failed; 2 configuration error.",
-		Flags: controlFlags(
+		Flags: agentClientFlags(
 			&cli.DurationFlag{
 				Name:  "for",
 				Usage: "listen for `DURATION`", DefaultText: "5s, or three intervals if that is longer",
@@ -46,11 +46,11 @@ func doctorCommand() *cli.Command {
 }
 
 func runDoctor(c *cli.Context) error {
-	if d := c.Duration("for"); c.IsSet("for") && (d < listenLeast || d > listenMost) {
+	if d := c.Duration("for"); c.IsSet("for") && (d < minListenDuration || d > maxListenDuration) {
 		return usagef("doctor: --for is %v, want a duration from %v to %v",
-			shortTime(d), listenLeast, shortTime(listenMost))
+			formatDuration(d), minListenDuration, formatDuration(maxListenDuration))
 	}
-	facts, mistakes, err := examine(c)
+	facts, configErrs, err := gatherDoctorFacts(c)
 	if err != nil {
 		return err
 	}
@@ -63,8 +63,8 @@ func runDoctor(c *cli.Context) error {
 	switch {
 	case err != nil:
 		return err
-	case mistakes != nil:
-		return mistakes
+	case configErrs != nil:
+		return configErrs
 	case report.Failed == 1:
 		return errors.New("doctor: a check failed")
 	case report.Failed > 1:
@@ -73,8 +73,8 @@ func runDoctor(c *cli.Context) error {
 	return nil
 }
 
-// examine reads the file and gathers the facts. If the file has mistakes, they are all that is known.
-func examine(c *cli.Context) (facts *doctor.Facts, mistakes, err error) {
+// gatherDoctorFacts reads the file and gathers the facts. If the file has mistakes, they are all that is known.
+func gatherDoctorFacts(c *cli.Context) (facts *doctor.Facts, configErrs, err error) {
 	file := c.String("config")
 	cfg, err := config.Load(file, candidacy.Builtin())
 	if list, ok := errors.AsType[*config.Errors](err); ok {
@@ -93,11 +93,11 @@ func examine(c *cli.Context) (facts *doctor.Facts, mistakes, err error) {
 	}
 	conf := doctorConfig(cfg)
 	conf.File, conf.Sealing, conf.Held = file, opt.Keys.Sealing(), opt.Keys.Held()
-	if takesEscapes(c.App.ErrWriter) {
+	if supportsEscapeCodes(c.App.ErrWriter) {
 		fmt.Fprintf(c.App.ErrWriter, "listening for %v ...", opt.For)
 		defer fmt.Fprint(c.App.ErrWriter, "\r\x1b[K")
 	}
-	err = interruptible(c.Context, func(ctx context.Context) (err error) {
+	err = runInterruptible(c.Context, func(ctx context.Context) (err error) {
 		facts, err = doctor.Examine(ctx, conf, opt)
 		return err
 	})
@@ -106,26 +106,26 @@ func examine(c *cli.Context) (facts *doctor.Facts, mistakes, err error) {
 
 // doctorOptions says how to examine: for how long, with which keys, and whom to ask.
 func doctorOptions(c *cli.Context, cfg *config.Config) (opt doctor.Options, err error) {
-	opt = doctor.Options{For: c.Duration("for"), Page: cfg.Status.Path, TLS: identity(cfg.Node.Identity)}
+	opt = doctor.Options{For: c.Duration("for"), Page: cfg.Status.Path, TLS: peerTLSConfig(cfg.Node.Identity)}
 	if !c.IsSet("for") {
-		opt.For = min(max(listenDefault, listenBeats*cfg.Gossip.Interval), listenMost)
+		opt.For = min(max(defaultListenDuration, defaultListenBeats*cfg.Gossip.Interval), maxListenDuration)
 	}
 	if opt.Keys, err = cfg.Keyring(); err != nil {
 		return opt, err
 	}
-	running, err := client(c)
+	client, err := agentClientFromFlags(c)
 	if err != nil {
 		return opt, err
 	}
 	opt.Agent = func(ctx context.Context) (*doctor.Agent, error) {
-		v, err := running.View(ctx)
+		v, err := client.View(ctx)
 		if err != nil {
 			return nil, err
 		}
-		return agentOf(&v), nil
+		return doctorAgentFromView(&v), nil
 	}
 	opt.Try = func(ctx context.Context) (all []doctor.Trial, err error) {
-		trials, err := running.Try(ctx)
+		trials, err := client.Try(ctx)
 		for _, t := range trials {
 			all = append(all, doctor.Trial(t))
 		}
@@ -148,19 +148,19 @@ func doctorConfig(cfg *config.Config) doctor.Config {
 	return conf
 }
 
-// identity says how peers whose address is https prove who they are; nil is the default.
-func identity(id config.Identity) *tls.Config {
+// peerTLSConfig says how peers whose address is https prove who they are; nil is the default.
+func peerTLSConfig(id config.Identity) *tls.Config {
 	if id.Roots == nil && id.ServerName == "" {
 		return nil
 	}
 	return &tls.Config{RootCAs: id.Roots, ServerName: id.ServerName, MinVersion: tls.VersionTLS12}
 }
 
-// agentOf takes from an agent's page what the doctor wants to know.
-func agentOf(v *status.View) *doctor.Agent {
+// doctorAgentFromView takes from an agent's page what the doctor wants to know.
+func doctorAgentFromView(v *status.View) *doctor.Agent {
 	a := &doctor.Agent{
 		ID: v.Agent.ID, Name: v.Agent.Name, Cluster: v.Cluster, State: string(v.Agent.State), ConfigHash: v.Agent.ConfigHash,
-		Uptime: seconds(v.Agent.Uptime), Sent: v.Beats.Sent,
+		Uptime: secondsToDuration(v.Agent.Uptime), Sent: v.Beats.Sent,
 	}
 	for _, c := range v.Beats.Rejected {
 		a.Rejected = append(a.Rejected, doctor.Count{Name: c.Name, N: c.N})
@@ -179,7 +179,7 @@ func agentOf(v *status.View) *doctor.Agent {
 		}
 		seen[r.ID] = true
 		k := doctor.Known{
-			ID: r.ID, Name: r.Name, Age: seconds(r.Host.Age), Interval: seconds(r.Host.Interval), Direct: r.Direct,
+			ID: r.ID, Name: r.Name, Age: secondsToDuration(r.Host.Age), Interval: secondsToDuration(r.Host.Interval), Direct: r.Direct,
 			Left: r.State == status.Left || r.State == status.Leaving,
 		}
 		var address string
@@ -190,8 +190,8 @@ func agentOf(v *status.View) *doctor.Agent {
 	return a
 }
 
-// seconds returns a time that a page gives in seconds; they are finite there.
-func seconds(s float64) time.Duration {
-	const most = 1e9 // 30 years
-	return time.Duration(min(max(s, 0), most) * float64(time.Second))
+// secondsToDuration returns a time that a page gives in secondsToDuration; they are finite there.
+func secondsToDuration(s float64) time.Duration {
+	const limit = 1e9 // 30 years
+	return time.Duration(min(max(s, 0), limit) * float64(time.Second))
 }

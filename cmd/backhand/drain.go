@@ -18,7 +18,7 @@ import (
 	"backhand/gossip/node"
 )
 
-const whichNode = "NODE is a name, address or id, and defaults to this host. Another node " +
+const nodeArgumentHelp = "NODE is a name, address or id, and defaults to this host. Another node " +
 	"accepts the command only if keys are enforced and its node.obey lists the command."
 
 func drainCommand() *cli.Command {
@@ -27,8 +27,8 @@ func drainCommand() *cli.Command {
 		Usage: "stop sending new requests to a node (connection draining)", ArgsUsage: "[NODE]",
 		Description: "All load balancers stop choosing the node. It stays in the cluster, keeps " +
 			"working as a load balancer and serves any requests that still arrive. Use 'backhand " +
-			"undrain' to put it back in service.\n\n" + whichNode,
-		Flags: controlFlags(
+			"undrain' to put it back in service.\n\n" + nodeArgumentHelp,
+		Flags: agentClientFlags(
 			reasonFlag(), forceFlag(),
 			&cli.BoolFlag{
 				Name: "wait", Aliases: []string{"w"},
@@ -39,16 +39,18 @@ func drainCommand() *cli.Command {
 				Usage: "stop waiting after `DURATION` and exit with 1; 0s waits forever",
 			},
 		),
-		Action: withArgs(0, 1, func(c *cli.Context) error { return drain(c, "draining: load balancers no longer choose %s\n") }),
+		Action: withArgs(0, 1, func(c *cli.Context) error {
+			return runDrainOrUndrain(c, "draining: load balancers no longer choose %s\n")
+		}),
 	}
 }
 
 func undrainCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "undrain",
-		Usage: "put a draining node back in service", ArgsUsage: "[NODE]", Description: whichNode,
-		Flags:  controlFlags(reasonFlag()),
-		Action: withArgs(0, 1, func(c *cli.Context) error { return drain(c, "up: load balancers can choose %s again\n") }),
+		Usage: "put a draining node back in service", ArgsUsage: "[NODE]", Description: nodeArgumentHelp,
+		Flags:  agentClientFlags(reasonFlag()),
+		Action: withArgs(0, 1, func(c *cli.Context) error { return runDrainOrUndrain(c, "up: load balancers can choose %s again\n") }),
 	}
 }
 
@@ -63,17 +65,17 @@ func forceFlag() cli.Flag {
 	return &cli.BoolFlag{Name: "force", Usage: "drain the node even if it is the last member of a farm"}
 }
 
-func checkReason(c *cli.Context) error {
-	switch why := c.String("reason"); {
-	case len(why) > node.MaxWhy:
-		return usagef("%s: --reason has %d bytes, want at most %d", c.Command.Name, len(why), node.MaxWhy)
-	case !utf8.ValidString(why) || strings.ContainsFunc(why, unicode.IsControl):
-		return usagef("%s: --reason is %q, want text without control characters", c.Command.Name, why)
+func validateReasonFlag(c *cli.Context) error {
+	switch reason := c.String("reason"); {
+	case len(reason) > node.MaxWhy:
+		return usagef("%s: --reason has %d bytes, want at most %d", c.Command.Name, len(reason), node.MaxWhy)
+	case !utf8.ValidString(reason) || strings.ContainsFunc(reason, unicode.IsControl):
+		return usagef("%s: --reason is %q, want text without control characters", c.Command.Name, reason)
 	}
 	return nil
 }
 
-func drain(c *cli.Context, done string) error {
+func runDrainOrUndrain(c *cli.Context, successFormat string) error {
 	name := c.Args().First()
 	switch {
 	case c.Args().Present() && name == "": // a variable that is not set must not mean this host
@@ -81,29 +83,29 @@ func drain(c *cli.Context, done string) error {
 	case c.IsSet("timeout") && !c.Bool("wait"):
 		return usagef("drain: --timeout requires --wait")
 	}
-	if err := checkReason(c); err != nil {
+	if err := validateReasonFlag(c); err != nil {
 		return err
 	}
-	a, err := client(c)
+	a, err := agentClientFromFlags(c)
 	if err != nil {
 		return err
 	}
-	s, err := commandNode(c, a, name, c.Command.Name)
+	s, err := sendNodeCommand(c, a, name, c.Command.Name)
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(c.App.Writer, done, cmp.Or(node.Printable(name), "this node"))
+	fmt.Fprintf(c.App.Writer, successFormat, cmp.Or(node.Printable(name), "this node"))
 	if !c.Bool("wait") {
 		return nil
 	}
 	return waitUntilIdle(c, a, s)
 }
 
-// commandNode has a node drained, or that ended. This host, which is "", needs no --force: scripts that stop it rely on that.
-func commandNode(c *cli.Context, a *agent.Client, name, do string) (agent.Standing, error) {
-	s, err := a.Command(c.Context, agent.Command{Node: name, Do: do, Reason: c.String("reason"), User: operator(), Force: name == "" || c.Bool("force")})
+// sendNodeCommand has a node drained, or that ended. This host, which is "", needs no --force: scripts that stop it rely on that.
+func sendNodeCommand(c *cli.Context, a *agent.Client, name, action string) (agent.Standing, error) {
+	s, err := a.Command(c.Context, agent.Command{Node: name, Do: action, Reason: c.String("reason"), User: currentUserName(), Force: name == "" || c.Bool("force")})
 	if errors.Is(err, errors.ErrUnsupported) && name == "" && !c.Bool("wait") {
-		return s, a.Do(c.Context, do) // the program was replaced, and the agent not yet
+		return s, a.Do(c.Context, action) // the program was replaced, and the agent not yet
 	}
 	for _, farm := range s.LastOf {
 		fmt.Fprintf(c.App.ErrWriter, "backhand: warning: no member of farm %s accepts requests "+
@@ -112,8 +114,8 @@ func commandNode(c *cli.Context, a *agent.Client, name, do string) (agent.Standi
 	return s, err
 }
 
-// operator returns who runs the command.
-func operator() string {
+// currentUserName returns who runs the command.
+func currentUserName() string {
 	name := strconv.Itoa(os.Getuid())
 	if u, err := user.Current(); err == nil {
 		name = u.Username
@@ -128,7 +130,7 @@ func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing) error {
 			"and sees no requests", s.Name)
 	}
 	began, beats, limit := time.Now(), 0, c.Duration("timeout")
-	var told time.Time
+	var lastReport time.Time
 	for {
 		time.Sleep(100 * time.Millisecond)
 		before := s.Beat
@@ -141,19 +143,19 @@ func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing) error {
 		}
 		busy := fmt.Sprintf("%s has requests: %d in flight, %.3g new per second",
 			s.Name, s.Requests, s.Arrivals)
-		switch counts := beats >= 2; {
-		case s.State == "silent" || counts && s.State == node.Up.String():
+		switch settled := beats >= 2; {
+		case s.State == "silent" || settled && s.State == node.Up.String():
 			return fmt.Errorf("stopped waiting because %s is now %s; see 'backhand status'",
 				s.Name, s.State)
-		case counts && s.Requests == 0 && s.Arrivals == 0:
+		case settled && s.Requests == 0 && s.Arrivals == 0:
 			fmt.Fprintf(c.App.Writer, "drained: %s has no requests\n", s.Name)
 			return nil
 		case limit != 0 && time.Since(began) > limit:
 			return fmt.Errorf("timed out after %s: %s; it is still draining. New requests come "+
-				"from sticky sessions or from clients that connect directly", shortTime(limit), busy)
-		case counts && time.Since(told) > 10*time.Second:
+				"from sticky sessions or from clients that connect directly", formatDuration(limit), busy)
+		case settled && time.Since(lastReport) > 10*time.Second:
 			fmt.Fprintln(c.App.ErrWriter, "waiting:", busy)
-			told = time.Now()
+			lastReport = time.Now()
 		}
 	}
 }

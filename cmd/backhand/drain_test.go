@@ -119,7 +119,7 @@ func TestNodesAreDrainedFromAnyHost(t *testing.T) {
 		s.sees(a, "up", "up", "up")
 		lab.Eventually(t, time.Minute, func() error { return s.try(i+1, "status", "0 ") })
 	}
-	by := operator() + "@www1"
+	by := currentUserName() + "@www1"
 
 	s.at(2, "drain www1", `1 .*drain www1: the node does not allow this command: set node.obey`)
 	s.at(1, "drain ww3", `1 .*unknown node "ww3" .*did you mean www3`)

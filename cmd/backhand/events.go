@@ -16,7 +16,7 @@ func eventsCommand() *cli.Command {
 		Name: "events", Usage: "list member outages and recoveries, request errors and operator actions",
 		Description: "The agent keeps the last 200 events since it started, in the order in " +
 			"which it learned of them.",
-		Flags: controlFlags(
+		Flags: agentClientFlags(
 			jsonFlag(),
 			&cli.BoolFlag{
 				Name: "watch", Aliases: []string{"w"},
@@ -25,7 +25,7 @@ func eventsCommand() *cli.Command {
 		),
 		Action: noArgs(func(c *cli.Context) error {
 			p := &eventPrinter{w: c.App.Writer, asJSON: c.Bool("json"), watch: c.Bool("watch")}
-			return viewing{show: p.show}.run(c, p.watch)
+			return statusViewer{show: p.show}.run(c, p.watch)
 		}),
 	}
 }
@@ -38,10 +38,10 @@ type eventPrinter struct {
 }
 
 type printedEvent struct {
-	started int64 // of the agent: the next one counts anew
-	id      uint64
-	state   string
-	lasts   bool
+	agentStarted int64 // of the agent: the next one counts anew
+	id           uint64
+	state        string
+	ongoing      bool
 }
 
 func (p *eventPrinter) show(v status.View) (err error) {

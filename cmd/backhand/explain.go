@@ -28,7 +28,7 @@ func explainCommand() *cli.Command {
 			"With --node, it traces one member: its position after each step, and why it was " +
 			"dropped or not chosen. With --file, it needs no agent and shows the route, chain, " +
 			"headers and limits that apply to the request in that configuration.",
-		Flags: controlFlags(
+		Flags: agentClientFlags(
 			&cli.StringFlag{
 				Name:  "file",
 				Usage: "use this configuration `FILE` instead of a running agent",
@@ -55,43 +55,43 @@ func explainCommand() *cli.Command {
 			jsonFlag(),
 		),
 		Action: withArgs(1, 1, func(c *cli.Context) error {
-			q, err := question(c)
+			q, err := parseExplainRequest(c)
 			if err != nil {
 				return err
 			}
-			e, err := explain(c, q)
+			e, err := fetchExplanation(c, q)
 			if err != nil {
 				return err
 			}
-			if q.Node != "" && choseBy(e) && len(e.Traces) == 0 {
-				return noSuchMember(q.Node, e)
+			if q.Node != "" && reachedChain(e) && len(e.Traces) == 0 {
+				return noSuchMemberError(q.Node, e)
 			}
-			fmt.Fprint(c.App.ErrWriter, encodingNote(c.Args().First(), q.Target))
+			fmt.Fprint(c.App.ErrWriter, encodingNotice(c.Args().First(), q.Target))
 			if c.Bool("json") {
 				return printJSON(c.App.Writer, e)
 			}
-			p := explainPrinter{w: c.App.Writer, all: c.Bool("all")}
+			p := explainPrinter{w: c.App.Writer, showAll: c.Bool("all")}
 			switch {
 			case c.IsSet("file"):
-				p.route(e)
+				p.printRoute(e)
 			case len(e.Traces) > 0:
-				p.traces(e)
+				p.printTraces(e)
 			default:
-				p.explanation(e)
+				p.printSteps(e)
 			}
 			return nil
 		}),
 	}
 }
 
-// explain asks the running agent, or the file.
-func explain(c *cli.Context, q agent.Question) (e agent.Explanation, err error) {
+// fetchExplanation asks the running agent, or the file.
+func fetchExplanation(c *cli.Context, q agent.Question) (e agent.Explanation, err error) {
 	if !c.IsSet("file") {
-		running, err := client(c)
+		client, err := agentClientFromFlags(c)
 		if err != nil {
 			return e, err
 		}
-		return running.Explain(c.Context, q)
+		return client.Explain(c.Context, q)
 	}
 	if q.Node != "" {
 		return e, usagef("explain: --node needs a running agent: remove --file or --node")
@@ -103,9 +103,9 @@ func explain(c *cli.Context, q agent.Question) (e agent.Explanation, err error) 
 	return agent.ExplainFile(cfg, q)
 }
 
-// question makes the request that is asked about.
-func question(c *cli.Context) (agent.Question, error) {
-	host, target, ok := splitURL(c.Args().First(), c.String("method"))
+// parseExplainRequest makes the request that is asked about.
+func parseExplainRequest(c *cli.Context) (agent.Question, error) {
+	host, target, ok := splitRequestURL(c.Args().First(), c.String("method"))
 	if !ok {
 		return agent.Question{}, usagef("explain: invalid URL %q, want http://host/path or /path",
 			c.Args().First())
@@ -118,10 +118,10 @@ func question(c *cli.Context) (agent.Question, error) {
 		q.Scheme = strings.ToLower(scheme)
 	}
 	var err error
-	for _, field := range c.StringSlice("header") {
-		name, value, ok := strings.Cut(field, ":")
+	for _, header := range c.StringSlice("header") {
+		name, value, ok := strings.Cut(header, ":")
 		if !ok {
-			return q, usagef("explain: --header is %q, want NAME: VALUE", field)
+			return q, usagef("explain: --header is %q, want NAME: VALUE", header)
 		}
 		q.Header.Add(strings.TrimSpace(name), strings.TrimSpace(value))
 	}
@@ -140,15 +140,15 @@ func question(c *cli.Context) (agent.Question, error) {
 	return q, nil
 }
 
-// splitURL returns what a client sends for a URL: as it is written, since the spelling may matter, but with spaces and letters
+// splitRequestURL returns what a client sends for a URL: as it is written, since the spelling may matter, but with spaces and letters
 // outside ASCII encoded, as browsers do. Scheme and host may lack, as in a request. OPTIONS takes an asterisk, too, and
 // CONNECT host:port.
-func splitURL(text, method string) (host, target string, ok bool) {
+func splitRequestURL(text, method string) (host, target string, ok bool) {
 	text, _, _ = strings.Cut(text, "#") // clients keep that for themselves
 	scheme, rest, hasHost := strings.Cut(text, "://")
 	switch {
 	case strings.HasPrefix(text, "/"), method == http.MethodConnect, method == http.MethodOptions && text == "*":
-		return "", encodeText(text), text != ""
+		return "", encodeLikeBrowser(text), text != ""
 	case !hasHost || !strings.EqualFold(scheme, "http") && !strings.EqualFold(scheme, "https"):
 		return "", "", false
 	}
@@ -160,11 +160,11 @@ func splitURL(text, method string) (host, target string, ok bool) {
 	if !strings.HasPrefix(target, "/") {
 		target = "/" + target
 	}
-	return host, encodeText(target), host != ""
+	return host, encodeLikeBrowser(target), host != ""
 }
 
-// encodingNote returns what is to be said if the target that is explained is not the one written in the URL, else "".
-func encodingNote(url, target string) string {
+// encodingNotice returns what is to be said if the target that is explained is not the one written in the URL, else "".
+func encodingNotice(url, target string) string {
 	url, _, _ = strings.Cut(url, "#")
 	if strings.HasSuffix(url, strings.TrimPrefix(target, "/")) {
 		return ""
@@ -173,7 +173,7 @@ func encodingNote(url, target string) string {
 		"query, the request gets 400.\n"
 }
 
-func encodeText(url string) string {
+func encodeLikeBrowser(url string) string {
 	var b strings.Builder
 	for _, c := range []byte(url) {
 		if c == ' ' || c >= 0x80 {
@@ -187,60 +187,60 @@ func encodeText(url string) string {
 
 // How much of a large farm is shown, unless all of it is asked for.
 const (
-	shownKept    = 8 // members of those who were left
-	shownDropped = 4 // of those who were dropped
+	maxRemainingShown = 8 // members of those who were left
+	maxDroppedShown   = 4 // of those who were dropped
 )
 
 // Bounds of a line, in characters.
 const (
-	explainLine = 110 // in which those who were left stand side by side
-	explainStep = 30  // of a step that stands on the line with them
+	maxMemberListWidth = 110 // in which those who were left stand side by side
+	maxStepColumnWidth = 30  // of a step that stands on the line with them
 )
 
 // explainPrinter writes an explanation for people.
 type explainPrinter struct {
-	w     io.Writer
-	all   bool
-	width int // of the column with the steps
+	w         io.Writer
+	showAll   bool
+	stepWidth int // of the column with the steps
 }
 
-// explanation writes those who were left by each step, and below them why others were not.
-func (p *explainPrinter) explanation(e agent.Explanation) {
-	p.begin(e, "")
-	if choseBy(e) {
+// printSteps writes those who were left by each step, and below them why others were not.
+func (p *explainPrinter) printSteps(e agent.Explanation) {
+	p.printPreamble(e, "")
+	if reachedChain(e) {
 		if !e.Bound {
-			p.kept("candidates", e.Candidates)
+			p.printRemaining("candidates", e.Candidates)
 		}
-		p.dropped("not eligible:", e.Unfit)
-		p.dropped("moved to the end:", e.PutLast)
+		p.printDropped("not eligible:", e.Unfit)
+		p.printDropped("moved to the end:", e.PutLast)
 	}
 	for _, s := range e.Steps {
-		p.kept(node.Printable(s.Step), s.Kept)
-		p.dropped("dropped:", s.Dropped)
+		p.printRemaining(node.Printable(s.Step), s.Kept)
+		p.printDropped("dropped:", s.Dropped)
 	}
-	if choseBy(e) {
+	if reachedChain(e) {
 		fmt.Fprintln(p.w)
 	}
-	p.verdict(e)
+	p.printOutcome(e)
 }
 
-// choseBy reports whether the request has got as far as a chain. Of what is answered here, only 503 says that this found nobody.
-func choseBy(e agent.Explanation) bool {
+// reachedChain reports whether the request has got as far as a chain. Of what is answered here, only 503 says that this found nobody.
+func reachedChain(e agent.Explanation) bool {
 	return len(e.Chain) > 0 && (e.Status == 0 || e.Status == http.StatusServiceUnavailable || len(e.Candidates) > 0 || e.Chosen != nil)
 }
 
-// route writes what follows from the file alone.
-func (p *explainPrinter) route(e agent.Explanation) {
-	p.begin(e, "")
-	if choseBy(e) {
+// printRoute writes what follows from the file alone.
+func (p *explainPrinter) printRoute(e agent.Explanation) {
+	p.printPreamble(e, "")
+	if reachedChain(e) {
 		fmt.Fprintf(p.w, "goes to a member of farm %s, chosen by the chain: %s\n",
 			node.Printable(e.Farm), node.Printable(strings.Join(e.Chain, ", ")))
 	}
-	p.verdict(e)
+	p.printOutcome(e)
 }
 
-// heading names the route, and that from which it takes its farm.
-func heading(e agent.Explanation) string {
+// routeHeading names the route, and that from which it takes its farm.
+func routeHeading(e agent.Explanation) string {
 	s := "route " + e.Route
 	if e.Route == "" {
 		s = "no route"
@@ -254,8 +254,8 @@ func heading(e agent.Explanation) string {
 	return node.Printable(s)
 }
 
-// rules writes what the request meets, and whose that is if not its route's.
-func (p *explainPrinter) rules(e agent.Explanation) {
+// printRules writes what the request meets, and whose that is if not its route's.
+func (p *explainPrinter) printRules(e agent.Explanation) {
 	for _, r := range e.Rules {
 		if r.From != "route "+e.Route {
 			r.Value += "  (from " + r.From + ")"
@@ -264,84 +264,84 @@ func (p *explainPrinter) rules(e agent.Explanation) {
 	}
 }
 
-func (p *explainPrinter) begin(e agent.Explanation, of string) {
+func (p *explainPrinter) printPreamble(e agent.Explanation, suffix string) {
 	if e.Route != "" || len(e.Rules) > 0 {
-		fmt.Fprintln(p.w, heading(e)+of)
+		fmt.Fprintln(p.w, routeHeading(e)+suffix)
 		if e.To != "" {
 			fmt.Fprintf(p.w, "the path is rewritten to %s\n", node.Printable(e.To))
 		}
-		p.rules(e)
+		p.printRules(e)
 		for _, f := range e.Forwards {
 			fmt.Fprintf(p.w, "farm %s is unavailable (%s): falling back to %s\n",
 				node.Printable(f.Farm), node.Printable(f.Why), node.Printable(f.To))
 		}
-		p.orders(e)
+		p.printRoutingCookies(e)
 		fmt.Fprintln(p.w)
 	}
-	p.width = len("candidates")
+	p.stepWidth = len("candidates")
 	for _, s := range e.Steps {
-		if n := utf8.RuneCountInString(s.Step); n <= explainStep {
-			p.width = max(p.width, n)
+		if n := utf8.RuneCountInString(s.Step); n <= maxStepColumnWidth {
+			p.stepWidth = max(p.stepWidth, n)
 		}
 	}
 }
 
-// step writes what stands in the column with the steps; one that is too long has a line of its own.
-func (p *explainPrinter) step(what string) {
-	if utf8.RuneCountInString(what) > p.width {
-		fmt.Fprintln(p.w, what)
-		what = ""
+// printStepName writes what stands in the column with the steps; one that is too long has a line of its own.
+func (p *explainPrinter) printStepName(step string) {
+	if utf8.RuneCountInString(step) > p.stepWidth {
+		fmt.Fprintln(p.w, step)
+		step = ""
 	}
-	fmt.Fprintf(p.w, "%-*s  ", p.width, what)
+	fmt.Fprintf(p.w, "%-*s  ", p.stepWidth, step)
 }
 
-// kept writes members in their order, each with what the step saw of it: side by side, or one below the other if that would
+// printRemaining writes members in their order, each with what the step saw of it: side by side, or one below the other if that would
 // be too long.
-func (p *explainPrinter) kept(what string, marks []agent.Mark) {
+func (p *explainPrinter) printRemaining(step string, marks []agent.Mark) {
 	all := make([]string, 0, len(marks))
 	for _, m := range marks {
-		all = append(all, noted(m))
+		all = append(all, formatMember(m))
 	}
-	if n := len(all) - shownKept; n > 1 && !p.all {
-		all = append(all[:shownKept], fmt.Sprintf("... and %d more", n))
+	if n := len(all) - maxRemainingShown; n > 1 && !p.showAll {
+		all = append(all[:maxRemainingShown], fmt.Sprintf("... and %d more", n))
 	}
 	if len(all) == 0 {
 		all = []string{"none"}
 	}
-	p.step(what)
-	between := "  "
-	if utf8.RuneCountInString(strings.Join(all, between)) > explainLine {
-		between = "\n" + strings.Repeat(" ", p.width+2)
+	p.printStepName(step)
+	separator := "  "
+	if utf8.RuneCountInString(strings.Join(all, separator)) > maxMemberListWidth {
+		separator = "\n" + strings.Repeat(" ", p.stepWidth+2)
 	}
-	fmt.Fprintln(p.w, strings.Join(all, between))
+	fmt.Fprintln(p.w, strings.Join(all, separator))
 }
 
-// dropped writes a line for each, with the reason.
-func (p *explainPrinter) dropped(sign string, marks []agent.Mark) {
-	more := len(marks) - shownDropped
-	if more > 1 && !p.all { // the last one takes no more room than to say that it is there
-		marks = marks[:shownDropped]
+// printDropped writes a line for each, with the reason.
+func (p *explainPrinter) printDropped(label string, marks []agent.Mark) {
+	more := len(marks) - maxDroppedShown
+	if more > 1 && !p.showAll { // the last one takes no more room than to say that it is there
+		marks = marks[:maxDroppedShown]
 	} else {
 		more = 0
 	}
 	for _, m := range marks {
-		fmt.Fprintf(p.w, "%*s    %s %s\n", p.width, "", sign, noted(m))
+		fmt.Fprintf(p.w, "%*s    %s %s\n", p.stepWidth, "", label, formatMember(m))
 	}
 	if more > 0 {
-		fmt.Fprintf(p.w, "%*s    %s ... and %d more\n", p.width, "", sign, more)
+		fmt.Fprintf(p.w, "%*s    %s ... and %d more\n", p.stepWidth, "", label, more)
 	}
 }
 
-// traces writes what became of the members that were asked for.
-func (p *explainPrinter) traces(e agent.Explanation) {
+// printTraces writes what became of the members that were asked for.
+func (p *explainPrinter) printTraces(e agent.Explanation) {
 	for i, t := range e.Traces {
 		if i > 0 {
 			fmt.Fprintln(p.w)
 		}
 		m := t.Member
 		m.Note = ""
-		p.begin(e, fmt.Sprintf(": %s at %s", noted(m), node.Printable(t.Member.Address)))
-		p.step("candidates")
+		p.printPreamble(e, fmt.Sprintf(": %s at %s", formatMember(m), node.Printable(t.Member.Address)))
+		p.printStepName("candidates")
 		switch note := node.Printable(t.Member.Note); {
 		case t.Start == 0 && note == "":
 			fmt.Fprintln(p.w, "not evaluated: the chain did not run")
@@ -353,19 +353,19 @@ func (p *explainPrinter) traces(e agent.Explanation) {
 			fmt.Fprintf(p.w, "position %d of %d\n", t.Start, t.Of)
 		}
 		for _, s := range t.Steps {
-			p.step(node.Printable(s.Step))
-			fmt.Fprintln(p.w, place(s))
+			p.printStepName(node.Printable(s.Step))
+			fmt.Fprintln(p.w, formatPosition(s))
 		}
 		fmt.Fprintln(p.w)
 		if !t.Chosen {
-			fmt.Fprintf(p.w, "%s is not chosen\n", noted(m))
+			fmt.Fprintf(p.w, "%s is not chosen\n", formatMember(m))
 		}
-		p.verdict(e)
+		p.printOutcome(e)
 	}
 }
 
-// place says where a step left a member.
-func place(s agent.Place) string {
+// formatPosition says where a step left a member.
+func formatPosition(s agent.Place) string {
 	note := node.Printable(s.Note)
 	switch {
 	case s.Place == 0 && note == "":
@@ -383,14 +383,14 @@ func place(s agent.Place) string {
 	return text
 }
 
-func (p *explainPrinter) verdict(e agent.Explanation) {
+func (p *explainPrinter) printOutcome(e agent.Explanation) {
 	switch {
 	case e.Redirect != "" && e.Chosen == nil:
 		fmt.Fprintf(p.w, "the client is redirected to %s (%d)\n", node.Printable(e.Redirect), e.Status)
 	case e.Redirect != "":
 		fmt.Fprintf(p.w, "the client is redirected to %s\n", node.Printable(e.Redirect))
 	case e.Chosen != nil:
-		fmt.Fprintf(p.w, "goes to %s at %s\n", noted(*e.Chosen), node.Printable(e.Chosen.Address))
+		fmt.Fprintf(p.w, "goes to %s at %s\n", formatMember(*e.Chosen), node.Printable(e.Chosen.Address))
 	case e.Status != 0 && e.Answer == "":
 		fmt.Fprintf(p.w, "the agent responds with %d\n", e.Status)
 	case e.Status != 0:
@@ -409,16 +409,16 @@ func (p *explainPrinter) verdict(e agent.Explanation) {
 	}
 }
 
-// noSuchMember says who there is.
-func noSuchMember(name string, e agent.Explanation) error {
+// noSuchMemberError says who there is.
+func noSuchMemberError(name string, e agent.Explanation) error {
 	var known []string
 	for _, marks := range [][]agent.Mark{e.Candidates, e.Unfit} {
 		for _, m := range marks {
 			known = append(known, node.Printable(m.Name))
 		}
 	}
-	if n := len(known) - shownKept; n > 0 {
-		known = append(known[:shownKept], fmt.Sprintf("... and %d more", n))
+	if n := len(known) - maxRemainingShown; n > 0 {
+		known = append(known[:maxRemainingShown], fmt.Sprintf("... and %d more", n))
 	}
 	if len(known) == 0 {
 		known = []string{"none"}
@@ -427,7 +427,7 @@ func noSuchMember(name string, e agent.Explanation) error {
 		e.Farm, name, strings.Join(known, ", "))
 }
 
-func noted(m agent.Mark) string {
+func formatMember(m agent.Mark) string {
 	s := node.Printable(m.Name)
 	if m.Self {
 		s += " (this node)"
@@ -438,13 +438,13 @@ func noted(m agent.Mark) string {
 	return s
 }
 
-// orders writes what an application says by cookies of where the request goes, and what becomes of that.
-func (p *explainPrinter) orders(e agent.Explanation) {
+// printRoutingCookies writes what an application says by cookies of where the request goes, and what becomes of that.
+func (p *explainPrinter) printRoutingCookies(e agent.Explanation) {
 	for _, o := range e.Orders {
-		what := "routing cookie"
+		label := "routing cookie"
 		if o.Do != "" {
-			what += " (" + instruction(o.Do, o.Target, o.Expires) + ")"
+			label += " (" + formatCookieInstruction(o.Do, o.Target, o.Expires) + ")"
 		}
-		fmt.Fprintf(p.w, "%s: %s\n", what, o.Why)
+		fmt.Fprintf(p.w, "%s: %s\n", label, o.Why)
 	}
 }

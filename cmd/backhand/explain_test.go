@@ -8,7 +8,7 @@ import (
 )
 
 // What is explained is what clients send, letter by letter.
-func TestExplainedURLs(t *testing.T) {
+func TestSplitRequestURL(t *testing.T) {
 	for _, tc := range []struct{ url, method, host, target string }{
 		{"http://www.example.com/a/../b?c=d", "GET", "www.example.com", "/a/../b?c=d"},
 		{"HTTPS://www.example.com:8443", "GET", "www.example.com:8443", "/"},
@@ -28,7 +28,7 @@ func TestExplainedURLs(t *testing.T) {
 		{"", "GET", "", ""},
 		{"#a", "CONNECT", "", ""},
 	} {
-		host, target, ok := splitURL(tc.url, tc.method)
+		host, target, ok := splitRequestURL(tc.url, tc.method)
 		if ok != (tc.target != "") || ok && (host != tc.host || target != tc.target) {
 			t.Errorf("%s %q: host %q, target %q, %v; want %q, %q", tc.method, tc.url, host, target, ok, tc.host, tc.target)
 		}
@@ -41,20 +41,20 @@ func TestExplainedLastResort(t *testing.T) {
 		var b strings.Builder
 		var e agent.Explanation
 		e.Action = action
-		(&explainPrinter{w: &b}).verdict(e)
+		(&explainPrinter{w: &b}).printOutcome(e)
 		if got := b.String(); want == "" && got != "" || !strings.Contains(got, want) {
 			t.Errorf("%q: %q, want %q", action, got, want)
 		}
 	}
 }
 
-func TestExplainSaysWhatItHasEncoded(t *testing.T) {
+func TestExplainReportsURLEncoding(t *testing.T) {
 	for url, says := range map[string]bool{
 		"/caf\u00e9": true, "http://a?q=\u00e9": true, "/a b": true,
 		"/caf%C3%A9": false, "http://a": false, "http://a?q": false, "http://\u00e9@a/b#\u00e9": false,
 	} {
-		_, target, _ := splitURL(url, "GET")
-		if note := encodingNote(url, target); says != (strings.Contains(note, target) && strings.Contains(note, "400")) {
+		_, target, _ := splitRequestURL(url, "GET")
+		if note := encodingNotice(url, target); says != (strings.Contains(note, target) && strings.Contains(note, "400")) {
 			t.Errorf("%q: %q", url, note)
 		}
 	}

@@ -23,19 +23,19 @@ func configFlag() cli.Flag {
 // longConfigFlag is for commands whose -c is another flag.
 func longConfigFlag() *cli.StringFlag {
 	return &cli.StringFlag{
-		Name: "config", Value: defaultConfig, Usage: "the configuration `FILE`", EnvVars: []string{configVariable},
+		Name: "config", Value: defaultConfigPath, Usage: "the configuration `FILE`", EnvVars: []string{configEnvVar},
 	}
 }
 
 const (
-	defaultConfig  = "/etc/backhand/backhand.toml"
-	configVariable = "BACKHAND_CONFIG"
+	defaultConfigPath = "/etc/backhand/backhand.toml"
+	configEnvVar      = "BACKHAND_CONFIG"
 )
 
 func jsonFlag() cli.Flag { return &cli.BoolFlag{Name: "json", Usage: "print JSON"} }
 
-// flagNamed returns the command's flag, or nil.
-func flagNamed(cmd *cli.Command, name string) cli.Flag {
+// findFlag returns the command's flag, or nil.
+func findFlag(cmd *cli.Command, name string) cli.Flag {
 	for _, f := range cmd.Flags {
 		if slices.Contains(f.Names(), name) {
 			return f
@@ -47,20 +47,20 @@ func flagNamed(cmd *cli.Command, name string) cli.Flag {
 // flagNames returns the long names, with their dashes.
 func flagNames(cmd *cli.Command) (names []string) {
 	for _, f := range cmd.Flags {
-		names = append(names, dashed(f.Names()[0]))
+		names = append(names, withDashes(f.Names()[0]))
 	}
 	return append(names, "--help")
 }
 
-func dashed(name string) string {
+func withDashes(name string) string {
 	if len(name) == 1 {
 		return "-" + name
 	}
 	return "--" + name
 }
 
-// placeholder returns the word for a flag's value, which stands in back quotes in its usage; "" if it takes none.
-func placeholder(f cli.Flag) string {
+// flagPlaceholder returns the word for a flag's value, which stands in back quotes in its usage; "" if it takes none.
+func flagPlaceholder(f cli.Flag) string {
 	doc, ok := f.(cli.DocGenerationFlag)
 	if !ok || !doc.TakesValue() {
 		return ""
@@ -74,39 +74,39 @@ func placeholder(f cli.Flag) string {
 func flagSynopsis(f cli.Flag) string {
 	var names []string
 	for _, name := range f.Names() {
-		names = append(names, dashed(name))
+		names = append(names, withDashes(name))
 	}
-	return strings.TrimSpace(strings.Join(names, ", ") + " " + placeholder(f))
+	return strings.TrimSpace(strings.Join(names, ", ") + " " + flagPlaceholder(f))
 }
 
-// flagMeaning says what a flag does, and what holds without it unless that is nothing.
-func flagMeaning(f cli.Flag) string {
+// flagDescription says what a flag does, and what holds without it unless that is nothing.
+func flagDescription(f cli.Flag) string {
 	doc := f.(cli.DocGenerationFlag)
-	var without []string
+	var defaults []string
 	for _, name := range doc.GetEnvVars() {
-		without = append(without, "$"+name)
+		defaults = append(defaults, "$"+name)
 	}
 	value := strings.Trim(doc.GetDefaultText(), `"`)
 	if !slices.Contains([]string{"", "false", "0", "0s"}, value) {
 		if d, err := node.ParseDuration(value); err == nil {
-			value = shortTime(d)
+			value = formatDuration(d)
 		}
-		without = append(without, value)
+		defaults = append(defaults, value)
 	}
 	text := strings.ReplaceAll(doc.GetUsage(), "`", "")
-	if len(without) > 0 {
-		text += " (default: " + strings.Join(without, ", else ") + ")"
+	if len(defaults) > 0 {
+		text += " (default: " + strings.Join(defaults, ", else ") + ")"
 	}
 	return text
 }
 
-// shortTime writes a time as one does in the file: 1h, not 1h0m0s.
-func shortTime(d time.Duration) string {
+// formatDuration writes a time as one does in the file: 1h, not 1h0m0s.
+func formatDuration(d time.Duration) string {
 	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
 }
 
-// wrongValue says what the flag wants in place of the value; "" if it takes it.
-func wrongValue(f cli.Flag, value string) string {
+// validateFlagValue says what the flag wants in place of the value; "" if it takes it.
+func validateFlagValue(f cli.Flag, value string) string {
 	var err error
 	want := "an integer"
 	switch f.(type) {
@@ -131,10 +131,10 @@ func wrongValue(f cli.Flag, value string) string {
 	return want
 }
 
-// forLibrary returns the value of a flag as the library reads it, which knows "24h" and not "1d".
-func forLibrary(cmd *cli.Command, v flagValue) string {
+// normalizeFlagValue returns the value of a flag as the library reads it, which knows "24h" and not "1d".
+func normalizeFlagValue(cmd *cli.Command, v flagValue) string {
 	for _, f := range cmd.Flags {
-		if _, isTime := f.(*cli.DurationFlag); isTime && slices.Contains(f.Names(), v.name) {
+		if _, isDuration := f.(*cli.DurationFlag); isDuration && slices.Contains(f.Names(), v.name) {
 			if d, err := node.ParseDuration(v.value); err == nil {
 				return d.String()
 			}
@@ -143,9 +143,9 @@ func forLibrary(cmd *cli.Command, v flagValue) string {
 	return v.value
 }
 
-// tidyVariables takes from those that stand for flags what a file of variables leaves around a value: blanks, a CR, quotes.
-func tidyVariables() {
-	for _, name := range []string{configVariable, "BACKHAND_ENGINE", "BACKHAND_TOKEN_FILE"} {
+// trimEnvVars takes from those that stand for flags what a file of variables leaves around a value: blanks, a CR, quotes.
+func trimEnvVars() {
+	for _, name := range []string{configEnvVar, "BACKHAND_ENGINE", "BACKHAND_TOKEN_FILE"} {
 		if value, isSet := os.LookupEnv(name); isSet {
 			_ = os.Setenv(name, strings.Trim(value, " \t\r\n\"'")) // which fails only for a name that is none
 		}

@@ -6,12 +6,12 @@ import (
 	"testing"
 )
 
-func TestVariablesAndTimesAsTheyAreTyped(t *testing.T) {
-	t.Setenv(configVariable, "\"/etc/b.toml\"\r")
-	if tidyVariables(); os.Getenv(configVariable) != "/etc/b.toml" {
-		t.Errorf("the file is %q", os.Getenv(configVariable))
+func TestEnvVarAndDurationNormalization(t *testing.T) {
+	t.Setenv(configEnvVar, "\"/etc/b.toml\"\r")
+	if trimEnvVars(); os.Getenv(configEnvVar) != "/etc/b.toml" {
+		t.Errorf("the file is %q", os.Getenv(configEnvVar))
 	}
-	if got, err := spellOut([]string{"demo", "--for", "1 day"}); err != nil || !slices.Contains(got, "--for=24h0m0s") {
+	if got, err := normalizeArgs([]string{"demo", "--for", "1 day"}); err != nil || !slices.Contains(got, "--for=24h0m0s") {
 		t.Errorf("%q, %v", got, err)
 	}
 }

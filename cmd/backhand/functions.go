@@ -16,14 +16,14 @@ func functionsCommand() *cli.Command {
 		Usage: "list the candidacy functions for chains, or describe one", ArgsUsage: "[FUNCTION]",
 		Flags: []cli.Flag{jsonFlag()},
 		Action: withArgs(0, 1, func(c *cli.Context) error {
-			list, name := functions(), c.Args().First()
+			list, name := candidacyFunctions(), c.Args().First()
 			if c.Args().Present() {
-				list = slices.DeleteFunc(list, func(f function) bool { return f.Name != name })
+				list = slices.DeleteFunc(list, func(f functionInfo) bool { return f.Name != name })
 			}
 			switch {
 			case len(list) == 0:
 				return usagef("unknown function %q%s; see 'backhand functions'",
-					name, perhaps(name, functionNames()))
+					name, didYouMean(name, functionNames()))
 			case c.Bool("json"):
 				return printJSON(c.App.Writer, list)
 			case c.Args().Present():
@@ -39,8 +39,8 @@ func functionsCommand() *cli.Command {
 	}
 }
 
-// A function is something that a step may name.
-type function struct {
+// A functionInfo is something that a step may name.
+type functionInfo struct {
 	Name    string `json:"name"`
 	Usage   string `json:"usage"`
 	Doc     string `json:"doc"`
@@ -48,18 +48,18 @@ type function struct {
 	Source  string `json:"source"`
 }
 
-func functions() (all []function) {
+func candidacyFunctions() (all []functionInfo) {
 	for _, s := range candidacy.Builtin().Specs() {
-		all = append(all, function{s.Name, s.Usage, s.Doc, s.Example, s.Source})
+		all = append(all, functionInfo{s.Name, s.Usage, s.Doc, s.Example, s.Source})
 	}
-	return append(all, function{
+	return append(all, functionInfo{
 		Name: candidacy.Auto, Usage: candidacy.Auto, Example: candidacy.Auto, Source: "backhand",
 		Doc: "Expands to the default chain: " + strings.Join(candidacy.DefaultChain(), ", ") + ". Other steps may come before it.",
 	})
 }
 
 func functionNames() (names []string) {
-	for _, f := range functions() {
+	for _, f := range candidacyFunctions() {
 		names = append(names, f.Name)
 	}
 	return names

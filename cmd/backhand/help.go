@@ -11,8 +11,8 @@ import (
 
 // What the program says of itself.
 const (
-	programSummary = "a load-aware HTTP load balancer and reverse proxy"
-	programAbout   = "Start with 'backhand demo', which runs a whole cluster on this machine. " +
+	programSummary     = "a load-aware HTTP load balancer and reverse proxy"
+	programDescription = "Start with 'backhand demo', which runs a whole cluster on this machine. " +
 		"For help on a command, run 'backhand COMMAND -h'.\n\n" +
 		"Flags may come before or after arguments, and short flags can be combined (-wc FILE). " +
 		"Durations need a unit, as in the configuration file: 500ms, 10s, 1h30m. Escape codes " +
@@ -24,49 +24,49 @@ const (
 )
 
 // Columns of the help: where no terminal says how many it has, and at most.
-const usualWidth, widest = 100, 120
+const defaultHelpWidth, maxHelpWidth = 100, 120
 
 func helpCommand() *cli.Command {
 	return &cli.Command{
 		Name: "help", Aliases: []string{"h"},
 		Usage: "list the commands, or show help for one", ArgsUsage: "[COMMAND]",
 		Action: withArgs(0, 1, func(c *cli.Context) error {
-			h := helpText{c.App.Writer, min(cmp.Or(terminalWidth(c.App.Writer), usualWidth), widest)}
+			h := helpPrinter{c.App.Writer, min(cmp.Or(terminalWidth(c.App.Writer), defaultHelpWidth), maxHelpWidth)}
 			if !c.Args().Present() {
-				h.program()
+				h.printOverview()
 				return nil
 			}
-			cmd, err := commandNamed(c.Args().First())
+			cmd, err := findCommand(c.Args().First())
 			if err == nil {
-				h.command(cmd)
+				h.printCommand(cmd)
 			}
 			return err
 		}),
 	}
 }
 
-// helpText writes help in so many columns.
-type helpText struct {
+// helpPrinter writes help in so many columns.
+type helpPrinter struct {
 	w     io.Writer
 	width int
 }
 
-func (h helpText) program() {
-	h.wrap("", "backhand: "+programSummary)
+func (h helpPrinter) printOverview() {
+	h.printWrapped("", "backhand: "+programSummary)
 	fmt.Fprint(h.w, "\nUsage: backhand COMMAND [FLAGS] [ARGUMENTS]\n")
-	for _, t := range topics() {
+	for _, t := range commandGroups() {
 		fmt.Fprintf(h.w, "\n%s:\n", t.title)
 		for _, cmd := range t.commands {
-			h.wrap(fmt.Sprintf("  %-12s ", cmd.Name), cmd.Usage)
+			h.printWrapped(fmt.Sprintf("  %-12s ", cmd.Name), cmd.Usage)
 		}
 	}
-	h.text(programAbout)
+	h.printDescription(programDescription)
 }
 
-func (h helpText) command(cmd *cli.Command) {
-	h.wrap("", "backhand "+cmd.Name+": "+cmd.Usage)
+func (h helpPrinter) printCommand(cmd *cli.Command) {
+	h.printWrapped("", "backhand "+cmd.Name+": "+cmd.Usage)
 	fmt.Fprintf(h.w, "\nUsage: %s\n", synopsis(cmd))
-	h.text(cmd.Description)
+	h.printDescription(cmd.Description)
 	if len(cmd.Flags) > 0 {
 		fmt.Fprint(h.w, "\nFlags:\n")
 	}
@@ -75,23 +75,23 @@ func (h helpText) command(cmd *cli.Command) {
 		longest = max(longest, len(flagSynopsis(f)))
 	}
 	for _, f := range cmd.Flags {
-		h.wrap(fmt.Sprintf("  %-*s  ", longest, flagSynopsis(f)), flagMeaning(f))
+		h.printWrapped(fmt.Sprintf("  %-*s  ", longest, flagSynopsis(f)), flagDescription(f))
 	}
 }
 
-func (h helpText) text(description string) {
-	for _, p := range paragraphs(description) {
+func (h helpPrinter) printDescription(description string) {
+	for _, p := range splitParagraphs(description) {
 		fmt.Fprintln(h.w)
 		if p.verbatim {
 			fmt.Fprintln(h.w, p.text)
 		} else {
-			h.wrap("", p.text)
+			h.printWrapped("", p.text)
 		}
 	}
 }
 
-// wrap writes a text to the right of its head.
-func (h helpText) wrap(head, text string) {
+// printWrapped writes a text to the right of its head.
+func (h helpPrinter) printWrapped(head, text string) {
 	line := head
 	for word := range strings.FieldsSeq(text) {
 		if len(line) > len(head) && len(line)+len(word) > h.width {
@@ -109,7 +109,7 @@ type paragraph struct {
 	verbatim bool // its lines are indented, and stay as they are
 }
 
-func paragraphs(description string) (all []paragraph) {
+func splitParagraphs(description string) (all []paragraph) {
 	open := false
 	for line := range strings.SplitSeq(description, "\n") {
 		verbatim := strings.HasPrefix(line, " ")

@@ -112,7 +112,7 @@ func sideBySide(t *testing.T, tests map[string]func(*testing.T)) {
 }
 
 // Agents beside real programs that are none.
-func TestNeighbours(t *testing.T) {
+func TestInteropWithOtherServers(t *testing.T) {
 	sideBySide(t, map[string]func(*testing.T){
 		"HAProxy is steered": steersHAProxy, "HAProxy keeps healthy servers": leavesHealthyServersToHAProxy,
 		"mod_heartbeat makes a member":       hearsModHeartbeat,

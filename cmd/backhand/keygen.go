@@ -51,13 +51,13 @@ func keygenCommand() *cli.Command {
 	}
 }
 
-// keyFileHead is what a new key file begins with.
-const keyFileHead = `# backhand keys: NUMBER SECRET [receive-only], the same on all hosts. The agent
+// keyFileHeader is what a new key file begins with.
+const keyFileHeader = `# backhand keys: NUMBER SECRET [receive-only], the same on all hosts. The agent
 # sends with the highest key that is not receive-only. Anyone with a key can impersonate a node.
 `
 
 // addKey makes a key file with key 1, or adds the next key to one that is there, and tells what to do with it.
-func addKey(file string, tell io.Writer) error {
+func addKey(file string, w io.Writer) error {
 	file, err := filepath.Abs(file) // as gossip.keys must name it
 	if err != nil {
 		return fmt.Errorf("key file: %w", err)
@@ -65,10 +65,10 @@ func addKey(file string, tell io.Writer) error {
 	target, err := filepath.EvalSymlinks(file) // a link stays one
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		if err := writeKeys(file, keyFileHead+wire.NewKey(1).Line()+"\n", nil); err != nil {
+		if err := writeKeyFile(file, keyFileHeader+wire.NewKey(1).Line()+"\n", nil); err != nil {
 			return err
 		}
-		fmt.Fprintf(tell, firstKey, file)
+		fmt.Fprintf(w, firstKeyInstructions, file)
 		return nil
 	case err != nil:
 		return fmt.Errorf("key file: %w", err)
@@ -81,19 +81,19 @@ func addKey(file string, tell io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if err := appendLine(target, key.Line()); err != nil {
+	if err := appendKeyLine(target, key.Line()); err != nil {
 		return err
 	}
 	if key.ID == 1 {
-		fmt.Fprintf(tell, firstKey, file)
+		fmt.Fprintf(w, firstKeyInstructions, file)
 	} else {
-		fmt.Fprintf(tell, nextKeys, file, key.ID)
+		fmt.Fprintf(w, keyRotationInstructions, file, key.ID)
 	}
 	return nil
 }
 
-// appendLine adds a line to a key file, and keeps all that is in it.
-func appendLine(file, line string) error {
+// appendKeyLine adds a line to a key file, and keeps all that is in it.
+func appendKeyLine(file, line string) error {
 	st, err := os.Stat(file)
 	if err != nil {
 		return fmt.Errorf("key file: %w", err)
@@ -109,7 +109,7 @@ func appendLine(file, line string) error {
 	if _, err := wire.ParseKeys(text); err != nil {
 		return fmt.Errorf("cannot add a key to %s: %w", file, err)
 	}
-	return writeKeys(file, string(text), st)
+	return writeKeyFile(file, string(text), st)
 }
 
 // nextKey returns one with the number after the highest, or the first.
@@ -127,19 +127,19 @@ func nextKey(file string, keys []wire.Key) (wire.Key, error) {
 	return key, nil
 }
 
-// writeKeys replaces the file whole or not at all. One that was there keeps its owner and mode.
-func writeKeys(file, text string, was fs.FileInfo) (err error) {
+// writeKeyFile replaces the file whole or not at all. One that was there keeps its owner and mode.
+func writeKeyFile(file, text string, oldInfo fs.FileInfo) (err error) {
 	mode := fs.FileMode(0o600)
-	if was != nil {
-		mode = was.Mode().Perm()
+	if oldInfo != nil {
+		mode = oldInfo.Mode().Perm()
 	}
 	f, err := renameio.NewPendingFile(file, renameio.WithTempDir(filepath.Dir(file)), renameio.WithStaticPermissions(mode))
 	if err != nil {
 		return fmt.Errorf("key file: %w", err)
 	}
 	defer func() { err = errors.Join(err, f.Cleanup()) }()
-	if was != nil {
-		if st, ok := was.Sys().(*syscall.Stat_t); ok {
+	if oldInfo != nil {
+		if st, ok := oldInfo.Sys().(*syscall.Stat_t); ok {
 			if err := f.Chown(int(st.Uid), int(st.Gid)); err != nil {
 				return fmt.Errorf(
 					"key file: cannot preserve the owner: %w: run as root or as the file's owner", err)
@@ -157,7 +157,7 @@ func writeKeys(file, text string, was fs.FileInfo) (err error) {
 
 // What to do with the first key, and with any other.
 const (
-	firstKey = `Wrote key 1 to %s.
+	firstKeyInstructions = `Wrote key 1 to %s.
 Enable it in three steps. Finish each step on all hosts before you start the next:
   1. Copy the file to every host, readable only by the agent (chgrp, chmod 640). In [gossip], set
        keys     = "%[1]s"
@@ -169,7 +169,7 @@ Enable it in three steps. Finish each step on all hosts before you start the nex
 The default key_mode is "enforce". If you take a step too early, 'backhand check' and
 'backhand reload' list the nodes that it would cut off.
 `
-	nextKeys = `Added key %[2]d to %[1]s, marked receive-only.
+	keyRotationInstructions = `Added key %[2]d to %[1]s, marked receive-only.
 Rotate the keys in three steps. Finish each step on all hosts before you start the next:
   1. Copy the file to every host. Agents reload it automatically.
      The status page shows when all nodes have key %[2]d.

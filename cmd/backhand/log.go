@@ -12,20 +12,20 @@ import (
 // else stop whoever has something to say, such as the loop that makes the snapshots.
 type logQueue struct {
 	lines      chan []byte
-	lost       atomic.Int64
+	dropped    atomic.Int64
 	quit, done chan struct{}
 }
 
 const (
-	logLinesWaiting = 1024
-	logEndsWithin   = 5 * time.Second
+	maxQueuedLogLines = 1024
+	logFlushTimeout   = 5 * time.Second
 )
 
-// newQueuedLog returns a log, and the function that writes what still waits, and ends it.
-func newQueuedLog(w io.Writer, asJSON bool, level slog.Leveler) (*slog.Logger, func()) {
-	q := &logQueue{lines: make(chan []byte, logLinesWaiting), quit: make(chan struct{}), done: make(chan struct{})}
-	go q.run(w, newLog(w, asJSON, level))
-	return newLog(q, asJSON, level), q.end
+// newQueuedLogger returns a log, and the function that writes what still waits, and ends it.
+func newQueuedLogger(w io.Writer, asJSON bool, level slog.Leveler) (*slog.Logger, func()) {
+	q := &logQueue{lines: make(chan []byte, maxQueuedLogLines), quit: make(chan struct{}), done: make(chan struct{})}
+	go q.run(w, newLogger(w, asJSON, level))
+	return newLogger(q, asJSON, level), q.flushAndStop
 }
 
 // Write queues a line, or counts it as lost.
@@ -33,7 +33,7 @@ func (q *logQueue) Write(line []byte) (int, error) {
 	select {
 	case q.lines <- bytes.Clone(line):
 	default:
-		q.lost.Add(1)
+		q.dropped.Add(1)
 	}
 	return len(line), nil
 }
@@ -44,7 +44,7 @@ func (q *logQueue) run(w io.Writer, direct *slog.Logger) {
 		select {
 		case line := <-q.lines:
 			_, _ = w.Write(line) // there is nobody to tell
-			if n := q.lost.Swap(0); n > 0 {
+			if n := q.dropped.Swap(0); n > 0 {
 				direct.Warn("dropped log lines because the log reader is too slow", "lines", n)
 			}
 		case <-q.quit:
@@ -55,16 +55,16 @@ func (q *logQueue) run(w io.Writer, direct *slog.Logger) {
 	}
 }
 
-func (q *logQueue) end() {
+func (q *logQueue) flushAndStop() {
 	close(q.quit)
 	select {
 	case <-q.done:
-	case <-time.After(logEndsWithin):
+	case <-time.After(logFlushTimeout):
 	}
 }
 
-// newLog returns a log for people, or for programs.
-func newLog(w io.Writer, asJSON bool, level slog.Leveler) *slog.Logger {
+// newLogger returns a log for people, or for programs.
+func newLogger(w io.Writer, asJSON bool, level slog.Leveler) *slog.Logger {
 	opts := &slog.HandlerOptions{Level: level}
 	if asJSON {
 		return slog.New(slog.NewJSONHandler(w, opts))

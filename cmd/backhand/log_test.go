@@ -8,13 +8,13 @@ import (
 	"testing/synctest"
 )
 
-func TestLogThatIsNotReadHoldsUpNobody(t *testing.T) {
+func TestBlockedLogReaderDoesNotBlockLogging(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, w := io.Pipe()
-		log, end := newQueuedLog(w, false, slog.LevelInfo)
+		log, end := newQueuedLogger(w, false, slog.LevelInfo)
 		log.Info("first")
 		synctest.Wait()
-		for range logLinesWaiting + 7 {
+		for range maxQueuedLogLines + 7 {
 			log.Info("more")
 		}
 		go func() {
@@ -22,7 +22,7 @@ func TestLogThatIsNotReadHoldsUpNobody(t *testing.T) {
 			_ = w.Close()
 		}()
 		text, _ := io.ReadAll(r)
-		if n := strings.Count(string(text), "msg=more"); n != logLinesWaiting || !strings.Contains(string(text), "lines=7") {
+		if n := strings.Count(string(text), "msg=more"); n != maxQueuedLogLines || !strings.Contains(string(text), "lines=7") {
 			t.Errorf("%d lines were kept: %.300s", n, text)
 		}
 	})

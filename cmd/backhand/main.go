@@ -27,19 +27,19 @@ const (
 )
 
 func main() {
-	tidyVariables()
+	trimEnvVars()
 	os.Exit(run(context.Background(), os.Args, os.Stdout, os.Stderr))
 }
 
 // run runs one command and returns the exit code. All that a person is to read of an error is printed here.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	if last := len(args) - 1; last > 0 && args[last] == completeFlag {
-		for _, word := range complete(ctx, args[1:last]) {
+		for _, word := range completeArgs(ctx, args[1:last]) {
 			fmt.Fprintln(stdout, word)
 		}
 		return exitOK
 	}
-	words, err := spellOut(args[1:])
+	words, err := normalizeArgs(args[1:])
 	if err == nil {
 		err = newApp(stdout, stderr).RunContext(ctx, append(args[:1:1], words...))
 	}
@@ -49,11 +49,11 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	if code, ok := errors.AsType[exitCode](err); ok {
 		return int(code)
 	}
-	if isMonitor(args) {
-		return monitorFailed(stdout, err)
+	if isMonitorCommand(args) {
+		return reportMonitorError(stdout, err)
 	}
 	fmt.Fprintln(stderr, errorText(err))
-	if errors.As(err, new(*usageError)) || isMistakes(err) {
+	if errors.As(err, new(*usageError)) || isConfigError(err) {
 		return exitUsage
 	}
 	return exitError
@@ -61,14 +61,14 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 
 // errorText is what a person reads: the mistakes of a file stand for themselves, a line each; anything else is ours.
 func errorText(err error) string {
-	if isMistakes(err) {
+	if isConfigError(err) {
 		return err.Error()
 	}
 	return "backhand: " + err.Error()
 }
 
-// isMistakes reports whether the error is the mistakes of a file, read here or by the agent.
-func isMistakes(err error) bool {
+// isConfigError reports whether the error is the mistakes of a file, read here or by the agent.
+func isConfigError(err error) bool {
 	return errors.As(err, new(*config.Errors)) || errors.As(err, new(*agent.MistakesError)) || errors.As(err, new(*sim.Mistakes))
 }
 

@@ -23,12 +23,12 @@ func manCommand() *cli.Command {
 			case c.IsSet("into"):
 				return writeManPages(c.String("into"))
 			case !c.Args().Present():
-				fmt.Fprint(c.App.Writer, programPage())
+				fmt.Fprint(c.App.Writer, mainManPage())
 				return nil
 			}
-			cmd, err := commandNamed(c.Args().First())
+			cmd, err := findCommand(c.Args().First())
 			if err == nil {
-				fmt.Fprint(c.App.Writer, commandPage(cmd))
+				fmt.Fprint(c.App.Writer, commandManPage(cmd))
 			}
 			return err
 		}),
@@ -36,9 +36,9 @@ func manCommand() *cli.Command {
 }
 
 func writeManPages(dir string) error {
-	pages := map[string]string{"backhand.8": programPage()}
+	pages := map[string]string{"backhand.8": mainManPage()}
 	for _, cmd := range commands() {
-		pages["backhand-"+cmd.Name+".8"] = commandPage(cmd)
+		pages["backhand-"+cmd.Name+".8"] = commandManPage(cmd)
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("write the man pages: %w", err)
@@ -51,52 +51,52 @@ func writeManPages(dir string) error {
 	return nil
 }
 
-func programPage() string {
-	page := manHead("backhand", programSummary, "backhand COMMAND [FLAGS] [ARGUMENTS]", programAbout) + ".SH COMMANDS\n"
-	for _, t := range topics() {
+func mainManPage() string {
+	page := manPageHeader("backhand", programSummary, "backhand COMMAND [FLAGS] [ARGUMENTS]", programDescription) + ".SH COMMANDS\n"
+	for _, t := range commandGroups() {
 		page += ".SS " + t.title + "\n"
 		for _, cmd := range t.commands {
-			page += fmt.Sprintf(".TP\n.BR backhand\\-%s (8)\n%s\n", cmd.Name, roff(cmd.Usage))
+			page += fmt.Sprintf(".TP\n.BR backhand\\-%s (8)\n%s\n", cmd.Name, escapeRoff(cmd.Usage))
 		}
 	}
-	return page + ".SH FILES\n.TP\n" + defaultConfig + "\nthe configuration file\n" +
+	return page + ".SH FILES\n.TP\n" + defaultConfigPath + "\nthe configuration file\n" +
 		".TP\n" +
 		"/usr/share/doc/backhand\n" +
 		"the manual, the configuration reference and examples\n"
 }
 
-func commandPage(cmd *cli.Command) string {
-	page := manHead("backhand-"+cmd.Name, cmd.Usage, synopsis(cmd), cmd.Description)
+func commandManPage(cmd *cli.Command) string {
+	page := manPageHeader("backhand-"+cmd.Name, cmd.Usage, synopsis(cmd), cmd.Description)
 	if len(cmd.Flags) > 0 {
 		page += ".SH OPTIONS\n"
 	}
 	for _, f := range cmd.Flags {
-		page += fmt.Sprintf(".TP\n\\fB%s\\fR\n%s\n", roff(flagSynopsis(f)), roff(flagMeaning(f)))
+		page += fmt.Sprintf(".TP\n\\fB%s\\fR\n%s\n", escapeRoff(flagSynopsis(f)), escapeRoff(flagDescription(f)))
 	}
 	return page + ".SH SEE ALSO\n.BR backhand (8)\n"
 }
 
-// manHead returns a page up to the end of its description.
-func manHead(name, summary, synopsis, description string) string {
+// manPageHeader returns a page up to the end of its description.
+func manPageHeader(name, summary, synopsis, description string) string {
 	date := time.Now()
 	if s, err := strconv.ParseInt(os.Getenv("SOURCE_DATE_EPOCH"), 10, 64); err == nil { // of a reproducible build
 		date = time.Unix(s, 0)
 	}
 	page := fmt.Sprintf(".TH %s 8 %s backhand\n.nh\n.ad l\n.SH NAME\n%s \\- %s\n.SH SYNOPSIS\n%s\n",
-		strings.ToUpper(name), date.UTC().Format(time.DateOnly), name, roff(summary), roff(synopsis))
+		strings.ToUpper(name), date.UTC().Format(time.DateOnly), name, escapeRoff(summary), escapeRoff(synopsis))
 	before := ".SH DESCRIPTION\n"
-	for _, p := range paragraphs(description) {
+	for _, p := range splitParagraphs(description) {
 		if p.verbatim {
-			page += before + ".nf\n" + roff(p.text) + "\n.fi\n"
+			page += before + ".nf\n" + escapeRoff(p.text) + "\n.fi\n"
 		} else {
-			page += before + roff(p.text) + "\n"
+			page += before + escapeRoff(p.text) + "\n"
 		}
 		before = ".PP\n"
 	}
 	return page
 }
 
-// roff returns a text in which nothing is a request or turns into a typographer's character.
-func roff(text string) string {
+// escapeRoff returns a text in which nothing is a request or turns into a typographer's character.
+func escapeRoff(text string) string {
 	return strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "\n.", "\n\\&.").Replace("\n" + text)[1:]
 }

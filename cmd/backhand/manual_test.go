@@ -15,7 +15,7 @@ var rewrite = flag.Bool("rewrite", false, "regenerate contrib/docs/commands.md")
 
 const madeFromHere = "<!-- Generated from here on: go test ./cmd/backhand -run PageOfCommands -rewrite -->\n"
 
-func TestThePageOfCommandsIsWhatTheProgramSays(t *testing.T) {
+func TestPageOfCommandsMatchesHelp(t *testing.T) {
 	const file = "../../contrib/docs/commands.md"
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -33,9 +33,9 @@ func TestThePageOfCommandsIsWhatTheProgramSays(t *testing.T) {
 }
 
 func pageOfCommands() string {
-	overview, rest := markdown(programAbout)+"\n| Topic | Commands |\n| --- | --- |\n", ""
+	overview, rest := markdown(programDescription)+"\n| Topic | Commands |\n| --- | --- |\n", ""
 	cell := strings.NewReplacer("|", `\|`).Replace
-	for _, t := range topics() {
+	for _, t := range commandGroups() {
 		var links []string
 		rest += "\n## " + t.title + "\n"
 		for _, cmd := range t.commands {
@@ -46,7 +46,7 @@ func pageOfCommands() string {
 				rest += "\n| Flag | Description |\n| --- | --- |\n"
 			}
 			for _, f := range cmd.Flags {
-				rest += fmt.Sprintf("| `%s` | %s |\n", cell(flagSynopsis(f)), cell(inline(flagMeaning(f))))
+				rest += fmt.Sprintf("| `%s` | %s |\n", cell(flagSynopsis(f)), cell(inline(flagDescription(f))))
 			}
 		}
 		overview += fmt.Sprintf("| %s | %s |\n", t.title, strings.Join(links, ", "))
@@ -55,7 +55,7 @@ func pageOfCommands() string {
 }
 
 func markdown(description string) (text string) {
-	for _, p := range paragraphs(description) {
+	for _, p := range splitParagraphs(description) {
 		if p.verbatim {
 			text += "\n```\n" + p.text + "\n```\n"
 		} else {

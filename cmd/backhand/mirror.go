@@ -22,7 +22,7 @@ func mirrorCommand() *cli.Command {
 			"configuration file.\n\n" +
 			"Exit codes: 0 all engines were updated; 1 an engine was unreachable or rejected the " +
 			"update; 2 usage error.",
-		Flags:  controlFlags(jsonFlag()),
+		Flags:  agentClientFlags(jsonFlag()),
 		Action: runMirror,
 	}
 }
@@ -34,50 +34,50 @@ func runMirror(c *cli.Context) error {
 			return usagef("mirror: %v", err)
 		}
 	}
-	running, err := client(c)
+	client, err := agentClientFromFlags(c)
 	if err != nil {
 		return err
 	}
-	done, err := running.MirrorNow(c.Context, urls...)
+	results, err := client.MirrorNow(c.Context, urls...)
 	if err != nil {
 		return err
 	}
-	for i := range done { // what other engines say, and the certificates of whoever answers in their place
-		m := &done[i]
-		m.Error = shown(m.Error)
+	for i := range results { // what other engines say, and the certificates of whoever answers in their place
+		m := &results[i]
+		m.Error = sanitizeRemoteText(m.Error)
 		for j, d := range m.Differences {
-			m.Differences[j] = shown(d)
+			m.Differences[j] = sanitizeRemoteText(d)
 		}
 	}
 	if c.Bool("json") {
-		err = printJSON(c.App.Writer, done)
+		err = printJSON(c.App.Writer, results)
 	} else {
-		printMirrored(c.App.Writer, done)
+		printMirrorResults(c.App.Writer, results)
 	}
 	if err != nil {
 		return err
 	}
 	failed := 0
-	for _, m := range done {
+	for _, m := range results {
 		if m.Error != "" {
 			failed++
 		}
 	}
 	if failed > 0 {
-		return fmt.Errorf("mirror: %d of %d engines could not be updated", failed, len(done))
+		return fmt.Errorf("mirror: %d of %d engines could not be updated", failed, len(results))
 	}
 	return nil
 }
 
-// printMirrored prints a line for each engine, and one for each difference.
-func printMirrored(w io.Writer, done []agent.Mirrored) {
-	for _, m := range done {
+// printMirrorResults prints a line for each engine, and one for each difference.
+func printMirrorResults(w io.Writer, results []agent.Mirrored) {
+	for _, m := range results {
 		if m.Error != "" {
 			fmt.Fprintf(w, "%s: error: %s\n", m.To, m.Error)
 		} else {
 			fmt.Fprintf(w, "%s: sent %s and %s, of which its configuration lists %d\n",
-				m.To, counted(m.Farms, "farm"),
-				counted(m.Physicals, "physical"), m.Listed)
+				m.To, pluralize(m.Farms, "farm"),
+				pluralize(m.Physicals, "physical"), m.Listed)
 		}
 		for _, d := range m.Differences {
 			fmt.Fprintf(w, "  difference: %s\n", d)

@@ -196,7 +196,7 @@ func TestAthena19MirrorFeedsASecondEngineOverHTTPOnly(t *testing.T) {
 	m.chooses(1, "app01", "app02", "app04")
 }
 
-func TestAthena19MirrorSurvivesThatTheTargetIsAway(t *testing.T) {
+func TestAthena19MirrorSurvivesTargetOutage(t *testing.T) {
 	m := newMirrorLab(t, "30s")
 	m.write(1, "mirror = true\n", "")
 	m.start(1)

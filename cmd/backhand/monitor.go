@@ -20,15 +20,15 @@ const (
 	nagiosUnknown  = 3
 )
 
-// maxSick bounds the thresholds.
-const maxSick = 1_000_000
+// maxUnhealthyThreshold bounds the thresholds.
+const maxUnhealthyThreshold = 1_000_000
 
-const monitorName = "monitor"
+const monitorCommandName = "monitor"
 
 // monitorCommand is what mod_athena's ath_monitor.sh was for: it alarmed on down and on out. Codes and output are Nagios'.
 func monitorCommand() *cli.Command {
 	return &cli.Command{
-		Name: monitorName, Usage: "check farms as a Nagios plugin", ArgsUsage: "[FARM...]",
+		Name: monitorCommandName, Usage: "check farms as a Nagios plugin", ArgsUsage: "[FARM...]",
 		Description: "Queries an engine for the given farms, or for all farms. Prints a summary " +
 			"line with performance data, then one line per problem.\n\n" +
 			"A member counts as sick if it is down, is out (its statistics have stopped), or is " +
@@ -39,7 +39,7 @@ func monitorCommand() *cli.Command {
 			"server) stays.\n\n" +
 			"Exit codes: 0 OK; 1 WARNING; 2 CRITICAL; 3 UNKNOWN (the engine does not respond, or " +
 			"usage error).",
-		Flags: engineFlagsWith(longConfigFlag(), // -c is --critical, as in all plugins
+		Flags: athenaFlagsWithConfig(longConfigFlag(), // -c is --critical, as in all plugins
 			&cli.IntFlag{
 				Name: "warning", Aliases: []string{"w"},
 				Usage: "report WARNING if a farm has more than `N` sick members",
@@ -50,18 +50,18 @@ func monitorCommand() *cli.Command {
 				DefaultText: "same as --warning",
 			},
 		),
-		Action: withArgs(0, maxWanted, monitor),
+		Action: withArgs(0, maxBalanceCount, runMonitor),
 	}
 }
 
 // thresholds are how many members of a farm may be sick.
 type thresholds struct{ warning, critical int }
 
-func monitor(c *cli.Context) error {
+func runMonitor(c *cli.Context) error {
 	limit := thresholds{c.Int("warning"), c.Int("critical")}
 	for _, flag := range []string{"warning", "critical"} {
-		if n := c.Int(flag); n < 0 || n > maxSick {
-			return usagef("monitor: --%s is %d, want a number from 0 to %d", flag, n, maxSick)
+		if n := c.Int(flag); n < 0 || n > maxUnhealthyThreshold {
+			return usagef("monitor: --%s is %d, want a number from 0 to %d", flag, n, maxUnhealthyThreshold)
 		}
 	}
 	if !c.IsSet("critical") {
@@ -70,100 +70,100 @@ func monitor(c *cli.Context) error {
 	if limit.warning > limit.critical {
 		return usagef("monitor: --warning is %d and --critical %d: want the first to be reached first", limit.warning, limit.critical)
 	}
-	e, err := engineOf(c)
+	e, err := athenaClientFromFlags(c)
 	if err != nil {
 		return err
 	}
-	seen, err := e.state(c.Context)
+	state, err := e.fetchState(c.Context)
 	if err != nil {
 		return err
 	}
-	r, err := judge(seen, c.Args().Slice(), limit)
+	r, err := buildMonitorReport(state, c.Args().Slice(), limit)
 	if err != nil {
 		return err
 	}
 	r.write(c.App.Writer)
-	if r.worst == nagiosOK {
+	if r.worstLevel == nagiosOK {
 		return nil
 	}
-	return exitCode(r.worst)
+	return exitCode(r.worstLevel)
 }
 
-// isMonitor reports whether a command line is one of monitor, all of whose failures are UNKNOWN.
-func isMonitor(args []string) bool { return len(args) > 1 && args[1] == monitorName }
+// isMonitorCommand reports whether a command line is one of monitor, all of whose failures are UNKNOWN.
+func isMonitorCommand(args []string) bool { return len(args) > 1 && args[1] == monitorCommandName }
 
-// monitorFailed says on w why nothing is known: Nagios reads only that.
-func monitorFailed(w io.Writer, err error) int {
+// reportMonitorError says on w why nothing is known: Nagios reads only that.
+func reportMonitorError(w io.Writer, err error) int {
 	text, _, _ := strings.Cut(strings.TrimSpace(err.Error()), "\n")
-	fmt.Fprintf(w, "BACKHAND UNKNOWN - %s\n", plain(text))
+	fmt.Fprintf(w, "BACKHAND UNKNOWN - %s\n", sanitizeNagiosText(text))
 	return nagiosUnknown
 }
 
-// plain is a text in which nothing begins performance data.
-func plain(s string) string { return strings.ReplaceAll(shown(s), "|", "/") }
+// sanitizeNagiosText is a text in which nothing begins performance data.
+func sanitizeNagiosText(s string) string { return strings.ReplaceAll(sanitizeRemoteText(s), "|", "/") }
 
-// engineState is what an engine tells of farms and their members.
-type engineState struct {
-	Farms   []farmState `json:"farms"`
-	Members []physState `json:"physicals"`
+// athenaState is what an engine tells of farms and their members.
+type athenaState struct {
+	Farms   []farmState   `json:"farms"`
+	Members []memberState `json:"physicals"`
 }
 
 type farmState struct {
 	Name   string `json:"name"`
 	State  string `json:"state"`  // on or off
 	Health string `json:"health"` // up or down
-	Why    string `json:"why"`
+	Reason string `json:"why"`
 }
 
-type physState struct {
-	Name    string `json:"name"`
-	Farm    string `json:"farm"`
-	State   string `json:"state"`   // on, off or drain
-	Health  string `json:"health"`  // up or down
-	Updates string `json:"updates"` // in or out
-	Fit     bool   `json:"fit"`
-	Why     string `json:"why"`
+type memberState struct {
+	Name     string `json:"name"`
+	Farm     string `json:"farm"`
+	State    string `json:"state"`   // on, off or drain
+	Health   string `json:"health"`  // up or down
+	Updates  string `json:"updates"` // in or out
+	Eligible bool   `json:"fit"`
+	Reason   string `json:"why"`
 }
 
-// state asks for all farms and members at once, so that they are of one moment.
-func (e *engine) state(ctx context.Context) (s engineState, err error) {
+// fetchState asks for all farms and members at once, so that they are of one moment.
+func (e *athenaClient) fetchState(ctx context.Context) (s athenaState, err error) {
 	r, err := e.get(ctx, "status/debug")
 	if err == nil {
-		err = e.decode(r, &s)
+		err = e.decodeReply(r, &s)
 	}
 	if err == nil && s.Farms == nil {
-		err = fmt.Errorf("the engine at %s tells of no farms; is it of another version?", e.url)
+		err = fmt.Errorf("the engine at %s tells of no farms; is it of another version?", e.baseURL)
 	}
 	return s, err
 }
 
-// report is what the monitor says.
-type report struct {
-	worst int // exit code
-	farms []farmReport
-	lines []string // of what is sick
+// monitorReport is what the monitor says.
+type monitorReport struct {
+	worstLevel int // exit code
+	farms      []farmReport
+	problems   []string // of what is sick
 }
 
 // farmReport counts the members of a farm.
 type farmReport struct {
-	name                     string
-	members, fit, sick, away int // away are off, or drain
-	off                      bool
-	limit                    thresholds
+	name                                       string
+	members, eligible, unhealthy, outOfService int // away are off, or drain
+	disabled                                   bool
+	thresholds                                 thresholds
 }
 
-// judge finds out what is sick in these farms, or in all if none is named.
-func judge(s engineState, wanted []string, limit thresholds) (*report, error) {
-	r := &report{}
+// buildMonitorReport finds out what is sick in these farms, or in all if none is named.
+func buildMonitorReport(s athenaState, farmNames []string, limit thresholds) (*monitorReport, error) {
+	r := &monitorReport{}
 	var known []string
 	for i := range s.Farms {
 		f := &s.Farms[i]
 		known = append(known, f.Name)
-		if len(wanted) == 0 || slices.Contains(wanted, f.Name) {
-			r.judgeFarm(f, s.Members, limit)
+		if len(farmNames) == 0 || slices.Contains(farmNames, f.Name) {
+			r.addFarm(f, s.Members, limit)
 		}
 	}
-	for _, name := range wanted {
+	for _, name := range farmNames {
 		if !slices.Contains(known, name) {
 			return nil, fmt.Errorf("there is no farm %q; known: %s", name, strings.Join(known, ", "))
 		}
@@ -174,145 +174,139 @@ func judge(s engineState, wanted []string, limit thresholds) (*report, error) {
 	return r, nil
 }
 
-// judgeFarm adds a farm and its members. Nothing of one that is off is sick: operators want it so.
-func (r *report) judgeFarm(f *farmState, members []physState, limit thresholds) {
-	of := farmReport{name: f.Name, off: f.State == "off", limit: limit}
-	var sick []string
+// addFarm adds a farm and its members. Nothing of one that is off is sick: operators want it so.
+func (r *monitorReport) addFarm(f *farmState, members []memberState, limit thresholds) {
+	farm := farmReport{name: f.Name, disabled: f.State == "off", thresholds: limit}
+	var unhealthy []string
 	for i := range members {
 		m := &members[i]
 		if m.Farm != f.Name {
 			continue
 		}
-		of.members++
-		if m.Fit {
-			of.fit++
+		farm.members++
+		if m.Eligible {
+			farm.eligible++
 		}
 		if m.State != "on" {
-			of.away++
+			farm.outOfService++
 			continue
 		}
-		if what := m.sickness(f.Health == "down"); what != "" && !of.off {
-			of.sick++
-			sick = append(sick, fmt.Sprintf("%s of farm %s %s", m.Name, f.Name, what))
+		if problem := m.describeProblem(f.Health == "down"); problem != "" && !farm.disabled {
+			farm.unhealthy++
+			unhealthy = append(unhealthy, fmt.Sprintf("%s of farm %s %s", m.Name, f.Name, problem))
 		}
 	}
-	level := of.level()
-	for _, line := range sick {
-		r.add(level, line)
+	level := farm.nagiosLevel()
+	for _, line := range unhealthy {
+		r.addProblem(level, line)
 	}
 	switch {
-	case of.off:
+	case farm.disabled:
 	case f.Health == "down":
-		r.add(nagiosCritical, fmt.Sprintf("farm %s is down%s", f.Name, because(f.Why, "down")))
-	case of.allAway():
-		r.lines = append(r.lines, fmt.Sprintf("all off: farm %s, of which %s", f.Name, areAway(of.members)))
-	case of.fit == 0:
-		r.add(nagiosCritical, fmt.Sprintf("farm %s has nobody who can be chosen, of %s", f.Name, count(of.members, "member")))
+		r.addProblem(nagiosCritical, fmt.Sprintf("farm %s is down%s", f.Name, reasonSuffix(f.Reason, "down")))
+	case farm.allOutOfService():
+		r.problems = append(r.problems, fmt.Sprintf("all off: farm %s, of which %s", f.Name, describeOutOfService(farm.members)))
+	case farm.eligible == 0:
+		r.addProblem(nagiosCritical, fmt.Sprintf("farm %s has nobody who can be chosen, of %s", f.Name, pluralize(farm.members, "member")))
 	}
-	r.farms = append(r.farms, of)
+	r.farms = append(r.farms, farm)
 }
 
-// allAway reports whether operators have taken all members of a farm out of service, which is as they want it.
-func (of *farmReport) allAway() bool { return of.members > 0 && of.away == of.members }
+// allOutOfService reports whether operators have taken all members of a farm out of service, which is as they want it.
+func (farm *farmReport) allOutOfService() bool {
+	return farm.members > 0 && farm.outOfService == farm.members
+}
 
-func areAway(members int) string {
+func describeOutOfService(members int) string {
 	if members == 1 {
 		return "the only member is off or drains"
 	}
 	return fmt.Sprintf("all %d members are off or drain", members)
 }
 
-// sickness returns what ails a member that operators want to be there; "" if nothing does. While its farm is down nobody can be
+// describeProblem returns what ails a member that operators want to be there; "" if nothing does. While its farm is down nobody can be
 // chosen, and that says nothing about it.
-func (m *physState) sickness(farmDown bool) string {
+func (m *memberState) describeProblem(farmDown bool) string {
 	switch {
 	case m.Health == "down":
-		return "is down" + because(m.Why, "down")
+		return "is down" + reasonSuffix(m.Reason, "down")
 	case m.Updates == "out":
-		return "is out: " + cmp.Or(strings.TrimPrefix(because(m.Why, "out"), ": "), "no statistics come")
-	case !m.Fit && !farmDown:
-		return "cannot be chosen" + because(m.Why, "")
+		return "is out: " + cmp.Or(strings.TrimPrefix(reasonSuffix(m.Reason, "out"), ": "), "no statistics come")
+	case !m.Eligible && !farmDown:
+		return "cannot be chosen" + reasonSuffix(m.Reason, "")
 	}
 	return ""
 }
 
-// because returns a reason behind a colon; "" if there is none but the word that was said already, as in "down: disk full".
-func because(why, said string) string {
-	if why = strings.TrimPrefix(why, said+": "); why == "" || why == said {
+// reasonSuffix returns a reason behind a colon; "" if there is none but the word that was said already, as in "down: disk full".
+func reasonSuffix(reason, state string) string {
+	if reason = strings.TrimPrefix(reason, state+": "); reason == "" || reason == state {
 		return ""
 	}
-	return ": " + why
+	return ": " + reason
 }
 
-// level is how bad it is that so many members are sick.
-func (of *farmReport) level() int {
+// nagiosLevel is how bad it is that so many members are sick.
+func (farm *farmReport) nagiosLevel() int {
 	switch {
-	case of.sick > of.limit.critical:
+	case farm.unhealthy > farm.thresholds.critical:
 		return nagiosCritical
-	case of.sick > of.limit.warning:
+	case farm.unhealthy > farm.thresholds.warning:
 		return nagiosWarning
 	}
 	return nagiosOK
 }
 
-// add notes something that is sick; what the thresholds allow is told and changes nothing.
-func (r *report) add(level int, line string) {
-	r.worst = max(r.worst, level)
+// addProblem notes something that is sick; what the thresholds allow is told and changes nothing.
+func (r *monitorReport) addProblem(level int, line string) {
+	r.worstLevel = max(r.worstLevel, level)
 	word := "tolerated"
 	if level != nagiosOK {
-		word = levelWord(level)
+		word = nagiosLevelName(level)
 	}
-	r.lines = append(r.lines, word+": "+line)
+	r.problems = append(r.problems, word+": "+line)
 }
 
-func levelWord(level int) string {
+func nagiosLevelName(level int) string {
 	return [...]string{"OK", "WARNING", "CRITICAL", "UNKNOWN"}[level]
 }
 
 // write prints the report: the first line is what Nagios shows, with performance data behind a bar.
-func (r *report) write(w io.Writer) {
-	var members, fit, sick, away, off int
+func (r *monitorReport) write(w io.Writer) {
+	var members, eligible, unhealthy, outOfService, off int
 	var data []string
 	for _, f := range r.farms {
-		members, fit, sick, away = members+f.members, fit+f.fit, sick+f.sick, away+f.away
-		if f.off {
+		members, eligible, unhealthy, outOfService = members+f.members, eligible+f.eligible, unhealthy+f.unhealthy, outOfService+f.outOfService
+		if f.disabled {
 			off++
 		}
-		data = append(data, f.data()...)
+		data = append(data, f.perfData()...)
 	}
-	text := fmt.Sprintf("%s, %d of %s can be chosen", count(len(r.farms), "farm"), fit, count(members, "member"))
+	text := fmt.Sprintf("%s, %d of %s can be chosen", pluralize(len(r.farms), "farm"), eligible, pluralize(members, "member"))
 	if off > 0 {
-		text += fmt.Sprintf(", %s off", count(off, "farm"))
+		text += fmt.Sprintf(", %s off", pluralize(off, "farm"))
 	}
-	if away > 0 {
-		text += fmt.Sprintf(", %d off or draining", away)
+	if outOfService > 0 {
+		text += fmt.Sprintf(", %d off or draining", outOfService)
 	}
-	if sick > 0 {
-		text += fmt.Sprintf(", %d sick", sick)
+	if unhealthy > 0 {
+		text += fmt.Sprintf(", %d sick", unhealthy)
 	}
-	fmt.Fprintf(w, "BACKHAND %s - %s", levelWord(r.worst), text)
+	fmt.Fprintf(w, "BACKHAND %s - %s", nagiosLevelName(r.worstLevel), text)
 	if len(data) > 0 {
 		fmt.Fprintf(w, " | %s", strings.Join(data, " "))
 	}
 	fmt.Fprintln(w)
-	for _, line := range r.lines {
-		fmt.Fprintln(w, plain(line))
+	for _, line := range r.problems {
+		fmt.Fprintln(w, sanitizeNagiosText(line))
 	}
 }
 
-// data returns the performance data of a farm: 'label'=value;warning;critical;least;most.
-func (f *farmReport) data() []string {
-	name := strings.NewReplacer("'", "_", "=", "_").Replace(plain(f.name))
+// perfData returns the performance perfData of a farm: 'label'=value;warning;critical;least;most.
+func (f *farmReport) perfData() []string {
+	name := strings.NewReplacer("'", "_", "=", "_").Replace(sanitizeNagiosText(f.name))
 	return []string{
-		fmt.Sprintf("'%s fit'=%d;;;0;%d", name, f.fit, f.members),
-		fmt.Sprintf("'%s sick'=%d;%d;%d;0;%d", name, f.sick, f.limit.warning, f.limit.critical, f.members),
+		fmt.Sprintf("'%s fit'=%d;;;0;%d", name, f.eligible, f.members),
+		fmt.Sprintf("'%s sick'=%d;%d;%d;0;%d", name, f.unhealthy, f.thresholds.warning, f.thresholds.critical, f.members),
 	}
-}
-
-// count writes a number of things.
-func count(n int, what string) string {
-	if n != 1 {
-		what += "s"
-	}
-	return fmt.Sprintf("%d %s", n, what)
 }

@@ -15,10 +15,10 @@ import (
 )
 
 // member is one of the farm jobs that is well, unless these words say otherwise.
-func member(name string, words ...string) physState {
-	m := physState{Name: name, Farm: "jobs", State: "on", Health: "up", Updates: "in", Fit: true}
+func member(name string, words ...string) memberState {
+	m := memberState{Name: name, Farm: "jobs", State: "on", Health: "up", Updates: "in", Eligible: true}
 	for _, w := range words {
-		m.Fit = false
+		m.Eligible = false
 		switch w {
 		case "off", "drain":
 			m.State = w
@@ -27,89 +27,89 @@ func member(name string, words ...string) physState {
 		case "out":
 			m.Updates = w
 		default:
-			m.Why = w
+			m.Reason = w
 		}
 	}
 	return m
 }
 
-func TestWhatTheMonitorSays(t *testing.T) {
+func TestMonitorOutput(t *testing.T) {
 	well := farmState{Name: "jobs", State: "on", Health: "up"}
 	for _, tt := range []struct {
 		name    string
 		farm    farmState
-		members []physState
+		members []memberState
 		limit   thresholds
 		code    int
 		says    string
 	}{
-		{"all is well", well, []physState{member("a"), member("b")}, thresholds{}, nagiosOK, `BACKHAND OK - 1 farm, 2 of 2 members can be chosen | 'jobs fit'=2;;;0;2 'jobs sick'=0;0;0;0;2
+		{"all is well", well, []memberState{member("a"), member("b")}, thresholds{}, nagiosOK, `BACKHAND OK - 1 farm, 2 of 2 members can be chosen | 'jobs fit'=2;;;0;2 'jobs sick'=0;0;0;0;2
 `},
-		{"down alarms", well, []physState{member("a"), member("b", "down", "disk full")}, thresholds{}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 1 of 2 members can be chosen, 1 sick | 'jobs fit'=1;;;0;2 'jobs sick'=1;0;0;0;2
+		{"down alarms", well, []memberState{member("a"), member("b", "down", "disk full")}, thresholds{}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 1 of 2 members can be chosen, 1 sick | 'jobs fit'=1;;;0;2 'jobs sick'=1;0;0;0;2
 CRITICAL: b of farm jobs is down: disk full
 `},
-		{"out alarms", well, []physState{member("a"), member("b", "out", "out: no statistics for 30 s")}, thresholds{}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 1 of 2 members can be chosen, 1 sick | 'jobs fit'=1;;;0;2 'jobs sick'=1;0;0;0;2
+		{"out alarms", well, []memberState{member("a"), member("b", "out", "out: no statistics for 30 s")}, thresholds{}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 1 of 2 members can be chosen, 1 sick | 'jobs fit'=1;;;0;2 'jobs sick'=1;0;0;0;2
 CRITICAL: b of farm jobs is out: no statistics for 30 s
 `},
-		{"off does not, nor does drain, whatever else befalls them", well, []physState{member("a"), member("b", "off", "down"), member("c", "drain", "out")}, thresholds{}, nagiosOK, `BACKHAND OK - 1 farm, 1 of 3 members can be chosen, 2 off or draining | 'jobs fit'=1;;;0;3 'jobs sick'=0;0;0;0;3
+		{"off does not, nor does drain, whatever else befalls them", well, []memberState{member("a"), member("b", "off", "down"), member("c", "drain", "out")}, thresholds{}, nagiosOK, `BACKHAND OK - 1 farm, 1 of 3 members can be chosen, 2 off or draining | 'jobs fit'=1;;;0;3 'jobs sick'=0;0;0;0;3
 `},
-		{"a member that cannot be chosen for another reason", well, []physState{member("a"), member("b", "its clock is wrong")}, thresholds{}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 1 of 2 members can be chosen, 1 sick | 'jobs fit'=1;;;0;2 'jobs sick'=1;0;0;0;2
+		{"a member that cannot be chosen for another reason", well, []memberState{member("a"), member("b", "its clock is wrong")}, thresholds{}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 1 of 2 members can be chosen, 1 sick | 'jobs fit'=1;;;0;2 'jobs sick'=1;0;0;0;2
 CRITICAL: b of farm jobs cannot be chosen: its clock is wrong
 `},
-		{"nobody is left, as operators want it", well, []physState{member("a", "off")}, thresholds{}, nagiosOK, `BACKHAND OK - 1 farm, 0 of 1 member can be chosen, 1 off or draining | 'jobs fit'=0;;;0;1 'jobs sick'=0;0;0;0;1
+		{"nobody is left, as operators want it", well, []memberState{member("a", "off")}, thresholds{}, nagiosOK, `BACKHAND OK - 1 farm, 0 of 1 member can be chosen, 1 off or draining | 'jobs fit'=0;;;0;1 'jobs sick'=0;0;0;0;1
 all off: farm jobs, of which the only member is off or drains
 `},
-		{"the same of several, whatever else befalls them", well, []physState{member("a", "off", "down"), member("b", "drain", "out")}, thresholds{}, nagiosOK, `BACKHAND OK - 1 farm, 0 of 2 members can be chosen, 2 off or draining | 'jobs fit'=0;;;0;2 'jobs sick'=0;0;0;0;2
+		{"the same of several, whatever else befalls them", well, []memberState{member("a", "off", "down"), member("b", "drain", "out")}, thresholds{}, nagiosOK, `BACKHAND OK - 1 farm, 0 of 2 members can be chosen, 2 off or draining | 'jobs fit'=0;;;0;2 'jobs sick'=0;0;0;0;2
 all off: farm jobs, of which all 2 members are off or drain
 `},
-		{"all but one are off, and that is tolerated to be sick", well, []physState{member("a", "off"), member("b", "down")}, thresholds{1, 1}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 0 of 2 members can be chosen, 1 off or draining, 1 sick | 'jobs fit'=0;;;0;2 'jobs sick'=1;1;1;0;2
+		{"all but one are off, and that is tolerated to be sick", well, []memberState{member("a", "off"), member("b", "down")}, thresholds{1, 1}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 0 of 2 members can be chosen, 1 off or draining, 1 sick | 'jobs fit'=0;;;0;2 'jobs sick'=1;1;1;0;2
 tolerated: b of farm jobs is down
 CRITICAL: farm jobs has nobody who can be chosen, of 2 members
 `},
-		{"all are off, and the farm was said to be down", farmState{Name: "jobs", State: "on", Health: "down", Why: "fire"}, []physState{member("a", "off")}, thresholds{}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 0 of 1 member can be chosen, 1 off or draining | 'jobs fit'=0;;;0;1 'jobs sick'=0;0;0;0;1
+		{"all are off, and the farm was said to be down", farmState{Name: "jobs", State: "on", Health: "down", Reason: "fire"}, []memberState{member("a", "off")}, thresholds{}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 0 of 1 member can be chosen, 1 off or draining | 'jobs fit'=0;;;0;1 'jobs sick'=0;0;0;0;1
 CRITICAL: farm jobs is down: fire
 `},
 		{"a farm without members", well, nil, thresholds{}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 0 of 0 members can be chosen | 'jobs fit'=0;;;0;0 'jobs sick'=0;0;0;0;0
 CRITICAL: farm jobs has nobody who can be chosen, of 0 members
 `},
-		{"a farm that is down; its members are not blamed for it", farmState{Name: "jobs", State: "on", Health: "down", Why: "no database"}, []physState{member("a", "its farm takes no requests")}, thresholds{}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 0 of 1 member can be chosen | 'jobs fit'=0;;;0;1 'jobs sick'=0;0;0;0;1
+		{"a farm that is down; its members are not blamed for it", farmState{Name: "jobs", State: "on", Health: "down", Reason: "no database"}, []memberState{member("a", "its farm takes no requests")}, thresholds{}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 0 of 1 member can be chosen | 'jobs fit'=0;;;0;1 'jobs sick'=0;0;0;0;1
 CRITICAL: farm jobs is down: no database
 `},
-		{"a farm that is off", farmState{Name: "jobs", State: "off", Health: "up"}, []physState{member("a", "down"), member("b", "its farm takes no requests")}, thresholds{}, nagiosOK, `BACKHAND OK - 1 farm, 0 of 2 members can be chosen, 1 farm off | 'jobs fit'=0;;;0;2 'jobs sick'=0;0;0;0;2
+		{"a farm that is off", farmState{Name: "jobs", State: "off", Health: "up"}, []memberState{member("a", "down"), member("b", "its farm takes no requests")}, thresholds{}, nagiosOK, `BACKHAND OK - 1 farm, 0 of 2 members can be chosen, 1 farm off | 'jobs fit'=0;;;0;2 'jobs sick'=0;0;0;0;2
 `},
-		{"as many as are tolerated", well, []physState{member("a"), member("b", "down")}, thresholds{1, 2}, nagiosOK, `BACKHAND OK - 1 farm, 1 of 2 members can be chosen, 1 sick | 'jobs fit'=1;;;0;2 'jobs sick'=1;1;2;0;2
+		{"as many as are tolerated", well, []memberState{member("a"), member("b", "down")}, thresholds{1, 2}, nagiosOK, `BACKHAND OK - 1 farm, 1 of 2 members can be chosen, 1 sick | 'jobs fit'=1;;;0;2 'jobs sick'=1;1;2;0;2
 tolerated: b of farm jobs is down
 `},
-		{"more than that", well, []physState{member("a"), member("b", "down"), member("c", "out")}, thresholds{1, 2}, nagiosWarning, `BACKHAND WARNING - 1 farm, 1 of 3 members can be chosen, 2 sick | 'jobs fit'=1;;;0;3 'jobs sick'=2;1;2;0;3
+		{"more than that", well, []memberState{member("a"), member("b", "down"), member("c", "out")}, thresholds{1, 2}, nagiosWarning, `BACKHAND WARNING - 1 farm, 1 of 3 members can be chosen, 2 sick | 'jobs fit'=1;;;0;3 'jobs sick'=2;1;2;0;3
 WARNING: b of farm jobs is down
 WARNING: c of farm jobs is out: no statistics come
 `},
-		{"far more", well, []physState{member("a"), member("b", "down"), member("c", "out"), member("d", "down")}, thresholds{1, 2}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 1 of 4 members can be chosen, 3 sick | 'jobs fit'=1;;;0;4 'jobs sick'=3;1;2;0;4
+		{"far more", well, []memberState{member("a"), member("b", "down"), member("c", "out"), member("d", "down")}, thresholds{1, 2}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 1 of 4 members can be chosen, 3 sick | 'jobs fit'=1;;;0;4 'jobs sick'=3;1;2;0;4
 CRITICAL: b of farm jobs is down
 CRITICAL: c of farm jobs is out: no statistics come
 CRITICAL: d of farm jobs is down
 `},
-		{"names and reasons that would be data, or paint the terminal", well, []physState{member("a"), member("b|\x1b[2J", "down", "x | 'y'=1\n")}, thresholds{}, nagiosCritical, "BACKHAND CRITICAL - 1 farm, 1 of 2 members can be chosen, 1 sick | 'jobs fit'=1;;;0;2 'jobs sick'=1;0;0;0;2\n" +
+		{"names and reasons that would be data, or paint the terminal", well, []memberState{member("a"), member("b|\x1b[2J", "down", "x | 'y'=1\n")}, thresholds{}, nagiosCritical, "BACKHAND CRITICAL - 1 farm, 1 of 2 members can be chosen, 1 sick | 'jobs fit'=1;;;0;2 'jobs sick'=1;0;0;0;2\n" +
 			"CRITICAL: b/\ufffd[2J of farm jobs is down: x / 'y'=1\ufffd\n"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			others := append([]physState{{Name: "x", Farm: "other", State: "on", Health: "down"}}, tt.members...)
-			r, err := judge(engineState{Farms: []farmState{{Name: "other", State: "on"}, tt.farm}, Members: others}, []string{"jobs"}, tt.limit)
+			others := append([]memberState{{Name: "x", Farm: "other", State: "on", Health: "down"}}, tt.members...)
+			r, err := buildMonitorReport(athenaState{Farms: []farmState{{Name: "other", State: "on"}, tt.farm}, Members: others}, []string{"jobs"}, tt.limit)
 			if err != nil {
 				t.Fatal(err)
 			}
 			var out bytes.Buffer
 			r.write(&out)
-			if d := cmp.Diff(tt.says, out.String()); d != "" || r.worst != tt.code {
-				t.Errorf("code %d, want %d (-want +got):\n%s", r.worst, tt.code, d)
+			if d := cmp.Diff(tt.says, out.String()); d != "" || r.worstLevel != tt.code {
+				t.Errorf("code %d, want %d (-want +got):\n%s", r.worstLevel, tt.code, d)
 			}
 		})
 	}
 }
 
-func TestTheMonitorLooksAtAllFarmsIfNoneIsNamed(t *testing.T) {
-	s := engineState{Farms: []farmState{{Name: "jobs", State: "on", Health: "up"}, {Name: "a='b'|c", State: "off"}}, Members: []physState{member("a")}}
-	r, err := judge(s, nil, thresholds{})
+func TestMonitorChecksAllFarmsByDefault(t *testing.T) {
+	s := athenaState{Farms: []farmState{{Name: "jobs", State: "on", Health: "up"}, {Name: "a='b'|c", State: "off"}}, Members: []memberState{member("a")}}
+	r, err := buildMonitorReport(s, nil, thresholds{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,15 +120,15 @@ func TestTheMonitorLooksAtAllFarmsIfNoneIsNamed(t *testing.T) {
 	if d := cmp.Diff(want, out.String()); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
-	if _, err := judge(s, []string{"jobs", "job"}, thresholds{}); err == nil || err.Error() != `there is no farm "job"; known: jobs, a='b'|c` {
+	if _, err := buildMonitorReport(s, []string{"jobs", "job"}, thresholds{}); err == nil || err.Error() != `there is no farm "job"; known: jobs, a='b'|c` {
 		t.Errorf("of a farm that there is not: %v", err)
 	}
-	if _, err := judge(engineState{Farms: []farmState{}}, nil, thresholds{}); err == nil {
+	if _, err := buildMonitorReport(athenaState{Farms: []farmState{}}, nil, thresholds{}); err == nil {
 		t.Error("of no farms at all it says that all is well")
 	}
 }
 
-func TestWhereNothingIsKnownTheMonitorSaysSo(t *testing.T) {
+func TestMonitorReportsUnknown(t *testing.T) {
 	refusing := answers(t, 403, jsonKind, `{"error":"10.0.0.7 may not use status"}`).URL
 	other := answers(t, 200, jsonKind, `{}`).URL
 	for _, tt := range []struct{ name, args, says string }{
@@ -150,7 +150,7 @@ func TestWhereNothingIsKnownTheMonitorSaysSo(t *testing.T) {
 	}
 }
 
-func TestTheThresholdsOfTheMonitor(t *testing.T) {
+func TestMonitorThresholds(t *testing.T) {
 	const sick = `{"engine":{},"farms":[{"name":"jobs","state":"on","health":"up"}],"physicals":[` +
 		`{"name":"a","farm":"jobs","state":"on","health":"up","updates":"in","fit":true},` +
 		`{"name":"b","farm":"jobs","state":"on","health":"down"},{"name":"c","farm":"jobs","state":"on","health":"down"}]}`
@@ -230,7 +230,7 @@ member = [ { name = "silent", url = "http://127.0.0.1:1", expect_update = "1s" }
 	tell("jobs", "off", "--farm")
 	says(nagiosOK, "1 farm off")
 
-	r, err := newEngine(at, "", time.Second).get(t.Context(), "status/phys?E"+url.PathEscape(`h=silent,f=json`))
+	r, err := newAthenaClient(at, "", time.Second).get(t.Context(), "status/phys?E"+url.PathEscape(`h=silent,f=json`))
 	if err = errors.Join(err); err != nil || !strings.Contains(string(r.Body), `"queue":3`) {
 		t.Errorf("the statistic that was sent: %s, %v", r.Body, err)
 	}

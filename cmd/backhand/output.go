@@ -12,8 +12,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// takesEscapes reports whether escape codes may be written to w.
-func takesEscapes(w io.Writer) bool {
+// supportsEscapeCodes reports whether escape codes may be written to w.
+func supportsEscapeCodes(w io.Writer) bool {
 	return terminalWidth(w) > 0 && os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb"
 }
 
@@ -41,18 +41,18 @@ func printJSON(w io.Writer, v any) error {
 	return e.Encode(v)
 }
 
-// shown is what somebody else said, as one line for a terminal, shortened.
-func shown(s string) string {
-	if len(s) > maxEngineError {
-		s = strings.ToValidUTF8(s[:maxEngineError], "") + "..."
+// sanitizeRemoteText is what somebody else said, as one line for a terminal, shortened.
+func sanitizeRemoteText(s string) string {
+	if len(s) > maxRemoteTextBytes {
+		s = strings.ToValidUTF8(s[:maxRemoteTextBytes], "") + "..."
 	}
 	return node.Printable(s)
 }
 
-// counted returns "1 farm" or "2 farms".
-func counted(n int, what string) string {
+// pluralize returns "1 farm" or "2 farms".
+func pluralize(n int, noun string) string {
 	if n == 1 {
-		return "1 " + what
+		return "1 " + noun
 	}
-	return fmt.Sprintf("%d %ss", n, what)
+	return fmt.Sprintf("%d %ss", n, noun)
 }

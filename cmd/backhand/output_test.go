@@ -23,7 +23,7 @@ func TestEscapeCodesGoOnlyToATerminalThatWantsThem(t *testing.T) {
 	for env, want := range map[[2]string]bool{{"xterm", ""}: true, {"xterm", "1"}: false, {"dumb", ""}: false} {
 		t.Setenv("TERM", env[0])
 		t.Setenv("NO_COLOR", env[1])
-		if got := takesEscapes(terminal); got != want {
+		if got := supportsEscapeCodes(terminal); got != want {
 			t.Errorf("TERM and NO_COLOR are %q: %v", env, got)
 		}
 	}

@@ -18,12 +18,12 @@ func reloadCommand() *cli.Command {
 			"and the agent keeps the old configuration. The reload is also rejected if the new " +
 			"keys would cut this agent off from other nodes in either direction. Those nodes are " +
 			"listed; use --yes to reload anyway.",
-		Flags: controlFlags(&cli.BoolFlag{
+		Flags: agentClientFlags(&cli.BoolFlag{
 			Name:  "yes",
 			Usage: "reload even if the new keys cut off other nodes",
 		}),
 		Action: noArgs(func(c *cli.Context) error {
-			agent, err := client(c)
+			agent, err := agentClientFromFlags(c)
 			if err != nil {
 				return err
 			}

@@ -137,7 +137,7 @@ func askPromptly(ctx context.Context, client *http.Client, url string) error {
 	}
 }
 
-func TestWith256Files(t *testing.T) {
+func TestWith256FileDescriptors(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
 	second := ownAddress()
@@ -199,7 +199,7 @@ func TestWith64MiB(t *testing.T) {
 }
 
 // Every other time it is killed while it starts; else just after it has agreed to something, and while it writes something else.
-func TestKilledAgainAndAgain(t *testing.T) {
+func TestRepeatedKills(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
 	text, engine := engineWith(2)

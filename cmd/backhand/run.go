@@ -56,7 +56,7 @@ func runAgent(c *cli.Context, opt agent.Options, purpose config.Option) (err err
 		return usagef("--log-level is %q, want debug, info, warn or error", name)
 	}
 	signals := catchSignals()
-	defer signals.release()
+	defer signals.stop()
 	if opt.Process, err = agent.ThisProcess(); err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func runAgent(c *cli.Context, opt agent.Options, purpose config.Option) (err err
 	}()
 	file := c.String("config")
 	opt.Registry = candidacy.Builtin()
-	log, endLog := newQueuedLog(c.App.ErrWriter, c.Bool("json-log"), level)
+	log, endLog := newQueuedLogger(c.App.ErrWriter, c.Bool("json-log"), level)
 	defer endLog()
 	opt.Log = log
 	opt.Version = version()
@@ -84,8 +84,8 @@ func runAgent(c *cli.Context, opt agent.Options, purpose config.Option) (err err
 	if err != nil {
 		return err
 	}
-	ctx, stop := untilSignal(c.Context, opt.Log)
+	ctx, stop := shutdownContext(c.Context, opt.Log)
 	defer stop()
-	defer signals.obey(a, opt.Log)()
+	defer signals.handle(a, opt.Log)()
 	return a.Run(ctx)
 }

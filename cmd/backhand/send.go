@@ -24,9 +24,9 @@ import (
 
 // How often figures are sent, and for how long the use of the CPUs is measured before the first.
 const (
-	leastEvery = time.Second
-	mostEvery  = time.Hour
-	cpuPeriod  = 500 * time.Millisecond
+	minSendInterval   = time.Second
+	maxSendInterval   = time.Hour
+	cpuSampleDuration = 500 * time.Millisecond
 )
 
 func sendCommand() *cli.Command {
@@ -44,7 +44,7 @@ func sendCommand() *cli.Command {
 			"overrides the measured values.\n\n" +
 			"The command runs in a shell. If it fails or exceeds --timeout, nothing is pushed, " +
 			"and the engine detects the missing update (expect_update).",
-		Flags: engineFlags(
+		Flags: athenaFlags(
 			&cli.StringFlag{
 				Name:  "name",
 				Usage: "this host's `NAME` in the engine's configuration", DefaultText: "the host name",
@@ -58,85 +58,85 @@ func sendCommand() *cli.Command {
 			&cli.BoolFlag{Name: "only", Usage: "push only custom statistics, if any, and measure nothing"},
 			&cli.BoolFlag{Name: "verbose", Aliases: []string{"v"}, Usage: "print the pushed statistics"},
 		),
-		Action: withArgs(0, maxFigures, send),
+		Action: withArgs(0, maxStats, runSend),
 	}
 }
 
-// sender measures and pushes.
-type sender struct {
-	name    string
-	given   map[string]float64 // on the command line
-	host    sampler.Sampler    // nil: nothing is measured
-	command string             // "": none
-	timeout time.Duration      // of the command
-	tell    io.Writer          // what was pushed; nil: nobody
-	warn    io.Writer          // what went wrong
-	push    func(ctx context.Context, name string, stats map[string]float64) error
+// statsSender measures and pushes.
+type statsSender struct {
+	name           string
+	argStats       map[string]float64 // on the command line
+	sampler        sampler.Sampler    // nil: nothing is measured
+	command        string             // "": none
+	commandTimeout time.Duration      // of the command
+	verboseOut     io.Writer          // what was pushed; nil: nobody
+	errOut         io.Writer          // what went wrong
+	push           func(ctx context.Context, name string, stats map[string]float64) error
 }
 
-func send(c *cli.Context) error {
-	every := c.Duration("every")
-	if c.IsSet("every") && (every < leastEvery || every > mostEvery) {
-		return usagef("send: --every is %v, want a duration from 1s to 1h", shortTime(every))
+func runSend(c *cli.Context) error {
+	interval := c.Duration("every")
+	if c.IsSet("every") && (interval < minSendInterval || interval > maxSendInterval) {
+		return usagef("send: --every is %v, want a duration from 1s to 1h", formatDuration(interval))
 	}
-	s, err := newSender(c)
+	s, err := newStatsSender(c)
 	if err != nil {
 		return err
 	}
-	return interruptible(c.Context, func(ctx context.Context) error { return s.send(ctx, every) })
+	return runInterruptible(c.Context, func(ctx context.Context) error { return s.send(ctx, interval) })
 }
 
 // send pushes once or, with a time, until the context ends.
-func (s *sender) send(ctx context.Context, every time.Duration) error {
-	err := s.begin(ctx)
+func (s *statsSender) send(ctx context.Context, interval time.Duration) error {
+	err := s.primeSampler(ctx)
 	if err == nil {
-		if every == 0 {
-			return s.once(ctx)
+		if interval == 0 {
+			return s.pushOnce(ctx)
 		}
-		s.run(ctx, every)
+		s.pushLoop(ctx, interval)
 	}
-	if every > 0 && ctx.Err() != nil {
+	if interval > 0 && ctx.Err() != nil {
 		return nil // which is how it ends
 	}
 	return err
 }
 
-// newSender reads the command line.
-func newSender(c *cli.Context) (*sender, error) {
-	s := &sender{
-		name: c.String("name"), command: c.String("command"), timeout: c.Duration("timeout"), warn: c.App.ErrWriter,
-		given: map[string]float64{},
+// newStatsSender reads the command line.
+func newStatsSender(c *cli.Context) (*statsSender, error) {
+	s := &statsSender{
+		name: c.String("name"), command: c.String("command"), commandTimeout: c.Duration("timeout"), errOut: c.App.ErrWriter,
+		argStats: map[string]float64{},
 	}
 	if c.Bool("verbose") {
-		s.tell = c.App.Writer
+		s.verboseOut = c.App.Writer
 	}
 	for _, arg := range c.Args().Slice() {
-		name, value, err := parseFigure(arg)
+		name, value, err := parseStat(arg)
 		if err != nil {
 			return nil, usagef("send: %q: %v", arg, err)
 		}
-		s.given[name] = value
+		s.argStats[name] = value
 	}
-	e, err := engineOf(c)
+	e, err := athenaClientFromFlags(c)
 	if err != nil {
 		return nil, err
 	}
-	s.push = e.push
+	s.push = e.pushStats
 	if s.name == "" {
 		if s.name, err = os.Hostname(); err != nil {
 			return nil, fmt.Errorf("get the host name: %w (set one with --name)", err)
 		}
 	}
 	if !c.Bool("only") {
-		if s.host, err = sampler.NewHost(sampler.ProcRoot, sampler.CgroupRoot); err != nil {
+		if s.sampler, err = sampler.NewHost(sampler.ProcRoot, sampler.CgroupRoot); err != nil {
 			return nil, err
 		}
 	}
 	return s, nil
 }
 
-// push sends statistics of a physical.
-func (e *engine) push(ctx context.Context, name string, stats map[string]float64) error {
+// pushStats sends statistics of a physical.
+func (e *athenaClient) pushStats(ctx context.Context, name string, stats map[string]float64) error {
 	_, err := e.post(ctx, "update/phys", struct {
 		Name  string             `json:"h"`
 		Stats map[string]float64 `json:"stats"`
@@ -144,19 +144,19 @@ func (e *engine) push(ctx context.Context, name string, stats map[string]float64
 	return err
 }
 
-// begin takes the first look at the host, so that there is a time of which the use of the CPUs can be told.
-func (s *sender) begin(ctx context.Context) error {
-	if s.host == nil {
+// primeSampler takes the first look at the host, so that there is a time of which the use of the CPUs can be told.
+func (s *statsSender) primeSampler(ctx context.Context) error {
+	if s.sampler == nil {
 		return nil
 	}
-	if _, err := s.host.Sample(time.Now()); err != nil {
+	if _, err := s.sampler.Sample(time.Now()); err != nil {
 		return err
 	}
-	return pause(ctx, cpuPeriod)
+	return sleepContext(ctx, cpuSampleDuration)
 }
 
-// pause waits; with an error if the context ended before.
-func pause(ctx context.Context, d time.Duration) error {
+// sleepContext waits; with an error if the context ended before.
+func sleepContext(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
@@ -167,22 +167,22 @@ func pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// run pushes again and again until the context ends. What goes wrong is said when it begins, and when it ends.
-func (s *sender) run(ctx context.Context, every time.Duration) {
-	tick := time.NewTicker(every)
+// pushLoop pushes again and again until the context ends. What goes wrong is said when it begins, and when it ends.
+func (s *statsSender) pushLoop(ctx context.Context, interval time.Duration) {
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
-	trouble := ""
+	lastErr := ""
 	for {
-		err := s.once(ctx)
+		err := s.pushOnce(ctx)
 		switch {
 		case ctx.Err() != nil:
 			return
-		case err != nil && err.Error() != trouble:
-			trouble = err.Error()
-			fmt.Fprintf(s.warn, "backhand: %s; retrying\n", trouble)
-		case err == nil && trouble != "":
-			trouble = ""
-			fmt.Fprintln(s.warn, "backhand: pushing statistics works again")
+		case err != nil && err.Error() != lastErr:
+			lastErr = err.Error()
+			fmt.Fprintf(s.errOut, "backhand: %s; retrying\n", lastErr)
+		case err == nil && lastErr != "":
+			lastErr = ""
+			fmt.Fprintln(s.errOut, "backhand: pushing statistics works again")
 		}
 		select {
 		case <-ctx.Done():
@@ -192,35 +192,35 @@ func (s *sender) run(ctx context.Context, every time.Duration) {
 	}
 }
 
-// once measures and pushes.
-func (s *sender) once(ctx context.Context) error {
+// pushOnce measures and pushes.
+func (s *statsSender) pushOnce(ctx context.Context) error {
 	stats := map[string]float64{}
-	if s.host != nil {
-		measured, err := s.host.Sample(time.Now())
+	if s.sampler != nil {
+		measured, err := s.sampler.Sample(time.Now())
 		if err != nil {
 			return err
 		}
-		maps.Copy(stats, hostFigures(&measured))
+		maps.Copy(stats, hostStats(&measured))
 	}
 	if s.command != "" {
-		own, err := commandFigures(ctx, s.command, s.timeout, s.warn)
+		custom, err := runStatsCommand(ctx, s.command, s.commandTimeout, s.errOut)
 		if err != nil {
 			return err
 		}
-		maps.Copy(stats, own)
+		maps.Copy(stats, custom)
 	}
-	maps.Copy(stats, s.given)
+	maps.Copy(stats, s.argStats)
 	if err := s.push(ctx, s.name, stats); err != nil {
 		return err
 	}
-	if s.tell != nil {
-		fmt.Fprintln(s.tell, figuresLine(s.name, stats))
+	if s.verboseOut != nil {
+		fmt.Fprintln(s.verboseOut, formatStats(s.name, stats))
 	}
 	return nil
 }
 
-// figuresLine writes figures for people.
-func figuresLine(name string, stats map[string]float64) string {
+// formatStats writes figures for people.
+func formatStats(name string, stats map[string]float64) string {
 	words := []string{node.Printable(name) + ":"}
 	for _, n := range slices.Sorted(maps.Keys(stats)) {
 		words = append(words, fmt.Sprintf("%s=%v", n, stats[n]))
@@ -230,14 +230,14 @@ func figuresLine(name string, stats map[string]float64) string {
 
 // Bounds of what a command may print.
 const (
-	maxFigures       = node.MaxStats
-	maxCommandOutput = 64 << 10
-	commandLinger    = time.Second // for which what it left running may keep its output open
+	maxStats              = node.MaxStats
+	maxCommandOutputBytes = 64 << 10
+	commandWaitDelay      = time.Second // for which what it left running may keep its output open
 )
 
-// hostFigures returns what is pushed of a host, under the names that mod_athena's own examples have for such figures, or else
+// hostStats returns what is pushed of a host, under the names that mod_athena's own examples have for such figures, or else
 // those that nodes have.
-func hostFigures(s *node.Stats) map[string]float64 {
+func hostStats(s *node.Stats) map[string]float64 {
 	out := map[string]float64{"load1": s.Load1, "cpu": 1 - s.CPUIdle}
 	if used := s.MemUsed(); !math.IsNaN(used) {
 		out["mem_used"] = used
@@ -248,8 +248,8 @@ func hostFigures(s *node.Stats) map[string]float64 {
 	return out
 }
 
-// commandFigures runs a command and reads what it prints. What it says on standard error goes to warn.
-func commandFigures(ctx context.Context, command string, timeout time.Duration, warn io.Writer) (map[string]float64, error) {
+// runStatsCommand runs a command and reads what it prints. What it says on standard error goes to warn.
+func runStatsCommand(ctx context.Context, command string, timeout time.Duration, stderr io.Writer) (map[string]float64, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", command)
@@ -260,49 +260,49 @@ func commandFigures(ctx context.Context, command string, timeout time.Duration, 
 		}
 		return os.ErrProcessDone
 	}
-	cmd.WaitDelay = commandLinger
-	out := &boundedBuffer{most: maxCommandOutput}
-	cmd.Stdout, cmd.Stderr = out, warn
+	cmd.WaitDelay = commandWaitDelay
+	out := &boundedBuffer{limit: maxCommandOutputBytes}
+	cmd.Stdout, cmd.Stderr = out, stderr
 	err := cmd.Run()
 	switch {
-	case out.full:
-		err = fmt.Errorf("output exceeds %d bytes", maxCommandOutput)
+	case out.overflowed:
+		err = fmt.Errorf("output exceeds %d bytes", maxCommandOutputBytes)
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		err = fmt.Errorf("timed out after %v and was killed (increase --timeout)", timeout)
 	case errors.Is(err, exec.ErrWaitDelay):
 		err = errors.New("a background process keeps its output open")
 	}
-	var figures map[string]float64
+	var stats map[string]float64
 	if err == nil {
-		figures, err = parseFigures(string(node.PlainText(out.b.Bytes())))
+		stats, err = parseStats(string(node.PlainText(out.buf.Bytes())))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("command %q: %w", command, err)
 	}
-	return figures, nil
+	return stats, nil
 }
 
 // boundedBuffer keeps so many bytes. More are an error to who writes them.
 type boundedBuffer struct {
-	b    bytes.Buffer
-	most int
-	full bool
+	buf        bytes.Buffer
+	limit      int
+	overflowed bool
 }
 
-var errFull = errors.New("too much output")
+var errTooMuchOutput = errors.New("too much output")
 
 // Write implements [io.Writer].
 func (b *boundedBuffer) Write(p []byte) (int, error) {
-	if b.b.Len()+len(p) > b.most {
-		b.full = true
-		return 0, errFull
+	if b.buf.Len()+len(p) > b.limit {
+		b.overflowed = true
+		return 0, errTooMuchOutput
 	}
-	return b.b.Write(p)
+	return b.buf.Write(p)
 }
 
-// parseFigures reads lines of name=value, or of name and value with blanks between them. Empty ones, and such as begin with #, are
+// parseStats reads lines of name=value, or of name and value with blanks between them. Empty ones, and such as begin with #, are
 // none.
-func parseFigures(text string) (map[string]float64, error) {
+func parseStats(text string) (map[string]float64, error) {
 	out := map[string]float64{}
 	number := 0
 	for line := range strings.Lines(text) {
@@ -311,22 +311,22 @@ func parseFigures(text string) (map[string]float64, error) {
 		if line == "" || line[0] == '#' {
 			continue
 		}
-		name, value, err := parseFigure(line)
+		name, value, err := parseStat(line)
 		if err != nil {
 			return nil, fmt.Errorf("line %d, %.40q: %w", number, line, err)
 		}
 		if _, twice := out[name]; twice {
 			return nil, fmt.Errorf("line %d: %s is given twice", number, name)
 		}
-		if out[name] = value; len(out) > maxFigures {
-			return nil, fmt.Errorf("line %d: want at most %d statistics", number, maxFigures)
+		if out[name] = value; len(out) > maxStats {
+			return nil, fmt.Errorf("line %d: want at most %d statistics", number, maxStats)
 		}
 	}
 	return out, nil
 }
 
-// parseFigure reads name=value, or name and value with blanks between them.
-func parseFigure(s string) (name string, value float64, err error) {
+// parseStat reads name=value, or name and value with blanks between them.
+func parseStat(s string) (name string, value float64, err error) {
 	name, text, ok := strings.Cut(s, "=")
 	if !ok {
 		name, text, _ = strings.Cut(strings.ReplaceAll(s, "\t", " "), " ")
@@ -334,7 +334,7 @@ func parseFigure(s string) (name string, value float64, err error) {
 	name, text = strings.TrimSuffix(strings.TrimSpace(name), ":"), strings.TrimSpace(text)
 	if strings.Contains(text, ",") {
 		return "", 0, fmt.Errorf(
-			"%w, with a decimal point instead of a comma: run the command with LC_ALL=C", errNoNumber)
+			"%w, with a decimal point instead of a comma: run the command with LC_ALL=C", errInvalidStatValue)
 	}
 	if len(name) < 2 || !node.ValidStatName(name) {
 		return "", 0, fmt.Errorf("want name=value, where name starts with a letter and has 2 to "+
@@ -342,13 +342,13 @@ func parseFigure(s string) (name string, value float64, err error) {
 			node.MaxStatName)
 	}
 	if text == "" || strings.Trim(text, "0123456789.eE+-") != "" { // ParseFloat reads inf, nan and hexadecimal numbers as well
-		return "", 0, errNoNumber
+		return "", 0, errInvalidStatValue
 	}
 	value, err = strconv.ParseFloat(text, 64)
 	if err != nil || value < 0 {
-		return "", 0, errNoNumber
+		return "", 0, errInvalidStatValue
 	}
 	return name, math.Abs(value), nil // -0 is 0
 }
 
-var errNoNumber = errors.New("want a non-negative number as the value, as in queue=17")
+var errInvalidStatValue = errors.New("want a non-negative number as the value, as in queue=17")

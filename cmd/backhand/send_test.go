@@ -21,7 +21,7 @@ import (
 	"backhand/gossip/node"
 )
 
-func TestFiguresOfACommand(t *testing.T) {
+func TestParseStats(t *testing.T) {
 	for _, tt := range []struct {
 		name, text string
 		want       map[string]float64
@@ -45,7 +45,7 @@ func TestFiguresOfACommand(t *testing.T) {
 		{"an error paints nothing", "\x1b[2J=1", nil, `line 1, "\x1b[2J=1": want`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			got, err := parseFigures(tt.text)
+			got, err := parseStats(tt.text)
 			if d := cmp.Diff(tt.want, got); d != "" || (err == nil) != (tt.err == "") || err != nil && !strings.Contains(err.Error(), tt.err) {
 				t.Errorf("%v, want %q (-want +got):\n%s", err, tt.err, d)
 			}
@@ -61,13 +61,13 @@ func many(n int) string {
 	return b.String()
 }
 
-// FuzzFigures reads any output: what is taken, an engine takes, too, and can be printed and read again.
-func FuzzFigures(f *testing.F) {
+// FuzzParseStats reads any output: what is taken, an engine takes, too, and can be printed and read again.
+func FuzzParseStats(f *testing.F) {
 	for _, s := range []string{"", "queue=17", "db 4.5\n# x\n\nload\t1e-3", "a=b=c", "q", "x 1\nx 2", "\xff\xfe=1", "aa=+1", "aa=1e400", "aa==1"} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		all, err := parseFigures(text)
+		all, err := parseStats(text)
 		if err != nil {
 			if strings.ContainsAny(err.Error(), "\n\x1b") {
 				t.Errorf("%q", err)
@@ -81,13 +81,13 @@ func FuzzFigures(f *testing.F) {
 			}
 			fmt.Fprintf(&again, "%s=%v\n", name, v)
 		}
-		if got, err := parseFigures(again.String()); err != nil || !maps.Equal(got, all) {
+		if got, err := parseStats(again.String()); err != nil || !maps.Equal(got, all) {
 			t.Errorf("%v, read again %v, %v", all, got, err)
 		}
 	})
 }
 
-func TestTheCommandOfAUser(t *testing.T) {
+func TestRunStatsCommand(t *testing.T) {
 	dir := t.TempDir()
 	for _, tt := range []struct {
 		name, command string
@@ -105,7 +105,7 @@ func TestTheCommandOfAUser(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			var warned bytes.Buffer
 			began := time.Now()
-			got, err := commandFigures(t.Context(), "cd "+dir+"; "+tt.command, tt.timeout, &warned)
+			got, err := runStatsCommand(t.Context(), "cd "+dir+"; "+tt.command, tt.timeout, &warned)
 			if d := cmp.Diff(tt.want, got); d != "" || (err == nil) != (tt.err == "") || err != nil && !strings.Contains(err.Error(), tt.err) {
 				t.Errorf("%v, want %q (-want +got):\n%s", err, tt.err, d)
 			}
@@ -127,7 +127,7 @@ func (s *steady) Sample(time.Time) (node.Stats, error) {
 	return node.Stats{CPUs: 2, Load1: 0.42, CPUIdle: 0.7511119, MemTotal: 1000, MemAvailable: 250}, nil
 }
 
-func TestSendGoesOnAndSaysATroubleOnce(t *testing.T) {
+func TestSendRetriesAndReportsErrorOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -136,8 +136,8 @@ func TestSendGoesOnAndSaysATroubleOnce(t *testing.T) {
 		began := time.Now()
 		trouble := errors.New("no engine answers")
 		host := &steady{}
-		s := &sender{
-			name: "app01", given: map[string]float64{"load1": 7, "queue": 3}, host: host, warn: &warned, tell: &told,
+		s := &statsSender{
+			name: "app01", argStats: map[string]float64{"load1": 7, "queue": 3}, sampler: host, errOut: &warned, verboseOut: &told,
 			push: func(_ context.Context, name string, stats map[string]float64) error {
 				at = append(at, time.Since(began))
 				want := map[string]float64{"cpu": 0.2489, "load1": 7, "mem_used": 0.75, "queue": 3}
@@ -155,10 +155,10 @@ func TestSendGoesOnAndSaysATroubleOnce(t *testing.T) {
 				return nil
 			},
 		}
-		if err := s.begin(ctx); err != nil {
+		if err := s.primeSampler(ctx); err != nil {
 			t.Fatal(err)
 		}
-		s.run(ctx, 10*time.Second)
+		s.pushLoop(ctx, 10*time.Second)
 		want := []time.Duration{500 * time.Millisecond}
 		for i := 1; i < 6; i++ {
 			want = append(want, want[0]+time.Duration(i)*10*time.Second)
@@ -216,7 +216,7 @@ func TestSendMeasuresThisHost(t *testing.T) {
 }
 
 // What the unit of systemd runs pushes until it is ended, which is no failure.
-func TestTheUnitThatSends(t *testing.T) {
+func TestSendSystemdUnit(t *testing.T) {
 	text, err := os.ReadFile("../../contrib/systemd/backhand-send.service")
 	if err != nil {
 		t.Fatal(err)

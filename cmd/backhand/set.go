@@ -23,7 +23,7 @@ func setCommand() *cli.Command {
 			"health. In NAME, * matches any characters.\n\n" +
 			"For a node, drain and on work like 'backhand drain' and 'backhand undrain', unless " +
 			"--engine or BACKHAND_ENGINE is set.",
-		Flags: engineFlags(
+		Flags: athenaFlags(
 			&cli.BoolFlag{Name: "farm", Usage: "NAME is a farm, not a member"},
 			reasonFlag(), forceFlag(),
 			&cli.StringFlag{
@@ -31,68 +31,68 @@ func setCommand() *cli.Command {
 				Usage: "the `DIR` with the local agent's control socket; overrides node.state_dir",
 			},
 		),
-		Action: withArgs(2, 2, set),
+		Action: withArgs(2, 2, runSet),
 	}
 }
 
-// told is what an engine is told of one physical or farm, as its interface names it.
-type told struct {
+// stateUpdate is what an engine is stateUpdate of one physical or farm, as its interface names it.
+type stateUpdate struct {
 	Name   string `json:"h"`
 	State  string `json:"state,omitempty"`
 	Health string `json:"health,omitempty"`
-	Why    string `json:"why,omitempty"`
+	Reason string `json:"why,omitempty"`
 }
 
-func set(c *cli.Context) error {
-	t, place, err := toldOf(c)
+func runSet(c *cli.Context) error {
+	update, endpoint, err := parseStateUpdate(c)
 	if err != nil {
 		return err
 	}
-	e, err := engineOf(c)
+	e, err := athenaClientFromFlags(c)
 	if err != nil {
 		return err
 	}
-	word := c.Args().Get(1)
+	state := c.Args().Get(1)
 	if !c.Bool("farm") && c.String("engine") == "" { // who names an engine means that, wherever this is run
-		if a, self := nodeNamed(c, t.Name); a != nil {
-			return setNode(c, a, word, self)
+		if a, self := agentClientForNode(c, update.Name); a != nil {
+			return setNodeState(c, a, state, self)
 		}
 	}
-	if _, err := e.post(c.Context, place, t); err != nil {
+	if _, err := e.post(c.Context, endpoint, update); err != nil {
 		return err
 	}
-	fmt.Fprintf(c.App.Writer, "%s: %s\n", node.Printable(t.Name), word)
+	fmt.Fprintf(c.App.Writer, "%s: %s\n", node.Printable(update.Name), state)
 	return nil
 }
 
-// toldOf reads the command line.
-func toldOf(c *cli.Context) (t told, place string, err error) {
-	t, place = told{Name: c.Args().First(), Why: c.String("reason")}, "update/phys"
-	word := c.Args().Get(1)
-	switch word {
+// parseStateUpdate reads the command line.
+func parseStateUpdate(c *cli.Context) (update stateUpdate, endpoint string, err error) {
+	update, endpoint = stateUpdate{Name: c.Args().First(), Reason: c.String("reason")}, "update/phys"
+	state := c.Args().Get(1)
+	switch state {
 	case "on", "off", "drain":
-		t.State = word
+		update.State = state
 	case "up", "down":
-		t.Health = word
+		update.Health = state
 	default:
-		return t, "", usagef("set: unknown state %q, want on, off, drain, up or down after the name", word)
+		return update, "", usagef("set: unknown state %q, want on, off, drain, up or down after the name", state)
 	}
 	if c.Bool("farm") {
-		place = "update/farm"
-		if word == "drain" {
-			return t, "", usagef("set: a farm cannot be drained: drain its members, or set it off")
+		endpoint = "update/farm"
+		if state == "drain" {
+			return update, "", usagef("set: a farm cannot be drained: drain its members, or set it off")
 		}
 	}
-	if t.Name == "" {
-		return t, "", usagef("set: missing name before %s", word)
+	if update.Name == "" {
+		return update, "", usagef("set: missing name before %s", state)
 	}
-	return t, place, checkReason(c)
+	return update, endpoint, validateReasonFlag(c)
 }
 
-// nodeNamed returns the client of the agent of this host, if that knows a node of the name and no physical; and whether it is
+// agentClientForNode returns the client of the agent of this host, if that knows a node of the name and no physical; and whether it is
 // that node itself. nil otherwise; also if no agent answers, as there may be an engine elsewhere.
-func nodeNamed(c *cli.Context, name string) (_ *agent.Client, self bool) {
-	a, err := client(c)
+func agentClientForNode(c *cli.Context, name string) (_ *agent.Client, self bool) {
+	a, err := agentClientFromFlags(c)
 	if err != nil {
 		return nil, false
 	}
@@ -111,20 +111,20 @@ func nodeNamed(c *cli.Context, name string) (_ *agent.Client, self bool) {
 	return a, false
 }
 
-// setNode drains a node, or ends that.
-func setNode(c *cli.Context, a *agent.Client, word string, self bool) error {
-	do := map[string]string{"drain": "drain", "on": "undrain"}[word]
-	name, meant, is := node.Printable(c.Args().First()), c.Args().First(), "a node"
+// setNodeState drains a node, or ends that.
+func setNodeState(c *cli.Context, a *agent.Client, state string, self bool) error {
+	action := map[string]string{"drain": "drain", "on": "undrain"}[state]
+	name, target, kind := node.Printable(c.Args().First()), c.Args().First(), "a node"
 	if self {
-		meant, is = "", "the local node"
+		target, kind = "", "the local node"
 	}
-	if do == "" {
+	if action == "" {
 		return fmt.Errorf("%s is %s and reports its own health: use 'backhand set %[1]s drain' "+
-			"to take it out of service and 'backhand set %[1]s on' to put it back", name, is)
+			"to take it out of service and 'backhand set %[1]s on' to put it back", name, kind)
 	}
-	if _, err := commandNode(c, a, meant, do); err != nil {
+	if _, err := sendNodeCommand(c, a, target, action); err != nil {
 		return err
 	}
-	fmt.Fprintf(c.App.Writer, "%s: %s\n", name, word)
+	fmt.Fprintf(c.App.Writer, "%s: %s\n", name, state)
 	return nil
 }

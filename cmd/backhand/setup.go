@@ -43,7 +43,7 @@ func setupCommand() *cli.Command {
 			&cli.BoolFlag{Name: "balancer", Usage: "make this host a load balancer"},
 			&cli.StringFlag{
 				Name:  "origin",
-				Usage: "make this host a member, with its web server at `URL`, such as " + usualOrigin,
+				Usage: "make this host a member, with its web server at `URL`, such as " + defaultOriginURL,
 			},
 			&cli.BoolFlag{
 				Name: "no-clients",
@@ -93,63 +93,63 @@ func setupCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			s := &settingUp{c: c, w: c.App.Writer, file: file, start: c.Bool("start") || c.Bool("move")}
+			s := &setupWizard{c: c, w: c.App.Writer, configPath: file, startServices: c.Bool("start") || c.Bool("move")}
 			// Nothing is changed before write.
-			for _, step := range []func() error{s.begin, s.chooseAddress, s.look, s.chooseRole, s.chooseKeys, s.try, s.chooseMove} {
+			for _, step := range []func() error{s.checkPreconditions, s.chooseAddress, s.inspectHost, s.chooseRole, s.chooseKeys, s.validateConfig, s.chooseMove} {
 				if err := step(); err != nil {
 					return err
 				}
 			}
 			if c.Bool("dry-run") {
-				fmt.Fprintf(s.w, "\nNothing was changed. %s would be:\n\n%s", file, s.wish.Text())
+				fmt.Fprintf(s.w, "\nNothing was changed. %s would be:\n\n%s", file, s.config.TOML())
 				return nil
 			}
-			if err := s.write(); err != nil {
+			if err := s.applyChanges(); err != nil {
 				return err
 			}
-			return s.finish()
+			return s.startAndVerify()
 		}),
 	}
 }
 
-const usualOrigin = "http://127.0.0.1:8080"
+const defaultOriginURL = "http://127.0.0.1:8080"
 
-// settingUp is one run of setup.
-type settingUp struct {
-	c       *cli.Context
-	w       io.Writer
-	answers *bufio.Scanner // nil: nobody is asked
-	file    string
+// setupWizard is one run of setup.
+type setupWizard struct {
+	c          *cli.Context
+	w          io.Writer
+	input      *bufio.Scanner // nil: nobody is asked
+	configPath string
 
-	address setup.Address
-	holder  string // the program that has the agent's port
-	serves  bool   // something looks like a web server
-	wish    setup.Wish
-	keys    string      // that are to be written
-	move    *setup.Move // that was agreed to
-	start   bool
+	address       setup.InterfaceAddress
+	portOwner     string // the program that has the agent's port
+	hasWebServer  bool   // something looks like a web server
+	config        setup.HostConfig
+	newKeyFile    string               // that are to be written
+	approvedMove  *setup.WebServerMove // that was agreed to
+	startServices bool
 }
 
 // chooseKeys takes the keys that are given, or those that are there, or makes one.
-func (s *settingUp) chooseKeys() (err error) {
+func (s *setupWizard) chooseKeys() (err error) {
 	if s.c.Bool("no-keys") {
 		return nil
 	}
-	s.wish.KeyFile = filepath.Join(filepath.Dir(s.file), "keys")
-	there, absent := os.ReadFile(s.wish.KeyFile)
+	s.config.KeyFile = filepath.Join(filepath.Dir(s.configPath), "keys")
+	existing, readErr := os.ReadFile(s.config.KeyFile)
 	from := s.c.String("keys")
-	if from == "" && absent != nil {
-		if from, err = s.ask("Path of the cluster's key file (leave empty on the first host):",
+	if from == "" && readErr != nil {
+		if from, err = s.prompt("Path of the cluster's key file (leave empty on the first host):",
 			""); err != nil {
 			return err
 		}
 	}
 	var text []byte
 	switch {
-	case from == "" && absent == nil:
+	case from == "" && readErr == nil:
 		return nil
 	case from == "":
-		text = []byte(keyFileHead + wire.NewKey(1).Line() + "\n")
+		text = []byte(keyFileHeader + wire.NewKey(1).Line() + "\n")
 	case from == "-":
 		text, err = io.ReadAll(io.LimitReader(s.c.App.Reader, wire.MaxKeyFile+1))
 	default:
@@ -163,25 +163,25 @@ func (s *settingUp) chooseKeys() (err error) {
 	switch {
 	case err != nil:
 		return fmt.Errorf("setup: --keys %s: %w", from, err)
-	case absent != nil:
-		s.keys = string(text)
-	case string(there) != string(text):
+	case readErr != nil:
+		s.newKeyFile = string(text)
+	case string(existing) != string(text):
 		return fmt.Errorf("setup: %s already exists with different keys: move it away, or omit --keys",
-			s.wish.KeyFile)
+			s.config.KeyFile)
 	}
 	return nil
 }
 
-// try checks the file before it is written.
-func (s *settingUp) try() error {
+// validateConfig checks the file before it is written.
+func (s *setupWizard) validateConfig() error {
 	env, err := config.System()
 	if err != nil {
 		return err
 	}
-	if s.keys != "" {
-		env.ReadSecret = func(string) ([]byte, fs.FileMode, error) { return []byte(s.keys), 0o640, nil }
+	if s.newKeyFile != "" {
+		env.ReadSecret = func(string) ([]byte, fs.FileMode, error) { return []byte(s.newKeyFile), 0o640, nil }
 	}
-	_, err = config.Parse(s.file, []byte(s.wish.Text()), env, candidacy.Builtin(), config.ForRun())
+	_, err = config.Parse(s.configPath, []byte(s.config.TOML()), env, candidacy.Builtin(), config.ForRun())
 	if list, ok := errors.AsType[*config.Errors](err); ok {
 		text := "setup: nothing was written, because the configuration would be invalid:"
 		for _, m := range *list {
@@ -193,74 +193,74 @@ func (s *settingUp) try() error {
 }
 
 // chooseMove shows how the agent gets its port, and finds out whether that is to be done now.
-func (s *settingUp) chooseMove() (err error) {
-	if s.holder == "" {
-		if !s.start && s.file == defaultConfig {
-			s.start, err = s.confirm("Start the agent now and at every boot?", "yes")
+func (s *setupWizard) chooseMove() (err error) {
+	if s.portOwner == "" {
+		if !s.startServices && s.configPath == defaultConfigPath {
+			s.startServices, err = s.confirm("Start the agent now and at every boot?", "yes")
 		}
 		return err
 	}
-	var move *setup.Move
-	to, _ := netip.ParseAddrPort(strings.TrimSuffix(strings.TrimPrefix(s.wish.Origin, "http://"), "/"))
-	if s.wish.NoClients {
+	var move *setup.WebServerMove
+	to, _ := netip.ParseAddrPort(strings.TrimSuffix(strings.TrimPrefix(s.config.Origin, "http://"), "/"))
+	if s.config.NoClients {
 		err = errors.New("with --no-clients, moving it would make the site unavailable on this host")
-	} else if to.Addr() != setup.Loopback || s.wish.Address.Port() != 80 {
-		err = errors.New("setup can only move it from port 80 to an --origin such as " + usualOrigin)
+	} else if to.Addr() != setup.Loopback || s.config.Address.Port() != 80 {
+		err = errors.New("setup can only move it from port 80 to an --origin such as " + defaultOriginURL)
 	} else {
-		move, err = setup.PlanMove(s.c.Context, s.holder, to.Port())
+		move, err = setup.PlanMove(s.c.Context, s.portOwner, to.Port())
 	}
 	agreed := false
 	if err != nil {
 		fmt.Fprintf(s.w, "\nMove %s off port %d manually: %v.\n"+
 			"Make it listen on loopback and read the client address from X-Forwarded-For (see "+
-			"web-servers.md in the manual).\n", s.holder, s.wish.Address.Port(), err)
+			"web-servers.md in the manual).\n", s.portOwner, s.config.Address.Port(), err)
 	} else {
 		fmt.Fprintf(s.w, "\nThese changes move %s to %v (--move applies them). It keeps its "+
-			"other ports, such as 443:\n", s.holder, to)
-		move.Show(s.w)
-		if agreed = s.c.Bool("move"); !agreed && s.file == defaultConfig {
-			answer, err := s.ask(`Apply the changes and start the agent? Type "yes".`, "no")
+			"other ports, such as 443:\n", s.portOwner, to)
+		move.WriteDiff(s.w)
+		if agreed = s.c.Bool("move"); !agreed && s.configPath == defaultConfigPath {
+			answer, err := s.prompt(`Apply the changes and start the agent? Type "yes".`, "no")
 			if agreed = answer == "yes"; err != nil {
 				return err
 			}
 		}
 	}
 	if agreed {
-		s.move, s.start = move, true
-	} else if s.start {
+		s.approvedMove, s.startServices = move, true
+	} else if s.startServices {
 		return fmt.Errorf("setup: nothing was changed, because %s is using the agent's port; "+
-			"choose another with --port", s.holder)
+			"choose another with --port", s.portOwner)
 	}
 	return nil
 }
 
-// write makes the files, and the move. If that fails they go again, so that setup can be run anew.
-func (s *settingUp) write() (err error) {
-	var made []string
+// applyChanges makes the files, and the move. If that fails they go again, so that setup can be run anew.
+func (s *setupWizard) applyChanges() (err error) {
+	var created []string
 	defer func() {
 		if err != nil {
-			for _, name := range made {
+			for _, name := range created {
 				_ = os.Remove(name)
 			}
 		}
 	}()
-	if s.keys != "" {
-		if err := setup.Create(s.wish.KeyFile, s.keys, 0o640); err != nil {
+	if s.newKeyFile != "" {
+		if err := setup.CreateFile(s.config.KeyFile, s.newKeyFile, 0o640); err != nil {
 			return fmt.Errorf("setup: %w: run as root, or choose another path with --config", err)
 		}
-		made = append(made, s.wish.KeyFile)
+		created = append(created, s.config.KeyFile)
 	}
-	if err := setup.Create(s.file, s.wish.Text(), 0o644); err != nil {
+	if err := setup.CreateFile(s.configPath, s.config.TOML(), 0o644); err != nil {
 		return fmt.Errorf("setup: %w: run as root, or choose another path with --config", err)
 	}
-	made = append(made, s.file)
-	fmt.Fprintf(s.w, "\nWrote %s.\n", strings.Join(made, " and "))
-	if s.move == nil {
+	created = append(created, s.configPath)
+	fmt.Fprintf(s.w, "\nWrote %s.\n", strings.Join(created, " and "))
+	if s.approvedMove == nil {
 		return nil
 	}
 	signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE) // a lost terminal must not leave it half done
-	return interruptible(s.c.Context, func(ctx context.Context) error {
-		if err := s.move.Do(ctx, s.w, s.file, s.wish.Text()); err != nil {
+	return runInterruptible(s.c.Context, func(ctx context.Context) error {
+		if err := s.approvedMove.Run(ctx, s.w, s.configPath, s.config.TOML()); err != nil {
 			fmt.Fprintln(s.c.App.ErrWriter, "backhand: setup:", err) // here, so that it is said after a signal too
 			return exitCode(exitError)
 		}
@@ -268,24 +268,24 @@ func (s *settingUp) write() (err error) {
 	})
 }
 
-// finish starts what is to run, examines it, and says what comes next.
-func (s *settingUp) finish() error {
+// startAndVerify starts what is to run, examines it, and says what comes next.
+func (s *setupWizard) startAndVerify() error {
 	enable := []string{"enable", "--now", "backhand.service"}
-	if len(s.wish.Shared) > 0 {
+	if len(s.config.Shared) > 0 {
 		enable = append(enable, "backhand-addresses.service")
 	}
-	if _, err := user.LookupGroup(setup.KeyGroup); err != nil && s.wish.KeyFile != "" {
+	if _, err := user.LookupGroup(setup.KeyGroup); err != nil && s.config.KeyFile != "" {
 		fmt.Fprintf(s.w, "The agent's user must be able to read %s: see install.md in the "+
-			"manual.\n", s.wish.KeyFile)
+			"manual.\n", s.config.KeyFile)
 	}
-	if s.start {
+	if s.startServices {
 		if err := setup.Systemctl(s.c.Context, enable...); err != nil {
 			return fmt.Errorf("setup: wrote the files, but could not start the services: %w", err)
 		}
 	}
 	for _, words := range [][]string{{"backhand", "check"}, {"backhand", "doctor", "--for", "3s"}} {
 		fmt.Fprintf(s.w, "\n$ %s\n", strings.Join(words, " "))
-		switch code := run(s.c.Context, append(words, "--config", s.file), s.w, s.w); {
+		switch code := run(s.c.Context, append(words, "--config", s.configPath), s.w, s.w); {
 		case code == exitError && words[1] == "doctor":
 			fmt.Fprintln(s.w, "If this is the first host, it has no peers yet. Run 'backhand "+
 				"doctor' again when the other hosts are up.")
@@ -293,25 +293,25 @@ func (s *settingUp) finish() error {
 			return exitCode(code)
 		}
 	}
-	if !s.start {
+	if !s.startServices {
 		when, how := "", "systemctl "+strings.Join(enable, " ")
-		if s.holder != "" {
-			when = ", once " + s.holder + " has released the port"
+		if s.portOwner != "" {
+			when = ", once " + s.portOwner + " has released the port"
 		}
-		if s.file != defaultConfig {
-			how = "backhand run --config " + shellWord(s.file)
+		if s.configPath != defaultConfigPath {
+			how = "backhand run --config " + shellQuote(s.configPath)
 		}
 		fmt.Fprintf(s.w, "\nNext, on this host%s:\n  %s\n", when, how)
 	}
-	s.sayOthers()
+	s.printOtherHostCommands()
 	return nil
 }
 
-// sayOthers prints the commands for the other hosts. No key is in them.
-func (s *settingUp) sayOthers() {
+// printOtherHostCommands prints the commands for the other hosts. No key is in them.
+func (s *setupWizard) printOtherHostCommands() {
 	flag := func(name string, values ...string) (text string) {
 		for _, v := range values {
-			text += " --" + name + " " + shellWord(shellWord(v)) // for the shell here, and for the one behind ssh
+			text += " --" + name + " " + shellQuote(shellQuote(v)) // for the shell here, and for the one behind ssh
 		}
 		return text
 	}
@@ -321,73 +321,73 @@ func (s *settingUp) sayOthers() {
 			line += flag(name, s.c.String(name))
 		}
 	}
-	if len(s.wish.Peers) == 0 {
+	if len(s.config.Peers) == 0 {
 		line += flag("address", s.address.Masked().String())
 	}
-	if s.wish.KeyFile != "" {
-		keys = "--keys - < " + shellWord(s.wish.KeyFile)
+	if s.config.KeyFile != "" {
+		keys = "--keys - < " + shellQuote(s.config.KeyFile)
 	}
 	fmt.Fprintf(s.w, "\nFor each other web server (add --move if nginx or Apache uses port 80, "+
 		"otherwise --no-clients):\n"+
 		"%s%s --start %s\n",
-		line, flag("origin", cmp.Or(s.wish.Origin, usualOrigin)), keys)
+		line, flag("origin", cmp.Or(s.config.Origin, defaultOriginURL)), keys)
 	fmt.Fprintf(s.w, "For each other load balancer:\n"+
-		"%s --balancer%s --start %s\n", line, flag("shared", s.wish.Shared...), keys)
+		"%s --balancer%s --start %s\n", line, flag("shared", s.config.Shared...), keys)
 	fmt.Fprintf(s.w, "Then run 'backhand status', or open the status page at "+
-		"http://%v/backhand/\n", s.wish.Address)
+		"http://%v/backhand/\n", s.config.Address)
 }
 
-var plainWord = regexp.MustCompile(`^[\w./:-]+$`)
+var shellSafeWord = regexp.MustCompile(`^[\w./:-]+$`)
 
-func shellWord(s string) string {
-	if plainWord.MatchString(s) {
+func shellQuote(s string) string {
+	if shellSafeWord.MatchString(s) {
 		return s
 	}
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
-// begin refuses what cannot be, and finds out whether somebody is there to be asked.
-func (s *settingUp) begin() error {
+// checkPreconditions refuses what cannot be, and finds out whether somebody is there to be asked.
+func (s *setupWizard) checkPreconditions() error {
 	c := s.c
-	if _, err := os.Lstat(s.file); err == nil && !c.Bool("dry-run") {
+	if _, err := os.Lstat(s.configPath); err == nil && !c.Bool("dry-run") {
 		return fmt.Errorf(
 			"setup: %s already exists: edit it or move it away; --dry-run shows a new configuration",
-			s.file)
+			s.configPath)
 	}
 	switch {
 	case !isPort(c.String("port")):
 		return usagef("setup: --port is %d, want a number from 1 to 65535", c.Int("port"))
 	case c.Bool("no-keys") && c.IsSet("keys"):
 		return usagef("setup: use --keys or --no-keys, not both")
-	case s.start && s.file != defaultConfig:
+	case s.startServices && s.configPath != defaultConfigPath:
 		return usagef("setup: the service reads %s: omit --config, or omit --start and --move",
-			defaultConfig)
+			defaultConfigPath)
 	case c.Bool("balancer") || c.IsSet("origin"):
 		return nil
 	}
 	if _, err := unix.IoctlGetTermios(unix.Stdin, unix.TCGETS); err != nil {
-		return usagef("setup: use --balancer, --origin %s or both, or run setup in a terminal", usualOrigin)
+		return usagef("setup: use --balancer, --origin %s or both, or run setup in a terminal", defaultOriginURL)
 	}
-	s.answers = bufio.NewScanner(c.App.Reader)
+	s.input = bufio.NewScanner(c.App.Reader)
 	return nil
 }
 
-// ask returns the answer, or the usual one if that is empty; "" if nobody is asked.
-func (s *settingUp) ask(question, usual string) (string, error) {
-	if s.answers == nil {
+// prompt returns the answer, or the usual one if that is empty; "" if nobody is asked.
+func (s *setupWizard) prompt(question, defaultAnswer string) (string, error) {
+	if s.input == nil {
 		return "", nil
 	}
-	fmt.Fprintf(s.w, "%s [%s] ", question, usual)
-	if !s.answers.Scan() {
+	fmt.Fprintf(s.w, "%s [%s] ", question, defaultAnswer)
+	if !s.input.Scan() {
 		return "", errors.New("setup: no answer; nothing was changed")
 	}
-	return cmp.Or(strings.TrimSpace(s.answers.Text()), usual), nil
+	return cmp.Or(strings.TrimSpace(s.input.Text()), defaultAnswer), nil
 }
 
 // confirm asks until the answer is yes or no.
-func (s *settingUp) confirm(question, usual string) (bool, error) {
+func (s *setupWizard) confirm(question, defaultAnswer string) (bool, error) {
 	for {
-		switch answer, err := s.ask(question, usual); strings.ToLower(answer) {
+		switch answer, err := s.prompt(question, defaultAnswer); strings.ToLower(answer) {
 		case "y", "yes":
 			return true, nil
 		case "n", "no", "":
@@ -396,8 +396,8 @@ func (s *settingUp) confirm(question, usual string) (bool, error) {
 	}
 }
 
-func (s *settingUp) chooseAddress() error {
-	all, err := setup.Addresses()
+func (s *setupWizard) chooseAddress() error {
+	all, err := setup.InterfaceAddresses()
 	if err != nil {
 		return err
 	}
@@ -405,36 +405,36 @@ func (s *settingUp) chooseAddress() error {
 	for _, a := range all {
 		names = append(names, fmt.Sprintf("%v (%s)", a.Addr(), a.Interface))
 	}
-	has, wanted := cmp.Or(strings.Join(names, ", "), "only loopback"), s.c.String("address")
-	if guess, _ := setup.Likeliest(all); wanted == "" && len(all) > 1 {
-		if wanted, err = s.ask("This host has "+has+". Which address do other hosts use to reach it?",
+	available, wanted := cmp.Or(strings.Join(names, ", "), "only loopback"), s.c.String("address")
+	if guess, _ := setup.GuessAddress(all); wanted == "" && len(all) > 1 {
+		if wanted, err = s.prompt("This host has "+available+". Which address do other hosts use to reach it?",
 			guess.Addr().String()); err != nil {
 			return err
 		}
 	}
 	if wanted != "" {
 		network, _ := netip.ParsePrefix(wanted)
-		one, _ := netip.ParseAddr(wanted)
-		all = slices.DeleteFunc(all, func(a setup.Address) bool { return a.Addr() != one && !network.Contains(a.Addr()) })
+		addr, _ := netip.ParseAddr(wanted)
+		all = slices.DeleteFunc(all, func(a setup.InterfaceAddress) bool { return a.Addr() != addr && !network.Contains(a.Addr()) })
 	}
 	var ok bool
-	if s.address, ok = setup.Likeliest(all); !ok {
-		return usagef("setup: set --address to one of this host's addresses: %s", has)
+	if s.address, ok = setup.GuessAddress(all); !ok {
+		return usagef("setup: set --address to one of this host's addresses: %s", available)
 	}
-	s.wish.Address = netip.AddrPortFrom(s.address.Addr(), uint16(s.c.Int("port")))
-	s.wish.Accept = []netip.Prefix{s.address.Masked()}
+	s.config.Address = netip.AddrPortFrom(s.address.Addr(), uint16(s.c.Int("port")))
+	s.config.Accept = []netip.Prefix{s.address.Masked()}
 	for _, text := range s.c.StringSlice("peer") {
 		peer, err := netip.ParseAddr(text)
 		if err != nil {
 			return usagef("setup: --peer is %q, want an IP address; you can add host names to "+
 				"the configuration later", text)
 		}
-		s.wish.Peers = append(s.wish.Peers, netip.AddrPortFrom(peer, 4445).String())
+		s.config.Peers = append(s.config.Peers, netip.AddrPortFrom(peer, 4445).String())
 		if !s.address.Contains(peer) {
-			s.wish.Accept = append(s.wish.Accept, netip.PrefixFrom(peer, peer.BitLen()))
+			s.config.Accept = append(s.config.Accept, netip.PrefixFrom(peer, peer.BitLen()))
 		}
 	}
-	if len(s.wish.Peers) == 0 && (!s.address.Multicast || s.address.IsSingleIP()) {
+	if len(s.config.Peers) == 0 && (!s.address.Multicast || s.address.IsSingleIP()) {
 		return usagef(
 			"setup: cannot use multicast from %v on %s: list each host of the cluster with --peer",
 			s.address.Prefix, s.address.Interface)
@@ -442,34 +442,34 @@ func (s *settingUp) chooseAddress() error {
 	return nil
 }
 
-// look says what is on this host.
-func (s *settingUp) look() error {
-	say := func(what, how string) { fmt.Fprintf(s.w, "  %-10s %s\n", what, how) }
+// inspectHost says what is on this host.
+func (s *setupWizard) inspectHost() error {
+	printRow := func(label, value string) { fmt.Fprintf(s.w, "  %-10s %s\n", label, value) }
 	fmt.Fprintln(s.w, "This host:")
-	say("address", fmt.Sprintf("%v on %s", s.address.Prefix, s.address.Interface))
-	if len(s.wish.Peers) == 0 {
-		say("multicast", s.address.Interface+" supports it; if the network does not, as in most "+
+	printRow("address", fmt.Sprintf("%v on %s", s.address.Prefix, s.address.Interface))
+	if len(s.config.Peers) == 0 {
+		printRow("multicast", s.address.Interface+" supports it; if the network does not, as in most "+
 			"clouds, use --peer")
 	}
-	s.holder = shown(setup.Holder(s.wish.Address))
-	say(fmt.Sprint("port ", s.wish.Address.Port()), cmp.Or(s.holder, "free"))
-	status, err := setup.Status(s.c.Context, usualOrigin)
-	if s.serves = err == nil || s.holder != ""; err == nil {
-		say("port 8080", fmt.Sprint("a web server responds with ", status))
+	s.portOwner = sanitizeRemoteText(setup.PortOwner(s.config.Address))
+	printRow(fmt.Sprint("port ", s.config.Address.Port()), cmp.Or(s.portOwner, "free"))
+	status, err := setup.HTTPStatus(s.c.Context, defaultOriginURL)
+	if s.hasWebServer = err == nil || s.portOwner != ""; err == nil {
+		printRow("port 8080", fmt.Sprint("a web server responds with ", status))
 	} else {
-		say("port 8080", "no web server")
+		printRow("port 8080", "no web server")
 	}
-	say("firewall", setup.Firewall(s.c.Context, s.wish.Address.Port()))
+	printRow("firewall", setup.DescribeFirewall(s.c.Context, s.config.Address.Port()))
 	return nil
 }
 
-func (s *settingUp) chooseRole() error {
-	c, w := s.c, &s.wish
+func (s *setupWizard) chooseRole() error {
+	c, w := s.c, &s.config
 	w.Cluster, w.Farm = c.String("cluster"), c.String("farm")
 	w.Balancer, w.Origin, w.Shared = c.Bool("balancer"), c.String("origin"), c.StringSlice("shared")
 	w.NoClients = c.Bool("no-clients")
-	if s.answers != nil {
-		if err := s.askRole(); err != nil {
+	if s.input != nil {
+		if err := s.promptForRole(); err != nil {
 			return err
 		}
 	}
@@ -491,26 +491,26 @@ func (s *settingUp) chooseRole() error {
 	return nil
 }
 
-func (s *settingUp) askRole() error {
-	w := &s.wish
+func (s *setupWizard) promptForRole() error {
+	w := &s.config
 	serves, err := s.confirm("Does a web server on this host serve the site?",
-		map[bool]string{true: "yes", false: "no"}[s.serves])
+		map[bool]string{true: "yes", false: "no"}[s.hasWebServer])
 	if serves {
-		w.Origin, err = s.ask("At which URL does it listen, or will it listen after moving?", usualOrigin)
+		w.Origin, err = s.prompt("At which URL does it listen, or will it listen after moving?", defaultOriginURL)
 	}
 	if err != nil {
 		return err
 	}
 	w.Balancer, err = s.confirm("Is this host a load balancer?", "yes")
 	// A web server that holds the port still has clients of its own.
-	if err == nil && serves && !w.Balancer && !w.NoClients && s.holder == "" {
+	if err == nil && serves && !w.Balancer && !w.NoClients && s.portOwner == "" {
 		w.NoClients, err = s.confirm(
 			"Reject clients that bypass the load balancers and their access rules?", "yes")
 	}
 	if !w.Balancer || len(w.Shared) > 0 {
 		return err
 	}
-	shared, err := s.ask("Which unused IP addresses do the load balancers share, if any?", "")
+	shared, err := s.prompt("Which unused IP addresses do the load balancers share, if any?", "")
 	w.Shared = strings.Fields(strings.ReplaceAll(shared, ",", " "))
 	return err
 }

@@ -13,8 +13,8 @@ import (
 	"backhand/agent"
 )
 
-// interruptible runs work that has to clear up when SIGINT or SIGTERM cuts it short. If it fails then, the exit code is the signal's.
-func interruptible(parent context.Context, work func(context.Context) error) error {
+// runInterruptible runs work that has to clear up when SIGINT or SIGTERM cuts it short. If it fails then, the exit code is the signal's.
+func runInterruptible(parent context.Context, work func(context.Context) error) error {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
 	defer signal.Stop(signals)
@@ -35,9 +35,9 @@ func interruptible(parent context.Context, work func(context.Context) error) err
 	}
 }
 
-// untilSignal returns a context that the first SIGTERM or SIGINT ends. The second one ends the program at once, whatever is
+// shutdownContext returns a context that the first SIGTERM or SIGINT ends. The second one ends the program at once, whatever is
 // still to be done. The function it returns ends that.
-func untilSignal(parent context.Context, log *slog.Logger) (context.Context, func()) {
+func shutdownContext(parent context.Context, log *slog.Logger) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(parent)
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
@@ -60,30 +60,30 @@ func untilSignal(parent context.Context, log *slog.Logger) (context.Context, fun
 	}
 }
 
-// caught are the signals that must not end an agent, also while it starts. Each has a channel, so that a reload that takes its time
+// agentSignals are the signals that must not end an agent, also while it starts. Each has a channel, so that a reload that takes its time
 // loses no other.
-type caught struct {
-	reload, reopen chan os.Signal
-	pipe           chan os.Signal // nobody reads our output any more: then writes fail, and requests go on
+type agentSignals struct {
+	reload, reopenLogs chan os.Signal
+	brokenPipe         chan os.Signal // nobody reads our output any more: then writes fail, and requests go on
 }
 
-func catchSignals() caught {
+func catchSignals() agentSignals {
 	catch := func(s os.Signal) chan os.Signal {
 		c := make(chan os.Signal, 1)
 		signal.Notify(c, s)
 		return c
 	}
-	return caught{catch(syscall.SIGHUP), catch(syscall.SIGUSR1), catch(syscall.SIGPIPE)}
+	return agentSignals{catch(syscall.SIGHUP), catch(syscall.SIGUSR1), catch(syscall.SIGPIPE)}
 }
 
-func (c caught) release() {
+func (c agentSignals) stop() {
 	signal.Stop(c.reload)
-	signal.Stop(c.reopen)
-	signal.Stop(c.pipe)
+	signal.Stop(c.reopenLogs)
+	signal.Stop(c.brokenPipe)
 }
 
-// obey reloads on SIGHUP and reopens the log on SIGUSR1, for an agent that is about to run. The function it returns ends that.
-func (c caught) obey(a *agent.Agent, log *slog.Logger) (stop func()) {
+// handle reloads on SIGHUP and reopens the log on SIGUSR1, for an agent that is about to run. The function it returns ends that.
+func (c agentSignals) handle(a *agent.Agent, log *slog.Logger) (stop func()) {
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for range c.reload {
@@ -98,14 +98,14 @@ func (c caught) obey(a *agent.Agent, log *slog.Logger) (stop func()) {
 		}
 	})
 	wg.Go(func() {
-		for range c.reopen {
+		for range c.reopenLogs {
 			a.ReopenLogs()
 		}
 	})
 	return func() {
-		c.release()
+		c.stop()
 		close(c.reload)
-		close(c.reopen)
+		close(c.reopenLogs)
 		wg.Wait()
 	}
 }

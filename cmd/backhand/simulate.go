@@ -33,7 +33,7 @@ func simulateCommand() *cli.Command {
 				Value: runtime.GOMAXPROCS(0), DefaultText: "one per CPU",
 			},
 		},
-		Action: withArgs(1, 1, simulate),
+		Action: withArgs(1, 1, runSimulate),
 	}
 }
 
@@ -45,12 +45,12 @@ func rivalList() (text string) {
 	return text
 }
 
-func simulate(c *cli.Context) error {
+func runSimulate(c *cli.Context) error {
 	if n := c.Int("jobs"); n < 1 || n > 1024 {
 		return usagef("simulate: --jobs is %d, want a number from 1 to 1024", n)
 	}
 	file := c.Args().First()
-	text, err := readMost(file, sim.MaxSize)
+	text, err := readFileLimited(file, sim.MaxSize)
 	if err != nil {
 		return fmt.Errorf("read the scenario: %w", err)
 	}
@@ -58,7 +58,7 @@ func simulate(c *cli.Context) error {
 		if !filepath.IsAbs(name) {
 			name = filepath.Join(filepath.Dir(file), name)
 		}
-		return readMost(name, sim.MaxRecording)
+		return readFileLimited(name, sim.MaxRecording)
 	})
 	if err != nil {
 		return cmp.Or(config.CheckSyntax(file, text), err)
@@ -66,8 +66,8 @@ func simulate(c *cli.Context) error {
 	for _, w := range s.Warnings {
 		fmt.Fprintln(c.App.ErrWriter, "warning:", w)
 	}
-	tell, done := progressOn(c.App.ErrWriter)
-	report, err := sim.Run(c.Context, s, sim.Options{Workers: c.Int("jobs"), Progress: tell})
+	progress, done := newProgressPrinter(c.App.ErrWriter)
+	report, err := sim.Run(c.Context, s, sim.Options{Workers: c.Int("jobs"), Progress: progress})
 	done()
 	switch {
 	case err != nil:
@@ -78,41 +78,41 @@ func simulate(c *cli.Context) error {
 	return report.WriteTable(c.App.Writer)
 }
 
-// readMost reads a file of at most so many bytes, and one more so that it can be seen that there are more.
-func readMost(name string, most int64) ([]byte, error) {
+// readFileLimited reads a file of at most so many bytes, and one more so that it can be seen that there are more.
+func readFileLimited(name string, limit int64) ([]byte, error) {
 	f, err := os.Open(name)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, most+1))
-	if err == nil && int64(len(text)) > most {
-		err = fmt.Errorf("%s is too large: keep it below %d bytes", name, most)
+	text, err := io.ReadAll(io.LimitReader(f, limit+1))
+	if err == nil && int64(len(text)) > limit {
+		err = fmt.Errorf("%s is too large: keep it below %d bytes", name, limit)
 	}
 	return text, err
 }
 
-// progressEvery is how often the share that is done is drawn anew.
-const progressEvery = 200 * time.Millisecond
+// progressInterval is how often the share that is done is drawn anew.
+const progressInterval = 200 * time.Millisecond
 
-// progressOn returns who draws on w how much is done, and who wipes it away; if w is no terminal, nobody does.
-func progressOn(w io.Writer) (tell func(share float64), done func()) {
-	if !takesEscapes(w) {
+// newProgressPrinter returns who draws on w how much is done, and who wipes it away; if w is no terminal, nobody does.
+func newProgressPrinter(w io.Writer) (report func(fraction float64), done func()) {
+	if !supportsEscapeCodes(w) {
 		return nil, func() {}
 	}
 	begin := time.Now()
 	drawn := begin
-	tell = func(share float64) {
+	report = func(fraction float64) {
 		now := time.Now()
-		if now.Sub(drawn) < progressEvery {
+		if now.Sub(drawn) < progressInterval {
 			return
 		}
 		drawn = now
 		left := ""
-		if share > 0.02 {
-			left = ", " + time.Duration(float64(now.Sub(begin))*(1-share)/share).Round(time.Second).String() + " left"
+		if fraction > 0.02 {
+			left = ", " + time.Duration(float64(now.Sub(begin))*(1-fraction)/fraction).Round(time.Second).String() + " left"
 		}
-		fmt.Fprintf(w, "\r\x1b[K%.0f%% simulated%s", 100*share, left)
+		fmt.Fprintf(w, "\r\x1b[K%.0f%% simulated%s", 100*fraction, left)
 	}
-	return tell, func() { fmt.Fprint(w, "\r\x1b[K") }
+	return report, func() { fmt.Fprint(w, "\r\x1b[K") }
 }

@@ -18,7 +18,7 @@ import (
 )
 
 // An agent starts before its host has an address, serves what it can reach, and joins the others when the address is there.
-func TestStartBeforeTheAddress(t *testing.T) {
+func TestStartBeforeHostHasAddress(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft")
 	l := lab.New(t, 2)
 	first, late := l.Host(1), l.Host(2)

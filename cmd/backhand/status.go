@@ -18,7 +18,7 @@ func statusCommand() *cli.Command {
 		Description: "The output begins with the summary from the status page. With --watch, " +
 			"each member has a timeline with one character per second: a bar for its load, - if " +
 			"no beat arrived, ! if it was lost for another reason, and ~ if it was taken out of service.",
-		Flags: controlFlags(
+		Flags: agentClientFlags(
 			jsonFlag(),
 			&cli.BoolFlag{
 				Name: "watch", Aliases: []string{"w"},
@@ -29,34 +29,34 @@ func statusCommand() *cli.Command {
 			w, watch := c.App.Writer, c.Bool("watch")
 			switch {
 			case c.Bool("json"):
-				return viewing{show: func(v status.View) error { return printJSON(w, v) }}.run(c, watch)
+				return statusViewer{show: func(v status.View) error { return printJSON(w, v) }}.run(c, watch)
 			case !watch:
-				return viewing{show: func(v status.View) error { return v.WriteTable(w, terminalWidth(w)) }}.run(c, false)
-			case takesEscapes(w):
-				return onScreen(w).run(c, true)
+				return statusViewer{show: func(v status.View) error { return v.WriteTable(w, terminalWidth(w)) }}.run(c, false)
+			case supportsEscapeCodes(w):
+				return newScreenViewer(w).run(c, true)
 			}
-			return viewing{show: func(v status.View) error { return v.WriteWatch(w, terminalWidth(w), 0) }}.run(c, true)
+			return statusViewer{show: func(v status.View) error { return v.WriteWatch(w, terminalWidth(w), 0) }}.run(c, true)
 		}),
 	}
 }
 
-// viewing is what is done with the views of an agent.
-type viewing struct {
-	show   func(status.View) error
-	noNews func(since time.Time, why error) // nil: an agent that does not answer ends the command
+// statusViewer is what is done with the views of an agent.
+type statusViewer struct {
+	show    func(status.View) error
+	onError func(since time.Time, why error) // nil: an agent that does not answer ends the command
 }
 
-// newsWithin is how long a screen waits for its agent, which it asks a second after the last news.
-const newsWithin = 2 * time.Second
+// refreshTimeout is how long a screen waits for its agent, which it asks a second after the last news.
+const refreshTimeout = 2 * time.Second
 
 // run shows the view of the agent that is meant: once, or every second until a signal comes.
-func (s viewing) run(c *cli.Context, watch bool) error {
-	agent, err := client(c)
+func (s statusViewer) run(c *cli.Context, watch bool) error {
+	agent, err := agentClientFromFlags(c)
 	if err != nil {
 		return err
 	}
 	if watch {
-		return interruptible(c.Context, func(ctx context.Context) error { return s.watch(ctx, agent.View) })
+		return runInterruptible(c.Context, func(ctx context.Context) error { return s.watch(ctx, agent.View) })
 	}
 	v, err := agent.View(c.Context)
 	if err != nil {
@@ -65,25 +65,25 @@ func (s viewing) run(c *cli.Context, watch bool) error {
 	return s.show(v)
 }
 
-func (s viewing) watch(ctx context.Context, view func(context.Context) (status.View, error)) error {
+func (s statusViewer) watch(ctx context.Context, view func(context.Context) (status.View, error)) error {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	var last time.Time // news
 	for {
-		goesOn := s.noNews != nil && !last.IsZero()
-		asking, cancel := ctx, func() {}
-		if goesOn {
-			asking, cancel = context.WithTimeout(ctx, newsWithin)
+		tolerateErrors := s.onError != nil && !last.IsZero()
+		requestCtx, cancel := ctx, func() {}
+		if tolerateErrors {
+			requestCtx, cancel = context.WithTimeout(ctx, refreshTimeout)
 		}
-		v, err := view(asking)
+		v, err := view(requestCtx)
 		cancel()
 		switch {
 		case ctx.Err() != nil:
 			return nil
 		case err == nil:
 			last, err = time.Now(), s.show(v)
-		case goesOn:
-			s.noNews(last, err)
+		case tolerateErrors:
+			s.onError(last, err)
 			err = nil
 		}
 		if err != nil {
@@ -97,10 +97,10 @@ func (s viewing) watch(ctx context.Context, view func(context.Context) (status.V
 	}
 }
 
-// onScreen draws over what a terminal shows. Like the page, it does not leave a verdict standing when its agent is gone.
-func onScreen(w io.Writer) viewing {
+// newScreenViewer draws over what a terminal shows. Like the page, it does not leave a verdict standing when its agent is gone.
+func newScreenViewer(w io.Writer) statusViewer {
 	const wipe = "\x1b[H\x1b[2J" // home, clear
-	return viewing{
+	return statusViewer{
 		show: func(v status.View) error {
 			b := bytes.NewBufferString(wipe) // in one piece, or it flickers
 			width, height := terminalSize(w)
@@ -110,9 +110,9 @@ func onScreen(w io.Writer) viewing {
 			_, err := b.WriteTo(w)
 			return err
 		},
-		noNews: func(since time.Time, why error) {
+		onError: func(since time.Time, reason error) {
 			fmt.Fprintf(w, "%sNo response from the agent since %s\n"+
-				"%v\n", wipe, since.Format(time.TimeOnly), why)
+				"%v\n", wipe, since.Format(time.TimeOnly), reason)
 		},
 	}
 }

@@ -36,9 +36,9 @@ const readK = `(() => {
 		colour: mark ? getComputedStyle(mark).backgroundColor.match(/\d+/g).slice(0, 3).map(Number) : []};
 })()`
 
-// TestKInABrowser looks at a live agent in Chromium: the more a member gets from one beat to the next, the worse it is that
+// TestHerdingIndicatorInBrowser looks at a live agent in Chromium: the more a member gets from one beat to the next, the worse it is that
 // the chain sorts by what beats say, and the page shows that in colour, with the remedy.
-func TestKInABrowser(t *testing.T) {
+func TestHerdingIndicatorInBrowser(t *testing.T) {
 	lab.Need(t, "chromium")
 	origin := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer origin.Close()

@@ -94,8 +94,8 @@ func (n *mapNode) signal(t *testing.T, s os.Signal) {
 	}
 }
 
-// TestTheMap has the page of www1 open in Chromium, and Prometheus scraping, while all clients ask www2.
-func TestTheMap(t *testing.T) {
+// TestStatusPage has the page of www1 open in Chromium, and Prometheus scraping, while all clients ask www2.
+func TestStatusPage(t *testing.T) {
 	lab.Need(t, "chromium", "prometheus")
 	t.Parallel()
 	const hostile = `<img/src=x/onerror=alert(1)>"`
@@ -156,8 +156,8 @@ func TestTheMap(t *testing.T) {
 	}))
 }
 
-// TestTheMapBesideAReleasedAgent: it takes beats that have parts with nothing but the traffic of 64 farms, and is named as not counted.
-func TestTheMapBesideAReleasedAgent(t *testing.T) {
+// TestStatusPageWithReleasedAgent: it takes beats that have parts with nothing but the traffic of 64 farms, and is named as not counted.
+func TestStatusPageWithReleasedAgent(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
 	var routes strings.Builder

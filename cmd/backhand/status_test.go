@@ -11,13 +11,13 @@ import (
 	"backhand/status"
 )
 
-func TestAScreenSaysWhenItsAgentHangsAndGoesOn(t *testing.T) {
+func TestWatchReportsHungAgentAndRecovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3500*time.Millisecond)
 		defer cancel()
 		var screen strings.Builder
 		asked := 0
-		err := onScreen(&screen).watch(ctx, func(ctx context.Context) (status.View, error) {
+		err := newScreenViewer(&screen).watch(ctx, func(ctx context.Context) (status.View, error) {
 			if asked++; asked == 2 {
 				<-ctx.Done()
 			}

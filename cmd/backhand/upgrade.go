@@ -13,24 +13,24 @@ func upgradeCommand() *cli.Command {
 			"state, so no client has to wait. The old process exits after its last request, " +
 			"however long that takes. If the new binary or the configuration is broken, the old " +
 			"process keeps running.",
-		Flags: controlFlags(jsonFlag()),
+		Flags: agentClientFlags(jsonFlag()),
 		Action: noArgs(func(c *cli.Context) error {
-			agent, err := client(c)
+			agent, err := agentClientFromFlags(c)
 			if err != nil {
 				return err
 			}
-			done, err := agent.Upgrade(c.Context)
+			result, err := agent.Upgrade(c.Context)
 			if err != nil {
 				return err
 			}
 			if c.Bool("json") {
-				return printJSON(c.App.Writer, done)
+				return printJSON(c.App.Writer, result)
 			}
 			fmt.Fprintf(c.App.Writer, "upgraded from %s to %s: the agent is now process %d\n",
-				done.From, done.To, done.PID)
-			if done.Requests > 0 {
+				result.From, result.To, result.PID)
+			if result.Requests > 0 {
 				fmt.Fprintf(c.App.Writer, "process %d exits after its last request: %d in "+
-					"flight\n", done.OldPID, done.Requests)
+					"flight\n", result.OldPID, result.Requests)
 			}
 			return nil
 		}),

@@ -25,7 +25,7 @@ import (
 
 var upgradeRounds = flag.Int("upgrades", 2, "how many upgrades TestUpgradeBehindADownload makes")
 
-func TestUpgradeBehindADownload(t *testing.T) {
+func TestUpgradeDuringDownload(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
 	h := install(t, "www1", "[[listen]]\naddress = \"unix:{dir}/http.sock\"\n[proxy]\ndrain = \"0s\"\n[log]\naccess = \"{dir}/access\"\n")
@@ -149,7 +149,7 @@ func engineWith(physicals int) (text, url string) {
 	return text + "]\n", "http://" + addr + "/athena/"
 }
 
-func TestUpgradeKeepsWhatTheAgentWasTold(t *testing.T) {
+func TestUpgradeKeepsRuntimeState(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
 	const physicals = 200

@@ -11,82 +11,82 @@ import (
 	"strings"
 )
 
-// guard says who is let in.
-func (a *apache) guard(s scope, r *rule) {
-	a.require(s, r)
-	allowFrom(s.inner("order allow deny"), r)
-	if d := s.last("sslverifyclient"); d.is("*/require") {
-		if r.set("client_cert", "true", d); a.server.last("sslcacertificatefile") == nil {
-			r.close(d, "there is no SSLCACertificateFile: set listen.client_ca and route.client_cert")
+// convertAccessControl says who is let in.
+func (a *apacheConverter) convertAccessControl(s scope, r *rule) {
+	a.convertRequire(s, r)
+	convertOrderAllowDeny(s.findInnermost("order allow deny"), r)
+	if d := s.findEffective("sslverifyclient"); d.matches("*/require") {
+		if r.set("client_cert", "true", d); a.server.findEffective("sslcacertificatefile") == nil {
+			r.failClosed(d, "there is no SSLCACertificateFile: set listen.client_ca and route.client_cert")
 		}
 	}
-	for _, d := range s.all("sslrequiressl") {
-		d.only.when = `scheme != "https"`
+	for _, d := range s.findAll("sslrequiressl") {
+		d.appliesTo.condition = `scheme != "https"`
 	}
 }
 
-const oneList = "a route has one list of networks: put their intersection in allow"
+const reasonOneAllowList = "a route has one list of networks: put their intersection in allow"
 
-// require reads those of Apache 2.4, of which one must hold, or all in <RequireAll>.
-func (a *apache) require(s scope, r *rule) {
-	list, all := s.inner("require <require*"), false
-	if len(list) == 1 && list[0].is("<requireany <requireall") {
-		list[0].frame = true
-		list, all = list[0].block, list[0].name == "<requireall"
+// convertRequire reads those of Apache 2.4, of which one must hold, or all in <RequireAll>.
+func (a *apacheConverter) convertRequire(s scope, r *rule) {
+	list, all := s.findInnermost("require <require*"), false
+	if len(list) == 1 && list[0].matches("<requireany <requireall") {
+		list[0].isContainer = true
+		list, all = list[0].children, list[0].name == "<requireall"
 	}
 	open := !all && slices.ContainsFunc(list, grantsAll)
 	for _, d := range list {
-		switch file := s.last("authuserfile"); {
-		case open || grantsAll(d) || d.is("require/all") && len(list) > 1 && !all:
-			d.otherwise(Needless, "")
-		case d.is("require/all"):
-			r.refuse(d)
-		case d.is("require/local require/ip") && all && r.get("allow") != "":
-			r.close(d, oneList)
-		case d.is("require/local"):
-			allow(r, d, []string{"localhost"})
-		case d.is("require/ip"):
-			allow(r, d, d.from(1))
-		case d.is("require/valid-user") && file != nil && s.last("authtype").is("*/basic") &&
-			(s.last("authbasicprovider") == nil || s.last("authbasicprovider").is("*/file")):
-			r.set("users", quote(a.absolute(file.arg(0))), d, file, s.last("authtype"), s.last("authbasicprovider/file"))
-			if d.note(Differs, basic); len(list) > 1 && !all {
-				d.note(Differs, "both the address and the password are required")
+		switch file := s.findEffective("authuserfile"); {
+		case open || grantsAll(d) || d.matches("require/all") && len(list) > 1 && !all:
+			d.setDefaultNote(NotNeeded, "")
+		case d.matches("require/all"):
+			r.deny(d)
+		case d.matches("require/local require/ip") && all && r.get("allow") != "":
+			r.failClosed(d, reasonOneAllowList)
+		case d.matches("require/local"):
+			allowNetworks(r, d, []string{"localhost"})
+		case d.matches("require/ip"):
+			allowNetworks(r, d, d.argsFrom(1))
+		case d.matches("require/valid-user") && file != nil && s.findEffective("authtype").matches("*/basic") &&
+			(s.findEffective("authbasicprovider") == nil || s.findEffective("authbasicprovider").matches("*/file")):
+			r.set("users", tomlString(a.absPath(file.arg(0))), d, file, s.findEffective("authtype"), s.findEffective("authbasicprovider/file"))
+			if d.addNote(Approximated, reasonBasicAuth); len(list) > 1 && !all {
+				d.addNote(Approximated, "both the address and the password are required")
 			}
 		default:
-			r.close(d, noAuth)
+			r.failClosed(d, reasonUnsupportedAuth)
 		}
 	}
 }
 
-// allowFrom reads Order, Allow and Deny of Apache 1.3 to 2.2.
-func allowFrom(list []*directive, r *rule) {
-	in := &directive{block: list}
-	allows, denies := in.all("allow"), in.all("deny")
-	everybody := func(d *directive) bool { return strings.EqualFold(d.arg(1), "all") }
-	order := scope{in}.last("order")
-	denyWins := order != nil && !order.is("*/deny*")
-	in.otherwise(Needless, "")
-	switch denyAll := slices.ContainsFunc(denies, everybody); {
-	case !denyWins && denies == nil, slices.ContainsFunc(allows, everybody) && (!denyWins || denies == nil):
+// convertOrderAllowDeny reads Order, Allow and Deny of Apache 1.3 to 2.2.
+func convertOrderAllowDeny(list []*directive, r *rule) {
+	in := &directive{children: list}
+	allows, denies := in.findAll("allow"), in.findAll("deny")
+	isAll := func(d *directive) bool { return strings.EqualFold(d.arg(1), "all") }
+	order := scope{in}.findEffective("order")
+	denyWins := order != nil && !order.matches("*/deny*")
+	in.setDefaultNote(NotNeeded, "")
+	switch denyAll := slices.ContainsFunc(denies, isAll); {
+	case !denyWins && denies == nil, slices.ContainsFunc(allows, isAll) && (!denyWins || denies == nil):
 	case denyWins && denyAll, allows == nil && (denyWins || denyAll):
-		r.refuse(list...)
+		r.deny(list...)
 	case denies != nil && !denyAll:
-		r.close(denies[0], `write a route with when = 'client in [...]' and answer = 403`)
+		r.failClosed(denies[0], `write a route with when = 'client in [...]' and answer = 403`)
 	case r.get("allow") != "":
-		r.close(allows[0], oneList)
+		r.failClosed(allows[0], reasonOneAllowList)
 	default:
-		r.from = append(r.from, denies...)
+		r.sources = append(r.sources, denies...)
 		for _, d := range allows {
-			allow(r, d, d.from(1))
+			allowNetworks(r, d, d.argsFrom(1))
 		}
 	}
 }
 
-// allow reads networks as Apache writes them: 10.1, 10.1.0.0/255.255.0.0, 10.1.0.0/16.
-func allow(r *rule, d *directive, networks []string) {
+// allowNetworks reads networks as Apache writes them: 10.1, 10.1.0.0/255.255.0.0, 10.1.0.0/16.
+func allowNetworks(r *rule, d *directive, networks []string) {
 	if len(networks) == 0 {
-		r.close(d, "it names no network: set allow in the route")
+		r.failClosed(d, "it names no network: set allow in the route")
 	}
 	for _, n := range networks {
 		address, mask, _ := strings.Cut(strings.TrimSuffix(n, "."), "/")
@@ -97,40 +97,40 @@ func allow(r *rule, d *directive, networks []string) {
 		} else if dots := strings.Count(address, "."); dots < 3 && mask == "" && strings.Trim(address, "0123456789.") == "" {
 			n = fmt.Sprint(address, strings.Repeat(".0", 3-dots), "/", 8*(dots+1))
 		} else if n == "localhost" {
-			r.include("allow", `"::1"`, d)
+			r.addToList("allow", `"::1"`, d)
 			n = "127.0.0.0/8"
 		}
-		r.include("allow", quote(n), d)
+		r.addToList("allow", tomlString(n), d)
 	}
 }
 
-const redirects = "redirect redirectpermanent redirecttemp"
+const redirectDirectives = "redirect redirectpermanent redirecttemp"
 
 var redirectStatus = map[string]string{"permanent": "301", "temp": "302", "seeother": "303", "gone": "410"}
 
-// redirectOf reads "[status] path URL".
-func redirectOf(d *directive) (status, old, url string) {
-	if first := strings.ToLower(d.arg(0)); redirectStatus[first] != "" || number(first) == first {
+// parseRedirect reads "[status] path URL".
+func parseRedirect(d *directive) (status, old, url string) {
+	if first := strings.ToLower(d.arg(0)); redirectStatus[first] != "" || tomlNumber(first) == first {
 		return cmp.Or(redirectStatus[first], first), d.arg(1), d.arg(2)
 	}
 	return cmp.Or(redirectStatus[strings.TrimPrefix(d.name, "redirect")], "302"), d.arg(0), d.arg(1)
 }
 
-// redirect reports whether a Redirect takes the requests of the rule. Those of a virtual host go first.
-func (a *apache) redirect(r *rule) bool {
+// applyRedirect reports whether a Redirect takes the requests of the rule. Those of a virtual host go first.
+func (a *apacheConverter) applyRedirect(r *rule) bool {
 	for _, in := range slices.Backward(a.server) {
-		for _, d := range in.all(redirects) {
-			status, old, url := redirectOf(d)
-			if !strings.HasPrefix(old, "/") || !covers(old, r.path) {
+		for _, d := range in.findAll(redirectDirectives) {
+			status, old, url := parseRedirect(d)
+			if !strings.HasPrefix(old, "/") || !coversPath(old, r.path) {
 				continue
 			}
-			r.early = d
+			r.earlyResponder = d
 			if rest := strings.TrimPrefix(r.path, old); url == "" {
 				r.set("answer", status, d)
 			} else if rest == "" {
-				r.move(url, status, d)
+				r.redirectPrefix(url, status, d)
 			} else {
-				r.move(strings.TrimSuffix(url, "/")+"/"+strings.TrimPrefix(rest, "/"), status, d)
+				r.redirectPrefix(strings.TrimSuffix(url, "/")+"/"+strings.TrimPrefix(rest, "/"), status, d)
 			}
 			return true
 		}
@@ -147,8 +147,8 @@ var (
 	}
 )
 
-func apacheText(s string) (string, bool) {
-	return translate(s, apacheVariable, func(name string) string {
+func translateApacheVariables(s string) (string, bool) {
+	return translateVariables(s, apacheVariable, func(name string) string {
 		if field, is := strings.CutPrefix(name, "HTTP:"); is {
 			return "{header." + field + "}"
 		}
@@ -156,8 +156,8 @@ func apacheText(s string) (string, bool) {
 	})
 }
 
-// flagsOf reads those of mod_rewrite, by their short names.
-func flagsOf(d *directive) map[string]string {
+// parseRewriteFlags reads those of mod_rewrite, by their short names.
+func parseRewriteFlags(d *directive) map[string]string {
 	flags := map[string]string{}
 	for f := range strings.SplitSeq(strings.ToLower(strings.Trim(d.arg(2), "[]")), ",") {
 		name, value, _ := strings.Cut(f, "=")
@@ -166,40 +166,40 @@ func flagsOf(d *directive) map[string]string {
 	return flags
 }
 
-// rewrites returns the rules for those of mod_rewrite that redirect or refuse, and for RedirectMatch.
-func (a *apache) rewrites() (rules []*rule) {
-	rest := everything
+// rewriteRules returns the rules for those of mod_rewrite that redirect or refuse, and for RedirectMatch.
+func (a *apacheConverter) rewriteRules() (rules []*rule) {
+	rest := matchAll
 	var conditions, passed []*directive
 	add := func(d *directive, from []*directive, found ...*rule) {
 		for _, r := range found {
-			r.from, r.scope, r.early = from, a.server, d
+			r.sources, r.scope, r.earlyResponder = from, a.server, d
 			rules = append(rules, r)
 		}
 	}
-	for _, d := range a.rewriteScope().all("rewritecond rewriterule") {
-		d.spare = note{}
-		if !a.server.last("rewriteengine").is("*/on") {
-			d.note(Needless, "RewriteEngine is off")
+	for _, d := range a.rewriteScope().findAll("rewritecond rewriterule") {
+		d.defaultNote = conversionNote{}
+		if !a.server.findEffective("rewriteengine").matches("*/on") {
+			d.addNote(NotNeeded, "RewriteEngine is off")
 			continue
 		}
 		if d.name == "rewritecond" {
 			conditions = append(conditions, d)
 			continue
 		}
-		when, ok := rewriteConditions(conditions)
-		flags, from := flagsOf(d), slices.Concat(passed, conditions, []*directive{d})
+		when, ok := convertRewriteConds(conditions)
+		flags, from := parseRewriteFlags(d), slices.Concat(passed, conditions, []*directive{d})
 		pattern, negated := strings.CutPrefix(d.arg(0), "!")
-		at, valid := matches("path", pattern, flags["nc"] != "")
-		if conditions, d.only = nil, everything; !negated {
-			d.only = around(pattern, flags["nc"] != "")
+		at, valid := regexpCondition("path", pattern, flags["nc"] != "")
+		if conditions, d.appliesTo = nil, matchAll; !negated {
+			d.appliesTo = matchRegexpSuperset(pattern, flags["nc"] != "")
 		}
 		if !valid {
 			at, ok = "", false
 		} else if negated {
 			at, when, pattern = "", and(when, not(at)), "^"
 		}
-		d.only = d.only.and(and(rest.when, when))
-		url, known := apacheText(d.arg(1))
+		d.appliesTo = d.appliesTo.and(and(rest.condition, when))
+		url, known := translateApacheVariables(d.arg(1))
 		status := cmp.Or(redirectStatus[flags["r"]], flags["r"])
 		if flags["f"] != "" {
 			status = "403"
@@ -211,50 +211,50 @@ func (a *apache) rewrites() (rules []*rule) {
 		}
 		switch {
 		case status >= "400" && !ok:
-			d.fail(noCondition)
+			d.requireFailClosed(reasonUnsupportedCondition)
 		case status >= "400":
 			r := newRule(rest.and(and(when, at)))
-			r.set("answer", number(status))
+			r.set("answer", tomlNumber(status))
 			add(d, from, r)
 		case ok && known && status != "":
-			if found := rewritten(rest.and(when), pattern, url, status, flags["nc"] != "", d); found != nil {
+			if found := regexpRedirectRules(rest.and(when), pattern, url, status, flags["nc"] != "", d); found != nil {
 				add(d, from, found...)
 			} else {
-				d.note(Lost, noRewrite)
+				d.addNote(NotConverted, reasonUnsupportedRewrite)
 			}
 		case ok && url == "-" && flags["l"] != "" && len(flags) == 1:
 			rest, passed = rest.and(not(and(when, at))), from
-			d.otherwise(Needless, "no later rule is converted")
+			d.setDefaultNote(NotNeeded, "no later rule is converted")
 		case url == "-" && status == "":
-			d.otherwise(Lost, "its conditions or flags have no equivalent: later rules apply regardless")
+			d.setDefaultNote(NotConverted, "its conditions or flags have no equivalent: later rules apply regardless")
 		case flags["p"] != "" && (strings.HasPrefix(url, "ws://") || strings.HasPrefix(url, "wss://")):
-			d.otherwise(Lost, "WebSocket requests follow the same routes as other requests")
+			d.setDefaultNote(NotConverted, "WebSocket requests follow the same routes as other requests")
 		default:
-			d.note(Lost, noRewrite)
+			d.addNote(NotConverted, reasonUnsupportedRewrite)
 		}
 	}
-	for _, d := range a.server.all("redirectmatch") {
-		status, pattern, url := redirectOf(d)
-		found := []*rule{newRule(everything)}
-		if when, ok := matches("path", pattern, false); ok && url == "" {
-			found[0].when = when
+	for _, d := range a.server.findAll("redirectmatch") {
+		status, pattern, url := parseRedirect(d)
+		found := []*rule{newRule(matchAll)}
+		if when, ok := regexpCondition("path", pattern, false); ok && url == "" {
+			found[0].condition = when
 			found[0].set("answer", status)
-		} else if found = rewritten(everything, pattern, url, status, false, d); found == nil {
-			d.notes, d.spare = nil, note{Stays, ""} // it never applies to proxied requests
+		} else if found = regexpRedirectRules(matchAll, pattern, url, status, false, d); found == nil {
+			d.notes, d.defaultNote = nil, conversionNote{LeftToWebServer, ""} // it never applies to proxied requests
 		}
-		if add(d, []*directive{d}, found...); found != nil && a.server.all("proxypass") != nil {
-			d.note(Differs, "it also applies to the paths of ProxyPass")
+		if add(d, []*directive{d}, found...); found != nil && a.server.findAll("proxypass") != nil {
+			d.addNote(Approximated, "it also applies to the paths of ProxyPass")
 		}
 	}
 	return rules
 }
 
 // rewriteScope returns the blocks whose rewrite rules apply to the server, in their order.
-func (a *apache) rewriteScope() scope {
+func (a *apacheConverter) rewriteScope() scope {
 	own := a.server[len(a.server)-1]
-	options := strings.ToLower(textOf(a.server.all("rewriteoptions")))
-	for _, d := range a.server.all("rewriteoptions/inherit*") {
-		d.otherwise(Needless, "")
+	options := strings.ToLower(joinDirectiveText(a.server.findAll("rewriteoptions")))
+	for _, d := range a.server.findAll("rewriteoptions/inherit*") {
+		d.setDefaultNote(NotNeeded, "")
 	}
 	switch {
 	case len(a.server) == 1 || !strings.Contains(options, "inherit"):
@@ -265,32 +265,32 @@ func (a *apache) rewriteScope() scope {
 	return scope{own, a.server[0]}
 }
 
-// rewriteConditions returns the condition for a list of RewriteCond. If one has no equivalent, it
+// convertRewriteConds returns the condition for a list of RewriteCond. If one has no equivalent, it
 // returns false and a condition that holds at least whenever the list does.
-func rewriteConditions(conditions []*directive) (_ string, exact bool) {
-	var all, either []string
+func convertRewriteConds(conditions []*directive) (_ string, exact bool) {
+	var all, alternatives []string
 	exact = true
 	for i, d := range conditions {
-		p, _ := apacheText(d.arg(0))
-		what, flags := subject(p), flagsOf(d)
+		p, _ := translateApacheVariables(d.arg(0))
+		operand, flags := conditionOperand(p), parseRewriteFlags(d)
 		pattern, negated := strings.CutPrefix(d.arg(1), "!")
 		if text, is := strings.CutPrefix(pattern, "="); is {
 			pattern = "^" + regexp.QuoteMeta(strings.Trim(text, `"`)) + "$"
 		}
-		when, ok := matches(what, pattern, flags["nc"] != "")
+		when, ok := regexpCondition(operand, pattern, flags["nc"] != "")
 		if scheme := map[string]string{"on": "https", "off": "http"}[strings.Trim(pattern, "^$")]; d.arg(0) == "%{HTTPS}" && scheme != "" {
 			when = "scheme == " + strconv.Quote(scheme)
-		} else if !ok || what == "" || strings.IndexAny(pattern, "-<>") == 0 {
+		} else if !ok || operand == "" || strings.IndexAny(pattern, "-<>") == 0 {
 			when, negated, exact = "", false, false
 		}
 		if negated {
 			when = not(when)
 		}
-		if either = append(either, when); flags["or"] == "" || i == len(conditions)-1 {
-			if !slices.Contains(either, "") {
-				all = append(all, strings.Join(either, " || "))
+		if alternatives = append(alternatives, when); flags["or"] == "" || i == len(conditions)-1 {
+			if !slices.Contains(alternatives, "") {
+				all = append(all, strings.Join(alternatives, " || "))
 			}
-			either = nil
+			alternatives = nil
 		}
 	}
 	return and(all...), exact

@@ -21,38 +21,38 @@ import (
 
 // Options are what the file does not say.
 type Options struct {
-	From   string // "apache", "nginx" or "haproxy"; "": as the text looks
+	Format string // "apache", "nginx" or "haproxy"; "": as the text looks
 	Origin string // URL at which this host's web server will be; "": the first port of loopback from 8080 on that the file leaves free
 }
 
-// Kind is what became of a directive that is not simply said.
-type Kind string
+// RemarkKind is what became of a directive that is not simply said.
+type RemarkKind string
 
 // The kinds, the gravest first.
 const (
-	Lost     Kind = "not converted"
-	Differs  Kind = "converted with a difference"
-	Stays    Kind = "left to the web server"
-	Needless Kind = "not needed"
+	NotConverted    RemarkKind = "not converted"
+	Approximated    RemarkKind = "converted with a difference"
+	LeftToWebServer RemarkKind = "left to the web server"
+	NotNeeded       RemarkKind = "not needed"
 )
 
-var kinds = []Kind{Lost, Differs, Stays, Needless}
+var kindsBySeverity = []RemarkKind{NotConverted, Approximated, LeftToWebServer, NotNeeded}
 
 // Remark is an entry of the list. Its texts are printable.
 type Remark struct {
-	Kind Kind   `json:"kind"`
-	File string `json:"file"`
-	Line int    `json:"line"`
-	Text string `json:"text"`
-	Why  string `json:"why,omitempty"`
-	// Closed names the scope that answers 403 because the directive could deny requests and is not
+	Kind   RemarkKind `json:"kind"`
+	File   string     `json:"file"`
+	Line   int        `json:"line"`
+	Text   string     `json:"text"`
+	Reason string     `json:"why,omitempty"`
+	// ClosedScope names the scope that answers 403 because the directive could deny requests and is not
 	// converted. Such remarks are of kind Lost and come first.
-	Closed string `json:"closed,omitempty"`
+	ClosedScope string `json:"closed,omitempty"`
 }
 
 // Heading returns the title under which the remark is listed.
 func (r Remark) Heading() string {
-	if r.Closed != "" {
+	if r.ClosedScope != "" {
 		return "closed with 403"
 	}
 	return string(r.Kind)
@@ -60,23 +60,23 @@ func (r Remark) Heading() string {
 
 // String returns it as one line, without its kind.
 func (r Remark) String() string {
-	s := strings.TrimSuffix(fmt.Sprintf("%s:%d: %s -- %s", r.File, r.Line, r.Text, r.Why), " -- ")
-	if r.Closed != "" {
-		s += "; closes " + r.Closed
+	s := strings.TrimSuffix(fmt.Sprintf("%s:%d: %s -- %s", r.File, r.Line, r.Text, r.Reason), " -- ")
+	if r.ClosedScope != "" {
+		s += "; closes " + r.ClosedScope
 	}
 	return s
 }
 
-func (r Remark) rank() int {
-	if r.Closed != "" {
+func (r Remark) sortOrder() int {
+	if r.ClosedScope != "" {
 		return -1
 	}
-	return slices.Index(kinds, r.Kind)
+	return slices.Index(kindsBySeverity, r.Kind)
 }
 
 // Result is the new file, and the list that also stands at its end.
 type Result struct {
-	From    string   `json:"from"`
+	Format  string   `json:"from"`
 	TOML    string   `json:"toml"`
 	Origin  string   `json:"origin,omitempty"` // to which the web server of this host must move; "": it is not needed
 	Remarks []Remark `json:"remarks"`
@@ -86,44 +86,44 @@ type Result struct {
 type dialect struct {
 	parse   func(file, text string) ([]*directive, error)
 	convert func(*converter, *directive)
-	denies  func(*directive) bool // reports whether the directive is an access rule
-	reasons []reason
+	canDeny func(*directive) bool // reports whether the directive is an access rule
+	reasons []unsupportedReason
 
 	// Patterns of directives, separated by spaces.
-	diverts  string // redirect a request or change its path
-	files    string // affect only requests that the web server serves itself
-	filters  string // are carried out by the web server, also for proxied requests
-	needless string
+	redirectDirectives string // redirect a request or change its path
+	localDirectives    string // affect only requests that the web server serves itself
+	filterDirectives   string // are carried out by the web server, also for proxied requests
+	ignoredDirectives  string
 }
 
 var dialects = map[string]dialect{
 	"apache": {
-		parseApache, convertApache, apacheDenies, apacheReasons,
-		apacheDiverts, apacheFiles, apacheFilters, apacheNeedless,
+		parseApache, convertApache, apacheCanDeny, apacheReasons,
+		apacheRedirectDirectives, apacheLocalDirectives, apacheFilterDirectives, apacheIgnoredDirectives,
 	},
 	"nginx": {
-		parseNginx, convertNginx, nginxDenies, nginxReasons,
-		nginxDiverts, nginxFiles, nginxFilters, nginxNeedless,
+		parseNginx, convertNginx, nginxCanDeny, nginxReasons,
+		nginxRedirectDirectives, nginxLocalDirectives, nginxFilterDirectives, nginxIgnoredDirectives,
 	},
-	"haproxy": {parseHAProxy, convertHAProxy, haproxyDenies, haproxyReasons, "", "", "", haproxyNeedless},
+	"haproxy": {parseHAProxy, convertHAProxy, haproxyCanDeny, haproxyReasons, "", "", "", haproxyIgnoredDirectives},
 }
 
 // converter is one conversion.
 type converter struct {
 	Options
-	dialect     dialect
-	dir         string   // of which relative paths are
-	roots       []string // where the relative includes of a site file are tried, after dir
-	rootGuessed bool     // the main configuration file was not found
-	glob        func(pattern string) ([]string, error)
-	files       int               // that were included
-	modules     []string          // that Apache loads
-	defined     map[string]string // by its Define
-	tables      []*table
-	sites       []*site
-	farms       map[string]*farm
-	sockets     map[netip.AddrPort]*table
-	size        int // of the conditions that keep rules in order
+	dialect           dialect
+	baseDir           string   // of which relative paths are
+	includeDirs       []string // where the relative includes of a site file are tried, after dir
+	rootGuessed       bool     // the main configuration file was not found
+	glob              func(pattern string) ([]string, error)
+	includedFileCount int               // that were included
+	apacheModules     []string          // that Apache loads
+	apacheDefines     map[string]string // by its Define
+	tables            []*table
+	sites             []*site
+	farms             map[string]*farm
+	listeners         map[netip.AddrPort]*table
+	routeBytes        int // of the conditions that keep rules in order
 }
 
 // Convert converts the text of a file, and reads the files that it includes. An error means that it cannot be read at all.
@@ -132,56 +132,56 @@ func Convert(file string, text []byte, opt Options) (*Result, error) {
 }
 
 func (c *converter) run(file string, text []byte) (_ *Result, err error) {
-	c.farms, c.sockets = map[string]*farm{}, map[netip.AddrPort]*table{}
-	if c.dir, err = filepath.Abs(filepath.Dir(file)); err != nil {
+	c.farms, c.listeners = map[string]*farm{}, map[netip.AddrPort]*table{}
+	if c.baseDir, err = filepath.Abs(filepath.Dir(file)); err != nil {
 		return nil, err
 	}
 	top := &directive{}
-	if top.block, err = c.read(filepath.Base(file), text, nil); err != nil {
+	if top.children, err = c.parseWithIncludes(filepath.Base(file), text, nil); err != nil {
 		return nil, err
 	}
 	for port := 8080; c.Origin == ""; port++ {
-		if !top.has(func(d *directive) bool { return usesPort(d, port) }) {
+		if !top.containsFunc(func(d *directive) bool { return usesPort(d, port) }) {
 			c.Origin = fmt.Sprint("http://127.0.0.1:", port)
 		}
 	}
-	top.link(new(int))
-	c.dialect = dialects[c.From]
+	top.linkChildren(new(int))
+	c.dialect = dialects[c.Format]
 	c.dialect.convert(c, top)
-	if err := c.finish(top); err != nil {
+	if err := c.finalizeRoutes(top); err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
-	r := &Result{From: c.From, Remarks: []Remark{}}
-	if c.farms[ownServer] != nil || c.find("[[serve]]") != nil {
+	r := &Result{Format: c.Format, Remarks: []Remark{}}
+	if c.farms[localFarmKey] != nil || c.findTable("[[serve]]") != nil {
 		r.Origin = c.Origin
 	}
-	said := map[*directive]bool{}
-	for _, l := range c.lines() {
-		for _, d := range l.from {
-			said[d] = true
+	inOutput := map[*directive]bool{}
+	for _, l := range c.outputLines() {
+		for _, d := range l.sources {
+			inOutput[d] = true
 		}
 	}
-	c.list(top.block, said, r)
-	slices.SortStableFunc(r.Remarks, func(a, b Remark) int { return a.rank() - b.rank() })
-	r.TOML = c.text(filepath.Base(file), r)
+	c.collectRemarks(top.children, inOutput, r)
+	slices.SortStableFunc(r.Remarks, func(a, b Remark) int { return a.sortOrder() - b.sortOrder() })
+	r.TOML = c.renderTOML(filepath.Base(file), r)
 	return r, nil
 }
 
-// finish closes the scopes of unconverted access rules and writes the routes. It repeats until an
+// finalizeRoutes closes the scopes of unconverted access rules and writes the routes. It repeats until an
 // agent accepts the result, because a rejected setting can close another scope.
-func (c *converter) finish(top *directive) error {
-	for _, r := range c.rules() {
+func (c *converter) finalizeRoutes(top *directive) error {
+	for _, r := range c.allRules() {
 		for _, block := range r.scope {
 			block.hasRules = true
 		}
 	}
-	c.closeScopes(top)
-	c.separateAddresses()
-	for range maxRounds {
+	c.failClosedScopes(top)
+	c.resolveAddressBasedSites()
+	for range maxValidationRounds {
 		if err := c.writeSites(); err != nil {
 			return err
 		}
-		if changed, err := c.check(); err != nil || !changed && !c.closeScopes(top) {
+		if changed, err := c.dropInvalidSettings(); err != nil || !changed && !c.failClosedScopes(top) {
 			return err
 		}
 	}
@@ -196,34 +196,34 @@ func usesPort(d *directive, port int) bool {
 	return strings.Contains(d.text, fmt.Sprint("127.0.0.1:", port)) || strings.Contains(d.text, fmt.Sprint("localhost:", port))
 }
 
-// list adds the remarks about directives, and one for each that nobody has seen to.
-func (c *converter) list(block []*directive, said map[*directive]bool, r *Result) {
+// collectRemarks adds the remarks about directives, and one for each that nobody has seen to.
+func (c *converter) collectRemarks(block []*directive, inOutput map[*directive]bool, r *Result) {
 	for _, d := range block {
-		switch known := c.dialect; {
-		case said[d] || d.notes != nil || d.frame:
-		case d.spare != note{}:
-			d.note(d.spare.kind, d.spare.why)
+		switch dialect := c.dialect; {
+		case inOutput[d] || d.notes != nil || d.isContainer:
+		case d.defaultNote != conversionNote{}:
+			d.addNote(d.defaultNote.kind, d.defaultNote.reason)
 		case d.converted:
-			d.note(Needless, "its requests get 403, or match an earlier rule or another site")
-		case d.is(known.needless):
-			d.note(Needless, "")
-		case d.is(known.files), d.is(known.filters):
-			d.note(Stays, "")
-		case d.parent.closed != "":
-			d.note(Lost, "it is part of "+d.parent.text+", which is closed")
+			d.addNote(NotNeeded, "its requests get 403, or match an earlier rule or another site")
+		case d.matches(dialect.ignoredDirectives):
+			d.addNote(NotNeeded, "")
+		case d.matches(dialect.localDirectives), d.matches(dialect.filterDirectives):
+			d.addNote(LeftToWebServer, "")
+		case d.parent.closedScope != "":
+			d.addNote(NotConverted, "it is part of "+d.parent.text+", which is closed")
 		default:
-			d.note(Lost, c.reasonFor(d))
+			d.addNote(NotConverted, c.reasonFor(d))
 		}
 		for _, n := range d.notes {
-			remark := Remark{Kind: n.kind, File: d.file, Line: d.line, Text: d.text, Why: n.why}
-			if n.kind == Stays {
-				n = c.webServerNote(d, n.why)
-				remark.Kind, remark.Why = n.kind, n.why
-			} else if n.kind == Lost {
-				remark.Closed = d.closed
+			remark := Remark{Kind: n.kind, File: d.file, Line: d.line, Text: d.text, Reason: n.reason}
+			if n.kind == LeftToWebServer {
+				n = c.webServerNote(d, n.reason)
+				remark.Kind, remark.Reason = n.kind, n.reason
+			} else if n.kind == NotConverted {
+				remark.ClosedScope = d.closedScope
 			}
 			r.Remarks = append(r.Remarks, remark)
 		}
-		c.list(d.block, said, r)
+		c.collectRemarks(d.children, inOutput, r)
 	}
 }

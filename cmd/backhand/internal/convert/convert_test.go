@@ -44,7 +44,7 @@ func convertFile(t *testing.T, file string) *Result {
 	return r
 }
 
-func TestSamplesConvertWholeHoweverTheyWereSaved(t *testing.T) {
+func TestSamplesConvertInAnyEncoding(t *testing.T) {
 	for _, file := range samples {
 		got := convertFile(t, file).TOML
 		if *rewrite {
@@ -115,7 +115,7 @@ var meanings = []struct{ what, text, want string }{
 	{"TCP is not carried", "listen db\nbind :5432", "bind :5432 -- only mode http"},
 }
 
-func TestWhatIsMeant(t *testing.T) {
+func TestDirectiveConversion(t *testing.T) {
 	for _, c := range meanings {
 		r, err := alone("f", c.text)
 		if err != nil {
@@ -126,15 +126,15 @@ func TestWhatIsMeant(t *testing.T) {
 	}
 }
 
-func TestWhatCannotBeReadIsRefusedWithItsLine(t *testing.T) {
+func TestSyntaxErrorsReportTheirLine(t *testing.T) {
 	for text, want := range map[string]string{
-		"hello":                                "use --from",
-		"\nserver {\nlisten 80;":               "f:2: server is never closed",
-		server("listen 80"):                    `f:2: missing ; at the end of "listen"`,
-		server(`root "/a;`):                    "f:2: a quote is never closed",
-		server("}"):                            "f:3: unexpected }",
-		"<Location />\n</Directory>":           "f:2: </Directory> does not close",
-		strings.Repeat("server {", maxDepth+1): "blocks are nested",
+		"hello":                      "use --from",
+		"\nserver {\nlisten 80;":     "f:2: server is never closed",
+		server("listen 80"):          `f:2: missing ; at the end of "listen"`,
+		server(`root "/a;`):          "f:2: a quote is never closed",
+		server("}"):                  "f:3: unexpected }",
+		"<Location />\n</Directory>": "f:2: </Directory> does not close",
+		strings.Repeat("server {", maxNestingDepth+1): "blocks are nested",
 	} {
 		if _, err := alone("f", text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", text, err, want)
@@ -168,16 +168,16 @@ func FuzzConvert(f *testing.F) {
 			t.Fatalf("%v in\n%s", err, r.TOML)
 		}
 		for i, remark := range r.Remarks {
-			if remark.Kind == Lost && remark.Why == "" {
+			if remark.Kind == NotConverted && remark.Reason == "" {
 				t.Errorf("%v has no reason", remark)
 			}
-			if remark.Closed != "" && i > 0 && r.Remarks[i-1].Closed == "" {
+			if remark.ClosedScope != "" && i > 0 && r.Remarks[i-1].ClosedScope == "" {
 				t.Errorf("%v is closed, and is listed after %v", remark, r.Remarks[i-1])
 			}
 		}
-		block, _ := (&converter{glob: func(string) ([]string, error) { return nil, nil }}).read("f", []byte(text), nil)
-		(&directive{name: "http", block: block}).has(func(d *directive) bool {
-			holder := strings.HasPrefix(d.name, "<") || d.is("http if global defaults frontend backend") || d.name == map[string]string{"nginx": "server", "haproxy": "listen"}[r.From]
+		block, _ := (&converter{glob: func(string) ([]string, error) { return nil, nil }}).parseWithIncludes("f", []byte(text), nil)
+		(&directive{name: "http", children: block}).containsFunc(func(d *directive) bool {
+			holder := strings.HasPrefix(d.name, "<") || d.matches("http if global defaults frontend backend") || d.name == map[string]string{"nginx": "server", "haproxy": "listen"}[r.Format]
 			if !holder && !strings.Contains(r.TOML, fmt.Sprintf("f:%d:", d.line)) {
 				t.Errorf("line %d, %s, is not in\n%s", d.line, d.text, r.TOML)
 			}

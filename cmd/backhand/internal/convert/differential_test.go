@@ -42,7 +42,7 @@ func programCommand(program, dir string) []string {
 // Each program runs generated configurations on host 1, and the agent runs their conversions on
 // host 4. Every request must get the same status, backend and path from both, unless convert
 // reported a reason for the difference. No remark excuses serving a request that was denied.
-func TestGeneratedConfigurationsAnswerAsTheProgramsDo(t *testing.T) {
+func TestGeneratedConfigsBehaveLikeOriginalServers(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "nginx", "haproxy", "apache2")
 	agent, l := agenttest.BuildAgent(t), lab.New(t, 4)
 	for port := 9001; port <= 9004; port++ {
@@ -72,12 +72,12 @@ func TestGeneratedConfigurationsAnswerAsTheProgramsDo(t *testing.T) {
 // compareWithProgram reports whether the configuration converts without any closure or difference.
 func compareWithProgram(t *testing.T, l *lab.Lab, agent, program, text string, g generator) bool {
 	dir := t.TempDir()
-	result, err := Convert(dir+"/source", []byte(text), Options{From: program})
+	result, err := Convert(dir+"/source", []byte(text), Options{Format: program})
 	if err != nil {
 		t.Fatalf("%v in\n%s", err, text)
 	}
 	write(t, dir+"/source", text)
-	write(t, dir+"/backhand.toml", result.TOML+"[node]\nstate_dir = "+quote(dir))
+	write(t, dir+"/backhand.toml", result.TOML+"[node]\nstate_dir = "+tomlString(dir))
 	command := programCommand(program, dir)
 	defer func() {
 		if t.Failed() {
@@ -111,7 +111,7 @@ func compareWithProgram(t *testing.T, l *lab.Lab, agent, program, text string, g
 	}
 	clients := []*http.Client{l.Host(2).HTTPClient(t), l.Host(3).HTTPClient(t)}
 	reported := slices.DeleteFunc(result.Remarks, func(r Remark) bool {
-		return r.Kind != Lost && r.Kind != Differs || strings.Contains(r.Text+r.Why, "geo $inside")
+		return r.Kind != NotConverted && r.Kind != Approximated || strings.Contains(r.Text+r.Reason, "geo $inside")
 	})
 	for _, r := range reported {
 		t.Logf("%s: %v", r.Heading(), r)
@@ -135,12 +135,12 @@ func compareWithProgram(t *testing.T, l *lab.Lab, agent, program, text string, g
 func explains(r Remark, want, got string) bool {
 	served, wasServed := strings.HasPrefix(got, "200 900"), strings.HasPrefix(want, "200 900")
 	about := func(words ...string) bool {
-		return slices.ContainsFunc(words, func(w string) bool { return strings.Contains(r.Text+r.Why, w) })
+		return slices.ContainsFunc(words, func(w string) bool { return strings.Contains(r.Text+r.Reason, w) })
 	}
 	switch {
 	case served && want >= "400":
 		return false
-	case r.Closed != "":
+	case r.ClosedScope != "":
 		return got == "403 "
 	case about("internal"):
 		return got == "403 " && want == "404 "
@@ -150,7 +150,7 @@ func explains(r Remark, want, got string) bool {
 		return strings.ReplaceAll(want, "/", "") == strings.ReplaceAll(got, "/", "")
 	case about("-header", "RequestHeader"):
 		return served && wasServed && want[:strings.LastIndex(want, "/")] == got[:strings.LastIndex(got, "/")]
-	case r.Kind != Lost:
+	case r.Kind != NotConverted:
 		return false
 	case about("use_backend", "location ~"): // the request goes elsewhere
 		return true

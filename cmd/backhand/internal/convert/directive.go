@@ -9,101 +9,101 @@ import (
 	"backhand/gossip/node"
 )
 
-// MaxSize is the most bytes that a file may have.
-const MaxSize = 4 << 20
+// MaxFileSize is the most bytes that a file may have.
+const MaxFileSize = 4 << 20
 
 const (
-	maxFiles  = 2000
-	maxRounds = 200 // of withdrawing settings that an agent rejects
-	maxDepth  = 32  // of blocks, and of files that include others
+	maxIncludedFiles    = 2000
+	maxValidationRounds = 200 // of withdrawing settings that an agent rejects
+	maxNestingDepth     = 32  // of blocks, and of files that include others
 )
 
 // directive is one statement of the source. Its methods take nil for one that is not there.
 type directive struct {
-	name  string // in lower case; that of a section of Apache begins with <
-	args  []string
-	block []*directive
-	file  string
-	line  int
-	text  string // as it is shown
+	name     string // in lower case; that of a section of Apache begins with <
+	args     []string
+	children []*directive
+	file     string
+	line     int
+	text     string // as it is shown
 
-	notes []note
-	spare note // what is said of it if nothing else is
-	frame bool // it only holds others
+	notes       []conversionNote
+	defaultNote conversionNote // what is said of it if nothing else is
+	isContainer bool           // it only holds others
 
-	parent    *directive
-	order     int    // position in the configuration, with includes expanded
-	only      match  // a condition that holds for all requests to which it applies
-	hasRules  bool   // it is a block in the scope of some rule
-	converted bool   // a rule or a table was made from it
-	failed    bool   // see fail
-	checked   bool   // the final pass has dealt with it
-	closed    string // the scope that answers 403 on its account
+	parent         *directive
+	order          int    // position in the configuration, with includes expanded
+	appliesTo      match  // a condition that holds for all requests to which it applies
+	hasRules       bool   // it is a block in the scope of some rule
+	converted      bool   // a rule or a table was made from it
+	mustFailClosed bool   // see fail
+	denyChecked    bool   // the final pass has dealt with it
+	closedScope    string // the scope that answers 403 on its account
 }
 
-// link sets the parent and the order of all directives inside d.
-func (d *directive) link(count *int) {
-	for _, e := range d.block {
+// linkChildren sets the parent and the order of all directives inside d.
+func (d *directive) linkChildren(count *int) {
+	for _, e := range d.children {
 		*count++
 		e.parent, e.order = d, *count
-		e.link(count)
+		e.linkChildren(count)
 	}
 }
 
-// inside reports whether d, or a block around it, matches one of the patterns.
-func (d *directive) inside(patterns string) bool {
-	return d != nil && (d.is(patterns) || d.parent.inside(patterns))
+// isInside reports whether d, or a block around it, matches one of the patterns.
+func (d *directive) isInside(patterns string) bool {
+	return d != nil && (d.matches(patterns) || d.parent.isInside(patterns))
 }
 
-// lostReason returns the first recorded reason why d is not converted, or "".
-func (d *directive) lostReason() string {
-	if i := slices.IndexFunc(d.notes, func(n note) bool { return n.kind == Lost }); i >= 0 {
-		return d.notes[i].why
+// notConvertedReason returns the first recorded reason why d is not converted, or "".
+func (d *directive) notConvertedReason() string {
+	if i := slices.IndexFunc(d.notes, func(n conversionNote) bool { return n.kind == NotConverted }); i >= 0 {
+		return d.notes[i].reason
 	}
 	return ""
 }
 
-type note struct {
-	kind Kind
-	why  string
+type conversionNote struct {
+	kind   RemarkKind
+	reason string
 }
 
-var password = regexp.MustCompile(`(^stats auth|password) +\S.*`)
+var passwordPattern = regexp.MustCompile(`(^stats auth|password) +\S.*`)
 
 func newDirective(file string, line int, text string, words []string) *directive {
-	text = password.ReplaceAllString(strings.Join(strings.Fields(text), " "), "$1 ...") // the result may be read by all
+	text = passwordPattern.ReplaceAllString(strings.Join(strings.Fields(text), " "), "$1 ...") // the result may be read by all
 	return &directive{name: strings.ToLower(words[0]), args: words[1:], file: node.Printable(file), line: line, text: node.Printable(text)}
 }
 
-func (d *directive) note(kind Kind, why string) {
-	if n := (note{kind, node.Printable(why)}); d != nil && !slices.Contains(d.notes, n) {
+func (d *directive) addNote(kind RemarkKind, reason string) {
+	if n := (conversionNote{kind, node.Printable(reason)}); d != nil && !slices.Contains(d.notes, n) {
 		d.notes = append(d.notes, n)
 	}
 }
 
-// otherwise says what holds of it, and of all in it, unless they stand in the result or have a note.
-func (d *directive) otherwise(kind Kind, why string) {
-	d.has(func(d *directive) bool { d.spare = note{kind, why}; return false })
+// setDefaultNote says what holds of it, and of all in it, unless they stand in the result or have a note.
+func (d *directive) setDefaultNote(kind RemarkKind, reason string) {
+	d.containsFunc(func(d *directive) bool { d.defaultNote = conversionNote{kind, reason}; return false })
 }
 
 // arg returns an argument, or "".
 func (d *directive) arg(i int) string {
-	if rest := d.from(i); len(rest) > 0 {
+	if rest := d.argsFrom(i); len(rest) > 0 {
 		return rest[0]
 	}
 	return ""
 }
 
-// from returns the arguments from the i-th on.
-func (d *directive) from(i int) []string {
+// argsFrom returns the arguments argsFrom the i-th on.
+func (d *directive) argsFrom(i int) []string {
 	if d == nil || i < 0 || i > len(d.args) {
 		return nil
 	}
 	return d.args[i:]
 }
 
-// is reports whether it is one of those, by blanks: patterns of a name, or of "name/first argument".
-func (d *directive) is(patterns string) bool {
+// matches reports whether it matches one of those, by blanks: patterns of a name, or of "name/first argument".
+func (d *directive) matches(patterns string) bool {
 	for p := range strings.FieldsSeq(patterns) {
 		if d == nil {
 			break
@@ -119,11 +119,11 @@ func (d *directive) is(patterns string) bool {
 	return false
 }
 
-// all returns those of its block that are one of the patterns.
-func (d *directive) all(patterns string) (out []*directive) {
+// findAll returns those of its block that are one of the patterns.
+func (d *directive) findAll(patterns string) (out []*directive) {
 	if d != nil {
-		for _, e := range d.block {
-			if e.is(patterns) {
+		for _, e := range d.children {
+			if e.matches(patterns) {
 				out = append(out, e)
 			}
 		}
@@ -131,13 +131,13 @@ func (d *directive) all(patterns string) (out []*directive) {
 	return out
 }
 
-// has reports whether something holds of it, or of any within it.
-func (d *directive) has(holds func(*directive) bool) bool {
-	return d != nil && (holds(d) || slices.ContainsFunc(d.block, func(e *directive) bool { return e.has(holds) }))
+// containsFunc reports whether something holds of it, or of any within it.
+func (d *directive) containsFunc(pred func(*directive) bool) bool {
+	return d != nil && (pred(d) || slices.ContainsFunc(d.children, func(e *directive) bool { return e.containsFunc(pred) }))
 }
 
-func (d *directive) holds(patterns string) bool {
-	return d.has(func(e *directive) bool { return e.is(patterns) })
+func (d *directive) contains(patterns string) bool {
+	return d.containsFunc(func(e *directive) bool { return e.matches(patterns) })
 }
 
 // scope is the blocks that count for something, the outermost first.
@@ -145,22 +145,22 @@ type scope []*directive
 
 func (s scope) with(d ...*directive) scope { return slices.Concat(s, d) }
 
-// all returns those of all blocks.
-func (s scope) all(patterns string) (out []*directive) {
+// findAll returns those of findAll blocks.
+func (s scope) findAll(patterns string) (out []*directive) {
 	for _, d := range s {
-		out = append(out, d.all(patterns)...)
+		out = append(out, d.findAll(patterns)...)
 	}
 	return out
 }
 
-const overruled = "another directive overrides it"
+const reasonOverridden = "another directive overrides it"
 
-// inner returns those of the innermost block that has any.
-func (s scope) inner(patterns string) (out []*directive) {
+// findInnermost returns those of the innermost block that has any.
+func (s scope) findInnermost(patterns string) (out []*directive) {
 	for _, d := range s {
-		if found := d.all(patterns); found != nil {
+		if found := d.findAll(patterns); found != nil {
 			for _, old := range out {
-				old.otherwise(Needless, overruled)
+				old.setDefaultNote(NotNeeded, reasonOverridden)
 			}
 			out = found
 		}
@@ -168,25 +168,25 @@ func (s scope) inner(patterns string) (out []*directive) {
 	return out
 }
 
-// last returns the one that counts, or nil.
-func (s scope) last(patterns string) *directive {
-	if all := s.inner(patterns); all != nil {
+// findEffective returns the one that counts, or nil.
+func (s scope) findEffective(patterns string) *directive {
+	if all := s.findInnermost(patterns); all != nil {
 		return all[len(all)-1]
 	}
 	return nil
 }
 
-// after returns the argument behind a word.
-func (d *directive) after(word string) string {
-	if i := slices.Index(d.from(0), word); i >= 0 {
+// argAfter returns the argument behind a word.
+func (d *directive) argAfter(word string) string {
+	if i := slices.Index(d.argsFrom(0), word); i >= 0 {
 		return d.arg(i + 1)
 	}
 	return ""
 }
 
-// option returns what stands behind "name=" in the arguments.
-func (d *directive) option(name string) string {
-	for _, a := range d.from(0) {
+// optionValue returns what stands behind "name=" in the arguments.
+func (d *directive) optionValue(name string) string {
+	for _, a := range d.argsFrom(0) {
 		if key, value, _ := strings.Cut(a, "="); strings.EqualFold(key, name) {
 			return value
 		}

@@ -6,11 +6,11 @@ import (
 	"slices"
 )
 
-// threat says which requests a directive could deny if it is not converted.
-type threat int
+// denyRisk says which requests a directive could deny if it is not converted.
+type denyRisk int
 
 const (
-	harmless threat = iota
+	deniesNothing denyRisk = iota
 	// deniesProxied is for redirects, rewrites and unknown directives. The local web server still
 	// applies them to the requests that it serves.
 	deniesProxied
@@ -20,71 +20,71 @@ const (
 )
 
 const (
-	// clientCertificateChecks matter only to rules that require a client certificate.
-	clientCertificateChecks = "ssl_client_certificate ssl_crl ssl_ocsp sslcacertificate* " +
+	// clientCertDirectives matter only to rules that require a client certificate.
+	clientCertDirectives = "ssl_client_certificate ssl_crl ssl_ocsp sslcacertificate* " +
 		"sslcarevocation* sslocspenable"
-	// rewritePhase are the directives that can run before a converted redirect or return.
-	rewritePhase = "include* return rewrite rewriterule"
+	// rewritePhaseDirectives are the directives that can run before a converted redirect or return.
+	rewritePhaseDirectives = "include* return rewrite rewriterule"
 )
 
-// fail records that d is not converted and could deny requests, whatever its name suggests.
-func (d *directive) fail(why string) {
-	d.note(Lost, why)
-	d.failed = true
+// requireFailClosed records that d is not converted and could deny requests, whatever its name suggests.
+func (d *directive) requireFailClosed(reason string) {
+	d.addNote(NotConverted, reason)
+	d.mustFailClosed = true
 }
 
-// threatOf classifies a directive by its name and arguments.
-func (c *converter) threatOf(d *directive) threat {
+// denyRiskOf classifies a directive by its name and arguments.
+func (c *converter) denyRiskOf(d *directive) denyRisk {
 	switch known := c.dialect; {
-	case len(d.args) == 1 && d.is("*/off"):
-		return harmless
-	case known.denies(d):
+	case len(d.args) == 1 && d.matches("*/off"):
+		return deniesNothing
+	case known.canDeny(d):
 		return deniesAny
-	case d.is(known.diverts):
+	case d.matches(known.redirectDirectives):
 		return deniesProxied
-	case c.From == "haproxy", d.is(known.needless), d.is(known.files), d.is(known.filters):
-		return harmless
-	case known.reason(d) == "":
+	case c.Format == "haproxy", d.matches(known.ignoredDirectives), d.matches(known.localDirectives), d.matches(known.filterDirectives):
+		return deniesNothing
+	case known.lookupReason(d) == "":
 		return deniesProxied
 	}
-	return harmless
+	return deniesNothing
 }
 
-// closeScopes is the final pass: each directive that could deny a request and is not converted
+// failClosedScopes is the final pass: each directive that could deny a request and is not converted
 // closes the rules in its scope. It reports whether any rule changed.
-func (c *converter) closeScopes(top *directive) (changed bool) {
-	for _, r := range c.rules() {
+func (c *converter) failClosedScopes(top *directive) (changed bool) {
+	for _, r := range c.allRules() {
 		r.markConverted()
 	}
 	for _, t := range c.tables {
 		t.markConverted()
 	}
-	top.has(func(d *directive) bool {
-		if d.checked || d == top {
+	top.containsFunc(func(d *directive) bool {
+		if d.denyChecked || d == top {
 			return false
 		}
-		threat := deniesAny
-		if !d.failed {
-			handled := d.converted || d.frame || d.notes != nil
-			if d.spare != (note{}) || handled && d.lostReason() == "" {
+		risk := deniesAny
+		if !d.mustFailClosed {
+			handled := d.converted || d.isContainer || d.notes != nil
+			if d.defaultNote != (conversionNote{}) || handled && d.notConvertedReason() == "" {
 				return false
 			}
-			threat = c.threatOf(d)
+			risk = c.denyRiskOf(d)
 		}
-		if threat != harmless {
-			d.checked = true
-			changed = c.closeScope(d, threat) || changed
+		if risk != deniesNothing {
+			d.denyChecked = true
+			changed = c.failClosedScope(d, risk) || changed
 		}
 		return false
 	})
 	return changed
 }
 
-// closeScope closes the rules to which d applies, and reports whether there are any.
-func (c *converter) closeScope(d *directive, threat threat) (found bool) {
+// failClosedScope closes the rules to which d applies, and reports whether there are any.
+func (c *converter) failClosedScope(d *directive, risk denyRisk) (found bool) {
 	block, only := c.enclosingScope(d)
 	for e := d; e != block; e = e.parent {
-		if e.closed != "" { // already closed, by a narrower condition than its block
+		if e.closedScope != "" { // already closed, by a narrower condition than its block
 			return false
 		}
 	}
@@ -93,16 +93,16 @@ func (c *converter) closeScope(d *directive, threat threat) (found bool) {
 		var rules []*rule
 		for _, r := range s.rules {
 			switch {
-			case !r.governedBy(d, block) || !r.overlaps(only) || r.shut && !r.closed:
-			case r.local && threat == deniesProxied:
+			case !r.governedBy(d, block) || !r.overlaps(only) || r.deniesAll && !r.failedClosed:
+			case r.viaLocalServer && risk == deniesProxied:
 				local = true
-			case only.when == "" || r.closed:
-				r.markClosed(d)
+			case only.condition == "" || r.failedClosed:
+				r.markFailedClosed(d)
 				found = true
 			default:
-				part := newRule(r.and(only.when), r.from...)
-				part.scope, part.early, part.local = r.scope, r.early, r.local
-				part.markClosed(d)
+				part := newRule(r.and(only.condition), r.sources...)
+				part.scope, part.earlyResponder, part.viaLocalServer = r.scope, r.earlyResponder, r.viaLocalServer
+				part.markFailedClosed(d)
 				rules, found = append(rules, part), true
 			}
 			rules = append(rules, r)
@@ -111,12 +111,12 @@ func (c *converter) closeScope(d *directive, threat threat) (found bool) {
 	}
 	switch {
 	case found:
-		d.note(Lost, cmp.Or(d.lostReason(), c.reasonFor(d)))
-		d.closed = describeScope(block, only.when != "")
+		d.addNote(NotConverted, cmp.Or(d.notConvertedReason(), c.reasonFor(d)))
+		d.closedScope = describeScope(block, only.condition != "")
 	case local:
-		d.notes, d.spare = nil, note{Stays, ""}
+		d.notes, d.defaultNote = nil, conversionNote{LeftToWebServer, ""}
 	case d.notes == nil:
-		d.spare = note{Needless, "no request that it applies to is passed to a server"}
+		d.defaultNote = conversionNote{NotNeeded, "no request that it applies to is passed to a server"}
 	}
 	return found
 }
@@ -124,10 +124,10 @@ func (c *converter) closeScope(d *directive, threat threat) (found bool) {
 // enclosingScope returns the nearest block around d that has rules, and a condition that holds for
 // all requests in that block to which d applies.
 func (c *converter) enclosingScope(d *directive) (block *directive, only match) {
-	only = everything
+	only = matchAll
 	for block = d; block.parent != nil && (block == d || !block.hasRules); block = block.parent {
-		only = only.and(block.only.when)
-		only.begins = cmp.Or(only.begins, block.only.begins)
+		only = only.and(block.appliesTo.condition)
+		only.requiredPrefix = cmp.Or(only.requiredPrefix, block.appliesTo.requiredPrefix)
 	}
 	return block, only
 }
@@ -138,15 +138,15 @@ func (r *rule) governedBy(d, block *directive) bool {
 	switch {
 	case i < 0 && block.parent != nil:
 		return false
-	case d.is(clientCertificateChecks) && r.get("client_cert") == "" && !r.closed:
+	case d.matches(clientCertDirectives) && r.get("client_cert") == "" && !r.failedClosed:
 		return false
-	case r.early != nil && !d.is(clientCertificateChecks+" ssl_verify_client bind .if"):
-		return d.is(rewritePhase) && (i < len(r.scope)-1 || d.order < r.early.order)
+	case r.earlyResponder != nil && !d.matches(clientCertDirectives+" ssl_verify_client bind .if"):
+		return d.matches(rewritePhaseDirectives) && (i < len(r.scope)-1 || d.order < r.earlyResponder.order)
 	}
-	replaceable := d.is("limit_req ssl_client_certificate sslcacertificatefile")
+	replaceable := d.matches("limit_req ssl_client_certificate sslcacertificatefile")
 	for _, inner := range r.scope[i+1:] {
-		if inner != d.parent && slices.ContainsFunc(inner.block, func(e *directive) bool {
-			return e.name == d.name && (replaceable || len(e.args) == 1 && e.is("*/off"))
+		if inner != d.parent && slices.ContainsFunc(inner.children, func(e *directive) bool {
+			return e.name == d.name && (replaceable || len(e.args) == 1 && e.matches("*/off"))
 		}) {
 			return false
 		}
@@ -165,24 +165,24 @@ func describeScope(block *directive, partly bool) string {
 	return name
 }
 
-// close closes a rule whose condition is already the scope of d.
-func (r *rule) close(d *directive, why string) {
-	if r.markClosed(d); d != nil {
-		d.note(Lost, why)
-		d.closed, d.checked = cmp.Or(d.closed, describeScope(d.parent, true)), true
+// failClosed closes a rule whose condition is already the scope of d.
+func (r *rule) failClosed(d *directive, reason string) {
+	if r.markFailedClosed(d); d != nil {
+		d.addNote(NotConverted, reason)
+		d.closedScope, d.denyChecked = cmp.Or(d.closedScope, describeScope(d.parent, true)), true
 	}
 }
 
-// markClosed makes the rule answer 403 on account of d.
-func (r *rule) markClosed(d *directive) {
-	r.refuse(d)
-	r.closed = true
+// markFailedClosed makes the rule answer 403 on account of d.
+func (r *rule) markFailedClosed(d *directive) {
+	r.deny(d)
+	r.failedClosed = true
 }
 
 func (t *table) markConverted() {
-	from := t.from
+	from := t.sources
 	for _, e := range t.entries {
-		from = slices.Concat(from, e.from)
+		from = slices.Concat(from, e.sources)
 	}
 	for _, d := range from {
 		if d != nil {
@@ -191,8 +191,8 @@ func (t *table) markConverted() {
 	}
 }
 
-// rules returns the rules of all sites.
-func (c *converter) rules() (all []*rule) {
+// allRules returns the allRules of all sites.
+func (c *converter) allRules() (all []*rule) {
 	for _, s := range c.sites {
 		all = append(all, s.rules...)
 	}
@@ -201,27 +201,27 @@ func (c *converter) rules() (all []*rule) {
 
 // webServerNote returns the remark for a directive that only a web server can carry out. It is
 // left to the web server only if the requests that it affects still go there.
-func (c *converter) webServerNote(d *directive, why string) note {
+func (c *converter) webServerNote(d *directive, reason string) conversionNote {
 	block, _ := c.enclosingScope(d)
-	filter := d.is(c.dialect.filters) && !d.inside("<directory* <files* location/@*")
-	errorPage := d.is("error_page errordocument")
+	filter := d.matches(c.dialect.filterDirectives) && !d.isInside("<directory* <files* location/@*")
+	errorPage := d.matches("error_page errordocument")
 	local := false
-	for _, r := range c.rules() {
+	for _, r := range c.allRules() {
 		if !slices.Contains(r.scope, block) {
 			continue
 		}
-		local = local || r.local
-		affected := r.get("farm")+r.get("to") != "" || r.closed || errorPage && r.refuses()
-		if filter && affected && !r.local && (errorPage || r.governedBy(d, block)) {
-			return note{Lost, "proxied requests no longer pass through the web server, and the " +
+		local = local || r.viaLocalServer
+		affected := r.get("farm")+r.get("to") != "" || r.failedClosed || errorPage && r.returnsErrorStatus()
+		if filter && affected && !r.viaLocalServer && (errorPage || r.governedBy(d, block)) {
+			return conversionNote{NotConverted, "proxied requests no longer pass through the web server, and the " +
 				"agent does not do this: configure it on the members"}
 		}
 	}
 	switch {
 	case local:
-		return note{Stays, why}
-	case d.inside("location/@* upstream"):
-		return note{Lost, "only the web server could use it, and no route leads there"}
+		return conversionNote{LeftToWebServer, reason}
+	case d.isInside("location/@* upstream"):
+		return conversionNote{NotConverted, "only the web server could use it, and no route leads there"}
 	}
-	return note{Needless, "it affects only requests that the web server serves, and there are none"}
+	return conversionNote{NotNeeded, "it affects only requests that the web server serves, and there are none"}
 }

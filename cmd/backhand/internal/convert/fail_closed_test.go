@@ -110,7 +110,7 @@ func servedRoutes(t *testing.T, r *Result) int {
 func checkClosure(t *testing.T, r *Result, closedBy string, served int) {
 	t.Helper()
 	got := ""
-	if len(r.Remarks) > 0 && r.Remarks[0].Closed != "" {
+	if len(r.Remarks) > 0 && r.Remarks[0].ClosedScope != "" {
 		got = r.Remarks[0].Text
 	}
 	if !strings.HasPrefix(got, closedBy) || (got == "") != (closedBy == "") || servedRoutes(t, r) != served {
@@ -128,7 +128,7 @@ func TestUnconvertedAccessRulesCloseTheirScope(t *testing.T) {
 	}
 }
 
-func TestIncludesAreResolvedAsTheProgramDoes(t *testing.T) {
+func TestIncludesResolveLikeOriginalServer(t *testing.T) {
 	dir := t.TempDir()
 	files := map[string]string{
 		"nginx/nginx.conf":               "events {} http { include conf.d/*.conf; include sites/good; }",
@@ -157,7 +157,7 @@ func TestIncludesAreResolvedAsTheProgramDoes(t *testing.T) {
 		"elsewhere/sites/site": true, "apache/apache2.conf": false, "apache/sites/nested/site": false,
 	} {
 		from := map[bool]string{true: "apache", false: "nginx"}[strings.HasPrefix(name, "apache")]
-		r, err := Convert(filepath.Join(dir, name), []byte(files[name]), Options{From: from})
+		r, err := Convert(filepath.Join(dir, name), []byte(files[name]), Options{Format: from})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -187,11 +187,11 @@ func TestDebianDefaultsCloseNothing(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r.Remarks[0].Closed != "" || !strings.Contains(r.TOML, `url = "http://10.0.0.1`) {
+		if r.Remarks[0].ClosedScope != "" || !strings.Contains(r.TOML, `url = "http://10.0.0.1`) {
 			t.Errorf("%s: want an open site in\n%s", file, r.TOML)
 		}
 		for _, remark := range r.Remarks {
-			if remark.Kind == Lost && (remark.Why == "" || strings.HasPrefix(remark.Why, "convert ")) {
+			if remark.Kind == NotConverted && (remark.Reason == "" || strings.HasPrefix(remark.Reason, "convert ")) {
 				t.Errorf("%v has no specific reason", remark)
 			}
 		}

@@ -9,93 +9,93 @@ import (
 	"time"
 )
 
-// frontend returns its rules in HAProxy's order: what refuses and redirects, then use_backend, then the default.
-func (h haproxy) frontend(s scope) []*rule {
+// frontendRules returns its rules in HAProxy's order: what refuses and redirects, then use_backend, then the default.
+func (h haproxyConverter) frontendRules(s scope) []*rule {
 	in := s[len(s)-1]
-	rules := h.early(s, everything)
-	for _, d := range in.all("use_backend") {
-		_, when, acls, ok := condition(s, d)
+	rules := h.directResponseRules(s, matchAll)
+	for _, d := range in.findAll("use_backend") {
+		_, when, acls, ok := splitHAProxyRule(s, d)
 		back := h.backends[d.arg(0)]
 		if ok {
-			rules = append(rules, h.backend(s, d.arg(0), everything.and(when), append([]*directive{d}, acls...)...)...)
-		} else if back.all("server") == nil || slices.ContainsFunc(back.all("*"), haproxyDenies) {
-			r := newRule(everything.and(when), acls...)
-			r.close(d, "its backend denies requests, and "+noCondition)
+			rules = append(rules, h.backendRules(s, d.arg(0), matchAll.and(when), append([]*directive{d}, acls...)...)...)
+		} else if back.findAll("server") == nil || slices.ContainsFunc(back.findAll("*"), haproxyCanDeny) {
+			r := newRule(matchAll.and(when), acls...)
+			r.failClosed(d, "its backend denies requests, and "+reasonUnsupportedCondition)
 			rules = append(rules, r)
 		} else {
-			d.note(Lost, noCondition)
+			d.addNote(NotConverted, reasonUnsupportedCondition)
 		}
 	}
-	if d := s.last("default_backend"); d != nil {
-		return append(rules, h.backend(s, d.arg(0), everything, d)...)
+	if d := s.findEffective("default_backend"); d != nil {
+		return append(rules, h.backendRules(s, d.arg(0), matchAll, d)...)
 	}
 	if in.name == "listen" {
-		return append(rules, h.backend(s, in.arg(0), everything, in)...)
+		return append(rules, h.backendRules(s, in.arg(0), matchAll, in)...)
 	}
-	r := newRule(everything, in)
+	r := newRule(matchAll, in)
 	r.set("answer", "503")
 	return append(rules, r)
 }
 
-func (h haproxy) backend(front scope, name string, m match, from ...*directive) (rules []*rule) {
+func (h haproxyConverter) backendRules(front scope, name string, m match, from ...*directive) (rules []*rule) {
 	r, back := newRule(m, from...), h.backends[name]
 	if back == nil {
-		r.close(from[0], "there is no backend of that name with mode http: write a route for it")
+		r.failClosed(from[0], "there is no backend of that name with mode http: write a route for it")
 		return []*rule{r}
 	}
 	if in := back[len(back)-1]; in != front[len(front)-1] {
-		rules, in.frame = h.early(back, m), true
+		rules, in.isContainer = h.directResponseRules(back, m), true
 	}
 	r.scope = back
 	for _, early := range rules {
-		early.from, early.scope = slices.Concat(early.from, from), back
+		early.sources, early.scope = slices.Concat(early.sources, from), back
 	}
-	if back.all("server") == nil {
+	if back.findAll("server") == nil {
 		r.set("answer", "503")
 		return append(rules, r)
 	}
-	r.send(h.farm(back), "")
-	if d := back.last("timeout/server"); d != nil {
-		r.set("response_head", duration(d.arg(1), time.Millisecond), d)
+	r.forwardTo(h.backendFarm(back), "")
+	if d := back.findEffective("timeout/server"); d != nil {
+		r.set("response_head", tomlDuration(d.arg(1), time.Millisecond), d)
 	}
-	for _, d := range slices.Concat(front.with(back...).all("http-request/???-header"), back.with(front...).all("http-*response/???-header")) {
-		words, when, _, ok := condition(nil, d)
-		of, action := response, &directive{args: words}
+	for _, d := range slices.Concat(front.with(back...).findAll("http-request/???-header"), back.with(front...).findAll("http-*response/???-header")) {
+		words, when, _, ok := splitHAProxyRule(nil, d)
+		direction, action := responseHeadersKey, &directive{args: words}
 		if d.name == "http-request" {
-			of = request
+			direction = requestHeadersKey
 		}
-		value, known := haproxyText(action.arg(2))
+		value, known := translateHAProxyVariables(action.arg(2))
 		switch {
 		case ok && when == "" && len(words) <= 3:
-			r.field(of, action.arg(1), value, action.arg(0) == "add-header", known, d)
+			r.editHeader(direction, action.arg(1), value, action.arg(0) == "add-header", known, d)
 		case strings.EqualFold(action.arg(1), "X-Forwarded-Proto"):
-			r.field(of, action.arg(1), "{scheme}", false, true, d)
+			r.editHeader(direction, action.arg(1), "{scheme}", false, true, d)
 		default:
-			d.note(Lost, "headers are changed for a whole route: add a route with this condition")
+			d.addNote(NotConverted, "headers are changed for a whole route: add a route with this condition")
 		}
 	}
-	for _, d := range front.with(back...).all("option/forwardfor") {
-		if name := d.after("header"); name != "" {
-			r.field(request, name, "{client}", false, true, d)
+	for _, d := range front.with(back...).findAll("option/forwardfor") {
+		if name := d.argAfter("header"); name != "" {
+			r.editHeader(requestHeadersKey, name, "{client}", false, true, d)
 		}
-		if slices.Contains(d.args, "if-none") || d.after("except") != "" {
-			d.note(Differs, "the client's address is always sent: see proxy.trusted_proxies")
+		if slices.Contains(d.args, "if-none") || d.argAfter("except") != "" {
+			d.addNote(Approximated, "the client's address is always sent: see proxy.trusted_proxies")
 		}
 	}
 	return append(rules, r)
 }
 
-// early returns the rules of a section that answer a request themselves.
-func (h haproxy) early(s scope, m match) (rules []*rule) {
+// directResponseRules returns the rules of a section that answer a request themselves.
+func (h haproxyConverter) directResponseRules(s scope, m match) (rules []*rule) {
 	for _, kind := range []string{"tcp-request/connection", "tcp-request/session", "tcp-request/content", "monitor-uri", "block req*deny req*tarpit", "http-request", "redirect"} {
 		rest, allowed := m, false // what no earlier rule of the kind has let pass
 		var passed []*directive
-		for _, d := range s.all(kind) {
+		for _, d := range s.findAll(kind) {
 			if allowed {
-				d.otherwise(Needless, "an earlier rule allows all requests")
+				d.setDefaultNote(NotNeeded, "an earlier rule allows all requests")
 				continue
 			}
-			words, when, acls, ok := condition(s, d)
+			words, when, acls, ok := splitHAProxyRule(s, d)
 			switch d.name {
 			case "http-request":
 			case "tcp-request":
@@ -105,22 +105,22 @@ func (h haproxy) early(s scope, m match) (rules []*rule) {
 			}
 			action, r := &directive{args: words}, newRule(rest.and(when), slices.Concat([]*directive{d}, acls, passed)...)
 			refuses := slices.Contains([]string{"deny", "block", "reject", "tarpit", "silent-drop"}, action.arg(0)) ||
-				action.arg(0) == "return" && action.after("status") >= "400"
+				action.arg(0) == "return" && action.argAfter("status") >= "400"
 			switch verb := action.arg(0); {
 			case verb == "auth":
-				r.close(d, "put the users in an htpasswd file and set users in the route")
-			case !ok && haproxyDenies(d) && counters.MatchString(d.text+textOf(acls)):
-				r.close(d, noCounters)
-			case !ok && haproxyDenies(d), strings.HasPrefix(verb, "req"):
-				r.close(d, noCondition)
+				r.failClosed(d, "put the users in an htpasswd file and set users in the route")
+			case !ok && haproxyCanDeny(d) && stickTableFetch.MatchString(d.text+joinDirectiveText(acls)):
+				r.failClosed(d, reasonNoStickTables)
+			case !ok && haproxyCanDeny(d), strings.HasPrefix(verb, "req"):
+				r.failClosed(d, reasonUnsupportedCondition)
 			case !ok:
 				if verb == "allow" || verb == "accept" {
-					d.note(Lost, noCondition)
+					d.addNote(NotConverted, reasonUnsupportedCondition)
 				}
 				continue
 			case verb == "allow" || verb == "accept":
-				if d.otherwise(Needless, ""); when != "" {
-					rest, passed = rest.and(not(when)), r.from
+				if d.setDefaultNote(NotNeeded, ""); when != "" {
+					rest, passed = rest.and(not(when)), r.sources
 				}
 				allowed = when == ""
 				continue
@@ -128,37 +128,39 @@ func (h haproxy) early(s scope, m match) (rules []*rule) {
 				r.match = rest.and("path == " + strconv.Quote(d.arg(0)))
 				r.set("answer", "200")
 			case refuses || verb == "return":
-				status := cmp.Or(action.after("deny_status"), action.after("status"), map[bool]string{true: "403", false: "200"}[refuses])
-				if r.set("answer", number(status)); len(words) > 3 || verb != "deny" && verb != "return" {
-					d.note(Differs, "the agent only responds with status "+status)
+				status := cmp.Or(action.argAfter("deny_status"), action.argAfter("status"), map[bool]string{true: "403", false: "200"}[refuses])
+				if r.set("answer", tomlNumber(status)); len(words) > 3 || verb != "deny" && verb != "return" {
+					d.addNote(Approximated, "the agent only responds with status "+status)
 				}
 			case verb == "redirect":
-				if !haproxyRedirect(r, action, d) {
-					r.close(d, "its target or options have no equivalent: write a route with redirect")
+				if !convertHAProxyRedirect(r, action, d) {
+					r.failClosed(d, "its target or options have no equivalent: write a route with redirect")
 				}
-			case haproxyDenies(d):
-				r.close(d, h.reasonFor(d))
+			case haproxyCanDeny(d):
+				r.failClosed(d, h.reasonFor(d))
 			default:
 				continue
 			}
-			r.early = d
+			r.earlyResponder = d
 			rules = append(rules, r)
 		}
 	}
 	return rules
 }
 
-var counters = regexp.MustCompile(`\b(sc\d?|src|table)_\w*(rate|cnt|cur|gpc)`)
+var stickTableFetch = regexp.MustCompile(`\b(sc\d?|src|table)_\w*(rate|cnt|cur|gpc)`)
 
-func textOf(all []*directive) string { return listOf(all, func(d *directive) string { return d.text }) }
+func joinDirectiveText(all []*directive) string {
+	return formatList(all, func(d *directive) string { return d.text })
+}
 
-func haproxyRedirect(r *rule, action, d *directive) bool {
-	url, ok := haproxyText(action.arg(2))
+func convertHAProxyRedirect(r *rule, action, d *directive) bool {
+	url, ok := translateHAProxyVariables(action.arg(2))
 	rest := "{uri}"
 	if slices.Contains(action.args, "drop-query") {
 		rest = "{path}"
 	}
-	if slices.Contains(action.args, "append-slash") || action.after("set-cookie")+action.after("clear-cookie") != "" {
+	if slices.Contains(action.args, "append-slash") || action.argAfter("set-cookie")+action.argAfter("clear-cookie") != "" {
 		return false
 	}
 	switch action.arg(1) {
@@ -167,7 +169,7 @@ func haproxyRedirect(r *rule, action, d *directive) bool {
 	case "prefix":
 		url = strings.TrimSuffix(url, "/") + rest
 	}
-	r.redirect(url, cmp.Or(action.after("code"), "302"), d)
+	r.redirectToURL(url, cmp.Or(action.argAfter("code"), "302"), d)
 	return ok
 }
 
@@ -180,8 +182,8 @@ var (
 	}
 )
 
-// fetched returns the placeholder for a sample, or "".
-func fetched(name, arg string) string {
+// fetchPlaceholder returns the placeholder for a sample, or "".
+func fetchPlaceholder(name, arg string) string {
 	switch kind := map[string]string{"hdr": "header", "fhdr": "header", "cook": "cookie", "urlp": "query", "url_param": "query"}[name]; {
 	case kind == "" || arg == "":
 		return haproxyPlaceholders[name]
@@ -192,23 +194,23 @@ func fetched(name, arg string) string {
 	}
 }
 
-func haproxyText(s string) (string, bool) {
-	return translate(s, haproxyVariable, func(name string) string {
+func translateHAProxyVariables(s string) (string, bool) {
+	return translateVariables(s, haproxyVariable, func(name string) string {
 		if m := haproxyFetch.FindStringSubmatch(name); m != nil && m[2]+m[4] == "" {
-			return fetched(m[1], m[3])
+			return fetchPlaceholder(m[1], m[3])
 		}
 		return haproxyPlaceholders[name]
 	})
 }
 
-// condition parts the arguments of a rule into what it does and when. If not all of that can be said, when holds at least
-// whenever the rule's condition does.
-func condition(s scope, d *directive) (action []string, when string, acls []*directive, ok bool) {
+// splitHAProxyRule parts the arguments of a rule into what it does and when. If not all of that can be said, when holds at least
+// whenever the rule's splitHAProxyRule does.
+func splitHAProxyRule(s scope, d *directive) (action []string, when string, acls []*directive, ok bool) {
 	i := slices.IndexFunc(d.args, func(w string) bool { return w == "if" || w == "unless" })
 	if i < 0 {
 		return d.args, "", nil, true
 	}
-	var either, all []string
+	var alternatives, all []string
 	ok, negated := true, false
 	for words := d.args[i+1:]; len(words) > 0; words = words[1:] {
 		w := strings.TrimLeft(words[0], "!")
@@ -218,13 +220,13 @@ func condition(s scope, d *directive) (action []string, when string, acls []*dir
 		case w == "":
 			continue
 		case w == "or" || w == "||" || w == "OR":
-			either, all = append(either, and(all...)), nil
+			alternatives, all = append(alternatives, and(all...)), nil
 			continue
 		case w == "{" && end > 0:
-			term, words = criterion(words[1:end]), words[end:]
+			term, words = aclCondition(words[1:end]), words[end:]
 		default:
 			var from []*directive
-			term, from = named(s, w)
+			term, from = namedACLCondition(s, w)
 			acls = append(acls, from...)
 		}
 		if testsChangedHeader(s, d, term) {
@@ -235,9 +237,9 @@ func condition(s scope, d *directive) (action []string, when string, acls []*dir
 		}
 		all, ok, negated = append(all, term), ok && term != "", false
 	}
-	either = append(either, and(all...))
-	switch when = strings.Join(either, " || "); {
-	case slices.Contains(either, ""), !ok && d.args[i] == "unless":
+	alternatives = append(alternatives, and(all...))
+	switch when = strings.Join(alternatives, " || "); {
+	case slices.Contains(alternatives, ""), !ok && d.args[i] == "unless":
 		when, ok = "", false
 	case d.args[i] == "unless":
 		when = not(when)
@@ -249,26 +251,26 @@ func condition(s scope, d *directive) (action []string, when string, acls []*dir
 // by then. Routes see the headers as the client sent them.
 func testsChangedHeader(s scope, d *directive, when string) bool {
 	when = strings.ToLower(when)
-	return slices.ContainsFunc(s.all("http-request/*-header http-request/replace-value"), func(e *directive) bool {
+	return slices.ContainsFunc(s.findAll("http-request/*-header http-request/replace-value"), func(e *directive) bool {
 		name := strings.ToLower(e.arg(1))
 		return (d.name != "http-request" || e.order < d.order) && (strings.Contains(when, "header("+strconv.Quote(name)) ||
 			name == "host" && strings.Contains(when, "host "))
 	})
 }
 
-// named returns the condition of an acl, of whose lines one must hold; "" if it cannot be said.
-func named(s scope, name string) (when string, from []*directive) {
-	var either []string
-	for _, d := range s.all("acl") {
+// namedACLCondition returns the condition of an acl, of whose lines one must hold; "" if it cannot be said.
+func namedACLCondition(s scope, name string) (when string, from []*directive) {
+	var alternatives []string
+	for _, d := range s.findAll("acl") {
 		if d.arg(0) == name {
-			either, from = append(either, criterion(d.from(1))), append(from, d)
+			alternatives, from = append(alternatives, aclCondition(d.argsFrom(1))), append(from, d)
 		}
 	}
 	switch method, is := strings.CutPrefix(name, "METH_"); {
-	case slices.Contains(either, ""):
+	case slices.Contains(alternatives, ""):
 		return "", from
 	case from != nil:
-		return strings.Join(either, " || "), from
+		return strings.Join(alternatives, " || "), from
 	case name == "METH_GET":
 		return `method in ["GET", "HEAD"]`, nil
 	case is:
@@ -276,78 +278,78 @@ func named(s scope, name string) (when string, from []*directive) {
 	case name == "HTTP" || name == "TRUE":
 		return "true", nil
 	case name == "LOCALHOST":
-		return clientIn([]string{"127.0.0.0/8", "::1"}), nil
+		return clientInCondition([]string{"127.0.0.0/8", "::1"}), nil
 	}
 	return "", nil
 }
 
-// criterion returns the condition for a sample, flags and patterns; "" if it cannot be said.
-func criterion(words []string) string {
+// aclCondition returns the condition for a sample, flags and patterns; "" if it cannot be said.
+func aclCondition(words []string) string {
 	d := &directive{args: words}
 	m := haproxyFetch.FindStringSubmatch(strings.Replace(d.arg(0), "url_beg", "path_beg", 1))
 	if m == nil {
 		return ""
 	}
-	what, how, anyCase, i := subject(fetched(m[1], m[3])), m[2], m[4] != "", 1
+	operand, method, ignoreCase, i := conditionOperand(fetchPlaceholder(m[1], m[3])), m[2], m[4] != "", 1
 	for ; strings.HasPrefix(d.arg(i), "-") && d.arg(i-1) != "--"; i++ {
 		switch d.arg(i) {
 		case "-i":
-			anyCase = true
+			ignoreCase = true
 		case "-m":
 			i++
-			how = d.arg(i)
+			method = d.arg(i)
 		case "--":
 		default:
 			return ""
 		}
 	}
-	switch values := d.from(i); {
+	switch values := d.argsFrom(i); {
 	case m[1] == "ssl_fc" && len(words) == 1:
 		return `scheme == "https"`
-	case what != "" && how == "found":
-		return what + ` != ""`
-	case what == "" || len(values) == 0 || defined.MatchString(strings.Join(values, "")):
+	case operand != "" && method == "found":
+		return operand + ` != ""`
+	case operand == "" || len(values) == 0 || variableReference.MatchString(strings.Join(values, "")):
 		return ""
 	case strings.HasPrefix(d.arg(0), "url_beg") && strings.Contains(strings.Join(values, ""), "?"):
 		return ""
-	case m[1] == "hdr" && what != "host" && slices.Contains([]string{"", "str", "beg", "end"}, how):
+	case m[1] == "hdr" && operand != "host" && slices.Contains([]string{"", "str", "beg", "end"}, method):
 		// hdr tests each element of a list that is separated by commas.
 		pattern := "(" + strings.ReplaceAll(regexp.QuoteMeta(strings.Join(values, "\n")), "\n", "|") + ")"
-		if how != "end" {
+		if method != "end" {
 			pattern = `(^|,)\s*` + pattern
 		}
-		if how != "beg" {
+		if method != "beg" {
 			pattern += `\s*(,|$)`
 		}
-		return compared(what, "reg", []string{pattern}, anyCase)
-	case what == "client":
-		return clientIn(values)
-	case what == "host" && strings.Contains(strings.Join(values, ""), ":"):
-		return compared(`header("Host")`, how, values, anyCase)
+		return comparisonCondition(operand, "reg", []string{pattern}, ignoreCase)
+	case operand == "client":
+		return clientInCondition(values)
+	case operand == "host" && strings.Contains(strings.Join(values, ""), ":"):
+		return comparisonCondition(`header("Host")`, method, values, ignoreCase)
 	default:
-		return compared(what, how, values, anyCase)
+		return comparisonCondition(operand, method, values, ignoreCase)
 	}
 }
 
-func compared(what, how string, values []string, anyCase bool) string {
-	var either []string
+func comparisonCondition(operand, method string, values []string, ignoreCase bool) string {
+	var alternatives []string
 	for _, v := range values {
-		op := map[string]string{"": "==", "str": "==", "beg": "startsWith", "end": "endsWith", "sub": "contains"}[how]
+		op := map[string]string{"": "==", "str": "==", "beg": "startsWith", "end": "endsWith", "sub": "contains"}[method]
 		pattern := map[string]string{
 			"reg": v, "dom": `(^|[./?:])` + regexp.QuoteMeta(strings.Trim(v, ".")) + `($|[./?:])`, "dir": `(^|/)` + regexp.QuoteMeta(strings.Trim(v, "/")) + `($|/)`,
-		}[how]
-		switch when, ok := matches(what, pattern, anyCase); {
-		case op != "" && what == "host":
-			either = append(either, "host "+op+" "+strconv.Quote(strings.ToLower(v)))
-		case op != "" && anyCase:
-			either = append(either, "lower("+what+") "+op+" "+strconv.Quote(strings.ToLower(v)))
+		}[method]
+		switch when, ok := regexpCondition(operand, pattern, ignoreCase); {
+		case op != "" && operand == "host":
+			alternatives = append(alternatives, "host "+op+" "+strconv.Quote(strings.ToLower(v)))
+		case op != "" && ignoreCase:
+			alternatives = append(alternatives, "lower("+operand+") "+op+" "+strconv.Quote(strings.ToLower(v)))
 		case op != "":
-			either = append(either, what+" "+op+" "+strconv.Quote(v))
+			alternatives = append(alternatives, operand+" "+op+" "+strconv.Quote(v))
 		case pattern != "" && ok:
-			either = append(either, when)
+			alternatives = append(alternatives, when)
 		default:
 			return ""
 		}
 	}
-	return strings.Join(either, " || ")
+	return strings.Join(alternatives, " || ")
 }

@@ -31,9 +31,9 @@ func echo(t *testing.T, h *lab.Host, port int) {
 // runConverted runs an agent by what is made of a file, with a state_dir of the test.
 func runConverted(t *testing.T, h *lab.Host, program, file string) {
 	dir := t.TempDir()
-	text := strings.Replace(convertFile(t, file).TOML, `"/var/backhand"`, quote(dir), 1)
+	text := strings.Replace(convertFile(t, file).TOML, `"/var/backhand"`, tomlString(dir), 1)
 	if !strings.Contains(text, "[node]") {
-		text += "[node]\nstate_dir = " + quote(dir)
+		text += "[node]\nstate_dir = " + tomlString(dir)
 	}
 	write(t, dir+"/backhand.toml", text)
 	p := h.Start(t, program, "run", "--config", dir+"/backhand.toml")
@@ -66,7 +66,7 @@ func answers(t *testing.T, client *http.Client, address, target, want string) {
 	})
 }
 
-func TestTheExampleOfModBackhandConvertsAndRuns(t *testing.T) {
+func TestModBackhandExampleConvertsAndRuns(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft")
 	program, l := agenttest.BuildAgent(t), lab.New(t, 2)
 	echo(t, l.Host(2), 8080)
@@ -79,7 +79,7 @@ func TestTheExampleOfModBackhandConvertsAndRuns(t *testing.T) {
 }
 
 // The program runs by its file on host 1, the agent by what was made of it on host 4. The others ask both.
-func TestConvertedFilesAnswerAsTheProgramsDo(t *testing.T) {
+func TestConvertedConfigsBehaveLikeOriginalServers(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "nginx", "haproxy", "apache2")
 	program, l := agenttest.BuildAgent(t), lab.New(t, 4)
 	for port := 9001; port <= 9004; port++ {

@@ -10,21 +10,21 @@ import (
 	"time"
 )
 
-var locationForm = regexp.MustCompile(`^(=|\^~|~\*|~|@)?(?s)(.*)$`)
+var locationSyntax = regexp.MustCompile(`^(=|\^~|~\*|~|@)?(?s)(.*)$`)
 
-func location(d *directive) (kind, path string) {
-	m := locationForm.FindStringSubmatch(strings.Join(d.args, ""))
+func parseLocation(d *directive) (kind, path string) {
+	m := locationSyntax.FindStringSubmatch(strings.Join(d.args, ""))
 	return m[1], m[2]
 }
 
-// locations returns the rules of the locations in a block, in nginx's order. Final rules, from
-// exact locations and patterns, end nginx's search. Tentative ones, from prefixes, yield to the
+// nestedLocationRules returns the rules of the nestedLocationRules in a block, in nginx's order. Final rules, from
+// exact nestedLocationRules and patterns, end nginx's search. Tentative ones, from prefixes, yield to the
 // patterns of the enclosing blocks.
-func (n nginx) locations(s scope, outer match) (final, tentative []*rule) {
+func (n nginxConverter) nestedLocationRules(s scope, outer match) (final, tentative []*rule) {
 	var exact, nested, firm, patterns []*rule
-	all := s[len(s)-1].all("location")
+	all := s[len(s)-1].findAll("location")
 	length := func(d *directive) int {
-		if kind, path := location(d); !strings.HasPrefix(kind, "~") {
+		if kind, path := parseLocation(d); !strings.HasPrefix(kind, "~") {
 			return len(path)
 		}
 		return -1
@@ -33,32 +33,32 @@ func (n nginx) locations(s scope, outer match) (final, tentative []*rule) {
 	var longer, loose []string // all prefixes so far, and those that yield to patterns
 	spared := ""               // excludes the ^~ prefixes that are not in firm
 	for _, d := range all {
-		kind, path := location(d)
+		kind, path := parseLocation(d)
 		in := s.with(d)
 		switch kind {
 		case "@":
-			d.otherwise(Stays, "")
+			d.setDefaultNote(LeftToWebServer, "")
 			continue
 		case "=":
-			exact = append(exact, n.location(in, exactly(path), path)...)
+			exact = append(exact, n.locationRules(in, matchExact(path), path)...)
 		case "~", "~*":
-			if when, ok := pathPattern(path, kind == "~*"); ok {
+			if when, ok := pathRegexpCondition(path, kind == "~*"); ok {
 				m := outer.and(and(when, spared))
-				first, rest := n.locations(in, m)
-				patterns = slices.Concat(patterns, first, rest, n.location(in, m, ""))
-			} else if d.only = around(path, kind == "~*"); s.all(nginxGuards) != nil {
-				d.fail(needsPCRE) // it inherits access rules that other locations may override
+				first, rest := n.nestedLocationRules(in, m)
+				patterns = slices.Concat(patterns, first, rest, n.locationRules(in, m, ""))
+			} else if d.appliesTo = matchRegexpSuperset(path, kind == "~*"); s.findAll(nginxAccessDirectives) != nil {
+				d.requireFailClosed(reasonNeedsPCRE) // it inherits access rules that other locations may override
 			} else {
-				d.note(Lost, needsPCRE)
+				d.addNote(NotConverted, reasonNeedsPCRE)
 			}
 			continue
 		default:
-			first, rest := n.locations(in, beginning(path))
+			first, rest := n.nestedLocationRules(in, matchPrefix(path))
 			for _, r := range first {
-				r.match = r.and(outside(longer, path))
+				r.match = r.and(excludeLongerPrefixes(longer, path))
 			}
-			nested, rest = append(nested, first...), append(rest, n.location(in, beginning(path), path)...)
-			switch except := outside(loose, path); {
+			nested, rest = append(nested, first...), append(rest, n.locationRules(in, matchPrefix(path), path)...)
+			switch except := excludeLongerPrefixes(loose, path); {
 			case kind == "":
 				loose, tentative = append(loose, path), append(tentative, rest...)
 			case except == "" && len(s) == 2:
@@ -69,13 +69,13 @@ func (n nginx) locations(s scope, outer match) (final, tentative []*rule) {
 			}
 			longer = append(longer, path)
 		}
-		exact = append(exact, slashRedirect(in, outer, all)...)
+		exact = append(exact, trailingSlashRedirect(in, outer, all)...)
 	}
 	return slices.Concat(exact, nested, firm, patterns), tentative
 }
 
-// outside returns the condition that a path begins with none of the prefixes that extend parent.
-func outside(prefixes []string, parent string) (when string) {
+// excludeLongerPrefixes returns the condition that a path begins with none of the prefixes that extend parent.
+func excludeLongerPrefixes(prefixes []string, parent string) (when string) {
 	for _, p := range prefixes {
 		if strings.HasPrefix(p, parent) {
 			when = and(when, not("path startsWith "+strconv.Quote(p)))
@@ -84,147 +84,147 @@ func outside(prefixes []string, parent string) (when string) {
 	return when
 }
 
-// slashRedirect returns the rule by which nginx redirects /app to a proxied location /app/, unless
+// trailingSlashRedirect returns the rule by which nginx redirects /app to a proxied location /app/, unless
 // a sibling location is named /app.
-func slashRedirect(s scope, outer match, siblings []*directive) []*rule {
+func trailingSlashRedirect(s scope, outer match, siblings []*directive) []*rule {
 	d := s[len(s)-1]
-	_, path := location(d)
+	_, path := parseLocation(d)
 	bare, ok := strings.CutSuffix(path, "/")
 	taken := slices.ContainsFunc(siblings, func(o *directive) bool {
-		kind, name := location(o)
+		kind, name := parseLocation(o)
 		return name == bare && !strings.HasPrefix(kind, "~")
 	})
-	if !ok || taken || d.all("*_pass") == nil || !strings.HasPrefix(bare, outer.prefix()) {
+	if !ok || taken || d.findAll("*_pass") == nil || !strings.HasPrefix(bare, outer.prefix()) {
 		return nil
 	}
-	r := newRule(exactly(bare), d)
-	r.scope, r.early = s, d
-	if internal := s.last("internal"); internal != nil {
-		r.refuse(internal)
+	r := newRule(matchExact(bare), d)
+	r.scope, r.earlyResponder = s, d
+	if internal := s.findEffective("internal"); internal != nil {
+		r.deny(internal)
 	} else {
-		r.move(path, "301", d)
+		r.redirectPrefix(path, "301", d)
 	}
 	return []*rule{r}
 }
 
-var notFollowed = regexp.MustCompile(`^([^|()]*)\(\?!([\w/-]+)\)(\.\*)?$`)
+var negativeLookahead = regexp.MustCompile(`^([^|()]*)\(\?!([\w/-]+)\)(\.\*)?$`)
 
-// pathPattern returns the condition for one. It also says in RE2 a pattern that ends with a word which must not follow, as /\.(?!well-known) does.
-func pathPattern(pattern string, anyCase bool) (string, bool) {
-	m := notFollowed.FindStringSubmatch(strings.ReplaceAll(pattern, `\/`, "/"))
+// pathRegexpCondition returns the condition for one. It also says in RE2 a pattern that ends with a word which must not follow, as /\.(?!well-known) does.
+func pathRegexpCondition(pattern string, ignoreCase bool) (string, bool) {
+	m := negativeLookahead.FindStringSubmatch(strings.ReplaceAll(pattern, `\/`, "/"))
 	if m == nil {
-		return matches("path", pattern, anyCase)
+		return regexpCondition("path", pattern, ignoreCase)
 	}
 	var differs []string
 	for i := range len(m[2]) {
 		differs = append(differs, m[2][:i]+"([^"+m[2][i:i+1]+"]|$)")
 	}
-	return matches("path", m[1]+"("+strings.Join(differs, "|")+")", anyCase)
+	return regexpCondition("path", m[1]+"("+strings.Join(differs, "|")+")", ignoreCase)
 }
 
-// location returns the rules of a location, without those of the locations inside it.
-func (n nginx) location(s scope, m match, prefix string) []*rule {
-	if d := s.last("internal"); d != nil {
+// locationRules returns the rules of a locationRules, without those of the locations inside it.
+func (n nginxConverter) locationRules(s scope, m match, prefix string) []*rule {
+	if d := s.findEffective("internal"); d != nil {
 		r := newRule(m, s[len(s)-1])
 		r.scope = s
-		r.refuse(d)
-		d.note(Differs, "clients get 403, and X-Accel-Redirect from members is not followed")
+		r.deny(d)
+		d.addNote(Approximated, "clients get 403, and X-Accel-Redirect from members is not followed")
 		return []*rule{r}
 	}
 	in := s[len(s)-1]
 	var rules []*rule
-	for _, d := range in.all("limit_except") { // other methods skip the location's rewrites
+	for _, d := range in.findAll("limit_except") { // other methods skip the location's rewrites
 		methods := d.args
 		if slices.Contains(methods, "GET") {
 			methods = append(slices.Clip(methods), "HEAD")
 		}
-		others := m.and(not("method in " + listOf(methods, strconv.Quote)))
-		rules = append(rules, n.content(s.with(d), others, prefix)...)
+		others := m.and(not("method in " + formatList(methods, strconv.Quote)))
+		rules = append(rules, n.contentRules(s.with(d), others, prefix)...)
 	}
-	rules = append(rules, n.rewrites(s, m)...)
+	rules = append(rules, n.rewriteRules(s, m)...)
 	if slices.ContainsFunc(rules, func(r *rule) bool { return r.match == m }) {
-		for _, d := range slices.Concat(s.all("allow"), in.all("*_pass")) {
-			d.otherwise(Needless, "return responds first")
+		for _, d := range slices.Concat(s.findAll("allow"), in.findAll("*_pass")) {
+			d.setDefaultNote(NotNeeded, "return responds first")
 		}
 		return rules
 	}
-	return append(rules, n.content(s, m, prefix)...)
+	return append(rules, n.contentRules(s, m, prefix)...)
 }
 
-// rewrites returns the rules for return, rewrite and if.
-func (n nginx) rewrites(s scope, m match) (rules []*rule) {
+// rewriteRules returns the rules for return, rewrite and if.
+func (n nginxConverter) rewriteRules(s scope, m match) (rules []*rule) {
 	in := s[len(s)-1]
-	for _, d := range in.block {
+	for _, d := range in.children {
 		var found []*rule
 		switch d.name {
 		case "if":
-			if when, ok := n.condition(d); ok {
-				d.frame, d.only.when = true, when
-				rules = append(rules, n.rewrites(s.with(d), m.and(when))...)
+			if when, ok := n.ifCondition(d); ok {
+				d.isContainer, d.appliesTo.condition = true, when
+				rules = append(rules, n.rewriteRules(s.with(d), m.and(when))...)
 			} else {
-				d.note(Lost, noCondition)
+				d.addNote(NotConverted, reasonUnsupportedCondition)
 			}
 		case "return":
 			found = []*rule{newRule(m)}
-			n.answer(found[0], d)
+			n.convertReturn(found[0], d)
 		case "rewrite":
-			d.only = around(d.arg(0), false)
+			d.appliesTo = matchRegexpSuperset(d.arg(0), false)
 			status := map[string]string{"permanent": "301", "redirect": "302"}[d.arg(2)]
-			if url, ok := n.text(d.arg(1)); ok && (status != "" || strings.Contains(url, "://")) {
-				found = rewritten(m, d.arg(0), url, cmp.Or(status, "302"), false, d)
+			if url, ok := n.translateVariables(d.arg(1)); ok && (status != "" || strings.Contains(url, "://")) {
+				found = regexpRedirectRules(m, d.arg(0), url, cmp.Or(status, "302"), false, d)
 			}
 		}
 		for _, r := range found {
-			r.from, r.early = append(slices.Clip(r.from), in), d
+			r.sources, r.earlyResponder = append(slices.Clip(r.sources), in), d
 			r.scope = slices.DeleteFunc(slices.Clone(s), func(d *directive) bool { return d.name == "if" })
-			n.addHeaders(s, r)
+			n.convertAddHeader(s, r)
 			rules = append(rules, r)
 		}
 	}
 	return rules
 }
 
-func (n nginx) answer(r *rule, d *directive) {
+func (n nginxConverter) convertReturn(r *rule, d *directive) {
 	status, target := d.arg(0), d.arg(1)
-	if number(status) != status {
+	if tomlNumber(status) != status {
 		status, target = "302", status
 	}
-	switch url, known := n.text(target); {
+	switch url, known := n.translateVariables(target); {
 	case strings.HasPrefix(status, "30") && (!known || strings.Contains(url, "$")):
-		r.close(d, "there is no placeholder for that value: write a route with redirect")
+		r.failClosed(d, "there is no placeholder for that value: write a route with redirect")
 	case strings.HasPrefix(status, "30"):
-		r.redirect(url, status, d)
+		r.redirectToURL(url, status, d)
 	case status == "444":
-		r.refuse(d)
-		d.note(Differs, "the response is 403")
+		r.deny(d)
+		d.addNote(Approximated, "the response is 403")
 	default:
 		if r.set("answer", status, d); target != "" {
-			d.note(Differs, "the response has no body")
+			d.addNote(Approximated, "the response has no body")
 		}
 	}
 }
 
-// condition reads that of an if.
-func (n nginx) condition(d *directive) (when string, ok bool) {
+// ifCondition reads that of an if.
+func (n nginxConverter) ifCondition(d *directive) (when string, ok bool) {
 	text := strings.Join(d.args, "\x00")
 	text = strings.TrimPrefix(strings.TrimPrefix(text, "("), "\x00")
 	words := strings.Split(strings.TrimSuffix(strings.TrimSuffix(text, ")"), "\x00"), "\x00")
-	p, _ := n.text(words[0])
-	what := subject(p)
+	p, _ := n.translateVariables(words[0])
+	operand := conditionOperand(p)
 	if words[0] == "$https" && len(words) == 3 && strings.HasSuffix(words[1], "=") {
-		what, words[2] = "scheme", map[string]string{"on": "https", "": "http"}[words[2]]
+		operand, words[2] = "scheme", map[string]string{"on": "https", "": "http"}[words[2]]
 	}
 	switch {
-	case what == "":
+	case operand == "":
 		return "", false
 	case len(words) == 1:
-		return what + ` != "" && ` + what + ` != "0"`, true
+		return operand + ` != "" && ` + operand + ` != "0"`, true
 	case len(words) != 3:
 		return "", false
 	}
 	op, negated := strings.CutPrefix(words[1], "!")
-	if when, ok = matches(what, words[2], op == "~*"); op == "=" {
-		when, ok = what+" == "+strconv.Quote(words[2]), !strings.Contains(words[2], "$")
+	if when, ok = regexpCondition(operand, words[2], op == "~*"); op == "=" {
+		when, ok = operand+" == "+strconv.Quote(words[2]), !strings.Contains(words[2], "$")
 	}
 	if negated {
 		when = not(when)
@@ -232,83 +232,83 @@ func (n nginx) condition(d *directive) (when string, ok bool) {
 	return when, ok
 }
 
-// content returns the rules by which requests are served, and before them those that refuse some.
-func (n nginx) content(s scope, m match, prefix string) []*rule {
+// contentRules returns the rules by which requests are served, and before them those that refuse some.
+func (n nginxConverter) contentRules(s scope, m match, prefix string) []*rule {
 	in := s[len(s)-1]
 	r := newRule(m, in)
 	r.scope = s
-	rules := n.guard(s, r)
-	if d := s.last("client_max_body_size"); d != nil && !r.shut {
-		r.set("max_body", size(d.arg(0)), d)
+	rules := n.convertAccessControl(s, r)
+	if d := s.findEffective("client_max_body_size"); d != nil && !r.deniesAll {
+		r.set("max_body", tomlSize(d.arg(0)), d)
 	}
-	if d := s.last("*_read_timeout"); d != nil && !r.shut {
-		r.set("response_head", duration(d.arg(0), time.Second), d)
+	if d := s.findEffective("*_read_timeout"); d != nil && !r.deniesAll {
+		r.set("response_head", tomlDuration(d.arg(0), time.Second), d)
 	}
 	own := scope{in}
 	if in.name == "limit_except" {
 		own = s[len(s)-2:]
 	}
-	switch pass := own.last("proxy_pass grpc_pass"); {
-	case r.shut:
-		pass.otherwise(Needless, "its location denies all requests")
+	switch pass := own.findEffective("proxy_pass grpc_pass"); {
+	case r.deniesAll:
+		pass.setDefaultNote(NotNeeded, "its location denies all requests")
 	case pass != nil:
-		if d := own.last("try_files"); d != nil {
-			r.close(d, "the agent cannot look for files before it proxies: move this to the members")
+		if d := own.findEffective("try_files"); d != nil {
+			r.failClosed(d, "the agent cannot look for files before it proxies: move this to the members")
 		}
-		return append(rules, n.pass(s, r, pass, prefix)...)
-	case s.all("root alias try_files *_pass stub_status") == nil:
+		return append(rules, n.proxyPassRules(s, r, pass, prefix)...)
+	case s.findAll("root alias try_files *_pass stub_status") == nil:
 		r.entries = nil
 		r.set("answer", "404")
 	default:
-		r.send(n.own(), "")
-		r.local = true
-		for _, d := range slices.Concat(s.inner("add_header"), in.all("set")) {
-			d.otherwise(Stays, "")
+		r.forwardTo(n.localFarm(), "")
+		r.viaLocalServer = true
+		for _, d := range slices.Concat(s.findInnermost("add_header"), in.findAll("set")) {
+			d.setDefaultNote(LeftToWebServer, "")
 		}
 	}
 	return append(rules, r)
 }
 
-// pass returns the rules that proxy the requests of r.
-func (n nginx) pass(s scope, r *rule, d *directive, prefix string) (rules []*rule) {
+// proxyPassRules returns the rules that proxy the requests of r.
+func (n nginxConverter) proxyPassRules(s scope, r *rule, d *directive, prefix string) (rules []*rule) {
 	url, keepsURI := strings.CutSuffix(d.arg(0), "$request_uri")
 	if d.name == "grpc_pass" {
 		url = "h2c://" + strings.TrimPrefix(url, "grpc://")
 	}
 	scheme, host, to, ok := splitURL(url)
-	farm := func(base string) *farm { return n.farm(scheme, host, base, d) }
+	farm := func(base string) *farm { return n.upstreamFarm(scheme, host, base, d) }
 	if socket, is := strings.CutPrefix(url, "http://unix:"); is && !strings.Contains(url, "$") {
 		socket, to, _ = strings.Cut(socket, ":")
 		host, farm = "localhost", n.socketFarm(socket, d)
 	} else if !ok || strings.Count(url, "://") > 1 {
-		r.close(d, "want a fixed URL with http://, https:// or grpc://")
+		r.failClosed(d, "want a fixed URL with http://, https:// or grpc://")
 	} else if scheme == "https" {
-		d.note(Differs, verified)
+		d.addNote(Approximated, reasonAlwaysVerified)
 	}
-	if r.shut {
+	if r.deniesAll {
 		return []*rule{r}
 	}
-	n.proxySettings(s, r, d, host)
+	n.convertProxySettings(s, r, d, host)
 	// replace adds the rules for a changed path, and reports whether they take all requests of r.
 	replace := func(old, to string, by *directive) bool {
 		switch dir, file := path.Split(to + strings.TrimPrefix(r.path, old)); {
 		case !r.exact || !strings.HasPrefix(r.path, old):
 		case file == "" && dir != "" && !strings.HasSuffix(r.path, "/"):
 			// Only a member's URL can supply a path with a trailing slash for one without.
-			r.send(farm(strings.TrimSuffix(dir, "/")), "/", d, by)
+			r.forwardTo(farm(strings.TrimSuffix(dir, "/")), "/", d, by)
 			rules = append(rules, r)
 			return true
 		case strings.HasSuffix(r.path, "/") && strings.HasPrefix(file, "index."):
-			by.note(Differs, "a route cannot replace "+r.path+" with a file: the server gets a request for "+dir)
+			by.addNote(Approximated, "a route cannot replace "+r.path+" with a file: the server gets a request for "+dir)
 			old, to = r.path, dir
 		}
 		rules = append(rules, r.replacePrefix(old, to, by, func(r *rule, to string) {
-			r.send(farm(""), to, d, by)
+			r.forwardTo(farm(""), to, d, by)
 		})...)
 		return strings.HasPrefix(r.prefix(), old)
 	}
-	for _, e := range s[len(s)-1].all("rewrite") {
-		old, onto, ok := replacesPrefix(e.arg(0), e.arg(1))
+	for _, e := range s[len(s)-1].findAll("rewrite") {
+		old, onto, ok := parsePrefixRewrite(e.arg(0), e.arg(1))
 		if ok && e.arg(2) == "break" && !keepsURI && !strings.Contains(onto, "://") && replace(old, onto, e) {
 			return rules
 		}
@@ -317,7 +317,7 @@ func (n nginx) pass(s scope, r *rule, d *directive, prefix string) (rules []*rul
 	case keepsURI && to != "":
 		replace("", to, d)
 	case to == "" || to == prefix:
-		r.send(farm(""), "", d)
+		r.forwardTo(farm(""), "", d)
 		rules = append(rules, r)
 	default:
 		replace(prefix, to, d)
@@ -326,84 +326,86 @@ func (n nginx) pass(s scope, r *rule, d *directive, prefix string) (rules []*rul
 }
 
 // socketFarm returns a function that gives the farm of a Unix socket for a base path.
-func (n nginx) socketFarm(socket string, d *directive) func(base string) *farm {
-	return func(base string) *farm { return n.single(strings.TrimSuffix("unix:"+socket+":"+base, ":"), d) }
+func (n nginxConverter) socketFarm(socket string, d *directive) func(base string) *farm {
+	return func(base string) *farm {
+		return n.singleServerFarm(strings.TrimSuffix("unix:"+socket+":"+base, ":"), d)
+	}
 }
 
-// proxySettings sets the buffering and the headers of a proxied rule.
-func (n nginx) proxySettings(s scope, r *rule, d *directive, host string) {
+// convertProxySettings sets the buffering and the headers of a proxied rule.
+func (n nginxConverter) convertProxySettings(s scope, r *rule, d *directive, host string) {
 	if d.name == "proxy_pass" {
 		setBuffering(s, r, d)
 	}
-	fields := s.inner("proxy_set_header grpc_set_header")
-	if !slices.ContainsFunc(fields, func(d *directive) bool { return d.is("*/host") }) {
-		r.field(request, "Host", host, false, true, d)
+	headers := s.findInnermost("proxy_set_header grpc_set_header")
+	if !slices.ContainsFunc(headers, func(d *directive) bool { return d.matches("*/host") }) {
+		r.editHeader(requestHeadersKey, "Host", host, false, true, d)
 	}
-	for _, d := range fields {
-		value, known := n.text(strings.ReplaceAll(d.arg(1), "$proxy_host", host))
-		r.field(request, d.arg(0), value, false, known && !strings.Contains(value, "$"), d)
+	for _, d := range headers {
+		value, known := n.translateVariables(strings.ReplaceAll(d.arg(1), "$proxy_host", host))
+		r.editHeader(requestHeadersKey, d.arg(0), value, false, known && !strings.Contains(value, "$"), d)
 	}
-	for _, d := range s.inner("proxy_hide_header") {
-		r.field(response, d.arg(0), "", false, true, d)
+	for _, d := range s.findInnermost("proxy_hide_header") {
+		r.editHeader(responseHeadersKey, d.arg(0), "", false, true, d)
 	}
-	n.addHeaders(s, r)
+	n.convertAddHeader(s, r)
 }
 
 // setBuffering buffers the directions that nginx buffers for a proxy_pass: by default, both.
 func setBuffering(s scope, r *rule, pass *directive) {
-	requests, responses := s.last("proxy_request_buffering"), s.last("proxy_buffering")
+	requests, responses := s.findEffective("proxy_request_buffering"), s.findEffective("proxy_buffering")
 	switch {
-	case requests.is("*/off") && responses.is("*/off"):
-	case requests.is("*/off"):
-		r.set("buffer", quote("response"), requests, responses)
-	case responses.is("*/off"):
-		r.set("buffer", quote("request"), requests, responses)
+	case requests.matches("*/off") && responses.matches("*/off"):
+	case requests.matches("*/off"):
+		r.set("buffer", tomlString("response"), requests, responses)
+	case responses.matches("*/off"):
+		r.set("buffer", tomlString("request"), requests, responses)
 	default:
 		r.set("buffer", "true", pass, requests, responses)
 	}
 }
 
-func (n nginx) addHeaders(s scope, r *rule) {
-	for _, d := range s.inner("add_header") {
-		value, known := n.text(d.arg(1))
-		r.field(response, d.arg(0), value, r.get(response+"."+quote(d.arg(0))) == "", known && !strings.Contains(value, "$"), d)
+func (n nginxConverter) convertAddHeader(s scope, r *rule) {
+	for _, d := range s.findInnermost("add_header") {
+		value, known := n.translateVariables(d.arg(1))
+		r.editHeader(responseHeadersKey, d.arg(0), value, r.get(responseHeadersKey+"."+tomlString(d.arg(0))) == "", known && !strings.Contains(value, "$"), d)
 	}
 }
 
-// guard says who is let in, and returns the rules that refuse some before it.
-func (n nginx) guard(s scope, r *rule) []*rule {
-	rules := addresses(s.inner("allow deny"), r)
-	if on, file := s.last("auth_basic"), s.last("auth_basic_user_file"); on != nil && on.arg(0) != "off" {
-		r.set("users", quote(n.absolute(file.arg(0))), on, file)
-		on.note(Differs, basic)
-		s.last("satisfy/any").note(Differs, "both the address and the password are required")
+// convertAccessControl says who is let in, and returns the rules that refuse some before it.
+func (n nginxConverter) convertAccessControl(s scope, r *rule) []*rule {
+	rules := convertAllowDeny(s.findInnermost("allow deny"), r)
+	if on, file := s.findEffective("auth_basic"), s.findEffective("auth_basic_user_file"); on != nil && on.arg(0) != "off" {
+		r.set("users", tomlString(n.absPath(file.arg(0))), on, file)
+		on.addNote(Approximated, reasonBasicAuth)
+		s.findEffective("satisfy/any").addNote(Approximated, "both the address and the password are required")
 	}
-	for _, d := range s.inner("limit_req") {
-		n.rate(r, d)
+	for _, d := range s.findInnermost("limit_req") {
+		n.convertLimitReq(r, d)
 	}
 	return rules
 }
 
-// addresses reads allow and deny, of which the first that matches counts.
-func addresses(list []*directive, r *rule) []*rule {
+// convertAllowDeny reads allow and deny, of which the first that matches counts.
+func convertAllowDeny(list []*directive, r *rule) []*rule {
 	var allowed, denied, refused []string
 	flush := func() {
 		if denied != nil && allowed != nil {
-			refused = append(refused, and(clientIn(denied), not(clientIn(allowed))))
+			refused = append(refused, and(clientInCondition(denied), not(clientInCondition(allowed))))
 		} else if denied != nil {
-			refused = append(refused, clientIn(denied))
+			refused = append(refused, clientInCondition(denied))
 		}
 		denied = nil
 	}
-	(&directive{block: list}).otherwise(Needless, "")
+	(&directive{children: list}).setDefaultNote(NotNeeded, "")
 	for i, d := range list {
 		switch {
-		case d.is("deny/all") && allowed == nil:
-			r.refuse(list[:i+1]...)
+		case d.matches("deny/all") && allowed == nil:
+			r.deny(list[:i+1]...)
 			return nil
-		case d.is("deny/all"):
-			r.set("allow", listOf(allowed, quote), list[:i+1]...)
-		case d.is("allow/all"):
+		case d.matches("deny/all"):
+			r.set("allow", formatList(allowed, tomlString), list[:i+1]...)
+		case d.matches("allow/all"):
 		case d.name == "allow":
 			flush()
 			allowed = append(allowed, d.arg(0))
@@ -417,21 +419,21 @@ func addresses(list []*directive, r *rule) []*rule {
 	if flush(); refused == nil {
 		return nil
 	}
-	some := newRule(r.and(strings.Join(refused, " || ")), r.from...)
-	some.refuse(list...)
+	some := newRule(r.and(strings.Join(refused, " || ")), r.sources...)
+	some.deny(list...)
 	return []*rule{some}
 }
 
-func (n nginx) rate(r *rule, d *directive) {
-	for _, zone := range n.http.all("limit_req_zone/$remote_addr limit_req_zone/$binary_remote_addr") {
-		if strings.HasPrefix(zone.option("zone"), d.option("zone")+":") && r.get("rate") == "" {
-			burst, _ := strconv.Atoi(d.option("burst"))
-			r.set("rate", quote(strings.Replace(zone.option("rate"), "r/", "/", 1)), zone, d)
+func (n nginxConverter) convertLimitReq(r *rule, d *directive) {
+	for _, zone := range n.httpBlock.findAll("limit_req_zone/$remote_addr limit_req_zone/$binary_remote_addr") {
+		if strings.HasPrefix(zone.optionValue("zone"), d.optionValue("zone")+":") && r.get("rate") == "" {
+			burst, _ := strconv.Atoi(d.optionValue("burst"))
+			r.set("rate", tomlString(strings.Replace(zone.optionValue("rate"), "r/", "/", 1)), zone, d)
 			r.set("burst", strconv.Itoa(burst+1), d)
-			d.note(Differs,
+			d.addNote(Approximated,
 				"each route has its own counter, and excess requests get 429 instead of being delayed")
 			return
 		}
 	}
-	d.fail("a route has one rate, counted by client address: set rate and burst")
+	d.requireFailClosed("a route has one rate, counted by client address: set rate and burst")
 }

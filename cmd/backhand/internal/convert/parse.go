@@ -13,9 +13,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// word reads the one that text begins with. It ends at a blank or at one of ends, outside of quotes. A backslash stays, as
+// scanWord reads the one that text begins with. It ends at a blank or at one of ends, outside of quotes. A backslash stays, as
 // patterns need it, unless it stands before one of escaped.
-func word(text, ends, escaped string) (w, rest string, closed bool) {
+func scanWord(text, ends, escaped string) (w, rest string, closed bool) {
 	var b strings.Builder
 	var quote byte
 	for i := 0; i < len(text); i++ {
@@ -38,43 +38,43 @@ func word(text, ends, escaped string) (w, rest string, closed bool) {
 	return b.String(), "", quote == 0
 }
 
-// wordsOf returns those of a line, and the line without its comment.
-func wordsOf(line, ends, escaped string) (words []string, _ string) {
+// splitWords returns those of a line, and the line without its comment.
+func splitWords(line, ends, escaped string) (words []string, _ string) {
 	for rest := line; ; {
 		if rest = strings.TrimLeft(rest, " \t\n"); rest == "" || rest[0] == '#' {
 			return words, line[:len(line)-len(rest)]
 		}
 		var w string
-		w, rest, _ = word(rest, ends, escaped)
+		w, rest, _ = scanWord(rest, ends, escaped)
 		words = append(words, w)
 	}
 }
 
-// tree is the blocks that are open.
-type tree []*directive
+// blockStack is the blocks that are open.
+type blockStack []*directive
 
-func (t *tree) add(d *directive, opens bool) error {
+func (t *blockStack) add(d *directive, opens bool) error {
 	in := (*t)[len(*t)-1]
-	if in.block = append(in.block, d); opens {
+	if in.children = append(in.children, d); opens {
 		*t = append(*t, d)
 	}
-	if len(*t) > maxDepth {
+	if len(*t) > maxNestingDepth {
 		return fmt.Errorf("%s:%d: blocks are nested more than %d deep: close some",
-			d.file, d.line, maxDepth)
+			d.file, d.line, maxNestingDepth)
 	}
 	return nil
 }
 
-func (t tree) end() ([]*directive, error) {
+func (t blockStack) finish() ([]*directive, error) {
 	if d := t[len(t)-1]; len(t) > 1 {
 		return nil, fmt.Errorf("%s:%d: %s is never closed: add the closing tag or brace",
 			d.file, d.line, d.text)
 	}
-	return t[0].block, nil
+	return t[0].children, nil
 }
 
 func parseApache(file, text string) ([]*directive, error) {
-	open, lines := tree{{}}, strings.Split(text, "\n")
+	open, lines := blockStack{{}}, strings.Split(text, "\n")
 	for i := 0; i < len(lines); i++ {
 		first := i
 		for strings.HasSuffix(lines[i], `\`) && i+1 < len(lines) {
@@ -86,7 +86,7 @@ func parseApache(file, text string) ([]*directive, error) {
 		if end := strings.LastIndexByte(line, '>'); opens && end > 0 {
 			bare = line[:end]
 		}
-		words, _ := wordsOf(bare, "", `"'`)
+		words, _ := splitWords(bare, "", `"'`)
 		if words == nil {
 			continue
 		}
@@ -101,11 +101,11 @@ func parseApache(file, text string) ([]*directive, error) {
 			return nil, err
 		}
 	}
-	return open.end()
+	return open.finish()
 }
 
 func parseNginx(file, text string) ([]*directive, error) {
-	open, line, first := tree{{}}, 1, 0
+	open, line, first := blockStack{{}}, 1, 0
 	var words, shown []string
 	for text != "" {
 		rest := text[1:]
@@ -121,7 +121,7 @@ func parseNginx(file, text string) ([]*directive, error) {
 			return nil, fmt.Errorf("%s:%d: unexpected %c: remove it", file, line, ch)
 		case ch == ';' || ch == '{':
 			d := newDirective(file, first, strings.Join(shown, " "), words)
-			foreign := ch == '{' && d.is("types *_by_lua_block") // what is in them are no directives
+			foreign := ch == '{' && d.matches("types *_by_lua_block") // what is in them are no directives
 			for depth := 1; foreign && depth > 0 && rest != ""; rest = rest[1:] {
 				depth += strings.Count(rest[:1], "{") - strings.Count(rest[:1], "}")
 			}
@@ -130,7 +130,7 @@ func parseNginx(file, text string) ([]*directive, error) {
 			}
 			words, shown = nil, nil
 		default:
-			w, after, closed := word(text, ";{", `"'\`)
+			w, after, closed := scanWord(text, ";{", `"'\`)
 			if !closed {
 				return nil, fmt.Errorf("%s:%d: a quote is never closed: add the closing quote", file, line)
 			}
@@ -144,27 +144,27 @@ func parseNginx(file, text string) ([]*directive, error) {
 	if words != nil {
 		return nil, fmt.Errorf("%s:%d: missing ; at the end of %.40q", file, first, words[0])
 	}
-	return open.end()
+	return open.finish()
 }
 
 var haproxySections = strings.Fields("global defaults frontend backend listen userlist peers resolvers mailers cache program ring http-errors fcgi-app log-forward crt-store")
 
 func parseHAProxy(file, text string) (all []*directive, _ error) {
 	for i, line := range strings.Split(text, "\n") {
-		words, line := wordsOf(line, "#", `"'\ #`)
+		words, line := splitWords(line, "#", `"'\ #`)
 		if words == nil {
 			continue
 		}
 		if d := newDirective(file, i+1, line, words); all == nil || slices.Contains(haproxySections, d.name) {
 			all = append(all, d)
 		} else {
-			all[len(all)-1].block = append(all[len(all)-1].block, d)
+			all[len(all)-1].children = append(all[len(all)-1].children, d)
 		}
 	}
 	return all, nil
 }
 
-var looks = []struct {
+var formatSignatures = []struct {
 	from string
 	like *regexp.Regexp
 }{
@@ -173,21 +173,21 @@ var looks = []struct {
 	{"haproxy", regexp.MustCompile(`(?m)^\s*(global|defaults|frontend|backend|listen)\b`)},
 }
 
-// read returns the directives of a file, with those of the files that it includes in their place.
-func (c *converter) read(file string, saved []byte, within []string) ([]*directive, error) {
-	if len(saved) > MaxSize {
-		return nil, fmt.Errorf("%s is larger than %d bytes: specify a configuration file", file, MaxSize)
+// parseWithIncludes returns the directives of a file, with those of the files that it includes in their place.
+func (c *converter) parseWithIncludes(file string, raw []byte, includeChain []string) ([]*directive, error) {
+	if len(raw) > MaxFileSize {
+		return nil, fmt.Errorf("%s is larger than %d bytes: specify a configuration file", file, MaxFileSize)
 	}
-	if within == nil {
-		c.defined = map[string]string{}
+	if includeChain == nil {
+		c.apacheDefines = map[string]string{}
 	}
-	text := strings.NewReplacer("\r\n", "\n", "\r", "\n", "\u00a0", " ").Replace(string(node.PlainText(saved)))
-	for _, l := range looks {
-		if c.From == "" && l.like.MatchString(text) {
-			c.From = l.from
+	text := strings.NewReplacer("\r\n", "\n", "\r", "\n", "\u00a0", " ").Replace(string(node.PlainText(raw)))
+	for _, l := range formatSignatures {
+		if c.Format == "" && l.like.MatchString(text) {
+			c.Format = l.from
 		}
 	}
-	d, known := dialects[c.From]
+	d, known := dialects[c.Format]
 	if !known {
 		return nil, fmt.Errorf("cannot detect the format of %s: use --from apache, nginx or haproxy", file)
 	}
@@ -195,68 +195,68 @@ func (c *converter) read(file string, saved []byte, within []string) ([]*directi
 	if err != nil {
 		return nil, err
 	}
-	isMain := (&directive{block: block}).all("http events serverroot loadmodule") != nil ||
-		c.From == "apache" && slices.Contains(mainFiles[c.From], file)
-	if within == nil && !isMain {
-		c.findRoot(file)
+	isMain := (&directive{children: block}).findAll("http events serverroot loadmodule") != nil ||
+		c.Format == "apache" && slices.Contains(mainConfigNames[c.Format], file)
+	if includeChain == nil && !isMain {
+		c.findConfigRoot(file)
 	}
-	return c.expand(block, append(slices.Clip(within), file))
+	return c.expandDirectives(block, append(slices.Clip(includeChain), file))
 }
 
 var (
-	mainFiles = map[string][]string{
+	mainConfigNames = map[string][]string{
 		"nginx":  {"nginx.conf"},
 		"apache": {"apache2.conf", "httpd.conf", "conf/httpd.conf"},
 	}
-	usualRoots = map[string][]string{"nginx": {"/etc/nginx"}, "apache": {"/etc/apache2", "/etc/httpd"}}
+	defaultConfigDirs = map[string][]string{"nginx": {"/etc/nginx"}, "apache": {"/etc/apache2", "/etc/httpd"}}
 )
 
-// findRoot finds the directory against which the program resolves the relative paths of a site
+// findConfigRoot finds the directory against which the program resolves the relative paths of a site
 // file: the nearest one above it that has the main configuration file. Without one, the
 // usual directories are tried.
-func (c *converter) findRoot(site string) {
+func (c *converter) findConfigRoot(site string) {
 	for _, up := range []string{".", "..", "../.."} {
-		for _, name := range mainFiles[c.From] {
-			if found, _ := c.glob(filepath.Join(c.dir, up, name)); found != nil && found[0] != c.absolute(site) {
-				c.dir, c.roots = filepath.Join(c.dir, up), []string{c.dir}
+		for _, name := range mainConfigNames[c.Format] {
+			if found, _ := c.glob(filepath.Join(c.baseDir, up, name)); found != nil && found[0] != c.absPath(site) {
+				c.baseDir, c.includeDirs = filepath.Join(c.baseDir, up), []string{c.baseDir}
 				return
 			}
 		}
 	}
-	c.roots, c.rootGuessed = append([]string{filepath.Dir(c.dir)}, usualRoots[c.From]...), true
+	c.includeDirs, c.rootGuessed = append([]string{filepath.Dir(c.baseDir)}, defaultConfigDirs[c.Format]...), true
 }
 
-// expand puts what is included, or depends on a module, behind the directive that says so.
-func (c *converter) expand(block []*directive, within []string) (out []*directive, err error) {
+// expandDirectives puts what is included, or depends on a module, behind the directive that says so.
+func (c *converter) expandDirectives(block []*directive, includeChain []string) (out []*directive, err error) {
 	for _, d := range block {
 		out = append(out, d)
 		for i, a := range d.args {
-			d.args[i] = defined.ReplaceAllStringFunc(a, func(v string) string {
-				if value := c.defined[v[2:len(v)-1]]; value != "" && len(value) <= 1024 {
+			d.args[i] = variableReference.ReplaceAllStringFunc(a, func(v string) string {
+				if value := c.apacheDefines[v[2:len(v)-1]]; value != "" && len(value) <= 1024 {
 					return value
 				}
 				return v
 			})
 		}
-		d.link(new(int))
-		if d.is("<ifmodule <ifdefine <ifversion") && !c.counts(d) {
-			d.note(Differs, "the condition is false according to these files, so the section is skipped")
-			d.block = nil
+		d.linkChildren(new(int))
+		if d.matches("<ifmodule <ifdefine <ifversion") && !c.isSectionActive(d) {
+			d.addNote(Approximated, "the condition is false according to these files, so the section is skipped")
+			d.children = nil
 		}
-		if d.block, err = c.expand(d.block, within); err != nil {
+		if d.children, err = c.expandDirectives(d.children, includeChain); err != nil {
 			return nil, err
 		}
 		switch d.name {
 		case "serverroot":
-			c.dir, c.roots, c.rootGuessed = c.absolute(d.arg(0)), nil, false
+			c.baseDir, c.includeDirs, c.rootGuessed = c.absPath(d.arg(0)), nil, false
 		case "loadmodule":
-			c.modules = append(c.modules, moduleName.Replace(d.arg(0)))
+			c.apacheModules = append(c.apacheModules, moduleNameNormalizer.Replace(d.arg(0)))
 		case "define":
-			c.defined[d.arg(0)] = d.arg(1)
+			c.apacheDefines[d.arg(0)] = d.arg(1)
 		case "<ifmodule", "<ifdefine", "<ifversion":
-			out, d.block, d.frame = append(out, d.block...), nil, true
+			out, d.children, d.isContainer = append(out, d.children...), nil, true
 		case "include", "includeoptional":
-			more, err := c.include(d, within)
+			more, err := c.resolveInclude(d, includeChain)
 			if err != nil {
 				return nil, err
 			}
@@ -267,16 +267,16 @@ func (c *converter) expand(block []*directive, within []string) (out []*directiv
 }
 
 var (
-	defined    = regexp.MustCompile(`\$\{\w+\}`)
-	moduleName = strings.NewReplacer("mod_", "", "_module", "", ".c", "")
+	variableReference    = regexp.MustCompile(`\$\{\w+\}`)
+	moduleNameNormalizer = strings.NewReplacer("mod_", "", "_module", "", ".c", "")
 )
 
-// counts reports whether Apache reads what is in a conditional section. A module may be built in, or loaded elsewhere: it is
+// isSectionActive reports whether Apache reads what is in a conditional section. A module may be built in, or loaded elsewhere: it is
 // taken to be missing only where the files load many others, and never if that would let somebody in.
-func (c *converter) counts(d *directive) bool {
+func (c *converter) isSectionActive(d *directive) bool {
 	name, negated := strings.CutPrefix(d.arg(0), "!")
-	_, is := c.defined[name]
-	switch module := moduleName.Replace(name); d.name {
+	_, is := c.apacheDefines[name]
+	switch module := moduleNameNormalizer.Replace(name); d.name {
 	case "<ifversion":
 		version := d.arg(len(d.args) - 1)
 		order := strings.Compare("2.4", version[:min(3, len(version))])
@@ -285,20 +285,20 @@ func (c *converter) counts(d *directive) bool {
 		}
 		is = strings.Contains(name, []string{"<", "=", ">"}[order+1]) || name == "2.4"
 	case "<ifmodule":
-		is = len(c.modules) < 10 || slices.Contains(c.modules, module) ||
-			!negated && (d.holds("multicaststats backhand customlog") || d.has(restrictsAccess))
+		is = len(c.apacheModules) < 10 || slices.Contains(c.apacheModules, module) ||
+			!negated && (d.contains("multicaststats backhand customlog") || d.containsFunc(restrictsAccess))
 	}
 	return is != negated
 }
 
-// include returns the directives of the files that d names. A file that cannot be read is noted,
+// resolveInclude returns the directives of the files that d names. A file that cannot be read is noted,
 // so that the final pass closes the block around d.
-func (c *converter) include(d *directive, within []string) ([]*directive, error) {
+func (c *converter) resolveInclude(d *directive, includeChain []string) ([]*directive, error) {
 	const fix = ": convert on the host that has it, as a user who may read it"
-	d.frame = true
+	d.isContainer = true
 	wildcard := strings.ContainsAny(d.arg(0), "*?[")
 	optional := wildcard || d.name == "includeoptional"
-	for _, root := range append([]string{c.dir}, c.roots...) {
+	for _, root := range append([]string{c.baseDir}, c.includeDirs...) {
 		pattern := filepath.Clean(d.arg(0))
 		if !filepath.IsAbs(pattern) {
 			pattern = filepath.Join(root, pattern)
@@ -307,42 +307,42 @@ func (c *converter) include(d *directive, within []string) ([]*directive, error)
 			files = slices.DeleteFunc(files, func(file string) bool { // * does not match a leading dot
 				return filepath.Base(file)[0] == '.' && filepath.Base(pattern)[0] != '.'
 			})
-			return c.readFiles(d, files, within)
+			return c.readIncludedFiles(d, files, includeChain)
 		}
 		if _, err := os.ReadDir(filepath.Dir(pattern)); errors.Is(err, fs.ErrPermission) && optional {
-			d.note(Lost, "its directory cannot be read"+fix)
+			d.addNote(NotConverted, "its directory cannot be read"+fix)
 			return nil, nil
 		}
 		if dirs, _ := c.glob(filepath.Dir(pattern)); dirs != nil && optional {
-			d.note(Needless, "no file matches")
+			d.addNote(NotNeeded, "no file matches")
 			return nil, nil
 		}
 	}
 	if optional && (!c.rootGuessed || filepath.IsAbs(d.arg(0))) {
-		d.note(Differs, "its directory does not exist, so nothing is included"+fix)
+		d.addNote(Approximated, "its directory does not exist, so nothing is included"+fix)
 	} else {
-		d.note(Lost, "there is no such file"+fix)
+		d.addNote(NotConverted, "there is no such file"+fix)
 	}
 	return nil, nil
 }
 
-// readFiles reads the files of an include, and all files in those that are directories.
-func (c *converter) readFiles(d *directive, files, within []string) (out []*directive, _ error) {
+// readIncludedFiles reads the files of an include, and all files in those that are directories.
+func (c *converter) readIncludedFiles(d *directive, files, includeChain []string) (out []*directive, _ error) {
 	for _, file := range files {
-		name := strings.TrimPrefix(file, c.dir+"/")
-		if c.files++; c.files > maxFiles || len(within) > maxDepth || slices.Contains(within, name) {
-			return nil, fmt.Errorf("%s:%d: %s includes itself, or there are more than %d files: include fewer", d.file, d.line, name, maxFiles)
+		name := strings.TrimPrefix(file, c.baseDir+"/")
+		if c.includedFileCount++; c.includedFileCount > maxIncludedFiles || len(includeChain) > maxNestingDepth || slices.Contains(includeChain, name) {
+			return nil, fmt.Errorf("%s:%d: %s includes itself, or there are more than %d files: include fewer", d.file, d.line, name, maxIncludedFiles)
 		}
 		var more []*directive
-		text, children, err := readPath(file)
+		text, children, err := readFileOrDir(file)
 		switch {
 		case err != nil:
-			d.note(Lost, err.Error()+": make it readable and convert again")
+			d.addNote(NotConverted, err.Error()+": make it readable and convert again")
 			continue
 		case children != nil:
-			more, err = c.readFiles(d, children, append(slices.Clip(within), name))
+			more, err = c.readIncludedFiles(d, children, append(slices.Clip(includeChain), name))
 		default:
-			more, err = c.read(name, text, within)
+			more, err = c.parseWithIncludes(name, text, includeChain)
 		}
 		if err != nil {
 			return nil, err
@@ -352,8 +352,8 @@ func (c *converter) readFiles(d *directive, files, within []string) (out []*dire
 	return out, nil
 }
 
-// readPath returns the contents of a file, or the paths in a directory.
-func readPath(file string) (text []byte, children []string, _ error) {
+// readFileOrDir returns the contents of a file, or the paths in a directory.
+func readFileOrDir(file string) (text []byte, children []string, _ error) {
 	switch st, err := os.Stat(file); {
 	case err != nil:
 		return nil, nil, err
@@ -363,16 +363,16 @@ func readPath(file string) (text []byte, children []string, _ error) {
 			children = append(children, filepath.Join(file, e.Name()))
 		}
 		return nil, children, err
-	case !st.Mode().IsRegular() || st.Size() > MaxSize:
+	case !st.Mode().IsRegular() || st.Size() > MaxFileSize:
 		return nil, nil, fmt.Errorf("%s is not a configuration file", file)
 	}
 	text, err := os.ReadFile(file)
 	return text, nil, err
 }
 
-func (c *converter) absolute(file string) string {
+func (c *converter) absPath(file string) string {
 	if filepath.IsAbs(file) {
 		return filepath.Clean(file)
 	}
-	return filepath.Join(c.dir, file)
+	return filepath.Join(c.baseDir, file)
 }

@@ -13,44 +13,44 @@ import (
 
 // table is one of the result.
 type table struct {
-	header  string
-	from    []*directive
-	entries []*entry
-	source  *rule // of a route
+	header     string
+	sources    []*directive
+	entries    []*tableEntry
+	sourceRule *rule // of a route
 }
 
-// entry is a key with its value in TOML, or one element of its list.
-type entry struct {
-	key, value string
-	element    bool
-	from       []*directive
+// tableEntry is a key with its value in TOML, or one element of its list.
+type tableEntry struct {
+	key, value    string
+	isListElement bool
+	sources       []*directive
 }
 
 var tableOrder = []string{"[node]", "[gossip]", "[[serve]]", "[[listen]]", "[[farm]]", "[[route]]", "[status]", "[athena]", "[proxy]", "[log]"}
 
-func (c *converter) add(header string, from ...*directive) *table {
-	t := &table{header: header, from: from}
+func (c *converter) addTable(header string, from ...*directive) *table {
+	t := &table{header: header, sources: from}
 	c.tables = append(c.tables, t)
 	return t
 }
 
-func (c *converter) find(header string) *table {
+func (c *converter) findTable(header string) *table {
 	if i := slices.IndexFunc(c.tables, func(t *table) bool { return t.header == header }); i >= 0 {
 		return c.tables[i]
 	}
 	return nil
 }
 
-// the returns a table of which there is one.
-func (c *converter) the(header string) *table {
-	if t := c.find(header); t != nil {
+// getOrAddTable returns a table of which there is one.
+func (c *converter) getOrAddTable(header string) *table {
+	if t := c.findTable(header); t != nil {
 		return t
 	}
-	return c.add(header)
+	return c.addTable(header)
 }
 
 func (t *table) get(key string) string {
-	if i := slices.IndexFunc(t.entries, func(e *entry) bool { return e.key == key }); i >= 0 {
+	if i := slices.IndexFunc(t.entries, func(e *tableEntry) bool { return e.key == key }); i >= 0 {
 		return t.entries[i].value
 	}
 	return ""
@@ -60,60 +60,62 @@ func (t *table) get(key string) string {
 func (t *table) set(key, value string, from ...*directive) {
 	if old := t.get(key); old != "" && old != value {
 		for _, d := range from {
-			d.note(Lost, fmt.Sprintf("%s can have only one value and is already %s", key, old))
+			d.addNote(NotConverted, fmt.Sprintf("%s can have only one value and is already %s", key, old))
 		}
 		return
 	}
-	t.put(&entry{key, value, false, from})
+	t.addEntry(&tableEntry{key, value, false, from})
 }
 
-// include adds to a list what is not in it yet.
-func (t *table) include(key, value string, from ...*directive) { t.put(&entry{key, value, true, from}) }
+// addToList adds to a list what is not in it yet.
+func (t *table) addToList(key, value string, from ...*directive) {
+	t.addEntry(&tableEntry{key, value, true, from})
+}
 
-func (t *table) put(e *entry) {
+func (t *table) addEntry(e *tableEntry) {
 	for _, old := range t.entries {
 		if old.key == e.key && old.value == e.value {
-			old.from = slices.Concat(old.from, e.from)
+			old.sources = slices.Concat(old.sources, e.sources)
 			return
 		}
 	}
 	t.entries = append(t.entries, e)
 }
 
-// line is one of the result, and what it comes from.
-type line struct {
-	text  string
-	from  []*directive
-	table *table
-	entry *entry // nil: the header
+// outputLine is one of the result, and what it comes from.
+type outputLine struct {
+	text    string
+	sources []*directive
+	table   *table
+	entry   *tableEntry // nil: the header
 }
 
-func (c *converter) lines() []line {
+func (c *converter) outputLines() []outputLine {
 	slices.SortStableFunc(c.tables, func(a, b *table) int { return slices.Index(tableOrder, a.header) - slices.Index(tableOrder, b.header) })
-	out := []line{{text: `cluster = "web"`}}
+	out := []outputLine{{text: `cluster = "web"`}}
 	for _, t := range c.tables {
-		out = append(out, line{}, line{t.header, t.from, t, nil})
+		out = append(out, outputLine{}, outputLine{t.header, t.sources, t, nil})
 		for _, e := range t.entries {
-			switch same := slices.DeleteFunc(slices.Clone(t.entries), func(o *entry) bool { return o.key != e.key }); {
+			switch same := slices.DeleteFunc(slices.Clone(t.entries), func(o *tableEntry) bool { return o.key != e.key }); {
 			case same[0] != e:
-			case !e.element:
-				out = append(out, line{e.key + " = " + e.value, e.from, t, e})
+			case !e.isListElement:
+				out = append(out, outputLine{e.key + " = " + e.value, e.sources, t, e})
 			case len(same) == 1:
-				out = append(out, line{e.key + " = [" + e.value + "]", e.from, t, e})
+				out = append(out, outputLine{e.key + " = [" + e.value + "]", e.sources, t, e})
 			default:
-				out = append(out, line{e.key + " = [", nil, t, e})
+				out = append(out, outputLine{e.key + " = [", nil, t, e})
 				for _, e := range same {
-					out = append(out, line{"  " + e.value + ",", e.from, t, e})
+					out = append(out, outputLine{"  " + e.value + ",", e.sources, t, e})
 				}
-				out = append(out, line{"]", nil, t, e})
+				out = append(out, outputLine{"]", nil, t, e})
 			}
 		}
 	}
 	return out
 }
 
-// text returns the file. A directive is quoted where it comes first; after that its place is enough.
-func (c *converter) text(file string, r *Result) string {
+// renderTOML returns the file. A directive is quoted where it comes first; after that its place is enough.
+func (c *converter) renderTOML(file string, r *Result) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Converted from %s by backhand convert. Read the remarks at the end, then "+
 		"run backhand check.\n", node.Printable(file))
@@ -125,24 +127,24 @@ func (c *converter) text(file string, r *Result) string {
 	}
 	b.WriteString("\n")
 	quoted := map[*directive]bool{}
-	for _, l := range c.lines() {
-		var beside, again []string
-		for i, d := range l.from {
+	for _, l := range c.outputLines() {
+		var comments, references []string
+		for i, d := range l.sources {
 			switch {
-			case d == nil || d.line == 0 || slices.Contains(l.from[:i], d):
+			case d == nil || d.line == 0 || slices.Contains(l.sources[:i], d):
 			case quoted[d]:
-				again = append(again, fmt.Sprintf("%s:%d", d.file, d.line))
+				references = append(references, fmt.Sprintf("%s:%d", d.file, d.line))
 			default:
-				beside, quoted[d] = append(beside, fmt.Sprintf("%s:%d: %s", d.file, d.line, d.text)), true
+				comments, quoted[d] = append(comments, fmt.Sprintf("%s:%d: %s", d.file, d.line, d.text)), true
 			}
 		}
-		if again != nil {
-			beside = append(beside, strings.Join(again, ", "))
+		if references != nil {
+			comments = append(comments, strings.Join(references, ", "))
 		}
-		if beside == nil {
+		if comments == nil {
 			b.WriteString(l.text + "\n")
 		}
-		for _, comment := range beside {
+		for _, comment := range comments {
 			fmt.Fprintf(&b, "%-55s # %s\n", l.text, comment)
 			l.text = ""
 		}
@@ -156,8 +158,8 @@ func (c *converter) text(file string, r *Result) string {
 	return b.String()
 }
 
-// quote returns a text in TOML, in which nothing is taken for a variable of the environment.
-func quote(s string) string {
+// tomlString returns a text in TOML, in which nothing is taken for a variable of the environment.
+func tomlString(s string) string {
 	s = strings.ReplaceAll(node.Printable(strings.NewReplacer("\n", " ", "\t", " ").Replace(s)), "${", "$${")
 	if strings.ContainsAny(s, `"\`) && !strings.Contains(s, "'") {
 		return "'" + s + "'"
@@ -165,7 +167,7 @@ func quote(s string) string {
 	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(s) + `"`
 }
 
-func listOf[T any](all []T, text func(T) string) string {
+func formatList[T any](all []T, text func(T) string) string {
 	var each []string
 	for _, v := range all {
 		each = append(each, text(v))
@@ -173,28 +175,28 @@ func listOf[T any](all []T, text func(T) string) string {
 	return "[" + strings.Join(each, ", ") + "]"
 }
 
-// number returns one in TOML. What is none stays a text, which the check then refuses with the reason.
-func number(s string) string {
+// tomlNumber returns one in TOML. What is none stays a text, which the check then refuses with the reason.
+func tomlNumber(s string) string {
 	if n, err := strconv.ParseUint(s, 10, 31); err == nil {
 		return fmt.Sprint(n)
 	}
-	return quote(s)
+	return tomlString(s)
 }
 
-// duration returns one in TOML. A bare number has the unit.
-func duration(s string, unit time.Duration) string {
+// tomlDuration returns one in TOML. A bare number has the unit.
+func tomlDuration(s string, unit time.Duration) string {
 	if n, err := strconv.ParseUint(s, 10, 31); err == nil {
 		s = fmt.Sprint((time.Duration(n) * unit).Seconds(), "s")
 	}
-	return quote(s)
+	return tomlString(s)
 }
 
-var sized = regexp.MustCompile(`^(\d+)([KMG])$`)
+var sizeWithSuffix = regexp.MustCompile(`^(\d+)([KMG])$`)
 
-// size returns one in TOML.
-func size(s string) string {
+// tomlSize returns one in TOML.
+func tomlSize(s string) string {
 	if s == "0" {
 		return s
 	}
-	return quote(sized.ReplaceAllString(strings.ToUpper(s), "${1}${2}i") + "B")
+	return tomlString(sizeWithSuffix.ReplaceAllString(strings.ToUpper(s), "${1}${2}i") + "B")
 }

@@ -2,51 +2,53 @@ package convert
 
 import "fmt"
 
-// reason explains why the directives that match its patterns are not converted. In nginx and
-// Apache, a directive without a reason is unknown and closes its scope, so a pattern here must not
+// unsupportedReason explains why the directives that match its patterns are not converted. In nginx and
+// Apache, a directive without a unsupportedReason is unknown and closes its scope, so a pattern here must not
 // match an access rule that the dialect's denies or diverts does not match.
-type reason struct{ patterns, why string }
+type unsupportedReason struct{ patterns, text string }
 
 const (
-	noCache      = "the agent has no cache: put one in front of it or on the members"
-	noCiphers    = "the agent uses Go's TLS defaults; only listen.min_tls can be set"
-	noMemberTLS  = "TLS to members has only the settings ca and server_name in [[farm]]"
-	noErrorPages = "the agent sends its own error pages and forwards members' error pages unchanged"
-	noBodyEdits  = "the agent does not change or compress bodies: do this on the members"
-	noVariables  = "the agent has no variables: use when in a route, or a placeholder in a header"
-	noScripts    = "the agent runs no scripts: move this logic to the members"
-	noLogOptions = "the agent has one access log, in the combined or JSON format: see [log]"
-	noTuning     = "the agent manages connections and buffers itself: see [proxy] for its limits"
-	noRetryRules = "retries are set by proxy.tries and route.retry_on"
-	noResolver   = "the agent uses the system's resolver"
-	noCRL        = "the agent does not check revocation: issue certificates from a new CA, or " +
+	reasonNoCache      = "the agent has no cache: put one in front of it or on the members"
+	reasonNoCiphers    = "the agent uses Go's TLS defaults; only listen.min_tls can be set"
+	reasonMemberTLS    = "TLS to members has only the settings ca and server_name in [[farm]]"
+	reasonNoErrorPages = "the agent sends its own error pages and forwards members' error pages unchanged"
+	reasonNoBodyEdits  = "the agent does not change or compress bodies: do this on the members"
+	reasonNoVariables  = "the agent has no variables: use when in a route, or a placeholder in a header"
+	reasonNoScripts    = "the agent runs no scripts: move this logic to the members"
+	reasonNoLogOptions = "the agent has one access log, in the combined or JSON format: see [log]"
+	reasonNoTuning     = "the agent manages connections and buffers itself: see [proxy] for its limits"
+	reasonNoRetryRules = "retries are set by proxy.tries and route.retry_on"
+	reasonNoResolver   = "the agent uses the system's resolver"
+	reasonNoCRL        = "the agent does not check revocation: issue certificates from a new CA, or " +
 		"check them on the members"
-	noAuth = "the agent checks only addresses, htpasswd files and client certificates: use " +
+	reasonUnsupportedAuth = "the agent checks only addresses, htpasswd files and client certificates: use " +
 		"allow, users or client_cert, or check on the members"
-	noRewrite = "a route can only replace a path prefix: write a route with to or redirect"
-	noWAF     = "the agent has no web application firewall: run it on the members"
-	noHeaders = "headers are set, added or removed for a whole route: use request_headers or " +
+	reasonUnsupportedRewrite = "a route can only replace a path prefix: write a route with to or redirect"
+	reasonNoWAF              = "the agent has no web application firewall: run it on the members"
+	reasonHeadersPerRoute    = "headers are set, added or removed for a whole route: use request_headers or " +
 		"response_headers"
-	noClientIP  = "the client's address comes from proxy.trusted_proxies and proxy.real_ip_header"
-	noCondition = "its condition has no equivalent: write a route with when"
-	noCounters  = "the agent has no stick tables: use rate in a route, or bySession in its chain"
-	needsPCRE   = "the pattern is not valid RE2 syntax: write a route with a simpler pattern"
+	reasonClientIP             = "the client's address comes from proxy.trusted_proxies and proxy.real_ip_header"
+	reasonUnsupportedCondition = "its condition has no equivalent: write a route with when"
+	reasonNoStickTables        = "the agent has no stick tables: use rate in a route, or bySession in its chain"
+	reasonNeedsPCRE            = "the pattern is not valid RE2 syntax: write a route with a simpler pattern"
 )
 
-func noOption(option string) string { return "the agent has no equivalent of its option " + option }
+func reasonUnsupportedOption(option string) string {
+	return "the agent has no equivalent of its option " + option
+}
 
-var nginxReasons = []reason{
-	{"proxy_cache* proxy_no_cache proxy_store* proxy_ignore_headers slice", noCache},
-	{"ssl_crl ssl_ocsp*", noCRL},
+var nginxReasons = []unsupportedReason{
+	{"proxy_cache* proxy_no_cache proxy_store* proxy_ignore_headers slice", reasonNoCache},
+	{"ssl_crl ssl_ocsp*", reasonNoCRL},
 	{"ssl_verify_* ssl_client_certificate", "set listen.client_ca, and client_cert in a route"},
 	{"ssl_reject_handshake", "the agent always completes the handshake: let the route answer 403"},
 	{"ssl ssl_certificate*", "it applies to no TLS listener: see listen.certificates"},
-	{"ssl_*", noCiphers},
-	{"proxy_ssl_* grpc_ssl_*", noMemberTLS},
-	{"proxy_intercept_errors grpc_intercept_errors recursive_error_pages", noErrorPages},
-	{"proxy_next_upstream* grpc_next_upstream*", noRetryRules},
+	{"ssl_*", reasonNoCiphers},
+	{"proxy_ssl_* grpc_ssl_*", reasonMemberTLS},
+	{"proxy_intercept_errors grpc_intercept_errors recursive_error_pages", reasonNoErrorPages},
+	{"proxy_next_upstream* grpc_next_upstream*", reasonNoRetryRules},
 	{"proxy_redirect proxy_cookie_*", "Location and cookies are rewritten only as route.to implies"},
-	{"*_set_header *_hide_header *_pass_header add_header add_trailer more_* userid*", noHeaders},
+	{"*_set_header *_hide_header *_pass_header add_header add_trailer more_* userid*", reasonHeadersPerRoute},
 	{"proxy_pass grpc_pass", "a route has one destination: write a route with when for this one"},
 	{"proxy_method proxy_set_body proxy_pass_request_*", "requests are passed on unchanged"},
 	{"mirror* post_action", "the agent does not copy requests to a second server"},
@@ -56,21 +58,21 @@ var nginxReasons = []reason{
 			"output_buffers postpone_output aio* directio* read_ahead *_pool_size max_ranges " +
 			"chunked_* subrequest_* thread_pool accept_mutex* pcre_jit timer_resolution env " +
 			"lock_file working_directory debug_* msie_* queue ntlm http2_* http3* quic_* spdy_*",
-		noTuning,
+		reasonNoTuning,
 	},
 	{"limit_rate*", "the agent does not limit bandwidth"},
 	{"limit_conn*", "use listen.connections_per_address, which counts all routes together"},
 	{"limit_req*", "a route has one rate, counted by client address: set rate and burst"},
-	{"auth_basic* auth_request* auth_jwt* auth_delay satisfy secure_link* allow deny", noAuth},
-	{"modsecurity*", noWAF},
-	{"*_by_lua* lua_* js_* perl*", noScripts},
-	{"set map geo geoip* split_clients valid_referers referer_* *_browser* uninitialized_*", noVariables},
-	{"if limit_except", noCondition},
-	{"rewrite return break", noRewrite},
-	{"log_* access_log rewrite_log open_log_* vhost_traffic_* otel_* opentracing* status*", noLogOptions},
-	{"real_ip_* set_real_ip_from", noClientIP},
-	{"resolver*", noResolver},
-	{"sub_filter* add_*_body addition_types gunzip* image_filter* xslt_* pagespeed zstd*", noBodyEdits},
+	{"auth_basic* auth_request* auth_jwt* auth_delay satisfy secure_link* allow deny", reasonUnsupportedAuth},
+	{"modsecurity*", reasonNoWAF},
+	{"*_by_lua* lua_* js_* perl*", reasonNoScripts},
+	{"set map geo geoip* split_clients valid_referers referer_* *_browser* uninitialized_*", reasonNoVariables},
+	{"if limit_except", reasonUnsupportedCondition},
+	{"rewrite return break", reasonUnsupportedRewrite},
+	{"log_* access_log rewrite_log open_log_* vhost_traffic_* otel_* opentracing* status*", reasonNoLogOptions},
+	{"real_ip_* set_real_ip_from", reasonClientIP},
+	{"resolver*", reasonNoResolver},
+	{"sub_filter* add_*_body addition_types gunzip* image_filter* xslt_* pagespeed zstd*", reasonNoBodyEdits},
 	{"*_in_redirect absolute_redirect", "redirects are sent as written in route.redirect"},
 	{"underscores_in_headers ignore_invalid_headers merge_slashes", "the agent's parser has no such option"},
 	{"hash sticky least_time fair health_check check*", "set route.chain, and check in [[farm]]"},
@@ -79,29 +81,29 @@ var nginxReasons = []reason{
 	{"server listen server_name location internal", "it is not valid in this block"},
 }
 
-var apacheReasons = []reason{
-	{"cache*", noCache},
-	{"sslcarevocation* sslocsp*", noCRL},
+var apacheReasons = []unsupportedReason{
+	{"cache*", reasonNoCache},
+	{"sslcarevocation* sslocsp*", reasonNoCRL},
 	{"sslrequiressl", `write a route with redirect = "https"`},
 	{"sslverify* sslcacertificate* sslcadn*", "set listen.client_ca, and client_cert in a route"},
-	{"sslproxy*", noMemberTLS},
+	{"sslproxy*", reasonMemberTLS},
 	{"sslengine sslcertificate*", "it applies to no TLS listener: see listen.certificates"},
 	{"md* <mdomain*", `use certificates = ["auto"] and [acme]`},
 	{
 		"require <require* order allow deny satisfy sslrequire auth* <auth* anonymous* ldap* " +
 			"session* oidc* mellon* shib* cas* krb* gssapi* proxyblock *accessscript *accesschecker",
-		noAuth,
+		reasonUnsupportedAuth,
 	},
-	{"ssl* gnutls*", noCiphers},
-	{"lua*", noScripts},
+	{"ssl* gnutls*", reasonNoCiphers},
+	{"lua*", reasonNoScripts},
 	{"allowmethods", "write a route with a when on method and answer = 405"},
-	{"sec*", noWAF},
+	{"sec*", reasonNoWAF},
 	{"rewritecond", "it belongs to a RewriteRule that is not converted"},
-	{"rewrite* redirect* proxypassmatch", noRewrite},
-	{"<if <else* <limit*", noCondition},
-	{"header requestheader cookie*", noHeaders},
-	{"proxyerroroverride", noErrorPages},
-	{"proxyhtml* xml2* modpagespeed*", noBodyEdits},
+	{"rewrite* redirect* proxypassmatch", reasonUnsupportedRewrite},
+	{"<if <else* <limit*", reasonUnsupportedCondition},
+	{"header requestheader cookie*", reasonHeadersPerRoute},
+	{"proxyerroroverride", reasonNoErrorPages},
+	{"proxyhtml* xml2* modpagespeed*", reasonNoBodyEdits},
 	{"proxyrequests proxyremote* noproxy proxydomain allowconnect", "the agent is not a forward proxy"},
 	{"<proxy* proxyset balancer*", "no converted ProxyPass uses it"},
 	{"proxypass", "only a ProxyPass for a fixed path is converted: write a route with when"},
@@ -111,10 +113,10 @@ var apacheReasons = []reason{
 		"proxy* serverlimit listen?* *buffersize accept* enable* rlimit* max* scoreboardfile " +
 			"lockfile coredump* chrootdir async* limitinternalrecursion flush* dbd* loadfile " +
 			"h2* protocolshonororder keptbodysize memcache* redis* watchdog* heartbeat* mmapfile port",
-		noTuning,
+		reasonNoTuning,
 	},
-	{"*log log* errorlogformat bufferedlogs dumpio* identitycheck", noLogOptions},
-	{"remoteip* rpaf*", noClientIP},
+	{"*log log* errorlogformat bufferedlogs dumpio* identitycheck", reasonNoLogOptions},
+	{"remoteip* rpaf*", reasonClientIP},
 	{
 		"allowencodedslashes mergeslashes mergetrailers httpprotocoloptions protocol regexdefault*",
 		"the agent's parser has no such option",
@@ -124,36 +126,36 @@ var apacheReasons = []reason{
 	{"<location* <virtualhost servername serveralias serverpath listen", "no converted site uses it"},
 }
 
-var haproxyReasons = []reason{
-	{"ssl-*", noCiphers},
-	{"errorfile* errorloc* http-error*", noErrorPages},
-	{"compression filter/compression", noBodyEdits},
-	{"cache */cache-* filter/cache", noCache},
-	{"stick* peers */track-sc* */sc-*", noCounters},
-	{"*/set-var* set-var* *env unique-id-*", noVariables},
-	{"lua-* filter */lua.*", noScripts},
-	{"*/*-header */replace-value rsp* req* option/originalto http-send-name-header", noHeaders},
-	{"*/set-path* */set-uri */set-query */replace-* */normalize-uri", noRewrite},
-	{"*/set-src*", noClientIP},
-	{"log-* capture declare */capture */set-log-level option/*log*", noLogOptions},
+var haproxyReasons = []unsupportedReason{
+	{"ssl-*", reasonNoCiphers},
+	{"errorfile* errorloc* http-error*", reasonNoErrorPages},
+	{"compression filter/compression", reasonNoBodyEdits},
+	{"cache */cache-* filter/cache", reasonNoCache},
+	{"stick* peers */track-sc* */sc-*", reasonNoStickTables},
+	{"*/set-var* set-var* *env unique-id-*", reasonNoVariables},
+	{"lua-* filter */lua.*", reasonNoScripts},
+	{"*/*-header */replace-value rsp* req* option/originalto http-send-name-header", reasonHeadersPerRoute},
+	{"*/set-path* */set-uri */set-query */replace-* */normalize-uri", reasonUnsupportedRewrite},
+	{"*/set-src*", reasonClientIP},
+	{"log-* capture declare */capture */set-log-level option/*log*", reasonNoLogOptions},
 	{"timeout", "timeouts are set in [proxy] and by route.response_head"},
-	{"retries retry-on", noRetryRules},
+	{"retries retry-on", reasonNoRetryRules},
 	{"http-check tcp-check option/*chk option/*-check external-check", "set check in [[farm]]"},
 	{"stats monitor*", "the agent has its own status page: see [status]"},
 	{"userlist", "put the users in an htpasswd file and set users in a route"},
-	{"resolvers", noResolver},
+	{"resolvers", reasonNoResolver},
 	{"mailers email-alert", "the agent sends no mail: alert on its metrics"},
 	{"balance use-server server-template *-persist", "list the members in [[farm]] and set route.chain"},
 	{".*", "conditional blocks are not evaluated: remove the branches that do not apply"},
 	{"http-request http-*response tcp-re*", "the agent has no such action: do this on the members"},
-	{"max* fullconn backlog rate-limit ulimit-n option no *-stop-after spread-checks", noTuning},
+	{"max* fullconn backlog rate-limit ulimit-n option no *-stop-after spread-checks", reasonNoTuning},
 }
 
-// reason returns the reason for a directive in the dialect's table, or "".
-func (l dialect) reason(d *directive) string {
+// lookupReason returns the lookupReason for a directive in the dialect's table, or "".
+func (l dialect) lookupReason(d *directive) string {
 	for _, r := range l.reasons {
-		if d.is(r.patterns) {
-			return r.why
+		if d.matches(r.patterns) {
+			return r.text
 		}
 	}
 	return ""
@@ -162,14 +164,14 @@ func (l dialect) reason(d *directive) string {
 // reasonFor says why d is not converted. It is never empty.
 func (c *converter) reasonFor(d *directive) string {
 	for e := d.parent; e != nil; e = e.parent {
-		if why := e.lostReason(); why != "" && e.name != "<virtualhost" {
-			return fmt.Sprintf("it is inside %s: %s", e.text, why)
+		if reason := e.notConvertedReason(); reason != "" && e.name != "<virtualhost" {
+			return fmt.Sprintf("it is inside %s: %s", e.text, reason)
 		}
 	}
-	switch why := c.dialect.reason(d); {
-	case why != "":
-		return why
-	case c.From == "haproxy":
+	switch reason := c.dialect.lookupReason(d); {
+	case reason != "":
+		return reason
+	case c.Format == "haproxy":
 		return "convert knows no equivalent setting"
 	}
 	return "convert does not know this directive: if it denies no requests, remove it from a " +

@@ -16,15 +16,15 @@ import (
 	"backhand/gossip/doctor"
 )
 
-// Address is one by which peers could reach this host.
-type Address struct {
+// InterfaceAddress is one by which peers could reach this host.
+type InterfaceAddress struct {
 	netip.Prefix
 	Interface string
 	Multicast bool
 }
 
-// Addresses returns those of the interfaces that are up.
-func Addresses() (all []Address, err error) {
+// InterfaceAddresses returns those of the interfaces that are up.
+func InterfaceAddresses() (all []InterfaceAddress, err error) {
 	interfaces, err := net.Interfaces()
 	if err != nil {
 		return nil, fmt.Errorf("list the network interfaces: %w", err)
@@ -33,35 +33,35 @@ func Addresses() (all []Address, err error) {
 		addrs, _ := i.Addrs() // none, of one that has just gone
 		for _, a := range addrs {
 			if p, err := netip.ParsePrefix(a.String()); err == nil && i.Flags&net.FlagUp != 0 && p.Addr().IsGlobalUnicast() {
-				all = append(all, Address{p, i.Name, i.Flags&net.FlagMulticast != 0})
+				all = append(all, InterfaceAddress{p, i.Name, i.Flags&net.FlagMulticast != 0})
 			}
 		}
 	}
 	return all, nil
 }
 
-// containers are the names of bridges that lead to containers and virtual machines of this host, and to no peer.
-var containers = regexp.MustCompile(`^(docker|podman|virbr|lx[cd]br|cni|br-[0-9a-f]{12})`)
+// containerBridgeName are the names of bridges that lead to containerBridgeName and virtual machines of this host, and to no peer.
+var containerBridgeName = regexp.MustCompile(`^(docker|podman|virbr|lx[cd]br|cni|br-[0-9a-f]{12})`)
 
-// Likeliest returns the address that is most likely meant, if there is one such: of a network, private, of IPv4.
-func Likeliest(all []Address) (best Address, ok bool) {
-	most := -1
+// GuessAddress returns the address that is most likely meant, if there is one such: of a network, private, of IPv4.
+func GuessAddress(all []InterfaceAddress) (best InterfaceAddress, ok bool) {
+	bestScore := -1
 	for _, a := range all {
-		points := 0
-		for i, good := range []bool{a.Addr().IsPrivate(), a.Addr().Is4(), !a.IsSingleIP(), !containers.MatchString(a.Interface)} {
+		score := 0
+		for i, good := range []bool{a.Addr().IsPrivate(), a.Addr().Is4(), !a.IsSingleIP(), !containerBridgeName.MatchString(a.Interface)} {
 			if good {
-				points |= 1 << i
+				score |= 1 << i
 			}
 		}
-		if points >= most {
-			best, ok, most = a, points > most, points
+		if score >= bestScore {
+			best, ok, bestScore = a, score > bestScore, score
 		}
 	}
 	return best, ok
 }
 
-// Holder returns the name of the program that has a TCP port of this host, or "".
-func Holder(at netip.AddrPort) string {
+// PortOwner returns the name of the program that has a TCP port of this host, or "".
+func PortOwner(at netip.AddrPort) string {
 	if all := doctor.TCPHolders(at.Port()); len(all) > 0 {
 		name, _, _ := strings.Cut(all[0], " (pid")
 		return name
@@ -74,8 +74,8 @@ func Holder(at netip.AddrPort) string {
 	return "another user's process"
 }
 
-// Status returns with which status a server of this host answers a GET.
-func Status(ctx context.Context, url string) (int, error) {
+// HTTPStatus returns with which status a server of this host answers a GET.
+func HTTPStatus(ctx context.Context, url string) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
@@ -89,25 +89,25 @@ func Status(ctx context.Context, url string) (int, error) {
 	return res.StatusCode, res.Body.Close()
 }
 
-// Firewall says whether rules of this host drop what comes in. It changes none.
-func Firewall(ctx context.Context, port uint16) string {
+// DescribeFirewall says whether rules of this host drop what comes in. It changes none.
+func DescribeFirewall(ctx context.Context, port uint16) string {
 	if os.Geteuid() != 0 {
 		return "unknown: run as root to check"
 	}
-	nft, errNft := command(ctx, "nft", "list", "ruleset")
-	old, errOld := command(ctx, "iptables-save")
+	nft, errNft := runCommand(ctx, "nft", "list", "ruleset")
+	old, errOld := runCommand(ctx, "iptables-save")
 	if errNft != nil && errOld != nil {
 		return "unknown: cannot run nft or iptables-save"
 	}
-	return judgeRules(nft+old, port)
+	return describeFirewallRules(nft+old, port)
 }
 
-var drops = regexp.MustCompile(`(?i)\b(drop|reject)\b`)
+var dropRulePattern = regexp.MustCompile(`(?i)\b(drop|reject)\b`)
 
-func judgeRules(rules string, port uint16) string {
+func describeFirewallRules(rules string, port uint16) string {
 	name := "has drop rules"
 	switch {
-	case !drops.MatchString(rules):
+	case !dropRulePattern.MatchString(rules):
 		return "no drop rules"
 	case strings.Contains(rules, "ufw-"):
 		name = "ufw"
@@ -118,8 +118,8 @@ func judgeRules(rules string, port uint16) string {
 		name, port)
 }
 
-// command runs a program, and returns what it has printed.
-func command(ctx context.Context, words ...string) (string, error) {
+// runCommand runs a program, and returns what it has printed.
+func runCommand(ctx context.Context, words ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, words[0], words[1:]...).CombinedOutput()
@@ -131,6 +131,6 @@ func command(ctx context.Context, words ...string) (string, error) {
 
 // Systemctl runs systemctl.
 func Systemctl(ctx context.Context, words ...string) error {
-	_, err := command(ctx, append([]string{"systemctl"}, words...)...)
+	_, err := runCommand(ctx, append([]string{"systemctl"}, words...)...)
 	return err
 }

@@ -28,7 +28,7 @@ var rewrites = []struct{ name, server, text, want string }{
 	{"behind a proxy", "apache2", "RemoteIPHeader X-Real-IP", "already reads the client address from a proxy"},
 }
 
-func TestWhatBecomesOfAWebServersFile(t *testing.T) {
+func TestRewriteWebServerConfig(t *testing.T) {
 	for _, tt := range rewrites {
 		got, err := webServers[tt.server].rewrite(tt.text, 8080, false)
 		if err != nil {
@@ -53,7 +53,7 @@ func FuzzRewrite(f *testing.F) {
 	})
 }
 
-func TestWhichAddressIsMeant(t *testing.T) {
+func TestGuessAddress(t *testing.T) {
 	for has, want := range map[string]string{
 		"eth0=203.0.113.5/24 eth1=10.58.4.1/24 eth1=fd00::1/64": "10.58.4.1",
 		"docker0=172.17.0.1/16 eth0=203.0.113.5/24":             "203.0.113.5",
@@ -61,26 +61,26 @@ func TestWhichAddressIsMeant(t *testing.T) {
 		"eth0=10.58.4.1/24 eth1=10.58.5.1/24":                   "",
 		"":                                                      "",
 	} {
-		var all []Address
+		var all []InterfaceAddress
 		for word := range strings.FieldsSeq(has) {
 			name, prefix, _ := strings.Cut(word, "=")
-			all = append(all, Address{Prefix: netip.MustParsePrefix(prefix), Interface: name})
+			all = append(all, InterfaceAddress{Prefix: netip.MustParsePrefix(prefix), Interface: name})
 		}
-		if got, ok := Likeliest(all); ok != (want != "") || ok && got.Addr().String() != want {
+		if got, ok := GuessAddress(all); ok != (want != "") || ok && got.Addr().String() != want {
 			t.Errorf("of %s: %v, %v; want %q", has, got, ok, want)
 		}
 	}
 }
 
-func TestTheMapIsNotOpenedToAPublicNetwork(t *testing.T) {
-	w := Wish{Accept: []netip.Prefix{netip.MustParsePrefix("203.0.113.0/24"), netip.MustParsePrefix("10.58.4.0/24")}}
-	if text := w.Text(); !strings.HasSuffix(text, `allow = ["127.0.0.0/8", "::1/128", "10.58.4.0/24"]`+"\n") {
+func TestStatusPageIsNotOpenedToPublicNetwork(t *testing.T) {
+	w := HostConfig{Accept: []netip.Prefix{netip.MustParsePrefix("203.0.113.0/24"), netip.MustParsePrefix("10.58.4.0/24")}}
+	if text := w.TOML(); !strings.HasSuffix(text, `allow = ["127.0.0.0/8", "::1/128", "10.58.4.0/24"]`+"\n") {
 		t.Error(text)
 	}
 }
 
 // Holder parses the text of doctor.TCPHolders, so this test fails if that format changes.
-func TestHolderReturnsProgramNameWithoutPID(t *testing.T) {
+func TestPortOwnerReturnsProgramNameWithoutPID(t *testing.T) {
 	comm, err := os.ReadFile("/proc/self/comm")
 	if err != nil {
 		t.Skip(err)
@@ -90,7 +90,7 @@ func TestHolderReturnsProgramNameWithoutPID(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	got := Holder(netip.MustParseAddrPort(ln.Addr().String()))
+	got := PortOwner(netip.MustParseAddrPort(ln.Addr().String()))
 	if want := strings.TrimSpace(string(comm)); got != want {
 		t.Errorf("Holder = %q, want %q", got, want)
 	}

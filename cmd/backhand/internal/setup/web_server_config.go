@@ -10,9 +10,9 @@ import (
 
 // A webServer is one whose files can be changed for a move. What is not plain is refused, and left to a person.
 type webServer struct {
-	list   []string       // the command that names its files
-	listed *regexp.Regexp // finds them in what that prints
-	test   []string
+	listFilesCommand  []string       // the command that names its files
+	filePattern       *regexp.Regexp // finds them in what that prints
+	configTestCommand []string
 	// rewrite returns a file by which it listens at that port of loopback and, with keep, still at port 80. It also makes it take the
 	// client's address from the agent: else everybody would come from 127.0.0.1, and get what is meant for this host alone.
 	rewrite func(text string, port uint16, keep bool) (string, error)
@@ -29,12 +29,12 @@ var webServers = map[string]webServer{
 	},
 }
 
-var errRealIP = errors.New(
+var errRealIPConfigured = errors.New(
 	"it already reads the client address from a proxy, which you must list in proxy.trusted_proxies")
 
-// atPort80 reports whether an address to listen at has port 80. It is an error if that is not on all addresses: at one port of
+// isWildcardPort80 reports whether an address to listen at has port 80. It is an error if that is not on all addresses: at one port of
 // loopback, sites would meet that were kept apart.
-func atPort80(address string) (bool, error) {
+func isWildcardPort80(address string) (bool, error) {
 	switch {
 	case slices.Contains([]string{"80", "*:80", "0.0.0.0:80", "[::]:80", "_default_:80"}, address):
 		return true, nil
@@ -50,12 +50,12 @@ var (
 	nginxToken = regexp.MustCompile(`#.*|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|[;{}]|(?:\$\{\w+\}|\\.|[^\s;{}])+`)
 )
 
-func rewriteNginx(text string, port uint16, keep bool) (string, error) {
+func rewriteNginx(text string, port uint16, keepPort80 bool) (string, error) {
 	var out strings.Builder
-	var words []string      // of the directive under way
-	begin, done := 0, 0     // where it begins; how much of the text is in out
-	moved := false          // this server has its new port
-	depth, unheard := 0, -1 // of braces; that of a server in which no listen has been seen
+	var words []string            // of the directive under way
+	begin, done := 0, 0           // where it begins; how much of the text is in out
+	moved := false                // this server has its new port
+	depth, noListenDepth := 0, -1 // of braces; that of a server in which no listen has been seen
 	for _, at := range nginxToken.FindAllStringIndex(text, -1) {
 		token := text[at[0]:at[1]]
 		if token[0] == '#' {
@@ -72,41 +72,41 @@ func rewriteNginx(text string, port uint16, keep bool) (string, error) {
 		switch {
 		case token == "{":
 			if slices.Equal(directive, []string{"server"}) {
-				moved, unheard = false, depth
+				moved, noListenDepth = false, depth
 			}
 			depth++
 		case token == "}":
-			if depth--; depth == unheard {
+			if depth--; depth == noListenDepth {
 				return "", errors.New("a server block has no listen directive, so it may use port 80")
 			}
 		case len(directive) == 0:
 		case directive[0] == "set_real_ip_from", directive[0] == "real_ip_header":
-			return "", errRealIP
+			return "", errRealIPConfigured
 		case directive[0] == "listen" && len(directive) > 1:
-			unheard = -1
-			listen, err := nginxListen(directive[1:], port)
+			noListenDepth = -1
+			listen, err := rewriteNginxListen(directive[1:], port)
 			if err != nil {
 				return "", err
 			} else if listen == "" {
 				continue
 			}
 			var lines []string
-			if keep {
+			if keepPort80 {
 				lines = append(lines, text[begin:at[1]])
 			}
 			if !moved {
 				lines, moved = append(lines, listen, "set_real_ip_from 127.0.0.1;", "real_ip_header X-Forwarded-For;"), true
 			}
-			out.WriteString(text[done:begin] + strings.Join(lines, "\n"+indent(text[strings.LastIndexByte(text[:begin], '\n')+1:])))
+			out.WriteString(text[done:begin] + strings.Join(lines, "\n"+leadingWhitespace(text[strings.LastIndexByte(text[:begin], '\n')+1:])))
 			done = at[1]
 		}
 	}
 	return out.String() + text[done:], nil
 }
 
-// nginxListen returns what takes the place of a listen with these arguments; "" if it is of another port.
-func nginxListen(arguments []string, port uint16) (string, error) {
-	if is, err := atPort80(arguments[0]); !is {
+// rewriteNginxListen returns what takes the place of a listen with these arguments; "" if it is of another port.
+func rewriteNginxListen(arguments []string, port uint16) (string, error) {
+	if isPort80, err := isWildcardPort80(arguments[0]); !isPort80 {
 		return "", err
 	}
 	listen := fmt.Sprintf("listen 127.0.0.1:%d", port)
@@ -121,9 +121,11 @@ func nginxListen(arguments []string, port uint16) (string, error) {
 	return listen + ";", nil
 }
 
-func indent(line string) string { return line[:len(line)-len(strings.TrimLeft(line, " \t"))] }
+func leadingWhitespace(line string) string {
+	return line[:len(line)-len(strings.TrimLeft(line, " \t"))]
+}
 
-const apacheListen = `Listen 127.0.0.1:%d
+const apacheListenTemplate = `Listen 127.0.0.1:%d
 <IfModule !remoteip_module>
 	LoadModule remoteip_module /usr/lib/apache2/modules/mod_remoteip.so
 </IfModule>
@@ -131,7 +133,7 @@ RemoteIPHeader X-Forwarded-For
 RemoteIPInternalProxy 127.0.0.1
 `
 
-func rewriteApache(text string, port uint16, keep bool) (string, error) {
+func rewriteApache(text string, port uint16, keepPort80 bool) (string, error) {
 	var out strings.Builder
 	moved := false
 	for line := range strings.Lines(text) {
@@ -139,25 +141,25 @@ func rewriteApache(text string, port uint16, keep bool) (string, error) {
 		switch {
 		case len(words) < 2:
 		case strings.HasPrefix(strings.ToLower(words[0]), "remoteip"):
-			return "", errRealIP
+			return "", errRealIPConfigured
 		case strings.EqualFold(words[0], "Listen"):
-			is, err := atPort80(words[1])
+			isPort80, err := isWildcardPort80(words[1])
 			if err != nil {
 				return "", err
 			}
-			if is && !moved {
-				fmt.Fprintf(&out, apacheListen, port)
+			if isPort80 && !moved {
+				fmt.Fprintf(&out, apacheListenTemplate, port)
 				moved = true
 			}
-			if is && !keep {
+			if isPort80 && !keepPort80 {
 				continue
 			}
 		case strings.EqualFold(words[0], "<VirtualHost"):
-			addresses, err := apacheHost(words[1:], port, keep)
+			addresses, err := rewriteVirtualHostAddresses(words[1:], port, keepPort80)
 			if err != nil {
 				return "", err
 			} else if addresses != nil {
-				line = indent(line) + words[0] + " " + strings.Join(addresses, " ") + ">\n"
+				line = leadingWhitespace(line) + words[0] + " " + strings.Join(addresses, " ") + ">\n"
 			}
 		}
 		out.WriteString(line)
@@ -165,15 +167,15 @@ func rewriteApache(text string, port uint16, keep bool) (string, error) {
 	return out.String(), nil
 }
 
-// apacheHost returns the new addresses of a virtual host; nil if they stay.
-func apacheHost(old []string, port uint16, keep bool) (addresses []string, err error) {
+// rewriteVirtualHostAddresses returns the new addresses of a virtual host; nil if they stay.
+func rewriteVirtualHostAddresses(old []string, port uint16, keepPort80 bool) (addresses []string, err error) {
 	found := false
 	for _, a := range old {
-		is, err := atPort80(a)
+		isPort80, err := isWildcardPort80(a)
 		if err != nil && !slices.Contains([]string{"*", "*:*", "_default_", "_default_:*"}, a) { // these take any port
 			return nil, err
 		}
-		if found = found || is; keep || !is {
+		if found = found || isPort80; keepPort80 || !isPort80 {
 			addresses = append(addresses, a)
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"text/template"
 )
 
-// Wish is what a host is to be.
-type Wish struct {
+// HostConfig is what a host is to be.
+type HostConfig struct {
 	Cluster, Farm string
 	Address       netip.AddrPort
 	Accept        []netip.Prefix
@@ -26,7 +26,7 @@ type Wish struct {
 	Shared        []string
 }
 
-var file = template.Must(template.New("").Funcs(template.FuncMap{"toml": toml}).Parse(
+var configTemplate = template.Must(template.New("").Funcs(template.FuncMap{"toml": tomlValue}).Parse(
 	`# Written by 'backhand setup'. After editing, run 'backhand check' and 'backhand reload'.
 cluster = {{toml .Cluster}}
 
@@ -78,25 +78,25 @@ shared = {{toml .}}
 allow = ["127.0.0.0/8", "::1/128"{{range .Accept}}{{if .Addr.IsPrivate}}, {{toml .}}{{end}}{{end}}]
 `))
 
-// toml writes a string or a list of them, for which JSON is TOML.
-func toml(v any) (string, error) {
+// tomlValue writes a string or a list of them, for which JSON is TOML.
+func tomlValue(v any) (string, error) {
 	text, err := json.Marshal(v)
 	return string(text), err
 }
 
-// Text returns the configuration.
-func (w Wish) Text() string {
+// TOML returns the configuration.
+func (w HostConfig) TOML() string {
 	var b strings.Builder
-	_ = file.Execute(&b, w) // strings always can be written
+	_ = configTemplate.Execute(&b, w) // strings always can be written
 	return b.String()
 }
 
 // KeyGroup may read the keys. Packages make it, and put the agent into it.
 const KeyGroup = "backhand-keys"
 
-// Create writes a file that is not there yet, with that mode whatever the umask. One of mode 0640 goes to [KeyGroup], if root writes
+// CreateFile writes a file that is not there yet, with that mode whatever the umask. One of mode 0640 goes to [KeyGroup], if root writes
 // it and there is that group.
-func Create(name, text string, mode fs.FileMode) error {
+func CreateFile(name, text string, mode fs.FileMode) error {
 	if dir := filepath.Dir(name); os.Mkdir(dir, 0o755) == nil {
 		_ = os.Chmod(dir, 0o755) // it is ours
 	}
@@ -105,7 +105,7 @@ func Create(name, text string, mode fs.FileMode) error {
 		return err
 	}
 	_, err = f.WriteString(text)
-	if g, missing := user.LookupGroup(KeyGroup); mode == 0o640 && missing == nil && os.Geteuid() == 0 {
+	if g, lookupErr := user.LookupGroup(KeyGroup); mode == 0o640 && lookupErr == nil && os.Geteuid() == 0 {
 		gid, _ := strconv.Atoi(g.Gid)
 		err = errors.Join(err, f.Chown(-1, gid))
 	}
