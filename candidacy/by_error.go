@@ -21,8 +21,8 @@ func byError() Spec {
 			"byTraffic, byWater and, for physicals, byBusyChildren.\n" +
 			"- Overdue requests also count as extra load, so a stalled or slow member stops " +
 			"receiving new requests.\n\n" +
-			"Errors are failed connections, timeouts, malformed or truncated responses, and the " +
-			"statuses in the route's `error_on`.",
+			"Errors are failed connections, timeouts, responses that are truncated, too large or " +
+			"not HTTP, and the statuses in the route's `error_on`.",
 		Source: sourceBackhand, Example: "byError 5s",
 		Make: makeByError,
 	}

@@ -72,7 +72,7 @@ var findingKinds = []findingKind{
 	{
 		name:     "closed",
 		headline: "has disabled a protected feature",
-		meaning: "A key, token, password, network or CA file is unreadable. The feature it " +
+		meaning: "A key, token, network or CA file is unreadable. The feature it " +
 			"protects rejects all requests.",
 		fix: "Fix the path or the permissions of that file.",
 	},
@@ -235,9 +235,10 @@ var findingKinds = []findingKind{
 		fix:     "Fix the reported error before the next restart, and upgrade again.",
 	},
 	{
-		name:    "users",
-		meaning: "A basic authentication password file is invalid, so its users cannot log in.",
-		fix:     "Fix the file.",
+		name: "users",
+		meaning: "A basic authentication password file is unreadable or invalid, so its " +
+			"users cannot log in.",
+		fix: "Fix the file.",
 	},
 	{
 		name:    "version",

@@ -28,7 +28,7 @@ func newMirrorMetrics() *mirrorMetrics {
 				"sent yet."),
 		updateAge: d("backhand_mirror_age_seconds",
 			"Time since the mirror target last accepted an update, in seconds. Without changes, "+
-				"an update is sent only every five minutes. Absent before the first success."),
+				"an empty update is sent every 10 seconds. Absent before the first success."),
 		failures: d("backhand_mirror_failures_total",
 			"Failed updates to the mirror target since it was configured."),
 		differences: d("backhand_mirror_differences",
