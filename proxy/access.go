@@ -23,22 +23,22 @@ import (
 // therefore neither resets rate limits nor rehashes passwords.
 type accessState struct {
 	limiters      []*rate.Limiter           // by route index; nil for a route without a rate
-	proxyDetector *rate.Funnel              // finds an undeclared proxy among limited clients
+	proxyDetector *rate.ProxyDetector       // finds an undeclared proxy among limited clients
 	users         map[string]*htpasswd.File // by path
-	hashSlots     *htpasswd.Turns
+	hashSlots     *htpasswd.HashLimiter
 }
 
 // newAccessState returns the state for s. old is the previous site, or nil.
 func newAccessState(s *Site, old *site, now time.Time) accessState {
 	if old == nil {
-		old = &site{access: accessState{hashSlots: htpasswd.NewTurns(max(1, runtime.GOMAXPROCS(0)/2))}}
+		old = &site{access: accessState{hashSlots: htpasswd.NewHashLimiter(max(1, runtime.GOMAXPROCS(0)/2))}}
 	}
-	g := accessState{proxyDetector: &rate.Funnel{}, users: map[string]*htpasswd.File{}, hashSlots: old.access.hashSlots}
+	g := accessState{proxyDetector: &rate.ProxyDetector{}, users: map[string]*htpasswd.File{}, hashSlots: old.access.hashSlots}
 	open := func(path string) {
 		switch f := old.access.users[path]; {
 		case path == "" || g.users[path] != nil:
 		case f != nil:
-			f.Read(now)
+			f.Reload(now)
 			g.users[path] = f
 		default:
 			g.users[path] = htpasswd.Open(path, g.hashSlots, now)
@@ -103,7 +103,7 @@ func (x *exchange) checkAccess() error {
 			break
 		}
 		g := &x.site.access
-		g.proxyDetector.Note(client, x.clientIsProxy(), x.now)
+		g.proxyDetector.Sample(client, x.clientIsProxy(), x.now)
 		if wait := g.limiters[r.index].Take(client, x.now); wait > 0 {
 			return failure.New(failure.RateLimited, failure.RetryAfter(wait))
 		}
@@ -190,7 +190,7 @@ func parseBasicAuth(line string) (name, password string, ok bool) {
 }
 
 // CheckUsers validates the content of an htpasswd file.
-func CheckUsers(content []byte) []error { return htpasswd.Mistakes(content) }
+func CheckUsers(content []byte) []error { return htpasswd.Validate(content) }
 
 // clientCert is the certificate that a client presented in the TLS handshake. It is verified only
 // when a route requires it. So an unknown certificate does not block public routes, and expiry or

@@ -354,7 +354,7 @@ func (a *accessAudit) initialGoals(pr bypassQuery) (goals []*when.Condition, hin
 		goals = append(goals, overHTTPS)
 	}
 	if a.site.StatusPath != "" {
-		goals = append(goals, when.Not(prefixCondition(urlpath.Normal(a.site.StatusPath))))
+		goals = append(goals, when.Not(prefixCondition(urlpath.Normalize(a.site.StatusPath))))
 	}
 	if pr.kind.setting == "allow" && len(pr.protected.Allow) > 0 && len(pr.protected.Allow) <= maxSolvedNetworks {
 		goals = append(goals, when.Not(when.ClientIn(pr.protected.Allow)))
@@ -376,7 +376,7 @@ func (a *accessAudit) initialGoals(pr bypassQuery) (goals []*when.Condition, hin
 	hints["path"] = []string{cmp.Or(prefix, "/"), prefix + "/x"}
 	sample := strings.NewReplacer("*", "x", "?", "x")
 	for _, f := range slices.Concat(pr.protected.files, by.files) {
-		hints["path"] = append(hints["path"], urlpath.Normal(prefix+"/"+sample.Replace(f)))
+		hints["path"] = append(hints["path"], urlpath.Normalize(prefix+"/"+sample.Replace(f)))
 	}
 	return goals, hints
 }
@@ -399,7 +399,7 @@ func describeRequest(r *when.Request, l Listener) string {
 		host += ":" + strconv.Itoa(int(l.Port))
 	}
 	s := r.Method + " " + r.Scheme + "://" + host + r.Path
-	if extras := r.Extras(); extras != nil {
+	if extras := r.DescribeExtras(); extras != nil {
 		s += " with a matching " + strings.Join(extras, " and ")
 	}
 	if r.Client.IsValid() && r.Client != netip.MustParseAddr("203.0.113.7") {

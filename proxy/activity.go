@@ -103,8 +103,8 @@ func (at *attempt) markStream() {
 	at.metered.MarkStream(at.x.now)
 }
 
-// WaitedFor is called when a write to the client blocks, and again when it resumes.
-func (x *exchange) WaitedFor(yes bool) {
+// SetWriteBlocked is called when a write to the client blocks, and again when it resumes.
+func (x *exchange) SetWriteBlocked(yes bool) {
 	if at := &x.at; at.x != nil && !at.ended {
 		x.updateNow()
 		at.clientBlocked = yes
@@ -264,7 +264,7 @@ func (x *exchange) classKey() uint64 {
 		key = (key ^ uint64(c)) * prime
 	}
 	segment, isID := uint64(0), false
-	for _, c := range []byte(x.path.Normal) {
+	for _, c := range []byte(x.path.Normalized) {
 		switch {
 		case c == '/':
 			key, segment, isID = (key^segment)*prime, 0, false

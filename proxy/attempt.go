@@ -67,7 +67,7 @@ func (x *exchange) newAttempt(d *decision) *attempt {
 	case d.origin != nil:
 		o := d.origin
 		at.dest = pool.Destination{Kind: pool.ToOrigin, Addr: node.HostPort(o.URL), Farm: o.Farm}
-		at.dest.Speaks(o.URL.Scheme)
+		at.dest.SetScheme(o.URL.Scheme)
 		at.reach = &o.Reach
 	case d.member.Node != nil:
 		at.dest = pool.Destination{Kind: pool.ToAgent, Addr: d.member.HostPort(), TLS: d.member.Node.TLS}
@@ -77,11 +77,11 @@ func (x *exchange) newAttempt(d *decision) *attempt {
 	case d.fallbackURL != nil:
 		at.fallbackURL = d.fallbackURL
 		at.dest = pool.Destination{Kind: pool.ToPhysical, Addr: d.member.HostPort()}
-		at.dest.Speaks(d.fallbackURL.Scheme)
+		at.dest.SetScheme(d.fallbackURL.Scheme)
 		at.reach = &x.site.defaultReach
 	default:
 		at.dest = pool.Destination{Kind: pool.ToPhysical, Addr: d.member.HostPort(), Farm: d.member.Farm}
-		at.dest.Speaks(d.member.URL.Scheme)
+		at.dest.SetScheme(d.member.URL.Scheme)
 		at.reach = x.site.physicalsReach(d.member.Farm)
 	}
 	at.classify(d)
@@ -120,7 +120,7 @@ func (x *exchange) runAttempt(d *decision) error {
 		}
 		return err
 	}
-	if x.res.Has(h1.WWWAuthenticate) || at.conn.Tie != nil {
+	if x.res.Has(h1.WWWAuthenticate) || at.conn.Pin != nil {
 		at.pinConn(x.res)
 	}
 	at.verifyHopResponse()
@@ -161,7 +161,7 @@ func (at *attempt) roundTrip() error {
 			at.conn.RecordResponse(at.sentAt, headers.ApplyKeepAlive(x.res))
 			return nil
 		}
-		if err == socket.ErrNotQuiet {
+		if err == socket.ErrStaleConn {
 			at.conn.RecordClose(at.sentAt)
 			at.closeConn()
 			at.awaitingHeaders, at.sentAt = false, time.Time{}
@@ -191,7 +191,7 @@ func (at *attempt) roundTrip() error {
 //go:noinline
 func (at *attempt) pool() *pool.Pool {
 	x := at.x
-	return x.h.pools.At(at.dest, (*pool.Reach)(at.reach), x.site.Connect)
+	return x.h.pools.PoolFor(at.dest, (*pool.Options)(at.reach), x.site.Connect)
 }
 
 // canRetrySameMember reports whether to resend the request to the same member after err.
@@ -219,7 +219,7 @@ func (at *attempt) connect(p *pool.Pool, tries int) error {
 	}
 	var idle *pool.Conn
 	if at.reach.ProxyProtocol == 0 && !fresh && busy == nil {
-		if idle = p.Take(x.now, name); idle != nil && (x.canResend() || idle.SafeWithoutRetry(x.now)) {
+		if idle = p.TakeIdle(x.now, name); idle != nil && (x.canResend() || idle.SafeWithoutRetry(x.now)) {
 			at.conn, at.sentAt = idle, x.now
 			return nil
 		}
@@ -232,8 +232,8 @@ func (at *attempt) connect(p *pool.Pool, tries int) error {
 	}
 	x.timeouts.waker.setTarget(nil, cancel)
 	x.watchClient()
-	w := pool.Want{Header: at.proxyHeader(tries), Name: strings.Clone(name), Upload: !x.body.isComplete() && !x.isGRPC()}
-	w.NoRetry, w.Taken = !x.canResend(), idle
+	w := pool.ConnRequest{ProxyHeader: at.proxyHeader(tries), ServerName: strings.Clone(name), MayExceedReplay: !x.body.isComplete() && !x.isGRPC()}
+	w.NoRetry, w.Candidate = !x.canResend(), idle
 	var m *pool.Conn
 	var err error
 	if busy != nil {
@@ -243,7 +243,7 @@ func (at *attempt) connect(p *pool.Pool, tries int) error {
 		m, err = p.Open(ctx, w, at.recordDial)
 	}
 	if at.shouldKeepDialing(err) {
-		w.Patience, w.Taken = x.responseHeaderTimeout(), nil
+		w.LastResortTimeout, w.Candidate = x.responseHeaderTimeout(), nil
 		m, err = p.Open(ctx, w, at.recordDial)
 	}
 	x.timeouts.waker.setTarget(nil, nil)
@@ -281,8 +281,8 @@ func (at *attempt) closeConn() {
 		at.conn = nil
 		m.Discard()
 		m.Drop()
-		if ts := at.x.pinnedConns(); m.Tie != nil && ts != nil {
-			ts.Lost()
+		if ts := at.x.pinnedConns(); m.Pin != nil && ts != nil {
+			ts.NotifyClosed()
 		}
 	}
 }
@@ -292,21 +292,21 @@ func (at *attempt) closeConn() {
 // the connection is then reusable only if the rest has arrived in the meantime.
 func (at *attempt) releaseConn() {
 	m := at.conn
-	if m.Tie != nil {
+	if m.Pin != nil {
 		at.awaitRequestBody()
 	}
 	sent := at.x.body.stopPump()
-	m.LetGo()
-	if at.dest.H2C || !sent || !at.body.done() || m.Buffered() || !at.x.res.Persistent() || !m.Lasts() {
+	m.ReleaseIfEmpty()
+	if at.dest.H2C || !sent || !at.body.done() || m.Buffered() || !at.x.res.Persistent() || !m.Reusable() {
 		at.closeConn()
 		return
 	}
 	at.conn = nil
-	if m.Tie != nil {
+	if m.Pin != nil {
 		at.x.keepPinned(m)
 		return
 	}
-	m.Give(at.x.now)
+	m.Release(at.x.now)
 }
 
 // begin counts the attempt as in flight. It fails, counting nothing, if the local origin is busy.
@@ -399,7 +399,7 @@ func (at *attempt) recordDial(err error) {
 // serverName returns the request's host for TLS SNI, because a member known only by its address may
 // have several virtual hosts. It returns "" if the name does not depend on the request.
 func (at *attempt) serverName(p *pool.Pool) string {
-	if !p.TakesAnyName() || at.toAgent || at.fallbackURL != nil {
+	if !p.ForwardsSNI() || at.toAgent || at.fallbackURL != nil {
 		return ""
 	}
 	name := headers.HostName(at.x.upstreamHost())

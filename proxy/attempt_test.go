@@ -482,7 +482,7 @@ func TestFailedDials(t *testing.T) {
 		}{
 			{"as many as there are", "web", []string{"order d1 d2 d3"}, 502, 3, 0, "connect"},
 			{"no more than there are", "web", []string{"order d1"}, 502, 1, 0, "connect"},
-			{"in time, and a while longer since there is nobody else", "web", []string{"order d4"}, 504, 1, time.Second + pool.PatientDial, "connect_timeout"},
+			{"in time, and a while longer since there is nobody else", "web", []string{"order d4"}, 504, 1, time.Second + pool.LastResortDialTimeout, "connect_timeout"},
 			{"TLS counts as part of it", "tls", nil, 502, 1, 0, "connect"},
 		} {
 			h.SetSite(&Site{Routes: l.routes(Route{Farm: tc.farm, Chain: l.chain(tc.chain...)})})
@@ -564,7 +564,7 @@ func TestManyMembersThatDropPackets(t *testing.T) {
 		took         time.Duration
 	}{
 		{2, 200, 2 * time.Second},
-		{3, 504, 3*time.Second + pool.PatientDial},
+		{3, 504, 3*time.Second + pool.LastResortDialTimeout},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			order := "order refuses"

@@ -24,8 +24,8 @@ type decisionScratch struct {
 	candidates     []*node.Member // the list that the chain works on
 	tried          []*node.Member // excluded members
 	triedOrigins   []*Origin
-	routingCookies *routingCookies // may be nil
-	pinnedConns    *pool.Ties      // of the client's connection; may be nil
+	routingCookies *routingCookies   // may be nil
+	pinnedConns    *pool.PinnedConns // of the client's connection; may be nil
 }
 
 // getScratch returns a freshly seeded scratch. Return it with putScratch.
@@ -381,12 +381,12 @@ func (d *decision) lastForward() string {
 func appendFallbackTarget(b, method []byte, u *url.URL) []byte {
 	query := ""
 	if u.RawQuery != "" {
-		query = "?" + urlpath.EncodeOdd(u.RawQuery)
+		query = "?" + urlpath.EncodeUnsafe(u.RawQuery)
 	}
 	path := u.EscapedPath()
 	if path == "" {
 		path = "/"
 	}
-	b = h1.AppendRequestLine(b, method, urlpath.EncodeOdd(path), query)
+	b = h1.AppendRequestLine(b, method, urlpath.EncodeUnsafe(path), query)
 	return h1.AppendField(b, "Host", u.Host)
 }

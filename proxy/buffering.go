@@ -159,7 +159,7 @@ func (x *exchange) readIntoPipe(pipe *spool.Pipe) error {
 			continue
 		}
 		filled := m.Full()
-		if m.LetGo(); filled && !m.Buffered() {
+		if m.ReleaseIfEmpty(); filled && !m.Buffered() {
 			m.Reserve(bulkReadSize)
 		}
 		if err := x.readMoreBody(); err != nil {

@@ -25,7 +25,7 @@ type trackedConn struct {
 
 	http1       h1Conn // embedded for cache locality
 	info        connInfo
-	pinnedConns atomic.Pointer[pool.Ties] // see ntlm.go; usually nil
+	pinnedConns atomic.Pointer[pool.PinnedConns] // see ntlm.go; usually nil
 
 	nc     net.Conn       // carries HTTP: the socket, or TLS over it
 	socket net.Conn       // as accepted
@@ -69,7 +69,7 @@ func (t *trackedConn) markBusy() {
 // isLongLived reports whether Shutdown need not wait for the connection.
 func (t *trackedConn) isLongLived() bool {
 	c := t.http2.Load()
-	return t.upgraded.Load() || t.servingLocal.Load() || c != nil && c.Stays()
+	return t.upgraded.Load() || t.servingLocal.Load() || c != nil && c.OnlyLongLivedStreams()
 }
 
 // connSet holds the open connections of a server.
@@ -119,7 +119,7 @@ func (cs *connSet) addForAddr(t *trackedConn, limit int) bool {
 // remove unregisters a connection that is no longer served.
 func (cs *connSet) remove(t *trackedConn) {
 	if ts := t.pinnedConns.Load(); ts != nil {
-		ts.End()
+		ts.CloseAll()
 	}
 	cs.mu.Lock()
 	delete(cs.all, t)
@@ -337,5 +337,5 @@ func (s *Server) mayBeAgent(t *trackedConn) bool {
 // shouldEvict reports whether an idle connection should close to free its slot.
 func (c *h1Conn) shouldEvict(idle time.Duration) bool {
 	return c.s.h.connLimiter.isFull() && idle >= evictIdleTimeout &&
-		(!c.isFirstRequest || idle >= evictNewTimeout) && c.Look() != socket.SeenData
+		(!c.isFirstRequest || idle >= evictNewTimeout) && c.Peek() != socket.PeekData
 }

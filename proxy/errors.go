@@ -132,7 +132,7 @@ func (x *exchange) classifyError(err error) error {
 		return failure.New(failure.QueueFull, err)
 	}
 	if d, ok := errors.AsType[*pool.DialError](err); ok {
-		_, byName := errors.AsType[*pool.NameError](err)
+		_, byName := errors.AsType[*pool.ServerNameError](err)
 		switch {
 		case byName:
 			return failure.New(failure.UnknownServerName, err)

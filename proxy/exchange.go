@@ -240,7 +240,7 @@ func (x *exchange) dispatch() error {
 	if x.query != "" {
 		x.query = x.query[1:]
 	}
-	x.path = urlpath.Read(headers.UnsafeString(x.req.Path))
+	x.path = urlpath.Parse(headers.UnsafeString(x.req.Path))
 	var err error
 	x.isLocal, err = x.site.matchStatusPath(&x.path)
 	if err != nil {
@@ -385,7 +385,7 @@ type downstream interface {
 	watchDisconnect(gone func()) (stop func())
 
 	// observeWrites makes write and flush notify r while they block on the client.
-	observeWrites(r socket.Reader)
+	observeWrites(r socket.WriteObserver)
 
 	// upgrade precedes writeHeader for a 101. It returns the client's tunnel end, for use after
 	// finish.
@@ -413,9 +413,9 @@ type connInfo struct {
 	socketPeer  netip.Addr // the remote address, ignoring any PROXY header
 	local       netip.AddrPort
 	tls         bool
-	noHops      bool                       // the listener rejects hops
-	proto       string                     // "HTTP/2.0", or "" to use the request line's version
-	pinnedConns *atomic.Pointer[pool.Ties] // nil if pinning is impossible
+	noHops      bool                              // the listener rejects hops
+	proto       string                            // "HTTP/2.0", or "" to use the request line's version
+	pinnedConns *atomic.Pointer[pool.PinnedConns] // nil if pinning is impossible
 
 	proxiedTLS bool // the PROXY header reports TLS
 

@@ -33,7 +33,7 @@ func TestExchangeReset(t *testing.T) {
 		t.Fatal(err)
 	}
 	x.h, x.site, x.finished, x.countedInFlight, x.holdsRetryBudget = h, &site{}, true, true, true
-	x.path.Raw, x.query, x.path.Normal, x.host, x.rewrittenPath = "/secret", "a", "/secret", "x", []byte("/other")
+	x.path.Raw, x.query, x.path.Normalized, x.host, x.rewrittenPath = "/secret", "a", "/secret", "x", []byte("/other")
 	x.status, x.bytesSent, x.reason, x.location, x.hop = 200, 7, failure.RedirectToMember, "https://y/", &x.parsedHop
 	x.client.Proto, x.client.ForwardedFor, x.routingCookies = "https", []string{"192.0.2.1"}, &routingCookies{}
 	x.chosen.member, x.tried, x.busyMembers, x.sentLoadLimit, x.ignoreLoadLimits = &node.Member{}, []*node.Member{nil}, []*node.Member{nil}, true, true

@@ -100,7 +100,7 @@ func (h *Handler) Explain(q Question) Explanation {
 	e := Explanation{Host: headers.HostName(x.host)}
 	if err == nil {
 		err = x.admit()
-		e.Path = x.path.Normal
+		e.Path = x.path.Normalized
 	}
 	if rt := x.route; rt != nil {
 		e.Farm, e.Chain, e.WhenEmpty, e.To = rt.Farm, rt.Chain.Text(), rt.WhenEmpty, string(x.rewrittenPath)
@@ -124,7 +124,7 @@ func (h *Handler) Explain(q Question) Explanation {
 	}
 	sc := h.getScratch()
 	defer h.putScratch(sc)
-	sc.setRequest(headers.UnsafeString(x.req.Method), x.host, x.path.Normal, x.client.Client)
+	sc.setRequest(headers.UnsafeString(x.req.Method), x.host, x.path.Normalized, x.client.Client)
 	sc.values, sc.routingCookies = headers.RequestValues{Section: &x.req.Section, RawQuery: x.query}, x.routingCookies
 	if q.Seed != nil {
 		sc.pcg.Seed(*q.Seed, *q.Seed)

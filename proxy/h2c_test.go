@@ -302,7 +302,7 @@ func TestH2CConnections(t *testing.T) {
 		if bad := many(1); bad > 0 || l.net.dialled(h2cAddr) != dialled+1 {
 			t.Errorf("after a pause, %d failed, on %d new connections", bad, l.net.dialled(h2cAddr)-dialled)
 		}
-		time.Sleep(3 * pool.ForgetAfter)
+		time.Sleep(3 * pool.UnusedPoolTTL)
 		if n := len(front.pools.Stats()); n != 0 {
 			t.Errorf("%d pools are left", n)
 		}

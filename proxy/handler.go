@@ -107,8 +107,8 @@ func New(cfg Config, s *Site) *Handler {
 	h.exchangePool.New = func() any { return new(exchange) }
 	h.via10, h.via11, h.via20 = []byte("1.0 "+h.pseudonym), []byte("1.1 "+h.pseudonym), []byte("2.0 "+h.pseudonym)
 	h.pools = pool.NewSet(pool.Config{
-		Dial: cfg.Dial, Names: cfg.Names, LocalAddr: cfg.LocalAddr, Now: cfg.Now,
-		Streams: func(p *pool.Pool) pool.Streams { return h2c.NewClient(p, h.cfg.Now) },
+		Dial: cfg.Dial, Resolver: cfg.Names, LocalAddr: cfg.LocalAddr, Now: cfg.Now,
+		Streams: func(p *pool.Pool) pool.StreamTransport { return h2c.NewClient(p, h.cfg.Now) },
 	})
 	h.SetSite(s)
 	return h
@@ -192,7 +192,7 @@ func FindingKinds() []string { return []string{findingRate, findingUsers, findin
 // Findings returns the current findings.
 func (h *Handler) Findings() (out []Finding) {
 	g, now := &h.site.Load().access, h.cfg.Now()
-	if addr, since, ok := g.proxyDetector.Found(now); ok {
+	if addr, since, ok := g.proxyDetector.Detected(now); ok {
 		problem := fmt.Sprintf("most rate-limited requests come from %v, which sends X-Forwarded-For, "+
 			"so all of its clients share one limit", addr)
 		const remedy = "if it is your proxy, add it to proxy.trusted_proxies"

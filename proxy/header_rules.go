@@ -210,11 +210,11 @@ func (x *exchange) overridesResponseHeader(name []byte) bool {
 func (x *exchange) expand(b []byte, t template.Template, old []byte) []byte {
 	for _, p := range t {
 		switch {
-		case p.Name == template.Text:
+		case p.Placeholder == template.Text:
 			b = append(b, p.Text...)
-		case x.isExplain && x.isUnknownToExplain(p.Name):
-			b = append(b, p.Name.String()...)
-		case p.Name == template.Value:
+		case x.isExplain && x.isUnknownToExplain(p.Placeholder):
+			b = append(b, p.Placeholder.String()...)
+		case p.Placeholder == template.Value:
 			b = append(b, old...)
 		default:
 			b = x.appendPlaceholder(b, p)
@@ -224,7 +224,7 @@ func (x *exchange) expand(b []byte, t template.Template, old []byte) []byte {
 }
 
 // isUnknownToExplain reports whether only a real request has a value for the placeholder.
-func (x *exchange) isUnknownToExplain(n template.Name) bool {
+func (x *exchange) isUnknownToExplain(n template.Placeholder) bool {
 	switch n {
 	case template.ClientPort, template.ClientSubject, template.ID, template.User, template.Time,
 		template.Member, template.Value:
@@ -234,7 +234,7 @@ func (x *exchange) isUnknownToExplain(n template.Name) bool {
 }
 
 func (x *exchange) appendPlaceholder(b []byte, p template.Part) []byte {
-	switch p.Name {
+	switch p.Placeholder {
 	case template.Client:
 		return x.client.Client.AppendTo(b)
 	case template.ClientPort:
@@ -280,7 +280,7 @@ func (x *exchange) appendPlaceholder(b []byte, p template.Part) []byte {
 				return append(b, value...)
 			}
 		}
-	case template.Argument:
+	case template.QueryArg:
 		value, _ := lookupPair(x.query, "&", p.Text)
 		return append(b, value...)
 	}

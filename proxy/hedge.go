@@ -55,7 +55,7 @@ func (x *exchange) canHedge() bool {
 	if !x.route.hedgingEnabled() || x.outcome.Hedge != "" || !x.isPlainRead() || x.triesExhausted() {
 		return false
 	}
-	return !x.chosen.pinned && (x.routingCookies == nil || !x.routingCookies.pinned) && x.at.conn.Tie == nil
+	return !x.chosen.pinned && (x.routingCookies == nil || !x.routingCookies.pinned) && x.at.conn.Pin == nil
 }
 
 // tryHedge sends a copy of an overdue request to another member, if route and budget allow it.
@@ -286,7 +286,7 @@ func (x *exchange) checkOverdue(now time.Time, paused bool) {
 		x.timeouts.scheduleCheck(at.sentAt.Add(limit))
 		return
 	}
-	if limit == 0 || at.conn.Look() == socket.SeenData {
+	if limit == 0 || at.conn.Peek() == socket.PeekData {
 		return
 	}
 	farm := x.site.farmOf(x.h.cfg.Snapshot(), x.outcome.Farm)

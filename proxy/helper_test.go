@@ -127,7 +127,7 @@ type lab struct {
 func inLab(t *testing.T, f func(t *testing.T, l *lab)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		t.Cleanup(func() { time.Sleep(pool.PatientDial + time.Second) }) // until dials end that go on by themselves, and net/http has closed
+		t.Cleanup(func() { time.Sleep(pool.LastResortDialTimeout + time.Second) }) // until dials end that go on by themselves, and net/http has closed
 		f(t, &lab{t: t, net: newMemNet(), reg: testRegistry(), live: node.NewLiveSet(), handler: map[string]*Handler{}, last: map[string]*Outcome{}})
 	})
 }

@@ -273,7 +273,7 @@ func (at *attempt) discardBody() {
 	for total := 0; total < maxDiscardedResponse && !at.body.done(); {
 		p, err := at.body.next(&m.Stream, maxDiscardedResponse)
 		total += len(p)
-		m.LetGo()
+		m.ReleaseIfEmpty()
 		if err == nil && len(p) == 0 && !at.body.done() {
 			err = x.readMember(m, x.updateNow())
 		}

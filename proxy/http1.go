@@ -39,7 +39,7 @@ var http2Preface = []byte(h2.Preface)
 func (s *Server) newConn(t *trackedConn, early []byte) *h1Conn {
 	c := &t.http1
 	c.s, c.tracked, c.isFirstRequest = s, t, true
-	c.Begin(t.nc)
+	c.Init(t.nc)
 	c.Unread(early)
 	return c
 }
@@ -97,7 +97,7 @@ func (c *h1Conn) serveRequest() bool {
 func (c *h1Conn) switchToHTTP2() {
 	t := c.tracked
 	_ = t.socket.SetReadDeadline(time.Time{})
-	c.s.switchToHTTP2(t, socket.NewBelow(t.socket, bytes.Clone(c.Data()), t.client, t.local))
+	c.s.switchToHTTP2(t, socket.NewTLSTransport(t.socket, bytes.Clone(c.Data()), t.client, t.local))
 }
 
 var (
@@ -136,7 +136,7 @@ func (c *h1Conn) awaitRequest() bool {
 		if rest := now.Add(parkDelay); mayRest && rest.Before(deadline) {
 			latest = rest
 		}
-		c.ReadBy(now, latest)
+		c.SetLazyReadDeadline(now, latest)
 		runtime.Gosched() // under load, the next request arrives meanwhile, which saves a read
 		err := c.Fill()
 		if err == nil {
@@ -147,7 +147,7 @@ func (c *h1Conn) awaitRequest() bool {
 			return false
 		}
 		if mayRest && now.Sub(c.idleSince) >= parkDelay {
-			c.ReadBy(now, deadline) // set here, where it cannot grow the fresh stack
+			c.SetLazyReadDeadline(now, deadline) // set here, where it cannot grow the fresh stack
 			c.parked = true
 			return false
 		}
@@ -178,7 +178,7 @@ type responseState struct {
 func (f *h1Downstream) begin(c *h1Conn, x *exchange) {
 	f.c, f.x, f.response, f.rejected = c, x, responseState{}, false
 	f.body.reset()
-	c.EndBy = time.Time{} // clear the previous request's deadline
+	c.WriteDeadline = time.Time{} // clear the previous request's deadline
 }
 
 // release drops the request's state, even if end was not called.
@@ -254,7 +254,7 @@ func (f *h1Downstream) readMore(limit int, deadline *time.Time) error {
 		f.x.req.Reset() // its slices point into the old, recycled buffer
 	}
 	for {
-		c.ReadBy(now, *deadline)
+		c.SetLazyReadDeadline(now, *deadline)
 		err := c.Fill()
 		if err == nil {
 			return nil
@@ -274,7 +274,7 @@ func (f *h1Downstream) readMore(limit int, deadline *time.Time) error {
 // detachHead keeps the buffer with the n header bytes, and moves later input to a new one.
 func (f *h1Downstream) detachHead(n int) {
 	c := f.c
-	c.Least = socket.Ordinary // a body or tunnel data may follow
+	c.MinReadBuffer = socket.DefaultBufferSize // a body or tunnel data may follow
 	f.head = c.Detach(n)
 	f.body.startRequest(&f.x.req, f.x.site.Limits)
 }
@@ -302,7 +302,7 @@ func (f *h1Downstream) end() {
 	}
 	f.head.Release()
 	f.out.Release()
-	c.Reader, c.Least = nil, 0
+	c.WriteObserver, c.MinReadBuffer = nil, 0
 	f.head, f.out, f.c, f.x = nil, nil, nil, nil
 }
 
@@ -352,7 +352,7 @@ func (f *h1Downstream) skipBody(timer *lingerTimer) bool {
 // would reset the connection, and the client might never see the response.
 func (f *h1Downstream) lingeringClose(timer *lingerTimer) {
 	c := f.c
-	c.Least = 16 << 10
+	c.MinReadBuffer = 16 << 10
 	for err := socket.HalfClose(c.Conn()); err == nil; err = c.Fill() {
 		c.Discard()
 		f.setBodyDeadline(timer.deadline())
@@ -366,7 +366,7 @@ var _ interface {
 
 func (f *h1Downstream) hasBufferedBody() bool { return f.c.Buffered() }
 
-func (f *h1Downstream) observeWrites(r socket.Reader) { f.c.Reader = r }
+func (f *h1Downstream) observeWrites(r socket.WriteObserver) { f.c.WriteObserver = r }
 
 func (f *h1Downstream) spliceTarget() *net.TCPConn {
 	if f.response.noBody {

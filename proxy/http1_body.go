@@ -132,7 +132,7 @@ func (f *h1Downstream) readBody(p []byte) (int, error) {
 		if n += copy(p[n:], got); len(got) > 0 && n < len(p) && !b.ended {
 			continue
 		}
-		c.LetGo()
+		c.ReleaseIfEmpty()
 		switch {
 		case b.ended:
 			return n, io.EOF

@@ -26,23 +26,23 @@ func (f *h1Downstream) writeInterim(res *h1.Response) error {
 			b = field.Append(b)
 		}
 	}
-	f.out.Keep(h1.AppendEnd(b))
+	f.out.SetData(h1.AppendEnd(b))
 	return f.flush()
 }
 
 // pendingOutput returns the unsent output, for appending.
 func (f *h1Downstream) pendingOutput() []byte {
 	if f.out == nil {
-		f.out = socket.NewBuffer(socket.Ordinary)
+		f.out = socket.NewBuffer(socket.DefaultBufferSize)
 	}
 	return f.out.Data()
 }
 
 func (f *h1Downstream) writeHeader(res *h1.Response, via []byte) error {
 	f.response.started = true
-	f.c.EndBy = time.Time{}
+	f.c.WriteDeadline = time.Time{}
 	if f.x.reason == failure.None && res.Status != 101 {
-		f.c.EndBy = f.x.timeouts.totalDeadline
+		f.c.WriteDeadline = f.x.timeouts.totalDeadline
 	}
 	b := f.pendingOutput()
 	b = h1.AppendStatusLine(b, res.Status, res.Reason)
@@ -55,7 +55,7 @@ func (f *h1Downstream) writeHeader(res *h1.Response, via []byte) error {
 		b = h1.AppendField(b, "Via", via)
 	}
 	b = f.appendFraming(b, res)
-	f.out.Keep(h1.AppendEnd(b))
+	f.out.SetData(h1.AppendEnd(b))
 	return nil
 }
 
@@ -106,7 +106,7 @@ func (f *h1Downstream) write(p []byte) error {
 		if f.response.chunked {
 			b = h1.AppendEnd(b)
 		}
-		f.out.Keep(b)
+		f.out.SetData(b)
 		return nil
 	}
 	var end []byte
@@ -125,7 +125,7 @@ func (f *h1Downstream) wrapWriteError(err error) error {
 		return nil
 	}
 	f.response.failed = true
-	if socket.TimedOut(err) && !f.c.EndBy.IsZero() && f.x.totalTimeoutPassed(time.Now()) {
+	if socket.TimedOut(err) && !f.c.WriteDeadline.IsZero() && f.x.totalTimeoutPassed(time.Now()) {
 		return failure.New(failure.TotalTimeout, err)
 	}
 	return failure.FromClientError(err)
@@ -146,7 +146,7 @@ func (f *h1Downstream) finish(trailers []h1.Field) error {
 		for i := range trailers {
 			b = trailers[i].Append(b)
 		}
-		f.out.Keep(h1.AppendEnd(b))
+		f.out.SetData(h1.AppendEnd(b))
 	}
 	return f.flush()
 }
@@ -247,7 +247,7 @@ func (w *disconnectWatcher) prepareRead() bool {
 		return false
 	}
 	w.c.ForgetDeadline()
-	w.c.ReadBy(time.Now(), time.Time{})
+	w.c.SetLazyReadDeadline(time.Now(), time.Time{})
 	return true
 }
 

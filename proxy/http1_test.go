@@ -16,7 +16,7 @@ func TestBodyUsesLargerBufferThanHeaders(t *testing.T) {
 	near, far := net.Pipe()
 	defer far.Close()
 	c := &h1Conn{tracked: &trackedConn{}, s: &Server{}}
-	c.Begin(near)
+	c.Init(near)
 	defer near.Close()
 	x := &exchange{}
 	x.site, x.body.isEmpty = &site{}, true // nobody wants the body
@@ -38,8 +38,8 @@ func TestBodyUsesLargerBufferThanHeaders(t *testing.T) {
 		}
 	}
 	f.end()
-	if !slices.Equal(sizes, []int{2 << 10, socket.Ordinary}) || c.Least != 0 {
-		t.Errorf("the buffers are of %d bytes, and the next of %d at least", sizes, c.Least)
+	if !slices.Equal(sizes, []int{2 << 10, socket.DefaultBufferSize}) || c.MinReadBuffer != 0 {
+		t.Errorf("the buffers are of %d bytes, and the next of %d at least", sizes, c.MinReadBuffer)
 	}
 }
 

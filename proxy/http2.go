@@ -31,7 +31,7 @@ type h2Conn struct {
 func (s *Server) switchToHTTP2(t *trackedConn, nc net.Conn) {
 	t.info.proto = "HTTP/2.0"
 	c := &h2Conn{s: s, tracked: t}
-	c.engine = s.http2.NewConn(socket.NewWire(nc), c)
+	c.engine = s.http2.NewConn(socket.NewNonblockingWriter(nc), c)
 	t.http2.Store(c.engine)
 	t.handoff = c
 }
@@ -53,7 +53,7 @@ func (c *h2Conn) Serve(stream *h2.Stream) {
 	x.isHTTP2 = true
 	x.h2 = h2Downstream{c: c, x: x, stream: stream}
 	f := &x.h2
-	head, refused := stream.Head()
+	head, refused := stream.HTTP1Headers()
 	_, err := h1.ParseRequest(head, x.site.Limits, &x.req) // even if refused, for the log
 	switch {
 	case refused != nil:
@@ -77,8 +77,8 @@ func (c *h2Conn) Panicked(r any) { c.s.logPanic(c.tracked, "an HTTP/2 request", 
 
 func http2Limits(s *Site) h2.Limits {
 	return h2.Limits{
-		Streams: s.MaxStreams,
-		Heads:   s.Limits, Head: s.ClientHead, KeepAlive: s.KeepAlive, Idle: s.ClientIdle,
+		MaxStreams:   s.MaxStreams,
+		HeaderLimits: s.Limits, HeaderTimeout: s.ClientHead, KeepAliveTimeout: s.KeepAlive, StallTimeout: s.ClientIdle,
 		WebSocket: slices.ContainsFunc(s.Protocols, func(p string) bool { return strings.EqualFold(p, "websocket") }),
 	}
 }
@@ -106,29 +106,29 @@ var _ interface {
 } = (*h2Downstream)(nil)
 
 func (f *h2Downstream) readBody(p []byte) (int, error) {
-	if f.stream.WebSocket() {
+	if f.stream.IsWebSocket() {
 		return 0, io.EOF // the stream's data belongs to the tunnel
 	}
 	return f.stream.Read(p)
 }
 
-func (f *h2Downstream) trailers() []h1.Field          { return f.stream.Trailers() }
-func (f *h2Downstream) setBodyDeadline(t time.Time)   { f.stream.SetReadDeadline(t) }
-func (f *h2Downstream) hasBufferedBody() bool         { return f.stream.BodyBegun() }
-func (f *h2Downstream) observeWrites(r socket.Reader) { f.stream.Observe(r) }
+func (f *h2Downstream) trailers() []h1.Field                 { return f.stream.Trailers() }
+func (f *h2Downstream) setBodyDeadline(t time.Time)          { f.stream.SetReadDeadline(t) }
+func (f *h2Downstream) hasBufferedBody() bool                { return f.stream.BodyStarted() }
+func (f *h2Downstream) observeWrites(r socket.WriteObserver) { f.stream.SetWriteObserver(r) }
 
 func (f *h2Downstream) checkResponse(res *h1.Response) error {
 	switch {
 	case res.Status == 401 && f.x.connInfo.tls && f.x.loginNeedsHTTP1(res): // h2c cannot fall back
 		return failure.New(failure.HTTP1Required, nil)
-	case f.stream.WebSocket() && res.Status < 300 && !isValidWebSocketAccept(&f.x.req, res):
+	case f.stream.IsWebSocket() && res.Status < 300 && !isValidWebSocketAccept(&f.x.req, res):
 		return failure.Newf(failure.WebSocketRejected, "the response status is %d", res.Status)
 	}
 	return nil
 }
 
 func (f *h2Downstream) writeInterim(res *h1.Response) error {
-	if err := f.stream.Respond(res.Status, appendResponseHeaders(nil, res)); err != nil {
+	if err := f.stream.WriteHeader(res.Status, appendResponseHeaders(nil, res)); err != nil {
 		return err
 	}
 	return f.flush()
@@ -168,13 +168,13 @@ func (f *h2Downstream) writeHeader(res *h1.Response, via []byte) error {
 		fields = append(fields, h1.Field{Name: lengthHeaderName, Value: strconv.AppendInt(f.lengthBuf[:0], res.Length, 10)})
 	}
 	res.Fields = fields[:own]
-	return f.wrapWriteError(f.stream.Respond(status, fields[own:]))
+	return f.wrapWriteError(f.stream.WriteHeader(status, fields[own:]))
 }
 
 // omitsContentLength reports whether to leave out the length. curl 7 stops reading frames once it
 // has that many bytes. With more to upload than discardWindow, it would miss the reset and hang.
 func (f *h2Downstream) omitsContentLength() bool {
-	return !f.x.body.isEmpty && f.x.status/100 == 2 && !f.noBody && f.stream.OpenEnded()
+	return !f.x.body.isEmpty && f.x.status/100 == 2 && !f.noBody && f.stream.HasUnboundedBody()
 }
 
 // wrapWriteError distinguishes the total timeout from a slow client.
@@ -216,7 +216,7 @@ const discardWindow = 1 << 30
 // all of it. curl reads no frame after the response, so the whole window is granted now.
 func (f *h2Downstream) discardRequestBody() {
 	if x := f.x; !x.body.isEmpty && !f.discardingBody && x.reason != failure.ClientTimeout && !x.isGRPC() {
-		f.discardingBody = f.stream.Discard(discardWindow)
+		f.discardingBody = f.stream.DiscardBody(discardWindow)
 	}
 }
 
@@ -234,12 +234,12 @@ func (f *h2Downstream) abort() { f.stream.Reset(h2.InternalError) }
 func (f *h2Downstream) disableKeepAlive() {}
 
 func (f *h2Downstream) watchDisconnect(gone func()) (stop func()) {
-	f.stream.Watch(gone)
-	return func() { f.stream.Watch(nil) }
+	f.stream.OnAbort(gone)
+	return func() { f.stream.OnAbort(nil) }
 }
 
 func (f *h2Downstream) beginLocal() (*Server, *trackedConn) {
-	f.stream.Stay(f.x.site.ClientIdle)
+	f.stream.MarkLongLived(f.x.site.ClientIdle)
 	return f.c.s, f.c.tracked
 }
 
@@ -258,10 +258,10 @@ func isValidWebSocketAccept(req *h1.Request, res *h1.Response) bool {
 
 func (f *h2Downstream) upgrade() *socket.Stream {
 	f.isTunnel = true
-	f.stream.Observe(nil)
-	f.stream.Stay(f.x.site.TunnelIdle)
-	end := &socket.Stream{Least: socket.Ordinary}
-	end.Begin(streamConn{f.stream, f.c.tracked.nc})
+	f.stream.SetWriteObserver(nil)
+	f.stream.MarkLongLived(f.x.site.TunnelIdle)
+	end := &socket.Stream{MinReadBuffer: socket.DefaultBufferSize}
+	end.Init(streamConn{f.stream, f.c.tracked.nc})
 	return end
 }
 

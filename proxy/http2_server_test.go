@@ -386,7 +386,7 @@ func TestRapidReset(t *testing.T) {
 		close(release)
 		time.Sleep(5 * time.Second)
 		synctest.Wait()
-		if most.Load() > h2.DefaultStreams || last != 0xb { // ENHANCE_YOUR_CALM
+		if most.Load() > h2.DefaultMaxStreams || last != 0xb { // ENHANCE_YOUR_CALM
 			t.Errorf("%d handlers ran at once; closed with code %#x", most.Load(), last)
 		}
 		if st.s.Stats().Open != 0 {
@@ -491,7 +491,7 @@ func TestHTTP2RequestConvertsToHTTP1(t *testing.T) {
 			inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
 				var got []string
 				st.asExchange(func(f downstream, _ *h1.Request) {
-					head, _ := f.(*h2Downstream).stream.Head()
+					head, _ := f.(*h2Downstream).stream.HTTP1Headers()
 					got = strings.Split(strings.TrimSuffix(string(head), "\r\n\r\n"), "\r\n")
 					say(f, "")
 				})

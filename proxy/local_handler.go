@@ -413,7 +413,7 @@ func (w *localResponseWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 		return nil, nil, w.err
 	}
 	end := w.x.downstream.upgrade()
-	c := &hijackedConn{Conn: end.GiveAway(), buffered: bytes.Clone(end.Data()), closed: make(chan struct{})}
+	c := &hijackedConn{Conn: end.Hijack(), buffered: bytes.Clone(end.Data()), closed: make(chan struct{})}
 	if w.res.Status == 0 {
 		w.res.Status, w.x.status = http.StatusSwitchingProtocols, http.StatusSwitchingProtocols
 	}

@@ -57,7 +57,7 @@ func TestBusyConnectionsFollowDNSChanges(t *testing.T) {
 				front := l.agent("front", frontAddr, l.toWeb())
 				var name oneName
 				name.move(h2cAddr)
-				front.pools.Config.Names = &name
+				front.pools.Config.Resolver = &name
 
 				long := l.conn(clientAddr, frontAddr)
 				_, _ = io.WriteString(long, "GET /long HTTP/1.1\r\nHost: a\r\n\r\n")

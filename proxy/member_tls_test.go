@@ -196,7 +196,7 @@ func TestTLSKeepsConfiguredServerName(t *testing.T) {
 		{"app.test:443", "", "shop.test", ""},
 	} {
 		ps := pool.NewSet(pool.Config{})
-		p := ps.At(pool.Destination{Addr: row.addr, TLS: true, Kind: pool.ToPhysical}, &pool.Reach{TLS: &tls.Config{ServerName: row.given}}, time.Second)
+		p := ps.PoolFor(pool.Destination{Addr: row.addr, TLS: true, Kind: pool.ToPhysical}, &pool.Options{TLS: &tls.Config{ServerName: row.given}}, time.Second)
 		x := &exchange{}
 		x.host, x.at.x = row.host, x
 		if got := x.at.serverName(p); got != row.want {

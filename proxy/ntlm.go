@@ -43,7 +43,7 @@ func (x *exchange) loginNeedsHTTP1(res *h1.Response) bool {
 // package pool). One on which the server never asked for authentication is unshared, but not kept.
 
 // pinnedConns returns the member connections pinned to the client's connection, or nil.
-func (x *exchange) pinnedConns() *pool.Ties {
+func (x *exchange) pinnedConns() *pool.PinnedConns {
 	if x.connInfo.pinnedConns == nil {
 		return nil
 	}
@@ -57,22 +57,22 @@ func (x *exchange) pinnedConns() *pool.Ties {
 func (at *attempt) pinConn(res *h1.Response) {
 	m, clientAuth := at.conn, at.x.hasConnAuth()
 	serverAuth := res != nil && headers.ResponseHasConnAuth(res, clientAuth)
-	if m.Tie == nil {
+	if m.Pin == nil {
 		if !clientAuth && !serverAuth {
 			return
 		}
-		m.Tie = &pool.Tie{Owner: at.connOwner()}
+		m.Pin = &pool.Pin{Owner: at.connOwner()}
 		if at.member != nil {
-			m.Tie.Member = at.member.Key
+			m.Pin.Member = at.member.Key
 		}
 	}
-	m.Tie.Asked, m.Tie.Tried = m.Tie.Asked || serverAuth, m.Tie.Tried || clientAuth
-	m.Tie.Amid = clientAuth && serverAuth && res.Status == 401
+	m.Pin.Challenged, m.Pin.AuthStarted = m.Pin.Challenged || serverAuth, m.Pin.AuthStarted || clientAuth
+	m.Pin.MidHandshake = clientAuth && serverAuth && res.Status == 401
 }
 
 // connOwner identifies the client that would own a pinned connection.
 func (at *attempt) connOwner() pool.Owner {
-	o := pool.Owner{Client: at.x.client.Client, Past: headers.HashForwardedFor(&at.x.req.Section)}
+	o := pool.Owner{Client: at.x.client.Client, ForwardedHash: headers.HashForwardedFor(&at.x.req.Section)}
 	if at.origin != nil {
 		o.Farm = at.origin.Farm
 	} else {
@@ -101,18 +101,18 @@ func (x *exchange) keepPinned(m *pool.Conn) {
 	ts := x.pinnedConns()
 	for ts == nil {
 		// Another stream may have done so.
-		x.connInfo.pinnedConns.CompareAndSwap(nil, new(pool.Ties))
+		x.connInfo.pinnedConns.CompareAndSwap(nil, new(pool.PinnedConns))
 		ts = x.pinnedConns()
 	}
-	ts.Keep(m, x.now)
+	ts.Put(m, x.now)
 }
 
 // pinnedMember returns the member that the client authenticated with, if it is eligible or
 // draining.
 func (s *site) pinnedMember(farm *node.Farm, sc *decisionScratch) *node.Member {
 	key := sc.pinnedConns.Member(pool.Owner{
-		Client: sc.req.Client,
-		Past:   headers.HashForwardedFor(sc.values.Section), Farm: farm.Name,
+		Client:        sc.req.Client,
+		ForwardedHash: headers.HashForwardedFor(sc.values.Section), Farm: farm.Name,
 	})
 	for _, m := range farm.Members {
 		if m.Key == key && !sc.wasTried(m) && s.acceptsPinned(m, farm) {
@@ -123,9 +123,9 @@ func (s *site) pinnedMember(farm *node.Farm, sc *decisionScratch) *node.Member {
 }
 
 func (x *exchange) returnUnusedConn(m *pool.Conn) {
-	if m.Tie != nil {
+	if m.Pin != nil {
 		x.keepPinned(m)
 	} else {
-		m.GiveUnused(x.now)
+		m.ReleaseUnused(x.now)
 	}
 }

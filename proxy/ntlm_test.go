@@ -224,7 +224,7 @@ func loginsOfSeveral(t *testing.T, trusted []netip.Prefix) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.withLogins(func(s *Site) { s.Trusted = trusted })
 		proxy := l.caller(clientAddr)
-		for i := range pool.MostTies {
+		for i := range pool.MaxPinnedConns {
 			from, user := fmt.Sprintf("X-Forwarded-For: 198.51.100.%d", i+1), fmt.Sprintf("user%d", i)
 			if got := proxy.login(user, from); !strings.HasPrefix(got, user+" at ") {
 				t.Fatalf("%s gets %q", user, got)

@@ -158,13 +158,13 @@ func (x *exchange) relayBody() error {
 				continue
 			}
 			bulkMode = m.Full()
-			m.LetGo()
+			m.ReleaseIfEmpty()
 		}
 		if at.body.done() {
 			return nil
 		}
 		// Coalesce HTTP/2 frames while more data is ready, to save TLS records and system calls.
-		if coalesce := bulkMode && x.isHTTP2 && m.TCP() != nil && m.Look() == socket.SeenData; !coalesce {
+		if coalesce := bulkMode && x.isHTTP2 && m.TCP() != nil && m.Peek() == socket.PeekData; !coalesce {
 			if err := x.downstream.flush(); err != nil {
 				return err
 			}
@@ -178,7 +178,7 @@ func (x *exchange) relayBody() error {
 				continue
 			}
 		}
-		m.LetGo() // the buffer may have ended with framing
+		m.ReleaseIfEmpty() // the buffer may have ended with framing
 		if bulkMode {
 			m.Reserve(bulkReadSize)
 		}
@@ -255,11 +255,11 @@ const splicePauseTimeout = 50 * time.Millisecond
 func (x *exchange) splice(out *net.TCPConn) (paused bool, err error) {
 	b, m := &x.at.body, x.at.conn
 	defer m.ForgetDeadline()
-	x.WaitedFor(true)
-	defer x.WaitedFor(false)
-	client := socket.NewPatience(out)
-	client.Begin(splicePauseTimeout+x.site.ClientIdle, x.timeouts.totalDeadline)
-	defer client.End()
+	x.SetWriteBlocked(true)
+	defer x.SetWriteBlocked(false)
+	client := socket.NewWriteTimeout(out)
+	client.Start(splicePauseTimeout+x.site.ClientIdle, x.timeouts.totalDeadline)
+	defer client.Stop()
 	for part := int64(minSpliceChunk); b.remaining > 0; {
 		start := x.h.cfg.Now()
 		_, _ = m.Conn().SetReadDeadline(start.Add(splicePauseTimeout)), client.Renew(start)
@@ -296,7 +296,7 @@ func (x *exchange) classifySpliceError(err error) error {
 	switch m := x.at.conn; {
 	case socket.TimedOut(err):
 		return failure.New(failure.ClientTimeout, err)
-	case errors.Is(err, syscall.EPIPE), m.Look() != socket.SeenEnd:
+	case errors.Is(err, syscall.EPIPE), m.Peek() != socket.PeekClosed:
 		return failure.New(failure.ClientGone, err)
 	}
 	return failure.New(failure.IncompleteResponse, err)

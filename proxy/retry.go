@@ -287,7 +287,7 @@ func (x *exchange) skipUnreachable(d *decision) {
 func (x *exchange) decideWithout(d *decision, gone []*node.Member) {
 	sc := x.h.getScratch()
 	defer x.h.putScratch(sc)
-	sc.setRequest(x.outcome.Method, x.host, x.path.Normal, x.client.Client)
+	sc.setRequest(x.outcome.Method, x.host, x.path.Normalized, x.client.Client)
 	sc.values.Section, sc.values.RawQuery, sc.routingCookies, sc.pinnedConns = &x.req.Section, x.query,
 		x.routingCookies, x.pinnedConns()
 	x.isStream = x.expectsStream()
@@ -325,7 +325,7 @@ func (x *exchange) chooseOriginForHop(last error) error {
 		return nil
 	case last == nil:
 		last = errors.New(downReason)
-	case failure.ReasonOf(last) == failure.UnknownServerName && pool.SaysUnknownName(last):
+	case failure.ReasonOf(last) == failure.UnknownServerName && pool.IsUnknownServerName(last):
 		return last // the other nodes would fail alike
 	case failure.ReasonOf(last) == failure.QueueFull:
 		return failure.New(failure.OriginBusy, last)
@@ -352,7 +352,7 @@ func (x *exchange) selfMember(farm string) *node.Member {
 func (at *attempt) shouldKeepDialing(err error) bool {
 	d, ok := errors.AsType[*pool.DialError](err)
 	return ok && d.Timeout() && !at.x.timeouts.clientGone.Load() &&
-		at.x.site.Connect < pool.PatientDial && at.x.hasNoAlternative()
+		at.x.site.Connect < pool.LastResortDialTimeout && at.x.hasNoAlternative()
 }
 
 // hasNoAlternative reports whether chooseNext would find no other member. It has no side effects.

@@ -497,8 +497,8 @@ func TestOnlyMemberSurvivesLostSYN(t *testing.T) {
 	}{
 		{"with another member, that one is asked", "order p q", 1, 200, "q", time.Second, false},
 		{"without one, the connection is waited for", "order p", 1, 200, "p", time.Second, false},
-		{"without one that answers", "order p dead", 9, 504, "", 2*time.Second + pool.PatientDial, true},
-		{"a host that is gone", "order p", 9, 504, "", time.Second + pool.PatientDial, true},
+		{"without one that answers", "order p dead", 9, 504, "", 2*time.Second + pool.LastResortDialTimeout, true},
+		{"a host that is gone", "order p", 9, 504, "", time.Second + pool.LastResortDialTimeout, true},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {

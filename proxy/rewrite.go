@@ -23,7 +23,7 @@ func (x *exchange) rewritePath() error {
 	}
 	to, ok := x.route.appendRewrittenPath(x.rewriteBuf[:0], x.path.Raw)
 	if !ok {
-		return failure.NewAmbiguousPath(urlpath.PartAbove(x.path.Raw), "it escapes "+x.route.To)
+		return failure.NewAmbiguousPath(urlpath.PartEscapingRoot(x.path.Raw), "it escapes "+x.route.To)
 	}
 	x.rewriteBuf, x.rewrittenPath = to, to
 	return nil
@@ -36,15 +36,15 @@ func (x *exchange) rewritePath() error {
 // ok is false if the rest of the path escapes the prefix ("/reports/../reports/x"), even if only
 // for servers that decode %2F or strip parameters ("..;").
 func (r *route) appendRewrittenPath(b []byte, raw string) (to []byte, ok bool) {
-	rest := urlpath.Behind(raw, strings.Count(r.prefix, "/"))
-	if urlpath.Climbs(rest) {
+	rest := urlpath.AfterSegments(raw, strings.Count(r.prefix, "/"))
+	if urlpath.EscapesRoot(rest) {
 		return b, false
 	}
 	if r.to == "" {
 		if rest == "" || rest[0] != '/' {
 			b = append(b, '/')
 		}
-		rest = urlpath.FromFirstName(rest)
+		rest = urlpath.TrimLeadingEmptySegments(rest)
 	}
 	return append(append(b, r.to...), rest...), true
 }
@@ -78,14 +78,14 @@ func (x *exchange) pathForMember(member *node.Member) []byte {
 // escapesMemberPath reports whether path climbs out of the path of the chosen member's URL. Such a
 // request gets 400, even though another member might have no such path.
 func (d *decision) escapesMemberPath(path string) bool {
-	return d.member != nil && d.member.Path() != "" && urlpath.Climbs(path)
+	return d.member != nil && d.member.Path() != "" && urlpath.EscapesRoot(path)
 }
 
 // memberPathError is not inlined, to keep the stack frame of chooseNext small.
 //
 //go:noinline
 func (x *exchange) memberPathError(d *decision) error {
-	return failure.NewAmbiguousPath(urlpath.PartAbove(x.path.Raw), "it escapes "+d.member.Path()+" of "+d.member.Name)
+	return failure.NewAmbiguousPath(urlpath.PartEscapingRoot(x.path.Raw), "it escapes "+d.member.Path()+" of "+d.member.Name)
 }
 
 // rewriteResponseURLs maps Location, Content-Location, Refresh and Set-Cookie in a final or 101

@@ -271,7 +271,7 @@ func FuzzRewrite(f *testing.F) {
 		}
 		for name, rs := range routes {
 			rt := rs.all[0]
-			at := urlpath.Read(raw)
+			at := urlpath.Parse(raw)
 			found, err := rs.findRoute(nil, routeSearch{}, &at)
 			if err != nil || found.terminal() != rt {
 				continue
@@ -280,8 +280,8 @@ func FuzzRewrite(f *testing.F) {
 			if !ok {
 				continue
 			}
-			for w := range urlpath.AllWays + 1 {
-				reading := urlpath.WithoutParameters(urlpath.ReadAs(string(got), w))
+			for w := range urlpath.AllQuirks + 1 {
+				reading := urlpath.WithoutParameters(urlpath.NormalizeWith(string(got), w))
 				if rest, is := strings.CutPrefix(reading, rt.to); !is || rest != "" && rest[0] != '/' {
 					t.Errorf("%s: %q is %q, which may be read as %q", name, raw, got, reading)
 				}

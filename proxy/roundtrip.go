@@ -20,8 +20,8 @@ func (at *attempt) sendAndReadHead() error {
 	if x.req.Has(h1.Authorization) {
 		at.pinConn(nil)
 	}
-	out := socket.NewBuffer(socket.Ordinary)
-	out.Keep(x.appendHead(out.Data(), at))
+	out := socket.NewBuffer(socket.DefaultBufferSize)
+	out.SetData(x.appendHead(out.Data(), at))
 	now := at.sentAt
 	x.timeouts.startPhase(now, x.responseHeaderTimeout())
 	x.timeouts.nextCheck = now.Add(hedging.FirstCheckDelay)
@@ -45,10 +45,10 @@ func (at *attempt) sendAndReadHead() error {
 func (at *attempt) sendRequest(out *socket.Buffer, now time.Time) error {
 	x, m := at.x, at.conn
 	short := at.inlineBody(out)
-	quiet := short && m.WasIdle() && m.AskLooks()
+	quiet := short && m.WasIdle() && m.RoundTripDetectsStale()
 	if m.WasIdle() && !quiet && m.ClosedByPeer() {
 		out.Release()
-		return socket.ErrNotQuiet
+		return socket.ErrStaleConn
 	}
 	if !short {
 		return at.sendLongRequest(out, now)
@@ -56,7 +56,7 @@ func (at *attempt) sendRequest(out *socket.Buffer, now time.Time) error {
 	for armed := false; !armed; { // an earlier wakeup is not for this request
 		armed = x.armReadDeadline(m, now)
 	}
-	if err := m.Ask(out, quiet, x.responseHeaderTimeout()); err != nil {
+	if err := m.RoundTrip(out, quiet, x.responseHeaderTimeout()); err != nil {
 		return x.resumeAfterTimeout(m, err)
 	}
 	return nil
@@ -129,7 +129,7 @@ func (at *attempt) readHead() error {
 					return err
 				}
 				m.Take(n)
-				m.LetGo()
+				m.ReleaseIfEmpty()
 				continue
 			}
 			if err == nil {

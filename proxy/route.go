@@ -119,7 +119,7 @@ func (r *route) compile() (errs []error) {
 		bad("invalid path %q: it must start with a slash and contain no ? or #", r.Path)
 		p = "/"
 	}
-	r.prefix = strings.TrimRight(urlpath.Normal(p), "/")
+	r.prefix = strings.TrimRight(urlpath.Normalize(p), "/")
 	for _, h := range r.Host {
 		r.hostNames = append(r.hostNames, headers.HostName(h))
 	}
@@ -131,9 +131,9 @@ func (r *route) compile() (errs []error) {
 		if _, err := path.Match(f, ""); err != nil || f == "" || strings.Contains(f, "/") {
 			bad("invalid file pattern %q: want a pattern without a slash, such as *.php", f)
 		}
-		r.files = append(r.files, urlpath.NormalPattern(f))
+		r.files = append(r.files, urlpath.NormalizePattern(f))
 	}
-	if r.To != "" && !urlpath.IsClean(r.To) {
+	if r.To != "" && !urlpath.IsCleanPrefix(r.To) {
 		bad("invalid target path %q: it must start with a slash, "+
 			"be percent-encoded and have no dot segments", r.To)
 	}
@@ -232,7 +232,7 @@ func (r *route) matches(s *routeSearch) bool {
 	if r.matchesPathParams {
 		reqPath = s.path
 	}
-	rest, ok := strings.CutPrefix(reqPath, s.pathVariant.Prefix(r.prefix))
+	rest, ok := strings.CutPrefix(reqPath, s.pathVariant.NormalizePrefix(r.prefix))
 	if !ok || rest != "" && rest[0] != '/' {
 		return false
 	}

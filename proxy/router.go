@@ -116,7 +116,7 @@ type routeSearch struct {
 
 	path         string // one interpretation of the request's path
 	pathNoParams string // the same without path parameters
-	pathVariant  urlpath.Ways
+	pathVariant  urlpath.Quirks
 
 	inheriting bool // the terminal route was found, and the search continues for access rules
 	done       bool
@@ -192,7 +192,7 @@ func (ls matchedRoutes) narrowest(has func(*route) bool) (found *route) {
 }
 
 // find returns the routes for one interpretation of the path, reusing the memory of ls.
-func (rs *Routes) find(ls matchedRoutes, s routeSearch, reading string, w urlpath.Ways) matchedRoutes {
+func (rs *Routes) find(ls matchedRoutes, s routeSearch, reading string, w urlpath.Quirks) matchedRoutes {
 	ls = ls[:0]
 	if rs == nil {
 		return ls
@@ -254,14 +254,14 @@ func overridesDenyRule(r, denyRule *route) bool {
 // findRoute returns the routes of a request. If interpretations of its path match different routes,
 // it is rejected with 400, because the member receives the raw path and may use any of them.
 func (rs *Routes) findRoute(ls matchedRoutes, s routeSearch, path *urlpath.Path) (matchedRoutes, error) {
-	ls = rs.find(ls, s, path.Normal, 0)
-	other := path.Find(func(reading string, w urlpath.Ways) bool {
+	ls = rs.find(ls, s, path.Normalized, 0)
+	other := path.FindAmbiguity(func(reading string, w urlpath.Quirks) bool {
 		var buf [4]*route
 		return !slices.Equal(rs.find(buf[:], s, reading, w), ls)
 	})
 	if other != 0 {
 		return ls[:0],
-			failure.NewAmbiguousPath(other.Part(path.Raw), "another interpretation "+
+			failure.NewAmbiguousPath(other.AmbiguousPart(path.Raw), "another interpretation "+
 				"matches a different route")
 	}
 	return ls, nil
@@ -299,7 +299,7 @@ func (x *exchange) findRoute() error {
 		}
 	}
 	if x.route == nil && x.site.defaultOrigin == nil {
-		return failure.Newf(failure.NoRoute, "host %q, path %q", s.host, x.path.Normal)
+		return failure.Newf(failure.NoRoute, "host %q, path %q", s.host, x.path.Normalized)
 	}
 	if err := x.checkMaxForwards(); err != nil || x.route == nil {
 		return err

@@ -39,7 +39,7 @@ func testRoutes(t testing.TB, farms map[string]Route) *Routes {
 }
 
 func routeOf(rs *Routes, host, path string) *route {
-	return rs.find(make(matchedRoutes, 4), routeSearch{host: headers.HostName(host)}, urlpath.Normal(path), 0).terminal()
+	return rs.find(make(matchedRoutes, 4), routeSearch{host: headers.HostName(host)}, urlpath.Normalize(path), 0).terminal()
 }
 
 func TestFindRoute(t *testing.T) {
@@ -159,7 +159,7 @@ func TestPathsAmbiguousAfterSeveralDecodingSteps(t *testing.T) {
 		"/intern/a;b%2Fc":              "",
 		"/x/..%2Fy;a%2F../z%5C;intern": "",
 	} {
-		at := urlpath.Read(path)
+		at := urlpath.Parse(path)
 		_, err := s.Routes.findRoute(nil, routeSearch{}, &at)
 		part := ""
 		if e, ok := errors.AsType[*failure.AmbiguousPathError](err); ok {
@@ -180,7 +180,7 @@ func BenchmarkPath(b *testing.B) {
 		b.Run(path[:min(len(path), 20)], func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				at := urlpath.Read(path)
+				at := urlpath.Parse(path)
 				_, _ = s.matchStatusPath(&at)
 				_, _ = s.Routes.findRoute(make(matchedRoutes, 4), routeSearch{host: "example.com"}, &at)
 			}

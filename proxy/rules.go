@@ -232,9 +232,9 @@ func (x *exchange) redirectByRoute(r *route) error {
 	}
 	url := string(x.expand(nil, t.url, nil))
 	if !t.isComplete {
-		rest := urlpath.Behind(x.path.Raw, strings.Count(r.prefix, "/"))
-		if urlpath.Climbs(rest) {
-			return failure.NewAmbiguousPath(urlpath.PartAbove(x.path.Raw), "it escapes the redirect target")
+		rest := urlpath.AfterSegments(x.path.Raw, strings.Count(r.prefix, "/"))
+		if urlpath.EscapesRoot(rest) {
+			return failure.NewAmbiguousPath(urlpath.PartEscapingRoot(x.path.Raw), "it escapes the redirect target")
 		}
 		if !t.isPathOnly && strings.Count(url, "/") == 2 {
 			url += "/" // so that client input cannot extend the host

@@ -174,7 +174,7 @@ func (s *Server) Serve(ln net.Listener) error {
 			return fmt.Errorf("accepting connections on %s: %w", ln.Addr(), err)
 		default:
 			s.acceptErrors.Add(1)
-			s.h.pools.FreeFiles(err)
+			s.h.pools.CloseIdleOnEMFILE(err)
 			if !wait.wait(s.stop, err) {
 				return nil
 			}
@@ -471,7 +471,7 @@ func (s *Server) readProxyHeader(t *trackedConn, cfg *serverConfig) (early []byt
 
 // handshake replaces t.nc with a TLS connection.
 func (s *Server) handshake(t *trackedConn, cfg *tls.Config, early []byte) bool {
-	tc := tls.Server(socket.NewBelow(t.socket, early, t.client, t.local), cfg)
+	tc := tls.Server(socket.NewTLSTransport(t.socket, early, t.client, t.local), cfg)
 	err := tc.Handshake()
 	if err == nil {
 		t.nc, t.info.cert = tc, clientCertOf(tc)

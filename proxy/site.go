@@ -108,7 +108,7 @@ type site struct {
 
 // Defaults for Site.
 const (
-	DefaultMaxStreams   = h2.DefaultStreams
+	DefaultMaxStreams   = h2.DefaultMaxStreams
 	DefaultBufferMax    = 1 << 30
 	DefaultBufferTotal  = 4 << 30
 	DefaultTries        = 3
@@ -143,7 +143,7 @@ func newSite(s *Site) *site {
 		st.Protocols = DefaultProtocols()
 	}
 	if s.Status != nil && s.StatusPath != "" {
-		st.normalStatusPath = urlpath.Normal(s.StatusPath)
+		st.normalStatusPath = urlpath.Normalize(s.StatusPath)
 	}
 	st.http2 = http2Limits(&st.Site)
 	st.agentLimits = hop.HeaderLimits(s.Limits)
@@ -184,10 +184,10 @@ func (s *site) physicalsReach(farm string) *Reach {
 // interpretations must agree. The path without the trailing slash matches too, so that access is
 // checked before the redirect.
 func (s *site) matchStatusPath(path *urlpath.Path) (bool, error) {
-	matches := s.isStatusPath(path.Normal)
-	if other := path.Find(func(reading string, _ urlpath.Ways) bool { return s.isStatusPath(reading) != matches }); other != 0 {
+	matches := s.isStatusPath(path.Normalized)
+	if other := path.FindAmbiguity(func(reading string, _ urlpath.Quirks) bool { return s.isStatusPath(reading) != matches }); other != 0 {
 		return false,
-			failure.NewAmbiguousPath(other.Part(path.Raw), "only some interpretations "+
+			failure.NewAmbiguousPath(other.AmbiguousPart(path.Raw), "only some interpretations "+
 				"match the status page")
 	}
 	return matches, nil
@@ -205,7 +205,7 @@ func (s *site) isStatusPath(path string) bool {
 
 // serveStatusPage calls Site.Status with the path prefix spelled as configured.
 func (s *site) serveStatusPage(w http.ResponseWriter, r *http.Request) {
-	path := urlpath.WithoutParameters(urlpath.Normal(r.URL.EscapedPath()))
+	path := urlpath.WithoutParameters(urlpath.Normalize(r.URL.EscapedPath()))
 	if rest, ok := strings.CutPrefix(path, s.normalStatusPath); ok {
 		rest, _ = url.PathUnescape(rest) // cannot fail, because Normal re-encoded it
 		path = s.StatusPath + rest
@@ -278,8 +278,8 @@ const DefaultConns = 1024
 
 // Defaults for Reach: 1 s and 4 s.
 const (
-	DefaultQueue = pool.DefaultQueue
-	DefaultIdle  = pool.DefaultIdle
+	DefaultQueue = pool.DefaultQueueTimeout
+	DefaultIdle  = pool.DefaultIdleTimeout
 )
 
 // downReason returns why the origin is down, or "" if it is up.

@@ -117,7 +117,7 @@ func (w *timeoutState) stopWatch() {
 //go:noinline
 func (x *exchange) armReadDeadline(m *pool.Conn, now time.Time) bool {
 	if !x.timeouts.wakeable {
-		m.ReadBy(now, x.timeouts.nextWakeup())
+		m.SetLazyReadDeadline(now, x.timeouts.nextWakeup())
 		return true
 	}
 	x.timeouts.waker.mu.Lock()
@@ -127,7 +127,7 @@ func (x *exchange) armReadDeadline(m *pool.Conn, now time.Time) bool {
 		return false
 	}
 	x.timeouts.waker.nc = m.Conn()
-	m.ReadBy(now, x.timeouts.nextWakeup())
+	m.SetLazyReadDeadline(now, x.timeouts.nextWakeup())
 	return true
 }
 
@@ -197,7 +197,7 @@ func (x *exchange) handleWakeup(m *pool.Conn) (now time.Time, err error) {
 		if t.Equal(x.timeouts.totalDeadline) {
 			return now, failure.New(failure.TotalTimeout, os.ErrDeadlineExceeded)
 		}
-		if now.Sub(t) > stallThreshold && m.Look() == socket.SeenData {
+		if now.Sub(t) > stallThreshold && m.Peek() == socket.PeekData {
 			x.timeouts.startPhase(now, stallThreshold) // the data may have arrived in time
 			return now, nil
 		}
@@ -215,7 +215,7 @@ const stallThreshold = 500 * time.Millisecond
 func (x *exchange) checkPeersAlive(now time.Time) error {
 	stalled := now.Sub(x.timeouts.nextCheck) > stallThreshold
 	x.timeouts.nextCheck = time.Time{}
-	x.at.conn.LookOut()
+	x.at.conn.WatchHost()
 	if !x.body.isStreaming() {
 		x.watchClient()
 	} else {

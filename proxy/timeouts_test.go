@@ -83,7 +83,7 @@ func TestNoMemberIsBlamedAfterLocalStall(t *testing.T) {
 	defer ln.Close()
 	pools := pool.NewSet(pool.Config{})
 	defer pools.CloseIdle()
-	c, err := pools.At(pool.Destination{Addr: ln.Addr().String()}, &pool.Reach{}, time.Minute).Open(t.Context(), pool.Want{}, func(error) {})
+	c, err := pools.PoolFor(pool.Destination{Addr: ln.Addr().String()}, &pool.Options{}, time.Minute).Open(t.Context(), pool.ConnRequest{}, func(error) {})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,7 +120,7 @@ func TestNoMemberIsBlamedAfterLocalStall(t *testing.T) {
 	if _, err := io.WriteString(m, "answer"); err != nil {
 		t.Fatal(err)
 	}
-	for end := time.Now().Add(time.Minute); c.Look() == socket.SeenNothing && time.Now().Before(end); {
+	for end := time.Now().Add(time.Minute); c.Peek() == socket.PeekEmpty && time.Now().Before(end); {
 		runtime.Gosched()
 	}
 	if _, err := x.handleWakeup(c); err != nil {

@@ -33,7 +33,7 @@ func (x *exchange) switchProtocols() {
 	x.stopWatching()
 	x.status = 101
 	client := x.downstream.upgrade()
-	at.conn.LookOut() // or unacknowledged data to a dead host would hold the tunnel for 15 minutes
+	at.conn.WatchHost() // or unacknowledged data to a dead host would hold the tunnel for 15 minutes
 	x.rewriteResponseURLs()
 	x.prepareHopHeaders("")
 	err := x.writeResponseHeader(x.responseVia())
@@ -89,7 +89,7 @@ func (t *tunnel) copyStream(from, to *socket.Stream, count *atomic.Int64) {
 			if count != nil {
 				count.Add(int64(len(p)))
 			}
-			from.LetGo()
+			from.ReleaseIfEmpty()
 			if err != nil {
 				break
 			}
@@ -122,7 +122,7 @@ func (t *tunnel) readMore(s *socket.Stream) error {
 		if now.Sub(since) >= t.idleTimeout {
 			return errTunnelIdle
 		}
-		s.ReadBy(now, since.Add(t.idleTimeout))
+		s.SetLazyReadDeadline(now, since.Add(t.idleTimeout))
 		err := s.Fill()
 		if err == nil || !socket.TimedOut(err) {
 			return err

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// Wire is the transport of a connection. Calls to Send, Drain and CloseWrite are serialized. The
+// Transport carries a connection. Calls to Send, Drain and CloseWrite are serialized. The
 // other methods may run concurrently with them.
-type Wire interface {
+type Transport interface {
 	// Read blocks until data arrives.
 	Read(p []byte) (int, error)
 	// Send accepts all of p, writes what it can without blocking, and reports whether that was all.
@@ -32,7 +32,7 @@ type Handler interface {
 	Serve(*Stream)
 	// Limits returns the current limits.
 	Limits() *Limits
-	// StreamRefused reports a stream beyond Limits.Streams. It must not use the connection.
+	// StreamRefused reports a stream beyond Limits.MaxStreams. It must not use the connection.
 	StreamRefused()
 	// Panicked reports a recovered panic. It is called on the panicking goroutine's stack.
 	Panicked(any)
@@ -75,7 +75,7 @@ const (
 // Conn is the server side of an HTTP/2 connection.
 type Conn struct {
 	server     *Server
-	wire       Wire
+	wire       Transport
 	handler    Handler
 	goroutines sync.WaitGroup // all goroutines except the read loop
 
@@ -84,13 +84,13 @@ type Conn struct {
 	stateDeadline time.Time  // when the state expires; zero if it does not
 	connErr       *connError // the error that ended the connection
 
-	baseMaxStreams int // Limits.Streams when the connection opened
+	baseMaxStreams int // Limits.MaxStreams when the connection opened
 	maxStreams     int // the advertised limit; see adjustLimitForWebSocket
 
 	streams             streamList // streams that are open from the client's point of view
 	queuedStreams       []*Stream  // open streams whose handler has not started
 	runningHandlers     int        // includes handlers of closed streams
-	longLivedStreams    int        // running handlers that have called Stream.Stay
+	longLivedStreams    int        // running handlers that have called Stream.MarkLongLived
 	maxClientStreamID   uint32     // highest stream ID that the client has used
 	maxAcceptedID       uint32     // highest stream ID that was accepted
 	maxDroppedID        uint32     // highest ID that was closed while the client could still send
@@ -112,12 +112,12 @@ type Conn struct {
 }
 
 // NewConn returns a connection on w, from which nothing has been read. The caller must call Serve.
-func (s *Server) NewConn(w Wire, h Handler) *Conn {
+func (s *Server) NewConn(w Transport, h Handler) *Conn {
 	now := time.Now()
 	c := &Conn{server: s, wire: w, handler: h, windowBudget: maxWindowGrowth, idleSince: now, headersSince: now}
 	c.decoder.maxSize, c.encoder.maxSize = maxTableSize, maxTableSize
 	c.sendWindow, c.initialSendWindow = initialWindow, initialWindow
-	c.baseMaxStreams = cmp.Or(h.Limits().Streams, DefaultStreams)
+	c.baseMaxStreams = cmp.Or(h.Limits().MaxStreams, DefaultMaxStreams)
 	c.maxStreams = c.baseMaxStreams
 	c.queueServerPreface()
 	return c
@@ -152,8 +152,8 @@ func (c *Conn) GoAway() {
 	}
 }
 
-// Stays reports whether the only remaining activity is at least one long-lived stream.
-func (c *Conn) Stays() bool {
+// OnlyLongLivedStreams reports whether there are long-lived streams and no other activity.
+func (c *Conn) OnlyLongLivedStreams() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.longLivedStreams > 0 && c.longLivedStreams == c.runningHandlers && c.state != stateGoAwaySent && !c.writing && c.writeBuf == nil
@@ -177,7 +177,7 @@ func (c *Conn) startGracefulShutdown() {
 	c.flushAsync()
 }
 
-func (c *Conn) sendFinalGoAway(code Code, text string) {
+func (c *Conn) sendFinalGoAway(code ErrCode, text string) {
 	c.appendGoAway(c.maxAcceptedID, code, text)
 	c.state, c.stateDeadline = stateDraining, time.Time{}
 	c.flushAsync()
@@ -196,7 +196,7 @@ func (c *Conn) fail(f *connError) {
 	c.flushAsync()
 }
 
-func (c *Conn) appendGoAway(last uint32, code Code, text string) {
+func (c *Conn) appendGoAway(last uint32, code ErrCode, text string) {
 	p := binary.BigEndian.AppendUint64(nil, uint64(last)<<32|uint64(code))
 	c.queueControlFrame(goAwayFrame, 0, 0, append(p, text...))
 }
@@ -269,18 +269,18 @@ func (c *Conn) checkTimeouts() {
 		}
 		return !now.Before(t)
 	}
-	if !c.headersSince.IsZero() && due(c.headersSince.Add(lim.Head)) {
+	if !c.headersSince.IsZero() && due(c.headersSince.Add(lim.HeaderTimeout)) {
 		c.fail(&connError{enhanceYourCalm, headersTimedOut, "timed out waiting for headers or the " +
 			"connection preface"})
 	}
-	if c.runningHandlers == 0 && due(c.idleSince.Add(lim.KeepAlive)) {
+	if c.runningHandlers == 0 && due(c.idleSince.Add(lim.KeepAliveTimeout)) {
 		c.startGracefulShutdown()
 	}
 	switch {
 	case c.stateDeadline.IsZero() || !due(c.stateDeadline):
 	case c.state == stateGoAwaySent:
 		c.sendFinalGoAway(noError, "")
-	case c.state == stateLingering && c.connErr == nil && now.Sub(c.idleSince) < lim.Idle && !c.wire.Delivered():
+	case c.state == stateLingering && c.connErr == nil && now.Sub(c.idleSince) < lim.StallTimeout && !c.wire.Delivered():
 		c.enterState(stateLingering, shortCloseDelay)
 	default:
 		c.close(errConnClosed)

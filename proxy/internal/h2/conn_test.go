@@ -151,7 +151,7 @@ func TestResetLimitLetsHealthyStreamsFinish(t *testing.T) {
 
 func TestRefusedStreamsAreNotResets(t *testing.T) {
 	talk(t, echo, func(c *client) {
-		for i := range uint32(DefaultStreams + 3000) {
+		for i := range uint32(DefaultMaxStreams + 3000) {
 			c.post(2*i + 1)
 		}
 		c.hears()
@@ -201,7 +201,7 @@ func TestStreamsQueueWhileResetHandlersFillLimit(t *testing.T) {
 		}
 		c.get(999)
 		c.wantsAfter(2*time.Second, "999 200, 999 'hello' END")
-		if n := begun.Load(); n != DefaultStreams+1 {
+		if n := begun.Load(); n != DefaultMaxStreams+1 {
 			t.Errorf("%d streams were served", n)
 		}
 	})
@@ -209,14 +209,14 @@ func TestStreamsQueueWhileResetHandlersFillLimit(t *testing.T) {
 
 func TestHPACKBombFailsOnlyItsStream(t *testing.T) {
 	talk(t, func(s *Stream) {
-		head, err := s.Head()
+		head, err := s.HTTP1Headers()
 		if cap(head) > 4<<10 && err != nil {
 			t.Errorf("%d bytes are held for it", cap(head))
 		}
 		if err == errHeadersTooLarge {
-			_ = s.Respond(431, nil)
+			_ = s.WriteHeader(431, nil)
 		} else if bytes.HasSuffix(head, []byte("\r\nA: b\r\n\r\n")) {
-			_ = s.Respond(200, nil)
+			_ = s.WriteHeader(200, nil)
 		}
 		_ = s.Finish(nil)
 	}, func(c *client) {

@@ -81,7 +81,7 @@ func (c *Conn) processWindowUpdate(f *frame) *connError {
 }
 
 // resetError is the error code of a client's RST_STREAM frame.
-type resetError Code
+type resetError ErrCode
 
 func (e resetError) Error() string {
 	return fmt.Sprintf("the client reset the stream (code %d)", uint32(e))

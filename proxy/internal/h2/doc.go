@@ -1,6 +1,6 @@
 // Package h2 implements the server side of HTTP/2 (RFC 9113). It translates each request's headers
 // to HTTP/1.1, so that one parser validates the requests of both versions. Sockets and TLS are
-// hidden behind [Wire].
+// hidden behind [Transport].
 //
 // # Concurrency
 //

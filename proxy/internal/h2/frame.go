@@ -40,22 +40,22 @@ const (
 	settingNoRFC7540Priorities   = 9
 )
 
-// Code is an HTTP/2 error code (RFC 9113, section 7).
-type Code uint32
+// ErrCode is an HTTP/2 error code (RFC 9113, section 7).
+type ErrCode uint32
 
 // The error codes that this package sends.
 const (
-	noError          Code = 0x0
-	protocolError    Code = 0x1
-	InternalError    Code = 0x2
-	flowControlError Code = 0x3
-	streamClosed     Code = 0x5
-	frameSizeError   Code = 0x6
-	refusedStream    Code = 0x7
-	Cancel           Code = 0x8
-	compressionError Code = 0x9
-	enhanceYourCalm  Code = 0xb
-	HTTP11Required   Code = 0xd
+	noError          ErrCode = 0x0
+	protocolError    ErrCode = 0x1
+	InternalError    ErrCode = 0x2
+	flowControlError ErrCode = 0x3
+	streamClosed     ErrCode = 0x5
+	frameSizeError   ErrCode = 0x6
+	refusedStream    ErrCode = 0x7
+	Cancel           ErrCode = 0x8
+	compressionError ErrCode = 0x9
+	enhanceYourCalm  ErrCode = 0xb
+	HTTP11Required   ErrCode = 0xd
 )
 
 const (

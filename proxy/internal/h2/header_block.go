@@ -90,13 +90,13 @@ func (c *Conn) markDropped(id uint32, window int) {
 
 func (c *Conn) openStream(l *headerList, lim *Limits) {
 	s := streamPool.Get().(*Stream)
-	s.c, s.id, s.noBody, s.sendWindow, s.stallTimeout = c, c.block.streamID, c.block.endsStream, c.initialSendWindow, lim.Idle
+	s.c, s.id, s.noBody, s.sendWindow, s.stallTimeout = c, c.block.streamID, c.block.endsStream, c.initialSendWindow, lim.StallTimeout
 	s.changed.L = &c.mu
 	s.body.ended, s.body.maxBuffered, s.body.recvWindow = c.block.endsStream, initialWindow, initialWindow
 	// Larger headers grow the buffer, unless they are rejected first.
-	s.http1Headers = socket.NewBuffer(min(l.size, socket.Ordinary))
+	s.http1Headers = socket.NewBuffer(min(l.size, socket.DefaultBufferSize))
 	head, headerErr := s.appendHTTP1Request(s.http1Headers.Data(), l, s.body.ended, lim)
-	s.http1Headers.Keep(head)
+	s.http1Headers.SetData(head)
 	if s.headerErr = headerErr; headerErr != nil {
 		s.rejectRequest(s.headerErr)
 	}

@@ -69,7 +69,7 @@ type client struct {
 	panics chan any
 }
 
-var testLimits = Limits{Head: 10 * time.Second, KeepAlive: 75 * time.Second, Idle: time.Minute, WebSocket: true}
+var testLimits = Limits{HeaderTimeout: 10 * time.Second, KeepAliveTimeout: 75 * time.Second, StallTimeout: time.Minute, WebSocket: true}
 
 func (c *client) Serve(s *Stream) { c.serve(s) }
 func (c *client) StreamRefused()  {}
@@ -242,7 +242,7 @@ func (c *client) setWindow(n uint32) {
 }
 
 func say(s *Stream, text string) error {
-	_ = s.Respond(200, nil)
+	_ = s.WriteHeader(200, nil)
 	_ = s.Write([]byte(text))
 	return s.Finish(nil)
 }
@@ -253,9 +253,9 @@ func hello(s *Stream) { _ = say(s, "hello") }
 func echo(s *Stream) {
 	b, err := io.ReadAll(s)
 	if err != nil {
-		_ = s.Respond(400, nil)
+		_ = s.WriteHeader(400, nil)
 	} else {
-		_ = s.Respond(200, nil)
+		_ = s.WriteHeader(200, nil)
 	}
 	_ = s.Write(b)
 	_ = s.Finish(s.Trailers())
@@ -264,6 +264,6 @@ func echo(s *Stream) {
 // untilGone answers nothing.
 func untilGone(s *Stream) {
 	gone := make(chan struct{})
-	s.Watch(func() { close(gone) })
+	s.OnAbort(func() { close(gone) })
 	<-gone
 }

@@ -6,12 +6,12 @@ import (
 	"backhand/proxy/h1"
 )
 
-// DefaultStreams is the default of Limits.Streams.
-const DefaultStreams = 250
+// DefaultMaxStreams is the default of Limits.MaxStreams.
+const DefaultMaxStreams = 250
 
 // Memory limits per connection, in bytes.
 //
-// Unread request bodies are bounded by the stream windows: Limits.Streams × initialWindow +
+// Unread request bodies are bounded by the stream windows: Limits.MaxStreams × initialWindow +
 // maxWindowGrowth. The connection window reopens as data arrives, so stalled streams block no
 // others.
 const (
@@ -33,30 +33,30 @@ const (
 
 // Limits holds the configurable limits.
 type Limits struct {
-	// Streams limits a connection's open streams, and also its running handlers, which include
-	// those of streams that were reset. It is fixed when the connection opens. 0: DefaultStreams.
-	Streams int
+	// MaxStreams limits a connection's open streams and its running handlers, including those of
+	// reset streams. It is fixed when the connection opens. 0 means DefaultMaxStreams.
+	MaxStreams int
 
-	Heads     *h1.Limits    // header limits; nil selects the defaults
-	Head      time.Duration // timeout for the preface and for each header block
-	KeepAlive time.Duration // timeout for a connection without streams
-	Idle      time.Duration // timeout for a closed flow control window
-	WebSocket bool          // offer WebSockets (RFC 8441)
+	HeaderLimits     *h1.Limits    // header limits; nil selects the defaults
+	HeaderTimeout    time.Duration // timeout for the preface and for each header block
+	KeepAliveTimeout time.Duration // timeout for a connection without streams
+	StallTimeout     time.Duration // timeout for a closed flow control window
+	WebSocket        bool          // offer WebSockets (RFC 8441)
 }
 
 // maxHeaderListSize returns the size limit of a header block, encoded or decoded. It is slightly
 // above the limit of package h1, so that both HTTP versions get the same error from there.
 func (l *Limits) maxHeaderListSize() int {
 	head := h1.DefaultHead
-	if l.Heads != nil && l.Heads.Head > 0 {
-		head = l.Heads.Head
+	if l.HeaderLimits != nil && l.HeaderLimits.Head > 0 {
+		head = l.HeaderLimits.Head
 	}
 	return head + headerFieldOverhead*l.maxHeaders() + 4<<10
 }
 
 func (l *Limits) maxHeaders() int {
-	if l.Heads != nil && l.Heads.Fields > 0 {
-		return l.Heads.Fields
+	if l.HeaderLimits != nil && l.HeaderLimits.Fields > 0 {
+		return l.HeaderLimits.Fields
 	}
 	return h1.DefaultFields
 }
@@ -89,7 +89,7 @@ var reasonNames = [numFaultReasons]string{
 
 // connError is a client error that ends the connection. Its text is sent in GOAWAY.
 type connError struct {
-	code   Code
+	code   ErrCode
 	reason faultReason
 	text   string
 }
@@ -117,7 +117,7 @@ func (c *Conn) checkFloodLimits() *connError {
 // client over budget is asked to reconnect, and one that goes on resetting gets no further streams.
 // In both cases its open streams finish.
 func (c *Conn) countReset() {
-	rate := max(c.baseMaxStreams, DefaultStreams)
+	rate := max(c.baseMaxStreams, DefaultMaxStreams)
 	budget, resetEvery := 4*rate, time.Second/time.Duration(rate)
 	now := time.Now()
 	if earned := now.Sub(c.resetsRefilledAt) / resetEvery; earned >= time.Duration(c.resets) {

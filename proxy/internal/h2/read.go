@@ -50,7 +50,7 @@ func (c *Conn) readLoop() {
 		case large == nil:
 			large = socket.NewBuffer(frameHeaderLen + maxFrameSize)
 		}
-		large.Keep(append(large.Data()[:0], rest...))
+		large.SetData(append(large.Data()[:0], rest...))
 	}
 	time.Sleep(shortCloseDelay) // give GOAWAY time to be written
 }
@@ -72,7 +72,7 @@ func (c *Conn) processInput(b []byte) (rest []byte, accepted bool) {
 	inHeaders := c.block.streamID != 0 || len(rest) > 3 && rest[3] == headersFrame
 	if inHeaders && c.headersSince.IsZero() {
 		c.headersSince = time.Now()
-		c.scheduleTimeoutCheck(c.headersSince.Add(c.handler.Limits().Head))
+		c.scheduleTimeoutCheck(c.headersSince.Add(c.handler.Limits().HeaderTimeout))
 	}
 	c.startStreams()
 	c.wakeNextWriter()

@@ -165,10 +165,10 @@ func (s *Stream) readBuffered(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Discard drops an unfinished request body and lets the client send n more bytes of it. It reports
-// whether there was such a body. Read then only waits for the end and returns io.ErrUnexpectedEOF.
+// DiscardBody drops an unfinished request body and lets the client send n more bytes of it. It
+// reports whether there was one. Read then only waits for the end and returns io.ErrUnexpectedEOF.
 // If Content-Length exceeds that allowance, the stream is reset when the response ends.
-func (s *Stream) Discard(n int) bool {
+func (s *Stream) DiscardBody(n int) bool {
 	b := &s.body
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
@@ -206,15 +206,15 @@ func (s *Stream) AwaitDiscarded(deadline time.Time) bool {
 // SetReadDeadline makes a blocked Read return os.ErrDeadlineExceeded at t. It can be extended.
 func (s *Stream) SetReadDeadline(t time.Time) { s.setDeadline(&s.body.readDeadline, t) }
 
-// BodyBegun reports whether any of the request body has arrived.
-func (s *Stream) BodyBegun() bool {
+// BodyStarted reports whether any of the request body has arrived.
+func (s *Stream) BodyStarted() bool {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	return s.body.received > 0
 }
 
-// OpenEnded reports whether the client is still sending a body of unknown length.
-func (s *Stream) OpenEnded() bool {
+// HasUnboundedBody reports whether the client is still sending a body of unknown length.
+func (s *Stream) HasUnboundedBody() bool {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	return s.contentLength < 0 && !s.body.ended

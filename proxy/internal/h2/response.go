@@ -10,16 +10,16 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// Observe registers o to be notified while writes wait for the client. o must not use the
-// connection. Observe must not be called during a write.
-func (s *Stream) Observe(o socket.Reader) { s.observer = o }
+// SetWriteObserver registers o to be notified while writes wait for the client. o must not use the
+// connection. SetWriteObserver must not be called during a write.
+func (s *Stream) SetWriteObserver(o socket.WriteObserver) { s.observer = o }
 
 // SetWriteDeadline makes a write blocked at t reset the stream and return os.ErrDeadlineExceeded.
 func (s *Stream) SetWriteDeadline(t time.Time) { s.setDeadline(&s.writeDeadline, t) }
 
-// Respond writes final or interim response headers. It sends 100 only if the client expects it. The
-// headers must be valid and not connection-specific. They may be buffered until Flush.
-func (s *Stream) Respond(status int, fields []h1.Field) error {
+// WriteHeader writes final or interim response headers. It sends 100 only if the client expects it.
+// The headers must be valid and not connection-specific. They may be buffered until Flush.
+func (s *Stream) WriteHeader(status int, fields []h1.Field) error {
 	c := s.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -49,7 +49,7 @@ func (s *Stream) appendHeaderBlock(status int, fields []h1.Field) {
 	if len(block) <= maxFrameSize {
 		// Overwrite the placeholder frame header.
 		appendFrameHeader(before, len(block), headersFrame, flagEndHeaders, s.id)
-		c.writeBuf.Keep(b)
+		c.writeBuf.SetData(b)
 		return
 	}
 	b, kind, last := before, byte(headersFrame), 0
@@ -58,7 +58,7 @@ func (s *Stream) appendHeaderBlock(status int, fields []h1.Field) {
 		b, kind = append(appendFrameHeader(b, len(part), kind, 0, s.id), part...), continuationFrame
 	}
 	b[last+frameFlagsOffset] |= flagEndHeaders
-	c.writeBuf.Keep(b)
+	c.writeBuf.SetData(b)
 }
 
 const frameFlagsOffset = 4
@@ -69,7 +69,7 @@ func (s *Stream) reserveFrame(size int) []byte {
 	if c.writeBuf == nil && c.runningHandlers > 2 {
 		size = max(size, maxFrameSize-frameHeaderLen) // leave space for the frames of other streams
 	}
-	c.writeBuf = c.writeBuf.WithRoom(frameHeaderLen + size)
+	c.writeBuf = c.writeBuf.WithSpace(frameHeaderLen + size)
 	s.lastFrameOffset, s.lastFrameFlush = c.writeBuf.Len(), c.flushCount
 	return c.writeBuf.Data()
 }
@@ -90,7 +90,7 @@ func (s *Stream) Write(p []byte) error {
 		n := min(open, maxFrameSize)
 		// Reserve space for the following frames too.
 		b := s.reserveFrame(max(n, min(open, maxQueuedBytes-c.queuedBytes())))
-		c.writeBuf.Keep(append(appendFrameHeader(b, n, dataFrame, 0, s.id), p[:n]...))
+		c.writeBuf.SetData(append(appendFrameHeader(b, n, dataFrame, 0, s.id), p[:n]...))
 		p = p[n:]
 		s.sendWindow, c.sendWindow, c.bodyBytesSent = s.sendWindow-int64(n), c.sendWindow-int64(n), c.bodyBytesSent+int64(n)
 		if written += n; written >= maxFrameSize { // tiny window updates do not restart the timeout
@@ -125,7 +125,7 @@ func (s *Stream) Finish(trailers []h1.Field) error {
 	} else if s.lastFrameFlush != c.flushCount || !s.headersSent {
 		// No queued frame of this stream can carry END_STREAM, so add an empty one.
 		b := s.reserveFrame(0)
-		c.writeBuf.Keep(appendFrameHeader(b, 0, dataFrame, 0, s.id))
+		c.writeBuf.SetData(appendFrameHeader(b, 0, dataFrame, 0, s.id))
 	}
 	c.writeBuf.Data()[s.lastFrameOffset+frameFlagsOffset] |= flagEndStream
 	s.responseEnded = true
@@ -192,8 +192,8 @@ func (s *Stream) awaitWriteTurn(st *stallSnapshot) error {
 	c.waitingWriters = append(c.waitingWriters, s)
 	defer func() { c.waitingWriters = removeStream(c.waitingWriters, s) }()
 	if s.observer != nil {
-		s.observer.WaitedFor(true)
-		defer s.observer.WaitedFor(false)
+		s.observer.SetWriteBlocked(true)
+		defer s.observer.SetWriteBlocked(false)
 	}
 	for s.err == nil && c.nextWriter() != s {
 		switch now := time.Now(); {

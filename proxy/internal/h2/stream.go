@@ -12,7 +12,7 @@ import (
 
 // Stream is a request and its response. One goroutine may read while another writes, and any may
 // set deadlines or reset it. It is valid only until the handler returns, unless the request has a
-// body or Stay was called: then it is never reused, so late calls are harmless.
+// body or MarkLongLived was called: then it is never reused, so late calls are harmless.
 type Stream struct {
 	c            *Conn
 	id           uint32
@@ -23,7 +23,7 @@ type Stream struct {
 
 	changed sync.Cond // wakes blocked reads and writes
 	err     error     // non-nil once the stream is aborted
-	onAbort func()    // see Watch
+	onAbort func()    // see OnAbort
 
 	started       bool
 	malformed     bool // the request is malformed; reset the stream after the error response
@@ -38,25 +38,25 @@ type Stream struct {
 	lastFrameFlush  int   // lastFrameOffset is valid while c.flushCount equals this
 	stallTimeout    time.Duration
 	writeDeadline   deadline
-	observer        socket.Reader
+	observer        socket.WriteObserver
 }
 
-// Head returns the request line and headers in HTTP/1.1 syntax. For a rejected request it returns
-// at most the request line, and an *h1.Error. The bytes are valid until the handler returns.
-func (s *Stream) Head() ([]byte, error) {
+// HTTP1Headers returns the request line and headers in HTTP/1.1 syntax, valid until the handler
+// returns. For a rejected request it returns at most the request line, and an *h1.Error.
+func (s *Stream) HTTP1Headers() ([]byte, error) {
 	if s.headerErr != nil {
 		return s.http1Headers.Data(), s.headerErr
 	}
 	return s.http1Headers.Data(), nil
 }
 
-// WebSocket reports whether Head returns a WebSocket upgrade, which a 2xx response accepts.
-func (s *Stream) WebSocket() bool { return s.isWebSocket }
+// IsWebSocket reports whether the request is a WebSocket upgrade, which a 2xx response accepts.
+func (s *Stream) IsWebSocket() bool { return s.isWebSocket }
 
-// Watch arranges for onAbort to be called once if the stream is or becomes aborted. onAbort must
+// OnAbort arranges for onAbort to be called once if the stream is or becomes aborted. onAbort must
 // not block or use the connection. It replaces the previous function, which is not running and will
-// not run once Watch returns. onAbort may be nil.
-func (s *Stream) Watch(onAbort func()) {
+// not run once OnAbort returns. onAbort may be nil.
+func (s *Stream) OnAbort(onAbort func()) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	if s.onAbort = onAbort; s.err != nil && onAbort != nil {
@@ -64,8 +64,8 @@ func (s *Stream) Watch(onAbort func()) {
 	}
 }
 
-// Stay marks the stream as long-lived (see [Conn.Stays]) and sets its closed-window timeout.
-func (s *Stream) Stay(idle time.Duration) {
+// MarkLongLived marks the stream as long-lived and sets its closed-window timeout.
+func (s *Stream) MarkLongLived(idle time.Duration) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	if !s.longLived {
@@ -75,7 +75,7 @@ func (s *Stream) Stay(idle time.Duration) {
 }
 
 // Reset sends RST_STREAM after the frames already written, unless the stream has ended.
-func (s *Stream) Reset(code Code) {
+func (s *Stream) Reset(code ErrCode) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	s.reset(code, errReset)
@@ -88,7 +88,7 @@ var (
 	errResetForClientError = errors.New("the stream was reset after a client error")
 )
 
-func (s *Stream) reset(code Code, err error) {
+func (s *Stream) reset(code ErrCode, err error) {
 	switch {
 	case s.err != nil:
 		return
@@ -104,13 +104,13 @@ func (s *Stream) reset(code Code, err error) {
 }
 
 // resetForClientError sends a stream error, and counts it as a client reset (CVE-2025-8671).
-func (s *Stream) resetForClientError(code Code, reason faultReason) {
+func (s *Stream) resetForClientError(code ErrCode, reason faultReason) {
 	s.c.countFault(reason)
 	s.c.countReset()
 	s.reset(code, errResetForClientError)
 }
 
-// rejectRequest marks the request as invalid. The handler gets err from Head or Read and responds.
+// rejectRequest marks the request as invalid. The handler gets err from HTTP1Headers or Read.
 func (s *Stream) rejectRequest(err *h1.Error) {
 	if s.body.err != nil {
 		return
@@ -197,7 +197,7 @@ func (s *Stream) handlerDone() {
 	c.runningHandlers--
 	if c.startStreams(); c.runningHandlers == 0 {
 		c.idleSince = time.Now()
-		c.scheduleTimeoutCheck(c.idleSince.Add(c.handler.Limits().KeepAlive))
+		c.scheduleTimeoutCheck(c.idleSince.Add(c.handler.Limits().KeepAliveTimeout))
 	}
 	if c.queuedControlFrames > queuedBefore || !s.responseEnded || c.doneSending() {
 		c.flush()

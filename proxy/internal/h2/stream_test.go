@@ -77,7 +77,7 @@ func TestEarlyResponseEndsBodyAndIgnoresInFlightData(t *testing.T) {
 
 func TestDiscardedBodyIsNotBufferedOrCompleted(t *testing.T) {
 	talk(t, func(s *Stream) {
-		s.Discard(1 << 20)
+		s.DiscardBody(1 << 20)
 		hello(s)
 		if b, err := io.ReadAll(s); len(b) > 0 || err == nil {
 			t.Errorf("%d bytes are read, %v", len(b), err)
@@ -95,7 +95,7 @@ func TestDiscardedBodyIsNotBufferedOrCompleted(t *testing.T) {
 }
 
 func TestStalledUploadsDoNotBlockOtherStreams(t *testing.T) {
-	const last = 2*DefaultStreams - 1
+	const last = 2*DefaultMaxStreams - 1
 	talk(t, func(s *Stream) {
 		if s.id == last {
 			n, _ := io.Copy(io.Discard, s)
@@ -141,7 +141,7 @@ func TestStalledUploadsDoNotBlockOtherStreams(t *testing.T) {
 func TestLargeHeadersUseContinuationFrames(t *testing.T) {
 	long := strings.Repeat("x", 40<<10)
 	talk(t, func(s *Stream) {
-		_ = s.Respond(204, []h1.Field{{Name: []byte("X-Long"), Value: []byte(long)}})
+		_ = s.WriteHeader(204, []h1.Field{{Name: []byte("X-Long"), Value: []byte(long)}})
 		_ = s.Finish(nil)
 	}, func(c *client) {
 		c.get(1)
@@ -246,11 +246,11 @@ func TestWriteDeadlineOnBlockedConn(t *testing.T) {
 
 type panicking struct{}
 
-func (panicking) WaitedFor(bool) { panic("oops") }
+func (panicking) SetWriteBlocked(bool) { panic("oops") }
 
 func TestPanicEndsOneStreamEvenWithTheMutexHeld(t *testing.T) {
 	talk(t, func(s *Stream) {
-		s.Observe(panicking{})
+		s.SetWriteObserver(panicking{})
 		hello(s)
 	}, func(c *client) {
 		c.setWindow(0)
@@ -269,13 +269,13 @@ func TestStoppedWatchIsNotCalled(t *testing.T) {
 	talk(t, func(s *Stream) {
 		for s.Flush() == nil {
 			watching := true // the race detector sees a late call, too
-			s.Watch(func() {
+			s.OnAbort(func() {
 				if !watching {
 					t.Error("it is called late")
 				}
 			})
 			runtime.Gosched()
-			s.Watch(nil)
+			s.OnAbort(nil)
 			watching = false
 		}
 	}, func(c *client) {

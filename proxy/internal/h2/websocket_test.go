@@ -13,7 +13,7 @@ func (c *client) openWebSocket(id uint32) {
 
 func TestHalfClosedWebSocketIsResetAfterGrace(t *testing.T) {
 	talk(t, func(s *Stream) {
-		if head, _ := s.Head(); !strings.Contains(string(head), "\nSec-WebSocket-Version: 13") {
+		if head, _ := s.HTTP1Headers(); !strings.Contains(string(head), "\nSec-WebSocket-Version: 13") {
 			t.Errorf("wrong spelling in %q", head)
 		}
 		hello(s)
@@ -30,7 +30,7 @@ func TestHalfClosedWebSocketIsResetAfterGrace(t *testing.T) {
 
 func TestWebSocketsLeaveStreamsForPages(t *testing.T) {
 	talk(t, echo, func(c *client) {
-		for i := range uint32(DefaultStreams) {
+		for i := range uint32(DefaultMaxStreams) {
 			c.openWebSocket(2*i + 1)
 		}
 		if got := c.hears(); got != "SETTINGS" {

@@ -34,8 +34,8 @@ func (c *Conn) queueControlFrame(kind, flags byte, id uint32, payload []byte) {
 	if c.state >= stateFailed {
 		return
 	}
-	c.writeBuf = c.writeBuf.WithRoom(frameHeaderLen + len(payload))
-	c.writeBuf.Keep(append(appendFrameHeader(c.writeBuf.Data(), len(payload), kind, flags, id), payload...))
+	c.writeBuf = c.writeBuf.WithSpace(frameHeaderLen + len(payload))
+	c.writeBuf.SetData(append(appendFrameHeader(c.writeBuf.Data(), len(payload), kind, flags, id), payload...))
 	c.queuedControlFrames++
 }
 
@@ -103,7 +103,7 @@ func (c *Conn) flushAsync() {
 func (c *Conn) writeLoop(drained bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	idle := c.handler.Limits().Idle
+	idle := c.handler.Limits().StallTimeout
 	for {
 		if !drained {
 			c.writeUnlocked(func() error { return c.wire.Drain(idle) })

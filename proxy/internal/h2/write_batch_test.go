@@ -56,7 +56,7 @@ func TestLateCallOnSharedStreamDoesNotAffectLaterRequest(t *testing.T) {
 				if first != nil {
 					first.Reset(Cancel)
 				} else if first = s; row.stays {
-					s.Stay(testLimits.Idle)
+					s.MarkLongLived(testLimits.StallTimeout)
 				}
 				hello(s)
 			}, func(c *client) {

@@ -75,9 +75,9 @@ type clientConn struct {
 	client        *Client
 	totalStreams  atomic.Int64
 	activeStreams atomic.Int64
-	retired       atomic.Bool // close it when its last stream ends
-	hostGone      atomic.Bool // see pool.Pool.Watch
-	resolvedAddr  pool.Lead   // guarded by client.mu
+	retired       atomic.Bool       // close it when its last stream ends
+	hostGone      atomic.Bool       // see pool.Pool.Watch
+	resolvedAddr  pool.ResolvedAddr // guarded by client.mu
 }
 
 // pendingDial is a dial that waiting requests share. It continues if they give up.
@@ -90,8 +90,8 @@ type pendingDial struct {
 
 // Open returns a stream, dialing if no connection has capacity. made reports that this call dialed.
 // The error is that of ctx or the dial, or pool.ErrQueueFull.
-func (h *Client) Open(ctx context.Context, s *pool.Settings, w *pool.Want) (_ pool.Stream, made bool, err error) {
-	if w.Header != nil || w.Upload && h.isolatesUploads() { // needs its own connection
+func (h *Client) Open(ctx context.Context, s *pool.Settings, w *pool.ConnRequest) (_ pool.Stream, made bool, err error) {
+	if w.ProxyHeader != nil || w.MayExceedReplay && h.isolatesUploads() { // needs its own connection
 		c, err := h.dial(ctx, s, w, true)
 		if err != nil {
 			return nil, false, err
@@ -99,8 +99,8 @@ func (h *Client) Open(ctx context.Context, s *pool.Settings, w *pool.Want) (_ po
 		c.retired.Store(true)
 		return c.reservedStream(), true, nil
 	}
-	limit := max(s.Connect, w.Patience)
-	ctx, cancel := context.WithTimeoutCause(ctx, limit+s.Queue, pool.ErrQueueFull)
+	limit := max(s.ConnectTimeout, w.LastResortTimeout)
+	ctx, cancel := context.WithTimeoutCause(ctx, limit+s.QueueTimeout, pool.ErrQueueFull)
 	defer cancel()
 	for {
 		st, dialing, mine := h.streamOrDial(s)
@@ -130,7 +130,7 @@ func (h *Client) streamOrDial(s *pool.Settings) (st *Stream, dialing *pendingDia
 	defer h.mu.Unlock()
 	now := h.now()
 	for _, c := range h.conns {
-		if h.pool.Astray(&c.resolvedAddr, now) {
+		if h.pool.IsStaleAddr(&c.resolvedAddr, now) {
 			c.retire()
 		}
 	}
@@ -151,7 +151,7 @@ func (h *Client) streamOrDial(s *pool.Settings) (st *Stream, dialing *pendingDia
 
 func (h *Client) dialShared(ctx context.Context, s *pool.Settings, d *pendingDial) {
 	defer d.cancel()
-	c, err := h.dial(ctx, s, &pool.Want{Patience: settingsTimeout}, false)
+	c, err := h.dial(ctx, s, &pool.ConnRequest{LastResortTimeout: settingsTimeout}, false)
 	h.mu.Lock()
 	h.dialing, d.err = nil, err
 	if err == nil {
@@ -164,8 +164,8 @@ func (h *Client) dialShared(ctx context.Context, s *pool.Settings, d *pendingDia
 // dial opens a connection. A single-use one has its stream reserved, so it is never idle. The dial
 // includes waiting for SETTINGS, so that a member that hangs or speaks another protocol never
 // receives a request that could not be retried.
-func (h *Client) dial(ctx context.Context, s *pool.Settings, w *pool.Want, singleUse bool) (*clientConn, error) {
-	limited, cancel := context.WithTimeout(ctx, max(s.Connect, w.Patience))
+func (h *Client) dial(ctx context.Context, s *pool.Settings, w *pool.ConnRequest, singleUse bool) (*clientConn, error) {
+	limited, cancel := context.WithTimeout(ctx, max(s.ConnectTimeout, w.LastResortTimeout))
 	defer cancel()
 	nc, err := h.pool.Dial(limited, s, w)
 	if err != nil {
@@ -178,7 +178,7 @@ func (h *Client) dial(ctx context.Context, s *pool.Settings, w *pool.Want, singl
 	t := &http.Transport{
 		DialContext:            func(context.Context, string, string) (net.Conn, error) { return settled, nil },
 		DisableCompression:     true,
-		IdleConnTimeout:        s.Idle,
+		IdleConnTimeout:        s.IdleTimeout,
 		MaxResponseHeaderBytes: maxHeaderBytes,
 		Protocols:              new(http.Protocols),
 		HTTP2: &http.HTTP2Config{
@@ -196,8 +196,8 @@ func (h *Client) dial(ctx context.Context, s *pool.Settings, w *pool.Want, singl
 			err = cc.Reserve()
 		}
 		if err = cmp.Or(settled.wait(limited), err); err == nil {
-			c := &clientConn{ClientConn: cc, client: h, resolvedAddr: h.pool.LeadOf(nc, h.now())}
-			h.pool.Watch(nc, &c.hostGone)
+			c := &clientConn{ClientConn: cc, client: h, resolvedAddr: h.pool.ResolvedAddrOf(nc, h.now())}
+			h.pool.WatchHost(nc, &c.hostGone)
 			return c, nil
 		}
 		_ = cc.Close()

@@ -190,8 +190,8 @@ func (s *Stream) cleanUp(res *http.Response) {
 // RetireConn prevents new streams on the stream's connection.
 func (s *Stream) RetireConn() { s.conn.retire() }
 
-// Earlier returns the number of earlier streams on the connection, for pool.Stream.
-func (s *Stream) Earlier() int { return s.priorStreams }
+// PriorStreams returns the number of earlier streams on the connection, for pool.Stream.
+func (s *Stream) PriorStreams() int { return s.priorStreams }
 
 // HostGone reports whether the member's host has become unreachable, for pool.Stream.
 func (s *Stream) HostGone() bool { return s.conn.hostGone.Load() }

@@ -20,15 +20,15 @@ const (
 )
 
 var (
-	ErrWrong = errors.New("unknown user or wrong password")
-	ErrBusy  = errors.New("too many passwords are waiting to be checked")
+	ErrBadCredentials = errors.New("unknown user or wrong password")
+	ErrBusy           = errors.New("too many passwords are waiting to be checked")
 )
 
 // File is an htpasswd file that is reloaded when it changes. While it is unreadable, all logins
 // fail. It is safe for concurrent use.
 type File struct {
 	path    string
-	limiter *Turns
+	limiter *HashLimiter
 	salt    string
 
 	reloadMu sync.Mutex
@@ -43,14 +43,14 @@ type snapshot struct {
 }
 
 // Open loads the file at path. limiter bounds its hash computations.
-func Open(path string, limiter *Turns, now time.Time) *File {
+func Open(path string, limiter *HashLimiter, now time.Time) *File {
 	f := &File{path: path, limiter: limiter, salt: rand.Text()}
-	f.Read(now)
+	f.Reload(now)
 	return f
 }
 
-// Read reloads the file immediately.
-func (f *File) Read(now time.Time) {
+// Reload reloads the file immediately.
+func (f *File) Reload(now time.Time) {
 	f.reloadMu.Lock()
 	defer f.reloadMu.Unlock()
 	f.reloadLocked(now)
@@ -91,11 +91,11 @@ func (f *File) currentSnapshot(now time.Time) *snapshot {
 // Err returns the error that makes the file or one of its lines unusable, or nil.
 func (f *File) Err(now time.Time) error { return f.currentSnapshot(now).err }
 
-// Check returns nil for a correct password, else [ErrWrong] or [ErrBusy]. client selects a queue.
+// Check returns nil, [ErrBadCredentials] or [ErrBusy]. client selects a queue.
 func (f *File) Check(name, password string, client uint64, now time.Time) error {
 	s := f.currentSnapshot(now)
 	if s.decoy == nil || len(password) > maxPasswordLen {
-		return ErrWrong
+		return ErrBadCredentials
 	}
 	u, sum := s.byName[name], sha256.Sum256([]byte(f.salt+password))
 	// Otherwise a client with a full queue could test guesses against the cache at full speed.
@@ -113,7 +113,7 @@ func (f *File) Check(name, password string, client uint64, now time.Time) error 
 		return nil
 	}
 	f.limiter.do(client, cached, func() {
-		switch err = ErrWrong; {
+		switch err = ErrBadCredentials; {
 		case u == nil:
 			s.decoy.hash.MatchesPassword(password)
 		case u.hash.MatchesPassword(password):

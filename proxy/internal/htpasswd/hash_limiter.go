@@ -11,9 +11,9 @@ const (
 	waitTimeout         = 10 * time.Second
 )
 
-// Turns limits concurrent hash computations. Each client first waits in its own queue, so one that
-// guesses passwords delays others by at most one hash.
-type Turns struct {
+// HashLimiter limits concurrent hash computations. Each client first waits in its own queue, so one
+// that guesses passwords delays others by at most one hash.
+type HashLimiter struct {
 	slots chan struct{}
 
 	mu      sync.Mutex
@@ -26,14 +26,14 @@ type clientQueue struct {
 	waiting int
 }
 
-// NewTurns returns a limiter that allows the given number of concurrent hash computations.
-func NewTurns(concurrency int) *Turns {
-	return &Turns{slots: make(chan struct{}, concurrency), queues: map[uint64]*clientQueue{}}
+// NewHashLimiter returns a limiter that allows the given number of concurrent hash computations.
+func NewHashLimiter(concurrency int) *HashLimiter {
+	return &HashLimiter{slots: make(chan struct{}, concurrency), queues: map[uint64]*clientQueue{}}
 }
 
 // do calls hash once the client gets a slot. It skips hash if the queue is full, the wait times
 // out, or done reports that an earlier request did the work, as with a browser's parallel requests.
-func (t *Turns) do(client uint64, done func() bool, hash func()) {
+func (t *HashLimiter) do(client uint64, done func() bool, hash func()) {
 	q := t.enqueue(client)
 	if q == nil {
 		return
@@ -55,14 +55,14 @@ func (t *Turns) do(client uint64, done func() bool, hash func()) {
 	hash()
 }
 
-func (t *Turns) isQueueFull(client uint64) bool {
+func (t *HashLimiter) isQueueFull(client uint64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	q := t.queues[client]
 	return q != nil && q.waiting >= maxWaitingPerClient
 }
 
-func (t *Turns) enqueue(client uint64) *clientQueue {
+func (t *HashLimiter) enqueue(client uint64) *clientQueue {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	q := t.queues[client]
@@ -78,7 +78,7 @@ func (t *Turns) enqueue(client uint64) *clientQueue {
 	return q
 }
 
-func (t *Turns) dequeue(client uint64, q *clientQueue) {
+func (t *HashLimiter) dequeue(client uint64, q *clientQueue) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.waiting--

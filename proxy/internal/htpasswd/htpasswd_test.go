@@ -27,7 +27,7 @@ func write(t *testing.T, path, text string) string {
 }
 
 func open(t *testing.T) *File {
-	return Open(write(t, filepath.Join(t.TempDir(), "users"), sample), NewTurns(1), time.Now())
+	return Open(write(t, filepath.Join(t.TempDir(), "users"), sample), NewHashLimiter(1), time.Now())
 }
 
 func TestHashFormats(t *testing.T) {
@@ -62,7 +62,7 @@ func TestFileFormatVariants(t *testing.T) {
 
 func TestErrorsGiveLineNumberWithoutContent(t *testing.T) {
 	for _, line := range []string{"hunter2", "joe:hunter2", ":hunter2", "joe:$apr1$hunter2$cut", "joe:$2y$31$" + strings.Repeat("a", 53)} {
-		err := errors.Join(Mistakes([]byte("# users\n" + line))...)
+		err := errors.Join(Validate([]byte("# users\n" + line))...)
 		if err == nil || !strings.HasPrefix(err.Error(), "line 2 ") || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%q: %v", line, err)
 		}

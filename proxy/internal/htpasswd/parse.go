@@ -1,8 +1,8 @@
 // Package htpasswd checks passwords against a file in Apache's htpasswd format.
 //
 // Password hashes are slow by design, and any client can trigger one. So only a few are computed
-// concurrently, and one at a time per client (see [Turns]). Correct passwords are cached, so that
-// guessing does not affect authenticated users.
+// concurrently, and one at a time per client (see [HashLimiter]). Correct passwords are cached, so
+// that guessing does not affect authenticated users.
 package htpasswd
 
 import (
@@ -102,8 +102,8 @@ func parseLine(line string) (string, hashes.EncodedPasswd, error) {
 			"crypt are not supported): reset the password with 'htpasswd -B FILE NAME'")
 }
 
-// Mistakes returns the errors in the content of an htpasswd file.
-func Mistakes(data []byte) []error {
+// Validate returns the errors in the content of an htpasswd file.
+func Validate(data []byte) []error {
 	_, errs := parse(data)
 	return errs
 }

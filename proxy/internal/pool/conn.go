@@ -16,33 +16,33 @@ type Conn struct {
 	h2cStream       Stream // non-nil if this is an HTTP/2 stream, not a connection
 	uses            int    // number of earlier requests on the connection
 	idleSince       time.Time
-	sentProxyHeader bool   // it started with a PROXY header, so it serves only one client
-	Tie             *Tie   // non-nil if authentication has pinned it to a client
-	serverName      string // see Want.Name
-	resolved        Lead   // set if the member has a host name; zero for a stream
-	closed          bool   // written under pool.mu
+	sentProxyHeader bool         // it started with a PROXY header, so it serves only one client
+	Pin             *Pin         // non-nil if authentication has pinned it to a client
+	serverName      string       // see ConnRequest.ServerName
+	resolved        ResolvedAddr // set if the member has a host name; zero for a stream
+	closed          bool         // written under pool.mu
 	socket.Stream
-	tlsConfig *tls.Config // the Reach.TLS with which it was dialed
+	tlsConfig *tls.Config // the Options.TLS with which it was dialed
 	localAddr netip.Addr
 	hostDead  atomic.Bool // set by deadHostDetector
 }
 
-func newConn(p *Pool, s *Settings, nc net.Conn, w *Want) *Conn {
-	c := &Conn{pool: p, sentProxyHeader: w.Header != nil, serverName: w.Name, tlsConfig: s.options.TLS, localAddr: s.localAddr}
-	c.Begin(nc)
-	c.Reader = c
-	c.Least = socket.Ordinary
+func newConn(p *Pool, s *Settings, nc net.Conn, w *ConnRequest) *Conn {
+	c := &Conn{pool: p, sentProxyHeader: w.ProxyHeader != nil, serverName: w.ServerName, tlsConfig: s.options.TLS, localAddr: s.localAddr}
+	c.Init(nc)
+	c.WriteObserver = c
+	c.MinReadBuffer = socket.DefaultBufferSize
 	return c
 }
 
-// Give returns the connection to the pool after a complete request and response.
-func (c *Conn) Give(now time.Time) {
+// Release returns the connection to the pool after a complete request and response.
+func (c *Conn) Release(now time.Time) {
 	c.uses++
 	c.pool.putBack(c, now)
 }
 
-// GiveUnused returns a connection on which nothing was sent to the pool.
-func (c *Conn) GiveUnused(now time.Time) {
+// ReleaseUnused returns a connection on which nothing was sent to the pool.
+func (c *Conn) ReleaseUnused(now time.Time) {
 	if c.h2cStream != nil {
 		c.Drop()
 	} else {
@@ -79,13 +79,13 @@ func (c *Conn) ClosedByPeer() bool {
 	if c.Buffered() || c.h2cStream != nil {
 		return c.h2cStream == nil
 	}
-	switch c.Look() {
-	case socket.SeenNothing:
+	switch c.Peek() {
+	case socket.PeekEmpty:
 		return false
-	case socket.SeenData:
+	case socket.PeekData:
 		// With TLS, data before the first response may be session tickets.
 		return c.TCP() != nil || c.uses > 0
-	case socket.SeenEnd:
+	case socket.PeekClosed:
 		return true
 	}
 	defer c.ForgetDeadline()
@@ -103,10 +103,10 @@ func (c *Conn) ClosedByPeer() bool {
 // WasIdle reports whether the connection was reused or idle, so the member may have closed it.
 func (c *Conn) WasIdle() bool { return c.uses > 0 || !c.idleSince.IsZero() }
 
-// Lasts reports whether the connection can be reused, even if only by one client.
-func (c *Conn) Lasts() bool {
-	if c.Tie != nil {
-		return c.Tie.Asked
+// Reusable reports whether the connection can be reused, even if only by one client.
+func (c *Conn) Reusable() bool {
+	if c.Pin != nil {
+		return c.Pin.Challenged
 	}
 	return !c.sentProxyHeader
 }

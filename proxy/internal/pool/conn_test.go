@@ -47,8 +47,8 @@ func memberPair(t *testing.T, kind string) (*Conn, net.Conn) {
 	}
 	ps := NewSet(Config{Dial: dial})
 	d := Destination{Addr: ln.Addr().String(), TLS: kind == "TLS", Kind: ToOrigin}
-	p := ps.At(d, &Reach{TLS: &tls.Config{RootCAs: roots}}, 10*time.Second)
-	c, err := p.Open(t.Context(), Want{}, func(error) {})
+	p := ps.PoolFor(d, &Options{TLS: &tls.Config{RootCAs: roots}}, 10*time.Second)
+	c, err := p.Open(t.Context(), ConnRequest{}, func(error) {})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +60,7 @@ func memberPair(t *testing.T, kind string) (*Conn, net.Conn) {
 // arrives waits until something has arrived at our end, if that is a socket.
 func arrives(t *testing.T, c *Conn) {
 	t.Helper()
-	for end := time.Now().Add(10 * time.Second); c.Look() == socket.SeenNothing; runtime.Gosched() {
+	for end := time.Now().Add(10 * time.Second); c.Peek() == socket.PeekEmpty; runtime.Gosched() {
 		if time.Now().After(end) {
 			t.Fatal("nothing arrives")
 		}

@@ -59,7 +59,7 @@ func (p tcpInfo) awaitingAck() bool {
 
 // watch starts monitoring a connection if its peer is a remote host. It may be called repeatedly.
 func (h *deadHostDetector) watch(nc net.Conn, hostDead *atomic.Bool) {
-	c := socket.TCPBelow(nc)
+	c := socket.UnwrapTCP(nc)
 	if c == nil || !hasTCPInfo {
 		return
 	}
@@ -130,17 +130,17 @@ func (l *watchedConn) checkDead(now time.Time, p tcpInfo) bool {
 	return l.unackedChecks > maxUnackedChecks && repeated || l.unackedChecks > maxUnackedChecksSentOnce
 }
 
-// LookOut starts dead host detection for the connection. Call it when a request waits on the peer.
-func (c *Conn) LookOut() {
+// WatchHost starts dead host detection for the connection. Call it before a long wait.
+func (c *Conn) WatchHost() {
 	if c.h2cStream == nil { // a stream's connection is always monitored
 		c.pool.set.deadHosts.watch(c.Conn(), &c.hostDead)
 	}
 }
 
-// WaitedFor starts dead host detection when a write to the member blocks.
-func (c *Conn) WaitedFor(waiting bool) {
+// SetWriteBlocked starts dead host detection when a write to the member blocks.
+func (c *Conn) SetWriteBlocked(waiting bool) {
 	if waiting {
-		c.LookOut()
+		c.WatchHost()
 	}
 }
 
@@ -148,7 +148,7 @@ func (c *Conn) WaitedFor(waiting bool) {
 func (c *Conn) Cause(err error) error {
 	switch {
 	// If the connection was lost while idle, nothing was sent and the host may be back.
-	case err == nil, err == socket.ErrNotQuiet:
+	case err == nil, err == socket.ErrStaleConn:
 		return err
 	case c.hostDead.Load(), c.h2cStream != nil && c.h2cStream.HostGone(), errors.Is(err, syscall.ETIMEDOUT), errors.Is(err, syscall.EHOSTUNREACH):
 		return ErrHostGone

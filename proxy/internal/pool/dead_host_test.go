@@ -67,10 +67,10 @@ func TestConnectionLostWhileIdleFailsNoRequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	var c Conn
-	c.Begin(nc)
+	c.Init(nc)
 	c.hostDead.Store(true)
 	_ = nc.Close()
-	if err := c.Cause(c.Ask(socket.NewBuffer(socket.Ordinary), true, time.Second)); err != socket.ErrNotQuiet {
+	if err := c.Cause(c.RoundTrip(socket.NewBuffer(socket.DefaultBufferSize), true, time.Second)); err != socket.ErrStaleConn {
 		t.Errorf("%v, want that another connection is taken", err)
 	}
 }

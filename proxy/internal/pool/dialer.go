@@ -76,17 +76,17 @@ func tcpKeepAlive(addr string) net.KeepAliveConfig {
 	return net.KeepAliveConfig{Enable: true, Idle: 3 * time.Second, Interval: time.Second, Count: 3}
 }
 
-// PatientDial is the minimum dial timeout when there is no other member to try. It allows for TCP
-// retransmitting a lost SYN after 1 s, and again after 2 s or 3 s.
-const PatientDial = 4 * time.Second
+// LastResortDialTimeout is the minimum dial timeout when there is no other member to try. It allows
+// for TCP retransmitting a lost SYN after 1 s, and again after 2 s or 3 s.
+const LastResortDialTimeout = 4 * time.Second
 
 // Dial connects, sends the PROXY header if any, and completes the TLS handshake, all within the
 // connect timeout. A live but busy server may be slow to handshake, so if there is no other member
 // to try, the handshake gets the response timeout.
-func (p *Pool) Dial(ctx context.Context, s *Settings, w *Want) (net.Conn, error) {
-	limit := s.Connect
-	if w.Patience > 0 {
-		limit = max(limit, PatientDial)
+func (p *Pool) Dial(ctx context.Context, s *Settings, w *ConnRequest) (net.Conn, error) {
+	limit := s.ConnectTimeout
+	if w.LastResortTimeout > 0 {
+		limit = max(limit, LastResortDialTimeout)
 	}
 	dialCtx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -98,19 +98,19 @@ func (p *Pool) Dial(ctx context.Context, s *Settings, w *Want) (net.Conn, error)
 	if err != nil {
 		return nil, err
 	}
-	if err = writeWithContext(dialCtx, conn, w.Header); err != nil {
+	if err = writeWithContext(dialCtx, conn, w.ProxyHeader); err != nil {
 		_ = conn.Close()
 		return nil, fmt.Errorf("PROXY header to %s: %w", p.Addr, err)
 	}
 	if s.tlsConfig == nil {
 		return conn, nil
 	}
-	if w.Patience > limit {
+	if w.LastResortTimeout > limit {
 		p.set.deadHosts.watch(conn, nil)
-		dialCtx, cancel = context.WithTimeout(ctx, w.Patience)
+		dialCtx, cancel = context.WithTimeout(ctx, w.LastResortTimeout)
 		defer cancel()
 	}
-	tlsConn, err := p.handshake(dialCtx, s, conn, w.Name)
+	tlsConn, err := p.handshake(dialCtx, s, conn, w.ServerName)
 	if err != nil {
 		_ = conn.Close()
 		return nil, err
@@ -121,12 +121,12 @@ func (p *Pool) Dial(ctx context.Context, s *Settings, w *Want) (net.Conn, error)
 // isMemberFailure reports whether a dial error counts against the member. A timeout may be only a
 // lost SYN, which TCP retransmits after a second. So it counts only if the dial had the extended
 // timeout, or if it is a repeated timeout and no dial has succeeded since it started.
-func (p *Pool) isMemberFailure(err error, w *Want, start time.Time) bool {
+func (p *Pool) isMemberFailure(err error, w *ConnRequest, start time.Time) bool {
 	switch {
 	case LacksResources(err):
 		return false
-	case !(&DialError{err}).Timeout() || w.Patience > 0:
-		_, byName := errors.AsType[*NameError](err)
+	case !(&DialError{err}).Timeout() || w.LastResortTimeout > 0:
+		_, byName := errors.AsType[*ServerNameError](err)
 		return !byName
 	case p.lastDialSuccess.Load() >= node.Nanos(start):
 		return false

@@ -30,8 +30,8 @@ func TestOpenResolvesANameEachTime(t *testing.T) {
 	}})
 	defer ps.CloseIdle()
 	for range 3 {
-		p := ps.At(Destination{Addr: "www.example.com:80", Kind: ToPhysical, Farm: "web"}, &Reach{}, time.Second)
-		c, err := p.Open(t.Context(), Want{}, func(error) {})
+		p := ps.PoolFor(Destination{Addr: "www.example.com:80", Kind: ToPhysical, Farm: "web"}, &Options{}, time.Second)
+		c, err := p.Open(t.Context(), ConnRequest{}, func(error) {})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -61,9 +61,9 @@ func TestOpenReportsDialResults(t *testing.T) {
 				return c, row.err
 			}})
 			defer ps.CloseIdle()
-			p := ps.At(Destination{Addr: memberAddr, Kind: ToOrigin}, &Reach{}, time.Second)
+			p := ps.PoolFor(Destination{Addr: memberAddr, Kind: ToOrigin}, &Options{}, time.Second)
 			var told []error
-			c, err := p.Open(t.Context(), Want{}, func(err error) { told = append(told, err) })
+			c, err := p.Open(t.Context(), ConnRequest{}, func(err error) { told = append(told, err) })
 			if d := cmp.Diff(row.told, texts(told)); d != "" {
 				t.Errorf("told (-want +got):\n%s", d)
 			}
@@ -91,8 +91,8 @@ func TestRequestDeadlineIsNotMemberFailure(t *testing.T) {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: os.ErrDeadlineExceeded}
 	}})
 	defer ps.CloseIdle()
-	p := ps.At(Destination{Addr: memberAddr, Kind: ToOrigin}, &Reach{}, time.Second)
-	_, err := p.Open(lateContext{t.Context()}, Want{}, func(err error) { t.Errorf("told %v", err) })
+	p := ps.PoolFor(Destination{Addr: memberAddr, Kind: ToOrigin}, &Options{}, time.Second)
+	_, err := p.Open(lateContext{t.Context()}, ConnRequest{}, func(err error) { t.Errorf("told %v", err) })
 	if err != context.DeadlineExceeded {
 		t.Errorf("got %v, want the context's error", err)
 	}
@@ -102,7 +102,7 @@ const memberHeader = "PROXY TCP4 192.0.2.7 10.0.0.2 50000 80\r\n"
 
 func TestOpenSendsProxyHeaderFirst(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
-		l.reach = &Reach{ProxyProtocol: 1, Conns: 1}
+		l.reach = &Options{ProxyProtocol: 1, Conns: 1}
 		o := l.start(t.Context(), []byte(memberHeader))
 		if o.now().done {
 			t.Fatal("the connection was there before its header was sent")
@@ -121,7 +121,7 @@ func TestOpenSendsProxyHeaderFirst(t *testing.T) {
 			t.Error(err)
 		}
 		waits := l.start(t.Context(), []byte(memberHeader))
-		c.Give(time.Now())
+		c.Release(time.Now())
 		l.wantStats(1, 0, 0) // that of the second
 		l.wantClosed(true)
 		if _, err := io.ReadFull(l.peers[1], b); err != nil || string(b) != memberHeader || waits.now().conn == nil {
@@ -247,8 +247,8 @@ func TestOpenTLS(t *testing.T) {
 			}
 			ps := NewSet(Config{Dial: dial})
 			defer ps.CloseIdle()
-			p := ps.At(d, &Reach{TLS: row.tls}, 10*time.Second)
-			c, err := p.Open(t.Context(), Want{Header: []byte(row.before)}, func(error) {})
+			p := ps.PoolFor(d, &Options{TLS: row.tls}, 10*time.Second)
+			c, err := p.Open(t.Context(), ConnRequest{ProxyHeader: []byte(row.before)}, func(error) {})
 			if row.want != "" {
 				if err == nil || !strings.Contains(err.Error(), row.want) || !strings.Contains(err.Error(), d.Addr) {
 					t.Fatalf("got %v, want %q with the address", err, row.want)
@@ -279,8 +279,8 @@ func TestOpenResumesTLS(t *testing.T) {
 	cfg := &tls.Config{RootCAs: m.roots}
 	for n, resumed := range []bool{false, true} {
 		// A reload that leaves TLS alone leaves its sessions, too.
-		p := ps.At(Destination{Addr: m.addr, TLS: true, Kind: ToOrigin}, &Reach{TLS: cfg, Conns: 5 + n}, 10*time.Second)
-		c, err := p.Open(t.Context(), Want{}, func(error) {})
+		p := ps.PoolFor(Destination{Addr: m.addr, TLS: true, Kind: ToOrigin}, &Options{TLS: cfg, Conns: 5 + n}, 10*time.Second)
+		c, err := p.Open(t.Context(), ConnRequest{}, func(error) {})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -292,22 +292,22 @@ func TestOpenResumesTLS(t *testing.T) {
 		}
 		c.Drop()
 	}
-	p := ps.At(Destination{Addr: m.addr, TLS: true, Kind: ToOrigin}, &Reach{TLS: &tls.Config{}}, 10*time.Second)
-	if _, err := p.Open(t.Context(), Want{}, func(error) {}); err == nil {
+	p := ps.PoolFor(Destination{Addr: m.addr, TLS: true, Kind: ToOrigin}, &Options{TLS: &tls.Config{}}, 10*time.Second)
+	if _, err := p.Open(t.Context(), ConnRequest{}, func(error) {}); err == nil {
 		t.Error("a session was resumed by a configuration that does not trust the member")
 	}
 }
 
 func TestPoolTLSChanges(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
-		l.reach = &Reach{TLS: &tls.Config{}}
+		l.reach = &Options{TLS: &tls.Config{}}
 		held := l.open()
 		l.opens(1)
-		p := l.set(Reach{TLS: &tls.Config{}})
-		if p.Take(time.Now(), "") != nil {
+		p := l.set(Options{TLS: &tls.Config{}})
+		if p.TakeIdle(time.Now(), "") != nil {
 			t.Error("a connection was given that was made by another configuration")
 		}
-		held.Give(time.Now())
+		held.Release(time.Now())
 		l.wantStats(0, 0, 0)
 		synctest.Wait()
 		l.wantClosed(true, true)

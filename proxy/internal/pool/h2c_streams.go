@@ -6,11 +6,11 @@ import (
 	"sync/atomic"
 )
 
-// Streams is a multiplexing transport. Its pool counts and hands out streams, not connections.
-type Streams interface {
+// StreamTransport is a multiplexing transport. Its pool hands out streams, not connections.
+type StreamTransport interface {
 	// Open returns a new stream; dialled reports whether that required a new connection. The error
 	// is ctx's error, ErrQueueFull or a dial error.
-	Open(ctx context.Context, s *Settings, w *Want) (st Stream, dialled bool, err error)
+	Open(ctx context.Context, s *Settings, w *ConnRequest) (st Stream, dialled bool, err error)
 	// CloseIdle closes connections without streams.
 	CloseIdle()
 	// Empty reports whether there is no connection and no dial in progress.
@@ -20,11 +20,11 @@ type Streams interface {
 // Stream presents one multiplexed request as a connection. It is never reused.
 type Stream interface {
 	net.Conn
-	// Earlier returns the number of earlier streams on the same connection.
-	Earlier() int
-	// HostGone reports whether that connection was closed by [Pool.Watch].
+	// PriorStreams returns the number of earlier streams on the same connection.
+	PriorStreams() int
+	// HostGone reports whether that connection was closed by [Pool.WatchHost].
 	HostGone() bool
 }
 
-// Watch monitors nc. If its host dies, Watch sets hostDead and then closes nc.
-func (p *Pool) Watch(nc net.Conn, hostDead *atomic.Bool) { p.set.deadHosts.watch(nc, hostDead) }
+// WatchHost monitors nc. If its host dies, WatchHost sets hostDead and then closes nc.
+func (p *Pool) WatchHost(nc net.Conn, hostDead *atomic.Bool) { p.set.deadHosts.watch(nc, hostDead) }

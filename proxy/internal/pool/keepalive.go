@@ -40,7 +40,7 @@ type keepAliveHistory struct {
 
 // idleTimeout returns how long the pool keeps an idle connection.
 func (p *Pool) idleTimeout() time.Duration {
-	idle := p.settings.Load().Idle
+	idle := p.settings.Load().IdleTimeout
 	if announced := time.Duration(p.history.announcedIdle.Load()); announced > 0 {
 		return min(idle, announced)
 	}

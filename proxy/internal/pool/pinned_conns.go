@@ -11,26 +11,26 @@ import (
 
 // Owner identifies one of the clients that may share a client connection through a proxy.
 type Owner struct {
-	Client netip.Addr
-	Past   uint64 // hash of the client identity reported by proxies in front
-	Farm   string // the farm to which the client authenticated
+	Client        netip.Addr
+	ForwardedHash uint64 // hash of the client identity reported by proxies in front
+	Farm          string // the farm to which the client authenticated
 }
 
-// Tie is the state of a connection that is pinned to a client, as NTLM authentication requires.
-type Tie struct {
+// Pin is the state of a connection that is pinned to a client, as NTLM authentication requires.
+type Pin struct {
 	Owner
-	Member   string        // the member's key; "" for the local origin while this node is no member
-	Asked    bool          // the server has sent a challenge
-	Tried    bool          // the client has started to authenticate
-	Amid     bool          // mid-handshake: the client's next message must use this connection
-	idleElem *list.Element // in Pool.idlePinned, guarded by Pool.mu; nil if not idle
+	Member       string        // the member's key; "" for the local origin of a non-member node
+	Challenged   bool          // the server has sent a challenge
+	AuthStarted  bool          // the client has started to authenticate
+	MidHandshake bool          // mid-handshake: the client's next message must use this connection
+	idleElem     *list.Element // in Pool.idlePinned, guarded by Pool.mu; nil if not idle
 }
 
-// MostTies limits the pinned connections per client connection. A direct client needs one per farm.
-const MostTies = 64
+// MaxPinnedConns limits pins per client connection. A direct client needs one per farm.
+const MaxPinnedConns = 64
 
-// Ties holds the member connections that are pinned to one client connection.
-type Ties struct {
+// PinnedConns holds the member connections that are pinned to one client connection.
+type PinnedConns struct {
 	mu      sync.Mutex
 	conns   []*Conn       // least recently used first; some may be closed
 	changed chan struct{} // closed when a connection becomes idle or is lost; nil without waiters
@@ -38,15 +38,15 @@ type Ties struct {
 
 // hasDuplicate reports whether m's owner has another pinned connection in the pool. Concurrent
 // HTTP/2 requests may each get a challenge, but later ones must use the one that authenticates.
-func (ts *Ties) hasDuplicate(m *Conn) bool {
+func (ts *PinnedConns) hasDuplicate(m *Conn) bool {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
-	return slices.ContainsFunc(ts.conns, func(c *Conn) bool { return c != m && c.pool == m.pool && c.Tie.Owner == m.Tie.Owner })
+	return slices.ContainsFunc(ts.conns, func(c *Conn) bool { return c != m && c.pool == m.pool && c.Pin.Owner == m.Pin.Owner })
 }
 
-// Keep stores a pinned connection for its owner, after a complete request and response.
-func (ts *Ties) Keep(m *Conn, now time.Time) {
-	if !m.Tie.Tried && ts.hasDuplicate(m) {
+// Put stores a pinned connection for its owner, after a complete request and response.
+func (ts *PinnedConns) Put(m *Conn, now time.Time) {
+	if !m.Pin.AuthStarted && ts.hasDuplicate(m) {
 		m.Drop()
 		return
 	}
@@ -55,7 +55,7 @@ func (ts *Ties) Keep(m *Conn, now time.Time) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	ts.conns = append(slices.DeleteFunc(ts.conns, func(c *Conn) bool { return c == m }), m)
-	if len(ts.conns) > MostTies {
+	if len(ts.conns) > MaxPinnedConns {
 		first := ts.conns[0]
 		ts.conns = slices.Delete(ts.conns, 0, 1)
 		if ok, _ := first.pool.takePinned(first); ok {
@@ -65,23 +65,23 @@ func (ts *Ties) Keep(m *Conn, now time.Time) {
 	ts.wakeWaiters()
 }
 
-// Lost notifies waiters that a pinned connection was closed.
-func (ts *Ties) Lost() {
+// NotifyClosed notifies waiters that a pinned connection was closed.
+func (ts *PinnedConns) NotifyClosed() {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	ts.wakeWaiters()
 }
 
 // wakeWaiters makes waiting requests try again. ts.mu must be held.
-func (ts *Ties) wakeWaiters() {
+func (ts *PinnedConns) wakeWaiters() {
 	if ts.changed != nil {
 		close(ts.changed)
 		ts.changed = nil
 	}
 }
 
-// End closes all pinned connections. Call it when the client disconnects.
-func (ts *Ties) End() {
+// CloseAll closes all pinned connections. Call it when the client disconnects.
+func (ts *PinnedConns) CloseAll() {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	for _, c := range ts.conns {
@@ -92,12 +92,12 @@ func (ts *Ties) End() {
 }
 
 // Member returns the key of the member to which the owner is pinned, or "".
-func (ts *Ties) Member(o Owner) string {
+func (ts *PinnedConns) Member(o Owner) string {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	for _, c := range slices.Backward(ts.conns) {
-		if c.Tie.Owner == o {
-			return c.Tie.Member
+		if c.Pin.Owner == o {
+			return c.Pin.Member
 		}
 	}
 	return ""
@@ -105,12 +105,12 @@ func (ts *Ties) Member(o Owner) string {
 
 // Take returns the owner's most recently used pinned connection in p, or nil. If another HTTP/2
 // request of the client is using it, Take returns a channel that is closed when to try again.
-func (ts *Ties) Take(p *Pool, o Owner, name string) (m *Conn, busy <-chan struct{}) {
+func (ts *PinnedConns) Take(p *Pool, o Owner, name string) (m *Conn, busy <-chan struct{}) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	used := false
 	for i, c := range slices.Backward(ts.conns) {
-		if c.pool != p || c.Tie.Owner != o || c.serverName != name {
+		if c.pool != p || c.Pin.Owner != o || c.serverName != name {
 			continue
 		}
 		ok, closed := p.takePinned(c)
@@ -132,8 +132,8 @@ func (ts *Ties) Take(p *Pool, o Owner, name string) (m *Conn, busy <-chan struct
 }
 
 // Wait is like Take, but waits up to the pool's queue timeout while the connections are busy.
-func (ts *Ties) Wait(ctx context.Context, p *Pool, o Owner, name string) *Conn {
-	t := time.NewTimer(p.settings.Load().Queue)
+func (ts *PinnedConns) Wait(ctx context.Context, p *Pool, o Owner, name string) *Conn {
+	t := time.NewTimer(p.settings.Load().QueueTimeout)
 	defer t.Stop()
 	for {
 		m, busy := ts.Take(p, o, name)
@@ -163,12 +163,12 @@ func (s *Settings) canReusePinned(c *Conn) bool {
 func (p *Pool) putPinned(c *Conn, now time.Time) {
 	p.mu.Lock()
 	s := p.settings.Load()
-	if p.removed || p.numConns > s.maxConns || !s.canReusePinned(c) || p.waiters.Len() > 0 && !c.Tie.Amid {
+	if p.removed || p.numConns > s.maxConns || !s.canReusePinned(c) || p.waiters.Len() > 0 && !c.Pin.MidHandshake {
 		p.mu.Unlock()
 		c.Drop()
 		return
 	}
-	c.idleSince, c.Tie.idleElem = now, p.idlePinned.PushBack(c)
+	c.idleSince, c.Pin.idleElem = now, p.idlePinned.PushBack(c)
 	if p.waiters.Len() > 0 {
 		p.schedulePinnedEviction(s)
 	}
@@ -178,12 +178,12 @@ func (p *Pool) putPinned(c *Conn, now time.Time) {
 // takePinned claims an idle pinned connection. On failure, closed tells closed from busy.
 func (p *Pool) takePinned(c *Conn) (ok, closed bool) {
 	p.mu.Lock()
-	if c.closed || c.Tie.idleElem == nil {
+	if c.closed || c.Pin.idleElem == nil {
 		defer p.mu.Unlock()
 		return false, c.closed
 	}
-	p.idlePinned.Remove(c.Tie.idleElem)
-	c.Tie.idleElem = nil
+	p.idlePinned.Remove(c.Pin.idleElem)
+	c.Pin.idleElem = nil
 	ok = p.settings.Load().canReusePinned(c)
 	p.mu.Unlock()
 	if !ok {
@@ -196,9 +196,9 @@ func (p *Pool) takePinned(c *Conn) (ok, closed bool) {
 func (p *Pool) evictPinned(now time.Time) *Conn {
 	s := p.settings.Load()
 	for e := p.idlePinned.Front(); e != nil; e = e.Next() {
-		if c := e.Value.(*Conn); !c.Tie.Amid || now.Sub(c.idleSince) >= s.Queue/2 {
+		if c := e.Value.(*Conn); !c.Pin.MidHandshake || now.Sub(c.idleSince) >= s.QueueTimeout/2 {
 			p.idlePinned.Remove(e)
-			c.Tie.idleElem = nil
+			c.Pin.idleElem = nil
 			return c
 		}
 	}
@@ -207,7 +207,7 @@ func (p *Pool) evictPinned(now time.Time) *Conn {
 
 // schedulePinnedEviction retries eviction after the handshake grace period. p.mu must be held.
 func (p *Pool) schedulePinnedEviction(s *Settings) {
-	time.AfterFunc(s.Queue/2, func() {
+	time.AfterFunc(s.QueueTimeout/2, func() {
 		for {
 			p.mu.Lock()
 			var c *Conn
@@ -232,7 +232,7 @@ func (p *Pool) closeIdlePinned(all bool) {
 		c, next := e.Value.(*Conn), e.Next()
 		if all || p.numConns-len(out) > s.maxConns || !s.canReusePinned(c) {
 			p.idlePinned.Remove(e)
-			c.Tie.idleElem = nil
+			c.Pin.idleElem = nil
 			out = append(out, c)
 		}
 		e = next

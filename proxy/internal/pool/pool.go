@@ -27,7 +27,7 @@ type Pool struct {
 	dialTimeouts    atomic.Int32 // consecutive timeouts since lastDialSuccess
 	lastHandshake   atomic.Int64 // time of the last successful TLS handshake
 	history         keepAliveHistory
-	streams         Streams // nil if the member uses HTTP/1
+	streams         StreamTransport // nil if the member uses HTTP/1
 
 	mu         sync.Mutex // held only briefly, and never while closing a connection
 	numConns   int        // includes idle connections and dials in progress
@@ -37,33 +37,35 @@ type Pool struct {
 	removed    bool       // no longer in the Set, and so no longer swept
 }
 
-// Want describes the connection that a request needs.
-type Want struct {
-	Header []byte // PROXY header to send first; non-nil forces a new connection
-	Name   string // TLS server name (SNI) from the client; "" for the member's default
-	// Patience is the response timeout if there is no other member to try. If it is 0, the request
-	// moves to another member after Settings.Connect.
-	Patience time.Duration
+// ConnRequest describes the connection that a request needs.
+type ConnRequest struct {
+	ProxyHeader []byte // PROXY header to send first; non-nil forces a new connection
+	ServerName  string // TLS server name (SNI) from the client; "" for the member's default
+	// LastResortTimeout is the response timeout if there is no other member to try. If it is 0, the
+	// request moves to another member after Settings.ConnectTimeout.
+	LastResortTimeout time.Duration
 
-	Upload bool // the body may exceed the replay buffer, which prevents a retry
+	MayExceedReplay bool // the body may exceed the replay buffer, which prevents a retry
 
 	// NoRetry means that the request fails if the member closes a reused connection under it.
 	NoRetry bool
-	// Taken is a connection from Take that is not SafeWithoutRetry. Open verifies or replaces it.
-	Taken *Conn
+	// Candidate is an idle connection that is not SafeWithoutRetry. Open verifies or replaces it.
+	Candidate *Conn
 }
 
 // canReuse reports whether an existing connection satisfies w.
-func (w *Want) canReuse(c *Conn) bool { return w.Header == nil && w.Name == c.serverName }
+func (w *ConnRequest) canReuse(c *Conn) bool {
+	return w.ProxyHeader == nil && w.ServerName == c.serverName
+}
 
 type waiter struct {
-	Want
+	ConnRequest
 	ready  chan *Conn // receives a connection, or nil as permission to dial
 	served bool       // a value was sent on ready
 }
 
-// Take returns the most recently used idle connection for a TLS server name, or nil if none.
-func (p *Pool) Take(now time.Time, name string) *Conn {
+// TakeIdle returns the most recently used idle connection for a TLS server name, or nil if none.
+func (p *Pool) TakeIdle(now time.Time, name string) *Conn {
 	p.mu.Lock()
 	n := len(p.idle) - 1
 	for n >= 0 && p.idle[n].serverName != name {
@@ -91,8 +93,8 @@ func (p *Pool) Take(now time.Time, name string) *Conn {
 // ctx has ended or the error is not the member's fault (see isMemberFailure).
 //
 // The error is ctx's error, ErrQueueFull or a *DialError.
-func (p *Pool) Open(ctx context.Context, w Want, report func(error)) (c *Conn, err error) {
-	if c = w.Taken; c == nil {
+func (p *Pool) Open(ctx context.Context, w ConnRequest, report func(error)) (c *Conn, err error) {
+	if c = w.Candidate; c == nil {
 		if c, err = p.acquireSlot(ctx, w); err != nil {
 			return nil, err
 		}
@@ -126,18 +128,18 @@ func (p *Pool) Open(ctx context.Context, w Want, report func(error)) (c *Conn, e
 }
 
 // openConn dials a connection or opens an HTTP/2 stream. dialed reports whether it had to dial.
-func (p *Pool) openConn(ctx context.Context, s *Settings, w *Want) (c *Conn, dialed bool, err error) {
+func (p *Pool) openConn(ctx context.Context, s *Settings, w *ConnRequest) (c *Conn, dialed bool, err error) {
 	if p.H2C {
 		st, dialed, err := p.streams.Open(ctx, s, w)
 		if err != nil {
 			return nil, dialed, err
 		}
 		c = newConn(p, s, st, w)
-		c.h2cStream, c.uses = st, st.Earlier()
+		c.h2cStream, c.uses = st, st.PriorStreams()
 		return c, dialed, nil
 	}
 	nc, err := p.Dial(ctx, s, w)
-	freed := p.set.FreeFiles(err)
+	freed := p.set.CloseIdleOnEMFILE(err)
 	if freed {
 		nc, err = p.Dial(ctx, s, w)
 	}
@@ -145,12 +147,12 @@ func (p *Pool) openConn(ctx context.Context, s *Settings, w *Want) (c *Conn, dia
 		return nil, true, err
 	}
 	c = newConn(p, s, nc, w)
-	c.resolved = p.LeadOf(nc, p.set.Config.Now())
+	c.resolved = p.ResolvedAddrOf(nc, p.set.Config.Now())
 	return c, true, nil
 }
 
 // acquireSlot returns an existing connection, or nil after reserving a slot for a new one.
-func (p *Pool) acquireSlot(ctx context.Context, w Want) (*Conn, error) {
+func (p *Pool) acquireSlot(ctx context.Context, w ConnRequest) (*Conn, error) {
 	now := p.set.Config.Now()
 	p.mu.Lock()
 	s := p.settings.Load()
@@ -183,10 +185,10 @@ func (p *Pool) acquireSlot(ctx context.Context, w Want) (*Conn, error) {
 	if p.idlePinned.Len() > 0 {
 		p.schedulePinnedEviction(s)
 	}
-	queued := &waiter{Want: w, ready: make(chan *Conn, 1)}
+	queued := &waiter{ConnRequest: w, ready: make(chan *Conn, 1)}
 	elem := p.waiters.PushBack(queued)
 	p.mu.Unlock()
-	return p.waitForSlot(ctx, queued, elem, s.Queue)
+	return p.waitForSlot(ctx, queued, elem, s.QueueTimeout)
 }
 
 // waitForSlot blocks until w is served, and returns its connection, or nil if it may dial.
@@ -248,7 +250,7 @@ func (p *Pool) releaseSlots(n int) {
 
 // putBack hands c to the oldest waiter or makes it idle. It closes c if it cannot be reused.
 func (p *Pool) putBack(c *Conn, now time.Time) {
-	if p.Astray(&c.resolved, now) {
+	if p.IsStaleAddr(&c.resolved, now) {
 		c.Drop()
 		return
 	}
@@ -277,7 +279,7 @@ func (p *Pool) closeConns(list []*Conn) {
 }
 
 // updateSettings applies new settings and closes idle connections that are incompatible or surplus.
-func (p *Pool) updateSettings(r *Reach, connect time.Duration, from netip.Addr) {
+func (p *Pool) updateSettings(r *Options, connect time.Duration, from netip.Addr) {
 	p.mu.Lock()
 	old := p.settings.Load()
 	s := p.newSettings(r, connect, from, old)

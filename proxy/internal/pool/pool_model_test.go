@@ -23,7 +23,7 @@ type poolWalk struct {
 	seed  uint64
 	ps    *Set
 	dest  Destination
-	reach [2]*Reach // of before and after a reload
+	reach [2]*Options // of before and after a reload
 	open  atomic.Int64
 
 	mu   sync.Mutex
@@ -52,7 +52,7 @@ func TestPoolAgainstModel(t *testing.T) {
 				w := &poolWalk{t: t, seed: seed, dest: Destination{Addr: "www:80", Kind: ToOrigin}}
 				w.ps = NewSet(Config{Dial: w.dial})
 				for i := range w.reach {
-					w.reach[i] = &Reach{
+					w.reach[i] = &Options{
 						Conns: 1 + int(seed%4), Queue: walkQueue, Idle: 30 * time.Millisecond, TLS: &tls.Config{},
 					}
 				}
@@ -90,15 +90,15 @@ func (w *poolWalk) request(rnd *rand.Rand) {
 	if rnd.IntN(8) == 0 {
 		hdr = []byte("PROXY UNKNOWN\r\n")
 	}
-	p := w.ps.At(w.dest, w.reach[min(1, rnd.IntN(20))], walkConnect)
+	p := w.ps.PoolFor(w.dest, w.reach[min(1, rnd.IntN(20))], walkConnect)
 	w.look(p)
-	c := p.Take(time.Now(), "")
+	c := p.TakeIdle(time.Now(), "")
 	if c != nil && hdr != nil {
-		c.Give(time.Now())
+		c.Release(time.Now())
 		c = nil
 	}
 	if c == nil {
-		c, r.err = p.Open(ctx, Want{Header: hdr}, func(error) {})
+		c, r.err = p.Open(ctx, ConnRequest{ProxyHeader: hdr}, func(error) {})
 	}
 	r.end = time.Now()
 	w.look(p)
@@ -115,7 +115,7 @@ func (w *poolWalk) request(rnd *rand.Rand) {
 	if rnd.IntN(4) == 0 {
 		c.Drop()
 	} else {
-		c.Give(time.Now())
+		c.Release(time.Now())
 	}
 	if rnd.IntN(50) == 0 {
 		w.ps.CloseIdle()

@@ -14,14 +14,14 @@ import (
 
 func TestPoolQueue(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
-		l.reach = &Reach{Conns: 1, Queue: 2 * time.Second}
+		l.reach = &Options{Conns: 1, Queue: 2 * time.Second}
 		held := l.open()
 		first := l.start(t.Context(), nil)
 		second := l.start(t.Context(), nil)
 		third := l.start(t.Context(), nil)
 		l.wantStats(1, 0, 3)
 		time.Sleep(time.Second)
-		held.Give(time.Now())
+		held.Release(time.Now())
 		if o := first.now(); o.conn != held || o.took != time.Second || second.now().done || third.now().done {
 			t.Fatalf("want the first in the queue to have it after 1 s; got %+v, %+v, %+v", o, second.now(), third.now())
 		}
@@ -53,7 +53,7 @@ func TestPoolQueueDefaults(t *testing.T) {
 		for range 2000 { // there is no limit by default
 			l.open()
 		}
-		l.reach = &Reach{Conns: 2000}
+		l.reach = &Options{Conns: 2000}
 		late := l.start(t.Context(), nil)
 		l.wantStats(2000, 0, 1)
 		time.Sleep(time.Second)
@@ -65,13 +65,13 @@ func TestPoolQueueDefaults(t *testing.T) {
 
 func TestFailedDialPassesSlotToWaiter(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
-		l.reach = &Reach{Conns: 1}
+		l.reach = &Options{Conns: 1}
 		l.dark = true
-		p := l.ps.At(l.dest, l.reach, 300*time.Millisecond)
+		p := l.ps.PoolFor(l.dest, l.reach, 300*time.Millisecond)
 		var got [3]error
 		var wg sync.WaitGroup
 		for i := range got {
-			wg.Go(func() { _, got[i] = p.Open(t.Context(), Want{}, l.tell) })
+			wg.Go(func() { _, got[i] = p.Open(t.Context(), ConnRequest{}, l.tell) })
 			synctest.Wait()
 		}
 		wg.Wait()
@@ -106,7 +106,7 @@ func TestPoolWaitCanceled(t *testing.T) {
 	} {
 		t.Run(row.name+" while it waits", func(t *testing.T) {
 			inPoolLab(t, func(t *testing.T, l *poolLab) {
-				l.reach = &Reach{Conns: 1}
+				l.reach = &Options{Conns: 1}
 				l.open()
 				ctx, cancel := row.ctx(t.Context())
 				defer cancel()
@@ -137,7 +137,7 @@ func TestPoolWaitCanceled(t *testing.T) {
 // What is handed over in the instant in which ctx ends goes back, or to the next.
 func TestPoolCancelRacesWithHandoff(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
-		l.reach = &Reach{Conns: 1, Queue: time.Hour}
+		l.reach = &Options{Conns: 1, Queue: time.Hour}
 		c := l.open()
 		for i := range 200 {
 			ctx, cancel := context.WithCancel(t.Context())
@@ -145,13 +145,13 @@ func TestPoolCancelRacesWithHandoff(t *testing.T) {
 			second := l.start(t.Context(), nil)
 			if i%2 == 0 {
 				go cancel()
-				go c.Give(time.Now())
+				go c.Release(time.Now())
 			} else {
 				go c.Drop()
 				go cancel()
 			}
 			if o := first.now(); o.conn != nil {
-				o.conn.Give(time.Now())
+				o.conn.Release(time.Now())
 			}
 			o := second.now()
 			if o.conn == nil {
@@ -167,7 +167,7 @@ func TestPoolCancelRacesWithHandoff(t *testing.T) {
 // What came just as ctx ended goes back.
 func TestPoolReclaimsConnAfterCancel(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
-		l.reach = &Reach{Conns: 1}
+		l.reach = &Options{Conns: 1}
 		c, p := l.open(), l.pool()
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
@@ -187,7 +187,7 @@ func TestPoolReclaimsConnAfterCancel(t *testing.T) {
 			case i%2 == 0:
 				late[1]++
 				l.wantStats(1, 1, 0)
-				if p.Take(time.Now(), "") != c {
+				if p.TakeIdle(time.Now(), "") != c {
 					t.Fatal("the connection did not go back")
 				}
 			default:

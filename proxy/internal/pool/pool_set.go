@@ -3,8 +3,8 @@
 // connections to clients that use connection-based authentication such as NTLM. It does not handle
 // requests.
 //
-// A [Conn] from [Pool.Take] or [Pool.Open] must be passed to one of [Conn.Give], [Conn.GiveUnused],
-// [Conn.Drop] and [Ties.Keep].
+// A [Conn] from [Pool.TakeIdle] or [Pool.Open] must be passed to one of [Conn.Release],
+// [Conn.ReleaseUnused], [Conn.Drop] and [PinnedConns.Put].
 package pool
 
 import (
@@ -33,8 +33,8 @@ type Destination struct {
 	Farm string // the farm whose options apply; "" for agents
 }
 
-// Speaks sets the protocol from the URL scheme of a member's address.
-func (d *Destination) Speaks(scheme string) { d.TLS, d.H2C = scheme == "https", scheme == "h2c" }
+// SetScheme sets the protocol from the URL scheme of a member's address.
+func (d *Destination) SetScheme(scheme string) { d.TLS, d.H2C = scheme == "https", scheme == "h2c" }
 
 // The kinds of a destination.
 const (
@@ -43,8 +43,8 @@ const (
 	ToPhysical
 )
 
-// Reach holds a farm's connection options. It must mirror proxy.Reach, for pointer conversion.
-type Reach struct {
+// Options holds a farm's connection options. It must mirror proxy.Reach, for pointer conversion.
+type Options struct {
 	TLS           *tls.Config
 	ProxyProtocol int
 	Conns         int
@@ -52,8 +52,8 @@ type Reach struct {
 }
 
 const (
-	DefaultQueue = time.Second
-	DefaultIdle  = 4 * time.Second // below common keep-alive timeouts, such as Apache's 5 s
+	DefaultQueueTimeout = time.Second
+	DefaultIdleTimeout  = 4 * time.Second // below common keep-alive timeouts, such as Apache's 5 s
 )
 
 // agentIdleTimeout applies to connections to other agents. It is below proxy.DefaultKeepAlive.
@@ -61,16 +61,16 @@ const agentIdleTimeout = 30 * time.Second
 
 const (
 	minSweepInterval = 250 * time.Millisecond
-	ForgetAfter      = time.Minute // time after which an empty, unused pool is removed
+	UnusedPoolTTL    = time.Minute // time after which an empty, unused pool is removed
 )
 
 // Config is the configuration shared by all pools of a Set.
 type Config struct {
-	Dial      dialFunc            // nil means DialTCP
-	Names     Names               // nil leaves name resolution to Dial
-	LocalAddr func() netip.Addr   // source address for dialing agents; nil or invalid means any
-	Now       func() time.Time    // nil means time.Now
-	Streams   func(*Pool) Streams // creates the transport for an HTTP/2 destination
+	Dial      dialFunc                    // nil means DialTCP
+	Resolver  Resolver                    // nil leaves name resolution to Dial
+	LocalAddr func() netip.Addr           // source address to agents; nil or invalid means any
+	Now       func() time.Time            // nil means time.Now
+	Streams   func(*Pool) StreamTransport // creates the transport for an HTTP/2 destination
 }
 
 // Set holds one pool per destination. Pools survive reloads. A single timer closes expired idle
@@ -100,9 +100,9 @@ func NewSet(cfg Config) *Set {
 	return ps
 }
 
-// At returns the pool for d, for immediate use, creating it if needed. It applies r, the connect
-// timeout and, for agents, the current local address. r must not be modified afterwards.
-func (ps *Set) At(d Destination, r *Reach, connect time.Duration) *Pool {
+// PoolFor returns the pool for d, for immediate use, creating it if needed. It applies r, the
+// connect timeout and, for agents, the current local address. r must not be modified afterwards.
+func (ps *Set) PoolFor(d Destination, r *Options, connect time.Duration) *Pool {
 	p := (*ps.byDest.Load())[d]
 	if p == nil {
 		p = ps.add(d)
@@ -114,7 +114,7 @@ func (ps *Set) At(d Destination, r *Reach, connect time.Duration) *Pool {
 	if d.Kind == ToAgent {
 		from = ps.Config.LocalAddr()
 	}
-	if s := p.settings.Load(); s.options != r || s.Connect != connect || s.localAddr != from {
+	if s := p.settings.Load(); s.options != r || s.ConnectTimeout != connect || s.localAddr != from {
 		p.updateSettings(r, connect, from)
 	}
 	return p
@@ -136,7 +136,7 @@ func (ps *Set) add(d Destination) *Pool {
 		ps.byDest.Store(&m)
 	}
 	ps.mu.Unlock()
-	ps.scheduleSweep(ps.Config.Now().Add(ForgetAfter))
+	ps.scheduleSweep(ps.Config.Now().Add(UnusedPoolTTL))
 	return p
 }
 
@@ -181,7 +181,7 @@ func (ps *Set) pruneUnusedPools(now time.Time) time.Time {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	all := *ps.byDest.Load()
-	if now.Sub(ps.prunedAt) >= ForgetAfter {
+	if now.Sub(ps.prunedAt) >= UnusedPoolTTL {
 		ps.prunedAt = now
 		all = maps.Clone(all)
 		maps.DeleteFunc(all, func(_ Destination, p *Pool) bool { return p.retireIfUnused() })
@@ -190,7 +190,7 @@ func (ps *Set) pruneUnusedPools(now time.Time) time.Time {
 	if len(all) == 0 {
 		return time.Time{}
 	}
-	return ps.prunedAt.Add(ForgetAfter)
+	return ps.prunedAt.Add(UnusedPoolTTL)
 }
 
 // CloseIdle closes all idle connections and stops the timer until a connection or pool is added.
@@ -226,24 +226,24 @@ func (ps *Set) Stats() []Stats {
 
 // Settings is an immutable snapshot of a pool's effective settings.
 type Settings struct {
-	options   *Reach // the options from which the settings derive
-	Connect   time.Duration
-	localAddr netip.Addr // source address; set only for pools to agents
+	options        *Options // the options from which the settings derive
+	ConnectTimeout time.Duration
+	localAddr      netip.Addr // source address; set only for pools to agents
 
-	maxConns    int
-	Queue, Idle time.Duration
-	tlsConfig   *tls.Config // nil for cleartext
-	forwardsSNI bool        // the member has no TLS server name, so the client's is sent
+	maxConns                  int
+	QueueTimeout, IdleTimeout time.Duration
+	tlsConfig                 *tls.Config // nil for cleartext
+	forwardsSNI               bool        // send the client's TLS server name
 }
 
-func (d Destination) newSettings(r *Reach, connect time.Duration, from netip.Addr, old *Settings) *Settings {
-	idle := DefaultIdle
+func (d Destination) newSettings(r *Options, connect time.Duration, from netip.Addr, old *Settings) *Settings {
+	idle := DefaultIdleTimeout
 	if d.Kind == ToAgent {
 		idle = agentIdleTimeout
 	}
 	s := &Settings{
-		options: r, Connect: connect, localAddr: from,
-		maxConns: cmp.Or(r.Conns, math.MaxInt), Queue: cmp.Or(r.Queue, DefaultQueue), Idle: cmp.Or(r.Idle, idle),
+		options: r, ConnectTimeout: connect, localAddr: from,
+		maxConns: cmp.Or(r.Conns, math.MaxInt), QueueTimeout: cmp.Or(r.Queue, DefaultQueueTimeout), IdleTimeout: cmp.Or(r.Idle, idle),
 	}
 	switch {
 	case !d.TLS:
@@ -261,8 +261,8 @@ func (s *Settings) canReuse(c *Conn) bool {
 	return !c.sentProxyHeader && s.options.ProxyProtocol == 0 && c.tlsConfig == s.options.TLS && c.localAddr == s.localAddr
 }
 
-// FreeFiles reports whether err is EMFILE, and if so closes all pools' idle connections.
-func (ps *Set) FreeFiles(err error) bool {
+// CloseIdleOnEMFILE reports whether err is EMFILE, and if so closes all pools' idle connections.
+func (ps *Set) CloseIdleOnEMFILE(err error) bool {
 	if !errors.Is(err, syscall.EMFILE) {
 		return false
 	}

@@ -26,11 +26,11 @@ func TestPoolFollowsLocalAddr(t *testing.T) {
 					t.Errorf("dialled from %v, want %s", a, row.from)
 				}
 				l.move("10.0.0.9")
-				if got := l.pool().Take(time.Now(), "") == idle; got != row.want {
+				if got := l.pool().TakeIdle(time.Now(), "") == idle; got != row.want {
 					t.Errorf("the idle connection is used: %v, want %v", got, row.want)
 				}
-				held.Give(time.Now())
-				if got := l.pool().Take(time.Now(), "") == held; got != row.want {
+				held.Release(time.Now())
+				if got := l.pool().TakeIdle(time.Now(), "") == held; got != row.want {
 					t.Errorf("the one that came back is used: %v, want %v", got, row.want)
 				}
 			})
@@ -47,9 +47,9 @@ func TestPoolClosesIdle(t *testing.T) {
 		if l.ps.timer.Stop() {
 			t.Error("the timer was left running")
 		}
-		c.Give(time.Now())
+		c.Release(time.Now())
 		l.wantStats(1, 1, 0)
-		time.Sleep(DefaultIdle)
+		time.Sleep(DefaultIdleTimeout)
 		l.wantStats(0, 0, 0)
 	})
 }
@@ -76,7 +76,7 @@ func TestUnusedPoolIsRemoved(t *testing.T) {
 				t.Fatal("a pool was forgotten that is asked for all the time")
 			}
 		}
-		time.Sleep(2*ForgetAfter + time.Second)
+		time.Sleep(2*UnusedPoolTTL + time.Second)
 		synctest.Wait()
 		if s := l.ps.Stats(); len(s) != 0 {
 			t.Errorf("%v is left", s)
@@ -84,11 +84,11 @@ func TestUnusedPoolIsRemoved(t *testing.T) {
 		if l.ps.timer.Stop() {
 			t.Error("the timer was left running")
 		}
-		c, err := p.Open(t.Context(), Want{}, l.tell)
+		c, err := p.Open(t.Context(), ConnRequest{}, l.tell)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if c.Give(time.Now()); p.Take(time.Now(), "") != nil {
+		if c.Release(time.Now()); p.TakeIdle(time.Now(), "") != nil {
 			t.Error("a connection became idle where no sweep finds it")
 		}
 	})
@@ -101,11 +101,11 @@ func TestPoolsOfOneAddress(t *testing.T) {
 	for _, d := range []Destination{
 		{Addr: "a:1"}, {Addr: "a:2"}, {Addr: "a:1", TLS: true}, {Addr: "a:1", Kind: ToAgent}, {Addr: "a:1", Farm: "web"},
 	} {
-		p := ps.At(d, &Reach{}, time.Second)
+		p := ps.PoolFor(d, &Options{}, time.Second)
 		if other, ok := seen[p]; ok {
 			t.Errorf("%v and %v share a pool", d, other)
 		}
-		if seen[p] = d; ps.At(d, &Reach{}, time.Second) != p {
+		if seen[p] = d; ps.PoolFor(d, &Options{}, time.Second) != p {
 			t.Errorf("%v got another pool the second time", d)
 		}
 	}
@@ -115,19 +115,19 @@ func TestPoolsOfOneAddress(t *testing.T) {
 func TestPoolDoesNotAllocate(t *testing.T) {
 	ps, d, r := benchPool(t)
 	if n := testing.AllocsPerRun(100, func() {
-		p := ps.At(d, r, time.Second)
-		c := p.Take(time.Now(), "")
+		p := ps.PoolFor(d, r, time.Second)
+		c := p.TakeIdle(time.Now(), "")
 		if c.ClosedByPeer() {
 			t.Fatal("it is closed")
 		}
-		c.Give(time.Now())
+		c.Release(time.Now())
 	}); n != 0 {
 		t.Errorf("%v allocations, want none", n)
 	}
 }
 
 // benchPool returns pools with one idle connection over loopback.
-func benchPool(t testing.TB) (*Set, Destination, *Reach) {
+func benchPool(t testing.TB) (*Set, Destination, *Options) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -135,13 +135,13 @@ func benchPool(t testing.TB) (*Set, Destination, *Reach) {
 	t.Cleanup(func() { _ = ln.Close() })
 	ps := NewSet(Config{})
 	t.Cleanup(ps.CloseIdle)
-	d, r := Destination{Addr: ln.Addr().String(), Kind: ToAgent}, &Reach{Idle: time.Hour}
-	p := ps.At(d, r, time.Second)
-	c, err := p.Open(t.Context(), Want{}, func(error) {})
+	d, r := Destination{Addr: ln.Addr().String(), Kind: ToAgent}, &Options{Idle: time.Hour}
+	p := ps.PoolFor(d, r, time.Second)
+	c, err := p.Open(t.Context(), ConnRequest{}, func(error) {})
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.Give(time.Now())
+	c.Release(time.Now())
 	return ps, d, r
 }
 
@@ -150,17 +150,17 @@ func BenchmarkPool(b *testing.B) {
 	b.Run("take and give", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
-			p := ps.At(d, r, time.Second)
-			p.Take(time.Now(), "").Give(time.Now())
+			p := ps.PoolFor(d, r, time.Second)
+			p.TakeIdle(time.Now(), "").Release(time.Now())
 		}
 	})
 	b.Run("look", func(b *testing.B) {
 		b.ReportAllocs()
-		p := ps.At(d, r, time.Second)
-		c := p.Take(time.Now(), "")
+		p := ps.PoolFor(d, r, time.Second)
+		c := p.TakeIdle(time.Now(), "")
 		for b.Loop() {
 			c.ClosedByPeer()
 		}
-		c.Give(time.Now())
+		c.Release(time.Now())
 	})
 }

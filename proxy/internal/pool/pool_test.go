@@ -20,7 +20,7 @@ type poolLab struct {
 	t     *testing.T
 	dark  bool // the member does not answer
 	ps    *Set
-	reach *Reach
+	reach *Options
 	dest  Destination
 	from  atomic.Pointer[netip.Addr] // our own address
 
@@ -35,7 +35,7 @@ func inPoolLab(t *testing.T, f func(t *testing.T, l *poolLab)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		l := &poolLab{
-			t: t, reach: &Reach{},
+			t: t, reach: &Options{},
 			dest: Destination{Addr: memberAddr, Kind: ToOrigin, Farm: "web"},
 		}
 		l.move("10.0.0.1")
@@ -72,10 +72,10 @@ func (l *poolLab) move(addr string) {
 }
 
 // pool is what a request asks for.
-func (l *poolLab) pool() *Pool { return l.ps.At(l.dest, l.reach, time.Second) }
+func (l *poolLab) pool() *Pool { return l.ps.PoolFor(l.dest, l.reach, time.Second) }
 
 // set is a reload.
-func (l *poolLab) set(r Reach) *Pool {
+func (l *poolLab) set(r Options) *Pool {
 	l.reach = &r
 	return l.pool()
 }
@@ -88,7 +88,7 @@ func (l *poolLab) tell(err error) {
 
 func (l *poolLab) open() *Conn {
 	l.t.Helper()
-	c, err := l.pool().Open(l.t.Context(), Want{}, l.tell)
+	c, err := l.pool().Open(l.t.Context(), ConnRequest{}, l.tell)
 	if err != nil {
 		l.t.Fatal(err)
 	}
@@ -103,7 +103,7 @@ func (l *poolLab) opens(n int) []*Conn {
 		list = append(list, l.open())
 	}
 	for _, c := range list {
-		c.Give(time.Now())
+		c.Release(time.Now())
 	}
 	return list
 }
@@ -121,7 +121,7 @@ type opened struct {
 func (l *poolLab) start(ctx context.Context, hdr []byte) *opening {
 	o, p, begin := &opening{}, l.pool(), time.Now()
 	go func() {
-		c, err := p.Open(ctx, Want{Header: hdr}, l.tell)
+		c, err := p.Open(ctx, ConnRequest{ProxyHeader: hdr}, l.tell)
 		o.end.Store(&opened{c, err, time.Since(begin), true})
 	}()
 	synctest.Wait()
@@ -175,19 +175,19 @@ func (l *poolLab) wantClosed(want ...bool) {
 
 func TestPoolReturnsNewestIdleConn(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
-		if c := l.pool().Take(time.Now(), ""); c != nil {
+		if c := l.pool().TakeIdle(time.Now(), ""); c != nil {
 			t.Fatal("an empty pool gave a connection")
 		}
 		list := l.opens(3)
 		l.wantStats(3, 3, 0)
 		for i := 2; i >= 0; i-- {
-			if c := l.pool().Take(time.Now(), ""); c != list[i] || c.uses != 1 {
+			if c := l.pool().TakeIdle(time.Now(), ""); c != list[i] || c.uses != 1 {
 				t.Fatalf("want connection %d, used once", i)
 			}
 		}
 		l.wantStats(3, 0, 0)
-		list[0].Give(time.Now())
-		if c := l.pool().Take(time.Now(), ""); c.uses != 2 {
+		list[0].Release(time.Now())
+		if c := l.pool().TakeIdle(time.Now(), ""); c.uses != 2 {
 			t.Errorf("uses: %d, want 2", c.uses)
 		}
 		for _, c := range list {
@@ -203,23 +203,23 @@ func TestPoolIdleLimit(t *testing.T) {
 	for _, row := range []struct {
 		name  string
 		kind  uint8
-		reach Reach
+		reach Options
 		limit time.Duration
 	}{
-		{"of an origin: 4 s", ToOrigin, Reach{}, 4 * time.Second},
-		{"of a physical: 4 s", ToPhysical, Reach{}, 4 * time.Second},
-		{"of an agent: 30 s", ToAgent, Reach{}, 30 * time.Second},
-		{"as set", ToAgent, Reach{Idle: time.Minute}, time.Minute},
+		{"of an origin: 4 s", ToOrigin, Options{}, 4 * time.Second},
+		{"of a physical: 4 s", ToPhysical, Options{}, 4 * time.Second},
+		{"of an agent: 30 s", ToAgent, Options{}, 30 * time.Second},
+		{"as set", ToAgent, Options{Idle: time.Minute}, time.Minute},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			inPoolLab(t, func(t *testing.T, l *poolLab) {
 				l.dest.Kind, l.reach = row.kind, &row.reach
 				list := l.opens(2)
 				time.Sleep(row.limit - time.Second)
-				if c := l.pool().Take(time.Now(), ""); c != list[1] {
+				if c := l.pool().TakeIdle(time.Now(), ""); c != list[1] {
 					t.Fatal("an idle connection was not given before its time was over")
 				}
-				list[1].Give(time.Now())
+				list[1].Release(time.Now())
 				time.Sleep(time.Second + minSweepInterval)
 				l.wantStats(1, 1, 0) // the sweep found the first, and left the second
 				l.wantClosed(true, false)
@@ -236,7 +236,7 @@ func TestPoolSkipsExpiredConnBeforeSweep(t *testing.T) {
 		l.opens(2)
 		l.ps.timer.Stop()
 		time.Sleep(5 * time.Second)
-		if c := l.pool().Take(time.Now(), ""); c != nil {
+		if c := l.pool().TakeIdle(time.Now(), ""); c != nil {
 			t.Error("a connection was given that had been idle for 5 s")
 		}
 		l.wantStats(0, 0, 0)
@@ -247,10 +247,10 @@ func TestPoolSkipsExpiredConnBeforeSweep(t *testing.T) {
 func TestPoolReloadsItsLimits(t *testing.T) {
 	t.Run("more connections let those in the queue make theirs", func(t *testing.T) {
 		inPoolLab(t, func(t *testing.T, l *poolLab) {
-			l.reach = &Reach{Conns: 1}
+			l.reach = &Options{Conns: 1}
 			l.open()
 			a, b := l.start(t.Context(), nil), l.start(t.Context(), nil)
-			l.set(Reach{Conns: 2})
+			l.set(Options{Conns: 2})
 			l.wantStats(2, 0, 1)
 			if !a.now().done || b.now().done {
 				t.Errorf("got %+v, %+v, want the first to be served", a.now(), b.now())
@@ -262,25 +262,25 @@ func TestPoolReloadsItsLimits(t *testing.T) {
 		inPoolLab(t, func(t *testing.T, l *poolLab) {
 			c := l.open()
 			l.opens(2)
-			l.set(Reach{Conns: 2})
+			l.set(Options{Conns: 2})
 			l.wantStats(2, 1, 0)
 			l.wantClosed(false, true, false)
-			p := l.set(Reach{Conns: 1})
+			p := l.set(Options{Conns: 1})
 			l.wantStats(1, 0, 0)
-			c.Give(time.Now())
+			c.Release(time.Now())
 			l.wantStats(1, 1, 0)
-			p.Take(time.Now(), "")
-			l.set(Reach{Conns: 2})
+			p.TakeIdle(time.Now(), "")
+			l.set(Options{Conns: 2})
 			c = l.open()
-			l.set(Reach{Conns: 1})
-			c.Give(time.Now())
+			l.set(Options{Conns: 1})
+			c.Release(time.Now())
 			l.wantStats(1, 0, 0)
 		})
 	})
 	t.Run("the same in new memory changes nothing", func(t *testing.T) {
 		inPoolLab(t, func(t *testing.T, l *poolLab) {
 			list := l.opens(2)
-			if c := l.set(Reach{}).Take(time.Now(), ""); c != list[1] {
+			if c := l.set(Options{}).TakeIdle(time.Now(), ""); c != list[1] {
 				t.Error("idle connections were closed")
 			}
 		})
@@ -289,7 +289,7 @@ func TestPoolReloadsItsLimits(t *testing.T) {
 		inPoolLab(t, func(t *testing.T, l *poolLab) {
 			l.opens(1)
 			time.Sleep(2 * time.Second)
-			if c := l.set(Reach{Idle: time.Second}).Take(time.Now(), ""); c != nil {
+			if c := l.set(Options{Idle: time.Second}).TakeIdle(time.Now(), ""); c != nil {
 				t.Error("got a connection that was idle for too long")
 			}
 			l.wantStats(0, 0, 0)
@@ -302,20 +302,20 @@ func TestPoolReloadsDialSettings(t *testing.T) {
 		inPoolLab(t, func(t *testing.T, l *poolLab) {
 			c := l.open()
 			l.opens(1)
-			l.set(Reach{ProxyProtocol: 2})
+			l.set(Options{ProxyProtocol: 2})
 			l.wantStats(1, 0, 0)
-			c.Give(time.Now())
+			c.Release(time.Now())
 			l.wantStats(0, 0, 0)
 			l.wantClosed(true, true)
 		})
 	})
 	t.Run("PROXY headers are not wanted any more: what began with one is not used", func(t *testing.T) {
 		inPoolLab(t, func(t *testing.T, l *poolLab) {
-			l.set(Reach{ProxyProtocol: 1})
+			l.set(Options{ProxyProtocol: 1})
 			o := l.start(t.Context(), []byte("x"))
 			_, _ = l.peers[0].Read(make([]byte, 1))
-			l.set(Reach{})
-			o.now().conn.Give(time.Now())
+			l.set(Options{})
+			o.now().conn.Release(time.Now())
 			l.wantStats(0, 0, 0)
 			l.wantClosed(true)
 		})
@@ -324,10 +324,10 @@ func TestPoolReloadsDialSettings(t *testing.T) {
 		inPoolLab(t, func(t *testing.T, l *poolLab) {
 			l.opens(1)
 			l.dark = true
-			l.pool().Take(time.Now(), "")
-			p := l.ps.At(l.dest, l.reach, 3*time.Second)
+			l.pool().TakeIdle(time.Now(), "")
+			p := l.ps.PoolFor(l.dest, l.reach, 3*time.Second)
 			begin := time.Now()
-			_, err := p.Open(t.Context(), Want{}, l.tell)
+			_, err := p.Open(t.Context(), ConnRequest{}, l.tell)
 			if took := time.Since(begin); err == nil || took != 3*time.Second {
 				t.Errorf("%v after %v, want an error after 3 s", err, took)
 			}
@@ -338,33 +338,33 @@ func TestPoolReloadsDialSettings(t *testing.T) {
 // Connections are counted over all names of a member. Where there may be no more, the one that has been idle for longest makes room.
 func TestPoolMatchesConnsByServerName(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
-		l.reach = &Reach{Conns: 2}
+		l.reach = &Options{Conns: 2}
 		open := func(name string) *Conn {
-			c, err := l.pool().Open(t.Context(), Want{Name: name}, l.tell)
+			c, err := l.pool().Open(t.Context(), ConnRequest{ServerName: name}, l.tell)
 			if err != nil {
 				t.Fatal(err)
 			}
 			return c
 		}
 		a, b := open("a"), open("b")
-		a.Give(time.Now())
-		b.Give(time.Now())
-		if l.pool().Take(time.Now(), "c") != nil || l.pool().Take(time.Now(), "") != nil {
+		a.Release(time.Now())
+		b.Release(time.Now())
+		if l.pool().TakeIdle(time.Now(), "c") != nil || l.pool().TakeIdle(time.Now(), "") != nil {
 			t.Error("a connection was given to another name")
 		}
-		if l.pool().Take(time.Now(), "a") != a {
+		if l.pool().TakeIdle(time.Now(), "a") != a {
 			t.Error("the connection of a name was not found behind another one")
 		}
-		a.Give(time.Now())
+		a.Release(time.Now())
 		c := open("c")
 		l.wantStats(2, 1, 0)
 		l.wantClosed(false, true, false)
 		waits := make(chan *Conn, 1)
-		l.pool().Take(time.Now(), "a")
+		l.pool().TakeIdle(time.Now(), "a")
 		go func() { waits <- open("d") }()
 		synctest.Wait()
 		l.wantStats(2, 0, 1)
-		c.Give(time.Now())
+		c.Release(time.Now())
 		if d := <-waits; d == c || d.serverName != "d" {
 			t.Errorf("who waits for d got %q", d.serverName)
 		}

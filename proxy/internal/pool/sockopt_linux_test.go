@@ -37,8 +37,8 @@ func TestSocketOptions(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			ps := NewSet(Config{LocalAddr: func() netip.Addr { return netip.MustParseAddr("127.0.0.2") }})
 			defer ps.CloseIdle()
-			p := ps.At(Destination{Addr: ln.Addr().String(), Kind: row.kind}, &Reach{}, 10*time.Second)
-			c, err := p.Open(context.Background(), Want{}, func(error) {})
+			p := ps.PoolFor(Destination{Addr: ln.Addr().String(), Kind: row.kind}, &Options{}, 10*time.Second)
+			c, err := p.Open(context.Background(), ConnRequest{}, func(error) {})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -49,10 +49,10 @@ func (p *Pool) handshake(ctx context.Context, s *Settings, conn net.Conn, name s
 		return tlsConn, nil
 	}
 	err = fmt.Errorf("TLS with %s: %w", p.Addr, err)
-	rejected := SaysUnknownName(err)
+	rejected := IsUnknownServerName(err)
 	recentSuccess := node.Nanos(p.set.Config.Now())-p.lastHandshake.Load() < int64(recentHandshakeWindow)
 	if name != "" && contextErr(ctx) == nil && (rejected || recentSuccess) {
-		return nil, &NameError{name, err}
+		return nil, &ServerNameError{name, err}
 	}
 	return nil, err
 }
@@ -79,25 +79,25 @@ func verifyEitherName(base *tls.Config, name string) func(tls.ConnectionState) e
 	}
 }
 
-// NameError means that a member rejected the client's TLS server name. It is not a member failure.
-type NameError struct {
+// ServerNameError means that a member rejected the client's SNI. It is not a member failure.
+type ServerNameError struct {
 	name string
 	err  error
 }
 
 // Error returns the server name and the cause.
-func (e *NameError) Error() string { return fmt.Sprintf("server name %q: %v", e.name, e.err) }
+func (e *ServerNameError) Error() string { return fmt.Sprintf("server name %q: %v", e.name, e.err) }
 
 // Unwrap returns the handshake error.
-func (e *NameError) Unwrap() error { return e.err }
+func (e *ServerNameError) Unwrap() error { return e.err }
 
 // recentHandshakeWindow is how long after a successful handshake other handshake failures are
 // attributed to the server name rather than to the member.
 const recentHandshakeWindow = time.Minute
 
-// SaysUnknownName reports whether a member explicitly rejected the server name, by an alert or with
-// a certificate for other names. Some servers only close the connection or send an unrelated alert.
-func SaysUnknownName(err error) bool {
+// IsUnknownServerName reports whether a member explicitly rejected the server name, by an alert or
+// a certificate for other names. Some servers only close or send an unrelated alert.
+func IsUnknownServerName(err error) bool {
 	const unrecognizedName = tls.AlertError(112) // RFC 6066, section 3
 	if _, ok := errors.AsType[x509.HostnameError](err); ok {
 		return true
@@ -115,5 +115,5 @@ func hasIPHost(addr string) bool {
 	return err == nil
 }
 
-// TakesAnyName reports whether the member uses TLS and takes its server name from the client.
-func (p *Pool) TakesAnyName() bool { return p.TLS && p.settings.Load().forwardsSNI }
+// ForwardsSNI reports whether the member uses TLS and takes its server name from the client.
+func (p *Pool) ForwardsSNI() bool { return p.TLS && p.settings.Load().forwardsSNI }

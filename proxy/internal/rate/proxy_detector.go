@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// Funnel detects an untrusted proxy, whose clients share one rate limit: an address that sends most
-// requests, with forwarding headers. The zero value is usable. It is safe for concurrent use.
-type Funnel struct {
+// ProxyDetector finds an untrusted proxy, whose clients share a rate limit: an address that sends
+// most requests, with forwarding headers. The zero value is usable and safe for concurrent use.
+type ProxyDetector struct {
 	mu     sync.Mutex
 	sample [sampleSize]netip.Addr // invalid for a request without forwarding headers
 	n      int
@@ -22,8 +22,8 @@ const (
 	detectionTTL = 5 * time.Minute // how long a detection lasts after its last sample
 )
 
-// Note samples a request. To avoid blocking, it skips the request if the lock is held.
-func (f *Funnel) Note(from netip.Addr, forwarded bool, now time.Time) {
+// Sample samples a request. To avoid blocking, it skips the request if the lock is held.
+func (f *ProxyDetector) Sample(from netip.Addr, forwarded bool, now time.Time) {
 	if !f.mu.TryLock() {
 		return
 	}
@@ -62,8 +62,8 @@ func majorityAddr(list []netip.Addr) netip.Addr {
 	return netip.Addr{}
 }
 
-// Found returns a recently detected proxy's address and when it was first detected.
-func (f *Funnel) Found(now time.Time) (addr netip.Addr, since time.Time, ok bool) {
+// Detected returns a recently detected proxy's address and when it was first detected.
+func (f *ProxyDetector) Detected(now time.Time) (addr netip.Addr, since time.Time, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.proxyAddr, f.firstSeen, f.proxyAddr.IsValid() && now.Sub(f.lastSeen) <= detectionTTL

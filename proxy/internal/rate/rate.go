@@ -22,8 +22,8 @@ const (
 	rowsPerShard = 32
 	slotsPerRow  = 8
 
-	// Clients is the number of clients that a Limiter can track, at 16 bytes each.
-	Clients = numShards * rowsPerShard * slotsPerRow
+	// MaxClients is the number of clients that a Limiter can track, at 16 bytes each.
+	MaxClients = numShards * rowsPerShard * slotsPerRow
 )
 
 // Limiter enforces one rate limit for each client. It is safe for concurrent use.

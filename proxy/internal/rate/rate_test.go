@@ -56,7 +56,7 @@ func TestEvictionAdmitsNewClientsAndKeepsLimitedOnes(t *testing.T) {
 		t.Fatalf("%d passed at once, want 5", passed.Load())
 	}
 	a := ip("10.0.0.0")
-	allocs := testing.AllocsPerRun(4*Clients, func() {
+	allocs := testing.AllocsPerRun(4*MaxClients, func() {
 		if a = a.Next(); l.Take(a, start) != 0 {
 			t.Fatalf("%v is refused its first request", a)
 		}
@@ -76,19 +76,19 @@ func TestProxyDetection(t *testing.T) {
 		{"half is not most", 2, true, false},
 		{"one busy client is no proxy", 4, false, false},
 	} {
-		var f Funnel
+		var f ProxyDetector
 		other := ip("10.0.0.0")
 		for i := range 100 {
 			if other = other.Next(); i%4 < tc.ofFour {
-				f.Note(ip("192.0.2.1"), tc.forOthers, start)
+				f.Sample(ip("192.0.2.1"), tc.forOthers, start)
 			} else {
-				f.Note(other, true, start)
+				f.Sample(other, true, start)
 			}
 		}
-		if a, _, ok := f.Found(start); ok != tc.want || ok && a != ip("192.0.2.1") {
+		if a, _, ok := f.Detected(start); ok != tc.want || ok && a != ip("192.0.2.1") {
 			t.Errorf("%s: found %v, %v", tc.what, a, ok)
 		}
-		if _, _, ok := f.Found(start.Add(time.Hour)); ok {
+		if _, _, ok := f.Detected(start.Add(time.Hour)); ok {
 			t.Errorf("%s: it is never forgotten", tc.what)
 		}
 	}

@@ -12,8 +12,8 @@ type Buffer struct {
 // responses, and the last the largest single write of an HTTP/2 connection.
 var bufferSizes = [...]int{2 << 10, 4 << 10, 16 << 10, 68 << 10, 152 << 10}
 
-// Ordinary is the default buffer size.
-const Ordinary = 4 << 10
+// DefaultBufferSize is the default buffer size.
+const DefaultBufferSize = 4 << 10
 
 var bufferPools = [len(bufferSizes)]sync.Pool{}
 
@@ -55,7 +55,7 @@ func BufferOf(p []byte) *Buffer {
 	return b
 }
 
-// Data returns the unconsumed bytes. The caller may append to them; see [Buffer.Keep].
+// Data returns the unconsumed bytes. The caller may append to them; see [Buffer.SetData].
 func (b *Buffer) Data() []byte { return b.b[b.r:b.w] }
 
 // Space returns the free space after Data; see Add.
@@ -67,8 +67,8 @@ func (b *Buffer) Len() int { return b.w - b.r }
 // Add records that n bytes were written to Space.
 func (b *Buffer) Add(n int) { b.w += n }
 
-// Keep replaces the contents with data, which is typically the result of appending to Data.
-func (b *Buffer) Keep(data []byte) { b.b, b.r, b.w = data[:cap(data)], 0, len(data) }
+// SetData replaces the contents with data, which is typically the result of appending to Data.
+func (b *Buffer) SetData(data []byte) { b.b, b.r, b.w = data[:cap(data)], 0, len(data) }
 
 // Take consumes and returns up to n bytes. They are valid until the next write to the buffer.
 func (b *Buffer) Take(n int) []byte {
@@ -95,8 +95,8 @@ func (b *Buffer) Grown(maxSize int) *Buffer {
 	return g
 }
 
-// WithRoom returns b, or replaces and releases it, so that n more bytes fit. b may be nil.
-func (b *Buffer) WithRoom(n int) *Buffer {
+// WithSpace returns b, or replaces and releases it, so that n more bytes fit. b may be nil.
+func (b *Buffer) WithSpace(n int) *Buffer {
 	if b == nil {
 		return NewBuffer(n)
 	}
@@ -109,9 +109,9 @@ func (b *Buffer) WithRoom(n int) *Buffer {
 	return g
 }
 
-// Append appends p and returns the buffer, which it may replace as [Buffer.WithRoom] does.
+// Append appends p and returns the buffer, which it may replace as [Buffer.WithSpace] does.
 func (b *Buffer) Append(p []byte) *Buffer {
-	b = b.WithRoom(len(p))
+	b = b.WithSpace(len(p))
 	b.w += copy(b.Space(), p)
 	return b
 }

@@ -8,37 +8,37 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Wire writes to a [Below], with or without TLS, in a non-blocking Send and a blocking Drain.
+// NonblockingWriter writes to a [TLSTransport] in a non-blocking Send and a blocking Drain.
 // crypto/tls alone cannot, because a partial write breaks it. Writes must not be concurrent.
-type Wire struct {
+type NonblockingWriter struct {
 	conn             net.Conn // the TLS connection, or transport itself
-	transport        *Below
+	transport        *TLSTransport
 	pendingPlaintext *Buffer // not yet passed to TLS; may be nil
 	pendingRecords   *Buffer // not yet accepted by the socket; may be nil
 }
 
-// NewWire returns a writer if nc is a [Below] or established TLS on one, and otherwise nil.
-func NewWire(nc net.Conn) *Wire {
+// NewNonblockingWriter returns nil unless nc is a [TLSTransport] or established TLS on one.
+func NewNonblockingWriter(nc net.Conn) *NonblockingWriter {
 	under := nc
 	if tc, ok := nc.(*tls.Conn); ok {
 		under = tc.NetConn()
 	}
-	b, ok := under.(*Below)
+	b, ok := under.(*TLSTransport)
 	if !ok {
 		return nil
 	}
 	b.hasWriter = true
-	return &Wire{conn: nc, transport: b}
+	return &NonblockingWriter{conn: nc, transport: b}
 }
 
 // Read blocks until data arrives.
-func (w *Wire) Read(p []byte) (int, error) { return w.conn.Read(p) }
+func (w *NonblockingWriter) Read(p []byte) (int, error) { return w.conn.Read(p) }
 
 // Send accepts all of p, writes what it can without blocking, and reports whether that was all. If
 // not, the caller must call Drain next.
-func (w *Wire) Send(p []byte) (all bool, err error) { return w.send(p) }
+func (w *NonblockingWriter) Send(p []byte) (all bool, err error) { return w.send(p) }
 
-func (w *Wire) send(pieces ...[]byte) (all bool, err error) {
+func (w *NonblockingWriter) send(pieces ...[]byte) (all bool, err error) {
 	n := 0
 	for _, p := range pieces {
 		n += len(p)
@@ -69,13 +69,13 @@ func (w *Wire) send(pieces ...[]byte) (all bool, err error) {
 	return true, nil
 }
 
-func (w *Wire) nextRecords() {
+func (w *NonblockingWriter) nextRecords() {
 	w.pendingRecords.Release()
 	w.pendingRecords = w.transport.takeRecords()
 }
 
 // Drain writes what Send left over. idle is the timeout per 64 KiB.
-func (w *Wire) Drain(idle time.Duration) error {
+func (w *NonblockingWriter) Drain(idle time.Duration) error {
 	if plain := w.pendingPlaintext; plain != nil {
 		w.pendingPlaintext = nil
 		_, err := w.conn.Write(plain.Data())
@@ -93,7 +93,7 @@ func (w *Wire) Drain(idle time.Duration) error {
 }
 
 // CloseWrite half-closes TLS and the socket, where supported.
-func (w *Wire) CloseWrite() {
+func (w *NonblockingWriter) CloseWrite() {
 	if tc, ok := w.conn.(*tls.Conn); ok {
 		_ = tc.CloseWrite()
 	}
@@ -105,7 +105,7 @@ const maxShutdownBytes = 256
 
 // Delivered reports whether the peer's kernel appears to have received all data. It ignores the
 // last maxShutdownBytes, which a suspended client never acknowledges.
-func (w *Wire) Delivered() bool {
+func (w *NonblockingWriter) Delivered() bool {
 	left := 0
 	if s := &w.transport.stream; s.tcp != nil {
 		_ = s.raw.Control(func(fd uintptr) { left, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) })
@@ -114,11 +114,11 @@ func (w *Wire) Delivered() bool {
 }
 
 // Close closes the socket without a TLS close_notify, which could block.
-func (w *Wire) Close() error { return w.transport.Close() }
+func (w *NonblockingWriter) Close() error { return w.transport.Close() }
 
-// GiveAway hands the connection to a caller that writes to it and sets deadlines directly from now
+// Hijack hands the connection to a caller that writes to it and sets deadlines directly from now
 // on. The stream must not be in use during the call.
-func (s *Stream) GiveAway() net.Conn {
+func (s *Stream) Hijack() net.Conn {
 	if s.tlsWriter != nil {
 		s.tlsWriter.transport.hasWriter = false
 	}

@@ -21,7 +21,7 @@ type countedWrites struct {
 func (c *countedWrites) Write(p []byte) (int, error) { c.n++; return c.Conn.Write(p) }
 
 // wired returns both ends of TLS over loopback. The first byte was read early.
-func wired(t *testing.T, client *tls.Config, wrap func(net.Conn) net.Conn) (*Wire, *tls.Conn) {
+func wired(t *testing.T, client *tls.Config, wrap func(net.Conn) net.Conn) (*NonblockingWriter, *tls.Conn) {
 	t.Helper()
 	s := httptest.NewTLSServer(nil) // for its certificate
 	s.Close()
@@ -43,11 +43,11 @@ func wired(t *testing.T, client *tls.Config, wrap func(net.Conn) net.Conn) (*Wir
 	theirs, early := tls.Client(far, client), make([]byte, 1)
 	go func() { _ = theirs.Handshake() }()
 	_, _ = near.Read(early)
-	ours := tls.Server(NewBelow(wrap(near), early, netip.AddrPort{}, netip.AddrPort{}), s.TLS)
+	ours := tls.Server(NewTLSTransport(wrap(near), early, netip.AddrPort{}, netip.AddrPort{}), s.TLS)
 	if err := ours.Handshake(); err != nil {
 		t.Fatal(err)
 	}
-	return NewWire(ours), theirs
+	return NewNonblockingWriter(ours), theirs
 }
 
 func TestSendNeverBlocksOrLosesData(t *testing.T) {
@@ -89,7 +89,7 @@ func TestTLSRecordsAreCoalesced(t *testing.T) {
 	w, theirs := wired(t, &tls.Config{}, func(nc net.Conn) net.Conn { writes.Conn = nc; return &writes })
 	go func() { _, _ = io.Copy(io.Discard, theirs) }()
 	var s Stream
-	s.Begin(w.conn)
+	s.Init(w.conn)
 	writes.n = 0
 	if err := s.Write(time.Minute, []byte("head"), make([]byte, 50<<10), []byte("end")); err != nil || writes.n != 1 {
 		t.Errorf("%d writes, %v", writes.n, err)

@@ -2,22 +2,22 @@ package socket
 
 import "syscall"
 
-// Seen is the result of peeking at a socket.
-type Seen uint8
+// PeekResult is the result of peeking at a socket.
+type PeekResult uint8
 
 const (
-	SeenNothing Seen = iota
-	SeenData
-	SeenEnd     // EOF or an error
-	SeenUnknown // the connection is not a socket
+	PeekEmpty PeekResult = iota
+	PeekData
+	PeekClosed      // EOF or an error
+	PeekUnsupported // the connection is not a socket
 )
 
-// Look peeks at the underlying socket, even below TLS, without consuming data or blocking.
-func (s *Stream) Look() Seen {
+// Peek peeks at the underlying socket, even below TLS, without consuming data or blocking.
+func (s *Stream) Peek() PeekResult {
 	if s.peeker == nil {
 		raw := rawTCPConn(s.nc)
 		if raw == nil {
-			return SeenUnknown
+			return PeekUnsupported
 		}
 		s.peeker = newPeeker(raw)
 	}
@@ -28,7 +28,7 @@ func (s *Stream) Look() Seen {
 type peeker struct {
 	raw      syscall.RawConn
 	peekFunc func(fd uintptr)
-	result   Seen
+	result   PeekResult
 }
 
 func newPeeker(raw syscall.RawConn) *peeker {
@@ -37,9 +37,9 @@ func newPeeker(raw syscall.RawConn) *peeker {
 	return p
 }
 
-func (p *peeker) peek() Seen {
+func (p *peeker) peek() PeekResult {
 	if err := p.raw.Control(p.peekFunc); err != nil {
-		return SeenEnd
+		return PeekClosed
 	}
 	return p.result
 }

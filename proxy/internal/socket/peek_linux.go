@@ -9,17 +9,17 @@ import (
 
 // peek checks a socket for input. It never blocks, so it can bypass the scheduler, and it costs a
 // third of poll(2). It avoids syscall.Recvfrom, which allocates an address.
-func peek(fd uintptr) Seen {
+func peek(fd uintptr) PeekResult {
 	var b [1]byte
 	n, _, errno := syscall.RawSyscall6(syscall.SYS_RECVFROM, fd, uintptr(unsafe.Pointer(&b)), 1,
 		syscall.MSG_PEEK|syscall.MSG_DONTWAIT, 0, 0)
 	switch {
 	case errno == syscall.EAGAIN:
-		return SeenNothing
+		return PeekEmpty
 	case errno == 0 && n > 0:
-		return SeenData
+		return PeekData
 	}
-	return SeenEnd
+	return PeekClosed
 }
 
 // peekAll sets Revents for each socket that has pending input or is closed.
@@ -33,7 +33,7 @@ func peekAll(sockets []unix.PollFd) {
 		}
 	}
 	for i := range sockets {
-		if peek(uintptr(sockets[i].Fd)) != SeenNothing {
+		if peek(uintptr(sockets[i].Fd)) != PeekEmpty {
 			sockets[i].Revents = unix.POLLIN
 		}
 	}

@@ -1,6 +1,6 @@
 package socket
 
-// Buffered reports whether the stream holds a buffer. After [Stream.LetGo] it is never empty.
+// Buffered reports whether the stream holds a buffer. After ReleaseIfEmpty it is never empty.
 func (s *Stream) Buffered() bool { return s.readBuf != nil }
 
 // Data returns the buffered, unconsumed input.
@@ -56,8 +56,8 @@ func (s *Stream) Grow(maxSize int) {
 	}
 }
 
-// LetGo releases the read buffer if it is empty.
-func (s *Stream) LetGo() {
+// ReleaseIfEmpty releases the read buffer if it is empty.
+func (s *Stream) ReleaseIfEmpty() {
 	if s.readBuf != nil && s.readBuf.Empty() {
 		s.readBuf.Release()
 		s.readBuf = nil

@@ -18,8 +18,8 @@ type lazyDeadline struct {
 // take this long, and a spurious wakeup costs more than an update.
 const minDeadlineLead = 40 * time.Millisecond
 
-// ReadBy makes reads time out at latest, or possibly earlier. The zero time means no deadline.
-func (s *Stream) ReadBy(now, latest time.Time) {
+// SetLazyReadDeadline makes reads time out at latest, or earlier. The zero time means never.
+func (s *Stream) SetLazyReadDeadline(now, latest time.Time) {
 	d := &s.readDeadline
 	if d.disabled && latest.IsZero() || !d.at.IsZero() && d.at.Sub(now) > minDeadlineLead && (latest.IsZero() || !d.at.After(latest)) {
 		return

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// pendingRequest is the data that [Stream.Ask] sends. While in a batch, mu guards all but stage.
+// pendingRequest is the data that RoundTrip sends. In a batch, mu guards all but stage.
 type pendingRequest struct {
 	mu           sync.Mutex
 	generation   uint32 // batch entries with another generation are stale
@@ -26,16 +26,17 @@ const (
 	stageQueued
 )
 
-// ErrNotQuiet means that nothing was written, because the peer closed or sent unsolicited data.
-var ErrNotQuiet = errors.New("the connection cannot be reused")
+// ErrStaleConn means that nothing was written, because the peer closed or sent unsolicited data.
+var ErrStaleConn = errors.New("the connection cannot be reused")
 
-// AskLooks reports whether [Stream.Ask] can detect a stale connection, saving a separate peek.
-func (s *Stream) AskLooks() bool { return s.raw != nil && s.readBuf == nil }
+// RoundTripDetectsStale reports whether RoundTrip can detect a stale connection without a Peek.
+func (s *Stream) RoundTripDetectsStale() bool { return s.raw != nil && s.readBuf == nil }
 
-// Ask writes the request in b, releases b, and waits for response bytes, which it appends to Data.
-// If quiet is set, which requires [Stream.AskLooks], it may return [ErrNotQuiet] without writing.
-// idle is the write timeout per 64 KiB. The read deadline may fire early, as with [Stream.ReadBy].
-func (s *Stream) Ask(b *Buffer, quiet bool, idle time.Duration) error {
+// RoundTrip writes the request in b, releases b, and waits for response bytes, which it appends to
+// Data. If quiet is set, which requires RoundTripDetectsStale, it may return [ErrStaleConn] without
+// writing. idle is the write timeout per 64 KiB. The read deadline may fire early, as with
+// SetLazyReadDeadline.
+func (s *Stream) RoundTrip(b *Buffer, quiet bool, idle time.Duration) error {
 	req := &s.request
 	req.unsent, req.requireQuiet, req.err = b, quiet, nil
 	if s.raw == nil {
@@ -112,8 +113,8 @@ func (s *Stream) roundTripUnbatched(idle time.Duration) error {
 	switch {
 	case req.err != nil:
 		err = s.syscallError("write", req.err)
-	case req.requireQuiet && newPeeker(s.raw).peek() != SeenNothing:
-		err = ErrNotQuiet
+	case req.requireQuiet && newPeeker(s.raw).peek() != PeekEmpty:
+		err = ErrStaleConn
 	default:
 		err = s.Write(idle, rest.Data())
 	}

@@ -26,7 +26,7 @@ func pair(t *testing.T) (*Stream, net.Conn) {
 	}
 	t.Cleanup(func() { _, _ = near.Close(), far.Close() })
 	s := new(Stream)
-	s.Begin(near)
+	s.Init(near)
 	return s, far
 }
 
@@ -34,7 +34,7 @@ func pair(t *testing.T) (*Stream, net.Conn) {
 func arrives(t *testing.T, s *Stream) {
 	t.Helper()
 	_ = s.nc.SetReadDeadline(time.Now().Add(10 * time.Second))
-	if err := s.raw.Read(func(fd uintptr) bool { return peek(fd) != SeenNothing }); err != nil {
+	if err := s.raw.Read(func(fd uintptr) bool { return peek(fd) != PeekEmpty }); err != nil {
 		t.Fatal(err)
 	}
 	_ = s.nc.SetReadDeadline(time.Time{})
@@ -55,10 +55,10 @@ func TestRoundTripOnReusedConn(t *testing.T) {
 	}{
 		{"where there is silence", silent, false, nil},
 		{"where there is silence, and the time is over", silent, true, nil},
-		{"that says something", says, false, ErrNotQuiet},
-		{"that says something, and the time is over", says, true, ErrNotQuiet},
-		{"that is closed", closes, false, ErrNotQuiet},
-		{"that is closed, and the time is over", closes, true, ErrNotQuiet},
+		{"that says something", says, false, ErrStaleConn},
+		{"that says something, and the time is over", says, true, ErrStaleConn},
+		{"that is closed", closes, false, ErrStaleConn},
+		{"that is closed, and the time is over", closes, true, ErrStaleConn},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			c, m := pair(t)
@@ -80,9 +80,9 @@ func TestRoundTripOnReusedConn(t *testing.T) {
 					_, _ = io.WriteString(m, "answer")
 				}
 			}()
-			out := NewBuffer(Ordinary)
+			out := NewBuffer(DefaultBufferSize)
 			out.w = copy(out.b, request)
-			err := c.Ask(out, true, time.Second)
+			err := c.RoundTrip(out, true, time.Second)
 			if row.late && err != nil && TimedOut(err) {
 				err = nil // it was sent, and there was no time left for the answer
 			}

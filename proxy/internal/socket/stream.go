@@ -16,31 +16,31 @@ import (
 type Stream struct {
 	// Fields that every request uses come first: with many connections, they are rarely in cache.
 
-	readBuf      *Buffer               // nil if nothing is buffered
-	raw          syscall.RawConn       // nil if the connection has no file descriptor
-	readFunc     func(fd uintptr) bool // readNonblocking, bound once to avoid allocation
-	Least        int                   // initial size of the read buffer
-	readErr      error
-	readDeadline lazyDeadline
+	readBuf       *Buffer               // nil if nothing is buffered
+	raw           syscall.RawConn       // nil if the connection has no file descriptor
+	readFunc      func(fd uintptr) bool // readNonblocking, bound once to avoid allocation
+	MinReadBuffer int                   // initial size of the read buffer
+	readErr       error
+	readDeadline  lazyDeadline
 
 	request pendingRequest
 
-	writeFunc    func(fd uintptr) // writeNonblocking, bound once to avoid allocation
-	numWriteBufs int
-	writeBufs    [3][]byte // input and remainder of writeNonblocking
-	writeErr     error
-	tlsWriter    *Wire     // non-nil if the connection is, or wraps, a Below
-	Reader       Reader    // notified when a write blocks; may be nil
-	EndBy        time.Time // absolute write deadline; zero means none
+	writeFunc     func(fd uintptr) // writeNonblocking, bound once to avoid allocation
+	numWriteBufs  int
+	writeBufs     [3][]byte // input and remainder of writeNonblocking
+	writeErr      error
+	tlsWriter     *NonblockingWriter // non-nil if the connection is, or wraps, a TLSTransport
+	WriteObserver WriteObserver      // notified when a write blocks; may be nil
+	WriteDeadline time.Time          // absolute write deadline; zero means none
 
 	nc           net.Conn
-	tcp          *net.TCPConn // nc, if it is plain TCP
-	writeTimeout *Patience    // created when a write first blocks
-	peeker       *peeker      // created on first use
+	tcp          *net.TCPConn  // nc, if it is plain TCP
+	writeTimeout *WriteTimeout // created when a write first blocks
+	peeker       *peeker       // created on first use
 }
 
-// Reader is an observer that is notified when a write starts and stops waiting for the peer.
-type Reader interface{ WaitedFor(yes bool) }
+// WriteObserver is an observer that is notified when a write starts and stops waiting for the peer.
+type WriteObserver interface{ SetWriteBlocked(yes bool) }
 
 // Conn returns the connection. After setting its read deadline directly, call ForgetDeadline.
 func (s *Stream) Conn() net.Conn { return s.nc }
@@ -48,9 +48,9 @@ func (s *Stream) Conn() net.Conn { return s.nc }
 // TCP returns the connection if it is plain TCP, or else nil.
 func (s *Stream) TCP() *net.TCPConn { return s.tcp }
 
-// Begin initializes a zero Stream with nc. The Stream must not be copied afterwards.
-func (s *Stream) Begin(nc net.Conn) {
-	s.nc, s.tlsWriter = nc, NewWire(nc)
+// Init initializes a zero Stream with nc. The Stream must not be copied afterwards.
+func (s *Stream) Init(nc net.Conn) {
+	s.nc, s.tlsWriter = nc, NewNonblockingWriter(nc)
 	s.tcp, _ = nc.(*net.TCPConn)
 	if sc, ok := nc.(syscall.Conn); ok {
 		if raw, err := sc.SyscallConn(); err == nil {
@@ -78,11 +78,11 @@ func (s *Stream) Fill() error {
 		return s.readErr
 	}
 	if s.readBuf == nil {
-		s.readBuf = NewBuffer(s.Least)
+		s.readBuf = NewBuffer(s.MinReadBuffer)
 	}
 	n, err := s.nc.Read(s.readBuf.Space())
 	s.readBuf.w += n
-	s.LetGo()
+	s.ReleaseIfEmpty()
 	if n > 0 {
 		return nil
 	}
@@ -106,7 +106,7 @@ func (s *Stream) readNonblocking(fd uintptr) bool {
 	}
 	b := s.readBuf
 	if b == nil {
-		b = NewBuffer(s.Least)
+		b = NewBuffer(s.MinReadBuffer)
 	}
 	n, err := receive(fd, b.Space())
 	switch {
@@ -173,8 +173,8 @@ func (s *Stream) writeTLS(n int, idle time.Duration) error {
 		return err
 	}
 	transport := &s.tlsWriter.transport.stream
-	transport.Reader, transport.EndBy = s.Reader, s.EndBy
-	defer func() { transport.Reader = nil }()
+	transport.WriteObserver, transport.WriteDeadline = s.WriteObserver, s.WriteDeadline
+	defer func() { transport.WriteObserver = nil }()
 	return s.tlsWriter.Drain(idle)
 }
 
@@ -183,15 +183,15 @@ func (s *Stream) writeBlocking(b []byte, idle time.Duration) error {
 	if len(b) == 0 {
 		return nil
 	}
-	if s.Reader != nil {
-		s.Reader.WaitedFor(true)
-		defer s.Reader.WaitedFor(false)
+	if s.WriteObserver != nil {
+		s.WriteObserver.SetWriteBlocked(true)
+		defer s.WriteObserver.SetWriteBlocked(false)
 	}
 	if s.writeTimeout == nil {
-		s.writeTimeout = NewPatience(s.nc)
+		s.writeTimeout = NewWriteTimeout(s.nc)
 	}
-	s.writeTimeout.Begin(idle, s.EndBy)
-	defer s.writeTimeout.End()
+	s.writeTimeout.Start(idle, s.WriteDeadline)
+	defer s.writeTimeout.Stop()
 	for len(b) > 0 {
 		if err := s.writeTimeout.Renew(time.Now()); err != nil {
 			return err

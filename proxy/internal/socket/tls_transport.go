@@ -10,10 +10,10 @@ import (
 	"time"
 )
 
-// Below is the client connection underneath crypto/tls. It reads with raw socket calls, and buffers
-// the records that a [Wire] writes to send them in one system call. For the PROXY protocol, it can
-// replay bytes that were already read and override the socket's addresses.
-type Below struct {
+// TLSTransport is the client connection underneath crypto/tls. It reads with raw socket calls, and
+// buffers the records that a [NonblockingWriter] writes to send them in one system call. For the
+// PROXY protocol, it can replay bytes that were already read and override the socket's addresses.
+type TLSTransport struct {
 	net.Conn
 	stream        Stream // wraps Conn
 	prefetched    []byte
@@ -25,28 +25,28 @@ type Below struct {
 	readErr  error
 
 	mu            sync.Mutex
-	hasWriter     bool    // a Wire is attached, and only it sets write deadlines
+	hasWriter     bool    // an attached NonblockingWriter sets write deadlines
 	buffering     bool    // writes go to records
 	inDirectWrite bool    // TLS is writing on its own initiative, and may be blocked
 	records       *Buffer // buffered TLS records; nil if there are none
 }
 
-// NewBelow wraps nc. early holds bytes already read from it. Unspecified addresses are nc's.
-func NewBelow(nc net.Conn, early []byte, remote, local netip.AddrPort) *Below {
-	b := &Below{Conn: nc, prefetched: early, remote: remote, local: local}
-	b.stream.Begin(nc)
+// NewTLSTransport wraps nc. early holds bytes already read from it. Unspecified addresses are nc's.
+func NewTLSTransport(nc net.Conn, early []byte, remote, local netip.AddrPort) *TLSTransport {
+	b := &TLSTransport{Conn: nc, prefetched: early, remote: remote, local: local}
+	b.stream.Init(nc)
 	b.readFunc = b.readNonblocking
 	return b
 }
 
 // NetConn returns the underlying connection.
-func (b *Below) NetConn() net.Conn { return b.Conn }
+func (b *TLSTransport) NetConn() net.Conn { return b.Conn }
 
 // RemoteAddr returns the client's address.
-func (b *Below) RemoteAddr() net.Addr { return addrOr(b.remote, b.Conn.RemoteAddr()) }
+func (b *TLSTransport) RemoteAddr() net.Addr { return addrOr(b.remote, b.Conn.RemoteAddr()) }
 
 // LocalAddr returns the address to which the client connected, which may select a certificate.
-func (b *Below) LocalAddr() net.Addr { return addrOr(b.local, b.Conn.LocalAddr()) }
+func (b *TLSTransport) LocalAddr() net.Addr { return addrOr(b.local, b.Conn.LocalAddr()) }
 
 func addrOr(a netip.AddrPort, other net.Addr) net.Addr {
 	if !a.IsValid() || a.Addr().IsUnspecified() {
@@ -56,7 +56,7 @@ func addrOr(a netip.AddrPort, other net.Addr) net.Addr {
 }
 
 // Read returns the prefetched bytes first. It is not safe for concurrent use.
-func (b *Below) Read(p []byte) (int, error) {
+func (b *TLSTransport) Read(p []byte) (int, error) {
 	if len(b.prefetched) > 0 {
 		n := copy(p, b.prefetched)
 		if b.prefetched = b.prefetched[n:]; len(b.prefetched) == 0 {
@@ -80,7 +80,7 @@ func (b *Below) Read(p []byte) (int, error) {
 	return b.readN, nil
 }
 
-func (b *Below) readNonblocking(fd uintptr) bool {
+func (b *TLSTransport) readNonblocking(fd uintptr) bool {
 	b.readN, b.readErr = receive(fd, b.readBuf)
 	return b.readErr != syscall.EAGAIN
 }
@@ -94,8 +94,8 @@ const (
 
 var errTLSReplyOverflow = errors.New("the client triggers TLS replies faster than it reads them")
 
-// Write sends p, or buffers it while a [Wire] is writing.
-func (b *Below) Write(p []byte) (int, error) {
+// Write sends p, or buffers it while a [NonblockingWriter] is writing.
+func (b *TLSTransport) Write(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.buffering {
@@ -119,7 +119,7 @@ func (b *Below) Write(p []byte) (int, error) {
 
 // startBuffering starts collecting the records for n bytes; the first ones hold 1 KiB, and each
 // adds at most 100 bytes. It reports whether TLS accepts a write without blocking.
-func (b *Below) startBuffering(n int) (free bool) {
+func (b *TLSTransport) startBuffering(n int) (free bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.buffering, b.records = true, NewBuffer(n+min(n/8, 2<<10)+n/128+512)
@@ -127,7 +127,7 @@ func (b *Below) startBuffering(n int) (free bool) {
 }
 
 // takeRecords returns the buffered records. If there are none, it returns nil and stops buffering.
-func (b *Below) takeRecords() *Buffer {
+func (b *TLSTransport) takeRecords() *Buffer {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	records := b.records
@@ -136,7 +136,7 @@ func (b *Below) takeRecords() *Buffer {
 }
 
 // CloseWrite half-closes the connection, if it supports that.
-func (b *Below) CloseWrite() error { return HalfClose(b.Conn) }
+func (b *TLSTransport) CloseWrite() error { return HalfClose(b.Conn) }
 
 // HalfClose shuts down the writing side of nc, or returns errors.ErrUnsupported.
 func HalfClose(nc net.Conn) error {

@@ -37,7 +37,7 @@ func heldBatch(t *testing.T) (take func(n int) *writeBatch) {
 // ask asks as an exchange does, which reads on after a deadline that came too early.
 func ask(s *Stream, request string) (string, error) {
 	_ = s.nc.SetReadDeadline(time.Now().Add(time.Minute))
-	err := s.Ask(BufferOf([]byte(request)), true, time.Minute)
+	err := s.RoundTrip(BufferOf([]byte(request)), true, time.Minute)
 	if TimedOut(err) {
 		_ = s.nc.SetReadDeadline(time.Now().Add(time.Minute))
 		err = s.Fill()
@@ -59,10 +59,10 @@ func TestBatchEntriesFailIndependently(t *testing.T) {
 		want              error
 	}{
 		{"the first is sent", nothing, nil, 100, nil},
-		{"one whose member has said something is not", hasSaid, nil, 100, ErrNotQuiet},
-		{"one whose member has closed is not", hasClosed, nil, 100, ErrNotQuiet},
-		{"one whose member speaks while it waits is not", nothing, says, 100, ErrNotQuiet},
-		{"one that is closed while it waits is not", nothing, func(s *Stream, _ net.Conn) { _ = s.nc.Close() }, 100, ErrNotQuiet},
+		{"one whose member has said something is not", hasSaid, nil, 100, ErrStaleConn},
+		{"one whose member has closed is not", hasClosed, nil, 100, ErrStaleConn},
+		{"one whose member speaks while it waits is not", nothing, says, 100, ErrStaleConn},
+		{"one that is closed while it waits is not", nothing, func(s *Stream, _ net.Conn) { _ = s.nc.Close() }, 100, ErrStaleConn},
 		{"one that is woken is sent once", nothing, func(s *Stream, _ net.Conn) { _ = s.nc.SetReadDeadline(LongAgo) }, 100, nil},
 		{"one that does not fit is sent whole, though the answer is early", nothing, nil, 16 << 20, nil},
 		{"the last is sent", nothing, nil, 100, nil},

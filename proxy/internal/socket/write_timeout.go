@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// Patience is a write timeout that is extended for as long as the peer makes progress.
+// WriteTimeout is a write timeout that is extended for as long as the peer makes progress.
 //
 // A plain deadline would also cut off slow readers: a full send buffer becomes writable only when a
 // third of it is free, which can exceed a megabyte. So the acknowledged byte count is polled
 // instead. The deadline must be extended before it expires, because afterwards it is unknown how
 // much TLS or splice has written.
-type Patience struct {
+type WriteTimeout struct {
 	nc  net.Conn
 	raw syscall.RawConn // the underlying TCP socket; nil if there is none
 
@@ -27,11 +27,11 @@ type Patience struct {
 	timer        *time.Timer
 }
 
-// NewPatience returns an inactive write timeout for nc.
-func NewPatience(nc net.Conn) *Patience { return &Patience{nc: nc, raw: rawTCPConn(nc)} }
+// NewWriteTimeout returns an inactive write timeout for nc.
+func NewWriteTimeout(nc net.Conn) *WriteTimeout { return &WriteTimeout{nc: nc, raw: rawTCPConn(nc)} }
 
-// TCPBelow returns the TCP connection under TLS and other wrappers with a NetConn method, or nil.
-func TCPBelow(nc net.Conn) *net.TCPConn {
+// UnwrapTCP returns the TCP connection under TLS and other wrappers with a NetConn method, or nil.
+func UnwrapTCP(nc net.Conn) *net.TCPConn {
 	for {
 		switch c := nc.(type) {
 		case *net.TCPConn:
@@ -45,7 +45,7 @@ func TCPBelow(nc net.Conn) *net.TCPConn {
 }
 
 func rawTCPConn(nc net.Conn) syscall.RawConn {
-	if c := TCPBelow(nc); c != nil {
+	if c := UnwrapTCP(nc); c != nil {
 		if raw, err := c.SyscallConn(); err == nil {
 			return raw
 		}
@@ -55,9 +55,9 @@ func rawTCPConn(nc net.Conn) syscall.RawConn {
 
 const checksPerTimeout = 4
 
-// Begin activates the timeout. The peer gets idle from each call of Renew, and again whenever it
+// Start activates the timeout. The peer gets idle from each call of Renew, and again whenever it
 // has acknowledged minProgressBytes, but never past endBy.
-func (p *Patience) Begin(idle time.Duration, endBy time.Time) {
+func (p *WriteTimeout) Start(idle time.Duration, endBy time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.active, p.timeout, p.hardDeadline = true, idle, endBy
@@ -71,14 +71,14 @@ func (p *Patience) Begin(idle time.Duration, endBy time.Time) {
 }
 
 // Renew restarts the timeout. Call it before each write.
-func (p *Patience) Renew(now time.Time) error {
+func (p *WriteTimeout) Renew(now time.Time) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.ackedValid = false
 	return p.extendDeadline(now)
 }
 
-func (p *Patience) extendDeadline(now time.Time) error {
+func (p *WriteTimeout) extendDeadline(now time.Time) error {
 	p.deadline = now.Add(p.timeout)
 	if !p.hardDeadline.IsZero() && p.hardDeadline.Before(p.deadline) {
 		p.deadline = p.hardDeadline
@@ -86,7 +86,7 @@ func (p *Patience) extendDeadline(now time.Time) error {
 	return p.nc.SetWriteDeadline(p.deadline)
 }
 
-func (p *Patience) checkProgress() {
+func (p *WriteTimeout) checkProgress() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.active {
@@ -104,14 +104,14 @@ func (p *Patience) checkProgress() {
 }
 
 // Deadline returns the current write deadline.
-func (p *Patience) Deadline() time.Time {
+func (p *WriteTimeout) Deadline() time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.deadline
 }
 
-// End deactivates the timeout and clears the write deadline.
-func (p *Patience) End() {
+// Stop deactivates the timeout and clears the write deadline.
+func (p *WriteTimeout) Stop() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.active = false

@@ -11,12 +11,12 @@ import (
 	"strings"
 )
 
-// Name identifies a placeholder.
-type Name uint8
+// Placeholder identifies a placeholder.
+type Placeholder uint8
 
 // The placeholders, which are documented in contrib/docs/headers.md.
 const (
-	Text Name = iota // literal text
+	Text Placeholder = iota // literal text
 	Client
 	ClientPort
 	ClientSubject
@@ -35,20 +35,20 @@ const (
 	Value
 	Header // this and the following take a key, as in {header.NAME}
 	Cookie
-	Argument
+	QueryArg
 )
 
 var placeholderNames = [...]string{
 	Client: "client", ClientPort: "client_port", ClientSubject: "client_subject", Host: "host", HostPort: "hostport", Port: "port",
 	Scheme: "scheme", Method: "method", Path: "path", Query: "query", URI: "uri", ID: "id", User: "user", Time: "time",
-	Member: "member", Value: "value", Header: "header.NAME", Cookie: "cookie.NAME", Argument: "query.NAME",
+	Member: "member", Value: "value", Header: "header.NAME", Cookie: "cookie.NAME", QueryArg: "query.NAME",
 }
 
 // String returns the placeholder in template syntax.
-func (n Name) String() string { return "{" + placeholderNames[n] + "}" }
+func (n Placeholder) String() string { return "{" + placeholderNames[n] + "}" }
 
 // otherProxyVariables maps variables of nginx, HAProxy, Apache and Caddy to placeholders.
-var otherProxyVariables = map[string]Name{
+var otherProxyVariables = map[string]Placeholder{
 	"remote_addr": Client, "remote_host": Client, "remote": Client, "client_ip": Client, "src": Client, "proxy_add_x_forwarded_for": Client,
 	"remote_port": ClientPort, "ssl_client_s_dn": ClientSubject, "host": Host, "server_name": Host, "http_host": HostPort,
 	"server_port": Port, "dst_port": Port, "scheme": Scheme, "proto": Scheme, "request_scheme": Scheme, "request_method": Method,
@@ -58,8 +58,8 @@ var otherProxyVariables = map[string]Name{
 
 // Part is a placeholder or a run of literal text.
 type Part struct {
-	Name Name
-	Text string // the literal text, or the key of Header, Cookie or Argument
+	Placeholder Placeholder
+	Text        string // the literal text, or the key of Header, Cookie or QueryArg
 }
 
 // Template is a parsed template. The empty string has no parts.
@@ -102,13 +102,13 @@ func parsePlaceholder(inner string) (Part, bool) {
 		name += ".NAME"
 	}
 	i := slices.Index(placeholderNames[:], name)
-	return Part{Name(i), key}, i > 0 && dotted == (key != "")
+	return Part{Placeholder(i), key}, i > 0 && dotted == (key != "")
 }
 
 func (t Template) appendText(text string) Template {
 	switch {
 	case text == "":
-	case len(t) > 0 && t[len(t)-1].Name == Text:
+	case len(t) > 0 && t[len(t)-1].Placeholder == Text:
 		t[len(t)-1].Text += text
 	default:
 		t = append(t, Part{Text: text})
@@ -117,6 +117,6 @@ func (t Template) appendText(text string) Template {
 }
 
 // Has reports whether the template contains any of the placeholders.
-func (t Template) Has(names ...Name) bool {
-	return slices.ContainsFunc(t, func(p Part) bool { return slices.Contains(names, p.Name) })
+func (t Template) Has(names ...Placeholder) bool {
+	return slices.ContainsFunc(t, func(p Part) bool { return slices.Contains(names, p.Placeholder) })
 }

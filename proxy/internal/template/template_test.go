@@ -10,7 +10,7 @@ func TestParse(t *testing.T) {
 	for text, want := range map[string]Template{
 		"":                       nil,
 		"for={client};{HOST}":    {{Text, "for="}, {Client, ""}, {Text, ";"}, {Host, ""}},
-		"{query}{query.a.b}":     {{Query, ""}, {Argument, "a.b"}},
+		"{query}{query.a.b}":     {{Query, ""}, {QueryArg, "a.b"}},
 		"{header.CF-Ray}":        {{Header, "CF-Ray"}},
 		`{"a":{"b":1}} {} $5 $x`: {{Text, `{"a":{"b":1}} {} $5 $x`}},
 		`{"id":"{id}"}`:          {{Text, `{"id":"`}, {ID, ""}, {Text, `"}`}},

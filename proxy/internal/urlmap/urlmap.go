@@ -129,7 +129,7 @@ func (m *Mapper) mapPathUnder(base, s string) (mapped string, ok bool) {
 		n = len(s)
 	}
 	rest, ok := m.cutPrefixes(base, s[:n])
-	if !ok || urlpath.Climbs(rest) {
+	if !ok || urlpath.EscapesRoot(rest) {
 		return "", false
 	}
 	mapped = m.PublicPrefix + rest

@@ -11,9 +11,9 @@ const (
 	longPathLen         = 1024 // bytes
 )
 
-// Find calls differs for each alternative interpretation of the path, and returns the quirks of the
+// FindAmbiguity calls differs for each alternative interpretation, and returns the quirks of the
 // first for which it reports true, or 0. The path passed to differs is valid only during the call.
-func (p *Path) Find(differs func(path string, w Ways) bool) Ways {
+func (p *Path) FindAmbiguity(differs func(path string, w Quirks) bool) Quirks {
 	if p.quirks == 0 {
 		return 0
 	}
@@ -22,7 +22,7 @@ func (p *Path) Find(differs func(path string, w Ways) bool) Ways {
 	}
 	// Tomcat strips parameters up to the next literal slash before it decodes other slashes. And a
 	// server may receive the path from another one that has already removed dot segments.
-	for _, before := range [...]string{WithoutParameters(p.Raw), p.Normal} {
+	for _, before := range [...]string{WithoutParameters(p.Raw), p.Normalized} {
 		if before == p.Raw {
 			continue
 		}
@@ -33,12 +33,12 @@ func (p *Path) Find(differs func(path string, w Ways) bool) Ways {
 	return 0
 }
 
-func (w Ways) findCombination(path string, differs func(path string, w Ways) bool) Ways {
+func (w Quirks) findCombination(path string, differs func(path string, w Quirks) bool) Quirks {
 	if len(path) > longPathLen && bits.OnesCount8(uint8(w)) > maxQuirksInLongPath {
 		return w
 	}
 	b := make([]byte, 0, len(path)+8)
-	for other := Ways(1); other <= w; other++ {
+	for other := Quirks(1); other <= w; other++ {
 		if other&^w != 0 || other.isRedundant() {
 			continue
 		}
@@ -51,19 +51,19 @@ func (w Ways) findCombination(path string, differs func(path string, w Ways) boo
 
 // isRedundant reports whether a subset of these quirks gives the same interpretation. For example,
 // if dot segments are kept, the rules for removing them do not matter.
-func (w Ways) isRedundant() bool {
+func (w Quirks) isRedundant() bool {
 	return w&keepDotSegments != 0 && w&(keepEmptySegments|decodeAfterDots) != 0 || w&decodeAfterDots != 0 && w&(decodeSlashes|backslashIsSlash) == 0
 }
 
 // maxExcerptLen limits how many bytes of a path an error message quotes.
 const maxExcerptLen = 80
 
-// Part returns the percent-encoded part of path that the first of these quirks makes ambiguous.
-func (w Ways) Part(path string) string {
+// AmbiguousPart returns the encoded part of path that the first of these quirks makes ambiguous.
+func (w Quirks) AmbiguousPart(path string) string {
 	w &= -w
 	before := 0 // start of the previous named segment
 	for i := 0; i < len(path); {
-		segment, end := Ways(0).nextSegment(path, i)
+		segment, end := Quirks(0).nextSegment(path, i)
 		i = end - len(segment)
 		switch k := segmentKind(segment, false); {
 		case k == dotDotSegment && w&(keepDotSegments|keepEmptySegments) != 0:
@@ -87,10 +87,10 @@ func excerpt(part string) string {
 	return string(b)
 }
 
-// PartAbove returns the part of a path that escapes its root.
-func PartAbove(path string) string {
-	if part := keepDotSegments.Part(path); part != "" {
+// PartEscapingRoot returns the part of a path that escapes its root.
+func PartEscapingRoot(path string) string {
+	if part := keepDotSegments.AmbiguousPart(path); part != "" {
 		return part
 	}
-	return applicableQuirks(path).Part(path)
+	return applicableQuirks(path).AmbiguousPart(path)
 }

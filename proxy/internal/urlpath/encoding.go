@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// NormalPattern normalizes the percent-encoding of a glob pattern to match the output of [Normal].
-func NormalPattern(pattern string) string {
+// NormalizePattern normalizes the percent-encoding of a glob pattern as [Normalize] does.
+func NormalizePattern(pattern string) string {
 	const syntax = `*?[]\^`
 	var b []byte
 	for i := 0; i < len(pattern); {
@@ -26,7 +26,7 @@ func NormalPattern(pattern string) string {
 	return string(b)
 }
 
-// PatternRegexp translates a result of NormalPattern to a regular expression for one segment.
+// PatternRegexp translates a result of NormalizePattern to a regexp for one segment.
 func PatternRegexp(pattern string) string {
 	var b []byte
 	for len(pattern) > 0 {
@@ -52,8 +52,8 @@ func PatternRegexp(pattern string) string {
 	return string(b)
 }
 
-// EncodeOdd percent-encodes the bytes that are not allowed in a request line's target.
-func EncodeOdd(s string) string {
+// EncodeUnsafe percent-encodes the bytes that are not allowed in a request line's target.
+func EncodeUnsafe(s string) string {
 	var b []byte
 	from := 0
 	for i := range len(s) {

@@ -1,8 +1,9 @@
 // Package urlpath normalizes request paths and detects paths that servers interpret differently.
 //
-// Routes match the most common interpretation, which [Normal] returns. Some servers have parsing
+// Routes match the most common interpretation, which [Normalize] returns. Some servers have parsing
 // quirks that could bypass a route's access rules, so the proxy rejects a path that another
-// interpretation would route differently (see [Path.Find]). contrib/docs/urls.md has examples.
+// interpretation would route differently (see [Path.FindAmbiguity]). contrib/docs/urls.md has
+// examples.
 package urlpath
 
 import (
@@ -10,43 +11,43 @@ import (
 	"strings"
 )
 
-// Ways is a set of quirks by which a server's path parsing differs from [Normal].
-type Ways uint8
+// Quirks is a set of quirks by which a server's path parsing differs from [Normalize].
+type Quirks uint8
 
 const (
-	decodeSlashes     Ways = 1 << iota // %2F is a slash: nginx, Caddy and others that decode first
-	backslashIsSlash                   // \ and %5C are slashes: IIS
-	decodeAfterDots                    // remove dot segments, decode, then repeat: Apache
-	stripParameters                    // "..;x" is ".." and ";x" is empty: Java servlets
-	keepDotSegments                    // ".." is an ordinary name: servers that match only a prefix
-	keepEmptySegments                  // ".." removes the segment in "//": RFC 3986, section 5.2.4
+	decodeSlashes     Quirks = 1 << iota // %2F is a slash: nginx, Caddy, all that decode first
+	backslashIsSlash                     // \ and %5C are slashes: IIS
+	decodeAfterDots                      // remove dot segments, decode, then repeat: Apache
+	stripParameters                      // "..;x" is ".." and ";x" is empty: Java servlets
+	keepDotSegments                      // ".." is an ordinary name: prefix-matching servers
+	keepEmptySegments                    // "//" holds a segment: RFC 3986, section 5.2.4
 
-	// AllWays is the set of all quirks.
-	AllWays = 2*keepEmptySegments - 1
+	// AllQuirks is the set of all quirks.
+	AllQuirks = 2*keepEmptySegments - 1
 )
 
 // Path is a request path in raw and normalized form.
 type Path struct {
-	Raw    string // as received; starts with a slash
-	Normal string // see the function Normal
-	quirks Ways   // the quirks that may change its interpretation
+	Raw        string // as received; starts with a slash
+	Normalized string // see Normalize
+	quirks     Quirks // the quirks that may change its interpretation
 }
 
-// Read parses a raw request path. It does not allocate if the path is already normalized.
-func Read(raw string) Path {
+// Parse parses a raw request path. It does not allocate if the path is already normalized.
+func Parse(raw string) Path {
 	if isPlain(raw) {
-		return Path{Raw: raw, Normal: raw}
+		return Path{Raw: raw, Normalized: raw}
 	}
-	return Path{raw, ReadAs(raw, 0), applicableQuirks(raw)}
+	return Path{raw, NormalizeWith(raw, 0), applicableQuirks(raw)}
 }
 
-// Normal removes dot segments, merges slashes and decodes unnecessary escapes (RFC 3986, section
+// Normalize removes dot segments, merges slashes and decodes unnecessary escapes (RFC 3986, section
 // 6.2.2). %2F, %5C and %3B stay encoded, because decoding them would add delimiters.
-func Normal(path string) string {
+func Normalize(path string) string {
 	if isPlain(path) {
 		return path
 	}
-	return ReadAs(path, 0)
+	return NormalizeWith(path, 0)
 }
 
 // isPlain reports whether the path is normalized and unambiguous, as nearly all paths are.
@@ -63,7 +64,7 @@ func isPlain(path string) bool {
 }
 
 // applicableQuirks returns the quirks that may change the interpretation of path.
-func applicableQuirks(path string) (w Ways) {
+func applicableQuirks(path string) (w Quirks) {
 	for i := range len(path) {
 		switch c, size := decodeByteAt(path, i); {
 		case c == '/' && size > 1:
@@ -96,16 +97,16 @@ func applicableQuirks(path string) (w Ways) {
 	return w
 }
 
-// ReadAs normalizes path as a server with the quirks w would.
-func ReadAs(path string, w Ways) string {
+// NormalizeWith normalizes path as a server with the quirks w would.
+func NormalizeWith(path string, w Quirks) string {
 	return string(appendWithQuirks(make([]byte, 0, len(path)+8), path, w))
 }
 
-// appendWithQuirks is like [ReadAs], but writes to b, which must be empty.
-func appendWithQuirks(b []byte, path string, w Ways) []byte {
+// appendWithQuirks is like [NormalizeWith], but writes to b, which must be empty.
+func appendWithQuirks(b []byte, path string, w Quirks) []byte {
 	if w&decodeAfterDots != 0 {
 		separators := w & (decodeSlashes | backslashIsSlash)
-		return appendWithQuirks(b, ReadAs(path, w&^(separators|decodeAfterDots)), w&^decodeAfterDots)
+		return appendWithQuirks(b, NormalizeWith(path, w&^(separators|decodeAfterDots)), w&^decodeAfterDots)
 	}
 	for i := 0; i < len(path); {
 		var segment string
@@ -133,7 +134,7 @@ func appendWithQuirks(b []byte, path string, w Ways) []byte {
 }
 
 // nextSegment returns the raw segment after the separator at path[i], and the offset of its end.
-func (w Ways) nextSegment(path string, i int) (segment string, end int) {
+func (w Quirks) nextSegment(path string, i int) (segment string, end int) {
 	i += w.separatorLen(path, i)
 	end = i
 	if w&(decodeSlashes|backslashIsSlash) == 0 {
@@ -149,7 +150,7 @@ func (w Ways) nextSegment(path string, i int) (segment string, end int) {
 }
 
 // separatorLen returns the length of the segment separator at path[i], or 0 if there is none.
-func (w Ways) separatorLen(path string, i int) int {
+func (w Quirks) separatorLen(path string, i int) int {
 	switch path[i] {
 	case '/':
 		return 1
@@ -192,17 +193,17 @@ func segmentKind(segment string, stripParams bool) int {
 	return dots
 }
 
-// Climbs reports whether ".." segments escape the path's root under any interpretation.
-func Climbs(path string) bool {
+// EscapesRoot reports whether ".." segments escape the path's root under any interpretation.
+func EscapesRoot(path string) bool {
 	w := applicableQuirks(path)
 	if w&keepDotSegments == 0 {
 		return false
 	}
 	last := ""
 	if w&decodeAfterDots != 0 {
-		last = ReadAs(path, 0)
+		last = NormalizeWith(path, 0)
 	}
-	stripped := WithoutParameters(path) // see Path.Find
+	stripped := WithoutParameters(path) // see Path.FindAmbiguity
 	for slashes := range decodeSlashes | backslashIsSlash + 1 {
 		if slashes&^w == 0 && (slashes.escapesRoot(path) || slashes.escapesRoot(last) || slashes.escapesRoot(stripped)) {
 			return true
@@ -211,8 +212,8 @@ func Climbs(path string) bool {
 	return false
 }
 
-// escapesRoot is like [Climbs] for the separators in w. It treats "..;x" as "..".
-func (w Ways) escapesRoot(path string) bool {
+// escapesRoot is like [EscapesRoot] for the separators in w. It treats "..;x" as "..".
+func (w Quirks) escapesRoot(path string) bool {
 	depth := 0
 	for i := 0; i < len(path); {
 		var segment string
@@ -229,12 +230,12 @@ func (w Ways) escapesRoot(path string) bool {
 	return false
 }
 
-// Behind returns the rest of a raw path after the given number of named segments. Empty and "."
-// segments are not counted. The parameters of the last skipped segment are part of the result.
-func Behind(path string, names int) string {
+// AfterSegments returns the rest of a raw path after the given number of named segments. Empty and
+// "." segments are not counted. The parameters of the last skipped segment are part of the result.
+func AfterSegments(path string, names int) string {
 	i := 0
 	for names > 0 && i < len(path) {
-		segment, end := Ways(0).nextSegment(path, i)
+		segment, end := Quirks(0).nextSegment(path, i)
 		if i = end; segmentKind(segment, false) != namedSegment {
 			continue
 		}
@@ -247,10 +248,10 @@ func Behind(path string, names int) string {
 	return path[i:]
 }
 
-// FromFirstName removes leading empty and "." segments, because "//x" is often parsed as a host.
-func FromFirstName(path string) string {
+// TrimLeadingEmptySegments drops leading empty and "." segments: "//x" often parses as a host.
+func TrimLeadingEmptySegments(path string) string {
 	for path != "" {
-		segment, end := Ways(0).nextSegment(path, 0)
+		segment, end := Quirks(0).nextSegment(path, 0)
 		if end == len(path) || segmentKind(segment, false) > dotSegment {
 			break
 		}
@@ -277,8 +278,8 @@ func WithoutParameters(path string) string {
 	return string(append(b, path...))
 }
 
-// IsClean reports whether to can replace a prefix: it is absolute, encoded and has no dot segments.
-func IsClean(to string) bool {
+// IsCleanPrefix reports whether to is absolute, encoded and has no dot segments.
+func IsCleanPrefix(to string) bool {
 	if !strings.HasPrefix(to, "/") {
 		return false
 	}
@@ -289,7 +290,7 @@ func IsClean(to string) bool {
 	}
 	for i := 0; i < len(to); {
 		var segment string
-		segment, i = Ways(0).nextSegment(to, i)
+		segment, i = Quirks(0).nextSegment(to, i)
 		if k := segmentKind(segment, false); k == dotSegment || k == dotDotSegment {
 			return false
 		}
@@ -297,11 +298,11 @@ func IsClean(to string) bool {
 	return true
 }
 
-// Prefix reinterprets a normalized prefix, without trailing slash, using the separators in w.
-func (w Ways) Prefix(prefix string) string {
+// NormalizePrefix reinterprets a normalized prefix (no trailing slash) with the separators in w.
+func (w Quirks) NormalizePrefix(prefix string) string {
 	w &= decodeSlashes | backslashIsSlash
 	if w == 0 || strings.IndexByte(prefix, '%') < 0 {
 		return prefix
 	}
-	return strings.TrimRight(ReadAs(prefix, w), "/")
+	return strings.TrimRight(NormalizeWith(prefix, w), "/")
 }

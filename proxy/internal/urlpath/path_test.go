@@ -9,7 +9,7 @@ import (
 func TestNormalization(t *testing.T) {
 	for _, tc := range []struct {
 		in, normal string
-		besides    Ways
+		besides    Quirks
 	}{
 		{"/", "/", 0},
 		{"/a/b.c", "/a/b.c", 0},
@@ -42,8 +42,8 @@ func TestNormalization(t *testing.T) {
 		{"/a/..;x/b", "/a/..;x/b", stripParameters | keepDotSegments},
 		{"/a%2F..", "/a%2F..", decodeSlashes | decodeAfterDots | keepDotSegments},
 	} {
-		if got := Read(tc.in); got.Raw != tc.in || got.Normal != tc.normal || got.quirks != tc.besides {
-			t.Errorf("%q reads %q, and besides in the ways %05b; want %q, %05b", tc.in, got.Normal, got.quirks, tc.normal, tc.besides)
+		if got := Parse(tc.in); got.Raw != tc.in || got.Normalized != tc.normal || got.quirks != tc.besides {
+			t.Errorf("%q reads %q, and besides in the ways %05b; want %q, %05b", tc.in, got.Normalized, got.quirks, tc.normal, tc.besides)
 		}
 	}
 }
@@ -51,7 +51,7 @@ func TestNormalization(t *testing.T) {
 func TestAlternativeInterpretations(t *testing.T) {
 	for _, tc := range []struct {
 		in   string
-		w    Ways
+		w    Quirks
 		want string
 	}{
 		{"/a%2fb%5cc", decodeSlashes, "/a/b%5Cc"},
@@ -67,7 +67,7 @@ func TestAlternativeInterpretations(t *testing.T) {
 		{"/a//b", keepEmptySegments, "/a/b"},
 		{"/a%2F%2F../b", decodeSlashes | keepEmptySegments, "/a/b"},
 	} {
-		if got := ReadAs(tc.in, tc.w); got != tc.want {
+		if got := NormalizeWith(tc.in, tc.w); got != tc.want {
 			t.Errorf("%q reads %q in the ways %05b, want %q", tc.in, got, tc.w, tc.want)
 		}
 	}
@@ -77,7 +77,7 @@ func TestAlternativeInterpretations(t *testing.T) {
 func TestAmbiguousPart(t *testing.T) {
 	for _, tc := range []struct {
 		in   string
-		w    Ways
+		w    Quirks
 		want string
 	}{
 		{"/x/app/../y", keepDotSegments, "app/.."},
@@ -89,7 +89,7 @@ func TestAmbiguousPart(t *testing.T) {
 		{"/" + strings.Repeat("a", 100) + "/..", keepDotSegments, strings.Repeat("a", 80) + "..."},
 		{"/a", keepDotSegments, ""},
 	} {
-		if got := tc.w.Part(tc.in); got != tc.want {
+		if got := tc.w.AmbiguousPart(tc.in); got != tc.want {
 			t.Errorf("of %q the part is %q, want %q", tc.in, got, tc.want)
 		}
 	}
@@ -105,24 +105,24 @@ func FuzzInterpretations(f *testing.F) {
 		if !strings.HasPrefix(path, "/") {
 			return
 		}
-		p := Read(path)
-		if again := Normal(p.Normal); again != p.Normal {
-			t.Errorf("%q reads %q, and that %q", path, p.Normal, again)
+		p := Parse(path)
+		if again := Normalize(p.Normalized); again != p.Normalized {
+			t.Errorf("%q reads %q, and that %q", path, p.Normalized, again)
 		}
-		for i, seg := range strings.Split(p.Normal, "/") {
-			if seg == "." || seg == ".." || seg == "" && i > 0 && i < strings.Count(p.Normal, "/") {
-				t.Errorf("%q reads %q, which has a dot segment, or an empty one", path, p.Normal)
+		for i, seg := range strings.Split(p.Normalized, "/") {
+			if seg == "." || seg == ".." || seg == "" && i > 0 && i < strings.Count(p.Normalized, "/") {
+				t.Errorf("%q reads %q, which has a dot segment, or an empty one", path, p.Normalized)
 			}
 		}
-		if _, err := url.PathUnescape(p.Normal); err != nil || p.Normal[0] != '/' {
-			t.Errorf("%q reads %q: %v", path, p.Normal, err)
+		if _, err := url.PathUnescape(p.Normalized); err != nil || p.Normalized[0] != '/' {
+			t.Errorf("%q reads %q: %v", path, p.Normalized, err)
 		}
-		for w := Ways(1); w < 2*keepEmptySegments; w++ {
-			other := ReadAs(path, w)
-			if w&p.quirks == 0 && other != p.Normal {
-				t.Errorf("%q reads %q, and %q in the ways %05b, which it has not", path, p.Normal, other, w)
+		for w := Quirks(1); w < 2*keepEmptySegments; w++ {
+			other := NormalizeWith(path, w)
+			if w&p.quirks == 0 && other != p.Normalized {
+				t.Errorf("%q reads %q, and %q in the ways %05b, which it has not", path, p.Normalized, other, w)
 			}
-			if part := w.Part(path); len(part) > maxExcerptLen+len("...") || strings.Trim(part, upperHex+"%") != "" && strings.ContainsFunc(part, func(c rune) bool { return c <= ' ' || c >= 0x7f }) {
+			if part := w.AmbiguousPart(path); len(part) > maxExcerptLen+len("...") || strings.Trim(part, upperHex+"%") != "" && strings.ContainsFunc(part, func(c rune) bool { return c <= ' ' || c >= 0x7f }) {
 				t.Errorf("of %q the part is %q", path, part)
 			}
 		}

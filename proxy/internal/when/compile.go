@@ -19,8 +19,8 @@ import (
 	"github.com/expr-lang/expr/parser"
 )
 
-// Fields provides all values of a request's headers, cookies and query arguments by name.
-type Fields interface {
+// RequestValues provides all values of a request's headers, cookies and query arguments by name.
+type RequestValues interface {
 	AppendHeader(dst []string, name string) []string
 	AppendCookies(dst []string, name string) []string
 	AppendQuery(dst []string, name string) []string
@@ -30,7 +30,7 @@ type Fields interface {
 type Request struct {
 	Method, Scheme, Host, Path, Query string
 	Client                            netip.Addr
-	Fields                            Fields
+	Fields                            RequestValues
 
 	values  []string
 	decoded []byte

@@ -31,8 +31,8 @@ var (
 		"query":  func(r *Request) string { return r.Query },
 		"client": func(r *Request) string { return r.Client.String() },
 	}
-	multiValueGetters = map[string]func(Fields, []string, string) []string{
-		"header": Fields.AppendHeader, "cookie": Fields.AppendCookies, "query": Fields.AppendQuery,
+	multiValueGetters = map[string]func(RequestValues, []string, string) []string{
+		"header": RequestValues.AppendHeader, "cookie": RequestValues.AppendCookies, "query": RequestValues.AppendQuery,
 	}
 	caseFuncs = map[string]func(string) string{"lower": strings.ToLower, "upper": strings.ToUpper}
 )

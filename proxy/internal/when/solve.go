@@ -194,7 +194,7 @@ func (s *Solver) newRequest(a assignment, client netip.Addr) *Request {
 	}
 }
 
-// solvedFields implements Fields for a request that a Solver has found.
+// solvedFields implements RequestValues for a request that a Solver has found.
 type solvedFields map[subject][]string
 
 func (f solvedFields) AppendHeader(dst []string, name string) []string {
@@ -209,9 +209,9 @@ func (f solvedFields) AppendQuery(dst []string, name string) []string {
 	return append(dst, f[subject{"query", name}]...)
 }
 
-// Extras names the headers, cookies and query arguments of a request that a Solver has found, as
-// in "cookie canary". It omits their values, which may be secrets.
-func (r *Request) Extras() (extras []string) {
+// DescribeExtras names the headers, cookies and query arguments of a request that a Solver has
+// found, as in "cookie canary". It omits their values, which may be secrets.
+func (r *Request) DescribeExtras() (extras []string) {
 	fields, _ := r.Fields.(solvedFields)
 	for subj, values := range fields {
 		switch {

@@ -183,7 +183,7 @@ func representativeSymbols(automata []automaton, isPath bool) (symbols []string)
 	seen := map[string]bool{}
 	add := func(symbol string) {
 		if isPath && symbol != "/" && (len(symbol) > 1 || !urlpath.IsUnreserved(symbol[0])) {
-			symbol = urlpath.Normal("/x" + url.PathEscape(symbol) + "x")
+			symbol = urlpath.Normalize("/x" + url.PathEscape(symbol) + "x")
 			symbol = symbol[len("/x") : len(symbol)-len("x")]
 		}
 		if !seen[symbol] {
