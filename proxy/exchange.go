@@ -414,7 +414,7 @@ type connInfo struct {
 	local       netip.AddrPort
 	tls         bool
 	noHops      bool                              // the listener rejects hops
-	proto       string                            // "HTTP/2.0", or "" to use the request line's version
+	proto       string                            // "HTTP/2.0", or "" for HTTP/1
 	pinnedConns *atomic.Pointer[pool.PinnedConns] // nil if pinning is impossible
 
 	proxiedTLS bool // the PROXY header reports TLS

@@ -41,7 +41,7 @@ func (at *attempt) sendAndReadHead() error {
 
 // sendRequest sends the headers in out, releases out, and waits for the first response bytes. It
 // first checks an idle connection (one system call per batch), so that unsolicited data cannot
-// become this request's response. If that fails, it sends nothing and returns socket.ErrNotQuiet.
+// become this request's response. If that fails, it sends nothing and returns socket.ErrStaleConn.
 func (at *attempt) sendRequest(out *socket.Buffer, now time.Time) error {
 	x, m := at.x, at.conn
 	short := at.inlineBody(out)

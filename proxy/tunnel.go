@@ -33,7 +33,7 @@ func (x *exchange) switchProtocols() {
 	x.stopWatching()
 	x.status = 101
 	client := x.downstream.upgrade()
-	at.conn.WatchHost() // or unacknowledged data to a dead host would hold the tunnel for 15 minutes
+	at.conn.WatchHost() // or a dead host would hold the tunnel open for 15 minutes
 	x.rewriteResponseURLs()
 	x.prepareHopHeaders("")
 	err := x.writeResponseHeader(x.responseVia())

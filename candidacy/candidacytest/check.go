@@ -102,14 +102,14 @@ func (c testCase) checkShortcuts(step candidacy.Step, f *node.Farm, result []*no
 	if step.First != nil {
 		first := step.First(c.request(f), slices.Clone(in))
 		if len(first) != len(result) || len(first) > 0 && first[0] != result[0] {
-			return fmt.Errorf("First returned %s, but Run returned %s\ncluster:\n%s", Names(first), Names(result), c.cluster)
+			return fmt.Errorf("step.First returned %s, but Run returned %s\ncluster:\n%s", Names(first), Names(result), c.cluster)
 		}
 	}
 	if step.Ahead != candidacy.Never {
 		again := step.Run(c.request(f), slices.Clone(result))
 		left := slices.DeleteFunc(in, func(m *node.Member) bool { return !slices.Contains(result, m) })
 		if !slices.Equal(again, result) || !slices.Equal(left, result) {
-			return fmt.Errorf("Ahead is set, but the step is not an idempotent, order-preserving filter: %s, then %s", Names(result), Names(again))
+			return fmt.Errorf("step.Ahead is set, but the step is not an idempotent, order-preserving filter: %s, then %s", Names(result), Names(again))
 		}
 	}
 	if step.OnlyFirst && !slices.Equal(result, c.candidates(f)) {

@@ -2,7 +2,7 @@
 //
 // Routes match the most common interpretation, which [Normalize] returns. Some servers have parsing
 // quirks that could bypass a route's access rules, so the proxy rejects a path that another
-// interpretation would route differently (see [Path.FindAmbiguity]). contrib/docs/urls.md has
+// interpretation would route differently (see [Path.FindAmbiguity]). contrib/docs/routing.md has
 // examples.
 package urlpath
 
